@@ -202,6 +202,62 @@ void container_api_read_ports(struct container *c, struct str answer, struct are
     arena_done(&scratch);
 }
 
+static const struct node *network_of(const struct node *networks, const struct addr *at)
+{
+    struct cidr subnet;
+
+    for (const struct node *n = first_child(networks); n; n = n->next) {
+        for (const struct node *x = first_child(node_path(n, "IPAM.Config")); x; x = x->next) {
+            if (cidr_parse(node_text(x, "Subnet"), &subnet) && cidr_has(&subnet, at))
+                return n;
+        }
+    }
+    return NULL;
+}
+
+static bool has_no_icc(const struct node *network)
+{
+    const struct node *options = node_get(network, STR("Options"));
+    const struct node *icc =
+        options ? node_get(options, STR("com.docker.network.bridge.enable_icc")) : NULL;
+
+    return icc && str_eq(icc->text, STR("false"));
+}
+
+static void choose_address(struct container *c, const struct node *networks)
+{
+    for (size_t i = 0; i < c->address_count; i++) {
+        const struct addr at = c->addresses[i];
+        const struct node *network = network_of(networks, &at);
+
+        if (!network || !str_eq(node_text(network, "Driver"), STR("bridge")))
+            continue;
+        c->is_internal = node_is_true(network, "Internal");
+        if (c->is_internal)
+            continue;
+        c->has_no_icc = has_no_icc(network);
+        memmove(c->addresses + 1, c->addresses, i * sizeof(at));
+        c->addresses[0] = at;
+        return;
+    }
+}
+
+void container_api_choose_addresses(struct container_list *list, struct str answer)
+{
+    struct err ignored; /* the order of the runtime stays */
+    struct node *networks;
+    struct arena a;
+
+    arena_init(&a);
+    if (read_body(answer, &a, &networks, &ignored))
+        networks = NULL;
+    for (size_t i = 0; i < list->count; i++) {
+        if (list->items[i].labels)
+            choose_address(&list->items[i], networks);
+    }
+    arena_done(&a);
+}
+
 static bool has_own_label(const struct container *c, const struct node *of_image)
 {
     for (const struct node *l = first_child(c->labels); l; l = l->next) {

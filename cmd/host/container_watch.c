@@ -194,6 +194,21 @@ static int complete_ports(const struct runtime *r, struct container_list *list, 
     return 0;
 }
 
+static int choose_addresses(const struct runtime *r, struct container_list *list,
+                            struct buf *answer, struct err *err)
+{
+    bool has_labels = false;
+
+    for (size_t i = 0; i < list->count; i++)
+        has_labels |= list->items[i].labels != NULL;
+    if (!has_labels)
+        return 0;
+    if (get(r, "/networks", answer, err))
+        return -1;
+    container_api_choose_addresses(list, buf_str(answer));
+    return 0;
+}
+
 static int read_list(struct runtime *r, struct err *err)
 {
     struct container_list list = {0};
@@ -203,7 +218,8 @@ static int read_list(struct runtime *r, struct err *err)
     buf_init(&answer, ANSWER_BYTES);
     has_failed = get(r, "/containers/json", &answer, err) ||
                  container_api_parse_list(buf_str(&answer), &list, err) ||
-                 judge_labels(r, &list, &answer, err) || complete_ports(r, &list, &answer, err);
+                 judge_labels(r, &list, &answer, err) || complete_ports(r, &list, &answer, err) ||
+                 choose_addresses(r, &list, &answer, err);
     buf_done(&answer);
     container_list_done(has_failed ? &list : &r->list);
     if (has_failed)
@@ -428,6 +444,7 @@ int container_watch_run(const struct args *args)
     buf_init(&w.line, ANSWER_BYTES);
     for (size_t i = 0; i < COUNT(w.runtimes); i++) {
         w.runtimes[i].events = -1;
+        w.runtimes[i].manager = &w.manager;
         buf_init(&w.runtimes[i].event, EVENT_BYTES);
     }
     if (getenv("LISTEN_FDS")) {

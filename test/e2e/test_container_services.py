@@ -134,6 +134,31 @@ def test_containers_call_one_that_is_in_both_of_their_networks(m):
     box.must("docker rm -f both && docker network rm one two")
 
 
+@pytest.mark.parametrize("runtime", RUNTIMES)
+def test_other_hosts_call_a_container_in_the_network_that_is_not_internal(m, runtime):
+    box, url = m["box"], "http://orders:8080/"
+    box.must(f"{runtime} network create --internal aback && {runtime} network create zfront")
+    box.launch(runtime, "tier", "--network aback --label weft.service=orders:8080")
+    wait_until("it is reported", lambda: "all its networks are internal" in str(box.container_problems()))
+    box.must(f"{runtime} network connect zfront tier")
+    wait_answers(m, url, "tier")
+    wait_until("the problem ends", lambda: not box.container_problems())
+    box.must(f"{runtime} rm -f tier && {runtime} network rm aback zfront")
+
+
+def test_status_has_the_health_that_the_runtime_finds(m):
+    def health():
+        return [(s["health"]["state"], s["health"]["reason"]) for s in box.status()["services"] if s["name"] == "job"]
+
+    box, check = m["box"], "--health-cmd 'test ! -f /www/bad' --health-interval 1s --health-retries 1"
+    box.launch("docker", "ailing", f"--label weft.service=job:8080 {check}")
+    wait_until("it is healthy", lambda: health() == [("healthy", "")])
+    box.must("docker exec ailing sh -c 'echo >/www/bad'")
+    wait_until("it is unhealthy", lambda: health() == [("unhealthy", "the health check of the container fails")])
+    assert "service-unhealthy" in box.status()["problemCodes"]
+    box.must("docker rm -f ailing")
+
+
 @LONG
 def test_a_network_with_its_own_routes_keeps_them_for_names_and_calls_its_host(m):
     box, gateway = m["box"], m["stranger"]
@@ -295,17 +320,21 @@ def has_note(box, words):
 
 
 @LONG
-def test_that_other_networks_reach_a_labelled_container_is_noted_until_it_has_a_policy(m):
+@pytest.mark.parametrize("other_network", ["bridge", "apart"])
+def test_that_other_networks_reach_a_labelled_container_is_noted_until_it_has_a_policy(m, other_network):
     box, url, words = m["box"], "http://apart.lax:8080/", "container apart is a service that all members may call"
-    box.must("docker network create apart")
+    box.must(
+        f"docker network create -o com.docker.network.bridge.enable_icc={str(other_network != 'apart').lower()} apart"
+    )
     box.launch("docker", "apart", "--network apart --label weft.service=lax/apart:8080 --label weft.protocol=http")
-    other = box.container("docker", "elsewhere")
+    other = box.container("docker", f"in-{other_network}", f"--network {other_network}")
     m.wait_service(other, url)
     wait_until("status says so", lambda: has_note(box, words))
     m.apply(ONLY_WEB)
     wait_until("the remedy works", lambda: other.http(url).status == 403 and not has_note(box, words))
     wait_answers(m, url, "apart")
-    box.must("docker rm -f apart elsewhere && docker network rm apart")
+    box.must(f"docker rm -f apart {other.name} && docker network rm apart")
+    m.delete("authorizationpolicy", "apart", "lax")
 
 
 @LONG
@@ -402,8 +431,11 @@ def test_docker_user_judges_calls_to_a_labelled_container(m):
     wait_answers(m, url, "fenced")
     box.must(f"iptables -I DOCKER-USER -i eth0 -s {m['web'].ip4} -p tcp --dport 8080 -j DROP")
     wait_answers(m, url, 403)
+    wait_until("the rule is named", lambda: answers(m, url) and has_note(box, "is refused by rule"))
+    assert has_note(box, f"from {m['web'].ip4} to 172.17.") and has_note(box, "DOCKER-USER")
     box.must(f"iptables -R DOCKER-USER 1 -i eth0 ! -s {m['web'].ip4} -j DROP")
     wait_answers(m, url, "fenced")
+    wait_until("the note is gone", lambda: not has_note(box, "is refused by"))
     box.must("docker rm -f fenced && iptables -D DOCKER-USER 1")
 
 

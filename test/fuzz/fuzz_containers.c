@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "cmd/host/container_api.h"
+#include "mesh/format/json.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -26,6 +27,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct str text = {(const char *)data, size};
     struct container_list list = {0};
+    struct container labelled = {.addresses = {{.family = 4, .ip = {10}}, {.family = 6}},
+                                 .address_count = 2,
+                                 .labels = &(struct node){.kind = NODE_MAP}};
     struct arena ports;
     struct err err;
 
@@ -40,6 +44,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     arena_init(&ports);
     container_api_read_ports(&(struct container){0}, text, &ports);
     arena_done(&ports);
+    container_api_choose_addresses(&(struct container_list){.items = &labelled, .count = 1}, text);
     (void)container_api_take_event(text, &list);
     container_list_done(&list);
     return 0;

@@ -306,6 +306,13 @@ static void check_networks(const struct container_guard *g, const struct local_s
     bool is_labelled = x && container_services_find(g->labelled, s);
     char text[ADDR_TEXT_MAX];
 
+    if (is_labelled && x->is_internal) {
+        problems_add(p, "container-port-closed",
+                     "other hosts cannot call container %.*s, because all its networks are "
+                     "internal: attach it also to one that is not, or remove its label",
+                     STR_ARG(x->name));
+        return;
+    }
     if (is_guarded && x->address_count == CONTAINER_ADDRESSES_MAX)
         problems_add(p, "application-exposed",
                      "container %.*s is guarded at no more than %u of its addresses, counting "
@@ -319,8 +326,8 @@ static void check_networks(const struct container_guard *g, const struct local_s
             continue;
         problems_add(p, "application-exposed",
                      "container %.*s has the address %s outside the bridges of this host, as with "
-                     "macvlan, where the agent can neither call nor guard it: attach it to bridge "
-                     "networks only",
+                     "macvlan or without a gateway, where the agent can neither call nor guard it: "
+                     "attach it only to bridge networks in which the host has an address",
                      STR_ARG(x->name), addr_format_ip(at, text));
         return;
     }
@@ -348,7 +355,7 @@ static bool are_apart(const struct container_guard *g, const struct container *x
 
     for (size_t k = 0; k < y->address_count; k++) {
         is_captured |= containers_has_network(g->networks, &y->addresses[k]);
-        for (size_t i = 0; i < x->address_count; i++) {
+        for (size_t i = x->has_no_icc && x != y; i < x->address_count; i++) {
             if (containers_share_network(g->networks, &x->addresses[i], &y->addresses[k]))
                 return false;
         }
@@ -364,7 +371,7 @@ static bool note_other_networks(const struct container_guard *g, const struct lo
     const struct agent_state *a = g->agent;
     const struct container_list *all;
 
-    if (!x || !a->settings.containers || !a->snapshot ||
+    if (!x || x->is_internal || !a->settings.containers || !a->snapshot ||
         !snapshot_admits_all_members(a->snapshot, s->port))
         return false;
     all = container_services_list(g->labelled);
@@ -372,9 +379,9 @@ static bool note_other_networks(const struct container_guard *g, const struct lo
         if (!are_apart(g, x, y))
             continue;
         problems_note(p,
-                      "container %.*s is a service that all members may call, and so may the "
-                      "containers of other networks that are not internal, although %.*s, for "
-                      "example, shares none with it; restrict it with an AuthorizationPolicy",
+                      "container %.*s is a service that all members may call, and so may "
+                      "containers that the runtime keeps apart from it, such as %.*s, unless "
+                      "their network is internal; restrict it with an AuthorizationPolicy",
                       STR_ARG(x->name), STR_ARG(y->name));
         return true;
     }

@@ -60,6 +60,8 @@ static int parse_container(const struct node *n, struct container *c, struct err
     c->name = node_text(n, "name");
     c->unready = node_text(n, "unready");
     c->refusal = node_text(n, "refusal");
+    c->is_internal = node_is_true(n, "internal");
+    c->has_no_icc = node_is_true(n, "noIcc");
     c->labels = labels && labels->kind == NODE_MAP ? labels : NULL;
     c->host_port = str_uint(node_text(n, "hostPort"), 1, UINT16_MAX, &port) ? (uint16_t)port : 0;
     if (!identity_label_ok(c->id))
@@ -162,6 +164,8 @@ void container_write(const struct container *c, struct json_writer *w)
     json_str(w, "name", c->name);
     json_str_if(w, "unready", c->unready);
     json_str_if(w, "refusal", c->refusal);
+    json_flag(w, "internal", c->is_internal);
+    json_flag(w, "noIcc", c->has_no_icc);
     json_array(w, "addresses");
     for (size_t i = 0; i < c->address_count; i++)
         json_cstr(w, NULL, addr_format_ip(&c->addresses[i], text));
