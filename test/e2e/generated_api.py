@@ -48,6 +48,7 @@ class Model:
         self.failing = [(f"{ns}/orders", "payments/ledger") for ns in ("edge", "shop", "payments")]
         self.failing += chance.sample(sorted(p for p in pairs if p[1] != "payments/ledger"), 7)
         self.ended = ("shop/web", "search/index")
+        self.answers = {}  # by path; whoever changes the model clears them
         self.began, self.ended_at = self.now - 720, (self.now - 11340, self.now - 10800)
         self.revision = {"revision": 41, "time": stamp(self.began - 20), "summary": "DestinationRule payments/ledger"}
         self.rows = []
@@ -177,7 +178,8 @@ def generated_api(path, more_namespaces=0):
     """Serves the model at a Unix socket. A namespace has 20 services."""
 
     class Server(socketserver.ThreadingUnixStreamServer):
-        request_queue_size, daemon_threads, model, answers = 64, True, Model(more_namespaces), {}
+        request_queue_size, daemon_threads, model = 64, True, Model(more_namespaces)
+        answers = model.answers
 
     with Server(str(path), Handler) as server:
         threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()

@@ -6,7 +6,7 @@ import re
 import pytest
 from browser import Browser, Console
 from generated_api import generated_api, party
-from mesh import Mesh
+from mesh import Mesh, wait_until
 from npm import browser_modules  # noqa: F401
 from test_console import LONG, inspect
 
@@ -62,6 +62,21 @@ def test_all_ten_failing_edges_are_in_view_on_the_map_and_in_a_list(tab):
         assert " → ".join("{name}.{namespace}".format(**party(key)) for key in pair) in listed
     inspect(tab, "large map")
     assert in_view(tab, ".finding a[href='#/history/41']") == 1
+
+
+def test_a_finding_keeps_its_link_when_the_order_changes(tab):
+    tab.show("#/map")
+    tab.evaluate("document.querySelector('.finding .cause').focus()")
+    focused = "document.activeElement.getAttribute('href')"
+    first, before = "document.querySelector('.finding .cause').getAttribute('href')", tab.evaluate(focused)
+    tab.model.failing.insert(0, tab.model.failing.pop())
+    tab.model.answers.clear()
+    try:
+        wait_until("another finding is first", lambda: tab.evaluate(first) != before)
+        assert tab.evaluate(focused) == before
+    finally:
+        tab.model.failing.append(tab.model.failing.pop(0))
+        tab.model.answers.clear()
 
 
 def test_an_incident_that_is_over_opens_at_its_own_time(tab):

@@ -19,7 +19,9 @@ function addressOf({ service, host, active, since, until }) {
 export function findingRow(finding, withRemedy) {
   const { kind, severity, active, since, until, text, change, remedy } = finding;
   const address = addressOf(finding);
-  return h("li", { class: `finding ${active ? "active" : "ended"}` },
+  // With a key, the link that has the focus or is being clicked stays its own when the order changes.
+  const key = [kind, finding.service?.namespace, finding.service?.name, finding.host, since].join(" ");
+  return h("li", { class: `finding ${active ? "active" : "ended"}`, "data-key": key },
     active ? badge(severity === "error" ? "bad" : "warn", FINDING_WORDS[kind] ?? kind) : badge("plain", "ended", "history"),
     h("div", {},
       h(address ? "a" : "span", { href: address, class: "cause" }, text), " ",
@@ -30,6 +32,6 @@ export function findingRow(finding, withRemedy) {
 
 /** A problem of a host or server in the same form. @param {Problem} problem */
 export function problemRow({ where, host, text }) {
-  return h("li", { class: "finding active" }, badge("bad", host ? "host" : "server"),
+  return h("li", { class: "finding active", "data-key": `${where}: ${text}` }, badge("bad", host ? "host" : "server"),
     h("div", {}, h("a", { href: host ? to.host(host) : "#/problems", class: "cause" }, `${where}: ${text}`)));
 }
