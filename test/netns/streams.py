@@ -89,6 +89,7 @@ def await_end(s: socket.socket) -> None:
 def play(s: socket.socket, me: Side, other: Side, resume: threading.Event) -> tuple:
     with s:
         if me.order == "reset":
+            s.recv(1, socket.MSG_PEEK)  # or the reset could meet the other end's first write
             send(s, me, resume)
             deadline = time.monotonic() + PATIENCE
             while unacknowledged(s) and time.monotonic() < deadline:
