@@ -10,9 +10,11 @@
 
 #include "test/test.h"
 
+/* A slow machine must find the neighbour still unresolved, so its lookup does not time out. */
 #define NETWORK                                                                                    \
     "ip link set lo up && ip link add card up type veth peer name peer && ip link set peer up && " \
-    "ip address add 10.1.0.1/16 dev card && ip address add fd00::1/64 dev card nodad && "
+    "ip address add 10.1.0.1/16 dev card && ip address add fd00::1/64 dev card nodad && "          \
+    "for v in 4 6; do echo 600000 >/proc/sys/net/ipv$v/neigh/card/retrans_time_ms; done && "
 #define NFT(declarations, rules)                                                                   \
     "nft 'table inet t { " declarations " chain o { type filter hook output priority 0; " rules    \
     "; }; }'"
