@@ -158,9 +158,10 @@ def reported_changes(box, capture, firewall, said_by_join):
     return closed
 
 
-def excused(capture, targets):
+def excused(capture, firewall, targets):
     """With iptables, INPUT judges a published port, too."""
-    return {name for name, t in targets.items() if capture == "iptables" and t.kind == "port" and t.port in PUBLISHED}
+    is_closed = capture == "iptables" and firewall != "none"
+    return {name for name, t in targets.items() if is_closed and t.kind == "port" and t.port in PUBLISHED}
 
 
 def compare(when, callers, targets, expected, exempt=frozenset()):
@@ -282,7 +283,7 @@ def test_only_the_rules_of_the_mesh_change_who_reaches_what(capture, iptables, f
         box.settings(capture=capture).join()
         m.wait_synced()
         targets[BY_VIRTUAL] = Target(web.resolve("web")[0], 8080, "elsewhere", False)
-        exempt = excused(capture, targets)
+        exempt = excused(capture, firewall, targets)
         closed = reported_changes(box, capture, firewall, box.said_by_join)
         if capture == "iptables" and firewall in ("none", "ufw"):
             box.must("ufw allow 8083/tcp")
@@ -307,7 +308,7 @@ def test_only_the_rules_of_the_mesh_change_who_reaches_what(capture, iptables, f
         strict = {(c, name) for c, name in with_names(before) if survives_strict(c, name, targets[name])}
         compare("STRICT", callers, targets, strict - closed, exempt)
         assert exempt or box.container_problems() == {}
-        assert exempt or "port 8081" not in box.weft("doctor").stdout
+        assert capture == "iptables" or "port 8081" not in box.weft("doctor").stdout
 
         box.must("weft leave")
         m.clear()

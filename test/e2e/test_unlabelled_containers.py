@@ -233,7 +233,7 @@ def test_without_the_watcher_the_guard_follows_nat_and_status_says_so(m):
 
 
 @pytest.mark.parametrize("capture", ["nftables", "iptables"])
-def test_a_host_that_identifies_its_callers_calls_its_own_published_port(m, capture):
+def test_a_host_that_identifies_its_callers_and_its_other_networks_call_a_published_port(m, capture):
     m.clear()
     box = m.guest(f"own-{capture}")
     box.start_docker()
@@ -242,7 +242,9 @@ def test_a_host_that_identifies_its_callers_calls_its_own_published_port(m, capt
     box.settings(capture=capture).join()
     m.wait_synced()
     wait_until("the containers are known", lambda: not box.container_problems())
-    assert box.http(f"http://{box.ip4}:8092/").status == 200
+    box.must("docker network create other")
+    for caller in box, box.container("docker", f"other-{capture}", "--network other"):
+        assert caller.http(f"http://{box.ip4}:8092/").status == 200, caller.name
 
 
 def test_a_missing_watcher_is_noted_before_a_guarded_service_has_a_container(m):

@@ -159,6 +159,14 @@ static bool refuses_bridged(struct firewall_gate *g, const struct gate_call *c)
     return false;
 }
 
+/* Docker leaves calls from its own bridges to its proxy, which is a program of the host. */
+static bool is_forwarded(const struct firewall_gate *g, const struct gate_call *c)
+{
+    struct rule_packet p = firewall_packet_arriving(&c->from, &c->called);
+
+    return ruleset_judge(g->rules, RULESET_PREROUTING_NAT, &p, NULL, NULL) != RULESET_ADMITS;
+}
+
 /* The runtime's own rules close a port that is not published, so only DOCKER-USER and bans apply
  * to a labelled container. With nftables, the kernel judges a call to a published port. */
 static bool refuses_inbound(struct firewall_gate *g, const struct gate_call *c)
@@ -168,7 +176,7 @@ static bool refuses_inbound(struct firewall_gate *g, const struct gate_call *c)
 
     if (local_address_exists(&c->from))
         return false;
-    if (!port)
+    if (!port || (!port->is_labelled && g->uses_iptables && !is_forwarded(g, c)))
         return refuses_bridged(g, c);
     p = firewall_packet_to_port(&c->from, &c->called, port);
     if (!port->is_labelled)
