@@ -6,6 +6,8 @@
 #include "mesh/format/json.h"
 #include "mesh/schema/model.h"
 
+#define UNHEALTHY "the health check of the container fails"
+
 static bool contains(struct str text, const char *part)
 {
     size_t at;
@@ -102,7 +104,7 @@ static struct str why_unready(const struct node *n)
     if (!str_eq(node_text(n, "State"), STR("running")))
         return STR("the container is paused or restarting");
     if (contains(status, "(unhealthy)"))
-        return STR("the health check of the container fails");
+        return STR(UNHEALTHY);
     return contains(status, "starting)") ? STR(WITHDRAWN_STARTING) : STR_NONE;
 }
 
@@ -200,6 +202,31 @@ void container_api_read_ports(struct container *c, struct str answer, struct are
         qsort(c->bindings, c->binding_count, sizeof(*c->bindings), compare_bindings);
     }
     arena_done(&scratch);
+}
+
+void container_api_read_health(struct container_list *list, struct str answer)
+{
+    struct err ignored; /* Podman 3 does not know the request */
+    struct node *all;
+    struct arena a;
+
+    arena_init(&a);
+    if (read_body(answer, &a, &all, &ignored))
+        all = NULL;
+    for (const struct node *n = first_child(all); n; n = n->next) {
+        struct str id = str_sub(node_text(n, "Id"), 0, CONTAINER_ID_BYTES);
+        struct str status = node_text(n, "Status");
+
+        for (size_t i = 0; i < list->count; i++) {
+            struct container *c = &list->items[i];
+
+            if (str_eq(c->id, id) && str_eq(status, STR("unhealthy")))
+                c->unready = STR(UNHEALTHY);
+            else if (str_eq(c->id, id) && str_eq(status, STR("starting")))
+                c->unready = STR(WITHDRAWN_STARTING);
+        }
+    }
+    arena_done(&a);
 }
 
 static const struct node *network_of(const struct node *networks, const struct addr *at)

@@ -16,6 +16,10 @@ struct str container_api_judge_labels(const struct container *c, struct str answ
  * of `c`, unless it has none. Podman's list has only the first of adjacent ports. */
 void container_api_read_ports(struct container *c, struct str answer, struct arena *a);
 
+/* `answer` is the whole HTTP response to Podman's GET /libpod/containers/json. Only that list has
+ * the results of health checks. */
+void container_api_read_health(struct container_list *list, struct str answer);
+
 /* `answer` is the whole HTTP response to GET /networks. The agent calls a labelled container at its
  * first address, so this puts one first that other hosts may reach, or sets `is_internal`. */
 void container_api_choose_addresses(struct container_list *list, struct str answer);

@@ -35,6 +35,7 @@ struct runtime {
     const char *running;  /* exists while it runs; a connection would start it. Or NULL */
     const char *states;   /* a folder with an entry for each running container; or NULL */
     const char *used[2];  /* one exists once it has been used since the boot; or NULL */
+    const char *health;   /* the path of a list with health, if the usual one lacks it; or NULL */
     bool is_listed;       /* since this process started */
     bool shortens_ranges; /* its list has only the first of adjacent ports */
     int events;           /* -1: not connected */
@@ -194,8 +195,8 @@ static int complete_ports(const struct runtime *r, struct container_list *list, 
     return 0;
 }
 
-static int choose_addresses(const struct runtime *r, struct container_list *list,
-                            struct buf *answer, struct err *err)
+static int complete_labelled(const struct runtime *r, struct container_list *list,
+                             struct buf *answer, struct err *err)
 {
     bool has_labels = false;
 
@@ -206,6 +207,11 @@ static int choose_addresses(const struct runtime *r, struct container_list *list
     if (get(r, "/networks", answer, err))
         return -1;
     container_api_choose_addresses(list, buf_str(answer));
+    if (!r->health)
+        return 0;
+    if (get(r, r->health, answer, err))
+        return -1;
+    container_api_read_health(list, buf_str(answer));
     return 0;
 }
 
@@ -219,7 +225,7 @@ static int read_list(struct runtime *r, struct err *err)
     has_failed = get(r, "/containers/json", &answer, err) ||
                  container_api_parse_list(buf_str(&answer), &list, err) ||
                  judge_labels(r, &list, &answer, err) || complete_ports(r, &list, &answer, err) ||
-                 choose_addresses(r, &list, &answer, err);
+                 complete_labelled(r, &list, &answer, err);
     buf_done(&answer);
     container_list_done(has_failed ? &list : &r->list);
     if (has_failed)
@@ -435,6 +441,7 @@ int container_watch_run(const struct args *args)
                              .socket = "/run/podman/podman.sock",
                              .program = "/usr/bin/podman",
                              .used = {"/run/libpod", "/run/containers"},
+                             .health = "/v4.0.0/libpod/containers/json",
                              .shortens_ranges = true},
                         }};
     int rc = EXIT_DONE;

@@ -146,17 +146,20 @@ def test_other_hosts_call_a_container_in_the_network_that_is_not_internal(m, run
     box.must(f"{runtime} rm -f tier && {runtime} network rm aback zfront")
 
 
-def test_status_has_the_health_that_the_runtime_finds(m):
+@pytest.mark.parametrize("runtime", RUNTIMES)
+def test_status_has_the_health_that_the_runtime_finds(m, runtime):
     def health():
         return [(s["health"]["state"], s["health"]["reason"]) for s in box.status()["services"] if s["name"] == "job"]
 
     box, check = m["box"], "--health-cmd 'test ! -f /www/bad' --health-interval 1s --health-retries 1"
-    box.launch("docker", "ailing", f"--label weft.service=job:8080 {check}")
+    box.launch(runtime, "ailing", f"--label weft.service=job:8080 {check}")
     wait_until("it is healthy", lambda: health() == [("healthy", "")])
-    box.must("docker exec ailing sh -c 'echo >/www/bad'")
+    box.must(f"{runtime} exec ailing sh -c 'echo >/www/bad'")
     wait_until("it is unhealthy", lambda: health() == [("unhealthy", "the health check of the container fails")])
     assert "service-unhealthy" in box.status()["problemCodes"]
-    box.must("docker rm -f ailing")
+    wait_answers(m, "http://job:8080/", 503)
+    box.must(f"{runtime} rm -f ailing")
+    wait_until("it is gone", lambda: not health())
 
 
 @LONG

@@ -45,6 +45,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     container_api_read_ports(&(struct container){0}, text, &ports);
     arena_done(&ports);
     container_api_choose_addresses(&(struct container_list){.items = &labelled, .count = 1}, text);
+    container_api_read_health(&(struct container_list){.items = &labelled, .count = 1}, text);
     (void)container_api_take_event(text, &list);
     container_list_done(&list);
     return 0;
