@@ -153,6 +153,9 @@ def test_a_host_that_has_called_as_itself_keeps_that_identity(m):
     assert account(shop) == before and shop.status()["callsAs"].endswith(before)
     assert [n for n in shop.status()["notes"] if "default_caller = true" in n]
     assert "keep the host's identity" in shop.weft("agent", "reload").stderr
+    (shop.config / "services.d/late.ini").unlink()
+    assert "keep the host's identity" not in shop.weft("agent", "reload").stderr
+    assert "keep the host's identity" in shop.service("late", 8090).weft("agent", "reload").stderr
     assert (
         "keep the host's identity"
         not in shop.service("late", 8090, default_caller="true").weft("agent", "reload").stderr

@@ -205,12 +205,13 @@ void default_caller_choose(struct default_caller *d, const struct local_service 
         marked = name_of(chosen ? chosen : usual, &a);
     if (chosen && usual && str_eq(marked, name_of(usual, &a)))
         marked = STR_NONE;
+    if (chosen || !str_eq(marked, d->marked))
+        problem_clear_on(STR(NOTE), NULL);
     if (!chosen && usual && !str_eq(marked, d->marked))
         report_not_taken(marked);
     replace(&d->marked, marked);
     d->is_host = !chosen;
     if (chosen) {
-        problem_clear_on(STR(NOTE), NULL);
         has_changed = d->is_host_used || !str_eq(d->service, name_of(chosen, &a));
         replace(&d->service, name_of(chosen, &a));
         d->is_host_used = false;
