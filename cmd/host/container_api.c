@@ -6,7 +6,8 @@
 #include "mesh/format/json.h"
 #include "mesh/schema/model.h"
 
-#define UNHEALTHY "the health check of the container fails"
+#define WITHOUT_PROCESS "created configured initialized stopped exited removing dead"
+#define UNHEALTHY       "the health check of the container fails"
 
 static bool contains(struct str text, const char *part)
 {
@@ -102,7 +103,7 @@ static struct str why_unready(const struct node *n)
     struct str status = node_text(n, "Status");
 
     if (!str_eq(node_text(n, "State"), STR("running")))
-        return STR("the container is paused or restarting");
+        return STR("the container is paused, stopping or restarting");
     if (contains(status, "(unhealthy)"))
         return STR(UNHEALTHY);
     return contains(status, "starting)") ? STR(WITHDRAWN_STARTING) : STR_NONE;
@@ -149,8 +150,11 @@ static int parse_answer(struct str answer, struct container_list *l, struct err 
         return err_set(err, ERR_IO, "the answer is not a list");
     l->items = ARENA_ARRAY(&l->arena, root->count + 1, struct container);
     for (const struct node *n = root->first; n; n = n->next) {
-        struct container *c = &l->items[l->count++];
+        struct container *c = &l->items[l->count];
 
+        if (str_has_word(STR(WITHOUT_PROCESS), node_text(n, "State")))
+            continue;
+        l->count++;
         c->id = str_sub(node_text(n, "Id"), 0, CONTAINER_ID_BYTES);
         c->name = read_name(n);
         c->image = node_text(n, "ImageID");

@@ -3,7 +3,8 @@
 
 #include "cmd/agent/host/container_list.h"
 
-/* `answer` is the whole HTTP response to GET /containers/json. The list is sorted by id. */
+/* `answer` is the whole HTTP response to GET /containers/json. The list is sorted by id, and
+ * lacks the containers that have not started or have ended. */
 int container_api_parse_list(struct str answer, struct container_list *out,
                              struct err *err) MUST_USE;
 

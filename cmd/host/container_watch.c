@@ -126,11 +126,9 @@ static int get(const struct runtime *r, const char *path, struct buf *answer, st
 /* The labels and the image of a container never change. */
 static bool was_accepted(const struct runtime *r, const struct container *c)
 {
-    for (size_t i = 0; i < r->list.count; i++) {
-        if (str_eq(r->list.items[i].id, c->id))
-            return r->list.items[i].refusal.n == 0;
-    }
-    return false;
+    const struct container *old = container_list_find(&r->list, c->id);
+
+    return old && old->refusal.n == 0;
 }
 
 static int judge_labels(const struct runtime *r, struct container_list *list, struct buf *answer,
@@ -215,6 +213,26 @@ static int complete_labelled(const struct runtime *r, struct container_list *lis
     return 0;
 }
 
+/* Podman's usual list lacks a container that is stopping or paused. The other list takes long on a
+ * host with many that have ended. */
+static int read_running(const struct runtime *r, struct container_list *list, struct buf *answer,
+                        struct err *err)
+{
+    bool has_all = true;
+
+    if (get(r, "/containers/json", answer, err) ||
+        container_api_parse_list(buf_str(answer), list, err))
+        return -1;
+    for (size_t i = 0; i < r->list.count && has_all; i++)
+        has_all = container_list_find(list, r->list.items[i].id) != NULL;
+    if (has_all)
+        return 0;
+    container_list_done(list);
+    if (get(r, "/containers/json?all=1", answer, err))
+        return -1;
+    return container_api_parse_list(buf_str(answer), list, err);
+}
+
 static int read_list(struct runtime *r, struct err *err)
 {
     struct container_list list = {0};
@@ -222,9 +240,8 @@ static int read_list(struct runtime *r, struct err *err)
     bool has_failed;
 
     buf_init(&answer, ANSWER_BYTES);
-    has_failed = get(r, "/containers/json", &answer, err) ||
-                 container_api_parse_list(buf_str(&answer), &list, err) ||
-                 judge_labels(r, &list, &answer, err) || complete_ports(r, &list, &answer, err) ||
+    has_failed = read_running(r, &list, &answer, err) || judge_labels(r, &list, &answer, err) ||
+                 complete_ports(r, &list, &answer, err) ||
                  complete_labelled(r, &list, &answer, err);
     buf_done(&answer);
     container_list_done(has_failed ? &list : &r->list);

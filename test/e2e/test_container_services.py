@@ -162,6 +162,22 @@ def test_status_has_the_health_that_the_runtime_finds(m, runtime):
     wait_until("it is gone", lambda: not health())
 
 
+@pytest.mark.parametrize("runtime", RUNTIMES)
+def test_a_container_keeps_its_identity_and_guard_while_it_stops(m, runtime):
+    box = m["box"]
+    c = box.container(runtime, f"slow-{runtime}", "--label weft.service=orders:8080")
+    wait_answers(m, "http://orders:8080/", c.name)
+    box.must(f"systemd-run {runtime} stop -t 20 {c.name}")  # it ignores SIGTERM
+    if runtime == "podman":
+        wait_until("it is stopping", lambda: "topping" in box.must(f"podman inspect -f {{{{.State.Status}}}} {c.name}"))
+    box.launch(runtime, "later", "--label weft.service=job:8080")
+    wait_answers(m, "http://job:8080/", "later")
+    assert identity(c.http("http://web:8080/").body) == "orders"
+    assert box.http(f"http://{c.ip4}:8080/", timeout=1).status == 0
+    box.must(f"{runtime} kill later {c.name}; {runtime} rm -f later {c.name}")
+    wait_until("both are gone", lambda: not {"orders", "job"} & {s["name"] for s in box.status()["services"]})
+
+
 @LONG
 def test_a_network_with_its_own_routes_keeps_them_for_names_and_calls_its_host(m):
     box, gateway = m["box"], m["stranger"]

@@ -130,7 +130,7 @@ static void add_copy(struct container_list *l, const struct container *from)
     buf_done(&text);
 }
 
-static const struct container *find_id(const struct container_list *l, struct str id)
+const struct container *container_list_find(const struct container_list *l, struct str id)
 {
     for (size_t i = 0; i < l->count; i++) {
         if (str_eq(l->items[i].id, id))
@@ -142,9 +142,9 @@ static const struct container *find_id(const struct container_list *l, struct st
 void container_list_keep_unlisted(struct container_list *l, const struct container_list *former)
 {
     for (const struct node *n = l->unlisted; n; n = n->next) {
-        const struct container *known = find_id(former, n->text);
+        const struct container *known = container_list_find(former, n->text);
 
-        if (known && !find_id(l, n->text))
+        if (known && !container_list_find(l, n->text))
             add_copy(l, known);
     }
 }

@@ -65,6 +65,7 @@ struct container_service {
 int container_list_parse(struct str line, struct container_list *out, struct err *err) MUST_USE;
 /* Copies the containers of `former` that a parsed list names as unlisted. */
 void container_list_keep_unlisted(struct container_list *l, const struct container_list *former);
+const struct container *container_list_find(const struct container_list *l, struct str id);
 void container_list_done(struct container_list *l);
 /* Appends a binding to a container that has room for it, unless the ports are not valid. */
 void container_add_binding(struct container *c, struct str port, struct str host_port,
