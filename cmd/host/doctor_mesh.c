@@ -18,10 +18,13 @@
 #include "mesh/os/file.h"
 #include "mesh/os/port_holder.h"
 #include "mesh/os/problems.h"
+#include "mesh/os/spawn.h"
 #include "mesh/schema/container_port.h"
 #include "pki/creds.h"
 #include "proxy/rpc/fetch.h"
 #include "proxy/wire/tls.h"
+
+#define SYSTEMCTL_MS 5000
 
 #define RULES_BYTES  (16u << 20)
 #define SERVER_MS    5000
@@ -383,6 +386,23 @@ static void check_boot(struct doctor *d)
     doctor_remedy(d, "systemctl enable weft-agent");
 }
 
+static void check_boot_guard(struct doctor *d)
+{
+    const char *const argv[] = {"systemctl", "--quiet", "is-failed", "weft-guard-boot", NULL};
+    struct spawn systemctl = spawn_command(argv);
+    struct err ignored; /* there may be no systemd */
+    int status;
+
+    systemctl.in = systemctl.errors = SPAWN_NULL;
+    if (!d->is_member || !file_exists("/run/systemd/system") ||
+        spawn_run(&systemctl, SYSTEMCTL_MS, NULL, NULL, &status, &ignored) || status != 0)
+        return;
+    doctor_report(d, DOCTOR_ERROR, "agent-boot",
+                  "weft-guard-boot has failed, so guarded ports are open at a boot until the agent "
+                  "starts");
+    doctor_remedy(d, "correct what journalctl -u weft-guard-boot shows, and restart that unit");
+}
+
 /* An agent starts without a user or unit that is missing, but with no other error. */
 static void check_service_files(struct doctor *d)
 {
@@ -416,6 +436,7 @@ static void check_session(struct doctor *d)
 void doctor_agent(struct doctor *d)
 {
     check_boot(d);
+    check_boot_guard(d);
     if (d->running) {
         doctor_report(d, DOCTOR_FINE, "agent", "weft %.*s runs",
                       STR_ARG(node_text(d->running, "version")));

@@ -12,12 +12,13 @@ A container runs busybox's httpd at port 8080, which answers with its name. `run
 
 import os
 import pathlib
+import re
 import shlex
 import shutil
 
 import debian
 import machine
-from mesh import NAMESERVER, NETNS_ETC, PATIENCE, Failed, Host, Mesh, binary, ip, wait_until
+from mesh import NAMESERVER, NETNS_ETC, PATIENCE, ROOT, Failed, Host, Mesh, binary, ip, wait_until
 
 PACKAGES = """docker.io podman netavark aardvark-dns crun busybox-static iptables ufw firewalld systemd-resolved
 curl""".split()
@@ -27,13 +28,6 @@ cp /bin/busybox bin/; for p in sh httpd wget sleep timeout hostname test; do ln 
 printf '#!/bin/sh\nhostname >/www/index.html; exec httpd -f -p 8080 -h /www\n' >bin/serve; chmod +x bin/serve
 echo 'hosts: files dns' >etc/nsswitch.conf
 tar -cf /srv/image.tar ."""
-
-LEGACY_DROP_IN = """[Service]
-User=root
-CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_BIND_SERVICE CAP_NET_RAW CAP_DAC_OVERRIDE
-AmbientCapabilities=
-ReadWritePaths=/run/xtables.lock
-"""
 
 
 def files(name="runtimes", *more):
@@ -77,10 +71,13 @@ class Guest(machine.Machine):
     def use_legacy_iptables(self):
         for name in ("iptables", "ip6tables"):
             self.must("update-alternatives", "--set", name, f"/usr/sbin/{name}-legacy")
-        for unit in ("weft-agent", "weft-guard"):
+        manual = (ROOT / "docs/capture.md").read_text()
+        lock, drop_in = re.search(r"Legacy iptables needs the line `(.*?)`.*?\n\n(.*?)\n\n", manual, re.S).groups()
+        self.path("/etc/tmpfiles.d/xtables.conf").write_text(lock)
+        for unit in ("weft-agent", "weft-guard", "weft-guard-boot"):
             self.path(f"/etc/systemd/system/{unit}.service.d").mkdir()
-            self.path(f"/etc/systemd/system/{unit}.service.d/legacy.conf").write_text(LEGACY_DROP_IN)
-        self.must("touch /run/xtables.lock && systemctl daemon-reload")
+            self.path(f"/etc/systemd/system/{unit}.service.d/legacy.conf").write_text(drop_in)
+        self.must("systemd-tmpfiles --create xtables.conf && systemctl daemon-reload")
 
     def start_docker(self):
         self.must(IMAGE)
