@@ -113,8 +113,14 @@ static void describe(const struct container_services *c, struct buf *out)
 static bool is_port_taken(const struct container_services *c, uint16_t port)
 {
     for (size_t i = 0; i < c->list.count; i++) {
-        if (c->list.items[i].host_port == port)
+        const struct container *x = &c->list.items[i];
+
+        if (x->host_port == port)
             return true;
+        for (size_t k = 0; k < x->binding_count; k++) {
+            if (x->bindings[k].host_port == port)
+                return true;
+        }
     }
     for (size_t i = 0; i < c->file_count; i++) {
         const struct local_service *s = &c->agent->local.services[i];
