@@ -102,8 +102,10 @@ static struct str why_unready(const struct node *n)
 {
     struct str status = node_text(n, "Status");
 
+    if (str_eq(node_text(n, "State"), STR("stopping")))
+        return STR(WITHDRAWN_STOPPING);
     if (!str_eq(node_text(n, "State"), STR("running")))
-        return STR("the container is paused, stopping or restarting");
+        return STR("the container is paused or restarting");
     if (contains(status, "(unhealthy)"))
         return STR(UNHEALTHY);
     return contains(status, "starting)") ? STR(WITHDRAWN_STARTING) : STR_NONE;
@@ -224,9 +226,11 @@ void container_api_read_health(struct container_list *list, struct str answer)
         for (size_t i = 0; i < list->count; i++) {
             struct container *c = &list->items[i];
 
-            if (str_eq(c->id, id) && str_eq(status, STR("unhealthy")))
+            if (!str_eq(c->id, id) || c->unready.n > 0)
+                continue;
+            if (str_eq(status, STR("unhealthy")))
                 c->unready = STR(UNHEALTHY);
-            else if (str_eq(c->id, id) && str_eq(status, STR("starting")))
+            else if (str_eq(status, STR("starting")))
                 c->unready = STR(WITHDRAWN_STARTING);
         }
     }

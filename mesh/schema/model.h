@@ -265,6 +265,7 @@ struct caller model_caller(const struct local_service *services, size_t count, s
 
 #define WITHDRAWN_DRAINED   "in maintenance"
 #define WITHDRAWN_STARTING "the container is starting"
+#define WITHDRAWN_STOPPING "the container is stopping"
 #define WITHDRAWN_UNCHECKED "not checked yet"
 #define WITHDRAWN_UNHEALTHY "unhealthy" /* or the failure of the check, in words */
 /* Is it withdrawn only because its health check fails? It may still be able to serve. */

@@ -524,7 +524,7 @@ void health_problems(const struct health *h, struct problems *p)
         const struct verdict v = verdict_of(w);
         struct buf since;
 
-        if (is_drained(w))
+        if (is_drained(w) || str_eq(str_from(v.reason), STR(WITHDRAWN_STOPPING)))
             continue;
         buf_init(&since, 64);
         time_format(&since, v.since_ms, false);
