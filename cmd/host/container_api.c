@@ -286,10 +286,8 @@ void container_api_choose_addresses(struct container_list *list, struct str answ
     arena_init(&a);
     if (read_body(answer, &a, &networks, &ignored))
         networks = NULL;
-    for (size_t i = 0; i < list->count; i++) {
-        if (list->items[i].labels)
-            choose_address(&list->items[i], networks);
-    }
+    for (size_t i = 0; i < list->count; i++)
+        choose_address(&list->items[i], networks);
     arena_done(&a);
 }
 

@@ -193,19 +193,17 @@ static int complete_ports(const struct runtime *r, struct container_list *list, 
     return 0;
 }
 
-static int complete_labelled(const struct runtime *r, struct container_list *list,
-                             struct buf *answer, struct err *err)
+static int complete_networks_and_health(const struct runtime *r, struct container_list *list,
+                                        struct buf *answer, struct err *err)
 {
     bool has_labels = false;
 
     for (size_t i = 0; i < list->count; i++)
         has_labels |= list->items[i].labels != NULL;
-    if (!has_labels)
-        return 0;
     if (get(r, "/networks", answer, err))
         return -1;
     container_api_choose_addresses(list, buf_str(answer));
-    if (!r->health)
+    if (!r->health || !has_labels)
         return 0;
     if (get(r, r->health, answer, err))
         return -1;
@@ -242,7 +240,7 @@ static int read_list(struct runtime *r, struct err *err)
     buf_init(&answer, ANSWER_BYTES);
     has_failed = read_running(r, &list, &answer, err) || judge_labels(r, &list, &answer, err) ||
                  complete_ports(r, &list, &answer, err) ||
-                 complete_labelled(r, &list, &answer, err);
+                 complete_networks_and_health(r, &list, &answer, err);
     buf_done(&answer);
     container_list_done(has_failed ? &list : &r->list);
     if (has_failed)

@@ -139,11 +139,13 @@ def test_other_hosts_call_a_container_in_the_network_that_is_not_internal(m, run
     box, url = m["box"], "http://orders:8080/"
     box.must(f"{runtime} network create --internal aback && {runtime} network create zfront")
     box.launch(runtime, "tier", "--network aback --label weft.service=orders:8080")
-    wait_until("it is reported", lambda: "all its networks are internal" in str(box.container_problems()))
+    wait_until("it is reported", lambda: has_note(box, "other hosts cannot call container tier"))
     box.must(f"{runtime} network connect zfront tier")
     wait_answers(m, url, "tier")
-    wait_until("the problem ends", lambda: not box.container_problems())
-    box.must(f"{runtime} rm -f tier && {runtime} network rm aback zfront")
+    assert not has_note(box, "all its networks are internal") and not box.container_problems()
+    box.launch(runtime, "worker", "--network aback --stop-signal KILL")
+    wait_until("it is noted", lambda: has_note(box, "container worker cannot call its guarded neighbour tier"))
+    box.must(f"{runtime} rm -f tier worker && {runtime} network rm aback zfront")
 
 
 @pytest.mark.parametrize("runtime", RUNTIMES)
@@ -174,8 +176,47 @@ def test_a_container_keeps_its_identity_and_guard_while_it_stops(m, runtime):
     wait_answers(m, "http://job:8080/", "later")
     assert identity(c.http("http://web:8080/").body) == "orders"
     assert box.http(f"http://{c.ip4}:8080/", timeout=1).status == 0
+    assert "service-unhealthy" not in box.status()["problemCodes"]
     box.must(f"{runtime} kill later {c.name}; {runtime} rm -f later {c.name}")
     wait_until("both are gone", lambda: not {"orders", "job"} & {s["name"] for s in box.status()["services"]})
+
+
+@LONG
+def test_a_labelled_container_does_not_get_a_port_that_another_publishes(m):
+    box, flags = m["box"], "--label weft.service=orders:8080"
+    box.launch("docker", "named", flags)
+    wait_answers(m, "http://orders:8080/", "named")
+    port = host_port(box, "orders")
+    box.must("docker rm -f named")
+    wait_until(
+        "it is free",
+        lambda: box.run(f"docker run -d --name holder -p {port}:8080 box serve || ! docker rm holder").returncode == 0,
+    )
+    box.launch("docker", "named", flags)
+    wait_until("it has another", lambda: host_port(box, "orders") != port)
+    wait_answers(m, "http://orders:8080/", "named")
+    box.must("docker rm -f named holder")
+
+
+@LONG
+def test_the_drop_in_for_legacy_iptables_suffices_and_doctor_finds_a_failed_boot_guard():
+    with Site() as site:
+        site.server()
+        site.host("web").join()
+        site.apply(STRICT)
+        box = site.guest("box")
+        box.use_legacy_iptables()
+        box.start_docker()
+        box.settings(capture="iptables", container_services="orders").service("plain", 8121).join()
+        box.launch("docker", "first", "--stop-signal KILL --label weft.service=orders:8080")
+        wait_answers(site, "http://orders:8080/", "first")
+        box.reboot()
+        box.wait_booted()
+        assert box.must("systemctl is-active weft-guard-boot") == "active\n"
+        assert "weft-guard-boot" not in box.weft("doctor").stdout
+        box.must("rm -r /etc/systemd/system/weft-guard-boot.service.d && systemctl daemon-reload")
+        box.run("systemctl restart weft-guard-boot")
+        assert "weft-guard-boot has failed" in box.weft("doctor").stdout
 
 
 @LONG

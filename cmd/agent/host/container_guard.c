@@ -307,11 +307,10 @@ static void check_networks(const struct container_guard *g, const struct local_s
     char text[ADDR_TEXT_MAX];
 
     if (is_labelled && x->is_internal) {
-        problems_add(p, "container-port-closed",
-                     "other hosts cannot call container %.*s, because all its networks are "
-                     "internal: attach it also to one that is not, or remove its label",
-                     STR_ARG(x->name));
-        return;
+        problems_note(p,
+                      "other hosts cannot call container %.*s, because all its networks are "
+                      "internal: if they must, attach it also to one that is not",
+                      STR_ARG(x->name));
     }
     if (is_guarded && x->address_count == CONTAINER_ADDRESSES_MAX)
         problems_add(p, "application-exposed",
@@ -348,19 +347,24 @@ static bool note_unlisted(const struct container_guard *g, const struct local_se
     return true;
 }
 
+/* It looks at the addresses of `x` from number `first` on. */
+static bool share_network(const struct container_guard *g, const struct container *x, size_t first,
+                          const struct container *y)
+{
+    for (size_t k = 0; k < y->address_count; k++) {
+        for (size_t i = first; i < x->address_count; i++) {
+            if (containers_share_network(g->networks, &x->addresses[i], &y->addresses[k]))
+                return true;
+        }
+    }
+    return false;
+}
+
 static bool are_apart(const struct container_guard *g, const struct container *x,
                       const struct container *y)
 {
-    bool is_captured = false;
-
-    for (size_t k = 0; k < y->address_count; k++) {
-        is_captured |= containers_has_network(g->networks, &y->addresses[k]);
-        for (size_t i = x->has_no_icc && x != y; i < x->address_count; i++) {
-            if (containers_share_network(g->networks, &x->addresses[i], &y->addresses[k]))
-                return false;
-        }
-    }
-    return is_captured;
+    return y != x && !y->is_internal && share_network(g, y, 0, y) &&
+           !share_network(g, x, x->has_no_icc ? 1 : 0, y);
 }
 
 /* A label offers the container to the whole mesh, which includes the other networks of its host. */
@@ -388,9 +392,31 @@ static bool note_other_networks(const struct container_guard *g, const struct lo
     return false;
 }
 
+/* The guard refuses its direct calls, and its networks do not lead to the agent. */
+static bool note_internal_neighbour(const struct container_guard *g, const struct local_service *s,
+                                    struct problems *p)
+{
+    const struct container *x = s->port ? find_place(g, s).container : NULL;
+    const struct container_list *all = x ? container_services_list(g->labelled) : NULL;
+
+    if (!x || inbound_access_of(g->agent, s) != CAPTURE_CLOSED)
+        return false;
+    for (const struct container *y = all->items; y < all->items + all->count; y++) {
+        if (y == x || !y->is_internal || !share_network(g, x, 0, y))
+            continue;
+        problems_note(p,
+                      "container %.*s cannot call its guarded neighbour %.*s, because all its "
+                      "networks are internal: if it must, attach it also to one that is not, and "
+                      "call the service by name",
+                      STR_ARG(y->name), STR_ARG(x->name));
+        return true;
+    }
+    return false;
+}
+
 void container_guard_problems(struct container_guard *g, struct problems *p)
 {
-    bool is_noted = false, is_unlisted = false;
+    bool is_noted = false, is_unlisted = false, is_cut_off = false;
 
     if (!g || !g->agent->capture)
         return;
@@ -407,6 +433,7 @@ void container_guard_problems(struct container_guard *g, struct problems *p)
     for (size_t i = 0; i < g->agent->local.service_count; i++) {
         check_networks(g, &g->agent->local.services[i], p);
         is_unlisted = is_unlisted || note_unlisted(g, &g->agent->local.services[i], p);
+        is_cut_off = is_cut_off || note_internal_neighbour(g, &g->agent->local.services[i], p);
         is_noted = is_noted || note_other_networks(g, &g->agent->local.services[i], p);
     }
 }

@@ -3,7 +3,7 @@
  * The object has "errors", a list of sentences, and "containers". Each container has "id", "name",
  * "addresses", "labels" (those that begin with "weft."), "published" (its TCP ports, each with
  * "port", "hostPort" and the host's address "at"), "unready" if its runtime finds fault with it,
- * and "refusal" if its labels must not be used. One with labels has "internal" if all its networks
+ * and "refusal" if its labels must not be used. It has "internal" if all its networks
  * are, and "noIcc" if the containers of its first network may not call each other. "unlisted" has
  * the ids of containers that run while their runtime is down, if there are any. The agent adds
  * "hostPort" when it saves a list.
