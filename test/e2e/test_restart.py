@@ -90,9 +90,9 @@ s = socket.create_connection((sys.argv[1], 9000), timeout=30)
 for line in sys.stdin.buffer:
     try:
         s.sendall(line)
-        print("heard", s.recv(100).decode().strip() or "the end", flush=True)
+        sys.stdout.write(f"heard {s.recv(100).decode().strip() or 'the end'}\n")
     except OSError as e:
-        print("heard", repr(e), flush=True)
+        sys.stdout.write(f"heard {e!r}\n")
 """
 
 
