@@ -193,6 +193,7 @@ def edges(m, query=""):
 
 def test_traffic_counts_each_call_once(clean):
     m, client, outsider = clean, clean["client"], clean["outsider"]
+    wait_until("a round after the last join", lambda: m.api("GET", "/v1/traffic")[1]["silent"] == [])
     hour = {key: e["hour"] for key, e in edges(m).items()}
     assert hour["client", "web", "v1"]["requests"] > 0  # from before the first question
 
