@@ -262,13 +262,15 @@ static bool has_address(const struct workload *w)
 
 static void add_direct(struct reach *r, struct workload *w)
 {
+    bool is_foreign = r->network.n && w->network.n && !str_eq(w->network, r->network);
     struct workload *copy = w;
 
     if (!has_address(w))
         return; /* only a gateway would lead there */
-    if (r->scale > 1) {
+    if (r->scale > 1 || is_foreign) {
         copy = ARENA_NEW(r->arena, struct workload);
         *copy = *w;
+        copy->is_foreign = is_foreign;
         copy->weight = scaled(w->weight, r->scale);
     }
     r->out[r->count++] = copy;

@@ -251,6 +251,7 @@ static struct workload *read_workload(struct sync_reading *r, struct str service
                            .network = retain_text(r, n, "network"),
                            .is_gateway = node_is_true(n, "gateway"),
                            .is_relayed = node_is_true(n, "relayed"),
+                           .is_foreign = node_is_true(n, "foreign"),
                            .is_last_resort = node_is_true(n, "lastResort"),
                            .digest = hash_short(r->from->hash)};
     read_labels(r, node_get(n, STR("labels")), &w->labels);

@@ -132,6 +132,7 @@ static void write_workload(const struct workload *w, struct json_writer *json)
     write_member(json, "network", w->network);
     write_flag(json, "gateway", w->is_gateway);
     write_flag(json, "relayed", w->is_relayed);
+    write_flag(json, "foreign", w->is_foreign);
     write_flag(json, "lastResort", w->is_last_resort);
     write_member(json, "withdrawn", w->withdrawn);
     json_end(json);

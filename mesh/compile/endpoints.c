@@ -198,7 +198,7 @@ static bool is_selected(const struct endpoint_rule *r, const struct workload *w,
 {
     const struct labels wanted = {r->subset, r->subset_count};
 
-    if (r->is_passed && (w->is_gateway || !w->is_mesh || (port && port->is_plain)))
+    if (r->is_passed && (w->is_gateway || w->is_foreign || !w->is_mesh || (port && port->is_plain)))
         return false;
     return str_eq(w->service, r->service) && !(port && port->is_anothers) &&
            labels_match(&w->labels, &wanted);

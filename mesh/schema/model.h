@@ -91,6 +91,7 @@ struct workload {
     struct str network;         /* empty: everybody's */
     bool is_gateway;            /* `address` is that of a gateway of `network`, which stands for workloads behind it */
     bool is_relayed;            /* or of one of the caller's own network, which passes on to `network` */
+    bool is_foreign;            /* dialled directly, although `network` is not the caller's */
     struct str socket;          /* "/path" or "@name" of a unix socket on the caller's host; `address` stands for it */
     bool uses_first_address;    /* of those that nameservers say, not all of them */
     struct service_port *ports; /* by name: target_port is where it listens; number 0 */

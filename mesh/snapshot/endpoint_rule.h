@@ -51,8 +51,8 @@ struct endpoint_rule {
     struct label *subset; /* only workloads that have these */
     size_t subset_count;
     struct str host_id; /* this host */
-    /* The cluster forwards mutual TLS from another network, so gateways and plaintext endpoints are
-     * excluded. */
+    /* The cluster forwards mutual TLS from another network, so plaintext endpoints and those of
+     * other networks are excluded. */
     bool is_passed;
     uint32_t min_health_percent; /* below this share of passing checks, failing ones are used too */
     struct locality_rule locality;

@@ -1,6 +1,7 @@
 """Two sites without a route to each other: each host reaches its own site, and the gateways of the other one."""
 
 import itertools
+import json
 import re
 
 import pytest
@@ -319,6 +320,25 @@ def test_a_site_joins_that_reaches_the_server_through_a_gateway_alone():
             mesh[name].join()
         assert mesh.wait_service(mesh["desk"], "http://bank:8080/").json()["app"] == "bank"
         assert mesh.wait_service(mesh["bank"], "http://desk:8080/").json()["app"] == "desk"
+
+
+def test_a_gateway_does_not_lead_back_to_a_site_without_a_gateway():
+    with Mesh() as mesh:
+        mesh.server()
+        for name, site in (("near", "north"), ("far", "south")):
+            host = mesh.host(name).settings(network=site)
+            host.service("web", 8080, protocol="http").app("web", 8080, APP, NAME=name).join()
+        gate = mesh.host("gate").settings(network="south")
+        gate.service("eastwest", 0, kind="gateway", namespace="istio-system", label_istio="eastwestgateway").join()
+        shop = mesh.host("shop").settings(network="north").join()
+        mesh.apply(CROSS_NETWORK)
+        mesh.wait_synced()
+        mesh.wait_apps(shop, "http://web:8080/", "near", "far")
+        clusters = json.loads(gate.page("/clusters")[1])["clusters"]
+        (passed,) = (c for c in clusters if c["name"].startswith("outbound_.8080_._.web."))
+        assert [e["address"] for e in passed["endpoints"]] == [f"{mesh['far'].ip4}:8080"]
+        mesh["near"].apps["web"].stop()
+        assert {a.json()["app"] for a in shop.many("http://web:8080/", 40)} == {"far"}
 
 
 def enclose(host, site, address, is_routed=True):

@@ -58,6 +58,8 @@ TEST(a_server_name_leads_to_the_endpoints_of_a_port_and_subset)
     b = w.c.services[0];
     /* of another network: connections end up there by themselves */
     world_workload(&w, b, "198.51.100.1", "app=b,version=v2")->is_gateway = true;
+    /* of a network without a gateway, whose instances callers dial directly */
+    world_workload(&w, b, "198.51.100.2", "app=b,version=v2")->is_foreign = true;
     /* knows no mutual TLS */
     world_workload(&w, b, "192.0.2.3", "app=b,version=v2")->is_mesh = false;
     world_compile(&w);
