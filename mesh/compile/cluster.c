@@ -447,6 +447,7 @@ void compile_inbound_cluster(struct compiler *b, const struct inbound *in, struc
     c->protocol = app_protocol_of(in->protocol);
     c->http = compile_http_of(in->protocol);
     c->local = in->app;
+    c->has_resilient_defaults = b->c->has_resilient_defaults;
     c->keeps_destination = !in->listen.family && in->app.port == in->port &&
                            !addr_is_loopback(&in->app) &&
                            addr_same_ip(&in->app, model_local_address(b->self));

@@ -25,10 +25,13 @@ void unsent_tell(const struct exchange *x, enum outcome why, struct http_head *a
 bool unsent_resets(const struct exchange *x, enum outcome why)
 {
     const struct connection_info *client = &x->client->info;
+    const struct cluster *c = x->info.cluster;
 
-    return why == OUTCOME_CONNECT_FAILED && x->info.cluster && x->info.cluster->keeps_destination &&
-           !x->client->is_http2 && client->sni.n == 0 && client->remote.port != 0 &&
-           (client->is_mutual || !client->is_tls);
+    if (!c || !c->keeps_destination || x->client->is_http2 || client->sni.n > 0 ||
+        client->remote.port == 0 || (client->is_tls && !client->is_mutual))
+        return false;
+    return why == OUTCOME_CONNECT_FAILED ||
+           (why == OUTCOME_UPSTREAM_CLOSED && c->has_resilient_defaults);
 }
 
 bool unsent_is_reported(struct exchange *x)

@@ -16,7 +16,8 @@ struct http_head;
 
 void unsent_tell(const struct exchange *x, enum outcome why, struct http_head *answer);
 /* Is the request to be reset instead of answered? A caller that dialled an address of this host
- * would have lost its connection with the application, and a balancer then tries another host. */
+ * would have lost its connection with an application that has stopped or that closes without a
+ * response, and a balancer then tries another host. */
 bool unsent_resets(const struct exchange *x, enum outcome why);
 /* Does the response carry the header, and is there another endpoint to try? */
 bool unsent_is_reported(struct exchange *x);

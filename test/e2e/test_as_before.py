@@ -182,6 +182,13 @@ def test_a_kept_connection_ends_with_its_application(m):
             c.stop()
 
 
+def test_an_application_that_closes_without_a_response_does_so_for_callers_by_address(m):
+    for name in ("shop", "outsider"):
+        done = m[name].run("curl", "-s", f"http://{m['db'].ip4}:8080/close")
+        assert done.returncode in (52, 56) and not done.stdout, done  # no response, or a reset
+    assert m["shop"].http("http://web:8080/close").status == 503
+
+
 def test_a_host_that_does_not_answer_is_not_connected_to(m):
     rules = "table inet silent { chain c { type filter hook prerouting priority -500; tcp dport 9000 drop; }; }"
     must(m["db"], f"nft '{rules}'")
