@@ -132,6 +132,8 @@ static void print_element(const struct node *n, struct buf *out)
         buf_addc(out, '@');
         buf_add(out, address);
     }
+    if (node_text(n, "withdrawn").n)
+        buf_adds(out, " (not used)");
 }
 
 /* KEY=VALUE for each scalar below a map. */

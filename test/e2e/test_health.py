@@ -129,6 +129,7 @@ def test_a_drain_fails_no_request(mesh):
         for said, want in (
             (one.weft("drain", "web", "--deadline", "60s"), "web is drained"),
             (one.weft("status"), "weft undrain default/web"),
+            (mesh.control.weft("get", "endpoints"), f"@{one.ip4} (not used)"),
         ):
             assert said.returncode == 0 and want in said.stdout, said
         assert '"/delay/1"' in slow.text()  # the drain has waited for it
