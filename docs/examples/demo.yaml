@@ -30,7 +30,9 @@ spec:
   http:
   - match:
     - uri:
-        prefix: /shop
+        prefix: /shop/
+    - uri:
+        exact: /shop
     rewrite:
       uri: /
     route:

@@ -97,6 +97,8 @@ def test_both_mistakes_of_a_first_draft_are_reported(m):
 @pytest.mark.parametrize("version", ["--http1.1", "--http2"])
 def test_curl_reaches_both_prefixes(m, version):
     assert '"path": "/"' in ask(m, "/shop", version)
+    assert '"path": "/cart"' in ask(m, "/shop/cart", version)
+    assert not ask(m, "/shopping", version)
     assert ask(m, "/partner", version) == "hello CN=demo\n"  # nginx has seen our certificate
     assert not ask(m, "/", version)
 
