@@ -23,6 +23,7 @@ from mesh import NAMESERVER, PATIENCE, ROOT, Failed, Host, Mesh, Process, ask, w
 
 # Packages that `make deps` has fetched for machines and not installed here: a folder for each, with what it needs.
 FETCHED = pathlib.Path(os.environ.get("DEPS") or ROOT / "build/deps") / "packages"
+WAIT_FOR_LOCK = ("-o", "DPkg::Lock::Timeout=600")  # tests that run side by side share apt's lock
 
 # Where control groups are made: the hierarchies that systemd uses.
 CGROUPS = [
@@ -260,7 +261,7 @@ class Machine(Host):
         for name in names:
             (FETCHED / name / "partial").mkdir(parents=True, exist_ok=True)
             done = subprocess.run(
-                [*get, "-o", f"Dir::Cache::archives={FETCHED / name}", "--download-only", name],
+                [*get, "-o", f"Dir::Cache::archives={FETCHED / name}", *WAIT_FOR_LOCK, "--download-only", name],
                 capture_output=True,
                 text=True,
             )
