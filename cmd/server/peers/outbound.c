@@ -156,10 +156,12 @@ void outbound_tick(struct peer *x)
     struct channel *c = &x->channel;
     bool has_lost = !x->server.is_live || (x->was_writer && !x->server.is_writer);
 
-    if (c->silent_ticks == 0)
+    if (c->silent_ticks == 0 && !c->is_unheard)
         x->was_writer = x->server.is_writer;
     if (c->is_open && ++c->silent_ticks > (has_lost ? TICKS_NO_LEASE : TICKS_DEAD))
         on_broken(c, "it does not respond");
+    else if (c->is_open && has_lost && c->is_unheard)
+        on_broken(c, "it receives nothing from this server");
     else if (c->is_open && x->should_renew && list_is_empty(&x->sent))
         channel_close(c);
     else if (c->is_open)

@@ -67,7 +67,7 @@ struct peer {
     struct advertised advertised;
     bool should_renew;          /* the connection is older than a certificate of either end */
     char failure[ERR_TEXT_MAX]; /* why there is no connection; "" before the first attempt */
-    bool was_writer;            /* when it was last heard */
+    bool was_writer;            /* when the link last worked in both directions */
     unsigned unheard_ticks;     /* for which it has been live, and has had no link to this server */
     int64_t refusals;           /* answers "not the writer" on this connection */
     struct list_node sent;      /* calls that await its answer */
