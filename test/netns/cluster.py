@@ -51,6 +51,12 @@ class Cluster(Servers):
 
         return wait_until("etcd has a leader", lambda: next(filter(leads, self.working()), None), every=0.1)
 
+    def move_etcd_leader(self, server):
+        """Makes the member beside this server the leader."""
+        status = json.loads(etcdctl(server, "endpoint", "status", "-w", "json").stdout)[0]["Status"]
+        must(etcdctl(self.etcd_leader(), "move-leader", f"{status['header']['member_id']:x}"))
+        wait_until("it leads", lambda: self.etcd_leader() is server)
+
     def wait_well(self):
         def is_well():
             for s in self.working():

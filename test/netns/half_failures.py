@@ -129,7 +129,11 @@ WITH_OPERATORS_ETCD = [
     *(f"{role}: {what}" for role in ("etcd leader", "etcd follower") for what in OF_MEMBERS),
 ]
 # Here a failure hits a server and its member together.
-WITH_OWN_ETCD = [*(f"beside etcd's leader: {what}" for what in MTU), "writer: cloned", "writer: put back to a snapshot"]
+WITH_OWN_ETCD = [
+    *(f"{role} beside etcd's leader: {what}" for what in MTU for role in ("writer", "follower")),
+    "writer: cloned",
+    "writer: put back to a snapshot",
+]
 ALL = {*WITH_OPERATORS_ETCD, *WITH_OWN_ETCD}
 
 
@@ -155,13 +159,13 @@ def play(name, servers, clients, seconds=0):
     to acknowledge a change. Raises Failed if the rule is broken."""
     role, what = name.split(": ")
     wait_repaired(servers, clients)
-    if role == "beside etcd's leader":
-        victim = servers.etcd_leader()
-    elif role.startswith("etcd"):
+    if role.startswith("etcd"):
         leader = servers.etcd.leader()
         victim = leader if role == "etcd leader" else next(m for m in servers.etcd.members if m is not leader)
     else:
-        victim = servers.writer() if role == "writer" else servers.followers()[0]
+        victim = servers.writer() if role.startswith("writer") else servers.followers()[0]
+    if role.endswith("beside etcd's leader"):
+        servers.move_etcd_leader(victim)
     healthy = [s for s in servers if s is not victim]
 
     def check_hosts():

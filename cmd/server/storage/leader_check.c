@@ -13,7 +13,7 @@
 #define CALL_MS       1500
 #define REQUEST_BYTES (16u << 10)
 
-enum step { ASKING, WRITING, ASKING_AGAIN };
+enum step { ASKING, WRITING, ASKING_OTHER, WRITING_AT_OTHER, ASKING_AGAIN };
 
 struct leader_check {
     struct server_state *server;
@@ -24,9 +24,24 @@ struct leader_check {
     struct timer timer;
     struct member_call *call;
     enum step step;
+    struct buf endpoints; /* URL[,...] of all members */
+    unsigned turn;        /* counts the rounds that went through another member */
 };
 
 static void on_answer(void *arg, int status, struct str text);
+
+/* The other members take turns, since one may be down. Returns `own` if none is known. */
+static struct str other_endpoint(const struct leader_check *c, struct str own)
+{
+    struct str rest = buf_str(&c->endpoints), url, others[ETCD_ENDPOINTS_MAX];
+    size_t count = 0;
+
+    while (count < COUNT(others) && str_next(&rest, ',', &url)) {
+        if (!str_eq(url, own))
+            others[count++] = url;
+    }
+    return count > 0 ? others[c->turn % count] : own;
+}
 
 static void call_member(struct leader_check *c, enum step step)
 {
@@ -38,12 +53,14 @@ static void call_member(struct leader_check *c, enum step step)
     arena_init(&a);
     buf_init(&body, REQUEST_BYTES);
     settings = own_member_settings(c->own, &a);
-    if (step == WRITING) {
+    if (step == WRITING || step == WRITING_AT_OTHER) {
         r.method = "/etcdserverpb.KV/Txn";
         etcd_then_delete(&body, (struct etcd_span){.key = etcd_long_key(settings.prefix, &a)});
     }
     r.settings = &settings;
     r.endpoint = str_from(settings.endpoints);
+    if (step == ASKING_OTHER || step == WRITING_AT_OTHER)
+        r.endpoint = other_endpoint(c, r.endpoint);
     r.body = buf_str(&body);
     c->step = step;
     c->call = member_call_start(c->server->loop, &r, on_answer, c);
@@ -55,16 +72,23 @@ static void on_answer(void *arg, int status, struct str text)
 {
     struct leader_check *c = arg;
     struct etcd_member_status s;
-    bool leads =
-        c->step != WRITING && status == ETCD_OK && etcd_read_status(text, &s) && s.is_leader;
+    bool has_written = c->step == WRITING || c->step == WRITING_AT_OTHER;
+    bool leads = (c->step == ASKING || c->step == ASKING_AGAIN) && status == ETCD_OK &&
+                 etcd_read_status(text, &s) && s.is_leader;
 
     c->call = NULL;
-    if (c->step == ASKING && leads)
+    if (c->step == ASKING && leads) {
         call_member(c, WRITING);
-    else if (c->step == WRITING && status == ETCD_DEADLINE_EXCEEDED)
+    } else if (has_written && status == ETCD_DEADLINE_EXCEEDED) {
         call_member(c, ASKING_AGAIN);
-    else if (leads)
+    } else if (c->step == WRITING && status == ETCD_OK) {
+        c->turn++;
+        call_member(c, ASKING_OTHER);
+    } else if (c->step == ASKING_OTHER && status == ETCD_OK) {
+        call_member(c, WRITING_AT_OTHER);
+    } else if (leads) {
         c->on_stuck(c->arg);
+    }
     if (!c->call)
         timer_in(&c->timer, AGAIN_MS);
 }
@@ -97,14 +121,22 @@ struct leader_check *leader_check_new(struct server_state *s, const struct own_m
     struct leader_check *c = MEM_NEW(struct leader_check);
 
     *c = (struct leader_check){.server = s, .own = own, .on_stuck = on_stuck, .arg = arg};
+    buf_init(&c->endpoints, (size_t)ETCD_ENDPOINTS_MAX * (ETCD_ENDPOINT_MAX + 1));
     task_init(&c->task, s->loop, run);
     timer_init(&c->timer, &c->task, 1);
     timer_in(&c->timer, LOOK_MS);
     return c;
 }
 
+void leader_check_follow(struct leader_check *c, const char *endpoints)
+{
+    buf_clear(&c->endpoints);
+    buf_adds(&c->endpoints, endpoints);
+}
+
 void leader_check_free(struct leader_check *c)
 {
+    buf_done(&c->endpoints);
     member_call_cancel(c->call);
     timer_stop(&c->timer);
     task_forget(&c->task);

@@ -389,6 +389,7 @@ void managed_etcd_decide(struct managed_etcd *m, const struct etcd_settings *s,
 
     arena_init(&v.arena);
     v.peer_url = own_member_url(&m->own, OWN_MEMBER_PEER_PORT, &v.arena);
+    leader_check_follow(m->leader_check, s->endpoints);
     if (v.members && !m->call && !peers_is_removed(peers) && !peers_is_twin(peers) &&
         (m->own.data || peers_at(peers, 0)->enlisted_ms)) {
         is_settled = tend_own_member(m, &v) && count_voters(v.members) == peers_count(peers);
