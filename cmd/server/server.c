@@ -1,5 +1,6 @@
 /* `weft server run`: open the store, the parts and the listeners, run the loop, stop in order. The API has two faces: a Unix
  * socket, where peer credentials decide the role, and a TLS port for agents, enrolment and operators. */
+#include <malloc.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -148,6 +149,7 @@ static void renew(struct server *s)
         problem_clear(&s->not_swept);
     }
     presence_save(s->state.presences);
+    malloc_trim(0); /* otherwise the process keeps the memory of its largest burst of joins */
     schedule_renewal(s);
 }
 
