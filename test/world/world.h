@@ -25,9 +25,12 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <net/if.h>
 #include <netinet/tcp.h>
+#include <sched.h>
 #include <signal.h>
 #include <strings.h>
+#include <sys/ioctl.h>
 
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -957,6 +960,21 @@ static void tell_all(const char *name, story_fn *fn, unsigned where)
                 tell(name, fn, where, shape, mode, seed ? seed : i);
         }
     }
+}
+
+/* Programs run side by side, and one may listen at a port that another calls as a closed one.
+ * Without the privilege for a namespace, they share the network. */
+__attribute__((constructor)) static void take_own_network(void)
+{
+    struct ifreq lo = {.ifr_name = "lo", .ifr_flags = IFF_UP};
+    int fd;
+
+    if (unshare(CLONE_NEWNET))
+        return;
+    fd = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    if (fd < 0 || ioctl(fd, SIOCSIFFLAGS, &lo))
+        abort();
+    close(fd);
 }
 
 /* The authority is made once: its keys cost more than the stories. */
