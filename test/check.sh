@@ -26,6 +26,7 @@ step() { # step NAME COMMAND...
         printf 'FAILED\n\n'
         tail -n 200 "$log" | cut -c 1-400
         printf '\ncheck: what failed, in short:\n'
+        grep -a -B 20 '^replay: ' "$log" | cut -c 1-300 | tail -n 42
         grep -aE '^(FAILED|ERROR|E  +|\[  (FAILED|ERROR) )|: (fatal )?error: |ERROR: .*Sanitizer' "$log" | cut -c 1-300 | tail -n 40
         printf '\ncheck: FAILED at "%s": %s\n' "$name" "$*"
         exit 1
