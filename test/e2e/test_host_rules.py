@@ -128,7 +128,7 @@ def test_a_firewall_that_admits_users_but_not_the_agent_is_named_with_its_remedy
 
 UNAPPLIED = {
     "rate": ("iptables-nft -A OUTPUT -d 10.77.0.0/24 -p tcp ! --dport 15012 -m limit -j REJECT", "limits, inspects"),
-    "nat": ("iptables-legacy -t nat -A OUTPUT -d 10.77.0.0/24 -p tcp -m owner --uid-owner 7 -j REDIRECT", "-t nat"),
+    "nat": ("iptables-legacy -w -t nat -A OUTPUT -d 10.77.0.0/24 -p tcp -m owner --uid-owner 7 -j REDIRECT", "-t nat"),
     "route": (
         "ip rule add priority 77 uidrange 7-7 to 10.77.0.0/24 prohibit",
         "77: from all to 10.77.0.0/24 uidrange 7-7 prohibit",
@@ -148,7 +148,7 @@ def test_join_and_status_name_a_rule_that_calls_by_name_escape(m, kind):
 
 LIMITS = {
     "connlimit": "iptables-nft -A INPUT -p tcp --dport {} -m connlimit --connlimit-above 50 -j REJECT",
-    "recent": "iptables-legacy -A INPUT -p tcp --dport {} -m recent --update --seconds 30 --hitcount 6 -j REJECT",
+    "recent": "iptables-legacy -w -A INPUT -p tcp --dport {} -m recent --update --seconds 30 --hitcount 6 -j REJECT",
     "early": "nft 'table inet own {{ chain a {{ type filter hook prerouting priority 0; "
     "tcp dport {{ 22, {} }} limit rate over 90/second drop; }}; }}'",
 }
