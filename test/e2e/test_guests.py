@@ -59,7 +59,6 @@ def test_arm64_captures_under_its_own_kernel(tmp_path):
 
 # qemu-user has no NETLINK_SOCK_DIAG, by which weft learns that a local client has gone. These would wait for that.
 NEEDS_A_KERNEL = "/(limits|proxy|fetch)_test"
-KERNEL_UNITS_SECONDS = 3600  # they need about 25 minutes, most of it for the tests of capture
 
 
 def test_the_unit_tests_pass_on_arm64(tmp_path):
@@ -84,5 +83,5 @@ def test_the_unit_tests_pass_on_arm64(tmp_path):
     print(len(programs), "programs; under a kernel:", *left)
     files = {name: ROOT / name for name in (*left, "test/corpus", "docs")} | {cmocka.name: cmocka}
     script = "".join(f"LD_LIBRARY_PATH=/test {p} >log 2>&1 && echo passed {p} || tail -n 30 log\n" for p in left)
-    said = guest.run_arm64(tmp_path, script, files, KERNEL_UNITS_SECONDS)
+    said = guest.run_arm64(tmp_path, script, files)
     assert re.findall(r"passed (build\S+)", said) == left, said[-8000:]

@@ -31,11 +31,11 @@ def must(*argv, **more):
     return done.stdout
 
 
-def qemu(arch, root, folder, *argv, seconds=SECONDS):
+def qemu(arch, root, folder, *argv):
     """What the machine wrote to its console, which is a file in the folder."""
     common = f"-accel tcg -m 2048 -nodefaults -display none -nic none -no-reboot -serial file:{folder}/console".split()
     kernel = max(root.glob("boot/vmlinuz-*"))
-    must(f"qemu-system-{arch}", *common, "-kernel", kernel, *argv, stdin=subprocess.DEVNULL, timeout=seconds)
+    must(f"qemu-system-{arch}", *common, "-kernel", kernel, *argv, stdin=subprocess.DEVNULL, timeout=SECONDS)
     return (folder / "console").read_text(errors="replace")
 
 
@@ -63,7 +63,7 @@ def run(release, folder, package, kernel_options=""):
         disk.unlink()
 
 
-def run_arm64(folder, script, files, seconds=SECONDS):
+def run_arm64(folder, script, files):
     """A script on Debian 12 for arm64. It runs in /test, where `files` are: {name: path}."""
     root = ROOT / "build/machines/guest-arm64"
     if not (root / "init").exists():
@@ -86,7 +86,6 @@ def run_arm64(folder, script, files, seconds=SECONDS):
     must("sh", "-c", 'find . ! -path "./usr/share/*" ! -path "./boot/*" | cpio -o -H newc >"$0"', initrd, cwd=root)
     try:
         machine = ["-M", "virt", "-cpu", "cortex-a72", "-initrd", initrd]
-        options = "console=ttyAMA0 quiet mitigations=off panic=-1"
-        return qemu("aarch64", root, folder, *machine, "-append", options, seconds=seconds)
+        return qemu("aarch64", root, folder, *machine, "-append", "console=ttyAMA0 quiet mitigations=off panic=-1")
     finally:
         initrd.unlink()
