@@ -426,7 +426,7 @@ def test_an_agent_that_hangs_when_its_successor_comes_is_killed(unit):
     assert "hangs: killing it" in h.agent.journal()
     h.must("kill", "-STOP", h.must("pgrep", "-P", str(main_process(h)), "-x", "weft").strip())
     h.must("systemctl", "restart", "weft-agent")
-    wait_until("the journal has both", lambda: h.agent.journal().count("hangs: killing it") == 2)
+    assert h.agent.journal().count("hangs: killing it") == 2
     unit.wait_service(unit["shop"], "http://web:8080/")
 
 
