@@ -63,7 +63,9 @@ def subscriptions(m):
 
 
 def pass_names(m, first, count):
+    """The server's tables keep the size of their peak, so at most 1,000 names exist at once on any machine."""
     for start in range(first, first + count, 250):
+        wait_until("earlier names are forgotten", lambda: rows(m)["/reg/vip"] <= 751, 120, every=0.1)
         names = [f"p{n}.preview.test" for n in range(start, min(start + 250, first + count))]
         m.apply(
             "apiVersion: networking.istio.io/v1\nkind: ServiceEntry\nmetadata: {name: previews}\n"
