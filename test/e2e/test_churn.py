@@ -153,7 +153,12 @@ def test_a_subscription_is_dropped_after_a_week_without_a_call(m):
     )
     assert caller.resolve("rare.test")
     by_address = f"http://{caller.resolve('web')[0]}:8080/"
-    m.clock.pass_time(hours=8 * 24)
+    # A step of over 45 s ends the session, and the hourly check drops nothing without one. So the last step is short.
+    for hours in (8 * 24 - 1, 119 / 120):
+        count = caller.agent.text().count("server connected")
+        m.clock.pass_time(hours=hours)
+        wait_until("it connects again", lambda count=count: caller.agent.text().count("server connected") > count)
+    m.clock.pass_time(hours=1 / 120)
     wait_until("one is dropped", lambda: caller.http(by_address).status == 200 and subscriptions(m) == (1, 1), 90)
     assert caller.status()["subscriptions"] == [WEB]
     assert caller.http("http://rare.test/").status == 200
