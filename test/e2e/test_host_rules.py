@@ -85,19 +85,19 @@ def test_a_call_by_name_obeys_an_ipset_and_is_refused_if_its_verdict_is_unknown(
         wait_until(f"the call gets {status}", lambda: h.http("http://shop:8080/").status == status)
 
     h, shop = m.host(f"sets-{kind}"), m["shop"]
-    must(h, f"ipset create closed hash:net && iptables-{kind} -A OUTPUT -m set --match-set closed dst -j REJECT")
-    must(h, f"ipset add closed {shop.ip4} && ip6tables-{kind} -A OUTPUT -d {shop.ip6} -p tcp -j REJECT")
+    must(h, f"ipset create closed hash:net && iptables-{kind} -w -A OUTPUT -m set --match-set closed dst -j REJECT")
+    must(h, f"ipset add closed {shop.ip4} && ip6tables-{kind} -w -A OUTPUT -d {shop.ip6} -p tcp -j REJECT")
     h.join()
     wait_status(403)
     must(h, "ipset flush closed")
     wait_status(200)
     assert not h.status()["problems"]
-    must(h, f"iptables-{kind} -A OUTPUT -d {shop.ip4} -m owner --gid-owner 7 -j REJECT")
+    must(h, f"iptables-{kind} -w -A OUTPUT -d {shop.ip4} -m owner --gid-owner 7 -j REJECT")
     wait_status(403)
-    listed = must(h, f"iptables-{kind} -nL OUTPUT --line-numbers")
+    listed = must(h, f"iptables-{kind} -w -nL OUTPUT --line-numbers")
     number = re.search(r"^(\d+) .* GID", listed, re.M)[1]
     assert re.search(rf"rule {number} (\(handle \d+\) )?of chain OUTPUT", problem(h, "firewall-undecided"))
-    must(h, f"iptables-{kind} -F OUTPUT")
+    must(h, f"iptables-{kind} -w -F OUTPUT")
     wait_status(200)
     wait_until("the problem is gone", lambda: not problem(h, "firewall-undecided"))
 

@@ -72,14 +72,14 @@ def populate(m, box):
         box.container("podman", "podinner", "--network inner"),
     ]
     box.must("docker network create last")  # each new network puts Docker's rules before those of Podman
-    box.must(f"iptables -I DOCKER-USER -s {m['fenced'].ip4} -d 10.77.0.0/24 -j REJECT")
+    box.must(f"iptables -w -I DOCKER-USER -s {m['fenced'].ip4} -d 10.77.0.0/24 -j REJECT")
     box.must(
-        f"iptables -I DOCKER-USER -i eth0 ! -s {m['web'].ip4} -p tcp "
+        f"iptables -w -I DOCKER-USER -i eth0 ! -s {m['web'].ip4} -p tcp "
         "-m conntrack --ctorigdstport 8083 --ctdir ORIGINAL -j DROP"
     )
-    box.must(f"iptables -I DOCKER-USER -s {m['blog'].ip4} -d {m['db'].ip4} -j DROP")
-    box.must(f"iptables -I OUTPUT -d {m['db'].ip4} -m owner --uid-owner {NOBODY} -j REJECT")
-    box.must(f"iptables -I INPUT -s {m['blog'].ip4} -d {box.ip4} -p tcp --dport 8090 -j REJECT")
+    box.must(f"iptables -w -I DOCKER-USER -s {m['blog'].ip4} -d {m['db'].ip4} -j DROP")
+    box.must(f"iptables -w -I OUTPUT -d {m['db'].ip4} -m owner --uid-owner {NOBODY} -j REJECT")
+    box.must(f"iptables -w -I INPUT -s {m['blog'].ip4} -d {box.ip4} -p tcp --dport 8090 -j REJECT")
     for port in (8090, 8091):
         box.app(f"program-{port}", port, APP)
     for c in containers:
@@ -184,9 +184,9 @@ def check_later_rules(m, box):
     wait_status("web", "http://site.mesh:8081/", 200)
     assert {answer.status for answer in web.many("http://site.mesh:8081/", 40)} == {200}
     ban = f"FORWARD -s {web.ip4} -j REJECT"
-    box.must(f"iptables -I {ban}")
+    box.must(f"iptables -w -I {ban}")
     wait_until("the kept connections end", lambda: 200 not in {a.status for a in web.many("http://site.mesh:8081/", 8)})
-    box.must(f"iptables -D {ban}")
+    box.must(f"iptables -w -D {ban}")
     wait_status("web", "http://site.mesh:8081/", 200)
 
     box.must(f"nft 'table ip early {{ chain a {{ type filter hook prerouting priority raw; "
@@ -195,31 +195,31 @@ def check_later_rules(m, box):
     box.must("nft delete table ip early")
 
     allowed = (f"DOCKER-USER -i docker0 -d {web.ip4} -j ACCEPT", "DOCKER-USER -i docker0 -o eth0 -p tcp -j REJECT")
-    box.must(f"iptables -I {allowed[1]} && iptables -I {allowed[0]}")
+    box.must(f"iptables -w -I {allowed[1]} && iptables -w -I {allowed[0]}")
     said = wait_until(
         "doctor says so", lambda: re.search(r"iptables -I (DOCKER-USER [^,]*),", problems_after_doctor(box))
     )
-    box.must(f"iptables -I {said[1]}")
+    box.must(f"iptables -w -I {said[1]}")
     wait_status("site", "http://web.mesh:8080/", 200)
     assert site.http("http://db.mesh:8080/").status != 200
     for rule in (*allowed, said[1]):
-        box.must(f"iptables -D {rule}")
+        box.must(f"iptables -w -D {rule}")
 
     refusal = f"OUTPUT -d {web.ip4} -p tcp -j REJECT"
-    box.must(f"iptables -I {refusal}")
+    box.must(f"iptables -w -I {refusal}")
     remedies = wait_until("doctor says so", lambda: re.findall("-I (OUTPUT .*? ACCEPT)", problems_after_doctor(box)))
     for rule in remedies:
-        box.must(f"iptables -I {rule}")
+        box.must(f"iptables -w -I {rule}")
     for host in "web.mesh", web.ip4:
         wait_status("site", f"http://{host}:8080/", 200)
     both_ways = {host: Target(host, 8080, "elsewhere", False) for host in ("web.mesh", web.ip4)}
     wait_until("users stay refused", lambda: not survey([User("nobody", box, NOBODY)], both_ways, set()))
     for rule in (*remedies, refusal):
-        box.must(f"iptables -D {rule}")
+        box.must(f"iptables -w -D {rule}")
 
-    box.must("docker network create --ipv6 --subnet fd99::/64 six && ip6tables -I FORWARD -i br-+ -j ACCEPT")
+    box.must("docker network create --ipv6 --subnet fd99::/64 six && ip6tables -w -I FORWARD -i br-+ -j ACCEPT")
     both = box.container("docker", "both", "--network six")
-    box.must(f"iptables -I DOCKER-USER -s {both.ip4} -d {m['db'].ip4} -j REJECT")
+    box.must(f"iptables -w -I DOCKER-USER -s {both.ip4} -d {m['db'].ip4} -j REJECT")
     wait_until(
         "it is served by IPv6",
         lambda: both.http(f"http://[{both.resolve('web.mesh', 6)[0]}]:8080/", headers={"Host": "web"}).status == 200,
