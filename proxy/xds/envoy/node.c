@@ -83,7 +83,7 @@ static int read_listener(const struct node *n, struct local_listener *l, struct 
     l->name = node_text(n, "name");
     l->service = node_text(n, "service");
     if (!identity_label_ok(l->name) || !addr_parse(node_text(n, "bind"), &l->bind) ||
-        !str_uint(node_text(n, "port"), 0, UINT16_MAX, &port))
+        !l->bind.port || !str_uint(node_text(n, "port"), 0, UINT16_MAX, &port))
         return err_set(err, ERR_INVALID, "a listener needs name, bind and port");
     l->port = (uint16_t)port;
     return 0;
