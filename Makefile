@@ -185,7 +185,7 @@ $(B)/test/fuzz/fuzz_%: $(B)/test/fuzz/fuzz_%.o $(REPLAY) $(TESTLIB)
 
 RUN_PROGRAMS := /usr/bin/python3 -B test/run_programs.py
 # These make network namespaces, or listen at port 53.
-ROOT_TESTS := $(filter $(B)/test/unit/cmd/agent/capture/% %/resolver_test %/endpoint_names_test,$(TESTS))
+ROOT_TESTS := $(filter $(B)/test/unit/cmd/agent/capture/% $(B)/test/unit/cmd/agent/ruleset/% %/resolver_test %/endpoint_names_test,$(TESTS))
 FOLDER     := $(patsubst test/unit/%,%,$(T:%/=%))
 CHOSEN     := $(if $(T),$(filter $(B)/test/unit/$(FOLDER)/% $(B)/test/unit/$(FOLDER)_test,$(TESTS)),$(TESTS) $(FUZZ))
 $(if $(CHOSEN),,$(error T=$(T): test/unit has no such folder or test))

@@ -7,10 +7,10 @@
 #pragma once
 
 #include "cmd/agent/access_log.h"
-#include "cmd/agent/host/app_ports.h"
-#include "cmd/agent/host/director.h"
 #include "cmd/agent/host/host_addresses.h"
 #include "cmd/agent/local/parts.h"
+#include "cmd/agent/ports/app_ports.h"
+#include "cmd/agent/ports/director.h"
 #include "cmd/agent/state/concurrency.h"
 #include "cmd/agent/state/state.h"
 #include "mesh/base/hash.h"

@@ -1,7 +1,7 @@
 /* Reads the answers of the Docker Engine API, as Docker and Podman give them. Pure. */
 #pragma once
 
-#include "cmd/agent/host/container_list.h"
+#include "cmd/agent/containers/container_list.h"
 
 /* `answer` is the whole HTTP response to GET /containers/json. The list is sorted by id, and
  * lacks the containers that have not started or have ended. */

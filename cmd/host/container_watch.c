@@ -11,7 +11,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "cmd/agent/host/container_list.h"
+#include "cmd/agent/containers/container_list.h"
 #include "cmd/cli/command.h"
 #include "cmd/host/container_api.h"
 #include "mesh/format/json_writer.h"

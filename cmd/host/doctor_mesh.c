@@ -5,9 +5,9 @@
 
 #include "cmd/agent/capture/bridges.h"
 #include "cmd/agent/capture/capture.h"
-#include "cmd/agent/capture/firewall.h"
-#include "cmd/agent/capture/nft_dump.h"
 #include "cmd/agent/config/services.h"
+#include "cmd/agent/ruleset/firewall.h"
+#include "cmd/agent/ruleset/nft_dump.h"
 #include "cmd/agent/state/clock.h"
 #include "cmd/agent/state/learned_servers.h"
 #include "cmd/agent/state/state_file.h"

@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <sys/stat.h>
 
-#include "cmd/agent/host/app_address.h"
+#include "cmd/agent/ports/app_address.h"
 #include "cmd/agent/state/default_caller.h"
 #include "cmd/agent/state/state.h"
 #include "mesh/format/json.h"

@@ -5,9 +5,9 @@
 
 #include <linux/netfilter.h>
 
-#include "cmd/agent/capture/firewall.h"
-#include "cmd/agent/capture/legacy_dump.h"
-#include "cmd/agent/capture/ruleset.h"
+#include "cmd/agent/ruleset/firewall.h"
+#include "cmd/agent/ruleset/legacy_dump.h"
+#include "cmd/agent/ruleset/ruleset.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

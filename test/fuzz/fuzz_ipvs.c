@@ -1,7 +1,7 @@
 /* Any text is read as /proc/net/ip_vs; each row uses up a part of it. */
 #include <stdlib.h>
 
-#include "cmd/agent/host/director.h"
+#include "cmd/agent/ports/director.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

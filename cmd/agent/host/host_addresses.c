@@ -4,7 +4,7 @@
 #include <net/if.h>
 #include <stdlib.h>
 
-#include "cmd/agent/host/containers.h"
+#include "cmd/agent/containers/containers.h"
 #include "mesh/os/local_address.h"
 
 static int by_address(const void *a, const void *b)

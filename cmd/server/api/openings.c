@@ -290,7 +290,7 @@ static const struct listener *counterpart(const struct snapshot *s, const struct
     return l->is_bound ? snapshot_bound(s, &l->at) : snapshot_inbound(s, l->at.port);
 }
 
-/* As the agent decides: cmd/agent/host/retained_ports.h. */
+/* As the agent decides: cmd/agent/ports/retained_ports.h. */
 static void report_dropped(struct comparison *c)
 {
     const struct catalog *all = c->all[AFTER];

@@ -1,0 +1,523 @@
+#include "cmd/agent/containers/container_services.h"
+
+#include <string.h>
+
+#include "cmd/agent/config/caller_keys.h"
+#include "cmd/agent/containers/container_feed.h"
+#include "cmd/agent/state/coverage.h"
+#include "cmd/agent/state/state.h"
+#include "mesh/base/hash.h"
+#include "mesh/base/limits.h"
+#include "mesh/base/mem.h"
+#include "mesh/format/json_writer.h"
+#include "mesh/os/file.h"
+#include "mesh/os/local_address.h"
+#include "mesh/os/log.h"
+#include "mesh/os/problems.h"
+#include "mesh/schema/container_port.h"
+
+#define SECTION_BYTES (64u << 10)
+
+struct container_services {
+    struct agent_state *agent;
+    struct container_feed *feed;
+    struct container_list list; /* the latest */
+    struct buf path;            /* of the saved list */
+    struct buf applied;         /* the containers in `local`, as they are saved */
+    size_t file_count;          /* of the services in `local` that files have declared */
+    struct arena arena, former; /* of what is in `local`, and of what was before */
+    struct problems refusals;
+    struct addr *known; /* of the last plan */
+    bool holds_calls;
+    bool is_consulted;
+    bool has_had_application; /* in a container, since it is consulted */
+    int64_t listed_ms;        /* 0: no list has come since the boot */
+    char lost[ERR_TEXT_MAX];  /* why the list may be out of date; empty: it is not */
+    bool was_lost;            /* when `local` was filled */
+    bool is_new;              /* the list has not been compared with `applied` yet */
+};
+
+/* ---- which containers matter ---- */
+
+static bool is_named(const struct container_services *c, const struct container *x)
+{
+    for (size_t i = 0; i < c->file_count; i++) {
+        if (caller_names_container(c->agent->local.container_keys[i], x->name))
+            return true;
+    }
+    return false;
+}
+
+static bool is_wanted(const struct container_services *c)
+{
+    bool has_names = false;
+
+    for (size_t i = 0; i < c->file_count; i++)
+        has_names |= caller_has_container_names(c->agent->local.container_keys[i]);
+    return has_names || c->agent->settings.container_services.n > 0;
+}
+
+static bool is_published_at(const struct container_binding *b, const struct addr *app)
+{
+    return b->host_port == app->port &&
+           (addr_same_ip(&b->at, app) ||
+            (b->reach == CONTAINER_AT_ALL &&
+             (addr_is_loopback(app) || addr_is_any(app) || local_address_exists(app))));
+}
+
+static struct container_place place_in(const struct container *x, const struct local_service *s)
+{
+    if (s->is_gateway || !s->app.port)
+        return (struct container_place){0};
+    for (size_t i = 0; i < x->address_count; i++) {
+        if (addr_same_ip(&x->addresses[i], &s->app))
+            return (struct container_place){x, s->app.port, false};
+    }
+    for (size_t i = 0; i < x->binding_count; i++) {
+        if (is_published_at(&x->bindings[i], &s->app))
+            return (struct container_place){x, x->bindings[i].port, true};
+    }
+    return (struct container_place){0};
+}
+
+static bool has_application(const struct container_services *c, const struct container *x)
+{
+    bool has = false;
+
+    for (size_t i = 0; i < c->file_count; i++)
+        has |= place_in(x, &c->agent->local.services[i]).container != NULL;
+    return has;
+}
+
+static bool matters(const struct container_services *c, const struct container *x)
+{
+    return has_application(c, x) || (is_wanted(c) && (x->labels || is_named(c, x)));
+}
+
+static void describe(const struct container_services *c, struct buf *out)
+{
+    struct json_writer w = json_writer(out);
+
+    json_object(&w, NULL);
+    json_array(&w, "containers");
+    for (size_t i = 0; i < c->list.count; i++) {
+        if (matters(c, &c->list.items[i]))
+            container_write(&c->list.items[i], &w);
+    }
+    json_end(&w);
+    json_end(&w);
+}
+
+/* ---- ports ---- */
+
+static bool is_port_taken(const struct container_services *c, uint16_t port)
+{
+    for (size_t i = 0; i < c->list.count; i++) {
+        const struct container *x = &c->list.items[i];
+
+        if (x->host_port == port)
+            return true;
+        for (size_t k = 0; k < x->binding_count; k++) {
+            if (x->bindings[k].host_port == port)
+                return true;
+        }
+    }
+    for (size_t i = 0; i < c->file_count; i++) {
+        const struct local_service *s = &c->agent->local.services[i];
+
+        if (s->port == port || s->app.port == port)
+            return true;
+    }
+    return agent_has_port(&c->agent->settings, port);
+}
+
+/* The search begins at a place that the name gives. So a port seldom passes to another service
+ * while callers still have it, and they find a container again that restarts while the servers are
+ * away. Returns 0 if there is none. */
+static uint16_t choose_port(const struct container_services *c, const struct container *x)
+{
+    uint8_t digest[HASH_BYTES];
+    size_t start;
+
+    hash_sha256(x->name, digest); /* str_hash differs from process to process */
+    start = (size_t)digest[0] << 8 | digest[1];
+    for (size_t i = 0; i < LIMIT_SERVICES_PER_HOST; i++) {
+        uint16_t port = (uint16_t)(CONTAINER_PORT_FIRST + (start + i) % LIMIT_SERVICES_PER_HOST);
+
+        if (!is_port_taken(c, port))
+            return port;
+    }
+    return 0;
+}
+
+static void keep_ports(const struct container_list *from, struct container_list *to)
+{
+    for (size_t i = 0; i < from->count; i++) {
+        for (size_t k = 0; k < to->count && from->items[i].host_port; k++) {
+            if (str_eq(from->items[i].id, to->items[k].id))
+                to->items[k].host_port = from->items[i].host_port;
+        }
+    }
+}
+
+/* ---- services ---- */
+
+static void add_addresses(const struct container_services *c, const struct container *x,
+                          struct caller_key *key)
+{
+    for (size_t i = 0; i < x->address_count && !*c->lost; i++)
+        key->containers[key->container_count++] =
+            (struct cidr){x->addresses[i], x->addresses[i].family == 4 ? 32 : 128};
+}
+
+static void resolve_names(struct container_services *c, struct str text, struct caller_key *key)
+{
+    size_t count = 0;
+
+    for (size_t i = 0; i < c->list.count; i++) {
+        if (caller_names_container(text, c->list.items[i].name))
+            count += c->list.items[i].address_count;
+    }
+    caller_read_containers(text, count, &c->arena, key);
+    for (size_t i = 0; i < c->list.count; i++) {
+        if (caller_names_container(text, c->list.items[i].name))
+            add_addresses(c, &c->list.items[i], key);
+    }
+}
+
+static int add_section(struct container_services *c, const struct container *x,
+                       const struct container_service *wanted, struct err *err)
+{
+    struct agent_state *a = c->agent;
+    const struct addr *host = model_local_address(&a->self);
+    struct local_service *s;
+    struct buf text;
+    int rc;
+
+    buf_init(&text, SECTION_BYTES);
+    rc = container_write_section(x, wanted, host, &text, err);
+    if (rc == 0 && text.failed)
+        rc = err_set(err, ERR_LIMIT, "its labels are too long");
+    if (rc == 0)
+        rc = services_add(&a->settings, host, arena_str(&c->arena, buf_str(&text)), &c->arena,
+                          &a->local, err);
+    buf_done(&text);
+    if (rc)
+        return -1;
+    s = &a->local.services[a->local.service_count - 1];
+    s->withdrawn = arena_str(&c->arena, x->unready);
+    caller_read_containers(STR_NONE, x->address_count, &c->arena, &s->calls);
+    add_addresses(c, x, &s->calls);
+    return 0;
+}
+
+static int add_labelled(struct container_services *c, struct container *x, struct err *err)
+{
+    struct container_service wanted;
+
+    if (container_read_service(x, &wanted, err))
+        return -1;
+    if (!agent_allows_container(&c->agent->settings, wanted.ns, wanted.name))
+        return err_set(err, ERR_DENIED,
+                       "container_services in agent.ini does not allow %.*s/%.*s; add that name "
+                       "and restart the agent, or remove the label",
+                       STR_ARG(wanted.ns), STR_ARG(wanted.name));
+    if (wanted.port && !x->host_port)
+        x->host_port = choose_port(c, x);
+    if (wanted.port && !x->host_port)
+        return err_set(err, ERR_LIMIT, "all %u ports for containers are in use",
+                       (unsigned)LIMIT_SERVICES_PER_HOST);
+    return add_section(c, x, &wanted, err);
+}
+
+static void save(struct container_services *c)
+{
+    struct err err;
+
+    buf_clear(&c->applied);
+    describe(c, &c->applied);
+    if ((is_wanted(c) || c->is_consulted) &&
+        file_write(c->path.p, buf_str(&c->applied), 0600, &err))
+        log_warn("the list of containers is not saved, so a restart interrupts their services: %s",
+                 err.text);
+}
+
+static void fill(struct container_services *c)
+{
+    struct local_set *local = &c->agent->local;
+    struct err err;
+
+    arena_done(&c->former); /* nothing points to these any more */
+    c->former = c->arena;
+    arena_init(&c->arena);
+    problems_done(&c->refusals);
+    c->refusals = (struct problems){0};
+    local->service_count = c->file_count;
+    for (size_t i = 0; i < c->file_count; i++) {
+        if (caller_has_container_names(local->container_keys[i]))
+            resolve_names(c, local->container_keys[i], &local->services[i].calls);
+    }
+    for (size_t i = 0; i < c->list.count; i++) {
+        struct container *x = &c->list.items[i];
+
+        c->has_had_application |= c->is_consulted && has_application(c, x);
+        if (x->labels && is_wanted(c) && add_labelled(c, x, &err))
+            problems_add(&c->refusals, "container-refused", "container %.*s is not a service: %s",
+                         STR_ARG(x->name), err.text);
+    }
+    local->file_service_count = local->service_count;
+    c->was_lost = *c->lost != 0;
+    c->is_new = false;
+    save(c);
+}
+
+/* ---- the watcher ---- */
+
+static void on_lost(void *arg, const char *why)
+{
+    struct container_services *c = arg;
+
+    str_fit(c->lost, sizeof(c->lost), str_from(why));
+    c->is_new = true;
+    agent_notify(c->agent, AGENT_CONTAINERS_CHANGED);
+}
+
+static void on_line(void *arg, struct str line)
+{
+    struct container_services *c = arg;
+    struct container_list list;
+    struct err err;
+
+    if (container_list_parse(line, &list, &err)) {
+        on_lost(c, err.text);
+        return;
+    }
+    container_list_keep_unlisted(&list, &c->list);
+    keep_ports(&c->list, &list);
+    container_list_done(&c->list);
+    c->list = list;
+    if (list.error.n == 0)
+        c->listed_ms = loop_now_ms(c->agent->loop);
+    c->lost[0] = 0;
+    c->is_new = true;
+    agent_notify(c->agent, AGENT_CONTAINERS_CHANGED);
+}
+
+/* Without a saved list, the watcher's comes in a moment. */
+static void load(struct container_services *c)
+{
+    struct err ignored;
+    struct buf text;
+
+    buf_init(&text, CONTAINER_LIST_BYTES);
+    if (file_read(c->path.p, &text, &ignored) == 0 &&
+        container_list_parse(buf_str(&text), &c->list, &ignored) == 0)
+        c->listed_ms = INT64_MAX;
+    c->is_consulted = c->list.count > 0; /* until the rules of the services are known */
+    buf_done(&text);
+}
+
+/* ---- interface ---- */
+
+struct container_services *container_services_new(struct agent_state *a)
+{
+    struct container_services *c = MEM_NEW(struct container_services);
+
+    c->agent = a;
+    c->feed = container_feed_new(&(struct container_feed_options){a->loop, on_line, on_lost, c});
+    buf_init(&c->applied, CONTAINER_LIST_BYTES);
+    buf_init(&c->path, 4096);
+    buf_printf(&c->path, "%s.containers", a->settings.socket_path);
+    load(c);
+    return c;
+}
+
+void container_services_free(struct container_services *c)
+{
+    if (!c)
+        return;
+    container_feed_free(c->feed);
+    container_list_done(&c->list);
+    mem_free(c->known);
+    buf_done(&c->path);
+    buf_done(&c->applied);
+    arena_done(&c->arena);
+    arena_done(&c->former);
+    problems_done(&c->refusals);
+    mem_free(c);
+}
+
+static void follow_need(struct container_services *c)
+{
+    bool is_needed = is_wanted(c) || c->is_consulted;
+
+    container_feed_want(c->feed, is_needed);
+    if (!is_needed) {
+        container_list_done(&c->list);
+        c->lost[0] = 0;
+        c->listed_ms = 0;
+    }
+}
+
+void container_services_consult(struct container_services *c, bool is_consulted)
+{
+    if (!c || c->is_consulted == is_consulted)
+        return;
+    c->is_consulted = is_consulted;
+    c->has_had_application = false;
+    c->is_new = true;
+    follow_need(c);
+}
+
+void container_services_add(struct container_services *c)
+{
+    if (!c)
+        return;
+    c->file_count = c->agent->local.service_count;
+    follow_need(c);
+    fill(c);
+}
+
+bool container_services_update(struct container_services *c)
+{
+    struct buf now;
+    bool has_changed;
+
+    if (!c || !c->is_new)
+        return false;
+    c->is_new = false;
+    buf_init(&now, CONTAINER_LIST_BYTES);
+    describe(c, &now);
+    has_changed = !str_eq(buf_str(&now), buf_str(&c->applied)) || c->was_lost != (*c->lost != 0);
+    buf_done(&now);
+    if (has_changed)
+        fill(c);
+    return has_changed;
+}
+
+static bool awaits_rules(const struct container_services *c, const struct container *x)
+{
+    const struct local_set *local = &c->agent->local;
+
+    for (size_t i = c->file_count; i < local->file_service_count; i++) {
+        if (str_eq(local->services[i].instance, x->id))
+            return coverage_status(c->agent->coverage, &local->services[i]) == COVERAGE_AWAITED;
+    }
+    return false;
+}
+
+void container_services_plan(struct container_services *c, struct capture_plan *p)
+{
+    size_t room = 1;
+
+    if (!c || !(is_wanted(c) || c->has_had_application) || *c->lost)
+        p->starting_count = 0;
+    if (c)
+        c->holds_calls = p->starting_count > 0;
+    if (!c || !c->holds_calls)
+        return;
+    for (size_t i = 0; i < c->list.count; i++)
+        room += c->list.items[i].address_count;
+    mem_free(c->known);
+    p->known = c->known = mem_array(room, sizeof(*c->known));
+    for (size_t i = 0; i < c->list.count; i++) {
+        const struct container *x = &c->list.items[i];
+
+        for (size_t k = 0; k < x->address_count && !awaits_rules(c, x); k++)
+            c->known[p->known_count++] = x->addresses[k];
+    }
+}
+
+int64_t container_services_listed_ms(const struct container_services *c)
+{
+    return c && (is_wanted(c) || (c->has_had_application && container_services_are_known(c)))
+               ? c->listed_ms
+               : INT64_MAX;
+}
+
+bool container_services_hold_calls(const struct container_services *c)
+{
+    return c && c->holds_calls;
+}
+
+const struct container_list *container_services_list(const struct container_services *c)
+{
+    return &c->list;
+}
+
+bool container_services_are_known(const struct container_services *c)
+{
+    return !*c->lost && c->list.error.n == 0;
+}
+
+const struct container *container_services_find(const struct container_services *c,
+                                                const struct local_service *s)
+{
+    for (size_t i = 0; c && i < c->list.count; i++) {
+        if (c->list.items[i].host_port == s->port && str_eq(c->list.items[i].id, s->instance))
+            return &c->list.items[i];
+    }
+    return NULL;
+}
+
+struct container_place container_services_place(const struct container_services *c,
+                                                const struct local_service *s)
+{
+    struct container_place place = {container_services_find(c, s), s->app.port, false};
+
+    for (size_t i = 0; c && i < c->list.count && !place.container; i++)
+        place = place_in(&c->list.items[i], s);
+    return place;
+}
+
+struct str container_services_why_unlisted(const struct container_services *c)
+{
+    if (*c->lost)
+        return STR("weft-containers.socket does not answer");
+    if (c->list.error.n > 0)
+        return c->list.error;
+    return c->listed_ms ? STR("neither Docker nor Podman lists it") : STR_NONE;
+}
+
+/* It is a note unless a service is known to be in a container. */
+static void report_unknown(const struct container_services *c, struct problems *p)
+{
+    struct buf text;
+
+    buf_init(&text, PROBLEM_TEXT_MAX);
+    if (*c->lost)
+        buf_printf(&text,
+                   "the watcher of containers cannot be read (%s), so a new container is not "
+                   "guarded and may get the calls or the guard of a former one, and none calls "
+                   "with the identity of its service: run systemctl restart "
+                   "weft-containers.socket, and see journalctl -u weft-containers",
+                   c->lost);
+    else
+        buf_add(&text, c->list.error);
+    if (is_wanted(c) || c->has_had_application)
+        problems_add(p, "containers-unknown", "%.*s", STR_ARG(buf_str(&text)));
+    else
+        problems_note(p, "%.*s", STR_ARG(buf_str(&text)));
+    buf_done(&text);
+}
+
+void container_services_problems(const struct container_services *c, struct problems *p)
+{
+    if (!c || !(is_wanted(c) || c->is_consulted))
+        return;
+    if (!container_services_are_known(c))
+        report_unknown(c, p);
+    for (size_t i = 0; i < c->refusals.problems.count; i++)
+        problems_add(p, "container-refused", "%.*s", STR_ARG(c->refusals.problems.items[i]));
+    for (size_t i = 0; i < c->agent->local.service_count && !c->agent->is_shut_out; i++) {
+        const struct local_service *s = &c->agent->local.services[i];
+        const struct container *x = container_services_find(c, s);
+
+        if (x && agent_is_refused(c->agent, s))
+            problems_add(
+                p, "container-refused",
+                "container %.*s is not a service: the server refuses %.*s/%.*s to this "
+                "host; correct the cause that weft status shows there, or remove the label",
+                STR_ARG(x->name), STR_ARG(s->ns), STR_ARG(s->name));
+    }
+}

@@ -1,0 +1,465 @@
+#include "cmd/agent/ports/container_guard.h"
+
+#include <string.h>
+
+#include "cmd/agent/capture/bridges.h"
+#include "cmd/agent/containers/container_services.h"
+#include "cmd/agent/containers/containers.h"
+#include "cmd/agent/containers/published_ports.h"
+#include "cmd/agent/firewall/firewall_packet.h"
+#include "cmd/agent/firewall/firewall_report.h"
+#include "cmd/agent/ports/container_ports.h"
+#include "cmd/agent/ports/inbound_ports.h"
+#include "cmd/agent/ruleset/firewall.h"
+#include "cmd/agent/ruleset/nft_dump.h"
+#include "cmd/agent/state/state.h"
+#include "mesh/base/limits.h"
+#include "mesh/base/mem.h"
+#include "mesh/os/problems.h"
+#include "mesh/schema/container_port.h"
+#include "mesh/snapshot/refusals.h"
+
+#define FIREWALL_BYTES (64u << 20)
+#define FIREWALL_MS    10000 /* between readings */
+
+struct container_guard {
+    struct agent_state *agent;
+    const struct containers *networks;
+    struct container_services *labelled;
+    struct container_ports *ports;
+    struct published_ports published;
+    struct capture_container *guarded;
+    size_t guarded_count;
+    struct problems firewall;
+    int64_t firewall_due_ms;
+};
+
+/* ---- where applications are ---- */
+
+static bool is_translated(const struct container_guard *g, uint16_t port)
+{
+    return published_ports_families(&g->published, port) > 0;
+}
+
+bool container_guard_is_dual_stack(const struct container_guard *g, uint16_t port)
+{
+    return g && published_ports_families(&g->published, port) > 1;
+}
+
+/* The runtimes know all addresses and ports of a container. Until the rules of a service are
+ * known, nothing changes. */
+static void consult_runtimes(const struct container_guard *g)
+{
+    const struct agent_state *a = g->agent;
+    unsigned accesses = 0;
+
+    for (size_t i = 0; i < a->local.service_count; i++) {
+        if (!a->local.services[i].is_gateway && a->local.services[i].app.port)
+            accesses |= BIT(inbound_access_of(a, &a->local.services[i]));
+    }
+    if (accesses & BIT(CAPTURE_CLOSED))
+        container_services_consult(g->labelled, containers_have_runtime(g->networks));
+    else if (a->snapshot && !(accesses & BIT(CAPTURE_HELD)))
+        container_services_consult(g->labelled, false);
+}
+
+bool container_guard_refresh(struct container_guard *g)
+{
+    bool has_changed;
+
+    if (!g)
+        return false;
+    has_changed = published_ports_refresh(&g->published, g->agent, g->networks);
+    consult_runtimes(g);
+    return container_ports_refresh(g->ports) || has_changed;
+}
+
+struct capture_inbound *container_guard_add_ports(struct container_guard *g,
+                                                  struct capture_inbound *list, size_t *count)
+{
+    if (g)
+        consult_runtimes(g); /* the rules of a service may have changed */
+    return container_ports_add(g ? g->ports : NULL, list, count);
+}
+
+static void add(struct container_guard *g, const struct addr *at, uint16_t port,
+                enum capture_access access, bool is_private)
+{
+    struct capture_container *x;
+
+    for (size_t i = 0; i < g->guarded_count; i++) {
+        x = &g->guarded[i];
+        if (addr_same_ip(&x->at, at) && x->at.port == port && x->is_private >= is_private)
+            return;
+    }
+    g->guarded = mem_realloc(g->guarded, (g->guarded_count + 1) * sizeof(*g->guarded));
+    x = &g->guarded[g->guarded_count++];
+    memset(x, 0, sizeof(*x)); /* the digest of a plan has all bytes */
+    x->at.family = at->family;
+    memcpy(x->at.ip, at->ip, sizeof(at->ip));
+    x->at.port = port;
+    x->is_held = access == CAPTURE_HELD;
+    x->is_private = is_private;
+}
+
+/* The runtime's proxy must reach a port that is published at loopback alone. At other
+ * addresses it would relay strangers. */
+static bool is_published_for_host(const struct container *x, uint16_t port)
+{
+    unsigned reaches = 0;
+
+    for (size_t i = 0; i < x->binding_count; i++)
+        reaches |= x->bindings[i].port == port ? BIT(x->bindings[i].reach) : 0;
+    return reaches == BIT(CONTAINER_AT_LOOPBACK);
+}
+
+/* If NAT leads to another container, the list of the runtimes is out of date. */
+static struct container_place find_place(const struct container_guard *g,
+                                         const struct local_service *s)
+{
+    struct container_place place = container_services_place(g->labelled, s);
+    bool is_current = !place.is_published || !is_translated(g, s->port);
+
+    for (size_t i = 0; i < g->published.count && !is_current; i++) {
+        for (size_t k = 0;
+             g->published.items[i].port == s->port && k < place.container->address_count; k++)
+            is_current |= addr_same_ip(&place.container->addresses[k], &g->published.items[i].to);
+    }
+    return is_current ? place : (struct container_place){0};
+}
+
+bool container_guard_is_forwarded(const struct container_guard *g, const struct local_service *s)
+{
+    const struct container *x;
+
+    if (!g || !is_translated(g, s->port))
+        return false;
+    x = find_place(g, s).container;
+    for (size_t i = 0; x && i < x->binding_count; i++) {
+        if (x->bindings[i].host_port == s->port && x->bindings[i].reach == CONTAINER_AT_ALL)
+            return true;
+    }
+    return addr_same_ip(&s->app, model_local_address(&g->agent->self));
+}
+
+/* The runtime's own proxy calls a published port for programs of the host, so they stay allowed. */
+static void guard_service(struct container_guard *g, const struct local_service *s)
+{
+    struct container_place place = find_place(g, s);
+    const struct container *x = place.container;
+    bool is_direct = containers_has_address(g->networks, &s->app);
+    enum capture_access access;
+
+    if (s->is_gateway || (!x && !is_direct && g->published.count == 0))
+        return;
+    access = inbound_access_of(g->agent, s);
+    if (access == CAPTURE_OPEN)
+        return;
+    for (size_t i = 0; x && i < x->address_count; i++)
+        add(g, &x->addresses[i], place.port, access,
+            !place.is_published && !is_published_for_host(x, place.port));
+    if (!x && is_direct)
+        add(g, &s->app, s->app.port, access, true);
+    for (size_t i = 0; i < g->published.count; i++) {
+        const struct published_port *p = &g->published.items[i];
+
+        if (p->port == s->port)
+            add(g, &p->to, p->to.port, access, false);
+    }
+}
+
+void container_guard_plan(struct container_guard *g, struct capture_plan *p)
+{
+    if (!g)
+        return;
+    g->guarded_count = 0;
+    for (size_t i = 0; i < g->agent->local.service_count; i++)
+        guard_service(g, &g->agent->local.services[i]);
+    p->expects_containers = g->agent->settings.container_services.n > 0;
+    p->guarded = g->guarded;
+    p->guarded_count = g->guarded_count;
+}
+
+/* ---- the firewall ---- */
+
+static bool uses_iptables(const struct container_guard *g)
+{
+    return strcmp(capture_backend(g->agent->capture), "iptables") == 0;
+}
+
+size_t container_guard_list_ports(const struct container_guard *g, struct gate_port *ports)
+{
+    size_t n = 0;
+
+    for (size_t i = 0; g && i < g->agent->local.service_count && n < LIMIT_SERVICES_PER_HOST; i++) {
+        const struct local_service *s = &g->agent->local.services[i];
+        const struct container *x = s->port ? container_services_find(g->labelled, s) : NULL;
+
+        if (x) {
+            ports[n] = (struct gate_port){s->port, 0, true, s->app};
+            for (size_t k = 0; k < x->binding_count; k++) {
+                if (x->bindings[k].port == s->app.port)
+                    ports[n].published = x->bindings[k].host_port;
+            }
+            n++;
+        }
+        for (size_t k = 0; !x && k < g->published.count && n < LIMIT_SERVICES_PER_HOST; k++) {
+            const struct published_port *p = &g->published.items[k];
+
+            if (p->port == s->port && !p->is_lost)
+                ports[n++] = (struct gate_port){s->port, s->port, false, p->to};
+        }
+    }
+    return n;
+}
+
+static void check_labelled(struct container_guard *g, struct str rules, uint16_t port)
+{
+    const unsigned last = CONTAINER_PORT_FIRST + LIMIT_SERVICES_PER_HOST - 1;
+    struct buf chain;
+
+    buf_init(&chain, ERR_TEXT_MAX);
+    if (firewall_refuses(rules, port, &chain))
+        problems_add(&g->firewall, "container-port-closed",
+                     "chain %.*s does not admit the TCP ports %u to %u, at which other hosts call "
+                     "the services of containers: allow them, as by ufw allow %u:%u/tcp or "
+                     "firewall-cmd --add-port=%u-%u/tcp, with and without --permanent",
+                     STR_ARG(buf_str(&chain)), CONTAINER_PORT_FIRST, last, CONTAINER_PORT_FIRST,
+                     last, CONTAINER_PORT_FIRST, last);
+    buf_done(&chain);
+}
+
+static void check_firewall(struct container_guard *g)
+{
+    const struct local_set *local = &g->agent->local;
+    struct err ignored; /* rules that cannot be read count as none */
+    bool is_read = false, has_labelled = false;
+    struct bridges filtered = {0};
+    struct buf rules;
+
+    problems_done(&g->firewall);
+    g->firewall = (struct problems){0};
+    if (uses_iptables(g))
+        (void)!bridges_find_filtered(&filtered, &ignored);
+    buf_init(&rules, FIREWALL_BYTES);
+    for (size_t i = 0; i < local->service_count; i++) {
+        const struct local_service *s = &local->services[i];
+        bool is_labelled = s->port && container_services_find(g->labelled, s);
+        bool is_published = !is_labelled && is_translated(g, s->port) && uses_iptables(g);
+        bool is_bridged = !is_labelled && filtered.count > 0 && s->port && agent_captures_port(s) &&
+                          !inbound_port_must_stay_open(g->agent, s->port);
+
+        if (!is_labelled && !is_published && !is_bridged)
+            continue;
+        if (!is_read && nft_dump_read(&rules, &ignored))
+            buf_clear(&rules);
+        is_read = true;
+        has_labelled |= is_labelled;
+        if (is_labelled)
+            check_labelled(g, buf_str(&rules), s->port);
+        if (is_published)
+            firewall_report_published(&g->agent->settings, buf_str(&rules), s->port, &g->firewall);
+        if (is_bridged)
+            firewall_report_bridged(&g->agent->settings, buf_str(&rules), s->port, &filtered,
+                                    &g->firewall);
+    }
+    if (has_labelled && !g->agent->settings.firewall_checks &&
+        firewall_has_conditions(buf_str(&rules), STR("DOCKER-USER")))
+        problems_note(&g->firewall, "the rules of DOCKER-USER do not see the calls of other hosts "
+                                    "to labelled containers; " FIREWALL_CHECKS_REMEDY);
+    buf_done(&rules);
+    if (is_read)
+        g->firewall_due_ms = loop_now_ms(g->agent->loop) + FIREWALL_MS;
+}
+
+/* iptables sees the frames between the containers of a bridge only with br_netfilter. */
+static void check_bridges(const struct container_guard *g, struct problems *p)
+{
+    struct bridges filtered;
+    struct err ignored;
+
+    if (g->guarded_count > 0 && uses_iptables(g) &&
+        bridges_find_filtered(&filtered, &ignored) == 0 && filtered.count == 0)
+        problems_add(p, "application-exposed",
+                     "containers can call a guarded service of their own network past its "
+                     "policies: load the module br_netfilter and set "
+                     "net.bridge.bridge-nf-call-iptables=1, or use capture = nftables");
+}
+
+static void check_modules(const struct container_guard *g, struct problems *p)
+{
+    const char *missing = capture_missing_for_containers(g->agent->capture);
+
+    if (missing && g->agent->settings.containers && containers_exist(g->networks))
+        problems_add(
+            p, "container-port-closed",
+            "containers do not reach the mesh, because the kernel cannot copy packets: load %s "
+            "and restart the agent, or set containers = off in agent.ini",
+            missing);
+}
+
+static void check_networks(const struct container_guard *g, const struct local_service *s,
+                           struct problems *p)
+{
+    const struct container *x = s->port ? find_place(g, s).container : NULL;
+    bool is_guarded = x && inbound_access_of(g->agent, s) != CAPTURE_OPEN;
+    bool is_labelled = x && container_services_find(g->labelled, s);
+    char text[ADDR_TEXT_MAX];
+
+    if (is_labelled && x->is_internal) {
+        problems_note(p,
+                      "other hosts cannot call container %.*s, because all its networks are "
+                      "internal: if they must, attach it also to one that is not",
+                      STR_ARG(x->name));
+    }
+    if (is_guarded && x->address_count == CONTAINER_ADDRESSES_MAX)
+        problems_add(p, "application-exposed",
+                     "container %.*s is guarded at no more than %u of its addresses, counting "
+                     "those for IPv6: attach it to fewer networks",
+                     STR_ARG(x->name), CONTAINER_ADDRESSES_MAX);
+    for (size_t i = 0; x && i < x->address_count; i++) {
+        const struct addr *at = &x->addresses[i];
+
+        if (addr_is_link_local(at) || containers_has_network(g->networks, at) ||
+            !(is_guarded || (is_labelled && i == 0)))
+            continue;
+        problems_add(p, "application-exposed",
+                     "container %.*s has the address %s outside the bridges of this host, as with "
+                     "macvlan or without a gateway, where the agent can neither call nor guard it: "
+                     "attach it only to bridge networks in which the host has an address",
+                     STR_ARG(x->name), addr_format_ip(at, text));
+        return;
+    }
+}
+
+static bool note_unlisted(const struct container_guard *g, const struct local_service *s,
+                          struct problems *p)
+{
+    struct str why = g->labelled ? container_services_why_unlisted(g->labelled) : STR_NONE;
+
+    if (why.n == 0 || containers_are_starting(g->networks) || !is_translated(g, s->port) ||
+        find_place(g, s).container || inbound_access_of(g->agent, s) != CAPTURE_CLOSED)
+        return false;
+    problems_note(p,
+                  "the container of service %.*s/%.*s is guarded only where port %u leads, so "
+                  "publish it at no other port and attach it to no other network: %.*s",
+                  STR_ARG(s->ns), STR_ARG(s->name), s->port, STR_ARG(why));
+    return true;
+}
+
+/* It looks at the addresses of `x` from number `first` on. */
+static bool share_network(const struct container_guard *g, const struct container *x, size_t first,
+                          const struct container *y)
+{
+    for (size_t k = 0; k < y->address_count; k++) {
+        for (size_t i = first; i < x->address_count; i++) {
+            if (containers_share_network(g->networks, &x->addresses[i], &y->addresses[k]))
+                return true;
+        }
+    }
+    return false;
+}
+
+static bool are_apart(const struct container_guard *g, const struct container *x,
+                      const struct container *y)
+{
+    return y != x && !y->is_internal && share_network(g, y, 0, y) &&
+           !share_network(g, x, x->has_no_icc ? 1 : 0, y);
+}
+
+/* A label offers the container to the whole mesh, which includes the other networks of its host. */
+static bool note_other_networks(const struct container_guard *g, const struct local_service *s,
+                                struct problems *p)
+{
+    const struct container *x = s->port ? container_services_find(g->labelled, s) : NULL;
+    const struct agent_state *a = g->agent;
+    const struct container_list *all;
+
+    if (!x || x->is_internal || !a->settings.containers || !a->snapshot ||
+        !snapshot_admits_all_members(a->snapshot, s->port))
+        return false;
+    all = container_services_list(g->labelled);
+    for (const struct container *y = all->items; y < all->items + all->count; y++) {
+        if (!are_apart(g, x, y))
+            continue;
+        problems_note(p,
+                      "container %.*s is a service that all members may call, and so may "
+                      "containers that the runtime keeps apart from it, such as %.*s, unless "
+                      "their network is internal; restrict it with an AuthorizationPolicy",
+                      STR_ARG(x->name), STR_ARG(y->name));
+        return true;
+    }
+    return false;
+}
+
+/* The guard refuses its direct calls, and its networks do not lead to the agent. */
+static bool note_internal_neighbour(const struct container_guard *g, const struct local_service *s,
+                                    struct problems *p)
+{
+    const struct container *x = s->port ? find_place(g, s).container : NULL;
+    const struct container_list *all = x ? container_services_list(g->labelled) : NULL;
+
+    if (!x || inbound_access_of(g->agent, s) != CAPTURE_CLOSED)
+        return false;
+    for (const struct container *y = all->items; y < all->items + all->count; y++) {
+        if (y == x || !y->is_internal || !share_network(g, x, 0, y))
+            continue;
+        problems_note(p,
+                      "container %.*s cannot call its guarded neighbour %.*s, because all its "
+                      "networks are internal: if it must, attach it also to one that is not, and "
+                      "call the service by name",
+                      STR_ARG(y->name), STR_ARG(x->name));
+        return true;
+    }
+    return false;
+}
+
+void container_guard_problems(struct container_guard *g, struct problems *p)
+{
+    bool is_noted = false, is_unlisted = false, is_cut_off = false;
+
+    if (!g || !g->agent->capture)
+        return;
+    if (loop_now_ms(g->agent->loop) >= g->firewall_due_ms)
+        check_firewall(g);
+    for (size_t i = 0; i < g->firewall.problems.count; i++)
+        problems_add(p, g->firewall.problems.codes[i].p, "%.*s",
+                     STR_ARG(g->firewall.problems.items[i]));
+    for (size_t i = 0; i < g->firewall.notes.count; i++)
+        problems_note(p, "%.*s", STR_ARG(g->firewall.notes.items[i]));
+    check_modules(g, p);
+    check_bridges(g, p);
+    container_ports_problems(g->ports, p);
+    for (size_t i = 0; i < g->agent->local.service_count; i++) {
+        check_networks(g, &g->agent->local.services[i], p);
+        is_unlisted = is_unlisted || note_unlisted(g, &g->agent->local.services[i], p);
+        is_cut_off = is_cut_off || note_internal_neighbour(g, &g->agent->local.services[i], p);
+        is_noted = is_noted || note_other_networks(g, &g->agent->local.services[i], p);
+    }
+}
+
+/* ---- life cycle ---- */
+
+struct container_guard *container_guard_new(struct agent_state *a,
+                                            const struct containers *networks,
+                                            struct container_services *labelled)
+{
+    struct container_guard *g = MEM_NEW(struct container_guard);
+
+    g->agent = a;
+    g->networks = networks;
+    g->labelled = labelled;
+    (void)container_guard_refresh(g); /* the first plan comes later */
+    g->ports = container_ports_new(a, labelled);
+    return g;
+}
+
+void container_guard_free(struct container_guard *g)
+{
+    if (!g)
+        return;
+    container_ports_free(g->ports);
+    mem_free(g->guarded);
+    problems_done(&g->firewall);
+    mem_free(g);
+}

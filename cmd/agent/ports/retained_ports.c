@@ -1,0 +1,297 @@
+#include "cmd/agent/ports/retained_ports.h"
+
+#include <string.h>
+
+#include "cmd/agent/ports/inbound_ports.h"
+#include "cmd/agent/state/coverage.h"
+#include "cmd/agent/state/state_file.h"
+#include "mesh/base/limits.h"
+#include "mesh/base/mem.h"
+#include "mesh/catalog/catalog.h"
+#include "mesh/format/json_writer.h"
+#include "mesh/os/problems.h"
+#include "mesh/snapshot/refusals.h"
+
+/* A guarded port, and the service whose it is. */
+struct owned_port {
+    uint16_t port;
+    struct str ns, name;
+    bool is_declared; /* a file of services.d has named the port itself */
+    bool is_retained;
+    bool has_ended; /* its connections have been ended */
+};
+
+struct owned_list {
+    struct arena arena;
+    struct owned_port *items;
+    size_t count;
+};
+
+struct retained_ports {
+    struct agent_state *agent;
+    struct owned_list list;
+    char *stored; /* the text of the file; NULL: not known */
+};
+
+static const struct state_file owners_file = {
+    .name = RETAINED_PORTS_FILE,
+    .max_bytes = LIMIT_APPLY_BYTES,
+    .if_unusable = "ports that only a deleted document has named are no longer guarded",
+    .if_unsaved = "a restart would open ports that only a deleted document has named",
+    .is_array = true,
+    .is_critical = true,
+};
+
+/* ---- lists ---- */
+
+static void owned_init(struct owned_list *l, size_t room)
+{
+    arena_init(&l->arena);
+    l->items = ARENA_ARRAY(&l->arena, room + 1, struct owned_port);
+    l->count = 0;
+}
+
+static void owned_add(struct owned_list *l, struct owned_port p)
+{
+    p.ns = arena_str(&l->arena, p.ns);
+    p.name = arena_str(&l->arena, p.name);
+    l->items[l->count++] = p;
+}
+
+static struct owned_port *owned_find(const struct owned_list *l, uint16_t port)
+{
+    for (size_t i = 0; i < l->count; i++) {
+        if (l->items[i].port == port)
+            return &l->items[i];
+    }
+    return NULL;
+}
+
+/* ---- on disk ---- */
+
+static void load(struct retained_ports *r)
+{
+    struct state_json file;
+    const struct node *root = state_file_load(r->agent->files, &owners_file, &file);
+    uint64_t port;
+
+    owned_init(&r->list, root ? root->count : 0);
+    for (const struct node *n = root ? root->first : NULL; n; n = n->next) {
+        if (str_uint(node_text(n, "port"), 1, UINT16_MAX, &port) &&
+            !owned_find(&r->list, (uint16_t)port))
+            owned_add(&r->list, (struct owned_port){.port = (uint16_t)port,
+                                                    .ns = node_text(n, "namespace"),
+                                                    .name = node_text(n, "name"),
+                                                    .is_declared = node_is_true(n, "declared")});
+    }
+    state_json_done(&file);
+}
+
+static void store(struct retained_ports *r)
+{
+    struct buf text;
+    struct json_writer w = json_writer(&text);
+
+    if (r->agent->settings.standalone_dir)
+        return;
+    buf_init(&text, owners_file.max_bytes);
+    json_array(&w, NULL);
+    for (const struct owned_port *p = r->list.items; p < r->list.items + r->list.count; p++) {
+        json_object(&w, NULL);
+        json_uint(&w, "port", p->port);
+        json_str(&w, "namespace", p->ns);
+        json_str(&w, "name", p->name);
+        json_bool(&w, "declared", p->is_declared);
+        json_end(&w);
+    }
+    json_end(&w);
+    if (!str_eq(buf_str(&text), str_from(r->stored)) &&
+        state_file_update(r->agent->files, &owners_file, &text, NULL) == 0) {
+        mem_free(r->stored);
+        r->stored = str_dup(buf_str(&text));
+    }
+    buf_done(&text);
+}
+
+struct retained_ports *retained_ports_new(struct agent_state *a)
+{
+    struct retained_ports *r = MEM_NEW(struct retained_ports);
+
+    r->agent = a;
+    if (a->settings.standalone_dir)
+        owned_init(&r->list, 0);
+    else
+        load(r);
+    return r;
+}
+
+void retained_ports_free(struct retained_ports *r)
+{
+    if (!r)
+        return;
+    arena_done(&r->list.arena);
+    mem_free(r->stored);
+    mem_free(r);
+}
+
+/* ---- which ports stay ---- */
+
+static bool is_owner(const struct owned_port *p, struct str ns, struct str name)
+{
+    return str_eq(p->ns, ns) && str_eq(p->name, name);
+}
+
+static const struct local_service *declared_at(const struct agent_state *a, uint16_t port)
+{
+    for (size_t i = 0; i < a->local.file_service_count; i++) {
+        if (a->local.services[i].port == port)
+            return &a->local.services[i];
+    }
+    return NULL;
+}
+
+/* The service for which the configuration in force captures this port, or NULL. */
+static const struct local_service *served_at(const struct agent_state *a, uint16_t port)
+{
+    const struct listener *l = a->snapshot ? snapshot_inbound(a->snapshot, port) : NULL;
+
+    for (size_t i = 0; l && !l->is_bound && i < a->self.service_count; i++) {
+        if (str_eq(a->self.services[i].key, l->service))
+            return &a->self.services[i];
+    }
+    return NULL;
+}
+
+static bool is_strict(const struct agent_state *a, const struct local_service *s, uint16_t port)
+{
+    const struct catalog *c = &a->catalog;
+
+    return catalog_mtls_mode(c->objects, c->object_count, c->root_namespace, s->ns, &s->labels,
+                             port) == MTLS_STRICT;
+}
+
+/* Is its owner still in services.d, with rules that refuse somebody or are not known? */
+static bool needs_guard(const struct agent_state *a, const struct owned_port *p)
+{
+    const struct local_service *declared = declared_at(a, p->port);
+    bool has_service = false;
+
+    if (inbound_port_must_stay_open(a, p->port) ||
+        (declared ? !is_owner(p, declared->ns, declared->name) : p->is_declared))
+        return false;
+    for (size_t i = 0; i < a->local.service_count; i++) {
+        const struct local_service *s = &a->local.services[i];
+
+        if (!is_owner(p, s->ns, s->name) || s->is_gateway)
+            continue;
+        if (inbound_access_of(a, s) != CAPTURE_OPEN || is_strict(a, s, p->port))
+            return true;
+        has_service = true;
+    }
+    for (size_t i = 0; i < a->local.group_count && !has_service; i++) {
+        if (is_owner(p, a->local.groups[i].ns, a->local.groups[i].name))
+            return true;
+    }
+    return false;
+}
+
+static struct capture_inbound *find_port(struct capture_inbound *ports, size_t count, uint16_t port)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (ports[i].port == port)
+            return &ports[i];
+    }
+    return NULL;
+}
+
+/* A document that gives the port to another service of the host must not open it either. */
+static void keep_former(const struct agent_state *a, struct owned_port p, struct owned_list *next,
+                        struct capture_inbound *ports, size_t *count)
+{
+    const struct local_service *s = served_at(a, p.port);
+    struct capture_inbound *listed = find_port(ports, *count, p.port);
+
+    if ((s && is_owner(&p, s->ns, s->name)) || !needs_guard(a, &p) ||
+        (!listed && *count >= CAPTURE_INBOUND_MAX))
+        return;
+    p.is_retained = s || !listed;
+    p.has_ended &= p.is_retained;
+    owned_add(next, p);
+    if (!listed)
+        ports[(*count)++] = (struct capture_inbound){p.port, CAPTURE_GUARDED};
+    else if (s)
+        listed->access = CAPTURE_CLOSED;
+}
+
+struct capture_inbound *retained_ports_add(struct retained_ports *r, struct capture_inbound *ports,
+                                           size_t *count)
+{
+    const struct agent_state *a = r->agent;
+    size_t room = *count + r->list.count;
+    struct owned_list next;
+
+    ports = mem_realloc(ports, (room + 1) * sizeof(*ports));
+    /* Plans are compared by their bytes, padding included. */
+    memset(ports + *count, 0, (room + 1 - *count) * sizeof(*ports));
+    owned_init(&next, room);
+    for (size_t i = 0; i < r->list.count; i++)
+        keep_former(a, r->list.items[i], &next, ports, count);
+    for (size_t i = 0; i < *count; i++) {
+        uint16_t port = ports[i].port;
+        const struct local_service *s = served_at(a, port);
+
+        if (s && ports[i].access != CAPTURE_OPEN && !owned_find(&next, port))
+            owned_add(&next, (struct owned_port){.port = port,
+                                                 .ns = s->ns,
+                                                 .name = s->name,
+                                                 .is_declared = declared_at(a, port) != NULL});
+    }
+    arena_done(&r->list.arena);
+    r->list = next;
+    store(r);
+    return ports;
+}
+
+/* ---- for the operator ---- */
+
+void retained_ports_end_connections(struct retained_ports *r)
+{
+    for (struct owned_port *p = r->list.items; p < r->list.items + r->list.count; p++) {
+        if (!p->is_retained || p->has_ended || !r->agent->is_ready)
+            continue;
+        (void)agent_step_port(r->agent, PORT_END, p->port);
+        p->has_ended = true;
+    }
+}
+
+bool retained_ports_release(struct retained_ports *r, uint16_t port)
+{
+    struct owned_port *p = r ? owned_find(&r->list, port) : NULL;
+
+    if (!p || !p->is_retained)
+        return false;
+    *p = r->list.items[--r->list.count];
+    store(r);
+    agent_notify(r->agent, AGENT_CAPTURE_CHANGED);
+    agent_notify(r->agent, AGENT_STATUS_CHANGED);
+    return true;
+}
+
+#define RETAINED_TEXT                                                                              \
+    "port %u of service %.*s/%.*s serves nobody, because it was guarded and no document gives it " \
+    "to that service any more: restore the WorkloadGroup, Service or Sidecar, or open the port "   \
+    "to everybody by weft agent release --port %u"
+
+/* It is a problem only while an application listens there. */
+void retained_ports_problems(const struct retained_ports *r, struct problems *out)
+{
+    for (size_t i = 0; r && r->agent->is_ready && i < r->list.count; i++) {
+        const struct owned_port *p = &r->list.items[i];
+
+        if (p->is_retained && inbound_port_listener(r->agent, p->port).family)
+            problems_add(out, "port-retained", RETAINED_TEXT, p->port, STR_ARG(p->ns),
+                         STR_ARG(p->name), p->port);
+        else if (p->is_retained)
+            problems_note(out, RETAINED_TEXT, p->port, STR_ARG(p->ns), STR_ARG(p->name), p->port);
+    }
+}
