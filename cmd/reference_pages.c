@@ -162,14 +162,25 @@ static void api_page(struct buf *out)
     buf_adds(out, "\nWritten by `make reference` from the tables of routes.\n");
 }
 
+static void problems_page(struct buf *out)
+{
+    buf_adds(out,
+             "# Codes of problems\n\n[Problems](../problems.md) says where these codes appear.\n\n"
+             "| Code | Meaning |\n|---|---|\n");
+#define PROBLEM(name, code, meaning) buf_printf(out, "| `%s` | %s |\n", code, meaning);
+#include "mesh/os/problem_codes.def"
+#undef PROBLEM
+    buf_adds(out, "\nWritten by `make reference` from the table of problems.\n");
+}
+
 static const struct {
     const char *name;
     void (*write)(struct buf *out);
 } pages[] = {
-    {"README", reference_index},        {"api", api_page},
-    {"codes", code_help_page},          {"commands", commands_page},
-    {"outcomes", explain_flag_page},    {"settings", settings_page},
-    {"variables", reference_variables},
+    {"README", reference_index},     {"api", api_page},
+    {"codes", code_help_page},       {"commands", commands_page},
+    {"outcomes", explain_flag_page}, {"problems", problems_page},
+    {"settings", settings_page},     {"variables", reference_variables},
 };
 
 const char *reference_pages_at(size_t i, struct buf *out)

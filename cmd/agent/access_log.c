@@ -69,7 +69,7 @@ void access_log_reopen(struct access_log_file *l)
     } else if (err.code) {
         log_error("the access log was not reopened, writing to the old file: %s", err.text);
         if (!l->problem)
-            problem_raise(&l->problem, "access-log-closed", ACCESS_NOT_REOPENED, err.text);
+            problem_raise(&l->problem, PROBLEM_ACCESS_LOG_CLOSED, ACCESS_NOT_REOPENED, err.text);
     }
 }
 
@@ -94,7 +94,7 @@ void access_log_follow(struct access_log_file *l, const struct snapshot *s)
     l->wants_retry = err.code == SINK_ERR_TEMPORARY;
     proxy_log_access(l->agent->proxy, ACCESS_NOT_OPENED, l->is_asked);
     log_error("there is no access log: %s", err.text);
-    problem_raise(&l->problem, "access-log-closed",
+    problem_raise(&l->problem, PROBLEM_ACCESS_LOG_CLOSED,
                   "there is no access log: %s; correct the path, or let the agent write there and "
                   "send it SIGUSR1",
                   err.text);

@@ -302,7 +302,7 @@ void agent_compile_again(struct agent *a)
     } else if (findings_err(&f, &err)) {
         log_error("the change of own services cannot be built, keeping what runs: %s", err.text);
         problem_raise(
-            &a->not_built, "not-built",
+            &a->not_built, PROBLEM_NOT_BUILT,
             "a change on this host is not in force: %s; correct that document, or undo the change",
             err.text);
     }

@@ -343,7 +343,7 @@ static void check_pairs(struct agent *a, const struct pairs *p)
         problem_clear(&a->pairs_problem);
         return;
     }
-    problem_raise(&a->pairs_problem, "capture-limit",
+    problem_raise(&a->pairs_problem, PROBLEM_CAPTURE_LIMIT,
                   "this host sees more than %u addresses or %u blocks of hosts and ServiceEntries, "
                   "counted for each port, so calls to some are not captured: limit what it sees "
                   "with a Sidecar",
@@ -465,7 +465,7 @@ static void apply_backstop(struct agent *a, const struct capture_plan *p)
     struct err err;
 
     if (backstop_apply(a->backstop, p, &err))
-        problem_raise(&a->backstop_problem, "no-backstop",
+        problem_raise(&a->backstop_problem, PROBLEM_NO_BACKSTOP,
                       "a reload of the firewall would open guarded ports for some seconds: %s; "
                       "check that the kernel has nftables with nft_socket and nft_ct, and restart "
                       "the agent",

@@ -140,8 +140,8 @@ void reference_index(struct buf *out)
 
     buf_adds(out, "# Reference\n\n[Commands](commands.md), [settings](settings.md), "
                   "[API routes](api.md), [limits](limits.md),\n[metrics](metrics.md), "
-                  "[response flags](outcomes.md), [variables](variables.md) and\n"
-                  "[codes of findings](codes.md).\n\n"
+                  "[response flags](outcomes.md), [variables](variables.md),\n"
+                  "[problems](problems.md) and [codes of findings](codes.md).\n\n"
                   "## Documents\n\n`weft explain-field` prints the same descriptions.\n\n"
                   "| Kind | |\n|---|---|\n");
     for (size_t i = 0; (k = kind_at(i)); i++) {

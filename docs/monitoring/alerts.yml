@@ -176,4 +176,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} reports the problem {{ $labels.code }}"
-          action: "On the server or on that host: weft status describes the problem and its remedy. docs/problems.md lists the codes."
+          action: "On the server or on that host: weft status describes the problem and its remedy. docs/reference/problems.md lists the codes."

@@ -46,7 +46,7 @@ bool log_output_write(int fd, bool is_datagram, struct str line)
     is_good = is_dropped || put(fd, is_datagram, line);
     pthread_mutex_unlock(&lock);
     if (is_dropped)
-        problem_raise_for(PROBLEM_HOLD_MS, "log-lost",
+        problem_raise_for(PROBLEM_HOLD_MS, PROBLEM_LOG_LOST,
                           "lines of this process's log were dropped (%llu since its start): check "
                           "the journal, or the program that reads its standard error",
                           (unsigned long long)++dropped);

@@ -10,10 +10,10 @@
 
 struct problem {
     struct problem *next, **from; /* *from points to this one */
-    const char *code;             /* NULL for a note */
-    struct str text;              /* owned */
-    struct str subject;           /* owned; empty if a slot owns it */
-    int64_t until_ms;             /* 0 if a slot owns it */
+    enum problem_code code;
+    struct str text;    /* owned */
+    struct str subject; /* owned; empty if a slot owns it */
+    int64_t until_ms;   /* 0 if a slot owns it */
 };
 
 /* Like the log, the list of raised problems belongs to the process. */
@@ -22,6 +22,19 @@ static struct {
     struct problem *first, **end;
     atomic_uint changes;
 } raised = {.lock = PTHREAD_MUTEX_INITIALIZER, .end = &raised.first};
+
+struct str problem_code_name(enum problem_code code)
+{
+    static const char *const names[] = {
+        [PROBLEM_NOTE] = "",
+#define PROBLEM(name, code, meaning) [PROBLEM_##name] = (code),
+#include "mesh/os/problem_codes.def"
+#undef PROBLEM
+    };
+
+    assert((size_t)code < COUNT(names));
+    return str_from(names[code]);
+}
 
 unsigned problems_changes(void)
 {
@@ -56,7 +69,7 @@ PRINTF_LIKE(1, 0) static struct str format(const char *fmt, va_list ap)
 /* ---- raised problems; put(), drop() and find_held() need the lock ---- */
 
 /* Takes `text`. `p` may be NULL. */
-static struct problem *put(struct problem *p, const char *code, struct str text)
+static struct problem *put(struct problem *p, enum problem_code code, struct str text)
 {
     if (p) {
         str_free(p->text);
@@ -86,7 +99,7 @@ static void drop(struct problem *p)
 }
 
 PRINTF_LIKE(3, 0)
-static void fill_slot(struct problem **slot, const char *code, const char *fmt, va_list ap)
+static void fill_slot(struct problem **slot, enum problem_code code, const char *fmt, va_list ap)
 {
     struct str text = format(fmt, ap);
 
@@ -95,7 +108,7 @@ static void fill_slot(struct problem **slot, const char *code, const char *fmt, 
     pthread_mutex_unlock(&raised.lock);
 }
 
-void problem_raise(struct problem **slot, const char *code, const char *fmt, ...)
+void problem_raise(struct problem **slot, enum problem_code code, const char *fmt, ...)
 {
     va_list ap;
 
@@ -109,7 +122,7 @@ void problem_raise_note(struct problem **slot, const char *fmt, ...)
     va_list ap;
 
     va_start(ap, fmt);
-    fill_slot(slot, NULL, fmt, ap);
+    fill_slot(slot, PROBLEM_NOTE, fmt, ap);
     va_end(ap);
 }
 
@@ -123,18 +136,17 @@ void problem_clear(struct problem **slot)
     *slot = NULL;
 }
 
-static struct problem *find_held(struct str subject, const char *code)
+static struct problem *find_held(struct str subject, enum problem_code code)
 {
     struct problem *p = raised.first;
 
-    while (p && !(p->until_ms && str_eq(str_from(p->code), str_from(code)) &&
-                  str_eq(p->subject, subject)))
+    while (p && !(p->until_ms && p->code == code && str_eq(p->subject, subject)))
         p = p->next;
     return p;
 }
 
 /* Takes `text`. */
-static void hold(struct str subject, const char *code, int64_t hold_ms, struct str text)
+static void hold(struct str subject, enum problem_code code, int64_t hold_ms, struct str text)
 {
     struct problem *p;
 
@@ -146,7 +158,7 @@ static void hold(struct str subject, const char *code, int64_t hold_ms, struct s
     pthread_mutex_unlock(&raised.lock);
 }
 
-void problem_raise_for(int64_t hold_ms, const char *code, const char *fmt, ...)
+void problem_raise_for(int64_t hold_ms, enum problem_code code, const char *fmt, ...)
 {
     va_list ap;
 
@@ -155,7 +167,7 @@ void problem_raise_for(int64_t hold_ms, const char *code, const char *fmt, ...)
     va_end(ap);
 }
 
-void problem_raise_on(struct str subject, const char *code, const char *fmt, ...)
+void problem_raise_on(struct str subject, enum problem_code code, const char *fmt, ...)
 {
     va_list ap;
 
@@ -164,7 +176,7 @@ void problem_raise_on(struct str subject, const char *code, const char *fmt, ...
     va_end(ap);
 }
 
-void problem_clear_on(struct str subject, const char *code)
+void problem_clear_on(struct str subject, enum problem_code code)
 {
     struct problem *p;
 
@@ -205,11 +217,10 @@ static bool make_room(struct problem_list *l, struct str code)
     return true;
 }
 
-/* Takes `text`. */
-static void add(struct problems *p, const char *code, struct str text)
+/* Adds a problem, or a note if `name` is empty. Takes `text`. */
+static void add(struct problems *p, struct str name, struct str text)
 {
-    struct problem_list *l = code ? &p->problems : &p->notes;
-    struct str name = code ? str_from(code) : STR("");
+    struct problem_list *l = name.n > 0 ? &p->problems : &p->notes;
     bool is_new = true;
 
     for (size_t i = 0; i < l->count && is_new; i++)
@@ -222,12 +233,12 @@ static void add(struct problems *p, const char *code, struct str text)
     l->items[l->count++] = text;
 }
 
-void problems_add(struct problems *p, const char *code, const char *fmt, ...)
+void problems_add(struct problems *p, enum problem_code code, const char *fmt, ...)
 {
     va_list ap;
 
     va_start(ap, fmt);
-    add(p, code, format(fmt, ap));
+    add(p, problem_code_name(code), format(fmt, ap));
     va_end(ap);
 }
 
@@ -236,8 +247,21 @@ void problems_note(struct problems *p, const char *fmt, ...)
     va_list ap;
 
     va_start(ap, fmt);
-    add(p, NULL, format(fmt, ap));
+    add(p, STR(""), format(fmt, ap));
     va_end(ap);
+}
+
+void problems_add_reported(struct problems *p, struct str code, struct str text)
+{
+    add(p, code, str_copy(str_sub(text, 0, PROBLEM_TEXT_MAX)));
+}
+
+void problems_add_all(struct problems *p, const struct problems *from)
+{
+    for (size_t i = 0; i < from->problems.count; i++)
+        add(p, from->problems.codes[i], str_copy(from->problems.items[i]));
+    for (size_t i = 0; i < from->notes.count; i++)
+        add(p, STR(""), str_copy(from->notes.items[i]));
 }
 
 void problems_add_raised(struct problems *p)
@@ -250,7 +274,7 @@ void problems_add_raised(struct problems *p)
         if (x->until_ms && x->until_ms <= now)
             drop(x);
         else
-            add(p, x->code, str_copy(x->text));
+            add(p, problem_code_name(x->code), str_copy(x->text));
     }
     pthread_mutex_unlock(&raised.lock);
 }

@@ -156,7 +156,7 @@ enum token_status tokens_verify(void *worker, const struct token_rule *rule, str
         if (i->keys)
             jwk_set_advance(i->keys, loop_now_ms(w->loop));
         else if (i->why_invalid)
-            problem_raise_on(rule->issuer, "keys-unusable",
+            problem_raise_on(rule->issuer, PROBLEM_KEYS_UNUSABLE,
                              "all tokens of %.*s are refused, because its key set cannot be used: "
                              "%s; correct jwks in the RequestAuthentication",
                              STR_ARG(rule->issuer), i->why_invalid);

@@ -150,7 +150,7 @@ static void report(struct pressure *p, const struct holder *largest, size_t coun
     addr_format_ip(&i->remote, from);
     addr_format(&i->original, to);
     atomic_fetch_add_explicit(&w->proxy->overload.ended, count, memory_order_relaxed);
-    problem_raise_for(PROBLEM_HOLD_MS, "memory-full",
+    problem_raise_for(PROBLEM_HOLD_MS, PROBLEM_MEMORY_FULL,
                       "memory was short, and stalled connections were reset, the largest from %s "
                       "to %s: find the program that does not read or send, or give the agent more "
                       "memory (MemoryMax)",

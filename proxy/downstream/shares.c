@@ -62,7 +62,7 @@ void shares_report_refusal(const struct conn *c)
     log_warn("there is little room for connections, refusing those of the largest user client=%s "
              "to=%s",
              from, to);
-    problem_raise_for(PROBLEM_HOLD_MS, "connections-full",
+    problem_raise_for(PROBLEM_HOLD_MS, PROBLEM_CONNECTIONS_FULL,
                       "connections to %s took most of the agent's room, and further ones were "
                       "refused, as from %s: " REMEDY,
                       to, from);
@@ -73,7 +73,7 @@ void shares_report_full(struct worker *w)
     if (!is_time_to_report(w))
         return;
     log_warn("there is no room for connections, new ones wait");
-    problem_raise_for(PROBLEM_HOLD_MS, "connections-full",
+    problem_raise_for(PROBLEM_HOLD_MS, PROBLEM_CONNECTIONS_FULL,
                       "the agent had no room for connections, and new ones had to wait: " REMEDY);
 }
 

@@ -481,9 +481,11 @@ void extension_report_cluster(const struct extension *e, struct str name)
                    "weft/clusters: NAME=HOST:PORT",
                    STR_ARG(extension_printable(name)));
     if (e->kind == EXTENSION_LUA)
-        problem_raise_on(e->name, "lua-cluster", "the script of %.*s %s", STR_ARG(e->name), text);
+        problem_raise_on(e->name, PROBLEM_LUA_CLUSTER, "the script of %.*s %s", STR_ARG(e->name),
+                         text);
     else
-        problem_raise_on(e->name, "wasm-cluster", "the module of %.*s %s", STR_ARG(e->name), text);
+        problem_raise_on(e->name, PROBLEM_WASM_CLUSTER, "the module of %.*s %s", STR_ARG(e->name),
+                         text);
 }
 
 void extension_await_rules(struct extension_stage *s, struct str service, int64_t until_ms)

@@ -99,7 +99,7 @@ static void stop(struct wasm_link *l, struct str why, int64_t restart_delay_ms)
 
 static void fail(struct wasm_link *l, struct str why, int64_t restart_delay_ms)
 {
-    problem_raise(&l->problem, "wasm-module",
+    problem_raise(&l->problem, PROBLEM_WASM_MODULE,
                   "the module of %.*s has failed (%.*s), and its requests %s: correct the module "
                   "or the document; journalctl -u weft-agent has the module's log",
                   STR_ARG(l->extension->name), (int)MIN(why.n, 300), why.p,
@@ -109,7 +109,7 @@ static void fail(struct wasm_link *l, struct str why, int64_t restart_delay_ms)
 
 static void fail_without_engine(struct wasm_link *l, struct str why)
 {
-    problem_raise(&l->problem, "wasm-engine",
+    problem_raise(&l->problem, PROBLEM_WASM_ENGINE,
                   "%.*s cannot run on this host (%.*s), and its requests %s: install the package "
                   "libjavascriptcoregtk-4.1-0 or libjavascriptcoregtk-4.0-18 (Debian, Ubuntu) or "
                   "webkit2gtk3-jsc (RHEL 8 and 9); the agent needs no restart",
@@ -463,7 +463,7 @@ static void release(struct wasm_link *l)
     struct worker *w = l->worker;
 
     problem_clear(&l->problem);
-    problem_clear_on(l->extension->name, "wasm-cluster");
+    problem_clear_on(l->extension->name, PROBLEM_WASM_CLUSTER);
     disconnect(l);
     timer_stop(&l->timer);
     task_forget(&l->task);

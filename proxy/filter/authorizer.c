@@ -34,10 +34,10 @@ static void note_result(const struct filter_run *r, bool has_failed)
 
     if (!has_failed && last_ms) {
         atomic_store_explicit(slot, 0, memory_order_relaxed);
-        problem_clear_on(a->name, "authorizer-failed");
+        problem_clear_on(a->name, PROBLEM_AUTHORIZER_FAILED);
     } else if (has_failed && (!last_ms || now_ms - last_ms >= RAISE_EVERY_MS)) {
         problem_raise_on(
-            a->name, "authorizer-failed",
+            a->name, PROBLEM_AUTHORIZER_FAILED,
             "the authorizer \"%.*s\" at %.*s is unreachable, late or failing, so calls "
             "under its CUSTOM policies %s: check that service",
             STR_ARG(a->name), STR_ARG(a->host),

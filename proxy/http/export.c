@@ -312,7 +312,7 @@ static void report_loss(struct export_batch *b, const char *why)
     b->failed_ms = loop_now_ms(b->worker->loop);
     log_answer(b, "are lost", why);
     problem_raise_on(
-        b->to.provider, "export-failed",
+        b->to.provider, PROBLEM_EXPORT_FAILED,
         "%s for provider %.*s are lost, because %.*s does not take them (%s): check the "
         "collector, and the provider in MeshConfig",
         records_of(b), STR_ARG(b->to.provider), STR_ARG(b->to.authority), why);
@@ -389,7 +389,7 @@ static void accepted(struct export_batch *b, const struct export_answer *a)
         report_loss(b, a->reason);
         return;
     }
-    problem_clear_on(b->to.provider, "export-failed");
+    problem_clear_on(b->to.provider, PROBLEM_EXPORT_FAILED);
     if (a->reason[0])
         log_answer(b, "were accepted", a->reason);
 }
@@ -536,7 +536,7 @@ static void review_problems(struct export_batch *b)
     int64_t now_ms = loop_now_ms(b->worker->loop);
 
     if (b->has_overflowed) {
-        problem_raise_on(b->to.provider, "export-overflow",
+        problem_raise_on(b->to.provider, PROBLEM_EXPORT_OVERFLOW,
                          "records for provider %.*s are lost, because they come faster than its "
                          "collector takes them: sample fewer, or check the collector",
                          STR_ARG(b->to.provider));
@@ -544,8 +544,8 @@ static void review_problems(struct export_batch *b)
         b->failed_ms = now_ms;
     }
     if (b->failed_ms && !is_in_force(b)) {
-        problem_clear_on(b->to.provider, "export-failed");
-        problem_clear_on(b->to.provider, "export-overflow");
+        problem_clear_on(b->to.provider, PROBLEM_EXPORT_FAILED);
+        problem_clear_on(b->to.provider, PROBLEM_EXPORT_OVERFLOW);
         b->failed_ms = 0;
     }
     if (now_ms - b->failed_ms >= PROBLEM_RECENT_MS)

@@ -256,7 +256,7 @@ static unsigned sink_for(struct access_log *a, const struct telemetry_set *t, st
     if (i < 0) {
         a->retries_open |= err.code == SINK_ERR_TEMPORARY;
         log_error("no access log: %s", err.text);
-        problem_raise(&a->not_opened, "access-log-closed",
+        problem_raise(&a->not_opened, PROBLEM_ACCESS_LOG_CLOSED,
                       "there is no access log: %s; correct the provider in MeshConfig, or let the "
                       "agent write there and restart it",
                       err.text);
@@ -306,7 +306,7 @@ void access_reopen(struct access_log *a)
             continue;
         a->retries_reopen |= err.code == SINK_ERR_TEMPORARY;
         log_error("an access log was not reopened, writing to the old file: %s", err.text);
-        problem_raise(&a->not_reopened, "access-log-closed", ACCESS_NOT_REOPENED, err.text);
+        problem_raise(&a->not_reopened, PROBLEM_ACCESS_LOG_CLOSED, ACCESS_NOT_REOPENED, err.text);
     }
 }
 

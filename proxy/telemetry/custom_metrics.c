@@ -68,7 +68,7 @@ uint64_t custom_metrics_change(struct custom_metrics *m, struct str prefix, stru
     }
     pthread_mutex_unlock(&m->lock);
     if (!found)
-        problem_raise_on(STR("custom metrics"), NULL,
+        problem_raise_on(STR("custom metrics"), PROBLEM_NOTE,
                          "extensions have defined %u metrics, so further ones are not exported: "
                          "remove values that vary from their names, and restart the agent",
                          LIMIT_WASM_METRICS);

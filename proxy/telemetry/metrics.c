@@ -156,7 +156,7 @@ static void report_full(struct metrics *m)
 {
     if (m->full)
         return;
-    problem_raise(&m->full, "metrics-full",
+    problem_raise(&m->full, PROBLEM_METRICS_FULL,
                   "a worker has %u series of metrics, and counts further ones under labels that "
                   "say \"other\": remove labels with many values from the tagOverrides of "
                   "Telemetry documents",

@@ -112,14 +112,14 @@ static void report_write(struct sink *k, int fd, int error)
 
     if (!error) {
         if (k->has_failed)
-            problem_clear_on(subject, "access-log-lost");
+            problem_clear_on(subject, PROBLEM_ACCESS_LOG_LOST);
         k->has_failed = false;
         return;
     }
     k->has_failed = true;
     (void)snprintf(link, sizeof(link), "/proc/self/fd/%d", fd);
     n = readlink(link, path, sizeof(path));
-    problem_raise_on(subject, "access-log-lost",
+    problem_raise_on(subject, PROBLEM_ACCESS_LOG_LOST,
                      "lines of the access log %.*s are lost (%s): check the free space, or the "
                      "program that reads it",
                      (int)MAX(n, 0), path, strerror(error));
@@ -209,7 +209,7 @@ static void *writer(void *arg)
             report_write(k, -1, 0);
         if (atomic_exchange_explicit(&k->has_overflowed, false, memory_order_relaxed))
             problem_raise_for(
-                PROBLEM_RECENT_MS, "access-log-overflow",
+                PROBLEM_RECENT_MS, PROBLEM_ACCESS_LOG_OVERFLOW,
                 "lines of an access log are lost, because they come faster than they "
                 "can be written: log fewer requests by a filter, or use a faster disk");
     }

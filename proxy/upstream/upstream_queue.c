@@ -293,7 +293,7 @@ static void serve_deferred(struct worker *w, struct cluster_view *v)
         struct upstream_wait *wait = CONTAINER(v->deferred.next, struct upstream_wait, link);
 
         if (loop_now_ms(w->loop) >= wait->deferred_until_ms) {
-            problem_raise_for(PROBLEM_HOLD_MS, "memory-full",
+            problem_raise_for(PROBLEM_HOLD_MS, PROBLEM_MEMORY_FULL,
                               "calls to %.*s waited for memory for their TLS handshakes, and were "
                               "refused: see whether its agents answer, or give this agent more "
                               "memory (MemoryMax)",

@@ -645,7 +645,7 @@ void mux_report_fault(const struct mux *m, const struct addr *peer)
         return;
     addr_format_ip(peer, text);
     log_warn("closing the multiplexed connection with %s: %s", text, m->fault);
-    problem_raise_for(PROBLEM_HOLD_MS, "multiplexing",
+    problem_raise_for(PROBLEM_HOLD_MS, PROBLEM_MULTIPLEXING,
                       "the agent at %s has broken the protocol of a multiplexed connection (%s), "
                       "so its calls were cut: if it recurs, set multiplex = off in agent.ini",
                       text, m->fault);

@@ -135,7 +135,7 @@ static void report_limit(const struct tls *t)
 
     log_warn("a connection of TLS 1.2 with %.*s is ended at 320 GiB, the limit of its key: %s",
              STR_ARG(peer), remedy);
-    problem_raise_for(hour_ms, "key-limit",
+    problem_raise_for(hour_ms, PROBLEM_KEY_LIMIT,
                       "a connection of TLS 1.2 with %.*s was ended at 320 GiB, the limit of its "
                       "key: %s",
                       STR_ARG(peer), remedy);

@@ -126,7 +126,7 @@ static int64_t check_memory(struct overload *o, int64_t now_ms)
     atomic_store_explicit(&o->level, now, memory_order_relaxed);
     log_memory_level(before, now, &use);
     if (now != OVERLOAD_NONE)
-        problem_raise_for(PROBLEM_HOLD_MS, "memory-full",
+        problem_raise_for(PROBLEM_HOLD_MS, PROBLEM_MEMORY_FULL,
                           "memory was short, and new requests got 503: give the agent more memory "
                           "(MemoryMax), or spread its load");
     next_ms = (int64_t)MIN(use.available / FILL_BYTES, (uint64_t)LOOK_MS);
@@ -158,7 +158,7 @@ static void log_delay(struct worker *w, unsigned before)
                  w->index, OVERLOAD_LATE_MS);
     if (is_late)
         problem_raise_on(
-            STR("overload"), NULL,
+            STR("overload"), PROBLEM_NOTE,
             "the CPU did not suffice within the last minute, and some requests got 503: "
             "give this host more CPU, or spread its load");
     if (was_late && !is_late && atomic_fetch_sub_explicit(&o->late, 1, memory_order_relaxed) == 1)
@@ -198,7 +198,7 @@ static void take_budget(struct worker *w)
     if (watch->shortage > 0 || budget_is_tight())
         task_wake(watch->budget.task, BUDGET_NOTE_FULL);
     if (budget_is_tight())
-        problem_raise_on(STR("buffers"), NULL,
+        problem_raise_on(STR("buffers"), PROBLEM_NOTE,
                          "slow readers filled a quarter of the memory for buffers within the last "
                          "minute, so all connections buffer less");
 }

@@ -270,12 +270,12 @@ static struct tls_context *gateway_tls_context(struct worker *w, struct worker_i
     context = tls_server_context(id->creds, id->tickets, &options, &err);
     if (!context) {
         log_error("worker %u: no TLS at %.*s: %s", w->index, STR_ARG(chain->name), err.text);
-        problem_raise_on(chain->name, "tls-unusable",
+        problem_raise_on(chain->name, PROBLEM_TLS_UNUSABLE,
                          "%.*s refuses TLS: %s; correct the certificate, or the TLS settings of the Gateway",
                          STR_ARG(chain->name), err.text);
         return NULL;
     }
-    problem_clear_on(chain->name, "tls-unusable");
+    problem_clear_on(chain->name, PROBLEM_TLS_UNUSABLE);
     map_put(&id->gates, end->key, context);
     return context;
 }

@@ -1,13 +1,19 @@
-"""docs/problems.md lists exactly the codes of problems that the sources use."""
+"""The table of problems is in order, and the sources raise each of its rows."""
 import pathlib
 import re
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-CALL = re.compile(r'\b(?:problems_add|problem_raise(?:_for|_on)?)\(\s*[^,;]+,\s*"([^"]*)"\s*,')
+ROWS = re.findall(r'^PROBLEM\((\w+), "([^"]*)"', (ROOT / "mesh/os/problem_codes.def").read_text(), re.M)
 
 
-def test_every_code_is_documented():
+def test_the_codes_are_sorted_and_match_their_names():
+    codes = [code for _, code in ROWS]
+    assert codes == sorted(set(codes))
+    assert [name for name, code in ROWS if name != code.upper().replace("-", "_")] == []
+
+
+def test_every_code_is_used():
     sources = [p for folder in ("mesh", "pki", "store", "proxy", "cmd") for p in (ROOT / folder).rglob("*.c")]
-    used = {code for p in sources for code in CALL.findall(p.read_text())}
-    listed = set(re.findall(r"^\| `([a-z0-9-]+)` \|", (ROOT / "docs/problems.md").read_text(), re.M))
-    assert used == listed
+    used = {name for p in sources for name in re.findall(r"\bPROBLEM_(\w+)", p.read_text())}
+    assert ROWS
+    assert [name for name, _ in ROWS if name not in used] == []

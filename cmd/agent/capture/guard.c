@@ -115,7 +115,7 @@ static size_t write_containers(const struct capture_plan *p, struct str stored,
 static void report_limit(size_t used, struct problem **problem)
 {
     if (used > CONTAINERS_MAX)
-        problem_raise(problem, "application-exposed",
+        problem_raise(problem, PROBLEM_APPLICATION_EXPOSED,
                       "guarded containers have %zu pairs of network and port, and a boot closes "
                       "only %u of them until the agent starts: attach them to fewer networks, or "
                       "move some to another host",

@@ -461,7 +461,7 @@ static void tell_authority(struct certs *c)
 static void report_refusal(struct certs *c, struct str whose, struct str why)
 {
     if (c->retry_ms >= REPORT_MS)
-        problem_raise(&c->problem, "certificate-refused",
+        problem_raise(&c->problem, PROBLEM_CERTIFICATE_REFUSED,
                       "%.*s gets no new certificate: %.*s; see weft ca status and journalctl -u "
                       "weft-server on the server",
                       STR_ARG(whose), STR_ARG(str_sub(why, 0, 300)));

@@ -72,7 +72,7 @@ static bool store_item(struct revoked_hosts *e, const struct node *n, struct are
     if (ejection_read(n, a, &one, &err)) {
         log_warn("an ejected host is not refused here: %s", err.text);
         problem_raise_for(
-            PROBLEM_HOLD_MS, "ejection-ignored",
+            PROBLEM_HOLD_MS, PROBLEM_EJECTION_IGNORED,
             "an ejected host is not refused here (%s): upgrade this agent, or end the "
             "validity of its certificates by weft ca rotate --root",
             err.text);
@@ -162,7 +162,8 @@ static void displace(struct revoked_hosts *e, size_t count, bool *changed)
     log_warn("there are too many revocations and ejections, so those that end first are not "
              "enforced here count=%zu",
              count);
-    problem_raise_for(MAX(e->incomplete_until_ms - now_ms, PROBLEM_HOLD_MS), "ejection-ignored",
+    problem_raise_for(MAX(e->incomplete_until_ms - now_ms, PROBLEM_HOLD_MS),
+                      PROBLEM_EJECTION_IGNORED,
                       "there are more than %u revocations and ejections, so those whose "
                       "certificates expire first are not enforced here: end the validity of "
                       "these certificates by weft ca rotate --root",

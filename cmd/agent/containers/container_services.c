@@ -262,8 +262,8 @@ static void fill(struct container_services *c)
 
         c->has_had_application |= c->is_consulted && has_application(c, x);
         if (x->labels && is_wanted(c) && add_labelled(c, x, &err))
-            problems_add(&c->refusals, "container-refused", "container %.*s is not a service: %s",
-                         STR_ARG(x->name), err.text);
+            problems_add(&c->refusals, PROBLEM_CONTAINER_REFUSED,
+                         "container %.*s is not a service: %s", STR_ARG(x->name), err.text);
     }
     local->file_service_count = local->service_count;
     c->was_lost = *c->lost != 0;
@@ -495,7 +495,7 @@ static void report_unknown(const struct container_services *c, struct problems *
     else
         buf_add(&text, c->list.error);
     if (is_wanted(c) || c->has_had_application)
-        problems_add(p, "containers-unknown", "%.*s", STR_ARG(buf_str(&text)));
+        problems_add(p, PROBLEM_CONTAINERS_UNKNOWN, "%.*s", STR_ARG(buf_str(&text)));
     else
         problems_note(p, "%.*s", STR_ARG(buf_str(&text)));
     buf_done(&text);
@@ -508,14 +508,14 @@ void container_services_problems(const struct container_services *c, struct prob
     if (!container_services_are_known(c))
         report_unknown(c, p);
     for (size_t i = 0; i < c->refusals.problems.count; i++)
-        problems_add(p, "container-refused", "%.*s", STR_ARG(c->refusals.problems.items[i]));
+        problems_add(p, PROBLEM_CONTAINER_REFUSED, "%.*s", STR_ARG(c->refusals.problems.items[i]));
     for (size_t i = 0; i < c->agent->local.service_count && !c->agent->is_shut_out; i++) {
         const struct local_service *s = &c->agent->local.services[i];
         const struct container *x = container_services_find(c, s);
 
         if (x && agent_is_refused(c->agent, s))
             problems_add(
-                p, "container-refused",
+                p, PROBLEM_CONTAINER_REFUSED,
                 "container %.*s is not a service: the server refuses %.*s/%.*s to this "
                 "host; correct the cause that weft status shows there, or remove the label",
                 STR_ARG(x->name), STR_ARG(s->ns), STR_ARG(s->name));

@@ -330,7 +330,7 @@ static void check_limit(struct bypass *b, size_t count)
         problem_clear(&b->problem);
         return;
     }
-    problem_raise(&b->problem, "bypass-limit",
+    problem_raise(&b->problem, PROBLEM_BYPASS_LIMIT,
                   "the hosts of ServiceEntries that this host calls have more than %u addresses, "
                   "so some are reachable only at their declared ports: give entries `addresses`, "
                   "or limit them with a Sidecar",

@@ -88,7 +88,7 @@ static void report_hidden(struct dns_server *d, struct str service, struct str m
     const struct dns_entry *e = find_name(d, service);
 
     if (e && e->kind == DNS_OWN)
-        problem_raise_on(machine, NULL,
+        problem_raise_on(machine, PROBLEM_NOTE,
                          "the name %.*s leads to the machine %.*s, so calls by that name may miss "
                          "the rules and the other instances of the service %.*s: call it as "
                          "%.*s.mesh",

@@ -98,7 +98,7 @@ static bool read_conf(struct names *n, struct dns_resolv_conf *out)
     if (rc == 0 && resolved_is_used(out))
         rc = add_resolved(out, &err);
     if (rc)
-        problem_raise(&n->problem, "nameservers",
+        problem_raise(&n->problem, PROBLEM_NAMESERVERS,
                       "%s, so changes of the nameservers are not followed, and mesh names may not "
                       "be found; correct that file, or set resolv_conf in agent.ini",
                       err.text);
@@ -158,7 +158,7 @@ static bool refresh(struct names *n)
         if (changed)
             log_error("the new nameservers of %s are not taken, mesh names may not be found: %s",
                       n->agent->settings.resolv_conf, err.text);
-        problem_raise(&n->problem, "nameservers",
+        problem_raise(&n->problem, PROBLEM_NAMESERVERS,
                       "the nameservers of %s are not taken, so mesh names may not be found: %s; "
                       "correct that file, or set resolv_conf in agent.ini",
                       n->agent->settings.resolv_conf, err.text);

@@ -22,7 +22,8 @@
 #define RESOLV_CONF_BYTES (64u << 10)
 #define FTP_PORT          21u
 
-static const char *const codes[] = {"mark-conflict", "helper-conflict", "firewall-blocks-calls"};
+static const enum problem_code codes[] = {PROBLEM_MARK_CONFLICT, PROBLEM_HELPER_CONFLICT,
+                                          PROBLEM_FIREWALL_BLOCKS_CALLS};
 
 struct conflict_monitor {
     struct loop *loop;
@@ -84,12 +85,12 @@ static void report_marks(uint32_t mask, struct str rules, struct str where, stru
     uint32_t unused = find_free_mask(rules);
 
     if (unused)
-        problems_add(out, "mark-conflict",
+        problems_add(out, PROBLEM_MARK_CONFLICT,
                      "%.*s uses the agent's bits of the packet mark, %#x; set mark_mask = %#x in "
                      "agent.ini, then stop and start the agent",
                      STR_ARG(where), mask, unused);
     else
-        problems_add(out, "mark-conflict",
+        problems_add(out, PROBLEM_MARK_CONFLICT,
                      "%.*s uses the agent's bits of the packet mark, %#x, and no others are free; "
                      "change that rule",
                      STR_ARG(where), mask);
@@ -140,7 +141,7 @@ static void check_rules(const struct conflict_query *q, struct str rules, struct
     buf_clear(&where);
     for (unsigned port = 1; port <= UINT16_MAX && where.n == 0; port++) {
         if (conflicts_has_port(q, port) && firewall_has_helper(rules, (uint16_t)port, &where))
-            problems_add(out, "helper-conflict",
+            problems_add(out, PROBLEM_HELPER_CONFLICT,
                          "%.*s has a connection tracking helper read port %u, which members "
                          "encrypt, so the firewall does not admit their data connections; admit "
                          "those ports instead of using the helper (vsftpd: pasv_min_port to "
@@ -213,7 +214,7 @@ static void publish(struct conflict_monitor *m, const struct problems *found)
     for (size_t kind = 0; kind < COUNT(codes); kind++) {
         size_t i = 0;
 
-        while (i < list->count && !str_eq(list->codes[i], str_from(codes[kind])))
+        while (i < list->count && !str_eq(list->codes[i], problem_code_name(codes[kind])))
             i++;
         if (i < list->count)
             problem_raise(&m->problems[kind], codes[kind], "%.*s", STR_ARG(list->items[i]));

@@ -49,7 +49,7 @@ static bool blocks_agent(const struct ruleset *r, const struct conflict_query *q
 
     if (!refuses(r, RULESET_OUTPUT, &own) || !admits_others(r, q, own))
         return false;
-    problems_add(out, "firewall-blocks-calls",
+    problems_add(out, PROBLEM_FIREWALL_BLOCKS_CALLS,
                  "the firewall lets some programs or containers call addresses such as %s, but not "
                  "the agent, which makes their calls to the mesh; admit it, as by %s -I OUTPUT -m "
                  "owner --uid-owner %u -j ACCEPT, or in nftables by meta skuid %u accept%s",
@@ -71,7 +71,7 @@ static bool blocks_answers(const struct ruleset *r, const struct conflict_query 
     p.is_answer = true;
     if (to.family != 4 || !refuses(r, RULESET_OUTPUT, &p))
         return false;
-    problems_add(out, "firewall-blocks-calls",
+    problems_add(out, PROBLEM_FIREWALL_BLOCKS_CALLS,
                  "the firewall stops the agent's answers to the containers on %s, which then "
                  "resolve no name and reach no member; admit them, as by ufw allow out on %s or "
                  "iptables -I OUTPUT -o %s -j ACCEPT, or set containers = off in agent.ini",
@@ -94,7 +94,7 @@ static bool blocks_containers(const struct ruleset *r, const struct conflict_que
         first.to.port = first.called.port = member->port;
         if (!refuses(r, RULESET_FORWARD, &first) || !firewall_admits_container(r, &from, member))
             continue;
-        problems_add(out, "firewall-blocks-calls",
+        problems_add(out, PROBLEM_FIREWALL_BLOCKS_CALLS,
                      "the firewall lets the containers on %s call %s by address, but stops their "
                      "calls by name; admit those, as by iptables -I DOCKER-USER -i %s -m conntrack "
                      "--ctorigdst " CAPTURE_RANGE4 " -j ACCEPT, and the agent applies the other "
@@ -115,7 +115,7 @@ static bool lacks_route(const struct conflict_query *q, struct problems *out)
     route = route_lookup(&q->neighbour, false);
     if (route.link || route.has_failed)
         return false;
-    problems_add(out, "firewall-blocks-calls",
+    problems_add(out, PROBLEM_FIREWALL_BLOCKS_CALLS,
                  "the calls of containers by name are routed as if to an address beside this "
                  "host's, and none has a route; add one for %s, to which nothing is sent",
                  addr_format_ip(&q->neighbour, text));
@@ -172,7 +172,7 @@ static bool has_forwarded_ports(const struct ruleset *r, const struct conflict_q
             first = *port;
     }
     if (first)
-        problems_add(out, "firewall-blocks-calls",
+        problems_add(out, PROBLEM_FIREWALL_BLOCKS_CALLS,
                      "%.*s forwards port %u, but the agent takes those calls and does not follow "
                      "it; register the address and the port that it leads to, with "
                      "service_port = %u%.*s",

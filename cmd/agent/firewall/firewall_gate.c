@@ -409,7 +409,7 @@ static void on_read(void *owner, void *data, const struct err *failure)
     if (!failure && !r->rules && r->generation < 0 && r->err.code != ERR_LIMIT)
         return; /* the kernel has no nftables */
     if (failure || (!r->rules && !r->is_unchanged)) {
-        problem_raise(&g->unread, "firewall-bypassed",
+        problem_raise(&g->unread, PROBLEM_FIREWALL_BYPASSED,
                       "calls by name are not judged by the current firewall: %s; restrict them "
                       "with an AuthorizationPolicy, and set firewall_checks = off in agent.ini",
                       failure ? failure->text : r->err.text);
@@ -483,7 +483,7 @@ void firewall_gate_problems(struct firewall_gate *g, struct problems *out)
         return;
     (void)pthread_mutex_lock(&g->lock);
     if (now_ms() < g->undecided_until_ms)
-        problems_add(out, "firewall-undecided",
+        problems_add(out, PROBLEM_FIREWALL_UNDECIDED,
                      "calls were refused because %.*s; " FIREWALL_UNDECIDED_REMEDY,
                      STR_ARG(buf_str(&g->undecided)));
     if (now_ms() < g->refused_until_ms)

@@ -364,13 +364,13 @@ static void raise_broken(struct self_test *t, const struct check *c, struct str 
     char to[ADDR_TEXT_MAX], from[ADDR_TEXT_MAX];
 
     if (c->way == WAY_SOURCE) {
-        problem_raise(&t->broken, "capture-broken",
+        problem_raise(&t->broken, PROBLEM_CAPTURE_BROKEN,
                       "calls to the mesh from the address %s of this host fail: %.*s",
                       addr_format_ip(&c->probe.path.from, from), STR_ARG(cause));
         return;
     }
-    problem_raise(&t->broken, "capture-broken", "%s (a probe to %s fails): %.*s", what[c->way],
-                  addr_format(&c->probe.path.to, to), STR_ARG(cause));
+    problem_raise(&t->broken, PROBLEM_CAPTURE_BROKEN, "%s (a probe to %s fails): %.*s",
+                  what[c->way], addr_format(&c->probe.path.to, to), STR_ARG(cause));
 }
 
 #define HIDDEN "the application at %s sees an address of this host, not that of its caller: %.*s"
@@ -408,7 +408,8 @@ static void judge(struct self_test *t, size_t index, struct verdict *v, struct b
     } else if (c->way == WAY_APPLICATION && !is_by_design) {
         v->hidden[v->hidden_count++] = (struct addr){.port = to->port};
         if (!v->has_hidden)
-            problem_raise(&t->hidden, "callers-hidden", HIDDEN, text, STR_ARG(buf_str(cause)));
+            problem_raise(&t->hidden, PROBLEM_CALLERS_HIDDEN, HIDDEN, text,
+                          STR_ARG(buf_str(cause)));
         v->has_hidden = true;
     } else {
         if (is_by_design) {
@@ -428,7 +429,7 @@ static void check_mask(struct self_test *t, struct buf *rule)
 {
     buf_clear(rule);
     if (capture_find_conflict(t->agent->capture, CAPTURE_RULE_SAME_BIT, rule))
-        problem_raise(&t->same_bit, "mark-conflict",
+        problem_raise(&t->same_bit, PROBLEM_MARK_CONFLICT,
                       "the routing rule \"%.*s\" shows that another program uses the agent's bits "
                       "of the packet mark, %#x; choose two others with mark_mask in agent.ini, "
                       "then stop and start the agent",

@@ -529,12 +529,12 @@ void health_problems(const struct health *h, struct problems *p)
         buf_init(&since, 64);
         time_format(&since, v.since_ms, false);
         if (v.state == HEALTH_BAD)
-            problems_add(p, "service-unhealthy",
+            problems_add(p, PROBLEM_SERVICE_UNHEALTHY,
                          "service %.*s is unhealthy since %.*s, and callers do not use it unless "
                          "minHealthPercent applies: %s",
                          STR_ARG(w->name), STR_ARG(buf_str(&since)), v.reason);
         else if (w->run.state == HEALTH_STARTING && w->bad && !*v.reason)
-            problems_add(p, "service-unhealthy",
+            problems_add(p, PROBLEM_SERVICE_UNHEALTHY,
                          "service %.*s has not been healthy yet, and callers do not use it: %s",
                          STR_ARG(w->name), w->failure);
         buf_done(&since);

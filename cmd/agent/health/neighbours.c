@@ -510,7 +510,7 @@ void neighbours_problems(const struct neighbours *n, struct problems *p)
 {
     if (n && n->problem[0])
         problems_add(
-            p, "gossip-port",
+            p, PROBLEM_GOSSIP_PORT,
             "this host does not watch its neighbours: %s; free the port, or set gossip_port",
             n->problem);
 }

@@ -338,7 +338,7 @@ void groups_problems(const struct groups *groups, struct problems *p)
         const char *why = a->is_ready ? unusable_reason(a, g, find_group(a, g)) : NULL;
 
         if (why)
-            problems_add(p, "workload-group",
+            problems_add(p, PROBLEM_WORKLOAD_GROUP,
                          "this host offers nothing by WorkloadGroup %.*s/%.*s, for it %s",
                          STR_ARG(g->ns), STR_ARG(g->name), why);
     }

@@ -378,7 +378,7 @@ void outbound_problems(const struct outbound *o, const struct agent_state *a, st
     if (!o || !*o->detail)
         return;
     if (o->state == STATE_UNDONE)
-        problems_add(p, "outbound-undone", "%s", o->detail);
+        problems_add(p, PROBLEM_OUTBOUND_UNDONE, "%s", o->detail);
     else
         problems_note(p, "%s", o->detail);
 }

@@ -149,7 +149,7 @@ static void take_withheld(struct link *l, const struct node *items)
         return;
     receive_clear_withheld(l);
     for (size_t i = 0; n && i < COUNT(l->withheld); i++, n = n->next)
-        problem_raise(&l->withheld[i], "label-not-granted", "%.*s", STR_ARG(n->text));
+        problem_raise(&l->withheld[i], PROBLEM_LABEL_NOT_GRANTED, "%.*s", STR_ARG(n->text));
     agent_notify(l->agent, AGENT_STATUS_CHANGED);
 }
 

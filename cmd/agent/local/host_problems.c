@@ -40,7 +40,7 @@ struct cluster_check {
 static void check_capture(const struct agent_parts *a, struct problems *p)
 {
     if (a->state->capture && capture_state(a->state->capture) == CAPTURE_REFUSED)
-        problems_add(p, "capture-refused",
+        problems_add(p, PROBLEM_CAPTURE_REFUSED,
                      "the kernel refuses the capture rules, so calls do not pass the agent; it "
                      "tries again: run weft doctor, and journalctl -u weft-agent "
                      "has the reason");
@@ -52,7 +52,7 @@ static void check_sshd(const struct agent_parts *a, struct problems *p)
         const struct local_service *s = &a->state->local.services[i];
 
         if (ssh_ports_conflict(a->ssh_ports, s))
-            problems_add(p, "ssh-port",
+            problems_add(p, PROBLEM_SSH_PORT,
                          "service %.*s/%.*s is not offered, because sshd listens at its port %u, "
                          "which is never captured: register another port",
                          STR_ARG(s->ns), STR_ARG(s->name), s->port);
@@ -64,13 +64,13 @@ static void check_user(const struct local_service *s, struct problems *p)
     const struct caller_key *k = &s->calls;
 
     if (k->is_user_unknown)
-        problems_add(p, "user-unknown",
+        problems_add(p, PROBLEM_USER_UNKNOWN,
                      "the user directory does not say who %.*s is, the run_as user of service "
                      "%.*s/%.*s, so the mesh refuses calls from users that are not in /etc/passwd: "
                      "repair the directory, or write the user's number in services.d",
                      STR_ARG(k->user_name), STR_ARG(s->ns), STR_ARG(s->name));
     else if (k->has_user && k->user == CALLER_KEY_NOBODY)
-        problems_add(p, "user-unknown",
+        problems_add(p, PROBLEM_USER_UNKNOWN,
                      "this host has no user %.*s, so no program calls as service %.*s/%.*s: create "
                      "the user, or correct run_as in services.d",
                      STR_ARG(k->user_name), STR_ARG(s->ns), STR_ARG(s->name));
@@ -84,7 +84,7 @@ static void check_callers(const struct agent_parts *a, struct problems *p)
 
         check_user(s, p);
         if (why)
-            problems_add(p, "unit-unidentified",
+            problems_add(p, PROBLEM_UNIT_UNIDENTIFIED,
                          "%.*s calls without the identity of service %.*s/%.*s, because %s",
                          STR_ARG(s->calls.unit), STR_ARG(s->ns), STR_ARG(s->name), why);
     }
@@ -93,7 +93,7 @@ static void check_callers(const struct agent_parts *a, struct problems *p)
 static void check_resolved(const struct agent_parts *a, struct problems *p)
 {
     if (a->state->capture && a->state->settings.dns && resolved_is_too_old())
-        problems_add(p, "resolved-too-old", RESOLVED_TOO_OLD ": " RESOLVED_TOO_OLD_REMEDY);
+        problems_add(p, PROBLEM_RESOLVED_TOO_OLD, RESOLVED_TOO_OLD ": " RESOLVED_TOO_OLD_REMEDY);
 }
 
 /* Certificates are renewed after a sixth of their lifetime, so at half of it many attempts have
@@ -111,11 +111,11 @@ static void check_certificates(const struct agent_parts *a, struct problems *p)
     if (end_ms - now_ms > life_ms / 2)
         return;
     if (end_ms <= now_ms)
-        problems_add(p, "certificate-expired",
+        problems_add(p, PROBLEM_CERTIFICATE_EXPIRED,
                      "a certificate has expired, and others refuse calls: bring back the "
                      "connection to the server; then it is renewed by itself");
     else
-        problems_add(p, "certificate-not-renewed",
+        problems_add(p, PROBLEM_CERTIFICATE_NOT_RENEWED,
                      "a certificate ends in %lld minutes and could not be renewed: bring back the "
                      "connection to the server; then it is renewed by itself",
                      (long long)((end_ms - now_ms) / 60000));
@@ -126,12 +126,12 @@ static void check_reload(const struct agent_parts *a, struct problems *p)
     const char *why = agent_reload_problem(a->state);
 
     if (*why)
-        problems_add(p, "reload-refused",
+        problems_add(p, PROBLEM_RELOAD_REFUSED,
                      "the last reload was refused, and what was before is in force: %s; then "
                      "systemctl reload weft-agent",
                      why);
     if (*a->state->unused_settings)
-        problems_add(p, "restart-needed",
+        problems_add(p, PROBLEM_RESTART_NEEDED,
                      "agent.ini has changes that a reload does not apply (%s): systemctl restart "
                      "weft-agent",
                      a->state->unused_settings);
@@ -145,7 +145,7 @@ static void check_address(const struct agent_parts *a, struct problems *p)
 
     if (s->self.address.family && !s->settings.address.family && !s->self.private_address.family &&
         !local_address_exists(&s->self.address))
-        problems_add(p, "restart-needed",
+        problems_add(p, PROBLEM_RESTART_NEEDED,
                      "this host no longer has the address %s, at which others call it: systemctl "
                      "restart weft-agent",
                      addr_format_ip(&s->self.address, text));
@@ -196,7 +196,7 @@ static void check_standalone(const struct agent_parts *a, struct problems *p)
 {
     if (a->state->standalone_problem[0])
         problems_add(
-            p, "documents-refused",
+            p, PROBLEM_DOCUMENTS_REFUSED,
             "the last change of the documents is refused, and what was before is in force: "
             "%s; correct it",
             a->state->standalone_problem);
@@ -205,7 +205,7 @@ static void check_standalone(const struct agent_parts *a, struct problems *p)
 static void check_membership(const struct agent_parts *a, struct problems *p)
 {
     if (a->link && agent_member_is_outdated(a->state->settings.state_dir, &a->state->member))
-        problems_add(p, "joined-again",
+        problems_add(p, PROBLEM_JOINED_AGAIN,
                      "this host has joined again, but the agent still runs with the earlier "
                      "membership: systemctl restart weft-agent");
 }
@@ -213,7 +213,7 @@ static void check_membership(const struct agent_parts *a, struct problems *p)
 static void check_server(const struct agent_parts *a, struct problems *p)
 {
     if (a->state->uplink && a->state->uplink->is_diverged)
-        problems_add(p, "server-diverged",
+        problems_add(p, PROBLEM_SERVER_DIVERGED,
                      "the server's database is older than this host's state, so the host keeps "
                      "revision %llu and gets no updates: put the newer database back, or apply "
                      "the lost documents again and then run weft backup and weft restore on the "
@@ -304,21 +304,13 @@ void host_problems_set_warnings(struct agent_parts *a, const struct findings *f)
             (x->code != FIND_CONFLICT && x->code != FIND_REFERENCE))
             continue;
         if (x->code == FIND_CONFLICT && str_eq(x->pointer, STR("/spec/servers")))
-            problems_add(&a->warnings, "gateway-left-out",
+            problems_add(&a->warnings, PROBLEM_GATEWAY_LEFT_OUT,
                          "%.*s: %.*s; correct the Gateway, or supply what it names",
                          STR_ARG(x->object), STR_ARG(x->detail));
         else
             problems_note(&a->warnings, "%.*s%s%.*s", STR_ARG(x->object), x->object.n ? ": " : "",
                           STR_ARG(x->detail));
     }
-}
-
-static void add_warnings(const struct problems *kept, struct problems *p)
-{
-    for (size_t i = 0; i < kept->problems.count; i++)
-        problems_add(p, kept->problems.codes[i].p, "%.*s", STR_ARG(kept->problems.items[i]));
-    for (size_t i = 0; i < kept->notes.count; i++)
-        problems_note(p, "%.*s", STR_ARG(kept->notes.items[i]));
 }
 
 void host_problems(const struct agent_parts *a, struct problems *p)
@@ -351,7 +343,7 @@ void host_problems(const struct agent_parts *a, struct problems *p)
     check_addresses(a, p);
     check_endpoints(a, p);
     state_dir_problems(a->state->files, p);
-    add_warnings(&a->warnings, p);
+    problems_add_all(p, &a->warnings);
     problems_add_raised(p);
 }
 

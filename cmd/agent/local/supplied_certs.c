@@ -23,17 +23,17 @@ static void check_validity(const struct survey *s, struct str source, const stru
     buf_init(&when, 64);
     time_format(&when, is_early ? c->not_before_ms : c->not_after_ms, false);
     if (is_early)
-        problems_add(s->problems, "tls-not-valid",
+        problems_add(s->problems, PROBLEM_TLS_NOT_VALID,
                      "the certificate of %.*s (%s) is not valid before %.*s: check the clock of "
                      "this host, or use the previous certificate until then",
                      STR_ARG(source), c->subject, STR_ARG(buf_str(&when)));
     else if (s->now_ms > c->not_after_ms)
         problems_add(
-            s->problems, "tls-not-valid",
+            s->problems, PROBLEM_TLS_NOT_VALID,
             "the certificate of %.*s (%s) expired at %.*s, and peers refuse it: replace it",
             STR_ARG(source), c->subject, STR_ARG(buf_str(&when)));
     else if (lifetime_ends_soon(c->not_before_ms, c->not_after_ms, s->now_ms))
-        problems_add(s->problems, "tls-expires-soon",
+        problems_add(s->problems, PROBLEM_TLS_EXPIRES_SOON,
                      "the certificate of %.*s (%s) expires at %.*s: replace it before then",
                      STR_ARG(source), c->subject, STR_ARG(buf_str(&when)));
     buf_done(&when);
@@ -48,12 +48,12 @@ static void check_lists(const struct survey *s, struct str source, const struct 
     buf_init(&when, 64);
     time_format(&when, end_ms, false);
     if (crl_review(creds_crl(c), creds_roots(c), s->now_ms, false, &err))
-        problems_add(s->problems, "crl-refuses-all",
+        problems_add(s->problems, PROBLEM_CRL_REFUSES_ALL,
                      "in the TLS settings of %.*s, %s: give a current list for each authority of a "
                      "chain",
                      STR_ARG(source), err.text);
     else if (end_ms)
-        problems_add(s->problems, "crl-expires-soon",
+        problems_add(s->problems, PROBLEM_CRL_EXPIRES_SOON,
                      "a revocation list in the TLS settings of %.*s expires at %.*s, and the peers "
                      "of its authority are then refused: replace it before then",
                      STR_ARG(source), STR_ARG(buf_str(&when)));
@@ -79,7 +79,7 @@ static void visit(void *arg, struct str source, const struct creds *c, const cha
     struct err ignored; /* the certificate was described when it was read */
 
     if (failure && s->problems)
-        problems_add(s->problems, "tls-unusable",
+        problems_add(s->problems, PROBLEM_TLS_UNUSABLE,
                      "the TLS settings of %.*s cannot be used, so %s: %s; correct that, and they "
                      "are read again",
                      STR_ARG(source), c ? "the previous ones stay in use" : "connections fail",

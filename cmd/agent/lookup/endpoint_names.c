@@ -231,7 +231,7 @@ static void fail(struct endpoint_name *n, const char *why)
         n->found.count = 0;
     }
     if (n->is_wanted && !n->is_proxied)
-        problem_raise(&n->problem, "name-lookup",
+        problem_raise(&n->problem, PROBLEM_NAME_LOOKUP,
                       "%s cannot be looked up, so %s: %s; check the name in its ServiceEntry, "
                       "WorkloadEntry or MeshNetworks, and the nameservers of this host",
                       n->name,

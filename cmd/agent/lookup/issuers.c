@@ -159,7 +159,7 @@ static void fail(struct issuer *i, const char *why)
 
     log_warn("keys of tokens cannot be fetched uri=%.*s, next try in %lld s: %s",
              STR_ARG(i->fetch.uri), (long long)(retry_ms + 999) / 1000, why);
-    problem_raise(&i->problem, "token-keys",
+    problem_raise(&i->problem, PROBLEM_TOKEN_KEYS,
                   "keys of tokens cannot be fetched from %.*s, so %s: %s; check the issuer, its "
                   "address in the RequestAuthentication, and any HTTPS_PROXY or HTTP_PROXY",
                   STR_ARG(i->fetch.uri),
@@ -188,7 +188,7 @@ static void handle_keys(struct issuer *i, struct str json)
     if (jwk_set_count(set) == 0) {
         log_warn("keys of tokens: none of those can be used uri=%.*s", STR_ARG(i->fetch.uri));
         problem_raise(
-            &i->problem, "token-keys",
+            &i->problem, PROBLEM_TOKEN_KEYS,
             "%.*s has no key that can be used (RSA of 2048 to 8192 bits, P-256, P-384, P-521, "
             "Ed25519), so its tokens are refused: check the issuer, "
             "and its address in the RequestAuthentication",

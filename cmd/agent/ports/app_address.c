@@ -50,12 +50,12 @@ void app_address_check(const struct local_service *s, bool relays_all, struct pr
         return;
     addr_format_ip(&search.found, ip);
     if (addr_is_loopback(&search.found))
-        problems_add(p, "loopback-only",
+        problems_add(p, PROBLEM_LOOPBACK_ONLY,
                      FAILURE "the loopback address %s: " REMEDY "; either opens it to other hosts, "
                              "also to non-members unless the mode is STRICT",
                      STR_ARG(s->ns), STR_ARG(s->name), s->app.port, ip, ip);
     /* Beside an application on loopback, the listener may be the agent itself. */
     else if (!addr_is_loopback(&s->app) && local_address_exists(&s->app))
-        problems_add(p, "wrong-address", FAILURE "%s: " REMEDY, STR_ARG(s->ns), STR_ARG(s->name),
-                     s->app.port, ip, ip);
+        problems_add(p, PROBLEM_WRONG_ADDRESS, FAILURE "%s: " REMEDY, STR_ARG(s->ns),
+                     STR_ARG(s->name), s->app.port, ip, ip);
 }

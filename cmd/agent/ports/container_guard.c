@@ -220,7 +220,7 @@ static void check_labelled(struct container_guard *g, struct str rules, uint16_t
 
     buf_init(&chain, ERR_TEXT_MAX);
     if (firewall_refuses(rules, port, &chain))
-        problems_add(&g->firewall, "container-port-closed",
+        problems_add(&g->firewall, PROBLEM_CONTAINER_PORT_CLOSED,
                      "chain %.*s does not admit the TCP ports %u to %u, at which other hosts call "
                      "the services of containers: allow them, as by ufw allow %u:%u/tcp or "
                      "firewall-cmd --add-port=%u-%u/tcp, with and without --permanent",
@@ -280,7 +280,7 @@ static void check_bridges(const struct container_guard *g, struct problems *p)
 
     if (g->guarded_count > 0 && uses_iptables(g) &&
         bridges_find_filtered(&filtered, &ignored) == 0 && filtered.count == 0)
-        problems_add(p, "application-exposed",
+        problems_add(p, PROBLEM_APPLICATION_EXPOSED,
                      "containers can call a guarded service of their own network past its "
                      "policies: load the module br_netfilter and set "
                      "net.bridge.bridge-nf-call-iptables=1, or use capture = nftables");
@@ -292,7 +292,7 @@ static void check_modules(const struct container_guard *g, struct problems *p)
 
     if (missing && g->agent->settings.containers && containers_exist(g->networks))
         problems_add(
-            p, "container-port-closed",
+            p, PROBLEM_CONTAINER_PORT_CLOSED,
             "containers do not reach the mesh, because the kernel cannot copy packets: load %s "
             "and restart the agent, or set containers = off in agent.ini",
             missing);
@@ -313,7 +313,7 @@ static void check_networks(const struct container_guard *g, const struct local_s
                       STR_ARG(x->name));
     }
     if (is_guarded && x->address_count == CONTAINER_ADDRESSES_MAX)
-        problems_add(p, "application-exposed",
+        problems_add(p, PROBLEM_APPLICATION_EXPOSED,
                      "container %.*s is guarded at no more than %u of its addresses, counting "
                      "those for IPv6: attach it to fewer networks",
                      STR_ARG(x->name), CONTAINER_ADDRESSES_MAX);
@@ -323,7 +323,7 @@ static void check_networks(const struct container_guard *g, const struct local_s
         if (addr_is_link_local(at) || containers_has_network(g->networks, at) ||
             !(is_guarded || (is_labelled && i == 0)))
             continue;
-        problems_add(p, "application-exposed",
+        problems_add(p, PROBLEM_APPLICATION_EXPOSED,
                      "container %.*s has the address %s outside the bridges of this host, as with "
                      "macvlan or without a gateway, where the agent can neither call nor guard it: "
                      "attach it only to bridge networks in which the host has an address",
@@ -422,11 +422,7 @@ void container_guard_problems(struct container_guard *g, struct problems *p)
         return;
     if (loop_now_ms(g->agent->loop) >= g->firewall_due_ms)
         check_firewall(g);
-    for (size_t i = 0; i < g->firewall.problems.count; i++)
-        problems_add(p, g->firewall.problems.codes[i].p, "%.*s",
-                     STR_ARG(g->firewall.problems.items[i]));
-    for (size_t i = 0; i < g->firewall.notes.count; i++)
-        problems_note(p, "%.*s", STR_ARG(g->firewall.notes.items[i]));
+    problems_add_all(p, &g->firewall);
     check_modules(g, p);
     check_bridges(g, p);
     container_ports_problems(g->ports, p);

@@ -343,7 +343,7 @@ void container_ports_problems(const struct container_ports *p, struct problems *
             note_other_container(p, x, &x->bindings[k], out);
             if (!is_exposed(p, x, &x->bindings[k]))
                 continue;
-            problems_add(out, "application-exposed",
+            problems_add(out, PROBLEM_APPLICATION_EXPOSED,
                          "container %.*s is also published at port %u of %s, where docker-proxy "
                          "relays callers past its policies, and the agent cannot close that "
                          "port: publish the container only at the port of its service",

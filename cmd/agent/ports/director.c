@@ -206,7 +206,7 @@ bool director_refresh(struct director *d, const struct agent_state *a,
                       !addr_eq(&d->detours[i].to, &r.found.detours[i].to);
     *d = r.found;
     if (r.fault.n > 0)
-        problem_raise(&d->problem, "ipvs-conflict", "%.*s", STR_ARG(buf_str(&r.fault)));
+        problem_raise(&d->problem, PROBLEM_IPVS_CONFLICT, "%.*s", STR_ARG(buf_str(&r.fault)));
     else
         problem_clear(&d->problem);
     buf_done(&r.fault);

@@ -182,7 +182,7 @@ struct addr inbound_port_listener(const struct agent_state *a, uint16_t port)
     struct err err;
 
     if (sockdiag_list(&table, SOCKDIAG_STATE(LISTEN), note_listener, &search, &err))
-        problem_raise_on(STR("listeners"), NULL,
+        problem_raise_on(STR("listeners"), PROBLEM_NOTE,
                          "it is unknown whether callers can reach an application past its "
                          "policies: %s; check with ss -ltn that it listens on 127.0.0.1 only",
                          err.text);
@@ -197,7 +197,7 @@ static void check_application(const struct agent_state *a, const struct local_se
     char at[ADDR_TEXT_MAX];
 
     if (found.family)
-        problems_add(p, "application-exposed",
+        problems_add(p, PROBLEM_APPLICATION_EXPOSED,
                      "the application of service %.*s/%.*s listens at %s, where callers bypass its "
                      "policies, and the agent cannot close that port: bind the application to "
                      "127.0.0.1%s",

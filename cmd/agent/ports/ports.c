@@ -120,5 +120,5 @@ void ports_json(const struct ports *p, struct json_writer *w, const char *name)
 void ports_problems(const struct ports *p, struct problems *out)
 {
     for (struct list_node *l = p->all.next; l != &p->all; l = l->next)
-        problems_add(out, "port-taken", "%s", CONTAINER(l, struct blocked_port, link)->why);
+        problems_add(out, PROBLEM_PORT_TAKEN, "%s", CONTAINER(l, struct blocked_port, link)->why);
 }

@@ -289,7 +289,7 @@ void retained_ports_problems(const struct retained_ports *r, struct problems *ou
         const struct owned_port *p = &r->list.items[i];
 
         if (p->is_retained && inbound_port_listener(r->agent, p->port).family)
-            problems_add(out, "port-retained", RETAINED_TEXT, p->port, STR_ARG(p->ns),
+            problems_add(out, PROBLEM_PORT_RETAINED, RETAINED_TEXT, p->port, STR_ARG(p->ns),
                          STR_ARG(p->name), p->port);
         else if (p->is_retained)
             problems_note(out, RETAINED_TEXT, p->port, STR_ARG(p->ns), STR_ARG(p->name), p->port);

@@ -160,11 +160,11 @@ static void find(struct ssh_ports *s, struct listening_list *list, bool is_compl
 
     mark_by_cgroup(list);
     if (mark_by_process(list, &err)) {
-        problem_raise_on(STR("sshd"), NULL,
+        problem_raise_on(STR("sshd"), PROBLEM_NOTE,
                          "the ports of sshd cannot be looked up, and the known ones stay: %s",
                          err.text);
     } else if (is_complete) {
-        problem_clear_on(STR("sshd"), NULL);
+        problem_clear_on(STR("sshd"), PROBLEM_NOTE);
         s->seen = seen;
         s->count = 0;
     }

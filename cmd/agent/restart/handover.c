@@ -593,7 +593,7 @@ static bool await(struct handover *h)
 
 static void report_overdue(struct handover *h)
 {
-    problem_raise(&h->overdue, "restart-failed",
+    problem_raise(&h->overdue, PROBLEM_RESTART_FAILED,
                   "the agent was restarted, but the new one does not start, so the old one still "
                   "serves: journalctl -u weft-agent gives the reason");
 }

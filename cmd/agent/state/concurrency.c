@@ -49,7 +49,7 @@ void concurrency_follow(struct concurrency *c, const struct agent_settings *s, u
 
     if (wanted != c->stored &&
         file_write(path_of(s, path), str_of_uint(wanted, digits), 0600, &err)) {
-        problem_raise(&c->report, "concurrency-not-saved",
+        problem_raise(&c->report, PROBLEM_CONCURRENCY_NOT_SAVED,
                       "the concurrency of a ProxyConfig was not saved: %s; check the free space "
                       "and the owner of the state directory",
                       err.text);

@@ -281,7 +281,7 @@ void coverage_mark(const struct coverage *c, struct local_service *s, struct are
 void coverage_problems(const struct coverage *c, struct problems *p)
 {
     if (c && c->agent->is_shut_out)
-        problems_add(p, "not-a-member",
+        problems_add(p, PROBLEM_NOT_A_MEMBER,
                      "this host was ejected or removed, so its services serve nobody: join it "
                      "again and restart the agent, or open their ports without the mesh by "
                      "systemctl disable --now weft-agent and weft agent release --all");
@@ -293,14 +293,14 @@ void coverage_problems(const struct coverage *c, struct problems *p)
             (status == COVERAGE_AWAITED && !c->is_server_away))
             continue;
         if (!agent_is_refused(c->agent, s))
-            problems_add(p, "rules-unknown",
+            problems_add(p, PROBLEM_RULES_UNKNOWN,
                          "service %.*s/%.*s serves nobody, because its rules are not known: bring "
                          "back the connection to the server, or undo the change in services.d and "
                          "run systemctl reload weft-agent",
                          STR_ARG(s->ns), STR_ARG(s->name));
         else if (c->agent->capture && agent_captures_port(s) && !c->agent->is_shut_out)
             problems_add(
-                p, "port-closed",
+                p, PROBLEM_PORT_CLOSED,
                 "port %u is closed, because the server refuses service %.*s/%.*s: correct "
                 "the cause that weft status shows, or open the port by removing the service "
                 "from services.d and running systemctl reload weft-agent",

@@ -177,7 +177,7 @@ static void drop_least_used(struct agent_state *a)
             oldest = s;
     }
     (void)drop_if(a, is_this, oldest);
-    problem_raise_for(PROBLEM_HOLD_MS, "subscription-limit",
+    problem_raise_for(PROBLEM_HOLD_MS, PROBLEM_SUBSCRIPTION_LIMIT,
                       "this host calls more than %u services, so some calls wait for rules that it "
                       "had to drop: spread its programs over several hosts",
                       LIMIT_SUBSCRIPTIONS);

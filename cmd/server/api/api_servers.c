@@ -142,43 +142,43 @@ void api_servers_problems(const struct api *api, const struct peer_query *peer_q
 
         has_writer |= x->is_writer;
         if (condition == SERVER_DOWN && x->cause == CAUSE_NOT_LISTED)
-            problems_add(p, "server-unlisted",
+            problems_add(p, PROBLEM_SERVER_UNLISTED,
                          "server %.*s runs, but does not list server %s, and refuses its link: "
                          "unless another problem has a remedy, run weft server join TOKEN "
                          "--replace --start on %s",
                          STR_ARG(x->name), s->name, s->name);
         else if (condition == SERVER_DOWN && x->runs_alone)
             problems_add(
-                p, "server-down",
+                p, PROBLEM_SERVER_DOWN,
                 "server %.*s runs without etcd, as from a snapshot of before the move, and "
                 "has old state: stop it, run weft server remove %.*s here, empty its state "
                 "folder, and add it with weft server join",
                 STR_ARG(x->name), STR_ARG(x->name));
         else if (condition == SERVER_DOWN)
-            problems_add(p, "server-down",
+            problems_add(p, PROBLEM_SERVER_DOWN,
                          "server %.*s is down: start it, or if it is gone: weft server remove %.*s",
                          STR_ARG(x->name), STR_ARG(x->name));
         else if (condition == SERVER_UNREACHABLE && x->cause == CAUSE_CERTIFICATE_TIME)
-            problems_add(p, "server-clock",
+            problems_add(p, PROBLEM_SERVER_CLOCK,
                          "server %s has no link to server %.*s (%s), so their clocks may differ: "
                          "compare them with timedatectl, set the wrong one, and restart "
                          "weft-server there",
                          s->name, STR_ARG(x->name), x->failure);
         else if (condition == SERVER_UNREACHABLE && store_is_stale(s->store))
-            problems_add(p, "server-unreachable",
+            problems_add(p, PROBLEM_SERVER_UNREACHABLE,
                          "server %s does not reach server %.*s at %.*s (%s), and cannot tell "
                          "without etcd whether it runs: start it, or open that port",
                          s->name, STR_ARG(x->name), STR_ARG(x->link), why_silent(x));
         else if (condition == SERVER_UNREACHABLE)
             problems_add(
-                p, "server-unreachable",
+                p, PROBLEM_SERVER_UNREACHABLE,
                 "server %.*s runs, but server %s does not reach it at %.*s (%s): open "
                 "that port between the servers, check the MTU, or correct link_advertise in its "
                 "server.ini",
                 STR_ARG(x->name), s->name, STR_ARG(x->link), why_silent(x));
     }
     if (!has_writer && !store_is_stale(s->store))
-        problems_add(p, "no-writer",
+        problems_add(p, PROBLEM_NO_WRITER,
                      "no server is the writer, so nothing can change or join: if that lasts, "
                      "check etcd with etcdctl endpoint health and etcdctl alarm list");
 }

@@ -416,8 +416,9 @@ void peer_query_add_problems(struct peer_query *c, struct problems *p)
         for (const struct node *n = first_of(from->root, "problems"); n && code;
              n = n->next, code = code->next) {
             if (!has_sentence(&p->problems, n->text))
-                problems_add(p, arena_str(&c->arena, code->text).p, "on %.*s: %.*s",
-                             STR_ARG(from->name), STR_ARG(n->text));
+                problems_add_reported(p, arena_str(&c->arena, code->text),
+                                      arena_printf(&c->arena, "on %.*s: %.*s", STR_ARG(from->name),
+                                                   STR_ARG(n->text)));
         }
         for (const struct node *n = first_of(from->root, "notes"); n; n = n->next) {
             if (!has_sentence(&p->notes, n->text))

@@ -36,7 +36,7 @@ static void check_destination(struct route_search *x, const struct destination *
 
     if (!s || s->same_name || s->port_count < 2 || shares_port(x->gateway->spec, s))
         return;
-    problems_add(x->problems, "route-port",
+    problems_add(x->problems, PROBLEM_ROUTE_PORT,
                  "calls through %.*s to %.*s fail (HTTP: 503): the service has several ports (%u, "
                  "%u%s), and %.*s names none; set port.number in its destination, or register all "
                  "instances with one port",

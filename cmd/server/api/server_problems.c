@@ -22,7 +22,7 @@ static void check_own_certificate(const struct server_state *s, struct problems 
     int64_t end_ms = creds_not_after_ms(s->creds), left_ms = end_ms - loop_wall_ms(s->loop);
 
     if (left_ms <= (end_ms - lifetime_issued_ms(creds_not_before_ms(s->creds), end_ms)) / 2)
-        problems_add(p, "certificate-not-renewed",
+        problems_add(p, PROBLEM_CERTIFICATE_NOT_RENEWED,
                      "the server's own certificate ends in %lld minutes and was not renewed: look "
                      "at journalctl -u weft-server",
                      (long long)(MAX(left_ms, 0) / 60000));

@@ -228,7 +228,7 @@ int activity_collect(struct activity *all, struct err *err)
     if (audit_spool_read(all->server->settings.state_dir, collect_file, all, err) == 0)
         return 0;
     log_error("rows for the audit log cannot be read: %s", err->text);
-    problem_raise_for(PROBLEM_HOLD_MS, "audit-not-written",
+    problem_raise_for(PROBLEM_HOLD_MS, PROBLEM_AUDIT_NOT_WRITTEN,
                       "rows for the audit log cannot be read: %s; repair or remove the file",
                       err->text);
     return -1;
@@ -308,7 +308,7 @@ static void note_failure(struct activity *all, struct series *x, const struct er
         log_warn("a row of the audit log was not written, will try again: %s", err->text);
     }
     if (now_ms - all->failing_since_ms >= PROBLEM_MS)
-        problem_raise(&all->problem, "audit-not-written",
+        problem_raise(&all->problem, PROBLEM_AUDIT_NOT_WRITTEN,
                       "refusals, sign-ins, backups or reads of secrets are waiting for the audit "
                       "log: %s; check the server's disk and, with several servers, that the writer "
                       "can be reached and is not of an earlier release",

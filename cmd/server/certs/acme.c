@@ -659,7 +659,7 @@ static void add_problem(const struct item *i, struct str reason, struct problems
         if (!covers_all(i->hosts, i->wanted))
             buf_printf(&text, " and is only for %.*s", STR_ARG(i->hosts));
     }
-    problems_add(p, "acme-order", "%.*s", STR_ARG(buf_str(&text)));
+    problems_add(p, PROBLEM_ACME_ORDER, "%.*s", STR_ARG(buf_str(&text)));
     buf_done(&text);
 }
 

@@ -326,7 +326,7 @@ static void write_folder(struct authority_follower *f)
         problem_clear(&f->folder_failure);
         return;
     }
-    problem_raise(&f->folder_failure, "authority-files-outdated",
+    problem_raise(&f->folder_failure, PROBLEM_AUTHORITY_FILES_OUTDATED,
                   "the files of the certificate authority on %s are out of date: %s; check its "
                   "disk",
                   f->server->name, err.text);
@@ -366,7 +366,7 @@ static void load(struct authority_follower *f, struct str record)
 
     if (!str_eq(record, ca_record(s->ca)) && ca_load(s->ca, record, &err)) {
         log_error("the previous state of the authority stays in use: %s", err.text);
-        problem_raise(&f->unreadable, "authority-unreadable",
+        problem_raise(&f->unreadable, PROBLEM_AUTHORITY_UNREADABLE,
                       "%s cannot use the changed certificate authority: %s; give it the passphrase "
                       "of the other servers, and restart it",
                       s->name, err.text);

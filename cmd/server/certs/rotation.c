@@ -430,7 +430,7 @@ static void advance(struct rotation *r)
     if (ca_advance(s->ca, loop_wall_ms(s->loop), &record, &err) ||
         authority_row_write(s->store, ca_record(s->ca), buf_str(&record), NULL, &err)) {
         log_error("the rotation of the authority stays in its stage, trying again: %s", err.text);
-        problem_raise(&r->problem, "rotation-stuck",
+        problem_raise(&r->problem, PROBLEM_ROTATION_STUCK,
                       "the rotation of the authority stays in its stage: %s; check the disk of the "
                       "server, and weft ca status",
                       err.text);
@@ -539,7 +539,7 @@ static void add_expiry(const char *what, int64_t end_ms, int64_t now_ms, const c
     buf_printf(&text, "the certificate of the %s %s ", what, end_ms < now_ms ? "ended" : "ends");
     time_format(&text, end_ms, false);
     buf_printf(&text, "%s: %s", end_ms < now_ms ? ", and no host gets certificates" : "", todo);
-    problems_add(p, "authority-expiry", "%.*s", STR_ARG(buf_str(&text)));
+    problems_add(p, PROBLEM_AUTHORITY_EXPIRY, "%.*s", STR_ARG(buf_str(&text)));
     buf_done(&text);
 }
 

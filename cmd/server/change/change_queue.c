@@ -53,7 +53,7 @@ static void on_undone(struct change_job *job, enum change_outcome outcome)
     if (outcome == CHANGE_DONE) {
         log_warn("a change was not confirmed in time and is undone revision=%lld", revision);
     } else if (q->timed_revision == revision) { /* else a rollback has come first */
-        problem_raise(&q->problem, "undo-failed",
+        problem_raise(&q->problem, PROBLEM_UNDO_FAILED,
                       "revision %lld was not confirmed in time and cannot be undone: %s; remove "
                       "the cause, or keep the revision with weft confirm",
                       revision, job->result.err.text);

@@ -535,7 +535,7 @@ static void run(struct task *t, unsigned notes)
         problem_clear(&e->problem);
         return;
     }
-    problem_raise(&e->problem, "ejections-not-sent",
+    problem_raise(&e->problem, PROBLEM_EJECTIONS_NOT_SENT,
                   "the ejections of hosts cannot be read or updated, so agents may lack some: "
                   "check the disk of the server; journalctl -u weft-server has the reason");
     timer_in(&e->timer, RETRY_MS);

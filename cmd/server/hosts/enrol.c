@@ -263,7 +263,7 @@ static int read_id_token(struct joining *x, struct err *err)
     x->audit.actor = x->admission.description;
     if (ledger_check_machine(s->store, &x->want, &x->arena, err)) {
         if (err->code == ERR_CONFLICT)
-            problem_raise_for(TWICE_HOLD_MS, "machine-joined-twice", "a join (%.*s) was refused: %s",
+            problem_raise_for(TWICE_HOLD_MS, PROBLEM_MACHINE_JOINED_TWICE, "a join (%.*s) was refused: %s",
                               STR_ARG(x->admission.description), err->text);
         return err_wrap(err, "%.*s", STR_ARG(x->admission.machine.n ? x->admission.machine : v->name));
     }
@@ -345,7 +345,7 @@ static void refuse_join(struct joining *x, struct str who, const struct err *err
         return;
     }
     if (x->want.admission && err->code == ERR_LIMIT)
-        problem_raise_for(PROBLEM_HOLD_MS, "provider-full", "a machine cannot join: %s", err->text);
+        problem_raise_for(PROBLEM_HOLD_MS, PROBLEM_PROVIDER_FULL, "a machine cannot join: %s", err->text);
     if (err->code == ERR_DENIED || (x->want.admission && err->code == ERR_CONFLICT))
         audit_refusal(s, x->r, STR("join refused"), str_from(err->text));
     log_warn("join refused, host stays out: %s", err->text);

@@ -358,7 +358,7 @@ void gossip_zones_announce_alive(struct gossip_zones *z, struct str host_id)
     log_warn("host lives, but its neighbours get no answer: let them reach its port %u by UDP and "
              "TCP host=%s",
              own->port, session_host_name(lives));
-    problem_raise_on(host_id, NULL,
+    problem_raise_on(host_id, PROBLEM_NOTE,
                      "%s is alive, but its neighbours got no answer by gossip: let them reach its "
                      "port %u by UDP and TCP",
                      session_host_name(lives), own->port);
@@ -447,7 +447,7 @@ static void on_events(void *arg, const struct store_event *events, size_t count,
         struct err err;
 
         if (!e->deleted && gossip_keys_read(e->key, e->value, &a, &row, &err)) {
-            problem_raise_for(PROBLEM_HOLD_MS, "gossip-key", "%s", err.text);
+            problem_raise_for(PROBLEM_HOLD_MS, PROBLEM_GOSSIP_KEY, "%s", err.text);
             continue;
         }
         row.seq = e->seq;
@@ -505,7 +505,7 @@ static bool waits_for_server(const struct gossip_zones *z, struct str key, struc
     if (!behind.n)
         return false;
     problem_raise_on(
-        key, "gossip-key",
+        key, PROBLEM_GOSSIP_KEY,
         "the rotation of the gossip key of zone \"%.*s\" waits for the server %.*s: see "
         "weft server list",
         STR_ARG(str_sub(key, 1, key.n)), STR_ARG(behind));
@@ -533,12 +533,12 @@ static void run(struct task *t, unsigned notes)
             log_error("the gossip key of zone \"%.*s\" is not rotated, will try again: %s",
                       STR_ARG(name), err.text);
             problem_raise_on(
-                e->key, "gossip-key",
+                e->key, PROBLEM_GOSSIP_KEY,
                 "the gossip key of zone \"%.*s\" is not rotated: %s; check the disk of the server",
                 STR_ARG(name), err.text);
             continue;
         }
-        problem_clear_on(e->key, "gossip-key");
+        problem_clear_on(e->key, PROBLEM_GOSSIP_KEY);
         if (zone->stored.step == GOSSIP_STEP_DONE)
             log_info("the gossip key of zone \"%.*s\" was rotated", STR_ARG(name));
     }

@@ -128,7 +128,7 @@ void advertised_problems(const struct peer *x, struct problems *out)
         problems_note(out, "server %.*s advertises %s; check that agents can use that address",
                       STR_ARG(s->name), v->last.why.text);
     else
-        problems_add(out, "server-address",
+        problems_add(out, PROBLEM_SERVER_ADDRESS,
                      "server %.*s advertises %s, so agents may not reach it: correct advertise "
                      "in its server.ini and restart it, or open that port, also to the other "
                      "servers",

@@ -175,7 +175,7 @@ static const char *refuse_unlisted(struct peers *p, const struct serve_request *
     if (u->hash == hash)
         u->until_ms = now_ms + CALLER_MS;
     if (u->hash == hash && now_ms - u->since_ms > CALLER_MS)
-        problem_raise_for(CALLER_MS, "server-unlisted",
+        problem_raise_for(CALLER_MS, PROBLEM_SERVER_UNLISTED,
                           "the machine at %s runs as a server of this mesh, but is not listed, so "
                           "its links are refused: see weft status there; stop it, or add it with "
                           "weft server join --replace",
@@ -206,7 +206,7 @@ static const char *refuse_twin(const struct peers *p, const struct serve_request
     if (field(r, "weft-twin").n == 0)
         return NULL;
     if (first)
-        problem_raise_for(CALLER_MS, "etcd-mismatch",
+        problem_raise_for(CALLER_MS, PROBLEM_ETCD_MISMATCH,
                           "server %.*s has the id of server %.*s at %.*s, so a state folder was "
                           "copied: stop the copy, which calls from %s, empty its state folder, and "
                           "add it with weft server join",

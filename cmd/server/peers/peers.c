@@ -300,7 +300,7 @@ static void keep_port(struct peers *p)
     } else {
         if (!p->port_problem)
             log_error("other servers cannot reach this one, trying again: %s", err.text);
-        problem_raise(&p->port_problem, "link-port",
+        problem_raise(&p->port_problem, PROBLEM_LINK_PORT,
                       "other servers cannot reach server %s: %s (link_listen in server.ini)",
                       p->server->name, err.text);
     }
@@ -385,7 +385,7 @@ void peers_problems(const struct peers *p, struct problems *out)
         if (x->server.is_reachable && x->unheard_ticks > TICKS_UNHEARD &&
             !store_is_stale(p->server->store))
             problems_add(
-                out, "server-unreachable",
+                out, PROBLEM_SERVER_UNREACHABLE,
                 "server %.*s runs, but does not reach server %.*s at %.*s: open that port "
                 "between the servers, check the MTU, or correct link_advertise in server.ini",
                 STR_ARG(x->server.name), STR_ARG(self->name), STR_ARG(self->link));

@@ -31,7 +31,7 @@ static void follow(struct settings_follower *f)
     arena_init(&a);
     if (mesh_settings_write_token(s->store, &s->settings, &a, &err) ||
         mesh_settings_compare(s->store, &s->settings, &a, &err))
-        problem_raise(&f->problem, "settings-differ", "on the server %s, %s; then restart it",
+        problem_raise(&f->problem, PROBLEM_SETTINGS_DIFFER, "on the server %s, %s; then restart it",
                       s->name, err.text);
     else
         problem_clear(&f->problem);
@@ -72,7 +72,7 @@ static void on_proposed(void *arg, const struct peer_answer *answer)
 
     f->call = NULL;
     if (answer->err) {
-        problem_raise(&f->problem, "settings-differ",
+        problem_raise(&f->problem, PROBLEM_SETTINGS_DIFFER,
                       "the changed settings of the server %s are not stored yet: %s; see weft "
                       "server list",
                       f->server->name, answer->err->text);

@@ -209,7 +209,7 @@ static void check_usable(struct provider *p)
 {
     problem_clear(&p->problem);
     if (!p->keys || jwk_set_count(p->keys) == 0)
-        problem_raise(&p->problem, "provider-keys",
+        problem_raise(&p->problem, PROBLEM_PROVIDER_KEYS,
                       "IdentityProvider %.*s has no key that can be used (RSA of 2048 to 8192 "
                       "bits, P-256, P-384, P-521, Ed25519), so nobody joins or logs in by it; "
                       "check its issuer and keys",
@@ -227,7 +227,7 @@ static void on_keys(struct key_fetch *k, struct str json, const char *why)
     if (why) {
         log_warn("the keys of a provider cannot be fetched provider=%.*s: %s", STR_ARG(p->name),
                  why);
-        problem_raise(&p->problem, "provider-keys",
+        problem_raise(&p->problem, PROBLEM_PROVIDER_KEYS,
                       "the keys of IdentityProvider %.*s cannot be fetched from %.*s, so %s: %s; "
                       "check the issuer, the document, and any HTTPS_PROXY of the server",
                       STR_ARG(p->name), STR_ARG(k->uri),
@@ -456,7 +456,7 @@ static void on_turn(struct store_wait *w, bool has_turn)
     if (review(all, &a, &err) == 0) {
         problem_clear(&all->problem);
     } else {
-        problem_raise(&all->problem, "logins-not-revoked",
+        problem_raise(&all->problem, PROBLEM_LOGINS_NOT_REVOKED,
                       "an IdentityProvider has changed, but the credentials of its logins are "
                       "still valid: %s; check the server's storage",
                       err.text);

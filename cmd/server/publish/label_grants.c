@@ -139,7 +139,7 @@ void label_grants_mark(const struct server_state *s, const struct registry_host 
         if (!is_read && label_row_get(s->store, svc->ns, svc->name, a, &row, &err)) {
             log_error("the labels of a service count as not granted service=%.*s/%.*s: %s",
                       STR_ARG(svc->ns), STR_ARG(svc->name), err.text);
-            problem_raise_for(PROBLEM_HOLD_MS, "grants-unread",
+            problem_raise_for(PROBLEM_HOLD_MS, PROBLEM_GRANTS_UNREAD,
                               "the labels of service %.*s/%.*s count as not granted, because its "
                               "grants cannot be read: %s; check the server's disk, and restart "
                               "the server",

@@ -112,7 +112,7 @@ static void end_save(struct store_receipt *receipt, const struct err *err)
             map_put(&j->unsaved, e->key, j);
         if (!j->problem)
             log_warn("which hosts are away is not stored, will try again: %s", err->text);
-        problem_raise(&j->problem, "presence-not-stored",
+        problem_raise(&j->problem, PROBLEM_PRESENCE_NOT_STORED,
                       "which hosts are away cannot be stored: %s; check the disk of the server, "
                       "or etcd",
                       err->text);

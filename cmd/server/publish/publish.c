@@ -467,7 +467,7 @@ static void publish_changes(struct publish *p)
     p->is_distrusted |= is_check;
     if (publish_now(p, &err)) {
         log_error("the mesh cannot be published, agents keep what they have: %s", err.text);
-        problem_raise(&p->problem, "not-published",
+        problem_raise(&p->problem, PROBLEM_NOT_PUBLISHED,
                       "changes do not reach the hosts, which keep what they have: %s; stop the "
                       "server and run weft server check",
                       err.text);

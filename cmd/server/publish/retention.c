@@ -47,7 +47,7 @@ static void check_addresses(struct retention *r)
         problem_clear(&r->shortage);
         return;
     }
-    problem_raise(&r->shortage, "virtual-addresses-exhausted",
+    problem_raise(&r->shortage, PROBLEM_VIRTUAL_ADDRESSES_EXHAUSTED,
                   "all %u virtual addresses are taken, so the names of new services do not "
                   "resolve: delete services and ServiceEntries, or lower forget_after in "
                   "server.ini",
@@ -84,7 +84,7 @@ static void sweep_names(struct store_wait *turn, bool has_turn)
     } else {
         if (!r->failure)
             log_warn("unused names are not removed, will try again: %s", err.text);
-        problem_raise(&r->failure, "names-not-removed",
+        problem_raise(&r->failure, PROBLEM_NAMES_NOT_REMOVED,
                       "unused services and virtual addresses cannot be removed from the database: "
                       "%s; check the server's disk",
                       err.text);

@@ -192,7 +192,7 @@ static void on_stored(void *arg, const struct peer_answer *answer)
     timer_in(&u->timer, MIN(RETRY_MIN_MS << MIN(u->failures, 8u), RETRY_MAX_MS));
     u->failures++;
     if (answer->err && !u->is_contested && loop_now_ms(x->server->loop) - u->since_ms > QUIET_MS)
-        problem_raise_for(2 * PEERS_WRITER_MS, "registration-not-stored",
+        problem_raise_for(2 * PEERS_WRITER_MS, PROBLEM_REGISTRATION_NOT_STORED,
                           "the services and the health of host %s are not stored, and callers see "
                           "the former state: %s; see weft server list",
                           x->host_name, answer->err->text);

@@ -26,7 +26,7 @@ static void report_limit(struct session *x)
     if (!x->subscription_problem)
         log_warn("further subscriptions are ignored host=%s limit=%u", x->host_name,
                  LIMIT_SUBSCRIPTIONS);
-    problem_raise(&x->subscription_problem, "subscription-limit",
+    problem_raise(&x->subscription_problem, PROBLEM_SUBSCRIPTION_LIMIT,
                   "host %s has subscribed to %u services and cannot call further ones: upgrade its "
                   "agent, which then drops the subscriptions that it does not use",
                   x->host_name, LIMIT_SUBSCRIPTIONS);

@@ -138,8 +138,8 @@ static void set_closed(struct steering *g, bool closes)
     if (closes == g->is_closed)
         return;
     if (g->options.set_port(g->options.arg, !closes, &err)) {
-        problem_raise(&g->no_port, "server-cut-off", "server %s cannot accept agents again: %s",
-                      g->server->name, err.text);
+        problem_raise(&g->no_port, PROBLEM_SERVER_CUT_OFF,
+                      "server %s cannot accept agents again: %s", g->server->name, err.text);
         return;
     }
     problem_clear(&g->no_port);
@@ -158,12 +158,12 @@ static void report(struct steering *g, const struct placement_verdict *v)
     if (!v->closes || peers_is_twin(s->peers))
         problem_clear(&g->cut_off);
     else if (store_is_stale(s->store))
-        problem_raise(&g->cut_off, "server-cut-off",
+        problem_raise(&g->cut_off, PROBLEM_SERVER_CUT_OFF,
                       "server %s accepts no agents, because its copy is stale: solve its problem "
                       "with etcd",
                       s->name);
     else
-        problem_raise(&g->cut_off, "server-cut-off",
+        problem_raise(&g->cut_off, PROBLEM_SERVER_CUT_OFF,
                       "server %s does not reach the writer, and accepts no agents: check the "
                       "network between them",
                       s->name);

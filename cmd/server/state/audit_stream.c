@@ -41,7 +41,7 @@ static void save_position(struct audit_stream *x)
     if (file_write(server_path(&a, s->settings.state_dir, POSITION_FILE),
                    arena_printf(&a, "%s %lld\n", store_epoch(s->store), (long long)x->logged), 0600,
                    &err)) {
-        problem_raise(&x->unsaved, "audit-not-logged",
+        problem_raise(&x->unsaved, PROBLEM_AUDIT_NOT_LOGGED,
                       "after a restart, rows of the audit log may be logged twice or not at all: "
                       "%s; check the server's disk",
                       err.text);
@@ -133,7 +133,7 @@ static bool log_batch(struct audit_stream *x)
 
     arena_init(&a);
     if (ledger_audit_list_after(x->server->store, x->logged, BATCH_ROWS, &a, &rows, &count, &err))
-        problem_raise(&x->unread, "audit-not-logged",
+        problem_raise(&x->unread, PROBLEM_AUDIT_NOT_LOGGED,
                       "the audit log is not copied to the server's log: %s; run weft server check",
                       err.text);
     else

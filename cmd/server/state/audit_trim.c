@@ -26,7 +26,7 @@ static void run(struct task *task, unsigned notes)
     if (!t->job.is_running)
         return;
     if (ledger_audit_trim(s->store, s->settings.keep_audit_rows, &has_more, &err))
-        problem_raise(&t->problem, "audit-not-trimmed",
+        problem_raise(&t->problem, PROBLEM_AUDIT_NOT_TRIMMED,
                       "old rows of the audit log are not removed: %s; check the server's disk, "
                       "and run weft server check",
                       err.text);

@@ -69,7 +69,7 @@ static void on_times(void *arg, const struct peer_answer *answers, size_t count)
                        ms > 0 ? "ahead of" : "behind", STR_ARG(all[n / 2].name));
     }
     if (text.n > 0)
-        problem_raise(&c->problem, "server-clock",
+        problem_raise(&c->problem, PROBLEM_SERVER_CLOCK,
                       "%.*s, so certificates and tokens may end early or not be valid yet: check "
                       "with timedatectl that these machines synchronize their clocks",
                       STR_ARG(buf_str(&text)));

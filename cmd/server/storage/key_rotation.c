@@ -347,7 +347,7 @@ void key_rotation_problems(const struct key_rotation *r, struct problems *p)
     const struct own_member *own = st->managed ? managed_etcd_member(st->managed) : NULL;
 
     if (storage_is_rotating(st) || (own && own_member_pid(own) && own_member_has_old_trust(own)))
-        problems_add(p, "etcd-rotation",
+        problems_add(p, PROBLEM_ETCD_ROTATION,
                      "the former keys of the store are still accepted: unless a rotation is under "
                      "way, run weft server rotate-key");
 }

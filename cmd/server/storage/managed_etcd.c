@@ -94,7 +94,7 @@ int managed_etcd_certify(struct managed_etcd *m, struct err *err)
     rc = etcd_authority_load(m->server->store, &a, &authority, err) ||
          etcd_authority_certify(&authority, &m->own, err);
     if (rc)
-        problem_raise(&m->not_certified, "etcd-certificate",
+        problem_raise(&m->not_certified, PROBLEM_ETCD_CERTIFICATE,
                       "this machine's certificate for etcd cannot be renewed (%s): check the disk "
                       "of %s",
                       err->text, m->own.dir);
@@ -474,7 +474,7 @@ static void add_lost_address(const struct managed_etcd *m, struct problems *p)
                                 name, name)
                        .p
                  : "put the new one into server.ini, and run weft server recover";
-    problems_add(p, "etcd-member",
+    problems_add(p, PROBLEM_ETCD_MEMBER,
                  "server %s no longer has the address %.*s, to which its member of etcd belongs: "
                  "if it is a clone, stop it; otherwise give it that address again, or %s",
                  name, STR_ARG(own_member_host(&m->own)), remedy);
@@ -497,7 +497,7 @@ static void add_new_address(const struct managed_etcd *m, struct problems *p)
                        .p
                  : "weft server move --to sqlite, and then weft server move --to etcd";
     if (strcmp(link, m->own.link) != 0)
-        problems_add(p, "etcd-member",
+        problems_add(p, PROBLEM_ETCD_MEMBER,
                      "server %s has the address %s, but its member of etcd keeps the former one, "
                      "%s: if that still leads to it, set link_advertise = %s in server.ini; "
                      "otherwise run %s",
@@ -512,7 +512,7 @@ static void add_crash(const struct managed_etcd *m, struct problems *p)
     struct str reason = member_output_last(&m->own, room);
 
     if (reason.n > 0 && (m->starts > 0 || !m->own.votes || store_is_stale(m->server->store)))
-        problems_add(p, "etcd-crash",
+        problems_add(p, PROBLEM_ETCD_CRASH,
                      "the member of etcd on server %s has ended (%.*s): if that goes on, remove "
                      "the cause; journalctl -u " OWN_MEMBER_UNIT " has more",
                      m->server->name, STR_ARG(reason));
@@ -529,7 +529,7 @@ void managed_etcd_problems(const struct managed_etcd *m, struct problems *p)
         return;
     add_new_address(m, p);
     if (!m->own.votes)
-        problems_add(p, "etcd-joining",
+        problems_add(p, PROBLEM_ETCD_JOINING,
                      "this server's member of etcd does not vote yet%s%s%s: wait, and if that "
                      "lasts a minute, see journalctl -u " OWN_MEMBER_UNIT,
                      m->refusal.code ? " (" : "", m->refusal.code ? m->refusal.text : "",

@@ -230,7 +230,7 @@ static void follow_members(struct storage *st, bool has_new_round)
 
     arena_init(&a);
     if (etcd_store_learn(st->etcd, voters_of(members, storage_settings(st)->endpoints, &a), &err))
-        problem_raise(&st->not_learned, "etcd-copy",
+        problem_raise(&st->not_learned, PROBLEM_ETCD_COPY,
                       "this server cannot store the list of etcd's members (%s): check its disk",
                       err.text);
     else if (has_new_round)
@@ -323,7 +323,7 @@ static void on_created(void *arg, const struct err *err)
     struct storage *st = arg;
 
     if (err && !store_is_shared(st->server->store))
-        problem_raise(&st->no_cluster, "etcd-not-created",
+        problem_raise(&st->no_cluster, PROBLEM_ETCD_NOT_CREATED,
                       "the cluster of etcd was not created, so this server runs alone (%s): when "
                       "that is mended, run weft server move --to etcd",
                       err->text);

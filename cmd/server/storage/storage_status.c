@@ -79,14 +79,14 @@ static void add_failure(const struct storage *st, const struct member_report *r,
         return; /* managed_etcd_problems() has the remedy */
     if (server.n > 0)
         problems_add(
-            p, "etcd-member",
+            p, PROBLEM_ETCD_MEMBER,
             "etcd's member %s on server %.*s does not answer (%s), so a further failure "
             "may stop all changes: check its ports and the MTU, or there run systemctl start "
             "weft-server " OWN_MEMBER_UNIT
             "; if that machine is gone or has a new address: weft server remove %.*s",
             r->endpoint, STR_ARG(server), r->why.text, STR_ARG(server));
     else if (!st->managed)
-        problems_add(p, "etcd-member",
+        problems_add(p, PROBLEM_ETCD_MEMBER,
                      "etcd's member %s does not answer (%s), so a further failure may stop all "
                      "changes: start or replace it, check the MTU, or correct the list with weft "
                      "server move --to "
@@ -96,7 +96,7 @@ static void add_failure(const struct storage *st, const struct member_report *r,
 
 static void add_stall(const struct storage *st, const struct member_report *r, struct problems *p)
 {
-    problems_add(p, "etcd-member",
+    problems_add(p, PROBLEM_ETCD_MEMBER,
                  "etcd's member %s answers small requests of server %s, but no large ones: "
                  "correct the MTU between them%s",
                  r->endpoint, st->server->name,
@@ -114,7 +114,7 @@ static void add_expiry(const char *whose, int64_t not_before_ms, int64_t not_aft
         return;
     buf_init(&when, 64);
     time_format(&when, not_after_ms, false);
-    problems_add(p, "etcd-certificate",
+    problems_add(p, PROBLEM_ETCD_CERTIFICATE,
                  "%s is valid until %.*s, and nothing can change after that: %s", whose,
                  STR_ARG(buf_str(&when)), remedy);
     buf_done(&when);
@@ -167,7 +167,7 @@ static bool add_members(const struct storage *st, const struct etcd_status *stat
                                : "renew it, and the member's certificate for its peers",
                    p);
         if (s->corrupt_member)
-            problems_add(p, "etcd-corrupt",
+            problems_add(p, PROBLEM_ETCD_CORRUPT,
                          "etcd has found that the data of its member %llx is corrupt, and takes no "
                          "changes: %s",
                          (unsigned long long)s->corrupt_member,
@@ -178,7 +178,7 @@ static bool add_members(const struct storage *st, const struct etcd_status *stat
             fullest = r;
     }
     if (fullest && !is_full && status->trouble != ETCD_TROUBLE_FULL)
-        problems_add(p, "etcd-quota",
+        problems_add(p, PROBLEM_ETCD_QUOTA,
                      "etcd's member %s has used over %d%% of its quota of %lld MiB, at which all "
                      "changes and renewals stop: %s",
                      fullest->endpoint, QUOTA_PERCENT,
@@ -231,15 +231,15 @@ static void add_trouble(const struct storage *st, const struct etcd_status *stat
     switch (status->trouble) {
     case ETCD_TROUBLE_NONE:
         if (store_is_stale(st->server->store))
-            problems_add(p, "etcd-behind",
+            problems_add(p, PROBLEM_ETCD_BEHIND,
                          "this server's copy has not caught up with etcd: wait, and if that lasts, "
                          "check the load of this machine and of etcd");
         break;
     case ETCD_TROUBLE_UNREACHABLE:
-        problems_add(p, "etcd-unreachable", "%s%s", why, unreachable_remedy(st, a));
+        problems_add(p, PROBLEM_ETCD_UNREACHABLE, "%s%s", why, unreachable_remedy(st, a));
         break;
     case ETCD_TROUBLE_DENIED:
-        problems_add(p, "etcd-denied", "%s%s", why,
+        problems_add(p, PROBLEM_ETCD_DENIED, "%s%s", why,
                      st->managed
                          ? "; if this server was removed, or the mesh was recovered without it, "
                            "add it with weft server join --replace, after weft server remove if it "
@@ -248,22 +248,22 @@ static void add_trouble(const struct storage *st, const struct etcd_status *stat
         break;
     case ETCD_TROUBLE_FULL:
         problems_add(
-            p, "etcd-full",
+            p, PROBLEM_ETCD_FULL,
             "etcd's quota is used up, so nothing can change and no certificate is renewed: %s",
             space_remedy(st, status->revision, a));
         break;
     case ETCD_TROUBLE_SET_BACK:
     case ETCD_TROUBLE_SUPERSEDED:
-        problems_add(p, "etcd-set-back", "%s", why);
+        problems_add(p, PROBLEM_ETCD_SET_BACK, "%s", why);
         break;
     case ETCD_TROUBLE_FOREIGN:
     case ETCD_TROUBLE_TWIN:
     case ETCD_TROUBLE_CLOSED:
     case ETCD_TROUBLE_TOO_OLD:
-        problems_add(p, "etcd-mismatch", "%s", why);
+        problems_add(p, PROBLEM_ETCD_MISMATCH, "%s", why);
         break;
     case ETCD_TROUBLE_COPY:
-        problems_add(p, "etcd-copy", "%s", why);
+        problems_add(p, PROBLEM_ETCD_COPY, "%s", why);
         break;
     }
 }
@@ -277,7 +277,7 @@ static void add_low_disk(const struct server_state *s, struct problems *p)
         return; /* a disk that fails shows at the next change */
     free_bytes = (uint64_t)fs.f_bavail * fs.f_frsize;
     if (free_bytes < MIN(DISK_LOW_BYTES, (uint64_t)fs.f_blocks * fs.f_frsize / 10))
-        problems_add(p, "server-disk",
+        problems_add(p, PROBLEM_SERVER_DISK,
                      "server %s has only %llu MiB free at %s, and fails when that disk is full: "
                      "free some space",
                      s->name, (unsigned long long)(free_bytes >> 20), s->settings.state_dir);

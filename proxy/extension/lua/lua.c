@@ -73,7 +73,7 @@ static struct lua_script *script_open(const struct extension *e)
         return s;
     log_error("%.*s cannot be loaded, and refuses requests: %s", STR_ARG(s->name), err.text);
     problem_raise(
-        &s->problem, "lua-script",
+        &s->problem, PROBLEM_LUA_SCRIPT,
         "the script of %.*s cannot be loaded, and refuses requests: %s; correct the document",
         STR_ARG(s->name), err.text);
     return s;
@@ -139,9 +139,9 @@ void lua_trim(struct worker *w)
 
         if (is_used_by(w->snap->root, e->key))
             continue;
-        problem_clear_on(gone->name, "lua-fail-open");
-        problem_clear_on(gone->name, "lua-cluster");
-        problem_clear_on(gone->name, NULL);
+        problem_clear_on(gone->name, PROBLEM_LUA_FAIL_OPEN);
+        problem_clear_on(gone->name, PROBLEM_LUA_CLUSTER);
+        problem_clear_on(gone->name, PROBLEM_NOTE);
         map_del(w->slots[SLOT_LUA], e->key);
         script_unref(gone);
     }
@@ -277,7 +277,7 @@ static enum extension_verdict fail_closed(struct lua_side *x, const char *why)
 {
     report_failure(x, "is refused", why);
     /* Only a note, because any caller may be able to cause it. */
-    problem_raise_on(x->script->name, NULL,
+    problem_raise_on(x->script->name, PROBLEM_NOTE,
                      "the script of %.*s fails, and those messages are refused (%.*s): correct the "
                      "script if they should pass",
                      STR_ARG(x->script->name), STR_ARG(extension_printable(str_from(why))));
@@ -294,7 +294,7 @@ static enum extension_verdict on_error(struct lua_side *x, const char *why)
         return fail_closed(x, why);
     report_failure(x, "passes", why);
     /* A success does not end the problem: a guard may fail for some requests only. */
-    problem_raise_on(x->script->name, "lua-fail-open",
+    problem_raise_on(x->script->name, PROBLEM_LUA_FAIL_OPEN,
                      "the script of %.*s fails, and messages pass without it (%.*s): correct the "
                      "script, or set " SCRIPT_FAIL_STRATEGY " = \"FAIL_CLOSE\" to refuse them",
                      STR_ARG(x->script->name), STR_ARG(extension_printable(str_from(why))));

@@ -42,6 +42,6 @@ TEST(a_name_beyond_the_limit_is_dropped_with_a_note)
     CHECK_INT(change(m, LIMIT_WASM_METRICS, one), 0);
     CHECK_INT(count_notes(), 1);
     CHECK_INT(change(m, 0, one), 2);
-    problem_clear_on(STR("custom metrics"), NULL);
+    problem_clear_on(STR("custom metrics"), PROBLEM_NOTE);
     custom_metrics_free(m);
 }

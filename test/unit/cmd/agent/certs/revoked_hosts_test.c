@@ -93,7 +93,7 @@ static void world_close(struct world *w)
 
     unlink(state_file_path(w->agent.files, "ejected.json", path));
     rmdir(w->folder);
-    problem_clear_on(STR(""), "ejection-ignored");
+    problem_clear_on(STR(""), PROBLEM_EJECTION_IGNORED);
     buf_done(&w->items);
     revoked_hosts_free(w->hosts);
     state_dir_free(w->agent.files);

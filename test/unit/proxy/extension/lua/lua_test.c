@@ -377,19 +377,19 @@ TEST(a_call_waits_for_the_rules_of_its_service_but_not_for_ever)
     stop(&p);
 }
 
-static bool is_raised(const char *code)
+static bool is_raised(enum problem_code code)
 {
     struct problems all = {0};
     bool found = false;
 
     problems_add_raised(&all);
     for (size_t i = 0; i < all.problems.count; i++)
-        found = found || str_eq(all.problems.codes[i], str_from(code));
+        found = found || str_eq(all.problems.codes[i], problem_code_name(code));
     problems_done(&all);
     return found;
 }
 
-static void check_problem(const char *code, int status, const char *problem)
+static void check_problem(const char *code, int status, enum problem_code problem)
 {
     struct place p;
     struct message m;
@@ -415,12 +415,12 @@ TEST(a_call_to_a_cluster_that_does_not_exist_gets_503)
                   "    h:respond({[':status'] = '403'})\n"
                   "  end\n"
                   "end\n",
-                  403, "lua-cluster");
+                  403, PROBLEM_LUA_CLUSTER);
 }
 
 TEST(a_script_that_fails_open_is_a_problem_until_it_is_replaced)
 {
-    check_problem("function envoy_on_request(h) error('x') end", 200, "lua-fail-open");
+    check_problem("function envoy_on_request(h) error('x') end", 200, PROBLEM_LUA_FAIL_OPEN);
 }
 
 TEST(a_script_error_lets_the_message_pass)
