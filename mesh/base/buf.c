@@ -18,9 +18,17 @@ void buf_done(struct buf *b)
     buf_init(b, b->max);
 }
 
+void buf_truncate(struct buf *b, size_t n)
+{
+    assert(n <= b->n);
+    b->n = n;
+    if (b->p)
+        b->p[n] = '\0';
+}
+
 void buf_clear(struct buf *b)
 {
-    b->n = 0;
+    buf_truncate(b, 0);
     b->failed = false;
 }
 
@@ -54,6 +62,7 @@ void buf_add(struct buf *b, struct str s)
     s.n = make_room(b, s.n);
     memcpy(b->p + b->n, s.p, s.n);
     b->n += s.n;
+    b->p[b->n] = '\0';
 }
 
 void buf_adds(struct buf *b, const char *cstr)
@@ -63,10 +72,12 @@ void buf_adds(struct buf *b, const char *cstr)
 
 void buf_addc(struct buf *b, char c)
 {
-    if (!b->failed && b->n + 1 < b->cap && b->n < b->max)
+    if (!b->failed && b->n + 1 < b->cap && b->n < b->max) {
         b->p[b->n++] = c;
-    else
+        b->p[b->n] = '\0';
+    } else {
         buf_add(b, (struct str){&c, 1});
+    }
 }
 
 void buf_vprintf(struct buf *b, const char *fmt, va_list ap)
@@ -236,6 +247,11 @@ void buf_duration(struct buf *b, int64_t ns)
 struct str buf_str(const struct buf *b)
 {
     return (struct str){b->p, b->n};
+}
+
+const char *buf_cstr(const struct buf *b)
+{
+    return b->p ? b->p : "";
 }
 
 char *buf_steal(struct buf *b)

@@ -1,6 +1,9 @@
 /* A bounded builder of text. Append freely; the first failure (the maximum is reached)
  * sticks, and is asked for once at the end.
  *
+ * A NUL always follows the contents, so they can be passed to the system as they are. To keep it
+ * there, only the functions below change `n`.
+ *
  * Ownership: the buf owns its memory until buf_done or buf_steal.
  * Limits:    the maximum is given at init and is never exceeded.
  */
@@ -12,7 +15,7 @@
 #include "mesh/base/str.h"
 
 struct buf {
-    char *p;
+    char *p; /* NULL until something is added */
     size_t n;
     size_t cap;
     size_t max;
@@ -22,6 +25,7 @@ struct buf {
 void buf_init(struct buf *b, size_t max_bytes);
 void buf_done(struct buf *b);  /* frees; the buf may be used again as after init */
 void buf_clear(struct buf *b); /* empties, keeps the memory, forgets the failure */
+void buf_truncate(struct buf *b, size_t n); /* keeps the first n bytes, which it must have */
 
 void buf_add(struct buf *b, struct str s);
 void buf_adds(struct buf *b, const char *cstr);
@@ -37,6 +41,7 @@ void buf_json_text(struct buf *b, struct str s); /* the same without the quotes 
 void buf_duration(struct buf *b, int64_t ns);
 
 struct str buf_str(const struct buf *b); /* valid until the next append */
+const char *buf_cstr(const struct buf *b); /* the same as a C string, never NULL */
 
 /* The contents with a NUL behind; the caller frees them. NULL if the buf failed. */
 char *buf_steal(struct buf *b);
