@@ -4,6 +4,7 @@
 #include "mesh/format/json_writer.h"
 #include "mesh/snapshot/snapshot.h"
 #include "proxy/telemetry/record_query.h"
+#include "proxy/upstream/causes.h"
 #include "proxy/upstream/cluster.h"
 
 #define BRIEF_MS 1000 /* an endpoint that was unreachable for less had lost a packet */
@@ -54,28 +55,29 @@ static struct avoidance describe(const struct endpoint_block *b, int64_t now_ms,
 {
     int64_t fault_end_ms = RELAXED_GET(b->adaptive.until_ms);
     int64_t reach_end_ms = RELAXED_GET(b->reach.until_ms);
+    unsigned causes = endpoint_causes(b, now_ms);
 
-    if (outlier_is_out(b, now_ms))
+    if (causes & CAUSE_EJECTED)
         return (struct avoidance){
             .cause = "ejected",
             .is_ejection = true,
             .reason =
                 STR("outlierDetection has ejected it; it is used only if the others cannot serve"),
             .since_ms = RELAXED_GET(b->out_since_ms)};
-    if (RELAXED_GET(b->reach.state) != REACHABLE)
+    if (causes & CAUSES_UNREACHABLE)
         return describe_reach(&b->reach);
-    if (RELAXED_GET(b->is_away))
+    if (causes & CAUSE_AWAY)
         return (struct avoidance){.cause = "away",
                                   .reason = STR("its neighbours report that its host is down")};
-    if (RELAXED_GET(b->last_until_ms) > now_ms)
+    if (causes & CAUSE_REFUSING)
         return (struct avoidance){.cause = "refusing",
                                   .reason = STR("the last connection to it failed")};
-    if (!adaptive_is_avoided(&b->adaptive) && adaptive_hanging_until_ms(&b->adaptive) > now_ms)
+    if (causes & CAUSES_ADAPTIVE)
+        return describe_fault(&b->adaptive, a);
+    if (causes & CAUSE_HANGING)
         return (struct avoidance){.cause = "slow",
                                   .is_adaptive = true,
                                   .reason = STR("its last calls were given up without an answer")};
-    if (adaptive_is_avoided(&b->adaptive))
-        return describe_fault(&b->adaptive, a);
     if (reach_end_ms - RELAXED_GET(b->reach.since_ms) < BRIEF_MS)
         reach_end_ms = 0;
     if (MAX(fault_end_ms, reach_end_ms) <= MAX(now_ms - AVOIDED_KEPT_MS, 0))

@@ -3,6 +3,7 @@
 
 #include "mesh/base/arena.h"
 #include "mesh/snapshot/snapshot.h"
+#include "proxy/upstream/causes.h"
 #include "proxy/upstream/cluster.h"
 #include "proxy/upstream/outlier.h"
 
@@ -15,9 +16,9 @@ struct cluster_health_search {
 #define LASTING_MS 10000 /* a shorter fault is not worth a note */
 #define RECENT_MS  60000
 
-static bool has_lasting_fault(const struct adaptive_record *r, int64_t now_ms)
+static bool is_fault_lasting(const struct adaptive_record *r, int64_t now_ms)
 {
-    return adaptive_is_avoided(r) && now_ms - RELAXED_GET(r->since_ms) >= LASTING_MS &&
+    return now_ms - RELAXED_GET(r->since_ms) >= LASTING_MS &&
            now_ms - RELAXED_GET(r->resting_since_ms) < RECENT_MS;
 }
 
@@ -32,10 +33,11 @@ static bool may_use_unhealthy(const struct snapshot *s, struct str cluster)
 static void add_block(struct cluster_health_search *s, const struct snapshot *snapshot,
                       struct str key, const struct endpoint_block *b)
 {
-    bool is_out = outlier_is_out(b, s->now_ms);
-    bool is_lost = RELAXED_GET(b->reach.state) == REACH_LOST;
+    unsigned causes = endpoint_causes(b, s->now_ms);
+    bool is_out = causes & CAUSE_EJECTED, is_lost = causes & CAUSE_LOST;
     bool is_unreachable = !is_out && (is_lost || RELAXED_GET(b->failed_connects) > 0);
-    bool is_avoided = !is_out && !is_unreachable && has_lasting_fault(&b->adaptive, s->now_ms);
+    bool is_avoided = !is_out && !is_unreachable && (causes & CAUSES_ADAPTIVE) &&
+                      is_fault_lasting(&b->adaptive, s->now_ms);
     uint64_t failed_connects = atomic_load_explicit(&b->connect_failures, memory_order_relaxed);
     struct cluster_health *h;
     struct str name;

@@ -2,6 +2,7 @@
 
 #include "mesh/format/json_writer.h"
 #include "mesh/snapshot/member_table.h"
+#include "proxy/upstream/causes.h"
 #include "proxy/upstream/cluster_health.h"
 
 #define IGNORED __attribute__((unused))
@@ -15,6 +16,7 @@ static void print_endpoint(struct cluster_table *t, const struct cluster *c,
 {
     char addr[ADDR_TEXT_MAX];
     struct endpoint_block *b = cluster_block(t, c->name, &ep->addr);
+    unsigned causes = endpoint_causes(b, now_ms);
 
     json_object(w, NULL);
     json_cstr(w, "address", addr_format(&ep->addr, addr));
@@ -30,11 +32,9 @@ static void print_endpoint(struct cluster_table *t, const struct cluster *c,
     json_uint(w, "total", LOAD(b->total));
     json_uint(w, "connect_failures", LOAD(b->connect_failures));
     json_uint(w, "errors", LOAD(b->errors));
-    json_bool(w, "out", outlier_is_out(b, now_ms));
-    json_bool(w, "last",
-              LOAD(b->last_until_ms) > now_ms || LOAD(b->is_away) ||
-                  LOAD(b->reach.state) != REACHABLE);
-    json_bool(w, "avoided", adaptive_is_avoided(&b->adaptive));
+    json_bool(w, "out", causes & CAUSE_EJECTED);
+    json_bool(w, "last", causes & CAUSES_LAST);
+    json_bool(w, "avoided", causes & CAUSES_ADAPTIVE);
     json_end(w);
     endpoint_block_unref(b);
 }

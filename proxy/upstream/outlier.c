@@ -5,6 +5,7 @@
 #include "mesh/base/mem.h"
 #include "mesh/os/log.h"
 #include "mesh/snapshot/snapshot.h"
+#include "proxy/upstream/causes.h"
 #include "proxy/upstream/cluster.h"
 
 #define EJECTION_MS_MAX 300000 /* Envoy's max_ejection_time */
@@ -271,27 +272,13 @@ static void take_back(struct cluster_view *v, const struct cluster *c, int64_t n
     }
 }
 
-static enum endpoint_use use_of(struct cluster_view *v, size_t i, int64_t now_ms)
+static enum endpoint_use use_of(const struct endpoint *e, unsigned causes)
 {
-    int64_t out_until = atomic_load_explicit(&v->blocks[i]->ejected_until_ms, memory_order_acquire);
-    int64_t last_until = atomic_load_explicit(&v->blocks[i]->last_until_ms, memory_order_acquire);
-    int64_t hanging_until = adaptive_hanging_until_ms(&v->blocks[i]->adaptive);
-
-    if (hanging_until > now_ms)
-        v->refresh_ms = MIN(v->refresh_ms, hanging_until);
-    if (out_until > now_ms)
-        v->refresh_ms = MIN(v->refresh_ms, out_until);
-    if (last_until > now_ms)
-        v->refresh_ms = MIN(v->refresh_ms, last_until);
-    if (atomic_load_explicit(&v->blocks[i]->failed_connects, memory_order_relaxed) > 0)
-        v->has_failed_connects = true;
-    if (RELAXED_GET(v->blocks[i]->reach.state) != REACHABLE)
-        v->has_unreachable = true;
-    if (out_until > now_ms)
-        return v->set->endpoints[i].is_unhealthy ? ENDPOINT_LAST : ENDPOINT_EJECTED;
-    if (v->set->endpoints[i].is_last_resort || atomic_load_explicit(&v->blocks[i]->is_away, memory_order_acquire)) /* nobody waits for one that was not there a moment ago */
-        return last_until > now_ms ? ENDPOINT_EJECTED : ENDPOINT_LAST;
-    return MAX(last_until, hanging_until) > now_ms || unreachable_is_last(v, i) ? ENDPOINT_LAST : ENDPOINT_USED;
+    if (causes & CAUSE_EJECTED)
+        return e->is_unhealthy ? ENDPOINT_LAST : ENDPOINT_EJECTED;
+    if (e->is_last_resort || (causes & CAUSE_AWAY)) /* nobody waits for one that was not there a moment ago */
+        return causes & CAUSE_REFUSING ? ENDPOINT_EJECTED : ENDPOINT_LAST;
+    return causes & CAUSES_LAST ? ENDPOINT_LAST : ENDPOINT_USED;
 }
 
 /* Is the time still to come? Then the view is refreshed at that time. */
@@ -304,18 +291,10 @@ static bool lasts(struct cluster_view *v, const atomic_llong *until, int64_t now
     return until_ms > now_ms;
 }
 
-static bool hangs(const struct endpoint_block *b, int64_t now_ms)
-{
-    return adaptive_hanging_until_ms(&b->adaptive) > now_ms;
-}
-
 static bool has_reachable(const struct cluster_view *v, int64_t now_ms)
 {
     for (size_t i = 0; i < v->set->count; i++) {
-        const struct endpoint_block *b = v->blocks[i];
-
-        if (v->use[i] == ENDPOINT_USED && !atomic_load(&b->is_away) && !unreachable_is_last(v, i) &&
-            atomic_load(&b->last_until_ms) <= now_ms && !hangs(b, now_ms))
+        if (v->use[i] == ENDPOINT_USED && !(endpoint_causes_in(v, i, now_ms) & CAUSES_LAST))
             return true;
     }
     return false;
@@ -330,9 +309,11 @@ static void recall_ejected(struct cluster_view *v, int64_t now_ms)
         (!lasts(v, &d->recall_until_ms, now_ms) && has_reachable(v, now_ms)))
         return;
     for (size_t i = 0; i < v->set->count; i++) {
-        if (outlier_is_out(v->blocks[i], now_ms))
+        unsigned causes = endpoint_causes_in(v, i, now_ms);
+
+        if (causes & CAUSE_EJECTED)
             v->use[i] = ENDPOINT_USED;
-        else if (has_ejected && v->use[i] == ENDPOINT_USED && hangs(v->blocks[i], now_ms))
+        else if (has_ejected && v->use[i] == ENDPOINT_USED && (causes & CAUSE_HANGING))
             v->use[i] = ENDPOINT_LAST;
     }
 }
@@ -343,7 +324,12 @@ static void find_uses(struct cluster_view *v, int64_t now_ms)
 
     v->has_failed_connects = v->has_unreachable = false;
     for (size_t i = 0; i < v->set->count; i++) {
-        v->use[i] = (uint8_t)use_of(v, i, now_ms);
+        const struct endpoint_block *b = v->blocks[i];
+
+        v->refresh_ms = MIN(v->refresh_ms, endpoint_causes_expiry_ms(b, now_ms));
+        v->has_failed_connects |= RELAXED_GET(b->failed_connects) > 0;
+        v->has_unreachable |= RELAXED_GET(b->reach.state) != REACHABLE;
+        v->use[i] = (uint8_t)use_of(&v->set->endpoints[i], endpoint_causes_in(v, i, now_ms));
         used += v->use[i] == ENDPOINT_USED;
     }
     for (size_t i = 0; i < v->set->count && used == 0; i++) {

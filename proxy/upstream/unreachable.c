@@ -1,7 +1,7 @@
 #include "proxy/upstream/unreachable.h"
 
 #include "mesh/os/log.h"
-#include "mesh/snapshot/snapshot.h"
+#include "proxy/upstream/causes.h"
 #include "proxy/upstream/cluster.h"
 
 /* ---- under the table's lock ---- */
@@ -120,9 +120,7 @@ void unreachable_clear(struct cluster_table *t, struct endpoint_block *b, int64_
 
 bool unreachable_is_last(const struct cluster_view *v, size_t i)
 {
-    unsigned state = RELAXED_GET(v->blocks[i]->reach.state);
-
-    return state == REACH_LOST || (state == REACH_SUSPECT && v->set->ring.count == 0);
+    return endpoint_causes_in(v, i, v->now_ms) & CAUSES_UNREACHABLE;
 }
 
 /* ---- across a restart ---- */
