@@ -8,6 +8,7 @@
 #include "cmd/cli/remote.h"
 #include "cmd/cli/screen.h"
 #include "mesh/base/limits.h"
+#include "mesh/base/old_messages.h"
 #include "mesh/format/findings.h"
 #include "mesh/format/json.h"
 #include "mesh/os/file.h"
@@ -222,14 +223,12 @@ static int exit_of(unsigned status)
     }
 }
 
-/* A server of release 0.3.0 sends no code, and has only this cause. */
 enum err_cause call_cause(const struct call *c)
 {
     struct str code = node_text(c->root, "code");
-    size_t at;
 
-    if (code.n == 0 && str_find(node_text(c->root, "detail"), STR("so do not repeat it"), &at))
-        return CAUSE_NOT_COPIED;
+    if (code.n == 0)
+        code = old_message_code(OLD_REFUSAL, node_text(c->root, "detail"));
     return err_cause_named(code.p, code.n);
 }
 

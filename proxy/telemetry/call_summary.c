@@ -179,11 +179,13 @@ static void write_cause(struct json_writer *w, const struct call_key *k)
                     (k->outcome == OUTCOME_TUNNEL_DONE && detail.n == 0),
          lacked_retry = (k->flags & CALL_NO_RETRY) && k->outcome != OUTCOME_OVERFLOW;
 
-    if (!is_usual || lacked_retry)
+    if (!is_usual || lacked_retry) {
+        json_cstr(w, "outcome", outcome_code((enum outcome)k->outcome));
         json_strf(w, "cause", "%s%s%.*s%s", outcome_text((enum outcome)k->outcome),
-                  detail.n ? ": " : "", STR_ARG(detail), lacked_retry ? RECORD_NO_RETRY : "");
-    else if (k->flags & CALL_DELAYED)
+                  detail.n ? ": " : "", STR_ARG(detail), lacked_retry ? NO_RETRY_TEXT : "");
+    } else if (k->flags & CALL_DELAYED) {
         json_cstr(w, "cause", "the rule delays the request on purpose");
+    }
     json_flag(w, "limit", is_limit(k));
 }
 

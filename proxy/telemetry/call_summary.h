@@ -7,6 +7,7 @@
  *   address, port      of the caller if the reporter is the destination, else see `endpoint`
  *   endpoint           its address, if the reporter is the source
  *   grpcStatus, cause  a number; a sentence, unless the call simply ran its course
+ *   outcome            outcome_code(), if the cause is an outcome; not from release 0.4.0
  *   limit              true: the cause is a limit
  *   tcp                true: it counts connections, and has no latency
  *   ageMs, lengthMs    when its period ended, and how long that was

@@ -6,10 +6,10 @@ static const struct {
     unsigned flag, status;
     const char *details;
     bool is_error;
-    const char *body, *text;
+    const char *body, *text, *code;
 } rows[OUTCOMES] = {
 #define OUTCOME(name, flag, status, details, is_error, body, text)                                 \
-    [OUTCOME_##name] = {RF_##flag, status, details, is_error, body, text},
+    [OUTCOME_##name] = {RF_##flag, status, details, is_error, body, text, #name},
 #include "proxy/telemetry/outcome.def"
 #undef OUTCOME
 };
@@ -71,6 +71,11 @@ const char *outcome_body(enum outcome o)
 const char *outcome_text(enum outcome o)
 {
     return rows[o].text;
+}
+
+const char *outcome_code(enum outcome o)
+{
+    return rows[o].code;
 }
 
 static const char *join(unsigned flags, bool is_long, char *text, size_t room)

@@ -44,6 +44,8 @@ enum response_flag {
 };
 
 #define RESPONSE_FLAGS_TEXT 80 /* all of them joined, with the NUL */
+/* Follows the text of an outcome if a limit prevented a retry. */
+#define NO_RETRY_TEXT " (the retry budget or maxRetries allowed no retry)"
 
 unsigned outcome_flag(enum outcome o);
 unsigned outcome_status(enum outcome o);
@@ -51,6 +53,8 @@ const char *outcome_details(enum outcome o);
 bool outcome_is_error(enum outcome o);
 const char *outcome_body(enum outcome o);
 const char *outcome_text(enum outcome o);
+/* The name of its row, "CLIENT_GONE". Agents send it and servers store it, so it never changes. */
+const char *outcome_code(enum outcome o);
 
 /* "UF,URX", or "-" for none. `text` has RESPONSE_FLAGS_TEXT bytes; returns it. */
 const char *response_flags_format(unsigned flags, char *text);

@@ -266,7 +266,7 @@ static void print_reason(struct json_writer *w, const struct record *r)
     buf_adds(&text,
              r->outcome == OUTCOME_NONE ? awaited(r) : outcome_text((enum outcome)r->outcome));
     if ((r->flags & RF_UO) && r->outcome != OUTCOME_OVERFLOW)
-        buf_adds(&text, RECORD_NO_RETRY);
+        buf_adds(&text, NO_RETRY_TEXT);
     if (more.n > 0 && (failure.n || r->grpc_status > 0))
         buf_printf(&text, ": %.*s", STR_ARG(more));
     print_text(w, "reason", buf_str(&text));

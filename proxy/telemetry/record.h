@@ -82,8 +82,5 @@ enum call_result {
     CALL_FAILED,       /* a 5xx or its equivalent, no answer, or an answer that was cut off */
 };
 enum call_result record_result(const struct record *r);
-
-#define RECORD_NO_RETRY " (the retry budget or maxRetries allowed no retry)"
-
 /* Write a record as an object. `with_path`: the reader may see request paths. */
 void record_print(const struct record *r, bool with_path, struct json_writer *w);

@@ -231,26 +231,42 @@ static uint64_t count_cause(const struct judge *j, const struct part *p, measure
     return count;
 }
 
-/* A caller sees only the status that the other agent has answered with. That one knows why. */
+/* Return the entry of a part with the highest measure, or NULL. With `is_repeat`, choose among the
+ * destination's reports that name a cause; otherwise among the reports that count. */
+static const struct entry *most_frequent(const struct judge *j, const struct part *p,
+                                         measure_fn *measure, bool is_repeat)
+{
+    const struct entry *best = NULL;
+    uint64_t best_count = 0;
+
+    for (const struct entry *e = j->entries; e; e = e->next) {
+        if (e->is_repeat != is_repeat || !is_in(p, e->key) ||
+            (is_repeat && e->key->name.cause.n == 0))
+            continue;
+        if (measure(&e->counts) > best_count) {
+            best = e;
+            best_count = measure(&e->counts);
+        }
+    }
+    return best;
+}
+
+/* Return the key whose cause best explains the measured calls of a part. A caller may see only the
+ * status that the other agent has answered with, or the end of a connection. The destination's
+ * cause is then preferred if it covers at least half as many calls. */
 static const struct history_key *find_cause(const struct judge *j, const struct part *p,
                                             measure_fn *measure)
 {
-    const struct entry *most[2] = {NULL, NULL}; /* by is_repeat */
+    const struct entry *at_caller = most_frequent(j, p, measure, false);
+    const struct entry *at_destination = most_frequent(j, p, measure, true);
 
-    for (const struct entry *e = j->entries; e; e = e->next) {
-        const struct entry **best = &most[e->is_repeat];
-        uint64_t count = is_in(p, e->key) ? measure(&e->counts) : 0;
-
-        if (count > 0 && (!e->is_repeat || e->key->name.cause.n > 0) &&
-            (!*best || count > measure(&(*best)->counts)))
-            *best = e;
-    }
-    if (!most[0] || !most[1])
-        return most[0] ? most[0]->key : most[1] ? most[1]->key : p->key;
-    return (most[0]->key->name.cause.n == 0 || most[0]->key->name.is_tcp) &&
-                   2 * count_cause(j, p, measure, most[1]) >= count_cause(j, p, measure, most[0])
-               ? most[1]->key
-               : most[0]->key;
+    if (!at_caller)
+        return at_destination ? at_destination->key : p->key;
+    if (!at_destination || (at_caller->key->name.cause.n > 0 && !at_caller->key->name.is_tcp))
+        return at_caller->key;
+    if (2 * count_cause(j, p, measure, at_destination) >= count_cause(j, p, measure, at_caller))
+        return at_destination->key;
+    return at_caller->key;
 }
 
 static void add_evidence(struct evidence *v, const struct entry *e)
@@ -320,20 +336,25 @@ static struct str clock_time(struct judge *j, int64_t wall_ms)
     return time;
 }
 
-/* Of an answer, the cause says at most that a limit allowed no retry. */
+static bool has_outcome(const struct history_key *k, enum outcome o)
+{
+    return str_eq(k->name.outcome, str_from(outcome_code(o)));
+}
+
+/* Say why the calls of a key ended. An answer has a cause only if a limit allowed no retry. */
 static struct str cause_of(struct judge *j, const struct history_key *k)
 {
-    const struct str answered = str_from(outcome_text(OUTCOME_ANSWERED));
-    struct str status = k->name.status, cause = k->name.cause;
-    bool is_grpc = str_starts(status, STR("grpc-"));
+    struct str status = k->name.status;
+    bool is_grpc = str_starts(status, STR("grpc-")),
+         lacked_retry = has_outcome(k, OUTCOME_ANSWERED);
 
-    if (cause.n > 0 && !str_starts(cause, answered))
-        return cause;
+    if (k->name.cause.n > 0 && !lacked_retry)
+        return k->name.cause;
     if (status.n == 0 || k->name.is_tcp)
         return STR("the cause is not recorded");
-    return arena_printf(&j->arena, "the application answered with %sstatus %.*s%.*s",
+    return arena_printf(&j->arena, "the application answered with %sstatus %.*s%s",
                         is_grpc ? "gRPC " : "", STR_ARG(str_sub(status, is_grpc ? 5 : 0, status.n)),
-                        STR_ARG(str_sub(cause, answered.n, cause.n)));
+                        lacked_retry ? NO_RETRY_TEXT : "");
 }
 
 /* " from shop", " by route checkout", or nothing. */
@@ -885,7 +906,7 @@ static unsigned expected_of(struct judge *j, const struct party *service)
 static void excuse(struct entry *e, unsigned expected)
 {
     if ((expected & BIT(EXPECTED_CANCELLED)) && str_eq(e->key->name.status, STR("0")) &&
-        str_starts(e->key->name.cause, str_from(outcome_text(OUTCOME_CLIENT_GONE))))
+        has_outcome(e->key, OUTCOME_CLIENT_GONE))
         e->counts.n[COUNTER_FAILED] = 0;
 }
 

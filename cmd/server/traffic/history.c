@@ -1,6 +1,7 @@
 #include "cmd/server/traffic/history.h"
 
 #include "mesh/base/mem.h"
+#include "mesh/base/old_messages.h"
 #include "mesh/format/protobuf.h"
 
 #define MINUTE_MS      60000ll
@@ -53,7 +54,7 @@ void history_free(struct history *h)
     mem_free(h);
 }
 
-/* ---- keys: a digit of flags, then a line for each dimension ---- */
+/* ---- keys: a digit of flags, a line for each dimension, and one for the outcome if any ---- */
 
 static void put_text(struct buf *b, struct str text)
 {
@@ -84,6 +85,8 @@ static void put_key(struct buf *b, const struct call_name *n)
     put_party(b, &n->edge.to);
     for (size_t i = 0; i < COUNT(texts); i++)
         put_text(b, texts[i]);
+    if (n->outcome.n > 0)
+        put_text(b, n->outcome);
 }
 
 static bool read_party(struct str text, struct party *out)
@@ -123,6 +126,8 @@ static bool read_key(struct history_key *k)
                                  .is_destination = flags & FLAG_DESTINATION,
                                  .is_tcp = flags & FLAG_TCP,
                                  .is_limit = flags & FLAG_LIMIT};
+    if (!str_cut(&rest, '\n', &k->name.outcome))
+        k->name.outcome = old_message_code(OLD_CALL_CAUSE, k->name.cause);
     return read_party(texts[BY_CALLER], &k->name.edge.from) &&
            read_party(texts[BY_SERVICE], &k->name.edge.to);
 }

@@ -41,6 +41,7 @@ enum dimension {
 struct call_name {
     struct edge_name edge;
     struct str host, instance, route, status, cause;
+    struct str outcome; /* outcome_code() of the cause, if it is an outcome */
     bool is_destination, is_tcp, is_limit;
 };
 

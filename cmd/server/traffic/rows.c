@@ -48,6 +48,7 @@ static struct call_name name_of(struct parties *p, const struct node *row, struc
                              .route = node_text(row, "route"),
                              .status = status_of(p, row),
                              .cause = node_text(row, "cause"),
+                             .outcome = node_text(row, "outcome"),
                              .is_destination = !str_eq(node_text(row, "reporter"), STR("source")),
                              .is_tcp = node_is_true(row, "tcp"),
                              .is_limit = node_is_true(row, "limit")};

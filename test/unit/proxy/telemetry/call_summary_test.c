@@ -170,6 +170,8 @@ TEST(a_client_that_leaves_has_failed_only_if_it_has_waited_in_a_stall)
         a = ask(r, EDGES, NULL);
         CHECK_INT(total(a, "failed"), rows[i].failed);
         CHECK(!rows[i].failed || node_text(node_get(a, STR("services"))->first, "cause").n > 0);
+        if (rows[i].failed && !rows[i].is_tcp)
+            CHECK_STR(node_text(node_get(a, STR("services"))->first, "outcome"), "CLIENT_GONE");
         rig_free(r);
     }
 }

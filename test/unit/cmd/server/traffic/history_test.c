@@ -6,7 +6,6 @@
 #include "mesh/base/random.h"
 #include "mesh/format/json.h"
 #include "mesh/schema/expected_traffic.h"
-#include "proxy/telemetry/outcome.h"
 
 #define START_MS 1700000000000ll
 #define ROUND_MS 5000
@@ -20,6 +19,7 @@ struct flow {
     bool is_destination;
     unsigned retried, stuck, waited_s;
     const char *caller, *route; /* NULL: shop; none */
+    const char *outcome;
 };
 
 static struct history *history;
@@ -64,6 +64,7 @@ static void add(const struct flow *f, int64_t at_ms)
         .route = str_from(f->route),
         .status = str_of_uint(f->status, status),
         .cause = str_from(f->cause),
+        .outcome = str_from(f->outcome),
         .is_destination = f->is_destination};
     struct history_key *k = history_key(history, &name);
     struct call_counts c = {
@@ -158,7 +159,8 @@ static uint64_t calls_of_the_day(void)
 
 #define FLOW(h, i, n, code, time, ...)                                                             \
     {.host = h, .instance = i, .calls = n, .status = code, .ms = time, __VA_ARGS__}
-#define ARRIVED .is_destination = true
+#define ARRIVED       .is_destination = true
+#define LEFT_IN_0_4_0 "the client left before the answer was complete"
 
 static const struct flow healthy[] = {
     FLOW("s", "w1", 50, 200, 2, ), FLOW("s", "w2", 50, 200, 2, ), {0}};
@@ -215,7 +217,9 @@ TEST(what_is_expected_does_not_stand_out_and_the_rest_does)
         const char *word; /* NULL: none excuses it */
         struct flow flows[3];
     } rows[] = {
-        {"cancelled", {FLOW("s", "w1", 9, 0, 100, outcome_text(OUTCOME_CLIENT_GONE))}},
+        {"cancelled", {FLOW("s", "w1", 9, 0, 100, "in other words", .outcome = "CLIENT_GONE")}},
+        {"cancelled", {FLOW("s", "w1", 9, 0, 100, LEFT_IN_0_4_0)}},
+        {NULL, {FLOW("s", "w1", 9, 0, 100, LEFT_IN_0_4_0, .outcome = "OF_A_LATER_RELEASE")}},
         {"rejected", {FLOW("s", "w1", 9, 404, 2, )}},
         {"waiting", {FLOW("s", "w1", 0, 0, 0, .stuck = 9)}},
         {"slow", {FLOW("s", "w1", 90, 200, 2, ), FLOW("s", "w2", 9, 200, 900, )}},
@@ -240,6 +244,61 @@ TEST(what_is_expected_does_not_stand_out_and_the_rest_does)
     }
     expected = NULL;
     map_done(&services);
+}
+
+TEST(a_finding_names_the_cause_that_explains_most)
+{
+    /* clang-format off */
+    static const struct {
+        const char *words;
+        struct flow flows[4];
+    } rows[] = {
+        {"failed: the application answered with status 503 (counted", {FLOW("s", "w1", 9, 503, 2, )}},
+        {"failed: the application answered with status 503 (the retry", {FLOW("s", "w1", 9, 503, 2, "in other words", .outcome = "ANSWERED")}},
+        /* from an agent of release 0.4.0 */
+        {"failed: the application answered with status 503 (the retry", {FLOW("s", "w1", 9, 503, 2, "the endpoint answered (the retry budget or maxRetries allowed no retry)")}},
+        {"failed: often",  {FLOW("s", "w1", 2, 503, 2, "seldom"), FLOW("s", "w1", 9, 503, 2, "often")}},
+        {"failed: there",  {FLOW("s", "w1", 10, 503, 2, ), FLOW("s", "w1", 5, 503, 2, "there", ARRIVED)}},
+        {"failed: the ap", {FLOW("s", "w1", 10, 503, 2, ), FLOW("s", "w1", 4, 503, 2, "there", ARRIVED)}},
+        {"failed: here",   {FLOW("s", "w1", 10, 503, 2, "here"), FLOW("s", "w1", 10, 503, 2, "there", ARRIVED)}},
+    };
+    /* clang-format on */
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct buf text;
+        struct json_writer w = json_writer(&text);
+        size_t at;
+
+        begin();
+        run(rows[i].flows, 20);
+        buf_init(&text, SIZE_MAX);
+        incidents_write(incidents, 0, INT64_MAX, INCIDENTS_ACTIVE, &w);
+        if (!str_find(buf_str(&text), str_from(rows[i].words), &at))
+            fail_msg("row %zu: %.*s", i, STR_ARG(buf_str(&text)));
+        buf_done(&text);
+        end();
+    }
+}
+
+TEST(the_outcome_is_known_after_a_restart_also_if_release_0_4_0_has_stored_only_its_sentence)
+{
+    static const struct flow flows[][2] = {
+        {FLOW("s", "w1", 9, 0, 100, "in other words", .outcome = "CLIENT_GONE")},
+        {FLOW("s", "w1", 9, 0, 100, LEFT_IN_0_4_0)}};
+
+    for (size_t i = 0; i < COUNT(flows); i++) {
+        struct buf text;
+
+        begin();
+        run(flows[i], 5);
+        buf_init(&text, SIZE_MAX);
+        history_encode(history, &text);
+        history_free(history);
+        history = history_decode(buf_str(&text), START_MS + ROUND_MS);
+        CHECK_STR(history_key_at(history, 1)->name.outcome, "CLIENT_GONE");
+        buf_done(&text);
+        end();
+    }
 }
 
 TEST(an_incident_ends_soon_after_its_last_failure_and_is_remembered)
