@@ -136,7 +136,7 @@ static void offer_fields(struct str typed)
         const struct schema *s = field_place_members(&p);
 
         for (size_t i = 0; s && i < s->count; i++)
-            printf("%.*s%s\t%s\n", (int)dot, typed.p, s->fields[i].name, s->fields[i].meaning);
+            printf("%.*s%s\t%s\n", STR_ARG(str_sub(typed, 0, dot)), s->fields[i].name, s->fields[i].meaning);
     }
     arena_done(&a);
 }

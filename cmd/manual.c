@@ -173,7 +173,7 @@ static void field_facts(const struct field *f, struct arena *a)
     struct buf b;
 
     buf_init(&b, FACT_MAX);
-    buf_printf(&b, "Value: %s.", settings_value_words(f, a).p);
+    buf_printf(&b, "Value: %s.", str_cstr(settings_value_words(f, a)));
     if (f->flags & FIELD_REQUIRED)
         buf_adds(&b, " Required.");
     if (def.n)

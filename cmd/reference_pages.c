@@ -94,7 +94,7 @@ static void commands_page(struct buf *out)
     for (size_t g = 0; help_group_title(g); g++) {
         buf_printf(out, "| %s |", help_group_title(g));
         put_group(out, g, put_command_link);
-        out->n--; /* the last comma */
+        buf_truncate(out, out->n - 1); /* the last comma */
         buf_adds(out, " |\n");
     }
     for (size_t g = 0; help_group_title(g); g++) {

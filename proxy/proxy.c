@@ -570,7 +570,7 @@ static struct bound_socket *find_bound(struct list_node *list, const struct addr
 /* One for all workers. */
 static size_t bind_socket(struct proxy *p, struct str path, int *fds, struct err *err)
 {
-    fds[0] = inherit_take_path(p->options.inherited, path.p);
+    fds[0] = inherit_take_path(p->options.inherited, str_cstr(path));
     if (fds[0] < 0)
         fds[0] = unix_listener_bind(path, err);
     return fds[0] >= 0;

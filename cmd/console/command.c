@@ -71,9 +71,8 @@ static void print_link(struct console *c)
     if (gate_link(c->gate, str_from(addr_format(&c->at, at)), STR_NONE, &url, &err)) {
         (void)command_failed(&err);
     } else {
-        buf_addc(&url, '\0');
-        if (!output_members(c->relay.args, OUTPUT_MEMBERS("url", buf_str(&url).p)))
-            printf("%s\n", buf_str(&url).p);
+        if (!output_members(c->relay.args, OUTPUT_MEMBERS("url", buf_cstr(&url))))
+            printf("%s\n", buf_cstr(&url));
         (void)fflush(stdout); /* whoever reads a pipe finds out that it is broken */
     }
     buf_done(&url);

@@ -38,7 +38,8 @@ static void send_call(void *data)
 
     if (x->call.socket == call_remote && load_context(x))
         x->failure = 401;
-    else if (call_send(&x->call, x->method.p, x->target, x->accept.p, x->type.p, x->body, &x->err))
+    else if (call_send(&x->call, str_cstr(x->method), x->target, str_cstr(x->accept),
+                       str_cstr(x->type), x->body, &x->err))
         x->failure = 502;
 }
 

@@ -44,7 +44,7 @@ static void print_stage(const struct node *root)
     for (size_t i = 0; i < COUNT(rows); i++) {
         if (str_eq(stage, str_from(rows[i].name)))
             printf("rotation    %s%s%.*s\n", rows[i].text, i ? ", since " : "",
-                   i ? (int)node_text(root, "since").n : 0, node_text(root, "since").p);
+                   STR_ARG(i ? node_text(root, "since") : STR("")));
     }
 }
 

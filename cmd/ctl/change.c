@@ -100,7 +100,7 @@ static int ask_dry_run(struct order *o)
         return command_failed(&err);
     if (o->call.status != 400)
         return o->call.status < 300 ? -1 : call_refused(&o->call);
-    o->path.n = plain;
+    buf_truncate(&o->path, plain);
     return ask(o);
 }
 

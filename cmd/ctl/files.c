@@ -191,7 +191,7 @@ static int read_entry(struct walk *w, const char *folder, struct str name, unsig
                       struct arena *a, struct err *err)
 {
     const char *path =
-        arena_printf(a, "%s%s%s", folder, str_ends(str_from(folder), STR("/")) ? "" : "/", name.p).p;
+        arena_printf(a, "%s%s%s", folder, str_ends(str_from(folder), STR("/")) ? "" : "/", str_cstr(name)).p;
     bool is_hidden = name.p[0] == '.';
 
     if (is_ignored(w, path, a))

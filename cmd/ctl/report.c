@@ -104,7 +104,8 @@ static void add_file(struct report *r, const char *folder, const char *file, str
 {
     struct str name = arena_printf(&r->arena, "%s/%s", folder, file);
 
-    add_to_archive(r, arena_printf(&r->arena, "%s/%s", r->top.p, folder), str_from(file), text);
+    add_to_archive(r, arena_printf(&r->arena, "%s/%s", str_cstr(r->top), folder), str_from(file),
+                   text);
     buf_printf(&r->contents, "%s\n", name.p);
     node_append(r->files, node_string(&r->arena, name));
 }
@@ -116,7 +117,7 @@ static void add_missing(struct report *r, const char *folder, const char *file, 
     if (!str_next(&why, '\n', &line))
         line = STR("no output");
     line = arena_printf(&r->arena, "%s/%s is missing: %.*s", folder, file, STR_ARG(line));
-    buf_printf(&r->contents, "%s\n", line.p);
+    buf_printf(&r->contents, "%s\n", str_cstr(line));
     node_append(r->missing, node_string(&r->arena, line));
 }
 
@@ -280,7 +281,7 @@ static bool add_hosts(struct report *r)
         struct str path = host_path(r, host);
 
         is_whole = add_pages(r, path.p + strlen("/v1/"), call_server_socket(r->args, "socket"),
-                             arena_printf(&r->arena, "%s/pages", path.p).p, agent_pages) &&
+                             arena_printf(&r->arena, "%s/pages", str_cstr(path)).p, agent_pages) &&
                    is_whole;
     }
     return is_whole;
@@ -314,7 +315,7 @@ static void print_result(struct report *r, const char *path)
     /* No machine has the rules of both backends, so contents.txt alone names those. */
     for (const struct node *n = r->missing->first; n; n = n->next) {
         if (!str_starts(n->text, STR("machine/")))
-            output_text("%s\n", n->text.p);
+            output_text("%s\n", str_cstr(n->text));
     }
     output_text("It has names, labels and addresses, but no keys, tokens or free text of "
                 "documents. Read it before you publish it; contents.txt lists the parts.\n");
@@ -323,7 +324,8 @@ static void print_result(struct report *r, const char *path)
 static int write_report(struct report *r)
 {
     const char *agent = args_path(r->args, "agent", "WEFT_AGENT_SOCKET", CALL_AGENT_SOCKET);
-    const char *path = args_text(r->args, "file", arena_printf(&r->arena, "%s.tar", r->top.p).p);
+    const char *path =
+        args_text(r->args, "file", arena_printf(&r->arena, "%s.tar", str_cstr(r->top)).p);
     bool has_hosts;
     struct err err;
     int code;

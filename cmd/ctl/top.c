@@ -164,7 +164,7 @@ static void print_cell(struct str text, size_t width)
     buf_init(&b, LIMIT_API_BODY_BYTES);
     screen_text(&b, text.n ? text : STR("-"));
     if (b.n > width)
-        printf("%.*s... ", (int)width - 3, b.p);
+        printf("%.*s... ", (int)width - 3, buf_cstr(&b));
     else
         printf("%-*.*s ", (int)width, STR_ARG(buf_str(&b)));
     buf_done(&b);

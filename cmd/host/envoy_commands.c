@@ -185,7 +185,9 @@ static int fetch_resources(struct envoy_host *h, struct node **files, struct err
 
 static const char *output_path(struct envoy_host *h, struct str name)
 {
-    return arena_printf(&h->arena, "%s/%.*s", h->bootstrap.source.directory.p, STR_ARG(name)).p;
+    return arena_printf(&h->arena, "%s/%.*s", str_cstr(h->bootstrap.source.directory),
+                        STR_ARG(name))
+        .p;
 }
 
 /* Write only the files that have changed, because Envoy reloads each one that is replaced. */
@@ -219,7 +221,7 @@ static int remove_old_files(struct envoy_host *h, const struct node *files, stru
     size_t count;
     int rc = 0;
 
-    if (file_list(h->bootstrap.source.directory.p, suffixes, &names, &count, err))
+    if (file_list(str_cstr(h->bootstrap.source.directory), suffixes, &names, &count, err))
         return -1;
     for (size_t i = 0; rc == 0 && i < count; i++) {
         struct str name = str_from(names[i]);

@@ -222,8 +222,8 @@ static void add_matches(const char *top, const char *pattern, bool is_first, glo
     buf_init(&b, FILE_BYTES);
     for (const char *p = top; *p; p++)
         buf_printf(&b, "%s%c", strchr("\\*?[", *p) ? "\\" : "", *p);
-    buf_printf(&b, "/%s%c", pattern, 0);
-    (void)glob(b.p, is_first ? 0 : GLOB_APPEND, NULL, found); /* there may be none */
+    buf_printf(&b, "/%s", pattern);
+    (void)glob(buf_cstr(&b), is_first ? 0 : GLOB_APPEND, NULL, found); /* there may be none */
     buf_done(&b);
 }
 

@@ -86,18 +86,20 @@ static int add_file(struct plan *p, const struct service_name *name, struct str 
 
     if (!str_eq(name->ns, STR("default"))) {
         file = arena_printf(p->arena, "%.*s.%.*s", STR_ARG(name->ns), STR_ARG(file));
-        section = arena_printf(p->arena, "%snamespace = %.*s\n", section.p, STR_ARG(name->ns));
+        section =
+            arena_printf(p->arena, "%snamespace = %.*s\n", str_cstr(section), STR_ARG(name->ns));
     }
     file = arena_printf(p->arena, "%s/%.*s.ini", out->folder, STR_ARG(file));
     for (size_t i = 0; i < out->count; i++) {
         if (str_eq(file, str_from(out->files[i].path)))
             return err_set(err, ERR_INVALID, "%s: this service is given twice", flag);
     }
-    if (file_exists(file.p))
-        return err_set(err, ERR_CONFLICT, "%s: %s says otherwise; edit or remove it", flag, file.p);
+    if (file_exists(str_cstr(file)))
+        return err_set(err, ERR_CONFLICT, "%s: %s says otherwise; edit or remove it", flag,
+                       str_cstr(file));
     out->files[out->count].path = file.p;
     out->files[out->count++].text = section;
-    p->added = arena_printf(p->arena, "%s%s", p->added.p, section.p);
+    p->added = arena_printf(p->arena, "%s%s", str_cstr(p->added), str_cstr(section));
     return 0;
 }
 
@@ -131,7 +133,8 @@ static int plan_one(struct plan *p, const char *text, struct join_services *out,
     section = arena_printf(p->arena, "[service %.*s]\nport = %u\n", STR_ARG(w.name.service),
                            (unsigned)w.port);
     if (w.protocol.n > 0)
-        section = arena_printf(p->arena, "%sprotocol = %.*s\n", section.p, STR_ARG(w.protocol));
+        section =
+            arena_printf(p->arena, "%sprotocol = %.*s\n", str_cstr(section), STR_ARG(w.protocol));
     return add_file(p, &w.name, section, arena_printf(p->arena, "--service %s", text).p, out, err);
 }
 

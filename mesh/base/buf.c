@@ -26,10 +26,43 @@ void buf_truncate(struct buf *b, size_t n)
         b->p[n] = '\0';
 }
 
+void buf_rewind(struct buf *b, size_t n)
+{
+    buf_truncate(b, n);
+    b->failed = false;
+}
+
 void buf_clear(struct buf *b)
 {
-    buf_truncate(b, 0);
-    b->failed = false;
+    buf_rewind(b, 0);
+}
+
+void buf_remove(struct buf *b, size_t from, size_t n)
+{
+    assert(from <= b->n && n <= b->n - from);
+    if (n == 0)
+        return;
+    memmove(b->p + from, b->p + from + n, b->n - from - n);
+    buf_truncate(b, b->n - n);
+}
+
+/* Move the contents to a block of `cap` bytes. realloc would free the old one without wiping it. */
+static void resize(struct buf *b, size_t cap)
+{
+    char *old = b->p;
+
+    b->p = mem_alloc(cap);
+    if (old)
+        memcpy(b->p, old, b->n);
+    b->p[b->n] = '\0';
+    b->cap = cap;
+    mem_free(old);
+}
+
+void buf_shrink(struct buf *b)
+{
+    if (b->cap > b->n + 1)
+        resize(b, b->n + 1);
 }
 
 /* Make room for up to `n` more bytes and a NUL; returns how many really fit. */
@@ -43,15 +76,8 @@ static size_t make_room(struct buf *b, size_t n)
     }
     while (cap < b->n + n + 1)
         cap *= 2;
-    if (cap != b->cap) {
-        char *old = b->p; /* realloc would free it without wiping it */
-
-        b->p = mem_alloc(cap);
-        if (old)
-            memcpy(b->p, old, b->cap);
-        mem_free(old);
-        b->cap = cap;
-    }
+    if (cap != b->cap)
+        resize(b, cap);
     return n;
 }
 
@@ -264,7 +290,6 @@ char *buf_steal(struct buf *b)
     }
     make_room(b, 0);
     p = b->p;
-    p[b->n] = '\0';
     b->p = NULL;
     buf_done(b);
     return p;

@@ -2,7 +2,7 @@
  * sticks, and is asked for once at the end.
  *
  * A NUL always follows the contents, so they can be passed to the system as they are. To keep it
- * there, only the functions below change `n`.
+ * there, only the functions below change `n`; test/lint/c_strings.py checks that.
  *
  * Ownership: the buf owns its memory until buf_done or buf_steal.
  * Limits:    the maximum is given at init and is never exceeded.
@@ -26,12 +26,28 @@ void buf_init(struct buf *b, size_t max_bytes);
 void buf_done(struct buf *b);  /* frees; the buf may be used again as after init */
 void buf_clear(struct buf *b); /* empties, keeps the memory, forgets the failure */
 void buf_truncate(struct buf *b, size_t n); /* keeps the first n bytes, which it must have */
+void buf_rewind(struct buf *b, size_t n);   /* the same, and forgets the failure */
+void buf_remove(struct buf *b, size_t from, size_t n); /* takes out n bytes, which it must have */
+void buf_shrink(struct buf *b);                        /* gives back the memory that is not in use */
 
 void buf_add(struct buf *b, struct str s);
 void buf_adds(struct buf *b, const char *cstr);
 void buf_addc(struct buf *b, char c);
 void buf_printf(struct buf *b, const char *fmt, ...) PRINTF_LIKE(2, 3);
 void buf_vprintf(struct buf *b, const char *fmt, va_list ap) PRINTF_LIKE(2, 0);
+
+/* Append in place, where a call of buf_add for each piece is too slow. buf_spare returns where `n`
+ * bytes fit without growing, or NULL. After any write there, buf_commit says how many to keep. */
+static inline char *buf_spare(const struct buf *b, size_t n)
+{
+    return !b->failed && n < b->cap - b->n && n <= b->max - b->n ? b->p + b->n : NULL;
+}
+
+static inline void buf_commit(struct buf *b, size_t n)
+{
+    b->n += n;
+    b->p[b->n] = '\0';
+}
 
 /* Append `s` as a JSON string with its quotes. Invalid UTF-8 becomes U+FFFD. */
 void buf_json(struct buf *b, struct str s);

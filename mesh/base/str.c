@@ -493,6 +493,12 @@ struct str str_of_uint(uint64_t v, char *text)
     return (struct str){at, (size_t)(text + STR_UINT_MAX - at)};
 }
 
+const char *str_cstr(struct str s)
+{
+    assert(!s.p || s.p[s.n] == '\0');
+    return s.p ? s.p : "";
+}
+
 char *str_dup(struct str s)
 {
     char *p = mem_alloc(s.n + 1);

@@ -67,6 +67,9 @@ size_t str_of_character(unsigned c, char *out); /* a code point as UTF-8, withou
 /* Edit distance, for "did you mean"; anything over `max` is returned as max + 1. */
 size_t str_distance(struct str a, struct str b, size_t max);
 
+/* The text of a slice that was made with a NUL behind it, which is asserted; "" for STR_NONE. */
+const char *str_cstr(struct str s);
+
 /* A NUL-ended copy from malloc; the caller frees it. */
 char *str_dup(struct str s);
 struct str str_copy(struct str s); /* its text on the heap, for str_free */

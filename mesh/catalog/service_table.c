@@ -45,8 +45,9 @@ size_t service_table_count(const struct service_table *k)
 
 struct str service_table_label(const struct service_table *k, size_t row)
 {
-    /* it ends at the first NUL of the key */
-    return str_from(packed_key(k->tables[SERVICE_TABLE_SERVICES], row).p);
+    struct str key = packed_key(k->tables[SERVICE_TABLE_SERVICES], row);
+
+    return (struct str){key.p, strnlen(key.p, key.n)}; /* it ends at the first NUL of the key */
 }
 
 static struct service_table_rows group_at(const struct service_table *k, size_t first,

@@ -108,7 +108,7 @@ struct str decode_hint_message(const struct decoder *d, const struct schema *s, 
 
 static struct str quoted(struct str s, struct arena *a)
 {
-    return arena_printf(a, "%.*s%s", (int)MIN(s.n, QUOTED_MAX), s.p, dots[s.n > QUOTED_MAX]);
+    return arena_printf(a, "%.*s%s", STR_ARG(str_sub(s, 0, QUOTED_MAX)), dots[s.n > QUOTED_MAX]);
 }
 
 /* Of a list of messages its one field, too. */
@@ -222,7 +222,7 @@ static bool has_path(const struct schema *s, struct str name, unsigned levels, s
         buf_printf(path, "%s%s", before ? "." : "", f->name);
         if (schema_find(f->message, name) || (levels > 1 && has_path(f->message, name, levels - 1, path)))
             return true;
-        path->n = before;
+        buf_truncate(path, before);
     }
     return false;
 }

@@ -150,7 +150,7 @@ static void join_char(struct joined *j, char c)
 static void reopen(struct joined *j)
 {
     j->characters -= j->text.n - (j->closed - 1);
-    j->text.n = j->closed - 1;
+    buf_truncate(&j->text, j->closed - 1);
     j->closed = 0;
     j->in_string = true;
 }

@@ -295,8 +295,7 @@ static void put_member(struct writing *w, const struct node *n, const struct sch
     w->in_map = w->in_map || map;
     put_value(w, n, shape_in(message, map, n->key));
     w->in_map = was_in_map;
-    w->path.n = before;
-    w->path.failed = false;
+    buf_rewind(&w->path, before);
 }
 
 /* The members of `n`, or, if one of their keys is too long, `whole` as JSON instead. */
@@ -311,7 +310,7 @@ static void put_members(struct writing *w, const struct node *n, const struct no
     if (!w->overflow)
         return;
     w->overflow = false;
-    w->out->n = before;
+    buf_truncate(w->out, before);
     w->tail = tail;
     *tail = NULL;
     put_json(w, whole);

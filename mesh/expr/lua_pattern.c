@@ -321,7 +321,7 @@ bool lua_match_at(struct lua_match *m, size_t at)
 
     m->capture_count = 0;
     m->depth = 0;
-    end = match_rest(m, from, m->pattern.p);
+    end = match_rest(m, from, m->pattern.p); /* not a C string */
     if (end)
         m->whole = (struct str){from, (size_t)(end - from)};
     return end != NULL;

@@ -199,7 +199,7 @@ void encoding_convert(struct buf *b)
         if (text.n > 0)
             memmove(b->p, text.p, text.n);
         memset(b->p + text.n, 0, b->n - text.n);
-        b->n = text.n;
+        buf_truncate(b, text.n);
     }
     arena_done(&a);
 }

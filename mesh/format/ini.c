@@ -37,7 +37,7 @@ static void fail(struct reading *r, enum finding_code code, unsigned column, con
                  struct str about)
 {
     struct finding *f = about.n ? findings_add(r->findings, code, SEVERITY_ERROR, "%s: \"%.*s\"",
-                                               detail, (int)MIN(about.n, 64), about.p)
+                                               detail, STR_ARG(str_sub(about, 0, 64)))
                                 : findings_add(r->findings, code, SEVERITY_ERROR, "%s", detail);
 
     f->file = r->file;
@@ -398,7 +398,7 @@ static void add_entry(struct reading *r, struct str key, struct str text)
     e = ARENA_NEW(r->arena, struct ini_entry);
     e->key = key;
     e->key_line = r->number;
-    e->key_column = (unsigned)(strspn(r->line.p, " \t") + 1);
+    e->key_column = (unsigned)(str_trim(r->line).p - r->line.p + 1);
     if (s->last)
         s->last->next = e;
     else

@@ -387,7 +387,7 @@ static const char *quote_of(const struct json *j, char *out, size_t room)
 {
     if (j->about.n == 0)
         return "";
-    snprintf(out, room, ": \"%.*s\"", (int)MIN(j->about.n, 64), j->about.p);
+    snprintf(out, room, ": \"%.*s\"", STR_ARG(str_sub(j->about, 0, 64)));
     return out;
 }
 

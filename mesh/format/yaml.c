@@ -49,7 +49,7 @@ static int fail(struct reader *r, enum finding_code code, const yaml_mark_t *mar
                 const char *detail, struct str about)
 {
     struct finding *f = about.n ? findings_add(r->findings, code, SEVERITY_ERROR, "%s: \"%.*s\"",
-                                               detail, (int)MIN(about.n, 64), about.p)
+                                               detail, STR_ARG(str_sub(about, 0, 64)))
                                 : findings_add(r->findings, code, SEVERITY_ERROR, "%s", detail);
 
     f->file = r->file;

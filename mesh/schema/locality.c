@@ -33,7 +33,7 @@ int locality_check(struct str text, struct err *err)
     return good ? 0
                 : err_set(err, ERR_INVALID,
                           "\"%.*s\" is no locality: region/zone/subzone, of letters, digits, '-', '_' and '.'",
-                          (int)MIN(text.n, (size_t)LOCALITY_BYTES_MAX), text.p);
+                          STR_ARG(str_sub(text, 0, LOCALITY_BYTES_MAX)));
 }
 
 static bool part_matches(struct str part, struct str pattern)

@@ -245,7 +245,7 @@ void directory_seal(struct directory *d)
 {
     d->rows = shrink(d->rows, d->count, sizeof(*d->rows));
     d->ports = shrink(d->ports, d->port_count, sizeof(*d->ports));
-    d->text.p = shrink(d->text.p, d->text.n, 1);
+    buf_shrink(&d->text);
     slots_init(&d->by_name, d->count);
     slots_init(&d->by_short_name, d->count);
     slots_init(&d->by_address, 2 * d->count);

@@ -102,7 +102,7 @@ static void fail(struct wasm_link *l, struct str why, int64_t restart_delay_ms)
     problem_raise(&l->problem, PROBLEM_WASM_MODULE,
                   "the module of %.*s has failed (%.*s), and its requests %s: correct the module "
                   "or the document; journalctl -u weft-agent has the module's log",
-                  STR_ARG(l->extension->name), (int)MIN(why.n, 300), why.p,
+                  STR_ARG(l->extension->name), STR_ARG(str_sub(why, 0, 300)),
                   effect_of(l->extension));
     stop(l, why, restart_delay_ms);
 }
@@ -113,7 +113,7 @@ static void fail_without_engine(struct wasm_link *l, struct str why)
                   "%.*s cannot run on this host (%.*s), and its requests %s: install the package "
                   "libjavascriptcoregtk-4.1-0 or libjavascriptcoregtk-4.0-18 (Debian, Ubuntu) or "
                   "webkit2gtk3-jsc (RHEL 8 and 9); the agent needs no restart",
-                  STR_ARG(l->extension->name), (int)MIN(why.n, 300), why.p,
+                  STR_ARG(l->extension->name), STR_ARG(str_sub(why, 0, 300)),
                   effect_of(l->extension));
     stop(l, why, WASM_RETRY_MS);
 }
@@ -209,8 +209,8 @@ void wasm_link_log(struct wasm_link *l, enum log_level at, struct str text)
         l->log_count = 0;
     }
     if (l->log_count++ < WASM_LOG_LINES)
-        log_line(at, "extension=%.*s: %.*s", STR_ARG(l->extension->name), (int)MIN(text.n, 4096),
-                 text.p);
+        log_line(at, "extension=%.*s: %.*s", STR_ARG(l->extension->name),
+                 STR_ARG(str_sub(text, 0, 4096)));
     else if (l->log_count == WASM_LOG_LINES + 1)
         log_warn("extension=%.*s: it logs more than %u lines a second, which are dropped",
                  STR_ARG(l->extension->name), WASM_LOG_LINES);
@@ -326,7 +326,7 @@ static void read_commands(struct wasm_link *l)
 
 static struct str variable(const struct extension_variable *v)
 {
-    return v->is_from_host ? str_from(getenv(v->name.p)) : v->value;
+    return v->is_from_host ? str_from(getenv(str_cstr(v->name))) : v->value;
 }
 
 static void send_start(struct wasm_link *l)
@@ -343,7 +343,7 @@ static void send_start(struct wasm_link *l)
 
     buf_init(&environment, WASM_FRAME_MAX);
     for (size_t i = 0; i < m->variable_count; i++) {
-        if (!m->variables[i].is_from_host || getenv(m->variables[i].name.p))
+        if (!m->variables[i].is_from_host || getenv(str_cstr(m->variables[i].name)))
             wasm_put_field(&environment, &f.fields.count, m->variables[i].name,
                            variable(&m->variables[i]));
     }

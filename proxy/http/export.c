@@ -137,7 +137,7 @@ static void add_headers(const struct export_target *to, struct http_head *h)
 {
     for (size_t i = 0; i < to->header_count; i++) {
         const struct export_header *e = &to->headers[i];
-        struct str value = e->variable.n ? str_from(getenv(e->variable.p)) : e->value;
+        struct str value = e->variable.n ? str_from(getenv(str_cstr(e->variable))) : e->value;
 
         if (value.n > 0 && http_is_value(value))
             http_set(h, e->name, value);

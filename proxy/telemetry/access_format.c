@@ -42,18 +42,13 @@ static const struct access_log_piece default_format[] = {
     {.text = STR_INIT("\n")},
 };
 
-/* Report whether `n` bytes fit without growing, as they do after the first line. A failed buffer is
- * full. */
-static inline bool has_room(const struct buf *b, size_t n)
-{
-    return n < b->cap - b->n && n <= b->max - b->n;
-}
-
 static inline void put(struct buf *b, struct str s)
 {
-    if (s.n > 0 && has_room(b, s.n)) {
-        memcpy(b->p + b->n, s.p, s.n);
-        b->n += s.n;
+    char *to = buf_spare(b, s.n);
+
+    if (to && s.n > 0) {
+        memcpy(to, s.p, s.n);
+        buf_commit(b, s.n);
     } else {
         buf_add(b, s);
     }
@@ -105,9 +100,13 @@ static size_t copy_plain(char *to, struct str s)
 /* Escape a value, so that a client cannot forge a line or end a field. */
 static void add_text(struct buf *b, struct str s)
 {
-    size_t n = has_room(b, s.n) ? copy_plain(b->p + b->n, s) : 0;
+    char *to = buf_spare(b, s.n);
+    size_t n = 0;
 
-    b->n += n;
+    if (to) {
+        n = copy_plain(to, s);
+        buf_commit(b, n);
+    }
     while (n < s.n) {
         size_t size = s.p[n] == '"' || s.p[n] == '\\' ? 0 : printable_size(str_sub(s, n, 4));
 
@@ -244,8 +243,7 @@ void access_format(const struct stream_info *s, const struct access_log_format *
         return;
     buf_init(&room, b->max);
     for (size_t max = (b->max - start) / 2; b->failed && max >= VALUE_BYTES_MIN; max /= 2) {
-        buf_clear(b);
-        b->n = start;
+        buf_rewind(b, start);
         put_line(s, f, max, &room, b);
     }
     buf_done(&room);

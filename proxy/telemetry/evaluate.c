@@ -425,5 +425,6 @@ struct str telemetry_environment(const struct stream_info *s, struct str name)
 {
     struct str value;
 
-    return telemetry_variable(telemetry_of(s), name, &value) ? value : str_from(getenv(name.p));
+    return telemetry_variable(telemetry_of(s), name, &value) ? value
+                                                             : str_from(getenv(str_cstr(name)));
 }

@@ -254,7 +254,7 @@ static void write_time(struct buf *b, struct str ms, enum exposition_form form)
     if (form == EXPOSITION_TEXT || whole == 0 || (whole == 1 && ms.p[0] == '-'))
         buf_add(b, ms);
     else
-        buf_printf(b, "%.*s.%.*s", (int)whole, ms.p, 3, ms.p + whole);
+        buf_printf(b, "%.*s.%.*s", STR_ARG(str_sub(ms, 0, whole)), STR_ARG(str_sub(ms, whole, 3)));
 }
 
 static struct str written(struct exposition *e, const struct sample *s,

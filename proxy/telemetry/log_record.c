@@ -38,7 +38,7 @@ static void put_labels(const struct stream_info *s, const struct access_log_targ
     for (size_t max = SINK_LINE_BYTES; max >= LABEL_BYTES_MIN; max /= 2) {
         struct buf line;
 
-        out->n = start;
+        buf_truncate(out, start);
         buf_init(&line, max);
         for (size_t i = 0; i < t->label_count; i++)
             span_put_pair(out, RECORD_ATTRIBUTES, t->labels[i].name,

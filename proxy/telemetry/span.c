@@ -110,9 +110,7 @@ static void remove_attribute(struct str name, struct buf *resource)
         const char *end = p.text.p + p.text.n;
 
         if (has_key(p.text, name)) {
-            memmove(resource->p + (start - resource->p), end,
-                    resource->n - (size_t)(end - resource->p));
-            resource->n -= (size_t)(end - start);
+            buf_remove(resource, (size_t)(start - resource->p), (size_t)(end - start));
             return;
         }
         start = end;

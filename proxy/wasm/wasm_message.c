@@ -39,11 +39,12 @@ void wasm_put_str(struct buf *out, struct str s)
 void wasm_put_field(struct buf *list, uint32_t *count, struct str name, struct str value)
 {
     size_t n = 8 + name.n + value.n;
+    char *to = buf_spare(list, n);
 
     /* A request has about a hundred fields, and the buffer is used again. */
-    if (!list->failed && list->n + n < MIN(list->cap, list->max)) {
-        set_str(set_str(list->p + list->n, name), value);
-        list->n += n;
+    if (to) {
+        set_str(set_str(to, name), value);
+        buf_commit(list, n);
     } else {
         wasm_put_str(list, name);
         wasm_put_str(list, value);

@@ -43,9 +43,7 @@ static void run(struct crypto_job *job)
     job->step = tls_handshake(job->tls, &in);
     if (job->out.failed)
         job->step = TLS_FAILED;
-    if (in.n > 0 && in.n < job->in.n)
-        memmove(job->in.p, job->in.p + (job->in.n - in.n), in.n);
-    job->in.n = in.n;
+    buf_remove(&job->in, 0, job->in.n - in.n);
     job->post.fn = deliver;
     loop_post(job->loop, &job->post);
 }

@@ -60,7 +60,7 @@ static const struct wire_field *find_field(enum msg_type type, struct str name, 
         if (str_eq(name, str_from(f->name)))
             return f;
     }
-    (void)err_set(err, ERR_UNSUPPORTED, "%s has no %.*s", types[type].url.p, STR_ARG(name));
+    (void)err_set(err, ERR_UNSUPPORTED, "%s has no %.*s", str_cstr(types[type].url), STR_ARG(name));
     return NULL;
 }
 

@@ -105,7 +105,7 @@ static void log_rejection(struct xds_server *s, struct str why)
         return;
     s->warned_ms = now;
     log_warn("%s rejects the new configuration and keeps the previous one: %.*s", s->o.clients,
-             (int)MIN(why.n, 500), why.p);
+             STR_ARG(str_sub(why, 0, 500)));
 }
 
 static int count_names(struct call *c, struct err *err)

@@ -227,7 +227,7 @@ void xtables_remove(const struct xtables_state *found, bool redirects, bool guar
         add_jumps(found, NULL, table, out);
         add_delete(found, NULL, table, out);
         if (out->n == before + strlen(xtables_table_names[t]) + 2)
-            out->n = before; /* nothing of ours */
+            buf_truncate(out, before); /* nothing of ours */
         else
             buf_adds(out, "COMMIT\n");
     }

@@ -526,7 +526,7 @@ static void answered(void *arg, const struct fetch_answer *answer, const struct 
         schedule(c, true);
     } else if (answer->status != 200) {
         log_warn("certificates were not renewed, trying again: the server answered %u: %.*s",
-                 answer->status, (int)MIN(answer->body.n, 300), answer->body.p);
+                 answer->status, STR_ARG(str_sub(answer->body, 0, 300)));
         report_refusal(c, STR("this host"), answer->body);
         schedule(c, true);
         if (c->recovering && answer->status == 403) /* without a certificate there is no session */

@@ -143,8 +143,8 @@ static struct str template_of(struct str unit, struct arena *a)
         dot--;
     if (!at || dot == 0)
         return STR_NONE;
-    return arena_printf(a, "%.*s.%.*s", (int)(at - unit.p + 1), unit.p, (int)(unit.n - dot),
-                        unit.p + dot);
+    return arena_printf(a, "%.*s.%.*s", STR_ARG(str_sub(unit, 0, (size_t)(at - unit.p) + 1)),
+                        STR_ARG(str_sub(unit, dot, unit.n)));
 }
 
 static bool find_unit(struct arena *a, struct str *unit)

@@ -636,7 +636,7 @@ static void read_file(struct reading *r, const char *dir, const char *name)
 
     r->file = arena_printf(r->arena, "%s/%s", dir, name);
     buf_init(&text, FILE_BYTES);
-    if (file_read_within(r->file.p, &text, &err))
+    if (file_read_within(str_cstr(r->file), &text, &err))
         fail_file(r, r->file, &err);
     else
         read_text(r, buf_str(&text));
@@ -650,11 +650,11 @@ void services_warn_of_misnamed(struct str dir, struct findings *f)
     char **names;
     size_t count;
 
-    if (file_list(dir.p, suffixes, &names, &count, &ignored))
+    if (file_list(str_cstr(dir), suffixes, &names, &count, &ignored))
         return;
     for (size_t i = 0; i < count; i++)
         findings_add(f, FIND_WARNING, SEVERITY_WARNING,
-                     "%s/%s is not read: its name does not end in .ini", dir.p, names[i]);
+                     "%s/%s is not read: its name does not end in .ini", str_cstr(dir), names[i]);
     file_list_free(names, count);
 }
 
@@ -666,11 +666,11 @@ static void read_folder(struct reading *r, struct str dir, const struct services
     size_t count = 0;
     struct err err;
 
-    if (!file_is_absent(dir.p) && file_list(dir.p, suffixes, &names, &count, &err))
+    if (!file_is_absent(str_cstr(dir)) && file_list(str_cstr(dir), suffixes, &names, &count, &err))
         fail_file(r, dir, &err);
     for (size_t i = 0; i < count; i++) {
         if (!change || !str_eq(str_from(names[i]), change->file))
-            read_file(r, dir.p, names[i]);
+            read_file(r, str_cstr(dir), names[i]);
     }
     file_list_free(names, count);
     if (!change || !change->text.n)

@@ -237,7 +237,7 @@ static void save(struct container_services *c)
     buf_clear(&c->applied);
     describe(c, &c->applied);
     if ((is_wanted(c) || c->is_consulted) &&
-        file_write(c->path.p, buf_str(&c->applied), 0600, &err))
+        file_write(buf_cstr(&c->path), buf_str(&c->applied), 0600, &err))
         log_warn("the list of containers is not saved, so a restart interrupts their services: %s",
                  err.text);
 }
@@ -310,7 +310,7 @@ static void load(struct container_services *c)
     struct buf text;
 
     buf_init(&text, CONTAINER_LIST_BYTES);
-    if (file_read(c->path.p, &text, &ignored) == 0 &&
+    if (file_read(buf_cstr(&c->path), &text, &ignored) == 0 &&
         container_list_parse(buf_str(&text), &c->list, &ignored) == 0)
         c->listed_ms = INT64_MAX;
     c->is_consulted = c->list.count > 0; /* until the rules of the services are known */

@@ -30,12 +30,6 @@ struct session {
     bool client_eof, server_eof;
 };
 
-static void drop_front(struct buf *b, size_t n)
-{
-    memmove(b->p, b->p + n, b->n - n);
-    b->n -= n;
-}
-
 static void add_message(struct buf *b, struct str message)
 {
     buf_addc(b, (char)(message.n >> 8));
@@ -80,7 +74,7 @@ static bool drain(int fd, struct buf *from)
     n = send(fd, from->p, from->n, MSG_NOSIGNAL);
     if (n < 0)
         return errno == EAGAIN || errno == EINTR;
-    drop_front(from, (size_t)n);
+    buf_remove(from, 0, (size_t)n);
     return true;
 }
 
@@ -132,7 +126,7 @@ static void route_queries(struct session *s)
             s->pending++;
             s->owner->stats.forwarded++;
         }
-        drop_front(&s->in, message.n + 2);
+        buf_remove(&s->in, 0, message.n + 2);
     }
 }
 
@@ -145,7 +139,7 @@ static void relay_responses(struct session *s)
         add_message(&s->out, message);
         if (s->pending > 0) /* a zone transfer has many answers to one query */
             s->pending--;
-        drop_front(&s->down, message.n + 2);
+        buf_remove(&s->down, 0, message.n + 2);
     }
 }
 

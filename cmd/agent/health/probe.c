@@ -123,7 +123,7 @@ static void on_http_response(void *arg, const struct fetch_answer *a, const stru
     p->fetch = NULL;
     if (!err && !is_good)
         (void)snprintf(text, sizeof(text), "%s%.*s answered %u", format_target(p->check, at),
-                       (int)MIN(p->check->target.n, 200), p->check->target.p, a->status);
+                       STR_ARG(str_sub(p->check->target, 0, 200)), a->status);
     end(p, is_good ? NULL : err ? err->text : text);
 }
 
@@ -299,7 +299,7 @@ static void connect_tcp(struct probe *p, const struct probe_tools *t)
     p->mark = t->mark;
     timer_in(&p->timer, c->timeout_ms);
     if (c->server.n)
-        p->lookup = resolver_find(t->resolver, c->server.p, on_resolved, p);
+        p->lookup = resolver_find(t->resolver, str_cstr(c->server), on_resolved, p);
     else
         p->dial = dial_start(t->loop, &c->at, 1, t->mark, on_connected, p);
 }

@@ -174,7 +174,7 @@ static void connected(void *arg, const struct fetch_answer *answer, const struct
     servers_reached(l, &answer->at);
     if (answer->status != 101 || !answer->io) {
         (void)snprintf(why, sizeof(why), "the server answered %u: %.*s", answer->status,
-                       (int)MIN(answer->body.n, 300), answer->body.p);
+                       STR_ARG(str_sub(answer->body, 0, 300)));
         if (answer->status == 403)
             show_membership(l);
         link_fail(l, why);

@@ -75,9 +75,9 @@ static int load_services(const struct agent_state *a, struct resources *out, str
         return 0;
     sum = arena_str(arena, str_sub((struct str){named->json, named->n}, 1, RESOURCE_SUM_HEX - 1));
     resources_del(out, SERVICES_KEY);
-    if (strspn(sum.p, "0123456789abcdef") != RESOURCE_SUM_HEX - 1)
+    if (strspn(str_cstr(sum), "0123456789abcdef") != RESOURCE_SUM_HEX - 1)
         return err_set(err, ERR_INVALID, "%s/state.json does not name a file of services", a->settings.state_dir);
-    name = arena_printf(arena, SERVICES_PREFIX "%s.json", sum.p).p;
+    name = arena_printf(arena, SERVICES_PREFIX "%s.json", str_cstr(sum)).p;
     if (load_resources(a, name, out, &epoch, &revision, arena, err) == 0)
         return 0;
     state_file_path(a->files, name, path);

@@ -73,8 +73,7 @@ static void on_response(void *arg, const struct fetch_answer *answer, const stru
     buf_init(&text, TEXT_MAX);
     if (!err && http_get(answer->head, STR("date"), &date) && read_date(date, &theirs))
         clock_format(clock_wall_ms() - theirs, &text);
-    buf_addc(&text, 0);
-    c->done(c->arg, text.n > 1 ? text.p : NULL);
+    c->done(c->arg, text.n ? buf_cstr(&text) : NULL);
     buf_done(&text);
     mem_free(c);
 }

@@ -103,13 +103,13 @@ static void refuse_role(struct api_call *c)
                            "the server cannot tell whether user %lld is in the group weft-admin or "
                            "weft-view: %s; try again, or use sudo",
                            (long long)r->uid, local_user_failure(r));
-        reply_problem(c->r, 503, http_reason(503), why.p);
+        reply_problem(c->r, 503, http_reason(503), str_cstr(why));
         return;
     } else if (r->uid >= 0) {
         why = STR("only root and members of the group weft-admin (to read: weft-view) may do this");
     }
     audit_refusal(c->server, r, STR("role too low"), STR_NONE);
-    reply_problem(c->r, 403, http_reason(403), why.p);
+    reply_problem(c->r, 403, http_reason(403), str_cstr(why));
 }
 
 /* Returns false after responding. */

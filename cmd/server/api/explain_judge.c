@@ -201,9 +201,9 @@ static void explain_policies(struct explanation *e, const struct catalog *c,
         explain_rule(e, j->info.allowed_by.n ? "allowed" : "allowed: no policy is against it",
                      j->info.allowed_by, false);
     } else if (j->refusing_rule) {
-        explain_rule(e, explain_refusal(e, "refused", 403).p, j->refusing_rule->name, true);
+        explain_rule(e, str_cstr(explain_refusal(e, "refused", 403)), j->refusing_rule->name, true);
     } else {
-        explain_rule(e, explain_refusal(e, why, 403).p, STR_NONE, true);
+        explain_rule(e, str_cstr(explain_refusal(e, why, 403)), STR_NONE, true);
         explain_allow(c, s, j->refusing_set, &j->info, add_miss, e);
     }
 }

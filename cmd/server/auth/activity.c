@@ -325,8 +325,9 @@ static void note_written(struct activity *all, struct series *x, int64_t count, 
     x->due_ms = now_ms + x->interval_ms;
     x->forget_ms = now_ms + INTERVAL_MS_MAX;
     x->interval_ms = MIN(x->interval_ms * INTERVAL_FACTOR, INTERVAL_MS_MAX);
-    if (x->spool.n && !has_rows_of(all, x->spool) && unlink(x->spool.p))
-        log_warn("%s was not removed, so its rows will be in the audit log twice", x->spool.p);
+    if (x->spool.n && !has_rows_of(all, x->spool) && unlink(str_cstr(x->spool)))
+        log_warn("%s was not removed, so its rows will be in the audit log twice",
+                 str_cstr(x->spool));
     if (!x->is_use) {
         all->failing_since_ms = 0;
         problem_clear(&all->problem);

@@ -238,10 +238,8 @@ static void read_output(struct acme_dns *d)
     if (n <= 0)
         return;
     buf_add(&d->received, (struct str){part + (size_t)n - kept, kept});
-    if (d->received.n > OUTPUT_SHOWN) {
-        memmove(d->received.p, d->received.p + d->received.n - OUTPUT_SHOWN, OUTPUT_SHOWN);
-        d->received.n = OUTPUT_SHOWN;
-    }
+    if (d->received.n > OUTPUT_SHOWN)
+        buf_remove(&d->received, 0, d->received.n - OUTPUT_SHOWN);
 }
 
 static int reap_program(struct acme_dns *d, struct err *err)

@@ -306,9 +306,9 @@ static void on_order_status(struct acme_order *x, const struct fetch_answer *ans
     if (str_eq(status, STR("valid")))
         post(x, node_text(body, "certificate"), STR_NONE, on_certificate);
     else if (str_eq(status, STR("invalid")))
-        fail_text(x, acme_problem_text(node_get(body, STR("error")),
-                                       STR("the authority rejects the order"), &x->arena)
-                         .p);
+        fail_text(x,
+                  str_cstr(acme_problem_text(node_get(body, STR("error")),
+                                             STR("the authority rejects the order"), &x->arena)));
     else
         begin_polling(x, x->order, on_order_status);
 }

@@ -87,8 +87,8 @@ static int check_cluster(const struct server_state *s, const struct storage *st,
 static void add_ports(struct str link, struct buf *list, struct arena *a)
 {
     buf_printf(list, "%s%.*s,%s,%s", list->n ? "," : "", STR_ARG(link),
-               own_member_address(link, OWN_MEMBER_CLIENT_PORT, a).p,
-               own_member_address(link, OWN_MEMBER_PEER_PORT, a).p);
+               str_cstr(own_member_address(link, OWN_MEMBER_CLIENT_PORT, a)),
+               str_cstr(own_member_address(link, OWN_MEMBER_PEER_PORT, a)));
 }
 
 struct port_trial {

@@ -162,10 +162,10 @@ int managed_etcd_create(struct managed_etcd *m, struct err *err)
     arena_init(&a);
     rc = etcd_authority_create(&a, &authority, err) ||
          etcd_authority_store(m->server->store, &authority, err) || managed_etcd_certify(m, err) ||
-         begin_member(
-             m, 0,
-             arena_printf(&a, "%s=%s", own->name, own_member_url(own, OWN_MEMBER_PEER_PORT, &a).p),
-             err);
+         begin_member(m, 0,
+                      arena_printf(&a, "%s=%s", own->name,
+                                   str_cstr(own_member_url(own, OWN_MEMBER_PEER_PORT, &a))),
+                      err);
     arena_done(&a);
     return rc ? -1 : 0;
 }
@@ -247,13 +247,13 @@ static void ask(struct managed_etcd *m, const struct view *v, const char *method
 /* etcd compares only the URLs, and its own name. */
 static struct str initial_cluster(const struct managed_etcd *m, struct view *v)
 {
-    struct str text = arena_printf(&v->arena, "%s=%s", m->own.name, v->peer_url.p);
+    struct str text = arena_printf(&v->arena, "%s=%s", m->own.name, str_cstr(v->peer_url));
 
     for (const struct etcd_member *x = v->members->all; x < v->members->all + v->members->count;
          x++) {
         if (!str_eq(x->peer_urls, v->peer_url))
             text = arena_printf(&v->arena, "%s,%llx=%s", text.p, (unsigned long long)x->id,
-                                x->peer_urls.p);
+                                str_cstr(x->peer_urls));
     }
     return text;
 }
@@ -353,7 +353,8 @@ static void remove_strays(struct managed_etcd *m, const struct view *v)
             m->unstarted_ms = now_ms(m);
         } else if (x->name.n == 0 ? now_ms(m) - m->unstarted_ms > UNSTARTED_MS
                                   : !peers_find(m->server->peers, x->name)) {
-            log_info("a member of etcd has no server, and is removed url=%s", x->peer_urls.p);
+            log_info("a member of etcd has no server, and is removed url=%s",
+                     str_cstr(x->peer_urls));
             ask(m, v, ETCD_MEMBER_REMOVE, x->id);
         }
     }

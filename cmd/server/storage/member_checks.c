@@ -344,7 +344,7 @@ const struct member_report *member_checks_find(const struct member_checks *c,
                                                const struct etcd_member *m)
 {
     for (size_t i = 0; i < c->count; i++) {
-        if (etcd_list_has(m->client_urls.p, str_from(c->members[i].report.endpoint)))
+        if (etcd_list_has(str_cstr(m->client_urls), str_from(c->members[i].report.endpoint)))
             return &c->members[i].report;
     }
     return NULL;

@@ -140,7 +140,8 @@ struct str own_member_address(struct str link, unsigned distance, struct arena *
 
 struct str own_member_url(const struct own_member *m, unsigned distance, struct arena *a)
 {
-    return arena_printf(a, "https://%s", own_member_address(str_from(m->link), distance, a).p);
+    return arena_printf(a, "https://%s",
+                        str_cstr(own_member_address(str_from(m->link), distance, a)));
 }
 
 struct etcd_settings own_member_settings(const struct own_member *m, struct arena *a)

@@ -64,7 +64,7 @@ static struct str server_of(const struct storage *st, const struct member_report
         const struct peer_server *x = peers_at(peers, i);
         struct str address = own_member_address(x->link, OWN_MEMBER_CLIENT_PORT, a);
 
-        if (str_eq(arena_printf(a, "https://%s", address.p), str_from(r->endpoint)))
+        if (str_eq(arena_printf(a, "https://%s", str_cstr(address)), str_from(r->endpoint)))
             return x->name;
     }
     return STR_NONE;

@@ -24,7 +24,7 @@ void envoy_config_source(struct msg m, const struct envoy_source *s, enum xds_ty
     case ENVOY_FILES:
         msg_text(m, "path_config_source.path",
                  arena_printf(m.arena, "%.*s/%s", STR_ARG(s->directory),
-                              envoy_file_name(m.arena, type, name).p));
+                              str_cstr(envoy_file_name(m.arena, type, name))));
         break;
     }
 }

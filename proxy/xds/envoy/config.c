@@ -54,13 +54,13 @@ struct str envoy_file_name(struct arena *a, enum xds_type type, struct str name)
     char plain[FILE_NAME_BYTES];
 
     if (xds_type_has_wildcard(type))
-        return arena_printf(a, "%s.json", xds_type_name(type).p);
+        return arena_printf(a, "%s.json", str_cstr(xds_type_name(type)));
     str_fit(plain, sizeof(plain), name);
     for (char *p = plain; *p; p++) {
         if (!strchr("abcdefghijklmnopqrstuvwxyz0123456789.-", *p))
             *p = '_';
     }
-    return arena_printf(a, "%s-%s-%016llx.json", xds_type_name(type).p, plain,
+    return arena_printf(a, "%s-%s-%016llx.json", str_cstr(xds_type_name(type)), plain,
                         (unsigned long long)xxh64(name, 0));
 }
 
@@ -154,7 +154,7 @@ static int encode(struct translator *t, enum xds_type type)
         if (text->failed)
             return err_set(&t->err, ERR_LIMIT,
                            "its %s are too large: limit what it sees by a Sidecar",
-                           xds_type_name(type).p);
+                           str_cstr(xds_type_name(type)));
         room -= text->n;
     }
     return 0;

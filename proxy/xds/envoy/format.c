@@ -80,7 +80,8 @@ static struct str command_of(struct format *f, const struct attribute_ref *a)
     case ATTRIBUTE_FILTER_STATE:
         return arena_printf(arena, "FILTER_STATE(%.*s:PLAIN)", STR_ARG(a->name));
     case ATTRIBUTE_COMMON_DURATION:
-        return arena_printf(arena, "%s(%.*s:%.*s:ms)", name.p, STR_ARG(a->name), STR_ARG(a->other));
+        return arena_printf(arena, "%s(%.*s:%.*s:ms)", str_cstr(name), STR_ARG(a->name),
+                            STR_ARG(a->other));
     case ATTRIBUTE_EXPRESSION:
         if (!f->is_log || !can_evaluate(f, a->name))
             return STR_NONE;
@@ -98,8 +99,8 @@ static struct str command_of(struct format *f, const struct attribute_ref *a)
         return name;
     if (attribute_kind(a->id) == VALUE_IP) /* a mask */
         return STR_NONE;
-    return arena_printf(arena, "%s(%.*s%s%.*s)", name.p, STR_ARG(a->name), a->other.n ? "?" : "",
-                        STR_ARG(a->other));
+    return arena_printf(arena, "%s(%.*s%s%.*s)", str_cstr(name), STR_ARG(a->name),
+                        a->other.n ? "?" : "", STR_ARG(a->other));
 }
 
 /* Envoy takes a length only behind these. */

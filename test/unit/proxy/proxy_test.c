@@ -89,8 +89,7 @@ TEST(a_hundred_requests_ride_one_connection_each_side)
     CHECK(node_is_quiet(&n));
     buf_init(&text, 1 << 20);
     proxy_metrics(n.proxy, &text);
-    buf_addc(&text, 0);
-    CHECK(has(text.p, "istio_requests_total{reporter=\"source\",source_workload=\"caller-1\","));
+    CHECK(has(buf_cstr(&text), "istio_requests_total{reporter=\"source\",source_workload=\"caller-1\","));
     CHECK(has(text.p, "destination_service=\"svc.test\""));
     CHECK(has(text.p, "response_code=\"200\",grpc_response_status=\"\",response_flags=\"-\","
                       "connection_security_policy=\"unknown\"} 100\n"));
@@ -99,8 +98,7 @@ TEST(a_hundred_requests_ride_one_connection_each_side)
     buf_done(&text);
     buf_init(&text, 1 << 16);
     proxy_clusters(n.proxy, &text);
-    buf_addc(&text, 0);
-    CHECK(has(text.p, "\"total\":100,"));
+    CHECK(has(buf_cstr(&text), "\"total\":100,"));
     buf_done(&text);
     stop_plain(&n, &o);
 }
@@ -463,8 +461,7 @@ TEST(a_tunnel_keeps_half_a_connection_open)
     CHECK(has(log, "\"- - -\" 0 - - - \"-\" 4 7 "));
     buf_init(&numbers, 1 << 20);
     proxy_metrics(n.proxy, &numbers);
-    buf_addc(&numbers, 0);
-    CHECK(has(numbers.p, "istio_tcp_connections_opened_total{reporter=\"source\""));
+    CHECK(has(buf_cstr(&numbers), "istio_tcp_connections_opened_total{reporter=\"source\""));
     CHECK(has(numbers.p, "request_protocol=\"tcp\",response_flags=\"-\",connection_security_policy="
                          "\"unknown\"} 7\n"));
     buf_done(&numbers);
@@ -528,8 +525,7 @@ TEST(two_proxies_speak_mutual_tls_and_tell_the_app_who_called)
     CHECK(has(log, " outbound_.80_._.svc.test default\n"));
     buf_init(&text, 1 << 20);
     proxy_metrics(w.server.proxy, &text);
-    buf_addc(&text, 0);
-    CHECK(has(text.p, "istio_requests_total{reporter=\"destination\",source_workload=\"db\""));
+    CHECK(has(buf_cstr(&text), "istio_requests_total{reporter=\"destination\",source_workload=\"db\""));
     CHECK(has(text.p, "source_principal=\"" DB_URI "\""));
     CHECK(has(text.p, "connection_security_policy=\"mutual_tls\"} 1\n"));
     buf_done(&text);
@@ -570,13 +566,12 @@ TEST(keys_of_tickets_go_to_the_next_process_for_gateways_too)
     buf_init(&saved, 1 << 16);
     buf_init(&again, 1 << 16);
     proxy_save_tickets(w.client.proxy, &saved);
-    saved.n--; /* its end: no client has asked for a ticket yet */
+    buf_truncate(&saved, saved.n - 1); /* its end: no client has asked for a ticket yet */
     buf_adds(&saved, key);
     proxy_load_tickets(w.server.proxy, buf_str(&saved));
     proxy_set_creds(w.server.proxy, gateway, c); /* as the next process does */
     proxy_save_tickets(w.server.proxy, &again);
-    buf_addc(&again, 0);
-    CHECK(has(again.p, key));
+    CHECK(has(buf_cstr(&again), key));
     buf_done(&saved);
     buf_done(&again);
     creds_unref(c);

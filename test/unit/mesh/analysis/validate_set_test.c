@@ -477,7 +477,6 @@ TEST(many_documents_list_the_workloads_once_and_get_the_same_findings)
                    SEC("AuthorizationPolicy", SHOP("p%u"),
                        "{" FOR("%s") ", rules: [{from: [{source: {serviceAccounts: [%s]}}]}]}"),
                    i, i % 2 ? "web" : "wbe", i % 4 ? "db" : "bd");
-    buf_addc(&b, '\0');
     listings = 0;
     analyze(&d, b.p, &online);
     CHECK_INT(listings, 1);

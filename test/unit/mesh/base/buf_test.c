@@ -1,6 +1,7 @@
 #include "test/test.h"
 
 #include "mesh/base/buf.h"
+#include "mesh/base/mem.h"
 
 static const char *json(struct str s, char *out, size_t room)
 {
@@ -137,5 +138,114 @@ TEST(every_printed_duration_reads_back)
     for (size_t i = 0; i < COUNT(values); i++) {
         CHECK(str_duration(str_from(duration(values[i], out, sizeof(out))), &back));
         CHECK(back == values[i]);
+    }
+}
+
+#define MODEL_BYTES 1500
+
+/* What a buf should hold. */
+struct model {
+    char text[MODEL_BYTES];
+    size_t n, max;
+    bool failed;
+};
+
+static size_t below(unsigned *seed, size_t limit)
+{
+    return (size_t)rand_r(seed) % limit;
+}
+
+static void model_add(struct model *m, struct str s)
+{
+    size_t n = MIN(s.n, m->max - m->n);
+
+    if (m->failed)
+        return;
+    memcpy(m->text + m->n, s.p, n);
+    m->n += n;
+    m->failed = n < s.n;
+}
+
+static void append_at_random(struct buf *b, struct model *m, unsigned *seed)
+{
+    char text[600], *to;
+    struct str s = {text, below(seed, below(seed, 2) ? 4 : sizeof(text))};
+
+    for (size_t i = 0; i < sizeof(text); i++)
+        text[i] = (char)('a' + below(seed, 26));
+    switch (below(seed, 4)) {
+    case 0:
+        buf_add(b, s);
+        break;
+    case 1:
+        s.n = 1;
+        buf_addc(b, text[0]);
+        break;
+    case 2:
+        buf_printf(b, "%.*s", STR_ARG(s));
+        break;
+    default:
+        to = buf_spare(b, s.n);
+        if (!to)
+            return;
+        memcpy(to, s.p, s.n);
+        s.n = below(seed, s.n + 1);
+        buf_commit(b, s.n);
+    }
+    model_add(m, s);
+}
+
+static void shorten_at_random(struct buf *b, struct model *m, unsigned *seed)
+{
+    size_t at = below(seed, m->n + 1), n = below(seed, m->n - at + 1);
+
+    switch (below(seed, 5)) {
+    case 0:
+        buf_truncate(b, at);
+        m->n = at;
+        break;
+    case 1:
+        buf_rewind(b, at);
+        m->n = at;
+        m->failed = false;
+        break;
+    case 2:
+        buf_remove(b, at, n);
+        memmove(m->text + at, m->text + at + n, m->n - at - n);
+        m->n -= n;
+        break;
+    case 3:
+        buf_shrink(b);
+        CHECK(b->cap <= b->n + 1);
+        break;
+    default:
+        buf_clear(b);
+        m->n = 0;
+        m->failed = false;
+    }
+}
+
+TEST(a_nul_follows_the_contents_after_any_changes)
+{
+    for (unsigned round = 1; round <= 200; round++) {
+        unsigned seed = round;
+        struct model m = {.max = below(&seed, round % 4 ? MODEL_BYTES : 4)};
+        struct buf b;
+        char *stolen;
+
+        buf_init(&b, m.max);
+        for (int step = 0; step < 40; step++) {
+            CHECK_INT(b.failed, m.failed);
+            CHECK(str_eq(buf_str(&b), (struct str){m.text, m.n}));
+            CHECK_INT(strlen(buf_cstr(&b)), m.n);
+            CHECK(!b.p || b.n < b.cap);
+            if (below(&seed, 3))
+                append_at_random(&b, &m, &seed);
+            else
+                shorten_at_random(&b, &m, &seed);
+        }
+        stolen = buf_steal(&b);
+        CHECK(m.failed ? !stolen : str_eq(str_from(stolen), (struct str){m.text, m.n}));
+        mem_free(stolen);
     }
 }

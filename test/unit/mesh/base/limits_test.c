@@ -52,8 +52,7 @@ static bool shows(const char *what)
 
     buf_init(&text, 1 << 20);
     proxy_clusters(n.proxy, &text);
-    buf_addc(&text, 0);
-    found = has(text.p, what);
+    found = has(buf_cstr(&text), what);
     buf_done(&text);
     return found;
 }
@@ -67,8 +66,7 @@ static bool comes_to_show(const char *what)
         nap_ms(i ? 5 : 0);
         buf_init(&text, 1 << 20);
         proxy_clusters(n.proxy, &text);
-        buf_addc(&text, 0);
-        found = strstr(text.p, what);
+        found = strstr(buf_cstr(&text), what);
         buf_done(&text);
     }
     return found;

@@ -37,8 +37,7 @@ static const char *print(struct world *w, const struct telemetry_rules *r)
     buf_addc(&w->text, ';');
     for (size_t i = 0; i < r->use_count; i++)
         buf_printf(&w->text, " %zu%s", r->uses[i].log, r->uses[i].filter ? "?" : "");
-    buf_addc(&w->text, 0);
-    return w->text.p;
+    return buf_cstr(&w->text);
 }
 
 static const char *of_callers(struct world *w)

@@ -61,8 +61,7 @@ static void check_print(const struct member *rows, size_t count, const void *val
 
     buf_init(&b, 4096);
     members_print(&w, &s, value);
-    buf_addc(&b, 0);
-    CHECK_STR(str_from(b.p), want);
+    CHECK_STR(str_from(buf_cstr(&b)), want);
     buf_done(&b);
 }
 

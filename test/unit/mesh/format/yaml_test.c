@@ -219,8 +219,7 @@ static void written_as(const char *json, const char *yaml)
     CHECK_INT(json_read(str_from(json), &a, &n, &err), 0);
     buf_init(&b, 10000);
     yaml_write(n, &b);
-    buf_addc(&b, '\0');
-    CHECK_TEXT(b.p, yaml);
+    CHECK_TEXT(buf_cstr(&b), yaml);
     d = parse(b.p); /* and it reads back as the same */
     CHECK(d != NULL);
     CHECK_TEXT(as_json(d->root), json);

@@ -18,8 +18,7 @@ static void assert_raised(const char *wanted)
         buf_printf(&got, "%.*s=%.*s;", STR_ARG(p.problems.codes[i]), STR_ARG(p.problems.items[i]));
     for (size_t i = 0; i < p.notes.count; i++)
         buf_printf(&got, "%.*s;", STR_ARG(p.notes.items[i]));
-    buf_addc(&got, '\0');
-    assert_string_equal(got.p, wanted);
+    assert_string_equal(buf_cstr(&got), wanted);
     buf_done(&got);
     problems_done(&p);
 }

@@ -216,8 +216,7 @@ TEST(agents_come_from_any_state_to_any_other)
 
         buf_init(&yaml, 100000);
         choose(&r, &yaml, revisions);
-        buf_addc(&yaml, 0);
-        world_init(&w, yaml.p);
+        world_init(&w, buf_cstr(&yaml));
         for (size_t i = 1; i < w.docs.objects.count; i++) /* the first is the namespace */
             w.docs.objects.items[i]->meta.revision = revisions[i - 1];
         w.in.vip = stable_vip;

@@ -95,8 +95,8 @@ static void check_refusals(struct proxy_node *n, unsigned count)
         "weft_policy_matches_total{rule=\"none\",action=\"allow\",dry_run=\"false\"} %u\n", count);
     buf_init(&b, 1 << 20);
     proxy_metrics(n->proxy, &b);
-    buf_addc(&b, 0);
-    CHECK(count ? strstr(b.p, line) != NULL : strstr(b.p, "weft_policy_matches_total{") == NULL);
+    CHECK(count ? strstr(buf_cstr(&b), line) != NULL
+                : strstr(buf_cstr(&b), "weft_policy_matches_total{") == NULL);
     buf_done(&b);
 }
 

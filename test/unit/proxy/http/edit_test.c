@@ -537,8 +537,7 @@ TEST(a_mirror_gets_a_copy_under_a_shadows_name)
     CHECK(has(shadow.last, "content-length: 5\r\n"));
     buf_init(&text, 1 << 20);
     proxy_metrics(n.proxy, &text); /* the copy is no request of the client's */
-    buf_addc(&text, 0);
-    first = strstr(text.p, "\nistio_requests_total{");
+    first = strstr(buf_cstr(&text), "\nistio_requests_total{");
     CHECK(first != NULL);
     CHECK(strncmp(strchr(first + 1, '\n') - 3, "} 2", 3) == 0);
     CHECK(strstr(first + 1, "\nistio_requests_total{") == NULL);

@@ -83,9 +83,8 @@ TEST(nobody_forges_a_line)
     buf_init(&b, 4096);
     l.fields[0].value = STR("x\"\n[2030] \"GET / HTTP/1.1\" 200");
     access_format(&l.s, NULL, &b);
-    buf_addc(&b, 0);
-    CHECK(strstr(b.p, "\"x\\x22\\x0a[2030] \\x22GET / HTTP/1.1\\x22 200\"") != NULL);
-    CHECK(strchr(b.p, '\n') == b.p + b.n - 2);
+    CHECK(strstr(buf_cstr(&b), "\"x\\x22\\x0a[2030] \\x22GET / HTTP/1.1\\x22 200\"") != NULL);
+    CHECK(strchr(b.p, '\n') == b.p + b.n - 1);
     buf_done(&b);
 }
 
@@ -328,6 +327,7 @@ TEST(long_values_are_shortened_so_that_the_line_keeps_its_end)
 
         l.fields[0].value = repeated(&a, *c);
         buf_clear(&b);
+        buf_addc(&b, ' '); /* what the buffer had before stays */
         access_format(&l.s, &json, &b);
         CHECK_INT(json_read(buf_str(&b), &a, &root, &err), 0);
         CHECK(str_ends(node_text(root, "agent"), STR("...")));

@@ -52,8 +52,7 @@ static bool prints(struct metrics *const *tables, size_t count, const char *part
 
     buf_init(&text, 1 << 20);
     metrics_print(tables, count, &text);
-    buf_addc(&text, 0);
-    found = strstr(text.p, part) != NULL;
+    found = strstr(buf_cstr(&text), part) != NULL;
     if (!found)
         print_error("no %s in:\n%s\n", part, text.p);
     buf_done(&text);
@@ -271,8 +270,7 @@ TEST(a_traced_request_is_the_exemplar_of_its_bucket)
     buf_init(&text, 1 << 20);
     while (metrics_sum_print(sum, true, text.n + 100, &text)) /* in small parts */
         continue;
-    buf_addc(&text, 0);
-    CHECK(strstr(text.p, "# TYPE istio_requests counter\n") != NULL);
+    CHECK(strstr(buf_cstr(&text), "# TYPE istio_requests counter\n") != NULL);
     CHECK(strstr(text.p, ",le=\"10\"} 2 # {trace_id=\"4bf92f3577b34da6a3ce929d0e0e4736\"} 7 1767607872.346\n") != NULL);
     CHECK(strstr(text.p, ",le=\"5\"} 0\n") != NULL);
     CHECK(prints(tables, 2, ",le=\"10\"} 2\n")); /* Prometheus' own format has no exemplars */

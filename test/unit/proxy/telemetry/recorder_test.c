@@ -135,8 +135,7 @@ TEST(paths_are_shown_only_with_permission)
     recorder_add(&r, &t.s);
     buf_init(&b, 1 << 20);
     record_query_failures(all, 1, false, &b);
-    buf_addc(&b, 0);
-    CHECK(strstr(b.p, "\"method\":\"GET\",\"status\":503") != NULL);
+    CHECK(strstr(buf_cstr(&b), "\"method\":\"GET\",\"status\":503") != NULL);
     CHECK(strstr(b.p, "cart") == NULL);
     buf_done(&b);
     recorder_done(&r);

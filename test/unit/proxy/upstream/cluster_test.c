@@ -95,8 +95,7 @@ TEST(clusters_print_their_endpoints_with_counts)
     endpoint_block_begin(b);
     buf_init(&text, 4096);
     cluster_print(&t, s, 0, &text);
-    buf_addc(&text, 0);
-    CHECK(strstr(text.p, "\"name\":\"outbound|80||a\",\"balance\":\"LEAST_REQUEST\"") != NULL);
+    CHECK(strstr(buf_cstr(&text), "\"name\":\"outbound|80||a\",\"balance\":\"LEAST_REQUEST\"") != NULL);
     CHECK(strstr(text.p, "{\"address\":\"127.0.0.1:1001\",\"workload\":\"web-1\"") != NULL);
     CHECK(strstr(text.p, "\"active\":1,\"total\":1,\"connect_failures\":0") != NULL);
     CHECK(strstr(text.p, "127.0.0.1:1002") != NULL);

@@ -39,8 +39,7 @@ static int number(struct proxy_node *n, const char *name)
     snprintf(key, sizeof(key), "\n%s%s{cluster_name=\"" CLUSTER "\"} ", METRIC, name);
     buf_init(&text, 1 << 20);
     proxy_metrics(n->proxy, &text);
-    buf_addc(&text, 0);
-    at = strstr(text.p, key);
+    at = strstr(buf_cstr(&text), key);
     if (at)
         value = atoi(at + strlen(key));
     buf_done(&text);

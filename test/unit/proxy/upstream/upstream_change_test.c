@@ -65,7 +65,6 @@ TEST(new_endpoints_reach_all_workers_without_a_snapshot)
     CHECK(all_go_to(&n, "two", 40));
     buf_init(&text, 1 << 16);
     proxy_clusters(n.proxy, &text);
-    buf_addc(&text, 0);
     snprintf(at, sizeof(at), "127.0.0.1:%u", two.port);
     CHECK(strstr(text.p, at));
     snprintf(at, sizeof(at), "127.0.0.1:%u", one.port);

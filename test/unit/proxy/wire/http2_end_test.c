@@ -472,7 +472,7 @@ TEST(a_slow_head_ends_the_connection)
         h2_fields(&block, H2_GET);
         if (one_frame) {
             h2_frame(&r.b, H2_HEADERS, 5, 1, buf_str(&block));
-            r.b.n -= 5;
+            buf_truncate(&r.b, r.b.n - 5);
         } else {
             h2_frame(&r.b, H2_HEADERS, H2_END_STREAM, 1, buf_str(&block));
         }
@@ -558,7 +558,7 @@ TEST(a_probe_without_answer_ends_the_connection)
     later(&r, 1000);
     CHECK_INT(r.raw.totals[H2_PING], 1);
     h2_frame(&r.b, H2_PING, H2_ACK, 0, STR("\0\0\0\0\0\0\0\0"));
-    r.b.n = 9;
+    buf_truncate(&r.b, 9);
     h2_uint(&r.b, 0, 8);
     r.b.p[2] = 8;
     say(&r);

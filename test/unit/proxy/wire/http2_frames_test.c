@@ -351,7 +351,7 @@ static void mutate(struct buf *b, uint64_t *seed)
         b->p[at] = (char)edges[random_below(seed, COUNT(edges))];
         break;
     case 3:
-        b->n = at + 1;
+        buf_truncate(b, at + 1);
         break;
     default:
         buf_init(&other, 1u << 20);

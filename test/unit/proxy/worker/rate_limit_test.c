@@ -101,8 +101,7 @@ static bool counts(struct proxy_node *n, const char *row)
 
     buf_init(&text, 1 << 20);
     proxy_metrics(n->proxy, &text);
-    buf_addc(&text, 0);
-    found = has(text.p, row);
+    found = has(buf_cstr(&text), row);
     buf_done(&text);
     return found;
 }

@@ -24,8 +24,7 @@ TEST(significant_skew_is_reported_in_suitable_units)
 
         buf_init(&text, 512);
         clock_format(rows[i].ahead_s * 1000, &text);
-        buf_addc(&text, 0);
-        CHECK(rows[i].want ? strstr(text.p, rows[i].want) != NULL : text.n == 1);
+        CHECK(rows[i].want ? strstr(buf_cstr(&text), rows[i].want) != NULL : text.n == 0);
         buf_done(&text);
     }
 }

@@ -449,8 +449,7 @@ TEST(a_script_error_lets_the_message_pass)
     }
     buf_init(&text, 1 << 20);
     proxy_metrics(p.n.proxy, &text);
-    buf_addc(&text, 0);
-    CHECK(has(text.p, "weft_script_failures_total 4\n"));
+    CHECK(has(buf_cstr(&text), "weft_script_failures_total 4\n"));
     buf_done(&text);
     stop(&p);
 }
@@ -899,8 +898,7 @@ TEST(each_listed_object_has_exactly_its_listed_methods)
                    "  end end end\n",
                    STR_ARG(o->sources), STR_ARG(o->methods));
     buf_adds(&code, "  h:respond({[':status'] = '200'}, 'equal')\nend\n");
-    buf_addc(&code, '\0');
-    start(&p, buf_str(&code).p, NULL);
+    start(&p, buf_cstr(&code), NULL);
     CHECK_INT(request(&p, "GET /", NULL, &m), 200);
     CHECK_STR(str_from(m.body), "equal");
     message_free(&m);
