@@ -254,7 +254,7 @@ static void build_catalog(struct load *l)
                                      .trust_domain = str_from(a->state.member.trust_domain),
                                      .domain = str_from(a->state.member.domain),
                                      .root_namespace = str_from(a->state.member.root_namespace),
-                                     .has_resilient_defaults = a->state.settings.resilient_defaults,
+                                     .behaviours = compatibility_behaviours(&a->state.settings.compatibility),
                                      .vip = vip_of,
                                      .vip_arg = l};
     struct viewer viewer;

@@ -602,9 +602,7 @@ void catalog_build(const struct catalog_input *in, struct catalog *c)
     c->trust_domain = arena_str(a, in->trust_domain);
     c->domain = arena_str(a, in->domain);
     c->root_namespace = arena_str(a, in->root_namespace);
-    c->hardens_gateways = in->hardens_gateways;
-    c->has_direct_grpc = in->has_direct_grpc;
-    c->has_resilient_defaults = in->has_resilient_defaults;
+    c->behaviours = in->behaviours;
     catalog_set_objects(c, in->objects, in->object_count);
     map_init(&b.first_entries);
     map_init(&b.places);

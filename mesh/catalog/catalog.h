@@ -38,7 +38,7 @@ struct catalog_input {
     size_t known_count;
     uint64_t revision;
     struct str epoch, trust_domain, domain, root_namespace;
-    bool hardens_gateways, has_direct_grpc, has_resilient_defaults;
+    struct behaviours behaviours;
     /* The stable virtual addresses of a service; family 0 where there is none. */
     void (*vip)(void *arg, struct str ns, struct str fqdn, struct addr *vip4, struct addr *vip6);
     void *vip_arg;

@@ -459,9 +459,7 @@ static bool read_mesh(struct sync_reading *r, const struct node *n)
     c->trust_domain = retain_text(r, n, "trustDomain");
     c->domain = retain_text(r, n, "domain");
     c->root_namespace = retain_text(r, n, "rootNamespace");
-    c->hardens_gateways = node_is_true(n, "hardenGateways");
-    c->has_direct_grpc = node_is_true(n, "directGrpc");
-    c->has_resilient_defaults = node_is_true(n, "resilientDefaults");
+    c->behaviours = behaviours_decode(n);
     return c->trust_domain.n && c->domain.n && c->root_namespace.n;
 }
 

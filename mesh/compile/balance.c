@@ -124,7 +124,7 @@ void compile_warmup(struct endpoint_rule *rule, const struct load_balancer *lb)
 
 void compile_balance(struct cluster *c, const struct load_balancer *lb)
 {
-    c->is_adaptive = c->has_resilient_defaults &&
+    c->is_adaptive = c->behaviours.adaptive_balancing &&
                      (!lb || (!lb->consistent_hash && lb->simple == LOAD_BALANCER_UNSPECIFIED));
     if (!lb)
         return;

@@ -236,7 +236,7 @@ struct cluster *compile_new_cluster(struct compiler *b, struct str name, enum cl
     c->part.unref_children = unref_cluster;
     c->name = arena_str(&c->part.arena, name);
     c->kind = kind;
-    c->has_resilient_defaults = b->c->has_resilient_defaults;
+    c->behaviours = b->c->behaviours;
     c->connect_timeout_ms = connect_timeout_ms(b);
     if (b->mesh)
         compile_probes(b->mesh->tcp_keepalive, &c->probes);
@@ -316,7 +316,7 @@ static void fill_cluster(struct compiler *b, struct cluster *c, const struct mem
     apply_blocks(b, c, blocks);
     if (is_upgraded(b, c, blocks->pool))
         c->http = CLUSTER_HTTP2;
-    c->is_http1_at_gateways = c->has_resilient_defaults && c->http == CLUSTER_HTTP_SAME &&
+    c->is_http1_at_gateways = c->behaviours.gateway_http1 && c->http == CLUSTER_HTTP_SAME &&
                               !(blocks->pool && blocks->pool->http && blocks->pool->http->use_client_protocol);
     compile_name_service(c, fqdn, s->name, s->ns);
     if (s->is_named)
@@ -447,7 +447,6 @@ void compile_inbound_cluster(struct compiler *b, const struct inbound *in, struc
     c->protocol = app_protocol_of(in->protocol);
     c->http = compile_http_of(in->protocol);
     c->local = in->app;
-    c->has_resilient_defaults = b->c->has_resilient_defaults;
     c->keeps_destination = !in->listen.family && in->app.port == in->port &&
                            !addr_is_loopback(&in->app) &&
                            addr_same_ip(&in->app, model_local_address(b->self));

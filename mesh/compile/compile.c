@@ -426,8 +426,8 @@ static void fill_root(struct compiler *b)
     s->node = arena_str(&s->arena, b->self->host);
     s->default_identity = arena_str(&s->arena, b->identity);
     s->path_mode = path_mode_of(b->mesh, PATH_BASE);
-    s->gateway_path_mode = path_mode_of(b->mesh, b->c->hardens_gateways ? PATH_MERGE : PATH_BASE);
-    s->has_direct_grpc = b->c->has_direct_grpc;
+    s->gateway_path_mode = path_mode_of(b->mesh, b->c->behaviours.gateway_merges_slashes ? PATH_MERGE : PATH_BASE);
+    s->behaviours = b->c->behaviours;
     if (b->mesh) {
         s->detection_ms = to_ms(b->mesh->protocol_detection_timeout_ns);
         compile_probes(b->mesh->tcp_keepalive, &s->probes);
@@ -442,12 +442,13 @@ static void fill_root(struct compiler *b)
 static void find_common_inputs(struct compiler *b)
 {
     const struct object *mesh = catalog_object(b->c, KIND_MESH_CONFIG, b->c->root_namespace, STR(MESH_CONFIG_NAME));
-    const struct str texts[] = {b->c->domain, b->self->host_id, b->self->locality, b->self->network,
-                                b->c->has_resilient_defaults ? STR("resilient") : STR_NONE};
+    const struct str texts[] = {b->c->domain, b->self->host_id, b->self->locality, b->self->network};
     struct inputs *in = &b->inputs;
 
     for (size_t i = 0; i < COUNT(texts); i++)
         inputs_text(in, texts[i]);
+    for (size_t i = 0; i < BEHAVIOUR_COUNT; i++)
+        inputs_number(in, behaviour_is_on(&b->c->behaviours, &behaviour_table[i]));
     inputs_labels(in, b->labels);
     if (mesh)
         inputs_digest(in, mesh->digest);

@@ -670,7 +670,7 @@ static struct listener *gate_listener(struct compiler *b, const struct local_ser
     l->is_bound = true;
     l->socket = arena_str(&l->part.arena, gate->socket);
     l->takes_proxy_header = s->takes_proxy_header;
-    l->takes_underscores = s->underscores == UNDERSCORES_UNSET ? !b->c->hardens_gateways : s->underscores == UNDERSCORES_PASSED;
+    l->takes_underscores = s->underscores == UNDERSCORES_UNSET ? !b->c->behaviours.gateway_drops_underscores : s->underscores == UNDERSCORES_PASSED;
     fill_topology(b, l);
     l->service = arena_str(&l->part.arena, s->key);
     l->identity = arena_str(&l->part.arena, s->identity);

@@ -190,7 +190,8 @@ void decode_string(const struct decoder *d, const struct field *f, const struct 
         (n->text.n < (size_t)f->min || n->text.n > (size_t)f->max))
         decode_fail(d, n, FIND_VALUE, "%s has from %lld to %lld bytes, not %zu", f->name,
                     (long long)f->min, (long long)f->max, n->text.n);
-    else if (f->check && n->text.n && f->check(n->text, &err))
+    else if (f->check && (n->text.n || (f->type == FIELD_TEXT && (f->flags & FIELD_NOT_EMPTY))) &&
+             f->check(n->text, &err))
         decode_fail_check(d, n, &err);
 }
 

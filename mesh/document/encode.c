@@ -208,6 +208,8 @@ static struct node *encode_scalar(const struct field *f, const char *message, bo
         return text.n || given ? encode_bytes(text, a) : NULL;
     case FIELD_SWITCH:
         number = *(const bool *)(const void *)at;
+        if (f->def_text && !given) /* its default is not fixed */
+            return NULL;
         return node_string(a, number ? STR("on") : STR("off"));
     case FIELD_PORT:
         number = *(const uint16_t *)(const void *)at;

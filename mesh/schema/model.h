@@ -12,6 +12,7 @@
 #include "mesh/base/multimap.h"
 #include "mesh/format/node.h"
 #include "mesh/schema/caller_key.h"
+#include "mesh/schema/compatibility.h"
 
 struct object; /* mesh/document/decode.h: a decoded document */
 struct health_check;
@@ -217,9 +218,7 @@ struct catalog {
     uint64_t revision;
     struct str epoch;
     struct str trust_domain, domain, root_namespace;
-    bool hardens_gateways; /* what they do to paths and headers where nothing else is said */
-    bool has_direct_grpc;  /* programs without a proxy may call PERMISSIVE services, too, by mutual TLS */
-    bool has_resilient_defaults; /* resilient_defaults of server.ini */
+    struct behaviours behaviours;
     struct service **services;
     size_t service_count;
     struct workload **workloads;

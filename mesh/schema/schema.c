@@ -168,6 +168,8 @@ struct str schema_default(const struct field *f, struct arena *a)
     struct buf b;
     struct str text;
 
+    if (f->def_text)
+        return str_from(f->def_text);
     switch (f->type) {
     case FIELD_SWITCH:
         return f->def ? STR("on") : STR("off");
@@ -190,7 +192,7 @@ struct str schema_default(const struct field *f, struct arena *a)
     case FIELD_DOUBLE:
         return f->def ? arena_printf(a, "%lld", (long long)f->def) : STR_NONE;
     default:
-        return str_from(f->def_text);
+        return STR_NONE;
     }
 }
 

@@ -101,7 +101,7 @@ struct field {
     unsigned flags;
     int64_t def, min, max; /* of strings with FIELD_BOUNDED: bytes */
     size_t most;           /* lists and maps: elements at most; 0: no limit but the document's */
-    const char *def_text;  /* the default of texts and addresses; NULL: empty */
+    const char *def_text;  /* the default of texts and addresses; NULL: empty. Of a bool, "": none is shown */
     const struct field_value *values;
     const struct schema *message;
     field_check *check; /* strings: the value; lists: each; match maps: each key */

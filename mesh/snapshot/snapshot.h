@@ -19,6 +19,7 @@
 #include "mesh/expr/header_format.h"
 #include "mesh/expr/match.h"
 #include "mesh/schema/caller_key.h"
+#include "mesh/schema/compatibility.h"
 #include "mesh/snapshot/app_protocol.h"
 #include "mesh/snapshot/authorizer.h"
 #include "mesh/snapshot/endpoint_rule.h"
@@ -185,7 +186,7 @@ struct cluster {
     enum cluster_kind kind;
     enum cluster_tls tls;
     enum balance_kind balance;
-    bool has_resilient_defaults; /* resilient_defaults of server.ini */
+    struct behaviours behaviours; /* of the mesh */
     bool is_adaptive; /* no balancer is named: answers adjust the weights of least request */
     struct hash_rule hash; /* BALANCE_HASH */
     enum app_protocol protocol;
@@ -553,7 +554,7 @@ struct caller_rules {
 struct snapshot {
     atomic_uint refs;
     enum path_mode path_mode, gateway_path_mode;
-    bool has_direct_grpc; /* TLS to ports of HTTP/2 may come from gRPC programs without a proxy */
+    struct behaviours behaviours; /* of the mesh */
     struct tcp_probes probes; /* towards the clients of gateways (MeshConfig.tcpKeepalive) */
     int64_t detection_ms; /* for the first bytes on ports of agents, but for gateways' (MeshConfig.protocolDetectionTimeout); 0: no end */
     uint64_t revision; /* config revision it was built from */

@@ -10,6 +10,30 @@
 
 static const char *const protocols[] = {[APP_SNIFF] = "sniff", [APP_HTTP] = "http", [APP_TCP] = "tcp"};
 
+/* ---- behaviours ---- */
+
+static void print_behaviours(struct json_writer *w, const void *value)
+{
+    behaviours_write_names(value, w, NULL);
+}
+
+static bool has_no_behaviours(const void *value)
+{
+    return behaviours_equal(value, &(struct behaviours){0});
+}
+
+static bool are_same_behaviours(const void *a, const void *b)
+{
+    return behaviours_equal(a, b);
+}
+
+static const struct custom behaviour_names = {print_behaviours, has_no_behaviours,
+                                              are_same_behaviours};
+
+#define BEHAVIOURS(type)                                                                           \
+    MEMBER_AS("behaviours", type, behaviours, AS_CUSTOM, .custom = &behaviour_names,               \
+              .is_optional = true)
+
 /* ---- edits and weighted clusters ---- */
 
 static const struct member edit_rows[] = {
@@ -386,7 +410,8 @@ static const struct member cluster_rows[] = {
     NAMED("kind", struct cluster, kind, cluster_kinds),
     NAMED("tls", struct cluster, tls, cluster_tls),
     NAMED("balance", struct cluster, balance, balances),
-    MEMBER("resilientDefaults", struct cluster, has_resilient_defaults, .is_optional = true),
+    MEMBER("resilientDefaults", struct cluster, behaviours.adaptive_balancing, .is_optional = true),
+    BEHAVIOURS(struct cluster),
     MEMBER("adaptive", struct cluster, is_adaptive, .is_optional = true),
     OBJECT("hash", struct cluster, hash, hash_shape, .is_optional = true),
     NAMED("protocol", struct cluster, protocol, protocols),
@@ -808,7 +833,8 @@ static const struct member snapshot_rows[] = {
     LIST("callers", struct snapshot, callers, caller_count, AS_OBJECT, .of = &caller_shape, .is_optional = true),
     NAMED("paths", struct snapshot, path_mode, path_modes),
     NAMED("gatewayPaths", struct snapshot, gateway_path_mode, path_modes),
-    MEMBER("directGrpc", struct snapshot, has_direct_grpc),
+    MEMBER("directGrpc", struct snapshot, behaviours.direct_grpc),
+    BEHAVIOURS(struct snapshot),
     MEMBER("protocolDetectionMs", struct snapshot, detection_ms),
     OBJECT("headers", struct snapshot, headers, own_headers_shape),
     OBJECT("tls", struct snapshot, tls, tls_rules_shape, .place = PLACE_POINTER, .is_optional = true),

@@ -301,9 +301,7 @@ void view_put_mesh(struct view_out *x)
         x->picked->trust_domain = x->all->trust_domain;
         x->picked->domain = x->all->domain;
         x->picked->root_namespace = x->all->root_namespace;
-        x->picked->hardens_gateways = x->all->hardens_gateways;
-        x->picked->has_direct_grpc = x->all->has_direct_grpc;
-        x->picked->has_resilient_defaults = x->all->has_resilient_defaults;
+        x->picked->behaviours = x->all->behaviours;
         return;
     }
     if (put_cached(x, STR("mesh"), STR("mesh"), 0))
@@ -313,12 +311,7 @@ void view_put_mesh(struct view_out *x)
     json_str(&w, "trustDomain", x->all->trust_domain);
     json_str(&w, "domain", x->all->domain);
     json_str(&w, "rootNamespace", x->all->root_namespace);
-    if (x->all->hardens_gateways)
-        json_bool(&w, "hardenGateways", true);
-    if (x->all->has_direct_grpc)
-        json_bool(&w, "directGrpc", true);
-    if (x->all->has_resilient_defaults)
-        json_bool(&w, "resilientDefaults", true);
+    behaviours_encode(&x->all->behaviours, &w);
     json_end(&w);
     put_text(x, STR("mesh"), STR("mesh"), 0);
 }

@@ -438,7 +438,7 @@ static bool is_mesh_hello(const struct conn *c, const struct sniff_result *r)
     const struct listener *l = c->client.info.listener;
 
     return l->mtls == MTLS_STRICT || sniff_is_mesh(r) ||
-           (l->is_http2 && c->snap->root->has_direct_grpc && sniff_has_alpn(r, STR("h2")));
+           (l->is_http2 && c->snap->root->behaviours.direct_grpc && sniff_has_alpn(r, STR("h2")));
 }
 
 /* A client may close its direction at once and still wait for what the application has to say. */

@@ -46,7 +46,7 @@ bool conn_may_name_service(const struct conn *c)
     if (l->kind != LISTENER_OUTBOUND || addr_is_virtual(to) || l != snapshot_members(s))
         return false;
     members = snapshot_cluster(s, l->tcp[0].clusters[0].cluster);
-    if (!members->has_resilient_defaults ||
+    if (!members->behaviours.route_by_host ||
         !pick_find_dialled(c->client.worker, members, to, &member) ||
         identity_parse(member.identity, &id, &err))
         return false;

@@ -29,7 +29,7 @@ void retry_count_request(struct exchange *x);
 /* May the current attempt be repeated? It ended with `why`, or with the response `head`. The retry
  * counts until the next one, or until retry_end(). */
 bool retry_begin(struct exchange *x, enum outcome why, const struct http_head *head);
-/* Does only the budget of resilient_defaults limit the retries? */
+/* Does only the default budget limit the retries? */
 bool retry_has_default_budget(const struct exchange *x);
 void retry_end(struct exchange *x);
 /* The route asks for a retry, but none is made. */

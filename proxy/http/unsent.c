@@ -31,7 +31,7 @@ bool unsent_resets(const struct exchange *x, enum outcome why)
         client->remote.port == 0 || (client->is_tls && !client->is_mutual))
         return false;
     return why == OUTCOME_CONNECT_FAILED ||
-           (why == OUTCOME_UPSTREAM_CLOSED && c->has_resilient_defaults);
+           (why == OUTCOME_UPSTREAM_CLOSED && c->behaviours.reset_unanswered);
 }
 
 bool unsent_is_reported(struct exchange *x)

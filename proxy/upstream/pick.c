@@ -108,8 +108,8 @@ static bool choose(struct worker *w, const struct cluster *c, const struct addr 
     pick_endpoint(out, v, i);
     out->adaptive_view = is_adaptive ? v : NULL;
     out->is_trial = is_trial;
-    out->is_watched = c->has_resilient_defaults && v->set->count > 1 && !out->endpoint->is_local &&
-                      !out->endpoint->socket.n;
+    out->is_watched = c->behaviours.connect_failover && v->set->count > 1 &&
+                      !out->endpoint->is_local && !out->endpoint->socket.n;
     return true;
 }
 

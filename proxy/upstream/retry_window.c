@@ -27,7 +27,7 @@ static bool is_default(const struct cluster *c)
 
 bool retry_window_applies(const struct cluster *c)
 {
-    return is_default(c) ? c->has_resilient_defaults && c->kind != CLUSTER_LOCAL
+    return is_default(c) ? c->behaviours.retry_budget && c->kind != CLUSTER_LOCAL
                          : c->limits.retry_window_ms > 0;
 }
 

@@ -1,7 +1,7 @@
 /* A retry budget over time: retries may be a share of the requests that began within a window.
  *
  * Flow:      proxy/http/retry.c counts each request, and asks before each retry.
- * Default:   a cluster without a retryBudget gets 10% over 10 s under resilient_defaults. A retry
+ * Default:   a cluster without a retryBudget gets 10% over 10 s from level 0.4 on. A retry
  *            that succeeds is returned, so only useless load is bounded. For callers with few
  *            requests there is a reserve of 10 retries, which refills at one in 3 s.
  * Ownership: a part of the cluster's breaker, so it outlives snapshots.

@@ -78,8 +78,8 @@ def test_a_mesh_without_the_resilient_defaults_gets_a_suggestion_and_no_failure(
         m.server_process.stop()
         m.start_server()
 
-    assert "\nresilient_defaults = true\n" in new and "suggestion" not in m.control.weft("analyze").stdout
-    restart(new.replace("resilient_defaults = true\n", ""))
+    assert "\ncompatibility_level = " in new and "suggestion" not in m.control.weft("analyze").stdout
+    restart(new.replace("\ncompatibility_level = ", "\n; compatibility_level = "))
     try:
         done = m.control.weft("analyze")
         assert done.returncode == 0 and "set resilient_defaults = true in server.ini" in done.stdout

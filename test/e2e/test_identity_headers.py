@@ -276,8 +276,8 @@ def test_gateways_of_a_mesh_of_the_first_release_go_on_as_before(m):
         got = m["outsider"].http(url(m) + "a//b", headers={"x_user": "me"}).json()
         return got["path"], "x_user" in dict(got["headers"])
 
-    assert "\nharden_gateways = true\n" in new and seen() == ("/a/b", False)
-    restart(new.replace("harden_gateways = true\n", ""))
+    assert "\ncompatibility_level = " in new and seen() == ("/a/b", False)
+    restart(new.replace("\ncompatibility_level = ", "\n; compatibility_level = "))
     wait_until("both are passed on", lambda: seen() == ("/a//b", True))
     restart(new)
     wait_until("neither is any more", lambda: seen() == ("/a/b", False))

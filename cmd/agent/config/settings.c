@@ -94,8 +94,15 @@ static const struct field rows[] = {
                 "half of the agent's capacity."},
     {"shed_load", FIELD_SWITCH, SCHEMA_AT(agent_settings, shed_load), .def = 1,
      .meaning = "Refuse requests before memory or CPU runs out."},
-    {"resilient_defaults", FIELD_SWITCH, SCHEMA_AT(agent_settings, resilient_defaults),
-     .meaning = "With --standalone: avoid instances that fail, are slow or do not respond, and give retries a budget. A mesh has this setting in server.ini."},
+    {"compatibility_level", FIELD_TEXT, SCHEMA_AT(agent_settings, compatibility.level), .flags = FIELD_NOT_EMPTY, .check = compatibility_check_level,
+     .meaning = "With --standalone: the release whose defaults for traffic apply, such as 0.4. If it is not set, those of 0.1 apply. "
+                "A mesh has this setting in server.ini."},
+    {"harden_gateways", FIELD_SWITCH, COMPATIBILITY_KEY_AT(agent_settings, HARDEN_GATEWAYS),
+     .meaning = "With --standalone: overrides the level, like the key of server.ini."},
+    {"resilient_defaults", FIELD_SWITCH, COMPATIBILITY_KEY_AT(agent_settings, RESILIENT_DEFAULTS),
+     .meaning = "With --standalone: overrides the level, like the key of server.ini."},
+    {"separate_cluster_local", FIELD_SWITCH, COMPATIBILITY_KEY_AT(agent_settings, SEPARATE_CLUSTER_LOCAL),
+     .meaning = "With --standalone: overrides the level, like the key of server.ini."},
     {"exec_checks", FIELD_SWITCH, SCHEMA_AT(agent_settings, exec_checks),
      .meaning = "Health checks may run programs on this host, as the agent's user."},
     {"capture", FIELD_ENUM, SCHEMA_HAS(agent_settings, capture), .values = capture_modes,
@@ -269,6 +276,24 @@ bool agent_has_page_host(const struct agent_settings *s, struct str host)
     return false;
 }
 
+/* Refuse the level and the keys that a member takes from its server. Release 0.4.0 accepted
+ * resilient_defaults = off, so that line is still allowed. */
+static int check_member_compatibility(const struct compatibility *c, const char *path,
+                                      struct err *err)
+{
+    const char *name = c->level ? "compatibility_level" : NULL;
+
+    for (enum compatibility_key k = 0; !name && k < COMPATIBILITY_KEYS; k++) {
+        if (c->keys[k].is_set && (c->keys[k].is_on || k != COMPATIBILITY_RESILIENT_DEFAULTS))
+            name = compatibility_key_name(k);
+    }
+    if (!name)
+        return 0;
+    return err_set(err, ERR_INVALID,
+                   "%s: %s is only for standalone agents: a mesh has this setting in server.ini",
+                   path, name);
+}
+
 int agent_settings_read(const char *config_dir, const char *state_dir, const char *socket,
                         const char *standalone_dir, struct agent_settings *out, struct err *err)
 {
@@ -285,8 +310,8 @@ int agent_settings_read(const char *config_dir, const char *state_dir, const cha
         rc = check_page_hosts(&s, path, err);
     if (rc == 0 && s.xds.family && !addr_is_loopback(&s.xds))
         rc = err_set(err, ERR_INVALID, "%s: xds: programs of this host alone may use it, so it is a loopback address, such as 127.0.0.1:15010", path);
-    if (rc == 0 && s.resilient_defaults && !standalone_dir)
-        rc = err_set(err, ERR_INVALID, "%s: resilient_defaults is only for standalone agents: a mesh has this setting in server.ini", path);
+    if (rc == 0 && !standalone_dir)
+        rc = check_member_compatibility(&s.compatibility, path, err);
     if (rc == 0 && exclude_read(&s.exclude_texts, account_cache_user, account_cache_group, &a, &s.exclude, err))
         rc = err_wrap(err, "%s", path);
     if (rc == 0 && strcmp(s.mark_mask, "auto") == 0)
@@ -302,6 +327,7 @@ int agent_settings_read(const char *config_dir, const char *state_dir, const cha
         s.standalone_dir = arena_str(&a, str_from(standalone_dir)).p;
         s.capture = s.has_capture ? s.capture : CAPTURE_OFF;
         s.dns = s.has_dns && s.dns;
+        compatibility_force_key(&s.compatibility, COMPATIBILITY_DIRECT_GRPC, false); /* needs a server */
     }
     if (s.capture == CAPTURE_OFF)
         s.marks = (struct capture_marks){0};

@@ -6,6 +6,7 @@
 #include "mesh/base/addr.h"
 #include "mesh/base/err.h"
 #include "mesh/document/settings.h"
+#include "mesh/schema/compatibility.h"
 
 #define CONFIG_DIR  "/etc/weft"
 #define STATE_DIR   "/var/lib/weft"
@@ -41,8 +42,8 @@ struct agent_settings {
     bool has_workers;  /* else a ProxyConfig may set them */
     bool is_for_envoy; /* services.d is read for an Envoy, so keys that need an agent are errors */
     bool shed_load;
-    bool resilient_defaults; /* of a standalone agent; a member has that of server.ini */
-    bool exec_checks;        /* health checks may run programs */
+    struct compatibility compatibility; /* of a standalone agent; a member has that of server.ini */
+    bool exec_checks;                   /* health checks may run programs */
     enum capture_mode capture;
     const char *mark_mask;
     struct capture_marks marks; /* parsed from mark_mask; all 0 if capture is off */

@@ -78,7 +78,7 @@ static void check_batch(struct api_slices *l, size_t last)
 static void write_suggestions(struct json_writer *w, const struct server_settings *s)
 {
     json_array(w, "suggestions");
-    if (!s->resilient_defaults) {
+    if (!compatibility_behaviours(&s->compatibility).adaptive_balancing) {
         json_object(w, NULL);
         json_cstr(w, "setting", "resilient_defaults");
         json_cstr(w, "detail",

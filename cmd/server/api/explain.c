@@ -525,16 +525,16 @@ static void note_destination(struct explanation *e, const struct cluster *c)
         e->destinations[e->destination_count++] = arena_str(e->a, c->service_fqdn);
 }
 
-/* Two ordinary settings replace a part of resilient_defaults with something weaker. */
+/* Two ordinary settings replace a default with something weaker. */
 static void explain_weaker_defaults(struct explanation *e, const struct cluster *c)
 {
-    if (!c->has_resilient_defaults || c->kind != CLUSTER_ENDPOINTS)
+    if (c->kind != CLUSTER_ENDPOINTS)
         return;
-    if (!c->is_adaptive && c->balance == BALANCE_LEAST_REQUEST)
+    if (c->behaviours.adaptive_balancing && !c->is_adaptive && c->balance == BALANCE_LEAST_REQUEST)
         explain_add_step(e, "balancer",
                          STR("loadBalancer.simple is LEAST_REQUEST; remove it to let callers "
                              "avoid instances that fail or are slow"));
-    if (c->limits.has_retry_budget && c->limits.retry_window_ms == 0)
+    if (c->behaviours.retry_budget && c->limits.has_retry_budget && c->limits.retry_window_ms == 0)
         explain_add_step(e, "retries",
                          STR("retryBudget replaces the default budget; without budgetInterval it "
                              "does not limit the retries of quick failures"));

@@ -222,9 +222,7 @@ int init_read_settings(const struct args *a, struct server_settings *s, struct a
     s->trust_domain = args_text(a, "trust-domain", "cluster.local");
     s->domain = args_text(a, "domain", "cluster.local");
     s->root_namespace = args_text(a, "root-namespace", "istio-system");
-    s->harden_gateways = true;
-    s->direct_grpc = true;
-    s->resilient_defaults = true;
+    s->compatibility.level = compatibility_level_name(LEVEL_HIGHEST);
     s->keeps_traffic = true;
     s->keep_revisions = 1000;
     s->keep_audit_rows = 500000;

@@ -323,9 +323,7 @@ static struct catalog_input input_of(struct publish *p)
                                .trust_domain = str_from(s->settings.trust_domain),
                                .domain = str_from(s->settings.domain),
                                .root_namespace = str_from(s->settings.root_namespace),
-                               .hardens_gateways = s->settings.harden_gateways,
-                               .has_direct_grpc = s->settings.direct_grpc,
-                               .has_resilient_defaults = s->settings.resilient_defaults,
+                               .behaviours = compatibility_behaviours(&s->settings.compatibility),
                                .vip = vip_of,
                                .vip_arg = p};
 

@@ -13,62 +13,65 @@
 #define TOKEN_TEXT  256u /* of the file, with blanks around it */
 #define TOKEN       "metrics_token"
 #define SERIAL      "settings_serial"
+#define LEVEL       "compatibility_level"
 #define ROW_BYTES   (256u << 10)
 #define SECOND_NS   1000000000ll
 
-enum shared_type { SHARED_TEXT, SHARED_BOOL, SHARED_COUNT, SHARED_DURATION };
+enum shared_type { SHARED_TEXT, SHARED_LEVEL, SHARED_OVERRIDE, SHARED_COUNT, SHARED_DURATION };
 
 struct shared {
     const char *key; /* in server.ini and in the row */
     size_t offset;
     enum shared_type type;
     bool is_fixed; /* for the life of the mesh */
+    enum compatibility_key override;
 };
 
-#define AT(member) offsetof(struct server_settings, member)
+/* The row has the effect of each key that overrides the level, whether it is set or not, because a
+ * server of 0.4.0 reads those and not the level. A key comes after what gives its default. */
+#define AT(member)    .offset = offsetof(struct server_settings, member)
+#define OVERRIDE(key) .type = SHARED_OVERRIDE, .override = COMPATIBILITY_##key
 static const struct shared shared[] = {
-    {"trust_domain", AT(trust_domain), SHARED_TEXT, true},
-    {"domain", AT(domain), SHARED_TEXT, true},
-    {"root_namespace", AT(root_namespace), SHARED_TEXT, false},
-    {"harden_gateways", AT(harden_gateways), SHARED_BOOL, false},
-    {"direct_grpc", AT(direct_grpc), SHARED_BOOL, false},
-    {"resilient_defaults", AT(resilient_defaults), SHARED_BOOL, false},
-    {"common_services", AT(common_services), SHARED_TEXT, false},
-    {"keep_revisions", AT(keep_revisions), SHARED_COUNT, false},
-    {"keep_audit_rows", AT(keep_audit_rows), SHARED_COUNT, false},
-    {"leaf_lifetime", AT(leaf_ns), SHARED_DURATION, false},
-    {"withdraw_after", AT(withdraw_ns), SHARED_DURATION, false},
-    {"remove_after", AT(remove_ns), SHARED_DURATION, false},
-    {"forget_after", AT(forget_ns), SHARED_DURATION, false},
+    {"trust_domain", AT(trust_domain), .type = SHARED_TEXT, .is_fixed = true},
+    {"domain", AT(domain), .type = SHARED_TEXT, .is_fixed = true},
+    {"root_namespace", AT(root_namespace), .type = SHARED_TEXT},
+    {LEVEL, .type = SHARED_LEVEL},
+    {"harden_gateways", OVERRIDE(HARDEN_GATEWAYS)},
+    {"direct_grpc", OVERRIDE(DIRECT_GRPC)},
+    {"resilient_defaults", OVERRIDE(RESILIENT_DEFAULTS)},
+    {"separate_cluster_local", OVERRIDE(SEPARATE_CLUSTER_LOCAL)},
+    {"common_services", AT(common_services), .type = SHARED_TEXT},
+    {"keep_revisions", AT(keep_revisions), .type = SHARED_COUNT},
+    {"keep_audit_rows", AT(keep_audit_rows), .type = SHARED_COUNT},
+    {"leaf_lifetime", AT(leaf_ns), .type = SHARED_DURATION},
+    {"withdraw_after", AT(withdraw_ns), .type = SHARED_DURATION},
+    {"remove_after", AT(remove_ns), .type = SHARED_DURATION},
+    {"forget_after", AT(forget_ns), .type = SHARED_DURATION},
 };
 #undef AT
+#undef OVERRIDE
 
 /* ---- values ---- */
 
 /* As the row has it: a duration in nanoseconds. */
 static struct str value_of(const struct shared *k, const struct server_settings *s, struct arena *a)
 {
+    const struct behaviours behaviours = compatibility_behaviours(&s->compatibility);
     const void *at = (const char *)s + k->offset;
 
     switch (k->type) {
     case SHARED_TEXT:
         return str_from(*(const char *const *)at);
-    case SHARED_BOOL:
-        return *(const bool *)at ? STR("true") : STR("false");
+    case SHARED_LEVEL:
+        return str_from(compatibility_level_name(compatibility_level_of(&s->compatibility)));
+    case SHARED_OVERRIDE:
+        return behaviours_have_key(&behaviours, k->override) ? STR("true") : STR("false");
     case SHARED_COUNT:
         return arena_printf(a, "%u", *(const uint32_t *)at);
     case SHARED_DURATION:
         break;
     }
     return arena_printf(a, "%lld", (long long)*(const int64_t *)at);
-}
-
-/* A row of an earlier release lacks the switches that were added since. They are off. */
-static struct str stored_value(const struct shared *k, const struct node *row)
-{
-    struct str value = node_text(row, k->key);
-
-    return k->type == SHARED_BOOL && !value.n ? STR("false") : value;
 }
 
 static void take_value(const struct shared *k, const struct node *row, struct server_settings *s,
@@ -81,8 +84,15 @@ static void take_value(const struct shared *k, const struct node *row, struct se
         *(const char **)at =
             node_text(row, k->key).n ? arena_str(a, node_text(row, k->key)).p : NULL;
         break;
-    case SHARED_BOOL:
-        *(bool *)at = str_eq(node_text(row, k->key), STR("true"));
+    case SHARED_LEVEL:
+        s->compatibility = (struct compatibility){0};
+        if (node_text(row, k->key).n)
+            s->compatibility.level = arena_str(a, node_text(row, k->key)).p;
+        break;
+    case SHARED_OVERRIDE:
+        if (node_text(row, k->key).n)
+            compatibility_force_key(&s->compatibility, k->override,
+                                    str_eq(node_text(row, k->key), STR("true")));
         break;
     case SHARED_COUNT:
         *(uint32_t *)at = (uint32_t)row_number(row, k->key);
@@ -91,6 +101,21 @@ static void take_value(const struct shared *k, const struct node *row, struct se
         *(int64_t *)at = row_number(row, k->key);
         break;
     }
+}
+
+/* Replace the shared settings by those of the row. What a row of an earlier release lacks has its
+ * default. Fails, and changes nothing, if the mesh has a level that this release does not know. */
+static int take_values(const struct node *row, struct server_settings *s, struct arena *a,
+                       struct err *err)
+{
+    struct str level = node_text(row, LEVEL);
+
+    if (level.n && compatibility_check_level(level, err))
+        return err_wrap(err, "the " LEVEL " of the mesh");
+    for (size_t i = 0; i < COUNT(shared); i++)
+        take_value(&shared[i], row, s, a);
+    s->serial = (uint32_t)row_number(row, SERIAL);
+    return 0;
 }
 
 /* As server.ini would have it. */
@@ -165,9 +190,14 @@ static int write_row(struct store *s, struct str text, const struct ledger_audit
 static int compare(const struct node *row, const struct server_settings *s, bool only_fixed,
                    struct arena *a, struct err *err)
 {
+    struct server_settings mesh = {0};
+
+    if (take_values(row, &mesh, a, err))
+        return -1;
     for (size_t i = 0; i < COUNT(shared); i++) {
         const struct shared *k = &shared[i];
-        struct str here = shown(k, value_of(k, s, a), a), there = shown(k, stored_value(k, row), a);
+        struct str here = shown(k, value_of(k, s, a), a);
+        struct str there = shown(k, value_of(k, &mesh, a), a);
 
         if (str_eq(here, there) || (only_fixed && !k->is_fixed))
             continue;
@@ -196,12 +226,7 @@ int mesh_settings_take(struct store *s, struct server_settings *settings, struct
 {
     const struct node *row = need_row(s, a, err);
 
-    if (!row)
-        return -1;
-    for (size_t i = 0; i < COUNT(shared); i++)
-        take_value(&shared[i], row, settings, a);
-    settings->serial = (uint32_t)row_number(row, SERIAL);
-    return 0;
+    return row ? take_values(row, settings, a, err) : -1;
 }
 
 int mesh_settings_store(struct store *s, struct str proposal, const struct ledger_audit *audit,

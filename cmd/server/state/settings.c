@@ -87,15 +87,21 @@ static const struct field rows[] = {
                 "NAME.NAMESPACE.svc.DOMAIN. It cannot be changed later."},
     {"root_namespace", FIELD_TEXT, SCHEMA_AT(server_settings, root_namespace),
      .flags = FIELD_REQUIRED, .meaning = "Namespace whose policies apply to the whole mesh, usually istio-system."},
-    {"harden_gateways", FIELD_BOOL, SCHEMA_AT(server_settings, harden_gateways),
+    {"compatibility_level", FIELD_TEXT, SCHEMA_AT(server_settings, compatibility.level), .flags = FIELD_NOT_EMPTY, .check = compatibility_check_level,
+     .meaning = "The release whose defaults for traffic apply, such as 0.4. If it is not set, those of 0.1 apply. "
+                "weft server init sets the highest level, and weft status says what raising it would change."},
+    {"harden_gateways", FIELD_BOOL, COMPATIBILITY_KEY_AT(server_settings, HARDEN_GATEWAYS),
      .meaning = "Unless configured otherwise, gateways merge '//' in paths and drop headers with '_' in their "
-                "names. weft server init turns it on."},
-    {"direct_grpc", FIELD_BOOL, SCHEMA_AT(server_settings, direct_grpc),
+                "names. If it is not set, it is true from level 0.2."},
+    {"direct_grpc", FIELD_BOOL, COMPATIBILITY_KEY_AT(server_settings, DIRECT_GRPC),
      .meaning = "Proxyless gRPC programs may connect to services. TLS at ports declared grpc or "
-                "http2 is then taken for mesh TLS, and ends at the agent. weft server init turns "
-                "it on."},
-    {"resilient_defaults", FIELD_BOOL, SCHEMA_AT(server_settings, resilient_defaults),
-     .meaning = "Where no document says otherwise, callers avoid slow, failing and unreachable instances, and retries have a budget. weft server init turns it on."},
+                "http2 is then taken for mesh TLS, and ends at the agent. If it is not set, it is true from level 0.2."},
+    {"resilient_defaults", FIELD_BOOL, COMPATIBILITY_KEY_AT(server_settings, RESILIENT_DEFAULTS),
+     .meaning = "Where no document says otherwise, callers avoid slow, failing and unreachable instances, and retries have a budget. "
+                "If it is not set, it is true from level 0.4."},
+    {"separate_cluster_local", FIELD_BOOL, COMPATIBILITY_KEY_AT(server_settings, SEPARATE_CLUSTER_LOCAL),
+     .meaning = "If the mesh trusts another domain named cluster.local, that name in an AuthorizationPolicy does not match "
+                "the mesh's own workloads. If it is not set, it follows resilient_defaults."},
     {"common_services", FIELD_TEXT, SCHEMA_AT(server_settings, common_services), .check = check_common_services,
      .meaning = "Services that every host may offer without a grant, such as an exporter of metrics: [NAMESPACE/]NAME, separated by commas."},
     {"keep_revisions", FIELD_UINT32, SCHEMA_AT(server_settings, keep_revisions), .flags = FIELD_BOUNDED, SCHEMA_BOUNDS(0, 100000000),

@@ -4,6 +4,7 @@
 #include "mesh/base/addr.h"
 #include "mesh/base/arena.h"
 #include "mesh/base/err.h"
+#include "mesh/schema/compatibility.h"
 
 struct args;
 struct node;
@@ -24,10 +25,8 @@ struct server_settings {
     const char *trust_domain, *domain, *root_namespace;
     const char *common_services;    /* NULL: none */
     const char *ca_passphrase_file; /* NULL: none */
-    bool harden_gateways;           /* of meshes that release 0.1.0 set up: no */
-    bool direct_grpc;               /* the same */
-    bool resilient_defaults;        /* off in meshes set up before release 0.4.0 */
-    bool keeps_traffic;             /* also while nobody reads it: traffic.h */
+    struct compatibility compatibility;
+    bool keeps_traffic; /* also while nobody reads it: traffic.h */
     bool has_remote_backup;
     bool logs_audit;                         /* audit_stream.h */
     uint32_t keep_revisions;                 /* 0: all, as in meshes that release 0.1.0 set up */

@@ -88,9 +88,9 @@ static void fill_inbound(struct translator *t, struct msg chain, const struct li
 
 static void add_mesh_chains(struct translator *t, struct msg m, const struct listener *l)
 {
-    const char *alpn = l->is_http2 && t->rules->has_direct_grpc ? MESH_HTTP_ALPN " " MESH_TCP_ALPN
-                                                                                 " h2"
-                                                                : MESH_HTTP_ALPN " " MESH_TCP_ALPN;
+    const char *alpn = l->is_http2 && t->rules->behaviours.direct_grpc
+                           ? MESH_HTTP_ALPN " " MESH_TCP_ALPN " h2"
+                           : MESH_HTTP_ALPN " " MESH_TCP_ALPN;
 
     if (l->protocol == APP_SNIFF) {
         fill_inbound(t, add_chain(m, "tls", MESH_HTTP_ALPN), l, true, true);

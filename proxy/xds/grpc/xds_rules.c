@@ -214,7 +214,7 @@ const char *xds_refuse_routes(const struct xds_view *v, const struct vhost *host
 
     if (!v->connects)
         return "the program has no certificate";
-    if (!v->rules->has_direct_grpc)
+    if (!v->rules->behaviours.direct_grpc)
         return "direct_grpc is off in server.ini";
     if (!host || !host->route_count)
         return "no route for HTTP";

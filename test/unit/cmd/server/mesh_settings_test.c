@@ -28,7 +28,7 @@ TEST(a_row_of_an_earlier_release_has_the_resilient_defaults_off)
     store_txn_done(&t);
 
     CHECK_INT(mesh_settings_compare(w.store, &s, &w.arena, &w.err), 0);
-    s.resilient_defaults = true;
+    compatibility_force_key(&s.compatibility, COMPATIBILITY_RESILIENT_DEFAULTS, true);
     CHECK_INT(mesh_settings_compare(w.store, &s, &w.arena, &w.err), -1);
     CHECK(strstr(w.err.text, "resilient_defaults = true, but the mesh has false"));
     world_close(&w);

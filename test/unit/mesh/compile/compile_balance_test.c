@@ -158,11 +158,11 @@ TEST(the_resilient_defaults_adapt_only_where_no_balancer_is_named)
         struct world w;
         const struct cluster *c = compiled(&w, rows[i].policy);
 
-        CHECK(!c->has_resilient_defaults && !c->is_adaptive);
-        w.c.has_resilient_defaults = true; /* the previous snapshot must not be reused */
+        CHECK(!c->behaviours.adaptive_balancing && !c->is_adaptive);
+        w.c.behaviours.adaptive_balancing = true; /* the previous snapshot must not be reused */
         world_compile(&w);
         c = world_cluster(&w, "80||b.default");
-        CHECK(c->has_resilient_defaults);
+        CHECK(c->behaviours.adaptive_balancing);
         CHECK_INT(c->is_adaptive, rows[i].is_adaptive);
         world_done(&w);
     }
