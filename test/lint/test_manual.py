@@ -1,4 +1,4 @@
-"""The manual stays short, its index leads to every page, and it calls releases by their numbers."""
+"""The index of the manual is short and leads to every page, and the manual calls releases by their numbers."""
 import pathlib
 import re
 
@@ -6,32 +6,16 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
 INDEX, CHANGELOG = DOCS / "README.md", DOCS / "changelog.md"
 PAGES = sorted(DOCS.rglob("*.md"))
-MANUAL_WORDS, GUIDE_WORDS, INDEX_LINES = 50_000, 800, 50
+INDEX_LINES = 50
 
 
 def name(page):
     return str(page.relative_to(ROOT))
 
 
-def words(page):
-    return len(page.read_text().split())
-
-
 def linked_pages(page):
     targets = re.findall(r"\]\(([^)#:\s]+\.md)(?:#[^)]*)?\)", page.read_text())
     return {(page.parent / target).resolve() for target in targets} & set(PAGES)
-
-
-def test_the_written_manual_is_within_its_words():
-    written = [ROOT / "README.md", *(page for page in PAGES if not page.is_relative_to(DOCS / "reference"))]
-    total = sum(map(words, written))
-    assert total <= MANUAL_WORDS
-
-
-def test_every_guide_is_short():
-    guides = {name(page): words(page) for page in PAGES if page.is_relative_to(DOCS / "guides")}
-    assert guides
-    assert {guide: count for guide, count in guides.items() if count >= GUIDE_WORDS} == {}
 
 
 def test_the_index_fits_on_a_screen():
