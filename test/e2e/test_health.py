@@ -182,14 +182,15 @@ def test_the_server_drains_a_host(mesh):
     mesh.wait_apps(mesh["shop"], URL, "a", "b")
 
 
-@pytest.mark.takes_long("WEFT_MEASURE")
-def test_how_long_that_takes(mesh):
+@pytest.mark.takes_long
+def test_an_instance_leaves_and_returns_ten_times_without_a_failed_call(mesh, record_property):
     seconds = []
-    for _ in range(int(os.environ["WEFT_MEASURE"]) * 10):
+    for _ in range(10):
         seconds.append(leaves(mesh, mesh["b"]))
         (mesh["b"].dir / "well").touch()
         mesh.wait_apps(mesh["shop"], URL, "a", "b")
-    print(f"from the failure to the last call: median {statistics.median(seconds):.2f} s, at most {max(seconds):.2f} s")
+    figure = f"median {statistics.median(seconds):.2f} s, at most {max(seconds):.2f} s"
+    record_property("figure", f"from the failure to the last call: {figure}")
 
 
 def test_a_drain_for_a_shutdown_waits_for_no_server_and_ends_with_the_agent():

@@ -3,7 +3,7 @@ carry requests. Afterwards the clients' history must obey the rules of test/netn
 That includes a fourth server that joins at the end, and no request between agents may have failed.
 
 WEFT_SEED repeats the outages and the clients' choices, but not their timing. HISTORY_SECONDS sets the length of the
-short run, and WEFT_OLD_BIN makes the mesh with that release, of which one server and one agent remain.
+short run.
 """
 
 import collections
@@ -18,6 +18,7 @@ from unittest import mock
 
 import half_failures
 import pytest
+import releases
 from cluster import Cluster
 from conftest import APP
 from etcd import Etcd, Relay
@@ -27,7 +28,7 @@ from mesh import ROOT, Failed, Mesh, wait_until
 from outages import RECOVERY, SINGLE, Outages, one_pass, plan
 from servers import Servers
 
-long = pytest.mark.takes_long("CHECK_LONG")
+long = pytest.mark.takes_long
 LIVENESS = 15  # seconds
 # It lasts longer than the 100 s after which the hosts of a silent server become the last resort. The server loses the
 # role of writer, and is silent to the next one, to the third server and to its agents.
@@ -36,8 +37,9 @@ SEED = int(os.environ.get("WEFT_SEED", random.SystemRandom().randrange(1 << 32))
 
 
 class Trial:
-    def __init__(self, mesh, version=None, has_own_etcd=False):
-        self.mesh, self.relays = mesh, []
+    def __init__(self, mesh, version=None, has_own_etcd=False, old=None):
+        """With `old`, the program of an earlier release, one server and a further agent run that."""
+        self.mesh, self.relays, self.old = mesh, [], old
         if has_own_etcd:
             self.servers = Cluster(mesh, 3, version)
         else:
@@ -46,11 +48,10 @@ class Trial:
         self.found, self.recoveries = [], {}
 
     def _start_on_operators_etcd(self, version):
-        mesh = self.mesh
+        mesh, old = self.mesh, self.old
         etcd = Etcd(mesh, 3, etcd=version)
         self.relays = [Relay(m) for m in etcd.members]
         etcd.endpoints = ",".join(r.url for r in self.relays)
-        old = os.environ.get("WEFT_OLD_BIN")
         with mock.patch.dict(os.environ, {"WEFT_BIN": old} if old else {}):
             self.servers = Servers(mesh, etcd=etcd)
         self.servers[2].program = old
@@ -60,7 +61,7 @@ class Trial:
 
     def _start_agents(self):
         self.agents = [self._agent(f"a{n}", server) for n, server in enumerate(self.servers)]
-        if "WEFT_OLD_BIN" in os.environ:
+        if self.old:
             self.agents.append(self._agent("old", None))
         for caller, called in itertools.permutations(self.agents, 2):
             self.mesh.wait_service(caller, f"http://{called.name}:8080/")
@@ -69,9 +70,9 @@ class Trial:
         host = self.mesh.host(name).service(name, 8080, protocol="http").app(name, 8080, APP, NAME=name).settings()
         if server:
             return self.servers.pin(host.join(start=False), server)
-        done = host.run(os.environ["WEFT_OLD_BIN"], "join", "--name", name, self.mesh.token())
+        done = host.run(self.old, "join", "--name", name, self.mesh.token())
         assert done.returncode == 0, done.stderr
-        host.agent = host.start("agent", os.environ["WEFT_OLD_BIN"], "agent", "run")
+        host.agent = host.start("agent", self.old, "agent", "run")
         host.wait_ready()
         return host
 
@@ -197,6 +198,12 @@ def check(trial, found, record_property):
 def test_a_history_obeys_the_rules(mesh, record_property):
     trial = Trial(mesh)
     check(trial, trial.run(plan(SEED), int(os.environ.get("HISTORY_SECONDS", 60))), record_property)
+
+
+@long
+def test_a_history_with_a_server_and_an_agent_of_the_last_release_obeys_the_rules(mesh, record_property):
+    trial = Trial(mesh, old=releases.program_of("afa95ee"))
+    check(trial, trial.run(plan(SEED), 60), record_property)
 
 
 @long

@@ -1,17 +1,17 @@
 """Three servers on etcd: joining, forwarding, gathering, and how agents and commands fail over."""
 
 import json
-import os
 import re
 import signal
 
 import pytest
+import releases
 from conftest import APP
 from etcd import CLIENT_PORT, Authority
 from mesh import PORT, Mesh, binary, wait_until
 from servers import LINK_PORT, Server, Servers
 
-long = pytest.mark.takes_long("CHECK_LONG")
+long = pytest.mark.takes_long
 
 POLICY = "apiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata: {name: %s, namespace: x}\nspec: {}\n"
 STRICT = (
@@ -436,12 +436,14 @@ def test_a_server_with_more_than_its_share_passes_sessions_on():
         wait_until("both have half", lambda: sessions() == [11, 11], 60)
 
 
-@pytest.mark.takes_long("WEFT_OLD_BIN")
+@pytest.mark.takes_long
 def test_an_agent_of_an_earlier_release_fails_over_among_the_servers_of_its_join():
+    old = releases.program_of("329fc86")
+
     def join_old(name):
         host = m.host(name).service(name, 8080, protocol="http").app(name, 8080, APP, NAME=name)
-        succeed(host.run(os.environ["WEFT_OLD_BIN"], "join", "--name", name, m.token()))
-        host.agent = host.start("agent", os.environ["WEFT_OLD_BIN"], "agent", "run")
+        succeed(host.run(old, "join", "--name", name, m.token()))
+        host.agent = host.start("agent", old, "agent", "run")
         host.wait_ready()
         return host
 

@@ -3,9 +3,9 @@
 import html
 import json
 import re
-import shutil
 import subprocess
 
+import conda
 import pytest
 from browser import Browser, Console
 from conftest import APP
@@ -317,16 +317,9 @@ def test_the_device_flow_and_a_provider_that_goes_down(m, company):
 # ---- Vault ----
 
 
-def vault_program():
-    where = ROOT / "build/vault"
-    if not shutil.which("vault") and not (where / "bin/vault").exists():
-        subprocess.run(["micromamba", "create", "-qy", "-p", where, "-c", "conda-forge", "vault"], check=True)
-    return shutil.which("vault") or where / "bin/vault"
-
-
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 def test_vault_admits_machines_and_jobs_and_rotates_its_key(m):
-    program, host = vault_program(), m.host("vault")
+    program, host = conda.program("vault", "vault"), m.host("vault")
     url = f"https://{host.ip4}:8200"
     env = {
         "VAULT_ADDR": url,

@@ -1,11 +1,11 @@
-"""Store format 3: the bound on the audit log, and the way from format 2 and back with the release in WEFT_OLD_BIN."""
+"""Store format 3: the bound on the audit log, and the way from format 2 and back with release 0.2.0."""
 
-import os
 import shutil
 
 import pytest
 from faults import Lone
 from mesh import binary, wait_until
+from releases import program_of
 
 
 def weft(s, *argv, says=""):
@@ -28,9 +28,9 @@ def test_the_audit_log_is_kept_within_its_bound():
         weft(s, "server", "check", says="3 rows, the chain is whole")
 
 
-@pytest.mark.takes_long("WEFT_OLD_BIN")
+@pytest.mark.takes_long
 def test_an_upgrade_continues_a_rotation_and_has_two_ways_back(monkeypatch):
-    old, new = os.environ["WEFT_OLD_BIN"], binary()
+    old, new = program_of("329fc86"), binary()
 
     def issuer():
         return s.start().api("GET", "/v1/authority")[1]["issuer"]["fingerprint"]

@@ -3,8 +3,8 @@
 import base64
 import json
 import re
-import shutil
 
+import conda
 import pytest
 from conftest import APP
 from mesh import Mesh, wait_until
@@ -194,10 +194,10 @@ def test_each_side_of_each_call_reports_a_span(t, kind, way):
     )  # Envoy's mark of sampled requests
 
 
-@pytest.mark.takes_long("JAEGER")
+@pytest.mark.takes_long
 def test_jaeger_assembles_the_trace(t):
     host = t.mesh.host("jaeger").service("jaeger", 9411, protocol="http")
-    host.start("jaeger", shutil.which("jaeger-all-in-one"), "--collector.zipkin.host-port=:9411")
+    host.start("jaeger", conda.program("jaeger-all-in-one", "jaeger-all-in-one"), "--collector.zipkin.host-port=:9411")
     wait_until("Jaeger listens", lambda: host.listens(9411) and host.listens(16686))
     host.join()
     t.config("zipkin", settings={"service": "jaeger.default.svc.cluster.local"})
@@ -432,7 +432,7 @@ def test_spans_that_are_refused_are_counted_and_reported(t, answer, response, re
     assert f"are lost: {reason}" in t.client.agent.text()
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 def test_a_collector_gets_the_pause_that_it_asks_for(t, answer):
     refused = t.file.with_suffix(".json.refused")
     answer(status=429, headers={"retry-after": "8"})

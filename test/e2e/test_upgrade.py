@@ -8,10 +8,10 @@ import pytest
 from conftest import APP
 from machine import Site
 from mesh import ROOT, Mesh, binary, wait_until
-from releases import make_old, old_package, tree_of
+from releases import make_old, old_package, program_of
 from servers import Servers
 
-pytestmark = pytest.mark.takes_long("CHECK_LONG")
+pytestmark = pytest.mark.takes_long
 STRICT = (ROOT / "docs/examples/strict.yaml").read_text()
 ROUTE = """apiVersion: networking.istio.io/v1
 kind: VirtualService
@@ -33,7 +33,7 @@ def route(m, client, step):
 
 
 @pytest.mark.parametrize("order", ["control web shop", "shop web control"], ids=["server first", "agents first"])
-@pytest.mark.parametrize("release", ["329fc86", "6c98fc6"], ids=["0.2.0", "0.3.0"])
+@pytest.mark.parametrize("release", ["329fc86", "6c98fc6", "afa95ee"], ids=["0.2.0", "0.3.0", "0.4.0"])
 def test_a_mesh_with_one_server_is_upgraded_under_load_without_a_failed_request(release, order):
     old = old_package(release)
     with Site(installs=False) as m:
@@ -63,8 +63,9 @@ def test_a_mesh_with_one_server_is_upgraded_under_load_without_a_failed_request(
 
 
 @pytest.mark.parametrize("order", ["s1 s2 s3 web shop", "shop s3 web s2 s1"], ids=["writer first", "mixed"])
-def test_three_servers_of_release_0_3_0_are_upgraded_under_load_without_a_failed_request(order, monkeypatch):
-    new, old = binary(), str(tree_of("6c98fc6") / "build/release/weft")
+@pytest.mark.parametrize("release", ["6c98fc6", "afa95ee"], ids=["0.3.0", "0.4.0"])
+def test_three_servers_are_upgraded_under_load_without_a_failed_request(release, order, monkeypatch):
+    new, old = binary(), program_of(release)
     monkeypatch.setenv("WEFT_BIN", old)
     with Mesh() as m:
         servers = Servers(m, members=3)

@@ -1,17 +1,15 @@
 """The rest of the proxy-wasm ABI through a real agent, with test/wasm/services.c and runtime.go."""
 
 import base64
-import contextlib
 import hmac
 import json
 import os
-import re
-import shutil
 import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+import conda
 import pytest
 from mesh import PATIENCE, ROOT, wait_until
 from test_standalone import ENTRY, apps, free_port  # noqa: F401 (a fixture)
@@ -203,23 +201,17 @@ def test_a_host_without_the_engine_names_the_package(edge, url):  # noqa: F811
     assert 'code="wasm-engine"' in edge.page("/metrics")[1]
 
 
-def go_toolchain():
-    """Debian 12 has too old a Go, so one from conda-forge is used if micromamba is there."""
-    where = ROOT / "build/go"
-    with contextlib.suppress(FileNotFoundError):
-        if int(re.search(r"go1\.(\d+)", subprocess.check_output(["go", "version"], text=True))[1]) >= 24:
-            return "go"
-    if not (where / "bin/go").exists():
-        if not shutil.which("micromamba"):
-            pytest.skip("this needs Go 1.24 or later in PATH, or micromamba")
-        subprocess.run(["micromamba", "create", "-qy", "-p", where, "-c", "conda-forge", "go-nocgo>=1.24"], check=True)
-    return where / "bin/go"
-
-
-@pytest.mark.takes_long("WASM")
+@pytest.mark.takes_long
 def test_a_module_of_the_go_toolchain_runs(edge, tmp_path):  # noqa: F811
     out = tmp_path / "runtime.wasm"
-    build = [go_toolchain(), "build", "-buildmode=c-shared", "-o", out, ROOT / "test/wasm/runtime.go"]
+    build = [
+        conda.program("go", "go-nocgo>=1.24"),
+        "build",
+        "-buildmode=c-shared",
+        "-o",
+        out,
+        ROOT / "test/wasm/runtime.go",
+    ]
     subprocess.run(build, env={**os.environ, "GOOS": "wasip1", "GOARCH": "wasm", "GOTOOLCHAIN": "local"}, check=True)
     edge.write("plugin.yaml", plugin(f"file://{out}", vmConfig={"env": [{"name": "REGION", "value": "north"}]}))
     edge.start()

@@ -32,6 +32,10 @@ def tree_of(commit):
     return tree
 
 
+def program_of(commit):
+    return str(tree_of(commit) / "build/release/weft")
+
+
 def build(commit, tree):
     program = tree / "build/release/weft"
     program.parent.mkdir(parents=True, exist_ok=True)
