@@ -5,6 +5,7 @@ they found it (the fixture `clean` deletes every document afterwards).
 import os
 import pathlib
 import sys
+import tempfile
 
 import pytest
 
@@ -13,15 +14,16 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "netns")
 from mesh import HERE, Failed, Mesh, require  # noqa: E402
 
 APP = HERE / "app.py"
+IS_LONG = "CHECK_LONG" in os.environ
 
 
 def pytest_configure(config):
-    config.addinivalue_line("markers", "takes_long(name): runs only with this name in the environment")
+    config.addinivalue_line("markers", "takes_long: runs only with CHECK_LONG in the environment")
 
 
 def pytest_collection_modifyitems(config, items):
-    """Others are left out and not skipped: in a run of everything, what is skipped could not run."""
-    out = [i for i in items if any(m.args[0] not in os.environ for m in i.iter_markers("takes_long"))]
+    """Leave out the long cases. They are not skipped, because a group fails if it skips a test."""
+    out = [] if IS_LONG else [i for i in items if i.get_closest_marker("takes_long")]
     config.hook.pytest_deselected(items=out)
     items[:] = [i for i in items if i not in out]
 
@@ -59,6 +61,20 @@ class Tail:
 
     def text(self):
         return "".join(self.lines)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def sanitizer_reports():
+    """Fail the file if a sanitizer has reported anything, even in a process whose end no test looks at."""
+    with tempfile.TemporaryDirectory(prefix="weft-reports-", dir="/tmp") as folder, pytest.MonkeyPatch.context() as patch:
+        os.chmod(folder, 0o1777)  # for daemons under other accounts
+        # The search for leaks needs ptrace, which a daemon without root lacks. Unit tests and stories find leaks.
+        patch.setenv("ASAN_OPTIONS", f"log_path={folder}/report:detect_leaks=0")
+        patch.setenv("UBSAN_OPTIONS", f"log_path={folder}/report:print_stacktrace=1")
+        yield
+        reports = [path.read_text(errors="replace") for path in sorted(pathlib.Path(folder).iterdir())]
+    if reports:
+        pytest.fail(f"{len(reports)} reports of sanitizers; the first:\n{reports[0][:8000]}", pytrace=False)
 
 
 @pytest.fixture(scope="module")

@@ -287,7 +287,7 @@ def test_neither_a_policy_nor_a_host_that_left_dns_prevents_a_certificate(m):
     remove_site(m, "admin")
 
 
-@pytest.mark.takes_long("ACME")
+@pytest.mark.takes_long
 def test_forwarded_ports_and_the_next_type_of_challenge(m):
     start_pebble(m["authority"], 14003, httpPort=8080, tlsPort=1)  # as if they were forwarded
     start_pebble(m["authority"], 14004, httpPort=1, tlsPort=8443)

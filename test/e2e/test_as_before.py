@@ -16,7 +16,7 @@ CONVERSATIONS = HERE / "conversations.py"
 COUNT = 60
 PIPES = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
 MUTUAL = "x-forwarded-client-cert"
-long = pytest.mark.takes_long("CHECK_LONG")
+long = pytest.mark.takes_long
 
 
 def must(host, command):

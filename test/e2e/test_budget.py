@@ -43,7 +43,7 @@ spec:
   gateways: [door]
   http: [{{route: [{{destination: {{host: web}}}}]}}]
 """
-long = pytest.mark.takes_long("CHECK_LONG")
+long = pytest.mark.takes_long
 
 
 @contextlib.contextmanager

@@ -143,7 +143,7 @@ def test_a_service_that_its_host_has_removed_ends_up_unlisted(m):
     wait_until("its name does not resolve", lambda: m["caller"].resolve("old") == [])
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 def test_a_subscription_is_dropped_after_a_week_without_a_call(m):
     caller = m["caller"]
     m.apply(
@@ -165,7 +165,7 @@ def test_a_subscription_is_dropped_after_a_week_without_a_call(m):
     m.delete("serviceentry", "rare")
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 @pytest.mark.parametrize("names, hosts", [(100000, 0), (0, 10000)], ids=["names", "hosts"])
 def test_memory_and_records_stay_level(m, names, hosts):
     """The audit log and the last 10,000 documents of the change log are kept on purpose, so they are left out."""

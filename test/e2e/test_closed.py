@@ -669,7 +669,7 @@ def sample():
 def rows():
     chosen = sample()
     for row in itertools.product(BACK_ENDS, PROTOCOLS, STATES):
-        yield pytest.param(*row, marks=() if row in chosen else pytest.mark.takes_long("CHECK_LONG"))
+        yield pytest.param(*row, marks=() if row in chosen else pytest.mark.takes_long)
 
 
 @pytest.fixture(scope="module")

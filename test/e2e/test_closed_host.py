@@ -14,7 +14,7 @@ NUMBERS = itertools.count()
 
 
 @pytest.fixture(
-    scope="module", params=["nftables", pytest.param("iptables-nft", marks=pytest.mark.takes_long("CHECK_LONG"))]
+    scope="module", params=["nftables", pytest.param("iptables-nft", marks=pytest.mark.takes_long)]
 )
 def m(request):
     with Mesh(capture=request.param) as mesh:

@@ -19,7 +19,7 @@ from mesh import PORT, Mesh, binary, wait_until
 from relays import relay
 from servers import LINK_PORT, Server, Servers
 
-long = pytest.mark.takes_long("CHECK_LONG")
+long = pytest.mark.takes_long
 
 
 def members(server):

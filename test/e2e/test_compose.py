@@ -8,7 +8,7 @@ from conftest import APP
 from mesh import wait_until
 from test_container_services import STRICT, identity, wait_answers
 
-pytestmark = pytest.mark.takes_long("CHECK_LONG")
+pytestmark = pytest.mark.takes_long
 URL = "http://orders:8080/"
 PROJECT = """services:
   api:

@@ -19,7 +19,7 @@ sys.path.insert(0, str(ROOT / "test" / "demo"))
 
 from demo import EXAMPLES, SHOP, Bookshop  # noqa: E402
 
-LONG = pytest.mark.takes_long("CONSOLE")
+LONG = pytest.mark.takes_long
 BAD_RULE = """apiVersion: security.istio.io/v1
 kind: AuthorizationPolicy
 metadata: {name: tighten}

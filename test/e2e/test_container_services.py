@@ -13,7 +13,7 @@ kind: PeerAuthentication
 metadata: {name: default}
 spec: {mtls: {mode: STRICT}}
 """
-LONG = pytest.mark.takes_long("CHECK_LONG")
+LONG = pytest.mark.takes_long
 RUNTIMES = ("docker", "podman")
 # It answers as iptables-restore does on a kernel without xt_TEE.
 RESTORE_WITHOUT_TEE = """#!/bin/sh

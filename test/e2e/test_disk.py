@@ -9,7 +9,7 @@ import subprocess
 import time
 
 import pytest
-from faults import KILL_AFTER, KILL_BEFORE, KILL_TORN, Disk, Key, Lone, join_request, preload
+from faults import KILL_AFTER, KILL_BEFORE, KILL_TORN, Disk, Key, Lone, join_request, shim
 from conftest import APP
 from mesh import PATIENCE, Failed, Mesh, wait_until
 from test_crash import document, generation_of
@@ -202,7 +202,7 @@ def test_an_agent_with_a_full_disk_takes_rules_and_certificates():
         m.start_server()
         web = m.host("web").service("web", 8080, protocol="http").app("web", 8080, APP, NAME="web")
         disk = Disk(web.dir / "board")
-        web.env.update(LD_PRELOAD=preload(), SHIM_DIR=str(web.state), SHIM_CONTROL=str(disk.path))
+        web.env.update(LD_PRELOAD=str(shim()), SHIM_DIR=str(web.state), SHIM_CONTROL=str(disk.path))
         web.join(start=False)
         disk.fail(errno.ENOSPC)  # before the agent makes its first key and stores its first state
         web.start_agent()
@@ -251,7 +251,7 @@ def test_renewals_wait_for_a_server_with_a_full_disk():
         ini.write_text(re.sub("; leaf_lifetime = .*", "leaf_lifetime = 1m", ini.read_text()))
         m.server_process.stop()
         disk = Disk(control.dir / "board")
-        control.env.update(LD_PRELOAD=preload(), SHIM_DIR=str(control.state), SHIM_CONTROL=str(disk.path))
+        control.env.update(LD_PRELOAD=str(shim()), SHIM_DIR=str(control.state), SHIM_CONTROL=str(disk.path))
         m.start_server()
         for name in ("web", "caller"):
             m.host(name).service(name, 8080, protocol="http").app(name, 8080, APP, NAME=name).join()

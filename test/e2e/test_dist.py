@@ -12,7 +12,7 @@ from machine import Site
 from mesh import PYTHON, ROOT
 from releases import dist, make
 
-pytestmark = pytest.mark.takes_long("CHECK_LONG")
+pytestmark = pytest.mark.takes_long
 NATIVE = os.uname().machine
 WORK = ROOT / "build/dist-work"
 NSS_MODULE = """

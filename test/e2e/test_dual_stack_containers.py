@@ -5,7 +5,7 @@ from conftest import APP
 from mesh import wait_until
 from runtimes import Site
 
-pytestmark = pytest.mark.takes_long("CHECK_LONG")
+pytestmark = pytest.mark.takes_long
 STRICT = """apiVersion: security.istio.io/v1
 kind: PeerAuthentication
 metadata: {name: default}

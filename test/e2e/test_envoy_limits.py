@@ -125,7 +125,7 @@ def violations(files):
 
 
 @pytest.mark.parametrize(
-    "name", [n if n == "odd" else pytest.param(n, marks=pytest.mark.takes_long("CHECK_LONG")) for n in EXTREMES]
+    "name", [n if n == "odd" else pytest.param(n, marks=pytest.mark.takes_long) for n in EXTREMES]
 )
 def test_extreme_values_meet_the_constraints_of_the_protos(m, clean, name):
     rules = pathlib.Path(__file__).with_name("envoy_rules.yaml")

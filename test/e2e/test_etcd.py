@@ -19,7 +19,7 @@ from mesh import ROOT, Failed, Mesh, binary, wait_until
 from relays import far_url
 from servers import Servers
 
-long = pytest.mark.takes_long("CHECK_LONG")
+long = pytest.mark.takes_long
 
 
 @pytest.fixture(params=[pytest.param(None, id="installed"), pytest.param("trixie", marks=long)])

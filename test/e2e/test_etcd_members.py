@@ -15,7 +15,7 @@ from mesh import Mesh, binary, wait_until
 from servers import Servers
 from test_cluster import apply, problem
 
-long = pytest.mark.takes_long("CHECK_LONG")
+long = pytest.mark.takes_long
 REGISTRY_ONLY = (
     "apiVersion: mesh.istio.io/v1alpha1\nkind: MeshConfig\nmetadata: {name: default, namespace: istio-system}\n"
     "spec: {outboundTrafficPolicy: {mode: REGISTRY_ONLY}}\n"

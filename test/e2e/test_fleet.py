@@ -13,7 +13,7 @@ from jwt import Issuer
 from machine import Site
 from mesh import PATIENCE, PYTHON, ROOT, binary, wait_until
 
-pytestmark = pytest.mark.takes_long("CHECK_LONG")
+pytestmark = pytest.mark.takes_long
 VERSION = re.search(r"VERSION := (\S+)", (ROOT / "Makefile").read_text())[1]
 
 

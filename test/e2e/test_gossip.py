@@ -1,4 +1,4 @@
-"""Members of mesh/gossip and Debian's serf in one pool, on addresses of loopback in a namespace of its own. GOSSIP=long
+"""Members of mesh/gossip and Debian's serf in one pool, on addresses of loopback in a namespace of its own. CHECK_LONG
 runs what takes minutes: twelve members with lost packets and in two halves (docs/testing.md)."""
 import base64
 import json
@@ -9,11 +9,11 @@ import time
 
 import pytest
 
+from conftest import IS_LONG
 from mesh import PATIENCE, ROOT, ip
 
 MEMBER = ROOT / "build/release/test/gossip/member"
 KEY = base64.b64encode(bytes(range(32))).decode()
-LONG = os.environ.get("GOSSIP") == "long"
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -157,7 +157,7 @@ def test_serf_and_weft_watch_each_other():
             assert "[ERR]" not in logs.replace("[ERR] memberlist: Failed fallback", ""), logs
 
 
-if LONG:
+if IS_LONG:
     OURS, SERFS = [f"ours-{i}" for i in range(6)], [f"serf-{i}" for i in range(6)]
 
     @pytest.fixture

@@ -15,7 +15,7 @@ ORDERS, NOBODY, AGENT = 52011, 52012, 52013  # users by number need no account
 PEER = HERE / "grpc_xds.py"
 
 
-long = pytest.mark.takes_long("GRPC_XDS")
+long = pytest.mark.takes_long
 
 
 class Program:

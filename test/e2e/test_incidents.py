@@ -12,6 +12,7 @@ import re
 import pytest
 from browser import Browser, Console
 from clocks import Clock
+from conftest import IS_LONG
 from mesh import PYTHON, ROOT, Mesh, wait_until
 from npm import browser_modules  # noqa: F401
 from test_prometheus import Prometheus
@@ -51,7 +52,7 @@ class Incident:
     caller: str = "shop"
     call: dict = dataclasses.field(default_factory=dict)
     protocol: str = "http"
-    is_short: bool = False  # part of make check
+    is_short: bool = False  # runs without CHECK_LONG
 
 
 def at_web1(**mode):
@@ -101,7 +102,7 @@ TABLE = [
     Incident("lossy", "path", "from far to web1", "WeftFinding", caller="far", call={"rate": 8}),
 ]
 # fmt: on
-INCIDENTS = [i for i in TABLE if i.is_short or os.environ.get("CHECK_LONG")]
+INCIDENTS = [i for i in TABLE if i.is_short or IS_LONG]
 HEALTHY = Incident("healthy", "", "", hosts=WEBS, call={"rate": 20})
 EXPECTING = """---
 apiVersion: networking.istio.io/v1

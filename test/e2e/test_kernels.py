@@ -5,7 +5,7 @@ import re
 import kernels
 import pytest
 
-pytestmark = pytest.mark.takes_long("CHECK_LONG")
+pytestmark = pytest.mark.takes_long
 REFUSED, TIMED_OUT = "7", "28"  # exit codes of curl
 
 

@@ -1,22 +1,22 @@
 """Programs that work together move into the mesh, host by host and unchanged, and their callers notice nothing.
 
-A few of them here; `make moving-in` (MOVING_IN=all) takes everything of programs.py, on thirteen hosts.
+A few of them here; `make moving-in` (CHECK_LONG) takes everything of programs.py, on thirteen hosts.
 """
 
 import json
-import os
 import subprocess
 import time
 
 from machine import Site
+import pytest
+from conftest import IS_LONG
 from mesh import HERE, PATIENCE, ROOT, Process, wait_until
 from programs import ALL, FEW, HOSTS, files, write
 
-IS_WHOLE = os.environ.get("MOVING_IN") == "all"
-PROGRAMS = ALL if IS_WHOLE else FEW
-PLACES = {} if IS_WHOLE else {"app": "pg2", "rd1": "pg1", "rd2": "pg2", "mail": "web"}  # several on one machine
-MACHINES = [h for h in HOSTS if h not in PLACES and (IS_WHOLE or h not in ("my1", "my2", "cache", "mq"))]
-REQUESTS = 20 if IS_WHOLE else 3  # of each case, after each change
+PROGRAMS = ALL if IS_LONG else FEW
+PLACES = {} if IS_LONG else {"app": "pg2", "rd1": "pg1", "rd2": "pg2", "mail": "web"}  # several on one machine
+MACHINES = [h for h in HOSTS if h not in PLACES and (IS_LONG or h not in ("my1", "my2", "cache", "mq"))]
+REQUESTS = 20 if IS_LONG else 3  # of each case, after each change
 WAITED = 5000  # milliseconds: what a proxy waits for first bytes that do not come
 STRICT = (ROOT / "docs/examples/strict.yaml").read_text()
 
@@ -73,8 +73,8 @@ class Load:
 
 
 class Town(Site):
-    def __init__(self):
-        super().__init__(files("all" if IS_WHOLE else "few", PROGRAMS))
+    def __init__(self, which):
+        super().__init__(files(which, PROGRAMS))
         self.places = PLACES
         self.host_list(*MACHINES)
         self.programs = [c(self) for c in PROGRAMS]
@@ -102,8 +102,9 @@ class Town(Site):
         self[name].join()
 
 
-def test_programs_join_without_a_failed_call():
-    with Town() as town:
+@pytest.mark.parametrize("which", ["all" if IS_LONG else "few"])
+def test_programs_join_without_a_failed_call(which):
+    with Town(which) as town:
         load = town.start_load()
         town.check()
         assert load.faults() == [], "without the mesh"

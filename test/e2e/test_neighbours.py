@@ -1,11 +1,10 @@
-"""Hosts of a zone watch each other by gossip: without a server, a dead host's endpoints are used last. GOSSIP=long also
+"""Hosts of a zone watch each other by gossip: without a server, a dead host's endpoints are used last. CHECK_LONG also
 changes keys, agents and firewalls."""
 import json
-import os
 
 import pytest
 
-from conftest import APP
+from conftest import APP, IS_LONG
 from mesh import Mesh, ip, wait_until
 
 ZONE = "eu-west/a"
@@ -62,7 +61,7 @@ def test_a_zone_gets_gossip_by_command(mesh):
     assert mesh["client"].metric("weft_gossip_refused_total") == refused
 
 
-if os.environ.get("GOSSIP") == "long":
+if IS_LONG:
 
     def test_keys_and_agents_change_while_all_watch_each_other(mesh):
         wait_until("the new key is in use", lambda: "being" not in mesh.control.weft("gossip", "list").stdout, 120)

@@ -20,7 +20,7 @@ def m():
         library = mesh.dir / "old_kernel.so"
         source = ROOT / "test/fault/old_kernel.c"
         subprocess.run(["cc", "-D_GNU_SOURCE", "-shared", "-fPIC", "-o", library, source], check=True)
-        mesh.old_kernel = {"LD_PRELOAD": str(library), "ASAN_OPTIONS": "verify_asan_link_order=0"}
+        mesh.old_kernel = {"LD_PRELOAD": str(library)}
         mesh.host("shop").join()
         yield mesh
 

@@ -214,7 +214,7 @@ def test_the_backstop_outlasts_a_keeper_that_is_slow_to_clean_up(tmp_path):
             hold.unlink()
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 @pytest.mark.parametrize("back_end", ["nftables", "iptables-nft"])
 def test_the_backstop_ends_after_a_return_to_the_previous_release(back_end):
     def has_backstop():

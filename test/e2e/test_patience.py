@@ -26,7 +26,7 @@ PATHS = {
     "lossy": {"rtt_ms": 4, "loss_percent": 1},
     "narrow": {"rtt_ms": 2, "mbit": 20},
 }
-long = pytest.mark.takes_long("CHECK_LONG")
+long = pytest.mark.takes_long
 
 
 class World:

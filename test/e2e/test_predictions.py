@@ -204,7 +204,7 @@ def test_predictions_come_true(seed):
     compare(seed, rounds=8)
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 @pytest.mark.parametrize("seed", range(3, 23))
 def test_predictions_come_true_in_many_meshes(seed):
     compare(seed, rounds=25)

@@ -7,7 +7,7 @@ import pytest
 from mesh import PORT, Mesh, binary
 from test_api_routes import connect_from
 
-pytestmark = pytest.mark.takes_long("CHECK_LONG")
+pytestmark = pytest.mark.takes_long
 # Processors of qemu for x86-64: without AES, with AES but without AVX, and with AVX2.
 CIPHERS = {"Nehalem": "CHACHA20-POLY1305", "Westmere": "AES128-GCM", "Haswell": "AES128-GCM"}
 

@@ -252,7 +252,7 @@ def variants():
     """(capture, the iptables of the host, firewall)"""
     pairs = (("nftables", "nft"), ("nftables", "legacy"), ("iptables", "nft"), ("iptables", "legacy"))
     for variant in ((*pair, firewall) for pair in pairs for firewall in FIREWALLS):
-        marks = () if variant == ("nftables", "nft", "ufw") else pytest.mark.takes_long("CHECK_LONG")
+        marks = () if variant == ("nftables", "nft", "ufw") else pytest.mark.takes_long
         yield pytest.param(*variant, marks=marks)
 
 

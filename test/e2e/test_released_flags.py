@@ -61,7 +61,7 @@ def test_each_flag_of_a_release_is_accepted(observe):
     check(lines, observe)
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 def test_each_pair_of_flags_of_a_release_is_accepted(observe):
     lines = {
         f"{base} {pair}"

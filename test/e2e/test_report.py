@@ -136,7 +136,7 @@ def test_only_an_administrator_reads_a_page(mesh):
     assert mesh.api("GET", "/v1/hosts/web/pages/reload")[0] == 404
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 def test_a_frozen_agent_is_told_from_an_absent_one(mesh):
     os.kill(mesh["shop"].agent.pid, signal.SIGSTOP)
     try:

@@ -42,7 +42,7 @@ def test_files_are_written_once_and_only_ours_are_removed(tmp_path):
     assert list(files(top)) == ["share/man/man1/weftx.1"]
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 def test_a_host_is_installed_upgraded_and_left_clean():
     with Site(installs=False) as m:
         h = m.control = m.host("single").app("web", 8080, APP, NAME="web")
@@ -83,7 +83,7 @@ def test_a_host_is_installed_upgraded_and_left_clean():
             assert done.returncode == 5 and "by a package" in done.stderr, done
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 def test_removing_the_package_leaves_another_installation_alone():
     with Site(installs=False) as m:
         h = m.host("both")
@@ -96,7 +96,7 @@ def test_removing_the_package_leaves_another_installation_alone():
         assert h.must(state) == before and not h.path("/usr/bin/weft").exists()
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 def test_purging_removes_only_what_is_ours_and_never_under_a_running_daemon():
     with Site(installs=False) as m:
         h = m.host("odd")

@@ -159,7 +159,7 @@ def test_a_stage_waits_for_a_host_of_another_server_and_for_a_server_that_does_n
     assert_one_authority(s)
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 @pytest.mark.parametrize("stage", ["trust", "issue"])
 def test_a_rotation_ends_although_the_writer_is_killed(s, stage):
     old = authority(s[0])["root"]
@@ -173,7 +173,7 @@ def test_a_rotation_ends_although_the_writer_is_killed(s, stage):
     assert_one_authority(s)
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 def test_going_back_survives_a_new_writer(s):
     old = authority(s[0])["root"]
     with no_request_fails(s):
@@ -185,7 +185,7 @@ def test_going_back_survives_a_new_writer(s):
     assert_one_authority(s)
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 def test_a_server_that_slept_through_two_roots_comes_back(s):
     confine(s.mesh["client"], None)
     s[2].stop()
@@ -265,7 +265,7 @@ def test_an_envoy_may_poll_any_server(s):
     weft(s.writer(), "host", "eject", "files")
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 def test_an_envoy_follows_a_rotation_and_a_new_writer(s, npm_modules):  # noqa: F811
     shop = sidecar(s.mesh, "shop").join(start=False)
     (shop.config / "services.d" / "calls.ini").write_text("[listener all]\nbind = 127.0.0.1:9000\n")
@@ -306,7 +306,7 @@ def test_hosts_of_different_servers_gossip_with_each_other(s):
     wait_until("it ends", lambda: s.mesh["client"].status()["gossip"] is None)
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 def test_an_ejection_rotates_the_gossip_key_although_the_writer_is_killed_at_each_step(s):
     hosts = s.mesh["web"], s.mesh["client"]
     s.mesh.host("thief").join(start=False)
@@ -323,7 +323,7 @@ def test_an_ejection_rotates_the_gossip_key_although_the_writer_is_killed_at_eac
     weft(s[1], "gossip", "disable", ZONE)
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 def test_a_gossip_key_is_not_used_before_all_servers_have_it(s):
     writer, silent = s.writer(), s.followers()[0]
     weft(writer, "gossip", "enable", ZONE)
@@ -375,7 +375,7 @@ def shown(edge):
     return ssl.PEM_cert_to_DER_cert(found[0]) if found else None
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 @pytest.mark.parametrize("killed_at", [None, "/acme/account/*", "/acme/challenge/*", "/acme/certificate/*"])
 def test_a_gateway_of_another_server_gets_its_certificate(s, edge, killed_at):
     writer, server = s.writer(), s.server_of(edge)
@@ -389,7 +389,7 @@ def test_a_gateway_of_another_server_gets_its_certificate(s, edge, killed_at):
     assert shown(edge) == certificate and "Credential" not in problems(server)
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 def test_an_order_waits_for_the_gateway_of_another_server(s, edge):
     s.mesh.wait_synced()
     validations = s.mesh.pebble.text().count("to validate")
@@ -402,7 +402,7 @@ def test_an_order_waits_for_the_gateway_of_another_server(s, edge):
     assert s.mesh.pebble.text().count("to validate") > validations
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 def test_a_new_writer_obeys_retry_after(s, edge):
     host = s.mesh["authority"]
     limited = host.start("limited", "python3", "-c", RATE_LIMITED, host.dir / "tls.pem", host.dir / "tls.key")
@@ -417,7 +417,7 @@ def test_a_new_writer_obeys_retry_after(s, edge):
 # ---- the passphrase; this changes all servers for good ----
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 def test_the_passphrase_is_set_and_changed_on_one_server_after_the_other(s):
     (record,) = rows(s[1], "/ca")
     with no_request_fails(s):

@@ -8,7 +8,7 @@ from etcd import CLIENT_PORT
 from mesh import Mesh, wait_until
 from servers import LINK_PORT, Servers
 
-pytestmark = pytest.mark.takes_long("CHECK_LONG")
+pytestmark = pytest.mark.takes_long
 
 
 @pytest.fixture

@@ -280,7 +280,7 @@ def test_the_next_writer_undoes_what_was_not_confirmed(servers):
     assert writer.api("GET", path)[0] == 404
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 def test_hosts_of_a_lost_writer_keep_their_verdict_for_90_s():
     with Mesh() as mesh:
         servers = Servers(mesh, 3)
@@ -301,7 +301,7 @@ def test_hosts_of_a_lost_writer_keep_their_verdict_for_90_s():
         assert not workloads(one, "stays")[0].get("lastResort")
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 def test_without_etcd_reads_warn_and_nobody_is_withdrawn():
     with Mesh() as mesh:
         servers = Servers(mesh, 2)
@@ -339,7 +339,7 @@ def test_without_etcd_reads_warn_and_nobody_is_withdrawn():
         assert "warning" not in one.weft("get", "serviceentries").stderr
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 def test_what_a_clone_did_during_a_partition_is_undone():
     with Mesh() as mesh:
         servers = Servers(mesh, 2)
@@ -359,7 +359,7 @@ def test_what_a_clone_did_during_a_partition_is_undone():
         assert len(connections(one, host)) == 1
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 def test_a_change_of_unknown_outcome_is_reported_so_and_has_its_effects_later():
     with Mesh() as mesh:
         mesh.server()
@@ -377,7 +377,7 @@ def test_a_change_of_unknown_outcome_is_reported_so_and_has_its_effects_later():
         relay.close()
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 def test_a_stale_server_tells_no_host_that_it_is_not_a_member():
     with Mesh() as mesh:
         servers = Servers(mesh, 2)
@@ -395,7 +395,7 @@ def test_a_stale_server_tells_no_host_that_it_is_not_a_member():
         assert "no member" not in late.agent.text()
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 def test_an_ejection_that_a_restore_lost_is_handed_back_at_any_server():
     with Mesh() as mesh:
         servers = Servers(mesh, 1)
@@ -418,7 +418,7 @@ def test_an_ejection_that_a_restore_lost_is_handed_back_at_any_server():
         wait_until("it is ejected again", lambda: row(first, stolen)["state"] == "ejected")
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 def test_a_host_that_a_neighbor_at_another_server_reports_is_probed():
     with Mesh() as mesh:
         servers = Servers(mesh, 3)
@@ -433,7 +433,7 @@ def test_a_host_that_a_neighbor_at_another_server_reports_is_probed():
         hangs.agent.kill()
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 def test_a_crowd_that_vanishes_takes_few_commits():
     count, program = 300, "build/release/test/load/agents"
     if not (ROOT / program).exists():

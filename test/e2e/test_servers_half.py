@@ -12,7 +12,7 @@ from relays import far_url, relay
 from servers import LINK_PORT, Server, Servers
 from test_servers_effects import apply, confine, entry, join, row, weft, workloads
 
-long = pytest.mark.takes_long("CHECK_LONG")
+long = pytest.mark.takes_long
 DENY_ALL = "apiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata: {name: deny-all}\nspec: {}\n"
 
 

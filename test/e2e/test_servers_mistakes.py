@@ -6,7 +6,7 @@ import pytest
 from mesh import PORT, Mesh, wait_until
 from servers import Server, Servers
 
-pytestmark = pytest.mark.takes_long("CHECK_LONG")
+pytestmark = pytest.mark.takes_long
 
 POLICY = "apiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata: {name: %s, namespace: x}\nspec: {}\n"
 

@@ -24,7 +24,7 @@ kind: PeerAuthentication
 metadata: {name: safe}
 spec: {selector: {matchLabels: {tier: safe}}, mtls: {mode: STRICT}}
 """
-LONG = pytest.mark.takes_long("CHECK_LONG")
+LONG = pytest.mark.takes_long
 numbers = itertools.count(1)
 
 

@@ -370,7 +370,7 @@ def test_an_http2_connection_that_a_firewall_has_forgotten_is_replaced(t, method
     assert caller.ask(method, "/", "rpc").status == 200
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 @pytest.mark.parametrize("older", ["caller", "one"])
 def test_an_agent_of_release_0_3_0_works_beside_this_one(t, older):
     restart(t[older], releases.tree_of("6c98fc6") / "build/release/weft")

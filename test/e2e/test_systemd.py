@@ -316,7 +316,7 @@ def test_a_purge_leaves_nothing(site):
     assert web.http(f"http://{web.ip4}:8080/").status == 200  # the application is reached without it
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 def test_the_guide_to_three_servers_works_with_the_units():
     with Site() as m:
         machines = {x.name: x for x in m.host_list("control", "control2", "control3")}

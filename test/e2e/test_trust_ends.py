@@ -190,7 +190,7 @@ def test_a_gateway_verifies_its_clients_again(m):
     check(works, ended)
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 def test_clients_end_with_their_credential(m):
     cases = {"deleted": ({}, {}, "ann")}
     gateway(m, cases, 0)

@@ -53,7 +53,7 @@ def test_its_routes_name_their_port():
         assert path.read_text().count("destination:") == path.read_text().count("port: {number: 8080}") > 0
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 def test_the_tutorial_leads_to_a_working_site(browser_modules):  # noqa: F811
     with Site() as site:
         reader = Reader(site)

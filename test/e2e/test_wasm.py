@@ -314,7 +314,7 @@ def test_a_registry_without_tls_serves_only_pinned_images(m, clean):
     assert status() == 503
 
 
-@pytest.mark.takes_long("WASM")
+@pytest.mark.takes_long
 def test_a_module_of_a_public_sdk_runs(edge):
     where = MODULE.parent / "npm-wasm"
     run = dict(cwd=where, check=True, capture_output=True, timeout=180)

@@ -75,12 +75,6 @@ class Disk:
         return struct.unpack("<q", self.map[0:8])[0]
 
 
-def preload():
-    asan = subprocess.run(["cc", "-print-file-name=libasan.so"], capture_output=True, text=True).stdout.strip()
-    first = [asan] if "asan" in binary() else []  # a sanitizer wants to be the first
-    return " ".join([*first, str(shim())])
-
-
 def die_with_us():
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
 
@@ -95,7 +89,7 @@ class Lone:
         self.disk = Disk(self.dir / "board")
         self.port = free_port()
         self.env = {**os.environ, "WEFT_CONFIG_DIR": str(self.config), "WEFT_STATE_DIR": str(self.state),
-                    "WEFT_SOCKET": str(self.socket), "LD_PRELOAD": preload(), "SHIM_DIR": str(self.state),
+                    "WEFT_SOCKET": str(self.socket), "LD_PRELOAD": str(shim()), "SHIM_DIR": str(self.state),
                     "SHIM_CONTROL": str(self.disk.path)}
         self.process = None
 

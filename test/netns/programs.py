@@ -5,7 +5,7 @@ Each class is a kind of program on hosts that it gives names to, of which one ma
 configurations know each other by address, or by the names that the LAN's nameserver has. The load comes from `shop`;
 `control` is a host that no rule by address lets in.
 
-    programs.py      installs those of `make check`, which then needs no network
+    programs.py      installs those that CI needs, which then runs without a network
 """
 
 import functools

@@ -1,0 +1,48 @@
+"""The files of make dist and the unit tests on an emulated arm64."""
+
+import os
+import re
+import subprocess
+
+import guest
+import pytest
+from mesh import ROOT
+from releases import dist, make
+
+pytestmark = pytest.mark.takes_long
+
+
+def test_arm64_captures_under_its_own_kernel(tmp_path):
+    files = {"weft": next(dist().glob("*-aarch64")), "smoke.sh": ROOT / "test/smoke.sh"}
+    said = guest.run_arm64(tmp_path, "./smoke.sh", files)
+    assert "aarch64" in said and "smoke: ok" in said, said[-8000:]
+
+
+# qemu-user has no NETLINK_SOCK_DIAG, by which weft learns that a local client has gone. These would wait for that.
+NEEDS_A_KERNEL = "/(limits|proxy|fetch)_test"
+
+
+def test_the_unit_tests_pass_on_arm64(tmp_path):
+    """Each runs under qemu-user. What fails there must pass under a real kernel, which is slower to emulate.
+    $ARM64_UNITS is a pattern that selects programs."""
+    dist()
+    work = "build/dist-work/aarch64"
+    sources = [str(p.relative_to(ROOT)) for p in sorted(ROOT.glob("test/unit/**/*_test.c"))]
+    sources.remove("test/unit/pki/constant_time_test.c")  # it needs valgrind
+    programs = [f"{work}/objects/{s[:-2]}" for s in sources if re.search(os.environ.get("ARM64_UNITS", ""), s)]
+    make(ROOT, "FOR=aarch64", *programs)
+    cmocka = ROOT / work / "toolchain/debian/usr/lib/aarch64-linux-gnu/libcmocka.so.0"
+    (tmp_path / cmocka.name).symlink_to(cmocka)
+    qemu = ["timeout", "600", "qemu-aarch64-static", "-L", f"{work}/toolchain/glibc"]
+    qemu += ["-E", f"LD_LIBRARY_PATH={tmp_path}"]
+
+    def passes(program):
+        env = {**os.environ, "CI": ""}
+        return subprocess.run([*qemu, program], cwd=ROOT, env=env, capture_output=True).returncode == 0
+
+    left = [p for p in programs if re.search(NEEDS_A_KERNEL, p) or not passes(p)]
+    print(len(programs), "programs; under a kernel:", *left)
+    files = {name: ROOT / name for name in (*left, "test/corpus", "test/tables", "docs")} | {cmocka.name: cmocka}
+    script = "".join(f"LD_LIBRARY_PATH=/test {p} >log 2>&1 && echo passed {p} || tail -n 30 log\n" for p in left)
+    said = guest.run_arm64(tmp_path, script, files)
+    assert re.findall(r"passed (build\S+)", said) == left, said[-8000:]
