@@ -9,8 +9,9 @@
 #define CLASS_MAX    512u
 #define CACHED_BYTES (2u << 20)
 
-/* Sanitizers must see every block being freed. */
-#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__) || defined(FUZZING)
+/* Sanitizers and valgrind must see every block being freed. */
+#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__) || defined(FUZZING) ||           \
+    defined(MEM_UNCACHED)
 #define CAN_CACHE false
 #else
 #define CAN_CACHE true
