@@ -2,9 +2,10 @@
 # make build-deps   install the packages that a build needs (root)
 # make demo         install what it needs, build, and show a mesh of several hosts (root); KEEP=1 leaves it running,
 #                   SERVERS=3 runs three servers on etcd
-# make check        install what the tests need, and run lint and tests (root; CI runs this)
-# make check-long   the tests that take longer or need more programs (root)
-# make deps         install what make check needs (root)
+# make check        install what it needs, and test every layer and the real binary, in ten minutes (root)
+# make groups       list the further groups of tests, such as make check-host (root); .ci/run runs all but the long ones
+# make check-long   the long groups in turn, for hours; it continues where it stopped (root)
+# make deps         install what all groups of CI need (root)
 #
 # make install      binary, units, manual pages, completions, documents; honours DESTDIR and PREFIX
 # make uninstall    remove them
@@ -16,9 +17,10 @@
 # make unit         unit tests and fuzz corpora; T=cmd/server selects a folder; make asan and make tsan use sanitizers
 # make mutants      take each guard of test/mutants/guards.txt out of a copy; its test must fail. M=WORD selects rows
 # make stories      simulation tests of connections (test/world/world.h)
-# make e2e          the real binary in network namespaces (root)
+# make e2e          the real binary in network namespaces (root); T=tcp selects a file
+# make repeat       run the end-to-end file T until it fails, at most TIMES (20) times, to find why it is unreliable (root)
 # make moving-in    thirteen hosts with programs of Debian join a mesh under load (root; ten minutes)
-# make programs     after make deps, download all else that make check needs; it then runs without a network
+# make programs     after make deps, download all else that the groups of CI need; they then run without a network
 # make soak         threads under load for SOAK_SECONDS (30), under ThreadSanitizer or with SOAK_MODE=asan
 # make fuzz         run each fuzzer for FUZZ_SECONDS (20)
 # make fresh        demo and check in new Debian 12 and 13 roots (root, debootstrap); FRESH=trixie selects one
@@ -102,15 +104,23 @@ CFLAGS_ALL     = -std=gnu17 -D_GNU_SOURCE -DWEFT_VERSION='"$(VERSION)"' -DWEFT_R
 
 all: $(B)/$(NAME)
 
+# With gcc's shared runtimes, UBSan ignores log_path, and its reports are lost with a daemon's output.
+RUNTIMES = $(if $(filter asan,$(MODE)),$(if $(findstring clang,$(shell $(CC) --version)),,-static-libasan -static-libubsan))
 $(B)/$(NAME): $(OBJ) $(OLD_GLIBC)
 	@echo "  LINK  $@"; mkdir -p $(@D)
-	$(Q)$(CC) $(CFLAGS_ALL) $(LINK) $(LDFLAGS) -o $@ $(OBJ) $(LDLIBS)
+	$(Q)$(CC) $(CFLAGS_ALL) $(LINK) $(LDFLAGS) $(RUNTIMES) -o $@ $(OBJ) $(LDLIBS)
 
 # $(B)/weft-OMIT_GUARD and so on lack a safeguard of store/etcd/etcd_parts.h, for test/e2e/test_histories.py.
 $(B)/$(NAME)-OMIT_%: $(OBJ)
 	@echo "  LINK  $@"
 	$(Q)$(CC) $(filter-out -MMD -MP,$(CFLAGS_ALL)) -DETCD_OMIT=OMIT_$* $(LINK) $(LDFLAGS) -o $@ \
 	    $(filter store/etcd/%,$(SRC)) $(filter-out $(B)/store/etcd/%,$(OBJ)) $(LDLIBS)
+
+# For valgrind, which must see every block being allocated: test/e2e/test_valgrind.py.
+$(B)/$(NAME)-uncached: $(OBJ)
+	@echo "  LINK  $@"
+	$(Q)$(CC) $(filter-out -MMD -MP,$(CFLAGS_ALL)) -DMEM_UNCACHED $(LINK) $(LDFLAGS) -o $@ \
+	    mesh/base/mem.c $(filter-out $(B)/mesh/base/mem.o,$(OBJ)) $(LDLIBS)
 
 $(B)/%.o: %.c $(if $(MBEDTLS),$(MBEDTLS)/stamp) | has-packages
 	@echo "  CC    $<"; mkdir -p $(@D)
@@ -153,6 +163,10 @@ $(B)/test/unit/pki/% $(B)/test/unit/proxy/wire/tls% $(B)/test/world/%: private F
 
 # A NULL ends the test that meets it, so this warning says nothing there.
 $(B)/test/%.o: CFLAGS += -Wno-null-dereference
+# Optimizing the tests would take longer than running them. Fuzzers and emulated processors do need it.
+ifeq ($(filter fuzz,$(MODE))$(FOR),)
+$(B)/test/unit/%.o $(B)/test/world/%.o $(B)/test/fuzz/%.o: CFLAGS += -O0 -U_FORTIFY_SOURCE -Wno-uninitialized
+endif
 # snapshot_members_test reads its debug information.
 $(B)/mesh/snapshot/snapshot_print.o: CFLAGS_ALL += -g -fno-eliminate-unused-debug-types
 
@@ -188,7 +202,7 @@ RUN_PROGRAMS := /usr/bin/python3 -B test/run_programs.py
 ROOT_TESTS := $(filter $(B)/test/unit/cmd/agent/capture/% $(B)/test/unit/cmd/agent/ruleset/% %/resolver_test %/endpoint_names_test,$(TESTS))
 FOLDER     := $(patsubst test/unit/%,%,$(T:%/=%))
 CHOSEN     := $(if $(T),$(filter $(B)/test/unit/$(FOLDER)/% $(B)/test/unit/$(FOLDER)_test,$(TESTS)),$(TESTS) $(FUZZ))
-$(if $(CHOSEN),,$(error T=$(T): test/unit has no such folder or test))
+$(if $(filter unit quick quick-tests,$(MAKECMDGOALS)),$(if $(CHOSEN),,$(error T=$(T): test/unit has no such folder or test)))
 LEFT_OUT   := $(if $(filter 0,$(shell id -u)),,$(filter $(ROOT_TESTS),$(CHOSEN)))
 UNITS      := $(filter-out $(LEFT_OUT),$(CHOSEN))
 QUICK      := $(filter-out $(FUZZ) $(ROOT_TESTS) $(addprefix $(B)/test/unit/,$(shell grep -v '^\#' test/unit/slow.txt)),$(CHOSEN))
@@ -201,8 +215,8 @@ quick: ; $(Q)$(MAKE) --no-print-directory $(JOBS) MODE=quick layers quick-tests
 quick-tests: $(QUICK)
 	$(if $(QUICK),@$(RUN_PROGRAMS) --quiet $(QUICK),@echo "the tests of $(T) are slow or need root: make unit T=$(T)")
 
-unit-programs: $(TESTS) $(FUZZ)
-test-objects: $(addsuffix .o,$(TESTS) $(FUZZ) $(STORIES) $(SOAKS) $(LOAD) $(MEMBER))
+# The programs that only long groups and benchmarks run, so that CI at least compiles them.
+test-objects: $(addsuffix .o,$(SOAKS) $(LOAD) $(MEMBER))
 
 MUTANTS := /usr/bin/python3 -B test/mutants/mutants.py
 mutants:
@@ -221,7 +235,6 @@ asan:  ; $(Q)$(MAKE) --no-print-directory MODE=asan unit
 tsan:  ; $(Q)$(MAKE) --no-print-directory MODE=tsan unit
 FUZZ_SECONDS ?= 20
 fuzz:    ; $(Q)$(MAKE) --no-print-directory MODE=fuzz CC=clang fuzzers
-fuzz-programs: $(FUZZ)
 fuzzers: $(FUZZ:%=%.run)
 $(B)/test/fuzz/fuzz_%.run: $(B)/test/fuzz/fuzz_%
 	@echo "fuzz $*"; mkdir -p build/fuzz/found/$*
@@ -238,22 +251,29 @@ build-deps:
 	$(Q)$(PACKAGES) install $(BUILD)
 
 deps:
-	$(Q)DEPS=$(DEPS) $(PACKAGES) install $(BUILD) demo package test $(if $(filter true,$(CI)),peers)
+	$(Q)DEPS=$(DEPS) $(PACKAGES) install $(BUILD) demo package check test
 
 JOBS := $(if $(filter -j%,$(MAKEFLAGS)),,-j$(shell nproc))
 
-check: deps
-	$(Q)$(MAKE) --no-print-directory $(JOBS) all
-	$(Q)test/check.sh
+# test/groups.py needs Python, which the packages of the build include.
+GROUPS := $(shell sed -n 's/^\[\(check.*\)\]$$/\1/p' test/groups.toml)
+$(GROUPS): build-deps
+	$(Q)test/groups.py $@
 
-check-long:
-	$(Q)CI=true $(MAKE) --no-print-directory deps
-	$(Q)$(PACKAGES) install dist long
-	$(Q)$(MAKE) --no-print-directory $(JOBS) all build/tester.wasm
-	$(Q)test/check.sh --long
+check-long: build-deps
+	$(Q)test/groups.py --long
 
+groups:
+	$(Q)test/groups.py --list
+
+E2E = /usr/bin/python3 -B -m pytest -q -p no:cacheprovider --tb=short $(if $(T),$(if $(findstring /,$(T)),$(T),test/e2e/test_$(T).py),test/e2e)
 e2e: all build/tester.wasm
-	$(Q)/usr/bin/python3 -m pytest -q -p no:cacheprovider test/e2e
+	$(Q)$(E2E)
+
+TIMES ?= 20
+repeat: all build/tester.wasm
+	$(if $(T),,$(error name a file, as in: make repeat T=tcp))
+	$(Q)for n in $$(seq $(TIMES)); do echo "run $$n of $(TIMES)"; $(E2E) -x || exit; done
 
 programs: all
 	$(Q)/usr/bin/python3 test/netns/programs.py
@@ -262,7 +282,7 @@ programs: all
 	$(Q)test/lint/style.sh --install
 
 moving-in: all
-	$(Q)MOVING_IN=all /usr/bin/python3 -m pytest -q -p no:cacheprovider test/e2e/test_moving_in.py
+	$(Q)CHECK_LONG=1 /usr/bin/python3 -m pytest -q -p no:cacheprovider test/e2e/test_moving_in.py
 
 demo:
 	$(Q)$(PACKAGES) install $(BUILD) demo $(if $(filter-out 1,$(SERVERS)),etcd)
@@ -365,6 +385,6 @@ format:
 
 clean: ; rm -rf build/release build/quick build/asan build/tsan build/fuzz
 
-.PHONY: quick quick-tests mutants reference all bench load churn unit unit-programs test-objects stories soak soaks check check-long has-packages build-deps asan tsan fuzz fuzz-programs fuzzers deps e2e programs moving-in demo fresh stage deb deb-package tarball tarball-package dist dist-files install uninstall lint layers format clean
+.PHONY: quick quick-tests mutants reference all bench load churn unit test-objects stories soak soaks $(GROUPS) check-long groups repeat has-packages build-deps asan tsan fuzz fuzzers deps e2e programs moving-in demo fresh stage deb deb-package tarball tarball-package dist dist-files install uninstall lint layers format clean
 .SECONDARY: $(addsuffix .o,$(TESTS) $(FUZZ) $(STORIES) $(SOAKS)) $(REPLAY) $(B)/test/world/chaos.o
 -include $(OBJ:.o=.d) $(TESTS:=.d) $(STORIES:=.d) $(SOAKS:=.d) $(LOAD).d $(MEMBER).d $(FUZZ:=.d)

@@ -28,22 +28,21 @@ members() { # GROUP
         echo apt-utils createrepo-c debian-archive-keyring gnupg rpm
         [ "$(uname -m)" = aarch64 ] && echo gcc-x86-64-linux-gnu || echo gcc-aarch64-linux-gnu
         ;;
-    test)
-        echo clang lld libclang-rt-dev libcmocka-dev clang-tidy clang-format-19 black flake8 mypy valgrind
-        echo python3-cryptography python3-h2 python3-pytest python3-pytest-xdist
-        echo openapi-specification python3-jsonschema python3-yaml
-        echo dbus etcd-client etcd-server ipset iptables iputils-ping jq mandoc mmdebstrap nghttp2-client nghttp2-server openssl sqlite3 sslscan
-        echo systemd systemd-container systemd-sysv
-        echo chromium fonts-inter haproxy knot-dnsutils prometheus
+    check) # for make check
+        echo clang lld libcmocka-dev libjavascriptcoregtk-4.1-0 valgrind
+        echo python3-cryptography python3-h2 python3-pytest python3-pytest-xdist python3-yaml
+        echo etcd-client etcd-server ipset iptables iputils-ping kmod nghttp2-client nghttp2-server openssl sqlite3 sslscan
+        ;;
+    test) # what the other groups of CI add
+        echo libclang-rt-dev clang-tidy clang-format-19 black flake8 mypy
+        echo openapi-specification python3-jsonschema
+        echo dbus jq lintian mandoc mmdebstrap systemd systemd-container systemd-sysv
+        echo chromium fonts-inter haproxy keepalived knot knot-dnsutils pebble prometheus python3-grpcio serf
+        echo tinyproxy-bin varnish wireguard-go wireguard-tools
         command -v npm >/dev/null || echo nodejs npm
         ;;
-    # Other people's programs that some tests talk to. They bring hundreds of packages; without them these tests are skipped.
-    peers)
-        echo keepalived knot libjavascriptcoregtk-4.1-0 lintian pebble python3-grpcio serf varnish
-        echo tinyproxy-bin wireguard-go wireguard-tools
-        ;;
     # For make check-long: virtual machines, dnf, and the libraries of earlier releases.
-    long) echo cpio dnf e2fsprogs git kmod libmnl-dev libnftables-dev patchelf qemu-system-arm qemu-system-x86 qemu-user-static ;;
+    long) echo cpio dnf e2fsprogs git libmnl-dev libnftables-dev patchelf qemu-system-arm qemu-system-x86 qemu-user-static ;;
     *) die "unknown group $1" ;;
     esac
 }

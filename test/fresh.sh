@@ -3,7 +3,7 @@
 # package and tarball, each in a root of its own. Whatever was installed, test/smoke.sh runs a mesh with it.
 #
 #   FRESH="bookworm trixie" test/fresh.sh      which releases (both is the default); needs root and debootstrap
-#   FRESH_TESTS=no test/fresh.sh               without make check
+#   FRESH_TESTS=no test/fresh.sh               without make check; FRESH_TESTS=all adds the other groups of CI
 #   FRESH_KEEP=1 test/fresh.sh                 keeps the root in which a step failed
 #   test/fresh.sh --in trixie "make -k lint"   updates the clone in that root and runs a command there; ONLINE=1 gives it the network
 #
@@ -147,12 +147,18 @@ build() { # SUITE
     # The demo runs with its own packages alone, not those of the tests.
     ONLINE=1 step "$suite" "packages of demo" "systemd/packages.sh install build demo && make -j$(nproc)" &&
         step "$suite" "make demo" "make demo" || return 1
-    ONLINE=1 step "$suite" "make deps" "make deps && make -j$(nproc) && apt-get -q=2 -y --no-install-recommends install lintian" || return 1
     if [ "${FRESH_TESTS:-}" != no ]; then
-        resolve "$suite" "$(run "$suite" "npm config get registry")"
-        ONLINE=1 step "$suite" "make programs" "make programs" || return 1
-        step "$suite" "make check" "make check" || return 1
+        ONLINE=1 step "$suite" "packages of check" "systemd/packages.sh install check" &&
+            step "$suite" "make check" "make check" || return 1
     fi
+    if [ "${FRESH_TESTS:-}" = all ]; then
+        ONLINE=1 step "$suite" "make deps" "make deps" || return 1
+        resolve "$suite" "$(run "$suite" "npm config get registry")"
+        ONLINE=1 step "$suite" "make programs" "make programs" &&
+            step "$suite" "the groups of CI" "test/groups.py --ci" || return 1
+    fi
+    ONLINE=1 step "$suite" "packages for a .deb" \
+        "systemd/packages.sh install package && apt-get -q=2 -y --no-install-recommends install lintian" || return 1
     step "$suite" "make install" "make all install && cp test/smoke.sh /root && cd /root && ./smoke.sh" || return 1
     step "$suite" "package, tarball" "make deb-package tarball-package && lintian --allow-root --fail-on error,warning build/*.deb && ls build" ||
         return 1

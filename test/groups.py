@@ -1,0 +1,257 @@
+#!/usr/bin/python3 -B
+"""Run the groups of tests that test/groups.toml defines.
+
+    test/groups.py GROUP...    run these groups
+    test/groups.py --ci        run the groups that CI runs after check: all that are not long
+    test/groups.py --long      run the long groups that have not passed yet in this round
+    test/groups.py --list      describe the groups
+    test/groups.py --verify    check with pytest that every end-to-end case is in a group
+
+A group installs its packages, builds weft, and stops at its first step that fails. The output of
+each step is kept in build/groups/GROUP/.
+"""
+
+import argparse
+import dataclasses
+import os
+import pathlib
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+import time
+import tomllib
+from collections.abc import Iterable
+
+ROOT = pathlib.Path(__file__).resolve().parents[1]
+TABLE = ROOT / "test/groups.toml"
+RESULTS = ROOT / "build/groups"
+PYTEST = "/usr/bin/python3 -m pytest -q -p no:cacheprovider --strict-markers"
+FAILURE = re.compile(r"^(FAILED|ERROR|E  +|\[  (FAILED|ERROR) |replay: )|: (fatal )?error: |ERROR: .*Sanitizer")
+PASSED = re.compile(r"^(?:(\d+) tests passed in \d+ programs|(\d+) passed\b.* in \d+\.\d+s)", re.M)
+SKIPPED = re.compile(r"^(?:skipped: |SKIPPED \[\d+\] \S+ )(.*)", re.M)
+
+
+@dataclasses.dataclass(frozen=True)
+class Group:
+    """A section of the table, whose first comment describes the members."""
+
+    name: str
+    about: str
+    long: bool = False
+    packages: str = ""
+    steps: tuple[str, ...] = ()
+    files: str = ""
+    workers: int = 4
+    asan: bool = False
+    files_of: tuple[str, ...] = ()
+
+
+@dataclasses.dataclass(frozen=True)
+class Table:
+    groups: dict[str, Group]
+    not_under_asan: list[str]
+
+    def files(self, group: Group) -> list[str]:
+        """The end-to-end files that the group runs."""
+        taken = [file for name in group.files_of for file in self.groups[name].files.split()]
+        return group.files.split() + [file for file in taken if file not in self.not_under_asan]
+
+    def owned(self, long: bool) -> list[str]:
+        """The files that the long groups name, or those that the other groups name."""
+        return [file for group in self.groups.values() if group.long == long for file in group.files.split()]
+
+
+def parse(text: str) -> Table:
+    sections = tomllib.loads(text)
+    left_out = " ".join(sections.pop("not-under-asan", {}).values()).split()
+    return Table({name: Group(name, **members) for name, members in sections.items()}, left_out)
+
+
+def path_of(file: str) -> str:
+    return f"test/e2e/test_{file}.py"
+
+
+def environment(has_long_cases: bool) -> dict[str, str]:
+    """The environment of a step. Nothing of the caller's changes which tests run, or on which binary."""
+    env = {name: value for name, value in os.environ.items() if name not in ("CHECK_LONG", "WEFT_BIN", "MAKELEVEL")}
+    variables = re.search(r"(^| )-- .*", env.get("MAKEFLAGS", ""))  # those of make's command line
+    env["MAKEFLAGS"] = f"s -j{len(os.sched_getaffinity(0))} {variables[0] if variables else ''}"
+    env["PYTHONDONTWRITEBYTECODE"] = "1"
+    if has_long_cases:
+        env["CHECK_LONG"] = "1"
+    return env
+
+
+def steps_of(table: Table, group: Group) -> list[tuple[str, str]]:
+    """The title and the shell command of each step. Nothing is compiled while tests with real clocks run."""
+    packages = group.packages or "package check test" + " dist long" * group.long
+    steps = [("packages", f"systemd/packages.sh install build demo {packages}")]
+    steps.append(("build", "make all build/tester.wasm"))
+    if group.asan:
+        steps.append(("build with ASan and UBSan", "make MODE=asan all"))
+    steps += [(command, command) for command in group.steps]
+    if files := table.files(group):
+        command = f"{PYTEST} --tb=short -rsfE --durations=5 -n {group.workers} --dist loadfile"
+        command += "".join(f" {path_of(file)}" for file in files)
+        if group.asan:
+            command = f"WEFT_BIN={shlex.quote(str(ROOT / 'build/asan/weft'))} {command}"
+        steps.append(("end to end", command))
+    return steps
+
+
+def show_failure(output: str, log: pathlib.Path) -> None:
+    lines = output.splitlines()
+    print("", *(line[:400] for line in lines[-200:]), sep="\n")
+    print("\nWhat failed, in short:", *[line[:300] for line in lines if FAILURE.search(line)][-40:], sep="\n")
+    print(f"\nThe whole output is in {log}")
+
+
+@dataclasses.dataclass
+class Result:
+    passed: int = 0
+    has_failed: bool = False
+
+
+def run_group(table: Table, group: Group) -> Result:
+    folder = RESULTS / group.name
+    shutil.rmtree(folder, ignore_errors=True)
+    folder.mkdir(parents=True)
+    env = environment(group.long and not group.asan)
+    result, left_out, began = Result(), set(), time.monotonic()
+    print(f"{group.name}: {group.about}")
+    for number, (title, command) in enumerate(steps_of(table, group), 1):
+        print(f"  {title:36}", end="", flush=True)
+        log, step_began = folder / f"{number}.log", time.monotonic()
+        with log.open("w") as out:
+            done = subprocess.run(command, shell=True, env=env, stdin=subprocess.DEVNULL, stdout=out, stderr=out)
+        output = log.read_text(errors="replace")
+        if done.returncode:
+            print("FAILED")
+            show_failure(output, log)
+            result.has_failed = True
+            return result
+        passed = sum(int(unit or e2e) for unit, e2e in PASSED.findall(output))
+        print(f"ok {time.monotonic() - step_began:4.0f} s" + (f"  {passed} tests" if passed else ""))
+        result.passed += passed
+        left_out.update(SKIPPED.findall(output))
+        for line in re.findall(r"^figure: .*", output, re.M):
+            print(f"    {line}")
+    for reason in sorted(left_out):
+        print(f"  left out: {reason}")
+    # A group installs the programs that it needs, so only the corpus of other projects may be missing.
+    if any(not reason.startswith("no corpus") for reason in left_out):
+        print(f"{group.name}: FAILED, because tests were skipped")
+        result.has_failed = True
+    else:
+        print(f"{group.name}: passed in {time.monotonic() - began:.0f} s")
+    return result
+
+
+def version() -> str:
+    """The commit of the tree, with "-dirty" if it has changes."""
+    done = subprocess.run("git describe --always --dirty", shell=True, capture_output=True, text=True)
+    return done.stdout.strip() or "an unknown commit"
+
+
+def load_bridge_module() -> None:
+    """Load br_netfilter. Tests of bridges set its options in their namespaces, which does not load it."""
+    if not os.path.isdir("/proc/sys/net/bridge"):
+        subprocess.run("modprobe br_netfilter", shell=True, stderr=subprocess.DEVNULL)
+
+
+def run_groups(table: Table, groups: Iterable[Group], record: pathlib.Path | None = None) -> int:
+    """Run all groups, even after one has failed. Each that passes gets a line in `record`."""
+    load_bridge_module()
+    passed, failed = 0, []
+    for group in groups:
+        tree = version()
+        result = run_group(table, group)
+        passed += result.passed
+        if result.has_failed:
+            failed.append(group.name)
+        elif record:
+            with record.open("a") as out:
+                print(group.name, tree, file=out)
+    if failed:
+        print(f"FAILED: {' '.join(failed)}")
+        return 1
+    print(f"{passed} passed, 0 failed")
+    return 0
+
+
+def run_long(table: Table) -> int:
+    """Continue the round of long groups. When all have passed, the next call begins a new round."""
+    record = RESULTS / "long-round"
+    earlier = dict(line.split(" ", 1) for line in record.read_text().splitlines()) if record.exists() else {}
+    for name, tree in earlier.items():
+        print(f"{name}: passed earlier, on {tree}")
+    if earlier:
+        print(f"To run these again, remove {record}")
+    code = run_groups(table, [g for g in table.groups.values() if g.long and g.name not in earlier], record)
+    if code == 0:
+        record.replace(RESULTS / "long-passed")
+    return code
+
+
+def collect(has_long_cases: bool) -> set[tuple[str, str]]:
+    """The file and the name of each end-to-end case."""
+    command = f"{PYTEST} --collect-only test/e2e"
+    done = subprocess.run(command, shell=True, env=environment(has_long_cases), capture_output=True, text=True)
+    if done.returncode:
+        sys.exit(done.stdout[-4000:] + done.stderr)
+    return set(re.findall(r"^test/e2e/test_(\w+)\.py::(.*)", done.stdout, re.M))
+
+
+def find_strays(table: Table, short: set[tuple[str, str]], every: set[tuple[str, str]]) -> list[str]:
+    """What is wrong with the table, given the cases that pytest collects without and with CHECK_LONG."""
+    flaws = []
+    for long, cases, kind in ((False, short, "group for CI"), (True, every - short, "long group")):
+        files, owned = {file for file, _ in cases}, set(table.owned(long))
+        flaws += [f"{path_of(file)} has cases for a {kind}, and is in none" for file in sorted(files - owned)]
+        flaws += [f"{path_of(file)} is in a {kind}, and has no cases for it" for file in sorted(owned - files)]
+    return flaws
+
+
+def verify(table: Table) -> int:
+    short, every = collect(False), collect(True)
+    flaws = find_strays(table, short, every)
+    for flaw in flaws:
+        print(f"{TABLE.relative_to(ROOT)}: error: {flaw}")
+    print(f"{len(short)} end-to-end cases for CI, {len(every - short)} long ones")
+    return 1 if flaws else 0
+
+
+def main() -> int:
+    table = parse(TABLE.read_text())
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    what = parser.add_mutually_exclusive_group(required=True)
+    what.add_argument("groups", nargs="*", default=[], metavar="GROUP")
+    for flag in ("--ci", "--long", "--list", "--verify"):
+        what.add_argument(flag, action="store_true")
+    args = parser.parse_args()
+    os.chdir(ROOT)
+    if args.list:
+        for group in table.groups.values():
+            print(f"make {group.name:26}{group.about}")
+        return 0
+    if args.verify:
+        return verify(table)
+    for name in args.groups:
+        if name not in table.groups:
+            parser.error(f"there is no group {name}; make groups lists them")
+    if os.geteuid() != 0:
+        sys.exit("These tests install packages and make network namespaces, so they need root. make quick does not.")
+    if args.long:
+        return run_long(table)
+    if args.ci:
+        return run_groups(table, [group for group in table.groups.values() if not group.long and group.name != "check"])
+    return run_groups(table, [table.groups[name] for name in args.groups])
+
+
+if __name__ == "__main__":
+    try:
+        sys.exit(main())
+    except KeyboardInterrupt:
+        sys.exit(130)

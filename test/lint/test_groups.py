@@ -1,0 +1,102 @@
+"""Every test is in a group of test/groups.toml, and the runner reports what its steps did."""
+import pathlib
+import re
+import subprocess
+import sys
+
+import pytest
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(ROOT / "test"))
+import groups  # noqa: E402
+
+TABLE = groups.parse(groups.TABLE.read_text())
+# Where tests may be, and the step that runs all of them.
+PLACES = {
+    r"test/unit/.*_test\.c": "make unit",
+    r"test/fuzz/fuzz_\w+\.c": "make unit",
+    r"test/world/\w+_test\.c": "make stories",
+    r"test/soak/\w+_test\.c": "make soak",
+    r"test/lint/test_\w+\.py": "make layers",
+}
+
+
+def test_every_file_of_tests_is_run_by_a_group():
+    steps = {step for group in TABLE.groups.values() for step in group.steps}
+    named = {groups.path_of(file) for long in (False, True) for file in TABLE.owned(long)}
+    files = {str(path.relative_to(ROOT)) for path in (ROOT / "test").rglob("*")}
+    tests = {file for file in files if re.search(r"/(test_\w+\.py|\w+_test\.(c|py)|fuzz_\w+\.c)$", file)}
+    taken = {file for file in tests for place, step in PLACES.items() if re.fullmatch(place, file) and step in steps}
+    assert tests - taken == named
+
+
+def test_no_file_is_named_twice():
+    for files in (TABLE.owned(False), TABLE.owned(True), TABLE.not_under_asan):
+        assert [file for file in files if files.count(file) > 1] == []
+
+
+def test_every_file_of_ci_runs_under_a_sanitizer_or_has_a_reason():
+    under = {file for group in TABLE.groups.values() if group.asan for file in TABLE.files(group)}
+    assert set(TABLE.owned(False)) - under == set(TABLE.not_under_asan)
+
+
+def test_only_check_long_selects_cases():
+    """Any other variable would hide a case from all groups."""
+    pattern = re.compile(r"takes_long\(|skipif\(.*environ|^\s*if .*environ.*:\n+\s*(@pytest|def test_)", re.M)
+    assert [path.name for path in (ROOT / "test/e2e").glob("test_*.py") if pattern.search(path.read_text())] == []
+
+
+@pytest.mark.parametrize(
+    "short, long, words",
+    [
+        ("a", "b", ""),
+        ("a b", "b", "test_b.py has cases for a group for CI"),
+        ("a", "a b", "test_a.py has cases for a long group"),
+        ("a", "", "test_b.py is in a long group, and has no cases"),
+    ],
+)
+def test_a_case_without_a_group_is_reported(short, long, words):
+    table = groups.parse('[x]\nabout = ""\nfiles = "a"\n[y]\nabout = ""\nlong = true\nfiles = "b"\n')
+    cases = {(file, "short") for file in short.split()}
+    flaws = "".join(groups.find_strays(table, cases, cases | {(file, "long") for file in long.split()}))
+    assert words in flaws and bool(flaws) == bool(words)
+
+
+@pytest.fixture
+def table_of(tmp_path, monkeypatch):
+    """Makes long groups of one command each, which install and build nothing."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(groups, "RESULTS", tmp_path)
+    monkeypatch.setattr(groups, "load_bridge_module", lambda: None)
+    monkeypatch.setattr(groups, "steps_of", lambda table, group: [(step, step) for step in group.steps])
+    return lambda **steps: groups.Table({n: groups.Group(n, "", True, steps=(s,)) for n, s in steps.items()}, [])
+
+
+def test_the_long_groups_continue_where_they_stopped(table_of, tmp_path):
+    table = table_of(a="printf a >>ran", b="printf b >>ran; test -e mended", c="printf c >>ran")
+    assert groups.run_long(table) == 1
+    assert groups.run_long(table) == 1
+    (tmp_path / "mended").touch()
+    assert groups.run_long(table) == 0
+    assert (tmp_path / "ran").read_text() == "abc" + "b" + "b"
+    assert groups.run_long(table) == 0  # a new round
+    assert (tmp_path / "ran").read_text().endswith("babc")
+
+
+@pytest.mark.parametrize(
+    "output, code, last_line",
+    [
+        ("7 tests passed in 2 programs", 0, "7 passed, 0 failed"),
+        ("SKIPPED [1] a.py:3: no corpus: x\n5 passed, 1 skipped in 1.50s", 0, "5 passed, 0 failed"),
+        ("SKIPPED [1] a.py:3: serf is missing\n5 passed, 1 skipped in 1.50s", 1, "FAILED: a"),
+    ],
+)
+def test_a_group_counts_its_tests_and_allows_no_skips(table_of, capsys, output, code, last_line):
+    table = table_of(a=f"echo '{output}'")
+    assert groups.run_groups(table, table.groups.values()) == code
+    assert capsys.readouterr().out.splitlines()[-1] == last_line
+
+
+def test_each_group_is_a_target_of_make():
+    done = subprocess.run(["make", "-n", *TABLE.groups], cwd=ROOT, capture_output=True, text=True)
+    assert re.findall(r"^test/groups.py (\S+)$", done.stdout, re.M) == list(TABLE.groups), done.stderr
