@@ -173,6 +173,10 @@ struct str field_rules(const struct schema *s, const struct field *f, struct are
     }
     add_values(f, &b);
     add_group(s, f, &b);
+    if (f->since) {
+        sentence(&b);
+        buf_printf(&b, "Since %s.", f->since);
+    }
     if (f->partly) {
         sentence(&b);
         buf_printf(&b, "Not supported yet: %s.", f->partly);

@@ -16,7 +16,8 @@ const struct schema *field_members(const struct field *f);
 struct str field_type_words(const struct field *f, struct arena *a);
 /* As a document would write it; empty: there is none to tell. */
 struct str field_default_words(const struct field *f, struct arena *a);
-/* Sentences: required, bounds, how many, which values, what excludes it. Empty: anything goes. */
+/* Sentences: required, bounds, how many, which values, what excludes it, since which release.
+ * Empty: anything goes. */
 struct str field_rules(const struct schema *s, const struct field *f, struct arena *a);
 /* "works", "not supported yet", "not supported", "deprecated". */
 const char *field_status_words(enum field_status status);

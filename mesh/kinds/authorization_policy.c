@@ -159,97 +159,109 @@ static int check_condition_key(struct str s, struct err *err)
 
 static const struct field source_fields[] = {
     {"principals", FIELD_STRINGS, SCHEMA_LIST(authz_source, principals), .check = common_check_word,
+     .editor = EDITOR_FREE,
      .meaning = "Identities of the peer, TRUSTDOMAIN/ns/NAMESPACE/sa/ACCOUNT; * at either end. Mutual TLS only."},
     {"notPrincipals", FIELD_STRINGS, SCHEMA_LIST(authz_source, not_principals), .check = common_check_word,
-     .meaning = "None of these identities of the peer."},
+     .editor = EDITOR_FREE, .meaning = "None of these identities of the peer."},
     {"requestPrincipals", FIELD_STRINGS, SCHEMA_LIST(authz_source, request_principals), .check = common_check_word,
+     .editor = EDITOR_FREE,
      .meaning = "Issuer and subject of the token, ISS/SUB; * is any token. HTTP only."},
     {"notRequestPrincipals", FIELD_STRINGS, SCHEMA_LIST(authz_source, not_request_principals), .check = common_check_word,
+     .editor = EDITOR_FREE,
      .meaning = "None of these token subjects; * demands that there is no token."},
     {"namespaces", FIELD_STRINGS, SCHEMA_LIST(authz_source, namespaces), .check = common_check_word,
-     .meaning = "Namespaces of the peer; * anywhere. Mutual TLS only."},
+     .editor = EDITOR_FREE, .meaning = "Namespaces of the peer; * anywhere. Mutual TLS only."},
     {"notNamespaces", FIELD_STRINGS, SCHEMA_LIST(authz_source, not_namespaces), .check = common_check_word,
-     .meaning = "None of these namespaces of the peer."},
+     .editor = EDITOR_FREE, .meaning = "None of these namespaces of the peer."},
     {"serviceAccounts", FIELD_STRINGS, SCHEMA_LIST(authz_source, service_accounts), .check = check_account,
-     .most = ACCOUNTS_MAX,
+     .most = ACCOUNTS_MAX, .editor = EDITOR_FREE,
      .meaning = "Accounts of the peer, ACCOUNT or NAMESPACE/ACCOUNT. Mutual TLS only."},
     {"notServiceAccounts", FIELD_STRINGS, SCHEMA_LIST(authz_source, not_service_accounts), .check = check_account,
      .most = ACCOUNTS_MAX,
-     .meaning = "None of these accounts of the peer."},
+     .editor = EDITOR_FREE, .meaning = "None of these accounts of the peer."},
     {"ipBlocks", FIELD_STRINGS, SCHEMA_LIST(authz_source, ip_blocks), .check = common_check_cidr,
+     .editor = EDITOR_FREE,
      .meaning = "Addresses or blocks of whoever connects, which may be a load balancer."},
     {"notIpBlocks", FIELD_STRINGS, SCHEMA_LIST(authz_source, not_ip_blocks), .check = common_check_cidr,
-     .meaning = "None of these addresses that packets are from."},
+     .editor = EDITOR_FREE, .meaning = "None of these addresses that packets are from."},
     {"remoteIpBlocks", FIELD_STRINGS, SCHEMA_LIST(authz_source, remote_ip_blocks), .check = common_check_cidr,
+     .editor = EDITOR_FREE,
      .meaning = "Addresses or blocks of the client, from the PROXY header or from trusted "
                 "entries of x-forwarded-for."},
     {"notRemoteIpBlocks", FIELD_STRINGS, SCHEMA_LIST(authz_source, not_remote_ip_blocks), .check = common_check_cidr,
-     .meaning = "None of these client addresses."},
+     .editor = EDITOR_FREE, .meaning = "None of these client addresses."},
     {"trustDomains", FIELD_STRINGS, SCHEMA_LIST(authz_source, trust_domains), .check = check_trust_domain,
-     .meaning = "Trust domains of the peer; * at one end. Mutual TLS only."},
+     .editor = EDITOR_FREE, .meaning = "Trust domains of the peer; * at one end. Mutual TLS only."},
     {"notTrustDomains", FIELD_STRINGS, SCHEMA_LIST(authz_source, not_trust_domains), .check = check_trust_domain,
-     .meaning = "None of these trust domains."},
+     .editor = EDITOR_FREE, .meaning = "None of these trust domains."},
 };
 static SCHEMA(source_schema, "Source", authz_source, source_fields);
 
 static const struct field from_fields[] = {
     {"source", FIELD_EMBED, SCHEMA_AT(authz_from, source), .message = &source_schema,
      .flags = FIELD_REQUIRED | FIELD_NOT_EMPTY,
-     .meaning = "A peer or client; everything given must hold."},
+     .editor = EDITOR_FREE, .meaning = "A peer or client; everything given must hold."},
 };
 static SCHEMA(from_schema, "From", authz_from, from_fields);
 
 static const struct field operation_fields[] = {
     {"hosts", FIELD_STRINGS, SCHEMA_LIST(authz_operation, hosts), .check = common_check_word,
+     .editor = EDITOR_FREE,
      .meaning = "Hosts that are asked for, without case, with the port if the client sends it. HTTP only."},
     {"notHosts", FIELD_STRINGS, SCHEMA_LIST(authz_operation, not_hosts), .check = common_check_word,
-     .meaning = "None of these hosts."},
+     .editor = EDITOR_FREE, .meaning = "None of these hosts."},
     {"ports", FIELD_STRINGS, SCHEMA_LIST(authz_operation, ports), .check = check_port,
+     .editor = EDITOR_FREE,
      .meaning = "Ports on which the application listens, in quotes, not those of its service. "
                 "With `listen` in services.d or a Sidecar's ingress, they are the agent's."},
     {"notPorts", FIELD_STRINGS, SCHEMA_LIST(authz_operation, not_ports), .check = check_port,
-     .meaning = "None of these ports."},
+     .editor = EDITOR_FREE, .meaning = "None of these ports."},
     {"methods", FIELD_STRINGS, SCHEMA_LIST(authz_operation, methods), .check = common_check_word,
-     .meaning = "Methods. HTTP only."},
+     .editor = EDITOR_FREE, .meaning = "Methods. HTTP only."},
     {"notMethods", FIELD_STRINGS, SCHEMA_LIST(authz_operation, not_methods), .check = common_check_word,
-     .meaning = "None of these methods."},
+     .editor = EDITOR_FREE, .meaning = "None of these methods."},
     {"paths", FIELD_STRINGS, SCHEMA_LIST(authz_operation, paths), .check = check_path,
+     .editor = EDITOR_FREE,
      .meaning = "Paths, without the query; * at either end, {*} for a segment, {**} for the rest. HTTP only."},
     {"notPaths", FIELD_STRINGS, SCHEMA_LIST(authz_operation, not_paths), .check = check_path,
-     .meaning = "None of these paths."},
+     .editor = EDITOR_FREE, .meaning = "None of these paths."},
 };
 static SCHEMA(operation_schema, "Operation", authz_operation, operation_fields);
 
 static const struct field to_fields[] = {
     {"operation", FIELD_EMBED, SCHEMA_AT(authz_to, operation), .message = &operation_schema,
      .flags = FIELD_REQUIRED | FIELD_NOT_EMPTY,
-     .meaning = "What is asked for; everything given must hold."},
+     .editor = EDITOR_FREE, .meaning = "What is asked for; everything given must hold."},
 };
 static SCHEMA(to_schema, "To", authz_to, to_fields);
 
 static const struct field when_fields[] = {
     {"key", FIELD_STRING, SCHEMA_AT(authz_condition, key), .flags = FIELD_REQUIRED,
-     .check = check_condition_key, .partly = "experimental.envoy.filters.*",
+     .check = check_condition_key, .partly = "experimental.envoy.filters.*", .editor = EDITOR_FREE,
      .meaning = "Attribute that is looked at, such as source.ip or request.headers[NAME]."},
     {"values", FIELD_STRINGS, SCHEMA_LIST(authz_condition, values), .check = common_check_word,
-     .meaning = "Values, one of which it must have."},
+     .editor = EDITOR_FREE, .meaning = "Values, one of which it must have."},
     {"notValues", FIELD_STRINGS, SCHEMA_LIST(authz_condition, not_values),
-     .check = common_check_word, .meaning = "Values, none of which it may have."},
+     .check = common_check_word, .editor = EDITOR_FREE,
+     .meaning = "Values, none of which it may have."},
 };
 static SCHEMA(when_schema, "Condition", authz_condition, when_fields);
 
 static const struct field rule_fields[] = {
     {"from", FIELD_MESSAGES, SCHEMA_LIST(authz_rule, from), .message = &from_schema, .most = 512,
-     .flags = FIELD_NOT_EMPTY, .meaning = "Who, alternatives; anyone when not given."},
+     .flags = FIELD_NOT_EMPTY, .editor = EDITOR_FREE,
+     .meaning = "Who, alternatives; anyone when not given."},
     {"to", FIELD_MESSAGES, SCHEMA_LIST(authz_rule, to), .message = &to_schema,
-     .flags = FIELD_NOT_EMPTY, .meaning = "What, alternatives; anything when not given."},
+     .flags = FIELD_NOT_EMPTY, .editor = EDITOR_FREE,
+     .meaning = "What, alternatives; anything when not given."},
     {"when", FIELD_MESSAGES, SCHEMA_LIST(authz_rule, when), .message = &when_schema,
-     .meaning = "Conditions that must all hold."},
+     .editor = EDITOR_FREE, .meaning = "Conditions that must all hold."},
 };
 static SCHEMA(rule_schema, "Rule", authz_rule, rule_fields);
 
 static const struct field provider_fields[] = {
     {"name", FIELD_STRING, SCHEMA_AT(authz_provider, name), .flags = FIELD_REQUIRED,
+     .editor = EDITOR_SHARED_PROVIDER,
      .meaning = "Extension provider of MeshConfig that is asked."},
 };
 static SCHEMA(provider_schema, "ExtensionProvider", authz_provider, provider_fields);
@@ -263,13 +275,16 @@ static const struct field_value action_values[] = {
 };
 
 static const struct field authorization_policy_fields[] = {
-    POLICY_TARGET_ROWS(authorization_policy),
+    POLICY_TARGET_ROWS(authorization_policy, EDITOR_FREE),
     {"rules", FIELD_MESSAGES, SCHEMA_LIST(authorization_policy, rules), .message = &rule_schema,
-     .most = 512, .meaning = "Alternatives; {} matches everything, no rule matches nothing."},
+     .most = 512, .editor = EDITOR_FREE,
+     .meaning = "Alternatives; {} matches everything, no rule matches nothing."},
     {"action", FIELD_ENUM, SCHEMA_AT(authorization_policy, action), .values = action_values,
+     .editor = EDITOR_FREE,
      .meaning = "What happens on a match; CUSTOM is asked first, then DENY, then ALLOW."},
     {"provider", FIELD_MESSAGE, SCHEMA_AT(authorization_policy, provider),
-     .message = &provider_schema, .meaning = "Who decides; with CUSTOM only, and required there."},
+     .message = &provider_schema, .editor = EDITOR_FREE,
+     .meaning = "Who decides; with CUSTOM only, and required there."},
 };
 SCHEMA(authorization_policy_schema, "AuthorizationPolicy", authorization_policy,
        authorization_policy_fields);

@@ -84,19 +84,19 @@ struct policy_target {
 /* The services that it is attached to, one by one; NULL: that was all, or it goes by the selector. */
 const struct target_ref *policy_target_at(const struct policy_target *t, size_t i);
 
-#define POLICY_SELECTOR_ROW(s)                                                                     \
+#define POLICY_SELECTOR_ROW(s, rule)                                                               \
     {"selector", FIELD_EMBED, SCHEMA_AT(s, target.selector), .message = &match_labels_schema,      \
-     .oneof = "target",                                                                            \
+     .oneof = "target", .editor = (rule),                                                          \
      .meaning = "Workloads it is for; none is the namespace, or the mesh in the root namespace."}
-#define POLICY_TARGETS_ROW(s)                                                                      \
+#define POLICY_TARGETS_ROW(s, rule)                                                                \
     {"targetRefs", FIELD_MESSAGES, SCHEMA_LIST(s, target.target_refs),                             \
-     .message = &target_ref_schema, .most = 16, .oneof = "target",                                 \
+     .message = &target_ref_schema, .most = 16, .oneof = "target", .editor = (rule),               \
      .meaning = "Services that it is for, in place of a selector."}
-#define POLICY_TARGET_ROWS(s)                                                                      \
-    POLICY_SELECTOR_ROW(s),                                                                        \
+#define POLICY_TARGET_ROWS(s, rule)                                                                \
+    POLICY_SELECTOR_ROW(s, rule),                                                                  \
     {"targetRef", FIELD_MESSAGE, SCHEMA_AT(s, target.target_ref), .message = &target_ref_schema,   \
-     .oneof = "target", .meaning = "One target; older form of targetRefs."},                       \
-    POLICY_TARGETS_ROW(s)
+     .oneof = "target", .editor = (rule), .meaning = "One target; older form of targetRefs."},     \
+    POLICY_TARGETS_ROW(s, rule)
 
 struct named_number {
     struct str key;

@@ -69,24 +69,28 @@ static SCHEMA(acme_schema, "AcmeAuthority", credential_acme, acme_fields);
 
 static const struct field registry_fields[] = {
     {"username", FIELD_STRING, SCHEMA_AT(credential_registry, username), SCHEMA_BOUNDS(1, 256), .flags = FIELD_REQUIRED | FIELD_BOUNDED,
-     .meaning = "Name of the account."},
+     .editor = EDITOR_FREE, .meaning = "Name of the account."},
     {"password", FIELD_STRING, SCHEMA_AT(credential_registry, password), SCHEMA_BOUNDS(1, 4096), .flags = FIELD_REQUIRED | FIELD_BOUNDED | FIELD_SECRET,
-     .meaning = "Its password or token; never shown after it was applied."},
+     .editor = EDITOR_FREE, .meaning = "Its password or token; never shown after it was applied."},
 };
 static SCHEMA(registry_schema, "RegistryLogin", credential_registry, registry_fields);
 
 static const struct field credential_fields[] = {
     {"acme", FIELD_MESSAGE, SCHEMA_AT(credential, acme), .message = &acme_schema,
+     .editor = EDITOR_NO_ACME,
      .meaning = "Have an authority issue and renew the certificate by ACME (RFC 8555); this accepts its terms of service."},
     {"certificate", FIELD_STRING, SCHEMA_AT(credential, certificate), .check = credential_check_certificate,
-     .meaning = "Certificate in PEM, the intermediate ones behind it."},
+     .editor = EDITOR_FREE, .meaning = "Certificate in PEM, the intermediate ones behind it."},
     {"privateKey", FIELD_STRING, SCHEMA_AT(credential, private_key), .flags = FIELD_SECRET,
-     .check = check_key, .meaning = "Its private key in PEM; never shown after it was applied."},
+     .check = check_key, .editor = EDITOR_FREE,
+     .meaning = "Its private key in PEM; never shown after it was applied."},
     {"caCertificates", FIELD_STRING, SCHEMA_AT(credential, ca_certificates),
-     .check = credential_check_certificate, .meaning = "Authorities of the other side's certificates, in PEM."},
+     .check = credential_check_certificate, .editor = EDITOR_FREE,
+     .meaning = "Authorities of the other side's certificates, in PEM."},
     {"crl", FIELD_STRING, SCHEMA_AT(credential, crl), .check = check_crl,
-     .meaning = "Certificates of the other side that are revoked, in PEM."},
+     .editor = EDITOR_FREE, .meaning = "Certificates of the other side that are revoked, in PEM."},
     {"registry", FIELD_MESSAGE, SCHEMA_AT(credential, registry), .message = &registry_schema,
+     .editor = EDITOR_FREE,
      .meaning = "Login of a registry of images, for imagePullSecret of a WasmPlugin."},
 };
 SCHEMA(credential_schema, "Credential", credential, credential_fields);

@@ -7,27 +7,29 @@
 
 static const struct field subset_fields[] = {
     {"name", FIELD_STRING, SCHEMA_AT(subset, name), .flags = FIELD_REQUIRED,
-     .check = common_check_dns_label, .meaning = "Name that routes use."},
+     .check = common_check_dns_label, .editor = EDITOR_FREE, .meaning = "Name that routes use."},
     {"labels", FIELD_LABELS, SCHEMA_AT(subset, labels), .flags = FIELD_ISTIO_LABELS,
-     .meaning = "Labels of its endpoints; none is all of them."},
+     .editor = EDITOR_FREE, .meaning = "Labels of its endpoints; none is all of them."},
     {"trafficPolicy", FIELD_MESSAGE, SCHEMA_AT(subset, traffic_policy),
-     .message = &traffic_policy_schema,
+     .message = &traffic_policy_schema, .editor = EDITOR_FREE,
      .meaning = "Policy of this subset; a block here replaces the rule's block."},
 };
 static SCHEMA(subset_schema, "Subset", subset, subset_fields);
 
 static const struct field destination_rule_fields[] = {
     {"host", FIELD_STRING, SCHEMA_AT(destination_rule, host), .flags = FIELD_REQUIRED,
-     .check = common_check_wildcard_host, .meaning = "Service, or services by wildcard."},
+     .check = common_check_wildcard_host, .editor = EDITOR_OWN_SERVICE,
+     .meaning = "Service, or services by wildcard."},
     {"trafficPolicy", FIELD_MESSAGE, SCHEMA_AT(destination_rule, traffic_policy),
-     .message = &traffic_policy_schema, .meaning = "How clients treat it."},
+     .message = &traffic_policy_schema, .editor = EDITOR_FREE, .meaning = "How clients treat it."},
     {"subsets", FIELD_MESSAGES, SCHEMA_LIST(destination_rule, subsets), .message = &subset_schema,
-     .meaning = "Named parts of its endpoints."},
+     .editor = EDITOR_FREE, .meaning = "Named parts of its endpoints."},
     {"exportTo", FIELD_STRINGS, SCHEMA_LIST(destination_rule, export_to),
-     .check = common_check_export_to,
+     .check = common_check_export_to, .editor = EDITOR_BY_KIND,
      .meaning = "Namespaces that see it: \".\", \"*\" (the default) or names."},
     {"workloadSelector", FIELD_MESSAGE, SCHEMA_AT(destination_rule, workload_selector),
-     .message = &match_labels_schema, .meaning = "Clients that it applies to; all when not given."},
+     .message = &match_labels_schema, .editor = EDITOR_BY_KIND,
+     .meaning = "Clients that it applies to; all when not given."},
 };
 SCHEMA(destination_rule_schema, "DestinationRule", destination_rule, destination_rule_fields);
 

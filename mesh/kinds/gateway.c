@@ -25,11 +25,11 @@ static const struct field_value gateway_protocols[] = {
 
 static const struct field port_fields[] = {
     {"number", FIELD_UINT32, SCHEMA_AT(gateway_port, number), SCHEMA_BOUNDS(0, 65535),
-     .flags = FIELD_BOUNDED, .meaning = "Port to listen on."},
+     .flags = FIELD_BOUNDED, .editor = EDITOR_FREE, .meaning = "Port to listen on."},
     {"protocol", FIELD_WORD, SCHEMA_AT(gateway_port, protocol), .values = gateway_protocols,
-     .flags = FIELD_REQUIRED, .meaning = "What clients speak."},
+     .flags = FIELD_REQUIRED, .editor = EDITOR_FREE, .meaning = "What clients speak."},
     {"name", FIELD_STRING, SCHEMA_AT(gateway_port, name), .flags = FIELD_REQUIRED,
-     .meaning = "Name of the port, unique within the Gateway."},
+     .editor = EDITOR_FREE, .meaning = "Name of the port, unique within the Gateway."},
     {"targetPort", FIELD_ANY, SCHEMA_UNSUPPORTED("a Gateway has no target; set `number`"),
      .meaning = "Left over from ServiceEntry."},
 };
@@ -67,29 +67,32 @@ static int check_gateway_host(struct str s, struct err *err)
 
 static const struct field server_fields[] = {
     {"port", FIELD_EMBED, SCHEMA_AT(gateway_server, port), .message = &port_schema,
-     .flags = FIELD_REQUIRED, .meaning = "Where it listens."},
+     .flags = FIELD_REQUIRED, .editor = EDITOR_FREE, .meaning = "Where it listens."},
     {"bind", FIELD_STRING, SCHEMA_AT(gateway_server, bind), .check = check_bind,
+     .editor = EDITOR_NO_SOCKET,
      .meaning = "Address to listen on; all addresses when not given. With port 0 it may be "
                 "unix://@name or unix:///path, in a directory that the user weft can write, "
                 "such as /run/weft."},
     {"hosts", FIELD_STRINGS, SCHEMA_LIST(gateway_server, hosts), .flags = FIELD_REQUIRED,
-     .check = check_gateway_host,
+     .check = check_gateway_host, .editor = EDITOR_FREE,
      .meaning = "Hosts served here, perhaps behind \"namespace/\"; VirtualServices attach where "
                 "their hosts meet these."},
     {"tls", FIELD_MESSAGE, SCHEMA_AT(gateway_server, tls), .message = &server_tls_schema,
-     .meaning = "TLS of the port."},
+     .editor = EDITOR_FREE, .meaning = "TLS of the port."},
     {"defaultEndpoint", FIELD_ANY,
      SCHEMA_UNSUPPORTED("Istio never implemented it; route with a VirtualService"),
      .meaning = "Not used by Istio."},
     {"name", FIELD_STRING, SCHEMA_AT(gateway_server, name),
-     .meaning = "Name of the server in statistics."},
+     .editor = EDITOR_FREE, .meaning = "Name of the server in statistics."},
 };
 static SCHEMA(server_schema, "Server", gateway_server, server_fields);
 
 static const struct field gateway_fields[] = {
     {"servers", FIELD_MESSAGES, SCHEMA_LIST(gateway, servers), .message = &server_schema,
-     .flags = FIELD_REQUIRED, .meaning = "One entry per port and set of hosts."},
+     .flags = FIELD_REQUIRED, .editor = EDITOR_BY_KIND,
+     .meaning = "One entry per port and set of hosts."},
     {"selector", FIELD_LABELS, SCHEMA_AT(gateway, selector), .flags = FIELD_SELECTOR,
+     .editor = EDITOR_BY_KIND,
      .meaning = "Labels of the gateways that use this document; all gateways when not given. "
                 "It applies in all namespaces, unless the document has the annotation "
                 "weft/gateway-scope: namespace."},

@@ -18,6 +18,7 @@ static const struct field_value mode_values[] = {
 
 static const struct field mtls_fields[] = {
     {"mode", FIELD_ENUM, SCHEMA_AT(mutual_tls, mode), .values = mode_values,
+     .editor = EDITOR_BY_KIND,
      .meaning = "STRICT accepts mutual TLS only, PERMISSIVE plaintext too, DISABLE plaintext only, "
                 "UNSET inherits."},
 };
@@ -30,12 +31,13 @@ static_assert(sizeof(struct port_mtls) == 8 + sizeof(struct mutual_tls), "withou
 
 static const struct field peer_authentication_fields[] = {
     {"selector", FIELD_EMBED, SCHEMA_AT(peer_authentication, selector),
-     .message = &match_labels_schema,
+     .message = &match_labels_schema, .editor = EDITOR_FREE,
      .meaning = "Workloads it is for; none is the namespace, or the mesh in the root namespace."},
     {"mtls", FIELD_EMBED, SCHEMA_AT(peer_authentication, mtls), .message = &mtls_schema,
-     .meaning = "Mode of all ports."},
+     .editor = EDITOR_FREE, .meaning = "Mode of all ports."},
     {"portLevelMtls", FIELD_MESSAGE_MAP, SCHEMA_LIST(peer_authentication, port_level),
      SCHEMA_BOUNDS(1, 65535), .message = &mtls_schema, .flags = FIELD_BOUNDED | FIELD_NOT_EMPTY,
+     .editor = EDITOR_FREE,
      .meaning = "Mode of single ports; needs a selector. These are the ports on which the "
                 "application listens, or the agent in its place."},
 };

@@ -8,6 +8,7 @@
 
 static const struct field proxy_config_fields[] = {
     {"selector", FIELD_EMBED, SCHEMA_AT(proxy_config, target.selector), .message = &match_labels_schema,
+     .since = "0.3.0",
      .meaning = "Workloads it is for; none is the namespace, or the mesh in the root namespace."},
     {"concurrency", FIELD_INT32, SCHEMA_HAS(proxy_config, concurrency), SCHEMA_BOUNDS(0, INT32_MAX),
      .flags = FIELD_BOUNDED,
@@ -15,7 +16,7 @@ static const struct field proxy_config_fields[] = {
                 "sets workers; 0 is one for each core. On a host with several services the "
                 "highest number applies."},
     {"environmentVariables", FIELD_LABELS, SCHEMA_AT(proxy_config, environment),
-     .flags = FIELD_FREE_KEYS,
+     .flags = FIELD_FREE_KEYS, .since = "0.3.0",
      .meaning = "Variables that tags of spans and %ENVIRONMENT(NAME)% in logs read before "
                 "those of the agent. OTEL_RESOURCE_ATTRIBUTES is read for a provider with "
                 "resourceDetectors.environment. Scripts, modules and envName do not see them. "

@@ -28,8 +28,8 @@ static int check_claim_header(struct str s, struct err *err)
 
 static const struct field header_fields[] = {
     {"name", FIELD_STRING, SCHEMA_AT(jwt_header, name), .flags = FIELD_REQUIRED,
-     .meaning = "Header that holds the token."},
-    {"prefix", FIELD_STRING, SCHEMA_AT(jwt_header, prefix),
+     .editor = EDITOR_FREE, .meaning = "Header that holds the token."},
+    {"prefix", FIELD_STRING, SCHEMA_AT(jwt_header, prefix), .editor = EDITOR_FREE,
      .meaning = "What stands before the token, with its blank, as in \"Bearer \". It matches "
                 "in any case, and may also begin an item, as id= does in a=b; id=TOKEN."},
 };
@@ -37,59 +37,66 @@ static SCHEMA(header_schema, "JWTHeader", jwt_header, header_fields);
 
 static const struct field claim_fields[] = {
     {"header", FIELD_STRING, SCHEMA_AT(claim_header, header), .flags = FIELD_REQUIRED,
-     .check = check_claim_header, .meaning = "Header that gets the claim; what came in is removed."},
+     .check = check_claim_header, .editor = EDITOR_FREE,
+     .meaning = "Header that gets the claim; what came in is removed."},
     {"claim", FIELD_STRING, SCHEMA_AT(claim_header, claim), .flags = FIELD_REQUIRED,
+     .editor = EDITOR_FREE,
      .meaning = "Claim of type string, number or bool; nested ones joined by '.'."},
 };
 static SCHEMA(claim_schema, "ClaimToHeader", claim_header, claim_fields);
 
 static const struct field rule_fields[] = {
-    {"issuer", FIELD_STRING, SCHEMA_AT(jwt_rule, issuer),
+    {"issuer", FIELD_STRING, SCHEMA_AT(jwt_rule, issuer), .editor = EDITOR_FREE,
      .meaning = "Issuer (iss) of the token; may be left out where jwksUri is given."},
     {"audiences", FIELD_STRINGS, SCHEMA_LIST(jwt_rule, audiences), .check = common_check_word,
+     .editor = EDITOR_FREE,
      .meaning = "Audiences (aud), of which the token needs one; any when not given."},
     {"jwksUri", FIELD_STRING, SCHEMA_AT(jwt_rule, jwks_uri), SCHEMA_BOUNDS(1, 2048),
-     .flags = FIELD_BOUNDED, .check = check_jwks_uri, .oneof = "keys",
+     .flags = FIELD_BOUNDED, .check = check_jwks_uri, .oneof = "keys", .editor = EDITOR_FREE,
      .meaning = "Where the issuer's keys are fetched, by http or https, without redirects. "
                 "They may be a JSON Web Key Set, a single key, or a map from key IDs to "
                 "certificates in PEM. Without jwksUri and jwks, the issuer's discovery "
                 "document gives the URI."},
     {"jwks_uri", FIELD_STRING, SCHEMA_AT(jwt_rule, jwks_uri_alias), SCHEMA_BOUNDS(1, 2048),
      .flags = FIELD_BOUNDED, .check = check_jwks_uri, .oneof = "keys", .status = FIELD_DEPRECATED, .reason = "write jwksUri",
-     .meaning = "The same under its older name."},
+     .editor = EDITOR_FREE, .meaning = "The same under its older name."},
     {"jwks", FIELD_STRING, SCHEMA_AT(jwt_rule, jwks), .oneof = "keys", .flags = FIELD_KEY_SET,
+     .editor = EDITOR_FREE,
      .meaning = "The issuer's public keys themselves, a JSON Web Key Set. Here and with jwksUri, a "
                 "key is not used if its use or key_ops excludes signatures."},
     {"fromHeaders", FIELD_MESSAGES, SCHEMA_LIST(jwt_rule, from_headers), .message = &header_schema,
+     .editor = EDITOR_FREE,
      .meaning = "Headers that may hold the token; Authorization with Bearer when nothing is "
                 "given. A name also matches with _ in place of -, and repeated headers are "
                 "all verified."},
     {"fromParams", FIELD_STRINGS, SCHEMA_LIST(jwt_rule, from_params), .check = common_check_word,
+     .editor = EDITOR_FREE,
      .meaning = "Query parameters that may hold it; access_token when nothing is given."},
     {"outputPayloadToHeader", FIELD_STRING, SCHEMA_AT(jwt_rule, payload_header),
+     .editor = EDITOR_FREE,
      .meaning = "Header that gets the token's payload, base64url. A client's own header of "
                 "that name is removed."},
     {"fromCookies", FIELD_STRINGS, SCHEMA_LIST(jwt_rule, from_cookies), .check = common_check_word,
-     .meaning = "Cookies that may hold the token."},
-    {"forwardOriginalToken", FIELD_BOOL, SCHEMA_AT(jwt_rule, forward_token),
+     .editor = EDITOR_FREE, .meaning = "Cookies that may hold the token."},
+    {"forwardOriginalToken", FIELD_BOOL, SCHEMA_AT(jwt_rule, forward_token), .editor = EDITOR_FREE,
      .meaning = "Leave the token in its header or query parameter; otherwise it is removed. "
                 "External authorizers get it in any case."},
     {"outputClaimToHeaders", FIELD_MESSAGES, SCHEMA_LIST(jwt_rule, claim_headers),
-     .message = &claim_schema,
+     .message = &claim_schema, .editor = EDITOR_FREE,
      .meaning = "Claims to copy into headers. External authorizers run before tokens are verified, "
                 "so they get none of these headers."},
     {"timeout", FIELD_DURATION, SCHEMA_AT(jwt_rule, timeout_ns), .def = 5000000000,
-     .meaning = "How long fetching the keys may take."},
+     .editor = EDITOR_FREE, .meaning = "How long fetching the keys may take."},
     {"spaceDelimitedClaims", FIELD_STRINGS, SCHEMA_LIST(jwt_rule, space_delimited_claims),
-     .check = common_check_word, .most = 64,
+     .check = common_check_word, .most = 64, .editor = EDITOR_FREE,
      .meaning = "Claims that are lists joined by blanks, beside scope and permission."},
 };
 static SCHEMA(rule_schema, "JWTRule", jwt_rule, rule_fields);
 
 static const struct field request_authentication_fields[] = {
-    POLICY_TARGET_ROWS(request_authentication),
+    POLICY_TARGET_ROWS(request_authentication, EDITOR_FREE),
     {"jwtRules", FIELD_MESSAGES, SCHEMA_LIST(request_authentication, rules),
-     .message = &rule_schema, .most = 4096,
+     .message = &rule_schema, .most = 4096, .editor = EDITOR_FREE,
      .meaning = "Issuers; a token has to satisfy one. The algorithms are RS, PS and ES with "
                 "256, 384 and 512 bits, EdDSA (Ed25519) and HS; the key determines which. exp "
                 "and nbf have a tolerance of 60 s."},

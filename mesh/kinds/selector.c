@@ -7,13 +7,13 @@
 
 static const struct field match_labels_fields[] = {
     {"matchLabels", FIELD_LABELS, SCHEMA_AT(label_selector, labels), .flags = FIELD_SELECTOR | FIELD_NO_WILDCARD,
-     .meaning = "Labels that a workload must carry."},
+     .editor = EDITOR_FREE, .meaning = "Labels that a workload must carry."},
 };
 SCHEMA(match_labels_schema, "WorkloadSelector", label_selector, match_labels_fields);
 
 static const struct field labels_selector_fields[] = {
     {"labels", FIELD_LABELS, SCHEMA_AT(label_selector, labels), .flags = FIELD_SELECTOR | FIELD_NO_WILDCARD,
-     .meaning = "Labels that a workload must carry."},
+     .editor = EDITOR_FREE, .meaning = "Labels that a workload must carry."},
 };
 SCHEMA(labels_selector_schema, "WorkloadSelector", label_selector, labels_selector_fields);
 
@@ -29,13 +29,15 @@ SCHEMA(string_match_schema, "StringMatch", named_number, string_match_fields);
 
 static const struct field target_ref_fields[] = {
     {"group", FIELD_STRING, SCHEMA_AT(target_ref, group),
-     .meaning = "API group of the target; empty for a Service."},
+     .editor = EDITOR_FREE, .meaning = "API group of the target; empty for a Service."},
     {"kind", FIELD_STRING, SCHEMA_AT(target_ref, kind), .flags = FIELD_REQUIRED,
+     .editor = EDITOR_FREE,
      .meaning = "Service or ServiceEntry; the kinds of the Kubernetes Gateway API are refused."},
     {"name", FIELD_STRING, SCHEMA_AT(target_ref, name), SCHEMA_BOUNDS(1, 253),
-     .flags = FIELD_REQUIRED | FIELD_BOUNDED, .meaning = "Name of the target, in the policy's own namespace."},
+     .flags = FIELD_REQUIRED | FIELD_BOUNDED, .editor = EDITOR_FREE,
+     .meaning = "Name of the target, in the policy's own namespace."},
     {"namespace", FIELD_STRING, SCHEMA_AT(target_ref, ns),
-     .meaning = "Must be left out: a policy stays within its namespace."},
+     .editor = EDITOR_FREE, .meaning = "Must be left out: a policy stays within its namespace."},
 };
 SCHEMA(target_ref_schema, "PolicyTargetReference", target_ref, target_ref_fields);
 

@@ -91,16 +91,19 @@ static void finish_service(void *message, struct arena *a)
 
 static const struct field port_fields[] = {
     {"name", FIELD_STRING, SCHEMA_AT(service_document_port, name), .check = common_check_label,
+     .editor = EDITOR_FREE,
      .meaning = "Name of the port; its first word may say the protocol (\"http-web\")."},
     {"protocol", FIELD_ENUM, SCHEMA_AT(service_document_port, transport),
-     .values = transport_values, .meaning = "TCP."},
+     .values = transport_values, .editor = EDITOR_FREE, .meaning = "TCP."},
     {"appProtocol", FIELD_STRING, SCHEMA_AT(service_document_port, app_protocol),
+     .editor = EDITOR_FREE,
      .meaning = "What it speaks (http, tcp, ...); else the name says so, else the first bytes do."},
     {"port", FIELD_UINT32, SCHEMA_AT(service_document_port, port), SCHEMA_BOUNDS(1, 65535),
-     .flags = FIELD_REQUIRED | FIELD_BOUNDED, .meaning = "Port that clients address."},
+     .flags = FIELD_REQUIRED | FIELD_BOUNDED, .editor = EDITOR_BY_KIND,
+     .meaning = "Port that clients address."},
     {"targetPort", FIELD_UINT32, SCHEMA_AT(service_document_port, target_port),
      SCHEMA_BOUNDS(1, 65535), .default_offset = offsetof(struct service_document_port, port),
-     .flags = FIELD_BOUNDED | FIELD_ZERO_IS_DEFAULT,
+     .flags = FIELD_BOUNDED | FIELD_ZERO_IS_DEFAULT, .editor = EDITOR_BY_KIND,
      .meaning =
          "Port of the workloads; `port` when not given. A name has no meaning outside a cluster."},
     {"nodePort", FIELD_ANY,
@@ -120,16 +123,17 @@ static const struct schema port_schema = {.name = "ServicePort",
 
 static const struct field service_fields[] = {
     {"ports", FIELD_MESSAGES, SCHEMA_LIST(service_document, ports), .message = &port_schema,
-     .flags = FIELD_REQUIRED, .meaning = "Its ports."},
-    {"selector", FIELD_LABELS, SCHEMA_AT(service_document, selector),
+     .flags = FIELD_REQUIRED, .editor = EDITOR_BY_KIND, .meaning = "Its ports."},
+    {"selector", FIELD_LABELS, SCHEMA_AT(service_document, selector), .editor = EDITOR_BY_KIND,
      .meaning = "Labels of the workloads that serve it, beside those registered under its "
                 "name. Their hosts capture the ports that this adds, except port 22 and ports "
                 "of the agent, a gateway or another workload."},
     {"clusterIP", FIELD_STRING, SCHEMA_AT(service_document, cluster_ip), .check = check_cluster_ip,
+     .editor = EDITOR_NO_FIXED_ADDRESS,
      .meaning = "Virtual address; allocated when not given. A headless Service (None) gets "
                 "one too."},
     {"type", FIELD_ENUM, SCHEMA_AT(service_document, type), .values = type_values,
-     .meaning = "Whether it has a virtual address."},
+     .editor = EDITOR_FREE, .meaning = "Whether it has a virtual address."},
     CLUSTER_ROW("clusterIPs"),
     CLUSTER_ROW("externalIPs"),
     {"externalName", FIELD_ANY, SCHEMA_UNSUPPORTED("use a ServiceEntry"),

@@ -30,44 +30,50 @@ static int check_entry_host(struct str s, struct err *err)
 
 static const struct field port_fields[] = {
     {"number", FIELD_UINT32, SCHEMA_AT(service_entry_port, number), SCHEMA_BOUNDS(1, 65535),
-     .flags = FIELD_REQUIRED | FIELD_BOUNDED, .meaning = "Port that clients address."},
+     .flags = FIELD_REQUIRED | FIELD_BOUNDED, .editor = EDITOR_BY_KIND,
+     .meaning = "Port that clients address."},
     {"protocol", FIELD_WORD, SCHEMA_AT(service_entry_port, protocol), .values = common_protocols,
+     .editor = EDITOR_FREE,
      .meaning = "Protocol; detected from the first bytes when not given. TLS, HTTPS, MONGO, "
                 "REDIS and MYSQL are relayed as opaque TCP."},
     {"name", FIELD_STRING, SCHEMA_AT(service_entry_port, name), .flags = FIELD_REQUIRED,
-     .check = common_check_dns_label, .meaning = "Name of the port, unique."},
+     .check = common_check_dns_label, .editor = EDITOR_FREE,
+     .meaning = "Name of the port, unique."},
     {"targetPort", FIELD_UINT32, SCHEMA_AT(service_entry_port, target_port),
      SCHEMA_BOUNDS(1, 65535), .default_offset = offsetof(struct service_entry_port, number),
      .flags = FIELD_BOUNDED,
-     .meaning = "Port of the endpoints; `number` when not given."},
+     .editor = EDITOR_BY_KIND, .meaning = "Port of the endpoints; `number` when not given."},
 };
 static SCHEMA(port_schema, "ServicePort", service_entry_port, port_fields);
 
 static const struct field service_entry_fields[] = {
     {"hosts", FIELD_STRINGS, SCHEMA_LIST(service_entry, hosts), .flags = FIELD_REQUIRED, .most = 256,
-     .check = check_entry_host, .meaning = "Names of the service."},
+     .check = check_entry_host, .editor = EDITOR_OWN_ENTRY_HOST,
+     .meaning = "Names of the service."},
     {"addresses", FIELD_STRINGS, SCHEMA_LIST(service_entry, addresses), .check = common_check_cidr, .most = 256,
+     .editor = EDITOR_ONLY_PRIVATE,
      .meaning = "Addresses that stand for it, or blocks of them; one is allocated when none "
                 "is given. The most specific match applies, and the address of a mesh host "
                 "goes before a block. Services that share a block are told apart by the TLS "
                 "server name or the Host header."},
     {"ports", FIELD_MESSAGES, SCHEMA_LIST(service_entry, ports), .message = &port_schema, .most = 256,
-     .meaning = "Its ports."},
+     .editor = EDITOR_BY_KIND, .meaning = "Its ports."},
     {"location", FIELD_ENUM, SCHEMA_AT(service_entry, location), .values = location_values,
-     .meaning = "Whether its endpoints are workloads of the mesh."},
+     .editor = EDITOR_BY_KIND, .meaning = "Whether its endpoints are workloads of the mesh."},
     {"resolution", FIELD_ENUM, SCHEMA_AT(service_entry, resolution), .values = resolution_values,
-     .meaning = "How endpoints are found."},
+     .editor = EDITOR_BY_KIND, .meaning = "How endpoints are found."},
     {"endpoints", FIELD_MESSAGES, SCHEMA_LIST(service_entry, endpoints),
-     .message = &workload_entry_schema, .oneof = "endpoints", .most = 4096, .meaning = "Where it runs."},
+     .message = &workload_entry_schema, .oneof = "endpoints", .most = 4096,
+     .editor = EDITOR_BY_KIND, .meaning = "Where it runs."},
     {"workloadSelector", FIELD_MESSAGE, SCHEMA_AT(service_entry, workload_selector),
-     .message = &labels_selector_schema, .oneof = "endpoints",
+     .message = &labels_selector_schema, .oneof = "endpoints", .editor = EDITOR_BY_KIND,
      .meaning = "Workloads of the namespace that serve it. Their hosts capture the ports that "
                 "this adds, as for a Service."},
     {"exportTo", FIELD_STRINGS, SCHEMA_LIST(service_entry, export_to),
-     .check = common_check_export_to,
+     .check = common_check_export_to, .editor = EDITOR_BY_KIND,
      .meaning = "Namespaces that see it: \".\", \"*\" (the default), \"~\" (none) or names."},
     {"subjectAltNames", FIELD_STRINGS, SCHEMA_LIST(service_entry, subject_alt_names),
-     .meaning = "Names that its endpoints' certificates may carry."},
+     .editor = EDITOR_OWN_IDENTITY, .meaning = "Names that its endpoints' certificates may carry."},
 };
 SCHEMA(service_entry_schema, "ServiceEntry", service_entry, service_entry_fields);
 

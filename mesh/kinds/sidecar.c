@@ -85,12 +85,14 @@ static const struct field_value protocol_values[] = {
 
 static const struct field port_fields[] = {
     {"number", FIELD_UINT32, SCHEMA_AT(sidecar_port, number), SCHEMA_BOUNDS(0, 65535),
-     .flags = FIELD_BOUNDED, .meaning = "Port to listen on, from 1; 0 for a unix socket."},
+     .flags = FIELD_BOUNDED, .editor = EDITOR_FREE,
+     .meaning = "Port to listen on, from 1; 0 for a unix socket."},
     {"protocol", FIELD_WORD, SCHEMA_AT(sidecar_port, protocol), .values = protocol_values,
+     .editor = EDITOR_NO_LISTENER,
      .meaning = "Protocol; detected from the first bytes when not given. TLS, HTTPS, MONGO, "
                 "REDIS and MYSQL are relayed as opaque TCP."},
     {"name", FIELD_STRING, SCHEMA_AT(sidecar_port, name), .check = common_check_dns_label,
-     .meaning = "Name of the port."},
+     .editor = EDITOR_FREE, .meaning = "Name of the port."},
     {"targetPort", FIELD_ANY,
      SCHEMA_UNSUPPORTED("a Sidecar's port has no target; use defaultEndpoint"),
      .meaning = "Left over from ServiceEntry."},
@@ -121,14 +123,16 @@ static SCHEMA(ingress_schema, "IstioIngressListener", sidecar_ingress, ingress_f
 
 static const struct field egress_fields[] = {
     {"port", FIELD_MESSAGE, SCHEMA_AT(sidecar_egress, port), .message = &port_schema,
+     .editor = EDITOR_FREE,
      .meaning = "Port that the hosts are for; every other port when not given, in the last entry only."},
     {"bind", FIELD_STRING, SCHEMA_AT(sidecar_egress, bind), .check = check_bind,
-     .partly = "without captureMode NONE",
+     .partly = "without captureMode NONE", .editor = EDITOR_NO_HOST_ACCESS,
      .meaning = "Address to listen on with captureMode NONE or HTTP_PROXY, 127.0.0.1 when not given; or unix:///path, unix://@name."},
     {"captureMode", FIELD_ENUM, SCHEMA_AT(sidecar_egress, capture), .values = capture_values,
+     .editor = EDITOR_NO_LISTENER,
      .meaning = "Whether traffic is redirected to it, or clients address it themselves (NONE); without port, at each port of its services."},
     {"hosts", FIELD_STRINGS, SCHEMA_LIST(sidecar_egress, hosts), .flags = FIELD_REQUIRED,
-     .check = check_egress_host,
+     .check = check_egress_host, .editor = EDITOR_FREE,
      .meaning = "Visible services, as NAMESPACE/HOST. The namespace may be * or ., the host * "
                 "or *.SUFFIX, and a leading ~ excludes. A VirtualService applies if an entry "
                 "matches its namespace and one of its hosts."},
@@ -137,10 +141,11 @@ static SCHEMA(egress_schema, "IstioEgressListener", sidecar_egress, egress_field
 
 static const struct field outbound_fields[] = {
     {"mode", FIELD_ENUM, SCHEMA_AT(outbound_policy, mode), .values = outbound_values,
+     .editor = EDITOR_FREE,
      .meaning = "Whether connections to destinations without an entry pass (ALLOW_ANY), or "
                 "get 502 or are closed (REGISTRY_ONLY, also when not given)."},
     {"egressProxy", FIELD_MESSAGE, SCHEMA_AT(outbound_policy, egress_proxy),
-     .message = &destination_schema,
+     .message = &destination_schema, .editor = EDITOR_FREE,
      .meaning = "Egress gateway that gets the calls to destinations without an entry; with "
                 "ALLOW_ANY only. It sees the Host header or TLS server name, but not the "
                 "address, so other protocols need a ServiceEntry. egress must not exclude it."},
@@ -149,19 +154,21 @@ static SCHEMA(outbound_schema, "OutboundTrafficPolicy", outbound_policy, outboun
 
 static const struct field sidecar_fields[] = {
     {"workloadSelector", FIELD_MESSAGE, SCHEMA_AT(sidecar, workload_selector),
-     .message = &labels_selector_schema,
+     .message = &labels_selector_schema, .editor = EDITOR_BY_KIND,
      .meaning = "Workloads it is for; all of the namespace when not given."},
     {"ingress", FIELD_MESSAGES, SCHEMA_LIST(sidecar, ingress), .message = &ingress_schema, .most = 1024,
+     .editor = EDITOR_NO_HOST_ACCESS,
      .meaning = "Ports that are served in place of the registered ones. Registered ports that "
                 "are not listed are still served as opaque TCP. Port 22 is refused."},
     {"egress", FIELD_MESSAGES, SCHEMA_LIST(sidecar, egress), .message = &egress_schema,
-     .meaning = "Services that are visible; all when not given."},
+     .editor = EDITOR_FREE, .meaning = "Services that are visible; all when not given."},
     {"inboundConnectionPool", FIELD_MESSAGE, SCHEMA_AT(sidecar, inbound_connection_pool),
-     .message = &connection_pool_schema,
+     .message = &connection_pool_schema, .editor = EDITOR_FREE,
      .meaning = "Limits of connections to the workload. They replace those of "
                 "DestinationRules, and are not merged with them."},
     {"outboundTrafficPolicy", FIELD_MESSAGE, SCHEMA_AT(sidecar, outbound_policy),
-     .message = &outbound_schema, .meaning = "What happens to connections to destinations without an entry; as MeshConfig says when not given."},
+     .message = &outbound_schema, .editor = EDITOR_FREE,
+     .meaning = "What happens to connections to destinations without an entry; as MeshConfig says when not given."},
 };
 SCHEMA(sidecar_schema, "Sidecar", sidecar, sidecar_fields);
 

@@ -29,12 +29,13 @@ static const struct field_value mode_values[] = {
 
 static const struct field provider_fields[] = {
     {"name", FIELD_STRING, SCHEMA_AT(provider_ref, name), .flags = FIELD_REQUIRED,
-     .meaning = "Extension provider of MeshConfig."},
+     .editor = EDITOR_SHARED_PROVIDER, .meaning = "Extension provider of MeshConfig."},
 };
 static SCHEMA(provider_schema, "ProviderRef", provider_ref, provider_fields);
 
 static const struct field match_fields[] = {
     {"mode", FIELD_ENUM, SCHEMA_AT(telemetry_match, mode), .values = mode_values,
+     .editor = EDITOR_FREE,
      .meaning = "Requests that the workload makes (CLIENT), that it gets (SERVER), or both. "
                 "Gateways count as CLIENT."},
 };
@@ -45,7 +46,7 @@ static SCHEMA(log_match_schema, "LogSelector", telemetry_match, match_fields);
 
 static const struct field literal_fields[] = {
     {"value", FIELD_STRING, SCHEMA_AT(tag_source, value), .flags = FIELD_REQUIRED,
-     .meaning = "The value."},
+     .editor = EDITOR_FREE, .meaning = "The value."},
 };
 static SCHEMA(literal_schema, "Literal", tag_source, literal_fields);
 
@@ -59,48 +60,52 @@ static SCHEMA(environment_schema, "Environment", tag_source, environment_fields)
 
 static const struct field header_fields[] = {
     {"name", FIELD_STRING, SCHEMA_AT(tag_source, name), .flags = FIELD_REQUIRED,
-     .meaning = "Header of the request."},
+     .editor = EDITOR_FREE, .meaning = "Header of the request."},
     {"defaultValue", FIELD_STRING, SCHEMA_AT(tag_source, otherwise),
-     .meaning = "Value where the header is absent."},
+     .editor = EDITOR_FREE, .meaning = "Value where the header is absent."},
 };
 static SCHEMA(header_schema, "RequestHeader", tag_source, header_fields);
 
 static const struct field formatter_fields[] = {
     {"value", FIELD_STRING, SCHEMA_AT(tag_source, value), .flags = FIELD_REQUIRED, .check = check_formatter,
+     .editor = EDITOR_NO_HOST_VARIABLE,
      .meaning = "Operators of the access log, such as %REQUESTED_SERVER_NAME%."},
 };
 static SCHEMA(formatter_schema, "Formatter", tag_source, formatter_fields);
 
 static const struct field tag_fields[] = {
     {"literal", FIELD_MESSAGE, SCHEMA_AT(custom_tag, literal), .message = &literal_schema,
-     .oneof = "type", .meaning = "A fixed value."},
+     .oneof = "type", .editor = EDITOR_FREE, .meaning = "A fixed value."},
     {"environment", FIELD_MESSAGE, SCHEMA_AT(custom_tag, environment),
-     .message = &environment_schema, .oneof = "type", .meaning = "The agent's environment."},
+     .message = &environment_schema, .oneof = "type", .editor = EDITOR_NO_HOST_ACCESS,
+     .meaning = "The agent's environment."},
     {"header", FIELD_MESSAGE, SCHEMA_AT(custom_tag, header), .message = &header_schema,
-     .oneof = "type", .meaning = "A header of the request."},
+     .oneof = "type", .editor = EDITOR_FREE, .meaning = "A header of the request."},
     {"formatter", FIELD_MESSAGE, SCHEMA_AT(custom_tag, formatter), .message = &formatter_schema,
-     .oneof = "type", .meaning = "Operators of access logs."},
+     .oneof = "type", .editor = EDITOR_FREE, .meaning = "Operators of access logs."},
 };
 static SCHEMA(tag_schema, "CustomTag", custom_tag, tag_fields);
 
 static const struct field tracing_fields[] = {
     {"match", FIELD_EMBED, SCHEMA_AT(tracing, match), .message = &tracing_match_schema,
-     .meaning = "Which side it is for."},
+     .editor = EDITOR_FREE, .meaning = "Which side it is for."},
     {"providers", FIELD_MESSAGES, SCHEMA_LIST(tracing, providers), .message = &provider_schema,
+     .editor = EDITOR_FREE,
      .meaning = "Where spans go, even if enableTracing is false. The first is used; the "
                 "mesh's default when not given."},
     {"randomSamplingPercentage", FIELD_DOUBLE, SCHEMA_HAS(tracing, sampling), SCHEMA_BOUNDS(0, 100),
-     .def = 1, .flags = FIELD_BOUNDED,
+     .def = 1, .flags = FIELD_BOUNDED, .editor = EDITOR_FREE,
      .meaning = "Percentage of requests that are traced, where no proxy before has decided."},
     {"disableSpanReporting", FIELD_BOOL, SCHEMA_HAS(tracing, disabled),
-     .meaning = "Report no spans, but hand on what callers sent."},
+     .editor = EDITOR_FREE, .meaning = "Report no spans, but hand on what callers sent."},
     {"customTags", FIELD_NAMED_MESSAGES, SCHEMA_LIST(tracing, tags), .message = &tag_schema,
-     .check = common_check_word, .meaning = "Further tags of each span."},
+     .check = common_check_word, .editor = EDITOR_FREE, .meaning = "Further tags of each span."},
     {"useRequestIdForTraceSampling", FIELD_BOOL, SCHEMA_HAS(tracing, by_request_id), .def = 1,
+     .editor = EDITOR_FREE,
      .meaning = "Whether X-Request-Id decides on sampling, and tells what was decided."},
     {"enableIstioTags", FIELD_BOOL, SCHEMA_HAS(tracing, istio_tags), .def = 1,
-     .meaning = "Whether spans get Istio's tags."},
-    {"disableContextPropagation", FIELD_BOOL, SCHEMA_HAS(tracing, hidden),
+     .editor = EDITOR_FREE, .meaning = "Whether spans get Istio's tags."},
+    {"disableContextPropagation", FIELD_BOOL, SCHEMA_HAS(tracing, hidden), .editor = EDITOR_FREE,
      .meaning = "Take the headers of traces out of requests, for egress gateways; spans are reported all the same."},
 };
 static SCHEMA(tracing_schema, "Tracing", tracing, tracing_fields);
@@ -130,19 +135,20 @@ static const struct field_value operation_values[] = {
 
 static const struct field metric_match_fields[] = {
     {"metric", FIELD_ENUM, SCHEMA_HAS(metric_match, metric), .values = metric_values,
-     .oneof = "metric_match", .meaning = "Metric of Istio; all of them when not given."},
+     .oneof = "metric_match", .editor = EDITOR_FREE,
+     .meaning = "Metric of Istio; all of them when not given."},
     {"customMetric", FIELD_STRING, SCHEMA_AT(metric_match, custom_metric),
-     .oneof = "metric_match",
+     .oneof = "metric_match", .editor = EDITOR_FREE,
      .meaning = "Has no effect, because `metric` names all metrics that can be changed."},
     {"mode", FIELD_ENUM, SCHEMA_AT(metric_match, mode), .values = mode_values,
-     .meaning = "Which side it is for."},
+     .editor = EDITOR_FREE, .meaning = "Which side it is for."},
 };
 static SCHEMA(metric_match_schema, "MetricSelector", metric_match, metric_match_fields);
 
 static const struct field tag_override_fields[] = {
     {"operation", FIELD_ENUM, SCHEMA_AT(tag_override, operation), .values = operation_values,
-     .meaning = "Set the label (UPSERT) or take it away (REMOVE)."},
-    {"value", FIELD_STRING, SCHEMA_AT(tag_override, value),
+     .editor = EDITOR_FREE, .meaning = "Set the label (UPSERT) or take it away (REMOVE)."},
+    {"value", FIELD_STRING, SCHEMA_AT(tag_override, value), .editor = EDITOR_FREE,
      .meaning = "Expression (CEL) that gives the label's value. Without a value the label is "
                 "unknown; a value is cut at 512 bytes. The label le and those that begin with "
                 "__ are not set."},
@@ -151,22 +157,24 @@ static SCHEMA(tag_override_schema, "TagOverride", tag_override, tag_override_fie
 
 static const struct field override_fields[] = {
     {"match", FIELD_EMBED, SCHEMA_AT(metrics_override, match), .message = &metric_match_schema,
-     .meaning = "Metrics that it is about."},
+     .editor = EDITOR_FREE, .meaning = "Metrics that it is about."},
     {"disabled", FIELD_BOOL, SCHEMA_HAS(metrics_override, disabled),
-     .meaning = "Whether they are dropped; false brings them back."},
+     .editor = EDITOR_FREE, .meaning = "Whether they are dropped; false brings them back."},
     {"tagOverrides", FIELD_NAMED_MESSAGES, SCHEMA_LIST(metrics_override, tags),
      .message = &tag_override_schema,
-     .meaning = "Labels to set or to take away, by name."},
+     .editor = EDITOR_FREE, .meaning = "Labels to set or to take away, by name."},
 };
 static SCHEMA(override_schema, "MetricsOverrides", metrics_override, override_fields);
 
 static const struct field metrics_fields[] = {
     {"providers", FIELD_MESSAGES, SCHEMA_LIST(metrics, providers), .message = &provider_schema,
+     .editor = EDITOR_FREE,
      .meaning = "Who collects them. Only prometheus, the default, has an effect."},
     {"overrides", FIELD_MESSAGES, SCHEMA_LIST(metrics, overrides), .message = &override_schema,
+     .editor = EDITOR_FREE,
      .meaning = "Changes to the usual metrics, in order; later ones override earlier ones."},
     {"reportingInterval", FIELD_DURATION, SCHEMA_AT(metrics, reporting_interval_ns),
-     .flags = FIELD_FINE, .def = 5000000000,
+     .flags = FIELD_FINE, .def = 5000000000, .editor = EDITOR_FREE,
      .meaning = "How often open TCP connections and long gRPC calls are counted, in steps of "
                 "5 s."},
 };
@@ -176,31 +184,32 @@ static SCHEMA(metrics_schema, "Metrics", metrics, metrics_fields);
 
 static const struct field filter_fields[] = {
     {"expression", FIELD_STRING, SCHEMA_AT(log_filter, expression), .flags = FIELD_REQUIRED, .check = cel_check_whole,
-     .meaning = "Expression (CEL) that is true for what is logged."},
+     .editor = EDITOR_FREE, .meaning = "Expression (CEL) that is true for what is logged."},
 };
 static SCHEMA(filter_schema, "Filter", log_filter, filter_fields);
 
 static const struct field logging_fields[] = {
     {"match", FIELD_EMBED, SCHEMA_AT(access_logging, match), .message = &log_match_schema,
-     .meaning = "Which side it is for."},
+     .editor = EDITOR_FREE, .meaning = "Which side it is for."},
     {"providers", FIELD_MESSAGES, SCHEMA_LIST(access_logging, providers),
      .message = &provider_schema,
-     .meaning = "Who writes it; the mesh's default when not given."},
+     .editor = EDITOR_FREE, .meaning = "Who writes it; the mesh's default when not given."},
     {"disabled", FIELD_BOOL, SCHEMA_HAS(access_logging, disabled),
-     .meaning = "Whether these providers write nothing."},
+     .editor = EDITOR_FREE, .meaning = "Whether these providers write nothing."},
     {"filter", FIELD_MESSAGE, SCHEMA_AT(access_logging, filter), .message = &filter_schema,
-     .meaning = "What is logged; everything when not given."},
+     .editor = EDITOR_FREE, .meaning = "What is logged; everything when not given."},
 };
 static SCHEMA(logging_schema, "AccessLogging", access_logging, logging_fields);
 
 static const struct field telemetry_fields[] = {
-    POLICY_TARGET_ROWS(telemetry),
+    POLICY_TARGET_ROWS(telemetry, EDITOR_BY_KIND),
     {"tracing", FIELD_MESSAGES, SCHEMA_LIST(telemetry, tracing), .message = &tracing_schema,
+     .editor = EDITOR_FREE,
      .meaning = "Traces. Of several entries for one side, later ones override earlier ones."},
     {"metrics", FIELD_MESSAGES, SCHEMA_LIST(telemetry, metrics), .message = &metrics_schema,
-     .meaning = "Metrics and changes to their labels."},
+     .editor = EDITOR_FREE, .meaning = "Metrics and changes to their labels."},
     {"accessLogging", FIELD_MESSAGES, SCHEMA_LIST(telemetry, access_logging),
-     .message = &logging_schema, .meaning = "Access logs."},
+     .message = &logging_schema, .editor = EDITOR_FREE, .meaning = "Access logs."},
 };
 SCHEMA(telemetry_schema, "Telemetry", telemetry, telemetry_fields);
 

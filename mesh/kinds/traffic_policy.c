@@ -60,28 +60,30 @@ static int check_cookie_name(struct str s, struct err *err)
 
 static const struct field cookie_attribute_fields[] = {
     {"name", FIELD_STRING, SCHEMA_AT(cookie_attribute, name), .flags = FIELD_REQUIRED, .check = check_cookie_name,
-     .meaning = "Attribute."},
-    {"value", FIELD_STRING, SCHEMA_AT(cookie_attribute, value), .check = check_cookie_text, .meaning = "Its value."},
+     .editor = EDITOR_FREE, .meaning = "Attribute."},
+    {"value", FIELD_STRING, SCHEMA_AT(cookie_attribute, value), .check = check_cookie_text,
+     .editor = EDITOR_FREE, .meaning = "Its value."},
 };
 static SCHEMA(cookie_attribute_schema, "Attribute", cookie_attribute, cookie_attribute_fields);
 
 static const struct field hash_cookie_fields[] = {
     {"name", FIELD_STRING, SCHEMA_AT(hash_cookie, name), .flags = FIELD_REQUIRED, .check = check_cookie_name,
-     .meaning = "Name of the cookie."},
+     .editor = EDITOR_FREE, .meaning = "Name of the cookie."},
     {"path", FIELD_STRING, SCHEMA_AT(hash_cookie, path), .check = check_cookie_text,
-     .meaning = "Path of a cookie that the proxy makes."},
+     .editor = EDITOR_FREE, .meaning = "Path of a cookie that the proxy makes."},
     {"ttl", FIELD_DURATION, SCHEMA_AT(hash_cookie, ttl_ns), .flags = FIELD_ZERO,
+     .editor = EDITOR_FREE,
      .meaning =
          "Life of a cookie that the proxy makes; 0s is a session cookie, absent makes none."},
     {"attributes", FIELD_MESSAGES, SCHEMA_LIST(hash_cookie, attributes),
      .message = &cookie_attribute_schema,
-     .meaning = "Further attributes of a cookie that the proxy makes."},
+     .editor = EDITOR_FREE, .meaning = "Further attributes of a cookie that the proxy makes."},
 };
 static SCHEMA(hash_cookie_schema, "HTTPCookie", hash_cookie, hash_cookie_fields);
 
 static const struct field ring_hash_fields[] = {
     {"minimumRingSize", FIELD_UINT64, SCHEMA_AT(ring_hash, minimum_ring_size), SCHEMA_BOUNDS(0, LIMIT_RING_POINTS), .def = 1024,
-     .flags = FIELD_BOUNDED,
+     .flags = FIELD_BOUNDED, .editor = EDITOR_FREE,
      .meaning = "Least number of virtual nodes. A ring has up to twice as many, so that most "
                 "keys keep their endpoint when endpoints come and go."},
 };
@@ -90,81 +92,89 @@ static SCHEMA(ring_hash_schema, "RingHash", ring_hash, ring_hash_fields);
 static const struct field maglev_fields[] = {
     {"tableSize", FIELD_UINT64, SCHEMA_AT(maglev, table_size), SCHEMA_BOUNDS(1, LIMIT_MAGLEV_SLOTS),
      .def = 65537, .flags = FIELD_REQUIRED | FIELD_BOUNDED,
-     .meaning = "Size of the table, a prime."},
+     .editor = EDITOR_FREE, .meaning = "Size of the table, a prime."},
 };
 static SCHEMA(maglev_schema, "MagLev", maglev, maglev_fields);
 
 static const struct field consistent_hash_fields[] = {
     {"httpHeaderName", FIELD_STRING, SCHEMA_AT(consistent_hash, header_name), .oneof = "hash_key", .check = common_check_header_name,
-     .meaning = "Hash this request header."},
+     .editor = EDITOR_FREE, .meaning = "Hash this request header."},
     {"httpCookie", FIELD_MESSAGE, SCHEMA_AT(consistent_hash, cookie),
-     .message = &hash_cookie_schema, .oneof = "hash_key", .meaning = "Hash this cookie."},
+     .message = &hash_cookie_schema, .oneof = "hash_key", .editor = EDITOR_FREE,
+     .meaning = "Hash this cookie."},
     {"useSourceIp", FIELD_BOOL, SCHEMA_AT(consistent_hash, use_source_ip), .oneof = "hash_key",
-     .meaning = "Hash the client's address."},
+     .editor = EDITOR_FREE, .meaning = "Hash the client's address."},
     {"httpQueryParameterName", FIELD_STRING, SCHEMA_AT(consistent_hash, query_parameter_name),
-     .oneof = "hash_key", .meaning = "Hash the first value of this query parameter."},
+     .oneof = "hash_key", .editor = EDITOR_FREE,
+     .meaning = "Hash the first value of this query parameter."},
     {"ringHash", FIELD_MESSAGE, SCHEMA_AT(consistent_hash, ring_hash), .message = &ring_hash_schema,
-     .oneof = "hash_algorithm", .meaning = "Use a ring of virtual nodes."},
+     .oneof = "hash_algorithm", .editor = EDITOR_FREE, .meaning = "Use a ring of virtual nodes."},
     {"maglev", FIELD_MESSAGE, SCHEMA_AT(consistent_hash, maglev), .message = &maglev_schema,
-     .oneof = "hash_algorithm", .meaning = "Use a Maglev table."},
+     .oneof = "hash_algorithm", .editor = EDITOR_FREE, .meaning = "Use a Maglev table."},
     {"minimumRingSize", FIELD_UINT64, SCHEMA_AT(consistent_hash, minimum_ring_size),
      SCHEMA_BOUNDS(0, LIMIT_RING_POINTS), .flags = FIELD_BOUNDED, .status = FIELD_DEPRECATED, .reason = "use ringHash.minimumRingSize",
-     .meaning = "Deprecated place of ringHash.minimumRingSize."},
+     .editor = EDITOR_FREE, .meaning = "Deprecated place of ringHash.minimumRingSize."},
 };
 static SCHEMA(consistent_hash_schema, "ConsistentHashLB", consistent_hash, consistent_hash_fields);
 
 static const struct field distribute_fields[] = {
     {"from", FIELD_STRING, SCHEMA_AT(locality_distribute, from), .flags = FIELD_REQUIRED,
+     .editor = EDITOR_FREE,
      .meaning = "Locality of the client, region/zone/subzone; the last part may be *."},
     {"to", FIELD_NUMBERS, SCHEMA_LIST(locality_distribute, to), SCHEMA_BOUNDS(1, 100),
-     .flags = FIELD_REQUIRED | FIELD_BOUNDED, .meaning = "Shares per locality, 100 in all."},
+     .flags = FIELD_REQUIRED | FIELD_BOUNDED, .editor = EDITOR_FREE,
+     .meaning = "Shares per locality, 100 in all."},
 };
 static SCHEMA(distribute_schema, "Distribute", locality_distribute, distribute_fields);
 
 static const struct field failover_fields[] = {
     {"from", FIELD_STRING, SCHEMA_AT(locality_failover, from),
-     .meaning = "Region whose endpoints are gone."},
-    {"to", FIELD_STRING, SCHEMA_AT(locality_failover, to), .meaning = "Region that takes over."},
+     .editor = EDITOR_FREE, .meaning = "Region whose endpoints are gone."},
+    {"to", FIELD_STRING, SCHEMA_AT(locality_failover, to), .editor = EDITOR_FREE,
+     .meaning = "Region that takes over."},
 };
 static SCHEMA(failover_schema, "Failover", locality_failover, failover_fields);
 
 static const struct field locality_fields[] = {
     {"distribute", FIELD_MESSAGES, SCHEMA_LIST(locality_lb, distribute),
      .message = &distribute_schema, .oneof = "locality",
-     .meaning = "Fixed shares between localities."},
+     .editor = EDITOR_FREE, .meaning = "Fixed shares between localities."},
     {"failover", FIELD_MESSAGES, SCHEMA_LIST(locality_lb, failover), .message = &failover_schema,
-     .oneof = "locality", .meaning = "Which region takes over for which."},
+     .oneof = "locality", .editor = EDITOR_FREE, .meaning = "Which region takes over for which."},
     {"failoverPriority", FIELD_STRINGS, SCHEMA_LIST(locality_lb, failover_priority),
-     .meaning = "Labels that rank endpoints."},
-    {"enabled", FIELD_BOOL, SCHEMA_HAS(locality_lb, enabled), .def = 1, .meaning = "Switch."},
+     .editor = EDITOR_FREE, .meaning = "Labels that rank endpoints."},
+    {"enabled", FIELD_BOOL, SCHEMA_HAS(locality_lb, enabled), .def = 1, .editor = EDITOR_FREE,
+     .meaning = "Switch."},
 };
 SCHEMA(locality_lb_schema, "LocalityLoadBalancerSetting", locality_lb, locality_fields);
 
 static const struct field warmup_fields[] = {
     {"duration", FIELD_DURATION, SCHEMA_AT(warmup, duration_ns), .flags = FIELD_REQUIRED,
-     .meaning = "How long a new endpoint takes to its full share."},
+     .editor = EDITOR_FREE, .meaning = "How long a new endpoint takes to its full share."},
     {"minimumPercent", FIELD_DOUBLE, SCHEMA_HAS(warmup, minimum_percent), SCHEMA_BOUNDS(0, 100),
-     .def = 10, .flags = FIELD_BOUNDED, .meaning = "Share it begins with."},
+     .def = 10, .flags = FIELD_BOUNDED, .editor = EDITOR_FREE, .meaning = "Share it begins with."},
     {"aggression", FIELD_DOUBLE, SCHEMA_HAS(warmup, aggression), SCHEMA_BOUNDS(1, INT32_MAX),
-     .def = 1, .flags = FIELD_BOUNDED, .meaning = "Shape of the curve; 1 is a straight line."},
+     .def = 1, .flags = FIELD_BOUNDED, .editor = EDITOR_FREE,
+     .meaning = "Shape of the curve; 1 is a straight line."},
 };
 static SCHEMA(warmup_schema, "WarmupConfiguration", warmup, warmup_fields);
 
 static const struct field load_balancer_fields[] = {
     {"simple", FIELD_ENUM, SCHEMA_AT(load_balancer, simple), .values = simple_values,
-     .oneof = "lb_policy",
+     .oneof = "lb_policy", .editor = EDITOR_FREE,
      .meaning = "How an endpoint is chosen; LEAST_REQUEST when not given. With "
                 "resilient_defaults, callers also avoid slow and failing endpoints, but only "
                 "if this field is not set."},
     {"consistentHash", FIELD_MESSAGE, SCHEMA_AT(load_balancer, consistent_hash),
-     .message = &consistent_hash_schema, .oneof = "lb_policy",
+     .message = &consistent_hash_schema, .oneof = "lb_policy", .editor = EDITOR_FREE,
      .meaning = "Send all requests with one key to one endpoint, the same on all agents. A "
                 "retry goes there again, unless retryIgnorePreviousHosts is true. Mirrored "
                 "requests ignore the key."},
     {"localityLbSetting", FIELD_MESSAGE, SCHEMA_AT(load_balancer, locality),
-     .message = &locality_lb_schema, .oneof = "locality",
+     .message = &locality_lb_schema, .oneof = "locality", .editor = EDITOR_FREE,
      .meaning = "Prefer near endpoints. A host's locality is `locality` in its agent.ini."},
     {"warmup", FIELD_MESSAGE, SCHEMA_AT(load_balancer, warmup), .message = &warmup_schema,
+     .editor = EDITOR_FREE,
      .meaning = "Raise the share of a new endpoint slowly, from when the calling host first "
                 "uses it."},
     {"zoneAwareLbSetting", FIELD_ANY,
@@ -173,7 +183,7 @@ static const struct field load_balancer_fields[] = {
      .meaning = "Balance between zones by their sizes."},
     {"warmupDurationSecs", FIELD_DURATION, SCHEMA_AT(load_balancer, warmup_duration_ns),
      .status = FIELD_DEPRECATED, .reason = "use warmup.duration",
-     .meaning = "Old form of warmup.duration."},
+     .editor = EDITOR_FREE, .meaning = "Old form of warmup.duration."},
 };
 static SCHEMA(load_balancer_schema, "LoadBalancerSettings", load_balancer, load_balancer_fields);
 
@@ -181,30 +191,31 @@ static SCHEMA(load_balancer_schema, "LoadBalancerSettings", load_balancer, load_
 
 static const struct field keepalive_fields[] = {
     {"probes", FIELD_UINT32, SCHEMA_AT(tcp_keepalive, probes),
-     .meaning = "Unanswered probes before the close."},
+     .editor = EDITOR_FREE, .meaning = "Unanswered probes before the close."},
     {"time", FIELD_DURATION, SCHEMA_AT(tcp_keepalive, time_ns),
-     .meaning = "Silence before the first probe."},
+     .editor = EDITOR_FREE, .meaning = "Silence before the first probe."},
     {"interval", FIELD_DURATION, SCHEMA_AT(tcp_keepalive, interval_ns),
-     .meaning = "Time between probes."},
+     .editor = EDITOR_FREE, .meaning = "Time between probes."},
 };
 SCHEMA(tcp_keepalive_schema, "TcpKeepalive", tcp_keepalive, keepalive_fields);
 
 static const struct field tcp_pool_fields[] = {
     {"maxConnections", FIELD_INT32, SCHEMA_AT(tcp_pool, max_connections),
-     SCHEMA_BOUNDS(0, INT32_MAX), .flags = FIELD_BOUNDED,
+     SCHEMA_BOUNDS(0, INT32_MAX), .flags = FIELD_BOUNDED, .editor = EDITOR_FREE,
      .meaning = "Connections of one agent to the service. After it is lowered, surplus HTTP "
                 "connections are closed once they are idle; TCP connections stay."},
     {"connectTimeout", FIELD_DURATION, SCHEMA_AT(tcp_pool, connect_timeout_ns),
-     .meaning = "TCP and TLS connect; 10s when not given."},
+     .editor = EDITOR_FREE, .meaning = "TCP and TLS connect; 10s when not given."},
     {"tcpKeepalive", FIELD_MESSAGE, SCHEMA_AT(tcp_pool, tcp_keepalive),
-     .message = &tcp_keepalive_schema,
+     .message = &tcp_keepalive_schema, .editor = EDITOR_FREE,
      .meaning = "Keep-alive probes of the kernel. The called agent also probes its clients, "
                 "because the application's own probes reach only the agent. When not given, "
                 "agents probe each other after 10 s and for ten minutes, and other clients "
                 "after 5 minutes."},
     {"maxConnectionDuration", FIELD_DURATION, SCHEMA_AT(tcp_pool, max_connection_duration_ns),
-     .meaning = "Age at which a connection is closed."},
+     .editor = EDITOR_FREE, .meaning = "Age at which a connection is closed."},
     {"idleTimeout", FIELD_DURATION, SCHEMA_AT(tcp_pool, idle_timeout_ns), .flags = FIELD_ZERO,
+     .editor = EDITOR_FREE,
      .meaning = "Silence after which a connection is closed; 1h when not given, 0s never. It "
                 "applies at both agents. A call to a host's own address has only the limit of "
                 "the called agent, and a call to an address outside the mesh has none."},
@@ -213,9 +224,9 @@ static SCHEMA(tcp_pool_schema, "TCPSettings", tcp_pool, tcp_pool_fields);
 
 static const struct field http2_keepalive_fields[] = {
     {"interval", FIELD_DURATION, SCHEMA_AT(http2_keepalive, interval_ns), .flags = FIELD_REQUIRED,
-     .meaning = "Time between pings."},
+     .editor = EDITOR_FREE, .meaning = "Time between pings."},
     {"timeout", FIELD_DURATION, SCHEMA_AT(http2_keepalive, timeout_ns), .flags = FIELD_REQUIRED,
-     .meaning = "How long an answer may take."},
+     .editor = EDITOR_FREE, .meaning = "How long an answer may take."},
 };
 static SCHEMA(http2_keepalive_schema, "ConnectionKeepalive", http2_keepalive,
               http2_keepalive_fields);
@@ -223,7 +234,7 @@ static SCHEMA(http2_keepalive_schema, "ConnectionKeepalive", http2_keepalive,
 #define POOL_LIMIT(text, m, sentence)                                                              \
     {                                                                                              \
         text, FIELD_INT32, SCHEMA_AT(http_pool, m), SCHEMA_BOUNDS(0, INT32_MAX),                   \
-            .flags = FIELD_BOUNDED, .meaning = sentence                                            \
+            .flags = FIELD_BOUNDED, .editor = EDITOR_FREE, .meaning = sentence                     \
     }
 
 static const struct field http_pool_fields[] = {
@@ -233,25 +244,25 @@ static const struct field http_pool_fields[] = {
     POOL_LIMIT("maxRequestsPerConnection", max_requests_per_connection,
                "Requests before a connection is closed."),
     POOL_LIMIT("maxRetries", max_retries, "Retries under way to the service."),
-    {"idleTimeout", FIELD_DURATION, SCHEMA_AT(http_pool, idle_timeout_ns),
+    {"idleTimeout", FIELD_DURATION, SCHEMA_AT(http_pool, idle_timeout_ns), .editor = EDITOR_FREE,
      .meaning = "How long a connection without requests is kept; 1h when not given."},
     {"h2UpgradePolicy", FIELD_ENUM, SCHEMA_AT(http_pool, h2_upgrade), .values = h2_upgrade_values,
-     .meaning = "Whether HTTP/1.1 requests travel as HTTP/2."},
+     .editor = EDITOR_FREE, .meaning = "Whether HTTP/1.1 requests travel as HTTP/2."},
     {"useClientProtocol", FIELD_BOOL, SCHEMA_AT(http_pool, use_client_protocol),
-     .meaning = "Use the client's version of HTTP."},
+     .editor = EDITOR_FREE, .meaning = "Use the client's version of HTTP."},
     {"maxConcurrentStreams", FIELD_INT32, SCHEMA_AT(http_pool, max_concurrent_streams),
      SCHEMA_BOUNDS(0, INT32_MAX), .flags = FIELD_BOUNDED,
-     .meaning = "Streams of one HTTP/2 connection."},
+     .editor = EDITOR_FREE, .meaning = "Streams of one HTTP/2 connection."},
     {"http2KeepAlive", FIELD_MESSAGE, SCHEMA_AT(http_pool, http2_keepalive),
-     .message = &http2_keepalive_schema, .meaning = "Pings of HTTP/2."},
+     .message = &http2_keepalive_schema, .editor = EDITOR_FREE, .meaning = "Pings of HTTP/2."},
 };
 static SCHEMA(http_pool_schema, "HTTPSettings", http_pool, http_pool_fields);
 
 static const struct field connection_pool_fields[] = {
     {"tcp", FIELD_MESSAGE, SCHEMA_AT(connection_pool, tcp), .message = &tcp_pool_schema,
-     .meaning = "Connections of any kind."},
+     .editor = EDITOR_FREE, .meaning = "Connections of any kind."},
     {"http", FIELD_MESSAGE, SCHEMA_AT(connection_pool, http), .message = &http_pool_schema,
-     .meaning = "Connections that carry HTTP."},
+     .editor = EDITOR_FREE, .meaning = "Connections that carry HTTP."},
 };
 SCHEMA(connection_pool_schema, "ConnectionPoolSettings", connection_pool,
               connection_pool_fields);
@@ -261,35 +272,36 @@ SCHEMA(connection_pool_schema, "ConnectionPoolSettings", connection_pool,
 static const struct field outlier_fields[] = {
     {"consecutiveErrors", FIELD_INT32, SCHEMA_AT(outlier_detection, consecutive_errors),
      .status = FIELD_DEPRECATED, .reason = "it has no effect; use consecutiveGatewayErrors or consecutive5xxErrors",
-     .meaning = "Errors in a row."},
+     .editor = EDITOR_FREE, .meaning = "Errors in a row."},
     {"splitExternalLocalOriginErrors", FIELD_BOOL,
      SCHEMA_AT(outlier_detection, split_external_local_origin_errors),
-     .meaning = "Count failed connects apart."},
+     .editor = EDITOR_FREE, .meaning = "Count failed connects apart."},
     {"consecutiveLocalOriginFailures", FIELD_UINT32,
      SCHEMA_HAS(outlier_detection, consecutive_local_origin_failures), .def = 5,
-     .meaning = "Failed connects in a row."},
+     .editor = EDITOR_FREE, .meaning = "Failed connects in a row."},
     {"consecutiveGatewayErrors", FIELD_UINT32,
      SCHEMA_HAS(outlier_detection, consecutive_gateway_errors),
-     .meaning = "Answers 502, 503, 504 in a row; 0 is off."},
+     .editor = EDITOR_FREE, .meaning = "Answers 502, 503, 504 in a row; 0 is off."},
     {"consecutive5xxErrors", FIELD_UINT32, SCHEMA_HAS(outlier_detection, consecutive_5xx_errors),
-     .def = 5, .meaning = "Answers 5xx in a row; 0 is off."},
+     .def = 5, .editor = EDITOR_FREE, .meaning = "Answers 5xx in a row; 0 is off."},
     {"interval", FIELD_DURATION, SCHEMA_AT(outlier_detection, interval_ns), .def = 10000000000,
-     .meaning = "Time between sweeps."},
+     .editor = EDITOR_FREE, .meaning = "Time between sweeps."},
     {"baseEjectionTime", FIELD_DURATION, SCHEMA_AT(outlier_detection, base_ejection_time_ns),
-     .def = 30000000000, .meaning = "Ejection, multiplied by how often it happened."},
+     .def = 30000000000, .editor = EDITOR_FREE,
+     .meaning = "Ejection, multiplied by how often it happened."},
     {"maxEjectionPercent", FIELD_INT32, SCHEMA_AT(outlier_detection, max_ejection_percent),
-     SCHEMA_BOUNDS(0, 100), .def = 10, .flags = FIELD_BOUNDED,
+     SCHEMA_BOUNDS(0, 100), .def = 10, .flags = FIELD_BOUNDED, .editor = EDITOR_FREE,
      .meaning = "Share of endpoints that may be ejected at once. Ejected endpoints are used "
                 "again when the others are gone or unreachable, and for one interval when the "
                 "others all fail. Only 100 lets failures eject every endpoint; calls then get "
                 "503."},
     {"minHealthPercent", FIELD_INT32, SCHEMA_AT(outlier_detection, min_health_percent),
-     SCHEMA_BOUNDS(0, 100), .flags = FIELD_BOUNDED,
+     SCHEMA_BOUNDS(0, 100), .flags = FIELD_BOUNDED, .editor = EDITOR_FREE,
      .meaning = "If fewer endpoints pass their health checks, those that fail are used too. If fewer in a priority "
                 "are not ejected, ejections are ignored there, unless other priorities can take over."},
     {"outlierDetectionHttpErrorCodes", FIELD_UINT32S,
      SCHEMA_LIST(outlier_detection, http_error_codes), SCHEMA_BOUNDS(100, 599),
-     .flags = FIELD_BOUNDED, .meaning = "Statuses that count."},
+     .flags = FIELD_BOUNDED, .editor = EDITOR_FREE, .meaning = "Statuses that count."},
 };
 static SCHEMA(outlier_schema, "OutlierDetection", outlier_detection, outlier_fields);
 
@@ -308,53 +320,60 @@ static int check_san(struct str s, struct err *err)
 
 static const struct field client_tls_fields[] = {
     {"mode", FIELD_ENUM, SCHEMA_AT(client_tls, mode), .values = client_tls_values,
+     .editor = EDITOR_FREE,
      .meaning = "DISABLE speaks plain text, SIMPLE and MUTUAL are TLS with a server outside of the mesh, ISTIO_MUTUAL uses the mesh's certificates."},
     {"clientCertificate", FIELD_STRING, SCHEMA_AT(client_tls, client_certificate),
+     .editor = EDITOR_NO_FILE,
      .meaning = "File of the certificate to show, on the caller's host. All files are read "
                 "again when they change."},
     {"privateKey", FIELD_STRING, SCHEMA_AT(client_tls, private_key),
-     .meaning = "File of its key."},
+     .editor = EDITOR_NO_FILE, .meaning = "File of its key."},
     {"caCertificates", FIELD_STRING, SCHEMA_AT(client_tls, ca_certificates),
+     .editor = EDITOR_NO_FILE,
      .meaning = "File of the authorities to trust; the system's when not given."},
     {"credentialName", FIELD_STRING, SCHEMA_AT(client_tls, credential_name),
+     .editor = EDITOR_ONLY_PRIVATE,
      .meaning = "Name of a Credential of the caller's namespace, in place of files; given to gateways, and to the workloads that the rule's workloadSelector selects."},
     {"subjectAltNames", FIELD_STRINGS, SCHEMA_LIST(client_tls, subject_alt_names), .check = check_san,
+     .editor = EDITOR_OWN_IDENTITY,
      .meaning = "Names that the server's certificate may have. Without them, it must have the "
                 "host of the HTTP request; but if sni is set, or the connection is relayed as "
                 "TCP, any name is accepted (WEFT2113)."},
-    {"sni", FIELD_STRING, SCHEMA_AT(client_tls, sni),
+    {"sni", FIELD_STRING, SCHEMA_AT(client_tls, sni), .editor = EDITOR_NO_MESH_SNI,
      .meaning = "Server name to ask for; the host of the request when not given."},
     {"insecureSkipVerify", FIELD_BOOL, SCHEMA_HAS(client_tls, insecure_skip_verify),
-     .meaning = "Do not check the server's certificate."},
-    {"caCrl", FIELD_STRING, SCHEMA_AT(client_tls, ca_crl),
+     .editor = EDITOR_ONLY_PRIVATE, .meaning = "Do not check the server's certificate."},
+    {"caCrl", FIELD_STRING, SCHEMA_AT(client_tls, ca_crl), .editor = EDITOR_NO_FILE,
      .meaning = "File of revoked certificates; a list of each authority of the server's chain."},
 };
 static SCHEMA(client_tls_schema, "ClientTLSSettings", client_tls, client_tls_fields);
 
 #define POLICY_BLOCKS(s)                                                                            \
     {"loadBalancer", FIELD_MESSAGE, SCHEMA_AT(s, load_balancer), .message = &load_balancer_schema,  \
-     .meaning = "How endpoints are chosen."},                                                       \
+     .editor = EDITOR_FREE, .meaning = "How endpoints are chosen."},                                \
     {"connectionPool", FIELD_MESSAGE, SCHEMA_AT(s, connection_pool),                                \
-     .message = &connection_pool_schema,                                                           \
+     .message = &connection_pool_schema, .editor = EDITOR_FREE,                                    \
      .meaning = "Timeouts and limits of connections. Limits are exact, and apply to one agent "    \
                 "across all its threads."},                                                        \
     {"outlierDetection", FIELD_MESSAGE, SCHEMA_AT(s, outlier_detection),                            \
-     .message = &outlier_schema,                                                                   \
+     .message = &outlier_schema, .editor = EDITOR_FREE,                                            \
      .meaning = "Stop using endpoints that fail. Each agent decides by itself, from the whole "    \
                 "response: a body that breaks off or stalls counts as a local failure, and a "     \
                 "gRPC status as its HTTP equivalent."},                                            \
     {"tls", FIELD_MESSAGE, SCHEMA_AT(s, tls), .message = &client_tls_schema,                        \
+     .editor = EDITOR_NOT_BELOW_FLOOR,                                                             \
      .meaning = "TLS towards the service; mesh mTLS where the endpoint speaks it when not given."}
 
 /* A number that no service has is no error in Istio either. */
 static const struct field policy_port_fields[] = {
-    {"number", FIELD_UINT32, SCHEMA_AT(port_selector, number), .meaning = "Number of the service's port."},
+    {"number", FIELD_UINT32, SCHEMA_AT(port_selector, number), .editor = EDITOR_FREE,
+     .meaning = "Number of the service's port."},
 };
 static SCHEMA(policy_port_schema, "PortSelector", port_selector, policy_port_fields);
 
 static const struct field port_policy_fields[] = {
     {"port", FIELD_EMBED, SCHEMA_AT(port_traffic_policy, port), .message = &policy_port_schema,
-     .flags = FIELD_REQUIRED, .meaning = "Port of the service."},
+     .flags = FIELD_REQUIRED, .editor = EDITOR_FREE, .meaning = "Port of the service."},
     POLICY_BLOCKS(port_traffic_policy),
 };
 static SCHEMA(port_policy_schema, "PortTrafficPolicy", port_traffic_policy, port_policy_fields);
@@ -375,44 +394,48 @@ static int check_tunnel_host(struct str s, struct err *err)
 
 static const struct field tunnel_fields[] = {
     {"protocol", FIELD_STRING, SCHEMA_AT(tunnel_settings, protocol), .check = check_tunnel_protocol,
-     .meaning = "CONNECT or POST; CONNECT when not given."},
+     .editor = EDITOR_FREE, .meaning = "CONNECT or POST; CONNECT when not given."},
     {"targetHost", FIELD_STRING, SCHEMA_AT(tunnel_settings, target_host), .flags = FIELD_REQUIRED,
-     .check = check_tunnel_host, .meaning = "Host to ask the forward proxy for."},
+     .check = check_tunnel_host, .editor = EDITOR_FREE,
+     .meaning = "Host to ask the forward proxy for."},
     {"targetPort", FIELD_UINT32, SCHEMA_AT(tunnel_settings, target_port), SCHEMA_BOUNDS(1, 65535),
-     .flags = FIELD_REQUIRED | FIELD_BOUNDED, .meaning = "Its port."},
+     .flags = FIELD_REQUIRED | FIELD_BOUNDED, .editor = EDITOR_FREE, .meaning = "Its port."},
 };
 static SCHEMA(tunnel_schema, "TunnelSettings", tunnel_settings, tunnel_fields);
 
 static const struct field proxy_protocol_fields[] = {
     {"version", FIELD_ENUM, SCHEMA_AT(proxy_protocol, version), .values = proxy_protocol_values,
-     .meaning = "V1 is text, V2 binary."},
+     .editor = EDITOR_FREE, .meaning = "V1 is text, V2 binary."},
 };
 static SCHEMA(proxy_protocol_schema, "ProxyProtocol", proxy_protocol, proxy_protocol_fields);
 
 static const struct field retry_budget_fields[] = {
     {"percent", FIELD_DOUBLE, SCHEMA_HAS(retry_budget, percent), SCHEMA_BOUNDS(0, 100), .def = 20,
-     .flags = FIELD_BOUNDED, .meaning = "Retries as a share of requests."},
+     .flags = FIELD_BOUNDED, .editor = EDITOR_FREE, .meaning = "Retries as a share of requests."},
     {"minRetryConcurrency", FIELD_UINT32, SCHEMA_AT(retry_budget, min_retry_concurrency), .def = 3,
+     .editor = EDITOR_FREE,
      .meaning = "Retries that are always allowed, at a time or within budgetInterval."},
     {"budgetInterval", FIELD_DURATION, SCHEMA_AT(retry_budget, budget_interval_ns),
-     .flags = FIELD_ZERO, .meaning = "Window in which requests and retries are counted; without one, those under way count."},
+     .flags = FIELD_ZERO, .editor = EDITOR_FREE, .since = "0.4.0",
+     .meaning = "Window in which requests and retries are counted; without one, those under way count."},
 };
 static SCHEMA(retry_budget_schema, "RetryBudget", retry_budget, retry_budget_fields);
 
 static const struct field traffic_policy_fields[] = {
     POLICY_BLOCKS(traffic_policy),
     {"portLevelSettings", FIELD_MESSAGES, SCHEMA_LIST(traffic_policy, port_level),
-     .message = &port_policy_schema, .most = 4096,
+     .message = &port_policy_schema, .most = 4096, .editor = EDITOR_FREE,
      .meaning = "Policy of single ports, which replaces all blocks for that port."},
     {"tunnel", FIELD_MESSAGE, SCHEMA_AT(traffic_policy, tunnel), .message = &tunnel_schema,
-     .oneof = "wrapping",
+     .oneof = "wrapping", .editor = EDITOR_ONLY_PRIVATE,
      .meaning = "Relay TCP and TLS through a forward proxy, over HTTP/1.1. The endpoints are "
                 "that proxy."},
     {"proxyProtocol", FIELD_MESSAGE, SCHEMA_AT(traffic_policy, proxy_protocol),
-     .message = &proxy_protocol_schema, .oneof = "wrapping",
+     .message = &proxy_protocol_schema, .oneof = "wrapping", .editor = EDITOR_FREE,
      .meaning = "Send a PROXY protocol header to servers outside the mesh; agents get none. "
                 "Each client connection then has its own upstream connection."},
     {"retryBudget", FIELD_MESSAGE, SCHEMA_AT(traffic_policy, retry_budget),
-     .message = &retry_budget_schema, .meaning = "Bound retries by a share of the requests. It replaces maxRetries and the default budget."},
+     .message = &retry_budget_schema, .editor = EDITOR_FREE,
+     .meaning = "Bound retries by a share of the requests. It replaces maxRetries and the default budget."},
 };
 SCHEMA(traffic_policy_schema, "TrafficPolicy", traffic_policy, traffic_policy_fields);

@@ -118,34 +118,37 @@ static int check_grpc_status(struct str s, struct err *err)
 
 static const struct field http_match_fields[] = {
     {"name", FIELD_STRING, SCHEMA_AT(http_rule_match, name),
-     .meaning = "Suffix of the route's name in logs."},
+     .editor = EDITOR_FREE, .meaning = "Suffix of the route's name in logs."},
     {"uri", FIELD_MATCH, SCHEMA_AT(http_rule_match, uri), .flags = FIELD_EMPTY_PREFIX,
-     .meaning = "The path, without the query."},
-    {"scheme", FIELD_MATCH, SCHEMA_AT(http_rule_match, scheme), .meaning = "http or https."},
+     .editor = EDITOR_FREE, .meaning = "The path, without the query."},
+    {"scheme", FIELD_MATCH, SCHEMA_AT(http_rule_match, scheme), .editor = EDITOR_FREE,
+     .meaning = "http or https."},
     {"method", FIELD_MATCH, SCHEMA_AT(http_rule_match, method),
-     .meaning = "The method, case-sensitive."},
-    {"authority", FIELD_MATCH, SCHEMA_AT(http_rule_match, authority),
+     .editor = EDITOR_FREE, .meaning = "The method, case-sensitive."},
+    {"authority", FIELD_MATCH, SCHEMA_AT(http_rule_match, authority), .editor = EDITOR_FREE,
      .meaning = "The Host or :authority value, with its port if it has one."},
     {"headers", FIELD_MATCH_MAP, SCHEMA_LIST(http_rule_match, headers), .flags = FIELD_PRESENT,
-     .check = common_check_header_name,
+     .check = common_check_header_name, .editor = EDITOR_FREE,
      .meaning = "Headers that must match; {} means present. At gateways also claims of a token: @request.auth.claims.NAME."},
     {"port", FIELD_UINT32, SCHEMA_AT(http_rule_match, port), SCHEMA_BOUNDS(0, 65535),
-     .flags = FIELD_BOUNDED, .meaning = "Port that the client addressed."},
+     .flags = FIELD_BOUNDED, .editor = EDITOR_FREE, .meaning = "Port that the client addressed."},
     {"sourceLabels", FIELD_LABELS, SCHEMA_AT(http_rule_match, source_labels), .flags = FIELD_ISTIO_LABELS,
-     .meaning = "Labels of the clients that get the rule."},
+     .editor = EDITOR_FREE, .meaning = "Labels of the clients that get the rule."},
     {"gateways", FIELD_STRINGS, SCHEMA_LIST(http_rule_match, gateways),
-     .check = common_check_gateway_name,
+     .check = common_check_gateway_name, .editor = EDITOR_BY_KIND,
      .meaning = "Gateways of this block, in place of the VirtualService's. With them, "
                 "sourceLabels and sourceNamespace are ignored, as in Istio."},
     {"queryParams", FIELD_MATCH_MAP, SCHEMA_LIST(http_rule_match, query_params),
-     .flags = FIELD_PRESENT, .meaning = "Query parameters that must match; {} means present."},
+     .flags = FIELD_PRESENT, .editor = EDITOR_FREE,
+     .meaning = "Query parameters that must match; {} means present."},
     {"ignoreUriCase", FIELD_BOOL, SCHEMA_AT(http_rule_match, ignore_uri_case),
-     .meaning = "Compare the path without case (not for regex)."},
+     .editor = EDITOR_FREE, .meaning = "Compare the path without case (not for regex)."},
     {"withoutHeaders", FIELD_MATCH_MAP, SCHEMA_LIST(http_rule_match, without_headers),
      .flags = FIELD_PRESENT | FIELD_STAR, .check = common_check_header_name,
-     .meaning = "Headers that must not match; {} means absent."},
+     .editor = EDITOR_FREE, .meaning = "Headers that must not match; {} means absent."},
     {"sourceNamespace", FIELD_STRING, SCHEMA_AT(http_rule_match, source_namespace),
-     .check = common_check_dns_label, .meaning = "Namespace of the clients that get the rule."},
+     .check = common_check_dns_label, .editor = EDITOR_FREE,
+     .meaning = "Namespace of the clients that get the rule."},
     {"statPrefix", FIELD_ANY,
      SCHEMA_UNSUPPORTED("it names statistics of Envoy; use `name`, which appears in the log"),
      .meaning = "Prefix of Envoy's route statistics."},
@@ -154,21 +157,23 @@ static SCHEMA(http_match_schema, "HTTPMatchRequest", http_rule_match, http_match
 
 #define L4_MATCH_ROWS                                                                              \
     {"destinationSubnets", FIELD_STRINGS, SCHEMA_LIST(l4_match, destination_subnets),              \
-     .check = common_check_cidr, .meaning = "Addresses or blocks that the client addressed."},     \
+     .check = common_check_cidr, .editor = EDITOR_ONLY_PRIVATE,                                    \
+     .meaning = "Addresses or blocks that the client addressed."},                                 \
         {"port",                                                                                   \
          FIELD_UINT32,                                                                             \
          SCHEMA_AT(l4_match, port),                                                                \
          SCHEMA_BOUNDS(0, 65535),                                                                  \
          .flags = FIELD_BOUNDED,                                                                   \
-         .meaning = "Port that the client addressed."},                                            \
+         .editor = EDITOR_FREE, .meaning = "Port that the client addressed."},                     \
         {"sourceLabels", FIELD_LABELS, SCHEMA_AT(l4_match, source_labels),                         \
          .flags = FIELD_ISTIO_LABELS,                                                              \
-         .meaning = "Labels of the clients that get the rule."},                                   \
+         .editor = EDITOR_FREE, .meaning = "Labels of the clients that get the rule."},            \
         {"gateways", FIELD_STRINGS, SCHEMA_LIST(l4_match, gateways),                               \
-         .check = common_check_gateway_name,                                                       \
+         .check = common_check_gateway_name, .editor = EDITOR_BY_KIND,                             \
          .meaning = "Gateways of this block, in place of the VirtualService's."},                  \
     {                                                                                              \
         "sourceNamespace", FIELD_STRING, SCHEMA_AT(l4_match, source_namespace),                    \
+            .editor = EDITOR_FREE,                                                                 \
             .meaning = "Namespace of the clients that get the rule."                               \
     }
 
@@ -182,7 +187,8 @@ static SCHEMA(tcp_match_schema, "L4MatchAttributes", l4_match, tcp_match_fields)
 
 static const struct field tls_match_fields[] = {
     {"sniHosts", FIELD_STRINGS, SCHEMA_LIST(l4_match, sni_hosts), .flags = FIELD_REQUIRED,
-     .check = check_rule_host, .meaning = "Server names that clients ask for."},
+     .check = check_rule_host, .editor = EDITOR_FREE,
+     .meaning = "Server names that clients ask for."},
     L4_MATCH_ROWS,
 };
 static SCHEMA(tls_match_schema, "TLSMatchAttributes", l4_match, tls_match_fields);
@@ -196,75 +202,85 @@ static const struct field_value derive_port_values[] = {
 };
 
 static const struct field redirect_fields[] = {
-    {"uri", FIELD_STRING, SCHEMA_AT(http_redirect, uri), .oneof = "path", .meaning = "New path."},
-    {"authority", FIELD_STRING, SCHEMA_AT(http_redirect, authority), .meaning = "New host."},
+    {"uri", FIELD_STRING, SCHEMA_AT(http_redirect, uri), .oneof = "path", .editor = EDITOR_FREE,
+     .meaning = "New path."},
+    {"authority", FIELD_STRING, SCHEMA_AT(http_redirect, authority), .editor = EDITOR_FREE,
+     .meaning = "New host."},
     {"port", FIELD_UINT32, SCHEMA_HAS(http_redirect, port), SCHEMA_BOUNDS(0, 65535),
-     .flags = FIELD_BOUNDED, .oneof = "redirect_port", .meaning = "New port; 0 is as when none is given."},
+     .flags = FIELD_BOUNDED, .oneof = "redirect_port", .editor = EDITOR_FREE,
+     .meaning = "New port; 0 is as when none is given."},
     {"derivePort", FIELD_ENUM, SCHEMA_HAS(http_redirect, derive_port), .values = derive_port_values,
-     .oneof = "redirect_port", .meaning = "Where the port comes from."},
-    {"scheme", FIELD_STRING, SCHEMA_AT(http_redirect, scheme), .meaning = "http or https."},
+     .oneof = "redirect_port", .editor = EDITOR_FREE, .meaning = "Where the port comes from."},
+    {"scheme", FIELD_STRING, SCHEMA_AT(http_redirect, scheme), .editor = EDITOR_FREE,
+     .meaning = "http or https."},
     {"redirectCode", FIELD_UINT32, SCHEMA_AT(http_redirect, code), SCHEMA_BOUNDS(300, 399),
      .def = 301, .flags = FIELD_BOUNDED | FIELD_ZERO_IS_DEFAULT,
-     .meaning = "Status of the answer."},
+     .editor = EDITOR_FREE, .meaning = "Status of the answer."},
     {"prefixRewrite", FIELD_STRING, SCHEMA_AT(http_redirect, prefix_rewrite), .oneof = "path",
-     .meaning = "Replaces the prefix that matched."},
+     .editor = EDITOR_FREE, .meaning = "Replaces the prefix that matched."},
 };
 static SCHEMA(redirect_schema, "HTTPRedirect", http_redirect, redirect_fields);
 
 static const struct field body_fields[] = {
     {"string", FIELD_STRING, SCHEMA_HAS(http_body, string), .oneof = "specifier",
-     .meaning = "Text."},
+     .editor = EDITOR_FREE, .meaning = "Text."},
     {"bytes", FIELD_BYTES, SCHEMA_HAS(http_body, bytes), .oneof = "specifier",
-     .meaning = "Bytes, in base64."},
+     .editor = EDITOR_FREE, .meaning = "Bytes, in base64."},
 };
 static SCHEMA(body_schema, "HTTPBody", http_body, body_fields);
 
 static const struct field direct_fields[] = {
     {"status", FIELD_UINT32, SCHEMA_AT(http_direct_response, status), SCHEMA_BOUNDS(200, 600),
-     .flags = FIELD_REQUIRED | FIELD_BOUNDED, .meaning = "Status of the answer."},
+     .flags = FIELD_REQUIRED | FIELD_BOUNDED, .editor = EDITOR_FREE,
+     .meaning = "Status of the answer."},
     {"body", FIELD_MESSAGE, SCHEMA_AT(http_direct_response, body), .message = &body_schema,
-     .meaning = "Its body, of up to 1 MiB."},
+     .editor = EDITOR_FREE, .meaning = "Its body, of up to 1 MiB."},
 };
 static SCHEMA(direct_schema, "HTTPDirectResponse", http_direct_response, direct_fields);
 
 static const struct field delegate_fields[] = {
     {"name", FIELD_STRING, SCHEMA_AT(http_delegate, name), .flags = FIELD_REQUIRED,
-     .meaning = "VirtualService without hosts that holds the rules."},
-    {"namespace", FIELD_STRING, SCHEMA_AT(http_delegate, ns), .meaning = "Its namespace."},
+     .editor = EDITOR_FREE, .meaning = "VirtualService without hosts that holds the rules."},
+    {"namespace", FIELD_STRING, SCHEMA_AT(http_delegate, ns), .editor = EDITOR_OWN_DELEGATE,
+     .meaning = "Its namespace."},
 };
 static SCHEMA(delegate_schema, "Delegate", http_delegate, delegate_fields);
 
 static const struct field regex_rewrite_fields[] = {
     {"match", FIELD_STRING, SCHEMA_AT(regex_rewrite, match), .flags = FIELD_REQUIRED,
-     .check = match_regex_check, .meaning = "RE2 expression."},
+     .check = match_regex_check, .editor = EDITOR_FREE, .meaning = "RE2 expression."},
     {"rewrite", FIELD_STRING, SCHEMA_AT(regex_rewrite, rewrite), .flags = FIELD_REQUIRED,
-     .meaning = "Replacement, with \\1 to \\9 for groups."},
+     .editor = EDITOR_FREE, .meaning = "Replacement, with \\1 to \\9 for groups."},
 };
 static SCHEMA(regex_rewrite_schema, "RegexRewrite", regex_rewrite, regex_rewrite_fields);
 
 static const struct field rewrite_fields[] = {
-    {"uri", FIELD_STRING, SCHEMA_AT(http_rewrite, uri), .oneof = "path",
+    {"uri", FIELD_STRING, SCHEMA_AT(http_rewrite, uri), .oneof = "path", .editor = EDITOR_FREE,
      .meaning = "Replaces the matched prefix, or the whole path after an exact or regex "
                 "match."},
-    {"authority", FIELD_STRING, SCHEMA_AT(http_rewrite, authority), .meaning = "New host."},
+    {"authority", FIELD_STRING, SCHEMA_AT(http_rewrite, authority), .editor = EDITOR_FREE,
+     .meaning = "New host."},
     {"uriRegexRewrite", FIELD_MESSAGE, SCHEMA_AT(http_rewrite, uri_regex),
-     .message = &regex_rewrite_schema, .oneof = "path", .meaning = "Substitution in the path."},
+     .message = &regex_rewrite_schema, .oneof = "path", .editor = EDITOR_FREE,
+     .meaning = "Substitution in the path."},
 };
 static SCHEMA(rewrite_schema, "HTTPRewrite", http_rewrite, rewrite_fields);
 
 static const struct field retry_fields[] = {
     {"attempts", FIELD_INT32, SCHEMA_AT(http_retry, attempts), SCHEMA_BOUNDS(0, INT32_MAX),
-     .flags = FIELD_BOUNDED, .meaning = "Tries after the first one; 0 is off."},
+     .flags = FIELD_BOUNDED, .editor = EDITOR_FREE,
+     .meaning = "Tries after the first one; 0 is off."},
     {"perTryTimeout", FIELD_DURATION, SCHEMA_AT(http_retry, per_try_timeout_ns),
-     .meaning = "Timeout of each try."},
+     .editor = EDITOR_FREE, .meaning = "Timeout of each try."},
     {"retryOn", FIELD_STRING, SCHEMA_AT(http_retry, retry_on), .check = check_retry_on,
-     .partly = "http3-post-connect-failure",
+     .partly = "http3-post-connect-failure", .editor = EDITOR_FREE,
      .meaning = "Conditions and statuses that are tried again, joined by commas."},
     {"retryRemoteLocalities", FIELD_BOOL, SCHEMA_HAS(http_retry, retry_remote_localities),
-     .meaning = "After two tries, go to endpoints of other priorities."},
+     .editor = EDITOR_FREE, .meaning = "After two tries, go to endpoints of other priorities."},
     {"retryIgnorePreviousHosts", FIELD_BOOL, SCHEMA_HAS(http_retry, retry_ignore_previous_hosts),
-     .def = 1, .meaning = "Avoid endpoints that were tried; when not given, consistentHash keeps to its own."},
-    {"backoff", FIELD_DURATION, SCHEMA_AT(http_retry, backoff_ns),
+     .def = 1, .editor = EDITOR_FREE,
+     .meaning = "Avoid endpoints that were tried; when not given, consistentHash keeps to its own."},
+    {"backoff", FIELD_DURATION, SCHEMA_AT(http_retry, backoff_ns), .editor = EDITOR_FREE,
      .meaning = "Base of the growing pause between tries; 25ms when not given."},
 };
 SCHEMA(http_retry_schema, "HTTPRetry", http_retry, retry_fields);
@@ -272,42 +288,44 @@ SCHEMA(http_retry_schema, "HTTPRetry", http_retry, retry_fields);
 static const struct field delay_fields[] = {
     {"percent", FIELD_INT32, SCHEMA_AT(fault_delay, percent), SCHEMA_BOUNDS(0, 100),
      .flags = FIELD_BOUNDED, .status = FIELD_DEPRECATED, .reason = "use percentage",
-     .meaning = "Share of requests."},
+     .editor = EDITOR_FREE, .meaning = "Share of requests."},
     {"fixedDelay", FIELD_DURATION, SCHEMA_AT(fault_delay, fixed_delay_ns),
-     .meaning = "Length of the delay; none when not given."},
+     .editor = EDITOR_FREE, .meaning = "Length of the delay; none when not given."},
     {"exponentialDelay", FIELD_ANY,
      SCHEMA_UNSUPPORTED("Istio never implemented it; use fixedDelay"), .meaning = "Not used by Istio."},
     {"percentage", FIELD_MESSAGE, SCHEMA_AT(fault_delay, percentage), .message = &percent_schema,
-     .meaning = "Share of requests; none when not given."},
+     .editor = EDITOR_FREE, .meaning = "Share of requests; none when not given."},
 };
 static SCHEMA(delay_schema, "Delay", fault_delay, delay_fields);
 
 static const struct field abort_fields[] = {
     {"httpStatus", FIELD_INT32, SCHEMA_HAS(fault_abort, http_status), SCHEMA_BOUNDS(200, 600),
-     .flags = FIELD_BOUNDED, .oneof = "error_type", .meaning = "Status of the answer."},
+     .flags = FIELD_BOUNDED, .oneof = "error_type", .editor = EDITOR_FREE,
+     .meaning = "Status of the answer."},
     {"grpcStatus", FIELD_STRING, SCHEMA_AT(fault_abort, grpc_status), .oneof = "error_type",
-     .check = check_grpc_status,
+     .check = check_grpc_status, .editor = EDITOR_FREE,
      .meaning = "gRPC status of the answer. Other callers get the corresponding HTTP status."},
     {"http2Error", FIELD_ANY, SCHEMA_UNSUPPORTED("Istio never implemented it; use httpStatus"),
      .meaning = "Not used by Istio."},
     {"percentage", FIELD_MESSAGE, SCHEMA_AT(fault_abort, percentage), .message = &percent_schema,
-     .meaning = "Share of requests; none when not given."},
+     .editor = EDITOR_FREE, .meaning = "Share of requests; none when not given."},
 };
 static SCHEMA(abort_schema, "Abort", fault_abort, abort_fields);
 
 static const struct field fault_fields[] = {
     {"delay", FIELD_MESSAGE, SCHEMA_AT(http_fault, delay), .message = &delay_schema,
-     .meaning = "Wait first."},
+     .editor = EDITOR_FREE, .meaning = "Wait first."},
     {"abort", FIELD_MESSAGE, SCHEMA_AT(http_fault, abort), .message = &abort_schema,
-     .meaning = "Fail at once."},
+     .editor = EDITOR_FREE, .meaning = "Fail at once."},
 };
 static SCHEMA(fault_schema, "HTTPFaultInjection", http_fault, fault_fields);
 
 static const struct field mirror_fields[] = {
     {"destination", FIELD_EMBED, SCHEMA_AT(http_mirror, destination),
-     .message = &destination_schema, .flags = FIELD_REQUIRED, .meaning = "Where the copy goes."},
+     .message = &destination_schema, .flags = FIELD_REQUIRED, .editor = EDITOR_FREE,
+     .meaning = "Where the copy goes."},
     {"percentage", FIELD_MESSAGE, SCHEMA_AT(http_mirror, percentage), .message = &percent_schema,
-     .meaning = "Share of requests; all when not given."},
+     .editor = EDITOR_FREE, .meaning = "Share of requests; all when not given."},
 };
 static SCHEMA(mirror_schema, "HTTPMirrorPolicy", http_mirror, mirror_fields);
 
@@ -320,68 +338,81 @@ static const struct field_value unmatched_values[] = {
 
 static const struct field cors_fields[] = {
     {"allowOrigin", FIELD_STRINGS, SCHEMA_LIST(cors_policy, allow_origin),
-     .status = FIELD_DEPRECATED, .reason = "use allowOrigins", .meaning = "Origins, exactly."},
-    {"allowOrigins", FIELD_MATCHES, SCHEMA_LIST(cors_policy, allow_origins), .meaning = "Origins."},
+     .status = FIELD_DEPRECATED, .reason = "use allowOrigins", .editor = EDITOR_FREE,
+     .meaning = "Origins, exactly."},
+    {"allowOrigins", FIELD_MATCHES, SCHEMA_LIST(cors_policy, allow_origins), .editor = EDITOR_FREE,
+     .meaning = "Origins."},
     {"allowMethods", FIELD_STRINGS, SCHEMA_LIST(cors_policy, allow_methods), .check = check_method,
-     .meaning = "Methods."},
+     .editor = EDITOR_FREE, .meaning = "Methods."},
     {"allowHeaders", FIELD_STRINGS, SCHEMA_LIST(cors_policy, allow_headers),
-     .check = check_cors_header, .meaning = "Headers that may be sent."},
+     .check = check_cors_header, .editor = EDITOR_FREE, .meaning = "Headers that may be sent."},
     {"exposeHeaders", FIELD_STRINGS, SCHEMA_LIST(cors_policy, expose_headers),
-     .check = check_cors_header, .meaning = "Headers that may be read."},
+     .check = check_cors_header, .editor = EDITOR_FREE, .meaning = "Headers that may be read."},
     {"maxAge", FIELD_DURATION, SCHEMA_AT(cors_policy, max_age_ns),
-     .flags = FIELD_WHOLE_SECONDS, .meaning = "How long the answer may be kept."},
+     .flags = FIELD_WHOLE_SECONDS, .editor = EDITOR_FREE,
+     .meaning = "How long the answer may be kept."},
     {"allowCredentials", FIELD_BOOL, SCHEMA_HAS(cors_policy, allow_credentials),
-     .meaning = "Whether cookies may go along."},
+     .editor = EDITOR_FREE, .meaning = "Whether cookies may go along."},
     {"unmatchedPreflights", FIELD_ENUM, SCHEMA_AT(cors_policy, unmatched_preflights),
-     .values = unmatched_values, .meaning = "What happens to preflights of other origins."},
+     .values = unmatched_values, .editor = EDITOR_FREE,
+     .meaning = "What happens to preflights of other origins."},
 };
 static SCHEMA(cors_schema, "CorsPolicy", cors_policy, cors_fields);
 
 /* ---- rules ---- */
 
 static const struct field http_fields[] = {
-    {"name", FIELD_STRING, SCHEMA_AT(http_rule, name), .meaning = "Name of the route in logs."},
+    {"name", FIELD_STRING, SCHEMA_AT(http_rule, name), .editor = EDITOR_FREE,
+     .meaning = "Name of the route in logs."},
     {"match", FIELD_MESSAGES, SCHEMA_LIST(http_rule, match), .message = &http_match_schema,
+     .editor = EDITOR_FREE,
      .meaning = "Alternatives; in each, everything must hold. None: always. Hosts are "
                 "compared without regard to case."},
     {"route", FIELD_MESSAGES, SCHEMA_LIST(http_rule, route), .message = &http_destination_schema,
-     .meaning = "Where requests go."},
-    {"redirect", FIELD_MESSAGE, SCHEMA_AT(http_rule, redirect), .message = &redirect_schema, .meaning = "Answer with a redirect."},
+     .editor = EDITOR_FREE, .meaning = "Where requests go."},
+    {"redirect", FIELD_MESSAGE, SCHEMA_AT(http_rule, redirect), .message = &redirect_schema,
+     .editor = EDITOR_FREE, .meaning = "Answer with a redirect."},
     {"directResponse", FIELD_MESSAGE, SCHEMA_AT(http_rule, direct_response),
-     .message = &direct_schema, .meaning = "Answer here."},
+     .message = &direct_schema, .editor = EDITOR_FREE, .meaning = "Answer here."},
     {"delegate", FIELD_MESSAGE, SCHEMA_AT(http_rule, delegate), .message = &delegate_schema,
+     .editor = EDITOR_FREE,
      .meaning = "Use the rules of another VirtualService, which has no hosts and does not "
                 "delegate itself. Its conditions must be a subset of this rule's."},
     {"rewrite", FIELD_MESSAGE, SCHEMA_AT(http_rule, rewrite), .message = &rewrite_schema,
+     .editor = EDITOR_FREE,
      .meaning = "Change the path or host. The endpoint gets the former in "
                 "x-envoy-original-path and x-envoy-original-host."},
-    {"timeout", FIELD_DURATION, SCHEMA_AT(http_rule, timeout_ns),
+    {"timeout", FIELD_DURATION, SCHEMA_AT(http_rule, timeout_ns), .editor = EDITOR_FREE,
      .meaning = "Time for the whole request with its retries; none when not given. Programs "
                 "of the calling host may override it with x-envoy-upstream-rq-timeout-ms. "
                 "Each try of a gRPC call gets the rest of the caller's deadline in "
                 "grpc-timeout."},
     {"retries", FIELD_MESSAGE, SCHEMA_AT(http_rule, retries), .message = &http_retry_schema,
+     .editor = EDITOR_FREE,
      .meaning = "Retries; by default two, on connect-failure, refused-stream, unavailable and "
                 "cancelled. Programs of the calling host may override them with "
                 "x-envoy-max-retries, x-envoy-retry-on, x-envoy-retry-grpc-on, "
                 "x-envoy-retriable-status-codes, x-envoy-retriable-header-names and "
                 "x-envoy-upstream-rq-per-try-timeout-ms."},
-    {"fault", FIELD_MESSAGE, SCHEMA_AT(http_rule, fault), .message = &fault_schema, .meaning = "Delays and failures to try things out."},
+    {"fault", FIELD_MESSAGE, SCHEMA_AT(http_rule, fault), .message = &fault_schema,
+     .editor = EDITOR_FREE, .meaning = "Delays and failures to try things out."},
     {"mirror", FIELD_MESSAGE, SCHEMA_AT(http_rule, mirror), .message = &destination_schema,
-     .oneof = "mirror",
+     .oneof = "mirror", .editor = EDITOR_FREE,
      .meaning = "Send a copy, with -shadow appended to its host name. It never delays the "
                 "request: it is dropped if more than 64 KiB of its body is pending."},
     {"mirrors", FIELD_MESSAGES, SCHEMA_LIST(http_rule, mirrors), .message = &mirror_schema,
      .oneof = "mirror",
-     .meaning = "Send several copies, each as with mirror."},
+     .editor = EDITOR_FREE, .meaning = "Send several copies, each as with mirror."},
     {"mirrorPercent", FIELD_UINT32, SCHEMA_HAS(http_rule, mirror_percent), SCHEMA_BOUNDS(0, 100),
      .flags = FIELD_BOUNDED, .status = FIELD_DEPRECATED, .reason = "use mirrorPercentage",
-     .meaning = "Deprecated form of mirrorPercentage."},
+     .editor = EDITOR_FREE, .meaning = "Deprecated form of mirrorPercentage."},
     {"mirrorPercentage", FIELD_MESSAGE, SCHEMA_AT(http_rule, mirror_percentage),
-     .message = &percent_schema, .meaning = "Share of requests that are copied."},
+     .message = &percent_schema, .editor = EDITOR_FREE,
+     .meaning = "Share of requests that are copied."},
     {"corsPolicy", FIELD_MESSAGE, SCHEMA_AT(http_rule, cors_policy), .message = &cors_schema,
-     .meaning = "Answers to browsers of other origins."},
+     .editor = EDITOR_FREE, .meaning = "Answers to browsers of other origins."},
     {"headers", FIELD_MESSAGE, SCHEMA_AT(http_rule, headers), .message = &headers_schema,
+     .editor = EDITOR_FREE,
      .meaning = "Header edits, made after those of the destination. Headers are removed, then "
                 "set, then added. Host can be set; framing headers such as content-length "
                 "cannot."},
@@ -390,36 +421,39 @@ static SCHEMA(http_schema, "HTTPRoute", http_rule, http_fields);
 
 static const struct field tls_fields[] = {
     {"match", FIELD_MESSAGES, SCHEMA_LIST(l4_rule, match), .message = &tls_match_schema,
-     .flags = FIELD_REQUIRED, .meaning = "Alternatives."},
+     .flags = FIELD_REQUIRED, .editor = EDITOR_FREE, .meaning = "Alternatives."},
     {"route", FIELD_MESSAGES, SCHEMA_LIST(l4_rule, route), .message = &tcp_destination_schema,
-     .flags = FIELD_REQUIRED, .meaning = "Where connections go."},
+     .flags = FIELD_REQUIRED, .editor = EDITOR_FREE, .meaning = "Where connections go."},
 };
 static SCHEMA(tls_schema, "TLSRoute", l4_rule, tls_fields);
 
 static const struct field tcp_fields[] = {
     {"match", FIELD_MESSAGES, SCHEMA_LIST(l4_rule, match), .message = &tcp_match_schema,
-     .meaning = "Alternatives. None: always."},
+     .editor = EDITOR_FREE, .meaning = "Alternatives. None: always."},
     {"route", FIELD_MESSAGES, SCHEMA_LIST(l4_rule, route), .message = &tcp_destination_schema,
-     .flags = FIELD_REQUIRED, .meaning = "Where connections go."},
+     .flags = FIELD_REQUIRED, .editor = EDITOR_FREE, .meaning = "Where connections go."},
 };
 static SCHEMA(tcp_schema, "TCPRoute", l4_rule, tcp_fields);
 
 static const struct field virtual_service_fields[] = {
     {"hosts", FIELD_STRINGS, SCHEMA_LIST(virtual_service, hosts), .check = check_rule_host,
+     .editor = EDITOR_BY_KIND,
      .meaning = "Hosts that the rules are for; none at all makes it a delegate."},
     {"gateways", FIELD_STRINGS, SCHEMA_LIST(virtual_service, gateways),
-     .check = common_check_gateway_name,
+     .check = common_check_gateway_name, .editor = EDITOR_BY_KIND,
      .meaning = "Gateways that it applies to; \"mesh\" is every other proxy, and the default."},
     {"http", FIELD_MESSAGES, SCHEMA_LIST(virtual_service, http), .message = &http_schema,
-     .meaning = "Rules for HTTP; the first that matches is used."},
+     .editor = EDITOR_FREE, .meaning = "Rules for HTTP; the first that matches is used."},
     {"tls", FIELD_MESSAGES, SCHEMA_LIST(virtual_service, tls), .message = &tls_schema,
+     .editor = EDITOR_FREE,
      .meaning = "Rules for TLS that is passed through, at TLS and HTTPS ports and PASSTHROUGH "
                 "servers. The most specific server name is matched first. If there are rules "
                 "and none matches, the connection is refused."},
     {"tcp", FIELD_MESSAGES, SCHEMA_LIST(virtual_service, tcp), .message = &tcp_schema,
+     .editor = EDITOR_FREE,
      .meaning = "Rules for other connections; the first that matches is used."},
     {"exportTo", FIELD_STRINGS, SCHEMA_LIST(virtual_service, export_to),
-     .check = common_check_export_to,
+     .check = common_check_export_to, .editor = EDITOR_BY_KIND,
      .meaning = "Namespaces that see it: \".\", \"*\" (the default) or names."},
 };
 SCHEMA(virtual_service_schema, "VirtualService", virtual_service, virtual_service_fields);

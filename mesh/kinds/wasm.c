@@ -107,66 +107,76 @@ static const struct field_value source_values[] = {
 
 static const struct field env_fields[] = {
     {"name", FIELD_STRING, SCHEMA_AT(wasm_env, name), SCHEMA_BOUNDS(1, 256),
-     .flags = FIELD_REQUIRED | FIELD_BOUNDED, .meaning = "Name of the variable, unique."},
+     .flags = FIELD_REQUIRED | FIELD_BOUNDED, .editor = EDITOR_FREE,
+     .meaning = "Name of the variable, unique."},
     {"valueFrom", FIELD_ENUM, SCHEMA_AT(wasm_env, source), .values = source_values,
+     .editor = EDITOR_NO_HOST_VARIABLE,
      .meaning = "Where its value is from: written here, or the agent's own variable."},
     {"value", FIELD_STRING, SCHEMA_AT(wasm_env, value), SCHEMA_BOUNDS(0, 2048),
-     .flags = FIELD_BOUNDED | FIELD_SENSITIVE, .meaning = "Its value, with INLINE only."},
+     .flags = FIELD_BOUNDED | FIELD_SENSITIVE, .editor = EDITOR_FREE,
+     .meaning = "Its value, with INLINE only."},
 };
 static SCHEMA(env_schema, "EnvVar", wasm_env, env_fields);
 
 static const struct field vm_fields[] = {
     {"env", FIELD_MESSAGES, SCHEMA_LIST(wasm_vm, env), .message = &env_schema, .most = 256,
-     .meaning = "Variables that the module sees."},
+     .editor = EDITOR_FREE, .meaning = "Variables that the module sees."},
 };
 static SCHEMA(vm_schema, "VmConfig", wasm_vm, vm_fields);
 
 static const struct field port_fields[] = {
     {"number", FIELD_UINT32, SCHEMA_AT(port_selector, number), SCHEMA_BOUNDS(1, 65535),
-     .flags = FIELD_REQUIRED | FIELD_BOUNDED,
+     .flags = FIELD_REQUIRED | FIELD_BOUNDED, .editor = EDITOR_FREE,
      .meaning = "For SERVER, the port on which the application listens; for CLIENT, that of the called service or of the gateway."},
 };
 static SCHEMA(port_schema, "PortSelector", port_selector, port_fields);
 
 static const struct field match_fields[] = {
     {"mode", FIELD_ENUM, SCHEMA_AT(traffic_selector, mode), .values = mode_values,
-     .def = PLUGIN_BOTH, .meaning = "Requests of the workload (CLIENT), to it (SERVER), or both."},
+     .def = PLUGIN_BOTH, .editor = EDITOR_FREE,
+     .meaning = "Requests of the workload (CLIENT), to it (SERVER), or both."},
     {"ports", FIELD_MESSAGES, SCHEMA_LIST(traffic_selector, ports),
-     .message = &port_schema, .meaning = "Ports that it is for; all when not given."},
+     .message = &port_schema, .editor = EDITOR_FREE,
+     .meaning = "Ports that it is for; all when not given."},
 };
 static SCHEMA(match_schema, "TrafficSelector", traffic_selector, match_fields);
 
 /* `url` first; `at` is offsetof the module within the message. */
 #define MODULE_ROWS                                                                                \
     {"url", FIELD_STRING, SCHEMA_AT(wasm_module, url), .flags = FIELD_REQUIRED,                    \
-     .check = check_url,                                                                           \
+     .check = check_url, .editor = EDITOR_NO_LOCAL_URL,                                            \
      .meaning = "Where the module is: oci:// (also without it), http://, https:// or file://."},   \
     {"sha256", FIELD_STRING, SCHEMA_AT(wasm_module, sha256), .check = check_sha256,                \
-     .meaning = "Digest that the module must have."},                                              \
+     .editor = EDITOR_FREE, .meaning = "Digest that the module must have."},                       \
     {"imagePullPolicy", FIELD_ENUM, SCHEMA_AT(wasm_module, pull), .values = pull_values,           \
+     .editor = EDITOR_FREE,                                                                        \
      .meaning = "When it is fetched again; IfNotPresent, but Always for the tag latest."},         \
-    {"imagePullSecret", FIELD_STRING, SCHEMA_AT(wasm_module, secret),                              \
+    {"imagePullSecret", FIELD_STRING, SCHEMA_AT(wasm_module, secret), .editor = EDITOR_FREE,       \
      .meaning = "Credential of this namespace with a login (`registry`) for the image."},          \
     {"verificationKey", FIELD_ANY,                                                                 \
      SCHEMA_UNSUPPORTED("Istio never implemented it; use sha256"), .meaning = "Not used by Istio."},      \
     {"pluginConfig", FIELD_OBJECT, SCHEMA_AT(wasm_module, config),                                 \
-     .flags = FIELD_SENSITIVE, .meaning = "Settings that the module reads, anything."},            \
+     .flags = FIELD_SENSITIVE, .editor = EDITOR_FREE,                                              \
+     .meaning = "Settings that the module reads, anything."},                                      \
     {"pluginName", FIELD_STRING, SCHEMA_AT(wasm_module, name), SCHEMA_BOUNDS(1, 256),              \
-     .flags = FIELD_BOUNDED, .meaning = "Which of the plugins of the module is used."},            \
+     .flags = FIELD_BOUNDED, .editor = EDITOR_FREE,                                                \
+     .meaning = "Which of the plugins of the module is used."},                                    \
     {"failStrategy", FIELD_ENUM, SCHEMA_AT(wasm_module, fail), .values = fail_values,              \
+     .editor = EDITOR_FREE,                                                                        \
      .meaning = "Whether requests fail or pass while the module cannot run."},                     \
     {"vmConfig", FIELD_MESSAGE, SCHEMA_AT(wasm_module, vm), .message = &vm_schema,                 \
-     .meaning = "What the module's machine gets."},                                                \
+     .editor = EDITOR_FREE, .meaning = "What the module's machine gets."},                         \
     {"type", FIELD_ENUM, SCHEMA_AT(wasm_module, type), .values = type_values,                      \
+     .editor = EDITOR_FREE,                                                                        \
      .meaning = "Whether it sees requests (HTTP) or bytes (NETWORK); HTTP when not given."}
 
 #define PLACE_ROWS(s, phases)                                                                      \
-    {"phase", FIELD_ENUM, SCHEMA_AT(s, phase), .values = (phases),                                 \
+    {"phase", FIELD_ENUM, SCHEMA_AT(s, phase), .values = (phases), .editor = EDITOR_FREE,          \
      .meaning = "Where in the chain of filters; at its end when not given."},                      \
     {"priority", FIELD_INT32, SCHEMA_HAS(s, priority),                                             \
-     .meaning = "Within a phase the higher one comes first."},                                     \
+     .editor = EDITOR_FREE, .meaning = "Within a phase the higher one comes first."},              \
     {"match", FIELD_MESSAGES, SCHEMA_LIST(s, match), .message = &match_schema,                     \
-     .meaning = "Traffic that it sees, alternatives; all when not given."}
+     .editor = EDITOR_FREE, .meaning = "Traffic that it sees, alternatives; all when not given."}
 
 static const struct field module_fields[] = {MODULE_ROWS};
 static SCHEMA(module_schema, "WasmConfig", wasm_module, module_fields);
@@ -174,7 +184,7 @@ static SCHEMA(module_schema, "WasmConfig", wasm_module, module_fields);
 static_assert(offsetof(struct wasm_plugin, module) == 0, "MODULE_ROWS count from the start");
 
 static const struct field wasm_plugin_fields[] = {
-    POLICY_TARGET_ROWS(wasm_plugin),
+    POLICY_TARGET_ROWS(wasm_plugin, EDITOR_BY_KIND),
     MODULE_ROWS,
     PLACE_ROWS(wasm_plugin, plugin_phase_values),
 };
@@ -188,13 +198,13 @@ static const struct field lua_fields[] = {
 static SCHEMA(lua_schema, "LuaConfig", lua_code, lua_fields);
 
 static const struct field traffic_extension_fields[] = {
-    POLICY_SELECTOR_ROW(traffic_extension),
-    POLICY_TARGETS_ROW(traffic_extension),
+    POLICY_SELECTOR_ROW(traffic_extension, EDITOR_BY_KIND),
+    POLICY_TARGETS_ROW(traffic_extension, EDITOR_BY_KIND),
     PLACE_ROWS(traffic_extension, extension_phase_values),
     {"wasm", FIELD_MESSAGE, SCHEMA_AT(traffic_extension, wasm), .message = &module_schema,
-     .oneof = "filter_config", .meaning = "A WebAssembly module."},
+     .oneof = "filter_config", .editor = EDITOR_FREE, .meaning = "A WebAssembly module."},
     {"lua", FIELD_MESSAGE, SCHEMA_AT(traffic_extension, lua), .message = &lua_schema,
-     .oneof = "filter_config", .meaning = "A piece of Lua."},
+     .oneof = "filter_config", .editor = EDITOR_NO_HOST_ACCESS, .meaning = "A piece of Lua."},
 };
 SCHEMA(traffic_extension_schema, "TrafficExtension", traffic_extension, traffic_extension_fields);
 

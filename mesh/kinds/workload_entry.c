@@ -32,24 +32,25 @@ static int check_address(struct str s, struct err *err)
 
 #define WORKLOAD_ROWS(address_check, label_flags)                                                              \
     {"address", FIELD_STRING, SCHEMA_AT(workload_entry, address), SCHEMA_BOUNDS(0, 256),                       \
-     .flags = FIELD_BOUNDED, .check = (address_check),                                                         \
+     .flags = FIELD_BOUNDED, .check = (address_check), .editor = EDITOR_OWN_ENDPOINT,                          \
      .meaning = "Where it listens: an IP, a host name for resolution DNS, or unix:///path on the caller's host."}, \
     {"ports", FIELD_NUMBERS, SCHEMA_LIST(workload_entry, ports), SCHEMA_BOUNDS(1, 65535),                      \
      .flags = FIELD_BOUNDED, .check = check_port_name, .most = 128,                                            \
-     .meaning = "Name of a service port to the real port."},                                                   \
+     .editor = EDITOR_BY_KIND, .meaning = "Name of a service port to the real port."},                         \
     {"labels", FIELD_LABELS, SCHEMA_AT(workload_entry, labels), .flags = (label_flags), .most = 256,           \
-     .meaning = "Labels for selectors and subsets."},                                                          \
+     .editor = EDITOR_NO_MESH_LABEL, .meaning = "Labels for selectors and subsets."},                          \
     {"network", FIELD_STRING, SCHEMA_AT(workload_entry, network), SCHEMA_BOUNDS(0, 2048),                      \
-     .flags = FIELD_BOUNDED,                                                                       \
+     .flags = FIELD_BOUNDED, .editor = EDITOR_BY_KIND,                                             \
      .meaning = "Network that it is in. Other networks call it through that network's "            \
                 "gateways; it then needs no address, but an agent, as shown by serviceAccount "    \
                 "or the label security.istio.io/tlsMode: istio."},                                 \
     {"locality", FIELD_STRING, SCHEMA_AT(workload_entry, locality), SCHEMA_BOUNDS(0, 2048),                    \
-     .flags = FIELD_BOUNDED, .meaning = "region/zone/subzone."},                                               \
+     .flags = FIELD_BOUNDED, .editor = EDITOR_FREE, .meaning = "region/zone/subzone."},                        \
     {"weight", FIELD_UINT32, SCHEMA_AT(workload_entry, weight), SCHEMA_BOUNDS(0, UINT32_MAX), .def = 1,        \
-     .flags = FIELD_BOUNDED | FIELD_ZERO_IS_DEFAULT, .meaning = "Share within the service."},                  \
+     .flags = FIELD_BOUNDED | FIELD_ZERO_IS_DEFAULT, .editor = EDITOR_FREE,                                    \
+     .meaning = "Share within the service."},                                                                  \
     {"serviceAccount", FIELD_STRING, SCHEMA_AT(workload_entry, service_account), .check = common_check_name,   \
-     .meaning = "Account whose identity clients expect."}
+     .editor = EDITOR_BY_KIND, .meaning = "Account whose identity clients expect."}
 
 static const struct field workload_entry_fields[] = {WORKLOAD_ROWS(check_address, FIELD_ISTIO_LABELS)};
 SCHEMA(workload_entry_schema, "WorkloadEntry", workload_entry, workload_entry_fields);

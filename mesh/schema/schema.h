@@ -3,15 +3,17 @@
  *
  * Flow:      mesh/kinds/X.c declares the rows beside the struct of X.h; decode.c and encode.c walk
  *            them.
- * Threads:   constant. To add a field: a member in the kind's struct, one row in its table; decode,
- *            encode, bounds, presence and the "not yet" refusal follow. To build one that is "not
- *            yet": take NOT_YET out of its row (or of its enum value's row).
+ * Threads:   constant. To add a field: a member in the kind's struct, one row in its table, with
+ *            `editor` and `since`; decode, encode, bounds, presence, the check of editors and the
+ *            warning about old agents follow. To build one that is "not yet": take NOT_YET out of
+ *            its row (or of its enum value's row), and add those two.
  */
 #pragma once
 
 #include "mesh/base/arena.h"
 #include "mesh/base/err.h"
 #include "mesh/base/str.h"
+#include "mesh/schema/editor_rule.h"
 
 #define DURATION_UNSET (-1) /* a FIELD_DURATION that was not given */
 
@@ -110,6 +112,9 @@ struct field {
         *reason; /* FIELD_UNSUPPORTED, FIELD_DEPRECATED: why, and the nearest thing that works */
     const char *partly;  /* values that pass the check and are not built yet, in words; NULL: none */
     const char *meaning; /* one sentence */
+    /* These two are for the fields of documents. */
+    enum editor_rule editor;
+    const char *since; /* the first release that accepts it, "0.4.0"; NULL: 0.2.0 or earlier */
 };
 
 /* A message. Its struct begins with `const struct node *node`. */

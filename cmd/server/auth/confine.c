@@ -1,5 +1,5 @@
 /* Each document is checked as a whole by its kind, and then each field of its canonical form by the
- * rule that editor_fields.c gives it.
+ * rule that its row gives it.
  *
  * Many rules depend on who obeys the document. It is private if only workloads of the editor's
  * namespaces do. The editor may then do what these workloads could do themselves. Otherwise the

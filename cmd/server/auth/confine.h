@@ -2,7 +2,7 @@
  *
  * A document must be in one of the editor's namespaces, and must not reach beyond them: to the
  * names, addresses, gateways or Credentials of others, or to the files, sockets and environment of
- * a host. docs/guides/teams.md summarizes the rules, and editor_fields.c has that of each field.
+ * a host. docs/guides/teams.md summarizes the rules, and the row of each field has its own.
  *
  * These checks tell the editor why a document is refused. Who owns a short name, a gateway's host,
  * a port or a label is decided again where each is resolved, for documents of any origin.

@@ -1,9 +1,8 @@
-/* What belongs to an editor, and the rules that editor_fields.c gives to single fields. */
+/* What belongs to an editor, and the rules of single fields (mesh/schema/editor_rule.h). */
 #include "cmd/server/auth/confine_parts.h"
 
 #include <string.h>
 
-#include "cmd/server/auth/editor_fields.h"
 #include "mesh/document/encode.h"
 #include "mesh/document/redact.h"
 #include "mesh/document/validate.h"
@@ -364,7 +363,7 @@ void review_check_message(const struct review *r, const struct schema *s,
 {
     for (const struct node *n = message->first; n; n = n->next) {
         const struct field *f = schema_find(s, n->key);
-        enum editor_rule rule = editor_field_rule(s, n->key);
+        enum editor_rule rule = f->editor;
         struct str here = arena_printf(&r->editor->arena, "%.*s.%s", STR_ARG(path), f->name);
 
         if (field_rules[rule])
@@ -380,12 +379,26 @@ void review_check_message(const struct review *r, const struct schema *s,
     }
 }
 
+/* Say whether an editor may set the annotation. Those that begin with "weft/" act like fields. */
+static bool may_annotate(struct str key)
+{
+    static const struct str allowed =
+        STR_INIT("weft/owner weft/suppress weft/gateway-scope weft/compression "
+                 "weft/compression-types weft/error-content-type weft/intercept-errors "
+                 "weft/ignore-path-case weft/jwks-ca-certificates weft/clusters "
+                 "weft/before-authorizer weft/background weft/vm-config weft/plugin-config "
+                 "weft/imported-from weft/expected");
+
+    return !str_starts(key, STR("weft/")) || str_starts(key, STR("weft/error-page-")) ||
+           str_has_word(allowed, key);
+}
+
 void review_check_annotations(const struct review *r)
 {
     const struct labels *all = &r->object->meta.annotations;
 
     for (size_t i = 0; i < all->count; i++) {
-        if (!editor_may_annotate(all->items[i].key))
+        if (!may_annotate(all->items[i].key))
             check_value(r, not_listed, STR("metadata.annotations"), all->items[i].key);
     }
 }

@@ -1,37 +1,62 @@
 #include "cmd/server/change/old_agents.h"
 
+#include <assert.h>
+
 #include "cmd/server/peers/peers.h"
 #include "cmd/server/session/session.h"
 #include "mesh/base/version.h"
+#include "mesh/document/encode.h"
 #include "mesh/expr/script_calls.h"
 #include "mesh/kinds/kinds.h"
-#include "mesh/kinds/rate_limit.h"
 #include "mesh/kinds/wasm.h"
 
-static bool has_old_agent(const struct peer_status *s)
+#define EXTENSIONS_RELEASE "0.4.0" /* added the annotations and functions below */
+
+/* Say whether an agent lacks what a release has added. Between releases, the server's own version
+ * already has the fields of the next one. */
+static bool is_before(const char *agent, const char *release)
 {
-    return s->oldest_agent[0] && version_compare(str_from(s->oldest_agent), STR("0.4.0")) < 0;
+    return agent[0] && version_compare(str_from(agent), str_from(release)) < 0 &&
+           version_compare(str_from(agent), STR(WEFT_VERSION)) < 0;
 }
 
-/* *out is the status of a server that has one. */
-static bool find_old_agent(const struct server_state *s, struct peer_status *out)
+/* Return the status of the server that has the oldest agent. */
+static struct peer_status find_oldest_agent(const struct server_state *s)
 {
-    sessions_note_oldest(s, out);
-    for (size_t i = 1; !has_old_agent(out) && i < peers_count(s->peers); i++) {
-        if (peers_at(s->peers, i)->is_reachable)
-            *out = peers_at(s->peers, i)->status;
+    struct peer_status oldest = {0};
+
+    sessions_note_oldest(s, &oldest);
+    for (size_t i = 1; i < peers_count(s->peers); i++) {
+        const struct peer_server *x = peers_at(s->peers, i);
+
+        if (x->is_reachable &&
+            (!oldest.oldest_agent[0] || is_before(x->status.oldest_agent, oldest.oldest_agent)))
+            oldest = x->status;
     }
-    return has_old_agent(out);
+    return oldest;
 }
 
-static bool has_new_field(const struct rate_limit *r)
+/* Return the newest of `newest` and the fields of an encoded message that have a release. */
+static const struct field *newest_field(const struct schema *s, const struct node *message,
+                                        const struct field *newest)
 {
-    for (size_t i = 0; i < r->limits_count; i++) {
-        if (r->limits[i].scope == RATE_LIMIT_SERVICE || r->limits[i].path_prefix.n > 0 ||
-            (r->limits[i].key && r->limits[i].key->claim.n > 0))
-            return true;
+    for (const struct node *n = message->first; n; n = n->next) {
+        const struct field *f = schema_find(s, n->key);
+
+        assert(f);
+        if (f->since &&
+            (!newest || version_compare(str_from(f->since), str_from(newest->since)) > 0))
+            newest = f;
+        if (!f->message)
+            continue;
+        if (f->type == FIELD_MESSAGE || f->type == FIELD_EMBED) {
+            newest = newest_field(f->message, n, newest);
+            continue;
+        }
+        for (const struct node *item = n->first; item; item = item->next)
+            newest = newest_field(f->message, item, newest);
     }
-    return false;
+    return newest;
 }
 
 static bool has_new_annotation(const struct object_meta *m)
@@ -58,38 +83,59 @@ static bool has_new_function(const struct traffic_extension *t)
     return t->lua && script_mentions(t->lua->code, names);
 }
 
-/* What an old agent does with the document; NULL: the same as a new one. */
-static const char *effect_of(const struct object *o)
-{
-    const enum kind_id kind = o->meta.kind->id;
+/* What an agent before a release does with a document. */
+struct effect {
+    const char *release;
+    const char *text; /* NULL: the same as a new one */
+};
 
-    if (kind == KIND_RATE_LIMIT && has_new_field(o->spec))
-        return "refuses this revision and all later ones";
-    if ((kind == KIND_TRAFFIC_EXTENSION || kind == KIND_WASM_PLUGIN) &&
+static struct effect effect_of(const struct object *o, const char *agent, struct arena *a)
+{
+    const struct kind *k = o->meta.kind;
+    const struct field *f;
+
+    if (!k->spec || k->id == KIND_IDENTITY_PROVIDER) /* no agent receives it */
+        return (struct effect){0};
+    f = newest_field(k->spec, encode_spec(o, a), NULL);
+    if (f && is_before(agent, f->since))
+        return (struct effect){
+            f->since,
+            arena_printf(a, "lacks the field %s, and refuses this revision and all later ones",
+                         f->name)
+                .p};
+    if (!is_before(agent, EXTENSIONS_RELEASE))
+        return (struct effect){0};
+    if ((k->id == KIND_TRAFFIC_EXTENSION || k->id == KIND_WASM_PLUGIN) &&
         has_new_annotation(&o->meta))
-        return "ignores its annotations, and may let requests pass unchecked";
-    if (kind == KIND_TRAFFIC_EXTENSION && has_new_function(o->spec))
-        return "lacks a function of the script, and may let requests pass unchecked";
-    return NULL;
+        return (struct effect){EXTENSIONS_RELEASE,
+                               "ignores its annotations, and may let requests pass unchecked"};
+    if (k->id == KIND_TRAFFIC_EXTENSION && has_new_function(o->spec))
+        return (struct effect){
+            EXTENSIONS_RELEASE,
+            "lacks a function of the script, and may let requests pass unchecked"};
+    return (struct effect){0};
 }
 
 void old_agents_warn(struct change *x)
 {
-    struct peer_status old = {0};
+    const struct peer_status old = find_oldest_agent(x->to->server);
 
+    if (!is_before(old.oldest_agent, WEFT_VERSION))
+        return;
     for (size_t i = 0; i + x->deletion_count < x->objects.count; i++) {
         const struct object *o = x->objects.items[i];
-        const char *effect = effect_of(o);
+        struct effect effect;
+        struct arena a;
 
-        if (!effect)
-            continue;
-        if (!has_old_agent(&old) && !find_old_agent(x->to->server, &old))
-            return;
-        findings_add(&x->findings, FIND_WARNING, SEVERITY_WARNING,
-                     "if %s %.*s/%.*s selects a host with an agent before 0.4.0, such as %s, that "
-                     "agent %s",
-                     o->meta.kind->name, STR_ARG(o->meta.ns), STR_ARG(o->meta.name),
-                     old.oldest_agent_host, effect)
-            ->hint = STR("upgrade those hosts first");
+        arena_init(&a);
+        effect = effect_of(o, old.oldest_agent, &a);
+        if (effect.text)
+            findings_add(&x->findings, FIND_WARNING, SEVERITY_WARNING,
+                         "if %s %.*s/%.*s selects a host with an agent before %s, such as %s, that "
+                         "agent %s",
+                         o->meta.kind->name, STR_ARG(o->meta.ns), STR_ARG(o->meta.name),
+                         effect.release, old.oldest_agent_host, effect.text)
+                ->hint = STR("upgrade those hosts first");
+        arena_done(&a);
     }
 }

@@ -1,5 +1,5 @@
-/* Agents before release 0.4.0 ignore the annotations of an extension, and refuse a revision with a
- * newer field of a RateLimit. */
+/* An agent refuses a revision with a field that is newer than itself (`since` in the field's row).
+ * Agents before release 0.4.0 also ignore the annotations of an extension. */
 #pragma once
 
 #include "cmd/server/change/change.h"

@@ -371,6 +371,9 @@ static bool warns_of_old_agent(struct server_world *m, const char *yaml)
 #define LIMIT_WITH(more)                                                                           \
     "apiVersion: weft/v1\nkind: RateLimit\nmetadata: {name: l}\n"                                  \
     "spec: {limits: [{name: all, requests: 2" more "}]}\n"
+#define BUDGET_WITH(more)                                                                          \
+    "apiVersion: networking.istio.io/v1\nkind: DestinationRule\nmetadata: {name: d}\n"             \
+    "spec: {host: web, trafficPolicy: {retryBudget: {percent: 30" more "}}}\n"
 #define SCRIPT_THAT(more, body)                                                                    \
     "apiVersion: extensions.istio.io/v1alpha1\nkind: TrafficExtension\nmetadata: {name: s" more    \
     "}\n"                                                                                          \
@@ -392,6 +395,9 @@ TEST(a_document_that_an_old_agent_cannot_follow_gets_a_warning)
     CHECK(warns_of_old_agent(&m, SCRIPT_WITH(", annotations: {weft/clusters: 'a=web:80'}")));
     CHECK(warns_of_old_agent(&m, LIMIT_WITH(", pathPrefix: /a")));
     CHECK(warns_of_old_agent(&m, SCRIPT_THAT("", "h:stats()")));
+    CHECK(warns_of_old_agent(&m, BUDGET_WITH(", budgetInterval: 5s")));
+    CHECK(!warns_of_old_agent(&m, BUDGET_WITH("")));
+    CHECK(!warns_of_old_agent(&m, LIMIT_WITH(", scope: workload"))); /* a default is not sent */
     CHECK(!warns_of_old_agent(&m, LIMIT_WITH("")) && !warns_of_old_agent(&m, SCRIPT_WITH("")));
     client_close(&current);
     client_close(&old);
