@@ -131,7 +131,7 @@ static enum capture_mode choose_backend(enum capture_mode wanted)
     if (wanted != CAPTURE_AUTO)
         return wanted;
     c = capture_open(wanted, &ignored);
-    wanted = c && strcmp(capture_backend(c), "iptables") == 0 ? CAPTURE_IPTABLES : CAPTURE_NFTABLES;
+    wanted = c ? capture_mode(c) : CAPTURE_NFTABLES;
     capture_close(c, false);
     return wanted;
 }

@@ -247,6 +247,11 @@ struct capture *capture_inherit(enum capture_mode mode, int owner, struct err *e
     return c;
 }
 
+enum capture_mode capture_mode(const struct capture *c)
+{
+    return c->ops == &capture_iptables ? CAPTURE_IPTABLES : CAPTURE_NFTABLES;
+}
+
 const char *capture_backend(const struct capture *c)
 {
     return c->ops->name;

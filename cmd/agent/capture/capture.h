@@ -225,6 +225,7 @@ struct capture *capture_inherit(enum capture_mode mode, int owner, struct err *e
 int capture_lend(struct capture *c);
 /* Another process has the rules, or goes on with them: free `c`. */
 void capture_leave(struct capture *c);
+enum capture_mode capture_mode(const struct capture *c); /* CAPTURE_NFTABLES or CAPTURE_IPTABLES */
 const char *capture_backend(const struct capture *c); /* "nftables" or "iptables" */
 struct str capture_why(const struct capture *c);      /* that one, for the log */
 

@@ -505,7 +505,7 @@ struct firewall_gate *firewall_gate_new(struct agent_state *a)
     g->read_generation = -1;
     buf_init(&g->undecided, ERR_TEXT_MAX);
     buf_init(&g->refused, ERR_TEXT_MAX);
-    g->uses_iptables = strcmp(capture_backend(a->capture), "iptables") == 0;
+    g->uses_iptables = capture_mode(a->capture) == CAPTURE_IPTABLES;
     (void)pthread_mutex_init(&g->lock, NULL);
     proxy_gate(a->proxy)->judge = judge;
     proxy_gate(a->proxy)->arg = g;

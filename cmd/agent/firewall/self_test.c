@@ -594,7 +594,7 @@ void self_test_plan(struct self_test *t, const struct capture_plan *p,
     }
     t->query = (struct conflict_query){
         .has_firewall_checks = t->agent->settings.firewall_checks,
-        .uses_iptables = strcmp(capture_backend(t->agent->capture), "iptables") == 0,
+        .uses_iptables = capture_mode(t->agent->capture) == CAPTURE_IPTABLES,
         .agent_user = geteuid()};
     conflicts_take_plan(&t->query, p);
     t->query.host = *model_local_address(&t->agent->self);

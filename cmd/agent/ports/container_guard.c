@@ -184,7 +184,7 @@ void container_guard_plan(struct container_guard *g, struct capture_plan *p)
 
 static bool uses_iptables(const struct container_guard *g)
 {
-    return strcmp(capture_backend(g->agent->capture), "iptables") == 0;
+    return capture_mode(g->agent->capture) == CAPTURE_IPTABLES;
 }
 
 size_t container_guard_list_ports(const struct container_guard *g, struct gate_port *ports)
