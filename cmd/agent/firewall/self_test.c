@@ -310,23 +310,19 @@ static void probe_again(struct self_test *t)
 
 /* ---- the verdict ---- */
 
-static bool mentions(const struct buf *cause, const char *words)
-{
-    size_t at;
-
-    return str_find(buf_str(cause), str_from(words), &at);
-}
-
 /* Appends what is at fault, and the remedy. Returns true if that is a rule of the firewall. */
 static bool blame(struct self_test *t, size_t index, struct buf *out)
 {
-    if (t->trace && nft_trace_blame(t->trace, index, out)) {
-        if (mentions(out, " wg-quick-"))
+    struct nft_trace_place place;
+
+    if (t->trace && nft_trace_blame(t->trace, index, &place, out)) {
+        if (str_starts(place.table, STR("wg-quick-")))
             buf_printf(out,
                        "; add \"PostUp = nft insert rule %s wg-quick-%%i preraw iif lo accept\" to "
                        "[Interface] in the tunnel's file, and restart the tunnel",
                        t->checks[index].probe.path.to.family == 6 ? "ip6" : "ip");
-        else if (mentions(out, "filter_PREROUTING in table inet firewalld"))
+        else if (str_eq(place.table, STR("firewalld")) &&
+                 str_eq(place.chain, STR("filter_PREROUTING")))
             buf_adds(out, "; set capture = nftables in agent.ini, or IPv6_rpfilter=no in "
                           "firewalld.conf");
         else if (t->checks[index].way == WAY_FORWARD)
@@ -592,10 +588,10 @@ void self_test_plan(struct self_test *t, const struct capture_plan *p,
         if (!addr_is_link_local(&p->dns[i].server)) /* it would need its interface */
             x.dns[x.dns_count++] = with_port(p->dns[i].server, 53);
     }
-    t->query = (struct conflict_query){
-        .has_firewall_checks = t->agent->settings.firewall_checks,
-        .uses_iptables = capture_mode(t->agent->capture) == CAPTURE_IPTABLES,
-        .agent_user = geteuid()};
+    t->query = (struct conflict_query){.has_firewall_checks = t->agent->settings.firewall_checks,
+                                       .uses_iptables =
+                                           capture_mode(t->agent->capture) == CAPTURE_IPTABLES,
+                                       .agent_user = geteuid()};
     conflicts_take_plan(&t->query, p);
     t->query.host = *model_local_address(&t->agent->self);
     for (size_t i = 0; i < port_count; i++)

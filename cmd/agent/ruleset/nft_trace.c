@@ -290,7 +290,8 @@ struct nft_trace *nft_trace_open(const struct nft_trace_flow *flows, size_t coun
     return t;
 }
 
-bool nft_trace_blame(struct nft_trace *t, size_t flow, struct buf *out)
+bool nft_trace_blame(struct nft_trace *t, size_t flow, struct nft_trace_place *place,
+                     struct buf *out)
 {
     const struct suspect *s = &t->suspects[flow];
     const char *family;
@@ -298,6 +299,7 @@ bool nft_trace_blame(struct nft_trace *t, size_t flow, struct buf *out)
     take_events(t);
     if (!s->deed)
         return false;
+    *place = (struct nft_trace_place){s->table, s->chain};
     family = s->family == NFPROTO_IPV4     ? "ip"
              : s->family == NFPROTO_IPV6   ? "ip6"
              : s->family == NFPROTO_BRIDGE ? "bridge"

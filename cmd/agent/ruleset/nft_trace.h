@@ -21,9 +21,15 @@ struct nft_trace_flow {
 /* Returns NULL if the kernel cannot trace. */
 struct nft_trace *nft_trace_open(const struct nft_trace_flow *flows, size_t count);
 
+/* The table and the chain of a rule. The names live as long as the trace. */
+struct nft_trace_place {
+    struct str table, chain;
+};
+
 /* Appends words such as "rule 4 of chain input in table inet filter drops the packets (nft -a list
  * chain inet filter input)" about the flow with this index. Without a rule that drops, it is the
  * last one that has changed marks, addresses or connection tracking. False: there is none. */
-bool nft_trace_blame(struct nft_trace *t, size_t flow, struct buf *out);
+bool nft_trace_blame(struct nft_trace *t, size_t flow, struct nft_trace_place *place,
+                     struct buf *out);
 
 void nft_trace_close(struct nft_trace *t); /* NULL is fine */
