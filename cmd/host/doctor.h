@@ -55,9 +55,11 @@ void doctor_mtu(struct doctor *d);
 void doctor_meshes(struct doctor *d);
 void doctor_paths(struct doctor *d); /* has the agent test itself, and renews `running` */
 
+/* doctor_firewall.c: the rules of other programs. */
+void doctor_firewall(struct doctor *d);
+
 /* doctor_mesh.c: the agent, its requirements and its server. */
 void doctor_capture(struct doctor *d);
-void doctor_firewall(struct doctor *d);
 void doctor_ports(struct doctor *d);
 void doctor_server(struct doctor *d);
 void doctor_control_plane(struct doctor *d); /* if the server runs on this machine */

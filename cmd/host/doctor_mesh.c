@@ -3,30 +3,24 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "cmd/agent/capture/bridges.h"
 #include "cmd/agent/capture/capture.h"
 #include "cmd/agent/config/services.h"
-#include "cmd/agent/ruleset/firewall.h"
-#include "cmd/agent/ruleset/nft_dump.h"
 #include "cmd/agent/state/clock.h"
 #include "cmd/agent/state/learned_servers.h"
 #include "cmd/agent/state/state_file.h"
 #include "cmd/cli/command.h"
 #include "cmd/host/doctor.h"
-#include "cmd/host/preview.h"
 #include "mesh/base/limits.h"
 #include "mesh/os/file.h"
 #include "mesh/os/port_holder.h"
 #include "mesh/os/problems.h"
 #include "mesh/os/spawn.h"
-#include "mesh/schema/container_port.h"
 #include "pki/creds.h"
 #include "proxy/rpc/fetch.h"
 #include "proxy/wire/tls.h"
 
 #define SYSTEMCTL_MS 5000
 
-#define RULES_BYTES  (16u << 20)
 #define SERVER_MS    5000
 #define PADDING      6000u /* bytes of a request that takes several packets */
 #define ANSWER_BYTES (64u << 10)
@@ -65,158 +59,6 @@ void doctor_capture(struct doctor *d)
             "%s iptables, or use Linux 5.12 or later with nf_tables; or set capture = off "
             "in agent.ini",
             doctor_installer());
-}
-
-/* ---- firewall ---- */
-
-/* Chains that other meshes create with iptables, and leave behind. */
-static const struct {
-    const char *prefix, *mesh, *remedy;
-} foreign_chains[] = {
-    {"ISTIO_", "Istio", "pilot-agent istio-clean-iptables, or a restart of the machine"},
-    {"KUMA_MESH_", "Kuma", "kumactl uninstall transparent-proxy, or a restart of the machine"},
-    {"PROXY_INIT_", "Linkerd", "remove the chains, or restart the machine"},
-    {"CONSUL_PROXY_", "Consul", "remove the chains, or restart the machine"},
-};
-
-static void check_redirects(struct doctor *d, struct str rules)
-{
-    for (size_t i = 0; i < COUNT(foreign_chains); i++) {
-        if (!firewall_has_chain(rules, str_from(foreign_chains[i].prefix)))
-            continue;
-        doctor_report(d, DOCTOR_WARNING, "other-redirects",
-                      "there are rules of %s that redirect connections", foreign_chains[i].mesh);
-        doctor_remedy(d, "%s", foreign_chains[i].remedy);
-    }
-}
-
-/* The next container gets another port of the range. */
-static void advise_admitting(struct doctor *d, unsigned port)
-{
-    const unsigned first = CONTAINER_PORT_FIRST, last = first + LIMIT_SERVICES_PER_HOST - 1;
-
-    if (d->settings.container_services.n > 0 && port >= first && port <= last)
-        doctor_remedy(d,
-                      "ufw allow %u:%u/tcp, firewall-cmd --add-port=%u-%u/tcp with and without "
-                      "--permanent, or a rule in /etc/nftables.conf",
-                      first, last, first, last);
-    else
-        doctor_remedy(d,
-                      "ufw allow %u/tcp, firewall-cmd --add-port=%u/tcp with and without "
-                      "--permanent, or a rule in /etc/nftables.conf",
-                      port, port);
-}
-
-static size_t check_services(struct doctor *d, struct str rules)
-{
-    const struct node *services = node_get(d->running, STR("services"));
-    bool by_nftables = str_eq(node_text(d->running, "captureBackend"), STR("nftables"));
-    size_t refused = 0;
-
-    for (const struct node *n = services ? services->first : NULL; n; n = n->next) {
-        struct buf chain;
-        uint64_t port;
-
-        if (by_nftables && node_is_true(n, "published")) /* it is judged in FORWARD */
-            continue;
-        buf_init(&chain, 1024);
-        if (str_uint(node_text(n, "port"), 1, UINT16_MAX, &port) &&
-            firewall_refuses(rules, (uint16_t)port, &chain)) {
-            refused++;
-            doctor_report(d, DOCTOR_WARNING, "firewall",
-                          "port %u of service %.*s is not let in by %.*s", (unsigned)port,
-                          STR_ARG(node_text(n, "name")), STR_ARG(buf_str(&chain)));
-            advise_admitting(d, (unsigned)port);
-        }
-        buf_done(&chain);
-    }
-    return refused;
-}
-
-/* With iptables the firewall sees connections from these bridges at the agent's inbound port. */
-static void check_bridges(struct doctor *d, struct str rules)
-{
-    uint16_t port = d->settings.inbound.port;
-    struct bridges filtered;
-    struct buf chain;
-    struct err err;
-    bool by_iptables = d->running ? str_eq(node_text(d->running, "captureBackend"), STR("iptables"))
-                                  : d->settings.capture == CAPTURE_IPTABLES;
-
-    if (d->settings.capture == CAPTURE_OFF)
-        return;
-    if (bridges_find_filtered(&filtered, &err)) {
-        doctor_report(d, DOCTOR_SKIPPED, "bridges", "%s", err.text);
-        doctor_remedy(d, "run weft doctor as root");
-        return;
-    }
-    buf_init(&chain, 1024);
-    if (filtered.count > 0 && by_iptables && firewall_refuses_translated(rules, port, &chain)) {
-        doctor_report(
-            d, DOCTOR_WARNING, "bridges",
-            "with br_netfilter, connections to services by %s arrive at port %u, which is "
-            "not let in by %.*s",
-            filtered.names[0], port, STR_ARG(buf_str(&chain)));
-        doctor_remedy(d, "let in TCP port %u, or set capture = nftables in agent.ini", port);
-    } else if (filtered.count > 0) {
-        doctor_report(d, DOCTOR_FINE, "bridges",
-                      "br_netfilter is on, so connections to services by %s%s are captured by NAT",
-                      filtered.names[0], filtered.count > 1 ? " and other bridges" : "");
-    }
-    buf_done(&chain);
-}
-
-/* A running agent reports these itself. */
-static void check_conflicts(struct doctor *d)
-{
-    struct problems found = {0};
-
-    if (d->running || !d->settings.config_dir || geteuid() != 0)
-        return;
-    preview_conflicts(&d->settings, &found);
-    for (size_t i = 0; i < found.problems.count + found.notes.count; i++) {
-        bool is_problem = i < found.problems.count;
-        struct str remedy =
-            is_problem ? found.problems.items[i] : found.notes.items[i - found.problems.count];
-        struct str text;
-
-        if (!str_next(&remedy, ';', &text))
-            continue;
-        doctor_report(d, DOCTOR_WARNING, "conflict", "%.*s", STR_ARG(text));
-        doctor_remedy(d, "%.*s", STR_ARG(str_trim(remedy)));
-    }
-    problems_done(&found);
-}
-
-void doctor_firewall(struct doctor *d)
-{
-    struct buf rules, chain;
-    struct err err;
-
-    buf_init(&rules, RULES_BYTES);
-    buf_init(&chain, 1024);
-    if (geteuid() != 0) {
-        doctor_report(d, DOCTOR_SKIPPED, "firewall", "only root sees its rules");
-        doctor_remedy(d, "run weft doctor as root");
-    } else if (nft_dump_read(&rules, &err)) {
-        doctor_report(d, DOCTOR_SKIPPED, "firewall", "%s", err.text);
-        doctor_remedy(d,
-                      "look with the tools of the firewall whether the ports of services are open");
-    } else if (d->running) {
-        if (check_services(d, buf_str(&rules)) == 0)
-            doctor_report(d, DOCTOR_FINE, "firewall", "the services of this host are let in");
-    } else if (firewall_refuses(buf_str(&rules), 0, &chain)) { /* a port that no rule names */
-        doctor_report(d, DOCTOR_FINE, "firewall",
-                      "%.*s lets in only what it names: it has to name the ports of services, too",
-                      STR_ARG(buf_str(&chain)));
-    } else {
-        doctor_report(d, DOCTOR_FINE, "firewall", "it lets in connections to services");
-    }
-    check_bridges(d, buf_str(&rules));
-    check_redirects(d, buf_str(&rules));
-    check_conflicts(d);
-    buf_done(&rules);
-    buf_done(&chain);
 }
 
 /* ---- ports ---- */

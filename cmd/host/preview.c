@@ -19,9 +19,6 @@
 #include "cmd/agent/firewall/conflicts.h"
 #include "cmd/agent/firewall/firewall_report.h"
 #include "cmd/agent/ports/ssh_ports.h"
-#include "cmd/agent/ruleset/firewall.h"
-#include "cmd/agent/ruleset/nft_dump.h"
-#include "cmd/agent/ruleset/ruleset.h"
 #include "cmd/agent/state/state.h"
 #include "cmd/cli/command.h"
 #include "cmd/cli/output.h"
@@ -157,19 +154,22 @@ static void add_published(const struct agent_settings *s, const struct capture_p
 static void check_iptables(const struct agent_settings *s, const struct capture_plan *plan,
                            const struct conflict_query *q, struct problems *out)
 {
+    struct agent_member membership = {0};
+    struct firewall_callers callers;
+    struct firewall_report report;
     struct bridges filtered = {0};
-    struct err ignored; /* rules that cannot be read count as none */
-    struct buf rules;
+    struct err ignored; /* there are then no bridges, or no servers */
 
     (void)!bridges_find_filtered(&filtered, &ignored);
-    buf_init(&rules, RULESET_BYTES);
-    if (nft_dump_read(&rules, &ignored))
-        buf_clear(&rules);
+    (void)!agent_member_read(s->state_dir, &membership, &ignored);
+    firewall_callers_init(&callers, &q->host, NULL, 0, &membership);
+    agent_member_done(&membership);
+    firewall_report_init(&report, s, &callers, &filtered);
     for (size_t i = 0; i < q->container_count; i++)
-        firewall_report_published(s, buf_str(&rules), q->containers[i].port, out);
+        firewall_report_published(&report, q->containers[i].port, out);
     for (size_t i = 0; i < plan->inbound_count && filtered.count > 0; i++)
-        firewall_report_bridged(s, buf_str(&rules), plan->inbound[i].port, &filtered, out);
-    buf_done(&rules);
+        firewall_report_bridged(&report, plan->inbound[i].port, out);
+    firewall_report_done(&report);
 }
 
 static const struct addr outside = {.family = 4, .ip = {192, 0, 2, 1}};

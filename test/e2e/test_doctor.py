@@ -124,6 +124,41 @@ def test_doctor_checks_a_member_and_its_server(m):
         m["vault"].run("nft delete table inet filter")
 
 
+def test_doctor_asks_the_firewall_about_a_member(m):
+    def judge(policy, rule):
+        chain = f"type filter hook input priority 0; policy {policy}; iif lo accept; ct state established accept"
+        assert vault.run("nft", f"table inet filter {{ chain input {{ {chain}; {rule}; }}; }}").returncode == 0
+        return doctor(vault, 0)["firewall"]
+
+    vault = m["vault"]
+    members = wait_until("it knows members", lambda: vault.status()["memberSample"])
+    assert vault.ip4 not in members
+    try:
+        assert judge("drop", f"ip saddr {{ {', '.join(members)} }} accept")["severity"] == "ok"
+        vault.run("nft delete table inet filter")
+        found = judge("accept", "tcp dport 8082 drop")
+        assert found["severity"] == "warning" and f"is not let in from {members[0]} by rule 3" in found["text"]
+        assert vault.run(found["remedy"].split(",")[0]).returncode == 0
+        assert doctor(vault, 0)["firewall"]["severity"] == "ok"
+        vault.run("nft delete table inet filter")
+        found = judge("accept", "ip ttl 3 drop")
+        assert found["severity"] == "skipped" and "it is not known whether port" in found["text"]
+    finally:
+        vault.run("nft delete table inet filter")
+
+
+def test_doctor_checks_the_ports_of_services_d_before_an_agent_runs(bare, tmp_path):
+    h, env = bare
+    (tmp_path / "etc" / "services.d").mkdir(parents=True)
+    (tmp_path / "etc" / "services.d" / "web.ini").write_text("[service web]\nport = 8080\n")
+    assert "services of this host are let in" in doctor(h, 0, **env)["firewall"]["text"]
+    close(h, 22)
+    try:
+        assert "port 8080 of service web is not let in" in doctor(h, 0, **env)["firewall"]["text"]
+    finally:
+        h.run("nft delete table inet filter")
+
+
 def test_a_member_that_has_lost_its_server():
     with Mesh() as m:
         m.server()

@@ -1,6 +1,8 @@
 """Firewalls of Debian that refuse all that is not admitted, set up as their manuals say: they admit the service's port
 and DNS, and know nothing of weft."""
 
+import json
+
 import pytest
 from conftest import APP
 from machine import Site
@@ -92,3 +94,37 @@ def test_it_may_load_its_rules_again(each):
     wait_until("all is as before", lambda: reached(m) == m.before)
     m.wait_service(m["shop"], "http://web:8080/")
     m.wait_service(web, "http://shop:8080/")
+
+
+def test_doctor_agrees_with_it_and_its_advice_admits_a_member(m):
+    def finding():
+        return next(f for f in json.loads(web.weft("doctor", "-o", "json").stdout)["findings"] if f["id"] == "firewall")
+
+    def is_admitted():
+        return shop.http(f"http://{web.ip4}:8080/", timeout=1).status == 200
+
+    def change(by_ufw, by_firewalld):
+        web.must(*(by_ufw if web.reload.startswith("ufw") else by_firewalld))
+
+    def rich_rule(verb, source):
+        rule = f"rule family=ipv4 source address={source} port port=8080 protocol=tcp accept"
+        return "firewall-cmd", f"--{verb}-rich-rule={rule}"
+
+    web, shop = m["web"], m["shop"]
+    wait_until("it knows the member", lambda: web.status()["memberSample"] == [shop.ip4])
+    assert finding()["severity"] == "ok"
+    change("ufw delete allow in 8080/tcp".split(), ("firewall-cmd", "--remove-port=8080/tcp"))
+    change("ufw allow from 192.0.2.0/24 to any port 8080".split(), rich_rule("add", "192.0.2.0/24"))
+    wait_until("the member is refused", lambda: not is_admitted())
+    refusal = finding()
+    assert refusal["severity"] == "warning" and f"not let in from {shop.ip4}" in refusal["text"]
+
+    change(f"ufw allow from {shop.ip4}".split(), rich_rule("add", shop.ip4))
+    wait_until("its address is admitted", is_admitted)
+    assert finding()["severity"] == "ok"
+    change(f"ufw delete allow from {shop.ip4}".split(), rich_rule("remove", shop.ip4))
+    wait_until("it is refused again", lambda: not is_admitted())
+
+    web.must(*refusal["remedy"].split(",")[0].split())
+    wait_until("the advice admits it", is_admitted)
+    assert finding()["severity"] == "ok"

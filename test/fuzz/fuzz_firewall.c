@@ -1,5 +1,5 @@
-/* Any bytes are read as a dump of nftables, and as a table of legacy iptables. A chain is named
- * exactly if the port is refused, and a reason is given exactly if a packet is undecided. */
+/* Any bytes are read as a dump of nftables, and as a table of legacy iptables. A refusal has a
+ * place, and a reason is given exactly if a packet is undecided. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -22,6 +22,11 @@ static void follow_packets(struct str rules, struct buf *where)
 
             buf_clear(where);
             if ((ruleset_judge(r, path, &p, &passed, where) == RULESET_UNDECIDED) != (where->n > 0))
+                abort();
+            buf_clear(where);
+            if (ruleset_judge(r, path, &p, NULL, NULL) == RULESET_REFUSES &&
+                (!nft_family_name(ruleset_explain_refusal(r, path, &p, where).family) ||
+                 where->n == 0))
                 abort();
             buf_clear(where);
             if (ruleset_find_unapplied(r, path, &p, &passed, where) != (where->n > 0))
@@ -61,14 +66,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     buf_add(&rules, (struct str){bytes, size});
     buf_init(&chain, 2 * size + 256);
     for (size_t i = 0; i < COUNT(ports); i++) {
-        bool refuses;
+        const struct rule_packet p = {.to = {.family = 4, .port = ports[i]}};
 
         buf_clear(&chain);
-        refuses = firewall_refuses(buf_str(&rules), ports[i], &chain);
-        if (refuses != (chain.n > 0) || (refuses && !firewall_has_chain(buf_str(&rules), STR(""))))
-            abort();
-        buf_clear(&chain);
-        if (firewall_has_helper(buf_str(&rules), ports[i], &chain) != (chain.n > 0))
+        if (firewall_has_helper(buf_str(&rules), &p, &chain) != (chain.n > 0))
             abort();
     }
     if (firewall_uses_marks(buf_str(&rules), UINT32_MAX, &chain) && chain.n == 0)

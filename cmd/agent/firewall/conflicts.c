@@ -112,6 +112,20 @@ static void check_routing_rules(struct problems *out)
     routes_close(routes);
 }
 
+/* Does a rule give a helper to calls from any host to this port? */
+static bool has_helper(const struct conflict_query *q, struct str rules, uint16_t port,
+                       struct buf *where)
+{
+    struct rule_packet p = {.to = q->host.family ? q->host : (struct addr){.family = 4},
+                            .in.is_unknown = true,
+                            .user = RULE_NO_USER,
+                            .is_to_host = true,
+                            .asks_kernel = true};
+
+    p.to.port = port;
+    return firewall_has_helper(rules, &p, where);
+}
+
 static void check_rules(const struct conflict_query *q, struct str rules, struct problems *out)
 {
     struct ruleset *r = ruleset_new(rules);
@@ -140,7 +154,7 @@ static void check_rules(const struct conflict_query *q, struct str rules, struct
                       STR_ARG(buf_str(&where)), q->ipv6_bridge, q->ipv6_bridge);
     buf_clear(&where);
     for (unsigned port = 1; port <= UINT16_MAX && where.n == 0; port++) {
-        if (conflicts_has_port(q, port) && firewall_has_helper(rules, (uint16_t)port, &where))
+        if (conflicts_has_port(q, port) && has_helper(q, rules, (uint16_t)port, &where))
             problems_add(out, PROBLEM_HELPER_CONFLICT,
                          "%.*s has a connection tracking helper read port %u, which members "
                          "encrypt, so the firewall does not admit their data connections; admit "

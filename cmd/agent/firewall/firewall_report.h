@@ -1,11 +1,13 @@
-/* Where capture by iptables changes what the host's firewall does with a registered port. The agent
- * and `weft join` report the same. `rules` is what nft_dump_read returns.
+/* Where the host's firewall does not do with a registered port what its rules intend. The agent and
+ * `weft join` report the same.
  *
- * Threads:   pure.
+ * Ownership: a struct firewall_report has a copy of the rules, and borrows the rest.
+ * Errors:    rules that cannot be read count as none.
+ * Threads:   any; calls wait for netlink requests.
  */
 #pragma once
 
-#include "mesh/base/str.h"
+#include "cmd/agent/firewall/firewall_inbound.h"
 
 #define FIREWALL_CHECKS_REMEDY "set firewall_checks = on in agent.ini, and restart the agent"
 #define FIREWALL_UNDECIDED_REMEDY                                                                  \
@@ -13,12 +15,26 @@
     "firewall_checks = off in agent.ini and use an AuthorizationPolicy"
 
 struct agent_settings;
-struct bridges;
 struct problems;
 
-/* A NAT rule publishes the port to a container. */
-void firewall_report_published(const struct agent_settings *s, struct str rules, uint16_t port,
+struct firewall_report {
+    const struct agent_settings *settings;
+    const struct bridges *bridges; /* with br_netfilter: see bridges.h */
+    struct ruleset *rules;
+    struct firewall_callers callers, bridged;
+    bool has_docker_rules; /* DOCKER-USER has rules that apply to some packets only */
+};
+
+/* Reads the rules. */
+void firewall_report_init(struct firewall_report *r, const struct agent_settings *s,
+                          const struct firewall_callers *callers, const struct bridges *bridges);
+void firewall_report_done(struct firewall_report *r);
+
+/* The agent listens at the port for a labelled container. Returns true if it has added anything,
+ * which then speaks of all such ports. */
+bool firewall_report_labelled(const struct firewall_report *r, uint16_t port, struct problems *out);
+/* With capture by iptables, a NAT rule publishes the port to a container. */
+void firewall_report_published(const struct firewall_report *r, uint16_t port,
                                struct problems *out);
-/* The firewall sees connections from `bridges` at the agent's inbound port: see bridges.h. */
-void firewall_report_bridged(const struct agent_settings *s, struct str rules, uint16_t port,
-                             const struct bridges *bridges, struct problems *out);
+/* With capture by iptables, the firewall sees calls from the bridges at the agent's inbound port. */
+void firewall_report_bridged(const struct firewall_report *r, uint16_t port, struct problems *out);

@@ -18,6 +18,7 @@
 #include "cmd/agent/host/outbound.h"
 #include "cmd/agent/ports/ports.h"
 #include "cmd/agent/ports/retained_ports.h"
+#include "cmd/agent/firewall/firewall_inbound.h"
 #include "cmd/agent/firewall/self_test.h"
 #include "cmd/agent/link/link.h"
 #include "cmd/agent/link/requests.h"
@@ -180,6 +181,19 @@ static void write_services(const struct agent_parts *a, struct json_writer *w)
     json_end(w);
 }
 
+/* Writes the addresses for which `weft doctor` asks the firewall. */
+static void write_member_sample(const struct agent_state *s, struct json_writer *w)
+{
+    struct addr members[FIREWALL_MEMBERS_MAX];
+    size_t count = firewall_sample_members(s, members);
+    char text[ADDR_TEXT_MAX];
+
+    json_array(w, "memberSample");
+    for (size_t i = 0; i < count; i++)
+        json_cstr(w, NULL, addr_format_ip(&members[i], text));
+    json_end(w);
+}
+
 static void write_verdict(const struct agent_state *s, struct json_writer *w)
 {
     struct map expected;
@@ -225,6 +239,7 @@ static void write_status(struct agent_parts *a, struct buf *b)
     neighbours_json(a->neighbours, &w, "gossip");
     ports_json(a->ports, &w, "blocked");
     write_services(a, &w);
+    write_member_sample(s, &w);
     json_flag(&w, "registering", s->uplink && s->uplink->is_registering);
     json_flag(&w, "awaitingRules", coverage_is_pending(s->coverage));
     json_str_if(&w, "refusals", s->uplink ? str_from(s->uplink->refusals) : STR_NONE);

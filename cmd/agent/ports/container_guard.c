@@ -10,17 +10,13 @@
 #include "cmd/agent/firewall/firewall_report.h"
 #include "cmd/agent/ports/container_ports.h"
 #include "cmd/agent/ports/inbound_ports.h"
-#include "cmd/agent/ruleset/firewall.h"
-#include "cmd/agent/ruleset/nft_dump.h"
 #include "cmd/agent/state/state.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/problems.h"
-#include "mesh/schema/container_port.h"
 #include "mesh/snapshot/refusals.h"
 
-#define FIREWALL_BYTES (64u << 20)
-#define FIREWALL_MS    10000 /* between readings */
+#define FIREWALL_MS 10000 /* between readings */
 
 struct container_guard {
     struct agent_state *agent;
@@ -213,35 +209,30 @@ size_t container_guard_list_ports(const struct container_guard *g, struct gate_p
     return n;
 }
 
-static void check_labelled(struct container_guard *g, struct str rules, uint16_t port)
+static void begin_report(const struct agent_state *a, const struct bridges *filtered,
+                         struct firewall_report *report)
 {
-    const unsigned last = CONTAINER_PORT_FIRST + LIMIT_SERVICES_PER_HOST - 1;
-    struct buf chain;
+    struct addr members[FIREWALL_MEMBERS_MAX];
+    struct firewall_callers callers;
+    size_t count = firewall_sample_members(a, members);
 
-    buf_init(&chain, ERR_TEXT_MAX);
-    if (firewall_refuses(rules, port, &chain))
-        problems_add(&g->firewall, PROBLEM_CONTAINER_PORT_CLOSED,
-                     "chain %.*s does not admit the TCP ports %u to %u, at which other hosts call "
-                     "the services of containers: allow them, as by ufw allow %u:%u/tcp or "
-                     "firewall-cmd --add-port=%u-%u/tcp, with and without --permanent",
-                     STR_ARG(buf_str(&chain)), CONTAINER_PORT_FIRST, last, CONTAINER_PORT_FIRST,
-                     last, CONTAINER_PORT_FIRST, last);
-    buf_done(&chain);
+    firewall_callers_init(&callers, model_local_address(&a->self), members, count, &a->member);
+    firewall_report_init(report, &a->settings, &callers, filtered);
 }
 
+/* Renews what is reported of the firewall. Its rules are read only if a service depends on them. */
 static void check_firewall(struct container_guard *g)
 {
     const struct local_set *local = &g->agent->local;
-    struct err ignored; /* rules that cannot be read count as none */
-    bool is_read = false, has_labelled = false;
+    bool is_read = false, has_labelled = false, is_range_reported = false;
+    struct firewall_report report;
     struct bridges filtered = {0};
-    struct buf rules;
+    struct err ignored; /* capture reports it */
 
     problems_done(&g->firewall);
     g->firewall = (struct problems){0};
     if (uses_iptables(g))
         (void)!bridges_find_filtered(&filtered, &ignored);
-    buf_init(&rules, FIREWALL_BYTES);
     for (size_t i = 0; i < local->service_count; i++) {
         const struct local_service *s = &local->services[i];
         bool is_labelled = s->port && container_services_find(g->labelled, s);
@@ -251,25 +242,24 @@ static void check_firewall(struct container_guard *g)
 
         if (!is_labelled && !is_published && !is_bridged)
             continue;
-        if (!is_read && nft_dump_read(&rules, &ignored))
-            buf_clear(&rules);
+        if (!is_read)
+            begin_report(g->agent, &filtered, &report);
         is_read = true;
         has_labelled |= is_labelled;
-        if (is_labelled)
-            check_labelled(g, buf_str(&rules), s->port);
+        if (is_labelled && !is_range_reported)
+            is_range_reported = firewall_report_labelled(&report, s->port, &g->firewall);
         if (is_published)
-            firewall_report_published(&g->agent->settings, buf_str(&rules), s->port, &g->firewall);
+            firewall_report_published(&report, s->port, &g->firewall);
         if (is_bridged)
-            firewall_report_bridged(&g->agent->settings, buf_str(&rules), s->port, &filtered,
-                                    &g->firewall);
+            firewall_report_bridged(&report, s->port, &g->firewall);
     }
-    if (has_labelled && !g->agent->settings.firewall_checks &&
-        firewall_has_conditions(buf_str(&rules), STR("DOCKER-USER")))
+    if (!is_read)
+        return;
+    if (has_labelled && !g->agent->settings.firewall_checks && report.has_docker_rules)
         problems_note(&g->firewall, "the rules of DOCKER-USER do not see the calls of other hosts "
                                     "to labelled containers; " FIREWALL_CHECKS_REMEDY);
-    buf_done(&rules);
-    if (is_read)
-        g->firewall_due_ms = loop_now_ms(g->agent->loop) + FIREWALL_MS;
+    firewall_report_done(&report);
+    g->firewall_due_ms = loop_now_ms(g->agent->loop) + FIREWALL_MS;
 }
 
 /* iptables sees the frames between the containers of a bridge only with br_netfilter. */

@@ -1,24 +1,14 @@
-/* What the host's own firewall does with connections that come in, as far as nft_dump.h has it:
- * nftables, firewalld, and iptables, on which ufw stands. For people who wonder why
- * nobody reaches a service; nothing is changed.
+/* Searches in the rules of other programs, as nft_dump.h has them. What the rules do with a packet
+ * is for ruleset.h to say.
  *
- * Threads:   any; reading waits for netlink requests.
+ * Threads:   any; a rule that names a set may cause a netlink request.
  */
 #pragma once
 
-#include "mesh/base/addr.h"
-#include "mesh/base/buf.h"
-#include "mesh/base/err.h"
-
-/* True: an input chain admits only what its table names, and no rule names this TCP port. The chain
- * is appended to `chain`, as "inet filter input". This is an estimate: a firewall may know more
- * about connections than their port. */
-bool firewall_refuses(struct str rules, uint16_t port, struct buf *chain);
-/* The same for a connection that NAT has sent to this port. firewalld admits all of those. */
-bool firewall_refuses_translated(struct str rules, uint16_t port, struct buf *chain);
+#include "cmd/agent/ruleset/rule_match.h"
 
 /* True: a chain for IPv6 alone drops forwarded packets by its policy, and no rule of its table
- * names this interface. It is appended to `chain`. This is an estimate, too. */
+ * names this interface. It is appended to `chain`. This is an estimate. */
 bool firewall_drops_ipv6_from(struct str rules, const char *interface, struct buf *chain);
 
 /* Is there a chain whose name begins with `prefix`? */
@@ -36,5 +26,5 @@ bool firewall_uses_marks(struct str rules, uint32_t mask, struct buf *where);
  * DOCKER-USER name it? Chains are known by their names, and sets of addresses are not read. */
 bool firewall_names_destination(struct str rules, const struct addr *list, size_t count,
                                 struct buf *where);
-/* Does a rule give connections to this TCP port a helper of connection tracking? */
-bool firewall_has_helper(struct str rules, uint16_t port, struct buf *where);
+/* Does a rule give this connection a helper of connection tracking, because of its port? */
+bool firewall_has_helper(struct str rules, const struct rule_packet *packet, struct buf *where);

@@ -90,37 +90,12 @@ bool nft_next_object(struct str *rules, unsigned type, struct nft_object *out)
 
 /* ---- reading ---- */
 
-/* `set` is NULL, unless its elements are wanted. */
-static int dump(int fd, unsigned type, const struct nft_object *set, struct buf *out)
+static int dump(int fd, unsigned type, struct buf *out)
 {
     struct nft_message request;
 
-    nft_message_init(&request, type, NLM_F_DUMP, set ? set->family : NFPROTO_UNSPEC, 0);
-    if (set) {
-        nft_put_name(&request, NFTA_SET_ELEM_LIST_TABLE, set->table);
-        nft_put_name(&request, NFTA_SET_ELEM_LIST_SET, nft_name(set->attributes, NFTA_SET_NAME));
-    }
+    nft_message_init(&request, type, NLM_F_DUMP, NFPROTO_UNSPEC, 0);
     return nft_query(fd, &request, out);
-}
-
-static int dump_sets(int fd, struct buf *out)
-{
-    struct nft_object set;
-    struct buf sets;
-    struct str rest;
-    int error;
-
-    buf_init(&sets, out->max);
-    error = dump(fd, NFT_MSG_GETSET, NULL, &sets);
-    rest = buf_str(&sets);
-    buf_add(out, rest);
-    while (!error && nft_next_object(&rest, NFT_MSG_NEWSET, &set)) {
-        if (nft_number(set.attributes, NFTA_SET_KEY_LEN) == sizeof(uint16_t))
-            error = dump(fd, NFT_MSG_GETSETELEM, &set, out);
-    }
-    out->failed |= sets.failed;
-    buf_done(&sets);
-    return error == ENOENT ? EINTR : error;
 }
 
 static int dump_all(int fd, struct buf *rules)
@@ -129,14 +104,14 @@ static int dump_all(int fd, struct buf *rules)
 
     if (error)
         return error;
-    error = dump(fd, NFT_MSG_GETTABLE, NULL, rules);
+    error = dump(fd, NFT_MSG_GETTABLE, rules);
     if (rules->n > 0 && (error == EINVAL || error == EOPNOTSUPP))
         return 0; /* the kernel has only legacy iptables */
     if (!error)
-        error = dump(fd, NFT_MSG_GETCHAIN, NULL, rules);
+        error = dump(fd, NFT_MSG_GETCHAIN, rules);
     if (!error)
-        error = dump(fd, NFT_MSG_GETRULE, NULL, rules);
-    return error ? error : dump_sets(fd, rules);
+        error = dump(fd, NFT_MSG_GETRULE, rules);
+    return error ? error : dump(fd, NFT_MSG_GETSET, rules);
 }
 
 int nft_dump_read(struct buf *rules, struct err *err)

@@ -18,8 +18,8 @@ struct nft_object {
     struct str attributes;
 };
 
-/* All tables, chains, rules and sets, and the elements of the sets of ports. For other
- * elements see kernel_sets.h. ERR_DENIED: only root sees them. */
+/* All tables, chains, rules and sets. For the elements of sets see kernel_sets.h. ERR_DENIED: only
+ * root sees them. */
 int nft_dump_read(struct buf *rules, struct err *err) MUST_USE;
 
 /* A number that changes with every change of the rules; -1 if the kernel does not tell it. With

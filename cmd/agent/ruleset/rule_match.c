@@ -421,5 +421,5 @@ struct rule_result rule_match(const struct nft_object *rule, struct str sets,
             m.result.unknown_name =
                 str_eq(name, STR("match")) ? nft_name(data, NFTA_MATCH_NAME) : name;
     }
-    return m.is_mismatch ? (struct rule_result){0} : m.result;
+    return m.is_mismatch ? (struct rule_result){.is_mismatch = true} : m.result;
 }

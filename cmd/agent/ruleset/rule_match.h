@@ -38,6 +38,7 @@ struct rule_packet {
 };
 
 struct rule_result {
+    bool is_mismatch;             /* a condition is known not to hold; nothing else is set */
     bool has_verdict;             /* false: the rule does not match, or lets the packet go on */
     int32_t verdict;              /* NF_ACCEPT, NF_DROP, NFT_JUMP, NFT_GOTO or NFT_RETURN */
     char chain[RULE_CHAIN_BYTES]; /* of a jump */

@@ -46,6 +46,8 @@ struct walk {
     unsigned steps;
     bool is_too_long, has_only_bans, skips_ufw, tests_user, tests_ipset;
     const struct nft_object *refusing; /* the first rule or chain */
+    const struct nft_object *last_refusing;
+    const struct chain *base;   /* the last one that was entered */
     const struct rule *unknown; /* the first one, or for any packet the first about a destination */
     bool favours_nothing;
     const struct rule *unapplied; /* the first one */
@@ -163,6 +165,7 @@ static unsigned refusal(struct walk *w, const struct nft_object *by)
     }
     if (!w->refusing)
         w->refusing = by;
+    w->last_refusing = by;
     if (w->collects && w->excused_count < EXCUSED_MAX)
         w->excused[w->excused_count++] = by;
     return REFUSES;
@@ -257,6 +260,7 @@ static enum ruleset_verdict walk_path(struct walk *w, enum ruleset_path path)
 
         if (c->object.family == other || !begins_path(c, path))
             continue;
+        w->base = c;
         ends = walk_chain(w, c, 0);
         if (ends & RETURNS)
             ends |= drops_rest ? refusal(w, &c->object) : ACCEPTS;
@@ -327,6 +331,20 @@ enum ruleset_verdict ruleset_judge(const struct ruleset *r, enum ruleset_path pa
     return verdict;
 }
 
+/* Appends where a rule is, or a chain whose policy refuses. */
+static void locate_refusal(const struct ruleset *r, const struct nft_object *by, struct buf *where)
+{
+    for (const struct chain *c = r->chains; c; c = c->next) {
+        if (by != &c->object)
+            continue;
+        buf_printf(where, "the policy of chain %.*s in table %s %.*s",
+                   STR_ARG(nft_name(by->attributes, NFTA_CHAIN_NAME)), nft_family_name(by->family),
+                   STR_ARG(by->table));
+        return;
+    }
+    nft_locate_rule(r->text, by, where);
+}
+
 bool ruleset_find_refusal(const struct ruleset *r, enum ruleset_path path,
                           const struct rule_packet *packet, struct buf *where)
 {
@@ -334,16 +352,31 @@ bool ruleset_find_refusal(const struct ruleset *r, enum ruleset_path path,
 
     if (walk_path(&w, path) == RULESET_ADMITS || !w.refusing)
         return false;
-    for (const struct chain *c = r->chains; c; c = c->next) {
-        if (w.refusing != &c->object)
-            continue;
-        buf_printf(where, "the policy of chain %.*s in table %s %.*s",
-                   STR_ARG(nft_name(c->object.attributes, NFTA_CHAIN_NAME)),
-                   nft_family_name(c->object.family), STR_ARG(c->object.table));
-        return true;
-    }
-    nft_locate_rule(r->text, w.refusing, where);
+    locate_refusal(r, w.refusing, where);
     return true;
+}
+
+struct ruleset_refusal ruleset_explain_refusal(const struct ruleset *r, enum ruleset_path path,
+                                               const struct rule_packet *packet, struct buf *where)
+{
+    struct walk w = {.rules = r, .packet = packet};
+    struct ruleset_refusal by;
+
+    (void)walk_path(&w, path); /* it ends in the base chain that refuses */
+    assert(w.base);
+    if (!w.last_refusing) /* a set has changed since the verdict */
+        w.last_refusing = &w.base->object;
+    by =
+        (struct ruleset_refusal){.family = w.base->object.family,
+                                 .table = w.base->object.table,
+                                 .base_chain = nft_name(w.base->object.attributes, NFTA_CHAIN_NAME),
+                                 .is_policy = w.last_refusing == &w.base->object,
+                                 .has_ufw = find_chain(r, &w.base->object, STR("ufw-user-input")) ||
+                                            find_chain(r, &w.base->object, STR("ufw6-user-input"))};
+    by.chain =
+        by.is_policy ? by.base_chain : nft_name(w.last_refusing->attributes, NFTA_RULE_CHAIN);
+    locate_refusal(r, w.last_refusing, where);
+    return by;
 }
 
 bool ruleset_find_unknown(const struct ruleset *r, enum ruleset_path path, struct buf *where)

@@ -33,6 +33,16 @@ enum ruleset_path {
 };
 enum ruleset_verdict { RULESET_ADMITS, RULESET_REFUSES, RULESET_UNDECIDED };
 
+/* Where a packet is refused. The names point into the ruleset. */
+struct ruleset_refusal {
+    uint8_t family;
+    struct str table;
+    struct str base_chain; /* at which the packet has entered the table */
+    struct str chain;      /* of the rule or the policy */
+    bool is_policy;
+    bool has_ufw; /* ufw has its chains in that table */
+};
+
 struct ruleset *ruleset_read(struct err *err) MUST_USE;
 /* `rules` is what nft_dump_read returns. */
 struct ruleset *ruleset_new(struct str rules);
@@ -53,6 +63,10 @@ enum ruleset_verdict ruleset_judge(const struct ruleset *r, enum ruleset_path pa
  * if the packet is admitted. */
 bool ruleset_find_refusal(const struct ruleset *r, enum ruleset_path path,
                           const struct rule_packet *packet, struct buf *where);
+/* For a packet that ruleset_judge refuses, finds the rule or the policy that it cannot pass, and
+ * appends where that is. */
+struct ruleset_refusal ruleset_explain_refusal(const struct ruleset *r, enum ruleset_path path,
+                                               const struct rule_packet *packet, struct buf *where);
 /* Appends where the first rule is that decides by the destination's address and by a condition that
  * is not computed. False if there is none. */
 bool ruleset_find_unknown(const struct ruleset *r, enum ruleset_path path, struct buf *where);

@@ -1,4 +1,4 @@
-/* Which ports a host's firewall admits: real rules, in a network namespace. Needs root. */
+/* Searches in the rules of other programs: real rules, in a network namespace. Needs root. */
 #include "cmd/agent/ruleset/firewall.h"
 #include "cmd/agent/ruleset/nft_dump.h"
 
@@ -15,24 +15,6 @@
                              "iif lo accept; ct state established,related accept;"                 \
                              "tcp dport { 22, 80, 8000-8100 } accept; udp dport 443 accept;"       \
                              "tcp sport 444 accept; tcp dport 7000-7010 accept;"))
-#define NAMED_SET                                                                                  \
-    NFT("ip6 t", "set open { type inet_service; elements = { 80, 90 } };" INPUT(                   \
-                     "c", "drop", "tcp dport @open accept;"))
-#define UFW                                                                                        \
-    "iptables-nft -P INPUT DROP; iptables-nft -N user; iptables-nft -A INPUT -j user;"             \
-    "iptables-nft -A user -p tcp --dport 8080 -j ACCEPT;"                                          \
-    "iptables-nft -A user -p tcp --dport 9000:9005 --tcp-option 2 -j ACCEPT;"                      \
-    "iptables-nft -A user -p tcp -m multiport --dports 25,6000:6010 -j ACCEPT;"
-#define FIREWALLD                                                                                  \
-    NFT("inet firewalld",                                                                          \
-        "chain allow { tcp dport 22 accept; };" INPUT(                                             \
-            "filter_INPUT", "accept", "jump allow; reject with icmpx admin-prohibited;"))
-#define OPEN NFT("inet open", INPUT("input", "accept", "tcp dport 9999 drop;"))
-
-struct verdict {
-    uint16_t port;
-    const char *chain; /* that refuses it; "": it is admitted */
-};
 
 static void read_rules(const char *commands, struct buf *rules)
 {
@@ -56,6 +38,7 @@ TEST(rules_about_the_address_of_a_member_are_found)
         {"OUTPUT -m owner --uid-owner 0 -d 10.77.0.0/24 -p tcp -j REJECT", true},
         {"FORWARD -d 10.64.0.0/10 -p tcp --dport 8080 -j DROP", true},
         {"DOCKER-USER -s 172.17.0.0/16 -d 10.77.0.11 -j RETURN", true},
+        {"FORWARD -i br0 -o eth0 -d 10.77.0.11 -j DROP", true},
         {"OUTPUT -d 10.77.0.11 -j ACCEPT", false},
         {"OUTPUT -d 10.0.0.0/10 -j DROP", false},
         {"OUTPUT ! -d 10.77.0.11 -j DROP", false},
@@ -76,79 +59,6 @@ TEST(rules_about_the_address_of_a_member_are_found)
         if (firewall_names_destination(buf_str(&rules), &member, 1, &where) != rows[i].is_found)
             fail_msg("%s", rows[i].rule);
         buf_done(&where);
-        buf_done(&rules);
-    }
-}
-
-TEST(ports_that_no_rule_names_are_refused_where_the_rest_is_dropped)
-{
-    static const char example[] = "inet filter input", ufw[] = "ip filter INPUT";
-    /* clang-format off */
-    static const struct {
-        const char *commands;
-        struct verdict verdicts[10];
-    } rows[] = {
-        {"true", {{8080, ""}}},
-        {OPEN, {{8080, ""}}},
-        {NFT("inet weft-guard", INPUT("input", "drop", "")), {{8080, ""}}},
-        {EXAMPLE, {{80, ""}, {8000, ""}, {8100, ""}, {7005, ""}, {81, example}, {8101, example},
-                   {7011, example}, {443, example}, {444, example}, {0, example}}},
-        {NAMED_SET, {{90, ""}, {85, "ip6 t c"}}},
-        {UFW, {{8080, ""}, {25, ""}, {6005, ""}, {9003, ""}, {80, ufw}, {6011, ufw}, {9006, ufw}}},
-        {FIREWALLD, {{22, ""}, {8080, "inet firewalld filter_INPUT"}}},
-        {OPEN EXAMPLE, {{443, example}}},
-        {EXAMPLE UFW, {{80, ufw}}}, /* all tables have to admit it */
-        {NFT("ip x", INPUT("c", "accept", "counter drop;")), {{80, "ip x c"}}},
-        {"iptables-nft -A INPUT -j REJECT", {{80, ufw}}},
-    };
-    /* clang-format on */
-
-    for (size_t i = 0; i < COUNT(rows); i++) {
-        struct buf rules, chain;
-
-        read_rules(rows[i].commands, &rules);
-        buf_init(&chain, 256);
-        for (size_t k = 0; k < COUNT(rows[i].verdicts) && rows[i].verdicts[k].chain; k++) {
-            const struct verdict *v = &rows[i].verdicts[k];
-
-            buf_clear(&chain);
-            if (firewall_refuses(buf_str(&rules), v->port, &chain) != (*v->chain != 0) ||
-                !str_eq(buf_str(&chain), str_from(v->chain)))
-                fail_msg("row %zu, port %u: %.*s", i, v->port, STR_ARG(buf_str(&chain)));
-        }
-        buf_done(&chain);
-        buf_done(&rules);
-    }
-}
-
-TEST(translated_connections_pass_a_rule_for_their_status_or_their_port)
-{
-    static const struct {
-        const char *rule;
-        bool refuses_plain, refuses_translated;
-    } rows[] = {
-        {"ct status dnat accept", true, false},
-        {"tcp dport 15006 accept", false, false},
-        {"ct status dnat tcp dport 80 accept", true, true},
-        {"ct status snat accept", true, true},
-        {"ct status & dnat == 0 accept", true, true},
-        {"ct status dnat drop", true, true},
-        {"}; chain forward { ct status dnat accept", true, true},
-    };
-
-    for (size_t i = 0; i < COUNT(rows); i++) {
-        struct buf rules, chain;
-        char commands[256];
-
-        snprintf(commands, sizeof(commands), NFT("inet t", INPUT("c", "drop", "%s;")),
-                 rows[i].rule);
-        read_rules(commands, &rules);
-        buf_init(&chain, 256);
-        if (firewall_refuses(buf_str(&rules), 15006, &chain) != rows[i].refuses_plain ||
-            firewall_refuses_translated(buf_str(&rules), 15006, &chain) !=
-                rows[i].refuses_translated)
-            fail_msg("%s", rows[i].rule);
-        buf_done(&chain);
         buf_done(&rules);
     }
 }
@@ -246,17 +156,21 @@ TEST(a_helper_is_found_by_its_port)
 {
     static const char *const rows[] = {
         HELPER("tcp dport 21 ct helper set \"h\"; tcp dport 80 accept"),
+        HELPER("iifname card tcp dport { 21, 2121 } ct helper set \"h\""),
         "iptables-nft -t raw -A PREROUTING -p tcp --dport 21 -j CT --helper ftp;"
         "iptables-nft -t raw -A PREROUTING -p tcp --dport 80 -j CT --notrack",
     };
 
     for (size_t i = 0; i < COUNT(rows); i++) {
+        struct rule_packet p = {
+            .to = {.family = 4, .port = 21}, .in.is_unknown = true, .asks_kernel = true};
         struct buf rules, where;
 
         read_rules(rows[i], &rules);
         buf_init(&where, 256);
-        CHECK(firewall_has_helper(buf_str(&rules), 21, &where));
-        CHECK(!firewall_has_helper(buf_str(&rules), 80, &where));
+        CHECK(firewall_has_helper(buf_str(&rules), &p, &where));
+        p.to.port = 80;
+        CHECK(!firewall_has_helper(buf_str(&rules), &p, &where));
         buf_done(&where);
         buf_done(&rules);
     }

@@ -1,0 +1,286 @@
+/* weft doctor: checks of the host's firewall. */
+#include <unistd.h>
+
+#include "cmd/agent/capture/bridges.h"
+#include "cmd/agent/config/services.h"
+#include "cmd/agent/containers/translation.h"
+#include "cmd/agent/firewall/firewall_inbound.h"
+#include "cmd/agent/ruleset/firewall.h"
+#include "cmd/host/doctor.h"
+#include "cmd/host/preview.h"
+#include "mesh/base/limits.h"
+#include "mesh/os/local_address.h"
+#include "mesh/os/problems.h"
+#include "mesh/schema/container_port.h"
+
+struct firewall_check {
+    struct doctor *doctor;
+    struct ruleset *rules;
+    struct firewall_callers callers;
+    bool uses_iptables;
+    size_t port_count, admitted_count;
+};
+
+/* Chains that other meshes create with iptables, and leave behind. */
+static const struct {
+    const char *prefix, *mesh, *remedy;
+} foreign_chains[] = {
+    {"ISTIO_", "Istio", "pilot-agent istio-clean-iptables, or a restart of the machine"},
+    {"KUMA_MESH_", "Kuma", "kumactl uninstall transparent-proxy, or a restart of the machine"},
+    {"PROXY_INIT_", "Linkerd", "remove the chains, or restart the machine"},
+    {"CONSUL_PROXY_", "Consul", "remove the chains, or restart the machine"},
+};
+
+static void check_redirects(struct doctor *d, struct str rules)
+{
+    for (size_t i = 0; i < COUNT(foreign_chains); i++) {
+        if (!firewall_has_chain(rules, str_from(foreign_chains[i].prefix)))
+            continue;
+        doctor_report(d, DOCTOR_WARNING, "other-redirects",
+                      "there are rules of %s that redirect connections", foreign_chains[i].mesh);
+        doctor_remedy(d, "%s", foreign_chains[i].remedy);
+    }
+}
+
+/* Collects the callers; only a running agent knows members. */
+static void find_callers(const struct doctor *d, struct firewall_callers *out)
+{
+    const struct node *list = d->running ? node_get(d->running, STR("memberSample")) : NULL;
+    struct addr host = d->settings.address, members[FIREWALL_MEMBERS_MAX];
+    size_t count = 0;
+
+    for (const struct node *n = list ? list->first : NULL; n && count < COUNT(members); n = n->next)
+        count += addr_parse_ip(n->text, &members[count]);
+    if (!host.family)
+        (void)!addr_parse_ip(str_from(d->member.address), &host); /* else it stays unknown */
+    firewall_callers_init(out, &host, members, count, &d->member);
+}
+
+/* Sets the remedy for a refused port. The next container gets another port of its range. */
+static void advise_admitting(struct doctor *d, const struct firewall_answer *a, uint16_t port)
+{
+    const uint16_t first = CONTAINER_PORT_FIRST;
+    const uint16_t last = CONTAINER_PORT_FIRST + LIMIT_SERVICES_PER_HOST - 1;
+    const bool is_in_range = d->settings.container_services.n > 0 && port >= first && port <= last;
+    struct buf advice;
+
+    buf_init(&advice, PROBLEM_TEXT_MAX);
+    firewall_advise(a, is_in_range ? first : port, is_in_range ? last : port, &advice);
+    doctor_remedy(d, "%.*s", STR_ARG(buf_str(&advice)));
+    buf_done(&advice);
+}
+
+static void report_undecided(struct doctor *d, const char *id, struct str what, const char *cause)
+{
+    doctor_report(d, DOCTOR_SKIPPED, id, "it is not known whether %.*s is let in: %s",
+                  STR_ARG(what), cause);
+    doctor_remedy(d, "call it from another host");
+}
+
+/* Reports a port that is refused or undecided. `is_published`: NAT leads it to a container. */
+static void check_port(struct firewall_check *c, struct str name, uint16_t port, bool is_published)
+{
+    struct doctor *d = c->doctor;
+    struct str what = arena_printf(&d->arena, "port %u of service %.*s", port, STR_ARG(name));
+    struct firewall_call call = {.port = port, .is_copied = is_published && !c->uses_iptables};
+    struct addr called = c->callers.host;
+    struct firewall_answer a;
+
+    c->port_count++;
+    called.port = port;
+    if (is_published && (!c->uses_iptables || d->settings.firewall_checks) &&
+        !translation_find(&called, d->settings.marks.own, &call.container)) {
+        report_undecided(d, "firewall", what, "the address of its container was not found");
+        return;
+    }
+    a = firewall_judge_inbound(c->rules, &c->callers, &call);
+    switch (a.verdict) {
+    case RULESET_ADMITS:
+        c->admitted_count++;
+        break;
+    case RULESET_UNDECIDED:
+        report_undecided(d, "firewall", what, a.cause);
+        break;
+    case RULESET_REFUSES:
+        doctor_report(d, DOCTOR_WARNING, "firewall", "%.*s is not let in from %s by %s",
+                      STR_ARG(what), a.caller, a.cause);
+        advise_admitting(d, &a, port);
+        break;
+    }
+}
+
+static void check_running_services(struct firewall_check *c)
+{
+    const struct node *services = node_get(c->doctor->running, STR("services"));
+    uint64_t port;
+
+    for (const struct node *n = services ? services->first : NULL; n; n = n->next) {
+        if (str_uint(node_text(n, "port"), 1, UINT16_MAX, &port))
+            check_port(c, node_text(n, "name"), (uint16_t)port, node_is_true(n, "published"));
+    }
+}
+
+static void check_declared_services(struct firewall_check *c)
+{
+    struct doctor *d = c->doctor;
+    struct local_set local = {0};
+    struct findings ignored; /* the agent reports them when it starts */
+
+    if (!d->settings.config_dir)
+        return;
+    findings_init(&ignored, &d->arena);
+    (void)!services_read(d->settings.config_dir, &d->settings, &c->callers.host, &d->arena, &local,
+                         &ignored);
+    for (size_t i = 0; i < local.service_count; i++) {
+        struct addr called = c->callers.host, container;
+
+        called.port = local.services[i].port;
+        if (called.port)
+            check_port(c, local.services[i].name, called.port,
+                       called.family && d->settings.capture != CAPTURE_OFF &&
+                           translation_find(&called, d->settings.marks.own, &container) &&
+                           !local_address_exists(&container));
+    }
+}
+
+/* Without a service, says what becomes of a port that no rule names. */
+static void check_unnamed_port(const struct firewall_check *c)
+{
+    struct firewall_answer a =
+        firewall_judge_inbound(c->rules, &c->callers, &(struct firewall_call){.port = 0});
+
+    if (a.verdict == RULESET_REFUSES)
+        doctor_report(c->doctor, DOCTOR_FINE, "firewall",
+                      "%s %.*s %.*s lets in only what it names: it has to name the ports of "
+                      "services, too",
+                      nft_family_name(a.refusal.family), STR_ARG(a.refusal.table),
+                      STR_ARG(a.refusal.base_chain));
+    else if (a.verdict == RULESET_UNDECIDED)
+        report_undecided(c->doctor, "firewall", STR("a new service"), a.cause);
+    else
+        doctor_report(c->doctor, DOCTOR_FINE, "firewall",
+                      "it lets in the ports that it does not name; no service has a port yet");
+}
+
+static void check_services(struct firewall_check *c)
+{
+    char caller[ADDR_TEXT_MAX];
+
+    if (c->doctor->running)
+        check_running_services(c);
+    else
+        check_declared_services(c);
+    if (c->port_count == 0)
+        check_unnamed_port(c);
+    else if (c->admitted_count == c->port_count)
+        doctor_report(c->doctor, DOCTOR_FINE, "firewall",
+                      "the services of this host are let in from %s%s",
+                      addr_format_ip(&c->callers.packets[0].from, caller),
+                      c->callers.count > 1 ? " and the other hosts that were tried" : "");
+}
+
+/* With iptables the firewall sees connections from these bridges at the agent's inbound port. */
+static void check_bridges(const struct firewall_check *c)
+{
+    struct doctor *d = c->doctor;
+    const uint16_t port = d->settings.inbound.port;
+    struct firewall_callers bridged;
+    struct bridges filtered;
+    struct err err;
+
+    if (d->settings.capture == CAPTURE_OFF)
+        return;
+    if (bridges_find_filtered(&filtered, &err)) {
+        doctor_report(d, DOCTOR_SKIPPED, "bridges", "%s", err.text);
+        doctor_remedy(d, "run weft doctor as root");
+        return;
+    }
+    firewall_callers_on_bridges(&c->callers, &filtered, &bridged);
+    /* One bridge that is refused is enough, so each is asked about alone. */
+    for (size_t i = 0; c->uses_iptables && i < bridged.count; i++) {
+        const struct firewall_callers one = {.packets = {bridged.packets[i]}, .count = 1};
+        const char *name = bridged.packets[i].in.name;
+        const struct firewall_answer a = firewall_judge_inbound(
+            c->rules, &one, &(struct firewall_call){.translated_port = port});
+
+        if (a.verdict == RULESET_ADMITS)
+            continue;
+        if (a.verdict == RULESET_UNDECIDED) {
+            report_undecided(d, "bridges", arena_printf(&d->arena, "port %u from %s", port, name),
+                             a.cause);
+            return;
+        }
+        doctor_report(d, DOCTOR_WARNING, "bridges",
+                      "with br_netfilter, connections to services by %s arrive at port %u, which "
+                      "is not let in by %s",
+                      name, port, a.cause);
+        doctor_remedy(d, "let in TCP port %u, or set capture = nftables in agent.ini", port);
+        return;
+    }
+    if (filtered.count > 0)
+        doctor_report(d, DOCTOR_FINE, "bridges",
+                      "br_netfilter is on, so connections to services by %s%s are captured by NAT",
+                      filtered.names[0], filtered.count > 1 ? " and other bridges" : "");
+}
+
+/* A running agent reports these itself. */
+static void check_conflicts(struct doctor *d)
+{
+    struct problems found = {0};
+
+    if (d->running || !d->settings.config_dir || geteuid() != 0)
+        return;
+    preview_conflicts(&d->settings, &found);
+    for (size_t i = 0; i < found.problems.count + found.notes.count; i++) {
+        bool is_problem = i < found.problems.count;
+        struct str remedy =
+            is_problem ? found.problems.items[i] : found.notes.items[i - found.problems.count];
+        struct str text;
+
+        if (!str_next(&remedy, ';', &text))
+            continue;
+        doctor_report(d, DOCTOR_WARNING, "conflict", "%.*s", STR_ARG(text));
+        doctor_remedy(d, "%.*s", STR_ARG(str_trim(remedy)));
+    }
+    problems_done(&found);
+}
+
+/* Reads the rules. Returns false, and reports why, if that fails. */
+static bool read_rules(struct doctor *d, struct buf *rules)
+{
+    struct err err;
+
+    if (geteuid() != 0) {
+        doctor_report(d, DOCTOR_SKIPPED, "firewall", "only root sees its rules");
+        doctor_remedy(d, "run weft doctor as root");
+        return false;
+    }
+    if (nft_dump_read(rules, &err) == 0)
+        return true;
+    buf_clear(rules);
+    doctor_report(d, DOCTOR_SKIPPED, "firewall", "%s", err.text);
+    doctor_remedy(d, "look with the tools of the firewall whether the ports of services are open");
+    return false;
+}
+
+void doctor_firewall(struct doctor *d)
+{
+    struct firewall_check c = {.doctor = d,
+                               .uses_iptables = d->settings.capture == CAPTURE_IPTABLES};
+    struct buf rules;
+    bool is_read;
+
+    if (d->running)
+        c.uses_iptables = str_eq(node_text(d->running, "captureBackend"), STR("iptables"));
+    buf_init(&rules, RULESET_BYTES);
+    is_read = read_rules(d, &rules);
+    c.rules = ruleset_new(buf_str(&rules));
+    find_callers(d, &c.callers);
+    if (is_read)
+        check_services(&c);
+    check_bridges(&c);
+    check_redirects(d, buf_str(&rules));
+    check_conflicts(d);
+    ruleset_free(c.rules);
+    buf_done(&rules);
+}
