@@ -6,6 +6,7 @@
 #include "cmd/agent/capture/capture.h"
 #include "cmd/agent/certs/certs.h"
 #include "cmd/agent/endpoints.h"
+#include "cmd/agent/firewall/firewall_level.h"
 #include "cmd/agent/health/health.h"
 #include "cmd/agent/host/groups.h"
 #include "cmd/agent/link/link.h"
@@ -105,6 +106,7 @@ static void adopt(struct agent *a, struct snapshot *s)
     snapshot_unref(a->state.snapshot);
     a->state.snapshot = s;
     agent_apply_host(a);
+    firewall_level_follow(&a->state);
     xds_follow(a->parts.xds);
     timer_in(&a->save_timer, SAVE_MS);
 }

@@ -113,7 +113,7 @@ static const struct field rows[] = {
                 "0x30000000, or 0x3000 for a standalone agent and on a host that has run 0.3.0."},
     {"firewall_checks", FIELD_SWITCH, SCHEMA_HAS(agent_settings, firewall_checks), .def = 1,
      .meaning = "Apply the host's firewall to the real addresses of calls by name and of calls to "
-                "containers. It is off by default where mark_mask = auto means 0x3000."},
+                "containers. Where mark_mask = auto means 0x3000, it is off by default below compatibility level 0.4."},
     {"dns", FIELD_SWITCH, SCHEMA_HAS(agent_settings, dns), .def = 1,
      .meaning = "Answer queries for names of the mesh."},
     {"containers", FIELD_SWITCH, SCHEMA_AT(agent_settings, containers), .def = 1,
@@ -294,6 +294,26 @@ static int check_member_compatibility(const struct compatibility *c, const char 
                    path, name);
 }
 
+/* Set firewall_checks where agent.ini does not. They are on for a host that joined with 0.4.0 or
+ * later, and the compatibility level decides for all others. */
+static void choose_firewall_checks(struct agent_settings *s, const char *state_dir,
+                                   bool is_standalone)
+{
+    struct agent_member member;
+    struct err ignored; /* the start reports a damaged file */
+
+    if (is_standalone) {
+        s->firewall_checks = compatibility_behaviours(&s->compatibility).firewall_checks;
+        return;
+    }
+    s->takes_firewall_checks = guard_default_mask(state_dir) == CAPTURE_MARK_MASK_OLD;
+    s->firewall_checks = !s->takes_firewall_checks;
+    if (s->takes_firewall_checks && agent_member_read(state_dir, &member, &ignored) == 0) {
+        s->firewall_checks = member.firewall_checks;
+        agent_member_done(&member);
+    }
+}
+
 int agent_settings_read(const char *config_dir, const char *state_dir, const char *socket,
                         const char *standalone_dir, struct agent_settings *out, struct err *err)
 {
@@ -319,7 +339,7 @@ int agent_settings_read(const char *config_dir, const char *state_dir, const cha
     else if (rc == 0 && capture_marks_parse(str_from(s.mark_mask), &s.marks, err))
         rc = err_wrap(err, "%s: mark_mask", path);
     if (rc == 0 && !s.has_firewall_checks)
-        s.firewall_checks = !standalone_dir && guard_default_mask(state_dir) != CAPTURE_MARK_MASK_OLD;
+        choose_firewall_checks(&s, state_dir, standalone_dir != NULL);
     s.node = NULL;
     if (rc == 0)
         s.as_read = node_copy(&a, encode_message(&schema, &s, &a));
@@ -405,6 +425,7 @@ int agent_member_read(const char *state_dir, struct agent_member *out, struct er
     out->domain = str_dup(node_text(root, "domain"));
     out->root_namespace = str_dup(node_text(root, "rootNamespace"));
     out->common_services = str_dup(node_text(root, "commonServices"));
+    out->firewall_checks = node_is_true(root, "firewallChecks");
     servers = node_get(root, STR("servers"));
     for (const struct node *n = servers ? servers->first : NULL;
          n && out->server_count < AGENT_SERVERS_MAX; n = n->next)
@@ -446,6 +467,8 @@ int agent_member_write(const char *state_dir, const struct agent_member *m, stru
     for (size_t i = 0; i < COUNT(members); i++)
         json_str(&w, members[i].name, str_from(members[i].value));
     json_str_if(&w, "commonServices", str_from(m->common_services));
+    if (m->firewall_checks)
+        json_bool(&w, "firewallChecks", true);
     json_array(&w, "servers");
     for (size_t i = 0; i < m->server_count; i++)
         json_cstr(&w, NULL, m->servers[i]);

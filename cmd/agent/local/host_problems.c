@@ -5,6 +5,7 @@
 #include "cmd/agent/containers/container_services.h"
 #include "cmd/agent/dns/resolved.h"
 #include "cmd/agent/firewall/firewall_gate.h"
+#include "cmd/agent/firewall/firewall_level.h"
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/health.h"
 #include "cmd/agent/health/neighbours.h"
@@ -334,6 +335,7 @@ void host_problems(const struct agent_parts *a, struct problems *p)
     container_services_problems(a->container_services, p);
     container_guard_problems(a->container_guard, p);
     firewall_gate_problems(a->firewall_gate, p);
+    firewall_level_problems(a->state, p);
     coverage_problems(a->state->coverage, p);
     inbound_ports_problems(a->state, a->ssh_ports, p);
     retained_ports_problems(a->retained_ports, p);

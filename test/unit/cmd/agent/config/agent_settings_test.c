@@ -20,13 +20,71 @@ static int read_settings(const char *text, struct agent_settings *out, struct er
     return rc;
 }
 
-TEST(a_member_of_a_mesh_cannot_set_resilient_defaults)
+TEST(a_member_of_a_mesh_cannot_set_the_level_or_its_keys)
 {
+    static const char *const refused[] = {
+        "[agent]\nresilient_defaults = on\n", "[agent]\ncompatibility_level = 0.1\n",
+        "[agent]\nharden_gateways = off\n", "[agent]\nseparate_cluster_local = off\n"};
     struct agent_settings s;
     struct err err;
 
-    CHECK_INT(read_settings("[agent]\nresilient_defaults = on\n", &s, &err), -1);
-    CHECK(strstr(err.text, "server.ini"));
+    for (size_t i = 0; i < COUNT(refused); i++) {
+        CHECK_INT(read_settings(refused[i], &s, &err), -1);
+        CHECK(strstr(err.text, "server.ini"));
+    }
+    CHECK_INT(read_settings("[agent]\nresilient_defaults = off\n", &s, &err), 0);
+    agent_settings_done(&s);
+}
+
+static void put_file(const char *dir, const char *name, const char *text)
+{
+    struct err err;
+    char path[64];
+
+    (void)snprintf(path, sizeof(path), "%s/%s", dir, name);
+    if (text)
+        CHECK_INT(file_write(path, str_from(text), 0600, &err), 0);
+}
+
+#define MEMBER(more) "{\"hostId\":\"a\",\"trustDomain\":\"t\",\"servers\":[\"s:1\"]" more "}"
+#define RAISED       MEMBER(",\"firewallChecks\":true")
+
+TEST(firewall_checks_follow_the_key_then_the_age_of_the_host_then_the_level)
+{
+    static const struct {
+        const char *ini, *guard, *member; /* a guard without a mask is one of 0.3.0 */
+        bool is_on;
+    } rows[] = {
+        {"", NULL, MEMBER(""), true},
+        {"", "{}", MEMBER(""), false},
+        {"", "{}", RAISED, true},
+        {"", "{}", "damaged", false},
+        {"[agent]\nfirewall_checks = off\n", "{}", RAISED, false},
+        {"[agent]\nfirewall_checks = on\n", "{}", MEMBER(""), true},
+        /* standalone */
+        {"", NULL, NULL, false},
+        {"[agent]\nresilient_defaults = on\n", NULL, NULL, false},
+        {"[agent]\ncompatibility_level = 0.3\n", NULL, NULL, false},
+        {"[agent]\ncompatibility_level = 0.4\n", NULL, NULL, true},
+        {"[agent]\ncompatibility_level = 0.4\nfirewall_checks = off\n", NULL, NULL, false},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        char dir[] = "/tmp/weft-settings.XXXXXX";
+        struct agent_settings s;
+        struct err err;
+
+        CHECK(mkdtemp(dir));
+        put_file(dir, "agent.ini", rows[i].ini);
+        put_file(dir, "guard.json", rows[i].guard);
+        put_file(dir, "agent.json", rows[i].member);
+        CHECK_INT(agent_settings_read(dir, dir, "s", rows[i].member ? NULL : dir, &s, &err), 0);
+        CHECK_INT(file_remove_tree(dir, &err), 0);
+        if (s.firewall_checks != rows[i].is_on)
+            fail_msg("row %zu", i);
+        CHECK(!compatibility_behaviours(&s.compatibility).direct_grpc);
+        agent_settings_done(&s);
+    }
 }
 
 TEST(pages_accept_only_the_names_in_page_hosts)
