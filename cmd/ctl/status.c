@@ -5,6 +5,7 @@
 #include "cmd/cli/screen.h"
 #include "cmd/cli/table.h"
 #include "cmd/ctl/requests.h"
+#include "cmd/ctl/status_level.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/map.h"
 #include "mesh/os/port_holder.h"
@@ -595,6 +596,7 @@ static int server_status(struct call *c)
     print_lines("note: ", STR("server"), node_get(c->root, STR("notes")));
     print_notes(hosts);
     print_hosts_with_one_server(hosts);
+    status_print_level(c->root);
     return has_problem ? EXIT_FINDINGS : EXIT_DONE;
 }
 

@@ -90,7 +90,7 @@ static const struct field_value normalization_values[] = {
 static const struct field normalization_fields[] = {
     {"normalization", FIELD_ENUM, SCHEMA_AT(mesh_path_normalization, mode),
      .values = normalization_values,
-     .meaning = "How paths are normalized before rules and endpoints see them; DEFAULT is BASE, at gateways MERGE_SLASHES where harden_gateways of the server is on."},
+     .meaning = "How paths are normalized before rules and endpoints see them; DEFAULT is BASE, at gateways MERGE_SLASHES from compatibility level 0.2."},
 };
 static SCHEMA(normalization_schema, "ProxyPathNormalization", mesh_path_normalization,
               normalization_fields);

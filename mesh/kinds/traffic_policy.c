@@ -162,8 +162,8 @@ static SCHEMA(warmup_schema, "WarmupConfiguration", warmup, warmup_fields);
 static const struct field load_balancer_fields[] = {
     {"simple", FIELD_ENUM, SCHEMA_AT(load_balancer, simple), .values = simple_values,
      .oneof = "lb_policy", .editor = EDITOR_FREE,
-     .meaning = "How an endpoint is chosen; LEAST_REQUEST when not given. With "
-                "resilient_defaults, callers also avoid slow and failing endpoints, but only "
+     .meaning = "How an endpoint is chosen; LEAST_REQUEST when not given. From "
+                "compatibility level 0.4, callers also avoid slow and failing endpoints, but only "
                 "if this field is not set."},
     {"consistentHash", FIELD_MESSAGE, SCHEMA_AT(load_balancer, consistent_hash),
      .message = &consistent_hash_schema, .oneof = "lb_policy", .editor = EDITOR_FREE,

@@ -82,9 +82,9 @@ def test_a_mesh_without_the_resilient_defaults_gets_a_suggestion_and_no_failure(
     restart(new.replace("\ncompatibility_level = ", "\n; compatibility_level = "))
     try:
         done = m.control.weft("analyze")
-        assert done.returncode == 0 and "set resilient_defaults = true in server.ini" in done.stdout
+        assert done.returncode == 0 and "raise compatibility_level in server.ini" in done.stdout
         [suggestion] = json.loads(m.control.weft("analyze", "-o", "json").stdout)["suggestions"]
-        assert suggestion["setting"] == "resilient_defaults"
+        assert suggestion["setting"] == "compatibility_level"
     finally:
         restart(new)
 

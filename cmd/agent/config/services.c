@@ -176,7 +176,7 @@ static const struct field gateway_rows[] = {
                 "connections are refused, so that clients cannot forge their address."},
     {"underscores_in_headers", FIELD_BOOL, SCHEMA_AT(service_settings, underscores_in_headers),
      .meaning = "Forwards headers with '_' in their names, which many applications confuse with "
-                "'-'. If it is not set, they are dropped in a mesh with harden_gateways."},
+                "'-'. If it is not set, they are dropped from compatibility level 0.2."},
 };
 
 static const struct field group_rows[] = {

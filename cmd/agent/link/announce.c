@@ -116,6 +116,9 @@ void link_send_problems(struct link *l)
     l->problem_changes = problems_changes();
     w = link_begin_message(&b, MESSAGE_PROBLEMS);
     json_cstr(&w, "capture", l->agent->capture ? capture_backend(l->agent->capture) : "off");
+    if (l->agent->capture && l->agent->settings.takes_firewall_checks &&
+        !l->agent->settings.firewall_checks)
+        json_bool(&w, "lacksFirewallChecks", true);
     expiry_ms = certs_earliest_ms(l->options.certs);
     if (expiry_ms < INT64_MAX)
         json_time(&w, "certificateNotAfter", expiry_ms);

@@ -77,15 +77,21 @@ static void check_batch(struct api_slices *l, size_t last)
  * and a pipeline that runs weft analyze must not fail because of an upgrade. */
 static void write_suggestions(struct json_writer *w, const struct server_settings *s)
 {
+    bool has_key = s->compatibility.keys[COMPATIBILITY_RESILIENT_DEFAULTS].is_set;
+
     json_array(w, "suggestions");
     if (!compatibility_behaviours(&s->compatibility).adaptive_balancing) {
         json_object(w, NULL);
-        json_cstr(w, "setting", "resilient_defaults");
+        json_cstr(w, "setting", has_key ? "resilient_defaults" : "compatibility_level");
         json_cstr(w, "detail",
                   "callers do not avoid slow, failing or unreachable instances, and retries have "
                   "no budget, unless documents say so; an HTTP/1.1 program whose service declares "
                   "no protocol gives HTTP/2 clients 502");
-        json_cstr(w, "hint", "set resilient_defaults = true in server.ini and restart the server");
+        json_cstr(
+            w, "hint",
+            has_key
+                ? "set resilient_defaults = true in server.ini and restart the server"
+                : "raise compatibility_level in server.ini; weft status says what that changes");
         json_end(w);
     }
     json_end(w);

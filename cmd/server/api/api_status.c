@@ -1,6 +1,7 @@
 /* GET /v1/status: the server and its hosts, as `weft status` shows them. */
 #include "cmd/server/api/api.h"
 #include "cmd/server/api/api_servers.h"
+#include "cmd/server/api/level_status.h"
 #include "cmd/server/api/peer_query.h"
 #include "cmd/server/api/server_problems.h"
 #include "cmd/server/envoy/envoys.h"
@@ -23,6 +24,7 @@ static void write_problems(const struct api_call *c, struct json_writer *w)
     struct problems p = {0};
 
     server_problems(c->api, &p);
+    level_status_note_outdated(c->server, &p);
     api_servers_problems(c->api, c->peer_query, &p);
     peer_query_add_problems(c->peer_query, &p);
     json_strs(w, "problems", p.problems.items, p.problems.count);
@@ -67,6 +69,7 @@ static void end_status(const struct api_call *c, const struct host_totals *total
     json_uint(w, "hostCount", totals->hosts);
     json_uint(w, "hostsAway", totals->away);
     write_problems(c, w);
+    level_status_write(c, w);
     traffic_write_status(c->api->traffic, w);
 }
 

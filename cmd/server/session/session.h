@@ -54,6 +54,8 @@ int64_t session_since_ms(const struct session *x); /* on the wall clock */
 const char *session_host_id(const struct session *x);
 const char *session_host_name(const struct session *x);
 const char *session_version(const struct session *x); /* as the agent has reported it */
+/* Are the host's firewall_checks off because of the compatibility level? */
+bool session_lacks_firewall_checks(const struct session *x);
 const struct addr *session_peer(const struct session *x);
 struct viewer session_viewer(const struct session *x); /* valid until the end of the turn */
 int session_fd(const struct session *x);

@@ -114,6 +114,7 @@ struct session {
     char *problem_codes;    /* a line for each problem; agents before 0.3.0 send none */
     char *capture; /* the capture back end or "off"; NULL if the agent does not report it */
     char *certificates_end; /* the earliest expiry of its certificates, or NULL */
+    bool lacks_firewall_checks;
     struct addr peer;
     struct str address; /* of the host, by its hello; owned, and empty if it is not believed */
     struct addr rival;  /* another machine with the same identity; family 0 if there is none */

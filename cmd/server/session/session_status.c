@@ -55,6 +55,11 @@ static struct str network_of(const struct session *x)
     return declared_network_at(publish_catalog(x->server->publish), &at);
 }
 
+bool session_lacks_firewall_checks(const struct session *x)
+{
+    return x->lacks_firewall_checks;
+}
+
 void session_json(const struct session *x, struct json_writer *w)
 {
     struct str network = network_of(x);
@@ -79,6 +84,8 @@ void session_json(const struct session *x, struct json_writer *w)
         json_cstr(w, "capture", x->capture);
         json_cstr(w, "certificateNotAfter", x->certificates_end);
     }
+    if (x->lacks_firewall_checks)
+        json_bool(w, "lacksFirewallChecks", true);
     json_cstr(w, "source", addr_format_ip(&x->peer, at));
     if (has_rival(x))
         json_cstr(w, "rival", addr_format_ip(&x->rival, at));

@@ -229,6 +229,15 @@ int mesh_settings_take(struct store *s, struct server_settings *settings, struct
     return row ? take_values(row, settings, a, err) : -1;
 }
 
+uint32_t mesh_settings_serial(struct store *s, const struct server_settings *settings,
+                              struct arena *a)
+{
+    struct err unreadable;
+    const struct node *row = need_row(s, a, &unreadable);
+
+    return row ? (uint32_t)row_number(row, SERIAL) : settings->serial;
+}
+
 int mesh_settings_store(struct store *s, struct str proposal, const struct ledger_audit *audit,
                         struct err *err)
 {

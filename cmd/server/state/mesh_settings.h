@@ -26,6 +26,10 @@ int mesh_settings_take(struct store *s, struct server_settings *settings, struct
 /* ERR_CONFLICT if the row has other values. */
 int mesh_settings_compare(struct store *s, const struct server_settings *settings, struct arena *a,
                           struct err *err) MUST_USE;
+/* The serial of the row, which may be higher than that of `settings`; the latter if the row cannot
+ * be read. */
+uint32_t mesh_settings_serial(struct store *s, const struct server_settings *settings,
+                              struct arena *a);
 /* On the writer. Nothing changes unless the proposal has a higher serial than the row. */
 int mesh_settings_store(struct store *s, struct str proposal, const struct ledger_audit *audit,
                         struct err *err) MUST_USE;

@@ -465,6 +465,36 @@ TEST(trust_domain_aliases_match)
     world_done(&w);
 }
 
+TEST(a_trusted_cluster_local_is_not_the_mesh_if_it_is_separate)
+{
+    for (int is_separate = 0; is_separate <= 1; is_separate++) {
+        struct compatibility c = {.level = "0.4"};
+        struct world w;
+
+        world_init(&w);
+        compatibility_force_key(&c, COMPATIBILITY_SEPARATE_CLUSTER_LOCAL, is_separate);
+        w.c.behaviours = compatibility_behaviours(&c);
+        w.c.trust_domain = STR("new.test");
+        world_local(&w, "default", "web", 9000, "http", "app=web");
+        world_apply(&w, "apiVersion: mesh.istio.io/v1alpha1\nkind: MeshConfig\n"
+                        "metadata: {name: default, namespace: istio-system}\n"
+                        "spec: {caCertificates: [{trustDomains: [cluster.local], pem: "
+                        "\"-----BEGIN CERTIFICATE-----\\nA\\n-----END CERTIFICATE-----\"}]}\n");
+        policy(&w, "default", "a", "",
+               "{rules: [{from: [{source: {principals: [cluster.local/ns/a/sa/b]}}]}]}");
+        world_compile(&w);
+        CHECK_INT(snapshot_inbound(w.s, 9000)
+                      ->policies[0]
+                      .rules[0]
+                      .groups[0]
+                      .clauses[0]
+                      .conditions[0]
+                      .one_of_count,
+                  is_separate ? 1 : 2);
+        world_done(&w);
+    }
+}
+
 /* '#' becomes a number of three digits. */
 static const char *numbered(struct world *w, const char *form, unsigned number)
 {

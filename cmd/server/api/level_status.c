@@ -1,0 +1,127 @@
+#include "cmd/server/api/level_status.h"
+
+#include "cmd/server/api/api.h"
+#include "cmd/server/api/peer_query.h"
+#include "cmd/server/peers/peers.h"
+#include "cmd/server/publish/publish.h"
+#include "cmd/server/session/session.h"
+#include "cmd/server/state/mesh_settings.h"
+#include "mesh/analysis/level_changes.h"
+#include "mesh/base/version.h"
+#include "mesh/format/json_writer.h"
+#include "mesh/format/node.h"
+#include "mesh/os/problems.h"
+#include "store/records/registry.h"
+#include "store/store.h"
+
+#define NAMES_MAX 20u /* of one change */
+
+/* Collect the connected hosts whose agents wait for the level to turn firewall_checks on. */
+static void find_unchecked_hosts(const struct api_call *c, struct level_mesh *m, struct arena *a)
+{
+    struct str *names = ARENA_ARRAY(a, registry_host_count(c->server->registry) + 1, struct str);
+    const struct registry_host *h;
+
+    for (size_t i = 0; (h = registry_host_each(c->server->registry, &i));) {
+        const struct session *here = session_of(c->server, h->id);
+        const struct peer_query_host *elsewhere = peer_query_host(c->peer_query, h->id);
+
+        if (here ? session_lacks_firewall_checks(here)
+                 : elsewhere && node_is_true(elsewhere->state, "lacksFirewallChecks"))
+            names[m->unchecked_host_count++] = h->name;
+    }
+    m->unchecked_hosts = names;
+}
+
+static void write_change(const struct level_change *change, struct json_writer *w)
+{
+    json_object(w, NULL);
+    json_cstr(w, "behaviour", change->behaviour->name);
+    json_cstr(w, "level", compatibility_level_name(change->behaviour->level));
+    json_cstr(w, "text", change->behaviour->sentence);
+    json_strs(w, "names", change->names, MIN(change->name_count, NAMES_MAX));
+    json_uint(w, "count", change->name_count);
+    json_end(w);
+}
+
+static struct str remedy(const struct server_state *s, struct arena *a)
+{
+    const char *highest = compatibility_level_name(LEVEL_HIGHEST);
+
+    if (!store_is_shared(s->store))
+        return arena_printf(a, "set compatibility_level = %s in server.ini and restart the server",
+                            highest);
+    return arena_printf(a,
+                        "set compatibility_level = %s and settings_serial = %llu in each "
+                        "server.ini, and restart the servers one at a time",
+                        highest,
+                        (unsigned long long)mesh_settings_serial(s->store, &s->settings, a) + 1);
+}
+
+static void write_higher_level(const struct api_call *c, struct json_writer *w, struct arena *a)
+{
+    const struct server_state *s = c->server;
+    struct level_mesh m = {0};
+    struct level_changes changes;
+    struct registered *registered;
+
+    m.registered_count = publish_registered(s->publish, a, &registered);
+    m.registered = registered;
+    m.catalog = publish_catalog(s->publish);
+    find_unchecked_hosts(c, &m, a);
+    changes = level_changes_find(&s->settings.compatibility, &m, a);
+
+    json_object(w, "higherLevel");
+    json_cstr(w, "level", compatibility_level_name(LEVEL_HIGHEST));
+    json_array(w, "changes");
+    for (size_t i = 0; i < changes.count; i++)
+        write_change(&changes.items[i], w);
+    json_end(w);
+    json_str(w, "remedy", remedy(s, a));
+    json_end(w);
+}
+
+void level_status_write(const struct api_call *c, struct json_writer *w)
+{
+    enum compatibility_level level = compatibility_level_of(&c->server->settings.compatibility);
+    struct arena a;
+
+    json_cstr(w, "compatibilityLevel", compatibility_level_name(level));
+    if (level == LEVEL_HIGHEST)
+        return;
+    arena_init(&a);
+    write_higher_level(c, w, &a);
+    arena_done(&a);
+}
+
+/* Add the note if the version is outdated. A build before a release has the version of the previous
+ * one and knows the next level, so this server's own version never is. */
+static bool note_if_outdated(const struct server_state *s, const char *role, struct str name,
+                             struct str version, struct problems *p)
+{
+    if (version.n == 0 || version_compare(version, STR(WEFT_VERSION)) >= 0 ||
+        !level_is_beyond(&s->settings.compatibility, version))
+        return false;
+    problems_note(p,
+                  "the %s %.*s has version %.*s, which does not apply all of compatibility_level "
+                  "and separate_cluster_local: upgrade it",
+                  role, STR_ARG(name), STR_ARG(version));
+    return true;
+}
+
+void level_status_note_outdated(const struct server_state *s, struct problems *p)
+{
+    for (size_t i = 0; i < peers_count(s->peers); i++) {
+        const struct peer_server *server = peers_at(s->peers, i);
+        struct peer_status status = {0};
+
+        if (server->is_self)
+            sessions_note_oldest(s, &status);
+        else if (server->is_reachable)
+            status = server->status;
+        if (note_if_outdated(s, "server", server->name, server->version, p) ||
+            note_if_outdated(s, "host", str_from(status.oldest_agent_host),
+                             str_from(status.oldest_agent), p))
+            return;
+    }
+}
