@@ -10,6 +10,7 @@
 #include "cmd/agent/capture/nft_message.h"
 #include "cmd/agent/firewall/firewall_packet.h"
 #include "cmd/agent/firewall/firewall_report.h"
+#include "cmd/agent/firewall/gate_decision.h"
 #include "cmd/agent/ruleset/kernel_sets.h"
 #include "cmd/agent/ruleset/legacy_dump.h"
 #include "cmd/agent/ruleset/ruleset.h"
@@ -105,7 +106,7 @@ static int64_t now_ms(void)
     return read_clock_ms(CLOCK_MONOTONIC_COARSE);
 }
 
-/* The kernel's counters and log do not show it. */
+/* Remembers the refusal for `weft status`: the kernel's counters and log do not show it. */
 static void note_refusal(struct firewall_gate *g, enum ruleset_path path,
                          const struct rule_packet *p)
 {
@@ -120,125 +121,129 @@ static void note_refusal(struct firewall_gate *g, enum ruleset_path path,
         g->refused_until_ms = now_ms() + REPORT_MS;
 }
 
-static bool refuses_packet(struct firewall_gate *g, enum ruleset_path path,
-                           const struct rule_packet *p, const struct rule_packet *passed)
+/* A call that is being judged. Its packets take netlink requests, so each is made when needed. */
+struct trial {
+    struct firewall_gate *gate;
+    const struct gate_call *call;
+    const struct gate_port *port; /* NULL: it leads to no container */
+    struct addr from;             /* of a container, in the family of the endpoint */
+    struct rule_packet packets[GATE_PACKETS];
+    bool is_made[GATE_PACKETS];
+};
+
+static struct rule_packet make_packet(const struct trial *t, enum gate_packet which)
 {
+    const struct gate_call *c = t->call;
+    const struct addr *neighbour = &t->gate->neighbours[c->called.family == 6];
+
+    switch (which) {
+    case GATE_SENT_TO_CALLED:
+        return firewall_packet_of_program(&c->called, c->user);
+    case GATE_SENT_TO_ENDPOINT:
+        return firewall_packet_of_program(&c->endpoint, c->user);
+    case GATE_ARRIVING_AT_CALLED:
+        return firewall_packet_arriving(&c->from, &c->called);
+    case GATE_ARRIVING_AT_ENDPOINT:
+        return firewall_packet_arriving(&t->from, &c->endpoint);
+    case GATE_TRANSLATED_FROM_CALLED:
+        return firewall_packet_to_port(&c->from, &c->called, t->port);
+    case GATE_TRANSLATED_FROM_ENDPOINT:
+        return firewall_packet_to_port(&t->from, &c->endpoint, t->port);
+    case GATE_FORWARDED_TO_ENDPOINT:
+        return firewall_packet_forwarded(&t->from, &c->endpoint);
+    case GATE_FORWARDED_IN_PLACE:
+        return firewall_packet_in_place(&c->from, &c->called,
+                                        neighbour->family ? *neighbour : c->called,
+                                        t->gate->uses_iptables);
+    case GATE_COPIED:
+        return firewall_packet_copied(&c->from, &c->called);
+    case GATE_NO_PACKET:
+    case GATE_PACKETS:
+        break;
+    }
+    return (struct rule_packet){0};
+}
+
+static const struct rule_packet *packet_of(struct trial *t, enum gate_packet which)
+{
+    if (which == GATE_NO_PACKET)
+        return NULL;
+    if (!t->is_made[which])
+        t->packets[which] = make_packet(t, which);
+    t->is_made[which] = true;
+    return &t->packets[which];
+}
+
+/* Finds how an inbound call has come in, which matters only with capture by iptables. */
+static void find_way_in(struct trial *t, struct gate_facts *f)
+{
+    const struct firewall_gate *g = t->gate;
+    const struct rule_packet *p = packet_of(t, GATE_ARRIVING_AT_CALLED);
+
+    for (size_t i = 0; i < g->filtered.count; i++)
+        f->is_from_filtered_bridge |= strcmp(g->filtered.names[i], p->in.name) == 0;
+    f->is_forwarded =
+        f->target == GATE_TO_PUBLISHED &&
+        ruleset_judge(g->rules, RULESET_PREROUTING_NAT, p, NULL, NULL) != RULESET_ADMITS;
+}
+
+static struct gate_facts find_facts(struct trial *t)
+{
+    const struct firewall_gate *g = t->gate;
+    const struct gate_call *c = t->call;
+    struct gate_facts f = {.kind = c->kind, .uses_iptables = g->uses_iptables};
+
+    t->port = firewall_find_port(g->ports, g->port_count,
+                                 c->kind == GATE_FROM_CONTAINER ? &c->endpoint : &c->called);
+    if (t->port)
+        f.target = t->port->is_labelled ? GATE_TO_LABELLED : GATE_TO_PUBLISHED;
+    if (c->kind == GATE_FROM_CONTAINER) {
+        t->from = firewall_caller_in_family(&c->from, c->endpoint.family);
+        f.is_to_host = packet_of(t, GATE_ARRIVING_AT_ENDPOINT)->is_to_host;
+    } else if (c->kind == GATE_INBOUND) {
+        f.is_from_host = local_address_exists(&c->from);
+        if (!f.is_from_host && f.uses_iptables && f.target != GATE_TO_LABELLED)
+            find_way_in(t, &f);
+    }
+    return f;
+}
+
+/* Asks the rules, and remembers for `weft status` why a call is refused. A kept connection is only
+ * retired, so that is not reported. */
+static enum ruleset_verdict run_check(struct trial *t, const struct gate_check *check)
+{
+    const struct rule_packet *p = packet_of(t, check->packet),
+                             *passed = packet_of(t, check->passed);
+    struct firewall_gate *g = t->gate;
     enum ruleset_verdict verdict;
     struct buf why;
 
+    if (t->call->kind == GATE_KEPT)
+        return ruleset_judge(g->rules, check->path, p, passed, NULL);
     buf_init(&why, ERR_TEXT_MAX);
-    verdict = ruleset_judge(g->rules, path, p, passed, &why);
+    verdict = ruleset_judge(g->rules, check->path, p, passed, &why);
     if (verdict == RULESET_UNDECIDED) {
         buf_clear(&g->undecided);
         buf_add(&g->undecided, buf_str(&why));
         g->undecided_until_ms = now_ms() + REPORT_MS;
     }
     if (verdict == RULESET_REFUSES)
-        note_refusal(g, path, p);
+        note_refusal(g, check->path, p);
     buf_done(&why);
-    return verdict != RULESET_ADMITS;
-}
-
-static bool refuses_program(struct firewall_gate *g, const struct gate_call *c)
-{
-    struct rule_packet p = firewall_packet_of_program(&c->endpoint, c->user);
-    struct rule_packet passed = firewall_packet_of_program(&c->called, c->user);
-
-    return refuses_packet(g, RULESET_OUTPUT, &p, &passed) ||
-           refuses_packet(g, RULESET_POSTROUTING, &p, &passed);
-}
-
-static bool refuses_bridged(struct firewall_gate *g, const struct gate_call *c)
-{
-    struct rule_packet p = firewall_packet_arriving(&c->from, &c->called);
-
-    for (size_t i = 0; i < g->filtered.count; i++) {
-        if (strcmp(g->filtered.names[i], p.in.name) == 0)
-            return refuses_packet(g, RULESET_INPUT, &p, NULL);
-    }
-    return false;
-}
-
-/* Docker leaves calls from its own bridges to its proxy, which is a program of the host. */
-static bool is_forwarded(const struct firewall_gate *g, const struct gate_call *c)
-{
-    struct rule_packet p = firewall_packet_arriving(&c->from, &c->called);
-
-    return ruleset_judge(g->rules, RULESET_PREROUTING_NAT, &p, NULL, NULL) != RULESET_ADMITS;
-}
-
-/* The runtime's own rules close a port that is not published, so only DOCKER-USER and bans apply
- * to a labelled container. With nftables, the kernel judges a call to a published port. */
-static bool refuses_inbound(struct firewall_gate *g, const struct gate_call *c)
-{
-    const struct gate_port *port = firewall_find_port(g->ports, g->port_count, &c->called);
-    struct rule_packet p;
-
-    if (local_address_exists(&c->from))
-        return false;
-    if (!port || (!port->is_labelled && g->uses_iptables && !is_forwarded(g, c)))
-        return refuses_bridged(g, c);
-    p = firewall_packet_to_port(&c->from, &c->called, port);
-    if (!port->is_labelled)
-        return g->uses_iptables && refuses_packet(g, RULESET_FORWARD, &p, NULL);
-    return refuses_packet(g, RULESET_DOCKER_USER, &p, NULL) ||
-           refuses_packet(g, RULESET_BANS, &p, NULL);
-}
-
-static bool refuses_container(struct firewall_gate *g, const struct gate_call *c)
-{
-    const struct gate_port *port = firewall_find_port(g->ports, g->port_count, &c->endpoint);
-    struct addr from = firewall_caller_in_family(&c->from, c->endpoint.family);
-    struct rule_packet p = firewall_packet_arriving(&from, &c->endpoint);
-    struct rule_packet passed = firewall_packet_arriving(&c->from, &c->called);
-    const struct addr *neighbour = &g->neighbours[c->called.family == 6];
-
-    if (!(p.is_to_host && port) && refuses_packet(g, RULESET_PREROUTING, &p, &passed))
-        return true;
-    if (p.is_to_host && !port)
-        return refuses_packet(g, RULESET_INPUT, &p, NULL);
-    passed = firewall_packet_in_place(&c->from, &c->called,
-                                      neighbour->family ? *neighbour : c->called, g->uses_iptables);
-    if (p.is_to_host) {
-        p = firewall_packet_to_port(&from, &c->endpoint, port);
-        return refuses_packet(g, RULESET_DOCKER_USER, &p, &passed);
-    }
-    p = firewall_packet_forwarded(&from, &c->endpoint);
-    return refuses_packet(g, RULESET_FORWARD, &p, &passed) ||
-           refuses_packet(g, RULESET_POSTROUTING, &p, &p);
-}
-
-/* If the verdict is not known, the kernel gives it for a new connection. Chains before routing
- * seldom exempt established connections, and firewalld's have a rule that is never computed. */
-static bool refuses_kept(const struct firewall_gate *g, const struct gate_call *c)
-{
-    const struct gate_port *port = firewall_find_port(g->ports, g->port_count, &c->called);
-    struct rule_packet p = firewall_packet_arriving(&c->from, &c->called);
-
-    if (ruleset_judge(g->rules, RULESET_PREROUTING, &p, NULL, NULL) == RULESET_REFUSES)
-        return true;
-    if (!port || port->is_labelled || g->uses_iptables)
-        return ruleset_judge(g->rules, RULESET_INPUT, &p, NULL, NULL) != RULESET_ADMITS;
-    p = firewall_packet_copied(&c->from, &c->called);
-    if (ruleset_judge(g->rules, RULESET_INPUT, &p, NULL, NULL) != RULESET_ADMITS)
-        return true;
-    p = firewall_packet_to_port(&c->from, &c->called, port);
-    return ruleset_judge(g->rules, RULESET_FORWARD, &p, NULL, NULL) != RULESET_ADMITS;
+    return verdict;
 }
 
 static bool refuses(struct firewall_gate *g, const struct gate_call *c)
 {
-    switch (c->kind) {
-    case GATE_FROM_HOST:
-        return refuses_program(g, c);
-    case GATE_FROM_CONTAINER:
-        return refuses_container(g, c);
-    case GATE_INBOUND:
-        return refuses_inbound(g, c);
-    case GATE_KEPT:
-        return refuses_kept(g, c);
+    struct trial t = {.gate = g, .call = c};
+    const struct gate_facts facts = find_facts(&t);
+    const struct gate_checks checks = gate_decide_checks(&facts);
+
+    for (size_t i = 0; i < checks.count; i++) {
+        if (gate_check_refuses(&checks.items[i], run_check(&t, &checks.items[i])))
+            return true;
     }
-    return true;
+    return false;
 }
 
 static void note_change(struct firewall_gate *g)
@@ -296,27 +301,15 @@ static enum gate_answer judge(void *arg, const struct gate_call *c)
 
 /* ---- the rules ---- */
 
-/* Ends a change that began by taking the lock. */
+/* Makes the workers forget their answers, and tells them which calls to ask about. The caller holds
+ * the lock. */
 static void publish(struct firewall_gate *g)
 {
-    const unsigned arriving = BIT(RULESET_PREROUTING) | BIT(RULESET_INPUT) | BIT(RULESET_FORWARD);
-    unsigned kinds = 0, inbound = g->filtered.count > 0 ? BIT(RULESET_INPUT) : 0;
-
     mem_free(g->answers);
     g->answers = NULL;
-    for (size_t i = 0; i < g->port_count; i++) {
-        if (g->ports[i].is_labelled)
-            inbound |= BIT(RULESET_DOCKER_USER) | BIT(RULESET_BANS);
-        else if (g->uses_iptables)
-            inbound |= BIT(RULESET_FORWARD);
-    }
-    kinds |=
-        g->refusing & (BIT(RULESET_OUTPUT) | BIT(RULESET_POSTROUTING)) ? BIT(GATE_FROM_HOST) : 0;
-    kinds |= g->refusing & ~(unsigned)BIT(RULESET_OUTPUT) ? BIT(GATE_FROM_CONTAINER) : 0;
-    kinds |= g->refusing & inbound ? BIT(GATE_INBOUND) : 0;
-    kinds |= g->refusing & arriving ? BIT(GATE_KEPT) : 0;
-    (void)pthread_mutex_unlock(&g->lock);
-    atomic_store(&proxy_gate(g->agent->proxy)->kinds, kinds);
+    atomic_store(&proxy_gate(g->agent->proxy)->kinds,
+                 gate_decide_kinds(g->refusing, g->ports, g->port_count, g->uses_iptables,
+                                   g->filtered.count > 0));
 }
 
 static void read_rules(void *data)
@@ -383,6 +376,7 @@ static void take_reading(struct firewall_gate *g, struct reading *r)
         r->rules = former;
     }
     publish(g);
+    (void)pthread_mutex_unlock(&g->lock);
 }
 
 static void take_users(struct firewall_gate *g, struct reading *r)
@@ -439,7 +433,8 @@ static void run(struct task *t, unsigned notes)
         errno = 0;
     if (notes & NOTE_CHANGE) {
         (void)pthread_mutex_lock(&g->lock);
-        publish(g); /* the workers forget their answers */
+        publish(g);
+        (void)pthread_mutex_unlock(&g->lock);
     }
     if ((notes & NOTE_TIMER) && !g->job)
         g->job = offload_start(
@@ -462,6 +457,7 @@ void firewall_gate_set_ports(struct firewall_gate *g, const struct capture_plan 
     g->port_count = MIN(count, COUNT(g->ports));
     memcpy(g->ports, ports, g->port_count * sizeof(*ports));
     publish(g);
+    (void)pthread_mutex_unlock(&g->lock);
 }
 
 size_t firewall_gate_add_users(const struct firewall_gate *g, uint32_t *users, size_t count)
