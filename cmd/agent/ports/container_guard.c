@@ -8,6 +8,7 @@
 #include "cmd/agent/containers/published_ports.h"
 #include "cmd/agent/firewall/firewall_packet.h"
 #include "cmd/agent/firewall/firewall_report.h"
+#include "cmd/agent/ports/container_decision.h"
 #include "cmd/agent/ports/container_ports.h"
 #include "cmd/agent/ports/inbound_ports.h"
 #include "cmd/agent/state/state.h"
@@ -78,50 +79,31 @@ struct capture_inbound *container_guard_add_ports(struct container_guard *g,
     return container_ports_add(g ? g->ports : NULL, list, count);
 }
 
-static void add(struct container_guard *g, const struct addr *at, uint16_t port,
-                enum capture_access access, bool is_private)
+/* Adds a guard to the plan's list, unless that has one which refuses as much. */
+static void add(struct container_guard *g, const struct capture_container *guard)
 {
     struct capture_container *x;
 
     for (size_t i = 0; i < g->guarded_count; i++) {
         x = &g->guarded[i];
-        if (addr_same_ip(&x->at, at) && x->at.port == port && x->is_private >= is_private)
+        if (addr_same_ip(&x->at, &guard->at) && x->at.port == guard->at.port &&
+            x->is_private >= guard->is_private)
             return;
     }
     g->guarded = mem_realloc(g->guarded, (g->guarded_count + 1) * sizeof(*g->guarded));
     x = &g->guarded[g->guarded_count++];
     memset(x, 0, sizeof(*x)); /* the digest of a plan has all bytes */
-    x->at.family = at->family;
-    memcpy(x->at.ip, at->ip, sizeof(at->ip));
-    x->at.port = port;
-    x->is_held = access == CAPTURE_HELD;
-    x->is_private = is_private;
+    x->at.family = guard->at.family;
+    memcpy(x->at.ip, guard->at.ip, sizeof(x->at.ip));
+    x->at.port = guard->at.port;
+    x->is_held = guard->is_held;
+    x->is_private = guard->is_private;
 }
 
-/* The runtime's proxy must reach a port that is published at loopback alone. At other
- * addresses it would relay strangers. */
-static bool is_published_for_host(const struct container *x, uint16_t port)
-{
-    unsigned reaches = 0;
-
-    for (size_t i = 0; i < x->binding_count; i++)
-        reaches |= x->bindings[i].port == port ? BIT(x->bindings[i].reach) : 0;
-    return reaches == BIT(CONTAINER_AT_LOOPBACK);
-}
-
-/* If NAT leads to another container, the list of the runtimes is out of date. */
 static struct container_place find_place(const struct container_guard *g,
                                          const struct local_service *s)
 {
-    struct container_place place = container_services_place(g->labelled, s);
-    bool is_current = !place.is_published || !is_translated(g, s->port);
-
-    for (size_t i = 0; i < g->published.count && !is_current; i++) {
-        for (size_t k = 0;
-             g->published.items[i].port == s->port && k < place.container->address_count; k++)
-            is_current |= addr_same_ip(&place.container->addresses[k], &g->published.items[i].to);
-    }
-    return is_current ? place : (struct container_place){0};
+    return container_decide_place(container_services_place(g->labelled, s), s->port, &g->published);
 }
 
 bool container_guard_is_forwarded(const struct container_guard *g, const struct local_service *s)
@@ -138,30 +120,17 @@ bool container_guard_is_forwarded(const struct container_guard *g, const struct 
     return addr_same_ip(&s->app, model_local_address(&g->agent->self));
 }
 
-/* The runtime's own proxy calls a published port for programs of the host, so they stay allowed. */
 static void guard_service(struct container_guard *g, const struct local_service *s)
 {
-    struct container_place place = find_place(g, s);
-    const struct container *x = place.container;
-    bool is_direct = containers_has_address(g->networks, &s->app);
-    enum capture_access access;
+    const struct container_facts f = {.service = s,
+                                      .place = container_services_place(g->labelled, s),
+                                      .access = inbound_access_of(g->agent, s),
+                                      .is_direct = containers_has_address(g->networks, &s->app)};
+    struct capture_container guards[CONTAINER_GUARDS_MAX];
+    size_t count = container_decide_guards(&f, &g->published, guards);
 
-    if (s->is_gateway || (!x && !is_direct && g->published.count == 0))
-        return;
-    access = inbound_access_of(g->agent, s);
-    if (access == CAPTURE_OPEN)
-        return;
-    for (size_t i = 0; x && i < x->address_count; i++)
-        add(g, &x->addresses[i], place.port, access,
-            !place.is_published && !is_published_for_host(x, place.port));
-    if (!x && is_direct)
-        add(g, &s->app, s->app.port, access, true);
-    for (size_t i = 0; i < g->published.count; i++) {
-        const struct published_port *p = &g->published.items[i];
-
-        if (p->port == s->port)
-            add(g, &p->to, p->to.port, access, false);
-    }
+    for (size_t i = 0; i < count; i++)
+        add(g, &guards[i]);
 }
 
 void container_guard_plan(struct container_guard *g, struct capture_plan *p)

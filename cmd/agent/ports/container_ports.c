@@ -2,7 +2,7 @@
 
 #include <string.h>
 
-#include "cmd/agent/containers/container_services.h"
+#include "cmd/agent/ports/container_decision.h"
 #include "cmd/agent/ports/inbound_ports.h"
 #include "cmd/agent/state/state.h"
 #include "cmd/agent/state/state_file.h"
@@ -12,9 +12,6 @@
 #include "mesh/os/problems.h"
 #include "mesh/os/sockdiag.h"
 #include "mesh/snapshot/snapshot.h"
-
-/* A runtime listens at a published port, too, before it reports the container. */
-#define LISTENER_MS 30000
 
 struct closed_port {
     uint16_t port;
@@ -29,8 +26,11 @@ struct container_ports {
     struct problem *note;
 };
 
-/* What the running containers say about a port of the host. */
-enum port_claim { CLAIM_NONE, CLAIM_UNDECIDED, CLAIM_OPEN, CLAIM_CLOSED };
+/* The services of this host at one moment. */
+struct service_list {
+    struct container_facts *items; /* on the heap */
+    size_t count;
+};
 
 static const struct state_file ports_file = {
     .name = CONTAINER_PORTS_FILE,
@@ -92,39 +92,21 @@ static void save(const struct container_ports *p)
 
 /* ---- which ports are closed ---- */
 
-/* The containers of a pod have the same addresses and published ports. */
-static bool is_in(struct container_place place, const struct container *x)
+/* Lists the services whose applications are in containers. The caller frees the items. */
+static struct service_list list_services(const struct container_ports *p)
 {
-    const struct container *y = place.container;
+    const struct local_set *local = &p->agent->local;
+    struct service_list l = {mem_array(local->service_count + 1, sizeof(*l.items)), 0};
 
-    return y == x || (y && x->address_count > 0 && y->address_count > 0 &&
-                      addr_same_ip(&x->addresses[0], &y->addresses[0]));
-}
-
-/* What the service that is published by `b` asks of that port. */
-static enum port_claim demand_of(const struct container_ports *p, const struct container *x,
-                                 const struct container_binding *b)
-{
-    const struct agent_state *a = p->agent;
-
-    for (size_t i = 0; b->reach != CONTAINER_AT_LOOPBACK && i < a->local.service_count; i++) {
-        const struct local_service *s = &a->local.services[i];
+    for (size_t i = 0; i < local->service_count; i++) {
+        const struct local_service *s = &local->services[i];
         struct container_place place = container_services_place(p->labelled, s);
 
-        if (!is_in(place, x) || place.port != b->port ||
-            (b->reach == CONTAINER_AT_ONE && !place.is_published))
-            continue;
-        switch (inbound_access_of(a, s)) {
-        case CAPTURE_OPEN:
-            return CLAIM_OPEN;
-        case CAPTURE_HELD:
-            return CLAIM_UNDECIDED;
-        case CAPTURE_GUARDED:
-        case CAPTURE_CLOSED:
-            return CLAIM_CLOSED;
-        }
+        if (place.container)
+            l.items[l.count++] = (struct container_facts){
+                .service = s, .place = place, .access = inbound_access_of(p->agent, s)};
     }
-    return CLAIM_OPEN;
+    return l;
 }
 
 struct sharing {
@@ -159,16 +141,16 @@ static bool is_shared(const struct container *x, const struct container_binding 
     return search.is_shared;
 }
 
-static enum port_claim claim_of(const struct container_ports *p, const struct container *x,
+static enum port_claim claim_of(const struct service_list *services, const struct container *x,
                                 const struct container_binding *b)
 {
-    enum port_claim claim = demand_of(p, x, b);
+    enum port_claim claim = container_decide_claim(x, b, services->items, services->count);
 
     return claim != CLAIM_OPEN && is_shared(x, b) ? CLAIM_OPEN : claim;
 }
 
-static enum port_claim find_claim(const struct container_ports *p, const struct container_list *l,
-                                  uint16_t port)
+static enum port_claim find_claim(const struct service_list *services,
+                                  const struct container_list *l, uint16_t port)
 {
     enum port_claim claim = CLAIM_NONE;
 
@@ -177,7 +159,7 @@ static enum port_claim find_claim(const struct container_ports *p, const struct 
 
         for (size_t i = 0; i < x->binding_count; i++) {
             if (x->bindings[i].host_port == port) {
-                enum port_claim one = claim_of(p, x, &x->bindings[i]);
+                enum port_claim one = claim_of(services, x, &x->bindings[i]);
 
                 claim = MAX(claim, one);
             }
@@ -204,23 +186,19 @@ static bool may_guard_containers(const struct agent_state *a)
     return may;
 }
 
-static bool stays_closed(struct container_ports *p, const struct container_list *l,
+static bool stays_closed(const struct container_ports *p, const struct service_list *services,
                          struct closed_port *c)
 {
     const struct agent_state *a = p->agent;
-    enum port_claim claim = find_claim(p, l, c->port);
-    int64_t now_ms = loop_now_ms(a->loop);
+    struct closed_port_facts f = {
+        .claim = find_claim(services, container_services_list(p->labelled), c->port),
+        .has_other_use = has_other_use(a, c->port),
+        .may_guard = may_guard_containers(a),
+        .are_containers_known = container_services_are_known(p->labelled)};
 
-    if (claim == CLAIM_OPEN || has_other_use(a, c->port) || !may_guard_containers(a))
-        return false;
-    if (claim != CLAIM_NONE || !inbound_port_listener(a, c->port).family) {
-        c->listened_since_ms = 0;
-        return true;
-    }
-    if (!c->listened_since_ms)
-        c->listened_since_ms = now_ms;
-    return !container_services_are_known(p->labelled) ||
-           now_ms - c->listened_since_ms < LISTENER_MS;
+    if (f.claim == CLAIM_NONE) /* otherwise a listener is the container's */
+        f.has_listener = inbound_port_listener(a, c->port).family != 0;
+    return container_decide_stays_closed(&f, loop_now_ms(a->loop), &c->listened_since_ms);
 }
 
 static void report_listener(struct container_ports *p)
@@ -231,7 +209,7 @@ static void report_listener(struct container_ports *p)
                 &p->note,
                 "port %u is closed because a guarded container was published "
                 "there; it opens when another program has listened there for %u s%s",
-                p->items[i].port, LISTENER_MS / 1000,
+                p->items[i].port, CONTAINER_LISTENER_MS / 1000,
                 container_services_are_known(p->labelled)
                     ? ""
                     : ", and weft-containers.service can list the containers, which it cannot now");
@@ -244,13 +222,15 @@ static void report_listener(struct container_ports *p)
 bool container_ports_refresh(struct container_ports *p)
 {
     const struct container_list *l;
+    struct service_list services;
     bool has_changed = false;
 
     if (!p || !p->agent->snapshot || p->agent->is_replaced)
         return false;
     l = container_services_list(p->labelled);
+    services = list_services(p);
     for (size_t i = p->count; i-- > 0;) {
-        if (!stays_closed(p, l, &p->items[i])) {
+        if (!stays_closed(p, &services, &p->items[i])) {
             forget(p, i);
             has_changed = true;
         }
@@ -261,10 +241,12 @@ bool container_ports_refresh(struct container_ports *p)
         for (size_t k = 0; k < x->binding_count; k++) {
             uint16_t port = x->bindings[k].host_port;
 
-            if (claim_of(p, x, &x->bindings[k]) == CLAIM_CLOSED && !has_other_use(p->agent, port))
+            if (claim_of(&services, x, &x->bindings[k]) == CLAIM_CLOSED &&
+                !has_other_use(p->agent, port))
                 has_changed |= remember(p, port);
         }
     }
+    mem_free(services.items);
     if (has_changed)
         save(p);
     report_listener(p);
@@ -293,21 +275,21 @@ struct capture_inbound *container_ports_add(struct container_ports *p, struct ca
     return list;
 }
 
-static bool is_exposed(const struct container_ports *p, const struct container *x,
-                       const struct container_binding *b)
+static bool is_exposed(const struct container_ports *p, const struct service_list *services,
+                       const struct container *x, const struct container_binding *b)
 {
-    const struct agent_state *a = p->agent;
     bool is_relayed = false;
 
-    for (size_t i = 0; i < a->local.service_count; i++) {
-        struct container_place place = container_services_place(p->labelled, &a->local.services[i]);
+    for (size_t i = 0; i < services->count; i++) {
+        const struct container_facts *s = &services->items[i];
 
-        if (a->local.services[i].app.port == b->host_port && place.is_published)
+        if (s->service->app.port == b->host_port && s->place.is_published)
             return false; /* inbound_ports.h reports it */
-        is_relayed |= is_in(place, x) && place.is_published;
+        is_relayed |= container_has_place(x, s->place) && s->place.is_published;
     }
-    return is_relayed && demand_of(p, x, b) == CLAIM_CLOSED &&
-           (is_shared(x, b) || inbound_port_must_stay_open(a, b->host_port));
+    return is_relayed &&
+           container_decide_claim(x, b, services->items, services->count) == CLAIM_CLOSED &&
+           (is_shared(x, b) || inbound_port_must_stay_open(p->agent, b->host_port));
 }
 
 /* The port of a service is guarded at all addresses. */
@@ -322,7 +304,7 @@ static void note_other_container(const struct container_ports *p, const struct c
 
         if (s->port == b->host_port && agent_captures_port(s) &&
             inbound_access_of(a, s) == CAPTURE_CLOSED &&
-            !is_in(container_services_place(p->labelled, s), x))
+            !container_has_place(x, container_services_place(p->labelled, s)))
             problems_note(out,
                           "container %.*s is published at port %u of %s, where the rules of "
                           "service %.*s/%.*s apply, too: publish it at another port",
@@ -331,17 +313,19 @@ static void note_other_container(const struct container_ports *p, const struct c
     }
 }
 
-void container_ports_problems(const struct container_ports *p, struct problems *out)
+/* Reports on the published ports, up to the first that is exposed. */
+static void check_bindings(const struct container_ports *p, const struct service_list *services,
+                           struct problems *out)
 {
-    const struct container_list *l = p ? container_services_list(p->labelled) : NULL;
+    const struct container_list *l = container_services_list(p->labelled);
     char ip[ADDR_TEXT_MAX];
 
-    for (size_t i = 0; l && i < l->count; i++) {
+    for (size_t i = 0; i < l->count; i++) {
         const struct container *x = &l->items[i];
 
         for (size_t k = 0; k < x->binding_count; k++) {
             note_other_container(p, x, &x->bindings[k], out);
-            if (!is_exposed(p, x, &x->bindings[k]))
+            if (!is_exposed(p, services, x, &x->bindings[k]))
                 continue;
             problems_add(out, PROBLEM_APPLICATION_EXPOSED,
                          "container %.*s is also published at port %u of %s, where docker-proxy "
@@ -352,6 +336,17 @@ void container_ports_problems(const struct container_ports *p, struct problems *
             return;
         }
     }
+}
+
+void container_ports_problems(const struct container_ports *p, struct problems *out)
+{
+    struct service_list services;
+
+    if (!p)
+        return;
+    services = list_services(p);
+    check_bindings(p, &services, out);
+    mem_free(services.items);
 }
 
 struct container_ports *container_ports_new(struct agent_state *a,

@@ -1,154 +1,65 @@
 #include "cmd/agent/ports/inbound_ports.h"
 
+#include "cmd/agent/ports/inbound_decision.h"
 #include "cmd/agent/ports/ssh_ports.h"
-#include "cmd/agent/state/coverage.h"
 #include "mesh/base/mem.h"
-#include "mesh/catalog/catalog.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/problems.h"
 #include "mesh/os/sockdiag.h"
-#include "mesh/schema/container_port.h"
-#include "mesh/snapshot/refusals.h"
+#include "mesh/snapshot/snapshot.h"
 
-struct port_list {
-    struct capture_inbound *items;
-    size_t count;
-};
+/* ---- the list ---- */
 
-/* ---- rules ---- */
-
-/* The port that the agent has chosen for a container is STRICT also where the documents say
- * PERMISSIVE. That alone closes no other port. */
-static bool has_refusing_rules(const struct agent_state *a, const struct local_service *s,
-                               const struct listener *l)
+static struct inbound_facts facts_of(const struct agent_state *a)
 {
-    const struct catalog *c = &a->catalog;
-    struct listener declared = *l;
+    struct inbound_facts f = {.self = &a->self, .local = &a->local, .catalog = &a->catalog};
 
-    for (size_t i = 0; i < a->self.service_count; i++) {
-        const struct local_service *own = &a->self.services[i];
-
-        if (own->port == l->at.port && container_port_is_chosen(&own->labels, own->port))
-            declared.mtls = (enum mtls_mode)catalog_mtls_mode(
-                c->objects, c->object_count, c->root_namespace, s->ns, &own->labels, own->port);
+    if (a->snapshot) {
+        f.listeners = a->snapshot->listeners;
+        f.listener_count = a->snapshot->listener_count;
     }
-    return listener_refuses_callers(&declared);
+    return f;
 }
 
-static bool refuses_callers(const struct agent_state *a, const struct local_service *s)
+static struct inbound_service describe(const struct agent_state *a, const struct ssh_ports *ssh,
+                                       const struct local_service *s)
 {
-    for (size_t i = 0; i < a->snapshot->listener_count; i++) {
-        const struct listener *l = a->snapshot->listeners[i];
-
-        if (l->kind == LISTENER_INBOUND && str_eq(l->service, s->key) &&
-            has_refusing_rules(a, s, l))
-            return true;
-    }
-    return false;
+    return (struct inbound_service){
+        .service = s,
+        .coverage = coverage_status(a->coverage, s),
+        .is_at_sshd = ssh_ports_conflict(ssh, s),
+        .has_local_application =
+            !s->is_gateway &&
+            (addr_is_loopback(&s->app) || addr_is_any(&s->app) || local_address_exists(&s->app))};
 }
 
 enum capture_access inbound_access_of(const struct agent_state *a, const struct local_service *s)
 {
-    enum coverage_status status = coverage_status(a->coverage, s);
+    const struct inbound_facts f = facts_of(a);
 
-    if (status != COVERAGE_KNOWN)
-        return status == COVERAGE_AWAITED ? CAPTURE_HELD : CAPTURE_CLOSED;
-    for (size_t i = 0; a->snapshot && i < a->self.service_count; i++) {
-        const struct local_service *own = &a->self.services[i];
-
-        if (str_eq(own->name, s->name) && str_eq(own->ns, s->ns))
-            return refuses_callers(a, own) ? CAPTURE_CLOSED : CAPTURE_OPEN;
-    }
-    return CAPTURE_OPEN;
-}
-
-/* ---- the list ---- */
-
-static struct capture_inbound *find_port(const struct port_list *l, uint16_t port)
-{
-    for (size_t i = 0; i < l->count; i++) {
-        if (l->items[i].port == port)
-            return &l->items[i];
-    }
-    return NULL;
-}
-
-static void add_captured(struct port_list *ports, const struct snapshot *s)
-{
-    for (size_t i = 0; s && i < s->listener_count; i++) {
-        const struct listener *l = s->listeners[i];
-
-        if (l->kind == LISTENER_INBOUND && !l->is_bound)
-            ports->items[ports->count++] = (struct capture_inbound){
-                l->at.port, listener_refuses_callers(l) ? CAPTURE_GUARDED : CAPTURE_OPEN};
-    }
-}
-
-static void close_uncovered(struct port_list *ports, const struct agent_state *a,
-                            const struct local_service *s)
-{
-    struct capture_inbound *port = find_port(ports, s->port);
-
-    if (!agent_captures_port(s) || coverage_status(a->coverage, s) == COVERAGE_KNOWN)
-        return;
-    if (!port)
-        port = &ports->items[ports->count++];
-    *port = (struct capture_inbound){s->port, inbound_access_of(a, s)};
-}
-
-static bool has_local_application(const struct local_service *s)
-{
-    return !s->is_gateway &&
-           (addr_is_loopback(&s->app) || addr_is_any(&s->app) || local_address_exists(&s->app));
+    return inbound_decide_access(&f, s, coverage_status(a->coverage, s));
 }
 
 bool inbound_port_must_stay_open(const struct agent_state *a, uint16_t port)
 {
-    bool stays = false;
+    const struct inbound_facts f = facts_of(a);
 
-    for (size_t i = 0; i < a->self.own_port_count; i++)
-        stays |= a->self.own_ports[i] == port;
-    for (size_t i = 0; i < a->self.excluded_count; i++)
-        stays |= port >= a->self.excluded[i].first && port <= a->self.excluded[i].last;
-    for (size_t i = 0; i < a->local.service_count; i++)
-        stays |= a->local.services[i].listen.port == port;
-    for (size_t i = 0; a->snapshot && i < a->snapshot->listener_count; i++) {
-        const struct listener *l = a->snapshot->listeners[i];
-
-        stays |= l->is_bound && l->at.port == port && !addr_is_loopback(&l->at);
-    }
-    return stays || port == CAPTURE_SSH_PORT;
-}
-
-static void close_application(struct port_list *ports, const struct agent_state *a,
-                              const struct local_service *s)
-{
-    enum capture_access access =
-        find_port(ports, s->app.port) ? CAPTURE_OPEN : inbound_access_of(a, s);
-
-    if (access != CAPTURE_OPEN && has_local_application(s) &&
-        !inbound_port_must_stay_open(a, s->app.port))
-        ports->items[ports->count++] = (struct capture_inbound){s->app.port, access};
+    return inbound_decide_stays_open(&f, port);
 }
 
 struct capture_inbound *inbound_ports_list(const struct agent_state *a, const struct ssh_ports *ssh,
                                            size_t *count)
 {
-    size_t room = (a->snapshot ? a->snapshot->listener_count : 0) + 2 * a->local.service_count;
-    struct port_list ports = {mem_array(room + 1, sizeof(*ports.items)), 0};
-    const struct local_service *services = a->local.services;
+    const struct inbound_facts f = facts_of(a);
+    const size_t n = a->local.service_count;
+    struct capture_inbound *ports = mem_array(f.listener_count + 2 * n + 1, sizeof(*ports));
+    struct inbound_service *services = mem_array(n + 1, sizeof(*services));
 
-    add_captured(&ports, a->snapshot);
-    for (size_t i = 0; i < a->local.service_count; i++) {
-        if (!ssh_ports_conflict(ssh, &services[i]))
-            close_uncovered(&ports, a, &services[i]);
-    }
-    for (size_t i = 0; i < a->local.service_count; i++) {
-        if (!ssh_ports_conflict(ssh, &services[i]))
-            close_application(&ports, a, &services[i]);
-    }
-    *count = ports.count;
-    return ports.items;
+    for (size_t i = 0; i < n; i++)
+        services[i] = describe(a, ssh, &a->local.services[i]);
+    *count = inbound_decide_ports(&f, services, n, ports);
+    mem_free(services);
+    return ports;
 }
 
 /* ---- applications that stay reachable ---- */
@@ -208,20 +119,19 @@ static void check_application(const struct agent_state *a, const struct local_se
 void inbound_ports_problems(const struct agent_state *a, const struct ssh_ports *ssh,
                             struct problems *p)
 {
-    struct port_list ports = {0};
+    const struct inbound_facts f = facts_of(a);
+    struct capture_inbound *ports = NULL;
+    size_t count = 0;
 
     if (!a->snapshot)
         return;
     if (a->capture)
-        ports.items = inbound_ports_list(a, ssh, &ports.count);
+        ports = inbound_ports_list(a, ssh, &count);
     for (size_t i = 0; i < a->local.service_count; i++) {
-        const struct local_service *s = &a->local.services[i];
-        const struct capture_inbound *port = find_port(&ports, s->app.port);
+        const struct inbound_service s = describe(a, ssh, &a->local.services[i]);
 
-        if ((!port || port->access == CAPTURE_OPEN) && !ssh_ports_conflict(ssh, s) &&
-            (!port || s->listen.family) && inbound_access_of(a, s) == CAPTURE_CLOSED &&
-            has_local_application(s))
-            check_application(a, s, p);
+        if (inbound_decide_exposed(&f, &s, ports, count))
+            check_application(a, s.service, p);
     }
-    mem_free(ports.items);
+    mem_free(ports);
 }

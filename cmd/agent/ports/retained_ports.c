@@ -2,8 +2,8 @@
 
 #include <string.h>
 
+#include "cmd/agent/ports/inbound_decision.h"
 #include "cmd/agent/ports/inbound_ports.h"
-#include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/state_file.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -170,29 +170,29 @@ static bool is_strict(const struct agent_state *a, const struct local_service *s
                              port) == MTLS_STRICT;
 }
 
-/* Is its owner still in services.d, with rules that refuse somebody or are not known? */
-static bool needs_guard(const struct agent_state *a, const struct owned_port *p)
+/* Collects what services.d and the configuration say of the port and its owner. */
+static struct retained_facts facts_of(const struct agent_state *a, const struct owned_port *p)
 {
-    const struct local_service *declared = declared_at(a, p->port);
-    bool has_service = false;
+    const struct local_service *declared = declared_at(a, p->port), *served = served_at(a, p->port);
+    struct retained_facts f = {
+        .must_stay_open = inbound_port_must_stay_open(a, p->port),
+        .was_declared = p->is_declared,
+        .is_declared = declared != NULL,
+        .is_declared_for_owner = declared && is_owner(p, declared->ns, declared->name),
+        .is_served = served != NULL,
+        .is_served_for_owner = served && is_owner(p, served->ns, served->name)};
 
-    if (inbound_port_must_stay_open(a, p->port) ||
-        (declared ? !is_owner(p, declared->ns, declared->name) : p->is_declared))
-        return false;
-    for (size_t i = 0; i < a->local.service_count; i++) {
+    for (size_t i = 0; i < a->local.service_count && !f.owner_refuses; i++) {
         const struct local_service *s = &a->local.services[i];
 
         if (!is_owner(p, s->ns, s->name) || s->is_gateway)
             continue;
-        if (inbound_access_of(a, s) != CAPTURE_OPEN || is_strict(a, s, p->port))
-            return true;
-        has_service = true;
+        f.owner_has_service = true;
+        f.owner_refuses = inbound_access_of(a, s) != CAPTURE_OPEN || is_strict(a, s, p->port);
     }
-    for (size_t i = 0; i < a->local.group_count && !has_service; i++) {
-        if (is_owner(p, a->local.groups[i].ns, a->local.groups[i].name))
-            return true;
-    }
-    return false;
+    for (size_t i = 0; i < a->local.group_count; i++)
+        f.owner_has_group |= is_owner(p, a->local.groups[i].ns, a->local.groups[i].name);
+    return f;
 }
 
 static struct capture_inbound *find_port(struct capture_inbound *ports, size_t count, uint16_t port)
@@ -204,23 +204,28 @@ static struct capture_inbound *find_port(struct capture_inbound *ports, size_t c
     return NULL;
 }
 
-/* A document that gives the port to another service of the host must not open it either. */
+/* Moves a port to `next` and keeps it guarded or closed, unless it is to be forgotten. */
 static void keep_former(const struct agent_state *a, struct owned_port p, struct owned_list *next,
                         struct capture_inbound *ports, size_t *count)
 {
-    const struct local_service *s = served_at(a, p.port);
     struct capture_inbound *listed = find_port(ports, *count, p.port);
+    struct retained_facts f = facts_of(a, &p);
+    enum retained_step step;
 
-    if ((s && is_owner(&p, s->ns, s->name)) || !needs_guard(a, &p) ||
-        (!listed && *count >= CAPTURE_INBOUND_MAX))
+    f.is_listed = listed != NULL;
+    f.is_list_full = *count >= CAPTURE_INBOUND_MAX;
+    step = inbound_decide_retained(&f);
+    if (step == RETAINED_FORGET)
         return;
-    p.is_retained = s || !listed;
+    p.is_retained = step != RETAINED_REMEMBER;
     p.has_ended &= p.is_retained;
     owned_add(next, p);
-    if (!listed)
+    if (step == RETAINED_GUARD) {
         ports[(*count)++] = (struct capture_inbound){p.port, CAPTURE_GUARDED};
-    else if (s)
+    } else if (step == RETAINED_CLOSE) {
+        assert(listed);
         listed->access = CAPTURE_CLOSED;
+    }
 }
 
 struct capture_inbound *retained_ports_add(struct retained_ports *r, struct capture_inbound *ports,
