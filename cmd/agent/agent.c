@@ -517,6 +517,7 @@ static int open_host(struct agent *a, struct err *err)
 static void write_problems(struct agent *a, struct json_writer *w)
 {
     problems_write(&a->parts, w);
+    ports_write_taken(a->parts.ports, w);
 }
 
 static int open_link(struct agent *a, struct err *err)

@@ -54,7 +54,8 @@ static const struct {
     [MESSAGE_NACK] = {"nack", {"seq:number revision:number errors:array", NULL}},
     [MESSAGE_PROBLEMS] = {"problems",
                           {"capture:string certificateNotAfter:string problems:array notes:array "
-                           "problemCodes:array drains:array lacksFirewallChecks:boolean",
+                           "problemCodes:array drains:array takenPorts:array "
+                           "lacksFirewallChecks:boolean",
                            NULL}},
     [MESSAGE_PLAINTEXT] = {"plaintext", {"callers:array", NULL}},
     [MESSAGE_CALLERS] = {"callers", {"callers:array agoMs:array", NULL}},

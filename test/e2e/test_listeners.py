@@ -1,5 +1,7 @@
 """Explicit listeners: hosts where nothing is redirected, in a mesh with others where everything is."""
 
+import json
+
 import pytest
 from conftest import APP
 from mesh import Mesh, wait_until
@@ -139,6 +141,8 @@ def test_a_port_that_is_taken_leaves_one_listener_out(m):
     assert told.returncode == 1 and f"blocked     {holder}, since " in told.stdout, told
     wait_until("the server's status tells it", lambda: f"caller: {holder}" in m.control.weft("status").stdout)
     assert m.control.weft("status").returncode == 1
+    hosts = json.loads(m.control.weft("status", "-o", "json").stdout)["hosts"]
+    assert [h["takenPorts"] for h in hosts if "takenPorts" in h] == [[{"port": 9086, "problem": holder}]]
     c.apps["blocker"].stop()
     m.wait_service(c, "http://127.0.0.1:9086/")
     assert c.status()["blocked"] == [] and "127.0.0.1:9086 is not blocked any more" in c.agent.text()

@@ -122,3 +122,21 @@ void ports_problems(const struct ports *p, struct problems *out)
     for (struct list_node *l = p->all.next; l != &p->all; l = l->next)
         problems_add(out, PROBLEM_PORT_TAKEN, "%s", CONTAINER(l, struct blocked_port, link)->why);
 }
+
+void ports_write_taken(const struct ports *p, struct json_writer *w)
+{
+    size_t count = 0;
+
+    if (list_is_empty(&p->all))
+        return;
+    json_array(w, "takenPorts");
+    for (struct list_node *l = p->all.next; l != &p->all && count++ < PROBLEMS_MAX; l = l->next) {
+        const struct blocked_port *x = CONTAINER(l, struct blocked_port, link);
+
+        json_object(w, NULL);
+        json_uint(w, "port", x->at.port);
+        json_cstr(w, "problem", x->why);
+        json_end(w);
+    }
+    json_end(w);
+}

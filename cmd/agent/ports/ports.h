@@ -21,3 +21,5 @@ void ports_free(struct ports *p);
 void ports_blocked(void *arg, const struct addr *at, const struct err *why);
 void ports_json(const struct ports *p, struct json_writer *w, const char *name);
 void ports_problems(const struct ports *p, struct problems *out);
+/* Writes the member "takenPorts" of the report to the server, if there are any. */
+void ports_write_taken(const struct ports *p, struct json_writer *w);

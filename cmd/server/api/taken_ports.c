@@ -4,37 +4,63 @@
 #include "cmd/server/change/registered.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/session.h"
+#include "mesh/base/limits.h"
+#include "mesh/format/json.h"
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/kinds.h"
+#include "mesh/os/problems.h"
 #include "mesh/schema/namespace_list.h"
 #include "store/records/registry.h"
 
-#define CODE "port-taken"
-
-static struct str lines_of(struct arena *a, const struct node *state, const char *member)
-{
-    const struct node *list = state ? node_path(state, member) : NULL;
-    struct str out = STR_NONE;
-
-    for (const struct node *n = list ? list->first : NULL; n; n = n->next)
-        out = arena_printf(a, "%.*s%.*s\n", STR_ARG(out), STR_ARG(n->text));
-    return out;
-}
-
-static struct session_problems problems_of(struct api_call *c, const struct registry_host *h)
+/* Returns the state of a host as session_json writes it. NULL: it is known to have no taken port,
+ * or is not connected. */
+static const struct node *state_of(struct api_call *c, const struct registry_host *h)
 {
     const struct peer_query_host *there = peer_query_host(c->peer_query, h->id);
     const struct session *x = session_of(c->server, h->id);
+    struct node *state = NULL;
+    struct err ignored; /* a state over the limit has no answer */
+    struct buf text;
+    struct json_writer w = json_writer(&text);
+    size_t at;
 
     if (there)
-        return (struct session_problems){.texts = lines_of(&c->arena, there->state, "problems"),
-                                         .codes =
-                                             lines_of(&c->arena, there->state, "problemCodes")};
-    return x ? session_problems(x) : (struct session_problems){0};
+        return there->state;
+    if (!x || !str_find(session_problems(x).codes, problem_code_name(PROBLEM_PORT_TAKEN), &at))
+        return NULL;
+    buf_init(&text, LIMIT_APPLY_BYTES);
+    json_object(&w, NULL);
+    session_json(x, &w);
+    json_end(&w);
+    if (json_read(arena_str(&c->arena, buf_str(&text)), &c->arena, &state, &ignored))
+        state = NULL;
+    buf_done(&text);
+    return state;
 }
 
-/* The first address in the sentence is the one that the agent cannot listen on. */
-static bool is_about_port(struct str text, uint16_t port)
+static const struct node *first_of(const struct node *state, const char *member)
+{
+    const struct node *list = state ? node_get(state, str_from(member)) : NULL;
+
+    return list ? list->first : NULL;
+}
+
+static bool is_port_taken(const struct node *code)
+{
+    return str_eq(code->text, problem_code_name(PROBLEM_PORT_TAKEN));
+}
+
+static bool has_taken_port(const struct node *state)
+{
+    const struct node *code = first_of(state, "problemCodes");
+
+    while (code && !is_port_taken(code))
+        code = code->next;
+    return code != NULL;
+}
+
+/* Is the first address in the sentence at this port? */
+static bool sentence_names_port(struct str text, uint16_t port)
 {
     struct str word;
     struct addr at;
@@ -46,20 +72,40 @@ static bool is_about_port(struct str text, uint16_t port)
     return false;
 }
 
-struct str taken_ports_find(struct api_call *c, const struct registry_host *h, uint16_t port)
+/* Finds the problem by its sentence. Agents up to release 0.4.0 do not report "takenPorts", and
+ * servers of those releases do not pass it on. */
+static struct str fall_back_on_old_sentence(const struct node *state, uint16_t port)
 {
-    struct session_problems p = problems_of(c, h);
-    struct str text, code;
+    const struct node *text = first_of(state, "problems"), *code = first_of(state, "problemCodes");
 
-    while (str_next(&p.texts, '\n', &text) && str_next(&p.codes, '\n', &code)) {
-        if (str_eq(code, STR(CODE)) && is_about_port(text, port))
-            return text;
+    for (; text && code; text = text->next, code = code->next) {
+        if (is_port_taken(code) && sentence_names_port(text->text, port))
+            return text->text;
     }
     return STR_NONE;
 }
 
+struct str taken_ports_in_state(const struct node *state, uint16_t port)
+{
+    const struct node *taken = first_of(state, "takenPorts");
+    uint64_t number;
+
+    if (!taken)
+        return fall_back_on_old_sentence(state, port);
+    for (; taken; taken = taken->next) {
+        if (str_uint(node_text(taken, "port"), port, port, &number))
+            return node_text(taken, "problem");
+    }
+    return STR_NONE;
+}
+
+struct str taken_ports_find(struct api_call *c, const struct registry_host *h, uint16_t port)
+{
+    return taken_ports_in_state(state_of(c, h), port);
+}
+
 static struct str find_for_gateway(struct api_call *c, const struct registry_host *h,
-                                   const struct object *o)
+                                   const struct node *state, const struct object *o)
 {
     const struct gateway *g = o->spec;
     struct str problem = STR_NONE;
@@ -69,19 +115,20 @@ static struct str find_for_gateway(struct api_call *c, const struct registry_hos
         !registered_host_serves(c->server, h->id, o))
         return STR_NONE;
     for (size_t i = 0; !problem.n && i < g->servers_count; i++)
-        problem = taken_ports_find(c, h, (uint16_t)g->servers[i].port.number);
+        problem = taken_ports_in_state(state, (uint16_t)g->servers[i].port.number);
     return problem;
 }
 
 void taken_ports_write(struct api_call *c, const struct registry_host *h, struct json_writer *w)
 {
-    size_t count, at, written = 0;
+    const struct node *state = state_of(c, h);
+    size_t count, written = 0;
     struct object *const *all = publish_objects(c->server->publish, &count);
 
-    if (!str_find(problems_of(c, h).codes, STR(CODE), &at))
+    if (!has_taken_port(state))
         return;
     for (size_t i = 0; i < count; i++) {
-        const struct str problem = find_for_gateway(c, h, all[i]);
+        const struct str problem = find_for_gateway(c, h, state, all[i]);
 
         if (!problem.n)
             continue;

@@ -198,12 +198,44 @@ static char *encode_drains(const struct node *list)
     return copy;
 }
 
+/* Encodes the valid entries, with clean texts. Returns NULL if the list is absent or too long. */
+static char *encode_taken_ports(const struct node *list)
+{
+    struct buf text;
+    struct json_writer w = json_writer(&text);
+    uint64_t port;
+    char *copy;
+
+    if (!list || list->kind != NODE_LIST)
+        return NULL;
+    buf_init(&text, PROBLEMS_BYTES_MAX);
+    json_array(&w, NULL);
+    for (const struct node *n = list->first; n; n = n->next) {
+        char *problem;
+
+        if (!str_uint(node_text(n, "port"), 1, UINT16_MAX, &port))
+            continue;
+        problem = session_clean_text(node_text(n, "problem"));
+        json_object(&w, NULL);
+        json_uint(&w, "port", port);
+        json_cstr(&w, "problem", problem);
+        json_end(&w);
+        mem_free(problem);
+    }
+    json_end(&w);
+    copy = text.failed ? NULL : str_dup(buf_str(&text));
+    buf_done(&text);
+    return copy;
+}
+
 static void handle_problems(struct session *x, const struct node *msg)
 {
     mem_free(x->problems);
     mem_free(x->problem_codes);
     mem_free(x->notes);
     mem_free(x->drains);
+    mem_free(x->taken_ports);
+    x->taken_ports = encode_taken_ports(node_get(msg, STR("takenPorts")));
     x->drains = encode_drains(node_get(msg, STR("drains")));
     x->problems = join_lines(node_get(msg, STR("problems")));
     x->problem_codes = join_lines(node_get(msg, STR("problemCodes")));

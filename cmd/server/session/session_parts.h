@@ -109,6 +109,7 @@ struct session {
     char *host_id, *host_name, *version, *nack;
     char *ns;               /* of callers that belong to no service */
     char *network;          /* of the host, or empty */
+    char *taken_ports;      /* a JSON array; NULL if there are none, and up to release 0.4.0 */
     char *drains;           /* a JSON array; NULL from agents before release 0.4.0 */
     char *problems, *notes; /* as the agent reports them, a line each; NULL if there are none */
     char *problem_codes;    /* a line for each problem; agents before 0.3.0 send none */

@@ -78,6 +78,8 @@ void session_json(const struct session *x, struct json_writer *w)
     write_lines(w, "problems", x->problems);
     write_lines(w, "problemCodes", x->problem_codes);
     write_lines(w, "notes", x->notes);
+    if (x->taken_ports)
+        json_raw(w, "takenPorts", str_from(x->taken_ports));
     if (x->drains)
         json_raw(w, "drains", str_from(x->drains));
     if (x->capture && x->certificates_end) {
