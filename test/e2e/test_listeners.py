@@ -177,6 +177,7 @@ def test_a_gateway_serves_the_ports_that_are_free(m, clean):
     out = m["outsider"]
     wait_until("one port serves", lambda: out.http(f"http://{edge.ip4}:8002/").status == 200)
     assert out.http(f"http://{edge.ip4}:8001/").json()["app"] == "nginx"
+    wait_until("the server knows", lambda: "blockedGateways" in m.control.weft("get", "hosts", "-o", "json").stdout)
     edge.agent.stop()
     edge.start_agent()  # also one that finds the port taken when it starts
     wait_until("one port serves", lambda: out.http(f"http://{edge.ip4}:8002/").status == 200)
