@@ -1,5 +1,6 @@
 """A guarded container without a label is closed at all its addresses, and at its other published ports."""
 
+import re
 import time
 
 import pytest
@@ -201,12 +202,24 @@ def test_the_containers_of_a_pod_are_one_application(m):
     assert "publish it at another port" not in str(box.status())
 
 
-def test_doctor_names_the_firewall_that_closes_a_port_published_at_loopback(m):
+def test_doctor_names_the_chain_that_closes_each_published_port(m):
+    """A port at loopback is the host's own. One at all addresses is forwarded, which ufw refuses for Podman."""
+
+    def is_served():
+        return m["member"].http("http://pod:8160/", timeout=1).status == 200
+
     box = m["ranges"]
     box.must("ufw --force enable")
-    said = box.weft("doctor").stdout
-    box.must("ufw disable")
-    assert "port 8141 of service ranged is not let in" in said and "port 8160" not in said
+    try:
+        said = box.weft("doctor").stdout
+        assert re.search("port 8141 of service ranged is not let in .* chain INPUT", said)
+        assert re.search("port 8160 of service pod is not let in .* chain FORWARD", said)
+        wait_until("the kernel refuses it, too", lambda: not is_served())
+        box.must("ufw route allow to any port 8080")
+        wait_until("it is forwarded", is_served)
+        assert "port 8160" not in box.weft("doctor").stdout
+    finally:
+        box.must("ufw disable")
 
 
 def test_they_open_when_the_rules_refuse_nobody(m):
