@@ -566,7 +566,8 @@ int cert_check_leaf(const struct mbedtls_x509_crt *x, const struct cert_info *in
     if (info->is_ca)
         return err_set(err, ERR_DENIED, "an authority's certificate (CA:TRUE) names no workload");
     if (has_usage && (mbedtls_x509_crt_check_key_usage(x, MBEDTLS_X509_KU_DIGITAL_SIGNATURE) != 0 ||
-                      mbedtls_x509_crt_check_key_usage(x, MBEDTLS_X509_KU_KEY_CERT_SIGN) == 0))
+                      mbedtls_x509_crt_check_key_usage(x, MBEDTLS_X509_KU_KEY_CERT_SIGN) == 0 ||
+                      mbedtls_x509_crt_check_key_usage(x, MBEDTLS_X509_KU_CRL_SIGN) == 0))
         return err_set(err, ERR_DENIED, "the certificate's key usage is not that of a workload");
     if (role == CERT_CLIENT && mbedtls_x509_crt_check_extended_key_usage(
                                    x, client, MBEDTLS_OID_SIZE(MBEDTLS_OID_CLIENT_AUTH)) != 0)
