@@ -1,6 +1,6 @@
-/* The corpus: test cases that are not part of this repository (docs/testing.md). WEFT_CORPUS names
- * its folder. Without the folder, the tests that need it are skipped; a file that is missing from
- * it fails its test. */
+/* Files of test cases. The project's own are in test/tables. The corpus holds those of others, and
+ * is not part of this repository (docs/testing.md); WEFT_CORPUS names its folder. Without that
+ * folder, the tests that need it are skipped. Any other missing file fails its test. */
 #pragma once
 
 #include <dirent.h>
@@ -31,14 +31,14 @@ __attribute__((unused)) static const char *corpus_path(const char *name)
     return path;
 }
 
-/* A whole file, which the caller frees. */
-__attribute__((unused)) static char *corpus_file(const char *name)
+static char *whole_file(const char *path)
 {
-    FILE *f = fopen(corpus_path(name), "rb");
+    FILE *f = fopen(path, "rb");
     char *text;
     long size;
 
-    CHECK(f);
+    if (!f)
+        fail_msg("cannot open %s", path);
     fseek(f, 0, SEEK_END);
     size = ftell(f);
     fseek(f, 0, SEEK_SET);
@@ -46,6 +46,21 @@ __attribute__((unused)) static char *corpus_file(const char *name)
     text[fread(text, 1, (size_t)size, f)] = '\0';
     fclose(f);
     return text;
+}
+
+/* A whole file of the corpus, which the caller frees. */
+__attribute__((unused)) static char *corpus_file(const char *name)
+{
+    return whole_file(corpus_path(name));
+}
+
+/* A whole file of test/tables, which the caller frees. Tests run in the root of the repository. */
+__attribute__((unused)) static char *table_file(const char *name)
+{
+    char path[PATH_MAX];
+
+    snprintf(path, sizeof(path), "test/tables/%s", name);
+    return whole_file(path);
 }
 
 __attribute__((unused)) static DIR *corpus_dir(const char *name, char *path, size_t n)

@@ -4,9 +4,9 @@ import json
 
 import pytest
 from conftest import APP
-from mesh import CORPUS, Mesh, wait_until
+from mesh import ROOT, Mesh, wait_until
 
-PROBES = CORPUS / "paths" / "authz-bypass-probes.json"
+PROBES = ROOT / "test/tables/paths/authz-bypass-probes.json"
 
 
 def policy(spec, name="p", ns="default", notes="{}"):
@@ -114,8 +114,6 @@ def ask_raw(t, target):
 
 
 def test_no_spelling_of_a_path_gets_past_a_denial(clean):
-    if not CORPUS.exists():
-        pytest.skip("no corpus: spellings of a path")
     clean.apply(policy("{action: DENY, rules: [{to: [{operation: {paths: ['/admin*']}}]}]}"))
     for probe in json.loads(PROBES.read_text()):
         status, seen = ask_raw(clean, probe["request_target"])

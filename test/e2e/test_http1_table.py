@@ -2,16 +2,13 @@
 
 import pathlib
 
-import pytest
-from mesh import CORPUS, Mesh
+from mesh import ROOT, Mesh
 
-CASES = CORPUS / "http1" / "requests.jsonl"
+CASES = ROOT / "test/tables/http1/requests.jsonl"
 RUNNER = pathlib.Path(__file__).with_name("http1_cases.py")
 
 
 def test_every_row_of_the_table():
-    if not CORPUS.exists():
-        pytest.skip("no corpus: HTTP/1 requests")
     with Mesh() as mesh:
         mesh.server()
         h = mesh.host("web").service("svc", 8080, protocol="http").join()

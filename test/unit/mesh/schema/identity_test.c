@@ -1,4 +1,4 @@
-/* Names of workloads: which are valid (the SPIFFE corpus), what they mean, how they are written. */
+/* Names of workloads: which are valid (test/tables/spiffe), what they mean, how they are written. */
 #include "test/corpus.h"
 #include "test/test.h"
 
@@ -146,20 +146,16 @@ static void check_case(struct str line)
 
 TEST(every_case_of_the_spiffe_corpus_is_judged_right)
 {
-    const char *path = corpus_path("spiffe/ids.jsonl");
-    struct buf text;
+    char *text = table_file("spiffe/ids.jsonl");
     struct str rest, line;
-    struct err err;
     size_t cases = 0;
 
-    buf_init(&text, 1 << 20);
-    CHECK_INT(file_read(path, &text, &err), 0);
-    for (rest = buf_str(&text); str_next(&rest, '\n', &line);) {
+    for (rest = str_from(text); str_next(&rest, '\n', &line);) {
         if (line.n == 0)
             continue;
         check_case(line);
         cases++;
     }
     CHECK_INT(cases, 547);
-    buf_done(&text);
+    mem_free(text);
 }

@@ -1,6 +1,6 @@
-/* Every row of corpus http1/requests.jsonl through a relay of our two codecs, whole and dripped;
- * the strict rows of llhttp.jsonl through the parser; and a table of our own. WEFT_CORPUS says
- * where the corpus is.
+/* Every row of test/tables/http1/requests.jsonl through a relay of our two codecs, whole and
+ * dripped; the strict rows of the corpus's llhttp.jsonl through the parser; and a table of our own.
+ * WEFT_CORPUS says where the corpus is.
  */
 #include "test/test.h"
 #include "test/corpus.h"
@@ -9,7 +9,7 @@
 #include <ctype.h>
 #include <strings.h>
 
-/* The origin: as trusting as run_cases.py's. It answers each complete message with "ok". */
+/* The origin: as trusting as http1_cases.py's. It answers each complete message with "ok". */
 
 struct origin {
     unsigned complete, evil;
@@ -181,7 +181,7 @@ static bool is_refusal(unsigned status)
            status == 502 || status == 505;
 }
 
-/* The rules of run_cases.py. NULL is right. */
+/* The rules of test/e2e/http1_cases.py. NULL is right. */
 static const char *judge(struct str row, const struct verdict *v)
 {
     struct str verdict = json_value(row, "verdict");
@@ -204,7 +204,7 @@ static const char *judge(struct str row, const struct verdict *v)
 
 static unsigned run_rows(const char *name, bool dripped)
 {
-    char *text = corpus_file(name);
+    char *text = table_file(name);
     struct str all = str_from(text), row;
     unsigned bad = 0, rows = 0;
 

@@ -1,5 +1,5 @@
-/* Frames against the server codec: what RFC 9113 and 7541 demand of each, section by section, the corpus h2/frames.jsonl, and
- * seeded mutations of the rows. WEFT_CORPUS says where the corpus is. */
+/* Frames against the server codec: what RFC 9113 and 7541 demand of each, section by section, test/tables/h2/frames.jsonl, and
+ * seeded mutations of the rows. */
 #include "test/corpus.h"
 #include "test/h2_play.h"
 
@@ -267,7 +267,7 @@ static bool is_error(struct str one)
     return str_starts(one, STR("status:4")) || str_starts(one, STR("status:5")) || str_eq(one, STR("close"));
 }
 
-/* The rules of run_h2.py: the very error, or another that is safe. */
+/* Right is the very error, or another that is safe. */
 static bool is_right(const char *seen, struct str want)
 {
     struct str all = str_from(seen), one, wants = want;
@@ -288,7 +288,7 @@ static bool is_right(const char *seen, struct str want)
 
 static unsigned run_corpus(bool dripped)
 {
-    char *text = corpus_file("h2/frames.jsonl");
+    char *text = table_file("h2/frames.jsonl");
     struct str all = str_from(text), row;
     unsigned bad = 0, tried = 0;
 
