@@ -50,10 +50,17 @@ def set_congestion(host, algorithm):
 
 
 def prioritize(pid):
-    """Other work must not add to the link's delay. Where the kernel groups by session, the group's priority counts."""
-    os.setpriority(os.PRIO_PROCESS, pid, PRIORITY)
-    with contextlib.suppress(FileNotFoundError), open(f"/proc/{pid}/autogroup", "r+") as group:
-        group.write(str(PRIORITY))
+    """Let the process run ahead of other work, which would add to the link's delay.
+
+    At any ordinary priority it can wait for over 5 ms on a busy machine, and agents then take the path for a long one.
+    """
+    try:
+        os.sched_setscheduler(pid, os.SCHED_FIFO, os.sched_param(1))
+    except PermissionError:  # a container without a real-time budget
+        os.setpriority(os.PRIO_PROCESS, pid, PRIORITY)
+        # Where the kernel groups by session, the group's priority counts.
+        with contextlib.suppress(FileNotFoundError), open(f"/proc/{pid}/autogroup", "r+") as group:
+            group.write(str(PRIORITY))
 
 
 class Link:
