@@ -60,6 +60,26 @@ spec:
   defaultConfig: {tracing: {sampling: 100}}
 """
 
+# Callers that had the choice would avoid the failing version, and only an occasional trial would reach it.
+ERRORS_TO_V2 = """---
+apiVersion: networking.istio.io/v1
+kind: DestinationRule
+metadata: {name: web}
+spec:
+  host: web
+  subsets: [{name: v1, labels: {version: v1}}, {name: v2, labels: {version: v2}}]
+---
+apiVersion: networking.istio.io/v1
+kind: VirtualService
+metadata: {name: web}
+spec:
+  hosts: [web]
+  http:
+  - match: [{uri: {prefix: /status/}}]
+    route: [{destination: {host: web, subset: v2}}]
+  - route: [{destination: {host: web, subset: v1}}]
+"""
+
 
 @pytest.fixture(scope="module")
 def m():
@@ -184,14 +204,14 @@ def test_lost_spans_and_log_lines_are_problems_while_their_provider_is_in_force(
 
 
 def test_top_has_a_line_for_each_version_and_the_worst_first(m):
-    m["web-v2"].apps["web"].kill()
-    load = m["edge"].load("http://web:8080/", threads=2)
+    m.apply(ERRORS_TO_V2)
+    loads = [m["edge"].load(f"http://web:8080/{path}", threads=1) for path in ("", "status/500")]
 
     def rows():
         table = m.control.weft("top", "--interval", "300ms", "--count", "1").stdout.splitlines()
         assert max(map(len, table)) <= 100
         found = [line.split() for line in (table[: table.index("")] if "" in table else table)[1:]]
-        return {"v1", "v2"} <= {row[1] for row in found} and found
+        return {"v1", "v2"} <= {row[1] for row in found if float(row[3]) > 0} and found
 
     found = wait_until("both versions are called", rows)
     assert (found[0][1], found[0][4]) == ("v2", "100.0%") and found[-1][4] == "0.0%", found
@@ -202,8 +222,9 @@ def test_top_has_a_line_for_each_version_and_the_worst_first(m):
         return [[v["version"] for v in s["versions"]] for s in services if s["reporter"] == "destination"]
 
     wait_until("JSON has a service once", lambda: versions() == [["v2", "v1"]])
-    load.stop()
-    m["web-v2"].app("web", 8080, APP, NAME="v2")
+    for load in loads:
+        load.stop()
+    m.clear()
 
 
 @pytest.mark.parametrize("command", ["tap", "top"])
