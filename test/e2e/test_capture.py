@@ -37,8 +37,7 @@ def has_guard(host):
 
 def change(host, nft, *iptables):
     """Do as somebody else on the host does, with the tool that this host uses."""
-    waiting = [c.replace("tables ", "tables -w ", 1) for c in iptables]  # all namespaces share the lock of legacy iptables
-    for command in [f"nft '{nft}'"] if by_nft(host) else waiting:
+    for command in [f"nft '{nft}'"] if by_nft(host) else iptables:
         done = host.run(command)
         assert done.returncode == 0, done.stderr
 
@@ -139,7 +138,7 @@ def test_rules_of_others_are_left_alone(m):
     h = m.host("tabled")
     change(h, "add table inet mine; add chain inet mine in { type filter hook input priority 0; }; "
            "add rule inet mine in tcp dport 9999 drop",
-           "iptables -A INPUT -p tcp --dport 9999 -j DROP", "iptables -t nat -N MINE", "iptables -t nat -A OUTPUT -d 10.1.1.1 -j MINE")
+           "iptables -w -A INPUT -p tcp --dport 9999 -j DROP", "iptables -w -t nat -N MINE", "iptables -w -t nat -A OUTPUT -d 10.1.1.1 -j MINE")
     before = rules(h)
     h.service("tabled", 8080, protocol="http").app("tabled", 8080, APP).join()
     assert all(line in rules(h) for line in before.splitlines() if "9999" in line or "MINE" in line)
@@ -152,7 +151,7 @@ def test_flushed_rules_come_back(m, lone):
     try:
         if not by_nft(lone):  # its keeper may still be applying an earlier request
             wait_until("the chains are deleted", lambda: lone.run("iptables -w -F && iptables -w -X").returncode == 0)
-        change(lone, "flush ruleset", "iptables -t nat -F", "ip6tables -t nat -F", "ip6tables -F")
+        change(lone, "flush ruleset", "iptables -w -t nat -F", "ip6tables -w -t nat -F", "ip6tables -w -F")
     finally:
         lone.agent.popen.send_signal(signal.SIGCONT)
     wait_until("the guard is there again", lambda: has_guard(lone))

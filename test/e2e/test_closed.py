@@ -607,7 +607,7 @@ def reload_firewalls(t):
         if not is_legacy:
             must(h.run("nft flush ruleset"))
         for tool, lines in saved.items():
-            must(h.run(f"{tool}-restore", text="".join(f"{line}\n" for line in lines if "WEFT_" not in line)))
+            must(h.run(f"{tool}-restore", "-w", text="".join(f"{line}\n" for line in lines if "WEFT_" not in line)))
 
 
 @state(serves="all")

@@ -34,7 +34,7 @@ def m(request):
         box.start_podman()
         # Docker's policy stops the containers of Podman 5, whose rules are in a table of their own.
         for match in "-i podman0", "-o podman0 -m conntrack --ctstate ESTABLISHED":
-            box.must(f"iptables -A FORWARD {match} -j ACCEPT")
+            box.must(f"iptables -w -A FORWARD {match} -j ACCEPT")
         box.settings(capture=request.param, container_services="orders, job, shop/*, lax/*")
         box.service("billing", None, containers="bills").join()
         site.apply(STRICT)
@@ -291,7 +291,7 @@ def test_a_published_port_stays_closed_while_its_container_is_away(m, runtime):
     box, stranger, label = m["box"], m["stranger"], "--label weft.service=orders:8080"
     urls = [f"http://{address}:8086/" for address in (box.ip4, f"[{box.ip6}]")]
     admitted = "FORWARD -o podman0 -j ACCEPT"  # Docker has set the policy to DROP
-    box.must(f"iptables -I {admitted}")
+    box.must(f"iptables -w -I {admitted}")
     box.launch(runtime, "away", f"{label} -p 8086:8080")
     wait_answers(m, "http://orders:8080/", "away")
     box.must(f"{runtime} stop -t0 away")
@@ -308,7 +308,7 @@ def test_a_published_port_stays_closed_while_its_container_is_away(m, runtime):
     box.must(f"{runtime} stop -t0 away && {runtime} rm away")
     box.launch(runtime, "plain", "-p 8086:8080")
     m.wait_service(stranger, urls[0])
-    box.must(f"{runtime} stop -t0 plain && {runtime} rm plain && iptables -D {admitted}")
+    box.must(f"{runtime} stop -t0 plain && {runtime} rm plain && iptables -w -D {admitted}")
 
 
 @LONG
@@ -320,7 +320,9 @@ def test_the_host_calls_by_loopback_and_the_backstop_guards_the_address(m):
     assert box.http("http://127.0.0.1:8087/").body == "inner\n"
     box.must("systemctl stop weft-agent")
     try:
-        box.run("nft delete table inet weft-guard; nft delete table bridge weft-guard; iptables -F WEFT_GUARD_FORWARD")
+        box.run(
+            "nft delete table inet weft-guard; nft delete table bridge weft-guard; iptables -w -F WEFT_GUARD_FORWARD"
+        )
         assert other.http(f"http://{inner.ip4}:8080/", timeout=1).status == 0
         assert inner.http(f"http://{other.ip4}:8080/").status == 200
     finally:
@@ -334,12 +336,12 @@ def test_containers_call_beside_rules_that_replace_the_mark(m):
     m.wait_service(caller, "http://web:8080/")
     for chain in ("OUTPUT", "POSTROUTING"):
         rule = f"{chain} -p tcp --dport 8080 -j MARK --set-mark 10"
-        box.must(f"iptables -t mangle -A {rule}")
+        box.must(f"iptables -w -t mangle -A {rule}")
         try:
             for url in ("http://web:8080/", f"http://{m['web'].ip4}:8080/"):
                 assert identity(caller.http(url).body).startswith("host-"), chain
         finally:
-            box.must(f"iptables -t mangle -D {rule}")
+            box.must(f"iptables -w -t mangle -D {rule}")
     box.must("docker rm -f marked")
 
 
@@ -409,10 +411,10 @@ def test_a_network_without_masquerading_is_noted_until_it_is_isolated(m):
     box.launch("docker", "second", "--network second")
     wait_until("status names both", lambda: has_note(box, "on bare0, bare1 are not masqueraded"))
     box.must("docker rm -f second && docker network rm second")
-    box.must("iptables -I DOCKER-USER -i bare0 ! -o bare0 -j REJECT")
+    box.must("iptables -w -I DOCKER-USER -i bare0 ! -o bare0 -j REJECT")
     wait_until("the note is gone", lambda: not has_note(box, "not masqueraded"))
     assert caller.http("http://web.mesh:8080/").status != 200
-    box.must("docker rm -f bare && docker network rm bare && iptables -D DOCKER-USER 1")
+    box.must("docker rm -f bare && docker network rm bare && iptables -w -D DOCKER-USER 1")
 
 
 @LONG
@@ -436,11 +438,11 @@ def test_a_limit_for_a_labelled_container_is_noted(m):
     box.launch("docker", "limited", "--label weft.service=lax/limited:8080")
     wait_answers(m, "http://limited.lax:8080/", "limited")
     assert not has_note(box, "limits or inspects")
-    box.must("iptables -I DOCKER-USER -i eth0 -p tcp --dport 8080 -m connlimit --connlimit-above 50 -j REJECT")
+    box.must("iptables -w -I DOCKER-USER -i eth0 -p tcp --dport 8080 -m connlimit --connlimit-above 50 -j REJECT")
     wait_until("status says so", lambda: has_note(box, "DOCKER-USER in table ip filter limits or inspects"))
-    box.must(f"iptables -I DOCKER-USER -s {m['web'].ip4} -j RETURN")
+    box.must(f"iptables -w -I DOCKER-USER -s {m['web'].ip4} -j RETURN")
     wait_until("the remedy works", lambda: not has_note(box, "limits or inspects"))
-    box.must("docker rm -f limited && iptables -D DOCKER-USER 1 && iptables -D DOCKER-USER 1")
+    box.must("docker rm -f limited && iptables -w -D DOCKER-USER 1 && iptables -w -D DOCKER-USER 1")
 
 
 @LONG
@@ -450,9 +452,9 @@ def test_a_redirection_of_the_calls_of_containers_to_a_member_is_noted(m):
     m.wait_service(caller, "http://web.mesh:8080/")
     assert not has_note(box, words)
     rule = f"PREROUTING -i docker0 -d {m['web'].ip4} -p tcp -j DNAT --to {m['stranger'].ip4}"
-    box.must(f"iptables -t nat -I {rule}")
+    box.must(f"iptables -w -t nat -I {rule}")
     wait_until("status says so", lambda: has_note(box, words))
-    box.must(f"docker rm -f diverted && iptables -t nat -D {rule}")
+    box.must(f"docker rm -f diverted && iptables -w -t nat -D {rule}")
 
 
 @LONG
@@ -461,9 +463,9 @@ def test_a_ban_in_input_ends_the_kept_connections_to_a_labelled_container(m):
     box.launch("docker", "banning", "--label weft.service=lax/banning:8080 --label weft.protocol=http")
     wait_answers(m, url, "banning")
     ban = f"INPUT -s {m['web'].ip4} -p tcp -m conntrack --ctstate NEW -j REJECT"
-    box.must(f"iptables -I {ban}")
+    box.must(f"iptables -w -I {ban}")
     wait_until("the member is banned", lambda: "banning" not in answers(m, url))
-    box.must(f"iptables -D {ban}")
+    box.must(f"iptables -w -D {ban}")
     wait_answers(m, url, "banning")
     box.must("docker rm -f banning")
 
@@ -476,10 +478,10 @@ def test_a_ban_in_input_at_a_published_port_is_noted_and_ends_kept_connections(m
     box.service("published", 8080, protocol="http", namespace="lax").join(services="lax/published")
     wait_answers(m, url, "published")
     assert not has_note(box, words)
-    box.must(f"iptables -I INPUT -s {m['web'].ip4} -p tcp -m conntrack --ctstate NEW -j DROP")
+    box.must(f"iptables -w -I INPUT -s {m['web'].ip4} -p tcp -m conntrack --ctstate NEW -j DROP")
     wait_until("the member is banned", lambda: "published" not in answers(m, url))
     wait_until("status says so", lambda: has_note(box, words))
-    box.must("iptables -I INPUT -p tcp --dport 8080 -j ACCEPT")
+    box.must("iptables -w -I INPUT -p tcp --dport 8080 -j ACCEPT")
     wait_answers(m, url, "published")
     wait_until("the note is gone", lambda: not has_note(box, words))
 
@@ -489,14 +491,14 @@ def test_docker_user_judges_calls_to_a_labelled_container(m):
     box, url = m["box"], "http://fenced.lax:8080/"
     box.launch("docker", "fenced", "--label weft.service=lax/fenced:8080 --label weft.protocol=http")
     wait_answers(m, url, "fenced")
-    box.must(f"iptables -I DOCKER-USER -i eth0 -s {m['web'].ip4} -p tcp --dport 8080 -j DROP")
+    box.must(f"iptables -w -I DOCKER-USER -i eth0 -s {m['web'].ip4} -p tcp --dport 8080 -j DROP")
     wait_answers(m, url, 403)
     wait_until("the rule is named", lambda: answers(m, url) and has_note(box, "is refused by rule"))
     assert has_note(box, f"from {m['web'].ip4} to 172.17.") and has_note(box, "DOCKER-USER")
-    box.must(f"iptables -R DOCKER-USER 1 -i eth0 ! -s {m['web'].ip4} -j DROP")
+    box.must(f"iptables -w -R DOCKER-USER 1 -i eth0 ! -s {m['web'].ip4} -j DROP")
     wait_answers(m, url, "fenced")
     wait_until("the note is gone", lambda: not has_note(box, "is refused by"))
-    box.must("docker rm -f fenced && iptables -D DOCKER-USER 1")
+    box.must("docker rm -f fenced && iptables -w -D DOCKER-USER 1")
 
 
 @LONG
@@ -515,9 +517,9 @@ def test_a_call_by_name_takes_only_the_instances_that_the_firewall_admits(m):
 
     wait_served_by("left", "right")
     for h, rest in zip(hosts, ("right", 403)):
-        box.must(f"iptables -I DOCKER-USER -i docker0 -d {h.ip4} -j DROP")
+        box.must(f"iptables -w -I DOCKER-USER -i docker0 -d {h.ip4} -j DROP")
         wait_served_by(rest)
-    box.must("docker rm -f choosy && iptables -D DOCKER-USER 1 && iptables -D DOCKER-USER 1")
+    box.must("docker rm -f choosy && iptables -w -D DOCKER-USER 1 && iptables -w -D DOCKER-USER 1")
 
 
 @LONG
@@ -650,11 +652,11 @@ def test_an_image_does_not_choose_its_identity(m, runtime):
 @LONG
 def test_a_network_whose_ipv6_is_dropped_is_noted(m):
     box = m["box"]
-    box.must("ip6tables -P FORWARD DROP && docker network create --ipv6 --subnet 2001:db8:1::/64 dual")
+    box.must("ip6tables -w -P FORWARD DROP && docker network create --ipv6 --subnet 2001:db8:1::/64 dual")
     try:
         wait_until("status says so", lambda: "ip6 filter FORWARD" in json.dumps(box.status()["notes"]))
     finally:
-        box.must("ip6tables -P FORWARD ACCEPT && docker network rm dual")
+        box.must("ip6tables -w -P FORWARD ACCEPT && docker network rm dual")
     wait_until("the note ends", lambda: "ip6 filter FORWARD" not in json.dumps(box.status()["notes"]))
 
 

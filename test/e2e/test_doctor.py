@@ -69,7 +69,7 @@ def test_doctor_names_what_is_in_the_way(bare):
     h, env = bare
     h.app("holder", 15001, "-c", HOLDER)
     close(h, 22)
-    h.run("iptables -t nat -N ISTIO_REDIRECT")
+    h.run("iptables -w -t nat -N ISTIO_REDIRECT")
     try:
         found = doctor(h, 1, **env)
         assert "15001" in found["port"]["text"] and "outbound" in found["port"]["remedy"]
@@ -80,7 +80,7 @@ def test_doctor_names_what_is_in_the_way(bare):
             text.returncode == 1 and "-> stop that program" in text.stdout and r"\x1b[2Jevil" in text.stdout
         ), text.stdout
     finally:
-        h.run("nft delete table inet filter; iptables -t nat -X ISTIO_REDIRECT")
+        h.run("nft delete table inet filter; iptables -w -t nat -X ISTIO_REDIRECT")
         h.apps["holder"].stop()
 
 

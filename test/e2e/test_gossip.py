@@ -53,10 +53,10 @@ class Pool:
 
     def drop(self, *rules):
         """Make iptables drop these packets. Earlier rules are removed."""
-        self.run("iptables", "-F", "OUTPUT")
-        self.run("iptables", "-A", "OUTPUT", "-p", "tcp", "--sport", "7373", "-j", "ACCEPT")  # serf's answers to us
+        self.run("iptables", "-w", "-F", "OUTPUT")
+        self.run("iptables", "-w", "-A", "OUTPUT", "-p", "tcp", "--sport", "7373", "-j", "ACCEPT")  # serf's answers
         for rule in rules:
-            self.run("iptables", "-A", "OUTPUT", *rule, "-j", "DROP")
+            self.run("iptables", "-w", "-A", "OUTPUT", *rule, "-j", "DROP")
 
     def address(self, name):
         return f"127.0.0.{self.order.index(name) + 1}"

@@ -148,7 +148,7 @@ def test_rules_that_were_saved_and_come_back_at_boot(g, web):
     assert web.weft("agent", "release", "--all").returncode == 0
     assert rules(web) == "" and answers(g, 8080) == 200
     for program, text in saved.items():
-        done = web.run(f"{program}-restore", text=text)
+        done = web.run(f"{program}-restore", "-w", text=text)
         assert done.returncode == 0, done.stderr
     assert not is_served(g, 8080)
     assert guard(web).returncode == 0

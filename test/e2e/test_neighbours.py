@@ -89,14 +89,14 @@ if IS_LONG:
             for chain, end in (("INPUT", "d"), ("OUTPUT", "d"))
         ]
         for rule in rules:
-            assert shut.run("iptables", "-I", *rule).returncode == 0
+            assert shut.run("iptables", "-w", "-I", *rule).returncode == 0
         wait_until(
             "the server says what is wrong",
             lambda: "let them reach its port 7946 by UDP and TCP host=web-c" in mesh.server_process.text(),
         )
         wait_until("it is used as before", lambda: not away(client) and not used_last(client))
         for rule in rules:
-            assert shut.run("iptables", "-D", *rule).returncode == 0
+            assert shut.run("iptables", "-w", "-D", *rule).returncode == 0
         wait_until("they find each other again", lambda: gossip(client)["alive"] == 4)
 
 

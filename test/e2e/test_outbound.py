@@ -252,7 +252,7 @@ def test_without_a_way_to_the_server_it_is_undone_and_a_person_can_keep_it(m, re
 
 def test_a_new_connection_to_the_server_counts_and_not_the_old_one(m, clean):
     f, closed = m["front"], "INPUT -p tcp --dport 15012 --syn -j REJECT --reject-with tcp-reset"
-    assert m.control.run(f"iptables -I {closed}").returncode == 0
+    assert m.control.run(f"iptables -w -I {closed}").returncode == 0
     try:
         m.apply(POLICY % "REGISTRY_ONLY")
         wait_state(f, "undone")
@@ -261,7 +261,7 @@ def test_a_new_connection_to_the_server_counts_and_not_the_old_one(m, clean):
         m.apply(POLICY % "REGISTRY_ONLY" + "  connectTimeout: 3s\n")  # an unrelated change of the document
         wait_state(f, "trial")
     finally:
-        assert m.control.run(f"iptables -D {closed}").returncode == 0
+        assert m.control.run(f"iptables -w -D {closed}").returncode == 0
     wait_state(f, "kept")
 
 

@@ -127,9 +127,9 @@ def who(answer):
 def test_a_caller_is_identified_after_a_foreign_rule_has_translated_its_destination(m):
     shop, at = m["shop"], m["vault"].ip4
     rule = f"OUTPUT -t nat -p tcp -d {at} --dport 8085 -m owner --uid-owner {BATCH} -j DNAT --to {at}:8080".split()
-    assert shop.run("iptables", "-A", *rule).returncode == 0
+    assert shop.run("iptables", "-w", "-A", *rule).returncode == 0
     answer = curl(shop, BATCH, f"http://{at}:8085/")
-    shop.run("iptables", "-D", *rule)
+    shop.run("iptables", "-w", "-D", *rule)
     assert who(answer) == "batch" and "shadow" not in answer
 
 

@@ -81,7 +81,7 @@ def test_another_container_can_take_one_of_them(m):
 def test_the_container_stays_guarded_without_its_rules_of_nat(m):
     box = m["box"]
     address = box.must("docker", "inspect", "--format", "{{.NetworkSettings.IPAddress}}", "shop").strip()
-    box.must("iptables-save -t nat >/run/nat && iptables -t nat -F DOCKER")
+    box.must("iptables-save -t nat >/run/nat && iptables -w -t nat -F DOCKER")
     for command in ("weft agent reload", "systemctl restart weft-agent"):
         box.must(command)
         assert m["near"].http(f"http://{address}:8080/", timeout=2).status != 200
@@ -237,7 +237,7 @@ def test_without_the_watcher_the_guard_follows_nat_and_status_says_so(m):
     assert "restart weft-containers.socket" in box.container_problems()["containers-unknown"]
     assert m["near"].http(f"http://{shop.ip4}:8080/", timeout=1).status != 200
     assert m["near"].http(f"http://{spare.ip4}:8080/").status == 200
-    box.must("iptables-save -t nat >/run/nat && iptables -t nat -F DOCKER && weft agent reload")
+    box.must("iptables-save -t nat >/run/nat && iptables -w -t nat -F DOCKER && weft agent reload")
     assert m["near"].http(f"http://{shop.ip4}:8080/", timeout=1).status != 200
     box.must("iptables-restore </run/nat && systemctl unmask weft-containers.socket weft-containers.service")
     box.must("systemctl start weft-containers.socket")
