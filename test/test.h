@@ -1,6 +1,9 @@
 /* Tests on cmocka. A test is a sentence: TEST(longest_prefix_wins) { ... } registers itself; a failing
  * CHECK prints file:line with both values and ends that test. `PROGRAM substring` runs only tests whose
  * name holds the substring.
+ *
+ * Each test begins with frozen clocks, so a timer fires only when loop_advance reaches it. A test
+ * that shares its time with another process or a library calls clock_thaw first.
  */
 #pragma once
 
@@ -11,9 +14,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 #include <cmocka.h>
 
+#include "mesh/base/clock.h"
 #include "mesh/base/str.h"
 
 /* What ends a test, as clang's analyzer has to know it: behind a CHECK its condition holds. */
@@ -32,16 +37,41 @@ __attribute__((unused)) static bool test_is_ci(void)
     return ci && strcmp(ci, "true") == 0;
 }
 
+/* Milliseconds that pass even while the clocks are frozen: for giving up on a wait. */
+__attribute__((unused)) static int64_t test_real_ms(void)
+{
+    struct timespec now;
+
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
+}
+
 #define TEST_MAX 512
 
 static struct CMUnitTest test_list[TEST_MAX];
 static size_t test_count;
 
+static bool test_has_system_clock;
+
+/* At file scope: no test of this program freezes the clocks. */
+#define TESTS_USE_SYSTEM_CLOCK()                                                                   \
+    __attribute__((constructor)) static void use_system_clock(void)                                \
+    {                                                                                              \
+        test_has_system_clock = true;                                                              \
+    }
+
+__attribute__((unused)) static int test_begin(__attribute__((unused)) void **state)
+{
+    if (!test_has_system_clock)
+        clock_freeze();
+    return 0;
+}
+
 #define TEST(id)                                                                                   \
     static void test_##id(void **state);                                                           \
     __attribute__((constructor)) static void register_##id(void)                                   \
     {                                                                                              \
-        test_list[test_count++] = (struct CMUnitTest){#id, test_##id, NULL, NULL, NULL};           \
+        test_list[test_count++] = (struct CMUnitTest){#id, test_##id, test_begin, NULL, NULL};     \
     }                                                                                              \
     static void test_##id(__attribute__((unused)) void **state)
 

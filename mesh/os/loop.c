@@ -17,7 +17,6 @@
 #include <stdatomic.h>
 #include <stdio.h>
 #include <sys/eventfd.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "mesh/base/clock.h"
@@ -51,17 +50,9 @@ struct loop {
     void *scratch;
 };
 
-static int64_t monotonic_ms(void)
-{
-    struct timespec now;
-
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
-}
-
 static void update_clock(struct loop *l)
 {
-    l->now_ms = monotonic_ms() + l->ahead_ms;
+    l->now_ms = clock_monotonic_ms() + l->ahead_ms;
     l->wall_ms = clock_wall_ms() + l->ahead_ms;
 }
 
@@ -342,6 +333,21 @@ static void run_wheel(struct loop *l)
     l->hand_ms = MAX(l->hand_ms, l->now_ms);
 }
 
+/* Fire the deadlines that had passed when they were set. They wait in the next slot, which a frozen
+ * clock does not reach. */
+static void run_overdue(struct loop *l)
+{
+    struct timer *next;
+
+    for (struct timer *t = l->slots[(size_t)(l->hand_ms + 1) % WHEEL_SLOTS]; t; t = next) {
+        next = t->next;
+        if (t->at_ms <= l->now_ms) {
+            timer_stop(t);
+            task_wake(t->task, t->note);
+        }
+    }
+}
+
 static void on_wheel(evutil_socket_t fd, short what, void *arg)
 {
     struct loop *l = arg;
@@ -494,7 +500,7 @@ static void arm_wheel(struct loop *l, int64_t real_ms, int64_t sleep)
 
 void loop_turn(struct loop *l, int64_t wait_ms)
 {
-    int64_t real_ms = monotonic_ms(); /* the turn's own clock is old by now */
+    int64_t real_ms = clock_monotonic_ms(); /* the turn's own clock is old by now */
     int64_t sleep = sleep_ms(l, real_ms + l->ahead_ms, wait_ms);
 
     if (sleep > 0)
@@ -503,6 +509,8 @@ void loop_turn(struct loop *l, int64_t wait_ms)
     update_clock(l);
     run_posts(l);
     run_wheel(l);
+    if (clock_is_frozen())
+        run_overdue(l);
     run_queue(l);
     run_flushes(l);
     run_reaps(l);

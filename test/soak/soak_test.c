@@ -7,6 +7,8 @@
 #include "test/unit/fixtures/pki_world.h"
 #include "test/unit/fixtures/proxy_world.h"
 
+TESTS_USE_SYSTEM_CLOCK()
+
 #define CLUSTER   "outbound|80||svc.test"
 #define CALLERS   8
 #define WORKERS   4

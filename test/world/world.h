@@ -43,6 +43,8 @@
 #include "test/unit/fixtures/snapshot_world.h"
 #include "test/world/chaos.h"
 
+TESTS_USE_SYSTEM_CLOCK() /* which chaos.c replaces */
+
 #define CLUSTER   "outbound|80||svc.test"
 #define OTHER_URI "spiffe://cluster.local/ns/default/sa/other"
 

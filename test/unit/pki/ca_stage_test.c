@@ -5,6 +5,8 @@
 #include "pki/key_lock.h"
 #include "test/unit/fixtures/pki_world.h"
 
+TESTS_USE_SYSTEM_CLOCK() /* as openssl does */
+
 #define TD "cluster.local"
 
 static const struct ca_source new_issuer = {.trust_domain = STR_INIT(TD)},

@@ -2,6 +2,8 @@
 
 #include "test/unit/fixtures/pki_world.h"
 
+TESTS_USE_SYSTEM_CLOCK() /* as openssl does */
+
 static int mode_of(const struct pki_world *w, const char *name)
 {
     char path[128];

@@ -63,8 +63,10 @@ TEST(a_taken_address_leaves_one_listener_out_until_it_is_free)
     CHECK_INT(h.blocked, 1); /* it is known */
 
     close(blocker);
-    for (int i = 0; i < PATIENCE_MS / 10 && h.free == 0; i++)
+    for (int i = 0; i < PATIENCE_MS / 10 && h.free == 0; i++) {
+        loop_advance(n.control, 1000);
         loop_turn(n.control, 10);
+    }
     CHECK_INT(h.free, 1);
     expect_answer(ports[1]);
     CHECK(node_is_quiet(&n));

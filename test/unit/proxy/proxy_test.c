@@ -221,6 +221,7 @@ TEST(a_try_that_finds_nobody_goes_to_another_endpoint)
     struct snapshot *s;
     uint16_t ports[2];
 
+    clock_thaw();
     start_plain(&n, &o, ORIGIN_HTTP, APP_HTTP);
     ports[0] = free_port();
     ports[1] = o.port;
@@ -258,6 +259,7 @@ TEST(answers_are_retried_when_the_policy_says_so_and_the_last_one_is_passed_on)
     struct snapshot *s;
     char log[4096];
 
+    clock_thaw();
     start_plain(&n, &o, ORIGIN_HTTP, APP_HTTP);
     s = plain_snapshot(&n, &o.port, 1, APP_HTTP, &r);
     r->retry = (struct retry_policy){.attempts = 2, .on = RETRY_5XX, .backoff_base_ms = 5};
@@ -279,6 +281,7 @@ TEST(a_named_header_of_the_answer_asks_for_another_try)
     struct snapshot *s;
     int fd;
 
+    clock_thaw();
     start_plain(&n, &o, ORIGIN_HTTP, APP_HTTP);
     s = plain_snapshot(&n, &o.port, 1, APP_HTTP, &r);
     r->retry = (struct retry_policy){.attempts = 2, .on = RETRY_HEADERS, .backoff_base_ms = 5};
@@ -386,6 +389,7 @@ TEST(a_slow_answer_meets_the_routes_timeout)
     struct snapshot *s;
     char log[4096];
 
+    clock_thaw();
     start_plain(&n, &o, ORIGIN_HTTP, APP_HTTP);
     s = plain_snapshot(&n, &o.port, 1, APP_HTTP, &r);
     r->timeout_ms = 200;
@@ -446,6 +450,7 @@ TEST(a_tunnel_keeps_half_a_connection_open)
     ssize_t some;
     int fd;
 
+    clock_thaw();
     start_plain(&n, &o, ORIGIN_ECHO, APP_TCP);
     fd = dial(n.outbound);
     CHECK(put_all(fd, "ping", 4));
@@ -475,6 +480,7 @@ TEST(a_server_may_speak_first)
     char text[16] = "";
     int fd;
 
+    clock_thaw();
     start_plain(&n, &o, ORIGIN_BANNER, APP_TCP);
     fd = dial(n.outbound);
     CHECK_INT(recv(fd, text, 10, MSG_WAITALL), 10);
@@ -489,6 +495,7 @@ TEST(a_tunnel_looks_for_an_endpoint_that_is_there)
     struct origin o;
     uint16_t ports[2];
 
+    clock_thaw();
     start_plain(&n, &o, ORIGIN_BANNER, APP_TCP);
     ports[0] = free_port();
     ports[1] = o.port;
@@ -756,6 +763,7 @@ TEST(a_websocket_passes_two_proxies_and_flows_both_ways)
     struct message m;
     int fd;
 
+    clock_thaw();
     mesh_start(&w, 0, ORIGIN_UPGRADE, APP_HTTP, MTLS_STRICT);
     fd = dial(w.client.outbound);
     CHECK_INT(ask(fd, text, &m), 101);
@@ -782,6 +790,7 @@ TEST(tcp_rides_mutual_tls_with_its_half_close)
     ssize_t some;
     int fd;
 
+    clock_thaw();
     mesh_start(&w, 2, ORIGIN_BANNER, APP_TCP, MTLS_STRICT);
     fd = dial(w.client.outbound);
     CHECK_INT(recv(fd, text, 10, MSG_WAITALL), 10);
@@ -938,6 +947,7 @@ TEST(a_client_that_ends_with_its_first_bytes_leaves_nothing_behind)
     struct message m;
     int fd;
 
+    clock_thaw();
     start_plain(&n, &o, ORIGIN_HTTP, APP_SNIFF);
     for (size_t i = 0; i < COUNT(cut); i++) {
         fd = dial_and_end(&n, cut[i]);

@@ -46,39 +46,15 @@ static void follow(struct pair *p)
     WORLD_OK(&p->w, store_follow(p->w.store, p->first.w.store, &p->w.err));
 }
 
-/* The sum of what a host gets that calls every service. */
-static struct str sum_of(struct server_state *s, struct arena *a)
-{
-    const struct catalog *c = publish_catalog(s->publish);
-    struct map all;
-    const struct viewer v = {.ns = STR("default"), .subscriptions = &all};
-    struct held held;
-    struct str sum;
-
-    map_init(&all);
-    for (size_t i = 0; i < c->service_count; i++)
-        map_put(&all, c->services[i]->key, &all);
-    held_init(&held);
-    held_make(&held, s->publish, &v);
-    sum = arena_str(a, str_from(held_digest(&held, true)));
-    held_done(&held);
-    map_done(&all);
-    return sum;
-}
-
 /* Time makes the first server commit too, when a host is away for long. It publishes that in the
- * next round, or on a slow machine in the round before. */
+ * next round. */
 static void settle(struct pair *p)
 {
-    struct arena *a = &p->first.w.arena;
-    bool has_changed = false;
+    bool has_committed = false;
 
-    for (int i = 0; i < 3 || has_changed; i++) {
-        struct str before = sum_of(&p->first.state, a);
-
+    for (int i = 0; i < 3 || has_committed; i++) {
         server_pass(&p->first, 1100);
-        has_changed = store_seq(p->w.store) != store_seq(p->first.w.store) ||
-                      !str_eq(before, sum_of(&p->first.state, a));
+        has_committed = store_seq(p->w.store) != store_seq(p->first.w.store);
         follow(p);
         loop_advance(p->second.loop, 1100);
         for (int k = 0; k < 5; k++)
@@ -97,6 +73,26 @@ static void offer(struct server_world *m, struct str host, const char *services)
     WORLD_OK(&m->w, registration_apply(&m->state, host, list, &g, &changed, &m->w.err));
     CHECK_INT(g.refusal_count, 0);
     registration_done(&g);
+}
+
+/* The sum of what a host gets that calls every service. */
+static struct str sum_of(struct server_state *s, struct arena *a)
+{
+    const struct catalog *c = publish_catalog(s->publish);
+    struct map all;
+    const struct viewer v = {.ns = STR("default"), .subscriptions = &all};
+    struct held held;
+    struct str sum;
+
+    map_init(&all);
+    for (size_t i = 0; i < c->service_count; i++)
+        map_put(&all, c->services[i]->key, &all);
+    held_init(&held);
+    held_make(&held, s->publish, &v);
+    sum = arena_str(a, str_from(held_digest(&held, true)));
+    held_done(&held);
+    map_done(&all);
+    return sum;
 }
 
 static void check_sums(struct pair *p)

@@ -121,6 +121,7 @@ TEST(connections_of_four_workers_never_exceed_the_limit_and_everybody_is_served)
 {
     struct crowd c;
 
+    clock_thaw();
     begin(4, ORIGIN_HTTP);
     node_apply(&n, make(APP_HTTP, (struct cluster_limits){.connections = 2}));
     crowd_start(&c, "/nap/3", 25);
@@ -245,6 +246,7 @@ TEST(an_old_connection_is_retired_without_harm)
     struct message m;
     int fd;
 
+    clock_thaw();
     begin(1, ORIGIN_HTTP);
     s = make(APP_HTTP, (struct cluster_limits){0});
     cluster->age_ms_max = 60;
@@ -321,6 +323,7 @@ static void expect_tries(struct cluster_limits limits, int tries, const char *li
 
 TEST(retries_are_counted_against_the_limit_or_the_budget)
 {
+    clock_thaw();
     begin(2, ORIGIN_HTTP);
     expect_tries((struct cluster_limits){.retries = 1}, 3, " 503 URX via_upstream ");
     expect_tries((struct cluster_limits){.has_retry_budget = true, .retries = 1}, 3,
@@ -338,6 +341,7 @@ TEST(a_budget_with_an_interval_remembers_retries_that_have_ended)
     const struct cluster_limits limits = {
         .has_retry_budget = true, .retries = 3, .retry_window_ms = 3600000};
 
+    clock_thaw();
     begin(2, ORIGIN_HTTP);
     expect_tries(limits, 3, " 503 URX via_upstream ");
     expect_tries(limits, 2, " 503 UO via_upstream ");
@@ -352,6 +356,7 @@ TEST(retries_of_a_crowd_stay_within_the_limit)
     pthread_t threads[8];
     struct crowd c = {.path = "/status/503", .each = 5};
 
+    clock_thaw();
     begin(4, ORIGIN_HTTP);
     s = make(APP_HTTP, (struct cluster_limits){.retries = 1});
     route->retry = (struct retry_policy){.attempts = 1, .on = RETRY_5XX, .backoff_base_ms = 200};
@@ -380,6 +385,7 @@ TEST(a_tunnel_too_many_is_closed)
     char log[4096];
     int first, second;
 
+    clock_thaw();
     begin(4, ORIGIN_ECHO);
     node_apply(&n, make(APP_TCP, (struct cluster_limits){.connections = 1}));
     first = dial(n.outbound);
@@ -404,6 +410,7 @@ TEST(a_tunnel_ends_at_its_greatest_age_and_not_before)
     long duration_ms = 0;
     int fd;
 
+    clock_thaw();
     begin(1, ORIGIN_ECHO);
     s = make(APP_TCP, (struct cluster_limits){0});
     cluster->age_ms_max = 300;
@@ -427,6 +434,7 @@ TEST(silent_connections_are_probed_by_the_system)
     FILE *sockets;
     int fd;
 
+    clock_thaw();
     begin(1, ORIGIN_ECHO);
     s = make(APP_TCP, (struct cluster_limits){0});
     cluster->probes = (struct tcp_probes){.is_on = true, .after_s = 77, .every_s = 5, .count = 3};

@@ -60,11 +60,17 @@ static bool sees(const struct gossip *g, const char *name, enum swim_state state
     return m && m->state == state;
 }
 
+static void pass(struct pool *p)
+{
+    loop_advance(p->loop, 1);
+    loop_turn(p->loop, 0);
+}
+
 static bool wait_for(struct pool *p, const struct gossip *g, const char *name,
                      enum swim_state state)
 {
     for (int i = 0; i < WAIT_TURNS && !sees(g, name, state); i++)
-        loop_turn(p->loop, 1);
+        pass(p);
     return sees(g, name, state);
 }
 
@@ -141,7 +147,7 @@ TEST(a_wrong_key_or_label_is_refused)
         p.members[1] = start(&p, "b", rows[i].key, rows[i].label);
         introduce(p.members[1], p.members[0]);
         for (int k = 0; k < WAIT_TURNS && gossip_refused(p.members[0]) == 0; k++)
-            loop_turn(p.loop, 1);
+            pass(&p);
         CHECK(gossip_refused(p.members[0]) > 0);
         CHECK_INT(swim_count(gossip_swim(p.members[0])), 1);
         CHECK_INT(swim_count(gossip_swim(p.members[1])), 1);
@@ -170,7 +176,7 @@ TEST(keys_are_rotated_while_members_talk)
             gossip_set_keys(p.members[k], steps[i], i == 2 ? 1 : 2);
             for (int t = 0;
                  t < WAIT_TURNS && swim_stats(gossip_swim(p.members[0]))->probes < probes + 3; t++)
-                loop_turn(p.loop, 1);
+                pass(&p);
         }
     }
     CHECK_INT(gossip_refused(p.members[0]) + gossip_refused(p.members[1]), 0);
@@ -189,7 +195,7 @@ TEST(a_member_leaves_gracefully)
     CHECK(wait_for(&p, p.members[0], "b", SWIM_IS_ALIVE));
     gossip_leave(p.members[1]);
     for (int i = 0; i < WAIT_TURNS && p.left == 0; i++)
-        loop_turn(p.loop, 1);
+        pass(&p);
     CHECK_INT(p.left, 1);
     CHECK(wait_for(&p, p.members[0], "b", SWIM_HAS_LEFT));
     pool_done(&p);

@@ -227,11 +227,37 @@ TEST(many_timers_fire_in_their_order)
     loop_free(loop);
 }
 
+TEST(a_frozen_clock_fires_only_what_is_due)
+{
+    struct actor a, b;
+    int64_t now_ms, wall_ms;
+
+    start();
+    actor_init(&a, 'a');
+    actor_init(&b, 'b');
+    now_ms = loop_now_ms(loop);
+    wall_ms = loop_wall_ms(loop);
+    timer_in(&a.timer, 1);
+    timer_in(&b.timer, 0);
+    for (int64_t end_ms = test_real_ms() + 5; test_real_ms() < end_ms || loop_turns(loop) == 0;)
+        loop_turn(loop, 1);
+    CHECK_INT(a.calls, 0);
+    CHECK_INT(b.calls, 1);
+    CHECK_INT(loop_now_ms(loop), now_ms);
+    CHECK_INT(loop_wall_ms(loop), wall_ms);
+    loop_advance(loop, 1);
+    loop_turn(loop, 0);
+    CHECK_INT(a.calls, 1);
+    CHECK_INT(loop_wall_ms(loop), wall_ms + 1);
+    loop_free(loop);
+}
+
 TEST(the_loop_wakes_for_a_deadline_in_real_time)
 {
     struct actor a;
     int64_t from;
 
+    clock_thaw();
     start();
     actor_init(&a, 'a');
     loop_turn(loop, 0);

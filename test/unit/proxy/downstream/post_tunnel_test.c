@@ -115,6 +115,7 @@ TEST(whatever_frames_the_answer_its_bytes_come_and_a_cut_is_a_cut)
         {"", false, "", false}, /* in time */
     };
 
+    clock_thaw();
     for (size_t i = 0; i < COUNT(rows); i++) {
         struct forward f;
         struct proxy_node n;
@@ -144,6 +145,7 @@ TEST(each_direction_ends_by_itself)
         "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 5\r\n\r\nhello",
     };
 
+    clock_thaw();
     for (size_t i = 0; i < COUNT(answers); i++) {
         struct forward f;
         struct proxy_node n;

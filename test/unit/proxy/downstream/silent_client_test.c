@@ -4,6 +4,8 @@
 #include "mesh/base/limits.h"
 #include "test/unit/fixtures/mesh_world.h"
 
+TESTS_USE_SYSTEM_CLOCK() /* a client blocks until the worker stops waiting for it */
+
 static void apply(struct proxy_node *n, struct snapshot *s)
 {
     s->detection_ms = 0;

@@ -348,6 +348,7 @@ TEST(faults_delay_and_abort)
     struct message m;
     char log[2048];
 
+    clock_thaw();
     route->fault = ARENA_NEW(&vhost->part.arena, struct route_fault);
     *route->fault = (struct route_fault){1000000, 150, 1000000, 418, -1};
     node_apply(&n, s);

@@ -115,6 +115,7 @@ TEST(a_request_that_cannot_begin_is_tried_twice_more)
     struct proxy_node n;
     int fd;
 
+    clock_thaw();
     start(&n, nobody);
     fd = dial(n.inbound);
     CHECK_INT(post(fd, &m), 503); /* also what must not be done twice */

@@ -221,7 +221,8 @@ static bool run_until(const bool *what)
     for (int i = 0; i < 4000 && !*what; i++) {
         if (!origin.accepted)
             accept_one();
-        loop_turn(loop, 2);
+        loop_advance(loop, clock_is_frozen() ? 2 : 0);
+        loop_turn(loop, clock_is_frozen() ? 0 : 2);
         if ((origin.play == PLAY_CUT || origin.play == PLAY_RESET) && origin.answered &&
             !origin.is_closed)
             close_origin();
@@ -492,6 +493,7 @@ TEST(a_silent_nameserver_is_named_as_the_cause)
     char conf[64];
     int fd = open_nameserver(conf);
 
+    clock_thaw(); /* c-ares has timeouts of its own */
     begin(&settings[0], PLAY_ECHO);
     r = request();
     r.server =
@@ -528,7 +530,7 @@ TEST(a_fetch_can_be_cancelled_at_any_moment)
             for (unsigned turn = 0; turn < after && !is_done; turn++) {
                 if (!origin.accepted)
                     accept_one();
-                loop_turn(loop, 1);
+                loop_turn(loop, 0);
             }
             if (!is_done)
                 fetch_cancel(f);

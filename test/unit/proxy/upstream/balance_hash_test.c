@@ -259,6 +259,7 @@ TEST(a_tunnel_keeps_to_its_source)
     struct snapshot *s;
     unsigned used = 0;
 
+    clock_thaw();
     start(2, (struct hash_rule){.by = HASH_BY_SOURCE}, &s, 0);
     for (size_t i = 0; i < 3; i++)
         origins[i].mode = ORIGIN_ECHO;
@@ -336,6 +337,7 @@ TEST(a_retry_stays_with_the_key_unless_previous_hosts_are_to_be_ignored)
         {AVOID_NEVER,         503},
     };
 
+    clock_thaw();
     for (size_t i = 0; i < COUNT(rows); i++) {
         struct snapshot *s;
         struct cluster *c = start(2, BY_HEADER, &s, 1);

@@ -127,6 +127,7 @@ TEST(one_that_cannot_be_reached_is_left_out_by_all_workers)
     uint64_t retries;
     struct proxy_node n;
 
+    clock_thaw();
     origin_start(&good, "good", ORIGIN_HTTP);
     ports[1] = good.port;
     node_start(&n, WORKERS, 0, NULL, NULL);
@@ -160,6 +161,7 @@ TEST(connections_that_are_relayed_count_too)
     uint64_t retries;
     struct proxy_node n;
 
+    clock_thaw();
     origin_start(&good, "good", ORIGIN_ECHO);
     ports[1] = good.port;
     node_start(&n, WORKERS, 0, NULL, NULL);
@@ -208,6 +210,7 @@ TEST(an_endpoint_is_judged_by_its_whole_answer)
     };
     struct origin bad;
 
+    clock_thaw();
     origin_start(&bad, "bad", ORIGIN_HTTP);
     for (size_t i = 0; i < COUNT(rows); i++) {
         struct proxy_node n;

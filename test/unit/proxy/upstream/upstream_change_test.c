@@ -126,6 +126,7 @@ TEST(an_endpoint_that_refuses_is_used_last)
     struct origin good;
     struct proxy_node n;
 
+    clock_thaw();
     origin_start(&good, "good", ORIGIN_HTTP);
     ports[1] = good.port;
     node_start(&n, 1, 0, NULL, NULL);
@@ -192,6 +193,7 @@ static void carry_one(struct cluster *c)
 
 TEST(limits_reach_connections_that_are_open)
 {
+    clock_thaw();
     pool_and_apply(idle_shortly);
     pool_and_apply(live_shortly);
     pool_and_apply(carry_one);
@@ -216,6 +218,7 @@ TEST(limits_reach_tunnels_that_are_open)
 {
     static const int64_t rows[][2] = {{20, 0}, {3600000, 20}}; /* idle, age */
 
+    clock_thaw();
     for (size_t i = 0; i < COUNT(rows); i++) {
         struct origin o;
         struct proxy_node n;

@@ -14,6 +14,8 @@
 #include "test/test.h"
 #include "test/unit/fixtures/vectors.h"
 
+TESTS_USE_SYSTEM_CLOCK() /* as openssl does */
+
 #define TEXT_MAX (64u << 10)
 #define HOST     "api.corp.test"
 

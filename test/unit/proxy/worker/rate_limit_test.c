@@ -165,6 +165,7 @@ TEST(a_push_refills_nothing)
     struct proxy_node n;
     struct origin o;
 
+    clock_thaw();
     start(&n, &o, &all, 1);
     CHECK_INT(status_of(&n, "/"), 200);
     for (int i = 0; i < 5; i++)

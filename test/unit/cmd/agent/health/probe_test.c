@@ -120,6 +120,7 @@ TEST(tcp_sends_and_expects)
     struct health_check c = {.kind = CHECK_TCP, .send = STR("PING\r\n"), .expect = STR("+PONG")};
     int fd = listen_here(&c.at);
 
+    clock_thaw(); /* the checks time out on another thread or process */
     memset(flood, 'x', sizeof(flood) - 1);
     CHECK_INT(fcntl(fd, F_SETFL, 0), 0);
     open_loop();
@@ -287,6 +288,7 @@ TEST(a_command_check_follows_the_exit_code)
     const struct health_check c = {
         .kind = CHECK_EXEC, .timeout_ms = 10000, .command = missing, .command_count = 1};
 
+    clock_thaw(); /* the checks time out on another thread or process */
     open_loop();
     check_command("exit 0", 60000, NULL);
     check_command("echo first; echo the disk is full >&2; exit 3", 60000,

@@ -68,8 +68,7 @@ static const char *path_of(struct server_world *m, const struct api_route *route
     return path.p;
 }
 
-/* The last transaction that wrote anything but the audit log, the use of credentials, and the
- * absence of hosts, which a timer records. */
+/* The last transaction that wrote anything but the audit log and the use of credentials. */
 static int64_t last_change(struct server_world *m)
 {
     struct store_kv *rows;
@@ -79,7 +78,7 @@ static int64_t last_change(struct server_world *m)
     WORLD_OK(&m->w, store_list(m->w.store, &(struct store_range){.prefix = STR("/")}, &m->w.arena,
                                &rows, &count, NULL, &m->w.err));
     for (size_t i = 0; i < count; i++) {
-        if (!str_starts(rows[i].key, STR("/audit")) && !str_starts(rows[i].key, STR("/away/")) &&
+        if (!str_starts(rows[i].key, STR("/audit")) &&
             !str_starts(rows[i].key, STR("/operator-use/")))
             last = MAX(last, rows[i].mod_seq);
     }

@@ -12,7 +12,6 @@
 #include "mesh/os/problems.h"
 #include "pki/cert.h"
 #include "pki/creds.h"
-#include "proxy/wire/crypto.h"
 #include "proxy/wire/tls.h"
 #include "store/records/acme_rows.h"
 #include "test/unit/fixtures/server_world.h"
@@ -210,7 +209,6 @@ static void mock_open(struct mock *k)
     *k = (struct mock){0};
     server_open(&k->m);
     k->m.state.settings.leaf_ns = 1000 * SERVER_HOUR_NS;
-    WORLD_OK(w, crypto_start(1, 64, &w->err));
     WORLD_OK(w, own_certificate_issue(&k->m.state, &w->err));
     CHECK(addr_parse_ip(STR("127.0.0.1"), &at));
     WORLD_OK(w, (fd = serve_listen_tcp(&at, &w->err)) < 0);
@@ -225,7 +223,6 @@ static void mock_open(struct mock *k)
 static void mock_close(struct mock *k)
 {
     serve_free(k->serve);
-    crypto_stop();
     server_close(&k->m);
 }
 
@@ -289,14 +286,14 @@ static bool has_problem(struct mock *k, const char *text)
 static void idle(struct mock *k)
 {
     for (int i = 0; i < 50; i++)
-        loop_turn(k->m.state.loop, 5);
+        server_pass(&k->m, 5);
 }
 
 static void order(struct mock *k)
 {
     apply_gateway(k);
     server_apply(&k->m, credential_yaml(k, "a@shop.test"));
-    RUN_UNTIL(&k->m, published_chain(k).n || has_problem(k, "Credential"));
+    PASS_UNTIL(&k->m, published_chain(k).n || has_problem(k, "Credential"));
 }
 
 TEST(the_response_to_a_challenge_is_published_until_the_certificate_is)
@@ -345,7 +342,7 @@ TEST(a_certificate_is_renewed_in_its_last_third_by_the_same_account)
     idle(&k);
     CHECK_INT(k.orders, 1);
     server_pass(&k.m, 3 * HOUR_MS);
-    RUN_UNTIL(&k.m, !str_eq(published_chain(&k), first));
+    PASS_UNTIL(&k.m, !str_eq(published_chain(&k), first));
     CHECK(str_eq(published_chain(&k), k.chain));
     WORLD_OK(w, acme_account_read(w->store, directory, &w->arena, &again, &w->err));
     CHECK(account.n && str_eq(account, again));
@@ -370,7 +367,7 @@ TEST(retry_after_outlasts_changes_and_restarts)
     k.is_limited = false;
     k.is_accepted = true;
     server_pass(&k.m, 13 * HOUR_MS);
-    RUN_UNTIL(&k.m, published_chain(&k).n);
+    PASS_UNTIL(&k.m, published_chain(&k).n);
     CHECK(!has_problem(&k, "Credential"));
     mock_close(&k);
 }
@@ -408,7 +405,7 @@ static void want(struct mock *k, const char *hosts)
 
 static void wait_for_certificate(struct mock *k, unsigned number)
 {
-    RUN_UNTIL(&k->m, k->issued == number && str_eq(published_chain(k), k->chain));
+    PASS_UNTIL(&k->m, k->issued == number && str_eq(published_chain(k), k->chain));
 }
 
 TEST(only_a_new_host_costs_an_order)
@@ -439,7 +436,7 @@ TEST(a_host_that_fails_is_dropped_only_in_the_last_sixth)
     wait_for_certificate(&k, 1);
     k.rejected = "old.test";
     server_pass(&k.m, 21 * HOUR_MS);
-    RUN_UNTIL(&k.m, has_problem(&k, "old.test: forbidden by policy"));
+    PASS_UNTIL(&k.m, has_problem(&k, "old.test: forbidden by policy"));
     idle(&k);
     CHECK_INT(k.issued, 1);
     server_pass(&k.m, 5 * HOUR_MS);
@@ -447,7 +444,7 @@ TEST(a_host_that_fails_is_dropped_only_in_the_last_sixth)
     CHECK(has_problem(&k, "forbidden by policy") && has_problem(&k, "is only for a.test"));
     CHECK(!has_problem(&k, "no certificate was issued"));
     server_pass(&k.m, HOUR_MS);
-    RUN_UNTIL(&k.m, text_has(k.order, "old.test"));
+    PASS_UNTIL(&k.m, text_has(k.order, "old.test"));
     idle(&k);
     CHECK_INT(k.issued, 2); /* the same hosts are not ordered again */
     k.rejected = NULL;
@@ -477,7 +474,7 @@ TEST(an_order_is_polled_after_retry_after_and_outlasts_an_outage)
     mock_open(&k);
     k.is_accepted = k.is_processing = true;
     want(&k, "a.test");
-    RUN_UNTIL(&k.m, k.issued == 1);
+    PASS_UNTIL(&k.m, k.issued == 1);
     idle(&k);
     server_pass(&k.m, HOUR_MS / 2);
     idle(&k);
@@ -499,23 +496,23 @@ TEST(renewal_information_moves_the_renewal_and_the_order_names_what_it_replaces)
     k.is_accepted = true;
     k.window_ms = loop_wall_ms(k.m.state.loop) + 24 * HOUR_MS;
     want(&k, "a.test");
-    RUN_UNTIL(&k.m, k.queries == 1);
+    PASS_UNTIL(&k.m, k.queries == 1);
     id = acme_renewal_id(k.chain, &k.m.w.arena);
     CHECK(id.n > 0 && str_eq(k.asked, id));
     CHECK(!text_has(k.order, "replaces"));
     idle(&k);
     server_pass(&k.m, 22 * HOUR_MS); /* later than without advice */
-    RUN_UNTIL(&k.m, k.queries == 2);
+    PASS_UNTIL(&k.m, k.queries == 2);
     idle(&k);
     CHECK_INT(k.orders, 1);
     k.window_ms = 1000; /* as before a revocation, and for every certificate from now on */
     server_pass(&k.m, HOUR_MS + 1000);
-    RUN_UNTIL(&k.m, k.orders == 2);
+    PASS_UNTIL(&k.m, k.orders == 2);
     CHECK(text_has(k.order, id.p));
     k.refuses_replaces = true;
     wait_for_certificate(&k, 3);
     CHECK(!text_has(k.order, "replaces"));
-    RUN_UNTIL(&k.m, str_eq(k.asked, acme_renewal_id(k.chain, &k.m.w.arena)) || k.issued > 3);
+    PASS_UNTIL(&k.m, str_eq(k.asked, acme_renewal_id(k.chain, &k.m.w.arena)) || k.issued > 3);
     idle(&k);
     CHECK_INT(k.issued, 3);
     mock_close(&k);
@@ -528,13 +525,13 @@ TEST(a_new_writer_drops_the_open_challenge_and_orders_again)
     mock_open(&k);
     apply_gateway(&k);
     server_apply(&k.m, credential_yaml(&k, "a@shop.test"));
-    RUN_UNTIL(&k.m, world_count(&k.m.w, ACME_CHALLENGES) == 1);
+    PASS_UNTIL(&k.m, world_count(&k.m.w, ACME_CHALLENGES) == 1);
     jobs_set_writer(&k.m.state.jobs, false);
     server_pass(&k.m, QUIET_MS);
     idle(&k);
     CHECK(published(&k, KIND_VIRTUAL_SERVICE) && !k.is_accepted && k.orders == 1);
     jobs_set_writer(&k.m.state.jobs, true);
-    RUN_UNTIL(&k.m, published_chain(&k).n);
+    PASS_UNTIL(&k.m, published_chain(&k).n);
     CHECK(k.was_response_published && k.orders == 2);
     CHECK_INT(world_count(&k.m.w, ACME_CHALLENGES), 0);
     mock_close(&k);
@@ -551,18 +548,18 @@ TEST(a_server_that_is_not_the_writer_publishes_the_rows_and_obeys_them_later)
              acme_row_read(k.m.w.store, STR("default/shop"), &k.m.w.arena, &row, &k.m.w.err));
     jobs_set_writer(&k.m.state.jobs, false);
     WORLD_OK(&k.m.w, acme_row_delete(k.m.w.store, STR("default/shop"), &k.m.w.err));
-    RUN_UNTIL(&k.m, !published_chain(&k).n);
+    PASS_UNTIL(&k.m, !published_chain(&k).n);
     row.retry_after_ms = loop_wall_ms(k.m.state.loop) + 25 * HOUR_MS;
     row.limited_by = row.directory;
     row.problem = STR("too many orders");
     WORLD_OK(&k.m.w, acme_row_write(k.m.w.store, STR("default/shop"), &row, &k.m.w.err));
-    RUN_UNTIL(&k.m, str_eq(published_chain(&k), row.chain));
+    PASS_UNTIL(&k.m, str_eq(published_chain(&k), row.chain));
     server_pass(&k.m, 24 * HOUR_MS); /* it is due */
     CHECK(!has_problem(&k, "too many orders"));
     jobs_set_writer(&k.m.state.jobs, true);
     idle(&k);
     CHECK(has_problem(&k, "too many orders") && k.orders == 1);
     server_pass(&k.m, 2 * HOUR_MS);
-    RUN_UNTIL(&k.m, k.orders == 2);
+    PASS_UNTIL(&k.m, k.orders == 2);
     mock_close(&k);
 }

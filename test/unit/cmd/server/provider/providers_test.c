@@ -328,7 +328,6 @@ TEST(a_new_key_is_fetched_once_in_ten_seconds_at_most)
     key_free(s.key);
     s.key = key_new();
     s.kid = "two";
-    const int64_t since_ms = loop_now_ms(s.m.state.loop);
     for (int i = 0; i < 5; i++) {
         r = join(&s, token(&s, (struct shape){.kid = "three", .claims = "\"sub\":\"web\""}));
         CHECK(r.status == 503 && text_has(r.head, "retry-after: "));
@@ -336,7 +335,7 @@ TEST(a_new_key_is_fetched_once_in_ten_seconds_at_most)
         server_pass(&s.m, 1);
         RUN_UNTIL(&s.m, !providers_refresh(&s.m.state, STR("corp")));
     }
-    CHECK(s.key_fetches <= 2 + (loop_now_ms(s.m.state.loop) - since_ms) / 10000);
+    CHECK(s.key_fetches <= 2);
     server_pass(&s.m, 10000);
     await_keys(&s);
     CHECK_INT(join(&s, machine(&s, "a")).status, 200);
@@ -484,6 +483,7 @@ TEST(a_machine_that_has_left_is_remembered_for_its_token_and_its_ejection)
         CHECK_INT(join_with(&s, jwt, csr, false).status, 200);
         CHECK_INT(call(&s, "DELETE", "/v1/hosts/web.example.com"), 200);
         CHECK_INT(join(&s, jwt).status, 403);
+        server_pass(&s.m, 1); /* the name stands for the host that left last */
     }
     WORLD_OK(&s.m.w, ledger_machine_sweep(s.m.w.store, INT64_MAX, &s.m.w.err));
     CHECK_INT(call(&s, "POST", "/v1/hosts/web.example.com/eject"), 200);

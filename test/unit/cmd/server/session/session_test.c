@@ -35,7 +35,7 @@ static void dial(struct server_world *m, struct client *c, struct str host)
 
     agent.fields = "Upgrade: weft-sync/1\r\n";
     client_open(m, c, server_request(m, agent, "GET", "/v1/agent/stream", STR("")));
-    RUN_UNTIL(m, has(c, "\r\n\r\n"));
+    PASS_UNTIL(m, has(c, "\r\n\r\n"));
 }
 
 /* Connect, and wait for the first commit. */
@@ -43,7 +43,7 @@ static void greet(struct server_world *m, struct client *c, struct str host, con
 {
     dial(m, c, host);
     say(c, hello);
-    RUN_UNTIL(m, has(c, "\"seq\":1"));
+    PASS_UNTIL(m, has(c, "\"seq\":1"));
 }
 
 /* Return once the server has handled all that was said before. */
@@ -52,7 +52,7 @@ static void ping(struct server_world *m, struct client *c)
     client_read(c);
     buf_clear(&c->in);
     say(c, "{\"type\":\"ping\"}");
-    RUN_UNTIL(m, has(c, "pong"));
+    PASS_UNTIL(m, has(c, "pong"));
 }
 
 TEST(a_service_without_a_grant_is_refused_and_the_others_are_published)
@@ -87,7 +87,7 @@ TEST(the_next_push_waits_for_the_acknowledgement_and_has_the_latest_state)
     server_pass(&m, QUIET_MS);
     CHECK_INT(m.state.stats.pushes, 1);
     say(&c, "{\"type\":\"ack\",\"seq\":1}");
-    RUN_UNTIL(&m, has(&c, "\"seq\":2,\"revision\":2"));
+    PASS_UNTIL(&m, has(&c, "\"seq\":2,\"revision\":2"));
     CHECK(has(&c, "\"status\":451") && !has(&c, "\"status\":418"));
     CHECK(!sessions_are_synced(&m.state));
     say(&c, "{\"type\":\"ack\",\"seq\":2}");
@@ -153,12 +153,12 @@ TEST(announcements_are_slower_while_many_services_are_added)
             i, i);
     server_apply(&m, arena_str(&m.w.arena, buf_str(&yaml)).p);
     buf_done(&yaml);
-    RUN_UNTIL(&m, m.state.sessions->crowd.until_ms > 0);
+    PASS_UNTIL(&m, m.state.sessions->crowd.until_ms > 0);
     acknowledge(&m, &c, 2);
     m.state.sessions->crowd.until_ms = loop_now_ms(m.state.loop) + 3600000;
     before_us = m.state.sessions->announced_us = loop_now_ms(m.state.loop) * 1000;
     greet(&m, &db, server_add_host(&m, "two", "db"), HELLO(SERVICE("db")));
-    RUN_UNTIL(&m, has(&c, "service/default/db."));
+    PASS_UNTIL(&m, has(&c, "service/default/db."));
     CHECK(m.state.sessions->announced_us - before_us >= 5000);
     client_close(&db);
     client_close(&c);
@@ -221,14 +221,14 @@ TEST(a_reserve_is_sent_on_request_and_again_only_after_a_change)
     CHECK(!has(&c, "\"type\":\"reserve\""));
     buf_clear(&c.in); /* the list of ejections is "complete", too */
     say(&c, "{\"type\":\"reserve\"}");
-    RUN_UNTIL(&m, has(&c, "\"complete\":true"));
+    PASS_UNTIL(&m, has(&c, "\"complete\":true"));
     say(&c, "{\"type\":\"reserve\"}");
     ping(&m, &c);
     server_pass(&m, QUIET_MS);
     CHECK(!has(&c, "\"type\":\"reserve\""));
     server_apply(&m, server_route_yaml(&m, "web", 418, ""));
     server_pass(&m, QUIET_MS);
-    RUN_UNTIL(&m, has(&c, "\"complete\":true"));
+    PASS_UNTIL(&m, has(&c, "\"complete\":true"));
     CHECK(has(&c, "\"status\":418"));
     client_close(&c);
     server_close(&m);
@@ -263,7 +263,7 @@ TEST(an_agent_is_not_in_sync_before_its_hello)
     CHECK(!session_is_synced(session_of(&m.state, host)));
     CHECK_INT(session_revision(session_of(&m.state, host)), 0);
     say(&c, HELLO(SERVICE("web")));
-    RUN_UNTIL(&m, has(&c, "\"seq\":1"));
+    PASS_UNTIL(&m, has(&c, "\"seq\":1"));
     acknowledge(&m, &c, 1);
     CHECK(session_is_synced(session_of(&m.state, host)));
     client_close(&c);
@@ -282,7 +282,7 @@ TEST(only_a_member_that_begins_with_hello_keeps_a_session)
     dial(&m, &c, server_add_host(&m, "one", "web"));
     CHECK_INT(sessions_count(&m.state), 1);
     say(&c, "{\"type\":\"ping\"}");
-    RUN_UNTIL(&m, client_has_ended(&c) || has(&c, "pong"));
+    PASS_UNTIL(&m, client_has_ended(&c) || has(&c, "pong"));
     CHECK_INT(sessions_count(&m.state), 0);
     client_close(&c);
     server_close(&m);
@@ -352,7 +352,7 @@ TEST(a_handler_gets_the_events_of_a_session_and_messages_of_its_type_alone)
     say(&c, "{\"type\":\"gossip\",\"zone\":\"b\"}");
     ping(&m, &c);
     client_close(&c);
-    RUN_UNTIL(&m, sessions_count(&m.state) == 0);
+    PASS_UNTIL(&m, sessions_count(&m.state) == 0);
     CHECK_STR(buf_str(&events), "hello one, welcome one, zone b, closed");
     server_close(&m);
     buf_done(&events);

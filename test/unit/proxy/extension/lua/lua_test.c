@@ -351,6 +351,7 @@ TEST(a_call_waits_for_the_rules_of_its_service_but_not_for_ever)
     struct place p;
     struct message m;
 
+    clock_thaw();
     start(&p, code, NULL);
     for (int comes = 0; comes < 2; comes++) {
         int fd;
@@ -546,11 +547,11 @@ static const char *const catchers[] = {"f()", "pcall(f)", "xpcall(f, function() 
                                        "coroutine.resume(coroutine.create(f))"};
 
 static void check_failure(struct place *p, size_t row, const char *catcher, bool is_response,
-                          bool is_closed)
+                          bool is_closed, struct buf *marks)
 {
     bool passes = failures[row].kind == OWN_ERROR && !is_closed;
     int before = atomic_load(&p->o.requests), want = passes ? 200 : is_response ? 500 : 503, status;
-    char code[1024], log[8192];
+    char code[1024];
     struct message m;
 
     (void)snprintf(code, sizeof(code),
@@ -563,26 +564,49 @@ static void check_failure(struct place *p, size_t row, const char *catcher, bool
         fail_msg("%d, not %d, from: %s", status, want, code);
     CHECK_INT(strstr(m.body, "hello") != NULL, passes);
     CHECK_INT(atomic_load(&p->o.requests) - before, passes || is_response);
-    CHECK_INT(strstr(node_log(&p->n, log, sizeof(log), "\n"), " FO ") != NULL, passes);
+    buf_addc(marks, passes ? 'y' : 'n');
     message_free(&m);
+    CHECK(node_is_quiet(&p->n)); /* so that the lines of the log are in the order of the requests */
+}
+
+/* `marks` says for each line of the log whether it has the flag FO. The log is read once, at the
+ * end, because its writer waits for more lines before it writes. */
+static void check_flags(struct place *p, struct str marks)
+{
+    static char log[1 << 16];
+    struct str rest, line;
+
+    (void)node_log(&p->n, log, sizeof(log), "GET /last ");
+    rest = str_from(log);
+    for (size_t i = 0; i < marks.n; i++) {
+        CHECK(str_cut(&rest, '\n', &line));
+        CHECK_INT(str_find(line, STR(" FO "), &(size_t){0}), marks.p[i] == 'y');
+    }
 }
 
 TEST(a_failing_script_passes_only_its_own_errors_and_only_with_a_flag)
 {
+    struct message m;
     struct place p;
+    struct buf marks;
 
+    buf_init(&marks, 4096);
     start(&p, "", NULL);
     for (size_t row = 0; row < COUNT(failures); row++) {
         enum failure_kind kind = failures[row].kind;
 
         for (int is_response = 0; is_response < 2; is_response++) {
-            check_failure(&p, row, catchers[0], is_response, false);
+            check_failure(&p, row, catchers[0], is_response, false, &marks);
             if (kind == OWN_ERROR)
-                check_failure(&p, row, catchers[0], is_response, true);
+                check_failure(&p, row, catchers[0], is_response, true, &marks);
         }
         for (size_t i = 1; kind == LIMIT && i < COUNT(catchers); i++)
-            check_failure(&p, row, catchers[i], false, false);
+            check_failure(&p, row, catchers[i], false, false, &marks);
     }
+    (void)request(&p, "GET /last", NULL, &m);
+    message_free(&m);
+    check_flags(&p, buf_str(&marks));
+    buf_done(&marks);
     stop(&p);
 }
 
@@ -825,6 +849,7 @@ TEST(an_upgraded_connection_passes_scripts)
     char text[5];
     int fd;
 
+    clock_thaw();
     start_with(&p, ORIGIN_UPGRADE,
                "function envoy_on_request(h) h:headers():add('x-script', '1') h:body() end\n"
                "function envoy_on_response(h) h:headers():add('x-script', '1') for c in "
