@@ -197,7 +197,7 @@ static enum outcome choose_endpoint(struct tunnel *t)
 
     if (why != OUTCOME_NONE)
         return why;
-    pick_observe(&t->to, &t->observed, true);
+    pick_observe(&t->to, &t->observed);
     t->info.endpoint = t->to.endpoint;
     t->info.upstream_host = t->to.addr;
     return OUTCOME_NONE;

@@ -71,7 +71,7 @@ static void dial(struct attempt *a, bool fresh)
                                            .cannot_repeat = !attempt_is_safe(a),
                                            .fresh = fresh};
 
-    pick_observe(&a->to, &a->observed, false);
+    pick_observe(&a->to, &a->observed);
     x->info.endpoint = a->to.endpoint;
     x->info.upstream_host = a->to.addr;
     x->info.tries++;

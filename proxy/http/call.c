@@ -196,7 +196,7 @@ struct call *call_open(struct worker *w, const struct call_options *o)
     c->snap = snap_ref(o->snap);
     c->to = to;
     if (o->owner) /* nobody waits for a mirrored request */
-        pick_observe(&c->to, &c->observed, false);
+        pick_observe(&c->to, &c->observed);
     c->owner = o->owner;
     c->note = o->note;
     c->answer_max = o->answer_max;

@@ -9,12 +9,13 @@
 #define OLD_MS         5000  /* a trial that has lasted so long without being late has succeeded */
 #define MEDIAN_STEP    1.125f
 #define FIRST_CALLS    4u /* may include a handshake, so the quickest of them is the median */
+#define LATENCY_CALLS  3u /* the time constant of latency_ms */
 #define REVIEW_MS      250
 #define REVIEWS_PER_MS 8u    /* endpoints; bounds the share of time that reviews take */
 #define MS_PER_PASS    50u   /* a busy caller ends a rest sooner: each denied call counts as this */
 #define TRUSTED_TRIALS 3u    /* good ones in a row: it gets its share again */
 #define HEALED_TRIALS  6u    /* its bad calls are forgotten */
-#define LOAD_MAX       32u   /* more outstanding calls at a peer are concurrency, not a queue */
+#define SLOW_LOAD      1u    /* further active calls that a peer may have to replace a slow one */
 #define QUEUE_FACTOR   1.75f /* times its usual latency: a peer has a queue */
 #define QUEUE_GROWTH   0.4f /* of the way to the bearable latency, which its median must have gone */
 #define FAILURE_MS     500.0f /* a further wait that is preferable to a certain failure */
@@ -29,9 +30,11 @@ float adaptive_limit_ms(const struct adaptive_record *r)
     return peers_ms > 0 ? MAX(peers_ms * LATE_FACTOR, peers_ms + LATE_MARGIN_MS) : 0;
 }
 
-bool adaptive_is_avoided(const struct adaptive_record *r)
+unsigned adaptive_faults(const struct adaptive_record *r)
 {
-    return RELAXED_GET(r->faults) != 0 && RELAXED_GET(r->good_trials) < TRUSTED_TRIALS;
+    unsigned faults = RELAXED_GET(r->faults);
+
+    return RELAXED_GET(r->good_trials) < TRUSTED_TRIALS ? faults : faults & ~BIT(FAULT_FAILING);
 }
 
 int64_t adaptive_hanging_until_ms(const struct adaptive_record *r)
@@ -64,10 +67,7 @@ static void set_back(struct adaptive_record *r, int64_t now_ms)
 
 static void forgive(struct adaptive_record *r)
 {
-    for (size_t fault = 0; fault < FAULTS; fault++) {
-        if (RELAXED_GET(r->faults) & BIT(fault))
-            RELAXED_SET(r->history[fault].bad, 0);
-    }
+    RELAXED_SET(r->history[FAULT_FAILING].bad, 0);
     RELAXED_SET(r->needs_review, true);
 }
 
@@ -112,7 +112,7 @@ static void remember(struct adaptive_record *r, enum adaptive_fault fault, bool 
 {
     struct call_history *h = &r->history[fault];
     uint64_t bad = RELAXED_GET(h->bad);
-    unsigned count = RELAXED_GET(h->count), faults = RELAXED_GET(r->faults);
+    unsigned count = RELAXED_GET(h->count);
 
     if (bad || is_bad)
         RELAXED_SET(h->bad, bad << 1 | is_bad);
@@ -120,8 +120,8 @@ static void remember(struct adaptive_record *r, enum adaptive_fault fault, bool 
         RELAXED_SET(h->count, count + 1);
     if (is_bad || count < FIRST_CALLS)
         RELAXED_SET(r->needs_review, true);
-    /* A bad call of another kind does not prolong a fault: the peers may have as many. */
-    if (is_bad && (faults == 0 || (faults & BIT(fault))))
+    /* A late call does not prolong the fault of an endpoint that fails. */
+    if (is_bad && (fault == FAULT_FAILING || !(RELAXED_GET(r->faults) & BIT(FAULT_FAILING))))
         set_back(r, now_ms);
 }
 
@@ -160,42 +160,64 @@ static bool is_past_limit(const struct adaptive_call *call, int64_t now_ms)
     return limit_ms > 0 && age_ms(call, now_ms) > limit_ms;
 }
 
+static void end_hanging(struct adaptive_record *r)
+{
+    if (RELAXED_GET(r->given_up) > 0)
+        RELAXED_SET(r->given_up, 0);
+    if (RELAXED_GET(r->awaited_since_ms) != 0) {
+        RELAXED_SET(r->awaited_since_ms, 0);
+        RELAXED_SET(r->needs_review, true);
+    }
+}
+
+/* Start the time without an answer, unless it has begun. */
+static void note_awaited(const struct adaptive_call *call)
+{
+    struct adaptive_record *r = &call->block->adaptive;
+
+    if (!call->has_head && RELAXED_GET(r->awaited_since_ms) == 0)
+        RELAXED_SET(r->awaited_since_ms, call->began_ms);
+}
+
 /* A call counts as soon as it is late, because it may never end. */
 static void find_late_calls(struct cluster_view *v)
 {
     while (!list_is_empty(&v->young_calls)) {
         struct adaptive_call *call = CONTAINER(v->young_calls.next, struct adaptive_call, link);
-        struct adaptive_record *r = &call->block->adaptive;
 
         call->is_late = is_past_limit(call, v->now_ms);
         if (!call->is_late && v->now_ms - call->began_ms < OLD_MS)
             return;
         list_remove(&call->link);
-        if (call->is_late)
+        if (call->is_late) {
             note_duration(call, age_ms(call, v->now_ms), true, v->now_ms);
-        if (call->is_late && !call->is_connection)
-            atomic_fetch_add_explicit(&r->late, 1, memory_order_relaxed);
-        end_trial(call, true);
+            note_awaited(call);
+        }
+        if (call->has_head)
+            end_hanging(&call->block->adaptive);
+        if (call->has_head || !call->is_late)
+            end_trial(call, true);
     }
 }
 
 void adaptive_begin(struct adaptive_call *call, struct cluster_view *v, struct endpoint_block *b,
-                    bool is_trial, bool is_connection)
+                    bool is_trial)
 {
     *call = (struct adaptive_call){.block = b,
                                    .began_ms = v->now_ms,
                                    .setbacks = RELAXED_GET(b->adaptive.setbacks),
                                    .outstanding = MAX(RELAXED_GET(b->active), 1u),
-                                   .is_trial = is_trial,
-                                   .is_connection = is_connection};
+                                   .is_trial = is_trial};
     list_push(&v->young_calls, &call->link);
 }
 
 static void note_latency(struct adaptive_record *r, float ms)
 {
-    float before = RELAXED_GET(r->latency_ms);
+    float before = RELAXED_GET(r->latency_ms), mean_ms = RELAXED_GET(r->mean_ms);
+    unsigned count = MAX(RELAXED_GET(r->history[FAULT_SLOW].count), 1u);
 
-    RELAXED_SET(r->latency_ms, ms > before ? ms : before + (ms - before) / 4);
+    RELAXED_SET(r->latency_ms, before + (ms - before) / (float)MIN(count, LATENCY_CALLS));
+    RELAXED_SET(r->mean_ms, mean_ms + (ms - mean_ms) / (float)count);
 }
 
 static void push_bit(atomic_uint *history, bool bit)
@@ -204,12 +226,6 @@ static void push_bit(atomic_uint *history, bool bit)
 
     if (after != before) /* usually not, and other workers keep the cache line */
         RELAXED_SET(*history, after);
-}
-
-static void end_hanging(struct adaptive_record *r)
-{
-    if (RELAXED_GET(r->given_up) > 0)
-        RELAXED_SET(r->given_up, 0);
 }
 
 void adaptive_end(struct adaptive_call *call, enum adaptive_result result, int64_t now_ms)
@@ -227,18 +243,18 @@ void adaptive_end(struct adaptive_call *call, enum adaptive_result result, int64
                   ms > MIN(RELAXED_GET(r->usual_ms), RELAXED_GET(r->peers_ms));
     is_late = is_given_up || is_past_limit(call, now_ms);
     list_remove(&call->link);
-    if (call->is_late && !call->is_connection)
-        atomic_fetch_sub_explicit(&r->late, 1, memory_order_relaxed);
-    if (is_given_up)
+    if (is_given_up) {
         RELAXED_SET(r->patience_ms, ms);
+        note_awaited(call);
+    }
     if (is_answered || call->has_head)
         end_hanging(r);
     else if (is_given_up || (result == ADAPTIVE_ABANDONED && RELAXED_GET(r->answered) == 0))
         RELAXED_SET(r->given_up, RELAXED_GET(r->given_up) + 1);
-    if (is_late || result == ADAPTIVE_SERVED)
-        note_latency(r, ms);
     if (!call->is_late && (is_late || result == ADAPTIVE_SERVED))
         note_duration(call, ms, is_late, now_ms);
+    if (result == ADAPTIVE_SERVED || (is_late && (is_answered || call->has_head)))
+        note_latency(r, ms);
     if (is_answered || result == ADAPTIVE_FAILED)
         remember(r, FAULT_FAILING, !is_answered, now_ms);
     if (result != ADAPTIVE_UNKNOWN) {
@@ -257,6 +273,17 @@ static void review(struct cluster_view *v)
         return;
     v->reviewed_ms = v->now_ms;
     adaptive_review(v);
+}
+
+static bool is_silent(const struct adaptive_record *r)
+{
+    return (RELAXED_GET(r->faults) & BIT(FAULT_SLOW)) && RELAXED_GET(r->kept) == 0;
+}
+
+/* Does it get only trials? */
+static bool is_failing(const struct endpoint_block *b)
+{
+    return (adaptive_faults(&b->adaptive) & BIT(FAULT_FAILING)) || is_silent(&b->adaptive);
 }
 
 /* The search for an endpoint to take a call in place of another. */
@@ -280,12 +307,12 @@ static bool consider(struct peer_search *s, size_t place)
     const struct endpoint_block *b = block_at(s, place);
     size_t i = l->order[place];
 
-    if (adaptive_is_avoided(&b->adaptive) || s->view->set->endpoints[i].share != s->share ||
+    if (is_failing(b) || s->view->set->endpoints[i].share != s->share ||
         !balance_may_take(s->view, i, s->tried))
         return false;
     if (s->found == BALANCE_NONE ||
-        endpoint_block_load(b) * balance_weight(l, s->level, s->found) <
-            endpoint_block_load(block_at(s, s->found)) * balance_weight(l, s->level, place))
+        RELAXED_GET(b->active) * balance_weight(l, s->level, s->found) <
+            RELAXED_GET(block_at(s, s->found)->active) * balance_weight(l, s->level, place))
         s->found = place;
     return true;
 }
@@ -318,20 +345,6 @@ bool adaptive_is_overloaded(const struct adaptive_record *r, int64_t waited_ms)
            adaptive_limit_ms(r) > (float)waited_ms;
 }
 
-/* Where the peer has a queue too, the number of outstanding calls decides, as in least request. */
-static bool is_quicker(const struct endpoint_block *slow, const struct endpoint_block *peer)
-{
-    const struct adaptive_record *r = &slow->adaptive;
-    float ms = MAX(RELAXED_GET(r->latency_ms), adaptive_limit_ms(r));
-
-    if (RELAXED_GET(peer->adaptive.median_ms) > queued_ms(&peer->adaptive) &&
-        RELAXED_GET(slow->active) < RELAXED_GET(peer->active))
-        return true;
-    return ms * (float)(RELAXED_GET(slow->active) + 1) <
-           RELAXED_GET(peer->adaptive.median_ms) *
-               (float)MIN(endpoint_block_load(peer) + 1, LOAD_MAX);
-}
-
 /* The latency at a peer that is preferable to a call to the failing endpoint. It must stay well
  * below the time at which callers give up, or all calls fail instead of the excess. */
 static float bearable_ms(const struct adaptive_record *failing, const struct adaptive_record *peer)
@@ -355,41 +368,68 @@ static bool is_needed(const struct adaptive_record *failing, const struct endpoi
            RELAXED_GET(r->median_ms) > usual_ms + (limit_ms - usual_ms) * QUEUE_GROWTH;
 }
 
-/* An endpoint with a fault is still better than a peer that is overloaded. */
-static bool is_better(const struct endpoint_block *b, const struct endpoint_block *peer)
+/* Return a peer in place of an endpoint that fails, unless the peer is overloaded. */
+static size_t replace_failing(struct cluster_view *v, size_t chosen, uint64_t *rng,
+                              const struct balance_tried *tried)
 {
-    unsigned faults = RELAXED_GET(b->adaptive.faults);
+    const struct endpoint_block *b = v->blocks[chosen];
+    size_t peer = find_peer(v, chosen, rng, tried);
 
-    return (!(faults & BIT(FAULT_SLOW)) || is_quicker(b, peer)) &&
-           (!(faults & BIT(FAULT_FAILING)) || is_needed(&b->adaptive, peer));
+    if (peer != BALANCE_NONE && RELAXED_GET(v->blocks[peer]->adaptive.needs_review)) {
+        review(v);
+        peer = is_failing(b) ? find_peer(v, chosen, rng, tried) : BALANCE_NONE;
+    }
+    return peer == BALANCE_NONE || is_needed(&b->adaptive, v->blocks[peer]) ? chosen : peer;
+}
+
+/* May `peer` take a call in place of the slow endpoint? Where their loads differ much, the load
+ * decides. The share of an endpoint that warms up is left to its weight. */
+static bool may_relieve(const struct cluster_view *v, size_t peer, size_t slow,
+                        const struct balance_tried *tried)
+{
+    const struct endpoint_block *b = v->blocks[peer];
+
+    return RELAXED_GET(b->adaptive.faults) == 0 && balance_may_take(v, peer, tried) &&
+           v->set->endpoints[peer].share == v->set->endpoints[slow].share &&
+           RELAXED_GET(b->active) <= RELAXED_GET(v->blocks[slow]->active) + SLOW_LOAD &&
+           !balance_is_warming(v, peer);
+}
+
+/* Does the slow endpoint keep this call? Counting spreads its calls more evenly than chance. */
+static bool keeps_call(struct adaptive_record *r)
+{
+    float credit = RELAXED_GET(r->credit) + RELAXED_GET(r->kept);
+
+    RELAXED_SET(r->credit, credit >= 1 ? credit - 1 : credit);
+    return credit >= 1;
 }
 
 static size_t choose(struct cluster_view *v, const struct cluster *c, uint64_t *rng,
                      const struct balance_tried *tried, bool *is_trial)
 {
     struct endpoint_block *b;
-    size_t chosen, peer;
+    size_t chosen, loser;
 
     *is_trial = false;
     find_late_calls(v);
-    chosen = balance_pick(v, BALANCE_LEAST_REQUEST, rng, NULL, tried);
+    chosen = balance_pick_of_two(v, rng, tried, &loser);
     if (chosen == BALANCE_NONE)
         return chosen;
     b = v->blocks[chosen];
     if (RELAXED_GET(b->adaptive.needs_review) || v->now_ms - v->reviewed_ms >= REVIEW_MS)
         review(v);
-    if (RELAXED_GET(b->adaptive.faults) == 0)
-        return chosen;
     /* A call that has failed once is not risked again. */
-    *is_trial = (!tried || tried->count == 0) && take_trial(v, c, b);
-    if (*is_trial || !adaptive_is_avoided(&b->adaptive))
+    if ((RELAXED_GET(b->adaptive.faults) & BIT(FAULT_FAILING)) || is_silent(&b->adaptive))
+        *is_trial = (!tried || tried->count == 0) && take_trial(v, c, b);
+    if (*is_trial)
         return chosen;
-    peer = find_peer(v, chosen, rng, tried);
-    if (peer != BALANCE_NONE && RELAXED_GET(v->blocks[peer]->adaptive.needs_review)) {
-        review(v);
-        peer = RELAXED_GET(b->adaptive.faults) ? find_peer(v, chosen, rng, tried) : BALANCE_NONE;
-    }
-    return peer == BALANCE_NONE || is_better(b, v->blocks[peer]) ? chosen : peer;
+    if (is_failing(b))
+        chosen = replace_failing(v, chosen, rng, tried);
+    b = v->blocks[chosen];
+    if (adaptive_faults(&b->adaptive) != BIT(FAULT_SLOW) || is_silent(&b->adaptive) ||
+        loser == BALANCE_NONE)
+        return chosen;
+    return may_relieve(v, loser, chosen, tried) && !keeps_call(&b->adaptive) ? loser : chosen;
 }
 
 /* Outlier detection does not count calls that the caller gives up, and it can leave an endpoint

@@ -1,18 +1,20 @@
 /* The adaptive balancer: least request, which also avoids endpoints that fail or are slow.
  *
- * Flow:      adaptive_pick chooses by least request, and replaces an endpoint that has a fault by
- *            a peer. The caller reports the call with adaptive_begin and adaptive_end. Each
- *            endpoint remembers which of its last calls failed and which were late, and
- *            adaptive_review.c compares that with its peers.
+ * Flow:      adaptive_pick chooses by least request, and may replace an endpoint that has a fault.
+ *            The caller reports the call with adaptive_begin and adaptive_end. Each endpoint
+ *            remembers which of its last calls failed and which were late, and adaptive_review.c
+ *            compares that with its peers.
  * Rules:     an endpoint has a fault only if chance does not explain the difference. Until then
- *            latency has no influence, so healthy endpoints share the calls evenly. One with a
- *            fault gets a call if the peer is overloaded, or as a trial. Every trial that succeeds
- *            allows two more, and a run of them ends the fault.
+ *            latency has no influence, so healthy endpoints share the calls evenly.
+ * Failing:   the endpoint gets a call if the peer is overloaded, or as a trial. Every trial that
+ *            succeeds allows two more, and a run of them ends the fault.
+ * Slow:      the endpoint passes a part of its calls to the other of the two endpoints that least
+ *            request has compared. An endpoint is one of those two in 2 of n picks, so slowness
+ *            gives none more than twice its even share. One that has stopped answering is
+ *            treated as failing, until its next answer.
  * Ownership: struct adaptive_call is embedded in its owner, who ends it before the pick.
  * Threads:   the record of an endpoint is shared by all workers, without a lock. Two updates at the
  *            same moment can lose one sample, which does no harm.
- * Source:    latency times outstanding calls is the cost of the peak EWMA balancer of Finagle and
- *            Linkerd.
  */
 #pragma once
 
@@ -41,10 +43,12 @@ struct adaptive_record {
     atomic_uint answered, declined; /* one bit for each call that has ended, the latest lowest */
     _Atomic float median_ms;        /* of its calls; 0: unknown */
     _Atomic float turn_ms; /* the median of a call's time, divided by the calls then outstanding */
-    _Atomic float latency_ms;  /* the mean of the last few */
+    _Atomic float latency_ms;  /* of its last few answers */
+    _Atomic float mean_ms;     /* of about ADAPTIVE_HISTORY calls */
     _Atomic float patience_ms; /* after which its last unanswered call was given up; 0: none was */
-    atomic_uint late;          /* active requests that are late, and do not count as load */
-    atomic_uint given_up;      /* calls since its last answer */
+    _Atomic float credit;      /* with FAULT_SLOW: it keeps a call whenever this reaches 1 */
+    atomic_llong awaited_since_ms; /* when a late call began, if it has not answered since; or 0 */
+    atomic_uint given_up;          /* calls since its last answer */
     atomic_llong hanging_until_ms; /* it is used last until then, if it still hangs */
     atomic_bool needs_review;
     /* set by adaptive_review.c */
@@ -53,8 +57,9 @@ struct adaptive_record {
     _Atomic float usual_ms;   /* its median without a queue: falls at once, and rises slowly */
     _Atomic float settled_ms; /* its median before any sudden change; 0: unknown */
     atomic_llong settled_at_ms;
-    _Atomic float failure_rate;      /* with FAULT_FAILING */
-    atomic_uint rest_ms;             /* between trials */
+    _Atomic float failure_rate; /* if it fails or is silent */
+    _Atomic float kept;  /* with FAULT_SLOW: the part of its calls that it keeps; 0: it is silent */
+    atomic_uint rest_ms; /* between trials */
     atomic_uint shown_fault;         /* the reason for people: this fault, */
     atomic_uint shown_bad, shown_of; /* in so many of the last so many calls */
     _Atomic float shown_limit_ms;    /* after which those calls were late */
@@ -74,7 +79,7 @@ struct adaptive_call {
     int64_t began_ms;
     unsigned setbacks;
     unsigned outstanding; /* at the endpoint when it began, itself included */
-    bool is_trial, is_connection, is_late;
+    bool is_trial, is_late;
     bool has_head; /* set by the owner: the response has begun, so the endpoint does not hang */
 };
 
@@ -90,17 +95,17 @@ enum adaptive_result {
 size_t adaptive_pick(struct cluster_view *v, const struct cluster *c, uint64_t *rng,
                      const struct balance_tried *tried, bool *is_trial);
 
-/* A connection counts as load for as long as it is open, and its result is its first byte. */
+/* Observe a request, or a connection, whose result is its first byte. */
 void adaptive_begin(struct adaptive_call *call, struct cluster_view *v, struct endpoint_block *b,
-                    bool is_trial, bool is_connection);
+                    bool is_trial);
 /* Harmless if the call is not observed, or has ended. */
 void adaptive_end(struct adaptive_call *call, enum adaptive_result result, int64_t now_ms);
 enum adaptive_result adaptive_result_of(unsigned http_status);
 
 /* A call that takes longer is late. 0: unknown. */
 float adaptive_limit_ms(const struct adaptive_record *r);
-/* Has it a fault, and not yet shown that it is well again? */
-bool adaptive_is_avoided(const struct adaptive_record *r);
+/* The faults for which it gets fewer calls, as bits of enum adaptive_fault. */
+unsigned adaptive_faults(const struct adaptive_record *r);
 
 /* Do it and its peers have such queues that a call of `waited_ms` is not even late? */
 bool adaptive_is_overloaded(const struct adaptive_record *r, int64_t waited_ms);

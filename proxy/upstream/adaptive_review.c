@@ -7,6 +7,12 @@
  * So two failures in a row are enough where the peers have none, and no number is enough where they
  * fail alike. The evidence is computed anew at each review, and goes away when the peers get worse.
  *
+ * An endpoint is often slow because it gets few calls: its cache expires, or its pool closes. With
+ * 1/k of its share, such a cost per call grows at most k times. So an endpoint that answers always
+ * keeps 1/SLOW_FACTOR of its calls, and all of them unless it is more than SLOW_FACTOR times slower
+ * than the mean of its peers. Fewer calls then never explain why it is avoided. Its share rises as
+ * it gets quicker, which lets it warm up.
+ *
  * An endpoint is compared only with peers that have no fault, so one of them always remains.
  *
  * Not every error can be recognized: a default page has status 200, and TCP has no status. Such
@@ -34,6 +40,13 @@
 #define REST_HALVING   0.1   /* an expected rate that halves the longest rest */
 #define LOG_PAUSE_MS   60000 /* a fault that comes back sooner is not logged again */
 
+#define SLOW_FACTOR    8.0f  /* up to so many times the peers' mean, an endpoint keeps its calls */
+#define SLOWEST_FACTOR 14.0f /* from so many times on, it keeps 1 in SLOW_FACTOR */
+#define MEAN_MS_MIN    2.0f  /* a smaller mean counts as this */
+#define SLOW_GROUP_MIN 4u    /* a smaller group cannot spare an endpoint that answers */
+#define SILENT_FACTOR  3.0f  /* times its latency without an answer: it is silent, */
+#define SILENT_MS      1000.0f /* but no sooner than this */
+
 #define QUICK_FACTOR    2.0f  /* so many times quicker than expected is doubtful, */
 #define QUICK_MARGIN_MS 5.0f  /* if the difference is at least this */
 #define AT_ONCE_MS      10.0f /* an answer within this time may have taken no work */
@@ -46,19 +59,20 @@
 struct reviewed {
     const struct endpoint *endpoint;
     struct adaptive_record *record;
-    float median_ms, settled_ms;
+    float median_ms, settled_ms, mean_ms, latency_ms;
+    float awaited_ms;  /* since a late call began, if it has not answered since; or 0 */
     unsigned declined; /* of DECLINED_LATELY */
-    bool is_answering, is_doubtful;
+    bool is_answering, is_doubtful, is_warming;
     uint64_t bad[FAULTS];
     unsigned count[FAULTS];
     unsigned faults;
-    bool has_news;  /* a fault begins only after a new bad call, not when the peers recover */
-    double rest_ms; /* the longest, of its faults; 0: it has none */
+    bool has_news; /* a fault begins only after a new bad call, not when the peers recover */
 };
 
 /* The calls of the endpoints that set the standard. */
 struct standard {
     unsigned bad, count;
+    double total_ms; /* of those calls, for FAULT_SLOW */
     const struct reviewed *best;
     double best_rate, second_rate; /* upper bounds */
 };
@@ -71,6 +85,11 @@ struct evidence {
 static unsigned bad_count(const struct reviewed *e, enum adaptive_fault fault)
 {
     return (unsigned)__builtin_popcountll(e->bad[fault]);
+}
+
+static double total_time_ms(const struct reviewed *e)
+{
+    return (double)e->mean_ms * e->count[FAULT_SLOW];
 }
 
 /* ---- doubtful answers ---- */
@@ -173,6 +192,7 @@ static struct standard find_standard(const struct reviewed *group, size_t count,
             continue;
         s.bad += bad_count(e, fault);
         s.count += e->count[fault];
+        s.total_ms += total_time_ms(e);
         s.second_rate = MIN(s.second_rate, MAX(bound, s.best_rate));
         if (bound < s.best_rate) {
             s.best_rate = bound;
@@ -226,22 +246,53 @@ static float failure_rate(const struct reviewed *e)
            (float)(WINDOW - (unsigned)__builtin_clz(window) + 1);
 }
 
-static void note_evidence(struct reviewed *e, enum adaptive_fault fault, struct evidence against,
-                          double expected)
+/* Set the pause between the trials of an endpoint. */
+static void set_rest(const struct reviewed *e, struct evidence against, double expected)
 {
     double rest_ms = REST_MS * exp2((against.weight - REST_EVIDENCE) / REST_DOUBLING);
+
+    /* A healed endpoint fails a trial as often as its peers fail a call. */
+    rest_ms = MIN(rest_ms, REST_MS_MAX / (1 + expected / REST_HALVING));
+    if (e->has_news || RELAXED_GET(e->record->faults) == 0)
+        RELAXED_SET(e->record->rest_ms, (unsigned)rest_ms);
+}
+
+/* Keep the reason for people. */
+static void show_evidence(const struct reviewed *e, enum adaptive_fault fault,
+                          struct evidence against)
+{
     struct adaptive_record *r = e->record;
 
-    if (fault == FAULT_FAILING)
-        RELAXED_SET(r->failure_rate, failure_rate(e));
-    if (e->rest_ms == 0 && ((e->bad[fault] & 1) || RELAXED_GET(r->faults) == 0)) {
-        RELAXED_SET(r->shown_fault, fault);
-        RELAXED_SET(r->shown_bad, against.bad);
-        RELAXED_SET(r->shown_of, against.of);
-        RELAXED_SET(r->shown_limit_ms, adaptive_limit_ms(r));
-    }
-    /* A healed endpoint fails a trial as often as its peers fail a call. */
-    e->rest_ms = MAX(e->rest_ms, MIN(rest_ms, REST_MS_MAX / (1 + expected / REST_HALVING)));
+    if (!(e->bad[fault] & 1) && RELAXED_GET(r->faults) != 0)
+        return;
+    RELAXED_SET(r->shown_fault, fault);
+    RELAXED_SET(r->shown_bad, against.bad);
+    RELAXED_SET(r->shown_of, against.of);
+    RELAXED_SET(r->shown_limit_ms, adaptive_limit_ms(r));
+}
+
+/* The mean time of a call at the other endpoints that set the standard for FAULT_SLOW. */
+static float peers_mean_ms(const struct standard *s, const struct reviewed *e)
+{
+    bool is_counted = sets_standard(e, FAULT_SLOW);
+    unsigned count = s->count - (is_counted ? e->count[FAULT_SLOW] : 0);
+    double total_ms = s->total_ms - (is_counted ? total_time_ms(e) : 0);
+
+    return (float)total_ms / (float)MAX(count, 1u);
+}
+
+/* The part of its calls that the endpoint keeps if it is late more often than its peers. 1: that is
+ * no fault. 0: it is silent. */
+static float kept_part(const struct reviewed *e, float mean_ms, size_t group_count)
+{
+    float factor = MAX(e->latency_ms, e->awaited_ms) / MAX(mean_ms, MEAN_MS_MIN);
+    float lost = (factor - SLOW_FACTOR) / (SLOWEST_FACTOR - SLOW_FACTOR);
+
+    if (e->awaited_ms > MAX(SILENT_MS, SILENT_FACTOR * MAX(e->latency_ms, mean_ms)))
+        return 0;
+    if (group_count < SLOW_GROUP_MIN || e->is_warming || lost <= 0)
+        return 1;
+    return MAX(1 - lost, 1 / SLOW_FACTOR);
 }
 
 static void find_fault(struct reviewed *group, size_t count, enum adaptive_fault fault)
@@ -252,17 +303,26 @@ static void find_fault(struct reviewed *group, size_t count, enum adaptive_fault
         double expected = expected_rate(&s, e, fault);
         struct evidence against = weigh(e->bad[fault], expected);
         bool had_fault = e->faults & BIT(fault), was_counted = sets_standard(e, fault);
+        bool is_proven = had_fault ? against.weight >= EVIDENCE_KEPT
+                                   : against.weight >= EVIDENCE_FAULT && e->has_news;
+        float kept = fault == FAULT_SLOW ? kept_part(e, peers_mean_ms(&s, e), count) : 0;
 
-        if (had_fault ? against.weight < EVIDENCE_KEPT
-                      : against.weight < EVIDENCE_FAULT || !e->has_news) {
+        if (!is_proven || kept >= 1) {
             e->faults &= ~BIT(fault);
             continue;
         }
         e->faults |= BIT(fault);
-        note_evidence(e, fault, against, expected);
+        if (fault == FAULT_SLOW)
+            RELAXED_SET(e->record->kept, kept);
+        if (fault == FAULT_FAILING || !(e->faults & BIT(FAULT_FAILING))) {
+            RELAXED_SET(e->record->failure_rate, fault == FAULT_FAILING ? failure_rate(e) : 1);
+            set_rest(e, against, expected);
+            show_evidence(e, fault, against);
+        }
         if (was_counted) {
             s.bad -= bad_count(e, fault);
             s.count -= e->count[fault];
+            s.total_ms -= total_time_ms(e);
         }
     }
 }
@@ -300,8 +360,6 @@ static void publish(const struct cluster_view *v, const struct reviewed *e)
     struct adaptive_record *r = e->record;
     unsigned before = RELAXED_GET(r->faults);
 
-    if (e->faults && e->has_news)
-        RELAXED_SET(r->rest_ms, (unsigned)e->rest_ms);
     if (e->faults && !before)
         begin_fault(v, e);
     if (before && !e->faults)
@@ -343,13 +401,19 @@ static int by_group_and_latency(const void *a, const void *b)
 static struct reviewed read_endpoint(const struct cluster_view *v, size_t i)
 {
     struct adaptive_record *r = &v->blocks[i]->adaptive;
+    int64_t awaited_since_ms = RELAXED_GET(r->awaited_since_ms);
     struct reviewed e = {.endpoint = &v->set->endpoints[i],
                          .record = r,
                          .median_ms = RELAXED_GET(r->median_ms),
                          .settled_ms = RELAXED_GET(r->settled_ms),
+                         .mean_ms = RELAXED_GET(r->mean_ms),
+                         .latency_ms = RELAXED_GET(r->latency_ms),
+                         .is_warming = balance_is_warming(v, i),
                          .is_answering = RELAXED_GET(r->answered) & ANSWERED_LATELY,
                          .faults = RELAXED_GET(r->faults)};
 
+    if (awaited_since_ms != 0)
+        e.awaited_ms = (float)(v->now_ms - awaited_since_ms);
     e.declined = (unsigned)__builtin_popcount(RELAXED_GET(r->declined) & DECLINED_LATELY);
     e.has_news = RELAXED_GET(r->needs_review);
     if (e.has_news)

@@ -4,26 +4,35 @@
 #include "mesh/snapshot/snapshot.h"
 #include "proxy/upstream/balance_hash.h"
 
-/* One of a level's places in `order`. */
-typedef size_t pick_fn(struct cluster_view *v, const struct balance_level *at, uint64_t *rng);
+/* Places of a level in `order`: the one chosen, and the one that it was compared with, or else the same again. */
+struct choice {
+    size_t place, loser;
+};
+
+typedef struct choice pick_fn(struct cluster_view *v, const struct balance_level *at, uint64_t *rng);
 
 #define RESELECTIONS   5
 #define RETRIES_REMOTE 2 /* after so many tries their priorities are left, as Istio sets Envoy */
 
-static size_t pick_random(struct cluster_view *v, const struct balance_level *at, uint64_t *rng)
+static struct choice only(size_t place)
 {
-    return balance_place(&v->levels, at, random_next(rng) % at->weight);
+    return (struct choice){place, place};
+}
+
+static struct choice pick_random(struct cluster_view *v, const struct balance_level *at, uint64_t *rng)
+{
+    return only(balance_place(&v->levels, at, random_next(rng) % at->weight));
 }
 
 /* Weighted: walking the units of weight by the golden step visits each once per cycle, well mixed.
  */
-static size_t pick_round_robin(struct cluster_view *v, const struct balance_level *at, uint64_t *rng)
+static struct choice pick_round_robin(struct cluster_view *v, const struct balance_level *at, uint64_t *rng)
 {
     uint64_t step, turn = v->cursor++;
 
     (void)rng; /* only its place in the table */
     if (!at->is_weighted)
-        return at->first + (size_t)(turn % at->count);
+        return only(at->first + (size_t)(turn % at->count));
     step = at->weight * 618 / 1000 | 1;
     while (step > 1) { /* a step that shares no factor with the cycle */
         uint64_t a = at->weight, b = step;
@@ -38,26 +47,26 @@ static size_t pick_round_robin(struct cluster_view *v, const struct balance_leve
             break;
         step -= 2;
     }
-    return balance_place(&v->levels, at, (turn % at->weight) * step % at->weight);
+    return only(balance_place(&v->levels, at, (turn % at->weight) * step % at->weight));
 }
 
 static unsigned load_of(const struct cluster_view *v, size_t place)
 {
-    return endpoint_block_load(v->blocks[v->levels.order[place]]);
+    return RELAXED_GET(v->blocks[v->levels.order[place]]->active);
 }
 
 /* Two choices by weight, then the one with fewer active requests for its weight; of two idle ones the first, so that
  * weights hold as well where little is under way. */
-static size_t pick_least_request(struct cluster_view *v, const struct balance_level *at, uint64_t *rng)
+static struct choice pick_least_request(struct cluster_view *v, const struct balance_level *at, uint64_t *rng)
 {
-    size_t a = pick_random(v, at, rng), b = pick_random(v, at, rng);
+    size_t a = pick_random(v, at, rng).place, b = pick_random(v, at, rng).place;
     uint64_t of_a, of_b;
 
     if (a == b)
         b = at->first + (a - at->first + 1) % at->count;
     of_a = load_of(v, a) * balance_weight(&v->levels, at, b);
     of_b = load_of(v, b) * balance_weight(&v->levels, at, a);
-    return of_b < of_a ? b : a;
+    return of_b < of_a ? (struct choice){b, a} : (struct choice){a, b};
 }
 
 static pick_fn *const pickers[] = {
@@ -110,12 +119,13 @@ static const struct balance_level *choose_level(struct cluster_view *v, uint64_t
     return balance_level_choose(l, number, tried_levels(v, tried));
 }
 
-size_t balance_pick(struct cluster_view *v, unsigned kind, uint64_t *rng, const uint64_t *hash,
-                    const struct balance_tried *tried)
+static size_t pick(struct cluster_view *v, unsigned kind, uint64_t *rng, const uint64_t *hash,
+                   const struct balance_tried *tried, size_t *loser)
 {
     const struct balance_level *at;
     const uint32_t *order;
-    size_t i, first;
+    struct choice first;
+    size_t i;
 
     if (!v->set || v->set->count == 0)
         return BALANCE_NONE;
@@ -125,10 +135,27 @@ size_t balance_pick(struct cluster_view *v, unsigned kind, uint64_t *rng, const 
     if (v->set->ring.count > 0)
         return balance_hash_pick(v, at, hash ? *hash : random_next(rng), tried);
     order = v->levels.order;
-    i = first = pickers[kind](v, at, rng);
+    first = pickers[kind](v, at, rng);
+    i = first.place;
+    if (first.loser != i)
+        *loser = order[first.loser];
     for (int again = 0; again < RESELECTIONS && !balance_may_take(v, order[i], tried); again++)
-        i = pickers[kind](v, at, rng);
+        i = pickers[kind](v, at, rng).place;
     for (size_t n = 0; n < at->count && !balance_may_take(v, order[i], tried); n++)
         i = at->first + (i - at->first + 1) % at->count; /* chance failed us, and an untried one may be left */
-    return balance_may_take(v, order[i], tried) ? order[i] : order[first];
+    return balance_may_take(v, order[i], tried) ? order[i] : order[first.place];
+}
+
+size_t balance_pick(struct cluster_view *v, unsigned kind, uint64_t *rng, const uint64_t *hash,
+                    const struct balance_tried *tried)
+{
+    size_t loser;
+
+    return pick(v, kind, rng, hash, tried, &loser);
+}
+
+size_t balance_pick_of_two(struct cluster_view *v, uint64_t *rng, const struct balance_tried *tried, size_t *loser)
+{
+    *loser = BALANCE_NONE;
+    return pick(v, BALANCE_LEAST_REQUEST, rng, NULL, tried, loser);
 }

@@ -25,6 +25,8 @@ void balance_tried_add(struct balance_tried *t, const struct addr *a);
  * `rng` is stepped; `hash` is of BALANCE_HASH, NULL: there is no key, the choice is random. */
 size_t balance_pick(struct cluster_view *v, unsigned kind, uint64_t *rng, const uint64_t *hash,
                     const struct balance_tried *tried);
+/* Pick by least request. `loser` gets the other of the first two endpoints compared, or BALANCE_NONE. */
+size_t balance_pick_of_two(struct cluster_view *v, uint64_t *rng, const struct balance_tried *tried, size_t *loser);
 
 /* Is this endpoint no worse than any other for the next try? `tried` may be NULL. */
 bool balance_may_take(const struct cluster_view *v, size_t i, const struct balance_tried *tried);

@@ -33,10 +33,15 @@ static double warmth(const struct cluster_view *v, size_t i)
     return MAX(r->least, pow((double)MAX(age_ms, (int64_t)0) / (double)r->for_ms, 1 / r->aggression));
 }
 
+bool balance_is_warming(const struct cluster_view *v, size_t i)
+{
+    return warmth(v, i) < 1;
+}
+
 static bool is_anybody_warming(const struct cluster_view *v)
 {
     for (size_t i = 0; i < v->set->count && v->set->warmup.for_ms > 0; i++) {
-        if (warmth(v, i) < 1)
+        if (balance_is_warming(v, i))
             return true;
     }
     return false;

@@ -36,6 +36,8 @@ void balance_levels_done(struct balance_levels *l); /* it may be made again */
 /* As things stand; from `v`, whose `levels` it is. */
 const struct balance_levels *balance_levels_now(struct cluster_view *v);
 
+/* Does `warmup` still reduce the weight of the endpoint? */
+bool balance_is_warming(const struct cluster_view *v, size_t i);
 /* May the endpoint, of this level, be chosen? */
 bool balance_level_uses(const struct cluster_view *v, const struct balance_level *at, size_t i);
 /* The level for a choice, by a random number or the hash of a key, without those in `excluded` (bits), unless that

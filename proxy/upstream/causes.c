@@ -5,7 +5,7 @@
 
 unsigned endpoint_causes(const struct endpoint_block *b, int64_t now_ms)
 {
-    unsigned faults = adaptive_is_avoided(&b->adaptive) ? RELAXED_GET(b->adaptive.faults) : 0;
+    unsigned faults = adaptive_faults(&b->adaptive);
     unsigned reach = RELAXED_GET(b->reach.state), causes = 0;
 
     if (outlier_is_out(b, now_ms))

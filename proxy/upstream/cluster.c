@@ -43,13 +43,6 @@ void endpoint_block_end(struct endpoint_block *b)
     atomic_fetch_sub_explicit(&b->active, 1, memory_order_relaxed);
 }
 
-unsigned endpoint_block_load(const struct endpoint_block *b)
-{
-    unsigned active = RELAXED_GET(b->active), late = RELAXED_GET(b->adaptive.late);
-
-    return active - MIN(late, active);
-}
-
 void cluster_table_init(struct cluster_table *t)
 {
     pthread_mutex_init(&t->lock, NULL);

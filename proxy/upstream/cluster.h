@@ -133,8 +133,6 @@ struct endpoint_block *endpoint_block_ref(struct endpoint_block *b);
 void endpoint_block_unref(struct endpoint_block *b); /* NULL is fine */
 void endpoint_block_begin(struct endpoint_block *b); /* one more request or tunnel */
 void endpoint_block_end(struct endpoint_block *b);
-/* Its active calls, without those that the adaptive balancer has found late. */
-unsigned endpoint_block_load(const struct endpoint_block *b);
 
 /* Return a reference to the cluster's counters, creating them if needed. */
 struct breaker *cluster_breaker(struct cluster_table *t, struct str cluster);

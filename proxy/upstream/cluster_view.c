@@ -1,6 +1,7 @@
 /* A worker's views of clusters: which endpoints it may choose from, and what belongs to the cluster
  * on that worker. */
 #include "mesh/base/mem.h"
+#include "mesh/snapshot/member_table.h"
 #include "mesh/snapshot/snapshot.h"
 #include "proxy/upstream/cluster.h"
 
@@ -40,11 +41,21 @@ static void view_clear(struct cluster_view *v)
     v->set = NULL;
 }
 
+/* Have the endpoints that are not in `next` warm up again if they return. */
+static void forget_warmth(const struct cluster_view *v, const struct endpoint_set *next)
+{
+    for (size_t i = 0; v->set && next->warmup.for_ms > 0 && i < v->set->count; i++) {
+        if (!endpoint_set_has(next, &v->set->endpoints[i].addr))
+            RELAXED_SET(v->blocks[i]->since_ms, 0);
+    }
+}
+
 void cluster_view_show(struct cluster_view *v, struct cluster_table *t, struct endpoint_set *set,
                        int64_t now_ms)
 {
     if (v->set == set)
         return;
+    forget_warmth(v, set);
     view_clear(v);
     v->shown = shown_set_new(t, v->breaker->name, set);
     v->set = v->shown->set;

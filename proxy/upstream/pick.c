@@ -168,10 +168,10 @@ void pick_begin_at(struct worker *w, const struct cluster *c, const struct addr 
     endpoint_block_begin(out->block);
 }
 
-void pick_observe(const struct picked *p, struct adaptive_call *call, bool is_connection)
+void pick_observe(const struct picked *p, struct adaptive_call *call)
 {
     if (p->adaptive_view)
-        adaptive_begin(call, p->adaptive_view, p->block, p->is_trial, is_connection);
+        adaptive_begin(call, p->adaptive_view, p->block, p->is_trial);
 }
 
 void pick_end(struct picked *p)

@@ -39,7 +39,7 @@ void pick_begin_at(struct worker *w, const struct cluster *c, const struct addr 
                    struct picked *out);
 /* Have the adaptive balancer learn from the call, if it has made the pick. Call this in the same
  * turn, and adaptive_end before pick_end. */
-void pick_observe(const struct picked *p, struct adaptive_call *call, bool is_connection);
+void pick_observe(const struct picked *p, struct adaptive_call *call);
 void pick_end(struct picked *p); /* harmless if nothing is picked */
 
 /* Replace the copy in `to`, which starts all zero. */
