@@ -6,7 +6,7 @@ set -u
 cd "$(dirname "$0")" || exit 1
 rounds=${BENCH_ROUNDS:-9} seconds=${BENCH_SECONDS:-1} out=../../build/bench
 few=$(((rounds + 2) / 3)) # for rows with long rounds
-peers="haproxy nginx libnginx-mod-stream nghttp2-client wrk mmdebstrap nftables python3-grpcio python3-h2 libjavascriptcoregtk-4.1-0"
+peers="haproxy nginx libnginx-mod-stream nghttp2-client wrk mmdebstrap nftables python3-grpcio python3-h2 libjavascriptcoregtk-4.1-0 default-jdk-headless"
 missing=$(dpkg-query -W -f '${Package} ${db:Status-Status}\n' $peers 2>/dev/null | awk '$2 == "installed" {print $1}' |
     sort | comm -13 - <(printf '%s\n' $peers | sort))
 if [ -n "$missing" ]; then
@@ -42,6 +42,8 @@ fi
 if [ -z "${BENCH_ONLY:-}" ] || [[ " $BENCH_ONLY " == *" sick "* ]]; then
     echo "== sick"
     nice -n "${BENCH_NICE:-0}" ./sick.py | tee "$out/sick.md"
+    [ "${PIPESTATUS[0]}" -eq 0 ] || failed=1
+    nice -n "${BENCH_NICE:-0}" ./sick_healthy.py | tee "$out/sick-healthy.md"
     [ "${PIPESTATUS[0]}" -eq 0 ] || failed=1
 fi
 tls13="haproxy nginx weft"

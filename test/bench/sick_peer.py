@@ -1,4 +1,4 @@
-"""The instances and the callers of one host, for sick.py. Each line of standard input is a command in JSON.
+"""The instances and the callers of one host, for sick.py and sick_healthy.py. Each line of input is a command in JSON.
 
 An instance has `slots` workers and a queue, needs `ms` for a call, and finishes calls whose caller has left, as most
 servers do. Callers are open loop: calls begin at random times, whatever became of the earlier ones. The times
@@ -12,7 +12,9 @@ import json
 import random
 import resource
 import sys
+import urllib.parse
 from collections.abc import Coroutine
+from dataclasses import dataclass, field
 from time import monotonic as now
 from typing import Any
 
@@ -53,13 +55,55 @@ async def read_message(r: Reader) -> bytes:
     return head
 
 
+@dataclass
+class Mix:
+    """The calls of a caller. A request says what it needs, so that all contenders get the same work."""
+
+    spread: float = 0  # sigma of a log-normal factor of the work
+    jobs: float = 0  # share of calls that occupy a worker for `long_s`
+    polls: float = 0  # share of calls that wait for `long_s` without a worker
+    long_s: float = 0
+    keys: int = 0  # of the instances' caches
+    clump: int = 1  # calls that begin together
+
+    def draw(self, chance: random.Random) -> dict[str, float]:
+        kind = chance.random()
+        if kind < self.jobs + self.polls:
+            return {"job" if kind < self.jobs else "poll": self.long_s}
+        return {"factor": chance.lognormvariate(0, self.spread), "key": chance.randrange(self.keys or 1)}
+
+
+@dataclass
 class Instance:
-    def __init__(self, protocol: str, then: Any, ms: int = 20, slots: int = 16, check_queues: bool = False) -> None:
-        self.protocol, self.ms, self.check_queues = protocol, ms, check_queues
-        self.free_at = [0.0] * slots
-        self.fault: dict[str, Any] = {}
-        self.seen: list[float] = []
-        self.then = Client(**then) if then else None
+    protocol: str
+    then: Any = None  # the arguments of a Client for the next service
+    ms: float = 20
+    slots: int = 16
+    check_queues: bool = False
+    cold: tuple[float, int] = (1, 1)  # after renew(): so many times slower, and warm after so many calls
+    cache: tuple[float, float] | None = None  # seconds for which it keeps a key, and ms of a miss
+    fault: dict[str, Any] = field(default_factory=dict)
+    seen: list[float] = field(default_factory=list)
+
+    def __post_init__(self) -> None:
+        self.free_at = [0.0] * self.slots
+        self.next = Client(**self.then) if self.then else None
+        self.cold_calls = 0
+        self.expires: dict[float, float] = {}
+
+    def renew(self) -> None:
+        self.cold_calls = self.cold[1]
+        self.expires.clear()
+
+    def work_seconds(self, asked: dict[str, float]) -> float:
+        if "job" in asked:
+            return asked["job"]
+        if self.cache and self.expires.get(asked["key"], 0) < now():
+            self.expires[asked["key"]] = now() + self.cache[0]
+            return self.cache[1] / 1000
+        coldness = 1 + (self.cold[0] - 1) * self.cold_calls / self.cold[1]
+        self.cold_calls = max(0, self.cold_calls - 1)
+        return self.ms * asked.get("factor", 1) * coldness / 1000
 
     def fault_now(self) -> str | None:
         return self.fault["kind"] if self.fault and self.fault["begin"] <= now() < self.fault["end"] else None
@@ -82,7 +126,9 @@ class Instance:
             await self.take_turn(0)
         return "close" if self.protocol == "tcp" and self.fault_now() == "error" else 200
 
-    async def work(self) -> Outcome:
+    async def work(self, request: bytes = b"GET /") -> Outcome:
+        query = request.split()[1].partition(b"?")[2].decode()
+        asked = {name: float(value) for name, value in urllib.parse.parse_qsl(query)}
         self.seen.append(now())
         await self.stand_still()
         kind, factor = self.fault_now(), 1.0
@@ -90,14 +136,16 @@ class Instance:
             await asyncio.Event().wait()
         if kind == "error" and random.random() < self.fault.get("share", 1):
             return self.fault["status"]
-        if self.then:
-            status = await self.then.call(5)
+        if "poll" in asked:
+            return await asyncio.sleep(asked["poll"], 200)
+        if self.next:
+            status = await self.next.call(5)
             return status if isinstance(status, int) else 503
         if kind == "slow":
             factor = SLOWER
         elif kind == "cold":
             factor = max(1, SLOWER - (SLOWER - 1) * (now() - self.fault["begin"]) / WARM_AFTER_S)
-        await self.take_turn(self.ms * factor / 1000)
+        await self.take_turn(self.work_seconds(asked) * factor)
         return 200
 
     async def serve(self, r: Reader, w: Writer) -> None:
@@ -107,7 +155,8 @@ class Instance:
 
     async def http(self, r: Reader, w: Writer) -> None:
         while True:
-            status = await (self.check() if b" /health " in await read_message(r) else self.work())
+            head = await read_message(r)
+            status = await (self.check() if b" /health " in head else self.work(head))
             if status == "cut":
                 w.write(b"HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nok")
                 return await asyncio.sleep(self.ms / 1000)
@@ -117,7 +166,7 @@ class Instance:
         while line := await r.readline():
             if line[:1] in b"*$":  # the framing of a Redis command
                 continue
-            if await (self.check() if line.startswith(b"PING") else self.work()) != 200:
+            if await (self.check() if line.startswith(b"PING") else self.work(line)) != 200:
                 return
             w.write(b"+PONG\r\n")
 
@@ -202,16 +251,17 @@ class Channel:
 
 
 class Client:
-    def __init__(self, protocol: str, to: tuple[str, int], name: str, keep: bool) -> None:
+    def __init__(self, protocol: str, to: tuple[str, int], name: str, keep: bool, renewed: float = 0) -> None:
         self.protocol, self.to, self.name, self.keep = protocol, to, name, keep
+        self.renewed = renewed  # share of calls after which a kept connection is closed
         self.idle: list[tuple[Reader, Writer]] = []
         self.channel: Channel | None = None
         self.lock = asyncio.Lock()
 
-    async def call(self, deadline: float) -> Outcome:
+    async def call(self, deadline: float, query: str = "") -> Outcome:
         try:
             async with asyncio.timeout(deadline):
-                return await (self.grpc(deadline) if self.protocol == "grpc" else self.plain())
+                return await (self.grpc(deadline) if self.protocol == "grpc" else self.plain(query))
         except TimeoutError:
             return "deadline"
         except BROKEN:
@@ -223,43 +273,47 @@ class Client:
                 self.channel = Channel(*await asyncio.open_connection(*self.to))
         return await self.channel.call(self.name, deadline)
 
-    async def plain(self) -> Outcome:
+    async def plain(self, query: str) -> Outcome:
         while self.idle and (self.idle[0][0].at_eof() or self.idle[0][0].exception()):
             self.idle.pop(0)[1].close()
         r, w = self.idle.pop(0) if self.idle else await asyncio.open_connection(*self.to)
         keep = False
         try:
             if self.protocol == "tcp":
-                w.write(b"GET k\r\n")
+                w.write(f"GET k{query}\r\n".encode())
                 await r.readexactly(len(b"+PONG\r\n"))
                 keep = self.keep
                 return 200
-            w.write(f"GET / HTTP/1.1\r\nhost: {self.name}\r\n\r\n".encode())
+            w.write(f"GET /{query} HTTP/1.1\r\nhost: {self.name}\r\n\r\n".encode())
             head = await read_message(r)
             keep = self.keep and b"\r\nconnection: close" not in head
             return int(head.split()[1])
         finally:
-            if keep:
+            if keep and random.random() >= self.renewed:
                 self.idle.append((r, w))
             else:
                 w.close()
 
 
 async def load(
-    client: dict[str, Any], phases: list[tuple[float, float, float]], deadline: float, seed: str
+    client: dict[str, Any], phases: list[tuple[float, float, float]], deadline: float, seed: str, **kinds: Any
 ) -> list[Any]:
-    """A phase is (begin, end, calls a second). Returns (begin, seconds, outcome) for each call."""
-    caller, calls, arrivals = Client(**client), [], random.Random(seed)
+    """A phase is (begin, end, calls a second), and `kinds` are the fields of Mix.
 
-    async def one() -> tuple[float, float, Outcome]:
-        began = now()
-        outcome = await caller.call(deadline)
-        return began, now() - began, outcome
+    Returns (begin, seconds, outcome) for each call. The seconds exclude the time that a long call has asked for.
+    """
+    caller, calls, mix = Client(**client), [], Mix(**kinds)
+    arrivals, requests = random.Random(seed), random.Random(seed + " requests")
+
+    async def one(asked: dict[str, float]) -> tuple[float, float, Outcome]:
+        began, long_s = now(), asked.get("job", 0) + asked.get("poll", 0)
+        outcome = await caller.call(deadline + long_s, "?" + urllib.parse.urlencode(asked))
+        return began, max(0, now() - began - long_s), outcome
 
     for at, end, rate in phases:
-        while (at := at + arrivals.expovariate(rate)) < end:
+        while (at := at + arrivals.expovariate(rate / mix.clump)) < end:
             await asyncio.sleep(at - now())
-            calls.append(spawn(one()))
+            calls += [spawn(one(mix.draw(requests))) for _ in range(mix.clump)]
     done = await asyncio.gather(*calls)
     for _, w in caller.idle:
         w.close()
@@ -274,6 +328,8 @@ async def obey(number: int, command: str, port: int, argument: Any) -> None:
         spawn(server.serve_forever())
     elif command == "fault":
         instances[port].fault = argument
+    elif command == "renew":
+        instances[port].renew()
     elif command == "seen":
         answer = instances[port].seen
     else:
