@@ -393,15 +393,24 @@ def test_loads_cost_running_requests_nothing(edge, apps):
     c.close()
 
 
-@pytest.mark.parametrize("setting", ["off", "on"])
-def test_resilient_defaults_avoid_an_instance_that_fails(tmp_path, apps, setting):
-    e, port = Edge(tmp_path, f"resilient_defaults = {setting}\n"), free_port()
+@pytest.mark.parametrize(
+    ("settings", "avoids"),
+    [
+        ("", False),
+        ("resilient_defaults = on\n", True),
+        ("compatibility_level = 0.4\n", True),
+        ("compatibility_level = 0.4\nresilient_defaults = off\n", False),
+    ],
+    ids=["neither", "key", "level", "key over level"],
+)
+def test_resilient_defaults_avoid_an_instance_that_fails(tmp_path, apps, settings, avoids):
+    e, port = Edge(tmp_path, settings), free_port()
     second = f"}}, {{address: 127.0.0.1, ports: {{http: {apps['b']}}}"
     e.write("services.d/main.ini", f"[listener main]\nbind = 127.0.0.1:{port}\nservice = app.test\n")
     e.write("app.yaml", ENTRY.format(name="app", location="MESH_EXTERNAL", port=apps["a"], more=second))
     try:
         e.start()
         failures = [get(port, path="/at/a/status/500")[0] for _ in range(150)].count(500)
-        assert (failures < 30) == (setting == "on"), failures
+        assert (failures < 30) == avoids, failures
     finally:
         e.stop()

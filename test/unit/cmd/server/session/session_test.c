@@ -380,6 +380,30 @@ static bool warns_of_old_agent(struct server_world *m, const char *yaml)
     "spec: {lua: {inlineCode: 'function envoy_on_request(h) " body " end'}}\n"
 #define SCRIPT_WITH(more) SCRIPT_THAT(more, "h:headers()")
 
+static bool status_has(struct server_world *m, const char *text)
+{
+    return text_has(server_get(m, SENDER_ROOT, "/v1/status").text, text);
+}
+
+TEST(an_agent_that_is_older_than_the_level_gets_a_note)
+{
+    struct server_world m;
+    struct client current, old;
+
+    server_open(&m);
+    m.state.settings.compatibility.level = "0.4";
+    greet(&m, &current, server_add_host(&m, "current", "web"), HELLO(""));
+    CHECK(!status_has(&m, "does not apply all of"));
+    greet(&m, &old, server_add_host(&m, "old", "web"),
+          "{\"type\":\"hello\",\"version\":\"0.3.0\",\"addressIsSet\":false,\"services\":[]}");
+    CHECK(status_has(&m, "the host old has version 0.3.0, which does not apply all of"));
+    m.state.settings.compatibility.level = "0.3";
+    CHECK(!status_has(&m, "does not apply all of"));
+    client_close(&current);
+    client_close(&old);
+    server_close(&m);
+}
+
 TEST(a_document_that_an_old_agent_cannot_follow_gets_a_warning)
 {
     struct server_world m;
