@@ -13,6 +13,8 @@
 #include "mesh/format/json.h"
 #include "test/test.h"
 
+TESTS_USE_SYSTEM_CLOCK() /* the login runs a loop of its own, which a timer ends */
+
 #define TEXT_MAX 4096
 
 struct provider {
