@@ -120,6 +120,18 @@ static void check_running_services(struct firewall_check *c)
     }
 }
 
+/* Does NAT lead the port to a container? The probe is sent only if a rule may do that. */
+static bool nat_publishes(const struct firewall_check *c, uint16_t port)
+{
+    const struct agent_settings *s = &c->doctor->settings;
+    struct addr called = c->callers.host, container;
+
+    called.port = port;
+    return called.family && s->capture != CAPTURE_OFF &&
+           ruleset_may_refuse(c->rules, RULESET_PREROUTING_NAT) &&
+           translation_find(&called, s->marks.own, &container) && !local_address_exists(&container);
+}
+
 static void check_declared_services(struct firewall_check *c)
 {
     struct doctor *d = c->doctor;
@@ -132,14 +144,10 @@ static void check_declared_services(struct firewall_check *c)
     (void)!services_read(d->settings.config_dir, &d->settings, &c->callers.host, &d->arena, &local,
                          &ignored);
     for (size_t i = 0; i < local.service_count; i++) {
-        struct addr called = c->callers.host, container;
+        const struct local_service *s = &local.services[i];
 
-        called.port = local.services[i].port;
-        if (called.port)
-            check_port(c, local.services[i].name, called.port,
-                       called.family && d->settings.capture != CAPTURE_OFF &&
-                           translation_find(&called, d->settings.marks.own, &container) &&
-                           !local_address_exists(&container));
+        if (s->port)
+            check_port(c, s->name, s->port, nat_publishes(c, s->port));
     }
 }
 
