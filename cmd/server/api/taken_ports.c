@@ -26,7 +26,7 @@ static const struct node *state_of(struct api_call *c, const struct registry_hos
 
     if (there)
         return there->state;
-    if (!x || !str_find(session_problems(x).codes, problem_code_name(PROBLEM_PORT_TAKEN), &at))
+    if (!x || !str_find(session_problem_codes(x), problem_code_name(PROBLEM_PORT_TAKEN), &at))
         return NULL;
     buf_init(&text, LIMIT_APPLY_BYTES);
     json_object(&w, NULL);

@@ -40,11 +40,9 @@ bool sessions_are_synced(const struct server_state *s); /* every agent has what 
 void session_start(struct server_state *s, struct serve_request *r, struct str host_id);
 struct session *session_of(const struct server_state *s, struct str host_id);
 void session_json(const struct session *session, struct json_writer *w); /* for status and hosts */
-/* What the agent has reported, a line for each problem. Valid until the end of the turn. */
-struct session_problems {
-    struct str texts, codes;
-};
-struct session_problems session_problems(const struct session *x);
+/* The codes of the problems that the agent has reported, a line each. Valid until the end of the
+ * turn. */
+struct str session_problem_codes(const struct session *x);
 /* Iterate over the sessions that are past the hello. Pass NULL to start; NULL is returned at the
  * end. */
 struct session *session_each(const struct server_state *s, const struct session *before);

@@ -27,9 +27,9 @@ int64_t session_since_ms(const struct session *x)
     return x->connected_ms;
 }
 
-struct session_problems session_problems(const struct session *x)
+struct str session_problem_codes(const struct session *x)
 {
-    return (struct session_problems){str_from(x->problems), str_from(x->problem_codes)};
+    return str_from(x->problem_codes);
 }
 
 static void write_lines(struct json_writer *w, const char *name, const char *lines)
