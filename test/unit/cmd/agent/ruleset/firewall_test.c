@@ -158,7 +158,7 @@ TEST(a_helper_is_found_by_its_port)
         HELPER("tcp dport 21 ct helper set \"h\"; tcp dport 80 accept"),
         HELPER("iifname card tcp dport { 21, 2121 } ct helper set \"h\""),
         ("iptables-nft -t raw -A PREROUTING -p tcp --dport 21 -j CT --helper ftp;"
-        "iptables-nft -t raw -A PREROUTING -p tcp --dport 80 -j CT --notrack"),
+         "iptables-nft -t raw -A PREROUTING -p tcp --dport 80 -j CT --notrack"),
     };
 
     for (size_t i = 0; i < COUNT(rows); i++) {
