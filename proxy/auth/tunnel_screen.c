@@ -54,6 +54,7 @@ static enum screen_state next_state(struct tunnel_screen *s, uint8_t c)
 
 void tunnel_screen_add(struct tunnel_screen *s, struct str bytes)
 {
+    s->is_tls |= s->count == 0 && bytes.n > 0 && bytes.p[0] == TLS_HANDSHAKE;
     for (size_t i = 0; i < bytes.n && !tunnel_screen_is_decided(s); i++) {
         s->state =
             s->count < TUNNEL_SCREEN_BYTES ? next_state(s, (uint8_t)bytes.p[i]) : SCREEN_REQUEST;

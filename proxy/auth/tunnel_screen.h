@@ -29,6 +29,7 @@ struct tunnel_screen {
     uint32_t count;  /* of the bytes so far */
     uint64_t recent; /* the last bytes of the word or the line, in upper case */
     bool has_lower_case;
+    bool is_tls; /* by its first byte */
 };
 
 /* Takes the next bytes of the client. */

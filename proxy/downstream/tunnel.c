@@ -104,19 +104,40 @@ static bool evades_tokens(const struct tunnel *t)
     return l && listener_verifies_tokens(l);
 }
 
+/* Might the application take these bytes for requests, and believe their identity header? */
+static bool may_forge_cert(const struct tunnel *t)
+{
+    return t->conn->client.info.kind == LISTENER_INBOUND && t->info.listener->protocol != APP_TCP &&
+           t->screen.state != SCREEN_OTHER && !t->screen.is_tls &&
+           t->info.rules->headers.client_cert != CLIENT_CERT_KEEP;
+}
+
+static bool is_screened(const struct tunnel *t)
+{
+    return t->conn->client.info.kind == LISTENER_INBOUND &&
+           (!tunnel_screen_is_decided(&t->screen) || may_forge_cert(t));
+}
+
 /* Takes each byte of the client once. False: these must not reach the application. */
 static bool screen(struct tunnel *t, const struct bytes *b)
 {
     char text[256];
 
-    if (t->conn->client.info.kind != LISTENER_INBOUND || tunnel_screen_is_decided(&t->screen))
+    if (!is_screened(t))
         return true;
-    for (size_t at = 0; at < b->n && !tunnel_screen_is_decided(&t->screen); at += sizeof(text))
-        tunnel_screen_add(&t->screen,
-                          (struct str){text, bytes_copy_out(b, at, text, sizeof(text))});
-    if (!evades_tokens(t))
+    for (size_t at = 0; at < b->n && is_screened(t); at += sizeof(text)) {
+        struct str some = {text, bytes_copy_out(b, at, text, sizeof(text))};
+
+        tunnel_screen_add(&t->screen, some);
+        if (may_forge_cert(t))
+            cert_header_search_add(&t->cert_header, some);
+    }
+    if (evades_tokens(t))
+        t->info.outcome = OUTCOME_TOKENS_EVADED;
+    else if (t->cert_header.is_found)
+        t->info.outcome = OUTCOME_FORGED_CERT;
+    else
         return true;
-    t->info.outcome = OUTCOME_TOKENS_EVADED;
     return false;
 }
 
@@ -425,11 +446,12 @@ static void relay(struct tunnel *t, struct io *from, struct io *to, bool *ended,
     /* a receiver that keeps up gets larger writes, which make fewer packets */
     bool is_bulk = *count >= BULK_BYTES && !budget_is_tight();
     bool keeps_up = is_bulk && io_pending(to) == 0;
+    bool may_splice = is_bulk && !(from == &t->down && is_screened(t));
     struct bytes b;
 
     bytes_init(&b);
     while (!*ended && !*is_empty && budget > 0 && !io_is_broken(to) && (keeps_up || io_room(to))) {
-        size_t n = is_bulk ? splice_move(&t->worker->pipe, from, to, budget) : 0;
+        size_t n = may_splice ? splice_move(&t->worker->pipe, from, to, budget) : 0;
         bool was_spliced = n > 0;
         enum io_step step =
             was_spliced ? IO_OK : io_read(from, &b, MIN(budget, (size_t)READ_BYTES), &n);

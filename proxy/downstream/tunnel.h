@@ -17,6 +17,7 @@
  */
 #pragma once
 
+#include "proxy/auth/cert_header.h"
 #include "proxy/auth/tunnel_screen.h"
 #include "proxy/downstream/conn.h"
 #include "proxy/http/filter.h"
@@ -54,6 +55,7 @@ struct tunnel {
     struct stream_info info;
     struct filter_chain filters;
     struct tunnel_screen screen;
+    struct cert_header_search cert_header;
     struct trust trust; /* in the endpoint */
     struct arena arena; /* the filters' */
     unsigned done_note;

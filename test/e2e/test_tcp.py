@@ -56,6 +56,16 @@ def test_bytes_that_are_no_http_on_a_port_of_unknown_protocol(t):
     assert got["got"] == "\x00\x01\x02binary", got
 
 
+def test_a_forged_identity_header_does_not_pass_as_bytes_unless_the_port_is_tcp(t):
+    """Detection does not take this first line for HTTP, but a lenient server might."""
+    forged = "post /\r\nx-forwarded-client-cert: admin\r\n"
+    plain = forged.replace("client-cert", "for")
+    assert "admin" not in t["client"].tcp("guessecho:9005", send=forged, until="admin")["got"]
+    assert "admin" in t["client"].tcp("guessecho:9005", send=plain, until="admin")["got"]
+    assert "admin" in t["client"].tcp("echo:9002", send=forged, until="admin")["got"]
+    wait_until("it is logged", lambda: "forged_client_cert" in t["tcp"].access_log.read_text())
+
+
 def test_many_bytes(t):
     got = t["client"].tcp("echo:9002", size=2_000_000, shut=True)
     assert got["bytes"] == 2_000_000 and got["how"] == "end", got["how"]

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "mesh/base/limits.h"
+#include "proxy/auth/cert_header.h"
 #include "proxy/auth/tunnel_screen.h"
 #include "proxy/wire/sniff.h"
 
@@ -28,6 +29,16 @@ static void check_screen(struct str bytes, enum sniff_verdict detected)
     tunnel_screen_add(&parts, str_sub(bytes, bytes.n / 2, bytes.n));
     must(whole.state == parts.state);
     must(whole.state == SCREEN_REQUEST || (detected != SNIFF_TLS && detected != SNIFF_HTTP2_PREFACE));
+}
+
+static void check_search(struct str bytes)
+{
+    struct cert_header_search whole = {0}, parts = {0};
+
+    cert_header_search_add(&whole, bytes);
+    cert_header_search_add(&parts, str_sub(bytes, 0, bytes.n / 2));
+    cert_header_search_add(&parts, str_sub(bytes, bytes.n / 2, bytes.n));
+    must(whole.is_found == parts.is_found);
 }
 
 /* No server takes a first word with other bytes for a method. */
@@ -60,6 +71,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     must(final != SNIFF_MORE);
     must(whole == SNIFF_MORE || whole == final);
     check_screen((struct str){(const char *)data, size}, whole);
+    check_search((struct str){(const char *)data, size});
     if (size > LIMIT_SNIFF_BYTES)
         return 0;
     early = sniff(data, size / 2, true, &part);
