@@ -67,7 +67,7 @@ static const struct worker_module modules[] = {
       [WORKER_CLOSE] = listeners_close_all}},
     {{[WORKER_APPLY] = conns_apply,      [WORKER_REVOKE] = conns_revoke,
       [WORKER_DRAIN] = conns_drain,      [WORKER_STOP] = conns_abort_all,
-      [WORKER_CREDS] = conns_review}},
+      [WORKER_CREDS] = conns_review,     [WORKER_REPORT] = conns_check_silence}},
     {{[WORKER_APPLY] = tunnels_apply,    [WORKER_REPORT] = tunnels_report}},
     {{[WORKER_APPLY] = conns_review_trust,     [WORKER_CREDS] = conns_review_trust,
       [WORKER_REPORT] = conns_review_trust,    [WORKER_SERVE] = conns_resume_review}},

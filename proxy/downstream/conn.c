@@ -290,6 +290,7 @@ static void close_conn(struct conn *c)
 
     log_end(c);
     worker_unpark(&c->park);
+    conn_end_silence(c);
     if (c->state != CONN_FLUSH)
         close_inside(c);
     wasm_relay_close(c->relay);

@@ -17,6 +17,7 @@
 #include "proxy/worker/alpn.h"
 
 struct conn_mux;
+struct conn_silence;
 struct tunnel;
 struct wasm_relay;
 
@@ -76,7 +77,9 @@ struct conn {
     struct http2 *http2; /* one of the two is the client's codec */
     struct tunnel *tunnel;
     struct conn_mux *mux;
-    struct wasm_relay *relay; /* has the client's io; NULL: there is no such module */
+    struct wasm_relay *relay;     /* has the client's io; NULL: there is no such module */
+    struct conn_silence *silence; /* NULL unless the other host may be silent */
+    int64_t probe_ms;             /* the other host is not probed before this time */
     struct progress progress;
     uint64_t share_keys[2]; /* where it counts (shares.c); 0: nowhere */
     int64_t started_ms, started_wall_ms;
@@ -107,6 +110,7 @@ void conns_review(struct worker *w); /* retires multiplexed connections of an ol
 /* Verify peers again where that is due, and go on with a review that was interrupted. */
 void conns_review_trust(struct worker *w);
 void conns_resume_review(struct worker *w);
+void conns_check_silence(struct worker *w); /* passes the silence of other hosts on */
 void conns_drain(struct worker *w);
 /* Ask callers to move more streams off shared connections. Returns true while any is to move. */
 bool conns_move_streams(struct worker *w);

@@ -62,6 +62,10 @@ bool conn_is_current(const struct conn *c, const struct tls *tls);
 enum conn_state conn_start_ready(struct conn *c);
 enum conn_state conn_on_ready(struct conn *c);
 
+/* ---- conn_silence.c ---- */
+
+void conn_end_silence(struct conn *c);
+
 /* ---- conn_trust.c ---- */
 
 bool conn_is_trusted(struct conn *c); /* its client, which is reviewed if that is due */

@@ -23,6 +23,7 @@
 #include "mesh/os/unix_socket.h"
 #include "proxy/wire/budget.h"
 #include "proxy/wire/crypto.h"
+#include "proxy/wire/mute.h"
 #include "proxy/wire/mux_parts.h"
 #include "proxy/wire/path.h"
 #include "proxy/wire/tls.h"
@@ -694,6 +695,7 @@ static void flush_fn(struct flush *f)
 
 static void queue_flush(struct io *io)
 {
+    io_unmute(io);
     if (io->stream && !io->tls)
         mux_stream_write(io->stream);
     else
@@ -943,6 +945,7 @@ void io_close(struct io *io)
 {
     if (!io->pump.loop) /* never opened, or moved away */
         return;
+    io_unmute(io);
     leave_pair(io);
     list_remove(&io->paused);
     if (io->stream)

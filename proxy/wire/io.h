@@ -47,6 +47,8 @@ struct io {
     bool keeps_little; /* unsent data in the kernel is limited */
     bool connecting, eof_in, eof_sent, shutdown_wanted, failed, above_high, want_read;
     bool resets_at_crash;
+    uint8_t mute;     /* enum mute_level (mute.h) */
+    bool was_probing; /* before it was muted */
     bool paired;      /* one end of a pair, also after the peer has closed */
     bool more;        /* the last io_read stopped at `max`: ask again without waiting for a note */
     bool notes_empty; /* note IO_NOTE_ROOM once when nothing is pending any more */

@@ -9,9 +9,10 @@
 #include "mesh/os/tcp_info.h"
 #include "proxy/wire/mux_parts.h"
 
-#define REPEATS   3u   /* retransmissions; the interval doubles from at least 200 ms */
-#define PROBES    2u   /* keep-alive or zero-window probes, of which the last may be in flight */
-#define SILENT_MS 1500 /* in all */
+#define REPEATS     3u   /* retransmissions; the interval doubles from at least 200 ms */
+#define PROBES      2u   /* keep-alive or zero-window probes, of which the last may be in flight */
+#define SILENT_MS   1500 /* in all */
+#define HASTE_SHARE 12
 
 /* 0 if the socket has no such option. */
 static int get_option(const struct io *io, int level, int name)
@@ -85,6 +86,35 @@ int io_ask_for_life(const struct io *io)
 void io_end_asking(const struct io *io, int after_s)
 {
     if (after_s > 1)
+        set_probe_delay(io, after_s);
+}
+
+/* A full receiver drops retransmissions too, but acknowledges each. */
+struct hearing io_hearing(const struct io *io)
+{
+    struct tcp_info info = read_info(io);
+    bool is_answered = info.tcpi_last_ack_recv < info.tcpi_last_data_sent + SILENT_MS / 3;
+
+    return (struct hearing){
+        .is_in_doubt = info.tcpi_probes > 0 || (info.tcpi_retransmits > 0 && !is_answered),
+        .is_silent = silent_ms(&info) > 0 && (info.tcpi_probes > PROBES ||
+                                              (info.tcpi_retransmits >= REPEATS && !is_answered)),
+        .segments = info.tcpi_segs_in,
+        .quiet_ms = info.tcpi_last_ack_recv};
+}
+
+/* Setting the delay again makes the kernel probe at once if it has passed. */
+void io_hasten_probes(const struct io *io)
+{
+    struct tcp_info info = read_info(io);
+    int after_s;
+
+    io = io_carrier(io);
+    if (info.tcpi_probes == 0 ||
+        info.tcpi_probes >= get_option(io, IPPROTO_TCP, TCP_KEEPCNT) / HASTE_SHARE)
+        return;
+    after_s = get_option(io, IPPROTO_TCP, TCP_KEEPIDLE);
+    if (info.tcpi_last_ack_recv / 1000 >= (uint32_t)after_s + info.tcpi_probes)
         set_probe_delay(io, after_s);
 }
 

@@ -10,7 +10,7 @@
 static bool is_plain_socket(const struct io *io)
 {
     return io->watch.fd >= 0 && !io->tls && !io->stream && !io->connecting && !io->failed &&
-           !io->write_error;
+           !io->write_error && !io->mute;
 }
 
 static bool open_pipe(struct splice_pipe *p)
