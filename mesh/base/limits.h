@@ -117,9 +117,11 @@
 /* Limit (Proxy): Size of the buffered data of a stream.
  * If exceeded: Reading pauses until half of it is sent. */
 #define LIMIT_STREAM_HIGH (64u << 10)
-/* Limit (HTTP): Size of a request body that is kept for retries.
- * If exceeded: The request is not retried. */
-#define LIMIT_REPLAY_BYTES (64u << 10)
+/* Limit (HTTP): Size of a request body that the caller's agent or a gateway keeps for retries. It
+ * is LIMIT_REPLAY_LEAST_BYTES while an eighth of the memory for buffers is in use.
+ * If exceeded: The request is not retried once more than that has been sent. */
+#define LIMIT_REPLAY_BYTES       (4u << 20)
+#define LIMIT_REPLAY_LEAST_BYTES (64u << 10)
 #define LIMIT_HEAD_ARENA   2048u       /* bytes of an exchange's arena inside the exchange */
 
 /* extensions */

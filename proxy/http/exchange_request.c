@@ -11,6 +11,7 @@
 #include "proxy/http/exchange_parts.h"
 #include "proxy/http/mirror.h"
 #include "proxy/http/trace.h"
+#include "proxy/wire/budget.h"
 
 /* ---- sanitizing ---- */
 
@@ -278,11 +279,18 @@ bool exchange_request_complete(const struct exchange *x)
     return x->down->in_ended && x->down->in.n == 0;
 }
 
+/* The called agent repeats only requests of which nothing was sent. */
+static size_t replay_bytes_max(const struct exchange *x)
+{
+    return x->client->info.kind != LISTENER_INBOUND && budget_is_ample() ? LIMIT_REPLAY_BYTES
+                                                                         : LIMIT_REPLAY_LEAST_BYTES;
+}
+
 static void keep_for_replay(struct exchange *x, size_t n)
 {
     if (x->replay_off)
         return;
-    if (x->replay.n + n > LIMIT_REPLAY_BYTES) {
+    if (x->replay.n + n > replay_bytes_max(x)) {
         x->replay_off = true;
         bytes_done(&x->replay);
         return;

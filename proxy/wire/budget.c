@@ -31,6 +31,11 @@ size_t budget_used(const struct budget *b)
     return held - MIN(held, b->exempt);
 }
 
+bool budget_is_ample(void)
+{
+    return !current || bytes_pool_held() < current->limit / 8;
+}
+
 bool budget_is_tight(void)
 {
     return current && bytes_pool_held() >= current->limit / 4;

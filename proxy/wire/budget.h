@@ -35,6 +35,8 @@ void budget_enter(struct budget *b);                   /* for the calling thread
 void budget_leave(struct budget *b);                   /* harmless on another thread */
 
 size_t budget_used(const struct budget *b);
+/* Is there memory for data that is kept only in case it is needed? Less than an eighth is in use. */
+bool budget_is_ample(void);
 bool budget_is_tight(void);
 /* Is memory so short that unsent data in the kernel matters too? */
 bool budget_is_small(void);
