@@ -605,8 +605,10 @@ static enum exchange_state on_await(struct exchange *x)
         }
         return EXCHANGE_RELAY;
     }
-    if (up->reset != STREAM_RESET_NONE)
+    if (up->reset != STREAM_RESET_NONE) {
+        x->reset_code = up->reset_code;
         return try_failed(x, outcome_of_reset(up->reset), NULL);
+    }
     if (x->timed_out)
         return try_failed(x, timeout_of(x), NULL);
     if (a->timed_out)
@@ -660,7 +662,7 @@ static bool awaits_rest(struct exchange *x)
 static enum exchange_state cut(struct exchange *x)
 {
     if (x->waited)
-        return end(x, outcome_of_cut(x->attempt->stream->reset));
+        return exchange_cut_response(x, outcome_of_cut(x->attempt->stream->reset));
     if (!x->cut_seen)
         timer_in(&x->wait, 0);
     x->cut_seen = true;

@@ -79,6 +79,7 @@ struct exchange {
     bool timed_out, waited, woken, armed, free_retry_used, want_fresh, hash_asked, has_hash, responded, replay_off,
         rest_awaited, cut_seen, received, continued, tells_deadline;
     bool is_body_replaced;    /* an error page was sent instead of the endpoint's body */
+    uint32_t reset_code;      /* with which the endpoint has reset the last try */
     uint64_t rest_bytes;      /* of the request body when we last looked, after an early answer */
     struct http_head request, response; /* as sent on; in the arena */
     struct bytes replay;      /* of the request body: what was sent already */

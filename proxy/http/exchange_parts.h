@@ -33,6 +33,8 @@ void exchange_pump_request(struct exchange *x);
 void exchange_start_response(struct exchange *x);
 void exchange_pass_informational(struct exchange *x);
 void exchange_pump_response(struct exchange *x);
+/* End the exchange of a response that the endpoint has not completed: EXCHANGE_OVER, or EXCHANGE_FINISH. */
+enum exchange_state exchange_cut_response(struct exchange *x, enum outcome why);
 
 /* Answers of our own. Both end the exchange: EXCHANGE_OVER, or EXCHANGE_FINISH while extensions have the answer. */
 enum exchange_state exchange_fail(struct exchange *x, enum outcome why); /* as the outcome says */

@@ -152,6 +152,8 @@ enum exchange_state exchange_fail(struct exchange *x, enum outcome why)
     h.status = outcome_status(why);
     if (why == OUTCOME_DEADLINE)
         http_add(&h, STR("grpc-status"), grpc_status_text(GRPC_DEADLINE_EXCEEDED));
+    if (why == OUTCOME_UPSTREAM_RESET && x->info.is_grpc)
+        http_add(&h, STR("grpc-status"), grpc_status_text(grpc_status_of_reset(x->reset_code)));
     if (why == OUTCOME_OVERLOAD)
         http_add(&h, STR("retry-after"), STR(OVERLOAD_RETRY_S));
     if (why == OUTCOME_OVERFLOW && !own_headers(x)->no_envoy)
@@ -243,4 +245,32 @@ void exchange_pump_response(struct exchange *x)
         stream_send_trailers(down, up->in_trailers, up->in_trailer_count);
     else
         stream_send_data(down, &some, true);
+}
+
+/* The status that a gRPC client would derive if its own stream ended as the endpoint's has. */
+static int grpc_status_of_cut(const struct stream *up)
+{
+    if (up->reset == STREAM_RESET_PEER)
+        return grpc_status_of_reset(up->reset_code);
+    return up->reset == STREAM_RESET_PROTOCOL ? GRPC_INTERNAL : GRPC_UNAVAILABLE;
+}
+
+/* Releasing the client's stream resets it, which gRPC reads as INTERNAL. Any other status is sent
+ * in trailers, because the client's connection carries other calls and must stay open. */
+enum exchange_state exchange_cut_response(struct exchange *x, enum outcome why)
+{
+    const struct stream *up = x->attempt->stream;
+    int status = grpc_status_of_cut(up);
+    const struct http_field trailers[] = {{STR("grpc-status"), grpc_status_text(status)},
+                                          {STR("grpc-message"), str_from(outcome_text(why))}};
+
+    if (x->info.outcome == OUTCOME_NONE)
+        x->info.outcome = why;
+    if (!x->info.is_grpc || !grpc_is(&up->in_head) || up->in_head.framing == HTTP_BODY_LENGTH)
+        return EXCHANGE_OVER;
+    x->info.grpc_status = status;
+    if (status == GRPC_INTERNAL)
+        return EXCHANGE_OVER;
+    stream_send_trailers(x->down, trailers, COUNT(trailers));
+    return !x->filters.extensions || x->down->out_ended ? EXCHANGE_OVER : EXCHANGE_FINISH;
 }

@@ -50,6 +50,24 @@ int grpc_status_of_http(unsigned status)
     return GRPC_UNKNOWN;
 }
 
+int grpc_status_of_reset(uint32_t code)
+{
+    enum { REFUSED_STREAM = 7, CANCEL = 8, ENHANCE_YOUR_CALM = 11, INADEQUATE_SECURITY = 12 };
+
+    switch (code) {
+    case REFUSED_STREAM:
+        return GRPC_UNAVAILABLE;
+    case CANCEL:
+        return GRPC_CANCELLED;
+    case ENHANCE_YOUR_CALM:
+        return GRPC_RESOURCE_EXHAUSTED;
+    case INADEQUATE_SECURITY:
+        return GRPC_PERMISSION_DENIED;
+    default:
+        return GRPC_INTERNAL;
+    }
+}
+
 unsigned grpc_http_status(int status)
 {
     static const uint16_t rows[GRPC_STATUS_LAST + 1] = {200, 499, 500, 400, 504, 404, 409, 403, 429,

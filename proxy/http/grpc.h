@@ -18,6 +18,7 @@ bool grpc_is(const struct http_head *h);
 /* The status in `fields`: 0 to 16, GRPC_UNKNOWN for what is none of these, -1 if it is not there. */
 int grpc_status(const struct http_field *fields, size_t count);
 int grpc_status_of_http(unsigned status); /* of an answer that says none */
+int grpc_status_of_reset(uint32_t code);  /* of a stream that its server resets with this error code of HTTP/2 */
 unsigned grpc_http_status(int status);    /* what it is in HTTP: for callers and rules that know no gRPC */
 struct str grpc_status_text(int status);  /* its number; empty: there is none */
 
@@ -41,3 +42,7 @@ struct grpc_frames {
 };
 
 void grpc_frames_feed(struct grpc_frames *f, const struct bytes *body);
+static inline bool grpc_frames_are_whole(const struct grpc_frames *f)
+{
+    return f->left == 0 && f->prefix == 0;
+}

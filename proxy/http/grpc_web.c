@@ -21,6 +21,7 @@ struct web {
     struct codec codec;
     struct task task;
     struct stream *real;
+    struct grpc_frames sent;
     bool text_in, text_out;
     bool plain; /* the answer is no gRPC: it passes as it is */
 };
@@ -187,6 +188,7 @@ static void op_send_data(struct stream *s, struct bytes *from, bool end)
 {
     struct web *w = web_of(s);
 
+    grpc_frames_feed(&w->sent, from);
     send_encoded(w, from, end);
     s->out_ended = end;
     s->out_body_bytes = w->real->out_body_bytes;
@@ -201,6 +203,12 @@ static void op_send_trailers(struct stream *s, const struct http_field *fields, 
 
     if (w->plain) {
         stream_send_trailers(w->real, fields, count);
+        s->out_ended = true;
+        return;
+    }
+    /* A call that fails within a message: the trailers would be read as its rest. */
+    if (!grpc_frames_are_whole(&w->sent) && grpc_status(fields, count) > GRPC_OK) {
+        stream_reset(w->real);
         s->out_ended = true;
         return;
     }

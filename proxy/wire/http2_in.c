@@ -289,8 +289,10 @@ static int on_frame_recv(nghttp2_session *session, const nghttp2_frame *f, void 
     case NGHTTP2_DATA:
         return data_done(c, h, f) ? 0 : NGHTTP2_ERR_CALLBACK_FAILURE;
     case NGHTTP2_RST_STREAM:
-        if (h)
+        if (h) {
             h->peer_reset = true;
+            h->s.reset_code = f->rst_stream.error_code;
+        }
         if (h && c->codec.is_server && !h->sent_end && !http2_charge(c, &c->resets, RESET_COST))
             return NGHTTP2_ERR_CALLBACK_FAILURE;
         break;

@@ -109,6 +109,7 @@ struct stream {
     unsigned note_shift;
     unsigned noted;
     enum stream_reset reset;
+    uint32_t reset_code; /* of STREAM_RESET_PEER: the error code of HTTP/2 */
 
     struct arena arena;                /* of in_head and trailers; its first bytes are `first` */
     struct http_head in_head;          /* valid once in_has_head */

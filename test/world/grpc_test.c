@@ -1,5 +1,5 @@
 /* Stories of gRPC calls. See world.h. */
-#include "test/world/world.h"
+#include "test/world/party.h"
 
 #define CALL                                                                                       \
     "POST /t.T/Say HTTP/1.1\r\nHost: svc.test\r\nContent-Type: application/grpc\r\nTE: "           \
@@ -85,4 +85,81 @@ STORY(a_call_without_a_deadline_is_told_none, IN_PLAIN)
     answer_text(app, 200, "");
     hear_answer(caller, 200, "");
     hang_up(caller);
+}
+
+/* ---- calls that the server does not complete ---- */
+
+enum { CLOSES = -1, DIES = -2 }; /* otherwise it resets the stream with this code */
+
+/* The status as a client derives it; it reads the agent's reset as INTERNAL. */
+static int hear_status(struct party *caller)
+{
+    const struct h2_seen *reset = NULL;
+    const char *at = NULL;
+
+    (void)UNTIL(caller->w,
+                (party_read(caller), reset = h2_seen(&caller->raw, H2_RST, caller->id, 0),
+                 reset || stream_ended(caller, caller->id)),
+                PATIENCE, 1);
+    for (size_t i = 0; i < caller->raw.count; i++) {
+        const struct h2_seen *s = &caller->raw.seen[i];
+
+        if (s->id == caller->id && s->type == H2_HEADERS && (s->flags & H2_END_STREAM))
+            at = strstr(s->fields, "grpc-status: ");
+    }
+    EXPECT(caller->w, at || reset);
+    return at ? (int)strtol(at + 13, NULL, 10) : 13;
+}
+
+/* `sent` is how much of a message of six bytes the caller has got; 0: not even a head. */
+static void end_call(struct party *caller, struct party *app, int how, size_t sent)
+{
+    app->id = app->id ? app->id + 2 : 1;
+    (void)expect_frame(app, H2_HEADERS, app->id, 0);
+    if (sent > 0) {
+        party_head(app, app->id, false, ":status: 200|content-type: application/grpc");
+        party_data(app, app->id, "\0\0\0\0\1m", sent, false);
+        (void)expect_frame(caller, H2_DATA, caller->id, 0);
+    }
+    if (how == DIES)
+        slam(app->e);
+    else if (how == CLOSES)
+        end_saying(app->e);
+    else
+        party_frame32(app, H2_RST, app->id, (uint32_t)how);
+}
+
+STORY(a_call_that_is_cut_has_the_status_that_it_would_have_without_the_mesh, EVERYWHERE)
+{
+    static const struct {
+        int how, status;
+        size_t sent;
+    } rows[] = {
+        {NGHTTP2_CANCEL, 1, 6},
+        {NGHTTP2_CANCEL, 1, 0},
+        {NGHTTP2_ENHANCE_YOUR_CALM, 8, 6},
+        {NGHTTP2_INADEQUATE_SECURITY, 7, 6},
+        {NGHTTP2_REFUSED_STREAM, 14, 6},
+        {NGHTTP2_NO_ERROR, 13, 6},
+        {NGHTTP2_INTERNAL_ERROR, 13, 6},
+        {NGHTTP2_INTERNAL_ERROR, 13, 0},
+        {CLOSES, 14, 6},
+        {DIES, 14, 6},
+        {DIES, 14, 3},
+        {DIES, 14, 0},
+    };
+    struct party *caller, *app = NULL;
+
+    app_speaks(w, true);
+    caller = party_call(w, true);
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        caller->id = 2 * (uint32_t)i + 1;
+        party_head(caller, caller->id, false,
+                   ":method: POST|:scheme: http|:path: /t.T/Watch|:authority: svc.test|"
+                   "content-type: application/grpc|te: trailers");
+        if (!app || rows[i - 1].how < 0)
+            app = party_meet(w, true);
+        end_call(caller, app, rows[i].how, rows[i].sent);
+        EXPECT(w, hear_status(caller) == rows[i].status);
+    }
 }

@@ -260,6 +260,19 @@ TEST(trailers_are_the_last_frame)
     }
 }
 
+TEST(a_failure_within_a_message_is_a_reset)
+{
+    static const struct http_field fields[] = {{STR_INIT("grpc-status"), STR_INIT("14")}};
+
+    begin("application/grpc-web", NULL);
+    answer("application/grpc+proto", false);
+    send_some("ab");
+    stream_send_trailers(w.web, fields, COUNT(fields));
+    CHECK(!w.ended && w.web->out_ended);
+    check_bytes(&w.out, STR("ab"));
+    finish();
+}
+
 TEST(an_answer_that_has_begun_is_broken_off_by_bad_base64)
 {
     begin("application/grpc-web-text", "application/grpc-web-text");
