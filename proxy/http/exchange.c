@@ -639,8 +639,7 @@ static enum outcome outcome_of_cut(enum stream_reset r)
 }
 
 /* The answer came before the request was whole (RFC 9112 9.3): its rest is still passed on, so that
- * the endpoint gets what it was sent and the connection stays usable, as long as the client goes on
- * sending. */
+ * the endpoint gets what it was sent, as long as the client goes on sending. */
 static bool awaits_rest(struct exchange *x)
 {
     const struct stream *up = x->attempt->stream;
@@ -690,10 +689,10 @@ static enum exchange_state on_relay(struct exchange *x)
     }
     if (!x->responded)
         exchange_start_response(x);
-    if (!up->out_ended)
-        exchange_pump_request(x);
     if (!x->down->out_ended)
         exchange_pump_response(x);
+    if (!up->out_ended)
+        exchange_pump_request(x);
     if (x->down->out_ended && !awaits_rest(x))
         return end(x, OUTCOME_ANSWERED);
     if (up->reset != STREAM_RESET_NONE && up->in.n == 0 && !up->in_ended)

@@ -350,9 +350,11 @@ static void end_request(struct exchange *x, struct stream *up)
 void exchange_pump_request(struct exchange *x)
 {
     struct stream *up = x->attempt->stream;
+    /* The client may close now, which ends the exchange. */
+    bool is_last_turn = x->down->in_ended && x->down->out_ended && !exchange_is_tunnel(x);
 
     while (x->down->in.n > 0 && up->reset == STREAM_RESET_NONE) {
-        size_t n = MIN(x->down->in.n, stream_room(up));
+        size_t n = is_last_turn ? x->down->in.n : MIN(x->down->in.n, stream_room(up));
         struct bytes some;
 
         if (n == 0)

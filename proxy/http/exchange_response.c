@@ -176,6 +176,13 @@ void exchange_pass_informational(struct exchange *x)
     }
 }
 
+/* Does the endpoint accept the rest of a request that it has answered? In HTTP/2 it usually resets
+ * the stream. */
+static bool takes_rest(const struct stream *up)
+{
+    return up->in_head.version < 20 && up->in_head.keep_alive && up->reset == STREAM_RESET_NONE;
+}
+
 void exchange_start_response(struct exchange *x)
 {
     struct stream *up = x->attempt->stream;
@@ -188,7 +195,7 @@ void exchange_start_response(struct exchange *x)
     http_head_share(h, &up->in_head, &x->arena); /* `up` is released when all has been told */
     x->info.response = h;
     x->info.status = h->status;
-    h->keep_alive = true; /* what was said of the other connection */
+    h->keep_alive = x->down->in_ended || takes_rest(up);
     if (!own_headers(x)->no_envoy)
         http_set(h, STR("x-envoy-upstream-service-time"), str_of_uint((uint64_t)service_time_ms, ms));
     if (x->set_cookie.n)

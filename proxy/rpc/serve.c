@@ -147,6 +147,7 @@ static void send_head(struct request *q, bool is_end)
     char date[HTTP_DATE_MAX];
 
     http_set(&q->answer, STR("date"), http_date(loop_wall_ms(q->conn->serve->loop), date));
+    q->answer.keep_alive &= q->stream->in_ended; /* nobody reads the rest of the request */
     stream_send_head(q->stream, &q->answer, is_end);
 }
 

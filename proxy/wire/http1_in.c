@@ -6,6 +6,7 @@
 #include "mesh/base/limits.h"
 #include "proxy/wire/budget.h"
 #include "mesh/base/mem.h"
+#include "proxy/wire/silence.h"
 
 #define BLANK_LINES_MAX   4u
 #define CHUNK_DIGITS_MAX  16u
@@ -140,8 +141,22 @@ static enum parse parse_of(struct http1 *c, const struct http_head *h)
     return P_DONE;
 }
 
+/* Client: may the server have ended its response without reading the whole request? A large body
+ * can wait in its kernel, so a refusal is taken to mean that it was not read. */
+static bool may_be_unread(struct http1 *c)
+{
+    const struct stream *s = c->stream;
+
+    if (!s->out_ended)
+        return true;
+    return s->out_body_bytes > LIMIT_STREAM_HIGH &&
+           (s->in_head.status >= 300 || io_unconfirmed(&c->codec.io) > 0);
+}
+
 void http1_in_end(struct http1 *c)
 {
+    if (!c->codec.is_server && may_be_unread(c))
+        c->close_after = true; /* the next request would wait behind the rest */
     c->parse = P_DONE;
     c->stream->in_ended = true;
     c->stream->in_ended_ms = loop_now_ms(c->codec.loop);

@@ -5,6 +5,7 @@
 
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "proxy/wire/budget.h"
 
 struct pair *http1_pair_new(struct http1 *c)
 {
@@ -178,6 +179,12 @@ static struct framing frame_request_out(struct http1 *c, struct pair *p, const s
     return f;
 }
 
+/* Server: can the request be read to its end, even if nobody takes any more of its body? */
+static bool can_finish_request(const struct http1 *c, const struct stream *s)
+{
+    return s->in_ended || (c->parse == P_LENGTH && c->body_left + s->in.n <= BUDGET_TIGHT_BYTES);
+}
+
 static struct framing frame_response_out(struct http1 *c, const struct pair *p,
                                          const struct http_head *h, bool end)
 {
@@ -203,6 +210,7 @@ static struct framing frame_response_out(struct http1 *c, const struct pair *p,
         f.show_chunked = true;
     }
     f.close = c->close_after || c->codec.draining || !p->s.in_head.keep_alive || !h->keep_alive ||
+              !can_finish_request(c, &p->s) ||
               (c->codec.io.eof_in && c->in.n == 0); /* the client has no more to ask */
     return f;
 }

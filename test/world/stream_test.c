@@ -72,7 +72,7 @@ STORY(pipelined_requests_are_answered_in_their_order, EVERYWHERE)
     hear_end(caller);
 }
 
-STORY(an_answer_before_the_request_ends_leaves_the_connection_usable, EVERYWHERE)
+STORY(an_answer_before_a_short_request_ends_leaves_the_callers_connection_usable, EVERYWHERE)
 {
     struct end *caller = call(w), *app;
 
@@ -83,8 +83,7 @@ STORY(an_answer_before_the_request_ends_leaves_the_connection_usable, EVERYWHERE
     hear_answer(caller, 200, "early");
     say(caller, "56789");
     hear(app, "56789");
-    ask(caller, "GET", "/next");
-    hear_request(app, "GET /next ", "", 0);
+    app = reach(caller, "/next");
     answer_text(app, 200, "next");
     hear_answer(caller, 200, "next");
     hang_up(caller);

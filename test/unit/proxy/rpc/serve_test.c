@@ -197,7 +197,8 @@ TEST(a_body_that_is_too_long_is_a_problem_document)
         peer_say(&p, str_from(requests[i]));
         check_peer(&p, "HTTP/1.1 413 Content Too Large\r\nserver: weft\r\ncontent-type: "
                        "application/problem+json\r\n"
-                       "content-length: 64\r\n\r\n{\"type\":\"about:blank\",\"title\":\"Content "
+                       "content-length: 64\r\nconnection: close\r\n\r\n"
+                       "{\"type\":\"about:blank\",\"title\":\"Content "
                        "Too Large\",\"status\":413}\n");
         CHECK_INT(handled, 0);
         CHECK(p.ended);
