@@ -368,11 +368,12 @@ layers:
 	$(Q)/usr/bin/python3 -B -m pytest -q -p no:cacheprovider test/lint
 	$(Q)test/behaviours.sh
 
-# clang-tidy on each source and test that changed since it passed, and flake8. The analyzer's bound on the paths that it follows in a
-# function keeps a first run under three minutes on two cores.
+# clang-tidy and the check of C strings, on each source and test that changed since it passed. The analyzer's bound on the paths that it
+# follows in a function keeps a first run short.
 TIDY := $(patsubst %.c,$(B)/%.tidy,$(if $(F),$(filter %.c,$(F)),$(SRC) $(shell find test/unit -name '*.c') $(wildcard test/world/*.c test/soak/*.c test/fuzz/*.c test/fault/*.c)))
-$(B)/%.tidy: $(B)/%.o .clang-tidy
+$(B)/%.tidy: $(B)/%.o .clang-tidy test/lint/c_strings.query
 	@echo "  TIDY  $*.c"
+	$(Q)/usr/bin/python3 -B test/lint/c_strings.py $*.c -- $(filter-out -MMD -MP,$(CFLAGS_ALL))
 	$(Q)clang-tidy --quiet $*.c -- $(CFLAGS_ALL) -Xclang -analyzer-config -Xclang max-nodes=20000 >$@.log 2>&1 \
 	    && mv $@.log $@ || { grep -v 'warnings generated' $@.log; exit 1; }
 
