@@ -126,7 +126,8 @@ static bool is_own_domain(const struct compiler *b, struct str pattern)
 {
     if (domain_matches(pattern, b->c->trust_domain) ||
         (str_eq(pattern, STR(DEFAULT_TRUST_DOMAIN)) &&
-         !(b->c->behaviours.separate_cluster_local && b->mesh && mesh_config_trusts(b->mesh, pattern))))
+         !(b->c->behaviours.separate_cluster_local && b->mesh &&
+           mesh_config_trusts(b->mesh, pattern))))
         return true;
     for (size_t i = 0; b->mesh && i < b->mesh->trust_domain_aliases_count; i++) {
         if (domain_matches(pattern, b->mesh->trust_domain_aliases[i]))

@@ -2,6 +2,7 @@
 
 #include "cmd/server/peers/peers.h"
 #include "cmd/server/storage/member_call.h"
+#include "cmd/server/storage/member_steps.h"
 #include "cmd/server/storage/own_member.h"
 #include "mesh/base/mem.h"
 #include "store/etcd/transport.h"
@@ -13,8 +14,6 @@
 #define CALL_MS       1500
 #define REQUEST_BYTES (16u << 10)
 
-enum step { ASKING, WRITING, ASKING_OTHER, WRITING_AT_OTHER, ASKING_AGAIN };
-
 struct leader_check {
     struct server_state *server;
     const struct own_member *own;
@@ -23,7 +22,7 @@ struct leader_check {
     struct task task;
     struct timer timer;
     struct member_call *call;
-    enum step step;
+    enum leader_step step;
     struct buf endpoints; /* URL[,...] of all members */
     unsigned turn;        /* counts the rounds that went through another member */
 };
@@ -43,7 +42,7 @@ static struct str other_endpoint(const struct leader_check *c, struct str own)
     return count > 0 ? others[c->turn % count] : own;
 }
 
-static void call_member(struct leader_check *c, enum step step)
+static void call_member(struct leader_check *c, enum leader_step step)
 {
     struct member_request r = {.method = ETCD_STATUS, .timeout_ms = CALL_MS};
     struct etcd_settings settings;
@@ -53,13 +52,13 @@ static void call_member(struct leader_check *c, enum step step)
     arena_init(&a);
     buf_init(&body, REQUEST_BYTES);
     settings = own_member_settings(c->own, &a);
-    if (step == WRITING || step == WRITING_AT_OTHER) {
+    if (step == LEADER_WRITE || step == LEADER_WRITE_AT_OTHER) {
         r.method = "/etcdserverpb.KV/Txn";
         etcd_then_delete(&body, (struct etcd_span){.key = etcd_long_key(settings.prefix, &a)});
     }
     r.settings = &settings;
     r.endpoint = str_from(settings.endpoints);
-    if (step == ASKING_OTHER || step == WRITING_AT_OTHER)
+    if (step == LEADER_ASK_OTHER || step == LEADER_WRITE_AT_OTHER)
         r.endpoint = other_endpoint(c, r.endpoint);
     r.body = buf_str(&body);
     c->step = step;
@@ -68,39 +67,41 @@ static void call_member(struct leader_check *c, enum step step)
     arena_done(&a);
 }
 
+static enum leader_reply reply_of(enum leader_step call, int status, struct str text)
+{
+    struct etcd_member_status s;
+
+    if (status != ETCD_OK)
+        return status == ETCD_DEADLINE_EXCEEDED ? REPLY_TIMEOUT : REPLY_FAILED;
+    if ((call == LEADER_ASK || call == LEADER_ASK_AGAIN) && etcd_read_status(text, &s) &&
+        s.is_leader)
+        return REPLY_LEADS;
+    return REPLY_OK;
+}
+
 static void on_answer(void *arg, int status, struct str text)
 {
     struct leader_check *c = arg;
-    struct etcd_member_status s;
-    bool has_written = c->step == WRITING || c->step == WRITING_AT_OTHER;
-    bool leads = (c->step == ASKING || c->step == ASKING_AGAIN) && status == ETCD_OK &&
-                 etcd_read_status(text, &s) && s.is_leader;
+    enum leader_step next = member_next_leader_step(c->step, reply_of(c->step, status, text));
 
     c->call = NULL;
-    if (c->step == ASKING && leads) {
-        call_member(c, WRITING);
-    } else if (has_written && status == ETCD_DEADLINE_EXCEEDED) {
-        call_member(c, ASKING_AGAIN);
-    } else if (c->step == WRITING && status == ETCD_OK) {
+    if (next == LEADER_ASK_OTHER)
         c->turn++;
-        call_member(c, ASKING_OTHER);
-    } else if (c->step == ASKING_OTHER && status == ETCD_OK) {
-        call_member(c, WRITING_AT_OTHER);
-    } else if (leads) {
+    if (next == LEADER_KILL)
         c->on_stuck(c->arg);
-    }
+    else if (next != LEADER_LEAVE_ALONE)
+        call_member(c, next);
     if (!c->call)
         timer_in(&c->timer, AGAIN_MS);
 }
 
-/* Only servers that are a majority without this one can elect another leader. */
-static bool is_majority_silent(const struct peers *peers)
+static size_t count_silent(const struct peers *peers)
 {
     size_t silent = 0;
 
     for (size_t i = 1; i < peers_count(peers); i++)
         silent += peers_at(peers, i)->is_silent;
-    return 2 * silent > peers_count(peers);
+    return silent;
 }
 
 static void run(struct task *t, unsigned notes)
@@ -109,8 +110,9 @@ static void run(struct task *t, unsigned notes)
     const struct peers *peers = c->server->peers;
 
     (void)notes; /* only the timer wakes it */
-    if (peers && c->own->votes && is_majority_silent(peers) && own_member_pid(c->own))
-        call_member(c, ASKING);
+    if (peers && member_is_leader_suspect(c->own->votes, count_silent(peers), peers_count(peers)) &&
+        own_member_pid(c->own))
+        call_member(c, LEADER_ASK);
     else
         timer_in(&c->timer, LOOK_MS);
 }

@@ -12,6 +12,7 @@
 #include "cmd/server/storage/member_call.h"
 #include "cmd/server/storage/member_checks.h"
 #include "cmd/server/storage/member_output.h"
+#include "cmd/server/storage/member_steps.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/random.h"
 #include "mesh/os/log.h"
@@ -27,8 +28,6 @@
 #define START_MS      1000  /* between two starts */
 #define STOP_MS       1500  /* then it is killed: it would wait 7 s for open connections */
 #define CERTIFY_MS    60000
-#define UNSTARTED_MS  30000 /* a learner that never ran keeps others from joining */
-#define CRASHES_MAX   5u
 #define LEAVE_TRIES   20
 #define LEAVE_MS      500
 #define REQUEST_BYTES 1024u
@@ -45,8 +44,7 @@ struct managed_etcd {
     unsigned starts; /* of the member, since it last answered */
     int64_t seen_start_ns;
     int64_t start_ms, kill_ms, certify_ms, busy_since_ms;
-    uint64_t unstarted_id; /* of another member, and since when it is known */
-    int64_t unstarted_ms;
+    struct unstarted_member unstarted;
     struct problem *not_certified;
 };
 
@@ -185,17 +183,23 @@ static bool all_answer(const struct member_checks *checks)
 int managed_etcd_reload(struct managed_etcd *m, struct member_checks *checks, struct err *err)
 {
     pid_t pid = own_member_pid(&m->own);
+    enum restart_step step;
 
     member_checks_hurry(checks, BUSY_MS);
     if (managed_etcd_certify(m, err))
         return -1;
     if (pid && pid == m->stopped_pid && now_ms(m) >= m->kill_ms)
         own_member_signal(&m->own, SIGKILL);
-    if (!pid || pid != m->seen_pid || m->starts > 0 || !all_answer(checks))
+    step = member_next_restart_step(
+        (struct restart_facts){.is_checked = pid && pid == m->seen_pid && m->starts == 0,
+                               .do_all_answer = all_answer(checks),
+                               .has_old_trust = own_member_has_old_trust(&m->own),
+                               .is_stopping = pid == m->stopped_pid});
+    if (step == RESTART_POSTPONE)
         return err_set(err, ERR_IO, "not all members of etcd answer");
-    if (!own_member_has_old_trust(&m->own))
+    if (step == RESTART_DONE)
         return 0;
-    if (pid != m->stopped_pid) {
+    if (step == RESTART_STOP) {
         own_member_signal(&m->own, SIGTERM);
         m->stopped_pid = pid;
         m->kill_ms = now_ms(m) + STOP_MS;
@@ -244,10 +248,11 @@ static void ask(struct managed_etcd *m, const struct view *v, const char *method
     buf_done(&body);
 }
 
-/* etcd compares only the URLs, and its own name. */
+/* Return the list with which a new member starts. etcd compares only the URLs, and its own name. */
 static struct str initial_cluster(const struct managed_etcd *m, struct view *v)
 {
-    struct str text = arena_printf(&v->arena, "%s=%s", m->own.name, str_cstr(v->peer_url));
+    struct str text =
+        arena_printf(&v->arena, "%s=%s", store_server_id(m->server->store), str_cstr(v->peer_url));
 
     for (const struct etcd_member *x = v->members->all; x < v->members->all + v->members->count;
          x++) {
@@ -258,19 +263,24 @@ static struct str initial_cluster(const struct managed_etcd *m, struct view *v)
     return text;
 }
 
-/* A member that has never run takes an empty folder. It starts only with the present list. */
-static int start_new_member(struct managed_etcd *m, struct view *v, const struct etcd_member *x,
-                            struct err *err)
+static struct own_facts collect_facts(const struct managed_etcd *m, struct view *v)
 {
-    struct str initial;
+    const struct peers *peers = m->server->peers;
+    const struct own_member *own = &m->own;
 
-    m->own.name = arena_str(&m->own.arena, str_from(store_server_id(m->server->store))).p;
-    initial = initial_cluster(m, v);
-    if (x->id == m->own.id && own_member_can_start(&m->own) &&
-        (own_member_has_data(&m->own) || str_eq(initial, str_from(m->own.initial))))
-        return 0;
-    log_info("this machine becomes a member of etcd id=%llx", (unsigned long long)x->id);
-    return begin_member(m, x->id, initial, err);
+    return (struct own_facts){
+        .is_calling = m->call != NULL,
+        .is_removed = peers_is_removed(peers),
+        .is_twin = peers_is_twin(peers),
+        .is_enlisted = peers_at(peers, 0)->enlisted_ms != 0,
+        .peer_url = v->peer_url,
+        .name = str_from(own->name),
+        .id = own->id,
+        .has_folder = own->data != 0,
+        .has_data = own_member_has_data(own),
+        .can_start = own_member_can_start(own),
+        .has_present_peers = v->members && str_eq(initial_cluster(m, v), str_from(own->initial)),
+        .starts = m->starts};
 }
 
 static int note_state(struct managed_etcd *m, const struct etcd_member *x, struct err *err)
@@ -288,76 +298,76 @@ static int note_state(struct managed_etcd *m, const struct etcd_member *x, struc
     return own_member_save(own, err);
 }
 
-/* A process that crashes at once is rarely there when a round looks, but its start shows. One that
- * refuses its settings has not opened its data, and a new member would fare no better. */
-static void count_starts(struct managed_etcd *m, const struct view *v, const struct etcd_member *x)
+/* Return what has happened to the process since the last call. One that crashes at once is rarely
+ * there when a round looks, but its start shows. */
+static enum member_event observe_process(struct managed_etcd *m, const struct view *v)
 {
+    const struct etcd_member *x = member_at_url(v->members, v->peer_url);
     const struct member_report *report = x ? member_checks_find(v->checks, x) : NULL;
     pid_t pid = own_member_pid(&m->own);
     int64_t start_ns = own_member_started_ns(&m->own);
+    bool has_started = start_ns != m->seen_start_ns || (pid && pid != m->seen_pid);
 
-    if (start_ns != m->seen_start_ns || (pid && pid != m->seen_pid))
-        m->starts = member_output_blames_settings(&m->own) ? 1 : m->starts + 1;
-    else if (pid && report && report->bad_rounds == 0)
-        m->starts = 0;
     m->seen_start_ns = start_ns;
     m->seen_pid = pid ? pid : m->seen_pid;
+    if (has_started)
+        return member_output_blames_settings(&m->own) ? MEMBER_MISCONFIGURED : MEMBER_STARTED;
+    return pid && report && report->bad_rounds == 0 ? MEMBER_ANSWERED : MEMBER_SILENT;
 }
 
-static bool is_usable(const struct managed_etcd *m, const struct etcd_member *x)
+/* Carry out a step for this machine's member. */
+static void member_take_step(struct managed_etcd *m, struct view *v, struct member_step step)
 {
-    bool is_known = m->own.id ? x->id == m->own.id : str_eq(x->name, str_from(m->own.name));
-
-    return is_known && own_member_has_data(&m->own) && m->starts <= CRASHES_MAX;
-}
-
-/* Returns whether the member votes, so that nothing is left to do. */
-static bool tend_own_member(struct managed_etcd *m, struct view *v)
-{
-    const struct etcd_member *x = NULL;
+    const struct etcd_member *x = step.member;
     struct err err;
     int rc = 0;
 
-    for (size_t i = 0; i < v->members->count; i++) {
-        if (str_eq(v->members->all[i].peer_urls, v->peer_url))
-            x = &v->members->all[i];
-    }
-    count_starts(m, v, x);
-    if (!x) {
+    if (step.action == MEMBER_BEGIN || step.action == MEMBER_AWAIT)
+        m->own.name = arena_str(&m->own.arena, str_from(store_server_id(m->server->store))).p;
+    switch (step.action) {
+    case MEMBER_ADD:
         m->own.votes = false;
         ask(m, v, ETCD_MEMBER_ADD, 0);
-    } else if (x->name.n == 0) {
-        rc = start_new_member(m, v, x, &err);
-    } else if (!is_usable(m, x) && v->members->count > 1) {
+        break;
+    case MEMBER_BEGIN:
+        log_info("this machine becomes a member of etcd id=%llx", (unsigned long long)x->id);
+        rc = begin_member(m, x->id, initial_cluster(m, v), &err);
+        break;
+    case MEMBER_AWAIT:
+        break;
+    case MEMBER_REPLACE:
         log_warn(
             "this machine's member of etcd has lost its data or keeps failing, and is replaced");
         m->own.votes = false;
         ask(m, v, ETCD_MEMBER_REMOVE, x->id);
-    } else {
+        break;
+    case MEMBER_PROMOTE:
         rc = note_state(m, x, &err);
-        if (x->is_learner)
-            ask(m, v, ETCD_MEMBER_PROMOTE, x->id);
+        ask(m, v, ETCD_MEMBER_PROMOTE, x->id);
+        break;
+    case MEMBER_KEEP:
+        rc = note_state(m, x, &err);
+        break;
     }
     if (rc)
         m->refusal = err;
-    return m->own.votes && m->starts == 0;
 }
 
-/* A server is listed before it adds its member. */
-static void remove_strays(struct managed_etcd *m, const struct view *v)
+/* Remove one member whose server is gone. A server is listed before it adds its member. */
+static void remove_stray(struct managed_etcd *m, const struct view *v)
 {
-    for (const struct etcd_member *x = v->members->all;
-         x < v->members->all + v->members->count && !m->call; x++) {
-        if (x->name.n == 0 && x->id != m->unstarted_id) {
-            m->unstarted_id = x->id;
-            m->unstarted_ms = now_ms(m);
-        } else if (x->name.n == 0 ? now_ms(m) - m->unstarted_ms > UNSTARTED_MS
-                                  : !peers_find(m->server->peers, x->name)) {
-            log_info("a member of etcd has no server, and is removed url=%s",
-                     str_cstr(x->peer_urls));
-            ask(m, v, ETCD_MEMBER_REMOVE, x->id);
-        }
+    const struct etcd_member *x;
+    uint32_t with_server = 0;
+
+    for (size_t i = 0; i < v->members->count; i++) {
+        if (peers_find(m->server->peers, v->members->all[i].name))
+            with_server |= BIT(i);
     }
+    x = member_find_stray(v->members, with_server, &m->unstarted, now_ms(m));
+    if (!x)
+        return;
+    log_info("a member of etcd has no server, and is removed url=%s", str_cstr(x->peer_urls));
+    ask(m, v, ETCD_MEMBER_REMOVE, x->id);
 }
 
 /* Not the writer, since there may be none while etcd is full. */
@@ -387,15 +397,19 @@ void managed_etcd_decide(struct managed_etcd *m, const struct etcd_settings *s,
     const struct peers *peers = m->server->peers;
     struct view v = {.settings = s, .checks = checks, .members = member_checks_members(checks)};
     bool is_settled = false;
+    struct own_facts own;
 
     arena_init(&v.arena);
     v.peer_url = own_member_url(&m->own, OWN_MEMBER_PEER_PORT, &v.arena);
     leader_check_follow(m->leader_check, s->endpoints);
-    if (v.members && !m->call && !peers_is_removed(peers) && !peers_is_twin(peers) &&
-        (m->own.data || peers_at(peers, 0)->enlisted_ms)) {
-        is_settled = tend_own_member(m, &v) && count_voters(v.members) == peers_count(peers);
-        if (store_is_writer(m->server->store))
-            remove_strays(m, &v);
+    own = collect_facts(m, &v);
+    if (member_may_act(&own, v.members)) {
+        own.starts = m->starts = member_count_starts(m->starts, observe_process(m, &v));
+        member_take_step(m, &v, member_next_step(&own, v.members));
+        is_settled =
+            m->own.votes && m->starts == 0 && count_voters(v.members) == peers_count(peers);
+        if (store_is_writer(m->server->store) && !m->call)
+            remove_stray(m, &v);
     }
     if (v.members && is_first_server(peers))
         etcd_upkeep_step(m->upkeep, s, checks);
@@ -411,18 +425,15 @@ int managed_etcd_check_removal(const struct member_checks *checks, struct str se
                                struct err *err)
 {
     const struct etcd_members *members = member_checks_members(checks);
-    size_t remaining = 0, answering = 0;
+    uint32_t failing = 0;
 
     for (size_t i = 0; members && i < members->count; i++) {
-        const struct etcd_member *x = &members->all[i];
-        const struct member_report *report = member_checks_find(checks, x);
+        const struct member_report *report = member_checks_find(checks, &members->all[i]);
 
-        if (!x->is_learner && !str_eq(x->name, server_id)) {
-            remaining++;
-            answering += !report || report->bad_rounds == 0;
-        }
+        if (report && report->bad_rounds > 0)
+            failing |= BIT(i);
     }
-    if (2 * answering > remaining)
+    if (member_is_dispensable(members, failing, server_id))
         return 0;
     return err_set(err, ERR_CONFLICT,
                    "without its member, etcd would have no majority: first start or remove the "

@@ -3,7 +3,8 @@
  * Flow:      each server looks after its own member: it adds it as a learner, starts it, has it
  *            promoted, renews its certificate, and replaces it if its data is lost or it keeps
  *            crashing. The writer removes members whose servers are gone. One server frees space
- *            (etcd_upkeep.h). Every decision is made on a new list of members, with one call.
+ *            (etcd_upkeep.h). member_steps.h decides, each time on a new list of members and
+ *            with one call.
  * Ownership: the server's state outlives it. Without weft-etcd.service, the member is a child
  *            process that ends with it.
  * Threads:   the server's loop.
