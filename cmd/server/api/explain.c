@@ -44,25 +44,36 @@ int explain_make_view(const struct explanation *e, const struct registry_host *h
                           service, out, err);
 }
 
-struct step *explain_add_step(struct explanation *e, const char *name, struct str result)
+static const char *const step_names[STEP_KINDS] = {
+    [STEP_CALLER] = "caller",     [STEP_CLIENT] = "client",       [STEP_LISTENER] = "listener",
+    [STEP_ADDRESS] = "address",   [STEP_ROUTE] = "route",         [STEP_FAULT] = "fault",
+    [STEP_LIMIT] = "limit",       [STEP_BALANCER] = "balancer",   [STEP_RETRIES] = "retries",
+    [STEP_PROTOCOL] = "protocol", [STEP_ENDPOINTS] = "endpoints", [STEP_TLS] = "TLS",
+    [STEP_MTLS] = "mTLS",         [STEP_TOKEN] = "token",         [STEP_EXTENSION] = "extension",
+    [STEP_POLICY] = "policy",     [STEP_NO_MATCH] = "no match",
+};
+
+struct step *explain_add_step(struct explanation *e, enum step_kind kind, struct str result)
 {
     struct step *s = ARENA_NEW(e->a, struct step);
 
-    s->name = name;
-    s->result = result;
+    s->kind = kind;
+    s->result = s->public_result = result;
+    s->sum = str_hash(result);
     *e->end = s;
     e->end = &s->next;
     return s;
 }
 
-void explain_refuse(struct explanation *e, const char *name, struct str result, struct str document,
-                    unsigned rule)
+struct step *explain_refuse(struct explanation *e, enum step_kind kind, struct str result,
+                            struct str document, unsigned rule)
 {
-    struct step *s = explain_add_step(e, name, result);
+    struct step *s = explain_add_step(e, kind, result);
 
     s->document = document;
     s->rule = rule;
     s->refuses = e->is_refused = true;
+    return s;
 }
 
 struct str explain_refusal(const struct explanation *e, const char *why, unsigned status)
@@ -139,13 +150,13 @@ static void explain_caller(struct explanation *e, struct str identity)
             s = &self->services[i];
     }
     if (s)
-        explain_add_step(e, "caller",
+        explain_add_step(e, STEP_CALLER,
                          arena_printf(e->a, "%s %.*s/%.*s on host %.*s, %.*s",
                                       find_calling_gateway(e) ? "gateway" : "service",
                                       STR_ARG(s->ns), STR_ARG(s->name), STR_ARG(self->host),
                                       STR_ARG(identity)));
     else
-        explain_add_step(e, "caller",
+        explain_add_step(e, STEP_CALLER,
                          arena_printf(e->a, "host %.*s%s, %.*s", STR_ARG(self->host),
                                       e->view.rules->caller_count
                                           ? ", for callers that no service names"
@@ -253,14 +264,14 @@ const struct listener *explain_find_listener(struct explanation *e)
                                         : e->address;
     e->address.port = e->port;
     l = snapshot_outbound(e->rules, &e->address);
-    explain_add_step(e, "address",
+    explain_add_step(e, STEP_ADDRESS,
                      arena_printf(e->a, "%.*s:%u, %s%s", STR_ARG(e->to->fqdn), e->port,
                                   addr_format(&e->address, text),
                                   l && l->protocol == APP_HTTP  ? ", HTTP"
                                   : l && l->protocol == APP_TCP ? ", TCP"
                                                                 : ", protocol not declared"));
     if (!l)
-        explain_refuse(e, "route", STR("no listener serves this address"), STR_NONE, 0);
+        explain_refuse(e, STEP_ROUTE, STR("no listener serves this address"), STR_NONE, 0);
     return l;
 }
 
@@ -341,7 +352,7 @@ static bool explain_abort(struct explanation *e, const struct route *r)
     if (!f || f->abort_ppm == 0)
         return true;
     s = explain_add_step(
-        e, "fault",
+        e, STEP_FAULT,
         arena_printf(e->a, "%.4g%% of the requests are aborted with %s%u", f->abort_ppm / 1e4,
                      f->grpc_status < 0 ? "" : "gRPC status ",
                      f->grpc_status < 0 ? f->abort_status : (unsigned)f->grpc_status));
@@ -361,11 +372,11 @@ static const struct route *find_route(struct explanation *e, const struct listen
     struct step *s;
 
     if (!v || route_find(v, h, info, &r) != MATCH_YES) {
-        explain_refuse(e, "route", STR("no rule takes the request: it gets 404"), STR_NONE, 0);
+        explain_refuse(e, STEP_ROUTE, STR("no rule takes the request: it gets 404"), STR_NONE, 0);
         return NULL;
     }
     s = explain_add_step(
-        e, "route",
+        e, STEP_ROUTE,
         r->action == ROUTE_REDIRECT
             ? arena_printf(e->a, "the client is redirected with %u", r->redirect.status)
         : r->action == ROUTE_DIRECT_RESPONSE
@@ -383,6 +394,7 @@ static const struct route *find_route(struct explanation *e, const struct listen
 /* Endpoints with the same result are reported together. */
 struct group {
     struct str places;
+    uint64_t sum; /* of their hashes */
     struct step *first;
 };
 
@@ -396,7 +408,7 @@ struct groups {
 static bool same_steps(const struct step *a, const struct step *b)
 {
     for (; a && b; a = a->next, b = b->next) {
-        if (strcmp(a->name, b->name) != 0 || !str_eq(a->result, b->result) ||
+        if (a->kind != b->kind || !str_eq(a->result, b->result) ||
             !str_eq(a->document, b->document) || a->rule != b->rule)
             return false;
     }
@@ -411,9 +423,10 @@ static void add_to_group(struct explanation *e, struct groups *g, struct str pla
             continue;
         g->items[i].places =
             arena_printf(e->a, "%.*s, %.*s", STR_ARG(g->items[i].places), STR_ARG(place));
+        g->items[i].sum += str_hash(place);
         return;
     }
-    g->items[g->count++] = (struct group){place, steps};
+    g->items[g->count++] = (struct group){place, str_hash(place), steps};
 }
 
 /* `through`: the gateway of another network, or NULL. */
@@ -435,17 +448,17 @@ static void explain_endpoint(struct explanation *e, const struct cluster *c,
     one.is_refused = false;
     if (h && c->tls == CLUSTER_TLS_ORIGINATE)
         explain_add_step(
-            &one, "TLS",
+            &one, STEP_TLS,
             STR("a DestinationRule starts TLS that is not the mesh's, which fails unless the "
                 "application ends it"));
     if (h) {
         explain_call(&one, h, at, cluster_uses_mesh_tls(c, at));
     } else if (cluster_uses_mesh_tls(c, at)) {
-        explain_add_step(&one, "mTLS", STR("yes"));
-        explain_add_step(&one, "policy",
+        explain_add_step(&one, STEP_MTLS, STR("yes"));
+        explain_add_step(&one, STEP_POLICY,
                          STR("unknown: it is no host of this mesh, and decides by its own"));
     } else {
-        explain_add_step(&one, "policy", STR("none: it is outside of the mesh"));
+        explain_add_step(&one, STEP_POLICY, STR("none: it is outside of the mesh"));
     }
     e->is_refused = e->is_refused || one.is_refused;
     add_to_group(
@@ -508,7 +521,7 @@ static size_t explain_named_endpoints(struct explanation *e, const struct endpoi
         if (!w->dns_name.n || !str_eq(w->service, r->service) || !labels_match(&w->labels, &wanted))
             continue;
         explain_add_step(
-            e, "endpoints",
+            e, STEP_ENDPOINTS,
             arena_printf(e->a, "%.*s, which the caller's agent looks up", STR_ARG(w->dns_name)));
         count++;
     }
@@ -531,11 +544,11 @@ static void explain_weaker_defaults(struct explanation *e, const struct cluster 
     if (c->kind != CLUSTER_ENDPOINTS)
         return;
     if (c->behaviours.adaptive_balancing && !c->is_adaptive && c->balance == BALANCE_LEAST_REQUEST)
-        explain_add_step(e, "balancer",
+        explain_add_step(e, STEP_BALANCER,
                          STR("loadBalancer.simple is LEAST_REQUEST; remove it to let callers "
                              "avoid instances that fail or are slow"));
     if (c->behaviours.retry_budget && c->limits.has_retry_budget && c->limits.retry_window_ms == 0)
-        explain_add_step(e, "retries",
+        explain_add_step(e, STEP_RETRIES,
                          STR("retryBudget replaces the default budget; without budgetInterval it "
                              "does not limit the retries of quick failures"));
 }
@@ -566,14 +579,14 @@ static bool explain_protocol(struct explanation *e, const struct cluster *c)
     for (size_t i = 0; i < s->port_count; i++) {
         if (!str_eq(s->ports[i].name, c->rule->port) || !never_speaks_http(&s->ports[i]))
             continue;
-        explain_refuse(e, "protocol",
+        explain_refuse(e, STEP_PROTOCOL,
                        arena_printf(e->a,
                                     "an HTTP route leads to %.*s:%u, which is no HTTP port: 503",
                                     STR_ARG(s->fqdn), s->ports[i].number),
                        STR_NONE, 0);
         return false;
     }
-    explain_add_step(e, "protocol",
+    explain_add_step(e, STEP_PROTOCOL,
                      STR("the port is not declared as HTTP: requests get 503 unless the "
                          "application speaks it"));
     return true;
@@ -591,10 +604,10 @@ static void explain_cluster(struct explanation *e, struct str name, struct group
             return;
         explain_weaker_defaults(e, c);
         if (c->http == CLUSTER_HTTP2 && !e->is_connection && endpoints + names > 0)
-            explain_add_step(e, "protocol", STR("HTTP/2, which the application must speak"));
+            explain_add_step(e, STEP_PROTOCOL, STR("HTTP/2, which the application must speak"));
     }
     if (c && c->kind == CLUSTER_ORIGINAL_DST) {
-        explain_add_step(e, "endpoints",
+        explain_add_step(e, STEP_ENDPOINTS,
                          c->named_port
                              ? STR("the host that the client names, which its agent looks up")
                              : STR("the address that the client dials"));
@@ -602,7 +615,7 @@ static void explain_cluster(struct explanation *e, struct str name, struct group
     }
     if (endpoints + names == 0) {
         explain_refuse(
-            e, "endpoints",
+            e, STEP_ENDPOINTS,
             explain_refusal(
                 e, c ? "none" : arena_printf(e->a, "there is no cluster %.*s", STR_ARG(name)).p,
                 503),
@@ -625,17 +638,17 @@ static void explain_cluster(struct explanation *e, struct str name, struct group
 static void explain_groups(struct explanation *e, const struct groups *g)
 {
     for (size_t i = 0; i < g->count; i++) {
-        explain_add_step(e, "endpoints", g->items[i].places);
+        explain_add_step(e, STEP_ENDPOINTS, g->items[i].places)->sum = g->items[i].sum;
         *e->end = g->items[i].first;
         while (*e->end)
             e->end = &(*e->end)->next;
     }
     if (g->left > 0)
-        explain_add_step(e, "endpoints",
+        explain_add_step(e, STEP_ENDPOINTS,
                          arena_printf(e->a, "%zu more were not looked at", g->left));
     if (g->lacks_hosts && !e->is_recorded)
         explain_refuse(
-            e, "endpoints",
+            e, STEP_ENDPOINTS,
             explain_refusal(
                 e, "all are away, so the call fails unless a host has only lost the server", 503),
             STR_NONE, 0);
@@ -655,7 +668,7 @@ static void explain_http_route(struct explanation *e, const struct listener *l,
         if (edit_request(info, r, &r->clusters[i], &e->stream.in_head) == OUTCOME_NONE)
             explain_cluster(e, r->clusters[i].cluster, g);
         else
-            explain_refuse(e, "route", STR("the path cannot be rewritten"), STR_NONE, 0);
+            explain_refuse(e, STEP_ROUTE, STR("the path cannot be rewritten"), STR_NONE, 0);
     }
 }
 
@@ -666,10 +679,11 @@ static void explain_tcp_route(struct explanation *e, const struct listener *l, s
 
     e->stream.in_head.path = STR_NONE; /* it is no request */
     if (!t) {
-        explain_refuse(e, "route", STR("no rule takes the connection: it is closed"), STR_NONE, 0);
+        explain_refuse(e, STEP_ROUTE, STR("no rule takes the connection: it is closed"), STR_NONE,
+                       0);
         return;
     }
-    explain_add_step(e, "route",
+    explain_add_step(e, STEP_ROUTE,
                      print_destinations(e->a, t->clusters, t->cluster_count, t->weight_total));
     for (size_t i = 0; i < t->cluster_count; i++) {
         if (t->clusters[i].weight > 0)
@@ -721,7 +735,7 @@ static void explain_from_gateway(struct explanation *e, const struct local_servi
     e->identity = gateway->identity;
     if (l->protocol == APP_TCP)
         e->stream.in_head.path = STR_NONE;
-    explain_add_step(e, "route",
+    explain_add_step(e, STEP_ROUTE,
                      arena_printf(e->a, "%.*s, if a route of the gateway leads there",
                                   STR_ARG(print_destinations(e->a, &to, 1, 0))));
     explain_cluster(e, to.cluster, &g);
@@ -773,19 +787,13 @@ static void print_place(struct explanation *e, const struct step *s, struct json
     json_uint(w, "line", line_of(e, o, s->rule));
 }
 
-/* What a rule needs follows a semicolon. Except for the source of a call, it may be a secret of the
- * rule's namespace. */
 static struct str readable_result(const struct step *s, const struct api_caller *caller)
 {
-    struct str rest = s->document, kind, ns = STR_NONE, found;
+    struct str rest = s->document, kind, ns = STR_NONE;
 
     if (str_cut(&rest, ' ', &kind))
         (void)str_cut(&rest, '/', &ns);
-    if (strcmp(s->name, "no match") != 0 || namespace_list_allows(caller->namespaces, ns) ||
-        str_starts(s->result, STR("source.")))
-        return s->result;
-    rest = s->result;
-    return str_cut(&rest, ';', &found) ? found : s->result;
+    return namespace_list_allows(caller->namespaces, ns) ? s->result : s->public_result;
 }
 
 static void reply_steps(struct explanation *e, struct api_call *c)
@@ -798,7 +806,7 @@ static void reply_steps(struct explanation *e, struct api_call *c)
     json_array(w, "steps");
     for (const struct step *s = e->first; s; s = s->next) {
         json_object(w, NULL);
-        json_cstr(w, "name", s->name);
+        json_cstr(w, "name", step_names[s->kind]);
         json_str(w, "result", readable_result(s, &c->caller));
         print_place(e, s, w);
         json_end(w);
@@ -853,14 +861,14 @@ static bool explain_site(struct explanation *e, struct str name, struct err *err
     }
     e->address = e->view.self.address;
     e->address.port = e->port;
-    explain_add_step(e, "caller",
+    explain_add_step(e, STEP_CALLER,
                      arena_printf(e->a,
                                   "a client of the gateway on host %.*s, port %u; it calls as %.*s",
                                   STR_ARG(e->host->name), e->port, STR_ARG(l->identity)));
     taken = taken_ports_find(e->call, e->host, e->port);
     if (taken.n)
         explain_refuse(
-            e, "listener",
+            e, STEP_LISTENER,
             arena_printf(e->a, "%.*s; stop that program, or choose another port", STR_ARG(taken)),
             STR_NONE, 0);
     else

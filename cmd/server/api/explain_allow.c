@@ -66,30 +66,39 @@ static void add_value(struct buf *b, const struct attribute_ref *a, const struct
     }
 }
 
-static struct str reason_of(const struct condition *c, const struct stream_info *call)
+static struct explain_miss public_miss(struct str reason)
 {
-    struct str out;
+    return (struct explain_miss){reason, reason};
+}
+
+static struct explain_miss reason_of(const struct condition *c, const struct stream_info *call)
+{
+    struct explain_miss out;
+    bool is_of_source;
     struct buf b;
 
     buf_init(&b, TEXT_BYTES);
     attribute_print(&c->attribute, &b);
+    is_of_source = str_starts(buf_str(&b), STR("source."));
     buf_adds(&b, " is ");
     add_value(&b, &c->attribute, call);
+    out.public_reason = arena_str(call->arena, buf_str(&b));
     add_patterns(&b, "; the rule needs ", c->one_of, c->one_of_count);
     add_patterns(&b, "; the rule excludes ", c->none_of, c->none_of_count);
-    out = arena_str(call->arena, buf_str(&b));
+    out.reason = arena_str(call->arena, buf_str(&b));
     buf_done(&b);
-    return out;
+    return is_of_source ? public_miss(out.reason) : out;
 }
 
-static struct str explain_rule(const struct object *o, size_t number, const struct policy_set *set,
-                               const struct stream_info *call)
+static struct explain_miss explain_rule(const struct object *o, size_t number,
+                                        const struct policy_set *set,
+                                        const struct stream_info *call)
 {
     struct str name = arena_printf(call->arena, "ns[%.*s]-policy[%.*s]-rule[%zu]",
                                    STR_ARG(o->meta.ns), STR_ARG(o->meta.name), number);
 
     if (((const struct authorization_policy *)o->spec)->rules_count == 0)
-        return STR("the policy has no rules, and so allows nothing");
+        return public_miss(STR("the policy has no rules, and so allows nothing"));
     for (size_t i = 0; i < set->rule_count; i++) {
         const struct condition *c = str_eq(set->rules[i].name, name)
                                         ? authorize_find_failing(set, &set->rules[i], call)
@@ -99,7 +108,7 @@ static struct str explain_rule(const struct object *o, size_t number, const stru
             return reason_of(c, call);
     }
     /* The compiler leaves out a rule only for this reason. */
-    return STR("the rule has conditions of HTTP, and the call is relayed as TCP");
+    return public_miss(STR("the rule has conditions of HTTP, and the call is relayed as TCP"));
 }
 
 static bool is_allow_for(const struct catalog *c, const struct object *o,
@@ -131,5 +140,6 @@ void explain_allow(const struct catalog *c, const struct local_service *s,
         }
     }
     if (count > RULES_MAX)
-        report(arg, arena_printf(call->arena, "%zu more rules", count - RULES_MAX), STR_NONE, 0);
+        report(arg, public_miss(arena_printf(call->arena, "%zu more rules", count - RULES_MAX)),
+               STR_NONE, 0);
 }

@@ -8,8 +8,15 @@ struct local_service;
 struct policy_set;
 struct stream_info;
 
+/* Why a rule does not match. What the rule needs may be a secret of its namespace, unless it is the
+ * source of a call, so `public_reason` leaves it out. */
+struct explain_miss {
+    struct str reason, public_reason;
+};
+
 /* `document` is "KIND NS/NAME", or empty. `rule` counts from 1; 0 stands for the whole document. */
-typedef void explain_miss_fn(void *arg, struct str reason, struct str document, unsigned rule);
+typedef void explain_miss_fn(void *arg, struct explain_miss miss, struct str document,
+                             unsigned rule);
 
 /* Report each rule, up to a limit. `set` is compiled from `c` for `s`. The texts are allocated in
  * the arena of `call`. */

@@ -57,7 +57,7 @@ static void explain_handshake(struct explanation *e, const struct listener *l)
 
     e->handshake = handshake_of(l);
     if (e->handshake == HANDSHAKE_CLIENT_CERTIFICATE || e->handshake == HANDSHAKE_MESH)
-        explain_add_step(e, "client",
+        explain_add_step(e, STEP_CLIENT,
                          e->handshake == HANDSHAKE_MESH ? STR("it needs a certificate of the mesh")
                                                         : STR("it needs a certificate"));
     e->lacks_name = texts && texts[TLS_TEXT_CERT].pem.n && name.n &&
@@ -65,7 +65,7 @@ static void explain_handshake(struct explanation *e, const struct listener *l)
                     !may_have_name(&texts[TLS_TEXT_CERT_2], name);
     if (e->lacks_name)
         explain_add_step(
-            e, "client",
+            e, STEP_CLIENT,
             arena_printf(
                 e->a,
                 "it refuses the gateway's certificate, if it checks it: that is not valid for %.*s",

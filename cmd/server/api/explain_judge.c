@@ -69,7 +69,7 @@ static void check_tokens(struct explanation *e, const struct listener *l, struct
     authentication_drop_outputs(a.rules, a.rule_count, h);
     status = authenticate(&a, h, &j->tokens);
     if (status != TOKEN_VALID) {
-        explain_refuse(e, "token",
+        explain_refuse(e, STEP_TOKEN,
                        arena_printf(e->a, "refused (%.*s): %u", STR_ARG(token_status_text(status)),
                                     token_status_http(status)),
                        STR_NONE, 0);
@@ -79,7 +79,7 @@ static void check_tokens(struct explanation *e, const struct listener *l, struct
     authentication_apply(&j->tokens, h);
     for (const struct request_token *t = j->tokens.tokens; t && t->token; t = t->next)
         explain_add_step(
-            e, "token",
+            e, STEP_TOKEN,
             arena_printf(e->a, "of %.*s, %s", STR_ARG(t->token->issuer),
                          t->rule->state == ISSUER_KEYS_KNOWN
                              ? "valid"
@@ -107,7 +107,7 @@ static void explain_rule(struct explanation *e, const char *result, struct str n
 {
     unsigned rule = 0;
     struct str document = document_of(e->a, name, &rule);
-    struct step *s = explain_add_step(e, "policy", str_from(result));
+    struct step *s = explain_add_step(e, STEP_POLICY, str_from(result));
 
     s->document = document;
     s->rule = rule;
@@ -143,9 +143,10 @@ static void explain_authorizers(struct explanation *e, const struct listener *l,
     }
 }
 
-static void add_miss(void *arg, struct str reason, struct str document, unsigned rule)
+static void add_miss(void *arg, struct explain_miss miss, struct str document, unsigned rule)
 {
-    explain_refuse(arg, "no match", reason, document, rule);
+    explain_refuse(arg, STEP_NO_MATCH, miss.reason, document, rule)->public_result =
+        miss.public_reason;
 }
 
 static void note_refusing_rule(void *arg, const struct policy_set *set,
@@ -194,7 +195,7 @@ static void explain_policies(struct explanation *e, const struct catalog *c,
     const char *why = "refused, for there are ALLOW policies and none of their rules applies";
 
     if (e->is_client_unknown && depends_on_client_address(l))
-        explain_add_step(e, "address",
+        explain_add_step(e, STEP_ADDRESS,
                          STR("a policy depends on the client's address, which is not known here: a "
                              "real client may get another verdict"));
     if (authorize(l->policies, l->policy_count, &j->info, note_refusing_rule, j)) {
@@ -214,7 +215,7 @@ void explain_extensions(struct explanation *e, const struct listener *l, bool is
         const struct extension *x = l->extensions[i];
 
         if (is_http || x->module.is_network)
-            explain_add_step(e, "extension",
+            explain_add_step(e, STEP_EXTENSION,
                              arena_printf(e->a,
                                           "a %s also decides: it may refuse or change the call",
                                           x->kind == EXTENSION_LUA ? "script" : "module"))
@@ -234,7 +235,7 @@ void explain_limits(struct explanation *e, const struct listener *l, const struc
         const struct limit *x = &l->limits[i];
 
         if (limit_matches(info, x))
-            explain_add_step(e, "limit",
+            explain_add_step(e, STEP_LIMIT,
                              arena_printf(e->a,
                                           "%.*s: %u per %.4g s (burst %u) at this instance%s%.*s; "
                                           "further requests get %u",
@@ -260,18 +261,18 @@ static bool explain_tls(struct explanation *e, const struct host_view *v,
     struct step *step;
 
     if (l->mtls == MTLS_STRICT && !is_mutual) {
-        explain_refuse(e, "mTLS",
+        explain_refuse(e, STEP_MTLS,
                        STR("required, but the caller sends plaintext: the connection is closed"),
                        label_of(e, c.by), 0);
         return false;
     }
     if (l->mtls == MTLS_DISABLE && is_mutual && !l->tls) {
-        explain_refuse(e, "mTLS", STR("disabled, but a DestinationRule makes the caller use it"),
+        explain_refuse(e, STEP_MTLS, STR("disabled, but a DestinationRule makes the caller use it"),
                        label_of(e, c.by), 0);
         return false;
     }
     step =
-        explain_add_step(e, "mTLS",
+        explain_add_step(e, STEP_MTLS,
                          is_mutual ? l->mtls == MTLS_STRICT ? STR("yes, and required") : STR("yes")
                                    : STR("no, and not required"));
     step->document = label_of(e, c.by);
@@ -283,7 +284,7 @@ bool explain_normalise(struct explanation *e, const struct snapshot *rules, enum
 {
     if (path_normalise(snapshot_path_mode(rules, kind), h->path, e->a, &h->path))
         return true;
-    explain_refuse(e, "route", STR("the path holds %00 or \"..;\": 400"), STR_NONE, 0);
+    explain_refuse(e, STEP_ROUTE, STR("the path holds %00 or \"..;\": 400"), STR_NONE, 0);
     return false;
 }
 
@@ -323,7 +324,7 @@ static void judge_inbound(struct explanation *e, const struct host_view *v,
             s = one;
     }
     if (!s || l->kind != LISTENER_INBOUND) {
-        explain_add_step(e, "policy", STR("no policy: the port is not taken in by the agent"));
+        explain_add_step(e, STEP_POLICY, STR("no policy: the port is not taken in by the agent"));
         return;
     }
     if (is_mutual) {
@@ -353,7 +354,7 @@ void explain_call(struct explanation *e, const struct registry_host *h, const st
     struct err err;
 
     if (explain_make_view(e, h, STR_NONE, &v, &err)) {
-        explain_refuse(e, "policy",
+        explain_refuse(e, STEP_POLICY,
                        arena_printf(e->a, "the rules of host %.*s cannot be built: %s",
                                     STR_ARG(h->name), err.text),
                        STR_NONE, 0);

@@ -8,10 +8,33 @@
 
 #define DESTINATIONS_MAX 8u
 
+enum step_kind {
+    STEP_CALLER,
+    STEP_CLIENT,
+    STEP_LISTENER,
+    STEP_ADDRESS,
+    STEP_ROUTE,
+    STEP_FAULT,
+    STEP_LIMIT,
+    STEP_BALANCER,
+    STEP_RETRIES,
+    STEP_PROTOCOL,
+    STEP_ENDPOINTS,
+    STEP_TLS,
+    STEP_MTLS,
+    STEP_TOKEN,
+    STEP_EXTENSION,
+    STEP_POLICY,
+    STEP_NO_MATCH,
+    STEP_KINDS,
+};
+
 struct step {
     struct step *next;
-    const char *name;
+    enum step_kind kind;
     struct str result;
+    struct str public_result; /* for readers outside the namespace of `document` */
+    uint64_t sum;        /* a hash of the result; of a list of endpoints, the sum of their hashes */
     struct str document; /* the deciding document as "KIND NS/NAME", or empty */
     unsigned rule;       /* from 1; 0 stands for the whole document */
     bool refuses;
@@ -67,9 +90,9 @@ struct judged {
 
 int explain_make_view(const struct explanation *e, const struct registry_host *h,
                       struct str service, struct host_view *out, struct err *err);
-struct step *explain_add_step(struct explanation *e, const char *name, struct str result);
-void explain_refuse(struct explanation *e, const char *name, struct str result, struct str document,
-                    unsigned rule);
+struct step *explain_add_step(struct explanation *e, enum step_kind kind, struct str result);
+struct step *explain_refuse(struct explanation *e, enum step_kind kind, struct str result,
+                            struct str document, unsigned rule);
 /* A service that has callers of its own has rules of its own for them, too. */
 void explain_find_rules(struct explanation *e);
 /* Find the service by any name that the caller may use. The rules are compiled twice, first to

@@ -60,7 +60,7 @@ static bool predict_by_address(struct explanation *e, const struct recorded_call
     e->is_by_address = true;
     if (e->is_connection)
         e->stream.in_head.path = STR("/");
-    explain_add_step(e, "route", STR("to the address that the client dials"));
+    explain_add_step(e, STEP_ROUTE, STR("to the address that the client dials"));
     explain_call(e, h, &(struct endpoint){.addr = call->to}, is_mutual && members);
     host_view_done(&e->view);
     return true;
@@ -83,13 +83,13 @@ static void predict_outbound(struct explanation *e, const struct recorded_call *
             e, call->service.n ? call->service : url_host_of(e->stream.in_head.authority), &err)) {
         if (err.code != ERR_MISSING || e->refuses_unknown || call->is_bound ||
             addr_is_virtual(&call->to))
-            explain_refuse(e, "route", arena_str(e->a, str_from(err.text)), STR_NONE, 0);
+            explain_refuse(e, STEP_ROUTE, arena_str(e->a, str_from(err.text)), STR_NONE, 0);
         else
-            explain_add_step(e, "route", STR("to the address that the client dials"));
+            explain_add_step(e, STEP_ROUTE, STR("to the address that the client dials"));
         return;
     }
     if (!e->to || explain_find_port(e, arena_printf(e->a, "%u", call->to.port), &err)) {
-        explain_refuse(e, "route", STR("the service does not have this port"), STR_NONE, 0);
+        explain_refuse(e, STEP_ROUTE, STR("the service does not have this port"), STR_NONE, 0);
     } else {
         l = explain_find_listener(e);
         if (l)
@@ -109,12 +109,12 @@ static int predict_gateway(struct explanation *e, const struct recorded_call *ca
     if (l)
         explain_gateway(e, l, &call->from);
     else
-        explain_refuse(e, "route", STR("no server of a Gateway takes it"), STR_NONE, 0);
+        explain_refuse(e, STEP_ROUTE, STR("no server of a Gateway takes it"), STR_NONE, 0);
     host_view_done(&e->view);
     return 0;
 }
 
-/* The sum of the endpoints does not depend on how they are grouped. */
+/* Reduce the steps to a prediction. The sum of the endpoints does not depend on how they are grouped. */
 static void summarize(const struct explanation *e, struct prediction *out)
 {
     bool has_tls = false;
@@ -124,25 +124,21 @@ static void summarize(const struct explanation *e, struct prediction *out)
                                .is_refused = e->is_refused,
                                .result = STR("allowed")};
     for (const struct step *s = e->first; s; s = s->next) {
-        struct str rest = s->result, place;
-
-        if (s->refuses || strcmp(s->name, "route") == 0) {
+        if (s->refuses || s->kind == STEP_ROUTE) {
             out->result = s->result;
             out->document = s->document;
         }
         if (s->refuses)
             return;
-        if (strcmp(s->name, "fault") == 0 || strcmp(s->name, "protocol") == 0 ||
-            (strcmp(s->name, "TLS") == 0 && !has_tls))
+        if (s->kind == STEP_FAULT || s->kind == STEP_PROTOCOL || (s->kind == STEP_TLS && !has_tls))
             out->result =
                 arena_printf(e->a, "%.*s; %.*s", STR_ARG(out->result), STR_ARG(s->result));
-        has_tls = has_tls || strcmp(s->name, "TLS") == 0;
-        if (strcmp(s->name, "endpoints") != 0)
+        has_tls = has_tls || s->kind == STEP_TLS;
+        if (s->kind != STEP_ENDPOINTS)
             continue;
         out->endpoints = arena_printf(e->a, "%.*s%s%.*s", STR_ARG(out->endpoints),
                                       out->endpoints.n ? ", " : "", STR_ARG(s->result));
-        while (str_next(&rest, ',', &place))
-            out->endpoints_sum += str_hash(str_trim(place));
+        out->endpoints_sum += s->sum;
     }
 }
 
