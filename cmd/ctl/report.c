@@ -33,31 +33,32 @@ struct report {
 struct report_page {
     const char *file, *path;
     void (*redact)(struct node *root); /* NULL: the page is not JSON, and quotes no user */
+    bool is_log;
 };
 
 static const struct report_page server_pages[] = {
-    {"status.json", "/v1/status", report_redact_quotes},
-    {"servers.json", "/v1/servers", report_redact_quotes},
-    {"authority.json", "/v1/authority", report_redact_quotes},
-    {"documents.json", "/v1/all", report_redact_documents},
-    {"analysis.json", "/v1/analysis", report_redact_quotes},
-    {"revisions.json", "/v1/revisions?limit=100", report_redact_quotes},
-    {"endpoints.json", "/v1/endpoints", report_redact_quotes},
-    {"traffic.json", "/v1/traffic", report_redact_quotes},
-    {"findings.json", "/v1/traffic/findings?last=24h", report_redact_quotes},
+    {"status.json", "/v1/status", report_redact_quotes, false},
+    {"servers.json", "/v1/servers", report_redact_quotes, false},
+    {"authority.json", "/v1/authority", report_redact_quotes, false},
+    {"documents.json", "/v1/all", report_redact_documents, false},
+    {"analysis.json", "/v1/analysis", report_redact_quotes, false},
+    {"revisions.json", "/v1/revisions?limit=100", report_redact_quotes, false},
+    {"endpoints.json", "/v1/endpoints", report_redact_quotes, false},
+    {"traffic.json", "/v1/traffic", report_redact_quotes, false},
+    {"findings.json", "/v1/traffic/findings?last=24h", report_redact_quotes, false},
     {"counts.json", "/v1/traffic/counts?last=24h&by=caller,service,status,cause",
-     report_redact_quotes},
-    {"metrics.txt", "/metrics", NULL},
+     report_redact_quotes, false},
+    {"metrics.txt", "/metrics", NULL, false},
     {0},
 };
 
 static const struct report_page agent_pages[] = {
-    {"status.json", "/status", report_redact_quotes},
-    {"config_dump.json", "/config_dump", report_redact_config},
-    {"clusters.json", "/clusters", report_redact_quotes},
-    {"certs.json", "/certs", report_redact_quotes},
-    {"failures.json", "/failures", report_redact_quotes},
-    {"log.txt", "/log", NULL},
+    {"status.json", "/status", report_redact_quotes, false},
+    {"config_dump.json", "/config_dump", report_redact_config, false},
+    {"clusters.json", "/clusters", report_redact_quotes, false},
+    {"certs.json", "/certs", report_redact_quotes, false},
+    {"failures.json", "/failures", report_redact_quotes, false},
+    {"log.txt", "/log", NULL, true},
     {0},
 };
 
@@ -66,37 +67,32 @@ static const struct report_page agent_pages[] = {
 #define JOURNAL(unit)                                                                              \
     ARGV("journalctl", "-q", "-o", "short-iso", "-p", "info", "-n", "1000", "-u", unit)
 
-static const struct {
+static const struct program {
     const char *file;
     const char *const *argv;
     const char *only; /* keep only the lines that contain this; NULL: all */
+    bool is_log;
 } programs[] = {
-    {"kernel.txt", ARGV("uname", "-srvm"), NULL},
-    {"os-release.txt", ARGV("cat", "/etc/os-release"), NULL},
-    {"nftables.txt", ARGV("nft", "list", "table", "inet", "weft"), NULL},
-    {"nftables-guard.txt", ARGV("nft", "list", "table", "inet", "weft-guard"), NULL},
-    {"iptables.txt", ARGV("iptables-save"), "WEFT_"},
-    {"ip6tables.txt", ARGV("ip6tables-save"), "WEFT_"},
-    {"routing-rules.txt", ARGV("ip", "rule"), NULL},
-    {"journal-agent.txt", JOURNAL("weft-agent"), NULL},
-    {"journal-server.txt", JOURNAL("weft-server"), NULL},
+    {"kernel.txt", ARGV("uname", "-srvm"), NULL, false},
+    {"os-release.txt", ARGV("cat", "/etc/os-release"), NULL, false},
+    {"nftables.txt", ARGV("nft", "list", "table", "inet", "weft"), NULL, false},
+    {"nftables-guard.txt", ARGV("nft", "list", "table", "inet", "weft-guard"), NULL, false},
+    {"iptables.txt", ARGV("iptables-save"), "WEFT_", false},
+    {"ip6tables.txt", ARGV("ip6tables-save"), "WEFT_", false},
+    {"routing-rules.txt", ARGV("ip", "rule"), NULL, false},
+    {"journal-agent.txt", JOURNAL("weft-agent"), NULL, true},
+    {"journal-server.txt", JOURNAL("weft-server"), NULL, true},
 };
 
 /* ---- the archive ---- */
 
 static void add_to_archive(struct report *r, struct str folder, struct str file, struct str text)
 {
-    struct buf log, redacted;
+    struct buf redacted;
 
-    buf_init(&log, SIZE_MAX);
     buf_init(&redacted, SIZE_MAX);
-    if (str_eq(file, STR("log.txt")) || str_starts(file, STR("journal-"))) {
-        report_redact_log(text, &log);
-        text = buf_str(&log);
-    }
     report_redact_urls(text, &redacted);
     tar_add(&r->archive, folder, file, buf_str(&redacted), r->wall_ms);
-    buf_done(&log);
     buf_done(&redacted);
 }
 
@@ -108,6 +104,19 @@ static void add_file(struct report *r, const char *folder, const char *file, str
                    text);
     buf_printf(&r->contents, "%s\n", name.p);
     node_append(r->files, node_string(&r->arena, name));
+}
+
+/* Add a file that is not JSON. The lines of a log are redacted. */
+static void add_text(struct report *r, const char *folder, const char *file, struct str text,
+                     bool is_log)
+{
+    struct buf log;
+
+    buf_init(&log, SIZE_MAX);
+    if (is_log)
+        report_redact_log(text, &log);
+    add_file(r, folder, file, is_log ? buf_str(&log) : text);
+    buf_done(&log);
 }
 
 static void add_missing(struct report *r, const char *folder, const char *file, struct str why)
@@ -135,8 +144,9 @@ static void keep_lines(struct str text, const char *only, struct buf *out)
 }
 
 /* The exit code is ignored: `weft doctor` has 1 when its output matters most. */
-static void add_output(struct report *r, const char *file, struct spawn s, const char *only)
+static void add_output(struct report *r, const struct program *p, struct spawn s)
 {
+    const char *file = p->file;
     struct buf out, errors, kept;
     struct err err;
     int status;
@@ -149,9 +159,9 @@ static void add_output(struct report *r, const char *file, struct spawn s, const
     if (spawn_run(&s, PROGRAM_MS, &out, &errors, &status, &err)) {
         add_missing(r, "machine", file, str_from(err.text));
     } else {
-        keep_lines(buf_str(&out), only, &kept);
+        keep_lines(buf_str(&out), p->only, &kept);
         if (out.n > 0 && kept.n > 0)
-            add_file(r, "machine", file, buf_str(&kept));
+            add_text(r, "machine", file, buf_str(&kept), p->is_log);
         else
             add_missing(r, "machine", file, buf_str(&errors));
     }
@@ -168,10 +178,10 @@ static void add_machine(struct report *r, const char *agent_socket)
                            args_path(r->args, "socket", "WEFT_SOCKET", CALL_SERVER_SOCKET)));
 
     version.path = doctor.path = SPAWN_SELF;
-    add_output(r, "version.txt", version, NULL);
-    add_output(r, "doctor.txt", doctor, NULL);
+    add_output(r, &(struct program){.file = "version.txt"}, version);
+    add_output(r, &(struct program){.file = "doctor.txt"}, doctor);
     for (size_t i = 0; i < COUNT(programs); i++)
-        add_output(r, programs[i].file, spawn_command(programs[i].argv), programs[i].only);
+        add_output(r, &programs[i], spawn_command(programs[i].argv));
 }
 
 /* ---- pages ---- */
@@ -192,7 +202,7 @@ static bool add_response(struct report *r, const char *folder, const struct repo
         return false;
     }
     if (!page->redact) {
-        add_file(r, folder, page->file, buf_str(&c->body));
+        add_text(r, folder, page->file, buf_str(&c->body), page->is_log);
         return true;
     }
     page->redact(c->root);
