@@ -2,13 +2,16 @@
 #include <stdio.h>
 
 #include "cmd/cli/call.h"
+#include "cmd/cli/host_verdict.h"
 #include "cmd/cli/screen.h"
 #include "cmd/cli/table.h"
 #include "cmd/ctl/requests.h"
 #include "cmd/ctl/status_level.h"
+#include "mesh/base/clock.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/map.h"
 #include "mesh/os/port_holder.h"
+#include "mesh/os/problems.h"
 
 #define WATCH_MS      2000
 #define SETTLE_MS     5000 /* how long to wait for hosts to confirm the newest revision */
@@ -44,30 +47,19 @@ static bool has_any(const struct node *n, const char *list)
 
 /* ---- the server ---- */
 
-/* A host that has all that its stale server has lacks nothing that it could mend. */
-static bool lacks_revision(const struct node *host)
+static struct host_verdict verdict_of(const struct node *host)
 {
-    return !node_is_true(host, "inSync") && !node_is_true(host, "syncUnknown");
-}
-
-static bool has_reported_problem(const struct node *host)
-{
-    return node_text(host, "rival").n || has_any(host, "refusedServices") ||
-           has_any(host, "refusedLabels") || has_any(host, "problems");
+    return host_verdict_of(host, clock_wall_ms());
 }
 
 static bool host_has_problem(const struct node *host)
 {
-    if (!str_eq(node_text(host, "state"), STR("active")) || node_is_true(host, "retired"))
-        return false;
-    return !node_is_true(host, "connected") || lacks_revision(host) || has_reported_problem(host);
+    return !verdict_of(host).is_well;
 }
 
-/* Every host is behind for a moment after a change. */
-static bool is_behind(const struct node *host)
+static bool has_reason(const struct node *host, enum host_reason reason)
 {
-    return str_eq(node_text(host, "state"), STR("active")) && node_is_true(host, "connected") &&
-           lacks_revision(host) && node_text(host, "refused").n == 0;
+    return verdict_of(host).reasons & BIT(reason);
 }
 
 /* An agent that is connected reports these among its problems, unless it is an old one. */
@@ -101,19 +93,19 @@ static void print_problems(const struct node *host, struct str server_version)
                rival = node_text(host, "rival");
     bool is_envoy = str_eq(node_text(host, "version"), STR("envoy"));
 
-    if (node_is_true(host, "unknown"))
+    if (has_reason(host, HOST_UNKNOWN))
         printf("%.*s is connected to no server that answers; it may be at a silent one\n",
                STR_ARG(name));
-    else if (!node_is_true(host, "connected"))
+    else if (has_reason(host, HOST_AWAY))
         printf("%.*s is away since %.*s (endpoints: %.*s)\n"
                "  see systemctl status weft-agent and weft doctor there\n"
                "  if the machine is gone: weft host remove %.*s\n",
                STR_ARG(name), STR_ARG(node_text(host, "lastSeen")),
                STR_ARG(node_text(host, "endpoints")), STR_ARG(name));
-    else if (revision.n == 0 && lacks_revision(host))
+    else if (has_reason(host, HOST_BEHIND))
         printf("%.*s has not confirmed the newest revision yet: if that lasts, see %s there\n",
                STR_ARG(name), is_envoy ? "Envoy's log" : "journalctl -u weft-agent");
-    if (revision.n > 0) {
+    if (has_reason(host, HOST_REFUSES_REVISION)) {
         printf("%.*s refuses the newest revision: ", STR_ARG(name));
         screen_print(revision);
         printf(
@@ -125,7 +117,7 @@ static void print_problems(const struct node *host, struct str server_version)
     print_refused(host);
     print_refused_labels(host);
     print_lines("", name, node_get(host, STR("problems")));
-    if (rival.n > 0)
+    if (has_reason(host, HOST_RIVAL))
         printf("two machines have the identity of %.*s: %.*s is connected, %.*s is not let in; let "
                "the copy join anew with a new token\n",
                STR_ARG(name), STR_ARG(node_text(host, "source")), STR_ARG(rival));
@@ -147,11 +139,9 @@ static struct tally count_hosts(const struct node *hosts)
         if (!host_has_problem(n))
             continue;
         t.troubled++;
-        t.away += !node_is_true(n, "connected");
-        if (node_is_true(n, "awaited"))
-            t.awaited++;
-        else
-            t.only_behind += is_behind(n) && !has_reported_problem(n);
+        t.away += has_reason(n, HOST_AWAY);
+        t.awaited += has_reason(n, HOST_AWAITED);
+        t.only_behind += verdict_of(n).reasons == BIT(HOST_BEHIND);
     }
     return t;
 }
@@ -192,7 +182,7 @@ static void print_all_problems(const struct node *root)
     for (const struct node *n = hosts ? hosts->first : NULL; n; n = n->next) {
         if (!host_has_problem(n))
             continue;
-        if (node_is_true(n, "awaited") || are_all_away(&t)) {
+        if (has_reason(n, HOST_AWAITED) || are_all_away(&t)) {
             print_refused_labels(n); /* the server knows nothing else of a host that is away */
             continue;
         }
@@ -212,21 +202,6 @@ static void print_all_problems(const struct node *root)
 static bool needs_attention(const struct node *host)
 {
     return host_has_problem(host) || str_eq(node_text(host, "state"), STR("pending"));
-}
-
-static struct str condition_of(const struct node *host)
-{
-    if (!str_eq(node_text(host, "state"), STR("active")))
-        return node_text(host, "state");
-    if (node_is_true(host, "retired"))
-        return STR("retired");
-    if (node_is_true(host, "unknown"))
-        return STR("unknown");
-    if (!node_is_true(host, "connected"))
-        return node_is_true(host, "awaited") ? STR("awaited") : STR("away");
-    if (is_behind(host))
-        return STR("behind");
-    return host_has_problem(host) ? STR("problem") : STR("ok");
 }
 
 /* Join as many services as fit, and count the others. */
@@ -256,7 +231,7 @@ static struct node *choose_hosts(struct arena *a, const struct node *hosts)
 
             if (!row)
                 continue;
-            node_set(row, STR("condition"), node_string(a, condition_of(n)));
+            node_set(row, STR("condition"), node_string(a, verdict_of(n).condition));
             node_append(some, row);
         }
     }
@@ -651,15 +626,18 @@ static void print_source(const struct node *root)
     }
 }
 
-/* Skip problems about ports, which print_blocked() has shown. */
-static void print_other_problems(const struct node *problems, const struct node *blocked)
+/* Print the problems, except those about ports, which print_blocked() has shown. Agents before
+ * release 0.3.0 send no codes, and theirs appear twice. */
+static void print_other_problems(const struct node *root)
 {
-    for (const struct node *n = problems ? problems->first : NULL; n; n = n->next) {
-        const struct node *same = blocked ? blocked->first : NULL;
+    const struct node *problems = node_get(root, STR("problems")),
+                      *codes = node_get(root, STR("problemCodes"));
+    size_t i = 0;
 
-        while (same && !str_starts(n->text, node_text(same, "detail")))
-            same = same->next;
-        if (same)
+    for (const struct node *n = problems ? problems->first : NULL; n; n = n->next, i++) {
+        const struct node *code = codes ? node_at(codes, i) : NULL;
+
+        if (code && str_eq(code->text, problem_code_name(PROBLEM_PORT_TAKEN)))
             continue;
         printf("problem     ");
         screen_print(n->text);
@@ -741,7 +719,7 @@ static int agent_status(const struct call *c)
         print_service(n);
     for (const struct node *n = blocked ? blocked->first : NULL; n; n = n->next)
         print_blocked(n);
-    print_other_problems(node_get(c->root, STR("problems")), blocked);
+    print_other_problems(c->root);
     print_own_traffic(node_get(c->root, STR("traffic")));
     print_lines("note        ", STR_NONE, node_get(c->root, STR("notes")));
     return agent_has_problem(c->root) ? EXIT_FINDINGS : EXIT_DONE;
@@ -792,7 +770,7 @@ static bool has_behind(const struct call *c)
     const struct node *hosts = c->status < 300 ? node_get(c->root, STR("hosts")) : NULL,
                       *n = hosts ? hosts->first : NULL;
 
-    while (n && !is_behind(n))
+    while (n && !has_reason(n, HOST_BEHIND))
         n = n->next;
     return n != NULL;
 }

@@ -14,6 +14,7 @@
 enum old_message {
     OLD_CALL_CAUSE, /* gives outcome_code() */
     OLD_REFUSAL,    /* gives err_cause_name() */
+    OLD_NOTE,       /* gives problem_code_name() */
 };
 
 /* Return the code of a sentence of this kind, or the empty string if nothing depends on it. */

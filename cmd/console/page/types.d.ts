@@ -82,9 +82,10 @@ interface Avoided {
 
 interface Host {
   id: string; name: string; address: string; state: string; joined: string; endpoints: string;
-  connected: boolean; awaited?: boolean; retired?: boolean; unknown?: boolean; server?: string; version?: string; revision?: number; inSync?: boolean; syncUnknown?: boolean;
+  connected: boolean; awaited?: boolean; retired?: boolean; unknown?: boolean; server?: string; version?: string; revision?: number;
+  verdict: { well: boolean; condition: string; reasons: string[] }; drains?: { name: string; since: string }[];
   lastSeen?: string; capture?: string; certificateNotAfter?: string; source?: string; rival?: string;
-  refused?: string; problems?: string[]; problemCodes?: string[]; notes?: string[];
+  refused?: string; problems?: string[]; problemCodes?: string[]; notes?: string[]; noteCodes?: string[];
   refusedServices?: { namespace: string; name: string; detail: string }[]; refusedLabels?: string[];
   services: string[]; withdrawn: { name: string; reason: string }[]; grants: string[];
   labelGrants?: string[]; unrestricted: boolean; namespace?: string;

@@ -264,8 +264,12 @@ const struct api_route api_routes[] = {
      .details = "A host is `retired` if it has `removeAfter` and its agent was stopped, `awaited` "
                 "if it has not connected since a recent start of the server, `unknown` if its "
                 "server may be among the `silentServers`, and `syncUnknown` if its server is "
-                "stale. `knowsOneServer` means that it cannot fail over. Below the highest "
-                "`compatibilityLevel`, `higherLevel` has the `changes` that raising it would make."},
+                "stale. `knowsOneServer` means that it cannot fail over. A host's `verdict` has "
+                "`well`, the `condition` that `weft status` shows, and `reasons`: `away` (perhaps "
+                "with `unknown`, `awaited` or `new`), `behind`, `refuses-revision`, "
+                "`refused-services`, `refused-labels`, `problems` and `rival`. Below the "
+                "highest `compatibilityLevel`, `higherLevel` has the `changes` that raising it "
+                "would make."},
     {"POST", "/v1/storage/move", ACCESS_ADMIN, api_move_storage,
      .summary = "Move the state to etcd or back", .body = api_move_body, .place = API_ANY_SERVER,
      .peer_query = PEER_QUERY_CONNECTED,

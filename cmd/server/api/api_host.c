@@ -1,4 +1,5 @@
 /* /v1/hosts: the hosts of the mesh, and operations on one. */
+#include "cmd/cli/host_verdict.h"
 #include "cmd/server/api/api.h"
 #include "cmd/server/api/api_servers.h"
 #include "cmd/server/api/peer_query.h"
@@ -13,6 +14,7 @@
 #include "cmd/server/session/session.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
+#include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/schema/service_name.h"
 #include "store/records/ledger.h"
@@ -105,7 +107,7 @@ void api_write_stored_host(const struct server_state *s, struct json_writer *w,
     label_grants_write(s, h, w);
 }
 
-void api_write_host(struct api_call *c, struct json_writer *w, const struct registry_host *h)
+static void write_facts(struct api_call *c, struct json_writer *w, const struct registry_host *h)
 {
     const struct server_state *s = c->server;
     const struct session *x = session_of(s, h->id);
@@ -136,6 +138,25 @@ void api_write_host(struct api_call *c, struct json_writer *w, const struct regi
     else
         json_time(w, "lastSeen",
                   loop_wall_ms(s->loop) - MAX(presence_away_ms(s->presences, h->id), 0));
+}
+
+/* The facts come from a session, an Envoy or another server, and have a common form only in the
+ * response, so the verdict reads them back from there. */
+void api_write_host(struct api_call *c, struct json_writer *w, const struct registry_host *h)
+{
+    const size_t start = w->out->n + w->needs_comma;
+    struct node *host;
+    struct arena a;
+    struct err err;
+
+    write_facts(c, w, h);
+    arena_init(&a);
+    if (json_read(arena_printf(&a, "{%.*s}", STR_ARG(str_sub(buf_str(w->out), start, w->out->n))),
+                  &a, &host, &err) == 0) {
+        host_verdict_add(host, loop_wall_ms(c->server->loop), &a);
+        json_node(w, "verdict", node_get(host, STR("verdict")));
+    }
+    arena_done(&a);
 }
 
 static const struct registry_host *lookup_host(const struct api_call *c)

@@ -86,6 +86,7 @@ static void reaped(struct reap *r)
     mem_free(x->problems);
     mem_free(x->problem_codes);
     mem_free(x->notes);
+    mem_free(x->note_codes);
     mem_free(x->drains);
     mem_free(x->taken_ports);
     mem_free(x->capture);

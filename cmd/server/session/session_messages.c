@@ -233,6 +233,7 @@ static void handle_problems(struct session *x, const struct node *msg)
     mem_free(x->problems);
     mem_free(x->problem_codes);
     mem_free(x->notes);
+    mem_free(x->note_codes);
     mem_free(x->drains);
     mem_free(x->taken_ports);
     x->taken_ports = encode_taken_ports(node_get(msg, STR("takenPorts")));
@@ -240,6 +241,7 @@ static void handle_problems(struct session *x, const struct node *msg)
     x->problems = join_lines(node_get(msg, STR("problems")));
     x->problem_codes = join_lines(node_get(msg, STR("problemCodes")));
     x->notes = join_lines(node_get(msg, STR("notes")));
+    x->note_codes = join_lines(node_get(msg, STR("noteCodes")));
     x->lacks_firewall_checks = node_is_true(msg, "lacksFirewallChecks");
     replace_text(&x->capture, node_text(msg, "capture"));
     replace_text(&x->certificates_end, node_text(msg, "certificateNotAfter"));

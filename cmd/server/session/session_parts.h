@@ -113,6 +113,7 @@ struct session {
     char *drains;           /* a JSON array; NULL from agents before release 0.4.0 */
     char *problems, *notes; /* as the agent reports them, a line each; NULL if there are none */
     char *problem_codes;    /* a line for each problem; agents before 0.3.0 send none */
+    char *note_codes;       /* a line for each note; agents up to 0.4.0 send none */
     char *capture; /* the capture back end or "off"; NULL if the agent does not report it */
     char *certificates_end; /* the earliest expiry of its certificates, or NULL */
     bool lacks_firewall_checks;

@@ -1,6 +1,7 @@
 /* The state of a session, for the status and the list of hosts. */
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/session_parts.h"
+#include "mesh/base/old_messages.h"
 #include "mesh/base/text.h"
 #include "mesh/catalog/declared_networks.h"
 #include "mesh/format/json_writer.h"
@@ -44,6 +45,21 @@ static void write_lines(struct json_writer *w, const char *name, const char *lin
     json_end(w);
 }
 
+/* Write a code, which may be empty, for each note. */
+static void write_note_codes(const struct session *x, struct json_writer *w)
+{
+    struct str notes = str_from(x->notes), codes = str_from(x->note_codes), note, code;
+
+    json_array(w, "noteCodes");
+    while (str_cut(&notes, '\n', &note)) {
+        if (!str_cut(&codes, '\n', &code))
+            code = old_message_code(OLD_NOTE, note);
+        if (note.n)
+            json_str(w, NULL, code);
+    }
+    json_end(w);
+}
+
 /* The network that the host declares, or else the one that MeshNetworks give its address. */
 static struct str network_of(const struct session *x)
 {
@@ -78,6 +94,7 @@ void session_json(const struct session *x, struct json_writer *w)
     write_lines(w, "problems", x->problems);
     write_lines(w, "problemCodes", x->problem_codes);
     write_lines(w, "notes", x->notes);
+    write_note_codes(x, w);
     if (x->taken_ports)
         json_raw(w, "takenPorts", str_from(x->taken_ports));
     if (x->drains)

@@ -7,6 +7,7 @@ const BY_SELECTOR = [
 /** Of these kinds only the most specific document applies. */
 const EXCLUSIVE = ["PeerAuthentication", "Sidecar"];
 const SCOPES = ["selects it", "whole namespace", "whole mesh"];
+export const ROUTES_ITS_CALLS = "routes its calls";
 
 /** @typedef {{namespace: string, name: string, fqdn: string, isGateway: boolean, labels: Record<string, string>[]}} Subject */
 /** @typedef {{document: MeshDocument, why: string}} Concern */
@@ -61,7 +62,7 @@ function routeOf(d, s, gateways) {
   const { hosts = [], gateways: bound = ["mesh"], http = [], tcp = [], tls = [] } = d.spec ?? {};
   const full = bound.map((/** @type {string} */ g) => (g.includes("/") ? g : `${d.metadata.namespace}/${g}`));
   if (s.isGateway) return gateways.some((g) => full.includes(g)) ? "routes at it" : "";
-  if (bound.includes("mesh") && hosts.some((/** @type {string} */ host) => namesService(host, d, s))) return "routes its calls";
+  if (bound.includes("mesh") && hosts.some((/** @type {string} */ host) => namesService(host, d, s))) return ROUTES_ITS_CALLS;
   const routes = [...http, ...tcp, ...tls].flatMap((rule) => rule.route ?? []);
   return routes.some((route) => namesService(route.destination?.host ?? "", d, s)) ? "leads to it" : "";
 }

@@ -1,24 +1,17 @@
 // The problems of a mesh with their remedies, from /v1/status, as `weft status` lists them.
 import { commandLine, relative, sentence } from "./format.js";
 
-const NEW_MS = 15 * 60 * 1000;
-
-/** A host that has just joined has had no time to start its agent, and no caller misses it. @param {Host} host */
-function isNew({ state, connected, services, joined }) {
-  return state === "active" && !connected && services.length === 0 && Date.now() - Date.parse(joined) < NEW_MS;
-}
+/** How the server's conditions look. Those that usually pass by themselves are yellow. @type {Record<string, [Tone, string]>} */
+const CONDITIONS = {
+  ok: ["good", "OK"], retired: ["good", "retired"], pending: ["info", "awaits approval"],
+  unknown: ["warn", "unknown"], awaited: ["warn", "awaited"], behind: ["warn", "behind"],
+};
 
 /** @param {Host} host @returns {[Tone, string]} */
-export function conditionOf(host) {
-  if (host.state === "pending") return ["info", "awaits approval"];
-  if (host.state !== "active") return ["plain", host.state];
-  if (host.unknown) return ["warn", "unknown"];
-  if (host.retired) return ["good", "retired"];
-  if (isNew(host)) return ["warn", "new, not connected"];
-  if (!host.connected) return host.awaited ? ["warn", "awaited"] : ["bad", "away"];
-  if (problemsOfHost(host).some((problem) => problem.tone === "bad")) return ["bad", "problem"];
-  if (!host.inSync && !host.syncUnknown) return ["warn", "behind"];
-  return host.withdrawn.length > 0 ? ["warn", "withdrawn"] : ["good", "OK"];
+export function conditionOf({ verdict: { well, condition, reasons }, withdrawn }) {
+  if (condition === "ok" && withdrawn.length > 0) return ["warn", "withdrawn"];
+  if (condition === "away" && reasons.includes("new")) return ["bad", "new, not connected"];
+  return CONDITIONS[condition] ?? [well ? "plain" : "bad", condition];
 }
 
 /** @param {{problems?: string[], problemCodes?: string[], notes?: string[]}} source @returns {Omit<Problem, "where">[]} */
@@ -29,33 +22,41 @@ function reported({ problems = [], problemCodes = [], notes = [] }) {
   ];
 }
 
-/** @param {Host} host @returns {Problem[]} */
+/** Puts the server's reasons into words, and adds what the agent reports. @param {Host} host @returns {Problem[]} */
 export function problemsOfHost(host) {
-  if (host.retired) return [];
-  const found = host.state === "active" ? reported(host) : [];
+  const { condition, reasons } = host.verdict;
+  // An agent's note of a drain names the command for its own machine, so it is written anew.
+  const drains = host.noteCodes?.includes("drain") ? host.drains ?? [] : [];
+  const found = reported({ ...host, notes: host.notes?.filter((_, i) => drains.length === 0 || host.noteCodes?.[i] !== "drain") });
   /** @param {Tone} tone @param {string} text @param {string} [remedy] */
   const add = (tone, text, remedy) => found.push({ tone, text: sentence(text), remedy });
 
-  if (host.state === "pending") add("info", "This host awaits approval", `An administrator can approve it on its page, or with ${commandLine(["host", "approve", host.name])}`);
-  if (host.unknown) {
+  for (const { name, since } of drains) {
+    const service = name === "*" ? [] : [name];
+    add("info", `A drain of ${service[0] ?? "all its services"} began ${relative(since)}`,
+      `An administrator can end the drain on the host's page, or with ${commandLine(["host", "undrain", host.name, ...service])}`);
+  }
+  if (condition === "pending") add("info", "This host awaits approval", `An administrator can approve it on its page, or with ${commandLine(["host", "approve", host.name])}`);
+  if (reasons.includes("unknown")) {
     add("warn", "It may be connected to a server that does not answer", "See Servers.");
-  } else if (isNew(host)) {
-    add("warn", `It joined ${relative(host.joined)}, and its agent is not connected`, "If this lasts, run systemctl status weft-agent there.");
-  } else if (host.state === "active" && !host.connected && host.awaited) {
+  } else if (condition === "awaited") {
     add("warn", "It has not connected since the server started", "Traffic goes on. Agents try again every 15 seconds.");
-  } else if (host.state === "active" && !host.connected) {
+  } else if (reasons.includes("new")) {
+    add("bad", `It joined ${relative(host.joined)}, and its agent is not connected`, "If this lasts, run systemctl status weft-agent there.");
+  } else if (reasons.includes("away")) {
     add(
       "bad",
       `Its agent is away${host.lastSeen ? `, last seen ${relative(host.lastSeen)}` : ""}${host.services.length ? ` (endpoints: ${host.endpoints})` : ""}`,
       `Run systemctl status weft-agent and weft doctor there. If the machine is gone: ${commandLine(["host", "remove", host.name])}`,
     );
   }
-  if (host.refused) {
+  if (reasons.includes("behind")) add("warn", "It has not confirmed the newest revision yet", "If this lasts, see the log of its agent.");
+  if (reasons.includes("refuses-revision")) {
     add("bad", `It refuses the newest revision: ${host.refused}`, "It keeps the one before. Correct the document, or upgrade the agent.");
   }
   for (const s of host.refusedServices ?? []) add("bad", `The service ${s.namespace}/${s.name} is refused: ${s.detail}`);
-  if (!host.problemCodes?.includes("label-not-granted")) host.refusedLabels?.forEach((text) => add("bad", text));
-  if (host.rival) {
+  if (reasons.includes("refused-labels") && !host.problemCodes?.includes("label-not-granted")) host.refusedLabels?.forEach((text) => add("bad", text));
+  if (reasons.includes("rival")) {
     add("bad", `Two machines have its identity: ${host.source} and ${host.rival}`, "Let the copy join anew with a new token.");
   }
   return found.map((problem) => ({ ...problem, where: host.name, host: host.name }));

@@ -1,7 +1,7 @@
 // Everything that needs an operator, each with its remedy.
 import { getRecent } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { commandLine, plural } from "../lib/format.js";
+import { plural } from "../lib/format.js";
 import { problemsOf } from "../lib/problems.js";
 import { to } from "../lib/route.js";
 import { badge, card, command, empty, header, link } from "../parts/blocks.js";
@@ -9,14 +9,6 @@ import { findingList } from "../parts/code.js";
 import { findingRow } from "../parts/findings.js";
 
 const MOST_SHOWN = 200;
-
-/** An agent's note of a drain names the command for its own machine. @param {Problem} p @returns {Problem} */
-function fromAfar(p) {
-  const [, text, service] = p.text.match(/^(.*): weft undrain(?: --all| (\S+))? brings \w+ back\.$/) ?? [];
-  if (!text || !p.host) return p;
-  const line = commandLine(["host", "undrain", p.host, ...(service ? [service] : [])]);
-  return { ...p, text: `${text}.`, remedy: `An administrator can end the drain on the host's page, or with ${line}` };
-}
 
 /** @param {Problem[]} problems */
 export function problemList(problems, withPlace = true) {
@@ -28,7 +20,7 @@ export function problemList(problems, withPlace = true) {
         withPlace && h("strong", {}, link(p.host ? to.host(p.host) : "#/servers", p.where)), " ", p.code && h("span", { class: "tag" }, p.code),
         h("p", {}, p.text),
         p.remedy && h("p", { class: "muted" }, p.remedy)));
-  return h("ul", { class: "list" }, problems.slice(0, MOST_SHOWN).map(fromAfar).map(row),
+  return h("ul", { class: "list" }, problems.slice(0, MOST_SHOWN).map(row),
     problems.length > MOST_SHOWN && h("li", { class: "muted" }, `weft status lists ${problems.length - MOST_SHOWN} more.`));
 }
 

@@ -1,0 +1,132 @@
+#include "cmd/cli/host_verdict.h"
+
+#include "mesh/base/text.h"
+
+static const char *const reason_names[HOST_REASONS] = {
+    [HOST_AWAY] = "away",
+    [HOST_UNKNOWN] = "unknown",
+    [HOST_AWAITED] = "awaited",
+    [HOST_NEW] = "new",
+    [HOST_BEHIND] = "behind",
+    [HOST_REFUSES_REVISION] = "refuses-revision",
+    [HOST_REFUSED_SERVICES] = "refused-services",
+    [HOST_REFUSED_LABELS] = "refused-labels",
+    [HOST_PROBLEMS] = "problems",
+    [HOST_RIVAL] = "rival",
+};
+
+static bool has_any(const struct node *host, const char *list)
+{
+    const struct node *l = node_get(host, str_from(list));
+
+    return l && l->first;
+}
+
+static bool is_new(const struct node *host, int64_t now_ms)
+{
+    int64_t joined_ms;
+
+    return !has_any(host, "services") && time_parse(node_text(host, "joined"), &joined_ms) &&
+           now_ms - joined_ms < HOST_NEW_MS;
+}
+
+/* Return the reasons of an active host. One that has all that its stale server has (`syncUnknown`)
+ * lacks nothing that it could mend. */
+static unsigned reasons_of(const struct node *host, int64_t now_ms)
+{
+    bool is_away = !node_is_true(host, "connected"), refuses = node_text(host, "refused").n > 0;
+    bool lacks_revision =
+        !is_away && !node_is_true(host, "inSync") && !node_is_true(host, "syncUnknown");
+    const bool holds[HOST_REASONS] = {
+        [HOST_AWAY] = is_away,
+        [HOST_UNKNOWN] = is_away && node_is_true(host, "unknown"),
+        [HOST_NEW] = is_away && is_new(host, now_ms),
+        [HOST_BEHIND] = lacks_revision && !refuses,
+        [HOST_REFUSES_REVISION] = lacks_revision && refuses,
+        [HOST_REFUSED_SERVICES] = has_any(host, "refusedServices"),
+        [HOST_REFUSED_LABELS] = has_any(host, "refusedLabels"),
+        [HOST_PROBLEMS] = has_any(host, "problems"),
+        [HOST_RIVAL] = node_text(host, "rival").n > 0,
+    };
+    unsigned reasons = 0;
+
+    for (size_t i = 0; i < HOST_REASONS; i++)
+        reasons |= holds[i] ? BIT(i) : 0;
+    if (reasons && node_is_true(host, "awaited"))
+        reasons |= BIT(HOST_AWAITED);
+    return reasons;
+}
+
+static struct str condition_of(unsigned reasons)
+{
+    if (reasons & BIT(HOST_UNKNOWN))
+        return STR("unknown");
+    if (reasons & BIT(HOST_AWAY))
+        return reasons & BIT(HOST_AWAITED) ? STR("awaited") : STR("away");
+    if ((reasons & ~BIT(HOST_AWAITED)) == BIT(HOST_BEHIND))
+        return STR("behind");
+    return reasons ? STR("problem") : STR("ok");
+}
+
+struct host_verdict host_verdict_judge(const struct node *host, int64_t now_ms)
+{
+    const struct str state = node_text(host, "state");
+    unsigned reasons;
+
+    if (!str_eq(state, STR("active")))
+        return (struct host_verdict){.condition = state, .is_well = true};
+    if (node_is_true(host, "retired"))
+        return (struct host_verdict){.condition = STR("retired"), .is_well = true};
+    reasons = reasons_of(host, now_ms);
+    return (struct host_verdict){condition_of(reasons), reasons == 0, reasons};
+}
+
+struct host_verdict host_verdict_of(const struct node *host, int64_t now_ms)
+{
+    const struct node *sent = node_get(host, STR("verdict")),
+                      *names = node_get(sent, STR("reasons"));
+    unsigned reasons = 0;
+
+    if (!names)
+        return host_verdict_judge(host, now_ms);
+    for (const struct node *n = names->first; n; n = n->next) {
+        for (size_t i = 0; i < HOST_REASONS; i++)
+            reasons |= str_eq(n->text, str_from(reason_names[i])) ? BIT(i) : 0;
+    }
+    return (struct host_verdict){node_text(sent, "condition"), node_is_true(sent, "well"), reasons};
+}
+
+static struct node *encode(const struct host_verdict *v, struct arena *a)
+{
+    struct node *verdict = node_new(a, NODE_MAP), *reasons = node_new(a, NODE_LIST);
+
+    for (size_t i = 0; i < HOST_REASONS; i++) {
+        if (v->reasons & BIT(i))
+            node_append(reasons, node_string(a, str_from(reason_names[i])));
+    }
+    node_set(verdict, STR("well"), node_bool(a, v->is_well));
+    node_set(verdict, STR("condition"), node_string(a, v->condition));
+    node_set(verdict, STR("reasons"), reasons);
+    return verdict;
+}
+
+void host_verdict_add(struct node *host, int64_t now_ms, struct arena *a)
+{
+    const struct host_verdict v = host_verdict_judge(host, now_ms);
+
+    node_set(host, STR("verdict"), encode(&v, a));
+}
+
+bool host_verdicts_complete(struct node *status, int64_t now_ms, struct arena *a)
+{
+    const struct node *hosts = node_get(status, STR("hosts"));
+    bool has_added = false;
+
+    for (struct node *n = hosts ? hosts->first : NULL; n; n = n->next) {
+        if (n->kind != NODE_MAP || node_get(n, STR("verdict")))
+            continue;
+        host_verdict_add(n, now_ms, a);
+        has_added = true;
+    }
+    return has_added;
+}
