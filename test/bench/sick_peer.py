@@ -14,6 +14,7 @@ import resource
 import sys
 import urllib.parse
 from collections.abc import Coroutine
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from time import monotonic as now
 from typing import Any
@@ -32,6 +33,7 @@ WARM_AFTER_S = 10
 
 instances: dict[int, "Instance"] = {}
 tasks: set[asyncio.Task[Any]] = set()
+printer = ThreadPoolExecutor(1)  # a full pipe must not stop the calls that go on
 
 
 def spawn(work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
@@ -334,7 +336,7 @@ async def obey(number: int, command: str, port: int, argument: Any) -> None:
         answer = instances[port].seen
     else:
         answer = await load(**argument)
-    print(json.dumps([number, answer]), flush=True)
+    printer.submit(print, json.dumps([number, answer]), flush=True)
 
 
 async def main() -> None:
