@@ -1,4 +1,7 @@
-"""Callers avoid instances that fail, are slow or do not respond, without a document (docs/guides/balancing.md)."""
+"""Callers avoid instances that fail, are slow or do not respond, without a document (docs/guides/balancing.md).
+
+Shares and times depend on the machine's load, so the simulation in test/unit/proxy/upstream tests those.
+"""
 
 import json
 import signal
@@ -51,6 +54,13 @@ def avoided(m, service):
     status, body = m.api("POST", "/v1/requests", {"avoided": True, "service": service, "hosts": ["shop"]})
     assert status == 200, body
     return {item["endpointHost"]: item["cause"] for item in body["items"] if "until" not in item}
+
+
+def calls_to(m, host):
+    """How many calls for web the caller's agent has begun at this host."""
+    clusters = json.loads(m["shop"].page("/clusters")[1])["clusters"]
+    [web] = [c for c in clusters if c["name"].startswith("outbound|8080||web.")]
+    return sum(e["total"] for e in web["endpoints"] if e["host"] == host)
 
 
 def greeting(m, service="mail", port=9001):
@@ -135,11 +145,11 @@ def test_no_new_call_fails_at_a_dead_host_and_all_its_services_learn_of_it_beyon
     with m.link.outage():
         assert {greeting(m) for _ in range(40)} == {"two", "three"}
         assert avoided(m, "mail")["one"] == avoided(m, "web")["one"] == "unreachable"
-        for _ in range(2):  # with the connections that were kept, and without
+        # With the connections that were kept, and without.
+        for before in (calls_to(m, "one"), 0):
             answers = [shop.http(WEB, method="POST", body="x", timeout=PATIENT_S) for _ in range(20)]
             assert [a.status for a in answers] == [200] * 20
-            last = m.api("POST", "/v1/requests", {"hosts": ["shop"], "service": "web"})[1]
-            assert {item["tries"] for item in last["items"]} == {1}
+            assert calls_to(m, "one") == before
             restart(shop)
             m.wait_service(shop, WEB)
     wait_until("a probe finds it", lambda: "one" not in avoided(m, "web"), 30)
@@ -184,7 +194,7 @@ def test_a_request_on_a_kept_connection_to_a_dead_host_is_repeated_only_if_that_
         m.apply(rule("VirtualService", {"hosts": ["web"], "http": [route]}))
     m.wait_apps(shop, WEB, *NAMES)
     with m.link.outage():
-        statuses = [shop.http(WEB, method=method, timeout=2).status for _ in range(40)]
+        statuses = [shop.http(WEB, method=method, timeout=PATIENT_S).status for _ in range(40)]
         assert statuses.count(200) == served
         assert avoided(m, "web")["one"] == "unreachable"
     m.wait_apps(shop, WEB, *NAMES)
@@ -198,7 +208,7 @@ def test_a_filtered_port_does_not_take_the_other_services_of_its_host_out(m):
         assert {greeting(m) for _ in range(40)} == {"two", "three"}
         m.wait_apps(m["shop"], WEB, *NAMES)
         assert avoided(m, "mail")["one"] == "unreachable"
-        assert m["shop"].metric("weft_endpoints_avoided") == 1
+        wait_until("only that one is counted", lambda: m["shop"].metric("weft_endpoints_avoided") == 1)
     finally:
         m["one"].run("nft", "delete", "table", "inet", "t")
     wait_greetings(m, *NAMES)

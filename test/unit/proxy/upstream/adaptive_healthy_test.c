@@ -147,7 +147,8 @@ TEST(slowness_gives_no_instance_more_than_twice_its_even_share)
 TEST(warmup_raises_the_share_as_with_least_request)
 {
     for (int64_t from_ms = 0; from_ms < 30000; from_ms += 10000) {
-        struct scene c = {"warmup", LEAD, COLD, .added = 1, .rate = 20, .warmup_ms = 30000};
+        struct scene c = {"warmup",   LEAD,       .cold = {30, 300},
+                          .added = 1, .rate = 20, .warmup_ms = 30000};
 
         c.counts_from_ms = from_ms;
         c.ends_ms = from_ms + 10000;
@@ -171,7 +172,8 @@ TEST(an_instance_that_returns_warms_up_again)
 
 TEST(a_pool_that_opens_while_an_instance_is_cold_is_spread_evenly)
 {
-    const struct scene c = {"pool", COLD, .added = 1, .callers = 1, .rate = 4, .holds_ms = 1e9};
+    const struct scene c = {"pool",       .cold = {30, 300}, .added = 1,     .lead_ms = 2000,
+                            .callers = 1, .rate = 10,        .holds_ms = 1e9};
 
     check_at_most(&c, 25 - run(c).share[3], 3);
 }

@@ -17,7 +17,8 @@ static void give_causes(struct endpoint_block *b, unsigned causes)
         b->reach.state = causes & CAUSE_LOST ? REACH_LOST : REACH_SUSPECT;
     if (causes & CAUSE_REFUSING) {
         b->last_until_ms = LATER_MS;
-        b->connect_failures = b->failed_connects = 1;
+        b->connect_failures = 1;
+        b->failed_connects = 1;
     }
     if (causes & CAUSE_HANGING) {
         b->adaptive.given_up = 100;
