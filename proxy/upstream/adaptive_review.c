@@ -271,24 +271,28 @@ static void show_evidence(const struct reviewed *e, enum adaptive_fault fault,
     RELAXED_SET(r->shown_limit_ms, adaptive_limit_ms(r));
 }
 
-/* The mean time of a call at the other endpoints that set the standard for FAULT_SLOW. */
-static float peers_mean_ms(const struct standard *s, const struct reviewed *e)
+/* Return the mean time of a call at the other endpoints that set the standard. Long polls and
+ * pauses raise a mean. So against an unbroken run of late calls, which occasional cache misses do
+ * not explain, return their median if that is less. */
+static float peers_time_ms(const struct standard *s, const struct reviewed *e,
+                           struct evidence against)
 {
     bool is_counted = sets_standard(e, FAULT_SLOW);
     unsigned count = s->count - (is_counted ? e->count[FAULT_SLOW] : 0);
     double total_ms = s->total_ms - (is_counted ? total_time_ms(e) : 0);
+    float mean_ms = (float)total_ms / (float)MAX(count, 1u);
 
-    return (float)total_ms / (float)MAX(count, 1u);
+    return against.bad == against.of ? MIN(mean_ms, RELAXED_GET(e->record->peers_ms)) : mean_ms;
 }
 
 /* The part of its calls that the endpoint keeps if it is late more often than its peers. 1: that is
  * no fault. 0: it is silent. */
-static float kept_part(const struct reviewed *e, float mean_ms, size_t group_count)
+static float kept_part(const struct reviewed *e, float peers_ms, size_t group_count)
 {
-    float factor = MAX(e->latency_ms, e->awaited_ms) / MAX(mean_ms, MEAN_MS_MIN);
+    float factor = MAX(e->latency_ms, e->awaited_ms) / MAX(peers_ms, MEAN_MS_MIN);
     float lost = (factor - SLOW_FACTOR) / (SLOWEST_FACTOR - SLOW_FACTOR);
 
-    if (e->awaited_ms > MAX(SILENT_MS, SILENT_FACTOR * MAX(e->latency_ms, mean_ms)))
+    if (e->awaited_ms > MAX(SILENT_MS, SILENT_FACTOR * MAX(e->latency_ms, peers_ms)))
         return 0;
     if (group_count < SLOW_GROUP_MIN || e->is_warming || lost <= 0)
         return 1;
@@ -305,7 +309,7 @@ static void find_fault(struct reviewed *group, size_t count, enum adaptive_fault
         bool had_fault = e->faults & BIT(fault), was_counted = sets_standard(e, fault);
         bool is_proven = had_fault ? against.weight >= EVIDENCE_KEPT
                                    : against.weight >= EVIDENCE_FAULT && e->has_news;
-        float kept = fault == FAULT_SLOW ? kept_part(e, peers_mean_ms(&s, e), count) : 0;
+        float kept = fault == FAULT_SLOW ? kept_part(e, peers_time_ms(&s, e, against), count) : 0;
 
         if (!is_proven || kept >= 1) {
             e->faults &= ~BIT(fault);
