@@ -28,6 +28,7 @@
 #include "mesh/base/duration.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/old_messages.h"
 #include "mesh/base/text.h"
 #include "mesh/format/encoding.h"
 #include "mesh/format/json.h"
@@ -210,15 +211,20 @@ int join_refused(unsigned status, struct str answer, struct arena *a, struct err
 {
     struct node *root;
     struct err ignored;
-    struct str detail = STR_NONE;
+    struct str detail = STR_NONE, cause = STR_NONE;
+    enum err_code code = status == 409 ? ERR_CONFLICT : ERR_INVALID;
 
-    if (json_read(answer, a, &root, &ignored) == 0)
+    if (status == 401 || status == 403)
+        code = ERR_DENIED;
+    if (json_read(answer, a, &root, &ignored) == 0) {
         detail = node_text(root, "detail");
-    return err_set(err,
-                   status == 409                    ? ERR_CONFLICT
-                   : status == 403 || status == 401 ? ERR_DENIED
-                                                    : ERR_INVALID,
-                   "the server refused (%u): %.*s", status, STR_ARG(detail.n ? detail : answer));
+        cause = node_text(root, "code");
+    }
+    if (cause.n == 0)
+        cause = old_message_code(OLD_REFUSAL, detail);
+    (void)err_set(err, code, "the server refused (%u): %.*s", status,
+                  STR_ARG(detail.n ? detail : answer));
+    return err_because(err, err_cause_named(cause.p, cause.n));
 }
 
 /* ---- what is kept ---- */
@@ -497,7 +503,6 @@ static int join(struct join *j, struct err *err)
     struct buf answer;
     struct node *root;
     unsigned status = 0;
-    size_t at;
     int rc = -1;
 
     buf_init(&answer, LIMIT_API_BODY_BYTES);
@@ -509,7 +514,7 @@ static int join(struct join *j, struct err *err)
         goto out;
     if (status != 200) {
         (void)join_refused(status, buf_str(&answer), &j->arena, err);
-        if (str_find(str_from(err->text), STR("is not a host name"), &at))
+        if (err->cause == CAUSE_BAD_HOST_NAME)
             (void)err_wrap(err, "choose another name with --name");
         goto out;
     }

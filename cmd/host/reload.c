@@ -11,7 +11,9 @@
 #include "cmd/cli/screen.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/limits.h"
+#include "mesh/base/old_messages.h"
 #include "mesh/format/json.h"
+#include "mesh/os/problems.h"
 #include "mesh/schema/service_name.h"
 #include "proxy/rpc/fetch.h"
 
@@ -101,15 +103,31 @@ static int report_refusals(struct str lines, const char *service, struct arena *
     return code;
 }
 
-/* Print those problems or notes of the host that contain these words. */
-static void print_remedies(const struct node *list, struct str key)
+/* Print the sentences of a list of the agent's status that have this code. */
+static void print_warnings(const struct node *texts, const struct node *codes,
+                           enum problem_code wanted)
 {
-    size_t at;
+    size_t i = 0;
 
-    for (const struct node *n = list ? list->first : NULL; n; n = n->next) {
-        if (str_find(n->text, key, &at))
+    for (const struct node *n = texts ? texts->first : NULL; n; n = n->next, i++) {
+        const struct node *sent = codes ? node_at(codes, i) : NULL;
+
+        if (str_eq(sent ? sent->text : old_message_code(OLD_NOTE, n->text),
+                   problem_code_name(wanted)))
             fprintf(stderr, "weft: warning: %.*s\n", STR_ARG(n->text));
     }
+}
+
+/* Print the notes and problems that a mistake in the settings may have caused. */
+static void warn_of_settings(const struct node *status)
+{
+    const struct node *problems = node_get(status, STR("problems")),
+                      *codes = node_get(status, STR("problemCodes"));
+
+    print_warnings(node_get(status, STR("notes")), node_get(status, STR("noteCodes")),
+                   PROBLEM_NOTE_SETTINGS);
+    print_warnings(problems, codes, PROBLEM_LOOPBACK_ONLY);
+    print_warnings(problems, codes, PROBLEM_WRONG_ADDRESS);
 }
 
 int agent_await_registration(const struct args *args, const char *service)
@@ -132,11 +150,7 @@ int agent_await_registration(const struct args *args, const char *service)
                         "callers do not know of a change: weft status\n");
     if (code == EXIT_DONE && !node_is_true(status, "registering"))
         code = report_refusals(node_text(status, "refusals"), service, &a);
-    print_remedies(node_get(status, STR("notes")), STR("default_caller"));
-    print_remedies(node_get(status, STR("notes")), STR("end in .ini"));
-    print_remedies(node_get(status, STR("notes")), STR("does not have the address"));
-    print_remedies(node_get(status, STR("notes")), STR("also to non-members"));
-    print_remedies(node_get(status, STR("problems")), STR("set address = "));
+    warn_of_settings(status);
     if (!service && status && node_text(status, "needsRestart").n > 0) {
         fprintf(stderr,
                 "weft: services.d was reloaded, but a change of %.*s in agent.ini needs a restart, "

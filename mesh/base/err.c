@@ -79,6 +79,7 @@ static const char *const causes[] = {
     [CAUSE_CERTIFICATE_TIME] = "certificate-time",
     [CAUSE_NO_ROOT_KEY] = "no-root-key",
     [CAUSE_TOKEN_SPENT] = "token-spent",
+    [CAUSE_BAD_HOST_NAME] = "bad-host-name",
 };
 
 const char *err_cause_name(enum err_cause cause)

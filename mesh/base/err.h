@@ -38,6 +38,7 @@ enum err_cause {
     CAUSE_CERTIFICATE_TIME, /* a certificate is, or may be, outside its time of validity */
     CAUSE_NO_ROOT_KEY,      /* the key of the mesh's root is not on this server */
     CAUSE_TOKEN_SPENT,      /* an identity provider's token was used before */
+    CAUSE_BAD_HOST_NAME,    /* the name that a host asks for is malformed */
 };
 
 struct err {

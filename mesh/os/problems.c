@@ -27,6 +27,8 @@ struct str problem_code_name(enum problem_code code)
 {
     static const char *const names[] = {
         [PROBLEM_NOTE] = "",
+        [PROBLEM_NOTE_SETTINGS] = "settings",
+        [PROBLEM_NOTE_DRAIN] = "drain",
 #define PROBLEM(name, code, meaning) [PROBLEM_##name] = (code),
 #include "mesh/os/problem_codes.def"
 #undef PROBLEM
@@ -217,10 +219,14 @@ static bool make_room(struct problem_list *l, struct str code)
     return true;
 }
 
-/* Adds a problem, or a note if `name` is empty. Takes `text`. */
-static void add(struct problems *p, struct str name, struct str text)
+static struct problem_list *list_for(struct problems *p, enum problem_code code)
 {
-    struct problem_list *l = name.n > 0 ? &p->problems : &p->notes;
+    return code <= PROBLEM_NOTE_LAST ? &p->notes : &p->problems;
+}
+
+/* Add a sentence with the code `name`, unless the list has it. Takes `text`. */
+static void add(struct problem_list *l, struct str name, struct str text)
+{
     bool is_new = true;
 
     for (size_t i = 0; i < l->count && is_new; i++)
@@ -238,7 +244,7 @@ void problems_add(struct problems *p, enum problem_code code, const char *fmt, .
     va_list ap;
 
     va_start(ap, fmt);
-    add(p, problem_code_name(code), format(fmt, ap));
+    add(list_for(p, code), problem_code_name(code), format(fmt, ap));
     va_end(ap);
 }
 
@@ -247,21 +253,21 @@ void problems_note(struct problems *p, const char *fmt, ...)
     va_list ap;
 
     va_start(ap, fmt);
-    add(p, STR(""), format(fmt, ap));
+    add(&p->notes, STR(""), format(fmt, ap));
     va_end(ap);
 }
 
 void problems_add_reported(struct problems *p, struct str code, struct str text)
 {
-    add(p, code, str_copy(str_sub(text, 0, PROBLEM_TEXT_MAX)));
+    add(code.n > 0 ? &p->problems : &p->notes, code, str_copy(str_sub(text, 0, PROBLEM_TEXT_MAX)));
 }
 
 void problems_add_all(struct problems *p, const struct problems *from)
 {
     for (size_t i = 0; i < from->problems.count; i++)
-        add(p, from->problems.codes[i], str_copy(from->problems.items[i]));
+        add(&p->problems, from->problems.codes[i], str_copy(from->problems.items[i]));
     for (size_t i = 0; i < from->notes.count; i++)
-        add(p, STR(""), str_copy(from->notes.items[i]));
+        add(&p->notes, from->notes.codes[i], str_copy(from->notes.items[i]));
 }
 
 void problems_add_raised(struct problems *p)
@@ -274,7 +280,7 @@ void problems_add_raised(struct problems *p)
         if (x->until_ms && x->until_ms <= now)
             drop(x);
         else
-            add(p, problem_code_name(x->code), str_copy(x->text));
+            add(list_for(p, x->code), problem_code_name(x->code), str_copy(x->text));
     }
     pthread_mutex_unlock(&raised.lock);
 }

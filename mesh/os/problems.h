@@ -21,13 +21,17 @@
 #define PROBLEM_HOLD_MS   300000 /* the usual time for problem_raise_for() */
 
 enum problem_code {
-    PROBLEM_NOTE, /* a note, which has no code */
+    PROBLEM_NOTE, /* a note without a code */
+    /* Notes that a client has to recognize. They are added and raised like problems. */
+    PROBLEM_NOTE_SETTINGS, /* "settings": agent.ini or services.d may not say what was meant */
+    PROBLEM_NOTE_DRAIN,    /* "drain": weft undrain ends it */
+    PROBLEM_NOTE_LAST = PROBLEM_NOTE_DRAIN,
 #define PROBLEM(name, code, meaning) PROBLEM_##name,
 #include "mesh/os/problem_codes.def"
 #undef PROBLEM
 };
 
-/* The code as status and metrics show it; empty for a note. */
+/* The code as status and metrics show it; empty for PROBLEM_NOTE. */
 struct str problem_code_name(enum problem_code code);
 
 struct problem;
@@ -56,7 +60,7 @@ unsigned problems_changes(void);
 
 struct problem_list {
     struct str items[PROBLEMS_MAX]; /* owned */
-    struct str codes[PROBLEMS_MAX]; /* empty for notes */
+    struct str codes[PROBLEMS_MAX]; /* empty for most notes */
     size_t count;
 };
 

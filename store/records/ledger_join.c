@@ -77,11 +77,13 @@ static int check_life(const struct ledger_token *t, const struct ledger_join *j,
 
 static int check_join(const struct ledger_join *j, struct err *err)
 {
-    if (!registry_host_name_ok(j->host_name))
-        return err_set(err, ERR_INVALID,
-                       "\"%.*s\" is not a host name: lower-case letters, digits and '-', in parts "
-                       "separated by '.'",
-                       STR_ARG(j->host_name));
+    if (!registry_host_name_ok(j->host_name)) {
+        (void)err_set(err, ERR_INVALID,
+                      "\"%.*s\" is not a host name: lower-case letters, digits and '-', in parts "
+                      "separated by '.'",
+                      STR_ARG(j->host_name));
+        return err_because(err, CAUSE_BAD_HOST_NAME);
+    }
     if (!ledger_is_hash(j->pin) || (!j->admission && !ledger_is_hash(j->secret_hash)))
         return err_set(err, ERR_INVALID, "a pin and a secret's hash are 64 hex digits");
     if (!j->admission && (j->token.n == 0 || j->token.n > 64 || str_has(j->token, '/')))

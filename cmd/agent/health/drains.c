@@ -424,14 +424,14 @@ void drains_problems(const struct drains *d, struct problems *p)
         }
         buf_init(&since, 64);
         time_format(&since, x->since_ms, false);
-        problems_note(p,
-                      "%s%.*s %s%s drained since %.*s, and callers do not use %s: weft "
-                      "undrain%s%.*s brings %s back",
-                      is_all ? "all services of this host" : "service ",
-                      STR_ARG(is_all ? STR_NONE : x->name), is_all ? "are" : "is",
-                      x->state == DRAIN_DONE ? "" : " being", STR_ARG(buf_str(&since)),
-                      is_all ? "them" : "it", is_all ? " --all" : " ",
-                      STR_ARG(is_all ? STR_NONE : x->name), is_all ? "them" : "it");
+        problems_add(p, PROBLEM_NOTE_DRAIN,
+                     "%s%.*s %s%s drained since %.*s, and callers do not use %s: weft "
+                     "undrain%s%.*s brings %s back",
+                     is_all ? "all services of this host" : "service ",
+                     STR_ARG(is_all ? STR_NONE : x->name), is_all ? "are" : "is",
+                     x->state == DRAIN_DONE ? "" : " being", STR_ARG(buf_str(&since)),
+                     is_all ? "them" : "it", is_all ? " --all" : " ",
+                     STR_ARG(is_all ? STR_NONE : x->name), is_all ? "them" : "it");
         buf_done(&since);
     }
 }

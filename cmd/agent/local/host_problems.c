@@ -159,10 +159,10 @@ static void note_foreign_addresses(const struct agent_parts *a, struct problems 
     char text[ADDR_TEXT_MAX];
 
     if (s->settings.address.family && !local_address_exists(&s->settings.address))
-        problems_note(p,
-                      "this host does not have the address %s of agent.ini, at which others call "
-                      "it: correct it, unless NAT leads from there to this host",
-                      addr_format_ip(&s->settings.address, text));
+        problems_add(p, PROBLEM_NOTE_SETTINGS,
+                     "this host does not have the address %s of agent.ini, at which others call "
+                     "it: correct it, unless NAT leads from there to this host",
+                     addr_format_ip(&s->settings.address, text));
     for (size_t i = 0; i < s->self.service_count; i++) {
         const struct local_service *x = &s->self.services[i];
 
@@ -170,11 +170,11 @@ static void note_foreign_addresses(const struct agent_parts *a, struct problems 
             addr_same_ip(&x->app, &s->self.address) || x->calls.container_count > 0 ||
             container_services_find(a->container_services, x) || local_address_exists(&x->app))
             continue;
-        problems_note(p,
-                      "this host does not have the address %s, to which it passes the calls of "
-                      "service %.*s/%.*s: correct the service's address, unless its program is "
-                      "reached there",
-                      addr_format_ip(&x->app, text), STR_ARG(x->ns), STR_ARG(x->name));
+        problems_add(p, PROBLEM_NOTE_SETTINGS,
+                     "this host does not have the address %s, to which it passes the calls of "
+                     "service %.*s/%.*s: correct the service's address, unless its program is "
+                     "reached there",
+                     addr_format_ip(&x->app, text), STR_ARG(x->ns), STR_ARG(x->name));
     }
 }
 
@@ -189,7 +189,7 @@ static void note_misnamed(const struct agent_parts *a, struct problems *p)
         services_warn_of_misnamed(
             arena_printf(&arena, "%s/services.d", a->state->settings.config_dir), &f);
     for (const struct finding *x = f.first; x; x = x->next)
-        problems_note(p, "%.*s", STR_ARG(x->detail));
+        problems_add(p, PROBLEM_NOTE_SETTINGS, "%.*s", STR_ARG(x->detail));
     arena_done(&arena);
 }
 
@@ -357,5 +357,6 @@ void problems_write(const struct agent_parts *a, struct json_writer *w)
     json_strs(w, "problems", p.problems.items, p.problems.count);
     json_strs(w, "problemCodes", p.problems.codes, p.problems.count);
     json_strs(w, "notes", p.notes.items, p.notes.count);
+    json_strs(w, "noteCodes", p.notes.codes, p.notes.count);
     problems_done(&p);
 }

@@ -41,11 +41,11 @@ void app_address_check(const struct local_service *s, bool relays_all, struct pr
     rc = sockdiag_list(&table, SOCKDIAG_STATE(LISTEN), note_listener, &search, &ignored);
     sockdiag_close(&table);
     if (rc == 0 && relays_all && search.is_reached && !search.is_at_all)
-        problems_note(p,
-                      "the program of service %.*s/%.*s listens only at %s, but the agent offers "
-                      "its port %u at all addresses of this host, also to non-members unless the "
-                      "mode is STRICT or a policy refuses them",
-                      STR_ARG(s->ns), STR_ARG(s->name), addr_format_ip(&s->app, ip), s->port);
+        problems_add(p, PROBLEM_NOTE_SETTINGS,
+                     "the program of service %.*s/%.*s listens only at %s, but the agent offers "
+                     "its port %u at all addresses of this host, also to non-members unless the "
+                     "mode is STRICT or a policy refuses them",
+                     STR_ARG(s->ns), STR_ARG(s->name), addr_format_ip(&s->app, ip), s->port);
     if (rc || search.is_reached || !search.found.family)
         return;
     addr_format_ip(&search.found, ip);

@@ -164,7 +164,7 @@ static void report_not_taken(struct str name)
 {
     log_info("calls keep the identity of the host, and do not get that of %.*s", STR_ARG(name));
     problem_raise_on(
-        STR(NOTE), PROBLEM_NOTE,
+        STR(NOTE), PROBLEM_NOTE_SETTINGS,
         "calls from this host keep the host's identity; to give them that of service "
         "%.*s, set default_caller = true for it, in services.d or with weft service add",
         STR_ARG(name));
@@ -206,7 +206,7 @@ void default_caller_choose(struct default_caller *d, const struct local_service 
     if (chosen && usual && str_eq(marked, name_of(usual, &a)))
         marked = STR_NONE;
     if (chosen || !str_eq(marked, d->marked))
-        problem_clear_on(STR(NOTE), PROBLEM_NOTE);
+        problem_clear_on(STR(NOTE), PROBLEM_NOTE_SETTINGS);
     if (!chosen && usual && !str_eq(marked, d->marked))
         report_not_taken(marked);
     replace(&d->marked, marked);
