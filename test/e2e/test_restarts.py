@@ -1,24 +1,18 @@
 """What callers see when an application stops: gRPC streams by grpc-js and python3-grpcio, and uploads."""
 
+import contextlib
+import http.client
 import signal
 import subprocess
 
 import pytest
+import streams
 from conftest import APP
 from mesh import PYTHON, Mesh, wait_until
 from npm import ENV, NODE, npm_modules  # noqa: F401
 
 UNAVAILABLE = 14
 LIBRARIES = {"grpc-js": ("node", NODE / "grpc_watch.js"), "grpcio": (PYTHON, NODE / "grpc_watch.py")}
-UPLOAD = """
-import http.client, sys
-c = http.client.HTTPConnection("store:8080", timeout=30)
-try:
-    c.request("POST", "/", bytes(int(sys.argv[1])))
-except OSError:
-    pass
-print(c.getresponse().status)
-"""
 
 
 @pytest.fixture(scope="module")
@@ -75,6 +69,13 @@ def test_a_stream_is_unavailable_when_the_agent_of_its_server_ends(m, how):
     assert seen == dict.fromkeys(LIBRARIES, UNAVAILABLE)
 
 
+def post(client, size):
+    client.request("POST", "/", bytes(size))
+    response = client.getresponse()
+    response.read()
+    return response.status
+
+
 @pytest.mark.parametrize("size", [100_000, 4 << 20])
 def test_an_upload_that_meets_a_stopped_instance_goes_to_another(m, size):
     """Kept connections reach the agent of the stopped instance, which reports that it cannot deliver."""
@@ -83,9 +84,13 @@ def test_an_upload_that_meets_a_stopped_instance_goes_to_another(m, size):
         h.app("store", 8080, APP, NAME="store").join(services="store")
     m.wait_service(m["shop"], "http://store:8080/")
     m.wait_synced()
-    m["shop"].many("http://store:8080/", 40)
-    hosts[0].apps["store"].kill()
-    assert [m["shop"].run(PYTHON, "-c", UPLOAD, size).stdout.strip() for _ in range(12)] == ["200"] * 12
+    client = http.client.HTTPConnection("store", 8080)
+    client.sock = streams.socket_in(m["shop"])
+    client.sock.connect((m["shop"].run("getent", "ahostsv4", "store").stdout.split()[0], 8080))
+    with contextlib.closing(client):
+        assert [post(client, 1) for _ in range(20)] == [200] * 20
+        hosts[0].apps["store"].kill()
+        assert [post(client, size) for _ in range(12)] == [200] * 12
     for h in hosts:
         h.agent.stop()
 
