@@ -8,7 +8,7 @@ import time
 
 import pytest
 import streams
-from conftest import Mesh
+from conftest import APP, Mesh
 from link import Link
 from streams import Route
 
@@ -26,8 +26,10 @@ class World:
         shop, db, far, near = (mesh.host(name) for name in ("shop", "db", "far", "near"))
         self.links = [Link(shop), Link(far)]
         by_address, self.web = Route(shop, db, TCP), Route(shop, db, HTTP)
-        db.service("db", TCP, protocol="tcp").service("web", HTTP, protocol="http").join()
+        db.service("db", TCP, protocol="tcp").service("web", HTTP, protocol="http")
+        db.service("ready", 8080, protocol="http").app("ready", 8080, APP, NAME="ready").join()
         shop.join()
+        mesh.wait_service(shop, "http://ready:8080/")
         mesh.wait_synced()
         by_name = copy.copy(by_address)
         by_name.to = (shop.run("getent", "ahostsv4", "db").stdout.split()[0], TCP)
