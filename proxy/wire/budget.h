@@ -35,7 +35,7 @@ void budget_enter(struct budget *b);                   /* for the calling thread
 void budget_leave(struct budget *b);                   /* harmless on another thread */
 
 size_t budget_used(const struct budget *b);
-/* Is there memory for data that is kept only in case it is needed? Less than an eighth is in use. */
+/* Is less than an eighth in use? Then data may be kept just in case it is needed. */
 bool budget_is_ample(void);
 bool budget_is_tight(void);
 /* Is memory so short that unsent data in the kernel matters too? */

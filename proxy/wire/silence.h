@@ -29,7 +29,7 @@ int64_t io_probe_limit_ms(const struct io *io);
 int io_ask_for_life(const struct io *io);
 void io_end_asking(const struct io *io, int after_s);
 
-/* The kernel's evidence on a peer, for a caller that looks several times a second while in doubt. */
+/* The kernel's evidence on a peer, for a caller that polls while it is in doubt. */
 struct hearing {
     bool is_in_doubt;  /* a probe or a retransmission awaits its answer */
     bool is_silent;    /* several have had none */
