@@ -383,7 +383,8 @@ static size_t replace_failing(struct cluster_view *v, size_t chosen, uint64_t *r
 }
 
 /* May `peer` take a call in place of the slow endpoint? Where their loads differ much, the load
- * decides. The share of an endpoint that warms up is left to its weight. */
+ * decides, and a peer with a late call may be occupied by it. The share of an endpoint that warms
+ * up is left to its weight. */
 static bool may_relieve(const struct cluster_view *v, size_t peer, size_t slow,
                         const struct balance_tried *tried)
 {
@@ -392,7 +393,7 @@ static bool may_relieve(const struct cluster_view *v, size_t peer, size_t slow,
     return RELAXED_GET(b->adaptive.faults) == 0 && balance_may_take(v, peer, tried) &&
            v->set->endpoints[peer].share == v->set->endpoints[slow].share &&
            RELAXED_GET(b->active) <= RELAXED_GET(v->blocks[slow]->active) + SLOW_LOAD &&
-           !balance_is_warming(v, peer);
+           RELAXED_GET(b->adaptive.awaited_since_ms) == 0 && !balance_is_warming(v, peer);
 }
 
 /* Does the slow endpoint keep this call? Counting spreads its calls more evenly than chance. */

@@ -126,6 +126,15 @@ TEST(ordinary_days_are_no_worse_than_with_least_request)
         check_not_worse_than_controls(rows[i]);
 }
 
+TEST(short_calls_wait_behind_long_ones_as_rarely_as_with_least_request)
+{
+    struct scene c = {"long calls", .callers = 1, .rate = 5.4, .slots = 1, .ends_ms = 1200000};
+    double jobs = .074;
+
+    c.healthy = (struct conduct){.ms = 10, .jobs = jobs, .job_ms = 2000};
+    check_at_most(&c, run(c).felt - 100 * jobs, (run_plain(c).felt - 100 * jobs) * 1.03);
+}
+
 TEST(slowness_gives_no_instance_more_than_twice_its_even_share)
 {
     static const size_t instances[] = {4, 5, 10, 30};

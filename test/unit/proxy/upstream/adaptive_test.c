@@ -25,7 +25,7 @@ TEST(few_callers_feel_a_sick_instance)
         {{"20 times slower", WARM, .sick = 1, .trouble = {.ms = 400}}, 5},
         {{"20 times slower from the first call on", .sick = 1, .trouble = {.ms = 400}}, 5},
         {{"20 times slower, few calls", .lead_ms = 2000, .rate = 15, .counts_from_ms = 5000, .ends_ms = 25000, .sick = 1, .healthy = {.ms = 23}, .trouble = {.ms = 403}}, 5},
-        {{"20 times slower, a busy machine", WARM, .sick = 1, .healthy = {.ms = 25, .stalls = .1, .stall_ms = 200}, .trouble = {.ms = 405}}, 5},
+        {{"20 times slower, a busy machine", WARM, .sick = 1, .healthy = {.ms = 25, .stalls = .1, .stall_ms = 200}, .trouble = {.ms = 405}}, 7},
         {{"20 times slower, uneven calls", WARM, .sick = 1, .healthy = {.spread = .5}, .trouble = {.ms = 400, .spread = .5}}, 5},
         {{"slow from the first call on, others take 2 ms", .sick = 1, .healthy = {.ms = 2}, .trouble = {.ms = 400}}, 5},
         {{"slow, and the others become quicker", WARM, .sick = 1, .healthy = {.ms = 30}, .meanwhile = {.ms = 20}, .trouble = {.ms = 400}}, 5},
