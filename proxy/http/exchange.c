@@ -896,6 +896,12 @@ void exchange_recheck(struct exchange *x)
 
 void exchange_abort(struct exchange *x, enum outcome why)
 {
+    /* After an early answer, the client may close while extensions pass its last bytes. */
+    if (why == OUTCOME_CLIENT_GONE && x->state == EXCHANGE_RELAY && x->rest_awaited &&
+        x->down->in_ended) {
+        exchange_pump_request(x);
+        why = OUTCOME_ANSWERED;
+    }
     if (x->info.outcome == OUTCOME_NONE)
         x->info.outcome = why;
     close_exchange(x);
