@@ -136,7 +136,7 @@ def test_timeouts_expire_at_both_ends_and_sessions_without_one_stay(w):
         far.close()
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 def test_a_peer_that_does_not_read_is_not_silent(w):
     pairs = [route.open() for route in w.routes.values()]
     idle = [route.open() for route in w.routes.values()]

@@ -27,7 +27,8 @@ def test_every_file_of_tests_is_run_by_a_group():
     files = {str(path.relative_to(ROOT)) for path in (ROOT / "test").rglob("*")}
     tests = {file for file in files if re.search(r"/(test_\w+\.py|\w+_test\.(c|py)|fuzz_\w+\.c)$", file)}
     taken = {file for file in tests for place, step in PLACES.items() if re.fullmatch(place, file) and step in steps}
-    assert tests - taken == named
+    assert sorted(tests - taken - named) == [], "add these to test/groups.toml"
+    assert sorted(named - tests) == [], "remove these from test/groups.toml"
 
 
 def test_no_file_is_named_twice():

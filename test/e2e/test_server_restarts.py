@@ -95,7 +95,7 @@ def test_an_upload_that_meets_a_stopped_instance_goes_to_another(m, size):
         h.agent.stop()
 
 
-@pytest.mark.takes_long("CHECK_LONG")
+@pytest.mark.takes_long
 def test_a_stream_is_unavailable_when_the_host_of_its_server_is_gone(m):
     """It comes last, for feed does not return."""
     serve(m["feed"], "grpcio")
