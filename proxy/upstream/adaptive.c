@@ -13,6 +13,7 @@
 #define REVIEW_MS      250
 #define REVIEWS_PER_MS 8u    /* endpoints; bounds the share of time that reviews take */
 #define MS_PER_PASS    50u   /* a busy caller ends a rest sooner: each denied call counts as this */
+#define PASS_MS_MAX    1250u /* a quiet caller rests longer, so that few of its calls are trials */
 #define TRUSTED_TRIALS 3u    /* good ones in a row: it gets its share again */
 #define HEALED_TRIALS  6u    /* its bad calls are forgotten */
 #define SLOW_LOAD      1u    /* further active calls that a peer may have to replace a slow one */
@@ -91,13 +92,13 @@ static bool take_trial(struct cluster_view *v, const struct cluster *c, struct e
     struct adaptive_record *r = &b->adaptive;
     unsigned permits = RELAXED_GET(r->permits), passes = RELAXED_GET(r->passes);
     int64_t rested_ms = MAX(v->now_ms - RELAXED_GET(r->resting_since_ms), passes * MS_PER_PASS);
+    bool is_due = MIN(rested_ms, (int64_t)passes * PASS_MS_MAX) >= RELAXED_GET(r->rest_ms);
 
     if (permits > 0) {
         RELAXED_SET(r->permits, permits - 1);
         return true;
     }
-    if (rested_ms >= RELAXED_GET(r->rest_ms) ||
-        (RELAXED_GET(b->active) == 0 && outlier_is_counting(v, c, b, v->now_ms))) {
+    if (is_due || (RELAXED_GET(b->active) == 0 && outlier_is_counting(v, c, b, v->now_ms))) {
         begin_rest(r, v->now_ms);
         return true;
     }
