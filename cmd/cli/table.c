@@ -134,6 +134,8 @@ static void print_element(const struct node *n, struct buf *out)
     }
     if (node_text(n, "withdrawn").n)
         buf_adds(out, " (not used)");
+    else if (node_get(n, STR("failingUntilMs")))
+        buf_adds(out, " (failing)");
 }
 
 /* KEY=VALUE for each scalar below a map. */

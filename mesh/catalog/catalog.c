@@ -244,6 +244,8 @@ static void add_registered(struct catalog_builder *b, const struct service *s, c
     w->is_member = svc->is_member;
     copy_other_addresses(b, r, w);
     w->is_last_resort = r->is_last_resort;
+    w->marked_until_ms = r->marked_until_ms;
+    w->registered_port = svc->port;
     w->withdrawn = arena_str(a, svc->withdrawn);
     w->weight = r->weight ? r->weight : 1;
     w->locality = arena_str(a, r->locality);

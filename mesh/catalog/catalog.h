@@ -24,6 +24,7 @@ struct registered {
     uint32_t weight;
     struct str locality;
     bool is_last_resort; /* the host has no session, or stops */
+    int64_t marked_until_ms; /* as in struct workload */
 };
 
 struct catalog_input {

@@ -286,6 +286,7 @@ static void add_gateway_for(struct reach *r, const struct group *g,
     w->host_id = w->host = w->socket = STR_NONE;
     w->is_member = w->uses_first_address = false;
     w->other_address_count = 0;
+    w->marked_until_ms = 0;
     w->is_gateway = w->is_mesh = true;
     w->is_relayed = r->has_relays;
     w->is_last_resort = gateway->is_last_resort || g->weight == 0;

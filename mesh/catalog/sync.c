@@ -262,6 +262,8 @@ static struct workload *read_workload(struct sync_reading *r, struct str service
         (weight.n && !str_uint(weight, 0, UINT32_MAX, &value)))
         return NULL;
     w->weight = value ? (uint32_t)value : 1;
+    if (!str_int(node_text(n, "failingUntilMs"), 0, INT64_MAX, &w->marked_until_ms))
+        w->marked_until_ms = 0;
     return w;
 }
 

@@ -134,6 +134,8 @@ static void write_workload(const struct workload *w, struct json_writer *json)
     write_flag(json, "relayed", w->is_relayed);
     write_flag(json, "foreign", w->is_foreign);
     write_flag(json, "lastResort", w->is_last_resort);
+    if (w->marked_until_ms)
+        json_int(json, "failingUntilMs", w->marked_until_ms);
     write_member(json, "withdrawn", w->withdrawn);
     json_end(json);
 }

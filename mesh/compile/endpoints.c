@@ -132,6 +132,7 @@ static void fill_endpoint(const struct cluster *c, struct arena *a, const struct
     e->is_mesh = w->is_mesh && !(port && port->is_plain);
     e->is_local = w->host_id.n && str_eq(w->host_id, r->host_id);
     e->is_last_resort = w->is_last_resort;
+    e->marked_until_ms = c->is_adaptive ? w->marked_until_ms : 0;
     e->is_unhealthy = w->withdrawn.n > 0;
     e->weight = MAX(w->weight, 1u);
     e->locality = arena_str(a, w->locality);
@@ -257,6 +258,22 @@ static size_t count_addresses(struct workload *const *workloads, size_t count,
     return n;
 }
 
+/* Drop the marks if they cover more than half of the cluster. The servers keep to that limit too,
+ * but they know nothing of this caller's part of the service, and learn of a withdrawal later. */
+static void limit_marks(struct endpoint_set *set)
+{
+    size_t usable = 0, marked = 0;
+
+    for (const struct endpoint *e = set->endpoints; e < set->endpoints + set->count; e++) {
+        if (e->is_last_resort || e->is_unhealthy)
+            continue;
+        usable++;
+        marked += e->marked_until_ms > 0;
+    }
+    for (size_t i = 0; 2 * marked > usable && i < set->count; i++)
+        set->endpoints[i].marked_until_ms = 0;
+}
+
 struct endpoint_set *compile_endpoints(const struct cluster *c, struct workload *const *workloads,
                                        size_t count, const struct map *names)
 {
@@ -274,6 +291,7 @@ struct endpoint_set *compile_endpoints(const struct cluster *c, struct workload 
         if (workloads[i]->withdrawn.n == 0 || (fails_open && workload_is_unhealthy(workloads[i])))
             add_endpoints(set, c, workloads[i], names);
     }
+    limit_marks(set);
     if (r->locality.use == LOCALITY_SHARES)
         copy_shares(set, &r->locality);
     if (r->locality.use == LOCALITY_PRIORITIES)

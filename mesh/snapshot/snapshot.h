@@ -118,6 +118,7 @@ struct endpoint {
     bool is_unhealthy;     /* its check fails, and it is here because of minHealthPercent */
     bool takes_plaintext;  /* BALANCE_DIALLED: called as before the mesh where its agent has gone and TLS fails */
     bool is_floating;      /* BALANCE_DIALLED: any member with this port may hold the address now */
+    int64_t marked_until_ms; /* wall time until which the servers mark it as failing; else 0 */
     uint32_t weight;       /* >= 1 */
     uint32_t priority;     /* 0 first; without gaps */
     uint32_t share;        /* index of its locality's among the set's shares, if it has any */

@@ -278,6 +278,7 @@ static const struct member endpoint_rows[] = {
     MEMBER("local", struct endpoint, is_local),
     MEMBER("lastResort", struct endpoint, is_last_resort, .is_optional = true),
     MEMBER("unhealthy", struct endpoint, is_unhealthy, .is_optional = true),
+    MEMBER("failingUntilMs", struct endpoint, marked_until_ms, .is_optional = true),
     MEMBER("floating", struct endpoint, is_floating, .is_optional = true),
     MEMBER("takesPlaintext", struct endpoint, takes_plaintext, .is_optional = true),
     MEMBER("weight", struct endpoint, weight),

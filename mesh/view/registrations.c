@@ -53,6 +53,7 @@ static uint64_t hash_of(uint64_t hash, const struct registered *r)
                                 r->is_last_resort, (uint32_t)s->labels.count, s->yields_name};
 
     hash = mix(hash, (struct str){(const char *)numbers, sizeof(numbers)});
+    hash = mix(hash, (struct str){(const char *)&r->marked_until_ms, sizeof(r->marked_until_ms)});
     for (size_t i = 0; i < COUNT(texts); i++)
         hash = mix(hash, texts[i]);
     for (size_t i = 0; i < s->labels.count; i++)
@@ -87,7 +88,8 @@ static void copy(struct arena *a, const struct registered *from, struct str doma
                                    .address = from->address,
                                    .weight = from->weight,
                                    .locality = arena_str(a, from->locality),
-                                   .is_last_resort = from->is_last_resort};
+                                   .is_last_resort = from->is_last_resort,
+                                   .marked_until_ms = from->marked_until_ms};
     *to = (struct local_service){.ns = arena_str(a, s->ns),
                                  .name = arena_str(a, s->name),
                                  .account = arena_str(a, s->account),

@@ -1,5 +1,6 @@
 #include "proxy/upstream/adaptive.h"
 
+#include "mesh/base/clock.h"
 #include "mesh/base/random.h"
 #include "mesh/snapshot/snapshot.h"
 #include "proxy/upstream/balance.h"
@@ -14,10 +15,12 @@
 #define REVIEWS_PER_MS 8u    /* endpoints; bounds the share of time that reviews take */
 #define MS_PER_PASS    50u   /* a busy caller ends a rest sooner: each denied call counts as this */
 #define PASS_MS_MAX    1250u /* a quiet caller rests longer, so that few of its calls are trials */
-#define TRUSTED_TRIALS 3u    /* good ones in a row: it gets its share again */
-#define HEALED_TRIALS  6u    /* its bad calls are forgotten */
-#define SLOW_LOAD      1u    /* further active calls that a peer may have to replace a slow one */
-#define QUEUE_FACTOR   1.75f /* times its usual latency: a peer has a queue */
+#define MARKED_ODDS    16u   /* one in so many calls that a marked endpoint is denied is a trial */
+#define MARK_MS_MAX    3600000 /* a longer mark shows that the clock is wrong */
+#define TRUSTED_TRIALS 3u      /* good ones in a row: it gets its share again */
+#define HEALED_TRIALS  6u      /* its bad calls are forgotten */
+#define SLOW_LOAD      1u      /* further active calls that a peer may have to replace a slow one */
+#define QUEUE_FACTOR   1.75f   /* times its usual latency: a peer has a queue */
 #define QUEUE_GROWTH   0.4f /* of the way to the bearable latency, which its median must have gone */
 #define FAILURE_MS     500.0f /* a further wait that is preferable to a certain failure */
 #define HANGING_CALLS  5u     /* given up in a row */
@@ -48,6 +51,32 @@ enum adaptive_result adaptive_result_of(unsigned http_status)
     if (http_status >= 500 || http_status == 429)
         return ADAPTIVE_FAILED;
     return http_status >= 300 && http_status != 304 ? ADAPTIVE_DECLINED : ADAPTIVE_SERVED;
+}
+
+/* ---- the servers' marks ---- */
+
+static bool has_mark(const struct adaptive_record *r, int64_t now_ms)
+{
+    return RELAXED_GET(r->marked_until_ms) > now_ms;
+}
+
+bool adaptive_follows_mark(const struct adaptive_record *r, int64_t now_ms)
+{
+    return has_mark(r, now_ms) && RELAXED_GET(r->good_trials) < TRUSTED_TRIALS;
+}
+
+void adaptive_set_mark(struct adaptive_record *r, int64_t until_wall_ms, int64_t now_ms)
+{
+    int64_t left_ms = until_wall_ms > 0 ? until_wall_ms - clock_wall_ms() : 0;
+    bool is_set = left_ms > 0 && left_ms <= MARK_MS_MAX;
+
+    if (is_set && !has_mark(r, now_ms) && !(RELAXED_GET(r->faults) & BIT(FAULT_FAILING))) {
+        RELAXED_SET(r->permits, 0);
+        RELAXED_SET(r->good_trials, 0);
+        RELAXED_SET(r->rest_ms, 0);
+        RELAXED_SET(r->failure_rate, 1);
+    }
+    RELAXED_SET(r->marked_until_ms, is_set ? now_ms + left_ms : 0);
 }
 
 /* ---- trials ---- */
@@ -87,7 +116,8 @@ static void end_trial(struct adaptive_call *call, bool has_succeeded)
 }
 
 /* Outlier detection gets the calls that it needs for an ejection, one at a time. */
-static bool take_trial(struct cluster_view *v, const struct cluster *c, struct endpoint_block *b)
+static bool take_trial(struct cluster_view *v, const struct cluster *c, struct endpoint_block *b,
+                       uint64_t *rng)
 {
     struct adaptive_record *r = &b->adaptive;
     unsigned permits = RELAXED_GET(r->permits), passes = RELAXED_GET(r->passes);
@@ -98,7 +128,8 @@ static bool take_trial(struct cluster_view *v, const struct cluster *c, struct e
         RELAXED_SET(r->permits, permits - 1);
         return true;
     }
-    if (is_due || (RELAXED_GET(b->active) == 0 && outlier_is_counting(v, c, b, v->now_ms))) {
+    if ((is_due && (!has_mark(r, v->now_ms) || random_next(rng) % MARKED_ODDS == 0)) ||
+        (RELAXED_GET(b->active) == 0 && outlier_is_counting(v, c, b, v->now_ms))) {
         begin_rest(r, v->now_ms);
         return true;
     }
@@ -282,9 +313,10 @@ static bool is_silent(const struct adaptive_record *r)
 }
 
 /* Does it get only trials? */
-static bool is_failing(const struct endpoint_block *b)
+static bool is_failing(const struct endpoint_block *b, int64_t now_ms)
 {
-    return (adaptive_faults(&b->adaptive) & BIT(FAULT_FAILING)) || is_silent(&b->adaptive);
+    return adaptive_follows_mark(&b->adaptive, now_ms) ||
+           (adaptive_faults(&b->adaptive) & BIT(FAULT_FAILING)) || is_silent(&b->adaptive);
 }
 
 /* The search for an endpoint to take a call in place of another. */
@@ -308,7 +340,7 @@ static bool consider(struct peer_search *s, size_t place)
     const struct endpoint_block *b = block_at(s, place);
     size_t i = l->order[place];
 
-    if (is_failing(b) || s->view->set->endpoints[i].share != s->share ||
+    if (is_failing(b, s->view->now_ms) || s->view->set->endpoints[i].share != s->share ||
         !balance_may_take(s->view, i, s->tried))
         return false;
     if (s->found == BALANCE_NONE ||
@@ -378,7 +410,7 @@ static size_t replace_failing(struct cluster_view *v, size_t chosen, uint64_t *r
 
     if (peer != BALANCE_NONE && RELAXED_GET(v->blocks[peer]->adaptive.needs_review)) {
         review(v);
-        peer = is_failing(b) ? find_peer(v, chosen, rng, tried) : BALANCE_NONE;
+        peer = is_failing(b, v->now_ms) ? find_peer(v, chosen, rng, tried) : BALANCE_NONE;
     }
     return peer == BALANCE_NONE || is_needed(&b->adaptive, v->blocks[peer]) ? chosen : peer;
 }
@@ -421,11 +453,12 @@ static size_t choose(struct cluster_view *v, const struct cluster *c, uint64_t *
     if (RELAXED_GET(b->adaptive.needs_review) || v->now_ms - v->reviewed_ms >= REVIEW_MS)
         review(v);
     /* A call that has failed once is not risked again. */
-    if ((RELAXED_GET(b->adaptive.faults) & BIT(FAULT_FAILING)) || is_silent(&b->adaptive))
-        *is_trial = (!tried || tried->count == 0) && take_trial(v, c, b);
+    if ((RELAXED_GET(b->adaptive.faults) & BIT(FAULT_FAILING)) || is_silent(&b->adaptive) ||
+        has_mark(&b->adaptive, v->now_ms))
+        *is_trial = (!tried || tried->count == 0) && take_trial(v, c, b, rng);
     if (*is_trial)
         return chosen;
-    if (is_failing(b))
+    if (is_failing(b, v->now_ms))
         chosen = replace_failing(v, chosen, rng, tried);
     b = v->blocks[chosen];
     if (adaptive_faults(&b->adaptive) != BIT(FAULT_SLOW) || is_silent(&b->adaptive) ||

@@ -8,6 +8,8 @@
  *            latency has no influence, so healthy endpoints share the calls evenly.
  * Failing:   the endpoint gets a call if the peer is overloaded, or as a trial. Every trial that
  *            succeeds allows two more, and a run of them ends the fault.
+ * Marked:    an endpoint that the servers have marked is treated as failing. Its trials are drawn
+ *            at random, so that those of many quiet callers spread over time.
  * Slow:      the endpoint passes a part of its calls to the other of the two endpoints that least
  *            request has compared. An endpoint is one of those two in 2 of n picks, so slowness
  *            gives none more than twice its even share. One that has stopped answering is
@@ -64,6 +66,7 @@ struct adaptive_record {
     atomic_uint shown_bad, shown_of; /* in so many of the last so many calls */
     _Atomic float shown_limit_ms;    /* after which those calls were late */
     atomic_llong since_ms, until_ms; /* of the last time with a fault; until_ms is 0 meanwhile */
+    atomic_llong marked_until_ms;    /* by the servers, on the loop clock; 0: it has no mark */
     /* trials */
     atomic_llong resting_since_ms;
     atomic_uint passes;      /* calls that it was denied since then */
@@ -106,6 +109,11 @@ enum adaptive_result adaptive_result_of(unsigned http_status);
 float adaptive_limit_ms(const struct adaptive_record *r);
 /* The faults for which it gets fewer calls, as bits of enum adaptive_fault. */
 unsigned adaptive_faults(const struct adaptive_record *r);
+
+/* Take the servers' mark, which lapses at that time of the wall clock. 0: there is none. */
+void adaptive_set_mark(struct adaptive_record *r, int64_t until_wall_ms, int64_t now_ms);
+/* Has it a mark that this caller's own trials do not contradict? */
+bool adaptive_follows_mark(const struct adaptive_record *r, int64_t now_ms);
 
 /* Do it and its peers have such queues that a call of `waited_ms` is not even late? */
 bool adaptive_is_overloaded(const struct adaptive_record *r, int64_t waited_ms);

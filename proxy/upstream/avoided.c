@@ -72,6 +72,11 @@ static struct avoidance describe(const struct endpoint_block *b, int64_t now_ms,
     if (causes & CAUSE_REFUSING)
         return (struct avoidance){.cause = "refusing",
                                   .reason = STR("the last connection to it failed")};
+    if ((causes & (CAUSE_MARKED | CAUSE_FAILING)) == CAUSE_MARKED)
+        return (struct avoidance){
+            .cause = "marked",
+            .is_adaptive = true,
+            .reason = STR("the servers have marked it as failing; weft status has the counts")};
     if (causes & CAUSES_ADAPTIVE)
         return describe_fault(&b->adaptive, a);
     if (causes & CAUSE_HANGING)

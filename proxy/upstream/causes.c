@@ -24,6 +24,8 @@ unsigned endpoint_causes(const struct endpoint_block *b, int64_t now_ms)
         causes |= CAUSE_FAILING;
     if (faults & BIT(FAULT_SLOW))
         causes |= CAUSE_SLOW;
+    if (adaptive_follows_mark(&b->adaptive, now_ms))
+        causes |= CAUSE_MARKED;
     return causes;
 }
 

@@ -20,13 +20,14 @@ enum endpoint_cause {
     CAUSE_HANGING = 1 << 5,  /* its last calls were given up */
     CAUSE_FAILING = 1 << 6,  /* more of its calls fail than at its peers */
     CAUSE_SLOW = 1 << 7,     /* more of its calls are late than at its peers */
+    CAUSE_MARKED = 1 << 8,   /* the servers have marked it as failing */
 };
 
 #define CAUSES_UNREACHABLE (CAUSE_LOST | CAUSE_SUSPECT)
 /* The endpoint is used only where no other can be. */
 #define CAUSES_LAST (CAUSES_UNREACHABLE | CAUSE_AWAY | CAUSE_REFUSING | CAUSE_HANGING)
 /* The adaptive balancer gives the endpoint fewer calls. */
-#define CAUSES_ADAPTIVE (CAUSE_FAILING | CAUSE_SLOW)
+#define CAUSES_ADAPTIVE (CAUSE_FAILING | CAUSE_SLOW | CAUSE_MARKED)
 
 /* Return the set of causes, which is 0 for an endpoint that gets its share. */
 unsigned endpoint_causes(const struct endpoint_block *b, int64_t now_ms);

@@ -37,6 +37,7 @@ static void add_block(struct cluster_health_search *s, const struct snapshot *sn
     bool is_out = causes & CAUSE_EJECTED, is_lost = causes & CAUSE_LOST;
     bool is_unreachable = !is_out && (is_lost || RELAXED_GET(b->failed_connects) > 0);
     bool is_avoided = !is_out && !is_unreachable && (causes & CAUSES_ADAPTIVE) &&
+                      !(causes & CAUSE_MARKED) && /* the servers report that once for all hosts */
                       is_fault_lasting(&b->adaptive, s->now_ms);
     uint64_t failed_connects = atomic_load_explicit(&b->connect_failures, memory_order_relaxed);
     struct cluster_health *h;

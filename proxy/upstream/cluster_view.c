@@ -66,6 +66,7 @@ void cluster_view_show(struct cluster_view *v, struct cluster_table *t, struct e
 
         (void)atomic_compare_exchange_strong(&v->blocks[i]->since_ms, &unseen,
                                              MAX(now_ms, (int64_t)1));
+        adaptive_set_mark(&v->blocks[i]->adaptive, set->endpoints[i].marked_until_ms, now_ms);
     }
     outlier_show_all(v);
 }

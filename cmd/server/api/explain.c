@@ -463,11 +463,12 @@ static void explain_endpoint(struct explanation *e, const struct cluster *c,
     e->is_refused = e->is_refused || one.is_refused;
     add_to_group(
         e, g,
-        arena_printf(e->a, "%.*s%s%s%s%s%s%s", STR_ARG(at->host), at->host.n ? " " : "",
+        arena_printf(e->a, "%.*s%s%s%s%s%s%s%s", STR_ARG(at->host), at->host.n ? " " : "",
                      at->socket.n                  ? at->socket.p
                      : !at->addr.family && through ? "another network"
                                                    : addr_format(&at->addr, text),
                      at->is_last_resort ? " (away)" : "",
+                     at->marked_until_ms ? " (marked as failing: see weft status)" : "",
                      at->is_unhealthy ? " (unhealthy; used because of minHealthPercent)" : "",
                      through ? " through " : "", through ? addr_format(through, gateway) : ""),
         one.first);

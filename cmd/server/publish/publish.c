@@ -8,6 +8,7 @@
 
 #include "cmd/server/publish/documents.h"
 #include "cmd/server/publish/label_grants.h"
+#include "cmd/server/publish/marks.h"
 #include "cmd/server/publish/presence.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -42,6 +43,7 @@ struct publish {
     publish_complete_fn *complete;
     void *complete_arg;
     struct documents *documents;
+    struct marks *marks;
     int64_t config_revision;    /* of the head, when something was published last */
     uint64_t revision;          /* of the catalog then */
     struct live_catalog current;
@@ -59,6 +61,11 @@ const struct catalog *publish_catalog(const struct publish *p)
 struct view_cache *publish_views(const struct publish *p)
 {
     return p->current.views;
+}
+
+const struct marks *publish_marks(const struct publish *p)
+{
+    return p->marks;
 }
 
 /* A name is remembered while its last instance is away, but not when the host that claimed it was
@@ -136,8 +143,10 @@ size_t publish_offered(struct publish *p, struct str host_id, struct arena *a, s
     if (!h || h->state != REGISTRY_ACTIVE || presence >= PRESENCE_WITHDRAWN)
         return 0;
     for (size_t i = 0; i < count; i++) {
-        if (make_row(h, &w[i], presence, a, &(*out)[n]))
-            label_grants_mark(p->server, h, &(*out)[n++].service, a);
+        if (!make_row(h, &w[i], presence, a, &(*out)[n]))
+            continue;
+        (*out)[n].marked_until_ms = marks_until_ms(p->marks, &(*out)[n]);
+        label_grants_mark(p->server, h, &(*out)[n++].service, a);
     }
     return n;
 }
@@ -572,9 +581,11 @@ struct publish *publish_new(struct server_state *s, struct err *err)
     p->head_watch = store_watch_open(s->store, STR(REVISION_HEAD_KEY), 0, on_head, p, err);
     if (p->head_watch)
         p->vip_watch = store_watch_open(s->store, STR(REGISTRY_VIPS), 0, on_vips, p, err);
+    if (p->vip_watch)
+        p->marks = marks_new(s->store, note_host, p, err);
     p->job = (struct job){.start = start_writing, .arg = p};
     jobs_add(&s->jobs, &p->job);
-    if (p->vip_watch)
+    if (p->marks)
         return p;
     publish_free(p);
     return NULL;
@@ -588,6 +599,7 @@ void publish_free(struct publish *p)
     jobs_remove(&p->server->jobs, &p->job);
     store_watch_close(p->head_watch);
     store_watch_close(p->vip_watch);
+    marks_free(p->marks);
     map_done(&p->unaddressed);
     timer_stop(&p->address_timer);
     registry_listen(p->server->registry, NULL);

@@ -10,6 +10,7 @@
 #include "cmd/server/state/state.h"
 
 struct catalog;
+struct marks;
 struct object;
 struct object_list;
 struct registered;
@@ -46,7 +47,8 @@ void publish_rebuild_soon(struct publish *p);
 int publish_now(struct publish *p, struct err *err);
 
 const struct catalog *publish_catalog(const struct publish *p);
-struct view_cache *publish_views(const struct publish *p); /* what views of the catalog share */
+struct view_cache *publish_views(const struct publish *p);  /* what views of the catalog share */
+const struct marks *publish_marks(const struct publish *p); /* marks.h */
 /* The catalog that these documents would give with the hosts of the current one. Nothing is stored
  * or sent. `out` is initialized, and borrows the documents. */
 void publish_forecast(struct publish *p, const struct object_list *documents, struct catalog *out);

@@ -265,7 +265,8 @@ TEST(endpoints_come_back_and_say_that_the_service_is_complete)
         .is_mesh = true,
         .weight = 7,
         .locality = STR("eu/a"),
-        .is_last_resort = true
+        .is_last_resort = true,
+        .marked_until_ms = 1700000000000
     };
     struct workload *list[] = {&w};
     const struct workload *got;
@@ -295,6 +296,7 @@ TEST(endpoints_come_back_and_say_that_the_service_is_complete)
     CHECK_INT(got->weight, 7);
     CHECK_STR(got->locality, "eu/a");
     CHECK(got->is_last_resort);
+    CHECK_INT(got->marked_until_ms, w.marked_until_ms);
     buf_done(&b);
     reading_done(&x);
 }
