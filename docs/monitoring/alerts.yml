@@ -88,7 +88,7 @@ groups:
           summary: "retries add {{ $value | humanizePercentage }} to the load of {{ $labels.destination_service }}"
           action: "On the server: weft status says why tries fail. Correct that, or lower retries.attempts in the VirtualService."
       - alert: WeftFinding
-        # All that makes weft status say NOT OK about the traffic: also waiting calls, one instance, one path and a clock.
+        # All that makes weft status say NOT OK about the traffic: also waiting calls, a bad or avoided instance, one path and a clock.
         expr: max without (instance) (weft_findings{kind!="retries"}) > 0
         for: 5m
         labels: {severity: warning}

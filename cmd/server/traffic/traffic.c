@@ -3,6 +3,7 @@
 #include "cmd/server/session/requests.h"
 #include "cmd/server/state/reply.h"
 #include "cmd/server/traffic/changes.h"
+#include "cmd/server/traffic/failing.h"
 #include "cmd/server/traffic/history_file.h"
 #include "cmd/server/traffic/incidents.h"
 #include "cmd/server/traffic/parties.h"
@@ -31,6 +32,7 @@ struct reader {
 struct traffic {
     struct server_state *server;
     struct questions *questions;
+    struct failing *failing;
     struct task task;
     struct timer timer;
     struct question *question; /* of the round in progress */
@@ -263,6 +265,8 @@ static void judge(struct traffic *t, const struct node *answer, int64_t oldest_m
     }
     incidents_begin(t->incidents, now_ms);
     findings_judge(t->history, &expected, now_ms, incidents_add, t->incidents);
+    failing_judge(t->failing, t->history, pause_ms(t, false) + REQUESTS_MS, incidents_add,
+                  t->incidents);
     findings_judge_clocks(node_get(answer, STR("clocks")), heard ? heard->count : 0, now_ms,
                           incidents_add, t->incidents);
     map_done(&expected);
@@ -395,6 +399,7 @@ struct traffic *traffic_new(struct server_state *s, struct questions *questions)
 
     t->server = s;
     t->questions = questions;
+    t->failing = failing_new(s, questions);
     t->saved_ms = loop_now_ms(s->loop);
     t->read_ms = t->saved_ms - TRAFFIC_LINGER_MS;
     list_init(&t->readers);
@@ -415,6 +420,7 @@ void traffic_free(struct traffic *t)
         return;
     if (t->question)
         question_cancel(t->question);
+    failing_free(t->failing);
     timer_stop(&t->timer);
     task_forget(&t->task);
     save(t, NULL);

@@ -9,7 +9,7 @@ export const NO_TOTALS = { calls: 0, failed: 0, refused: 0, clientErrors: 0, tri
 /** By the kind of a finding. @type {Record<string, string>} */
 export const FINDING_WORDS = {
   failing: "failing", waiting: "waiting", rejected: "rejected", instance: "bad instance", "slow-instance": "slow instance",
-  slow: "slow", path: "bad path", retries: "retries", limit: "limit reached", clock: "clock",
+  slow: "slow", path: "bad path", retries: "retries", limit: "limit reached", clock: "clock", avoided: "avoided instance",
 };
 
 /** @param {Counts[]} list @returns {Counts} */

@@ -71,6 +71,9 @@ export function outcomesCard({ causes, causesThere, total }, requests) {
   return causes.rows.length > 0 && card("By status and cause", table("By status and cause", columns, rows, undefined, FIRST_ROWS), periodLabel(causes));
 }
 
+/** The words for findings in the row of their instance. @type {Record<string, string>} */
+const INSTANCE_WORDS = { instance: "failing", "slow-instance": "slow", avoided: "avoided" };
+
 /** One whose calls have failed is not green. @param {Instance} instance @param {Totals} total */
 function healthBadge({ withdrawn, lastResort }, { calls, failed, tries, waiting }) {
   return withdrawn ? badge("bad", withdrawn) : lastResort ? badge("warn", "last resort") : badge(failed + waiting > 0 || tries > calls ? "plain" : "good", "serving");
@@ -89,7 +92,7 @@ export function instancesCard(counts, instances, findings) {
   /** @typedef {(typeof rows)[number]} Row */
   const each = (/** @type {(instance: Instance) => Child} */ cell) => (/** @type {Row} */ row) => row.members.map((i) => h("div", {}, cell(i)));
   const state = (/** @type {Row} */ row) => [
-    row.found.map((f) => h("div", {}, badge(f.severity === "error" ? "bad" : "warn", f.kind === "instance" ? "failing" : f.kind === "slow-instance" ? "slow" : FINDING_WORDS[f.kind]))),
+    row.found.map((f) => h("div", {}, badge(f.severity === "error" ? "bad" : "warn", INSTANCE_WORDS[f.kind] ?? FINDING_WORDS[f.kind]))),
     row.members.filter((i) => row.found.length === 0 || i.withdrawn || i.lastResort).map((i) => h("div", {}, healthBadge(i, row.total))),
     row.name && row.members.length === 0 && instances.length > 0 && badge("plain", "not registered"),
   ];
