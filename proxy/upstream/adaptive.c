@@ -14,7 +14,7 @@
 #define REVIEW_MS      250
 #define REVIEWS_PER_MS 8u    /* endpoints; bounds the share of time that reviews take */
 #define MS_PER_PASS    50u   /* a busy caller ends a rest sooner: each denied call counts as this */
-#define PASS_MS_MAX    1250u /* a quiet caller rests longer, so that few of its calls are trials */
+#define PASS_MS_MAX    1200u /* a quiet caller rests longer, so that few of its calls are trials */
 #define MARKED_ODDS    16u   /* one in so many calls that a marked endpoint is denied is a trial */
 #define MARK_MS_MAX    3600000 /* a longer mark shows that the clock is wrong */
 #define TRUSTED_TRIALS 3u      /* good ones in a row: it gets its share again */
@@ -122,7 +122,8 @@ static bool take_trial(struct cluster_view *v, const struct cluster *c, struct e
     struct adaptive_record *r = &b->adaptive;
     unsigned permits = RELAXED_GET(r->permits), passes = RELAXED_GET(r->passes);
     int64_t rested_ms = MAX(v->now_ms - RELAXED_GET(r->resting_since_ms), passes * MS_PER_PASS);
-    bool is_due = MIN(rested_ms, (int64_t)passes * PASS_MS_MAX) >= RELAXED_GET(r->rest_ms);
+    unsigned rest_ms = RELAXED_GET(r->rest_ms);
+    bool is_due = rested_ms >= rest_ms && passes >= rest_ms / PASS_MS_MAX;
 
     if (permits > 0) {
         RELAXED_SET(r->permits, permits - 1);
