@@ -1,9 +1,9 @@
 /* The findings of kind "avoided": instances that get hardly any calls, because they fail.
  *
- * Avoidance hides a broken instance from the other findings, which need a share of failed calls. So
- * every mark is a finding (marking.h). For instances without one, the agents whose tries have failed
- * there are asked what they avoid (proxy/upstream/avoided.h). Their answer counts only while the
- * counts of all callers agree with it.
+ * Avoidance hides a broken instance from the other findings, which need a share of failed
+ * calls. So every mark is a finding (marking.h). For instances without one, the agents whose
+ * tries have failed there are asked what they avoid (proxy/upstream/avoided.h). Their answer
+ * counts only while the counts of all callers agree with it.
  *
  * Ownership: a finding is valid during the callback.
  * Threads:   pure, any.

@@ -258,7 +258,7 @@ static uint64_t count_accusers(const struct judgement *j, const struct subject *
     callers_done(&all);
     if (depends_on_one || witnesses < WITNESSES_MIN)
         return 0;
-    /* Quiet accusers have few calls to compare, which is enough only while no peer has a failure. */
+    /* Quiet accusers have few calls to compare, which suffice only while no peer fails. */
     whole.peers = accusers_at_peers;
     return stands_out(whole, evidence - EVIDENCE_MIN) ? accusers : 0;
 }
