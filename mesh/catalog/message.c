@@ -54,7 +54,7 @@ static const struct {
     [MESSAGE_NACK] = {"nack", {"seq:number revision:number errors:array", NULL}},
     [MESSAGE_PROBLEMS] = {"problems",
                           {"capture:string certificateNotAfter:string problems:array notes:array "
-                           "problemCodes:array drains:array takenPorts:array "
+                           "problemCodes:array noteCodes:array drains:array takenPorts:array "
                            "lacksFirewallChecks:boolean",
                            NULL}},
     [MESSAGE_PLAINTEXT] = {"plaintext", {"callers:array", NULL}},
