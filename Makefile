@@ -17,6 +17,7 @@
 # make unit         unit tests and fuzz corpora; T=cmd/server selects a folder; make asan and make tsan use sanitizers
 # make mutants      take each guard of test/mutants/guards.txt out of a copy; its test must fail. M=WORD selects rows
 # make stories      simulation tests of connections (test/world/world.h)
+#                   For unit and stories, SLOW=no leaves out the programs of test/slow.txt, and SLOW=only the others
 # make e2e          the real binary in network namespaces (root); T=tcp selects a file
 # make repeat       run the end-to-end file T until it fails, at most TIMES (20) times, to find why it is unreliable (root)
 # make moving-in    thirteen hosts with programs of Debian join a mesh under load (root; ten minutes)
@@ -204,8 +205,11 @@ FOLDER     := $(patsubst test/unit/%,%,$(T:%/=%))
 CHOSEN     := $(if $(T),$(filter $(B)/test/unit/$(FOLDER)/% $(B)/test/unit/$(FOLDER)_test,$(TESTS)),$(TESTS) $(FUZZ))
 $(if $(filter unit quick quick-tests,$(MAKECMDGOALS)),$(if $(CHOSEN),,$(error T=$(T): test/unit has no such folder or test)))
 LEFT_OUT   := $(if $(filter 0,$(shell id -u)),,$(filter $(ROOT_TESTS),$(CHOSEN)))
-UNITS      := $(filter-out $(LEFT_OUT),$(CHOSEN))
-QUICK      := $(filter-out $(FUZZ) $(ROOT_TESTS) $(addprefix $(B)/test/unit/,$(shell grep -v '^\#' test/unit/slow.txt)),$(CHOSEN))
+SLOW_TESTS := $(addprefix $(B)/test/,$(shell grep -v '^\#' test/slow.txt))
+$(if $(filter-out no only,$(SLOW)),$(error SLOW=$(SLOW): use SLOW=no or SLOW=only))
+by_speed    = $(if $(filter only,$(SLOW)),$(filter $(SLOW_TESTS),$1),$(filter-out $(if $(SLOW),$(SLOW_TESTS)),$1))
+UNITS      := $(call by_speed,$(filter-out $(LEFT_OUT),$(CHOSEN)))
+QUICK      := $(filter-out $(FUZZ) $(ROOT_TESTS) $(SLOW_TESTS),$(CHOSEN))
 
 unit: $(UNITS)
 	$(if $(LEFT_OUT),@echo "skipped: tests that need root: $(notdir $(LEFT_OUT))")
@@ -223,8 +227,8 @@ mutants:
 	$(Q)programs=$$($(MUTANTS) programs $(B) "$(M)") && $(MAKE) --no-print-directory $(JOBS) $$programs
 	$(Q)$(MUTANTS) run $(B) "$(M)" --compile $(CC) $(CFLAGS_ALL) --link $(LINK) $(LDFLAGS) --libraries $(TESTLIBS) -lcmocka
 
-stories: $(STORIES)
-	@$(RUN_PROGRAMS) $(STORIES)
+stories: $(call by_speed,$(STORIES))
+	@$(RUN_PROGRAMS) $^
 
 SOAK_MODE ?= tsan
 soak: ; $(Q)$(MAKE) --no-print-directory MODE=$(SOAK_MODE) soaks

@@ -3,7 +3,7 @@
     test/run_programs.py PROGRAM...
 
 A fuzzer (fuzz_NAME) is given its corpus. The output of a program is printed in one piece when it has ended; with
---quiet, only if it has failed. The programs of test/unit/slow.txt start first.
+--quiet, only if it has failed. The programs of test/slow.txt start first.
 """
 
 import argparse
@@ -30,7 +30,7 @@ class Result:
 
 
 def name_of(program: str) -> str:
-    return program.rpartition("/test/")[2].removeprefix("unit/")
+    return program.rpartition("/test/")[2]
 
 
 def run(program: str) -> Result:
@@ -52,8 +52,8 @@ def main() -> int:
     parser.add_argument("--quiet", action="store_true")
     parser.add_argument("programs", nargs="+")
     args = parser.parse_args()
-    slow = (HERE / "unit/slow.txt").read_text().split()
-    programs = sorted(args.programs, key=lambda p: name_of(p) not in slow)
+    slow = (HERE / "slow.txt").read_text().split()
+    programs = sorted(args.programs, key=lambda p: slow.index(name_of(p)) if name_of(p) in slow else len(slow))
     results = []
     # Twice as many as there are cores, because many tests wait more than they work.
     with concurrent.futures.ThreadPoolExecutor(2 * len(os.sched_getaffinity(0))) as pool:

@@ -11,13 +11,12 @@ sys.path.insert(0, str(ROOT / "test"))
 import groups  # noqa: E402
 
 TABLE = groups.parse(groups.TABLE.read_text())
-# Where tests may be, and the step that runs all of them.
+# Where tests may be, and the steps that together run all of them.
 PLACES = {
-    r"test/unit/.*_test\.c": "make unit",
-    r"test/fuzz/fuzz_\w+\.c": "make unit",
-    r"test/world/\w+_test\.c": "make stories",
-    r"test/soak/\w+_test\.c": "make soak",
-    r"test/lint/test_\w+\.py": "make layers",
+    r"test/unit/.*_test\.c|test/fuzz/fuzz_\w+\.c": {"make unit SLOW=no", "make unit SLOW=only"},
+    r"test/world/\w+_test\.c": {"make stories SLOW=no", "make stories SLOW=only"},
+    r"test/soak/\w+_test\.c": {"make soak"},
+    r"test/lint/test_\w+\.py": {"make layers"},
 }
 
 
@@ -26,9 +25,14 @@ def test_every_file_of_tests_is_run_by_a_group():
     named = {groups.path_of(file) for long in (False, True) for file in TABLE.owned(long)}
     files = {str(path.relative_to(ROOT)) for path in (ROOT / "test").rglob("*")}
     tests = {file for file in files if re.search(r"/(test_\w+\.py|\w+_test\.(c|py)|fuzz_\w+\.c)$", file)}
-    taken = {file for file in tests for place, step in PLACES.items() if re.fullmatch(place, file) and step in steps}
+    taken = {file for file in tests for place, need in PLACES.items() if re.fullmatch(place, file) and need <= steps}
     assert sorted(tests - taken - named) == [], "add these to test/groups.toml"
     assert sorted(named - tests) == [], "remove these from test/groups.toml"
+
+
+def test_the_slow_programs_exist():
+    names = [line for line in (ROOT / "test/slow.txt").read_text().splitlines() if not line.startswith("#")]
+    assert names and [name for name in names if not (ROOT / f"test/{name}.c").exists()] == []
 
 
 def test_no_file_is_named_twice():
