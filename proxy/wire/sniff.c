@@ -195,21 +195,42 @@ static enum sniff_verdict sniff_tls(const uint8_t *p, size_t n, bool final,
     return SNIFF_TLS;
 }
 
+static bool is_path_or_url(struct str target)
+{
+    return str_starts(target, STR("/")) || str_starts_nocase(target, STR("http://")) ||
+           str_starts_nocase(target, STR("https://"));
+}
+
+/* Is the target with which the text begins followed by a version of HTTP, in the same line? Only a
+ * path or a URL may contain blanks, so a log line that mentions a request is not taken for one. */
+static bool has_version(struct str text)
+{
+    bool may_have_blanks = is_path_or_url(text);
+
+    for (size_t i = 0; i + 1 < text.n && text.p[i] != '\n'; i++) {
+        if (text.p[i] == '\0' && !may_have_blanks)
+            return false;
+        if (!isspace((uint8_t)text.p[i]) || isspace((uint8_t)text.p[i + 1]))
+            continue;
+        if (str_starts_nocase(str_sub(text, i + 1, text.n), STR("HTTP/")))
+            return true;
+        if (!may_have_blanks)
+            return false;
+    }
+    return false;
+}
+
 /* Decide by what follows the method. Other protocols also begin with a word and a blank, so the line
  * must name a version of HTTP; the parser judges the rest. A line that is cut short counts as HTTP
  * if its target is a path or a URL, so that the rules for requests still apply to it. */
 static enum sniff_verdict sniff_request_line(struct str line, bool final)
 {
-    bool has_target = str_starts(line, STR("/")) || str_starts_nocase(line, STR("http://")) ||
-                      str_starts_nocase(line, STR("https://"));
+    bool has_target = is_path_or_url(line);
 
-    for (size_t i = 0; i < line.n; i++) {
-        if (line.p[i] == '\n' || (line.p[i] == '\0' && !has_target))
-            return SNIFF_OPAQUE;
-        if ((line.p[i] == ' ' || line.p[i] == '\t') &&
-            str_starts_nocase(str_sub(line, i + 1, line.n), STR("HTTP/")))
-            return SNIFF_HTTP1;
-    }
+    if (has_version(line))
+        return SNIFF_HTTP1;
+    if (str_has(line, '\n') || (str_has(line, '\0') && !has_target))
+        return SNIFF_OPAQUE;
     return final && has_target ? SNIFF_HTTP1 : SNIFF_MORE;
 }
 
@@ -245,20 +266,22 @@ static enum sniff_verdict sniff_http1(const uint8_t *p, size_t n, bool final,
     return verdict;
 }
 
-/* Does the first line that is not blank name a version of HTTP? Many servers accept request lines
- * that RFC 9112 forbids. Relayed as bytes, these would escape the rules for requests. */
+/* Is the first line that is not blank a word, a target and a version of HTTP? Many servers accept
+ * request lines that RFC 9112 forbids. Relayed as bytes, these would escape the rules for requests.
+ * A first word with a quotation mark is no method, but begins a log line in JSON or the like. */
 static bool is_loose_request(const uint8_t *p, size_t n)
 {
-    struct str text = {(const char *)p, n};
     size_t at = 0;
 
     while (at < n && isspace(p[at]))
         at++;
-    for (; at < n && p[at] != '\n' && p[at] != '\0'; at++) {
-        if (isspace(p[at]) && str_starts_nocase(str_sub(text, at + 1, n), STR("HTTP/")))
-            return true;
-    }
-    return false;
+    while (at < n && !isspace(p[at]) && p[at] != '"' && p[at] != '\0')
+        at++;
+    if (at == n || !isspace(p[at]))
+        return false;
+    while (at < n && isspace(p[at]) && p[at] != '\n')
+        at++;
+    return has_version((struct str){(const char *)p + at, n - at});
 }
 
 enum sniff_verdict sniff(const uint8_t *p, size_t n, bool more_may_come, struct sniff_result *out)

@@ -50,6 +50,13 @@ TEST(plain_protocols_are_told_by_their_first_bytes)
         {"\n\n\n\n\n\n\n\n\nGET / HTTP/1.1\n",   SNIFF_HTTP1,         SNIFF_HTTP1        },
         {"M_2 / HTTP/1.1\r\n",                   SNIFF_HTTP1,         SNIFF_HTTP1        },
         {"set k 0 0 9\r\n HTTP/1.1\r\n",         SNIFF_OPAQUE,        SNIFF_OPAQUE       }, /* memcached */
+        {"get /a b HTTP/1.1\r\n",                SNIFF_HTTP1,         SNIFF_HTTP1        },
+        {"get *  HTTP/1.1\r\n",                  SNIFF_HTTP1,         SNIFF_HTTP1        },
+        /* Log lines that mention a request. */
+        {"10.0.0.1 - - \"GET / HTTP/1.1\" 200\n", SNIFF_OPAQUE,        SNIFF_OPAQUE       },
+        {"<13>Dec 29 web: GET / HTTP/1.1\n",     SNIFF_OPAQUE,        SNIFF_OPAQUE       },
+        {"{\"request\":\"GET /a HTTP/1.1\"}\n",  SNIFF_OPAQUE,        SNIFF_OPAQUE       },
+        {"INFO GET /a HTTP/1.1\n",               SNIFF_OPAQUE,        SNIFF_OPAQUE       },
         {"*1\r\n$4\r\nPING\r\n",                 SNIFF_OPAQUE,        SNIFF_OPAQUE       },
         {"PING\r\n",                             SNIFF_OPAQUE,        SNIFF_OPAQUE       },
         {"AAAAAAAAAAAAAAAAAAAAAAAAAAAAAA",       SNIFF_OPAQUE,        SNIFF_OPAQUE       },
