@@ -363,6 +363,25 @@ static bool do_peers_fail_too(const struct peers *p, const struct mark *m)
            2 * rate_of(p->unmarked_calls) >= rate_of((struct tally){m->failed, m->calls});
 }
 
+/* Does the evidence for the mark still stand? The mark itself keeps calls from the instance, so a
+ * repaired one may get too few to prove that it has recovered. If nearly all its calls had failed,
+ * one success is therefore enough to let the mark lapse. */
+static bool still_fails(const struct subject *x)
+{
+    const struct mark *m = &x->instance->mark;
+    bool had_successes = (m->calls - MIN(m->failed, m->calls)) * RECOVERED_PART >= m->calls;
+
+    for (int age = 0; age < TRIES_AGES; age++) {
+        struct tally t = confirmed_at(x, age);
+
+        if (t.failed > 0)
+            return true;
+        if (t.calls > 0 && !had_successes)
+            return false;
+    }
+    return false;
+}
+
 void marking_end(struct mark *m, int64_t now_ms)
 {
     m->is_over = true;
@@ -380,8 +399,7 @@ static void review_marked(const struct judgement *j, const struct subject *x)
         do_peers_fail_too(&p, m) || has_recovered(j, x)) {
         marking_end(m, now_ms);
         x->instance->has_changed = true;
-    } else if (m->until_ms - now_ms < j->lease_ms / 2 &&
-               confirmed_at(x, TRIES_AGES - 1).failed > 0) {
+    } else if (m->until_ms - now_ms < j->lease_ms / 2 && still_fails(x)) {
         m->until_ms = now_ms + j->lease_ms;
         x->instance->has_changed = true;
     }

@@ -403,6 +403,18 @@ TEST(good_trials_end_a_mark_before_it_lapses)
     history_free(d.history);
 }
 
+TEST(one_good_trial_lets_the_mark_of_a_repaired_instance_lapse)
+{
+    struct day d;
+
+    begin_marked(&d);
+    run(&d, NULL, HISTORY_STEP_MS / 1000);
+    history_add_calls(d.history, (struct calls){.end = END_SERVED, .count = 1}, now_ms(&d));
+    run(&d, NULL, LEASE_MS / 1000 + 2 * ROUND_S);
+    CHECK(!is_marked(&d, 0));
+    history_free(d.history);
+}
+
 TEST(a_mark_lapses_without_calls)
 {
     struct day d;
