@@ -2,6 +2,7 @@
 
 #include "proxy/http/exchange_parts.h"
 #include "proxy/upstream/balance_hash.h"
+#include "proxy/upstream/reach.h"
 #include "proxy/wire/path.h"
 #include "proxy/wire/silence.h"
 #include "proxy/worker/names.h"
@@ -194,10 +195,22 @@ static void judge(struct attempt *a, enum outlier_result result, unsigned status
     outlier_report(v, c, a->to.block, result, status, now_ms);
 }
 
+/* Forget the endpoint's failed connects. An application that has returned is reached on the kept
+ * connection to its agent, so no new connect shows that. A 5xx may be that agent's own. */
+static void note_reached(const struct attempt *a)
+{
+    const struct endpoint_block *b = a->to.block;
+
+    if (b && RELAXED_GET(b->failed_connects) > 0 && a->stream->in_head.status < 500 &&
+        RELAXED_GET(b->last_until_ms) <= a->started_ms)
+        reach_worked(worker_view(a->worker, a->exchange->info.cluster), &a->to.addr);
+}
+
 void attempt_answered(struct attempt *a)
 {
     const struct stream *s = a->stream;
 
+    note_reached(a);
     a->is_answered = a->observed.has_head = true;
     if (s->in_ended || s->in_head.status >= 300 || s->in_head.framing == HTTP_BODY_TUNNEL)
         judge(a, OUTLIER_ANSWER, answered_status(a));

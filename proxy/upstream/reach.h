@@ -4,7 +4,7 @@
  * Flow:      a failed connect, here or reported by the endpoint's agent, is recorded; views check
  *            before a pick (outlier_refresh).
  * Return:    the endpoint is tried again after 1 s, then 2 s, 4 s, up to 30 s. A successful connect
- *            resets that.
+ *            or a response resets that.
  * Threads:   any worker; all shared state is atomic.
  */
 #pragma once

@@ -41,6 +41,20 @@ def test_an_application_that_died_costs_no_call(mesh):
     mesh.wait_apps(mesh["shop"], URL, "a", "b")  # it is tried again
 
 
+def test_an_application_that_has_returned_is_no_longer_reported(mesh):
+    """The calls stay on one connection to each agent, so no new connect shows the return."""
+    shop, b = mesh["shop"], mesh["b"]
+    load = shop.load(URL, threads=1)
+    try:
+        wait_until("both answer", lambda: set(load.seen()["apps"]) == {"a", "b"})
+        b.apps["web"].kill()
+        wait_until("it is reported", lambda: shop.metric("weft_endpoints_avoided") == 1)
+        b.app("web", 8080, APP, NAME="b")
+        wait_until("it is no longer reported", lambda: shop.metric("weft_endpoints_avoided") == 0)
+    finally:
+        load.stop()
+
+
 def test_calls_to_a_host_that_lost_its_power_are_answered_by_another(mesh):
     shop = mesh["shop"]
     assert mesh.lan.run("ip", "link", "set", "dev", "b", "down").returncode == 0
