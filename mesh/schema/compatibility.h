@@ -1,8 +1,8 @@
 /* The compatibility level, and the named behaviours that follow from it.
  *
- * A release that changes a default for traffic adds a row to behaviours.def at its own level. A mesh
- * keeps its old behaviour until the operator raises compatibility_level. Code never reads the level
- * or a key; it reads a member of struct behaviours.
+ * A release that changes a default for traffic adds a row to behaviours.def at its own level. A
+ * mesh keeps its old behaviour until the operator raises compatibility_level. Code never reads the
+ * level or a key; it reads a member of struct behaviours.
  *
  * Flow:      server.ini, or agent.ini of a standalone agent, fills struct compatibility. The
  *            behaviours go into the catalog, with the resource "mesh" to the agents, and from the

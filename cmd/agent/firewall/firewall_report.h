@@ -36,5 +36,5 @@ bool firewall_report_labelled(const struct firewall_report *r, uint16_t port, st
 /* With capture by iptables, a NAT rule publishes the port to a container. */
 void firewall_report_published(const struct firewall_report *r, uint16_t port,
                                struct problems *out);
-/* With capture by iptables, the firewall sees calls from the bridges at the agent's inbound port. */
+/* With capture by iptables, the firewall sees calls from bridges at the agent's inbound port. */
 void firewall_report_bridged(const struct firewall_report *r, uint16_t port, struct problems *out);

@@ -114,7 +114,7 @@ static int predict_gateway(struct explanation *e, const struct recorded_call *ca
     return 0;
 }
 
-/* Reduce the steps to a prediction. The sum of the endpoints does not depend on how they are grouped. */
+/* Reduce the steps to a prediction. The sum of the endpoints does not depend on their groups. */
 static void summarize(const struct explanation *e, struct prediction *out)
 {
     bool has_tls = false;

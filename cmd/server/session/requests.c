@@ -310,7 +310,8 @@ static void send_to_all(struct question *q, const struct node *body, bool with_p
     const struct node *hosts = node_get(body, STR("hosts")), *after = node_get(body, STR("after"));
     const struct node *common = common_part(&q->arena, body);
     size_t asked = MIN(sessions_count(q->all->server), hosts ? hosts->count : SIZE_MAX);
-    size_t share = MIN(MAX(REQUESTS_ITEMS_MAX / (asked + 1), 1), RECORD_QUERY_LIMIT);
+    size_t share =
+        MIN(MAX(REQUESTS_ITEMS_MAX / (MIN(asked, REQUESTS_ITEMS_MAX) + 1), 1), RECORD_QUERY_LIMIT);
 
     for (struct session *x = NULL; (x = session_each(q->all->server, x));) {
         struct str id = arena_str(&q->arena, str_from(session_host_id(x))),
