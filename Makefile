@@ -117,11 +117,12 @@ $(B)/$(NAME)-OMIT_%: $(OBJ)
 	$(Q)$(CC) $(filter-out -MMD -MP,$(CFLAGS_ALL)) -DETCD_OMIT=OMIT_$* $(LINK) $(LDFLAGS) -o $@ \
 	    $(filter store/etcd/%,$(SRC)) $(filter-out $(B)/store/etcd/%,$(OBJ)) $(LDLIBS)
 
-# For valgrind, which must see every block being allocated: test/e2e/test_valgrind.py.
-$(B)/$(NAME)-uncached: $(OBJ)
+# For valgrind, which must see every object being allocated: test/e2e/test_valgrind.py.
+ALLOCATORS := mesh/base/mem.c mesh/base/arena.c
+$(B)/$(NAME)-valgrind: $(OBJ)
 	@echo "  LINK  $@"
-	$(Q)$(CC) $(filter-out -MMD -MP,$(CFLAGS_ALL)) -DMEM_UNCACHED $(LINK) $(LDFLAGS) -o $@ \
-	    mesh/base/mem.c $(filter-out $(B)/mesh/base/mem.o,$(OBJ)) $(LDLIBS)
+	$(Q)$(CC) $(filter-out -MMD -MP,$(CFLAGS_ALL)) -DFOR_VALGRIND $(LINK) $(LDFLAGS) -o $@ \
+	    $(ALLOCATORS) $(filter-out $(ALLOCATORS:%.c=$(B)/%.o),$(OBJ)) $(LDLIBS)
 
 $(B)/%.o: %.c $(if $(MBEDTLS),$(MBEDTLS)/stamp) | has-packages
 	@echo "  CC    $<"; mkdir -p $(@D)

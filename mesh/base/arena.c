@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/base/mem_checker.h"
 
 #define ALIGN       _Alignof(max_align_t)
 #define FIRST_BYTES 1024u
@@ -27,7 +28,7 @@ void arena_init_with(struct arena *a, void *first, size_t first_bytes)
     size_t skip = (ALIGN - (uintptr_t)at % ALIGN) % ALIGN;
 
     *a = (struct arena){0};
-    if (first_bytes > skip) {
+    if (first_bytes > skip && !HAS_MEM_CHECKER) {
         a->at = at + skip;
         a->end = at + first_bytes;
     }
@@ -48,11 +49,13 @@ void arena_done(struct arena *a)
 
 void arena_join(struct arena *a, struct arena *other)
 {
-    struct arena_chunk **last = &a->chunks;
+    struct arena_chunk **place = a->chunks ? &a->chunks->next : &a->chunks;
+    struct arena_chunk **last = &other->chunks;
 
     while (*last)
         last = &(*last)->next;
-    *last = other->chunks;
+    *last = *place;
+    *place = other->chunks;
     a->bytes += other->bytes;
     *other = (struct arena){0};
 }
@@ -96,6 +99,10 @@ void *arena_alloc(struct arena *a, size_t bytes)
 
     if (bytes > SIZE_MAX / 2)
         return mem_alloc(SIZE_MAX); /* cannot be had: ends the process */
+    if (HAS_MEM_CHECKER) { /* each object is a block of its own, whose end the checker knows */
+        a->bytes += bytes;
+        return add_chunk(a, bytes)->data;
+    }
     bytes = bytes ? (bytes + ALIGN - 1) / ALIGN * ALIGN : ALIGN;
     a->bytes += bytes + skip;
     if (a->at && bytes + skip <= (size_t)(a->end - a->at)) {

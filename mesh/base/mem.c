@@ -5,17 +5,11 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "mesh/base/mem_checker.h"
+
 #define CLASS_BYTES  16u /* blocks of class c have room for 16 c + 8 bytes, as glibc's do */
 #define CLASS_MAX    512u
 #define CACHED_BYTES (2u << 20)
-
-/* Sanitizers and valgrind must see every block being freed. */
-#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__) || defined(FUZZING) ||           \
-    defined(MEM_UNCACHED)
-#define CAN_CACHE false
-#else
-#define CAN_CACHE true
-#endif
 
 /* Links are masked with their own address, so that a stray write cannot choose the next block. */
 struct cached {
@@ -76,7 +70,7 @@ void mem_set_caching(bool on)
     mem_trim_cache();
     free(cache);
     cache = NULL;
-    if (on && CAN_CACHE)
+    if (on && !HAS_MEM_CHECKER)
         cache = MEM_NEW(struct cache);
 }
 

@@ -6,7 +6,7 @@ import pytest
 from conftest import APP
 from mesh import ROOT, Mesh, wait_until
 
-PROGRAM = "build/release/weft-uncached"
+PROGRAM = "build/release/weft-valgrind"
 EXAMPLES = ROOT / "docs/examples"
 SITE = "www.example.com"
 

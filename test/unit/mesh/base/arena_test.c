@@ -1,6 +1,7 @@
 #include "test/test.h"
 
 #include "mesh/base/arena.h"
+#include "mesh/base/mem_checker.h"
 
 TEST(pieces_are_aligned_cleared_and_do_not_overlap)
 {
@@ -23,6 +24,46 @@ TEST(pieces_are_aligned_cleared_and_do_not_overlap)
     CHECK(a.chunks == NULL);
 }
 
+TEST(joined_arenas_live_and_end_together)
+{
+    struct arena a, b;
+    struct str texts[4];
+
+    arena_init(&a);
+    for (size_t i = 0; i < COUNT(texts); i++) {
+        arena_init(&b);
+        arena_join(&a, &b); /* an empty one */
+        texts[i] = arena_printf(&b, "%zu", i);
+        memset(arena_alloc(&b, 5000), 0xEE, 5000);
+        arena_join(&a, &b);
+        CHECK(b.chunks == NULL);
+        memset(arena_alloc(&a, 100), 0xEE, 100);
+    }
+    for (size_t i = 0; i < COUNT(texts); i++)
+        CHECK_INT(texts[i].p[0], '0' + i);
+    arena_done(&a);
+}
+
+#ifdef __SANITIZE_ADDRESS__
+#include <sanitizer/asan_interface.h>
+
+TEST(the_sanitizer_knows_where_each_object_ends)
+{
+    _Alignas(max_align_t) char first[256];
+    struct arena a;
+    struct str text;
+    char *p;
+
+    arena_init_with(&a, first, sizeof(first));
+    p = arena_zalloc(&a, 16);
+    text = arena_str(&a, STR("abc"));
+    CHECK(!__asan_address_is_poisoned(p + 15) && __asan_address_is_poisoned(p + 16));
+    CHECK(!__asan_address_is_poisoned(text.p + 3) && __asan_address_is_poisoned(text.p + 4));
+    arena_done(&a);
+}
+#endif
+
+#if !HAS_MEM_CHECKER
 TEST(the_callers_memory_comes_first)
 {
     _Alignas(max_align_t) char first[256];
@@ -38,6 +79,7 @@ TEST(the_callers_memory_comes_first)
     CHECK(p >= first && p + 64 <= first + sizeof(first));
     arena_done(&a);
 }
+#endif
 
 TEST(a_tiny_first_piece_is_no_trouble)
 {
@@ -59,7 +101,7 @@ TEST(large_objects_get_their_own_chunk)
     large = arena_alloc(&a, 1 << 20);
     next = arena_alloc(&a, 16);
     memset(large, 1, 1 << 20);
-    CHECK(next == small + 16);
+    CHECK(HAS_MEM_CHECKER || next == small + 16);
     arena_done(&a);
 }
 
