@@ -18,6 +18,7 @@ import pathlib
 import re
 import shlex
 import shutil
+import socket
 import subprocess
 import sys
 import time
@@ -114,6 +115,18 @@ class Result:
     has_failed: bool = False
 
 
+def run_step(command: str, env: dict[str, str], log: pathlib.Path) -> int:
+    """Run a command. After Ctrl-C, which reaches it too, wait until it has removed its namespaces."""
+    with log.open("w") as out:
+        step = subprocess.Popen(["bash", "-c", command], env=env, stdin=subprocess.DEVNULL, stdout=out, stderr=out)
+    try:
+        return step.wait()
+    except KeyboardInterrupt:
+        print("interrupted; waiting for the tests to clean up", flush=True)
+        step.wait()
+        raise
+
+
 def run_group(table: Table, group: Group) -> Result:
     folder = RESULTS / group.name
     shutil.rmtree(folder, ignore_errors=True)
@@ -124,10 +137,9 @@ def run_group(table: Table, group: Group) -> Result:
     for number, (title, command) in enumerate(steps_of(table, group), 1):
         print(f"  {title:36}", end="", flush=True)
         log, step_began = folder / f"{number}.log", time.monotonic()
-        with log.open("w") as out:
-            done = subprocess.run(command, shell=True, env=env, stdin=subprocess.DEVNULL, stdout=out, stderr=out)
+        code = run_step(command, env, log)
         output = log.read_text(errors="replace")
-        if done.returncode:
+        if code:
             print("FAILED")
             show_failure(output, log)
             result.has_failed = True
@@ -223,6 +235,14 @@ def verify(table: Table) -> int:
     return 1 if flaws else 0
 
 
+def has_ipv6_loopback() -> bool:
+    try:
+        socket.create_server(("::1", 0), family=socket.AF_INET6).close()
+    except OSError:
+        return False
+    return True
+
+
 def main() -> int:
     table = parse(TABLE.read_text())
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
@@ -243,6 +263,8 @@ def main() -> int:
             parser.error(f"there is no group {name}; make groups lists them")
     if os.geteuid() != 0:
         sys.exit("These tests install packages and make network namespaces, so they need root. make quick does not.")
+    if not has_ipv6_loopback():
+        sys.exit("These tests need the address ::1. To get it: sysctl net.ipv6.conf.lo.disable_ipv6=0")
     if args.long:
         return run_long(table)
     if args.ci:
