@@ -290,9 +290,10 @@ static bool add_hosts(struct report *r)
     for (size_t i = 0; (host = args_nth(r->args, "host", i)); i++) {
         struct str path = host_path(r, host);
 
-        is_whole = add_pages(r, path.p + strlen("/v1/"), call_server_socket(r->args, "socket"),
-                             arena_printf(&r->arena, "%s/pages", str_cstr(path)).p, agent_pages) &&
-                   is_whole;
+        is_whole =
+            add_pages(r, str_cstr(path) + strlen("/v1/"), call_server_socket(r->args, "socket"),
+                      arena_printf(&r->arena, "%s/pages", str_cstr(path)).p, agent_pages) &&
+            is_whole;
     }
     return is_whole;
 }

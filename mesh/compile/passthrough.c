@@ -8,8 +8,7 @@
 
 struct str passthrough_name(struct arena *a, uint16_t port, struct str subset, struct str fqdn)
 {
-    return arena_printf(a, "outbound_.%u_.%.*s_.%.*s", port, (int)subset.n,
-                        subset.n ? subset.p : "", STR_ARG(fqdn));
+    return arena_printf(a, "outbound_.%u_.%.*s_.%.*s", port, STR_ARG(subset), STR_ARG(fqdn));
 }
 
 static bool is_gateway_here(const struct compiler *b, const struct object *o)
@@ -41,8 +40,7 @@ bool passthrough_has(const struct compiler *b, const struct service *s)
 /* Older agents put an extra part before the subset. */
 static struct str former_name(struct arena *a, uint16_t port, struct str subset, struct str fqdn)
 {
-    return passthrough_name(
-        a, port, arena_printf(a, "_.%.*s", (int)subset.n, subset.n ? subset.p : ""), fqdn);
+    return passthrough_name(a, port, arena_printf(a, "_.%.*s", STR_ARG(subset)), fqdn);
 }
 
 struct str passthrough_relayed(struct arena *a, struct str name, struct str network)

@@ -218,9 +218,10 @@ static void log_end(const struct conn *c)
     const struct connection_info *i = &c->client.info;
     char from[ADDR_TEXT_MAX], to[ADDR_TEXT_MAX];
 
-    log_debug("connection ended client=%s to=%s server_name=%s state=%s: %s",
+    log_debug("connection ended client=%s to=%s server_name=%.*s state=%s: %s",
               addr_format(&i->remote, from), addr_format(&i->original, to),
-              i->sni.n > 0 ? i->sni.p : "-", steps[c->state].name, outcome_text(c->outcome));
+              STR_ARG(i->sni.n > 0 ? i->sni : STR("-")), steps[c->state].name,
+              outcome_text(c->outcome));
 }
 
 void conn_note_caller(struct conn *c)

@@ -85,8 +85,7 @@ static enum outcome rewrite_path(const struct stream_info *s, const struct route
         /* A rule may strip the whole of what matched, the slash too; a target needs one. */
         const char *slash = b.n == 0 || b.p[0] != '/' ? "/" : "";
 
-        h->path = arena_printf(s->arena, "%s%.*s%.*s", slash, (int)b.n, b.n ? b.p : "",
-                               (int)query.n, query.n ? query.p : "");
+        h->path = arena_printf(s->arena, "%s%.*s%.*s", slash, STR_ARG(b), STR_ARG(query));
         if (!s->rules->headers.no_envoy)
             http_set(h, STR("x-envoy-original-path"), old);
     } else {

@@ -72,7 +72,7 @@ static bool are_plain(uint64_t eight)
 }
 
 /* Copies eight bytes if all of them are plain. */
-static inline bool copy_eight(char *to, const char *from)
+static inline bool copy_eight(char *to, const void *from)
 {
     uint64_t eight;
 

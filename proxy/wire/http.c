@@ -330,7 +330,7 @@ struct str http_host_extend(struct arena *a, struct str authority, struct str mo
 
     if (str_has(host, ':'))
         return arena_str(a, authority);
-    return arena_printf(a, "%.*s%.*s%.*s", STR_ARG(host), STR_ARG(more), (int)port.n, port.n ? port.p : "");
+    return arena_printf(a, "%.*s%.*s%.*s", STR_ARG(host), STR_ARG(more), STR_ARG(port));
 }
 
 static const char *check_port(struct str port)

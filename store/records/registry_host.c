@@ -373,7 +373,7 @@ static int outside(const struct registry_host *h, struct str ns, struct str serv
         "host %.*s may not offer %.*s/%.*s as account %.*s: it was granted %.*s; on the server: "
         "weft host grant %.*s %.*s/%.*s",
         STR_ARG(h->name), STR_ARG(ns), STR_ARG(service), STR_ARG(account),
-        h->grant_count ? (int)b.n : 7, h->grant_count ? b.p : "nothing", STR_ARG(h->name),
+        STR_ARG(h->grant_count ? buf_str(&b) : STR("nothing")), STR_ARG(h->name),
         STR_ARG(ns), STR_ARG(needed_grant(service, account)));
     buf_done(&b);
     return -1;

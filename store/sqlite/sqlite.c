@@ -80,7 +80,7 @@ void db_bind_key(sqlite3_stmt *st, int at, struct str key)
 
 void db_bind_value(sqlite3_stmt *st, int at, struct str value)
 {
-    sqlite3_bind_text64(st, at, value.n ? value.p : "", value.n, SQLITE_STATIC, SQLITE_UTF8);
+    sqlite3_bind_text64(st, at, value.n ? value.p : "", value.n, SQLITE_STATIC, SQLITE_UTF8); /* not a C string */
 }
 
 struct str db_column(sqlite3_stmt *st, int at)

@@ -34,6 +34,10 @@ void f(struct buf *b, struct str s, struct arena *a, struct other o, char *out)
     parse(b->p, b->n);
     unlink(s.p); // str-text
     unlink(buf_str(b).p); // str-text
+    unlink(s.p + 1); // str-text
+    unlink(&s.p[1]); // str-text
+    unlink(s.n ? s.p : "/"); // str-text
+    parse(s.p + 1, s.n - 1);
     strlen(s.p); // str-text
     readlink(s.p, out, 9); // str-text
     printf("%.*s %s", STR_ARG(s), s.p); // str-text

@@ -412,11 +412,11 @@ static void on_program_exit(struct probe *p)
     line = last_line(p->tail, p->tail_bytes);
     if (c->kind == CHECK_UNIT)
         (void)snprintf(text, sizeof(text), "unit %s is %.*s", name,
-                       line.n ? (int)MIN(line.n, 100) : 7, line.n ? line.p : "unknown");
+                       STR_ARG(line.n ? str_sub(line, 0, 100) : STR("unknown")));
     else
         (void)snprintf(text, sizeof(text), "%s ended with %s %d%s%.*s", name,
                        how.si_code == CLD_EXITED ? "exit code" : "signal", how.si_status,
-                       line.n ? ": " : "", (int)MIN(line.n, 150), line.p ? line.p : "");
+                       line.n ? ": " : "", STR_ARG(str_sub(line, 0, 150)));
     end(p, how.si_code == CLD_EXITED && how.si_status == 0 ? NULL : text);
 }
 
@@ -438,7 +438,7 @@ static void time_out(struct probe *p)
                        format_target(c, at), (long long)c->timeout_ms);
     else
         (void)snprintf(text, sizeof(text), "%s did not end within %lld ms",
-                       c->kind == CHECK_UNIT ? "systemctl" : c->command[0].p,
+                       c->kind == CHECK_UNIT ? "systemctl" : str_cstr(c->command[0]),
                        (long long)c->timeout_ms);
     end(p, text);
 }

@@ -464,7 +464,7 @@ static void explain_endpoint(struct explanation *e, const struct cluster *c,
     add_to_group(
         e, g,
         arena_printf(e->a, "%.*s%s%s%s%s%s%s%s", STR_ARG(at->host), at->host.n ? " " : "",
-                     at->socket.n                  ? at->socket.p
+                     at->socket.n                  ? arena_str(e->a, at->socket).p
                      : !at->addr.family && through ? "another network"
                                                    : addr_format(&at->addr, text),
                      at->is_last_resort ? " (away)" : "",

@@ -131,14 +131,14 @@ static void explain_authorizers(struct explanation *e, const struct listener *l,
                     : NULL;
 
             if (r)
-                explain_rule(
-                    e,
-                    arena_printf(e->a, "the provider \"%.*s\" %s", STR_ARG(a->name),
-                                 is_usable
-                                     ? "is asked, and must agree"
-                                     : explain_refusal(e, "cannot be asked about this call", 403).p)
-                        .p,
-                    r->name, !is_usable);
+                explain_rule(e,
+                             arena_printf(e->a, "the provider \"%.*s\" %s", STR_ARG(a->name),
+                                          is_usable
+                                              ? "is asked, and must agree"
+                                              : str_cstr(explain_refusal(
+                                                    e, "cannot be asked about this call", 403)))
+                                 .p,
+                             r->name, !is_usable);
         }
     }
 }
