@@ -29,15 +29,34 @@ static void print_change(const struct node *change)
     printf("%s\n", shown ? ")" : "");
 }
 
+static void print_overrides(const struct node *overrides, struct str level)
+{
+    printf("note: these keys in server.ini override compatibility level ");
+    screen_print(level);
+    for (const struct node *n = overrides->first; n; n = n->next) {
+        printf(n == overrides->first ? ": " : ", ");
+        screen_print(node_text(n, "key"));
+        printf(" = %s", node_is_true(n, "value") ? "true" : "false");
+    }
+    printf("\n  while a key is set, the level has no effect on the behaviours of that key\n");
+}
+
 void status_print_level(const struct node *status)
 {
     const struct node *changes = node_path(status, "higherLevel.changes");
+    const struct node *overrides = node_get(status, STR("levelOverrides"));
 
+    if (overrides)
+        print_overrides(overrides, node_text(status, "compatibilityLevel"));
     if (!changes)
         return;
-    printf("note: the compatibility level is ");
-    screen_print(node_text(status, "compatibilityLevel"));
-    printf("; level ");
+    if (overrides) {
+        printf("note: with these keys, level ");
+    } else {
+        printf("note: the compatibility level is ");
+        screen_print(node_text(status, "compatibilityLevel"));
+        printf("; level ");
+    }
     screen_print(node_text(status, "higherLevel.level"));
     printf(" would change %s\n", changes->first ? "this:" : "nothing for this mesh today");
     for (const struct node *n = changes->first; n; n = n->next)

@@ -1,7 +1,8 @@
-/* The note of weft status on what a higher compatibility level would change. */
+/* The notes of weft status on the compatibility level. */
 #pragma once
 
 struct node;
 
-/* Print the note for a response of /v1/status. Prints nothing at the highest level. */
+/* Print the keys that override the level, and what a higher level would change, for a response of
+ * /v1/status. Prints nothing if there is neither. */
 void status_print_level(const struct node *status);

@@ -95,6 +95,25 @@ def test_a_mesh_keeps_its_behaviour_until_the_level_is_raised():
         assert (m.control.state / "weft.db").read_bytes() == stored
 
 
+def test_status_names_the_keys_that_contradict_the_level():
+    def said(**keys):
+        restart(m, **keys)
+        return " ".join(m.control.weft("status").stdout.split())
+
+    with Mesh() as m:
+        m.server()
+        highest = status(m)["compatibilityLevel"]
+        assert "level" not in said(**OLD_KEYS) and "levelOverrides" not in status(m)
+
+        text = said(compatibility_level=None)  # as 0.4.0 wrote the file
+        assert "override compatibility level 0.1: " + ", ".join(f"{k} = true" for k in OLD_KEYS) in text
+        assert "level is 0.1" not in text and f"with these keys, level {highest} would change" in text
+
+        assert "level 0.2: resilient_defaults = true while" in said(compatibility_level="0.2")
+        assert f"level {highest}: direct_grpc = false while" in said(compatibility_level=highest, direct_grpc="false")
+        assert status(m)["levelOverrides"] == [{"key": "direct_grpc", "value": False}]
+
+
 @pytest.mark.takes_long
 def test_servers_and_agents_of_0_4_0_work_beside_a_level(monkeypatch):
     new, old = binary(), program_of("afa95ee")
@@ -113,6 +132,7 @@ def test_servers_and_agents_of_0_4_0_work_beside_a_level(monkeypatch):
         wait_behaviours(late, ["adaptive_balancing", "separate_cluster_local", "direct_grpc"])
         higher = first.get("/v1/status")["higherLevel"]
         assert "settings_serial = 1" in higher["remedy"]
+        assert higher["remedy"].startswith("first upgrade weft on s2, then set compatibility_level")
         assert not {"0.2", "0.4"} & {c["level"] for c in higher["changes"]}
 
         # The level replaces the keys. The older server and agent see no difference.
@@ -136,6 +156,17 @@ def test_servers_and_agents_of_0_4_0_work_beside_a_level(monkeypatch):
         # The way back, as the guide has it.
         third.stop()
         assert "compatibility_level" in third.host.run(old, "server", "run").stderr
-        set_keys(third.host, compatibility_level=None, **OLD_KEYS)
+        set_keys(third.host, compatibility_level=None, settings_serial=2, **OLD_KEYS)
         third.program = old
         third.start()
+        wait_until("the keys are stored", lambda: "settings of the mesh are those of" in third.process.text())
+
+        # Upgraded again, it starts. Of the others, only the one that is stopped may be older.
+        third.stop()
+        third.program = new
+        third.start()
+        advice = "first upgrade weft on s2 (if it is older; it does not answer), then set"
+        wait_until("s1 has answered", lambda: third.get("/v1/status")["higherLevel"]["remedy"].startswith(advice))
+        second.program = new
+        second.start()
+        wait_until("all have answered", lambda: third.get("/v1/status")["higherLevel"]["remedy"].startswith("set "))

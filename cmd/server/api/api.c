@@ -269,7 +269,8 @@ const struct api_route api_routes[] = {
                 "with `unknown`, `awaited` or `new`), `behind`, `refuses-revision`, "
                 "`refused-services`, `refused-labels`, `problems` and `rival`. Below the "
                 "highest `compatibilityLevel`, `higherLevel` has the `changes` that raising it "
-                "would make."},
+                "would make. `levelOverrides` has each `key` of server.ini whose `value` "
+                "contradicts the level."},
     {"POST", "/v1/storage/move", ACCESS_ADMIN, api_move_storage,
      .summary = "Move the state to etcd or back", .body = api_move_body, .place = API_ANY_SERVER,
      .peer_query = PEER_QUERY_CONNECTED,

@@ -44,17 +44,38 @@ static void write_change(const struct level_change *change, struct json_writer *
     json_end(w);
 }
 
-static struct str remedy(const struct server_state *s, struct arena *a)
+/* Name the servers that would not start with the highest level, as the first step of the remedy. */
+static const char *upgrade_step(const struct api_call *c, struct arena *a)
 {
+    const struct str highest = str_from(compatibility_level_name(LEVEL_HIGHEST));
+    const char *names = "";
+
+    for (size_t i = 0; i < peers_count(c->server->peers); i++) {
+        const struct peer_server *server = peers_at(c->server->peers, i);
+        struct str known = peer_query_highest_level(c->peer_query, server->id);
+        bool is_silent = peer_query_silence(c->peer_query, server->id);
+
+        if (server->is_self || (known.n > 0 && version_compare(known, highest) >= 0))
+            continue;
+        names = arena_printf(a, "%s%.*s%s, ", names, STR_ARG(server->name),
+                             is_silent ? " (if it is older; it does not answer)" : "")
+                    .p;
+    }
+    return *names ? arena_printf(a, "first upgrade weft on %sthen ", names).p : "";
+}
+
+static struct str remedy(const struct api_call *c, struct arena *a)
+{
+    const struct server_state *s = c->server;
     const char *highest = compatibility_level_name(LEVEL_HIGHEST);
 
     if (!store_is_shared(s->store))
         return arena_printf(a, "set compatibility_level = %s in server.ini and restart the server",
                             highest);
     return arena_printf(a,
-                        "set compatibility_level = %s and settings_serial = %llu in each "
+                        "%sset compatibility_level = %s and settings_serial = %llu in each "
                         "server.ini, and restart the servers one at a time",
-                        highest,
+                        upgrade_step(c, a), highest,
                         (unsigned long long)mesh_settings_serial(s->store, &s->settings, a) + 1);
 }
 
@@ -77,8 +98,29 @@ static void write_higher_level(const struct api_call *c, struct json_writer *w, 
     for (size_t i = 0; i < changes.count; i++)
         write_change(&changes.items[i], w);
     json_end(w);
-    json_str(w, "remedy", remedy(s, a));
+    json_str(w, "remedy", remedy(c, a));
     json_end(w);
+}
+
+/* Write the keys that give other behaviours than the level alone, if there are any. */
+static void write_overrides(const struct compatibility *c, struct json_writer *w)
+{
+    const struct behaviours of_level =
+        compatibility_behaviours(&(struct compatibility){.level = c->level});
+    size_t count = 0;
+
+    for (enum compatibility_key k = 0; k < COMPATIBILITY_KEYS; k++) {
+        if (!c->keys[k].is_set || c->keys[k].is_on == behaviours_have_key(&of_level, k))
+            continue;
+        if (count++ == 0)
+            json_array(w, "levelOverrides");
+        json_object(w, NULL);
+        json_cstr(w, "key", compatibility_key_name(k));
+        json_bool(w, "value", c->keys[k].is_on);
+        json_end(w);
+    }
+    if (count > 0)
+        json_end(w);
 }
 
 void level_status_write(const struct api_call *c, struct json_writer *w)
@@ -87,6 +129,7 @@ void level_status_write(const struct api_call *c, struct json_writer *w)
     struct arena a;
 
     json_cstr(w, "compatibilityLevel", compatibility_level_name(level));
+    write_overrides(&c->server->settings.compatibility, w);
     if (level == LEVEL_HIGHEST)
         return;
     arena_init(&a);

@@ -11,6 +11,7 @@
 #include "mesh/catalog/catalog.h"
 #include "mesh/format/json.h"
 #include "mesh/os/problems.h"
+#include "mesh/schema/compatibility.h"
 #include "store/records/registry.h"
 #include "store/store.h"
 
@@ -135,6 +136,7 @@ static void write_answer(const struct api *api, const struct node *question, str
         topics |= node_is_true(question, topic_names[i].name) ? topic_names[i].topic : 0;
     json_object(w, NULL);
     json_flag(w, "stale", store_is_stale(api->server->store));
+    json_cstr(w, "highestLevel", compatibility_level_name(LEVEL_HIGHEST));
     if (topics & HOST_TOPICS)
         write_hosts(api, node_text(question, "only"), topics, w);
     if (topics & PEER_QUERY_PROBLEMS)
@@ -437,6 +439,15 @@ void peer_query_write_silent(const struct peer_query *c, struct json_writer *w)
             json_str(w, NULL, c->answers[i].name);
     }
     json_end(w);
+}
+
+struct str peer_query_highest_level(const struct peer_query *c, struct str server_id)
+{
+    for (size_t i = 0; c && i < c->count; i++) {
+        if (c->answers[i].root && str_eq(c->answers[i].id, server_id))
+            return node_text(c->answers[i].root, "highestLevel");
+    }
+    return STR_NONE;
 }
 
 const char *peer_query_silence(const struct peer_query *c, struct str server_id)
