@@ -57,6 +57,8 @@ void doctor_paths(struct doctor *d); /* has the agent test itself, and renews `r
 
 /* doctor_firewall.c: the rules of other programs. */
 void doctor_firewall(struct doctor *d);
+/* Prints the warnings about the ports of services.d, for `weft join`. */
+void doctor_print_closed_ports(const struct agent_settings *s);
 
 /* doctor_mesh.c: the agent, its requirements and its server. */
 void doctor_capture(struct doctor *d);

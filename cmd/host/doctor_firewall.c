@@ -1,4 +1,5 @@
 /* weft doctor: checks of the host's firewall. */
+#include <stdio.h>
 #include <unistd.h>
 
 #include "cmd/agent/capture/bridges.h"
@@ -9,9 +10,14 @@
 #include "cmd/host/doctor.h"
 #include "cmd/host/preview.h"
 #include "mesh/base/limits.h"
+#include "mesh/format/ini.h"
+#include "mesh/os/file.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/problems.h"
 #include "mesh/schema/container_port.h"
+
+#define NAMED_PORTS_MAX  8u /* in one finding */
+#define SERVER_INI_BYTES (1u << 20)
 
 struct firewall_check {
     struct doctor *doctor;
@@ -19,6 +25,8 @@ struct firewall_check {
     struct firewall_callers callers;
     bool uses_iptables;
     size_t port_count, admitted_count;
+    struct str admitted; /* the first ports, as text */
+    struct str ingress;  /* a chain that may drop and is not judged, or empty */
 };
 
 /* Chains that other meshes create with iptables, and leave behind. */
@@ -42,15 +50,18 @@ static void check_redirects(struct doctor *d, struct str rules)
     }
 }
 
-/* Collects the callers; only a running agent knows members. */
-static void find_callers(const struct doctor *d, struct firewall_callers *out)
+/* Collects the callers of `host`; family 0 stands for the host's address in the mesh. Only a
+ * running agent knows members. */
+static void find_callers(const struct doctor *d, struct addr host, struct firewall_callers *out)
 {
     const struct node *list = d->running ? node_get(d->running, STR("memberSample")) : NULL;
-    struct addr host = d->settings.address, members[FIREWALL_MEMBERS_MAX];
+    struct addr members[FIREWALL_MEMBERS_MAX];
     size_t count = 0;
 
     for (const struct node *n = list ? list->first : NULL; n && count < COUNT(members); n = n->next)
         count += addr_parse_ip(n->text, &members[count]);
+    if (!host.family)
+        host = d->settings.address;
     if (!host.family)
         (void)!addr_parse_ip(str_from(d->member.address), &host); /* else it stays unknown */
     firewall_callers_init(out, &host, members, count, &d->member);
@@ -77,14 +88,43 @@ static void report_undecided(struct doctor *d, const char *id, struct str what, 
     doctor_remedy(d, "call it from another host");
 }
 
-/* Reports a port that is refused or undecided. `is_published`: NAT leads it to a container. */
+/* Reports a port that is refused or undecided, and counts one that is admitted. */
+static void judge_port(struct firewall_check *c, const struct firewall_callers *callers,
+                       struct str what, const struct firewall_call *call)
+{
+    const struct firewall_answer a = firewall_judge_inbound(c->rules, callers, call);
+    struct doctor *d = c->doctor;
+
+    switch (a.verdict) {
+    case RULESET_ADMITS:
+        if (c->admitted_count++ < NAMED_PORTS_MAX)
+            c->admitted = arena_printf(&d->arena, "%.*s%s%u", STR_ARG(c->admitted),
+                                       c->admitted.n ? ", " : "", call->port);
+        break;
+    case RULESET_UNDECIDED:
+        report_undecided(d, "firewall", what, a.cause);
+        break;
+    case RULESET_REFUSES:
+        if (a.is_closed)
+            doctor_report(d, DOCTOR_WARNING, "firewall", "%.*s is not let in from %s by %s",
+                          STR_ARG(what), a.caller, a.cause);
+        else
+            doctor_report(d, DOCTOR_SKIPPED, "firewall",
+                          "%.*s is open to some addresses only, and its callers are not known; it "
+                          "is not let in from %s by %s",
+                          STR_ARG(what), a.caller, a.cause);
+        advise_admitting(d, &a, call->port);
+        break;
+    }
+}
+
+/* Checks the port of a service. `is_published`: NAT leads it to a container. */
 static void check_port(struct firewall_check *c, struct str name, uint16_t port, bool is_published)
 {
     struct doctor *d = c->doctor;
     struct str what = arena_printf(&d->arena, "port %u of service %.*s", port, STR_ARG(name));
     struct firewall_call call = {.port = port, .is_copied = is_published && !c->uses_iptables};
     struct addr called = c->callers.host;
-    struct firewall_answer a;
 
     c->port_count++;
     called.port = port;
@@ -93,20 +133,52 @@ static void check_port(struct firewall_check *c, struct str name, uint16_t port,
         report_undecided(d, "firewall", what, "the address of its container was not found");
         return;
     }
-    a = firewall_judge_inbound(c->rules, &c->callers, &call);
-    switch (a.verdict) {
-    case RULESET_ADMITS:
-        c->admitted_count++;
-        break;
-    case RULESET_UNDECIDED:
-        report_undecided(d, "firewall", what, a.cause);
-        break;
-    case RULESET_REFUSES:
-        doctor_report(d, DOCTOR_WARNING, "firewall", "%.*s is not let in from %s by %s",
-                      STR_ARG(what), a.caller, a.cause);
-        advise_admitting(d, &a, port);
-        break;
+    judge_port(c, &c->callers, what, &call);
+}
+
+/* Checks the IP:PORT at which a gateway or the server listens, unless it is on loopback. */
+static void check_listener(struct firewall_check *c, const char *owner, struct str address)
+{
+    struct firewall_callers callers;
+    struct addr at;
+
+    if (!addr_parse(address, &at) || addr_is_loopback(&at))
+        return;
+    c->port_count++;
+    find_callers(c->doctor, addr_is_reachable(&at) ? at : (struct addr){0}, &callers);
+    judge_port(c, &callers, arena_printf(&c->doctor->arena, "port %u of %s", at.port, owner),
+               &(struct firewall_call){.port = at.port});
+}
+
+static void check_gateways(struct firewall_check *c)
+{
+    const struct node *list = node_get(c->doctor->running, STR("gatewayAddresses"));
+
+    for (const struct node *n = list ? list->first : NULL; n; n = n->next)
+        check_listener(c, "a gateway", n->text);
+}
+
+/* Checks the port for agents, if this machine has a server. */
+static void check_server(struct firewall_check *c)
+{
+    struct doctor *d = c->doctor;
+    struct str path = arena_printf(&d->arena, "%s/server.ini", d->config_dir);
+    struct ini_section *sections = NULL;
+    struct findings ignored; /* the server reports them when it starts */
+    struct err absent;
+    struct buf text;
+
+    findings_init(&ignored, &d->arena);
+    buf_init(&text, SERVER_INI_BYTES);
+    if (file_read(path.p, &text, &absent) == 0)
+        (void)!ini_read(buf_str(&text), path, &d->arena, &sections, &ignored);
+    for (const struct ini_section *s = sections; s; s = s->next) {
+        for (const struct ini_entry *e = s->first; e; e = e->next) {
+            if (str_eq(s->type, STR("server")) && str_eq(e->key, STR("listen")))
+                check_listener(c, "the server", str_trim(ini_cut_comment(e->text)));
+        }
     }
+    buf_done(&text);
 }
 
 static void check_running_services(struct firewall_check *c)
@@ -151,6 +223,19 @@ static void check_declared_services(struct firewall_check *c)
     }
 }
 
+/* Reports what the judged chains admit, which is certain only if no other chain may drop. */
+static void report_admitted(const struct firewall_check *c, struct str text)
+{
+    if (c->ingress.n == 0) {
+        doctor_report(c->doctor, DOCTOR_FINE, "firewall", "%.*s", STR_ARG(text));
+        return;
+    }
+    doctor_report(c->doctor, DOCTOR_SKIPPED, "firewall",
+                  "the ingress %.*s may drop calls and was not checked; apart from that, %.*s",
+                  STR_ARG(c->ingress), STR_ARG(text));
+    doctor_remedy(c->doctor, "call this host from another one");
+}
+
 /* Without a service, says what becomes of a port that no rule names. */
 static void check_unnamed_port(const struct firewall_check *c)
 {
@@ -166,25 +251,31 @@ static void check_unnamed_port(const struct firewall_check *c)
     else if (a.verdict == RULESET_UNDECIDED)
         report_undecided(c->doctor, "firewall", STR("a new service"), a.cause);
     else
-        doctor_report(c->doctor, DOCTOR_FINE, "firewall",
-                      "it lets in the ports that it does not name; no service has a port yet");
+        report_admitted(
+            c, STR("it lets in the ports that it does not name; no service has a port yet"));
 }
 
 static void check_services(struct firewall_check *c)
 {
     char caller[ADDR_TEXT_MAX];
 
-    if (c->doctor->running)
+    if (c->doctor->running) {
         check_running_services(c);
-    else
+        check_gateways(c);
+    } else {
         check_declared_services(c);
+    }
+    check_server(c);
     if (c->port_count == 0)
         check_unnamed_port(c);
     else if (c->admitted_count == c->port_count)
-        doctor_report(c->doctor, DOCTOR_FINE, "firewall",
-                      "the services of this host are let in from %s%s",
-                      addr_format_ip(&c->callers.packets[0].from, caller),
-                      c->callers.count > 1 ? " and the other hosts that were tried" : "");
+        report_admitted(
+            c,
+            arena_printf(&c->doctor->arena, "it lets in port%s %.*s%s from %s%s",
+                         c->port_count > 1 ? "s" : "", STR_ARG(c->admitted),
+                         c->port_count > NAMED_PORTS_MAX ? " and those of the other services" : "",
+                         addr_format_ip(&c->callers.packets[0].from, caller),
+                         c->callers.count > 1 ? " and the other hosts that were tried" : ""));
 }
 
 /* With iptables the firewall sees connections from these bridges at the agent's inbound port. */
@@ -222,7 +313,8 @@ static void check_bridges(const struct firewall_check *c)
                       "with br_netfilter, connections to services by %s arrive at port %u, which "
                       "is not let in by %s",
                       name, port, a.cause);
-        doctor_remedy(d, "let in TCP port %u, or set capture = nftables in agent.ini", port);
+        doctor_remedy(d, "let in TCP port %u from %s, or set capture = nftables in agent.ini", port,
+                      name);
         return;
     }
     if (filtered.count > 0)
@@ -275,7 +367,7 @@ void doctor_firewall(struct doctor *d)
 {
     struct firewall_check c = {.doctor = d,
                                .uses_iptables = d->settings.capture == CAPTURE_IPTABLES};
-    struct buf rules;
+    struct buf rules, ingress;
     bool is_read;
 
     if (d->running)
@@ -283,12 +375,39 @@ void doctor_firewall(struct doctor *d)
     buf_init(&rules, RULESET_BYTES);
     is_read = read_rules(d, &rules);
     c.rules = ruleset_new(buf_str(&rules));
-    find_callers(d, &c.callers);
+    find_callers(d, (struct addr){0}, &c.callers);
+    buf_init(&ingress, PROBLEM_TEXT_MAX);
+    if (firewall_filters_ingress(buf_str(&rules), &ingress))
+        c.ingress = buf_str(&ingress);
     if (is_read)
         check_services(&c);
     check_bridges(&c);
     check_redirects(d, buf_str(&rules));
     check_conflicts(d);
     ruleset_free(c.rules);
+    buf_done(&ingress);
     buf_done(&rules);
+}
+
+void doctor_print_closed_ports(const struct agent_settings *s)
+{
+    struct doctor d = {.settings = *s};
+    struct err ignored; /* only root sees the rules, and a neighbour can stand for the servers */
+    struct firewall_check c = {.doctor = &d,
+                               .rules = ruleset_read(&ignored),
+                               .uses_iptables = s->capture == CAPTURE_IPTABLES};
+
+    if (!c.rules)
+        return;
+    arena_init(&d.arena);
+    (void)!agent_member_read(s->state_dir, &d.member, &ignored);
+    find_callers(&d, (struct addr){0}, &c.callers);
+    check_declared_services(&c);
+    for (const struct doctor_finding *f = d.first; f; f = f->next) {
+        if (f->severity == DOCTOR_WARNING)
+            printf("  warning    %.*s: %.*s\n", STR_ARG(f->text), STR_ARG(f->remedy));
+    }
+    agent_member_done(&d.member);
+    arena_done(&d.arena);
+    ruleset_free(c.rules);
 }

@@ -22,6 +22,7 @@
 #include "cmd/agent/state/state.h"
 #include "cmd/cli/command.h"
 #include "cmd/cli/output.h"
+#include "cmd/host/doctor.h"
 #include "mesh/base/limits.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/problems.h"
@@ -232,6 +233,7 @@ void preview_print_conflicts(const char *config_dir, const char *state_dir)
 
     if (agent_settings_read(config_dir, state_dir, SOCKET_PATH, NULL, &s, &reported))
         return;
+    doctor_print_closed_ports(&s);
     preview_conflicts(&s, &found);
     for (size_t i = 0; i < found.problems.count; i++)
         printf("  warning    %.*s\n", STR_ARG(found.problems.items[i]));

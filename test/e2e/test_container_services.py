@@ -694,7 +694,7 @@ def test_a_firewall_that_closes_the_ports_is_reported(m):
     box.must("ufw --force enable")
     box.launch("docker", "walled", "--label weft.service=orders:8080")
     wait_until("it is reported", lambda: "ufw allow 15100:15355/tcp" in str(box.container_problems()))
-    assert "-> ufw allow 15100:15355/tcp\n" in box.run("weft doctor").stdout
+    assert "-> ufw allow 15100:15355/tcp, which admits every address\n" in box.run("weft doctor").stdout
     box.must("ufw limit 15100:15355/tcp")
     wait_until("a limit is no refusal", lambda: box.container_problems() == {})
     box.must("ufw allow 15100:15355/tcp")

@@ -15,6 +15,14 @@ open("/proc/self/comm", "w").write("\x1b[2Jevil")
 held = socket.create_server(("0.0.0.0", 15001))
 time.sleep(3600)"""
 
+GATEWAY = """apiVersion: networking.istio.io/v1
+kind: Gateway
+metadata: {name: public}
+spec:
+  selector: {istio: ingressgateway}
+  servers: [{port: {number: 80, name: http, protocol: HTTP}, hosts: ['*']}]
+"""
+
 
 def doctor(host, code, **env):
     done = host.weft("doctor", "-o", "json", env=env)
@@ -141,6 +149,10 @@ def test_doctor_asks_the_firewall_about_a_member(m):
         assert vault.run(found["remedy"].split(",")[0]).returncode == 0
         assert doctor(vault, 0)["firewall"]["severity"] == "ok"
         vault.run("nft delete table inet filter")
+        found = judge("drop", "ip saddr 192.0.2.7 tcp dport 1-65535 accept")
+        assert found["severity"] == "skipped" and "open to some addresses only" in found["text"]
+        assert found["remedy"] == f"if {members[0]} is to call it, admit that address alone"
+        vault.run("nft delete table inet filter")
         found = judge("accept", "ip ttl 3 drop")
         assert found["severity"] == "skipped" and "it is not known whether port" in found["text"]
     finally:
@@ -151,12 +163,58 @@ def test_doctor_checks_the_ports_of_services_d_before_an_agent_runs(bare, tmp_pa
     h, env = bare
     (tmp_path / "etc" / "services.d").mkdir(parents=True)
     (tmp_path / "etc" / "services.d" / "web.ini").write_text("[service web]\nport = 8080\n")
-    assert "services of this host are let in" in doctor(h, 0, **env)["firewall"]["text"]
+    assert "it lets in port 8080 from" in doctor(h, 0, **env)["firewall"]["text"]
     close(h, 22)
     try:
         assert "port 8080 of service web is not let in" in doctor(h, 0, **env)["firewall"]["text"]
     finally:
         h.run("nft delete table inet filter")
+
+
+@pytest.mark.parametrize("family", ["netdev", "inet"])
+def test_doctor_says_that_it_has_not_checked_an_ingress_chain(bare, family):
+    h, env = bare
+    chain = "chain early { type filter hook ingress device eth0 priority 0; }"
+    assert h.run("nft", f"table {family} edge {{ {chain}; }}").returncode == 0
+    try:
+        assert doctor(h, 0, **env)["firewall"]["severity"] == "ok"
+        h.run(f"nft add rule {family} edge early tcp dport 8080 drop")
+        found = doctor(h, 0, **env)["firewall"]
+        assert found["severity"] == "skipped" and f"chain early in table {family} edge may drop" in found["text"]
+    finally:
+        h.run(f"nft delete table {family} edge")
+
+
+def test_join_warns_of_a_closed_port():
+    with Mesh() as m:
+        m.server()
+        for name, port in (("closed", 22), ("open", 8080)):
+            h = m.host(name)
+            close(h, port)
+            done = h.weft("join", "--name", name, "--service", f"{name}:8080", m.token())
+            assert done.returncode == 0, done.stderr
+            assert (f"warning    port 8080 of service {name} is not let in" in done.stdout) == (name == "closed")
+
+
+def test_doctor_checks_the_ports_of_a_gateway_and_a_server():
+    def finding(host):
+        return next(
+            f for f in json.loads(host.weft("doctor", "-o", "json").stdout)["findings"] if f["id"] == "firewall"
+        )
+
+    with Mesh() as m:
+        m.server()
+        edge = m.host("edge")
+        edge.join_flags = ["--gateway", "--gateway-name", "edge"]
+        edge.join()
+        m.apply(GATEWAY)
+        wait_until("it listens", lambda: m.lan.http(f"http://{edge.ip4}/", timeout=1).status == 404)
+        for host, port, owner in ((edge, 80, "a gateway"), (m.control, 15012, "the server")):
+            close(host, 22)
+            found = finding(host)
+            assert found["severity"] == "warning" and f"port {port} of {owner} is not let in" in found["text"]
+            assert host.run(found["remedy"].split(",")[0]).returncode == 0
+            assert f"it lets in port {port} from" in finding(host)["text"]
 
 
 def test_a_member_that_has_lost_its_server():

@@ -116,6 +116,8 @@ def test_doctor_agrees_with_it_and_its_advice_admits_a_member(m):
     change("ufw delete allow in 8080/tcp".split(), ("firewall-cmd", "--remove-port=8080/tcp"))
     change("ufw allow from 192.0.2.0/24 to any port 8080".split(), rich_rule("add", "192.0.2.0/24"))
     wait_until("the member is refused", lambda: not is_admitted())
+    assert finding()["severity"] == "skipped" and f"if {shop.ip4} is to call it" in finding()["remedy"]
+    change("ufw delete allow from 192.0.2.0/24 to any port 8080".split(), rich_rule("remove", "192.0.2.0/24"))
     refusal = finding()
     assert refusal["severity"] == "warning" and f"not let in from {shop.ip4}" in refusal["text"]
 

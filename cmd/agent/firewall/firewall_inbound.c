@@ -15,6 +15,8 @@
 #include "mesh/snapshot/member_table.h"
 
 #define NEIGHBOUR_ATTEMPTS 8u
+#define ADMITS_ALL         ", which admits every address"
+#define ADMITS_BLOCKED     ADMITS_ALL ", even blocked ones"
 
 /* ---- callers ---- */
 
@@ -82,12 +84,13 @@ void firewall_callers_init(struct firewall_callers *c, const struct addr *host,
                            const struct agent_member *membership)
 {
     struct addr at;
+    bool has_members;
 
     *c = (struct firewall_callers){.host = find_own_address(host)};
     for (size_t i = 0; i < member_count; i++)
         add_caller(c, &members[i]);
-    c->are_members = c->count > 0;
-    for (size_t i = 0; !c->are_members && i < membership->server_count; i++) {
+    has_members = c->count > 0;
+    for (size_t i = 0; !has_members && i < membership->server_count; i++) {
         if (addr_parse(str_from(membership->servers[i]), &at))
             add_caller(c, &at);
     }
@@ -250,7 +253,7 @@ struct firewall_answer firewall_judge_inbound(const struct ruleset *r,
     if (!first)
         return a;
     explain(r, first, call, &a);
-    a.is_closed = refused == c->count && (c->are_members || refuses_any_address(r, *first, call));
+    a.is_closed = refused == c->count && refuses_any_address(r, *first, call);
     return a;
 }
 
@@ -283,7 +286,7 @@ static void advise_iptables(const struct ruleset_refusal *by, uint16_t first, ui
         buf_printf(out, "-t %.*s ", STR_ARG(table));
     buf_printf(out, "-I %.*s -p tcp --dport ", STR_ARG(by->base_chain));
     add_ports(first, last, ':', out);
-    buf_adds(out, " -j ACCEPT, also at each boot");
+    buf_adds(out, " -j ACCEPT" ADMITS_BLOCKED "; repeat it at each boot");
 }
 
 void firewall_advise(const struct firewall_answer *a, uint16_t first, uint16_t last,
@@ -294,32 +297,35 @@ void firewall_advise(const struct firewall_answer *a, uint16_t first, uint16_t l
     const bool is_ufw = by->has_ufw && (by->is_policy || str_starts(by->chain, STR("ufw")));
 
     assert(a->verdict == RULESET_REFUSES);
-    if (a->admits_some) {
-        buf_printf(out, "other hosts are admitted; if %s is to call it, too, admit that address",
-                   a->caller);
+    if (!a->is_closed) {
+        buf_printf(out, "if %s is to call it, admit that address alone", a->caller);
     } else if (a->path == RULESET_FORWARD) {
         buf_adds(out,
                  "change that chain, so that it forwards the calls of members to the container");
     } else if (is_firewalld && (a->path != RULESET_INPUT || str_ends(by->chain, STR("_deny")) ||
                                 str_ends(by->chain, STR("_pre")))) {
-        buf_adds(out, "remove that rule from firewalld; firewall-cmd --list-all-zones shows it");
+        buf_adds(out, "remove that rule from firewalld, which may admit every address; "
+                      "firewall-cmd --list-all-zones shows it");
     } else if (is_firewalld) {
         buf_adds(out, "firewall-cmd --add-port=");
         add_ports(first, last, '-', out);
-        buf_adds(out, "/tcp, with and without --permanent, and with --zone unless callers are in "
-                      "the default zone");
+        buf_adds(out,
+                 "/tcp" ADMITS_ALL
+                 "; run it with and without --permanent, and with --zone unless callers are in "
+                 "the default zone");
     } else if (is_ufw && str_ends(by->chain, STR("-user-input"))) {
-        buf_adds(out, "remove that rule by ufw delete; ufw status numbered shows it");
+        buf_adds(out, "remove that rule by ufw delete, which may admit every address; ufw status "
+                      "numbered shows it");
     } else if (is_ufw) {
         buf_adds(out, "ufw allow ");
         add_ports(first, last, ':', out);
-        buf_adds(out, "/tcp");
+        buf_adds(out, "/tcp" ADMITS_ALL);
     } else if (is_of_iptables(by)) {
         advise_iptables(by, first, last, out);
     } else {
         buf_printf(out, "nft insert rule %s %.*s %.*s tcp dport ", nft_family_name(by->family),
                    STR_ARG(by->table), STR_ARG(by->base_chain));
         add_ports(first, last, '-', out);
-        buf_adds(out, " accept, and the same rule in /etc/nftables.conf");
+        buf_adds(out, " accept" ADMITS_BLOCKED "; add it to /etc/nftables.conf, too");
     }
 }

@@ -20,7 +20,6 @@ struct firewall_callers {
     struct addr host; /* the address that they call; family 0: this host has none */
     struct rule_packet packets[FIREWALL_CALLERS_MAX];
     size_t count;
-    bool are_members; /* false: they only stand in for members */
 };
 
 /* Picks addresses from all over the agent's list of members. Returns how many. */
@@ -46,8 +45,8 @@ struct firewall_call {
 struct firewall_answer {
     /* REFUSES if any caller is refused, else UNDECIDED if any is undecided or there is none. */
     enum ruleset_verdict verdict;
-    /* No member can be admitted: all callers are refused, and they are members, or the rules refuse
-     * any address. */
+    /* The rules refuse any address. Any other refusal may be intended, because the hosts that call
+     * a port are not known. */
     bool is_closed;
     bool admits_some;
     char caller[ADDR_TEXT_MAX];     /* the first with that verdict */
@@ -63,6 +62,7 @@ struct firewall_answer firewall_judge_inbound(const struct ruleset *r,
                                               const struct firewall_callers *c,
                                               const struct firewall_call *call);
 /* Appends what admits these TCP ports after a refusal, in the terms of the program that has written
- * the rules. A command comes first, and ends at a comma. */
+ * the rules, and whom that admits. Only a closed port gets a command, which comes first and ends at
+ * a comma. */
 void firewall_advise(const struct firewall_answer *a, uint16_t first, uint16_t last,
                      struct buf *out);

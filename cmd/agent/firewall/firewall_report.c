@@ -69,7 +69,7 @@ void firewall_report_published(const struct firewall_report *r, uint16_t port, s
     else if (a.verdict == RULESET_REFUSES && !a.admits_some)
         problems_add(out, code_of(&a),
                      "with capture by iptables, %s judges the published port %u, and does not "
-                     "admit %s: allow that port, or use capture = nftables in agent.ini",
+                     "admit %s: allow its callers, or use capture = nftables in agent.ini",
                      a.cause, port, a.caller);
     else
         problems_note(out, "with capture by iptables, INPUT must admit the published port %u",

@@ -194,6 +194,21 @@ static void write_member_sample(const struct agent_state *s, struct json_writer 
     json_end(w);
 }
 
+/* Writes where gateways listen, for `weft doctor`. */
+static void write_gateway_addresses(const struct snapshot *s, struct json_writer *w)
+{
+    char text[ADDR_TEXT_MAX];
+
+    json_array(w, "gatewayAddresses");
+    for (size_t i = 0; s && i < s->listener_count; i++) {
+        const struct listener *l = s->listeners[i];
+
+        if (l->kind == LISTENER_GATEWAY && l->is_bound && !l->is_chain && l->socket.n == 0)
+            json_cstr(w, NULL, addr_format(&l->at, text));
+    }
+    json_end(w);
+}
+
 static void write_verdict(const struct agent_state *s, struct json_writer *w)
 {
     struct map expected;
@@ -240,6 +255,7 @@ static void write_status(struct agent_parts *a, struct buf *b)
     ports_json(a->ports, &w, "blocked");
     write_services(a, &w);
     write_member_sample(s, &w);
+    write_gateway_addresses(s->snapshot, &w);
     json_flag(&w, "registering", s->uplink && s->uplink->is_registering);
     json_flag(&w, "awaitingRules", coverage_is_pending(s->coverage));
     json_str_if(&w, "refusals", s->uplink ? str_from(s->uplink->refusals) : STR_NONE);

@@ -79,6 +79,44 @@ bool firewall_has_chain(struct str rules, struct str prefix)
     return false;
 }
 
+static bool is_at_ingress(const struct nft_object *chain)
+{
+    int64_t hook = nft_number(nft_attribute(chain->attributes, NFTA_CHAIN_HOOK), NFTA_HOOK_HOOKNUM);
+
+    return (chain->family == NFPROTO_NETDEV && hook == NF_NETDEV_INGRESS) ||
+           (chain->family == NFPROTO_INET && hook == NF_INET_NUMHOOKS); /* NF_INET_INGRESS */
+}
+
+static bool has_rule(struct str rules, const struct nft_object *chain, struct str name)
+{
+    struct nft_object rule;
+
+    while (nft_next_object(&rules, NFT_MSG_NEWRULE, &rule)) {
+        if (rule.family == chain->family && str_eq(rule.table, chain->table) &&
+            str_eq(nft_name(rule.attributes, NFTA_RULE_CHAIN), name))
+            return true;
+    }
+    return false;
+}
+
+bool firewall_filters_ingress(struct str rules, struct buf *where)
+{
+    struct str rest = rules;
+    struct nft_object chain;
+
+    while (nft_next_object(&rest, NFT_MSG_NEWCHAIN, &chain)) {
+        struct str name = nft_name(chain.attributes, NFTA_CHAIN_NAME);
+
+        if (!is_at_ingress(&chain) || (nft_number(chain.attributes, NFTA_CHAIN_POLICY) != NF_DROP &&
+                                       !has_rule(rules, &chain, name)))
+            continue;
+        buf_printf(where, "chain %.*s in table %s %.*s", STR_ARG(name),
+                   chain.family == NFPROTO_NETDEV ? "netdev" : "inet", STR_ARG(chain.table));
+        return true;
+    }
+    return false;
+}
+
 bool firewall_has_conditions(struct str rules, struct str chain)
 {
     struct nft_object rule;

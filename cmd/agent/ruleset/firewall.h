@@ -14,6 +14,10 @@ bool firewall_drops_ipv6_from(struct str rules, const char *interface, struct bu
 /* Is there a chain whose name begins with `prefix`? */
 bool firewall_has_chain(struct str rules, struct str prefix);
 
+/* Has a chain at the ingress hook, which ruleset.h does not follow, a rule or the policy to drop?
+ * The first one is appended to `where`. */
+bool firewall_filters_ingress(struct str rules, struct buf *where);
+
 /* Has a chain of this name a rule that applies to some packets only? */
 bool firewall_has_conditions(struct str rules, struct str chain);
 

@@ -156,11 +156,9 @@ TEST(the_verdict_on_a_member_is_that_of_the_kernel_and_the_advice_admits_it)
         {INPUT("drop", "ip saddr 10.1.0.0/24 accept"), 0},
         {INPUT("drop", "iifname card accept"), 0},
         {INPUT("accept", "tcp dport 8080 drop"), 1},
-        {INPUT("drop", "ip saddr 10.2.0.0/24 tcp dport 8080 accept"), 1},
         {INPUT("drop", "tcp dport { 22, 8000-8100 } accept"), 0},
         {INPUT("drop", "tcp dport { 22, 8081-8100 } accept; udp dport 8080 accept"), 1},
         {INPUT("drop", "iif lo accept; iifname other tcp dport 8080 accept"), 1},
-        {INPUT("drop", "ip saddr 10.1.0.2 drop; tcp dport 8080 accept"), 1},
         {INPUT("drop", "tcp dport 8080 limit rate 100/second accept"), 0},
         {INPUT("accept", "meta mark 7 drop; counter reject"), 1},
         {HOOK("prerouting", "accept", "tcp dport 8080 drop"), 1},
@@ -168,19 +166,16 @@ TEST(the_verdict_on_a_member_is_that_of_the_kernel_and_the_advice_admits_it)
         {XT("-P INPUT DROP") XT("-A INPUT -s 10.1.0.0/24 -j ACCEPT"), 0},
         {XT("-P INPUT DROP") XT("-A INPUT -i card -j ACCEPT"), 0},
         {XT("-A INPUT -p tcp --dport 8080 -j DROP"), 1},
-        {XT("-P INPUT DROP") XT("-A INPUT -s 10.2.0.0/24 -p tcp --dport 8080 -j ACCEPT"), 1},
         {XT("-t raw -A PREROUTING -p tcp --dport 8080 -j DROP"), 1},
         {XT("-A INPUT -j REJECT") INPUT("drop", "tcp dport 22 accept"), 2},
         {UFW("-s 10.1.0.0/24 -j ACCEPT"), 0},
         {UFW("-i card -j ACCEPT"), 0},
         {UFW("-p tcp -m multiport --dports 25,8000:8100 -j ACCEPT"), 0},
         {UFW("-p tcp --dport 8080 -j DROP"), 2},
-        {UFW("-s 10.2.0.0/24 -p tcp --dport 8080 -j ACCEPT"), 1},
         {UFW("-p tcp --dport 8080 -j ACCEPT") XT("-I INPUT -p tcp -j DROP"), 1},
         {FIREWALLD("counter", "ip saddr 10.1.0.0/24 accept"), 0},
         {FIREWALLD("counter", "tcp dport 8080 ct state { new, untracked } accept"), 0},
         {FIREWALLD("tcp dport 8080 drop", "tcp dport 8080 accept"), 1},
-        {FIREWALLD("counter", "ip saddr 10.2.0.0/24 tcp dport 8080 accept"), 1},
     };
 
     for (size_t n = 0; n < 2 * COUNT(rows); n++) {
@@ -198,9 +193,34 @@ TEST(the_verdict_on_a_member_is_that_of_the_kernel_and_the_advice_admits_it)
                 fail_msg("%s, legacy %d, %u steps left: verdict %d, %s", rules, is_legacy, left,
                          o.answer.verdict, o.answer.cause);
             CHECK_INT(o.answer.is_closed, left > 0);
+            CHECK(left == 0 || strstr(o.advice, "every address"));
             if (left > 0)
                 follow(o.advice, is_legacy);
         }
+    }
+}
+
+TEST(advice_for_a_port_that_is_open_to_some_addresses_names_only_the_member)
+{
+    static const char *const rows[] = {
+        INPUT("drop", "ip saddr 10.2.0.0/24 tcp dport 8080 accept"),
+        INPUT("drop", "ip saddr 10.1.0.2 drop; tcp dport 8080 accept"),
+        XT("-P INPUT DROP") XT("-A INPUT -s 10.2.0.0/24 -p tcp --dport 8080 -j ACCEPT"),
+        UFW("-s 10.2.0.0/24 -p tcp --dport 8080 -j ACCEPT"),
+        FIREWALLD("counter", "ip saddr 10.2.0.0/24 tcp dport 8080 accept"),
+        XT("-A INPUT ! -s 10.2.0.0/24 -p tcp --dport 8080 -j DROP"),
+        XT("-P INPUT DROP") XT("-A INPUT -m iprange --src-range 10.2.0.1-10.2.0.9 -j ACCEPT"),
+    };
+
+    for (size_t n = 0; n < 2 * COUNT(rows); n++) {
+        struct opinion o;
+
+        make_hosts(rows[n / 2], n % 2);
+        o = ask(1);
+        CHECK(!kernel_admits(false));
+        if (o.answer.verdict != RULESET_REFUSES || o.answer.is_closed)
+            fail_msg("%s: verdict %d, %s", rows[n / 2], o.answer.verdict, o.advice);
+        CHECK_TEXT(o.advice, "if 10.1.0.2 is to call it, admit that address alone");
     }
 }
 
@@ -233,8 +253,8 @@ TEST(a_port_is_closed_only_if_no_member_can_be_admitted)
     CHECK(strstr(o.advice, "10.1.0.3"));
 
     make_hosts(INPUT("drop", "ip saddr 10.1.0.9 accept"), false);
-    CHECK(ask(2).answer.is_closed);
-    o = ask(0); /* the unknown member may be the one that is admitted */
+    CHECK(!ask(2).answer.is_closed); /* a host that only calls is not among the members */
+    o = ask(0);                      /* the unknown member may be the one that is admitted */
     CHECK(o.answer.verdict == RULESET_REFUSES && !o.answer.is_closed);
 
     make_hosts(INPUT("drop", "tcp dport 22 accept"), false);
@@ -251,11 +271,11 @@ TEST(callers_are_members_or_else_servers_or_else_a_neighbour)
 
     make_hosts("true", false);
     firewall_callers_init(&c, &host, &members[1], 1, &three);
-    CHECK(c.are_members && c.count == 1 && c.packets[0].from.ip[3] == 3);
+    CHECK(c.count == 1 && c.packets[0].from.ip[3] == 3);
     firewall_callers_init(&c, &host, unusable, COUNT(unusable), &three);
-    CHECK(!c.are_members && c.count == 1 && c.packets[0].from.ip[3] == 7);
+    CHECK(c.count == 1 && c.packets[0].from.ip[3] == 7);
     firewall_callers_init(&c, &(struct addr){0}, NULL, 0, &two);
-    CHECK(!c.are_members && c.count == 1 && c.packets[0].from.ip[3] == 2);
+    CHECK(c.count == 1 && c.packets[0].from.ip[3] == 2);
     CHECK_TEXT(c.packets[0].in.name, "card");
 
     run("ip address flush dev card", false);
@@ -289,7 +309,8 @@ TEST(problems_follow_the_verdict)
         {LABELLED, INPUT("drop", "meta mark 7 accept"), ""},
         {LABELLED, INPUT("accept", "tcp dport 8080 drop"), closed},
         {PUBLISHED, INPUT("drop", "iifname card accept"), ""},
-        {PUBLISHED, INPUT("drop", "ip saddr 10.2.0.0/24 tcp dport 8080 accept"), closed},
+        {PUBLISHED, INPUT("drop", "ip saddr 10.2.0.0/24 tcp dport 8080 accept"), ""},
+        {PUBLISHED, INPUT("drop", "tcp dport 22 accept"), closed},
         {BRIDGED, INPUT("drop", "tcp dport 8080 accept"), closed},
         {BRIDGED, INPUT("drop", "tcp dport 8080 accept; ct status dnat accept"), ""},
         {BRIDGED, INPUT("drop", "tcp dport 8080 accept; iifname br0 tcp dport 15006 accept"), ""},
