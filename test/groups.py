@@ -103,7 +103,7 @@ def steps_of(table: Table, group: Group) -> list[tuple[str, str]]:
 
 
 def show_failure(output: str, log: pathlib.Path) -> None:
-    lines = output.splitlines()
+    lines = [line for line in output.splitlines() if not re.match(r"  (CC|TIDY) ", line)]
     print("", *(line[:400] for line in lines[-200:]), sep="\n")
     print("\nWhat failed, in short:", *[line[:300] for line in lines if FAILURE.search(line)][-40:], sep="\n")
     print(f"\nThe whole output is in {log}")
