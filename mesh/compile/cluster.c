@@ -14,7 +14,7 @@
 
 struct str compile_cluster_name(struct arena *a, uint16_t port, struct str subset, struct str fqdn)
 {
-    return arena_printf(a, "outbound|%u|%.*s|%.*s", port, STR_ARG(subset),
+    return arena_printf(a, "outbound|%u|%.*s|%.*s", port, STR_ARG(subset.n ? subset : STR("")),
                         STR_ARG(fqdn));
 }
 

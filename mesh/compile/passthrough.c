@@ -8,7 +8,8 @@
 
 struct str passthrough_name(struct arena *a, uint16_t port, struct str subset, struct str fqdn)
 {
-    return arena_printf(a, "outbound_.%u_.%.*s_.%.*s", port, STR_ARG(subset), STR_ARG(fqdn));
+    return arena_printf(a, "outbound_.%u_.%.*s_.%.*s", port, STR_ARG(subset.n ? subset : STR("")),
+                        STR_ARG(fqdn));
 }
 
 static bool is_gateway_here(const struct compiler *b, const struct object *o)
@@ -40,7 +41,8 @@ bool passthrough_has(const struct compiler *b, const struct service *s)
 /* Older agents put an extra part before the subset. */
 static struct str former_name(struct arena *a, uint16_t port, struct str subset, struct str fqdn)
 {
-    return passthrough_name(a, port, arena_printf(a, "_.%.*s", STR_ARG(subset)), fqdn);
+    return passthrough_name(a, port,
+                            arena_printf(a, "_.%.*s", STR_ARG(subset.n ? subset : STR(""))), fqdn);
 }
 
 struct str passthrough_relayed(struct arena *a, struct str name, struct str network)

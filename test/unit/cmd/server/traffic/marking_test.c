@@ -28,7 +28,7 @@ struct day {
     uint64_t rng;
     struct history *history;
     struct judged_instance instances[INSTANCES_MAX];
-    char names[INSTANCES_MAX][8];
+    char names[INSTANCES_MAX][16];
     int64_t now_s, next_s[HOSTS_MAX];
     unsigned permits[HOSTS_MAX]; /* for trials */
     unsigned calls, failed, marks, writes, most_marked;
