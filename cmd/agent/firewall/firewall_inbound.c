@@ -84,13 +84,12 @@ void firewall_callers_init(struct firewall_callers *c, const struct addr *host,
                            const struct agent_member *membership)
 {
     struct addr at;
-    bool has_members;
 
     *c = (struct firewall_callers){.host = find_own_address(host)};
     for (size_t i = 0; i < member_count; i++)
         add_caller(c, &members[i]);
-    has_members = c->count > 0;
-    for (size_t i = 0; !has_members && i < membership->server_count; i++) {
+    c->are_members = c->count > 0;
+    for (size_t i = 0; !c->are_members && i < membership->server_count; i++) {
         if (addr_parse(str_from(membership->servers[i]), &at))
             add_caller(c, &at);
     }
@@ -253,7 +252,10 @@ struct firewall_answer firewall_judge_inbound(const struct ruleset *r,
     if (!first)
         return a;
     explain(r, first, call, &a);
-    a.is_closed = refused == c->count && refuses_any_address(r, *first, call);
+    a.refuses_members = refused == c->count && c->are_members;
+    /* Podman forwards whatever comes from its networks, which is no list of admitted callers. */
+    a.is_closed = refused == c->count && ((a.path == RULESET_FORWARD && a.refusal.is_policy) ||
+                                          refuses_any_address(r, *first, call));
     return a;
 }
 

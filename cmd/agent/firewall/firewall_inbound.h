@@ -20,6 +20,7 @@ struct firewall_callers {
     struct addr host; /* the address that they call; family 0: this host has none */
     struct rule_packet packets[FIREWALL_CALLERS_MAX];
     size_t count;
+    bool are_members; /* false: they only stand in for members */
 };
 
 /* Picks addresses from all over the agent's list of members. Returns how many. */
@@ -45,9 +46,10 @@ struct firewall_call {
 struct firewall_answer {
     /* REFUSES if any caller is refused, else UNDECIDED if any is undecided or there is none. */
     enum ruleset_verdict verdict;
-    /* The rules refuse any address. Any other refusal may be intended, because the hosts that call
-     * a port are not known. */
+    /* The rules refuse any address, or the policy of a forward chain refuses all callers. Any other
+     * refusal may be intended, because the hosts that call a port are not known. */
     bool is_closed;
+    bool refuses_members; /* the callers are members, and all are refused */
     bool admits_some;
     char caller[ADDR_TEXT_MAX];     /* the first with that verdict */
     char cause[ERR_TEXT_MAX];       /* the rule that refuses it, or why it is undecided */

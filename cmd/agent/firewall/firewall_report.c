@@ -34,7 +34,7 @@ void firewall_report_done(struct firewall_report *r)
 /* Returns the code for a refusal. That of some callers may be intended, and is only a note. */
 static enum problem_code code_of(const struct firewall_answer *a)
 {
-    return a->is_closed ? PROBLEM_CONTAINER_PORT_CLOSED : PROBLEM_NOTE;
+    return a->is_closed || a->refuses_members ? PROBLEM_CONTAINER_PORT_CLOSED : PROBLEM_NOTE;
 }
 
 bool firewall_report_labelled(const struct firewall_report *r, uint16_t port, struct problems *out)

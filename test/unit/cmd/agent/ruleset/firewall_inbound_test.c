@@ -309,7 +309,7 @@ TEST(problems_follow_the_verdict)
         {LABELLED, INPUT("drop", "meta mark 7 accept"), ""},
         {LABELLED, INPUT("accept", "tcp dport 8080 drop"), closed},
         {PUBLISHED, INPUT("drop", "iifname card accept"), ""},
-        {PUBLISHED, INPUT("drop", "ip saddr 10.2.0.0/24 tcp dport 8080 accept"), ""},
+        {PUBLISHED, INPUT("drop", "ip saddr 10.2.0.0/24 tcp dport 8080 accept"), closed},
         {PUBLISHED, INPUT("drop", "tcp dport 22 accept"), closed},
         {BRIDGED, INPUT("drop", "tcp dport 8080 accept"), closed},
         {BRIDGED, INPUT("drop", "tcp dport 8080 accept; ct status dnat accept"), ""},
