@@ -9,6 +9,7 @@
 #define LASTING_AGES   2  /* between its first and last failing step */
 #define WITNESSES_MIN  2u
 #define MINUTE_AGE     5
+#define ONSET_FAILURES 2u /* at a peer, within LASTING_AGES: it begins to fail */
 
 /* Evidence is the negative logarithm of the probability that chance gives such counts. The test is
  * repeated all day, so a service whose instances all fail now and then needs much more of it. */
@@ -363,6 +364,29 @@ static bool do_peers_fail_too(const struct peers *p, const struct mark *m)
            2 * rate_of(p->unmarked_calls) >= rate_of((struct tally){m->failed, m->calls});
 }
 
+/* Has the instance failed often since that age, and more times than before it? */
+static bool begins_to_fail(const struct subject *x, int age)
+{
+    struct tally t = confirmed_at(x, age);
+
+    return t.failed >= ONSET_FAILURES && fails_often(t) &&
+           2 * t.failed > confirmed_at(x, TRIES_AGES - 1).failed;
+}
+
+/* Has a peer begun to fail since the last failure of the instance? In a rolling deploy, the
+ * instance has recovered by then, and its mark would send its calls to the one that is starting. */
+static bool has_failure_moved(const struct judgement *j, const struct subject *x)
+{
+    for (int age = 0; age <= LASTING_AGES && confirmed_at(x, age).failed == 0; age++) {
+        for (const struct subject *other = j->subjects; other < j->subjects + j->count; other++) {
+            if (is_peer(x, other) && !mark_is_set(&other->instance->mark) &&
+                begins_to_fail(other, age))
+                return true;
+        }
+    }
+    return false;
+}
+
 /* Does the evidence for the mark still stand? The mark itself keeps calls from the instance, so a
  * repaired one may get too few to prove that it has recovered. If nearly all its calls had failed,
  * one success is therefore enough to let the mark lapse. */
@@ -396,7 +420,7 @@ static void review_marked(const struct judgement *j, const struct subject *x)
     bool has_lapsed = m->until_ms <= now_ms || m->until_ms > now_ms + 2 * j->lease_ms;
 
     if (has_lapsed || !x->instance->is_serving || !is_within_half(&p, p.marked) ||
-        do_peers_fail_too(&p, m) || has_recovered(j, x)) {
+        do_peers_fail_too(&p, m) || has_failure_moved(j, x) || has_recovered(j, x)) {
         marking_end(m, now_ms);
         x->instance->has_changed = true;
     } else if (m->until_ms - now_ms < j->lease_ms / 2 && still_fails(x)) {

@@ -438,6 +438,20 @@ TEST(a_mark_ends_when_the_peers_fail_too)
     history_free(d.history);
 }
 
+TEST(a_mark_ends_when_peers_that_had_errors_before_fail_too)
+{
+    struct day d = {.host_count = 3, .busy = 2, .percent = 15};
+
+    day_begin(&d, 1);
+    run(&d, all_fail_alike, 400);
+    d.percent = 100;
+    run(&d, first_fails, 60);
+    CHECK(is_marked(&d, 0));
+    run(&d, all_fail_alike, 45);
+    CHECK(!is_marked(&d, 0));
+    history_free(d.history);
+}
+
 TEST(a_replaced_instance_begins_without_the_failures_of_the_last)
 {
     struct day d;
@@ -500,6 +514,31 @@ TEST(a_broken_instance_is_marked_although_all_have_some_errors)
     CHECK(!is_marked(&d, 0));
     CHECK_INT(d.marks, 1);
     history_free(d.history);
+}
+
+static void first_fails_and_others_err(struct day *d, struct calls *c)
+{
+    c->end = c->instance == 0 || chance(d, d->percent) ? END_FAILED : END_SERVED;
+}
+
+TEST(occasional_errors_of_the_peers_leave_a_broken_instance_avoided)
+{
+    for (unsigned percent = 1; percent <= 5; percent += 2) {
+        unsigned calls = 0, failed = 0;
+
+        for (uint64_t seed = 1; seed <= 10; seed++) {
+            struct day d = {.percent = percent};
+
+            day_begin(&d, seed);
+            run(&d, all_fail_alike, 600);
+            run(&d, first_fails_and_others_err, 180);
+            run(&d, first_fails_and_others_err, 900);
+            calls += d.calls;
+            failed += d.failed;
+            history_free(d.history);
+        }
+        CHECK(failed * 100 <= calls * (percent + 3));
+    }
 }
 
 TEST(a_full_history_sets_no_mark)
