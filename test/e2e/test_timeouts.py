@@ -10,6 +10,7 @@ import pytest
 import streams
 from conftest import APP, Mesh
 from link import Link
+from mesh import wait_until
 from streams import Route
 
 TCP, HTTP = 7000, 7001
@@ -24,6 +25,7 @@ class World:
     def __init__(self, mesh):
         mesh.server()
         shop, db, far, near = (mesh.host(name) for name in ("shop", "db", "far", "near"))
+        self.hosts = shop, db, far, near
         self.links = [Link(shop), Link(far)]
         by_address, self.web = Route(shop, db, TCP), Route(shop, db, HTTP)
         db.service("db", TCP, protocol="tcp").service("web", HTTP, protocol="http")
@@ -44,6 +46,11 @@ class World:
         while not (far := self.web.listener.accept()[0]).recv(9999):
             far.close()
         return near, far
+
+    def is_acknowledged(self):
+        """Whether no session has sent bytes that await their acknowledgement."""
+        listed = "".join(host.run("ss", "-Htn", "state", "established").stdout for host in self.hosts)
+        return all(line.split()[1] == "0" for line in listed.splitlines())
 
     def set_down(self, is_down):
         for link in self.links:
@@ -103,7 +110,9 @@ def test_a_short_outage_costs_neither_sessions_nor_time(w):
     for pair in pairs[::2]:
         for s in pair:
             keep_alive(s, probes=20)
-    time.sleep(0.5)  # for delayed acknowledgements, without which the sessions are not idle
+    for pair in pairs:
+        talk(*pair)
+    wait_until("the sessions are idle", w.is_acknowledged)  # or retransmissions would back off in the outage
     w.set_down(True)
     time.sleep(19)
     w.set_down(False)
