@@ -85,6 +85,60 @@ uint32_t call_counts_percentile(const struct call_counts *c, unsigned percent)
     return UINT32_MAX;
 }
 
+/* The durations that a bucket holds. The last one is taken to be as wide as all others. */
+struct bucket {
+    double count, least_ms, most_ms;
+};
+
+static struct bucket bucket_at(const struct call_counts *c, size_t i)
+{
+    struct bucket b = {(double)c->n[COUNTER_LATENCY + i], 0, latency_bounds[i]};
+
+    if (i > 0)
+        b.least_ms = latency_bounds[i - 1] + 1.0;
+    if (i == LATENCY_BUCKETS - 1)
+        b.most_ms = 2 * b.least_ms;
+    return b;
+}
+
+/* Estimate the mean of the calls in a bucket. If all calls lay in the middle of their buckets,
+ * their sum would differ from the one that was counted. The difference is shared among the buckets
+ * by least squares, so the wide and full ones get most of it. */
+static double mean_in_bucket(const struct call_counts *c, size_t wanted)
+{
+    const struct bucket own = bucket_at(c, wanted);
+    double width = own.most_ms - own.least_ms, mean = own.least_ms + width / 2;
+    double difference = (double)c->n[COUNTER_SUM_MS], squares = 0;
+
+    if (c->n[COUNTER_SUM_MS] == 0 || width == 0) /* samples of records have no sum */
+        return mean;
+    for (size_t i = 0; i < LATENCY_BUCKETS; i++) {
+        const struct bucket b = bucket_at(c, i);
+        double range = b.count * (b.most_ms - b.least_ms);
+
+        difference -= b.count * (b.least_ms + b.most_ms) / 2;
+        squares += range * range;
+    }
+    mean += difference * own.count * width * width / squares;
+    return MIN(MAX(mean, own.least_ms), (double)latency_bounds[wanted]);
+}
+
+/* The calls of a bucket are taken to be spread evenly around their mean. */
+uint32_t call_counts_quantile(const struct call_counts *c, unsigned percent)
+{
+    uint64_t all = call_counts_timed(c);
+    size_t i = latency_bucket(call_counts_percentile(c, percent));
+    const struct bucket b = bucket_at(c, i);
+    double mean, reach, rank;
+
+    if (b.count == 0)
+        return 0;
+    mean = mean_in_bucket(c, i);
+    reach = MAX(MIN(mean - b.least_ms, b.most_ms - mean), 0) * (b.count - 1) / b.count;
+    rank = ((double)all * percent / 100 - (double)(all - count_from(c, i))) / b.count;
+    return (uint32_t)MIN(mean + (2 * rank - 1) * reach + 0.5, (double)latency_bounds[i]);
+}
+
 unsigned call_stuck_age(int64_t waited_ms)
 {
     unsigned age = 0;

@@ -40,7 +40,12 @@ enum counter {
     COUNTER_STUCK,   /* of these, complete requests that have waited for CALL_STUCK_MS */
     COUNTER_LAST_MS, /* when the last one was counted, by the agent's monotonic clock */
     COUNTER_LATENCY, /* the first bucket */
-    COUNTERS = COUNTER_LATENCY + LATENCY_BUCKETS
+    /* TCP connections that have ended, and their sums. Agents up to release 0.4.0 have none. */
+    COUNTER_CONNECTIONS = COUNTER_LATENCY + LATENCY_BUCKETS,
+    COUNTER_CONNECTION_MS,
+    COUNTER_BYTES_RECEIVED, /* from the client */
+    COUNTER_BYTES_SENT,     /* to the client */
+    COUNTERS
 };
 
 struct call_counts {
@@ -57,7 +62,11 @@ void call_counts_pack(const struct call_counts *c, uint32_t key_number, struct b
 uint64_t call_counts_slower(const struct call_counts *c, uint32_t ms);
 uint64_t call_counts_rejected(const struct call_counts *c); /* refused, or client errors */
 uint64_t call_counts_timed(const struct call_counts *c);
-uint32_t call_counts_percentile(const struct call_counts *c, unsigned percent); /* a bound */
+/* The upper bound of the bucket that has this percentile, for comparisons with a threshold. */
+uint32_t call_counts_percentile(const struct call_counts *c, unsigned percent);
+/* Estimate the percentile itself, for people. The estimate lies in the same bucket, and the median
+ * is exact if all calls took equally long. Returns 0 if no call was timed. */
+uint32_t call_counts_quantile(const struct call_counts *c, unsigned percent);
 
 unsigned call_stuck_age(int64_t waited_ms);
 /* The age from which a waiting call is overdue at a service that has served these calls. One that

@@ -2,6 +2,7 @@
 
 #include "mesh/format/protobuf.h"
 #include "proxy/telemetry/call_journal.h"
+#include "proxy/telemetry/call_json.h"
 #include "proxy/telemetry/metrics.h"
 
 #define STEP_MS   10000 /* periods that end within one step share their rows */
@@ -9,15 +10,6 @@
 
 /* A cursor has these numbers. */
 enum { CURSOR_EPOCH, CURSOR_PERIOD, CURSOR_WALL_MS, CURSOR_NUMBERS };
-
-const char *const call_summary_counters[COUNTER_LAST_MS] = {
-    [COUNTER_CALLS] = "requests",      [COUNTER_FAILED] = "failed",
-    [COUNTER_REFUSED] = "refused",     [COUNTER_CLIENT_ERRORS] = "clientErrors",
-    [COUNTER_PLAINTEXT] = "plaintext", [COUNTER_BROKEN] = "broken",
-    [COUNTER_RETRIES] = "retries",     [COUNTER_SUM_MS] = "sumMs",
-    [COUNTER_RETRIED] = "retried",     [COUNTER_WAITING] = "waiting",
-    [COUNTER_STUCK] = "stuck",
-};
 
 struct row {
     struct str key;
@@ -148,24 +140,6 @@ static void add_records(struct summary *s, uint64_t *next)
 
 /* ---- edges ---- */
 
-static void write_counts(struct json_writer *w, const struct call_counts *c, bool with_zeros)
-{
-    for (size_t i = 0; i < COUNT(call_summary_counters); i++) {
-        if (c->n[i] > 0 || (with_zeros && i <= COUNTER_FAILED))
-            json_uint(w, call_summary_counters[i], c->n[i]);
-    }
-    json_array(w, "latency");
-    for (size_t i = 0; i < LATENCY_BUCKETS; i++) {
-        if (c->n[COUNTER_LATENCY + i] == 0)
-            continue;
-        json_array(w, NULL);
-        json_uint(w, NULL, latency_bounds[i]);
-        json_uint(w, NULL, c->n[COUNTER_LATENCY + i]);
-        json_end(w);
-    }
-    json_end(w);
-}
-
 static bool is_limit(const struct call_key *k)
 {
     return k->outcome == OUTCOME_OVERFLOW || k->outcome == OUTCOME_OVERLOAD ||
@@ -236,7 +210,7 @@ static void write_edge(const struct summary *s, const struct row *row)
     if (k.stuck_age > 0)
         json_int(w, "waitedMs", (int64_t)CALL_STUCK_MS << k.stuck_age);
     json_flag(w, "estimated", s->is_estimated);
-    write_counts(w, &row->counts, false);
+    call_json_write(&row->counts, false, w);
     json_end(w);
 }
 
@@ -347,12 +321,12 @@ static void write_service(struct json_writer *w, const struct total *t)
     call_key_read(t->key, &k);
     json_object(w, NULL);
     write_names(w, &k);
-    write_counts(w, &t->counts, true);
+    call_json_write(&t->counts, true, w);
     json_array(w, "endpoints");
     for (const struct total *part = t->next_endpoint; part; part = part->next_endpoint) {
         json_object(w, NULL);
         json_str(w, "endpoint", part->endpoint);
-        write_counts(w, &part->counts, true);
+        call_json_write(&part->counts, true, w);
         json_end(w);
     }
     json_end(w);

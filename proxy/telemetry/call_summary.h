@@ -14,8 +14,7 @@
  *   lastAgeMs          when the last of its calls was counted
  *   age                seconds since the middle of the period
  *   span               seconds for which the journal is complete; only without a cursor
- *   requests, ...      the counters of call_counts.h, by the names in call_summary_counters
- *   latency            [[MS, COUNT], ...]
+ *   requests, ...      the counters, as in call_json.h
  *   current            true: `waiting` is that of this moment
  *   waitedMs           the calls have waited at least so long
  *   open               connections that have not ended
@@ -40,9 +39,6 @@
 
 struct call_journal;
 struct metrics;
-
-/* The members of a row, by enum counter. */
-extern const char *const call_summary_counters[COUNTER_LAST_MS];
 
 struct summary_time {
     int64_t now_ms, wall_ms;

@@ -261,6 +261,12 @@ void call_table_add_ended(struct call_table *t, const struct record *r, const st
     n[COUNTER_PLAINTEXT] += was_plaintext(r);
     if (r->tries > 1 && !r->is_inbound)
         n[COUNTER_RETRIES] += r->tries - 1;
+    if (!r->is_request) {
+        n[COUNTER_CONNECTIONS]++;
+        n[COUNTER_CONNECTION_MS] += r->duration_ms;
+        n[COUNTER_BYTES_RECEIVED] += r->bytes_received;
+        n[COUNTER_BYTES_SENT] += r->bytes_sent;
+    }
     if (!r->is_timed)
         return;
     n[COUNTER_SUM_MS] += r->duration_ms;

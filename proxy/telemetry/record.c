@@ -72,15 +72,19 @@ static inline struct str find(const struct writer *w, enum attribute id)
     return attribute_get(w->info, &a, w->scratch).text;
 }
 
-/* Return the service's name, or else the original destination. */
+/* Return the service's name, or else the name that the client asked for, or else the original
+ * destination. Istio's metrics call every destination without a ServiceEntry "unknown". */
 static struct str find_service(const struct writer *w)
 {
     static const enum attribute names[] = {ATTRIBUTE_DESTINATION_HOST, ATTRIBUTE_REQUEST_HOST,
                                            ATTRIBUTE_REQUESTED_SERVER_NAME};
     struct str value = STR_NONE;
 
-    for (size_t i = 0; i < COUNT(names) && value.n == 0; i++)
+    for (size_t i = 0; i < COUNT(names) && value.n == 0; i++) {
         value = find(w, names[i]);
+        if (names[i] == ATTRIBUTE_DESTINATION_HOST && str_eq(value, STR("unknown")))
+            value = STR_NONE;
+    }
     if (value.n == 0 && w->info->client->original.family)
         value = str_from(addr_format(&w->info->client->original, w->scratch));
     return value;
@@ -116,6 +120,8 @@ static struct str find_failure(const struct stream_info *s)
                          : STR("the endpoint accepted the connection and sent nothing");
     if (!s->stream && s->outcome == OUTCOME_UPSTREAM_CLOSED && s->upstream_uri.n > 0)
         return STR("a policy may have refused it; see weft explain CALLER SERVICE");
+    if (s->outcome == OUTCOME_OVERFLOW && !s->failure[0]) /* the other limits name themselves */
+        return STR("too many requests at a time (http2MaxRequests)");
     if (is_refused_host(s))
         return STR("the caller used the identity of its host, not that of a service");
     return s->failure[0] ? str_from(s->failure) : STR_NONE;

@@ -65,7 +65,7 @@ def test_every_response_flag_is_explained_without_a_server():
     items = json.loads(weft("explain", ",".join(flags), "-o", "json", env={"WEFT_SOCKET": "absent"}).stdout)["items"]
     assert [item["flag"] for item in items] == flags and len(flags) > 20
     text = weft("explain", "uf,NoHealthyUpstream").stdout
-    assert "UF (UpstreamConnectionFailure)" in text and "503  the cluster has no endpoint" in text
+    assert "UF (UpstreamConnectionFailure)" in text and "503  the service has no instance" in text
 
 
 # ---- every flag and argument is obeyed or refused ----

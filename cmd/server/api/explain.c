@@ -615,12 +615,12 @@ static void explain_cluster(struct explanation *e, struct str name, struct group
         return;
     }
     if (endpoints + names == 0) {
-        explain_refuse(
-            e, STEP_ENDPOINTS,
-            explain_refusal(
-                e, c ? "none" : arena_printf(e->a, "there is no cluster %.*s", STR_ARG(name)).p,
-                503),
-            STR_NONE, 0);
+        const struct weighted_cluster to = {.cluster = name};
+        struct str absent = arena_printf(e->a, "the route leads %.*s, which does not exist",
+                                         STR_ARG(print_destinations(e->a, &to, 1, 0)));
+
+        explain_refuse(e, STEP_ENDPOINTS, explain_refusal(e, c ? "none" : absent.p, 503), STR_NONE,
+                       0);
         return;
     }
     for (size_t i = 0; i < endpoints; i++) {

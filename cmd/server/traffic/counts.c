@@ -339,7 +339,7 @@ static void put_point(struct row *row, uint64_t *point)
     point[POINT_WAITING] = row->most_waiting;
     point[POINT_SUM_MS] = c.n[COUNTER_SUM_MS];
     point[POINT_TIMED] = call_counts_timed(&c);
-    point[POINT_P99_MS] = call_counts_percentile(&c, 99);
+    point[POINT_P99_MS] = call_counts_quantile(&c, 99);
 }
 
 struct series {
@@ -424,11 +424,17 @@ static void write_total(const struct call_counts *c, struct json_writer *w)
     json_uint(w, "tries", c->n[COUNTER_CALLS] + c->n[COUNTER_RETRIED]);
     json_uint(w, "failedTries", c->n[COUNTER_FAILED] + c->n[COUNTER_RETRIED]);
     json_uint(w, "waiting", c->n[COUNTER_WAITING]);
+    if (c->n[COUNTER_CONNECTIONS] > 0) {
+        json_uint(w, "connections", c->n[COUNTER_CONNECTIONS]);
+        json_uint(w, "connectionMs", c->n[COUNTER_CONNECTION_MS]);
+        json_uint(w, "bytesReceived", c->n[COUNTER_BYTES_RECEIVED]);
+        json_uint(w, "bytesSent", c->n[COUNTER_BYTES_SENT]);
+    }
     if (timed == 0)
         return;
     write_mean(w, "meanMs", c->n[COUNTER_SUM_MS], timed);
-    json_uint(w, "p50Ms", call_counts_percentile(c, 50));
-    json_uint(w, "p99Ms", call_counts_percentile(c, 99));
+    json_uint(w, "p50Ms", call_counts_quantile(c, 50));
+    json_uint(w, "p99Ms", call_counts_quantile(c, 99));
 }
 
 struct time_range counts_write(const struct counts_query *q, const struct history *h,

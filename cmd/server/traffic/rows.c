@@ -2,9 +2,8 @@
 
 #include "cmd/server/traffic/parties.h"
 #include "mesh/format/protobuf.h"
+#include "proxy/telemetry/call_json.h"
 #include "proxy/telemetry/call_summary.h"
-
-#define COUNT_MAX ((int64_t)1 << 40) /* of a row, so that no sum overflows */
 
 static int64_t number_in(struct str text, int64_t max)
 {
@@ -16,21 +15,6 @@ static int64_t number_in(struct str text, int64_t max)
 static int64_t age_of(const struct node *row, const char *name)
 {
     return MIN(number_in(node_text(row, name), INT64_MAX), HISTORY_MS);
-}
-
-static void read_counts(const struct node *row, struct call_counts *out)
-{
-    const struct node *latency = node_get(row, STR("latency"));
-
-    *out = (struct call_counts){0};
-    for (size_t i = 0; i < COUNT(call_summary_counters); i++)
-        out->n[i] = (uint64_t)number_in(node_text(row, call_summary_counters[i]), COUNT_MAX);
-    for (const struct node *n = latency ? latency->first : NULL; n; n = n->next) {
-        if (n->kind == NODE_LIST && n->count == 2)
-            out->n[COUNTER_LATENCY +
-                   latency_bucket((uint32_t)number_in(n->first->text, UINT32_MAX))] +=
-                (uint64_t)number_in(n->last->text, COUNT_MAX);
-    }
 }
 
 static struct str status_of(struct parties *p, const struct node *row)
@@ -72,14 +56,14 @@ static void add_to_history(struct round *r, struct parties *p, const struct node
     int64_t now_ms = r->history->now_ms, span_ms = age_of(row, "span") * 1000;
     int64_t last_ms = now_ms - age_of(row, "age") * 1000, first_ms = last_ms;
     struct history_key *k = history_key(r->history, &name);
-    struct call_counts c;
+    struct call_counts c = {0};
 
     if (!k) {
         r->is_incomplete = true;
         add_gap(r, row, now_ms - first_ms + HISTORY_STEP_MS, 0);
         return;
     }
-    read_counts(row, &c);
+    call_json_add(&c, row);
     if (node_is_true(row, "current")) {
         k->waiting += c.n[COUNTER_WAITING];
         k->stuck[call_stuck_age(age_of(row, "waitedMs"))] += c.n[COUNTER_STUCK];

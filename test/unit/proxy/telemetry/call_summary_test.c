@@ -248,7 +248,7 @@ TEST(a_few_failures_among_many_calls_are_counted_and_kept)
     record_query_run(
         &(struct record_query){.only_failed = true, .service = STR("rare"), .limit = 9}, &recorder,
         1, true, &text);
-    CHECK(str_find(buf_str(&text), STR("the cluster has no endpoint"), &at));
+    CHECK(str_find(buf_str(&text), STR("the service has no instance"), &at));
     buf_done(&text);
     rig_free(r);
 }
@@ -389,5 +389,49 @@ TEST(rows_say_which_calls_the_other_end_counts_differently)
     CHECK_INT(total(a, "refused"), 3);
     CHECK_INT(total(a, "broken"), 2);
     CHECK_INT(total(a, "retries"), 3);
+    rig_free(r);
+}
+
+TEST(a_connection_is_counted_with_its_duration_and_bytes)
+{
+    struct rig *r = rig_new();
+    const struct node *answer;
+    struct call c;
+    struct stream_info *s = prepare(&c, STR("db"), OUTCOME_TUNNEL_DONE, 0);
+
+    s->stream = NULL;
+    s->started_ms = 100;
+    s->ended_ms = 350;
+    s->bytes_received = 40;
+    s->bytes_sent = 900;
+    recorder_add(&r->recorder, s);
+    recorder_add(&r->recorder, s);
+    call(r, STR("shop"), OUTCOME_ANSWERED, 200);
+    answer = ask(r, EDGES, NULL);
+    CHECK_INT(total(answer, "connections"), 2);
+    CHECK_INT(total(answer, "connectionMs"), 500);
+    CHECK_INT(total(answer, "bytesReceived"), 80);
+    CHECK_INT(total(answer, "bytesSent"), 1800);
+    CHECK_INT(total(answer, "sumMs"), 0);
+    rig_free(r);
+}
+
+TEST(an_outside_destination_has_the_name_that_the_client_asked_for)
+{
+    struct rig *r = rig_new();
+    struct call c;
+    struct stream_info *s = prepare(&c, STR("unknown"), OUTCOME_CONNECT_FAILED, 503);
+
+    c.request.in_head.authority = STR("api.test");
+    recorder_add(&r->recorder, s);
+    s->stream = NULL;
+    c.connection.sni = STR("tls.test");
+    recorder_add(&r->recorder, s);
+    c.connection.sni = STR_NONE;
+    CHECK(addr_parse(STR("192.0.2.1:25"), &c.connection.original));
+    recorder_add(&r->recorder, s);
+    CHECK_INT(total(ask(r, EDGES ",\"service\":\"api.test\"", NULL), "failed"), 1);
+    CHECK_INT(total(ask(r, EDGES ",\"service\":\"tls.test\"", NULL), "failed"), 1);
+    CHECK_INT(total(ask(r, EDGES ",\"service\":\"192.0.2.1\"", NULL), "failed"), 1);
     rig_free(r);
 }
