@@ -67,6 +67,19 @@ static const struct flag_help *find_help(struct str word)
     return NULL;
 }
 
+const char *explain_flag_remedy(struct str flags)
+{
+    struct str word;
+
+    while (str_next(&flags, ',', &word)) {
+        const struct flag_help *h = find_help(word);
+
+        if (h && h->flag != RF_URX)
+            return h->remedy;
+    }
+    return NULL;
+}
+
 static void print_help(const struct flag_help *h)
 {
     char name[RESPONSE_FLAGS_TEXT], long_name[RESPONSE_FLAGS_TEXT];

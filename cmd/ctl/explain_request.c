@@ -5,81 +5,187 @@
 
 #include "cmd/cli/screen.h"
 #include "cmd/ctl/explain_avoided.h"
+#include "cmd/ctl/explain_flag.h"
+#include "cmd/ctl/joined_calls.h"
 
-static bool is_source(const struct node *n)
+#define LABEL_COLUMNS 12u
+
+static uint64_t number_of(const struct node *n, const char *member)
 {
-    return str_eq(node_text(n, "reporter"), STR("source"));
+    uint64_t value = 0;
+
+    return str_uint(node_text(n, member), 0, UINT64_MAX, &value) ? value : 0;
 }
 
-static uint64_t duration(const struct node *n)
-{
-    uint64_t ms = 0;
-
-    return str_uint(node_text(n, "durationMs"), 0, UINT64_MAX, &ms) ? ms : 0;
-}
-
-/* Order hops from the first caller on. Of two that start in the same millisecond, the caller's is
+/* Order calls from the first caller on. Of two that start in the same millisecond, the outer one is
  * the longer one. */
 static int compare(const void *a, const void *b)
 {
-    const struct node *x = *(const struct node *const *)a, *y = *(const struct node *const *)b;
+    const struct node *x = joined_call_outer(a), *y = joined_call_outer(b);
+    uint64_t x_ms = number_of(x, "durationMs"), y_ms = number_of(y, "durationMs");
     int order = str_cmp(node_text(x, "time"), node_text(y, "time"));
 
-    if (order != 0)
-        return order;
-    if (duration(x) != duration(y))
-        return duration(x) < duration(y) ? 1 : -1;
-    return (int)is_source(y) - (int)is_source(x);
+    return order ? order : (x_ms < y_ms) - (x_ms > y_ms);
 }
 
-static void print_label(const char *name)
+static void print_part(const char *before, struct str text)
 {
-    printf("  %-9s ", name);
+    if (text.n == 0)
+        return;
+    printf("%s", before);
+    screen_print(text);
+}
+
+/* ---- the cause ---- */
+
+/* A call that fails or hangs does the same to those that wait for it, and these have begun before
+ * it. Returns NULL if all calls were served. */
+static const struct joined_call *find_cause(const struct joined_call *calls, size_t count)
+{
+    while (count-- > 0) {
+        const struct node *n = joined_call_outer(&calls[count]);
+
+        if (node_is_true(n, "failed") || node_is_true(n, "waiting"))
+            return &calls[count];
+    }
+    return NULL;
+}
+
+/* Only the agent next to an application knows that the answer was the application's. */
+static void print_answer(const struct joined_call *c)
+{
+    const struct node *n = joined_call_outer(c);
+    struct str grpc = node_text(n, "grpcStatus");
+
+    if (c->destination) {
+        printf("the application");
+        print_part(" on ", node_text(c->destination, "host"));
+    } else {
+        printf("the endpoint");
+        print_part(" ", node_text(n, "endpoint"));
+    }
+    print_part(grpc.n ? " answered with gRPC status " : " answered with status ",
+               grpc.n ? grpc : node_text(n, "status"));
+}
+
+static void print_remedy(const struct joined_call *c, const struct node *witness)
+{
+    const char *remedy = explain_flag_remedy(node_text(witness, "flags"));
+
+    if (node_is_true(witness, "waiting")) {
+        printf("weft tap --waiting shows whether other calls hang too");
+    } else if (record_is_relayed(witness)) {
+        printf("read the log of the application");
+        print_part(" on ", c->destination ? node_text(c->destination, "host") : STR_NONE);
+    } else if (!node_is_true(witness, "allowed") && !remedy) {
+        print_part("weft explain ", node_text(witness, "caller"));
+        print_part(" ", requests_service(witness));
+        printf(" names the rule that decides");
+    } else {
+        printf("%s", remedy ? remedy : "weft failures --all shows whether other calls fail too");
+    }
+}
+
+static void print_cause(const struct joined_call *c)
+{
+    const struct node *witness = joined_call_witness(c);
+
+    printf("cause       ");
+    screen_print(requests_service(witness));
+    printf(": ");
+    if (record_is_relayed(witness)) {
+        print_answer(c);
+    } else {
+        screen_print(node_text(witness, "reason"));
+        print_part(", says the agent on ", node_text(witness, "host"));
+    }
+    printf("\nnext        ");
+    print_remedy(c, witness);
+    putchar('\n');
+}
+
+static void print_verdict(const struct joined_call *calls, size_t count)
+{
+    const struct joined_call *cause = find_cause(calls, count);
+
+    if (cause) {
+        print_cause(cause);
+        return;
+    }
+    printf("result      ");
+    screen_print(requests_service(joined_call_outer(calls)));
+    printf(": ");
+    requests_print_result(joined_call_outer(calls));
+    putchar('\n');
+}
+
+/* ---- the calls ---- */
+
+/* Has the agent seen data of the call on a connection between the hosts? */
+static bool has_seen_connection(const struct node *n, bool is_source)
+{
+    if (!n)
+        return false;
+    if (node_text(n, "method").n > 0)
+        return !is_source || record_is_relayed(n);
+    return number_of(n, is_source ? "bytesSent" : "bytesReceived") > 0;
+}
+
+static const char *security_of(const struct joined_call *c)
+{
+    if (node_is_true(c->source, "mutualTls") || node_is_true(c->destination, "mutualTls"))
+        return ", mutual TLS";
+    if (has_seen_connection(c->source, true) || has_seen_connection(c->destination, false))
+        return ", no mutual TLS";
+    return "";
+}
+
+static void print_way(const struct joined_call *c)
+{
+    const struct node *outer = joined_call_outer(c);
+    struct str from = node_text(c->source, "host");
+    uint64_t tries = number_of(outer, "tries");
+
+    printf("  way       from ");
+    screen_print(from.n ? from : node_text(outer, "callerAddress"));
+    if (node_text(c->destination, "host").n > 0) {
+        print_part(" to ", node_text(c->destination, "host"));
+        print_part(" at ", node_text(outer, "endpoint"));
+    } else {
+        print_part(" to ", node_text(outer, "endpoint"));
+    }
+    printf("%s", security_of(c));
+    if (tries > 1)
+        printf(", %llu tries", (unsigned long long)tries);
+    putchar('\n');
+}
+
+static void print_line(const char *label, struct str text)
+{
+    print_part(label, text);
+    printf("%s", text.n ? "\n" : "");
 }
 
 static void print_route(const struct node *n)
 {
-    struct str route = node_text(n, "route"), rule = node_text(n, "rule"),
-               endpoint = node_text(n, "endpoint"), tries = node_text(n, "tries");
-    struct str failed = node_text(n, "failedTries");
+    struct str route = node_text(n, "route"), rule = node_text(n, "rule");
 
-    if (route.n > 0) {
-        print_label("route");
-        screen_print(route);
-        printf("%s", rule.n > 0 ? ", rule " : "");
-        screen_print(rule);
-        putchar('\n');
-    }
-    if (endpoint.n > 0) {
-        print_label("endpoint");
-        printf("%.*s, %.*s %s%s\n", STR_ARG(endpoint), STR_ARG(tries),
-               str_eq(tries, STR("1")) ? "try" : "tries",
-               is_source(n) ? node_is_true(n, "mutualTls") ? ", mutual TLS" : ", no mutual TLS"
-                            : "");
-    }
-    if (failed.n > 0) {
-        print_label("before");
-        screen_print(failed);
-        putchar('\n');
-    }
+    if (rule.n == 0 && (route.n == 0 || str_eq(route, STR("default"))))
+        return;
+    printf("  route     ");
+    screen_print(route);
+    print_part(route.n ? ", rule " : "rule ", rule);
+    putchar('\n');
 }
 
 static void print_policy(const struct node *n)
 {
     struct str policy = node_text(n, "policy");
 
-    if (node_is_true(n, "allowed") && policy.n == 0)
-        return;
-    print_label("policy");
-    printf("%s", node_is_true(n, "allowed") ? "allowed by " : "refused by ");
-    screen_print(policy.n > 0 ? policy : node_text(n, "details"));
-    putchar('\n');
-}
-
-static void print_offset(const char *what, const struct node *ms)
-{
-    if (ms && ms->kind == NODE_NUMBER)
-        printf("%s%.*s", what, STR_ARG(ms->text));
+    if (node_is_true(n, "allowed"))
+        print_line("  policy    allowed by ", policy);
+    else
+        print_line("  policy    refused by ", policy.n ? policy : node_text(n, "details"));
 }
 
 static void print_avoided(struct call *c, const struct args *a, const struct node *hop)
@@ -91,36 +197,66 @@ static void print_avoided(struct call *c, const struct args *a, const struct nod
     avoided_print_lines(list, "  avoided   ");
 }
 
-static void print_hop(struct call *c, const struct args *a, const struct node *n)
+/* Say where the time went, and what the destination saw if that is something else. */
+static void print_results(const struct joined_call *c)
 {
-    struct str host = node_text(n, "host");
+    const struct node *outer = joined_call_outer(c), *inner = c->source ? c->destination : NULL;
 
-    printf("\n%.*s%s%s, %.*s\n", STR_ARG(host), host.n > 0 ? ", " : "",
-           is_source(n) ? "on the caller's side" : "on the service's side",
-           STR_ARG(node_text(n, "time")));
-    print_label("request");
-    printf("%.*s ", STR_ARG(node_text(n, "method")));
-    screen_print(node_text(n, "path"));
-    printf(" of ");
-    screen_print(requests_service(n));
-    printf(", called by ");
-    screen_print(node_text(n, "caller"));
-    printf(" (%.*s)%s\n", STR_ARG(node_text(n, "callerAddress")),
-           is_source(n)                   ? ""
-           : node_is_true(n, "mutualTls") ? " by mutual TLS"
-                                          : " without mutual TLS");
-    print_policy(n);
-    print_route(n);
-    if (is_source(n))
-        print_avoided(c, a, n);
-    print_label("time");
-    printf("%.*s ms", STR_ARG(node_text(n, "durationMs")));
-    print_offset(", sent on after ", node_get(n, STR("sentMs")));
-    print_offset(", answered after ", node_get(n, STR("answeredMs")));
+    printf("  result    ");
+    requests_print_result(outer);
+    if (number_of(outer, "sentMs") > 0)
+        printf("; sent after %llu ms", (unsigned long long)number_of(outer, "sentMs"));
+    if (number_of(outer, "answeredMs") > 0 &&
+        number_of(outer, "answeredMs") < number_of(outer, "durationMs"))
+        printf("; the answer began after %llu ms",
+               (unsigned long long)number_of(outer, "answeredMs"));
+    if (inner && str_eq(node_text(inner, "reason"), node_text(outer, "reason"))) {
+        printf("; %llu ms at the service", (unsigned long long)number_of(inner, "durationMs"));
+    } else if (inner) {
+        printf("\n  there     ");
+        requests_print_result(inner);
+    }
     putchar('\n');
-    print_label("result");
-    requests_print_result(n);
+}
+
+static void print_call(struct call *answer, const struct args *a, const struct joined_call *c)
+{
+    const struct node *outer = joined_call_outer(c);
+    struct str method = node_text(outer, "method");
+
     putchar('\n');
+    screen_print(node_text(outer, "caller"));
+    print_part(" -> ", requests_service(outer));
+    print_part(" ", method.n ? method : STR("TCP"));
+    print_part(" ", node_text(outer, "path"));
+    putchar('\n');
+    print_way(c);
+    print_route(outer);
+    if (c->source)
+        print_policy(c->source);
+    if (c->destination)
+        print_policy(c->destination);
+    print_line("  before    ", node_text(outer, "failedTries"));
+    if (c->source)
+        print_avoided(answer, a, c->source);
+    print_results(c);
+}
+
+static void print_text(struct call *c, const struct args *a, const struct node *records)
+{
+    struct joined_call *calls;
+    size_t count = joined_calls(&c->arena, records, &calls);
+    struct screen_page page;
+
+    qsort(calls, count, sizeof(*calls), compare);
+    screen_page_begin(&page, false);
+    print_verdict(calls, count);
+    print_part("request     ", str_from(a->rest[0]));
+    print_part(", at ", node_text(joined_call_outer(calls), "time"));
+    putchar('\n');
+    for (size_t i = 0; i < count; i++)
+        print_call(c, a, &calls[i]);
+    screen_page_end(&page, LABEL_COLUMNS);
 }
 
 static int not_found(const struct args *a, bool at_agent)
@@ -136,28 +272,19 @@ static int not_found(const struct args *a, bool at_agent)
 static int print(struct call *c, const struct args *a, bool at_agent)
 {
     const struct node *items = node_get(c->root, STR("items"));
-    const struct node **all =
-        ARENA_ARRAY(&c->arena, items ? items->count + 1 : 1, const struct node *);
-    bool has_failed = false;
-    size_t count = 0;
+    bool is_json = str_eq(str_from(args_text(a, "output", "text")), STR("json"));
 
-    for (const struct node *n = items ? items->first : NULL; n; n = n->next) {
-        has_failed = has_failed || node_is_true(n, "failed");
-        all[count++] = n;
-    }
-    if (str_eq(str_from(args_text(a, "output", "text")), STR("json"))) {
+    if (is_json)
         screen_print_json(buf_str(&c->body));
-    } else if (count > 0) {
-        qsort(all, count, sizeof(struct node *), compare);
-        printf("request ");
-        screen_print(str_from(a->rest[0]));
-        putchar('\n');
-        for (size_t i = 0; i < count; i++)
-            print_hop(c, a, all[i]);
-    }
-    if (count == 0)
+    if (!items || !items->first)
         return not_found(a, at_agent);
-    return has_failed ? EXIT_FINDINGS : EXIT_DONE;
+    if (!is_json)
+        print_text(c, a, items);
+    for (const struct node *n = items->first; n; n = n->next) {
+        if (node_is_true(n, "failed"))
+            return EXIT_FINDINGS;
+    }
+    return EXIT_DONE;
 }
 
 int explain_request_run(const struct args *a)

@@ -5,9 +5,22 @@
 #include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
 #include "cmd/cli/table.h"
+#include "cmd/ctl/joined_calls.h"
 #include "cmd/ctl/requests.h"
 
-static int print(const struct call *c, const struct node *list, const struct table_column *columns,
+/* List each call once, by the record that has its cause. */
+static const struct node *each_once(struct arena *a, const struct node *records)
+{
+    struct node *list = node_new(a, NODE_LIST);
+    struct joined_call *calls;
+    size_t count = joined_calls(a, records, &calls);
+
+    for (size_t i = 0; i < count; i++)
+        node_append(list, node_copy(a, joined_call_witness(&calls[i])));
+    return list;
+}
+
+static int print(struct call *c, const struct node *list, const struct table_column *columns,
                  bool is_json)
 {
     if (is_json)
@@ -15,7 +28,7 @@ static int print(const struct call *c, const struct node *list, const struct tab
     else if (!list || !list->first)
         printf("no failures are recorded\n");
     else
-        table_print(list, list, columns);
+        table_print(list, each_once(&c->arena, list), columns);
     return EXIT_DONE;
 }
 
@@ -86,7 +99,8 @@ const struct command failures_command = {
     "the reason.",
     "The agent always records requests that the proxy rejected or could not deliver, and 5xx "
     "responses of endpoints.\n"
-    "The latest comes first; FLAGS has the response flags of the access log. weft explain ID "
+    "The latest comes first. A call is listed once, by the agent that knows its cause; -o json has "
+    "the records of both ends. FLAGS has the response flags of the access log. weft explain ID "
     "follows one across the mesh.",
     flags,
     COUNT(flags),

@@ -2,12 +2,13 @@
 #include <stdio.h>
 
 #include "cmd/cli/call.h"
-#include "cmd/cli/host_verdict.h"
 #include "cmd/cli/screen.h"
 #include "cmd/cli/table.h"
+#include "cmd/ctl/joined_calls.h"
 #include "cmd/ctl/requests.h"
 #include "cmd/ctl/status_level.h"
-#include "mesh/base/clock.h"
+#include "cmd/ctl/status_problems.h"
+#include "cmd/ctl/status_traffic.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/map.h"
 #include "mesh/os/port_holder.h"
@@ -17,6 +18,7 @@
 #define SETTLE_MS     5000 /* how long to wait for hosts to confirm the newest revision */
 #define POLL_MS       100
 #define FAILURES      3u  /* failed requests shown */
+#define RECORDS       40u /* from which they are chosen */
 #define FINDINGS      8u  /* active ones on a terminal; half as many that have ended */
 #define MANY_HOSTS    20u /* beyond this, the table has only hosts that need attention */
 #define LABEL_COLUMNS 12u
@@ -47,154 +49,14 @@ static bool has_any(const struct node *n, const char *list)
 
 /* ---- the server ---- */
 
-static struct host_verdict verdict_of(const struct node *host)
-{
-    return host_verdict_of(host, clock_wall_ms());
-}
-
 static bool host_has_problem(const struct node *host)
 {
-    return !verdict_of(host).is_well;
+    return !status_host_verdict(host).is_well;
 }
 
 static bool has_reason(const struct node *host, enum host_reason reason)
 {
-    return verdict_of(host).reasons & BIT(reason);
-}
-
-/* An agent that is connected reports these among its problems, unless it is an old one. */
-static void print_refused_labels(const struct node *host)
-{
-    const struct node *codes = node_get(host, STR("problemCodes"));
-
-    for (const struct node *n = codes ? codes->first : NULL; n; n = n->next) {
-        if (str_eq(n->text, STR("label-not-granted")))
-            return;
-    }
-    print_lines("", node_text(host, "name"), node_get(host, STR("refusedLabels")));
-}
-
-static void print_refused(const struct node *host)
-{
-    const struct node *refused = node_get(host, STR("refusedServices"));
-
-    for (const struct node *n = refused ? refused->first : NULL; n; n = n->next) {
-        printf("service %.*s/%.*s is refused: ", STR_ARG(node_text(n, "namespace")),
-               STR_ARG(node_text(n, "name")));
-        screen_print(node_text(n, "detail"));
-        putchar('\n');
-    }
-}
-
-/* Print each problem of the host with its remedy. */
-static void print_problems(const struct node *host, struct str server_version)
-{
-    struct str name = node_text(host, "name"), revision = node_text(host, "refused"),
-               rival = node_text(host, "rival");
-    bool is_envoy = str_eq(node_text(host, "version"), STR("envoy"));
-
-    if (has_reason(host, HOST_UNKNOWN))
-        printf("%.*s is connected to no server that answers; it may be at a silent one\n",
-               STR_ARG(name));
-    else if (has_reason(host, HOST_AWAY))
-        printf("%.*s is away since %.*s (endpoints: %.*s)\n"
-               "  see systemctl status weft-agent and weft doctor there\n"
-               "  if the machine is gone: weft host remove %.*s\n",
-               STR_ARG(name), STR_ARG(node_text(host, "lastSeen")),
-               STR_ARG(node_text(host, "endpoints")), STR_ARG(name));
-    else if (has_reason(host, HOST_BEHIND))
-        printf("%.*s has not confirmed the newest revision yet: if that lasts, see %s there\n",
-               STR_ARG(name), is_envoy ? "Envoy's log" : "journalctl -u weft-agent");
-    if (has_reason(host, HOST_REFUSES_REVISION)) {
-        printf("%.*s refuses the newest revision: ", STR_ARG(name));
-        screen_print(revision);
-        printf(
-            "; it keeps the one before until %s\n",
-            !is_envoy && !str_eq(node_text(host, "version"), server_version)
-                ? "its agent is upgraded to the version of the server, or the document is corrected"
-                : "the cause is corrected");
-    }
-    print_refused(host);
-    print_refused_labels(host);
-    print_lines("", name, node_get(host, STR("problems")));
-    if (has_reason(host, HOST_RIVAL))
-        printf("two machines have the identity of %.*s: %.*s is connected, %.*s is not let in; let "
-               "the copy join anew with a new token\n",
-               STR_ARG(name), STR_ARG(node_text(host, "source")), STR_ARG(rival));
-}
-
-struct tally {
-    size_t active, troubled;
-    size_t away, awaited, only_behind; /* of the troubled ones */
-};
-
-static struct tally count_hosts(const struct node *hosts)
-{
-    struct tally t = {0};
-
-    for (const struct node *n = hosts ? hosts->first : NULL; n; n = n->next) {
-        if (!str_eq(node_text(n, "state"), STR("active")) || node_is_true(n, "retired"))
-            continue;
-        t.active++;
-        if (!host_has_problem(n))
-            continue;
-        t.troubled++;
-        t.away += has_reason(n, HOST_AWAY);
-        t.awaited += has_reason(n, HOST_AWAITED);
-        t.only_behind += verdict_of(n).reasons == BIT(HOST_BEHIND);
-    }
-    return t;
-}
-
-/* If several hosts are all away, the cause is at the server, and removing them is no remedy. */
-static bool are_all_away(const struct tally *t)
-{
-    return t->active > 1 && t->away == t->active;
-}
-
-static void print_absences(const struct tally *t, bool has_several_servers)
-{
-    if (t->awaited > 0 && has_several_servers)
-        printf("%zu %s not been seen since one of the servers came, went or changed its role\n"
-               "  traffic goes on, and agents try the other servers: if that lasts, run weft "
-               "doctor on such a host\n",
-               t->awaited, t->awaited == 1 ? "host has" : "hosts have");
-    else if (t->awaited > 0)
-        printf("%zu %s not connected since the server started a moment ago\n"
-               "  traffic goes on, and agents try again every 15 s: wait, then run weft status "
-               "again\n",
-               t->awaited, t->awaited == 1 ? "host has" : "hosts have");
-    else if (are_all_away(t))
-        printf("no host is connected: check that hosts reach the port of this server\n"
-               "  weft doctor on a host looks for the reason\n");
-}
-
-/* A terminal gets as many hosts as fit; a pipe gets all. */
-static void print_all_problems(const struct node *root)
-{
-    const struct node *hosts = node_get(root, STR("hosts")),
-                      *servers = node_get(root, STR("servers"));
-    const struct tally t = count_hosts(hosts);
-    size_t lines = screen_lines(),
-           room = lines == SIZE_MAX ? SIZE_MAX : MAX(lines / 4, HOST_ROWS_MIN), left_out = 0;
-
-    print_absences(&t, servers && servers->count > 1);
-    for (const struct node *n = hosts ? hosts->first : NULL; n; n = n->next) {
-        if (!host_has_problem(n))
-            continue;
-        if (has_reason(n, HOST_AWAITED) || are_all_away(&t)) {
-            print_refused_labels(n); /* the server knows nothing else of a host that is away */
-            continue;
-        }
-        if (room == 0) {
-            left_out++;
-            continue;
-        }
-        print_problems(n, node_text(root, "version"));
-        room--;
-    }
-    if (left_out > 0)
-        printf("and %zu more hosts: weft status | less\n", left_out);
+    return status_host_verdict(host).reasons & BIT(reason);
 }
 
 /* ---- the table of hosts ---- */
@@ -218,20 +80,22 @@ static struct str list_services(struct arena *a, const struct node *services, si
     return all;
 }
 
-/* Hosts that need attention come first. If there are many hosts, the others are left out. */
-static struct node *choose_hosts(struct arena *a, const struct node *hosts)
+/* Hosts that need attention come first. The others are left out if there are many, and on a terminal
+ * also while something is wrong. */
+static struct node *choose_hosts(struct arena *a, const struct node *hosts, bool is_well)
 {
+    bool is_brief = hosts->count > MANY_HOSTS || (!is_well && table_is_folded());
     size_t lines = screen_lines(),
            room = lines > OTHER_LINES + HOST_ROWS_MIN ? lines - OTHER_LINES : HOST_ROWS_MIN;
     struct node *some = node_new(a, NODE_LIST);
 
-    for (int is_urgent = 1; is_urgent >= (hosts->count > MANY_HOSTS); is_urgent--) {
+    for (int is_urgent = 1; is_urgent >= is_brief; is_urgent--) {
         for (const struct node *n = hosts->first; n && some->count < room; n = n->next) {
             struct node *row = needs_attention(n) == is_urgent ? node_copy(a, n) : NULL;
 
             if (!row)
                 continue;
-            node_set(row, STR("condition"), node_string(a, verdict_of(n).condition));
+            node_set(row, STR("condition"), node_string(a, status_host_verdict(n).condition));
             node_append(some, row);
         }
     }
@@ -274,7 +138,7 @@ static void print_table(struct arena *a, struct node *rows)
     table_print(NULL, rows, columns);
 }
 
-static void print_hosts(struct arena *a, const struct node *hosts)
+static void print_hosts(struct arena *a, const struct node *hosts, bool is_well)
 {
     struct node *rows;
 
@@ -283,7 +147,7 @@ static void print_hosts(struct arena *a, const struct node *hosts)
                "there.\n");
         return;
     }
-    rows = choose_hosts(a, hosts);
+    rows = choose_hosts(a, hosts, is_well);
     if (rows->count == 0) {
         printf("No host needs attention. weft get hosts lists all %zu.\n", hosts->count);
         return;
@@ -343,35 +207,21 @@ static void print_counts(const char *label, const struct node *hosts, const char
 }
 
 /* Notes and hosts that wait to be let in leave the exit code at 0, but may need an operator. */
-static const char *good_verdict(const struct node *root)
+static bool has_notes(const struct node *root)
 {
     const struct node *hosts = node_get(root, STR("hosts"));
-    bool has_notes = has_any(root, "notes") || has_any(root, "trafficEnded");
 
-    for (const struct node *n = hosts ? hosts->first : NULL; n && !has_notes; n = n->next)
-        has_notes = has_any(n, "notes") || needs_attention(n) || node_is_true(n, "knowsOneServer");
-    return has_notes ? "OK, but see the notes below" : "OK: nothing needs attention";
+    for (const struct node *n = hosts ? hosts->first : NULL; n; n = n->next) {
+        if (has_any(n, "notes") || str_eq(node_text(n, "state"), STR("pending")) ||
+            node_is_true(n, "knowsOneServer"))
+            return true;
+    }
+    return has_any(root, "notes") || has_any(root, "trafficEnded");
 }
 
-static void print_verdict(const struct node *root)
+static const char *good_verdict(const struct node *root)
 {
-    const struct tally t = count_hosts(node_get(root, STR("hosts")));
-    bool is_server_well = !has_any(root, "problems");
-
-    if (is_server_well && t.troubled == 0 && has_any(root, "traffic"))
-        printf(
-            "status      NOT OK: the traffic needs attention; the server and the hosts are well\n");
-    else if (is_server_well && t.troubled == 0)
-        printf("status      %s\n", good_verdict(root));
-    else if (is_server_well && t.awaited > 0 && t.troubled == t.awaited + t.only_behind)
-        printf("status      STARTING: waiting for %zu of %zu hosts to connect again\n", t.awaited,
-               t.active);
-    else if (t.troubled == 0)
-        printf("status      NOT OK: the server needs attention\n");
-    else
-        printf("status      NOT OK: %s%zu of %zu hosts need%s attention\n",
-               is_server_well ? "" : "the server and ", t.troubled, t.active,
-               is_server_well && t.troubled == 1 ? "s" : "");
+    return has_notes(root) ? "OK, but see the notes below" : "OK: nothing needs attention";
 }
 
 /* Print the release and, unless the program is too old to say, its commit. */
@@ -487,91 +337,238 @@ static void print_etcd(const struct node *storage)
            node_is_true(storage, "stale") ? "STALE" : "current");
 }
 
-static void print_finding(const struct node *n)
+static void print_inventory(const struct node *root)
 {
-    const struct node *change = node_get(n, STR("change"));
+    const struct node *hosts = node_get(root, STR("hosts"));
 
-    if (!node_is_true(n, "active"))
-        printf("note: from %.*s to %.*s: ", STR_ARG(node_text(n, "since")),
-               STR_ARG(node_text(n, "until")));
-    screen_print(node_text(n, "text"));
-    putchar('\n');
-    if (node_is_true(n, "active") || change) {
-        printf("  it began at %.*s", STR_ARG(node_text(n, "since")));
-        if (change) {
-            printf(", just after revision %.*s (", STR_ARG(node_text(change, "revision")));
-            screen_print(node_text(change, "summary"));
-            putchar(')');
-        }
-        putchar('\n');
-    }
-    if (node_is_true(n, "active")) {
-        printf("  ");
-        screen_print(node_text(n, "remedy"));
-        putchar('\n');
-    }
-}
-
-static void print_findings(const struct node *list, size_t room)
-{
-    size_t shown = 0;
-
-    for (const struct node *n = list ? list->first : NULL; n && shown < room; n = n->next, shown++)
-        print_finding(n);
-    if (list && shown < list->count)
-        printf("and %zu more: weft console, or weft status -o json\n", list->count - shown);
-}
-
-static void print_traffic(const struct node *root)
-{
-    const struct node *active = node_get(root, STR("traffic")),
-                      *ended = node_get(root, STR("trafficEnded"));
-
-    if (!active || !ended)
-        printf("traffic     not judged: the server is older, or has keep_traffic = false\n");
-    else if (active->count + ended->count == 0)
-        printf("traffic     nothing stands out since %.*s\n",
-               STR_ARG(node_text(root, "trafficSince")));
-    else
-        printf("traffic     findings: %zu now, and %zu ended since %.*s\n", active->count,
-               ended->count, STR_ARG(node_text(root, "trafficSince")));
-}
-
-static int server_status(struct call *c)
-{
-    const struct node *hosts = node_get(c->root, STR("hosts"));
-    bool has_problem = server_has_problem(c->root);
-
-    print_verdict(c->root);
-    printf("server      %.*s, ", STR_ARG(node_text(c->root, "server")));
-    print_version(c->root);
-    print_servers(node_get(c->root, STR("servers")));
+    printf("server      %.*s, ", STR_ARG(node_text(root, "server")));
+    print_version(root);
+    print_servers(node_get(root, STR("servers")));
     printf("revision    %.*s (%.*s documents, %.*s services)\n",
-           STR_ARG(node_text(c->root, "revision")), STR_ARG(node_text(c->root, "objects")),
-           STR_ARG(node_text(c->root, "services")));
-    print_etcd(node_get(c->root, STR("storage")));
-    print_certificates(c->root);
-    printf("hosts       %.*s, %.*s connected\n", STR_ARG(node_text(c->root, "hostCount")),
-           STR_ARG(node_text(c->root, "connected")));
+           STR_ARG(node_text(root, "revision")), STR_ARG(node_text(root, "objects")),
+           STR_ARG(node_text(root, "services")));
+    print_etcd(node_get(root, STR("storage")));
+    print_certificates(root);
+    printf("hosts       %.*s, %.*s connected\n", STR_ARG(node_text(root, "hostCount")),
+           STR_ARG(node_text(root, "connected")));
     print_counts("versions    ", hosts, "version");
     print_counts("capture     ", hosts, "capture");
-    print_traffic(c->root);
+    status_print_traffic(root);
     putchar('\n');
-    print_hosts(&c->arena, hosts);
-    if (has_problem)
-        printf("\nProblems:\n");
-    print_lines("", STR("server"), node_get(c->root, STR("problems")));
-    print_all_problems(c->root);
+}
+
+static void print_all_notes(const struct node *root)
+{
+    const struct node *hosts = node_get(root, STR("hosts"));
+
     print_pending(hosts);
-    if (has_any(c->root, "traffic"))
-        printf("\nTraffic:\n");
-    print_findings(node_get(c->root, STR("traffic")),
-                   screen_lines() == SIZE_MAX ? SIZE_MAX : FINDINGS);
-    print_findings(node_get(c->root, STR("trafficEnded")), FINDINGS / 2);
-    print_lines("note: ", STR("server"), node_get(c->root, STR("notes")));
+    status_print_findings("", node_get(root, STR("trafficEnded")), NULL, FINDINGS / 2);
+    print_lines("note: ", STR("server"), node_get(root, STR("notes")));
     print_notes(hosts);
     print_hosts_with_one_server(hosts);
+}
+
+/* ---- the last failures ---- */
+
+static bool are_alike(const struct node *a, const struct node *b)
+{
+    static const char *const members[] = {"caller", "service", "status", "reason"};
+
+    for (size_t i = 0; i < COUNT(members); i++) {
+        if (!str_eq(node_text(a, members[i]), node_text(b, members[i])))
+            return false;
+    }
+    return true;
+}
+
+/* Print the latest failure of each kind. */
+static void print_examples(struct arena *a, const struct node *records)
+{
+    const struct node *shown[FAILURES];
+    struct joined_call *calls;
+    size_t count = joined_calls(a, records, &calls), shown_count = 0;
+
+    for (size_t i = 0; i < count && shown_count < FAILURES; i++) {
+        const struct node *n = joined_call_witness(&calls[i]);
+        size_t k = 0;
+
+        while (k < shown_count && !are_alike(shown[k], n))
+            k++;
+        if (k < shown_count)
+            continue;
+        if (shown_count == 0)
+            printf("\nLast failed requests (weft explain ID follows one, weft failures -A shows "
+                   "more):\n");
+        requests_print(n);
+        shown[shown_count++] = n;
+    }
+}
+
+/* Print the last failed requests, to one service unless that is empty. They do not affect the exit
+ * code: services fail and clients disconnect in a healthy mesh too. */
+static void print_failures(struct view *v, struct str service)
+{
+    const struct requests_query query = {.failed = true, .service = service, .limit = RECORDS};
+    struct screen_page page;
+    struct call c;
+
+    (void)fflush(stdout); /* a silent host delays the answer */
+    if (requests_send(&v->requests, &c, query) < 0) {
+        screen_page_begin(&page, true);
+        print_examples(&c.arena, node_get(c.root, STR("items")));
+        screen_page_end(&page, 2);
+    }
+    (void)call_done(&c, 0);
+}
+
+/* ---- the verdict ---- */
+
+/* What the first lines are about. If both are set, the host's absence explains the finding. */
+struct lead {
+    const struct node *finding;
+    const struct trouble *trouble;
+};
+
+static bool is_starting(const struct troubles *t)
+{
+    return t->is_server_well && t->awaited > 0 && t->troubled == t->awaited + t->only_behind;
+}
+
+static const struct trouble *find_absent_host(struct arena *a, const struct troubles *t,
+                                              const struct node *finding)
+{
+    struct str key = arena_printf(a, "%.*s/%.*s", STR_ARG(node_text(finding, "service.namespace")),
+                                  STR_ARG(node_text(finding, "service.name")));
+
+    for (const struct trouble *one = t->first; one; one = one->next) {
+        const struct node *services = node_get(one->away, STR("services"));
+
+        /* Instances that were taken out long ago do not explain what fails now. */
+        if (!services || str_eq(node_text(one->away, "endpoints"), STR("removed")))
+            continue;
+        for (const struct node *n = services->first; n; n = n->next) {
+            if (str_eq(n->text, key))
+                return one;
+        }
+    }
+    return NULL;
+}
+
+/* Calls that fail come before the state of hosts, and that before calls that only stand out. */
+static struct lead choose_lead(struct arena *a, const struct node *root, const struct troubles *t)
+{
+    const struct node *findings = node_get(root, STR("traffic")),
+                      *first = findings ? findings->first : NULL;
+    bool is_error = str_eq(node_text(first, "severity"), STR("error"));
+
+    if (!first || (t->first && (is_starting(t) || !is_error)))
+        return (struct lead){.trouble = t->first};
+    return (struct lead){first, find_absent_host(a, t, first)};
+}
+
+static void print_next(struct str remedy)
+{
+    printf("\nnext        ");
+    screen_print(remedy);
+    putchar('\n');
+}
+
+static void print_who_is_troubled(const struct troubles *t)
+{
+    if (is_starting(t))
+        printf("STARTING: waiting for %zu of %zu hosts to connect again", t->awaited, t->active);
+    else if (t->troubled == 0)
+        printf("NOT OK: the server needs attention");
+    else
+        printf("NOT OK: %s%zu of %zu hosts need%s attention",
+               t->is_server_well ? "" : "the server and ", t->troubled, t->active,
+               t->is_server_well && t->troubled == 1 ? "s" : "");
+}
+
+static void print_verdict(const struct view *v, const struct troubles *t, struct lead lead)
+{
+    printf("status      ");
+    if (lead.finding) {
+        printf("NOT OK: ");
+        screen_print(status_finding_summary(lead.finding));
+    } else {
+        print_who_is_troubled(t);
+    }
+    if (lead.trouble) {
+        printf(lead.finding ? "; its host " : ": ");
+        screen_print(lead.trouble->cause);
+    }
+    print_next(lead.trouble ? lead.trouble->remedy : node_text(lead.finding, "remedy"));
+    if (!lead.finding)
+        return;
+    status_print_lead(lead.finding);
+    status_print_destinations(v->args, v->requests.socket, lead.finding);
+}
+
+/* The name by which requests to the finding's service are found; empty if it has none. */
+static struct str service_filter(struct arena *a, const struct node *finding)
+{
+    struct str kind = node_text(finding, "service.kind"), name = node_text(finding, "service.name");
+
+    if (str_eq(kind, STR("service")))
+        return arena_printf(a, "%.*s.%.*s", STR_ARG(name),
+                            STR_ARG(node_text(finding, "service.namespace")));
+    return str_eq(kind, STR("external")) ? name : STR_NONE;
+}
+
+/* Print the cause, the remedy and the evidence, and only then the inventory. */
+static void print_unwell(struct view *v, struct call *c, const struct troubles *t, struct lead lead)
+{
+    struct screen_page page;
+
+    screen_page_begin(&page, false);
+    print_verdict(v, t, lead);
+    screen_page_end(&page, LABEL_COLUMNS);
+    screen_page_begin(&page, false);
+    status_print_troubles(t, lead.trouble);
+    status_print_findings("\nTraffic:\n", node_get(c->root, STR("traffic")), lead.finding,
+                          screen_lines() == SIZE_MAX ? SIZE_MAX : FINDINGS);
+    screen_page_end(&page, 2);
+    print_failures(v, service_filter(&c->arena, lead.finding));
+    screen_page_begin(&page, false);
+    if (has_notes(c->root)) {
+        putchar('\n');
+        print_all_notes(c->root);
+    }
+    putchar('\n');
+    print_inventory(c->root);
+    print_hosts(&c->arena, node_get(c->root, STR("hosts")), false);
     status_print_level(c->root);
+    screen_page_end(&page, 2);
+}
+
+static void print_well(struct view *v, struct call *c)
+{
+    struct screen_page page;
+
+    screen_page_begin(&page, false);
+    printf("status      %s\n", good_verdict(c->root));
+    print_inventory(c->root);
+    print_hosts(&c->arena, node_get(c->root, STR("hosts")), true);
+    print_all_notes(c->root);
+    status_print_level(c->root);
+    screen_page_end(&page, 2);
+    print_failures(v, STR_NONE);
+}
+
+/* A terminal gets the problems of as many hosts as fit; a pipe gets all. */
+static int server_status(struct view *v, struct call *c)
+{
+    size_t lines = screen_lines(),
+           room = lines == SIZE_MAX ? SIZE_MAX : MAX(lines / 4, HOST_ROWS_MIN);
+    const struct troubles t = status_troubles(&c->arena, c->root, room);
+    const struct lead lead = choose_lead(&c->arena, c->root, &t);
+    bool has_problem = server_has_problem(c->root);
+
+    if (lead.finding || lead.trouble)
+        print_unwell(v, c, &t, lead);
+    else
+        print_well(v, c);
     return has_problem ? EXIT_FINDINGS : EXIT_DONE;
 }
 
@@ -680,17 +677,9 @@ static void print_neighbours(const struct node *gossip)
     putchar('\n');
 }
 
-static const char *agent_verdict(const struct node *root)
+static void print_own_traffic(const struct node *first)
 {
-    if (agent_has_problem(root))
-        return "NOT OK: this host needs attention";
-    return has_any(root, "traffic") ? "NOT OK: the traffic needs attention; the agent is well"
-                                    : good_verdict(root);
-}
-
-static void print_own_traffic(const struct node *list)
-{
-    for (const struct node *n = list ? list->first : NULL; n; n = n->next) {
+    for (const struct node *n = first; n; n = n->next) {
         printf("traffic     ");
         screen_print(node_text(n, "text"));
         printf(": ");
@@ -699,12 +688,56 @@ static void print_own_traffic(const struct node *list)
     }
 }
 
-static int agent_status(const struct call *c)
+/* Say why agent_has_problem(). */
+static struct str agent_cause(struct arena *a, const struct node *root)
 {
-    const struct node *services = node_get(c->root, STR("services")),
-                      *blocked = node_get(c->root, STR("blocked"));
+    const struct node *codes = node_get(root, STR("problemCodes"));
 
-    printf("status      %s\n", agent_verdict(c->root));
+    if (has_any(root, "blocked"))
+        return status_problem_meaning(a, problem_code_name(PROBLEM_PORT_TAKEN));
+    if (has_any(root, "problems"))
+        return status_problem_meaning(a, codes && codes->first ? codes->first->text : STR_NONE);
+    if (is_standalone(root))
+        return STR("its documents cannot be used");
+    return node_is_true(root, "link.connected") ? STR("it has no configuration yet")
+                                                : STR("it is not connected to a server");
+}
+
+/* Print the verdict, and below it what is wrong, each with its remedy. */
+static void print_agent_verdict(struct call *c)
+{
+    const struct node *blocked = node_get(c->root, STR("blocked")),
+                      *traffic = node_get(c->root, STR("traffic")),
+                      *finding = traffic ? traffic->first : NULL;
+
+    if (agent_has_problem(c->root)) {
+        printf("status      NOT OK: this host needs attention: %.*s",
+               STR_ARG(agent_cause(&c->arena, c->root)));
+        if (has_any(c->root, "blocked") || has_any(c->root, "problems"))
+            putchar('\n');
+        else
+            print_next(STR("weft doctor"));
+    } else if (finding) {
+        printf("status      NOT OK: ");
+        screen_print(node_text(finding, "text"));
+        print_next(node_text(finding, "remedy"));
+        finding = finding->next;
+    } else {
+        printf("status      %s\n", good_verdict(c->root));
+    }
+    for (const struct node *n = blocked ? blocked->first : NULL; n; n = n->next)
+        print_blocked(n);
+    print_other_problems(c->root);
+    print_own_traffic(finding);
+}
+
+static int agent_status(struct view *v, struct call *c)
+{
+    const struct node *services = node_get(c->root, STR("services"));
+    struct screen_page page;
+
+    screen_page_begin(&page, false);
+    print_agent_verdict(c);
     printf("host        %.*s (%.*s)\nagent       ", STR_ARG(node_text(c->root, "host")),
            STR_ARG(node_text(c->root, "id")));
     print_version(c->root);
@@ -717,11 +750,9 @@ static int agent_status(const struct call *c)
     printf("certificate until %.*s\n", STR_ARG(node_text(c->root, "certificateNotAfter")));
     for (const struct node *n = services ? services->first : NULL; n; n = n->next)
         print_service(n);
-    for (const struct node *n = blocked ? blocked->first : NULL; n; n = n->next)
-        print_blocked(n);
-    print_other_problems(c->root);
-    print_own_traffic(node_get(c->root, STR("traffic")));
     print_lines("note        ", STR_NONE, node_get(c->root, STR("notes")));
+    screen_page_end(&page, LABEL_COLUMNS);
+    print_failures(v, STR_NONE);
     return agent_has_problem(c->root) ? EXIT_FINDINGS : EXIT_DONE;
 }
 
@@ -733,28 +764,6 @@ static int print_json(const struct call *c, bool at_agent)
     putchar('\n');
     return (at_agent ? agent_has_problem(c->root) : server_has_problem(c->root)) ? EXIT_FINDINGS
                                                                                  : EXIT_DONE;
-}
-
-/* Failed requests do not affect the exit code: services fail and clients disconnect in a healthy
- * mesh too. */
-static void print_failures(struct view *v)
-{
-    const struct node *items;
-    struct screen_page page;
-    struct call c;
-
-    if (requests_send(&v->requests, &c,
-                      (struct requests_query){.failed = true, .limit = FAILURES}) < 0) {
-        items = node_get(c.root, STR("items"));
-        screen_page_begin(&page, true);
-        if (items && items->first)
-            printf("\nLast failed requests (weft explain ID follows one, weft failures -A shows "
-                   "more):\n");
-        for (const struct node *n = items ? items->first : NULL; n; n = n->next)
-            requests_print(n);
-        screen_page_end(&page, 2);
-    }
-    (void)call_done(&c, 0);
 }
 
 static int fetch_status(const struct view *v, struct call *c, struct err *err)
@@ -807,7 +816,6 @@ static int exit_code(const struct view *v, const struct call *c, int code)
 
 static int print(struct view *v)
 {
-    struct screen_page page;
     struct call c;
     struct err err;
     int code;
@@ -818,10 +826,7 @@ static int print(struct view *v)
         return call_done(&c, call_refused(&c));
     if (v->is_json)
         return call_done(&c, exit_code(v, &c, print_json(&c, v->requests.at_agent)));
-    screen_page_begin(&page, false);
-    code = v->requests.at_agent ? agent_status(&c) : server_status(&c);
-    screen_page_end(&page, v->requests.at_agent ? LABEL_COLUMNS : 2);
-    print_failures(v);
+    code = v->requests.at_agent ? agent_status(v, &c) : server_status(v, &c);
     return call_done(&c, exit_code(v, &c, code));
 }
 
@@ -867,8 +872,8 @@ const struct command status_command = {
     "status",
     "[flags]",
     "Show the state of the server and its hosts or, on other machines, of this host's agent.",
-    "On one screen: the verdict, hosts with their versions, what is wrong and what to do "
-    "about it, and the requests that failed last. Of more than 20 hosts, only those that need "
+    "The first line has the verdict and its cause, and the second what to do. Then come other "
+    "problems, the requests that failed last, and the hosts with their versions. Of more than 20 hosts, only those that need "
     "attention are listed.\n"
     "The exit code is 1 if a host is disconnected or, 5 s after the last change, still out of "
     "date, offers a service that it is not allowed to offer, or reports a problem.\n"

@@ -3,13 +3,13 @@
 #include <stdlib.h>
 
 #include "cmd/cli/screen.h"
+#include "cmd/ctl/call_figures.h"
 #include "cmd/ctl/requests.h"
 #include "mesh/base/duration.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/map.h"
-#include "mesh/format/json_writer.h"
+#include "proxy/telemetry/call_json.h"
 
-#define BOUNDS_MAX       64u
 #define HEADING_LINES    (4u + REMARKS_MAX)
 #define SERVICE_COLUMNS  37
 #define INSTANCE_COLUMNS 45
@@ -26,54 +26,8 @@ struct row {
     struct str endpoint;      /* of a row for one instance */
     struct row *whole;        /* of a version: the row of its service */
     struct row *next_version; /* the row of a service heads the list of its versions */
-    uint64_t requests, failed, refused, client_errors, retried, waiting;
-    struct {
-        uint64_t ms, count; /* a histogram bucket: upper bound and count */
-    } latency[BOUNDS_MAX];
-    size_t bound_count;
+    struct call_counts counts;
 };
-
-static uint64_t number(struct str text)
-{
-    uint64_t value = 0;
-
-    return str_uint(text, 0, UINT64_MAX, &value) ? value : 0;
-}
-
-/* Buckets are sorted by their bounds, which can differ between releases of the agent. */
-static void add_latency(struct row *r, uint64_t ms, uint64_t count)
-{
-    size_t i = 0, n = r->bound_count;
-
-    while (i < n && r->latency[i].ms < ms)
-        i++;
-    if (i < n && (r->latency[i].ms == ms || n == BOUNDS_MAX)) {
-        r->latency[i].count += count;
-        return;
-    }
-    if (n == BOUNDS_MAX)
-        return;
-    for (; n > i; n--)
-        r->latency[n] = r->latency[n - 1];
-    r->latency[i].ms = ms;
-    r->latency[i].count = count;
-    r->bound_count++;
-}
-
-static uint64_t percentile(const struct row *r, unsigned percent)
-{
-    uint64_t all = 0, seen = 0;
-    size_t i;
-
-    for (i = 0; i < r->bound_count; i++)
-        all += r->latency[i].count;
-    for (i = 0; i < r->bound_count; i++) {
-        seen += r->latency[i].count;
-        if (seen * 100 >= all * percent)
-            return r->latency[i].ms;
-    }
-    return 0;
-}
 
 static struct row *find_row(struct map *rows, struct arena *a, const struct node *n,
                             struct str version, struct str endpoint)
@@ -94,35 +48,29 @@ static struct row *find_row(struct map *rows, struct arena *a, const struct node
     return r;
 }
 
-static void add(struct row *r, const struct node *n)
+static uint64_t count_of(const struct row *r, enum counter which)
 {
-    const struct node *latency = node_get(n, STR("latency"));
+    return r->counts.n[which];
+}
 
-    r->requests += number(node_text(n, "requests"));
-    r->failed += number(node_text(n, "failed"));
-    r->refused += number(node_text(n, "refused"));
-    r->client_errors += number(node_text(n, "clientErrors"));
-    r->retried += number(node_text(n, "retried"));
-    r->waiting += number(node_text(n, "waiting"));
-    for (const struct node *one = latency ? latency->first : NULL; one; one = one->next) {
-        if (one->count == 2)
-            add_latency(r, number(one->first->text), number(one->last->text));
-    }
+static uint64_t percentile(const struct row *r, unsigned percent)
+{
+    return call_counts_quantile(&r->counts, percent);
 }
 
 static double failed_share(const struct row *r)
 {
-    return r->requests ? (double)r->failed / (double)r->requests : 0.0;
+    return count_of(r, COUNTER_CALLS) ? (double)count_of(r, COUNTER_FAILED) / (double)count_of(r, COUNTER_CALLS) : 0.0;
 }
 
 static uint64_t tries(const struct row *r)
 {
-    return r->requests + r->retried;
+    return count_of(r, COUNTER_CALLS) + count_of(r, COUNTER_RETRIED);
 }
 
 static double failed_share_of_tries(const struct row *r)
 {
-    return tries(r) ? (double)(r->failed + r->retried) / (double)tries(r) : 0.0;
+    return tries(r) ? (double)(count_of(r, COUNTER_FAILED) + count_of(r, COUNTER_RETRIED)) / (double)tries(r) : 0.0;
 }
 
 /* The worst comes first: by the share of failures, then by waiting calls, latency and traffic. */
@@ -133,12 +81,12 @@ static int compare(const void *a, const void *b)
 
     if (failed_share(x) != failed_share(y))
         return failed_share(x) < failed_share(y) ? 1 : -1;
-    if (x->waiting != y->waiting)
-        return x->waiting < y->waiting ? 1 : -1;
+    if (count_of(x, COUNTER_WAITING) != count_of(y, COUNTER_WAITING))
+        return count_of(x, COUNTER_WAITING) < count_of(y, COUNTER_WAITING) ? 1 : -1;
     if (percentile(x, 99) != percentile(y, 99))
         return percentile(x, 99) < percentile(y, 99) ? 1 : -1;
-    if (x->requests != y->requests)
-        return x->requests < y->requests ? 1 : -1;
+    if (count_of(x, COUNTER_CALLS) != count_of(y, COUNTER_CALLS))
+        return count_of(x, COUNTER_CALLS) < count_of(y, COUNTER_CALLS) ? 1 : -1;
     order = str_cmp(x->service, y->service);
     order = order ? order : str_cmp(x->version, y->version);
     return order ? order : str_cmp(x->endpoint, y->endpoint);
@@ -170,6 +118,18 @@ static void print_cell(struct str text, size_t width)
     buf_done(&b);
 }
 
+/* End a line with the percentiles up to a 0. Connections and streams have none. */
+static void print_percentiles(const struct row *r, const unsigned *percents)
+{
+    for (; *percents; percents++) {
+        if (call_counts_timed(&r->counts) == 0)
+            printf(" %7s", "-");
+        else
+            printf(" %7llu", (unsigned long long)MIN(percentile(r, *percents), SHOWN_MS_MAX));
+    }
+    putchar('\n');
+}
+
 static void print_table(struct row *const *rows, size_t count, int64_t ms)
 {
     printf("%-*s %-*s %-7s %9s %7s %7s %7s %7s\n", SERVICE_COLUMNS, "SERVICE", VERSION_COLUMNS,
@@ -179,12 +139,9 @@ static void print_table(struct row *const *rows, size_t count, int64_t ms)
 
         print_cell(r->service, SERVICE_COLUMNS);
         print_cell(r->version, VERSION_COLUMNS);
-        printf("%-7s %9.1f %6.1f%% %7llu %7llu %7llu\n",
-               str_eq(r->reporter, STR("source")) ? "callers" : "itself",
-               (double)r->requests * 1000 / (double)ms, failed_share(r) * 100,
-               (unsigned long long)MIN(percentile(r, 50), SHOWN_MS_MAX),
-               (unsigned long long)MIN(percentile(r, 90), SHOWN_MS_MAX),
-               (unsigned long long)MIN(percentile(r, 99), SHOWN_MS_MAX));
+        printf("%-7s %9.1f %6.1f%%", str_eq(r->reporter, STR("source")) ? "callers" : "itself",
+               (double)count_of(r, COUNTER_CALLS) * 1000 / (double)ms, failed_share(r) * 100);
+        print_percentiles(r, (const unsigned[]){50, 90, 99, 0});
     }
     if (count == 0)
         printf("(no requests)\n");
@@ -200,10 +157,9 @@ static void print_instances(struct row *const *rows, size_t count, int64_t ms)
 
         print_cell(r->endpoint, INSTANCE_COLUMNS);
         print_cell(r->version, VERSION_COLUMNS);
-        printf("%9.1f %6.1f%% %7llu %7llu %7llu\n", (double)tries(r) * 1000 / (double)ms,
-               failed_share_of_tries(r) * 100, (unsigned long long)r->waiting,
-               (unsigned long long)MIN(percentile(r, 50), SHOWN_MS_MAX),
-               (unsigned long long)MIN(percentile(r, 99), SHOWN_MS_MAX));
+        printf("%9.1f %6.1f%% %7llu", (double)tries(r) * 1000 / (double)ms,
+               failed_share_of_tries(r) * 100, (unsigned long long)count_of(r, COUNTER_WAITING));
+        print_percentiles(r, (const unsigned[]){50, 99, 0});
     }
 }
 
@@ -214,7 +170,7 @@ static void add_remark(struct buf *b, uint64_t count, const char *what)
 }
 
 /* What the columns do not show. Only the service's own hosts know what a policy has refused. */
-static void print_remarks(struct row *const *services, size_t count, int64_t ms)
+static void print_remarks(struct arena *a, struct row *const *services, size_t count, int64_t ms)
 {
     size_t shown = 0;
     struct buf text;
@@ -225,32 +181,41 @@ static void print_remarks(struct row *const *services, size_t count, int64_t ms)
         bool is_source = str_eq(r->reporter, STR("source"));
 
         buf_clear(&text);
-        add_remark(&text, is_source ? r->waiting : 0, "waiting for an answer");
-        add_remark(&text, r->retried, "retried");
-        add_remark(&text, r->refused, "refused");
-        add_remark(&text, is_source ? r->client_errors : 0, "with 4xx");
+        add_remark(&text, is_source ? count_of(r, COUNTER_WAITING) : 0, "waiting for an answer");
+        add_remark(&text, count_of(r, COUNTER_RETRIED), "retried");
+        add_remark(&text, count_of(r, COUNTER_REFUSED), "refused");
+        add_remark(&text, is_source ? count_of(r, COUNTER_CLIENT_ERRORS) : 0, "with 4xx");
+        if (is_source && count_of(r, COUNTER_CONNECTIONS) > 0)
+            buf_printf(&text, "%seach connection about %.*s", text.n ? ", " : "",
+                       STR_ARG(figures_of_connections(a, &r->counts)));
         if (text.n == 0)
             continue;
         printf("%s", shown++ ? "" : "\n");
         screen_print(r->service);
         printf(": %.*s; %llu ended in %.1f s\n", STR_ARG(buf_str(&text)),
-               (unsigned long long)r->requests, (double)ms / 1000);
+               (unsigned long long)count_of(r, COUNTER_CALLS), (double)ms / 1000);
     }
     buf_done(&text);
 }
 
 static void write_numbers(struct json_writer *w, const struct row *r, int64_t ms)
 {
-    json_uint(w, "requests", r->requests);
-    json_uint(w, "failed", r->failed);
-    json_uint(w, "refused", r->refused);
-    json_uint(w, "clientErrors", r->client_errors);
+    json_uint(w, "requests", count_of(r, COUNTER_CALLS));
+    json_uint(w, "failed", count_of(r, COUNTER_FAILED));
+    json_uint(w, "refused", count_of(r, COUNTER_REFUSED));
+    json_uint(w, "clientErrors", count_of(r, COUNTER_CLIENT_ERRORS));
     json_uint(w, "tries", tries(r));
-    json_uint(w, "waiting", r->waiting);
-    json_real(w, "perSecond", (double)r->requests * 1000 / (double)ms, 1);
+    json_uint(w, "waiting", count_of(r, COUNTER_WAITING));
+    json_real(w, "perSecond", (double)count_of(r, COUNTER_CALLS) * 1000 / (double)ms, 1);
     json_uint(w, "p50Ms", percentile(r, 50));
     json_uint(w, "p90Ms", percentile(r, 90));
     json_uint(w, "p99Ms", percentile(r, 99));
+    if (count_of(r, COUNTER_CONNECTIONS) == 0)
+        return;
+    json_uint(w, "connections", count_of(r, COUNTER_CONNECTIONS));
+    json_uint(w, "connectionMs", count_of(r, COUNTER_CONNECTION_MS));
+    json_uint(w, "bytesReceived", count_of(r, COUNTER_BYTES_RECEIVED));
+    json_uint(w, "bytesSent", count_of(r, COUNTER_BYTES_SENT));
 }
 
 static void write_instances(struct json_writer *w, const struct row *service,
@@ -313,13 +278,13 @@ static void add_report(struct totals *t, struct arena *a, const struct node *n)
     struct row *version = find_row(&t->versions, a, n, node_text(n, "version"), STR(""));
 
     version->whole = find_row(&t->services, a, n, STR(""), STR(""));
-    add(version, n);
-    add(version->whole, n);
+    call_json_add(&version->counts, n);
+    call_json_add(&version->whole->counts, n);
     for (const struct node *e = endpoints ? endpoints->first : NULL; e; e = e->next) {
         struct row *one = find_row(&t->instances, a, n, version->version, node_text(e, "endpoint"));
 
         one->whole = version->whole;
-        add(one, e);
+        call_json_add(&one->counts, e);
     }
 }
 
@@ -348,7 +313,7 @@ static void print(struct call *c, int64_t ms, bool is_json, bool with_instances)
         print_table(versions, MIN(t.versions.count, room), ms);
         room -= MIN(t.versions.count + 2, room);
         print_instances(instances, with_instances ? MIN(t.instances.count, room) : 0, ms);
-        print_remarks(services, t.services.count, ms);
+        print_remarks(&c->arena, services, t.services.count, ms);
     }
     map_done(&t.services);
     map_done(&t.versions);

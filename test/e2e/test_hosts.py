@@ -148,7 +148,7 @@ def test_a_dead_hosts_endpoints_are_used_last_then_withdrawn():
             row(m, "dead")["endpoints"] == "last resort"
             and 'weft_hosts{endpoints="last resort"} 1' in m.api("GET", "/metrics")[1]
         )
-        weft(m, "status", code=1, says="last resort")
+        weft(m, "status", code=1, says="get calls only if no others can")
         wait_until("it is withdrawn", lambda: not workloads(m, "web"))
         assert row(m, "dead")["endpoints"] == "withdrawn"
         m.server_process.stop()  # who is away stays away

@@ -299,13 +299,13 @@ def test_the_first_screen_of_the_console_names_every_cause(console_meanwhile):
 
 def test_the_verdict_changes_and_the_exit_code_does_not(staged):
     done = staged.m.control.weft("status")
-    assert done.stdout.startswith("status      NOT OK: the traffic") and done.returncode == 0, done.stdout
+    assert re.match(r"status      NOT OK: \w+\.default.*\nnext        \w", done.stdout) and done.returncode == 0
     assert "\nTraffic:\n" in done.stdout and f"just after revision {staged.m.revision()} " in done.stdout
     assert re.search(r"\n  it began at \S+Z", done.stdout)
     assert staged.m.control.weft("status", "--check-traffic").returncode == 1
     own = staged.m["shop"].weft("status")
-    assert own.stdout.startswith("status      NOT OK: the traffic") and own.returncode == 0, own.stdout
-    assert re.search(r"traffic     errors\S+, called from this host: (\d+) of \1 calls failed", own.stdout)
+    assert re.match(r"status      NOT OK: .*\nnext        weft ", own.stdout) and own.returncode == 0, own.stdout
+    assert re.search(r" errors\S+, called from this host: (\d+) of \1 calls failed", own.stdout)
     assert staged.m["shop"].weft("status", "--check-traffic").returncode == 1
 
 

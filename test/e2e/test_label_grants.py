@@ -50,7 +50,7 @@ def has_key(host, key=None):
 
 def remedy(m, host):
     """The arguments of the command that `weft status` suggests for the host."""
-    found = re.search(rf"(?m)^{host.name}: .* weft (host grant .*)$", m.control.weft("status").stdout)
+    found = re.search(rf"(?m)^(?:next +)?{host.name}: .* weft (host grant .*)$", m.control.weft("status").stdout)
     return found and found[1].split()
 
 

@@ -37,8 +37,9 @@ def test_a_request_is_followed_across_the_mesh(m):
     assert {x["path"] for x in (source, destination)} == {"/status/201"} and destination["caller"] == "client"
     assert {x["status"] for x in (source, destination)} == {201}
     reported = m.control.weft("explain", mark).stdout
-    assert reported.index("client, on the caller's side") < reported.index("vault, on the service's side"), reported
-    assert "GET /status/201 of bank.default, called by client" in reported and "secret" not in reported
+    assert reported.startswith("result      bank.default: 201 in ") and "secret" not in reported
+    assert reported.count("client -> bank.default GET /status/201\n") == 1, reported
+    assert f"from client to vault at {source['endpoint']}, mutual TLS\n" in reported
 
 
 def test_a_request_says_which_policy_decided(m, clean):
@@ -51,7 +52,10 @@ def test_a_request_says_which_policy_decided(m, clean):
         and reported["policy"] == "rbac_access_denied_matched_policy[none]"
         and reported["status"] == 403
     )
-    assert "refused by rbac_access_denied" in m.control.weft("explain", refused).stdout
+    cause, remedy, *rest = m.control.weft("explain", refused).stdout.splitlines()
+    assert cause == "cause       bank.default: an AuthorizationPolicy refuses it, says the agent on vault"
+    assert remedy.startswith("next        weft explain client bank.default ")
+    assert "  policy    refused by rbac_access_denied_matched_policy[none]" in rest
 
 
 def test_a_request_names_the_tries_that_failed(m, clean):
@@ -68,16 +72,33 @@ backoff: 5ms}}]}
     assert source["tries"] == 3 and source["failedTries"] == f"{at}, {at}" and source["flags"] == "URX", source
 
 
+def test_a_request_over_a_limit_names_it_and_says_nothing_of_tls(m, clean):
+    m.apply(
+        """apiVersion: networking.istio.io/v1
+kind: DestinationRule
+metadata: {name: bank}
+spec: {host: bank, trafficPolicy: {connectionPool: {http: {http2MaxRequests: 1}}}}
+"""
+    )
+    hanging = m["client"].start("holder", "curl", "-sS", "http://bank:8081/delay/61")
+    wait_until("it waits", lambda: "/delay/61" in m.control.weft("tap", "--waiting").stdout)
+    reported = m.control.weft("explain", call(m, "http://bank:8081/")).stdout
+    hanging.stop()
+    cause, remedy = reported.splitlines()[:2]
+    assert "http2MaxRequests" in cause and "connectionPool" in remedy and "no mutual TLS" not in reported, reported
+
+
 def test_a_request_that_hangs_is_known(m):
     mark = str(uuid.uuid4())
     hanging = m["client"].start("hanging", "curl", "-sS", "-H", f"x-request-id: {mark}", "http://bank:8081/delay/60")
 
     def known():
         done = m.control.weft("explain", mark)
-        return done.stdout.count("the endpoint has not answered yet") == 2 and done
+        return "from client to vault" in done.stdout and done
 
     done = wait_until("both agents know it", known)
     assert done.returncode == 0 and "null" not in done.stdout, done.stdout
+    assert done.stdout.startswith("cause       bank.default: the endpoint has not answered yet")
     assert "/delay/60" in m.control.weft("tap", "--waiting").stdout
     hanging.stop()
     wait_until("it has ended", lambda: "/delay/60" not in m.control.weft("tap", "--waiting").stdout)
@@ -116,7 +137,7 @@ def test_tap_ends_with_its_reader(m):
 def test_an_agent_knows_its_own_requests(m):
     mark = call(m, "http://bank:8081/here")
     done = m["client"].weft("explain", mark)
-    assert done.returncode == 0 and "on the caller's side" in done.stdout and "on the service's side" not in done.stdout
+    assert done.returncode == 0 and f" to {m['vault'].ip4}:8081, mutual TLS" in done.stdout, done.stdout
     assert m["client"].weft("tap", "--count", "1").stdout.count("\n") == 1
     assert m["client"].weft("tap", "--host", "vault").returncode == 2
     refused = m["client"].weft("tap", "--status", "teapot")
@@ -152,10 +173,10 @@ def test_status_has_notes_that_do_not_turn_it_red(m):
         assert reported.returncode == 0 and json.loads(reported.stdout)["hostCount"] == 4
         assert "capture     nftables on 4\n" in done.stdout and "of hosts the first ends 20" in done.stdout
         assert "start the application" in m["vault"].weft("status").stdout
-        failures = m.control.weft("failures", "--all")
-        assert failures.returncode == 0 and {"client", "vault"} <= {
-            line.split()[1] for line in failures.stdout.splitlines()
-        }, failures
+        mark = call(m, "http://bank:8081/once")
+        assert {x["host"] for x in explain(m, mark, 1)} == {"client", "vault"}
+        listed = [line for line in m.control.weft("failures", "--all").stdout.splitlines() if "/once" in line]
+        assert [line.split()[1] for line in listed] == ["vault"], listed
     finally:
         m["vault"].app("bank", 8081, APP, NAME="bank")
     m.wait_service(m["client"], "http://bank:8081/")

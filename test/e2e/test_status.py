@@ -271,7 +271,7 @@ def test_after_a_start_of_the_server_hosts_are_awaited(m):
     wait_until("it is away", lambda: "weft host remove web-v1" in m.control.weft("status").stdout)
 
 
-def status_of(m, name, hosts):
+def status_of(m, name, hosts, **members):
     """Starts a stand-in for a server with these hosts. Returns its socket, and what weft status prints."""
     socket = m.control.dir / f"{name}.sock"
     script = """import http.server, socketserver, sys
@@ -281,7 +281,7 @@ class Page(http.server.BaseHTTPRequestHandler):
     def log_message(self, *_):
         pass
 socketserver.UnixStreamServer(sys.argv[1], Page).serve_forever()"""
-    m.control.start(name, "/usr/bin/python3", "-c", script, str(socket), json.dumps({"hosts": hosts}))
+    m.control.start(name, "/usr/bin/python3", "-c", script, str(socket), json.dumps({"hosts": hosts, **members}))
     return socket, wait_until("it answers", lambda: m.control.weft("status", "--socket", str(socket)).stdout)
 
 
@@ -303,6 +303,42 @@ def test_a_host_that_is_connecting_again_needs_no_attention(m, name, other, verd
     assert status_of(m, name, hosts)[1].startswith(f"status      {verdict} hosts")
 
 
+def finding(name, **members):
+    return {
+        "active": True,
+        "severity": "error",
+        "since": "2026-01-01T00:00:00Z",
+        "service": {"kind": "service", "namespace": "default", "name": name},
+        "summary": f"{name}.default fails",
+        "text": f"{name}.default: 9 of 9 calls failed",
+        "remedy": f"weft failures --all --service {name}.default",
+        **members,
+    }
+
+
+def test_the_cause_comes_first_with_its_victims_in_one_line(m):
+    victims = [finding(f"front{n}", causedBy=1) for n in range(9)]
+    traffic = [finding("store", id=1, victims=[f["service"] for f in victims]), finding("mail"), *victims]
+    host = {"name": "one", "state": "active", "connected": True, "inSync": True, "problems": ["something"]}
+    out = status_of(m, "cascade", [host], traffic=traffic, trafficEnded=[])[1]
+    assert out.splitlines()[:2] == [
+        "status      NOT OK: store.default fails",
+        "next        weft failures --all --service store.default",
+    ]
+    assert "\naffects     front0.default, front1.default," in out and "front5.default and 3 more\n" in out
+    assert out.count("front0") == 1 and "findings: 2 now" in out
+    assert out.index("one: something") < out.index("mail.default: 9 of 9") < out.index("\nrevision  ")
+
+
+def test_a_host_that_is_away_explains_its_service_unless_its_zone_does(m):
+    away = {"name": "one", "state": "active", "services": ["default/store"], "endpoints": "last resort"}
+    hosts = [away, {"name": "two", "state": "active", "connected": True, "inSync": True}]
+    first, second = status_of(m, "away", hosts, traffic=[finding("store")])[1].splitlines()[:2]
+    assert "store.default fails; its host one is away" in first and "weft host remove one" in second
+    out = status_of(m, "zone", hosts, traffic=[finding("store", kind="zone", hosts=["one"])])[1]
+    assert "is away" not in out
+
+
 def test_of_many_hosts_only_those_that_need_attention_are_listed(m):
     """A stand-in for the server answers, because 21 agents would take too long."""
     host = {"state": "active", "connected": True, "inSync": True, "version": "0.3.0", "revision": 7}
@@ -311,11 +347,12 @@ def test_of_many_hosts_only_those_that_need_attention_are_listed(m):
     hosts = [host | {"name": f"{'h' * 55}-{n}"} for n in range(21)]
     hosts[13] |= {"problems": ["something"], "version": "0.2.0"}
     socket, out = status_of(m, "many", hosts)
-    assert out.startswith("status      NOT OK: 1 of 21 hosts needs attention\n") and "0.3.0 on 20, 0.2.0 on 1" in out
+    assert out.startswith("status      NOT OK: 1 of 21 hosts needs attention: hhh") and "0.3.0 on 20, 0.2.0 on 1" in out
+    assert out.splitlines()[1] == f"next        {'h' * 55}-13: something" and out.count("something") == 1
     assert out.count("the same") == 1 and "-0 and 20 more hosts: the same" in out
-    assert out.count("h" * 55) == 3 and "and 20 more:" in out, out
+    assert out.count("h" * 55) == 4 and "and 20 more:" in out, out
     screen = on_terminal(m.control, "--socket", str(socket))
-    assert screen.count("h" * 55) == 3 and max(map(len, screen.splitlines())) <= 100, screen
+    assert screen.count("h" * 55) == 4 and max(map(len, screen.splitlines())) <= 100, screen
 
 
 @pytest.mark.parametrize(

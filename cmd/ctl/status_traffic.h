@@ -1,0 +1,20 @@
+/* The findings about the traffic in weft status. Only causes are listed; each names the services
+ * that it affects. docs/api.md has the members of a finding. */
+#pragma once
+
+#include "cmd/cli/call.h"
+
+/* Return the sentence that names service and cause. Older servers have only the longer text. */
+struct str status_finding_summary(const struct node *finding);
+/* Print the labelled lines that follow the verdict and its remedy: figures, beginning, victims. */
+void status_print_lead(const struct node *finding);
+/* Ask the server what the finding's service calls, and print how these calls fare. If the server
+ * cannot tell, nothing is printed. */
+void status_print_destinations(const struct args *a, const char *socket,
+                               const struct node *finding);
+/* Print at most `room` causes of a list, which may be NULL, except `shown`. `heading` precedes the
+ * first. */
+void status_print_findings(const char *heading, const struct node *list, const struct node *shown,
+                           size_t room);
+/* Print the inventory's line about the traffic. */
+void status_print_traffic(const struct node *status);
