@@ -60,6 +60,7 @@ static void write_query(struct buf *b, const struct args *a, const struct reques
         json_strs(&w, "hosts", &q->host, 1);
     if (q->service.n)
         json_str(&w, "service", q->service);
+    json_flag(&w, "paths", q->paths);
     json_flag(&w, "avoided", q->avoided);
     if (q->limit)
         json_uint(&w, "limit", q->limit);

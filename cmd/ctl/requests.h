@@ -33,7 +33,7 @@ struct requests {
 struct requests_query {
     struct str id, host, service;
     uint64_t limit;
-    bool failed, waiting, summary, avoided;
+    bool failed, waiting, summary, paths, avoided;
     const struct call *after; /* continue after this response */
 };
 

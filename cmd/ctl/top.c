@@ -2,17 +2,19 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
 #include "cmd/ctl/call_figures.h"
 #include "cmd/ctl/requests.h"
 #include "mesh/base/duration.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/map.h"
-#include "proxy/telemetry/call_json.h"
+#include "proxy/telemetry/path_sum.h"
 
 #define HEADING_LINES    (4u + REMARKS_MAX)
 #define SERVICE_COLUMNS  37
 #define INSTANCE_COLUMNS 45
+#define PATH_COLUMNS     50
 #define REMARKS_MAX      5u
 #define VERSION_COLUMNS  12
 #define SHOWN_MS_MAX     9999999u
@@ -119,13 +121,13 @@ static void print_cell(struct str text, size_t width)
 }
 
 /* End a line with the percentiles up to a 0. Connections and streams have none. */
-static void print_percentiles(const struct row *r, const unsigned *percents)
+static void print_percentiles(const struct call_counts *c, const unsigned *percents)
 {
     for (; *percents; percents++) {
-        if (call_counts_timed(&r->counts) == 0)
+        if (call_counts_timed(c) == 0)
             printf(" %7s", "-");
         else
-            printf(" %7llu", (unsigned long long)MIN(percentile(r, *percents), SHOWN_MS_MAX));
+            printf(" %7llu", (unsigned long long)MIN(call_counts_quantile(c, *percents), SHOWN_MS_MAX));
     }
     putchar('\n');
 }
@@ -141,7 +143,7 @@ static void print_table(struct row *const *rows, size_t count, int64_t ms)
         print_cell(r->version, VERSION_COLUMNS);
         printf("%-7s %9.1f %6.1f%%", str_eq(r->reporter, STR("source")) ? "callers" : "itself",
                (double)count_of(r, COUNTER_CALLS) * 1000 / (double)ms, failed_share(r) * 100);
-        print_percentiles(r, (const unsigned[]){50, 90, 99, 0});
+        print_percentiles(&r->counts, (const unsigned[]){50, 90, 99, 0});
     }
     if (count == 0)
         printf("(no requests)\n");
@@ -159,7 +161,7 @@ static void print_instances(struct row *const *rows, size_t count, int64_t ms)
         print_cell(r->version, VERSION_COLUMNS);
         printf("%9.1f %6.1f%% %7llu", (double)tries(r) * 1000 / (double)ms,
                failed_share_of_tries(r) * 100, (unsigned long long)count_of(r, COUNTER_WAITING));
-        print_percentiles(r, (const unsigned[]){50, 99, 0});
+        print_percentiles(&r->counts, (const unsigned[]){50, 99, 0});
     }
 }
 
@@ -320,6 +322,78 @@ static void print(struct call *c, int64_t ms, bool is_json, bool with_instances)
     map_done(&t.instances);
 }
 
+/* ---- by path ---- */
+
+static void print_path(struct arena *a, const struct path_sum *s)
+{
+    const uint64_t *n = s->counts.n;
+
+    print_cell(str_trim(arena_printf(a, "%.*s %.*s", STR_ARG(s->method), STR_ARG(s->path))),
+               PATH_COLUMNS);
+    printf("%9llu %6.1f%% %7llu", (unsigned long long)n[COUNTER_CALLS],
+           100 * (double)n[COUNTER_FAILED] / (double)MAX(n[COUNTER_CALLS], 1),
+           (unsigned long long)call_counts_rejected(&s->counts));
+    print_percentiles(&s->counts, (const unsigned[]){50, 99, 0});
+}
+
+/* Print a table for each service that the name has selected. */
+static void print_paths(struct arena *a, struct path_sum *const *sums)
+{
+    struct map shown;
+
+    map_init(&shown);
+    for (struct path_sum *const *first = sums; *first; first++) {
+        if (map_put(&shown, (*first)->service, a))
+            continue;
+        printf("%s", first == sums ? "" : "\n");
+        screen_print((*first)->service);
+        printf(", as %s, since ",
+               str_eq((*first)->reporter, STR("source")) ? "its callers saw it" : "its hosts saw it");
+        screen_print((*first)->since);
+        printf("\n%-*s %9s %7s %7s %7s %7s\n", PATH_COLUMNS, "PATH", "REQUESTS", "FAILED", "4XX",
+               "P50 MS", "P99 MS");
+        for (struct path_sum *const *s = first; *s; s++) {
+            if (str_eq((*s)->service, (*first)->service))
+                print_path(a, *s);
+        }
+    }
+    if (!*sums)
+        printf("(no requests)\n");
+    map_done(&shown);
+}
+
+static int show_paths(struct requests *r, bool is_json)
+{
+    static const char *const others[] = {"interval", "count",  "source", "method",
+                                         "path",     "status", "failed"};
+    bool is_misused = !args_has(r->args, "service");
+    struct output_object o;
+    struct path_sum **sums;
+    struct call c;
+    int code;
+
+    for (size_t i = 0; i < COUNT(others); i++)
+        is_misused = is_misused || args_has(r->args, others[i]);
+    if (is_misused) {
+        fprintf(stderr, "weft: --paths needs --service, and prints all its requests once: of the "
+                        "other conditions, it takes only --host\n");
+        return EXIT_USAGE;
+    }
+    code = requests_send(r, &c, (struct requests_query){.summary = true, .paths = true});
+    if (code >= 0)
+        return call_done(&c, code);
+    sums = path_sums(&c.arena, node_get(c.root, STR("services")));
+    if (is_json) {
+        path_sums_write(sums, output_begin(&o));
+        output_end(&o);
+    } else {
+        print_paths(&c.arena, sums);
+    }
+    return call_done(&c, EXIT_DONE);
+}
+
+/* ---- the command ---- */
+
 static bool read_flags(const struct args *a, int64_t *interval_ms, uint64_t *left, bool *is_json)
 {
     struct str form = str_from(args_text(a, "output", "table"));
@@ -357,6 +431,8 @@ static int top_run(const struct args *a)
 
     if (!read_flags(a, &interval_ms, &left, &is_json) || !requests_init(&r, a))
         return EXIT_USAGE;
+    if (args_has(a, "paths"))
+        return show_paths(&r, is_json);
     for (;;) {
         last_ms = asked_ms;
         asked_ms = screen_now_ms();
@@ -382,6 +458,8 @@ static int top_run(const struct args *a)
 static const struct flag flags[] = {
     {"interval", 'i', FLAG_TEXT, "DURATION", "Refresh interval (default 2s)."},
     {"count", 'c', FLAG_TEXT, "N", "End after N refreshes."},
+    {"paths", 0, FLAG_SWITCH, NULL,
+     "With --service: print its requests of the last five to ten minutes by path, once."},
     {"output", 'o', FLAG_TEXT, "table|json",
      "Output format (default table); json has a line for each refresh."},
     REQUESTS_FLAGS,
@@ -396,9 +474,10 @@ const struct command top_command = {
     "callers see it and one as its own\n"
     "hosts do: latencies differ by the network and by retries. The lines with the greatest share "
     "of failures come first, then the slowest. --service adds a line for each instance. The "
-    "numbers are exact, except on a\n"
+    "counts are exact, except on a\n"
     "busy host with --path, --method or an address as --source.\n\n"
-    "  weft top\n  weft top --failed --interval 10s\n  weft top --service shop --count 1 -o json",
+    "  weft top\n  weft top --failed --interval 10s\n  weft top --service shop --count 1 -o json\n"
+    "  weft top --service shop --paths",
     flags,
     COUNT(flags),
     0,

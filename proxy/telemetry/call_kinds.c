@@ -5,8 +5,7 @@
 #define SEGMENTS_MAX 4u
 #define SHARE_MAX    (CALL_KINDS_PERIOD / 4)
 
-/* "7" and "a81f3c" are identifiers; "v2" is not. */
-static bool is_identifier(struct str segment)
+bool call_kinds_is_identifier(struct str segment)
 {
     size_t digits = 0;
 
@@ -38,7 +37,7 @@ uint64_t call_kinds_hash(const struct record *r, struct str authority, const str
     if (r->is_inbound) /* a caller that stays with plaintext after DISABLE makes a new kind */
         hash = hash_ip(&r->caller, hash + r->was_mtls_disabled);
     for (unsigned i = 0; i <= SEGMENTS_MAX && str_next(&rest, '/', &segment); i++)
-        hash = is_identifier(segment) ? hash + 1 : xxh64(segment, hash);
+        hash = call_kinds_is_identifier(segment) ? hash + 1 : xxh64(segment, hash);
     return hash;
 }
 

@@ -34,3 +34,5 @@ enum call_novelty { CALL_KNOWN, CALL_NEW, CALL_NO_ROOM };
 enum call_novelty call_kinds_note(struct call_kinds *k, const struct record *r,
                                   const struct stream_info *s);
 uint64_t call_kinds_hash(const struct record *r, struct str authority, const struct addr *to);
+/* Of the segments of a path, "7" and "a81f3c" are identifiers; "v2" is not. */
+bool call_kinds_is_identifier(struct str segment);

@@ -243,14 +243,10 @@ static bool looks_broken(const struct record *r)
     return !r->is_request || r->status >= 500 || r->grpc_status == GRPC_UNAVAILABLE;
 }
 
-void call_table_add_ended(struct call_table *t, const struct record *r, const struct stream_info *s)
+void call_table_count(uint64_t n[COUNTERS], const struct record *r)
 {
     enum call_result result = record_result(r);
-    uint64_t *n;
 
-    if (r->outcome == OUTCOME_SNIFF_EOF)
-        return;
-    n = counters_of(t, r, s, 0);
     n[COUNTER_CALLS]++;
     if (result != CALL_SERVED) {
         n[COUNTER_FAILED] += result == CALL_FAILED;
@@ -271,6 +267,12 @@ void call_table_add_ended(struct call_table *t, const struct record *r, const st
         return;
     n[COUNTER_SUM_MS] += r->duration_ms;
     n[COUNTER_LATENCY + latency_bucket(r->duration_ms)]++;
+}
+
+void call_table_add_ended(struct call_table *t, const struct record *r, const struct stream_info *s)
+{
+    if (r->outcome != OUTCOME_SNIFF_EOF)
+        call_table_count(counters_of(t, r, s, 0), r);
 }
 
 void call_table_add_record(struct call_table *t, const struct record *r)

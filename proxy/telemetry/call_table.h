@@ -58,6 +58,8 @@ struct call_table {
 struct call_table *call_table_new(void);
 void call_table_free(struct call_table *t); /* NULL is fine */
 
+/* Add a call that has ended to a set of counters. */
+void call_table_count(uint64_t n[COUNTERS], const struct record *r);
 /* `r` is the record of `s`. */
 void call_table_add_ended(struct call_table *t, const struct record *r,
                           const struct stream_info *s);

@@ -78,6 +78,7 @@ static int read_member(const struct node *n, struct record_query *out, struct er
                  : str_eq(n->key, STR("waiting")) ? &out->only_waiting
                  : str_eq(n->key, STR("summary")) ? &out->is_summary
                  : str_eq(n->key, STR("edges"))   ? &out->wants_edges
+                 : str_eq(n->key, STR("paths"))   ? &out->wants_paths
                  : str_eq(n->key, STR("kinds"))   ? &out->wants_kinds
                  : str_eq(n->key, STR("avoided")) ? &out->wants_avoided
                                                   : NULL;
@@ -103,8 +104,20 @@ static int read_member(const struct node *n, struct record_query *out, struct er
     }
     return err_set(err, ERR_INVALID,
                    "\"%.*s\" is not known here: id, service, path, method, caller, status, failed, "
-                   "waiting, after, limit, summary, edges, kinds, avoided",
+                   "waiting, after, limit, summary, edges, paths, kinds, avoided",
                    STR_ARG(n->key));
+}
+
+static bool is_only_about_a_service(const struct record_query *q)
+{
+    return q->service.n > 0 && q->id.n + q->path.n + q->method.n + q->caller.n == 0 &&
+           q->status_to == 0 && !q->only_failed && !q->only_waiting && !q->wants_edges &&
+           !q->wants_kinds;
+}
+
+bool record_query_reveals_paths(const struct record_query *q)
+{
+    return q->path.n > 0 || q->wants_paths;
 }
 
 int record_query_read(const struct node *n, struct record_query *out, struct err *err)
@@ -118,6 +131,8 @@ int record_query_read(const struct node *n, struct record_query *out, struct err
     }
     if (out->wants_edges && !out->is_summary)
         return err_set(err, ERR_INVALID, "edges needs summary");
+    if (out->wants_paths && (!out->is_summary || !is_only_about_a_service(out)))
+        return err_set(err, ERR_INVALID, "paths needs summary and service, and no other condition");
     if (out->wants_avoided && (out->is_summary || out->wants_kinds))
         return err_set(err, ERR_INVALID, "avoided excludes summary and kinds");
     return 0;
@@ -456,5 +471,18 @@ void record_query_run(const struct record_query *q, struct recorder *const *of, 
     }
     record_query_print_cursor(next, count, &w);
     json_uint(&w, "missed", lost);
+    json_end(&w);
+}
+
+void record_query_paths(const struct record_query *q, struct recorder *const *of, size_t count,
+                        int64_t wall_ms, struct buf *json)
+{
+    struct json_writer w = json_writer(json);
+
+    json_object(&w, NULL);
+    json_array(&w, "services");
+    for (size_t i = 0; i < count; i++)
+        recorder_write_paths(of[i], q, wall_ms, &w);
+    json_end(&w);
     json_end(&w);
 }

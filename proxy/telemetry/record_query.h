@@ -12,6 +12,7 @@
  *   limit           the most records to return, the latest first (RECORD_QUERY_LIMIT)
  *   summary         true: totals for each service instead of the requests (call_summary.h)
  *   edges           true, with summary: totals for each caller and service
+ *   paths           true, with summary and service alone: totals for each path (path_counts.h)
  *   kinds           true: the kinds of calls of the last hour (call_kinds.h) instead of requests
  *   avoided         true: the endpoints that are avoided (proxy/upstream/avoided.h) instead
  *
@@ -38,6 +39,7 @@ struct record_query {
     struct str id, service, path, method, caller;
     uint32_t status_from, status_to; /* 0: any */
     bool only_failed, only_waiting, is_summary, wants_edges, wants_kinds, wants_avoided, has_after;
+    bool wants_paths;
     uint64_t after[LIMIT_WORKERS];
     size_t limit;
 };
@@ -49,6 +51,11 @@ bool record_query_wants_service(const struct record_query *q, struct str service
 /* `with_paths`: the reader may see request paths. */
 void record_query_run(const struct record_query *q, struct recorder *const *of, size_t count,
                       bool with_paths, struct buf *json);
+/* Answer a query with "paths". */
+void record_query_paths(const struct record_query *q, struct recorder *const *of, size_t count,
+                        int64_t wall_ms, struct buf *json);
+/* Would the response, or what matches, reveal the paths of requests? */
+bool record_query_reveals_paths(const struct record_query *q);
 /* The first record of worker `i` that the query wants, and the member "next" of its response. */
 uint64_t record_query_cursor(const struct record_query *q, const struct recorder *r, size_t i);
 void record_query_print_cursor(const uint64_t *next, size_t count, struct json_writer *w);

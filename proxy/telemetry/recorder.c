@@ -9,6 +9,7 @@
 
 #include "mesh/base/mem.h"
 #include "proxy/telemetry/call_table.h"
+#include "proxy/telemetry/path_counts.h"
 
 #define WORD sizeof(uint64_t)
 
@@ -32,6 +33,7 @@ void recorder_init(struct recorder *r)
     atomic_init(&r->looks, 0);
     r->found = 0;
     r->scanned = r->counts = r->waiting_counts = NULL;
+    r->paths = NULL;
     r->rare = (struct rare_failures){0};
     pthread_mutex_init(&r->lock, NULL);
 }
@@ -45,6 +47,9 @@ void recorder_done(struct recorder *r)
     call_table_free(r->scanned);
     call_table_free(r->counts);
     call_table_free(r->waiting_counts);
+    if (r->paths)
+        path_counts_done(r->paths);
+    mem_free(r->paths);
     rare_failures_done(&r->rare);
     pthread_mutex_destroy(&r->lock);
 }
@@ -95,12 +100,24 @@ static struct call_table *table_in(struct call_table **slot)
     return *slot;
 }
 
+/* A request that no route takes belongs to no service. */
+static void count_path(struct recorder *r, const struct stream_info *s)
+{
+    if (!s->stream || !str_starts(s->stream->in_head.path, STR("/")) ||
+        (!s->cluster && !r->scratch.record.is_inbound))
+        return;
+    if (!r->paths)
+        r->paths = MEM_NEW(struct path_counts);
+    path_counts_add(r->paths, &r->scratch.record, http_path_only(s->stream->in_head.path));
+}
+
 static void count_ended(struct recorder *r, const struct stream_info *s)
 {
     const struct record *one = &r->scratch.record;
 
     pthread_mutex_lock(&r->lock);
     call_table_add_ended(table_in(&r->counts), one, s);
+    count_path(r, s);
     if (one->has_failed)
         rare_failures_add(&r->rare, one);
     pthread_mutex_unlock(&r->lock);
@@ -189,6 +206,15 @@ void recorder_each_rare(struct recorder *r, uint64_t from, uint64_t to, record_f
         if (r->rare.numbers[i] >= from && r->rare.numbers[i] < to)
             fn(arg, r->rare.records[i]);
     }
+    pthread_mutex_unlock(&r->lock);
+}
+
+void recorder_write_paths(struct recorder *r, const struct record_query *q, int64_t wall_ms,
+                          struct json_writer *w)
+{
+    pthread_mutex_lock(&r->lock);
+    if (r->paths)
+        path_counts_write(r->paths, q, wall_ms, w);
     pthread_mutex_unlock(&r->lock);
 }
 

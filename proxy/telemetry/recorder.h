@@ -28,6 +28,8 @@
 #define WAITING_KEPT     64u /* the longest */
 
 struct call_table;
+struct path_counts;
+struct record_query;
 
 struct record_ring {
     size_t slots, slot_words;     /* constant */
@@ -53,6 +55,7 @@ struct recorder {
     pthread_mutex_t lock;       /* for what follows */
     /* since they were last taken; of the last scan. NULL: there are none */
     struct call_table *counts, *waiting_counts;
+    struct path_counts *paths; /* NULL: there was no request yet */
     struct rare_failures rare;
 };
 
@@ -78,6 +81,9 @@ void recorder_each(const struct record_ring *ring, uint64_t from, uint64_t to, r
 void recorder_each_rare(struct recorder *r, uint64_t from, uint64_t to, record_fn *fn, void *arg);
 /* Move the counts since the last call to `ended`, and add those of the last scan to `waiting`. */
 void recorder_take_counts(struct recorder *r, struct call_table *ended, struct call_table *waiting);
+/* Write the rows of path_counts_write(). */
+void recorder_write_paths(struct recorder *r, const struct record_query *q, int64_t wall_ms,
+                          struct json_writer *w);
 /* Visit the waiting requests of the last scan. */
 void recorder_each_waiting(const struct recorder *r, record_fn *fn, void *arg);
 uint64_t recorder_count(const struct recorder *r); /* the number that the next one will have */

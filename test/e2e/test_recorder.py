@@ -156,6 +156,22 @@ def test_top_counts_by_service(m):
     assert table.returncode == 0 and table.stdout.count("SERVICE") == 2
 
 
+def test_top_counts_a_service_by_path(m):
+    for path in ("counted/17", "counted/18?secret=1", "status/500"):
+        call(m, f"http://bank:8081/{path}")
+
+    def counted(host):
+        rows = json.loads(host.weft("top", "--service", "bank", "--paths", "-o", "json").stdout)["services"]
+        return {r["path"]: (r["requests"], r["failed"]) for r in rows}
+
+    for host in (m.control, m["client"], m["vault"]):
+        wait_until("each request counts once", lambda h=host: counted(h).get("/counted/*") == (2, 0))
+    table = m.control.weft("top", "--service", "bank", "--paths").stdout
+    assert table.splitlines()[2].startswith("GET /status/* ") and "secret" not in table, table
+    assert m.control.weft("top", "--paths").returncode == 2
+    assert m.api("POST", "/v1/requests", {"summary": True, "paths": True, "service": "bank", "failed": True})[0] == 400
+
+
 def test_status_is_repeated_until_its_reader_has_gone(m):
     done = m.control.run("sh", "-c", f"{binary()} status --watch | grep -m 2 trust")
     assert done.returncode == 0 and done.stdout.count("trust domain cluster.local") == 2

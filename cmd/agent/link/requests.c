@@ -25,6 +25,8 @@ static void write_result(struct agent_state *a, const struct record_query *q, bo
     if (q->wants_avoided)
         avoided_print(proxy_cluster_table(a->proxy), a->snapshot, q, loop_now_ms(a->loop),
                       loop_wall_ms(a->loop), out);
+    else if (q->wants_paths)
+        record_query_paths(q, recorders, with_paths ? count : 0, loop_wall_ms(a->loop), out);
     else if (q->is_summary)
         call_summary_run(q, proxy_journal(a->proxy), tables,
                          (struct summary_time){loop_now_ms(a->loop), loop_wall_ms(a->loop)}, out);
@@ -45,7 +47,7 @@ void requests_page(struct agent_state *a, struct serve_request *r)
     if ((r->body.n > 0 && json_read(r->body, &arena, &query_json, &err)) ||
         record_query_read(query_json, &query, &err)) {
         serve_answer(r, 400, "text/plain", str_from(err.text));
-    } else if (query.path.n > 0 && r->uid < 0) { /* the matches would reveal the paths */
+    } else if (record_query_reveals_paths(&query) && r->uid < 0) {
         serve_answer(r, 403, "text/plain", STR("a search by path needs the agent's socket\n"));
     } else {
         write_result(a, &query, r->uid >= 0, &b);

@@ -6,6 +6,7 @@
 #include "cmd/server/traffic/traffic.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json.h"
+#include "proxy/telemetry/path_sum.h"
 #include "proxy/telemetry/record_query.h"
 #include "store/records/registry.h"
 
@@ -71,6 +72,32 @@ static void on_answer(void *arg, const struct node *answer)
     buf_done(&out);
 }
 
+/* Respond with the sum of the paths that the hosts have reported. */
+static void on_paths(void *arg, const struct node *answer)
+{
+    struct serve_request *r = arg;
+    struct buf out;
+    struct json_writer w = json_writer(&out);
+    struct arena a;
+
+    arena_init(&a);
+    buf_init(&out, LIMIT_APPLY_BYTES);
+    json_object(&w, NULL);
+    for (const struct node *n = answer->first; n; n = n->next) {
+        if (str_eq(n->key, STR("services"))) {
+            path_sums_write(path_sums(&a, n), &w);
+            continue;
+        }
+        json_key(&w, n->key);
+        json_node(&w, NULL, n);
+    }
+    json_end(&w);
+    r->on_gone = NULL;
+    reply_json(r, 200, &out);
+    buf_done(&out);
+    arena_done(&a);
+}
+
 /* Returns false after it has responded. */
 static bool check_hosts(struct api_call *c, const struct node *hosts)
 {
@@ -101,6 +128,7 @@ const struct request_member api_requests_body[] = {
     {.name = "waiting", .type = REQUEST_BOOL},
     {.name = "summary", .type = REQUEST_BOOL},
     {.name = "edges", .type = REQUEST_BOOL},
+    {.name = "paths", .type = REQUEST_BOOL},
     {.name = "avoided", .type = REQUEST_BOOL},
     {.name = "kinds", .type = REQUEST_BOOL},
     {.name = "hosts", .type = REQUEST_ARRAY},
@@ -119,14 +147,14 @@ void api_requests(struct api_call *c)
         reply_err(c->r, &err);
         return;
     }
-    if (query.path.n > 0 && c->caller.role != ROLE_ADMIN) { /* the matches would reveal paths */
+    if (record_query_reveals_paths(&query) && c->caller.role != ROLE_ADMIN) {
         reply_problem(c->r, 403, "Forbidden", "only the admin role may search by path");
         return;
     }
     if (!check_hosts(c, node_get(body, STR("hosts"))))
         return;
     c->r->user = question_ask(c->api->questions, body, &query, c->caller.role == ROLE_ADMIN,
-                              on_answer, c->r);
+                              query.wants_paths ? on_paths : on_answer, c->r);
     if (!c->r->user) {
         serve_header(c->r, "retry-after", STR("1"));
         reply_problem(c->r, 503, "Service Unavailable", "too many questions to agents at a time");
