@@ -337,6 +337,15 @@ static void print_etcd(const struct node *storage)
            node_is_true(storage, "stale") ? "STALE" : "current");
 }
 
+/* A server that makes no daily backups, and has recorded none, says so in a note. */
+static void print_backup(const struct node *root)
+{
+    if (node_get(root, STR("lastBackup")))
+        printf("backup      last at %.*s\n", STR_ARG(node_text(root, "lastBackup")));
+    else if (node_is_true(root, "dailyBackups"))
+        printf("backup      none yet\n");
+}
+
 static void print_inventory(const struct node *root)
 {
     const struct node *hosts = node_get(root, STR("hosts"));
@@ -349,6 +358,7 @@ static void print_inventory(const struct node *root)
            STR_ARG(node_text(root, "services")));
     print_etcd(node_get(root, STR("storage")));
     print_certificates(root);
+    print_backup(root);
     printf("hosts       %.*s, %.*s connected\n", STR_ARG(node_text(root, "hostCount")),
            STR_ARG(node_text(root, "connected")));
     print_counts("versions    ", hosts, "version");
@@ -659,6 +669,20 @@ static void print_service(const struct node *n)
            node_is_true(n, "refused") ? "  REFUSED by the server: weft status there says why" : "");
 }
 
+/* Print the agent's other processes, each with the reason why it runs. */
+static void print_processes(const struct node *list)
+{
+    for (const struct node *n = list ? list->first : NULL; n; n = n->next) {
+        printf("process     %.*s ", STR_ARG(node_text(n, "pid")));
+        screen_print(node_text(n, "name"));
+        putchar(' ');
+        screen_print(node_text(n, "release"));
+        printf(": ");
+        screen_print(node_text(n, "reason"));
+        putchar('\n');
+    }
+}
+
 /* If gossip is on, print how many neighbours respond and which do not. */
 static void print_neighbours(const struct node *gossip)
 {
@@ -750,6 +774,7 @@ static int agent_status(struct view *v, struct call *c)
     printf("certificate until %.*s\n", STR_ARG(node_text(c->root, "certificateNotAfter")));
     for (const struct node *n = services ? services->first : NULL; n; n = n->next)
         print_service(n);
+    print_processes(node_get(c->root, STR("processes")));
     print_lines("note        ", STR_NONE, node_get(c->root, STR("notes")));
     screen_page_end(&page, LABEL_COLUMNS);
     print_failures(v, STR_NONE);
@@ -873,7 +898,8 @@ const struct command status_command = {
     "[flags]",
     "Show the state of the server and its hosts or, on other machines, of this host's agent.",
     "The first line has the verdict and its cause, and the second what to do. Then come other "
-    "problems, the requests that failed last, and the hosts with their versions. Of more than 20 hosts, only those that need "
+    "problems, the requests that failed last, and the hosts with their versions. Of more than 20 "
+    "hosts, only those that need "
     "attention are listed.\n"
     "The exit code is 1 if a host is disconnected or, 5 s after the last change, still out of "
     "date, offers a service that it is not allowed to offer, or reports a problem.\n"

@@ -197,9 +197,10 @@ static void add_host(struct finder *f, const struct node *host)
     add_reported(f, name, host);
     if (has_reason(host, HOST_RIVAL))
         add(f,
-            arena_printf(a, "two machines have the identity of %.*s: %.*s is connected, %.*s is not let in",
-                         STR_ARG(name), STR_ARG(node_text(host, "source")),
-                         STR_ARG(node_text(host, "rival"))),
+            arena_printf(
+                a, "two machines have the identity of %.*s: %.*s is connected, %.*s is not let in",
+                STR_ARG(name), STR_ARG(node_text(host, "source")),
+                STR_ARG(node_text(host, "rival"))),
             STR("let the copy join anew with a new token"));
 }
 

@@ -248,10 +248,11 @@ void status_print_destinations(const struct args *a, const char *socket, const s
     to_s = since_ms / 1000 / STEP_S * STEP_S - STEP_S;
     now = fetch_counts(&calls[0], service, STR("last=1m"));
     if (now)
-        print_destinations(&calls[0].arena, now,
-                           fetch_counts(&calls[1], service,
-                                        arena_printf(&calls[1].arena, "from=%lld&to=%lld",
-                                                     (long long)(to_s - USUAL_S), (long long)to_s)));
+        print_destinations(
+            &calls[0].arena, now,
+            fetch_counts(&calls[1], service,
+                         arena_printf(&calls[1].arena, "from=%lld&to=%lld",
+                                      (long long)(to_s - USUAL_S), (long long)to_s)));
     for (size_t i = 0; i < COUNT(calls); i++)
         (void)call_done(&calls[i], 0);
 }

@@ -62,7 +62,9 @@ static uint64_t percentile(const struct row *r, unsigned percent)
 
 static double failed_share(const struct row *r)
 {
-    return count_of(r, COUNTER_CALLS) ? (double)count_of(r, COUNTER_FAILED) / (double)count_of(r, COUNTER_CALLS) : 0.0;
+    return count_of(r, COUNTER_CALLS)
+               ? (double)count_of(r, COUNTER_FAILED) / (double)count_of(r, COUNTER_CALLS)
+               : 0.0;
 }
 
 static uint64_t tries(const struct row *r)
@@ -72,7 +74,9 @@ static uint64_t tries(const struct row *r)
 
 static double failed_share_of_tries(const struct row *r)
 {
-    return tries(r) ? (double)(count_of(r, COUNTER_FAILED) + count_of(r, COUNTER_RETRIED)) / (double)tries(r) : 0.0;
+    return tries(r) ? (double)(count_of(r, COUNTER_FAILED) + count_of(r, COUNTER_RETRIED)) /
+                          (double)tries(r)
+                    : 0.0;
 }
 
 /* The worst comes first: by the share of failures, then by waiting calls, latency and traffic. */
@@ -127,7 +131,8 @@ static void print_percentiles(const struct call_counts *c, const unsigned *perce
         if (call_counts_timed(c) == 0)
             printf(" %7s", "-");
         else
-            printf(" %7llu", (unsigned long long)MIN(call_counts_quantile(c, *percents), SHOWN_MS_MAX));
+            printf(" %7llu",
+                   (unsigned long long)MIN(call_counts_quantile(c, *percents), SHOWN_MS_MAX));
     }
     putchar('\n');
 }
@@ -347,8 +352,8 @@ static void print_paths(struct arena *a, struct path_sum *const *sums)
             continue;
         printf("%s", first == sums ? "" : "\n");
         screen_print((*first)->service);
-        printf(", as %s, since ",
-               str_eq((*first)->reporter, STR("source")) ? "its callers saw it" : "its hosts saw it");
+        printf(", as %s, since ", str_eq((*first)->reporter, STR("source")) ? "its callers saw it"
+                                                                            : "its hosts saw it");
         screen_print((*first)->since);
         printf("\n%-*s %9s %7s %7s %7s %7s\n", PATH_COLUMNS, "PATH", "REQUESTS", "FAILED", "4XX",
                "P50 MS", "P99 MS");

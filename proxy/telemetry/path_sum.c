@@ -19,8 +19,9 @@ static void add_row(struct map *sums, struct arena *a, const struct node *n)
                                    .method = node_text(n, "method"),
                                    .path = node_text(n, "path"),
                                    .since = node_text(n, "since")};
-    struct str key = arena_printf(a, "%d%.*s\n%.*s %.*s", is_of_source(&named),
-                                  STR_ARG(named.service), STR_ARG(named.method), STR_ARG(named.path));
+    struct str key =
+        arena_printf(a, "%d%.*s\n%.*s %.*s", is_of_source(&named), STR_ARG(named.service),
+                     STR_ARG(named.method), STR_ARG(named.path));
     struct path_sum *s = map_get(sums, key);
 
     if (!s) {

@@ -21,7 +21,8 @@ enum { NOTE_SAVE = 1, NOTE_BORROW = 2 };
 static const struct state_file file = {
     .name = "reserve.txt",
     .max_bytes = LIMIT_RESERVE_BYTES,
-    .if_unsaved = "the rules of services that were not called yet were not saved, so a first call may need a server",
+    .if_unsaved = "the rules of services that were not called yet were not saved, so a first call "
+                  "may need a server",
 };
 
 struct reserve {

@@ -9,9 +9,9 @@
     "\",\"time\":\"2026-01-01T00:00:" second "Z\",\"service\":\"db\",\"caller\":\"web\"" more "}"
 #define OUT(host, id, second, more) RECORD(host, "source", id, second, more)
 #define IN(host, id, second, more)  RECORD(host, "destination", id, second, more)
-#define RELAYED ",\"method\":\"GET\",\"failed\":true,\"details\":\"via_upstream\""
-#define OWN     ",\"method\":\"GET\",\"failed\":true,\"details\":\"other\""
-#define TCP     ",\"failed\":true"
+#define RELAYED                     ",\"method\":\"GET\",\"failed\":true,\"details\":\"via_upstream\""
+#define OWN                         ",\"method\":\"GET\",\"failed\":true,\"details\":\"other\""
+#define TCP                         ",\"failed\":true"
 
 TEST(a_call_is_listed_once_by_the_record_that_has_its_cause)
 {
