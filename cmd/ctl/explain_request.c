@@ -43,7 +43,7 @@ static void print_part(const char *before, struct str text)
 static const struct joined_call *find_cause(const struct joined_call *calls, size_t count)
 {
     while (count-- > 0) {
-        const struct node *n = joined_call_outer(&calls[count]);
+        const struct node *n = joined_call_witness(&calls[count]);
 
         if (node_is_true(n, "failed") || node_is_true(n, "waiting"))
             return &calls[count];

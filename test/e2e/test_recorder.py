@@ -169,7 +169,7 @@ def test_top_counts_a_service_by_path(m):
     table = m.control.weft("top", "--service", "bank", "--paths").stdout
     assert table.splitlines()[2].startswith("GET /status/* ") and "secret" not in table, table
     assert m.control.weft("top", "--paths").returncode == 2
-    assert m.api("POST", "/v1/requests", {"summary": True, "paths": True, "service": "bank", "failed": True})[0] == 400
+    assert m.api("POST", "/v1/requests", {"summary": True, "paths": True, "service": "bank", "failed": True})[0] == 422
 
 
 def test_status_is_repeated_until_its_reader_has_gone(m):
