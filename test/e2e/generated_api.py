@@ -36,9 +36,12 @@ def hosts_of(key):
 
 
 class Model:
-    """Ten edges have failed for 12 minutes, and one failed for 9 minutes, three hours ago."""
+    """Ten edges have failed for 12 minutes, and one failed for 9 minutes, three hours ago.
 
-    def __init__(self, more_namespaces):
+    A namespace has 20 services.
+    """
+
+    def __init__(self, more_namespaces=0):
         chance, self.now = random.Random(1), int(time.time()) // 60 * 60
         namespaces = NAMESPACES + [f"team-{i}" for i in range(more_namespaces)]
         self.services = [f"{ns}/{word}" for ns in namespaces for word in WORDS]
@@ -141,7 +144,10 @@ class Model:
             return "{name}.{namespace}.svc.cluster.local".format(**party(key))
 
         def endpoints(key):
-            workloads = [{"name": h, "host": h, "address": f"10.0.0.{i + 1}"} for i, h in enumerate(hosts_of(key))]
+            workloads = [
+                {"name": h, "host": h, "address": f"10.0.0.{i + 1}", "locality": f"eu/{'abc'[i]}"}
+                for i, h in enumerate(hosts_of(key))
+            ]
             return {"service": f"{party(key)['namespace']}/{fqdn(key)}", "endpoints": {"workloads": workloads}}
 
         computed = {
@@ -159,6 +165,37 @@ class Model:
         }.get(path, {"items": []})
 
 
+class Shop(Model):
+    """100 services in four tiers, with about 200 edges. If it is broken, a store fails with all that need it."""
+
+    def __init__(self, namespaces, is_broken=False):
+        chance, self.now, self.answers, self.rows = random.Random(2), int(time.time()) // 60 * 60, {}, []
+        self.began, self.revision = self.now - 720, {"revision": 1, "time": stamp(self.now - 740), "summary": ""}
+        sizes = {"front": 4, "api": 18, "worker": 48, "store": 30}
+        tiers = [[f"{namespaces[i % len(namespaces)]}/{t}-{i}" for i in range(n)] for t, n in sizes.items()]
+        self.services = [key for tier in tiers for key in tier]
+        pairs = {(chance.choice(up), key) for up, down in zip(tiers, tiers[1:]) for key in down for _ in range(2)}
+        self.broken = [tiers[-1][0]] if is_broken else []
+        for key in self.broken:
+            self.broken += sorted(a for a, b in pairs if b == key and a not in self.broken)
+        for pair in sorted(pairs):
+            for host, instance in zip(hosts_of(pair[0]), chance.sample(hosts_of(pair[1]), 3)):
+                place, since = (*pair, "v1", host, instance, ""), self.began if pair[1] in self.broken else math.inf
+                self.rows += [Row(*place, "200", "", 2, 10, 0, since), Row(*place, "500", "", 2, 10, since, math.inf)]
+
+    def findings(self, query):
+        callers = [key for key in self.broken[1:] if not key.split("/")[1].startswith("front")]
+        common = {"kind": "failing", "severity": "error", "active": True, "since": stamp(self.began)}
+        items = [
+            common
+            | {"id": i, "until": stamp(self.now), "service": party(key), "remedy": "weft failures --all"}
+            | {"text": "{name}.{namespace}: all calls failed".format(**party(key))}
+            | ({"causedBy": 0} if i else {"victims": [party(victim) for victim in callers]})
+            for i, key in enumerate(self.broken[:1] + callers)
+        ]
+        return {**self.period(query)[2], "items": items}
+
+
 class Handler(http.server.BaseHTTPRequestHandler):
     def answer(self):
         self.rfile.read(int(self.headers.get("content-length", 0)))
@@ -174,11 +211,11 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 
 @contextlib.contextmanager
-def generated_api(path, more_namespaces=0):
-    """Serves the model at a Unix socket. A namespace has 20 services."""
+def generated_api(path, served):
+    """Serves a model at a Unix socket."""
 
     class Server(socketserver.ThreadingUnixStreamServer):
-        request_queue_size, daemon_threads, model = 64, True, Model(more_namespaces)
+        request_queue_size, daemon_threads, model = 64, True, served
         answers = model.answers
 
     with Server(str(path), Handler) as server:

@@ -5,7 +5,7 @@ import re
 
 import pytest
 from browser import Browser, Console
-from generated_api import generated_api, party
+from generated_api import NAMESPACES, Model, Shop, generated_api, party
 from mesh import Mesh, wait_until
 from npm import browser_modules  # noqa: F401
 from test_console import LONG, inspect
@@ -15,6 +15,14 @@ IN_VIEW = """(selector) => [...document.querySelectorAll(selector)].filter((e) =
     const box = e.getBoundingClientRect();
     return box.height > 0 && box.top >= 0 && box.left >= 0 && box.bottom <= innerHeight && box.right <= innerWidth;
 }).length"""
+# The points of edges that lie in a box, which is made a little smaller because edges begin at its border.
+CROSSINGS = """(() => {
+    const boxes = [...document.querySelectorAll(".node .box")].map((box) => box.getBoundingClientRect());
+    return [...document.querySelectorAll("path.edge")].flatMap((edge) => {
+        const [length, matrix] = [edge.getTotalLength(), edge.getScreenCTM()];
+        return Array.from({length: 24}, (_, i) => edge.getPointAtLength(length * i / 23).matrixTransform(matrix));
+    }).filter((p) => boxes.some((b) => p.x > b.left + 2 && p.x < b.right - 2 && p.y > b.top && p.y < b.bottom)).length;
+})()"""
 
 
 @pytest.fixture(scope="module")
@@ -27,9 +35,9 @@ def laptop(browser_modules):  # noqa: F811
 
 
 @contextlib.contextmanager
-def opened(laptop, port, more_namespaces=0):
+def opened(laptop, port, model):
     path = laptop.dir / f"generated-{port}.sock"
-    with generated_api(path, more_namespaces) as model:
+    with generated_api(path, model):
         console = Console(laptop, "--socket", path, "--port", port)
         tab = laptop.browser.tab(timezoneId="UTC").sign_in(console.link)
         tab.model = model
@@ -41,7 +49,7 @@ def opened(laptop, port, more_namespaces=0):
 
 @pytest.fixture(scope="module")
 def tab(laptop):
-    with opened(laptop, 15080) as tab:
+    with opened(laptop, 15080, Model()) as tab:
         yield tab
 
 
@@ -142,6 +150,44 @@ def test_the_map_zooms_pans_and_focuses(tab):
     assert tab.count(".label.failing") == 3 and tab.count(".node") < 15
 
 
+def test_a_hundred_healthy_services_are_readable_on_the_first_screen(laptop):
+    with opened(laptop, 15082, Shop(["default"])) as tab:
+        tab.show("#/map")
+        assert in_view(tab, ".node") == 100 and tab.count("path.edge") > 150 and tab.evaluate(CROSSINGS) == 0
+        assert tab.evaluate("document.querySelector('.map').getScreenCTM().a") > 0.8  # names of 10 pixels
+        inspect(tab, "hundred services")
+        tab.click(".node[aria-label^='api-3']")
+        tab.wait(".node.remote")
+        inspect(tab, "hundred services selected")
+        tab.press_button("Zones")
+        tab.wait(".node.zone[aria-label='eu/a, 100 instances']")
+        assert tab.count(".node") == 3 and tab.count(".label") == 6
+        inspect(tab, "hundred services by zone")
+
+
+def test_victims_fold_under_their_cause_and_namespaces_expand(laptop):
+    with opened(laptop, 15083, Shop(NAMESPACES[:6], is_broken=True)) as tab:
+        tab.show("#/map")
+        assert tab.count(".finding") == 1 and tab.text(".finding .cause").startswith("store-0.edge: ")
+        assert tab.count(".node.failed") == 1 and tab.count(".node.victim") > 2
+        assert column(tab, "Failing calls", "Call")[0].endswith("store-0.edge")
+        inspect(tab, "cascade")
+        tab.click(".finding summary")
+        tab.click(".finding .related a")
+        tab.sees("Caused by store-0.edge", ".finding")
+        inspect(tab, "victim")
+        tab.show("#/map?show=namespaces")
+        assert tab.count(".node") == tab.count(".node.namespace") == 6
+        inspect(tab, "six namespaces")
+        tab.click(".node[aria-label^='search']")
+        tab.press_button("Expand")
+        tab.click(".node[aria-label^='api-3.search']")
+        assert tab.count(".node.namespace") == 5 and tab.evaluate(CROSSINGS) == 0
+        inspect(tab, "one namespace expanded")
+        tab.press_button("Collapse search")
+        tab.wait(".node.namespace[aria-label^='search']")
+
+
 def test_services_sort_and_filter(tab):
     tab.show("#/services")
     assert column(tab, "Services", "Name")[0] == "ledger.payments"
@@ -171,7 +217,7 @@ def test_a_phone_shows_the_cause_and_every_number_without_scrolling_sideways(tab
 
 @LONG
 def test_a_thousand_services_open_by_namespace_with_search_and_focus(laptop):
-    with opened(laptop, 15081, more_namespaces=40) as tab:
+    with opened(laptop, 15081, Model(more_namespaces=40)) as tab:
         assert tab.count(".label.failing") == 10
         tab.press_button("Namespaces")
         tab.sees("1,000 services, by namespace")

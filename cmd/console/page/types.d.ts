@@ -40,6 +40,7 @@ interface Timeline { period: Period; points: Sample[] }
 interface Totals {
   calls: number; failed: number; refused: number; clientErrors: number; tries: number; waiting: number;
   meanMs?: number; p50Ms?: number; p99Ms?: number; timeline?: Timeline;
+  connections?: number; connectionMs?: number; bytesReceived?: number; bytesSent?: number;
 }
 interface CountsRow extends Totals {
   caller?: Party; service?: Party; version?: string; host?: string; instance?: string; route?: string; status?: string; cause?: string; series?: Sample[];
@@ -48,7 +49,9 @@ interface CountsResponse extends Period { rows: CountsRow[]; omitted: number }
 interface TrafficFinding {
   kind: string; severity: "error" | "warning"; active: boolean; since: string; until: string; text: string; remedy?: string;
   service?: Party; caller?: Party; instance?: string; host?: string; change?: RevisionMark;
+  id?: number; causedBy?: number; victims?: Party[]; instanceChange?: { time: string; summary: string }; hosts?: string[];
 }
+interface PathRow { service: string; method: string; path: string; since: string; requests: number; failed: number; refused?: number; clientErrors?: number; p50Ms?: number; p99Ms?: number }
 interface Findings extends Period { items: TrafficFinding[] }
 
 /** `total` is of the time range, and the rest of the present. `findings` are those in force. `failingParts` counts the failing edges in a sum. */
@@ -56,19 +59,22 @@ interface Flow extends Omit<Edge, "from" | "to"> { waiting: number; total: Total
 interface Call { id: string; from: Party; to: Party; flow: Flow }
 interface MeshTraffic extends Omit<Traffic, "edges"> { range: TimeRange; period: Period; calls: Call[]; findings: Findings }
 
-/** `failing` counts the edges that fail at it, or at its members. A foreign node shows its namespace. */
-interface GraphNode extends Party { id: string; isForeign: boolean; failing: number; instances?: number; serving?: number; members?: number; flow: Flow }
+/** `failing` counts the edges that fail at it, or at its members. A foreign node shows its namespace. A victim fails because another does. */
+interface GraphNode extends Party { id: string; isForeign: boolean; isVictim?: boolean; failing: number; instances?: number; serving?: number; members?: number; flow: Flow }
 interface GraphEdge { id: string; from: GraphNode; to: GraphNode; flow: Flow }
 interface Graph { nodes: GraphNode[]; edges: GraphEdge[] }
 interface Point { x: number; y: number }
-interface Layout { width: number; height: number; isDense: boolean; nodes: Map<string, Point>; edges: Map<string, { path: string; label?: Point; offset?: Point }> }
+interface Size { width: number; height: number }
+/** The size of a node, the distance between two columns, and the gap between two nodes of a column. A dense style has no labels. */
+interface MapStyle { node: Size; pitch: number; gap: number; isDense: boolean }
+interface Layout extends Size { style: MapStyle; nodes: Map<string, Point>; edges: Map<string, { path: string; label?: Point; offset?: Point }> }
 
 interface Hop {
   time: string; host: string; reporter: string; caller: string; callerAddress: string; service: string;
   method: string; path?: string; status: number; grpcStatus: string; flags: string; details: string;
   endpoint: string; tries: number; durationMs: number; reason: string; requestId: string; route: string;
   rule: string; allowed: boolean; policy: string; failedTries: string; sentMs: number | null;
-  answeredMs: number | null; mutualTls: boolean; failed: boolean; waiting: boolean;
+  answeredMs: number | null; bytesReceived: number; bytesSent: number; mutualTls: boolean; failed: boolean; waiting: boolean;
 }
 interface Hops { items: Hop[]; next: object; missed: number; silent: string[]; silentServers?: string[] }
 interface Step { name: string; result: string; document?: string; rule?: number; file?: string; line?: number }

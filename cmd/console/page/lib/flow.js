@@ -1,5 +1,5 @@
 // Sums and judges the traffic of edges (lib/traffic.js).
-import { atMost, count, percent, plural, rate } from "./format.js";
+import { atMost, count, duration, percent, plural, rate } from "./format.js";
 
 const TROUBLE_SHARE = 0.01;
 
@@ -10,6 +10,7 @@ export const NO_TOTALS = { calls: 0, failed: 0, refused: 0, clientErrors: 0, tri
 export const FINDING_WORDS = {
   failing: "failing", waiting: "waiting", rejected: "rejected", instance: "bad instance", "slow-instance": "slow instance",
   slow: "slow", path: "bad path", retries: "retries", limit: "limit reached", clock: "clock", avoided: "avoided instance",
+  silent: "no calls", surge: "surge", zone: "zone",
 };
 
 /** @param {Counts[]} list @returns {Counts} */
@@ -79,7 +80,7 @@ function failureOf(calls, { failed, refused }) {
 }
 
 /** Red is for what fails now, and amber for what has failed in the range or what the server has found. @param {Flow} flow @returns {Verdict} */
-export function judge({ rate: now, total, open, waiting, findings = [], failingParts }) {
+export function judge({ rate: now, total, tcp, open, waiting, findings = [], failingParts }) {
   const has = (/** @type {string} */ kind) => findings.some((finding) => finding.kind === kind);
   const other = findings.find(({ kind }) => kind !== "failing" && kind !== "waiting");
   const state = now.requests > 0 || open > 0 || waiting > 0 ? "ok" : "idle";
@@ -92,7 +93,13 @@ export function judge({ rate: now, total, open, waiting, findings = [], failingP
   if (earlier) return { state, tone: "warn", text: `${earlier.text} earlier`, brief: "failed earlier" };
   if (total.calls > 0 && total.clientErrors === total.calls) return { state, tone: "warn", text: "only 4xx" };
   if (waiting > 0) return { state, tone: "info", text: `${count(waiting)} waiting` };
+  if (state === "ok" && tcp) return { state, tone: "plain", text: "connects" }; // what it answers is not seen
   return state === "ok" ? { state, tone: "good", text: "OK" } : { state, tone: "plain", text: "idle" };
+}
+
+/** Is all that the server has found about these calls explained by another service? @param {Flow} flow */
+export function isVictim({ findings = [] }) {
+  return findings.length > 0 && findings.every((finding) => finding.causedBy !== undefined);
 }
 
 /** All calls of one service. It fails if one of them does, however small. @param {Flow[]} flows @returns {Flow} */
@@ -100,11 +107,11 @@ export function serviceFlow(flows) {
   return { ...sumFlows(flows), failingParts: flows.filter((flow) => judge(flow).tone === "bad").length, findings: flows.flatMap((flow) => flow.findings ?? []) };
 }
 
-/** A number by which the worst come first: by state, and then by the calls that are affected. @param {Flow} flow */
+/** A number by which the worst come first: by state, then causes before victims, and then by the calls that are affected. @param {Flow} flow */
 export function severityOf(flow) {
   const rank = ["warn", "bad"].indexOf(judge(flow).tone) + 1;
   const affected = flow.total.failed + flow.total.refused + flow.waiting;
-  return rank && rank + affected / (affected + 1);
+  return rank && 2 * rank + Number(!isVictim(flow)) + affected / (affected + 1);
 }
 
 /** Does a service of the mesh get calls without mutual TLS? @param {{from: Party, to: Party, flow: Flow}} edge */
@@ -117,7 +124,7 @@ export function isPlaintext({ from, to, flow }, period = /** @type {"rate" | "ho
 export function describeLoad(flow) {
   if (flow.tcp) return `TCP · ${flow.open > 0 || flow.rate.requests === 0 ? `${flow.open} open` : rate(flow.rate.requests)}`;
   const ms = flow.isPast ? flow.total.p99Ms : quantile(flow, 0.95);
-  return ms === undefined ? rate(flow.rate.requests) : `${rate(flow.rate.requests)} · ${atMost(ms)}`;
+  return ms === undefined ? rate(flow.rate.requests) : `${rate(flow.rate.requests)} · ${flow.isPast ? duration(ms) : atMost(ms)}`;
 }
 
 /** @param {Party} party */

@@ -34,7 +34,14 @@ export function duration(ms) {
   return ms < 1000 ? `${Math.round(ms)} ms` : `${(ms / 1000).toFixed(1)} s`;
 }
 
-/** A percentile, which is only known as the upper bound of a bucket. @param {number | undefined} ms */
+/** @param {number} n */
+export function bytes(n) {
+  const power = Math.min(3, Math.floor(Math.log10(Math.max(n, 1)) / 3));
+  const value = n / 1000 ** power;
+  return `${value.toFixed(power > 0 && value < 10 ? 1 : 0)} ${["B", "kB", "MB", "GB"][power]}`;
+}
+
+/** A percentile that is only known as the upper bound of a bucket. @param {number | undefined} ms */
 export function atMost(ms) {
   return duration(ms).replace(/^\d/, "≤\u202f$&");
 }

@@ -22,6 +22,12 @@ function reported({ problems = [], problemCodes = [], notes = [] }) {
   ];
 }
 
+/** What callers do with the instances of a host that is away. @param {Host} host */
+function useOfInstances({ endpoints }) {
+  if (endpoints === "in use") return "its instances still get calls";
+  return ["withdrawn", "removed"].includes(endpoints) ? "its instances get no calls" : "its instances get calls only if no others can";
+}
+
 /** Puts the server's reasons into words, and adds what the agent reports. @param {Host} host @returns {Problem[]} */
 export function problemsOfHost(host) {
   const { condition, reasons } = host.verdict;
@@ -46,7 +52,7 @@ export function problemsOfHost(host) {
   } else if (reasons.includes("away")) {
     add(
       "bad",
-      `Its agent is away${host.lastSeen ? `, last seen ${relative(host.lastSeen)}` : ""}${host.services.length ? ` (endpoints: ${host.endpoints})` : ""}`,
+      `Its agent is away${host.lastSeen ? `, last seen ${relative(host.lastSeen)}` : ""}${host.services.length ? `; ${useOfInstances(host)}` : ""}`,
       `Run systemctl status weft-agent and weft doctor there. If the machine is gone: ${commandLine(["host", "remove", host.name])}`,
     );
   }

@@ -51,7 +51,7 @@ function pairOf({ from, to }) {
 }
 
 /** A range in the past has no present; its mean rates stand in. @param {Totals} total @param {Period} period @returns {Flow} */
-function pastFlow(total, period) {
+export function pastFlow(total, period) {
   const seconds = secondsOf(period);
   const rate = { requests: total.calls / seconds, failed: total.failed / seconds, refused: total.refused / seconds, plaintext: 0 };
   return { ...sumFlows([]), isPast: true, rate, total, waiting: total.waiting, tcp: total.calls > 0 && total.meanMs === undefined };

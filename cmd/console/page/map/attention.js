@@ -5,7 +5,7 @@ import { count, cut, moment } from "../lib/format.js";
 import { parameters, setParameters, to } from "../lib/route.js";
 import { countsFilter, isUnknown } from "../lib/traffic.js";
 import { button, card, link, notice, table } from "../parts/blocks.js";
-import { findingRow, problemRow } from "../parts/findings.js";
+import { causesOf, findingRow, problemRow } from "../parts/findings.js";
 import { periodLabel } from "../parts/period.js";
 import { stateBadge } from "../parts/traffic.js";
 
@@ -39,10 +39,12 @@ function failingCard({ range, period }, calls) {
 
 /** @param {MeshTraffic} traffic @param {TrafficFinding[]} findings @param {Problem[]} problems */
 function findingsCard(traffic, findings, problems) {
+  const all = traffic.findings.items;
+  const inZones = new Set(findings.flatMap((f) => (f.active && f.hosts) || []));
   const rows = [
-    ...findings.filter((f) => f.active).map((f) => findingRow(f)),
-    ...problems.map(problemRow),
-    ...findings.filter((f) => !f.active).map((f) => findingRow(f)),
+    ...findings.filter((f) => f.active).map((f, i) => findingRow(f, all, i === 0)),
+    ...problems.filter(({ host }) => !inZones.has(host ?? "")).map(problemRow),
+    ...findings.filter((f) => !f.active).map((f) => findingRow(f, all)),
   ];
   const ended = findings.filter((f) => !f.active).length;
   const isOpen = parameters().findings === "all";
@@ -53,11 +55,20 @@ function findingsCard(traffic, findings, problems) {
   ], periodLabel(traffic.findings));
 }
 
-/** @param {MeshTraffic} traffic @param {Call[]} troubled @param {Problem[]} problems @param {import("./graph.js").Scope} scope */
-export function attention(traffic, troubled, problems, { namespace, focus }) {
+/** @param {MeshTraffic} traffic @param {import("./graph.js").Scope} scope */
+function causesIn(traffic, { namespace, focus }) {
   const isInScope = (/** @type {Party | undefined} */ party) => (!namespace || party?.namespace === namespace) && (!focus || party?.name === focus);
-  const findings = traffic.findings.items.filter((finding) => isInScope(finding.service) || isInScope(finding.caller));
-  const cards = [findingsCard(traffic, findings, problems), failingCard(traffic, troubled)];
+  return causesOf(traffic.findings.items.filter((finding) => isInScope(finding.service) || isInScope(finding.caller)));
+}
+
+/** Is something wrong now, or in the chosen range? Otherwise the map comes first. @param {MeshTraffic} traffic @param {Call[]} troubled @param {Problem[]} problems @param {import("./graph.js").Scope} scope */
+export function isUrgent(traffic, troubled, problems, scope) {
+  return !traffic.range.isLive || problems.length > 0 || causesIn(traffic, scope).some((finding) => finding.active) || troubled.some((call) => judge(call.flow).tone === "bad");
+}
+
+/** @param {MeshTraffic} traffic @param {Call[]} troubled @param {Problem[]} problems @param {import("./graph.js").Scope} scope */
+export function attention(traffic, troubled, problems, scope) {
+  const cards = [findingsCard(traffic, causesIn(traffic, scope), problems), failingCard(traffic, troubled)];
   if (cards.some(Boolean)) return h("div", { class: "attention", "data-key": "attention" }, cards);
   if (!traffic.range.isLive && isUnknown(traffic.period)) return notice("info", "Nothing was recorded in this range.", "The server keeps at most the last 24 hours.");
   const isWhole = traffic.silent.length === 0 && !traffic.silentServers?.length && traffic.findings.gaps.length === 0;

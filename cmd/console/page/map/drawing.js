@@ -5,7 +5,7 @@ import { cut, plural } from "../lib/format.js";
 import { icon } from "../parts/icons.js";
 import { sparkline } from "../parts/plot.js";
 import { healthOf } from "../parts/traffic.js";
-import { LABEL, NODE } from "./layout.js";
+import { LABEL, STYLES } from "./layout.js";
 
 /** @typedef {{selected?: string, select(id: string): void}} Selection */
 
@@ -36,17 +36,23 @@ export function captionOf(node) {
     if (node.failing > 0) return ["bad", `${plural(node.failing, "edge")} failing`];
     return node.serving === node.instances ? ["plain", plural(node.members ?? 0, "service")] : ["warn", health];
   }
+  if (node.kind === "zone") return node.failing > 0 ? ["bad", "calls fail here"] : node.instances ? [tone, health] : ["plain", "other hosts"];
   if (node.kind in kinds) return ["plain", kinds[node.kind]];
   return tone === "good" ? [tone, `${node.kind === "gateway" ? "gateway · " : place}${health}`] : [tone, health];
 }
 
-/** @param {GraphNode} node @param {Point} center @param {Selection} selection */
-function drawNode(node, center, selection) {
+/** @param {GraphNode} node @param {Point} center @param {MapStyle} style @param {Selection} selection @param {boolean} isRemote it has nothing to do with the selection */
+function drawNode(node, center, style, selection, isRemote) {
   const [tone, caption] = captionOf(node);
   const isTroubled = tone === "bad" || tone === "warn";
-  return svg("g", { ...asButton(node.id, center, NODE, selection), class: `node ${node.kind} ${tone}${node.failing > 0 ? " failed" : ""}`, "aria-label": `${nameOf(node)}, ${caption}` },
+  const classes = ["node", node.kind, tone, node.failing > 0 && (node.isVictim ? "victim" : "failed"), isRemote && "remote"];
+  const attributes = { ...asButton(node.id, center, style.node, selection), class: classes.filter(Boolean).join(" "), "aria-label": `${nameOf(node)}, ${caption}` };
+  if (style === STYLES.compact) {
+    return svg("g", attributes, svg("title", {}, `${nameOf(node)}, ${caption}`), svg("rect", { class: "box", ...style.node, rx: 5 }), svg("text", { class: "short", x: 6, y: 15.5 }, cut(nameOf(node), 16)));
+  }
+  return svg("g", attributes,
     svg("title", {}, nameOf(node)),
-    svg("rect", { class: "box", ...NODE, rx: 10 }),
+    svg("rect", { class: "box", ...style.node, rx: 10 }),
     svg("rect", { class: "tile", x: 10, y: 10, width: 24, height: 24, rx: 6 }),
     icon(node.kind, { x: 14, y: 14 }),
     svg("text", { class: "name", x: 42, y: 27 }, cut(node.name, 14)),
@@ -58,7 +64,7 @@ function drawNode(node, center, selection) {
 /** @param {GraphEdge} edge */
 function classOf(edge) {
   const { state, tone } = judge(edge.flow);
-  return `${state}${tone === "warn" ? " suspect" : ""}${isPlaintext(edge) ? " plaintext" : ""}`;
+  return `${state}${tone === "warn" ? " suspect" : ""}${isPlaintext(edge) ? " plaintext" : ""}${state === "ok" && tone === "plain" ? " unread" : ""}`;
 }
 
 /** @param {GraphEdge} edge @param {Point} center @param {Selection} selection */
@@ -80,7 +86,7 @@ function arrows() {
   const arrow = (/** @type {string} */ name) =>
     svg("marker", { id: `arrow-${name}`, class: `arrow ${name}`, viewBox: "0 0 8 8", refX: 1, refY: 4, markerWidth: 8, markerHeight: 8, markerUnits: "userSpaceOnUse", orient: "auto" },
       svg("path", { d: "M0 0L8 4L0 8z" }));
-  return svg("defs", {}, ["ok", "idle", "failing", "refused", "waiting", "plaintext"].map(arrow));
+  return svg("defs", {}, ["ok", "idle", "failing", "refused", "waiting", "plaintext", "unread"].map(arrow));
 }
 
 /** @param {GraphEdge} edge @param {string | undefined} selected */
@@ -91,14 +97,15 @@ function isChosen(edge, selected) {
 /** @param {GraphEdge} edge @param {string} path @param {Point | undefined} offset @param {string | undefined} selected */
 function drawLine(edge, path, offset, selected) {
   const { state, tone } = judge(edge.flow);
-  const arrow = tone === "warn" || (state === "ok" && isPlaintext(edge)) ? "plaintext" : state;
+  const arrow = tone === "warn" || (state === "ok" && isPlaintext(edge)) ? "plaintext" : state === "ok" && tone === "plain" ? "unread" : state;
   const transform = offset && `translate(${offset.x} ${offset.y})`;
   return svg("path", { d: path, transform, class: `edge ${classOf(edge)}${isChosen(edge, selected) ? " chosen" : ""}`, "marker-end": `url(#arrow-${arrow})` });
 }
 
 /** @param {Graph} graph @param {Layout} layout @param {Selection} selection @param {import("../lib/dom.js").Attributes} frame the size and the part in view */
 export function draw(graph, layout, selection, frame) {
-  const { isDense } = layout;
+  const { style } = layout;
+  const near = new Set(graph.edges.filter((edge) => isChosen(edge, selection.selected)).flatMap((edge) => [edge.from, edge.to]));
   const placed = graph.edges.flatMap((edge) => {
     const place = layout.edges.get(edge.id);
     return place ? [{ edge, ...place }] : [];
@@ -106,15 +113,15 @@ export function draw(graph, layout, selection, frame) {
   const buttons = [
     ...graph.nodes.flatMap((node) => {
       const at = layout.nodes.get(node.id);
-      return at ? [{ at, element: drawNode(node, at, selection) }] : [];
+      return at ? [{ at, element: drawNode(node, at, style, selection, style.isDense && near.size > 0 && !near.has(node)) }] : [];
     }),
     ...placed.flatMap(({ edge, label }) => (label ? [{ at: label, element: drawLabel(edge, label, selection) }] : [])),
   ];
-  // The edges of a dense map pass behind nodes, so those that matter are drawn in front.
-  const isInFront = (/** @type {GraphEdge} */ edge) => isDense && (judge(edge.flow).tone === "bad" || isChosen(edge, selection.selected));
+  // The edges of a dense map overlap, so those that matter are drawn in front.
+  const isInFront = (/** @type {GraphEdge} */ edge) => style.isDense && (judge(edge.flow).tone === "bad" || isChosen(edge, selection.selected));
   const lines = (/** @type {boolean} */ inFront) =>
     svg("g", {}, placed.filter(({ edge }) => isInFront(edge) === inFront).map(({ edge, path, offset }) => drawLine(edge, path, offset, selection.selected)));
-  return svg("svg", { ...frame, role: "group", "aria-label": "Map of the calls", class: `map${isDense ? " dense" : ""}` },
+  return svg("svg", { ...frame, role: "group", "aria-label": "Map of the calls", class: `map${style.isDense ? " dense" : ""}` },
     arrows(),
     lines(false),
     svg("g", {}, buttons.sort((a, b) => a.at.x - b.at.x || a.at.y - b.at.y).map(({ element }) => element)),

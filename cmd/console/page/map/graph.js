@@ -1,18 +1,21 @@
-// Chooses what the map shows of a mesh: all services, its namespaces, one namespace, the failing
-// calls, or one service with its neighbours. The order of nodes and edges depends only on their names.
-import { groupBy, idOf, judge, nameOf, severityOf, sumFlows } from "../lib/flow.js";
+// Chooses what the map shows of a mesh: all services, its namespaces or zones, one namespace, the
+// failing calls, or one service with its neighbours. The order of nodes and edges depends only on their names.
+import { groupBy, idOf, isVictim, judge, nameOf, severityOf, sumFlows } from "../lib/flow.js";
 import { byText } from "../lib/format.js";
 
-/** A larger mesh is shown by namespace. */
+/** A mesh with more services or calls is shown by namespace. */
 const MOST_SERVICES = 60;
+/** The failing calls are shown with so many destinations of so many causes. */
+const MOST_DESTINATIONS = 4;
+const MOST_CAUSES = 2;
 /** Beyond this, the addresses that call are drawn as one node, and so are unknown names. */
 const MOST_STRANGERS = 4;
 
-/** @typedef {{namespace?: string, focus?: string}} Scope */
+/** @typedef {{namespace?: string, focus?: string, expanded?: string[]}} Scope `expanded` are the namespaces that show their services */
 
-/** @param {MeshService[]} services @param {Scope} scope */
-export function isByNamespace(services, { namespace, focus }) {
-  return !namespace && !focus && services.length > MOST_SERVICES && services.some((s) => s.namespace !== services[0].namespace);
+/** Is it too large to show each call with its numbers? @param {MeshTraffic} traffic @param {Scope} scope */
+export function needsGroups({ services, calls }, { namespace, focus }) {
+  return !namespace && !focus && Math.max(services.length, calls.length) > MOST_SERVICES;
 }
 
 /** Returns a function that gives the node as which a party is drawn. @param {Call[]} calls @param {Scope} scope @param {string | undefined} mode */
@@ -23,9 +26,9 @@ function folding(calls, scope, mode) {
   /** @type {Record<string, string>} */
   const crowds = { address: "addresses", unknown: "unknown names", host: "hosts" };
   return (/** @type {Party} */ party) => {
-    if (scope.focus) return party;
+    if (scope.focus || party.kind === "zone") return party;
     if (party.namespace) {
-      const isFolded = mode === "namespaces" || (isLarge && scope.namespace && party.namespace !== scope.namespace);
+      const isFolded = (mode === "namespaces" && !scope.expanded?.includes(party.namespace)) || (isLarge && scope.namespace && party.namespace !== scope.namespace);
       return isFolded ? { kind: "namespace", name: party.namespace } : party;
     }
     const most = party.kind === "host" ? MOST_SERVICES / 2 : MOST_STRANGERS;
@@ -38,7 +41,13 @@ export function troubledCalls(calls) {
   return calls.filter((call) => ["bad", "warn"].includes(judge(call.flow).tone)).sort((a, b) => severityOf(b.flow) - severityOf(a.flow));
 }
 
-/** @param {MeshService[]} services @param {Call[]} unfolded @param {Scope} scope @param {string | undefined} mode "failing", "namespaces" or "all" @returns {Graph} */
+/** Add what the worst causes call, since the fault may lie there without a failed call. @param {Call[]} failing the worst first @param {Call[]} all */
+export function withDestinations(failing, all) {
+  const causes = [...new Set(failing.map((call) => idOf(call.to)))].slice(0, MOST_CAUSES);
+  return [...new Set([...failing, ...causes.flatMap((id) => all.filter((call) => idOf(call.from) === id).slice(0, MOST_DESTINATIONS))])];
+}
+
+/** @param {MeshService[]} services @param {Call[]} unfolded @param {Scope} scope @param {string | undefined} mode "failing", "namespaces", "zones" or "all" @returns {Graph} */
 export function buildGraph(services, unfolded, scope, mode) {
   const fold = folding(unfolded, scope, mode);
   /** @type {Map<string, GraphNode>} */
@@ -70,7 +79,10 @@ export function buildGraph(services, unfolded, scope, mode) {
 
   // Calls are judged one by one, because a failing one would not show in the sum of a namespace.
   const isFailing = (/** @type {{flow: Flow}} */ call) => judge(call.flow).tone === "bad";
-  for (const call of calls.filter(isFailing)) call.to.failing++;
+  for (const call of calls.filter(isFailing)) {
+    call.to.failing++;
+    call.to.isVictim = (call.to.isVictim ?? true) && isVictim(call.flow);
+  }
 
   const edges = [...groupBy(calls.filter((call) => call.from !== call.to), (call) => `${call.from.id} ${call.to.id}`)].map(([id, group]) => {
     const flow = sumFlows(group.map((call) => call.flow));

@@ -1,12 +1,25 @@
 // The details of the node or edge that is selected on the map.
 import { h } from "../lib/dom.js";
 import { judge, nameOf, requestFilter } from "../lib/flow.js";
-import { to } from "../lib/route.js";
+import { parameters, setParameters, to } from "../lib/route.js";
 import { countsFilter } from "../lib/traffic.js";
-import { badge, iconButton, linkButton } from "../parts/blocks.js";
+import { badge, button, iconButton, linkButton } from "../parts/blocks.js";
 import { periodLabel } from "../parts/period.js";
 import { addressOf, edgeBadges, figures, stateBadge } from "../parts/traffic.js";
 import { captionOf } from "./drawing.js";
+
+/** The namespaces that show their services on the map by namespace. */
+export function expandedNamespaces() {
+  return parameters().expanded?.split(",") ?? [];
+}
+
+/** @param {GraphNode} node */
+function foldButton({ kind, name, namespace = "" }) {
+  const expanded = expandedNamespaces();
+  const show = (/** @type {string[]} */ names) => () => setParameters({ expanded: names.join(), selected: "" });
+  if (kind === "namespace") return !parameters().namespace && button("Expand", show([...expanded, name]));
+  return expanded.includes(namespace) && button(`Collapse ${namespace}`, show(expanded.filter((other) => other !== namespace)));
+}
 
 /** @param {GraphNode} node */
 function aboutNode(node) {
@@ -17,6 +30,7 @@ function aboutNode(node) {
     badges: [badge(...captionOf(node)), " ", stateBadge(node.flow)],
     actions: [
       address && linkButton(address, `Open ${node.kind === "external" ? "service" : node.kind}`, "primary"),
+      foldButton(node),
       node.namespace && linkButton(to.map({ namespace: node.namespace, focus: node.name }), "Focus"),
       node.namespace && linkButton(to.requests(isCalled ? { service: requestFilter(node) } : { caller: node.name }), "Requests"),
     ],
@@ -34,7 +48,7 @@ function aboutEdge(edge) {
   return {
     title: `${nameOf(from)} → ${nameOf(callee)}`,
     badges: edgeBadges(edge),
-    actions: callee.kind === "namespace"
+    actions: callee.kind === "zone" ? [] : callee.kind === "namespace"
       ? linkButton(to.map({ namespace: callee.name }), `Open ${callee.name}`, "primary")
       : [
           linkButton(to.requests(callee.namespace ? filter : { ...filter, service: "" }), isFailing ? "Failed requests" : "Requests", "primary"),

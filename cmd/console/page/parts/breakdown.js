@@ -76,7 +76,7 @@ const INSTANCE_WORDS = { instance: "failing", "slow-instance": "slow", avoided: 
 
 /** One whose calls have failed is not green. @param {Instance} instance @param {Totals} total */
 function healthBadge({ withdrawn, lastResort }, { calls, failed, tries, waiting }) {
-  return withdrawn ? badge("bad", withdrawn) : lastResort ? badge("warn", "last resort") : badge(failed + waiting > 0 || tries > calls ? "plain" : "good", "serving");
+  return withdrawn ? badge("bad", withdrawn) : lastResort ? badge("warn", "its agent is away") : badge(failed + waiting > 0 || tries > calls ? "plain" : "good", "serving");
 }
 
 /**

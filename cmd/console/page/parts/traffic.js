@@ -1,7 +1,7 @@
 // What the map and the views of services show of traffic.
 import { h } from "../lib/dom.js";
 import { isPlaintext, judge, nameOf, severityOf } from "../lib/flow.js";
-import { atMost, count, percent, plural, rate, someOf } from "../lib/format.js";
+import { count, duration, percent, plural, rate, someOf } from "../lib/format.js";
 import { parameters, to } from "../lib/route.js";
 import { badge, figure, link, notice } from "./blocks.js";
 import { icon } from "./icons.js";
@@ -60,7 +60,7 @@ export function totalColumns(rows, totalOf) {
   const column = (title, value, format, kind = "") =>
     ({ title, class: `numeric ${kind}`, cell: (row) => format(value(totalOf(row)), totalOf(row)), order: (row) => value(totalOf(row)) });
   const ifAny = (/** @type {Column<Row>} */ c) => (rows.some((row) => Number(c.order?.(row)) > 0) ? [c] : []);
-  const latency = (/** @type {number} */ ms) => (ms < 0 ? "–" : atMost(ms));
+  const latency = (/** @type {number} */ ms) => (ms < 0 ? "–" : duration(ms));
   return [
     column("Calls", (t) => t.calls, count),
     column("Failed", (t) => t.failed, (n, t) => share(n, t.calls, "bad"), "shared"),
@@ -99,7 +99,7 @@ export function figures({ calls, failed, refused, tries, waiting, p50Ms, p99Ms, 
   return [
     figure("Calls", count(calls), plot(timeline, SERIES.calls)),
     figure("Failed or refused", [count(failed + refused), calls > 0 && aside(percent(failed + refused, calls))], plot(timeline, SERIES.failedShare)),
-    p99Ms !== undefined && figure("Latency, p99", [atMost(p99Ms), aside(`median ${atMost(p50Ms)}`)], plot(timeline, SERIES.latency)),
+    p99Ms !== undefined && figure("Latency, p99", [duration(p99Ms), aside(`median ${duration(p50Ms)}`)], plot(timeline, SERIES.latency)),
     tries > calls && figure("Retried tries", [count(tries - calls), calls > 0 && aside(`${(tries / calls).toFixed(2)} tries per call`)], plot(timeline, SERIES.retries)),
     hasWaited && figure("Waiting for 2 s or more", count(waiting), plot(timeline, SERIES.waiting)),
   ];

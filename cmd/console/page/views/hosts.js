@@ -16,10 +16,15 @@ function conditionBadge(host) {
   return badge(tone, !isDrained ? text : host.withdrawn.length < host.services.length ? "partly drained" : "drained");
 }
 
+/** @param {string} endpoints of a host */
+function inPlainWords(endpoints) {
+  return ["in use", "withdrawn", "removed"].includes(endpoints) ? endpoints : "used if no other is";
+}
+
 /** The server's `endpoints` only says whether the host is present, whatever its services do. @param {Host} host */
 function endpointsOf({ endpoints, services, withdrawn }) {
   if (services.length === 0) return "none";
-  if (endpoints !== "in use" || withdrawn.length === 0) return endpoints;
+  if (endpoints !== "in use" || withdrawn.length === 0) return inPlainWords(endpoints);
   return withdrawn.length === services.length ? "not in use" : `${services.length - withdrawn.length} of ${services.length} in use`;
 }
 
@@ -94,7 +99,7 @@ function servicesCard(host) {
   const row = (key) => {
     const [namespace, name] = key.split(/[/@]/);
     const withdrawn = host.withdrawn.find((w) => w.name === key);
-    const state = withdrawn ? badge("warn", withdrawn.reason) : host.connected ? badge("good", "serving") : badge("warn", host.endpoints);
+    const state = withdrawn ? badge("warn", withdrawn.reason) : host.connected ? badge("good", "serving") : badge("warn", inPlainWords(host.endpoints));
     return h("li", {}, state, link(to.service({ kind: "service", namespace, name }), key));
   };
   return card("Services", host.services.length ? h("ul", { class: "list" }, host.services.map(row)) : h("p", { class: "padded muted" }, "It offers none."));

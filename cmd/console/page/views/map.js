@@ -7,12 +7,13 @@ import { problemsOf } from "../lib/problems.js";
 import { currentRange } from "../lib/range.js";
 import { go, page, parameters, setParameters, to } from "../lib/route.js";
 import { countsFilter, loadCounts, loadTraffic } from "../lib/traffic.js";
-import { attention } from "../map/attention.js";
+import { attention, isUrgent } from "../map/attention.js";
 import { Camera } from "../map/camera.js";
 import { draw } from "../map/drawing.js";
-import { buildGraph, isByNamespace, troubledCalls } from "../map/graph.js";
+import { buildGraph, needsGroups, troubledCalls, withDestinations } from "../map/graph.js";
 import { pack } from "../map/pack.js";
-import { panel } from "../map/panel.js";
+import { expandedNamespaces, panel } from "../map/panel.js";
+import { loadPlaces, loadZoneCalls } from "../map/zones.js";
 import { badge, card, command, empty, header, iconButton, link, nothingFound, search, searched, table, tabs } from "../parts/blocks.js";
 import { icon } from "../parts/icons.js";
 import { coverage, periodLabel, rangeChoice } from "../parts/period.js";
@@ -25,6 +26,8 @@ const FIRST_CALLS = 15;
 /** A map with more calls opens with the failing ones alone, if there are any. */
 const MOST_IN_VIEW = 16;
 const STATUS_MS = 15000;
+/** @type {Record<string, string>} */
+const GROUPED = { namespaces: ", by namespace", zones: ", by zone" };
 
 /** @param {Party[]} parties @param {(party: Party) => string | undefined} target */
 function chips(parties, target) {
@@ -57,12 +60,17 @@ function summary(traffic, troubled) {
     plain > 0 && badge("warn", `${plain} in plaintext`, "plaintext"));
 }
 
-/** @param {MeshTraffic} traffic */
-function legend({ range, period }) {
+/** @param {MeshTraffic} traffic @param {MapStyle} style @param {string | undefined} mode */
+function legend({ range, period }, style, mode) {
   const sample = (/** @type {string} */ kind, /** @type {string} */ text) => h("span", {}, h("i", { class: `sample ${kind}` }), text);
+  const note = () => {
+    if (style.isDense) return "Most calls go from left to right. Select a box to see its calls.";
+    if (mode === "zones" && range.isLive) return "State, rate and p99 of the last minute";
+    return [range.isLive ? "State, rate and p95 of the last 15 seconds; plots of " : "State, mean rate, p99 and plots of ", periodLabel(period)];
+  };
   return h("div", { class: "legend muted" },
-    sample("ok", "OK"), sample("failing", "failing"), sample("ok suspect", "to look at"), sample("plaintext", "plaintext"), sample("idle", "idle"),
-    h("span", { class: "legend-note" }, range.isLive ? "State, rate and p95 of the last 15 seconds; plots of " : "State, mean rate, p99 and plots of ", periodLabel(period)));
+    sample("ok", "OK"), sample("ok unread", "TCP, content not judged"), sample("failing", "failing"), sample("ok suspect", "to look at"), sample("plaintext", "plaintext"), sample("idle", "idle"),
+    h("span", { class: "legend-note" }, note()));
 }
 
 /** @param {MeshTraffic} traffic */
@@ -91,11 +99,15 @@ export function mapView() {
   let detail;
   /** @type {{shape: string, layout: Layout} | undefined} */
   let placed;
+  /** @type {import("../map/zones.js").Places | undefined} */
+  let places;
+  /** @type {Call[]} */
+  let zoneCalls = [];
 
   /** @param {Graph} part */
   function layoutOf(part) {
     const shape = part.edges.map((edge) => edge.id).join("\n");
-    if (placed?.shape !== shape) placed = { shape, layout: pack(part, innerWidth > innerHeight ? 3 : 0.8) };
+    if (placed?.shape !== shape) placed = { shape, layout: pack(part, innerWidth > innerHeight) };
     return placed.layout;
   }
 
@@ -107,12 +119,14 @@ export function mapView() {
     const { show = isLarge && failing.length > 0 ? "failing" : "namespaces" } = parameters();
     const choices = /** @type {[string, string][]} */ ([
       isLarge && troubled.length > 0 && ["failing", "Failing"],
-      isByNamespace(traffic.services, scope) && ["namespaces", "Namespaces"],
+      needsGroups(traffic, scope) && new Set(traffic.services.map((s) => s.namespace)).size > 1 && ["namespaces", "Namespaces"],
       ["all", "All services"],
+      places && places.zones.length > 1 && ["zones", "Zones"],
     ].filter(Boolean));
     const mode = choices.some(([value]) => value === show) ? show : choices.find(([value]) => value !== "failing")?.[0];
-    const calls = mode !== "failing" ? traffic.calls : failing.length > 0 ? failing : troubled;
-    return { troubled, choices, mode, graph: buildGraph(traffic.services, calls, scope, mode) };
+    if (mode === "zones") return { troubled, choices, mode, graph: buildGraph(places?.zones ?? [], zoneCalls, scope, mode) };
+    const calls = mode !== "failing" ? traffic.calls : withDestinations(failing.length > 0 ? failing : troubled, traffic.calls);
+    return { troubled, choices, mode, graph: buildGraph(traffic.services, calls, { ...scope, expanded: expandedNamespaces() }, mode) };
   }
 
   /** @param {Graph} graph */
@@ -125,7 +139,7 @@ export function mapView() {
     if (!chosen || chosen.flow.total.timeline) return;
     const isCalled = (/** @type {GraphNode} */ node) => traffic.calls.some((call) => call.to.name === node.name && call.to.namespace === node.namespace);
     const ends = "from" in chosen ? { caller: chosen.from, service: chosen.to } : isCalled(chosen) ? { service: chosen } : { caller: chosen };
-    if (Object.values(ends).some((node) => node.kind === "namespace" || node.kind === "unknown")) return;
+    if (Object.values(ends).some((node) => ["namespace", "zone", "unknown"].includes(node.kind))) return;
     const counts = await loadCounts(range, Object.fromEntries(Object.entries(ends).map(([end, node]) => [end, countsFilter(node)])), traffic.findings);
     detail = { id: chosen.id, total: counts.rows[0] };
   }
@@ -137,11 +151,11 @@ export function mapView() {
     page.reload();
   }
 
-  /** @param {Graph} part the nodes that have edges */
-  function canvas(part) {
+  /** @param {Graph} part the nodes that have edges @param {string | undefined} mode */
+  function canvas(part, mode) {
     if (part.edges.length === 0) {
       if (traffic.services.length === 0) return empty("map", "The mesh has no service yet", "Create a token, and run weft join with it on a host.", command("weft token create"));
-      return empty("map", traffic.calls.length ? "No calls between namespaces" : "No calls in this range", "An edge appears a few seconds after the first call.");
+      return empty("map", traffic.calls.length ? `No calls between ${mode === "zones" ? "zones" : "namespaces"}` : "No calls in this range", "An edge appears a few seconds after the first call.");
     }
     if (part.nodes.length > MOST_DRAWN) {
       return empty("map", `${plural(part.nodes.length, "service")} are too many for one picture`, "Choose a namespace, or search for a service to see it with its neighbours.");
@@ -150,7 +164,7 @@ export function mapView() {
     return [
       h("div", { class: "canvas", tabindex: 0, role: "group", "aria-label": "Map; plus and minus zoom, the arrow keys pan", ...camera.handlers() },
         draw(part, layout, { selected: parameters().selected, select }, camera.attributes(layout))),
-      legend(traffic),
+      legend(traffic, layout.style, mode),
     ];
   }
 
@@ -163,26 +177,31 @@ export function mapView() {
     const found = q ? searched(traffic.services, (s) => `${s.name}.${s.namespace}`) : [];
     const subject = focus
       ? [`${focus} with its callers and destinations · `, link(to.map(), "whole mesh")]
-      : `${plural(traffic.services.filter((s) => !namespace || s.namespace === namespace).length, "service")}${mode === "namespaces" ? ", by namespace" : ""}`;
+      : `${plural(traffic.services.filter((s) => !namespace || s.namespace === namespace).length, "service")}${GROUPED[mode ?? ""] ?? ""}`;
     const close = () => setParameters({ selected: "" });
     const show = (/** @type {string} */ value) => {
       camera.frame = undefined;
       setParameters({ show: value, selected: "" });
+      if (value === "zones") page.reload();
     };
+    const ownProblems = focus || namespace || !range.isLive ? [] : problems;
+    const cards = attention(traffic, troubled, ownProblems, scope);
+    const comesFirst = isUrgent(traffic, troubled, ownProblems, scope);
     return h("div", { class: "stack", onkeydown: (/** @type {KeyboardEvent} */ event) => event.key === "Escape" && close() },
       header("Map", [subject, " · ", coverage(range, traffic.period)], rangeChoice(range), search("Find a service"),
         namespaceChoice(traffic.services, (name) => go(to.map({ namespace: name })))),
       q && card("Focus on a service", found.length ? chips(found, focusOn) : nothingFound()),
-      attention(traffic, troubled, focus || namespace || !range.isLive ? [] : problems, scope),
+      comesFirst && cards,
       h("section", { class: "card", "data-key": "canvas", "data-mode": mode, "aria-label": "Map" },
         traffic.calls.length > 0 && h("div", { class: "card-head" }, summary(traffic, troubled),
           h("div", { class: "actions tight" }, choices.length > 1 && tabs("Shown on the map", choices, mode, show),
             iconButton("Zoom out", "minus", () => camera.zoom(-1)), iconButton("Zoom in", "plus", () => camera.zoom(1)), iconButton("Show the whole map", "fit", () => camera.fit()))),
-        canvas({ nodes: [...linked].sort((a, b) => (a.id < b.id ? -1 : 1)), edges: graph.edges })),
+        canvas({ nodes: [...linked].sort((a, b) => (a.id < b.id ? -1 : 1)), edges: graph.edges }, mode)),
+      !comesFirst && cards,
       chosen && panel(chosen, (detail?.id === chosen.id && detail.total) || chosen.flow.total, traffic.period, close),
       gapNotices(traffic),
       callsCard(traffic),
-      idle.length > 0 && card(mode === "namespaces" ? "Without calls to other namespaces" : "Without calls in this range", chips(idle, addressOf)));
+      idle.length > 0 && card(mode && mode in GROUPED ? `Without calls to other ${mode}` : "Without calls in this range", chips(idle, addressOf)));
   }
 
   return {
@@ -193,6 +212,8 @@ export function mapView() {
       let status;
       [traffic, status] = await Promise.all([loadTraffic(range, scope, MOST_PLOTS), getRecent("/v1/status", STATUS_MS)]);
       problems = problemsOf(status).filter((problem) => problem.tone === "bad");
+      if (!namespace && !focus) places = await loadPlaces();
+      if (places && parameters().show === "zones") zoneCalls = await loadZoneCalls(places, range);
       await loadDetail();
       this.every = !range.isLive ? 30000 : traffic.calls.length > MOST_PLOTS || range.seconds > 3600 ? 5000 : 2000;
     },

@@ -6,7 +6,7 @@ import { problemsOf } from "../lib/problems.js";
 import { to } from "../lib/route.js";
 import { badge, card, command, empty, header, link } from "../parts/blocks.js";
 import { findingList } from "../parts/code.js";
-import { findingRow } from "../parts/findings.js";
+import { causesOf, findingRow } from "../parts/findings.js";
 
 const MOST_SHOWN = 200;
 
@@ -35,7 +35,7 @@ export function problemsView() {
 
   const render = () => [
     header("Problems", "A problem goes away by itself when its cause is gone."),
-    traffic.length > 0 && card("Calls", h("ul", { class: "list" }, traffic.slice(0, MOST_SHOWN).map((finding) => findingRow(finding, true)))),
+    traffic.length > 0 && card("Calls", h("ul", { class: "list" }, causesOf(traffic).slice(0, MOST_SHOWN).map((finding) => findingRow(finding, traffic, true)))),
     card("Servers and hosts", problems.length ? problemList(problems) : empty("good", "No problems", "All hosts are connected, and none reports a problem.")),
     command("weft status"),
     card("Documents", findingList(findings.slice(0, MOST_SHOWN)) || empty("good", "No findings", "The analysis has nothing to say about the documents."),

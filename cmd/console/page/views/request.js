@@ -73,6 +73,12 @@ function causeBlock({ hop, decision }) {
   ];
 }
 
+/** Has the agent seen data of the call on a connection between the hosts? @param {Hop} hop */
+function hasSeenConnection({ reporter, method, details, bytesReceived, bytesSent }) {
+  if (method) return reporter !== "source" || details === "via_upstream";
+  return (reporter === "source" ? bytesSent : bytesReceived) > 0;
+}
+
 /** @param {Hop} hop */
 function verdicts(hop) {
   const policy = parsePolicy(hop.policy);
@@ -81,7 +87,7 @@ function verdicts(hop) {
     ["Request", h("code", {}, requestLine(hop))],
     ["Caller", `${hop.caller} (${hop.callerAddress})`],
     ["Host", link(to.host(hop.host), hop.host)],
-    ["Mutual TLS", hop.mutualTls ? "yes" : (hop.endpoint || hop.reporter !== "source") && "no"],
+    ["Mutual TLS", hop.mutualTls ? "yes" : hasSeenConnection(hop) && "no"],
     ["Policy", policy ? [hop.allowed ? "allowed by " : "refused by ", placeLine(policy)] : hop.policy],
     ["Route", [hop.route, hop.rule].filter(Boolean).join(", rule ")],
     ["Endpoint", hop.endpoint && `${hop.endpoint}, ${plural(hop.tries, "attempt")}`],
@@ -95,7 +101,7 @@ function verdicts(hop) {
 /** @param {Hop} hop */
 function brief(hop) {
   const place = `${hop.reporter === "source" ? "leaves" : "arrives at"} ${hop.host}`;
-  const security = hop.mutualTls ? "mutual TLS" : hop.reporter !== "source" && "plaintext";
+  const security = hop.mutualTls ? "mutual TLS" : hop.reporter !== "source" && hasSeenConnection(hop) && "plaintext";
   const policy = hop.allowed ? hop.policy && "allowed by a policy" : "refused";
   return [place, security, policy, hop.tries > 1 && plural(hop.tries, "attempt")].filter(Boolean).join(" · ");
 }

@@ -2,7 +2,7 @@
 import { ApiError, getRecent, getYaml } from "../lib/api.js";
 import { documentsOf, isStrict, nameOfDocument } from "../lib/documents.js";
 import { h } from "../lib/dom.js";
-import { idOf, isPlaintext, nameOf, NO_TOTALS, requestFilter, serviceFlow, severityOf } from "../lib/flow.js";
+import { idOf, isPlaintext, judge, nameOf, NO_TOTALS, requestFilter, serviceFlow, severityOf } from "../lib/flow.js";
 import { commandLine, moment, plural } from "../lib/format.js";
 import { currentRange } from "../lib/range.js";
 import { addressWith, page, parameters, to } from "../lib/route.js";
@@ -12,12 +12,14 @@ import { avoidedCard, loadAvoided } from "../parts/avoided.js";
 import { badge, card, command, header, link, linkButton, notice, padded, table } from "../parts/blocks.js";
 import { detailCards, instancesCard, loadBreakdown, outcomesCard } from "../parts/breakdown.js";
 import { yamlBlock } from "../parts/code.js";
+import { connectionsCard, loadConnections } from "../parts/connections.js";
 import { explainError } from "../parts/errors.js";
-import { findingRow } from "../parts/findings.js";
+import { causesOf, findingRow } from "../parts/findings.js";
+import { loadPaths, pathsCard } from "../parts/paths.js";
 import { coverage, periodLabel, rangeChoice } from "../parts/period.js";
 import { figures, flowColumns, gapNotices, healthOf, partyLink, stateBadge, stateColumn } from "../parts/traffic.js";
 
-const AVOIDED_EVERY_MS = 10000;
+const AGENTS_EVERY_MS = 10000;
 const MOST_PLOTS = 200; // edges
 const MOST_FINDINGS = 5;
 const FIRST_CALLS = 15;
@@ -28,6 +30,11 @@ function callsCard(title, calls, end, { range, period }) {
   const columns = [{ title: "Name", cell: (call) => partyLink(call[end]), order: (call) => nameOf(call[end]) }, stateColumn(range), ...flowColumns(calls, range)];
   const rows = calls.toSorted((a, b) => severityOf(b.flow) - severityOf(a.flow));
   return card(title, rows.length ? table(title, columns, rows, (call) => call.id, FIRST_CALLS) : h("p", { class: "padded muted" }, "None in this range."), periodLabel(period));
+}
+
+/** @param {TrafficFinding[]} findings @param {Party} service */
+function ownFindings(findings, service) {
+  return findings.filter((finding) => [finding.service, finding.caller].some((party) => party && idOf(party) === idOf(service)));
 }
 
 /** @param {Record<string, string>} narrowed */
@@ -67,19 +74,21 @@ function gatewayInstances(hosts, key) {
 export function serviceView(namespace, name) {
   const range = currentRange();
   const narrowed = Object.fromEntries(Object.entries(parameters()).filter(([key]) => ["caller", "instance", "route"].includes(key)));
-  /** @type {{traffic: MeshTraffic, breakdown: import("../parts/breakdown.js").Breakdown, service: MeshService, row?: ServiceRow, instances: Instance[], requiresTls: boolean, concerns: import("../lib/documents.js").Concern[]}} */
+  /** @type {{traffic: MeshTraffic, breakdown: import("../parts/breakdown.js").Breakdown, connections?: import("../parts/connections.js").Connections, service: MeshService, row?: ServiceRow, instances: Instance[], requiresTls: boolean, concerns: import("../lib/documents.js").Concern[]}} */
   let data;
   /** By name and revision. @type {Map<string, string>} */
   const texts = new Map();
   /** @type {Avoided[]} */
   let avoided = [];
-  let avoidedAt = -Infinity;
+  /** @type {PathRow[]} */
+  let paths = [];
+  let askedAt = -Infinity;
 
   /** All agents are asked, and one may be silent, so the page does not wait. @param {string} fqdn */
-  async function refreshAvoided(fqdn) {
-    if (performance.now() - avoidedAt < AVOIDED_EVERY_MS) return;
-    avoidedAt = performance.now();
-    avoided = await loadAvoided(fqdn);
+  async function askAgents(fqdn) {
+    if (performance.now() - askedAt < AGENTS_EVERY_MS) return;
+    askedAt = performance.now();
+    [avoided, paths] = await Promise.all([loadAvoided(fqdn), range.isLive ? loadPaths(fqdn) : []]);
     page.redraw();
   }
 
@@ -102,24 +111,29 @@ export function serviceView(namespace, name) {
     const callers = traffic.calls.filter((call) => idOf(call.to) === idOf(service));
     const outgoing = traffic.calls.filter((call) => idOf(call.from) === idOf(service));
     const isGateway = service.kind === "gateway";
-    const isOwn = (/** @type {TrafficFinding} */ finding) => [finding.service, finding.caller].some((party) => party && idOf(party) === idOf(service));
-    const findings = traffic.findings.items.filter(isOwn);
+    const findings = causesOf(ownFindings(traffic.findings.items, service));
+    // The cause of a failure is often among the destinations.
+    const isTroubled = findings.some((finding) => finding.active) || callers.some((call) => judge(call.flow).tone === "bad");
+    const destinations = outgoing.length > 0 && callsCard("Destinations", outgoing, "to", traffic);
+    const connections = connectionsCard(data.connections);
     const ports = row?.ports?.map((port) => `${port.number}${port.protocol ? `/${port.protocol}` : ""}`).join(", ");
     const requests = isGateway ? { caller: name } : { service: requestFilter(service) };
     return [
       header([name, " ", stateBadge(serviceFlow((isGateway ? outgoing : callers).map((call) => call.flow))), " ", badge(...healthOf(service))], [row?.fqdn ?? `Gateway in ${namespace}`, ports, row?.vip4].filter(Boolean).join(" · "),
         rangeChoice(range), linkButton(to.map({ namespace, focus: name }), "Show on the map"), linkButton(to.requests(requests), "Requests")),
-      findings.length > 0 && card("What stands out", h("ul", { class: "list" }, findings.slice(0, MOST_FINDINGS).map((finding) => findingRow(finding, true))),
+      findings.length > 0 && card("What stands out", h("ul", { class: "list" }, findings.slice(0, MOST_FINDINGS).map((finding) => findingRow(finding, traffic.findings.items, true))),
         [findings.length > MOST_FINDINGS && [link(to.map({ namespace, focus: name, findings: "all" }), `All ${findings.length}`), " · "], periodLabel(traffic.findings)]),
       narrowedNotice(narrowed),
       card(isGateway ? "Calls that it forwards" : "Calls that it gets", h("div", { class: "figures joined" }, figures(breakdown.total.rows[0] ?? NO_TOTALS)), coverage(range, breakdown.total)),
       gapNotices(traffic),
       outcomesCard(breakdown, { caller: narrowed.caller?.split("/").at(-1), ...requests }),
+      isTroubled && [destinations, connections],
+      pathsCard(paths),
       instancesCard(isGateway ? { ...breakdown.instances, rows: [] } : breakdown.instances, instances, findingsInForce(traffic.findings, range).filter((f) => f.service && idOf(f.service) === idOf(service)))
         || card("Instances", h("p", { class: "padded muted" }, service.kind === "external" ? "Callers reach it by its name or address." : "No host offers it. Run weft status on the hosts that should.")),
       avoidedCard(avoided),
       !isGateway && callsCard("Callers", callers, "from", traffic),
-      outgoing.length > 0 && callsCard("Destinations", outgoing, "to", traffic),
+      !isTroubled && [destinations, connections],
       detailCards(breakdown),
       card("Routes and policies", concerns.length
         ? concerns.map(documentRow)
@@ -146,9 +160,12 @@ export function serviceView(namespace, name) {
         : (endpoints.items.find((e) => e.service === `${namespace}/${row?.fqdn}`)?.endpoints.workloads ?? []);
       const subject = { namespace, name, isGateway, fqdn: row?.fqdn ?? "", labels: instances.map((instance) => instance.labels ?? {}) };
       const requiresTls = isStrict(documents.items, subject, status.rootNamespace);
-      const breakdown = await loadBreakdown(range, { ...narrowed, [isGateway ? "caller" : "service"]: countsFilter(service) }, traffic.findings);
-      data = { traffic, breakdown, service, row, instances, requiresTls, concerns: documentsOf(documents.items, subject, status.rootNamespace) };
-      if (row) refreshAvoided(row.fqdn);
+      const [breakdown, connections] = await Promise.all([
+        loadBreakdown(range, { ...narrowed, [isGateway ? "caller" : "service"]: countsFilter(service) }, traffic.findings),
+        loadConnections(traffic, service, ownFindings(findingsInForce(traffic.findings, range), service)),
+      ]);
+      data = { traffic, breakdown, connections, service, row, instances, requiresTls, concerns: documentsOf(documents.items, subject, status.rootNamespace) };
+      if (row) askAgents(row.fqdn);
     },
     render,
   };
