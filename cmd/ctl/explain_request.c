@@ -77,6 +77,7 @@ static void print_remedy(const struct joined_call *c, const struct node *witness
     } else if (record_is_relayed(witness)) {
         printf("read the log of the application");
         print_part(" on ", c->destination ? node_text(c->destination, "host") : STR_NONE);
+        printf("; weft status shows whether a service that it calls fails");
     } else if (!node_is_true(witness, "allowed") && !remedy) {
         print_part("weft explain ", node_text(witness, "caller"));
         print_part(" ", requests_service(witness));

@@ -391,6 +391,26 @@ static bool are_alike(const struct node *a, const struct node *b)
     return true;
 }
 
+static void print_example(const struct node *n)
+{
+    struct str method = node_text(n, "method"), id = node_text(n, "requestId");
+
+    screen_print(str_sub(node_text(n, "time"), 11, 8));
+    putchar(' ');
+    screen_print(node_text(n, "caller"));
+    printf(" -> ");
+    screen_print(requests_service(n));
+    putchar(' ');
+    screen_print(method.n ? method : STR("TCP"));
+    printf("%s", node_text(n, "path").n ? " " : "");
+    screen_print(node_text(n, "path"));
+    printf(": ");
+    requests_print_result(n);
+    printf("%s", id.n ? " id=" : "");
+    screen_print(id);
+    putchar('\n');
+}
+
 /* Print the latest failure of each kind. */
 static void print_examples(struct arena *a, const struct node *records)
 {
@@ -409,7 +429,7 @@ static void print_examples(struct arena *a, const struct node *records)
         if (shown_count == 0)
             printf("\nLast failed requests (weft explain ID follows one, weft failures -A shows "
                    "more):\n");
-        requests_print(n);
+        print_example(n);
         shown[shown_count++] = n;
     }
 }
