@@ -576,27 +576,37 @@ static size_t bind_socket(struct proxy *p, struct str path, int *fds, struct err
     return fds[0] >= 0;
 }
 
+/* Bind one address of a listener, unless it is open. Returns false if it is blocked. A host may lack the IPv6 of takes_ipv6. */
+static bool bind_address(struct proxy *p, const struct listener *l, const struct addr *at, struct list_node *fresh)
+{
+    struct bound_socket *g;
+    struct err err = {0};
+
+    if (find_bound(&p->bound, at) || find_bound(fresh, at))
+        return true;
+    g = MEM_NEW(struct bound_socket);
+    g->at = *at;
+    g->path = l->socket.n ? str_copy(l->socket) : STR_NONE;
+    g->count = l->socket.n ? bind_socket(p, g->path, g->fds, &err) : bind_all(p, at, g->fds, &err);
+    if (g->count == 0) {
+        if (err.code != ERR_UNSUPPORTED || addr_eq(at, &l->at))
+            blocked_add(&p->blocked, at, &err);
+        free_bound(g);
+        return false;
+    }
+    blocked_remove(&p->blocked, at);
+    list_push(fresh, &g->link);
+    return true;
+}
+
 /* Bind what `s` names and is not open yet. */
 static void bind_new(struct proxy *p, const struct snapshot *s, struct list_node *fresh)
 {
     for (size_t i = 0; i < s->listener_count && !p->is_retired; i++) {
         const struct listener *l = s->listeners[i];
-        struct bound_socket *g;
-        struct err err;
 
-        if (!l->is_bound || find_bound(&p->bound, &l->at) || find_bound(fresh, &l->at))
-            continue;
-        g = MEM_NEW(struct bound_socket);
-        g->at = l->at;
-        g->path = l->socket.n ? str_copy(l->socket) : STR_NONE;
-        g->count = l->socket.n ? bind_socket(p, g->path, g->fds, &err) : bind_all(p, &l->at, g->fds, &err);
-        if (g->count == 0) {
-            blocked_add(&p->blocked, &l->at, &err);
-            free_bound(g);
-            continue;
-        }
-        blocked_remove(&p->blocked, &l->at);
-        list_push(fresh, &g->link);
+        if (l->is_bound && bind_address(p, l, &l->at, fresh) && l->takes_ipv6)
+            (void)bind_address(p, l, &(struct addr){.family = 6, .port = l->at.port}, fresh);
     }
 }
 

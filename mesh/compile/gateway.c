@@ -74,7 +74,7 @@ static bool gate_address(const struct gateway_server *s, struct addr *out, struc
         *out = addr_of_socket(*socket);
         return true;
     }
-    *out = (struct addr){.family = 4}; /* 0.0.0.0: a host without IPv6 could not bind both */
+    *out = (struct addr){.family = 4}; /* see takes_ipv6() */
     if (s->bind.n && !addr_parse_ip(s->bind, out))
         return false;
     out->port = (uint16_t)s->port.number;
@@ -841,6 +841,16 @@ static void open_chains(struct compiler *b, const struct local_service *s, const
     map_done(&taken);
 }
 
+/* Does the port listen on IPv6 too? Not if one of its servers is bound to 0.0.0.0. */
+static bool takes_ipv6(const struct compiler *b, const struct gate *gate)
+{
+    for (size_t i = 0; i < gate->count; i++) {
+        if (gate->servers[i].server->bind.n)
+            return false;
+    }
+    return b->c->behaviours.gateway_ipv6;
+}
+
 static void open_gate(struct compiler *b, const struct local_service *s, struct gate *gate)
 {
     struct route_scope p = place_of(b, s, gate);
@@ -853,6 +863,7 @@ static void open_gate(struct compiler *b, const struct local_service *s, struct 
         return;
     }
     l = gate_listener(b, s, name, gate->kind == GATE_HTTP ? APP_HTTP : APP_TCP, gate);
+    l->takes_ipv6 = takes_ipv6(b, gate);
     switch (gate->kind) {
     case GATE_HTTP:
         for (size_t i = 0; i < gate->count; i++)

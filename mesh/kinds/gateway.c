@@ -70,7 +70,7 @@ static const struct field server_fields[] = {
      .flags = FIELD_REQUIRED, .editor = EDITOR_FREE, .meaning = "Where it listens."},
     {"bind", FIELD_STRING, SCHEMA_AT(gateway_server, bind), .check = check_bind,
      .editor = EDITOR_NO_SOCKET,
-     .meaning = "Address to listen on; all addresses when not given. With port 0 it may be "
+     .meaning = "Address to listen on; all addresses when not given, from level 0.5 also of IPv6. With port 0 it may be "
                 "unix://@name or unix:///path, in a directory that the user weft can write, "
                 "such as /run/weft."},
     {"hosts", FIELD_STRINGS, SCHEMA_LIST(gateway_server, hosts), .flags = FIELD_REQUIRED,

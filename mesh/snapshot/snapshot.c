@@ -612,8 +612,10 @@ static const struct listener *find_chain(const struct snapshot *s, const struct 
 {
     struct chain_key k;
     struct str name = server_name.n <= SERVER_NAME_MAX ? server_name : STR_NONE;
-    const struct listener *l = map_get(&s->by_chain, chain_key(at, name, is_for_acme, &k));
+    const struct listener *l = at->family == 6 ? snapshot_bound(s, at) : NULL;
 
+    at = l ? &l->at : at; /* the chains of a listener with takes_ipv6 are at its own address */
+    l = map_get(&s->by_chain, chain_key(at, name, is_for_acme, &k));
     while (!l && name.n > 0) { /* ".b.c" of "a.b.c", then ".c" */
         const char *dot = memchr(name.p + 1, '.', name.n - 1);
 
@@ -645,9 +647,14 @@ const struct listener *snapshot_chain_of_host(const struct snapshot *s, const st
 
 const struct listener *snapshot_bound(const struct snapshot *s, const struct addr *at)
 {
+    const struct addr ipv4 = {.family = 4, .port = at->port};
     struct listener_key k;
+    const struct listener *l = map_get(&s->by_bound, listener_key(at, false, &k));
 
-    return map_get(&s->by_bound, listener_key(at, false, &k));
+    if (l || at->family != 6 || !addr_is_any(at))
+        return l;
+    l = map_get(&s->by_bound, listener_key(&ipv4, false, &k));
+    return l && l->takes_ipv6 ? l : NULL;
 }
 
 const struct cluster *snapshot_cluster(const struct snapshot *s, struct str name)

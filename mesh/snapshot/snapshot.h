@@ -489,6 +489,7 @@ struct listener {
     bool reads_sni;           /* the ClientHello is looked at: its chains, or its TCP routes, go by server name */
     unsigned trusted_hops;    /* of a gateway: proxies before it, whose x-forwarded-for is believed */
     enum client_cert_rule client_cert; /* of a gateway */
+    bool takes_ipv6;          /* of a gateway at 0.0.0.0: it listens at [::] too, unless another listener does */
     bool takes_unknown;       /* outbound: for destinations that no other listener has */
     bool takes_proxy_header;  /* connections begin with a header of the PROXY protocol */
     bool takes_underscores;   /* of a gateway: headers with '_' in their name are passed on */

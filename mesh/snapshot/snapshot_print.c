@@ -662,6 +662,7 @@ static const struct member listener_rows[] = {
     MEMBER("name", struct listener, name),
     NAMED("kind", struct listener, kind, listener_kinds),
     MEMBER("bound", struct listener, is_bound),
+    MEMBER("ipv6", struct listener, takes_ipv6),
     NAMED("protocol", struct listener, protocol, protocols),
     MEMBER("at", struct listener, at),
     MEMBER("socket", struct listener, socket, .is_optional = true),

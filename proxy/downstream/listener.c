@@ -35,7 +35,7 @@ int listener_bind(const struct addr *at, struct err *err)
 
     addr_format(at, text);
     if (fd < 0)
-        return err_errno(err, ERR_IO, "listen on %s", text);
+        return err_errno(err, errno == EAFNOSUPPORT ? ERR_UNSUPPORTED : ERR_IO, "listen on %s", text);
     io_set_listener(fd);
     if (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one)) < 0 ||
         setsockopt(fd, SOL_SOCKET, SO_REUSEPORT, &one, sizeof(one)) < 0 ||

@@ -26,7 +26,7 @@ struct listener_socket {
 };
 
 /* Control thread: a bound, listening, non-blocking socket, or -1. ERR_CONFLICT: another program has
- * the address. */
+ * the address. ERR_UNSUPPORTED: the kernel lacks its family. */
 int listener_bind(const struct addr *at, struct err *err) MUST_USE;
 /* Let the socket accept connections to any address (TPROXY); accepted sockets inherit that. */
 void listener_set_transparent(int fd);

@@ -71,6 +71,38 @@ TEST(a_server_is_found_by_its_hosts)
     world_done(&w);
 }
 
+#define HTTPS(name, bind) \
+    "{port: {number: 443, name: " name ", protocol: HTTPS}, hosts: [" name ".test], " bind "tls: {mode: SIMPLE, " FILES "}}"
+
+TEST(a_port_without_bind_is_at_ipv6_too)
+{
+    static const struct {
+        const char *servers;
+        bool is_on;
+        const char *served; /* the host that [::]:443 serves; NULL: nothing listens there */
+    } rows[] = {
+        {"[" HTTPS("a", "") "]", true, "a.test"},
+        {"[" HTTPS("a", "") "]", false, NULL},
+        {"[" HTTPS("a", "") ", " HTTPS("b", "bind: 0.0.0.0, ") "]", true, NULL},
+        {"[" HTTPS("a", "") ", " HTTPS("b", "bind: '::', ") "]", true, "b.test"},
+    };
+    const struct addr any = {.family = 6, .port = 443}, loopback = {.family = 6, .port = 443, .ip[15] = 1};
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct world w;
+
+        start(&w);
+        w.c.behaviours.gateway_ipv6 = rows[i].is_on;
+        gateway(&w, "gw", 1, rows[i].servers);
+        world_compile(&w);
+        CHECK(chain(&w, "a.test") && !snapshot_bound(w.s, &loopback));
+        CHECK_INT(snapshot_bound(w.s, &any) != NULL, rows[i].served != NULL);
+        CHECK_INT(snapshot_chain(w.s, &any, STR("a.test")) != NULL, rows[i].served && rows[i].served[0] == 'a');
+        CHECK_INT(snapshot_chain(w.s, &any, STR("b.test")) != NULL, rows[i].served && rows[i].served[0] == 'b');
+        world_done(&w);
+    }
+}
+
 #define PLAIN(host) "[{port: {number: 80, name: http, protocol: HTTP}, hosts: [" host "]}]"
 
 static const struct vhost *plain_host(struct world *w)
