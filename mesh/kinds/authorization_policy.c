@@ -477,8 +477,9 @@ void authorization_policy_validate(const struct check *c, const void *spec)
             check_operation(c, &r->to[j].operation);
         for (size_t j = 0; j < r->when_count; j++)
             check_condition(c, p, &r->when[j]);
-        if (p->action == AUTHZ_DENY && is_http_rule(r) && !names_ports(r))
+        if ((p->action == AUTHZ_DENY || p->action == AUTHZ_CUSTOM) && is_http_rule(r) && !names_ports(r))
             WARN(c, r->node,
-                 "what is about HTTP is left out on TCP ports, so this rule closes them: name ports");
+                 "what is about HTTP is left out on TCP ports, so this rule %s them: name ports",
+                 p->action == AUTHZ_DENY ? "closes" : "can close");
     }
 }

@@ -141,6 +141,8 @@ TEST(an_action_goes_with_its_rules_and_its_provider)
         {"{action: ''}",                                         REFUSED, NULL},
         {"{action: CUSTOM, provider: {name: p}}",                REFUSED, "rules is required"},
         {"{action: CUSTOM, provider: {name: p}, rules: [{}]}",   TAKEN,   NULL},
+        {"{action: CUSTOM, provider: {name: p}, rules: [{to: [{operation: {hosts: [a]}}]}]}", WARNED, "what is about HTTP"},
+        {"{action: CUSTOM, provider: {name: p}, rules: [{to: [{operation: {hosts: [a], ports: ['443']}}]}]}", TAKEN, NULL},
         {"{action: CUSTOM, provider: {}, rules: [{}]}",          REFUSED, "name is required"},
         {"{action: CUSTOM, rules: [{}]}",                        REFUSED, "action CUSTOM needs provider.name"},
         {"{provider: {name: p}}",                                REFUSED, "provider is for action CUSTOM only"},
