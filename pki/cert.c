@@ -436,6 +436,18 @@ bool cert_has_names_of(const struct cert_chain *c, const struct cert_chain *othe
     return true;
 }
 
+void cert_format_dns_names(const struct cert_chain *c, struct buf *out)
+{
+    const char *separator = "";
+
+    for (const mbedtls_x509_sequence *s = &cert_mbedtls(c)->subject_alt_names; s; s = s->next) {
+        if (!s->buf.p || s->buf.tag != SAN_DNS)
+            continue;
+        buf_printf(out, "%s%.*s", separator, (int)s->buf.len, (const char *)s->buf.p);
+        separator = ",";
+    }
+}
+
 bool cert_has_name(const struct mbedtls_x509_crt *x, struct str name)
 {
     struct addr a;

@@ -69,6 +69,7 @@ void cert_format_subject(const struct cert_chain *c, struct buf *out); /* of the
 struct str cert_forwarded_chain(struct str forwarded);
 /* Has the first of `c` every subject alternative name of the first of `other`? */
 bool cert_has_names_of(const struct cert_chain *c, const struct cert_chain *other);
+void cert_format_dns_names(const struct cert_chain *c, struct buf *out); /* of the first, with commas */
 void cert_format_issuer(const struct cert_chain *c, struct buf *out); /* of the first, as in RFC 2253 */
 
 /* The chain's first certificate leads over the others to one of the roots, every one of them is

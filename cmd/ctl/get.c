@@ -142,6 +142,52 @@ void get_add_query(struct buf *path, const char *name, struct str value)
     call_escape(path, value);
 }
 
+/* ---- the certificates of Credentials ---- */
+
+static const struct table_column table_credentials[] = {{"NAMESPACE", "metadata.namespace"},
+                                                        {"KIND", "kind"},
+                                                        {"NAME", "metadata.name"},
+                                                        {"REVISION", "metadata.resourceVersion"},
+                                                        {"CREATED", "metadata.creationTimestamp"},
+                                                        {"CERTIFICATE", "certificate.state"},
+                                                        {"NAMES", "certificate.names"},
+                                                        {"ENDS", "certificate.notAfter"},
+                                                        {"NEXT ORDER", "certificate.nextOrder"},
+                                                        {"PROBLEM", "certificate.problem"},
+                                                        {NULL, NULL}};
+
+static void add_certificate(struct arena *a, struct node *document, const struct node *all)
+{
+    for (const struct node *n = all->first; n; n = n->next) {
+        if (str_eq(node_text(n, "name"), node_text(document, "metadata.name")) &&
+            str_eq(node_text(n, "namespace"), node_text(document, "metadata.namespace")))
+            node_set(document, STR("certificate"), node_copy(a, node_get(n, STR("certificate"))));
+    }
+}
+
+/* If the response has only Credentials, add their certificates and return true. A server of an
+ * earlier release does not tell them. */
+static bool add_certificates(struct call *c)
+{
+    const struct node *items = node_get(c->root, STR("items")), *all = NULL;
+    struct node *first = items ? items->first : c->root, *n = first;
+    struct call status;
+    struct err ignored;
+
+    while (n && str_eq(node_text(n, "kind"), STR("Credential")))
+        n = n->next;
+    if (n || !first)
+        return false;
+    call_init(&status, c->args);
+    if (call_send(&status, "GET", STR("/v1/credentials/status"), "application/json",
+                  "application/json", STR_NONE, &ignored) == 0)
+        all = node_get(status.root, STR("items"));
+    for (n = first; all && n; n = n->next)
+        add_certificate(&c->arena, n, all);
+    (void)call_done(&status, 0);
+    return all != NULL;
+}
+
 /* ---- output ---- */
 
 enum output { OUTPUT_TABLE, OUTPUT_YAML, OUTPUT_JSON, OUTPUT_INI, OUTPUT_NAME, OUTPUT_WIDE };
@@ -196,6 +242,10 @@ static const struct {
       {"HOST", "spec.host"},
       {"GATEWAYS", "spec.gateways"},
       {"SELECTOR", "spec.selector"},
+      {"OWNER", "metadata.annotations.weft/owner"},
+      {"LABELS", "metadata.labels"}}},
+    {table_credentials,
+     {{"ISSUER", "certificate.issuer"},
       {"OWNER", "metadata.annotations.weft/owner"},
       {"LABELS", "metadata.labels"}}},
     {table_hosts,
@@ -289,6 +339,8 @@ static int show_list(const struct args *a, struct str path, const struct table_c
     code = get_pages(&c, path, columns == table_audit || columns == table_revisions ? LOG_ROWS : 0);
     if (code < 0 && namespace_of)
         keep_namespace(&c, namespace_of, str_from(args_text(a, "namespace", "")));
+    if (code < 0 && (output == OUTPUT_TABLE || output == OUTPUT_WIDE) && add_certificates(&c))
+        columns = table_credentials;
     if (code < 0) {
         print_answer(&c, output, columns);
         get_print_more(&c);

@@ -31,6 +31,9 @@ struct gateway {
 #define GATEWAY_SCOPE_ANNOTATION "weft/gateway-scope"
 #define GATEWAY_SCOPE_NAMESPACE  "namespace"
 
+/* Marks the documents that `weft publish` has written for one site. */
+#define SITE_LABEL "weft/site"
+
 bool gateway_is_scoped(const struct object *o);
 /* May the Gateway select gateways of that namespace? */
 bool gateway_reaches(const struct object *o, struct str ns);

@@ -11,6 +11,11 @@
 #define ACCOUNTS           "/acme/account/"
 #define ACCOUNT_HASH_BYTES 16u
 
+struct str acme_row_name(struct arena *a, struct str ns, struct str name)
+{
+    return arena_printf(a, "%.*s/%.*s", STR_ARG(ns), STR_ARG(name));
+}
+
 static struct str certificate_key(struct arena *a, struct str name)
 {
     return arena_printf(a, ACME_CERTIFICATES "%.*s", STR_ARG(name));

@@ -11,6 +11,9 @@
 #define ACME_CERTIFICATES "/acme/certificate/"
 #define ACME_CHALLENGES   "/acme/challenge/"
 
+/* The `directory` of a certificate that was in use before, and serves until one is issued. */
+#define ACME_FORMER "former"
+
 struct acme_row {
     struct str hosts;      /* separated by commas */
     struct str directory;  /* of the authority that issued it */
@@ -20,7 +23,8 @@ struct acme_row {
     struct str limited_by, problem;
 };
 
-/* `name` is "NAMESPACE/NAME". */
+/* The `name` of the functions below: "NAMESPACE/NAME" of the Credential. */
+struct str acme_row_name(struct arena *a, struct str ns, struct str name);
 int acme_row_read(struct store *s, struct str name, struct arena *a, struct acme_row *out,
                   struct err *err) MUST_USE;
 int acme_row_write(struct store *s, struct str name, const struct acme_row *row,

@@ -33,6 +33,8 @@ ROUTES = {
         "GET /v1/revisions/{revision}",
         "GET /v1/export/istio",
         "GET /v1/services",
+        "GET /v1/sites",
+        "GET /v1/credentials/status",
         "GET /v1/endpoints",
         "GET /v1/hosts",
         "GET /v1/hosts/{host}",
@@ -68,6 +70,7 @@ ROUTES = {
         "POST /v1/revisions/{revision}/confirm",
     ],
     "admin": [
+        "POST /v1/namespaces/{ns}/credentials/{name}/order",
         "POST /v1/hosts",
         "POST /v1/hosts/{host}/approve",
         "POST /v1/hosts/{host}/refuse",

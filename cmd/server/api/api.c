@@ -177,6 +177,17 @@ const struct api_route api_routes[] = {
      .summary = "List services", .query = api_page_query},
     {"GET", "/v1/endpoints", ACCESS_VIEW, api_list_endpoints, .filters = true,
      .summary = "List endpoints", .query = api_page_query},
+    {"GET", "/v1/sites", ACCESS_VIEW, api_list_sites,
+     .summary = "List the sites of `weft publish`", .place = API_PREFERS_WRITER,
+     .details = "Each has `hosts`, `destination`, `gateways` and `certificate`. The response also "
+                "has the `gateways`, `providers` and `dnsZones` that a site can use."},
+    {"GET", "/v1/credentials/status", ACCESS_VIEW, api_list_credential_status, .filters = true,
+     .summary = "List the certificates of Credentials", .place = API_PREFERS_WRITER,
+     .details = "A `certificate` has `state` (`valid`, `expired`, `former` or `missing`), `names`, "
+                "`issuer` and `notAfter`; with ACME also `ordering`, `problem` and `nextOrder`."},
+    {"POST", "/v1/namespaces/{ns}/credentials/{name}/order", ACCESS_ADMIN, api_order_certificate,
+     .summary = "End the pause after a failed ACME order",
+     .details = "A certificate that is not due is not replaced."},
     {"GET", "/v1/export/istio", ACCESS_VIEW, api_export_istio,
      .summary = "Describe the services and roots for a cluster with Istio", .query = api_export_query},
     {"GET", "/v1/certificates", ACCESS_VIEW, api_list_certificates,

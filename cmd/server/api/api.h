@@ -203,6 +203,11 @@ void api_list_endpoints(struct api_call *c);
 void api_list_certificates(struct api_call *c);
 extern const char *const api_page_query[]; /* see api_page.h */
 
+/* api_sites.c */
+void api_list_sites(struct api_call *c);
+void api_list_credential_status(struct api_call *c);
+void api_order_certificate(struct api_call *c);
+
 /* api_export.c */
 void api_export_istio(struct api_call *c);
 extern const char *const api_export_query[];

@@ -9,6 +9,7 @@
 #include "mesh/base/backoff.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/random.h"
 #include "mesh/base/text.h"
 #include "mesh/document/decode.h"
 #include "mesh/kinds/credential.h"
@@ -34,7 +35,14 @@
 #define SERVED_MS      500     /* between checks whether gateways have the response */
 #define SERVED_WAIT_MS 20000
 #define STORE_RETRY_MS 5000
+#define SPREAD_MS      100 /* between checks whether gateways have a new certificate */
 #define ROUTE          "acme.pushed"
+
+/* The longest pause while a host has no issued certificate, which follows QUICK_RETRIES shorter
+ * ones. It keeps to five failed validations in an hour, which is what Let's Encrypt allows. */
+#define URGENT_MIN_MS 720000
+#define URGENT_MAX_MS 900000
+#define QUICK_RETRIES 4u
 
 enum { NOTE_CHECK = 1, NOTE_SERVED = 2, NOTE_UNSERVED = 4 };
 
@@ -77,7 +85,9 @@ struct item {
     struct task task;
     struct timer timer;
     bool is_present;
-    bool is_unsaved; /* the row is older */
+    bool is_unchecked; /* an order has ended, and the next may be due */
+    bool is_spreading; /* a new certificate is being pushed; `response_seq` and `call` serve that */
+    bool is_unsaved;   /* the row is older */
 };
 
 struct acme {
@@ -136,7 +146,8 @@ static int set_certificate(struct item *i, struct str hosts, struct str chain, s
     return 0;
 }
 
-static void load(struct item *i)
+/* Take the certificate from the row. With `is_whole`, take the authority's Retry-After too. */
+static void load(struct item *i, bool is_whole)
 {
     struct acme_row row = {0};
     struct arena a;
@@ -145,8 +156,9 @@ static void load(struct item *i)
 
     arena_init(&a);
     rc = acme_row_read(i->all->server->store, i->name, &a, &row, &err);
-    if (rc == 0) {
+    if (rc == 0)
         set_text(&i->directory, row.directory);
+    if (rc == 0 && is_whole) {
         set_text(&i->wanted_directory, row.limited_by);
         set_text(&i->problem, row.problem);
         i->allowed_ms = row.retry_after_ms;
@@ -154,6 +166,8 @@ static void load(struct item *i)
     if (rc || (row.chain.n && set_certificate(i, row.hosts, row.chain, row.key, &err)))
         log_warn("the certificate of Credential %.*s cannot be used, asking for another: %s",
                  STR_ARG(i->name), err.text);
+    else if (str_eq(row.directory, STR(ACME_FORMER)))
+        i->renew_ms = i->start_ms;
     wipe(row.key);
     arena_done(&a);
 }
@@ -229,6 +243,11 @@ static const struct credential_acme *acme_of(const struct object *o)
     return o->meta.kind->id == KIND_CREDENTIAL ? ((const struct credential *)o->spec)->acme : NULL;
 }
 
+static struct str directory_of(const struct credential_acme *acme)
+{
+    return acme->directory.n ? acme->directory : STR(DIRECTORY);
+}
+
 static bool is_credential_of(const struct object *o, const struct item *i)
 {
     struct str name = i->name, ns;
@@ -265,18 +284,32 @@ static struct object *with_certificate(const struct object *o, const struct item
     return made;
 }
 
+static struct item *item_for(struct acme *a, struct str name);
+
+/* Return the item of a Credential, or NULL. With `creates`, a new one is read from its row. */
+static struct item *item_of(struct acme *a, const struct object *credential, bool creates)
+{
+    struct arena arena;
+    struct str name;
+    struct item *i;
+
+    arena_init(&arena);
+    name = acme_row_name(&arena, credential->meta.ns, credential->meta.name);
+    i = creates ? item_for(a, name) : map_get(&a->items, name);
+    arena_done(&arena);
+    return i;
+}
+
+/* A new Credential may have a row already. Other servers than the writer have followed it. */
 static size_t complete(void *arg, struct object *const *objects, size_t count, struct arena *arena,
                        struct object ***out)
 {
-    const struct acme *a = arg;
+    struct acme *a = arg;
     struct object_list list = {0};
 
     for (size_t i = 0; i < count; i++) {
         const struct item *item =
-            acme_of(objects[i])
-                ? map_get(&a->items, arena_printf(arena, "%.*s/%.*s", STR_ARG(objects[i]->meta.ns),
-                                                  STR_ARG(objects[i]->meta.name)))
-                : NULL;
+            acme_of(objects[i]) ? item_of(a, objects[i], a->job.is_running) : NULL;
 
         if (!acme_of(objects[i]))
             object_list_add(&list, arena, objects[i]);
@@ -345,6 +378,12 @@ static bool is_worth_ordering(const struct item *i, struct str hosts, int64_t no
     return !covers_all(i->hosts, hosts) || has_other_authority(i) || now_ms >= i->renew_ms;
 }
 
+/* Does a wanted host lack a valid certificate of the wanted authority? */
+static bool is_urgent(const struct item *i, int64_t now_ms)
+{
+    return now_ms >= i->end_ms || has_other_authority(i) || !covers_all(i->hosts, i->wanted);
+}
+
 /* The back-off starts lower for a short-lived certificate, so that there are several attempts
  * before it expires. It does not pass a moment at which an order for some hosts becomes due. */
 static int64_t next_attempt_ms(struct item *i, int64_t now_ms)
@@ -355,6 +394,8 @@ static int64_t next_attempt_ms(struct item *i, int64_t now_ms)
     i->retry.first_ms = MAX(first_ms, RETRY_MIN_MS);
     i->retry.max_ms = RETRY_MAX_MS;
     at_ms = now_ms + backoff_next_ms(&i->retry);
+    if (is_urgent(i, now_ms) && i->retry.failures > QUICK_RETRIES)
+        at_ms = now_ms + URGENT_MIN_MS + (int64_t)(random_u64() % (URGENT_MAX_MS - URGENT_MIN_MS));
     return MAX(due_ms > now_ms ? MIN(at_ms, due_ms) : at_ms, i->allowed_ms);
 }
 
@@ -423,6 +464,7 @@ static void stop_serving(struct item *i)
 {
     peers_cancel(i->call);
     i->call = NULL;
+    i->is_spreading = false;
     acme_dns_remove(i->record);
     i->record = NULL;
     timer_stop(&i->timer);
@@ -490,8 +532,9 @@ static void answer_pushed(struct peer_request *r)
     peer_answer(r, sessions_are_synced(a->server) ? STR("true") : STR("false"));
 }
 
-/* The authority validates at once, so all gateways must have the response first. The wait for a
- * gateway that does not acknowledge, or a server that does not answer, is bounded. */
+/* Go on when all gateways have the response, which the authority validates at once, or the new
+ * certificate. The wait for a gateway that does not acknowledge, or a server that does not answer,
+ * is bounded. */
 static void on_pushed(void *arg, const struct peer_answer *answers, size_t count)
 {
     struct item *i = arg;
@@ -506,17 +549,19 @@ static void on_pushed(void *arg, const struct peer_answer *answers, size_t count
             (one->err || one->seq < i->response_seq || !str_eq(one->body, STR("true"))))
             is_pushed = false;
     }
-    if (is_pushed || loop_now_ms(s->loop) >= i->served_by_ms)
-        acme_order_served(i->order, NULL);
+    if (!is_pushed && loop_now_ms(s->loop) < i->served_by_ms)
+        timer_in(&i->timer, i->is_spreading ? SPREAD_MS : SERVED_MS);
+    else if (i->is_spreading)
+        i->is_spreading = false;
     else
-        timer_in(&i->timer, SERVED_MS);
+        acme_order_served(i->order, NULL);
 }
 
 static void item_run(struct task *t, unsigned notes)
 {
     struct item *i = CONTAINER(t, struct item, task);
 
-    if (!notes || !i->order)
+    if (!notes || !(i->order || i->is_spreading))
         return;
     if (notes & NOTE_UNSERVED)
         acme_order_served(i->order, &i->unserved);
@@ -576,6 +621,10 @@ static void on_issued(struct item *i, int64_t now_ms)
     set_text(&i->directory, i->wanted_directory);
     save(i);
     publish_soon(i->all->server->publish);
+    i->is_spreading = true;
+    i->response_seq = store_seq(i->all->server->store);
+    i->served_by_ms = loop_now_ms(i->all->server->loop) + SERVED_WAIT_MS;
+    timer_in(&i->timer, SPREAD_MS);
     log_info("certificate issued credential=%.*s hosts=%.*s", STR_ARG(i->name), STR_ARG(i->hosts));
 }
 
@@ -597,6 +646,7 @@ static void done(void *arg, const struct acme_result *r)
         on_failure(i, r, r->err ? r->err : &bad, now_ms);
     else
         on_issued(i, now_ms);
+    i->is_unchecked = true;
     task_wake(&i->all->task, NOTE_CHECK);
 }
 
@@ -641,16 +691,19 @@ static int start(struct item *i, const struct acme_scope *scope, const struct cr
     return i->order ? 0 : -1;
 }
 
-static void add_problem(const struct item *i, struct str reason, struct problems *p)
+/* `next_ms` is the time of the next attempt, or 0. */
+static void add_problem(const struct item *i, struct str reason, int64_t next_ms,
+                        struct problems *p)
 {
+    bool is_issued = i->chain.n > 0 && !str_eq(i->directory, STR(ACME_FORMER));
     struct buf text;
 
     if (reason.n == 0)
         return;
     buf_init(&text, LIMIT_OBJECT_BYTES);
     buf_printf(&text, "%s Credential %.*s: %.*s",
-               i->chain.n > 0 ? "the certificate cannot be renewed or extended for"
-                              : "no certificate was issued for",
+               is_issued ? "the certificate cannot be renewed or extended for"
+                         : "no certificate was issued for",
                STR_ARG(i->name), STR_ARG(reason));
     if (i->chain.n > 0) {
         buf_printf(&text, "; the one in use %s at ",
@@ -658,6 +711,12 @@ static void add_problem(const struct item *i, struct str reason, struct problems
         time_format(&text, i->end_ms, false);
         if (!covers_all(i->hosts, i->wanted))
             buf_printf(&text, " and is only for %.*s", STR_ARG(i->hosts));
+    }
+    if (next_ms) {
+        buf_adds(&text, "; the next attempt is at ");
+        time_format(&text, next_ms, false);
+        if (next_ms > i->allowed_ms)
+            buf_adds(&text, ", or at once if you repeat weft publish or change the Credential");
     }
     problems_add(p, PROBLEM_ACME_ORDER, "%.*s", STR_ARG(buf_str(&text)));
     buf_done(&text);
@@ -671,12 +730,32 @@ void acme_problems(const struct acme *a, struct problems *p)
         const struct item *i = e->value;
 
         if (i->is_unsaved)
-            add_problem(i, STR("it cannot be stored; check the server's disk"), p);
-        add_problem(i, i->problem, p);
-        add_problem(i, i->unfit, p);
+            add_problem(i, STR("it cannot be stored; check the server's disk"), 0, p);
+        add_problem(i, i->problem, i->order ? 0 : i->next_ms, p);
+        add_problem(i, i->unfit, 0, p);
         if (i->order && loop_wall_ms(a->server->loop) - i->ordered_ms > SLOW_ORDER_MS)
-            add_problem(i, STR("its order has been open for more than an hour"), p);
+            add_problem(i, STR("its order has been open for more than an hour"), 0, p);
     }
+}
+
+struct acme_status acme_status(const struct acme *a, const struct object *credential)
+{
+    const struct item *i = item_of((struct acme *)(uintptr_t)a, credential, false);
+    struct acme_status status = {0};
+
+    if (!i)
+        return status;
+    status.chain = i->chain;
+    status.is_former = i->chain.n > 0 && !str_eq(i->directory, directory_of(acme_of(credential)));
+    if (!a->job.is_running)
+        return status;
+    status.is_ordering = i->order || i->is_unchecked || i->is_spreading;
+    status.problem = i->problem.n ? i->problem : i->unfit;
+    if (!i->order && i->problem.n)
+        status.next_ms = i->next_ms;
+    else if (!i->order && i->chain.n && !status.is_former)
+        status.next_ms = MAX(i->renew_ms, i->next_ms);
+    return status;
 }
 
 /* ---- following the documents ---- */
@@ -693,15 +772,24 @@ static struct item *item_for(struct acme *a, struct str name)
     task_init(&i->task, a->server->loop, item_run);
     timer_init(&i->timer, &i->task, NOTE_SERVED);
     map_put(&a->items, name, i);
-    load(i);
+    load(i, true);
     return i;
+}
+
+/* Forget the failures, so that the next check orders. */
+static void end_pause(struct item *i)
+{
+    backoff_reset(&i->retry);
+    i->next_ms = i->allowed_ms;
+    set_text(&i->subset, STR_NONE);
+    set_text(&i->failed, STR_NONE);
 }
 
 /* A change may be the correction of what failed, so it is tried without delay. */
 static void update_wanted(struct item *i, const struct acme_scope *scope,
                           const struct credential_acme *acme)
 {
-    struct str directory = acme->directory.n ? acme->directory : STR(DIRECTORY);
+    struct str directory = directory_of(acme);
     struct buf hosts;
 
     if (i->order && str_eq(i->wanted_directory, directory))
@@ -714,12 +802,9 @@ static void update_wanted(struct item *i, const struct acme_scope *scope,
     acme_list_hosts(scope, &hosts);
     if (i->revision != scope->credential->meta.revision || !str_eq(i->wanted, buf_str(&hosts))) {
         i->revision = scope->credential->meta.revision;
-        backoff_reset(&i->retry);
         if (!str_eq(i->wanted_directory, directory))
             i->allowed_ms = 0;
-        i->next_ms = i->allowed_ms;
-        set_text(&i->subset, STR_NONE);
-        set_text(&i->failed, STR_NONE);
+        end_pause(i);
         set_text(&i->wanted, buf_str(&hosts));
         set_text(&i->wanted_directory, directory);
     }
@@ -786,15 +871,10 @@ static void check_credential(struct acme *a, const struct acme_scope *scope,
                              const struct credential_acme *acme)
 {
     int64_t now_ms = loop_wall_ms(a->server->loop);
-    struct buf name;
-    struct item *i;
+    struct item *i = item_of(a, scope->credential, true);
 
-    buf_init(&name, 4096);
-    buf_printf(&name, "%.*s/%.*s", STR_ARG(scope->credential->meta.ns),
-               STR_ARG(scope->credential->meta.name));
-    i = item_for(a, buf_str(&name));
-    buf_done(&name);
     i->is_present = true;
+    i->is_unchecked = false;
     update_wanted(i, scope, acme);
     if (i->is_unsaved)
         save(i);
@@ -863,6 +943,15 @@ static void run(struct task *t, unsigned notes)
     timer_in(&a->timer, next_ms + 1);
 }
 
+void acme_order_now(struct acme *a, const struct object *credential)
+{
+    struct item *i = a->job.is_running ? item_of(a, credential, true) : NULL;
+
+    if (i && !i->order && i->problem.n)
+        end_pause(i);
+    run(&a->task, NOTE_CHECK);
+}
+
 static void on_published(void *arg, const struct change_set *touched, bool is_check)
 {
     (void)touched;
@@ -872,20 +961,22 @@ static void on_published(void *arg, const struct change_set *touched, bool is_ch
 
 /* ---- following the store ---- */
 
-/* The writer has its certificates before the rows do. */
+/* The writer has the certificates of its orders before the rows do, and takes only a first one. */
 static void follow_row(struct acme *a, struct str key, struct str value)
 {
     bool is_challenge = str_starts(key, STR(ACME_CHALLENGES));
     struct str name;
     struct item *i;
 
-    if (!is_challenge && (a->job.is_running || !str_starts(key, STR(ACME_CERTIFICATES))))
+    if (!is_challenge && !str_starts(key, STR(ACME_CERTIFICATES)))
         return;
     name = str_sub(key, strlen(is_challenge ? ACME_CHALLENGES : ACME_CERTIFICATES), key.n);
     i = map_get(&a->items, name);
+    if (!is_challenge && a->job.is_running && (!i || i->chain.n))
+        return;
     if (i && !is_challenge) {
         set_text(&i->chain, STR_NONE);
-        load(i);
+        load(i, !a->job.is_running);
     }
     i = i ? i : item_for(a, name);
     if (is_challenge)

@@ -1,6 +1,7 @@
 #include "cmd/server/change/change.h"
 
 #include "cmd/server/auth/confine.h"
+#include "cmd/server/change/former_certificate.h"
 #include "cmd/server/change/old_agents.h"
 #include "cmd/server/change/owner.h"
 #include "cmd/server/change/registered.h"
@@ -545,7 +546,8 @@ static enum change_outcome examine(struct change *x)
 
 /* ---- committing ---- */
 
-/* Other servers publish a revision as soon as they see it, so its addresses are stored first. */
+/* Other servers publish a revision as soon as they see it, so its addresses and first
+ * certificates are stored before it. */
 static enum change_outcome reserve(struct change *x)
 {
     const struct server_state *s = x->to->server;
@@ -553,6 +555,8 @@ static enum change_outcome reserve(struct change *x)
 
     if (count == 0)
         return next_stage(x);
+    if (x->next == 0 && former_certificates_keep(x, &x->result->err))
+        return CHANGE_FAILED;
     if (count <= FEW_OBJECTS)
         store_defer_begin(s->store);
     publish_reserve(s->publish, x->objects.items + x->next, end - x->next);

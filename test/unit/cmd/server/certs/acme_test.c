@@ -563,3 +563,121 @@ TEST(a_server_that_is_not_the_writer_publishes_the_rows_and_obeys_them_later)
     PASS_UNTIL(&k.m, k.orders == 2);
     mock_close(&k);
 }
+
+/* Store a certificate of the mesh's own authority in the Credential, and return it. */
+static struct str apply_files(struct mock *k)
+{
+    struct world *w = &k->m.w;
+    const struct str name = STR("shop.test");
+    struct ca_leaf leaf = {.uri = STR("spiffe://cluster.local/ns/default/sa/former"),
+                           .dns = &name,
+                           .dns_count = 1,
+                           .lifetime_ms = 900 * HOUR_MS};
+    struct key *key = key_new();
+    struct json_writer json;
+    char pem[KEY_PEM_MAX];
+    struct buf chain, text;
+    struct str former;
+
+    buf_init(&chain, 1 << 16);
+    buf_init(&text, 1 << 16);
+    key_public(key, &leaf.key);
+    WORLD_OK(w,
+             ca_sign(k->m.state.ca, &leaf, loop_wall_ms(k->m.state.loop), &chain, NULL, &w->err));
+    json = json_writer(&text);
+    json_object(&json, NULL);
+    json_str(&json, "certificate", buf_str(&chain));
+    json_str(&json, "privateKey", (struct str){pem, key_pem(key, pem)});
+    json_end(&json);
+    server_apply(&k->m, arena_printf(&w->arena,
+                                     "apiVersion: weft/v1\nkind: Credential\n"
+                                     "metadata: {name: shop}\nspec: %s\n",
+                                     buf_cstr(&text))
+                            .p);
+    former = arena_str(&w->arena, buf_str(&chain));
+    buf_done(&chain);
+    buf_done(&text);
+    key_free(key);
+    return former;
+}
+
+/* Return the member "certificate" that the API has for the Credential. */
+static const struct node *told_certificate(struct mock *k)
+{
+    const struct response r = server_get(&k->m, SENDER_ROOT, "/v1/credentials/status");
+
+    return node_get(node_at(node_get(r.body, STR("items")), 0), STR("certificate"));
+}
+
+TEST(a_credential_that_changes_to_acme_keeps_its_certificate_until_there_is_a_new_one)
+{
+    for (int is_writer = 0; is_writer < 2; is_writer++) {
+        struct str former;
+        struct mock k;
+
+        mock_open(&k);
+        k.is_accepted = true;
+        k.rejected = "shop.test";
+        apply_gateway(&k);
+        former = apply_files(&k);
+        jobs_set_writer(&k.m.state.jobs, is_writer);
+        server_apply(&k.m, credential_yaml(&k, "a@shop.test"));
+        WORLD_OK(&k.m.w, publish_now(k.m.state.publish, &k.m.w.err));
+        CHECK(str_eq(published_chain(&k), former));
+        jobs_set_writer(&k.m.state.jobs, true);
+        restart(&k);
+        PASS_UNTIL(&k.m, has_problem(&k, "no certificate was issued"));
+        CHECK(str_eq(published_chain(&k), former) && !text_has(k.order, "replaces"));
+        CHECK_STR(node_text(told_certificate(&k), "state"), "former");
+        k.rejected = NULL;
+        wait_for_certificate(&k, 1);
+        server_apply(&k.m, credential_yaml(&k, "b@shop.test"));
+        restart(&k);
+        CHECK(str_eq(published_chain(&k), k.chain));
+        CHECK_STR(node_text(told_certificate(&k), "state"), "valid");
+        mock_close(&k);
+    }
+}
+
+/* Wait for the failure of this order, and return the pause that follows it. */
+static int64_t pause_after(struct mock *k, unsigned number)
+{
+    int64_t next_ms = 0;
+
+    PASS_UNTIL(&k->m, k->orders >= number && has_problem(k, "the next attempt is at"));
+    CHECK(time_parse(node_text(told_certificate(k), "nextOrder"), &next_ms));
+    return next_ms - loop_wall_ms(k->m.state.loop);
+}
+
+TEST(a_missing_certificate_is_ordered_within_15_minutes_and_within_the_rate_limit)
+{
+    const int64_t minute_ms = 60000;
+    int64_t credit_ms = HOUR_MS; /* an order costs a fifth */
+    struct mock k;
+
+    mock_open(&k);
+    k.is_accepted = true;
+    k.rejected = "a.test";
+    want(&k, "a.test");
+    for (unsigned number = 1; number < 15; number++) {
+        int64_t pause_ms = pause_after(&k, number) + 1000;
+
+        CHECK_INT(k.orders, number);
+        credit_ms -= HOUR_MS / 5;
+        CHECK(credit_ms >= 0 && pause_ms <= 15 * minute_ms + 1000);
+        credit_ms += pause_ms;
+        server_pass(&k.m, pause_ms);
+    }
+    CHECK(pause_after(&k, 15) > 10 * minute_ms);
+    k.rejected = NULL;
+    for (int i = 0; i < 2; i++) { /* the second time nothing is due */
+        CHECK_INT(server_call(&k.m, SENDER_ROOT, "POST",
+                              "/v1/namespaces/default/credentials/shop/order", NULL)
+                      .status,
+                  200);
+        wait_for_certificate(&k, 1);
+        idle(&k);
+        CHECK_INT(k.orders, 16);
+    }
+    mock_close(&k);
+}
