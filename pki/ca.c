@@ -15,6 +15,8 @@
 /* The server sends its leaf, the authorities, the root or its cross-certificate, and the former root. */
 _Static_assert(1 + AUTHORITY_CHAIN_MAX + 2 <= CERT_CHAIN_MAX, "the server's chain must be accepted");
 
+#define STAGE_PATIENCE_MS (7 * CA_DAY_MS) /* for which a rotation silences the warnings */
+
 /* ---- creating ---- */
 
 static int refuse_existing(const char *dir, struct err *err)
@@ -30,7 +32,7 @@ static int refuse_existing(const char *dir, struct err *err)
 
 int ca_create(const char *dir, const struct ca_source *s, int64_t now_ms, struct buf *record, struct err *err)
 {
-    struct ca_state state = {.stage = CA_STEADY};
+    struct ca_state state = {.stage = CA_STEADY, .shares_new_keys = s->shares_root_key};
     struct ca_material m;
     int rc;
 
@@ -42,8 +44,9 @@ int ca_create(const char *dir, const struct ca_source *s, int64_t now_ms, struct
     if (ca_make(s, NULL, now_ms, &m, err) != 0)
         return -1;
     ca_put_material(&state, CA_ROOTS, &m);
+    state.texts[CA_SHARED_KEY] = buf_str(&m.shared_pem);
     rc = ca_encode(&state, record, err);
-    if (rc == 0 && m.root_key)
+    if (rc == 0 && m.root_key && m.shared_pem.n == 0)
         rc = ca_write_key(dir, CA_ROOT_KEY, m.root_key, s->passphrase, err);
     ca_material_done(&m);
     return rc;
@@ -179,6 +182,10 @@ int ca_load(struct ca *ca, struct str record, struct err *err)
 
     if (!fresh)
         return -1;
+    if (fresh->state.is_of_0_4 && ca_save_shared_keys(ca, err) != 0) {
+        ca_close(fresh);
+        return -1;
+    }
     free_parts(ca);
     *ca = *fresh;
     key_wipe(fresh, sizeof(*fresh));
@@ -249,11 +256,12 @@ static int sign(const struct authority *signer, const struct ca_leaf *leaf, int6
     mbedtls_x509_san_list names[1 + CA_NAMES_MAX];
     int64_t life = leaf->lifetime_ms ? leaf->lifetime_ms : CA_LEAF_MS;
     int64_t until_ms = is_valid(signer, now_ms) ? MIN(now_ms + life, signer->not_after_ms) : now_ms + life;
+    int64_t from_ms = MIN(now_ms, signer->not_after_ms); /* servers verify each other at an expired issuer's last moment */
     struct cert_draft d = {.subject_key = {(const char *)leaf->key.der, sizeof(leaf->key.der)},
                            .subject = "O=weft",
                            .issuer_key = signer->key,
                            .issuer = signer->chain,
-                           .not_before_ms = MAX(now_ms - lifetime_backdate_ms(until_ms - now_ms), signer->issuer.not_before_ms),
+                           .not_before_ms = MAX(from_ms - lifetime_backdate_ms(until_ms - now_ms), signer->issuer.not_before_ms),
                            .not_after_ms = until_ms,
                            .names = names};
     struct cert_chain *made = NULL;
@@ -356,6 +364,11 @@ bool ca_describe_cross(const struct ca *ca, struct cert_info *out)
     return is_read;
 }
 
+bool ca_former_pin(const struct ca *ca, uint8_t pin[HASH_BYTES])
+{
+    return ca->former_pem && ca_first_pin(str_from(ca->former_pem), pin);
+}
+
 /* Empty once it has expired: clients take the first certificate with their token's key for the
  * root, so they would refuse the server. */
 static struct str unexpired_cross(const struct ca *ca, int64_t now_ms)
@@ -419,11 +432,25 @@ enum ca_end ca_ends_soon(const struct ca *ca, int64_t now_ms)
 {
     const struct authority *a = ca->current;
 
-    if (ca->state.stage != CA_STEADY) /* somebody is at it */
+    if (ca->state.stage != CA_STEADY && now_ms - ca->state.since_ms < STAGE_PATIENCE_MS)
         return CA_END_LATER;
     if (ends_soon(&a->root, a->root.not_after_ms, CA_WARN_ROOT_MS, now_ms))
         return CA_END_ROOT;
     return ends_soon(&a->issuer, a->not_after_ms, CA_WARN_ISSUER_MS, now_ms) ? CA_END_ISSUER : CA_END_LATER;
+}
+
+enum ca_end ca_renewal_due(const struct ca *ca, bool has_partner, int64_t now_ms)
+{
+    const struct authority *a = ca->current;
+    int64_t margin_ms = MIN(CA_RENEW_ISSUER_MS, (a->issuer.not_after_ms - a->issuer.not_before_ms) / 3);
+
+    if (ca->state.stage != CA_STEADY || ca->state.texts[CA_SHARED_KEY].n == 0)
+        return CA_END_LATER;
+    if (ca_is_own_root(ca) && !has_partner && a->root.not_after_ms - now_ms < CA_RENEW_ROOT_MS)
+        return CA_END_ROOT;
+    if (MAX(a->not_after_ms, now_ms) >= a->root.not_after_ms) /* a new issuer would not last longer */
+        return CA_END_LATER;
+    return a->not_after_ms - now_ms < margin_ms ? CA_END_ISSUER : CA_END_LATER;
 }
 
 void ca_view(const struct ca *ca, struct ca_view *out)
@@ -432,10 +459,16 @@ void ca_view(const struct ca *ca, struct ca_view *out)
                             .since_ms = ca->state.since_ms,
                             .by_hand = ca->state.by_hand,
                             .new_root = ca->state.new_root,
+                            .has_next_cross = ca->state.texts[CA_NEXT_CROSS].n > 0,
                             .change = ca->state.change,
                             .current = ca->current,
                             .next = ca->next,
-                            .has_root_key = ca_has_file(ca->dir, CA_ROOT_KEY),
+                            .has_root_key = ca_has_root_key(ca),
+                            .shares_root_key = ca->state.texts[CA_SHARED_KEY].n > 0,
+                            .shares_next_root_key = ca->state.texts[CA_NEXT_SHARED_KEY].n > 0,
+                            .is_own_root = ca_is_own_root(ca),
+                            .offline_ms = ca->state.offline_ms,
+                            .renewed_end_ms = ca->state.renewed_end_ms,
                             .is_locked = ca_signer(ca)->key == NULL,
                             .former_pem = ca->former_pem};
 }

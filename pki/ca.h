@@ -8,11 +8,13 @@
  * Limits:    CA_NAMES_MAX DNS and IP names per leaf; a leaf ends when its issuer does.
  * Units:     *_ms are milliseconds.
  *
- * The authority is one JSON text, its record: certificates, the issuer's key under its passphrase, and the stage of a rotation. The
+ * The authority is one JSON text, its record: certificates, keys under their passphrase, and the stage of a rotation. The
  * caller stores it. A change only writes a new record; it takes effect when the caller has stored that and passes it to ca_load.
  *
+ * The root's key signs issuers and certifies a new root. It is shared, which means in the record, or a file, or offline.
+ *
  * Each server also has a folder:
- *   root.key              only where the root was made. It signs issuers and certifies a new root; it may be moved to a safe place
+ *   root.key              a key that is not shared, only where the root was made or imported
  *   next-root-*.key       the same of a new root, until its rotation ends
  *   root.crt, issuer.crt  copies for people and other programs
  */
@@ -42,7 +44,13 @@ struct ca;
 struct ca_source {
     struct str trust_domain;
     struct str passphrase; /* that protects the keys; empty: nothing does */
+    bool shares_root_key;  /* of a new authority: the keys of roots that weft makes go into the record */
     bool new_root;         /* of a rotation: a new root too, not only an issuer */
+    bool keeps_root_key;   /* with new_root: only its certificate is new, so tokens and addresses stay valid */
+    /* Of a rotation that nobody asked for. The new issuer begins when the old one did, so that a wrong clock does no harm. */
+    bool is_automatic;
+    /* Of a rotation: the root's key for this one use, or empty, and its passphrase if that is not the authority's. */
+    struct str root_key, root_key_passphrase;
     /* What an operator brings, or NULL: an issuer, or a root, below which an issuer is made. The key may be empty if it is that of
      * the last ca_request. */
     const struct authority_texts *given;
@@ -55,7 +63,7 @@ struct ca_source {
     struct str partner;
 };
 
-/* Make root and issuer, and append their record. The root's key goes to `dir` (made 0700), which must hold no authority. */
+/* Make root and issuer, and append their record. A root's key that is not shared goes to `dir` (made 0700), which must hold no authority. */
 int ca_create(const char *dir, const struct ca_source *s, int64_t now_ms, struct buf *record, struct err *err) MUST_USE;
 
 /* Checks that the parts fit each other. ERR_DENIED: the keys are encrypted, and the passphrase is empty or wrong. */
@@ -103,6 +111,7 @@ int ca_sign_server(const struct ca *ca, const struct ca_leaf *leaf, int64_t now_
 /* Has the former root certified the present one, as in an orderly rotation? */
 bool ca_is_cross_signed(const struct ca *ca);
 bool ca_describe_cross(const struct ca *ca, struct cert_info *out); /* that certificate; false: none */
+bool ca_former_pin(const struct ca *ca, uint8_t pin[HASH_BYTES]);   /* of that former root; false: none */
 
 /* Who signs leaves now: its chain's first certificate, and its key. Until the authority changes. */
 const struct authority *ca_signer(const struct ca *ca);
@@ -118,6 +127,25 @@ int64_t ca_issuer_not_after_ms(const struct ca *ca); /* or of what is above it, 
 enum ca_end { CA_END_LATER, CA_END_ISSUER, CA_END_ROOT };
 enum ca_end ca_ends_soon(const struct ca *ca, int64_t now_ms);
 
+/* What should the servers replace now, by themselves? Nothing unless the root's key is shared. A root that outsiders trust, or that
+ * weft has not made, is left to the operator. */
+#define CA_RENEW_ISSUER_MS (600 * CA_DAY_MS)
+#define CA_RENEW_ROOT_MS   (1096 * CA_DAY_MS) /* 3 years */
+enum ca_end ca_renewal_due(const struct ca *ca, bool has_partner, int64_t now_ms);
+
+/* ---- where the root's key is ---- */
+
+bool ca_record_shares_root_key(struct str record);
+/* Append the record with the root's key in it: `pem`, or if that is empty, root.key. `passphrase` is needed if the key has another
+ * than the authority. */
+int ca_share_root_key(const struct ca *ca, struct str pem, struct str passphrase, struct buf *record, struct err *err) MUST_USE;
+/* Append the root's key as it is stored. The caller wipes `pem`. */
+int ca_export_root_key(const struct ca *ca, struct buf *pem, struct err *err) MUST_USE;
+/* Append the record without the root's key. `saved` must be that key, which proves that it is not lost. When the record is stored,
+ * ca_remove_root_key_file ends the work. */
+int ca_unshare_root_key(const struct ca *ca, struct str saved, int64_t now_ms, struct buf *record, struct err *err) MUST_USE;
+int ca_remove_root_key_file(const struct ca *ca, struct err *err) MUST_USE;
+
 /* ---- exchanging issuer and root ---- */
 
 enum ca_stage {
@@ -131,9 +159,14 @@ struct ca_view {
     enum ca_stage stage;
     int64_t since_ms; /* of the stage: a full second; what was signed from then on is of this stage */
     bool by_hand, new_root;
+    bool has_next_cross; /* the present root certifies the next */
     uint64_t change; /* counts what hosts have to learn: issuers and roots */
     const struct authority *current, *next; /* next: NULL when nothing is exchanged */
-    bool has_root_key;
+    bool has_root_key; /* shared, or as a file of this server */
+    bool shares_root_key, shares_next_root_key;
+    bool is_own_root;      /* weft has made it */
+    int64_t offline_ms;    /* when the root's key was last taken offline; 0: it is not */
+    int64_t renewed_end_ms; /* when the root's previous certificate, which has the same key, ends; 0: there is none */
     bool is_locked; /* the issuer's key is encrypted, and there is no passphrase: nothing can be signed */
     const char *former_pem; /* NULL: none */
 };

@@ -76,20 +76,17 @@ static int read_key_text(const char *dir, const char *name, char *text, size_t *
     return ca_path(path, dir, name, err) ? -1 : key_read(path, text, KEY_LOCK_PEM_MAX, n, err);
 }
 
-struct key *ca_read_root_key(const struct ca *ca, struct err *err)
+int ca_read_key(const char *dir, const char *name, struct buf *out, struct err *err)
 {
     char *text = mem_zalloc(KEY_LOCK_PEM_MAX);
-    struct key *k = NULL;
     size_t n = 0;
+    int rc = read_key_text(dir, name, text, &n, err);
 
-    if (read_key_text(ca->dir, CA_ROOT_KEY, text, &n, err) == 0) {
-        k = key_unlock((struct str){text, n}, ca_passphrase(ca), err);
-        if (!k)
-            (void)err_wrap(err, CA_ROOT_KEY);
-    }
+    if (rc == 0)
+        buf_add(out, (struct str){text, n});
     key_wipe(text, KEY_LOCK_PEM_MAX);
     mem_free(text);
-    return k;
+    return rc;
 }
 
 int ca_write_key(const char *dir, const char *name, const struct key *k, struct str passphrase,
@@ -242,5 +239,5 @@ int ca_write_folder(const struct ca *ca, struct err *err)
     for (size_t i = 0; i < count && rc == 0; i++)
         rc = settle_next_key(ca, names[i], err);
     file_list_free(names, count);
-    return rc;
+    return rc ? -1 : ca_remove_duplicate_key(ca, err);
 }

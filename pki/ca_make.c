@@ -23,9 +23,8 @@
 /* During a rotation, hosts trust the present, the next and the former roots. */
 #define ROOTS_MAX ((CERT_ROOTS_MAX - 1) / 2)
 #define NO_ROOT_KEY                                                                                \
-    "the root's key is needed to sign a new issuer: put root.key into %s for that time, or let "   \
-    "whoever keeps it sign a request: weft "                                                       \
-    "ca csr"
+    "the root's key is needed, and is not in %s: name its file with --root-key, or let whoever "   \
+    "keeps it sign a request: weft ca csr"
 
 static struct str spki(const struct key_pub *pub)
 {
@@ -56,8 +55,8 @@ static int sign_root(const struct key *k, struct str trust_domain, bool is_first
 }
 
 static int sign_issuer(const struct cert_chain *root, const struct key *root_key,
-                       const struct key *issuer_key, int64_t now_ms, struct buf *pem,
-                       struct err *err)
+                       const struct key *issuer_key, int64_t from_ms, int64_t now_ms,
+                       struct buf *pem, struct err *err)
 {
     struct cert_info info;
     struct key_pub pub;
@@ -74,7 +73,7 @@ static int sign_issuer(const struct cert_chain *root, const struct key *root_key
     key_public(issuer_key, &pub);
     /* issuers differ by name */
     (void)snprintf(name, sizeof(name), "O=weft,CN=weft issuer %08x", (unsigned)random_u64());
-    d.not_before_ms = MAX(now_ms - LIFETIME_BACKDATE_MS, info.not_before_ms);
+    d.not_before_ms = MAX(from_ms, info.not_before_ms);
     d.not_after_ms = MIN(now_ms + CA_ISSUER_MS, info.not_after_ms);
     return cert_write(&d, pem, err);
 }
@@ -87,32 +86,18 @@ static int check_root_key(const struct cert_chain *root, const struct key *k, co
     return 0;
 }
 
-/* A new issuer below the root, whose key is in `m`. */
-static int make_issuer(struct ca_material *m, int64_t now_ms, struct err *err)
+/* A new issuer below the root, whose key is in `m`. It is valid from `from_ms` on. */
+static int make_issuer(struct ca_material *m, int64_t from_ms, int64_t now_ms, struct err *err)
 {
     struct cert_chain *root = cert_parse(buf_str(&m->roots), err);
     int rc = -1;
 
-    if (root && check_root_key(root, m->root_key, "root.key", "root.crt", err) == 0) {
+    if (root) {
         m->issuer_key = key_new();
-        rc = sign_issuer(root, m->root_key, m->issuer_key, now_ms, &m->chain, err);
+        rc = sign_issuer(root, m->root_key, m->issuer_key, from_ms, now_ms, &m->chain, err);
     }
     cert_free(root);
     return rc;
-}
-
-/* Keeps the current root, whose key may be stored offline. */
-static int keep_root(const struct ca *now, struct ca_material *m, struct err *err)
-{
-    if (!ca_has_file(now->dir, CA_ROOT_KEY)) {
-        (void)err_set(err, ERR_MISSING, NO_ROOT_KEY, now->dir);
-        return err_because(err, CAUSE_NO_ROOT_KEY);
-    }
-    m->root_key = ca_read_root_key(now, err);
-    if (!m->root_key)
-        return -1;
-    buf_adds(&m->roots, now->current->roots_pem);
-    return 0;
 }
 
 /* ---- certificates supplied by an operator ---- */
@@ -148,7 +133,7 @@ static int import_root(const struct authority_texts *t, const struct cert_chain 
     cert_pem(root, &m->roots);
     if (add_other_roots(&t->roots, root, &m->roots, err) != 0)
         return -1;
-    return make_issuer(m, now_ms, err);
+    return make_issuer(m, now_ms - LIFETIME_BACKDATE_MS, now_ms, err);
 }
 
 static int import_issuer(const struct authority_texts *t, struct ca_material *m, struct err *err)
@@ -198,6 +183,75 @@ out:
     return rc;
 }
 
+/* ---- certificates generated here ---- */
+
+/* A further certificate for the present root, with its name and key. Whatever one of the two has
+ * signed verifies under the other. */
+static int renew_root(const struct ca *now, int64_t now_ms, struct ca_material *m, struct err *err)
+{
+    const struct authority *a = now->current;
+    const struct authority_text roots = {"root.crt", str_from(a->roots_pem)};
+    struct cert_chain *root = cert_find_pin(a->roots, a->root.pin, err);
+    const struct cert_draft d = {.subject_of = root,
+                                 .issuer_key = m->root_key,
+                                 .issuer = root,
+                                 .not_before_ms = a->root.not_before_ms,
+                                 .not_after_ms = now_ms + CA_ROOT_MS,
+                                 .is_ca = true,
+                                 .path_max = -1};
+    int rc =
+        !root || cert_write(&d, &m->roots, err) || add_other_roots(&roots, root, &m->roots, err);
+
+    cert_free(root);
+    return rc ? -1 : 0;
+}
+
+/* Keeps the key of the present root, and its certificate unless a new one is wanted. */
+static int keep_root(const struct ca_source *s, const struct ca *now, int64_t now_ms,
+                     struct ca_material *m, struct err *err)
+{
+    if (s->new_root && !ca_is_own_root(now))
+        return err_set(err, ERR_CONFLICT,
+                       "weft has not made this root, and does not extend it: import its successor "
+                       "with weft ca rotate --from DIR");
+    if (s->root_key.n == 0 && !ca_has_root_key(now)) {
+        (void)err_set(err, ERR_MISSING, NO_ROOT_KEY, now->dir);
+        return err_because(err, CAUSE_NO_ROOT_KEY);
+    }
+    m->root_key = ca_root_key(now, s->root_key, s->root_key_passphrase, err);
+    if (!m->root_key)
+        return -1;
+    if (s->new_root)
+        return renew_root(now, now_ms, m, err);
+    buf_adds(&m->roots, now->current->roots_pem);
+    return 0;
+}
+
+static int make_root(const struct ca_source *s, const struct ca *now, int64_t now_ms,
+                     struct ca_material *m, struct err *err)
+{
+    bool is_shared = now ? now->state.shares_new_keys : s->shares_root_key;
+
+    m->root_key = key_new();
+    if (is_shared &&
+        key_lock(m->root_key, now ? ca_passphrase(now) : s->passphrase, &m->shared_pem, err))
+        return -1;
+    return sign_root(m->root_key, s->trust_domain, now == NULL, now_ms, &m->roots, err);
+}
+
+static int generate(const struct ca_source *s, const struct ca *now, int64_t now_ms,
+                    struct ca_material *m, struct err *err)
+{
+    bool keeps_key = now && (!s->new_root || s->keeps_root_key);
+    int64_t from_ms = now_ms - LIFETIME_BACKDATE_MS;
+
+    if (now && s->is_automatic)
+        from_ms = MIN(from_ms, now->current->issuer.not_before_ms);
+    if (keeps_key ? keep_root(s, now, now_ms, m, err) : make_root(s, now, now_ms, m, err))
+        return -1;
+    return make_issuer(m, from_ms, now_ms, err);
+}
+
 /* ---- all together ---- */
 
 void ca_material_done(struct ca_material *m)
@@ -208,6 +262,8 @@ void ca_material_done(struct ca_material *m)
     buf_done(&m->chain);
     key_wipe(m->issuer_pem.p, m->issuer_pem.cap);
     buf_done(&m->issuer_pem);
+    key_wipe(m->shared_pem.p, m->shared_pem.cap);
+    buf_done(&m->shared_pem);
 }
 
 static int check_trust_domain(const struct authority *a, struct str trust_domain, int64_t now_ms,
@@ -290,24 +346,14 @@ static int check_material(struct ca_material *m, const struct ca *now, struct st
 int ca_make(const struct ca_source *s, const struct ca *now, int64_t now_ms,
             struct ca_material *out, struct err *err)
 {
-    int rc = 0;
+    int rc;
 
     *out = (struct ca_material){0};
     buf_init(&out->roots, CA_PEM_MAX);
     buf_init(&out->chain, CA_PEM_MAX);
     buf_init(&out->issuer_pem, KEY_LOCK_PEM_MAX);
-    if (s->given) {
-        rc = import_supplied(s, now, now_ms, out, err);
-    } else {
-        if (now && !s->new_root) {
-            rc = keep_root(now, out, err);
-        } else {
-            out->root_key = key_new();
-            rc = sign_root(out->root_key, s->trust_domain, now == NULL, now_ms, &out->roots, err);
-        }
-        if (rc == 0)
-            rc = make_issuer(out, now_ms, err);
-    }
+    buf_init(&out->shared_pem, KEY_LOCK_PEM_MAX);
+    rc = s->given ? import_supplied(s, now, now_ms, out, err) : generate(s, now, now_ms, out, err);
     if (rc == 0 && out->roots.failed)
         rc = err_set(err, ERR_LIMIT,
                      "the roots have more than %u bytes: keep those that hosts need", CA_PEM_MAX);
@@ -328,17 +374,16 @@ void ca_put_material(struct ca_state *s, enum ca_text first, const struct ca_mat
     s->texts[first + CA_ISSUER_KEY] = buf_str(&m->issuer_pem);
 }
 
-int ca_make_cross(const struct ca *ca, const struct cert_chain *root, int64_t now_ms,
-                  struct buf *pem, struct err *err)
+int ca_make_cross(const struct ca *ca, const struct ca_source *s, const struct cert_chain *root,
+                  int64_t now_ms, struct buf *pem, struct err *err)
 {
     const struct authority *own = ca->current;
     struct cert_chain *issuer = cert_find_pin(own->roots, own->root.pin, err);
-    struct key *k = issuer ? ca_read_root_key(ca, err) : NULL;
+    struct key *k = issuer ? ca_root_key(ca, s->root_key, s->root_key_passphrase, err) : NULL;
     struct cert_info info;
     int rc = -1;
 
-    if (k && check_root_key(issuer, k, "root.key", "root.crt", err) == 0 &&
-        cert_describe(root, 0, &info, err) == 0) {
+    if (k && cert_describe(root, 0, &info, err) == 0) {
         const struct cert_draft d = {
             .subject_of = root,
             .issuer_key = k,

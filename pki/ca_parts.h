@@ -20,6 +20,8 @@ enum ca_text {
     CA_FORMER_ROOT, /* hosts that were away are let in with its certificates */
     CA_CROSS,       /* the present root certified by that one, so that they know the server */
     CA_REQUEST_KEY, /* of `weft ca csr`, until its certificate comes */
+    CA_SHARED_KEY,  /* of the root */
+    CA_NEXT_SHARED_KEY,
     CA_TEXTS,
 };
 
@@ -27,7 +29,9 @@ enum ca_text {
 struct ca_state {
     enum ca_stage stage;
     bool by_hand, new_root;
-    int64_t since_ms;
+    bool shares_new_keys; /* of the roots that weft makes */
+    bool is_of_0_4;       /* written by a release that drops the members below, and shared keys */
+    int64_t since_ms, offline_ms, renewed_end_ms;
     uint64_t change;
     struct str texts[CA_TEXTS]; /* empty: there is none */
     struct str retired;         /* pins of replaced roots in hex, one after the other */
@@ -69,7 +73,8 @@ int ca_write_text(const char *dir, const char *name, struct str text, struct err
 int ca_remove(const char *dir, const char *name, struct err *err) MUST_USE;
 int ca_move(const char *dir, const char *name, const char *to_dir, const char *to_name,
             struct err *err) MUST_USE;
-struct key *ca_read_root_key(const struct ca *ca, struct err *err) MUST_USE;
+/* Append the text of a key's file. The caller wipes it. */
+int ca_read_key(const char *dir, const char *name, struct buf *out, struct err *err) MUST_USE;
 int ca_write_key(const char *dir, const char *name, const struct key *k, struct str passphrase,
                  struct err *err) MUST_USE;
 /* The file for the key of a new root, whose rotation begins with this change of the record. */
@@ -79,12 +84,24 @@ void ca_next_key_name(char out[CA_NEXT_KEY_NAME_MAX], uint64_t change,
 /* The pin of the first certificate; false if there is none. */
 bool ca_first_pin(struct str pem, uint8_t pin[HASH_BYTES]);
 
+/* ca_root_key.c */
+bool ca_is_own_root(const struct ca *ca);
+bool ca_has_root_key(const struct ca *ca);
+/* The key of the present root: `given` unless that is empty, else the shared one or root.key. */
+struct key *ca_root_key(const struct ca *ca, struct str given, struct str passphrase,
+                        struct err *err) MUST_USE;
+/* Remove root.key if the record has the same key. */
+int ca_remove_duplicate_key(const struct ca *ca, struct err *err) MUST_USE;
+/* Write the shared keys to the folder, before a record without them takes over. */
+int ca_save_shared_keys(const struct ca *ca, struct err *err) MUST_USE;
+
 /* ca_make.c: root and issuer, not yet in a record. */
 struct ca_material {
     struct buf roots, chain; /* PEM; chain: the issuer first */
     struct key *root_key;    /* NULL: the key is stored offline */
     struct key *issuer_key;
     struct buf issuer_pem;   /* that key under the passphrase */
+    struct buf shared_pem;   /* the same of a new root's key, if it is to be shared */
     uint8_t pin[HASH_BYTES]; /* of the root that the chain leads to: there may be others */
 };
 /* `now` is the current authority in a rotation, and NULL otherwise. */
@@ -94,5 +111,5 @@ void ca_material_done(struct ca_material *m);
 /* `first` is CA_ROOTS or CA_NEXT_ROOTS. The state points into the material. */
 void ca_put_material(struct ca_state *s, enum ca_text first, const struct ca_material *m);
 /* `root` certified by the authority's present root. */
-int ca_make_cross(const struct ca *ca, const struct cert_chain *root, int64_t now_ms,
-                  struct buf *pem, struct err *err) MUST_USE;
+int ca_make_cross(const struct ca *ca, const struct ca_source *s, const struct cert_chain *root,
+                  int64_t now_ms, struct buf *pem, struct err *err) MUST_USE;

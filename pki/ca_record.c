@@ -4,7 +4,7 @@
 #include "pki/ca_parts.h"
 #include "pki/key_lock.h"
 
-/* Store formats 1 and 2 have files of these names. */
+/* Store formats 1 and 2 have files of these names, except for the shared keys. */
 const char *const ca_text_names[CA_TEXTS] = {
     [CA_ROOTS] = "root.crt",
     [CA_ISSUER] = "issuer.crt",
@@ -16,9 +16,12 @@ const char *const ca_text_names[CA_TEXTS] = {
     [CA_FORMER_ROOT] = "former-root.crt",
     [CA_CROSS] = "cross.crt",
     [CA_REQUEST_KEY] = "request.key",
+    [CA_SHARED_KEY] = "shared-root.key",
+    [CA_NEXT_SHARED_KEY] = "shared-next-root.key",
 };
 
-static const enum ca_text keys[] = {CA_ISSUER_KEY, CA_NEXT_ISSUER_KEY, CA_REQUEST_KEY};
+static const enum ca_text keys[] = {CA_ISSUER_KEY, CA_NEXT_ISSUER_KEY, CA_REQUEST_KEY,
+                                    CA_SHARED_KEY, CA_NEXT_SHARED_KEY};
 
 static const char *const stages[] = {
     [CA_STEADY] = "steady", [CA_TRUST] = "trust", [CA_ISSUE] = "issue", [CA_RETURN] = "return"};
@@ -26,6 +29,13 @@ static const char *const stages[] = {
 const char *ca_stage_name(enum ca_stage stage)
 {
     return stages[stage];
+}
+
+static int64_t time_or_zero(const struct node *root, const char *name)
+{
+    int64_t ms;
+
+    return str_int(node_text(root, name), 0, INT64_MAX, &ms) ? ms : 0;
 }
 
 int ca_decode(struct str record, struct arena *a, struct ca_state *out, struct err *err)
@@ -45,6 +55,10 @@ int ca_decode(struct str record, struct arena *a, struct ca_state *out, struct e
     out->stage = (enum ca_stage)stage;
     out->by_hand = node_is_true(root, "byHand");
     out->new_root = node_is_true(root, "newRoot");
+    out->shares_new_keys = node_is_true(root, "sharesNewKeys");
+    out->is_of_0_4 = !node_get(root, STR("sharesNewKeys"));
+    out->offline_ms = time_or_zero(root, "offline");
+    out->renewed_end_ms = time_or_zero(root, "renewedEnd");
     out->retired = node_text(root, "retired");
     for (size_t i = 0; i < CA_TEXTS; i++) {
         const struct node *text = node_get(root, str_from(ca_text_names[i]));
@@ -65,6 +79,9 @@ int ca_encode(const struct ca_state *s, struct buf *record, struct err *err)
     json_bool(&w, "newRoot", s->new_root);
     json_int(&w, "since", s->since_ms);
     json_uint(&w, "change", s->change);
+    json_bool(&w, "sharesNewKeys", s->shares_new_keys);
+    json_int(&w, "offline", s->offline_ms);
+    json_int(&w, "renewedEnd", s->renewed_end_ms);
     json_str_if(&w, "retired", s->retired);
     for (size_t i = 0; i < CA_TEXTS; i++)
         json_str_if(&w, ca_text_names[i], s->texts[i]);

@@ -280,6 +280,20 @@ void token_format_address(const uint8_t pin[HASH_BYTES], const struct str *endpo
         buf_printf(out, "%c%.*s", i == 0 ? '.' : ',', STR_ARG(endpoints[i]));
 }
 
+struct str token_address(const struct token *t, struct arena *a)
+{
+    struct str endpoints[TOKEN_ENDPOINTS_MAX], text;
+    struct buf b;
+
+    for (size_t i = 0; i < t->endpoint_count; i++)
+        endpoints[i] = str_from(t->endpoints[i]);
+    buf_init(&b, TOKEN_MAX);
+    token_format_address(t->pin, endpoints, t->endpoint_count, &b);
+    text = arena_str(a, buf_str(&b));
+    buf_done(&b);
+    return text;
+}
+
 bool token_is_address(struct str text)
 {
     return str_starts(str_trim(text), STR(TOKEN_OF_MESH));

@@ -19,6 +19,7 @@
  */
 #pragma once
 
+#include "mesh/base/arena.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/err.h"
 #include "mesh/base/hash.h"
@@ -50,6 +51,7 @@ int token_parse(struct str text, struct token *out, struct err *err);
 int token_parse_of_operator(struct str text, struct token *out, struct err *err);
 void token_format_address(const uint8_t pin[HASH_BYTES], const struct str *endpoints, size_t count,
                           struct buf *out);
+struct str token_address(const struct token *t, struct arena *a); /* of the mesh, as that token names it */
 bool token_is_address(struct str text); /* does it begin like one? */
 int token_parse_address(struct str text, struct token *out, struct err *err); /* no id, no secret */
 bool token_is_endpoint(struct str s);

@@ -836,6 +836,11 @@ TEST(expiry_is_reported_in_time)
                   rows[i].end);
     CHECK_INT(ca_ends_soon(w.ca, w.now_ms + CA_ROOT_MS - 300 * CA_DAY_MS), CA_END_ROOT);
     begin(&w, &new_issuer, CA_ISSUE);
+    CHECK_INT(ca_ends_soon(w.ca, ca_issuer_not_after_ms(w.ca)),
+              CA_END_ISSUER); /* it is forgotten */
+    move(&w, false, CA_RETURN);
+    w.now_ms = ca_issuer_not_after_ms(w.ca) - CA_DAY_MS;
+    move(&w, false, CA_ISSUE);
     CHECK_INT(ca_ends_soon(w.ca, ca_issuer_not_after_ms(w.ca)), CA_END_LATER);
     pki_world_done(&w);
 }
