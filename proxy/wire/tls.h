@@ -52,6 +52,7 @@ struct tls_options {
     struct str ciphers; /* of TLS 1.2, OpenSSL's names, space-separated; unknown ones are left out; empty: ours */
     struct str curves;  /* of the key exchange, space-separated: P-256 P-384 P-521 X25519; others are left out; empty: ours. Where
                            the other side shows a certificate, the rest stays behind them: in TLS 1.2 the list bounds its key, too */
+    int64_t clock_stop_ms; /* after this moment, peers are verified as of it; 0: never */
     /* For sessions of the mesh: */
     struct str aliases; /* other names of our trust domain, space-separated */
     const struct tls_authority *authorities;

@@ -292,6 +292,7 @@ static struct tls_context *context_new(bool is_server, struct creds *creds,
     map_init(&c->sessions);
     c->is_server = is_server;
     c->peer = options->peer;
+    c->clock_stop_ms = options->clock_stop_ms;
     c->creds = creds_ref(creds);
     c->tickets = tickets ? tls_tickets_ref(tickets) : NULL;
     memcpy(c->pin, options->pin, sizeof(c->pin));

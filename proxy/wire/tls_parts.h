@@ -66,6 +66,7 @@ struct tls_context {
     enum tls_peer peer;
     bool is_server;
     uint8_t pin[HASH_BYTES];
+    int64_t clock_stop_ms;
     int suites[TLS_SUITES_MAX];
     uint16_t groups[TLS_GROUPS_MAX];
     char *trust_domain;   /* of our own identity, or "" */

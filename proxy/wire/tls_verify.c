@@ -160,12 +160,20 @@ bool tls_has_expected_names(const struct tls *t)
     return t->expect && t->expect[0];
 }
 
+/* The moment at which a peer's certificates must be valid. */
+static int64_t verify_ms(const struct tls_context *c)
+{
+    int64_t now_ms = clock_wall_ms();
+
+    return c->clock_stop_ms ? MIN(now_ms, c->clock_stop_ms) : now_ms;
+}
+
 static int judge_leaf(const struct tls *t, const mbedtls_x509_crt *x, bool checks_time, struct cert_info *info, struct err *err)
 {
     const struct tls_context *c = t->context;
     enum cert_role role = c->is_server ? CERT_CLIENT : CERT_SERVER;
 
-    if (cert_describe_x509(x, info, err) != 0 || (checks_time && cert_check_time(info, clock_wall_ms(), err) != 0) ||
+    if (cert_describe_x509(x, info, err) != 0 || (checks_time && cert_check_time(info, verify_ms(c), err) != 0) ||
         judge_revocation(c, x, err) != 0 || judge_pins(t, info, err) != 0)
         return -1;
     if (revoked_has(c->revoked, info->pin))
@@ -264,7 +272,7 @@ int tls_verify(void *arg, mbedtls_x509_crt *x, int depth, uint32_t *flags)
     path = collected;
     collected = (struct cert_path){0};
     if (c->peer != TLS_PEER_PINNED && c->peer != TLS_PEER_ANY)
-        rc = tls_check_chain(t, x, &path, clock_wall_ms(), &err);
+        rc = tls_check_chain(t, x, &path, verify_ms(c), &err);
     if (rc != 0 && path.flags != 0 && !tls_may_be_absent(c->peer)) {
         t->may_be_time = !(path.flags & MBEDTLS_X509_BADCERT_NOT_TRUSTED) &&
                          (path.flags & (MBEDTLS_X509_BADCERT_EXPIRED | MBEDTLS_X509_BADCERT_FUTURE));

@@ -6,6 +6,7 @@
 #include "mesh/base/xxh64.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
+#include "pki/ca.h"
 #include "proxy/wire/tls.h"
 
 #define HANDSHAKES_MAX (4 * (size_t)PEERS_MAX)
@@ -247,10 +248,13 @@ static void accept_link(struct serve_request *r)
         outbound_dial(x);
 }
 
+/* The links outlast an issuer that expires, because its successor has to reach the writer. */
 int inbound_certify(struct peers *p, struct err *err)
 {
     static const char *const alpn[] = {"http/1.1", NULL};
-    const struct tls_options o = {.peer = TLS_PEER_REQUIRED, .alpn = alpn};
+    const struct tls_options o = {.peer = TLS_PEER_REQUIRED,
+                                  .alpn = alpn,
+                                  .clock_stop_ms = ca_issuer_not_after_ms(p->server->ca)};
     struct tls_context *dial = tls_client_context(p->server->creds, &o, err);
     struct tls_context *accept = dial ? tls_server_context(p->server->creds, NULL, &o, err) : NULL;
 

@@ -326,6 +326,51 @@ TEST(without_a_list_the_trust_domain_must_fit)
     mesh_done(&m);
 }
 
+/* Shake hands with a peer whose certificate was valid from three to two hours ago. */
+static bool accepts_old_peer(int64_t stop_before_ms)
+{
+    struct ca_leaf leaf = {.uri = STR_INIT(DB_URI), .lifetime_ms = HOUR_MS};
+    struct tls_options stopped = mesh;
+    struct tls_context *client, *server;
+    struct key *k = key_new();
+    struct creds *old, *own;
+    char text[KEY_PEM_MAX];
+    struct pki_world w;
+    struct err err;
+    struct buf pem;
+    struct pair p;
+    bool accepts;
+
+    pki_world_init(&w, "cluster.local");
+    buf_init(&pem, 1 << 16);
+    key_public(k, &leaf.key);
+    CHECK_INT(ca_sign(w.ca, &leaf, w.now_ms - 3 * HOUR_MS, &pem, NULL, &err), 0);
+    key_pem(k, text);
+    old = creds_new(buf_str(&pem), str_from(text), ca_roots_pem(w.ca), &err);
+    own = pki_world_creds(&w, WEB_URI, w.now_ms);
+    stopped.clock_stop_ms = w.now_ms - stop_before_ms;
+    client = tls_client_context(own, &stopped, &err);
+    server = tls_server_context(old, NULL, &mesh, &err);
+    pair_init(&p, client, server, "", "");
+    accepts = pair_shake(&p);
+    pair_done(&p);
+    tls_context_unref(client);
+    tls_context_unref(server);
+    creds_unref(old);
+    creds_unref(own);
+    buf_done(&pem);
+    key_free(k);
+    pki_world_done(&w);
+    return accepts;
+}
+
+TEST(a_stopped_clock_accepts_only_what_was_valid_when_it_stopped)
+{
+    CHECK(accepts_old_peer(5 * HOUR_MS / 2));
+    CHECK(!accepts_old_peer(HOUR_MS));
+    CHECK(!accepts_old_peer(-HOUR_MS));
+}
+
 TEST(an_expired_peer_is_refused)
 {
     struct mesh_pair m;
