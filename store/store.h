@@ -149,7 +149,8 @@ struct store_watch *store_watch_open(struct store *s, struct str prefix, int64_t
 void store_watch_close(struct store_watch *w); /* NULL is fine; no call after this */
 
 /* Forget the log up to and with `seq`, but not what a watch has still to hear of it. The store does
- * it by itself beyond STORE_LOG_KEEP. */
+ * it by itself beyond STORE_LOG_KEEP. This call also takes former values out of SQLite's own log,
+ * unless a backup is being made. */
 int store_compact(struct store *s, int64_t seq, struct err *err);
 
 /* ---------------------------------------------------------- several servers */
@@ -282,6 +283,8 @@ struct store_image *store_image_open_locked(const char *path, struct err *err); 
 void store_image_close(struct store_image *image); /* NULL is fine */
 
 struct str store_image_epoch(struct store_image *image, struct arena *a); /* empty if unreadable */
+/* The value of a key; empty if it is absent or unreadable. */
+struct str store_image_get(struct store_image *image, struct str key, struct arena *a);
 
 /* A file that belongs to the database, and travels with it in a backup. */
 struct store_file {

@@ -1,6 +1,11 @@
 /* weft ca: the certificate authority, and the exchange of its certificates without a failed
  * request. */
+#include <libgen.h>
+#include <limits.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "cmd/cli/call.h"
@@ -9,13 +14,14 @@
 #include "mesh/base/duration.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json_writer.h"
+#include "mesh/os/file.h"
 #include "pki/cacerts.h"
+#include "pki/key_lock.h"
 
-#define PASSPHRASE_BYTES 1024u
-#define LABEL_COLUMNS    12u
-#define POLL_MS          250
-#define SILENCE_MS       3000 /* of a stage, before those that it waits for are named */
-#define WAIT_DEFAULT     "10m"
+#define LABEL_COLUMNS 12u
+#define POLL_MS       250
+#define SILENCE_MS    3000 /* of a stage, before those that it waits for are named */
+#define WAIT_DEFAULT  "10m"
 
 /* ---- status ---- */
 
@@ -85,31 +91,47 @@ static void print_waiting(const struct node *root, FILE *to)
     }
 }
 
+static void print_keys(const struct node *root)
+{
+    const struct str place = node_text(root, "rootKeyPlace");
+
+    printf("keys        %s; the root's key is ",
+           node_is_true(root, "encrypted") ? "encrypted" : "not encrypted");
+    if (str_eq(place, STR("shared"))) {
+        printf("on every server\nrenewal     the servers renew the issuer%s",
+               node_is_true(root, "renewsRoot") ? " and the root" : ", but not the root");
+    } else if (node_is_true(root, "rootKey")) {
+        printf("here");
+    } else if (node_text(root, "rootKeyServer").n) {
+        printf("on the server ");
+        screen_print(node_text(root, "rootKeyServer"));
+    } else {
+        printf("%s", str_eq(place, STR("offline")) ? "offline" : "elsewhere");
+    }
+    putchar('\n');
+}
+
+static void print_sentences(const char *label, const struct node *list)
+{
+    for (const struct node *n = list ? list->first : NULL; n; n = n->next) {
+        printf("%s: ", label);
+        screen_print(n->text);
+        putchar('\n');
+    }
+}
+
 static void print_status(const struct node *root)
 {
-    const struct node *problems = node_get(root, STR("problems"));
-
     print_certificate("issuer", node_get(root, STR("issuer")));
     print_certificate("root", node_get(root, STR("root")));
     print_certificate("next issuer", node_get(root, STR("nextIssuer")));
     if (node_is_true(root, "newRoot"))
         print_certificate("next root", node_get(root, STR("nextRoot")));
-    printf("keys        %s; the root's key is ",
-           node_is_true(root, "encrypted") ? "encrypted" : "not encrypted");
-    if (node_is_true(root, "rootKey")) {
-        printf("here");
-    } else {
-        printf("%s", node_text(root, "rootKeyServer").n ? "on the server " : "elsewhere");
-        screen_print(node_text(root, "rootKeyServer"));
-    }
-    putchar('\n');
+    print_keys(root);
     print_stage(root);
     print_waiting(root, stdout);
-    for (const struct node *n = problems ? problems->first : NULL; n; n = n->next) {
-        printf("problem: ");
-        screen_print(n->text);
-        putchar('\n');
-    }
+    print_sentences("problem", node_get(root, STR("problems")));
+    print_sentences("note", node_get(root, STR("notes")));
 }
 
 static int report(const struct args *a, const struct call *c)
@@ -200,10 +222,21 @@ static int wait_for_rotation(struct call *c, int64_t timeout_ms)
     return c->status == 200 ? -1 : call_refused(c);
 }
 
-/* Say who else must learn a root that hosts have begun to learn. */
+/* Say which tokens end, and who else must learn a root that hosts have begun to learn. */
 static void announce_root(const struct node *state)
 {
-    if (!str_eq(node_text(state, "stage"), STR("trust")))
+    const struct node *warnings = node_get(state, STR("warnings"));
+
+    for (const struct node *n = warnings ? warnings->first : NULL; n; n = n->next) {
+        struct buf text;
+
+        buf_init(&text, LIMIT_API_BODY_BYTES);
+        screen_text(&text, n->text);
+        fprintf(stderr, "warning: %.*s\n", STR_ARG(buf_str(&text)));
+        buf_done(&text);
+    }
+    if (!str_eq(node_text(state, "stage"), STR("trust")) ||
+        str_eq(node_text(state, "newRootKey"), STR("false")))
         return;
     fprintf(stderr,
             "weft: weft address changes when the rotation has ended. Put the new one into images "
@@ -250,26 +283,42 @@ static void add_text(struct json_writer *w, const char *name, const struct buf *
         json_str(w, name, buf_str(text));
 }
 
+/* Add the contents of a key's file, or of a passphrase's. `path` may be NULL. */
+static int add_secret(struct json_writer *w, const char *name, const char *path, struct err *err)
+{
+    struct buf text;
+    int rc;
+
+    if (!path)
+        return 0;
+    buf_init(&text, KEY_LOCK_PEM_MAX);
+    rc = strcmp(name, "passphrase") == 0 ? cacerts_passphrase(path, &text, err)
+                                         : file_read_input(path, &text, err);
+    if (rc == 0 && text.n == 0)
+        rc = err_set(err, ERR_INVALID, "%s is empty", path);
+    add_text(w, name, &text);
+    cacerts_wipe(&text);
+    return rc;
+}
+
 static int add_files(const struct args *a, struct json_writer *w, struct err *err)
 {
     static const char *const members[CACERTS_FILES] = {"certificate", "key", "chain", "roots"};
     const char *dir = args_text(a, "from", NULL), *path = args_text(a, "passphrase-file", NULL);
     struct cacerts files;
-    struct buf passphrase;
-    int rc;
 
-    if (!dir)
-        return path ? err_set(err, ERR_INVALID, "--passphrase-file belongs to --from") : 0;
-    if (cacerts_read(dir, &files, err))
-        return err_wrap(err, "--from");
-    buf_init(&passphrase, PASSPHRASE_BYTES);
-    rc = path ? cacerts_passphrase(path, &passphrase, err) : 0;
-    for (size_t i = 0; i < CACERTS_FILES; i++)
-        add_text(w, members[i], &files.texts[i]);
-    add_text(w, "passphrase", &passphrase);
-    cacerts_wipe(&passphrase);
-    cacerts_done(&files);
-    return rc;
+    if (path && !dir && !args_has(a, "root-key"))
+        return err_set(err, ERR_INVALID, "--passphrase-file belongs to --from or --root-key");
+    if (add_secret(w, "rootKey", args_text(a, "root-key", NULL), err))
+        return err_wrap(err, "--root-key");
+    if (dir) {
+        if (cacerts_read(dir, &files, err))
+            return err_wrap(err, "--from");
+        for (size_t i = 0; i < CACERTS_FILES; i++)
+            add_text(w, members[i], &files.texts[i]);
+        cacerts_done(&files);
+    }
+    return add_secret(w, "passphrase", path, err);
 }
 
 static int rotate_run(const struct args *a)
@@ -286,6 +335,7 @@ static int rotate_run(const struct args *a)
     w = json_writer(&body);
     json_object(&w, NULL);
     json_bool(&w, "root", args_has(a, "root"));
+    json_flag(&w, "keepKey", args_has(a, "keep-key"));
     json_bool(&w, "byHand", args_has(a, "by-hand"));
     json_bool(&w, "withoutRootKey", args_has(a, "without-root-key"));
     if (args_has(a, "root") && args_has(a, "from"))
@@ -332,6 +382,91 @@ static int csr_run(const struct args *a)
     return call_done(&c, code < 0 ? EXIT_DONE : code);
 }
 
+/* ---- the root's key ---- */
+
+static int online_run(const struct args *a)
+{
+    struct buf body;
+    struct json_writer w = json_writer(&body);
+    struct err err;
+    int code;
+
+    buf_init(&body, LIMIT_API_BODY_BYTES);
+    json_object(&w, NULL);
+    if (add_secret(&w, "key", a->rest_count ? a->rest[0] : NULL, &err) ||
+        add_secret(&w, "passphrase", args_text(a, "passphrase-file", NULL), &err)) {
+        code = command_failed(&err);
+    } else {
+        json_end(&w);
+        code = change(a, "/v1/authority/online", buf_str(&body), 0);
+    }
+    cacerts_wipe(&body);
+    return code;
+}
+
+/* There the server would delete the file, or put it into its backups. */
+static bool is_in_folder(const char *path, struct str folder, struct arena *a)
+{
+    char parent[PATH_MAX], own[PATH_MAX], state[PATH_MAX];
+
+    str_fit(parent, sizeof(parent), str_from(path));
+    return realpath(dirname(parent), own) && realpath(arena_str(a, folder).p, state) &&
+           str_starts(arena_printf(a, "%s/", own), arena_printf(a, "%s/", state));
+}
+
+/* A file that exists is kept. The server then checks that it has the key. */
+static int save_key(const char *path, struct call *exported, struct err *err)
+{
+    if (is_in_folder(path, node_text(exported->root, "stateDir"), &exported->arena))
+        return err_set(err, ERR_INVALID, "%s is in the server's state folder: name another place",
+                       path);
+    return file_is_absent(path) ? file_write(path, node_text(exported->root, "key"), 0600, err) : 0;
+}
+
+/* The key that is sent is read back from the file, so it is removed only if that can be read. */
+static int remove_key(const struct args *a, const char *path)
+{
+    struct buf body;
+    struct json_writer w = json_writer(&body);
+    struct err err;
+    int code;
+
+    buf_init(&body, LIMIT_API_BODY_BYTES);
+    json_object(&w, NULL);
+    if (add_secret(&w, "key", path, &err)) {
+        code = command_failed(&err);
+    } else {
+        json_end(&w);
+        code = change(a, "/v1/authority/offline", buf_str(&body), 0);
+    }
+    cacerts_wipe(&body);
+    return code;
+}
+
+static int offline_run(const struct args *a)
+{
+    const char *path = a->rest[0];
+    struct stat st;
+    struct call c;
+    struct err err;
+    int code;
+
+    if (strcmp(path, "-") == 0 || (lstat(path, &st) == 0 && !S_ISREG(st.st_mode))) {
+        fprintf(stderr, "weft: %s: name a regular file, so that the key cannot get lost\n", path);
+        return EXIT_USAGE;
+    }
+    call_init(&c, a);
+    code = call_ask(&c, "POST", STR("/v1/authority/export"), "application/json", NULL, STR_NONE);
+    if (code < 0)
+        code = save_key(path, &c, &err) ? command_failed(&err) : remove_key(a, path);
+    if (code == EXIT_DONE && !output_is_json(a))
+        output_text("\nThe root's key is in %s. Move that file to a safe place.\n"
+                    "Each server now makes a new daily backup, and deletes its older ones, which "
+                    "have the key. Backups elsewhere still have it.\n",
+                    path);
+    return call_done(&c, code);
+}
+
 /* ---- the table ---- */
 
 static const struct flag status_flags[] = {
@@ -340,12 +475,18 @@ static const struct flag status_flags[] = {
     CALL_SOCKET_FLAG};
 static const struct flag rotate_flags[] = {
     {"root", 0, FLAG_SWITCH, NULL, "Make a new root, too."},
+    {"keep-key", 0, FLAG_SWITCH, NULL,
+     "With --root: renew its certificate but keep its key, so that tokens and addresses stay "
+     "valid."},
+    {"root-key", 0, FLAG_TEXT, "FILE",
+     "The key of the present root, if it is offline. It is not stored."},
     {"from", 0, FLAG_TEXT, "DIR",
      "Use the authority in DIR: ca-cert.pem, ca-key.pem, root-cert.pem and cert-chain.pem, as in "
      "Istio's cacerts. Without ca-key.pem it is the "
      "certificate for the request of weft ca csr."},
     {"passphrase-file", 0, FLAG_TEXT, "FILE",
-     "Passphrase of ca-key.pem: the first line of FILE, or of standard input (-)."},
+     "Passphrase of ca-key.pem, or else of --root-key: the first line of FILE, or of standard "
+     "input (-)."},
     {"by-hand", 0, FLAG_SWITCH, NULL, "Begin each stage with weft ca next, not by itself."},
     {"without-root-key", 0, FLAG_SWITCH, NULL,
      "The key of the present root is elsewhere, or others may have it: it is forgotten at the end, "
@@ -360,6 +501,11 @@ static const struct flag next_flags[] = {
      "Do not wait for hosts that have not followed: their requests fail."},
     JSON_FLAG,
     CALL_SOCKET_FLAG};
+static const struct flag online_flags[] = {{"passphrase-file", 0, FLAG_TEXT, "FILE",
+                                            "Passphrase of the key, if it is not the servers': the "
+                                            "first line of FILE, or of standard input (-)."},
+                                           JSON_FLAG,
+                                           CALL_SOCKET_FLAG};
 static const struct flag plain_flags[] = {JSON_FLAG, CALL_SOCKET_FLAG};
 
 const struct command ca_commands[] = {
@@ -381,5 +527,18 @@ const struct command ca_commands[] = {
      "root-cert.pem into a folder:\n\n"
      "  weft ca csr > mesh.csr\n  weft ca rotate --from DIR",
      plain_flags, COUNT(plain_flags), 0, 0, csr_run},
+    {"ca offline", "FILE [flags]", "Move the root's key from the servers to a file.",
+     "Run it on a server. The servers then no longer renew the issuer and the root; weft status "
+     "says\nwhen you must. The file has the passphrase of the authority, if there is one. If it "
+     "exists, it must\nhave this key. Each server replaces its daily backups by one without the "
+     "key.\n\n"
+     "  weft ca offline /media/safe/root.key\n  weft ca rotate --root-key /media/safe/root.key",
+     plain_flags, COUNT(plain_flags), 1, 1, offline_run},
+    {"ca online", "[FILE] [flags]",
+     "Give the root's key to all servers, so that they renew the authority.",
+     "Without FILE, run it on the server that has ca/root.key; that file is then removed. The key "
+     "is\nstored like the issuer's, and is in every backup. A new mesh begins this way.\n\n"
+     "  weft ca online\n  weft ca online /media/safe/root.key",
+     online_flags, COUNT(online_flags), 0, 1, online_run},
 };
 const size_t ca_command_count = COUNT(ca_commands);

@@ -131,8 +131,10 @@ static int write_request(const struct join *j, const char *endpoint, struct buf 
 {
     struct json_writer w = json_writer(out);
     struct buf csr, secret;
+    struct arena a;
     int rc;
 
+    arena_init(&a);
     buf_init(&csr, TOKEN_BYTES);
     buf_init(&secret, TOKEN_BYTES);
     rc = key_csr(j->key, &csr, err);
@@ -142,6 +144,7 @@ static int write_request(const struct join *j, const char *endpoint, struct buf 
         if (j->provider) {
             json_cstr(&w, "provider", j->provider);
             json_str(&w, "idToken", buf_str(&j->id_token));
+            json_str(&w, "meshAddress", token_address(&j->token, &a));
         } else {
             json_cstr(&w, "token", j->token.id);
             json_str(&w, "secret", buf_str(&secret));
@@ -158,6 +161,7 @@ static int write_request(const struct join *j, const char *endpoint, struct buf 
     }
     key_wipe(secret.p, secret.cap);
     buf_done(&secret);
+    arena_done(&a);
     buf_done(&csr);
     return rc;
 }

@@ -115,7 +115,7 @@ static int certify(void *server, struct err *err)
     struct server *s = server;
 
     s->certified_ms = clock_wall_ms();
-    if (own_certificate_issue(&s->state, err) || use_own(s, err) ||
+    if (own_certificate_issue(&s->state, s->certified_ms, err) || use_own(s, err) ||
         peers_certify(s->state.peers, err))
         return -1;
     schedule_renewal(s);
@@ -235,7 +235,7 @@ static int open_state(struct server *server, struct err *err)
         registry_set_common(s->registry, str_from(s->settings.common_services));
     server->certified_ms = clock_wall_ms();
     if (s->registry && open_ca(s, dir, err) == 0)
-        rc = own_certificate_issue(s, err);
+        rc = own_certificate_issue(s, server->certified_ms, err);
     arena_done(&a);
     return rc;
 }
@@ -472,7 +472,7 @@ static const struct flag run_flags[] = {
 static const struct flag list_flags[] = {JSON_FLAG, CALL_SOCKET_FLAG};
 
 static const struct flag remove_flags[] = {
-    {"force", 0, FLAG_SWITCH, NULL, "Remove it although hosts may know no other server."},
+    {"force", 0, FLAG_SWITCH, NULL, "Remove it although it has the only root.key, or hosts or a join token may know no other server."},
     JSON_FLAG,
     CALL_SOCKET_FLAG,
 };
@@ -537,7 +537,8 @@ const struct command server_commands[] = {
      list_flags, COUNT(list_flags), 0, 0, server_list},
     {"server remove", "SERVER [flags]", "Remove one of several servers from the mesh.",
      "SERVER is a name or an ID. The server stops if it runs, and its agents go to the others. The command is refused if a host\n"
-     "may know no other server: one that is away, an Envoy, or an agent of an earlier release, that joined before the others did.\n\n"
+     "may know no other server: one that is away, an Envoy, or an agent of an earlier release, that joined before the others did.\n"
+     "It is also refused if a join token in use names no other server, or if this one has the only copy of the root's key.\n\n"
      "  weft server remove control-3",
      remove_flags, COUNT(remove_flags), 1, 1, server_remove},
     {"server move", "--to etcd|sqlite [flags]",
@@ -580,7 +581,7 @@ const struct command server_commands[] = {
      "FILE must not exist; if it is a folder, the file in it is named after the machine and the time; - is standard output.\n"
      "Only the owner can read the file (0600), because anyone who has it can impersonate any host of the mesh.\n\n"
      "With --context, or on a machine without server.ini that is logged in, the backup comes from that server, which must\n"
-     "have remote_backup = on. weft-backup.timer makes one each day.\n\n"
+     "have remote_backup = on. A server with keep_backups in server.ini makes one each day.\n\n"
      "  weft backup /root/weft.backup\n  weft backup /var/backups --keep 14\n  weft backup - | gzip > weft.backup.gz",
      backup_flags, COUNT(backup_flags), 1, 1, server_backup},
     {"restore", "FILE [flags]", "Restore a server from a backup, on this machine or a new one.",

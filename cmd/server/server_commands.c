@@ -22,17 +22,27 @@ int server_list(const struct args *a)
 
 static void print_removal(const struct node *root)
 {
-    bool is_managed = node_is_true(root, "managed");
+    const struct node *warnings = node_get(root, STR("warnings"));
+    const bool is_managed = node_is_true(root, "managed");
+    const bool is_shared = node_is_true(root, "sharedRootKey");
 
     output_text(
         "server %.*s was removed%s; if it runs, it stops\n"
-        "On that machine, run systemctl disable --now weft-server%s, and save any ca/root.key.\n"
+        "On that machine, run systemctl disable --now weft-server%s%s.\n"
         "If it stays a host, also delete its server.ini.\n"
-        "It has known the keys of the store and of the issuer. If it is not trusted any "
-        "more, %srun:\n  weft server rotate-key\n  weft ca rotate\n",
+        "It has known the keys of the store and of the %s. If it is not trusted any "
+        "more, %srun:\n  weft server rotate-key\n  weft ca rotate --root --without-root-key\n",
         STR_ARG(node_text(root, "name")), is_managed ? " with its member of etcd" : "",
         is_managed ? " and systemctl stop weft-etcd" : "",
+        is_shared ? "" : ", and save any ca/root.key",
+        is_shared ? "certificate authority" : "issuer",
         is_managed ? "" : "take its access to etcd away, and ");
+    if (node_is_true(root, "lastRootKey"))
+        output_text(
+            "warning: no other server has the root's key. Take ca/root.key from that "
+            "machine, and run weft ca online FILE; a backup that it made has the key too\n");
+    for (const struct node *n = warnings ? warnings->first : NULL; n; n = n->next)
+        output_text("warning: %.*s\n", STR_ARG(n->text));
 }
 
 int server_remove(const struct args *a)

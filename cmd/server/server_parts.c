@@ -29,6 +29,9 @@
 #include "cmd/server/state/mesh_settings.h"
 #include "cmd/server/storage/storage.h"
 #include "cmd/server/traffic/traffic.h"
+#include "cmd/server/upkeep/authority_renewal.h"
+#include "cmd/server/upkeep/daily_backup.h"
+#include "cmd/server/upkeep/key_holders.h"
 
 static int open_settings(struct server_parts *p, struct err *err)
 {
@@ -112,7 +115,10 @@ int server_parts_open(struct server_parts *p, struct err *err)
         rotation_new(s, &(struct rotation_options){api->envoys, p->certify, p->arg}, err);
     if (!api->rotation)
         return -1;
-    api->acme = acme_new(s, err);
+    p->authority_renewal = authority_renewal_new(s);
+    p->key_holders = key_holders_new(s, api->rotation);
+    api->daily_backup = daily_backup_new(s, err);
+    api->acme = api->daily_backup ? acme_new(s, err) : NULL;
     if (!api->acme)
         return -1;
     api->change_log = change_log_new(s);
@@ -152,6 +158,9 @@ void server_parts_close(struct server_parts *p)
     forwarding_free(api->forwarding);
     peer_query_route_free(api->peer_query_route);
     acme_free(api->acme);
+    daily_backup_free(api->daily_backup);
+    key_holders_free(p->key_holders);
+    authority_renewal_free(p->authority_renewal);
     rotation_free(api->rotation);
     renewal_queue_free(api->renewals);
     gate_free(api->gate);

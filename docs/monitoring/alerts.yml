@@ -177,3 +177,24 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reports the problem {{ $labels.code }}"
           action: "On the server or on that host: weft status describes the problem and its remedy. docs/reference/problems.md lists the codes."
+      - alert: WeftBackupOld
+        expr: time() - max by (job) (weft_backup_timestamp_seconds) > 2 * 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "no server has made a backup for two days"
+          action: "On a server: weft status says why. A server makes daily backups if its server.ini has keep_backups."
+      - alert: WeftBackupNotCopied
+        expr: time() - max by (job) (weft_backup_copy_timestamp_seconds) > 2 * 86400 < 30 * 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "no backup was copied off a server for {{ $value | humanizeDuration }}"
+          action: "On a server: weft status. Each server needs backup_command in its server.ini."
+      - alert: WeftRootCopiesEnd
+        expr: min by (job) (weft_expiry_timestamp_seconds{kind="former-root"}) - time() < 30 * 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "older copies of the mesh's root.crt expire in {{ $value | humanizeDuration }}"
+          action: "Copy /var/lib/weft/ca/root.crt of a server to Prometheus and to all else that has one. Then silence this alert."

@@ -81,6 +81,8 @@ struct ledger_token {
     struct str secret; /* SHA-256 of the secret, hex. The secret itself is nowhere */
     int64_t uses_max, uses_left;
     int64_t created_ms, expires_ms;
+    int64_t used_ms;    /* when it last admitted a host; 0: never, or before release 0.5.0 */
+    struct str address; /* the root and the servers that it names, as weft address prints them */
     struct str creator;
     struct str *sources; /* CIDRs; none: from anywhere */
     size_t source_count;

@@ -278,6 +278,7 @@ static void put_use(struct store_txn *t, const struct ledger_join *j, struct joi
         return;
     }
     x->token.uses_left--;
+    x->token.used_ms = j->now_ms;
     store_txn_if_seq(t, ledger_token_path(&t->arena, j->token), x->token_seq);
     store_txn_put(t, ledger_token_path(&t->arena, j->token),
                   ledger_encode_token(&x->token, &t->arena));

@@ -27,6 +27,9 @@ struct str ledger_encode_token(const struct ledger_token *t, struct arena *a)
     json_int(w, "uses_left", t->uses_left);
     json_int(w, "created_ms", t->created_ms);
     json_int(w, "expires_ms", t->expires_ms);
+    if (t->used_ms)
+        json_int(w, "used_ms", t->used_ms);
+    json_str_if(w, "address", t->address);
     json_str_if(w, "creator", t->creator);
     json_strs(w, "sources", t->sources, t->source_count);
     json_flag(w, "unrestricted", t->unrestricted);
@@ -50,6 +53,8 @@ static void decode_token(const struct node *m, struct arena *a, struct ledger_to
         .uses_left = row_number(m, "uses_left"),
         .created_ms = row_number(m, "created_ms"),
         .expires_ms = row_number(m, "expires_ms"),
+        .used_ms = row_number(m, "used_ms"),
+        .address = arena_str(a, node_text(m, "address")),
         .creator = arena_str(a, node_text(m, "creator")),
         .unrestricted = node_is_true(m, "unrestricted"),
         .pending = node_is_true(m, "pending"),

@@ -29,6 +29,7 @@ static void put_row(struct store_txn *t, const struct operator_row *r)
     json_strf(w, "role", "%.*s%s", STR_ARG(r->role), r->reads_own ? READS_OWN : "");
     json_str_if(w, "namespaces", r->namespaces);
     json_str_if(w, "creator", r->creator);
+    json_str_if(w, "address", r->address);
     json_int(w, "created_ms", r->created_ms);
     json_int(w, "expires_ms", r->expires_ms);
     json_flag(w, "revoked", r->is_revoked);
@@ -66,6 +67,7 @@ static int read_row(struct str text, struct arena *a, struct operator_row *out, 
                                  .role = node_text(m, "role"),
                                  .namespaces = node_text(m, "namespaces"),
                                  .creator = node_text(m, "creator"),
+                                 .address = node_text(m, "address"),
                                  .created_ms = row_number(m, "created_ms"),
                                  .expires_ms = row_number(m, "expires_ms"),
                                  .is_revoked = node_is_true(m, "revoked"),

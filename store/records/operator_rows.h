@@ -35,6 +35,7 @@ struct operator_row {
     struct str namespaces; /* with commas; empty or "*": all */
     bool reads_own;        /* it reads nothing of other namespaces */
     struct str creator;
+    struct str address; /* the root and the servers that its token names; may be empty */
     int64_t created_ms, expires_ms;
     bool is_revoked;
     /* Of a login, and of what a bounded credential has created. */

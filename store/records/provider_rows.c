@@ -2,7 +2,9 @@
 
 #include "store/records/ledger_parts.h"
 
-#define PREFIX "/provider-keys/"
+#define PREFIX           "/provider-keys/"
+#define ADDRESS_PREFIX   "/provider-address/"
+#define ADDRESS_AGAIN_MS (24ll * 3600 * 1000)
 
 static struct str path_of(struct arena *a, struct str name)
 {
@@ -41,6 +43,51 @@ int provider_keys_put(struct store *s, struct str name, const struct provider_ke
                      : ledger_write_txn(s, &t, NULL, err);
     store_txn_done(&t);
     return rc;
+}
+
+int provider_address_put(struct store *s, const struct provider_address *row, struct err *err)
+{
+    struct store_txn t;
+    struct node *before;
+    struct str path;
+    int64_t seq;
+    int rc;
+
+    store_txn_init(&t);
+    path = arena_printf(&t.arena, ADDRESS_PREFIX "%.*s", STR_ARG(row->provider));
+    rc = ledger_get_row(s, path, "the address of a provider's machines", &t.arena, &before, &seq,
+                        err);
+    if (rc == 0 && (!before || !str_eq(node_text(before, "address"), row->address) ||
+                    row->used_ms - row_number(before, "used_ms") >= ADDRESS_AGAIN_MS)) {
+        struct row_writer text;
+        struct json_writer *w = row_begin(&text, ROW_BYTES);
+
+        json_str(w, "address", row->address);
+        json_int(w, "used_ms", row->used_ms);
+        store_txn_put(&t, path, row_end(&text, &t.arena));
+        rc = ledger_write_txn(s, &t, NULL, err);
+    }
+    store_txn_done(&t);
+    return rc;
+}
+
+int provider_address_list(struct store *s, struct arena *a, struct provider_address **rows,
+                          size_t *count, struct err *err)
+{
+    const struct store_range range = {.prefix = STR(ADDRESS_PREFIX)};
+    struct store_kv *kvs;
+    struct node *m;
+
+    if (store_list(s, &range, a, &kvs, count, NULL, err))
+        return -1;
+    *rows = ARENA_ARRAY(a, *count + 1, struct provider_address);
+    for (size_t i = 0; i < *count; i++) {
+        if (row_parse(kvs[i].value, "the address of a provider's machines", a, &m, err))
+            return -1;
+        (*rows)[i] = (struct provider_address){str_sub(kvs[i].key, range.prefix.n, kvs[i].key.n),
+                                               node_text(m, "address"), row_number(m, "used_ms")};
+    }
+    return 0;
 }
 
 int provider_keys_sweep(struct store *s, bool (*exists)(void *arg, struct str name), void *arg,

@@ -250,6 +250,21 @@ struct str store_image_epoch(struct store_image *image, struct arena *a)
     return read_meta(image, "epoch", a, &epoch) ? epoch : STR_NONE;
 }
 
+struct str store_image_get(struct store_image *image, struct str key, struct arena *a)
+{
+    struct str value = STR_NONE;
+    sqlite3_stmt *st = NULL;
+
+    if (sqlite3_prepare_v2(image->db, "SELECT value FROM kv WHERE key = ?1", -1, &st, NULL) ==
+        SQLITE_OK) {
+        db_bind_key(st, 1, key);
+        if (sqlite3_step(st) == SQLITE_ROW)
+            value = arena_str(a, db_column(st, 0));
+    }
+    sqlite3_finalize(st);
+    return value;
+}
+
 int store_restore(struct store_image *from, const char *path, struct err *err)
 {
     char wal[PATH_BYTES];

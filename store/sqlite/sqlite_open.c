@@ -163,6 +163,13 @@ int db_prepare(sqlite3 *db, struct err *err)
                    err);
 }
 
+void db_empty_wal(sqlite3 *db)
+{
+    sqlite3_busy_timeout(db, 0);
+    (void)sqlite3_wal_checkpoint_v2(db, NULL, SQLITE_CHECKPOINT_TRUNCATE, NULL, NULL);
+    sqlite3_busy_timeout(db, BUSY_TIMEOUT_MS);
+}
+
 int db_check(sqlite3 *db, const char *how, int64_t *version, struct err *err)
 {
     char verdict[256];

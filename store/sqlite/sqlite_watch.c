@@ -179,5 +179,6 @@ int store_compact(struct store *s, int64_t seq, struct err *err)
         return -1;
     }
     s->compacted = upto;
+    db_empty_wal(s->db);
     return 0;
 }

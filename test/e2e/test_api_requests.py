@@ -20,7 +20,8 @@ def mesh():
 @pytest.mark.parametrize(
     "path",
     "tokens hosts hosts/web/rename hosts/web/drain hosts/web/undrain hosts/web/grant hosts/web/revoke explain requests "
-    "authority/rotate authority/next authority/back authority/request gossip/enable".split(),
+    "authority/rotate authority/next authority/back authority/request authority/online "
+    "authority/export authority/offline gossip/enable".split(),
 )
 def test_the_server_refuses_an_unknown_member(mesh, path):
     status, response = mesh.api("POST", f"/v1/{path}", {"mistyped": 1})

@@ -346,7 +346,7 @@ def test_hosts_join_after_the_replaced_root_has_expired(tmp_path):
         m.token()
         ca(m, "rotate", "--root")
         settled(m, "the new root has taken over")
-        assert "1 join token(s) name the former root, and end with it" in m.control.weft("status").stdout
+        assert "names the former root, and ends with it" in m.control.weft("status").stdout
         clock.pass_time(hours=0.5)
         host, token = m.host("late"), m.token()
         wait_until("it joins", lambda: host.weft("join", "--name", "late", token, env=clock.env).returncode == 0)

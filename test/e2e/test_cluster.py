@@ -307,6 +307,7 @@ def test_no_recovery_is_advised_while_another_server_follows_etcd(mesh):
 def test_a_recovery_keeps_what_only_the_member_had(mesh, version):
     cluster = Cluster(mesh, 3, version)
     first, second, third = cluster
+    first.take_root_key()
     assert "has a majority" in third.weft("server", "recover").stderr
     third.pause()  # its member goes on
     wait_until("a change", lambda: apply(first, "unseen"))

@@ -90,7 +90,7 @@ def test_removing_the_package_leaves_another_installation_alone():
         shutil.copy(binary(), h.path("/root/weft"))
         h.must("/root/weft install && weft server init --start && weft join --start $(weft token create)")
         h.install(m.package)
-        state = "systemctl show -p MainPID,UnitFileState weft-server weft-agent; id weft; cat /var/lib/weft/ca/root.key"
+        state = "systemctl show -p MainPID,UnitFileState weft-server weft-agent; id weft; cat /var/lib/weft/ca/root.crt"
         before = h.must(state)
         assert "/usr/local/bin/weft is installed" in h.must("dpkg --purge weft 2>&1")
         assert h.must(state) == before and not h.path("/usr/bin/weft").exists()

@@ -41,7 +41,9 @@ def m():
 @pytest.fixture(scope="module")
 def servers(m):
     """Each agent can reach one server only, and the first server has root.key."""
-    s = Servers(m, 3)
+    first = Servers.start_first(m)
+    first.take_root_key()
+    s = Servers(m, 3, first=first)
     web = m.host("web").service("web", 8080, protocol="http").app("web", 8080, APP, NAME="web")
     for host, server in (web, s[1]), (m.host("client"), s[2]):
         confine(host.settings(locality=ZONE).join(start=False), server)

@@ -93,6 +93,7 @@ def test_a_server_that_wrote_on_stops_when_a_newer_copy_returns(mesh):
 
 def test_a_move_back_strands_no_host_unasked_and_speaks_of_the_root_key(mesh):
     servers = Servers(mesh, 1)
+    servers[0].take_root_key()
     mesh.host("early").join(start=False)
     learns = mesh.host("learns").join()
     first, second = servers[0], servers.add()

@@ -65,6 +65,14 @@ class Server:
 
         return put_back
 
+    def take_root_key(self):
+        """Make the root's key a file of this server alone, as in a mesh of release 0.4.0."""
+        old = self.host.dir / "old-root.key"
+        for argv in ("offline", old), ("rotate", "--root", "--root-key", old, "--wait"):
+            done = self.weft("ca", *argv)
+            if done.returncode:
+                raise Failed(f"weft ca {argv[0]}: {done.stdout}{done.stderr}")
+
     def problems(self):
         return json.loads(self.weft("status", "-o", "json").stdout).get("problems", [])
 

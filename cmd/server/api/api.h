@@ -24,6 +24,7 @@ struct api {
     struct envoys *envoys;
     struct renewal_queue *renewals;
     struct rotation *rotation;
+    struct daily_backup *daily_backup;
     struct acme *acme;
     struct traffic *traffic;
     struct gate *gate;
@@ -218,7 +219,10 @@ void api_rotate_authority(struct api_call *c);
 void api_advance_authority(struct api_call *c);
 void api_retreat_authority(struct api_call *c);
 void api_request_authority(struct api_call *c);
-extern const struct request_member api_rotate_body[], api_advance_body[];
+void api_share_root_key(struct api_call *c);
+void api_export_root_key(struct api_call *c);
+void api_unshare_root_key(struct api_call *c);
+extern const struct request_member api_rotate_body[], api_advance_body[], api_online_body[], api_offline_body[];
 
 /* revocations.c */
 void api_get_revocations(struct api_call *c);

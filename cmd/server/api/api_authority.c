@@ -7,16 +7,16 @@
 #include "cmd/server/api/api.h"
 #include "cmd/server/certs/authority_row.h"
 #include "cmd/server/certs/rotation.h"
-#include "cmd/server/publish/publish.h"
+#include "cmd/server/upkeep/expiries.h"
+#include "cmd/server/upkeep/key_holders.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
-#include "mesh/catalog/catalog.h"
 #include "mesh/format/json_writer.h"
-#include "mesh/kinds/mesh_config.h"
 #include "mesh/os/problems.h"
 #include "pki/ca.h"
 #include "pki/cacerts.h"
+#include "pki/key_lock.h"
 #include "store/records/ledger.h"
 
 static void write_certificate(struct json_writer *w, const char *name, const struct cert_info *c)
@@ -45,10 +45,18 @@ static void write_list(struct json_writer *w, const char *name, struct str pem)
     cert_free(all);
 }
 
+static const char *key_place(const struct ca_view *v)
+{
+    if (v->shares_root_key)
+        return "shared";
+    return v->offline_ms ? "offline" : "file";
+}
+
 static void reply_state(struct api_call *c, const struct rotation_survey *survey)
 {
     const struct ca *ca = c->server->ca;
     struct json_writer *w = api_begin(c);
+    const struct expiry_loss loss = expiries_of_rotation(c->server, &c->arena);
     struct problems p = {0};
     struct ca_view v;
 
@@ -57,6 +65,10 @@ static void reply_state(struct api_call *c, const struct rotation_survey *survey
     json_bool(w, "byHand", v.by_hand);
     json_bool(w, "newRoot", v.new_root);
     json_bool(w, "rootKey", v.has_root_key);
+    json_cstr(w, "rootKeyPlace", key_place(&v));
+    json_bool(w, "newRootKey", v.next && !hash_eq(v.next->root.pin, v.current->root.pin));
+    json_bool(w, "renewsRoot",
+              v.shares_root_key && v.is_own_root && rotation_partner(c->server).n == 0);
     json_bool(w, "encrypted", c->server->has_ca_passphrase);
     if (v.since_ms)
         json_time(w, "since", v.since_ms);
@@ -70,8 +82,11 @@ static void reply_state(struct api_call *c, const struct rotation_survey *survey
     if (v.former_pem)
         write_list(w, "former", str_from(v.former_pem));
     rotation_survey_write(survey, w);
-    rotation_problems(c->server, &p);
+    expiries_authority_problems(c->server, &p);
+    key_holders_note(c->server, &p);
     json_strs(w, "problems", p.problems.items, p.problems.count);
+    json_strs(w, "notes", p.notes.items, p.notes.count);
+    json_strs(w, "warnings", loss.sentences, loss.count);
     problems_done(&p);
     api_end(c, 200);
 }
@@ -82,7 +97,10 @@ struct pending {
     struct api_call c;
     struct peer_call *call;
     struct ledger_audit audit;
-    struct str request; /* PEM, the response instead of the state */
+    const char *member; /* the response instead of the state: this member with `text` */
+    struct str text;
+    struct str passphrase; /* of a key in `text`, which waits for a survey */
+    bool removes_key_file;
     struct err missing; /* what ca_begin lacked */
     uint64_t change;    /* of the authority when the request came */
 };
@@ -148,13 +166,18 @@ void api_get_authority(struct api_call *c)
 static void on_stored(void *arg, const struct peer_answer *answer)
 {
     struct pending *p = arg;
+    struct err err;
 
     p->call = NULL;
     if (answer->err) {
         fail(p, answer->err);
-    } else if (p->request.n) {
+    } else if (p->removes_key_file && ca_remove_root_key_file(p->c.server->ca, &err)) {
+        fail(p, &err);
+    } else if (p->member) {
         p->c.r->on_gone = NULL;
-        json_str(api_begin(&p->c), "request", p->request);
+        json_str(api_begin(&p->c), p->member, p->text);
+        if (strcmp(p->member, "key") == 0)
+            json_cstr(&p->c.writer, "stateDir", p->c.server->settings.state_dir);
         api_end(&p->c, 200);
         pending_free(p);
     } else {
@@ -186,6 +209,21 @@ static void on_root_key_sought(void *arg, const struct peer_answer *answers, siz
     fail(p, &p->missing);
 }
 
+/* Like hand_in(), but if the root's key is missing, the error names a server that has it. */
+static void hand_in_or_seek(struct pending *p, int rc, struct buf *record, const struct err *err)
+{
+    struct ca_view v;
+
+    ca_view(p->c.server->ca, &v);
+    if (rc == 0 || err->cause != CAUSE_NO_ROOT_KEY || v.has_root_key) {
+        hand_in(p, rc, record, err);
+        return;
+    }
+    p->missing = *err;
+    p->call = rotation_ask(p->c.api->rotation, on_root_key_sought, p);
+    cacerts_wipe(record);
+}
+
 struct rotate_request {
     struct ca_source source;
     struct authority_texts given;
@@ -194,6 +232,8 @@ struct rotate_request {
 #define AT(member) .offset = offsetof(struct rotate_request, member)
 const struct request_member api_rotate_body[] = {
     {"root", REQUEST_BOOL, AT(source.new_root)},
+    {"keepKey", REQUEST_BOOL, AT(source.keeps_root_key)},
+    {"rootKey", REQUEST_TEXT, AT(source.root_key)},
     {"byHand", REQUEST_BOOL, AT(source.by_hand)},
     {"withoutRootKey", REQUEST_BOOL, AT(source.without_cross)},
     {"certificate", REQUEST_TEXT, AT(given.certificate.text)},
@@ -205,53 +245,30 @@ const struct request_member api_rotate_body[] = {
 };
 #undef AT
 
-/* A mesh that this one trusts probably trusts our root too, even if it has the same trust domain.
- * Returns a name for it, or empty. */
-static struct str find_partner(const struct server_state *s)
-{
-    const struct mesh_config *m = catalog_mesh_config(publish_catalog(s->publish));
-
-    for (size_t i = 0; m && i < m->authorities_count; i++) {
-        for (size_t k = 0; k < m->authorities[i].trust_domains_count; k++) {
-            const struct str domain = m->authorities[i].trust_domains[k];
-
-            if (!str_eq(domain, str_from(s->settings.trust_domain)))
-                return domain;
-        }
-    }
-    return m && m->authorities_count > 0 ? STR("the workloads of another authority") : STR_NONE;
-}
-
 void api_rotate_authority(struct api_call *c)
 {
     struct rotate_request r = {
         .source = {.trust_domain = str_from(c->server->settings.trust_domain),
-                   .partner = find_partner(c->server)},
+                   .partner = rotation_partner(c->server)},
         .given = {.certificate = {.name = "ca-cert.pem"},
                   .key = {.name = "ca-key.pem"},
                   .chain = {.name = "cert-chain.pem"},
                   .roots = {.name = "root-cert.pem"}}};
     struct pending *p = pending_new(c, "authority.rotate");
     struct buf record;
-    struct ca_view v;
     struct err err;
     int rc = api_read(c, &r, &err);
 
     buf_init(&record, CA_RECORD_MAX);
+    if (!r.given.certificate.text.n)
+        r.source.root_key_passphrase = r.given.passphrase;
     if (r.given.certificate.text.n)
         r.source.given = &r.given;
     else if (rc == 0 && (r.given.key.text.n || r.given.chain.text.n || r.given.roots.text.n))
         rc = err_set(&err, ERR_INVALID, "certificate is missing");
     if (rc == 0)
         rc = ca_begin(c->server->ca, &r.source, loop_wall_ms(c->server->loop), &record, &err);
-    ca_view(c->server->ca, &v);
-    if (rc && err.cause == CAUSE_NO_ROOT_KEY && !v.has_root_key) {
-        p->missing = err;
-        p->call = rotation_ask(c->api->rotation, on_root_key_sought, p);
-        cacerts_wipe(&record);
-    } else {
-        hand_in(p, rc, &record, &err);
-    }
+    hand_in_or_seek(p, rc, &record, &err);
 }
 
 static void advance(struct pending *p)
@@ -323,7 +340,105 @@ void api_request_authority(struct api_call *c)
     buf_init(&record, CA_RECORD_MAX);
     rc = api_read(c, NULL, &err) ||
          ca_request(s->ca, str_from(s->settings.trust_domain), &pem, &record, &err);
-    p->request = arena_str(&p->c.arena, buf_str(&pem));
+    p->member = "request";
+    p->text = arena_str(&p->c.arena, buf_str(&pem));
     buf_done(&pem);
+    hand_in(p, rc, &record, &err);
+}
+
+/* ---- the root's key ---- */
+
+struct key_request {
+    struct str key, passphrase;
+};
+
+const struct request_member api_online_body[] = {
+    {"key", REQUEST_TEXT, .offset = offsetof(struct key_request, key)},
+    {"passphrase", REQUEST_TEXT, .offset = offsetof(struct key_request, passphrase)},
+    {0},
+};
+
+const struct request_member api_offline_body[] = {
+    {"key", REQUEST_TEXT, offsetof(struct key_request, key), .is_required = true},
+    {0},
+};
+
+static void on_releases(void *arg, const struct peer_answer *answers, size_t count)
+{
+    struct pending *p = arg;
+    struct rotation_survey *survey = rotation_survey_new(p->c.api->rotation, answers, count);
+    struct str old = rotation_survey_old_server(survey);
+    struct buf record;
+    struct err err;
+    int rc;
+
+    p->call = NULL;
+    buf_init(&record, CA_RECORD_MAX);
+    if (old.n)
+        rc = err_set(&err, ERR_CONFLICT,
+                     "the server %.*s has a release that cannot keep the root's key: upgrade it",
+                     STR_ARG(old));
+    else
+        rc = ca_share_root_key(p->c.server->ca, p->text, p->passphrase, &record, &err);
+    rotation_survey_free(survey);
+    hand_in_or_seek(p, rc, &record, &err);
+}
+
+void api_share_root_key(struct api_call *c)
+{
+    struct pending *p = pending_new(c, "authority.online");
+    struct key_request r = {0};
+    struct err err;
+
+    if (api_read(c, &r, &err)) {
+        fail(p, &err);
+        return;
+    }
+    p->text = arena_str(&p->c.arena, r.key);
+    p->passphrase = arena_str(&p->c.arena, r.passphrase);
+    p->call = rotation_ask(c->api->rotation, on_releases, p);
+}
+
+static int check_local(const struct api_call *c, struct err *err)
+{
+    if (c->r->uid >= 0 && !c->r->origin)
+        return 0;
+    return err_set(err, ERR_CONFLICT,
+                   "the root's key is not sent over the network: run this command on a server, "
+                   "with --context local");
+}
+
+/* The record stays as it is. The key is sent once the audit row is stored. */
+void api_export_root_key(struct api_call *c)
+{
+    struct pending *p = pending_new(c, "authority.export");
+    struct buf pem, record;
+    struct err err;
+    int rc;
+
+    buf_init(&pem, KEY_LOCK_PEM_MAX);
+    buf_init(&record, CA_RECORD_MAX);
+    rc = api_read(c, NULL, &err) || check_local(c, &err) ||
+         ca_export_root_key(c->server->ca, &pem, &err);
+    buf_add(&record, ca_record(c->server->ca));
+    p->member = "key";
+    p->text = arena_str(&p->c.arena, buf_str(&pem));
+    cacerts_wipe(&pem);
+    hand_in_or_seek(p, rc, &record, &err);
+}
+
+void api_unshare_root_key(struct api_call *c)
+{
+    const struct server_state *s = c->server;
+    struct pending *p = pending_new(c, "authority.offline");
+    struct key_request r = {0};
+    struct buf record;
+    struct err err;
+    int rc;
+
+    buf_init(&record, CA_RECORD_MAX);
+    rc = api_read(c, &r, &err) ||
+         ca_unshare_root_key(s->ca, r.key, loop_wall_ms(s->loop), &record, &err);
+    p->removes_key_file = true;
     hand_in(p, rc, &record, &err);
 }

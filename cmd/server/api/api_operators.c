@@ -116,6 +116,8 @@ static int mint(const struct server_state *s, struct operator_row *row, struct a
     token.is_of_operator = true;
     row->id = arena_str(a, str_from(token.id));
     row->secret = role_secret_hash(&token, a);
+    if (row->provider.n == 0)
+        row->address = token_address(&token, a);
     rc = token_format(&token, text, err);
     key_wipe(&token, sizeof(token));
     return rc;

@@ -8,7 +8,10 @@
 #include "cmd/server/peers/peers.h"
 #include "cmd/server/session/session.h"
 #include "cmd/server/storage/storage.h"
+#include "cmd/server/upkeep/expiries.h"
+#include "cmd/server/upkeep/key_holders.h"
 #include "mesh/os/problems.h"
+#include "pki/ca.h"
 #include "store/records/ledger.h"
 #include "store/records/registry.h"
 #include "store/records/server_rows.h"
@@ -289,7 +292,24 @@ static int check_successor(const struct api_call *c, const struct peer_server *l
                    STR_ARG(leaving->name));
 }
 
-static int remove_server(struct api_call *c, struct server_row *row, struct err *err)
+/* What the mesh loses with a server. */
+struct removal {
+    struct server_row row;
+    struct expiry_loss tokens;
+    struct err key; /* ERR_NONE: no key */
+};
+
+static int check_losses(const struct removal *r, struct err *err)
+{
+    if (r->key.code)
+        return err_set(err, ERR_CONFLICT,
+                       "%s; or, if you have a copy or cannot get one, add --force", r->key.text);
+    if (r->tokens.in_use.n)
+        return err_set(err, ERR_CONFLICT, "%.*s; or add --force", STR_ARG(r->tokens.in_use));
+    return 0;
+}
+
+static int remove_server(struct api_call *c, struct removal *r, struct err *err)
 {
     const struct peer_server *x = find_server(c->server->peers, c->params[0], err);
     struct ledger_audit audit;
@@ -298,27 +318,36 @@ static int remove_server(struct api_call *c, struct server_row *row, struct err 
     (void)reply_query(c->r, STR("force"), &c->arena, &force);
     if (force.n && !str_eq(force, STR("true")) && !str_eq(force, STR("false")))
         return err_set(err, ERR_INVALID, "force is true or false");
-    if (!x || check_successor(c, x, err) || storage_check_removal(c->api->storage, x->id, err) ||
-        (str_eq(force, STR("false")) && check_hosts(c, x, err)))
+    if (!x || check_successor(c, x, err) || storage_check_removal(c->api->storage, x->id, err))
         return -1;
-    *row = (struct server_row){.id = x->id, .name = x->name, .is_removed = true};
+    r->tokens = expiries_of_removal(c->server, x, &c->arena);
+    if (key_holders_check_removal(c->server, x, &r->key) == 0)
+        r->key.code = ERR_NONE;
+    if (str_eq(force, STR("false")) && (check_losses(r, err) || check_hosts(c, x, err)))
+        return -1;
+    r->row = (struct server_row){.id = x->id, .name = x->name, .is_removed = true};
     role_audit(c->server, c->r, "server.remove", &c->arena, &audit);
     audit.object = arena_printf(&c->arena, "%.*s (%.*s)", STR_ARG(x->name), STR_ARG(x->id));
-    return server_row_put(c->server->store, row, &audit, err);
+    return server_row_put(c->server->store, &r->row, &audit, err);
 }
 
 void api_remove_server(struct api_call *c)
 {
-    struct server_row row;
+    struct removal r = {0};
+    struct ca_view ca;
     struct err err;
 
-    if (remove_server(c, &row, &err)) {
+    ca_view(c->server->ca, &ca);
+    if (remove_server(c, &r, &err)) {
         reply_err(c->r, &err);
         return;
     }
     json_bool(api_begin(c), "removed", true);
-    json_str(&c->writer, "id", row.id);
-    json_str(&c->writer, "name", row.name);
+    json_str(&c->writer, "id", r.row.id);
+    json_str(&c->writer, "name", r.row.name);
     json_flag(&c->writer, "managed", storage_is_managed(c->api->storage));
+    json_flag(&c->writer, "sharedRootKey", ca.shares_root_key);
+    json_flag(&c->writer, "lastRootKey", r.key.code != ERR_NONE);
+    json_strs(&c->writer, "warnings", r.tokens.sentences, r.tokens.count);
     api_end(c, 200);
 }

@@ -12,6 +12,8 @@
 #include "cmd/server/state/mesh_settings.h"
 #include "cmd/server/storage/storage.h"
 #include "cmd/server/traffic/traffic.h"
+#include "cmd/server/upkeep/daily_backup.h"
+#include "cmd/server/upkeep/expiries.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/clock.h"
 #include "mesh/base/hash.h"
@@ -194,6 +196,8 @@ static void print(const struct api *api, struct buf *out)
     print_hosts(s, out);
     print_servers(api, out);
     print_problems(api, out);
+    expiries_metric(s, out);
+    daily_backup_metrics(api->daily_backup, out);
     traffic_metrics(api->traffic, out);
     storage_metrics(api->storage, out);
     print_events(t, out);

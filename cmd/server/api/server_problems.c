@@ -3,13 +3,15 @@
 #include "cmd/server/api/api.h"
 #include "cmd/server/api/route_problems.h"
 #include "cmd/server/certs/acme.h"
-#include "cmd/server/certs/rotation.h"
 #include "cmd/server/peers/peers.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/storage/storage.h"
+#include "cmd/server/upkeep/daily_backup.h"
+#include "cmd/server/upkeep/expiries.h"
 #include "mesh/base/text.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/os/problems.h"
+#include "pki/ca.h"
 #include "pki/creds.h"
 #include "pki/lifetime.h"
 #include "store/records/revision.h"
@@ -21,6 +23,8 @@ static void check_own_certificate(const struct server_state *s, struct problems 
 {
     int64_t end_ms = creds_not_after_ms(s->creds), left_ms = end_ms - loop_wall_ms(s->loop);
 
+    if (loop_wall_ms(s->loop) > ca_issuer_not_after_ms(s->ca)) /* that is the problem then */
+        return;
     if (left_ms <= (end_ms - lifetime_issued_ms(creds_not_before_ms(s->creds), end_ms)) / 2)
         problems_add(p, PROBLEM_CERTIFICATE_NOT_RENEWED,
                      "the server's own certificate ends in %lld minutes and was not renewed: look "
@@ -116,7 +120,8 @@ void server_problems(const struct api *api, struct problems *p)
 {
     storage_problems(api->storage, p);
     peers_problems(api->server->peers, p);
-    rotation_problems(api->server, p);
+    expiries_problems(api->server, p);
+    daily_backup_problems(api->daily_backup, p);
     acme_problems(api->acme, p);
     check_own_certificate(api->server, p);
     route_problems(publish_catalog(api->server->publish), p);

@@ -7,6 +7,7 @@
 #include "mesh/base/mem.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
+#include "store/records/backup_rows.h"
 #include "store/records/operator_rows.h"
 #include "store/store.h"
 
@@ -258,14 +259,17 @@ static void spool_unwritten(const struct activity *all)
 /* ---- on the writer ---- */
 
 /* The count is also in the message, because the table of weft get audit has no column for it. */
-static int store_row(struct store *store, const struct ledger_audit *row, struct arena *a,
+static int store_row(const struct server_state *s, const struct ledger_audit *row, struct arena *a,
                      struct err *err)
 {
+    struct store *store = s->store;
     struct ledger_audit counted = *row;
 
     if (str_eq(row->action, STR(ACTION_USE)))
         return operator_use_put(store, row->object,
                                 &(struct operator_use){row->now_ms, row->source}, err);
+    if (backup_row_put(store, row->action, row->now_ms, loop_wall_ms(s->loop), err))
+        return -1;
     if (row->count > 1)
         counted.message = arena_printf(a, "%lld times%s%.*s", (long long)row->count,
                                        row->message.n ? ": " : "", STR_ARG(row->message));
@@ -286,7 +290,7 @@ static void on_row(struct peer_request *r)
         row.action = STR("refused");
         row.now_ms = loop_wall_ms(s->loop);
     }
-    if (rc || store_row(s->store, &row, &a, &err))
+    if (rc || store_row(s, &row, &a, &err))
         peer_refuse(r, &err);
     else
         peer_answer(r, STR_NONE);
@@ -371,7 +375,7 @@ static void write_row(struct activity *all, struct series *x)
     row = row_of(x, &a);
     if (!store_is_writer(store))
         send_row(all, x, &row, &a);
-    else if (store_row(store, &row, &a, &err))
+    else if (store_row(all->server, &row, &a, &err))
         note_failure(all, x, &err);
     else
         note_written(all, x, row.count, row.now_ms);

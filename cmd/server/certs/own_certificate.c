@@ -1,7 +1,6 @@
 #include "cmd/server/certs/own_certificate.h"
 
 #include "mesh/base/buf.h"
-#include "mesh/base/clock.h"
 #include "mesh/base/limits.h"
 #include "mesh/schema/identity.h"
 #include "pki/ca.h"
@@ -9,7 +8,7 @@
 #include "pki/key.h"
 #include "proxy/wire/http1.h"
 
-int own_certificate_issue(struct server_state *s, struct err *err)
+int own_certificate_issue(struct server_state *s, int64_t now_ms, struct err *err)
 {
     struct key *key = key_new();
     struct ca_leaf leaf = {.lifetime_ms = s->settings.leaf_ns / 1000000};
@@ -35,7 +34,7 @@ int own_certificate_issue(struct server_state *s, struct err *err)
         else if (host.n && leaf.dns_count < COUNT(names))
             names[leaf.dns_count++] = host;
     }
-    if (ca_sign_server(s->ca, &leaf, clock_wall_ms(), &chain, err) == 0)
+    if (ca_sign_server(s->ca, &leaf, now_ms, &chain, err) == 0)
         creds = creds_new(buf_str(&chain), (struct str){pem, key_pem(key, pem)},
                           ca_accepted_pem(s->ca), err);
     key_wipe(pem, sizeof(pem));

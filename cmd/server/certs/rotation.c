@@ -5,12 +5,15 @@
 
 #include "cmd/server/certs/authority_row.h"
 #include "cmd/server/envoy/envoys.h"
+#include "cmd/server/publish/publish.h"
 #include "cmd/server/session/session.h"
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
+#include "mesh/catalog/catalog.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
+#include "mesh/kinds/mesh_config.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "pki/ca.h"
@@ -69,6 +72,7 @@ struct rotation_survey {
     struct str behind[PEERS_MAX]; /* live servers that have not confirmed the stage */
     size_t behind_count;
     struct str root_key_server;
+    struct str old_server; /* one that would drop a shared key */
 };
 
 static void print_digest(const uint8_t digest[HASH_BYTES], char out[DIGEST_TEXT])
@@ -165,6 +169,7 @@ static void answer_progress(struct peer_request *request)
     json_uint(&w, "change", r->change);
     json_bool(&w, "certified", r->is_certified);
     json_bool(&w, "rootKey", v.has_root_key);
+    json_bool(&w, "keepsSharedKeys", true);
     for (unsigned a = REPORT_NONE; v.stage != CA_STEADY && a < REPORTS; a++) {
         json_array(&w, report_names[a]);
         for (size_t i = 0; (h = registry_host_each(r->server->registry, &i));) {
@@ -203,6 +208,8 @@ static bool add_answer(struct rotation_survey *v, const struct peer_answer *answ
         str_uint(node_text(root, "change"), 0, UINT64_MAX, &change) && change == v->ca.change;
     if (node_is_true(root, "rootKey") && (answer->is_self || !v->root_key_server.n))
         v->root_key_server = answer->name;
+    if (!node_is_true(root, "keepsSharedKeys"))
+        v->old_server = answer->name;
     for (unsigned a = REPORT_NONE; a < REPORTS; a++) {
         const struct node *list = node_get(root, str_from(report_names[a]));
         unsigned counted = a == REPORT_WANTED && !is_current ? REPORT_OTHER : a;
@@ -246,6 +253,11 @@ void rotation_survey_free(struct rotation_survey *v)
 struct str rotation_survey_root_key(const struct rotation_survey *v)
 {
     return v->root_key_server;
+}
+
+struct str rotation_survey_old_server(const struct rotation_survey *v)
+{
+    return v->old_server;
 }
 
 /* ---- hosts that the stage waits for ---- */
@@ -348,6 +360,9 @@ static bool are_hosts_ready(const struct rotation_survey *v)
 
 int rotation_survey_check(const struct rotation_survey *v, struct err *err)
 {
+    /* No certificate of an expired issuer is in use, and no host can follow before it is gone. */
+    if (loop_wall_ms(v->server->loop) > v->ca.current->not_after_ms)
+        return 0;
     if (v->behind_count)
         return err_set(err, ERR_CONFLICT,
                        "the server %.*s has not confirmed this stage: requests of its hosts could "
@@ -528,75 +543,18 @@ void rotation_free(struct rotation *r)
     mem_free(r);
 }
 
-/* ---- expiry ---- */
-
-static void add_expiry(const char *what, int64_t end_ms, int64_t now_ms, const char *todo,
-                       struct problems *p)
+/* A mesh that this one trusts probably trusts our root too, even with the same trust domain. */
+struct str rotation_partner(const struct server_state *s)
 {
-    struct buf text;
+    const struct mesh_config *m = catalog_mesh_config(publish_catalog(s->publish));
 
-    buf_init(&text, 1024);
-    buf_printf(&text, "the certificate of the %s %s ", what, end_ms < now_ms ? "ended" : "ends");
-    time_format(&text, end_ms, false);
-    buf_printf(&text, "%s: %s", end_ms < now_ms ? ", and no host gets certificates" : "", todo);
-    problems_add(p, PROBLEM_AUTHORITY_EXPIRY, "%.*s", STR_ARG(buf_str(&text)));
-    buf_done(&text);
-}
+    for (size_t i = 0; m && i < m->authorities_count; i++) {
+        for (size_t k = 0; k < m->authorities[i].trust_domains_count; k++) {
+            const struct str domain = m->authorities[i].trust_domains[k];
 
-/* A token names the root of its time, which certifies the next one only until it expires itself. */
-static void note_old_tokens(const struct server_state *s, int64_t now_ms, struct problems *p)
-{
-    struct ledger_token *tokens;
-    struct cert_info cross;
-    size_t count, old = 0;
-    struct err unread; /* every join reports it */
-    struct arena a;
-    struct buf when;
-
-    if (!ca_describe_cross(s->ca, &cross))
-        return;
-    arena_init(&a);
-    if (ledger_token_list(s->store, &a, &tokens, &count, &unread))
-        count = 0;
-    for (size_t i = 0; i < count; i++) {
-        const struct ledger_token *t = &tokens[i];
-
-        old += !t->revoked && t->uses_left > 0 && t->expires_ms > MAX(now_ms, cross.not_after_ms) &&
-               t->created_ms < cross.not_before_ms + LIFETIME_BACKDATE_MS + 1000;
+            if (!str_eq(domain, str_from(s->settings.trust_domain)))
+                return domain;
+        }
     }
-    arena_done(&a);
-    buf_init(&when, 64);
-    time_format(&when, cross.not_after_ms, false);
-    if (old > 0)
-        problems_note(p,
-                      "%zu join token(s) name the former root, and %s with it at %.*s: replace "
-                      "them with weft token create, and revoke them",
-                      old, now_ms > cross.not_after_ms ? "ended" : "end", STR_ARG(buf_str(&when)));
-    buf_done(&when);
-}
-
-void rotation_problems(const struct server_state *s, struct problems *p)
-{
-    int64_t now = loop_wall_ms(s->loop);
-    enum ca_end end = ca_ends_soon(s->ca, now);
-    struct ca_view v;
-
-    note_old_tokens(s, now, p);
-    if (end == CA_END_LATER)
-        return;
-    ca_view(s->ca, &v);
-    if (end == CA_END_ROOT)
-        add_expiry("root", v.current->root.not_after_ms, now,
-                   v.has_root_key ? "replace it by weft ca rotate --root"
-                                  : "replace it by weft ca rotate --from DIR, with its successor",
-                   p);
-    else if (v.current->not_after_ms < v.current->issuer.not_after_ms)
-        add_expiry("authority above the issuer", v.current->not_after_ms, now,
-                   "replace the chain by weft ca rotate --from DIR", p);
-    else
-        add_expiry("issuer", v.current->not_after_ms, now,
-                   v.has_root_key
-                       ? "replace it by weft ca rotate"
-                       : "let whoever has the root's key sign the request of weft ca csr",
-                   p);
+    return m && m->authorities_count > 0 ? STR("the workloads of another authority") : STR_NONE;
 }

@@ -10,12 +10,12 @@
 #pragma once
 
 #include "mesh/base/err.h"
+#include "mesh/base/str.h"
 
 struct envoys;
 struct json_writer;
 struct peer_answer;
 struct peer_call;
-struct problems;
 struct rotation;
 struct rotation_survey;
 struct server_state;
@@ -44,8 +44,10 @@ void rotation_survey_free(struct rotation_survey *v);
 int rotation_survey_check(const struct rotation_survey *v, struct err *err) MUST_USE;
 /* The name of a server that has root.key; empty if none that answered has. */
 struct str rotation_survey_root_key(const struct rotation_survey *v);
+/* The name of a server of release 0.4.0 or older; empty if none that answered is. */
+struct str rotation_survey_old_server(const struct rotation_survey *v);
 /* Write "waiting", "waitingCount", "waitingServers" and "rootKeyServer" into an open object. */
 void rotation_survey_write(const struct rotation_survey *v, struct json_writer *w);
 
-/* Add a problem if the root or the issuer expires soon. */
-void rotation_problems(const struct server_state *s, struct problems *p);
+/* A name for another mesh that may trust the root; empty if there is none. */
+struct str rotation_partner(const struct server_state *s);

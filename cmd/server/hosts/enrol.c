@@ -317,6 +317,8 @@ static int join(struct joining *x, struct err *err)
     if (read_join(x, err) ||
         ledger_spend_token(x->server->store, &x->want, &x->audit, &x->arena, &host, &replayed, err))
         return -1;
+    if (x->want.admission)
+        enrol_note_address(x->server, x->admission.provider, node_text(x->body, "meshAddress"));
     by = x->want.admission ? arena_printf(&x->arena, "provider=%.*s", STR_ARG(x->admission.provider))
                            : arena_printf(&x->arena, "token=%.*s", STR_ARG(x->want.token));
     if (host.state == REGISTRY_PENDING) {
@@ -348,6 +350,8 @@ static void refuse_join(struct joining *x, struct str who, const struct err *err
         problem_raise_for(PROBLEM_HOLD_MS, PROBLEM_PROVIDER_FULL, "a machine cannot join: %s", err->text);
     if (err->code == ERR_DENIED || (x->want.admission && err->code == ERR_CONFLICT))
         audit_refusal(s, x->r, STR("join refused"), str_from(err->text));
+    if (err->code == ERR_DENIED && x->want.token.n)
+        enrol_note_refusal(s, &x->want);
     log_warn("join refused, host stays out: %s", err->text);
     reply_err(x->r, err);
 }

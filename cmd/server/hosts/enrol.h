@@ -57,6 +57,11 @@ int enrol_read_grants(struct str list, bool may_be_any, struct registry_grant *o
 int enrol_token_create(struct server_state *s, const struct enrol_token *want,
                        const struct ledger_audit *audit, struct buf *join, struct buf *id,
                        struct err *err);
+/* For weft status: remember a refused join if its token was for many hosts, and has ended. */
+struct ledger_join;
+void enrol_note_refusal(struct server_state *s, const struct ledger_join *j);
+/* Likewise the address of the mesh with which a machine has joined by a provider. */
+void enrol_note_address(struct server_state *s, struct str provider, struct str address);
 
 struct node;
 struct registry_host;

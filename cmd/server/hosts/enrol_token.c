@@ -3,11 +3,13 @@
 #include "cmd/server/peers/peers.h"
 #include "cmd/server/publish/label_grants.h"
 #include "mesh/base/text.h"
+#include "mesh/os/log.h"
 #include "mesh/schema/identity.h"
 #include "pki/ca.h"
 #include "pki/key.h"
 #include "pki/token.h"
 #include "store/records/ledger.h"
+#include "store/records/provider_rows.h"
 #include "store/records/registry.h"
 
 /* Limit (Hosts): Lifetime of a join token. If exceeded: It is not created. */
@@ -130,6 +132,7 @@ int enrol_token_create(struct server_state *s, const struct enrol_token *want,
     struct ledger_token row = {.grants = grants, .sources = sources};
     struct token token;
     uint8_t hash[HASH_BYTES];
+    struct arena a;
     struct buf hex;
     int rc = -1;
 
@@ -153,6 +156,8 @@ int enrol_token_create(struct server_state *s, const struct enrol_token *want,
     hex_encode(&hex, hash, sizeof(hash));
     row.id = str_from(token.id);
     row.secret = buf_str(&hex);
+    arena_init(&a);
+    row.address = token_address(&token, &a);
     row.uses_max = row.uses_left = want->uses;
     row.created_ms = audit->now_ms;
     row.expires_ms = audit->now_ms + want->ttl_ms;
@@ -169,5 +174,42 @@ int enrol_token_create(struct server_state *s, const struct enrol_token *want,
     }
     key_wipe(&token, sizeof(token));
     buf_done(&hex);
+    arena_done(&a);
     return rc;
+}
+
+void enrol_note_refusal(struct server_state *s, const struct ledger_join *j)
+{
+    struct refused_token *last = &s->stats.refused_token;
+    uint8_t shown[HASH_BYTES], stored[HASH_BYTES];
+    struct ledger_token t;
+    struct err absent;
+    struct arena a;
+
+    arena_init(&a);
+    if (ledger_token_find(s->store, j->token, &a, &t, &absent) == 0 &&
+        hex_decode(j->secret_hash, shown, sizeof(shown)) &&
+        hex_decode(t.secret, stored, sizeof(stored)) && hash_eq(shown, stored) && t.uses_max > 1 &&
+        !t.revoked && (t.uses_left == 0 || t.expires_ms <= j->now_ms)) {
+        str_fit(last->id, sizeof(last->id), t.id);
+        last->wall_ms = j->now_ms;
+    }
+    arena_done(&a);
+}
+
+void enrol_note_address(struct server_state *s, struct str provider, struct str address)
+{
+    struct token token;
+    struct arena a;
+    struct err err;
+
+    if (token_parse_address(address, &token, &err)) /* earlier releases send none */
+        return;
+    arena_init(&a);
+    if (provider_address_put(
+            s->store,
+            &(struct provider_address){provider, token_address(&token, &a), loop_wall_ms(s->loop)},
+            &err))
+        log_warn("the address with which a machine has joined is not recorded: %s", err.text);
+    arena_done(&a);
 }

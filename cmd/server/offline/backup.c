@@ -9,6 +9,7 @@
 #include "cmd/cli/call.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/remote.h"
+#include "cmd/server/certs/authority_row.h"
 #include "cmd/server/offline/backup_parts.h"
 #include "cmd/server/offline/command_audit.h"
 #include "cmd/server/offline/copy_check.h"
@@ -18,6 +19,8 @@
 #include "mesh/base/clock.h"
 #include "mesh/base/text.h"
 #include "mesh/os/file.h"
+#include "pki/ca.h"
+#include "store/records/backup_rows.h"
 
 #define STANDARD_OUTPUT "standard output"
 
@@ -28,7 +31,7 @@ struct backup {
     const char *prefix; /* of the names in that folder */
     const char *path;   /* for a pipe, a scratch file */
     uint64_t keep;      /* 0: all */
-    bool is_piped, is_remote, is_current;
+    bool is_piped, is_remote, is_current, has_root_key;
     struct server_settings settings; /* unless it is remote */
     struct backup_files files;
 };
@@ -109,6 +112,12 @@ static bool read_flags(struct backup *b)
 
 /* ---- making it ---- */
 
+static bool has_root_key(struct backup *b, struct store_image *image)
+{
+    return backup_find_file(&b->files, CA_PREFIX "root.key") ||
+           ca_record_shares_root_key(store_image_get(image, STR(AUTHORITY_ROW), &b->arena));
+}
+
 static int save_local(struct backup *b, struct err *err)
 {
     const char *ini = server_config_path(b->args, &b->arena);
@@ -124,6 +133,7 @@ static int save_local(struct backup *b, struct err *err)
     image = backup_read_state(b->settings.state_dir, true, f, &b->arena, err);
     if (!image)
         return -1;
+    b->has_root_key = has_root_key(b, image);
     f->list[f->count++] = (struct store_file){STR(MADE), made_text(&b->arena)};
     output_progress("backup, step 2 of 2: writing %s", b->path);
     rc = store_image_backup(image, f->list, f->count, b->path, err);
@@ -131,10 +141,9 @@ static int save_local(struct backup *b, struct err *err)
     output_progress_clear();
     if (rc)
         return -1;
-    command_audit(&b->settings, b->settings.state_dir, "backup",
+    command_audit(&b->settings, b->settings.state_dir, BACKUP_MADE,
                   str_from(b->is_piped ? STANDARD_OUTPUT : init_make_absolute(b->path, &b->arena)),
-                  backup_find_file(f, CA_PREFIX "root.key") ? STR("with root.key")
-                                                            : STR("without root.key"));
+                  b->has_root_key ? STR("with root.key") : STR("without root.key"));
     command_audit_announce(&b->settings);
     return 0;
 }
@@ -149,6 +158,7 @@ static int check_fetched(struct backup *b, struct err *err)
 
     for (size_t i = 0; rc == 0 && i < MIN(count, COUNT(b->files.list)); i++)
         b->files.list[b->files.count++] = list[i];
+    b->has_root_key = rc == 0 && has_root_key(b, image);
     store_image_close(image);
     if (rc)
         (void)unlink(b->path); /* report the first error */
@@ -217,7 +227,6 @@ static int delete_old(struct backup *b, struct err *err)
 
 static void report(const struct backup *b)
 {
-    const bool has_root = backup_find_file(&b->files, CA_PREFIX "root.key") != NULL;
     FILE *to = b->is_piped ? stderr : stdout;
 
     if (output_is_json(b->args)) {
@@ -225,7 +234,7 @@ static void report(const struct backup *b)
         struct json_writer *w = output_begin(&o);
 
         json_cstr(w, "file", b->path);
-        json_bool(w, "rootKey", has_root);
+        json_bool(w, "rootKey", b->has_root_key);
         json_bool(w, "current", b->is_current);
         output_end(&o);
         return;
@@ -233,7 +242,7 @@ static void report(const struct backup *b)
     if (!b->is_piped)
         printf("  saved     %s: database, certificate authority, server.ini%s\n", b->path,
                backup_find_file(&b->files, STORAGE_KEY_FILE) ? ", " STORAGE_KEY_FILE : "");
-    if (!has_root)
+    if (!b->has_root_key)
         fprintf(to, "  without   root.key, which is not in %s/%s\n",
                 b->is_remote ? "the server's state folder" : b->settings.state_dir, SERVER_CA);
     if (!b->is_current)

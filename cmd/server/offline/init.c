@@ -226,6 +226,7 @@ int init_read_settings(const struct args *a, struct server_settings *s, struct a
     s->keeps_traffic = true;
     s->keep_revisions = 1000;
     s->keep_audit_rows = 500000;
+    s->keep_backups = SERVER_KEEP_BACKUPS;
     s->leaf_ns = 72 * SERVER_HOUR_NS;
     s->withdraw_ns = SERVER_WITHDRAW_NS;
     s->remove_ns = SERVER_REMOVE_NS;
@@ -373,6 +374,7 @@ static int create_state(struct server_state *s, const struct own_ca *own, const 
     const char *state = s->settings.state_dir, *ca = server_path(a, state, SERVER_CA);
     const struct ca_source source = {.trust_domain = str_from(s->settings.trust_domain),
                                      .passphrase = buf_str(&own->passphrase),
+                                     .shares_root_key = true,
                                      .given = own->is_given ? &own->texts : NULL};
     struct buf record;
 

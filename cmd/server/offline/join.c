@@ -405,8 +405,8 @@ static int start_and_report(struct joining *j, struct err *err)
     }
     if (j->etcd.is_managed && str_eq(node_text(j->offer, "servers"), STR("1")))
         printf("\n  Unless another server is joining too, " STORAGE_TWO_SERVERS ".\n");
-    printf("\n  The sections for ACME and the address of metrics in server.ini are each server's "
-           "own.\n");
+    printf("\n  The sections for ACME, the address of metrics and backup_command in server.ini are "
+           "each server's own.\n");
     if (!output_is_json(j->args))
         return rc;
     w = output_begin(&o);

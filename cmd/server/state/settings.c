@@ -120,6 +120,12 @@ static const struct field rows[] = {
      .flags = FIELD_BOUNDED, .def = 72 * HOUR, SCHEMA_BOUNDS(MINUTE, 2160 * HOUR),
      .meaning = "Lifetime of certificates. They are renewed after a sixth of it, and backdated by "
                 "10 minutes for hosts with slow clocks."},
+    {"keep_backups", FIELD_UINT32, SCHEMA_AT(server_settings, keep_backups), .flags = FIELD_BOUNDED, SCHEMA_BOUNDS(0, 1000),
+     .meaning = "Number of daily backups to keep in state_dir/backups. With 0 the server makes none, or keeps 7 if backup_command is set. "
+                "weft server init and weft server join set it to 7."},
+    {"backup_command", FIELD_TEXT, SCHEMA_AT(server_settings, backup_command), .flags = FIELD_NOT_EMPTY,
+     .meaning = "Shell command that copies each daily backup off this machine. It gets the file as $1 and as standard input, and runs "
+                "as the server's user."},
     {"remote_backup", FIELD_BOOL, SCHEMA_AT(server_settings, has_remote_backup),
      .meaning = "The admin role may fetch a backup, and so all keys of the mesh, by the API."},
     {"ca_passphrase_file", FIELD_TEXT, SCHEMA_AT(server_settings, ca_passphrase_file),
@@ -204,6 +210,8 @@ int server_settings_parse(struct str text, const char *name, struct arena *a,
     out->sections = sections;
     out->node = NULL;
     out->text_sum = sum_text(text);
+    if (out->backup_command && out->keep_backups == 0)
+        out->keep_backups = SERVER_KEEP_BACKUPS;
     return 0;
 }
 

@@ -25,12 +25,14 @@ struct server_settings {
     const char *trust_domain, *domain, *root_namespace;
     const char *common_services;    /* NULL: none */
     const char *ca_passphrase_file; /* NULL: none */
+    const char *backup_command;     /* NULL: none */
     struct compatibility compatibility;
     bool keeps_traffic; /* also while nobody reads it: traffic.h */
     bool has_remote_backup;
     bool logs_audit;                         /* audit_stream.h */
     uint32_t keep_revisions;                 /* 0: all, as in meshes that release 0.1.0 set up */
     uint32_t keep_audit_rows;                /* 0: all, as in meshes that earlier releases set up */
+    uint32_t keep_backups;                   /* daily ones; 0: none are made */
     uint32_t serial;                         /* of the shared settings: mesh_settings.h */
     int64_t leaf_ns;                         /* life of leaves */
     int64_t withdraw_ns, remove_ns;          /* hosts without a session: presence.h */
@@ -44,6 +46,7 @@ struct server_settings {
 #define SERVER_REMOVE_NS   (2160 * SERVER_HOUR_NS) /* 90 days */
 #define SERVER_FORGET_NS   (168 * SERVER_HOUR_NS)  /* a week */
 
+#define SERVER_KEEP_BACKUPS 7u
 #define BACKUP_REMOTE_BYTES (1u << 30) /* of a backup that passes through the API */
 #define BACKUP_REMOTE_MS    600000
 
@@ -53,6 +56,7 @@ struct server_settings {
 /* Below the state folder. */
 #define SERVER_DATABASE   "weft.db"
 #define SERVER_CA         "ca"
+#define SERVER_BACKUPS    "backups"
 #define SERVER_ETCD       "etcd"
 #define SERVER_UNFINISHED "init.unfinished"    /* there while init is at work, or was cut short */
 #define SERVER_RESTORING  "restore.unfinished" /* the same of restore */

@@ -16,6 +16,12 @@ struct timing {
 enum push_trigger { TRIGGER_CONFIG, TRIGGER_ENDPOINT, PUSH_TRIGGERS };
 enum change_event { EVENT_ADD, EVENT_UPDATE, EVENT_DELETE, CHANGE_EVENTS };
 
+/* The last join token for many hosts that was refused because it had ended. */
+struct refused_token {
+    char id[16];
+    int64_t wall_ms;
+};
+
 struct control_stats {
     int64_t started_ms; /* on the loop's clock, as all times here */
     uint64_t applies, applies_refused, joins, joins_refused, certificates, pushes, acks, nacks;
@@ -24,6 +30,7 @@ struct control_stats {
     uint64_t triggers[PUSH_TRIGGERS], documents[KIND_COUNT][CHANGE_EVENTS];
     int64_t changed_ms; /* when the first change came of those that were published last */
     struct timing push_seconds, convergence_seconds, push_bytes;
+    struct refused_token refused_token;
     struct map targets; /* host id -> port of its metrics, as a pointer */
 };
 

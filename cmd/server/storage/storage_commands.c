@@ -23,7 +23,7 @@ static void print_moved_back(const struct node *storage)
     for (const struct node *name = stopped->first; name; name = name->next)
         output_text("server %.*s stops\n", STR_ARG(name->text));
     if (node_is_true(storage, "rootKey"))
-        output_text("root.key is on this server\n");
+        output_text("the root's key is on this server\n");
     else
         output_text("root.key is not on this server: if one of the others has ca/root.key, save "
                     "that file before you delete its state folder\n");

@@ -209,7 +209,7 @@ static void mock_open(struct mock *k)
     *k = (struct mock){0};
     server_open(&k->m);
     k->m.state.settings.leaf_ns = 1000 * SERVER_HOUR_NS;
-    WORLD_OK(w, own_certificate_issue(&k->m.state, &w->err));
+    WORLD_OK(w, server_certify(&k->m, &w->err));
     CHECK(addr_parse_ip(STR("127.0.0.1"), &at));
     WORLD_OK(w, (fd = serve_listen_tcp(&at, &w->err)) < 0);
     CHECK_INT(getsockname(fd, (struct sockaddr *)&bound, &size), 0);

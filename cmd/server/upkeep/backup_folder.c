@@ -1,0 +1,243 @@
+#include "cmd/server/upkeep/backup_folder.h"
+
+#include <fcntl.h>
+#include <fnmatch.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <sys/wait.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "cmd/server/state/settings.h"
+#include "mesh/base/text.h"
+#include "mesh/format/json.h"
+#include "mesh/os/file.h"
+#include "mesh/os/spawn.h"
+#include "store/records/row.h"
+
+#define STATE_FILE    SERVER_BACKUPS "/state.json"
+#define STATE_BYTES   4096u
+#define NAME_PATTERN  "weft-*-[0-9]???????T??????Z.backup"
+#define TIME_BYTES    (sizeof("20260101T000000Z.backup") - 1)
+#define ERRORS_BYTES  (64u << 10)
+#define QUOTED_BYTES  300u
+#define CLOCK_BACK_MS 3600000 /* a backup further in the future was made by a wrong clock */
+/* Limit (Servers): Free disk space that a daily backup leaves, beside the size of the database.
+ * If exceeded: Older backups are deleted, except the newest; then the backup fails. */
+#define RESERVE_BYTES (256u << 20)
+/* Limit (Servers): Time for `backup_command`. If exceeded: It is killed, and tried again. */
+#define COMMAND_MS 3600000
+
+/* ---- the state ---- */
+
+void backup_folder_read(const char *state_dir, struct backup_state *out)
+{
+    struct node *root;
+    struct err absent;
+    struct buf text;
+    struct arena a;
+
+    *out = (struct backup_state){0};
+    arena_init(&a);
+    buf_init(&text, STATE_BYTES);
+    if (file_read(server_path(&a, state_dir, STATE_FILE), &text, &absent) == 0 &&
+        json_read(buf_str(&text), &a, &root, &absent) == 0 &&
+        hex_decode(node_text(root, "root"), out->mark.root, HASH_BYTES)) {
+        str_fit(out->file, sizeof(out->file), node_text(root, "file"));
+        out->made_ms = MAX(row_number(root, "made"), 0);
+        out->mark.offline_ms = row_number(root, "offline");
+        out->is_copied = node_is_true(root, "copied");
+    }
+    buf_done(&text);
+    arena_done(&a);
+}
+
+static int write_state(const struct backup_work *work, struct arena *a, struct err *err)
+{
+    const struct backup_state *s = &work->state;
+    struct row_writer text;
+    struct json_writer *w = row_begin(&text, STATE_BYTES);
+
+    json_cstr(w, "file", s->file);
+    json_int(w, "made", s->made_ms);
+    json_hex(w, "root", s->mark.root, HASH_BYTES);
+    json_int(w, "offline", s->mark.offline_ms);
+    json_bool(w, "copied", s->is_copied);
+    return file_write(server_path(a, work->state_dir, STATE_FILE), row_end(&text, a), 0600, err);
+}
+
+enum backup_step backup_folder_due(const struct backup_state *s, const struct backup_mark *mark,
+                                   bool has_command, int64_t now_ms)
+{
+    if (!s->made_ms || now_ms - s->made_ms >= BACKUP_EVERY_MS ||
+        s->made_ms - now_ms > CLOCK_BACK_MS || !hash_eq(s->mark.root, mark->root) ||
+        s->mark.offline_ms != mark->offline_ms)
+        return BACKUP_MAKE;
+    return has_command && !s->is_copied ? BACKUP_COPY : BACKUP_NOTHING;
+}
+
+/* ---- files ---- */
+
+static int by_time(const void *a, const void *b)
+{
+    const char *x = *(const char *const *)a, *y = *(const char *const *)b;
+
+    return strcmp(x + strlen(x) - TIME_BYTES, y + strlen(y) - TIME_BYTES);
+}
+
+/* List the paths of the backups but `except`, the oldest first. What an interrupted backup has left
+ * is deleted. */
+static int list_backups(const char *dir, const char *except, struct arena *a, const char ***paths,
+                        size_t *count, struct err *err)
+{
+    static const char *const any[] = {"", NULL};
+    char **names = NULL;
+    size_t all = 0;
+
+    if (file_list(dir, any, &names, &all, err))
+        return -1;
+    *paths = ARENA_ARRAY(a, all + 1, const char *);
+    *count = 0;
+    for (size_t i = 0; i < all; i++) {
+        if (fnmatch(NAME_PATTERN ".partial*", names[i], 0) == 0)
+            (void)unlink(server_path(a, dir, names[i])); /* or the next time */
+        else if (fnmatch(NAME_PATTERN, names[i], 0) == 0 && strcmp(names[i], except) != 0)
+            (*paths)[(*count)++] = server_path(a, dir, names[i]);
+    }
+    file_list_free(names, all);
+    qsort((void *)*paths, *count, sizeof(**paths), by_time);
+    return 0;
+}
+
+static bool has_room(const char *dir, const char *database)
+{
+    struct statvfs disk;
+    struct stat st;
+
+    return statvfs(dir, &disk) || stat(database, &st) ||
+           (uint64_t)disk.f_bavail * disk.f_frsize >= 2 * (uint64_t)st.st_size + RESERVE_BYTES;
+}
+
+/* Backups must not fill the disk that the database needs. */
+static int make_room(const struct backup_work *w, const char *dir, struct arena *a, struct err *err)
+{
+    const char *database = server_path(a, w->state_dir, SERVER_DATABASE), **paths;
+    size_t count;
+
+    if (file_mkdirs(dir, 0700, err) || list_backups(dir, "", a, &paths, &count, err))
+        return -1;
+    for (size_t i = 0; i + 1 < count && !has_room(dir, database); i++)
+        (void)unlink(paths[i]); /* the check below reports the result */
+    if (has_room(dir, database))
+        return 0;
+    return err_set(err, ERR_FULL, "the disk of %s has less than %u MB beside twice the database",
+                   dir, RESERVE_BYTES >> 20);
+}
+
+static int delete_old(const char *dir, const char *newest, unsigned keep, struct arena *a,
+                      struct err *err)
+{
+    const char **paths;
+    size_t count;
+
+    if (list_backups(dir, newest, a, &paths, &count, err))
+        return -1;
+    for (size_t i = 0; i + keep <= count; i++) {
+        if (unlink(paths[i]))
+            return err_errno(err, ERR_IO, "cannot delete %s", paths[i]);
+    }
+    return 0;
+}
+
+/* ---- child processes ---- */
+
+/* Fails with the end of the program's standard error unless its exit code is 0. */
+static int run(const char *const *argv, int in, int64_t timeout_ms, struct err *err)
+{
+    struct spawn s = spawn_command(argv);
+    struct buf errors;
+    struct str said;
+    int status = 0, rc;
+
+    s.in = in;
+    s.out = SPAWN_NULL;
+    s.has_own_group = true;
+    buf_init(&errors, ERRORS_BYTES);
+    rc = spawn_run(&s, timeout_ms, NULL, &errors, &status, err);
+    said = str_trim(buf_str(&errors));
+    said = str_sub(said, said.n - MIN(said.n, QUOTED_BYTES), QUOTED_BYTES);
+    if (rc == 0 && status != 0) {
+        rc = err_set(err, ERR_IO, "%s %d%s%.*s", WIFEXITED(status) ? "exit code" : "signal",
+                     WIFEXITED(status) ? WEXITSTATUS(status) : WTERMSIG(status), said.n ? ": " : "",
+                     STR_ARG(said));
+        for (char *c = err->text; *c; c++) {
+            if (*c < ' ' || *c > '~')
+                *c = ' ';
+        }
+    }
+    buf_done(&errors);
+    return rc;
+}
+
+/* A name that no file has: a new root can follow a backup within its second. */
+static void name_backup(const struct backup_work *w, const char *dir, struct arena *a, char *out)
+{
+    time_t at = (time_t)(w->now_ms / 1000);
+    char text[32];
+    struct tm tm;
+
+    do {
+        (void)strftime(text, sizeof(text), "%Y%m%dT%H%M%SZ", gmtime_r(&at, &tm));
+        (void)snprintf(out, BACKUP_NAME_BYTES, "weft-%s-%s.backup", w->server, text);
+        at++;
+    } while (file_exists(server_path(a, dir, out)));
+}
+
+/* A child process makes it: a second opening of the database would release the server's locks. */
+static int make(struct backup_work *w, const char *dir, struct arena *a, struct err *err)
+{
+    const bool went_offline = w->mark.offline_ms && w->mark.offline_ms != w->state.mark.offline_ms;
+    struct backup_state made = {.made_ms = w->now_ms, .mark = w->mark};
+    const char *argv[] = {SPAWN_SELF,    "backup",    NULL,    "--config-dir",
+                          w->config_dir, "--context", "local", NULL};
+
+    name_backup(w, dir, a, made.file);
+    argv[2] = server_path(a, dir, made.file);
+    if (make_room(w, dir, a, err) || run(argv, SPAWN_NULL, SPAWN_NO_TIMEOUT, err) ||
+        delete_old(dir, made.file, went_offline ? 1 : w->keep, a, err))
+        return -1;
+    w->state = made;
+    return write_state(w, a, err);
+}
+
+static int copy(struct backup_work *w, const char *dir, struct arena *a, struct err *err)
+{
+    const char *path = server_path(a, dir, w->state.file);
+    const char *const argv[] = {"/bin/sh", "-c", w->command, "backup_command", path, NULL};
+    int fd = open(path, O_RDONLY | O_CLOEXEC), rc;
+
+    if (fd < 0)
+        return err_errno(err, ERR_IO, "cannot open %s", path);
+    rc = run(argv, fd, COMMAND_MS, err);
+    (void)close(fd); /* it was only read */
+    w->state.is_copied = rc == 0;
+    return rc ? -1 : write_state(w, a, err);
+}
+
+void backup_folder_work(struct backup_work *w)
+{
+    const char *dir;
+    struct arena a;
+
+    arena_init(&a);
+    dir = server_path(&a, w->state_dir, SERVER_BACKUPS);
+    if ((w->step == BACKUP_MAKE || file_is_absent(server_path(&a, dir, w->state.file))) &&
+        make(w, dir, &a, &w->err))
+        w->failed = BACKUP_MAKE;
+    else if (w->command && copy(w, dir, &a, &w->err))
+        w->failed = BACKUP_COPY;
+    arena_done(&a);
+}

@@ -1,0 +1,50 @@
+/* The folder of a server's daily backups: what is due there, and the work itself.
+ *
+ * Flow:      daily_backup.c reads the folder's state, asks what is due, and runs that on a thread.
+ *            The file state.json records the newest backup. It does not matter whether that still
+ *            exists, because the operator's command may have moved it.
+ * Threads:   any. backup_folder_work blocks until its child processes end.
+ * Units:     *_ms wall clock milliseconds.
+ */
+#pragma once
+
+#include "mesh/base/err.h"
+#include "mesh/base/hash.h"
+
+#define BACKUP_EVERY_MS   (24ll * 3600 * 1000)
+#define BACKUP_PATH_BYTES 4096u
+#define BACKUP_NAME_BYTES 320u
+
+/* What a backup must have been made after. */
+struct backup_mark {
+    uint8_t root[HASH_BYTES]; /* hosts do not trust a server that is restored with another root */
+    int64_t offline_ms;       /* older backups have the root's key */
+};
+
+struct backup_state {
+    char file[BACKUP_NAME_BYTES]; /* its name */
+    int64_t made_ms;              /* 0: there is none */
+    struct backup_mark mark;
+    bool is_copied;
+};
+
+enum backup_step { BACKUP_NOTHING, BACKUP_MAKE, BACKUP_COPY };
+
+/* An unreadable state is that of an empty folder. */
+void backup_folder_read(const char *state_dir, struct backup_state *out);
+enum backup_step backup_folder_due(const struct backup_state *s, const struct backup_mark *mark,
+                                   bool has_command, int64_t now_ms);
+
+struct backup_work {
+    char state_dir[BACKUP_PATH_BYTES], config_dir[BACKUP_PATH_BYTES], server[256];
+    char *command; /* NULL: none */
+    unsigned keep;
+    enum backup_step step; /* BACKUP_MAKE includes the copy */
+    struct backup_mark mark;
+    int64_t now_ms;
+    struct backup_state state; /* before, and then after the work */
+    enum backup_step failed;
+    struct err err;
+};
+
+void backup_folder_work(struct backup_work *w);

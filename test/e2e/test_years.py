@@ -1,0 +1,327 @@
+"""Years pass: the authority renews itself, backups are made, and what needs a person says so in time."""
+
+import contextlib
+import json
+import re
+import sqlite3
+import time
+
+import pytest
+from clocks import Clock
+from cluster import Cluster, must
+from conftest import APP
+from mesh import Mesh, ask, wait_until
+from releases import program_of
+from servers import Servers
+
+URL = "http://web:8080/"
+STEP_DAYS = 73  # certificates last 90 days here
+
+
+def status(host):
+    return json.loads(host.weft("status", "-o", "json").stdout)
+
+
+def said(host, part):
+    return "\n".join(status(host)[part])
+
+
+def metric(host, name):
+    return int(re.search(rf"(?m)^{name} (\d+)", ask(host.socket, "GET", "/metrics")[1])[1])
+
+
+def set_keys(host, **keys):
+    ini = host.config / "server.ini"
+    text = re.sub(rf"^({'|'.join(keys)}) =.*\n", "", ini.read_text(), flags=re.M)
+    ini.write_text(text + "[server]\n" + "".join(f"{key} = {value}\n" for key, value in keys.items()))
+
+
+def backups(host):
+    return sorted(host.state.glob("backups/*.backup"))
+
+
+def files_with(host, key):
+    """The files of a state folder that have the secret of this PEM file."""
+    secret = key.read_text().splitlines()[1][12:48].encode()
+    found = []
+    for file in host.state.rglob("*"):
+        with contextlib.suppress(FileNotFoundError, IsADirectoryError):
+            found += [file] * (secret in file.read_bytes())
+    return found
+
+
+def member(mesh, name, clock, offers=None):
+    """A jump of the clock would look like a worker that is late, so the host sheds no load."""
+    host = mesh.host(name).settings(shed_load="off")
+    host.env.update(clock.env)
+    if offers:
+        host.service(offers, 8080, protocol="http").app(offers, 8080, APP, NAME=name)
+    return host.join(mesh.token(services=offers or name, removeAfter="2160h"))
+
+
+# ---- backups ----
+
+
+@pytest.fixture
+def single():
+    with Mesh() as m:
+        m.clock = Clock(m.dir)
+        m.host("control").env.update(m.clock.env)
+        m.server()
+        yield m
+
+
+def restart(m, **keys):
+    m.server_process.stop()
+    set_keys(m.control, **keys)
+    m.start_server()
+
+
+def next_backup(m, hours):
+    before = metric(m.control, "weft_backup_timestamp_seconds")
+    m.clock.pass_time(hours)
+    wait_until("a backup is made", lambda: metric(m.control, "weft_backup_timestamp_seconds") > before + 600)
+    wait_until("older ones are deleted", lambda: backups(m.control)[-1].name in m.server_process.text())
+
+
+def test_daily_backups_are_kept_and_lose_the_key_that_goes_offline(single):
+    m, control, key = single, single.control, single.dir / "root.key"
+    restart(m, keep_backups=2)
+    assert status(control)["dailyBackups"] and metric(control, "weft_backup_timestamp_seconds") == 0
+    for hours in 1, 25, 25:
+        next_backup(m, hours)
+    assert len(backups(control)) == 2 and not status(control)["problems"]
+    assert abs(metric(control, "weft_backup_timestamp_seconds") - time.time() - 51 * 3600) < 600
+
+    spare = m.host("spare")
+    must(spare.weft("restore", backups(control)[-1]))
+    assert "state folder" in control.weft("ca", "offline", control.state / "ca/root.key").stderr
+    key.write_text("something else")
+    assert control.weft("ca", "offline", key).returncode and key.read_text() == "something else"
+    key.unlink()
+    must(control.weft("ca", "offline", key))
+    assert key.stat().st_mode & 0o777 == 0o600 and files_with(spare, key)
+    wait_until("no file has the key", lambda: not files_with(control, key) and len(backups(control)) == 1, every=0.2)
+    assert "the root's key is offline" in said(control, "notes")
+    assert "without   root.key" in must(control.weft("backup", m.dir / "without.backup"))
+    must(control.weft("ca", "rotate", "--root-key", key, "--wait"))
+    assert not files_with(control, key)
+    assert "on every server" in must(control.weft("ca", "online", key))
+    assert "without" not in must(control.weft("backup", m.dir / "with.backup"))
+
+
+def test_the_copy_of_a_backup_fails_aloud_and_is_tried_again(single):
+    m, control, far = single, single.control, single.dir / "far"
+    restart(m, backup_command=f'cp "$1" {far}/by-name && cat > {far}/by-input')
+    wait_until("it is a problem", lambda: status(control)["problemCodes"] == ["backup-not-copied"])
+    assert "No such file" in said(control, "problems") and len(backups(control)) == 1
+    far.mkdir()
+    m.clock.pass_time(hours=0.2)
+    wait_until("it is recorded", lambda: metric(control, "weft_backup_copy_timestamp_seconds"))
+    assert not status(control)["problems"]
+    (made,) = backups(control)
+    assert made.read_bytes() == (far / "by-name").read_bytes() == (far / "by-input").read_bytes()
+
+    (control.state / "backups").rename(m.dir / "aside")
+    (control.state / "backups").write_text("")
+    m.clock.pass_time(hours=25)
+    wait_until("a backup fails", lambda: status(control)["problemCodes"] == ["backup-failed"])
+
+
+# ---- the root's key on three servers ----
+
+
+def test_a_key_in_a_file_is_not_lost_and_cures_an_expired_issuer_from_any_server():
+    with Mesh() as m:
+        clock = Clock(m.dir)
+        c = Cluster(m, 3, **clock.env)
+        holder, other = c.followers()
+        holder.take_root_key()
+        wait_until("all know", lambda: f"only on {holder.name}" in "".join(other.get("/v1/authority")["notes"]))
+        holder.stop()
+        done = other.weft("server", "remove", holder.name)
+        assert done.returncode == 5 and "the only copy of the root's key" in done.stderr, done
+        holder.start()
+
+        web, shop = member(m, "web", clock, offers="web"), member(m, "shop", clock)
+        m.wait_service(shop, URL)
+        for s in c:
+            s.stop()
+        clock.set_wall(hours=24 * 1830)
+        for s in c:
+            s.start(ready=False)
+        c.wait_linked()
+        assert f"replace it by weft ca rotate on {holder.name}" in said(other.host, "problems")
+        if c.writer() is holder:
+            holder.stop()
+            c.writer()
+            holder.start(ready=False)
+            c.wait_linked()
+        must(holder.weft("ca", "rotate", "--wait"))
+        for host in web, shop:
+            host.agent.stop()
+            host.start_agent(ready=False)
+        wait_until("calls work", lambda: shop.http(URL, timeout=3).status == 200, 60)
+
+        assert f"root.key is on the server {holder.name}" in other.weft("ca", "online").stderr
+        must(holder.weft("ca", "online"))
+        wait_until("the file is gone", lambda: not (holder.host.state / "ca/root.key").exists())
+        must(other.weft("server", "remove", holder.name))
+
+
+@pytest.mark.takes_long
+def test_the_key_of_an_upgraded_mesh_is_shared_only_by_the_command(monkeypatch):
+    with Mesh() as m:
+        with monkeypatch.context() as old:
+            old.setenv("WEFT_BIN", program_of("afa95ee"))
+            s = Servers(m, 3)
+        key = m.dir / "root.key"
+        key.write_text((s[0].host.state / "ca/root.key").read_text())
+        for server in s[0], s[1]:
+            server.stop()
+            server.start()
+            s.wait_linked()
+        done = s[0].weft("ca", "online")
+        assert done.returncode == 5 and "s3 has a release that cannot keep" in done.stderr, done
+        must(s[0].weft("ca", "rotate", "--wait"))
+        s[2].stop()
+        s[2].start()
+        s.wait_linked()
+        wait_until("all know", lambda: "the root's key is only on s1" in said(s[2].host, "notes"))
+        assert [len(files_with(x.host, key)) for x in s] == [1, 0, 0]
+        assert not status(s[1].host)["dailyBackups"]
+        must(s[0].weft("ca", "online"))
+        must(s[2].weft("ca", "rotate", "--wait"))
+
+
+# ---- twelve years ----
+
+
+class Decade:
+    """Three servers and two hosts, one of which calls the other."""
+
+    def __init__(self, mesh):
+        self.mesh, self.clock, self.calls, self.days = mesh, Clock(mesh.dir), 0, 0
+        self.cluster = Cluster(mesh, 1, **self.clock.env)
+        first = self.cluster[0]
+        first.stop()
+        set_keys(first.host, leaf_lifetime="2160h", keep_audit_rows=100, settings_serial=1)
+        first.start()
+        for _ in range(2):
+            self.cluster.add()
+        self.web, self.shop = member(mesh, "web0", self.clock, offers="web"), member(mesh, "shop0", self.clock)
+        mesh.wait_service(self.shop, URL)
+
+    def any_server(self):
+        return self.cluster[-1].use()
+
+    def authority(self):
+        return self.any_server().get("/v1/authority")
+
+    @contextlib.contextmanager
+    def no_call_fails(self):
+        load = self.shop.load(URL, threads=1, headers={"Connection": "close"})
+        try:
+            yield
+            load.wait_for(5)
+        finally:
+            seen = load.stop()
+        assert set(seen["statuses"]) == {"200"} and not seen["errors"], (self.days, seen)
+        self.calls += seen["statuses"]["200"]
+
+    def is_renewed(self, host):
+        """All its certificates are of today."""
+        soon = time.strftime("%FT%TZ", time.gmtime(time.time() + (self.days + 89) * 86400))
+        cap = self.authority()["issuer"]["notAfter"]
+        return all(c.get("notAfter", "") >= min(soon, cap) for c in json.loads(host.page("/certs")[1])["certificates"])
+
+    def pass_step(self):
+        """No call is open while the clock jumps, because it would time out."""
+        self.days += STEP_DAYS
+        self.clock.pass_time(24 * STEP_DAYS)
+        with self.no_call_fails():
+            self.cluster.wait_linked()
+            self.settle()
+
+    def settle(self):
+        def is_settled():
+            is_steady = self.authority()["stage"] == "steady"
+            return is_steady and all(
+                self.is_renewed(h) and h.status()["link"]["connected"] for h in (self.web, self.shop)
+            )
+
+        wait_until("certificates are renewed", is_settled, 90, every=0.2)
+
+    def replace_server(self):
+        old = self.cluster[0]
+        with self.no_call_fails():
+            self.cluster.add()
+            must(self.any_server().weft("server", "remove", old.name))
+            old.stop()
+            old.unplug()
+            self.cluster.all.remove(old)
+            self.cluster.wait_linked()
+            self.settle()
+
+    def replace_host(self):
+        old = self.web if self.days // STEP_DAYS % 2 else self.shop
+        self.any_server()
+        if old is self.web:
+            with self.no_call_fails():
+                self.web = member(self.mesh, f"web{self.days}", self.clock, offers="web")
+                self.mesh.wait_synced()
+                old.agent.stop()
+        else:
+            self.shop = member(self.mesh, f"shop{self.days}", self.clock)
+            self.mesh.wait_service(self.shop, URL)
+            old.agent.stop()
+        must(self.any_server().weft("host", "remove", old.name))
+
+    def stored(self):
+        """Rows and bytes."""
+        path = self.any_server().host.state / "weft.db"
+        with contextlib.closing(sqlite3.connect(f"file:{path}?mode=ro", uri=True)) as db:
+            return db.execute("SELECT count(*), sum(length(key) + length(value)) FROM keys").fetchone()
+
+
+@pytest.mark.takes_long
+def test_twelve_years_need_no_command():
+    with Mesh() as m:
+        d = Decade(m)
+        first, sizes, issuers = d.authority(), [], set()
+        for step in range(1, 61):
+            d.pass_step()
+            d.replace_host()
+            if step % 9 == 0:
+                d.replace_server()
+            wait_until("all is well", lambda: not status(d.any_server().host)["problems"], 60, every=0.2)
+            sizes.append(d.stored())
+            issuers.add(d.authority()["issuer"]["serial"])
+        print(f"{d.calls} calls, {len(issuers)} issuers; rows and bytes each year: {sizes[4::5]}")
+        assert d.authority()["root"]["notAfter"] > first["root"]["notAfter"] and len(issuers) >= 4
+        assert not {s.name for s in d.cluster} & {"s1", "s2", "s3"} and all(backups(s.host) for s in d.cluster)
+        assert max(size for _, size in sizes[40:]) < 1.25 * max(size for _, size in sizes[10:30])
+
+
+@pytest.mark.takes_long
+def test_twelve_years_with_the_root_offline_bring_each_warning_in_time():
+    with Mesh() as m:
+        d, key, warnings = Decade(m), m.dir / "root.key", []
+        must(d.any_server().weft("ca", "offline", key))
+        for step in range(1, 61):
+            d.pass_step()
+            if step % 20 == 0:
+                d.replace_server()
+            server = d.any_server()
+            assert "the root's key is offline" in said(server.host, "notes")
+            for problem in d.authority()["problems"]:
+                found = re.fullmatch(r"the certificate of the (\w+) ends (\S+): .* by weft (.*) FILE", problem)
+                left = (time.mktime(time.strptime(found[2], "%Y-%m-%dT%H:%M:%SZ")) - time.time()) / 86400 - d.days
+                warnings.append((found[1], round(left)))
+                assert "authority-expiry" in ask(server.host.socket, "GET", "/metrics")[1]
+                with d.no_call_fails():
+                    must(server.weft(*found[3].split(), key, "--wait"))
+        print(f"{d.calls} calls; warnings, with the days that were left: {warnings}")
+        assert [what for what, _ in warnings] == ["issuer", "root"]
+        assert warnings[0][1] > 180 - STEP_DAYS and warnings[1][1] > 365 - STEP_DAYS
+        assert not any(files_with(s.host, key) for s in d.cluster)
