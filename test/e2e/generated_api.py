@@ -183,6 +183,19 @@ class Shop(Model):
                 place, since = (*pair, "v1", host, instance, ""), self.began if pair[1] in self.broken else math.inf
                 self.rows += [Row(*place, "200", "", 2, 10, 0, since), Row(*place, "500", "", 2, 10, since, math.inf)]
 
+    def counts(self, query):
+        """store-1 is a database, whose connections have become short and small since the incident began."""
+        answer, is_late = super().counts(query), self.period(query)[1] > self.began
+        for row in answer["rows"]:
+            if row.get("service", {}).get("name") == "store-1":
+                each = {"connections": 1, "connectionMs": 3 if is_late else 200, "bytesReceived": 41}
+                row |= {k: n * row["calls"] for k, n in (each | {"bytesSent": 98 if is_late else 4000}).items()}
+        return answer
+
+    def traffic(self, query):
+        answer = super().traffic(query)
+        return answer | {"edges": [edge | {"tcp": edge["to"]["name"] == "store-1"} for edge in answer["edges"]]}
+
     def findings(self, query):
         callers = [key for key in self.broken[1:] if not key.split("/")[1].startswith("front")]
         common = {"kind": "failing", "severity": "error", "active": True, "since": stamp(self.began)}

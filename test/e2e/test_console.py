@@ -97,7 +97,7 @@ def views(m):
             "VirtualService default/reviews",
             "DestinationRule",
         ],
-        "#/services/default/details": [f"{m['outsider'].ip4} · ", "weft secure details"],
+        "#/services/default/details": [f"{m['outsider'].ip4} · ", "weft secure details", "GET /details/*"],
         "#/services/default/edge": ["Gateway default/bookshop-gateway", "VirtualService default/bookshop"],
         "#/requests?service=details": ["GET /details/0", "weft tap --service details"],
         f"#/requests/{a_request(m, service='reviews')}": ["edge → front", "front → details", "front → reviews"],

@@ -155,14 +155,12 @@ def test_a_hundred_healthy_services_are_readable_on_the_first_screen(laptop):
         tab.show("#/map")
         assert in_view(tab, ".node") == 100 and tab.count("path.edge") > 150 and tab.evaluate(CROSSINGS) == 0
         assert tab.evaluate("document.querySelector('.map').getScreenCTM().a") > 0.8  # names of 10 pixels
-        inspect(tab, "hundred services")
         tab.click(".node[aria-label^='api-3']")
         tab.wait(".node.remote")
         inspect(tab, "hundred services selected")
         tab.press_button("Zones")
         tab.wait(".node.zone[aria-label='eu/a, 100 instances']")
         assert tab.count(".node") == 3 and tab.count(".label") == 6
-        inspect(tab, "hundred services by zone")
 
 
 def test_victims_fold_under_their_cause_and_namespaces_expand(laptop):
@@ -175,17 +173,27 @@ def test_victims_fold_under_their_cause_and_namespaces_expand(laptop):
         tab.click(".finding summary")
         tab.click(".finding .related a")
         tab.sees("Caused by store-0.edge", ".finding")
-        inspect(tab, "victim")
         tab.show("#/map?show=namespaces")
         assert tab.count(".node") == tab.count(".node.namespace") == 6
-        inspect(tab, "six namespaces")
         tab.click(".node[aria-label^='search']")
         tab.press_button("Expand")
         tab.click(".node[aria-label^='api-3.search']")
         assert tab.count(".node.namespace") == 5 and tab.evaluate(CROSSINGS) == 0
-        inspect(tab, "one namespace expanded")
         tab.press_button("Collapse search")
         tab.wait(".node.namespace[aria-label^='search']")
+
+
+def test_a_database_is_never_green_and_is_compared_with_the_hour_before(laptop):
+    model = Shop(["default"])
+    (caller, *_) = sorted({r.caller for r in model.rows if r.service == "default/store-1"})
+    model.broken = [caller]
+    with opened(laptop, 15084, model) as tab:
+        tab.show("#/services/default/store-1")
+        tab.sees("connects", "[aria-label=Callers]")
+        assert tab.count("[aria-label=Callers] .good") == 0
+        assert column(tab, "TCP connections", "Mean duration")[0] == "3 ms"
+        for text in ("before: 200 ms", "98 B", "before: 4.0 kB"):
+            tab.sees(text, "[aria-label='TCP connections']")
 
 
 def test_services_sort_and_filter(tab):

@@ -169,6 +169,9 @@ def test_top_counts_a_service_by_path(m):
     table = m.control.weft("top", "--service", "bank", "--paths").stdout
     assert table.splitlines()[2].startswith("GET /status/* ") and "secret" not in table, table
     assert m.control.weft("top", "--paths").returncode == 2
+    query = json.dumps({"summary": True, "paths": True, "service": "bank"})
+    anybody = m["vault"].run("curl", "-s", "-d", query, "http://127.0.0.1:15000/requests").stdout
+    assert "needs the agent's socket" in anybody, anybody
     assert m.api("POST", "/v1/requests", {"summary": True, "paths": True, "service": "bank", "failed": True})[0] == 422
 
 

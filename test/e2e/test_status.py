@@ -330,6 +330,15 @@ def test_the_cause_comes_first_with_its_victims_in_one_line(m):
     assert out.index("one: something") < out.index("mail.default: 9 of 9") < out.index("\nrevision  ")
 
 
+def test_a_failing_service_is_shown_with_the_connections_that_it_makes(m):
+    """The stand-in has the same rows for the last minute and for the hour before."""
+    row = {"service": finding("db")["service"], "calls": 63, "failed": 0, "connections": 63}
+    row |= {"connectionMs": 63 * 3, "bytesReceived": 63 * 41, "bytesSent": 63 * 4000}
+    out = status_of(m, "database", [], traffic=[finding("store")], rows=[row])[1]
+    each = "3 ms, 41 B to it and 4.0 kB from it"
+    assert f"\nit calls    db.default: 63 connections in the last minute, each about {each}; before, {each}\n" in out
+
+
 def test_a_host_that_is_away_explains_its_service_unless_its_zone_does(m):
     away = {"name": "one", "state": "active", "services": ["default/store"], "endpoints": "last resort"}
     hosts = [away, {"name": "two", "state": "active", "connected": True, "inSync": True}]

@@ -99,7 +99,7 @@ async function loadSummary() {
   const status = await getRecent("/v1/status", STATUS_MS).catch(() => {}); // the view reports a lost server
   if (!status) return;
   const fresh = {
-    problems: problemsOf(status).filter((problem) => problem.tone === "bad").length + (status.traffic?.length ?? 0),
+    problems: problemsOf(status).filter((problem) => problem.tone === "bad").length + (status.traffic ?? []).filter((finding) => finding.causedBy === undefined).length,
     mesh: status.trustDomain,
     isCopy: status.servers?.some((server) => server.self && server.state === "stale") ?? false,
   };

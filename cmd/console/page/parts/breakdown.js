@@ -41,7 +41,8 @@ function onlyWaits({ tries, waiting }) {
 function statusBadge(row) {
   const { status, failed, refused, clientErrors, calls } = row;
   const words = onlyWaits(row) ? "waiting" : status === "0" ? "no answer" : status === "tcp" ? "TCP" : status;
-  return badge(failed + refused > 0 ? "bad" : clientErrors > 0 || calls === 0 ? "warn" : "good", words, refused > 0 ? "refused" : undefined);
+  const served = status === "tcp" ? "plain" : "good";
+  return badge(failed + refused > 0 ? "bad" : clientErrors > 0 || calls === 0 ? "warn" : served, words, refused > 0 ? "refused" : undefined);
 }
 
 /**

@@ -3,7 +3,7 @@
 import { h } from "../lib/dom.js";
 import { idOf } from "../lib/flow.js";
 import { bytes, duration, moment, rate } from "../lib/format.js";
-import { countsFilter, loadCounts, secondsOf } from "../lib/traffic.js";
+import { countsFilter, findingsInForce, loadCounts, secondsOf } from "../lib/traffic.js";
 import { card, table } from "./blocks.js";
 import { partyLink } from "./traffic.js";
 
@@ -24,18 +24,20 @@ async function loadSample(range, service) {
 }
 
 /**
- * The last minute, or a range of the past, and the hour before it or before the trouble began.
- * @param {MeshTraffic} traffic @param {Party} service @param {TrafficFinding[]} findings those in force
+ * The last minute, or a range of the past, and the hour before it or before one of the ends began to stand out.
+ * @param {MeshTraffic} traffic @param {Party} service
  * @returns {Promise<Connections | undefined>}
  */
-export async function loadConnections({ calls: all, range, period }, service, findings) {
+export async function loadConnections({ calls: all, range, period, findings: found }, service) {
   const calls = all.filter((call) => call.flow.tcp);
   if (calls.length === 0) return undefined;
+  const ends = new Set(calls.flatMap((call) => [idOf(call.from), idOf(call.to)]));
+  const findings = findingsInForce(found, range).filter((finding) => finding.service && ends.has(idOf(finding.service)));
   const start = range.isLive ? Date.parse(period.to) / 1000 - RECENT_S : Number(range.query.from);
   const began = Math.min(...findings.map((finding) => Date.parse(finding.since) / 1000), findings.length && range.isLive ? Infinity : start);
   const end = Math.max(USUAL_S, Math.floor(began / STEP_S - 1) * STEP_S);
   const [now, usual] = await Promise.all([
-    loadSample(range.isLive ? { ...range, query: { last: `${RECENT_S}s` } } : range, service),
+    loadSample(range.isLive ? { ...range, query: { last: `${RECENT_S / 60}m` } } : range, service),
     loadSample({ isLive: false, seconds: USUAL_S, query: { from: String(end - USUAL_S), to: String(end) } }, service),
   ]);
   return { calls, now, usual };

@@ -162,7 +162,7 @@ export function serviceView(namespace, name) {
       const requiresTls = isStrict(documents.items, subject, status.rootNamespace);
       const [breakdown, connections] = await Promise.all([
         loadBreakdown(range, { ...narrowed, [isGateway ? "caller" : "service"]: countsFilter(service) }, traffic.findings),
-        loadConnections(traffic, service, ownFindings(findingsInForce(traffic.findings, range), service)),
+        loadConnections(traffic, service),
       ]);
       data = { traffic, breakdown, connections, service, row, instances, requiresTls, concerns: documentsOf(documents.items, subject, status.rootNamespace) };
       if (row) askAgents(row.fqdn);
