@@ -80,8 +80,8 @@ static struct str list_services(struct arena *a, const struct node *services, si
     return all;
 }
 
-/* Hosts that need attention come first. The others are left out if there are many, and on a terminal
- * also while something is wrong. */
+/* Hosts that need attention come first. The others are left out if there are many, and on a
+ * terminal also while something is wrong. */
 static struct node *choose_hosts(struct arena *a, const struct node *hosts, bool is_well)
 {
     bool is_brief = hosts->count > MANY_HOSTS || (!is_well && table_is_folded());

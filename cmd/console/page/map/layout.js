@@ -7,8 +7,6 @@ import { groupBy } from "../lib/flow.js";
 
 export const LABEL = { width: 116, height: 50 };
 const MARGIN = 16;
-/** Between two edges that pass through a column of a dense graph. */
-const LANE_GAP = 3;
 /** So many columns fit into a window, however few nodes they have. */
 const FEW_COLUMNS = 6;
 
@@ -91,7 +89,7 @@ function meanY(places, otherwise) {
 
 /** The least distance of each place from the first. @param {Place[]} column @param {MapStyle} style */
 function offsetsOf(column, { gap, isDense }) {
-  const between = (/** @type {Place} */ a, /** @type {Place} */ b) => (a.height + b.height) / 2 + (isDense && a.height + b.height === 0 ? LANE_GAP : gap);
+  const between = (/** @type {Place} */ a, /** @type {Place} */ b) => (a.height + b.height) / 2 + (isDense && a.height + b.height === 0 ? gap / 2 : gap);
   let offset = 0;
   return column.map((place, i) => (offset += i ? between(column[i - 1], place) : 0));
 }
