@@ -13,6 +13,7 @@
 #include "pki/creds.h"
 #include "proxy/auth/tokens.h"
 #include "proxy/downstream/conn.h"
+#include "proxy/downstream/guard_log.h"
 #include "proxy/downstream/listener.h"
 #include "proxy/downstream/pressure.h"
 #include "proxy/downstream/shares.h"
@@ -63,6 +64,8 @@ static const struct worker_module modules[] = {
       [WORKER_DRAIN] = upstream_drain,   [WORKER_DONE] = upstream_done}},
     {{[WORKER_INIT] = predial_init,      [WORKER_DRAIN] = predial_stop,
       [WORKER_CLOSE] = predial_stop,     [WORKER_DONE] = predial_done}},
+    {{[WORKER_INIT] = guard_log_init,    [WORKER_DRAIN] = guard_log_stop,
+      [WORKER_CLOSE] = guard_log_stop,   [WORKER_DONE] = guard_log_done}},
     {{[WORKER_APPLY] = listeners_trim,   [WORKER_DRAIN] = listeners_drain,
       [WORKER_CLOSE] = listeners_close_all}},
     {{[WORKER_APPLY] = conns_apply,      [WORKER_REVOKE] = conns_revoke,
@@ -454,6 +457,7 @@ struct proxy *proxy_new(const struct proxy_options *o, struct err *err)
     p->shared.draining = MEM_NEW(struct draining);
     callers_init(&p->shared.callers);
     plaintext_init(&p->shared.plaintext);
+    aliases_init(&p->shared.aliases);
     overload_init(&p->shared.overload, o->sheds_load);
     admission_init(&p->shared.admission, o->workers, o->connections_per_source);
     cluster_table_init(&p->clusters);
@@ -544,6 +548,7 @@ void proxy_free(struct proxy *p)
     mem_free(p->shared.draining);
     callers_done(&p->shared.callers);
     plaintext_done(&p->shared.plaintext);
+    aliases_done(&p->shared.aliases);
     admission_done(&p->shared.admission);
     cluster_table_done(&p->clusters);
     limiter_table_done(&p->shared.limiters);
@@ -849,6 +854,11 @@ struct gate *proxy_gate(struct proxy *p)
 void proxy_hide_callers(struct proxy *p, const struct addr *apps, size_t count)
 {
     callers_hide(&p->shared.callers, apps, count);
+}
+
+struct aliases *proxy_aliases(struct proxy *p)
+{
+    return &p->shared.aliases;
 }
 
 struct plaintext *proxy_plaintext(struct proxy *p)

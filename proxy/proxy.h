@@ -112,6 +112,9 @@ void proxy_hide_callers(struct proxy *p, const struct addr *apps, size_t count);
 /* See proxy/worker/gate.h. */
 struct gate *proxy_gate(struct proxy *p);
 
+/* See proxy/worker/aliases.h. */
+struct aliases *proxy_aliases(struct proxy *p);
+
 /* Who calls services of this host without mutual TLS (proxy/worker/plaintext.h). */
 struct plaintext *proxy_plaintext(struct proxy *p);
 

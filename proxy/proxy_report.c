@@ -82,6 +82,7 @@ static const struct {
     {"weft_sharing_pauses_total",      "counter", "Times that calls stopped sharing a connection.",           offsetof(struct live, sharing_pauses)},
     {"weft_retries_total",             "counter", "Retries made by a retry policy.",           offsetof(struct live, retries)},
     {"weft_strict_refusals_total",     "counter", "Plaintext connections refused by STRICT.",    offsetof(struct live, strict_refused)},
+    {"weft_guard_refusals_total",      "counter", "Connections that the guard refused in the kernel.", offsetof(struct live, guard_refused)},
     {"weft_refused_total",             "counter", "Client connections that ended in an error.", offsetof(struct live, refused)},
     {"weft_upstream_connects_total",   "counter", "Attempts to connect to endpoints.",             offsetof(struct live, connects)},
     {"weft_exported_total",            "counter", "Spans and log records that collectors accepted.", offsetof(struct live, exported)},
@@ -133,6 +134,7 @@ void proxy_member_callers(struct proxy *p, metrics_caller_fn *fn, void *arg)
     size_t count = proxy_metric_tables(p, tables);
 
     metrics_callers(tables, count, fn, arg);
+    aliases_each_caller(&p->shared.aliases, fn, arg);
 }
 
 struct metrics_sum *proxy_metrics_sum(struct proxy *p, struct str scraper)

@@ -428,6 +428,8 @@ static void digest_plan(const struct capture_plan *p, uint8_t digest[HASH_BYTES]
     flat.dns = NULL;
     flat.bridges = NULL;
     flat.guarded = NULL;
+    flat.published = NULL;
+    flat.watched = NULL;
     flat.starting = NULL;
     flat.known = NULL;
     flat.loopback = NULL;
@@ -448,8 +450,10 @@ static void digest_plan(const struct capture_plan *p, uint8_t digest[HASH_BYTES]
                                           bytes_of(p->exclude->users, p->exclude->user_count, sizeof(*p->exclude->users)),
                                           bytes_of(p->known, p->known_count, sizeof(*p->known)),
                                           bytes_of(p->guarded, p->guarded_count, sizeof(*p->guarded)),
+                                          bytes_of(p->published, p->published_count, sizeof(*p->published)),
+                                          bytes_of(p->watched, p->watched_count, sizeof(*p->watched)),
                                           bytes_of(p->bypasses, p->bypass_count, sizeof(*p->bypasses))},
-                     15, digest);
+                     17, digest);
 }
 
 static struct capture_inbound *list_inbound(struct agent *a, size_t *count)

@@ -225,6 +225,16 @@ static void print_unknown(const struct node *refused)
     printf(": no report since the server started (the agent is away, or of an older release)\n");
 }
 
+/* Their callers are not refused, but a connection cannot be moved to the agent. */
+static void print_containers(const struct node *refused)
+{
+    if (number(refused, "containers") == 0)
+        return;
+    printf("open connections to ");
+    print_count(number(refused, "containers"), "container");
+    printf(" from the same host are reset once; new ones pass through the agent\n");
+}
+
 void secure_print_refused(const struct node *answer)
 {
     const struct node *refused = node_get(answer, STR("refused"));
@@ -238,6 +248,7 @@ void secure_print_refused(const struct node *answer)
     print_count(count_of(refused, "callers"), "recent caller");
     printf("%s\n",
            is_dry && count_of(refused, "callers") ? "; weft secure --check lists them" : "");
+    print_containers(refused);
     print_unknown(refused);
 }
 
@@ -298,6 +309,7 @@ static int print_check(const struct node *answer, const struct target *t)
     } else {
         printf("no known caller would be refused\n");
     }
+    print_containers(refused);
     print_unknown(refused);
     return has_findings(answer) ? EXIT_FINDINGS : EXIT_DONE;
 }

@@ -14,6 +14,7 @@
 #include "cmd/agent/containers/container_list.h"
 #include "cmd/cli/command.h"
 #include "cmd/host/container_api.h"
+#include "cmd/host/container_rootless.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/file.h"
 #include "mesh/os/notify.h"
@@ -53,6 +54,7 @@ struct watcher {
     size_t client_count;
     struct buf line; /* the last one that was sent */
     int64_t repeat_at_ms;
+    struct buf rootless;
     struct notify manager;
 };
 
@@ -346,6 +348,12 @@ static void write_unlisted(const struct runtime *r, struct json_writer *json)
     (void)closedir(states); /* it was only read */
 }
 
+static void find_rootless(struct watcher *w)
+{
+    buf_clear(&w->rootless);
+    container_rootless_describe("/proc", &w->rootless);
+}
+
 static void write_line(const struct watcher *w, struct buf *out)
 {
     struct json_writer json = json_writer(out);
@@ -359,6 +367,7 @@ static void write_line(const struct watcher *w, struct buf *out)
     json_end(&json);
     for (size_t i = 0; i < COUNT(w->runtimes); i++)
         write_unlisted(&w->runtimes[i], &json);
+    json_str_if(&json, "rootless", buf_str(&w->rootless));
     json_array(&json, "errors");
     for (size_t i = 0; i < COUNT(w->runtimes); i++) {
         const struct runtime *r = &w->runtimes[i];
@@ -399,6 +408,8 @@ static void publish(struct watcher *w)
 {
     struct buf line;
 
+    if (monotonic_ms() >= w->repeat_at_ms)
+        find_rootless(w);
     buf_init(&line, ANSWER_BYTES);
     write_line(w, &line);
     if (!str_eq(buf_str(&line), buf_str(&w->line)) || monotonic_ms() >= w->repeat_at_ms) {
@@ -436,6 +447,7 @@ static int print_once(struct watcher *w)
 {
     for (size_t i = 0; i < COUNT(w->runtimes); i++)
         refresh(&w->runtimes[i], false);
+    find_rootless(w);
     write_line(w, &w->line);
     printf("%.*s", STR_ARG(buf_str(&w->line)));
     for (size_t i = 0; i < COUNT(w->runtimes); i++) {
@@ -464,6 +476,7 @@ int container_watch_run(const struct args *args)
     (void)args;
     notify_open(&w.manager);
     buf_init(&w.line, ANSWER_BYTES);
+    buf_init(&w.rootless, EVENT_BYTES);
     for (size_t i = 0; i < COUNT(w.runtimes); i++) {
         w.runtimes[i].events = -1;
         w.runtimes[i].manager = &w.manager;
@@ -481,6 +494,7 @@ int container_watch_run(const struct args *args)
         container_list_done(&w.runtimes[i].list);
     }
     buf_done(&w.line);
+    buf_done(&w.rootless);
     notify_close(&w.manager);
     return rc;
 }

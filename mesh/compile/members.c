@@ -8,6 +8,7 @@
 #include "mesh/compile/endpoints.h"
 #include "mesh/compile/parts.h"
 #include "mesh/kinds/mesh_config.h"
+#include "mesh/schema/container_port.h"
 #include "mesh/snapshot/member_table.h"
 
 static void add_own_address(struct endpoint_set *set, struct addr at)
@@ -50,6 +51,28 @@ static void add_own_endpoints(struct endpoint_set *set, const struct self *self,
     }
 }
 
+static bool is_container(const struct local_service *s)
+{
+    return s->listen.family && container_port_is_chosen(&s->labels, s->port);
+}
+
+/* The neighbours of a container call it also while the servers do not list it. */
+static void add_containers(struct endpoint_set *set, const struct self *self, size_t *cap)
+{
+    for (size_t i = 0; i < self->service_count; i++) {
+        const struct local_service *s = &self->services[i];
+        struct member_address m = {.at = s->listen, .is_strict = true};
+
+        if (!is_container(s) || endpoint_set_has(set, &s->listen))
+            continue;
+        m.identity = arena_str(&set->part.arena, s->identity);
+        set->endpoints = compile_room(&set->part.arena, set->endpoints, set->count, cap,
+                                      sizeof(struct endpoint));
+        set->endpoints[set->count] = member_endpoint(&m);
+        set->endpoints[set->count++].is_local = true;
+    }
+}
+
 struct endpoint_set *compile_member_endpoints(const struct catalog *c, const struct self *self)
 {
     struct endpoint_set *set = endpoint_set_of_members(c->members);
@@ -65,6 +88,7 @@ struct endpoint_set *compile_member_endpoints(const struct catalog *c, const str
         add_own_address(set, self->services[i].listen);
     for (size_t i = 0; i < set->own_address_count; i++)
         add_own_endpoints(set, self, &set->own_addresses[i], &cap);
+    add_containers(set, self, &cap);
     return set;
 }
 
@@ -72,9 +96,12 @@ void compile_members(struct compiler *b)
 {
     const struct addr nowhere = {0};
     struct tcp_filling t = {.b = b};
+    bool has_members = b->c->members != NULL;
     struct cluster *c;
 
-    if (!b->c->members || (b->mesh && !b->mesh->auto_mtls))
+    for (size_t i = 0; i < b->self->service_count; i++)
+        has_members |= is_container(&b->self->services[i]);
+    if (!has_members || (b->mesh && !b->mesh->auto_mtls))
         return;
     t.listener = compile_new_listener(STR("members"), LISTENER_OUTBOUND, APP_TCP, &nowhere);
     t.listener->identity = arena_str(&t.listener->part.arena, b->identity);

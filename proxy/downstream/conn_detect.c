@@ -140,6 +140,7 @@ enum conn_state conn_on_accept(struct conn *c)
     if (!c->client.worker->snap)
         return park(c, STR_NONE);
     client_find_owner(&c->client, c->io->watch.fd);
+    client_resolve_alias(&c->client);
     rules = client_snap(&c->client);
     if (!rules)
         return refuse(c, OUTCOME_NO_OWNER);

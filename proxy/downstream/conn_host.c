@@ -43,7 +43,8 @@ bool conn_may_name_service(const struct conn *c)
     struct err err;
     char name[256];
 
-    if (l->kind != LISTENER_OUTBOUND || addr_is_virtual(to) || l != snapshot_members(s))
+    if (l->kind != LISTENER_OUTBOUND || addr_is_virtual(to) || l != snapshot_members(s) ||
+        c->client.is_to_alias)
         return false;
     members = snapshot_cluster(s, l->tcp[0].clusters[0].cluster);
     if (!members->behaviours.route_by_host ||

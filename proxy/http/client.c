@@ -51,7 +51,7 @@ static bool has_rules(const struct client *c, const struct snapshot *s)
     return c->socket != SOCKET_BOUND || snapshot_bound(s, &c->socket_at);
 }
 
-static void find_owner(struct client *c)
+void client_need_owner(struct client *c)
 {
     struct worker *w = c->worker;
 
@@ -67,7 +67,7 @@ static struct snap *find_part(struct client *c, struct snap *whole)
     struct snap *best = whole;
     unsigned closest = 0, doubt = 0;
 
-    find_owner(c);
+    client_need_owner(c);
     if (c->owner.state == OWNER_GONE)
         return NULL;
     for (size_t i = 0; i < whole->root->caller_count; i++) {
@@ -93,7 +93,7 @@ void client_find_owner(struct client *c, int fd)
 
     if (!is_gated && (s->caller_count == 0 || !is_outbound(c, s)))
         return;
-    find_owner(c);
+    client_need_owner(c);
     /* The program's socket has the destination from before a foreign rule of NAT. */
     if (c->owner.state == OWNER_GONE &&
         tcp_original_destination(fd, c->info.original.family, &called) &&
@@ -101,6 +101,19 @@ void client_find_owner(struct client *c, int fd)
         c->owner = owner_find(c->worker->owners, &c->info.remote, &called);
     if (c->owner.state == OWNER_GONE)
         (void)!owner_read_syn(fd, &c->owner); /* else it stays unknown */
+}
+
+void client_resolve_alias(struct client *c)
+{
+    struct alias alias;
+
+    if (c->socket != SOCKET_OUTBOUND || c->is_to_alias || addr_is_virtual(&c->info.original) ||
+        !aliases_find(&c->worker->proxy->aliases, &c->info.original, &alias) || !alias.is_guarded ||
+        alias.kind == ALIAS_APPLICATION)
+        return;
+    client_need_owner(c); /* by the address that was called */
+    c->info.original = alias.service;
+    c->is_to_alias = true;
 }
 
 struct snap *client_snap(struct client *c)
@@ -122,6 +135,8 @@ static const struct listener *outbound_listener(const struct client *c, const st
     const struct addr *at = &c->info.original;
     const struct listener *l = snapshot_outbound(s, at), *members;
 
+    if (c->is_to_alias)
+        return snapshot_members(s);
     if (addr_is_virtual(at) || (l && l->at.family && addr_same_ip(&l->at, at)))
         return l;
     members = snapshot_members(s);
@@ -213,7 +228,7 @@ static enum gate_answer ask_gate(struct client *c, const struct addr *endpoint)
     call =
         (struct gate_call){GATE_INBOUND, c->info.remote, c->info.original, *endpoint, GATE_NO_USER};
     if (c->socket == SOCKET_OUTBOUND && !addr_eq(endpoint, &c->info.original)) {
-        find_owner(c);
+        client_need_owner(c);
         call.kind = c->owner.state == OWNER_ELSEWHERE ? GATE_FROM_CONTAINER : GATE_FROM_HOST;
         if (c->owner.state == OWNER_KNOWN || c->owner.state == OWNER_CLOSED)
             call.user = c->owner.user;

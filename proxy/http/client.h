@@ -23,7 +23,8 @@ struct client {
     struct addr socket_at;   /* the listening socket's address */
     bool by_name;            /* its listener is a chain, found by the server name */
     bool is_http2;
-    unsigned flags;               /* response flags for everything on this connection */
+    bool is_to_alias; /* `info.original` is the service's address in place of the one called */
+    unsigned flags;   /* response flags for everything on this connection */
     const struct snapshot *rules; /* the snapshot for which `current` is cached; NULL: none */
     const struct listener *current;
     struct trust trust;
@@ -43,6 +44,10 @@ bool client_set_labels(struct client *c, struct str message) MUST_USE;
 void client_copy_labels(struct client *c, const struct client *from);
 /* Look the calling program up, if identities or the firewall need it. `fd` is the connection. */
 void client_find_owner(struct client *c, int fd);
+/* Looks the calling program up, unless that has been done. */
+void client_need_owner(struct client *c);
+/* If a captured call is to a guarded alias (proxy/worker/aliases.h), makes it one to its service. */
+void client_resolve_alias(struct client *c);
 /* The worker's snapshot, or this caller's part of it. NULL if the caller closed its socket before
  * it could be identified. */
 struct snap *client_snap(struct client *c);

@@ -35,7 +35,7 @@ uint64_t call_kinds_hash(const struct record *r, struct str authority, const str
     struct str rest = record_text(r, RECORD_PATH), segment;
 
     if (r->is_inbound) /* a caller that stays with plaintext after DISABLE makes a new kind */
-        hash = hash_ip(&r->caller, hash + r->was_mtls_disabled);
+        hash = hash_ip(&r->caller, hash + r->was_mtls_disabled + 2ull * r->is_direct);
     for (unsigned i = 0; i <= SEGMENTS_MAX && str_next(&rest, '/', &segment); i++)
         hash = call_kinds_is_identifier(segment) ? hash + 1 : xxh64(segment, hash);
     return hash;

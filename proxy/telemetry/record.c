@@ -160,6 +160,7 @@ static void put_numbers(struct record *r, const struct stream_info *s)
     r->is_mutual = is_inbound ? c->is_mutual : s->upstream_uri.n > 0;
     r->has_failed = has_failed(s);
     r->was_mtls_disabled = is_inbound && c->listener && c->listener->mtls == MTLS_DISABLE;
+    r->is_direct = c->is_direct;
     r->is_gateway = false;
 }
 
@@ -292,7 +293,7 @@ static bool is_refusal(enum outcome why)
     static const enum outcome refusals[] = {OUTCOME_ACCESS_DENIED,     OUTCOME_BAD_TOKEN,
                                             OUTCOME_AUTHORIZER_DENIED, OUTCOME_AUTHORIZER_FAILED,
                                             OUTCOME_RATE_LIMITED,      OUTCOME_STRICT_PLAINTEXT,
-                                            OUTCOME_FIREWALL_REFUSED};
+                                            OUTCOME_FIREWALL_REFUSED,  OUTCOME_GUARD_REFUSED};
 
     for (size_t i = 0; i < COUNT(refusals); i++) {
         if (refusals[i] == why)
@@ -330,6 +331,7 @@ void record_print_kind(const struct record *r, bool with_path, struct json_write
     json_cstr(w, "from", r->caller.family ? addr_format_ip(&r->caller, at) : "");
     json_cstr(w, "to", r->endpoint.family ? addr_format(&r->endpoint, at) : "");
     json_flag(w, "mtlsDisabled", r->was_mtls_disabled);
+    json_flag(w, "direct", r->is_direct);
     print_text(w, "authority", record_text(r, RECORD_SERVICE));
     if (record_text(r, RECORD_ROUTE).n)
         print_text(w, "service", record_text(r, RECORD_ROUTE));

@@ -145,6 +145,12 @@ void recorder_add(struct recorder *r, const struct stream_info *s)
         add_kind(r, s);
 }
 
+void recorder_add_kind(struct recorder *r, const struct stream_info *s)
+{
+    (void)record_fill(&r->scratch.record, RECORD_ROOM, s);
+    add_kind(r, s);
+}
+
 void recorder_add_retried(struct recorder *r, const struct stream_info *s)
 {
     (void)record_fill(&r->scratch.record, RECORD_TEXT_MAX, s);

@@ -28,6 +28,7 @@ struct predial {
     struct predials *all;
     struct key key;
     struct addr caller;
+    struct addr alias; /* that is only tried; family 0: the tunnel takes the socket */
     struct task task;
     struct timer timer;
     struct reap reap;
@@ -101,12 +102,15 @@ static void finish(struct predial *d, enum syn_verdict v)
 }
 
 /* An error of this host is left to the tunnel, which reports it. So is the refusal of a container's
- * call: with br_netfilter, the kernel sends the reset of a rule to the wrong Ethernet address. */
-static enum syn_verdict verdict_for(int error, const struct addr *caller)
+ * call: with br_netfilter, the kernel sends the reset of a rule to the wrong Ethernet address. A
+ * container that calls an alias waits instead, because it may be testing whether that has started. */
+static enum syn_verdict verdict_for(int error, const struct addr *caller, bool is_to_alias)
 {
-    if (error == ECONNREFUSED || error == EHOSTUNREACH || error == ENETUNREACH || error == EACCES)
-        return local_address_exists(caller) ? SYN_MARK : SYN_PASS;
-    return error == ETIMEDOUT ? SYN_DROP : SYN_PASS;
+    if (error != ECONNREFUSED && error != EHOSTUNREACH && error != ENETUNREACH && error != EACCES)
+        return error == ETIMEDOUT ? SYN_DROP : SYN_PASS;
+    if (local_address_exists(caller))
+        return SYN_MARK;
+    return is_to_alias ? SYN_DROP : SYN_PASS;
 }
 
 static void run_one(struct task *t, unsigned notes)
@@ -118,7 +122,12 @@ static void run_one(struct task *t, unsigned notes)
     if ((notes & N_READY) && getsockopt(d->watch.fd, SOL_SOCKET, SO_ERROR, &error, &size) < 0)
         error = errno;
     if (error) {
-        finish(d, verdict_for(error, &d->caller));
+        finish(d, verdict_for(error, &d->caller, d->alias.family));
+        return;
+    }
+    if (d->alias.family) {
+        aliases_note_accepted(&d->all->worker->proxy->aliases, &d->alias);
+        finish(d, SYN_PASS);
         return;
     }
     fd = watch_detach(&d->watch);
@@ -129,7 +138,8 @@ static void run_one(struct task *t, unsigned notes)
     answer(d->all, d->packet, SYN_PASS);
 }
 
-static void start(struct predials *all, const struct syn *s, const struct key *key)
+static void start(struct predials *all, const struct syn *s, const struct key *key,
+                  bool is_to_alias)
 {
     struct proxy_shared *p = all->worker->proxy;
     int error, fd = callers_dial_out(&p->callers, &s->from, true, &s->to, p->mark, &error);
@@ -138,12 +148,14 @@ static void start(struct predials *all, const struct syn *s, const struct key *k
     if (error != 0 && error != EINPROGRESS) {
         if (fd >= 0)
             (void)close(fd); /* it never connected */
-        answer(all, s->id, verdict_for(error, &s->from));
+        answer(all, s->id, verdict_for(error, &s->from, is_to_alias));
         return;
     }
     d = MEM_NEW(struct predial);
     *d = (struct predial){
         .all = all, .key = *key, .caller = s->from, .packet = s->id, .connected = -1};
+    if (is_to_alias)
+        d->alias = s->to;
     task_init(&d->task, all->worker->loop, run_one);
     timer_init(&d->timer, &d->task, N_TIMER);
     timer_in(&d->timer, CONNECT_MS);
@@ -190,10 +202,20 @@ static bool is_member(struct worker *w, const struct addr *to)
            pick_has_dialled(w, snapshot_cluster(s, members->tcp[0].clusters[0].cluster), to);
 }
 
+/* Is it a guarded container whose application has not been seen to listen yet? */
+static bool is_untried_alias(struct worker *w, const struct addr *to)
+{
+    struct alias alias;
+
+    return aliases_find(&w->proxy->aliases, to, &alias) && alias.kind == ALIAS_CONTAINER &&
+           alias.is_guarded && !alias.has_accepted;
+}
+
 static void take_syn(struct predials *all, const struct syn *s)
 {
     struct key key = key_of(&s->from, &s->to);
     struct predial *d = map_get(&all->by_key, text_of(&key));
+    const bool is_to_alias = s->to.family && is_untried_alias(all->worker, &s->to);
 
     if (d && d->watch.fd >= 0) { /* a retransmission */
         answer(all, d->packet, SYN_DROP);
@@ -203,10 +225,10 @@ static void take_syn(struct predials *all, const struct syn *s)
     }
     if (d)
         finish(d, SYN_PASS);
-    if (s->to.family && is_member(all->worker, &s->to) &&
+    if (s->to.family && (is_to_alias || is_member(all->worker, &s->to)) &&
         atomic_load_explicit(&all->socket_count, memory_order_relaxed) <
             MIN(LIMIT_PREDIALS, all->worker->proxy->admission.per_worker / 4))
-        start(all, s, &key);
+        start(all, s, &key, is_to_alias);
     else
         answer(all, s->id, SYN_PASS);
 }

@@ -5,6 +5,8 @@
  *            destination. If that succeeds, the SYN goes on to the listener, and the tunnel takes
  *            the socket, so the destination sees one connection. If it is refused, the SYN gets the
  *            agent's mark, for which a rule sends a reset.
+ * Aliases:   a guarded container is tried in the same way until it has accepted once
+ *            (proxy/worker/aliases.h). That connection is closed unused.
  * Fallback:  without a queue, or beyond LIMIT_PREDIALS, the caller is accepted first, and reset
  *            if the connection fails. No policy depends on this module.
  * Restart:   one process has the queue. The next one tries until the last has given it up.

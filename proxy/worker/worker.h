@@ -23,6 +23,7 @@
 #include "proxy/telemetry/recorder.h"
 #include "proxy/wire/splice.h"
 #include "proxy/worker/admission.h"
+#include "proxy/worker/aliases.h"
 #include "proxy/worker/callers.h"
 #include "proxy/worker/gate.h"
 #include "proxy/worker/overload.h"
@@ -88,6 +89,7 @@ struct live {
     atomic_ullong carriers; /* gauge of multiplexed connections to endpoints */
     atomic_ullong accepted, handshakes_full, handshakes_resumed, handshakes_failed, retries,
         strict_refused, refused, connects, reused;
+    atomic_ullong guard_refused;            /* see proxy/downstream/guard_log.h */
     atomic_ullong sharing_pauses;           /* see proxy/upstream/sharing.h */
     atomic_ullong script_failures;          /* see proxy/extension/lua/lua.c */
     atomic_ullong exported, export_dropped; /* spans and log records: see proxy/http/export.h */
@@ -113,6 +115,7 @@ enum worker_event {
 enum worker_slot {
     SLOT_UPSTREAM,
     SLOT_PREDIAL,
+    SLOT_GUARD_LOG,
     SLOT_TOKENS,
     SLOT_MIRRORS,
     SLOT_EXPORTS,
@@ -144,11 +147,12 @@ struct proxy_shared {
     /* Ask the control plane for the rules of a service. Any worker's thread. */
     void (*subscribe)(struct proxy_shared *p, struct str service);
     uint32_t mark;                     /* SO_MARK of own sockets, 0: none */
-    uint16_t syn_queue;                /* see proxy/upstream/predial.h; 0: none */
+    uint16_t syn_queue;                /* see predial.h; also the group of guard_log.h. 0: none */
     bool mesh_tls13, trust_local_addr; /* as in struct proxy_options */
     bool prefers_tls13, multiplexes;   /* likewise */
     struct admission admission;
     struct overload overload;
+    struct aliases aliases;
     struct callers callers;
     struct gate gate;
     struct plaintext plaintext;

@@ -60,7 +60,7 @@ def test_the_replicas_of_a_labelled_service_are_guarded_instances_until_the_proj
     assert identity(get("api", "http://web:8080/")) == "orders"
     assert identity(get("worker", "http://web:8080/")).startswith("host-")
     assert get("worker", "http://orders.mesh:8080/") in first
-    assert get("worker", "http://api:8080/") == "failed"  # Docker resolves this name to the guarded containers
+    assert get("worker", "http://api:8080/") in first  # Docker resolves this name to the guarded containers
     assert get("api", "http://worker:8080/") != "failed"
     assert box.container_problems() == {}
 

@@ -6,7 +6,7 @@ import re
 import pytest
 from conftest import APP
 from mesh import NAMESERVER, wait_until
-from runtimes import Site
+from runtimes import Site, way_to
 
 STRICT = """apiVersion: security.istio.io/v1
 kind: PeerAuthentication
@@ -65,8 +65,8 @@ def test_labelled_containers_are_guarded_instances_until_they_stop(m):
         assert identity(neighbour.http("http://web:8080/").body).startswith("host-")
         assert neighbour.http(url).status == 200
         m["stranger"].run("ip", "route", "add", c.ip4, "via", box.ip4)
-        for caller in (neighbour, box, m["stranger"]):
-            assert caller.http(f"http://{c.ip4}:8080/", timeout=1).status == 0, (caller.name, c.name)
+        ways = [way_to(caller, f"http://{c.ip4}:8080/") for caller in (neighbour, box, m["stranger"])]
+        assert ways == ["agent", "agent", "refused"], c.name
     for address in (box.ip4, f"[{box.ip6}]"):
         assert m["stranger"].http(f"http://{address}:8085/", timeout=1).status == 0
     assert box.container_problems() == {}
@@ -101,7 +101,7 @@ def test_only_members_are_served_at_the_host_and_rules_name_the_port_of_the_cont
     api = box.container("docker", "api", "--label weft.service=lax/api:8080 --label weft.protocol=http")
     wait_answers(m, url, "api")
     assert m["stranger"].http(f"http://{box.ip4}:{host_port(box, 'api')}/", timeout=2).status == 0
-    assert box.http(f"http://{api.ip4}:8080/").status == 200
+    assert way_to(box, f"http://{api.ip4}:8080/") == "direct"
 
     by_field = {"to": [{"operation": {"ports": ["8080"]}}]}
     by_key = {"when": [{"key": "destination.port", "values": ["8080"]}]}
@@ -112,9 +112,9 @@ def test_only_members_are_served_at_the_host_and_rules_name_the_port_of_the_cont
         wait_answers(m, url, answer)
     m.delete("authorizationpolicies", "api", "lax")
 
-    wait_until("the container is open again", lambda: box.http(f"http://{api.ip4}:8080/", timeout=1).status == 200)
+    wait_until("the container is open again", lambda: way_to(box, f"http://{api.ip4}:8080/") == "direct")
     m.apply(lax("PeerAuthentication", {"portLevelMtls": {"8080": {"mode": "STRICT"}}}))
-    assert box.http(f"http://{api.ip4}:8080/", timeout=1).status == 0
+    assert way_to(box, f"http://{api.ip4}:8080/") == "agent"
     wait_answers(m, url, "api")
     m.delete("peerauthentications", "api", "lax")
     box.must("docker rm -f api")
@@ -143,9 +143,7 @@ def test_other_hosts_call_a_container_in_the_network_that_is_not_internal(m, run
     box.must(f"{runtime} network connect zfront tier")
     wait_answers(m, url, "tier")
     assert not has_note(box, "all its networks are internal") and not box.container_problems()
-    box.launch(runtime, "worker", "--network aback --stop-signal KILL")
-    wait_until("it is noted", lambda: has_note(box, "container worker cannot call its guarded neighbour tier"))
-    box.must(f"{runtime} rm -f tier worker && {runtime} network rm aback zfront")
+    box.must(f"{runtime} rm -f tier && {runtime} network rm aback zfront")
 
 
 @pytest.mark.parametrize("runtime", RUNTIMES)
@@ -175,7 +173,7 @@ def test_a_container_keeps_its_identity_and_guard_while_it_stops(m, runtime):
     box.launch(runtime, "later", "--label weft.service=job:8080")
     wait_answers(m, "http://job:8080/", "later")
     assert identity(c.http("http://web:8080/").body) == "orders"
-    assert box.http(f"http://{c.ip4}:8080/", timeout=1).status == 0
+    assert way_to(box, f"http://{c.ip4}:8080/") == "agent"
     assert "service-unhealthy" not in box.status()["problemCodes"]
     box.must(f"{runtime} kill later {c.name}; {runtime} rm -f later {c.name}")
     wait_until("both are gone", lambda: not {"orders", "job"} & {s["name"] for s in box.status()["services"]})
@@ -591,7 +589,7 @@ def test_docker_stays_stopped(m):
 
 
 @LONG
-def test_without_br_netfilter_neighbours_are_refused_or_that_is_reported(m):
+def test_without_br_netfilter_neighbours_pass_the_agent_or_that_is_reported(m):
     box = m["box"]
     vault = box.container("docker", "vault", "--label weft.service=shop/vault:8080")
     other = box.container("docker", "other")
@@ -603,7 +601,8 @@ def test_without_br_netfilter_neighbours_are_refused_or_that_is_reported(m):
         if box.status()["captureBackend"] == "iptables":
             assert "application-exposed" in box.container_problems()
         else:
-            assert other.http(f"http://{vault.ip4}:8080/", timeout=1).status == 0
+            wait_until("the rules follow", lambda: way_to(other, f"http://{vault.ip4}:8080/") != "refused")
+            assert way_to(other, f"http://{vault.ip4}:8080/") == "agent"
         assert vault.http(f"http://{other.ip4}:8080/").status == 200
     finally:
         box.must(switches.format(1) + " && docker rm -f vault other")

@@ -1,7 +1,7 @@
 """Joining opens nothing that was closed and closes nothing that was open, except by the rules of the mesh.
 
 A host has real Docker, Podman and a firewall. Every caller tries every target before the host joins, after it has
-joined, under STRICT, and after it has left.
+joined, under STRICT, and after it has left. Each call that STRICT closes has been predicted, and is reported.
 """
 
 import concurrent.futures
@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import pytest
 from conftest import APP
-from mesh import HERE, PYTHON, Host, wait_until
+from mesh import HERE, PYTHON, Failed, Host, wait_until
 from runtimes import Site
 
 STRICT = """apiVersion: security.istio.io/v1
@@ -128,7 +128,56 @@ def survives_strict(caller, name, target):
         return caller != "stranger"
     if not target.is_service or target.kind == "loopback":
         return True
-    return caller in (("box", "nobody", name) if target.kind == "container" else ("box", "nobody", "web"))
+    return caller != "stranger" if target.kind == "container" else caller in ("box", "nobody", "web")
+
+
+def service_of(name, target):
+    by_port = {port: service for service, port in SERVICES.items()}
+    return by_port[target.port] if target.kind == "port" else name.split()[0]
+
+
+def check_told(m, what, closed, targets, ask):
+    """`ask` returns pairs of a caller's address and a service. They have to cover the calls that STRICT closes."""
+
+    def untold():
+        told = ask()
+        return {
+            (caller, name)
+            for caller, name in closed
+            if (m[caller].ip6 if ":" in targets[name].host else m[caller].ip4, service_of(name, targets[name]))
+            not in told
+        }
+
+    try:
+        wait_until(what, lambda: not untold())
+    except Failed:
+        pytest.fail(f"{what} lacks {sorted(untold())}, and has {sorted(ask())}")
+
+
+def check_predicted(m, closed, targets):
+    def by_check():
+        refused = json.loads(m.control.weft("secure", "--check", "-o", "json").stdout)["refused"]
+        return {(c["address"], c["service"]) for c in refused["callers"]}
+
+    def by_dry_run():
+        calls = json.loads(m.control.weft("apply", "--dry-run", "-f", "-", "-o", "json", text=STRICT).stdout)["calls"]
+        names = {(port, "box"): service for service, port in SERVICES.items()} | {(8080, h): h for h in ("web", "db")}
+        return {
+            (c["caller"].split()[0], names[int(c["service"].rsplit(":", 1)[1]), c["host"]])
+            for c in calls["affected"]
+            if c["effect"] == "refused"
+        }
+
+    check_told(m, "weft secure --check", closed, targets, by_check)
+    check_told(m, "the dry run", closed, targets, by_dry_run)
+
+
+def check_reported(m, closed, targets):
+    def by_failures():
+        items = json.loads(m.control.weft("failures", "--all", "-o", "json").stdout)["items"]
+        return {(i["callerAddress"].rsplit(":", 1)[0].strip("[]"), i["service"].split(".")[0]) for i in items}
+
+    check_told(m, "weft failures", closed, targets, by_failures)
 
 
 def wait_said(box, kind, *phrases):
@@ -174,6 +223,7 @@ def compare(when, callers, targets, expected, exempt=frozenset()):
     found = {pair for pair in survey(callers, targets, expected) if counts(*pair)}
     if found != expected:
         pytest.fail(f"{when}: opened {sorted(found - expected)}, closed {sorted(expected - found)}")
+    return found
 
 
 def check_later_rules(m, box):
@@ -290,7 +340,7 @@ def test_only_the_rules_of_the_mesh_change_who_reaches_what(capture, iptables, f
             served = [c.name for c in (web, stranger) if c.http(f"http://{box.ip4}:8083/").status == 200]
             assert served == ["web"]
             box.must("ufw delete allow 8083/tcp")
-        compare("joined", callers, targets, with_names(before) - closed, exempt)
+        joined = compare("joined", callers, targets, with_names(before) - closed, exempt)
 
         own = {c.name: c.http("http://program.mesh:8090/").status for c in containers if c.name in ("site", "blog")}
         assert own == {"site": 200, "blog": 403}
@@ -304,9 +354,11 @@ def test_only_the_rules_of_the_mesh_change_who_reaches_what(capture, iptables, f
         first_call = "docker run --rm --network new box timeout 8 wget -qO- http://web.mesh:8080/"
         assert "spiffe" in box.must(f"docker network create new && {first_call}")
 
+        strict = {(c, name) for c, name in joined if survives_strict(c, name, targets[name])}
+        check_predicted(m, joined - strict, targets)
         m.apply(STRICT)
-        strict = {(c, name) for c, name in with_names(before) if survives_strict(c, name, targets[name])}
-        compare("STRICT", callers, targets, strict - closed, exempt)
+        compare("STRICT", callers, targets, strict, exempt)
+        check_reported(m, joined - strict, targets)
         assert exempt or box.container_problems() == {}
         assert capture == "iptables" or "port 8081" not in box.weft("doctor").stdout
 

@@ -6,7 +6,7 @@ import time
 import pytest
 from conftest import APP
 from mesh import wait_until
-from runtimes import Site
+from runtimes import Site, way_to
 from test_dual_stack_containers import STRICT
 
 
@@ -44,6 +44,9 @@ def test_only_the_ports_of_the_guarded_container_close(m):
     wait_until("two ports close", lambda: open_ports(m) == {8086, 8090})
     assert m["member"].http("http://shop:8081/").status == 200
     assert m["box"].http("http://127.0.0.1:8084/").status == 200
+    assert "programs of this host still reach the guarded container shop" in " ".join(m["box"].status()["notes"])
+    address = m["box"].must("docker", "inspect", "--format", "{{.NetworkSettings.IPAddress}}", "shop").strip()
+    assert way_to(m["near"], f"http://{address}:8080/") == "agent"
     assert not m["box"].container_problems()
 
 
@@ -84,7 +87,7 @@ def test_the_container_stays_guarded_without_its_rules_of_nat(m):
     box.must("iptables-save -t nat >/run/nat && iptables -w -t nat -F DOCKER")
     for command in ("weft agent reload", "systemctl restart weft-agent"):
         box.must(command)
-        assert m["near"].http(f"http://{address}:8080/", timeout=2).status != 200
+        assert way_to(m["near"], f"http://{address}:8080/") != "direct"
         assert open_ports(m) == {8086, 8090}
     box.must("iptables-restore </run/nat")
 
@@ -97,7 +100,7 @@ def test_a_container_that_is_registered_at_loopback_is_guarded_at_each_of_its_ne
     calls = [(near, f"{inner.ip4}:8080"), (near, "10.96.0.9:8080"), (m["stranger"], f"[{box.ip6}]:8088")]
 
     def served():
-        return [caller.http(f"http://{to}/", timeout=1).status == 200 for caller, to in calls]
+        return [way_to(caller, f"http://{to}/") == "direct" for caller, to in calls]
 
     wait_until("all are served", lambda: all(served()))
     box.service("inner", 8087, protocol="http", address="127.0.0.1").weft("agent", "reload")
@@ -115,7 +118,7 @@ def test_a_container_that_is_published_for_ipv6_alone_is_reported_and_guarded_af
     wait_until("it is reported", lambda: f"set address = {box.ip6}" in str(box.status()["problems"]))
     box.service("six", 8089, protocol="http", address=box.ip6).weft("agent", "reload")
     m.wait_service(m["member"], "http://six:8089/")
-    wait_until("it is guarded", lambda: m["near"].http(f"http://{six.ip4}:8080/", timeout=1).status != 200)
+    wait_until("it is guarded", lambda: way_to(m["near"], f"http://{six.ip4}:8080/") != "direct")
     assert m["stranger"].http(f"http://[{box.ip6}]:8089/", timeout=1).status != 200
 
 
@@ -168,7 +171,7 @@ def test_a_port_in_a_range_of_podman_is_found(m):
     box.launch("podman", "ranged", "--network six --ip6 fd00:5::55 -p 127.0.0.1:8140-8142:8079-8081")
     wait_until("it is served", lambda: near.http("http://[fd00:5::55]:8080/").status == 200)
     box.service("ranged", 8141, address="127.0.0.1").join()
-    wait_until("it is guarded", lambda: near.http("http://[fd00:5::55]:8080/", timeout=1).status != 200)
+    wait_until("it is guarded", lambda: way_to(near, "http://[fd00:5::55]:8080/") == "agent")
 
 
 def test_a_container_that_is_made_anew_waits_until_it_is_known(m):
@@ -235,10 +238,10 @@ def test_without_the_watcher_the_guard_follows_nat_and_status_says_so(m):
     shop = box.container("docker", "shop", "-p 8081:8080")
     wait_until("it is noted", lambda: "guarded only where port 8081 leads" in str(box.status()))
     assert "restart weft-containers.socket" in box.container_problems()["containers-unknown"]
-    assert m["near"].http(f"http://{shop.ip4}:8080/", timeout=1).status != 200
+    assert way_to(m["near"], f"http://{shop.ip4}:8080/") != "direct"
     assert m["near"].http(f"http://{spare.ip4}:8080/").status == 200
     box.must("iptables-save -t nat >/run/nat && iptables -w -t nat -F DOCKER && weft agent reload")
-    assert m["near"].http(f"http://{shop.ip4}:8080/", timeout=1).status != 200
+    assert way_to(m["near"], f"http://{shop.ip4}:8080/") != "direct"
     box.must("iptables-restore </run/nat && systemctl unmask weft-containers.socket weft-containers.service")
     box.must("systemctl start weft-containers.socket")
     wait_until("the note is gone", lambda: "guarded only" not in str(box.status()))

@@ -35,6 +35,14 @@ def files(name="runtimes", *more):
     return debian.install(name, {*PACKAGES, *client, *more, *debian.libraries(binary())})
 
 
+def way_to(caller: Host, url: str) -> str:
+    """How a call reaches a container: "direct", through the "agent", or it is "refused"."""
+    answer = caller.http(url, timeout=2)
+    if answer.status != 200:
+        return "refused"
+    return "agent" if "x-envoy-upstream-service-time" in answer.headers else "direct"
+
+
 class Container(Host):
     """What it runs is a process of this machine, in the network of the real container."""
 

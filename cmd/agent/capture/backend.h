@@ -37,6 +37,8 @@ struct capture_ops {
     enum capture_state (*settle)(void *b, int wait_ms, struct err *err);
     bool (*is_whole)(void *b);
     const char *(*missing_for_containers)(const void *b); /* as capture_missing_for_containers */
+    const char *(*missing_for_log)(const void *b);        /* as capture_missing_for_log */
+    bool (*has_bridge_tables)(const void *b);
     void (*close)(void *b, bool had_applied, bool remove_guard);
     /* Does a living agent redirect by this backend? */
     bool (*is_held)(void);
@@ -49,6 +51,15 @@ extern const struct capture_ops capture_nft, capture_iptables;
 /* Sets of enum capture_access. */
 #define CAPTURE_REDIRECTED (BIT(CAPTURE_OPEN) | BIT(CAPTURE_GUARDED))
 #define CAPTURE_PROTECTED  (BIT(CAPTURE_GUARDED) | BIT(CAPTURE_CLOSED) | BIT(CAPTURE_HELD))
+
+/* Limit (Capture): Refused connections that the guard counts in a second, and likewise direct
+ * connections that it records for predictions. If exceeded: Further ones are not counted. */
+#define CAPTURE_LOG_RATE 1000u
+/* Packets of open connections that are logged in a second, so that old connections are seen too. */
+#define CAPTURE_SAMPLE_RATE 10u
+
+/* Does this bridge of the plan have br_netfilter? */
+bool capture_is_filtered(const struct capture_plan *p, const char *bridge);
 
 /* Does the agent listen at the nameserver's own address? */
 bool capture_stands_in(const struct capture_dns *d);

@@ -145,6 +145,15 @@ int capture_plan_check(const struct capture_plan *p, struct err *err)
     return check_dns(p, err);
 }
 
+bool capture_is_filtered(const struct capture_plan *p, const char *bridge)
+{
+    for (size_t i = 0; i < p->filtered_count; i++) {
+        if (strcmp(p->filtered[i], bridge) == 0)
+            return true;
+    }
+    return false;
+}
+
 bool capture_stands_in(const struct capture_dns *d)
 {
     return d->at.family && addr_same_ip(&d->at, &d->server);
@@ -358,6 +367,16 @@ bool capture_has_guarded(const struct capture *c)
 const char *capture_missing_for_containers(const struct capture *c)
 {
     return c->ops->missing_for_containers(c->backend);
+}
+
+bool capture_takes_neighbours(const struct capture *c, bool is_filtered)
+{
+    return !capture_missing_for_containers(c) && (is_filtered || c->ops->has_bridge_tables(c->backend));
+}
+
+const char *capture_missing_for_log(const struct capture *c)
+{
+    return c->ops->missing_for_log(c->backend);
 }
 
 bool capture_has_ipv6(const struct capture *c)

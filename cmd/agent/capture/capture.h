@@ -12,6 +12,7 @@
  *   containers what they call by a bridge of this host is put on lo, as if the host had called it.
  *              Before that, the first packet passes the host's rules for forwarding. With nftables,
  *              so does the first packet to a registered port that a NAT rule publishes.
+ *              Calls to a guarded container, from its own network too, can be captured in the same way.
  *   callers    where the agent dials an application from the address of a caller, the answers are
  *              marked by the connection's mark, and the same rule brings them back to the agent.
  *   refusals   a SYN to one of `listeners` is not captured while no program listens there, so the
@@ -127,6 +128,9 @@ struct capture_container {
     uint8_t host_bits; /* more than 0: `at` is a network, with so many bits for its hosts */
     bool is_held;    /* packets are dropped, as for CAPTURE_HELD */
     bool is_private; /* programs of this host may not call it either, except for the agent */
+    bool takes_containers, takes_host; /* their calls to it are captured, and so not refused */
+    char bridge[CAPTURE_BRIDGE_NAME];  /* of its network; empty: unknown */
+    uint8_t bridge_address[6];         /* of Ethernet */
 };
 
 /* Limit (Capture): Real addresses of the hosts of ServiceEntries, for their undeclared ports.
@@ -178,6 +182,17 @@ struct capture_plan {
     struct addr neighbours[2];
     const struct capture_container *guarded;
     size_t guarded_count;
+    /* Where guarded containers are published; family 0: at all addresses. The calls of this host's
+     * programs are captured there. */
+    const struct addr *published;
+    size_t published_count;
+    /* Where the guard would refuse callers if a service were guarded: at a container, or with
+     * family 0 at a port of this host. Answers from there are logged. */
+    const struct addr *watched;
+    size_t watched_count;
+    /* Refused SYNs and watched answers go to the netfilter log with the number of `outbound_port`
+     * (proxy/downstream/guard_log.h). The backend sets it. */
+    bool has_log;
     bool expects_containers; /* labels may make services, so guard.h remembers those that have stopped */
     /* On these bridges a container is starting, whose identity is not known yet. Captured SYNs
      * are dropped there unless they come from `known`, so that its first calls wait. Nor is a SYN
@@ -247,6 +262,11 @@ bool capture_has_guarded(const struct capture *c);
 
 /* The kernel modules for want of which containers are not captured; NULL: none. */
 const char *capture_missing_for_containers(const struct capture *c);
+
+/* Can the calls between the containers of a bridge be captured? `is_filtered`: see bridges.h. */
+bool capture_takes_neighbours(const struct capture *c, bool is_filtered);
+/* The kernel modules for want of which the guard logs nothing; NULL: none. */
+const char *capture_missing_for_log(const struct capture *c);
 
 /* Is there IPv6 on this host? Known after the first capture_apply; without it virtual IPv6
  * addresses must not be handed out. */

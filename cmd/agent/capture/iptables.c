@@ -24,7 +24,7 @@ struct iptables {
     uint64_t number; /* of the newest plan */
     enum capture_state state;
     bool has_tee; /* the kernel can do what containers need */
-    bool has_queue;
+    bool has_queue, has_log;
 };
 
 /* ---- the keeper ---- */
@@ -107,6 +107,16 @@ static int try_programs(const struct xtables *x, bool with_containers, bool with
     return 0;
 }
 
+static bool try_log(const struct xtables *x)
+{
+    struct err ignored;
+
+    return xtables_restore(x, XTABLES_V4,
+                           STR("*filter\n:" XTABLES_PREFIX "PROBE - [0:0]\n-A " XTABLES_PREFIX
+                               "PROBE -m limit --limit 1/sec -j NFLOG --nflog-group 1\nCOMMIT\n"),
+                           true, &ignored) == 0;
+}
+
 static void *iptables_open(int owner, struct buf *why, struct err *err)
 {
     struct iptables *t = MEM_NEW(struct iptables);
@@ -116,6 +126,7 @@ static void *iptables_open(int owner, struct buf *why, struct err *err)
     t->socket = -1;
     is_found = xtables_find(&t->x, err) == 0;
     t->has_queue = t->has_tee = is_found && try_programs(&t->x, true, true, err) == 0;
+    t->has_log = is_found && try_log(&t->x);
     if (is_found && !t->has_tee) {
         t->has_tee = try_programs(&t->x, true, false, err) == 0;
         t->has_queue = !t->has_tee && try_programs(&t->x, false, true, err) == 0;
@@ -147,6 +158,7 @@ static int iptables_apply(void *b, const struct capture_plan *wanted, enum captu
         p.bridge_count = 0;
     if (!t->has_queue)
         p.queue = CAPTURE_QUEUE_NONE;
+    p.has_log = t->has_log;
     for (; made < t->x.families; made++) {
         struct buf text;
 
@@ -261,12 +273,27 @@ static const char *iptables_missing_for_containers(const void *b)
     return t->has_tee ? NULL : "xt_TEE";
 }
 
+static const char *iptables_missing_for_log(const void *b)
+{
+    const struct iptables *t = b;
+
+    return t->has_log ? NULL : "xt_NFLOG, xt_limit and nfnetlink_log";
+}
+
+static bool iptables_has_bridge_tables(const void *b)
+{
+    (void)b;
+    return false;
+}
+
 const struct capture_ops capture_iptables = {
     .name = "iptables",
     .open = iptables_open,
     .lend = iptables_lend,
     .apply = iptables_apply,
     .missing_for_containers = iptables_missing_for_containers,
+    .missing_for_log = iptables_missing_for_log,
+    .has_bridge_tables = iptables_has_bridge_tables,
     .fd = iptables_fd,
     .settle = iptables_settle,
     .is_whole = iptables_is_whole,

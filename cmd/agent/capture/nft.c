@@ -30,7 +30,7 @@ static const uint8_t families[] = {4, 6};
 struct nft {
     int fd;
     bool has_dup; /* the kernel can do what containers need */
-    bool has_bridge_tables;
+    bool has_bridge_tables, has_log;
     enum capture_queue queue;
     /* The plan in force, if that is known: its script without the service addresses, and these for
      * each of `families`. */
@@ -167,9 +167,10 @@ static int probe_kernel(struct nft *n, struct err *err)
 }
 
 /* The table has a name of its own, because that of a running agent cannot be checked. */
+#define PROBE "add table inet weft-probe\nadd chain inet weft-probe c\nadd rule inet weft-probe c "
+
 static enum capture_queue probe_queue(const struct nft *n)
 {
-#define PROBE "add table inet weft-probe\nadd chain inet weft-probe c\nadd rule inet weft-probe c "
     struct err ignored;
 
     if (nft_run(n->fd, STR(PROBE "queue num 1 bypass"), NFT_CHECK, &ignored) == 0)
@@ -177,7 +178,14 @@ static enum capture_queue probe_queue(const struct nft *n)
     if (nft_run(n->fd, STR(PROBE "xt-queue num 1 bypass"), NFT_CHECK, &ignored) == 0)
         return CAPTURE_QUEUE_COMPAT;
     return CAPTURE_QUEUE_NONE;
-#undef PROBE
+}
+
+static bool probe_log(const struct nft *n)
+{
+    struct err ignored;
+
+    return nft_run(n->fd, STR(PROBE "limit rate 1/second burst 1 packets log group 1"), NFT_CHECK,
+                   &ignored) == 0;
 }
 
 static bool probe_bridge_tables(const struct nft *n)
@@ -276,6 +284,7 @@ static void *nft_open(int owner, struct buf *why, struct err *err)
                           : "; it cannot copy packets (nft_dup_ipv4, nft_dup_ipv6), so containers "
                             "on bridges do not reach the mesh");
     n->has_bridge_tables = probe_bridge_tables(n);
+    n->has_log = probe_log(n);
     n->queue = probe_queue(n);
     if (n->queue == CAPTURE_QUEUE_NONE)
         buf_adds(why, "; it cannot queue packets (nft_queue), so calls by address to a stopped "
@@ -301,6 +310,7 @@ static int nft_apply(void *b, const struct capture_plan *wanted, enum capture_st
         p.bridge_count = 0;
     p.has_containers &= n->has_dup;
     p.has_bridge_tables = n->has_bridge_tables;
+    p.has_log = n->has_log;
     if (p.queue != CAPTURE_QUEUE_NONE)
         p.queue = n->queue;
     n->has_plan = run_difference(n, &p) || run_plan(n, &p, NFT_COMMIT, err) == 0;
@@ -370,12 +380,28 @@ static const char *nft_missing_for_containers(const void *b)
     return n->has_dup ? NULL : "nft_dup_ipv4 and nft_dup_ipv6";
 }
 
+static const char *nft_missing_for_log(const void *b)
+{
+    const struct nft *n = b;
+
+    return n->has_log ? NULL : "nft_log, nft_limit and nfnetlink_log";
+}
+
+static bool nft_has_bridge_tables(const void *b)
+{
+    const struct nft *n = b;
+
+    return n->has_bridge_tables;
+}
+
 const struct capture_ops capture_nft = {
     .name = "nftables",
     .open = nft_open,
     .lend = nft_lend,
     .apply = nft_apply,
     .missing_for_containers = nft_missing_for_containers,
+    .missing_for_log = nft_missing_for_log,
+    .has_bridge_tables = nft_has_bridge_tables,
     .is_whole = nft_is_whole,
     .close = nft_close,
     .is_held = nft_is_held,

@@ -16,7 +16,7 @@ static const struct keyword families[] = {
     {"inet", NFPROTO_INET},
     {"ip", NFPROTO_IPV4},
     {"ip6", NFPROTO_IPV6},
-    {"bridge", NFPROTO_BRIDGE}, /* its hook `forward` has the number of theirs */
+    {"bridge", NFPROTO_BRIDGE}, /* its hooks have the numbers of theirs */
 };
 
 static const struct keyword hooks[] = {

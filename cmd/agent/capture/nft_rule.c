@@ -26,7 +26,7 @@
 #define PORT_UNREACHABLE6   4
 #define NAT_HAS_PORT        2 /* NF_NAT_RANGE_PROTO_SPECIFIED */
 
-enum source { META, NETWORK, TRANSPORT, CT, CT_ORIGINAL, CT_REPLY, FIB, SOCKET };
+enum source { META, LINK, NETWORK, TRANSPORT, CT, CT_ORIGINAL, CT_REPLY, FIB, SOCKET };
 
 /* clang-format off */
 static const struct selector {
@@ -41,8 +41,10 @@ static const struct selector {
     {"meta l4proto",          META,        NFT_META_L4PROTO,       NFT_TYPE_PROTOCOL,     0, 0},
     {"meta skuid",            META,        NFT_META_SKUID,         NFT_TYPE_USER,         0, 0},
     {"meta skgid",            META,        NFT_META_SKGID,         NFT_TYPE_GROUP,        0, 0},
+    {"meta pkttype",          META,        NFT_META_PKTTYPE,       NFT_TYPE_PACKET_TYPE,  0, 0},
     {"iifname",               META,        NFT_META_IIFNAME,       NFT_TYPE_INTERFACE,    0, 0},
     {"oifname",               META,        NFT_META_OIFNAME,       NFT_TYPE_INTERFACE,    0, 0},
+    {"ether daddr",           LINK,         0, NFT_TYPE_ETHERNET,  0,                     0},
     {"ip saddr",              NETWORK,     12, NFT_TYPE_IPV4,      NFPROTO_IPV4,          0},
     {"ip daddr",              NETWORK,     16, NFT_TYPE_IPV4,      NFPROTO_IPV4,          0},
     {"ip6 saddr",             NETWORK,      8, NFT_TYPE_IPV6,      NFPROTO_IPV6,          0},
@@ -169,6 +171,13 @@ static void put_checksums(struct rule *r, const struct selector *s)
         put(r, NFTA_PAYLOAD_CSUM_FLAGS, NFT_PAYLOAD_L4CSUM_PSEUDOHDR);
 }
 
+static uint32_t payload_base(enum source source)
+{
+    if (source == LINK)
+        return NFT_PAYLOAD_LL_HEADER;
+    return source == NETWORK ? NFT_PAYLOAD_NETWORK_HEADER : NFT_PAYLOAD_TRANSPORT_HEADER;
+}
+
 /* Copies the selector's field to the register, or with `is_store` the register to the field. */
 static void add_access(struct rule *r, const struct selector *s, uint32_t reg, bool is_store)
 {
@@ -180,15 +189,15 @@ static void add_access(struct rule *r, const struct selector *s, uint32_t reg, b
         put(r, NFTA_META_KEY, s->key);
         put(r, is_store ? NFTA_META_SREG : NFTA_META_DREG, reg);
         break;
+    case LINK:
     case NETWORK:
     case TRANSPORT:
         begin(r, "payload");
-        put(r, NFTA_PAYLOAD_BASE,
-            s->source == NETWORK ? NFT_PAYLOAD_NETWORK_HEADER : NFT_PAYLOAD_TRANSPORT_HEADER);
+        put(r, NFTA_PAYLOAD_BASE, payload_base(s->source));
         put(r, NFTA_PAYLOAD_OFFSET, s->key);
         put(r, NFTA_PAYLOAD_LEN, (uint32_t)nft_type_size(s->type));
         put(r, is_store ? NFTA_PAYLOAD_SREG : NFTA_PAYLOAD_DREG, reg);
-        if (is_store)
+        if (is_store && s->source != LINK)
             put_checksums(r, s);
         break;
     case CT:
@@ -432,7 +441,7 @@ static bool assign(struct rule *r, const struct selector *s)
     if (s->source == SOCKET)
         return false;
     if (s->type != NFT_TYPE_MARK && s->type != NFT_TYPE_ZONE && !is_tcp_header && !is_trace &&
-        s->source != NETWORK)
+        s->source != NETWORK && s->source != LINK && s->type != NFT_TYPE_PACKET_TYPE)
         return false;
     require_headers(r, s);
     if (!load_operand(r, s->type, NULL))
@@ -604,6 +613,51 @@ static bool add_queue(struct rule *r, int is_compat)
     return nft_accept(r->c, "bypass");
 }
 
+/* "rate NUMBER/second burst NUMBER packets" */
+static bool add_limit(struct rule *r, int unused)
+{
+    const uint64_t second = htobe64(1);
+    uint64_t rate, burst;
+    struct str unit, number;
+
+    (void)unused;
+    if (!nft_accept(r->c, "rate"))
+        return false;
+    unit = nft_word(r->c);
+    if (!str_cut(&unit, '/', &number) || !str_eq(unit, STR("second")) ||
+        !str_uint(number, 1, UINT32_MAX, &rate) || !nft_accept(r->c, "burst") ||
+        !str_uint(nft_word(r->c), 1, UINT32_MAX, &burst))
+        return false;
+    rate = htobe64(rate);
+    begin(r, "limit");
+    nft_put(&r->m, NFTA_LIMIT_RATE, &rate, sizeof(rate));
+    nft_put(&r->m, NFTA_LIMIT_UNIT, &second, sizeof(second));
+    put(r, NFTA_LIMIT_BURST, (uint32_t)burst);
+    put(r, NFTA_LIMIT_TYPE, NFT_LIMIT_PKTS);
+    end(r);
+    return nft_accept(r->c, "packets");
+}
+
+/* "[prefix "WORD"] group NUMBER" */
+static bool add_log(struct rule *r, int unused)
+{
+    struct str prefix = nft_accept(r->c, "prefix") ? nft_word(r->c) : STR("\"\"");
+    uint64_t number;
+    uint16_t group;
+
+    (void)unused;
+    if (prefix.n < 2 || !str_starts(prefix, STR("\"")) || !str_ends(prefix, STR("\"")) ||
+        !nft_accept(r->c, "group") || !str_uint(nft_word(r->c), 0, UINT16_MAX, &number))
+        return false;
+    group = htobe16((uint16_t)number);
+    begin(r, "log");
+    if (prefix.n > 2)
+        nft_put_name(&r->m, NFTA_LOG_PREFIX, str_sub(prefix, 1, prefix.n - 2));
+    nft_put(&r->m, NFTA_LOG_GROUP, &group, sizeof(group));
+    end(r);
+    return true;
+}
+
 static bool add_masquerade(struct rule *r, int unused)
 {
     (void)unused;
@@ -650,6 +704,8 @@ static const struct {
     {"notrack",               add_notrack,  0},
     {"queue",                 add_queue,    false},
     {"xt-queue",              add_queue,    true},
+    {"limit",                 add_limit,    0},
+    {"log",                   add_log,      0},
     {"update",                add_update,   NFT_DYNSET_OP_UPDATE},
 };
 /* clang-format on */

@@ -38,6 +38,8 @@ enum nft_type {
     NFT_TYPE_CT_STATUS,
     NFT_TYPE_CT_DIRECTION,
     NFT_TYPE_ADDRESS_TYPE,
+    NFT_TYPE_ETHERNET,
+    NFT_TYPE_PACKET_TYPE,
 };
 
 struct nft_value {

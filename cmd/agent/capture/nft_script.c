@@ -5,6 +5,7 @@
 #include "cmd/agent/capture/backend.h"
 #include "cmd/agent/capture/exclude.h"
 #include "mesh/base/mem.h"
+#include "mesh/os/packet_log.h"
 
 #define NAMES           NFT_CAPTURE_TABLE " names"
 #define TRACKING        NFT_CAPTURE_TABLE " tracking"
@@ -31,6 +32,8 @@
 #define GUARD_FORWARD   NFT_GUARD_TABLE " forward"
 #define GUARD_OUTPUT    NFT_GUARD_TABLE " output"
 #define GUARD_BRIDGE    NFT_BRIDGE_TABLE " forward"
+#define FRAMES_TABLE    "bridge " NFT_CAPTURE_NAME
+#define FRAMES          FRAMES_TABLE " prerouting"
 
 /* Priorities: raw is -300, connection tracking -200, mangle -150, Docker's DNAT -100 and its SNAT
  * 100. The first chain that translates a connection wins.
@@ -138,6 +141,23 @@ static const char *within_network(struct script *s, const struct cidr *c)
 
     return arena_printf(&s->arena, "%s saddr %s/%u %s", header(c->base.family),
                         addr_format_ip(&c->base, text), c->bits, to_range(s, c))
+        .p;
+}
+
+/* "ip daddr 10.0.0.2 tcp dport 80" */
+static const char *to_container(struct script *s, const struct capture_container *c)
+{
+    const struct cidr network = {c->at, (uint8_t)((c->at.family == 4 ? 32 : 128) - c->host_bits)};
+    const char *to = c->host_bits ? to_range(s, &network) : to_address(s, &c->at);
+
+    return arena_printf(&s->arena, "%s tcp dport %u", to, c->at.port).p;
+}
+
+/* Matches a port of this host, at one of its addresses or with family 0 at all. */
+static const char *to_own_port(struct script *s, const struct addr *at)
+{
+    return arena_printf(&s->arena, "%s tcp dport %u",
+                        at->family ? to_address(s, at) : "fib daddr type local", at->port)
         .p;
 }
 
@@ -491,6 +511,35 @@ static void skip_balanced(struct script *s, const char *chain)
     rule(s, chain, "oifname != \"lo\" fib saddr type != local jump balanced");
 }
 
+/* Captures the calls of this host's programs to guarded containers. The runtime would translate
+ * those to a published port, and masquerade those to a container, so that the agent could not find
+ * the calling program. */
+static void add_calls_to_containers(struct script *s)
+{
+    const struct capture_plan *p = s->plan;
+
+    for (size_t i = 0; i < p->published_count && !p->only_guard; i++) {
+        const char *to = to_own_port(s, &p->published[i]);
+
+        rule(s, OUTPUT, "%s %s return", to, capture_connection(s));
+        for (size_t k = 0; k < COUNT(families); k++) {
+            const char *ip = header(families[k]);
+
+            if (!p->published[i].family || p->published[i].family == families[k])
+                rule(s, NAT_OUTPUT, "%s %s dnat %s to %s daddr", s->here.is, to, ip, ip);
+        }
+    }
+    for (size_t i = 0; i < p->guarded_count && !p->only_guard; i++) {
+        const struct capture_container *c = &p->guarded[i];
+        const char *to = to_container(s, c), *ip = header(c->at.family);
+
+        if (!c->takes_host)
+            continue;
+        rule(s, OUTPUT, "%s %s return", to, capture_connection(s));
+        rule(s, NAT_POSTROUTING, "%s %s snat %s to %s saddr", s->here.ct_is, to, ip, ip);
+    }
+}
+
 /* Only a SYN begins a capture, so connections that were open before are left alone. What is never
  * captured comes before what is. */
 static void add_output(struct script *s)
@@ -507,6 +556,7 @@ static void add_output(struct script *s)
     add_queries(s, OUTPUT, arena_printf(&s->arena, "tcp dport 53 %s return", capture).p);
     rule(s, OUTPUT, "meta l4proto != tcp return");
     rule(s, OUTPUT, "tcp dport %u return", CAPTURE_SSH_PORT);
+    add_calls_to_containers(s);
     add_loopback(s, OUTPUT);
     add_link_local(s, OUTPUT);
     if (s->plan->only_guard)
@@ -595,6 +645,105 @@ static const char *copy_to_lo(uint8_t family)
     return family == 4 ? "dup to 127.0.0.1 drop" : "dup to ::1 drop";
 }
 
+/* Are the calls of other containers to this one captured? */
+static bool takes_containers(const struct script *s, const struct capture_container *c)
+{
+    return c->takes_containers && s->plan->bridge_count > 0 && !s->plan->only_guard;
+}
+
+/* The same for its neighbours on a bridge with br_netfilter, or on one without. */
+static bool takes_neighbours(const struct script *s, const struct capture_container *c,
+                             bool is_filtered)
+{
+    return takes_containers(s, c) && c->bridge[0] &&
+           capture_is_filtered(s->plan, c->bridge) == is_filtered;
+}
+
+/* Without br_netfilter, a frame to a neighbour passes no IP hook. So the bridge is made to take it
+ * for its own. */
+static void add_frames(struct script *s)
+{
+    bool has_chain = false;
+
+    if (!s->plan->has_bridge_tables)
+        return;
+    buf_adds(s->out, "add table " FRAMES_TABLE " { flags owner; }\n");
+    for (size_t i = 0; i < s->plan->guarded_count; i++) {
+        const struct capture_container *c = &s->plan->guarded[i];
+        const uint8_t *a = c->bridge_address;
+
+        if (!takes_neighbours(s, c, false))
+            continue;
+        if (!has_chain)
+            reset_chain(s, FRAMES, "type filter hook prerouting priority -150");
+        has_chain = true;
+        rule(s, FRAMES,
+             "%s meta pkttype != host meta pkttype set host "
+             "ether daddr set %02x:%02x:%02x:%02x:%02x:%02x",
+             to_container(s, c), a[0], a[1], a[2], a[3], a[4], a[5]);
+    }
+    if (!has_chain)
+        buf_adds(s->out, "delete table " FRAMES_TABLE "\n");
+}
+
+/* Without br_netfilter, no rule for forwarding would have judged a neighbour's SYN, so it is copied
+ * at once. */
+static void copy_unfiltered(struct script *s, uint8_t family, const char *chain)
+{
+    for (size_t i = 0; i < s->plan->guarded_count; i++) {
+        const struct capture_container *c = &s->plan->guarded[i];
+
+        if (c->at.family == family && takes_neighbours(s, c, false))
+            rule(s, chain, "iifname \"%s\" %s %s", c->bridge, to_container(s, c),
+                 copy_to_lo(family));
+    }
+}
+
+/* With br_netfilter, the copy of a bridged SYN skips the prerouting hook of lo. So it keeps the mark
+ * `own`, and is copied once more from the input hook. */
+static void copy_filtered(struct script *s, uint8_t family, const char *chain)
+{
+    const char *again =
+        container_chain(s, family, "again", "type filter hook input priority -2000");
+
+    for (size_t i = 0; i < s->plan->guarded_count; i++) {
+        const struct capture_container *c = &s->plan->guarded[i];
+        const char *to = to_container(s, c);
+
+        if (c->at.family != family || !takes_neighbours(s, c, true))
+            continue;
+        rule(s, chain, "iifname \"%s\" %s %s %s", c->bridge, to, s->own.set, copy_to_lo(family));
+        rule(s, again, "iifname \"lo\" %s ct state untracked %s %s %s", to, s->own.is, s->here.set,
+             copy_to_lo(family));
+    }
+}
+
+/* From release 28 on, Docker drops a packet to a container at the priority raw, unless it comes from
+ * the container's bridge. So captured packets on lo have an unused address while they pass there. */
+static void hide_from_raw_rules(struct script *s, uint8_t family)
+{
+    const char *hide =
+        container_chain(s, family, "hide", "type filter hook prerouting priority -301");
+    const char *show =
+        container_chain(s, family, "show", "type filter hook prerouting priority -299");
+    char real[ADDR_TEXT_MAX], unused[ADDR_TEXT_MAX];
+
+    for (size_t i = 0; i < s->plan->guarded_count; i++) {
+        const struct capture_container *c = &s->plan->guarded[i];
+        const uint8_t high = (uint8_t)(i >> 8), low = (uint8_t)i;
+        const struct addr in4 = {.family = 4, .ip = {0, 255, high, low}};
+        const struct addr in6 = {.family = 6, .ip = {1, [13] = 255, high, low}};
+        const char *ip = header(family);
+
+        if (c->at.family != family || !(c->takes_containers || c->takes_host))
+            continue;
+        addr_format_ip(family == 4 ? &in4 : &in6, unused);
+        rule(s, hide, "iifname \"lo\" %s %s daddr set %s", to_container(s, c), ip, unused);
+        rule(s, show, "iifname \"lo\" %s daddr %s %s daddr set %s", ip, unused, ip,
+             addr_format_ip(&c->at, real));
+    }
+}
+
 /* `side` and `end` are "iifname" and "saddr", or "oifname" and "daddr". */
 static void add_starting(struct script *s, uint8_t family, const char *chain, const char *side,
                          const char *end)
@@ -628,6 +777,7 @@ static void add_first_packets(struct script *s, uint8_t family, const char *chai
     rule(s, chain, "tcp flags & (syn|ack) != syn %s", copy_to_lo(family));
     rule(s, chain, DROP_INVALID);
     add_starting(s, family, chain, "iifname", "saddr");
+    copy_unfiltered(s, family, chain);
     rule(s, chain, "%s %s", s->own.set, s->own.ct_set);
     if (!range->base.family)
         return;
@@ -643,6 +793,7 @@ static void add_admitted(struct script *s, uint8_t family, const char *bridges)
 {
     const char *copy = container_chain(s, family, "copy", NULL), *chain;
 
+    copy_filtered(s, family, copy);
     rule(s, copy, "udp dport != 53 return");
     rule(s, copy, "%s daddr set ct original %s daddr", header(family), header(family));
     rule(s, copy, "tcp dport set ct original proto-dst");
@@ -707,6 +858,7 @@ static void add_container_tables(struct script *s, const char *bridges)
             rule(s, chain, "%s ct state != established iifname %s jump captured", s->here.is,
                  bridges);
         add_admitted(s, families[i], bridges);
+        hide_from_raw_rules(s, families[i]);
         add_unpublished(s, families[i]);
     }
 }
@@ -748,6 +900,7 @@ static void add_containers(struct script *s, const char *bridges)
     const char *capture = capture_packet(s);
 
     add_container_tables(s, bridges);
+    add_frames(s);
     if (!bridges)
         return;
     rule(s, NAMES, "oifname %s %s fib saddr type != local notrack", bridges, s->none.is);
@@ -758,6 +911,11 @@ static void add_containers(struct script *s, const char *bridges)
     add_virtual_ranges(s, CONTAINERS, capture);
     /* A connection stays with the agent when its destination is no longer captured. */
     rule(s, CONTAINERS, SYN_FLAGS " != syn socket transparent 1 %s", capture);
+    for (size_t i = 0; i < s->plan->guarded_count; i++) {
+        if (takes_containers(s, &s->plan->guarded[i]))
+            rule(s, CONTAINERS, "%s " SYN_FLAGS " == syn %s", to_container(s, &s->plan->guarded[i]),
+                 capture);
+    }
     /* Without a connection, a FIN or a reset counts as invalid instead of new. */
     rule(s, CONTAINERS, "ct state untracked return");
     rule(s, CONTAINERS, "ct state != new tcp flags & (fin|rst) == 0 return");
@@ -831,6 +989,7 @@ static void add_listener_checks(struct script *s, const char *chain, const char 
 static void add_refusals(struct script *s)
 {
     const struct capture_plan *p = s->plan;
+    const char *queue;
 
     rule(s, PREROUTING, SYN_FLAGS " == syn jump syn");
     add_listener_checks(s, SYN, "", "listener");
@@ -838,12 +997,19 @@ static void add_refusals(struct script *s)
     rule(s, LISTENER, "accept");
     if (p->queue == CAPTURE_QUEUE_NONE || p->only_guard)
         return;
+    queue = arena_printf(&s->arena, "%s num %u bypass",
+                         p->queue == CAPTURE_QUEUE_NATIVE ? "queue" : "xt-queue", p->outbound_port)
+                .p;
     for (size_t i = 0; i < COUNT(families); i++)
         rule(s, SYN,
              "iifname \"lo\" %s tcp dport != 53 %s daddr . tcp dport @services%u "
-             "fib daddr type != local %s num %u bypass",
-             s->here.is, header(families[i]), families[i],
-             p->queue == CAPTURE_QUEUE_NATIVE ? "queue" : "xt-queue", p->outbound_port);
+             "fib daddr type != local %s",
+             s->here.is, header(families[i]), families[i], queue);
+    for (size_t i = 0; i < p->guarded_count; i++) {
+        if (p->guarded[i].takes_containers || p->guarded[i].takes_host)
+            rule(s, SYN, "iifname \"lo\" %s %s %s", s->here.is, to_container(s, &p->guarded[i]),
+                 queue);
+    }
 }
 
 /* What the host sends to itself passes here, too, on lo. A socket that the application already has
@@ -1001,6 +1167,75 @@ static void add_own_calls(struct script *s, const char *ports, const char *open)
 
 #define PUBLISHED "ct status dnat ct direction original ct original proto-dst"
 
+/* Adds the chain `name`, which logs packets with these `flags` among SYN and ACK. */
+static const char *add_log_chain(struct script *s, const char *table, const char *name,
+                                 const char *flags, const char *prefix)
+{
+    const char *chain = arena_printf(&s->arena, "%s %s", table, name).p;
+
+    reset_chain(s, chain, NULL);
+    rule(s, chain, SYN_FLAGS " == %s limit rate %u/second burst %u packets log %sgroup %u", flags,
+         CAPTURE_LOG_RATE, CAPTURE_LOG_RATE, prefix, s->plan->outbound_port);
+    return chain;
+}
+
+/* The same for the answers that accept a connection, and for a sample of later ones. */
+static void add_answer_chain(struct script *s, const char *table, const char *name,
+                             const char *prefix)
+{
+    const char *chain = add_log_chain(s, table, name, "(syn|ack)", prefix);
+
+    rule(s, chain,
+         "tcp flags & (psh|ack) == (psh|ack) limit rate %u/second burst %u packets log %sgroup %u",
+         CAPTURE_SAMPLE_RATE, CAPTURE_SAMPLE_RATE, prefix, s->plan->outbound_port);
+}
+
+static void add_log_chains(struct script *s, const char *table)
+{
+    if (!s->plan->has_log)
+        return;
+    (void)add_log_chain(s, table, "refused", "syn", "");
+    add_answer_chain(s, table, "answered", "");
+    add_answer_chain(s, table, "translated", "prefix \"" PACKET_LOG_TRANSLATED "\" ");
+}
+
+static void log_refusal(struct script *s, const char *chain, const char *match)
+{
+    if (s->plan->has_log)
+        rule(s, chain, "%s jump refused", match);
+}
+
+static bool watches(const struct capture_plan *p)
+{
+    return p->has_log && !p->only_guard && p->watched_count > 0;
+}
+
+/* Logs who calls the plan's `watched` addresses. An answer shows that no firewall has refused the
+ * call. The connections of the agent have a mark. */
+static void add_watched(struct script *s, bool has_bridge_table)
+{
+    char text[ADDR_TEXT_MAX];
+
+    for (size_t i = 0; i < s->plan->watched_count && watches(s->plan); i++) {
+        const struct addr *at = &s->plan->watched[i];
+        const char *from;
+
+        if (!at->family) {
+            rule(s, GUARD_OUTPUT, "tcp sport %u ct direction reply %s jump answered", at->port,
+                 s->none.ct_is);
+            continue;
+        }
+        from = arena_printf(&s->arena, "%s saddr %s tcp sport %u", header(at->family),
+                            addr_format_ip(at, text), at->port)
+                   .p;
+        rule(s, GUARD_INPUT, "%s %s jump answered", from, s->none.ct_is);
+        rule(s, GUARD_FORWARD, "%s ct status dnat jump translated", from);
+        rule(s, GUARD_FORWARD, "%s jump answered", from);
+        if (has_bridge_table)
+            rule(s, GUARD_BRIDGE, "%s jump answered", from);
+    }
+}
+
 static void skip_own_calls(struct script *s, const char *chain)
 {
     rule(s, chain, "iifname \"lo\" meta mark & %#x != 0 return", s->plan->marks.mask);
@@ -1028,6 +1263,8 @@ static void add_guarded_ports(struct script *s, const char *ports, const char *h
     skip_own_calls(s, GUARD_STRICT);
     if (held)
         rule(s, GUARD_STRICT, "tcp dport %s drop", held);
+    /* Where no program listens, the call would fail without the guard, too. */
+    log_refusal(s, GUARD_STRICT, SYN_FLAGS " == syn socket transparent 0");
     if (closed)
         rule(s, GUARD_STRICT, "tcp dport %s reject with tcp reset", closed);
     skip_captured(s, GUARD_STRICT);
@@ -1079,36 +1316,40 @@ static void skip_first_packets(struct script *s, const char *chain)
     rule(s, chain, "ct state untracked meta mark & %#x == %#x return", p->marks.mask, p->marks.own);
 }
 
-/* "ip daddr 10.0.0.2 tcp dport 80" */
-static const char *to_container(struct script *s, const struct capture_container *c)
+/* A caller of a container that is held is not refused: it waits. */
+static void refuse_container(struct script *s, const char *chain, const char *match,
+                             const struct capture_container *c, const char *verdict)
 {
-    const struct cidr network = {c->at, (uint8_t)((c->at.family == 4 ? 32 : 128) - c->host_bits)};
-    const char *to = c->host_bits ? to_range(s, &network) : to_address(s, &c->at);
-
-    return arena_printf(&s->arena, "%s tcp dport %u", to, c->at.port).p;
+    if (!c->is_held)
+        log_refusal(s, chain, match);
+    rule(s, chain, "%s %s", match, c->is_held ? "drop" : verdict);
 }
 
 /* Frames between the containers of a bridge pass the IP hooks only with br_netfilter. */
 static void add_guarded_containers(struct script *s)
 {
     const struct capture_plan *p = s->plan;
+    const bool has_bridge_table =
+        p->has_bridge_tables && (p->guarded_count > 0 || (watches(p) && p->has_containers));
 
     if (p->has_bridge_tables)
         buf_adds(s->out, "add table " NFT_BRIDGE_TABLE "\ndelete table " NFT_BRIDGE_TABLE "\n");
-    if (p->has_bridge_tables && p->guarded_count > 0) {
+    if (has_bridge_table) {
         buf_adds(s->out, "add table " NFT_BRIDGE_TABLE "\n");
         reset_chain(s, GUARD_BRIDGE, "type filter hook forward priority 1");
+        add_log_chains(s, NFT_BRIDGE_TABLE);
     }
+    add_watched(s, has_bridge_table);
     for (size_t i = 0; i < p->guarded_count; i++) {
-        const char *to = to_container(s, &p->guarded[i]);
-        const char *verdict = p->guarded[i].is_held ? "drop" : "reject with tcp reset";
+        const struct capture_container *c = &p->guarded[i];
+        const char *to = to_container(s, c);
+        const char *own = arena_printf(&s->arena, "%s " SYN_FLAGS " == syn %s", to, s->none.is).p;
 
-        rule(s, GUARD_FORWARD, "%s %s", to, verdict);
-        if (p->has_bridge_tables)
-            rule(s, GUARD_BRIDGE, "%s drop", to);
-        if (p->guarded[i].is_private)
-            rule(s, GUARD_OUTPUT, "%s " SYN_FLAGS " == syn meta mark & %#x == 0 %s", to,
-                 p->marks.mask, verdict);
+        refuse_container(s, GUARD_FORWARD, to, c, "reject with tcp reset");
+        if (has_bridge_table)
+            refuse_container(s, GUARD_BRIDGE, to, c, "drop");
+        if (c->is_private)
+            refuse_container(s, GUARD_OUTPUT, own, c, "reject with tcp reset");
     }
 }
 
@@ -1127,6 +1368,7 @@ static void add_guard(struct script *s)
     const char *ports = inbound_ports(s, CAPTURE_PROTECTED);
     const char *held = inbound_ports(s, BIT(CAPTURE_HELD));
 
+    add_log_chains(s, NFT_GUARD_TABLE);
     if (s->plan->queue != CAPTURE_QUEUE_NONE && !s->plan->only_guard)
         rule(s, GUARD_INPUT,
              SYN_FLAGS " == syn %s iifname \"lo\" fib daddr type != local "
@@ -1141,6 +1383,8 @@ static void add_guard(struct script *s)
     add_guarded_containers(s);
     skip_translated_bypasses(s, GUARD_FORWARD);
     add_published_ports(s, held, "drop");
+    if (s->plan->has_log)
+        add_published_ports(s, ports, "jump refused");
     add_published_ports(s, ports, "reject with tcp reset");
     skip_remote(s, &s->plan->range4);
     skip_remote(s, &s->plan->range6);
@@ -1150,6 +1394,8 @@ static void add_guard(struct script *s)
     add_virtual_ranges(s, GUARD_FORWARD, "meta l4proto tcp reject with tcp reset");
     add_virtual_ranges(s, GUARD_FORWARD, "reject");
     skip_translated_bypasses(s, GUARD_OUTPUT);
+    if (s->plan->has_log)
+        add_own_published_calls(s, GUARD_OUTPUT, ports, "jump refused");
     add_own_published_calls(s, GUARD_OUTPUT, ports, "reject with tcp reset");
 }
 

@@ -1,5 +1,6 @@
 /* Words, values and sets of a script: see nft_rule.h. */
 #include <endian.h>
+#include <linux/if_packet.h>
 #include <linux/netfilter.h>
 #include <linux/netfilter/nf_conntrack_common.h>
 #include <linux/netfilter/nf_conntrack_tuple_common.h>
@@ -39,6 +40,8 @@ static const struct {
     [NFT_TYPE_CT_STATUS]    = { 4, 28, true},
     [NFT_TYPE_CT_DIRECTION] = { 1, 27, true},
     [NFT_TYPE_ADDRESS_TYPE] = { 4, 38, true},
+    [NFT_TYPE_ETHERNET]     = { 6,  9, false},
+    [NFT_TYPE_PACKET_TYPE]  = { 1, 31, true},
 };
 
 static const struct {
@@ -51,6 +54,7 @@ static const struct {
     {"fin",         NFT_TYPE_TCP_FLAGS,    TH_FIN},
     {"syn",         NFT_TYPE_TCP_FLAGS,    TH_SYN},
     {"rst",         NFT_TYPE_TCP_FLAGS,    TH_RST},
+    {"psh",         NFT_TYPE_TCP_FLAGS,    TH_PUSH},
     {"ack",         NFT_TYPE_TCP_FLAGS,    TH_ACK},
     {"established", NFT_TYPE_CT_STATE,     NF_CT_STATE_BIT(IP_CT_ESTABLISHED)},
     {"new",         NFT_TYPE_CT_STATE,     NF_CT_STATE_BIT(IP_CT_NEW)},
@@ -60,6 +64,7 @@ static const struct {
     {"original",    NFT_TYPE_CT_DIRECTION, IP_CT_DIR_ORIGINAL},
     {"reply",       NFT_TYPE_CT_DIRECTION, IP_CT_DIR_REPLY},
     {"local",       NFT_TYPE_ADDRESS_TYPE, RTN_LOCAL},
+    {"host",        NFT_TYPE_PACKET_TYPE,  PACKET_HOST},
 };
 /* clang-format on */
 
@@ -146,6 +151,20 @@ static bool parse_number(enum nft_type type, struct str text, struct nft_value *
     return number == 0;
 }
 
+/* "02:42:ac:11:00:01" */
+static bool parse_ethernet(struct str text, struct nft_value *out)
+{
+    struct str part;
+    uint64_t byte;
+
+    for (size_t i = 0; i < out->size; i++) {
+        if (!str_next(&text, ':', &part) || part.n != 2 || !parse_hex(part, &byte))
+            return false;
+        out->bytes[i] = (uint8_t)byte;
+    }
+    return text.n == 0;
+}
+
 bool nft_parse_value(enum nft_type type, struct str text, struct nft_value *out)
 {
     struct addr a;
@@ -157,6 +176,8 @@ bool nft_parse_value(enum nft_type type, struct str text, struct nft_value *out)
         memcpy(out->bytes, a.ip, out->size);
         return true;
     }
+    if (type == NFT_TYPE_ETHERNET)
+        return parse_ethernet(text, out);
     if (type != NFT_TYPE_INTERFACE)
         return parse_number(type, text, out);
     /* The name of an interface has no space, and may have any other character. */

@@ -20,6 +20,7 @@ static const struct {
     {XTABLES_FILTER, "FORWARD",     XTABLES_PREFIX "GUARD_FORWARD"},
     {XTABLES_FILTER, "OUTPUT",      XTABLES_PREFIX "GUARD_OUTPUT"},
     {XTABLES_MANGLE, "POSTROUTING", XTABLES_FORWARDED},
+    {XTABLES_RAW,    "PREROUTING",  XTABLES_CAPTURED},
 };
 /* clang-format on */
 /* ---- what is there ---- */
@@ -33,9 +34,15 @@ static enum xtables_table table_of(struct str name)
     return XTABLES_OTHER;
 }
 
+/* Only a host with containers has these chains. */
+static bool is_optional(struct str chain)
+{
+    return str_eq(chain, STR(XTABLES_FORWARDED)) || str_eq(chain, STR(XTABLES_CAPTURED));
+}
+
 static void record_chain(struct xtables_state *s, enum xtables_table table, struct str name)
 {
-    bool is_ours = str_starts(name, STR(XTABLES_PREFIX)) || str_eq(name, STR(XTABLES_FORWARDED));
+    bool is_ours = str_starts(name, STR(XTABLES_PREFIX)) || is_optional(name);
     struct xtables_chain *c;
 
     if (table == XTABLES_OTHER || !is_ours || name.n > CHAIN_MAX)
@@ -96,11 +103,12 @@ void xtables_state_done(struct xtables_state *s)
     arena_done(&s->arena);
 }
 
-/* Only a host with containers has XTABLES_FORWARDED. `want` is NULL if nothing is wanted. */
+/* `want` is NULL if nothing is wanted. */
 static bool wants_jump(const struct xtables_state *want, size_t i)
 {
-    return want && (strcmp(jumps[i].to, XTABLES_FORWARDED) != 0 ||
-                    map_get(&want->chains, STR(XTABLES_FORWARDED)));
+    const struct str chain = str_from(jumps[i].to);
+
+    return want && (!is_optional(chain) || map_get(&want->chains, chain));
 }
 
 bool xtables_is_entry(struct str chain)

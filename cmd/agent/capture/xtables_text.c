@@ -13,6 +13,7 @@
 #include "cmd/agent/capture/backend.h"
 #include "cmd/agent/capture/exclude.h"
 #include "mesh/base/mem.h"
+#include "mesh/os/packet_log.h"
 
 #define PORTS_A_RULE 15u /* what multiport takes */
 
@@ -476,6 +477,38 @@ static void add_mark(struct buf *b, const struct capture_plan *p)
                HERE(p), HERE(p), NONE(p), HERE(p));
 }
 
+/* Begins a rule for the TCP packets to this address and port; family 0: to an address of this host. */
+static void begin_rule_to(struct buf *b, const char *chain, const struct addr *to)
+{
+    char text[ADDR_TEXT_MAX];
+
+    buf_printf(b, "-A " XTABLES_PREFIX "%s ", chain);
+    if (to->family)
+        buf_printf(b, "-d %s/%u", addr_format_ip(to, text), host_bits(to->family));
+    else
+        buf_adds(b, "-m addrtype --dst-type LOCAL");
+    buf_printf(b, " -p tcp -m tcp --dport %u", to->port);
+}
+
+/* A rule for each address at which the calls of this host to a guarded container are captured. See
+ * add_calls_to_containers of nft_script.c. */
+static void add_calls_to_containers(struct buf *b, const struct capture_plan *p, uint8_t family,
+                                    const char *chain, const char *rest)
+{
+    for (size_t i = 0; i < p->published_count && !p->only_guard; i++) {
+        if (p->published[i].family && p->published[i].family != family)
+            continue;
+        begin_rule_to(b, chain, &p->published[i]);
+        buf_printf(b, " %s\n", rest);
+    }
+    for (size_t i = 0; i < p->guarded_count && !p->only_guard; i++) {
+        if (p->guarded[i].at.family != family || !p->guarded[i].takes_host)
+            continue;
+        begin_rule_to(b, chain, &p->guarded[i].at);
+        buf_printf(b, " %s\n", rest);
+    }
+}
+
 /* nft_script.c has the same rules in the same order, and says why. */
 static void add_select(struct buf *b, const struct capture_plan *p, uint8_t family)
 {
@@ -489,6 +522,7 @@ static void add_select(struct buf *b, const struct capture_plan *p, uint8_t fami
                 "-A " XTABLES_PREFIX "SELECT ! -o lo -m owner ! --socket-exists -m addrtype ! "
                 "--src-type LOCAL -j RETURN\n");
     add_queries(b, p, family, "SELECT", "tcp", "-j " XTABLES_PREFIX "TAKE");
+    add_calls_to_containers(b, p, family, "SELECT", "-j " XTABLES_PREFIX "TAKE");
     buf_printf(b,
                "-A " XTABLES_PREFIX "SELECT -p tcp -m tcp --dport %u -j RETURN\n"
                "-A " XTABLES_PREFIX "SELECT -d %s -j RETURN\n",
@@ -544,6 +578,12 @@ static void add_containers(struct buf *b, const struct capture_plan *p, uint8_t 
            "-A " XTABLES_PREFIX "CONTAINERS -p tcp -m tcp --tcp-flags FIN,RST NONE -m conntrack ! "
            "--ctstate NEW -j RETURN\n");
     add_link_local(b, family, "CONTAINERS");
+    for (size_t i = 0; i < p->guarded_count; i++) {
+        if (p->guarded[i].at.family != family || !p->guarded[i].takes_containers)
+            continue;
+        begin_rule_to(b, "CONTAINERS", &p->guarded[i].at);
+        buf_adds(b, " --syn -j " XTABLES_PREFIX "TAKE\n");
+    }
     for (size_t i = 0; i < p->local_count; i++) {
         const struct cidr *c = &p->local[i];
 
@@ -593,6 +633,51 @@ static void add_virtual_verdict(struct buf *b, const struct capture_plan *p, uin
                "-A " XTABLES_PREFIX "TPROXY -d %s -i lo -p tcp -m tcp --syn -m conntrack --ctstate "
                "UNTRACKED -m recent --name weft-forwarded%u ! --rcheck --seconds 2 -j DROP\n",
                to, family);
+}
+
+/* The first copy of a neighbour's SYN: see copy_filtered of nft_script.c. */
+static void copy_neighbours(struct buf *b, const struct capture_plan *p, uint8_t family)
+{
+    const char *const targets[] = {copy_to_lo(family), "DROP"};
+    char text[ADDR_TEXT_MAX];
+
+    for (size_t i = 0; i < p->guarded_count; i++) {
+        const struct addr *at = &p->guarded[i].at;
+        const struct cidr *network = p->local;
+
+        while (network && network < p->local + p->local_count && !cidr_has(network, at))
+            network++;
+        if (at->family != family || !p->guarded[i].takes_containers || !network ||
+            network == p->local + p->local_count)
+            continue;
+        begin_rule_to(b, "COPY", at);
+        buf_adds(b, " -o lo -j ACCEPT\n");
+        for (size_t k = 0; k < COUNT(targets); k++) {
+            begin_rule_to(b, "COPY", at);
+            buf_printf(b, " -s %s/%u -j %s\n", addr_format_ip(&network->base, text), network->bits,
+                       targets[k]);
+        }
+    }
+}
+
+/* The second copy. The guard has the only chain of the input hook. */
+static void copy_again(struct buf *b, const struct capture_plan *p, uint8_t family)
+{
+    for (size_t i = 0; i < p->guarded_count && has_bridges(p); i++) {
+        if (p->guarded[i].at.family != family || !p->guarded[i].takes_containers)
+            continue;
+        begin_rule_to(b, "GUARD_INPUT", &p->guarded[i].at);
+        buf_printf(b,
+                   " -i lo -m conntrack --ctstate UNTRACKED -m mark --mark %s -j " XTABLES_PREFIX
+                   "GUARD_COPY\n",
+                   OWN(p));
+    }
+    if (has_bridges(p))
+        buf_printf(b,
+                   "-A " XTABLES_PREFIX "GUARD_COPY -j MARK --set-xmark %s\n"
+                   "-A " XTABLES_PREFIX "GUARD_COPY -j %s\n"
+                   "-A " XTABLES_PREFIX "GUARD_COPY -j DROP\n",
+                   HERE(p), copy_to_lo(family));
 }
 
 static void add_starting(struct buf *b, const struct capture_plan *p, uint8_t family)
@@ -652,6 +737,7 @@ static void add_from_containers(struct buf *b, const struct capture_plan *p, uin
     buf_adds(b, "-A " XTABLES_PREFIX "CAPTURED -m conntrack --ctstate INVALID -j DROP\n");
     add_starting(b, p, family);
     add_virtual_verdict(b, p, family);
+    copy_neighbours(b, p, family);
     buf_printf(b,
                "-A " XTABLES_PREFIX "CAPTURED -j CONNMARK --set-xmark %s\n"
                "-A " XTABLES_PREFIX "CAPTURED -j MARK --set-xmark %s\n"
@@ -860,7 +946,12 @@ static void add_detours(struct buf *b, const struct capture_plan *p, uint8_t fam
 
 static void add_nat(struct buf *b, const struct capture_plan *p, uint8_t family)
 {
+    char captured[64];
+
     add_detours(b, p, family);
+    (void)snprintf(captured, sizeof(captured), "-m connmark --mark %s -j ACCEPT", HERE(p));
+    add_calls_to_containers(b, p, family, "OUTPUT", captured);
+    add_calls_to_containers(b, p, family, "POSTROUTING", captured);
     buf_printf(b, "-A " XTABLES_PREFIX "OUTPUT -m connmark --mark %s -j RETURN\n", OWN(p));
     if (!p->only_guard) {
         add_names(b, p, family);
@@ -877,6 +968,70 @@ static void add_nat(struct buf *b, const struct capture_plan *p, uint8_t family)
     buf_printf(b, "-A " XTABLES_PREFIX "POSTROUTING -m connmark --mark %s -j ACCEPT\n", CALLER(p));
     buf_printf(b, "-A " XTABLES_PREFIX "POSTROUTING -o lo -m connmark --mark %s -j ACCEPT\n",
                OWN(p));
+}
+
+/* Ends a rule: it logs at most `rate` of its packets in a second. */
+static void end_with_log(struct buf *b, const struct capture_plan *p, unsigned rate,
+                         const char *prefix)
+{
+    buf_printf(b, " -m limit --limit %u/sec --limit-burst %u -j NFLOG --nflog-group %u%s%s\n", rate,
+               rate, p->outbound_port, *prefix ? " --nflog-prefix " : "", prefix);
+}
+
+static void add_answer_chain(struct buf *b, const struct capture_plan *p, const char *chain,
+                             const char *prefix)
+{
+    buf_printf(b, "-A " XTABLES_PREFIX "%s -p tcp -m tcp --tcp-flags SYN,ACK SYN,ACK", chain);
+    end_with_log(b, p, CAPTURE_LOG_RATE, prefix);
+    buf_printf(b, "-A " XTABLES_PREFIX "%s -p tcp -m tcp --tcp-flags PSH,ACK PSH,ACK", chain);
+    end_with_log(b, p, CAPTURE_SAMPLE_RATE, prefix);
+}
+
+/* See add_log_chains and add_watched of nft_script.c. */
+static void add_logs(struct buf *b, const struct capture_plan *p, uint8_t family)
+{
+    char text[ADDR_TEXT_MAX], from[128];
+
+    if (!p->has_log)
+        return;
+    buf_adds(b, ":" XTABLES_PREFIX "GUARD_REFUSED - [0:0]\n:" XTABLES_PREFIX
+                "GUARD_ANSWERED - [0:0]\n:" XTABLES_PREFIX "GUARD_TRANSLATED - [0:0]\n"
+                ":" XTABLES_PREFIX "GUARD_LISTENER - [0:0]\n"
+                "-A " XTABLES_PREFIX "GUARD_REFUSED -p tcp -m tcp --syn");
+    end_with_log(b, p, CAPTURE_LOG_RATE, "");
+    add_answer_chain(b, p, "GUARD_ANSWERED", "");
+    add_answer_chain(b, p, "GUARD_TRANSLATED", PACKET_LOG_TRANSLATED);
+    for (size_t i = 0; i < p->watched_count && !p->only_guard; i++) {
+        const struct addr *at = &p->watched[i];
+
+        if (!at->family)
+            buf_printf(b,
+                       "-A " XTABLES_PREFIX "GUARD_OUTPUT -p tcp -m tcp --sport %u -m conntrack "
+                       "--ctdir REPLY -m connmark --mark %s -j " XTABLES_PREFIX "GUARD_ANSWERED\n",
+                       at->port, NONE(p));
+        if (at->family != family)
+            continue;
+        (void)snprintf(from, sizeof(from), "-s %s/%u -p tcp -m tcp --sport %u",
+                       addr_format_ip(at, text), host_bits(family), at->port);
+        buf_printf(b,
+                   "-A " XTABLES_PREFIX "GUARD_INPUT %s -m connmark --mark %s -j " XTABLES_PREFIX
+                   "GUARD_ANSWERED\n"
+                   "-A " XTABLES_PREFIX
+                   "GUARD_FORWARD %s -m conntrack --ctstate DNAT -j " XTABLES_PREFIX
+                   "GUARD_TRANSLATED\n"
+                   "-A " XTABLES_PREFIX "GUARD_FORWARD %s -j " XTABLES_PREFIX "GUARD_ANSWERED\n",
+                   from, NONE(p), from, from);
+    }
+}
+
+/* Adds the rule that refuses what `match` selects, after one that logs it. Held calls only wait. */
+static void add_refusal(struct buf *b, const struct capture_plan *p, const char *match,
+                        bool is_held)
+{
+    if (p->has_log && !is_held)
+        buf_printf(b, "-A " XTABLES_PREFIX "%s -j " XTABLES_PREFIX "GUARD_REFUSED\n", match);
+    buf_printf(b, "-A " XTABLES_PREFIX "%s -j %s\n", match,
+               is_held ? "DROP" : "REJECT --reject-with tcp-reset");
 }
 
 /* nft_script.c has the same rules in the same order, and says why. */
@@ -896,6 +1051,14 @@ static void add_guarded_ports(struct buf *b, const struct capture_plan *p, uint8
                family == 4 ? "127.0.0.0/8" : "::1/128");
     buf_adds(b, "-A " XTABLES_PREFIX "GUARD_STRICT -m conntrack --ctdir REPLY -j RETURN\n");
     add_ports(b, p, BIT(CAPTURE_HELD), to_ports, " -j DROP\n");
+    if (p->has_log)
+        buf_adds(b, "-A " XTABLES_PREFIX "GUARD_STRICT -p tcp -m tcp --syn -j " XTABLES_PREFIX
+                    "GUARD_LISTENER\n"
+                    "-A " XTABLES_PREFIX
+                    "GUARD_LISTENER -p tcp -m socket --transparent --nowildcard -j RETURN\n"
+                    "-A " XTABLES_PREFIX
+                    "GUARD_LISTENER -p tcp -m socket --nowildcard -j " XTABLES_PREFIX
+                    "GUARD_REFUSED\n");
     add_ports(b, p, BIT(CAPTURE_CLOSED), to_ports, reject);
     buf_adds(b, "-A " XTABLES_PREFIX
                 "GUARD_STRICT -p tcp -m socket --transparent --nowildcard -j RETURN\n");
@@ -915,21 +1078,20 @@ static void add_guarded_containers(struct buf *b, const struct capture_plan *p, 
                    "GUARD_FORWARD -m conntrack --ctstate UNTRACKED -m mark --mark %s -j RETURN\n",
                    OWN(p), OWN(p));
     for (size_t i = 0; i < p->guarded_count; i++) {
-        const char *target =
-            p->guarded[i].is_held ? "-j DROP" : "-j REJECT --reject-with tcp-reset";
-        const struct addr *at = &p->guarded[i].at;
+        const struct capture_container *c = &p->guarded[i];
+        char match[192];
 
-        if (at->family != family)
+        if (c->at.family != family)
             continue;
-        buf_printf(b, "-A " XTABLES_PREFIX "GUARD_FORWARD -d %s/%u -p tcp -m tcp --dport %u %s\n",
-                   addr_format_ip(at, text), host_bits(family) - p->guarded[i].host_bits, at->port,
-                   target);
-        if (p->guarded[i].is_private)
-            buf_printf(
-                b,
-                "-A " XTABLES_PREFIX
-                "GUARD_OUTPUT -d %s/%u -p tcp -m tcp --dport %u --syn -m mark --mark %s %s\n",
-                text, host_bits(family), at->port, NONE(p), target);
+        (void)snprintf(match, sizeof(match), "GUARD_FORWARD -d %s/%u -p tcp -m tcp --dport %u",
+                       addr_format_ip(&c->at, text), host_bits(family) - c->host_bits, c->at.port);
+        add_refusal(b, p, match, c->is_held);
+        if (!c->is_private)
+            continue;
+        (void)snprintf(match, sizeof(match),
+                       "GUARD_OUTPUT -d %s/%u -p tcp -m tcp --dport %u --syn -m mark --mark %s",
+                       text, host_bits(family), c->at.port, NONE(p));
+        add_refusal(b, p, match, c->is_held);
     }
 }
 
@@ -939,6 +1101,10 @@ static void add_guard(struct buf *b, const struct capture_plan *p, uint8_t famil
     const struct cidr *range = family == 4 ? &p->range4 : &p->range6;
     char text[ADDR_TEXT_MAX];
 
+    if (has_bridges(p))
+        buf_adds(b, ":" XTABLES_PREFIX "GUARD_COPY - [0:0]\n");
+    add_logs(b, p, family);
+    copy_again(b, p, family);
     add_queue(b, p, family);
     add_guarded_ports(b, p, family);
     add_guarded_containers(b, p, family);
@@ -951,11 +1117,12 @@ static void add_guard(struct buf *b, const struct capture_plan *p, uint8_t famil
         buf_printf(b, "-A " XTABLES_PREFIX "GUARD_DNAT -m conntrack --ctorigdst %s/%u -j RETURN\n",
                    addr_format_ip(&range->base, text), range->bits);
     for (size_t i = 0; i < p->inbound_count; i++) {
+        char match[64];
+
+        (void)snprintf(match, sizeof(match), "GUARD_DNAT -p tcp -m conntrack --ctorigdstport %u",
+                       p->inbound[i].port);
         if (p->inbound[i].access != CAPTURE_OPEN)
-            buf_printf(
-                b, "-A " XTABLES_PREFIX "GUARD_DNAT -p tcp -m conntrack --ctorigdstport %u -j %s\n",
-                p->inbound[i].port,
-                p->inbound[i].access == CAPTURE_HELD ? "DROP" : "REJECT --reject-with tcp-reset");
+            add_refusal(b, p, match, p->inbound[i].access == CAPTURE_HELD);
     }
     buf_printf(b, "-A " XTABLES_PREFIX "GUARD_OUTPUT -m mark --mark %s -j RETURN\n", HERE(p));
     for (size_t i = 0; i < COUNT(chains) && range->base.family; i++) {
@@ -973,6 +1140,25 @@ static void add_guard(struct buf *b, const struct capture_plan *p, uint8_t famil
                "DNAT -m mark --mark 0x0/%#x -m addrtype ! "
                "--dst-type LOCAL -j " XTABLES_PREFIX "GUARD_DNAT\n",
                family == 4 ? "127.0.0.0/8" : "::1/128", p->marks.own);
+}
+
+/* See hide_from_raw_rules of nft_script.c. */
+static void skip_raw_rules(struct buf *b, const struct capture_plan *p, uint8_t family)
+{
+    char text[ADDR_TEXT_MAX];
+    bool has_chain = false;
+
+    for (size_t i = 0; i < p->guarded_count && !p->only_guard; i++) {
+        const struct capture_container *c = &p->guarded[i];
+
+        if (c->at.family != family || !(c->takes_containers || c->takes_host))
+            continue;
+        if (!has_chain)
+            buf_adds(b, ":" XTABLES_CAPTURED " - [0:0]\n");
+        has_chain = true;
+        buf_printf(b, "-A " XTABLES_CAPTURED " -d %s/%u -i lo -p tcp -m tcp --dport %u -j ACCEPT\n",
+                   addr_format_ip(&c->at, text), host_bits(family), c->at.port);
+    }
 }
 
 static void begin_table(struct buf *b, enum xtables_table table, const char *const *chains)
@@ -996,6 +1182,7 @@ void xtables_format(const struct capture_plan *p, uint8_t family, struct buf *ou
     buf_init(&tree, out->max);
     buf_init(&rules, out->max);
     begin_table(out, XTABLES_RAW, raw);
+    skip_raw_rules(out, p, family);
     add_former_sockets(out, p);
     if (!p->only_guard) {
         add_heartbeat(out, p, family);

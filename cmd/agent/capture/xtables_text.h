@@ -18,10 +18,11 @@
 #define XTABLES_TREE_FAN 32u /* rules of a chain of the tree: at most 3 x 32 are met by a packet   \
                               */
 #define XTABLES_PREFIX "WEFT_" /* of our chains */
-#define XTABLES_JUMPS 10u
+#define XTABLES_JUMPS 11u
 /* Releases up to 0.3.0 do not know the jump to this chain, and would fail to delete a chain with
  * the prefix. */
 #define XTABLES_FORWARDED "WEFT-FORWARDED"
+#define XTABLES_CAPTURED  "WEFT-CAPTURED" /* likewise, up to 0.4.0 */
 
 enum xtables_table { XTABLES_RAW, XTABLES_MANGLE, XTABLES_NAT, XTABLES_FILTER, XTABLES_OTHER };
 

@@ -88,6 +88,7 @@ static int parse_list(struct str line, struct container_list *l, struct err *err
         return err_set(err, ERR_INVALID, "there is no list of containers");
     error = first_of(root, "errors");
     l->error = error ? error->text : STR_NONE;
+    l->rootless = node_text(root, "rootless");
     l->unlisted = first_of(root, "unlisted");
     for (const struct node *n = l->unlisted; n; n = n->next)
         room++;

@@ -5,7 +5,8 @@
  * "port", "hostPort" and the host's address "at"), "unready" if its runtime finds fault with it,
  * and "refusal" if its labels must not be used. It has "internal" if all its networks
  * are, and "noIcc" if the containers of its first network may not call each other. "unlisted" has
- * the ids of containers that run while their runtime is down, if there are any. The agent adds
+ * the ids of containers that run while their runtime is down, if there are any. "rootless"
+ * describes the containers of other users, if there are any. The agent adds
  * "hostPort" when it saves a list.
  *
  * Ownership: everything lives in the list's arena.
@@ -52,7 +53,8 @@ struct container_list { /* a zeroed one is empty */
     struct arena arena;
     struct container *items;
     size_t count;
-    struct str error;            /* the first */
+    struct str error; /* the first */
+    struct str rootless;
     const struct node *unlisted; /* the first of their ids */
 };
 

@@ -16,7 +16,9 @@
 #include "mesh/os/problems.h"
 #include "mesh/schema/container_port.h"
 
-#define SECTION_BYTES (64u << 10)
+#define SECTION_BYTES   (64u << 10)
+#define REVIEW_MS       3000   /* a runtime lists a container a moment after it has made its link */
+#define REVIEW_PAUSE_MS 600000 /* a container in the host's network has no link */
 
 struct container_services {
     struct agent_state *agent;
@@ -30,6 +32,10 @@ struct container_services {
     struct addr *known; /* of the last plan */
     bool holds_calls;
     bool is_consulted;
+    bool has_runtime, is_reviewing;
+    uint64_t reviewed_links;
+    int64_t review_began_ms;  /* 0: never */
+    int64_t line_ms;          /* when the watcher last sent a list, or was lost */
     bool has_had_application; /* in a container, since it is consulted */
     int64_t listed_ms;        /* 0: no list has come since the boot */
     char lost[ERR_TEXT_MAX];  /* why the list may be out of date; empty: it is not */
@@ -278,6 +284,7 @@ static void on_lost(void *arg, const char *why)
     struct container_services *c = arg;
 
     str_fit(c->lost, sizeof(c->lost), str_from(why));
+    c->line_ms = loop_now_ms(c->agent->loop);
     c->is_new = true;
     agent_notify(c->agent, AGENT_CONTAINERS_CHANGED);
 }
@@ -296,6 +303,7 @@ static void on_line(void *arg, struct str line)
     keep_ports(&c->list, &list);
     container_list_done(&c->list);
     c->list = list;
+    c->line_ms = loop_now_ms(c->agent->loop);
     if (list.error.n == 0)
         c->listed_ms = loop_now_ms(c->agent->loop);
     c->lost[0] = 0;
@@ -347,16 +355,38 @@ void container_services_free(struct container_services *c)
     mem_free(c);
 }
 
+/* The list of the last review is kept, unless the watcher was lost. */
 static void follow_need(struct container_services *c)
 {
-    bool is_needed = is_wanted(c) || c->is_consulted;
+    bool is_needed = is_wanted(c) || c->is_consulted || c->is_reviewing;
 
     container_feed_want(c->feed, is_needed);
-    if (!is_needed) {
+    if (is_needed)
+        return;
+    if (*c->lost || !c->has_runtime) {
+        c->is_new |= c->list.count > 0 || *c->lost;
         container_list_done(&c->list);
-        c->lost[0] = 0;
-        c->listed_ms = 0;
     }
+    c->lost[0] = 0;
+    c->listed_ms = 0;
+}
+
+void container_services_review(struct container_services *c, bool has_runtime, uint64_t links)
+{
+    int64_t now_ms;
+
+    if (!c)
+        return;
+    now_ms = loop_now_ms(c->agent->loop);
+    if (has_runtime && (!c->has_runtime || links != c->reviewed_links ||
+                        now_ms - c->review_began_ms >= REVIEW_PAUSE_MS)) {
+        c->review_began_ms = now_ms;
+        c->reviewed_links = links;
+    }
+    c->has_runtime = has_runtime;
+    c->is_reviewing =
+        has_runtime && (now_ms - c->review_began_ms < REVIEW_MS || c->line_ms < c->review_began_ms);
+    follow_need(c);
 }
 
 void container_services_consult(struct container_services *c, bool is_consulted)
@@ -501,8 +531,38 @@ static void report_unknown(const struct container_services *c, struct problems *
     buf_done(&text);
 }
 
+static void note_idle_labels(const struct container_services *c, struct problems *p)
+{
+    const struct agent_settings *settings = &c->agent->settings;
+
+    if (settings->container_services.n > 0 && c->list.rootless.n > 0)
+        problems_note(p,
+                      "labels have no effect on rootless containers, which are neither services "
+                      "nor guarded (%.*s): register their ports with weft service add",
+                      STR_ARG(c->list.rootless));
+    for (const struct container *x = c->list.items; x && x < c->list.items + c->list.count; x++) {
+        if (x->labels && !is_wanted(c)) {
+            problems_note(p,
+                          "the labels of container %.*s have no effect, so it is neither a service "
+                          "nor guarded: list its service under container_services in agent.ini, "
+                          "and restart the agent",
+                          STR_ARG(x->name));
+            return;
+        }
+        if (x->host_port && !settings->capture) {
+            problems_note(p,
+                          "container %.*s is never guarded, and calls without its identity, "
+                          "because agent.ini has capture = off: turn capture on if it must be",
+                          STR_ARG(x->name));
+            return;
+        }
+    }
+}
+
 void container_services_problems(const struct container_services *c, struct problems *p)
 {
+    if (c)
+        note_idle_labels(c, p);
     if (!c || !(is_wanted(c) || c->is_consulted))
         return;
     if (!container_services_are_known(c))

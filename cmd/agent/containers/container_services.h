@@ -36,6 +36,9 @@ void container_services_free(struct container_services *c);
 void container_services_add(struct container_services *c);
 /* Has the containers listed although no setting names any. */
 void container_services_consult(struct container_services *c, bool is_consulted);
+/* While nothing needs the watcher, has the containers listed for a few seconds after `links` has
+ * changed, and now and then. That finds labels without effect, and the aliases of open services. */
+void container_services_review(struct container_services *c, bool has_runtime, uint64_t links);
 /* Returns true if it has changed `local`, and dropped the services of groups from it. */
 bool container_services_update(struct container_services *c);
 /* Completes `starting` of a plan with the known addresses, or clears it if no container can become

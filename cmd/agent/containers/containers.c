@@ -4,6 +4,7 @@
 #include <ifaddrs.h>
 #include <linux/if_link.h>
 #include <linux/rtnetlink.h>
+#include <netpacket/packet.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -55,6 +56,7 @@ struct containers {
     char bridges[CAPTURE_BRIDGES_MAX][CAPTURE_BRIDGE_NAME]; /* in force */
     size_t count;
     struct cidr networks[NETWORKS_MAX];
+    struct container_bridge network_bridges[NETWORKS_MAX]; /* of each */
     size_t network_count;
     char ipv6_bridge[CAPTURE_BRIDGE_NAME];
 };
@@ -298,9 +300,21 @@ static bool read_network(const struct ifaddrs *i, struct cidr *out)
     return cidr_parse(str_from(text), out);
 }
 
+static void read_bridge(const struct ifaddrs *all, const char *name, struct container_bridge *out)
+{
+    str_fit(out->name, sizeof(out->name), str_from(name));
+    for (const struct ifaddrs *i = all; i; i = i->ifa_next) {
+        const struct sockaddr_ll *link = (const void *)i->ifa_addr;
+
+        if (link && link->sll_family == AF_PACKET && strcmp(i->ifa_name, name) == 0)
+            memcpy(out->address, link->sll_addr, sizeof(out->address));
+    }
+}
+
 /* Like refresh, for the networks of the bridges. */
 static bool refresh_networks(struct containers *c)
 {
+    struct container_bridge bridges[NETWORKS_MAX] = {0};
     struct cidr now[NETWORKS_MAX] = {0};
     struct ifaddrs *all = NULL;
     size_t n = 0;
@@ -312,12 +326,14 @@ static bool refresh_networks(struct containers *c)
     for (const struct ifaddrs *i = all; i && n < NETWORKS_MAX; i = i->ifa_next) {
         if (!has_link(c, i->ifa_name) || !read_network(i, &now[n]))
             continue;
+        read_bridge(all, i->ifa_name, &bridges[n]);
         if (now[n++].base.family == 6 && !c->ipv6_bridge[0])
             str_fit(c->ipv6_bridge, sizeof(c->ipv6_bridge), str_from(i->ifa_name));
     }
     if (all)
         freeifaddrs(all);
-    changed = n != c->network_count;
+    changed = n != c->network_count || memcmp(bridges, c->network_bridges, sizeof(bridges)) != 0;
+    memcpy(c->network_bridges, bridges, sizeof(bridges));
     for (size_t i = 0; i < n && !changed; i++)
         changed =
             now[i].bits != c->networks[i].bits || !addr_eq(&now[i].base, &c->networks[i].base);
@@ -521,6 +537,16 @@ bool containers_share_network(const struct containers *c, const struct addr *a,
 bool containers_has_network(const struct containers *c, const struct addr *a)
 {
     return containers_share_network(c, a, a);
+}
+
+const struct container_bridge *containers_find_bridge(const struct containers *c,
+                                                      const struct addr *a)
+{
+    for (size_t i = 0; c && i < c->network_count; i++) {
+        if (cidr_has(&c->networks[i], a))
+            return &c->network_bridges[i];
+    }
+    return NULL;
 }
 
 bool containers_has_address(const struct containers *c, const struct addr *a)

@@ -17,6 +17,11 @@
 struct agent_state;
 struct containers;
 
+struct container_bridge {
+    char name[CAPTURE_BRIDGE_NAME];
+    uint8_t address[6]; /* of Ethernet */
+};
+
 /* Returns NULL, and logs why, if the links of this host cannot be watched. */
 struct containers *containers_new(struct agent_state *a);
 
@@ -37,6 +42,9 @@ bool containers_exist(const struct containers *c);
 bool containers_has_address(const struct containers *c, const struct addr *a);
 /* Is it in the network of one of the bridges? */
 bool containers_has_network(const struct containers *c, const struct addr *a);
+/* The bridge of that network, or NULL. It is valid until the next refresh. */
+const struct container_bridge *containers_find_bridge(const struct containers *c,
+                                                      const struct addr *a);
 bool containers_share_network(const struct containers *c, const struct addr *a,
                               const struct addr *b);
 bool containers_has_bridge(const struct containers *c, const char *name);

@@ -72,6 +72,17 @@ size_t container_decide_guards(const struct container_facts *f,
     return count;
 }
 
+void container_decide_fates(const struct call_facts *f, struct alias *out)
+{
+    const bool may_capture = f->has_service && f->is_in_network && out->at.port != CAPTURE_SSH_PORT;
+
+    out->containers = may_capture && f->takes_neighbours ? ALIAS_CAPTURED : ALIAS_REFUSED;
+    if (!f->is_private)
+        out->host = ALIAS_IGNORED;
+    else
+        out->host = may_capture && !f->may_be_relayed ? ALIAS_CAPTURED : ALIAS_REFUSED;
+}
+
 /* ---- the ports of the host at which they are published ---- */
 
 /* The containers of a pod have the same addresses and published ports. */

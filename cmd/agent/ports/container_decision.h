@@ -8,6 +8,7 @@
 #include "cmd/agent/capture/capture.h"
 #include "cmd/agent/containers/container_services.h"
 #include "cmd/agent/containers/published_ports.h"
+#include "proxy/worker/aliases.h"
 
 /* How long another program must listen at a closed port before that opens. A runtime listens at a
  * published port, too, before it reports the container. */
@@ -33,6 +34,19 @@ struct container_place container_decide_place(struct container_place place, uint
 size_t container_decide_guards(const struct container_facts *f,
                                const struct published_ports *published,
                                struct capture_container out[CONTAINER_GUARDS_MAX]);
+
+/* An address at which a container is guarded, or would be. */
+struct call_facts {
+    bool has_service;      /* the proxy can pass calls on to its service */
+    bool is_private;       /* as in struct capture_container */
+    bool is_in_network;    /* of one of this host's bridges */
+    bool takes_neighbours; /* capture gets the calls within that network */
+    /* docker-proxy may relay other machines to it, and would lend them the host's identity */
+    bool may_be_relayed;
+};
+
+/* Sets the fates of `out`, whose address is that of the container. */
+void container_decide_fates(const struct call_facts *f, struct alias *out);
 
 /* ---- the ports of the host at which they are published ---- */
 

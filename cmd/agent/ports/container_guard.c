@@ -8,14 +8,17 @@
 #include "cmd/agent/containers/published_ports.h"
 #include "cmd/agent/firewall/firewall_packet.h"
 #include "cmd/agent/firewall/firewall_report.h"
+#include "cmd/agent/ports/alias_list.h"
 #include "cmd/agent/ports/container_decision.h"
 #include "cmd/agent/ports/container_ports.h"
 #include "cmd/agent/ports/inbound_ports.h"
 #include "cmd/agent/state/state.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/os/local_address.h"
 #include "mesh/os/problems.h"
 #include "mesh/snapshot/refusals.h"
+#include "proxy/proxy.h"
 
 #define FIREWALL_MS 10000 /* between readings */
 
@@ -27,6 +30,7 @@ struct container_guard {
     struct published_ports published;
     struct capture_container *guarded;
     size_t guarded_count;
+    struct alias_list aliases;
     struct problems firewall;
     int64_t firewall_due_ms;
 };
@@ -68,6 +72,8 @@ bool container_guard_refresh(struct container_guard *g)
         return false;
     has_changed = published_ports_refresh(&g->published, g->agent, g->networks);
     consult_runtimes(g);
+    container_services_review(g->labelled, containers_have_runtime(g->networks),
+                              containers_links(g->networks));
     return container_ports_refresh(g->ports) || has_changed;
 }
 
@@ -80,8 +86,10 @@ struct capture_inbound *container_guard_add_ports(struct container_guard *g,
 }
 
 /* Adds a guard to the plan's list, unless that has one which refuses as much. */
-static void add(struct container_guard *g, const struct capture_container *guard)
+static void add(struct container_guard *g, const struct capture_container *guard,
+                const struct alias *alias)
 {
+    const struct container_bridge *bridge = containers_find_bridge(g->networks, &guard->at);
     struct capture_container *x;
 
     for (size_t i = 0; i < g->guarded_count; i++) {
@@ -98,6 +106,12 @@ static void add(struct container_guard *g, const struct capture_container *guard
     x->at.port = guard->at.port;
     x->is_held = guard->is_held;
     x->is_private = guard->is_private;
+    x->takes_containers = alias->containers == ALIAS_CAPTURED;
+    x->takes_host = alias->host == ALIAS_CAPTURED;
+    if (bridge) {
+        memcpy(x->bridge, bridge->name, sizeof(x->bridge));
+        memcpy(x->bridge_address, bridge->address, sizeof(x->bridge_address));
+    }
 }
 
 static struct container_place find_place(const struct container_guard *g,
@@ -120,17 +134,128 @@ bool container_guard_is_forwarded(const struct container_guard *g, const struct 
     return addr_same_ip(&s->app, model_local_address(&g->agent->self));
 }
 
+/* ---- aliases ---- */
+
+static bool takes_neighbours(const struct container_guard *g, const struct container_bridge *bridge)
+{
+    const struct agent_state *a = g->agent;
+    struct bridges filtered = {0};
+    struct err ignored; /* capture reports it */
+
+    if (!bridge || !a->settings.containers)
+        return false;
+    if (capture_takes_neighbours(a->capture, false))
+        return true;
+    (void)!bridges_find_filtered(&filtered, &ignored);
+    for (size_t i = 0; i < filtered.count; i++) {
+        if (strcmp(filtered.names[i], bridge->name) == 0)
+            return capture_takes_neighbours(a->capture, true);
+    }
+    return false;
+}
+
+/* Is the place published where other machines may still reach docker-proxy? */
+static bool may_be_relayed(const struct container_guard *g, struct container_place place)
+{
+    const struct container *x = place.container;
+
+    for (size_t i = 0; x && i < x->binding_count; i++) {
+        const struct container_binding *b = &x->bindings[i];
+
+        if (b->port == place.port && b->reach != CONTAINER_AT_LOOPBACK &&
+            (b->reach == CONTAINER_AT_ONE || container_port_has_other_use(g->agent, b->host_port)))
+            return true;
+    }
+    return x && !container_services_are_known(g->labelled);
+}
+
+/* Can the proxy pass a captured call on to this service? */
+static bool has_service(const struct container_guard *g, const struct container_facts *f)
+{
+    return g->agent->snapshot && snapshot_members(g->agent->snapshot) && f->access != CAPTURE_HELD;
+}
+
+/* Returns an alias of the service without an address, at which everybody is refused. */
+static struct alias new_alias(const struct container_guard *g, const struct container_facts *f,
+                              enum alias_kind kind)
+{
+    const struct local_service *s = f->service;
+    struct alias a = {.kind = kind, .service = s->listen, .is_guarded = f->access != CAPTURE_OPEN};
+
+    if (!s->listen.family || addr_is_any(&s->listen))
+        a.service = g->agent->self.address;
+    a.service.port = s->port;
+    return a;
+}
+
+/* Adds the ports of this host at which the container is published. */
+static void add_bindings(struct container_guard *g, const struct container_facts *f,
+                         struct container_place place, bool is_private)
+{
+    const struct container *x = place.container;
+
+    for (size_t i = 0; x && g->agent->snapshot && i < x->binding_count; i++) {
+        const struct container_binding *b = &x->bindings[i];
+        struct alias a = new_alias(g, f, ALIAS_PUBLISHED);
+
+        if (b->port != place.port || container_port_has_other_use(g->agent, b->host_port) ||
+            (b->reach == CONTAINER_AT_LOOPBACK && !is_private))
+            continue;
+        if (b->reach != CONTAINER_AT_ALL)
+            a.at = b->at;
+        a.at.port = b->host_port;
+        if (is_private && has_service(g, f))
+            a.host = ALIAS_CAPTURED;
+        alias_list_add(&g->aliases, &a);
+    }
+}
+
+/* Adds the port of a program that is called at another one. inbound_decision.c closes it. */
+static void add_application(struct container_guard *g, const struct container_facts *f)
+{
+    const struct addr *app = &f->service->app;
+    struct alias a = new_alias(g, f, ALIAS_APPLICATION);
+
+    a.at.port = app->port;
+    if (!f->service->is_gateway && app->port && g->agent->snapshot &&
+        !container_port_has_other_use(g->agent, app->port) &&
+        (addr_is_loopback(app) || addr_is_any(app) || local_address_exists(app)))
+        alias_list_add(&g->aliases, &a);
+}
+
+/* Adds the guards and aliases of a service. One that is open has the aliases that it would have if
+ * it were guarded. */
 static void guard_service(struct container_guard *g, const struct local_service *s)
 {
     const struct container_facts f = {.service = s,
                                       .place = container_services_place(g->labelled, s),
                                       .access = inbound_access_of(g->agent, s),
                                       .is_direct = containers_has_address(g->networks, &s->app)};
+    const struct container_place place = find_place(g, s);
     struct capture_container guards[CONTAINER_GUARDS_MAX];
-    size_t count = container_decide_guards(&f, &g->published, guards);
+    struct call_facts calls = {.has_service = has_service(g, &f)};
+    struct container_facts guarded = f;
+    size_t count;
 
-    for (size_t i = 0; i < count; i++)
-        add(g, &guards[i]);
+    if (f.access == CAPTURE_OPEN)
+        guarded.access = CAPTURE_CLOSED;
+    count = container_decide_guards(&guarded, &g->published, guards);
+    calls.may_be_relayed = calls.has_service && may_be_relayed(g, place);
+    for (size_t i = 0; i < count; i++) {
+        const struct container_bridge *bridge = containers_find_bridge(g->networks, &guards[i].at);
+        struct alias a = new_alias(g, &f, ALIAS_CONTAINER);
+
+        a.at = guards[i].at;
+        calls.is_private = guards[i].is_private;
+        calls.is_in_network = bridge != NULL;
+        calls.takes_neighbours = takes_neighbours(g, bridge);
+        container_decide_fates(&calls, &a);
+        alias_list_add(&g->aliases, &a);
+        if (a.is_guarded)
+            add(g, &guards[i], &a);
+    }
+    add_bindings(g, &f, place, count > 0 && guards[0].is_private);
+    add_application(g, &f);
 }
 
 void container_guard_plan(struct container_guard *g, struct capture_plan *p)
@@ -138,11 +263,15 @@ void container_guard_plan(struct container_guard *g, struct capture_plan *p)
     if (!g)
         return;
     g->guarded_count = 0;
+    alias_list_clear(&g->aliases);
     for (size_t i = 0; i < g->agent->local.service_count; i++)
         guard_service(g, &g->agent->local.services[i]);
     p->expects_containers = g->agent->settings.container_services.n > 0;
     p->guarded = g->guarded;
     p->guarded_count = g->guarded_count;
+    alias_list_plan(&g->aliases, p);
+    aliases_set(proxy_aliases(g->agent->proxy), g->aliases.items, g->aliases.count, p->local,
+                p->local_count);
 }
 
 /* ---- the firewall ---- */
@@ -351,26 +480,104 @@ static bool note_other_networks(const struct container_guard *g, const struct lo
     return false;
 }
 
-/* The guard refuses its direct calls, and its networks do not lead to the agent. */
-static bool note_internal_neighbour(const struct container_guard *g, const struct local_service *s,
-                                    struct problems *p)
+/* Says why the calls within a network of containers are not captured, with the remedy. */
+static const char *why_neighbours_are_refused(const struct container_guard *g)
 {
-    const struct container *x = s->port ? find_place(g, s).container : NULL;
-    const struct container_list *all = x ? container_services_list(g->labelled) : NULL;
+    const struct agent_state *a = g->agent;
 
-    if (!x || inbound_access_of(g->agent, s) != CAPTURE_CLOSED)
-        return false;
-    for (const struct container *y = all->items; y < all->items + all->count; y++) {
-        if (y == x || !y->is_internal || !share_network(g, x, 0, y))
+    if (!a->settings.containers)
+        return "agent.ini has containers = off: remove that setting";
+    if (capture_missing_for_containers(a->capture))
+        return "the kernel cannot copy packets: load the modules that weft status names";
+    if (!snapshot_members(a->snapshot))
+        return "enableAutoMtls is off in the MeshConfig: turn it on, or call the service by its "
+               "name in the mesh";
+    return "the agent does not get the calls within a bridge: load the module br_netfilter and set "
+           "net.bridge.bridge-nf-call-iptables=1, or call the service by its name in the mesh";
+}
+
+/* Returns another container in a network of `x` whose calls to it are not captured, or NULL. */
+static const struct container *find_refused_neighbour(const struct container_guard *g,
+                                                      const struct container *x)
+{
+    const struct container_list *all = container_services_list(g->labelled);
+
+    for (const struct capture_container *c = g->guarded; c < g->guarded + g->guarded_count; c++) {
+        if (c->takes_containers || c->at.port == CAPTURE_SSH_PORT ||
+            !addr_same_ip(&c->at, &x->addresses[0]))
             continue;
+        for (const struct container *y = all->items; y < all->items + all->count; y++) {
+            if (!container_has_place(y, (struct container_place){.container = x}) &&
+                share_network(g, x, 0, y))
+                return y;
+        }
+    }
+    return NULL;
+}
+
+static bool note_refused_neighbour(const struct container_guard *g, const struct container *x,
+                                   struct problems *p)
+{
+    const struct container *y = g->guarded_count > 0 ? find_refused_neighbour(g, x) : NULL;
+
+    if (y)
         problems_note(p,
-                      "container %.*s cannot call its guarded neighbour %.*s, because all its "
-                      "networks are internal: if it must, attach it also to one that is not, and "
-                      "call the service by name",
-                      STR_ARG(y->name), STR_ARG(x->name));
-        return true;
+                      "container %.*s cannot call its guarded neighbour %.*s directly, because %s",
+                      STR_ARG(y->name), STR_ARG(x->name), why_neighbours_are_refused(g));
+    return y != NULL;
+}
+
+/* Is this port of the container that of a guarded service? */
+static bool is_guarded_port(const struct container_guard *g, const struct container *x,
+                            uint16_t port)
+{
+    for (size_t i = 0; i < g->guarded_count; i++) {
+        if (g->guarded[i].at.port == port && addr_same_ip(&g->guarded[i].at, &x->addresses[0]))
+            return true;
     }
     return false;
+}
+
+/* Notes the ways into a guarded container that no policy judges. */
+static void note_open_ways(const struct container_guard *g, const struct local_service *s,
+                           struct container_place place, struct problems *p)
+{
+    const struct container *x = place.container;
+    const struct container_facts f = {s, place, CAPTURE_CLOSED, false};
+    struct capture_container guards[CONTAINER_GUARDS_MAX];
+
+    if (container_decide_guards(&f, &g->published, guards) > 0 && !guards[0].is_private)
+        problems_note(
+            p,
+            "programs of this host still reach the guarded container %.*s past its "
+            "policies, because %s",
+            STR_ARG(x->name),
+            place.is_published
+                ? "its service is a published port: if they must not, make it a service "
+                  "by the label weft.service instead"
+                : "it is published at loopback alone: if they must not, do not publish it");
+    for (const struct container_binding *b = x->bindings; b && b < x->bindings + x->binding_count;
+         b++) {
+        if (b->reach == CONTAINER_AT_LOOPBACK || is_guarded_port(g, x, b->port) ||
+            snapshot_inbound(g->agent->snapshot, b->host_port))
+            continue;
+        problems_note(p,
+                      "port %u of the guarded container %.*s is published at port %u, and stays "
+                      "open because no service has it: register it, or do not publish it",
+                      b->port, STR_ARG(x->name), b->host_port);
+        return;
+    }
+}
+
+static void check_log(const struct container_guard *g, struct problems *p)
+{
+    const char *missing = capture_missing_for_log(g->agent->capture);
+
+    if (missing && (g->aliases.count > 0 || capture_has_guarded(g->agent->capture)))
+        problems_note(p,
+                      "what the guard refuses is neither counted nor predicted, because the kernel "
+                      "cannot log packets: load %s, and restart the agent",
+                      missing);
 }
 
 void container_guard_problems(struct container_guard *g, struct problems *p)
@@ -383,13 +590,22 @@ void container_guard_problems(struct container_guard *g, struct problems *p)
         check_firewall(g);
     problems_add_all(p, &g->firewall);
     check_modules(g, p);
+    check_log(g, p);
     check_bridges(g, p);
     container_ports_problems(g->ports, p);
     for (size_t i = 0; i < g->agent->local.service_count; i++) {
-        check_networks(g, &g->agent->local.services[i], p);
-        is_unlisted = is_unlisted || note_unlisted(g, &g->agent->local.services[i], p);
-        is_cut_off = is_cut_off || note_internal_neighbour(g, &g->agent->local.services[i], p);
-        is_noted = is_noted || note_other_networks(g, &g->agent->local.services[i], p);
+        const struct local_service *s = &g->agent->local.services[i];
+        const struct container_place place =
+            s->port ? find_place(g, s) : (struct container_place){0};
+
+        check_networks(g, s, p);
+        is_unlisted = is_unlisted || note_unlisted(g, s, p);
+        is_noted = is_noted || note_other_networks(g, s, p);
+        if (!place.container || !g->agent->snapshot ||
+            inbound_access_of(g->agent, s) != CAPTURE_CLOSED)
+            continue;
+        is_cut_off = is_cut_off || note_refused_neighbour(g, place.container, p);
+        note_open_ways(g, s, place, p);
     }
 }
 
@@ -415,6 +631,7 @@ void container_guard_free(struct container_guard *g)
         return;
     container_ports_free(g->ports);
     mem_free(g->guarded);
+    alias_list_clear(&g->aliases);
     problems_done(&g->firewall);
     mem_free(g);
 }

@@ -34,7 +34,9 @@ bool container_guard_is_forwarded(const struct container_guard *g, const struct 
 /* As container_ports_add(). */
 struct capture_inbound *container_guard_add_ports(struct container_guard *g,
                                                   struct capture_inbound *list, size_t *count);
-/* The plan borrows the list until the next call. */
+/* Adds the guards of containers and the aliases of all services (proxy/worker/aliases.h) to a plan
+ * that has its networks, and gives the aliases to the proxy. The plan borrows the lists until the
+ * next call. */
 void container_guard_plan(struct container_guard *g, struct capture_plan *p);
 /* `ports` has room for LIMIT_SERVICES_PER_HOST. Returns how many lead to containers. */
 size_t container_guard_list_ports(const struct container_guard *g, struct gate_port *ports);

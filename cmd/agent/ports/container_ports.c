@@ -168,7 +168,7 @@ static enum port_claim find_claim(const struct service_list *services,
     return claim;
 }
 
-static bool has_other_use(const struct agent_state *a, uint16_t port)
+bool container_port_has_other_use(const struct agent_state *a, uint16_t port)
 {
     for (size_t i = 0; i < a->local.service_count; i++) {
         if (a->local.services[i].port == port)
@@ -192,7 +192,7 @@ static bool stays_closed(const struct container_ports *p, const struct service_l
     const struct agent_state *a = p->agent;
     struct closed_port_facts f = {
         .claim = find_claim(services, container_services_list(p->labelled), c->port),
-        .has_other_use = has_other_use(a, c->port),
+        .has_other_use = container_port_has_other_use(a, c->port),
         .may_guard = may_guard_containers(a),
         .are_containers_known = container_services_are_known(p->labelled)};
 
@@ -242,7 +242,7 @@ bool container_ports_refresh(struct container_ports *p)
             uint16_t port = x->bindings[k].host_port;
 
             if (claim_of(&services, x, &x->bindings[k]) == CLAIM_CLOSED &&
-                !has_other_use(p->agent, port))
+                !container_port_has_other_use(p->agent, port))
                 has_changed |= remember(p, port);
         }
     }

@@ -1,28 +1,9 @@
 #include "cmd/agent/ports/inbound_decision.h"
 
-#include "mesh/catalog/catalog.h"
-#include "mesh/schema/container_port.h"
+#include "mesh/compile/guarded.h"
 #include "mesh/snapshot/refusals.h"
 
 /* ---- rules ---- */
-
-/* Does the listener refuse anybody by the documents? The port that the agent has chosen for a
- * container is STRICT also where they say PERMISSIVE. That alone closes no other port. */
-static bool has_refusing_rules(const struct inbound_facts *f, const struct local_service *s,
-                               const struct listener *l)
-{
-    const struct catalog *c = f->catalog;
-    struct listener declared = *l;
-
-    for (size_t i = 0; i < f->self->service_count; i++) {
-        const struct local_service *own = &f->self->services[i];
-
-        if (own->port == l->at.port && container_port_is_chosen(&own->labels, own->port))
-            declared.mtls = (enum mtls_mode)catalog_mtls_mode(
-                c->objects, c->object_count, c->root_namespace, s->ns, &own->labels, own->port);
-    }
-    return listener_refuses_callers(&declared);
-}
 
 static bool refuses_callers(const struct inbound_facts *f, const struct local_service *s)
 {
@@ -30,7 +11,7 @@ static bool refuses_callers(const struct inbound_facts *f, const struct local_se
         const struct listener *l = f->listeners[i];
 
         if (l->kind == LISTENER_INBOUND && str_eq(l->service, s->key) &&
-            has_refusing_rules(f, s, l))
+            guarded_by_listener(f->catalog, f->self, l))
             return true;
     }
     return false;

@@ -18,6 +18,7 @@ struct recorded_call {
     struct str service;               /* outbound: the name of the service at `to`, or empty */
     bool is_bound;          /* through a listener of services.d; `to` has the service's port */
     bool was_mtls_disabled; /* inbound: at the time of the call; older agents do not say */
+    bool is_direct;         /* inbound: it has reached the application past the agent */
     struct addr from, to;
     struct str authority, method, path; /* a connection has no method */
 };

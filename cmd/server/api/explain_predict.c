@@ -7,6 +7,7 @@
 #include "cmd/server/publish/host_view.h"
 #include "cmd/server/publish/publish.h"
 #include "mesh/catalog/catalog.h"
+#include "mesh/compile/guarded.h"
 #include "mesh/expr/url.h"
 #include "mesh/kinds/kinds.h"
 
@@ -98,6 +99,23 @@ static void predict_outbound(struct explanation *e, const struct recorded_call *
     host_view_done(&e->view);
 }
 
+/* No policy judges a call that bypasses the agent. The guard refuses it if there is any. */
+static int predict_direct(struct explanation *e, const struct recorded_call *call, struct err *err)
+{
+    const struct listener *l;
+
+    if (explain_make_view(e, e->host, STR_NONE, &e->view, err))
+        return -1;
+    l = snapshot_inbound(e->view.rules, call->to.port);
+    if (!l)
+        l = snapshot_bound(e->view.rules, &call->to);
+    if (l && guarded_by_listener(&e->view.catalog, &e->view.self, l))
+        explain_refuse(e, STEP_POLICY, STR("refused by the guard, because it bypasses the agent"),
+                       STR_NONE, 0);
+    host_view_done(&e->view);
+    return 0;
+}
+
 static int predict_gateway(struct explanation *e, const struct recorded_call *call, struct err *err)
 {
     const struct listener *l;
@@ -166,6 +184,9 @@ int explain_predict(struct server_state *s, const struct catalog *all,
         return -1;
     if (call->side == LISTENER_OUTBOUND) {
         predict_outbound(&e, call);
+    } else if (call->is_direct) {
+        if (predict_direct(&e, call, err))
+            return -1;
     } else if (call->side == LISTENER_INBOUND) {
         e.view.self.address = call->from;
         explain_call(&e, call->host, &(struct endpoint){.addr = call->to}, false);
@@ -174,7 +195,7 @@ int explain_predict(struct server_state *s, const struct catalog *all,
     }
     summarize(&e, out);
     /* Agents send plaintext to such a port only for as long as its mutual TLS is disabled. */
-    out->is_duplicate = call->side == LISTENER_INBOUND &&
+    out->is_duplicate = call->side == LISTENER_INBOUND && !call->is_direct &&
                         (call->was_mtls_disabled || e.is_tls_disabled) &&
                         is_host_address(s, &call->from);
     return 0;

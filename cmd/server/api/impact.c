@@ -219,6 +219,7 @@ static bool read_call(const struct impact *m, const struct server_state *s, cons
         !addr_parse(node_text(row, "to"), &out->to))
         return false;
     out->was_mtls_disabled = node_is_true(row, "mtlsDisabled");
+    out->is_direct = node_is_true(row, "direct");
     if (out->side != LISTENER_OUTBOUND)
         return true;
     out->is_bound = str_cut(&port, ':', &out->service) && str_uint(port, 1, UINT16_MAX, &number);
@@ -290,7 +291,7 @@ static bool is_outdated(const struct change *x, const struct recorded_call *call
     struct addr at = call->from;
 
     at.port = call->to.port;
-    return call->side == LISTENER_INBOUND &&
+    return call->side == LISTENER_INBOUND && !call->is_direct &&
            plain_callers_is_mutual(x->to->plain_callers, &x->plaintext, call->host->id, &at);
 }
 

@@ -8,6 +8,7 @@
 #include "mesh/base/text.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/format/json_writer.h"
+#include "mesh/schema/container_port.h"
 #include "mesh/snapshot/snapshot.h"
 #include "store/records/registry.h"
 
@@ -314,7 +315,7 @@ struct refusal_report {
     struct map workloads;
     struct arena arena;
     struct json_writer w;
-    size_t connections;
+    size_t connections, containers;
 };
 
 static struct str workload_key(struct str host_id, uint16_t port, char key[KEY_BYTES])
@@ -343,14 +344,21 @@ static void index_registry(struct refusal_report *r)
     }
 }
 
-static int mode_of(struct refusal_report *r, bool after, const struct registry_workload *w,
-                   uint16_t port)
+static struct labels labels_of(struct refusal_report *r, const struct registry_workload *w)
 {
     struct labels labels = {ARENA_ARRAY(&r->arena, w->label_count + 1, struct label),
                             w->label_count};
 
     for (size_t i = 0; i < w->label_count; i++)
         labels.items[i] = (struct label){w->labels[i].name, w->labels[i].value};
+    return labels;
+}
+
+static int mode_of(struct refusal_report *r, bool after, const struct registry_workload *w,
+                   uint16_t port)
+{
+    const struct labels labels = labels_of(r, w);
+
     return catalog_mtls_mode(after ? r->after : r->before, after ? r->after_count : r->before_count,
                              str_from(r->server->settings.root_namespace), w->ns, &labels, port);
 }
@@ -373,6 +381,7 @@ static void write_caller(struct refusal_report *r, struct str host_id,
 {
     char text[ADDR_TEXT_MAX];
     const struct registry_host *from = map_get(&r->hosts, str_from(addr_format_ip(&c->at, text)));
+    const struct labels labels = labels_of(r, w);
 
     /* Mesh hosts use plaintext only because of DISABLE, and will follow the new mode. */
     if (from && mode_of(r, false, w, c->at.port) == MTLS_DISABLE)
@@ -383,7 +392,7 @@ static void write_caller(struct refusal_report *r, struct str host_id,
         json_str(&r->w, "host", from->name);
     json_str(&r->w, "namespace", w->ns);
     json_str(&r->w, "service", w->service);
-    json_uint(&r->w, "port", c->at.port);
+    json_uint(&r->w, "port", container_port_named(&labels, c->at.port));
     json_str(&r->w, "at", host_name(r, host_id));
     json_time(&r->w, "last", c->last_ms);
     json_uint(&r->w, "open", c->open);
@@ -422,6 +431,7 @@ static bool has_reported(const struct refusal_report *r, struct str host_id)
 static size_t write_unknown(struct refusal_report *r)
 {
     const struct registry_workload *w;
+    struct labels labels;
     struct map unknown;
     size_t ports = 0;
 
@@ -430,6 +440,8 @@ static size_t write_unknown(struct refusal_report *r)
         if (w->port_count == 0 || !becomes_strict(r, w, w->ports[0].port))
             continue;
         ports++;
+        labels = labels_of(r, w);
+        r->containers += container_port_of(&labels) != 0;
         if (has_reported(r, w->host) || map_get(&unknown, w->host))
             continue;
         json_str(&r->w, NULL, host_name(r, w->host));
@@ -469,6 +481,7 @@ void plain_callers_refused(const struct plain_callers *p, const struct elsewhere
     json_end(&r.w);
     json_uint(&r.w, "connections", r.connections);
     json_uint(&r.w, "ports", ports);
+    json_uint(&r.w, "containers", r.containers);
     json_end(&r.w);
     hosts_done(&r.reported);
     map_done(&r.hosts);

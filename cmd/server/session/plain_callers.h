@@ -39,6 +39,7 @@ bool plain_callers_is_mutual(const struct plain_callers *p, const struct elsewhe
  *                server that is silent
  *   connections  the number of open connections of these callers
  *   ports        the number of service ports that become strict
+ *   containers   how many of these are those of labelled containers
  */
 void plain_callers_refused(const struct plain_callers *p, const struct elsewhere *elsewhere,
                            struct object *const *before, size_t before_count,

@@ -124,8 +124,14 @@ TEST(every_kind_of_rule_is_listed_as_if_nft_had_installed_it)
     static const uint32_t callers[] = {1000, 70000};
     const struct addr services[] = {address("10.1.0.1:80"), address("[fd02::1]:443")};
     const struct capture_block blocks[] = {{range("0.0.0.0/0"), 5432}, {range("fd03::/64"), 1}};
-    const struct capture_container containers[] = {{services[0], .is_private = true},
-                                                   {services[1], .is_held = true}};
+    const struct capture_container containers[] = {
+        {services[0], .is_private = true},
+        {services[1], .is_held = true},
+        {address("172.17.0.2:80"), 0, false, true, true, true, "docker0", {2, 0x42, 0, 0, 0, 0xfe}},
+        {address("[fd04::2]:80"), 0, false, true, true, true, "podman1", {2, 0x42, 0, 0, 0, 1}},
+    };
+    const struct addr aliases[] = {
+        {.port = 8088}, address("127.0.0.1:81"), address("[fd05::1]:82")};
     const struct cidr local = range("172.17.0.0/16");
     const struct capture_dns dns[] = {
         {.server = address("10.2.0.1:53"), .port = 15053},
@@ -166,7 +172,11 @@ TEST(every_kind_of_rule_is_listed_as_if_nft_had_installed_it)
     p.guarded = containers;
     p.starting = bridges;
     p.known = services;
-    p.guarded_count = p.starting_count = p.known_count = 2;
+    p.starting_count = p.known_count = 2;
+    p.guarded_count = COUNT(containers);
+    p.published = p.watched = aliases;
+    p.published_count = p.watched_count = COUNT(aliases);
+    p.has_log = true;
     check_like_nft(&p);
     p.only_guard = true;
     check_like_nft(&p);
@@ -224,6 +234,9 @@ TEST(a_refusal_names_the_command_and_changes_nothing)
          "refuses `add rule inet t c tcp dport { 1, 2 } jump missing`: No such file", ERR_IO},
         {"add rule inet t c tcp dport 65536 drop", "cannot encode \"65536\"", ERR_INVALID},
         {"add rule inet t c ip daddr ::1 drop", "cannot encode \"::1\"", ERR_INVALID},
+        {"add rule inet t c limit rate 1/minute burst 1 packets", "cannot encode", ERR_INVALID},
+        {"add rule inet t c log prefix nat group 1", "cannot encode", ERR_INVALID},
+        {"add rule inet t c ether daddr set 02:42:00:00:01", "cannot encode", ERR_INVALID},
         {"add rule inet t c counter", "cannot encode \"counter\"", ERR_INVALID},
         {"add rule inet t c iifname \"sixteen-bytes-xx\" drop", "cannot encode", ERR_INVALID},
         {"add element inet t s { 1, 2", "cannot encode", ERR_INVALID},

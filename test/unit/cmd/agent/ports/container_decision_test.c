@@ -69,6 +69,39 @@ TEST(an_application_is_guarded_at_all_addresses_of_its_container)
     }
 }
 
+#define USUAL .has_service = true, .is_in_network = true
+
+TEST(a_call_to_a_container_is_captured_only_if_its_caller_is_known)
+{
+    static const struct {
+        struct call_facts facts;
+        uint16_t port;
+        enum alias_fate host, containers;
+    } rows[] = {
+        {{USUAL, .is_private = true, .takes_neighbours = true}, 80, ALIAS_CAPTURED, ALIAS_CAPTURED},
+        {{USUAL, .is_private = true}, 80, ALIAS_CAPTURED, ALIAS_REFUSED},
+        {{USUAL, .takes_neighbours = true}, 80, ALIAS_IGNORED, ALIAS_CAPTURED},
+        {{USUAL, .is_private = true, .may_be_relayed = true}, 80, ALIAS_REFUSED, ALIAS_REFUSED},
+        {{USUAL, .is_private = true, .takes_neighbours = true}, 22, ALIAS_REFUSED, ALIAS_REFUSED},
+        {{.is_in_network = true, .is_private = true, .takes_neighbours = true},
+         80,
+         ALIAS_REFUSED,
+         ALIAS_REFUSED},
+        {{.has_service = true, .is_private = true, .takes_neighbours = true},
+         80,
+         ALIAS_REFUSED,
+         ALIAS_REFUSED},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct alias a = {.at = IP(2, rows[i].port)};
+
+        container_decide_fates(&rows[i].facts, &a);
+        if (a.host != rows[i].host || a.containers != rows[i].containers)
+            fail_msg("row %zu: %d %d", i, a.host, a.containers);
+    }
+}
+
 TEST(a_published_port_is_closed_if_it_leads_to_a_service_that_refuses_callers)
 {
     static const struct container x = {.addresses = {IP(2, 0)}, .address_count = 1};
