@@ -206,42 +206,48 @@ static bool has_group(int folder, uint64_t group, unsigned depth)
     return has;
 }
 
+/* Find the '@' of a template, such as "worker@.service". False for any other unit. */
+static bool find_template_mark(struct str unit, size_t *at)
+{
+    return str_find(unit, STR("@."), at) && !str_has(str_sub(unit, *at + 2, unit.n), '.');
+}
+
 /* systemd prefixes '_' to a unit name that could collide with a cgroup file. */
 static bool is_unit(const char *folder, struct str unit)
 {
-    return str_eq(str_from(folder), unit) ||
-           (folder[0] == '_' && str_eq(str_from(folder + 1), unit));
+    return owner_names_unit(unit, str_from(folder)) ||
+           (folder[0] == '_' && owner_names_unit(unit, str_from(folder + 1)));
 }
 
-/* Open the cgroup directory of the unit, or return -1. Only slices are searched: they belong to
- * root, whereas the user of a service can create directories of any name below it. Takes over `at`.
- */
-static int find_unit(int at, struct str unit, unsigned depth)
+/* Is the control group in the unit, or in an instance of it? With group 0, is the unit running?
+ * Only slices are searched: they belong to root, whereas the user of a service can create
+ * directories of any name below it. Takes over `at`. */
+static bool search_slice(int at, struct str unit, uint64_t group, unsigned depth)
 {
     DIR *all = at < 0 ? NULL : list(at);
     const struct dirent *e;
-    int found = -1;
+    bool is_found = false;
 
-    while (all && found < 0 && (e = readdir(all))) {
+    while (all && !is_found && (e = readdir(all))) {
         if (!is_folder(e))
             continue;
         if (is_unit(e->d_name, unit))
-            found = open_folder(at, e->d_name);
+            is_found = group == 0 || is_below(open_folder(at, e->d_name), group, DEPTH_MAX);
         else if (depth > 0 && str_ends(str_from(e->d_name), STR(".slice")))
-            found = find_unit(open_folder(at, e->d_name), unit, depth - 1);
+            is_found = search_slice(open_folder(at, e->d_name), unit, group, depth - 1);
     }
     if (all)
         (void)closedir(all);
     if (at >= 0)
         (void)close(at);
-    return found;
+    return is_found;
 }
 
-static int open_unit(struct str unit)
+static bool search_units(struct str unit, uint64_t group)
 {
     const char *root = groups();
 
-    return root ? find_unit(open_folder(AT_FDCWD, root), unit, DEPTH_MAX) : -1;
+    return root && search_slice(open_folder(AT_FDCWD, root), unit, group, DEPTH_MAX);
 }
 
 static bool is_in_unit(struct owners *o, uint64_t group, struct str unit)
@@ -261,7 +267,7 @@ static bool is_in_unit(struct owners *o, uint64_t group, struct str unit)
         map_done(&o->in_unit);
         map_init(&o->in_unit);
     }
-    known = is_below(open_unit(unit), group, DEPTH_MAX) ? &yes : &no;
+    known = search_units(unit, group) ? &yes : &no;
     map_put(&o->in_unit, key, known);
     return known == &yes;
 }
@@ -280,6 +286,18 @@ static unsigned fits_containers(const struct addr *caller, const struct caller_k
     return best;
 }
 
+/* Rank a unit above its template, and that above a slice. The lowest bit is left for the user. */
+static unsigned rank_of_unit(struct str unit)
+{
+    size_t at;
+
+    if (unit.n == 0)
+        return 0;
+    if (str_ends(unit, STR(".slice")))
+        return 2;
+    return find_template_mark(unit, &at) ? 4 : 6;
+}
+
 static bool may_be_user(const struct owner *w, const struct caller_key *k)
 {
     const struct account_ids others = {k->other_users, k->other_user_count};
@@ -292,7 +310,7 @@ static bool may_be_user(const struct owner *w, const struct caller_key *k)
 struct owner_match owner_fits(struct owners *o, const struct owner *w, const struct addr *caller,
                               const struct caller_key *k)
 {
-    const unsigned rank = (k->unit.n ? 2u : 0) + k->has_user;
+    const unsigned rank = rank_of_unit(k->unit) + k->has_user;
 
     if (w->state == OWNER_ELSEWHERE)
         return (struct owner_match){fits_containers(caller, k), true};
@@ -334,11 +352,17 @@ const char *owner_why_no_units(void)
 
 bool owner_has_unit(struct str unit)
 {
-    int fd = open_unit(unit);
+    return search_units(unit, 0);
+}
 
-    if (fd >= 0)
-        (void)close(fd);
-    return fd >= 0;
+bool owner_names_unit(struct str pattern, struct str unit)
+{
+    size_t at;
+
+    if (!find_template_mark(pattern, &at))
+        return str_eq(pattern, unit);
+    return unit.n > pattern.n && str_starts(unit, str_sub(pattern, 0, at + 1)) &&
+           str_ends(unit, str_sub(pattern, at + 1, pattern.n));
 }
 
 struct owners *owners_new(void)

@@ -55,3 +55,5 @@ bool owner_is_told(void); /* does the kernel report the owner of a socket? */
 /* NULL if the unit of a connection can be identified; else the reason, with a remedy. */
 const char *owner_why_no_units(void);
 bool owner_has_unit(struct str unit); /* is the unit running? */
+/* Is `pattern` the name of the unit, or of its template ("worker@.service")? */
+bool owner_names_unit(struct str pattern, struct str unit);

@@ -112,7 +112,7 @@ static bool is_unit_name(struct str s)
 }
 
 /* Find the unit's file in a folder. If it is a symbolic link, the unit runs under the name of the
- * target. */
+ * target, unless that is its template. */
 static bool find_file(const char *folder, struct str unit, struct arena *a, struct str *out)
 {
     struct str path = arena_printf(a, "%s/%.*s", folder, STR_ARG(unit)), last;
@@ -127,7 +127,7 @@ static bool find_file(const char *folder, struct str unit, struct arena *a, stru
 
         while (str_next(&rest, '/', &last))
             ;
-        if (has_kind(last) && is_unit_name(last))
+        if (has_kind(last) && is_unit_name(last) && !owner_names_unit(last, unit))
             *out = arena_str(a, last);
     }
     return true;

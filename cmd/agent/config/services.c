@@ -127,8 +127,8 @@ static const struct field service_rows[] = {
     {"run_as", FIELD_STRING, SCHEMA_AT(service_settings, callers.run_as),
      .meaning = "User whose programs call with the service's identity, by name or number."},
     {"unit", FIELD_STRING, SCHEMA_AT(service_settings, callers.unit),
-     .meaning = "Systemd unit whose programs call with the service's identity. If run_as is set "
-                "too, both must match."},
+     .meaning = "Systemd unit whose programs call with the service's identity. A template, such as "
+                "worker@.service, stands for all its instances. If run_as is set too, both must match."},
     {"containers", FIELD_STRING, SCHEMA_AT(service_settings, callers.containers), .check = caller_check_containers,
      .meaning = "Containers on this host that call with the service's identity: names, addresses or blocks, separated by commas."},
     {"default_caller", FIELD_BOOL, SCHEMA_AT(service_settings, default_caller),

@@ -168,3 +168,24 @@ TEST(the_most_specific_key_matches_the_caller)
     CHECK_INT(owner_fits(o, &away, &from, &containers).rank, 17);
     owners_free(o);
 }
+
+TEST(a_template_names_its_instances_and_nothing_else)
+{
+    static const struct {
+        const char *pattern, *unit;
+        bool names;
+    } rows[] = {
+        {"worker@.service", "worker@1.service", true},
+        {"worker@.service", "worker@15-main.x.service", true},
+        {"worker@.service", "worker.service", false},
+        {"worker@.service", "workers@1.service", false},
+        {"worker@.service", "worker@1.scope", false},
+        {"worker@1.service", "worker@1.service", true},
+        {"worker@1.service", "worker@11.service", false},
+        {"worker@.x.service", "worker@1.x.service", false}, /* the instance ".x" */
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++)
+        CHECK_INT(owner_names_unit(str_from(rows[i].pattern), str_from(rows[i].unit)),
+                  rows[i].names);
+}
