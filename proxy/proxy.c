@@ -36,6 +36,7 @@
 #include "proxy/wire/crypto.h"
 #include "proxy/wire/revoked.h"
 #include "proxy/wire/tls.h"
+#include "proxy/worker/activity.h"
 #include "proxy/worker/draining.h"
 #include "proxy/worker/names.h"
 #include "proxy/worker/worker.h"
@@ -943,6 +944,33 @@ bool proxy_is_drained(const struct proxy *p)
             return false;
     }
     return true;
+}
+
+/* In worker.activity, beside the bits of enum activity. */
+#define ACTIVITY_ASKED    0x100u
+#define ACTIVITY_ANSWERED 0x200u
+
+static void do_find_activity(struct post *p)
+{
+    struct order *o = CONTAINER(p, struct order, post);
+
+    atomic_store(&o->worker->activity, ACTIVITY_ANSWERED | conns_activity(o->worker));
+    mem_free(o);
+}
+
+unsigned proxy_activity(struct proxy *p)
+{
+    unsigned found = 0;
+
+    for (size_t i = 0; i < p->shared.worker_count; i++) {
+        struct worker *w = &p->shared.workers[i];
+        unsigned last = atomic_exchange(&w->activity, ACTIVITY_ASKED);
+
+        found |= last & ACTIVITY_ANSWERED ? last & ACTIVITY_ANY : ACTIVITY_ANY;
+        if (last != ACTIVITY_ASKED)
+            give(order_new(w, do_find_activity));
+    }
+    return found;
 }
 
 bool proxy_has_upstreams(const struct proxy *p)

@@ -121,6 +121,9 @@ struct plaintext *proxy_plaintext(struct proxy *p);
 /* Stop reusing connections and accept nothing new; `proxy_is_drained` when nothing is left. */
 void proxy_drain(struct proxy *p);
 bool proxy_is_drained(const struct proxy *p);
+/* Return the set of enum activity that the workers have found since the last call, and have them
+ * look again. A worker that has not looked yet counts as ACTIVITY_ANY. */
+unsigned proxy_activity(struct proxy *p);
 /* Connections to endpoints may still be sending after the last client has gone. */
 bool proxy_has_upstreams(const struct proxy *p);
 /* The same where another process accepts what is new, at the same sockets: idle clients have LIMIT_RETIRE_IDLE_MS for one more

@@ -6,6 +6,7 @@
 #include "proxy/downstream/tunnel.h"
 #include "proxy/downstream/wasm_relay.h"
 #include "proxy/http/exchange.h"
+#include "proxy/worker/activity.h"
 
 void conn_abort(struct conn *c, enum outcome why)
 {
@@ -191,6 +192,50 @@ void conns_drain_port(struct worker *w, uint16_t port, bool at_once)
         else if (c->drained_port && c->state == CONN_HTTP)
             conn_drain(c);
     }
+}
+
+/* A WebSocket or a CONNECT tunnel is in progress only while data moves. */
+static bool has_request(const struct conn *c, int64_t now_ms)
+{
+    const struct list_node *all = &c->client.exchanges;
+
+    for (struct list_node *at = all->next; at != all; at = at->next) {
+        const struct exchange *x = CONTAINER(at, struct exchange, link);
+
+        if (x->down->in_head.framing != HTTP_BODY_TUNNEL || !x->responded ||
+            now_ms - x->relayed_ms < ACTIVITY_PAUSE_MS)
+            return true;
+    }
+    return false;
+}
+
+static bool is_busy(const struct conn *c, int64_t now_ms)
+{
+    const struct io *io = conn_client_io(c);
+
+    if (c->state == CONN_TUNNEL)
+        return tunnel_is_busy(c->tunnel);
+    if (io && io_pending(io) > 0)
+        return true;
+    if (c->state == CONN_HTTP)
+        return has_request(c, now_ms);
+    if (c->state == CONN_QUEUE || c->state == CONN_PARK || c->state == CONN_EXTEND)
+        return true;
+    return now_ms - c->started_ms < ACTIVITY_PAUSE_MS; /* its first request may be on its way */
+}
+
+unsigned conns_activity(struct worker *w)
+{
+    unsigned found = 0;
+
+    for (struct list_node *at = w->conns.next; at != &w->conns && found != ACTIVITY_ANY;
+         at = at->next) {
+        const struct conn *c = CONTAINER(at, struct conn, link);
+
+        if (is_busy(c, loop_now_ms(w->loop)))
+            found |= c->client.info.kind == LISTENER_OUTBOUND ? ACTIVITY_CALLING : ACTIVITY_SERVING;
+    }
+    return found;
 }
 
 void conns_abort_all(struct worker *w)

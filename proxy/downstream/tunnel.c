@@ -17,6 +17,7 @@
 #include "proxy/wire/budget.h"
 #include "proxy/wire/silence.h"
 #include "proxy/wire/sniff.h"
+#include "proxy/worker/activity.h"
 #include "proxy/worker/names.h"
 
 enum {
@@ -976,6 +977,19 @@ static bool may_lose_data(struct tunnel *t)
 {
     return count_unconfirmed(t) > 0 ||
            (t->state == TUNNEL_RELAY && t->has_spoken && now(t) - t->moved_ms < QUIET_MS);
+}
+
+bool tunnel_is_busy(struct tunnel *t)
+{
+    bool client_sent_last =
+        t->info.bytes_received > 0 && t->info.bytes_sent == t->sent_before_input;
+
+    if (t->state != TUNNEL_RELAY || count_unconfirmed(t) > FAREWELL_BYTES)
+        return true;
+    if (t->up_ended)
+        return false;
+    return now(t) - t->moved_ms < ACTIVITY_PAUSE_MS ||
+           (client_sent_last && now(t) - t->asked_ms < ACTIVITY_RESPONSE_MS);
 }
 
 void tunnel_close(struct tunnel *t)

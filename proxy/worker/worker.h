@@ -200,6 +200,7 @@ struct worker {
     bool retiring;                 /* draining slowly: another process accepts new connections */
     bool moves_streams;            /* about to retire: no further streams share a connection */
     atomic_bool has_moved_streams; /* and none is left to move; read by the control thread */
+    atomic_uint activity;          /* see proxy_activity */
     bool holding;                  /* not accepting yet: the previous process still does */
     struct task task;              /* drain, stop, the periodic report */
     struct timer report;

@@ -1,6 +1,8 @@
 /* Stories of streams: what two sides may do to each other at the worst moment. See world.h. */
 #include "test/world/world.h"
 
+#include "proxy/worker/activity.h"
+
 /* ---- requests and answers ---- */
 
 STORY(a_connection_carries_one_request_after_the_other, EVERYWHERE)
@@ -594,6 +596,51 @@ STORY(a_drain_answers_what_is_under_way_and_then_closes, EVERYWHERE)
     hear_answer(caller, 200, "still here");
     hear_end(caller);
     hear_end(idle);
+}
+
+/* What the caller's proxy is busy with after a pause. */
+static unsigned activity(struct world *w, int64_t pause_ms)
+{
+    settle(w);
+    later(w, pause_ms);
+    (void)proxy_activity(w->caller.proxy);
+    settle(w);
+    (void)proxy_activity(w->caller.proxy); /* this drops the answer to an earlier call */
+    settle(w);
+    return proxy_activity(w->caller.proxy);
+}
+
+STORY(a_shutdown_waits_for_a_request_and_not_for_its_connection, EVERYWHERE)
+{
+    struct end *caller = call(w), *app;
+
+    ask(caller, "GET", "/");
+    app = meet(w);
+    hear_request(app, "GET / ", "", 0);
+    EXPECT(w, activity(w, ACTIVITY_RESPONSE_MS) & ACTIVITY_CALLING);
+    answer_text(app, 200, "done");
+    hear_answer(caller, 200, "done");
+    EXPECT(w, activity(w, ACTIVITY_PAUSE_MS) == 0);
+    hang_up(caller);
+}
+
+STORY(a_shutdown_waits_for_a_query_and_not_for_a_pool, EVERYWHERE | AS_TCP)
+{
+    struct end *caller = call(w), *app;
+
+    say(caller, "query");
+    app = meet(w);
+    hear(app, "query");
+    EXPECT(w, activity(w, 2000) & ACTIVITY_CALLING);
+    say(app, "rows");
+    hear(caller, "rows");
+    EXPECT(w, activity(w, ACTIVITY_PAUSE_MS) == 0);
+    say(caller, "no response is due");
+    hear(app, "no response is due");
+    EXPECT(w, activity(w, 2000) & ACTIVITY_CALLING);
+    EXPECT(w, activity(w, ACTIVITY_RESPONSE_MS) == 0);
+    hang_up(caller);
+    hang_up(app);
 }
 
 STORY(a_swap_in_the_middle_of_a_request_changes_the_next_one_only, EVERYWHERE)
