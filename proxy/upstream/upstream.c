@@ -632,8 +632,10 @@ static void dial_application(struct upstream *u, const struct upstream_target *t
     int error, fd;
 
     if (t->cluster->keeps_destination && !addr_eq(&app, &t->cluster->local) &&
-        !local_address_exists(&app))
+        !local_address_exists(&app)) {
         app = t->cluster->local;
+        source = callers_routable(&source);
+    }
     if (t->is_from_host && source.family && !local_address_exists(&source) &&
         !local_address_exists(&app))
         source = (struct addr){0};

@@ -158,6 +158,19 @@ struct addr callers_source(const struct callers *c, const struct addr *caller,
     return source;
 }
 
+struct addr callers_routable(const struct addr *source)
+{
+    struct addr own;
+
+    if (source->family == 0 || local_address_towards(source, &own))
+        return *source;
+    if (source->family == 4)
+        return (struct addr){.family = 4, .ip = {192, 0, 0, 8}};
+    own = (struct addr){.family = 6, .ip = {1}};
+    memcpy(own.ip + 8, source->ip + 8, 8);
+    return own;
+}
+
 /* ---- dialling ---- */
 
 static int new_socket(uint8_t family, uint32_t mark)

@@ -56,6 +56,10 @@ void callers_leave(struct callers *c, const struct addr *caller);
 struct addr callers_source(const struct callers *c, const struct addr *caller,
                            const struct addr *at, const struct addr *app);
 
+/* Return `source`, or a dummy address if the application has no route back to it, as for a caller
+ * in a VRF. */
+struct addr callers_routable(const struct addr *source);
+
 /* Start a non-blocking connection from `source` to the application. The port of `source` is the
  * caller's, or 0. Returns the socket or -1, and the errno of connect() in *error. `mark` is the
  * SO_MARK if the source is not preserved. An application that also listens on the family of `at` is

@@ -35,6 +35,7 @@ struct capture_ops {
     int (*apply)(void *b, const struct capture_plan *p, enum capture_state *state, struct err *err);
     int (*fd)(const void *b); /* NULL, like settle: apply never leaves a plan under way */
     enum capture_state (*settle)(void *b, int wait_ms, struct err *err);
+    pid_t (*keeper)(const void *b); /* NULL: the backend has no such process */
     bool (*is_whole)(void *b);
     const char *(*missing_for_containers)(const void *b); /* as capture_missing_for_containers */
     const char *(*missing_for_log)(const void *b);        /* as capture_missing_for_log */

@@ -304,6 +304,11 @@ bool backstop_is_whole(struct backstop *b)
     return b->name ? nft_has_table(b->name) && b->holder : !b->awaits_name;
 }
 
+pid_t backstop_holder(const struct backstop *b)
+{
+    return b->holder;
+}
+
 bool backstop_can_be_flushed(const struct backstop *b)
 {
     return b->name && !b->is_owned;

@@ -18,6 +18,8 @@
  */
 #pragma once
 
+#include <sys/types.h>
+
 #include "cmd/agent/capture/capture.h"
 
 #define BACKSTOP_HOLDER_NAME "weft-guard" /* argv[0], before the state folder and the table */
@@ -31,6 +33,7 @@ void backstop_free(struct backstop *b);
 int backstop_apply(struct backstop *b, const struct capture_plan *p, struct err *err) MUST_USE;
 /* False: the table or its holder is gone, and the plan has to be applied again. */
 bool backstop_is_whole(struct backstop *b);
+pid_t backstop_holder(const struct backstop *b); /* 0: none */
 /* Is there a table, and has it no owner? */
 bool backstop_can_be_flushed(const struct backstop *b);
 

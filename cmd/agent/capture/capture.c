@@ -266,6 +266,11 @@ const char *capture_backend(const struct capture *c)
     return c->ops->name;
 }
 
+pid_t capture_keeper(const struct capture *c)
+{
+    return c->ops->keeper ? c->ops->keeper(c->backend) : 0;
+}
+
 struct str capture_why(const struct capture *c)
 {
     return buf_str(&c->why);
@@ -495,4 +500,16 @@ int capture_release(bool with_guard, bool *removed, struct err *err)
         rc |= routes_trim(routes, &none, &none, err);
     routes_close(routes);
     return rc;
+}
+
+int capture_release_restored(struct err *err)
+{
+    struct routes *routes = routes_open(err);
+    bool has_routes, removed;
+
+    if (!routes)
+        return -1;
+    has_routes = routes_exist(routes);
+    routes_close(routes);
+    return has_routes ? 0 : capture_release(true, &removed, err);
 }

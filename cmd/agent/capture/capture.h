@@ -42,6 +42,7 @@
 #pragma once
 
 #include <stdint.h>
+#include <sys/types.h>
 
 #include "cmd/agent/capture/marks.h"
 #include "mesh/base/addr.h"
@@ -150,6 +151,12 @@ struct capture_bypass {
     bool keeps_tcp; /* of TCP, only SSH is translated */
 };
 
+/* An address of this host in a VRF, at which the guarded ports are captured too. */
+struct capture_vrf {
+    char name[CAPTURE_BRIDGE_NAME]; /* of the VRF's device */
+    struct addr at;
+};
+
 /* The agent's own connections to `from` go to the address of `to` instead; the port stays. */
 struct capture_detour {
     struct addr from, to;
@@ -165,6 +172,8 @@ struct capture_plan {
     size_t bypass_count;
     const struct capture_detour *detours;
     size_t detour_count;
+    const struct capture_vrf *vrfs;
+    size_t vrf_count;
     const struct capture_inbound *inbound;
     size_t inbound_count;
     /* Where applications themselves listen at inbound ports; family 0: at any address. */
@@ -242,6 +251,7 @@ int capture_lend(struct capture *c);
 void capture_leave(struct capture *c);
 enum capture_mode capture_mode(const struct capture *c); /* CAPTURE_NFTABLES or CAPTURE_IPTABLES */
 const char *capture_backend(const struct capture *c); /* "nftables" or "iptables" */
+pid_t capture_keeper(const struct capture *c);        /* see keeper.h; 0: none runs */
 struct str capture_why(const struct capture *c);      /* that one, for the log */
 
 /* Make `p` the rules in force, so that no packet meets a moment without rules; the routes are
@@ -300,3 +310,6 @@ void capture_close(struct capture *c, bool remove_guard);
  * anything? ERR_CONFLICT: an agent is alive, nothing is touched. An agent that starts meanwhile
  * waits. For the units (ExecStopPost, weft-guard) and for removing weft. */
 int capture_release(bool with_guard, bool *removed, struct err *err) MUST_USE;
+/* The same for rules that a saved firewall has brought back at a boot, with their guard. They are known by the lack of our routes,
+ * which nothing saves. */
+int capture_release_restored(struct err *err) MUST_USE;

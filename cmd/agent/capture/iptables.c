@@ -188,6 +188,13 @@ static int iptables_fd(const void *b)
     return ((const struct iptables *)b)->socket;
 }
 
+static pid_t iptables_keeper(const void *b)
+{
+    const struct iptables *t = b;
+
+    return t->socket >= 0 ? t->keeper : 0;
+}
+
 static enum capture_state iptables_settle(void *b, int wait_ms, struct err *err)
 {
     struct iptables *t = b;
@@ -295,6 +302,7 @@ const struct capture_ops capture_iptables = {
     .missing_for_log = iptables_missing_for_log,
     .has_bridge_tables = iptables_has_bridge_tables,
     .fd = iptables_fd,
+    .keeper = iptables_keeper,
     .settle = iptables_settle,
     .is_whole = iptables_is_whole,
     .close = iptables_close,

@@ -587,6 +587,17 @@ static bool add_notrack(struct rule *r, int unused)
     return true;
 }
 
+/* `nft list` prints the target NFQUEUE as the statement `queue`, which this kernel lacks, so a
+ * saved rule set would not load. This match is always true, and its name turns the rest of the
+ * printed line into a comment. */
+static void hide_rest_from_listing(struct rule *r)
+{
+    const struct selector *iifname = &(struct selector){.source = META, .key = NFT_META_IIFNAME};
+
+    add_access(r, iifname, NFT_REG_1, false);
+    add_comparison(r, NFT_CMP_NEQ, &(struct nft_value){.bytes = "-\" #", .size = 16});
+}
+
 /* "num NUMBER bypass". The target of iptables is no part of the language of nft(8). */
 static bool add_queue(struct rule *r, int is_compat)
 {
@@ -598,6 +609,7 @@ static bool add_queue(struct rule *r, int is_compat)
         /* a struct xt_NFQ_info_v3, padded to 8 bytes */
         const uint16_t options[] = {(uint16_t)number, 1, NFQ_FLAG_BYPASS, 0};
 
+        hide_rest_from_listing(r);
         begin(r, "target");
         nft_put_name(&r->m, NFTA_TARGET_NAME, STR("NFQUEUE"));
         put(r, NFTA_TARGET_REV, 3);

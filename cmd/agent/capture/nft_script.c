@@ -1012,6 +1012,19 @@ static void add_refusals(struct script *s)
     }
 }
 
+/* A packet in a VRF passes the hook a second time, from the VRF's device. `fib` does not know its
+ * address. Open ports are left alone, because the agent cannot reach every application there. */
+static void add_vrfs(struct script *s)
+{
+    const char *ports = inbound_ports(s, BIT(CAPTURE_GUARDED));
+
+    for (size_t i = 0; i < s->plan->vrf_count && ports; i++)
+        rule(s, PREROUTING, "iifname \"%s\" %s tcp dport %s tproxy %s:%u accept",
+             s->plan->vrfs[i].name, to_address(s, &s->plan->vrfs[i].at), ports,
+             s->plan->vrfs[i].at.family == 4 ? "ip to 0.0.0.0" : "ip6 to [::]",
+             s->plan->inbound_port);
+}
+
 /* What the host sends to itself passes here, too, on lo. A socket that the application already has
  * for a connection goes before the agent's listener. */
 static void add_prerouting(struct script *s, const char *bridges, const char *ports)
@@ -1056,13 +1069,16 @@ static void add_prerouting(struct script *s, const char *bridges, const char *po
     /* `fib` keeps out what this host merely forwards. */
     rule(s, PREROUTING, "tcp dport %s fib daddr type local tproxy to :%u accept", ports,
          s->plan->inbound_port);
+    add_vrfs(s);
 }
 
+/* In a rule with a field of TCP, that field must come first. `nft list` leaves out "meta l4proto"
+ * there, and could not read the port of its own output. */
 static const char *translated_to_agent(struct script *s)
 {
     return arena_printf(
                &s->arena,
-               "ct status dnat ct direction original meta l4proto tcp ct reply proto-src %u",
+               "meta l4proto tcp ct status dnat ct direction original ct reply proto-src %u",
                s->plan->inbound_port)
         .p;
 }
@@ -1074,7 +1090,7 @@ static void refuse_untranslated(struct script *s, const char *table, const char 
     const char *chain = arena_printf(&s->arena, "%s untranslated", table).p;
 
     reset_chain(s, chain, "type filter hook input priority -1001");
-    rule(s, chain, "%s tcp dport != %u %s", translated_to_agent(s), s->plan->inbound_port, verdict);
+    rule(s, chain, "tcp dport != %u %s %s", s->plan->inbound_port, translated_to_agent(s), verdict);
 }
 
 /* See bridges.h. The host's firewall has rules for the port that was called, so the packets of a
@@ -1102,9 +1118,9 @@ static void add_bridges(struct script *s, const char *ports)
     }
     reset_chain(s, BEFORE_FIREWALL, "type filter hook input priority -1000");
     reset_chain(s, AFTER_FIREWALL, "type filter hook input priority 2147483646");
-    rule(s, BEFORE_FIREWALL, "%s tcp dport %u tcp dport set ct original proto-dst", translated,
-         port);
-    rule(s, AFTER_FIREWALL, "%s tcp dport set %u", translated, port);
+    rule(s, BEFORE_FIREWALL, "tcp dport %u %s tcp dport set ct original proto-dst", port,
+         translated);
+    rule(s, AFTER_FIREWALL, "tcp dport != %u %s tcp dport set %u", port, translated, port);
 }
 
 /* A container would answer a caller of its own network directly, past the agent. So it sees the

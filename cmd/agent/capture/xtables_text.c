@@ -829,6 +829,21 @@ static void add_queue(struct buf *b, const struct capture_plan *p, uint8_t famil
                OWN(p), HERE(p), p->outbound_port);
 }
 
+/* See add_vrfs of nft_script.c. */
+static void add_vrfs(struct buf *b, const struct capture_plan *p, uint8_t family)
+{
+    char text[ADDR_TEXT_MAX], match[192];
+
+    for (size_t i = 0; i < p->vrf_count && !p->only_guard; i++) {
+        if (p->vrfs[i].at.family != family)
+            continue;
+        (void)snprintf(match, sizeof(match),
+                       "-A " XTABLES_PREFIX "TPROXY -d %s/%u -i %s -p tcp -m multiport --dports ",
+                       addr_format_ip(&p->vrfs[i].at, text), host_bits(family), p->vrfs[i].name);
+        add_ports(b, p, BIT(CAPTURE_GUARDED), match, " -j " XTABLES_PREFIX "INBOUND\n");
+    }
+}
+
 static void add_tproxy(struct buf *b, const struct capture_plan *p, uint8_t family)
 {
     const char *loopback = family == 4 ? "127.0.0.1" : "::1";
@@ -862,6 +877,7 @@ static void add_tproxy(struct buf *b, const struct capture_plan *p, uint8_t fami
                   "-A " XTABLES_PREFIX
                   "TPROXY -p tcp -m addrtype --dst-type LOCAL -m multiport --dports ",
                   " -j " XTABLES_PREFIX "INBOUND\n");
+    add_vrfs(b, p, family);
     /* TPROXY drops what belongs to a socket that is not the agent's. */
     buf_printf(b,
                "-A " XTABLES_PREFIX "INBOUND -p tcp -m tcp ! --syn -m socket -j RETURN\n"

@@ -65,6 +65,43 @@ static void check_same_lines(const char *got, const char *wanted)
     CHECK_INT(strlen(got), strlen(wanted));
 }
 
+/* As `nft list ruleset >/etc/nftables.conf`, and a boot. Only the guard outlasts the loading. */
+static void check_saved_rules_load(const struct capture_plan *p)
+{
+    struct capture_plan queued = *p;
+    int fd = enter_namespace();
+    char *saved, *loaded;
+    struct buf script;
+    struct err err;
+    FILE *nft;
+
+    queued.queue = CAPTURE_QUEUE_NATIVE;
+    buf_init(&script, NFT_SCRIPT_BYTES);
+    nft_script_plan(&queued, &script);
+    if (nft_run(fd, buf_str(&script), NFT_CHECK, &err)) { /* the kernel lacks nft_queue */
+        queued.queue = CAPTURE_QUEUE_COMPAT;
+        buf_clear(&script);
+        nft_script_plan(&queued, &script);
+    }
+    buf_adds(&script, "add table inet weft-backstop-0 { flags owner; }\n");
+    nft_script_backstop(p, "weft-backstop-0", &script);
+    commit(fd, buf_str(&script));
+    saved = output_of("nft list ruleset 2>/dev/null");
+    close(fd);
+
+    CHECK_INT(unshare(CLONE_NEWNET), 0);
+    nft = popen("nft -f -", "w");
+    CHECK(nft != NULL);
+    CHECK(fputs(saved, nft) >= 0);
+    CHECK_INT(pclose(nft), 0);
+    loaded = output_of("nft list tables | grep -v weft-guard; true");
+    CHECK_TEXT(loaded, "");
+    CHECK(strstr(saved, "flags owner") != NULL);
+    mem_free(saved);
+    mem_free(loaded);
+    buf_done(&script);
+}
+
 static void check_like_nft(const struct capture_plan *p)
 {
     int fd = enter_namespace();
@@ -92,6 +129,7 @@ static void check_like_nft(const struct capture_plan *p)
     mem_free(ours);
     mem_free(theirs);
     buf_done(&script);
+    check_saved_rules_load(p);
 }
 
 static struct addr address(const char *text)
@@ -110,7 +148,7 @@ static struct cidr range(const char *text)
     return c;
 }
 
-TEST(every_kind_of_rule_is_listed_as_if_nft_had_installed_it)
+TEST(every_kind_of_rule_is_listed_as_if_nft_had_installed_it_and_loads_again)
 {
     static const struct exclude_texts texts = {.outbound_ports = "6000-6010",
                                                .outbound_ranges = "10.0.0.0/9, fd00::1, fd01::/17",
@@ -163,6 +201,8 @@ TEST(every_kind_of_rule_is_listed_as_if_nft_had_installed_it)
     p.local = &local;
     p.local_count = 1;
     p.exclude = &exclude;
+    p.vrfs = (const struct capture_vrf[]){{"blue", services[0]}, {"blue", services[1]}};
+    p.vrf_count = 2;
     p.own_user = 999;
     p.takes_all = true;
     check_like_nft(&p);
