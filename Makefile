@@ -322,6 +322,7 @@ build/weft_%.deb: $(B)/$(NAME) README.md LICENSE $(shell find docs systemd -type
 	$(Q)[ "$$(dpkg-parsechangelog -l systemd/debian/changelog -S Version)" = $(VERSION) ] || \
 	    { echo "systemd/debian/changelog has no entry for $(VERSION)"; exit 1; }
 	$(Q)rm -rf $(B)/deb; $(MAKE) --no-print-directory stage && cp -r systemd/debian $(DEB)/debian
+	$(Q)cp systemd/needrestart.conf $(DEB)/debian
 	$(Q)$(COMPONENTS) $(STAGE)/share/doc/weft
 	$(Q)cd $(DEB) && env -u MAKEFLAGS -u MAKELEVEL -u MFLAGS dpkg-buildpackage -b --no-sign >../log 2>&1 || { cat ../log; exit 1; }
 	$(Q)cp $(B)/deb/$(@F) $@

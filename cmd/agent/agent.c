@@ -25,7 +25,12 @@
 #include "cmd/agent/containers/containers.h"
 #include "cmd/agent/host/direct.h"
 #include "cmd/agent/firewall/firewall_gate.h"
+#include "cmd/agent/firewall/untracked.h"
+#include "cmd/agent/host/conntrack.h"
 #include "cmd/agent/host/groups.h"
+#include "cmd/agent/host/host_setup.h"
+#include "cmd/agent/host/saved_rules.h"
+#include "cmd/agent/host/vrfs.h"
 #include "cmd/agent/host/outbound.h"
 #include "cmd/agent/ports/ports.h"
 #include "cmd/agent/ports/retained_ports.h"
@@ -278,6 +283,10 @@ static void check(struct agent *a)
         app_ports_refresh(&a->app_ports, a->state.snapshot, a->parts.container_guard,
                           a->state.settings.marks.own))
         agent_refresh_capture(a);
+    if (a->state.capture && vrfs_refresh(a->parts.vrfs))
+        repair_capture(a);
+    untracked_check(a->parts.untracked);
+    host_setup_check(a->parts.host_setup);
     agent_apply_containers(a);
     if (a->parts.retained_ports)
         retained_ports_end_connections(a->parts.retained_ports);
@@ -490,7 +499,11 @@ static int open_capture(struct agent *a, struct err *err)
         return -1;
     log_info("capture by %s: %.*s", capture_backend(a->state.capture),
              STR_ARG(capture_why(a->state.capture)));
-    a->backstop = backstop_new(a->state.settings.state_dir);
+    a->parts.backstop = a->backstop = backstop_new(a->state.settings.state_dir);
+    a->parts.saved_rules = saved_rules_new("");
+    a->parts.vrfs = vrfs_new();
+    if (capture_mode(a->state.capture) == CAPTURE_NFTABLES)
+        a->parts.untracked = untracked_new(a->state.loop, CONNTRACK_PROC);
     a->parts.retained_ports = retained_ports_new(&a->state);
     a->parts.outbound = outbound_new(&a->state);
     a->containers = containers_new(&a->state);
@@ -594,7 +607,11 @@ static int open_parts(struct agent *a, struct err *err)
     a->parts.admin = admin_new(&a->parts, err);
     if (!a->parts.admin)
         return -1;
+    a->parts.handover = a->handover;
     handover_serving(a->handover, a->report);
+    a->parts.host_setup = host_setup_new(&a->state, a->parts.saved_rules, master_is_running() &&
+                                         strcmp(a->state.settings.socket_path, SOCKET_PATH) == 0);
+    host_setup_check(a->parts.host_setup);
     return 0;
 }
 
@@ -611,7 +628,15 @@ static void close_parts(struct agent *a)
         capture_leave(a->state.capture);
     else
         capture_close(a->state.capture, a->state.capture && !capture_has_guarded(a->state.capture));
+    a->parts.backstop = NULL;
+    a->parts.handover = NULL;
     backstop_free(a->backstop);
+    untracked_free(a->parts.untracked);
+    vrfs_free(a->parts.vrfs);
+    host_setup_free(a->parts.host_setup);
+    a->parts.host_setup = NULL;
+    saved_rules_free(a->parts.saved_rules);
+    a->parts.saved_rules = NULL;
     problem_clear(&a->backstop_problem);
     problem_clear(&a->guard_problem);
     handover_free(a->handover);
@@ -726,6 +751,11 @@ static unsigned step_predecessors(struct agent *a, enum port_step step, uint16_t
     return handover_step_port(a->handover, step, port);
 }
 
+static unsigned find_activity(struct agent *a)
+{
+    return proxy_activity(a->state.proxy) | handover_activity(a->handover);
+}
+
 static bool write_page(struct agent *a, struct str name, struct buf *out)
 {
     return a->parts.admin && admin_write_page(&a->parts, name, out);
@@ -733,6 +763,7 @@ static bool write_page(struct agent *a, struct str name, struct buf *out)
 
 static const struct agent_hooks hooks = {
     .step_predecessors = step_predecessors,
+    .activity = find_activity,
     .notify = on_event,
     .subscribe = agent_request_service,
     .refresh_catalog = agent_read_catalog_again,

@@ -9,6 +9,7 @@
 #include "cmd/agent/firewall/firewall_level.h"
 #include "cmd/agent/health/health.h"
 #include "cmd/agent/host/groups.h"
+#include "cmd/agent/host/host_setup.h"
 #include "cmd/agent/link/link.h"
 #include "cmd/agent/local/host_problems.h"
 #include "cmd/agent/local/xds.h"
@@ -209,6 +210,7 @@ void agent_apply_services(struct agent *a, bool is_offer_new)
     agent_refresh_capture(a); /* ports are closed even if nothing could be compiled */
     if (!is_offer_new)
         return;
+    host_setup_check(a->parts.host_setup);
     health_follow(a->parts.health);
     if (a->parts.link)
         link_register(a->parts.link);

@@ -17,7 +17,9 @@
 #include "cmd/agent/containers/container_services.h"
 #include "cmd/agent/containers/containers.h"
 #include "cmd/agent/firewall/firewall_gate.h"
+#include "cmd/agent/firewall/untracked.h"
 #include "cmd/agent/host/direct.h"
+#include "cmd/agent/host/vrfs.h"
 #include "cmd/agent/host/groups.h"
 #include "cmd/agent/host/host_addresses.h"
 #include "cmd/agent/ports/inbound_ports.h"
@@ -423,6 +425,7 @@ static void digest_plan(const struct capture_plan *p, uint8_t digest[HASH_BYTES]
     flat.blocks = NULL;
     flat.bypasses = NULL;
     flat.detours = NULL; /* a change of them is applied as a repair */
+    flat.vrfs = NULL;    /* likewise */
     flat.inbound = NULL;
     flat.listeners = NULL;
     flat.dns = NULL;
@@ -548,6 +551,8 @@ static int apply_capture(struct agent *a, bool is_repair, struct err *err)
     outbound_plan(a->parts.outbound, &plan);
     if (a->parts.names)
         names_plan_bypasses(a->parts.names, &plan);
+    vrfs_plan(a->parts.vrfs, &plan);
+    untracked_set_plan(a->parts.untracked, &plan, a->state.snapshot);
     digest_plan(&plan, digest);
     if (is_repair || capture_state(a->state.capture) != CAPTURE_IN_FORCE ||
         !hash_eq(digest, a->capture_digest))

@@ -9,6 +9,7 @@
 #include "cmd/agent/containers/containers.h"
 #include "cmd/agent/dns/names.h"
 #include "cmd/agent/firewall/self_test.h"
+#include "cmd/agent/firewall/untracked.h"
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/health.h"
 #include "cmd/agent/health/neighbours.h"
@@ -49,6 +50,8 @@ static void stop_capture(struct agent *a)
     struct err err;
 
     a->state.is_stopping = true;
+    if (a->state.is_host_stopping)
+        (void)agent_activity(&a->state); /* the last look may be long ago */
     if (!a->state.capture)
         return;
     timer_stop(&a->check_timer); /* it would restore the rules */
@@ -74,8 +77,10 @@ void agent_stop(struct agent *a)
     if (a->save_timer.at_ms)
         timer_in(&a->save_timer, 0);
     a->drain_until_ms = loop_now_ms(a->state.loop) + drain_ms(a);
-    /* Other hosts switch to other endpoints before this one stops accepting. */
-    timer_in(&a->drain_timer, uplink_is_up(a->state.uplink) ? WITHDRAW_MS : 1);
+    /* Other hosts switch to other endpoints before this one stops accepting. At a shutdown they
+     * have done so. */
+    timer_in(&a->drain_timer,
+             uplink_is_up(a->state.uplink) && !a->state.is_host_stopping ? WITHDRAW_MS : 1);
     if (a->parts.link)
         link_withdraw(a->parts.link);
     neighbours_leave(a->parts.neighbours);
@@ -121,6 +126,12 @@ void agent_drain(struct agent *a)
     drop_names(a);
     if (a->state.is_replaced)
         handover_send_callers(a->handover);
+    /* Idle connections would end with the host anyway. */
+    if (a->state.is_host_stopping && !a->state.is_replaced && agent_activity(&a->state) == 0) {
+        handover_kill_predecessors(a->handover);
+        loop_stop(a->state.loop);
+        return;
+    }
     late_ms = loop_now_ms(a->state.loop) - a->drain_until_ms;
     is_last = handover_end_predecessors(a->handover);
     if ((is_last || late_ms >= PREDECESSORS_MS) && (late_ms >= 0 || is_finished(a)))
@@ -148,7 +159,9 @@ static void leave_capture(struct agent *a, bool is_captured)
     }
     a->state.capture = NULL;
     backstop_free(a->backstop);
-    a->backstop = NULL;
+    a->parts.backstop = a->backstop = NULL;
+    untracked_free(a->parts.untracked);
+    a->parts.untracked = NULL;
 }
 
 void agent_retire(struct agent *a, bool is_captured)

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "cmd/cli/screen.h"
+#include "cmd/ctl/left_running.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json_writer.h"
 
@@ -98,6 +99,7 @@ int requests_unreachable(const struct requests *r, const struct err *err)
         return EXIT_DENIED;
     }
     fprintf(stderr, "weft: neither a server nor an agent answers on this host\n");
+    left_running_print(args_path(r->args, "state-dir", "WEFT_STATE_DIR", "/var/lib/weft"));
     return EXIT_UNREACHABLE;
 }
 

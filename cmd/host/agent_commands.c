@@ -26,6 +26,7 @@
 #include "cmd/host/leave.h"
 #include "cmd/host/preview.h"
 #include "cmd/host/reload.h"
+#include "cmd/host/setup.h"
 #include "mesh/base/limits.h"
 #include "mesh/os/log.h"
 #include "mesh/os/owner.h"
@@ -75,6 +76,27 @@ static void forget_ports(const struct args *args, const char *file)
                  strerror(errno));
 }
 
+static int release_saved(const struct args *args)
+{
+    bool removed = false;
+    struct err err;
+
+    if (args_refuse(args, "all", "with --saved") || args_refuse(args, "port", "with --saved") ||
+        args_refuse(args, "unless-alive", "with --saved"))
+        return EXIT_USAGE;
+    if (geteuid() != 0) {
+        (void)err_set(&err, ERR_DENIED, "--saved needs root; use sudo");
+        return command_failed(&err);
+    }
+    if (setup_clean_saved_rules(&removed, &err))
+        return command_failed(&err);
+    if (output_is_json(args))
+        print_release(removed);
+    else if (!removed)
+        printf("no saved firewall contains weft's rules\n");
+    return EXIT_DONE;
+}
+
 static int release_run(const struct args *args)
 {
     bool all = args_has(args, "all"), removed;
@@ -84,6 +106,8 @@ static int release_run(const struct args *args)
         (void)err_set(&err, ERR_INVALID, "--state-dir needs --all, and --socket needs --port");
         return command_failed(&err);
     }
+    if (args_has(args, "saved"))
+        return release_saved(args);
     if (args_has(args, "port"))
         return release_port(args, args_text(args, "port", NULL));
     if (capture_release(all, &removed, &err) < 0) {
@@ -154,6 +178,8 @@ static int guard_run(const struct args *args)
         plan.outbound_port = s.outbound.port;
         plan.inbound_port = s.inbound.port;
     }
+    if (capture_release_restored(&err) && err.code != ERR_CONFLICT)
+        log_warn("old rules from a saved firewall stay until the agent starts: %s", err.text);
     rc = guard_restore(dir, s.capture, &(struct guard_fallback){list_service_ports, &s}, &plan, &err);
     agent_settings_done(&s);
     if (rc < 0 && err.code != ERR_CONFLICT)
@@ -272,12 +298,18 @@ static const struct flag resolved_flags[] = {
     {"remove",     0, FLAG_SWITCH, NULL, "Remove this configuration."                                              },
 };
 
+static const struct flag setup_flags[] = {
+    {"remove", 0, FLAG_SWITCH, NULL, "Remove the drop-in, and weft's rules from saved firewalls. The limit stays until the next boot."},
+};
+
 static const struct flag release_flags[] = {
     JSON_FLAG,
     {"all",          0, FLAG_SWITCH, NULL,
      "Remove the guard and the routes too: guarded ports are then open to everybody."},
     {"unless-alive", 0, FLAG_SWITCH, NULL,
      "If an agent is running, do nothing and exit with code 0."             },
+    {"saved", 0, FLAG_SWITCH, NULL,
+     "Remove weft's rules from saved firewalls, such as /etc/nftables.conf, and change nothing in the kernel."},
     {"port", 0, FLAG_TEXT, "PORT",
      "Have the running agent open a port that has kept its guard after its document was deleted."},
     {"socket", 's', FLAG_TEXT, "PATH",
@@ -332,7 +364,7 @@ const struct command agent_commands[] = {
     {"agent release", "[flags]", "Remove orphaned redirects that a dead agent left on this host.",
      "The agent's unit runs it whenever the agent has ended; weft-guard.service runs it at boot, each minute, and when the\n"
      "agent's unit has failed permanently. If there are none, the command succeeds. While an agent is running, it changes\n"
-     "nothing (exit code 5), except with --port. Without --all, guarded ports stay closed and virtual addresses are refused.",
+     "nothing (exit code 5), except with --port or --saved. Without --all, guarded ports stay closed and virtual addresses are refused.",
      release_flags, COUNT(release_flags), 0, 0, release_run},
     {"agent containers", "", "List the containers of Docker and Podman as the agent sees them.",
      "Prints their names, addresses and weft labels as JSON. Needs root. weft-containers.service runs this command to inform\n"
@@ -342,6 +374,10 @@ const struct command agent_commands[] = {
      "Creates a link weft0 whose nameserver for the mesh's domains is the agent. Needs root. The agent's unit runs it at\n"
      "each start, and so does an agent that runs as root. On a host without systemd-resolved, the command does nothing.",
      resolved_flags, COUNT(resolved_flags), 0, 0, resolved_run},
+    {"agent setup", "[flags]", "Make the changes to this host for which the agent needs root.",
+     "weft-host.service runs it when the agent asks. It raises a small limit for connection tracking, adds or removes the\n"
+     "drop-in for the drain at a shutdown, and tells the agent which saved firewalls contain weft's rules.",
+     setup_flags, COUNT(setup_flags), 0, 0, setup_run},
     {"grpc-bootstrap", "[flags] [SERVICE]", "Print the file by which gRPC programs of this host find the mesh.",
      "Programs read it from $GRPC_XDS_BOOTSTRAP and call xds:///HOST:PORT. SERVICE, NAME or NAMESPACE/NAME, is the service of this\n"
      "host that the program belongs to. With it, and direct_grpc = true in services.d, the program connects to other hosts itself:\n\n"

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "cmd/agent/dns/resolved.h"
+#include "cmd/agent/host/conntrack.h"
 #include "cmd/host/doctor.h"
 #include "cmd/host/installation.h"
 #include "mesh/base/clock.h"
@@ -24,7 +25,6 @@
 #define DISK_LOW_BYTES (100ull << 20)
 #define PORTS_LOW      20000u /* ephemeral ports; a proxy needs two for each call */
 #define MTU_MIN        1280u  /* RFC 8200 */
-#define CONNTRACK_HIGH 80u    /* percent */
 #define FILES_HIGH     80u    /* percent */
 #define ANSWER_MS      5000
 #define TEST_POLLS     300u
@@ -158,25 +158,23 @@ void doctor_names(struct doctor *d)
 
 void doctor_conntrack(struct doctor *d)
 {
-    uint64_t count, max;
+    enum doctor_severity severity = DOCTOR_FINE;
+    struct conntrack_use use;
 
-    if (!read_number(d, "/proc/sys/net/netfilter/nf_conntrack_count", &count) ||
-        !read_number(d, "/proc/sys/net/netfilter/nf_conntrack_max", &max) || max == 0) {
+    if (!conntrack_read(CONNTRACK_PROC, &use)) {
         doctor_report(d, DOCTOR_SKIPPED, "conntrack",
                       "connections are not tracked yet: the agent's rules begin it");
         return;
     }
-    doctor_report(d,
-                  count >= max                          ? DOCTOR_ERROR
-                  : count * 100 / max >= CONNTRACK_HIGH ? DOCTOR_WARNING
-                                                        : DOCTOR_FINE,
-                  "conntrack", "%llu of %llu entries are in use", (unsigned long long)count,
-                  (unsigned long long)max);
-    if (d->last->severity != DOCTOR_FINE)
-        doctor_remedy(d,
-                      "when the table is full, new connections fail: sysctl -w "
-                      "net.netfilter.nf_conntrack_max=%llu, and the same line in /etc/sysctl.d/",
-                      (unsigned long long)max * 4);
+    if (use.entries >= use.limit)
+        severity = DOCTOR_ERROR;
+    else if (use.entries * 100 >= use.limit * CONNTRACK_HIGH_PERCENT)
+        severity = DOCTOR_WARNING;
+    doctor_report(d, severity, "conntrack", "%llu of %llu entries are in use",
+                  (unsigned long long)use.entries, (unsigned long long)use.limit);
+    if (severity != DOCTOR_FINE)
+        doctor_remedy(d, "when the table is full, new connections fail: " CONNTRACK_REMEDY,
+                      (unsigned long long)conntrack_advised_limit(&use));
 }
 
 /* ---- files and ports ---- */

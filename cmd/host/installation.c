@@ -30,7 +30,8 @@ static const char *const units[] = {
     "weft-guard.service",      "weft-wasm.socket",    "weft-wasm.service",
     "weft-guard-boot.service", "weft-backup.timer",   "weft-backup.service",
     "weft-etcd.path",          "weft-etcd.service",   "weft-containers.socket",
-    "weft-containers.service", "weft-drain.service"};
+    "weft-containers.service", "weft-drain.service",  "weft-host.path",
+    "weft-host.service"};
 static const char *const daemons[] = {"weft-server.service", "weft-agent.service"};
 
 struct job {
@@ -247,6 +248,8 @@ static int set_up_host(struct job *j, struct err *err)
                  arena_printf(&j->arena, "%s/lib/tmpfiles.d/weft.conf", j->top).p),
             err))
         return -1;
+    if (installation_write_needrestart(&j->changes, err))
+        return -1;
     /* SELinux labels, where the host has them. */
     (void)ask(ARGV("restorecon", "-R", arena_printf(&j->arena, "%s/bin/weft", j->top).p,
                    arena_printf(&j->arena, "%s/lib/systemd/system", j->top).p),
@@ -289,7 +292,7 @@ static int release_host(struct err *err)
         return err_set(err, ERR_CONFLICT,
                        "the agent's rules cannot be removed, so weft stays installed: stop any "
                        "agent that was started by hand, and repeat");
-    return 0;
+    return run(ARGV(SPAWN_SELF, "agent", "setup", "--remove"), err);
 }
 
 static int stop_units(struct job *j, struct err *err)
@@ -375,6 +378,7 @@ static int uninstall_host(struct job *j, bool purges, struct err *err)
     if (!exists && !purges)
         return 0;
     if (stop_units(j, err) || remove_data(j, purges, err) ||
+        installation_remove_tree(INSTALLATION_NEEDRESTART, err) ||
         installation_remove(j->top, &j->changes, err))
         return -1;
     return has_systemd() ? run(ARGV("systemctl", "daemon-reload"), err) : 0;

@@ -31,10 +31,13 @@
     X(containers, "weft-containers.service", UNITS "weft-containers.service")                      \
     X(containers_socket, "weft-containers.socket", UNITS "weft-containers.socket")                 \
     X(drain, "weft-drain.service", UNITS "weft-drain.service")                                     \
-    X(drain_order, "weft-drain.conf", UNITS "service.d/weft-drain.conf")                           \
+    X(host, "weft-host.service", UNITS "weft-host.service")                                        \
+    X(host_path, "weft-host.path", UNITS "weft-host.path")                                         \
     X(drain_itself, "weft-drain-itself.conf", UNITS "weft-drain.service.d/weft-drain.conf")        \
     X(sysusers, "sysusers.conf", "lib/sysusers.d/weft.conf")                                       \
     X(tmpfiles, "tmpfiles.conf", "lib/tmpfiles.d/weft.conf")
+/* Release 0.4.0 installed it on every host. */
+#define FORMER_DROP_IN UNITS "service.d/weft-drain.conf"
 
 #define EMBED(id, source, path)                                                                    \
     __asm__(".section .rodata\n"                                                                   \
@@ -45,6 +48,7 @@
             ".previous\n");                                                                        \
     extern const char installation_##id[];
 TEXTS(EMBED)
+EMBED(needrestart, "needrestart.conf", INSTALLATION_NEEDRESTART)
 
 #define ROW(id, source, path) {path, installation_##id},
 static const struct {
@@ -68,6 +72,7 @@ static const char *const patterns[] = {
     "share/doc/weft",
     "lib/weft",
     "lib/systemd/system/weft-drain.service.d",
+    (FORMER_DROP_IN),
     "bin/weft",
 };
 
@@ -162,6 +167,8 @@ static int put_all(struct writer *w, const char *prefix, struct err *err)
 
     if (put_program(w, err) || ask_self(w, "man", NULL, &pages, err))
         return -1;
+    if (installation_remove_tree(arena_printf(&w->arena, "%s/" FORMER_DROP_IN, w->top).p, err))
+        return -1;
     for (size_t i = 0; i < COUNT(texts); i++) {
         if (put_text(w, texts[i].path, texts[i].text, prefix, err))
             return -1;
@@ -194,6 +201,17 @@ int installation_write(const char *top, const char *prefix, size_t *changed, str
     (void)umask(before);
     *changed += w.changed;
     return rc;
+}
+
+int installation_write_needrestart(size_t *changed, struct err *err)
+{
+    const struct str text = str_from(installation_needrestart);
+
+    if (!file_exists("/etc/needrestart/conf.d") ||
+        is_in_place(INSTALLATION_NEEDRESTART, text, 0644))
+        return 0;
+    ++*changed;
+    return file_write(INSTALLATION_NEEDRESTART, text, 0644, err);
 }
 
 /* ---- removing ---- */

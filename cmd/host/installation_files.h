@@ -10,9 +10,14 @@
 
 #include "mesh/base/err.h"
 
+#define INSTALLATION_NEEDRESTART "/etc/needrestart/conf.d/weft.conf"
+
 /* Write the files that differ, and add their number to `*changed`. */
 int installation_write(const char *top, const char *prefix, size_t *changed,
                        struct err *err) MUST_USE;
+
+/* The same for INSTALLATION_NEEDRESTART, if this host has its folder. */
+int installation_write_needrestart(size_t *changed, struct err *err) MUST_USE;
 
 bool installation_exists(const char *top);
 

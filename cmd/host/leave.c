@@ -173,10 +173,14 @@ static int remove_rules(const struct leave *l, struct err *err)
     const char *const release[] = {SPAWN_SELF,    "agent",      "release", "--all",
                                    "--state-dir", l->state_dir, NULL};
     const char *const resolved[] = {SPAWN_SELF, "agent", "resolved", "--remove", NULL};
+    const char *const setup[] = {SPAWN_SELF, "agent", "setup", "--remove", NULL};
 
     if (geteuid() != 0)
         return 0;
-    return run_self(release, err) ? -1 : run_self(resolved, err);
+    if (run_self(release, err) || run_self(resolved, err))
+        return -1;
+    /* With another state folder, these files are those of the host's own agent. */
+    return strcmp(l->state_dir, STATE_DIR) == 0 ? run_self(setup, err) : 0;
 }
 
 /* ---- the command ---- */

@@ -53,7 +53,7 @@ static int heartbeat_run(const struct args *a)
 
 /* ---- maintenance ---- */
 
-#define LOOK_MS 200
+#define LOOK_MS 50
 
 /* SERVICE, or --all. */
 static bool read_target(const struct args *a, struct buf *path)
@@ -330,6 +330,7 @@ static const struct flag drain_flags[] = {
      "Time after which connections that are still open are closed (default 30s)."},
     {"shutdown", 0, FLAG_SWITCH, NULL,
      "Only until the agent restarts. The services stay a last resort, and no connection is closed. "
+     "Only requests in progress are waited for. "
      "weft-drain.service does this at a shutdown."},
     {"no-wait", 0, FLAG_SWITCH, NULL, "Return at once."},
     JSON_FLAG,

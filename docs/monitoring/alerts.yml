@@ -198,3 +198,11 @@ groups:
         annotations:
           summary: "older copies of the mesh's root.crt expire in {{ $value | humanizeDuration }}"
           action: "Copy /var/lib/weft/ca/root.crt of a server to Prometheus and to all else that has one. Then silence this alert."
+      - alert: WeftConntrackFull
+        # WeftProblem warns from 80%. A full table also drops connections that no agent counts.
+        expr: weft_conntrack_entries / weft_conntrack_entries_limit > 0.95
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "the table for connection tracking of {{ $labels.instance }} is {{ $value | humanizePercentage }} full"
+          action: "On the host: raise conntrack_max in agent.ini, and restart the agent. conntrack -L shows what fills the table."

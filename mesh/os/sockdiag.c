@@ -97,6 +97,7 @@ static int decode_socket(const struct nlmsghdr *h, void *arg)
         .remote = decode_address(m->idiag_family, m->id.idiag_dst, m->id.idiag_dport),
         .state = m->idiag_state,
         .uid = m->idiag_uid,
+        .device = m->id.idiag_if,
         .inode = m->idiag_inode,
         .key.family = m->idiag_family,
     };

@@ -31,6 +31,7 @@ struct sockdiag_socket {
     struct addr local, remote; /* IPv4-mapped addresses are folded to IPv4 */
     uint8_t state;             /* TCP_ESTABLISHED, TCP_LISTEN, ... */
     uint32_t uid;
+    uint32_t device;                  /* index of the interface that it is bound to, or 0 */
     uint32_t mark;                    /* SO_MARK; always 0 without CAP_NET_ADMIN */
     uint32_t inode;                   /* 0: no process has the socket open */
     uint64_t cgroup_id;               /* 0: unknown */

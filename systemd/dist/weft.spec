@@ -43,6 +43,7 @@ if [ "$1" = 0 ] && [ ! -e /usr/local/lib/systemd/system/weft-agent.service ]; th
         # What closes guarded ports outlives the agent, and nothing would be left to open them.
         /usr/bin/weft agent release --all || { sleep 7; /usr/bin/weft agent release --all; } || :
         /usr/bin/weft agent resolved --remove || :
+        /usr/bin/weft agent setup --remove || :
     fi
 fi
 
@@ -53,7 +54,6 @@ fi
 %config(noreplace) /etc/logrotate.d/weft
 /usr/bin/weft
 /usr/lib/systemd/system/weft-*
-/usr/lib/systemd/system/service.d/weft-drain.conf
 /usr/lib/sysusers.d/weft.conf
 /usr/lib/tmpfiles.d/weft.conf
 /usr/share/bash-completion/completions/weft

@@ -53,7 +53,7 @@ def test_everything_is_in_place(tree):
             "lib/systemd/system/weft-etcd.service", "lib/systemd/system/weft-etcd.path",
             "lib/systemd/system/weft-backup.service", "lib/systemd/system/weft-backup.timer",
             "lib/systemd/system/weft-containers.socket", "lib/systemd/system/weft-containers.service",
-            "lib/systemd/system/weft-drain.service", "lib/systemd/system/service.d/weft-drain.conf",
+            "lib/systemd/system/weft-drain.service", "lib/systemd/system/weft-host.service", "lib/systemd/system/weft-host.path",
             "lib/systemd/system/weft-drain.service.d/weft-drain.conf",
             "lib/sysusers.d/weft.conf", "lib/tmpfiles.d/weft.conf", "share/bash-completion/completions/weft",
             "share/zsh/site-functions/_weft", "share/fish/vendor_completions.d/weft.fish", "share/man/man1/weft.1",
@@ -89,6 +89,7 @@ def test_units_are_well_formed_and_sandboxed(tree, tmp_path):
     assert {u.name for u in units} == {"weft-server.service", "weft-agent.service", "weft-guard.service", "weft-guard.timer",
                                        "weft-guard-boot.service", "weft-wasm.service", "weft-wasm.socket",
                                        "weft-etcd.service", "weft-etcd.path", "weft-drain.service",
+                                       "weft-host.service", "weft-host.path",
                                        "weft-backup.service", "weft-backup.timer",
                                        "weft-containers.service", "weft-containers.socket"}
     for unit in units:

@@ -120,6 +120,39 @@ def test_a_unit_calls_with_the_identity_of_its_service(site):
         web.must("systemctl", "reload", "weft-agent")
 
 
+def test_a_template_stands_for_its_instances_unless_one_is_named(site):
+    web = site["web"]
+    web.path("/etc/systemd/system/worker@.service").write_text(
+        "[Service]\nType=oneshot\nExecStart=curl -sS --max-time 30 -o /var/call-%i http://shop:8080/\n"
+    )
+    web.service("any", None, unit="worker@.service").service("third", None, unit="worker@3")
+
+    def caller(instance):
+        web.run("systemctl", "start", f"worker@{instance}")
+        return re.findall(r"URI=\S*?/sa/([a-z]+)", web.run("cat", f"/var/call-{instance}").stdout)[:1]
+
+    try:
+        web.must("systemctl daemon-reload && systemctl reload weft-agent")
+        wait_until("each has its identity", lambda: [caller(i) for i in (1, 2, 3)] == [["any"], ["any"], ["third"]])
+    finally:
+        web.must("rm /etc/weft/services.d/any.ini /etc/weft/services.d/third.ini && systemctl reload weft-agent")
+
+
+def test_the_drop_in_for_other_services_can_be_turned_off(site):
+    web = site["web"]
+
+    def wait_ordered(is_wanted):
+        wait_until("the drop-in follows", lambda: ("weft-drain" in web.unit("lan").show("Before")) == is_wanted)
+
+    wait_ordered(True)
+    web.settings(drain_at_shutdown="off").must("systemctl restart weft-agent")
+    try:
+        wait_ordered(False)
+    finally:
+        web.must("rm /etc/weft/agent.ini && systemctl restart weft-agent")
+    wait_ordered(True)
+
+
 def test_the_audit_log_can_be_selected_in_the_journal(site):
     control = site.control
     ini = control.config / "server.ini"
@@ -281,7 +314,7 @@ def test_a_host_that_leaves_stays_out_until_it_joins_again(site):
     web = site["web"]
     assert "has left" in web.must("weft", "leave")
     assert (web.agent.show("ActiveState"), web.agent.show("UnitFileState")) == ("inactive", "disabled")
-    assert "weft" not in web.run("nft", "list", "ruleset").stdout
+    assert "weft" not in web.run("nft", "list", "ruleset").stdout + web.unit("lan").show("Before")
     web.must("weft", "join", site.control.must("weft", "token", "create").strip(), "--start")
     certified = [c["identity"] for c in json.loads(web.page("/certs")[1])["certificates"] if "serial" in c]
     assert web.status()["callsAs"] in certified

@@ -64,6 +64,15 @@ static int check_container_services(struct str list, struct err *err)
     return 0;
 }
 
+static int check_conntrack_max(struct str text, struct err *err)
+{
+    uint64_t number;
+
+    if (str_eq(text, STR("auto")) || str_eq(text, STR("off")) || str_uint(text, 1, CONNTRACK_LIMIT_MAX, &number))
+        return 0;
+    return err_set(err, ERR_INVALID, "must be auto, off, or a number from 1 to %u", CONNTRACK_LIMIT_MAX);
+}
+
 bool agent_allows_container(const struct agent_settings *s, struct str ns, struct str name)
 {
     struct str list = s->container_services, item, its_ns, its_name;
@@ -111,6 +120,12 @@ static const struct field rows[] = {
     {"mark_mask", FIELD_TEXT, SCHEMA_AT(agent_settings, mark_mask), SCHEMA_DEFAULT("auto"),
      .meaning = "The two bits of packet and connection marks that capture uses. auto is "
                 "0x30000000, or 0x3000 for a standalone agent and on a host that has run 0.3.0."},
+    {"conntrack_max", FIELD_STRING, SCHEMA_AT(agent_settings, conntrack_max), SCHEMA_DEFAULT("auto"), .check = check_conntrack_max,
+     .meaning = "The number of entries to which the agent raises the kernel's limit for connection tracking. It never lowers "
+                "the limit. auto is one entry for every 8 KiB of memory, and at most 262144. off leaves the limit alone."},
+    {"drain_at_shutdown", FIELD_SWITCH, SCHEMA_AT(agent_settings, drain_at_shutdown), .def = 1,
+     .meaning = "At a shutdown, services stop only after their callers have left. For this, a host with services gets a "
+                "drop-in for all systemd services."},
     {"firewall_checks", FIELD_SWITCH, SCHEMA_HAS(agent_settings, firewall_checks), .def = 1,
      .meaning = "Apply the host's firewall to the real addresses of calls by name and of calls to "
                 "containers. Where mark_mask = auto means 0x3000, it is off by default below compatibility level 0.4."},

@@ -12,7 +12,8 @@
 #define STATE_DIR   "/var/lib/weft"
 #define SOCKET_PATH "/run/weft/agent.sock"
 
-#define AGENT_SERVERS_MAX 8
+#define AGENT_SERVERS_MAX   8
+#define CONNTRACK_LIMIT_MAX (16u << 20) /* of conntrack_max */
 
 /* The identity of this host: agent.json in the state folder, written by `weft join`. */
 struct agent_member {
@@ -48,6 +49,8 @@ struct agent_settings {
     enum capture_mode capture;
     const char *mark_mask;
     struct capture_marks marks; /* parsed from mark_mask; all 0 if capture is off */
+    struct str conntrack_max;   /* "auto", "off" or a number */
+    bool drain_at_shutdown;
     enum outbound_capture outbound_capture;
     struct exclude_texts exclude_texts;
     struct capture_exclude exclude; /* parsed from exclude_texts */

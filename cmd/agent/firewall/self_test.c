@@ -11,6 +11,7 @@
 #include "cmd/agent/capture/path_probe.h"
 #include "cmd/agent/containers/containers.h"
 #include "cmd/agent/firewall/conflicts.h"
+#include "cmd/agent/host/conntrack.h"
 #include "cmd/agent/host/host_addresses.h"
 #include "cmd/agent/ruleset/nft_trace.h"
 #include "cmd/agent/state/state.h"
@@ -33,6 +34,7 @@
 
 #define OUTBOUND_PORT 80u
 #define CHECKS_MAX    256u
+#define FULL_PERCENT  90u /* of the table for connection tracking */
 #define CAUSE_BYTES   1024u
 
 enum { NOTE_TIMER = 1, NOTE_ROUTING = 2, NOTE_FIREWALL = 4 };
@@ -439,6 +441,11 @@ static void conclude(struct self_test *t)
     struct verdict v = {0};
     struct buf cause;
 
+    /* Probes are then dropped at random, which says nothing about the firewall. */
+    if (t->check_count > 0 && conntrack_exceeds(CONNTRACK_PROC, FULL_PERCENT)) {
+        t->runs++;
+        return;
+    }
     buf_init(&cause, CAUSE_BYTES);
     for (size_t i = 0; i < t->check_count; i++) {
         buf_clear(&cause);

@@ -14,6 +14,7 @@
 #include "mesh/os/problems.h"
 #include "mesh/schema/service_name.h"
 #include "mesh/snapshot/snapshot.h"
+#include "proxy/worker/activity.h"
 
 #define ALL        "*"
 #define UNFINISHED "unfinished" /* in the file: the time that these drains have left */
@@ -187,11 +188,32 @@ static void notify_changed(const struct drains *d)
     agent_notify(d->agent, AGENT_STATUS_CHANGED);
 }
 
+/* Advance the drain for a shutdown. It waits for requests and not for connections, which a pool
+ * never closes. Returns true if it is not finished. */
+static bool step_shutdown(struct drains *d, struct drain *x, int64_t now)
+{
+    bool is_serving;
+
+    if (x->state == DRAIN_DONE)
+        return false;
+    is_serving = (agent_activity(d->agent) & ACTIVITY_SERVING) != 0;
+    if (now < x->propagated_ms)
+        return true;
+    if (x->state == DRAIN_TELLING)
+        (void)each_port(d, x, PORT_DRAIN);
+    x->state = is_serving && now < x->deadline_ms ? DRAIN_CLOSING : DRAIN_DONE;
+    if (x->state == DRAIN_DONE)
+        log_info("this host is drained for its shutdown");
+    return x->state != DRAIN_DONE;
+}
+
 /* Advance a drain. Returns true if it is not finished. */
 static bool step(struct drains *d, struct drain *x, int64_t now)
 {
+    if (x->is_shutdown)
+        return step_shutdown(d, x, now);
     if (x->state == DRAIN_TELLING) {
-        if (!x->is_shutdown && d->agent->uplink && !d->agent->uplink->is_up) {
+        if (d->agent->uplink && !d->agent->uplink->is_up) {
             /* without a server, callers still use the service */
             x->propagated_ms = now + DRAIN_PROPAGATION_MS;
             x->deadline_ms += LOOK_MS;
@@ -208,8 +230,6 @@ static bool step(struct drains *d, struct drain *x, int64_t now)
     x->closed = each_port(d, x, PORT_COUNT);
     if (x->closed && now < x->deadline_ms)
         return true;
-    if (x->is_shutdown)
-        x->closed = 0;
     if (x->closed)
         (void)each_port(d, x, PORT_END);
     x->state = DRAIN_DONE;
@@ -274,16 +294,17 @@ int drains_begin(struct drains *d, struct str service, int64_t deadline_ms, stru
 
 void drains_begin_shutdown(struct drains *d, int64_t deadline_ms)
 {
-    const bool has_callers = d->agent->local.service_count > 0;
+    const bool waits = d->agent->local.service_count > 0 && d->agent->settings.drain_at_shutdown;
     struct drain *x;
 
+    d->agent->is_host_stopping = true;
     if (drains_all(d) || d->is_shutdown)
         return;
     log_info("draining this host for its shutdown");
     x = add(d, STR(ALL), loop_wall_ms(d->agent->loop));
     x->is_shutdown = d->is_shutdown = true;
-    x->propagated_ms = loop_now_ms(d->agent->loop) + (has_callers ? DRAIN_PROPAGATION_MS : 0);
-    x->deadline_ms = x->propagated_ms + deadline_ms;
+    x->propagated_ms = loop_now_ms(d->agent->loop) + (waits ? DRAIN_PROPAGATION_MS : 0);
+    x->deadline_ms = x->propagated_ms + (waits ? deadline_ms : 0);
     agent_notify(d->agent, AGENT_OFFER_CHANGED);
     timer_in(&d->timer, 0);
 }

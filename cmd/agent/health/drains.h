@@ -34,7 +34,8 @@ void drains_free(struct drains *d); /* NULL is fine, here and below */
 int drains_begin(struct drains *d, struct str service, int64_t deadline_ms,
                  struct err *err) MUST_USE;
 /* Drain the host before its applications stop. It stays a last resort, because these may still
- * call each other. This drain is not saved, waits for no server, and closes no connection. */
+ * call each other. This drain is not saved, waits for no server, and closes no connection. It ends
+ * as soon as no request is in progress. */
 void drains_begin_shutdown(struct drains *d, int64_t deadline_ms);
 bool drains_is_shutdown(const struct drains *d);
 int drains_end(struct drains *d, struct str service, struct err *err) MUST_USE;

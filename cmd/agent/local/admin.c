@@ -26,6 +26,7 @@
 #include "cmd/agent/local/host_problems.h"
 #include "cmd/agent/local/metrics_page.h"
 #include "cmd/agent/local/parts.h"
+#include "cmd/agent/local/processes.h"
 #include "cmd/agent/local/server_tunnel.h"
 #include "cmd/agent/local/supplied_certs.h"
 #include "cmd/agent/local/xds.h"
@@ -260,6 +261,7 @@ static void write_status(struct agent_parts *a, struct buf *b)
     json_flag(&w, "awaitingRules", coverage_is_pending(s->coverage));
     json_str_if(&w, "refusals", s->uplink ? str_from(s->uplink->refusals) : STR_NONE);
     json_str_if(&w, "needsRestart", str_from(s->unused_settings));
+    processes_json(a, &w, "processes");
     problems_write(a, &w);
     write_verdict(a->state, &w);
     reserve_json(s->reserve, &w, "fromReserve");

@@ -9,8 +9,12 @@
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/health.h"
 #include "cmd/agent/health/neighbours.h"
+#include "cmd/agent/host/conntrack.h"
 #include "cmd/agent/host/groups.h"
+#include "cmd/agent/host/host_setup.h"
 #include "cmd/agent/host/outbound.h"
+#include "cmd/agent/host/saved_rules.h"
+#include "cmd/agent/local/processes.h"
 #include "cmd/agent/local/supplied_certs.h"
 #include "cmd/agent/ports/app_address.h"
 #include "cmd/agent/ports/container_guard.h"
@@ -318,6 +322,11 @@ void host_problems(const struct agent_parts *a, struct problems *p)
 {
     ports_problems(a->ports, p);
     check_capture(a, p);
+    if (a->state->capture)
+        conntrack_problems(CONNTRACK_PROC, p);
+    saved_rules_problems(a->saved_rules, p);
+    host_setup_problems(a->host_setup, p);
+    processes_problems(a, p);
     outbound_problems(a->outbound, a->state, p);
     check_sshd(a, p);
     check_callers(a, p);

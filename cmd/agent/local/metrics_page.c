@@ -9,6 +9,7 @@
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/health.h"
 #include "cmd/agent/health/neighbours.h"
+#include "cmd/agent/host/conntrack.h"
 #include "cmd/agent/host/outbound.h"
 #include "cmd/agent/local/admin.h"
 #include "cmd/agent/local/host_problems.h"
@@ -141,6 +142,23 @@ static void print_supplied(const struct agent_parts *a, struct buf *out)
             1, out);
 }
 
+static void print_conntrack(const struct agent_parts *a, struct buf *out)
+{
+    struct conntrack_use use;
+
+    if (!a->state->capture || !conntrack_read(CONNTRACK_PROC, &use))
+        return;
+    print_rows(
+        (const struct own_row[]){
+            {"weft_conntrack_entries", "", "gauge",
+             "Connections that the kernel tracks, also those outside the mesh.",
+             (int64_t)use.entries},
+            {"weft_conntrack_entries_limit", "", "gauge",
+             "Tracked connections at which the kernel drops new ones.", (int64_t)use.limit},
+        },
+        2, out);
+}
+
 static void print_problems(const struct agent_parts *a, struct buf *out)
 {
     struct problems p = {0};
@@ -161,6 +179,7 @@ static void print_agent(struct agent_parts *a, struct buf *out)
     print_dns(a, out);
     print_own(a, out);
     print_supplied(a, out);
+    print_conntrack(a, out);
     print_problems(a, out);
     health_metrics(a->health, out);
     neighbours_metrics(a->neighbours, out);

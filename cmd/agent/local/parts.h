@@ -14,12 +14,18 @@ struct agent_parts {
     struct ports *ports;
     struct groups *groups;
     struct tls_files *tls_files;
+    const struct handover *handover;
+    const struct backstop *backstop; /* NULL: capture is off */
+    struct saved_rules *saved_rules;
+    struct host_setup *host_setup;
+    struct vrfs *vrfs;                       /* NULL: capture is off */
     struct outbound *outbound;               /* NULL: capture is off */
     struct self_test *self_test;             /* NULL: capture is off */
     struct ssh_ports *ssh_ports;             /* NULL: capture is off */
     struct retained_ports *retained_ports;   /* NULL: capture is off */
     struct container_guard *container_guard; /* NULL: capture is off */
     struct firewall_gate *firewall_gate;     /* NULL: capture or firewall_checks is off */
+    struct untracked *untracked;             /* NULL: capture is not by nftables */
     struct names *names;                     /* NULL: DNS is off */
 
     /* These are NULL once a successor serves. */

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "cmd/agent/restart/master.h"
+#include "cmd/agent/restart/predecessor.h"
 #include "cmd/agent/restart/predecessor_callers.h"
 #include "cmd/agent/restart/predecessor_drain.h"
 #include "cmd/agent/restart/report.h"
@@ -30,6 +31,7 @@
 #define TICKETS_MAX  (16u << 20)
 #define OVERDUE_MS   5000 /* after the unit's stop, without a successor that is starting */
 #define MOVE_POLL_MS 10
+#define VERSION_MS   2000 /* for the successor's program to print its release */
 
 enum {
     NOTE_LISTENER = 1,
@@ -60,6 +62,7 @@ struct handover {
     struct task task;
     struct watch listener, successor, unit; /* unit: reaches EOF when no start will follow */
     struct watch predecessors[HANDOVER_PREDECESSORS];
+    struct predecessor about[HANDOVER_PREDECESSORS];
     struct map predecessor_callers[HANDOVER_PREDECESSORS];
     struct predecessor_drain drains[HANDOVER_PREDECESSORS];
     unsigned unconfirmed[HANDOVER_PREDECESSORS]; /* saved configurations, for each predecessor */
@@ -326,6 +329,7 @@ static void forget_predecessor(struct handover *h, size_t i)
         predecessor_callers_forget(&h->predecessor_callers[i], proxy_plaintext(h->agent->proxy),
                                    loop_wall_ms(h->agent->loop));
     predecessor_drain_done(&h->drains[i]);
+    predecessor_done(&h->about[i]);
     watch_close(&h->predecessors[i]);
     h->unconfirmed[i] = 0;
 }
@@ -421,8 +425,10 @@ void handover_serving(struct handover *h, struct report *report)
     open_listener(h);
     inherit_done(&a->inherited);
     for (size_t i = 0; i < HANDOVER_PREDECESSORS; i++) {
-        if (h->predecessors[i].fd >= 0)
-            watch_want(&h->predecessors[i], true, false);
+        if (h->predecessors[i].fd < 0)
+            continue;
+        watch_want(&h->predecessors[i], true, false);
+        predecessor_init(&h->about[i], a->loop, h->predecessors[i].fd);
     }
     send_to_predecessors(h, STR("callers"));
 }
@@ -473,6 +479,32 @@ unsigned handover_step_port(struct handover *h, enum port_step step, uint16_t po
             sum += predecessor_drain_note(&h->drains[i], step, port, loop_now_ms(h->agent->loop));
     }
     return sum;
+}
+
+unsigned handover_activity(struct handover *h)
+{
+    unsigned found = 0;
+
+    send_to_predecessors(h, STR("activity"));
+    for (size_t i = 0; i < HANDOVER_PREDECESSORS; i++) {
+        if (h->predecessors[i].fd >= 0)
+            found |= predecessor_activity(&h->about[i], loop_now_ms(h->agent->loop));
+    }
+    return found;
+}
+
+const struct predecessor *handover_predecessor(const struct handover *h, size_t index)
+{
+    assert(index < HANDOVER_PREDECESSORS);
+    return h->predecessors[index].fd >= 0 && h->about[index].pid ? &h->about[index] : NULL;
+}
+
+void handover_kill_predecessors(struct handover *h)
+{
+    for (size_t i = 0; i < HANDOVER_PREDECESSORS; i++) {
+        if (handover_predecessor(h, i))
+            (void)kill(h->about[i].pid, SIGKILL); /* it may have just ended */
+    }
 }
 
 static void check_sync(struct handover *h, bool is_overdue)
@@ -667,7 +699,7 @@ static void on_release_known(void *owner, void *data, const struct err *failure)
     struct handover *h = owner;
 
     h->asking = NULL;
-    h->is_too_old = !failure && *(const bool *)data;
+    h->is_too_old = !failure && successor_version_is_too_old(str_from(data), oldest_successor(h));
     greet_successor(h);
 }
 
@@ -677,8 +709,8 @@ static void take_hello(struct handover *h, bool asks_to_replace)
     if (h->knows_release || !expects_successor(h))
         greet_successor(h);
     else if (!h->asking)
-        h->asking = successor_ask(h->agent->loop, h->successor.fd, oldest_successor(h),
-                                  on_release_known, h);
+        h->asking =
+            successor_ask_version(h->agent->loop, h->successor.fd, VERSION_MS, on_release_known, h);
 }
 
 static void retire(struct handover *h)
@@ -709,6 +741,14 @@ static void await_moves(struct handover *h)
     } else {
         timer_in(&h->move_timer, MOVE_POLL_MS);
     }
+}
+
+static void send_activity(struct handover *h)
+{
+    char text[32];
+
+    (void)snprintf(text, sizeof(text), "activity %u", proxy_activity(h->agent->proxy));
+    (void)send_packet(h->successor.fd, str_from(text), NULL, 0, MSG_DONTWAIT); /* it asks again */
 }
 
 static void serve_successor(struct handover *h, const struct packet *p)
@@ -744,6 +784,8 @@ static void serve_successor(struct handover *h, const struct packet *p)
 
         if (reply.n > 0) /* a lost one is asked for again */
             (void)send_packet(h->successor.fd, reply, NULL, 0, MSG_DONTWAIT);
+    } else if (is_command(p, "activity", &rest) && h->state == REPLACED) {
+        send_activity(h);
     } else if (is_command(p, "callers", &rest)) {
         h->callers_sent = 0;
     }
@@ -831,6 +873,8 @@ static void read_predecessors(struct handover *h)
                                          loop_wall_ms(h->agent->loop));
             else if (is_command(p, "left", &rest))
                 predecessor_drain_read(&h->drains[i], rest);
+            else if (is_command(p, "activity", &rest))
+                predecessor_read_activity(&h->about[i], rest);
             else if (h->unconfirmed[i] > 0)
                 h->unconfirmed[i]--;
         }

@@ -14,6 +14,7 @@
  *     hello     ->   refuses. Packets are handled in order, so that confirms the "state" before.
  *     callers   ->   sends all "callers" again (predecessor_callers.h)
  *     drain     ->   takes this step of `weft drain` at a port (predecessor_drain.h)
+ *     activity  ->   replies whether it has requests in progress (predecessor.h)
  *     (end)     ->   drains and ends, since no stop or new rule could reach it any more
  *
  * The old agent obeys commands until "serving", and saves their effect before it acknowledges them.
@@ -43,6 +44,7 @@
 #define HANDOVER_PREDECESSORS 8u /* with open connections; one more ends the oldest */
 
 struct handover;
+struct predecessor;
 struct report;
 
 /* What a handover asks of the running agent. */
@@ -92,6 +94,12 @@ bool handover_is_syncing(const struct handover *h);
 /* Have the predecessors take a step of a drain. PORT_COUNT returns the sum of their last replies.
  */
 unsigned handover_step_port(struct handover *h, enum port_step step, uint16_t port);
+/* Return the set of enum activity of the predecessors by their last replies, and ask again. */
+unsigned handover_activity(struct handover *h);
+/* `index` is below HANDOVER_PREDECESSORS. NULL: that place is free. */
+const struct predecessor *handover_predecessor(const struct handover *h, size_t index);
+/* End them at once. When merely told to stop, they wait for their idle connections. */
+void handover_kill_predecessors(struct handover *h);
 
 /* ---- the old agent ---- */
 

@@ -105,6 +105,11 @@ bool master_is_running(void)
     return master;
 }
 
+pid_t master_pid(void)
+{
+    return master;
+}
+
 void master_dismiss(void)
 {
     (void)prctl(PR_SET_PDEATHSIG, 0);

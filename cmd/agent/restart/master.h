@@ -10,12 +10,15 @@
  */
 #pragma once
 
+#include <sys/types.h>
+
 #include "cmd/cli/command.h"
 
 /* Call this before any descriptor is opened or thread started. There is no master without
  * $WEFT_AGENT_MASTER, because an older unit does not let a child notify systemd. */
 void master_begin(void);
 bool master_is_running(void);
+pid_t master_pid(void); /* 0: there is none */
 /* Let the master exit, which completes the stop for systemd. This process continues. */
 void master_dismiss(void);
 

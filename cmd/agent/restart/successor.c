@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 
 #include "cmd/agent/capture/marks.h"
 #include "mesh/base/mem.h"
@@ -9,14 +10,13 @@
 #include "mesh/os/spawn.h"
 #include "mesh/os/unix_socket.h"
 
-#define WAIT_MS    2000
 #define TEXT_BYTES 1024u
 #define PART_MAX   9999u
 
 struct question {
-    bool is_too_old; /* first: the answer */
+    char answer[TEXT_BYTES]; /* first, so that the data is this text */
     pid_t pid;
-    const char *oldest;
+    int64_t wait_ms;
 };
 
 /* "1.2.3" as 10002; patch releases are alike. */
@@ -46,6 +46,14 @@ bool successor_version_is_too_old(struct str text, const char *oldest)
            read_release(str_from(oldest), &least) && its < least;
 }
 
+static bool is_own_program(const char *path)
+{
+    struct stat own, other;
+
+    return stat(SPAWN_SELF, &own) == 0 && stat(path, &other) == 0 && own.st_dev == other.st_dev &&
+           own.st_ino == other.st_ino;
+}
+
 static void run_program(void *data)
 {
     static const char *const argv[] = {"weft", "version", NULL};
@@ -60,23 +68,25 @@ static void run_program(void *data)
     s.path = path;
     s.in = s.errors = SPAWN_NULL;
     buf_init(&text, TEXT_BYTES);
-    if (spawn_run(&s, WAIT_MS, &text, NULL, &status, &err))
-        log_warn("the release of the next agent is unknown, it takes over anyway: %s", err.text);
+    if (is_own_program(path))
+        str_fit(q->answer, sizeof(q->answer), STR("weft " WEFT_VERSION));
+    else if (spawn_run(&s, q->wait_ms, &text, NULL, &status, &err) == 0)
+        str_fit(q->answer, sizeof(q->answer), buf_str(&text));
     else
-        q->is_too_old = successor_version_is_too_old(buf_str(&text), q->oldest);
+        log_info("the release of process %d is unknown: %s", q->pid, err.text);
     buf_done(&text);
 }
 
-struct offload *successor_ask(struct loop *l, int fd, const char *oldest, offload_fn *done,
-                              void *owner)
+struct offload *successor_ask_version(struct loop *l, int fd, int64_t wait_ms, offload_fn *done,
+                                      void *owner)
 {
     struct question *q = MEM_NEW(struct question);
-    const struct offload_job job = {STR("the next agent"), q, run_program, mem_free};
+    const struct offload_job job = {STR("another agent"), q, run_program, mem_free};
     struct ucred who;
     struct err err;
 
-    q->oldest = oldest;
+    q->wait_ms = wait_ms;
     if (unix_peer(fd, &who, &err) == 0)
         q->pid = who.pid;
-    return offload_start(l, &job, 2 * WAIT_MS, done, owner);
+    return offload_start(l, &job, 2 * wait_ms, done, owner);
 }

@@ -14,7 +14,7 @@
 const char *successor_oldest(uint32_t mark_mask);
 /* Judges what `weft version` printed. Text that names no release is not too old. */
 bool successor_version_is_too_old(struct str text, const char *oldest);
-/* Asks the program at the other end of a Unix socket. `done` gets a bool as its data: is it too
- * old? One that does not answer is not. */
-struct offload *successor_ask(struct loop *l, int fd, const char *oldest, offload_fn *done,
-                              void *owner);
+/* Runs `weft version` with the program at the other end of a Unix socket. `done` gets the output as
+ * its data, which is an empty text if the program does not answer. */
+struct offload *successor_ask_version(struct loop *l, int fd, int64_t wait_ms, offload_fn *done,
+                                      void *owner);

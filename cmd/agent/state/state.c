@@ -40,6 +40,11 @@ unsigned agent_step_port(const struct agent_state *a, enum port_step step, uint1
     return agent_step_own_port(a, step, port) + a->hooks->step_predecessors(a->owner, step, port);
 }
 
+unsigned agent_activity(const struct agent_state *a)
+{
+    return a->hooks->activity(a->owner);
+}
+
 const struct service *agent_find_service(const struct agent_state *a, struct str key,
                                          struct arena *arena)
 {

@@ -45,6 +45,7 @@ enum port_step { PORT_DRAIN, PORT_COUNT, PORT_END, PORT_UNDRAIN, PORT_STEPS };
 
 struct agent_hooks {
     unsigned (*step_predecessors)(struct agent *a, enum port_step step, uint16_t port);
+    unsigned (*activity)(struct agent *a);
     void (*notify)(struct agent *a, enum agent_event event);
     void (*subscribe)(struct agent *a, struct str service_key);
     void (*refresh_catalog)(struct agent *a);
@@ -89,9 +90,10 @@ struct agent_state {
     struct inherit inherited; /* the predecessor's sockets; each part removes its own */
 
     bool is_ready;
-    bool is_stopping; /* nothing is redirected any more */
-    bool is_draining; /* no new connection is accepted either */
-    bool is_replaced; /* a successor serves, and owns the files, the rules and the session */
+    bool is_host_stopping; /* the host is shutting down */
+    bool is_stopping;      /* nothing is redirected any more */
+    bool is_draining;      /* no new connection is accepted either */
+    bool is_replaced;      /* a successor serves, and owns the files, the rules and the session */
 };
 
 /* Report a change. The agent reacts before this returns, and may call the reporting part. */
@@ -111,6 +113,10 @@ uint32_t agent_own_user(const struct agent_state *a);
 unsigned agent_step_own_port(const struct agent_state *a, enum port_step step, uint16_t port);
 /* The same here and in the processes that this one has replaced, which keep their connections. */
 unsigned agent_step_port(const struct agent_state *a, enum port_step step, uint16_t port);
+
+/* Return the set of enum activity of this process and of those that it has replaced. Each call
+ * has the result of the look that the call before has begun. */
+unsigned agent_activity(const struct agent_state *a);
 
 /* Find a service of the catalog by its key. A packed one is unpacked into `arena`. */
 const struct service *agent_find_service(const struct agent_state *a, struct str key,

@@ -1,0 +1,310 @@
+#include "cmd/agent/firewall/untracked.h"
+
+#include <errno.h>
+#include <linux/netfilter/nf_tables.h>
+#include <linux/netfilter/nfnetlink.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "cmd/agent/capture/backend.h"
+#include "cmd/agent/capture/nft.h"
+#include "cmd/agent/capture/nft_message.h"
+#include "cmd/agent/capture/nft_script.h"
+#include "cmd/agent/host/conntrack.h"
+#include "cmd/agent/ruleset/legacy_dump.h"
+#include "cmd/agent/ruleset/nft_dump.h"
+#include "cmd/agent/ruleset/ruleset.h"
+#include "mesh/base/mem.h"
+#include "mesh/os/file.h"
+#include "mesh/os/log.h"
+#include "mesh/os/loop.h"
+#include "mesh/os/sockdiag.h"
+#include "mesh/snapshot/snapshot.h"
+
+#define TABLE        "inet " NFT_CAPTURE_NAME "-untracked"
+#define OUTPUT       TABLE " output"
+#define PREROUTING   TABLE " prerouting"
+#define SCRIPT_BYTES (256u << 10)
+
+struct port_set {
+    uint8_t bits[(UINT16_MAX + 1) / 8];
+};
+
+struct untracked {
+    const char *proc;
+    struct task task;
+    struct watch events; /* of nftables, while there is a table */
+    int owner;           /* of the table; -1: there is none */
+    struct buf script;   /* that is in force */
+    bool is_wanted;      /* the table of connections has been filling */
+    bool has_plan, needs_all, needs_udp;
+    struct port_set *mesh_ports;
+    uint16_t dns_ports[CAPTURE_DNS_MAX];
+    size_t dns_port_count;
+    int64_t generation; /* of the rules that were read last; -1: none */
+    bool has_foreign_rules;
+};
+
+struct listening {
+    struct port_set seen; /* begins with the ports of the mesh */
+    struct buf list;      /* ", 80, 443" */
+    size_t count;
+};
+
+/* Returns false if it was there already. */
+static bool add_port(struct port_set *s, uint16_t port)
+{
+    bool is_new = !(s->bits[port / 8] & BIT(port % 8));
+
+    s->bits[port / 8] |= (uint8_t)BIT(port % 8);
+    return is_new;
+}
+
+/* ---- who else may need tracking ---- */
+
+/* Rules that cannot be read count as foreign. */
+static bool find_foreign_rule(void)
+{
+    struct nft_object rule;
+    struct err ignored;
+    struct buf dump;
+    struct str rest;
+    bool is_found;
+
+    buf_init(&dump, RULESET_BYTES);
+    is_found = nft_dump_read(&dump, &ignored) != 0;
+    rest = buf_str(&dump);
+    while (!is_found && nft_next_object(&rest, NFT_MSG_NEWRULE, &rule))
+        is_found = !str_eq(rule.table, STR(NFT_CAPTURE_NAME)) &&
+                   !str_starts(rule.table, STR(NFT_CAPTURE_NAME "-"));
+    buf_done(&dump);
+    return is_found;
+}
+
+/* Legacy iptables and IPVS change without an event, so their presence is enough. */
+static bool is_needed_by_others(struct untracked *u)
+{
+    int64_t generation;
+
+    if (legacy_is_used() || file_exists("/proc/net/ip_vs"))
+        return true;
+    generation = nft_dump_generation();
+    if (generation < 0 || generation != u->generation)
+        u->has_foreign_rules = find_foreign_rule();
+    u->generation = generation;
+    return u->has_foreign_rules;
+}
+
+/* ---- the rules ---- */
+
+static void note_listener(const struct sockdiag_socket *s, void *arg)
+{
+    struct listening *l = arg;
+
+    if (l->count < UNTRACKED_PORTS_MAX && add_port(&l->seen, s->local.port)) {
+        buf_printf(&l->list, ", %u", s->local.port);
+        l->count++;
+    }
+}
+
+/* Captured connections pass lo with other addresses than those of loopback. */
+static void write_tcp_rules(struct str ports, struct buf *out)
+{
+    static const char *const rules[][2] = {
+        {PREROUTING " iifname != \"lo\" tcp dport", "fib daddr type local "},
+        {OUTPUT " oifname != \"lo\" tcp sport", "fib saddr type local "},
+        {OUTPUT " ip daddr 127.0.0.0/8 ip saddr 127.0.0.0/8 tcp dport", ""},
+        {OUTPUT " ip daddr 127.0.0.0/8 ip saddr 127.0.0.0/8 tcp sport", ""},
+        {OUTPUT " ip6 daddr ::1 ip6 saddr ::1 tcp dport", ""},
+        {OUTPUT " ip6 daddr ::1 ip6 saddr ::1 tcp sport", ""},
+    };
+
+    for (size_t i = 0; i < COUNT(rules); i++)
+        buf_printf(out, "add rule %s { %.*s } %snotrack\n", rules[i][0], STR_ARG(ports),
+                   rules[i][1]);
+}
+
+static void write_tcp(const struct untracked *u, struct buf *out)
+{
+    struct listening *l = MEM_NEW(struct listening);
+    struct sockdiag sockets = {0};
+    struct err ignored; /* TCP then stays tracked */
+
+    l->seen = *u->mesh_ports;
+    buf_init(&l->list, SCRIPT_BYTES);
+    if (sockdiag_list(&sockets, SOCKDIAG_STATE(LISTEN), note_listener, l, &ignored) == 0 &&
+        l->count > 0)
+        write_tcp_rules(str_sub(buf_str(&l->list), 2, l->list.n), out);
+    sockdiag_close(&sockets);
+    buf_done(&l->list);
+    mem_free(l);
+}
+
+static void write_udp(const struct untracked *u, const char *chain, struct buf *out)
+{
+    static const char *const sides[] = {"udp dport", "th sport"};
+
+    buf_printf(out, "add rule %s", chain);
+    for (size_t i = 0; i < COUNT(sides); i++) {
+        buf_printf(out, " %s != { %u", sides[i], CAPTURE_DNS_PORT);
+        for (size_t k = 0; k < u->dns_port_count; k++)
+            buf_printf(out, ", %u", u->dns_ports[k]);
+        buf_adds(out, " }");
+    }
+    buf_adds(out, " notrack\n");
+}
+
+static void write_script(const struct untracked *u, struct buf *out)
+{
+    buf_adds(out, "add table " TABLE " { flags owner; }\n"
+                  "add chain " OUTPUT " { type filter hook output priority -299; policy accept; }\n"
+                  "add chain " PREROUTING
+                  " { type filter hook prerouting priority -299; policy accept; }\n"
+                  "flush chain " OUTPUT "\nflush chain " PREROUTING "\n");
+    write_tcp(u, out);
+    if (u->needs_udp)
+        return;
+    write_udp(u, OUTPUT, out);
+    write_udp(u, PREROUTING, out);
+}
+
+/* ---- the table ---- */
+
+static void remove_table(struct untracked *u)
+{
+    struct err ignored; /* closing the socket removes it too, unless a new child has a copy */
+
+    if (u->owner < 0)
+        return;
+    if (u->script.n > 0)
+        log_info("all connections are tracked again");
+    (void)!nft_run(u->owner, STR("delete table " TABLE), NFT_COMMIT, &ignored);
+    (void)close(u->owner);
+    u->owner = -1;
+    watch_close(&u->events);
+    buf_clear(&u->script);
+}
+
+static int open_sockets(struct untracked *u, struct err *err)
+{
+    int events;
+
+    u->owner = nft_socket_open(err);
+    if (u->owner < 0)
+        return -1;
+    events = nft_socket_subscribe(NFNLGRP_NFTABLES);
+    if (events < 0)
+        return err_errno(err, ERR_IO, "cannot receive the events of nftables");
+    watch_init(&u->events, &u->task, events, 1, 0);
+    watch_want(&u->events, true, false);
+    return 0;
+}
+
+/* Making the table is an event too, so a foreign rule that came just before it is noticed. */
+static void update(struct untracked *u)
+{
+    struct buf script;
+    struct err err;
+
+    if (!u->is_wanted || !u->has_plan || u->needs_all || is_needed_by_others(u)) {
+        remove_table(u);
+        return;
+    }
+    buf_init(&script, SCRIPT_BYTES);
+    write_script(u, &script);
+    if (str_eq(buf_str(&script), buf_str(&u->script))) {
+        buf_done(&script);
+        return;
+    }
+    if ((u->owner < 0 && open_sockets(u, &err)) ||
+        nft_run(u->owner, buf_str(&script), NFT_COMMIT, &err)) {
+        log_debug("connections outside the mesh stay tracked: %s", err.text);
+        remove_table(u);
+        buf_done(&script);
+        return;
+    }
+    if (u->script.n == 0)
+        log_info("the table for connection tracking is filling: no longer tracking UDP and the "
+                 "ports outside the mesh");
+    buf_done(&u->script);
+    u->script = script;
+}
+
+static void on_rules_changed(struct task *t, unsigned notes)
+{
+    struct untracked *u = CONTAINER(t, struct untracked, task);
+    char event[256];
+
+    (void)notes; /* there is one */
+    if (u->owner < 0)
+        return;
+    while (recv(u->events.fd, event, sizeof(event), MSG_DONTWAIT) >= 0 || errno == ENOBUFS)
+        ;
+    if (is_needed_by_others(u))
+        remove_table(u);
+}
+
+/* ---- interface ---- */
+
+void untracked_set_plan(struct untracked *u, const struct capture_plan *p, const struct snapshot *s)
+{
+    bool is_narrower;
+
+    if (!u)
+        return;
+    is_narrower = add_port(u->mesh_ports, p->inbound_port);
+    is_narrower |= add_port(u->mesh_ports, p->outbound_port);
+    for (size_t i = 0; i < p->inbound_count; i++)
+        is_narrower |= add_port(u->mesh_ports, p->inbound[i].port);
+    for (size_t i = 0; s && i < s->cluster_count; i++) {
+        if (s->clusters[i]->kind == CLUSTER_LOCAL)
+            is_narrower |= add_port(u->mesh_ports, s->clusters[i]->local.port);
+    }
+    u->dns_port_count = p->dns_count;
+    for (size_t i = 0; i < p->dns_count; i++) {
+        u->dns_ports[i] = p->dns[i].port;
+        is_narrower |= add_port(u->mesh_ports, p->dns[i].port);
+    }
+    /* A bypass translates UDP. With takes_all, an untracked source port would evade capture. */
+    is_narrower |= !u->needs_udp && p->bypass_count > 0;
+    u->needs_udp |= p->bypass_count > 0;
+    u->needs_all = p->takes_all || p->has_containers || p->bridge_count > 0 || p->vrf_count > 0;
+    u->has_plan = true;
+    if (u->owner >= 0 && (is_narrower || u->needs_all))
+        update(u);
+}
+
+void untracked_check(struct untracked *u)
+{
+    if (!u)
+        return;
+    u->is_wanted = u->is_wanted || conntrack_exceeds(u->proc, UNTRACKED_FROM_PERCENT);
+    update(u);
+}
+
+struct untracked *untracked_new(struct loop *l, const char *proc)
+{
+    struct untracked *u = MEM_NEW(struct untracked);
+
+    u->proc = proc;
+    u->owner = -1;
+    u->generation = -1;
+    u->mesh_ports = MEM_NEW(struct port_set);
+    (void)add_port(u->mesh_ports, CAPTURE_DNS_PORT);
+    (void)add_port(u->mesh_ports, CAPTURE_SSH_PORT); /* a new firewall must not stall a login */
+    buf_init(&u->script, SCRIPT_BYTES);
+    task_init(&u->task, l, on_rules_changed);
+    watch_init(&u->events, &u->task, -1, 1, 0);
+    return u;
+}
+
+void untracked_free(struct untracked *u)
+{
+    if (!u)
+        return;
+    remove_table(u);
+    task_forget(&u->task);
+    buf_done(&u->script);
+    mem_free(u->mesh_ports);
+    mem_free(u);
+}
