@@ -1,5 +1,6 @@
 #include "cmd/agent/link/requests.h"
 
+#include "cmd/agent/link/host_facts.h"
 #include "cmd/agent/state/state.h"
 #include "mesh/base/limits.h"
 #include "mesh/catalog/message.h"
@@ -88,6 +89,8 @@ void requests_answer(struct agent_state *a, const struct node *msg, struct buf *
         write_result(a, &query, node_is_true(msg, "paths"), &result);
         out->failed |= result.failed;
         json_raw(&w, "answer", buf_str(&result));
+        if (query.wants_edges)
+            host_facts_write(&a->self, &w);
     }
     json_end(&w);
     buf_done(&result);

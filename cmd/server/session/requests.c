@@ -40,6 +40,7 @@ struct question {
     struct node *silent; /* a list of names */
     struct node *silent_servers;
     struct node *clocks; /* a map: name of a host -> how far it is ahead */
+    struct node *facts;  /* a map: host id -> that member of its message */
     int64_t asked_ms;
     const struct node *named; /* the hosts that are asked for; NULL: all */
     struct peer_call *others; /* under way */
@@ -154,6 +155,9 @@ static void reply(struct question *q)
     node_drop_twins(q->clocks);
     if (q->clocks->count > 0)
         node_set(root, STR("clocks"), q->clocks);
+    node_drop_twins(q->facts);
+    if (q->facts->count > 0)
+        node_set(root, STR("facts"), q->facts);
     q->done(q->arg, root);
     question_cancel(q);
 }
@@ -213,6 +217,12 @@ static void add_rows(struct question *q, const struct node *answer, struct str h
     }
 }
 
+static void add_facts(struct question *q, struct str host_id, const struct node *facts)
+{
+    if (q->wants_edges && facts && facts->kind == NODE_MAP)
+        node_set(q->facts, arena_str(&q->arena, host_id), node_copy(&q->arena, facts));
+}
+
 /* Stop waiting for a host. */
 static void done_with(struct question *q, struct str host_id)
 {
@@ -246,6 +256,7 @@ static void on_message(void *arg, struct str host_id, const struct node *msg)
     if (ahead_ms)
         node_set(q->clocks, *host, node_number(&q->arena, ahead_ms));
     add_rows(q, answer, *host, ahead_ms);
+    add_facts(q, host_id, node_get(msg, STR("facts")));
     node_set(q->after, arena_str(&q->arena, host_id),
              node_string(&q->arena, arena_str(&q->arena, node_text(answer, "next"))));
     if (str_uint(node_text(answer, "missed"), 0, UINT32_MAX, &missed))
@@ -368,6 +379,7 @@ static void add_server(struct question *q, const struct peer_answer *answer)
     move_members(q->rows, node_get(root, q->is_summary ? STR("services") : STR("items")));
     move_members(q->after, node_get(root, STR("next")));
     move_members(q->clocks, node_get(root, STR("clocks")));
+    move_members(q->facts, node_get(root, STR("facts")));
     move_members(q->silent, node_get(root, STR("silent")));
     if (str_uint(node_text(root, "missed"), 0, UINT32_MAX, &missed))
         q->missed += missed;
@@ -467,6 +479,7 @@ static struct question *ask_agents(struct questions *all, const struct node *bod
     q->silent = node_new(&q->arena, NODE_LIST);
     q->silent_servers = node_new(&q->arena, NODE_LIST);
     q->clocks = node_new(&q->arena, NODE_MAP);
+    q->facts = node_new(&q->arena, NODE_MAP);
     q->asked_ms = loop_now_ms(all->server->loop);
     if (node_get(body, STR("hosts")))
         q->named = node_copy(&q->arena, node_get(body, STR("hosts")));

@@ -6,6 +6,7 @@
  * Response:  as there, plus "host" in each item, and "silent", the hosts that did not respond.
  * Clocks:    "clocks" has the hosts whose clock is off by more than REQUESTS_SKEW_MS, each with the
  *            milliseconds that it is ahead. The times of their items are corrected.
+ * Facts:     with "edges", "facts" has what cmd/agent/link/host_facts.h writes, by host ID.
  * Servers:   each of the others asks its own agents. "silentServers" names those that did not
  *            respond; every host that is not heard of is silent then.
  * Ownership: a query lives until it is answered or its client disconnects.

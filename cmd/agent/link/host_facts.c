@@ -1,0 +1,59 @@
+#include "cmd/agent/link/host_facts.h"
+
+#include "mesh/os/sockdiag.h"
+
+struct search {
+    const struct self *self;
+    uint32_t *inodes; /* for each service; 0: none */
+};
+
+/* Of several sockets at one port, take the oldest. Workers may come and go beside it. */
+static void note_socket(const struct sockdiag_socket *s, void *arg)
+{
+    const struct search *search = arg;
+
+    for (size_t i = 0; s->inode > 0 && i < search->self->service_count; i++) {
+        const struct local_service *one = &search->self->services[i];
+        uint32_t *inode = &search->inodes[i];
+
+        if (one->app.family > ADDR_SOCKET && one->app.port == s->local.port &&
+            !addr_eq(&one->listen, &s->local) && (*inode == 0 || s->inode < *inode))
+            *inode = s->inode;
+    }
+}
+
+static void write_sockets(const struct self *self, struct json_writer *w)
+{
+    struct search search = {.self = self};
+    struct sockdiag table = {0};
+    struct arena a;
+    struct err err;
+
+    if (self->service_count == 0)
+        return;
+    arena_init(&a);
+    search.inodes = ARENA_ARRAY(&a, self->service_count, uint32_t);
+    if (sockdiag_list(&table, SOCKDIAG_STATE(LISTEN), note_socket, &search, &err) == 0) {
+        json_object(w, "sockets");
+        for (size_t i = 0; i < self->service_count; i++) {
+            const struct local_service *one = &self->services[i];
+
+            if (search.inodes[i] == 0)
+                continue;
+            json_key(w, arena_printf(&a, "%.*s/%.*s %.*s", STR_ARG(one->ns), STR_ARG(one->name),
+                                     STR_ARG(one->instance)));
+            json_uint(w, NULL, search.inodes[i]);
+        }
+        json_end(w);
+    }
+    sockdiag_close(&table);
+    arena_done(&a);
+}
+
+void host_facts_write(const struct self *self, struct json_writer *w)
+{
+    json_object(w, "facts");
+    json_str(w, "locality", self->locality);
+    write_sockets(self, w);
+    json_end(w);
+}
