@@ -228,6 +228,18 @@ TEST(a_gateway_is_not_ok_if_nearly_all_its_requests_have_no_route)
     rig_free(r);
 }
 
+TEST(clients_that_leave_at_once_count_only_while_no_call_is_served)
+{
+    struct rig *r = rig_new();
+
+    for (unsigned i = 0; i < 10; i++)
+        call(r, STR("shop"), OUTCOME_CLIENT_GONE, 0);
+    CHECK(stands_out(r));
+    call(r, STR("shop"), OUTCOME_ANSWERED, 200);
+    CHECK(!stands_out(r));
+    rig_free(r);
+}
+
 TEST(a_few_failures_among_many_calls_are_counted_and_kept)
 {
     struct rig *r = rig_new();
