@@ -8,6 +8,7 @@
 #include "proxy/telemetry/call_json.h"
 
 #define VICTIMS      6u /* that are named */
+#define INSTANCES    3u /* further findings about the instances of a cause */
 #define DESTINATIONS 4u
 #define USUAL_S      3600 /* what is usual was seen in so long before a finding began */
 #define STEP_S       10   /* of the server's history, to which it widens a range */
@@ -51,6 +52,24 @@ static void print_victims(const char *label, const struct node *finding)
     putchar('\n');
 }
 
+/* Print what else was found about single instances of the service of a cause. */
+static void print_instances(const char *label, const struct node *cause)
+{
+    const struct node *service = node_get(cause, STR("service"));
+    size_t count = 0;
+
+    for (const struct node *n = service ? cause->parent->first : NULL; n; n = n->next) {
+        const struct node *own = node_get(n, STR("service"));
+
+        if (is_cause(n) || !own || !node_eq(own, service) || !node_get(n, STR("instance")) ||
+            count++ >= INSTANCES)
+            continue;
+        printf("%s", label);
+        screen_print(node_text(n, "text"));
+        putchar('\n');
+    }
+}
+
 static void print_beginning(const char *label, const struct node *finding)
 {
     const struct node *change = node_get(finding, STR("change")),
@@ -77,6 +96,7 @@ void status_print_lead(const struct node *finding)
         screen_print(node_text(finding, "text"));
         putchar('\n');
     }
+    print_instances("also        ", finding);
     print_beginning("since       ", finding);
     print_victims("affects     ", finding);
 }
@@ -94,6 +114,7 @@ static void print_finding(const struct node *n)
         printf("  ");
         screen_print(node_text(n, "remedy"));
         putchar('\n');
+        print_instances("  also ", n);
     }
     if (is_active || node_get(n, STR("change")) || node_get(n, STR("instanceChange")))
         print_beginning("  it began at ", n);

@@ -111,8 +111,8 @@ static void check_expected(const struct check *c, const struct object *o, const 
                 "the annotation %s has an effect only on a DestinationRule for one host",
                 EXPECTED_ANNOTATION);
     else if (unknown.n > 0)
-        WARN_AS(c, FIND_ANNOTATION, n, "\"%.*s\" is not cancelled, rejected, waiting or slow",
-                STR_ARG(unknown));
+        WARN_AS(c, FIND_ANNOTATION, n,
+                "\"%.*s\" is not cancelled, rejected, waiting, slow or bursts", STR_ARG(unknown));
 }
 
 /* Annotations are free text, so only those that resemble one with a meaning are reported. */

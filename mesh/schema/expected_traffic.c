@@ -2,7 +2,8 @@
 
 #include "mesh/base/base.h"
 
-const char *const expected_words[EXPECTED_KINDS] = {"cancelled", "rejected", "waiting", "slow"};
+const char *const expected_words[EXPECTED_KINDS] = {"cancelled", "rejected", "waiting", "slow",
+                                                    "bursts"};
 
 unsigned expected_parse(struct str list, struct str *unknown)
 {

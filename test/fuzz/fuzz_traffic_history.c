@@ -2,14 +2,25 @@
 #include <stdlib.h>
 
 #include "cmd/server/traffic/counts.h"
-#include "cmd/server/traffic/findings.h"
+#include "cmd/server/traffic/judgement.h"
 
 #define NOW_MS 1700000060000ll
 
-static void ignore(void *arg, const struct traffic_finding *f)
+static void judge(struct history *h)
 {
-    (void)arg;
-    (void)f;
+    struct instance_changes changes;
+    struct roster roster;
+    const struct judgement j = {
+        .history = h, .roster = &roster, .changes = &changes, .incidents = incidents_new()};
+
+    instance_changes_init(&changes);
+    roster_init(&roster);
+    roster_add_instance(&roster, roster_add_host(&roster, (struct roster_host){.name = STR("h")}),
+                        (struct roster_instance){.service = {PARTY_GATEWAY, STR("a"), STR("g")}});
+    judgement_run(&j, NOW_MS);
+    incidents_free(j.incidents);
+    instance_changes_done(&changes);
+    roster_done(&roster);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -31,7 +42,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (!again || again->step_count != h->step_count)
         abort();
     history_age(h);
-    findings_judge(h, NULL, NOW_MS, ignore, NULL);
+    judge(h);
     json_object(&w, NULL);
     (void)counts_write(&q, h, &w);
     buf_done(&text);

@@ -94,6 +94,9 @@ static void report(struct traffic_finding f, struct arena *a, traffic_finding_fn
     if (f.service.kind != PARTY_EXTERNAL)
         name = arena_printf(a, "%.*s.%.*s", STR_ARG(name), STR_ARG(f.service.ns));
     f.kind = STR("avoided");
+    f.counts_tries = true;
+    f.summary = arena_printf(a, "%.*s fails at instance %.*s, which callers avoid", STR_ARG(name),
+                             STR_ARG(f.instance));
     f.text = arena_printf(a, "%.*s: instance %.*s is avoided as failing by %.*s", STR_ARG(name),
                           STR_ARG(f.instance), STR_ARG(f.text));
     f.remedy = arena_printf(a, "weft failures --all --service %.*s", STR_ARG(name));

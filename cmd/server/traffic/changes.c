@@ -1,65 +1,31 @@
 #include "cmd/server/traffic/changes.h"
 
+#include "cmd/server/publish/publish.h"
+#include "cmd/server/traffic/concern.h"
+#include "cmd/server/traffic/instance_changes.h"
 #include "mesh/base/text.h"
+#include "mesh/catalog/catalog.h"
+#include "store/records/registry.h"
 #include "store/records/revision.h"
 
-static bool names_host(struct str json, struct str name)
-{
-    size_t at;
+#define DOCUMENTS_MAX 1000u /* a revision with more is taken to concern everybody */
 
-    while (str_find(json, name, &at)) {
-        struct str after = str_sub(json, at + name.n, 1);
-
-        if (at > 0 && json.p[at - 1] == '"' &&
-            (str_eq(after, STR("\"")) || str_eq(after, STR("."))))
-            return true;
-        json = str_sub(json, at + 1, json.n);
-    }
-    return false;
-}
-
-/* Only rules for hosts say whom they concern. A selector may also select the callers. */
-bool changes_may_concern(const struct revision_object *document, const struct party *service)
-{
-    size_t at;
-
-    return !str_has_word(STR("VirtualService DestinationRule"), document->kind) ||
-           service->kind == PARTY_UNKNOWN || document->object.n == 0 ||
-           str_find(document->object, STR("\"*"), &at) ||
-           names_host(document->object, service->name);
-}
-
-/* The first document of a revision that may concern the service, which may be NULL for any. */
-static const struct node *find_document(const struct server_state *s,
-                                        const struct revision_entry *e, const struct party *service)
-{
-    for (const struct node *n = e->documents ? e->documents->first : NULL; n; n = n->next) {
-        const struct revision_object deleted = {.kind = node_text(n, "kind")},
-                                     *now = revision_get(s->revisions, deleted.kind,
-                                                         node_text(n, "namespace"),
-                                                         node_text(n, "name"));
-
-        if (!service || changes_may_concern(now ? now : &deleted, service))
-            return n;
-    }
-    return NULL;
-}
-
-static struct str summary_of(const struct revision_entry *e, const struct node *first,
-                             struct arena *a)
+/* `first` is "KIND NAMESPACE/NAME" of a document, or empty. */
+static struct str summary_of(const struct revision_entry *e, struct str first, struct arena *a)
 {
     size_t count = e->created + e->changed + e->deleted;
-    struct str more = count > 1 ? arena_printf(a, " and %zu more", count - 1) : STR("");
 
-    if (!first)
+    if (first.n == 0)
         return arena_printf(a, "%zu documents", count);
-    return arena_printf(a, "%.*s %.*s/%.*s%.*s", STR_ARG(node_text(first, "kind")),
-                        STR_ARG(node_text(first, "namespace")), STR_ARG(node_text(first, "name")),
-                        STR_ARG(more));
+    return count > 1 ? arena_printf(a, "%.*s and %zu more", STR_ARG(first), count - 1) : first;
 }
 
-static struct node *describe(const struct revision_entry *e, const struct node *first,
-                             struct arena *a)
+static struct str name_document(struct str kind, struct str ns, struct str name, struct arena *a)
+{
+    return arena_printf(a, "%.*s %.*s/%.*s", STR_ARG(kind), STR_ARG(ns), STR_ARG(name));
+}
+
+static struct node *describe(const struct revision_entry *e, struct str first, struct arena *a)
 {
     struct node *n = node_new(a, NODE_MAP);
     struct buf time;
@@ -73,42 +39,159 @@ static struct node *describe(const struct revision_entry *e, const struct node *
     return n;
 }
 
-/* The newest first. They only illustrate, so a store that cannot be read gives none. */
-static struct node *list_between(const struct server_state *s, const struct party *service,
-                                 int64_t from_ms, int64_t to_ms, struct arena *a)
+/* Return the newest revisions first. They only illustrate, so a store that cannot be read gives
+ * none. */
+static size_t list_revisions(const struct server_state *s, struct arena *a,
+                             struct revision_entry **out)
 {
-    struct node *list = node_new(a, NODE_LIST);
-    struct revision_entry *all;
     size_t count;
     struct err err;
 
-    if (revision_history(s->revisions, 0, CHANGES_MAX, a, &all, &count, &err))
-        return list;
-    for (size_t i = 0; i < count; i++) {
-        const struct revision_entry *e = &all[i];
-        const struct node *first;
-
-        if (e->at_ms < from_ms || e->at_ms > to_ms)
-            continue;
-        first = find_document(s, e, service);
-        if (first || !e->documents || e->documents->count >= REVISION_NAMES_MAX)
-            node_append(list, describe(e, first, a));
-    }
-    return list;
+    return revision_history(s->revisions, 0, CHANGES_MAX, a, out, &count, &err) ? 0 : count;
 }
 
 void changes_write(const struct server_state *s, int64_t from_ms, int64_t to_ms,
                    struct json_writer *w)
 {
+    struct revision_entry *all;
     struct arena a;
+    size_t count;
 
     arena_init(&a);
-    json_node(w, "revisions", list_between(s, NULL, from_ms, to_ms, &a));
+    count = list_revisions(s, &a, &all);
+    json_array(w, "revisions");
+    for (size_t i = 0; i < count; i++) {
+        const struct node *n = all[i].documents ? all[i].documents->first : NULL;
+        struct str first = STR_NONE;
+
+        if (all[i].at_ms < from_ms || all[i].at_ms > to_ms)
+            continue;
+        if (n)
+            first = name_document(node_text(n, "kind"), node_text(n, "namespace"),
+                                  node_text(n, "name"), &a);
+        json_node(w, NULL, describe(&all[i], first, &a));
+    }
+    json_end(w);
     arena_done(&a);
 }
 
-const struct node *changes_find_last(void *server, const struct party *service, int64_t from_ms,
-                                     int64_t to_ms, struct arena *a)
+/* ---- blame ---- */
+
+/* A host that calls as itself takes the rules of its own namespace, and may be any of its services. */
+static void add_caller(struct concern *c, const struct server_state *s, const struct party *caller,
+                       const struct registered *all, size_t count)
 {
-    return list_between(server, service, from_ms, to_ms, a)->first;
+    const struct registry_host *h =
+        caller->kind == PARTY_HOST ? registry_host_named(s->registry, caller->name) : NULL;
+
+    if (h)
+        concern_add_caller(c, &(struct local_service){.ns = registry_host_namespace(h)});
+    for (size_t i = 0; i < count; i++) {
+        const struct local_service *one = &all[i].service;
+
+        if (h ? str_eq(all[i].host_id, h->id)
+              : str_eq(one->name, caller->name) && str_eq(one->ns, caller->ns))
+            concern_add_caller(c, one);
+    }
+}
+
+static void add_callees(struct concern *c, const struct party *service, const struct call_window *w)
+{
+    const struct map_entry *m;
+
+    for (size_t i = 0; (m = map_each(&w->services, &i));) {
+        const struct window_entry *e = m->value;
+
+        while (e && !is_same_party(&e->key->name.edge.from, service))
+            e = e->next;
+        if (e)
+            concern_add_host(c, &e->key->name.edge.to);
+    }
+}
+
+static void find_concerned(struct concern *c, const struct server_state *s,
+                           const struct traffic_finding *f, const struct call_window *w,
+                           struct arena *a)
+{
+    struct registered *all;
+    size_t count = publish_registered(s->publish, a, &all);
+    struct map callers;
+
+    concern_init(c, publish_catalog(s->publish), &f->service, a);
+    for (size_t i = 0; i < count; i++)
+        concern_offer(c, &all[i].service);
+    map_init(&callers);
+    for (const struct harm *x = f->harms; x; x = x->next) {
+        if (!map_put(&callers, x->key->texts[BY_CALLER], &callers))
+            add_caller(c, s, &x->key->name.edge.from, all, count);
+    }
+    map_done(&callers);
+    add_callees(c, &f->service, w);
+}
+
+/* Does a document that concerns the finding use this Credential? The certificate of a gateway
+ * decides only whether calls reach the gateway. */
+static bool is_credential_used(const struct server_state *s, const struct concern *c,
+                               struct str name)
+{
+    const struct map_entry *e;
+    size_t at;
+
+    for (size_t i = 0; (e = map_each(&revision_head(s->revisions)->objects, &i));) {
+        const struct revision_object *o = e->value;
+
+        if (str_find(o->object, name, &at) && concern_uses_credential(c, o->object, name))
+            return true;
+    }
+    return false;
+}
+
+/* Return a document that the revision has changed and that concerns the finding, or nothing. */
+static struct str find_document(const struct server_state *s, const struct concern *c,
+                                int64_t revision, struct arena *a)
+{
+    struct revision_comparison changed;
+    bool is_done = false;
+    struct err err;
+
+    if (revision_compare_begin(s->revisions, revision - 1, revision, a, &changed, &err))
+        return STR_NONE;
+    while (!is_done) {
+        if (revision_compare_step(s->revisions, &changed, &is_done, &err))
+            return STR_NONE;
+    }
+    for (size_t i = 0; i < changed.count; i++) {
+        const struct revision_object *before = &changed.pairs[i].before,
+                                     *after = &changed.pairs[i].after;
+
+        if (str_eq(after->kind, STR("Credential"))
+                ? is_credential_used(s, c, after->name)
+                : concern_is_changed(c, before->object, after->object))
+            return name_document(after->kind, after->ns, after->name, a);
+    }
+    return STR_NONE;
+}
+
+const struct node *changes_blame(const struct server_state *s, const struct traffic_finding *f,
+                                 const struct call_window *w, struct arena *a)
+{
+    struct revision_entry *all;
+    size_t count = list_revisions(s, a, &all);
+    struct concern c = {0};
+
+    for (size_t i = 0; i < count; i++) {
+        const struct revision_entry *e = &all[i];
+        struct str document;
+
+        if (e->at_ms < f->since_ms - CHANGE_BEFORE_MS || e->at_ms > f->began_by_ms)
+            continue;
+        if (e->created + e->changed + e->deleted > DOCUMENTS_MAX)
+            return describe(e, STR_NONE, a);
+        if (!c.catalog)
+            find_concerned(&c, s, f, w, a);
+        document = find_document(s, &c, e->revision, a);
+        if (document.n > 0)
+            return describe(e, document, a);
+    }
+    return NULL;
 }

@@ -2,145 +2,55 @@
 
 #include <stdlib.h>
 
+#include "cmd/server/traffic/evidence.h"
+#include "cmd/server/traffic/patience.h"
 #include "mesh/base/text.h"
-#include "mesh/format/protobuf.h"
 #include "mesh/schema/expected_traffic.h"
-#include "proxy/telemetry/outcome.h"
 
-#define LONG_MS      300000
-#define BASELINE_MS  1800000
 #define BUSY_SERVICE 20u /* with so many tries, the last minute is enough to judge by */
 #define BUSY_PART    10u
-#define VERY_FEW     3u /* are enough if all of them fail */
-#define HOLD_MIN_MS  3000
-#define HOLD_MAX_MS  120000
-#define SLOW_MS      100u /* the least difference between instances */
+#define VERY_FEW     3u             /* are enough if all of them fail */
+#define MISSED_CALLS 8u             /* so many are not missing by chance */
+#define SLOW_MS      WINDOW_SLOW_MS /* the least difference between instances */
 #define VERY_SLOW_MS 500u
-#define LOSS_MS      200u /* TCP repeats a lost packet after this much at the earliest */
-#define ROUND_TRIPS  5u   /* at most, of a call on a new connection */
+#define LOSS_MS      200u   /* TCP repeats a lost packet after this much at the earliest */
+#define ROUND_TRIPS  5u     /* at most, of a call on a new connection */
+#define LONE_CALL_MS 300000 /* that the only call of a service may take */
+#define CRAWLED_MIN  20u    /* so many unknown destinations are those of a crawler */
 #define CLOCK_MS     30000
 
-/* The counts of one key in a window. */
-struct entry {
-    const struct history_key *key;
-    bool is_repeat;
-    struct call_counts counts;
-    int64_t first_ms, last_ms;
-    uint32_t slow_steps; /* a bit for each HISTORY_STEP_MS with a slow call */
-    struct entry *next;  /* of its service */
-};
-
-struct window {
-    int64_t from_ms, to_ms;
-    struct map services; /* -> its first struct entry */
-};
-
-/* The calls of a service that have one value in a dimension. */
-struct part {
-    enum dimension by;
-    const struct history_key *key; /* any of its keys */
-    struct both_ends ends;
-    struct call_counts counts;  /* combined */
-    struct call_counts arrived; /* as the destination reports them */
-    uint32_t slow_steps;
-    bool has_cause; /* a call was delayed or ended by an agent */
-    struct part *next;
-};
-
 struct judge {
+    const struct findings_input *input;
     const struct history *history;
-    const struct map *all_expected;
     int64_t at_ms;
-    struct arena arena;
-    struct window recent, longer, baseline;
+    struct arena *arena;
+    struct call_window baseline; /* the half hour before the last minute, once a path needs it */
     bool has_baseline;
+    struct map pasts;     /* texts[BY_SERVICE] -> struct past, if the service may stand out */
+    size_t unknown_count; /* of destinations */
     traffic_finding_fn *fn;
     void *arg;
     /* the service that is being judged */
-    const struct window *window;
-    struct entry *entries;
-    struct part *whole;
+    const struct call_window *window;
+    const struct window_entry *entries;
+    struct service_calls calls;
+    const struct window_part *whole;
+    struct past past;
+    struct patience patience;
+    struct standing standing;
     unsigned expected;
     struct str name, period;
 };
 
-/* ---- windows and parts ---- */
+/* ---- counts ---- */
 
-static struct entry *add_entry(struct judge *j, struct window *w, const struct history_key *k,
-                               int64_t start_ms)
+static struct window_part *split(struct judge *j, enum dimension by)
 {
-    struct entry *e = ARENA_NEW(&j->arena, struct entry);
-
-    e->key = k;
-    e->is_repeat = history_is_repeat(j->history, k);
-    e->first_ms = k->first_ms < start_ms + HISTORY_STEP_MS ? MAX(k->first_ms, start_ms) : start_ms;
-    e->next = map_put(&w->services, k->texts[BY_SERVICE], e);
-    return e;
-}
-
-static void gather(struct judge *j, struct window *w, int64_t length_ms, int64_t to_ms)
-{
-    const struct history *h = j->history;
-    struct entry **entries = ARENA_ARRAY(&j->arena, h->keys.end + 1, struct entry *);
-
-    w->from_ms = w->to_ms = to_ms;
-    map_init(&w->services);
-    for (const struct history_step *s = h->steps; s && s < h->steps + h->step_count; s++) {
-        if (!history_step_overlaps(s, to_ms - length_ms, to_ms + (to_ms == h->now_ms)))
-            continue;
-        w->from_ms = MIN(w->from_ms, s->start_ms);
-        for (struct protobuf p = protobuf_read(s->list); protobuf_next(&p);) {
-            const struct history_key *k = history_key_at(h, p.field);
-            int64_t end_ms = MIN(s->start_ms + s->length_ms, to_ms);
-            struct entry *e;
-            uint64_t slow_before;
-
-            if (!k)
-                continue;
-            e = entries[p.field] ? entries[p.field] : add_entry(j, w, k, s->start_ms);
-            entries[p.field] = e;
-            slow_before = call_counts_slower(&e->counts, SLOW_MS);
-            call_counts_add_packed(&e->counts, p.text);
-            if (call_counts_slower(&e->counts, SLOW_MS) > slow_before)
-                e->slow_steps |= 1u << (s->start_ms / HISTORY_STEP_MS % 32);
-            e->last_ms = k->last_ms >= s->start_ms ? MIN(k->last_ms, end_ms) : end_ms;
-        }
-    }
-}
-
-static bool is_in(const struct part *p, const struct history_key *k)
-{
-    return str_eq(k->texts[p->by], p->key->texts[p->by]);
-}
-
-static struct part *split(struct judge *j, const struct entry *entries, enum dimension by)
-{
-    struct part *first = NULL;
-    struct map parts;
-
-    map_init(&parts);
-    for (const struct entry *e = entries; e; e = e->next) {
-        struct part *p = map_get(&parts, e->key->texts[by]);
-
-        if (!p) {
-            p = ARENA_NEW(&j->arena, struct part);
-            *p = (struct part){.by = by, .key = e->key, .next = first};
-            map_put(&parts, e->key->texts[by], first = p);
-        }
-        both_ends_add(&p->ends, e->key, e->is_repeat, &e->counts);
-        if (e->key->name.is_destination)
-            call_counts_add(&p->arrived, &e->counts);
-        p->slow_steps |= e->is_repeat ? 0 : e->slow_steps;
-        p->has_cause = p->has_cause || e->key->name.cause.n > 0;
-    }
-    for (struct part *p = first; p; p = p->next)
-        both_ends_combine(&p->ends, &p->counts);
-    map_done(&parts);
-    return first;
+    return window_split(j->window, j->entries, by, j->arena);
 }
 
 /* The same service in another window, or NULL. */
-static const struct entry *entries_in(const struct judge *j, const struct window *w)
+static const struct window_entry *entries_in(const struct judge *j, const struct call_window *w)
 {
     return map_get(&w->services, j->entries->key->texts[BY_SERVICE]);
 }
@@ -175,15 +85,10 @@ static uint64_t stuck(const struct call_counts *c)
     return c->n[COUNTER_STUCK];
 }
 
-static uint64_t slow(const struct call_counts *c)
-{
-    return call_counts_slower(c, SLOW_MS);
-}
-
-static uint64_t served(const struct call_counts *c)
-{
-    return c->n[COUNTER_CALLS] - MIN(failed(c) + call_counts_rejected(c), c->n[COUNTER_CALLS]);
-}
+#define FAILED       ((struct measure){.count = failed})
+#define FAILED_TRIES ((struct measure){.count = failed_tries})
+#define REJECTED     ((struct measure){.count = call_counts_rejected})
+#define SLOWER(ms)   ((struct measure){.slower_ms = (ms)})
 
 static bool is_share(uint64_t some, uint64_t all, unsigned percent)
 {
@@ -196,133 +101,23 @@ static bool are_many(uint64_t some, uint64_t all, unsigned percent)
 }
 
 /* Has the last minute judged this part already? */
-static bool is_judged(const struct judge *j, const struct part *p, uint64_t enough)
+static bool is_judged(const struct judge *j, const struct window_part *p, uint64_t enough)
 {
     uint64_t count = 0;
 
-    if (j->window == &j->recent)
+    if (j->window == j->input->recent)
         return false;
-    for (const struct entry *e = entries_in(j, &j->recent); e; e = e->next)
-        count += !e->is_repeat && is_in(p, e->key) ? tries(&e->counts) : 0;
+    for (const struct window_entry *e = entries_in(j, j->input->recent); e; e = e->next)
+        count += !e->is_repeat && window_part_has(p, e->key) ? tries(&e->counts) : 0;
     return count >= enough;
 }
 
-/* ---- the evidence of a finding ---- */
-
-typedef uint64_t measure_fn(const struct call_counts *c);
-
-struct evidence {
-    struct traffic_finding finding;
-    const struct history_key *worst; /* its cause is the most frequent */
-    int64_t served_ms;               /* the last good call */
-};
-
-static uint64_t count_cause(const struct judge *j, const struct part *p, measure_fn *measure,
-                            const struct entry *like)
+static struct evidence examine(const struct judge *j, const struct window_part *p, struct measure m)
 {
-    uint64_t count = 0;
-
-    for (const struct entry *e = j->entries; e; e = e->next) {
-        if (e->is_repeat == like->is_repeat && is_in(p, e->key) &&
-            str_eq(e->key->name.cause, like->key->name.cause) &&
-            str_eq(e->key->name.status, like->key->name.status))
-            count += measure(&e->counts);
-    }
-    return count;
-}
-
-/* Return the entry of a part with the highest measure, or NULL. With `is_repeat`, choose among the
- * destination's reports that name a cause; otherwise among the reports that count. */
-static const struct entry *most_frequent(const struct judge *j, const struct part *p,
-                                         measure_fn *measure, bool is_repeat)
-{
-    const struct entry *best = NULL;
-    uint64_t best_count = 0;
-
-    for (const struct entry *e = j->entries; e; e = e->next) {
-        if (e->is_repeat != is_repeat || !is_in(p, e->key) ||
-            (is_repeat && e->key->name.cause.n == 0))
-            continue;
-        if (measure(&e->counts) > best_count) {
-            best = e;
-            best_count = measure(&e->counts);
-        }
-    }
-    return best;
-}
-
-/* Return the key whose cause best explains the measured calls of a part. A caller may see only the
- * status that the other agent has answered with, or the end of a connection. The destination's
- * cause is then preferred if it covers at least half as many calls. */
-static const struct history_key *find_cause(const struct judge *j, const struct part *p,
-                                            measure_fn *measure)
-{
-    const struct entry *at_caller = most_frequent(j, p, measure, false);
-    const struct entry *at_destination = most_frequent(j, p, measure, true);
-
-    if (!at_caller)
-        return at_destination ? at_destination->key : p->key;
-    if (!at_destination || (at_caller->key->name.cause.n > 0 && !at_caller->key->name.is_tcp))
-        return at_caller->key;
-    if (2 * count_cause(j, p, measure, at_destination) >= count_cause(j, p, measure, at_caller))
-        return at_destination->key;
-    return at_caller->key;
-}
-
-static void add_evidence(struct evidence *v, const struct entry *e)
-{
-    struct traffic_finding *f = &v->finding;
-    const struct party *from = &e->key->name.edge.from;
-
-    if (f->until_ms == 0)
-        f->caller = *from;
-    else if (!str_eq(f->caller.name, from->name) || !str_eq(f->caller.ns, from->ns))
-        f->caller = (struct party){0};
-    f->since_ms = MIN(f->since_ms, e->first_ms);
-    f->until_ms = MAX(f->until_ms, e->last_ms);
-}
-
-/* It is over if good calls have followed, and the pause is too long to be chance. */
-static bool is_over(const struct judge *j, const struct evidence *v)
-{
-    const struct traffic_finding *f = &v->finding;
-    int64_t hold_ms = 8 * (f->until_ms - f->since_ms) / (int64_t)MAX(f->weight, 1);
-
-    if (v->served_ms <= f->until_ms)
-        hold_ms = HOLD_MAX_MS;
-    return j->at_ms - f->until_ms > MIN(MAX(hold_ms, HOLD_MIN_MS), HOLD_MAX_MS);
-}
-
-static struct evidence examine(const struct judge *j, const struct part *p, measure_fn *measure)
-{
-    struct evidence v = {.finding = {.service = p->key->name.edge.to,
-                                     .since_ms = j->at_ms,
-                                     .weight = measure(&p->counts)},
-                         .worst = find_cause(j, p, measure)};
-
-    for (const struct entry *e = j->entries; e; e = e->next) {
-        if (!is_in(p, e->key))
-            continue;
-        if (measure(&e->counts) > 0 && (!e->is_repeat || e->key->name.is_tcp))
-            add_evidence(&v, e);
-        /* Only the destination knows that a connection was good. */
-        if (served(&e->counts) > 0 && (e->key->name.is_destination || !e->key->name.is_tcp ||
-                                       p->arrived.n[COUNTER_CALLS] == 0))
-            v.served_ms = MAX(v.served_ms, e->last_ms);
-    }
-    v.finding.until_ms = MAX(v.finding.until_ms, v.finding.since_ms);
-    v.finding.is_over = is_over(j, &v);
-    return v;
+    return evidence_examine(&j->calls, p, m);
 }
 
 /* ---- sentences ---- */
-
-static struct str name_of(struct judge *j, const struct party *p)
-{
-    if (p->ns.n == 0 || p->kind == PARTY_EXTERNAL)
-        return p->name;
-    return arena_printf(&j->arena, "%.*s.%.*s", STR_ARG(p->name), STR_ARG(p->ns));
-}
 
 static struct str clock_time(struct judge *j, int64_t wall_ms)
 {
@@ -331,14 +126,9 @@ static struct str clock_time(struct judge *j, int64_t wall_ms)
 
     buf_init(&text, 64);
     time_format(&text, wall_ms, false);
-    time = arena_str(&j->arena, str_sub(buf_str(&text), 11, 8));
+    time = arena_str(j->arena, str_sub(buf_str(&text), 11, 8));
     buf_done(&text);
     return time;
-}
-
-static bool has_outcome(const struct history_key *k, enum outcome o)
-{
-    return str_eq(k->name.outcome, str_from(outcome_code(o)));
 }
 
 /* Say why the calls of a key ended. An answer has a cause only if a limit allowed no retry. */
@@ -346,25 +136,26 @@ static struct str cause_of(struct judge *j, const struct history_key *k)
 {
     struct str status = k->name.status;
     bool is_grpc = str_starts(status, STR("grpc-")),
-         lacked_retry = has_outcome(k, OUTCOME_ANSWERED);
+         lacked_retry = history_has_outcome(k, OUTCOME_ANSWERED);
 
     if (k->name.cause.n > 0 && !lacked_retry)
         return k->name.cause;
     if (status.n == 0 || k->name.is_tcp)
         return STR("the cause is not recorded");
-    return arena_printf(&j->arena, "the application answered with %sstatus %.*s%s",
+    return arena_printf(j->arena, "the application answered with %sstatus %.*s%s",
                         is_grpc ? "gRPC " : "", STR_ARG(str_sub(status, is_grpc ? 5 : 0, status.n)),
                         lacked_retry ? NO_RETRY_TEXT : "");
 }
 
 /* " from shop", " by route checkout", or nothing. */
-static struct str scope_of(struct judge *j, const struct part *p, const struct evidence *v)
+static struct str scope_of(struct judge *j, const struct window_part *p, const struct evidence *v)
 {
     if (p->by == BY_ROUTE)
-        return arena_printf(&j->arena, " by route %.*s", STR_ARG(p->key->name.route));
+        return arena_printf(j->arena, " by route %.*s", STR_ARG(p->key->name.route));
     if (p->by == BY_CALLER ||
         (v->finding.service.kind == PARTY_UNKNOWN && v->finding.caller.name.n > 0))
-        return arena_printf(&j->arena, " from %.*s", STR_ARG(name_of(j, &v->finding.caller)));
+        return arena_printf(j->arena, " from %.*s",
+                            STR_ARG(party_label(&v->finding.caller, j->arena)));
     return STR("");
 }
 
@@ -372,8 +163,8 @@ static struct str scope_of(struct judge *j, const struct part *p, const struct e
 static struct str command(struct judge *j, const char *words)
 {
     if (j->whole->key->name.edge.to.kind == PARTY_UNKNOWN)
-        return arena_printf(&j->arena, "weft %s", words);
-    return arena_printf(&j->arena, "weft %s --service %.*s", words, STR_ARG(j->name));
+        return arena_printf(j->arena, "weft %s", words);
+    return arena_printf(j->arena, "weft %s --service %.*s", words, STR_ARG(j->name));
 }
 
 /* Shows rejected calls like these. Those of gRPC have the status 200. */
@@ -384,50 +175,97 @@ static struct str command_for(struct judge *j, const struct history_key *rejecte
     return command(j, str_starts(rejected->name.status, STR("grpc-")) ? "tap" : "tap --status 4xx");
 }
 
-static void report(struct judge *j, struct evidence *v, const char *kind, struct str text,
-                   struct str remedy)
+/* `gist` follows the name of the service in the summary. */
+static void report(struct judge *j, struct evidence *v, const char *kind, struct str gist,
+                   struct str text, struct str remedy)
 {
-    v->finding.kind = str_from(kind);
-    v->finding.text = arena_printf(&j->arena, "%.*s: %.*s (%.*s)", STR_ARG(j->name), STR_ARG(text),
-                                   STR_ARG(j->period));
-    v->finding.remedy = remedy;
-    j->fn(j->arg, &v->finding);
+    const struct call_counts *c = &j->whole->counts;
+    struct traffic_finding *f = &v->finding;
+
+    f->kind = str_from(kind);
+    f->summary = arena_printf(j->arena, "%.*s %.*s", STR_ARG(j->name), STR_ARG(gist));
+    f->text = arena_printf(j->arena, "%.*s: %.*s (%.*s)", STR_ARG(j->name), STR_ARG(text),
+                           STR_ARG(j->period));
+    f->remedy = remedy;
+    f->usual = j->past.usual;
+    f->called_ms = j->past.first_ms;
+    f->mean_ms = (uint32_t)MIN(c->n[COUNTER_SUM_MS] / MAX(call_counts_timed(c), 1), UINT32_MAX);
+    /* A program may try any address. If that harms it, its own finding is critical. */
+    if (f->service.kind == PARTY_UNKNOWN && f->usual.per_hour == 0 &&
+        f->caller.kind != PARTY_GATEWAY)
+        f->is_critical = false;
+    if (f->service.kind == PARTY_UNKNOWN && f->caller.kind == PARTY_GATEWAY)
+        f->summary = arena_printf(j->arena, "gateway %.*s serves hardly any call: %.*s",
+                                  STR_ARG(party_label(&f->caller, j->arena)),
+                                  STR_ARG(cause_of(j, v->worst)));
+    j->fn(j->arg, f);
 }
 
-static void report_share(struct judge *j, const struct part *p, measure_fn *measure,
-                         const char *kind, const char *verb)
+/* "fails WHERE: CAUSE" */
+static struct str say_failure(struct judge *j, struct str where, const struct history_key *worst)
 {
-    struct evidence v = examine(j, p, measure);
-    bool is_limit = v.worst->name.is_limit;
+    if (is_departure(worst))
+        return arena_printf(j->arena, "does not answer%.*s before its callers give up",
+                            STR_ARG(where));
+    return arena_printf(j->arena, "fails%.*s: %.*s", STR_ARG(where), STR_ARG(cause_of(j, worst)));
+}
 
-    v.finding.is_error = measure == failed;
-    report(j, &v, is_limit ? "limit" : kind,
-           arena_printf(&j->arena, "%llu of %llu calls%.*s %s: %.*s",
-                        (unsigned long long)v.finding.weight,
-                        (unsigned long long)p->counts.n[COUNTER_CALLS], STR_ARG(scope_of(j, p, &v)),
-                        verb, STR_ARG(cause_of(j, v.worst))),
-           is_limit ? STR("raise the limit in the connectionPool of the DestinationRule or in the "
-                          "RateLimit, or find out why the load has grown")
-           : measure == failed ? command(j, "failures --all")
-                               : command_for(j, v.worst));
+static void report_share(struct judge *j, const struct window_part *p, struct evidence *v,
+                         bool is_failure)
+{
+    struct str scope = scope_of(j, p, v), cause = cause_of(j, v->worst), gist, remedy;
+    const char *kind = is_failure ? "failing" : "rejected";
+    const char *verb = is_failure ? "failed" : "were rejected";
+    struct str where =
+        p == j->whole ? STR("") : arena_printf(j->arena, " for calls%.*s", STR_ARG(scope));
+
+    if (is_failure) {
+        gist = say_failure(j, where, v->worst);
+        remedy = command(j, "failures --all");
+    } else {
+        gist =
+            arena_printf(j->arena, "rejects the calls%.*s: %.*s", STR_ARG(scope), STR_ARG(cause));
+        remedy = command_for(j, v->worst);
+    }
+    if (v->worst->name.is_limit) {
+        kind = "limit";
+        verb = is_failure ? verb : "were refused";
+        gist = arena_printf(j->arena, "is at a limit: %.*s", STR_ARG(cause));
+        remedy = STR("raise the limit in the connectionPool of the DestinationRule or in the "
+                     "RateLimit, or find out why the load has grown");
+    }
+    report(j, v, kind, gist,
+           arena_printf(j->arena, "%llu of %llu calls%.*s %s: %.*s",
+                        (unsigned long long)v->finding.weight,
+                        (unsigned long long)p->counts.n[COUNTER_CALLS], STR_ARG(scope), verb,
+                        STR_ARG(cause)),
+           remedy);
+}
+
+static void report_failures(struct judge *j, const struct window_part *p)
+{
+    struct evidence v = examine(j, p, FAILED);
+
+    v.finding.is_error = v.finding.is_critical = true;
+    report_share(j, p, &v, true);
 }
 
 /* ---- a service as a whole ---- */
 
 /* Of the parts in which at least that share is bad, the one with the most. Anybody can call from an
  * address, so a single one proves nothing. */
-static const struct part *worst_part(struct judge *j, enum dimension by, measure_fn *measure,
-                                     unsigned percent)
+static const struct window_part *worst_part(struct judge *j, enum dimension by, struct measure m,
+                                            unsigned percent)
 {
-    const struct part *worst = NULL;
+    const struct window_part *worst = NULL;
 
-    for (const struct part *p = split(j, j->entries, by); p; p = p->next) {
-        uint64_t count = measure(&p->counts);
+    for (const struct window_part *p = split(j, by); p; p = p->next) {
+        uint64_t count = measure_of(m, &p->counts);
 
         if (count >= CALLS_FEW && is_share(count, p->counts.n[COUNTER_CALLS], percent) &&
             (by != BY_CALLER || p->key->name.edge.from.kind != PARTY_ADDRESS) &&
             (by != BY_ROUTE || p->key->name.route.n > 0) &&
-            (!worst || count > measure(&worst->counts)))
+            (!worst || count > measure_of(m, &worst->counts)))
             worst = p;
     }
     return worst;
@@ -438,7 +276,7 @@ static bool lacks_instances(const struct judge *j)
 {
     uint64_t count = 0;
 
-    for (const struct entry *e = j->entries; e; e = e->next) {
+    for (const struct window_entry *e = j->entries; e; e = e->next) {
         if (!e->key->name.is_destination && e->key->name.instance.n == 0 &&
             str_eq(e->key->name.status, STR("503")) && !e->key->name.is_limit)
             count += failed(&e->counts);
@@ -449,35 +287,94 @@ static bool lacks_instances(const struct judge *j)
 static void check_failures(struct judge *j)
 {
     const struct call_counts *c = &j->whole->counts;
-    const struct part *p = j->whole;
+    const struct window_part *p = j->whole;
 
     if (failed(c) < VERY_FEW)
         return;
     if (!are_many(failed(c), c->n[COUNTER_CALLS], CALLS_FAILING_PERCENT)) {
-        p = worst_part(j, BY_CALLER, failed, 25);
-        p = p ? p : worst_part(j, BY_ROUTE, failed, 25);
+        p = worst_part(j, BY_CALLER, FAILED, 25);
+        p = p ? p : worst_part(j, BY_ROUTE, FAILED, 25);
         p = p || !lacks_instances(j) ? p : j->whole;
     }
     if (p)
-        report_share(j, p, failed, "failing", "failed");
+        report_failures(j, p);
+}
+
+/* Are there far more calls that the service does not serve than there used to be? The
+ * entrance has had calls since `first_ms`. */
+static bool has_more_unserved(const struct judge *j, int64_t first_ms)
+{
+    const struct call_counts *c = &j->whole->counts;
+    const struct usual before = {.per_hour = j->past.unserved_per_hour};
+
+    if (j->past.first_ms > MAX(first_ms + 2 * HISTORY_STEP_MS, j->at_ms - FINDINGS_LONGER_MS))
+        return true;
+    return c->n[COUNTER_CALLS] - calls_served(c) >=
+           2 * usual_calls(&before, j->at_ms - j->window->from_ms);
+}
+
+/* Have bad calls taken the place of the good ones through an entrance? Scanners take none away, and
+ * they go on when customers cannot come. `served` is of the window. */
+static bool has_lost_calls(const struct judge *j, const struct party *entrance, uint64_t served)
+{
+    const struct volumes *all = &j->history->volumes;
+    int64_t first_ms = volumes_first_ms(all, entrance), to_ms = j->window->from_ms,
+            from_ms = MAX(to_ms - USUAL_MS, first_ms);
+    double expected = 0;
+
+    if (to_ms > from_ms)
+        expected = (double)volumes_count(all, entrance, from_ms, to_ms) *
+                   (double)(j->at_ms - to_ms) / (double)(to_ms - from_ms);
+    if (expected >= MISSED_CALLS)
+        return (double)served * MISSED_CALLS < expected &&
+               (j->standing.is_rejecting || has_more_unserved(j, first_ms));
+    return served == 0 &&
+           (first_ms == 0 || first_ms > j->at_ms - USUAL_MS || j->standing.is_rejecting);
+}
+
+/* Have scanners sent most of the rejected calls of a part, while other calls are served as ever? */
+static bool is_scanned(const struct judge *j, const struct window_part *p)
+{
+    uint64_t rejected = 0, served = 0;
+
+    for (const struct window_entry *e = j->entries; e; e = e->next) {
+        if (e->is_repeat || !is_entrance(&e->key->name.edge.from))
+            continue;
+        served += calls_served(&e->counts);
+        rejected += window_part_has(p, e->key) ? call_counts_rejected(&e->counts) : 0;
+    }
+    if (2 * rejected < call_counts_rejected(&p->counts))
+        return false;
+    /* Where only members of the mesh are served, an outsider has nothing to lose. */
+    if (volumes_first_ms(&j->history->volumes, &p->key->name.edge.to) == 0)
+        return calls_served(&p->counts) > 0;
+    return !has_lost_calls(j, &p->key->name.edge.to, served);
 }
 
 static void check_rejections(struct judge *j)
 {
     const struct call_counts *c = &j->whole->counts;
-    const struct part *p = j->whole;
+    const struct window_part *p = j->whole;
+    struct evidence v;
+    bool is_limited;
 
     if (call_counts_rejected(c) < CALLS_FEW || (j->expected & BIT(EXPECTED_REJECTED)))
         return;
-    if (refused(c) >= CALLS_FEW && is_share(refused(c), c->n[COUNTER_CALLS], 20) &&
-        find_cause(j, p, refused)->name.is_limit) {
-        report_share(j, p, call_counts_rejected, "limit", "were refused");
+    is_limited = refused(c) >= CALLS_FEW && is_share(refused(c), c->n[COUNTER_CALLS], 20) &&
+                 evidence_cause(&j->calls, p, (struct measure){.count = refused})->name.is_limit;
+    if (!is_limited &&
+        !is_share(call_counts_rejected(c), c->n[COUNTER_CALLS], CALLS_REJECTED_PERCENT))
+        p = worst_part(j, BY_CALLER, REJECTED, CALLS_REJECTED_PERCENT);
+    if (!p || (!is_limited && is_scanned(j, p)))
         return;
-    }
-    if (!is_share(call_counts_rejected(c), c->n[COUNTER_CALLS], CALLS_REJECTED_PERCENT))
-        p = worst_part(j, BY_CALLER, call_counts_rejected, CALLS_REJECTED_PERCENT);
-    if (p)
-        report_share(j, p, call_counts_rejected, "rejected", "were rejected");
+    v = examine(j, p, REJECTED);
+    if (is_limited)
+        v.worst = evidence_cause(&j->calls, p, (struct measure){.count = refused});
+    /* One program may look up what does not exist, and a rate limit is there to refuse scanners. */
+    v.finding.is_critical =
+        (p == j->whole || v.worst->name.cause.n > 0 || is_entrance(&v.finding.caller)) &&
+        !is_scanned(j, p);
+    report_share(j, p, &v, false);
 }
 
 static void check_retries(struct judge *j)
@@ -487,58 +384,122 @@ static void check_retries(struct judge *j)
 
     if (retried(c) < 2 * CALLS_FEW || !is_share(retried(c), c->n[COUNTER_CALLS], 50))
         return;
-    v = examine(j, j->whole, retried);
+    v = examine(j, j->whole, (struct measure){.count = retried});
+    v.finding.counts_tries = v.finding.is_critical = true;
     report(j, &v, "retries",
-           arena_printf(&j->arena,
-                        "retries multiply the load, with %llu tries for %llu calls: %.*s",
+           arena_printf(j->arena, "needs many retries: %.*s", STR_ARG(cause_of(j, v.worst))),
+           arena_printf(j->arena, "retries multiply the load, with %llu tries for %llu calls: %.*s",
                         (unsigned long long)tries(c), (unsigned long long)c->n[COUNTER_CALLS],
                         STR_ARG(cause_of(j, v.worst))),
            STR("correct the cause, or lower retries.attempts in the VirtualService"));
 }
 
-static struct call_counts counts_in(struct judge *j, const struct window *w)
-{
-    const struct part *p = split(j, entries_in(j, w), BY_SERVICE);
-
-    return p ? p->counts : (struct call_counts){0};
-}
-
-static const struct window *baseline_of(struct judge *j)
+static const struct call_window *baseline_of(struct judge *j)
 {
     if (!j->has_baseline)
-        gather(j, &j->baseline, BASELINE_MS, j->recent.from_ms);
+        call_window_init(&j->baseline, j->history, USUAL_MS, j->input->recent->from_ms, j->arena);
     j->has_baseline = true;
     return &j->baseline;
 }
 
+/* How many calls the service would usually have served in the window. */
+static uint64_t expected_calls(const struct judge *j)
+{
+    return usual_calls(&j->past.usual, j->at_ms - MAX(j->window->from_ms, j->past.first_ms));
+}
+
+/* Have slow calls taken the place of prompt ones? A job, or long polls, only add slow calls. */
+static bool has_become_slow(const struct judge *j, uint32_t now_ms, uint32_t limit_ms)
+{
+    const struct call_counts *c = &j->whole->counts;
+    const struct usual *u = &j->past.usual;
+    uint64_t prompt = call_counts_timed(c) - call_counts_slower(c, limit_ms),
+             expected = expected_calls(j);
+
+    if (j->standing.is_slow)
+        return now_ms >= VERY_SLOW_MS / 2 && now_ms / 3 >= u->median_ms;
+    return now_ms >= VERY_SLOW_MS && now_ms / 5 >= u->median_ms &&
+           (now_ms <= CALL_HELD_MS || u->waiting == 0) && expected >= MISSED_CALLS &&
+           2 * prompt < expected;
+}
+
 static void check_slowness(struct judge *j)
 {
-    uint32_t now_ms = call_counts_percentile(&j->whole->counts, 50), before_ms;
-    struct call_counts before;
+    const struct usual *u = &j->past.usual;
+    uint32_t now_ms = call_counts_quantile(&j->whole->counts, 50), limit_ms;
     struct evidence v;
 
-    if (j->window != &j->recent || (j->expected & BIT(EXPECTED_SLOW)) || now_ms < VERY_SLOW_MS ||
+    if ((j->expected & BIT(EXPECTED_SLOW)) || u->per_hour == 0 ||
         call_counts_timed(&j->whole->counts) < CALLS_FEW)
         return;
-    before = counts_in(j, baseline_of(j));
-    before_ms = call_counts_percentile(&before, 50);
-    if (call_counts_timed(&before) < BUSY_SERVICE || now_ms / 5 < before_ms)
+    limit_ms = MAX(now_ms / 3, SLOW_MS);
+    if (!has_become_slow(j, now_ms, limit_ms))
         return;
-    v = examine(j, j->whole, slow);
+    v = examine(j, j->whole, SLOWER(limit_ms));
+    v.finding.is_critical = true;
     report(j, &v, "slow",
-           arena_printf(&j->arena, "the median call takes about %u ms; before it was %u ms", now_ms,
-                        before_ms),
+           arena_printf(j->arena, "is slow: a call takes about %u ms instead of %u ms", now_ms,
+                        u->median_ms),
+           arena_printf(j->arena, "the median call takes about %u ms; before it was %u ms", now_ms,
+                        u->median_ms),
            command(j, "top"));
+}
+
+/* Return the bytes below which the connections of a TCP service are unusually small, or 0. A
+ * handshake of TLS may be most of what they carry, so less is enough if they are also short. */
+static uint32_t find_small_bytes(const struct usual *u, const struct call_counts *c)
+{
+    uint64_t ms = c->n[COUNTER_CONNECTION_MS] / c->n[COUNTER_CONNECTIONS];
+
+    if (10 * ms < u->connection_ms)
+        return u->connection_bytes - u->connection_bytes / 5;
+    return ms <= 2 * (uint64_t)u->connection_ms + SLOW_MS ? u->connection_bytes / 2 : 0;
+}
+
+/* A TCP service that turns its clients away accepts their connections, says why, and closes them.
+ * Probes of its port look the same, but take none of the usual connections away. */
+static void check_connections(struct judge *j)
+{
+    const struct call_counts *c = &j->whole->counts;
+    const struct usual *u = &j->past.usual;
+    uint64_t count = c->n[COUNTER_CONNECTIONS], ordinary = 0;
+    struct measure small = {0};
+    struct evidence v;
+
+    if (count < BUSY_PART || 2 * failed(c) > count || (j->expected & BIT(EXPECTED_REJECTED)))
+        return;
+    small.smaller_bytes = find_small_bytes(u, c);
+    if (connection_bytes(c) >= small.smaller_bytes)
+        return;
+    for (const struct window_entry *e = j->entries; e; e = e->next)
+        ordinary +=
+            e->is_repeat ? 0 : e->counts.n[COUNTER_CONNECTIONS] - measure_of(small, &e->counts);
+    if (expected_calls(j) < MISSED_CALLS || 4 * ordinary >= expected_calls(j))
+        return;
+    v = examine(j, j->whole, small);
+    v.finding.is_error = v.finding.is_critical = true;
+    report(
+        j, &v, "connections",
+        STR("seems to turn its clients away: connections end with far less data than usual"),
+        arena_printf(j->arena,
+                     "%llu connections carried %llu bytes and lasted %llu ms on average; before, "
+                     "nearly all carried %u bytes and lasted %u ms, or more",
+                     (unsigned long long)count, (unsigned long long)connection_bytes(c),
+                     (unsigned long long)(c->n[COUNTER_CONNECTION_MS] / count), u->connection_bytes,
+                     u->connection_ms),
+        STR("read the application's own log: it may have no room for more connections, or "
+            "refuse the passwords"));
 }
 
 /* The calls that wait at this moment, as one end reports them. */
 struct waiting {
     uint64_t count, overdue;
+    unsigned age;        /* the least of the overdue ones */
     struct str instance; /* of the overdue ones, if it is only one */
 };
 
 /* The ages of calls are known only for the present. */
-static uint64_t count_overdue(const struct judge *j, const struct entry *e, unsigned age)
+static uint64_t count_overdue(const struct judge *j, const struct window_entry *e, unsigned age)
 {
     uint64_t count = 0;
 
@@ -550,70 +511,74 @@ static uint64_t count_overdue(const struct judge *j, const struct entry *e, unsi
 }
 
 /* The destination still has the calls that a caller's replaced agent drains. */
-static struct waiting count_waiting(const struct judge *j, unsigned overdue_age)
+static struct waiting count_waiting(const struct judge *j)
 {
     struct waiting ends[2] = {{0}, {0}}; /* by is_repeat */
 
-    for (const struct entry *e = j->entries; e; e = e->next) {
+    for (const struct window_entry *e = j->entries; e; e = e->next) {
         struct waiting *w = &ends[e->is_repeat];
         struct str instance = e->key->name.instance;
-        uint64_t overdue = count_overdue(j, e, overdue_age);
+        unsigned age = patience_overdue_age(&j->patience, e->key);
+        uint64_t overdue = count_overdue(j, e, age);
 
         w->count += j->at_ms == j->history->now_ms ? e->key->waiting : e->counts.n[COUNTER_WAITING];
-        if (overdue > 0)
+        if (overdue > 0) {
             w->instance = w->overdue == 0 || str_eq(w->instance, instance) ? instance : STR("");
+            w->age = w->overdue == 0 ? age : MIN(w->age, age);
+        }
         w->overdue += overdue;
     }
     return ends[ends[1].overdue > ends[0].overdue];
 }
 
-static unsigned overdue_age_in(const struct judge *j, const struct window *w)
+/* A few waiting calls may be those of a job. They count if nothing else is served. */
+static bool are_few_enough(const struct judge *j, const struct evidence *v)
 {
-    unsigned age = 0;
+    int64_t waited_ms = j->at_ms - v->finding.since_ms;
 
-    for (const struct entry *e = entries_in(j, w); e; e = e->next) {
-        if (served(&e->counts) > 0)
-            age = MAX(age, call_counts_overdue_age(&e->counts));
-    }
-    return age;
+    if (v->served_ms > 0)
+        return false;
+    if (j->past.usual.per_hour > 0)
+        return waited_ms >= FINDINGS_RECENT_MS / 2;
+    return waited_ms >= LONE_CALL_MS - HISTORY_STEP_MS;
 }
 
 static void check_waiting(struct judge *j)
 {
     struct waiting w;
     struct evidence v;
-    unsigned age;
+    struct str where;
 
-    if (j->window != &j->recent || (j->expected & BIT(EXPECTED_WAITING)) ||
-        count_waiting(j, 0).overdue == 0)
+    if (j->window != j->input->recent || (j->expected & BIT(EXPECTED_WAITING)))
         return;
-    age = overdue_age_in(j, baseline_of(j));
-    age = MAX(age, overdue_age_in(j, &j->recent));
-    w = count_waiting(j, age);
-    v = examine(j, j->whole, stuck);
-    if (w.overdue == 0 ||
-        (w.overdue < CALLS_FEW &&
-         (v.served_ms > 0 || j->at_ms - v.finding.since_ms < FINDINGS_RECENT_MS / 2)))
+    w = count_waiting(j);
+    if (w.overdue == 0)
         return;
-    v.finding.is_error = true;
+    v = examine(j, j->whole, (struct measure){.count = stuck});
+    if (w.overdue < CALLS_FEW && !are_few_enough(j, &v))
+        return;
+    v.finding.is_error = v.finding.is_critical = true;
     v.finding.is_over = false;
     v.finding.weight = w.count;
+    v.finding.since_ms -= CALL_STUCK_MS;
+    where = arena_printf(j->arena, "%s%.*s", w.instance.n ? " of " : "", STR_ARG(w.instance));
     report(j, &v, "waiting",
-           arena_printf(&j->arena, "%llu %s for an answer%s%.*s, %llu for more than %d s",
+           arena_printf(j->arena, "hangs: calls wait for an answer%.*s", STR_ARG(where)),
+           arena_printf(j->arena, "%llu %s for an answer%.*s, %llu for more than %d s",
                         (unsigned long long)w.count, w.count == 1 ? "call waits" : "calls wait",
-                        w.instance.n ? " of " : "", STR_ARG(w.instance),
-                        (unsigned long long)w.overdue, (CALL_STUCK_MS / 1000) << age),
+                        STR_ARG(where), (unsigned long long)w.overdue,
+                        (CALL_STUCK_MS / 1000) << w.age),
            command(j, "tap --waiting"));
 }
 
 /* ---- instances and paths ---- */
 
 /* The sum of the other parts that have reached an instance; for a path, the same instance. */
-static struct call_counts others_of(const struct part *all, const struct part *p)
+static struct call_counts others_of(const struct window_part *all, const struct window_part *p)
 {
     struct call_counts sum = {0};
 
-    for (const struct part *o = all; o; o = o->next) {
+    for (const struct window_part *o = all; o; o = o->next) {
         struct str instance = o->key->name.instance;
 
         if (o != p && instance.n > 0 &&
@@ -623,7 +588,7 @@ static struct call_counts others_of(const struct part *all, const struct part *p
     return sum;
 }
 
-static bool fails_alone(const struct part *all, const struct part *p)
+static bool fails_alone(const struct window_part *all, const struct window_part *p)
 {
     const struct call_counts *c = &p->counts;
     struct call_counts others;
@@ -635,7 +600,7 @@ static bool fails_alone(const struct part *all, const struct part *p)
            4 * failed_tries(&others) * tries(c) <= failed_tries(c) * tries(&others);
 }
 
-static bool rejects_alone(const struct part *all, const struct part *p)
+static bool rejects_alone(const struct window_part *all, const struct window_part *p)
 {
     uint64_t rejected = call_counts_rejected(&p->counts);
     struct call_counts others;
@@ -647,93 +612,120 @@ static bool rejects_alone(const struct part *all, const struct part *p)
            !is_share(call_counts_rejected(&others), tries(&others), 50);
 }
 
-static void check_rejecting_instance(struct judge *j, const struct part *all, const struct part *p)
+static void check_rejecting_instance(struct judge *j, const struct window_part *all,
+                                     const struct window_part *p)
 {
     struct evidence v;
 
     if ((j->expected & BIT(EXPECTED_REJECTED)) || !rejects_alone(all, p))
         return;
-    v = examine(j, p, call_counts_rejected);
+    v = examine(j, p, REJECTED);
     v.finding.instance = p->key->name.instance;
+    v.finding.is_critical = true;
     report(j, &v, "rejected",
-           arena_printf(&j->arena, "at instance %.*s alone, %llu of %llu calls were rejected: %.*s",
+           arena_printf(j->arena, "rejects calls at instance %.*s: %.*s",
+                        STR_ARG(v.finding.instance), STR_ARG(cause_of(j, v.worst))),
+           arena_printf(j->arena, "at instance %.*s alone, %llu of %llu calls were rejected: %.*s",
                         STR_ARG(v.finding.instance), (unsigned long long)v.finding.weight,
                         (unsigned long long)p->counts.n[COUNTER_CALLS],
                         STR_ARG(cause_of(j, v.worst))),
            command_for(j, v.worst));
 }
 
-/* The fastest of the other instances, so that several slow ones do not hide each other. */
-static uint32_t best_median(const struct part *all, const struct part *p)
+/* Return the counts of the fastest other instance, so that several slow ones do not hide each
+ * other, or NULL. */
+static const struct call_counts *find_fastest(const struct window_part *all,
+                                              const struct window_part *p)
 {
-    uint32_t best_ms = UINT32_MAX;
+    const struct call_counts *best = NULL;
 
-    for (const struct part *o = all; o; o = o->next) {
-        if (o != p && o->key->name.instance.n > 0 && served(&o->counts) >= CALLS_FEW &&
-            call_counts_timed(&o->counts) >= CALLS_FEW)
-            best_ms = MIN(best_ms, call_counts_percentile(&o->counts, 50));
+    for (const struct window_part *o = all; o; o = o->next) {
+        if (o != p && o->key->name.instance.n > 0 && calls_served(&o->counts) >= CALLS_FEW &&
+            call_counts_timed(&o->counts) >= CALLS_FEW &&
+            (!best || call_counts_quantile(&o->counts, 80) < call_counts_quantile(best, 80)))
+            best = &o->counts;
     }
-    return best_ms;
+    return best;
+}
+
+/* Do the slow calls of an instance belong to a kind that the fastest one gets too? */
+static bool has_slow_kind(const struct call_counts *fastest, uint32_t own_ms)
+{
+    return call_counts_quantile(fastest, 80) > own_ms / 2 ||
+           (own_ms > CALL_HELD_MS && call_counts_slower(fastest, CALL_HELD_MS) > 0);
 }
 
 /* One stall of a host delays many calls at once, but does not last. */
-static bool is_slow_in_steps(const struct part *p, int steps)
+static bool is_slow_in_steps(const struct window_part *p, int steps)
 {
     return __builtin_popcount(p->slow_steps) >= steps;
 }
 
-static void check_slow_instance(struct judge *j, const struct part *all, const struct part *p)
+static void check_slow_instance(struct judge *j, const struct window_part *all,
+                                const struct window_part *p)
 {
     uint64_t timed = call_counts_timed(&p->counts);
-    uint32_t own_ms = call_counts_percentile(&p->counts, 50), best_ms;
+    uint32_t own_ms = call_counts_quantile(&p->counts, 50), best_ms;
+    const struct call_counts *fastest;
     struct evidence v;
 
     /* Its own agent's figure leaves out the distance. */
     if (call_counts_timed(&p->arrived) > 0)
-        own_ms = MIN(own_ms, call_counts_percentile(&p->arrived, 50));
+        own_ms = MIN(own_ms, call_counts_quantile(&p->arrived, 50));
     if ((j->expected & BIT(EXPECTED_SLOW)) || own_ms <= SLOW_MS || !is_slow_in_steps(p, 2) ||
         timed < (own_ms < VERY_SLOW_MS ? CALLS_FEW : VERY_FEW))
         return;
-    best_ms = best_median(all, p);
+    fastest = find_fastest(all, p);
+    if (!fastest || has_slow_kind(fastest, own_ms))
+        return;
+    best_ms = call_counts_quantile(fastest, 50);
     if (own_ms / 4 < best_ms || own_ms - best_ms < SLOW_MS)
         return;
-    v = examine(j, p, slow);
+    v = examine(j, p, SLOWER(MAX(own_ms / 3, SLOW_MS)));
     v.finding.instance = p->key->name.instance;
+    v.finding.is_critical = true;
     report(j, &v, "slow-instance",
-           arena_printf(&j->arena,
+           arena_printf(j->arena,
+                        "is slow at instance %.*s: a call takes about %u ms instead of %u ms",
+                        STR_ARG(v.finding.instance), own_ms, best_ms),
+           arena_printf(j->arena,
                         "instance %.*s is slow: its median call takes about %u ms, "
                         "against %u ms at another instance",
                         STR_ARG(v.finding.instance), own_ms, best_ms),
            command(j, "top"));
 }
 
-static void report_path(struct judge *j, const struct part *p, struct evidence *v, struct str text)
+static void report_path(struct judge *j, const struct window_part *p, struct evidence *v,
+                        struct str text)
 {
     v->finding.host = p->key->name.host;
     v->finding.instance = p->key->name.instance;
     report(j, v, "path",
-           arena_printf(&j->arena, "on the path from %.*s to %.*s, %.*s", STR_ARG(v->finding.host),
+           arena_printf(j->arena, "is hard to reach from %.*s: the network to %.*s %s",
+                        STR_ARG(v->finding.host), STR_ARG(v->finding.instance),
+                        v->finding.counts_tries ? "fails calls" : "loses or delays packets"),
+           arena_printf(j->arena, "on the path from %.*s to %.*s, %.*s", STR_ARG(v->finding.host),
                         STR_ARG(v->finding.instance), STR_ARG(text)),
            STR("check the network and the firewalls between these hosts, and their load"));
 }
 
 /* The time of the fastest calls of a path, now or in the half hour before. */
-static uint32_t distance_ms(struct judge *j, const struct part *p)
+static uint32_t distance_ms(struct judge *j, const struct window_part *p)
 {
     uint32_t ms = call_counts_percentile(&p->counts, 10);
     struct call_counts before = {0};
 
     if (ms <= LOSS_MS / ROUND_TRIPS)
         return ms;
-    for (const struct entry *e = entries_in(j, baseline_of(j)); e; e = e->next) {
-        if (!e->is_repeat && is_in(p, e->key))
+    for (const struct window_entry *e = entries_in(j, baseline_of(j)); e; e = e->next) {
+        if (!e->is_repeat && window_part_has(p, e->key))
             call_counts_add(&before, &e->counts);
     }
     return call_counts_timed(&before) > 0 ? MIN(ms, call_counts_percentile(&before, 10)) : ms;
 }
 
 /* A call is late if the length of its path does not explain its time, even with a handshake. */
-static void check_delay(struct judge *j, const struct part *p)
+static void check_delay(struct judge *j, const struct window_part *p)
 {
     uint64_t timed = call_counts_timed(&p->counts), late = call_counts_slower(&p->counts, LOSS_MS),
              late_there = call_counts_slower(&p->arrived, SLOW_MS);
@@ -747,22 +739,32 @@ static void check_delay(struct judge *j, const struct part *p)
     late = call_counts_slower(&p->counts, late_ms);
     if (late < late_there + CALLS_FEW || !is_share(late - late_there, timed, 5))
         return;
-    v = examine(j, p, slow);
+    v = examine(j, p, SLOWER(late_ms));
+    v.finding.is_critical = true;
     report_path(j, p, &v,
-                arena_printf(&j->arena,
+                arena_printf(j->arena,
                              "%llu of %llu calls took more than %u ms although the instance "
                              "answered at once: packets are lost or delayed",
                              (unsigned long long)(late - late_there), (unsigned long long)timed,
                              late_ms));
 }
 
-static struct str describe_tries(struct judge *j, const struct part *all, const struct part *p,
-                                 const struct evidence *v)
+static struct evidence examine_tries(const struct judge *j, const struct window_part *p)
+{
+    struct evidence v = examine(j, p, FAILED_TRIES);
+
+    v.finding.counts_tries = true;
+    v.finding.is_error = v.finding.is_critical = failed(&p->counts) > 0;
+    return v;
+}
+
+static struct str describe_tries(struct judge *j, const struct window_part *all,
+                                 const struct window_part *p, const struct evidence *v)
 {
     const struct call_counts others = others_of(all, p);
 
     return arena_printf(
-        &j->arena, "%llu of %llu tries failed, against %llu of %llu %s: %.*s",
+        j->arena, "%llu of %llu tries failed, against %llu of %llu %s: %.*s",
         (unsigned long long)failed_tries(&p->counts), (unsigned long long)tries(&p->counts),
         (unsigned long long)failed_tries(&others), (unsigned long long)tries(&others),
         p->by == BY_HOST_PAIR ? "from other hosts" : "at other instances",
@@ -771,8 +773,8 @@ static struct str describe_tries(struct judge *j, const struct part *all, const 
 
 /* The tries of a path that have failed since its last good call, if other hosts are still served.
  * The balancer soon avoids a blocked path, so they stay few beside the calls before. */
-static uint64_t count_last_failures(const struct judge *j, const struct part *all,
-                                    const struct part *p)
+static uint64_t count_last_failures(const struct judge *j, const struct window_part *all,
+                                    const struct window_part *p)
 {
     int64_t served_ms = 0, others_served_ms = 0;
     struct call_counts others;
@@ -780,15 +782,15 @@ static uint64_t count_last_failures(const struct judge *j, const struct part *al
 
     if (failed_tries(&p->counts) < VERY_FEW)
         return 0;
-    for (const struct entry *e = j->entries; e; e = e->next) {
-        int64_t *last_ms = is_in(p, e->key) ? &served_ms : &others_served_ms;
+    for (const struct window_entry *e = j->entries; e; e = e->next) {
+        int64_t *last_ms = window_part_has(p, e->key) ? &served_ms : &others_served_ms;
 
-        if (!e->is_repeat && served(&e->counts) > 0 &&
+        if (!e->is_repeat && calls_served(&e->counts) > 0 &&
             str_eq(e->key->name.instance, p->key->name.instance))
             *last_ms = MAX(*last_ms, e->last_ms);
     }
-    for (const struct entry *e = j->entries; e; e = e->next) {
-        if (!e->is_repeat && is_in(p, e->key) && e->last_ms > served_ms &&
+    for (const struct window_entry *e = j->entries; e; e = e->next) {
+        if (!e->is_repeat && window_part_has(p, e->key) && e->last_ms > served_ms &&
             e->first_ms >= served_ms - HISTORY_STEP_MS)
             count += failed_tries(&e->counts);
     }
@@ -802,9 +804,9 @@ static uint64_t count_last_failures(const struct judge *j, const struct part *al
 /* Adds the instances whose failures a path explains. An answer has come through, whatever it is. */
 static void check_paths(struct judge *j, struct map *explained)
 {
-    const struct part *all = split(j, j->entries, BY_HOST_PAIR);
+    const struct window_part *all = split(j, BY_HOST_PAIR);
 
-    for (const struct part *p = all; p; p = p->next) {
+    for (const struct window_part *p = all; p; p = p->next) {
         uint64_t last_failures;
         struct evidence v;
 
@@ -812,23 +814,22 @@ static void check_paths(struct judge *j, struct map *explained)
             continue;
         last_failures = count_last_failures(j, all, p);
         if (last_failures < VERY_FEW && !fails_alone(all, p)) {
-            if (j->window == &j->recent)
+            if (j->window == j->input->recent)
                 check_delay(j, p);
             continue;
         }
-        v = examine(j, p, failed_tries);
+        v = examine_tries(j, p);
         if (v.worst->name.cause.n == 0 || v.worst->name.is_limit ||
             2 * p->arrived.n[COUNTER_CALLS] > 2 * tries(&p->counts) - failed_tries(&p->counts))
             continue;
         map_put(explained, p->key->name.instance, explained);
-        v.finding.is_error = failed(&p->counts) > 0;
         if (is_judged(j, p, BUSY_PART))
             continue;
         report_path(
             j, p, &v,
             last_failures < VERY_FEW
                 ? describe_tries(j, all, p, &v)
-                : arena_printf(&j->arena,
+                : arena_printf(j->arena,
                                "the last %llu tries failed, while other hosts are served: %.*s",
                                (unsigned long long)last_failures, STR_ARG(cause_of(j, v.worst))));
     }
@@ -836,12 +837,12 @@ static void check_paths(struct judge *j, struct map *explained)
 
 static void check_instances(struct judge *j)
 {
-    const struct part *all = split(j, j->entries, BY_INSTANCE);
+    const struct window_part *all = split(j, BY_INSTANCE);
     struct map explained;
 
     map_init(&explained);
     check_paths(j, &explained);
-    for (const struct part *p = all; p; p = p->next) {
+    for (const struct window_part *p = all; p; p = p->next) {
         struct str instance = p->key->name.instance;
         struct evidence v;
 
@@ -851,84 +852,92 @@ static void check_instances(struct judge *j)
         check_rejecting_instance(j, all, p);
         if (!fails_alone(all, p) || map_get(&explained, instance))
             continue;
-        v = examine(j, p, failed_tries);
+        v = examine_tries(j, p);
         v.finding.instance = instance;
-        v.finding.is_error = failed(&p->counts) > 0;
-        report(j, &v, "instance",
-               arena_printf(&j->arena, "at instance %.*s, %.*s", STR_ARG(instance),
-                            STR_ARG(describe_tries(j, all, p, &v))),
-               command(j, "failures --all"));
+        report(
+            j, &v, "instance",
+            say_failure(j, arena_printf(j->arena, " at instance %.*s", STR_ARG(instance)), v.worst),
+            arena_printf(j->arena, "at instance %.*s, %.*s", STR_ARG(instance),
+                         STR_ARG(describe_tries(j, all, p, &v))),
+            command(j, "failures --all"));
     }
     map_done(&explained);
 }
 
 /* ---- all services ---- */
 
-static uint64_t count_calls_of(const struct judge *j, struct str caller)
+/* Return the calls of a caller to all services. */
+static struct call_counts counts_of_caller(const struct judge *j, struct str caller)
 {
+    struct call_counts sum = {0};
     const struct map_entry *m;
-    uint64_t count = 0;
 
     for (size_t i = 0; (m = map_each(&j->window->services, &i));) {
-        for (const struct entry *e = m->value; e; e = e->next) {
+        for (const struct window_entry *e = m->value; e; e = e->next) {
             if (!e->is_repeat && str_eq(e->key->texts[BY_CALLER], caller))
-                count += e->counts.n[COUNTER_CALLS];
+                call_counts_add(&sum, &e->counts);
         }
     }
-    return count;
+    return sum;
 }
 
 /* Scanners ask every public gateway for what it does not have. That is news only if it is nearly
- * all that the gateway does. */
+ * all that the gateway does, and the other calls have ceased. */
 static void check_unrouted(struct judge *j)
 {
-    if (j->window != &j->recent)
+    if (j->window != j->input->recent)
         return;
-    for (const struct part *p = split(j, j->entries, BY_CALLER); p; p = p->next) {
-        if (failed(&p->counts) >= BUSY_SERVICE &&
-            is_share(failed(&p->counts), count_calls_of(j, p->key->texts[BY_CALLER]), 90))
-            report_share(j, p, failed, "failing", "failed");
+    for (const struct window_part *p = split(j, BY_CALLER); p; p = p->next) {
+        struct call_counts all;
+
+        if (failed(&p->counts) < BUSY_SERVICE)
+            continue;
+        all = counts_of_caller(j, p->key->texts[BY_CALLER]);
+        if (is_share(failed(&p->counts), all.n[COUNTER_CALLS], 90) &&
+            has_lost_calls(j, &p->key->name.edge.from, calls_served(&all)))
+            report_failures(j, p);
     }
 }
 
-static unsigned expected_of(struct judge *j, const struct party *service)
+static bool is_unrouted(const struct party *service)
 {
-    const unsigned *bits;
-
-    if (!j->all_expected || j->all_expected->count == 0)
-        return 0;
-    bits = map_get(j->all_expected, arena_printf(&j->arena, "%.*s/%.*s", STR_ARG(service->ns),
-                                                 STR_ARG(service->name)));
-    return bits ? *bits : 0;
+    return service->kind == PARTY_UNKNOWN && str_eq(service->name, STR(PARTY_NO_SERVICE));
 }
 
-/* Calls that are expected to be given up count as served. */
-static void excuse(struct entry *e, unsigned expected)
+/* Take the calls that are no fault of the service out of its failures. */
+static void excuse(const struct judge *j, struct window_entry *entries)
 {
-    if ((expected & BIT(EXPECTED_CANCELLED)) && str_eq(e->key->name.status, STR("0")) &&
-        has_outcome(e->key, OUTCOME_CLIENT_GONE))
-        e->counts.n[COUNTER_FAILED] = 0;
+    for (struct window_entry *e = entries; e; e = e->next) {
+        uint64_t *n = e->counts.n;
+
+        if (is_departure(e->key) && (j->expected & BIT(EXPECTED_CANCELLED))) {
+            n[COUNTER_FAILED] = 0;
+        } else if (is_entrance(&e->key->name.edge.from) && history_is_malformed(e->key)) {
+            n[COUNTER_CLIENT_ERRORS] += n[COUNTER_FAILED];
+            n[COUNTER_FAILED] = 0;
+        } else {
+            n[COUNTER_FAILED] -= patience_excused(&j->patience, e);
+        }
+    }
 }
 
-static void judge_service(struct judge *j, const struct window *w, struct entry *entries)
+static void judge_window(struct judge *j, const struct call_window *w,
+                         const struct window_entry *entries)
 {
     const struct party *service = &entries->key->name.edge.to;
     int64_t first_ms = j->at_ms, last_ms = 0;
 
-    j->expected = expected_of(j, service);
-    for (struct entry *e = entries; e; e = e->next) {
+    for (const struct window_entry *e = entries; e; e = e->next) {
         first_ms = MIN(first_ms, e->first_ms);
         last_ms = MAX(last_ms, e->last_ms);
-        excuse(e, j->expected);
     }
     j->window = w;
-    j->entries = entries;
-    j->whole = split(j, entries, BY_SERVICE);
-    j->name = name_of(j, service);
+    j->calls.entries = j->entries = entries;
+    j->whole = split(j, BY_SERVICE);
     j->period =
-        arena_printf(&j->arena, "counted from %.*s to %.*s UTC", STR_ARG(clock_time(j, first_ms)),
+        arena_printf(j->arena, "counted from %.*s to %.*s UTC", STR_ARG(clock_time(j, first_ms)),
                      STR_ARG(clock_time(j, MAX(first_ms, last_ms))));
-    if (service->kind == PARTY_UNKNOWN && str_eq(service->name, STR(PARTY_NO_SERVICE))) {
+    if (is_unrouted(service)) {
         check_unrouted(j);
         return;
     }
@@ -938,29 +947,132 @@ static void judge_service(struct judge *j, const struct window *w, struct entry 
         check_rejections(j);
         check_retries(j);
         check_slowness(j);
+        check_connections(j);
     }
     check_instances(j);
 }
 
-void findings_judge(const struct history *h, const struct map *expected, int64_t at_ms,
-                    traffic_finding_fn *fn, void *arg)
+/* Look up what is expected and usual for a service. */
+static void recall(struct judge *j, const struct history_key *k)
 {
-    struct judge j = {.history = h, .all_expected = expected, .at_ms = at_ms, .fn = fn, .arg = arg};
-    struct window *const windows[] = {&j.recent, &j.longer};
-    const struct map_entry *e;
+    struct str key = party_key(&k->name.edge.to, j->arena);
+    const unsigned *expected = map_get(j->input->expected, key);
+    const struct standing *standing = map_get(j->input->standing, key);
+    const struct past *past = map_get(&j->pasts, k->texts[BY_SERVICE]);
 
-    arena_init(&j.arena);
-    gather(&j, &j.recent, FINDINGS_RECENT_MS, at_ms);
-    gather(&j, &j.longer, LONG_MS, at_ms);
-    for (size_t w = 0; w < COUNT(windows); w++) {
-        for (size_t i = 0; (e = map_each(&windows[w]->services, &i));)
-            judge_service(&j, windows[w], e->value);
+    j->expected = expected ? *expected : 0;
+    j->past = past ? *past : (struct past){0};
+    j->standing = (struct standing){0};
+    if (!standing || (!standing->goes_on && j->past.usual.per_hour > 0 && !j->past.is_young))
+        return;
+    j->standing = *standing;
+    if (standing->usual.per_hour > 0)
+        j->past.usual = standing->usual;
+}
+
+static void judge_service(struct judge *j, struct window_entry *longer)
+{
+    const struct party *service = &longer->key->name.edge.to;
+    struct window_entry *recent =
+        map_get(&j->input->recent->services, longer->key->texts[BY_SERVICE]);
+
+    recall(j, longer->key);
+    /* Some of the hosts that a crawler tries are always down. */
+    if (service->kind == PARTY_UNKNOWN && !is_unrouted(service) && j->past.usual.per_hour == 0 &&
+        j->unknown_count >= CRAWLED_MIN)
+        return;
+    j->name = party_label(service, j->arena);
+    j->calls = (struct service_calls){
+        .longer_entries = longer, .longer = j->input->longer, .arena = j->arena};
+    patience_init(&j->patience, j->input->longer, longer, &j->past, j->arena);
+    if (!is_unrouted(service)) {
+        excuse(j, recent);
+        excuse(j, longer);
     }
-    map_done(&j.recent.services);
-    map_done(&j.longer.services);
+    if (recent)
+        judge_window(j, j->input->recent, recent);
+    judge_window(j, j->input->longer, longer);
+    patience_done(&j->patience);
+}
+
+/* Is a service worth the work of looking at its last half hour? */
+static bool may_stand_out(const struct window_entry *entries)
+{
+    uint64_t count = 0;
+
+    for (const struct window_entry *e = entries; e; e = e->next) {
+        const struct call_counts *c = &e->counts;
+
+        if (stuck(c) > 0)
+            return true;
+        count += failed_tries(c) + call_counts_rejected(c) + call_counts_slower(c, 2 * SLOW_MS) +
+                 c->n[COUNTER_CONNECTIONS];
+    }
+    return count >= VERY_FEW;
+}
+
+void findings_judge(const struct findings_input *in, traffic_finding_fn *fn, void *arg)
+{
+    struct judge j = {.input = in,
+                      .history = in->history,
+                      .at_ms = in->recent->to_ms,
+                      .arena = in->arena,
+                      .fn = fn,
+                      .arg = arg};
+    const struct map_entry *m;
+
+    map_init(&j.pasts);
+    for (size_t i = 0; (m = map_each(&in->longer->services, &i));) {
+        const struct window_entry *entries = m->value;
+
+        j.unknown_count += entries->key->name.edge.to.kind == PARTY_UNKNOWN;
+        if (may_stand_out(entries))
+            map_put(&j.pasts, m->key, ARENA_NEW(j.arena, struct past));
+    }
+    usual_gather(j.history, j.at_ms, &j.pasts, j.arena);
+    for (size_t i = 0; (m = map_each(&in->longer->services, &i));)
+        judge_service(&j, m->value);
+    map_done(&j.pasts);
     if (j.has_baseline)
-        map_done(&j.baseline.services);
-    arena_done(&j.arena);
+        call_window_done(&j.baseline);
+}
+
+/* ---- the calls that enter the mesh ---- */
+
+bool finding_is_about_volume(const struct traffic_finding *f)
+{
+    return str_eq(f->kind, STR("silent")) || str_eq(f->kind, STR("surge"));
+}
+
+void findings_report_volume(const struct volume_change *c, int64_t now_ms, struct arena *a,
+                            traffic_finding_fn *fn, void *arg)
+{
+    bool is_gateway = c->party.kind == PARTY_GATEWAY;
+    struct str name = party_label(&c->party, a);
+    const char *role = is_gateway ? "gateway " : "", *source = is_gateway ? "" : " from outside";
+    struct traffic_finding f = {.service = c->party,
+                                .is_critical = true,
+                                .since_ms = c->since_ms,
+                                .began_by_ms = c->since_ms + HISTORY_STEP_MS,
+                                .until_ms = now_ms};
+
+    if (c->state == VOLUME_SILENT) {
+        f.kind = STR("silent");
+        f.is_error = true;
+        f.summary = arena_printf(a, "%s%.*s has lost its calls%s: hardly any arrive to be served",
+                                 role, STR_ARG(name), source);
+        f.remedy = STR("check what lies in front of the mesh: DNS records, load balancers, "
+                       "firewalls and the certificate that clients see");
+    } else {
+        f.kind = STR("surge");
+        f.weight = (uint64_t)(c->latest_rate * FINDINGS_RECENT_MS / 1000);
+        f.summary = arena_printf(a, "%s%.*s gets %.0f times its usual calls%s", role, STR_ARG(name),
+                                 c->latest_rate / MAX(c->usual_rate, 0.001), source);
+        f.remedy = STR("weft tap");
+    }
+    f.text = arena_printf(a, "%.*s: %.1f calls a second arrive%s; before there were %.1f",
+                          STR_ARG(name), c->latest_rate, source, c->usual_rate);
+    fn(arg, &f);
 }
 
 /* ---- clocks ---- */
@@ -1004,6 +1116,7 @@ void findings_judge_clocks(const struct node *clocks, size_t host_count, int64_t
                     .host = is_server ? STR_NONE : n->key,
                     .since_ms = now_ms,
                     .until_ms = now_ms,
+                    .summary = buf_str(&text),
                     .text = buf_str(&text),
                     .remedy = STR("run a time service such as chrony there; certificates and "
                                   "tokens fail when clocks differ")});

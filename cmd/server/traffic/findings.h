@@ -1,35 +1,72 @@
-/* What stands out in the history at one moment. docs/counts.md lists the kinds with their
- * thresholds.
+/* What stands out in the calls to each service at one moment. docs/counts.md lists the kinds with
+ * their thresholds.
  *
  * A service, or an instance, is judged by the last minute, or by the last five if that minute had
  * few calls.
  *
- * Ownership: a finding is valid during the callback.
+ * Ownership: the texts of a finding are valid during the callback. Its harms lie in the arena of
+ *            the input.
  * Units:     *_ms are of the wall clock.
  */
 #pragma once
 
-#include "cmd/server/traffic/history.h"
+#include "cmd/server/traffic/usual.h"
 
 #define FINDINGS_RECENT_MS 60000
+#define FINDINGS_LONGER_MS 300000
+
+/* Some of the calls that a finding is about. */
+struct harm {
+    const struct history_key *key;
+    uint64_t count;
+    const struct harm *next;
+};
 
 struct traffic_finding {
     struct str kind;
-    bool is_error;                /* callers are harmed */
+    bool is_error;                /* calls fail */
+    bool is_critical;             /* callers notice it, so somebody must act now */
     bool is_over;                 /* good calls have followed */
+    bool counts_tries;            /* it is about failed tries, which retries may hide */
     struct party service, caller; /* no name: none, or several */
-    struct str instance, host;
+    struct str instance, host, zone;
+    struct str hosts;    /* of a zone, separated by spaces */
+    struct str protocol; /* "http", "grpc", "tcp", or empty */
     int64_t since_ms, until_ms;
-    uint64_t weight; /* how many calls it is about */
+    int64_t began_by_ms; /* it has begun by this time at the latest; 0: unknown */
+    int64_t called_ms;   /* the service has had calls since then; 0: unknown */
+    uint64_t weight;     /* how many calls it is about */
+    uint32_t mean_ms;    /* of the service's calls */
+    const struct harm *harms;
+    struct usual usual;
+    struct str summary; /* names the service and the cause, without figures */
     struct str text, remedy;
 };
 
 typedef void traffic_finding_fn(void *arg, const struct traffic_finding *f);
 
-/* `at_ms` is the present of the history, or earlier. `expected` has an unsigned with the bits of
- * enum expected under "NAMESPACE/NAME" of a service, or is NULL. */
-void findings_judge(const struct history *h, const struct map *expected, int64_t at_ms,
-                    traffic_finding_fn *fn, void *arg);
+/* What the incidents of a service carry from one judgement to the next. */
+struct standing {
+    struct usual usual; /* before the first of them */
+    bool goes_on;       /* otherwise `usual` serves only if nothing newer is known */
+    bool is_slow, is_rejecting;
+};
+
+struct findings_input {
+    const struct history *history;
+    struct call_window *recent, *longer; /* excused calls are taken out of their failures */
+    /* Both by party_key() of a service: an unsigned with the bits of enum expected; a struct
+     * standing. */
+    const struct map *expected, *standing;
+    struct arena *arena;
+};
+
+void findings_judge(const struct findings_input *in, traffic_finding_fn *fn, void *arg);
+/* Does the finding report a sudden change in the number of calls? */
+bool finding_is_about_volume(const struct traffic_finding *f);
+/* Report a change of the calls that enter the mesh. */
+void findings_report_volume(const struct volume_change *c, int64_t now_ms, struct arena *a,
+                            traffic_finding_fn *fn, void *arg);
 /* `clocks` is that member of an answer of the agents (session/requests.h), or NULL. */
 void findings_judge_clocks(const struct node *clocks, size_t host_count, int64_t now_ms,
                            traffic_finding_fn *fn, void *arg);

@@ -29,6 +29,7 @@ struct history *history_new(int64_t now_ms)
 
     count_keys_init(&h->keys);
     map_init(&h->reported);
+    volumes_init(&h->volumes);
     h->bytes_max = HISTORY_BYTES;
     h->since_ms = h->now_ms = now_ms;
     return h;
@@ -51,6 +52,7 @@ void history_free(struct history *h)
     mem_free(h->steps);
     count_keys_done(&h->keys);
     map_done(&h->reported);
+    volumes_done(&h->volumes);
     mem_free(h);
 }
 
@@ -70,6 +72,12 @@ static void put_party(struct buf *b, const struct party *p)
 {
     buf_printf(b, "%d%.*s/", p->kind, STR_ARG(p->ns));
     put_text(b, p->name);
+}
+
+void history_party_text(const struct party *p, struct buf *out)
+{
+    put_party(out, p);
+    out->n--; /* the end of the line */
 }
 
 static void put_key(struct buf *b, const struct call_name *n)
@@ -194,6 +202,25 @@ const struct history_key *history_key_at(const struct history *h, uint32_t numbe
     return (const struct history_key *)(void *)count_keys_at(&h->keys, number);
 }
 
+bool history_has_outcome(const struct history_key *k, enum outcome o)
+{
+    return str_eq(k->name.outcome, str_from(outcome_code(o)));
+}
+
+bool history_is_malformed(const struct history_key *k)
+{
+    static const enum outcome faults[] = {
+        OUTCOME_CLIENT_PROTOCOL,  OUTCOME_CLIENT_PROTOCOL2,  OUTCOME_BAD_PATH,
+        OUTCOME_NO_HOST,          OUTCOME_SLOW_BODY,         OUTCOME_MISDIRECTED,
+        OUTCOME_HANDSHAKE_FAILED, OUTCOME_HANDSHAKE_TIMEOUT, OUTCOME_NO_HEADER};
+
+    for (size_t i = 0; k->name.outcome.n > 0 && i < COUNT(faults); i++) {
+        if (history_has_outcome(k, faults[i]))
+            return true;
+    }
+    return false;
+}
+
 bool history_is_repeat(const struct history *h, const struct history_key *k)
 {
     return k->name.is_destination && map_get(&h->reported, pair_of(k));
@@ -236,10 +263,29 @@ static struct history_step *find_step(struct history *h, int64_t at_ms)
     return insert_step(h, i, at_ms - at_ms % HISTORY_STEP_MS, HISTORY_STEP_MS);
 }
 
+/* Count the calls that enter the mesh for a service, and are neither rejected nor malformed. */
+static void add_volume(struct history *h, const struct history_key *k, const struct call_counts *c,
+                       int64_t first_ms, int64_t last_ms)
+{
+    const struct party *from = &k->name.edge.from, *to = &k->name.edge.to;
+    uint64_t calls = c->n[COUNTER_CALLS] - MIN(call_counts_rejected(c), c->n[COUNTER_CALLS]);
+    bool is_repeat;
+
+    if ((from->kind != PARTY_GATEWAY && from->kind != PARTY_ADDRESS) || to->kind == PARTY_UNKNOWN ||
+        history_is_malformed(k))
+        return;
+    is_repeat = history_is_repeat(h, k);
+    if (from->kind == PARTY_GATEWAY)
+        volumes_add(&h->volumes, from, is_repeat, calls, first_ms, last_ms);
+    if (to->kind == PARTY_SERVICE)
+        volumes_add(&h->volumes, to, is_repeat, calls, first_ms, last_ms);
+}
+
 void history_add(struct history *h, struct history_key *k, const struct call_counts *c,
                  int64_t first_ms, int64_t last_ms)
 {
     call_counts_pack(c, k->key.number, &find_step(h, MAX(last_ms, 0))->added);
+    add_volume(h, k, c, first_ms, last_ms);
     if (first_ms > k->last_ms + RUN_PAUSE_MS)
         k->first_ms = first_ms;
     k->first_ms = MIN(k->first_ms, first_ms);
@@ -441,7 +487,7 @@ void both_ends_combine(const struct both_ends *b, struct call_counts *out)
 
 /* ---- the stored form: a protobuf message ---- */
 
-enum { STORED_SINCE = 1, STORED_KEY, STORED_STEP, STORED_GAP };
+enum { STORED_SINCE = 1, STORED_KEY, STORED_STEP, STORED_GAP, STORED_VOLUMES };
 
 /* A key has its number and the time of its last use, a step its start and length, and a gap its
  * two ends. */
@@ -463,6 +509,7 @@ static void put_stored(struct buf *out, uint32_t field, struct stored s)
 void history_encode(const struct history *h, struct buf *out)
 {
     const struct map_entry *e;
+    struct buf volumes;
 
     put_stored(out, STORED_SINCE, (struct stored){.first = h->since_ms});
     for (size_t i = 0; (e = map_each(&h->keys.by_text, &i));) {
@@ -474,6 +521,10 @@ void history_encode(const struct history *h, struct buf *out)
         put_stored(out, STORED_STEP, (struct stored){s->start_ms, s->length_ms, s->list});
     for (const struct history_gap *g = h->gaps; g < h->gaps + h->gap_count; g++)
         put_stored(out, STORED_GAP, (struct stored){g->from_ms, g->to_ms, g->host});
+    buf_init(&volumes, SIZE_MAX);
+    volumes_encode(&h->volumes, &volumes);
+    put_stored(out, STORED_VOLUMES, (struct stored){.text = buf_str(&volumes)});
+    buf_done(&volumes);
 }
 
 static bool read_stored(struct str text, struct stored *out)
@@ -546,6 +597,8 @@ static bool decode_one(struct history *h, const struct protobuf *p, uint32_t *nu
         return decode_key(h, &s, numbers);
     if (p->field == STORED_STEP)
         return decode_step(h, &s, numbers);
+    if (p->field == STORED_VOLUMES)
+        return volumes_decode(&h->volumes, s.text);
     if (p->field == STORED_SINCE)
         h->since_ms = s.first;
     else if (p->field == STORED_GAP)

@@ -11,8 +11,9 @@
  */
 #pragma once
 
-#include "cmd/server/traffic/edges.h"
+#include "cmd/server/traffic/volumes.h"
 #include "proxy/telemetry/call_counts.h"
+#include "proxy/telemetry/outcome.h"
 
 #define HISTORY_MS      (24ll * 3600 * 1000)
 #define HISTORY_STEP_MS 10000 /* the shortest */
@@ -75,6 +76,7 @@ struct history {
     int64_t now_ms;
     struct history_gap gaps[HISTORY_GAPS_MAX];
     size_t gap_count;
+    struct volumes volumes; /* these reach back a week */
 };
 
 struct history *history_new(int64_t now_ms);
@@ -91,6 +93,11 @@ void history_add_gap(struct history *h, struct history_gap gap);
 void history_age(struct history *h);
 
 const struct history_key *history_key_at(const struct history *h, uint32_t number);
+bool history_has_outcome(const struct history_key *k, enum outcome o);
+/* Did the calls end because their client broke the protocol? */
+bool history_is_malformed(const struct history_key *k);
+/* Append the text that a key has for this caller or service. */
+void history_party_text(const struct party *p, struct buf *out);
 /* Does the key repeat, from the destination, what the caller's agent reports? */
 bool history_is_repeat(const struct history *h, const struct history_key *k);
 static inline bool history_step_overlaps(const struct history_step *s, int64_t from_ms,

@@ -7,29 +7,29 @@
 #include "mesh/format/json.h"
 #include "proxy/telemetry/metric_labels.h"
 
-#define CHANGE_BEFORE_MS 120000
+#define CHAIN_MAX 8u
+#define ID_MAX    ((uint64_t)1 << 52)
 
 struct incident {
-    struct traffic_finding finding; /* its weight is the greatest so far */
-    struct str worst_text;          /* of that weight; shown once it has ended */
-    struct str change;              /* JSON, or empty */
-    bool is_active, is_reported;    /* in this judgement */
+    uint64_t id, cause_id;          /* the latter as of its last judgement while it was active */
+    struct traffic_finding finding; /* its weight is the greatest so far; it has no harms */
+    struct str worst_text, worst_summary; /* of that weight; shown once it has ended */
+    struct str revision, instance_change; /* JSON, or empty */
+    bool is_active, is_blamed;
+    bool is_critical;    /* in its last judgement; `finding` says whether it ever was */
+    size_t victim_count; /* while incidents are sorted */
 };
 
 struct incidents {
     struct incident *all[INCIDENTS_MAX];
     size_t count;
-    incident_change_fn *find_change;
-    void *arg;
+    uint64_t last_id;
+    int64_t now_ms;
 };
 
-struct incidents *incidents_new(incident_change_fn *find_change, void *arg)
+struct incidents *incidents_new(void)
 {
-    struct incidents *all = MEM_NEW(struct incidents);
-
-    all->find_change = find_change;
-    all->arg = arg;
-    return all;
+    return MEM_NEW(struct incidents);
 }
 
 static void set_text(struct str *slot, struct str text)
@@ -49,9 +49,23 @@ static void remove_at(struct incidents *all, size_t at)
 {
     struct incident *one = all->all[at];
     const struct traffic_finding *f = &one->finding;
-    const struct str texts[] = {f->kind,        f->service.ns,   f->service.name, f->caller.ns,
-                                f->caller.name, f->instance,     f->host,         f->text,
-                                f->remedy,      one->worst_text, one->change};
+    const struct str texts[] = {f->kind,
+                                f->service.ns,
+                                f->service.name,
+                                f->caller.ns,
+                                f->caller.name,
+                                f->instance,
+                                f->host,
+                                f->zone,
+                                f->hosts,
+                                f->protocol,
+                                f->summary,
+                                f->text,
+                                f->remedy,
+                                one->worst_text,
+                                one->worst_summary,
+                                one->revision,
+                                one->instance_change};
 
     for (size_t i = 0; i < COUNT(texts); i++)
         str_free(texts[i]);
@@ -68,18 +82,65 @@ void incidents_free(struct incidents *all)
 
 void incidents_begin(struct incidents *all, int64_t now_ms)
 {
+    all->now_ms = now_ms;
     for (size_t i = all->count; i-- > 0;) {
-        all->all[i]->is_active = all->all[i]->is_reported = false;
+        all->all[i]->is_active = false;
         if (all->all[i]->finding.until_ms < now_ms - HISTORY_MS)
             remove_at(all, i);
     }
 }
 
-/* ---- adding ---- */
+/* ---- what the next judgement needs ---- */
 
-static bool is_same_party(const struct party *a, const struct party *b)
+static bool has_kind(const struct incident *one, const char *kind)
 {
-    return str_eq(a->name, b->name) && str_eq(a->ns, b->ns);
+    return str_eq(one->finding.kind, str_from(kind));
+}
+
+static int compare_ends(const void *a, const void *b)
+{
+    const struct incident *x = *(struct incident *const *)a, *y = *(struct incident *const *)b;
+
+    return (x->finding.until_ms < y->finding.until_ms) -
+           (x->finding.until_ms > y->finding.until_ms);
+}
+
+/* The incidents of a service count from the latest one back, as long as they overlap its end. The
+ * earliest of them knows best what is usual. */
+void incidents_standing(const struct incidents *all, int64_t at_ms, struct arena *a,
+                        struct map *out)
+{
+    struct kept {
+        struct standing standing;
+        int64_t since_ms, until_ms;
+    };
+    struct incident *sorted[INCIDENTS_MAX];
+
+    memcpy(sorted, all->all, all->count * sizeof(*sorted));
+    qsort(sorted, all->count, sizeof(*sorted), compare_ends);
+    for (size_t i = 0; i < all->count; i++) {
+        const struct incident *one = sorted[i];
+        const struct traffic_finding *f = &one->finding;
+        struct str key = party_key(&f->service, a);
+        struct kept *k = map_get(out, key);
+
+        if (f->service.name.n == 0 || !f->is_critical || f->instance.n > 0 ||
+            finding_is_about_volume(f) || (k && f->until_ms < k->until_ms - INCIDENT_PAUSE_MS))
+            continue;
+        if (!k) {
+            k = ARENA_NEW(a, struct kept);
+            *k = (struct kept){.since_ms = INT64_MAX, .until_ms = f->until_ms};
+            k->standing.goes_on = f->until_ms >= at_ms - INCIDENT_PAUSE_MS;
+            map_put(out, key, &k->standing);
+        }
+        if (f->usual.per_hour > 0 && f->since_ms < k->since_ms) {
+            k->standing.usual = f->usual;
+            k->since_ms = f->since_ms;
+        }
+        k->standing.is_slow = k->standing.is_slow || has_kind(one, "slow");
+        k->standing.is_rejecting = k->standing.is_rejecting || has_kind(one, "rejected") ||
+                                   f->service.kind == PARTY_UNKNOWN;
+    }
 }
 
 static struct incident *find(const struct incidents *all, const struct traffic_finding *f)
@@ -90,16 +151,30 @@ static struct incident *find(const struct incidents *all, const struct traffic_f
         if (f->since_ms <= old->until_ms + INCIDENT_PAUSE_MS &&
             old->since_ms <= f->until_ms + INCIDENT_PAUSE_MS && str_eq(old->kind, f->kind) &&
             is_same_party(&old->service, &f->service) && str_eq(old->instance, f->instance) &&
-            str_eq(old->host, f->host))
+            str_eq(old->host, f->host) && str_eq(old->zone, f->zone))
             return all->all[i];
     }
     return NULL;
 }
 
+void incidents_recall(const struct incidents *all, struct traffic_finding *f)
+{
+    const struct incident *one = find(all, f);
+
+    if (!one)
+        return;
+    f->since_ms = MIN(f->since_ms, one->finding.since_ms);
+    f->began_by_ms = MIN(f->began_by_ms, one->finding.began_by_ms);
+}
+
+/* ---- adding ---- */
+
 static bool is_slighter(const struct incident *a, const struct incident *b)
 {
     if (a->is_active != b->is_active)
         return b->is_active;
+    if ((a->cause_id > 0) != (b->cause_id > 0))
+        return a->cause_id > 0;
     if (a->finding.is_error != b->finding.is_error)
         return b->finding.is_error;
     return a->finding.weight < b->finding.weight;
@@ -121,7 +196,12 @@ static struct incident *add(struct incidents *all, const struct traffic_finding 
     set_party(&one->finding.caller, &f->caller);
     set_text(&one->finding.instance, f->instance);
     set_text(&one->finding.host, f->host);
+    set_text(&one->finding.zone, f->zone);
+    set_text(&one->finding.protocol, f->protocol);
     one->finding.since_ms = f->since_ms;
+    one->finding.began_by_ms = f->began_by_ms;
+    one->finding.usual = f->usual;
+    one->id = ++all->last_id;
     all->all[all->count++] = one;
     return one;
 }
@@ -133,18 +213,23 @@ static void update(struct incident *one, const struct traffic_finding *f)
     old->since_ms = MIN(old->since_ms, f->since_ms);
     old->until_ms = MAX(old->until_ms, f->until_ms);
     old->is_error = old->is_error || f->is_error;
+    old->is_critical = old->is_critical || f->is_critical;
+    one->is_critical = f->is_critical;
     if (!is_same_party(&old->caller, &f->caller))
         set_party(&old->caller, &(struct party){0});
     /* Afterwards, a longer window would add the good calls that have followed. */
     if ((f->weight > old->weight && !f->is_over) || one->worst_text.n == 0) {
         old->weight = f->weight;
         set_text(&one->worst_text, f->text);
+        set_text(&one->worst_summary, f->summary);
     }
+    set_text(&old->hosts, f->hosts);
+    set_text(&old->summary, f->summary);
     set_text(&old->text, f->text);
     set_text(&old->remedy, f->remedy);
 }
 
-static void set_change(struct incident *one, const struct node *change)
+static void set_change(struct str *slot, const struct node *change)
 {
     struct buf text;
 
@@ -152,38 +237,46 @@ static void set_change(struct incident *one, const struct node *change)
         return;
     buf_init(&text, SIZE_MAX);
     json_write(change, 0, &text);
-    set_text(&one->change, str_trim(buf_str(&text)));
+    set_text(slot, str_trim(buf_str(&text)));
     buf_done(&text);
 }
 
-/* The beginning is known only to one step of the history. */
-static void blame_change(const struct incidents *all, struct incident *one)
-{
-    const struct traffic_finding *f = &one->finding;
-    struct arena a;
-
-    arena_init(&a);
-    set_change(one, all->find_change(all->arg, &f->service, f->since_ms - CHANGE_BEFORE_MS,
-                                     MIN(f->since_ms + HISTORY_STEP_MS, f->until_ms), &a));
-    arena_done(&a);
-}
-
-void incidents_add(void *all, const struct traffic_finding *f)
+struct incident *incidents_add(struct incidents *all, const struct traffic_finding *f,
+                               uint64_t cause_id)
 {
     struct incident *one = find(all, f);
+    bool is_new = !one;
 
-    if (one && one->is_reported) /* the shorter window has come first */
-        return;
-    if (one) {
-        update(one, f);
-    } else {
+    if (is_new)
         one = add(all, f);
-        update(one, f);
-        if (f->service.name.n > 0)
-            blame_change(all, one);
-    }
-    one->is_reported = true;
+    update(one, f);
     one->is_active = !f->is_over;
+    if (one->is_active || is_new)
+        one->cause_id = cause_id;
+    return one;
+}
+
+uint64_t incident_id(const struct incident *one)
+{
+    return one->id;
+}
+
+bool incident_begin_blame(struct incident *one)
+{
+    bool is_first = !one->is_blamed;
+
+    one->is_blamed = true;
+    return is_first;
+}
+
+void incident_set_revision(struct incident *one, const struct node *change)
+{
+    set_change(&one->revision, change);
+}
+
+void incident_set_instance_change(struct incident *one, const struct node *change)
+{
+    set_change(&one->instance_change, change);
 }
 
 /* ---- writing ---- */
@@ -205,9 +298,12 @@ static const char *severity_of(const struct incident *one)
 static void write_members(const struct incident *one, bool is_active, struct json_writer *w)
 {
     const struct traffic_finding *f = &one->finding;
+    struct str hosts = f->hosts, name;
 
+    json_uint(w, "id", one->id);
     json_str(w, "kind", f->kind);
     json_cstr(w, "severity", severity_of(one));
+    json_bool(w, "critical", is_active ? one->is_critical : f->is_critical);
     json_bool(w, "active", is_active);
     json_time(w, "since", f->since_ms);
     json_time(w, "until", f->until_ms + 999);
@@ -215,10 +311,84 @@ static void write_members(const struct incident *one, bool is_active, struct jso
     write_party(w, "caller", &f->caller);
     json_str_if(w, "instance", f->instance);
     json_str_if(w, "host", f->host);
+    json_str_if(w, "zone", f->zone);
+    if (hosts.n > 0) {
+        json_array(w, "hosts");
+        while (str_next(&hosts, ' ', &name))
+            json_str(w, NULL, name);
+        json_end(w);
+    }
+    json_str(w, "summary", is_active ? f->summary : one->worst_summary);
     json_str(w, "text", is_active ? f->text : one->worst_text);
     json_str(w, "remedy", f->remedy);
-    if (one->change.n > 0)
-        json_raw(w, "change", one->change);
+    if (one->cause_id == 0 && one->revision.n > 0)
+        json_raw(w, "change", one->revision);
+    if (one->cause_id == 0 && one->instance_change.n > 0)
+        json_raw(w, "instanceChange", one->instance_change);
+}
+
+/* Is `one` folded under the cause, and about another service? Those that have recovered count when
+ * the cause has ended too. */
+static bool is_victim(const struct incident *one, const struct incident *cause)
+{
+    return one->cause_id == cause->id && (one->is_active || !cause->is_active) &&
+           !is_same_party(&one->finding.service, &cause->finding.service);
+}
+
+/* Put one incident for each victim of a cause into `out`, and return their number. */
+static size_t find_victims(const struct incidents *all, const struct incident *cause,
+                           const struct incident *out[INCIDENTS_MAX])
+{
+    size_t count = 0;
+
+    for (size_t i = 0; cause->cause_id == 0 && i < all->count; i++) {
+        const struct incident *one = all->all[i];
+        size_t at = 0;
+
+        if (!is_victim(one, cause))
+            continue;
+        while (at < count && !is_same_party(&out[at]->finding.service, &one->finding.service))
+            at++;
+        if (at == count)
+            out[count++] = one;
+    }
+    return count;
+}
+
+/* Return the cause of an incident at the end of its chain, or NULL. A cause may have been dropped,
+ * or have been folded itself after its victim had ended. */
+static const struct incident *find_cause(const struct incidents *all, const struct incident *one)
+{
+    const struct incident *cause = NULL;
+
+    for (size_t depth = 0; one && one->cause_id > 0 && depth < CHAIN_MAX; depth++) {
+        uint64_t id = one->cause_id;
+
+        one = NULL;
+        for (size_t i = 0; !one && i < all->count; i++)
+            one = all->all[i]->id == id ? all->all[i] : NULL;
+        cause = one ? one : cause;
+    }
+    return cause;
+}
+
+static void write_links(const struct incidents *all, const struct incident *one,
+                        struct json_writer *w)
+{
+    const struct incident *victims[INCIDENTS_MAX], *cause = find_cause(all, one);
+    size_t count = find_victims(all, one, victims);
+
+    if (cause && cause != one)
+        json_uint(w, "causedBy", cause->id);
+    if (count == 0)
+        return;
+    json_array(w, "victims");
+    for (size_t i = 0; i < count; i++) {
+        json_object(w, NULL);
+        party_write(&victims[i]->finding.service, w);
+        json_end(w);
+    }
+    json_end(w);
 }
 
 static int compare(const void *a, const void *b)
@@ -227,8 +397,14 @@ static int compare(const void *a, const void *b)
 
     if (x->is_active != y->is_active)
         return y->is_active - x->is_active;
+    if ((x->cause_id > 0) != (y->cause_id > 0))
+        return x->cause_id > 0 ? 1 : -1;
+    if (x->is_active && x->is_critical != y->is_critical)
+        return y->is_critical - x->is_critical;
     if (x->finding.is_error != y->finding.is_error)
         return y->finding.is_error - x->finding.is_error;
+    if (x->is_active && x->victim_count != y->victim_count)
+        return x->victim_count < y->victim_count ? 1 : -1;
     if (!x->is_active && x->finding.until_ms != y->finding.until_ms)
         return x->finding.until_ms < y->finding.until_ms ? 1 : -1;
     if (x->finding.since_ms != y->finding.since_ms)
@@ -239,12 +415,14 @@ static int compare(const void *a, const void *b)
 void incidents_write(const struct incidents *all, int64_t from_ms, int64_t to_ms,
                      enum incident_states states, struct json_writer *w)
 {
+    const struct incident *victims[INCIDENTS_MAX];
     struct incident *chosen[INCIDENTS_MAX];
     size_t count = 0;
 
     for (size_t i = 0; i < all->count; i++) {
         struct incident *one = all->all[i];
 
+        one->victim_count = one->is_active ? find_victims(all, one, victims) : 0;
         if (one->finding.since_ms <= to_ms &&
             (one->is_active || one->finding.until_ms >= from_ms) &&
             (states & (one->is_active ? INCIDENTS_ACTIVE : INCIDENTS_ENDED)))
@@ -254,9 +432,12 @@ void incidents_write(const struct incidents *all, int64_t from_ms, int64_t to_ms
     for (size_t i = 0; i < count; i++) {
         json_object(w, NULL);
         write_members(chosen[i], chosen[i]->is_active, w);
+        write_links(all, chosen[i], w);
         json_end(w);
     }
 }
+
+/* ---- metrics ---- */
 
 static void add_label(struct buf *b, const char *name, struct str value)
 {
@@ -268,59 +449,182 @@ static void add_label(struct buf *b, const char *name, struct str value)
 }
 
 /* Prometheus has its own labels `instance` and `host`. */
-void incidents_metric(const struct incidents *all, struct buf *out)
+static void add_series(const char *name, const struct incident *one, struct buf *out)
+{
+    const struct traffic_finding *f = &one->finding;
+
+    buf_printf(out, "%s{level=\"%s\"", name, severity_of(one));
+    add_label(out, "kind", f->kind);
+    add_label(out, "service", f->service.name);
+    add_label(out, "namespace", f->service.ns);
+    add_label(out, "service_instance", f->instance);
+    add_label(out, "at_host", f->host);
+    add_label(out, "at_zone", f->zone);
+}
+
+/* Is the incident active, or was it a moment ago? A fault that comes and goes keeps its alert. */
+static bool is_held(const struct incidents *all, const struct incident *one)
+{
+    return one->is_active || one->finding.until_ms >= all->now_ms - INCIDENT_HOLD_MS;
+}
+
+static bool has_same_subject(const struct traffic_finding *a, const struct traffic_finding *b)
+{
+    return is_same_party(&a->service, &b->service) && str_eq(a->zone, b->zone) &&
+           (a->service.name.n > 0 || (str_eq(a->host, b->host) && str_eq(a->kind, b->kind)));
+}
+
+/* Is it a cause, or another finding about the service of its cause? */
+static bool is_of_cause(const struct incidents *all, const struct incident *one)
+{
+    const struct incident *cause;
+
+    if (!is_held(all, one))
+        return false;
+    cause = find_cause(all, one);
+    return !cause || has_same_subject(&one->finding, &cause->finding);
+}
+
+/* Does the incident stand for its service in weft_causes? The oldest critical one does, so that the
+ * labels stay the same while other findings come and go. */
+static bool is_first_of_subject(const struct incidents *all, const struct incident *one)
+{
+    for (size_t i = 0; i < all->count; i++) {
+        const struct incident *other = all->all[i];
+        bool is_before =
+            other->is_critical == one->is_critical ? other->id < one->id : other->is_critical;
+
+        if (is_before && has_same_subject(&other->finding, &one->finding) &&
+            is_of_cause(all, other))
+            return false;
+    }
+    return true;
+}
+
+static void add_cause(const struct incident *one, struct str domain, struct buf *out)
+{
+    const struct party *service = &one->finding.service;
+    struct str name = service->name;
+    struct arena a;
+
+    arena_init(&a);
+    if (service->ns.n > 0 && service->kind != PARTY_EXTERNAL)
+        name =
+            arena_printf(&a, "%.*s.svc.%.*s", STR_ARG(party_label(service, &a)), STR_ARG(domain));
+    add_series("weft_causes", one, out);
+    add_label(out, "destination_service", name);
+    add_label(out, "protocol", one->finding.protocol);
+    add_label(out, "critical", one->is_critical ? STR("true") : STR("false"));
+    buf_adds(out, "} 1\n");
+    arena_done(&a);
+}
+
+void incidents_metrics(const struct incidents *all, struct str domain, struct buf *out)
 {
     buf_adds(out, "# HELP weft_findings 1 for each finding about the traffic that is active, by "
-                  "kind, level, service, namespace, service_instance and at_host.\n"
+                  "kind, level, service, namespace, service_instance, at_host and at_zone.\n"
                   "# TYPE weft_findings gauge\n");
     for (size_t i = 0; all && i < all->count; i++) {
-        const struct traffic_finding *f = &all->all[i]->finding;
-
         if (!all->all[i]->is_active)
             continue;
-        buf_printf(out, "weft_findings{level=\"%s\"", severity_of(all->all[i]));
-        add_label(out, "kind", f->kind);
-        add_label(out, "service", f->service.name);
-        add_label(out, "namespace", f->service.ns);
-        add_label(out, "service_instance", f->instance);
-        add_label(out, "at_host", f->host);
+        add_series("weft_findings", all->all[i], out);
         buf_adds(out, "} 1\n");
+    }
+    buf_adds(out,
+             "# HELP weft_causes 1 for each service, host or zone that causes findings, until a "
+             "minute after its last bad call. It has the labels of weft_findings, and "
+             "destination_service, protocol and critical.\n"
+             "# TYPE weft_causes gauge\n");
+    for (size_t i = 0; all && i < all->count; i++) {
+        if (is_of_cause(all, all->all[i]) && is_first_of_subject(all, all->all[i]))
+            add_cause(all->all[i], domain, out);
     }
 }
 
-/* ---- the stored form: as in the API, with the weight ---- */
+void incidents_hosts(const struct incidents *all, struct map *out)
+{
+    for (size_t i = 0; all && i < all->count; i++) {
+        const struct incident *one = all->all[i];
+        struct str hosts = has_kind(one, "host") ? one->finding.host : one->finding.hosts, name;
+
+        while (is_held(all, one) && one->is_critical && str_next(&hosts, ' ', &name))
+            map_put(out, name, out);
+    }
+}
+
+/* ---- the stored form: as in the API, with what the judgement needs ---- */
 
 void incidents_encode(const struct incidents *all, struct json_writer *w)
 {
     json_array(w, "incidents");
     for (size_t i = 0; i < all->count; i++) {
+        const struct incident *one = all->all[i];
+
         json_object(w, NULL);
-        write_members(all->all[i], false, w);
-        json_uint(w, "weight", all->all[i]->finding.weight);
+        write_members(one, false, w);
+        json_uint(w, "causedBy", one->cause_id);
+        json_uint(w, "weight", one->finding.weight);
+        json_str_if(w, "protocol", one->finding.protocol);
+        json_object(w, "usual");
+        usual_write(&one->finding.usual, w);
+        json_end(w);
         json_end(w);
     }
     json_end(w);
 }
 
-void incidents_decode(struct incidents *all, const struct node *list)
+static uint64_t read_id(const struct node *n, const char *member)
 {
-    for (const struct node *n = list ? list->first : NULL; n; n = n->next) {
-        struct traffic_finding f = {.kind = node_text(n, "kind"),
-                                    .is_error = str_eq(node_text(n, "severity"), STR("error")),
-                                    .service = party_read(node_get(n, STR("service"))),
-                                    .caller = party_read(node_get(n, STR("caller"))),
-                                    .instance = node_text(n, "instance"),
-                                    .host = node_text(n, "host"),
-                                    .text = node_text(n, "text"),
-                                    .remedy = node_text(n, "remedy")};
-        struct incident *one;
+    uint64_t id;
 
-        if (!time_parse(node_text(n, "since"), &f.since_ms) ||
-            !time_parse(node_text(n, "until"), &f.until_ms) ||
-            !str_uint(node_text(n, "weight"), 0, UINT64_MAX, &f.weight))
-            continue;
-        one = add(all, &f);
-        update(one, &f);
-        set_change(one, node_get(n, STR("change")));
-    }
+    return str_uint(node_text(n, member), 0, ID_MAX, &id) ? id : 0;
+}
+
+static void decode_one(struct incidents *all, const struct node *n, struct buf *hosts)
+{
+    const struct node *names = node_get(n, STR("hosts"));
+    struct traffic_finding f = {.kind = node_text(n, "kind"),
+                                .is_error = str_eq(node_text(n, "severity"), STR("error")),
+                                .is_critical = node_is_true(n, "critical"),
+                                .service = party_read(node_get(n, STR("service"))),
+                                .caller = party_read(node_get(n, STR("caller"))),
+                                .instance = node_text(n, "instance"),
+                                .host = node_text(n, "host"),
+                                .zone = node_text(n, "zone"),
+                                .protocol = node_text(n, "protocol"),
+                                .usual = usual_read(node_get(n, STR("usual"))),
+                                .summary = node_text(n, "summary"),
+                                .text = node_text(n, "text"),
+                                .remedy = node_text(n, "remedy")};
+    struct incident *one;
+
+    if (!time_parse(node_text(n, "since"), &f.since_ms) ||
+        !time_parse(node_text(n, "until"), &f.until_ms) ||
+        !str_uint(node_text(n, "weight"), 0, UINT64_MAX, &f.weight))
+        return;
+    buf_clear(hosts);
+    for (const struct node *name = names ? names->first : NULL; name; name = name->next)
+        buf_printf(hosts, "%.*s ", STR_ARG(name->text));
+    f.hosts = str_trim(buf_str(hosts));
+    f.summary = f.summary.n > 0 ? f.summary : f.text; /* release 0.4.0 has stored none */
+    one = add(all, &f);
+    update(one, &f);
+    if (read_id(n, "id") > 0)
+        one->id = read_id(n, "id");
+    all->last_id = MAX(all->last_id, one->id);
+    one->cause_id = read_id(n, "causedBy");
+    one->is_blamed = true;
+    incident_set_revision(one, node_get(n, STR("change")));
+    incident_set_instance_change(one, node_get(n, STR("instanceChange")));
+}
+
+void incidents_decode(struct incidents *all, const struct node *list, int64_t now_ms)
+{
+    struct buf hosts;
+
+    buf_init(&hosts, SIZE_MAX);
+    all->now_ms = now_ms;
+    for (const struct node *n = list ? list->first : NULL; n; n = n->next)
+        decode_one(all, n, &hosts);
+    buf_done(&hosts);
 }

@@ -1,6 +1,6 @@
 /* The findings of the last day. A finding that is repeated, round after round, is one incident.
  *
- * Ownership: texts are copied.
+ * Ownership: texts are copied. A struct incident is valid until the next addition or judgement.
  * Limits:    INCIDENTS_MAX. Then the slightest one that has ended goes.
  * Units:     *_ms are of the wall clock.
  */
@@ -12,29 +12,42 @@
  * If exceeded: The least important is dropped. */
 #define INCIDENTS_MAX     500u
 #define INCIDENT_PAUSE_MS 120000 /* after a longer one, the same finding is a new incident */
+#define INCIDENT_HOLD_MS  60000 /* for which a cause stays in the metrics after its last bad call */
 
+struct incident;
 struct incidents;
 
 enum incident_states { INCIDENTS_ACTIVE = 1, INCIDENTS_ENDED = 2, INCIDENTS_ALL = 3 };
 
-/* Find the last change of documents between two times that may concern a service. Returns NULL if
- * there is none; otherwise an object that is shown as it is. */
-typedef const struct node *incident_change_fn(void *arg, const struct party *service,
-                                              int64_t from_ms, int64_t to_ms, struct arena *a);
-
-struct incidents *incidents_new(incident_change_fn *find_change, void *arg);
+struct incidents *incidents_new(void);
 void incidents_free(struct incidents *all); /* NULL is fine */
 
-/* Begin a judgement. Only what it reports and is not over will be active. */
-void incidents_begin(struct incidents *all, int64_t now_ms);
-void incidents_add(void *all, const struct traffic_finding *f); /* a traffic_finding_fn */
+/* Fill the map `standing` of struct findings_input, from the arena. */
+void incidents_standing(const struct incidents *all, int64_t at_ms, struct arena *a,
+                        struct map *out);
+/* Give a finding the beginning of the incident that it continues, if there is one. */
+void incidents_recall(const struct incidents *all, struct traffic_finding *f);
 
-/* Write an object for each incident between two times: active ones first, then errors, then the
- * latest. */
+/* Begin a judgement. Only what it adds and is not over will be active. */
+void incidents_begin(struct incidents *all, int64_t now_ms);
+/* `cause_id` is that of the incident under which it is folded, or 0. */
+struct incident *incidents_add(struct incidents *all, const struct traffic_finding *f,
+                               uint64_t cause_id);
+uint64_t incident_id(const struct incident *one);
+/* Returns true once for each incident: its revision is to be looked up. */
+bool incident_begin_blame(struct incident *one);
+/* Both take an object that is shown as it is, or NULL to leave things as they are. */
+void incident_set_revision(struct incident *one, const struct node *change);
+void incident_set_instance_change(struct incident *one, const struct node *change);
+
+/* Write an object for each incident between two times. Active ones come first, and of those the
+ * causes: critical ones, errors, those with more victims, and then the latest. */
 void incidents_write(const struct incidents *all, int64_t from_ms, int64_t to_ms,
                      enum incident_states states, struct json_writer *w);
-/* Append the gauge weft_findings. */
-void incidents_metric(const struct incidents *all, struct buf *out);
+/* Append the gauges of the findings and their causes. `all` may be NULL. */
+void incidents_metrics(const struct incidents *all, struct str domain, struct buf *out);
+/* Add the names of the hosts that a cause in the metrics stands for as keys. `all` may be NULL. */
+void incidents_hosts(const struct incidents *all, struct map *out);
 
 void incidents_encode(const struct incidents *all, struct json_writer *w); /* an array */
-void incidents_decode(struct incidents *all, const struct node *list);
+void incidents_decode(struct incidents *all, const struct node *list, int64_t now_ms);

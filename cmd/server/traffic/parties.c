@@ -269,10 +269,14 @@ void parties_expected(const struct server_state *s, struct arena *a, struct map 
     expectations_index(all, a, &by_name);
     for (size_t i = 0; (e = map_each(&by_name, &i));) {
         const struct service *one = map_get(&all->services_by_fqdn, e->key);
+        struct str rest = e->key, name, ns;
 
         if (one)
             map_put(out, arena_printf(a, "%.*s/%.*s", STR_ARG(one->ns), STR_ARG(one->name)),
                     e->value);
+        else if (str_cut(&rest, '.', &name) && str_cut(&rest, '.', &ns) &&
+                 str_eq(rest, arena_printf(a, "svc.%.*s", STR_ARG(all->domain)))) /* a gateway */
+            map_put(out, arena_printf(a, "%.*s/%.*s", STR_ARG(ns), STR_ARG(name)), e->value);
     }
     map_done(&by_name);
 }

@@ -5,11 +5,13 @@
 #include "cmd/server/traffic/changes.h"
 #include "cmd/server/traffic/failing.h"
 #include "cmd/server/traffic/history_file.h"
-#include "cmd/server/traffic/incidents.h"
+#include "cmd/server/traffic/judgement.h"
 #include "cmd/server/traffic/parties.h"
 #include "cmd/server/traffic/rows.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/schema/locality.h"
+#include "proxy/telemetry/metric_labels.h"
 #include "proxy/telemetry/record_query.h"
 #include "store/records/registry.h"
 
@@ -43,9 +45,12 @@ struct traffic {
     struct edges *edges;
     struct history *history;
     struct incidents *incidents;
+    struct instance_changes changes;
+    const struct node *answer; /* while it is judged */
     struct history_file file;
-    struct arena arena; /* of the last round: */
-    struct node *after; /* host id -> cursor */
+    struct arena arena;      /* of the last round: */
+    struct node *after;      /* host id -> cursor */
+    struct node *localities; /* host id -> the last one that it has reported */
     struct node *silent, *silent_servers;
     bool is_estimated, is_incomplete;
 };
@@ -146,11 +151,48 @@ void traffic_write_status(const struct traffic *t, struct json_writer *w)
     json_end(w);
 }
 
+/* Append the gauge weft_hosts_accounted. */
+static void write_accounted(const struct traffic *t, struct buf *out)
+{
+    const struct map_entry *e;
+    struct roster roster;
+    struct map of_causes;
+
+    buf_adds(out, "# HELP weft_hosts_accounted 1 for each host (at_host) that is away for a known "
+                  "reason: it is retired or stopped, or a series of weft_causes stands for it "
+                  "(cause).\n"
+                  "# TYPE weft_hosts_accounted gauge\n");
+    roster_init(&roster);
+    map_init(&of_causes);
+    roster_read(&roster, t->server, NULL, NULL, NULL);
+    incidents_hosts(t->incidents, &of_causes);
+    for (size_t i = 0; (e = map_each(&roster.hosts, &i));) {
+        const struct roster_host *h = e->value;
+        const char *reason = h->state == ROSTER_RETIRED ? "retired" : "stopped";
+
+        if (map_get(&of_causes, h->name))
+            reason = "cause";
+        else if (h->state < ROSTER_STOPPED)
+            continue;
+        buf_adds(out, "weft_hosts_accounted{at_host=\"");
+        metric_label_escape(out, h->name);
+        buf_printf(out, "\",reason=\"%s\"} 1\n", reason);
+    }
+    map_done(&of_causes);
+    roster_done(&roster);
+}
+
 void traffic_metrics(const struct traffic *t, struct buf *out)
 {
-    incidents_metric(t ? t->incidents : NULL, out);
-    if (t)
-        parties_expected_metric(t->server, out);
+    buf_adds(out, "# HELP weft_traffic_judged 1 if this server judges the traffic all the time, "
+                  "which keep_traffic sets.\n"
+                  "# TYPE weft_traffic_judged gauge\n");
+    buf_printf(out, "weft_traffic_judged %d\n", t && t->server->settings.keeps_traffic);
+    incidents_metrics(t ? t->incidents : NULL, str_from(t ? t->server->settings.domain : ""), out);
+    if (!t)
+        return;
+    parties_expected_metric(t->server, out);
+    write_accounted(t, out);
 }
 
 /* ---- what is known ---- */
@@ -159,7 +201,7 @@ static void begin(struct traffic *t, struct history *h)
 {
     t->history = h;
     t->edges = edges_new();
-    t->incidents = incidents_new(changes_find_last, t->server);
+    t->incidents = incidents_new();
 }
 
 static void forget(struct traffic *t)
@@ -167,11 +209,13 @@ static void forget(struct traffic *t)
     edges_free(t->edges);
     history_free(t->history);
     incidents_free(t->incidents);
+    instance_changes_done(&t->changes);
+    instance_changes_init(&t->changes);
     t->edges = NULL;
     t->history = NULL;
     t->incidents = NULL;
     t->has_round = false;
-    t->after = t->silent = t->silent_servers = NULL;
+    t->after = t->localities = t->silent = t->silent_servers = NULL;
     arena_done(&t->arena);
     arena_init(&t->arena);
 }
@@ -186,7 +230,8 @@ static void load(struct traffic *t)
     if (!h)
         return;
     t->after = node_get(rest, STR("after"));
-    incidents_decode(t->incidents, node_get(rest, STR("incidents")));
+    t->localities = node_get(rest, STR("localities"));
+    incidents_decode(t->incidents, node_get(rest, STR("incidents")), wall_ms);
     edges_begin(t->edges, loop_now_ms(t->server->loop));
     rows_restore(t->edges, h);
 }
@@ -202,6 +247,7 @@ static void save(struct traffic *t, struct loop *l)
     buf_init(&rest, SIZE_MAX);
     json_object(&w, NULL);
     json_node(&w, "after", t->after);
+    json_node(&w, "localities", t->localities);
     incidents_encode(t->incidents, &w);
     json_end(&w);
     history_file_write(&t->file, l, t->history, buf_str(&rest));
@@ -226,10 +272,12 @@ static int64_t pause_ms(const struct traffic *t, bool is_read)
     return is_read ? MAX(ROUND_MS, hosts * ROUND_HOST_MS) : MAX(UNREAD_MS, hosts * UNREAD_HOST_MS);
 }
 
-/* A silent host keeps its cursor, or its calls would be counted again. */
-static struct node *merge_cursors(const struct traffic *t, const struct node *next, struct arena *a)
+/* Merge two maps of texts by host ID. A silent host keeps its text: without its cursor, its calls
+ * would be counted again. */
+static struct node *merge_by_host(const struct traffic *t, const struct node *next,
+                                  const struct node *before, struct arena *a)
 {
-    const struct node *const lists[] = {next, t->after};
+    const struct node *const lists[] = {next, before};
     struct node *all = node_new(a, NODE_MAP);
     struct map seen;
 
@@ -244,33 +292,60 @@ static struct node *merge_cursors(const struct traffic *t, const struct node *ne
     return all;
 }
 
+static struct node *read_localities(const struct node *answer, struct arena *a)
+{
+    const struct node *facts = node_get(answer, STR("facts"));
+    struct node *all = node_new(a, NODE_MAP);
+    struct err err;
+
+    for (const struct node *n = facts ? facts->first : NULL; n; n = n->next) {
+        struct str locality = node_text(n, "locality");
+
+        if (locality_check(locality, &err) == 0)
+            node_set(all, n->key, node_string(a, locality));
+    }
+    return all;
+}
+
+static const struct node *blame(void *arg, const struct traffic_finding *f,
+                                const struct call_window *w, struct arena *a)
+{
+    const struct traffic *t = arg;
+
+    return changes_blame(t->server, f, w, a);
+}
+
+static void judge_more(void *arg, traffic_finding_fn *fn, void *fn_arg)
+{
+    const struct traffic *t = arg;
+    const struct node *heard = node_get(t->answer, STR("next"));
+
+    failing_judge(t->failing, t->history, pause_ms(t, false) + REQUESTS_MS, fn, fn_arg);
+    findings_judge_clocks(node_get(t->answer, STR("clocks")), heard ? heard->count : 0,
+                          t->history->now_ms, fn, fn_arg);
+}
+
 /* Calls that are reported late, as after an outage of the server, are judged in their own time. */
 static void judge(struct traffic *t, const struct node *answer, int64_t oldest_ms)
 {
-    const struct node *heard = node_get(answer, STR("next"));
     int64_t now_ms = t->history->now_ms;
-    struct map expected;
-    struct arena a;
+    struct roster roster;
+    const struct judgement j = {t->history, &roster, &t->changes, t->incidents, blame,
+                                judge_more, t};
 
-    arena_init(&a);
-    map_init(&expected);
-    parties_expected(t->server, &a, &expected);
+    roster_init(&roster);
+    roster_read(&roster, t->server, answer, t->after, t->localities);
+    instance_changes_review(&t->changes, &roster, now_ms);
+    t->answer = answer;
     if (oldest_ms < now_ms - FINDINGS_RECENT_MS) {
         for (int64_t at_ms =
                  MAX(oldest_ms, now_ms - HOUR_MS) / FINDINGS_RECENT_MS * FINDINGS_RECENT_MS;
-             (at_ms += FINDINGS_RECENT_MS) < now_ms;) {
-            incidents_begin(t->incidents, now_ms);
-            findings_judge(t->history, &expected, at_ms, incidents_add, t->incidents);
-        }
+             (at_ms += FINDINGS_RECENT_MS) < now_ms;)
+            judgement_run(&j, at_ms);
     }
-    incidents_begin(t->incidents, now_ms);
-    findings_judge(t->history, &expected, now_ms, incidents_add, t->incidents);
-    failing_judge(t->failing, t->history, pause_ms(t, false) + REQUESTS_MS, incidents_add,
-                  t->incidents);
-    findings_judge_clocks(node_get(answer, STR("clocks")), heard ? heard->count : 0, now_ms,
-                          incidents_add, t->incidents);
-    map_done(&expected);
-    arena_done(&a);
+    judgement_run(&j, now_ms);
+    t->answer = NULL;
+    roster_done(&roster);
 }
 
 static void add_round(struct traffic *t, const struct node *answer)
@@ -302,7 +377,8 @@ static void on_answer(void *arg, const struct node *answer)
     add_round(t, answer);
 
     arena_init(&a);
-    t->after = merge_cursors(t, node_get(answer, STR("next")), &a);
+    t->after = merge_by_host(t, node_get(answer, STR("next")), t->after, &a);
+    t->localities = merge_by_host(t, read_localities(answer, &a), t->localities, &a);
     t->silent = node_copy(&a, node_get(answer, STR("silent")));
     t->silent_servers = servers ? node_copy(&a, servers) : NULL;
     arena_done(&t->arena);
@@ -403,6 +479,7 @@ struct traffic *traffic_new(struct server_state *s, struct questions *questions)
     t->saved_ms = loop_now_ms(s->loop);
     t->read_ms = t->saved_ms - TRAFFIC_LINGER_MS;
     list_init(&t->readers);
+    instance_changes_init(&t->changes);
     arena_init(&t->arena);
     task_init(&t->task, s->loop, run);
     timer_init(&t->timer, &t->task, 1);

@@ -10,7 +10,7 @@ export const NO_TOTALS = { calls: 0, failed: 0, refused: 0, clientErrors: 0, tri
 export const FINDING_WORDS = {
   failing: "failing", waiting: "waiting", rejected: "rejected", instance: "bad instance", "slow-instance": "slow instance",
   slow: "slow", path: "bad path", retries: "retries", limit: "limit reached", clock: "clock", avoided: "avoided instance",
-  silent: "no calls", surge: "surge", zone: "zone",
+  silent: "no calls", surge: "surge", zone: "zone", host: "host", connections: "turned away",
 };
 
 /** @param {Counts[]} list @returns {Counts} */

@@ -2,7 +2,7 @@
 #include "test/test.h"
 
 #include "cmd/server/traffic/counts.h"
-#include "cmd/server/traffic/incidents.h"
+#include "cmd/server/traffic/judgement.h"
 #include "mesh/base/random.h"
 #include "mesh/format/json.h"
 #include "mesh/schema/expected_traffic.h"
@@ -25,24 +25,16 @@ struct flow {
 static struct history *history;
 static struct incidents *incidents;
 static struct arena arena;
-static const struct map *expected;
-
-static const struct node *no_change(void *arg, const struct party *service, int64_t from_ms,
-                                    int64_t to_ms, struct arena *a)
-{
-    (void)arg;
-    (void)service;
-    (void)from_ms;
-    (void)to_ms;
-    (void)a;
-    return NULL;
-}
+static struct roster roster;
+static struct instance_changes changes;
 
 static void begin(void)
 {
     history = history_new(START_MS);
-    incidents = incidents_new(no_change, NULL);
+    incidents = incidents_new();
     arena_init(&arena);
+    roster_init(&roster);
+    instance_changes_init(&changes);
 }
 
 static void end(void)
@@ -50,6 +42,8 @@ static void end(void)
     history_free(history);
     incidents_free(incidents);
     arena_done(&arena);
+    roster_done(&roster);
+    instance_changes_done(&changes);
 }
 
 static void add(const struct flow *f, int64_t at_ms)
@@ -88,8 +82,8 @@ static void run(const struct flow *flows, unsigned seconds)
         for (const struct flow *f = flows; f->host; f++)
             add(f, history->now_ms);
         history_age(history);
-        incidents_begin(incidents, history->now_ms);
-        findings_judge(history, expected, history->now_ms, incidents_add, incidents);
+        judgement_run(&(struct judgement){history, &roster, &changes, incidents, NULL, NULL, NULL},
+                      history->now_ms);
     }
 }
 
@@ -183,13 +177,13 @@ TEST(each_pattern_has_its_finding_and_no_other)
         {"retries ,",         {FLOW("s", "w1", 9, 200, 2, ), FLOW("s", "w1", 0, 503, 0, .retried = 20)}},
         {"instance w2,",      {FLOW("s", "w1", 90, 200, 2, ), FLOW("s", "w2", 0, 503, 0, .retried = 2)}},
         {"slow-instance w2,", {FLOW("s", "w1", 90, 200, 2, ), FLOW("s", "w2", 9, 200, 900, )}},
-        {"waiting ,",         {FLOW("s", "w1", 0, 0, 0, .stuck = 1)}},
+        {"waiting ,",         {FLOW("s", "w1", 0, 0, 0, .stuck = 5, .waited_s = 45)}},
         /* long polling */
         {"",                  {FLOW("s", "w1", 0, 0, 0, .stuck = 50), FLOW("s", "w1", 1, 200, 30000, )}},
         {"",                  {FLOW("s", "w1", 0, 0, 0, .stuck = 50, .waited_s = 45), FLOW("s", "w1", 1, 200, 30000, )}},
         {"waiting ,",         {FLOW("s", "w1", 0, 0, 0, .stuck = 50, .waited_s = 90), FLOW("s", "w1", 1, 200, 30000, )}},
         /* the caller's agent was replaced */
-        {"waiting ,",         {FLOW("s", "w1", 1, 200, 2, ), FLOW("s", "w1", 0, 0, 0, ARRIVED, .stuck = 30)}},
+        {"waiting ,",         {FLOW("s", "w1", 1, 200, 2, ), FLOW("s", "w1", 0, 0, 0, ARRIVED, .stuck = 30, .waited_s = 90)}},
         /* an instance that is far away */
         {"",                  {FLOW("s", "w1", 9, 200, 2, ), FLOW("s", "w2", 9, 200, 240, ), FLOW("s", "w2", 9, 200, 2, ARRIVED)}},
         {"",                  {FLOW("s", "w1", 2, 200, 260, ), FLOW("s", "w1", 9, 200, 790, ), FLOW("s", "w1", 11, 200, 2, ARRIVED)}},
@@ -203,7 +197,7 @@ TEST(each_pattern_has_its_finding_and_no_other)
 
     for (size_t i = 0; i < COUNT(rows); i++) {
         begin();
-        run(rows[i].flows, 90);
+        run(rows[i].flows, 100);
         if (!str_eq(found(INCIDENTS_ALL), str_from(rows[i].found)) ||
             !str_eq(found(INCIDENTS_ACTIVE), str_from(rows[i].found)))
             fail_msg("row %zu: %s", i, found(INCIDENTS_ALL).p);
@@ -221,29 +215,24 @@ TEST(what_is_expected_does_not_stand_out_and_the_rest_does)
         {"cancelled", {FLOW("s", "w1", 9, 0, 100, LEFT_IN_0_4_0)}},
         {NULL, {FLOW("s", "w1", 9, 0, 100, LEFT_IN_0_4_0, .outcome = "OF_A_LATER_RELEASE")}},
         {"rejected", {FLOW("s", "w1", 9, 404, 2, )}},
-        {"waiting", {FLOW("s", "w1", 0, 0, 0, .stuck = 9)}},
+        {"waiting", {FLOW("s", "w1", 0, 0, 0, .stuck = 9, .waited_s = 45)}},
         {"slow", {FLOW("s", "w1", 90, 200, 2, ), FLOW("s", "w2", 9, 200, 900, )}},
         {NULL, {FLOW("s", "w1", 9, 500, 2, )}},
     };
-    struct map services;
     struct str unknown;
     unsigned bits;
 
-    map_init(&services);
-    map_put(&services, STR("a/web"), &bits);
-    expected = &services;
     for (size_t i = 0; i < COUNT(rows) * EXPECTED_KINDS; i++) {
         struct str word = str_from(expected_words[i % EXPECTED_KINDS]);
 
         bits = expected_parse(word, &unknown);
         begin();
+        map_put(&roster.expected, STR("a/web"), &bits);
         run(rows[i / EXPECTED_KINDS].flows, 40);
         CHECK_INT(found(INCIDENTS_ALL).n == 0,
                   str_eq(word, str_from(rows[i / EXPECTED_KINDS].word)));
         end();
     }
-    expected = NULL;
-    map_done(&services);
 }
 
 TEST(a_finding_names_the_cause_that_explains_most)
@@ -322,8 +311,8 @@ TEST(an_incident_ends_soon_after_its_last_failure_and_is_remembered)
     incidents_encode(incidents, &w);
     json_end(&w);
     incidents_free(incidents);
-    incidents = incidents_new(no_change, NULL);
-    incidents_decode(incidents, node_get(parse(&text), STR("incidents")));
+    incidents = incidents_new();
+    incidents_decode(incidents, node_get(parse(&text), STR("incidents")), history->now_ms);
     CHECK_STR(found(INCIDENTS_ENDED), "failing ,failing ,");
     incidents_begin(incidents, history->now_ms + HISTORY_MS + ROUND_MS);
     CHECK_STR(found(INCIDENTS_ALL), "");
@@ -358,7 +347,7 @@ TEST(one_stall_is_neither_a_slow_instance_nor_a_lossy_path)
     run(stall, 5);
     CHECK_STR(found(INCIDENTS_ALL), "");
     run(stall, 20);
-    CHECK_STR(found(INCIDENTS_ALL), "slow-instance w2,path w1,");
+    CHECK_STR(found(INCIDENTS_ALL), "path w1,slow-instance w2,");
     end();
 }
 
@@ -408,6 +397,12 @@ TEST(a_service_is_slow_only_against_its_own_past)
     end();
 }
 
+static void keep(void *arg, const struct traffic_finding *f)
+{
+    (void)arg;
+    (void)incidents_add(incidents, f, 0);
+}
+
 TEST(a_clock_is_named_unless_all_hosts_agree)
 {
     static const struct {
@@ -423,7 +418,7 @@ TEST(a_clock_is_named_unless_all_hosts_agree)
         begin();
         buf_init(&text, SIZE_MAX);
         buf_adds(&text, rows[i].clocks);
-        findings_judge_clocks(parse(&text), 2, START_MS, incidents_add, incidents);
+        findings_judge_clocks(parse(&text), 2, START_MS, keep, NULL);
         CHECK_STR(found(INCIDENTS_ACTIVE), "clock ,");
         incidents_write(incidents, 0, INT64_MAX, INCIDENTS_ALL, &w);
         CHECK(str_find(buf_str(&text), str_from(rows[i].words), &at));
@@ -508,6 +503,29 @@ TEST(a_call_that_both_ends_report_counts_once)
     begin();
     run(flows, 5);
     CHECK_INT(calls_of_the_day(), 10);
+    end();
+}
+
+TEST(the_calls_that_a_restarted_agent_has_lost_count_as_the_destination_saw_them)
+{
+    static const struct flow lost[] = {FLOW("s", "w1", 50, 200, 2, ARRIVED),
+                                       FLOW("s", "w1", 1, 200, 2, ),
+                                       {0}},
+                             failed[] = {FLOW("s", "w1", 50, 500, 2, ARRIVED),
+                                         FLOW("s", "w1", 50, 500, 2, ),
+                                         {0}};
+    struct buf text;
+    struct json_writer w = json_writer(&text);
+    size_t at;
+
+    begin();
+    run(lost, 10);
+    history_add_gap(history, (struct history_gap){START_MS, history->now_ms, STR("s")});
+    run(failed, 10);
+    buf_init(&text, SIZE_MAX);
+    incidents_write(incidents, 0, INT64_MAX, INCIDENTS_ACTIVE, &w);
+    CHECK(str_find(buf_str(&text), STR("100 of 200 calls failed"), &at));
+    buf_done(&text);
     end();
 }
 

@@ -1,0 +1,156 @@
+#include "cmd/server/traffic/judgement.h"
+
+#include "cmd/server/traffic/causes.h"
+#include "mesh/schema/expected_traffic.h"
+
+/* For so long, an instance that restarts may fail its tries if no call fails. */
+#define CLOSED_MS   90000 /* while its port is closed */
+#define STARTING_MS 30000 /* while it answers with errors */
+#define CAUGHT_MAX  2u    /* calls that a restart may catch under way */
+
+struct run {
+    const struct judgement *judgement;
+    struct arena arena;
+    struct call_window recent, longer;
+    struct map seen; /* the subjects of the findings */
+    struct linked_finding *findings;
+};
+
+/* Has the finding no more to it than a restart that retries have hidden? */
+static bool may_be_restart(const struct run *r, const struct traffic_finding *f)
+{
+    uint64_t failed = 0, answered = 0, unanswered = 0;
+    int64_t last_ms = f->since_ms;
+
+    if (!f->counts_tries || f->since_ms < r->longer.to_ms - FINDINGS_LONGER_MS)
+        return false;
+    for (const struct window_entry *e = window_entries(&r->longer, &f->service); e; e = e->next) {
+        const struct call_name *name = &e->key->name;
+        uint64_t tries = e->counts.n[COUNTER_FAILED] + e->counts.n[COUNTER_RETRIED];
+
+        if (tries == 0 || (f->instance.n > 0 && !str_eq(name->instance, f->instance)))
+            continue;
+        *(name->cause.n > 0 ? &unanswered : &answered) += tries;
+        if (e->is_repeat && !name->is_tcp)
+            continue;
+        failed += e->counts.n[COUNTER_FAILED];
+        last_ms = MAX(last_ms, e->last_ms);
+    }
+    /* An agent whose application is down answers in its place, and reports that. */
+    return failed <= CAUGHT_MAX &&
+           last_ms - f->since_ms < (2 * unanswered >= answered ? CLOSED_MS : STARTING_MS);
+}
+
+static void copy_texts(struct traffic_finding *f, struct arena *a)
+{
+    struct str *const texts[] = {&f->service.ns, &f->service.name, &f->instance, &f->host,
+                                 &f->summary,    &f->text,         &f->remedy};
+
+    for (size_t i = 0; i < COUNT(texts); i++)
+        *texts[i] = arena_str(a, *texts[i]);
+}
+
+/* Keep a finding, unless the shorter window has reported it already. */
+static void collect(void *arg, const struct traffic_finding *f)
+{
+    struct run *r = arg;
+    struct str subject = arena_printf(&r->arena, "%.*s %.*s %.*s %.*s", STR_ARG(f->kind),
+                                      STR_ARG(party_key(&f->service, &r->arena)),
+                                      STR_ARG(f->instance), STR_ARG(f->host));
+    struct linked_finding *one = ARENA_NEW(&r->arena, struct linked_finding);
+
+    one->finding = *f;
+    incidents_recall(r->judgement->incidents, &one->finding);
+    if (may_be_restart(r, &one->finding) || map_put(&r->seen, subject, r))
+        return;
+    copy_texts(&one->finding, &r->arena);
+    one->next = r->findings;
+    r->findings = one;
+}
+
+/* ---- the calls that enter the mesh ---- */
+
+static bool is_expected(struct run *r, const struct party *p, enum expected what)
+{
+    const unsigned *bits = map_get(&r->judgement->roster->expected, party_key(p, &r->arena));
+
+    return bits && (*bits & BIT(what));
+}
+
+/* Nothing is known of a party's calls while one of its hosts is still to report, or while the
+ * server hears from nobody. */
+static enum volume_knowledge knows(void *arg, const struct party *p)
+{
+    struct run *r = arg;
+    const struct roster *roster = r->judgement->roster;
+    const struct roster_places *places = roster_places_of(roster, p);
+    const struct map_entry *e;
+
+    if (!places || is_expected(r, p, EXPECTED_BURSTS))
+        return VOLUME_UNWANTED;
+    for (; places; places = places->next) {
+        if (places->host->state == ROSTER_UNHEARD)
+            return VOLUME_UNKNOWN;
+    }
+    for (size_t i = 0; (e = map_each(&roster->hosts, &i));) {
+        if (((const struct roster_host *)e->value)->state == ROSTER_PRESENT)
+            return VOLUME_COUNTED;
+    }
+    return VOLUME_UNKNOWN;
+}
+
+static void on_change(void *arg, const struct volume_change *c)
+{
+    struct run *r = arg;
+
+    findings_report_volume(c, r->longer.to_ms, &r->arena, collect, r);
+}
+
+/* ---- the result ---- */
+
+static void record(struct run *r, struct linked_finding *one)
+{
+    const struct judgement *j = r->judgement;
+    const struct traffic_finding *f = &one->finding;
+    struct incident *kept = incidents_add(j->incidents, f, one->cause ? one->cause->id : 0);
+
+    one->id = incident_id(kept);
+    if (one->cause || f->began_by_ms == 0)
+        return;
+    if (j->blame && incident_begin_blame(kept))
+        incident_set_revision(kept, j->blame(j->arg, f, &r->longer, &r->arena));
+    /* A restart may be noticed only when it is complete. */
+    if (r->longer.to_ms - f->since_ms <= FINDINGS_LONGER_MS)
+        incident_set_instance_change(kept, instance_changes_find(j->changes, f, &r->arena));
+}
+
+void judgement_run(const struct judgement *j, int64_t at_ms)
+{
+    struct run r = {.judgement = j};
+    struct map standing;
+
+    arena_init(&r.arena);
+    map_init(&r.seen);
+    map_init(&standing);
+    call_window_init(&r.recent, j->history, FINDINGS_RECENT_MS, at_ms, &r.arena);
+    call_window_init(&r.longer, j->history, FINDINGS_LONGER_MS, at_ms, &r.arena);
+    incidents_standing(j->incidents, at_ms, &r.arena, &standing);
+    findings_judge(&(struct findings_input){j->history, &r.recent, &r.longer, &j->roster->expected,
+                                            &standing, &r.arena},
+                   collect, &r);
+    if (at_ms == j->history->now_ms) {
+        volumes_review(&j->history->volumes, at_ms,
+                       &(struct volume_reviewer){knows, on_change, &r});
+        if (j->more)
+            j->more(j->arg, collect, &r);
+    }
+    causes_link(&r.findings, j->roster, &r.longer, &r.arena);
+    incidents_begin(j->incidents, j->history->now_ms);
+    for (struct linked_finding *one = r.findings; one; one = one->next)
+        record(&r, one);
+    call_window_done(&r.recent);
+    call_window_done(&r.longer);
+    map_done(&standing);
+    map_done(&r.seen);
+    arena_done(&r.arena);
+}

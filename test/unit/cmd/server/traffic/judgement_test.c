@@ -1,0 +1,580 @@
+/* Healthy days raise nothing, and each incident has one cause, which comes first. */
+#include "test/unit/fixtures/traffic_world.h"
+
+#include "mesh/schema/expected_traffic.h"
+
+#define SEEDS 4u
+
+#define CALLS(a, b, per_second, ...) {.from = a, .to = b, .rate = per_second, __VA_ARGS__}
+#define LEFT                         .outcome = OUTCOME_CLIENT_GONE
+#define NO_ROUTE                     "?" PARTY_NO_SERVICE
+
+/* A mesh may be minutes old, as in a first trial, or have run for long. */
+#define YOUNG_S 45u
+#define OLD_S   2000u
+
+struct day {
+    const char *name;
+    struct flow flows[6];
+    unsigned seconds;
+};
+
+/* clang-format off */
+static const struct day healthy_days[] = {
+    {"a search box",
+     {CALLS("ui", "web", 9, .ms = 300), CALLS("ui", "web", 1, .ms = 100, LEFT, .from_s = 10)}, 600},
+    {"more clients leave than stay",
+     {CALLS("ui", "web", 2, .ms = 1400), CALLS("ui", "web", 6, .ms = 900, LEFT)}, 600},
+    {"few calls, of which a third leave",
+     {CALLS("ui", "web", 0.1, .ms = 300), CALLS("ui", "web", 0.05, .ms = 100, LEFT)}, 3000},
+    {"long polls alone",
+     {CALLS("ui", "web", 1, .ms = 30000), CALLS("ui", "web", 0.5, .ms = 12000, LEFT),
+      CALLS("ui", "web", 0.5, .ms = 1000, LEFT)}, 600},
+    {"long polls begin beside other calls",
+     {CALLS("ui", "web", 5, .ms = 5), CALLS("ui", "web", 1, .ms = 55000, .from_s = 200),
+      CALLS("ui", "web", 1, .ms = 15000, LEFT, .from_s = 200)}, 600},
+    {"long polls that are never answered",
+     {CALLS("ui", "web", 5, .ms = 5), CALLS("ui", "web", 1, .ms = 25000, LEFT, .from_s = 10)}, 600},
+    {"long polls are half of the calls of each instance",
+     {CALLS("ui", "web", 1, .ms = 5), CALLS("ui", "web", 1, .ms = 20000),
+      CALLS("ui", "web", 1, .ms = 5, .instance = "web2"), CALLS("ui", "web", 1, .ms = 20000, .instance = "web2")}, 600},
+    {"scanners ask a gateway for other hosts",
+     {CALLS("edge", "web", 0.5, .ms = 5), CALLS("edge", NO_ROUTE, 40, .outcome = OUTCOME_NO_ROUTE, .from_s = 30)}, 600},
+    {"scanners ask the application for other paths",
+     {CALLS("edge", "web", 1, .ms = 5), CALLS("edge", "web", 60, .status = 404, .from_s = 60, .until_s = 300)}, 600},
+    {"scanners at night, when nobody else calls",
+     {CALLS("edge", "web", 0.01, .ms = 5), CALLS("edge", "web", 10, .status = 404, .from_s = OLD_S + 400),
+      CALLS("edge", NO_ROUTE, 5, .outcome = OUTCOME_NO_ROUTE, .from_s = OLD_S + 400)}, OLD_S + 700},
+    {"scanners talk nonsense to a service's port",
+     {CALLS("ui", "web", 1, .ms = 5), CALLS("10.0.0.9", "web", 3, .outcome = OUTCOME_CLIENT_PROTOCOL),
+      CALLS("10.0.0.9", "web", 20, .outcome = OUTCOME_STRICT_PLAINTEXT, .from_s = 30)}, 600},
+    {"a job sends thirty times the calls",
+     {CALLS("edge", "web", 2, .ms = 5), CALLS("cron", "web", 60, .ms = 20, .from_s = 100, .until_s = 300)}, 600},
+    {"a job sends slow calls",
+     {CALLS("ui", "web", 2, .ms = 5), CALLS("cron", "web", 10, .ms = 1500, .from_s = 100, .until_s = 400)}, 600},
+    {"a job's calls take minutes",
+     {CALLS("cron", "reports", 0.005, .ms = 200000)}, 1500},
+    {"an instance restarts, and retries hide it",
+     {CALLS("ui", "web", 10, .ms = 5), CALLS("ui", "web", 10, .ms = 5, .instance = "web2", .until_s = 100),
+      CALLS("ui", "web", 10, .outcome = OUTCOME_CONNECT_FAILED, .is_retried = true, .instance = "web2", .from_s = 100, .until_s = 160),
+      CALLS("ui", "web", 10, .ms = 5, .instance = "web2", .from_s = 160)}, 600},
+    {"an instance with long polls is drained",
+     {CALLS("ui", "web", 5, .ms = 5), CALLS("ui", "web", 1, .ms = 30000, LEFT),
+      CALLS("ui", "web", 5, .ms = 5, .instance = "web2", .until_s = 300),
+      CALLS("ui", "web", 1, .ms = 30000, LEFT, .instance = "web2", .until_s = 300)}, 600},
+    {"the evening comes within minutes",
+     {CALLS("edge", "web", 4, .until_s = 60), CALLS("edge", "web", 2, .until_s = 90), CALLS("edge", "web", 1, .until_s = 120),
+      CALLS("edge", "web", 1, .until_s = 150)}, 600},
+    {"a gateway's calls are switched to another service",
+     {CALLS("edge", "blue", 9, .until_s = OLD_S), CALLS("edge", "green", 0.5, ), CALLS("edge", "green", 9, .from_s = OLD_S)}, OLD_S + 900},
+    {"a database is probed, and dumped",
+     {CALLS("web", "db", 2, .ms = 50, .bytes = 2000), CALLS("monitor", "db", 20, .ms = 1, .bytes = 1, .from_s = 300),
+      CALLS("cron", "db", 0.1, .ms = 9000, .bytes = 90000000, .until_s = 200)}, 600},
+};
+/* clang-format on */
+
+TEST(a_healthy_day_raises_nothing)
+{
+    for (unsigned i = 0; i < COUNT(healthy_days) * SEEDS; i++) {
+        const struct day *d = &healthy_days[i / SEEDS];
+        const struct node *found;
+
+        world_begin(i);
+        world_run_until(d->flows, d->seconds);
+        found = world_findings(INCIDENTS_ALL)->first;
+        if (found)
+            fail_msg("%s, seed %u: %.*s", d->name, i, STR_ARG(node_text(found, "text")));
+        world_end();
+    }
+}
+
+/* ---- incidents ---- */
+
+#define WELL(a, b, per_second, ...) CALLS(a, b, per_second, .until_s = 1, __VA_ARGS__)
+#define SICK(a, b, per_second, ...) CALLS(a, b, per_second, .from_s = 1, __VA_ARGS__)
+
+/* In its flows, the time 1 stands for the beginning of the incident, and 20 for 19 s after it. */
+struct incident_row {
+    const char *summary; /* how it begins */
+    unsigned victims, within_s;
+    struct flow flows[9];
+};
+
+/* clang-format off */
+static const struct incident_row incidents[] = {
+    {"store.a fails: the application answered with status 500", 2, 20,
+     {WELL("edge", "front", 3, ), WELL("front", "middle", 3, ), WELL("middle", "store", 3, ),
+      SICK("edge", "front", 3, .status = 500), SICK("front", "middle", 3, .status = 500), SICK("middle", "store", 3, .status = 500)}},
+    {"store.a hangs", 1, 30,
+     {WELL("ui", "front", 3, ), WELL("front", "store", 3, ),
+      SICK("ui", "front", 3, .ms = NEVER_MS), SICK("front", "store", 3, .ms = NEVER_MS)}},
+    {"store.a does not answer before its callers give up", 1, 30,
+     {WELL("ui", "front", 3, ), WELL("front", "store", 3, ),
+      SICK("ui", "front", 3, .status = 504, .ms = 2001), SICK("front", "store", 3, .ms = 2000, LEFT)}},
+    {"store.a is slow: a call takes about 2000 ms instead of 150 ms", 1, 55,
+     {WELL("ui", "front", 4, .ms = 160), WELL("front", "store", 4, .ms = 150),
+      SICK("ui", "front", 4, .ms = 2010), SICK("front", "store", 4, .ms = 2000)}},
+    {"store.a rejects the calls: an AuthorizationPolicy", 1, 75,
+     {WELL("ui", "front", 3, ), WELL("front", "store", 3, ),
+      SICK("ui", "front", 3, .status = 500), SICK("front", "store", 3, .outcome = OUTCOME_ACCESS_DENIED)}},
+    {"pay.example.com fails: connecting", 1, 30,
+     {WELL("ui", "front", 3, ), WELL("front", "?pay.example.com", 3, ),
+      SICK("ui", "front", 3, .status = 500), SICK("front", "?pay.example.com", 3, .outcome = OUTCOME_CONNECT_TIMEOUT)}},
+    {"db.a seems to turn its clients away", 1, 75,
+     {WELL("ui", "front", 3, ), WELL("front", "db", 3, .ms = 20, .bytes = 900),
+      SICK("ui", "front", 3, .status = 500), SICK("front", "db", 3, .ms = 3, .bytes = 150)}},
+    {"store.a fails at instance store2", 1, 30,
+     {CALLS("ui", "front", 6, ), CALLS("front", "store", 6, ), WELL("front", "store", 6, .instance = "store2"),
+      SICK("ui", "front", 6, .status = 500), SICK("front", "store", 6, .status = 500, .instance = "store2")}},
+    /* all on one host, which calls as itself */
+    {"store.a fails", 2, 20,
+     {SICK("edge", "front", 3, .status = 500, .ms = 6, .instance = "h"), SICK("@h", "middle", 3, .status = 500, .ms = 4, .instance = "h"),
+      SICK("@h", "store", 3, .status = 500, .ms = 2, .instance = "h")}},
+    /* they call each other */
+    {"store.a fails", 1, 20,
+     {SICK("front", "store", 3, .status = 500, .ms = 2), SICK("store", "front", 3, .status = 500, .ms = 9)}},
+    /* the clients leave sooner than answers used to come */
+    {"web.a does not answer", 0, 30,
+     {WELL("ui", "web", 5, .ms = 900), SICK("ui", "web", 5, .ms = 400, LEFT)}},
+    /* a part of the calls hangs */
+    {"web.a does not answer", 0, 40,
+     {CALLS("ui", "web", 8, ), WELL("ui", "web", 2, ), SICK("ui", "web", 2, .ms = 3000, LEFT)}},
+    {"web.a hangs", 0, 100,
+     {CALLS("ui", "web", 8, ), WELL("ui", "web", 2, ), SICK("ui", "web", 2, .ms = NEVER_MS)}},
+    {"web.a hangs: calls wait for an answer of web2", 0, 30,
+     {CALLS("ui", "web", 4, ), WELL("ui", "web", 4, .instance = "web2"), SICK("ui", "web", 4, .ms = NEVER_MS, .instance = "web2")}},
+    /* it has never answered */
+    {"web.a does not answer", 0, 35, {SICK("ui", "web", 3, .ms = 1000, LEFT)}},
+    {"web.a hangs", 0, 55, {SICK("ui", "web", 3, .ms = NEVER_MS)}},
+    /* a service of long polls */
+    {"web.a hangs", 0, 95, {WELL("ui", "web", 2, .ms = 30000), SICK("ui", "web", 2, .ms = NEVER_MS)}},
+    {"gateway edge.a has lost its calls", 0, 55, {WELL("edge", "web", 8, )}},
+    {"gateway edge.a has lost its calls", 0, 55,
+     {WELL("edge", "web", 8, ), CALLS("edge", "web", 3, .status = 404), CALLS("edge", NO_ROUTE, 0.2, .outcome = OUTCOME_NO_ROUTE)}},
+    {"gateway edge.a gets 1", 0, 50, {CALLS("edge", "web", 3, ), SICK("edge", "web", 40, )}},
+    {"gateway edge.a gets 1", 2, 50,
+     {CALLS("edge", "web", 3, ), CALLS("web", "store", 3, ), SICK("edge", "web", 30, ),
+      CALLS("edge", "web", 10, .status = 500, .from_s = 6), CALLS("web", "store", 10, .outcome = OUTCOME_OVERFLOW, .from_s = 6)}},
+    {"gateway edge.a serves hardly any call: no virtual host", 1, 75,
+     {WELL("edge", "web", 8, ), SICK("edge", NO_ROUTE, 8, .outcome = OUTCOME_NO_ROUTE)}},
+    {"web.a rejects the calls", 1, 75, {WELL("edge", "web", 8, ), SICK("edge", "web", 8, .status = 404)}},
+};
+/* clang-format on */
+
+static void stage(const struct incident_row *row, unsigned at_s, struct flow *out)
+{
+    for (size_t i = 0; i < COUNT(row->flows); i++) {
+        out[i] = row->flows[i];
+        out[i].from_s += out[i].from_s > 0 ? at_s - 1 : 0;
+        out[i].until_s += out[i].until_s > 0 ? at_s - 1 : 0;
+    }
+}
+
+static size_t count_causes(const struct node *findings)
+{
+    size_t count = 0;
+
+    for (const struct node *n = findings->first; n; n = n->next)
+        count += node_get(n, STR("causedBy")) == NULL;
+    return count;
+}
+
+static size_t count_lines(struct str text)
+{
+    size_t count = 0;
+
+    for (struct str line; str_cut(&text, '\n', &line);)
+        count++;
+    return count;
+}
+
+/* Fail unless the first finding is the only cause. */
+static void check_cause(const char *summary, const char *when)
+{
+    const struct node *found = world_findings(INCIDENTS_ACTIVE);
+
+    if (found->first && str_starts(node_text(found->first, "summary"), str_from(summary)) &&
+        count_causes(found) == 1)
+        return;
+    for (const struct node *n = found->first; n; n = n->next)
+        printf("%.*s\n", STR_ARG(node_text(n, "text")));
+    fail_msg("%s: not the only cause %s, at %u s", summary, when, world_seconds());
+}
+
+static void run_incident(const struct incident_row *row, unsigned at_s, uint64_t seed)
+{
+    struct flow flows[COUNT(row->flows)];
+    const struct node *victims;
+    struct str page;
+
+    stage(row, at_s, flows);
+    world_begin(seed);
+    world_run_until(flows, at_s - WORLD_ROUND_MS / 1000);
+    CHECK_INT(world_findings(INCIDENTS_ALL)->count, 0);
+    world_run_until(flows, at_s + row->within_s);
+    check_cause(row->summary, "in time");
+    world_run_until(flows, at_s + 180);
+    victims = node_get(world_findings(INCIDENTS_ACTIVE)->first, STR("victims"));
+    if (MIN(victims ? victims->count : 0, row->victims + (at_s > YOUNG_S ? 0 : 9)) != row->victims)
+        fail_msg("%s has %zu victims", row->summary, victims ? victims->count : 0);
+    page = world_pages();
+    while (world_seconds() < at_s + 480) {
+        world_round(flows);
+        check_cause(row->summary, "later");
+        if (count_lines(page) != 1 || !str_eq(world_pages(), page))
+            fail_msg("%s: first %s, and then %s", row->summary, page.p, world_pages().p);
+    }
+    world_end();
+}
+
+TEST(an_incident_has_one_cause_which_comes_first_and_pages_once)
+{
+    for (unsigned i = 0; i < COUNT(incidents) * SEEDS; i++)
+        run_incident(&incidents[i / SEEDS], i % SEEDS == 0 ? OLD_S : YOUNG_S, i);
+}
+
+TEST(faults_that_do_not_explain_each_other_are_two_causes)
+{
+    /* clang-format off */
+    static const struct flow rows[][5] = {
+        /* it does not call the other */
+        {CALLS("ui", "web", 3, .status = 500), CALLS("cron", "store", 3, .status = 500)},
+        /* its own calls to the other are served */
+        {CALLS("ui", "web", 3, .status = 500), CALLS("web", "store", 3, ), CALLS("cron", "store", 3, .status = 500)},
+        /* it fails far more often */
+        {CALLS("ui", "web", 30, .status = 500), CALLS("web", "store", 1, .status = 500)},
+        /* it has failed for longer */
+        {CALLS("ui", "web", 3, .status = 500), CALLS("web", "store", 3, .status = 500, .from_s = 100)},
+        /* a rule fails its calls before they reach it */
+        {CALLS("ui", "web", 3, .status = 500, .outcome = OUTCOME_FAULT_ABORT), CALLS("web", "store", 3, .status = 500)},
+    };
+    /* clang-format on */
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        world_begin(i);
+        world_run_until(rows[i], 200);
+        CHECK_INT(count_causes(world_findings(INCIDENTS_ACTIVE)), 2);
+        CHECK_INT(count_lines(world_pages()), 2);
+        world_end();
+    }
+}
+
+TEST(victims_end_with_their_cause_and_none_of_them_pages_then)
+{
+    static const struct flow flows[] = {CALLS("ui", "web", 0.5, .status = 500, .until_s = 100),
+                                        CALLS("web", "store", 20, .status = 500, .until_s = 100),
+                                        CALLS("ui", "web", 0.5, .from_s = 100),
+                                        CALLS("web", "store", 20, .from_s = 100),
+                                        {0}};
+    size_t at;
+
+    world_begin(1);
+    world_run_until(flows, 95);
+    while (world_seconds() < 400) {
+        const struct node *first;
+
+        world_round(flows);
+        first = world_findings(INCIDENTS_ACTIVE)->first;
+        CHECK(!first || str_eq(node_text(first, "service.name"), STR("store")));
+        CHECK(!str_find(world_pages(), STR("\"web\""), &at));
+    }
+    CHECK_STR(world_pages(), "");
+    CHECK_INT(count_causes(world_findings(INCIDENTS_ENDED)), 1);
+    world_end();
+}
+
+TEST(a_fault_that_comes_and_goes_keeps_its_page)
+{
+    static const struct flow well[] = {CALLS("ui", "web", 9, ), {0}},
+                             sick[] = {CALLS("ui", "web", 9, .status = 500), {0}};
+
+    world_begin(1);
+    for (unsigned i = 0; i < 100; i++) {
+        world_round(i % 10 < 2 ? sick : well);
+        CHECK_INT(count_lines(world_pages()), 1);
+    }
+    world_end();
+}
+
+TEST(an_instance_whose_failures_retries_hide_is_a_finding_and_does_not_page)
+{
+    static const struct flow flows[] = {
+        CALLS("ui", "web", 10, ),
+        CALLS("ui", "web", 1, .status = 503, .is_retried = true, .instance = "web2"),
+        {0}};
+
+    world_begin(1);
+    world_run_until(flows, 45);
+    check_cause("web.a fails at instance web2", "");
+    CHECK_STR(world_pages(), "");
+    world_end();
+}
+
+TEST(a_crawler_raises_nothing_with_the_hosts_that_are_down)
+{
+    static char names[30][16];
+    struct flow flows[COUNT(names) + 1] = {0};
+
+    for (size_t i = 0; i < COUNT(names); i++) {
+        (void)snprintf(names[i], sizeof(names[i]), "?site%zu.org", i);
+        flows[i] = (struct flow)CALLS("crawler", names[i], 2, .status = i < 3 ? 503 : 200);
+    }
+    world_begin(1);
+    world_run_until(flows, 100);
+    CHECK_INT(world_findings(INCIDENTS_ALL)->count, 0);
+    world_end();
+}
+
+/* ---- what lasts ---- */
+
+TEST(a_service_that_stays_slow_stays_a_finding_through_a_restart_and_a_night)
+{
+    static const struct flow flows[] = {
+        CALLS("ui", "web", 2, .ms = 1, .until_s = 1800),
+        CALLS("ui", "web", 2, .ms = 1000, .from_s = 1800, .until_s = 7200),
+        CALLS("ui", "web", 2, .ms = 1000, .from_s = 12000, .until_s = 15000),
+        CALLS("ui", "web", 2, .ms = 1, .from_s = 15000),
+        {0}};
+
+    world_begin(1);
+    world_run_until(flows, 1860);
+    for (unsigned at_s = 1860; at_s < 15000; at_s += at_s == 7200 ? 4920 : 60) {
+        world_run_until(flows, at_s);
+        check_cause("web.a is slow: a call takes about 1000 ms instead of 1 ms", "");
+        if (at_s == 4800)
+            world_restart_server();
+    }
+    world_run_until(flows, 15060);
+    CHECK_INT(world_findings(INCIDENTS_ACTIVE)->count, 0);
+    world_end();
+}
+
+TEST(a_silence_lasts_until_calls_return_or_it_is_expected)
+{
+    static const struct flow flows[] = {CALLS("edge", "web", 2, .until_s = OLD_S),
+                                        CALLS("edge", "web", 2, .from_s = 9000, .until_s = 12000),
+                                        {0}};
+    static unsigned bursts = BIT(EXPECTED_BURSTS);
+
+    world_begin(1);
+    world_run_until(flows, 4000);
+    world_restart_server();
+    world_run_until(flows, 8990);
+    check_cause("gateway edge.a has lost its calls", "");
+    world_run_until(flows, 9030);
+    CHECK_INT(world_findings(INCIDENTS_ACTIVE)->count, 0);
+    world_run_until(flows, 12100);
+    check_cause("gateway edge.a has lost its calls", "");
+    map_put(&world.roster.expected, STR("a/edge"), &bursts);
+    world_round(flows);
+    check_cause("web.a has lost its calls from outside", "");
+    map_put(&world.roster.expected, STR("a/web"), &bursts);
+    world_round(flows);
+    CHECK_INT(world_findings(INCIDENTS_ACTIVE)->count, 0);
+    world_end();
+}
+
+TEST(a_gateway_that_has_not_reported_is_not_silent)
+{
+    static const struct flow flows[] = {CALLS("edge", "web", 8, .until_s = 100), {0}};
+
+    world_begin(1);
+    world_run_until(flows, 100);
+    world_host(STR("edge1"), "edge")->state = ROSTER_UNHEARD;
+    world_run_until(flows, 200);
+    CHECK_INT(world_findings(INCIDENTS_ALL)->count, 0);
+    world_host(STR("edge1"), "edge")->state = ROSTER_STOPPED;
+    world_round(flows);
+    check_cause("host edge1 was stopped, and edge.a runs there", "");
+    world_end();
+}
+
+/* ---- places ---- */
+
+static void place(const char *host, const char *service, const char *zone, enum roster_state state)
+{
+    struct roster_host *h = world_host(str_from(host), service);
+
+    h->zone = str_from(zone);
+    h->state = state;
+    h->away_since_ms = world.history->now_ms;
+}
+
+TEST(the_hosts_of_a_zone_are_named_as_that_zone)
+{
+    /* clang-format off */
+    static const struct {
+        enum roster_state state; /* of the hosts in the zone */
+        const char *summary;     /* NULL: there is no finding */
+        struct flow flows[6];
+    } rows[] = {
+        {ROSTER_LOST, "zone eu/b is cut off or down: 3 of its 3 hosts are away", {CALLS("ui", "web", 3, )}},
+        {ROSTER_LOST, "zone eu/b is cut off or down",
+         {CALLS("ui", "web", 3, .status = 500), CALLS("web", "store", 3, .outcome = OUTCOME_CONNECT_TIMEOUT, .instance = "b1"),
+          CALLS("ui", "mail", 3, .outcome = OUTCOME_CONNECT_FAILED, .instance = "b2")}},
+        {ROSTER_PRESENT, "zone eu/b is in trouble: 2 of its 3 hosts",
+         {CALLS("ui", "store", 3, ), CALLS("ui", "store", 3, .status = 500, .instance = "b1"),
+          CALLS("ui", "mail", 3, ), CALLS("ui", "mail", 3, .status = 500, .instance = "b2")}},
+        {ROSTER_PRESENT, "store.a fails at instance b1",
+         {CALLS("ui", "store", 3, ), CALLS("ui", "store", 3, .status = 500, .instance = "b1")}},
+        /* a fleet that scales down */
+        {ROSTER_RETIRED, NULL, {CALLS("ui", "store", 3, )}},
+        {ROSTER_STOPPED, NULL, {CALLS("ui", "store", 3, )}},
+    };
+    /* clang-format on */
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        world_begin(i);
+        place("b1", "store", "eu/b", rows[i].state);
+        place("b2", "mail", "eu/b", rows[i].state);
+        place("b3", "web", "eu/b", rows[i].state);
+        place("web1", "web", "eu/a", ROSTER_PRESENT);
+        world_run_until(rows[i].flows, 100);
+        if (rows[i].summary)
+            check_cause(rows[i].summary, "");
+        else
+            CHECK_INT(world_findings(INCIDENTS_ALL)->count, 0);
+        CHECK_INT(count_lines(world_pages()), rows[i].summary != NULL);
+        world_end();
+    }
+}
+
+TEST(a_zone_explains_nothing_if_all_hosts_are_away)
+{
+    static const struct flow none[] = {{0}};
+
+    world_begin(1);
+    place("a1", "web", "eu/a", ROSTER_LOST);
+    place("a2", "web", "eu/a", ROSTER_LOST);
+    place("b1", "web", "eu/b", ROSTER_LOST);
+    place("b2", "web", "eu/b", ROSTER_LOST);
+    world_round(none);
+    CHECK_INT(world_findings(INCIDENTS_ALL)->count, 0);
+    world_end();
+}
+
+TEST(a_host_that_is_away_is_the_cause_of_what_fails_on_it)
+{
+    static const struct flow flows[] = {
+        CALLS("ui", "web", 3, .status = 500),
+        CALLS("web", "store", 3, .outcome = OUTCOME_CONNECT_TIMEOUT, .instance = "h"),
+        CALLS("ui", "mail", 3, .outcome = OUTCOME_CONNECT_TIMEOUT, .instance = "h"),
+        {0}};
+    struct map hosts;
+
+    world_begin(1);
+    world_run_until(flows, 20);
+    CHECK_INT(count_lines(world_pages()), 2);
+    place("h", "store", "", ROSTER_LOST);
+    world_round(flows);
+    check_cause("host h is away", "");
+    CHECK_INT(count_lines(world_pages()), 1);
+    map_init(&hosts);
+    incidents_hosts(world.incidents, &hosts);
+    CHECK(hosts.count == 1 && map_get(&hosts, STR("h")));
+    map_done(&hosts);
+    world_end();
+}
+
+/* ---- blame ---- */
+
+TEST(a_finding_begins_when_its_bad_calls_did)
+{
+    /* clang-format off */
+    static const struct incident_row rows[] = {
+        {.flows = {WELL("ui", "web", 4, .ms = 150), SICK("ui", "web", 4, .ms = 2150)}},
+        /* it has always had a few errors */
+        {.flows = {CALLS("ui", "web", 50, ), CALLS("ui", "web", 1, .status = 500), SICK("ui", "web", 25, .status = 500)}},
+        {.flows = {WELL("ui", "web", 20, ), SICK("ui", "web", 20, .status = 500)}},
+    };
+    /* clang-format on */
+
+    for (unsigned i = 0; i < COUNT(rows) * 10; i++) {
+        struct flow flows[COUNT(rows[0].flows)];
+        unsigned at_s = 400 + i % 10;
+        int64_t at_ms = WORLD_START_MS + at_s * 1000ll;
+
+        stage(&rows[i / 10], at_s, flows);
+        world_begin(i);
+        world_run_until(flows, at_s + 60);
+        if (world.blamed_from_ms < at_ms - 12000 || world.blamed_by_ms < at_ms ||
+            world.blamed_by_ms > at_ms + 15000)
+            fail_msg("run %u: from %lld to %lld ms", i, (long long)(world.blamed_from_ms - at_ms),
+                     (long long)(world.blamed_by_ms - at_ms));
+        world_end();
+    }
+}
+
+enum deed { RESTART, RESTART_AGENT, RELABEL };
+
+static void change_host(struct roster_host *h, enum deed deed, struct str value)
+{
+    struct roster_instance *one = (struct roster_instance *)(uintptr_t)h->instances;
+
+    if (deed == RESTART)
+        one->run = value;
+    else if (deed == RESTART_AGENT)
+        h->agent_run = value;
+    else
+        one->labels = value;
+}
+
+TEST(an_instance_is_blamed_if_it_changed_just_before_and_has_the_bad_calls)
+{
+    static const struct flow flows[] = {
+        CALLS("ui", "web", 5, ),
+        CALLS("ui", "web", 5, .instance = "web2", .until_s = 300),
+        CALLS("ui", "web", 5, .instance = "web2", .from_s = 300, .status = 500),
+        CALLS("ui", "mail", 5, ),
+        {0}};
+    static const struct {
+        const char *host;
+        enum deed deed;
+        unsigned at_s;
+        const char *summary;
+    } rows[] = {
+        {"web2", RESTART, 295, "instance web2 was restarted"},
+        {"web2", RESTART_AGENT, 250, "the agent of instance web2 was restarted"},
+        {"web2", RELABEL, 295, "instance web2 was relabelled"},
+        {"ui1", RELABEL, 295, "instance ui1 of ui.a was relabelled"},
+        {"web2", RESTART, 100, ""},
+        {"web2", RESTART, 320, ""},
+        {"web1", RESTART, 295, ""},
+        {"ui1", RESTART, 295, ""},
+        {"mail1", RELABEL, 295, ""},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct roster_host *h;
+
+        world_begin(i);
+        world_round(flows);
+        h = map_get(&world.roster.hosts, str_from(rows[i].host));
+        change_host(h, rows[i].deed, STR("1"));
+        world_run_until(flows, rows[i].at_s);
+        change_host(h, rows[i].deed, STR("2"));
+        world_run_until(flows, 360);
+        CHECK_STR(node_text(world_findings(INCIDENTS_ACTIVE)->first, "instanceChange.summary"),
+                  rows[i].summary);
+        world_end();
+    }
+}
+
+TEST(a_new_instance_is_blamed_only_if_the_service_was_called_before)
+{
+    static const struct flow flows[] = {
+        CALLS("ui", "mail", 5, ),
+        CALLS("ui", "web", 5, .from_s = 50, .until_s = 60),
+        CALLS("ui", "web", 5, .from_s = 60, .until_s = 90, .status = 500),
+        CALLS("ui", "web", 5, .from_s = 90),
+        CALLS("ui", "web", 5, .from_s = 600, .status = 500, .instance = "web2"),
+        {0}};
+
+    world_begin(1);
+    world_run_until(flows, 80);
+    CHECK_STR(node_text(world_findings(INCIDENTS_ACTIVE)->first, "instanceChange.summary"), "");
+    world_run_until(flows, 630);
+    CHECK_STR(node_text(world_findings(INCIDENTS_ACTIVE)->first, "instanceChange.summary"),
+              "instance web2 was started");
+    world_end();
+}
