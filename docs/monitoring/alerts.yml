@@ -1,17 +1,35 @@
 groups:
   - name: weft
     rules:
+      # One cause gives one critical alert. The servers judge the traffic and name its causes in weft_causes; victims raise nothing.
+      # The counts of the agents decide only while no server judges. The ranges of a minute bridge the restart of a server.
       - alert: WeftDown
-        expr: up{job=~"weft-.*"} == 0
+        expr: up{job=~"weft-.*"} == 0 unless on (host) label_replace(max_over_time(weft_hosts_accounted[1m]), "host", "$1", "at_host", "(.+)")
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} does not respond at {{ $labels.instance }}"
           action: "Is the host up? On it: systemctl status weft-agent (or weft-server), then journalctl -u weft-agent -e. Other hosts use its endpoints last."
+      - alert: WeftDown
+        expr: up{job=~"weft-.*"} == 0 and on (host) label_replace(max_over_time(weft_hosts_accounted{reason="stopped"}[1m]), "host", "$1", "at_host", "(.+)")
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "the agent of {{ $labels.host }} was stopped"
+          action: "Start it again with systemctl start weft-agent, or remove the host with weft host remove. Hosts that come and go should join with --remove-after."
+      - alert: WeftPlaceFails
+        expr: max by (kind, at_zone, at_host) (max_over_time(weft_causes{kind=~"zone|host", critical="true"}[1m]))
+        for: 4m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.kind }} {{ $labels.at_zone }}{{ $labels.at_host }} is away or fails its calls"
+          action: "On the server: weft status names the hosts, and the services that suffer."
       - alert: WeftServiceFails
-        # weft_calls_total has the definition of weft status. Istio's metrics stand in for agents of release 0.3.0 and older,
-        # and the destination for callers without an agent. Two minutes of calls without a failure end the alert.
+        # Without a server: weft_calls_total has the definition of weft status. Istio's metrics stand in for agents of release 0.3.0 and
+        # older, and the destination for callers without an agent. Two minutes of calls without a failure end the alert.
         expr: |
+          max by (destination_service) (max_over_time(weft_causes{kind=~"failing|instance|path|limit", level="error", critical="true", protocol="http", service!="no service"}[1m]))
+          or
           (sum by (destination_service) (rate(weft_calls_total{reporter="source", protocol="http", destination_service!="unknown", result="failed"}[5m]))
             / sum by (destination_service) (rate(weft_calls_total{reporter="source", protocol="http", destination_service!="unknown"}[5m])) > 0.05
             unless on (destination_service) weft_expected{kind="cancelled"}
@@ -24,14 +42,17 @@ groups:
           unless on (destination_service) (
             sum by (destination_service) (rate(weft_calls_total{result="failed"}[2m])) == 0
               and sum by (destination_service) (rate(weft_calls_total[2m])) > 0)
+          unless on () max_over_time(weft_traffic_judged[1m]) == 1
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.destination_service }} fail"
-          action: "On the server: weft failures --all. REASON says whether the endpoint sent the error, or why there was no response; weft explain ID shows one request on all hosts."
+          summary: "requests to {{ $labels.destination_service }} fail"
+          action: "On the server: weft status has the cause, the services that suffer from it, and the last change; weft explain ID shows one request on all hosts."
       - alert: WeftGrpcServiceFails
         # UNKNOWN, DEADLINE_EXCEEDED, UNIMPLEMENTED, INTERNAL, UNAVAILABLE and DATA_LOSS, which come with HTTP status 200
         expr: |
+          max by (destination_service) (max_over_time(weft_causes{kind=~"failing|instance|path|limit", level="error", critical="true", protocol="grpc", service!="no service"}[1m]))
+          or
           (sum by (destination_service) (rate(weft_calls_total{reporter="source", protocol="grpc", result="failed"}[5m]))
             / sum by (destination_service) (rate(weft_calls_total{reporter="source", protocol="grpc"}[5m])) > 0.05
           or
@@ -40,14 +61,17 @@ groups:
           unless on (destination_service) (
             sum by (destination_service) (rate(weft_calls_total{result="failed"}[2m])) == 0
               and sum by (destination_service) (rate(weft_calls_total[2m])) > 0)
+          unless on () max_over_time(weft_traffic_judged[1m]) == 1
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the gRPC calls to {{ $labels.destination_service }} fail"
-          action: "The label grpc_response_status of istio_requests_total has the codes. On the server: weft failures --all; weft explain ID shows one call on all hosts."
+          summary: "gRPC calls to {{ $labels.destination_service }} fail"
+          action: "The label grpc_response_status of istio_requests_total has the codes. On the server: weft status has the cause; weft explain ID shows one call on all hosts."
       - alert: WeftTcpServiceFails
         # The service's agent accepts a connection before it finds that the application is down, so both reporters count.
         expr: |
+          max by (destination_service) (max_over_time(weft_causes{kind=~"failing|instance|path|limit", level="error", critical="true", protocol="tcp", service!="no service"}[1m]))
+          or
           (sum by (destination_service, reporter) (rate(weft_calls_total{reporter="source", protocol="tcp", destination_service!="unknown", result="failed"}[5m]))
             / sum by (destination_service, reporter) (rate(weft_calls_total{reporter="source", protocol="tcp"}[5m])) > 0.05
           or
@@ -56,44 +80,75 @@ groups:
           unless on (destination_service) (
             sum by (destination_service) (rate(weft_calls_total{result="failed"}[2m])) == 0
               and sum by (destination_service) (rate(weft_calls_total[2m])) > 0)
+          unless on () max_over_time(weft_traffic_judged[1m]) == 1
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the TCP connections to {{ $labels.destination_service }} fail at the {{ $labels.reporter }}"
-          action: "On the server: weft failures --all. REASON says why there was no connection; weft status shows whether the service has healthy endpoints."
+          summary: "TCP connections to {{ $labels.destination_service }} fail"
+          action: "On the server: weft status says why there was no connection, and whether the service has healthy endpoints."
       - alert: WeftNoRoute
-        expr: max(weft_findings{kind="failing", service="no service"}) > 0
+        expr: |
+          max(max_over_time(weft_causes{kind=~"failing|limit", service="no service"}[1m]))
+          or max(weft_findings{kind="failing", service="no service"}) unless on () max_over_time(weft_traffic_judged[1m]) == 1
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "a gateway has no route for nearly all of its requests"
           action: "On the server: weft status names the gateway and the last change; weft failures --all has the hosts that were asked for."
       - alert: WeftServiceRejects
+        expr: max by (destination_service) (max_over_time(weft_causes{kind="rejected", critical="true"}[1m]))
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "calls to {{ $labels.destination_service }} are refused or get a 4xx"
+          action: "On the server: weft status says whether a policy, a rate limit or the application rejects them."
+      - alert: WeftServiceRejects
         expr: |
           sum by (destination_service) (rate(weft_calls_total{reporter="source", destination_service!="unknown", result=~"client_error|refused"}[5m]))
             / sum by (destination_service) (rate(weft_calls_total{reporter="source", destination_service!="unknown"}[5m])) > 0.9
             unless on (destination_service) weft_expected{kind="rejected"}
+            unless on () max_over_time(weft_traffic_judged[1m]) == 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the calls to {{ $labels.destination_service }} are refused or get a 4xx"
           action: "On the server: weft status says whether a policy, a rate limit or the application rejects them."
       - alert: WeftRetryStorm
+        expr: max by (destination_service) (max_over_time(weft_causes{kind="retries", critical="true"}[1m]))
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "retries multiply the load of {{ $labels.destination_service }}"
+          action: "On the server: weft status says why tries fail. Correct that, or lower retries.attempts in the VirtualService."
+      - alert: WeftRetryStorm
         expr: |
           sum by (destination_service) (rate(weft_calls_retried_total{reporter="source", destination_service!="unknown"}[5m]))
             / sum by (destination_service) (rate(weft_calls_total{reporter="source", destination_service!="unknown"}[5m])) > 0.5
+            unless on () max_over_time(weft_traffic_judged[1m]) == 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "retries add {{ $value | humanizePercentage }} to the load of {{ $labels.destination_service }}"
           action: "On the server: weft status says why tries fail. Correct that, or lower retries.attempts in the VirtualService."
       - alert: WeftFinding
-        # All that makes weft status say NOT OK about the traffic: also waiting calls, a bad or avoided instance, one path and a clock.
-        expr: max without (instance) (weft_findings{kind!="retries"}) > 0
+        # The other causes that callers notice: a hang, slowness, a rate limit, a lossy path, and traffic that stops or surges.
+        expr: |
+          max without (instance, critical) (max_over_time(weft_causes{critical="true", kind!~"zone|host|rejected|retries", service!="no service"}[1m]))
+          unless max without (instance, critical) (max_over_time(weft_causes{kind=~"failing|instance|path|limit", level="error", protocol!=""}[1m]))
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.kind }} stands out: {{ $labels.service }} {{ $labels.service_instance }} {{ $labels.at_host }}"
+          action: "On the server: weft status has the figures, the cause and the remedy."
+      - alert: WeftFinding
+        # What callers do not notice yet, such as an instance that they avoid, or a wrong clock.
+        expr: |
+          max without (instance, critical) (max_over_time(weft_causes{critical="false"}[1m]))
+          or max without (instance) (weft_findings{kind!="retries"}) > 0 unless on () max_over_time(weft_traffic_judged[1m]) == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.kind }} stands out: {{ $labels.service }} {{ $labels.service_instance }} {{ $labels.at_host }}"
+          summary: "{{ $labels.kind }} stands out: {{ $labels.service }} {{ $labels.service_instance }} {{ $labels.at_host }} {{ $labels.at_zone }}"
           action: "On the server: weft status has the figures, the cause and the remedy."
       - alert: WeftCertificateEnds
         expr: weft_certificate_expiry_seconds < 86400 or weft_server_certificate_expiry_seconds < 86400

@@ -76,12 +76,12 @@ TABLE = [
              call={"gives_up": 2}, protocol="tcp"),
     Incident("mute-stuck", "waiting", "wait for an answer of web1", "WeftFinding", at_web1(hang=True, after=1),
              call={"leaves": True}, protocol="tcp"),
-    Incident("subset", "failing", "no endpoint", documents=NO_SUBSET + route("subset", "v2"), is_short=True),
+    Incident("subset", "failing", "no instance", documents=NO_SUBSET + route("subset", "v2"), is_short=True),
     Incident("missing", "rejected", "status 404", "WeftServiceRejects", at_web1(status=404), is_short=True),
     Incident("storm", "retries", "status 503", "WeftRetryStorm", at_web1(status=503, but_every=3),
              route("storm", retries=RETRIES) + policy("storm", retryBudget={"minRetryConcurrency": 99}), is_short=True),
-    Incident("one-fails", "instance", "instance web2", "WeftFinding", {"web2": {"status": 500}},
-             policy("one-fails", **IN_TURN), WEBS, call={"rate": 6}, is_short=True),
+    Incident("one-fails", "instance", "instance web2", modes={"web2": {"status": 500}},
+             documents=policy("one-fails", **IN_TURN), hosts=WEBS, call={"rate": 6}, is_short=True),
     Incident("one-slow", "slow-instance", "instance web3", "WeftFinding", {"web3": {"delay": 1.5}},
              policy("one-slow", **IN_TURN), WEBS, call={"rate": 6}),
     Incident("one-hidden", "instance", "instance web2", "WeftFinding", {"web2": {"status": 503}},
@@ -116,6 +116,11 @@ SERVICES = {i.service: (i, 9000 + n) for n, i in enumerate([HEALTHY, *STAGED])}
 each_incident = pytest.mark.parametrize("incident", INCIDENTS, ids=lambda i: i.service)
 
 
+def hasten(rules):
+    """test_pager.py has the rules as they are shipped."""
+    return re.sub(r"for: \d+[mh]", "for: 2s", rules).replace("[1m]", "[10s]")
+
+
 class Stage:
     def __init__(self, m):
         self.m, self.witnesses = m, []
@@ -131,7 +136,7 @@ class Stage:
         for name in self.callers:
             m.host(name).settings(metrics="0.0.0.0:15020").join()
         m.wait_synced()
-        self.prometheus = Prometheus(m, m.host("monitor"), lambda rules: re.sub(r"for: \d+[mh]", "for: 2s", rules))
+        self.prometheus = Prometheus(m, m.host("monitor"), hasten)
 
     def add_web(self, host):
         own = [(i, port) for i, port in SERVICES.values() if host.name in i.hosts]
@@ -194,7 +199,7 @@ class Stage:
     def firing(self):
         """Pairs of an alert and its service."""
         labels = [x["metric"] for x in self.prometheus.ask('ALERTS{alertstate="firing"}')]
-        return {(x["alertname"], x.get("destination_service", x.get("service", "")).split(".")[0]) for x in labels}
+        return [(x["alertname"], x.get("destination_service", x.get("service", "")).split(".")[0]) for x in labels]
 
 
 @pytest.fixture(scope="module")
@@ -322,8 +327,14 @@ def test_a_wrong_clock_is_named_and_does_not_disorder_the_requests(staged):
 
 
 @each_incident
-def test_an_alert_fires(staged, incident):
-    wait_until("it fires", lambda: (incident.alert, incident.service) in staged.firing(), PATIENCE, every=0.5)
+def test_one_alert_fires(staged, incident):
+    def is_alone():
+        names = [name for name, service in staged.firing() if service == incident.service]
+        if names != [incident.alert]:
+            raise ValueError(names)
+        return True
+
+    wait_until("it fires, and no other", is_alone, PATIENCE, every=0.5)
 
 
 def test_what_is_expected_raises_nothing(staged):

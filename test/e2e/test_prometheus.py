@@ -55,11 +55,11 @@ def fill(query):
 
 
 class Prometheus:
-    def __init__(self, m, host, edit_rules=str):
+    def __init__(self, m, host, edit_rules=str, every="1s"):
         self.host, folder = host, host.dir / "prometheus"
         folder.mkdir()
         text = (DOCS / "prometheus.yml").read_text().replace("control.example.com", m.control.ip4)
-        text = text.replace("scrape_interval: 15s", "scrape_interval: 1s\n  evaluation_interval: 1s")
+        text = text.replace("scrape_interval: 15s", f"scrape_interval: {every}\n  evaluation_interval: {every}")
         text = text.replace(
             "http_sd_configs:\n      - url", "http_sd_configs:\n      - refresh_interval: 1s\n        url"
         )
@@ -251,9 +251,62 @@ def test_alerts_fire_for_each_protocol(m, tmp_path):
         + [{"labels": f'{{alertname="{name}"}}', "value": 1} for name in ("WeftNoRoute", "WeftFinding")],
     }
     tests = [{"interval": "1m", "input_series": rows, "promql_expr_test": [check]}]
-    (tmp_path / "t.json").write_text(json.dumps({"rule_files": [str(DOCS / "alerts.yml")], "tests": tests}))
-    done = m["outsider"].run("promtool", "test", "rules", str(tmp_path / "t.json"))
+    check_rules(m, tmp_path, tests)
+
+
+def check_rules(m, folder, tests):
+    (folder / "t.json").write_text(json.dumps({"rule_files": [str(DOCS / "alerts.yml")], "tests": tests}))
+    done = m["outsider"].run("promtool", "test", "rules", str(folder / "t.json"))
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_each_cause_has_one_alert_and_the_counts_of_agents_have_none(m, tmp_path):
+    def row(name, values="1+0x15", **labels):
+        return {"series": name + "{%s}" % ",".join(f'{k}="{v}"' for k, v in labels.items()), "values": values}
+
+    def case(rows, *alerts):
+        """Two servers judge, and the agents count the failures of a victim."""
+        victim = {"reporter": "source", "protocol": "http", "destination_service": "victim"}
+        rows = [
+            *rows,
+            *(row("weft_traffic_judged", instance=server) for server in "ab"),
+            row("weft_calls_total", "0+9x15", result="failed", **victim),
+            row("weft_findings", kind="failing", service="victim"),
+        ]
+        check = {
+            "expr": 'count by (alertname, severity) (ALERTS{alertstate="firing"})',
+            "eval_time": "11m",
+            "exp_samples": [{"labels": f'{{alertname="{a}",severity="{s}"}}', "value": 1} for a, s in alerts],
+        }
+        return {"interval": "1m", "input_series": rows, "promql_expr_test": [check]}
+
+    def cause(kind, **labels):
+        labels = {"level": "error", "critical": "true", "protocol": "http", "destination_service": "web", **labels}
+        return [row("weft_causes", kind=kind, instance=server, **labels) for server in "ab"]
+
+    def down(host, reason=None):
+        known = [row("weft_hosts_accounted", at_host=host, reason=reason)] if reason else []
+        return [row("up", "0+0x15", job="weft-agents", host=host, instance=host), *known]
+
+    pages = [
+        *((cause(kind), "WeftServiceFails") for kind in ("failing", "instance", "path", "limit")),
+        (cause("failing", protocol="grpc"), "WeftGrpcServiceFails"),
+        (cause("failing", protocol="tcp"), "WeftTcpServiceFails"),
+        (cause("failing", service="no service"), "WeftNoRoute"),
+        (cause("rejected"), "WeftServiceRejects"),
+        (cause("retries"), "WeftRetryStorm"),
+        *((cause(kind), "WeftFinding") for kind in ("waiting", "connections", "silent", "surge")),
+        *((cause(kind, level="warning"), "WeftFinding") for kind in ("slow", "slow-instance", "path", "limit")),
+        (cause("zone", at_zone="eu/b") + down("b1", "cause") + down("b2", "cause"), "WeftPlaceFails"),
+        (cause("host", at_host="b1") + down("b1", "cause"), "WeftPlaceFails"),
+        (down("b1"), "WeftDown"),
+    ]
+    tests = [case(rows, (alert, "critical")) for rows, alert in pages] + [
+        case(cause("avoided", critical="false"), ("WeftFinding", "warning")),
+        case(down("b1", "stopped"), ("WeftDown", "warning")),
+        case(down("b1", "retired")),
+    ]
+    check_rules(m, tmp_path, tests)
 
 
 # Requests with two statuses that nothing else has, on several connections, until the file "stop" exists.
