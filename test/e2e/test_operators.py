@@ -53,6 +53,12 @@ def watch(mesh, token):
     return p
 
 
+def test_only_an_admin_sees_the_paths_of_a_service(mesh):
+    for role, code in (("view", 6), ("admin", 0)):
+        done = run_as(mesh, create(mesh, f"paths-{role}", role), "top", "--service", "web", "--paths")
+        assert done.returncode == code, done.stderr
+
+
 def test_a_login_is_kept_as_a_context_and_the_audit_has_the_name(mesh):
     laptop, token = mesh["laptop"], create(mesh, "alice", "admin")
     assert laptop.weft("get", "hosts").returncode == 3
