@@ -432,7 +432,7 @@ enum ca_end ca_ends_soon(const struct ca *ca, int64_t now_ms)
 {
     const struct authority *a = ca->current;
 
-    if (ca->state.stage != CA_STEADY && now_ms - ca->state.since_ms < STAGE_PATIENCE_MS)
+    if (ca->state.stage != CA_STEADY && now_ms - ca->state.since_ms < STAGE_PATIENCE_MS && now_ms <= a->not_after_ms)
         return CA_END_LATER;
     if (ends_soon(&a->root, a->root.not_after_ms, CA_WARN_ROOT_MS, now_ms))
         return CA_END_ROOT;

@@ -156,7 +156,7 @@ def test_servers_and_agents_of_0_4_0_work_beside_a_level(monkeypatch):
         # The way back, as the guide has it.
         third.stop()
         assert "compatibility_level" in third.host.run(old, "server", "run").stderr
-        set_keys(third.host, compatibility_level=None, settings_serial=2, **OLD_KEYS)
+        set_keys(third.host, compatibility_level=None, keep_backups=None, settings_serial=2, **OLD_KEYS)
         third.program = old
         third.start()
         wait_until("the keys are stored", lambda: "settings of the mesh are those of" in third.process.text())

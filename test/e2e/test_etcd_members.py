@@ -159,6 +159,7 @@ def test_no_rotation_begins_beside_a_server_of_release_0_3_0(mesh):
     first, old = servers
     old.stop()
     ini = old.host.config / "server.ini"
+    ini.write_text(re.sub(r"(?m)^keep_backups.*", "", ini.read_text()))
     ini.write_text(re.sub(r"(?m)^compatibility_level.*", "harden_gateways = true\ndirect_grpc = true", ini.read_text()))
     old.program = releases.tree_of("6c98fc6") / "build/release/weft"
     old.start()

@@ -180,6 +180,11 @@ def test_a_join_with_the_address_of_a_former_root_gets_a_warning():
         for address in (former, must(control.weft("address")).strip()):
             said = must(host.weft("join", address, "--provider", "own", "--id-token-file", "token", "--again"))
             assert ("a former root" in said) == (address == former)
+        ends = "the address with which machines join by the provider own stops working"
+        assert ends in control.weft("ca", "rotate", "--root", "--without-root-key", "--by-hand").stderr
+        for _ in range(2):
+            must(control.weft("ca", "next", "--force"))
+        assert "by the provider own names a root that was replaced" in control.weft("status").stdout
 
 
 def test_a_job_logs_in_with_the_token_of_its_platform(m):

@@ -327,6 +327,8 @@ def rotate(m, *flags):
 
 def test_streams_outlive_a_root_that_is_replaced_but_not_one_that_is_distrusted(m):
     works = former_and_current_streams(m)
+    rotate(m, "--keep-key")
+    check(works, ended=())
     rotate(m)
     m.wait_service(m["shop"], "http://web:8080/")
     check(works, ended=())

@@ -170,6 +170,21 @@ def test_a_key_in_a_file_is_not_lost_and_cures_an_expired_issuer_from_any_server
 
 
 @pytest.mark.takes_long
+def test_the_last_server_that_a_token_in_use_names_is_removed_only_by_force():
+    with Mesh() as m:
+        c = Cluster(m, 1)
+        first, token = c[0], m.token(uses=100, ttl="8760h")
+        m.host("vm").join(token)
+        for _ in range(2):
+            c.add()
+        assert "names only one of the servers" in said(c[1].host, "notes")
+        done = c[1].weft("server", "remove", first.name)
+        assert done.returncode == 5 and "names no other server than s1" in done.stderr, done
+        assert "warning: the join token" in must(c[1].weft("server", "remove", first.name, "--force"))
+        wait_until("it is a problem", lambda: "names no present server" in said(c[1].host, "problems"))
+
+
+@pytest.mark.takes_long
 def test_the_key_of_an_upgraded_mesh_is_shared_only_by_the_command(monkeypatch):
     with Mesh() as m:
         with monkeypatch.context() as old:

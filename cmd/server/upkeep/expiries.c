@@ -43,21 +43,22 @@ static bool advertises_one(const struct peer_server *x, const struct token *t)
     return false;
 }
 
-/* Does it name none of the servers, apart from `leaving`, which may be NULL? */
-static bool is_stranded(const struct server_state *s, const struct expiry *e,
-                        const struct peer_server *leaving)
+/* How many of the servers it names, apart from `leaving`, which may be NULL. Without a recorded
+ * address, those that were servers when it was made. */
+static size_t count_named(const struct server_state *s, const struct expiry *e,
+                          const struct peer_server *leaving)
 {
     struct token t;
+    const bool is_known = read_address(e, &t);
+    size_t count = 0;
 
-    if (!read_address(e, &t))
-        return false;
     for (size_t i = 0; i < peers_count(s->peers); i++) {
         const struct peer_server *x = peers_at(s->peers, i);
 
-        if (x != leaving && advertises_one(x, &t))
-            return false;
+        if (x != leaving)
+            count += is_known ? advertises_one(x, &t) : x->enlisted_ms <= e->created_ms;
     }
-    return true;
+    return count;
 }
 
 enum named_root { ROOT_PRESENT, ROOT_FORMER, ROOT_FORGOTTEN };
@@ -107,7 +108,7 @@ static void announce(const struct expiry_list *l, const struct expiry *e, struct
     if (root == ROOT_FORGOTTEN)
         problems_add(p, code, "%.*s names a root that was replaced, and does not work%s: %.*s",
                      STR_ARG(e->subject), exception_of(e), STR_ARG(e->remedy));
-    else if (is_stranded(l->server, e, NULL))
+    else if (e->address.n && count_named(l->server, e, NULL) == 0)
         problems_add(p, code, "%.*s names no present server, and does not work%s: %.*s",
                      STR_ARG(e->subject), exception_of(e), STR_ARG(e->remedy));
     else if (root == ROOT_FORMER && ca_describe_cross(l->server->ca, &cross) &&
@@ -116,6 +117,10 @@ static void announce(const struct expiry_list *l, const struct expiry *e, struct
                      STR_ARG(e->subject), l->now_ms > cross.not_after_ms ? "ended" : "ends",
                      STR_ARG(expiry_time(l->arena, cross.not_after_ms)), exception_of(e),
                      STR_ARG(e->remedy));
+    else if (code != PROBLEM_NOTE && e->address.n && peers_count(l->server->peers) > 1 &&
+             count_named(l->server, e, NULL) == 1)
+        problems_note(p, "%.*s names only one of the servers, and fails when that one does: %.*s",
+                      STR_ARG(e->subject), STR_ARG(e->remedy));
     if (e->is_near)
         announce_end(l, e, p);
 }
@@ -207,7 +212,7 @@ static void add_loss(struct expiry_loss *loss, const struct expiry *e, const cha
 
     if (!loss->sentences)
         loss->sentences = ARENA_ARRAY(a, LOSSES_MAX + 1, struct str);
-    if (e->code != PROBLEM_NOTE && !e->learns_address)
+    if (e->code != PROBLEM_NOTE && !e->learns_address && e->address.n)
         loss->in_use = text;
     if (loss->count < LOSSES_MAX)
         loss->sentences[loss->count++] = text;
@@ -225,7 +230,11 @@ struct expiry_loss expiries_of_removal(const struct server_state *s,
 
     expiry_list_init(&l, s, false, a);
     for (const struct expiry *e = l.first; e; e = e->next) {
-        if (e->end_ms > l.now_ms && is_stranded(s, e, leaving) && !is_stranded(s, e, NULL))
+        if (!e->created_ms || e->end_ms <= l.now_ms || count_named(s, e, leaving) > 0)
+            continue;
+        if (e->address.n == 0)
+            add_loss(&loss, e, "is older than all other servers, and may name none of them", a);
+        else if (count_named(s, e, NULL) > 0)
             add_loss(&loss, e, why.p, a);
     }
     return loss;

@@ -207,7 +207,9 @@ static void add_token(struct expiry_list *l, const struct ledger_token *t)
 {
     const bool is_for_fleet = t->uses_max > 1 && t->expires_ms - t->created_ms >= LONG_LIVED_MS;
     const int64_t end_ms = is_for_fleet ? MIN(t->expires_ms, used_up_ms(t)) : t->expires_ms;
-    const bool is_used = is_for_fleet && is_in_use(l, t->created_ms, t->used_ms, end_ms);
+    /* Release 0.4.0 has recorded only that it was used. */
+    const int64_t used_ms = t->uses_left < t->uses_max ? MAX(t->used_ms, t->created_ms) : 0;
+    const bool is_used = is_for_fleet && is_in_use(l, t->created_ms, used_ms, end_ms);
     const bool has_ended = t->uses_left == 0 || t->expires_ms <= l->now_ms;
     struct expiry e = {
         .kind = is_for_fleet ? "join-token" : NULL,
