@@ -191,7 +191,10 @@ const struct command host_commands[] = {
      "its key and close its\n"
      "connections at once. A machine with a new key can join under the same name. A host that was "
      "removed within the last 90\n"
-     "days can be ejected, too.",
+     "days can be ejected, too. One that joined by a provider or with --remove-after can be "
+     "ejected "
+     "until a day after its\n"
+     "certificates expire.",
      flags, COUNT(flags), 1, 1, eject_run},
     {"host approve", "HOST [SERVICE...]", "Approve a host that waits to join.",
      "Hosts that join with a token of weft token create --approval wait; weft status and weft get "

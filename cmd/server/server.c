@@ -132,7 +132,7 @@ static int sweep(struct store *store, struct err *err)
         ledger_machine_sweep(store, clock_wall_ms(), err) ||
         operator_rows_sweep(store, clock_wall_ms(), TOKEN_KEEP_MS, err))
         return -1;
-    return ledger_certificate_sweep(store, clock_wall_ms(), TOKEN_KEEP_MS, &removed, err);
+    return ledger_certificate_sweep(store, clock_wall_ms(), LEDGER_CERTIFICATE_KEEP_MS, &removed, err);
 }
 
 static void renew(struct server *s)

@@ -21,13 +21,19 @@ void ejection_write(const struct ejection *e, struct buf *json)
     json_end(&w);
 }
 
-void ejection_add_sum(struct str json, uint8_t sum[HASH_BYTES])
+void ejection_add_sum(const uint8_t hash[HASH_BYTES], uint8_t sum[HASH_BYTES])
 {
-    uint8_t hash[HASH_BYTES];
-
-    hash_sha256(json, hash);
     for (size_t i = 0; i < HASH_BYTES; i++)
         sum[i] ^= hash[i];
+}
+
+uint64_t ejection_sketch_id(const uint8_t hash[HASH_BYTES])
+{
+    uint64_t id = 0;
+
+    for (size_t i = 0; i < sizeof(id); i++)
+        id = id << 8 | hash[i];
+    return id;
 }
 
 static bool is_hash(struct str s)

@@ -26,6 +26,9 @@
  * If exceeded: Further keys are not listed. */
 #define EJECTION_KEYS_MAX 1024u
 
+/* How long agents keep a record after its "until". */
+#define EJECTION_KEEP_MS (90ll * 24 * 3600 * 1000)
+
 struct ejection {
     struct str host, name; /* the id, and the name at the time */
     struct str pin;        /* of the key that may not join again */
@@ -36,8 +39,10 @@ struct ejection {
 };
 
 void ejection_write(const struct ejection *e, struct buf *json);
-/* Add a record, as ejection_write() wrote it, to a checksum that starts as zeros and does not
- * depend on order. An agent and its server compare these sums. */
-void ejection_add_sum(struct str json, uint8_t sum[HASH_BYTES]);
+/* Add a record to a checksum that starts as zeros and does not depend on order. `hash` is the
+ * SHA-256 of what ejection_write() wrote. An agent and its server compare these sums. */
+void ejection_add_sum(const uint8_t hash[HASH_BYTES], uint8_t sum[HASH_BYTES]);
+/* Return the id of the record with this hash in a sketch (sketch.h). */
+uint64_t ejection_sketch_id(const uint8_t hash[HASH_BYTES]);
 int ejection_read(const struct node *n, struct arena *a, struct ejection *out,
                   struct err *err) MUST_USE;

@@ -29,6 +29,9 @@
  *               IP:PORT of etcd's members and of the links between servers, which are exempt from
  *               capture; if it is absent, the former list stays.
  *   ejections   If the sum in the hello differs, all are sent, and the last message has `complete`.
+ *               If `ejectionSketch` shows the difference, only that is sent, and `drop` has the ids
+ *               of the records that the server lacks. An id is the first 8 bytes of the SHA-256.
+ *               `now` is the server's time; the agent deletes what has ended by both clocks.
  *               An item whose `host` contains a dot is a revocation. It is sent again without keys
  *               when it ends. Its `until` is 89 days early, so that agents drop it one day after
  *               the certificates expire.
@@ -44,7 +47,7 @@ static const struct {
          {"version:string features:array host:string address:string addressIsSet:boolean "
           "network:string metricsPort:number epoch:string revision:number stamp:string "
           "storeSeq:number digest:string sum:string ejections:string subscriptions:array "
-          "services:array sketch:string",
+          "services:array sketch:string ejectionSketch:string",
           NULL}},
     [MESSAGE_REGISTER] = {"register", {"services:array", NULL}},
     [MESSAGE_SUBSCRIBE] = {"subscribe", {"services:array", NULL}},
@@ -81,7 +84,8 @@ static const struct {
     [MESSAGE_SERVERS] = {"servers",
                          {NULL, "addresses:array several:boolean store:array storeSeq:number"}},
     [MESSAGE_MOVE] = {"move", {NULL, "to:string"}},
-    [MESSAGE_EJECTIONS] = {"ejections", {"items:array", "items:array complete:boolean"}},
+    [MESSAGE_EJECTIONS] = {"ejections",
+                           {"items:array", "items:array complete:boolean drop:string now:number"}},
     [MESSAGE_GOSSIP] =
         {"gossip",
          {"port:number zone:string away:array",

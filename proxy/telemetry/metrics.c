@@ -308,12 +308,14 @@ static bool is_idle(struct series *s, int64_t now_ms, int64_t for_ms)
     return false;
 }
 
-/* The caller is remembered after its series is dropped, because policies may have to allow it. */
+/* The caller is remembered after its series is dropped, because policies may have to allow it.
+ * The identities of hosts come and go with them, so only the servers remember those. */
 static void drop(struct metrics *m, struct series *s, int64_t now_ms)
 {
     struct str key = {s->labels.p, (size_t)(s->caller.p - s->labels.p)};
+    size_t at;
 
-    if (was_served(s)) {
+    if (was_served(s) && !str_find(s->caller, STR("/sa/host-"), &at)) {
         int64_t *last_ms = map_get(&m->callers, s->caller);
 
         if (!last_ms) {

@@ -1,5 +1,9 @@
 #include "store/records/caller_rows.h"
 
+#include <ctype.h>
+
+#include "mesh/schema/identity.h"
+#include "store/records/registry.h"
 #include "store/records/row.h"
 
 #define PREFIX    "/caller/"
@@ -101,7 +105,33 @@ int caller_rows_add(struct store *s, const struct caller_row *calls, size_t coun
     return finish(s, &t, rc, err);
 }
 
-int caller_rows_expire(struct store *s, int64_t now_ms, bool *has_more, struct err *err)
+bool caller_rows_has_left(struct store *s, struct str trust_domain, struct str pair)
+{
+    const struct str prefix = STR("host-");
+    char host[REGISTRY_ID_MAX];
+    struct identity id;
+    struct store_kv kv;
+    struct str service;
+    struct err ignored; /* the row stays */
+    struct arena a;
+    bool has_left;
+
+    if (!str_cut(&pair, ' ', &service) || identity_parse(pair, &id, &ignored) ||
+        id.kind != IDENTITY_SERVICE || !str_eq(id.trust_domain, trust_domain) ||
+        !str_starts(id.account, prefix) || id.account.n != prefix.n + sizeof(host) - 1)
+        return false;
+    for (size_t i = 0; i < sizeof(host) - 1; i++)
+        host[i] = (char)toupper((unsigned char)id.account.p[prefix.n + i]);
+    arena_init(&a);
+    has_left = store_get(s, registry_host_path(&a, (struct str){host, sizeof(host) - 1}), &a, &kv,
+                         &ignored) == 0 &&
+               !kv.mod_seq;
+    arena_done(&a);
+    return has_left;
+}
+
+int caller_rows_expire(struct store *s, struct str trust_domain, int64_t now_ms, bool *has_more,
+                       struct err *err)
 {
     struct caller_row *rows;
     struct store_txn t;
@@ -111,7 +141,8 @@ int caller_rows_expire(struct store *s, int64_t now_ms, bool *has_more, struct e
     store_txn_init(&t);
     rc = caller_rows_list(s, STR(""), &t.arena, &rows, &count, err);
     for (size_t i = 0; rc == 0 && i < count && t.op_count < CALLER_BATCH; i++) {
-        if (now_ms - rows[i].last_ms >= CALLER_KEEP_MS)
+        if (now_ms - rows[i].last_ms >= CALLER_KEEP_MS ||
+            caller_rows_has_left(s, trust_domain, rows[i].pair))
             store_txn_delete(&t, key_of(&t.arena, rows[i].pair));
     }
     *has_more = t.op_count == CALLER_BATCH;

@@ -28,5 +28,9 @@ bool caller_rows_is_new(struct store *s, struct str pair, int64_t last_ms);
 /* Record the `last_ms` of at most CALLER_BATCH different pairs. */
 int caller_rows_add(struct store *s, const struct caller_row *calls, size_t count,
                     struct err *err) MUST_USE;
-/* Delete up to CALLER_BATCH rows whose last call was CALLER_KEEP_MS ago. */
-int caller_rows_expire(struct store *s, int64_t now_ms, bool *has_more, struct err *err) MUST_USE;
+/* Is the caller of this pair a host of the trust domain that has been removed? Its identity is
+ * never used again. */
+bool caller_rows_has_left(struct store *s, struct str trust_domain, struct str pair);
+/* Delete up to CALLER_BATCH rows whose last call was CALLER_KEEP_MS ago, or whose caller has left. */
+int caller_rows_expire(struct store *s, struct str trust_domain, int64_t now_ms, bool *has_more,
+                       struct err *err) MUST_USE;

@@ -111,6 +111,9 @@ int ledger_token_revoke(struct store *s, struct str id, const struct ledger_audi
 int ledger_token_sweep(struct store *s, int64_t now_ms, int64_t keep_ms, size_t *removed,
                        struct err *err);
 
+/* The key of the row that says which host a key got with a token. It goes with that host. */
+struct str ledger_spent_path(struct arena *a, struct str id, struct str pin);
+
 /* What a rule of an IdentityProvider gives a machine, in place of a stored token. */
 struct ledger_admission {
     struct str provider;
@@ -162,6 +165,8 @@ int ledger_spend_server_token(struct store *s, const struct ledger_join *join,
                               const struct ledger_audit *audit, struct err *err);
 
 /* ------------------------------------------------------------- certificates */
+
+#define LEDGER_CERTIFICATE_KEEP_MS (24ll * 3600 * 1000) /* after it has expired */
 
 struct ledger_certificate {
     struct str serial;   /* hex */
@@ -240,8 +245,8 @@ struct ledger_revoked {
     bool is_restricted;
 };
 
-/* The reason in the revocations of a host that an IdentityProvider had admitted, and that was
- * removed. Such a machine may join again, so they are needed only while its certificates are valid. */
+/* The reason in the revocations of a removed host that an IdentityProvider had admitted, or that
+ * had a remove_after of its own. They are needed only while its certificates are valid. */
 #define LEDGER_MACHINE_REMOVED "machine removed"
 
 bool ledger_is_revocation(const struct ledger_ejection *e);
@@ -266,7 +271,8 @@ int ledger_revoke_again(struct store *s, const struct ledger_ejection *e,
  * over the certificates, so that its next loss covers them. */
 int ledger_revocation_lift(struct store *s, const struct ledger_ejection *e, struct str holder,
                            struct err *err);
-int ledger_revocation_delete(struct store *s, struct str id, struct err *err);
+int ledger_revocation_delete(struct store *s, const struct str *ids, size_t count,
+                             struct err *err); /* in one transaction */
 /* The last removal of a host with this name or id; ERR_MISSING if there is none. */
 int ledger_removal_find(struct store *s, struct str host, struct arena *a,
                         struct ledger_ejection *out, struct err *err);

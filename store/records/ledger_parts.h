@@ -82,7 +82,6 @@ int ledger_apply_revocations(struct store *s, struct registry_host *h, struct ar
 /* ---- ledger_token.c ---- */
 
 struct str ledger_token_path(struct arena *a, struct str id);
-struct str ledger_spent_path(struct arena *a, struct str id, struct str pin);
 struct str ledger_encode_token(const struct ledger_token *t, struct arena *a);
 /* *mod_seq 0: there is none. */
 int ledger_get_token(struct store *s, struct str id, struct arena *a, struct ledger_token *out,

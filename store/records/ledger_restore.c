@@ -1,6 +1,6 @@
-/* Carry over into a restored database what must not be forgotten: the hosts that joined or were
- * ejected since the backup, the uses of join tokens, the revocations of grants and labels, and the
- * audit log. */
+/* Carry over into a restored database what must not be forgotten: the hosts that joined, were
+ * removed or were ejected since the backup, the uses of join tokens, the revocations of grants and
+ * labels, and the audit log. */
 #include "store/records/ledger_parts.h"
 
 #include "mesh/base/map.h"
@@ -279,42 +279,48 @@ static int merge_hosts(struct store *s, struct store *before, const struct ledge
     return rc ? -1 : ledger_certificate_merge(s, before, err);
 }
 
-/* ---- grants ---- */
+/* ---- what hosts have lost ---- */
 
-/* The object of an operator's revocation is "host NAME (ID)". */
-static void note_revocation(const struct ledger_audit *row, struct map *hosts)
+/* The ids of the hosts that the audit log names for the time after the backup. */
+struct losses {
+    struct map revoked, removed;
+    bool is_complete; /* false if the log is damaged or does not reach back that far */
+};
+
+/* The object of these rows is "host NAME (ID)", or the id alone if a restore has repeated one. */
+static void note_loss(const struct ledger_audit *row, struct losses *out)
 {
-    struct str rest = row->object, name, id;
+    struct str rest = row->object, name, id = row->object;
+    bool is_named = str_cut(&rest, '(', &name) && str_cut(&rest, ')', &id);
 
-    if (str_eq(row->action, STR("host.revoke")) && str_cut(&rest, '(', &name) &&
-        str_cut(&rest, ')', &id))
-        map_put(hosts, id, hosts);
+    if (is_named && str_eq(row->action, STR("host.revoke")))
+        map_put(&out->revoked, id, out);
+    if (str_eq(row->action, STR("host.remove")) || str_eq(row->action, STR("host.leave")))
+        map_put(&out->removed, id, out);
 }
 
-/* Collect the ids of the hosts from which something was revoked after `backup_ms`. Returns false
- * if the audit log cannot tell, because it is damaged or does not reach back that far. */
-static bool find_revocations(struct store *before, int64_t backup_ms, struct map *hosts)
+static void find_losses(struct store *before, int64_t backup_ms, struct losses *out)
 {
-    bool is_complete = true;
     int64_t after = 0;
 
-    for (size_t n = PAGE; is_complete && n == PAGE;) {
+    out->is_complete = true;
+    for (size_t n = PAGE; out->is_complete && n == PAGE;) {
         struct ledger_row *rows;
         struct err unread;
         struct arena a;
 
         arena_init(&a);
-        is_complete = ledger_audit_list_after(before, after, PAGE, &a, &rows, &n, &unread) == 0;
-        for (size_t i = 0; is_complete && i < n; i++) {
+        out->is_complete =
+            ledger_audit_list_after(before, after, PAGE, &a, &rows, &n, &unread) == 0;
+        for (size_t i = 0; out->is_complete && i < n; i++) {
             if (rows[i].audit.now_ms > backup_ms) {
-                is_complete = after > 0 || rows[i].number == 1;
-                note_revocation(&rows[i].audit, hosts);
+                out->is_complete = after > 0 || rows[i].number == 1;
+                note_loss(&rows[i].audit, out);
             }
             after = rows[i].number;
         }
         arena_done(&a);
     }
-    return is_complete;
 }
 
 static bool has_lost_grant(const struct registry_host *h, const struct registry_host *later,
@@ -357,28 +363,66 @@ static int take_grants(struct store *s, const struct registry_host *later,
 
 /* A grant without a certificate leaves no revocation behind, so the rows are compared. The audit
  * log tells a revoked grant from one that `before` never had, as when a restore is undone. */
-static int merge_grants(struct store *s, struct store *before, int64_t backup_ms,
+static int merge_grants(struct store *s, struct store *before, const struct losses *losses,
                         const struct ledger_audit *audit, struct arena *a, struct err *err)
 {
     struct store_range range = {.prefix = STR("/reg/host/")};
     struct store_kv *rows;
-    struct map revoked;
-    bool is_known;
     size_t n = 0;
-    int rc;
+    int rc = store_list(before, &range, a, &rows, &n, NULL, err);
 
-    map_init(&revoked);
-    is_known = find_revocations(before, backup_ms, &revoked);
-    rc = store_list(before, &range, a, &rows, &n, NULL, err);
     for (size_t i = 0; rc == 0 && i < n; i++) {
         struct registry_host later;
 
         rc = registry_decode_host(rows[i].value, a, &later, err);
-        if (rc == 0 && (!is_known || map_get(&revoked, later.id)))
+        if (rc == 0 && (!losses->is_complete || map_get(&losses->revoked, later.id)))
             rc = take_grants(s, &later, audit, err);
     }
-    map_done(&revoked);
     return rc;
+}
+
+static int remove_again(struct store *s, const struct registry_host *h,
+                        const struct ledger_audit *audit, struct err *err)
+{
+    const struct ledger_loss loss = {.host = h, .now_ms = audit->now_ms};
+    struct ledger_audit one = *audit;
+    struct store_txn t;
+    int rc;
+
+    one.action = STR("host.remove");
+    one.object = h->id;
+    one.message = STR("removed after the backup was made");
+    store_txn_init(&t);
+    registry_delete_host_rows(&t, h);
+    rc = ledger_revoke(s, &t, &loss, err) || ledger_write_txn(s, &t, &one, err) ? -1 : 0;
+    store_txn_done(&t);
+    return rc;
+}
+
+/* Remove the members that `before` has removed, and whose revocations it has deleted since. */
+static int merge_removals(struct store *s, struct store *before, const struct losses *losses,
+                          const struct ledger_audit *audit, struct arena *a, struct err *err)
+{
+    struct store_range range = {.prefix = STR("/reg/host/")};
+    struct store_kv *rows;
+    size_t n;
+
+    if (store_list(s, &range, a, &rows, &n, NULL, err))
+        return -1;
+    for (size_t i = 0; i < n; i++) {
+        struct registry_host h;
+        bool is_member = false;
+
+        if (registry_decode_host(rows[i].value, a, &h, err) ||
+            has_row(before, rows[i].key, a, &is_member, err))
+            return -1;
+        if (is_member || h.state != REGISTRY_ACTIVE ||
+            (losses->is_complete && !map_get(&losses->removed, h.id)))
+            continue;
+        if (remove_again(s, &h, audit, err))
+            return -1;
+    }
+    return 0;
 }
 
 /* ---- when it was restored ---- */
@@ -434,6 +478,7 @@ int ledger_carry_over(struct store *s, struct store *before, const struct ledger
                       struct ledger_carried *out, struct err *err)
 {
     int64_t own_ms = 0, before_ms = 0;
+    struct losses losses = {0};
     struct arena a;
     int rc;
 
@@ -449,18 +494,24 @@ int ledger_carry_over(struct store *s, struct store *before, const struct ledger
         rc = merge_tokens(s, before, &a, audit->now_ms, out, err);
     if (rc == 0)
         rc = operator_rows_carry_over(s, before, audit->now_ms, &out->revoked_operators, err);
-    if (rc == 0 && before_ms > own_ms)
-        rc = merge_grants(s, before, own_ms, audit, &a, err);
+    if (rc == 0 && before_ms > own_ms) {
+        find_losses(before, own_ms, &losses);
+        rc = merge_grants(s, before, &losses, audit, &a, err);
+    }
     if (rc == 0 && before)
         rc = merge_secret(s, before, &a, err) || merge_ejections(s, before, &a, audit, out, err)
                  ? -1
                  : 0;
+    if (rc == 0 && before_ms > own_ms)
+        rc = merge_removals(s, before, &losses, audit, &a, err);
     if (rc == 0 && before)
         rc = label_rows_carry_over(s, before, own_ms, audit, &out->revoked_labels, err);
     if (rc == 0 && before_ms > own_ms) /* else those that are missing here were removed */
         rc = merge_hosts(s, before, audit, out, err);
     if (rc == 0 && before)
         rc = ledger_machines_carry_over(s, before, err);
+    map_done(&losses.revoked);
+    map_done(&losses.removed);
     arena_done(&a);
     return rc;
 }

@@ -81,12 +81,13 @@ static int find_lost_keys(struct store *s, const struct ledger_loss *loss, struc
 static struct ledger_ejection new_revocation(const struct ledger_loss *loss, struct str name,
                                              struct arena *a)
 {
+    const bool is_short_lived = loss->host->machine.n > 0 || loss->host->remove_after_ms > 0;
     char ulid[TEXT_ULID_MAX];
 
     return (struct ledger_ejection){
         .host = arena_printf(a, "%.*s.%s", STR_ARG(loss->host->id), text_ulid(loss->now_ms, ulid)),
         .name = name,
-        .reason = !loss->keeps && loss->host->machine.n ? STR(LEDGER_MACHINE_REMOVED) : STR_NONE,
+        .reason = !loss->keeps && is_short_lived ? STR(LEDGER_MACHINE_REMOVED) : STR_NONE,
         .pin = loss->host->pin,
         .at_ms = loss->now_ms,
         .until_ms = loss->now_ms};
@@ -167,13 +168,14 @@ int ledger_revocation_lift(struct store *s, const struct ledger_ejection *e, str
     return write_revocation(s, &lifted, NULL, err);
 }
 
-int ledger_revocation_delete(struct store *s, struct str id, struct err *err)
+int ledger_revocation_delete(struct store *s, const struct str *ids, size_t count, struct err *err)
 {
     struct store_txn t;
     int rc;
 
     store_txn_init(&t);
-    store_txn_delete(&t, ledger_ejection_path(&t.arena, id));
+    for (size_t i = 0; i < count; i++)
+        store_txn_delete(&t, ledger_ejection_path(&t.arena, ids[i]));
     rc = ledger_write_txn(s, &t, NULL, err);
     store_txn_done(&t);
     return rc;

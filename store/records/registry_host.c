@@ -272,6 +272,8 @@ void registry_delete_host_rows(struct store_txn *t, const struct registry_host *
     store_txn_delete(t, registry_name_path(&t->arena, h->name));
     store_txn_delete(t, registry_pin_path(&t->arena, h->pin));
     store_txn_delete(t, registry_workloads_path(&t->arena, h->id));
+    if (h->token.n > 0)
+        store_txn_delete(t, ledger_spent_path(&t->arena, h->token, h->pin));
     if (h->machine.n > 0 && h->state == REGISTRY_EJECTED) /* else see ledger_machine_sweep() */
         store_txn_delete(t, registry_machine_path(&t->arena, h->machine));
 }

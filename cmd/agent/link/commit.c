@@ -57,9 +57,7 @@ void commit_write_state(const struct link *l, struct json_writer *w)
     json_cstr(w, "sum", sum);
     if (!l->needs_whole)
         write_sketch(&a->held, w);
-    buf_clear(&hex);
-    revoked_hosts_sum(l->revoked_hosts, &hex);
-    json_str(w, "ejections", buf_str(&hex));
+    revoked_hosts_write_hello(l->revoked_hosts, w);
     buf_done(&hex);
 }
 

@@ -193,7 +193,6 @@ static void connected(void *arg, const struct fetch_answer *answer, const struct
     io_want_read(&l->io, true);
     timer_in(&l->ping, PING_MS);
     timer_in(&l->silence, SILENCE_MS);
-    revoked_hosts_begin(l->revoked_hosts);
     announce_session(l);
     task_wake(&l->task, IO_NOTE_READ);
 }
@@ -350,7 +349,7 @@ struct link *link_new(struct agent_state *a, const struct link_options *o, struc
     timer_init(&l->silence, &l->task, NOTE_SILENCE);
     timer_init(&l->report, &l->task, NOTE_REPORT);
     l->resolver = resolver_new(a->loop, a->settings.resolv_conf, a->settings.marks.own);
-    l->revoked_hosts = revoked_hosts_new(a);
+    l->revoked_hosts = revoked_hosts_new(a, REVOKED_HOSTS_MAX);
     stamp_load(&l->stamp, a->files);
     servers_init(l);
     if (servers_make_tls(l, err)) {

@@ -12,9 +12,14 @@
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
 
-#define SAVE_MS       200   /* after its arrival, so that the configuration is saved first */
-#define SAVE_EVERY_MS 5000  /* at most */
-#define SKETCH_LINES  1024u /* bounds the sketch, which the server keeps while the request waits */
+#define SAVE_MS       200  /* after its arrival, so that the configuration is saved first */
+#define SAVE_EVERY_MS 5000 /* at most */
+/* Limit (Hosts): Bytes that an agent writes in a second, on average, to keep its reserve on disk.
+ * If exceeded: The reserve in memory is used, and is saved within an hour or when the agent stops. */
+#define SAVE_BYTES_PER_S 200
+#define SAVE_BURST_MS    5000000 /* of that rate can be saved up */
+#define SAVE_LATEST_MS   3600000
+#define SKETCH_LINES     1024u /* bounds the sketch, which the server keeps while the request waits */
 
 enum { NOTE_SAVE = 1, NOTE_BORROW = 2 };
 
@@ -32,6 +37,8 @@ struct reserve {
     struct buf arriving; /* the lines so far */
     struct buf unsaved;  /* a whole reserve that is newer than the file, or empty */
     int64_t saved_ms;
+    int64_t paid_ms; /* when the rate has made up for all saves so far */
+    uint64_t saved_hash;
     struct map needed; /* key -> when it was first needed, an int64_t; owned */
     struct map lent;   /* the set of services whose resources are borrowed */
     struct resources borrowed;
@@ -123,13 +130,20 @@ void reserve_request(struct reserve *r)
 
 static void save(struct reserve *r)
 {
+    const uint64_t hash = xxh64(buf_str(&r->unsaved), 0);
+
     if (r->unsaved.n > 0 && !r->agent->is_replaced &&
         state_file_update(r->agent->files, &file, &r->unsaved, NULL) && !r->unsaved.failed) {
         timer_in(&r->save_timer, SAVE_EVERY_MS);
         return;
     }
-    reset(&r->unsaved);
     r->saved_ms = loop_now_ms(r->agent->loop);
+    if (r->unsaved.n > 0 && hash != r->saved_hash)
+        r->paid_ms = MIN(MAX(r->paid_ms, r->saved_ms - SAVE_BURST_MS) +
+                             (int64_t)r->unsaved.n * 1000 / SAVE_BYTES_PER_S,
+                         r->saved_ms + SAVE_LATEST_MS);
+    r->saved_hash = hash;
+    reset(&r->unsaved);
 }
 
 void reserve_handle(struct reserve *r, const struct node *msg)
@@ -155,8 +169,9 @@ void reserve_handle(struct reserve *r, const struct node *msg)
     r->unsaved = r->arriving;
     buf_init(&r->arriving, file.max_bytes);
     if (r->save_timer.at_ms == 0)
-        timer_set(&r->save_timer, MAX(loop_now_ms(r->agent->loop) + SAVE_MS,
-                                      r->saved_ms ? r->saved_ms + SAVE_EVERY_MS : 0));
+        timer_set(&r->save_timer,
+                  MAX(loop_now_ms(r->agent->loop) + SAVE_MS,
+                      r->saved_ms ? MAX(r->saved_ms + SAVE_EVERY_MS, r->paid_ms) : 0));
     send_request(r);
 }
 
@@ -304,6 +319,7 @@ struct reserve *reserve_new(struct agent_state *a)
     struct reserve *r = MEM_NEW(struct reserve);
 
     r->agent = a;
+    r->paid_ms = loop_now_ms(a->loop) - SAVE_BURST_MS;
     task_init(&r->task, a->loop, run);
     timer_init(&r->save_timer, &r->task, NOTE_SAVE);
     timer_init(&r->borrow_timer, &r->task, NOTE_BORROW);

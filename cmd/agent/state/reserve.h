@@ -6,7 +6,8 @@
  *            borrowed from the reserve, and the agent compiles them with those that it holds. The
  *            next commit of a server ends the fallback.
  * Storage:   reserve.txt has the epoch in its first line, and then a line for each service: its
- *            key, a blank, and its resources as a JSON object. Only borrowed lines stay in memory.
+ *            key, a blank, and its resources as a JSON object. Only borrowed lines stay in memory,
+ *            and a reserve that waits to be saved because changes are frequent.
  * Errors:    without a usable line, calls to the service wait for a server.
  * Ownership: the agent owns it. Every function accepts NULL, for a standalone agent.
  * Threads:   the control thread.

@@ -1,7 +1,10 @@
 #include "cmd/agent/state/state_file.h"
 
+#include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
@@ -147,6 +150,39 @@ int state_file_save(struct state_dir *d, const struct state_file *f, const struc
     }
     clear_failure(d, f);
     return 0;
+}
+
+static bool has_end(int fd, size_t size, struct str end)
+{
+    char found[16];
+    struct stat st;
+
+    return end.n <= MIN(size, sizeof(found)) && fstat(fd, &st) == 0 && st.st_size == (off_t)size &&
+           pread(fd, found, end.n, (off_t)(size - end.n)) == (ssize_t)end.n &&
+           str_eq((struct str){found, end.n}, end);
+}
+
+static bool write_at(int fd, size_t at, struct str text)
+{
+    return pwrite(fd, text.p, text.n, (off_t)at) == (ssize_t)text.n;
+}
+
+bool state_file_extend(const struct state_dir *d, const struct state_file *f, size_t size,
+                       struct str end, struct str text)
+{
+    char path[PATH_MAX];
+    int fd = open(state_file_path(d, f->name, path), O_RDWR | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
+    bool is_done = false;
+
+    if (fd < 0)
+        return false;
+    if (size + text.n <= f->max_bytes && has_end(fd, size, end)) {
+        is_done = write_at(fd, size - end.n, text) && fdatasync(fd) == 0;
+        if (!is_done && ftruncate(fd, (off_t)size) == 0)
+            (void)write_at(fd, size - end.n, end); /* if not, it is as after a crash */
+    }
+    close(fd);
+    return is_done;
 }
 
 int state_file_update(struct state_dir *d, const struct state_file *f, const struct buf *text,

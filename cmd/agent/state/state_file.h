@@ -52,6 +52,11 @@ void state_json_done(struct state_json *j);
  * reported already, so `err` may be NULL. */
 int state_file_save(struct state_dir *d, const struct state_file *f, const struct buf *text,
                     struct err *err);
+/* Replace the last bytes of a file, `end`, by `text`, which is longer. Returns false, and reports
+ * nothing, if that fails or the file does not have `size` bytes and this end; the caller then saves
+ * it whole. A crash can damage only the end of the file. */
+bool state_file_extend(const struct state_dir *d, const struct state_file *f, size_t size,
+                       struct str end, struct str text);
 /* Like state_file_save(), but do not write a file that has these contents already. */
 int state_file_update(struct state_dir *d, const struct state_file *f, const struct buf *text,
                       struct err *err);

@@ -1,5 +1,7 @@
 #include "cmd/server/hosts/ejections.h"
 
+#include <stdlib.h>
+
 #include "cmd/server/hosts/gossip_zones.h"
 #include "cmd/server/peers/peers.h"
 #include "cmd/server/publish/registration.h"
@@ -8,6 +10,7 @@
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
 #include "mesh/catalog/ejection.h"
+#include "mesh/catalog/sketch.h"
 #include "mesh/format/json.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
@@ -16,11 +19,16 @@
 
 #define MESSAGE_BYTES (1u << 20) /* a message is sent when it is longer */
 #define RETRY_MS      5000
+#define SWEEP_MS      3600000
+#define DELETE_MS     50                   /* between two transactions that delete */
+#define DELETE_ROWS   100u                 /* in one of them */
 #define MARGIN_MS     (24ll * 3600 * 1000) /* for wrong clocks, after a revoked certificate expires */
 
-/* Agents keep a record for EJECTIONS_KEEP_MS after its "until". Revocations are frequent where
+/* Agents keep a record for EJECTION_KEEP_MS after its "until". Revocations are frequent where
  * hosts are short-lived and would fill their table, so their "until" is sent this much earlier. */
-#define EARLIER_MS (EJECTIONS_KEEP_MS - MARGIN_MS)
+#define EARLIER_MS (EJECTION_KEEP_MS - MARGIN_MS)
+
+enum { NOTE_NEWS = 1, NOTE_SWEEP = 2 };
 
 /* The values of the map of news point to these. */
 enum { NEWS_EJECTED, NEWS_REVOKED, NEWS_DELETED, NEWS_KINDS };
@@ -30,8 +38,9 @@ struct item {
     int64_t until_ms;  /* as sent */
     int64_t delete_ms; /* of the row of a revocation */
     bool is_revocation, has_keys;
-    struct str name, pin; /* owned */
-    struct str json;      /* owned */
+    struct str name, pin;     /* owned */
+    struct str json;          /* owned */
+    uint8_t hash[HASH_BYTES]; /* of `json` */
 };
 
 struct returned {
@@ -50,13 +59,16 @@ struct ejections {
     bool is_loaded;
     bool is_reviewed;    /* once since this server became the writer */
     bool has_warned;     /* about an invalid seal */
+    bool has_forgotten;  /* an item since the last sweep */
     struct map items;    /* id of the host -> struct item * */
     struct map news;     /* ids of the rows that were written and not yet sent */
     struct map returned; /* id -> struct returned *: what agents have and the store lacks */
+    struct map ended;    /* ids of the revocations that the writer is about to delete */
+    int64_t swept_ms;    /* on the wall clock */
     struct problem *problem;
     struct store_watch *row_watch, *registry_watch;
     struct task task;
-    struct timer timer;
+    struct timer timer, sweep_timer;
 };
 
 static void item_free(struct item *i)
@@ -80,7 +92,7 @@ static void returned_free(struct returned *r)
 
 static bool is_expired(const struct ejections *e, const struct item *i)
 {
-    return i->until_ms + EJECTIONS_KEEP_MS < loop_wall_ms(e->server->loop);
+    return i->until_ms + EJECTION_KEEP_MS < loop_wall_ms(e->server->loop);
 }
 
 /* ---- the seal ---- */
@@ -139,9 +151,10 @@ static const struct item *add_item(struct ejections *e, const struct ledger_ejec
     one.seal = buf_str(&hex);
     ejection_write(&one, &json);
     i->until_ms = one.until_ms;
-    i->delete_ms = one.until_ms + EJECTIONS_KEEP_MS +
+    i->delete_ms = one.until_ms + EJECTION_KEEP_MS +
                    (str_eq(row->reason, STR(LEDGER_MACHINE_REMOVED)) ? 0 : EARLIER_MS);
     i->json = str_copy(buf_str(&json));
+    hash_sha256(i->json, i->hash);
     item_free(map_put(&e->items, row->host, i));
     buf_done(&hex);
     buf_done(&json);
@@ -164,10 +177,12 @@ void ejections_free(struct ejections *e)
     map_done(&e->returned);
     map_done(&e->items);
     map_done(&e->news);
+    map_done(&e->ended);
     problem_clear(&e->problem);
     store_watch_close(e->row_watch);
     store_watch_close(e->registry_watch);
     timer_stop(&e->timer);
+    timer_stop(&e->sweep_timer);
     task_forget(&e->task);
     list_remove(&e->handler.link);
     mem_free(e);
@@ -197,23 +212,35 @@ static bool load(struct ejections *e)
 
 /* ---- to agents ---- */
 
-static struct json_writer begin_message(struct buf *b)
+static struct json_writer begin_message(const struct ejections *e, struct buf *b)
 {
     struct json_writer w;
 
     buf_init(b, LIMIT_SYNC_FRAME_BYTES);
     w = message_begin(b, MESSAGE_EJECTIONS);
+    json_int(&w, "now", loop_wall_ms(e->server->loop));
     json_array(&w, "items");
     return w;
 }
 
-static void end_message(struct session *x, struct json_writer *w, bool is_last)
+static void end_message(struct session *x, struct json_writer *w)
 {
     json_end(w);
-    if (is_last)
-        json_bool(w, "complete", true);
     json_end(w);
     session_send(x, w->out);
+}
+
+/* Send records, which are separated by commas, to all agents. Without any, they learn the time. */
+static void send_to_all(const struct ejections *e, struct str records)
+{
+    for (struct session *x = session_each(e->server, NULL); x; x = session_each(e->server, x)) {
+        struct buf b;
+        struct json_writer w = begin_message(e, &b);
+
+        if (records.n > 0)
+            json_raw(&w, NULL, records);
+        end_message(x, &w);
+    }
 }
 
 static bool matches_sum(const struct ejections *e, struct str theirs)
@@ -225,57 +252,76 @@ static bool matches_sum(const struct ejections *e, struct str theirs)
         const struct item *one = entry->value;
 
         if (!is_expired(e, one))
-            ejection_add_sum(one->json, ours);
+            ejection_add_sum(one->hash, ours);
     }
     return hex_decode(theirs, sum, sizeof(sum)) && hash_eq(sum, ours);
 }
 
-/* Send all ejections, unless the sum in the hello shows that the agent has them. */
-static void on_hello(void *arg, struct session *x, const struct node *hello)
+/* Find the records that either the agent or this server lacks. False if they are too many. */
+static bool find_difference(const struct ejections *e, struct str sketch,
+                            struct sketch_difference *out)
 {
-    struct ejections *e = arg;
     const struct map_entry *entry;
-    struct json_writer w;
-    struct buf b;
+    struct sketch both;
 
-    if (!load(e) || matches_sum(e, node_text(hello, "ejections")))
-        return;
-    w = begin_message(&b);
+    if (!sketch_read(sketch, &both))
+        return false;
     for (size_t i = 0; (entry = map_each(&e->items, &i));) {
         const struct item *one = entry->value;
 
-        if (is_expired(e, one))
+        if (!is_expired(e, one))
+            sketch_add(&both, ejection_sketch_id(one->hash));
+    }
+    return sketch_solve(&both, out);
+}
+
+/* Send the records that the agent lacks, or all of them if its hello does not show which. */
+static void on_hello(void *arg, struct session *x, const struct node *hello)
+{
+    struct ejections *e = arg;
+    struct sketch_difference difference;
+    const struct map_entry *entry;
+    struct json_writer w;
+    struct buf b;
+    bool is_partial;
+
+    if (!load(e) || matches_sum(e, node_text(hello, "ejections")))
+        return;
+    is_partial = find_difference(e, node_text(hello, "ejectionSketch"), &difference);
+    w = begin_message(e, &b);
+    for (size_t i = 0; (entry = map_each(&e->items, &i));) {
+        const struct item *one = entry->value;
+
+        if (is_expired(e, one) ||
+            (is_partial && !sketch_difference_take(&difference, ejection_sketch_id(one->hash))))
             continue;
         if (b.n > MESSAGE_BYTES) {
-            end_message(x, &w, false);
-            w = begin_message(&b);
+            end_message(x, &w);
+            w = begin_message(e, &b);
         }
         json_raw(&w, NULL, one->json);
     }
-    end_message(x, &w, true);
+    json_end(&w);
+    json_bool(&w, "complete", true);
+    if (is_partial)
+        sketch_difference_write(&difference, &w, "drop");
+    json_end(&w);
+    session_send(x, &b);
 }
 
-/* Read one row and send it to all agents. False if it cannot be read now. */
-static bool announce(struct ejections *e, struct str id)
+/* Read one row and append it to `records`. False if it cannot be read now. */
+static bool read_news(struct ejections *e, struct str id, struct buf *records)
 {
-    struct server_state *s = e->server;
     struct ledger_ejection row;
-    const struct item *one;
     struct arena a;
     struct err err;
     bool is_read;
 
     arena_init(&a);
-    is_read = load(e) && ledger_ejection_find(s->store, id, &a, &row, &err) == 0;
+    is_read = ledger_ejection_find(e->server->store, id, &a, &row, &err) == 0;
     if (is_read) {
-        one = add_item(e, &row);
-        for (struct session *x = session_each(s, NULL); x; x = session_each(s, x)) {
-            struct buf b;
-            struct json_writer w = begin_message(&b);
-
-            json_raw(&w, NULL, one->json);
-            end_message(x, &w, false);
-        }
+        buf_adds(records, records->n > 0 ? "," : "");
+        buf_add(records, add_item(e, &row)->json);
     }
     arena_done(&a);
     return is_read;
@@ -311,23 +357,103 @@ static int review(struct ejections *e, struct str id, const struct item *one, st
 
 static int review_all(struct ejections *e, struct err *err)
 {
-    int64_t now_ms = loop_wall_ms(e->server->loop);
     const struct map_entry *entry;
 
     for (size_t i = 0; (entry = map_each(&e->items, &i));) {
         const struct item *one = entry->value;
 
-        if (!one->is_revocation)
-            continue;
-        if (one->delete_ms < now_ms) {
-            if (ledger_revocation_delete(e->server->store, entry->key, err))
-                return -1;
-        } else if (one->has_keys && review(e, entry->key, one, err)) {
+        if (one->is_revocation && one->has_keys && review(e, entry->key, one, err))
             return -1;
-        }
     }
     e->is_reviewed = true;
     return 0;
+}
+
+/* ---- records that have ended ---- */
+
+struct kept {
+    struct str id;
+    int64_t delete_ms;
+};
+
+static int by_latest_deletion(const void *a, const void *b)
+{
+    const struct kept *x = a, *y = b;
+
+    return (x->delete_ms < y->delete_ms) - (x->delete_ms > y->delete_ms);
+}
+
+/* Note the revocations whose rows are not needed any more. */
+static void find_ended(struct ejections *e, int64_t now_ms)
+{
+    struct kept *kept = mem_array(e->items.count + 1, sizeof(*kept));
+    const struct map_entry *entry;
+    size_t count = 0;
+
+    for (size_t i = 0; (entry = map_each(&e->items, &i));) {
+        const struct item *one = entry->value;
+
+        if (!one->is_revocation || !is_expired(e, one))
+            continue;
+        if (one->delete_ms < now_ms)
+            map_put(&e->ended, entry->key, e);
+        else
+            kept[count++] = (struct kept){entry->key, one->delete_ms};
+    }
+    qsort(kept, count, sizeof(*kept), by_latest_deletion);
+    for (size_t i = EJECTIONS_ENDED_MAX; i < count; i++)
+        map_put(&e->ended, kept[i].id, e);
+    mem_free(kept);
+}
+
+/* Delete one transaction of them. */
+static int delete_ended(struct ejections *e, struct err *err)
+{
+    const struct map_entry *entry;
+    struct str ids[DELETE_ROWS];
+    size_t count = 0;
+    struct arena a;
+    int rc;
+
+    if (e->ended.count == 0)
+        return 0;
+    arena_init(&a);
+    for (size_t i = 0; count < COUNT(ids) && (entry = map_each(&e->ended, &i));)
+        ids[count++] = arena_str(&a, entry->key);
+    rc = ledger_revocation_delete(e->server->store, ids, count, err);
+    for (size_t i = 0; rc == 0 && i < count; i++)
+        map_del(&e->ended, ids[i]);
+    arena_done(&a);
+    if (e->ended.count > 0)
+        timer_in(&e->timer, DELETE_MS);
+    return rc;
+}
+
+static bool has_expired_since(const struct ejections *e, int64_t since_ms)
+{
+    const struct map_entry *entry;
+
+    for (size_t i = 0; (entry = map_each(&e->items, &i));) {
+        const struct item *one = entry->value;
+
+        if (is_expired(e, one) && one->until_ms + EJECTION_KEEP_MS >= since_ms)
+            return true;
+    }
+    return false;
+}
+
+/* Let the agents and the store forget the records that have ended since the last sweep. */
+static void sweep(struct ejections *e)
+{
+    int64_t now_ms = loop_wall_ms(e->server->loop);
+
+    if (e->has_forgotten || has_expired_since(e, e->swept_ms))
+        send_to_all(e, STR_NONE);
+    e->has_forgotten = false;
+    if (e->job.is_running)
+        find_ended(e, now_ms);
+    e->swept_ms = now_ms;
+    timer_in(&e->sweep_timer, SWEEP_MS);
 }
 
 /* ---- from agents ---- */
@@ -478,6 +604,16 @@ static void keep_returned(struct ejections *e, const struct ejection *one, struc
     buf_done(&json);
 }
 
+/* Has the store lost this record? An agent with a slow clock also returns revocations that were
+ * deleted because they have ended. */
+static bool is_missing(const struct ejections *e, const struct ejection *one)
+{
+    if (ledger_is_revocation(&(struct ledger_ejection){.host = one->host}) &&
+        one->until_ms + EJECTION_KEEP_MS < loop_wall_ms(e->server->loop))
+        return false;
+    return !is_known(e, one->host) && !map_get(&e->returned, one->host);
+}
+
 static void on_message(void *arg, struct str from, const struct node *msg)
 {
     struct ejections *e = arg;
@@ -494,7 +630,7 @@ static void on_message(void *arg, struct str from, const struct node *msg)
 
         if (ejection_read(n, &a, &one, &err) || !has_valid_seal(e, &one))
             unsealed++;
-        else if (!is_known(e, one.host) && !map_get(&e->returned, one.host))
+        else if (is_missing(e, &one))
             keep_returned(e, &one, from);
     }
     hand_over(e);
@@ -508,26 +644,56 @@ static void on_message(void *arg, struct str from, const struct node *msg)
 
 /* ---- following the store ---- */
 
-static void run(struct task *t, unsigned notes)
+static void forget(struct ejections *e, struct str id)
 {
-    struct ejections *e = CONTAINER(t, struct ejections, task);
-    const struct map_entry *entry;
-    bool is_done = load(e);
-    struct err err;
+    item_free(map_del(&e->items, id));
+    e->has_forgotten = true;
+}
 
-    (void)notes;
+static void flush(const struct ejections *e, struct buf *records)
+{
+    if (records->n > 0)
+        send_to_all(e, buf_str(records));
+    buf_clear(records);
+}
+
+/* Send the rows that were written to all agents. False if one cannot be read now. */
+static bool announce(struct ejections *e)
+{
+    const struct map_entry *entry;
+    struct buf records;
+    bool is_done = true;
+
+    buf_init(&records, LIMIT_SYNC_FRAME_BYTES);
     for (size_t i = 0; is_done && (entry = map_each(&e->news, &i));) {
+        const bool is_ejection = entry->value == &news_kinds[NEWS_EJECTED];
+
         if (entry->value == &news_kinds[NEWS_DELETED])
-            item_free(map_del(&e->items, entry->key));
+            forget(e, entry->key);
         else
-            is_done = announce(e, entry->key);
-        if (is_done && entry->value == &news_kinds[NEWS_EJECTED] && e->gossip_zones)
+            is_done = read_news(e, entry->key, &records);
+        if (is_ejection || records.n > MESSAGE_BYTES)
+            flush(e, &records);
+        if (is_done && is_ejection && e->gossip_zones)
             gossip_zones_ejected(e->gossip_zones, entry->key); /* it knows the key */
         if (is_done)
             map_del(&e->news, entry->key);
     }
+    flush(e, &records);
+    buf_done(&records);
+    return is_done;
+}
+
+static void run(struct task *t, unsigned notes)
+{
+    struct ejections *e = CONTAINER(t, struct ejections, task);
+    bool is_done = load(e) && announce(e);
+    struct err err;
+
     hand_over(e);
-    if (is_done && e->job.is_running && review_all(e, &err)) {
+    if (notes & NOTE_SWEEP)
+        sweep(e);
+    if (is_done && e->job.is_running && (review_all(e, &err) || delete_ended(e, &err))) {
         log_error("revoked certificates stay refused, will try again: %s", err.text);
         is_done = false;
     }
@@ -555,7 +721,7 @@ static void on_rows(void *arg, const struct store_event *events, size_t count, i
                             : ledger_is_revocation(&row) ? NEWS_REVOKED
                                                          : NEWS_EJECTED]);
     }
-    task_wake(&e->task, 1);
+    task_wake(&e->task, NOTE_NEWS);
 }
 
 static void on_registry(void *arg, const struct store_event *events, size_t count, int64_t seq)
@@ -566,7 +732,7 @@ static void on_registry(void *arg, const struct store_event *events, size_t coun
     (void)count;
     (void)seq;
     if (e->job.is_running)
-        task_wake(&e->task, 1);
+        task_wake(&e->task, NOTE_NEWS);
 }
 
 static void start_writing(void *arg)
@@ -574,8 +740,10 @@ static void start_writing(void *arg)
     struct ejections *e = arg;
 
     e->is_reviewed = false;
+    map_done(&e->ended);
+    timer_in(&e->sweep_timer, RETRY_MS);
     (void)load(e); /* which makes the secret; the task reports a failure */
-    task_wake(&e->task, 1);
+    task_wake(&e->task, NOTE_NEWS);
 }
 
 struct ejections *ejections_new(struct server_state *s, struct gossip_zones *zones, struct err *err)
@@ -589,12 +757,15 @@ struct ejections *ejections_new(struct server_state *s, struct gossip_zones *zon
         .type = MESSAGE_EJECTIONS, .on_message = on_message, .on_hello = on_hello, .arg = e};
     sessions_add_handler(s, &e->handler);
     map_init(&e->news);
+    map_init(&e->ended);
     map_init(&e->returned);
     e->route = (struct peer_route){
         .name = "ejections.returned", .run = on_returned, .owner = e, .needs_writer = true};
     peers_add_route(s->peers, &e->route);
     task_init(&e->task, s->loop, run);
-    timer_init(&e->timer, &e->task, 1);
+    timer_init(&e->timer, &e->task, NOTE_NEWS);
+    timer_init(&e->sweep_timer, &e->task, NOTE_SWEEP);
+    timer_in(&e->sweep_timer, SWEEP_MS);
     e->row_watch = store_watch_open(s->store, STR(LEDGER_EJECTIONS), 0, on_rows, e, err);
     if (e->row_watch)
         e->registry_watch =
@@ -605,6 +776,6 @@ struct ejections *ejections_new(struct server_state *s, struct gossip_zones *zon
     }
     e->job = (struct job){.start = start_writing, .arg = e};
     jobs_add(&s->jobs, &e->job);
-    task_wake(&e->task, 1);
+    task_wake(&e->task, NOTE_NEWS);
     return e;
 }

@@ -1,10 +1,10 @@
 /* Distribution of ejections: agents refuse the keys of an ejected host at once, and after restarts.
  *
- * Flow:      each agent gets all ejections after its hello, and new ones as they happen. An agent
- *            returns those that the server lacks, as after a restore; the host is then ejected
- *            again. Revocations (store/records/ledger.h) travel in the same way. Every server sends
- *            what the store gets. The writer repeats what agents return, and lifts a revocation
- *            when the registry gives the right back.
+ * Flow:      after its hello, an agent gets the ejections that it lacks, and then new ones as they
+ *            happen. It returns those that the server lacks, as after a restore; the host is then
+ *            ejected again. Revocations (store/records/ledger.h) travel in the same way. Every
+ *            server sends what the store gets. The writer repeats what agents return, lifts a
+ *            revocation when the registry gives the right back, and deletes those that have ended.
  * Ownership: server.c owns it.
  * Safety:    a returned ejection counts only with this mesh's seal (mesh/catalog/ejection.h), whose
  *            secret is in the store.
@@ -15,8 +15,11 @@
 #include "mesh/base/err.h"
 #include "mesh/base/str.h"
 
-/* How long agents keep an ejection after the host's last certificate has expired. */
-#define EJECTIONS_KEEP_MS (90ll * 24 * 3600 * 1000)
+/* Limit (Hosts): Revocations that a server keeps after their certificates have expired, for up to
+ * 90 days, so that a removed host can still be ejected. Those of hosts that joined by a provider or
+ * with `--remove-after` are not kept.
+ * If exceeded: The oldest are deleted. */
+#define EJECTIONS_ENDED_MAX 2000u
 
 struct ejections;
 struct gossip_zones;

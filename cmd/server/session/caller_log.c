@@ -60,10 +60,12 @@ static void on_batch(struct peer_request *r)
 
 static void expire(struct caller_log *log)
 {
+    const struct server_state *s = log->server;
     bool has_more = false;
     struct err err;
 
-    if (caller_rows_expire(log->server->store, loop_wall_ms(log->server->loop), &has_more, &err)) {
+    if (caller_rows_expire(s->store, str_from(s->settings.trust_domain), loop_wall_ms(s->loop),
+                           &has_more, &err)) {
         log_warn("old callers were not removed, will try again: %s", err.text);
         has_more = false;
     }

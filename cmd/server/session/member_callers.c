@@ -73,18 +73,56 @@ static bool is_valid(const struct member_callers *m, struct str host_id, struct 
     return false;
 }
 
+static bool has_left(const struct member_callers *m, struct str pair)
+{
+    return caller_rows_has_left(m->server->store, str_from(m->server->settings.trust_domain), pair);
+}
+
+/* Forget the reports of hosts that were removed, once they outnumber the others. */
+static void forget_removed(struct member_callers *m)
+{
+    const struct map_entry *e;
+
+    if (m->hosts.count <= 2 * registry_host_count(m->server->registry))
+        return;
+    for (size_t i = 0; (e = map_each(&m->hosts, &i));) {
+        struct map *callers = e->value;
+
+        if (registry_host(m->server->registry, e->key))
+            continue;
+        (void)map_del(&m->hosts, e->key);
+        map_done(callers);
+        mem_free(callers);
+    }
+}
+
+/* Make room among the callers of a host. An agent no longer reports those that have left. */
+static void forget_departed(const struct member_callers *m, struct map *callers)
+{
+    const struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(callers, &i));) {
+        if (has_left(m, e->key))
+            (void)map_del(callers, e->key);
+    }
+}
+
 /* Agents before release 0.4.0 send no agoMs. */
 static void on_message(void *arg, struct str host_id, const struct node *msg)
 {
     struct member_callers *m = arg;
     const struct node *list = node_get(msg, STR("callers")), *times = node_get(msg, STR("agoMs"));
     const struct node *ago = times ? times->first : NULL;
-    struct map *callers = callers_of(m, host_id);
+    struct map *callers;
 
+    forget_removed(m);
+    callers = callers_of(m, host_id);
+    if (list && callers->count > 2 * list->count)
+        forget_departed(m, callers);
     for (const struct node *n = list ? list->first : NULL; n; n = n->next) {
         int64_t ago_ms = 0;
 
-        if (ago && !str_int(ago->text, 0, CALLER_KEEP_MS, &ago_ms)) {
+        if ((ago && !str_int(ago->text, 0, CALLER_KEEP_MS, &ago_ms)) || has_left(m, n->text)) {
             (void)map_del(callers, n->text);
         } else if (is_valid(m, host_id, n->text) &&
                    (callers->count < CALLERS_MAX || map_get(callers, n->text))) {

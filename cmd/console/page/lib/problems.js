@@ -46,7 +46,7 @@ export function problemsOfHost(host) {
   if (reasons.includes("unknown")) {
     add("warn", "It may be connected to a server that does not answer", "See Servers.");
   } else if (condition === "awaited") {
-    add("warn", "It has not connected since the server started", "Traffic goes on. Agents try again every 15 seconds.");
+    add("warn", "It has not connected since the server started", "Traffic goes on. Agents try again every 10 seconds.");
   } else if (reasons.includes("new")) {
     add("bad", `It joined ${relative(host.joined)}, and its agent is not connected`, "If this lasts, run systemctl status weft-agent there.");
   } else if (reasons.includes("away")) {

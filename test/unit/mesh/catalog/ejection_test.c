@@ -66,12 +66,13 @@ TEST(half_an_ejection_is_none)
 TEST(the_same_ejections_have_the_same_sum_in_any_order)
 {
     uint8_t one[HASH_BYTES] = {0}, other[HASH_BYTES] = {0}, less[HASH_BYTES] = {0};
+    const uint8_t a[HASH_BYTES] = {1, 2}, b[HASH_BYTES] = {3, 4};
 
-    ejection_add_sum(STR("a"), one);
-    ejection_add_sum(STR("b"), one);
-    ejection_add_sum(STR("b"), other);
-    ejection_add_sum(STR("a"), other);
-    ejection_add_sum(STR("a"), less);
+    ejection_add_sum(a, one);
+    ejection_add_sum(b, one);
+    ejection_add_sum(b, other);
+    ejection_add_sum(a, other);
+    ejection_add_sum(a, less);
     CHECK(hash_eq(one, other));
     CHECK(!hash_eq(one, less));
 }

@@ -576,6 +576,47 @@ static void copy_rows(struct world *w, struct world *from)
         world_put(w, arena_str(&w->arena, rows[i].key).p, arena_str(&w->arena, rows[i].value).p);
 }
 
+TEST(a_restore_repeats_a_removal_whose_revocations_have_been_deleted)
+{
+    enum { REMOVED, REMOVED_AND_LOG_TRIMMED, NEVER_THERE, WAYS };
+
+    for (int way = 0; way < WAYS; way++) {
+        struct world w = world_open(), restored = world_open();
+        struct world *joined = way == NEVER_THERE ? &restored : &w;
+        struct ledger_token t = token_of("t", 1);
+        struct ledger_join j = join_of(joined, "t", 1);
+        struct ledger_audit at = by_alice;
+        struct ledger_carried carried;
+        struct ledger_ejection e;
+        struct registry_host h;
+        struct registry *r;
+        bool has_more;
+
+        add_token(joined, &t);
+        test_ok(spend(joined, &j, &h, NULL), &joined->err, __FILE__, __LINE__);
+        at.now_ms = NOW + 2000;
+        if (way != NEVER_THERE) {
+            copy_rows(&restored, &w);
+            at.action = STR("host.remove");
+            at.object = arena_printf(&w.arena, "host web (%.*s)", STR_ARG(h.id));
+            r = registry_open(w.store, STR("cluster.local"), &w.err);
+            OK(registry_host_delete(r, h.id, &at, &w.err));
+            registry_close(r);
+            CHECK_INT(world_count(&w, "/spent/"), 0);
+            OK(ledger_removal_find(w.store, h.id, &w.arena, &e, &w.err));
+            OK(ledger_revocation_delete(w.store, &e.host, 1, &w.err));
+        }
+        at.action = STR("apply");
+        OK(ledger_audit_write(w.store, &at, &w.err));
+        if (way == REMOVED_AND_LOG_TRIMMED)
+            OK(ledger_audit_trim(w.store, 1, &has_more, &w.err));
+        OK(ledger_carry_over(restored.store, w.store, &at, &carried, &w.err));
+        CHECK_INT(world_count(&restored, "/reg/host/"), way == NEVER_THERE);
+        world_close(&w);
+        world_close(&restored);
+    }
+}
+
 TEST(a_restore_keeps_a_later_host_that_has_the_name_of_an_earlier_one)
 {
     enum { EJECTED, EJECTED_AND_DATABASE_LOST, PENDING, RENAMED, WAYS };

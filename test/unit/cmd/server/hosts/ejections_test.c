@@ -1,6 +1,7 @@
 /* Revocations, from the change of a host to the rows that agents are sent. */
 #include "cmd/server/hosts/ejections.h"
 
+#include "mesh/catalog/ejection.h"
 #include "test/unit/fixtures/server_world.h"
 
 #define DAY_MS (24ll * 3600 * 1000)
@@ -87,7 +88,7 @@ TEST(automatic_removal_revokes_and_the_rows_are_deleted_later)
         server_pass(&m, 3600000);
     CHECK(!registry_host(m.state.registry, host));
     CHECK_INT(refused_keys(&m), 2); /* with the key of the host */
-    server_pass(&m, EJECTIONS_KEEP_MS + 4 * DAY_MS);
+    server_pass(&m, 4 * DAY_MS + 2 * 3600000);
     m.alice.now_ms = loop_wall_ms(m.state.loop);
     server_add_host(&m, "two", "db");
     server_pass(&m, 0);
@@ -114,5 +115,34 @@ TEST(a_new_join_with_the_same_key_lifts_only_what_its_token_grants)
     CHECK_INT(refused_keys(&m), 4);
     WORLD_OK(&m.w, registry_host_revoke(m.state.registry, host, &web, 1, &m.alice, &m.w.err));
     CHECK_INT(refused_keys(&m), 4 + 2 + 4); /* those of db are listed twice */
+    server_close(&m);
+}
+
+TEST(the_latest_removals_of_other_hosts_stay_so_that_these_can_be_ejected)
+{
+    struct server_world m;
+    struct str host;
+
+    server_open(&m);
+    host = server_add_host(&m, "early", "");
+    WORLD_OK(&m.w, registry_host_delete(m.state.registry, host, &m.alice, &m.w.err));
+    for (unsigned i = 1; i < EJECTIONS_ENDED_MAX; i++)
+        world_put(&m.w, arena_printf(&m.w.arena, LEDGER_EJECTIONS "h%u.r", i).p,
+                  arena_printf(&m.w.arena,
+                               "{\"host\":\"h%u.r\",\"name\":\"h\",\"keys\":[],\"until_ms\":%lld}",
+                               i, (long long)(m.alice.now_ms + 4 * DAY_MS))
+                      .p);
+    server_pass(&m, 2 * DAY_MS);
+    m.alice.now_ms = loop_wall_ms(m.state.loop);
+    host = server_add_host(&m, "late", "");
+    WORLD_OK(&m.w, registry_host_delete(m.state.registry, host, &m.alice, &m.w.err));
+    server_pass(&m, 0);
+    CHECK_INT(world_count(&m.w, LEDGER_EJECTIONS), EJECTIONS_ENDED_MAX + 1);
+    server_pass(&m, 80 * DAY_MS);
+    CHECK_INT(world_count(&m.w, LEDGER_EJECTIONS), EJECTIONS_ENDED_MAX);
+    CHECK_INT(server_call(&m, SENDER_ROOT, "POST", "/v1/hosts/early/eject", NULL).status, 404);
+    CHECK_INT(server_call(&m, SENDER_ROOT, "POST", "/v1/hosts/late/eject", NULL).status, 200);
+    server_pass(&m, 20 * DAY_MS);
+    PASS_UNTIL(&m, world_count(&m.w, LEDGER_EJECTIONS) == 1); /* the ejection */
     server_close(&m);
 }

@@ -503,7 +503,7 @@ TEST(a_machine_is_forgotten_with_its_revocations)
     CHECK_INT(call(&s, "DELETE", "/v1/hosts/web.example.com"), 200);
     WORLD_OK(&s.m.w, ledger_ejection_list(s.m.w.store, &s.m.w.arena, &list, &count, &s.m.w.err));
     for (size_t i = 0; i < count; i++)
-        WORLD_OK(&s.m.w, ledger_revocation_delete(s.m.w.store, list[i].host, &s.m.w.err));
+        WORLD_OK(&s.m.w, ledger_revocation_delete(s.m.w.store, &list[i].host, 1, &s.m.w.err));
     WORLD_OK(&s.m.w, ledger_machine_sweep(s.m.w.store, 0, &s.m.w.err));
     CHECK_INT(count_rows(&s, "/machine/"), 2);
     WORLD_OK(&s.m.w, ledger_machine_sweep(s.m.w.store, INT64_MAX, &s.m.w.err));
