@@ -173,6 +173,7 @@ struct store_server {
     int64_t since;       /* differs after each restart, and after each lost lease */
     bool is_self, is_writer;
     bool is_resting; /* it has resigned, and does not stand for election */
+    bool is_alone; /* it has said that it has no link to another server; earlier releases do not */
     /* With is_self: another process holds the lease. It is the one before this, or a twin. */
     bool is_contested, is_twin;
 };
@@ -189,6 +190,8 @@ void store_resign(struct store *s, int64_t for_ms);
 /* Say whether other servers reach this process at its address. Of two processes with one id, the
  * one that they reach gets the lease. */
 void store_set_reached(struct store *s, bool is_reached);
+/* Tell the other servers whether this one has a link to any of them. At first it has none. */
+void store_set_linked(struct store *s, bool is_linked);
 
 /* `fn` is called after a change of anything above, in a turn of its own: never from a commit or a
  * watcher. It may commit, and may remove its own observer. So a commit can fail with ERR_NOT_WRITER

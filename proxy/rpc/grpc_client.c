@@ -1,5 +1,8 @@
 #include "proxy/rpc/grpc_client.h"
 
+#include <stdlib.h>
+#include <string.h>
+
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
 #include "mesh/os/dial.h"
@@ -310,14 +313,28 @@ static void dialled(void *arg, int fd, const struct addr *to, const struct err *
     task_wake(&c->task, IO_NOTE_READ);
 }
 
+static int by_address(const void *a, const void *b)
+{
+    const struct addr *x = a, *y = b;
+
+    return x->family != y->family ? x->family - y->family : memcmp(x->ip, y->ip, sizeof(x->ip));
+}
+
+/* Nameservers give the same addresses in another order each time. */
 static void looked_up(void *arg, const struct resolver_answer *answer, const struct err *err)
 {
+    struct addr sorted[RESOLVER_ADDRS_MAX], order[RESOLVER_ADDRS_MAX];
     struct grpc_channel *c = arg;
 
-    if (err)
+    if (err) {
         fail(c, err);
-    else
-        c->dial = dial_start(c->task.loop, answer->addrs, answer->count, 0, dialled, c);
+        return;
+    }
+    memcpy(sorted, answer->addrs, answer->count * sizeof(*sorted));
+    qsort(sorted, answer->count, sizeof(*sorted), by_address);
+    for (size_t i = 0; i < answer->count; i++)
+        order[i] = sorted[(c->options.turn + i) % answer->count];
+    c->dial = dial_start(c->task.loop, order, answer->count, 0, dialled, c);
 }
 
 static void reap_channel(struct reap *r)

@@ -37,6 +37,7 @@ struct grpc_channel_options {
     const struct http_field *metadata; /* sent with every call; must outlive the channel */
     size_t metadata_count;
     size_t message_max;
+    unsigned turn; /* the name's addresses are sorted, and dialled from this one on, in a circle */
 };
 
 struct grpc_channel *grpc_channel_open(struct loop *l, const struct grpc_channel_options *o,

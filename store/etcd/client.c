@@ -18,6 +18,7 @@
 #define PAUSE_MAX_MS  400
 #define DOUBLINGS_MAX 3u
 #define LIST_MS       20000
+#define REPEATS_MAX   20u /* of a call at one member, at its request */
 #define LINKS_MAX     4u
 #define LINGER_MS     20000 /* a member that was left may answer its calls for so long */
 #define SLOW_MAX_MS   2500  /* the patience with a cluster that has proved slow */
@@ -52,7 +53,8 @@ struct etcd_call {
     enum etcd_method method;
     struct str request;
     struct attempt on[LINKS_MAX]; /* by link */
-    unsigned attempts;
+    unsigned attempts;            /* that may have had an effect */
+    unsigned repeats;
     int64_t deadline_ms;      /* of the attempt on the current link */
     struct list_node replies; /* of a watch */
     size_t reply_bytes;
@@ -65,6 +67,7 @@ struct member {
     char url[ETCD_ENDPOINT_MAX + 1];
     struct err failure; /* ERR_NONE: it has answered since */
     uint64_t cluster;   /* that it named last; 0: not known */
+    unsigned turns;     /* connections to it so far */
 };
 
 enum link_state { LINK_CLOSED, LINK_CONNECTING, LINK_CONNECTED, LINK_ASKED, LINK_READY };
@@ -248,6 +251,14 @@ static bool is_passing(int status, struct str text)
            (status == ETCD_RESOURCE_EXHAUSTED && str_find(text, STR("too many requests"), &at));
 }
 
+bool etcd_wants_repeat(int status, struct str text)
+{
+    size_t at;
+
+    return status == ETCD_INVALID_ARGUMENT &&
+           str_find(text, STR("revision of auth store is old"), &at);
+}
+
 /* Another cluster takes the place of the known one only if most members belong to it. */
 static bool accept_cluster(struct link *l, uint64_t cluster)
 {
@@ -287,6 +298,12 @@ static void take_status(struct attempt *attempt, int status, struct str text)
     struct member *m = member_of(l);
     int64_t now = etcd_now_ms();
 
+    if (etcd_wants_repeat(status, text)) { /* tend_call sends it again */
+        call->attempts--;
+        if (++call->repeats % REPEATS_MAX == 0)
+            give_up(l, ERR_IO, text);
+        return;
+    }
     if (is_passing(status, text)) {
         give_up(l, ERR_IO, text);
         return;
@@ -403,6 +420,8 @@ static void leave_member(struct etcd_client *c, int64_t now)
 /* It takes the place of a closed link, or else of the one that was left first. */
 static void open_link(struct etcd_client *c, int64_t now)
 {
+    struct member *m = &c->members[c->next_member++ % c->member_count];
+    const unsigned turn = m->turns++;
     struct link *l = c->links;
     struct err err;
 
@@ -410,11 +429,12 @@ static void open_link(struct etcd_client *c, int64_t now)
         l = other->deadline_ms < l->deadline_ms ? other : l;
     close_link(l);
     c->current = l;
-    memcpy(l->url, c->members[c->next_member++ % c->member_count].url, sizeof(l->url));
+    memcpy(l->url, m->url, sizeof(l->url));
     l->state = LINK_CONNECTING;
     l->deadline_ms = now + patience_ms(c, c->failures_in_a_row);
     pthread_mutex_unlock(&c->mutex); /* it reads files */
-    l->channel = c->transport->open(c->loop, &c->settings, str_from(l->url), on_channel, l, &err);
+    l->channel =
+        c->transport->open(c->loop, &c->settings, str_from(l->url), turn, on_channel, l, &err);
     pthread_mutex_lock(&c->mutex);
     if (!l->channel)
         give_up(l, ERR_DENIED, str_from(err.text));

@@ -5,7 +5,7 @@
  *            slow it goes to the next, sends the same bytes of every open call again, and ends the
  *            watches. A slow member keeps its calls, and the first answer counts. This goes on
  *            until a call is answered or its owner ends it. The owner looks at its calls whenever
- *            the descriptor is readable.
+ *            the descriptor is readable. The addresses of one name take turns like members.
  * Ownership: a call and its answer live until etcd_call_end.
  * Threads:   all functions are for one owner.
  * Units:     times are of etcd_now_ms, which also moves within a turn of a loop.
@@ -41,6 +41,8 @@ struct etcd_answer {
 };
 
 int64_t etcd_now_ms(void);
+/* Has etcd dropped a request only because a user or role changed while it was under way? */
+bool etcd_wants_repeat(int status, struct str text);
 
 struct etcd_client *etcd_client_start(const struct etcd_transport *t, const struct etcd_settings *s,
                                       struct err *err);

@@ -27,7 +27,8 @@ static struct layout_server self(const struct etcd_store *e)
                                              .name = o->name,
                                              .address = o->address,
                                              .version = o->version,
-                                             .format = o->format},
+                                             .format = o->format,
+                                             .is_alone = !e->engine.is_linked},
                                   .lease = e->candidacy.lease,
                                   .is_resting = is_resting(e)};
 }
@@ -116,6 +117,7 @@ static void announce(struct etcd_store *e)
     layout_put_live(&e->layout, &me, &txn);
     e->candidacy.announce = etcd_call_start(e->client, ETCD_TXN, buf_str(&txn));
     e->candidacy.announced_resting = me.is_resting;
+    e->candidacy.announced_linked = e->engine.is_linked;
     buf_done(&txn);
     arena_done(&a);
 }
@@ -125,8 +127,8 @@ static void announce_step(struct etcd_store *e)
     struct candidacy *c = &e->candidacy;
     const struct etcd_answer *answer;
 
-    if (!c->announce &&
-        (!c->announced_round || c->announced_resting != is_resting(e) || e->write_fault.trouble))
+    if (!c->announce && (!c->announced_round || c->announced_resting != is_resting(e) ||
+                         c->announced_linked != e->engine.is_linked || e->write_fault.trouble))
         announce(e);
     answer = c->announce ? etcd_call_answer(c->announce) : NULL;
     if (!answer)

@@ -103,7 +103,7 @@ struct candidacy {
     int64_t live_lease;      /* the last one of this process that a summary has shown */
     int64_t contested_ms;    /* since when another process has held our key; 0: none does */
     int64_t announced_round; /* later summaries have our key; 0: it was not put */
-    bool announced_resting;
+    bool announced_resting, announced_linked;
     int64_t retry_ms, rest_until_ms;
     uint64_t term; /* that this server stands for, or has won; 0: none */
     struct str sealed_writer;

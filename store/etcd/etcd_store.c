@@ -201,9 +201,10 @@ static uint64_t role_digest(const struct etcd_store *e)
 
     for (size_t i = 0; i < count; i++) {
         const struct store_server *s = &servers[i];
-        unsigned flags = 8u * s->is_resting + 4u * s->is_contested + 2u * s->is_twin + s->is_writer;
+        unsigned flags = 16u * s->is_alone + 8u * s->is_resting + 4u * s->is_contested +
+                         2u * s->is_twin + s->is_writer;
 
-        digest = digest * 1000003u + (uint64_t)s->since * 16u + flags;
+        digest = digest * 1000003u + (uint64_t)s->since * 32u + flags;
     }
     return digest;
 }

@@ -18,7 +18,15 @@ enum {
     LAST_SUCCESSOR
 };
 enum { TERM_ID = 1, TERM_FIRST_SEQ };
-enum { SERVER_ID = 1, SERVER_NAME, SERVER_ADDRESS, SERVER_VERSION, SERVER_FORMAT, SERVER_RESTING };
+enum {
+    SERVER_ID = 1,
+    SERVER_NAME,
+    SERVER_ADDRESS,
+    SERVER_VERSION,
+    SERVER_FORMAT,
+    SERVER_RESTING,
+    SERVER_ALONE
+};
 
 /* ---- names ---- */
 
@@ -299,6 +307,7 @@ static struct str put_server(const struct layout *l, struct str key, const struc
     protobuf_text(&plain, SERVER_VERSION, str_from(s->server.version));
     protobuf_uint(&plain, SERVER_FORMAT, (uint64_t)s->server.format);
     protobuf_uint(&plain, SERVER_RESTING, s->is_resting);
+    protobuf_uint(&plain, SERVER_ALONE, s->server.is_alone);
     return put_sealed(l, key, &plain, s->lease, a, txn);
 }
 
@@ -340,6 +349,8 @@ static bool open_server(const struct layout *l, const struct etcd_kv *kv, struct
             s.server.format = (int)(p.number & INT32_MAX);
         else if (p.field == SERVER_RESTING)
             s.is_resting = p.number != 0;
+        else if (p.field == SERVER_ALONE)
+            s.server.is_alone = p.number != 0;
     }
     buf_done(&plain);
     if (is_open)

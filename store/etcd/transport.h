@@ -16,6 +16,7 @@ enum {
     ETCD_OK = 0,
     ETCD_CANCELLED = 1,
     ETCD_UNKNOWN = 2,
+    ETCD_INVALID_ARGUMENT = 3,
     ETCD_DEADLINE_EXCEEDED = 4,
     ETCD_NOT_FOUND = 5,
     ETCD_RESOURCE_EXHAUSTED = 8,
@@ -35,8 +36,9 @@ typedef void etcd_reply_fn(void *arg, int status, struct str text);
 struct etcd_transport {
     void (*begin_thread)(void);
     void (*end_thread)(void);
-    /* Reads the files of the settings anew. Every call carries "hasleader: true". */
-    void *(*open)(struct loop *l, const struct etcd_settings *s, struct str endpoint,
+    /* Reads the files of the settings anew. Every call carries "hasleader: true". If the endpoint's
+     * name has several addresses, consecutive values of `turn` begin with one after the other. */
+    void *(*open)(struct loop *l, const struct etcd_settings *s, struct str endpoint, unsigned turn,
                   etcd_channel_fn *fn, void *arg, struct err *err);
     void (*close)(void *channel);
     void *(*call)(void *channel, const char *method, struct str request, etcd_reply_fn *fn,

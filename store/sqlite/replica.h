@@ -32,6 +32,7 @@ struct store_engine {
     uint64_t scope;  /* counts the calls of store_defer_begin */
     bool defers;     /* commits are queued now, and reads see them */
     bool is_reached; /* see store_set_reached */
+    bool is_linked;  /* see store_set_linked */
 };
 
 /* The texts and the array stay the engine's. */

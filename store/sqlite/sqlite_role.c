@@ -44,6 +44,12 @@ void store_resign(struct store *s, int64_t for_ms)
         s->engine->resign(s->engine, for_ms);
 }
 
+void store_set_linked(struct store *s, bool is_linked)
+{
+    if (s->engine)
+        s->engine->is_linked = is_linked;
+}
+
 void store_set_reached(struct store *s, bool is_reached)
 {
     if (s->engine)

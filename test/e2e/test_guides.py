@@ -198,7 +198,7 @@ class Reader:
                 self.do(server, command, expected)
             return
         host = self.mesh[name]
-        if command.startswith("apt install "):
+        if command.startswith("apt install ") or command == "systemctl mask etcd":
             return
         if command.startswith("systemctl "):
             self.systemctl(host, command.removeprefix("systemctl "))

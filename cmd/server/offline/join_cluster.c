@@ -16,11 +16,13 @@
 static int check_version(struct str oldest, struct err *err)
 {
     unsigned own, theirs = own_member_version(oldest);
+    char version[OWN_MEMBER_VERSION_BYTES];
 
-    if (own_member_check_program(&own, err))
+    if (own_member_check_program(version, err))
         return -1;
+    own = own_member_version(str_from(version));
     if (!theirs || own == theirs || own == theirs + 1)
-        return 0;
+        return own_member_check_upgrade(oldest, str_from(version), err);
     return err_set(err, ERR_CONFLICT,
                    "this machine has etcd %u.%u, and the cluster has %.*s: install %u.%u or %u.%u",
                    own / 100, own % 100, STR_ARG(oldest), theirs / 100, theirs % 100, theirs / 100,

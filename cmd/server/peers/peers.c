@@ -226,6 +226,7 @@ static void add_live_servers(struct peers *p, const struct former *former)
         }
         x->server.is_writer = live[i].is_writer;
         x->server.is_resting = live[i].is_resting;
+        x->server.is_alone = live[i].is_alone;
         x->server.name = arena_str(a, str_from(live[i].name));
         x->server.version = arena_str(a, str_from(live[i].version));
         x->server.link = arena_str(a, str_from(live[i].address));
@@ -371,6 +372,7 @@ static void count_callers(struct peers *p)
         own->links += x->server.is_live && is_heard && outbound_is_ready(x);
     }
     store_set_reached(p->server->store, own->callers > 0);
+    store_set_linked(p->server->store, own->links > 0);
 }
 
 void peers_problems(const struct peers *p, struct problems *out)

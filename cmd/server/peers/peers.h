@@ -66,6 +66,7 @@ struct peer_server {
     int64_t enlisted_ms;  /* when it became a server of the mesh; 0 until it has its row */
     bool is_self, is_writer;
     bool is_live;              /* it has a lease in etcd */
+    bool is_alone;             /* it has said through etcd that it has no link to any server */
     bool is_resting;           /* it does not stand for election */
     bool is_reachable;         /* this server has a connection to it */
     bool is_silent;            /* but beats do not pass in both directions */

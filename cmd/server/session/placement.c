@@ -59,7 +59,7 @@ static bool is_better_linked(const struct peer_status *a, const struct peer_stat
 }
 
 /* A writer without links may not hear of the better server either. With one other server, that says
- * nothing about which of the two is at fault. */
+ * nothing about which of the two is at fault, and a server without links would do no better. */
 static bool has_better_writer(const struct placement_facts *f, const struct others *o)
 {
     const struct peer_status *own = &f->servers[0]->status;
@@ -70,7 +70,7 @@ static bool has_better_writer(const struct placement_facts *f, const struct othe
         bool is_known = x->is_reachable && !x->is_silent && !x->status.is_stale;
 
         if (x->is_live && !x->is_resting &&
-            (is_at_fault || (is_known && is_better_linked(&x->status, own))))
+            ((is_at_fault && !x->is_alone) || (is_known && is_better_linked(&x->status, own))))
             return true;
     }
     return false;

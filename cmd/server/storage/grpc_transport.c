@@ -87,10 +87,11 @@ bool grpc_transport_certificate(const char *path, bool is_bundle, struct cert_in
 
 /* Without the field, a member that is cut off from the others keeps calls and watches waiting. */
 static void *open_channel(struct loop *l, const struct etcd_settings *s, struct str endpoint,
-                          etcd_channel_fn *fn, void *arg, struct err *err)
+                          unsigned turn, etcd_channel_fn *fn, void *arg, struct err *err)
 {
     static const struct http_field metadata[] = {{STR_INIT("hasleader"), STR_INIT("true")}};
     struct grpc_channel_options o = {.url = endpoint,
+                                     .turn = turn,
                                      .tls = new_context(s, http2, err),
                                      .metadata = metadata,
                                      .metadata_count = COUNT(metadata),

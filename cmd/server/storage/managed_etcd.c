@@ -15,6 +15,7 @@
 #include "cmd/server/storage/member_steps.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/random.h"
+#include "mesh/os/file.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "mesh/os/spawn.h"
@@ -530,9 +531,32 @@ static void add_crash(const struct managed_etcd *m, struct problems *p)
                      m->server->name, STR_ARG(reason));
 }
 
+static void add_refusal(const struct managed_etcd *m, struct problems *p)
+{
+    struct buf why;
+
+    buf_init(&why, ERR_TEXT_MAX);
+    if (own_member_was_refused(&m->own, &why))
+        problems_add(p, PROBLEM_ETCD_MEMBER, "the member of etcd on server %s is not started: %.*s",
+                     m->server->name, STR_ARG(buf_str(&why)));
+    buf_done(&why);
+}
+
+static void note_packaged_etcd(const struct managed_etcd *m, struct problems *p)
+{
+    if (file_exists("/sys/fs/cgroup/system.slice/etcd.service"))
+        problems_note(p,
+                      "server %s also runs etcd.service, which weft does not use, and which by "
+                      "default lets every local user in: unless other programs need it, run "
+                      "systemctl mask --now etcd",
+                      m->server->name);
+}
+
 void managed_etcd_problems(const struct managed_etcd *m, struct problems *p)
 {
     add_crash(m, p);
+    add_refusal(m, p);
+    note_packaged_etcd(m, p);
     if (managed_etcd_has_lost_address(m)) {
         add_lost_address(m, p);
         return;

@@ -71,7 +71,7 @@ struct member_call *member_call_start(struct loop *l, const struct member_reques
     task_init(&c->task, l, run);
     timer_init(&c->timer, &c->task, NOTE_LATE);
     timer_in(&c->timer, r->timeout_ms);
-    c->channel = grpc_transport.open(l, r->settings, r->endpoint, on_channel, c, &err);
+    c->channel = grpc_transport.open(l, r->settings, r->endpoint, 0, on_channel, c, &err);
     if (!c->channel)
         on_channel(c, &err);
     return c;

@@ -31,6 +31,7 @@ struct member {
     struct fetch *fetch;
     enum step step;
     bool is_waiting; /* for the answer of that step */
+    unsigned turn;   /* among the addresses of its name; it stays at one that fails */
     int64_t quota_bytes, quota_ms;
 };
 
@@ -58,6 +59,12 @@ static void next_step(struct member *m)
         m->report.stalled_rounds = 0;
     if (m->step != ENDED)
         m->step++;
+    task_wake(&m->checks->task, NOTE_NEWS);
+}
+
+static void repeat_step(struct member *m)
+{
+    m->is_waiting = false;
     task_wake(&m->checks->task, NOTE_NEWS);
 }
 
@@ -95,6 +102,8 @@ static void on_reply(void *arg, int status, struct str text)
 
     if (status == ETCD_MESSAGE)
         take_reply(m, text);
+    else if (etcd_wants_repeat(status, text))
+        repeat_step(m);
     else if (status != ETCD_OK && m->step == READING)
         fail(m, text);
     else
@@ -221,8 +230,9 @@ static void begin_round(struct member_checks *c)
     for (struct member *m = c->members; m < c->members + c->count; m++) {
         m->step = CONNECTING;
         m->is_waiting = true;
+        m->turn += c->has_run && m->report.bad_rounds == 0 && m->report.stalled_rounds == 0;
         m->channel = grpc_transport.open(c->task.loop, &c->settings, str_from(m->report.endpoint),
-                                         on_channel, m, &err);
+                                         m->turn, on_channel, m, &err);
         if (!m->channel)
             fail(m, str_from(err.text));
     }

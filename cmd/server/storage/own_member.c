@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "cmd/server/state/settings.h"
+#include "mesh/base/version.h"
 #include "mesh/base/xxh64.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
@@ -182,11 +183,11 @@ unsigned own_member_version(struct str text)
     return (unsigned)(100 * major + minor);
 }
 
-int own_member_check_program(unsigned *version, struct err *err)
+int own_member_check_program(char version[OWN_MEMBER_VERSION_BYTES], struct err *err)
 {
     static const char *const argv[] = {PROGRAM, "--version", NULL};
     struct spawn s = spawn_command(argv);
-    struct str rest, label;
+    struct str rest, label, number;
     struct buf out;
     int status, rc;
 
@@ -194,12 +195,35 @@ int own_member_check_program(unsigned *version, struct err *err)
     buf_init(&out, FILE_BYTES);
     rc = spawn_run(&s, VERSION_MS, &out, NULL, &status, err);
     rest = buf_str(&out);
-    *version = rc == 0 && str_cut(&rest, ':', &label) ? own_member_version(str_trim(rest)) : 0;
+    if (rc || !str_cut(&rest, ':', &label) || !str_next(&rest, '\n', &number))
+        number = STR("");
+    str_fit(version, OWN_MEMBER_VERSION_BYTES, str_trim(number));
     buf_done(&out);
-    if (*version >= OLDEST)
+    if (own_member_version(str_from(version)) >= OLDEST)
         return 0;
     return err_set(err, ERR_INVALID,
-                   "this machine needs etcd 3.4 or later in its PATH: apt install etcd-server");
+                   "this machine needs etcd 3.4 or later in its PATH: " OWN_MEMBER_INSTALL);
+}
+
+/* Before 3.5.20, etcd records in only one of two places that a learner was promoted, and 3.6 reads
+ * the other. All members but the first have been learners. */
+int own_member_check_upgrade(struct str from, struct str to, struct err *err)
+{
+    if (!own_member_version(from) || own_member_version(to) < 306 ||
+        version_compare(from, STR("3.5.20")) >= 0)
+        return 0;
+    return err_set(err, ERR_CONFLICT,
+                   "etcd %.*s cannot follow %.*s: first run all members with the latest 3.5, which "
+                   "must be 3.5.20 or later",
+                   STR_ARG(to), STR_ARG(from));
+}
+
+bool own_member_was_refused(const struct own_member *m, struct buf *why)
+{
+    char path[PATH_MAX];
+    struct err absent;
+
+    return file_read(path_of(m, "refused", path), why, &absent) == 0;
 }
 
 int own_member_listen(const struct own_member *m, unsigned distance, struct err *err)
@@ -216,9 +240,9 @@ int own_member_listen(const struct own_member *m, unsigned distance, struct err 
 
 int own_member_check_machine(const struct own_member *m, struct err *err)
 {
-    unsigned version;
+    char version[OWN_MEMBER_VERSION_BYTES];
 
-    if (own_member_check_program(&version, err))
+    if (own_member_check_program(version, err))
         return -1;
     for (unsigned port = OWN_MEMBER_CLIENT_PORT; port <= OWN_MEMBER_PEER_PORT; port++) {
         int fd = own_member_listen(m, port, err);
@@ -382,9 +406,18 @@ static const char *listen_url(struct own_member *m, unsigned distance, bool is_a
     return arena_printf(&m->arena, "https://%s", addr_format(&at, text)).p;
 }
 
+/* etcd 3.5 knows only the first name, 3.7 only the second, and 3.6 refuses both together. */
+static const char *skip_san_variable(const char *version)
+{
+    if (own_member_version(str_from(version)) < 306)
+        return "ETCD_EXPERIMENTAL_PEER_SKIP_CLIENT_SAN_VERIFICATION";
+    return "ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION";
+}
+
 /* Variables, because etcd refuses a flag that its version lacks, and only warns of a variable. The
  * address from which a peer connects need not be the one in its certificate. */
-static int set_environment(struct own_member *m, bool is_alone, struct err *err)
+static int set_environment(struct own_member *m, const char *version, bool is_alone,
+                           struct err *err)
 {
     static const char *const defaults[][2] = {
         {"ETCD_AUTO_COMPACTION_MODE", "periodic"}, {"ETCD_AUTO_COMPACTION_RETENTION", "10m"},
@@ -414,7 +447,7 @@ static int set_environment(struct own_member *m, bool is_alone, struct err *err)
         {"ETCD_PEER_CERT_FILE", m->cert_file},
         {"ETCD_PEER_KEY_FILE", m->key_file},
         {"ETCD_PEER_CLIENT_CERT_AUTH", "true"},
-        {"ETCD_EXPERIMENTAL_PEER_SKIP_CLIENT_SAN_VERIFICATION", "true"},
+        {skip_san_variable(version), "true"},
         {"ETCD_PRE_VOTE", "true"},
         {"NO_PROXY", "*"},
     };
@@ -440,21 +473,49 @@ static int check_address(const struct own_member *m, struct err *err)
                    STR_ARG(own_member_host(m)));
 }
 
+/* Refuse an installed etcd that cannot take over the member's data, and leave the reason for the
+ * server. Otherwise note its version. */
+static int check_installed(const struct own_member *m, const char *version, struct err *err)
+{
+    char path[PATH_MAX];
+    struct err ignored; /* without these files, the member runs as it would without the check */
+    struct buf last;
+    int rc = 0;
+
+    buf_init(&last, OWN_MEMBER_VERSION_BYTES);
+    if (file_read(path_of(m, "version", path), &last, &ignored) == 0 && own_member_has_data(m))
+        rc = own_member_check_upgrade(buf_str(&last), str_from(version), err);
+    if (rc == 0 && !str_eq(buf_str(&last), str_from(version)))
+        (void)file_write(path, str_from(version), 0600, &ignored);
+    buf_done(&last);
+    if (rc)
+        (void)file_write(path_of(m, "refused", path), str_from(err->text), 0600, &ignored);
+    else
+        (void)unlink(path_of(m, "refused", path)); /* usually there is none */
+    return rc;
+}
+
 /* The lock comes before the load that counts: the server changes member.json, and then ends
  * whoever has the lock. */
 int own_member_exec(struct own_member *m, bool is_alone, struct err *err)
 {
+    char version[OWN_MEMBER_VERSION_BYTES] = "";
+
     /* Before the lock, so that a refusal is not taken for a crash. */
-    if (!is_alone && own_member_load(m, err) == 0 && check_address(m, err))
-        return -1;
+    if (own_member_load(m, err) == 0) {
+        if (!is_alone && check_address(m, err))
+            return -1;
+        if (own_member_check_program(version, err) == 0 && check_installed(m, version, err))
+            return -1;
+    }
     if (take_lock(m, err) || own_member_load(m, err))
         return -1;
     if (!own_member_can_start(m))
         return err_set(err, ERR_MISSING,
                        "the data of this machine's member of etcd is gone: weft-server makes a new "
                        "member if the others have a majority; see weft status");
-    if (set_environment(m, is_alone, err))
+    if (set_environment(m, version, is_alone, err))
         return -1;
     (void)execlp(PROGRAM, PROGRAM, (char *)NULL); /* it returns only on failure */
-    return err_errno(err, ERR_IO, "etcd cannot be started (apt install etcd-server)");
+    return err_errno(err, ERR_IO, "etcd cannot be started (" OWN_MEMBER_INSTALL ")");
 }

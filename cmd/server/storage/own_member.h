@@ -4,6 +4,8 @@
  *     STATE/etcd/data-ID/     its data; each membership has a folder of its own
  *     STATE/etcd/lock         held by the process, and has a hash of the authorities that it trusts
  *     STATE/etcd/ended        why it last ended (member_output.h)
+ *     STATE/etcd/version      of the etcd that has last run it
+ *     STATE/etcd/refused      why the installed etcd must not run it
  *     STATE/etcd/wanted       the server is to create a cluster at its next start
  *     STATE/etcd/ca.pem, cert.pem, key.pem
  *
@@ -19,9 +21,13 @@
 
 #include "mesh/base/addr.h"
 #include "mesh/base/arena.h"
+#include "mesh/base/buf.h"
 #include "store/etcd/etcd_settings.h"
 
 #define OWN_MEMBER_UNIT "weft-etcd"
+/* Without the first command, the package starts an etcd of its own, which is open to all users. */
+#define OWN_MEMBER_INSTALL       "systemctl mask etcd; apt install etcd-server"
+#define OWN_MEMBER_VERSION_BYTES 32u
 
 /* The ports of etcd follow the one for other servers at these distances. */
 enum { OWN_MEMBER_CLIENT_PORT = 2, OWN_MEMBER_PEER_PORT = 3 };
@@ -56,9 +62,13 @@ struct str own_member_url(const struct own_member *m, unsigned distance, struct 
 /* How a server reaches a cluster that has only this member. */
 struct etcd_settings own_member_settings(const struct own_member *m, struct arena *a);
 
-/* Is etcd installed in a version that weft can run? *version is 100 * major + minor. */
-int own_member_check_program(unsigned *version, struct err *err) MUST_USE;
-unsigned own_member_version(struct str text); /* of "3.5.16", in the same form; 0 if it is none */
+/* Is etcd installed in a version that weft can run? `version` becomes a text such as "3.5.16". */
+int own_member_check_program(char version[OWN_MEMBER_VERSION_BYTES], struct err *err) MUST_USE;
+unsigned own_member_version(struct str text); /* 100 * major + minor; 0 if it is no version */
+/* May etcd of version `to` take over the data of version `from`, which may be unknown? */
+int own_member_check_upgrade(struct str from, struct str to, struct err *err) MUST_USE;
+/* Append why the last start was refused because of that. Returns false if it was not. */
+bool own_member_was_refused(const struct own_member *m, struct buf *why);
 /* Listen on the port at this distance. Returns a descriptor, or -1. */
 int own_member_listen(const struct own_member *m, unsigned distance, struct err *err) MUST_USE;
 int own_member_check_machine(const struct own_member *m, struct err *err) MUST_USE; /* all that */

@@ -6,7 +6,7 @@
 #include "store/etcd/layout.h"
 
 /* Static, so that a test that fails leaves nothing on the loop that points into a dead stack. */
-static struct node nodes[64];
+static struct node nodes[80];
 static size_t nodes_used;
 
 static struct node *new_node(void)
@@ -591,6 +591,42 @@ TEST(a_writer_that_resigns_or_stops_is_replaced)
     node_close(b);
     UNTIL(store_is_writer(a->w.store));
     CHECK_STR(world_get(&a->w, "/k").value, "2");
+    node_close(a);
+}
+
+static size_t count_alone(struct node *n)
+{
+    const struct store_server *servers;
+    size_t count = store_servers(n->w.store, &servers), alone = 0;
+
+    for (size_t i = 0; i < count; i++)
+        alone += servers[i].is_alone;
+    return alone;
+}
+
+TEST(servers_learn_through_etcd_who_has_no_links)
+{
+    struct node *a = new_writer(), *b = new_follower(a);
+
+    UNTIL(count_alone(a) == 2);
+    store_set_linked(b->w.store, true);
+    UNTIL(count_alone(a) == 1);
+    store_set_linked(b->w.store, false);
+    UNTIL(count_alone(a) == 2);
+    CHECK(store_is_writer(a->w.store));
+    node_close(b);
+    node_close(a);
+}
+
+TEST(a_request_is_repeated_when_etcd_has_dropped_it_for_a_change_of_its_users)
+{
+    struct node *a = new_writer();
+    uint64_t elections = status_of(a).elections;
+
+    cluster.nodes[0].old_auth_answers = 5;
+    world_put(&a->w, "/k", "1");
+    CHECK(cluster.nodes[0].old_auth_answers <= 0);
+    CHECK_INT(status_of(a).elections, elections);
     node_close(a);
 }
 

@@ -157,6 +157,21 @@ TEST(the_role_comes_to_rest_at_a_healthy_server)
     }
 }
 
+TEST(the_writer_stays_while_no_server_has_a_link)
+{
+    struct scene s = scene_of(5, 0, 0);
+
+    s.servers[0].is_writer = true;
+    s.servers[0].status.callers = 0;
+    silence_others(&s);
+    s.servers[1].is_alone = s.servers[2].is_alone = true;
+    CHECK(!after(&s, 0).resigns);
+    CHECK(!after(&s, PLACEMENT_ROUND_MS).resigns);
+    s.servers[1].is_alone = s.servers[2].is_alone = false;
+    CHECK(!after(&s, 0).resigns);
+    CHECK(after(&s, PLACEMENT_UNFIT_MS).resigns);
+}
+
 TEST(of_two_servers_that_do_not_reach_each_other_the_writer_stays)
 {
     struct scene s = scene_of(5, 5, 5);
