@@ -245,7 +245,7 @@ static void add_absences(struct finder *f, const struct troubles *t)
         add(f,
             arena_printf(f->a, "%zu %s not connected since the server started a moment ago",
                          t->awaited, have),
-            STR("traffic goes on, and agents try again every 15 s: wait, then run weft status "
+            STR("traffic goes on, and agents try again every 10 s: wait, then run weft status "
                 "again"));
     else if (are_all_away(t))
         add(f, STR("no host is connected"),

@@ -28,6 +28,7 @@
 #include "cmd/server/session/steering.h"
 #include "cmd/server/storage/storage.h"
 #include "cmd/server/storage/storage_commands.h"
+#include "mesh/base/backoff.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/clock.h"
 #include "mesh/base/mem.h"
@@ -62,13 +63,13 @@
  * If exceeded: 413. */
 #define BODY_BYTES    (16u << 10)
 
-enum { NOTE_SIGNAL = 1, NOTE_RENEW = 2, NOTE_REPORT = 4 };
+enum { NOTE_SIGNAL = 1, NOTE_RENEW = 2, NOTE_REPORT = 4, NOTE_CLOCK = 8 };
 
 struct server {
     struct server_state state;
     struct server_parts parts;
     struct task task;
-    struct timer renew_timer, report_timer;
+    struct timer renew_timer, report_timer, clock_timer;
     struct store_wait last_turn;
     bool has_timers;
     int64_t certified_ms; /* just before the last attempt to issue its own certificate */
@@ -153,6 +154,16 @@ static void renew(struct server *s)
     schedule_renewal(s);
 }
 
+/* Renew the certificate if it is not valid, as after the machine was suspended. */
+static void check_clock(struct server *s)
+{
+    int64_t now_ms = clock_wall_ms();
+
+    timer_in(&s->clock_timer, BACKOFF_OUTAGE_MS / 2);
+    if (now_ms < creds_not_before_ms(s->state.creds) || now_ms >= creds_not_after_ms(s->state.creds))
+        renew(s);
+}
+
 /* To the service manager. This loop is watched by sending it; a helper that hangs stops it. */
 static void report(struct server *s)
 {
@@ -183,6 +194,8 @@ static void run(struct task *t, unsigned notes)
     }
     if (notes & NOTE_RENEW)
         renew(s);
+    if (notes & NOTE_CLOCK)
+        check_clock(s);
     if (notes & NOTE_REPORT)
         report(s);
 }
@@ -346,6 +359,8 @@ static void serve_until_stopped(struct server *s, int signal_fd)
     timer_init(&s->renew_timer, &s->task, NOTE_RENEW);
     s->has_timers = true;
     schedule_renewal(s);
+    timer_init(&s->clock_timer, &s->task, NOTE_CLOCK);
+    timer_in(&s->clock_timer, BACKOFF_OUTAGE_MS / 2);
     timer_init(&s->report_timer, &s->task, NOTE_REPORT);
     notify_open(&s->notify);
     if (s->notify.fd >= 0)
@@ -357,6 +372,7 @@ static void serve_until_stopped(struct server *s, int signal_fd)
     watch_close(&signals);
     s->has_timers = false;
     timer_stop(&s->renew_timer);
+    timer_stop(&s->clock_timer);
     timer_stop(&s->report_timer);
     notify_close(&s->notify);
     task_forget(&s->task);
@@ -522,7 +538,7 @@ const struct command server_commands[] = {
     {"server init", "[flags]", "Create the certificate authority, database and settings of a new mesh, and print a join command.",
      "Run it once, on the machine that will be the control plane:\n\n"
      "  weft server init --advertise 10.0.0.5:15012 --start\n\n"
-     "--cluster needs the program etcd (apt install etcd-server).",
+     "--cluster needs the program etcd (systemctl mask etcd; apt install etcd-server).",
      init_flags, COUNT(init_flags), 0, 0, server_init},
     {"server run", "[flags]", "Run the control plane in the foreground.", NULL, run_flags, COUNT(run_flags), 0, 0, run_server},
     {"server join", "[TOKEN] [flags]", "Make this machine a further server of a mesh on etcd.",
@@ -543,7 +559,8 @@ const struct command server_commands[] = {
      remove_flags, COUNT(remove_flags), 1, 1, server_remove},
     {"server move", "--to etcd|sqlite [flags]",
      "Move the mesh's state to etcd, for several servers, or back.",
-     "The server keeps serving. Without --endpoints, weft runs etcd itself (apt install etcd-server).\n"
+     "The server keeps serving. Without --endpoints, weft runs etcd itself, which must be installed\n"
+     "(systemctl mask etcd; apt install etcd-server).\n"
      "With your own etcd, the server reads the three files at every connection, so its\n"
      "account must be able to. On a server that uses such an etcd already, the command changes the\n"
      "endpoints or files that are given. With --to sqlite the writer goes on alone, and the\n"

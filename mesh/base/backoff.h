@@ -6,6 +6,10 @@
 
 #include <stdint.h>
 
+/* The longest pause between two tries of something without which calls fail. With the try itself,
+ * a mesh is whole within 20 s after an outage. test/lint/test_pauses.py lists the longer pauses. */
+#define BACKOFF_OUTAGE_MS 10000
+
 struct backoff {
     int64_t first_ms, max_ms;
     unsigned failures; /* since the last success */

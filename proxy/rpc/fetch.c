@@ -507,6 +507,8 @@ static void dialled(void *arg, int fd, const struct addr *to, const struct err *
         fail_to_reach(f, err);
         return;
     }
+    if (f->r.connect_ms && f->deadline_ms)
+        timer_set(&f->timer, f->deadline_ms);
     io_init(&f->io, &f->task, FETCH_IO_SHIFT, fd);
     connected(f);
 }
@@ -697,7 +699,7 @@ struct fetch *fetch_start(struct loop *l, const struct fetch_request *r, fetch_f
     copy_request(f, r);
     if (r->timeout_ms > 0) {
         f->deadline_ms = loop_now_ms(l) + r->timeout_ms;
-        timer_in(&f->timer, r->timeout_ms / (f->r.server.agent_socket ? 2 : 1));
+        timer_in(&f->timer, r->connect_ms ? r->connect_ms : r->timeout_ms / (f->r.server.agent_socket ? 2 : 1));
     }
     if (f->r.server.unix_path)
         connect_unix(f);

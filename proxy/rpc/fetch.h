@@ -78,6 +78,7 @@ struct fetch_request {
     const char *upgrade; /* protocol to upgrade to, or NULL; of HTTP/1.1 alone */
     size_t answer_max;   /* bytes of body kept; more is an error */
     int64_t timeout_ms;  /* for everything, from the lookup on; 0 for none */
+    int64_t connect_ms;  /* the part of that until it is connected; 0: all of it */
     void (*on_data)(void *arg, struct str part); /* takes the body in parts, which are not kept then */
     void (*on_head)(const struct http_head *answer); /* for fetch_wait, which keeps no fields */
     bool *is_sent; /* unless NULL, it is set when the server may have got the request */

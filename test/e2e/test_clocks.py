@@ -1,7 +1,9 @@
 """Days without a server, weeks without power, and clocks that are wrong."""
 
+import contextlib
 import json
 import signal
+import time
 
 import pytest
 from clocks import Clock
@@ -16,8 +18,8 @@ URL = "http://web:8080/"
 NAMES = ("web", "caller")
 
 
-@pytest.fixture(scope="module")
-def m():
+@contextlib.contextmanager
+def site():
     """A server, a caller and a service, all of them by one clock, and mutual TLS between them."""
     with Mesh() as mesh:
         mesh.server()
@@ -31,6 +33,12 @@ def m():
             mesh[name].start_agent(env=mesh.clock.env)
         mesh.wait_service(mesh["caller"], URL)
         mesh.apply(STRICT)
+        yield mesh
+
+
+@pytest.fixture(scope="module")
+def m():
+    with site() as mesh:
         yield mesh
 
 
@@ -73,6 +81,40 @@ def test_a_site_comes_back_after_30_days_without_power(m):
     assert not works(m)
     m.start_server(env=m.clock.env)
     wait_until("everything is as before", lambda: works(m))
+
+
+def outage(m, kind, hours):
+    """The server is away for so long, in steps that let every pause grow to its longest."""
+    if kind == "suspended":  # all machines are, and only their wall clocks move on
+        m.server_process.popen.send_signal(signal.SIGSTOP)
+        m.clock.set_wall(hours=m.clock.wall_ms / 3600000 + hours)
+        m.server_process.popen.send_signal(signal.SIGCONT)
+        return
+    m.server_process.stop()
+    if kind == "silent":
+        rules = "table inet off { chain in { type filter hook input priority 0; tcp dport 15012 drop; }; }"
+        assert m.control.run("nft", rules).returncode == 0
+    for _ in range(24):
+        m.clock.pass_time(hours / 24)
+        for name in NAMES:
+            m[name].status()  # it wakes the agent
+    m.start_server(env=m.clock.env)
+    m.control.run("nft", "delete table inet off")
+
+
+@pytest.mark.takes_long
+@pytest.mark.parametrize("hours", [1, 80, 400 * 24])
+@pytest.mark.parametrize("kind", ["refusing", "silent", "suspended"])
+def test_the_mesh_is_whole_within_20_s_after_any_outage(kind, hours):
+    def is_whole():
+        certificates = [c for name in NAMES for c in json.loads(m[name].page("/certs")[1])["certificates"]]
+        now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + m.clock.wall_ms / 1000))
+        is_connected = all(m[name].status()["link"]["connected"] for name in NAMES)
+        return is_connected and all(c["notAfter"] > now for c in certificates) and works(m)
+
+    with site() as m:
+        outage(m, kind, hours)
+        wait_until("the mesh is whole", is_whole, 20, every=0.2)
 
 
 def test_a_host_whose_clock_was_wrong_needs_nothing_but_the_right_time(m):

@@ -12,6 +12,7 @@
 #include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/state.h"
 #include "cmd/agent/state/uplink.h"
+#include "mesh/base/backoff.h"
 #include "mesh/base/hash.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -50,7 +51,7 @@ struct svid {
     struct problem *unsaved;
     struct creds *creds;   /* NULL: none yet */
     uint64_t stored_hash;  /* of the files that a retired agent has last looked at */
-    int64_t rest_until_ms; /* of the loop: not renewed before, whatever the wall clock says */
+    int64_t rest_until_ms; /* of the loop: not renewed before while it is valid */
 };
 
 struct certs {
@@ -60,6 +61,7 @@ struct certs {
     struct svid *list; /* the host's first */
     struct fetch *fetch;
     bool recovering, is_retired;
+    bool is_shut_out; /* the last answer has refused this host's key */
     int64_t retry_ms;
     struct problem *problem;
     /* What the server wants hosts to use while it exchanges issuer or root: SHA-256 in hex; empty: it has not said. */
@@ -408,8 +410,25 @@ static int64_t wait_ms(const struct certs *c, const struct svid *v)
 
     if (!follows(c, v))
         return c->follow_ms - loop_now_ms(c->agent->loop);
+    if (!renew)
+        return 0;
     return MAX(renew - loop_wall_ms(c->agent->loop),
                v->rest_until_ms - loop_now_ms(c->agent->loop));
+}
+
+/* Return the longest pause after a failed request. It ends soon after the certificate does, because
+ * calls fail from then on. */
+static int64_t retry_max_ms(const struct certs *c, const struct svid *v)
+{
+    int64_t left_ms = 0;
+
+    if (!v->creds)
+        return NONE_MS;
+    if (c->is_shut_out)
+        return pause_ms(v);
+    if (is_valid(c, v->creds))
+        left_ms = creds_not_after_ms(v->creds) - loop_wall_ms(c->agent->loop);
+    return MIN(pause_ms(v), MAX(left_ms / 2, BACKOFF_OUTAGE_MS / 2));
 }
 
 /* The next look, jittered by a tenth: at the earliest renewal; after a failure later and later, but
@@ -424,10 +443,8 @@ static void schedule(struct certs *c, bool failed)
         has_all &= v->creds != NULL;
         if (!failed)
             wait = MIN(wait, MAX(wait_ms(c, v), LIFETIME_RETRY_MIN_MS));
-        else if (v->creds)
-            wait = MIN(wait, pause_ms(v));
         else
-            wait = MIN(wait, NONE_MS);
+            wait = MIN(wait, retry_max_ms(c, v));
     }
     if (failed)
         wait = lifetime_retry_ms(c->retry_ms, wait);
@@ -519,6 +536,7 @@ static void answered(void *arg, const struct fetch_answer *answer, const struct 
     struct err bad;
 
     c->fetch = NULL;
+    c->is_shut_out = !err && c->recovering && answer->status == 403;
     arena_init(&a);
     if (err) {
         log_warn("certificates were not renewed, trying again: %s",
@@ -529,7 +547,7 @@ static void answered(void *arg, const struct fetch_answer *answer, const struct 
                  answer->status, STR_ARG(str_sub(answer->body, 0, 300)));
         report_refusal(c, STR("this host"), answer->body);
         schedule(c, true);
-        if (c->recovering && answer->status == 403) /* without a certificate there is no session */
+        if (c->is_shut_out) /* without a certificate there is no session */
             coverage_on_shut_out(c->agent->coverage);
     } else if (json_read(answer->body, &a, &root, &bad)) {
         log_warn("certificates were not renewed, trying again: %s", bad.text);
@@ -648,6 +666,13 @@ void certs_request_missing(struct certs *c)
         log_error("no key for callers that belong to no service: %s", err.text);
     add_services(c);
     timer_in(&c->timer, 1);
+}
+
+void certs_check_clock(struct certs *c)
+{
+    if (!c->is_retired && !c->is_shut_out && !c->fetch && !is_valid(c, c->list->creds) &&
+        c->timer.at_ms > loop_now_ms(c->agent->loop) + BACKOFF_OUTAGE_MS)
+        timer_in(&c->timer, 1);
 }
 
 void certs_retire(struct certs *c)

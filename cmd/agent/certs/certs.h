@@ -27,6 +27,8 @@ void certs_retire(struct certs *c);
  * report to the server when all are done. */
 void certs_follow(struct certs *c, const struct node *msg);
 struct creds *certs_host(const struct certs *c); /* borrowed */
+/* Renew the certificates that have expired unnoticed, as while the machine was suspended. */
+void certs_check_clock(struct certs *c);
 /* Request the certificates that are missing, if the session is up. */
 void certs_request_missing(struct certs *c);
 bool certs_has(const struct certs *c, struct str identity);

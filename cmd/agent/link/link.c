@@ -6,6 +6,7 @@
 #include <string.h>
 #include <sys/socket.h>
 
+#include "cmd/agent/certs/certs.h"
 #include "cmd/agent/certs/revoked_hosts.h"
 #include "cmd/agent/link/membership.h"
 #include "cmd/agent/link/session.h"
@@ -23,7 +24,6 @@
 #define PONG_MS     5000 /* if there is another server to go to */
 #define SILENCE_MS  45000
 #define BACKOFF_MIN 250
-#define SHOW_EVERY  20u /* refusals */
 
 void link_retry_later(struct link *l, const char *why)
 {
@@ -33,6 +33,7 @@ void link_retry_later(struct link *l, const char *why)
     (void)snprintf(l->uplink.problem, sizeof(l->uplink.problem), "%s", why);
     timer_in(&l->retry, backoff_next_ms(&l->backoff));
     coverage_on_failure(l->agent->coverage);
+    certs_check_clock(l->options.certs);
 }
 
 /* The clocks were compared after a session could not be made. */
@@ -125,7 +126,7 @@ static void shown(void *arg, const struct fetch_answer *answer, const struct err
     if (l->up)
         return;
     if (err || (answer->status != 200 && answer->status != 403)) {
-        l->strange = 0; /* the next refusal asks again */
+        l->has_shown = false;
         return;
     }
     if (answer->status == 403) {
@@ -138,13 +139,15 @@ static void shown(void *arg, const struct fetch_answer *answer, const struct err
 }
 
 /* A server that was restored from a backup may not know it. One that has removed it says so again,
- * and is asked now and then. A refusal counts once the record has been shown to no avail. */
+ * each time. A refusal counts once the record has been shown to no avail. */
 static void show_membership(struct link *l)
 {
-    if (l->strange > 0 && !l->showing)
+    if (l->showing)
+        return;
+    if (l->has_shown)
         coverage_on_shut_out(l->agent->coverage);
-    if (l->strange++ % SHOW_EVERY == 0 && !l->showing)
-        l->showing = membership_present(l->agent, shown, l);
+    l->has_shown = true;
+    l->showing = membership_present(l->agent, shown, l);
 }
 
 /* A machine without power says nothing: the kernel asks it, and ends the connection after 6 s. */
@@ -180,7 +183,7 @@ static void connected(void *arg, const struct fetch_answer *answer, const struct
         link_fail(l, why);
         return;
     }
-    l->strange = 0;
+    l->has_shown = false;
     bytes_init(&l->in);
     io_move(&l->io, answer->io, &l->task, 0);
     bytes_move(&l->in, answer->first, answer->first->n);
@@ -288,8 +291,10 @@ static void run(struct task *t, unsigned notes)
         check_pong(l);
     if (l->up && (notes & NOTE_PING))
         send_ping(l);
-    if (l->up && (notes & NOTE_REPORT))
+    if (l->up && (notes & NOTE_REPORT)) {
+        certs_check_clock(l->options.certs);
         announce_changes(l);
+    }
     if (l->up && (notes & NOTE_IO))
         read_some(l);
 }
@@ -338,7 +343,7 @@ struct link *link_new(struct agent_state *a, const struct link_options *o, struc
                                 .servers = servers_list,
                                 .store = servers_list_store};
     map_init(&l->refusing);
-    l->backoff = (struct backoff){.first_ms = BACKOFF_MIN, .max_ms = BACKOFF_MAX};
+    l->backoff = (struct backoff){.first_ms = BACKOFF_MIN, .max_ms = BACKOFF_OUTAGE_MS};
     l->since_ms = clock_wall_ms();
     bytes_init(&l->in);
     resources_init(&l->pending);

@@ -202,7 +202,7 @@ static void looked_up(void *arg, const struct resolver_answer *answer, const str
         take_addresses(l, s, answer);
     /* Without an answer the addresses of before are as good as any. */
     s->until_ms =
-        loop_now_ms(l->agent->loop) + (answer ? (int64_t)answer->ttl_s * 1000 : BACKOFF_MAX);
+        loop_now_ms(l->agent->loop) + (answer ? (int64_t)answer->ttl_s * 1000 : BACKOFF_OUTAGE_MS);
     if (!l->lookups_until_ms)
         return;
     if (knows_address(l)) {
@@ -337,7 +337,8 @@ struct fetch *servers_call(struct uplink *u, bool with_certificate, const char *
                               .body = body,
                               .content_type = STR("application/json"),
                               .answer_max = LIMIT_APPLY_BYTES,
-                              .timeout_ms = 30000};
+                              .timeout_ms = 30000,
+                              .connect_ms = CONNECT_MS};
 
     return servers_fetch(l, &r, done, arg);
 }

@@ -18,8 +18,7 @@
 #include "mesh/os/resolver.h"
 #include "proxy/wire/io.h"
 
-#define CONNECT_MS  10000
-#define BACKOFF_MAX 15000
+#define CONNECT_MS 10000
 
 enum {
     NOTE_IO = 7,
@@ -50,7 +49,7 @@ struct link {
     struct timer retry, ping, pong, silence, report;
     struct fetch *fetch;   /* connecting */
     struct fetch *showing; /* what the server once said of this host */
-    unsigned strange;      /* times in a row that it was said to be no member */
+    bool has_shown;        /* and it was no member all the same */
     struct io io;
     struct bytes in;
     bool up;          /* the connection is upgraded */

@@ -240,6 +240,8 @@ static void fail(struct endpoint_name *n, const char *why)
         notify_soon(n);
     n->backoff.first_ms = RETRY_MS;
     n->backoff.max_ms = MAX(n->all->refresh_ms, RETRY_MS);
+    if (n->found.count == 0)
+        n->backoff.max_ms = MIN(n->backoff.max_ms, BACKOFF_OUTAGE_MS);
     retry_ms = backoff_next_ms(&n->backoff);
     timer_in(&n->timer, n->found.count ? MIN(retry_ms, n->good_until_ms - now) : retry_ms);
 }

@@ -43,6 +43,7 @@
  * If exceeded: 429 with Retry-After. */
 #define STRANGERS_MINUTE  60
 #define OFFERS_MINUTE     5    /* questions of a member about its services that do not count so */
+#define RECOVERIES_MINUTE 20   /* nor do so many of its recoveries: many hosts may share an address */
 
 static bool too_often(struct server_state *s, struct serve_request *r, struct str who, unsigned cost,
                       unsigned limit)
@@ -682,6 +683,8 @@ static int recover(struct server_state *s, struct serve_request *r, struct arena
         rc = 0;
         goto out;
     }
+    *is_free = throttle_take(s->throttle, arena_printf(a, "recover %.*s", STR_ARG(h->id)), 1,
+                             RECOVERIES_MINUTE, loop_now_ms(s->loop));
     rc = answer_host(s, r, h, &key, STR_NONE, a, err);
     if (rc == 0 && !has_envoy(s, h->id)) /* its host always renews in this way */
         log_info("host came back host=%.*s id=%.*s", STR_ARG(h->name), STR_ARG(h->id));

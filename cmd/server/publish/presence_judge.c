@@ -8,7 +8,7 @@
 #include "store/records/ledger.h"
 #include "store/records/registry.h"
 
-#define START_MS     20000 /* grace after a start of a single server: agents reconnect within 15 s */
+#define START_MS     20000 /* grace after a start of a single server: agents reconnect within 13 s */
 #define CHECK_MAX_MS 60000 /* between two checks */
 #define CHECK_MIN_MS 100
 /* Verdicts within this time share their commits. A single server publishes before it stores. */
