@@ -99,9 +99,10 @@ static bool take_messages(struct fleet *f)
         arena_done(&a);
         rest = str_sub(rest, 4 + n, rest.n);
     }
-    if (rest.n > 0)
-        memmove(f->session.in.p, rest.p, rest.n);
-    f->session.in.n = rest.n;
+    rest = str_copy(rest);
+    buf_clear(&f->session.in);
+    buf_add(&f->session.in, rest);
+    str_free(rest);
     return has_pong;
 }
 
