@@ -125,6 +125,28 @@ def test_links_do_not_follow_advertise_to_a_balancer(mesh):
     cluster.wait_well()
 
 
+def test_etcd_3_6_gets_its_own_setting_and_is_not_started_after_an_early_3_5(mesh):
+    """Debian has no 3.6, so a script stands for it, and runs the installed etcd."""
+    cluster = Cluster(mesh, 1)
+    server, folder = cluster[0], mesh.dir / "later"
+    folder.mkdir()
+    (folder / "etcd").write_text(
+        '#!/bin/sh\n[ "$1" = --version ] && exec echo "etcd Version: 3.6.4"\n'
+        f"env | grep SAN_VERIFICATION > {server.host.state}/etcd/given\nexec {cluster.programs}/etcd\n"
+    )
+    (folder / "etcd").chmod(0o755)
+    server.kill()
+    (server.host.state / "etcd/version").write_text("3.5.16")
+    server.host.env["PATH"] = f"{folder}:{server.host.env['PATH']}"
+    server.start(ready=False)
+    refusal = "etcd 3.6.4 cannot follow 3.5.16"
+    wait_until("status has the reason", lambda: refusal in server.weft("status").stdout, every=0.3)
+    (server.host.state / "etcd/version").write_text("3.5.20")
+    wait_until("it makes changes", lambda: apply(server, "after"), 60, every=0.3)
+    assert refusal not in server.weft("status").stdout
+    assert (server.host.state / "etcd/given").read_text() == "ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION=true\n"
+
+
 def test_a_cluster_needs_etcd_and_its_ports_before_anything_is_made(mesh):
     server = Server(mesh, mesh.host("s1"))
     done = server.host.run("env", "PATH=/nowhere", binary(), "server", "init", "--cluster")

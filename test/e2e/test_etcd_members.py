@@ -167,3 +167,21 @@ def test_no_rotation_begins_beside_a_server_of_release_0_3_0(mesh):
     key = (first.host.state / "store.key").read_text()
     assert f"server {old.name} has version 0.3.0" in first.weft("server", "rotate-key").stderr
     assert (first.host.state / "store.key").read_text() == key
+
+
+@long
+def test_each_address_of_one_name_is_tried(mesh):
+    servers = Servers(mesh, 1, members=3)
+    etcd, server = servers.etcd, servers[0]
+    for member in etcd.members:
+        with open(mesh.dir / "names", "a") as names:
+            names.write(f"{member.host.ip4} all.lan.test\n")
+        for made, used in zip(etcd.authority.issue("all.lan.test", member.host.ip4), (member.cert, member.key)):
+            shutil.copy(made, used)
+    assert server.weft("server", "move", "--to", "etcd", "--endpoints", "https://all.lan.test:2379").returncode == 0
+    for number, member in enumerate(etcd.members):
+        member.cut_off(clients=False)
+        wait_until(f"a change without {member.name}", lambda n=number: apply(server, f"after{n}"), 60, every=0.3)
+        if member is etcd.members[-1]:
+            assert "all.lan.test" in problem(server, "etcd-member")
+        member.reconnect()

@@ -41,6 +41,19 @@ def test_a_writer_that_takes_no_connections_resigns_and_is_named_everywhere(mesh
 
 
 @long
+def test_the_writer_stays_while_no_server_reaches_another(mesh):
+    servers = Servers(mesh)
+    writer = servers.writer()
+    for server in servers:
+        server.block(LINK_PORT)
+    for server in servers.followers():  # that takes them longer than a writer takes to resign
+        wait_until("it is cut off", lambda s=server: "this server is cut off" in s.process.text(), 60)
+    assert not any("resigns" in server.process.text() for server in servers)
+    assert writer.api("POST", "/v1/apply", entry("after"))[0] == 200
+    wait_problem(writer, f":{LINK_PORT}")
+
+
+@long
 def test_a_clone_with_the_same_name_stays_out(mesh):
     servers = Servers(mesh)
     original, one = servers.writer(), servers.followers()[0]
