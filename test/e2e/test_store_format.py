@@ -21,7 +21,7 @@ def test_the_audit_log_is_kept_within_its_bound():
             assert s.api("POST", "/v1/tokens", {})[0] == 201
         s.kill(15)
         ini = s.config / "server.ini"
-        ini.write_text(ini.read_text().replace("keep_audit_rows = 100000", "keep_audit_rows = 3"))
+        ini.write_text(ini.read_text().replace("keep_audit_rows = 60000", "keep_audit_rows = 3"))
         s.start()
         wait_until("old rows are gone", lambda: len(s.api("GET", "/v1/audit")[1]["items"]) == 3)
         s.kill(15)

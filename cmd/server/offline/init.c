@@ -225,7 +225,7 @@ int init_read_settings(const struct args *a, struct server_settings *s, struct a
     s->compatibility.level = compatibility_level_name(LEVEL_HIGHEST);
     s->keeps_traffic = true;
     s->keep_revisions = 1000;
-    s->keep_audit_rows = 100000;
+    s->keep_audit_rows = 60000;
     s->keep_backups = SERVER_KEEP_BACKUPS;
     s->leaf_ns = 72 * SERVER_HOUR_NS;
     s->withdraw_ns = SERVER_WITHDRAW_NS;

@@ -110,7 +110,7 @@ static const struct field rows[] = {
                 "1000."},
     {"keep_audit_rows", FIELD_UINT32, SCHEMA_AT(server_settings, keep_audit_rows), .flags = FIELD_BOUNDED, SCHEMA_BOUNDS(0, 1000000000),
      .meaning = "Number of rows of the audit log to keep, at about 400 bytes each; 0 keeps all. "
-                "The remaining rows can still be verified. weft server init sets it to 100000."},
+                "The remaining rows can still be verified. weft server init sets it to 60000."},
     {"log_audit", FIELD_BOOL, SCHEMA_AT(server_settings, logs_audit),
      .meaning = "Copy each row of the audit log to this server's log, which is the journal under systemd."},
     {"keep_traffic", FIELD_BOOL, SCHEMA_AT(server_settings, keeps_traffic), .def = 1,

@@ -20,7 +20,7 @@
 #define HOUR_MS              3600000ll
 #define DAY_MS               (24 * HOUR_MS)
 #define DAYS                 100
-#define AUDIT_ROWS_A_MACHINE 100 /* that is replaced each day: weft server init's, at 1,000 */
+#define AUDIT_ROWS_A_MACHINE 60 /* that is replaced each day: weft server init's, at 1,000 */
 #define IDENTITY             "spiffe://cluster.local/ns/default/sa/"
 
 struct fleet {
