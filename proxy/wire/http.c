@@ -75,6 +75,33 @@ struct str http_list(const struct http_head *h, struct str name, bool with_empty
     return (struct str){all, (size_t)(at - all)};
 }
 
+/* Find the hop fields of a name, and join their values in the order in which they came. */
+static bool hop_get(const struct http_head *h, struct str name, struct str *value)
+{
+    size_t count = 0, bytes = 0;
+    char *at;
+
+    for (const struct http_hop_field *f = h->hop_fields; f; f = f->next) {
+        if (!str_eq(f->field.name, name))
+            continue;
+        *value = f->field.value;
+        bytes += value->n + (count++ > 0);
+    }
+    if (count < 2)
+        return count > 0;
+    at = (char *)arena_alloc(h->arena, bytes) + bytes;
+    for (const struct http_hop_field *f = h->hop_fields; f; f = f->next) {
+        if (!str_eq(f->field.name, name))
+            continue;
+        at -= f->field.value.n;
+        put(at, f->field.value);
+        if (--count > 0)
+            *--at = ',';
+    }
+    *value = (struct str){at, bytes};
+    return true;
+}
+
 bool http_field_get(const struct http_head *h, struct str name, struct str *value)
 {
     if (str_eq(name, STR(":method")))
@@ -86,7 +113,7 @@ bool http_field_get(const struct http_head *h, struct str name, struct str *valu
     else if (str_eq(name, STR(":scheme")))
         *value = h->scheme;
     else
-        return http_get(h, name, value);
+        return http_get(h, name, value) || hop_get(h, name, value);
     return true;
 }
 
@@ -112,6 +139,14 @@ void http_add(struct http_head *h, struct str name, struct str value)
     *at++ = '\0';
     *put(at, value) = '\0';
     h->fields[h->count++] = (struct http_field){{text, name.n}, {at, value.n}};
+}
+
+void http_add_hop(struct http_head *h, struct str name, struct str value)
+{
+    struct http_hop_field *f = arena_alloc(h->arena, sizeof(*f));
+
+    *f = (struct http_hop_field){h->hop_fields, {name, value}};
+    h->hop_fields = f;
 }
 
 void http_set(struct http_head *h, struct str name, struct str value)
@@ -198,6 +233,12 @@ void http_head_copy(struct http_head *to, const struct http_head *from, struct a
     for (size_t i = 0; i < from->count; i++) {
         to->fields[i].name = copy(a, from->fields[i].name);
         to->fields[i].value = copy(a, from->fields[i].value);
+    }
+    for (struct http_hop_field **f = &to->hop_fields; *f; f = &(*f)->next) {
+        const struct http_hop_field *old = *f;
+
+        *f = arena_alloc(a, sizeof(**f));
+        **f = (struct http_hop_field){old->next, {copy(a, old->field.name), copy(a, old->field.value)}};
     }
 }
 

@@ -25,6 +25,13 @@ struct http_field {
     struct str name, value; /* name lower case; value without surrounding blanks */
 };
 
+/* A field of a request that the codec has consumed, such as Content-Length or Upgrade. Rules can
+ * read it, and it is not forwarded. */
+struct http_hop_field {
+    struct http_hop_field *next;
+    struct http_field field;
+};
+
 /* Names of fields with capitals, as they came by HTTP/1. */
 struct http_spelling {
     struct str *names;
@@ -39,6 +46,7 @@ struct http_head {
     unsigned status; /* response */
     struct http_field *fields; /* end-to-end fields only: connection-level ones were taken out */
     size_t count, cap;
+    struct http_hop_field *hop_fields; /* the last one first */
     enum http_framing framing; /* of the message as received; the writer decides its own */
     uint64_t content_length;   /* HTTP_BODY_LENGTH */
     bool keep_alive;           /* the connection may carry another message after this one; a server that sends false closes */
@@ -52,13 +60,15 @@ struct http_head {
 void http_head_init(struct http_head *h, struct arena *a, bool is_request);
 /* First value of a field; false if absent. `name` is lower case. */
 bool http_get(const struct http_head *h, struct str name, struct str *value);
-/* The same, and the pseudo fields ":method", ":path", ":authority" (also "host") and ":scheme". */
+/* The same, and the pseudo fields ":method", ":path", ":authority" (also "host") and ":scheme", and
+ * hop fields, of which those of one name are joined by commas. */
 bool http_field_get(const struct http_head *h, struct str name, struct str *value);
 /* All values of a field as one list, joined by commas (RFC 9110 5.3), those of Cookie by semicolons (RFC 9113 8.2.3); in the
  * arena, if there are several. */
 struct str http_list(const struct http_head *h, struct str name, bool with_empty, struct arena *a);
 size_t http_count(const struct http_head *h, struct str name); /* of the fields of that name */
 void http_add(struct http_head *h, struct str name, struct str value); /* copies both */
+void http_add_hop(struct http_head *h, struct str name, struct str value); /* copies neither */
 void http_set(struct http_head *h, struct str name,
               struct str value); /* replaces all of that name */
 void http_remove(struct http_head *h, struct str name);

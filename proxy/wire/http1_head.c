@@ -483,6 +483,7 @@ static const char *parse_fields(struct cursor *c, struct http_head *h, struct fa
     size_t lines = 0;
 
     while (!take_eol(c)) {
+        const size_t count = h->count;
         struct http_field f;
         const char *why = parse_field(c, &f);
 
@@ -494,6 +495,8 @@ static const char *parse_fields(struct cursor *c, struct http_head *h, struct fa
             why = sort_field(h, &f, facts, status);
         if (why)
             return why;
+        if (h->count == count && h->is_request && !str_eq(f.name, STR("host")))
+            http_add_hop(h, f.name, f.value);
     }
     return c->at == c->end ? NULL : "bytes after the head";
 }

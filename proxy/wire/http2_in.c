@@ -97,14 +97,20 @@ static void take_field(struct http2_stream *h, struct str name, struct str value
 {
     bool request = h->head.is_request;
 
-    if (name.n > 0 && name.p[0] == ':')
+    if (name.n > 0 && name.p[0] == ':') {
         take_pseudo(h, name, value);
-    else if (str_eq(name, STR("content-length")))
+        return;
+    }
+    if (str_eq(name, STR("content-length"))) {
         take_length(h, value);
-    else if (request && str_eq(name, STR("expect")))
+    } else if (request && str_eq(name, STR("expect"))) {
         take_expect(h, value);
-    else if (!is_dropped(name))
+    } else if (!is_dropped(name)) {
         http_add(&h->head, name, value);
+        return;
+    }
+    if (request)
+        http_add_hop(&h->head, arena_str(&h->s.arena, name), arena_str(&h->s.arena, value));
 }
 
 static void take_trailer(struct http2_stream *h, struct str name, struct str value)

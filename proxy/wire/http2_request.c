@@ -107,6 +107,8 @@ static void settle_tunnel(struct http2_stream *h, bool ended)
     }
     h->head.method = STR("GET");
     h->head.upgrade = h->protocol;
+    http_add_hop(&h->head, STR("connection"), STR("Upgrade"));
+    http_add_hop(&h->head, STR("upgrade"), h->protocol);
     if (str_eq_nocase(h->protocol, STR("websocket")))
         add_websocket_key(h);
 }
