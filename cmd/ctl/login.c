@@ -1,7 +1,6 @@
 /* weft login, logout, whoami and context: using a server from another machine. */
 #include <stdio.h>
 #include <string.h>
-#include <termios.h>
 #include <unistd.h>
 
 #include "cmd/cli/call.h"
@@ -9,6 +8,7 @@
 #include "cmd/cli/output.h"
 #include "cmd/cli/remote.h"
 #include "cmd/cli/screen.h"
+#include "cmd/cli/secret_input.h"
 #include "cmd/cli/table.h"
 #include "cmd/cli/token_file.h"
 #include "cmd/ctl/login_provider.h"
@@ -40,25 +40,6 @@ static void print_identity(const struct node *who)
 
 /* ---- login ---- */
 
-static int ask_token(struct buf *out, struct err *err)
-{
-    struct termios before, quiet;
-    int c;
-
-    if (tcgetattr(STDIN_FILENO, &before))
-        return file_read_input("-", out, err);
-    quiet = before;
-    quiet.c_lflag &= ~(tcflag_t)(ECHO | ISIG); /* a signal would leave the echo off */
-    quiet.c_cc[VEOL] = before.c_cc[VINTR];
-    (void)tcsetattr(STDIN_FILENO, TCSANOW, &quiet); /* otherwise the token is shown */
-    fprintf(stderr, "Token: ");
-    while ((c = getchar()) != EOF && c != '\n' && c != before.c_cc[VINTR])
-        buf_addc(out, (char)c);
-    (void)tcsetattr(STDIN_FILENO, TCSANOW, &before);
-    fputc('\n', stderr);
-    return c == '\n' ? 0 : err_set(err, ERR_INVALID, "no token was entered");
-}
-
 static int read_context(const struct args *a, struct arena *arena, struct context *out,
                         struct err *err)
 {
@@ -72,7 +53,8 @@ static int read_context(const struct args *a, struct arena *arena, struct contex
     if (a->rest_count)
         buf_adds(&text, a->rest[0]);
     else
-        rc = file ? file_read_input(file, &text, err) : ask_token(&text, err);
+        rc = file ? file_read_input(file, &text, err)
+                  : secret_input_ask("Token", "token", &text, err);
     token_file_clean(&text);
     if (rc == 0)
         rc =
