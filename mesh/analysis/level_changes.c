@@ -6,6 +6,7 @@
 #include "mesh/catalog/parts.h"
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/destination_rule.h"
+#include "mesh/kinds/gateway.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/snapshot/app_protocol.h"
@@ -48,10 +49,29 @@ static void find_gateways(struct search *x)
 
 static void find_gateways_with_default_paths(struct search *x)
 {
+    if (mesh_config_has_default_paths(catalog_mesh_config(x->c)))
+        find_gateways(x);
+}
+
+static void find_gateways_without_trusted_proxies(struct search *x)
+{
     const struct mesh_config *m = catalog_mesh_config(x->c);
 
-    if (!m || !m->path_normalization || m->path_normalization->mode == PATH_NORMALIZATION_DEFAULT)
+    if (!m || !m->proxy || !m->proxy->topology || m->proxy->topology->trusted_proxies == 0)
         find_gateways(x);
+}
+
+static void find_gateways_with_redirects(struct search *x)
+{
+    for (size_t i = 0; i < x->c->object_count; i++) {
+        const struct object *o = x->c->objects[i];
+        const struct gateway *g = o->spec;
+
+        for (size_t k = 0; o->meta.kind->id == KIND_GATEWAY && k < g->servers_count; k++) {
+            if (g->servers[k].tls && g->servers[k].tls->https_redirect)
+                add_name(x, o->meta.ns, o->meta.name);
+        }
+    }
 }
 
 /* ---- services ---- */
@@ -156,6 +176,12 @@ static void find_http_services(struct search *x)
     add_services(x, may_be_http);
 }
 
+static void find_http_services_with_default_paths(struct search *x)
+{
+    if (mesh_config_has_default_paths(catalog_mesh_config(x->c)))
+        find_http_services(x);
+}
+
 static void find_own_http_services(struct search *x)
 {
     add_services(x, is_own_http);
@@ -184,6 +210,38 @@ static void find_undeclared_services_with_gateways(struct search *x)
         i++;
     if (i < x->mesh->registered_count)
         add_services(x, is_undeclared);
+}
+
+static bool makes_cookie(const struct load_balancer *lb)
+{
+    return lb && lb->consistent_hash && lb->consistent_hash->cookie &&
+           lb->consistent_hash->cookie->ttl_ns != DURATION_UNSET;
+}
+
+static bool policy_makes_cookie(const struct traffic_policy *p)
+{
+    bool makes = p && makes_cookie(p->load_balancer);
+
+    for (size_t i = 0; p && i < p->port_level_count; i++)
+        makes |= makes_cookie(p->port_level[i].load_balancer);
+    return makes;
+}
+
+static void find_rules_that_make_cookies(struct search *x)
+{
+    for (size_t i = 0; i < x->c->object_count; i++) {
+        const struct object *o = x->c->objects[i];
+        const struct destination_rule *r = o->spec;
+        bool makes;
+
+        if (o->meta.kind->id != KIND_DESTINATION_RULE)
+            continue;
+        makes = policy_makes_cookie(r->traffic_policy);
+        for (size_t k = 0; k < r->subsets_count; k++)
+            makes |= policy_makes_cookie(r->subsets[k].traffic_policy);
+        if (makes)
+            add_name(x, o->meta.ns, o->meta.name);
+    }
 }
 
 /* ---- policies and hosts ---- */

@@ -186,5 +186,7 @@ bool policies_knows_domain(struct world *w, struct str domain);
 void policies_check(struct world *w, const struct check *c, const struct object *o);
 void policies_check_protocols(struct world *w, const struct check *c, const struct object *o);
 void policies_check_providers(struct world *w, const struct check *c, const struct object *o);
+/* Warn if an AuthorizationPolicy asks for the passwords of a Credential that has none. */
+void policies_check_users(struct world *w, const struct check *c, const struct object *policy);
 void rate_limits_check(struct world *w, const struct check *c, const struct object *o);
 void extensions_check(struct world *w, const struct check *c, const struct object *o);

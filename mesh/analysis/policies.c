@@ -3,6 +3,7 @@
 
 #include "mesh/expr/attribute.h"
 #include "mesh/kinds/authorization_policy.h"
+#include "mesh/kinds/credential.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/peer_authentication.h"
 #include "mesh/kinds/telemetry.h"
@@ -265,6 +266,24 @@ static void check_providers(const struct world *w, const struct check *c,
     }
 }
 
+void policies_check_users(struct world *w, const struct check *c, const struct object *policy)
+{
+    const struct authz_provider *p = ((const struct authorization_policy *)policy->spec)->provider;
+    const struct str ns = policy->meta.ns;
+    const struct object *o;
+
+    if (!w->scope || !p || p->credential_name.n == 0 ||
+        (w->wants_breaks_only && !world_touched(w, KIND_CREDENTIAL, ns, p->credential_name)))
+        return;
+    o = index_labelled(w->index, arena_printf(&w->scratch, "Credential %.*s/%.*s", STR_ARG(ns),
+                                              STR_ARG(p->credential_name)));
+    if (!o || ((const struct credential *)o->spec)->users_count == 0)
+        WARN_AS(
+            c, FIND_NO_PROVIDER, p->node,
+            "namespace %.*s has no Credential \"%.*s\" with users: calls that match are refused",
+            STR_ARG(ns), STR_ARG(p->credential_name));
+}
+
 void policies_check_providers(struct world *w, const struct check *c, const struct object *o)
 {
     const struct authorization_policy *p = o->spec;
@@ -273,7 +292,9 @@ void policies_check_providers(struct world *w, const struct check *c, const stru
     if (!w->scope)
         return;
     if (o->meta.kind->id == KIND_AUTHORIZATION_POLICY) {
-        if (p->provider && !has_provider(w, p->provider->name))
+        if (p->provider && p->provider->credential_name.n > 0)
+            policies_check_users(w, c, o);
+        else if (p->provider && !has_provider(w, p->provider->name))
             WARN_AS(c, FIND_NO_PROVIDER, p->provider->node,
                     "the MeshConfig has no provider \"%.*s\": calls that match are refused",
                     STR_ARG(p->provider->name));

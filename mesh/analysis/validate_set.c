@@ -194,6 +194,8 @@ static void check_dependents(struct world *w, struct findings *f)
         recheck(w, KIND_VIRTUAL_SERVICE, routes_check_references, f);
     if (touches_mesh_mode(w))
         recheck(w, KIND_DESTINATION_RULE, destination_rules_check_strict, f);
+    if (touches(w, KIND_CREDENTIAL))
+        recheck(w, KIND_AUTHORIZATION_POLICY, policies_check_users, f);
     if (touches(w, KIND_MESH_CONFIG)) {
         recheck(w, KIND_AUTHORIZATION_POLICY, policies_check_providers, f);
         recheck(w, KIND_TELEMETRY, policies_check_providers, f);

@@ -178,6 +178,19 @@
 /* Limit (Proxy): Wait for the configuration of a service on its first call.
  * If exceeded: 503 with the flag NC. */
 #define LIMIT_PENDING_MS 5000
+/* Limit (Documents): Users of a Credential. If exceeded: The document is refused. */
+#define LIMIT_USERS 1000u
+/* Limit (Documents): Size of a user's name. If exceeded: The document is refused. */
+#define LIMIT_USER_NAME_BYTES 128u
+/* Limit (Documents): Cost of a password's bcrypt hash. If exceeded: The document is refused. */
+#define LIMIT_PASSWORD_COST 14u
+/* Limit (Proxy): Client addresses whose passwords an agent is checking. If exceeded: Requests wait. */
+#define LIMIT_PASSWORD_CHECKS 16u
+/* Limit (Proxy): Wait for the check of a password. If exceeded: 503. */
+#define LIMIT_PASSWORD_WAIT_MS 10000
+/* Limit (Proxy): Least time from a wrong password to the next check for the same address.
+ * If exceeded: Requests wait. */
+#define LIMIT_PASSWORD_PAUSE_MS 500
 /* Limit (Proxy): Concurrent mirrored requests of a worker.
  * If exceeded: Further requests are not mirrored. */
 #define LIMIT_MIRRORS 1024u

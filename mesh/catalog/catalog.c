@@ -273,6 +273,25 @@ static struct service *service_of(struct catalog_builder *b, const struct local_
     return service_for(b, svc->ns, svc->name, fqdn);
 }
 
+/* Take the name of a cookie or header from a label. A document's replaces the registrations', of
+ * which the first in alphabetical order counts. Istio allows ":PATH" after a cookie's name. */
+static void take_session_name(struct arena *a, struct str value, bool is_of_document, struct str *to)
+{
+    struct str name = value;
+    struct err ignored;
+
+    (void)str_cut(&value, ':', &name); /* most have none */
+    if (name.n > 0 && common_check_token(name, &ignored) == 0 &&
+        (is_of_document || to->n == 0 || str_cmp(name, *to) < 0))
+        *to = arena_str(a, name);
+}
+
+static void take_session_labels(struct arena *a, const struct labels *l, bool is_of_document, struct service *s)
+{
+    take_session_name(a, labels_get(l, STR(SESSION_COOKIE_LABEL)), is_of_document, &s->session_cookie);
+    take_session_name(a, labels_get(l, STR(SESSION_HEADER_LABEL)), is_of_document, &s->session_header);
+}
+
 /* Hosts may declare different protocols. Callers use that of the registered name. */
 static void registered_port(struct catalog_builder *b, const struct local_service *svc)
 {
@@ -285,6 +304,7 @@ static void registered_port(struct catalog_builder *b, const struct local_servic
         return;
     s = service_of(b, svc);
     s->yields_name |= svc->yields_name;
+    take_session_labels(a, &svc->labels, false, s);
     key = port_key(b, s, svc->service_port);
     named = map_get(&b->registered_ports, key);
     if (!named) {
@@ -366,6 +386,7 @@ static void service_ports(struct catalog_builder *b, const struct object *o)
 
     if (labels_get(&o->meta.annotations, STR(EXPORT_TO_ANNOTATION)).n)
         s->export_to = exports_of(a, o);
+    take_session_labels(a, &o->meta.labels, true, s);
     for (size_t i = 0; i < d->ports_count; i++) {
         const struct service_document_port *p = &d->ports[i];
 
@@ -480,6 +501,7 @@ static void describe(struct catalog_builder *b, struct service *s, const struct 
     s->is_original_dst = e->resolution == RESOLUTION_NONE;
     s->is_named = e->resolution == RESOLUTION_DYNAMIC_DNS;
     s->sans = join(a, e->subject_alt_names, e->subject_alt_names_count);
+    take_session_labels(a, &o->meta.labels, true, s);
     if (e->export_to_count)
         s->export_to = join(a, e->export_to, e->export_to_count);
     s->since_s = since_s > 0 ? since_s : 1;

@@ -59,6 +59,7 @@ struct viewer {
     size_t service_count;
     const struct map *subscriptions; /* service keys -> non-NULL */
     bool lacks_extensions; /* an agent of the first release: it would refuse everything for one TrafficExtension */
+    bool lacks_guards;     /* an agent before release 0.5: mesh/view/without_guards.h */
 };
 
 /* What a subscription to `s` would add for the host's callers, without Credentials. Returns false if

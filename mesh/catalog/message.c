@@ -103,16 +103,23 @@ static const struct {
 
 /* Most features are named after the messages that the agent handles. With "revisions" it reads the
  * revision in a pong; other agents get an empty commit. Without "leaving", a stopping agent
- * registers an empty list. With "extensions" it runs Lua and WebAssembly. */
+ * registers an empty list. With "extensions" it runs Lua and WebAssembly. With "request-guards" it
+ * checks passwords and limits bodies. */
 static const struct {
     const char *name;
     enum message_feature bit;
 } features[] = {
-    {"requests", FEATURE_REQUESTS}, {"revisions", FEATURE_REVISIONS},
-    {"drain", FEATURE_DRAIN},       {"sum", FEATURE_SUM},
-    {"leaving", FEATURE_LEAVING},   {"extensions", FEATURE_EXTENSIONS},
-    {"receipts", FEATURE_RECEIPTS}, {"withheld", FEATURE_WITHHELD},
-    {"servers", FEATURE_SERVERS},   {"zstd", FEATURE_ZSTD},
+    {"requests", FEATURE_REQUESTS},
+    {"revisions", FEATURE_REVISIONS},
+    {"drain", FEATURE_DRAIN},
+    {"sum", FEATURE_SUM},
+    {"leaving", FEATURE_LEAVING},
+    {"extensions", FEATURE_EXTENSIONS},
+    {"receipts", FEATURE_RECEIPTS},
+    {"withheld", FEATURE_WITHHELD},
+    {"servers", FEATURE_SERVERS},
+    {"zstd", FEATURE_ZSTD},
+    {"request-guards", FEATURE_REQUEST_GUARDS},
 };
 
 static const char *const json_types[] = {

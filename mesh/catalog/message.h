@@ -70,6 +70,7 @@ enum message_feature {
     FEATURE_WITHHELD = 1 << 7,
     FEATURE_SERVERS = 1 << 8,
     FEATURE_ZSTD = 1 << 9,
+    FEATURE_REQUEST_GUARDS = 1 << 10, /* passwords, and limits on bodies */
 };
 
 struct message {

@@ -129,7 +129,8 @@ static bool encode_service(struct str key, const struct resource *r, struct aren
 {
     struct service s = {0};
 
-    if (!catalog_read_service(r, a, &s) || !directory_accepts(&s) || s.yields_name)
+    if (!catalog_read_service(r, a, &s) || !directory_accepts(&s) || s.yields_name ||
+        s.session_cookie.n || s.session_header.n)
         return false;
     buf_addc(b, (char)((s.vip4.family ? HAS_IP4 : 0) | (s.vip6.family ? HAS_IP6 : 0) |
                        (s.is_external ? IS_EXTERNAL : 0) | (s.export_to.n ? IS_EXPORTED : 0)));

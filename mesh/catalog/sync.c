@@ -170,6 +170,8 @@ static bool fill_service(struct sync_reading *r, struct service *s, struct str k
     s->is_named = node_is_true(n, "named");
     s->yields_name = node_is_true(n, "yieldsName");
     s->sans = retain_text(r, n, "sans");
+    s->session_cookie = retain_text(r, n, "sessionCookie");
+    s->session_header = retain_text(r, n, "sessionHeader");
     s->export_to = retain_text(r, n, "exportTo");
     if (s->ns.n == 0 || s->fqdn.n == 0 ||
         !str_eq(model_service_key(&r->nodes, s->ns, s->fqdn), key) ||

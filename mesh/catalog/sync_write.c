@@ -103,6 +103,8 @@ void catalog_write_service(const struct service *s, struct buf *b)
     write_flag(json, "named", s->is_named);
     write_flag(json, "yieldsName", s->yields_name);
     write_member(json, "sans", s->sans);
+    write_member(json, "sessionCookie", s->session_cookie);
+    write_member(json, "sessionHeader", s->session_header);
     write_member(json, "exportTo", s->export_to);
     if (s->since_s)
         json_uint(json, "since", (uint64_t)s->since_s);

@@ -306,14 +306,13 @@ static enum policy_action action_of(const struct authorization_policy *p)
     return actions[p->action];
 }
 
-static bool is_in_set(const struct compiler *b, const struct object *o,
-                      const struct local_service *s, struct str provider,
-                      const struct policy_set *set)
+static bool is_in_set(struct compiler *b, const struct object *o, const struct local_service *s,
+                      struct str provider, const struct policy_set *set)
 {
     const struct authorization_policy *p = o->spec;
 
     return action_of(p) == set->action && authorization_is_dry_run(o) == set->is_dry_run &&
-           (!p->provider || str_eq(p->provider->name, provider)) &&
+           (!p->provider || str_eq(compile_authorizer_name(b, o), provider)) &&
            catalog_is_for(b->c, o->meta.ns, &p->target, s);
 }
 

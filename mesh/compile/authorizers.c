@@ -94,7 +94,7 @@ static size_t find_names(struct compiler *b, const struct local_service *s, stru
 
         if (p->action == AUTHZ_CUSTOM && p->provider &&
             catalog_is_for(b->c, b->authorizations[i]->meta.ns, &p->target, s))
-            names[count++] = p->provider->name;
+            names[count++] = compile_authorizer_name(b, b->authorizations[i]);
     }
     qsort(names, count, sizeof(*names), compare_names);
     for (size_t i = 0; i < count; i++) {
@@ -131,7 +131,7 @@ void compile_authorizers(struct compiler *b, const struct local_service *s, stru
 
         to->name = arena_str(&l->part.arena, names[i]);
         fill_rules(b, s, l, to);
-        if (from)
+        if (!compile_password(b, &l->part.arena, to) && from)
             fill_provider(b, &l->part.arena, from, to);
         if (to->protocol == AUTHORIZER_UNKNOWN)
             findings_add(b->f, FIND_REFERENCE, SEVERITY_WARNING,

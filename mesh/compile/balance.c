@@ -134,3 +134,13 @@ void compile_balance(struct cluster *c, const struct load_balancer *lb)
     if (c->balance == BALANCE_PASSTHROUGH)
         c->kind = CLUSTER_ORIGINAL_DST;
 }
+
+void compile_sessions(struct cluster *c, const struct service *s)
+{
+    struct arena *a = &c->part.arena;
+
+    if (s->session_cookie.n || s->session_header.n)
+        c->session = (struct session_rule){.is_on = true, .cookie = arena_str(a, s->session_cookie), .header = arena_lower(a, s->session_header)};
+    else if (c->hash.makes_cookie && c->behaviours.hash_cookie_sessions)
+        c->session = (struct session_rule){.is_on = true, .is_in_hash_cookie = true, .cookie = c->hash.name};
+}

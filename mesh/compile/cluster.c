@@ -282,7 +282,7 @@ static uint64_t cluster_inputs(struct compiler *b, const struct member *m, const
                                const struct blocks *blocks)
 {
     const struct service *s = m->service;
-    const struct str texts[] = {s->key, s->name, s->sans, port->name, port->protocol};
+    const struct str texts[] = {s->key, s->name, s->sans, s->session_cookie, s->session_header, port->name, port->protocol};
     struct inputs *in = &b->inputs;
 
     inputs_begin(in, "cluster", name);
@@ -323,6 +323,7 @@ static void fill_cluster(struct compiler *b, struct cluster *c, const struct mem
         c->named_port = port->target_port ? port->target_port : port->number;
     if (c->kind == CLUSTER_ENDPOINTS) {
         make_rule(b, c, s, port, subset ? &subset->labels : NULL, blocks);
+        compile_sessions(c, s);
         c->endpoints = compile_endpoints(c, m->workloads, m->workload_count, b->self->name_addresses);
         warn_header(b, c);
     }

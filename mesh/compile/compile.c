@@ -393,7 +393,7 @@ static enum path_mode path_mode_of(const struct mesh_config *m, enum path_mode o
         [PATH_NORMALIZATION_DECODE_AND_MERGE_SLASHES] = PATH_DECODE,
     };
 
-    return m && m->path_normalization && m->path_normalization->mode != PATH_NORMALIZATION_DEFAULT ? modes[m->path_normalization->mode] : otherwise;
+    return mesh_config_has_default_paths(m) ? otherwise : modes[m->path_normalization->mode];
 }
 
 void compile_end(struct compiler *b)
@@ -427,6 +427,7 @@ static void fill_root(struct compiler *b)
     s->default_identity = arena_str(&s->arena, b->identity);
     s->path_mode = path_mode_of(b->mesh, PATH_BASE);
     s->gateway_path_mode = path_mode_of(b->mesh, b->c->behaviours.gateway_merges_slashes ? PATH_MERGE : PATH_BASE);
+    s->keeps_received_paths = b->c->behaviours.paths_as_received && mesh_config_has_default_paths(b->mesh);
     s->behaviours = b->c->behaviours;
     if (b->mesh) {
         s->detection_ms = to_ms(b->mesh->protocol_detection_timeout_ns);

@@ -244,6 +244,8 @@ static void inherit_rest(const struct http_rule *root, struct http_rule *leaf)
         leaf->cors_policy = root->cors_policy;
     if (!leaf->headers)
         leaf->headers = root->headers;
+    if (root->max_request_bytes && (!leaf->max_request_bytes || root->max_request_bytes < leaf->max_request_bytes))
+        leaf->max_request_bytes = root->max_request_bytes; /* a delegate cannot raise it */
 }
 
 /* ---- the rules of one VirtualService, its delegates in their place ---- */

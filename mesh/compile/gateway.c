@@ -347,18 +347,33 @@ static unsigned trusted_hops(const struct compiler *b)
 }
 
 /* What came to a trusted proxy by HTTPS is served: it would come back in the same way. */
-static void redirect_to_https(const struct compiler *b, struct vhost_builder *v)
+static void add_https_redirect(const struct compiler *b, struct vhost_builder *v, struct str method, unsigned status)
 {
     struct route *r = compile_new_route(v);
 
     r->name = STR("default");
     r->action = ROUTE_REDIRECT;
-    r->redirect = (struct route_redirect){.status = 301, .scheme = STR("https")};
+    r->is_early_redirect = b->c->behaviours.gateway_redirects_first;
+    r->redirect = (struct route_redirect){.status = status, .scheme = STR("https")};
+    if (method.n)
+        r->match.method = (struct match_string){.kind = MATCH_EXACT, .text = method};
     if (trusted_hops(b) > 0) {
         r->match.headers = ARENA_NEW(&v->vhost->part.arena, struct header_match);
         r->match.headers[0] = (struct header_match){.name = STR("x-forwarded-proto"), .value = {.kind = MATCH_EXACT, .text = STR("http")}};
         r->match.header_count = 1;
     }
+}
+
+/* Add the routes of httpsRedirect. After 301, clients repeat a POST as a GET. */
+static void redirect_to_https(const struct compiler *b, struct vhost_builder *v)
+{
+    if (!b->c->behaviours.gateway_redirects_first) {
+        add_https_redirect(b, v, STR_NONE, 301);
+        return;
+    }
+    add_https_redirect(b, v, STR("GET"), 301);
+    add_https_redirect(b, v, STR("HEAD"), 301);
+    add_https_redirect(b, v, STR_NONE, 308);
 }
 
 /* In this order: what is served before a redirect to HTTPS, routes for some requests, those that take everything. */
@@ -538,6 +553,7 @@ static void gate_http(struct compiler *b, struct listener *l, struct str name, c
             inherit_wildcard(b, gate, &hosts, hosts.list[i]);
         scope = scope_of_host(b, hosts.list[i], *p, &of_port);
         gate_vhost(b, t, hosts.list[i], &scope);
+        l->has_early_redirects |= hosts.list[i]->to_https && b->c->behaviours.gateway_redirects_first;
     }
     map_done(&of_port);
     map_done(&hosts.by_domain);
@@ -661,6 +677,19 @@ static void fill_topology(const struct compiler *b, struct listener *l)
     l->takes_proxy_header = l->takes_proxy_header || t->proxy_protocol;
 }
 
+/* Decide whether headers with '_' pass. An extension that removes x-user would not remove x_user. */
+static void fill_underscores(const struct compiler *b, const struct local_service *s, struct listener *l)
+{
+    const struct behaviours *is = &b->c->behaviours;
+
+    if (s->underscores != UNDERSCORES_UNSET)
+        l->takes_underscores = s->underscores == UNDERSCORES_PASSED;
+    else if (!is->gateway_drops_underscores)
+        l->takes_underscores = true;
+    else
+        l->takes_underscores = l->underscores_by_default = is->gateway_passes_underscores && l->extension_count == 0;
+}
+
 static struct listener *gate_listener(struct compiler *b, const struct local_service *s, struct str name,
                                       enum app_protocol protocol, const struct gate *gate)
 {
@@ -670,7 +699,6 @@ static struct listener *gate_listener(struct compiler *b, const struct local_ser
     l->is_bound = true;
     l->socket = arena_str(&l->part.arena, gate->socket);
     l->takes_proxy_header = s->takes_proxy_header;
-    l->takes_underscores = s->underscores == UNDERSCORES_UNSET ? !b->c->behaviours.gateway_drops_underscores : s->underscores == UNDERSCORES_PASSED;
     fill_topology(b, l);
     l->service = arena_str(&l->part.arena, s->key);
     l->identity = arena_str(&l->part.arena, s->identity);
@@ -681,6 +709,7 @@ static struct listener *gate_listener(struct compiler *b, const struct local_ser
     compile_authorizers(b, s, l);
     compile_authorization(b, s, l);
     compile_extensions(b, s, l);
+    fill_underscores(b, s, l);
     return l;
 }
 

@@ -358,6 +358,7 @@ struct load_balancer;
 void compile_balance(struct cluster *c, const struct load_balancer *lb); /* NULL: the defaults */
 void compile_ring(struct endpoint_rule *rule, const struct load_balancer *lb); /* likewise */
 void compile_warmup(struct endpoint_rule *rule, const struct load_balancer *lb);
+void compile_sessions(struct cluster *c, const struct service *s); /* after compile_balance() */
 
 /* ---- locality.c: near endpoints first ---- */
 
@@ -482,6 +483,13 @@ bool compile_policy_set(struct compiler *b, const struct local_service *s, struc
 /* ---- authorizers.c: external authorization ---- */
 
 void compile_authorizers(struct compiler *b, const struct local_service *s, struct listener *l);
+
+/* ---- passwords.c: CUSTOM policies that name a Credential ---- */
+
+/* Return the name of the authorizer that a CUSTOM policy belongs to. */
+struct str compile_authorizer_name(struct compiler *b, const struct object *policy);
+/* Fill the authorizer of this name. Returns false if the name is that of a provider instead. */
+bool compile_password(struct compiler *b, struct arena *a, struct authorizer *to);
 
 /* ---- bound.c: listeners that callers dial without capture ---- */
 

@@ -242,6 +242,7 @@ static void add_route(struct vhost_builder *v, const struct sourced_rule *source
         fill_match(v, o, match, &r->match);
     compile_action(v, o, rule, p->port, r);
     r->timeout_ms = compile_ms_or(rule->timeout_ns, 0);
+    r->body_bytes_max = rule->max_request_bytes;
     fill_retry(v->b, a, rule->retries, &r->retry);
 }
 

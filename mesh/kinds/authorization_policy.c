@@ -260,9 +260,13 @@ static const struct field rule_fields[] = {
 static SCHEMA(rule_schema, "Rule", authz_rule, rule_fields);
 
 static const struct field provider_fields[] = {
-    {"name", FIELD_STRING, SCHEMA_AT(authz_provider, name), .flags = FIELD_REQUIRED,
+    {"name", FIELD_STRING, SCHEMA_AT(authz_provider, name), .oneof = "provider",
      .editor = EDITOR_SHARED_PROVIDER,
      .meaning = "Extension provider of MeshConfig that is asked."},
+    {"credentialName", FIELD_STRING, SCHEMA_AT(authz_provider, credential_name), .oneof = "provider",
+     .check = common_check_name, .editor = EDITOR_FREE, .since = "0.5.0",
+     .meaning = "Credential of the policy's namespace, one of whose users must give a password "
+                "(HTTP Basic). Istio does not have this field."},
 };
 static SCHEMA(provider_schema, "ExtensionProvider", authz_provider, provider_fields);
 
@@ -452,6 +456,8 @@ static void check_action(const struct check *c, const struct authorization_polic
 {
     if (p->action == AUTHZ_CUSTOM && !p->provider)
         FAIL(c, p->node, FIND_REQUIRED, "action CUSTOM needs provider.name");
+    if (p->provider && check_absent(p->provider->node, "name") && check_absent(p->provider->node, "credentialName"))
+        FAIL(c, p->provider->node, FIND_REQUIRED, "name is required, or credentialName for a password");
     if (p->action != AUTHZ_CUSTOM && p->provider)
         FAIL(c, p->provider->node, FIND_VALUE, "provider is for action CUSTOM only");
     if ((p->action == AUTHZ_DENY || p->action == AUTHZ_CUSTOM) && !p->rules_count &&

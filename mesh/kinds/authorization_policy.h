@@ -59,7 +59,8 @@ enum authz_action { AUTHZ_ALLOW, AUTHZ_DENY, AUTHZ_AUDIT, AUTHZ_CUSTOM };
 
 struct authz_provider {
     const struct node *node;
-    struct str name;
+    struct str name;            /* of the MeshConfig; empty with `credential_name` */
+    struct str credential_name; /* in the policy's namespace: the agent asks for a password */
 };
 
 struct authorization_policy {

@@ -1,6 +1,7 @@
 #include "mesh/kinds/credential.h"
 
 #include "mesh/base/hash.h"
+#include "mesh/base/limits.h"
 #include "mesh/expr/url.h"
 #include "mesh/format/pem.h"
 #include "mesh/kinds/check.h"
@@ -31,6 +32,32 @@ static int check_key(struct str s, struct err *err)
 static int check_crl(struct str s, struct err *err)
 {
     return check_pem(s, "a list of revoked certificates", "X509 CRL-----", NULL, err);
+}
+
+int credential_check_user_name(struct str s, struct err *err)
+{
+    bool is_valid = s.n > 0 && s.n <= LIMIT_USER_NAME_BYTES;
+
+    for (size_t i = 0; i < s.n; i++)
+        is_valid = is_valid && (uint8_t)s.p[i] >= ' ' && s.p[i] != 0x7f && s.p[i] != ':';
+    return is_valid ? 0 : err_set(err, ERR_INVALID, "the name of a user has 1 to %u bytes, and no ':' or control character", LIMIT_USER_NAME_BYTES);
+}
+
+#define BCRYPT_BYTES      60 /* "$2b$10$", the salt and the hash */
+#define BCRYPT_HEAD_BYTES 7
+
+/* The message does not repeat the text, which may be a password. */
+int credential_check_password_hash(struct str s, struct err *err)
+{
+    struct err ignored;
+    uint64_t cost;
+
+    if (s.n != BCRYPT_BYTES || !str_starts(s, STR("$2")) || !str_has(STR("aby"), s.p[2]) || s.p[3] != '$' || s.p[6] != '$' ||
+        common_check_plain_name(str_sub(s, BCRYPT_HEAD_BYTES, s.n), "./", &ignored))
+        return err_set(err, ERR_INVALID, "this is no bcrypt hash: use weft credential password, or htpasswd -B");
+    if (!str_uint(str_sub(s, 4, 2), 4, LIMIT_PASSWORD_COST, &cost))
+        return err_set(err, ERR_INVALID, "the cost of a bcrypt hash must be from 4 to %u", LIMIT_PASSWORD_COST);
+    return 0;
 }
 
 /* Rows of designated initialisers, which clang-format 14 cannot lay out (it even crashes). */
@@ -75,6 +102,15 @@ static const struct field registry_fields[] = {
 };
 static SCHEMA(registry_schema, "RegistryLogin", credential_registry, registry_fields);
 
+static const struct field user_fields[] = {
+    {"name", FIELD_STRING, SCHEMA_AT(credential_user, name), .flags = FIELD_REQUIRED, .check = credential_check_user_name,
+     .editor = EDITOR_FREE, .since = "0.5.0", .meaning = "Name of the user."},
+    {"passwordHash", FIELD_STRING, SCHEMA_AT(credential_user, password_hash), .flags = FIELD_REQUIRED | FIELD_SENSITIVE,
+     .check = credential_check_password_hash, .editor = EDITOR_FREE, .since = "0.5.0",
+     .meaning = "The bcrypt hash of the password; shown only to administrators."},
+};
+static SCHEMA(user_schema, "User", credential_user, user_fields);
+
 static const struct field credential_fields[] = {
     {"acme", FIELD_MESSAGE, SCHEMA_AT(credential, acme), .message = &acme_schema,
      .editor = EDITOR_NO_ACME,
@@ -92,15 +128,35 @@ static const struct field credential_fields[] = {
     {"registry", FIELD_MESSAGE, SCHEMA_AT(credential, registry), .message = &registry_schema,
      .editor = EDITOR_FREE,
      .meaning = "Login of a registry of images, for imagePullSecret of a WasmPlugin."},
+    {"users", FIELD_MESSAGES, SCHEMA_LIST(credential, users), .message = &user_schema, .most = LIMIT_USERS,
+     .editor = EDITOR_FREE, .since = "0.5.0",
+     .meaning = "Users and their passwords, for provider.credentialName of an AuthorizationPolicy."},
 };
 SCHEMA(credential_schema, "Credential", credential, credential_fields);
 
 /* clang-format on */
 
+/* Users have a Credential of their own, because other hosts may get it than get a key. */
+static void check_users(const struct check *c, const struct credential *k)
+{
+    if (k->acme || k->registry || k->certificate.n || k->private_key.n || k->ca_certificates.n || k->crl.n)
+        FAIL(c, k->node, FIND_ONEOF, "a Credential with users has nothing else: put the rest into another one");
+    for (size_t i = 0; i < k->users_count; i++) {
+        for (size_t j = 0; j < i; j++) {
+            if (k->users[i].name.n && str_eq(k->users[i].name, k->users[j].name))
+                FAIL(c, check_member(k->users[i].node, "name"), FIND_DUPLICATE, "the user \"%.*s\" is given twice", STR_ARG(k->users[i].name));
+        }
+    }
+}
+
 void credential_validate(const struct check *c, const void *spec)
 {
     const struct credential *k = spec;
 
+    if (k->users_count > 0) {
+        check_users(c, k);
+        return;
+    }
     if (k->acme) {
         if (k->certificate.n || k->private_key.n)
             FAIL(c, k->node, FIND_ONEOF, "with acme the certificate comes from the authority: leave out certificate and privateKey");
@@ -114,7 +170,7 @@ void credential_validate(const struct check *c, const void *spec)
     if (!k->registry && !k->certificate.n && !k->ca_certificates.n && check_absent(k->node, "certificate") &&
         check_absent(k->node, "caCertificates"))
         FAIL(c, k->node, FIND_REQUIRED,
-             "a Credential needs certificate and privateKey, or caCertificates, or registry");
+             "a Credential needs certificate and privateKey, or caCertificates, or registry, or users");
     if ((k->certificate.n > 0) != (k->private_key.n > 0))
         FAIL(c, k->node, FIND_REQUIRED, "certificate and privateKey go together");
 }

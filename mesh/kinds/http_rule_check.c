@@ -46,6 +46,8 @@ static void check_actions(const struct check *c, const struct http_rule *r)
         return;
     if ((r->redirect || r->direct_response) && (r->fault || r->rewrite))
         FAIL(c, r->node, FIND_ONEOF, "redirect and directResponse exclude fault and rewrite");
+    if ((r->redirect || r->direct_response) && r->max_request_bytes)
+        FAIL(c, r->node, FIND_ONEOF, "redirect and directResponse read no body: leave out maxRequestBytes");
     if (r->redirect && !r->redirect->uri.n && !r->redirect->authority.n && !r->redirect->scheme.n &&
         !r->redirect->has_port && !r->redirect->has_derive_port && !r->redirect->prefix_rewrite.n)
         FAIL(c, r->redirect->node, FIND_REQUIRED,

@@ -90,7 +90,7 @@ static const struct field_value normalization_values[] = {
 static const struct field normalization_fields[] = {
     {"normalization", FIELD_ENUM, SCHEMA_AT(mesh_path_normalization, mode),
      .values = normalization_values,
-     .meaning = "How paths are normalized before rules and endpoints see them; DEFAULT is BASE, at gateways MERGE_SLASHES from compatibility level 0.2."},
+     .meaning = "How paths are normalized before rules and endpoints see them; DEFAULT is BASE, at gateways MERGE_SLASHES from compatibility level 0.2. From level 0.5, DEFAULT leaves endpoints the client's spelling where the rules accept it."},
 };
 static SCHEMA(normalization_schema, "ProxyPathNormalization", mesh_path_normalization,
               normalization_fields);
@@ -559,4 +559,9 @@ bool mesh_config_trusts(const struct mesh_config *m, struct str trust_domain)
         }
     }
     return false;
+}
+
+bool mesh_config_has_default_paths(const struct mesh_config *m)
+{
+    return !m || !m->path_normalization || m->path_normalization->mode == PATH_NORMALIZATION_DEFAULT;
 }

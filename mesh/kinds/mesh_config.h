@@ -275,3 +275,5 @@ extern const struct schema mesh_config_schema;
 void mesh_config_validate(const struct check *c, const void *spec);
 /* Does an entry of caCertificates name this trust domain? An empty one stands for any. */
 bool mesh_config_trusts(const struct mesh_config *m, struct str trust_domain);
+/* Is pathNormalization left to its default? `m` may be NULL. */
+bool mesh_config_has_default_paths(const struct mesh_config *m);

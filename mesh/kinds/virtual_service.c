@@ -416,6 +416,10 @@ static const struct field http_fields[] = {
      .meaning = "Header edits, made after those of the destination. Headers are removed, then "
                 "set, then added. Host can be set; framing headers such as content-length "
                 "cannot."},
+    {"maxRequestBytes", FIELD_UINT64, SCHEMA_AT(http_rule, max_request_bytes),
+     SCHEMA_BOUNDS(1, INT64_MAX), .flags = FIELD_BOUNDED, .editor = EDITOR_FREE, .since = "0.5.0",
+     .meaning = "Longest body of a request; a longer one gets 413. No limit when not given. "
+                "Istio does not have this field."},
 };
 static SCHEMA(http_schema, "HTTPRoute", http_rule, http_fields);
 

@@ -146,6 +146,7 @@ struct http_rule {
     uint32_t mirror_percent; /* deprecated */
     struct percent *mirror_percentage;
     struct cors_policy *cors_policy;
+    uint64_t max_request_bytes; /* 0: no limit */
     struct headers *headers;
 };
 

@@ -26,6 +26,11 @@ struct health_check;
 /* "true": callers that no service names call as this service. "false": they never do. */
 #define DEFAULT_CALLER_LABEL "weft/default-caller"
 
+/* Of a Service, a ServiceEntry or a registration: the name of the cookie, or of the header, that
+ * keeps a client with its endpoint. */
+#define SESSION_COOKIE_LABEL "istio.io/persistent-session"
+#define SESSION_HEADER_LABEL "istio.io/persistent-session-header"
+
 struct label {
     struct str key, value;
 };
@@ -60,6 +65,7 @@ struct service {
     bool is_named;        /* resolution DYNAMIC_DNS: dial the host that the client names */
     bool yields_name;     /* NAME.mesh means another namespace's service, if the caller sees one */
     struct str sans;      /* subjectAltNames, space-separated */
+    struct str session_cookie, session_header; /* by their labels; or empty */
     struct str export_to; /* space-separated as in the document; empty is "*" */
     int64_t since_s;      /* creation of its ServiceEntry, 1 if unknown; 0: registered, or a Service */
     struct workload **workloads; /* where it runs; by catalog_build, else none */

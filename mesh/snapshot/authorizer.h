@@ -1,8 +1,8 @@
 /* External authorizers for a listener's requests and connections: Envoy's ext_authz, from
  * AuthorizationPolicies with the action CUSTOM.
  *
- * Flow:      mesh/compile/authorizers.c makes them from the MeshConfig's extensionProviders;
- *            proxy/filter/authorizer.c calls them.
+ * Flow:      mesh/compile/authorizers.c makes them from the MeshConfig's extensionProviders, and
+ *            passwords.c from Credentials; proxy/filter/authorizer.c calls them.
  * Ownership: the listener's arena.
  * Threads:   immutable.
  */
@@ -15,6 +15,7 @@ enum authorizer_protocol {
     AUTHORIZER_UNKNOWN, /* the provider is undefined: matching requests are denied */
     AUTHORIZER_HTTP,
     AUTHORIZER_GRPC,
+    AUTHORIZER_PASSWORD, /* the agent checks passwords itself: proxy/auth/passwords.h */
 };
 
 /* Patterns of header names. Each user says what an empty list means. */
@@ -26,6 +27,10 @@ struct name_patterns {
 struct added_header {
     struct str name;
     struct header_format value;
+};
+
+struct password_user {
+    struct str name, hash;
 };
 
 struct authorizer {
@@ -49,4 +54,9 @@ struct authorizer {
     struct name_patterns upstream_headers; /* copied from its response to the request */
     struct name_patterns allow_headers;    /* copied to the client's response */
     struct name_patterns deny_headers;     /* copied to a denial; empty: all */
+    /* for passwords */
+    struct str realm;
+    struct password_user *users; /* never printed; none: matching requests are denied */
+    size_t user_count;
+    struct str users_digest; /* changes with any of them */
 };

@@ -69,6 +69,13 @@ struct hash_rule {
     struct str cookie_tail; /* of a cookie that is made: "; Max-Age=60; Path=/; HttpOnly" */
 };
 
+/* How a client names the endpoint of its session: proxy/upstream/session.h. */
+struct session_rule {
+    bool is_on;
+    bool is_in_hash_cookie;    /* `cookie` is the one that the hash rule makes */
+    struct str cookie, header; /* their names; either may be empty */
+};
+
 enum cluster_kind {
     CLUSTER_ENDPOINTS,    /* dial one of the endpoint set */
     CLUSTER_ORIGINAL_DST, /* dial where the client was going */
@@ -190,6 +197,7 @@ struct cluster {
     struct behaviours behaviours; /* of the mesh */
     bool is_adaptive; /* no balancer is named: answers adjust the weights of least request */
     struct hash_rule hash; /* BALANCE_HASH */
+    struct session_rule session;
     enum app_protocol protocol;
     int64_t connect_timeout_ms;
     int64_t tcp_idle_ms;  /* tunnels; 0 is never */
@@ -363,6 +371,7 @@ struct route {
     struct route_match match; /* alternatives of one rule are several routes in order */
     enum route_action action;
     bool is_challenge;                 /* the server's response to an ACME challenge */
+    bool is_early_redirect;            /* to HTTPS; no filter sees its requests */
     struct weighted_cluster *clusters; /* ROUTE_FORWARD */
     size_t cluster_count;
     uint32_t weight_total;
@@ -376,6 +385,7 @@ struct route {
     struct route_mirror *mirrors;
     size_t mirror_count;
     int64_t timeout_ms; /* whole request incl. retries; 0 is none */
+    uint64_t body_bytes_max; /* of a request; 0 is no limit */
     struct retry_policy retry;
 };
 
@@ -493,6 +503,8 @@ struct listener {
     bool takes_unknown;       /* outbound: for destinations that no other listener has */
     bool takes_proxy_header;  /* connections begin with a header of the PROXY protocol */
     bool takes_underscores;   /* of a gateway: headers with '_' in their name are passed on */
+    bool underscores_by_default; /* that follows from the compatibility level, and from no setting */
+    bool has_early_redirects; /* of a gateway: some of its routes are */
     bool is_for_mesh;         /* of a chain: takes nothing but the mesh's mutual TLS, which it passes on */
     bool is_for_acme;         /* of a chain: shows the certificate of a TLS-ALPN-01 challenge, and closes */
     bool is_chain;            /* not found by its address alone: one of those of a bound listener that reads_sni */
@@ -556,6 +568,7 @@ struct caller_rules {
 struct snapshot {
     atomic_uint refs;
     enum path_mode path_mode, gateway_path_mode;
+    bool keeps_received_paths; /* these modes are for rules only: proxy/http/received_path.h */
     struct behaviours behaviours; /* of the mesh */
     struct tcp_probes probes; /* towards the clients of gateways (MeshConfig.tcpKeepalive) */
     int64_t detection_ms; /* for the first bytes on ports of agents, but for gateways' (MeshConfig.protocolDetectionTimeout); 0: no end */

@@ -199,6 +199,7 @@ static const struct member route_rows[] = {
     OBJECT("match", struct route, match, route_match_shape),
     NAMED("action", struct route, action, actions),
     MEMBER("acmeChallenge", struct route, is_challenge, .is_optional = true),
+    MEMBER("earlyRedirect", struct route, is_early_redirect, .is_optional = true),
     LIST("clusters", struct route, clusters, cluster_count, AS_OBJECT, .of = &weighted_shape),
     MEMBER("weightTotal", struct route, weight_total),
     OBJECT("redirect", struct route, redirect, redirect_shape, .is_optional = true),
@@ -210,6 +211,7 @@ static const struct member route_rows[] = {
     OBJECT("cors", struct route, cors, cors_shape, .place = PLACE_POINTER),
     LIST("mirrors", struct route, mirrors, mirror_count, AS_OBJECT, .of = &mirror_shape, .is_optional = true),
     MEMBER("timeoutMs", struct route, timeout_ms),
+    MEMBER("maxRequestBytes", struct route, body_bytes_max, .is_optional = true),
     OBJECT("retry", struct route, retry, retry_shape),
 };
 static const struct shape route_shape = SHAPE(route_rows);
@@ -415,6 +417,10 @@ static const struct member cluster_rows[] = {
     BEHAVIOURS(struct cluster),
     MEMBER("adaptive", struct cluster, is_adaptive, .is_optional = true),
     OBJECT("hash", struct cluster, hash, hash_shape, .is_optional = true),
+    MEMBER("sessions", struct cluster, session.is_on, .is_optional = true),
+    MEMBER("sessionInHashCookie", struct cluster, session.is_in_hash_cookie, .is_optional = true),
+    MEMBER("sessionCookie", struct cluster, session.cookie, .is_optional = true),
+    MEMBER("sessionHeader", struct cluster, session.header, .is_optional = true),
     NAMED("protocol", struct cluster, protocol, protocols),
     MEMBER("connectTimeoutMs", struct cluster, connect_timeout_ms),
     MEMBER("tcpIdleMs", struct cluster, tcp_idle_ms),
@@ -603,7 +609,7 @@ static const struct member added_header_rows[] = {
 static const struct shape added_header_shape = SHAPE(added_header_rows);
 
 static const char *const authorizer_protocols[] = {
-    [AUTHORIZER_UNKNOWN] = "unknown", [AUTHORIZER_HTTP] = "http", [AUTHORIZER_GRPC] = "grpc"};
+    [AUTHORIZER_UNKNOWN] = "unknown", [AUTHORIZER_HTTP] = "http", [AUTHORIZER_GRPC] = "grpc", [AUTHORIZER_PASSWORD] = "password"};
 
 static const struct member authorizer_rows[] = {
     MEMBER("name", struct authorizer, name),
@@ -611,6 +617,8 @@ static const struct member authorizer_rows[] = {
     NAMED("protocol", struct authorizer, protocol, authorizer_protocols),
     MEMBER("cluster", struct authorizer, cluster),
     MEMBER("host", struct authorizer, host),
+    MEMBER("realm", struct authorizer, realm, .is_optional = true),
+    MEMBER("usersDigest", struct authorizer, users_digest, .is_optional = true),
     MEMBER("pending", struct authorizer, pending, .is_optional = true),
     MEMBER("timeoutMs", struct authorizer, timeout_ms),
     MEMBER("failsOpen", struct authorizer, fails_open),
@@ -682,6 +690,8 @@ static const struct member listener_rows[] = {
     MEMBER("takesUnknown", struct listener, takes_unknown, .is_optional = true),
     MEMBER("takesProxyHeader", struct listener, takes_proxy_header),
     MEMBER("takesUnderscores", struct listener, takes_underscores),
+    MEMBER("underscoresByDefault", struct listener, underscores_by_default, .is_optional = true),
+    MEMBER("earlyRedirects", struct listener, has_early_redirects, .is_optional = true),
     LIST("serverNames", struct listener, server_names, server_name_count, AS_TEXT),
     OBJECT("tls", struct listener, tls, end_shape, .place = PLACE_POINTER),
     MEMBER("service", struct listener, service),
@@ -835,6 +845,7 @@ static const struct member snapshot_rows[] = {
     LIST("callers", struct snapshot, callers, caller_count, AS_OBJECT, .of = &caller_shape, .is_optional = true),
     NAMED("paths", struct snapshot, path_mode, path_modes),
     NAMED("gatewayPaths", struct snapshot, gateway_path_mode, path_modes),
+    MEMBER("keepsReceivedPaths", struct snapshot, keeps_received_paths, .is_optional = true),
     MEMBER("directGrpc", struct snapshot, behaviours.direct_grpc),
     BEHAVIOURS(struct snapshot),
     MEMBER("protocolDetectionMs", struct snapshot, detection_ms),

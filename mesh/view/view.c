@@ -367,10 +367,13 @@ static bool is_for_callers(const struct view_builder *x, const struct object *o,
            (str_eq(o->meta.ns, x->all->root_namespace) || view_is_own_namespace(x, o->meta.ns));
 }
 
-struct str view_module_secret(const struct object *o)
+struct str view_policy_credential(const struct object *o)
 {
+    const struct authorization_policy *p = o->spec;
     const struct wasm_module *m = NULL;
 
+    if (o->meta.kind->id == KIND_AUTHORIZATION_POLICY && p->provider)
+        return p->provider->credential_name;
     if (o->meta.kind->id == KIND_WASM_PLUGIN)
         m = &((const struct wasm_plugin *)o->spec)->module;
     if (o->meta.kind->id == KIND_TRAFFIC_EXTENSION)
@@ -389,7 +392,7 @@ void view_add_providers(struct map *used, const struct object *o)
     const struct authorization_policy *p = o->spec;
     const struct telemetry *t = o->spec;
 
-    if (o->meta.kind->id == KIND_AUTHORIZATION_POLICY && p->provider)
+    if (o->meta.kind->id == KIND_AUTHORIZATION_POLICY && p->provider && p->provider->name.n > 0)
         map_put(used, p->provider->name, used);
     if (o->meta.kind->id != KIND_TELEMETRY)
         return;
@@ -446,7 +449,7 @@ static void want_sharers(struct view_builder *x, const struct object *o)
 static void put_policy(struct view_builder *x, const struct object *o,
                        const struct policy_target *target)
 {
-    struct str secret = view_module_secret(o);
+    struct str secret = view_policy_credential(o);
     bool gets_secrets = is_entitled(x, o, target);
     const struct target_ref *t;
 

@@ -11,6 +11,7 @@
 #include "mesh/format/json_writer.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/mesh_config.h"
+#include "mesh/view/without_guards.h"
 #include "mesh/view/without_secrets.h"
 
 static void pick_object(struct view_out *x, const struct object *o)
@@ -75,36 +76,45 @@ static void write_document(struct view_out *x, struct node *root)
     json_write(root, 0, &x->text);
 }
 
-void view_put_object(struct view_out *x, const struct object *o)
+/* Output a document. `variant` tells a changed copy from the original, for which it is NULL. */
+static void put_variant(struct view_out *x, const struct object *o, const char *variant)
 {
-    struct str key;
+    struct str key, id;
 
     if (x->picked) {
         pick_object(x, o);
         return;
     }
     key = object_key(x, o);
-    if (put_cached(x, key, key, o->meta.revision))
+    id = variant ? arena_printf(x->arena, "%.*s %s", STR_ARG(key), variant) : key;
+    if (put_cached(x, id, key, o->meta.revision))
         return;
     write_document(x, encode_object(o, x->arena));
-    put_text(x, key, key, o->meta.revision);
+    put_text(x, id, key, o->meta.revision);
+}
+
+static struct arena *arena_of_copies(struct view_out *x)
+{
+    return x->picked ? &x->picked->arena : x->arena;
+}
+
+void view_put_object(struct view_out *x, const struct object *o)
+{
+    const struct object *shown =
+        x->viewer && x->viewer->lacks_guards ? without_guards(o, arena_of_copies(x)) : o;
+
+    if (shown)
+        put_variant(x, shown, shown == o ? NULL : "without guards");
 }
 
 void view_put_without_secrets(struct view_out *x, const struct object *o)
 {
-    const struct object *stripped = without_secrets(o, x->picked ? &x->picked->arena : x->arena);
-    struct str key, id;
+    const struct object *stripped = without_secrets(o, arena_of_copies(x));
 
-    if (!stripped || x->picked) {
-        view_put_object(x, stripped ? stripped : o);
-        return;
-    }
-    key = object_key(x, o);
-    id = arena_printf(x->arena, "%.*s without secrets", STR_ARG(key));
-    if (put_cached(x, id, key, o->meta.revision))
-        return;
-    write_document(x, encode_object(stripped, x->arena));
-    put_text(x, id, key, o->meta.revision);
+    if (stripped)
+        put_variant(x, stripped, "without secrets");
+    else
+        view_put_object(x, o);
 }
 
 /* Hosts that use the same providers share a text. A picked catalog stays in this process, and the

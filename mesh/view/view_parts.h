@@ -50,7 +50,8 @@ void host_class_put_service(struct view_builder *x, const struct service *s);
 bool host_class_has_rule(struct view_builder *x, const struct object *o);
 void host_class_add_rule(struct host_class *a, const struct object *o);
 
-/* Return the name of the Credential that pulls an extension's module, or empty. */
-struct str view_module_secret(const struct object *o);
+/* Return the name of the Credential that pulls an extension's module, or that has the users of an
+ * AuthorizationPolicy. Empty: there is none. */
+struct str view_policy_credential(const struct object *o);
 /* Add the names of the extension providers that a policy uses to a set. */
 void view_add_providers(struct map *used, const struct object *o);

@@ -98,7 +98,7 @@ static bool gives_secrets(const struct withheld_search *x, const struct object *
 {
     const struct object *mesh =
         catalog_object(x->all, KIND_MESH_CONFIG, x->all->root_namespace, STR(MESH_CONFIG_NAME));
-    bool gives = view_module_secret(policy).n > 0 || without_secrets(policy, x->arena);
+    bool gives = view_policy_credential(policy).n > 0 || without_secrets(policy, x->arena);
     struct node *providers = NULL;
     struct map used;
 

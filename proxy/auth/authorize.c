@@ -63,7 +63,10 @@ static const struct variant *other_variants(const struct question *q, const stru
 {
     if (a->id == ATTRIBUTE_REQUEST_URL_PATH)
         return q->path_variants;
-    return v->is_there ? variants_of(q->s, a, v->text) : NULL;
+    /* A header may be there only in another spelling. */
+    if (!v->is_there && a->id != ATTRIBUTE_REQUEST_HEADER)
+        return NULL;
+    return variants_of(q->s, a, v->text);
 }
 
 static bool has_reading(const struct condition *c, const struct pattern *patterns, size_t count,
@@ -192,11 +195,11 @@ find_by(const struct policy_set *set, const struct question *q, const struct pol
     const struct authorization_rule *r = NULL;
     uint64_t hash;
 
-    if (!v->is_there)
+    if (!v->is_there && !others)
         return NULL;
     if (kind == VALUE_IP || kind == VALUE_PORT)
         return policy_probe_addr(p, v->address, &hash) ? find_filed(set, q, hash) : NULL;
-    if (policy_probe_text(p, v->text, &hash))
+    if (v->is_there && policy_probe_text(p, v->text, &hash))
         r = find_filed(set, q, hash);
     for (; !r && others; others = others->next) {
         if (policy_probe_text(p, others->text, &hash))

@@ -127,11 +127,16 @@ static bool has_parent_segment(struct str path)
     return false;
 }
 
+bool variants_have_parent_segment(struct str path, struct arena *a)
+{
+    return has_parent_segment(decoded(a, path));
+}
+
 static void add_resolved(struct variants *list, struct str path, unsigned traits)
 {
     struct str resolved = path_resolve(path, list->arena);
 
-    if (has_parent_segment(decoded(list->arena, path)))
+    if (variants_have_parent_segment(path, list->arena))
         traits |= VARIANT_MOVES;
     add(list, resolved, traits);
     if (!str_has(resolved, '%'))
@@ -161,10 +166,14 @@ static void add_paths(struct variants *list)
 /* ---- header fields ---- */
 
 /* The literal value joins all fields of the name; an application may use any one of them. */
-static void add_fields(struct variants *list, const struct http_head *h, struct str name)
+static void add_fields(struct variants *list, const struct stream_info *s, struct str name)
 {
+    const bool is_by_any_spelling = s->rules && s->rules->behaviours.gateway_passes_underscores;
+    const struct http_head *h = &s->stream->in_head;
+
     for (size_t i = 0; i < h->count; i++) {
-        if (str_eq(h->fields[i].name, name))
+        if (is_by_any_spelling ? http_names_are_alike(h->fields[i].name, name)
+                               : str_eq(h->fields[i].name, name))
             add(list, h->fields[i].value, 0);
     }
 }
@@ -191,6 +200,6 @@ const struct variant *variants_of(const struct stream_info *s, const struct attr
     else if (id == ATTRIBUTE_REQUEST_METHOD)
         add_methods(&list);
     else if (id == ATTRIBUTE_REQUEST_HEADER)
-        add_fields(&list, &s->stream->in_head, a->name);
+        add_fields(&list, s, a->name);
     return list.first;
 }

@@ -1,8 +1,8 @@
 /* The other ways in which routing or an application may read a value of a request.
  *
  * Routing ignores the port and the trailing dot of a host. Applications decode paths, drop path
- * parameters, fold the case of methods, and use one of several fields of a name. A policy that
- * compared only the literal value could be passed by choosing another spelling.
+ * parameters, fold the case of methods, use one of several fields of a name, and read "x_a" as
+ * "x-a". A policy that compared only the literal value could be passed by choosing another spelling.
  *
  * Flow:      authorize.c compares the values that a rule forbids with all variants.
  * Ownership: the variants are in the arena of the request.
@@ -27,3 +27,5 @@ struct variant {
 /* The variants that differ from `value`, the literal value of the attribute. Usually NULL. */
 const struct variant *variants_of(const struct stream_info *s, const struct attribute_ref *a,
                                   struct str value);
+/* Does a path without query have a segment "..", in any spelling? */
+bool variants_have_parent_segment(struct str path, struct arena *a);

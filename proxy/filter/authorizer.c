@@ -1,20 +1,25 @@
 /* The filter for AuthorizationPolicies of action CUSTOM, which calls an external authorizer
- * (ext_authz.h). It runs first, so tokens and other policies see the request as the authorizer
- * edited it. Replies are those of Envoy.
+ * (ext_authz.h) or asks for a password. It runs first, so tokens and other policies see the request
+ * as the authorizer edited it. Replies are those of Envoy.
  */
 #include <stdatomic.h>
 
+#include "mesh/base/limits.h"
 #include "mesh/os/problems.h"
 #include "proxy/auth/authorize.h"
+#include "proxy/auth/passwords.h"
 #include "proxy/auth/path.h"
 #include "proxy/filter/ext_authz.h"
 #include "proxy/filter/table.h"
+#include "proxy/http/edge_headers.h"
 #include "proxy/worker/worker.h"
 
 struct authorizer_state {
     const struct policy_set *set; /* has the rule that matched */
     const struct authorization_rule *rule;
     struct field_edit *response;
+    struct password_check *password; /* NULL: none has begun */
+    int64_t asked_ms;
 };
 
 /* ---- the problem of a provider ---- */
@@ -127,6 +132,8 @@ static bool edit_request(struct filter_run *r, const struct ext_authz_answer *sa
     bool is_valid = true;
 
     for (const struct field_edit *e = said->request; e && is_valid; e = e->next) {
+        if (r->chain->snap->root->behaviours.gateway_passes_underscores)
+            edge_drop_spellings_of(h, e->name);
         if (!str_starts(e->name, STR(":")) && !str_eq(e->name, STR("host")))
             edit_head(h, e);
         else if (e->change != FIELD_REMOVED && str_eq(e->name, STR(":path")))
@@ -239,6 +246,89 @@ static enum filter_verdict handle_check_response(struct filter_run *r, struct fi
     return FILTER_REPLY;
 }
 
+/* ---- passwords ---- */
+
+#define RETRY_MS_MIN 20
+
+/* Say whether a condition that any client can provoke is to be reported again. */
+static bool is_due(_Atomic int64_t *last_ms, int64_t now_ms)
+{
+    int64_t before_ms = atomic_load_explicit(last_ms, memory_order_relaxed);
+
+    if (before_ms && now_ms - before_ms < RAISE_EVERY_MS)
+        return false;
+    atomic_store_explicit(last_ms, now_ms, memory_order_relaxed);
+    return true;
+}
+
+static enum filter_verdict refuse_unchecked(struct filter_run *r, struct filter_answer *answer)
+{
+    static _Atomic int64_t noted_ms;
+
+    if (is_due(&noted_ms, loop_now_ms(r->chain->worker->loop)))
+        problem_raise_on(STR("passwords"), PROBLEM_NOTE,
+                         "more passwords arrive than can be checked, so some logins get 503: look "
+                         "for basic_auth_denied in the access log, and refuse those addresses in "
+                         "the firewall");
+    filter_refusal(r, OUTCOME_PASSWORD_UNCHECKED, 503, -1, answer);
+    http_add(&answer->head, STR("retry-after"), STR("5"));
+    return FILTER_REPLY;
+}
+
+static enum filter_verdict step_password(struct filter_run *r, struct filter_answer *answer)
+{
+    const struct authorizer_state *state = (void *)r->state;
+    const struct authorizer *a = r->instance->config;
+    const int64_t waited_ms = loop_now_ms(r->chain->worker->loop) - state->asked_ms,
+                  left_ms = LIMIT_PASSWORD_WAIT_MS - waited_ms;
+    const enum password_verdict v = password_check_step(state->password);
+
+    if (v == PASSWORD_RIGHT) {
+        filters_add_provider(r->chain, a->users_digest);
+        return FILTER_CONTINUE;
+    }
+    if (v == PASSWORD_WRONG) {
+        refuse(r, OUTCOME_WRONG_PASSWORD, 401, answer);
+        http_add(&answer->head, STR("www-authenticate"),
+                 arena_printf(r->chain->info->arena, "Basic realm=\"%.*s\", charset=\"UTF-8\"",
+                              STR_ARG(a->realm)));
+        return FILTER_REPLY;
+    }
+    if (left_ms <= 0)
+        return refuse_unchecked(r, answer);
+    /* The longer a request has waited for a place, the less often it looks. */
+    filter_wait(r, v == PASSWORD_BUSY ? MIN(RETRY_MS_MIN + waited_ms / 4, left_ms) : left_ms);
+    return FILTER_PAUSE;
+}
+
+static enum filter_verdict ask_for_password(struct filter_run *r, struct filter_answer *answer)
+{
+    static _Atomic int64_t missed_ms;
+    struct authorizer_state *state = (void *)r->state;
+    const struct authorizer *a = r->instance->config;
+    const struct filter_chain *c = r->chain;
+
+    state->asked_ms = loop_now_ms(c->worker->loop);
+    if (a->user_count == 0 && is_due(&missed_ms, state->asked_ms))
+        problem_raise_on(a->name, PROBLEM_PASSWORDS_MISSING,
+                         "this host has no %.*s with users, so requests that need its password are "
+                         "refused: run weft credential password, and check that the labels which "
+                         "the policy selects are granted",
+                         STR_ARG(a->name));
+    if (a->user_count == 0 || !c->head)
+        return refuse_by_rule(r, answer);
+    state->password = ARENA_NEW(c->info->arena, struct password_check);
+    *state->password = (struct password_check){
+        .authorizer = a,
+        /* Several fields are joined, and are then no login. */
+        .header = http_list(c->head, STR("authorization"), true, c->info->arena),
+        .client = c->info->remote.family ? c->info->remote : c->info->client->remote,
+        .loop = c->worker->loop,
+        .task = c->task,
+        .note = c->note};
+    return step_password(r, answer);
+}
+
 /* ---- as a filter ---- */
 
 /* Find an enforced rule that matches. Matches of dry runs are only counted. */
@@ -269,6 +359,8 @@ static enum filter_verdict begin(struct filter_run *r, struct filter_answer *ans
 
     if (!find_rule(r))
         return FILTER_CONTINUE;
+    if (a->protocol == AUTHORIZER_PASSWORD)
+        return ask_for_password(r, answer);
     if (a->protocol == AUTHORIZER_UNKNOWN || (a->protocol == AUTHORIZER_HTTP && !is_http))
         return refuse_by_rule(r, answer);
     if (a->pending.n > 0)
@@ -288,7 +380,19 @@ static enum filter_verdict begin(struct filter_run *r, struct filter_answer *ans
 
 static enum filter_verdict resume(struct filter_run *r, struct filter_answer *answer)
 {
+    const struct authorizer_state *state = (void *)r->state;
+
+    if (state->password)
+        return step_password(r, answer);
     return r->call ? handle_check_response(r, answer) : send_check_with_body(r, answer);
+}
+
+static void on_end(struct filter_run *r)
+{
+    const struct authorizer_state *state = (void *)r->state;
+
+    if (state->password)
+        password_check_cancel(state->password);
 }
 
 static void respond(struct filter_run *r, struct http_head *h)
@@ -307,4 +411,5 @@ const struct filter authorizer_filter = {
     .resume = resume,
     .connection = begin,
     .response = respond,
+    .end = on_end,
 };

@@ -3,6 +3,7 @@
 #include "proxy/http/exchange_parts.h"
 #include "proxy/upstream/balance_hash.h"
 #include "proxy/upstream/reach.h"
+#include "proxy/upstream/session.h"
 #include "proxy/wire/path.h"
 #include "proxy/wire/silence.h"
 #include "proxy/worker/names.h"
@@ -15,7 +16,7 @@ static const uint64_t *key_hash(struct exchange *x)
         x->has_hash =
             balance_hash_request(x->info.cluster, &x->request,
                                  x->info.remote.family ? &x->info.remote : &x->client->info.remote,
-                                 &x->client->info.original, &x->hash, &x->set_cookie);
+                                 &x->client->info.original, &x->hash, &x->new_key);
     }
     return x->has_hash ? &x->hash : NULL;
 }
@@ -42,10 +43,24 @@ static const struct addr *destination(const struct exchange *x, struct addr *nam
                : NULL;
 }
 
+/* Pick the endpoint that the request names. A retry stays there, unless it cannot be reached or
+ * the rule asks for another. */
+static bool pick_session(struct exchange *x, struct picked *out)
+{
+    uint64_t id;
+
+    if (x->leaves_session || (x->retries > 0 && x->retry->avoid_previous == AVOID_ALWAYS))
+        return false;
+    return session_of_request(x->info.cluster, &x->down->in_head, &id) &&
+           client_pick_session(x->client, x->info.cluster, id, out);
+}
+
 static enum outcome pick(struct exchange *x, struct picked *out)
 {
     struct addr named;
 
+    if (x->info.cluster->session.is_on && pick_session(x, out))
+        return OUTCOME_NONE;
     x->tried.may_repeat = !avoids_previous(x);
     x->tried.goes_remote = x->retry->goes_remote;
     return client_pick(x->client, x->info.cluster, destination(x, &named), &x->tried, key_hash(x),
@@ -90,6 +105,7 @@ static void move(struct dial_watch *d)
 
     task_wake(&a->exchange->task, EXCHANGE_NOTE_UPSTREAM);
     a->is_silent = a->stream != NULL;
+    a->exchange->leaves_session |= !a->is_silent;
     if (a->is_silent || pick(a->exchange, &next) != OUTCOME_NONE)
         return;
     exchange_count_try(a->exchange, OUTCOME_CONNECT_TIMEOUT, NULL);
@@ -157,6 +173,7 @@ static void count_end(const struct attempt *a, enum outcome why)
                       why == OUTCOME_UPSTREAM_TLS;
     bool bad_answer = why == OUTCOME_ANSWERED && a->exchange->info.status >= 500;
 
+    a->exchange->leaves_session |= connecting;
     if (connecting)
         atomic_fetch_add_explicit(&a->to.block->connect_failures, 1, memory_order_relaxed);
     if (bad_answer || (outcome_is_error(why) && why != OUTCOME_NONE))

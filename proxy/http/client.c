@@ -269,3 +269,10 @@ enum outcome client_pick(struct client *c, const struct cluster *cluster,
                ? OUTCOME_NONE
                : OUTCOME_FIREWALL_REFUSED;
 }
+
+bool client_pick_session(struct client *c, const struct cluster *cluster, uint64_t id,
+                         struct picked *out)
+{
+    return pick_begin_session(c->worker, cluster, id, out) &&
+           pick_restrict(c->worker, cluster, NULL, &id, passes_gate, c, out);
+}

@@ -68,6 +68,9 @@ const struct addr *client_destination(const struct client *c);
 enum outcome client_pick(struct client *c, const struct cluster *cluster,
                          const struct addr *original, const struct balance_tried *tried,
                          const uint64_t *hash, struct picked *out);
+/* The same for the endpoint of a session. Returns false if it cannot be used. */
+bool client_pick_session(struct client *c, const struct cluster *cluster, uint64_t id,
+                         struct picked *out) MUST_USE;
 /* The value of the Server header, or empty. Valid until the next snapshot. */
 struct str client_server_name(const struct client *c);
 /* The outcome for a protocol error in the client's HTTP version. */

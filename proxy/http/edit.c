@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "mesh/base/limits.h"
+#include "proxy/http/edge_headers.h"
 #include "proxy/http/exchange.h"
 #include "proxy/telemetry/attributes.h"
 
@@ -36,6 +37,19 @@ static void edit(const struct stream_info *s, const struct header_edits *e, stru
         if (add[i].n)
             http_add(h, e->add[i].name, add[i]);
     }
+}
+
+/* Edit a request. A header that is removed or set must not arrive in another spelling. */
+static void edit_request_headers(const struct stream_info *s, const struct header_edits *e,
+                                 struct http_head *h)
+{
+    const bool is_by_any_spelling = s->rules->behaviours.gateway_passes_underscores;
+
+    for (size_t i = 0; is_by_any_spelling && i < e->remove_count; i++)
+        edge_drop_spellings_of(h, e->remove[i]);
+    edit(s, e, h);
+    for (size_t i = 0; is_by_any_spelling && i < e->set_count; i++)
+        edge_drop_spellings_of(h, e->set[i].name);
 }
 
 void edit_response(struct exchange *x, struct http_head *h)
@@ -100,7 +114,7 @@ static void add_forwarded_host(struct http_head *h, struct arena *a)
 {
     struct str before = http_list(h, STR("x-forwarded-host"), false, a), host = h->authority;
 
-    if (before.n > 0)
+    if (before.n > 0 && !str_eq(before, host))
         host = arena_printf(a, "%.*s,%.*s", STR_ARG(before), STR_ARG(host));
     http_set(h, STR("x-forwarded-host"), host);
 }
@@ -113,11 +127,11 @@ enum outcome edit_request(const struct stream_info *s, const struct route *route
     struct str authority;
 
     if (target) {
-        edit(s, &target->request, h);
+        edit_request_headers(s, &target->request, h);
         if (wanted->text.n == 0)
             wanted = &target->authority;
     }
-    edit(s, &route->request, h);
+    edit_request_headers(s, &route->request, h);
     authority = header_value(s, wanted);
     if (authority.n) {
         if (!s->rules->headers.no_envoy)
@@ -150,6 +164,9 @@ struct str edit_location(struct exchange *x)
     const struct http_head *h = &x->down->in_head;
     struct str scheme = r->scheme.n ? r->scheme : h->scheme.n ? h->scheme : STR("http");
     struct str query = str_sub(h->path, http_path_only(h->path).n, h->path.n), out = STR_NONE;
+    /* Only the scheme changes, so the client should repeat its own spelling of the path. */
+    struct str path =
+        x->route->is_early_redirect && x->received_path.n ? x->received_path : h->path;
     bool has_port = r->port && r->port != (str_eq(scheme, STR("https")) ? 443 : 80);
     struct str host = r->authority.n ? r->authority : redirect_host(h, scheme, has_port);
     struct buf b;
@@ -158,7 +175,7 @@ struct str edit_location(struct exchange *x)
     buf_printf(&b, "%.*s://%.*s", STR_ARG(scheme), STR_ARG(host));
     if (has_port)
         buf_printf(&b, ":%u", r->port);
-    if (put_path(&b, r->kind, r->path, r->prefix_bytes, NULL, h->path)) {
+    if (put_path(&b, r->kind, r->path, r->prefix_bytes, NULL, path)) {
         if (r->kind != PATH_WHOLE || !str_has(r->path, '?')) /* its own query takes precedence */
             buf_add(&b, query);
         if (!b.failed)

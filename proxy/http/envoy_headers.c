@@ -76,9 +76,9 @@ static inline size_t row_of(struct str name)
     return i;
 }
 
-void envoy_headers_drop(const struct exchange *x, struct http_head *h)
+void envoy_headers_drop(enum listener_kind kind, struct http_head *h)
 {
-    unsigned from = BIT(x->client->info.kind);
+    unsigned from = BIT(kind);
     size_t kept = 0;
 
     for (size_t i = 0; i < h->count; i++) {

@@ -8,12 +8,13 @@
  */
 #pragma once
 
+#include "mesh/snapshot/snapshot.h"
 #include "proxy/wire/http.h"
 
 struct exchange;
 
 /* Remove the headers that this caller may not set, and those that are not supported. */
-void envoy_headers_drop(const struct exchange *x, struct http_head *h);
+void envoy_headers_drop(enum listener_kind kind, struct http_head *h);
 /* Move the timeouts from x->request to x->timeout_ms and x->retry. Call before the route's edits.
  */
 void envoy_headers_take_timeouts(struct exchange *x);

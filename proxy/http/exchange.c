@@ -15,6 +15,7 @@
 #include "proxy/http/recheck.h"
 #include "proxy/http/route.h"
 #include "proxy/http/unsent.h"
+#include "proxy/upstream/session.h"
 #include "proxy/worker/names.h"
 
 typedef enum exchange_state step_fn(struct exchange *x);
@@ -143,6 +144,26 @@ static struct str choose_cluster(struct exchange *x)
     return x->target ? x->target->cluster : STR_NONE;
 }
 
+/* Choose the route's destination that has the endpoint of the request's session, if one has. */
+static void follow_session(struct exchange *x)
+{
+    const struct route *r = x->route;
+    uint64_t id;
+
+    if (x->info.cluster->session.is_in_hash_cookie || !session_of_request(x->info.cluster, &x->down->in_head, &id) ||
+        pick_has_session(x->worker, x->info.cluster, id))
+        return;
+    for (const struct weighted_cluster *w = r->clusters; w < r->clusters + r->cluster_count; w++) {
+        const struct cluster *c = snapshot_cluster(x->snap->root, w->cluster);
+
+        if (w->weight > 0 && c && c->session.is_on && pick_has_session(x->worker, c, id)) {
+            x->target = w;
+            x->info.cluster = c;
+            return;
+        }
+    }
+}
+
 /* HTTP/1.0 needs no Host, and later versions may leave it empty: then the address that was dialled stands for it (RFC 9112
  * section 3.3). */
 static void complete_authority(struct exchange *x)
@@ -172,22 +193,37 @@ static void extend(struct exchange *x)
     stream_own(x->down, &x->task, EXCHANGE_DOWN_SHIFT);
 }
 
-/* A gateway answers the server's open ACME challenges before any filter, because an authority
- * validates from addresses that no policy can list. */
-static bool find_challenge(struct exchange *x)
+/* Find a route that a gateway answers before any filter. An ACME authority validates from addresses
+ * that no policy can list, and a login that began over plain HTTP would lose its cookies. */
+static bool find_early_route(struct exchange *x)
 {
     struct str pending = STR_NONE;
 
     if (x->client->info.kind != LISTENER_GATEWAY ||
-        !str_starts(x->down->in_head.path, STR(ACME_PATH)))
+        (!x->info.listener->has_early_redirects && !str_starts(x->down->in_head.path, STR(ACME_PATH))))
         return false;
-    if (find_route(x, &pending) == OUTCOME_NONE && pending.n == 0 && x->route->is_challenge)
+    if (find_route(x, &pending) == OUTCOME_NONE && pending.n == 0 &&
+        (x->route->is_challenge || x->route->is_early_redirect))
         return true;
     x->route = NULL;
     return false;
 }
 
+/* Normalize the path, and remember the client's spelling. False: the path is refused. */
+static bool normalise_path(struct exchange *x)
+{
+    struct http_head *h = &x->down->in_head;
+    const struct str received = h->path;
+
+    if (!path_normalise(snapshot_path_mode(x->snap->root, x->info.listener->kind), received, &x->arena, &h->path))
+        return false;
+    if (h->path.p != received.p && x->snap->root->keeps_received_paths && !str_eq(h->path, received))
+        x->received_path = received;
+    return true;
+}
+
 static enum exchange_state answer(struct exchange *x);
+static enum exchange_state redirect(struct exchange *x);
 
 /* Each request is judged by the rules of its moment, whatever they were when its connection began. */
 static enum exchange_state on_begin(struct exchange *x)
@@ -215,15 +251,15 @@ static enum exchange_state on_begin(struct exchange *x)
         return exchange_fail(x, OUTCOME_NO_HOST);
     if (client_is_misdirected(x->client, l, x->snap->root, x->down->in_head.authority))
         return exchange_fail(x, OUTCOME_MISDIRECTED);
-    if (!path_normalise(snapshot_path_mode(x->snap->root, l->kind), x->down->in_head.path, &x->arena, &x->down->in_head.path))
+    if (!normalise_path(x))
         return exchange_fail(x, OUTCOME_BAD_PATH);
     exchange_sanitize_head(x);
     if (l->is_pending)
         return park(x, snapshot_awaited(x->snap->root, l, &x->client->info.original));
     if (l->filters.count == 0)
         return EXCHANGE_ROUTE;
-    if (find_challenge(x))
-        return answer(x);
+    if (find_early_route(x))
+        return x->route->is_challenge ? answer(x) : redirect(x);
     if (l->extension_count > 0 && !x->filters.extensions)
         extend(x);
     if (l->extension_count > 0)
@@ -259,6 +295,8 @@ static enum exchange_state on_route(struct exchange *x)
     x->retry = &x->route->retry;
     if (x->route->action == ROUTE_FORWARD)
         x->info.cluster = snapshot_cluster(x->snap->root, choose_cluster(x));
+    if (x->route->cluster_count > 1 && x->info.cluster && x->info.cluster->session.is_on)
+        follow_session(x);
     pending = unknown_host(x);
     if (pending.n > 0)
         return park(x, pending);
@@ -307,6 +345,8 @@ static enum exchange_state forward(struct exchange *x)
 
     if (!x->info.cluster)
         return exchange_fail(x, OUTCOME_NO_CLUSTER);
+    if (exchange_body_is_over_limit(x))
+        return exchange_fail(x, OUTCOME_BODY_OVER_LIMIT);
     if (x->filters.extensions)
         x->worker->proxy->extensions->open(&x->filters);
     why = exchange_prepare(x);
@@ -777,7 +817,7 @@ static enum exchange_state down_reset(struct exchange *x)
     return end(x, OUTCOME_CLIENT_GONE);
 }
 
-/* New rules refuse the request. A response that has begun is cut. */
+/* New rules refuse the request, or its body has passed the limit. A response that has begun is cut. */
 static enum exchange_state end_revoked(struct exchange *x)
 {
     if (x->responded)

@@ -72,13 +72,15 @@ struct exchange {
     struct balance_tried tried;
     struct picked served_by; /* the last try that has ended */
     uint64_t hash;         /* of the caller's key, if it has one */
-    struct str set_cookie; /* the key that we made for it: told with the answer; or empty */
+    struct str new_key;    /* the key that we made for it: told with the answer; or empty */
     struct str retry_names; /* of headers of an answer that ask for another try; in the arena */
+    struct str received_path; /* before it was normalized (received_path.h); empty: that changed nothing */
     unsigned retries;
     struct retry_hold retry_hold;
     bool timed_out, waited, woken, armed, free_retry_used, want_fresh, hash_asked, has_hash, responded, replay_off,
         rest_awaited, cut_seen, received, continued, tells_deadline;
     bool is_body_replaced;    /* an error page was sent instead of the endpoint's body */
+    bool leaves_session;      /* an endpoint could not be reached, so that of the session is not insisted on */
     uint32_t reset_code;      /* with which the endpoint has reset the last try */
     uint64_t rest_bytes;      /* of the request body when we last looked, after an early answer */
     struct http_head request, response; /* as sent on; in the arena */

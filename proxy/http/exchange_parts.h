@@ -23,6 +23,12 @@ static inline bool exchange_is_tunnel(const struct exchange *x)
     return x->down->in_head.framing == HTTP_BODY_TUNNEL;
 }
 bool exchange_request_complete(const struct exchange *x); /* all of its body was moved on */
+/* Has the client announced or sent a longer body than the route allows? */
+static inline bool exchange_body_is_over_limit(const struct exchange *x)
+{
+    return x->route->body_bytes_max > 0 && !exchange_is_tunnel(x) &&
+           MAX(x->down->in_head.content_length, x->down->in_body_bytes) > x->route->body_bytes_max;
+}
 /* Keep the body for a filter, as it would be kept for another try. True: `max` bytes are there, or all of it. */
 bool exchange_hold_request(struct exchange *x, size_t max);
 void exchange_send_request(struct exchange *x);

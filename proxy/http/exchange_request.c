@@ -6,10 +6,12 @@
 
 #include "mesh/base/text.h"
 #include "proxy/auth/authenticate.h"
+#include "proxy/http/edge_headers.h"
 #include "proxy/http/edit.h"
 #include "proxy/http/envoy_headers.h"
 #include "proxy/http/exchange_parts.h"
 #include "proxy/http/mirror.h"
+#include "proxy/http/received_path.h"
 #include "proxy/http/trace.h"
 #include "proxy/wire/budget.h"
 
@@ -141,6 +143,8 @@ static void set_forwarded(struct exchange *x, struct http_head *h)
     value = http_list(h, STR("x-forwarded-for"), false, &x->arena);
     value = value.n > 0 ? arena_printf(&x->arena, "%.*s,%s", STR_ARG(value), ip) : str_from(ip);
     http_set(h, STR("x-forwarded-for"), value);
+    if (edge_is_first_proxy(x->snap->root, x->info.listener))
+        edge_add_forwarded(h, str_from(ip), is_https);
     if (x->info.remote.family)
         addr_format_ip(&x->info.remote, ip);
     http_remove_alike(h, STR("x-envoy-external-address"));
@@ -155,17 +159,6 @@ static bool refuses_underscores(const struct exchange *x)
     return x->client->info.kind == LISTENER_GATEWAY && !x->info.listener->takes_underscores;
 }
 
-static void drop_underscores(struct http_head *h)
-{
-    size_t kept = 0;
-
-    for (size_t i = 0; i < h->count; i++) {
-        if (!str_has(h->fields[i].name, '_'))
-            h->fields[kept++] = h->fields[i];
-    }
-    h->count = kept;
-}
-
 void exchange_sanitize_head(struct exchange *x)
 {
     struct http_head *h = &x->down->in_head;
@@ -176,9 +169,9 @@ void exchange_sanitize_head(struct exchange *x)
     if (x->received)
         return;
     x->received = true;
-    envoy_headers_drop(x, h);
-    if (refuses_underscores(x) && !x->info.is_grpc)
-        drop_underscores(h);
+    envoy_headers_drop(x->client->info.kind, h);
+    if (x->client->info.kind == LISTENER_GATEWAY)
+        edge_drop_headers(x->snap->root, x->info.listener, x->info.is_grpc, h);
     if ((!http_get(h, STR("x-request-id"), &value) || value.n == 0) &&
         !x->snap->root->headers.no_request_id)
         new_request_id(x, h);
@@ -244,7 +237,11 @@ enum outcome exchange_prepare(struct exchange *x)
         x->request.upgrade = STR_NONE;
     if (x->info.is_grpc && refuses_underscores(x) &&
         exchange_protocol(x, x->info.cluster) != UPSTREAM_HTTP2)
-        drop_underscores(&x->request);
+        edge_drop_underscores(&x->request);
+    if (x->filters.extensions && x->snap->root->behaviours.gateway_passes_underscores)
+        edge_drop_other_spellings(&x->request); /* of headers that an extension may have set */
+    if (x->received_path.n > 0)
+        x->request.path = received_path_choose(&x->info, x->route, x->received_path);
     set_timeout(x);
     ours = deadline_text(x);
     why = edit_request(&x->info, x->route, x->target, &x->request);
@@ -323,12 +320,16 @@ static void drop_forged_trailers(struct exchange *x)
     const struct listener *l = x->info.listener;
     struct stream *s = x->down;
     struct http_head kept;
+    const bool is_at_edge =
+        l->kind == LISTENER_GATEWAY && x->snap->root->behaviours.gateway_writes_forwarded;
 
-    if (s->in_trailer_count == 0 || l->token_count == 0)
+    if (s->in_trailer_count == 0 || (l->token_count == 0 && !is_at_edge))
         return;
     http_head_init(&kept, &x->arena, false);
-    for (size_t i = 0; i < s->in_trailer_count; i++)
-        http_add(&kept, s->in_trailers[i].name, s->in_trailers[i].value);
+    for (size_t i = 0; i < s->in_trailer_count; i++) {
+        if (!is_at_edge || !edge_is_forwarding_header(s->in_trailers[i].name))
+            http_add(&kept, s->in_trailers[i].name, s->in_trailers[i].value);
+    }
     authentication_drop_outputs(l->tokens, l->token_count, &kept);
     s->in_trailers = kept.fields;
     s->in_trailer_count = kept.count;
@@ -357,6 +358,11 @@ void exchange_pump_request(struct exchange *x)
         size_t n = is_last_turn ? x->down->in.n : MIN(x->down->in.n, stream_room(up));
         struct bytes some;
 
+        if (exchange_body_is_over_limit(x)) {
+            x->filters.revoked = OUTCOME_BODY_OVER_LIMIT;
+            task_wake(&x->task, EXCHANGE_NOTE_GO);
+            return;
+        }
         if (n == 0)
             return;
         bytes_init(&some);

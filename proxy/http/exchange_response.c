@@ -3,6 +3,8 @@
 #include "proxy/http/exchange_parts.h"
 #include "proxy/http/unsent.h"
 #include "proxy/http/filter.h"
+#include "proxy/upstream/balance_hash.h"
+#include "proxy/upstream/session.h"
 
 /* ---- answers of our own ---- */
 
@@ -198,8 +200,10 @@ void exchange_start_response(struct exchange *x)
     h->keep_alive = x->down->in_ended || takes_rest(up);
     if (!own_headers(x)->no_envoy)
         http_set(h, STR("x-envoy-upstream-service-time"), str_of_uint((uint64_t)service_time_ms, ms));
-    if (x->set_cookie.n)
-        http_add(h, STR("set-cookie"), x->set_cookie);
+    if (x->new_key.n && !x->info.cluster->session.is_in_hash_cookie)
+        balance_hash_set_cookie(x->info.cluster, x->new_key, h);
+    if (x->info.cluster->session.is_on && x->info.endpoint)
+        session_tell(x->info.cluster, &x->down->in_head, x->info.endpoint, x->new_key, h);
     unsent_strip(x, h);
     retry_mark(x, h);
     page = take_error_page(x, h, true);

@@ -108,7 +108,10 @@ static void check_policies(struct filter_chain *c, const struct listener *l)
 static bool must_call(const struct filter_chain *c, const struct authorizer *a,
                       const struct stream_info *s)
 {
-    if (a->protocol != AUTHORIZER_UNKNOWN && filters_have_provider(c, a->name))
+    /* A password is checked again whenever the users change. */
+    const struct str seen = a->protocol == AUTHORIZER_PASSWORD ? a->users_digest : a->name;
+
+    if (a->protocol != AUTHORIZER_UNKNOWN && filters_have_provider(c, seen))
         return false;
     for (size_t i = 0; i < a->rule_count; i++) {
         const struct policy_set *set = &a->rules[i];

@@ -293,7 +293,8 @@ static bool is_refusal(enum outcome why)
     static const enum outcome refusals[] = {OUTCOME_ACCESS_DENIED,     OUTCOME_BAD_TOKEN,
                                             OUTCOME_AUTHORIZER_DENIED, OUTCOME_AUTHORIZER_FAILED,
                                             OUTCOME_RATE_LIMITED,      OUTCOME_STRICT_PLAINTEXT,
-                                            OUTCOME_FIREWALL_REFUSED,  OUTCOME_GUARD_REFUSED};
+                                            OUTCOME_FIREWALL_REFUSED,  OUTCOME_GUARD_REFUSED,
+                                            OUTCOME_WRONG_PASSWORD};
 
     for (size_t i = 0; i < COUNT(refusals); i++) {
         if (refusals[i] == why)

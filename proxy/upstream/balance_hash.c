@@ -4,6 +4,7 @@
 
 #include "mesh/base/xxh64.h"
 #include "mesh/snapshot/snapshot.h"
+#include "proxy/upstream/session.h"
 #include "proxy/wire/http.h"
 
 #define STEPS_PER_ENDPOINT 64 /* along the ring, before all endpoints are looked at in order */
@@ -87,7 +88,7 @@ static bool key_of_request(const struct hash_rule *r, const struct http_head *h,
 }
 
 bool balance_hash_request(const struct cluster *c, const struct http_head *h, const struct addr *remote,
-                          const struct addr *local, uint64_t *hash, struct str *set_cookie)
+                          const struct addr *local, uint64_t *hash, struct str *new_key)
 {
     const struct hash_rule *r = &c->hash;
     struct str key;
@@ -101,12 +102,16 @@ bool balance_hash_request(const struct cluster *c, const struct http_head *h, co
     if (!key_of_request(r, h, &key)) {
         if (!r->makes_cookie)
             return false;
-        key = make_cookie(h->arena, remote, local);
-        *set_cookie = arena_printf(h->arena, "%.*s=\"%.*s\"%.*s", STR_ARG(r->name), STR_ARG(key),
-                                   STR_ARG(r->cookie_tail));
+        key = *new_key = make_cookie(h->arena, remote, local);
     }
-    *hash = xxh64(key, 0);
+    *hash = xxh64(c->session.is_in_hash_cookie ? session_hash_key(key) : key, 0);
     return true;
+}
+
+void balance_hash_set_cookie(const struct cluster *c, struct str value, struct http_head *response)
+{
+    http_add(response, STR("set-cookie"),
+             arena_printf(response->arena, "%.*s=\"%.*s\"%.*s", STR_ARG(c->hash.name), STR_ARG(value), STR_ARG(c->hash.cookie_tail)));
 }
 
 /* ---- choice ---- */

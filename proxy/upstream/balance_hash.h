@@ -16,10 +16,12 @@ struct str;
 /* Of a connection whose bytes are opaque: by its source alone. */
 bool balance_hash_connection(const struct cluster *c, const struct addr *remote, uint64_t *hash);
 
-/* `set_cookie` gets the value of a Set-Cookie field, if the rule makes a cookie and the request has none; it lives in
+/* `new_key` gets the value of a new cookie, if the rule makes one and the request has none; it lives in
  * the head's arena. `local` and `remote` are the ends of the connection: its requests get the same cookie. */
 bool balance_hash_request(const struct cluster *c, const struct http_head *h, const struct addr *remote,
-                          const struct addr *local, uint64_t *hash, struct str *set_cookie);
+                          const struct addr *local, uint64_t *hash, struct str *new_key);
+/* Add the rule's cookie with this value to a response. */
+void balance_hash_set_cookie(const struct cluster *c, struct str value, struct http_head *response);
 
 /* The endpoint of that level that the hash leads to, or, if it must not be taken, the next one that may. For a set with a
  * ring. */

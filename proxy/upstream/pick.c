@@ -3,6 +3,7 @@
 #include "mesh/base/random.h"
 #include "mesh/os/local_address.h"
 #include "mesh/snapshot/member_table.h"
+#include "proxy/upstream/session.h"
 #include "proxy/upstream/upstream.h"
 
 /* Pick an address that has no endpoint. The pick holds its own reference to the block. */
@@ -70,6 +71,19 @@ static bool choose_dialled(struct worker *w, const struct cluster *c, const stru
     return original != NULL;
 }
 
+static bool is_watched(const struct cluster *c, const struct cluster_view *v,
+                       const struct endpoint *e)
+{
+    return c->behaviours.connect_failover && v->set->count > 1 && !e->is_local && !e->socket.n;
+}
+
+static void refresh(struct worker *w, const struct cluster *c, struct cluster_view *v)
+{
+    outlier_refresh(v, c, loop_now_ms(w->loop));
+    if (v->has_unreachable)
+        probes_start(w, v);
+}
+
 static bool choose(struct worker *w, const struct cluster *c, const struct addr *original,
                    const struct balance_tried *tried, const uint64_t *hash, struct picked *out)
 {
@@ -97,9 +111,7 @@ static bool choose(struct worker *w, const struct cluster *c, const struct addr 
                      endpoint_block_ref(cluster_view_here(v, w->proxy->clusters, c)));
         return true;
     }
-    outlier_refresh(v, c, loop_now_ms(w->loop));
-    if (v->has_unreachable)
-        probes_start(w, v);
+    refresh(w, c, v);
     is_adaptive = c->is_adaptive && v->set && v->set->count > 1;
     i = is_adaptive ? adaptive_pick(v, c, &w->rng, tried, &is_trial)
                     : balance_pick(v, c->balance, &w->rng, hash, tried);
@@ -108,8 +120,7 @@ static bool choose(struct worker *w, const struct cluster *c, const struct addr 
     pick_endpoint(out, v, i);
     out->adaptive_view = is_adaptive ? v : NULL;
     out->is_trial = is_trial;
-    out->is_watched = c->behaviours.connect_failover && v->set->count > 1 &&
-                      !out->endpoint->is_local && !out->endpoint->socket.n;
+    out->is_watched = is_watched(c, v, out->endpoint);
     return true;
 }
 
@@ -120,6 +131,26 @@ bool pick_begin(struct worker *w, const struct cluster *c, const struct addr *or
         return false;
     endpoint_block_begin(out->block);
     return true;
+}
+
+bool pick_begin_session(struct worker *w, const struct cluster *c, uint64_t id, struct picked *out)
+{
+    struct cluster_view *v = worker_view(w, c);
+    size_t i;
+
+    refresh(w, c, v);
+    i = session_find(v, id, loop_now_ms(w->loop));
+    if (i == BALANCE_NONE)
+        return false;
+    pick_endpoint(out, v, i);
+    out->is_watched = is_watched(c, v, out->endpoint);
+    endpoint_block_begin(out->block);
+    return true;
+}
+
+bool pick_has_session(struct worker *w, const struct cluster *c, uint64_t id)
+{
+    return session_find(worker_view(w, c), id, loop_now_ms(w->loop)) != BALANCE_NONE;
 }
 
 /* An endpoint that the balancer would avoid is the last resort. */

@@ -27,6 +27,11 @@ struct picked {
 bool pick_begin(struct worker *w, const struct cluster *c, const struct addr *original,
                 const struct balance_tried *tried, const uint64_t *hash,
                 struct picked *out) MUST_USE;
+/* Like pick_begin, for the endpoint of a session (session.h). False if it is gone or down. */
+bool pick_begin_session(struct worker *w, const struct cluster *c, uint64_t id,
+                        struct picked *out) MUST_USE;
+bool pick_has_session(struct worker *w, const struct cluster *c, uint64_t id);
+
 typedef bool pick_test_fn(void *arg, const struct addr *endpoint);
 
 /* Replace a pick of this turn by another endpoint of the cluster, unless it passes the test. False

@@ -102,6 +102,7 @@ spec:
   servers:
   - {port: {number: 80, name: http, protocol: GRPC-WEB}, hosts: ["*"]}
   - {port: {number: 82, name: tcp, protocol: TCP}, hosts: ["*"]}
+  - {port: {number: 83, name: redirect, protocol: HTTP}, hosts: ["*"], tls: {httpsRedirect: true}}
   - port: {number: 443, name: https, protocol: HTTPS}
     hosts: [www.example.com, example.com]
     tls:

@@ -157,6 +157,7 @@ def test_a_gateway_has_its_servers_and_rules(everything):
     https = chain_for(tls, "example.com", "tls")
     assert https["transport_socket"]["typed_config"]["require_client_certificate"]
     assert [f["name"].split(".")[-1] for f in https["filters"][-1]["typed_config"]["http_filters"]] == [
+        "lua",  # replaces the headers about the client
         "lua",  # removes the headers of claims
         "rbac",
         "ext_authz",
@@ -428,6 +429,11 @@ def test_an_export_replaces_its_own_files_alone(m, clean):
             },
             "matches everything",
         ),
+        (
+            "AuthorizationPolicy",
+            {"action": "CUSTOM", "provider": {"credentialName": "staff"}, "rules": [{}]},
+            "Envoy cannot check the passwords",
+        ),
     ],
 )
 def test_what_cannot_be_translated_fails_closed_and_is_shown(m, clean, kind, spec, problem):
@@ -435,6 +441,21 @@ def test_what_cannot_be_translated_fails_closed_and_is_shown(m, clean, kind, spe
     with Envoy(m["shop"]) as e:
         assert not allows(chain_for(listener_at(e.wait(), 8080)), {})
         assert problem in m.control.weft("status").stdout
+
+
+def test_a_limit_on_bodies_closes_its_route_and_sessions_are_reported(m, clean):
+    to = {"route": [{"destination": {"host": "web"}}]}
+    rules = [{"match": [{"uri": {"prefix": "/upload"}}], "maxRequestBytes": 5, **to}, to]
+    m.apply(document("VirtualService", "web", {"hosts": ["web"], "http": rules}))
+    m.apply(
+        "apiVersion: v1\nkind: Service\nmetadata: {name: web, labels: {istio.io/persistent-session: s}}\n"
+        "spec: {ports: [{name: http, port: 8080}]}\n"
+    )
+    with Envoy(m["shop"]) as e:
+        routes = [r for t in e.wait()["routes"].values() for v in t["virtual_hosts"] for r in v["routes"]]
+        assert {r["direct_response"]["status"] for r in routes if r["match"].get("prefix") == "/upload"} == {503}
+        said = m.control.weft("status").stdout
+        assert "Envoy cannot enforce maxRequestBytes" in said and "does not keep the persistent sessions" in said
 
 
 def test_settings_that_need_an_agent_are_refused(m):

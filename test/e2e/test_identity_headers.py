@@ -215,7 +215,7 @@ def test_the_host_and_port_that_were_asked_for(m):
         headers = dict(ask(m, {"Host": "shop.test"}, to=url(m) + "renamed")[1])
         return headers["host"], headers.get("x-forwarded-host"), headers.get("x-forwarded-port")
 
-    assert reported() == ("inner.test", None, None)
+    assert reported() == ("inner.test", "shop.test", None)
     try:
         configure(m, proxyHeaders={"xForwardedHost": {"enabled": True}, "xForwardedPort": {"enabled": True}})
         assert reported() == ("inner.test", "shop.test", "8090")
@@ -235,35 +235,36 @@ def test_http10_may_be_refused(m):
         m.delete("meshconfig", "default", ns="istio-system")
 
 
-def test_a_gateway_drops_ambiguous_headers(m):
+def test_a_gateway_may_drop_ambiguous_headers(m):
     def passed(kind="text/plain"):
         return "x_user" in dict(ask(m, {"x_user": "root", "content-type": kind})[1])
 
     edge = m["edge"]
-    assert (passed(), passed("application/grpc")) == (False, False)  # no gRPC service
+    assert passed()
     try:
-        edge.service("gate", 0, kind="gateway", label_istio="gate", underscores_in_headers="true")
+        edge.service("gate", 0, kind="gateway", label_istio="gate", underscores_in_headers="false")
         edge.agent.popen.send_signal(signal.SIGHUP)
-        wait_until("it is passed on", passed)
+        wait_until("it is left out", lambda: not passed())
+        assert not passed("application/grpc")  # no gRPC service
     finally:
         edge.service("gate", 0, kind="gateway", label_istio="gate")
         edge.agent.popen.send_signal(signal.SIGHUP)
-    wait_until("it is left out again", lambda: not passed())
+    wait_until("it is passed on again", passed)
 
 
-def test_a_gateway_merges_slashes_unless_the_mesh_keeps_them(m):
+def test_a_gateway_keeps_slashes_unless_the_mesh_merges_them(m):
     def seen():
         return m["outsider"].http(url(m) + "a//b%2fc").json()["path"]
 
-    assert seen() == "/a/b%2fc"
+    assert seen() == "/a//b%2fc"
     try:
-        configure_mesh(m, {"pathNormalization": {"normalization": "BASE"}})
-        assert seen() == "/a//b%2fc"
+        configure_mesh(m, {"pathNormalization": {"normalization": "MERGE_SLASHES"}})
+        assert seen() == "/a/b%2fc"
     finally:
         m.delete("meshconfig", "default", ns="istio-system")
 
 
-def test_gateways_of_a_mesh_of_the_first_release_go_on_as_before(m):
+def test_gateways_of_a_mesh_of_an_earlier_release_go_on_as_before(m):
     ini = m.control.config / "server.ini"
     new = ini.read_text()
 
@@ -274,10 +275,12 @@ def test_gateways_of_a_mesh_of_the_first_release_go_on_as_before(m):
 
     def seen():
         got = m["outsider"].http(url(m) + "a//b", headers={"x_user": "me"}).json()
-        return got["path"], "x_user" in dict(got["headers"])
+        return got["path"], "x_user" in dict(got["headers"]), "x-real-ip" in dict(got["headers"])
 
-    assert "\ncompatibility_level = " in new and seen() == ("/a/b", False)
+    assert "\ncompatibility_level = " in new and seen() == ("/a//b", True, True)
+    restart(new.replace("\ncompatibility_level = ", "\ncompatibility_level = 0.4\n; "))
+    wait_until("neither is passed on", lambda: seen() == ("/a/b", False, False))
     restart(new.replace("\ncompatibility_level = ", "\n; compatibility_level = "))
-    wait_until("both are passed on", lambda: seen() == ("/a//b", True))
+    wait_until("both are passed on", lambda: seen() == ("/a//b", True, False))
     restart(new)
-    wait_until("neither is any more", lambda: seen() == ("/a/b", False))
+    wait_until("the gateway names the client", lambda: seen() == ("/a//b", True, True))

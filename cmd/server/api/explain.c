@@ -23,6 +23,7 @@
 #include "mesh/kinds/kinds.h"
 #include "mesh/schema/namespace_list.h"
 #include "proxy/http/edit.h"
+#include "proxy/http/received_path.h"
 #include "proxy/http/route.h"
 #include "store/records/registry.h"
 #include "store/records/revision.h"
@@ -50,7 +51,7 @@ static const char *const step_names[STEP_KINDS] = {
     [STEP_LIMIT] = "limit",       [STEP_BALANCER] = "balancer",   [STEP_RETRIES] = "retries",
     [STEP_PROTOCOL] = "protocol", [STEP_ENDPOINTS] = "endpoints", [STEP_TLS] = "TLS",
     [STEP_MTLS] = "mTLS",         [STEP_TOKEN] = "token",         [STEP_EXTENSION] = "extension",
-    [STEP_POLICY] = "policy",     [STEP_NO_MATCH] = "no match",
+    [STEP_POLICY] = "policy",     [STEP_NO_MATCH] = "no match",   [STEP_HEADERS] = "headers",
 };
 
 struct step *explain_add_step(struct explanation *e, enum step_kind kind, struct str result)
@@ -294,15 +295,7 @@ int explain_make_request(struct explanation *e, struct str name, struct err *err
     if (!http_is_token(h->method) || h->path.p[0] != '/')
         return err_set(err, ERR_INVALID, "\"%.*s %.*s\" is no request", STR_ARG(method),
                        STR_ARG(path));
-    for (const struct node *n = headers ? headers->first : NULL; n; n = n->next) {
-        if (!http_is_token(n->key) || !http_is_value(n->text))
-            return err_set(err, ERR_INVALID, "\"%.*s\" is no header", STR_ARG(n->key));
-        if (str_eq_nocase(n->key, STR("host")))
-            h->authority = arena_lower(e->a, n->text);
-        else
-            http_add(h, arena_lower(e->a, n->key), n->text);
-    }
-    return 0;
+    return headers ? explain_read_headers(e, headers, err) : 0;
 }
 
 void explain_set_scheme(struct explanation *e, struct str scheme, bool is_client_believed)
@@ -385,8 +378,9 @@ static const struct route *find_route(struct explanation *e, const struct listen
     s->document = arena_str(e->a, r->document); /* the step outlives the snapshot */
     s->rule = r->document_rule;
     info->rule = r->rule;
-    explain_limits(e, l, info);
-    return explain_abort(e, r) && r->action == ROUTE_FORWARD ? r : NULL;
+    if (!r->is_early_redirect)
+        explain_limits(e, l, info);
+    return explain_abort(e, r) && r->action == ROUTE_FORWARD && explain_body(e, r, h) ? r : NULL;
 }
 
 /* ---- endpoints ---- */
@@ -659,6 +653,7 @@ static void explain_groups(struct explanation *e, const struct groups *g)
 static void explain_http_route(struct explanation *e, const struct listener *l,
                                struct stream_info *info, struct groups *g)
 {
+    const struct str received = e->stream.in_head.path;
     const struct route *r = find_route(e, l, info);
 
     for (size_t i = 0; r && i < r->cluster_count; i++) {
@@ -666,6 +661,8 @@ static void explain_http_route(struct explanation *e, const struct listener *l,
             continue;
         http_head_share(&e->stream.in_head, &info->stream->in_head, e->a);
         info->request = &e->stream.in_head;
+        if (e->rules->keeps_received_paths && !str_eq(received, e->stream.in_head.path))
+            e->stream.in_head.path = received_path_choose(info, r, received);
         if (edit_request(info, r, &r->clusters[i], &e->stream.in_head) == OUTCOME_NONE)
             explain_cluster(e, r->clusters[i].cluster, g);
         else
@@ -697,7 +694,8 @@ void explain_routes(struct explanation *e, const struct listener *l, struct stre
     struct groups g = {.count = 0};
 
     e->identity = snapshot_caller_identity(e->rules, l);
-    explain_extensions(e, l, info->stream != NULL);
+    if (!explain_is_redirected_early(l, info))
+        explain_extensions(e, l, info->stream != NULL);
     if (info->stream)
         explain_http_route(e, l, info, &g);
     else

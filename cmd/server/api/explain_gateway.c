@@ -112,7 +112,7 @@ void explain_gateway(struct explanation *e, const struct listener *l, const stru
     if (e->is_connection)
         e->stream.in_head.path = STR_NONE;
     else
-        explain_set_scheme(e, e->stream.in_head.scheme, l->trusted_hops > 0);
+        explain_edge_headers(e, l, from);
     http_head_share(&j.stream.in_head, &e->stream.in_head, e->a);
     j.info.stream = e->is_connection ? NULL : &j.stream;
     explain_filters(e, &e->view, find_owner(&e->view.self, l), l, &j);

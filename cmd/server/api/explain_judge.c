@@ -115,6 +115,21 @@ static void explain_rule(struct explanation *e, const char *result, struct str n
     e->is_refused = e->is_refused || is_refused;
 }
 
+static void explain_password(struct explanation *e, const struct authorizer *a,
+                             const struct authorization_rule *r, bool is_tcp)
+{
+    const bool is_refused = is_tcp || a->user_count == 0;
+    struct str result = STR("without a right one it gets 401");
+
+    if (is_refused)
+        result = explain_refusal(e, is_tcp ? "a connection has none" : "there are no users", 403);
+    explain_rule(
+        e,
+        arena_printf(e->a, "it needs a password of %.*s; %.*s", STR_ARG(a->name), STR_ARG(result))
+            .p,
+        r->name, is_refused);
+}
+
 static void explain_authorizers(struct explanation *e, const struct listener *l, struct judged *j)
 {
     bool is_tcp = j->info.stream == NULL;
@@ -130,7 +145,9 @@ static void explain_authorizers(struct explanation *e, const struct listener *l,
                     ? authorize_find(&a->rules[k], &j->info)
                     : NULL;
 
-            if (r)
+            if (r && a->protocol == AUTHORIZER_PASSWORD)
+                explain_password(e, a, r, is_tcp);
+            else if (r)
                 explain_rule(e,
                              arena_printf(e->a, "the provider \"%.*s\" %s", STR_ARG(a->name),
                                           is_usable
@@ -296,6 +313,8 @@ void explain_filters(struct explanation *e, const struct host_view *v,
     j->info.listener = l;
     j->info.rules = v->rules;
     if (j->info.stream && !explain_normalise(e, v->rules, l->kind, &j->stream.in_head))
+        return;
+    if (explain_is_redirected_early(l, &j->info))
         return;
     explain_authorizers(e, l, j);
     if (!e->is_refused)

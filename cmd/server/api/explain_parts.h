@@ -13,6 +13,7 @@ enum step_kind {
     STEP_CLIENT,
     STEP_LISTENER,
     STEP_ADDRESS,
+    STEP_HEADERS,
     STEP_ROUTE,
     STEP_FAULT,
     STEP_LIMIT,
@@ -108,6 +109,17 @@ struct str explain_refusal(const struct explanation *e, const char *why, unsigne
 /* Follow the routes of an outbound listener or a gateway. `info` has the request. */
 void explain_routes(struct explanation *e, const struct listener *l, struct stream_info *info);
 void explain_outbound(struct explanation *e, const struct listener *l);
+
+/* ---- explain_headers.c ---- */
+
+/* Put the headers of a query into the request, as a proxy would read them. */
+int explain_read_headers(struct explanation *e, const struct node *headers, struct err *err);
+/* Edit the request as a gateway does before any rule, and name the headers that it drops. */
+void explain_edge_headers(struct explanation *e, const struct listener *l, const struct addr *from);
+/* Name the route's limit on bodies. Returns false if the request's length exceeds it. */
+bool explain_body(struct explanation *e, const struct route *r, const struct http_head *h);
+/* Is the request redirected to HTTPS before any filter? */
+bool explain_is_redirected_early(const struct listener *l, const struct stream_info *info);
 
 /* ---- explain_judge.c ---- */
 

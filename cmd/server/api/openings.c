@@ -145,7 +145,9 @@ static bool has_same_effect(const struct authorization_policy *a,
                             const struct authorization_policy *b)
 {
     return a->action == b->action &&
-           (!a->provider || !b->provider || str_eq(a->provider->name, b->provider->name));
+           (!a->provider || !b->provider ||
+            (str_eq(a->provider->name, b->provider->name) &&
+             str_eq(a->provider->credential_name, b->provider->credential_name)));
 }
 
 /* The rules of that side's policies that have the effect of `like`. NULL: it has no such policy. */

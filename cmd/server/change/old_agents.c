@@ -9,8 +9,10 @@
 #include "mesh/expr/script_calls.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/wasm.h"
+#include "mesh/view/without_guards.h"
 
 #define EXTENSIONS_RELEASE "0.4.0" /* added the annotations and functions below */
+#define SITES_RELEASE      "0.5.0" /* added passwords, limits on bodies and persistent sessions */
 
 /* Say whether an agent lacks what a release has added. Between releases, the server's own version
  * already has the fields of the next one. */
@@ -89,6 +91,13 @@ struct effect {
     const char *text; /* NULL: the same as a new one */
 };
 
+static bool has_sessions(const struct object_meta *m)
+{
+    return (m->kind->id == KIND_SERVICE || m->kind->id == KIND_SERVICE_ENTRY) &&
+           (labels_get(&m->labels, STR(SESSION_COOKIE_LABEL)).n > 0 ||
+            labels_get(&m->labels, STR(SESSION_HEADER_LABEL)).n > 0);
+}
+
 static struct effect effect_of(const struct object *o, const char *agent, struct arena *a)
 {
     const struct kind *k = o->meta.kind;
@@ -96,6 +105,17 @@ static struct effect effect_of(const struct object *o, const char *agent, struct
 
     if (!k->spec || k->id == KIND_IDENTITY_PROVIDER) /* no agent receives it */
         return (struct effect){0};
+    if (is_before(agent, SITES_RELEASE)) {
+        const struct object *sent = without_guards(o, a);
+
+        if (!sent)
+            return (struct effect){0};
+        if (sent != o)
+            return (struct effect){SITES_RELEASE,
+                                   "refuses all requests that need a password or have a limit"};
+        if (has_sessions(&o->meta))
+            return (struct effect){SITES_RELEASE, "does not keep sessions on their instance"};
+    }
     f = newest_field(k->spec, encode_spec(o, a), NULL);
     if (f && is_before(agent, f->since))
         return (struct effect){

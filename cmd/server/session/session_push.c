@@ -42,7 +42,8 @@ struct viewer session_viewer(const struct session *x)
                        .services = x->registration.services,
                        .service_count = x->registration.service_count,
                        .subscriptions = &x->subscriptions,
-                       .lacks_extensions = !(x->features & FEATURE_EXTENSIONS)};
+                       .lacks_extensions = !(x->features & FEATURE_EXTENSIONS),
+                       .lacks_guards = !(x->features & FEATURE_REQUEST_GUARDS)};
 
     if (!h || !addr_parse_ip(h->address, &v.address))
         v.address = (struct addr){0};

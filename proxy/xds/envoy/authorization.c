@@ -336,6 +336,11 @@ void envoy_authorizers(struct translator *t, struct msg m, const struct listener
         bool can_ask =
             a->protocol == AUTHORIZER_GRPC || (a->protocol == AUTHORIZER_HTTP && !is_tcp);
 
+        if (a->protocol == AUTHORIZER_PASSWORD)
+            envoy_problem(t,
+                          "Envoy cannot check the passwords of %.*s, so it refuses the requests "
+                          "that need one; use an agent, or an external provider",
+                          STR_ARG(a->name));
         envoy_need(t, a->pending);
         for (size_t k = 0; k < a->rule_count; k++) {
             if (a->rules[k].is_tcp != is_tcp)

@@ -28,6 +28,11 @@ bool envoy_resource(struct translator *t, enum xds_type type, struct str name, s
     return true;
 }
 
+void envoy_note(struct translator *t, struct str text)
+{
+    map_put(&t->out->notes, text, t->in->subscriptions);
+}
+
 void envoy_problem(struct translator *t, const char *fmt, ...)
 {
     struct buf text;
@@ -174,10 +179,8 @@ static void translate(struct translator *t)
         envoy_clusters(t);
         envoy_check_texts(t);
         if (rules->telemetry.concurrency)
-            map_put(&t->out->notes,
-                    STR("Envoy does not get the concurrency of a ProxyConfig; start it with "
-                        "--concurrency"),
-                    t->in->subscriptions);
+            envoy_note(t, STR("Envoy does not get the concurrency of a ProxyConfig; start it with "
+                              "--concurrency"));
     }
     for (enum xds_type type = 0; type < XDS_TYPES; type++) {
         if (!t->is_incomplete && !t->err.code)

@@ -4,6 +4,7 @@
 
 #include "mesh/schema/cert_parts.h"
 #include "mesh/snapshot/extension.h"
+#include "proxy/http/edge_headers.h"
 
 #define EDGE_HEAD_MS           10000 /* these four follow Envoy's advice for edge proxies */
 #define EDGE_STREAMS           100u
@@ -40,8 +41,47 @@ static void add_limit(struct translator *t, struct msg manager, const struct lim
         msg_word(m, "enable_x_ratelimit_headers", "DRAFT_VERSION_03");
 }
 
+/* Replace the headers about the client as edge_headers.h does. Envoy has appended the peer's address
+ * to x-forwarded-for, and has set x-forwarded-proto and, if it is asked to, x-forwarded-port. */
+static void add_forwarded(const struct translator *t, struct msg m)
+{
+    static const char code[] =
+        "function envoy_on_request(h)\n"
+        "  local headers, forged = h:headers(), {}\n"
+        "  local ip = (headers:get('x-forwarded-for') or ''):match('([^, ]*)$')\n"
+        "  local host, proto = headers:get(':authority'), headers:get('x-forwarded-proto')\n"
+        "  for name in pairs(headers) do\n"
+        "    local plain = name:gsub('_', '-')\n"
+        "    if not own[name] and (names[plain] or plain:sub(1, 11) == 'x-forwarded') then\n"
+        "      forged[#forged + 1] = name\n"
+        "    end\n"
+        "  end\n"
+        "  for _, name in ipairs(forged) do headers:remove(name) end\n"
+        "  headers:add('x-forwarded-for', ip)\n"
+        "  headers:add('x-real-ip', ip)\n"
+        "  headers:add('x-forwarded-host', host)\n"
+        "  if ip:find(':') then ip = '\"[' .. ip .. ']\"' end\n"
+        "  if host:find(':') then host = '\"' .. host .. '\"' end\n"
+        "  headers:add('forwarded', 'for=' .. ip .. ';host=' .. host .. ';proto=' .. proto)\n"
+        "end\n";
+    struct str names = STR("");
+
+    for (const struct str *name = edge_forwarding_headers; name->n > 0; name++)
+        names = arena_printf(m.arena, "%.*s['%.*s'] = true, ", STR_ARG(names), STR_ARG(*name));
+    msg_text(
+        msg_extension(m, "http_filters[]", "envoy.filters.http.lua", MSG_LUA),
+        "default_source_code.inline_string",
+        arena_printf(m.arena,
+                     "local names = {%.*s}\n"
+                     "local own = {['x-forwarded-proto'] = true, ['x-forwarded-client-cert'] = "
+                     "true, ['x-forwarded-port'] = %s}\n%s",
+                     STR_ARG(names), t->rules->headers.forwarded_port ? "true" : "false", code));
+}
+
 static void add_filters(struct translator *t, struct msg m, const struct listener *l)
 {
+    if (l->kind == LISTENER_GATEWAY && edge_is_first_proxy(t->rules, l))
+        add_forwarded(t, m);
     envoy_drop_claim_headers(m, l);
     envoy_extensions(t, m, l, BIT(EXTENSION_FIRST), false);
     envoy_authorizers(t, m, l, false);
@@ -107,7 +147,11 @@ static void add_edge(struct translator *t, struct msg m, const struct listener *
     msg_uint(m, "http2_protocol_options.max_concurrent_streams", EDGE_STREAMS);
     msg_uint(m, "http2_protocol_options.initial_stream_window_size", EDGE_STREAM_WINDOW);
     msg_uint(m, "http2_protocol_options.initial_connection_window_size", EDGE_CONNECTION_WINDOW);
-    if (!l->takes_underscores)
+    /* Envoy can neither forward another path than it has judged, nor read x_name as x-name. */
+    if (t->rules->keeps_received_paths || l->underscores_by_default)
+        envoy_note(t, STR("an Envoy gateway forwards normalized paths and drops headers with '_', "
+                          "unless pathNormalization and underscores_in_headers say otherwise"));
+    if (!l->takes_underscores || l->underscores_by_default)
         msg_word(m, "common_http_protocol_options.headers_with_underscores_action", "DROP_HEADER");
 }
 

@@ -217,10 +217,27 @@ static void fill_retries(struct msg m, const struct retry_policy *r, bool is_has
                  "update_frequency", TRIES_PER_PRIORITY);
 }
 
+static void report_sessions(struct translator *t, const struct route *r)
+{
+    for (size_t i = 0; i < r->cluster_count; i++) {
+        const struct cluster *c = snapshot_cluster(t->rules, r->clusters[i].cluster);
+
+        if (c && c->session.is_in_hash_cookie)
+            envoy_note(t, STR("Envoy only hashes the cookie of consistentHash, so some sessions "
+                              "move when an instance is added"));
+        else if (c && c->session.is_on)
+            envoy_problem(t,
+                          "Envoy does not keep the persistent sessions of %.*s; use "
+                          "consistentHash in a DestinationRule instead of the label",
+                          STR_ARG(c->service_fqdn));
+    }
+}
+
 static void fill_forward(struct translator *t, struct msg m, const struct route *r)
 {
     bool is_hashed = add_hash(t, m, r);
 
+    report_sessions(t, r);
     add_destinations(t, m, r);
     add_rewrite(m, &r->rewrite);
     add_authority(t, m, r, &r->rewrite.authority);
@@ -296,6 +313,27 @@ static void fill_cors(struct msg m, const struct route_cors *c)
 
 /* ---- tables ---- */
 
+/* Envoy can limit a body only by holding all of it in memory. */
+static void refuse_limited(struct translator *t, struct msg m, const struct route *r)
+{
+    envoy_problem(t,
+                  "%.*s: Envoy cannot enforce maxRequestBytes, so it answers that rule with 503; "
+                  "remove the limit, or use an agent",
+                  STR_ARG(r->document));
+    msg_uint(m, "direct_response.status", 503);
+}
+
+/* Turn off the filters that an agent does not run for this route, as far as they can refuse. */
+static void skip_filters(struct msg route)
+{
+    static const struct str filters[] = {STR_INIT("envoy.filters.http.ext_authz"),
+                                         STR_INIT("envoy.filters.http.rbac"),
+                                         STR_INIT(ENVOY_JWT_FILTER)};
+
+    for (size_t i = 0; i < COUNT(filters); i++)
+        msg_bool(per_filter(route, filters[i], MSG_ROUTE_FILTER_CONFIG), "disabled", true);
+}
+
 static void fill_route(struct translator *t, struct msg m, const struct vhost *v,
                        const struct route *r)
 {
@@ -303,7 +341,10 @@ static void fill_route(struct translator *t, struct msg m, const struct vhost *v
     fill_match(msg_at(m, "match"), &r->match);
     switch (r->action) {
     case ROUTE_FORWARD:
-        fill_forward(t, msg_at(m, "route"), r);
+        if (r->body_bytes_max)
+            refuse_limited(t, m, r);
+        else
+            fill_forward(t, msg_at(m, "route"), r);
         break;
     case ROUTE_PENDING:
         envoy_need(t, v->service);
@@ -320,6 +361,8 @@ static void fill_route(struct translator *t, struct msg m, const struct vhost *v
     }
     add_edits(t, m, r, &r->request, true);
     add_edits(t, m, r, &r->response, false);
+    if (r->is_early_redirect)
+        skip_filters(m);
     if (r->fault)
         fill_fault(per_filter(m, STR("envoy.filters.http.fault"), MSG_HTTP_FAULT), r->fault);
     if (r->cors)

@@ -108,6 +108,8 @@ static const char *refuse_route(const struct route *r)
         return "changes of headers";
     if (r->fault || r->mirror_count)
         return r->fault ? "fault" : "mirror";
+    if (r->body_bytes_max)
+        return "maxRequestBytes";
     if (r->retry.per_try_timeout_ms)
         return "perTryTimeout";
     for (size_t i = 0; i < r->cluster_count; i++) {
@@ -131,6 +133,8 @@ const char *xds_refuse_cluster(const struct cluster *c)
     if (c->balance != BALANCE_LEAST_REQUEST && c->balance != BALANCE_ROUND_ROBIN &&
         c->balance != BALANCE_RANDOM)
         return "its loadBalancer";
+    if (c->session.is_on)
+        return "persistent sessions";
     if (c->outlier.is_on)
         return "outlierDetection";
     return c->age_ms_max || c->requests_per_connection || c->keeps_clients_apart

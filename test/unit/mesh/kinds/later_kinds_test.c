@@ -77,7 +77,7 @@ TEST(credential)
     check_wrong(CRED("  certificate: \"" PEM("CERTIFICATE") "\"\n"), FIND_REQUIRED, 1,
                 "certificate and privateKey go together");
     check_wrong(CRED("  crl: \"" PEM("X509 CRL") "\"\n"), FIND_REQUIRED, 1,
-                "a Credential needs certificate and privateKey, or caCertificates, or registry");
+                "a Credential needs certificate and privateKey, or caCertificates, or registry, or users");
     check_wrong(CRED("  caCertificates: none\n"), FIND_VALUE, 1, "a certificate must be PEM, beginning with -----BEGIN ...CERTIFICATE-----");
 }
 

@@ -28,7 +28,9 @@ static const struct {
     {"extension", "module"},
     {"extension", "aliases"},
     {"extension", "alias_count"},
-    {"token_rule", "keys"},     /* `keys_id` is their hash */
+    {"token_rule", "keys"},  /* `keys_id` is their hash */
+    {"authorizer", "users"}, /* `users_digest` is of these two */
+    {"authorizer", "user_count"},
     {"policy_set", "index"},    /* made of the rules */
     {"route", "filters"},       /* made of `fault` and `cors` */
     {"route_rewrite", "regex"}, /* made of `pattern` */

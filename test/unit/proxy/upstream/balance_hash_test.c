@@ -123,10 +123,14 @@ TEST(a_cookie_is_made_only_where_none_came_and_leads_to_the_same_place_when_it_c
     struct hash_rule rule = {.by = HASH_BY_COOKIE, .name = STR("who"), .makes_cookie = true,
                              .cookie_tail = STR("; Max-Age=9; HttpOnly")};
     struct asked first, again;
+    struct http_head response;
     char back[64];
 
     ask_key(&first, rule, "/", "cookie", "other=1");
     CHECK(first.has_key);
+    http_head_init(&response, &first.arena, false);
+    balance_hash_set_cookie(&first.c, first.cookie, &response);
+    CHECK(http_get(&response, STR("set-cookie"), &first.cookie));
     CHECK(str_starts(first.cookie, STR("who=\"")) && str_ends(first.cookie, STR("\"; Max-Age=9; HttpOnly")));
     snprintf(back, sizeof(back), "%.*s", 4 + 18, first.cookie.p);
     ask_key(&again, rule, "/", "cookie", back);

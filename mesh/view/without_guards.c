@@ -1,0 +1,71 @@
+#include "mesh/view/without_guards.h"
+
+#include "mesh/kinds/authorization_policy.h"
+#include "mesh/kinds/credential.h"
+#include "mesh/kinds/kinds.h"
+#include "mesh/kinds/virtual_service.h"
+
+/* It appears in the agent's warning. */
+#define NO_PROVIDER "passwords need an agent of release 0.5"
+
+static void *copy_of(const void *from, size_t bytes, struct arena *a)
+{
+    return memcpy(arena_alloc(a, bytes), from, bytes);
+}
+
+static struct http_rule closed_rule(const struct http_rule *from, struct arena *a)
+{
+    struct http_rule to = {.name = from->name,
+                           .match = from->match,
+                           .match_count = from->match_count,
+                           .timeout_ns = DURATION_UNSET,
+                           .direct_response = ARENA_NEW(a, struct http_direct_response)};
+
+    to.direct_response->status = 503;
+    to.direct_response->body = ARENA_NEW(a, struct http_body);
+    to.direct_response->body->has_string = true;
+    to.direct_response->body->string = STR("the proxy is too old for the limit of this route");
+    return to;
+}
+
+static void *close_routes(const struct virtual_service *from, struct arena *a)
+{
+    struct virtual_service *to = NULL;
+
+    for (size_t i = 0; i < from->http_count; i++) {
+        if (from->http[i].max_request_bytes == 0)
+            continue;
+        if (!to) {
+            to = copy_of(from, sizeof(*from), a);
+            to->http = copy_of(from->http, from->http_count * sizeof(*from->http), a);
+        }
+        to->http[i] = closed_rule(&from->http[i], a);
+    }
+    return to;
+}
+
+static void *close_policy(const struct authorization_policy *from, struct arena *a)
+{
+    struct authorization_policy *to;
+
+    if (!from->provider || from->provider->credential_name.n == 0)
+        return NULL;
+    to = copy_of(from, sizeof(*from), a);
+    to->provider = ARENA_NEW(a, struct authz_provider);
+    to->provider->name = STR(NO_PROVIDER);
+    return to;
+}
+
+const struct object *without_guards(const struct object *o, struct arena *a)
+{
+    enum kind_id kind = o->meta.kind->id;
+    struct object copy = {.meta = o->meta};
+
+    if (kind == KIND_CREDENTIAL && ((const struct credential *)o->spec)->users_count > 0)
+        return NULL;
+    if (kind == KIND_VIRTUAL_SERVICE)
+        copy.spec = close_routes(o->spec, a);
+    else if (kind == KIND_AUTHORIZATION_POLICY)
+        copy.spec = close_policy(o->spec, a);
+    return copy.spec ? copy_of(&copy, sizeof(copy), a) : o;
+}

@@ -1,0 +1,153 @@
+#include "proxy/http/edge_headers.h"
+
+const struct str edge_forwarding_headers[] = {
+    STR_INIT("forwarded"),
+    STR_INIT("forwarded-for"),
+    STR_INIT("x-real-ip"),
+    STR_INIT("x-client-ip"),
+    STR_INIT("client-ip"),
+    STR_INIT("true-client-ip"),
+    STR_INIT("x-cluster-client-ip"),
+    STR_INIT("cf-connecting-ip"),
+    STR_INIT("cf-connecting-ipv6"),
+    STR_INIT("cf-pseudo-ipv4"),
+    STR_INIT("fastly-client-ip"),
+    STR_INIT("fly-client-ip"),
+    STR_INIT("x-appengine-user-ip"),
+    STR_INIT("x-azure-clientip"),
+    STR_INIT("x-originating-ip"),
+    STR_INIT("x-remote-ip"),
+    STR_INIT("x-remote-addr"),
+    STR_INIT("x-original-forwarded-for"),
+    STR_INIT("x-original-host"),
+    STR_INIT("x-original-uri"),
+    STR_INIT("x-original-url"),
+    STR_INIT("x-rewrite-url"),
+    STR_INIT("x-scheme"),
+    STR_INIT("x-url-scheme"),
+    STR_INIT("front-end-https"),
+    {NULL, 0},
+};
+
+static bool starts_alike(struct str name, struct str prefix)
+{
+    return name.n >= prefix.n && http_names_are_alike((struct str){name.p, prefix.n}, prefix);
+}
+
+bool edge_is_forwarding_header(struct str name)
+{
+    /* forwardClientCertDetails decides about the certificate. */
+    if (starts_alike(name, STR("x-forwarded")))
+        return !str_eq(name, STR("x-forwarded-client-cert"));
+    for (const struct str *one = edge_forwarding_headers; one->n > 0; one++) {
+        if (name.n == one->n && http_names_are_alike(name, *one))
+            return true;
+    }
+    return false;
+}
+
+static bool is_refused(const struct snapshot *s, const struct listener *l, bool is_grpc,
+                       struct str name)
+{
+    if (edge_is_first_proxy(s, l) && edge_is_forwarding_header(name))
+        return true;
+    if (!str_has(name, '_'))
+        return false;
+    if (!l->takes_underscores && !is_grpc)
+        return true;
+    /* A trusted proxy writes these with '-', so this one is from its client. */
+    return s->behaviours.gateway_passes_underscores &&
+           (edge_is_forwarding_header(name) || starts_alike(name, STR("x-envoy-")));
+}
+
+void edge_drop_headers(const struct snapshot *s, const struct listener *l, bool is_grpc,
+                       struct http_head *h)
+{
+    size_t kept = 0;
+
+    for (size_t i = 0; i < h->count; i++) {
+        if (!is_refused(s, l, is_grpc, h->fields[i].name))
+            h->fields[kept++] = h->fields[i];
+    }
+    h->count = kept;
+}
+
+static struct str join(struct arena *a, const struct str *parts, size_t count)
+{
+    size_t n = 0;
+    char *text;
+
+    for (size_t i = 0; i < count; i++)
+        n += parts[i].n;
+    text = arena_alloc(a, n);
+    n = 0;
+    for (size_t i = 0; i < count; i++) {
+        memcpy(text + n, parts[i].p, parts[i].n);
+        n += parts[i].n;
+    }
+    return (struct str){text, n};
+}
+
+/* RFC 7239: a value with a colon is quoted, and an IPv6 address is in brackets too. */
+void edge_add_forwarded(struct http_head *h, struct str ip, bool is_https)
+{
+    const bool is_ipv6 = str_has(ip, ':');
+    const struct str quote = str_has(h->authority, ':') ? STR("\"") : STR("");
+    const struct str parts[] = {
+        is_ipv6 ? STR("for=\"[") : STR("for="),
+        ip,
+        is_ipv6 ? STR("]\";host=") : STR(";host="),
+        quote,
+        h->authority,
+        quote,
+        is_https ? STR(";proto=https") : STR(";proto=http"),
+    };
+
+    http_add(h, STR("x-real-ip"), ip);
+    http_add(h, STR("x-forwarded-host"), h->authority);
+    http_add(h, STR("forwarded"), join(h->arena, parts, COUNT(parts)));
+}
+
+void edge_drop_underscores(struct http_head *h)
+{
+    size_t kept = 0;
+
+    for (size_t i = 0; i < h->count; i++) {
+        if (!str_has(h->fields[i].name, '_'))
+            h->fields[kept++] = h->fields[i];
+    }
+    h->count = kept;
+}
+
+static bool has_with_hyphens(const struct http_head *h, struct str name)
+{
+    for (size_t i = 0; i < h->count; i++) {
+        if (http_names_are_alike(h->fields[i].name, name) && !str_has(h->fields[i].name, '_'))
+            return true;
+    }
+    return false;
+}
+
+void edge_drop_other_spellings(struct http_head *h)
+{
+    size_t kept = 0;
+
+    for (size_t i = 0; i < h->count; i++) {
+        if (!str_has(h->fields[i].name, '_') || !has_with_hyphens(h, h->fields[i].name))
+            h->fields[kept++] = h->fields[i];
+    }
+    h->count = kept;
+}
+
+void edge_drop_spellings_of(struct http_head *h, struct str name)
+{
+    size_t kept = 0;
+
+    for (size_t i = 0; i < h->count; i++) {
+        const struct str other = h->fields[i].name;
+
+        if (!http_names_are_alike(other, name) || !str_has(other, '_') || str_eq(other, name))
+            h->fields[kept++] = h->fields[i];
+    }
+    h->count = kept;
+}

@@ -1,0 +1,37 @@
+/* The headers that a gateway does not accept from its clients, and those that it writes about them.
+ *
+ * Applications behind CGI, WSGI and similar interfaces read "x_name" as "x-name". So wherever a
+ * header is removed or replaced to protect the application, its other spellings go with it.
+ *
+ * Flow:      exchange_request.c edits each request before any rule sees it; weft explain does the
+ *            same with the request that it is asked about.
+ * Threads:   any.
+ */
+#pragma once
+
+#include "mesh/snapshot/snapshot.h"
+#include "proxy/wire/http.h"
+
+/* Is the gateway the first proxy, which alone says who the client is? */
+static inline bool edge_is_first_proxy(const struct snapshot *s, const struct listener *l)
+{
+    return s->behaviours.gateway_writes_forwarded && l->trusted_hops == 0;
+}
+
+/* Those that common frameworks read, besides x-forwarded-*. An empty name ends the list. */
+extern const struct str edge_forwarding_headers[];
+
+/* Is it a header in which proxies name the client, or the host and scheme that it asked for? */
+bool edge_is_forwarding_header(struct str name);
+/* Remove the headers that a client of this gateway may not send. A gRPC call keeps those with '_'. */
+void edge_drop_headers(const struct snapshot *s, const struct listener *l, bool is_grpc,
+                       struct http_head *h);
+/* Add x-real-ip, x-forwarded-host and forwarded. `ip` is the client's address. */
+void edge_add_forwarded(struct http_head *h, struct str ip, bool is_https);
+
+/* Remove all headers with '_' in their names. */
+void edge_drop_underscores(struct http_head *h);
+/* Remove those of them that the request also has with '-'. */
+void edge_drop_other_spellings(struct http_head *h);
+/* Remove those of them that are other spellings of this name. */
+void edge_drop_spellings_of(struct http_head *h, struct str name);
