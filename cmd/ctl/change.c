@@ -8,6 +8,7 @@
 #include "cmd/ctl/change_print.h"
 #include "cmd/ctl/change_wait.h"
 #include "cmd/ctl/credential_files.h"
+#include "cmd/ctl/credential_users.h"
 #include "cmd/ctl/files.h"
 #include "cmd/ctl/get.h"
 #include "mesh/base/duration.h"
@@ -173,6 +174,45 @@ static int credential_run(const struct args *a)
     buf_adds(&o.path, "/v1/apply");
     code = read_flags(&o);
     if (code < 0 && credential_files_read(a, &o.body, &err))
+        code = command_failed(&err);
+    return order_done(&o, code < 0 ? submit(&o) : code);
+}
+
+/* Read the document at the order's path, and make the order depend on it. Returns -1, or an exit
+ * code. `*stored` stays NULL if there is none. */
+static int read_stored(struct order *o, const struct node **stored)
+{
+    struct err err;
+
+    if (call_send(&o->call, "GET", buf_str(&o->path), o->type, o->type, STR_NONE, &err))
+        return command_failed(&err);
+    if (o->call.status == 404)
+        return -1;
+    if (o->call.status != 200 || !o->call.root)
+        return call_refused(&o->call);
+    *stored = o->call.root;
+    o->call.if_match = arena_printf(&o->call.arena, "\"%.*s\"",
+                                    STR_ARG(node_text(*stored, "metadata.resourceVersion")));
+    return -1;
+}
+
+static int password_run(const struct args *a)
+{
+    const struct node *stored = NULL;
+    struct order o;
+    struct err err;
+    int code;
+
+    if (args_has(a, "user") == args_has(a, "htpasswd") ||
+        (args_has(a, "remove") && !args_has(a, "user")))
+        return usage("give --user NAME, with or without --remove, or --htpasswd FILE");
+    order_init(&o, a, "PUT");
+    o.type = "application/json";
+    get_document_path(a, kind_get(KIND_CREDENTIAL), str_from(a->rest[0]), &o.path);
+    code = read_stored(&o, &stored);
+    if (code < 0)
+        code = read_flags(&o);
+    if (code < 0 && credential_users_change(a, stored, &o.call.arena, &o.body, &err))
         code = command_failed(&err);
     return order_done(&o, code < 0 ? submit(&o) : code);
 }
@@ -454,6 +494,8 @@ static const struct flag delete_flags[] = {GET_NAMESPACE_FLAG, GET_SELECTOR_FLAG
 static const struct flag edit_flags[] = {GET_NAMESPACE_FLAG, CHANGE_FLAGS};
 static const struct flag credential_flags[] = {CREDENTIAL_FILES_FLAGS, GET_NAMESPACE_FLAG,
                                                CHANGE_FLAGS};
+static const struct flag password_flags[] = {CREDENTIAL_USERS_FLAGS, GET_NAMESPACE_FLAG,
+                                             CHANGE_FLAGS};
 static const struct flag rollback_flags[] = {
     {"namespace", 'n', FLAG_TEXT, "NAME", "Restore only the documents of this namespace."},
     CHANGE_FLAGS};
@@ -491,6 +533,14 @@ const struct command change_commands[] = {
      "  weft credential create www --cert fullchain.pem --key privkey.pem\n"
      "  weft credential create partner --ca partner-ca.pem -n shop",
      credential_flags, COUNT(credential_flags), 1, 1, credential_run},
+    {"credential password", "NAME [flags]", "Set or remove the password of a user of a site.",
+     "Changes the users of a Credential, which provider.credentialName of an AuthorizationPolicy "
+     "names, and creates it if necessary. The password is asked for, or read from standard input. "
+     "Only its bcrypt hash is sent and stored.\n\n"
+     "  weft credential password staff --user alice\n"
+     "  weft credential password staff --user bob --remove\n"
+     "  weft credential password staff --htpasswd /etc/nginx/htpasswd",
+     password_flags, COUNT(password_flags), 1, 1, password_run},
     {"rollback", "REVISION [KIND/NAME] [flags]",
      "Restore all documents, or one, as they were at a revision.",
      "The result is a new revision, so a rollback can be rolled back. A certificate that has been "
