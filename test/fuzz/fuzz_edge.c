@@ -1,0 +1,54 @@
+/* The head of a gateway's client: no header about the client is left, and cookies of sessions and
+ * hashes of passwords are read within their bounds. */
+#include <stdlib.h>
+
+#include "mesh/kinds/credential.h"
+#include "proxy/http/edge_headers.h"
+#include "proxy/upstream/session.h"
+#include "proxy/wire/http1.h"
+
+static void read_sessions(const struct http_head *h)
+{
+    static const struct endpoint endpoint = {.addr.family = 4};
+    struct cluster c = {.session = {.is_on = true, .cookie = STR_INIT("s")},
+                        .hash.name = STR_INIT("s")};
+    struct http_head response;
+
+    http_head_init(&response, h->arena, false);
+    session_tell(&c, h, &endpoint, STR_NONE, &response);
+    c.session.is_in_hash_cookie = true;
+    session_tell(&c, h, &endpoint, STR_NONE, &response);
+    for (size_t i = 0; i < response.count; i++) {
+        if (!http_is_value(response.fields[i].value))
+            abort();
+    }
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    static const struct snapshot rules = {.behaviours.gateway_writes_forwarded = true};
+    static const struct listener gateway = {.takes_underscores = true};
+    struct http_head h;
+    struct str value;
+    unsigned status;
+    struct arena a;
+    struct err err;
+
+    if (credential_check_password_hash((struct str){(const char *)data, size}, &err) == 0 &&
+        size != 60)
+        abort();
+    arena_init(&a);
+    if (!http1_parse_head((const char *)data, size, true, &a, &h, &status)) {
+        read_sessions(&h);
+        edge_drop_headers(&rules, &gateway, false, &h);
+        for (size_t i = 0; i < h.count; i++) {
+            if (http_names_are_alike(h.fields[i].name, STR("x-forwarded-for")))
+                abort();
+        }
+        if (http_field_get(&h, STR("connection"), &value) && !http_is_value(value))
+            abort();
+    }
+    arena_done(&a);
+    return 0;
+}
