@@ -284,6 +284,27 @@ static void find_cluster_local_policies(struct search *x)
     }
 }
 
+static void note_host(void *is_named, enum attribute a, struct str value, const struct node *at)
+{
+    (void)value;
+    (void)at;
+    *(bool *)is_named |= a == ATTRIBUTE_REQUEST_HOST;
+}
+
+static void find_custom_policies_with_hosts(struct search *x)
+{
+    for (size_t i = 0; i < x->c->object_count; i++) {
+        const struct object *o = x->c->objects[i];
+        const struct authorization_policy *p = o->spec;
+        bool is_named = false;
+
+        if (o->meta.kind->id == KIND_AUTHORIZATION_POLICY && p->action == AUTHZ_CUSTOM)
+            authorization_each_value(p, note_host, &is_named);
+        if (is_named)
+            add_name(x, o->meta.ns, o->meta.name);
+    }
+}
+
 static void find_hosts_without_firewall_checks(struct search *x)
 {
     for (size_t i = 0; i < x->mesh->unchecked_host_count; i++)

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "mesh/catalog/catalog.h"
+#include "mesh/expr/url.h"
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/schema/container_port.h"
@@ -22,7 +23,7 @@ struct set_builder {
     const struct local_service *service;
     const struct object *from;
     enum policy_action action;
-    bool is_tcp;
+    bool is_tcp, by_server_name;
     bool never_matches; /* an ALLOW rule needs HTTP attributes on a TCP connection */
 };
 
@@ -237,10 +238,25 @@ static void add_source(struct set_builder *f, struct clause *c, const struct aut
     CONDITION(f, c, DOWNSTREAM_REMOTE_IP, s, remote_ip_blocks, not_remote_ip_blocks);
 }
 
+/* Let the server name of a TCP connection stand for the host of a request. */
+static void add_server_names(struct set_builder *f, struct clause *c,
+                             const struct authz_operation *o)
+{
+    struct str *names = ARENA_ARRAY(&f->b->tmp, o->hosts_count + 1, struct str);
+
+    for (size_t i = 0; i < o->hosts_count; i++)
+        names[i] = arena_lower(&f->b->tmp, url_host_of(o->hosts[i]));
+    add_condition(f, c, (struct attribute_ref){.id = ATTRIBUTE_REQUESTED_SERVER_NAME}, names,
+                  o->hosts_count, NULL, 0);
+}
+
 static void add_operation(struct set_builder *f, struct clause *c, const struct authz_operation *o)
 {
     c->conditions = ARENA_ARRAY(f->a, 4, struct condition);
-    CONDITION(f, c, REQUEST_HOST, o, hosts, not_hosts);
+    if (f->is_tcp && f->by_server_name)
+        add_server_names(f, c, o);
+    else
+        CONDITION(f, c, REQUEST_HOST, o, hosts, not_hosts);
     CONDITION(f, c, DOWNSTREAM_LOCAL_PORT, o, ports, not_ports);
     CONDITION(f, c, REQUEST_METHOD, o, methods, not_methods);
     CONDITION(f, c, REQUEST_URL_PATH, o, paths, not_paths);
@@ -317,7 +333,7 @@ static bool is_in_set(struct compiler *b, const struct object *o, const struct l
 }
 
 bool compile_policy_set(struct compiler *b, const struct local_service *s, struct arena *a,
-                        struct str provider, struct policy_set *set)
+                        struct str provider, bool by_server_name, struct policy_set *set)
 {
     const struct object **policies =
         ARENA_ARRAY(&b->tmp, b->authorization_count, const struct object *);
@@ -337,7 +353,8 @@ bool compile_policy_set(struct compiler *b, const struct local_service *s, struc
                                 .service = s,
                                 .from = policies[i],
                                 .action = set->action,
-                                .is_tcp = set->is_tcp};
+                                .is_tcp = set->is_tcp,
+                                .by_server_name = by_server_name};
 
         for (size_t k = 0; k < p->rules_count; k++) {
             if (make_rule(&f, &p->rules[k], k, &set->rules[set->rule_count]))
@@ -363,7 +380,7 @@ void compile_authorization(struct compiler *b, const struct local_service *s, st
                 continue;
             /* An ALLOW set without rules refuses everybody. */
             if (s->lacks_rules ? action == POLICY_ALLOW && !set.is_dry_run
-                               : compile_policy_set(b, s, &l->part.arena, STR_NONE, &set))
+                               : compile_policy_set(b, s, &l->part.arena, STR_NONE, false, &set))
                 sets[count++] = set;
         }
     }

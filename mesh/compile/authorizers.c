@@ -104,15 +104,26 @@ static size_t find_names(struct compiler *b, const struct local_service *s, stru
     return kept;
 }
 
+/* An authorizer that can judge only requests refuses every TCP connection that its rules match. At
+ * a gateway, a rule for some hosts must not close what belongs to others. */
+static bool is_only_for_its_hosts(const struct compiler *b, const struct listener *l,
+                                  const struct extension_provider *from,
+                                  const struct authorizer *to)
+{
+    return l->kind == LISTENER_GATEWAY &&
+           (to->protocol == AUTHORIZER_PASSWORD ||
+            (b->c->behaviours.gateway_logins_by_host && from && from->authz_http));
+}
+
 static void fill_rules(struct compiler *b, const struct local_service *s, struct listener *l,
-                       struct authorizer *to)
+                       bool by_server_name, struct authorizer *to)
 {
     to->rules = ARENA_ARRAY(&l->part.arena, 4, struct policy_set);
     for (unsigned i = 0; i < 4; i++) {
         struct policy_set set = {.action = POLICY_CUSTOM, .is_dry_run = i & 1, .is_tcp = i & 2};
 
         if (listener_may_carry(l, set.is_tcp) &&
-            compile_policy_set(b, s, &l->part.arena, to->name, &set))
+            compile_policy_set(b, s, &l->part.arena, to->name, by_server_name, &set))
             to->rules[to->rule_count++] = set;
     }
 }
@@ -130,9 +141,9 @@ void compile_authorizers(struct compiler *b, const struct local_service *s, stru
         const struct extension_provider *from = compile_provider(b, names[i]);
 
         to->name = arena_str(&l->part.arena, names[i]);
-        fill_rules(b, s, l, to);
         if (!compile_password(b, &l->part.arena, to) && from)
             fill_provider(b, &l->part.arena, from, to);
+        fill_rules(b, s, l, is_only_for_its_hosts(b, l, from, to), to);
         if (to->protocol == AUTHORIZER_UNKNOWN)
             findings_add(b->f, FIND_REFERENCE, SEVERITY_WARNING,
                          "AuthorizationPolicies ask the provider \"%.*s\", but %s: what they match "

@@ -476,9 +476,10 @@ void compile_authorization(struct compiler *b, const struct local_service *s, st
 struct pattern compile_text_pattern(struct str s); /* "a", "a*", "*a" or "*"; shares its text */
 /* Collect the rules of the workload's policies that have the set's action and, for CUSTOM, name the
  * provider. Returns false if there is no such policy. That differs from an ALLOW set without rules,
- * which denies everything. */
+ * which denies everything. With `by_server_name`, a TCP connection matches the hosts of a rule only
+ * by its server name, and not always. */
 bool compile_policy_set(struct compiler *b, const struct local_service *s, struct arena *a,
-                        struct str provider, struct policy_set *set);
+                        struct str provider, bool by_server_name, struct policy_set *set);
 
 /* ---- authorizers.c: external authorization ---- */
 

@@ -1,5 +1,6 @@
 /* Gateways by server name: which server a ClientHello belongs to, and what `tls` rules do with it. */
 #include "mesh/base/map.h"
+#include "proxy/auth/authorize.h"
 #include "test/unit/fixtures/compile_world.h"
 
 #define FILES "serverCertificate: /c, privateKey: /k"
@@ -325,6 +326,52 @@ TEST(what_a_server_shows_and_whom_it_believes)
         CHECK(!m || str_starts(m->creds, str_from(rows[i].key)));
         for (size_t k = 0; m && k < TLS_TEXTS; k++)
             CHECK_STR(source(m, (enum tls_text_kind)k), rows[i].texts[k] ? rows[i].texts[k] : "");
+        world_done(&w);
+    }
+}
+
+/* Does the login's rule match a connection that the gateway passes on? `name` is its server name. */
+static bool is_asked(struct world *w, const char *name)
+{
+    const struct listener *l = *name ? chain(w, name) : world_gate(w, "gateway_0.0.0.0:5432");
+    const struct connection_info client = {.kind = LISTENER_GATEWAY, .sni = str_from(name), .listener = l};
+    const struct stream_info s = {.client = &client, .arena = &w->arena};
+
+    CHECK(l && l->authorizer_count == 1 && l->authorizers[0].rules[0].is_tcp);
+    return authorize_find(&l->authorizers[0].rules[0], &s) != NULL;
+}
+
+TEST(a_login_for_one_host_closes_only_the_connections_for_that_host)
+{
+    static const struct {
+        const char *provider, *operation;
+        bool is_on, closes_others;
+    } rows[] = {
+        {"http", "hosts: ['X.test:443']", true, false}, {"http", "hosts: [x.test]", false, true},
+        {"grpc", "hosts: [x.test]", true, true},        {"unknown", "hosts: [x.test]", true, true},
+        {"http", "notHosts: [z.test]", true, true},     {"http", "paths: [/a]", true, true},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct world w;
+
+        start(&w);
+        w.c.behaviours.gateway_logins_by_host = rows[i].is_on;
+        gateway(&w, "gw", 1,
+                "[{port: {number: 443, name: tls, protocol: TLS}, hosts: ['*.test'], tls: {mode: PASSTHROUGH}}, "
+                "{port: {number: 5432, name: db, protocol: TCP}, hosts: ['*']}]");
+        world_apply(&w, "apiVersion: mesh.istio.io/v1alpha1\nkind: MeshConfig\nmetadata: {name: default, namespace: istio-system}\n"
+                        "spec: {extensionProviders: [{name: http, envoyExtAuthzHttp: {service: a.default.svc.cluster.local, port: 80}}, "
+                        "{name: grpc, envoyExtAuthzGrpc: {service: a.default.svc.cluster.local, port: 80}}]}\n");
+        world_apply(&w, arena_printf(&w.arena,
+                                     "apiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata: {name: p, namespace: edge}\n"
+                                     "spec: {action: CUSTOM, provider: {name: %s}, rules: [{to: [{operation: {%s}}]}]}\n",
+                                     rows[i].provider, rows[i].operation)
+                            .p);
+        world_compile(&w);
+        CHECK(is_asked(&w, "x.test"));
+        CHECK_INT(is_asked(&w, "y.test"), rows[i].closes_others);
+        CHECK_INT(is_asked(&w, ""), rows[i].closes_others);
         world_done(&w);
     }
 }
