@@ -86,6 +86,7 @@ struct item {
     struct timer timer;
     bool is_present;
     bool is_unchecked; /* an order has ended, and the next may be due */
+    bool is_repeated;  /* no pause follows this order, which began before an operator asked */
     bool is_spreading; /* a new certificate is being pushed; `response_seq` and `call` serve that */
     bool is_unsaved;   /* the row is older */
 };
@@ -399,6 +400,15 @@ static int64_t next_attempt_ms(struct item *i, int64_t now_ms)
     return MAX(due_ms > now_ms ? MIN(at_ms, due_ms) : at_ms, i->allowed_ms);
 }
 
+/* Forget the failures, so that the next check orders. */
+static void end_pause(struct item *i)
+{
+    backoff_reset(&i->retry);
+    i->next_ms = i->allowed_ms;
+    set_text(&i->subset, STR_NONE);
+    set_text(&i->failed, STR_NONE);
+}
+
 /* ---- renewal information ---- */
 
 static void follow_advice(struct item *i, int64_t renew_ms, int64_t now_ms)
@@ -646,6 +656,9 @@ static void done(void *arg, const struct acme_result *r)
         on_failure(i, r, r->err ? r->err : &bad, now_ms);
     else
         on_issued(i, now_ms);
+    if (i->is_repeated && i->problem.n)
+        end_pause(i);
+    i->is_repeated = false;
     i->is_unchecked = true;
     task_wake(&i->all->task, NOTE_CHECK);
 }
@@ -774,15 +787,6 @@ static struct item *item_for(struct acme *a, struct str name)
     map_put(&a->items, name, i);
     load(i, true);
     return i;
-}
-
-/* Forget the failures, so that the next check orders. */
-static void end_pause(struct item *i)
-{
-    backoff_reset(&i->retry);
-    i->next_ms = i->allowed_ms;
-    set_text(&i->subset, STR_NONE);
-    set_text(&i->failed, STR_NONE);
 }
 
 /* A change may be the correction of what failed, so it is tried without delay. */
@@ -947,7 +951,9 @@ void acme_order_now(struct acme *a, const struct object *credential)
 {
     struct item *i = a->job.is_running ? item_of(a, credential, true) : NULL;
 
-    if (i && !i->order && i->problem.n)
+    if (i && i->order)
+        i->is_repeated = i->retry.failures > 0;
+    else if (i && i->problem.n)
         end_pause(i);
     run(&a->task, NOTE_CHECK);
 }

@@ -6,6 +6,7 @@
 
 #include "cmd/server/certs/acme_renewal.h"
 #include "cmd/server/certs/own_certificate.h"
+#include "mesh/analysis/validate_set.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/virtual_service.h"
@@ -679,5 +680,23 @@ TEST(a_missing_certificate_is_ordered_within_15_minutes_and_within_the_rate_limi
         idle(&k);
         CHECK_INT(k.orders, 16);
     }
+    mock_close(&k);
+}
+
+TEST(an_attempt_that_began_before_the_request_for_an_order_is_followed_by_another)
+{
+    const struct object_meta shop = {
+        .kind = kind_get(KIND_CREDENTIAL), .ns = STR("default"), .name = STR("shop")};
+    const struct object *credential;
+    struct mock k;
+
+    mock_open(&k);
+    k.rejected = "a.test";
+    want(&k, "a.test");
+    loop_advance(k.m.state.loop, pause_after(&k, 1) + 1000);
+    credential = validate_index_find(publish_index(k.m.state.publish), &shop);
+    RUN_UNTIL(&k.m, acme_status(k.m.parts.api.acme, credential).is_ordering);
+    acme_order_now(k.m.parts.api.acme, credential);
+    RUN_UNTIL(&k.m, k.orders == 3); /* while the clock stands still */
     mock_close(&k);
 }
