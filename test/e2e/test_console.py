@@ -104,6 +104,7 @@ def views(m):
         "#/check?caller=front&service=reviews": ["Yes, front may call reviews", "subset v2 (10%)"],
         "#/hosts": ["ratings2", "Valid join tokens"],
         "#/hosts/details": ["default/till", m["details"].ip4],
+        "#/sites": ["No site is published"],
         "#/servers": ["writer", f"{m.control.ip4}:15012"],
         "#/certificates": ["weft ROOT", "spiffe://cluster.local/ns/default/sa/front"],
         "#/problems": ["No problems"],

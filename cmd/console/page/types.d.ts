@@ -102,6 +102,10 @@ interface Status {
   problems: string[]; problemCodes: string[]; notes: string[]; servers?: Server[]; traffic?: TrafficFinding[];
 }
 interface Server { id: string; name: string; version?: string; advertise: string; writer?: boolean; self?: boolean; state: string; sessions?: number; detail?: string }
+interface Site {
+  site: string; namespace: string; name: string; hosts: string[]; destination?: string; restrictions: string[]; gateways: { host: string }[];
+  certificate: { state: string; notAfter?: string; lacks?: string[]; acme?: boolean; ordering?: boolean; problem?: string; nextOrder?: string };
+}
 interface Problem { tone: Tone; where: string; host?: string; code?: string; text: string; remedy?: string }
 interface Instance {
   name: string; host?: string; address?: string; dnsName?: string; socket?: string; identity?: string;

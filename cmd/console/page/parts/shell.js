@@ -12,7 +12,7 @@ import { icon } from "./icons.js";
 
 /** Groups of [section, label, icon]. @type {Record<string, [string, string, string][]>} */
 const SECTIONS = {
-  Traffic: [["map", "Map", "map"], ["services", "Services", "service"], ["requests", "Requests", "requests"], ["check", "Check a call", "check"]],
+  Traffic: [["map", "Map", "map"], ["services", "Services", "service"], ["sites", "Sites", "gateway"], ["requests", "Requests", "requests"], ["check", "Check a call", "check"]],
   Mesh: [["hosts", "Hosts", "host"], ["servers", "Servers", "server"], ["certificates", "Certificates", "lock"], ["problems", "Problems", "warn"]],
   Changes: [["history", "History", "history"], ["documents", "Documents", "document"], ["editor", "Editor", "edit"]],
 };

@@ -11,11 +11,13 @@ import { requestsView } from "./requests.js";
 import { serversView } from "./servers.js";
 import { serviceView } from "./service.js";
 import { servicesView } from "./services.js";
+import { sitesView } from "./sites.js";
 
 /** By section and the number of segments that follow it. @type {Record<string, (...segments: string[]) => View>} */
 export const VIEWS = {
   "services 0": servicesView,
   "services 2": serviceView,
+  "sites 0": sitesView,
   "requests 0": requestsView,
   "requests 1": requestView,
   "check 0": checkView,
