@@ -116,6 +116,7 @@ const struct command *command_at(size_t i)
                   {envoy_commands, envoy_command_count},
                   {&export_istio_command, 1},
                   {change_commands, change_command_count},
+                  {&publish_command, 1},
                   {history_commands, history_command_count},
                   {ctl_commands, ctl_command_count},
                   {&status_command, 1},  {&doctor_command, 1},

@@ -34,6 +34,7 @@ extern const size_t service_command_count;
 extern const struct command explain_command, schema_command, failures_command,
     policy_suggest_command, doctor_command, status_command, tap_command, top_command;
 extern const struct command analyze_command, console_command, export_istio_command, report_command;
+extern const struct command publish_command;
 
 /* commands.c: all of them, in the order of help. */
 const struct command *command_at(size_t i);      /* NULL past the end */

@@ -14,7 +14,7 @@ static const struct {
     {"Set up and run servers", "install uninstall server backup restore"},
     {"Join hosts and run agents", "join leave agent doctor"},
     {"Change the configuration",
-     "apply diff delete edit rollback confirm history show secure credential"},
+     "apply diff delete edit rollback confirm history show secure publish credential"},
     {"Read and check documents", "get describe analyze lint convert explain-field schema policy"},
     {"Watch and troubleshoot", "console status top tap failures explain report"},
     {"Services of this host",

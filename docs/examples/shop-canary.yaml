@@ -1,10 +1,12 @@
 # Replaces the routes of shop-site.yaml: version 2 gets one request in ten, and all with ?canary=yes.
 apiVersion: networking.istio.io/v1
 kind: VirtualService
-metadata: {name: shop}
+metadata:
+  name: www-example-com
+  labels: {weft/site: www.example.com}
 spec:
   hosts: [www.example.com]
-  gateways: [shop]
+  gateways: [www-example-com]
   http:
   - match: [{queryParams: {canary: {exact: "yes"}}}]
     route: [{destination: {host: web, port: {number: 8080}, subset: v2}}]

@@ -1,14 +1,4 @@
-# The site of the tutorial: HTTPS at the gateway, and all requests to version 1 of web.
-apiVersion: networking.istio.io/v1
-kind: Gateway
-metadata: {name: shop}
-spec:
-  selector: {istio: ingressgateway}
-  servers:
-  - port: {number: 443, name: https, protocol: HTTPS}
-    hosts: [www.example.com]
-    tls: {mode: SIMPLE, credentialName: www}
----
+# Replaces the route that weft publish has written for the tutorial: all requests go to version 1.
 apiVersion: networking.istio.io/v1
 kind: DestinationRule
 metadata: {name: web}
@@ -20,9 +10,11 @@ spec:
 ---
 apiVersion: networking.istio.io/v1
 kind: VirtualService
-metadata: {name: shop}
+metadata:
+  name: www-example-com
+  labels: {weft/site: www.example.com}
 spec:
   hosts: [www.example.com]
-  gateways: [shop]
+  gateways: [www-example-com]
   http:
   - route: [{destination: {host: web, port: {number: 8080}, subset: v1}}]

@@ -345,7 +345,7 @@ def test_the_recipe_for_retries_repeats_only_reads():
 
 def test_every_guide_with_commands_is_read():
     guides = {p.stem: p for p in GUIDES.glob("*.md")}
-    assert set(guides) == {*PAGES, "servers", "retries", "kubernetes"}, "PAGES must list every guide"
+    assert set(guides) == {*PAGES, "servers", "retries", "kubernetes", "login"}, "PAGES must list every guide"
     for name, page in guides.items():
         todo = steps(page)
         assert todo, f"{name}.md has no command with a prompt"

@@ -1,11 +1,13 @@
 // An OpenID provider by the npm module oidc-provider, with its pages for development: any password is right.
 // usage: oidc.mjs ISSUER MODULES conform|complete. It reads tls.pem and tls.key of the current folder.
+import { randomUUID } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { createServer } from "node:https";
 
 const [issuer, modules, claims] = process.argv.slice(2);
 const { default: Provider } = await import(`${modules}/oidc-provider/lib/index.js`);
 const GROUPS = { ann: ["sre"], bob: ["store"], eve: ["sales"] };
+GROUPS.max = ["sre", ...Array.from({ length: 160 }, () => randomUUID())]; // for a session of several cookies
 // Its own pages load a font from the internet.
 const plain = (ctx, body) => void (ctx.body = `<!DOCTYPE html><title>login</title>${body}`);
 const submit = (form) => `<button type="submit" form="${form}">Continue</button>`;
@@ -19,6 +21,7 @@ const provider = new Provider(issuer, {
       grant_types: ["authorization_code", "urn:ietf:params:oauth:grant-type:device_code"],
       redirect_uris: ["http://127.0.0.1/callback"],
     },
+    { client_id: "www", client_secret: "secret of the client", redirect_uris: ["https://www.example.com/oauth2/callback"] },
   ],
   claims: { email: ["email", "email_verified"], groups: ["groups"] },
   conformIdTokenClaims: claims === "conform",
@@ -40,5 +43,5 @@ provider.use(async (ctx, next) => {
   if (typeof ctx.body === "string") ctx.body = ctx.body.replace(/@import url\(.*?\);/g, "");
 });
 createServer({ cert: readFileSync("tls.pem"), key: readFileSync("tls.key") }, provider.callback()).listen(
-  new URL(issuer).port,
+  new URL(issuer).port || 443,
 );

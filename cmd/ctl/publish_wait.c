@@ -1,0 +1,372 @@
+#include "cmd/ctl/publish_wait.h"
+
+#include <stdio.h>
+#include <unistd.h>
+
+#include "cmd/cli/output.h"
+#include "cmd/cli/screen.h"
+#include "cmd/ctl/publish_plan.h"
+#include "mesh/base/limits.h"
+#include "pki/creds.h"
+#include "proxy/rpc/fetch.h"
+#include "proxy/wire/tls.h"
+
+#define POLL_FIRST_MS 50
+#define POLL_MAX_MS   500
+#define PROBE_MS      3000 /* for the response of a gateway */
+#define STARTING_MS   3000 /* for which a site may fail, as its service has just started */
+#define DATE_BYTES    10u
+
+/* The result of a step that has to be repeated. Others are NEXT_STEP and exit codes. */
+enum { REPEAT = -2, NEXT_STEP = -1 };
+
+struct site_wait {
+    const struct args *args;
+    struct str label;
+    int64_t revision;
+    int64_t failing_ms; /* since when the site fails; 0: it has not */
+    bool has_ordered;
+    /* of one round */
+    struct call call;
+    const struct node *site;
+    struct buf why;           /* of REPEAT or of an exit code; empty if that is printed already */
+    struct buf serving, away; /* names of the gateways' hosts */
+};
+
+static const struct node *first_of(const struct node *parent, const char *path)
+{
+    const struct node *list = node_path(parent, path);
+
+    return list ? list->first : NULL;
+}
+
+static int say(struct site_wait *w, int result, const char *fmt, ...) PRINTF_LIKE(3, 4);
+
+/* Set the reason for a result, and return that. */
+static int say(struct site_wait *w, int result, const char *fmt, ...)
+{
+    va_list ap;
+
+    va_start(ap, fmt);
+    buf_vprintf(&w->why, fmt, ap);
+    va_end(ap);
+    return result;
+}
+
+/* Call the API. A server that restarts meanwhile is waited for. */
+static int ask(struct site_wait *w, const char *method, struct str path, struct str body)
+{
+    struct err err;
+
+    if (call_send(&w->call, method, path, "application/json", "application/json", body, &err))
+        return say(w, REPEAT, "%s", err.text);
+    if (w->call.status == 503)
+        return say(w, REPEAT, "%.*s", STR_ARG(node_text(w->call.root, "detail")));
+    return w->call.status < 300 ? NEXT_STEP : call_refused(&w->call);
+}
+
+static int fetch_site(struct site_wait *w)
+{
+    int result = ask(w, "GET", STR("/v1/sites"), STR_NONE);
+
+    if (result != NEXT_STEP)
+        return result;
+    w->site = site_listed(w->call.root, "site", w->label);
+    return w->site ? NEXT_STEP
+                   : say(w, EXIT_CONFLICT, "it was removed meanwhile; see weft history");
+}
+
+static void add_name(struct buf *list, struct str name)
+{
+    buf_printf(list, "%s%.*s", list->n ? ", " : "", STR_ARG(name));
+}
+
+/* ---- gateways ---- */
+
+static int check_host(struct site_wait *w, const struct node *host)
+{
+    const struct str name = node_text(host, "name");
+    const struct str gateway =
+        arena_printf(&w->call.arena, "Gateway %.*s/%.*s", STR_ARG(node_text(w->site, "namespace")),
+                     STR_ARG(node_text(w->site, "name")));
+    int64_t ignored;
+
+    if (!node_is_true(host, "connected")) {
+        add_name(&w->away, name);
+        return NEXT_STEP;
+    }
+    if (node_get(host, STR("refused")))
+        return say(w, REPEAT, "the host %.*s refuses the change: %.*s", STR_ARG(name),
+                   STR_ARG(node_text(host, "refused")));
+    if (!str_int(node_text(host, "revision"), w->revision, INT64_MAX, &ignored))
+        return say(w, REPEAT, "the host %.*s does not have the change yet", STR_ARG(name));
+    for (const struct node *n = first_of(host, "blockedGateways"); n; n = n->next) {
+        if (str_eq(node_text(n, "document"), gateway))
+            return say(w, EXIT_REFUSED,
+                       "on the host %.*s, %.*s; free the port and repeat this command",
+                       STR_ARG(name), STR_ARG(node_text(n, "problem")));
+    }
+    add_name(&w->serving, name);
+    return NEXT_STEP;
+}
+
+static int check_gateways(struct site_wait *w)
+{
+    int result = NEXT_STEP;
+
+    for (const struct node *g = first_of(w->site, "gateways"); g && result == NEXT_STEP;
+         g = g->next) {
+        result = ask(w, "GET",
+                     arena_printf(&w->call.arena, "/v1/hosts/%.*s", STR_ARG(node_text(g, "host"))),
+                     STR_NONE);
+        if (result == NEXT_STEP)
+            result = check_host(w, w->call.root);
+    }
+    if (result == NEXT_STEP && w->serving.n == 0)
+        return say(w, REPEAT, "no host of its gateway is connected (%s); see weft status",
+                   buf_cstr(&w->away));
+    return result;
+}
+
+/* ---- the certificate ---- */
+
+/* An editor may use a Credential with acme, and has to wait for its next attempt. */
+static int order(struct site_wait *w)
+{
+    struct err err;
+    struct str path = arena_printf(&w->call.arena, "/v1/namespaces/%.*s/credentials/%.*s/order",
+                                   STR_ARG(node_text(w->site, "namespace")),
+                                   STR_ARG(node_text(w->site, "credential")));
+
+    if (w->has_ordered || !node_is_true(w->site, "certificate.acme"))
+        return NEXT_STEP;
+    if (call_send(&w->call, "POST", path, "application/json", "application/json", STR_NONE, &err))
+        return say(w, REPEAT, "%s", err.text);
+    w->has_ordered = w->call.status < 500;
+    return say(w, REPEAT, "its certificate has not been ordered yet");
+}
+
+static struct str end_date(const struct node *certificate)
+{
+    return str_sub(node_text(certificate, "notAfter"), 0, DATE_BYTES);
+}
+
+static int explain_failed_order(struct site_wait *w, const struct node *certificate)
+{
+    const struct str next = node_text(certificate, "nextOrder");
+    const struct node *lacking = first_of(certificate, "lacks");
+
+    (void)say(w, 0, "no certificate was issued: %.*s", STR_ARG(node_text(certificate, "problem")));
+    if (end_date(certificate).n)
+        (void)say(w, 0, "\nThe gateways keep the certificate that ends %.*s%s%.*s.",
+                  STR_ARG(end_date(certificate)), lacking ? ", which is not for " : "",
+                  STR_ARG(lacking ? lacking->text : STR_NONE));
+    if (next.n)
+        (void)say(w, 0, "\nThe next attempt is at %.*s.", STR_ARG(next));
+    return say(w, EXIT_REFUSED,
+               "\nEach name must lead to the gateway, at ports 80 and 443. When you have corrected "
+               "the cause, repeat this command to try at once.");
+}
+
+static int check_certificate(struct site_wait *w)
+{
+    const struct node *certificate = node_get(w->site, STR("certificate")),
+                      *lacking = first_of(certificate, "lacks");
+    const struct str state = node_text(certificate, "state");
+
+    if (node_is_true(certificate, "ordering"))
+        return say(w, REPEAT, "its certificate is being ordered");
+    if (str_eq(state, STR("valid")) && !lacking)
+        return NEXT_STEP;
+    if (node_text(certificate, "problem").n)
+        return explain_failed_order(w, certificate);
+    if (node_is_true(certificate, "acme"))
+        return say(w, REPEAT, "its certificate has not been ordered yet");
+    return say(
+        w, EXIT_REFUSED,
+        "the certificate of Credential %.*s is %s%.*s; replace it with weft credential create",
+        STR_ARG(node_text(w->site, "credential")), lacking ? "not for " : "",
+        STR_ARG(lacking ? lacking->text : state));
+}
+
+/* ---- a request ---- */
+
+/* Return the status with which a gateway answers HEAD for the site, or 0. The certificate is not
+ * verified: this host need not trust its authority. */
+static unsigned probe(struct site_wait *w, const struct node *gateway)
+{
+    static const char *const alpn[] = {"http/1.1", NULL};
+    const struct tls_options options = {
+        .peer = TLS_PEER_ANY, .alpn = alpn, .min_version = 12, .max_version = 13};
+    const struct http_field agent = {STR("user-agent"), STR("weft-publish")};
+    const struct node *host = first_of(w->site, "hosts");
+    struct addr at;
+    struct fetch_request r = {.server = {.addrs = &at, .addr_count = 1},
+                              .method = STR("HEAD"),
+                              .fields = &agent,
+                              .field_count = 1,
+                              .answer_max = LIMIT_OBJECT_BYTES,
+                              .timeout_ms = PROBE_MS,
+                              .takes_redirects = true};
+    struct err ignored; /* the gateway may be out of reach, or want the PROXY protocol */
+    struct creds *none;
+    unsigned status = 0;
+    struct buf body;
+
+    while (host && str_has(host->text, '*'))
+        host = host->next;
+    if (!host || !addr_parse_ip(node_text(gateway, "address"), &at))
+        return 0;
+    at.port = 443;
+    r.sni = r.host = host->text;
+    buf_init(&body, LIMIT_OBJECT_BYTES);
+    none = creds_new(STR_NONE, STR_NONE, STR_NONE, &ignored);
+    r.tls = none ? tls_client_context(none, &options, &ignored) : NULL;
+    if (r.tls && fetch_wait(&r, &status, &body, &ignored))
+        status = 0;
+    tls_context_unref(r.tls);
+    creds_unref(none);
+    buf_done(&body);
+    return status;
+}
+
+/* Return the record of the probe at the agent that made its response, or NULL if the application
+ * did, or if it is not known. */
+static const struct node *find_record(struct site_wait *w, unsigned status)
+{
+    struct str query = arena_printf(
+        &w->call.arena, "{\"method\": \"HEAD\", \"status\": \"%u\", \"limit\": 2}", status);
+    const struct node *found = NULL;
+    struct err ignored;
+
+    if (call_send(&w->call, "POST", STR("/v1/requests"), "application/json", "application/json",
+                  query, &ignored) ||
+        w->call.status != 200)
+        return NULL;
+    for (const struct node *n = first_of(w->call.root, "items"); n; n = n->next) {
+        bool is_by_agent = !node_is_true(n, "allowed") || !str_eq(node_text(n, "flags"), STR("-"));
+
+        if (is_by_agent && (!found || str_eq(node_text(n, "reporter"), STR("destination"))))
+            found = n;
+    }
+    return found;
+}
+
+/* An application may refuse its first page, and a site with restrictions may refuse this host. */
+static int check_response(struct site_wait *w, const struct node *gateway)
+{
+    const unsigned status = probe(w, gateway);
+    const bool is_down = status >= 502 && status <= 504;
+    const struct node *record = is_down || status == 403 ? find_record(w, status) : NULL;
+    const struct node *restriction = first_of(w->site, "restrictions");
+    const int64_t now_ms = screen_now_ms();
+
+    if (!is_down && (!record || (restriction && str_eq(restriction->text, STR("allow")) &&
+                                 str_eq(node_text(record, "reporter"), STR("source")))))
+        return NEXT_STEP;
+    w->failing_ms = w->failing_ms ? w->failing_ms : now_ms;
+    (void)say(w, 0, "%.*s answers with status %u", STR_ARG(node_text(gateway, "host")), status);
+    if (record)
+        (void)say(w, 0, ": %.*s; see weft explain %.*s", STR_ARG(node_text(record, "reason")),
+                  STR_ARG(node_text(record, "requestId")));
+    else
+        (void)say(w, 0, "; see weft failures");
+    return is_down && now_ms - w->failing_ms < STARTING_MS ? REPEAT : EXIT_FINDINGS;
+}
+
+static int check_responses(struct site_wait *w)
+{
+    int result = NEXT_STEP;
+
+    for (const struct node *g = first_of(w->site, "gateways"); g && result == NEXT_STEP;
+         g = g->next)
+        result = check_response(w, g);
+    return result;
+}
+
+/* ---- all steps ---- */
+
+static int report_success(struct site_wait *w)
+{
+    const struct node *certificate = node_get(w->site, STR("certificate"));
+
+    output_progress_clear();
+    if (w->away.n)
+        fprintf(stderr, "weft: warning: these hosts of the gateway are not connected: %s\n",
+                buf_cstr(&w->away));
+    if (node_text(certificate, "problem").n)
+        fprintf(stderr, "weft: warning: the certificate cannot be renewed or extended: %.*s\n",
+                STR_ARG(node_text(certificate, "problem")));
+    if (!output_is_json(w->args))
+        printf("https://%.*s/ is served by %s; the certificate ends %.*s\n",
+               STR_ARG(first_of(w->site, "hosts")->text), buf_cstr(&w->serving),
+               STR_ARG(end_date(certificate)));
+    return EXIT_DONE;
+}
+
+/* Take the steps until one does not pass. Returns REPEAT or an exit code. */
+static int run_round(struct site_wait *w)
+{
+    static int (*const steps[])(struct site_wait *w) = {
+        fetch_site, check_gateways, order, check_certificate, check_responses, report_success};
+    int result = NEXT_STEP;
+
+    buf_clear(&w->why);
+    buf_clear(&w->serving);
+    buf_clear(&w->away);
+    w->site = NULL;
+    for (size_t i = 0; i < COUNT(steps) && result == NEXT_STEP; i++)
+        result = steps[i](w);
+    return result;
+}
+
+/* The reason may quote an authority. */
+static void report_failure(const struct site_wait *w)
+{
+    struct str rest = buf_str(&w->why), line;
+    struct buf text;
+
+    buf_init(&text, 4 * w->why.n + 2);
+    while (str_next(&rest, '\n', &line)) {
+        screen_text(&text, line);
+        buf_addc(&text, '\n');
+    }
+    output_progress_clear();
+    if (text.n)
+        fprintf(stderr, "weft: the documents of %.*s are stored, but %s", STR_ARG(w->label),
+                buf_cstr(&text));
+    buf_done(&text);
+}
+
+int publish_wait(const struct args *a, struct str label, int64_t revision, int64_t timeout_ms)
+{
+    struct site_wait w = {.args = a, .label = label, .revision = revision};
+    const int64_t start_ms = screen_now_ms();
+    int result = REPEAT;
+
+    buf_init(&w.why, LIMIT_OBJECT_BYTES);
+    buf_init(&w.serving, LIMIT_OBJECT_BYTES);
+    buf_init(&w.away, LIMIT_OBJECT_BYTES);
+    (void)fflush(stdout);
+    for (int64_t pause_ms = POLL_FIRST_MS; result == REPEAT;
+         pause_ms = MIN(pause_ms * 3 / 2, POLL_MAX_MS)) {
+        call_init(&w.call, a);
+        result = run_round(&w);
+        if (result == REPEAT && screen_now_ms() - start_ms >= timeout_ms)
+            result = EXIT_TIMEOUT;
+        if (result == REPEAT) {
+            output_progress("waiting (%lld s): %s", (long long)(screen_now_ms() - start_ms) / 1000,
+                            buf_cstr(&w.why));
+            (void)usleep((useconds_t)pause_ms * 1000);
+        } else {
+            report_failure(&w);
+            if (w.site && output_is_json(a))
+                output_node(w.site);
+        }
+        (void)call_done(&w.call, 0);
+    }
+    buf_done(&w.why);
+    buf_done(&w.serving);
+    buf_done(&w.away);
+    return result;
+}

@@ -1,0 +1,13 @@
+/* weft publish after its change: wait until the site answers, or say why it does not.
+ *
+ * Flow:      the gateways get the revision, the server orders the certificate, and then each
+ *            gateway is sent one HEAD request. A gateway that cannot be reached from here is taken
+ *            to serve, because the command may run anywhere.
+ * Errors:    printed to standard error and turned into an exit code.
+ */
+#pragma once
+
+#include "cmd/cli/call.h"
+
+/* `label` names the site, and `revision` has its documents. */
+int publish_wait(const struct args *a, struct str label, int64_t revision, int64_t timeout_ms);
