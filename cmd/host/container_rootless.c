@@ -21,7 +21,8 @@ static bool read_process(const char *proc, const char *pid, const char *file, st
     return file_read(path, out, &ignored) == 0;
 }
 
-/* Any user can give a process these arguments, so the name ends at a character that none may have. */
+/* Finds the name among the arguments of conmon. Any user can choose those, so the name ends at the
+ * first character that a name cannot have. */
 static struct str find_name(struct str arguments)
 {
     struct str word = STR_NONE, name = STR_NONE;

@@ -77,8 +77,7 @@ static struct connection_info as_inbound(const struct logged_call *c)
 
 /* ---- refused ---- */
 
-/* Raises a problem for a caller on this host, and a note for others, who may be anybody. `verb`
- * begins the sentence. */
+/* Shows the call in `weft status` for a while. `verb` begins the sentence. */
 static void report(const struct logged_call *c, enum problem_code code, const char *verb)
 {
     const struct listener *l = c->listener;
@@ -89,8 +88,8 @@ static void report(const struct logged_call *c, enum problem_code code, const ch
     addr_format(&c->to, to);
     if (!l) {
         problem_raise_on(str_from(subject), code,
-                         "%s calls from %s to %s, a port that is closed because a guarded service "
-                         "had it: start that service, or see weft agent release --help",
+                         "%s calls from %s to %s, a port whose guarded service is gone or not in "
+                         "force: start that service, or see what weft status says about the port",
                          verb, from, to);
         return;
     }
@@ -102,6 +101,7 @@ static void report(const struct logged_call *c, enum problem_code code, const ch
                      c->caller == GUARD_STRANGER ? ", from a member or through a gateway" : "");
 }
 
+/* Only a caller on this host makes it a problem: others may be anybody. */
 static void count_refusal(const struct logged_call *c)
 {
     const struct connection_info client = as_inbound(c);
@@ -130,8 +130,7 @@ static void predict_refusal(const struct logged_call *c)
     const struct stream_info s = describe(c, &client, OUTCOME_TUNNEL_DONE);
     const struct listener *l = c->listener;
 
-    plaintext_enter(&p->plaintext, &c->from, c->alias.service.port, s.started_wall_ms);
-    plaintext_leave(&p->plaintext, &c->from, c->alias.service.port, s.started_wall_ms);
+    plaintext_note_direct(&p->plaintext, &c->from, c->alias.service.port, s.started_wall_ms);
     client.is_direct = true;
     recorder_add_kind(&c->worker->recorder, &s);
     for (size_t i = 0; i < l->policy_count; i++) {

@@ -103,7 +103,8 @@ static void finish(struct predial *d, enum syn_verdict v)
 
 /* An error of this host is left to the tunnel, which reports it. So is the refusal of a container's
  * call: with br_netfilter, the kernel sends the reset of a rule to the wrong Ethernet address. A
- * container that calls an alias waits instead, because it may be testing whether that has started. */
+ * container that calls an alias waits instead, because it may be testing whether that has started.
+ */
 static enum syn_verdict verdict_for(int error, const struct addr *caller, bool is_to_alias)
 {
     if (error != ECONNREFUSED && error != EHOSTUNREACH && error != ENETUNREACH && error != EACCES)

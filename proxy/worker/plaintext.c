@@ -120,6 +120,23 @@ void plaintext_leave(struct plaintext *p, const struct addr *caller, uint16_t po
     pthread_mutex_unlock(&p->lock);
 }
 
+void plaintext_note_direct(struct plaintext *p, const struct addr *caller, uint16_t port,
+                           int64_t wall_ms)
+{
+    struct plaintext_caller *c;
+
+    pthread_mutex_lock(&p->lock);
+    c = find(p, caller, port, true);
+    if (c) {
+        set_mutual(p, c, false);
+        c->was_mutual_last = false;
+        c->is_direct = true;
+        c->last_ms = wall_ms;
+        c->change = ++p->changes;
+    }
+    pthread_mutex_unlock(&p->lock);
+}
+
 void plaintext_clear(struct plaintext *p, const struct addr *caller, uint16_t port)
 {
     struct plaintext_caller *c;
@@ -128,6 +145,8 @@ void plaintext_clear(struct plaintext *p, const struct addr *caller, uint16_t po
         return;
     pthread_mutex_lock(&p->lock);
     c = find(p, caller, port, false);
+    if (c && c->is_direct)
+        c = NULL;
     if (c && c->open > 0) {
         c->change = c->was_mutual_last ? c->change : ++p->changes;
         c->was_mutual_last = true;

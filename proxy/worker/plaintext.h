@@ -21,6 +21,7 @@ struct plaintext_caller {
     bool is_mutual;  /* the caller has switched to mutual TLS */
     /* its last connection used mutual TLS; is_mutual follows when the others close */
     bool was_mutual_last;
+    bool is_direct;  /* it has called past the agent, which its mutual TLS does not rule out */
     uint64_t change; /* sequence number of the last change */
 };
 
@@ -37,6 +38,9 @@ void plaintext_enter(struct plaintext *p, const struct addr *caller, uint16_t po
                      int64_t wall_ms);
 void plaintext_leave(struct plaintext *p, const struct addr *caller, uint16_t port,
                      int64_t wall_ms);
+/* Record a connection to an alias of the port (aliases.h). */
+void plaintext_note_direct(struct plaintext *p, const struct addr *caller, uint16_t port,
+                           int64_t wall_ms);
 /* Record that the caller used mutual TLS. It stops counting once its plaintext connections are
  * closed. */
 void plaintext_clear(struct plaintext *p, const struct addr *caller, uint16_t port);

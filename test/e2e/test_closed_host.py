@@ -13,9 +13,7 @@ WITNESS = HERE / "witness.py"
 NUMBERS = itertools.count()
 
 
-@pytest.fixture(
-    scope="module", params=["nftables", pytest.param("iptables-nft", marks=pytest.mark.takes_long)]
-)
+@pytest.fixture(scope="module", params=["nftables", pytest.param("iptables-nft", marks=pytest.mark.takes_long)])
 def m(request):
     with Mesh(capture=request.param) as mesh:
         mesh.server()
@@ -80,6 +78,39 @@ def test_the_port_of_an_application_behind_listen_is_closed_while_it_has_rules(m
     h.start_agent()
     m.delete("PeerAuthentication", "behind")
     wait_until("the port is open", lambda: is_served(stranger, h.ip4))
+
+
+def test_the_callers_of_an_application_behind_listen_are_predicted_and_counted(m):
+    h, stranger = serving(m, "direct"), m["stranger"]
+    h.service("direct", 8080, protocol="http", listen=f"{h.ip4}:8081").join()
+    wait_until("members are served", lambda: is_served(m["friend"], "direct", 8081))
+    assert is_served(stranger, h.ip4) and is_served(h, h.ip4) and is_served(h, "127.0.0.1")
+
+    def predicted():
+        answer = json.loads(m.control.weft("secure", "direct", "--check", "-o", "json").stdout)
+        return {caller["address"] for caller in answer["refused"]["callers"]}
+
+    wait_until("both are listed", lambda: predicted() == {stranger.ip4, h.ip4})
+    admits_them = policy("direct", rules=[{}])
+    said = m.control.weft("apply", "--dry-run", "-f", "-", text=admits_them).stdout
+    assert stranger.ip4 in said and "refused by the guard" in said
+    m.apply(admits_them)
+    assert not is_served(stranger, h.ip4)
+    wait_until("it is noted", lambda: f"the guard refuses calls from {stranger.ip4}" in " ".join(h.status()["notes"]))
+    assert "guard-refuses" not in codes(h) and not is_served(h, h.ip4)
+    wait_until("it is a problem", lambda: "guard-refuses" in codes(h))
+    assert h.metric("weft_guard_refusals_total") == h.weft("failures").stdout.count("the guard refused") == 2
+
+
+def test_a_port_that_only_a_sidecar_names_is_noted_while_it_is_open(m):
+    h = serving(m, "side").join()
+    h.app("second", 9090, WITNESS, "serve", h.dir / "served-too", 9090)
+    ingress = {"port": {"number": 9080, "name": "http", "protocol": "HTTP"}, "defaultEndpoint": "127.0.0.1:9090"}
+    head = {"apiVersion": "networking.istio.io/v1", "kind": "Sidecar", "metadata": {"name": "side"}}
+    m.apply(json.dumps({**head, "spec": {"workloadSelector": {"labels": {"app": "side"}}, "ingress": [ingress]}}))
+    assert "stays open" not in " ".join(h.status()["notes"])
+    m.apply(strict("side"))
+    assert is_served(m["stranger"], h.ip4, 9090) and ":9090, which stays open" in " ".join(h.status()["notes"])
 
 
 def test_the_registered_port_behind_a_sidecar_ingress_keeps_its_rules(m):

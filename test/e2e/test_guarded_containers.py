@@ -1,10 +1,12 @@
 """The neighbours and the host of a guarded container call it through the agent, and what the guard refuses is predicted
 and reported. Docker and Podman are the real programs."""
 
+import concurrent.futures
 import json
+import socket
 
 import pytest
-from mesh import wait_until
+from mesh import PATIENCE, wait_until
 from runtimes import Site
 from test_container_services import LONG, STRICT, has_note
 
@@ -65,6 +67,15 @@ def status_of(caller, address, port=8080):
     return caller.http(f"http://{address}:{port}/", timeout=5).status
 
 
+def connect(caller, address):
+    def in_its_network():
+        caller.enter()
+        return socket.create_connection((address, 8080), PATIENCE)
+
+    with concurrent.futures.ThreadPoolExecutor(1) as thread:
+        return thread.submit(in_its_network).result()
+
+
 def uses_iptables(box):
     return box.status()["captureBackend"] == "iptables"
 
@@ -102,6 +113,18 @@ def test_direct_callers_are_known_before_a_policy_and_keep_working_under_it(m):
 
     m.apply(only("job"))
     assert [status_of(*call) for call in local] == [200] + [403] * 4
+
+
+@pytest.mark.parametrize("filtered", [1, 0])
+def test_connections_from_before_the_guard_are_reset_and_do_not_hang(m, filtered):
+    box = m["box"]
+    box.must(SWITCHES.format(int(filtered or uses_iptables(box))))
+    pools = [connect(caller, m["api"].ip4) for caller in (m["job"], box)]
+    m.apply(STRICT)
+    for pool in pools:
+        with pool, pytest.raises(ConnectionResetError):
+            pool.sendall(b"GET / HTTP/1.0\r\n\r\n")
+            pool.recv(1)
 
 
 def test_a_policy_on_trial_counts_the_calls_that_bypass_the_agent(m):

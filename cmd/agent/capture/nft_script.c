@@ -699,8 +699,8 @@ static void copy_unfiltered(struct script *s, uint8_t family, const char *chain)
     }
 }
 
-/* With br_netfilter, the copy of a bridged SYN skips the prerouting hook of lo. So it keeps the mark
- * `own`, and is copied once more from the input hook. */
+/* With br_netfilter, the copy of a bridged SYN skips the prerouting hook of lo. So it keeps the
+ * mark `own`, and is copied once more from the input hook. */
 static void copy_filtered(struct script *s, uint8_t family, const char *chain)
 {
     const char *again =
@@ -718,8 +718,9 @@ static void copy_filtered(struct script *s, uint8_t family, const char *chain)
     }
 }
 
-/* From release 28 on, Docker drops a packet to a container at the priority raw, unless it comes from
- * the container's bridge. So captured packets on lo have an unused address while they pass there. */
+/* From release 28 on, Docker drops a packet to a container at the priority raw, unless it comes
+ * from the container's bridge. So captured packets on lo have an unused address while they pass
+ * there. */
 static void hide_from_raw_rules(struct script *s, uint8_t family)
 {
     const char *hide =
@@ -1366,6 +1367,9 @@ static void add_guarded_containers(struct script *s)
             refuse_container(s, GUARD_BRIDGE, to, c, "drop");
         if (c->is_private)
             refuse_container(s, GUARD_OUTPUT, own, c, "reject with tcp reset");
+        if (c->is_private && !c->is_held) /* connections from before the guard */
+            rule(s, GUARD_OUTPUT, "%s %s %s ct direction original reject with tcp reset", to,
+                 s->none.is, s->none.ct_is);
     }
 }
 

@@ -477,7 +477,7 @@ static void add_mark(struct buf *b, const struct capture_plan *p)
                HERE(p), HERE(p), NONE(p), HERE(p));
 }
 
-/* Begins a rule for the TCP packets to this address and port; family 0: to an address of this host. */
+/* Begins a rule for the TCP packets to this address and port; family 0: to this host. */
 static void begin_rule_to(struct buf *b, const char *chain, const struct addr *to)
 {
     char text[ADDR_TEXT_MAX];
@@ -1108,6 +1108,13 @@ static void add_guarded_containers(struct buf *b, const struct capture_plan *p, 
                        "GUARD_OUTPUT -d %s/%u -p tcp -m tcp --dport %u --syn -m mark --mark %s",
                        text, host_bits(family), c->at.port, NONE(p));
         add_refusal(b, p, match, c->is_held);
+        if (c->is_held)
+            continue;
+        begin_rule_to(b, "GUARD_OUTPUT", &c->at);
+        buf_printf(b,
+                   " -m mark --mark %s -m connmark --mark %s -m conntrack --ctdir ORIGINAL -j "
+                   "REJECT --reject-with tcp-reset\n",
+                   NONE(p), NONE(p));
     }
 }
 

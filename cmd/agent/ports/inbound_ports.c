@@ -6,7 +6,7 @@
 #include "mesh/os/local_address.h"
 #include "mesh/os/problems.h"
 #include "mesh/os/sockdiag.h"
-#include "mesh/snapshot/snapshot.h"
+#include "mesh/snapshot/refusals.h"
 
 /* ---- the list ---- */
 
@@ -116,6 +116,43 @@ static void check_application(const struct agent_state *a, const struct local_se
                      s->listen.family ? "" : ", and set listen in services.d");
 }
 
+static bool is_known_port(const struct agent_state *a, const struct capture_inbound *ports,
+                          size_t count, uint16_t port)
+{
+    bool is = false;
+
+    for (size_t i = 0; i < count; i++)
+        is |= ports[i].port == port && ports[i].access != CAPTURE_OPEN;
+    for (size_t i = 0; i < a->local.service_count; i++)
+        is |= a->local.services[i].app.port == port;
+    return is;
+}
+
+/* Notes a port that only a Sidecar's defaultEndpoint names. The guard leaves such ports alone, so
+ * that a document cannot close any port of a host. */
+static void note_default_endpoint(const struct agent_state *a, const struct listener *l,
+                                  const struct capture_inbound *ports, size_t count,
+                                  struct problems *p)
+{
+    const struct cluster *c = l->kind == LISTENER_INBOUND && listener_refuses_callers(l)
+                                  ? snapshot_cluster(a->snapshot, l->cluster)
+                                  : NULL;
+    char at[ADDR_TEXT_MAX];
+    struct addr found;
+
+    if (!c || !c->local.port || c->local_socket.n > 0 ||
+        is_known_port(a, ports, count, c->local.port) ||
+        !(addr_is_loopback(&c->local) || local_address_exists(&c->local)))
+        return;
+    found = inbound_port_listener(a, c->local.port);
+    if (found.family)
+        problems_note(p,
+                      "the application of service %.*s/%.*s listens at %s, which stays open past "
+                      "its policies because services.d does not name that port: bind the "
+                      "application to 127.0.0.1",
+                      STR_ARG(l->workload_ns), STR_ARG(l->workload), addr_format(&found, at));
+}
+
 void inbound_ports_problems(const struct agent_state *a, const struct ssh_ports *ssh,
                             struct problems *p)
 {
@@ -133,5 +170,7 @@ void inbound_ports_problems(const struct agent_state *a, const struct ssh_ports 
         if (inbound_decide_exposed(&f, &s, ports, count))
             check_application(a, s.service, p);
     }
+    for (size_t i = 0; i < f.listener_count; i++)
+        note_default_endpoint(a, f.listeners[i], ports, count, p);
     mem_free(ports);
 }

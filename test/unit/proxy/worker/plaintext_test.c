@@ -45,6 +45,24 @@ TEST(only_changes_since_the_last_report_are_read)
     plaintext_done(&p);
 }
 
+TEST(a_caller_that_bypasses_the_agent_stays_listed_beside_its_mutual_tls)
+{
+    struct addr one = ip("10.0.0.1");
+    struct plaintext_caller *got;
+    struct plaintext p;
+    uint64_t last;
+    size_t n;
+
+    plaintext_init(&p);
+    plaintext_note_direct(&p, &one, 80, 1000);
+    plaintext_clear(&p, &one, 80);
+    got = plaintext_read(&p, 0, &n, &last);
+    CHECK_INT(n, 1);
+    CHECK(!got[0].is_mutual && got[0].open == 0 && got[0].last_ms == 1000);
+    mem_free(got);
+    plaintext_done(&p);
+}
+
 TEST(a_caller_whose_host_has_joined_is_reported_as_such)
 {
     struct addr one = ip("10.0.0.1");
