@@ -77,7 +77,7 @@ static void put_party(struct buf *b, const struct party *p)
 void history_party_text(const struct party *p, struct buf *out)
 {
     put_party(out, p);
-    out->n--; /* the end of the line */
+    buf_truncate(out, out->n - 1); /* the end of the line */
 }
 
 static void put_key(struct buf *b, const struct call_name *n)
