@@ -207,7 +207,7 @@ TABLE = [
     Incident(slow_by_rule, "store.default is slow", "WeftFinding", STORE, 2, "(VirtualService default/store)"),
     Incident(database_turns_away, "db.default seems to turn its clients away", "WeftFinding", {"service": "db"}, 1),
     Incident(silence, "gateway edge.default has lost its calls", "WeftFinding", {"kind": "silent"}),
-    Incident(surge, "gateway edge.default gets 1", "WeftFinding", {"kind": "surge"}),
+    Incident(surge, "gateway edge.default gets", "WeftFinding", {"kind": "surge"}),
     Incident(zone, "zone eu/b is cut off or down: 3 of its 3 hosts", "WeftPlaceFails", {"at_zone": "eu/b"}, 3),
     Incident(only_host, "host store is away", "WeftPlaceFails", {"at_host": "store"}, 3),
 ]

@@ -82,7 +82,7 @@ static void link_services(struct linker *l)
 
         if (f->is_over || f->service.name.n == 0)
             continue;
-        key = arena_printf(l->arena, "%d%.*s", finding_is_about_volume(f),
+        key = arena_printf(l->arena, "%d%d%.*s", finding_is_about_volume(f), f->is_slight,
                            STR_ARG(party_key(&f->service, l->arena)));
         head = map_get(&heads, key);
         if (head) {
@@ -132,7 +132,8 @@ static uint64_t explains(const struct linker *l, const struct traffic_finding *c
 
     if (is_same_party(&cause->service, &victim->service) ||
         cause->since_ms > victim->since_ms + LATER_MS ||
-        (cause->counts_tries && !cause->is_critical))
+        (cause->counts_tries && !cause->is_critical) ||
+        (cause->is_slight && !has_kind(victim, "slow")))
         return 0;
     count = harm_to(l, cause, &victim->service);
     /* Services on one host that calls as itself seem to call each other. A call takes longer than
@@ -357,7 +358,7 @@ static void find_troubled(struct linker *l, struct map *troubled)
         const struct linked_finding *known;
         const struct roster_host *h;
 
-        if (one->finding.is_over || root->finding.is_over ||
+        if (one->finding.is_over || root->finding.is_over || one->finding.is_slight ||
             !is_same_party(&root->finding.service, &one->finding.service))
             continue;
         h = locate(l, &one->finding);
@@ -425,8 +426,9 @@ static void link_places(struct linker *l)
     find_zones(l, &troubled, &zones);
     for (size_t i = 0; i < l->head_count; i++) {
         struct linked_finding *one = l->heads[i];
-        const struct roster_host *h =
-            one->cause || one->finding.is_over ? NULL : locate(l, &one->finding);
+        const struct roster_host *h = one->cause || one->finding.is_over || one->finding.is_slight
+                                          ? NULL
+                                          : locate(l, &one->finding);
         const struct zone *z = h ? map_get(&zones, h->zone) : NULL;
 
         if (z && z->finding) {
@@ -454,6 +456,7 @@ static void flatten(struct linker *l)
 
         if (root == one)
             continue;
+        root->finding.is_slight = root->finding.is_slight && one->finding.is_slight;
         one->cause = root;
         one->finding.is_over = one->finding.is_over || root->finding.is_over;
         root->finding.is_critical = root->finding.is_critical || one->finding.is_critical;
@@ -486,7 +489,7 @@ void causes_link(struct linked_finding **list, const struct roster *r, const str
         end = &(*end)->next;
     for (int is_folded = 0; is_folded < 2; is_folded++) {
         for (size_t i = 0; i < l.count; i++) {
-            if ((l.all[i]->cause != NULL) != is_folded)
+            if ((l.all[i]->cause != NULL) != is_folded || l.all[i]->finding.is_slight)
                 continue;
             *end = l.all[i];
             end = &l.all[i]->next;

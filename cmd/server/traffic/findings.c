@@ -305,12 +305,11 @@ static void check_failures(struct judge *j)
 static bool has_more_unserved(const struct judge *j, int64_t first_ms)
 {
     const struct call_counts *c = &j->whole->counts;
-    const struct usual before = {.per_hour = j->past.unserved_per_hour};
 
     if (j->past.first_ms > MAX(first_ms + 2 * HISTORY_STEP_MS, j->at_ms - FINDINGS_LONGER_MS))
         return true;
     return c->n[COUNTER_CALLS] - calls_served(c) >=
-           2 * usual_calls(&before, j->at_ms - j->window->from_ms);
+           2 * usual_calls(j->past.unserved_per_hour, j->at_ms - j->window->from_ms);
 }
 
 /* Have bad calls taken the place of the good ones through an entrance? Scanners take none away, and
@@ -402,10 +401,10 @@ static const struct call_window *baseline_of(struct judge *j)
     return &j->baseline;
 }
 
-/* How many calls the service would usually have served in the window. */
-static uint64_t expected_calls(const struct judge *j)
+/* How many calls of a usual rate would have come in the window. */
+static uint64_t expected_calls(const struct judge *j, uint32_t per_hour)
 {
-    return usual_calls(&j->past.usual, j->at_ms - MAX(j->window->from_ms, j->past.first_ms));
+    return usual_calls(per_hour, j->at_ms - MAX(j->window->from_ms, j->past.first_ms));
 }
 
 /* Have slow calls taken the place of prompt ones? A job, or long polls, only add slow calls. */
@@ -414,11 +413,11 @@ static bool has_become_slow(const struct judge *j, uint32_t now_ms, uint32_t lim
     const struct call_counts *c = &j->whole->counts;
     const struct usual *u = &j->past.usual;
     uint64_t prompt = call_counts_timed(c) - call_counts_slower(c, limit_ms),
-             expected = expected_calls(j);
+             expected = expected_calls(j, u->prompt_per_hour);
 
     if (j->standing.is_slow)
-        return now_ms >= VERY_SLOW_MS / 2 && now_ms / 3 >= u->median_ms;
-    return now_ms >= VERY_SLOW_MS && now_ms / 5 >= u->median_ms &&
+        return now_ms > SLOW_MS && now_ms / 3 >= u->median_ms;
+    return now_ms > SLOW_MS && now_ms / 5 >= u->median_ms &&
            (now_ms <= CALL_HELD_MS || u->waiting == 0) && expected >= MISSED_CALLS &&
            2 * prompt < expected;
 }
@@ -426,17 +425,17 @@ static bool has_become_slow(const struct judge *j, uint32_t now_ms, uint32_t lim
 static void check_slowness(struct judge *j)
 {
     const struct usual *u = &j->past.usual;
-    uint32_t now_ms = call_counts_quantile(&j->whole->counts, 50), limit_ms;
+    uint32_t now_ms = call_counts_quantile(&j->whole->counts, 50), limit_ms = now_ms / 3;
     struct evidence v;
 
     if ((j->expected & BIT(EXPECTED_SLOW)) || u->per_hour == 0 ||
         call_counts_timed(&j->whole->counts) < CALLS_FEW)
         return;
-    limit_ms = MAX(now_ms / 3, SLOW_MS);
     if (!has_become_slow(j, now_ms, limit_ms))
         return;
     v = examine(j, j->whole, SLOWER(limit_ms));
-    v.finding.is_critical = true;
+    v.finding.is_slight = now_ms < (j->standing.is_slow ? VERY_SLOW_MS / 2 : VERY_SLOW_MS);
+    v.finding.is_critical = !v.finding.is_slight;
     report(j, &v, "slow",
            arena_printf(j->arena, "is slow: a call takes about %u ms instead of %u ms", now_ms,
                         u->median_ms),
@@ -474,7 +473,8 @@ static void check_connections(struct judge *j)
     for (const struct window_entry *e = j->entries; e; e = e->next)
         ordinary +=
             e->is_repeat ? 0 : e->counts.n[COUNTER_CONNECTIONS] - measure_of(small, &e->counts);
-    if (expected_calls(j) < MISSED_CALLS || 4 * ordinary >= expected_calls(j))
+    if (expected_calls(j, u->per_hour) < MISSED_CALLS ||
+        4 * ordinary >= expected_calls(j, u->per_hour))
         return;
     v = examine(j, j->whole, small);
     v.finding.is_error = v.finding.is_critical = true;
@@ -1005,7 +1005,7 @@ static bool may_stand_out(const struct window_entry *entries)
 
         if (stuck(c) > 0)
             return true;
-        count += failed_tries(c) + call_counts_rejected(c) + call_counts_slower(c, 2 * SLOW_MS) +
+        count += failed_tries(c) + call_counts_rejected(c) + call_counts_slower(c, SLOW_MS) +
                  c->n[COUNTER_CONNECTIONS];
     }
     return count >= VERY_FEW;

@@ -81,7 +81,7 @@ static bool is_mute(const struct patience *p, const struct activity *x, size_t s
         return x->served_ms == 0 && pause_ms >= grace_ms;
     /* Long polls that began together are answered together. */
     return pause_ms >= MAX(MUTE_MS, 2 * (int64_t)past->usual.median_ms) &&
-           usual_calls(&past->usual, pause_ms) >= MUTE_CALLS * shares;
+           usual_calls(past->usual.per_hour, pause_ms) >= MUTE_CALLS * shares;
 }
 
 void patience_init(struct patience *p, const struct call_window *w,

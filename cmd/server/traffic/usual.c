@@ -14,6 +14,7 @@ static const struct {
 } members[] = {
     {"perHour", offsetof(struct usual, per_hour)},
     {"medianMs", offsetof(struct usual, median_ms)},
+    {"promptPerHour", offsetof(struct usual, prompt_per_hour)},
     {"tailMs", offsetof(struct usual, tail_ms)},
     {"waiting", offsetof(struct usual, waiting)},
     {"heldAge", offsetof(struct usual, held_age)},
@@ -26,7 +27,7 @@ static uint32_t clamp(uint64_t n)
     return (uint32_t)MIN(n, UINT32_MAX);
 }
 
-static uint32_t per_hour(uint64_t calls, int64_t length_ms)
+static uint32_t hourly(uint64_t calls, int64_t length_ms)
 {
     return clamp(MIN(calls, UINT32_MAX) * HOUR_MS / (uint64_t)MAX(length_ms, 1000));
 }
@@ -34,7 +35,9 @@ static uint32_t per_hour(uint64_t calls, int64_t length_ms)
 /* Return the time until which calls are usual. */
 static int64_t early_end_ms(const struct past *p, int64_t at_ms)
 {
-    return MAX(at_ms - LAG_MS, p->first_ms + (at_ms - p->first_ms) / 4);
+    int64_t end_ms = MAX(at_ms - LAG_MS, p->first_ms + (at_ms - p->first_ms) / 4);
+
+    return end_ms - end_ms % HISTORY_STEP_MS;
 }
 
 static bool is_early(const struct past *p, const struct history_step *s, int64_t at_ms)
@@ -115,17 +118,19 @@ static void add(struct past *p, const struct history_step *s, const struct histo
 
 static void finish(struct past *p, int64_t at_ms)
 {
-    uint64_t calls = p->served.n[COUNTER_CALLS];
+    uint64_t calls = p->served.n[COUNTER_CALLS], slow;
     int64_t until_ms = MAX(p->until_ms, at_ms - LAG_MS);
 
     p->is_young = p->until_ms > at_ms - LAG_MS;
-    p->unserved_per_hour = per_hour(p->unserved, early_end_ms(p, at_ms) - p->first_ms);
+    p->unserved_per_hour = hourly(p->unserved, early_end_ms(p, at_ms) - p->first_ms);
     if (calls < USUAL_CALLS) {
         p->usual = (struct usual){0};
         return;
     }
-    p->usual.per_hour = per_hour(calls, until_ms - p->first_ms);
+    p->usual.per_hour = hourly(calls, until_ms - p->first_ms);
     p->usual.median_ms = call_counts_quantile(&p->served, 50);
+    slow = call_counts_slower(&p->served, clamp(2 * (uint64_t)p->usual.median_ms));
+    p->usual.prompt_per_hour = hourly(call_counts_timed(&p->served) - slow, until_ms - p->first_ms);
     p->usual.tail_ms = call_counts_percentile(&p->served, 99);
     if (p->served.n[COUNTER_CONNECTIONS] < USUAL_CALLS)
         return;
@@ -172,9 +177,9 @@ void usual_gather(const struct history *h, int64_t at_ms, const struct map *past
         finish(e->value, at_ms);
 }
 
-uint64_t usual_calls(const struct usual *u, int64_t length_ms)
+uint64_t usual_calls(uint32_t per_hour, int64_t length_ms)
 {
-    return (uint64_t)u->per_hour * (uint64_t)MIN(MAX(length_ms, 0), HISTORY_MS) / HOUR_MS;
+    return (uint64_t)per_hour * (uint64_t)MIN(MAX(length_ms, 0), HISTORY_MS) / HOUR_MS;
 }
 
 void usual_write(const struct usual *u, struct json_writer *w)

@@ -14,11 +14,12 @@
 #define USUAL_SIZES 64u /* classes, each half as large again as the one before */
 
 struct usual {
-    uint32_t per_hour;  /* served calls; 0: too few, and nothing else is known */
-    uint32_t median_ms; /* of the served calls */
-    uint32_t tail_ms;   /* 99% of them were answered within this time */
-    uint32_t waiting;   /* the most calls that waited at one time */
-    uint32_t held_age;  /* call_counts_overdue_age() of the calls that their clients gave up */
+    uint32_t per_hour;        /* served calls; 0: too few, and nothing else is known */
+    uint32_t prompt_per_hour; /* those of them that took at most twice the median */
+    uint32_t median_ms;       /* of the served calls */
+    uint32_t tail_ms;         /* 99% of them were answered within this time */
+    uint32_t waiting;         /* the most calls that waited at one time */
+    uint32_t held_age; /* call_counts_overdue_age() of the calls that their clients gave up */
     /* Nine of ten TCP connections carried so many bytes, and lasted so long, or more. */
     uint32_t connection_bytes, connection_ms;
 };
@@ -41,8 +42,8 @@ struct past {
 /* Fill in the past of services. The keys of the map are texts[BY_SERVICE] of the history, and its
  * values zeroed structs. */
 void usual_gather(const struct history *h, int64_t at_ms, const struct map *pasts, struct arena *a);
-/* How many calls are usually served in this time. */
-uint64_t usual_calls(const struct usual *u, int64_t length_ms);
+/* How many calls come in this time. */
+uint64_t usual_calls(uint32_t per_hour, int64_t length_ms);
 
 void usual_write(const struct usual *u, struct json_writer *w); /* members of an object */
 struct usual usual_read(const struct node *n);                  /* NULL is fine */

@@ -400,7 +400,7 @@ static bool has_moved(const struct volumes *all, const struct volume *v, int64_t
 
         if (other == v || other->party.kind != v->party.kind)
             continue;
-        before = mean(other, v->since_step, count);
+        before = mean(other, v->since_step - count / 2 - 1, count); /* the beginning is vague */
         after = mean(other, end, MIN(count, LEAST_STEPS));
         if ((before - after) / own >= 0.5 && 5 * MIN(before, after) <= 4 * MAX(before, after))
             return true;

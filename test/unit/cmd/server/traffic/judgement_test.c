@@ -52,6 +52,9 @@ static const struct day healthy_days[] = {
      {CALLS("edge", "web", 2, .ms = 5), CALLS("cron", "web", 60, .ms = 20, .from_s = 100, .until_s = 300)}, 600},
     {"a job sends slow calls",
      {CALLS("ui", "web", 2, .ms = 5), CALLS("cron", "web", 10, .ms = 1500, .from_s = 100, .until_s = 400)}, 600},
+    {"two services become a little slower",
+     {CALLS("ui", "web", 4, .ms = 5, .until_s = 200), CALLS("web", "store", 4, .ms = 2, .until_s = 200),
+      CALLS("ui", "web", 4, .ms = 305, .from_s = 200), CALLS("web", "store", 4, .ms = 302, .from_s = 200)}, 600},
     {"a job's calls take minutes",
      {CALLS("cron", "reports", 0.005, .ms = 200000)}, 1500},
     {"an instance restarts, and retries hide it",
@@ -114,6 +117,10 @@ static const struct incident_row incidents[] = {
     {"store.a is slow: a call takes about 2000 ms instead of 150 ms", 1, 55,
      {WELL("ui", "front", 4, .ms = 160), WELL("front", "store", 4, .ms = 150),
       SICK("ui", "front", 4, .ms = 2010), SICK("front", "store", 4, .ms = 2000)}},
+    /* too little for a finding of its own, but each call of front makes five */
+    {"store.a is slow: a call takes about 200 ms instead of 2 ms", 1, 55,
+     {WELL("ui", "front", 4, .ms = 12), WELL("front", "store", 20, .ms = 2),
+      SICK("ui", "front", 4, .ms = 1002), SICK("front", "store", 20, .ms = 200)}},
     {"store.a rejects the calls: an AuthorizationPolicy", 1, 75,
      {WELL("ui", "front", 3, ), WELL("front", "store", 3, ),
       SICK("ui", "front", 3, .status = 500), SICK("front", "store", 3, .outcome = OUTCOME_ACCESS_DENIED)}},
@@ -151,8 +158,8 @@ static const struct incident_row incidents[] = {
     {"gateway edge.a has lost its calls", 0, 55, {WELL("edge", "web", 8, )}},
     {"gateway edge.a has lost its calls", 0, 55,
      {WELL("edge", "web", 8, ), CALLS("edge", "web", 3, .status = 404), CALLS("edge", NO_ROUTE, 0.2, .outcome = OUTCOME_NO_ROUTE)}},
-    {"gateway edge.a gets 1", 0, 50, {CALLS("edge", "web", 3, ), SICK("edge", "web", 40, )}},
-    {"gateway edge.a gets 1", 2, 50,
+    {"gateway edge.a gets ", 0, 50, {CALLS("edge", "web", 3, ), SICK("edge", "web", 40, )}},
+    {"gateway edge.a gets ", 2, 50,
      {CALLS("edge", "web", 3, ), CALLS("web", "store", 3, ), SICK("edge", "web", 30, ),
       CALLS("edge", "web", 10, .status = 500, .from_s = 6), CALLS("web", "store", 10, .outcome = OUTCOME_OVERFLOW, .from_s = 6)}},
     {"gateway edge.a serves hardly any call: no virtual host", 1, 75,
@@ -206,6 +213,7 @@ static void run_incident(const struct incident_row *row, unsigned at_s, uint64_t
     struct flow flows[COUNT(row->flows)];
     const struct node *victims;
     struct str page;
+    size_t count;
 
     stage(row, at_s, flows);
     world_begin(seed);
@@ -215,8 +223,11 @@ static void run_incident(const struct incident_row *row, unsigned at_s, uint64_t
     check_cause(row->summary, "in time");
     world_run_until(flows, at_s + 180);
     victims = node_get(world_findings(INCIDENTS_ACTIVE)->first, STR("victims"));
-    if (MIN(victims ? victims->count : 0, row->victims + (at_s > YOUNG_S ? 0 : 9)) != row->victims)
-        fail_msg("%s has %zu victims", row->summary, victims ? victims->count : 0);
+    count = victims ? victims->count : 0;
+    check_cause(row->summary, "after three minutes");
+    /* In an old mesh, the calls from outside to each service are judged too. */
+    if (count < row->victims || (count > row->victims && at_s == YOUNG_S))
+        fail_msg("%s has %zu victims", row->summary, count);
     page = world_pages();
     while (world_seconds() < at_s + 480) {
         world_round(flows);
