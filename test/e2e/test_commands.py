@@ -92,6 +92,7 @@ FORMS = {
     "top": ["--count 1 --interval 100ms"],
     "policy suggest": ["web", "shop/web", ""],
     "server remove": ["a"],
+    "ca offline": ["root.key"],
     "token revoke": ["a"],
     "operator create": ["a --role edit"],
     "operator revoke": ["a"],
@@ -487,7 +488,8 @@ def test_every_command_that_prints_has_json(table, s):
             host grant web api, host revoke web api, host drain web, host undrain web, backup three.backup,
             host bundle b b.bundle --address 192.0.2.1, host rename b c, host eject c,
             host bundle d d.bundle --address 192.0.2.2,
-            host remove d, ca status, ca csr, ca rotate --root --by-hand, ca back, failures --all, tap --count 1,
+            host remove d, ca status, ca csr, ca offline root.key, ca online root.key,
+            ca rotate --root --by-hand, ca back, failures --all, tap --count 1,
             top --count 1 --interval 100ms""",
     )
     each(c, "install --root files, uninstall --root files, report")
