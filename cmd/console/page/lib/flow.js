@@ -87,6 +87,7 @@ export function judge({ rate: now, total, tcp, open, waiting, findings = [], fai
   const [failure, earlier] = [failureOf(now.requests, now), failureOf(total.calls, total)];
   if (failure) return failure;
   if (has("waiting") && waiting > 0) return { state: "waiting", tone: "bad", text: `${count(waiting)} waiting` };
+  if (has("connections")) return { state: "failing", tone: "bad", text: FINDING_WORDS.connections };
   if (failingParts) return { state: "failing", tone: "bad", text: `${plural(failingParts, "edge")} failing` };
   if (has("failing") && state === "idle" && earlier) return earlier; // its calls are rare
   if (other) return { state, tone: "warn", text: FINDING_WORDS[other.kind] ?? other.kind };
