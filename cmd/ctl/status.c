@@ -453,7 +453,7 @@ static void print_failures(struct view *v, struct str service)
 
 /* ---- the verdict ---- */
 
-/* What the first lines are about. If both are set, the host's absence explains the finding. */
+/* What the first lines are about. At most one is set. */
 struct lead {
     const struct node *finding;
     const struct trouble *trouble;
@@ -464,28 +464,8 @@ static bool is_starting(const struct troubles *t)
     return t->is_server_well && t->awaited > 0 && t->troubled == t->awaited + t->only_behind;
 }
 
-static const struct trouble *find_absent_host(struct arena *a, const struct troubles *t,
-                                              const struct node *finding)
-{
-    struct str key = arena_printf(a, "%.*s/%.*s", STR_ARG(node_text(finding, "service.namespace")),
-                                  STR_ARG(node_text(finding, "service.name")));
-
-    for (const struct trouble *one = t->first; one; one = one->next) {
-        const struct node *services = node_get(one->away, STR("services"));
-
-        /* Instances that were taken out long ago do not explain what fails now. */
-        if (!services || str_eq(node_text(one->away, "endpoints"), STR("removed")))
-            continue;
-        for (const struct node *n = services->first; n; n = n->next) {
-            if (str_eq(n->text, key))
-                return one;
-        }
-    }
-    return NULL;
-}
-
 /* Calls that fail come before the state of hosts, and that before calls that only stand out. */
-static struct lead choose_lead(struct arena *a, const struct node *root, const struct troubles *t)
+static struct lead choose_lead(const struct node *root, const struct troubles *t)
 {
     const struct node *findings = node_get(root, STR("traffic")),
                       *first = findings ? findings->first : NULL;
@@ -493,7 +473,7 @@ static struct lead choose_lead(struct arena *a, const struct node *root, const s
 
     if (!first || (t->first && (is_starting(t) || !is_error)))
         return (struct lead){.trouble = t->first};
-    return (struct lead){first, find_absent_host(a, t, first)};
+    return (struct lead){.finding = first};
 }
 
 static void print_next(struct str remedy)
@@ -518,19 +498,16 @@ static void print_who_is_troubled(const struct troubles *t)
 static void print_verdict(const struct view *v, const struct troubles *t, struct lead lead)
 {
     printf("status      ");
-    if (lead.finding) {
-        printf("NOT OK: ");
-        screen_print(status_finding_summary(lead.finding));
-    } else {
-        print_who_is_troubled(t);
-    }
     if (lead.trouble) {
-        printf(lead.finding ? "; its host " : ": ");
+        print_who_is_troubled(t);
+        printf(": ");
         screen_print(lead.trouble->cause);
-    }
-    print_next(lead.trouble ? lead.trouble->remedy : node_text(lead.finding, "remedy"));
-    if (!lead.finding)
+        print_next(lead.trouble->remedy);
         return;
+    }
+    printf("NOT OK: ");
+    screen_print(status_finding_summary(lead.finding));
+    print_next(node_text(lead.finding, "remedy"));
     status_print_lead(lead.finding);
     status_print_destinations(v->args, v->requests.socket, lead.finding);
 }
@@ -592,7 +569,7 @@ static int server_status(struct view *v, struct call *c)
     size_t lines = screen_lines(),
            room = lines == SIZE_MAX ? SIZE_MAX : MAX(lines / 4, HOST_ROWS_MIN);
     const struct troubles t = status_troubles(&c->arena, c->root, room);
-    const struct lead lead = choose_lead(&c->arena, c->root, &t);
+    const struct lead lead = choose_lead(c->root, &t);
     bool has_problem = server_has_problem(c->root);
 
     if (lead.finding || lead.trouble)

@@ -168,8 +168,7 @@ static void add_connection(struct finder *f, const struct node *host, bool is_en
             arena_printf(a,
                          "see systemctl status weft-agent and weft doctor there; if the machine is "
                          "gone: weft host remove %.*s",
-                         STR_ARG(name)))
-            ->away = host;
+                         STR_ARG(name)));
     } else if (has_reason(host, HOST_BEHIND)) {
         add(f, arena_printf(a, "%.*s has not confirmed the newest revision yet", STR_ARG(name)),
             arena_printf(a, "if that lasts, see %s there",

@@ -9,7 +9,6 @@
 struct trouble {
     struct str cause, remedy; /* one line each, not yet escaped */
     bool is_sentence;         /* the remedy is a whole sentence, which has the cause too */
-    const struct node *away;  /* the host, if it is about its absence */
     struct trouble *next;
 };
 

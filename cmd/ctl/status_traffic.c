@@ -91,7 +91,7 @@ static void print_beginning(const char *label, const struct node *finding)
 
 void status_print_lead(const struct node *finding)
 {
-    if (node_text(finding, "summary").n > 0) {
+    if (!str_eq(status_finding_summary(finding), node_text(finding, "text"))) {
         printf("seen        ");
         screen_print(node_text(finding, "text"));
         putchar('\n');

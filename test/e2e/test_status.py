@@ -339,11 +339,11 @@ def test_a_failing_service_is_shown_with_the_connections_that_it_makes(m):
     assert f"\nit calls    db.default: 63 connections in the last minute, each about {each}; before, {each}\n" in out
 
 
-def test_a_host_that_is_away_explains_its_service_unless_its_zone_does(m):
+def test_a_host_that_is_away_is_named_with_a_remedy_unless_its_zone_is(m):
     away = {"name": "one", "state": "active", "services": ["default/store"], "endpoints": "last resort"}
     hosts = [away, {"name": "two", "state": "active", "connected": True, "inSync": True}]
-    first, second = status_of(m, "away", hosts, traffic=[finding("store")])[1].splitlines()[:2]
-    assert "store.default fails; its host one is away" in first and "weft host remove one" in second
+    first, second = status_of(m, "away", hosts)[1].splitlines()[:2]
+    assert "attention: one is away" in first and "last resort" not in first and "weft host remove one" in second
     out = status_of(m, "zone", hosts, traffic=[finding("store", kind="zone", hosts=["one"])])[1]
     assert "is away" not in out
 
