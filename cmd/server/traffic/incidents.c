@@ -279,6 +279,15 @@ void incident_set_instance_change(struct incident *one, const struct node *chang
     set_change(&one->instance_change, change);
 }
 
+bool incidents_are_active(const struct incidents *all)
+{
+    for (size_t i = 0; i < all->count; i++) {
+        if (all->all[i]->is_active)
+            return true;
+    }
+    return false;
+}
+
 /* ---- writing ---- */
 
 static void write_party(struct json_writer *w, const char *name, const struct party *p)

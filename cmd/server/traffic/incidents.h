@@ -40,6 +40,7 @@ bool incident_begin_blame(struct incident *one);
 void incident_set_revision(struct incident *one, const struct node *change);
 void incident_set_instance_change(struct incident *one, const struct node *change);
 
+bool incidents_are_active(const struct incidents *all); /* is any? */
 /* Write an object for each incident between two times. Active ones come first, and of those the
  * causes: critical ones, errors, those with more victims, and then the latest. */
 void incidents_write(const struct incidents *all, int64_t from_ms, int64_t to_ms,

@@ -360,7 +360,8 @@ static void add_round(struct traffic *t, const struct node *answer)
     judge(t, answer, r.oldest_ms);
     t->is_estimated = r.is_estimated;
     t->is_incomplete = r.is_incomplete || !str_eq(node_text(answer, "missed"), STR("0"));
-    t->is_unsaved = t->is_unsaved || r.has_calls;
+    /* A silence has no calls, and must outlast a restart too. */
+    t->is_unsaved = t->is_unsaved || r.has_calls || incidents_are_active(t->incidents);
 }
 
 static void on_answer(void *arg, const struct node *answer)
