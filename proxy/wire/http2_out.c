@@ -208,7 +208,8 @@ static bool is_long(const struct http2 *c, const struct http2_stream *h)
  * the end of the answer and the word to stop come together: curl 7.88 waits for ever between them. */
 static void stop_soon(struct http2 *c, struct http2_stream *h)
 {
-    if (h->is_tunnel || is_long(c, h)) {
+    /* After 413 curl ends its upload by itself, and an immediate reset would hide the status. */
+    if (h->is_tunnel || (is_long(c, h) && !h->is_too_large)) {
         http2_stop(c, h);
         return;
     }
@@ -407,6 +408,7 @@ static void op_send_head(struct stream *s, const struct http_head *head, bool en
 
     if (s->out_head_sent)
         return;
+    h->is_too_large = head->status == 413;
     if (c->codec.is_server)
         send_response_head(c, h, head, end);
     else

@@ -52,6 +52,7 @@ struct http2_stream {
     uint8_t informational;
     bool is_head;            /* of the request's method: the answer has no body */
     bool is_tunnel;          /* it was asked for as one */
+    bool is_too_large;       /* it was answered with 413 */
     bool has_cookie;         /* the head that arrives has one */
     bool in_trailers, out_end, deferred, is_full;
     bool released;           /* nobody has it: not yet, or its owner is gone and the last bytes are not */

@@ -86,7 +86,8 @@ def test_path_and_headers_pass_both_agents_as_they_were_sent(m, version):
 @pytest.mark.parametrize("version", ["--http1.1", "--http2-prior-knowledge"])
 @pytest.mark.parametrize("framing", [[], ["-H", "transfer-encoding: chunked"]], ids=["length", "no length"])
 def test_a_long_body_gets_413(m, version, framing):
-    for size, path, want in ((100_000, "small", "200"), (100_001, "small", "413"), (100_001, "other", "200")):
+    rows = ((100_000, "small", "200"), (100_001, "small", "413"), (3_000_000, "small", "413"), (100_001, "x", "200"))
+    for size, path, want in rows:
         (m["outside"].dir / "body").write_bytes(b"x" * size)
         assert status(m, f"www.test/{path}", version, *framing, "--data-binary", "@body") == want, size
 
