@@ -294,7 +294,7 @@ static bool is_refusal(enum outcome why)
                                             OUTCOME_AUTHORIZER_DENIED, OUTCOME_AUTHORIZER_FAILED,
                                             OUTCOME_RATE_LIMITED,      OUTCOME_STRICT_PLAINTEXT,
                                             OUTCOME_FIREWALL_REFUSED,  OUTCOME_GUARD_REFUSED,
-                                            OUTCOME_WRONG_PASSWORD};
+                                            OUTCOME_WRONG_PASSWORD,    OUTCOME_BODY_OVER_LIMIT};
 
     for (size_t i = 0; i < COUNT(refusals); i++) {
         if (refusals[i] == why)
