@@ -130,6 +130,7 @@ NOT_MOCKED = {
     "console",
     "report",
     "credential create",
+    "credential password",
     "server init",
     "server run",
     "server join",
@@ -496,6 +497,7 @@ def test_every_command_that_prints_has_json(table, s):
     each(c, "diff -f a.yaml, status, analyze, secure --check, doctor, explain client web", codes=(0, 1))
     run(c, "apply -f a.yaml")
     run(c, f"credential create a --ca {c.state}/ca/root.crt")
+    run(c, "credential password staff --user ann", text="secret")
     run(c, "edit ap/a", env={"EDITOR": "echo >>"})
     wait_until("the caller is known", lambda: c.weft("policy", "suggest", "web").returncode == 0)
     (c.dir / "suggested.yaml").write_text(c.weft("policy", "suggest", "web").stdout)
