@@ -12,7 +12,7 @@
 /* Add the lines USER:HASH of a file to a list of users, which is `spec.users` of a Credential. */
 int credential_users_read(const char *path, struct arena *a, struct node *users,
                           struct err *err) MUST_USE;
-/* Ask for a password on the terminal, or read it from standard input, and add the user to a list. */
+/* Add a user to such a list. The password comes from the terminal or from standard input. */
 int credential_users_ask(struct str name, struct arena *a, struct node *users,
                          struct err *err) MUST_USE;
 /* Write the Credential that the flags ask for as JSON. `stored` is the present one, or NULL. */

@@ -2,7 +2,7 @@
  *
  * Routing ignores the port and the trailing dot of a host. Applications decode paths, drop path
  * parameters, fold the case of methods, use one of several fields of a name, and read "x_a" as
- * "x-a". A policy that compared only the literal value could be passed by choosing another spelling.
+ * "x-a". A policy that compared only the literal value could be passed by another spelling.
  *
  * Flow:      authorize.c compares the values that a rule forbids with all variants.
  * Ownership: the variants are in the arena of the request.

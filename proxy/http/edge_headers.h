@@ -23,7 +23,7 @@ extern const struct str edge_forwarding_headers[];
 
 /* Is it a header in which proxies name the client, or the host and scheme that it asked for? */
 bool edge_is_forwarding_header(struct str name);
-/* Remove the headers that a client of this gateway may not send. A gRPC call keeps those with '_'. */
+/* Remove the headers that the gateway's clients may not send. A gRPC call keeps those with '_'. */
 void edge_drop_headers(const struct snapshot *s, const struct listener *l, bool is_grpc,
                        struct http_head *h);
 /* Add x-real-ip, x-forwarded-host and forwarded. `ip` is the client's address. */

@@ -41,8 +41,8 @@ static void add_limit(struct translator *t, struct msg manager, const struct lim
         msg_word(m, "enable_x_ratelimit_headers", "DRAFT_VERSION_03");
 }
 
-/* Replace the headers about the client as edge_headers.h does. Envoy has appended the peer's address
- * to x-forwarded-for, and has set x-forwarded-proto and, if it is asked to, x-forwarded-port. */
+/* Replace the headers about the client as edge_headers.h does. Envoy has appended the peer's
+ * address to x-forwarded-for, and has set x-forwarded-proto and perhaps x-forwarded-port. */
 static void add_forwarded(const struct translator *t, struct msg m)
 {
     static const char code[] =
