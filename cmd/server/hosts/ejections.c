@@ -393,11 +393,11 @@ static void find_ended(struct ejections *e, int64_t now_ms)
     for (size_t i = 0; (entry = map_each(&e->items, &i));) {
         const struct item *one = entry->value;
 
-        if (!one->is_revocation || !is_expired(e, one))
+        if (!one->is_revocation)
             continue;
         if (one->delete_ms < now_ms)
             map_put(&e->ended, entry->key, e);
-        else
+        else if (is_expired(e, one))
             kept[count++] = (struct kept){entry->key, one->delete_ms};
     }
     qsort(kept, count, sizeof(*kept), by_latest_deletion);
