@@ -1,4 +1,4 @@
-"""No pause between tries is longer than BACKOFF_OUTAGE_MS, unless calls work meanwhile or it is listed with a reason."""
+"""No pause between tries is longer than BACKOFF_OUTAGE_MS, unless it is listed here with a reason."""
 
 import pathlib
 import re
@@ -9,6 +9,7 @@ IS_PAUSE = re.compile(r"(?:^|_)(?:RETRY|AGAIN|BACKOFF|PAUSE|RESIGN)_")
 BOUND = re.compile(r"\bmax_ms = (\w+)")
 
 LONGER = {
+    "cmd/agent/containers/container_services.c REVIEW_PAUSE_MS": "it is a periodic review, and no failure causes it",
     "cmd/agent/lookup/endpoint_names.c SAVE_AGAIN_MS": "it only writes a file",
     "cmd/agent/lookup/issuers.c RETRY_MOST_MS": "a refused token causes a try after PAUSE_MS",
     "cmd/server/certs/acme.c RETRY_MS": "public authorities allow only a few failed orders in an hour",
