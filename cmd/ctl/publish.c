@@ -386,7 +386,7 @@ static int check_removal(struct publication *p, const struct node *sites, struct
             fprintf(stderr,
                     "weft: %.*s is a further host of the site %.*s; remove that, or publish it "
                     "without this host\n",
-                    STR_ARG(p->hosts[0]), STR_ARG(first_of(site, "hosts")->text));
+                    STR_ARG(p->hosts[0]), STR_ARG(site_first_host(site)));
         else
             fprintf(stderr, "weft: %.*s is no host of the site %.*s; remove one site at a time\n",
                     STR_ARG(p->hosts[i]), STR_ARG(p->hosts[0]));

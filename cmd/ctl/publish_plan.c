@@ -35,6 +35,13 @@ static const struct node *first_of(const struct node *parent, const char *path)
     return list ? list->first : NULL;
 }
 
+struct str site_first_host(const struct node *site)
+{
+    const struct node *host = first_of(site, "hosts");
+
+    return host ? host->text : STR_NONE;
+}
+
 /* Is the member this text, or a list that has it? */
 static bool has_text(const struct node *parent, const char *member, struct str text)
 {
@@ -178,7 +185,7 @@ static int check_hosts(const struct planner *p, struct err *err)
             return err_set(err, ERR_CONFLICT,
                            "%.*s belongs to the site %.*s (Gateway %.*s/%.*s); name that first to "
                            "change it, or publish it without this host",
-                           STR_ARG(host), STR_ARG(first_of(other, "hosts")->text),
+                           STR_ARG(host), STR_ARG(site_first_host(other)),
                            STR_ARG(node_text(other, "namespace")),
                            STR_ARG(node_text(other, "name")));
     }

@@ -49,6 +49,8 @@ struct str site_label(struct str host, struct arena *a);
 struct str site_owner(struct str label, struct arena *a);
 /* Return the item of /v1/sites whose `member` has this text, or is a list with it; or NULL. */
 const struct node *site_listed(const struct node *sites, const char *member, struct str text);
+/* Returns the first host of a listed site, or empty. */
+struct str site_first_host(const struct node *site);
 
 int site_plan_make(const struct site_request *r, const struct site_facts *facts, struct arena *a,
                    struct site_plan *out, struct err *err) MUST_USE;

@@ -299,7 +299,7 @@ static int report_success(struct site_wait *w)
                 STR_ARG(node_text(certificate, "problem")));
     if (!output_is_json(w->args))
         printf("https://%.*s/ is served by %s; the certificate ends %.*s\n",
-               STR_ARG(first_of(w->site, "hosts")->text), buf_cstr(&w->serving),
+               STR_ARG(site_first_host(w->site)), buf_cstr(&w->serving),
                STR_ARG(end_date(certificate)));
     return EXIT_DONE;
 }
@@ -307,7 +307,7 @@ static int report_success(struct site_wait *w)
 /* Take the steps until one does not pass. Returns REPEAT or an exit code. */
 static int run_round(struct site_wait *w)
 {
-    static int (*const steps[])(struct site_wait *w) = {
+    static int (*const steps[])(struct site_wait * w) = {
         fetch_site, check_gateways, order, check_certificate, check_responses, report_success};
     int result = NEXT_STEP;
 
