@@ -3,47 +3,13 @@
 # are network namespaces: a member, a stranger, and a real server of IPVS that joins later. Each line "fact: NAME: VALUE" is a result.
 set -u
 
-fact() { # NAME VALUE...
-    name=$1
-    shift
-    echo "$(seconds) s, fact: $name: $*"
-}
-seconds() {
-    cut -d . -f 1 /proc/uptime
-}
-await() { # COMMAND...
-    end=$(($(seconds) + 120))
-    while [ "$(seconds)" -lt $end ]; do
-        "$@" >/dev/null 2>&1 && return
-        sleep 1
-    done
-    fact "in vain" "$*"
-    tail -n 15 member/log real/log
-    journalctl --no-pager -o cat -n 15 -u weft-agent
-}
-on() { # HOST COMMAND...
-    at=/test/$1
-    shift
-    ip netns exec "${at##*/}" env WEFT_STATE_DIR="$at/var" WEFT_CONFIG_DIR="$at/etc" WEFT_AGENT_SOCKET="$at/agent.sock" "$@"
-}
-get() { # HOST ADDRESS [SECONDS]: the name of the host that answers, or curl's exit code
-    on "$1" curl -sf --max-time "${3:-30}" "http://$2/" || echo $?
-}
-answers() { # HOST ADDRESS ANSWER [SECONDS]
-    [ "$(get "$1" "$2" "${4:-30}")" = "$3" ]
-}
+. ./facts.sh
+
 balanced() { # HOST
     for _ in 1 2 3 4; do get "$1" 10.78.0.100:8080 10; done | sort -u | xargs
 }
 reaches_both() { # HOST
     [ "$(balanced "$1")" = "guest real" ]
-}
-join() { # HOST
-    on "$1" weft join --name "$1" "$(weft token create --service web 2>/dev/null)" >/dev/null
-    on "$1" weft agent run >"$1/log" 2>&1 &
-}
-status() { # MEMBER
-    curl -sS --unix-socket /run/weft/agent.sock http://weft/status | python3 -c "import json, sys; print(json.load(sys.stdin)['$1'])"
 }
 has_calls() { # COUNT
     [ "$(wc -l <calls)" -ge "$1" ]

@@ -1,4 +1,4 @@
-"""Capture, the guard, restarts and IPVS on Debian's kernels. test/kernel.sh runs in the machine."""
+"""Debian's kernels: capture, the guard, restarts and IPVS (test/kernel.sh), and a small host (test/small_host.sh)."""
 
 import re
 
@@ -38,4 +38,21 @@ def test_a_kernel_captures_guards_and_restarts(release, version, selinux, tmp_pa
         "a stranger after that": TIMED_OUT,
         "released": "guest 0",
         "SELinux": "Enforcing" if selinux else "Disabled",
+    }
+
+
+def test_a_host_with_1_gb_drops_no_connection_and_serves_in_a_vrf(tmp_path):
+    said = kernels.run_small("bookworm", tmp_path)
+    facts = dict(re.findall(r"fact: (.*?): (.*)", said))
+    print(said[-8000:])
+    assert int(facts.pop("the kernel's limit")) <= 8192
+    assert facts == {
+        "connections with the raised limit": "9000",
+        "problems with the raised limit": "[]",
+        "problems of a full table": "conntrack-full",
+        "connections beside a full table": "500",
+        "the saved rules load": "yes",
+        "in the VRF with nftables, a member and a stranger": f"guest {REFUSED}",
+        "in the VRF with iptables, a member and a stranger": f"guest {REFUSED}",
+        "a program inside the VRF": "['vrf-unreachable']",
     }

@@ -2,17 +2,18 @@
 
 import re
 import shutil
+from pathlib import Path
 
 import debian
 from guest import must, qemu
 from mesh import ROOT, binary
 
-PACKAGES = """curl iptables ipvsadm kmod udev selinux-policy-default policycoreutils selinux-utils libevent-core-2.1-7
-libc-ares2 libsqlite3-0 libyaml-0-2 libnghttp2-14 libinih1 libsodium23 libbrotli1 libluajit-5.1-2""".split()
+BASE = "curl iptables kmod udev".split()
+PACKAGES = "ipvsadm selinux-policy-default policycoreutils selinux-utils".split()
 # The reboot cannot wait for the end of the pipe, which the script's programs in the background keep open.
 UNIT = """[Service]
 WorkingDirectory=/test
-ExecStart=sh -c '{ ./kernel.sh; sleep 1; systemctl --force --force reboot; } 2>&1 | cat'
+ExecStart=sh -c '{ ./run.sh; sleep 1; systemctl --force --force reboot; } 2>&1 | cat'
 StandardOutput=tty
 TTYPath=/dev/ttyS0
 """
@@ -47,19 +48,35 @@ def unpack_kernel(release):
     return folder / "files"
 
 
-def add_test(root):
+def add_test(root: Path, script: str) -> None:
     (root / "test").mkdir()
     shutil.copy(binary(), root / "test/weft")
-    shutil.copy(ROOT / "test/kernel.sh", root / "test")
+    shutil.copy(ROOT / "test" / script, root / "test/run.sh")
+    shutil.copy(ROOT / "test/facts.sh", root / "test")
     shutil.copy(ROOT / "docs/examples/strict.yaml", root / "test")
 
 
 def run(release, folder, selinux):
-    """What test/kernel.sh prints under the kernel of this release. It has the driver for NVMe built in."""
+    """What test/kernel.sh prints under the kernel of this release."""
+    files = debian.install("kernels", {*BASE, *PACKAGES, *debian.libraries(binary())})
+    return boot(release, folder, files, "kernel.sh", 2048, selinux)
+
+
+def run_small(release: str, folder: Path) -> str:
+    """What test/small_host.sh prints in a machine with 1 GB."""
+    files = debian.install("small", {*BASE, *debian.libraries(binary())})
+    return boot(release, folder, files, "small_host.sh", 1024, False)
+
+
+def boot(release: str, folder: Path, files: Path, script: str, megabytes: int, selinux: bool) -> str:
+    """Run a script of the folder test. The kernel has the driver for NVMe built in."""
     kernel, root, disk = unpack_kernel(release), folder / "root", folder / "disk"
-    must("cp", "-a", debian.install("kernels", PACKAGES), root)
+    must("cp", "-a", files, root)
     must("cp", "-a", kernel / "lib/modules", root / "usr/lib")
-    add_test(root)
+    add_test(root, script)
+    if script != "kernel.sh":  # that one tests the installation, which is slow in the machine
+        must(binary(), "install", "--root", root)
+        must("systemd-sysusers", f"--root={root}")
     (root / "etc/systemd/system/test.service").write_text(UNIT)
     (root / "etc/hostname").write_text("guest\n")
     (root / "etc/hosts").write_text("127.0.0.1 localhost guest\n")
@@ -74,6 +91,6 @@ def run(release, folder, selinux):
     shutil.rmtree(root)
     drive = ["-drive", f"file={disk},format=raw,if=none,id=a,cache=unsafe", "-device", "nvme,drive=a,serial=a"]
     try:
-        return qemu("x86_64", kernel, folder, "-append", options, *drive)
+        return qemu("x86_64", kernel, folder, "-m", str(megabytes), "-append", options, *drive)
     finally:
         disk.unlink()
