@@ -754,12 +754,13 @@ void acme_problems(const struct acme *a, struct problems *p)
 struct acme_status acme_status(const struct acme *a, const struct object *credential)
 {
     const struct item *i = item_of((struct acme *)(uintptr_t)a, credential, false);
+    const struct credential_acme *acme = acme_of(credential);
     struct acme_status status = {0};
 
-    if (!i)
+    if (!i || !acme)
         return status;
     status.chain = i->chain;
-    status.is_former = i->chain.n > 0 && !str_eq(i->directory, directory_of(acme_of(credential)));
+    status.is_former = i->chain.n > 0 && !str_eq(i->directory, directory_of(acme));
     if (!a->job.is_running)
         return status;
     status.is_ordering = i->order || i->is_unchecked || i->is_spreading;
