@@ -290,6 +290,22 @@ static void add_escaped(struct buf *b, struct str s)
     }
 }
 
+void http_escape_query(struct http_head *h)
+{
+    const size_t from = http_path_only(h->path).n;
+    struct buf b;
+
+    buf_init(&b, SIZE_MAX / 2);
+    for (size_t i = 0; i < h->path.n; i++) {
+        if (i > from && (uint8_t)h->path.p[i] > 0x7f)
+            buf_printf(&b, "%%%02X", (uint8_t)h->path.p[i]);
+        else
+            buf_addc(&b, h->path.p[i]);
+    }
+    h->path = arena_str(h->arena, buf_str(&b));
+    buf_done(&b);
+}
+
 struct str http_query_set(struct arena *a, struct str path, struct str name, struct str value)
 {
     struct str only = http_path_only(path), query = str_sub(path, only.n + 1, path.n), item, key;

@@ -98,6 +98,8 @@ static inline bool http_is_target_char(char c) /* of a request target */
 {
     return c > 0x20 && c < 0x7f && c != '#';
 }
+/* Percent-encode the bytes above ASCII in the query of h->path, as a browser would have. Clients such as curl send them raw. */
+void http_escape_query(struct http_head *h);
 struct str http_version(const struct http_head *h); /* as received: "HTTP/1.1" */
 const char *http_reason(unsigned status);
 #define HTTP_DATE_MAX 40u

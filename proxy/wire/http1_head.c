@@ -170,7 +170,7 @@ static bool is_no_request_line(const struct cursor *c, struct str target)
 static const char *parse_request_line(struct cursor *c, struct http_head *h, unsigned *status)
 {
     char *from = c->at, *target;
-    size_t target_bytes;
+    size_t target_bytes, raw_bytes = 0; /* those of the query that need escaping */
     const char *why;
 
     while (token(*c->at))
@@ -185,8 +185,12 @@ static const char *parse_request_line(struct cursor *c, struct http_head *h, uns
     target = c->at;
     while (http_is_target_char(*c->at))
         c->at++;
+    if ((uint8_t)*c->at > 0x7f && str_has(since(target, c), '?')) {
+        for (; http_is_target_char(*c->at) || (uint8_t)*c->at > 0x7f; c->at++)
+            raw_bytes += (uint8_t)*c->at > 0x7f;
+    }
     target_bytes = (size_t)(c->at - target);
-    if (target_bytes > LIMIT_TARGET_BYTES) {
+    if (target_bytes + 2 * raw_bytes > LIMIT_TARGET_BYTES) {
         *status = 414;
         return "request target is too long";
     }
@@ -202,7 +206,10 @@ static const char *parse_request_line(struct cursor *c, struct http_head *h, uns
     if (!take_eol(c))
         return "malformed request line";
     h->scheme = STR("http");
-    return parse_target(h, target, target_bytes);
+    why = parse_target(h, target, target_bytes);
+    if (!why && raw_bytes > 0)
+        http_escape_query(h);
+    return why;
 }
 
 static const char *parse_status_line(struct cursor *c, struct http_head *h, unsigned *status)

@@ -53,19 +53,32 @@ static void settle_authority(struct http2_stream *h)
     head->authority = checked;
 }
 
+static bool is_all_target_chars(struct str p)
+{
+    size_t i = 0;
+
+    while (i < p.n && http_is_target_char(p.p[i]))
+        i++;
+    return i == p.n;
+}
+
 static void check_path(struct http2_stream *h)
 {
-    struct str p = h->head.path;
+    bool is_well_formed = is_all_target_chars(h->head.path);
+    struct str p;
 
+    if (!is_well_formed) {
+        http_escape_query(&h->head);
+        is_well_formed = is_all_target_chars(h->head.path);
+    }
+    p = h->head.path;
     if (p.n > LIMIT_TARGET_BYTES)
         http2_is_bad(h, 414, "request target is too long");
     if (p.n == 0 || (p.p[0] != '/' && !str_eq(p, STR("*"))) ||
         (p.p[0] == '*' && !str_eq(h->head.method, STR("OPTIONS"))))
         http2_is_bad(h, 400, "malformed request target");
-    for (size_t i = 0; i < p.n; i++) {
-        if (!http_is_target_char(p.p[i]))
-            http2_is_bad(h, 400, "malformed request target");
-    }
+    if (!is_well_formed)
+        http2_is_bad(h, 400, "malformed request target");
 }
 
 /* RFC 8441 has no Sec-WebSocket-Key; a server of HTTP/1.1 wants one. */

@@ -345,6 +345,8 @@ static const struct {
      501,                                                                                                               0, NULL                 },
     {"own method",                    "PURGE /x HTTP/1.1\r\n" H "\r\n",                                            200, 1, "PURGE /x HTTP/1.1"  },
     {"fragment",                      "GET /a#b HTTP/1.1\r\n" H "\r\n",                                            400, 0, NULL                 },
+    {"query in utf8",                 "GET /a?q=M\xc3\xbcn HTTP/1.1\r\n" H "\r\n",                                 200, 1, "GET /a?q=M%C3%BCn HTTP/1.1"},
+    {"path in utf8",                  "GET /\xc3\xbc?q HTTP/1.1\r\n" H "\r\n",                                     400, 0, NULL                 },
     {"tab after method",              "GET\t/ HTTP/1.1\r\n" H "\r\n",                                              400, 0, NULL                 },
     {"tab before version",            "GET /\tHTTP/1.1\r\n" H "\r\n",                                              400, 0, NULL                 },
     {"blank after version",           "GET / HTTP/1.1 \r\n" H "\r\n",                                              400, 0, NULL                 },
