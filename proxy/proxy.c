@@ -10,6 +10,7 @@
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
 #include "mesh/os/inherit.h"
+#include "mesh/os/port_holder.h"
 #include "pki/creds.h"
 #include "proxy/auth/tokens.h"
 #include "proxy/downstream/conn.h"
@@ -342,14 +343,19 @@ static void subscribe(struct proxy_shared *shared, struct str service)
 /* One socket per worker. All or nothing. */
 /* One for each worker; or as many as there are already, which workers share: what comes in between belongs to one of them. How
  * many; 0: it failed. */
-static size_t bind_all(struct proxy *p, const struct addr *at, int *fds, struct err *err)
+static size_t bind_all(struct proxy *p, const struct addr *at, bool is_public, int *fds, struct err *err)
 {
+    char text[ADDR_TEXT_MAX];
     size_t n = 0;
 
     while (n < LIMIT_WORKERS && (fds[n] = inherit_take(p->options.inherited, SOCK_STREAM, at)) >= 0)
         n++;
     if (n > 0)
         return n;
+    if (is_public && port_is_shared(at)) { /* a web server that the gateway is to replace */
+        (void)err_set(err, ERR_CONFLICT, "listen on %s: another program does", addr_format(at, text));
+        return 0;
+    }
     for (; n < p->shared.worker_count; n++) {
         fds[n] = listener_bind(at, err);
         if (fds[n] >= 0)
@@ -369,7 +375,7 @@ static int open_capture(struct proxy *p, const struct addr *at, enum socket_kind
 
     if (at->family == 0)
         return 0;
-    n = bind_all(p, at, fds, err);
+    n = bind_all(p, at, false, fds, err);
     for (size_t i = 0; i < n; i++) {
         listener_set_transparent(fds[i]);
         listener_open(&p->shared.workers[i % p->shared.worker_count], fds[i], kind, at);
@@ -593,7 +599,7 @@ static bool bind_address(struct proxy *p, const struct listener *l, const struct
     g = MEM_NEW(struct bound_socket);
     g->at = *at;
     g->path = l->socket.n ? str_copy(l->socket) : STR_NONE;
-    g->count = l->socket.n ? bind_socket(p, g->path, g->fds, &err) : bind_all(p, at, g->fds, &err);
+    g->count = l->socket.n ? bind_socket(p, g->path, g->fds, &err) : bind_all(p, at, l->kind == LISTENER_GATEWAY, g->fds, &err);
     if (g->count == 0) {
         if (err.code != ERR_UNSUPPORTED || addr_eq(at, &l->at))
             blocked_add(&p->blocked, at, &err);

@@ -128,6 +128,33 @@ bool port_is_open(const struct addr *at)
     return find_socket(at, &s);
 }
 
+static void match_other_program(const struct sockdiag_socket *s, void *arg)
+{
+    struct port_holder_search *search = arg;
+    const struct addr *wanted = search->wanted;
+    char socket[64], name[64], own[64];
+    int process;
+
+    if (search->is_found || s->local.port != wanted->port || s->uid != geteuid() ||
+        !(addr_eq(&s->local, wanted) || (addr_is_any(&s->local) && addr_is_any(wanted))))
+        return;
+    (void)snprintf(socket, sizeof(socket), "socket:[%lu]", (unsigned long)s->inode);
+    process = has_socket(getpid(), socket) ? 0 : find_process(s->inode);
+    if (process <= 1) /* systemd may keep our sockets */
+        return;
+    find_name(process, name);
+    find_name(getpid(), own);
+    search->is_found = *name && strcmp(name, own) != 0;
+}
+
+bool port_is_shared(const struct addr *at)
+{
+    struct port_holder_search search = {.wanted = at};
+
+    list_listeners(match_other_program, &search);
+    return search.is_found;
+}
+
 void port_holder(const struct addr *at, struct buf *out)
 {
     struct sockdiag_socket s;

@@ -8,6 +8,9 @@
  * no socket listens. This reads the descriptors of all processes, so it is slow. */
 void port_holder(const struct addr *at, struct buf *out);
 bool port_is_open(const struct addr *at); /* does any program listen there? */
+/* Does another program of this account listen at `at`, or at all addresses like `at`? If it has set
+ * SO_REUSEPORT, a bind succeeds and takes its connections. */
+bool port_is_shared(const struct addr *at);
 
 struct port_listener {
     struct addr at;
