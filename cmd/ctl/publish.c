@@ -443,6 +443,8 @@ static int list_sites(struct publication *p)
         table_print(sites, node_get(sites, STR("items")), site_columns);
     else
         puts("no site is published; add one with: weft publish HOST --to SERVICE");
+    for (const struct node *n = first_of(sites, "items"); n; n = n->next)
+        publish_warn_of_bypass(n);
     return EXIT_DONE;
 }
 

@@ -22,6 +22,7 @@ struct planner {
     const struct site_facts *facts;
     struct arena *a;
     struct site_plan plan;
+    struct str gateways;   /* as in the request; by default those that the site has */
     struct node *selector; /* labels of the gateways */
     struct str service;    /* its full name */
     struct str port;
@@ -212,13 +213,13 @@ static bool is_named(const struct node *g, struct str name)
 
 static bool is_chosen(const struct planner *p, const struct node *g)
 {
-    struct str rest = p->r->gateways, name;
+    struct str rest = p->gateways, name;
 
     while (str_next(&rest, ',', &name)) {
         if (is_named(g, name))
             return true;
     }
-    return p->r->gateways.n == 0;
+    return p->gateways.n == 0;
 }
 
 static bool has_label(const struct node *g, const struct node *label)
@@ -273,14 +274,26 @@ static int choose_selector(struct planner *p, const struct node *first, struct e
     return err_set(err, ERR_INVALID,
                    "no label selects just %.*s%s%.*s; add one in the section [gateway NAME] of "
                    "services.d",
-                   STR_ARG(p->r->gateways), unwanted ? ", and not also " : "",
+                   STR_ARG(p->gateways), unwanted ? ", and not also " : "",
                    STR_ARG(unwanted ? gateway_name(unwanted, p->a) : STR_NONE));
+}
+
+/* Return the gateways that serve the site now, with commas. */
+static struct str present_gateways(const struct planner *p)
+{
+    const struct node *own = site_listed(p->facts->sites, "site", p->plan.label);
+    struct str list = STR_NONE;
+
+    for (const struct node *g = first_of(own, "gateways"); g; g = g->next)
+        list = arena_printf(p->a, "%.*s%s%.*s/%.*s", STR_ARG(list), list.n ? "," : "",
+                            STR_ARG(node_text(g, "namespace")), STR_ARG(node_text(g, "name")));
+    return list;
 }
 
 static int choose_gateways(struct planner *p, struct err *err)
 {
     const struct node *all = first_of(p->facts->sites, "gateways"), *first = NULL, *g;
-    struct str rest = p->r->gateways, name;
+    struct str rest = p->gateways, name;
     struct candidates names = {0};
 
     if (!all)
@@ -585,11 +598,22 @@ static void write_virtual_service(struct planner *p)
     json_array(w, "http");
     json_object(w, NULL);
     /* The policies must cover every port that serves, even if a proxy is trusted later. */
-    if (!serves_port_80(p) && (p->r->allow.n || p->r->login.n || p->r->password.n))
-        json_raw(w, "match", STR("[{\"port\": 443}]"));
-    if (p->r->has_hsts)
-        json_raw(w, "headers",
-                 STR("{\"response\": {\"set\": {\"strict-transport-security\": \"" HSTS "\"}}}"));
+    if (!serves_port_80(p) && (p->r->allow.n || p->r->login.n || p->r->password.n)) {
+        json_array(w, "match");
+        json_object(w, NULL);
+        json_int(w, "port", 443);
+        json_end(w);
+        json_end(w);
+    }
+    if (p->r->has_hsts) {
+        json_object(w, "headers");
+        json_object(w, "response");
+        json_object(w, "set");
+        json_cstr(w, "strict-transport-security", HSTS);
+        json_end(w);
+        json_end(w);
+        json_end(w);
+    }
     if (p->r->body_max)
         json_uint(w, "maxRequestBytes", p->r->body_max);
     json_array(w, "route");
@@ -767,6 +791,7 @@ int site_plan_make(const struct site_request *r, const struct site_facts *facts,
     struct planner p = {.r = r, .facts = facts, .a = a, .plan.label = site_label(r->hosts[0], a)};
 
     choose_name(&p);
+    p.gateways = r->gateways.n ? r->gateways : present_gateways(&p);
     if (choose_gateways(&p, err) || choose_destination(&p, err) || check_hosts(&p, err) ||
         check_certificate(&p, err) || check_access(&p, err) || write_documents(&p, err))
         return -1;

@@ -18,9 +18,9 @@
 struct site_request {
     const struct str *hosts; /* from site_read_host; the first names the site */
     size_t host_count;
-    struct str to, ns;                      /* SERVICE[:PORT], and its namespace or empty */
-    struct str gateways;                    /* [NAMESPACE/]NAME, with commas; empty: the only one */
-    struct str credential;                  /* empty: one with these three is written */
+    struct str to, ns;     /* SERVICE[:PORT], and its namespace or empty */
+    struct str gateways;   /* [NAMESPACE/]NAME, with commas; empty: the site's, or the only one */
+    struct str credential; /* empty: one with these three is written */
     struct str email, directory, authority; /* `authority` is PEM */
     struct str allow;                       /* blocks of addresses, with commas */
     struct str login, password;             /* a provider, and a Credential with users */

@@ -234,14 +234,22 @@ static unsigned probe(struct site_wait *w, const struct node *gateway)
  * did, or if it is not known. */
 static const struct node *find_record(struct site_wait *w, unsigned status)
 {
-    struct str query = arena_printf(
-        &w->call.arena, "{\"method\": \"HEAD\", \"status\": \"%u\", \"limit\": 2}", status);
     const struct node *found = NULL;
+    struct buf query;
+    struct json_writer json = json_writer(&query);
     struct err ignored;
+    int rc;
 
-    if (call_send(&w->call, "POST", STR("/v1/requests"), "application/json", "application/json",
-                  query, &ignored) ||
-        w->call.status != 200)
+    buf_init(&query, LIMIT_OBJECT_BYTES);
+    json_object(&json, NULL);
+    json_cstr(&json, "method", "HEAD");
+    json_strf(&json, "status", "%u", status);
+    json_int(&json, "limit", 2);
+    json_end(&json);
+    rc = call_send(&w->call, "POST", STR("/v1/requests"), "application/json", "application/json",
+                   buf_str(&query), &ignored);
+    buf_done(&query);
+    if (rc || w->call.status != 200)
         return NULL;
     for (const struct node *n = first_of(w->call.root, "items"); n; n = n->next) {
         bool is_by_agent = !node_is_true(n, "allowed") || !str_eq(node_text(n, "flags"), STR("-"));
@@ -307,7 +315,7 @@ static int report_success(struct site_wait *w)
 /* Take the steps until one does not pass. Returns REPEAT or an exit code. */
 static int run_round(struct site_wait *w)
 {
-    static int (*const steps[])(struct site_wait * w) = {
+    static int (*const steps[])(struct site_wait *w) = {
         fetch_site, check_gateways, order, check_certificate, check_responses, report_success};
     int result = NEXT_STEP;
 
@@ -338,6 +346,21 @@ static void report_failure(const struct site_wait *w)
     buf_done(&text);
 }
 
+void publish_warn_of_bypass(const struct node *site)
+{
+    const struct node *bypass = site ? node_get(site, STR("bypass")) : NULL;
+
+    (void)fflush(stdout);
+    if (bypass)
+        fprintf(
+            stderr,
+            "weft: warning: whoever reaches port %.*s of the host %.*s bypasses the restrictions "
+            "of %.*s; close that port to callers outside the mesh with: weft secure %.*s -n %.*s\n",
+            STR_ARG(node_text(bypass, "port")), STR_ARG(node_text(bypass, "host")),
+            STR_ARG(site_first_host(site)), STR_ARG(node_text(bypass, "service")),
+            STR_ARG(node_text(bypass, "namespace")));
+}
+
 int publish_wait(const struct args *a, struct str label, int64_t revision, int64_t timeout_ms)
 {
     struct site_wait w = {.args = a, .label = label, .revision = revision};
@@ -360,6 +383,7 @@ int publish_wait(const struct args *a, struct str label, int64_t revision, int64
             (void)usleep((useconds_t)pause_ms * 1000);
         } else {
             report_failure(&w);
+            publish_warn_of_bypass(w.site);
             if (w.site && output_is_json(a))
                 output_node(w.site);
         }

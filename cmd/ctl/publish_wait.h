@@ -9,5 +9,7 @@
 
 #include "cmd/cli/call.h"
 
+/* Warn if the service of a restricted site accepts callers outside the mesh. NULL is fine. */
+void publish_warn_of_bypass(const struct node *site);
 /* `label` names the site, and `revision` has its documents. */
 int publish_wait(const struct args *a, struct str label, int64_t revision, int64_t timeout_ms);

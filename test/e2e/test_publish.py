@@ -54,6 +54,13 @@ spec:
   extensionProviders: [{name: staff, envoyExtAuthzHttp: {service: login.default.svc.cluster.local, port: 4180}}]
 """
 
+# Like Caddy, it lets the programs of its account share its port.
+FORMER = """
+import signal, socket
+s = socket.create_server(("::", 80), family=socket.AF_INET6, dualstack_ipv6=True, reuse_port=True)
+signal.pause()
+"""
+
 LOGIN = """
 import http.server
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -105,6 +112,8 @@ def test_one_command_serves_a_site_on_both_gateways_and_families(m):
         head = must(m.fetch("https://www.test/", "-i", "--connect-to", f"::{address}:"))
         assert head.startswith("HTTP/2 200") and "strict-transport-security: max-age=31536000\n" in head
     assert m.status("https://six.test/") == 200
+    for version in "--http1.1", "--http2":
+        assert json.loads(must(m.fetch("https://six.test/?q=Mün", version)))["path"].upper() == "/?Q=M%C3%BCN"
     assert m.fetch("http://six.test/a?b", "-w", "%{redirect_url}").stdout == "https://six.test/a?b"
     shown = m.outside.run("openssl s_client -connect www.test:443 </dev/null | openssl x509 -noout -enddate").stdout
     end = datetime.datetime.fromtimestamp(ssl.cert_time_to_seconds(shown.split("=")[1].strip()), datetime.UTC).date()
@@ -171,7 +180,12 @@ def test_restrictions_concern_only_their_site(m):
     must(m.publish("open.own.test", *own, "--max-body", "1K"))
     must(m.publish("office.own.test", *own, "--allow", m["office"].ip4, "--allow", "192.0.2.0/24"))
     must(m.publish("staff.own.test", *own, "--login", "staff"))
-    must(m.publish("locked.own.test", *own, "--password", "users"))
+    locked = m.publish("locked.own.test", *own, "--password", "users")
+    remedy = re.fullmatch("weft: warning: .* port 8080 of the host web bypasses .*: weft (.*)\n", locked.stderr)
+    assert locked.returncode == 0 and m.publish().stderr.count("bypasses") == 3
+    assert m.outside.http(f"http://{m['web'].ip4}:8080/").status == 200
+    must(m.control.weft(*remedy[1].split(), "--wait"))
+    assert m.outside.http(f"http://{m['web'].ip4}:8080/").is_refused and m.publish().stderr == ""
     flags = at(m.edge)
     statuses = {x: m.status(f"https://{x}.own.test/", *flags) for x in ("open", "office", "staff", "locked")}
     assert statuses == {"open": 200, "office": 403, "staff": 302, "locked": 401}
@@ -201,6 +215,7 @@ def test_restrictions_concern_only_their_site(m):
     assert taken.returncode == 5 and "Gateway default/beside" in taken.stderr and m.revision() == before + 1
     m.delete("virtualservice", "beside")
     m.delete("gateway", "beside")
+    m.delete("peerauthentication", "web")
 
 
 def test_documents_are_replaced_only_as_they_were_written(m):
@@ -233,10 +248,10 @@ def test_it_says_why_a_site_does_not_answer(m):
     assert denied.returncode == 1 and "status 403" in denied.stderr
     must(m.publish("down.own.test", "--remove"))
     wait_until("the port is free", lambda: not m.edge.listens(80))
-    m.edge.app("former", 80, APP)
+    m.edge.app("former", 80, "-c", FORMER)
     taken = m.publish("a.own.test", "--to", "web", *own)
     m.edge.apps["former"].stop()
-    assert taken.returncode == 4 and re.search("on the host edge, .*:80", taken.stderr)
+    assert taken.returncode == 4 and re.search("on the host edge, .*:80 is taken by python", taken.stderr)
     wait_until("the port is bound", lambda: m.publish("a.own.test", "--to", "web", *own).returncode == 0)
     m["edge2"].agent.stop()
     wait_until("it warns", lambda: "not connected: edge2" in m.publish("a.own.test", "--to", "web", *own).stderr)

@@ -208,33 +208,59 @@ static const struct destination *find_destination(const struct object *routes)
     return NULL;
 }
 
-static void write_destination(struct api_call *c, const struct object *gateway)
+static void write_destination(struct api_call *c, const struct destination *d)
 {
-    const struct destination *d = find_destination(
-        find_document(c, KIND_VIRTUAL_SERVICE, gateway->meta.ns, gateway->meta.name));
-    struct str name;
     size_t at;
+    struct str name = str_find(d->host, STR(".svc."), &at) ? str_sub(d->host, 0, at) : d->host;
 
-    if (!d)
-        return;
-    name = str_find(d->host, STR(".svc."), &at) ? str_sub(d->host, 0, at) : d->host;
     if (d->port.number)
         name = arena_printf(&c->arena, "%.*s:%u", STR_ARG(name), d->port.number);
     json_str(&c->writer, "destination", name);
 }
 
-static void write_restrictions(struct api_call *c, const struct object *gateway)
+/* Returns whether the site has any. */
+static bool write_restrictions(struct api_call *c, const struct object *gateway)
 {
     static const char *const names[] = {"allow", "login", "password"};
+    bool has_any = false;
 
     json_array(&c->writer, "restrictions");
     for (size_t i = 0; i < COUNT(names); i++) {
-        if (find_document(
+        if (!find_document(
                 c, KIND_AUTHORIZATION_POLICY, gateway->meta.ns,
                 arena_printf(&c->arena, "%.*s-%s", STR_ARG(gateway->meta.name), names[i])))
-            json_cstr(&c->writer, NULL, names[i]);
+            continue;
+        json_cstr(&c->writer, NULL, names[i]);
+        has_any = true;
     }
     json_end(&c->writer);
+    return has_any;
+}
+
+/* Write the first port of the destination whose agent accepts callers outside the mesh, if any. */
+static void write_bypass(struct api_call *c, const struct object *gateway,
+                         const struct destination *d)
+{
+    const struct catalog *all = publish_catalog(c->server->publish);
+    const struct service *s = map_get(
+        &all->services_by_fqdn, model_fqdn(&c->arena, d->host, gateway->meta.ns, all->domain));
+
+    for (size_t i = 0; s && i < s->workload_count; i++) {
+        const struct workload *w = s->workloads[i];
+
+        for (size_t k = 0; w->host.n && k < MIN(w->port_count, s->port_count); k++) {
+            if (w->ports[k].is_strict || w->ports[k].is_anothers ||
+                (d->port.number && s->ports[k].number != d->port.number))
+                continue;
+            json_object(&c->writer, "bypass");
+            json_str(&c->writer, "host", w->host);
+            json_uint(&c->writer, "port", w->ports[k].target_port);
+            json_str(&c->writer, "service", labels_get(&w->labels, STR("app")));
+            json_str(&c->writer, "namespace", w->ns);
+            json_end(&c->writer);
+            return;
+        }
+    }
 }
 
 /* Return the first server that has a Credential, or else the first. */
@@ -251,6 +277,8 @@ static void write_site(struct api_call *c, const struct object *o, const struct 
 {
     const struct gateway_server *server = main_server(o->spec);
     const struct str credential = server->tls ? server->tls->credential_name : STR_NONE;
+    const struct destination *destination =
+        find_destination(find_document(c, KIND_VIRTUAL_SERVICE, o->meta.ns, o->meta.name));
     struct json_writer *w = &c->writer;
 
     json_object(w, NULL);
@@ -258,8 +286,10 @@ static void write_site(struct api_call *c, const struct object *o, const struct 
     json_str(w, "namespace", o->meta.ns);
     json_str(w, "name", o->meta.name);
     json_strs(w, "hosts", server->hosts, server->hosts_count);
-    write_destination(c, o);
-    write_restrictions(c, o);
+    if (destination)
+        write_destination(c, destination);
+    if (write_restrictions(c, o) && destination)
+        write_bypass(c, o, destination);
     write_gateways(w, list, o);
     json_str(w, "credential", credential);
     write_certificate(c, find_document(c, KIND_CREDENTIAL, o->meta.ns, credential), server->hosts,

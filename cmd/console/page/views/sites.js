@@ -1,7 +1,7 @@
 // The sites of `weft publish`, with their certificates.
 import { get } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { sentence } from "../lib/format.js";
+import { commandLine, sentence } from "../lib/format.js";
 import { to } from "../lib/route.js";
 import { badge, command, empty, header, link, notice, nothingFound, search, searched, table, time } from "../parts/blocks.js";
 
@@ -38,6 +38,12 @@ function failedOrder({ hosts, certificate }) {
     notice(tone, `The order for ${hosts[0]} has failed.`, sentence(certificate.problem ?? ""), " Repeat weft publish to try again at once.");
 }
 
+/** @param {Site} site */
+function bypassed({ hosts, bypass: b }) {
+  return b && notice("warn", `The restrictions of ${hosts[0]} can be bypassed.`,
+    `Port ${b.port} of ${b.host} accepts callers outside the mesh.`, command(commandLine(["secure", b.service], { namespace: b.namespace })));
+}
+
 /** @returns {View} */
 export function sitesView() {
   /** @type {Site[]} */
@@ -51,6 +57,7 @@ export function sitesView() {
     return [
       header("Sites", "What weft publish serves at the gateways.", search("Find a site")),
       rows.map(failedOrder),
+      rows.map(bypassed),
       h("div", { class: "card", "data-key": "list" }, rows.length ? table("Sites", COLUMNS, rows, (s) => `${s.namespace}/${s.name}`) : none),
       sites.length > 0 && command("weft publish"),
     ];

@@ -13,7 +13,8 @@
 #define TEAM  "{namespace: shop, name: edge, labels: {app: edge}}"
 
 #define SITES                                                                                      \
-    "items: [{site: a-b.test, name: a-b-test, namespace: default, hosts: [a-b.test, c.test]}]\n"   \
+    "items: [{site: a-b.test, name: a-b-test, namespace: default, hosts: [a-b.test, c.test], "     \
+    "gateways: [{namespace: default, name: edge}]}]\n"                                             \
     "providers: [staff]\n"                                                                         \
     "dnsZones: [zone.test]\n"
 
@@ -148,6 +149,7 @@ TEST(the_documents_have_what_was_asked_for)
         {"WWW.Test.", .has = "\"name\":\"www-test\",\"namespace\":\"default\",\"labels\":"
                              "{\"weft/site\":\"www.test\"}"},
         {"a-b.test", .has = "\"name\":\"a-b-test\""},
+        {"a-b.test", .all = INNER "," EDGE, .has = "\"selector\":{\"app\":\"edge\"}"},
         {"a.b.test", .has = "\"name\":\"a-b-test-"},
         {"*.zone.test", .has = "\"name\":\"wildcard-zone-test\""},
         {"a123456789b123456789c123456789d123456789e123456789f123456789.test",
