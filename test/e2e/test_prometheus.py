@@ -377,3 +377,21 @@ def test_prometheus_counts_what_was_sent_while_telemetry_changes(m, p, clean):
         except Failed:
             assert counted(name) == want
     assert p.ask('istio_requests_total{kind="1"}[10m]')
+
+
+@pytest.mark.parametrize(
+    "series,days,alert",
+    [
+        ("weft_backup_timestamp_seconds", -1, None),
+        ("weft_backup_timestamp_seconds", -3, "WeftBackupOld"),
+        ("weft_backup_copy_timestamp_seconds", -3, "WeftBackupNotCopied"),
+        ("weft_backup_copy_timestamp_seconds", -20000, None),  # there never was a command
+        ('weft_expiry_timestamp_seconds{kind="former-root"}', 40, None),
+        ('weft_expiry_timestamp_seconds{kind="former-root"}', 20, "WeftRootCopiesEnd"),
+    ],
+)
+def test_alerts_follow_the_dates_of_backups_and_of_the_former_root(m, tmp_path, series, days, alert):
+    firing = [{"labels": f'{{alertname="{alert}"}}', "value": 1}] if alert else []
+    query = {"expr": 'count by (alertname) (ALERTS{alertstate="firing"})', "eval_time": "70m", "exp_samples": firing}
+    test = {"interval": "1m", "input_series": [{"series": series, "values": f"{days * 86400}+0x80"}]}
+    check_rules(m, tmp_path, [{**test, "promql_expr_test": [query]}])
