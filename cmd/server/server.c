@@ -63,13 +63,15 @@
  * If exceeded: 413. */
 #define BODY_BYTES    (16u << 10)
 
-enum { NOTE_SIGNAL = 1, NOTE_RENEW = 2, NOTE_REPORT = 4, NOTE_CLOCK = 8 };
+enum { NOTE_SIGNAL = 1, NOTE_RENEW = 2, NOTE_REPORT = 4, NOTE_CLOCK = 8, NOTE_SWEEP = 16 };
 
 struct server {
     struct server_state state;
     struct server_parts parts;
     struct task task;
-    struct timer renew_timer, report_timer, clock_timer;
+    struct timer renew_timer, report_timer, clock_timer, sweep_timer;
+    struct job sweep_job;
+    int64_t sweep_due_ms;
     struct store_wait last_turn;
     bool has_timers;
     int64_t certified_ms; /* just before the last attempt to issue its own certificate */
@@ -136,6 +138,40 @@ static int sweep(struct store *store, struct err *err)
     return ledger_certificate_sweep(store, clock_wall_ms(), LEDGER_CERTIFICATE_KEEP_MS, &removed, err);
 }
 
+/* A sweep that falls due while this server is not the writer is made when it becomes that. */
+static void schedule_sweep(void *server)
+{
+    struct server *s = server;
+
+    timer_set(&s->sweep_timer, s->sweep_due_ms);
+}
+
+static void end_sweeps(void *server)
+{
+    struct server *s = server;
+
+    timer_stop(&s->sweep_timer);
+    problem_clear(&s->not_swept);
+}
+
+static void sweep_when_writer(struct server *s)
+{
+    struct err err;
+
+    if (!store_is_writer(s->state.store))
+        return;
+    if (sweep(s->state.store, &err)) {
+        if (err.code == ERR_NOT_WRITER)
+            return;
+        log_warn("old rows were not swept, will try again in an hour: %s", err.text);
+        problem_raise_note(&s->not_swept, "old tokens and certificates were not removed from the database: %s; check the disk", err.text);
+    } else {
+        problem_clear(&s->not_swept);
+    }
+    s->sweep_due_ms = loop_now_ms(s->state.loop) + SWEEP_MS;
+    schedule_sweep(s);
+}
+
 static void renew(struct server *s)
 {
     struct err err;
@@ -143,12 +179,6 @@ static void renew(struct server *s)
     if (certify(s, &err))
         log_error("the server's certificate was not renewed, the old one stays until it ends: %s",
                   err.text);
-    if (store_is_writer(s->state.store) && sweep(s->state.store, &err)) {
-        log_warn("old rows were not swept, will try again in an hour: %s", err.text);
-        problem_raise_note(&s->not_swept, "old tokens and certificates were not removed from the database: %s; check the disk", err.text);
-    } else {
-        problem_clear(&s->not_swept);
-    }
     presence_save(s->state.presences);
     malloc_trim(0); /* otherwise the process keeps the memory of its largest burst of joins */
     schedule_renewal(s);
@@ -194,6 +224,8 @@ static void run(struct task *t, unsigned notes)
     }
     if (notes & NOTE_RENEW)
         renew(s);
+    if (notes & NOTE_SWEEP)
+        sweep_when_writer(s);
     if (notes & NOTE_CLOCK)
         check_clock(s);
     if (notes & NOTE_REPORT)
@@ -359,6 +391,10 @@ static void serve_until_stopped(struct server *s, int signal_fd)
     timer_init(&s->renew_timer, &s->task, NOTE_RENEW);
     s->has_timers = true;
     schedule_renewal(s);
+    timer_init(&s->sweep_timer, &s->task, NOTE_SWEEP);
+    s->sweep_due_ms = loop_now_ms(s->state.loop) + SWEEP_MS;
+    s->sweep_job = (struct job){.start = schedule_sweep, .stop = end_sweeps, .arg = s};
+    jobs_add(&s->state.jobs, &s->sweep_job);
     timer_init(&s->clock_timer, &s->task, NOTE_CLOCK);
     timer_in(&s->clock_timer, BACKOFF_OUTAGE_MS / 2);
     timer_init(&s->report_timer, &s->task, NOTE_REPORT);
@@ -373,6 +409,7 @@ static void serve_until_stopped(struct server *s, int signal_fd)
     s->has_timers = false;
     timer_stop(&s->renew_timer);
     timer_stop(&s->clock_timer);
+    jobs_remove(&s->state.jobs, &s->sweep_job);
     timer_stop(&s->report_timer);
     notify_close(&s->notify);
     task_forget(&s->task);
@@ -412,7 +449,6 @@ static int run_server(const struct args *a)
         if (rc) /* so that commands on this machine turn to its agent */
             (void)unlink(s.state.settings.socket_path);
     }
-    problem_clear(&s.not_swept);
     server_parts_close(&s.parts);
     if (storage_has_ended(s.parts.api.storage, &err))
         rc = -1;
