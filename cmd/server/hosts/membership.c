@@ -63,6 +63,12 @@ void membership_add_handler(struct server_state *s, struct session_handler *h)
     sessions_add_handler(s, h);
 }
 
+static int refuse(struct err *err)
+{
+    return err_set(err, ERR_DENIED,
+                   "this host is no member (any more); join it again with a new token");
+}
+
 static int readmit(struct server_state *s, struct serve_request *r, struct str host_id,
                    struct arena *a, struct err *err)
 {
@@ -81,21 +87,24 @@ static int readmit(struct server_state *s, struct serve_request *r, struct str h
     if (!hex_decode(node_text(body, "seal"), theirs, sizeof(theirs)) || !hash_eq(theirs, ours) ||
         registry_decode_host(row, a, &h, err) || !str_eq(h.id, host_id) ||
         str_eq(epoch, str_from(store_epoch(s->store))))
-        return err_set(err, ERR_DENIED,
-                       "this host is no member (any more); join it again with a new token");
+        return refuse(err);
     role_audit(s, r, "host.join", a, &audit);
     return ledger_readmit_host(s->store, row, &audit, a, err);
 }
 
 void membership_readmit(struct server_state *s, struct serve_request *r, struct str host_id)
 {
+    const struct registry_host *known = registry_host(s->registry, host_id);
     struct arena a;
     struct json_writer w;
     struct buf out;
     struct err err;
 
     arena_init(&a);
-    if (registry_host(s->registry, host_id) || readmit(s, r, host_id, &a, &err) == 0) {
+    if (known && known->state != REGISTRY_ACTIVE) {
+        (void)refuse(&err);
+        reply_err(r, &err);
+    } else if (known || readmit(s, r, host_id, &a, &err) == 0) {
         log_info("host is a member again, it had joined after the backup was made id=%.*s",
                  STR_ARG(host_id));
         buf_init(&out, 64);

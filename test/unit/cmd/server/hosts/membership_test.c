@@ -51,5 +51,7 @@ TEST(only_the_sealed_row_of_the_caller_itself_is_taken)
     CHECK_INT(registry_host_count(m.state.registry), 0);
     CHECK_INT(come_back(&m, HOST, row, row), 200);
     CHECK(registry_host(m.state.registry, STR(HOST)));
+    WORLD_OK(&m.w, ledger_eject(m.w.store, STR(HOST), STR("stolen"), &m.alice, &m.w.err));
+    CHECK_INT(come_back(&m, HOST, row, row), 403);
     server_close(&m);
 }
