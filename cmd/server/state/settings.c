@@ -190,6 +190,21 @@ bool server_settings_has_changed(const char *path, const struct server_settings 
     return has;
 }
 
+/* A command that a comment cuts short could succeed without copying anything. */
+static int check_backup_command(struct str text, const char *name, struct err *err)
+{
+    struct str line, key;
+    size_t at;
+
+    while (str_next(&text, '\n', &line)) {
+        if (str_cut(&line, '=', &key) && str_eq(str_trim(key), STR("backup_command")) &&
+            !str_starts(str_trim(line), STR("\"")) && (str_find(line, STR(" ;"), &at) || str_find(line, STR("\t;"), &at)))
+            return err_set(err, ERR_INVALID, "%s: in backup_command, \" ;\" would begin a comment: join commands with &&, "
+                           "and put a comment on a line of its own", name);
+    }
+    return 0;
+}
+
 int server_settings_parse(struct str text, const char *name, struct arena *a,
                           struct server_settings *out, struct err *err)
 {
@@ -201,6 +216,8 @@ int server_settings_parse(struct str text, const char *name, struct arena *a,
         acme_settings_check(sections, str_from(name), &f);
     if (f.errors > 0)
         return command_findings(&f, err);
+    if (check_backup_command(text, name, err))
+        return -1;
     server = sections;
     while (server && server->type != types)
         server = server->next;

@@ -13,6 +13,7 @@
 
 #include "cmd/server/state/settings.h"
 #include "mesh/base/text.h"
+#include "mesh/base/xxh64.h"
 #include "mesh/format/json.h"
 #include "mesh/os/file.h"
 #include "mesh/os/spawn.h"
@@ -49,7 +50,7 @@ void backup_folder_read(const char *state_dir, struct backup_state *out)
         str_fit(out->file, sizeof(out->file), node_text(root, "file"));
         out->made_ms = MAX(row_number(root, "made"), 0);
         out->mark.offline_ms = row_number(root, "offline");
-        out->is_copied = node_is_true(root, "copied");
+        out->copied_by = (uint64_t)row_number(root, "copiedBy");
     }
     buf_done(&text);
     arena_done(&a);
@@ -65,18 +66,23 @@ static int write_state(const struct backup_work *work, struct arena *a, struct e
     json_int(w, "made", s->made_ms);
     json_hex(w, "root", s->mark.root, HASH_BYTES);
     json_int(w, "offline", s->mark.offline_ms);
-    json_bool(w, "copied", s->is_copied);
+    json_uint(w, "copiedBy", s->copied_by);
     return file_write(server_path(a, work->state_dir, STATE_FILE), row_end(&text, a), 0600, err);
 }
 
+uint64_t backup_command_sum(const char *command)
+{
+    return xxh64(str_from(command), 0) >> 16 | 1;
+}
+
 enum backup_step backup_folder_due(const struct backup_state *s, const struct backup_mark *mark,
-                                   bool has_command, int64_t now_ms)
+                                   const char *command, int64_t now_ms)
 {
     if (!s->made_ms || now_ms - s->made_ms >= BACKUP_EVERY_MS ||
         s->made_ms - now_ms > CLOCK_BACK_MS || !hash_eq(s->mark.root, mark->root) ||
         s->mark.offline_ms != mark->offline_ms)
         return BACKUP_MAKE;
-    return has_command && !s->is_copied ? BACKUP_COPY : BACKUP_NOTHING;
+    return command && s->copied_by != backup_command_sum(command) ? BACKUP_COPY : BACKUP_NOTHING;
 }
 
 /* ---- files ---- */
@@ -213,17 +219,20 @@ static int make(struct backup_work *w, const char *dir, struct arena *a, struct 
     return write_state(w, a, err);
 }
 
+/* Without pipefail, a pipe whose first program is missing would store an empty file and succeed. */
 static int copy(struct backup_work *w, const char *dir, struct arena *a, struct err *err)
 {
     const char *path = server_path(a, dir, w->state.file);
-    const char *const argv[] = {"/bin/sh", "-c", w->command, "backup_command", path, NULL};
+    const char *const bash[] = {"/bin/bash", "--norc",         "-e", "-o", "pipefail", "-c",
+                                w->command,  "backup_command", path, NULL};
+    const char *const sh[] = {"/bin/sh", "-e", "-c", w->command, "backup_command", path, NULL};
     int fd = open(path, O_RDONLY | O_CLOEXEC), rc;
 
     if (fd < 0)
         return err_errno(err, ERR_IO, "cannot open %s", path);
-    rc = run(argv, fd, COMMAND_MS, err);
+    rc = run(file_exists(bash[0]) ? bash : sh, fd, COMMAND_MS, err);
     (void)close(fd); /* it was only read */
-    w->state.is_copied = rc == 0;
+    w->state.copied_by = rc == 0 ? backup_command_sum(w->command) : 0;
     return rc ? -1 : write_state(w, a, err);
 }
 

@@ -25,7 +25,7 @@ struct backup_state {
     char file[BACKUP_NAME_BYTES]; /* its name */
     int64_t made_ms;              /* 0: there is none */
     struct backup_mark mark;
-    bool is_copied;
+    uint64_t copied_by; /* the sum of the command that has copied it; 0: none has */
 };
 
 enum backup_step { BACKUP_NOTHING, BACKUP_MAKE, BACKUP_COPY };
@@ -33,7 +33,8 @@ enum backup_step { BACKUP_NOTHING, BACKUP_MAKE, BACKUP_COPY };
 /* An unreadable state is that of an empty folder. */
 void backup_folder_read(const char *state_dir, struct backup_state *out);
 enum backup_step backup_folder_due(const struct backup_state *s, const struct backup_mark *mark,
-                                   bool has_command, int64_t now_ms);
+                                   const char *command, int64_t now_ms);
+uint64_t backup_command_sum(const char *command); /* never 0 */
 
 struct backup_work {
     char state_dir[BACKUP_PATH_BYTES], config_dir[BACKUP_PATH_BYTES], server[256];

@@ -91,8 +91,8 @@ static void on_done(void *owner, void *data, const struct err *failure)
         return;
     }
     problem_clear(&b->problem);
-    log_info("the daily backup is done file=%s copied=%d", b->state.file, b->state.is_copied);
-    if (b->state.is_copied)
+    log_info("the daily backup is done file=%s copied=%d", b->state.file, w->command != NULL);
+    if (w->command)
         record_copy(b);
 }
 

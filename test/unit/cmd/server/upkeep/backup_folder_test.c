@@ -8,25 +8,29 @@
 TEST(a_backup_is_due_each_day_and_after_a_change_of_the_root)
 {
     static const struct backup_mark mark = {.root = {1}, .offline_ms = 5};
-    static const struct {
+    const struct {
         struct backup_state state;
-        bool has_command;
+        const char *command;
         enum backup_step due;
     } rows[] = {
-        {{.made_ms = 0, .mark = {{1}, 5}}, false, BACKUP_MAKE},
-        {{.made_ms = NOW_MS - 23 * HOUR_MS, .mark = {{1}, 5}}, false, BACKUP_NOTHING},
-        {{.made_ms = NOW_MS - 24 * HOUR_MS, .mark = {{1}, 5}}, false, BACKUP_MAKE},
-        {{.made_ms = NOW_MS + HOUR_MS, .mark = {{1}, 5}}, false, BACKUP_NOTHING},
+        {{.made_ms = 0, .mark = {{1}, 5}}, NULL, BACKUP_MAKE},
+        {{.made_ms = NOW_MS - 23 * HOUR_MS, .mark = {{1}, 5}}, NULL, BACKUP_NOTHING},
+        {{.made_ms = NOW_MS - 24 * HOUR_MS, .mark = {{1}, 5}}, NULL, BACKUP_MAKE},
+        {{.made_ms = NOW_MS + HOUR_MS, .mark = {{1}, 5}}, NULL, BACKUP_NOTHING},
         {{.made_ms = NOW_MS + 2 * HOUR_MS, .mark = {{1}, 5}},
-         false,
+         NULL,
          BACKUP_MAKE}, /* a wrong clock */
-        {{.made_ms = NOW_MS, .mark = {{2}, 5}}, false, BACKUP_MAKE},
-        {{.made_ms = NOW_MS, .mark = {{1}, 0}}, false, BACKUP_MAKE}, /* it has the root's key */
-        {{.made_ms = NOW_MS, .mark = {{1}, 5}}, true, BACKUP_COPY},
-        {{.made_ms = NOW_MS, .mark = {{1}, 5}, .is_copied = true}, true, BACKUP_NOTHING},
+        {{.made_ms = NOW_MS, .mark = {{2}, 5}}, NULL, BACKUP_MAKE},
+        {{.made_ms = NOW_MS, .mark = {{1}, 0}}, NULL, BACKUP_MAKE}, /* it has the root's key */
+        {{.made_ms = NOW_MS, .mark = {{1}, 5}}, "cp", BACKUP_COPY},
+        {{.made_ms = NOW_MS, .mark = {{1}, 5}, .copied_by = backup_command_sum("cp")},
+         "cp",
+         BACKUP_NOTHING},
+        {{.made_ms = NOW_MS, .mark = {{1}, 5}, .copied_by = backup_command_sum("cp")},
+         "scp",
+         BACKUP_COPY},
     };
 
     for (size_t i = 0; i < COUNT(rows); i++)
-        CHECK_INT(backup_folder_due(&rows[i].state, &mark, rows[i].has_command, NOW_MS),
-                  rows[i].due);
+        CHECK_INT(backup_folder_due(&rows[i].state, &mark, rows[i].command, NOW_MS), rows[i].due);
 }
