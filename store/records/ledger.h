@@ -91,6 +91,7 @@ struct ledger_token {
     int64_t remove_after_ms; /* given to the host; 0: none */
     bool is_for_server;      /* it admits a server, and no host */
     bool revoked;
+    bool is_revoked_by_restore; /* and not by an operator since */
     struct registry_grant *grants;
     size_t grant_count;
     struct registry_label *labels; /* given to the host */

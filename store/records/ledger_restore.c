@@ -40,7 +40,7 @@ static int revoke_unknown(struct store *s, struct store *before, struct ledger_t
         return -1;
     if (seq || !is_usable(t, now_ms))
         return 0;
-    t->revoked = true;
+    t->revoked = t->is_revoked_by_restore = true;
     (*revoked)++;
     return write_token(s, t, err);
 }

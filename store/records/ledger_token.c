@@ -38,6 +38,7 @@ struct str ledger_encode_token(const struct ledger_token *t, struct arena *a)
         json_int(w, "remove_after_ms", t->remove_after_ms);
     json_flag(w, "server", t->is_for_server);
     json_flag(w, "revoked", t->revoked);
+    json_flag(w, "restored", t->is_revoked_by_restore);
     registry_encode_grants(w, t->grants, t->grant_count);
     registry_encode_labels(w, t->labels, t->label_count);
     return row_end(&row, a);
@@ -61,6 +62,7 @@ static void decode_token(const struct node *m, struct arena *a, struct ledger_to
         .remove_after_ms = row_number(m, "remove_after_ms"),
         .is_for_server = node_is_true(m, "server"),
         .revoked = node_is_true(m, "revoked"),
+        .is_revoked_by_restore = node_is_true(m, "restored"),
     };
 
     t.sources = ARENA_ARRAY(a, sources ? sources->count : 0, struct str);
@@ -176,8 +178,9 @@ int ledger_token_revoke(struct store *s, struct str id, const struct ledger_audi
     rc = ledger_get_token(s, id, &t.arena, &token, &seq, err);
     if (rc == 0 && !seq)
         rc = err_set(err, ERR_MISSING, "there is no token %.*s", STR_ARG(id));
-    if (rc == 0 && !token.revoked) {
+    if (rc == 0 && (!token.revoked || token.is_revoked_by_restore)) {
         token.revoked = true;
+        token.is_revoked_by_restore = false;
         store_txn_if_seq(&t, path, seq);
         store_txn_put(&t, path, ledger_encode_token(&token, &t.arena));
         rc = ledger_write_txn(s, &t, audit, err);

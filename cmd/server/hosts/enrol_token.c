@@ -190,7 +190,7 @@ void enrol_note_refusal(struct server_state *s, const struct ledger_join *j)
     if (ledger_token_find(s->store, j->token, &a, &t, &absent) == 0 &&
         hex_decode(j->secret_hash, shown, sizeof(shown)) &&
         hex_decode(t.secret, stored, sizeof(stored)) && hash_eq(shown, stored) && t.uses_max > 1 &&
-        !t.revoked && (t.uses_left == 0 || t.expires_ms <= j->now_ms)) {
+        (t.revoked ? t.is_revoked_by_restore : t.uses_left == 0 || t.expires_ms <= j->now_ms)) {
         str_fit(last->id, sizeof(last->id), t.id);
         last->wall_ms = j->now_ms;
     }

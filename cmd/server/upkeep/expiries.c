@@ -105,7 +105,9 @@ static void announce(const struct expiry_list *l, const struct expiry *e, struct
     const enum named_root root = named_root(l->server->ca, e);
     struct cert_info cross;
 
-    if (root == ROOT_FORGOTTEN)
+    if (e->defect)
+        problems_add(p, code, "%.*s %s: %.*s", STR_ARG(e->subject), e->defect, STR_ARG(e->remedy));
+    else if (root == ROOT_FORGOTTEN)
         problems_add(p, code, "%.*s names a root that was replaced, and does not work%s: %.*s",
                      STR_ARG(e->subject), exception_of(e), STR_ARG(e->remedy));
     else if (e->address.n && count_named(l->server, e, NULL) == 0)
@@ -161,10 +163,11 @@ static void announce_refusal(const struct server_state *s, struct problems *p)
     if (!last->wall_ms || loop_wall_ms(s->loop) - last->wall_ms > REFUSAL_HOLD_MS)
         return;
     arena_init(&a);
-    if (ledger_token_find(s->store, str_from(last->id), &a, &t, &swept) || !t.revoked)
+    if (ledger_token_find(s->store, str_from(last->id), &a, &t, &swept) || !t.revoked ||
+        t.is_revoked_by_restore)
         problems_add(p, PROBLEM_JOIN_TOKEN_EXPIRY,
-                     "a machine was refused at %.*s, because the join token %s has expired or is "
-                     "used up: give such machines a new one from weft token create, and run weft "
+                     "a machine was refused at %.*s, because the join token %s has ended: give "
+                     "such machines a new one from weft token create, and run weft "
                      "token revoke %s",
                      STR_ARG(expiry_time(&a, last->wall_ms)), last->id, last->id);
     arena_done(&a);
@@ -230,7 +233,7 @@ struct expiry_loss expiries_of_removal(const struct server_state *s,
 
     expiry_list_init(&l, s, false, a);
     for (const struct expiry *e = l.first; e; e = e->next) {
-        if (!e->created_ms || e->end_ms <= l.now_ms || count_named(s, e, leaving) > 0)
+        if (!e->created_ms || e->defect || e->end_ms <= l.now_ms || count_named(s, e, leaving) > 0)
             continue;
         if (e->address.n == 0)
             add_loss(&loss, e, "is older than all other servers, and may name none of them", a);

@@ -29,6 +29,7 @@ struct expiry {
     /* Of a token: */
     struct str address;  /* of the mesh, as it names it; empty if that is not recorded */
     int64_t created_ms;  /* 0: it is no token */
+    const char *defect;  /* why it does not work now, as a predicate; NULL: no such reason */
     bool learns_address; /* its holder may have learned the present root and servers */
     struct expiry *next;
 };

@@ -226,7 +226,9 @@ static void add_token(struct expiry_list *l, const struct ledger_token *t)
         .address = t->address,
         .created_ms = t->created_ms};
 
-    if (t->revoked || (has_ended && (!is_used || t->used_ms - t->created_ms < LONG_LIVED_MS)))
+    if (t->is_revoked_by_restore && is_for_fleet && !has_ended)
+        e.defect = "was revoked by the restore, and machines cannot join with it";
+    else if (t->revoked || (has_ended && (!is_used || t->used_ms - t->created_ms < LONG_LIVED_MS)))
         return;
     if (end_ms < t->expires_ms && !has_ended) {
         e.subject = arena_printf(l->arena, "%.*s, with %lld uses left at its rate so far,",

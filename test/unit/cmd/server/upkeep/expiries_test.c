@@ -354,6 +354,25 @@ TEST(a_refused_machine_is_a_problem_only_if_it_has_the_secret)
     server_close(&m);
 }
 
+TEST(a_token_that_a_restore_revokes_is_a_problem_until_it_is_revoked_by_hand)
+{
+    struct ledger_carried carried = {0};
+    struct server_world m;
+    struct token token;
+
+    open_shared(&m);
+    token = make_token(&m, 100, 365);
+    CHECK_INT(join(&m, &token), 200);
+    WORLD_OK(&m.w, ledger_carry_over(m.w.store, NULL, &m.alice, &carried, &m.w.err));
+    CHECK_SAYS(&m, "problems", "was revoked by the restore");
+    CHECK_INT(join(&m, &token), 403);
+    CHECK_SAYS(&m, "problems", "a machine was refused");
+    revoke_token(&m, &token);
+    CHECK_INT(join(&m, &token), 403);
+    CHECK_WELL(&m);
+    server_close(&m);
+}
+
 TEST(a_token_that_names_no_server_is_announced)
 {
     struct server_world m;
