@@ -245,6 +245,17 @@ static void announce_root(const struct node *state)
             node_is_true(state, "byHand") ? "before weft ca next" : "now");
 }
 
+/* Like call_ask(). A 404 about the root's key has a cause, and one about the route has none. */
+static int post(struct call *c, const char *path, struct str body)
+{
+    int code = call_ask(c, "POST", str_from(path), "application/json", "application/json", body);
+
+    if (c->status == 404 && call_cause(c) == CAUSE_NONE &&
+        strcmp(path, "/v1/authority/rotate") != 0)
+        fprintf(stderr, "weft: this server's release may lack the command: upgrade it first\n");
+    return code;
+}
+
 /* `wait_ms` is 0 to return at once. */
 static int change(const struct args *a, const char *path, struct str body, int64_t wait_ms)
 {
@@ -252,7 +263,7 @@ static int change(const struct args *a, const char *path, struct str body, int64
     int code;
 
     call_init(&c, a);
-    code = call_ask(&c, "POST", str_from(path), "application/json", "application/json", body);
+    code = post(&c, path, body);
     if (code < 0)
         announce_root(c.root);
     if (code < 0 && wait_ms)
@@ -456,7 +467,7 @@ static int offline_run(const struct args *a)
         return EXIT_USAGE;
     }
     call_init(&c, a);
-    code = call_ask(&c, "POST", STR("/v1/authority/export"), "application/json", NULL, STR_NONE);
+    code = post(&c, "/v1/authority/export", STR_NONE);
     if (code < 0)
         code = save_key(path, &c, &err) ? command_failed(&err) : remove_key(a, path);
     if (code == EXIT_DONE && !output_is_json(a))

@@ -116,7 +116,7 @@ int server_parts_open(struct server_parts *p, struct err *err)
     if (!api->rotation)
         return -1;
     p->authority_renewal = authority_renewal_new(s);
-    p->key_holders = key_holders_new(s, api->rotation);
+    s->key_holders = key_holders_new(s, api->rotation);
     api->daily_backup = daily_backup_new(s, err);
     api->acme = api->daily_backup ? acme_new(s, err) : NULL;
     if (!api->acme)
@@ -159,7 +159,7 @@ void server_parts_close(struct server_parts *p)
     peer_query_route_free(api->peer_query_route);
     acme_free(api->acme);
     daily_backup_free(api->daily_backup);
-    key_holders_free(p->key_holders);
+    key_holders_free(s->key_holders);
     authority_renewal_free(p->authority_renewal);
     rotation_free(api->rotation);
     renewal_queue_free(api->renewals);

@@ -22,7 +22,6 @@ struct server_parts {
     struct retention *retention;
     struct registrar *registrar;
     struct authority_renewal *authority_renewal;
-    struct key_holders *key_holders;
     struct peer_route drain_route;
     struct audit_trim *audit_trim;
     struct audit_stream *audit_stream; /* NULL without log_audit */

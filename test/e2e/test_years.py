@@ -122,6 +122,13 @@ def test_the_copy_of_a_backup_fails_aloud_and_is_tried_again(single):
     (made,) = backups(control)
     assert made.read_bytes() == (far / "by-name").read_bytes() == (far / "by-input").read_bytes()
 
+    restart(m, backup_command=f"no-such-program | cat > {far}/empty")
+    wait_until("a new command is tried at once", lambda: "no-such-program" in said(control, "problems"))
+    set_keys(control, backup_command="true ; false")
+    assert "would begin a comment" in control.weft("server", "run").stderr
+    restart(m, backup_command="true")
+    wait_until("it has run", lambda: "copied=1" in m.server_process.text().rsplit("server runs", 1)[-1])
+
     (control.state / "backups").rename(m.dir / "aside")
     (control.state / "backups").write_text("")
     m.clock.pass_time(hours=25)
@@ -196,6 +203,11 @@ def test_the_key_of_an_upgraded_mesh_is_shared_only_by_the_command(monkeypatch):
             server.stop()
             server.start()
             s.wait_linked()
+        assert s.writer() is s[2]  # which knows no such check
+        wait_until("a new one knows", lambda: "only on s1" in "".join(s[1].get("/v1/authority")["notes"]))
+        done = s[1].weft("server", "remove", "s1")
+        assert done.returncode == 5 and "the only copy of the root's key" in done.stderr, done
+        assert "upgrade it first" in s[2].weft("ca", "online").stderr
         done = s[0].weft("ca", "online")
         assert done.returncode == 5 and "s3 has a release that cannot keep" in done.stderr, done
         must(s[0].weft("ca", "rotate", "--wait"))
@@ -284,7 +296,7 @@ class Decade:
         if old is self.web:
             with self.no_call_fails():
                 self.web = member(self.mesh, f"web{self.days}", self.clock, offers="web")
-                self.mesh.wait_synced()
+                wait_until("it serves", lambda: self.shop.http(URL).headers.get("x-app") == self.web.name)
                 old.agent.stop()
         else:
             self.shop = member(self.mesh, f"shop{self.days}", self.clock)

@@ -171,6 +171,7 @@ const struct api_route api_routes[] = {
                 "With `link` too, all servers try the ports at that address."},
     {"DELETE", "/v1/servers/{server}", ACCESS_ADMIN, api_remove_server,
      .summary = "Remove a server from the mesh", .query = api_remove_server_query,
+     .check_first = api_check_removal,
      .peer_query = PEER_QUERY_CONNECTED,
      .details = "409 if it has the only copy of the root's key, or if hosts or a join token in use "
                 "may know no other. `warnings` says what stops working."},

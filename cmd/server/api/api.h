@@ -57,6 +57,8 @@ struct api_route {
     unsigned status;                   /* of success; 0: 200 */
     const char *media_type;            /* of success; NULL: JSON */
     enum api_place place;
+    /* Run before the request is forwarded, because a writer of an earlier release lacks the check. */
+    int (*check_first)(struct api_call *c, struct err *err);
     bool defers; /* it shares its commits with others, as by api_defer */
     unsigned peer_query; /* the topics on which the other servers are asked first (peer_query.h) */
     bool filters; /* it leaves out other namespaces for a caller who reads only its own */
@@ -267,6 +269,7 @@ void api_delete_registered(struct api_call *c);
 /* api_servers.c */
 void api_list_servers(struct api_call *c);
 void api_remove_server(struct api_call *c);
+int api_check_removal(struct api_call *c, struct err *err);
 extern const char *const api_remove_server_query[];
 
 /* api_status.c */

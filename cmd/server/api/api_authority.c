@@ -202,9 +202,11 @@ static void on_root_key_sought(void *arg, const struct peer_answer *answers, siz
     struct str holder = rotation_survey_root_key(survey);
 
     p->call = NULL;
-    if (holder.n)
+    if (holder.n) {
         (void)err_set(&p->missing, ERR_MISSING,
                       "root.key is on the server %.*s: run this command there", STR_ARG(holder));
+        (void)err_because(&p->missing, CAUSE_NO_ROOT_KEY);
+    }
     rotation_survey_free(survey);
     fail(p, &p->missing);
 }

@@ -309,6 +309,29 @@ static int check_losses(const struct removal *r, struct err *err)
     return 0;
 }
 
+static void find_losses(struct api_call *c, const struct peer_server *x, struct removal *r)
+{
+    r->tokens = expiries_of_removal(c->server, x, &c->arena);
+    if (key_holders_check_removal(c->server, x, &r->key) == 0)
+        r->key.code = ERR_NONE;
+}
+
+/* All other mistakes in the request are left to the writer. */
+int api_check_removal(struct api_call *c, struct err *err)
+{
+    struct str word, force = STR("false");
+    const struct peer_server *x = NULL;
+    struct removal r = {0};
+    struct err unknown;
+
+    (void)reply_query(c->r, STR("force"), &c->arena, &force);
+    if (str_eq(force, STR("false")) && reply_segment(&c->arena, c->params[0], &word))
+        x = find_server(c->server->peers, word, &unknown);
+    if (x)
+        find_losses(c, x, &r);
+    return check_losses(&r, err);
+}
+
 static int remove_server(struct api_call *c, struct removal *r, struct err *err)
 {
     const struct peer_server *x = find_server(c->server->peers, c->params[0], err);
@@ -320,9 +343,7 @@ static int remove_server(struct api_call *c, struct removal *r, struct err *err)
         return err_set(err, ERR_INVALID, "force is true or false");
     if (!x || check_successor(c, x, err) || storage_check_removal(c->api->storage, x->id, err))
         return -1;
-    r->tokens = expiries_of_removal(c->server, x, &c->arena);
-    if (key_holders_check_removal(c->server, x, &r->key) == 0)
-        r->key.code = ERR_NONE;
+    find_losses(c, x, r);
     if (str_eq(force, STR("false")) && (check_losses(r, err) || check_hosts(c, x, err)))
         return -1;
     r->row = (struct server_row){.id = x->id, .name = x->name, .is_removed = true};

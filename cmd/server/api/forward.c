@@ -101,7 +101,7 @@ static void write_caller(struct json_writer *w, const struct serve_request *r)
     json_str_if(w, "identity", r->peer_uri);
 }
 
-void forward_request(const struct api_call *c)
+void forward_request(struct api_call *c)
 {
     struct serve_request *r = c->r;
     struct json_writer w;
@@ -112,6 +112,10 @@ void forward_request(const struct api_call *c)
         (void)err_set(&err, ERR_NOT_WRITER, "server %s is not the writer", c->server->name);
         peer_refuse(r->origin->call, &err); /* its server tries the next one */
         serve_relayed_cancel(r);
+        return;
+    }
+    if (c->route->check_first && c->route->check_first(c, &err)) {
+        reply_err(r, &err);
         return;
     }
     w = envelope_begin(&text, PEERS_BODY_BYTES);

@@ -15,4 +15,4 @@ void forwarding_free(struct forwarding *f); /* NULL is fine */
 
 /* Does this request belong to the writer, while this server is not the writer? */
 bool forward_is_needed(const struct api_call *c);
-void forward_request(const struct api_call *c);
+void forward_request(struct api_call *c);

@@ -44,6 +44,7 @@ struct server_state {
     /* The parts that nearly all others use. They are opaque to the folders below their own. */
     struct throttle *throttle;
     struct activity *activity;
+    struct key_holders *key_holders;
     struct presences *presences;
     struct providers *providers;
     struct publish *publish;

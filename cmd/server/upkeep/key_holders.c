@@ -1,6 +1,7 @@
 #include "cmd/server/upkeep/key_holders.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "cmd/server/certs/rotation.h"
 #include "cmd/server/peers/peers.h"
@@ -21,7 +22,8 @@
 struct key_holders {
     struct server_state *server;
     struct rotation *rotation;
-    struct job job;
+    uint8_t root[HASH_BYTES]; /* that `ids` is about; zeros before the first answers */
+    struct str ids;
     struct task task;
     struct timer timer;
     struct peer_call *call;
@@ -41,6 +43,16 @@ static struct str stored_ids(const struct server_state *s, struct arena *a)
         !str_eq(node_text(row, "root"), arena_hex(a, ca_pin(s->ca), HASH_BYTES)))
         return STR_NONE;
     return node_text(row, "servers");
+}
+
+static bool has_asked(const struct server_state *s)
+{
+    return hash_eq(s->key_holders->root, ca_pin(s->ca));
+}
+
+static struct str known_ids(const struct server_state *s, struct arena *a)
+{
+    return has_asked(s) ? s->key_holders->ids : stored_ids(s, a);
 }
 
 static int by_text(const void *a, const void *b)
@@ -65,7 +77,7 @@ static bool is_holder(const struct ca_view *v, struct str ids, const struct peer
 
 struct str key_holders_names(const struct server_state *s, struct arena *a)
 {
-    struct str ids = stored_ids(s, a), names[PEERS_MAX];
+    struct str ids = known_ids(s, a), names[PEERS_MAX];
     size_t count = 0;
     struct ca_view v;
 
@@ -80,15 +92,16 @@ struct str key_holders_names(const struct server_state *s, struct arena *a)
 int key_holders_check_removal(const struct server_state *s, const struct peer_server *leaving,
                               struct err *err)
 {
-    bool has_key, has_others = false;
+    bool has_key, is_unknown, has_others = false;
     struct ca_view v;
     struct arena a;
     struct str ids;
 
     ca_view(s->ca, &v);
     arena_init(&a);
-    ids = stored_ids(s, &a);
+    ids = known_ids(s, &a);
     has_key = is_holder(&v, ids, leaving);
+    is_unknown = ids.n == 0 && !has_asked(s) && !v.has_root_key;
     for (size_t i = 0; i < peers_count(s->peers); i++)
         has_others |= peers_at(s->peers, i) != leaving && is_holder(&v, ids, peers_at(s->peers, i));
     arena_done(&a);
@@ -97,12 +110,15 @@ int key_holders_check_removal(const struct server_state *s, const struct peer_se
                        "the root is being replaced, and %.*s may have the only copy of the new "
                        "root's key: wait for the end (weft ca status)",
                        STR_ARG(leaving->name));
+    if (!v.shares_root_key && !v.offline_ms && is_unknown)
+        return err_set(err, ERR_CONFLICT,
+                       "it is not known yet which servers have the root's key: try again in a few "
+                       "seconds");
     if (!has_key || has_others || v.offline_ms)
         return 0;
     return err_set(err, ERR_CONFLICT,
                    "%.*s has the only copy of the root's key, ca/root.key in its state folder: "
-                   "give it to all servers with weft ca online, or take it with weft ca offline "
-                   "FILE",
+                   "run weft ca online or weft ca offline FILE there, after upgrading it if needed",
                    STR_ARG(leaving->name));
 }
 
@@ -133,12 +149,15 @@ void key_holders_note(const struct server_state *s, struct problems *p)
                       "the root's key is offline, so the servers do not renew the issuer: run "
                       "weft ca rotate --root-key FILE before %.*s",
                       STR_ARG(until));
+    else if (!has_asked(s) && peers_count(s->peers) > 1)
+        problems_note(p, "the root's key is not on this server, which is asking the others");
     else if (v.is_own_root)
-        problems_note(p,
-                      "no server has the root's key, so they do not renew the issuer, which ends "
-                      "%.*s: bring it in with weft ca online FILE, or if it is lost, run weft ca "
-                      "rotate --root --without-root-key",
-                      STR_ARG(until));
+        problems_note(
+            p,
+            "no running server has the root's key, so they do not renew the issuer, which ends "
+            "%.*s: bring it in with weft ca online FILE, or if it is lost, run weft ca "
+            "rotate --root --without-root-key",
+            STR_ARG(until));
     else
         problems_note(p,
                       "the root's key is with an outside authority, so the servers do not renew "
@@ -149,7 +168,7 @@ void key_holders_note(const struct server_state *s, struct problems *p)
 
 /* ---- asking ---- */
 
-/* A silent server keeps what the row says of it. */
+/* A silent server keeps what was known of it. */
 static struct str list_holders(const struct peer_answer *answers, size_t count, struct str before,
                                struct arena *a)
 {
@@ -171,16 +190,19 @@ static void on_answers(void *arg, const struct peer_answer *answers, size_t coun
 {
     struct key_holders *h = arg;
     struct server_state *s = h->server;
-    struct str before, ids;
+    struct str stored, ids;
     struct store_txn t;
     struct err err;
 
     h->call = NULL;
     timer_in(&h->timer, ASK_MS);
     store_txn_init(&t);
-    before = stored_ids(s, &t.arena);
-    ids = list_holders(answers, count, before, &t.arena);
-    if (!str_eq(ids, before)) {
+    stored = stored_ids(s, &t.arena);
+    ids = list_holders(answers, count, known_ids(s, &t.arena), &t.arena);
+    str_free(h->ids);
+    h->ids = str_copy(ids);
+    memcpy(h->root, ca_pin(s->ca), HASH_BYTES);
+    if (store_is_writer(s->store) && !str_eq(ids, stored)) {
         struct row_writer row;
         struct json_writer *w = row_begin(&row, ROW_BYTES);
 
@@ -199,8 +221,6 @@ static void ask(struct task *t, unsigned notes)
     struct ca_view v;
 
     (void)notes; /* there is one timer */
-    if (!h->job.is_running || h->call)
-        return;
     ca_view(h->server->ca, &v);
     if (!v.shares_root_key && peers_count(h->server->peers) > 1)
         h->call = rotation_ask(h->rotation, on_answers, h);
@@ -208,20 +228,6 @@ static void ask(struct task *t, unsigned notes)
         timer_in(&h->timer, ASK_MS);
     else
         timer_in(&h->timer, IDLE_MS);
-}
-
-static void start_job(void *arg)
-{
-    timer_in(&((struct key_holders *)arg)->timer, ASK_MS);
-}
-
-static void stop_job(void *arg)
-{
-    struct key_holders *h = arg;
-
-    peers_cancel(h->call);
-    h->call = NULL;
-    timer_stop(&h->timer);
 }
 
 struct key_holders *key_holders_new(struct server_state *s, struct rotation *rotation)
@@ -232,8 +238,7 @@ struct key_holders *key_holders_new(struct server_state *s, struct rotation *rot
     h->rotation = rotation;
     task_init(&h->task, s->loop, ask);
     timer_init(&h->timer, &h->task, 1);
-    h->job = (struct job){.start = start_job, .stop = stop_job, .arg = h};
-    jobs_add(&s->jobs, &h->job);
+    timer_in(&h->timer, ASK_MS);
     return h;
 }
 
@@ -241,7 +246,9 @@ void key_holders_free(struct key_holders *h)
 {
     if (!h)
         return;
-    jobs_remove(&h->server->jobs, &h->job);
+    peers_cancel(h->call);
+    timer_stop(&h->timer);
+    str_free(h->ids);
     task_forget(&h->task);
     mem_free(h);
 }
