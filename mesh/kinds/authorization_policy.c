@@ -452,11 +452,18 @@ bool authorization_is_dry_run(const struct object *o)
     return value.n && str_has((struct str){"1tT", 3}, value.p[0]); /* the document was checked */
 }
 
+static bool has_no_text(const struct node *message, const char *name)
+{
+    const struct node *n = node_get(message, str_from(name));
+
+    return !n || n->kind == NODE_NULL || (n->kind == NODE_STRING && n->text.n == 0);
+}
+
 static void check_action(const struct check *c, const struct authorization_policy *p)
 {
     if (p->action == AUTHZ_CUSTOM && !p->provider)
         FAIL(c, p->node, FIND_REQUIRED, "action CUSTOM needs provider.name");
-    if (p->provider && check_absent(p->provider->node, "name") && check_absent(p->provider->node, "credentialName"))
+    if (p->provider && has_no_text(p->provider->node, "name") && has_no_text(p->provider->node, "credentialName"))
         FAIL(c, p->provider->node, FIND_REQUIRED, "name is required, or credentialName for a password");
     if (p->action != AUTHZ_CUSTOM && p->provider)
         FAIL(c, p->provider->node, FIND_VALUE, "provider is for action CUSTOM only");
