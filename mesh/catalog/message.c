@@ -91,7 +91,7 @@ static const struct {
          {"port:number zone:string away:array",
           "zone:string label:string keys:array members:array ask:boolean alive:string"}},
     [MESSAGE_REQUESTS] = {"requests",
-                          {"number:number answer:object error:string",
+                          {"number:number answer:object error:string facts:object",
                            "number:number paths:boolean query:object"}},
     [MESSAGE_AUTHORITY] = {"authority",
                            {"roots:string issuer:string",
