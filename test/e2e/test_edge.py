@@ -129,11 +129,14 @@ def test_a_password_is_set_changed_and_removed(m):
         (["--user", "a:b"], "x", "no ':'"),
         (["--user", "bob"], "", "empty"),
         (["--htpasswd", "md5"], None, "md5:1: this is no bcrypt hash"),
+        (["--user", "bob", "--expect-revision", "1"], "x", "revision"),
+        (["--user", "bob", "--context", "elsewhere"], "x", "elsewhere"),
     ):
         done = set_password(m, "staff", *flags, password=password)
         assert done.returncode != 0 and error in done.stderr, done
     assert m.revision() == before
-    set_password(m, "staff", "--htpasswd", "htpasswd")
+    set_password(m, "staff", "--htpasswd", "htpasswd", "--message", "taken from nginx")
+    assert "taken from nginx" in m.control.weft("history").stdout
     assert [status(m, "staff.test/", "-u", who) for who in ("carol:two", "alice:three")] == ["200", "401"]
 
 

@@ -137,7 +137,8 @@ static const char others[] =
     " hosts gateways exportTo match uri scheme method authority headers queryParams withoutHeaders sniHosts destinationSubnets"
     " route destination host subset request response set add remove redirect derivePort redirectCode prefixRewrite directResponse"
     " status body string bytes delegate namespace rewrite uriRegexRewrite attempts fault delay fixedDelay percentage abort"
-    " httpStatus grpcStatus allowOrigins allowMethods allowHeaders exposeHeaders maxAge allowCredentials unmatchedPreflights ";
+    " httpStatus grpcStatus allowOrigins allowMethods allowHeaders exposeHeaders maxAge allowCredentials unmatchedPreflights"
+    " maxRequestBytes ";
 /* clang-format on */
 
 static bool knows_host(void *arg, struct str fqdn, struct str ns)

@@ -241,13 +241,13 @@ TEST(the_last_good_answer_serves_for_an_hour)
     rig_done(&r);
 }
 
-TEST(an_unknown_name_is_retried_up_to_the_refresh_rate)
+TEST(an_unknown_name_is_retried_within_ten_seconds_or_the_refresh_rate)
 {
     static const struct {
         const char *mesh;
         unsigned seconds[6], asks; /* the longest intervals; jitter subtracts up to half */
     } rows[] = {
-        {"", {1, 2, 4, 8, 16, 32}, 6},
+        {"", {1, 2, 4, 8, 10, 10}, 6},
         {MESH "{dnsRefreshRate: 3s}\n", {1, 2, 3, 3, 3, 3}, 6},
         {MESH "{dnsRefreshRate: 20ms}\n", {1, 1, 1, 1, 1, 1}, 6},
     };
