@@ -38,9 +38,12 @@ static char digest_key[HASH_BYTES];
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* of what follows */
 static struct place places[LIMIT_PASSWORD_CHECKS];
-static uint8_t known[KNOWN_SETS][KNOWN_WAYS][HASH_BYTES]; /* the newest of a set first */
+/* Wrong passwords have a table of their own, so that guesses displace no right one. */
+static struct known {
+    uint8_t sets[KNOWN_SETS][KNOWN_WAYS][HASH_BYTES]; /* the newest of a set first */
+} known_right, known_wrong;
 
-/* ---- passwords that were right ---- */
+/* ---- passwords that were checked ---- */
 
 static void make_key(void)
 {
@@ -58,20 +61,20 @@ static void make_digest(struct str hash, struct str login, uint8_t out[HASH_BYTE
               (struct str){(char *)both, sizeof(both)}, out);
 }
 
-static bool is_known(const uint8_t digest[HASH_BYTES])
+static bool is_known(const struct known *known, const uint8_t digest[HASH_BYTES])
 {
     bool is = false;
 
     pthread_mutex_lock(&lock);
     for (size_t i = 0; i < KNOWN_WAYS && !is; i++)
-        is = hash_eq(known[digest[0] % KNOWN_SETS][i], digest);
+        is = hash_eq(known->sets[digest[0] % KNOWN_SETS][i], digest);
     pthread_mutex_unlock(&lock);
     return is;
 }
 
-static void remember(const uint8_t digest[HASH_BYTES])
+static void remember(struct known *known, const uint8_t digest[HASH_BYTES])
 {
-    uint8_t(*set)[HASH_BYTES] = known[digest[0] % KNOWN_SETS];
+    uint8_t(*set)[HASH_BYTES] = known->sets[digest[0] % KNOWN_SETS];
 
     pthread_mutex_lock(&lock);
     memmove(set + 1, set, (KNOWN_WAYS - 1) * sizeof(*set));
@@ -125,12 +128,17 @@ static void leave_place(struct password_job *j)
 static void verify(void *data)
 {
     struct password_job *j = data;
+    bool is_checked, matches;
 
     pthread_mutex_lock(&hashing);
-    j->is_right = !j->is_cancelled && password_verify(j->password, j->hash) && j->is_user;
+    is_checked = !j->is_cancelled;
+    matches = is_checked && password_verify(j->password, j->hash);
     pthread_mutex_unlock(&hashing);
+    j->is_right = matches && j->is_user;
     if (j->is_right)
-        remember(j->digest);
+        remember(&known_right, j->digest);
+    else if (is_checked && !matches)
+        remember(&known_wrong, j->digest);
     leave_place(j);
 }
 
@@ -183,8 +191,10 @@ static enum password_verdict check_login(struct password_check *c, struct str lo
     user = find_user(c->authorizer, name);
     hash = user ? user->hash : c->authorizer->users[0].hash;
     make_digest(hash, login, digest);
-    if (is_known(digest) && user)
+    if (is_known(&known_right, digest) && user)
         return PASSWORD_RIGHT;
+    if (is_known(&known_wrong, digest))
+        return PASSWORD_WRONG;
     place = take_place(&c->client, loop_now_ms(c->loop));
     if (!place)
         return PASSWORD_BUSY;

@@ -2,10 +2,11 @@
  *
  * A hash takes too long for a worker, so it runs on a thread. Anybody can ask for one, so the
  * process computes one at a time, and each client address may have one waiting. Passwords that were
- * right are remembered by a keyed digest: their requests never wait, even while others guess.
+ * right are remembered by a keyed digest: their requests never wait, even while others guess. So
+ * are wrong ones, so that a client that repeats an outdated password holds up nobody.
  *
  * Flow:      filter/authorizer.c calls password_check_step() until it has a verdict.
- * Ownership: the caller has the struct password_check. The table of right passwords and the places
+ * Ownership: the caller has the struct password_check. The tables of passwords and the places
  *            of the addresses belong to the process, because a thread may outlive the proxy.
  * Threads:   a check belongs to its worker.
  * Limits:    LIMIT_PASSWORD_CHECKS, LIMIT_PASSWORD_PAUSE_MS.

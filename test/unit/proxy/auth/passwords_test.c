@@ -154,6 +154,23 @@ static enum password_verdict check(struct checker *k, const char *login, const c
     return c.verdict;
 }
 
+/* Check a wrong password that has not been tried before. */
+static enum password_verdict guess(struct checker *k, const char *client)
+{
+    static unsigned count;
+    enum password_verdict verdict;
+    struct buf header;
+    char login[32];
+
+    snprintf(login, sizeof(login), "alice:guess%u", count++);
+    buf_init(&header, 128);
+    buf_adds(&header, "Basic ");
+    base64_encode(&header, str_from(login));
+    verdict = check(k, buf_cstr(&header), client);
+    buf_done(&header);
+    return verdict;
+}
+
 TEST(guesses_are_bounded_and_do_not_delay_known_passwords)
 {
     struct checker k;
@@ -161,18 +178,29 @@ TEST(guesses_are_bounded_and_do_not_delay_known_passwords)
 
     checker_start(&k);
     CHECK_INT(check(&k, RIGHT, "192.0.2.1"), PASSWORD_RIGHT);
-    CHECK_INT(check(&k, WRONG, "192.0.2.1"), PASSWORD_WRONG);
-    CHECK_INT(check(&k, WRONG, "192.0.2.1"), PASSWORD_BUSY);
-    CHECK_INT(check(&k, WRONG, "2001:db8::1"), PASSWORD_WRONG);
-    CHECK_INT(check(&k, WRONG, "2001:db8::2"), PASSWORD_BUSY);
+    CHECK_INT(guess(&k, "192.0.2.1"), PASSWORD_WRONG);
+    CHECK_INT(guess(&k, "192.0.2.1"), PASSWORD_BUSY);
+    CHECK_INT(guess(&k, "2001:db8::1"), PASSWORD_WRONG);
+    CHECK_INT(guess(&k, "2001:db8::2"), PASSWORD_BUSY);
     for (unsigned i = 2; i <= LIMIT_PASSWORD_CHECKS; i++) {
         snprintf(client, sizeof(client), "192.0.2.%u", i);
-        CHECK_INT(check(&k, WRONG, client),
-                  i < LIMIT_PASSWORD_CHECKS ? PASSWORD_WRONG : PASSWORD_BUSY);
+        CHECK_INT(guess(&k, client), i < LIMIT_PASSWORD_CHECKS ? PASSWORD_WRONG : PASSWORD_BUSY);
     }
     CHECK_INT(check(&k, RIGHT, "192.0.2.1"), PASSWORD_RIGHT);
     loop_advance(k.loop, LIMIT_PASSWORD_PAUSE_MS);
     loop_turn(k.loop, 0);
-    CHECK_INT(check(&k, WRONG, "192.0.2.1"), PASSWORD_WRONG);
+    CHECK_INT(guess(&k, "192.0.2.1"), PASSWORD_WRONG);
+    checker_stop(&k);
+}
+
+TEST(a_wrong_password_that_is_repeated_takes_no_turn)
+{
+    struct checker k;
+
+    checker_start(&k);
+    loop_advance(k.loop, 10 * LIMIT_PASSWORD_PAUSE_MS);
+    loop_turn(k.loop, 0);
+    for (int i = 0; i < 3; i++)
+        CHECK_INT(check(&k, WRONG, "198.51.100.1"), PASSWORD_WRONG);
     checker_stop(&k);
 }
