@@ -8,7 +8,11 @@ spec:
     envoyExtAuthzHttp:
       service: login.default.svc.cluster.local
       port: 4180
+      # Without a prefix, oauth2-proxy would allow its own paths, such as /ping and /robots.txt.
+      pathPrefix: /check
+      includeAdditionalHeadersInCheck:
+        x-auth-request-redirect: "https://%REQ(:authority)%%REQ(:path)%"
       includeRequestHeadersInCheck: [authorization, cookie, accept, x-forwarded-proto]
-      headersToUpstreamOnAllow: [x-auth-request-user, x-auth-request-email, x-auth-request-groups]
+      headersToUpstreamOnAllow: [x-auth-request-user, x-auth-request-email]
       headersToDownstreamOnAllow: [set-cookie]
       headersToDownstreamOnDeny: [content-type, set-cookie]

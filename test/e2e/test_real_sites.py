@@ -301,18 +301,22 @@ def test_the_guide_to_a_login_with_oauth2_proxy(npm_modules, browser_modules):  
     with Sites() as m:
         provider = m.host("provider")
         m.point("id.example.com", provider.ip4)
-        m.point("www.example.com", m.edge.ip4)
+        for name in "www.example.com", "login.example.com":
+            m.point(name, m.edge.ip4)
         self_signed(provider, "tls", "id.example.com")
         provider.start(
             "oidc", "node", HERE / "oidc.mjs", "https://id.example.com", npm_modules / "node_modules", "complete"
         )
         m.host("web").app("web", 8080, APP, NAME="web").service("web", 8080, protocol="http").join()
-        self_signed(m.control, "www", "www.example.com", "open.example.com")
+        self_signed(m.control, "www", "*.example.com")
         must(m.control.weft("credential", "create", "www", "--cert", "www.pem", "--key", "www.key"))
         must(m.publish("open.example.com", "--to", "web", "--credential", "www"))
         m.apply(TCP_PORT)
         wait_until("the provider listens", lambda: provider.listens(443), every=0.2)
         follow_the_guide(m)
+
+        for path in "/ping", "/ready", "/robots.txt", "/oauth2/static/", "/oauth2/sign_in", "/a/%2e%2e/ping":
+            assert m.status(f"https://www.example.com{path}", "-k", "--path-as-is") == 302, path
 
         browser = Browser(m.outside, browser_modules)
         for person, cookies in ("ann", 1), ("max", 5):

@@ -21,7 +21,7 @@ const provider = new Provider(issuer, {
       grant_types: ["authorization_code", "urn:ietf:params:oauth:grant-type:device_code"],
       redirect_uris: ["http://127.0.0.1/callback"],
     },
-    { client_id: "www", client_secret: "secret of the client", redirect_uris: ["https://www.example.com/oauth2/callback"] },
+    { client_id: "www", client_secret: "secret of the client", redirect_uris: ["https://login.example.com/oauth2/callback"] },
   ],
   claims: { email: ["email", "email_verified"], groups: ["groups"] },
   conformIdTokenClaims: claims === "conform",
