@@ -30,6 +30,7 @@ struct site_wait {
     struct call call;
     const struct node *site;
     struct buf why;           /* of REPEAT or of an exit code; empty if that is printed already */
+    const char *unchecked;    /* why the service's response is not known; NULL: it is */
     struct buf serving, away; /* names of the gateways' hosts */
 };
 
@@ -269,6 +270,9 @@ static int check_response(struct site_wait *w, const struct node *gateway)
     const struct node *restriction = first_of(w->site, "restrictions");
     const int64_t now_ms = screen_now_ms();
 
+    if (status == 0 || (restriction && status >= 300 && !is_down))
+        w->unchecked = status ? "its restrictions admit no request of this command"
+                              : "no request could be made from this host";
     if (!is_down && (!record || (restriction && str_eq(restriction->text, STR("allow")) &&
                                  str_eq(node_text(record, "reporter"), STR("source")))))
         return NEXT_STEP;
@@ -305,6 +309,9 @@ static int report_success(struct site_wait *w)
     if (node_text(certificate, "problem").n)
         fprintf(stderr, "weft: warning: the certificate cannot be renewed or extended: %.*s\n",
                 STR_ARG(node_text(certificate, "problem")));
+    if (w->unchecked)
+        fprintf(stderr, "weft: the service behind the site was not checked, because %s\n",
+                w->unchecked);
     if (!output_is_json(w->args))
         printf("https://%.*s/ is served by %s; the certificate ends %.*s\n",
                STR_ARG(site_first_host(w->site)), buf_cstr(&w->serving),
@@ -323,6 +330,7 @@ static int run_round(struct site_wait *w)
     buf_clear(&w->serving);
     buf_clear(&w->away);
     w->site = NULL;
+    w->unchecked = NULL;
     for (size_t i = 0; i < COUNT(steps) && result == NEXT_STEP; i++)
         result = steps[i](w);
     return result;

@@ -181,7 +181,8 @@ def test_restrictions_concern_only_their_site(m):
     must(m.publish("office.own.test", *own, "--allow", m["office"].ip4, "--allow", "192.0.2.0/24"))
     must(m.publish("staff.own.test", *own, "--login", "staff"))
     locked = m.publish("locked.own.test", *own, "--password", "users")
-    remedy = re.fullmatch("weft: warning: .* port 8080 of the host web bypasses .*: weft (.*)\n", locked.stderr)
+    assert "was not checked" in locked.stderr
+    remedy = re.search("weft: warning: .* port 8080 of the host web bypasses .*: weft (.*)\n", locked.stderr)
     assert locked.returncode == 0 and m.publish().stderr.count("bypasses") == 3
     assert m.outside.http(f"http://{m['web'].ip4}:8080/").status == 200
     must(m.control.weft(*remedy[1].split(), "--wait"))
