@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "mesh/base/arena.h"
 #include "mesh/os/file.h"
@@ -34,6 +35,7 @@
     X(host, "weft-host.service", UNITS "weft-host.service")                                        \
     X(host_path, "weft-host.path", UNITS "weft-host.path")                                         \
     X(drain_itself, "weft-drain-itself.conf", UNITS "weft-drain.service.d/weft-drain.conf")        \
+    X(nftables, "nftables.conf", UNITS "nftables.service.d/weft.conf")                             \
     X(sysusers, "sysusers.conf", "lib/sysusers.d/weft.conf")                                       \
     X(tmpfiles, "tmpfiles.conf", "lib/tmpfiles.d/weft.conf")
 /* Release 0.4.0 installed it on every host. */
@@ -277,6 +279,10 @@ int installation_remove(const char *top, size_t *removed, struct err *err)
         rc = installation_remove_tree(found.gl_pathv[i], err);
         *removed += rc == 0;
     }
+    globfree(&found);
+    add_matches(top, UNITS "nftables.service.d", true, &found);
+    if (found.gl_pathc > 0)
+        (void)rmdir(found.gl_pathv[0]); /* if it is empty */
     globfree(&found);
     return rc;
 }

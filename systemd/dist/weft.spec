@@ -54,6 +54,7 @@ fi
 %config(noreplace) /etc/logrotate.d/weft
 /usr/bin/weft
 /usr/lib/systemd/system/weft-*
+/usr/lib/systemd/system/nftables.service.d
 /usr/lib/sysusers.d/weft.conf
 /usr/lib/tmpfiles.d/weft.conf
 /usr/share/bash-completion/completions/weft

@@ -54,7 +54,7 @@ def test_everything_is_in_place(tree):
             "lib/systemd/system/weft-backup.service", "lib/systemd/system/weft-backup.timer",
             "lib/systemd/system/weft-containers.socket", "lib/systemd/system/weft-containers.service",
             "lib/systemd/system/weft-drain.service", "lib/systemd/system/weft-host.service", "lib/systemd/system/weft-host.path",
-            "lib/systemd/system/weft-drain.service.d/weft-drain.conf",
+            "lib/systemd/system/weft-drain.service.d/weft-drain.conf", "lib/systemd/system/nftables.service.d/weft.conf",
             "lib/sysusers.d/weft.conf", "lib/tmpfiles.d/weft.conf", "share/bash-completion/completions/weft",
             "share/zsh/site-functions/_weft", "share/fish/vendor_completions.d/weft.fish", "share/man/man1/weft.1",
             "share/man/man1/weft-token-create.1",

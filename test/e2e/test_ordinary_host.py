@@ -179,12 +179,26 @@ def test_callers_see_the_same_through_join_secure_upgrade_reboot_and_leave(m):
     compare("after a reboot", ANNOUNCED)
     assert member.unit("nftables").show("Result") == "success"
 
+    member.must(SAVE)
     assert "/etc/nftables.conf" in member.weft("leave").stderr
     compare("after leaving")
     assert not is_ordered()
     seconds_to_shut_down(member)
     compare("after another reboot")
     assert "weft" not in member.must("nft list ruleset")
+
+
+def test_a_restart_of_the_saved_firewall_keeps_it(m):
+    h = m.guest("member")
+    h.app("web", 8080, APP).app("other", 9999, APP).service("web", 8080, protocol="http").join()
+    m.control.weft("secure", "--wait").check_returncode()
+    h.must("systemctl start nftables && nft add rule inet filter input tcp dport 9999 reject with tcp reset")
+    wait_until("the agent has its rules", lambda: "weft-guard" in h.must("nft list tables"))
+    h.must(f"{SAVE} && systemctl restart nftables")
+    assert m["visitor"].http(f"http://{h.ip4}:9999/").is_refused
+    h.must("systemctl reload nftables")
+    m.wait_service(m["shop"], "http://web:8080/")
+    assert "firewall-saved" not in h.status()["problemCodes"]
 
 
 def test_rules_of_netfilter_persistent_are_reported_and_do_no_harm_at_a_boot(m):

@@ -30,6 +30,7 @@ def test_files_are_written_once_and_only_ours_are_removed(tmp_path):
     assert {p.stat().st_mode & 0o777 for p in root.rglob("*") if p.is_dir()} == {0o755}
     units = {p.name: p.read_text().replace("@BIN@", "/opt/x/bin") for p in (ROOT / "systemd").glob("weft-*")}
     units["weft-drain.service.d/weft-drain.conf"] = units.pop("weft-drain-itself.conf")
+    units["nftables.service.d/weft.conf"] = (ROOT / "systemd/nftables.conf").read_text().replace("@BIN@", "/opt/x/bin")
     folder = top / "lib/systemd/system"
     assert {str(p.relative_to(folder)): p.read_text() for p in folder.rglob("*") if p.is_file()} == units
     (top / "share/man/man1/weft.1").write_text("damaged")
