@@ -59,8 +59,15 @@ def test_a_full_table_is_reported_and_ports_outside_the_mesh_leave_it(m):
     wait_until("the server knows", lambda: "connection tracking" in m.control.weft("status").stdout)
     assert not is_exempting()
 
+    def has_entry():
+        """A stale one would stall its connection under a later firewall."""
+        return web.run("grep", "-q", "^.* tcp .* dport=9090 ", "/proc/net/nf_conntrack", seconds=120).returncode == 0
+
+    assert shop.http(f"http://{web.ip4}:9090/").status == 200 and has_entry()
     web.run("nft", "delete table inet own").check_returncode()
     wait_until("ports are exempt", is_exempting)
+    web.status()  # the agent has finished
+    assert not has_entry()
     before = web.metric("weft_conntrack_entries")
     web.run(PYTHON, "-c", FLOWS.replace("7777", "7778"), 5000).check_returncode()
     assert all(shop.http(f"http://{web.ip4}:9090/").status == 200 for _ in range(100))

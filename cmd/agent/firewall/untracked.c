@@ -11,6 +11,7 @@
 #include "cmd/agent/capture/nft_message.h"
 #include "cmd/agent/capture/nft_script.h"
 #include "cmd/agent/host/conntrack.h"
+#include "cmd/agent/host/reversed_flows.h"
 #include "cmd/agent/ruleset/legacy_dump.h"
 #include "cmd/agent/ruleset/nft_dump.h"
 #include "cmd/agent/ruleset/ruleset.h"
@@ -39,6 +40,7 @@ struct untracked {
     bool is_wanted;      /* the table of connections has been filling */
     bool has_plan, needs_all, needs_udp;
     struct port_set *mesh_ports;
+    struct port_set exempt; /* by `script` */
     uint16_t dns_ports[CAPTURE_DNS_MAX];
     size_t dns_port_count;
     int64_t generation; /* of the rules that were read last; -1: none */
@@ -47,14 +49,22 @@ struct untracked {
 
 struct listening {
     struct port_set seen; /* begins with the ports of the mesh */
-    struct buf list;      /* ", 80, 443" */
+    struct port_set *listed;
+    struct buf list; /* ", 80, 443" */
     size_t count;
 };
+
+static bool has_port(const void *set, uint16_t port)
+{
+    const struct port_set *s = set;
+
+    return s->bits[port / 8] & BIT(port % 8);
+}
 
 /* Returns false if it was there already. */
 static bool add_port(struct port_set *s, uint16_t port)
 {
-    bool is_new = !(s->bits[port / 8] & BIT(port % 8));
+    bool is_new = !has_port(s, port);
 
     s->bits[port / 8] |= (uint8_t)BIT(port % 8);
     return is_new;
@@ -103,6 +113,7 @@ static void note_listener(const struct sockdiag_socket *s, void *arg)
 
     if (l->count < UNTRACKED_PORTS_MAX && add_port(&l->seen, s->local.port)) {
         buf_printf(&l->list, ", %u", s->local.port);
+        (void)add_port(l->listed, s->local.port);
         l->count++;
     }
 }
@@ -124,13 +135,14 @@ static void write_tcp_rules(struct str ports, struct buf *out)
                    rules[i][1]);
 }
 
-static void write_tcp(const struct untracked *u, struct buf *out)
+static void write_tcp(const struct untracked *u, struct port_set *listed, struct buf *out)
 {
     struct listening *l = MEM_NEW(struct listening);
     struct sockdiag sockets = {0};
     struct err ignored; /* TCP then stays tracked */
 
     l->seen = *u->mesh_ports;
+    l->listed = listed;
     buf_init(&l->list, SCRIPT_BYTES);
     if (sockdiag_list(&sockets, SOCKDIAG_STATE(LISTEN), note_listener, l, &ignored) == 0 &&
         l->count > 0)
@@ -154,14 +166,15 @@ static void write_udp(const struct untracked *u, const char *chain, struct buf *
     buf_adds(out, " notrack\n");
 }
 
-static void write_script(const struct untracked *u, struct buf *out)
+/* `listed` gets the TCP ports that the script exempts. */
+static void write_script(const struct untracked *u, struct port_set *listed, struct buf *out)
 {
     buf_adds(out, "add table " TABLE " { flags owner; }\n"
                   "add chain " OUTPUT " { type filter hook output priority -299; policy accept; }\n"
                   "add chain " PREROUTING
                   " { type filter hook prerouting priority -299; policy accept; }\n"
                   "flush chain " OUTPUT "\nflush chain " PREROUTING "\n");
-    write_tcp(u, out);
+    write_tcp(u, listed, out);
     if (u->needs_udp)
         return;
     write_udp(u, OUTPUT, out);
@@ -183,6 +196,7 @@ static void remove_table(struct untracked *u)
     u->owner = -1;
     watch_close(&u->events);
     buf_clear(&u->script);
+    u->exempt = (struct port_set){0};
 }
 
 static int open_sockets(struct untracked *u, struct err *err)
@@ -200,9 +214,26 @@ static int open_sockets(struct untracked *u, struct err *err)
     return 0;
 }
 
+/* Removes the entries of ports that have just become exempt. Their sequence numbers would become
+ * stale, so that every packet is invalid once a firewall needs tracking again. */
+static void forget_entries(struct untracked *u, const struct port_set *exempt)
+{
+    struct port_set added;
+    bool has_any = false;
+
+    for (size_t i = 0; i < COUNT(added.bits); i++) {
+        added.bits[i] = exempt->bits[i] & (uint8_t)~u->exempt.bits[i];
+        has_any |= added.bits[i] != 0;
+    }
+    u->exempt = *exempt;
+    if (has_any)
+        reversed_flows_forget_ports(has_port, &added);
+}
+
 /* Making the table is an event too, so a foreign rule that came just before it is noticed. */
 static void update(struct untracked *u)
 {
+    struct port_set exempt = {0};
     struct buf script;
     struct err err;
 
@@ -211,7 +242,7 @@ static void update(struct untracked *u)
         return;
     }
     buf_init(&script, SCRIPT_BYTES);
-    write_script(u, &script);
+    write_script(u, &exempt, &script);
     if (str_eq(buf_str(&script), buf_str(&u->script))) {
         buf_done(&script);
         return;
@@ -228,6 +259,7 @@ static void update(struct untracked *u)
                  "ports outside the mesh");
     buf_done(&u->script);
     u->script = script;
+    forget_entries(u, &exempt);
 }
 
 static void on_rules_changed(struct task *t, unsigned notes)

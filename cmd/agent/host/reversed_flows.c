@@ -32,7 +32,7 @@ struct flow {
     const struct nlattr *tuple, *id;
     uint32_t status;
     bool is_taken_up; /* it is one of TCP, and its handshake was not seen */
-    bool has_zone;
+    bool is_tcp, has_zone;
 };
 
 struct sweep {
@@ -40,6 +40,8 @@ struct sweep {
     int changes; /* a second netlink socket, since the first is busy with the dump */
     size_t count;
     int refusal; /* errno of the last removal that failed */
+    flow_port_fn *is_chosen;
+    const void *arg;
 };
 
 /* ---- reading an entry ---- */
@@ -78,6 +80,8 @@ static int read_ports(const struct nlattr *a, void *arg)
         f->from.port = read_port(a);
     else if (nl_type(a) == CTA_PROTO_DST_PORT)
         f->to.port = read_port(a);
+    else if (nl_type(a) == CTA_PROTO_NUM)
+        f->is_tcp = nl_u8(a) == IPPROTO_TCP;
     return NL_MORE;
 }
 
@@ -180,16 +184,56 @@ static int sweep_flow(const struct nlmsghdr *h, void *arg)
     return ++s->count < REVERSED_FLOWS_READ_MAX ? NL_MORE : NL_DONE;
 }
 
+/* Passes each entry of the table to `each`. Returns false if it cannot be read. */
+static bool read_table(struct sweep *s, nl_message_fn *each)
+{
+    _Alignas(struct nlmsghdr) char room[REQUEST_BYTES];
+    int table = nl_open(NETLINK_NETFILTER, true, 0), error;
+    bool is_read;
+
+    s->changes = nl_open(NETLINK_NETFILTER, true, 0);
+    is_read = table >= 0 && s->changes >= 0 &&
+              (nl_request(table, begin_request(room, IPCTNL_MSG_CT_GET, NLM_F_DUMP, AF_UNSPEC),
+                          each, s) == 0 ||
+               errno == EINTR);
+    error = errno;
+    if (table >= 0)
+        (void)close(table);
+    if (s->changes >= 0)
+        (void)close(s->changes);
+    errno = error;
+    return is_read;
+}
+
+/* An entry that was taken up later may have either direction. */
+static int forget_flow(const struct nlmsghdr *h, void *arg)
+{
+    struct sweep *s = arg;
+    struct flow f = {0};
+
+    (void)nl_each_attribute(h, sizeof(struct nfgenmsg), read_flow, &f);
+    if (f.is_tcp && !f.has_zone && !(f.status & IPS_NAT_MASK) &&
+        ((s->is_chosen(s->arg, f.to.port) && local_address_exists(&f.to)) ||
+         (s->is_chosen(s->arg, f.from.port) && local_address_exists(&f.from))))
+        remove_flow(s, &f);
+    return NL_MORE;
+}
+
+void reversed_flows_forget_ports(flow_port_fn *is_chosen, const void *arg)
+{
+    struct sweep s = {.is_chosen = is_chosen, .arg = arg};
+
+    if (!read_table(&s, forget_flow) || s.refusal)
+        log_warn("old entries of connection tracking stay, so a new stateful firewall may stall "
+                 "open connections: %s",
+                 strerror(s.refusal ? s.refusal : errno));
+}
+
 /* Returns false if another sweep is of no use. */
 static bool sweep(struct reversed_flows *r)
 {
-    _Alignas(struct nlmsghdr) char room[REQUEST_BYTES];
-    struct sweep s = {.changes = nl_open(NETLINK_NETFILTER, true, 0)};
-    int table = nl_open(NETLINK_NETFILTER, true, 0);
-    bool is_read = table >= 0 && s.changes >= 0 &&
-                   (nl_request(table, begin_request(room, IPCTNL_MSG_CT_GET, NLM_F_DUMP, AF_UNSPEC),
-                               sweep_flow, &s) == 0 ||
-                    errno == EINTR);
+    struct sweep s = {0};
+    bool is_read = read_table(&s, sweep_flow);
     bool is_too_large = s.count >= REVERSED_FLOWS_READ_MAX;
 
     if (!r->has_logged && (!is_read || s.refusal || is_too_large)) {
@@ -199,10 +243,6 @@ static bool sweep(struct reversed_flows *r)
                  is_too_large ? "it is too large" : strerror(s.refusal ? s.refusal : errno));
         r->has_logged = true;
     }
-    if (table >= 0)
-        (void)close(table);
-    if (s.changes >= 0)
-        (void)close(s.changes);
     sockdiag_close(&s.sockets);
     return !is_too_large;
 }

@@ -22,3 +22,7 @@ struct reversed_flows;
 
 struct reversed_flows *reversed_flows_new(struct loop *l);
 void reversed_flows_free(struct reversed_flows *r); /* NULL is fine */
+
+/* Removes at once the entries of TCP connections with a local port that `is_chosen` accepts. */
+typedef bool flow_port_fn(const void *arg, uint16_t port);
+void reversed_flows_forget_ports(flow_port_fn *is_chosen, const void *arg);
