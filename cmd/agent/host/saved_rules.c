@@ -10,8 +10,9 @@
 #include "mesh/os/file.h"
 #include "mesh/os/problems.h"
 
-#define LIST_BYTES (64u << 10)
-#define PATH_BYTES 4096u
+#define LIST_BYTES    (64u << 10)
+#define PATH_BYTES    4096u
+#define INCLUDE_DEPTH 4u
 
 /* Where distributions and their manuals keep a saved firewall. */
 static const char *const patterns[] = {
@@ -23,6 +24,7 @@ static const char *const patterns[] = {
 struct saved_rules {
     const char *root;
     uint64_t all, unreadable; /* the versions of these files when they were read */
+    struct buf includes;      /* as find_includes lists them */
     struct buf found;         /* the readable ones with weft's rules, a line for each */
     struct buf hidden;        /* the unreadable ones */
 };
@@ -107,15 +109,94 @@ bool saved_rules_filter(struct str text, struct buf *out)
 
 /* ---- the files ---- */
 
-static void find_files(const char *root, glob_t *found)
+static bool has_line(struct str lines, struct str wanted)
 {
-    char pattern[PATH_BYTES];
+    struct str line;
+
+    while (str_next(&lines, '\n', &line)) {
+        if (str_eq(line, wanted))
+            return true;
+    }
+    return false;
+}
+
+static void add_files(const char *root, struct str pattern, bool is_first, glob_t *found)
+{
+    char path[PATH_BYTES];
+
+    (void)snprintf(path, sizeof(path), "%s%.*s", root, STR_ARG(pattern));
+    (void)glob(path, is_first ? 0 : GLOB_APPEND, NULL, found); /* there may be none */
+}
+
+/* Lists the usual files, and those that match a line of `includes`. A file may come twice. */
+static void find_files(const char *root, struct str includes, glob_t *found)
+{
+    struct str pattern;
 
     *found = (glob_t){0};
-    for (size_t i = 0; i < COUNT(patterns); i++) {
-        (void)snprintf(pattern, sizeof(pattern), "%s%s", root, patterns[i]);
-        (void)glob(pattern, i == 0 ? 0 : GLOB_APPEND, NULL, found); /* there may be none */
+    for (size_t i = 0; i < COUNT(patterns); i++)
+        add_files(root, str_from(patterns[i]), i == 0, found);
+    while (str_next(&includes, '\n', &pattern) && pattern.n > 0)
+        add_files(root, pattern, false, found);
+}
+
+/* Appends the patterns of the file's lines `include "PATTERN"`. nft looks for relative ones in /etc.
+ */
+static void read_includes(const char *path, struct buf *includes)
+{
+    char pattern[PATH_BYTES];
+    struct str rest, line, word, name;
+    struct err ignored;
+    struct buf text;
+
+    buf_init(&text, SAVED_RULES_BYTES);
+    rest = file_read(path, &text, &ignored) == 0 ? buf_str(&text) : STR_NONE;
+    while (next_line(&rest, &line)) {
+        if (!str_cut(&line, '"', &word) || !str_eq(str_trim(word), STR("include")) ||
+            !str_cut(&line, '"', &name) || name.n == 0)
+            continue;
+        (void)snprintf(pattern, sizeof(pattern), "%s%.*s", name.p[0] == '/' ? "" : "/etc/",
+                       STR_ARG(name));
+        if (!has_line(buf_str(includes), str_from(pattern)))
+            buf_printf(includes, "%s\n", pattern);
     }
+    buf_done(&text);
+}
+
+static bool is_regular(const char *path)
+{
+    struct stat s;
+
+    return stat(path, &s) == 0 && S_ISREG(s.st_mode);
+}
+
+/* Lists what the usual files include, directly or through others, a line for each pattern. */
+static void find_includes(const char *root, struct buf *includes)
+{
+    size_t before = SIZE_MAX;
+
+    buf_clear(includes);
+    for (unsigned depth = 0; depth < INCLUDE_DEPTH && includes->n != before; depth++) {
+        glob_t files;
+
+        before = includes->n;
+        find_files(root, buf_str(includes), &files);
+        for (size_t i = 0; i < files.gl_pathc; i++) {
+            if (is_regular(files.gl_pathv[i]))
+                read_includes(files.gl_pathv[i], includes);
+        }
+        globfree(&files);
+    }
+}
+
+static void find_all_files(const char *root, glob_t *found)
+{
+    struct buf includes;
+
+    buf_init(&includes, LIST_BYTES);
+    find_includes(root, &includes);
+    find_files(root, buf_str(&includes), found);
+    buf_done(&includes);
 }
 
 enum content { CONTENT_FOREIGN, CONTENT_OWN, CONTENT_CUT_OFF };
@@ -128,7 +209,7 @@ static enum content examine(const char *path, struct buf *rest)
     struct buf text;
 
     buf_init(&text, SAVED_RULES_BYTES);
-    if (file_read(path, &text, &ignored))
+    if (!is_regular(path) || file_read(path, &text, &ignored))
         buf_clear(&text);
     if (!saved_rules_filter(buf_str(&text), rest))
         content = CONTENT_CUT_OFF;
@@ -158,7 +239,7 @@ int saved_rules_write_report(const char *root, struct err *err)
     int rc;
 
     buf_init(&list, LIST_BYTES);
-    find_files(root, &files);
+    find_all_files(root, &files);
     for (size_t i = 0; i < files.gl_pathc; i++)
         list_if_own(files.gl_pathv[i], &list);
     globfree(&files);
@@ -210,7 +291,7 @@ int saved_rules_remove(const char *root, struct buf *changed, struct err *err)
     glob_t files;
     int rc = 0;
 
-    find_files(root, &files);
+    find_all_files(root, &files);
     for (size_t i = 0; i < files.gl_pathc; i++)
         rc |= remove_from(files.gl_pathv[i], changed, err);
     globfree(&files);
@@ -243,23 +324,33 @@ static void read_files(struct saved_rules *s, const glob_t *files)
         if (access(path, R_OK) == 0) {
             list_if_own(path, &s->found);
         } else {
-            s->unreadable ^= version_of(path);
+            s->unreadable += version_of(path);
             buf_printf(&s->hidden, "%s\n", path);
         }
     }
 }
 
-static void refresh(struct saved_rules *s)
+static uint64_t version_of_all(const glob_t *files)
 {
     uint64_t all = 0;
+
+    for (size_t i = 0; i < files->gl_pathc; i++)
+        all += version_of(files->gl_pathv[i]);
+    return all;
+}
+
+static void refresh(struct saved_rules *s)
+{
     glob_t files;
 
-    find_files(s->root, &files);
-    for (size_t i = 0; i < files.gl_pathc; i++)
-        all ^= version_of(files.gl_pathv[i]);
-    if (all != s->all)
+    find_files(s->root, buf_str(&s->includes), &files);
+    if (version_of_all(&files) != s->all) {
+        globfree(&files);
+        find_includes(s->root, &s->includes);
+        find_files(s->root, buf_str(&s->includes), &files);
+        s->all = version_of_all(&files);
         read_files(s, &files);
-    s->all = all;
+    }
     globfree(&files);
 }
 
@@ -269,17 +360,6 @@ uint64_t saved_rules_unreadable(struct saved_rules *s)
         return 0;
     refresh(s);
     return s->unreadable;
-}
-
-static bool has_line(struct str lines, struct str wanted)
-{
-    struct str line;
-
-    while (str_next(&lines, '\n', &line)) {
-        if (str_eq(line, wanted))
-            return true;
-    }
-    return false;
 }
 
 static void add_problem(struct str path, struct problems *p)
@@ -327,6 +407,7 @@ struct saved_rules *saved_rules_new(const char *root)
     struct saved_rules *s = MEM_NEW(struct saved_rules);
 
     s->root = root;
+    buf_init(&s->includes, LIST_BYTES);
     buf_init(&s->found, LIST_BYTES);
     buf_init(&s->hidden, LIST_BYTES);
     return s;
@@ -336,6 +417,7 @@ void saved_rules_free(struct saved_rules *s)
 {
     if (!s)
         return;
+    buf_done(&s->includes);
     buf_done(&s->found);
     buf_done(&s->hidden);
     mem_free(s);

@@ -94,3 +94,38 @@ TEST(a_file_is_reported_until_it_is_cleaned_and_keeps_its_link_and_mode)
     buf_done(&changed);
     buf_done(&text);
 }
+
+static void put(const char *root, const char *name, const char *text)
+{
+    char path[128];
+    struct err err;
+
+    (void)snprintf(path, sizeof(path), "%s/etc/firewall", root);
+    CHECK_INT(file_mkdirs(path, 0755, &err), 0);
+    (void)snprintf(path, sizeof(path), "%s/etc/%s", root, name);
+    CHECK_INT(file_write(path, str_from(text), 0644, &err), 0);
+}
+
+TEST(included_files_are_followed_also_in_a_circle)
+{
+    char root[] = "/tmp/weft-saved-XXXXXX";
+    struct saved_rules *s = saved_rules_new(mkdtemp(root));
+    struct buf changed;
+    struct err err;
+
+    buf_init(&changed, 4096);
+    put(root, "firewall/saved.rules", OWN FOREIGN);
+    put(root, "firewall/all", "include \"/etc/nftables.conf\"\n\tinclude \"firewall/*.rules\"\n");
+    put(root, "nftables.conf", "# include \"/etc/firewall/all\"\n");
+    CHECK_INT(count_problems(s), 0);
+    put(root, "nftables.conf", "include \"/etc/firewall/all\"\n");
+    CHECK_INT(count_problems(s), 1);
+    CHECK_INT(saved_rules_remove(root, &changed, &err), 0);
+    CHECK(str_ends(buf_str(&changed), STR("/etc/firewall/saved.rules\n")));
+    CHECK_INT(count_problems(s), 0);
+    put(root, "firewall/later.rules", OWN);
+    CHECK_INT(count_problems(s), 1);
+    CHECK_INT(file_remove_tree(root, &err), 0);
+    saved_rules_free(s);
+    buf_done(&changed);
+}
