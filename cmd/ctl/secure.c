@@ -232,7 +232,8 @@ static void print_containers(const struct node *refused)
         return;
     printf("open connections to ");
     print_count(number(refused, "containers"), "container");
-    printf(" from the same host are reset once; new ones pass through the agent\n");
+    printf(" from the same host are reset once; new ones pass through the agent, which "
+           "refuses malformed HTTP unless the label weft.protocol is tcp\n");
 }
 
 void secure_print_refused(const struct node *answer)

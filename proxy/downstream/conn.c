@@ -444,8 +444,9 @@ void conn_open(struct worker *w, int fd, enum socket_kind socket, const struct a
 }
 
 void conn_open_pair(struct worker *w, struct io *io, struct task *task, unsigned note_shift,
-                    const struct addr *from, const struct addr *to, struct str identity,
-                    struct str xfcc, struct str labels, enum app_protocol protocol)
+                    const struct addr *from, const struct addr *to, const struct addr *container,
+                    struct str identity, struct str xfcc, struct str labels,
+                    enum app_protocol protocol)
 {
     struct worker_identity *id = identity.n > 0 ? worker_identity(w, identity) : NULL;
     struct conn *c = conn_new(w, SOCKET_INBOUND);
@@ -454,6 +455,7 @@ void conn_open_pair(struct worker *w, struct io *io, struct task *task, unsigned
     io_pair(io, task, note_shift, c->io, &c->task, 0);
     c->is_pair = c->client.info.is_from_host = true;
     c->pair_protocol = protocol;
+    c->client.info.container = *container;
     c->client.info.original = *to;
     c->client.info.remote = from->family ? *from : *to;
     c->client.info.remote.port = from->family ? from->port : 0;

@@ -89,10 +89,11 @@ struct conn {
 void conn_open(struct worker *w, int fd, enum socket_kind socket, const struct addr *socket_at);
 /* Make the other end of `io` an inbound connection from `from` (family 0: this host) to the local
  * address `to`. `identity` is the caller's, or empty as for plaintext; `xfcc` describes its
- * certificate, and `labels` are its labels. */
+ * certificate, and `labels` are its labels. `container` is as in struct connection_info. */
 void conn_open_pair(struct worker *w, struct io *io, struct task *task, unsigned note_shift,
-                    const struct addr *from, const struct addr *to, struct str identity,
-                    struct str xfcc, struct str labels, enum app_protocol protocol);
+                    const struct addr *from, const struct addr *to, const struct addr *container,
+                    struct str identity, struct str xfcc, struct str labels,
+                    enum app_protocol protocol);
 /* Open an inbound connection from `from` to the local address `to`, with protocol detection.
  * Returns the non-blocking descriptor of the client's end, or -1 with *error. */
 int conn_open_inside(struct worker *w, const struct addr *from, const struct addr *to, int *error);

@@ -257,6 +257,7 @@ static enum tunnel_state dial(struct tunnel *t)
     target.has_bound_source = t->conn->client.info.has_bound_source;
     target.is_from_host = t->conn->client.info.is_from_host;
     target.destination = t->conn->client.info.original;
+    target.container = t->conn->client.info.container;
     upstream_get(t->worker, &t->connecting->wait, &t->task, N_UPSTREAM, &target);
     t->connecting->is_moving = false;
     dial_watch_start(&t->connecting->watch, &t->to, &t->connecting->wait, move);

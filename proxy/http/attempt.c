@@ -80,6 +80,7 @@ static void dial(struct attempt *a, bool fresh)
                                            .identity = snapshot_caller_identity(x->snap->root, l),
                                            .source = x->client->info.remote,
                                            .destination = x->client->info.original,
+                                           .container = x->client->info.container,
                                            .has_bound_source = x->client->info.has_bound_source,
                                            .is_from_host = x->client->info.is_from_host,
                                            .authority = x->request.authority,

@@ -112,6 +112,8 @@ void client_resolve_alias(struct client *c)
         alias.kind == ALIAS_APPLICATION)
         return;
     client_need_owner(c); /* by the address that was called */
+    if (alias.kind == ALIAS_CONTAINER)
+        c->info.container = c->info.original;
     c->info.original = alias.service;
     c->is_to_alias = true;
 }
@@ -265,6 +267,10 @@ enum outcome client_pick(struct client *c, const struct cluster *cluster,
 {
     if (!pick_begin(c->worker, cluster, original, tried, hash, out))
         return OUTCOME_NO_ENDPOINT;
+    /* A container in several networks may treat their callers differently. */
+    if (c->info.container.family && cluster->kind == CLUSTER_LOCAL &&
+        str_eq(cluster->name, c->info.listener->cluster))
+        out->addr = c->info.container;
     return pick_restrict(c->worker, cluster, tried, hash, passes_gate, c, out)
                ? OUTCOME_NONE
                : OUTCOME_FIREWALL_REFUSED;

@@ -30,6 +30,7 @@ struct connection_info {
     struct addr remote;           /* the client */
     struct addr balancer;         /* the peer that sent a PROXY header; else family 0 */
     struct addr original;         /* the original destination */
+    struct addr container;        /* the container's address, if that was called; else family 0 */
     struct str peer_uri;          /* the client's authenticated identity, or empty */
     struct identity *peer;        /* the same in its parts; NULL: it is no service's */
     struct client_labels *labels; /* NULL: the client sent none */

@@ -612,7 +612,7 @@ static void open_pair(struct upstream *u, const struct upstream_target *t)
         creds_format_xfcc(id->creds, u->worker->snap->root->headers.cert_parts, &told);
     else if (who.n > 0)
         buf_printf(&told, "URI=%.*s", STR_ARG(who)); /* its certificate has not come yet */
-    u->worker->proxy->open_pair(u->worker, &u->io, &u->task, 0, &t->shown, &t->addr, who, buf_str(&told),
+    u->worker->proxy->open_pair(u->worker, &u->io, &u->task, 0, &t->shown, &t->addr, &t->container, who, buf_str(&told),
                                 who.n ? worker_labels(u->worker, who) : STR_NONE, pair_protocol(t));
     buf_done(&told);
     if (who.n == 0)
@@ -631,7 +631,7 @@ static void dial_application(struct upstream *u, const struct upstream_target *t
     struct addr source = t->shown, app = t->addr;
     int error, fd;
 
-    if (t->cluster->keeps_destination && !addr_eq(&app, &t->cluster->local) &&
+    if (t->cluster->keeps_destination && !t->container.family && !addr_eq(&app, &t->cluster->local) &&
         !local_address_exists(&app)) {
         app = t->cluster->local;
         source = callers_routable(&source);

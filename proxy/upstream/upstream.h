@@ -41,6 +41,7 @@ struct upstream_target {
     struct addr addr;
     struct str identity;             /* selects the client certificate */
     struct addr source, destination; /* of the client's connection */
+    struct addr container;           /* as in connection_info */
     bool has_bound_source;           /* the client has chosen the address of `source` */
     bool is_from_host;               /* as in connection_info */
     /* set by upstream.c: the source address that the other end sees; family 0: any. Its port is

@@ -139,8 +139,9 @@ struct proxy_shared {
     const struct extension_hooks *extensions;
     /* The other end of `io` becomes an inbound connection: conn_open_pair. */
     void (*open_pair)(struct worker *w, struct io *io, struct task *task, unsigned note_shift,
-                      const struct addr *from, const struct addr *to, struct str identity,
-                      struct str xfcc, struct str labels, enum app_protocol protocol);
+                      const struct addr *from, const struct addr *to, const struct addr *container,
+                      struct str identity, struct str xfcc, struct str labels,
+                      enum app_protocol protocol);
     /* Open an inbound connection over a socket pair: conn_open_inside. */
     int (*open_inside)(struct worker *w, const struct addr *from, const struct addr *to,
                        int *error);

@@ -3,11 +3,12 @@ and reported. Docker and Podman are the real programs."""
 
 import concurrent.futures
 import json
+import re
 import socket
 
 import pytest
 from mesh import PATIENCE, wait_until
-from runtimes import Site
+from runtimes import Site, way_to
 from test_container_services import LONG, STRICT, has_note
 
 SWITCHES = "sysctl -w net.bridge.bridge-nf-call-iptables={0} net.bridge.bridge-nf-call-ip6tables={0}"
@@ -160,6 +161,24 @@ def test_the_rules_for_forwarding_still_keep_neighbours_apart(m):
     finally:
         box.must(f"iptables -w -D {rule}")
     assert status_of(m["cron"], "api") == 200
+
+
+def test_a_call_arrives_at_the_address_that_was_called(m):
+    box, api = m["box"], m["api"]
+    box.must("docker network create --subnet 10.94.0.0/24 second")
+    box.must("docker network connect --ip 10.94.0.9 second api && docker network connect second job")
+    m.apply(STRICT)
+    try:
+        wait_until("it is guarded there", lambda: way_to(m["job"], "http://10.94.0.9:8080/") == "agent")
+        for address in api.ip4, "10.94.0.9":
+            with connect(m["job"], address) as call:
+                call.sendall(b"\0")  # the application waits for the rest of the line
+                ends = rf"{address}\]?:8080 +\S*{address.rsplit('.', 1)[0]}\.1\]?:"  # from that network's bridge
+                wait_until(
+                    f"it arrives at {address}", lambda: re.search(ends, api.run("ss -Htn state established").stdout)
+                )
+    finally:
+        box.must("docker network disconnect second api; docker network disconnect second job; docker network rm second")
 
 
 def test_the_raw_rule_of_recent_docker_does_not_stop_captured_calls(m):
