@@ -12,11 +12,13 @@
 #include "mesh/os/spawn.h"
 
 #define DROP_IN_FOLDER "/etc/systemd/system/service.d"
+#define DROP_IN_MARK   "# Written by weft"
 #define DROP_IN_TEXT                                                                               \
-    "# Written by weft, because this host has services. At a shutdown, services stop after weft\n" \
-    "# has drained the host. drain_at_shutdown = off in /etc/weft/agent.ini removes this file.\n"  \
-    "[Unit]\n"                                                                                     \
-    "Before=weft-drain.service\n"
+    DROP_IN_MARK ", because this host has services. At a shutdown, services stop after weft\n"     \
+                 "# has drained the host. drain_at_shutdown = off in /etc/weft/agent.ini removes " \
+                 "this file.\n"                                                                    \
+                 "[Unit]\n"                                                                        \
+                 "Before=weft-drain.service\n"
 #define TEXT_BYTES   (64u << 10)
 #define SYSTEMCTL_MS 120000
 
@@ -61,7 +63,7 @@ static int remove_drop_in(struct err *err)
 
     buf_init(&text, TEXT_BYTES);
     is_ours = file_read(HOST_SETUP_DROP_IN, &text, &absent) == 0 &&
-              str_starts(buf_str(&text), STR("# Written by weft"));
+              str_starts(buf_str(&text), STR(DROP_IN_MARK));
     buf_done(&text);
     if (!is_ours)
         return 0;
