@@ -230,6 +230,7 @@ def test_traffic_shows_open_connections(m):
     sink = m["vault"].start("sink", PYTHON, "-c", listen)
     m["vault"].weft("agent", "reload")
     wait_until("sink has an address", lambda: m["client"].run("getent", "hosts", "sink").returncode == 0)
+    m.wait_synced()
     holder = m["client"].start("hold", PYTHON, "-c", hold)
     wait_until("the connection is an edge", lambda: edges(m)["client", "sink", None]["open"] == 1, every=0.3)
     assert edges(m)["client", "sink", None]["tcp"]

@@ -206,7 +206,7 @@ def test_rules_of_netfilter_persistent_are_reported_and_do_no_harm_at_a_boot(m):
     h.app("web", 8080, APP).settings(capture="iptables").service("web", 8080, protocol="http").join()
     m.control.weft("secure", "--wait").check_returncode()
     wait_until("the port is guarded", lambda: m["visitor"].http(f"http://{h.ip4}:8080/").is_refused)
-    h.must("iptables -A INPUT -p tcp --dport 9999 -j DROP && systemctl enable netfilter-persistent")
+    h.must("iptables -w -A INPUT -p tcp --dport 9999 -j DROP && systemctl enable netfilter-persistent")
     h.must("netfilter-persistent save")
     wait_until("it is reported", lambda: "/etc/iptables/rules.v4" in h.weft("status").stdout)
 
