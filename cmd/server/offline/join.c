@@ -257,6 +257,21 @@ static int check_stopped(struct joining *j, struct err *err)
     return 0;
 }
 
+/* Otherwise the copies would end, and the next daily backup would delete older ones. */
+static void keep_backup_settings(struct joining *j, struct str ini)
+{
+    struct server_settings former;
+    struct err unread;
+
+    if (server_settings_parse(arena_str(&j->arena, ini), j->ini, &j->arena, &former, &unread)) {
+        fprintf(stderr, "warning: keep_backups and backup_command are not taken over\n");
+        return;
+    }
+    j->settings.backup_command = former.backup_command;
+    if (former.keep_backups)
+        j->settings.keep_backups = former.keep_backups;
+}
+
 /* As the state folder's owner. The database goes first, so that no server finds it without its log.
  */
 static int put_away_state(struct joining *j, struct err *err)
@@ -282,6 +297,8 @@ static int put_away_state(struct joining *j, struct err *err)
     if (file_exists(j->ini))
         rc = file_read(j->ini, &ini, err) ||
              file_write(server_path(&j->arena, j->kept, "server.ini"), buf_str(&ini), 0600, err);
+    if (rc == 0 && ini.n)
+        keep_backup_settings(j, buf_str(&ini));
     buf_done(&ini);
     for (size_t i = 0; rc == 0 && i < COUNT(names); i++)
         rc = replacement_keep(state, names[i], j->kept, &j->arena, err);
