@@ -19,6 +19,7 @@
 #define WARN_TOKEN_MS      (30 * CA_DAY_MS)
 #define WARN_CREDENTIAL_MS (14 * CA_DAY_MS)
 #define WARN_TRUSTED_MS    (90 * CA_DAY_MS)
+#define LAPSED_MS          (7 * CA_DAY_MS) /* after its last use, an expired credential is reported */
 #define ADDRESS_IN_USE_MS  (180 * CA_DAY_MS)
 #define NO_END             INT64_MAX
 
@@ -264,29 +265,36 @@ static bool has_successor(const struct operator_row *rows, size_t count,
 static void add_credential(struct expiry_list *l, const struct operator_row *row, bool is_replaced)
 {
     const bool is_long_lived = row->expires_ms - row->created_ms >= LONG_LIVED_MS;
+    const bool has_ended = row->expires_ms <= l->now_ms;
     struct operator_use use = {0};
     struct err unread;
+    struct str remedy;
     bool is_needed;
 
     if (operator_use_find(l->server->store, row->id, l->arena, &use, &unread) || !use.at_ms)
         return;
     is_needed = !is_replaced && is_in_use(l, row->created_ms, use.at_ms, row->expires_ms);
-    add(l, &(struct expiry){
-               .kind = is_long_lived ? "credential" : NULL,
-               .name = row->id,
-               .subject = arena_printf(l->arena, "the credential %.*s of %.*s", STR_ARG(row->id),
-                                       STR_ARG(row->name)),
-               .remedy = arena_printf(l->arena,
-                                      "give its holder a new one from weft operator create, and "
-                                      "run weft operator revoke %.*s",
-                                      STR_ARG(row->id)),
-               .end_ms = row->expires_ms,
-               .is_near = is_long_lived &&
-                          is_near(l, row->created_ms, row->expires_ms, WARN_CREDENTIAL_MS),
-               .code = is_needed ? PROBLEM_CREDENTIAL_EXPIRY : PROBLEM_NOTE,
-               .address = row->address,
-               .created_ms = row->created_ms,
-               .learns_address = true});
+    if (has_ended && (!is_needed || !is_long_lived || l->now_ms - use.at_ms > LAPSED_MS))
+        return;
+    remedy = has_ended
+                 ? STR("give its holder a new one with the same name from weft operator create")
+                 : arena_printf(l->arena,
+                                "give its holder a new one from weft operator create, and "
+                                "run weft operator revoke %.*s",
+                                STR_ARG(row->id));
+    add(l, &(struct expiry){.kind = is_long_lived ? "credential" : NULL,
+                            .name = row->id,
+                            .subject = arena_printf(l->arena, "the credential %.*s of %.*s",
+                                                    STR_ARG(row->id), STR_ARG(row->name)),
+                            .remedy = remedy,
+                            .effect = "its calls are refused",
+                            .end_ms = row->expires_ms,
+                            .is_near = is_long_lived && is_near(l, row->created_ms, row->expires_ms,
+                                                                WARN_CREDENTIAL_MS),
+                            .code = is_needed ? PROBLEM_CREDENTIAL_EXPIRY : PROBLEM_NOTE,
+                            .address = row->address,
+                            .created_ms = row->created_ms,
+                            .learns_address = true});
 }
 
 /* A login by a provider is renewed by logging in again. */
@@ -299,7 +307,7 @@ static void list_credentials(struct expiry_list *l)
     if (operator_row_list(l->server->store, l->arena, &rows, &count, &unread))
         return;
     for (size_t i = 0; i < count; i++) {
-        if (rows[i].provider.n == 0 && operator_row_is_valid(&rows[i], l->now_ms))
+        if (rows[i].provider.n == 0 && !rows[i].is_revoked)
             add_credential(l, &rows[i], has_successor(rows, count, &rows[i]));
     }
 }

@@ -423,6 +423,10 @@ TEST(a_credential_in_use_is_announced_until_it_has_a_successor)
     CHECK_WELL(&m);
     pass_days(&m, 2);
     CHECK_SAYS(&m, "problems", " of ci ends");
+    pass_days(&m, 4);
+    CHECK_INT(server_get(&m, ci, "/v1/whoami").status, 200);
+    pass_days(&m, 2);
+    CHECK_SAYS(&m, "problems", "its calls are refused");
     (void)server_operator(&m, "ci", "view", NULL);
     CHECK_WELL(&m);
     CHECK(!text_has(said(&m, "notes"), "unused"));
