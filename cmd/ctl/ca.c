@@ -473,7 +473,8 @@ static int offline_run(const struct args *a)
     if (code == EXIT_DONE && !output_is_json(a))
         output_text("\nThe root's key is in %s. Move that file to a safe place.\n"
                     "Each server now makes a new daily backup, and deletes its older ones, which "
-                    "have the key. Backups elsewhere still have it.\n",
+                    "have the key. A server that is down does so when it returns. Other backups, "
+                    "and folders replaced-TIME in the state folders, still have it.\n",
                     path);
     return call_done(&c, code);
 }

@@ -163,11 +163,16 @@ int db_prepare(sqlite3 *db, struct err *err)
                    err);
 }
 
-void db_empty_wal(sqlite3 *db)
+int db_empty_wal(sqlite3 *db, struct err *err)
 {
+    int rc;
+
     sqlite3_busy_timeout(db, 0);
-    (void)sqlite3_wal_checkpoint_v2(db, NULL, SQLITE_CHECKPOINT_TRUNCATE, NULL, NULL);
+    rc = sqlite3_wal_checkpoint_v2(db, NULL, SQLITE_CHECKPOINT_TRUNCATE, NULL, NULL);
     sqlite3_busy_timeout(db, BUSY_TIMEOUT_MS);
+    if (rc == SQLITE_BUSY || rc == SQLITE_LOCKED)
+        return err_set(err, ERR_CONFLICT, "the database is being read, as by a backup");
+    return rc == SQLITE_OK ? 0 : db_failed(db, rc, err);
 }
 
 int db_check(sqlite3 *db, const char *how, int64_t *version, struct err *err)

@@ -127,7 +127,7 @@ int db_make_file(const char *path, int flags, struct err *err);
 int db_open(const char *path, int flags, sqlite3 **db, struct err *err);
 /* Settings of every connection. */
 int db_prepare(sqlite3 *db, struct err *err);
-void db_empty_wal(sqlite3 *db); /* unless another process reads it */
+int db_empty_wal(sqlite3 *db, struct err *err); /* ERR_CONFLICT: another process reads it */
 /* The path as SQLite wants it: no link in it but, refused then, the file itself. */
 int db_real_path(const char *path, char out[PATH_BYTES], struct err *err);
 /* Is the file there, and does the log beside it belong to it? ERR_CONFLICT for a copy that was laid

@@ -179,6 +179,10 @@ int store_compact(struct store *s, int64_t seq, struct err *err)
         return -1;
     }
     s->compacted = upto;
-    db_empty_wal(s->db);
     return 0;
+}
+
+int store_erase_past(struct store *s, int64_t seq, struct err *err)
+{
+    return store_compact(s, seq, err) ? -1 : db_empty_wal(s->db, err);
 }

@@ -177,6 +177,25 @@ def test_a_key_in_a_file_is_not_lost_and_cures_an_expired_issuer_from_any_server
 
 
 @pytest.mark.takes_long
+def test_a_server_that_was_down_erases_the_key_and_one_that_joins_again_keeps_its_backups():
+    with Mesh() as m:
+        c, key = Cluster(m, 3), m.dir / "root.key"
+        late = c.followers()[0]
+        late.stop()
+        must(c.writer().weft("ca", "offline", key))
+        assert files_with(late.host, key)
+        late.start()
+        wait_until("it is erased", lambda: not files_with(late.host, key), every=0.5)
+
+        late.stop()
+        set_keys(late.host, keep_backups=30, backup_command='cp "$1" /dev/null')
+        must(c.writer().weft("server", "remove", late.name))
+        c.join(late, "--replace")
+        wait_until("the command runs", lambda: metric(late.host, "weft_backup_copy_timestamp_seconds"))
+        assert "\nkeep_backups = 30\n" in (late.host.config / "server.ini").read_text()
+
+
+@pytest.mark.takes_long
 def test_the_last_server_that_a_token_in_use_names_is_removed_only_by_force():
     with Mesh() as m:
         c = Cluster(m, 1)

@@ -345,9 +345,12 @@ static void catch_up(struct task *t, unsigned notes)
 
     (void)notes;
     write_folder(f);
-    if (f->replaced_seq && store_compact(s->store, f->replaced_seq, &err))
-        log_warn("former keys of the authority stay in the database for now: %s", err.text);
-    f->replaced_seq = 0;
+    if (f->replaced_seq && store_erase_past(s->store, f->replaced_seq, &err)) {
+        log_debug("former keys of the authority stay in the database for now: %s", err.text);
+        timer_in(&f->timer, RETRY_MS);
+    } else {
+        f->replaced_seq = 0;
+    }
     arena_init(&a);
     buf_init(&row, CA_RECORD_MAX);
     if (read_row(s->store, &row, &err) ||
@@ -394,7 +397,11 @@ struct authority_follower *authority_follower_new(struct server_state *s, void (
                                                   void *arg, struct err *err)
 {
     struct authority_follower *f = MEM_NEW(struct authority_follower);
+    struct ca_view v;
 
+    ca_view(s->ca, &v);
+    if (v.offline_ms) /* the server may have stopped before the key was erased */
+        f->replaced_seq = store_seq(s->store);
     f->server = s;
     f->on_change = on_change;
     f->arg = arg;
