@@ -187,6 +187,7 @@ def test_restrictions_concern_only_their_site(m):
     assert m.outside.http(f"http://{m['web'].ip4}:8080/").status == 200
     must(m.control.weft(*remedy[1].split(), "--wait"))
     assert m.outside.http(f"http://{m['web'].ip4}:8080/").is_refused and m.publish().stderr == ""
+    assert "password" in m.control.weft("explain", "edge", "https://locked.own.test/").stdout
     flags = at(m.edge)
     statuses = {x: m.status(f"https://{x}.own.test/", *flags) for x in ("open", "office", "staff", "locked")}
     assert statuses == {"open": 200, "office": 403, "staff": 302, "locked": 401}

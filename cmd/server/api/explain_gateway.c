@@ -94,6 +94,14 @@ void explain_compare_handshakes(const struct prediction *before, struct predicti
 
 /* ---- the call ---- */
 
+/* A client asks for the host of its URL. */
+static struct str server_name_of(const struct explanation *e)
+{
+    struct str host = url_host_of(e->stream.in_head.authority);
+
+    return arena_lower(e->a, str_sub(host, 0, host.n - str_ends(host, STR("."))));
+}
+
 void explain_gateway(struct explanation *e, const struct listener *l, const struct addr *from)
 {
     struct judged j = {.client = {.kind = LISTENER_GATEWAY,
@@ -101,6 +109,8 @@ void explain_gateway(struct explanation *e, const struct listener *l, const stru
                                   .remote = *from,
                                   .original = e->address}};
 
+    if (l->is_chain)
+        j.client.sni = server_name_of(e);
     explain_handshake(e, l);
     e->rules = e->view.rules;
     e->forwarded_for = *from;
