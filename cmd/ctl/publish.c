@@ -133,6 +133,7 @@ static int read_site_flags(struct publication *p)
     r->allow = flag_list(p, "allow");
     r->login = flag_text(a, "login");
     r->password = flag_text(a, "password");
+    r->is_forced = args_has(a, "force");
     r->has_hsts = args_has(a, "hsts");
     if (r->to.n == 0)
         return usage("which service shall answer? weft publish HOST --to SERVICE[:PORT]");
@@ -475,7 +476,7 @@ static const struct flag publish_flags[] = {
     {"password", 0, FLAG_TEXT, "CREDENTIAL", "Admit only the users of weft credential password."},
     {"max-body", 0, FLAG_TEXT, "SIZE", "Refuse larger request bodies, such as 10M."},
     {"remove", 0, FLAG_SWITCH, NULL, "Delete the documents of the site."},
-    {"force", 0, FLAG_SWITCH, NULL, "Replace documents that were written or edited by hand."},
+    {"force", 0, FLAG_SWITCH, NULL, "Replace edited documents; let a wildcard restrict others."},
     {"dry-run", 0, FLAG_SWITCH, NULL, "Print the difference, and change nothing."},
     {"message", 'm', FLAG_TEXT, "TEXT", "Message for the history."},
     {"timeout", 0, FLAG_TEXT, "DURATION", "Give up waiting after this time (default 2m)."},

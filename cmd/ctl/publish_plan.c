@@ -5,6 +5,7 @@
 #include "mesh/base/text.h"
 #include "mesh/document/decode.h"
 #include "mesh/document/encode.h"
+#include "mesh/expr/match.h"
 #include "mesh/expr/url.h"
 #include "mesh/format/finding_codes.h"
 #include "mesh/format/json_writer.h"
@@ -507,6 +508,47 @@ static int check_access(const struct planner *p, struct err *err)
                    STR_ARG(p->r->login), format_candidates(&names, p->a));
 }
 
+static bool is_restricted(const struct site_request *r)
+{
+    return r->allow.n || r->login.n || r->password.n;
+}
+
+static bool shares_gateway(const struct planner *p, const struct node *site)
+{
+    const struct node *g = first_of(site, "gateways");
+
+    while (g && !is_chosen(p, g))
+        g = g->next;
+    return g && has_text(site, "namespace", p->plan.ns);
+}
+
+/* Refuse a restricted wildcard that covers the host of another site, whichever of them is new. */
+static int check_wildcards(const struct planner *p, const struct node *other, struct err *err)
+{
+    for (const struct node *h = first_of(other, "hosts"); h; h = h->next) {
+        for (const struct str *own = p->r->hosts; own < p->r->hosts + p->r->host_count; own++) {
+            const bool closes = is_restricted(p->r) && match_host_covers(*own, h->text);
+
+            if (closes || (first_of(other, "restrictions") && match_host_covers(h->text, *own)))
+                return err_set(err, ERR_CONFLICT,
+                               "the restrictions of %.*s would apply to the site %.*s too; give "
+                               "the wildcard a domain of its own, or add --force",
+                               STR_ARG(closes ? *own : h->text), STR_ARG(closes ? h->text : *own));
+        }
+    }
+    return 0;
+}
+
+static int check_other_sites(const struct planner *p, struct err *err)
+{
+    for (const struct node *n = first_of(p->facts->sites, "items"); n; n = n->next) {
+        if (!p->r->is_forced && !has_text(n, "site", p->plan.label) && shares_gateway(p, n) &&
+            check_wildcards(p, n, err))
+            return -1;
+    }
+    return 0;
+}
+
 /* ---- the documents ---- */
 
 /* Write a document up to the members of its spec. `suffix` follows the site's name. */
@@ -598,7 +640,7 @@ static void write_virtual_service(struct planner *p)
     json_array(w, "http");
     json_object(w, NULL);
     /* The policies must cover every port that serves, even if a proxy is trusted later. */
-    if (!serves_port_80(p) && (p->r->allow.n || p->r->login.n || p->r->password.n)) {
+    if (!serves_port_80(p) && is_restricted(p->r)) {
         json_array(w, "match");
         json_object(w, NULL);
         json_int(w, "port", 443);
@@ -793,7 +835,8 @@ int site_plan_make(const struct site_request *r, const struct site_facts *facts,
     choose_name(&p);
     p.gateways = r->gateways.n ? r->gateways : present_gateways(&p);
     if (choose_gateways(&p, err) || choose_destination(&p, err) || check_hosts(&p, err) ||
-        check_certificate(&p, err) || check_access(&p, err) || write_documents(&p, err))
+        check_certificate(&p, err) || check_access(&p, err) || check_other_sites(&p, err) ||
+        write_documents(&p, err))
         return -1;
     *out = p.plan;
     return 0;

@@ -26,6 +26,7 @@ struct site_request {
     struct str login, password;             /* a provider, and a Credential with users */
     uint64_t body_max;                      /* 0: no limit */
     bool has_hsts;
+    bool is_forced; /* the restrictions of a wildcard may cover other sites */
 };
 
 /* Responses of the API. */

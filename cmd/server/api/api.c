@@ -181,7 +181,8 @@ const struct api_route api_routes[] = {
      .summary = "List endpoints", .query = api_page_query},
     {"GET", "/v1/sites", ACCESS_VIEW, api_list_sites,
      .summary = "List the sites of `weft publish`", .place = API_PREFERS_WRITER,
-     .details = "Each has `hosts`, `destination`, `gateways` and `certificate`. A site with "
+     .details = "Each has `hosts`, `destination`, `gateways` and `certificate`, whose state is "
+                "`incomplete` if it `lacks` a host. A site with "
                 "`restrictions` has `bypass` if its service accepts plaintext. The response also "
                 "has the `gateways`, `providers` and `dnsZones` that a site can use."},
     {"GET", "/v1/credentials/status", ACCESS_VIEW, api_list_credential_status, .filters = true,

@@ -28,11 +28,13 @@ static const struct object *find_document(struct api_call *c, enum kind_id kind,
 
 /* ---- certificates ---- */
 
-/* Write what the certificate says. `hosts` are those that it should be valid for. */
-static void write_chain(struct json_writer *w, const struct cert_chain *chain,
+/* Write what the certificate says. `hosts` are those that it should be valid for. Returns
+ * whether it is. */
+static bool write_chain(struct json_writer *w, const struct cert_chain *chain,
                         const struct str *hosts, size_t host_count)
 {
     struct str rest, name;
+    bool covers_all = true;
     struct buf text;
 
     buf_init(&text, CERT_BYTES_MAX);
@@ -44,8 +46,10 @@ static void write_chain(struct json_writer *w, const struct cert_chain *chain,
     if (hosts) {
         json_array(w, "lacks");
         for (size_t i = 0; i < host_count; i++) {
-            if (!acme_hosts_cover(buf_str(&text), hosts[i]))
-                json_str(w, NULL, hosts[i]);
+            if (acme_hosts_cover(buf_str(&text), hosts[i]))
+                continue;
+            json_str(w, NULL, hosts[i]);
+            covers_all = false;
         }
         json_end(w);
     }
@@ -53,12 +57,15 @@ static void write_chain(struct json_writer *w, const struct cert_chain *chain,
     cert_format_issuer(chain, &text);
     json_str(w, "issuer", buf_str(&text));
     buf_done(&text);
+    return covers_all;
 }
 
-static const char *state_of(const struct acme_status *status, int64_t left_ms)
+static const char *state_of(const struct acme_status *status, int64_t left_ms, bool covers_all)
 {
     if (left_ms <= 0)
         return "expired";
+    if (!covers_all)
+        return "incomplete";
     return status->is_former ? "former" : "valid";
 }
 
@@ -76,9 +83,11 @@ static void write_certificate(struct api_call *c, const struct object *credentia
 
     json_object(w, "certificate");
     if (chain && cert_describe(chain, 0, &info, &ignored) == 0) {
-        json_cstr(w, "state", state_of(&status, info.not_after_ms - loop_wall_ms(c->server->loop)));
+        const int64_t left_ms = info.not_after_ms - loop_wall_ms(c->server->loop);
+        const bool covers_all = write_chain(w, chain, hosts, host_count);
+
+        json_cstr(w, "state", state_of(&status, left_ms, covers_all));
         json_time(w, "notAfter", info.not_after_ms);
-        write_chain(w, chain, hosts, host_count);
     } else {
         json_cstr(w, "state", "missing");
     }

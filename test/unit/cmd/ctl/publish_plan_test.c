@@ -14,6 +14,8 @@
 
 #define SITES                                                                                      \
     "items: [{site: a-b.test, name: a-b-test, namespace: default, hosts: [a-b.test, c.test], "     \
+    "gateways: [{namespace: default, name: edge}]}, "                                              \
+    "{site: w, namespace: default, hosts: ['*.in.zone.test'], restrictions: [allow], "             \
     "gateways: [{namespace: default, name: edge}]}]\n"                                             \
     "providers: [staff]\n"                                                                         \
     "dnsZones: [zone.test]\n"
@@ -130,6 +132,9 @@ TEST(bad_input_is_refused_with_a_remedy)
         {"*.notzone.test", .r.credential = STR_INIT("any"), .has = "[acme_dns]"},
         {"www.test c.test",
          .has = "c.test belongs to the site a-b.test (Gateway default/a-b-test)"},
+        {"*.zone.test", .r.allow = STR_INIT("::1"),
+         .has = "of *.zone.test would apply to the site *.in"},
+        {"a.in.zone.test", .has = "of *.in.zone.test would apply to the site a.in.zone.test"},
         {"c.test a-b.test", .has = "name that first"},
         {.r.credential = STR_INIT("far"),
          .has = "no Credential far with certificate; there are: own"},
@@ -150,6 +155,7 @@ TEST(the_documents_have_what_was_asked_for)
                              "{\"weft/site\":\"www.test\"}"},
         {"a-b.test", .has = "\"name\":\"a-b-test\""},
         {"a-b.test", .all = INNER "," EDGE, .has = "\"selector\":{\"app\":\"edge\"}"},
+        {"a.in.zone.test", .r.is_forced = true, .has = "a-in-zone-test"},
         {"a.b.test", .has = "\"name\":\"a-b-test-"},
         {"*.zone.test", .has = "\"name\":\"wildcard-zone-test\""},
         {"a123456789b123456789c123456789d123456789e123456789f123456789.test",
