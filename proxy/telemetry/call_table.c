@@ -286,7 +286,7 @@ void call_table_add_retried(struct call_table *t, const struct record *r,
     counters_of(t, r, s, 0)[COUNTER_RETRIED]++;
 }
 
-void call_table_add_waiting(struct call_table *t, const struct record *r,
+bool call_table_add_waiting(struct call_table *t, const struct record *r,
                             const struct stream_info *s)
 {
     int64_t waited_ms = s->stalled_ms > 0 ? s->ended_ms - s->stalled_ms : r->duration_ms;
@@ -294,6 +294,7 @@ void call_table_add_waiting(struct call_table *t, const struct record *r,
 
     n[COUNTER_WAITING]++;
     n[COUNTER_STUCK] += waited_ms >= CALL_STUCK_MS && (!s->stream || s->stream->in_ended);
+    return n[COUNTER_WAITING] == 1;
 }
 
 void call_table_add_table(struct call_table *t, const struct call_table *more)

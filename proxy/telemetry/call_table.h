@@ -65,7 +65,8 @@ void call_table_add_ended(struct call_table *t, const struct record *r,
                           const struct stream_info *s);
 void call_table_add_retried(struct call_table *t, const struct record *r,
                             const struct stream_info *s);
-void call_table_add_waiting(struct call_table *t, const struct record *r,
+/* Returns true for the first call of its key. */
+bool call_table_add_waiting(struct call_table *t, const struct record *r,
                             const struct stream_info *s);
 /* Add a record alone, as far as its texts had room. */
 void call_table_add_record(struct call_table *t, const struct record *r);

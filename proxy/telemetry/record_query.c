@@ -268,7 +268,7 @@ static size_t print_requests(const struct record_query *q, struct recorder *cons
 {
     struct record_query_search s = {
         .query = q,
-        .found = mem_array(count * (RECORDS_KEPT + FAILURES_KEPT + RARE_KEPT + WAITING_KEPT) + 1,
+        .found = mem_array(count * (RECORDS_KEPT + FAILURES_KEPT + RARE_KEPT + WAITING_ROOM) + 1,
                            sizeof(*s.found))};
     size_t shown;
 

@@ -26,7 +26,7 @@ void recorder_init(struct recorder *r)
     ring_init(&r->all, RECORDS_KEPT, RECORD_ROOM);
     ring_init(&r->failed, FAILURES_KEPT, RECORD_TEXT_MAX);
     /* The last scan stays readable while the next is written. */
-    ring_init(&r->waiting, 2 * WAITING_KEPT, RECORD_ROOM);
+    ring_init(&r->waiting, 2 * WAITING_ROOM, RECORD_ROOM);
     ring_init(&r->kinds, CALL_KINDS_KEPT, RECORD_ROOM);
     r->seen = (struct call_kinds){0};
     atomic_init(&r->kind_dropped_ms, 0);
@@ -167,9 +167,9 @@ void recorder_begin_scan(struct recorder *r)
 bool recorder_add_open(struct recorder *r, const struct stream_info *s)
 {
     size_t bytes = record_fill(&r->scratch.record, RECORD_ROOM, s);
+    bool is_first = call_table_add_waiting(table_in(&r->scanned), &r->scratch.record, s);
 
-    call_table_add_waiting(table_in(&r->scanned), &r->scratch.record, s);
-    if (r->found == WAITING_KEPT)
+    if (r->found >= (is_first ? WAITING_ROOM : WAITING_KEPT))
         return false;
     r->found++;
     r->scratch.record.number = atomic_load_explicit(&r->looks, memory_order_relaxed) + 1;

@@ -381,6 +381,20 @@ TEST(all_waiting_calls_and_retried_tries_are_counted)
     rig_free(r);
 }
 
+TEST(the_waiting_calls_of_one_service_leave_room_for_that_of_another)
+{
+    struct rig *r = rig_new();
+    struct call c;
+
+    recorder_begin_scan(&r->recorder);
+    for (unsigned i = 0; i < 3 * WAITING_KEPT; i++)
+        CHECK_INT(recorder_add_open(&r->recorder, prepare(&c, STR("chat"), OUTCOME_NONE, 0)),
+                  i < WAITING_KEPT);
+    CHECK(recorder_add_open(&r->recorder, prepare(&c, STR("shop"), OUTCOME_NONE, 0)));
+    recorder_end_scan(&r->recorder);
+    rig_free(r);
+}
+
 TEST(rows_say_which_calls_the_other_end_counts_differently)
 {
     struct connection_info in = {.kind = LISTENER_INBOUND}, out = {.kind = LISTENER_OUTBOUND};
