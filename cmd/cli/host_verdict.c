@@ -45,7 +45,7 @@ static unsigned reasons_of(const struct node *host, int64_t now_ms)
         [HOST_REFUSES_REVISION] = lacks_revision && refuses,
         [HOST_REFUSED_SERVICES] = has_any(host, "refusedServices"),
         [HOST_REFUSED_LABELS] = has_any(host, "refusedLabels"),
-        [HOST_PROBLEMS] = has_any(host, "problems"),
+        [HOST_PROBLEMS] = has_any(host, "problems") && !node_is_true(host, "restarting"),
         [HOST_RIVAL] = node_text(host, "rival").n > 0,
     };
     unsigned reasons = 0;

@@ -212,8 +212,8 @@ static bool has_notes(const struct node *root)
     const struct node *hosts = node_get(root, STR("hosts"));
 
     for (const struct node *n = hosts ? hosts->first : NULL; n; n = n->next) {
-        if (has_any(n, "notes") || str_eq(node_text(n, "state"), STR("pending")) ||
-            node_is_true(n, "knowsOneServer"))
+        if (has_any(n, "notes") || node_is_true(n, "restarting") ||
+            str_eq(node_text(n, "state"), STR("pending")) || node_is_true(n, "knowsOneServer"))
             return true;
     }
     return has_any(root, "notes") || has_any(root, "trafficEnded");
@@ -275,6 +275,8 @@ static void print_notes(const struct node *hosts)
     for (const struct node *h = hosts ? hosts->first : NULL; h; h = h->next) {
         const struct node *notes = node_get(h, STR("notes"));
 
+        if (node_is_true(h, "restarting") && status_host_verdict(h).is_well)
+            print_lines("note: ", node_text(h, "name"), node_get(h, STR("problems")));
         for (const struct node *n = notes ? notes->first : NULL; n; n = n->next)
             count_text(&counts, n->text);
     }

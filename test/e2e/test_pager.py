@@ -41,8 +41,8 @@ class Shop:
     def member(self, name, **settings):
         return self.m.host(name).settings(metrics="0.0.0.0:15020", **settings)
 
-    def serve(self, name, host=None, calls=None, protocol="http", limits=None, **settings):
-        h = self.member(host or name, **settings).service(name, PORT, protocol=protocol)
+    def serve(self, name, host=None, calls=None, protocol="http", limits=None, keys=None, **settings):
+        h = self.member(host or name, **settings).service(name, PORT, protocol=protocol, **(keys or {}))
         self.modes[h.name] = {"next": {"name": calls, "port": PORT, "patience": 5}} if calls else {}
         self.behave(h.name)
         self.start_app(h.name)
@@ -206,7 +206,7 @@ TABLE = [
     Incident(hang, "store.default does not answer", "WeftServiceFails", STORE, 2),
     Incident(slow_by_rule, "store.default is slow", "WeftFinding", STORE, 2, "(VirtualService default/store)"),
     Incident(database_turns_away, "db.default seems to turn its clients away", "WeftFinding", {"service": "db"}, 1),
-    Incident(silence, "gateway edge.default has lost its calls", "WeftFinding", {"kind": "silent"}),
+    Incident(silence, "gateway edge.default has lost its calls", "WeftFinding", {"kind": "silent"}, 1),
     Incident(surge, "gateway edge.default gets", "WeftFinding", {"kind": "surge"}),
     Incident(zone, "zone eu/b is cut off or down: 3 of its 3 hosts", "WeftPlaceFails", {"at_zone": "eu/b"}, 3),
     Incident(only_host, "host store is away", "WeftPlaceFails", {"at_host": "store"}, 3),
@@ -263,6 +263,21 @@ def test_one_critical_alert_names_the_cause(shops, incident):
 
     wait_until("it is the only one", is_alone, ALERT_S, every=1)
     assert len(s.prometheus.ask('max_over_time(ALERTS{alertstate="firing"}[1h])')) <= 1
+
+
+@pytest.mark.takes_long
+def test_a_restart_with_a_health_check_is_a_note_until_no_instance_is_left():
+    with Mesh() as m:
+        s = Shop(m)
+        for host in ("web1", "web2"):
+            s.serve("web", host, keys={"check": "tcp", "check_interval": "1s"})
+        s.call("web", 4)
+        s.wait_for_calls("web", 20)
+        s.apps["web1"].stop()
+        text = wait_until("it is told", lambda: "unhealthy" in (text := s.status()) and text, PATIENCE, every=0.5)
+        assert "note: web1: service default/web is unhealthy" in text, text
+        s.apps["web2"].stop()
+        wait_until("it is a problem", lambda: m.control.weft("status").returncode == 1, PATIENCE, every=0.5)
 
 
 # ---- healthy days, all in one mesh: each function builds its part, and goes on after each minute that it yields ----

@@ -88,7 +88,7 @@ interface Avoided {
 
 interface Host {
   id: string; name: string; address: string; state: string; joined: string; endpoints: string;
-  connected: boolean; awaited?: boolean; retired?: boolean; unknown?: boolean; server?: string; version?: string; revision?: number;
+  connected: boolean; awaited?: boolean; retired?: boolean; restarting?: boolean; unknown?: boolean; server?: string; version?: string; revision?: number;
   verdict: { well: boolean; condition: string; reasons: string[] }; drains?: { name: string; since: string }[];
   lastSeen?: string; capture?: string; certificateNotAfter?: string; source?: string; rival?: string;
   refused?: string; problems?: string[]; problemCodes?: string[]; notes?: string[]; noteCodes?: string[];

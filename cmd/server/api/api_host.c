@@ -12,10 +12,12 @@
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/publish/registration.h"
 #include "cmd/server/session/session.h"
+#include "cmd/server/traffic/traffic.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
+#include "mesh/os/problems.h"
 #include "mesh/schema/service_name.h"
 #include "store/records/ledger.h"
 #include "store/records/registry.h"
@@ -140,6 +142,18 @@ static void write_facts(struct api_call *c, struct json_writer *w, const struct 
                   loop_wall_ms(s->loop) - MAX(presence_away_ms(s->presences, h->id), 0));
 }
 
+/* Are failing health checks all that is wrong with a host? */
+static bool is_only_unhealthy(const struct node *host)
+{
+    const struct node *codes = node_get(host, STR("problemCodes"));
+
+    for (const struct node *n = codes ? codes->first : NULL; n; n = n->next) {
+        if (!str_eq(n->text, problem_code_name(PROBLEM_SERVICE_UNHEALTHY)))
+            return false;
+    }
+    return codes && codes->first;
+}
+
 /* The facts come from a session, an Envoy or another server, and have a common form only in the
  * response, so the verdict reads them back from there. */
 void api_write_host(struct api_call *c, struct json_writer *w, const struct registry_host *h)
@@ -153,6 +167,10 @@ void api_write_host(struct api_call *c, struct json_writer *w, const struct regi
     arena_init(&a);
     if (json_read(arena_printf(&a, "{%.*s}", STR_ARG(str_sub(buf_str(w->out), start, w->out->n))),
                   &a, &host, &err) == 0) {
+        if (is_only_unhealthy(host) && traffic_may_restart(c->api->traffic, h)) {
+            json_bool(w, "restarting", true);
+            node_set(host, STR("restarting"), node_bool(&a, true));
+        }
         host_verdict_add(host, loop_wall_ms(c->server->loop), &a);
         json_node(w, "verdict", node_get(host, STR("verdict")));
     }

@@ -6,6 +6,8 @@
 #define SOONER_MS    20000 /* and an effect so much before a surge */
 #define SHARE        4u    /* a cause accounts for one in so many bad calls of a victim, or more */
 #define ENDING_MS    15000 /* for which a victim may fail after its cause */
+#define STEADY_MS    20000 /* of good calls, to compare with */
+#define RECONNECTS   5u    /* at least so many, and so many times the usual */
 #define HOSTS_NAMED  4u
 #define FINDINGS_MAX 2000u /* beyond so many, only those of one service are linked */
 
@@ -124,6 +126,42 @@ static bool can_be_passed_on(const struct traffic_finding *f)
     return !has_kind(f, "path") && !finding_is_about_volume(f) && 2 * stopped <= all;
 }
 
+/* Has a victim closed far more connections to a TCP service since it began to fail? Return 0 if the
+ * window has too little of the time before, and otherwise 1 or -1. */
+static int compare_connections(const struct linker *l, const struct party *service,
+                               const struct traffic_finding *victim)
+{
+    int64_t from_ms = MAX(l->window->from_ms, victim->called_ms),
+            at_ms = victim->since_ms - victim->since_ms % HISTORY_STEP_MS;
+    double before = 0, after = 0;
+
+    if (victim->called_ms == 0 || at_ms - from_ms < STEADY_MS)
+        return 0;
+    for (const struct window_entry *e = window_entries(l->window, service); e; e = e->next) {
+        if (e->is_repeat || !roster_calls_as(l->roster, &e->key->name.edge.from, &victim->service))
+            continue;
+        for (const struct window_sample *s = e->samples; s; s = s->earlier)
+            *(s->step->start_ms < at_ms ? &before : &after) +=
+                (double)window_sample_counts(s).n[COUNTER_CONNECTIONS];
+    }
+    before *= (double)(l->window->to_ms - at_ms) / (double)(at_ms - from_ms);
+    return after >= RECONNECTS * MAX(before, 1) ? 1 : -1;
+}
+
+/* Can a slight finding explain another one? */
+static bool is_enough_for(const struct linker *l, const struct traffic_finding *cause,
+                          const struct traffic_finding *victim)
+{
+    int rise;
+
+    if (has_kind(cause, "slow"))
+        return has_kind(victim, "slow");
+    if (!has_kind(cause, "connections") || !victim->is_error)
+        return victim->is_error;
+    rise = compare_connections(l, &cause->service, victim);
+    return rise > 0 || (rise == 0 && cause->goes_on);
+}
+
 /* Return the number of bad calls by which a finding explains that of another service, or 0. */
 static uint64_t explains(const struct linker *l, const struct traffic_finding *cause,
                          const struct traffic_finding *victim)
@@ -132,10 +170,13 @@ static uint64_t explains(const struct linker *l, const struct traffic_finding *c
 
     if (is_same_party(&cause->service, &victim->service) ||
         cause->since_ms > victim->since_ms + LATER_MS ||
-        (cause->counts_tries && !cause->is_critical) ||
-        (cause->is_slight && !has_kind(victim, "slow")))
+        (cause->counts_tries && !cause->is_critical))
         return 0;
     count = harm_to(l, cause, &victim->service);
+    if (count > 0 && cause->is_slight && !is_enough_for(l, cause, victim))
+        return 0;
+    if (cause->is_slight && has_kind(cause, "connections")) /* any other cause is likelier */
+        return MIN(count, 1);
     /* Services on one host that calls as itself seem to call each other. A call takes longer than
      * those that it makes. */
     if (count > 0 && harm_to(l, victim, &cause->service) > 0 && cause->mean_ms > victim->mean_ms)
@@ -158,6 +199,8 @@ static void link_to_callee(struct linker *l, struct linked_finding *victim)
         struct linked_finding *one = l->all[i];
         uint64_t count = root_of(one) == victim ? 0 : explains(l, &one->finding, f);
 
+        if (one->finding.is_over && one->finding.is_slight)
+            continue;
         if (count > 0 && one->finding.is_over) {
             has_ended_cause = has_ended_cause || f->until_ms <= one->finding.until_ms + ENDING_MS;
         } else if (count > most) {
@@ -447,6 +490,17 @@ static void link_places(struct linker *l)
 
 /* ---- all ---- */
 
+/* Make a slight finding a cause. Connections had ended before too, so the victim knows better when
+ * their fault began. */
+static void begin_with(struct traffic_finding *cause, const struct traffic_finding *victim)
+{
+    cause->is_slight = false;
+    if (!has_kind(cause, "connections") || cause->goes_on)
+        return;
+    cause->since_ms = victim->since_ms;
+    cause->began_by_ms = victim->began_by_ms;
+}
+
 /* Point each finding at its root. A cause is as grave as the gravest of its victims, and they are
  * over when it is. */
 static void flatten(struct linker *l)
@@ -456,7 +510,8 @@ static void flatten(struct linker *l)
 
         if (root == one)
             continue;
-        root->finding.is_slight = root->finding.is_slight && one->finding.is_slight;
+        if (root->finding.is_slight && !one->finding.is_slight)
+            begin_with(&root->finding, &one->finding);
         one->cause = root;
         one->finding.is_over = one->finding.is_over || root->finding.is_over;
         root->finding.is_critical = root->finding.is_critical || one->finding.is_critical;

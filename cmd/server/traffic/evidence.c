@@ -1,8 +1,11 @@
 #include "cmd/server/traffic/evidence.h"
 
+#include <float.h>
+
 #define HOLD_MIN_MS 3000
 #define HOLD_MAX_MS 120000
 #define SURE_CALLS  3u   /* the share of fewer bad calls is chance */
+#define PAUSE_STEPS 3u   /* without a bad call, which part a relapse from the fault before */
 #define SLACK_MS    2000 /* of an estimated time */
 
 uint64_t measure_of(struct measure m, const struct call_counts *c)
@@ -137,7 +140,8 @@ static void find_beginning(const struct service_calls *s, const struct window_pa
 {
     size_t count = (size_t)((s->longer->to_ms - s->longer->from_ms) / HISTORY_STEP_MS) + 1;
     struct step_calls *steps = ARENA_ARRAY(s->arena, count, struct step_calls);
-    double threshold, excess = 0, most = 0;
+    double threshold, excess = 0, most = -DBL_MAX, missing = 0;
+    size_t pause = 0;
 
     for (const struct window_entry *e = s->longer_entries; e; e = e->next) {
         if (window_part_has(p, e->key))
@@ -147,6 +151,10 @@ static void find_beginning(const struct service_calls *s, const struct window_pa
         count--;
     threshold = find_threshold(steps, count);
     for (size_t i = count; i-- > 0;) {
+        pause = steps[i].bad > 0 ? 0 : pause + 1;
+        missing = steps[i].bad > 0 ? 0 : missing + threshold * steps[i].all;
+        if (pause >= PAUSE_STEPS && missing >= 2 * SURE_CALLS)
+            break;
         excess += steps[i].bad - threshold * steps[i].all;
         if (steps[i].bad == 0 || excess <= most)
             continue;

@@ -350,6 +350,41 @@ static bool is_scanned(const struct judge *j, const struct window_part *p)
     return !has_lost_calls(j, &p->key->name.edge.to, served);
 }
 
+/* Has a caller whose calls were served until lately had none served for a while? */
+static bool has_lost_service(const struct judge *j, struct str caller)
+{
+    int64_t served_ms = 0;
+    uint64_t served = 0;
+
+    for (const struct window_entry *e = j->calls.longer_entries; e; e = e->next) {
+        if (e->is_repeat || calls_served(&e->counts) == 0 ||
+            !str_eq(e->key->texts[BY_CALLER], caller))
+            continue;
+        served += calls_served(&e->counts);
+        served_ms = MAX(served_ms, e->last_ms);
+    }
+    return served >= MISSED_CALLS &&
+           j->at_ms - served_ms > 10 * FINDINGS_LONGER_MS / (int64_t)served + HISTORY_STEP_MS;
+}
+
+static bool is_served_since(const struct judge *j, int64_t since_ms)
+{
+    for (const struct window_entry *e = j->calls.longer_entries; e; e = e->next) {
+        if (calls_served(&e->counts) > 0 && e->last_ms >= since_ms)
+            return true;
+    }
+    return false;
+}
+
+/* Does a job ask for what does not exist, or exists already, while all who were served still are? */
+static bool is_lookup(const struct judge *j, const struct history_key *worst)
+{
+    return worst->name.cause.n == 0 && !j->standing.is_rejecting &&
+           str_has_word(STR("404 409 grpc-5 grpc-6"), worst->name.status) &&
+           is_served_since(j, j->at_ms - FINDINGS_LONGER_MS / 2) &&
+           !has_lost_service(j, worst->texts[BY_CALLER]);
+}
+
 static void check_rejections(struct judge *j)
 {
     const struct call_counts *c = &j->whole->counts;
@@ -369,13 +404,26 @@ static void check_rejections(struct judge *j)
     v = examine(j, p, REJECTED);
     if (is_limited)
         v.worst = evidence_cause(&j->calls, p, (struct measure){.count = refused});
-    /* One program may look up what does not exist, and a rate limit is there to refuse scanners. */
-    v.finding.is_critical =
-        (p == j->whole || v.worst->name.cause.n > 0 || is_entrance(&v.finding.caller)) &&
-        !is_scanned(j, p);
+    v.finding.is_slight = !is_entrance(&v.worst->name.edge.from) && is_lookup(j, v.worst);
+    /* A rate limit is there to refuse scanners. */
+    v.finding.is_critical = !v.finding.is_slight && !is_scanned(j, p);
     report_share(j, p, &v, false);
 }
 
+static bool fails_alone(const struct window_part *all, const struct window_part *p);
+
+static bool has_failing_instance(struct judge *j)
+{
+    const struct window_part *all = split(j, BY_INSTANCE);
+
+    for (const struct window_part *p = all; p; p = p->next) {
+        if (fails_alone(all, p))
+            return true;
+    }
+    return false;
+}
+
+/* The retries that avoid one instance go to the others, which would have had those calls anyway. */
 static void check_retries(struct judge *j)
 {
     const struct call_counts *c = &j->whole->counts;
@@ -384,7 +432,8 @@ static void check_retries(struct judge *j)
     if (retried(c) < 2 * CALLS_FEW || !is_share(retried(c), c->n[COUNTER_CALLS], 50))
         return;
     v = examine(j, j->whole, (struct measure){.count = retried});
-    v.finding.counts_tries = v.finding.is_critical = true;
+    v.finding.counts_tries = true;
+    v.finding.is_critical = !has_failing_instance(j);
     report(j, &v, "retries",
            arena_printf(j->arena, "needs many retries: %.*s", STR_ARG(cause_of(j, v.worst))),
            arena_printf(j->arena, "retries multiply the load, with %llu tries for %llu calls: %.*s",
@@ -415,6 +464,8 @@ static bool has_become_slow(const struct judge *j, uint32_t now_ms, uint32_t lim
     uint64_t prompt = call_counts_timed(c) - call_counts_slower(c, limit_ms),
              expected = expected_calls(j, u->prompt_per_hour);
 
+    if (j->patience.has_same_clients && call_counts_percentile(c, 95) > CALL_HELD_MS)
+        return false;
     if (j->standing.is_slow)
         return now_ms > SLOW_MS && now_ms / 3 >= u->median_ms;
     return now_ms > SLOW_MS && now_ms / 5 >= u->median_ms &&
@@ -455,27 +506,61 @@ static uint32_t find_small_bytes(const struct usual *u, const struct call_counts
     return ms <= 2 * (uint64_t)u->connection_ms + SLOW_MS ? u->connection_bytes / 2 : 0;
 }
 
-/* A TCP service that turns its clients away accepts their connections, says why, and closes them.
- * Probes of its port look the same, but take none of the usual connections away. */
+/* Have small connections taken the place of the usual ones? Probes of a port are small too, but take
+ * none away. */
+static bool have_become_small(const struct judge *j, struct measure small)
+{
+    uint64_t expected = expected_calls(j, j->past.usual.per_hour), ordinary = 0;
+
+    if (connection_bytes(&j->whole->counts) >= small.smaller_bytes)
+        return false;
+    for (const struct window_entry *e = j->entries; e; e = e->next) {
+        if (!e->is_repeat)
+            ordinary += e->counts.n[COUNTER_CONNECTIONS] - measure_of(small, &e->counts);
+    }
+    return expected >= MISSED_CALLS && 4 * ordinary < expected;
+}
+
+static uint64_t connections(const struct call_counts *c)
+{
+    return c->n[COUNTER_CONNECTIONS];
+}
+
+/* Connections of a pool seldom end, so nothing is usual for them. If callers fail and only then
+ * keep connecting, causes.c makes this their cause. */
+static void report_connecting(struct judge *j)
+{
+    const struct call_counts *c = &j->whole->counts;
+    struct evidence v = examine(j, j->whole, (struct measure){.count = connections});
+
+    v.finding.is_slight = true;
+    report(
+        j, &v, "connections",
+        STR("seems to be at fault: its callers fail, and keep opening new connections to it"),
+        arena_printf(j->arena,
+                     "%llu connections have ended, after %llu bytes and %llu ms on average; "
+                     "before its callers failed, far fewer did",
+                     (unsigned long long)connections(c), (unsigned long long)connection_bytes(c),
+                     (unsigned long long)(c->n[COUNTER_CONNECTION_MS] / connections(c))),
+        STR("read the application's own log: it may refuse connections, or be blocked by a lock"));
+}
+
+/* A TCP service that turns its clients away accepts their connections, says why, and closes them. */
 static void check_connections(struct judge *j)
 {
     const struct call_counts *c = &j->whole->counts;
     const struct usual *u = &j->past.usual;
-    uint64_t count = c->n[COUNTER_CONNECTIONS], ordinary = 0;
+    uint64_t count = connections(c);
     struct measure small = {0};
     struct evidence v;
 
     if (count < BUSY_PART || 2 * failed(c) > count || (j->expected & BIT(EXPECTED_REJECTED)))
         return;
     small.smaller_bytes = find_small_bytes(u, c);
-    if (connection_bytes(c) >= small.smaller_bytes)
+    if (!have_become_small(j, small)) {
+        report_connecting(j);
         return;
-    for (const struct window_entry *e = j->entries; e; e = e->next)
-        ordinary +=
-            e->is_repeat ? 0 : e->counts.n[COUNTER_CONNECTIONS] - measure_of(small, &e->counts);
-    if (expected_calls(j, u->per_hour) < MISSED_CALLS ||
-        4 * ordinary >= expected_calls(j, u->per_hour))
-        return;
+    }
     v = examine(j, j->whole, small);
     v.finding.is_error = v.finding.is_critical = true;
     report(

@@ -27,6 +27,7 @@ struct traffic_finding {
     bool is_error;                /* calls fail */
     bool is_critical;             /* callers notice it, so somebody must act now */
     bool is_over;                 /* good calls have followed */
+    bool goes_on;                 /* it continues an incident */
     bool is_slight;               /* it is a finding only if it explains another one */
     bool counts_tries;            /* it is about failed tries, which retries may hide */
     struct party service, caller; /* no name: none, or several */

@@ -15,7 +15,9 @@ struct incident {
     struct traffic_finding finding; /* its weight is the greatest so far; it has no harms */
     struct str worst_text, worst_summary; /* of that weight; shown once it has ended */
     struct str revision, instance_change; /* JSON, or empty */
+    int64_t relapse_ms;                   /* the beginning, or that of its last relapse */
     bool is_active, is_blamed;
+    bool has_recovered;  /* good calls have followed */
     bool is_critical;    /* in its last judgement; `finding` says whether it ever was */
     size_t victim_count; /* while incidents are sorted */
 };
@@ -80,10 +82,24 @@ void incidents_free(struct incidents *all)
     mem_free(all);
 }
 
+/* Unfold an incident that has ended under a much later one of its own service. A hang ends with
+ * calls that fail, and is still what happened. */
+static void unfold(const struct incidents *all, struct incident *one)
+{
+    for (size_t i = 0; !one->is_active && one->cause_id > one->id && i < all->count; i++) {
+        const struct traffic_finding *cause = &all->all[i]->finding;
+
+        if (all->all[i]->id == one->cause_id && is_same_party(&cause->service, &one->finding.service) &&
+            cause->since_ms > one->finding.since_ms + FINDINGS_RECENT_MS / 2)
+            one->cause_id = 0;
+    }
+}
+
 void incidents_begin(struct incidents *all, int64_t now_ms)
 {
     all->now_ms = now_ms;
     for (size_t i = all->count; i-- > 0;) {
+        unfold(all, all->all[i]);
         all->all[i]->is_active = false;
         if (all->all[i]->finding.until_ms < now_ms - HISTORY_MS)
             remove_at(all, i);
@@ -147,8 +163,9 @@ static struct incident *find(const struct incidents *all, const struct traffic_f
 {
     for (size_t i = 0; i < all->count; i++) {
         const struct traffic_finding *old = &all->all[i]->finding;
+        int64_t pause_ms = all->all[i]->has_recovered ? INCIDENT_HOLD_MS : INCIDENT_PAUSE_MS;
 
-        if (f->since_ms <= old->until_ms + INCIDENT_PAUSE_MS &&
+        if (f->since_ms <= old->until_ms + pause_ms &&
             old->since_ms <= f->until_ms + INCIDENT_PAUSE_MS && str_eq(old->kind, f->kind) &&
             is_same_party(&old->service, &f->service) && str_eq(old->instance, f->instance) &&
             str_eq(old->host, f->host) && str_eq(old->zone, f->zone))
@@ -157,14 +174,22 @@ static struct incident *find(const struct incidents *all, const struct traffic_f
     return NULL;
 }
 
+static bool is_relapse(const struct incident *one, const struct traffic_finding *f)
+{
+    return one->has_recovered && f->since_ms > one->finding.until_ms;
+}
+
 void incidents_recall(const struct incidents *all, struct traffic_finding *f)
 {
     const struct incident *one = find(all, f);
 
-    if (!one)
+    if (!one || is_relapse(one, f))
         return;
-    f->since_ms = MIN(f->since_ms, one->finding.since_ms);
-    f->began_by_ms = MIN(f->began_by_ms, one->finding.began_by_ms);
+    f->goes_on = true;
+    if (f->is_slight || one->relapse_ms < f->since_ms)
+        f->since_ms = one->relapse_ms;
+    f->began_by_ms =
+        f->is_slight ? one->finding.began_by_ms : MIN(f->began_by_ms, one->finding.began_by_ms);
 }
 
 /* ---- adding ---- */
@@ -198,7 +223,7 @@ static struct incident *add(struct incidents *all, const struct traffic_finding 
     set_text(&one->finding.host, f->host);
     set_text(&one->finding.zone, f->zone);
     set_text(&one->finding.protocol, f->protocol);
-    one->finding.since_ms = f->since_ms;
+    one->relapse_ms = one->finding.since_ms = f->since_ms;
     one->finding.began_by_ms = f->began_by_ms;
     one->finding.usual = f->usual;
     one->id = ++all->last_id;
@@ -249,8 +274,11 @@ struct incident *incidents_add(struct incidents *all, const struct traffic_findi
 
     if (is_new)
         one = add(all, f);
+    if (is_relapse(one, f))
+        one->relapse_ms = f->since_ms;
     update(one, f);
     one->is_active = !f->is_over;
+    one->has_recovered = f->is_over;
     if (one->is_active || is_new)
         one->cause_id = cause_id;
     return one;

@@ -25,7 +25,7 @@ void incidents_free(struct incidents *all); /* NULL is fine */
 /* Fill the map `standing` of struct findings_input, from the arena. */
 void incidents_standing(const struct incidents *all, int64_t at_ms, struct arena *a,
                         struct map *out);
-/* Give a finding the beginning of the incident that it continues, if there is one. */
+/* Give a finding the beginning of the incident that it continues, or of its last relapse. */
 void incidents_recall(const struct incidents *all, struct traffic_finding *f);
 
 /* Begin a judgement. Only what it adds and is not over will be active. */

@@ -26,8 +26,9 @@ struct instance {
     struct party service;
     struct str host;
     struct looks looks;
-    int64_t seen_ms; /* in the roster */
-    int64_t sure_ms; /* when its looks were last all known */
+    int64_t seen_ms;   /* in the roster */
+    int64_t served_ms; /* when it was last in service */
+    int64_t sure_ms;   /* when its looks were last all known */
     enum change last;
     int64_t from_ms, to_ms; /* between which that happened */
 };
@@ -88,11 +89,17 @@ static void note(struct instance *one, enum change what, int64_t from_ms, int64_
     one->to_ms = now_ms;
 }
 
+static struct str key_of(const struct party *service, struct str host, struct str name,
+                         struct arena *a)
+{
+    return arena_printf(a, "%.*s %.*s %.*s", STR_ARG(party_key(service, a)), STR_ARG(host),
+                        STR_ARG(name));
+}
+
 static void review_instance(struct instance_changes *all, const struct roster_host *h,
                             const struct roster_instance *now, int64_t now_ms, struct arena *a)
 {
-    struct str key = arena_printf(a, "%.*s %.*s %.*s", STR_ARG(party_key(&now->service, a)),
-                                  STR_ARG(h->name), STR_ARG(now->name));
+    struct str key = key_of(&now->service, h->name, now->name, a);
     struct instance *one = map_get(&all->instances, key);
     const struct looks looks = {.labels = hash_or(now->labels, 1),
                                 .run = hash_or(now->run, one ? one->looks.run : 0),
@@ -111,6 +118,7 @@ static void review_instance(struct instance_changes *all, const struct roster_ho
     }
     one->looks = looks;
     one->seen_ms = now_ms;
+    one->served_ms = looks.is_serving ? now_ms : one->served_ms;
     if (h->state == ROSTER_PRESENT && (now->run.n > 0 || looks.run == 0))
         one->sure_ms = now_ms;
 }
@@ -139,6 +147,18 @@ void instance_changes_review(struct instance_changes *all, const struct roster *
         }
     }
     all->reviewed_ms = now_ms;
+}
+
+bool instance_changes_has_served(const struct instance_changes *all, const struct party *service,
+                                 struct str host, struct str name)
+{
+    const struct instance *one;
+    struct arena a;
+
+    arena_init(&a);
+    one = map_get(&all->instances, key_of(service, host, name, &a));
+    arena_done(&a);
+    return one && one->served_ms >= all->reviewed_ms - RESTART_MS;
 }
 
 /* ---- blaming ---- */

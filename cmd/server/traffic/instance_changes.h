@@ -11,6 +11,7 @@
 #include "cmd/server/traffic/roster.h"
 
 #define CHANGE_BEFORE_MS 120000 /* an earlier change is not blamed */
+#define RESTART_MS       90000  /* for which an instance may be down, if no call fails */
 
 struct instance_changes {
     struct map instances;
@@ -20,6 +21,9 @@ struct instance_changes {
 void instance_changes_init(struct instance_changes *all);
 void instance_changes_done(struct instance_changes *all);
 void instance_changes_review(struct instance_changes *all, const struct roster *r, int64_t now_ms);
+/* Has an instance served within RESTART_MS? `name` is as in struct roster_instance. */
+bool instance_changes_has_served(const struct instance_changes *all, const struct party *service,
+                                 struct str host, struct str name);
 /* Return the last change that came just before a finding and can explain it, as {"time",
  * "instance", "summary"}, or NULL. */
 const struct node *instance_changes_find(const struct instance_changes *all,

@@ -4,9 +4,9 @@
 #include "mesh/schema/expected_traffic.h"
 
 /* For so long, an instance that restarts may fail its tries if no call fails. */
-#define CLOSED_MS   90000 /* while its port is closed */
-#define STARTING_MS 30000 /* while it answers with errors */
-#define CAUGHT_MAX  2u    /* calls that a restart may catch under way */
+#define CLOSED_MS   RESTART_MS /* while its port is closed */
+#define STARTING_MS 30000      /* while it answers with errors */
+#define CAUGHT_MAX  2u         /* calls that a restart may catch under way */
 
 struct run {
     const struct judgement *judgement;

@@ -6,6 +6,7 @@
 #define MUTE_CALLS    8u    /* so many answers are not missing by chance */
 #define GRACE_MS      20000 /* for the first late answer */
 #define LONG_GRACE_MS 70000 /* the same, while calls wait for long */
+#define CLIENTS_TIMES 4u    /* the clients of long polls may pause between their calls */
 #define MINUTE_MS     60000
 #define AGE_UNKNOWN   2u /* 40 s: of a service that answers nothing, and has not before */
 #define AGE_SERVING   3u /* 80 s: of one that answers other calls */
@@ -80,6 +81,9 @@ static bool is_mute(const struct patience *p, const struct activity *x, size_t s
     if (past->usual.per_hour == 0)
         return x->served_ms == 0 && pause_ms >= grace_ms;
     /* Long polls that began together are answered together. */
+    if (p->has_same_clients && past->answer_age > 0 &&
+        pause_ms < (int64_t)CALL_STUCK_MS << past->answer_age)
+        return false;
     return pause_ms >= MAX(MUTE_MS, 2 * (int64_t)past->usual.median_ms) &&
            usual_calls(past->usual.per_hour, pause_ms) >= MUTE_CALLS * shares;
 }
@@ -100,6 +104,8 @@ void patience_init(struct patience *p, const struct call_window *w,
             add_entry(&t, p, w, e, a);
     }
     grace_ms = t.stuck > 0 ? LONG_GRACE_MS : GRACE_MS;
+    p->has_same_clients =
+        t.waiting > 0 && t.waiting * 1000 <= CLIENTS_TIMES * (uint64_t)past->usual.busy_ms;
     p->is_all_mute = is_mute(p, &t.whole, 1, grace_ms);
     p->is_serving = t.served_lately >= CALLS_FEW;
     p->is_early = w->to_ms - t.late_departure_ms < grace_ms;
@@ -136,6 +142,8 @@ unsigned patience_overdue_age(const struct patience *p, const struct history_key
     const struct past *past = p->past;
     unsigned age = MIN(MAX(past->answer_age, past->usual.held_age), CALL_STUCK_AGES - 1);
 
+    if (p->has_same_clients)
+        return MAX(age, AGE_SERVING);
     if (past->usual.per_hour > 0 && map_get(&p->mute, k->name.instance) &&
         (p->is_all_mute || !p->holds_calls))
         return age;

@@ -17,7 +17,10 @@ struct patience {
     bool is_all_mute; /* the service as a whole */
     bool is_serving;  /* it has served several calls in the last minute */
     bool holds_calls; /* by habit, or because it answers many calls late */
-    bool is_early;    /* late answers may still come */
+    /* About as many calls wait as are usually under way. The clients of long polls always have one
+     * open, whether news come or not, while other calls pile up. */
+    bool has_same_clients;
+    bool is_early; /* late answers may still come */
 };
 
 /* `entries` are those of a service in the window, which covers some minutes. */

@@ -151,6 +151,37 @@ void traffic_write_status(const struct traffic *t, struct json_writer *w)
     json_end(w);
 }
 
+static bool is_served(const struct server_state *s, const struct registry_workload *w)
+{
+    size_t count;
+    const struct registry_workload *const *all =
+        registry_offers(s->registry, w->ns, w->service, &count);
+
+    for (size_t i = 0; i < count; i++) {
+        if (all[i]->withdrawn.n == 0)
+            return true;
+    }
+    return false;
+}
+
+bool traffic_may_restart(const struct traffic *t, const struct registry_host *h)
+{
+    const struct registry_workload *all;
+    size_t count;
+
+    if (!t || !t->history)
+        return false;
+    all = registry_workloads_of(t->server->registry, h->id, &count);
+    for (size_t i = 0; i < count; i++) {
+        const struct party service = {PARTY_SERVICE, all[i].ns, all[i].service};
+
+        if (!instance_changes_has_served(&t->changes, &service, h->name, all[i].instance) ||
+            (all[i].withdrawn.n > 0 && !is_served(t->server, &all[i])))
+            return false;
+    }
+    return count > 0;
+}
+
 /* Append the gauge weft_hosts_accounted. */
 static void write_accounted(const struct traffic *t, struct buf *out)
 {

@@ -17,6 +17,7 @@
 #define TRAFFIC_LINGER_MS 600000
 
 struct questions;
+struct registry_host;
 struct traffic;
 
 struct traffic_query {
@@ -32,4 +33,7 @@ void traffic_free(struct traffic *t);
 void traffic_reply(struct traffic *t, struct serve_request *r, const struct traffic_query *q);
 /* Write the members of /v1/status about the traffic, if the server collects it. */
 void traffic_write_status(const struct traffic *t, struct json_writer *w);
+/* Can the unhealthy instances of a host be restarting? Each has served a moment ago, and another
+ * instance of its service takes the calls. `t` may be NULL. */
+bool traffic_may_restart(const struct traffic *t, const struct registry_host *h);
 void traffic_metrics(const struct traffic *t, struct buf *out);

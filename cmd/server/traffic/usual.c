@@ -15,6 +15,7 @@ static const struct {
     {"perHour", offsetof(struct usual, per_hour)},
     {"medianMs", offsetof(struct usual, median_ms)},
     {"promptPerHour", offsetof(struct usual, prompt_per_hour)},
+    {"busyMs", offsetof(struct usual, busy_ms)},
     {"tailMs", offsetof(struct usual, tail_ms)},
     {"waiting", offsetof(struct usual, waiting)},
     {"heldAge", offsetof(struct usual, held_age)},
@@ -131,6 +132,8 @@ static void finish(struct past *p, int64_t at_ms)
     p->usual.median_ms = call_counts_quantile(&p->served, 50);
     slow = call_counts_slower(&p->served, clamp(2 * (uint64_t)p->usual.median_ms));
     p->usual.prompt_per_hour = hourly(call_counts_timed(&p->served) - slow, until_ms - p->first_ms);
+    p->usual.busy_ms =
+        clamp(p->served.n[COUNTER_SUM_MS] / (uint64_t)MAX((until_ms - p->first_ms) / 1000, 1));
     p->usual.tail_ms = call_counts_percentile(&p->served, 99);
     if (p->served.n[COUNTER_CONNECTIONS] < USUAL_CALLS)
         return;

@@ -20,6 +20,7 @@ struct usual {
     uint32_t tail_ms;         /* 99% of them were answered within this time */
     uint32_t waiting;         /* the most calls that waited at one time */
     uint32_t held_age; /* call_counts_overdue_age() of the calls that their clients gave up */
+    uint32_t busy_ms;  /* the time of all served calls in a second */
     /* Nine of ten TCP connections carried so many bytes, and lasted so long, or more. */
     uint32_t connection_bytes, connection_ms;
 };

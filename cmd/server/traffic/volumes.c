@@ -13,6 +13,7 @@
 #define DELAY_MS    3000 /* until the calls of a step are all reported */
 #define LEAST_STEPS 3    /* that a change must last */
 #define RAMP_STEPS  12   /* within which a surge builds up */
+#define START_STEPS 6    /* within which the calls of a new mesh begin */
 #define BLOCK_CALLS 50   /* enough to tell a change from chance */
 #define BLOCK_STEPS 30   /* at most */
 #define SURGE_TIMES 8
@@ -25,6 +26,7 @@ struct volume {
     int64_t first_step, last_step;      /* that had calls */
     uint32_t steps[2][STEPS];           /* by is_repeat */
     uint32_t sums[SLOTS], peaks[SLOTS]; /* the calls of a slot, and of its busiest step */
+    int64_t mesh_step;                  /* the first_step of the oldest party, during a review */
     enum volume_state state;
     int64_t since_step, limit_step; /* of a change; it becomes usual at its limit */
     double usual;                   /* calls in a step before it */
@@ -229,15 +231,18 @@ static bool is_full(struct span s)
     return s.count > SPAN_STEPS - BLOCK_STEPS;
 }
 
-/* Has a gateway had hardly any calls before these steps? It is then judged by them, however few. */
+/* Has a party had hardly any calls before these steps? It is then judged by them, however few. But
+ * calls to one service that began later than those of the mesh may be a job, unless they last. */
 static bool is_whole_life(const struct volume *v, int64_t end, struct span s, int64_t block)
 {
     int64_t slot = end / SLOT_STEPS;
     double others = slot_sum(v, slot - SLOTS, slot + SLOTS / 8) -
                     sum(v, v->last_step + 1, v->last_step + 1 - (end - s.count - block));
 
-    return v->party.kind == PARTY_GATEWAY && s.count >= 2 * block &&
-           4 * others <= s.mean * (double)s.count;
+    if (v->party.kind != PARTY_GATEWAY && s.count < SLOT_STEPS &&
+        end - s.count - block > v->mesh_step + START_STEPS)
+        return false;
+    return s.count >= 2 * block && 4 * others <= s.mean * (double)s.count;
 }
 
 static void begin(struct volume *v, enum volume_state state, int64_t since, struct span s)
@@ -435,11 +440,15 @@ static void review(const struct volumes *all, struct volume *v, int64_t end,
 void volumes_review(struct volumes *all, int64_t now_ms, const struct volume_reviewer *r)
 {
     int64_t end = (now_ms - DELAY_MS) / STEP_MS;
+    int64_t mesh_step = end;
     const struct map_entry *e;
 
+    for (size_t i = 0; (e = map_each(&all->by_party, &i));)
+        mesh_step = MIN(mesh_step, ((const struct volume *)e->value)->first_step);
     for (size_t i = 0; (e = map_each(&all->by_party, &i));) {
         struct volume *v = e->value;
 
+        v->mesh_step = mesh_step;
         /* If the clock was set back, the counts lie in the future. */
         if (v->last_step < end - SLOTS * SLOT_STEPS || v->last_step > end + SLOT_STEPS)
             volume_free(map_del(&all->by_party, e->key));

@@ -14,10 +14,10 @@ export function conditionOf({ verdict: { well, condition, reasons }, withdrawn }
   return CONDITIONS[condition] ?? [well ? "plain" : "bad", condition];
 }
 
-/** @param {{problems?: string[], problemCodes?: string[], notes?: string[]}} source @returns {Omit<Problem, "where">[]} */
-function reported({ problems = [], problemCodes = [], notes = [] }) {
+/** @param {{problems?: string[], problemCodes?: string[], notes?: string[], restarting?: boolean}} source @returns {Omit<Problem, "where">[]} */
+function reported({ problems = [], problemCodes = [], notes = [], restarting }) {
   return [
-    ...problems.map((text, i) => ({ tone: /** @type {Tone} */ ("bad"), code: problemCodes[i], text: sentence(text) })),
+    ...problems.map((text, i) => ({ tone: /** @type {Tone} */ (restarting ? "info" : "bad"), code: problemCodes[i], text: sentence(text) })),
     ...notes.map((text) => ({ tone: /** @type {Tone} */ ("info"), text: sentence(text) })),
   ];
 }

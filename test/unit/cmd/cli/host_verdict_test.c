@@ -30,6 +30,7 @@ TEST(each_state_of_a_host_has_its_verdict_whichever_side_judges)
         unsigned reasons;
     } rows[] = {
         {IN_SYNC(""),                                         "ok",      0},
+        {IN_SYNC(",'problems':['p'],'restarting':true"),      "ok",      0},
         {IN_SYNC(",'problems':[],'notes':['n']"),             "ok",      0},
         {IN_SYNC(",'withdrawn':[{}],'awaited':true"),         "ok",      0},
         {CONNECTED(",'syncUnknown':true"),                    "ok",      0},

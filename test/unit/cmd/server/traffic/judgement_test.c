@@ -33,6 +33,8 @@ static const struct day healthy_days[] = {
     {"long polls begin beside other calls",
      {CALLS("ui", "web", 5, .ms = 5), CALLS("ui", "web", 1, .ms = 55000, .from_s = 200),
       CALLS("ui", "web", 1, .ms = 15000, LEFT, .from_s = 200)}, 600},
+    {"the news for twenty long polls cease",
+     {CALLS("ui", "web", 60, .ms = 300, .until_s = 240), CALLS("ui", "web", 0.66, .ms = 30000, .from_s = 240)}, 900},
     {"long polls that are never answered",
      {CALLS("ui", "web", 5, .ms = 5), CALLS("ui", "web", 1, .ms = 25000, LEFT, .from_s = 10)}, 600},
     {"long polls are half of the calls of each instance",
@@ -55,6 +57,11 @@ static const struct day healthy_days[] = {
     {"two services become a little slower",
      {CALLS("ui", "web", 4, .ms = 5, .until_s = 200), CALLS("web", "store", 4, .ms = 2, .until_s = 200),
       CALLS("ui", "web", 4, .ms = 305, .from_s = 200), CALLS("web", "store", 4, .ms = 302, .from_s = 200)}, 600},
+    {"jobs look up what does not exist",
+     {CALLS("ui", "web", 0.2, .ms = 5), CALLS("cron", "web", 3, .status = 404, .from_s = 100),
+      CALLS("ui", "web", 20, .status = 404, .from_s = 300)}, 600},
+    {"a partner's job comes through the gateway",
+     {CALLS("edge", "web", 2, ), CALLS("edge", "import", 6, .from_s = 120, .until_s = 420)}, 600},
     {"a job's calls take minutes",
      {CALLS("cron", "reports", 0.005, .ms = 200000)}, 1500},
     {"an instance restarts, and retries hide it",
@@ -124,12 +131,25 @@ static const struct incident_row incidents[] = {
     {"store.a rejects the calls: an AuthorizationPolicy", 1, 75,
      {WELL("ui", "front", 3, ), WELL("front", "store", 3, ),
       SICK("ui", "front", 3, .status = 500), SICK("front", "store", 3, .outcome = OUTCOME_ACCESS_DENIED)}},
+    /* One caller has lost its path. */
+    {"store.a rejects the calls from cron.a", 0, 75,
+     {CALLS("ui", "store", 9, ), WELL("cron", "store", 2, ), SICK("cron", "store", 2, .status = 404)}},
     {"pay.example.com fails: connecting", 1, 30,
      {WELL("ui", "front", 3, ), WELL("front", "?pay.example.com", 3, ),
       SICK("ui", "front", 3, .status = 500), SICK("front", "?pay.example.com", 3, .outcome = OUTCOME_CONNECT_TIMEOUT)}},
     {"db.a seems to turn its clients away", 1, 75,
      {WELL("ui", "front", 3, ), WELL("front", "db", 3, .ms = 20, .bytes = 900),
       SICK("ui", "front", 3, .status = 500), SICK("front", "db", 3, .ms = 3, .bytes = 150)}},
+    /* The connections of pools seldom end. The database refuses them, or a lock holds them. */
+    {"db.a seems to be at fault", 2, 25,
+     {WELL("ui", "front", 3, ), WELL("ui", "bills", 3, ), WELL("front", "db", 0.01, .ms = 9000, .bytes = 900000),
+      SICK("ui", "front", 3, .status = 500), SICK("front", "db", 1, .ms = 3, .bytes = 150),
+      SICK("ui", "bills", 3, .status = 500), SICK("bills", "db", 1, .ms = 5000, .bytes = 700)}},
+    /* It connects as often as before. */
+    {"front.a fails", 0, 20,
+     {WELL("ui", "front", 3, ), CALLS("front", "db", 3, .ms = 20, .bytes = 900), SICK("ui", "front", 3, .status = 500)}},
+    {"front.a fails", 0, 20,
+     {SICK("ui", "front", 3, .status = 500), SICK("front", "db", 3, .ms = 20, .bytes = 900)}},
     {"store.a fails at instance store2", 1, 30,
      {CALLS("ui", "front", 6, ), CALLS("front", "store", 6, ), WELL("front", "store", 6, .instance = "store2"),
       SICK("ui", "front", 6, .status = 500), SICK("front", "store", 6, .status = 500, .instance = "store2")}},
@@ -155,14 +175,15 @@ static const struct incident_row incidents[] = {
     {"web.a hangs", 0, 55, {SICK("ui", "web", 3, .ms = NEVER_MS)}},
     /* a service of long polls */
     {"web.a hangs", 0, 95, {WELL("ui", "web", 2, .ms = 30000), SICK("ui", "web", 2, .ms = NEVER_MS)}},
-    {"gateway edge.a has lost its calls", 0, 55, {WELL("edge", "web", 8, )}},
-    {"gateway edge.a has lost its calls", 0, 55,
+    {"gateway edge.a has lost its calls", 1, 55, {WELL("edge", "web", 8, )}},
+    {"web.a has lost its calls from outside", 0, 55, {WELL("edge", "web", 8, ), CALLS("edge", "blog", 5, )}},
+    {"gateway edge.a has lost its calls", 1, 55,
      {WELL("edge", "web", 8, ), CALLS("edge", "web", 3, .status = 404), CALLS("edge", NO_ROUTE, 0.2, .outcome = OUTCOME_NO_ROUTE)}},
     {"gateway edge.a gets ", 0, 50, {CALLS("edge", "web", 3, ), SICK("edge", "web", 40, )}},
     {"gateway edge.a gets ", 2, 50,
      {CALLS("edge", "web", 3, ), CALLS("web", "store", 3, ), SICK("edge", "web", 30, ),
       CALLS("edge", "web", 10, .status = 500, .from_s = 6), CALLS("web", "store", 10, .outcome = OUTCOME_OVERFLOW, .from_s = 6)}},
-    {"gateway edge.a serves hardly any call: no virtual host", 1, 75,
+    {"gateway edge.a serves hardly any call: no virtual host", 2, 75,
      {WELL("edge", "web", 8, ), SICK("edge", NO_ROUTE, 8, .outcome = OUTCOME_NO_ROUTE)}},
     {"web.a rejects the calls", 1, 75, {WELL("edge", "web", 8, ), SICK("edge", "web", 8, .status = 404)}},
 };
@@ -225,7 +246,7 @@ static void run_incident(const struct incident_row *row, unsigned at_s, uint64_t
     victims = node_get(world_findings(INCIDENTS_ACTIVE)->first, STR("victims"));
     count = victims ? victims->count : 0;
     check_cause(row->summary, "after three minutes");
-    /* In an old mesh, the calls from outside to each service are judged too. */
+    /* In an old mesh, a surge is found at each service too. */
     if (count < row->victims || (count > row->victims && at_s == YOUNG_S))
         fail_msg("%s has %zu victims", row->summary, count);
     page = world_pages();
@@ -294,6 +315,39 @@ TEST(victims_end_with_their_cause_and_none_of_them_pages_then)
     world_end();
 }
 
+TEST(victims_that_fail_again_fold_under_the_new_cause)
+{
+    for (unsigned pause_s = 45; pause_s <= 135; pause_s += 30) {
+        const struct flow flows[] = {
+            CALLS("ui", "web", 3, .status = 500, .until_s = 400),
+            CALLS("ui", "web", 3, .from_s = 400, .until_s = 400 + pause_s),
+            CALLS("ui", "web", 3, .status = 500, .from_s = 400 + pause_s),
+            CALLS("web", "store", 3, .until_s = 400 + pause_s),
+            CALLS("web", "store", 3, .status = 500, .from_s = 400 + pause_s),
+            {0}};
+
+        world_begin(pause_s);
+        world_run_until(flows, 400 + pause_s + 20);
+        check_cause("store.a fails", "after the relapse");
+        CHECK_INT(count_lines(world_pages()), 1);
+        world_end();
+    }
+}
+
+TEST(a_hang_is_remembered_beside_the_failures_that_ended_it)
+{
+    static const struct flow flows[] = {CALLS("ui", "web", 3, .ms = 150000, LEFT, .until_s = 20),
+                                        {0}};
+    const struct node *ended;
+
+    world_begin(1);
+    world_run_until(flows, 600);
+    ended = world_findings(INCIDENTS_ENDED);
+    CHECK_INT(ended->count, 2);
+    CHECK_INT(count_causes(ended), 2);
+    world_end();
+}
+
 TEST(a_fault_that_comes_and_goes_keeps_its_page)
 {
     static const struct flow well[] = {CALLS("ui", "web", 9, ), {0}},
@@ -311,7 +365,7 @@ TEST(an_instance_whose_failures_retries_hide_is_a_finding_and_does_not_page)
 {
     static const struct flow flows[] = {
         CALLS("ui", "web", 10, ),
-        CALLS("ui", "web", 1, .status = 503, .is_retried = true, .instance = "web2"),
+        CALLS("ui", "web", 8, .status = 503, .is_retried = true, .instance = "web2"),
         {0}};
 
     world_begin(1);
@@ -392,6 +446,8 @@ TEST(a_gateway_that_has_not_reported_is_not_silent)
     world_begin(1);
     world_run_until(flows, 100);
     world_host(STR("edge1"), "edge")->state = ROSTER_UNHEARD;
+    world_host(STR("web1"), "web")->state = ROSTER_UNHEARD;
+    (void)world_host(STR("ui1"), "ui");
     world_run_until(flows, 200);
     CHECK_INT(world_findings(INCIDENTS_ALL)->count, 0);
     world_host(STR("edge1"), "edge")->state = ROSTER_STOPPED;
