@@ -158,8 +158,31 @@ static bool is_enough_for(const struct linker *l, const struct traffic_finding *
         return has_kind(victim, "slow");
     if (!has_kind(cause, "connections") || !victim->is_error)
         return victim->is_error;
+    if (cause->is_error) /* they have become small */
+        return true;
     rise = compare_connections(l, &cause->service, victim);
     return rise > 0 || (rise == 0 && cause->goes_on);
+}
+
+/* Can a callee that only delays calls make these fail? They then take long too, or an agent ends
+ * them, or they began with the delay. */
+static bool can_delay_explain(const struct traffic_finding *cause,
+                              const struct traffic_finding *victim)
+{
+    uint64_t all = 0, answered = 0;
+
+    for (const struct harm *x = victim->harms; x; x = x->next) {
+        all += x->count;
+        answered += x->key->name.cause.n == 0 ? x->count : 0;
+    }
+    return has_kind(victim, "waiting") || 2 * answered < all ||
+           victim->bad_ms >= cause->bad_ms / 2 || victim->since_ms <= cause->since_ms + LATER_MS;
+}
+
+static bool only_delays(const struct traffic_finding *f)
+{
+    return has_kind(f, "slow") || has_kind(f, "slow-instance") ||
+           (has_kind(f, "path") && !f->counts_tries);
 }
 
 /* Return the number of bad calls by which a finding explains that of another service, or 0. */
@@ -173,6 +196,9 @@ static uint64_t explains(const struct linker *l, const struct traffic_finding *c
         (cause->counts_tries && !cause->is_critical))
         return 0;
     count = harm_to(l, cause, &victim->service);
+    if (count > 0 && only_delays(cause) && !only_delays(victim) &&
+        !can_delay_explain(cause, victim))
+        return 0;
     if (count > 0 && cause->is_slight && !is_enough_for(l, cause, victim))
         return 0;
     if (cause->is_slight && has_kind(cause, "connections")) /* any other cause is likelier */
@@ -551,4 +577,37 @@ void causes_link(struct linked_finding **list, const struct roster *r, const str
         }
     }
     *end = NULL;
+}
+
+/* ---- revisions ---- */
+
+static bool blames_revision(const struct linked_finding *one)
+{
+    return !one->cause && one->blame.revision > 0 && one->finding.is_critical &&
+           !one->finding.is_over;
+}
+
+void causes_link_revisions(struct linked_finding *list, struct arena *a)
+{
+    for (struct linked_finding *first = list; first; first = first->next) {
+        struct traffic_finding *f = &first->finding;
+        size_t count = 0;
+
+        for (struct linked_finding *one = first->next; one && blames_revision(first);
+             one = one->next) {
+            if (!blames_revision(one) || one->blame.revision != first->blame.revision ||
+                one->blame.document != first->blame.document)
+                continue;
+            one->cause = first;
+            count++;
+        }
+        if (count == 0)
+            continue;
+        f->summary = arena_printf(a, "%.*s; revision %lld has harmed %zu more %s",
+                                  STR_ARG(f->summary), (long long)first->blame.revision, count,
+                                  count == 1 ? "service" : "services");
+        f->remedy = arena_printf(a, "weft show %lld", (long long)first->blame.revision);
+    }
+    for (struct linked_finding *one = list; one; one = one->next)
+        one->cause = one->cause ? root_of(one) : NULL;
 }

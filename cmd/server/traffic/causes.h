@@ -19,6 +19,8 @@ struct linked_finding {
     struct traffic_finding finding;
     struct linked_finding *cause; /* NULL: it is one. A cause has no cause. */
     uint64_t id;                  /* for the caller */
+    struct blame blame;
+    const struct node *change; /* for the caller */
     struct linked_finding *next;
 };
 
@@ -26,3 +28,6 @@ struct linked_finding {
  * with the causes first, and lacks the slight findings that are no causes. `w` shows who calls whom. */
 void causes_link(struct linked_finding **list, const struct roster *r, const struct call_window *w,
                  struct arena *a);
+/* Fold the critical causes of a linked list that blame the same document under the first of them.
+ * Each cause still precedes its victims. */
+void causes_link_revisions(struct linked_finding *list, struct arena *a);

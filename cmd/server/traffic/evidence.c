@@ -4,9 +4,10 @@
 
 #define HOLD_MIN_MS 3000
 #define HOLD_MAX_MS 120000
-#define SURE_CALLS  3u   /* the share of fewer bad calls is chance */
-#define PAUSE_STEPS 3u   /* without a bad call, which part a relapse from the fault before */
-#define SLACK_MS    2000 /* of an estimated time */
+#define HOLD_TCP_MS 30000 /* good connections may stay open, and are counted only when they end */
+#define SURE_CALLS  3u    /* the share of fewer bad calls is chance */
+#define PAUSE_STEPS 3u    /* without a bad call, which part a relapse from the fault before */
+#define SLACK_MS    2000  /* of an estimated time */
 
 uint64_t measure_of(struct measure m, const struct call_counts *c)
 {
@@ -189,7 +190,7 @@ static bool is_over(const struct evidence *v, int64_t at_ms)
     int64_t hold_ms = 8 * (f->until_ms - f->since_ms) / (int64_t)MAX(f->weight, 1);
 
     if (v->served_ms <= f->until_ms)
-        hold_ms = HOLD_MAX_MS;
+        hold_ms = v->worst->name.is_tcp ? MAX(hold_ms, HOLD_TCP_MS) : HOLD_MAX_MS;
     return at_ms - f->until_ms > MIN(MAX(hold_ms, HOLD_MIN_MS), HOLD_MAX_MS);
 }
 
@@ -208,12 +209,16 @@ struct evidence evidence_examine(const struct service_calls *s, const struct win
                                      .weight = measure_of(m, &p->counts)},
                          .worst = evidence_cause(s, p, m)};
     struct traffic_finding *f = &v.finding;
+    uint64_t sum_ms = 0, timed = 0;
 
     for (const struct window_entry *e = s->entries; e; e = e->next) {
         if (!window_part_has(p, e->key))
             continue;
-        if (is_bad(e, m))
+        if (is_bad(e, m)) {
             add_bad(s, e, m, f);
+            sum_ms += e->counts.n[COUNTER_SUM_MS];
+            timed += call_counts_timed(&e->counts);
+        }
         /* Only the destination knows that a connection was good. */
         if (calls_served(&e->counts) > 0 && !is_departure(e->key) &&
             (e->key->name.is_destination || !e->key->name.is_tcp ||
@@ -222,6 +227,7 @@ struct evidence evidence_examine(const struct service_calls *s, const struct win
     }
     f->until_ms = MAX(f->until_ms, f->since_ms);
     f->is_over = is_over(&v, s->longer->to_ms);
+    f->bad_ms = (uint32_t)MIN(sum_ms / MAX(timed, 1), UINT32_MAX);
     f->protocol = protocol_of(v.worst);
     find_beginning(s, p, m, f);
     f->since_ms = MIN(f->since_ms, f->until_ms);

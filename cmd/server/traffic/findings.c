@@ -17,6 +17,7 @@
 #define ROUND_TRIPS  5u     /* at most, of a call on a new connection */
 #define LONE_CALL_MS 300000 /* that the only call of a service may take */
 #define CRAWLED_MIN  20u    /* so many unknown destinations are those of a crawler */
+#define BULK_BYTES   16384u /* larger connections are those of a job, which ends */
 #define CLOCK_MS     30000
 
 struct judge {
@@ -138,6 +139,8 @@ static struct str cause_of(struct judge *j, const struct history_key *k)
     bool is_grpc = str_starts(status, STR("grpc-")),
          lacked_retry = history_has_outcome(k, OUTCOME_ANSWERED);
 
+    if (history_has_outcome(k, OUTCOME_CONNECT_TIMEOUT)) /* its detail says the same again */
+        return str_from(outcome_text(OUTCOME_CONNECT_TIMEOUT));
     if (k->name.cause.n > 0 && !lacked_retry)
         return k->name.cause;
     if (status.n == 0 || k->name.is_tcp)
@@ -562,7 +565,9 @@ static void check_connections(struct judge *j)
         return;
     }
     v = examine(j, j->whole, small);
-    v.finding.is_error = v.finding.is_critical = true;
+    v.finding.is_error = true;
+    v.finding.is_slight = u->connection_bytes > BULK_BYTES;
+    v.finding.is_critical = !v.finding.is_slight;
     report(
         j, &v, "connections",
         STR("seems to turn its clients away: connections end with far less data than usual"),

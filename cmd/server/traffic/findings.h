@@ -39,10 +39,17 @@ struct traffic_finding {
     int64_t called_ms;   /* the service has had calls since then; 0: unknown */
     uint64_t weight;     /* how many calls it is about */
     uint32_t mean_ms;    /* of the service's calls */
+    uint32_t bad_ms;     /* the mean of those that it is about */
     const struct harm *harms;
     struct usual usual;
     struct str summary; /* names the service and the cause, without figures */
     struct str text, remedy;
+};
+
+/* The change of a document that a finding is blamed on. */
+struct blame {
+    int64_t revision;  /* 0: none */
+    uint64_t document; /* a hash of its name */
 };
 
 typedef void traffic_finding_fn(void *arg, const struct traffic_finding *f);

@@ -16,6 +16,9 @@ struct incident {
     struct str worst_text, worst_summary; /* of that weight; shown once it has ended */
     struct str revision, instance_change; /* JSON, or empty */
     int64_t relapse_ms;                   /* the beginning, or that of its last relapse */
+    struct str labels;   /* of its series of weft_causes, if it has been a critical one */
+    int64_t labelled_ms; /* when it last was */
+    struct blame blame;
     bool is_active, is_blamed;
     bool has_recovered;  /* good calls have followed */
     bool is_critical;    /* in its last judgement; `finding` says whether it ever was */
@@ -67,7 +70,8 @@ static void remove_at(struct incidents *all, size_t at)
                                 one->worst_text,
                                 one->worst_summary,
                                 one->revision,
-                                one->instance_change};
+                                one->instance_change,
+                                one->labels};
 
     for (size_t i = 0; i < COUNT(texts); i++)
         str_free(texts[i]);
@@ -89,7 +93,8 @@ static void unfold(const struct incidents *all, struct incident *one)
     for (size_t i = 0; !one->is_active && one->cause_id > one->id && i < all->count; i++) {
         const struct traffic_finding *cause = &all->all[i]->finding;
 
-        if (all->all[i]->id == one->cause_id && is_same_party(&cause->service, &one->finding.service) &&
+        if (all->all[i]->id == one->cause_id &&
+            is_same_party(&cause->service, &one->finding.service) &&
             cause->since_ms > one->finding.since_ms + FINDINGS_RECENT_MS / 2)
             one->cause_id = 0;
     }
@@ -289,17 +294,31 @@ uint64_t incident_id(const struct incident *one)
     return one->id;
 }
 
-bool incident_begin_blame(struct incident *one)
+bool incidents_have_blamed(const struct incidents *all, const struct traffic_finding *f,
+                           struct blame *out)
 {
-    bool is_first = !one->is_blamed;
+    const struct incident *one = find(all, f);
 
-    one->is_blamed = true;
-    return is_first;
+    if (!one || !one->is_blamed)
+        return false;
+    *out = one->blame;
+    return true;
 }
 
 void incident_set_revision(struct incident *one, const struct node *change)
 {
+    one->is_blamed = true;
+    one->blame = incident_blame_of(change);
     set_change(&one->revision, change);
+}
+
+struct blame incident_blame_of(const struct node *change)
+{
+    int64_t number;
+
+    if (!change || !str_int(node_text(change, "revision"), 0, INT64_MAX, &number))
+        return (struct blame){0};
+    return (struct blame){number, str_hash(node_text(change, "summary"))};
 }
 
 void incident_set_instance_change(struct incident *one, const struct node *change)
@@ -332,7 +351,8 @@ static const char *severity_of(const struct incident *one)
     return one->finding.is_error ? "error" : "warning";
 }
 
-static void write_members(const struct incident *one, bool is_active, struct json_writer *w)
+static void write_members(const struct incident *one, bool is_active, bool with_changes,
+                          struct json_writer *w)
 {
     const struct traffic_finding *f = &one->finding;
     struct str hosts = f->hosts, name;
@@ -358,9 +378,9 @@ static void write_members(const struct incident *one, bool is_active, struct jso
     json_str(w, "summary", is_active ? f->summary : one->worst_summary);
     json_str(w, "text", is_active ? f->text : one->worst_text);
     json_str(w, "remedy", f->remedy);
-    if (one->cause_id == 0 && one->revision.n > 0)
+    if (with_changes && one->revision.n > 0)
         json_raw(w, "change", one->revision);
-    if (one->cause_id == 0 && one->instance_change.n > 0)
+    if (with_changes && one->instance_change.n > 0)
         json_raw(w, "instanceChange", one->instance_change);
 }
 
@@ -468,7 +488,7 @@ void incidents_write(const struct incidents *all, int64_t from_ms, int64_t to_ms
     qsort(chosen, count, sizeof(*chosen), compare);
     for (size_t i = 0; i < count; i++) {
         json_object(w, NULL);
-        write_members(chosen[i], chosen[i]->is_active, w);
+        write_members(chosen[i], chosen[i]->is_active, chosen[i]->cause_id == 0, w);
         write_links(all, chosen[i], w);
         json_end(w);
     }
@@ -486,11 +506,11 @@ static void add_label(struct buf *b, const char *name, struct str value)
 }
 
 /* Prometheus has its own labels `instance` and `host`. */
-static void add_series(const char *name, const struct incident *one, struct buf *out)
+static void add_labels(const struct incident *one, struct buf *out)
 {
     const struct traffic_finding *f = &one->finding;
 
-    buf_printf(out, "%s{level=\"%s\"", name, severity_of(one));
+    buf_printf(out, "level=\"%s\"", severity_of(one));
     add_label(out, "kind", f->kind);
     add_label(out, "service", f->service.name);
     add_label(out, "namespace", f->service.ns);
@@ -522,8 +542,7 @@ static bool is_of_cause(const struct incidents *all, const struct incident *one)
     return !cause || has_same_subject(&one->finding, &cause->finding);
 }
 
-/* Does the incident stand for its service in weft_causes? The oldest critical one does, so that the
- * labels stay the same while other findings come and go. */
+/* Does the incident stand for its service in weft_causes? The oldest critical one does. */
 static bool is_first_of_subject(const struct incidents *all, const struct incident *one)
 {
     for (size_t i = 0; i < all->count; i++) {
@@ -538,6 +557,43 @@ static bool is_first_of_subject(const struct incidents *all, const struct incide
     return true;
 }
 
+static void add_cause_labels(const struct incident *one, struct buf *out)
+{
+    add_labels(one, out);
+    add_label(out, "protocol", one->finding.protocol);
+}
+
+/* Give an incident the labels that its service has had in the last judgement, or new ones. A change
+ * of labels would resolve an alert that fires, just when the fault gets worse. */
+static void keep_labels(const struct incidents *all, struct incident *one)
+{
+    struct buf text;
+
+    buf_init(&text, SIZE_MAX);
+    for (size_t i = 0; text.n == 0 && i < all->count; i++) {
+        const struct incident *other = all->all[i];
+
+        if (other->labels.n > 0 && other->labelled_ms >= all->now_ms - INCIDENT_HOLD_MS &&
+            has_same_subject(&other->finding, &one->finding))
+            buf_add(&text, other->labels);
+    }
+    if (text.n == 0)
+        add_cause_labels(one, &text);
+    set_text(&one->labels, buf_str(&text));
+    one->labelled_ms = all->now_ms;
+    buf_done(&text);
+}
+
+void incidents_end(struct incidents *all)
+{
+    for (size_t i = 0; i < all->count; i++) {
+        struct incident *one = all->all[i];
+
+        if (one->is_critical && is_of_cause(all, one) && is_first_of_subject(all, one))
+            keep_labels(all, one);
+    }
+}
+
 static void add_cause(const struct incident *one, struct str domain, struct buf *out)
 {
     const struct party *service = &one->finding.service;
@@ -548,9 +604,12 @@ static void add_cause(const struct incident *one, struct str domain, struct buf 
     if (service->ns.n > 0 && service->kind != PARTY_EXTERNAL)
         name =
             arena_printf(&a, "%.*s.svc.%.*s", STR_ARG(party_label(service, &a)), STR_ARG(domain));
-    add_series("weft_causes", one, out);
+    buf_adds(out, "weft_causes{");
+    if (one->is_critical && one->labels.n > 0)
+        buf_add(out, one->labels);
+    else
+        add_cause_labels(one, out);
     add_label(out, "destination_service", name);
-    add_label(out, "protocol", one->finding.protocol);
     add_label(out, "critical", one->is_critical ? STR("true") : STR("false"));
     buf_adds(out, "} 1\n");
     arena_done(&a);
@@ -564,7 +623,8 @@ void incidents_metrics(const struct incidents *all, struct str domain, struct bu
     for (size_t i = 0; all && i < all->count; i++) {
         if (!all->all[i]->is_active)
             continue;
-        add_series("weft_findings", all->all[i], out);
+        buf_adds(out, "weft_findings{");
+        add_labels(all->all[i], out);
         buf_adds(out, "} 1\n");
     }
     buf_adds(out,
@@ -598,10 +658,12 @@ void incidents_encode(const struct incidents *all, struct json_writer *w)
         const struct incident *one = all->all[i];
 
         json_object(w, NULL);
-        write_members(one, false, w);
+        write_members(one, false, true, w);
         json_uint(w, "causedBy", one->cause_id);
         json_uint(w, "weight", one->finding.weight);
         json_str_if(w, "protocol", one->finding.protocol);
+        json_str_if(w, "labels", one->labels);
+        json_int(w, "labelledMs", one->labelled_ms);
         json_object(w, "usual");
         usual_write(&one->finding.usual, w);
         json_end(w);
@@ -650,7 +712,8 @@ static void decode_one(struct incidents *all, const struct node *n, struct buf *
         one->id = read_id(n, "id");
     all->last_id = MAX(all->last_id, one->id);
     one->cause_id = read_id(n, "causedBy");
-    one->is_blamed = true;
+    set_text(&one->labels, node_text(n, "labels"));
+    one->labelled_ms = (int64_t)read_id(n, "labelledMs");
     incident_set_revision(one, node_get(n, STR("change")));
     incident_set_instance_change(one, node_get(n, STR("instanceChange")));
 }

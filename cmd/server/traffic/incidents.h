@@ -28,17 +28,22 @@ void incidents_standing(const struct incidents *all, int64_t at_ms, struct arena
 /* Give a finding the beginning of the incident that it continues, or of its last relapse. */
 void incidents_recall(const struct incidents *all, struct traffic_finding *f);
 
+/* Has a revision been looked for to explain the incident that a finding continues? `out` is then
+ * set. */
+bool incidents_have_blamed(const struct incidents *all, const struct traffic_finding *f,
+                           struct blame *out);
+
 /* Begin a judgement. Only what it adds and is not over will be active. */
 void incidents_begin(struct incidents *all, int64_t now_ms);
 /* `cause_id` is that of the incident under which it is folded, or 0. */
 struct incident *incidents_add(struct incidents *all, const struct traffic_finding *f,
                                uint64_t cause_id);
+void incidents_end(struct incidents *all); /* after the last addition of a judgement */
 uint64_t incident_id(const struct incident *one);
-/* Returns true once for each incident: its revision is to be looked up. */
-bool incident_begin_blame(struct incident *one);
-/* Both take an object that is shown as it is, or NULL to leave things as they are. */
+/* Both take an object that is shown as it is, or NULL if none was found. */
 void incident_set_revision(struct incident *one, const struct node *change);
 void incident_set_instance_change(struct incident *one, const struct node *change);
+struct blame incident_blame_of(const struct node *change); /* NULL is fine */
 
 bool incidents_are_active(const struct incidents *all); /* is any? */
 /* Write an object for each incident between two times. Active ones come first, and of those the

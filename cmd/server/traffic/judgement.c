@@ -108,6 +108,21 @@ static void on_change(void *arg, const struct volume_change *c)
 
 /* ---- the result ---- */
 
+/* Look for the revision of a cause, once for each incident. */
+static void blame(struct run *r, struct linked_finding *one)
+{
+    const struct judgement *j = r->judgement;
+
+    if (one->cause || !j->blame ||
+        incidents_have_blamed(j->incidents, &one->finding, &one->blame) ||
+        one->finding.began_by_ms == 0)
+        return;
+    one->change = j->blame(j->arg, &one->finding, &r->longer, &r->arena);
+    if (!one->change)
+        one->change = node_new(&r->arena, NODE_NULL);
+    one->blame = incident_blame_of(one->change);
+}
+
 static void record(struct run *r, struct linked_finding *one)
 {
     const struct judgement *j = r->judgement;
@@ -115,10 +130,10 @@ static void record(struct run *r, struct linked_finding *one)
     struct incident *kept = incidents_add(j->incidents, f, one->cause ? one->cause->id : 0);
 
     one->id = incident_id(kept);
+    if (one->change)
+        incident_set_revision(kept, one->change);
     if (one->cause || f->began_by_ms == 0)
         return;
-    if (j->blame && incident_begin_blame(kept))
-        incident_set_revision(kept, j->blame(j->arg, f, &r->longer, &r->arena));
     /* A restart may be noticed only when it is complete. */
     if (r->longer.to_ms - f->since_ms <= FINDINGS_LONGER_MS)
         incident_set_instance_change(kept, instance_changes_find(j->changes, f, &r->arena));
@@ -145,9 +160,13 @@ void judgement_run(const struct judgement *j, int64_t at_ms)
             j->more(j->arg, collect, &r);
     }
     causes_link(&r.findings, j->roster, &r.longer, &r.arena);
+    for (struct linked_finding *one = r.findings; one; one = one->next)
+        blame(&r, one);
+    causes_link_revisions(r.findings, &r.arena);
     incidents_begin(j->incidents, j->history->now_ms);
     for (struct linked_finding *one = r.findings; one; one = one->next)
         record(&r, one);
+    incidents_end(j->incidents);
     call_window_done(&r.recent);
     call_window_done(&r.longer);
     map_done(&standing);

@@ -62,6 +62,8 @@ static const struct day healthy_days[] = {
       CALLS("ui", "web", 20, .status = 404, .from_s = 300)}, 600},
     {"a partner's job comes through the gateway",
      {CALLS("edge", "web", 2, ), CALLS("edge", "import", 6, .from_s = 120, .until_s = 420)}, 600},
+    {"an export ends, and a job with small queries follows",
+     {CALLS("cron", "db", 0.25, .ms = 300, .bytes = 200000, .until_s = 400), CALLS("cron", "db", 0.5, .ms = 20, .bytes = 700, .from_s = 400)}, 600},
     {"a job's calls take minutes",
      {CALLS("cron", "reports", 0.005, .ms = 200000)}, 1500},
     {"an instance restarts, and retries hide it",
@@ -345,6 +347,86 @@ TEST(a_hang_is_remembered_beside_the_failures_that_ended_it)
     ended = world_findings(INCIDENTS_ENDED);
     CHECK_INT(ended->count, 2);
     CHECK_INT(count_causes(ended), 2);
+    world_end();
+}
+
+TEST(the_services_that_one_document_harms_page_once)
+{
+    static const struct flow flows[] = {CALLS("ui", "cart", 3, .outcome = OUTCOME_ACCESS_DENIED),
+                                        CALLS("ui", "mail", 3, .outcome = OUTCOME_ACCESS_DENIED),
+                                        CALLS("web", "store", 3, .outcome = OUTCOME_ACCESS_DENIED),
+                                        CALLS("ui", "web", 3, .status = 500),
+                                        {0}};
+    const struct node *first;
+    size_t at;
+
+    world_begin(1);
+    world.revision = 5;
+    world.has_one_document = false;
+    world_run_until(flows, 100);
+    CHECK_INT(count_lines(world_pages()), 3);
+    world_end();
+
+    world_begin(1);
+    world.revision = 5;
+    world.has_one_document = true;
+    world_run_until(flows, 100);
+    world_restart_server();
+    world_run_until(flows, 200);
+    first = world_findings(INCIDENTS_ACTIVE)->first;
+    check_cause("", "");
+    CHECK(
+        str_find(node_text(first, "summary"), STR("; revision 5 has harmed 2 more services"), &at));
+    CHECK_STR(node_text(first, "remedy"), "weft show 5");
+    CHECK(node_get(first, STR("victims")));
+    CHECK_INT(count_lines(world_pages()), 1);
+    world_end();
+}
+
+TEST(a_slow_service_explains_only_failures_that_take_long_and_keeps_its_page)
+{
+    static const struct {
+        unsigned failure_ms, causes;
+    } rows[] = {{20, 2}, {2010, 1}};
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        const struct flow flows[] = {
+            CALLS("ui", "cart", 4, .ms = 5, .until_s = 300),
+            CALLS("cart", "store", 4, .ms = 2, .until_s = 300),
+            CALLS("ui", "cart", 4, .ms = 2010, .from_s = 300),
+            CALLS("cart", "store", 4, .ms = 2000, .from_s = 300),
+            CALLS("ui", "cart", 3, .status = 500, .ms = rows[i].failure_ms, .from_s = 700),
+            {0}};
+        struct str page;
+        size_t at;
+
+        world_begin(i);
+        world_run_until(flows, 690);
+        page = world_pages();
+        CHECK_INT(count_lines(page), 1);
+        world_run_until(flows, 760);
+        world_restart_server();
+        world_run_until(flows, 800);
+        CHECK_INT(count_lines(world_pages()), rows[i].causes);
+        CHECK(str_find(world_pages(), page, &at));
+        world_end();
+    }
+}
+
+TEST(a_hang_that_turns_into_slowness_keeps_its_page)
+{
+    static const struct flow flows[] = {CALLS("ui", "web", 3, .ms = 5, .until_s = 300),
+                                        CALLS("ui", "web", 3, .ms = 30000, .from_s = 300),
+                                        {0}};
+    struct str page;
+
+    world_begin(1);
+    world_run_until(flows, 325);
+    page = world_pages();
+    check_cause("web.a hangs", "");
+    world_run_until(flows, 900);
+    check_cause("web.a is slow", "");
+    CHECK(str_eq(world_pages(), page));
     world_end();
 }
 
