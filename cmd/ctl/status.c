@@ -774,7 +774,7 @@ static int agent_status(struct view *v, struct call *c)
     for (const struct node *n = services ? services->first : NULL; n; n = n->next)
         print_service(n);
     print_processes(node_get(c->root, STR("processes")));
-    print_lines("note        ", STR_NONE, node_get(c->root, STR("notes")));
+    print_lines("note        ", STR(""), node_get(c->root, STR("notes")));
     screen_page_end(&page, LABEL_COLUMNS);
     print_failures(v, STR_NONE);
     return agent_has_problem(c->root) ? EXIT_FINDINGS : EXIT_DONE;
