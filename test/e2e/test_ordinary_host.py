@@ -188,6 +188,16 @@ def test_callers_see_the_same_through_join_secure_upgrade_reboot_and_leave(m):
     assert "weft" not in member.must("nft list ruleset")
 
 
+def test_an_application_that_is_slow_to_stop_still_reaches_the_mesh(m):
+    m.host("web").app("web", 8080, APP).service("web", 8080, protocol="http").join()
+    h = m.guest("caller").join()
+    h.must("curl -fs --retry 9 --retry-all-errors http://web.mesh:8080/")
+    last = "sh -c 'sleep 4; curl -fsm 9 http://web.mesh:8080/ && touch /var/called'"
+    h.must("systemd-run", "-p", "After=network.target", "-p", f"ExecStop={last}", "sleep", "999")
+    seconds_to_shut_down(h)
+    assert h.path("/var/called").exists()
+
+
 def test_a_restart_of_the_saved_firewall_keeps_it(m):
     h = m.guest("member")
     h.app("web", 8080, APP).app("other", 9999, APP).service("web", 8080, protocol="http").join()
