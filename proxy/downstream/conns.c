@@ -231,9 +231,11 @@ unsigned conns_activity(struct worker *w)
     for (struct list_node *at = w->conns.next; at != &w->conns && found != ACTIVITY_ANY;
          at = at->next) {
         const struct conn *c = CONTAINER(at, struct conn, link);
+        /* A caller on this host does not move away, so a drain would wait for it in vain. */
+        const bool is_local = c->client.info.kind == LISTENER_OUTBOUND || c->is_pair;
 
         if (is_busy(c, loop_now_ms(w->loop)))
-            found |= c->client.info.kind == LISTENER_OUTBOUND ? ACTIVITY_CALLING : ACTIVITY_SERVING;
+            found |= is_local ? ACTIVITY_CALLING : ACTIVITY_SERVING;
     }
     return found;
 }

@@ -113,3 +113,12 @@ def test_an_earlier_agent_is_listed_and_its_idle_connection_delays_no_shutdown(m
     assert first.alive()
     assert data.agent.stop() == 0
     wait_until("the earlier agent has ended", lambda: not first.alive())
+
+
+def test_a_shutdown_does_not_wait_for_a_caller_on_the_same_host(m):
+    h = m.host("cache").app("cache", 8080, APP).service("cache", 8080, protocol="http").join()
+    m.wait_service(h, "http://cache:8080/")
+    load = h.load("http://cache:8080/delay/0.2", threads=4)
+    load.wait_for(4)
+    assert h.weft("drain", "--all", "--shutdown", "--deadline", "10m").returncode == 0
+    load.stop()
