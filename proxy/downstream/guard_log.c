@@ -144,17 +144,30 @@ static void predict_refusal(const struct logged_call *c)
 
 /* ---- would be captured ---- */
 
-static void count_match(void *counts, const struct policy_set *set,
+struct trial {
+    struct policy_counts *counts;
+    bool has_matched;
+};
+
+static void count_match(void *arg, const struct policy_set *set,
                         const struct authorization_rule *rule)
 {
-    if (is_on_trial(set))
-        policy_counts_add(counts, set, rule);
+    struct trial *t = arg;
+
+    if (!is_on_trial(set))
+        return;
+    policy_counts_add(t->counts, set, rule);
+    t->has_matched = true;
 }
 
-/* Evaluates the policies on trial. As in a dry run, "GET /" stands for the caller's requests. */
+/* Evaluates the policies on trial. The caller's requests are not known, so it has to pass with two
+ * different ones, as in a dry run. */
 static void try_policies(const struct logged_call *c, struct str identity)
 {
-    const struct stream request = {.in_head = {.method = STR("GET"), .path = STR("/")}};
+    const struct stream requests[] = {
+        {.in_head = {.method = STR("GET"), .path = STR("/")}},
+        {.in_head = {.method = STR("POST"), .path = STR("/any/other/path")}}};
+    struct trial trial = {.counts = &c->worker->proxy->policies};
     struct connection_info client = as_inbound(c);
     struct stream_info s = describe(c, &client, OUTCOME_NONE);
     struct identity peer;
@@ -166,9 +179,10 @@ static void try_policies(const struct logged_call *c, struct str identity)
     client.peer = identity_parse(identity, &peer, &ignored) == 0 ? &peer : NULL;
     arena_init(&arena);
     s.arena = &arena;
-    s.stream = c->listener->protocol == APP_TCP ? NULL : &request;
-    (void)authorize(c->listener->policies, c->listener->policy_count, &s, count_match,
-                    &c->worker->proxy->policies);
+    for (size_t i = 0; i < COUNT(requests) && !trial.has_matched; i++) {
+        s.stream = c->listener->protocol == APP_TCP ? NULL : &requests[i];
+        (void)authorize(c->listener->policies, c->listener->policy_count, &s, count_match, &trial);
+    }
     arena_done(&arena);
 }
 

@@ -15,20 +15,16 @@ SWITCHES = "sysctl -w net.bridge.bridge-nf-call-iptables={0} net.bridge.bridge-n
 API = "--network project --stop-signal KILL --label weft.service=api:8080"
 
 
-def only(*accounts, trial=False):
-    """A policy that admits these callers to api."""
-    principals = [f"cluster.local/ns/default/sa/{account}" for account in accounts]
-    return json.dumps(
-        {
-            "apiVersion": "security.istio.io/v1",
-            "kind": "AuthorizationPolicy",
-            "metadata": {"name": "api", "annotations": {"istio.io/dry-run": str(trial).lower()}},
-            "spec": {
-                "selector": {"matchLabels": {"app": "api"}},
-                "rules": [{"from": [{"source": {"principals": principals}}]}],
-            },
-        }
-    )
+def allow(rule, trial=False):
+    """A policy for api."""
+    head = {"apiVersion": "security.istio.io/v1", "kind": "AuthorizationPolicy"}
+    metadata = {"name": "api", "annotations": {"istio.io/dry-run": str(trial).lower()}}
+    spec = {"selector": {"matchLabels": {"app": "api"}}, "rules": [rule]}
+    return json.dumps({**head, "metadata": metadata, "spec": spec})
+
+
+def only(account, trial=False):
+    return allow({"from": [{"source": {"principals": [f"cluster.local/ns/default/sa/{account}"]}}]}, trial)
 
 
 @pytest.fixture(scope="module", params=["nftables", pytest.param("iptables", marks=LONG)])
@@ -60,8 +56,9 @@ def ask(m, *words, text=None):
 
 
 def refused_by_dry_run(m, document):
+    """The callers that it refuses, of those that call an address."""
     calls = ask(m, "apply", "--dry-run", "-f", "-", text=document)["calls"]["affected"]
-    return {call["caller"] for call in calls if call["effect"] == "refused"}
+    return {call["caller"] for call in calls if call["effect"] == "refused" and "api" not in call["service"]}
 
 
 def status_of(caller, address, port=8080):
@@ -96,6 +93,10 @@ def test_direct_callers_are_known_before_a_policy_and_keep_working_under_it(m):
     strangers = {f"{address} at box" for address in (stranger.ip4, stranger.ip6)}
     assert refused_by_dry_run(m, STRICT) == strangers
     assert refused_by_dry_run(m, only("job")) == strangers | {"box"}
+    network = api.ip4.rsplit(".", 1)[0] + ".0/24"
+    assert "job on box" not in refused_by_dry_run(m, allow({"from": [{"source": {"ipBlocks": [network]}}]}))
+    assert "job on box" in refused_by_dry_run(m, allow({"to": [{"operation": {"methods": ["GET"]}}]}))
+    assert "are reset once" in m.control.weft("apply", "--dry-run", "-f", "-", text=only("job")).stdout
 
     def suggested():
         done = m.control.weft("policy", "suggest", "api")
@@ -139,6 +140,9 @@ def test_a_policy_on_trial_counts_the_calls_that_bypass_the_agent(m):
     assert status_of(m["stranger"], box.ip4, 8088) == 200
     wait_until("the stranger is counted", lambda: matches() == 2)
     assert f"the guard would refuse calls from {m['stranger'].ip4}" in " ".join(box.status()["notes"])
+    m.apply(allow({"to": [{"operation": {"methods": ["GET"]}}]}, trial=True))
+    assert m["job"].http("http://api:8080/", method="POST").status != 0
+    wait_until("a request that may be refused is counted", lambda: matches() == 3)
 
 
 def test_without_br_netfilter_neighbours_are_judged_too(m):

@@ -6,10 +6,12 @@
 #include "cmd/server/api/explain_parts.h"
 #include "cmd/server/publish/host_view.h"
 #include "cmd/server/publish/publish.h"
+#include "mesh/base/limits.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/compile/guarded.h"
 #include "mesh/expr/url.h"
 #include "mesh/kinds/kinds.h"
+#include "mesh/schema/container_port.h"
 
 static int make_recorded(struct explanation *e, const struct recorded_call *call, struct err *err)
 {
@@ -44,12 +46,15 @@ static const struct registry_host *find_member(const struct explanation *e, cons
     return NULL;
 }
 
-/* The caller's agent relays such a call as bytes, so "GET /" stands for its requests. Returns false
- * if the address is not that of a service of a host. */
+/* The caller's agent relays such a call as bytes, so "GET /" stands for its requests. A call to a
+ * container of the same host keeps its source address, and must also pass with another request.
+ * Returns false if the address is not that of a service of a host. */
 static bool predict_by_address(struct explanation *e, const struct recorded_call *call)
 {
     bool is_mutual = false;
     const struct registry_host *h = find_member(e, &call->to, &is_mutual);
+    const bool is_to_neighbour = h == e->host && call->to.port >= CONTAINER_PORT_FIRST &&
+                                 call->to.port < CONTAINER_PORT_FIRST + LIMIT_SERVICES_PER_HOST;
     const struct listener *members;
     struct err err;
 
@@ -62,7 +67,14 @@ static bool predict_by_address(struct explanation *e, const struct recorded_call
     if (e->is_connection)
         e->stream.in_head.path = STR("/");
     explain_add_step(e, STEP_ROUTE, STR("to the address that the client dials"));
+    if (is_to_neighbour && call->from.family && !addr_is_loopback(&call->from))
+        e->view.self.address = call->from;
     explain_call(e, h, &(struct endpoint){.addr = call->to}, is_mutual && members);
+    if (is_to_neighbour && e->is_connection && !e->is_refused) {
+        e->stream.in_head.method = STR("POST");
+        e->stream.in_head.path = STR("/any/other/path");
+        explain_call(e, h, &(struct endpoint){.addr = call->to}, is_mutual && members);
+    }
     host_view_done(&e->view);
     return true;
 }

@@ -5,6 +5,7 @@
 #include "cmd/server/publish/publish.h"
 #include "mesh/base/limits.h"
 #include "mesh/catalog/catalog.h"
+#include "mesh/compile/guarded.h"
 #include "mesh/document/encode.h"
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/workload_group.h"
@@ -369,6 +370,12 @@ static bool select_port(struct comparison *c, const struct listener *l)
     return c->service && reading_allows(c->openings->reader, c->service->ns);
 }
 
+/* Only the listener of a container refuses callers while its application is not guarded. */
+static bool is_guarded(const struct host_view *v, const struct listener *l)
+{
+    return guarded_by_listener(&v->catalog, &v->self, l);
+}
+
 static void compare_views(struct comparison *c)
 {
     const struct snapshot *before = c->views[BEFORE].rules, *after = c->views[AFTER].rules;
@@ -379,6 +386,9 @@ static void compare_views(struct comparison *c)
         if (!select_port(c, was) || !listener_refuses_callers(was))
             continue;
         now = counterpart(after, was);
+        if (now && is_guarded(&c->views[AFTER], now) && !is_guarded(&c->views[BEFORE], was))
+            report(c, "guarded",
+                   STR("open connections to the container from its own host are reset once"));
         if (now && !(now->reads_sni && !now->is_chain))
             compare_listeners(c, was, now);
         else if (!was->is_bound)
