@@ -476,6 +476,9 @@ static int offline_run(const struct args *a)
                     "have the key. A server that is down does so when it returns. Other backups, "
                     "and folders replaced-TIME in the state folders, still have it.\n",
                     path);
+    if (code == EXIT_DONE && key_is_locked(node_text(c.root, "key")))
+        fprintf(stderr, "warning: the file needs the authority's present passphrase, even after "
+                        "that is changed: keep a copy of it\n");
     return call_done(&c, code);
 }
 

@@ -110,6 +110,22 @@ def test_daily_backups_are_kept_and_lose_the_key_that_goes_offline(single):
     assert "without" not in must(control.weft("backup", m.dir / "with.backup"))
 
 
+def test_a_new_passphrase_brings_a_new_backup_and_a_warning_about_the_offline_key(single):
+    m, control, key = single, single.control, single.dir / "root.key"
+    old, new = m.dir / "old", m.dir / "new"
+    old.write_text("correct horse")
+    new.write_text("battery staple")
+    restart(m, ca_passphrase_file=old)
+    assert "present passphrase" in control.weft("ca", "offline", key).stderr
+    next_backup(m, 1)
+    m.server_process.stop()
+    assert "a copy of the root's key" in control.weft("ca", "passphrase", "--new-file", new).stderr
+    set_keys(control, ca_passphrase_file=new)
+    m.start_server()
+    wait_until("a backup follows", lambda: len(backups(control)) == 2)
+    must(control.weft("ca", "rotate", "--root-key", key, "--passphrase-file", old))
+
+
 def test_the_copy_of_a_backup_fails_aloud_and_is_tried_again(single):
     m, control, far = single, single.control, single.dir / "far"
     restart(m, backup_command=f'cp "$1" {far}/by-name && cat > {far}/by-input')

@@ -37,6 +37,17 @@ int passphrase_find(const struct args *a, const struct server_settings *s, struc
                : 0;
 }
 
+static void warn_of_old_copies(const struct ca *ca)
+{
+    struct ca_view v;
+
+    ca_view(ca, &v);
+    fprintf(stderr, "warning: keep the old passphrase, which existing backups need%s\n",
+            v.shares_root_key ? ""
+                              : ". So does a copy of the root's key that you keep elsewhere: give "
+                                "it to weft ca rotate with --passphrase-file");
+}
+
 /* As the folder's owner, while no server has it. */
 static int protect(const char *state, struct str from, struct str to, size_t *changed,
                    struct arena *a, struct err *err)
@@ -60,6 +71,8 @@ static int protect(const char *state, struct str from, struct str to, size_t *ch
         ca = authority_row_open(store, state, to, err);
         rc = ca ? 0 : -1;
     }
+    if (ca && from.n > 0)
+        warn_of_old_copies(ca);
     ca_close(ca);
     store_close(store);
     return rc;

@@ -46,7 +46,7 @@ void backup_folder_read(const char *state_dir, struct backup_state *out)
     buf_init(&text, STATE_BYTES);
     if (file_read(server_path(&a, state_dir, STATE_FILE), &text, &absent) == 0 &&
         json_read(buf_str(&text), &a, &root, &absent) == 0 &&
-        hex_decode(node_text(root, "root"), out->mark.root, HASH_BYTES)) {
+        hex_decode(node_text(root, "authority"), out->mark.authority, HASH_BYTES)) {
         str_fit(out->file, sizeof(out->file), node_text(root, "file"));
         out->made_ms = MAX(row_number(root, "made"), 0);
         out->mark.offline_ms = row_number(root, "offline");
@@ -64,7 +64,7 @@ static int write_state(const struct backup_work *work, struct arena *a, struct e
 
     json_cstr(w, "file", s->file);
     json_int(w, "made", s->made_ms);
-    json_hex(w, "root", s->mark.root, HASH_BYTES);
+    json_hex(w, "authority", s->mark.authority, HASH_BYTES);
     json_int(w, "offline", s->mark.offline_ms);
     json_uint(w, "copiedBy", s->copied_by);
     return file_write(server_path(a, work->state_dir, STATE_FILE), row_end(&text, a), 0600, err);
@@ -79,7 +79,7 @@ enum backup_step backup_folder_due(const struct backup_state *s, const struct ba
                                    const char *command, int64_t now_ms)
 {
     if (!s->made_ms || now_ms - s->made_ms >= BACKUP_EVERY_MS ||
-        s->made_ms - now_ms > CLOCK_BACK_MS || !hash_eq(s->mark.root, mark->root) ||
+        s->made_ms - now_ms > CLOCK_BACK_MS || !hash_eq(s->mark.authority, mark->authority) ||
         s->mark.offline_ms != mark->offline_ms)
         return BACKUP_MAKE;
     return command && s->copied_by != backup_command_sum(command) ? BACKUP_COPY : BACKUP_NOTHING;

@@ -17,8 +17,9 @@
 
 /* What a backup must have been made after. */
 struct backup_mark {
-    uint8_t root[HASH_BYTES]; /* hosts do not trust a server that is restored with another root */
-    int64_t offline_ms;       /* older backups have the root's key */
+    /* A hash of its record. A backup with another root or passphrase may be of no use. */
+    uint8_t authority[HASH_BYTES];
+    int64_t offline_ms; /* older backups have the root's key */
 };
 
 struct backup_state {

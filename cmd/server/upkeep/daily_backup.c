@@ -1,7 +1,5 @@
 #include "cmd/server/upkeep/daily_backup.h"
 
-#include <string.h>
-
 #include "cmd/server/auth/activity.h"
 #include "cmd/server/certs/authority_row.h"
 #include "cmd/server/upkeep/backup_folder.h"
@@ -116,21 +114,38 @@ static void begin(struct daily_backup *b, enum backup_step step, const struct ba
         s->loop, &(struct offload_job){STR("the daily backup"), w, work, release}, 0, on_done, b);
 }
 
+/* The stored record counts, because a new passphrase is in use here before it is stored. The stages
+ * of a rotation cause no backups. */
+static struct backup_mark find_mark(const struct daily_backup *b)
+{
+    struct backup_mark mark = b->state.mark;
+    struct store_kv row;
+    struct ca_view v;
+    struct err unread;
+    struct arena a;
+
+    ca_view(b->server->ca, &v);
+    mark.offline_ms = v.offline_ms;
+    arena_init(&a);
+    if (v.stage == CA_STEADY &&
+        store_get(b->server->store, STR(AUTHORITY_ROW), &a, &row, &unread) == 0)
+        hash_sha256(row.value, mark.authority);
+    arena_done(&a);
+    return mark;
+}
+
 static void check(struct task *t, unsigned notes)
 {
     struct daily_backup *b = CONTAINER(t, struct daily_backup, task);
     const struct server_state *s = b->server;
     struct backup_mark mark;
     enum backup_step step;
-    struct ca_view v;
 
     (void)notes; /* the timer and a change of the authority need the same */
     timer_in(&b->timer, CHECK_MS);
     if (b->work || loop_now_ms(s->loop) < b->paused_until_ms)
         return;
-    ca_view(s->ca, &v);
-    memcpy(mark.root, ca_pin(s->ca), sizeof(mark.root));
-    mark.offline_ms = v.offline_ms;
+    mark = find_mark(b);
     step = backup_folder_due(&b->state, &mark, s->settings.backup_command, loop_wall_ms(s->loop));
     if (step != BACKUP_NOTHING)
         begin(b, step, &mark);

@@ -1,8 +1,8 @@
 /* This server's daily backup, and the age of the mesh's last one.
  *
- * Flow:      each server with keep_backups makes its own, once a day and after a change of the root
- *            (backup_folder.h). The audit rows of all backups, also those of `weft backup`, give
- *            the mesh's last one (store/records/backup_rows.h).
+ * Flow:      each server with keep_backups makes its own, once a day and after a change of the
+ *            authority (backup_folder.h). The audit rows of all backups, also those of
+ *            `weft backup`, give the mesh's last one (store/records/backup_rows.h).
  * Errors:    a failure raises a problem, and is tried again.
  * Ownership: server_parts.c owns it. Work that is under way when the server stops runs on.
  * Threads:   the server's loop.

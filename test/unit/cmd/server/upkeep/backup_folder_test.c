@@ -5,9 +5,9 @@
 #define HOUR_MS 3600000ll
 #define NOW_MS  (500000 * HOUR_MS)
 
-TEST(a_backup_is_due_each_day_and_after_a_change_of_the_root)
+TEST(a_backup_is_due_each_day_and_after_a_change_of_the_authority)
 {
-    static const struct backup_mark mark = {.root = {1}, .offline_ms = 5};
+    static const struct backup_mark mark = {.authority = {1}, .offline_ms = 5};
     const struct {
         struct backup_state state;
         const char *command;
