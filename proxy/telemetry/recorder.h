@@ -26,7 +26,7 @@
 #define FAILURES_KEPT    200u
 #define RECORDER_WAIT_MS 2000
 #define WAITING_KEPT     64u                  /* the longest */
-#define WAITING_ROOM     (WAITING_KEPT + 32u) /* with the first one of each further service and peer */
+#define WAITING_ROOM     (WAITING_KEPT + 32u) /* with the first of each further key */
 
 struct call_table;
 struct path_counts;

@@ -25,7 +25,8 @@ struct linked_finding {
 };
 
 /* Link the findings of a list that are not over, and add those of places. The list is then sorted
- * with the causes first, and lacks the slight findings that are no causes. `w` shows who calls whom. */
+ * with the causes first, and lacks the slight findings that are no causes. `w` shows who calls
+ * whom. */
 void causes_link(struct linked_finding **list, const struct roster *r, const struct call_window *w,
                  struct arena *a);
 /* Fold the critical causes of a linked list that blame the same document under the first of them.

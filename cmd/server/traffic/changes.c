@@ -77,7 +77,8 @@ void changes_write(const struct server_state *s, int64_t from_ms, int64_t to_ms,
 
 /* ---- blame ---- */
 
-/* A host that calls as itself takes the rules of its own namespace, and may be any of its services. */
+/* A host that calls as itself takes the rules of its own namespace, and may be any of its
+ * services. */
 static void add_caller(struct concern *c, const struct server_state *s, const struct party *caller,
                        const struct registered *all, size_t count)
 {

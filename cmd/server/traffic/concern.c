@@ -106,7 +106,8 @@ static bool has_role(const struct concern *c, unsigned roles)
     return false;
 }
 
-/* Return the concerned host that a document in `ns` means, or NULL. The service itself goes first. */
+/* Return the concerned host that a document in `ns` means, or NULL. The service itself goes
+ * first. */
 static const struct concerned_host *find_host(const struct concern *c, struct str host,
                                               struct str ns)
 {

@@ -56,7 +56,8 @@ static const struct window_entry *most_frequent(const struct service_calls *s,
 }
 
 /* A caller may see only the status that the other agent has answered with, or the end of a
- * connection. The destination's cause is then preferred if it covers at least half as many calls. */
+ * connection. The destination's cause is then preferred if it covers at least half as many
+ * calls. */
 const struct history_key *evidence_cause(const struct service_calls *s, const struct window_part *p,
                                          struct measure m)
 {

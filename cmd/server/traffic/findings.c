@@ -379,7 +379,8 @@ static bool is_served_since(const struct judge *j, int64_t since_ms)
     return false;
 }
 
-/* Does a job ask for what does not exist, or exists already, while all who were served still are? */
+/* Does a job ask for what does not exist, or exists already, while all who were served still
+ * are? */
 static bool is_lookup(const struct judge *j, const struct history_key *worst)
 {
     return worst->name.cause.n == 0 && !j->standing.is_rejecting &&
@@ -509,8 +510,8 @@ static uint32_t find_small_bytes(const struct usual *u, const struct call_counts
     return ms <= 2 * (uint64_t)u->connection_ms + SLOW_MS ? u->connection_bytes / 2 : 0;
 }
 
-/* Have small connections taken the place of the usual ones? Probes of a port are small too, but take
- * none away. */
+/* Have small connections taken the place of the usual ones? Probes of a port are small too, but
+ * take none away. */
 static bool have_become_small(const struct judge *j, struct measure small)
 {
     uint64_t expected = expected_calls(j, j->past.usual.per_hour), ordinary = 0;
@@ -548,7 +549,8 @@ static void report_connecting(struct judge *j)
         STR("read the application's own log: it may refuse connections, or be blocked by a lock"));
 }
 
-/* A TCP service that turns its clients away accepts their connections, says why, and closes them. */
+/* A TCP service that turns its clients away accepts their connections, says why, and closes
+ * them. */
 static void check_connections(struct judge *j)
 {
     const struct call_counts *c = &j->whole->counts;
