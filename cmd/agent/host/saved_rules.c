@@ -140,25 +140,37 @@ static void find_files(const char *root, struct str includes, glob_t *found)
         add_files(root, pattern, false, found);
 }
 
-/* Appends the patterns of the file's lines `include "PATTERN"`. nft looks for relative ones in /etc.
- */
+/* Takes the next `include "PATTERN"` from a line, before any comment. */
+static bool next_include(struct str *line, struct str *pattern)
+{
+    struct str before, statement;
+
+    while (str_cut(line, '"', &before) && !str_has(before, '#') && str_cut(line, '"', pattern)) {
+        while (str_has(before, ';') && str_cut(&before, ';', &statement))
+            ;
+        if (str_eq(str_trim(before), STR("include")) && pattern->n > 0)
+            return true;
+    }
+    return false;
+}
+
+/* Appends the patterns that the file includes. nft looks for relative ones in /etc. */
 static void read_includes(const char *path, struct buf *includes)
 {
     char pattern[PATH_BYTES];
-    struct str rest, line, word, name;
+    struct str rest, line, name;
     struct err ignored;
     struct buf text;
 
     buf_init(&text, SAVED_RULES_BYTES);
     rest = file_read(path, &text, &ignored) == 0 ? buf_str(&text) : STR_NONE;
     while (next_line(&rest, &line)) {
-        if (!str_cut(&line, '"', &word) || !str_eq(str_trim(word), STR("include")) ||
-            !str_cut(&line, '"', &name) || name.n == 0)
-            continue;
-        (void)snprintf(pattern, sizeof(pattern), "%s%.*s", name.p[0] == '/' ? "" : "/etc/",
-                       STR_ARG(name));
-        if (!has_line(buf_str(includes), str_from(pattern)))
-            buf_printf(includes, "%s\n", pattern);
+        while (next_include(&line, &name)) {
+            (void)snprintf(pattern, sizeof(pattern), "%s%.*s", name.p[0] == '/' ? "" : "/etc/",
+                           STR_ARG(name));
+            if (!has_line(buf_str(includes), str_from(pattern)))
+                buf_printf(includes, "%s\n", pattern);
+        }
     }
     buf_done(&text);
 }

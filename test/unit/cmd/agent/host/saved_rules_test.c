@@ -118,7 +118,7 @@ TEST(included_files_are_followed_also_in_a_circle)
     put(root, "firewall/all", "include \"/etc/nftables.conf\"\n\tinclude \"firewall/*.rules\"\n");
     put(root, "nftables.conf", "# include \"/etc/firewall/all\"\n");
     CHECK_INT(count_problems(s), 0);
-    put(root, "nftables.conf", "include \"/etc/firewall/all\"\n");
+    put(root, "nftables.conf", "flush ruleset; include \"/etc/firewall/all\"\n");
     CHECK_INT(count_problems(s), 1);
     CHECK_INT(saved_rules_remove(root, &changed, &err), 0);
     CHECK(str_ends(buf_str(&changed), STR("/etc/firewall/saved.rules\n")));
