@@ -14,7 +14,7 @@
 #define POLL_FIRST_MS 50
 #define POLL_MAX_MS   500
 #define PROBE_MS      3000 /* for the response of a gateway */
-#define STARTING_MS   3000 /* for which a site may fail, as its service has just started */
+#define STARTING_MS   3000 /* for which a site may fail, as its service starts or its port is freed */
 #define DATE_BYTES    10u
 
 /* The result of a step that has to be repeated. Others are NEXT_STEP and exit codes. */
@@ -82,6 +82,15 @@ static void add_name(struct buf *list, struct str name)
     buf_printf(list, "%s%.*s", list->n ? ", " : "", STR_ARG(name));
 }
 
+/* Note a failure, and return whether it may still pass by itself. */
+static bool is_starting(struct site_wait *w)
+{
+    const int64_t now_ms = screen_now_ms();
+
+    w->failing_ms = w->failing_ms ? w->failing_ms : now_ms;
+    return now_ms - w->failing_ms < STARTING_MS;
+}
+
 /* ---- gateways ---- */
 
 static int check_host(struct site_wait *w, const struct node *host)
@@ -103,7 +112,7 @@ static int check_host(struct site_wait *w, const struct node *host)
         return say(w, REPEAT, "the host %.*s does not have the change yet", STR_ARG(name));
     for (const struct node *n = first_of(host, "blockedGateways"); n; n = n->next) {
         if (str_eq(node_text(n, "document"), gateway))
-            return say(w, EXIT_REFUSED,
+            return say(w, is_starting(w) ? REPEAT : EXIT_REFUSED,
                        "on the host %.*s, %.*s; free the port and repeat this command",
                        STR_ARG(name), STR_ARG(node_text(n, "problem")));
     }
@@ -268,7 +277,6 @@ static int check_response(struct site_wait *w, const struct node *gateway)
     const bool is_down = status >= 502 && status <= 504;
     const struct node *record = is_down || status == 403 ? find_record(w, status) : NULL;
     const struct node *restriction = first_of(w->site, "restrictions");
-    const int64_t now_ms = screen_now_ms();
 
     if (status == 0 || (restriction && status >= 300 && !is_down))
         w->unchecked = status ? "its restrictions admit no request of this command"
@@ -276,14 +284,13 @@ static int check_response(struct site_wait *w, const struct node *gateway)
     if (!is_down && (!record || (restriction && str_eq(restriction->text, STR("allow")) &&
                                  str_eq(node_text(record, "reporter"), STR("source")))))
         return NEXT_STEP;
-    w->failing_ms = w->failing_ms ? w->failing_ms : now_ms;
     (void)say(w, 0, "%.*s answers with status %u", STR_ARG(node_text(gateway, "host")), status);
     if (record)
         (void)say(w, 0, ": %.*s; see weft explain %.*s", STR_ARG(node_text(record, "reason")),
                   STR_ARG(node_text(record, "requestId")));
     else
         (void)say(w, 0, "; see weft failures");
-    return is_down && now_ms - w->failing_ms < STARTING_MS ? REPEAT : EXIT_FINDINGS;
+    return is_down && is_starting(w) ? REPEAT : EXIT_FINDINGS;
 }
 
 static int check_responses(struct site_wait *w)
