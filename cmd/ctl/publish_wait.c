@@ -14,7 +14,7 @@
 #define POLL_FIRST_MS 50
 #define POLL_MAX_MS   500
 #define PROBE_MS      3000 /* for the response of a gateway */
-#define STARTING_MS   3000 /* for which a site may fail, as its service starts or its port is freed */
+#define STARTING_MS   3000 /* for a service to start, or a freed port to be bound */
 #define DATE_BYTES    10u
 
 /* The result of a step that has to be repeated. Others are NEXT_STEP and exit codes. */
