@@ -53,7 +53,7 @@ export function sitesView() {
     const rows = searched(sites, (s) => `${s.hosts.join(" ")} ${s.destination}`);
     const none = sites.length
       ? nothingFound()
-      : empty("gateway", "No site is published", "This command serves a service over HTTPS.", command("weft publish www.example.com --to web"));
+      : empty("gateway", "No site is published", "weft publish serves a service over HTTPS.", command("weft publish --help"));
     return [
       header("Sites", "What weft publish serves at the gateways.", search("Find a site")),
       rows.map(failedOrder),
