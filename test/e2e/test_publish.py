@@ -51,7 +51,12 @@ MESH_CONFIG = """apiVersion: mesh.istio.io/v1alpha1
 kind: MeshConfig
 metadata: {name: default, namespace: istio-system}
 spec:
-  extensionProviders: [{name: staff, envoyExtAuthzHttp: {service: login.default.svc.cluster.local, port: 4180}}]
+  extensionProviders:
+  - name: staff
+    envoyExtAuthzHttp:
+      service: login.default.svc.cluster.local
+      port: 4180
+      headersToUpstreamOnAllow: [authorization, x-user, x-email, "remote-*", "x-*"]
 """
 
 # Like Caddy, it lets the programs of its account share its port.
@@ -65,8 +70,9 @@ LOGIN = """
 import http.server
 class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
-        self.send_response(302)
+        self.send_response(200 if self.headers["authorization"] else 302)
         self.send_header("location", "https://id.test/")
+        self.send_header("x-user", "ann")
         self.send_header("content-length", "0")
         self.end_headers()
     do_HEAD = do_GET
@@ -199,6 +205,10 @@ def test_restrictions_concern_only_their_site(m):
     assert m.status("https://office.own.test/", *at(m.edge, f"[{m.edge.ip6}]")) == 403
     assert m.status("https://open.own.test/", *flags, "-H", "host: office.own.test") == 421
     assert m.status("http://staff.own.test/", *flags) == 301
+    sent = ("authorization", "x-user", "x-email", "x_email", "remote-groups", "x-other")
+    answer = must(m.fetch("https://staff.own.test/", *flags, *(f"-H{name}: own" for name in sent)))
+    seen = dict(json.loads(answer)["headers"])
+    assert [seen.get(name) for name in sent] == ["own", "ann", None, None, None, "own"]
     assert m.status("https://passed.test/", *flags, "--http1.1") == m.status("http://passed.test:7000/", *flags) == 200
 
     # Behind a trusted proxy, port 80 serves too.
