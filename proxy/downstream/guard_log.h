@@ -3,8 +3,8 @@
  *
  * Flow:      the guard logs each SYN that it refuses, and the answers from aliases that are not
  *            guarded (proxy/worker/aliases.h). The first worker reads that log.
- *              refused             is recorded and counted like a refusal of the proxy, and is shown
- *                                  by `weft status`
+ *              refused             is recorded and counted like a refusal of the proxy, and is
+ *                                  shown by `weft status`
  *              would be refused    is a plaintext caller, a call for dry runs, and a match of a
  *                                  policy on trial
  *              would be captured   is a caller with its identity, for suggested policies, dry runs

@@ -46,7 +46,7 @@ void client_copy_labels(struct client *c, const struct client *from);
 void client_find_owner(struct client *c, int fd);
 /* Looks the calling program up, unless that has been done. */
 void client_need_owner(struct client *c);
-/* If a captured call is to a guarded alias (proxy/worker/aliases.h), makes it one to its service. */
+/* Turns a captured call to a guarded alias (proxy/worker/aliases.h) into one to its service. */
 void client_resolve_alias(struct client *c);
 /* The worker's snapshot, or this caller's part of it. NULL if the caller closed its socket before
  * it could be identified. */

@@ -2,8 +2,8 @@
  * service's application past the agent: that of its container, a port at which the container is
  * published, or the application's own port.
  *
- * Flow:      cmd/agent sets the list before each capture plan. A captured call to a guarded alias is
- *            served as one to the service's own address (proxy/http/client.h). Other calls to
+ * Flow:      cmd/agent sets the list before each capture plan. A captured call to a guarded alias
+ *            is served as one to the service's own address (proxy/http/client.h). Other calls to
  *            aliases are known only from the kernel's log (proxy/downstream/guard_log.h).
  * Threads:   any. A look-up takes a mutex, but only while there are aliases.
  * Limits:    ALIAS_CALLERS_MAX.

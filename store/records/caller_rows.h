@@ -31,6 +31,6 @@ int caller_rows_add(struct store *s, const struct caller_row *calls, size_t coun
 /* Is the caller of this pair a host of the trust domain that has been removed? Its identity is
  * never used again. */
 bool caller_rows_has_left(struct store *s, struct str trust_domain, struct str pair);
-/* Delete up to CALLER_BATCH rows whose last call was CALLER_KEEP_MS ago, or whose caller has left. */
+/* Delete up to CALLER_BATCH rows whose last call was CALLER_KEEP_MS ago or whose caller left. */
 int caller_rows_expire(struct store *s, struct str trust_domain, int64_t now_ms, bool *has_more,
                        struct err *err) MUST_USE;

@@ -30,7 +30,7 @@ bool conntrack_read(const char *proc, struct conntrack_use *out) MUST_USE;
 /* Is at least that share of the table in use? */
 bool conntrack_exceeds(const char *proc, unsigned percent);
 
-/* Return the limit that the key conntrack_max of agent.ini asks for, or 0 if the present one is to stay. */
+/* Return the limit that conntrack_max in agent.ini asks for, or 0 to keep the present one. */
 uint64_t conntrack_wanted_limit(const char *proc, struct str setting);
 /* Raise the limit, and the hash table with it. A limit that is as high already stays. */
 int conntrack_raise(const char *proc, uint64_t limit, struct err *err) MUST_USE;

@@ -5,9 +5,9 @@
  *     a shutdown;
  *   - a look into the saved firewalls that it cannot read (saved_rules.h).
  *
- * Flow:      if one of these is due, the agent writes HOST_SETUP_REQUEST. weft-host.path then starts
- *            `weft agent setup`, which deletes the request and carries it out. The request has
- *            two numbers and no path, so it gives the agent no further rights. An agent that
+ * Flow:      if one of these is due, the agent writes HOST_SETUP_REQUEST. weft-host.path then
+ *            starts `weft agent setup`, which deletes the request and carries it out. The request
+ *            has two numbers and no path, so it gives the agent no further rights. An agent that
  *            runs as root without the unit raises the limit itself.
  * Threads:   the control thread.
  */

@@ -33,6 +33,6 @@ struct capture_inbound *container_ports_add(struct container_ports *p, struct ca
                                             size_t *count);
 /* Reports a port that leads to a guarded container and cannot be closed. */
 void container_ports_problems(const struct container_ports *p, struct problems *out);
-/* Does a service or the agent need this port, so that it is never closed for a container? It needs a
- * snapshot. */
+/* Does a service or the agent need this port, so that it is never closed for a container? It needs
+ * a snapshot. */
 bool container_port_has_other_use(const struct agent_state *a, uint16_t port);

@@ -15,7 +15,7 @@
 #define SAVE_MS       200  /* after its arrival, so that the configuration is saved first */
 #define SAVE_EVERY_MS 5000 /* at most */
 /* Limit (Hosts): Bytes that an agent writes in a second, on average, to keep its reserve on disk.
- * If exceeded: The reserve in memory is used, and is saved within an hour or when the agent stops. */
+ * If exceeded: The reserve in memory is used. It is saved within an hour, or at a stop. */
 #define SAVE_BYTES_PER_S 200
 #define SAVE_BURST_MS    5000000 /* of that rate can be saved up */
 #define SAVE_LATEST_MS   3600000

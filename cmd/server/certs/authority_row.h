@@ -1,8 +1,8 @@
 /* The certificate authority in the store: the row /ca holds its record (pki/ca.h).
  *
- * Flow:      any server may make a new record, because root.key may be a file on one of them. It hands
- *            the record to the writer, which stores it if the row is still the one that it was made
- *            from. A watcher then loads it on every server, and updates the folder.
+ * Flow:      any server may make a new record, because root.key may be a file on one of them. It
+ *            hands the record to the writer, which stores it if the row is still the one that it
+ *            was made from. A watcher then loads it on every server, and updates the folder.
  * Ownership: server.c owns the server's `ca`; rotation.c owns the follower.
  * Errors:    a record that cannot be loaded raises a problem, and the previous one stays in use.
  * Threads:   the server's loop. Commands use the first part on a stopped server.
