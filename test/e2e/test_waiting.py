@@ -136,11 +136,13 @@ def test_callers_who_may_be_an_unknown_user_are_refused_until_the_directory_answ
     (app.state / "agent/accounts.json").unlink()
     restart(app, "down")
     assert [call(app, uid) for uid in (ORDERS, STRANGER, NOBODY)] == ["000", "000", "200"]
-    assert "the user directory does not say who orders is" in app.weft("status").stdout
+    status = json.loads(app.weft("status", "-o", "json").stdout)
+    assert "the user directory does not say who orders is" in " ".join(status["problems"])
     app.directory.set("up")
     wait_until("the user is found", lambda: call(app, ORDERS) == "403", every=0.3)
     assert call(app, STRANGER) == "200"
-    assert "user directory" not in app.weft("status").stdout
+    status = json.loads(app.weft("status", "-o", "json").stdout)  # the text also lists the refused calls
+    assert "user directory" not in " ".join(status["problems"] + status["notes"])
 
 
 def test_a_pipe_in_place_of_a_certificate_fails_only_its_destination(m):
