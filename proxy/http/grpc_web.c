@@ -293,6 +293,7 @@ struct stream *grpc_web_wrap(struct stream *s)
     stream_init(&w->s, &w->codec);
     w->codec = (struct codec){.ops = &ops, .loop = s->codec->loop, .is_server = true};
     w->real = s;
+    w->sent = (struct grpc_frames){0};
     w->text_in = text;
     w->text_out = w->plain = false;
     task_init(&w->task, s->codec->loop, run);
