@@ -8,13 +8,6 @@
 #define HOSTS_SHOWN 20u
 #define LINE_BYTES  100u
 
-static const struct node *first_of(const struct node *parent, const char *path)
-{
-    const struct node *list = node_path(parent, path);
-
-    return list ? list->first : NULL;
-}
-
 static bool changes(const struct node *result)
 {
     struct str text = node_text(result, "result");
@@ -26,7 +19,7 @@ size_t change_count(const struct node *answer)
 {
     size_t count = 0;
 
-    for (const struct node *n = first_of(answer, "results"); n; n = n->next)
+    for (const struct node *n = node_first(answer, "results"); n; n = n->next)
         count += changes(n);
     return count;
 }
@@ -48,7 +41,7 @@ size_t change_print_diffs(const struct node *answer)
 {
     size_t count = 0;
 
-    for (const struct node *n = first_of(answer, "results"); n; n = n->next) {
+    for (const struct node *n = node_first(answer, "results"); n; n = n->next) {
         struct str rest = node_text(n, "diff"), line;
 
         if (!node_get(n, STR("diff")))
@@ -149,7 +142,7 @@ void change_print(const struct node *answer)
     bool is_dry = node_is_true(answer, "dryRun");
 
     call_print_findings(node_get(answer, STR("warnings")));
-    for (const struct node *n = first_of(answer, "results"); n; n = n->next)
+    for (const struct node *n = node_first(answer, "results"); n; n = n->next)
         printf("%.*s/%.*s %.*s%s (namespace %.*s)\n", STR_ARG(node_text(n, "kind")),
                STR_ARG(node_text(n, "name")), STR_ARG(node_text(n, "result")),
                is_dry ? " (dry run)" : "", STR_ARG(node_text(n, "namespace")));

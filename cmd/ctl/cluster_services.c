@@ -30,13 +30,6 @@ static struct str member_text(const struct node *root, const char *map, struct s
     return n ? n->text : STR_NONE;
 }
 
-static const struct node *first_of(const struct node *root, const char *path)
-{
-    const struct node *n = node_path(root, path);
-
-    return n ? n->first : NULL;
-}
-
 /* ---- pods ---- */
 
 const struct node *cluster_services_survey(void *arg, const struct node *root,
@@ -59,7 +52,7 @@ const struct node *cluster_services_survey(void *arg, const struct node *root,
 
 static bool selects(const struct node *service, const struct node *pod)
 {
-    const struct node *want = first_of(service, "spec.selector");
+    const struct node *want = node_first(service, "spec.selector");
 
     for (const struct node *n = want; n; n = n->next) {
         const struct node *label = node_get(node_path(pod, "metadata.labels"), n->key);
@@ -80,7 +73,7 @@ static bool is_ambient(const struct node *pod)
 
 static bool has_proxy_in(const struct node *pod, const char *path)
 {
-    const struct node *n = first_of(pod, path);
+    const struct node *n = node_first(pod, path);
 
     while (n && !str_eq(node_text(n, "name"), STR("istio-proxy")))
         n = n->next;
@@ -89,7 +82,7 @@ static bool has_proxy_in(const struct node *pod, const char *path)
 
 static bool lacks_sidecar(const struct node *pod)
 {
-    return first_of(pod, "spec.containers") && !has_proxy_in(pod, "spec.containers") &&
+    return node_first(pod, "spec.containers") && !has_proxy_in(pod, "spec.containers") &&
            !has_proxy_in(pod, "spec.initContainers") &&
            !str_eq(member_text(pod, "metadata.labels", STR(TLS_MODE_LABEL)), STR("istio"));
 }
@@ -142,7 +135,7 @@ static struct backends find_backends(const struct source *s)
 
 static void add_ports(const struct source *s, struct node *ports)
 {
-    for (const struct node *p = first_of(s->root, "spec.ports"); p; p = p->next) {
+    for (const struct node *p = node_first(s->root, "spec.ports"); p; p = p->next) {
         struct str transport = node_text(p, "protocol"), name = node_text(p, "name");
         struct str protocol = service_protocol_of(node_text(p, "appProtocol"), name);
         const struct node *number = node_get(p, STR("port"));
@@ -255,7 +248,7 @@ static const char *obstacle(const struct source *s, const struct backends *b,
         return "it is headless";
     if (str_eq(exports_of(s), STR("~")))
         return "it is exported to no namespace";
-    if (!first_of(entry, "spec.ports"))
+    if (!node_first(entry, "spec.ports"))
         return "it has no TCP port";
     if (b->count == 0)
         return "it selects no pod of the input";

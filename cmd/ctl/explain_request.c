@@ -10,19 +10,12 @@
 
 #define LABEL_COLUMNS 12u
 
-static uint64_t number_of(const struct node *n, const char *member)
-{
-    uint64_t value = 0;
-
-    return str_uint(node_text(n, member), 0, UINT64_MAX, &value) ? value : 0;
-}
-
 /* Order calls from the first caller on. Of two that start in the same millisecond, the outer one is
  * the longer one. */
 static int compare(const void *a, const void *b)
 {
     const struct node *x = joined_call_outer(a), *y = joined_call_outer(b);
-    uint64_t x_ms = number_of(x, "durationMs"), y_ms = number_of(y, "durationMs");
+    uint64_t x_ms = node_uint(x, "durationMs"), y_ms = node_uint(y, "durationMs");
     int order = str_cmp(node_text(x, "time"), node_text(y, "time"));
 
     return order ? order : (x_ms < y_ms) - (x_ms > y_ms);
@@ -129,7 +122,7 @@ static bool has_seen_connection(const struct node *n, bool is_source)
         return false;
     if (node_text(n, "method").n > 0)
         return !is_source || record_is_relayed(n);
-    return number_of(n, is_source ? "bytesSent" : "bytesReceived") > 0;
+    return node_uint(n, is_source ? "bytesSent" : "bytesReceived") > 0;
 }
 
 static const char *security_of(const struct joined_call *c)
@@ -145,7 +138,7 @@ static void print_way(const struct joined_call *c)
 {
     const struct node *outer = joined_call_outer(c);
     struct str from = node_text(c->source, "host");
-    uint64_t tries = number_of(outer, "tries");
+    uint64_t tries = node_uint(outer, "tries");
 
     printf("  way       from ");
     screen_print(from.n ? from : node_text(outer, "callerAddress"));
@@ -205,14 +198,14 @@ static void print_results(const struct joined_call *c)
 
     printf("  result    ");
     requests_print_result(outer);
-    if (number_of(outer, "sentMs") > 0)
-        printf("; sent after %llu ms", (unsigned long long)number_of(outer, "sentMs"));
-    if (number_of(outer, "answeredMs") > 0 &&
-        number_of(outer, "answeredMs") < number_of(outer, "durationMs"))
+    if (node_uint(outer, "sentMs") > 0)
+        printf("; sent after %llu ms", (unsigned long long)node_uint(outer, "sentMs"));
+    if (node_uint(outer, "answeredMs") > 0 &&
+        node_uint(outer, "answeredMs") < node_uint(outer, "durationMs"))
         printf("; the answer began after %llu ms",
-               (unsigned long long)number_of(outer, "answeredMs"));
+               (unsigned long long)node_uint(outer, "answeredMs"));
     if (inner && str_eq(node_text(inner, "reason"), node_text(outer, "reason"))) {
-        printf("; %llu ms at the service", (unsigned long long)number_of(inner, "durationMs"));
+        printf("; %llu ms at the service", (unsigned long long)node_uint(inner, "durationMs"));
     } else if (inner) {
         printf("\n  there     ");
         requests_print_result(inner);

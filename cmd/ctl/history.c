@@ -12,20 +12,6 @@
 #define DOCUMENTS_SHOWN 10u /* of each */
 #define DESCRIBE_SHOWN  5u  /* revisions of a document */
 
-static const struct node *first_of(const struct node *parent, const char *name)
-{
-    const struct node *list = node_get(parent, str_from(name));
-
-    return list ? list->first : NULL;
-}
-
-static uint64_t number_of(const struct node *n, const char *name)
-{
-    uint64_t value = 0;
-
-    return str_uint(node_text(n, name), 0, UINT64_MAX, &value) ? value : 0;
-}
-
 static void print_head(const struct node *e)
 {
     struct str action = node_text(e, "action"), source = node_text(e, "source"),
@@ -48,10 +34,10 @@ static void print_head(const struct node *e)
 
 static void print_documents(const struct node *e)
 {
-    uint64_t all = number_of(e, "created") + number_of(e, "changed") + number_of(e, "deleted");
+    uint64_t all = node_uint(e, "created") + node_uint(e, "changed") + node_uint(e, "deleted");
     uint64_t shown = 0;
 
-    for (const struct node *n = first_of(e, "documents"); n && shown < DOCUMENTS_SHOWN;
+    for (const struct node *n = node_first(e, "documents"); n && shown < DOCUMENTS_SHOWN;
          n = n->next, shown++)
         printf("  %.*s %.*s %.*s/%.*s\n", STR_ARG(node_text(n, "result")),
                STR_ARG(node_text(n, "kind")), STR_ARG(node_text(n, "namespace")),
@@ -76,7 +62,7 @@ static void print_effect(const struct node *e)
 
 static void print_history(const struct node *list)
 {
-    for (const struct node *e = first_of(list, "items"); e; e = e->next) {
+    for (const struct node *e = node_first(list, "items"); e; e = e->next) {
         print_head(e);
         if (node_get(e, STR("result")))
             print_effect(e);
@@ -126,7 +112,7 @@ static int history_run(const struct args *a)
     else
         print_history(c.root);
     get_print_more(&c);
-    if (k && !first_of(c.root, "items") && !args_has(a, "continue")) {
+    if (k && !node_first(c.root, "items") && !args_has(a, "continue")) {
         fprintf(stderr, "weft: no revision that is kept has changed this document\n");
         return call_done(&c, EXIT_NOT_FOUND);
     }
@@ -175,7 +161,7 @@ static int show_run(const struct args *a)
 static int find_unconfirmed(struct call *c, struct str *revision)
 {
     int code = get_pages(c, STR("/v1/revisions"), 1);
-    const struct node *head = first_of(c->root, "items");
+    const struct node *head = node_first(c->root, "items");
 
     *revision = node_text(head, "revision");
     if (code >= 0 || node_get(head, STR("confirmBy")))

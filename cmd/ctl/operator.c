@@ -72,18 +72,11 @@ static int list_run(const struct args *a)
     return call_and_print(a, "GET", STR("/v1/operators"), STR_NONE, print_list);
 }
 
-static const struct node *first_of(const struct node *r, const char *list)
-{
-    const struct node *n = node_path(r, list);
-
-    return n ? n->first : NULL;
-}
-
 static void print_created(const struct node *r)
 {
-    const struct node *credentials = first_of(r, "created.credentials");
-    const struct node *tokens = first_of(r, "created.tokens"),
-                      *hosts = first_of(r, "created.hosts");
+    const struct node *credentials = node_first(r, "created.credentials");
+    const struct node *tokens = node_first(r, "created.tokens"),
+                      *hosts = node_first(r, "created.hosts");
     bool is_revoked = node_is_true(r, "created.revoked");
 
     if (credentials || tokens)

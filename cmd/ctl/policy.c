@@ -13,13 +13,6 @@
 #define DAY_MS     86400000
 #define DATE_BYTES 10 /* at the start of a time */
 
-static const struct node *first_of(const struct node *parent, const char *name)
-{
-    const struct node *list = node_path(parent, name);
-
-    return list ? list->first : NULL;
-}
-
 static struct str principal_of(struct str id)
 {
     return str_starts(id, STR(SCHEME)) ? str_sub(id, sizeof(SCHEME) - 1, id.n) : id;
@@ -46,12 +39,12 @@ static void print_period(const struct node *service)
 
 static void print_comments(const struct node *service)
 {
-    const struct node *unknown = first_of(service, "unknown");
+    const struct node *unknown = node_first(service, "unknown");
 
     printf("# Callers of %.*s/%.*s by mutual TLS ", STR_ARG(node_text(service, "namespace")),
            STR_ARG(node_text(service, "name")));
     print_period(service);
-    for (const struct node *n = first_of(service, "seen"); n; n = n->next)
+    for (const struct node *n = node_first(service, "seen"); n; n = n->next)
         printf("#   first %.*s, last %.*s: %.*s\n",
                STR_ARG(str_sub(node_text(n, "first"), 0, DATE_BYTES)),
                STR_ARG(str_sub(node_text(n, "last"), 0, DATE_BYTES)),
@@ -69,7 +62,7 @@ static void print_comments(const struct node *service)
  * attached to a gateway, so that gets one policy for each value of its label app. */
 static const struct node *first_app(const struct node *service)
 {
-    return node_is_true(service, "gateway") ? first_of(service, "apps") : NULL;
+    return node_is_true(service, "gateway") ? node_first(service, "apps") : NULL;
 }
 
 /* A trial has a name of its own, so that it does not replace a policy that is in force. */
@@ -143,7 +136,7 @@ static void write_policy(const struct args *a, const struct node *service, struc
     json_object(w, NULL);
     json_object(w, "source");
     json_array(w, "principals");
-    for (const struct node *n = first_of(service, "callers"); n; n = n->next)
+    for (const struct node *n = node_first(service, "callers"); n; n = n->next)
         json_str(w, NULL, principal_of(n->text));
     while (w->depth > depth)
         json_end(w);
@@ -203,7 +196,7 @@ static void warn_of_refusals(const struct args *a, const struct node *all)
     if (call_send(&c, "POST", STR("/v1/apply?dryRun&calls"), "application/json", "application/json",
                   buf_str(&body), &unknown) == 0 &&
         c.status == 200) {
-        for (const struct node *n = first_of(c.root, "calls.affected"); n; n = n->next)
+        for (const struct node *n = node_first(c.root, "calls.affected"); n; n = n->next)
             fprintf(stderr, "weft: warning: applying this refuses a recent call: %.*s -> %.*s\n",
                     STR_ARG(node_text(n, "caller")), STR_ARG(node_text(n, "service")));
     }
@@ -235,16 +228,16 @@ static int suggest(struct call *c, struct str ns, struct str name)
     bool is_known = false;
     struct err err;
 
-    for (const struct node *n = first_of(c->root, "items"); n; n = n->next) {
+    for (const struct node *n = node_first(c->root, "items"); n; n = n->next) {
         if (!str_eq(node_text(n, "namespace"), ns) ||
             (name.n > 0 && !str_eq(node_text(n, "name"), name)))
             continue;
         is_known = true;
-        if (!first_of(n, "callers") && (name.n > 0 || !node_is_true(n, "gateway")))
+        if (!node_first(n, "callers") && (name.n > 0 || !node_is_true(n, "gateway")))
             fprintf(stderr,
                     "weft: no call to %.*s/%.*s by mutual TLS was seen yet, so it gets no policy\n",
                     STR_ARG(ns), STR_ARG(node_text(n, "name")));
-        if (first_of(n, "callers") && add_policies(c, n, all, &err))
+        if (node_first(n, "callers") && add_policies(c, n, all, &err))
             return command_failed(&err);
     }
     if (!is_known) {

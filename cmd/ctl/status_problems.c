@@ -22,16 +22,9 @@ static bool has_reason(const struct node *host, enum host_reason reason)
     return status_host_verdict(host).reasons & BIT(reason);
 }
 
-static const struct node *first_of(const struct node *n, const char *list)
-{
-    const struct node *found = node_get(n, str_from(list));
-
-    return found ? found->first : NULL;
-}
-
 static bool contains(const struct node *n, const char *list, struct str text)
 {
-    for (n = first_of(n, list); n; n = n->next) {
+    for (n = node_first(n, list); n; n = n->next) {
         if (str_eq(n->text, text))
             return true;
     }
@@ -97,9 +90,9 @@ static void add_sentence(struct finder *f, struct str who, struct str cause, str
 /* Add the problems that a server or a host reports. Old ones send no codes. */
 static void add_reported(struct finder *f, struct str who, const struct node *reporter)
 {
-    const struct node *code = first_of(reporter, "problemCodes");
+    const struct node *code = node_first(reporter, "problemCodes");
 
-    for (const struct node *n = first_of(reporter, "problems"); n; n = n->next) {
+    for (const struct node *n = node_first(reporter, "problems"); n; n = n->next) {
         add_sentence(f, who, status_problem_meaning(f->a, code ? code->text : STR_NONE), n->text);
         code = code ? code->next : NULL;
     }
@@ -110,14 +103,14 @@ static void add_refused_labels(struct finder *f, const struct node *host)
 {
     if (contains(host, "problemCodes", STR("label-not-granted")))
         return;
-    for (const struct node *n = first_of(host, "refusedLabels"); n; n = n->next)
+    for (const struct node *n = node_first(host, "refusedLabels"); n; n = n->next)
         add_sentence(f, node_text(host, "name"),
                      status_problem_meaning(f->a, STR("label-not-granted")), n->text);
 }
 
 static void add_refused_services(struct finder *f, const struct node *host)
 {
-    for (const struct node *n = first_of(host, "refusedServices"); n; n = n->next) {
+    for (const struct node *n = node_first(host, "refusedServices"); n; n = n->next) {
         struct str cause =
             arena_printf(f->a, "service %.*s/%.*s is refused", STR_ARG(node_text(n, "namespace")),
                          STR_ARG(node_text(n, "name")));
@@ -131,7 +124,7 @@ static void add_refused_services(struct finder *f, const struct node *host)
 /* A finding about a whole zone stands for its hosts. */
 static bool is_in_failed_zone(const struct finder *f, const struct node *host)
 {
-    for (const struct node *n = first_of(f->status, "traffic"); n; n = n->next) {
+    for (const struct node *n = node_first(f->status, "traffic"); n; n = n->next) {
         if (contains(n, "hosts", node_text(host, "name")))
             return true;
     }
@@ -142,7 +135,7 @@ static const char *use_of_instances(const struct node *host)
 {
     struct str use = node_text(host, "endpoints");
 
-    if (!first_of(host, "services"))
+    if (!node_first(host, "services"))
         return "";
     if (str_eq(use, STR("in use")))
         return "; its instances still get calls";
@@ -205,9 +198,9 @@ static void add_host(struct finder *f, const struct node *host)
 
 static struct troubles count_hosts(const struct node *status)
 {
-    struct troubles t = {.is_server_well = !first_of(status, "problems")};
+    struct troubles t = {.is_server_well = !node_first(status, "problems")};
 
-    for (const struct node *n = first_of(status, "hosts"); n; n = n->next) {
+    for (const struct node *n = node_first(status, "hosts"); n; n = n->next) {
         if (!str_eq(node_text(n, "state"), STR("active")) || node_is_true(n, "retired"))
             continue;
         t.active++;
@@ -229,7 +222,7 @@ static bool are_all_away(const struct troubles *t)
 
 static void add_absences(struct finder *f, const struct troubles *t)
 {
-    const struct node *server = first_of(f->status, "servers");
+    const struct node *server = node_first(f->status, "servers");
     const char *have = t->awaited == 1 ? "host has" : "hosts have";
 
     if (t->awaited > 0 && server && server->next)
@@ -259,7 +252,7 @@ struct troubles status_troubles(struct arena *a, const struct node *status, size
 
     add_reported(&f, STR("server"), status);
     add_absences(&f, &t);
-    for (const struct node *n = first_of(status, "hosts"); n; n = n->next) {
+    for (const struct node *n = node_first(status, "hosts"); n; n = n->next) {
         struct trouble **before = f.end;
 
         if (status_host_verdict(n).is_well)
@@ -273,7 +266,7 @@ struct troubles status_troubles(struct arena *a, const struct node *status, size
             room -= f.end != before;
         }
     }
-    if (t.troubled > 0 && !t.first && !first_of(status, "traffic")) /* of a newer server */
+    if (t.troubled > 0 && !t.first && !node_first(status, "traffic")) /* of a newer server */
         add(&f, STR("this command does not know the reason"), STR("weft status -o json"));
     return t;
 }

@@ -103,6 +103,20 @@ bool node_is_true(const struct node *map, const char *dotted)
     return n && n->kind == NODE_BOOL && str_eq(n->text, STR("true"));
 }
 
+uint64_t node_uint(const struct node *map, const char *dotted)
+{
+    uint64_t value = 0;
+
+    return str_uint(node_text(map, dotted), 0, UINT64_MAX, &value) ? value : 0;
+}
+
+struct node *node_first(const struct node *map, const char *dotted)
+{
+    const struct node *n = node_path(map, dotted);
+
+    return n ? n->first : NULL;
+}
+
 /* A set of members by key: open addressing, at most half full. */
 struct keys {
     const struct node **slots;

@@ -43,6 +43,9 @@ struct node *node_at(const struct node *list, size_t i);
 struct node *node_path(const struct node *map, const char *dotted);
 struct str node_text(const struct node *map, const char *dotted); /* scalar text or empty */
 bool node_is_true(const struct node *map, const char *dotted);
+uint64_t node_uint(const struct node *map, const char *dotted); /* 0 unless it is such a number */
+/* The first child of the list or map at this path; NULL if that is absent or empty. */
+struct node *node_first(const struct node *map, const char *dotted);
 /* The first member whose key an earlier one has, or NULL. Linear in the count of members. */
 struct node *node_twin(const struct node *map);
 void node_drop_twins(struct node *map); /* keeps the first of each key */
