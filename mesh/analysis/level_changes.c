@@ -61,6 +61,19 @@ static void find_gateways_without_trusted_proxies(struct search *x)
         find_gateways(x);
 }
 
+static void find_gateways_with_authorizers(struct search *x)
+{
+    for (size_t i = 0; i < x->c->object_count; i++) {
+        const struct object *o = x->c->objects[i];
+        const struct authorization_policy *p = o->spec;
+
+        if (o->meta.kind->id == KIND_AUTHORIZATION_POLICY && p->action == AUTHZ_CUSTOM) {
+            find_gateways(x);
+            return;
+        }
+    }
+}
+
 static void find_gateways_with_redirects(struct search *x)
 {
     for (size_t i = 0; i < x->c->object_count; i++) {

@@ -457,7 +457,8 @@ void conn_open_pair(struct worker *w, struct io *io, struct task *task, unsigned
     c->pair_protocol = protocol;
     c->client.info.container = *container;
     c->client.info.original = *to;
-    c->client.info.remote = from->family ? *from : *to;
+    c->client.info.is_from_gateway = addr_is_loopback(from);
+    c->client.info.remote = from->family && !c->client.info.is_from_gateway ? *from : *to;
     c->client.info.remote.port = from->family ? from->port : 0;
     client_set_identity(&c->client, identity);
     c->client.info.xfcc = str_copy(xfcc);

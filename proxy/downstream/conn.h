@@ -89,7 +89,8 @@ struct conn {
 void conn_open(struct worker *w, int fd, enum socket_kind socket, const struct addr *socket_at);
 /* Make the other end of `io` an inbound connection from `from` (family 0: this host) to the local
  * address `to`. `identity` is the caller's, or empty as for plaintext; `xfcc` describes its
- * certificate, and `labels` are its labels. `container` is as in struct connection_info. */
+ * certificate, and `labels` are its labels. `container` is as in struct connection_info. A
+ * loopback address in `from` stands for this host's gateway. */
 void conn_open_pair(struct worker *w, struct io *io, struct task *task, unsigned note_shift,
                     const struct addr *from, const struct addr *to, const struct addr *container,
                     struct str identity, struct str xfcc, struct str labels,

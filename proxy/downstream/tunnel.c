@@ -255,6 +255,7 @@ static enum tunnel_state dial(struct tunnel *t)
     target.identity = snapshot_caller_identity(t->conn->snap->root, l);
     target.source = t->conn->client.info.remote;
     target.has_bound_source = t->conn->client.info.has_bound_source;
+    target.is_from_gateway = t->conn->client.info.is_from_gateway;
     target.is_from_host = t->conn->client.info.is_from_host;
     target.destination = t->conn->client.info.original;
     target.container = t->conn->client.info.container;

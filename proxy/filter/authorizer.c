@@ -164,7 +164,7 @@ static bool edit_request(struct filter_run *r, const struct ext_authz_answer *sa
     const struct listener *l = r->chain->info->listener;
     bool is_valid = true;
 
-    if (l->kind == LISTENER_GATEWAY && edge_is_first_proxy(r->chain->snap->root, l))
+    if (l->kind == LISTENER_GATEWAY && r->chain->snap->root->behaviours.gateway_drops_login_headers)
         drop_forged_headers(r, h);
     for (const struct field_edit *e = said->request; e && is_valid; e = e->next) {
         if (r->chain->snap->root->behaviours.gateway_passes_underscores)

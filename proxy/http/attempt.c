@@ -69,6 +69,13 @@ static enum outcome pick(struct exchange *x, struct picked *out)
 
 static dial_move_fn move;
 
+/* Applications believe x-forwarded-for only from the address of a proxy, often only 127.0.0.1. */
+static bool calls_as_its_host(const struct exchange *x)
+{
+    return x->client->info.is_from_gateway || (x->info.listener->kind == LISTENER_GATEWAY &&
+                                               x->snap->root->behaviours.gateway_calls_as_its_host);
+}
+
 /* Ask for a connection to a->to. The state CONNECT checks the result. */
 static void dial(struct attempt *a, bool fresh)
 {
@@ -83,6 +90,7 @@ static void dial(struct attempt *a, bool fresh)
                                            .container = x->client->info.container,
                                            .has_bound_source = x->client->info.has_bound_source,
                                            .is_from_host = x->client->info.is_from_host,
+                                           .is_from_gateway = calls_as_its_host(x),
                                            .authority = x->request.authority,
                                            .protocol = exchange_protocol(x, x->info.cluster),
                                            .cannot_repeat = !attempt_is_safe(a),

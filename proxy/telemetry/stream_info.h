@@ -42,7 +42,9 @@ struct connection_info {
     bool is_mutual, is_tls;               /* identity proven; a TLS session of ours */
     bool has_bound_source;                /* a program of this host has chosen its address */
     bool is_from_host;                    /* inbound: the caller has come through this agent */
-    bool is_direct; /* inbound: it has reached the application past the agent (guard_log.h) */
+    bool
+        is_from_gateway; /* and is its gateway, which calls the application as a local proxy does */
+    bool is_direct;      /* inbound: it has reached the application past the agent (guard_log.h) */
 };
 
 /* The claims of a verified JWT. */

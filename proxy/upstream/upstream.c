@@ -683,7 +683,9 @@ static struct addr who_is_shown(const struct worker *w, const struct upstream_ta
 {
     struct addr none = {0}, caller = t->source;
 
-    if (t->cluster->local_socket.n)
+    if (t->is_from_gateway && transport_is_local(t))
+        return (struct addr){.family = 4, .ip = {127, 0, 0, 1}};
+    if (t->cluster->local_socket.n || t->is_from_gateway)
         return none;
     if (t->cluster->kind == CLUSTER_LOCAL)
         caller = callers_source(&w->proxy->callers, &t->source, &t->destination, &t->addr);

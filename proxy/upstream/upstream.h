@@ -44,6 +44,7 @@ struct upstream_target {
     struct addr container;           /* as in connection_info */
     bool has_bound_source;           /* the client has chosen the address of `source` */
     bool is_from_host;               /* as in connection_info */
+    bool is_from_gateway;            /* a request whose headers name the client */
     /* set by upstream.c: the source address that the other end sees; family 0: any. Its port is
      * CALLERS_RESERVED_MAX for a caller with a reserved port, and otherwise 0 */
     struct addr shown;
