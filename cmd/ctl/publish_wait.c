@@ -6,6 +6,7 @@
 #include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
 #include "cmd/ctl/publish_plan.h"
+#include "cmd/ctl/secure.h"
 #include "mesh/base/limits.h"
 #include "pki/creds.h"
 #include "proxy/rpc/fetch.h"
@@ -17,6 +18,9 @@
 #define STARTING_MS   3000 /* for a service to start, or a freed port to be bound */
 #define DATE_BYTES    10u
 
+/* oauth2-proxy answers it with 200, which is taken for consent unless the provider has a prefix. */
+#define OWN_PATH_OF_LOGIN "/ping"
+
 /* The result of a step that has to be repeated. Others are NEXT_STEP and exit codes. */
 enum { REPEAT = -2, NEXT_STEP = -1 };
 
@@ -25,12 +29,13 @@ struct site_wait {
     struct str label;
     int64_t revision;
     int64_t failing_ms; /* since when the site fails; 0: it has not */
-    bool has_ordered;
+    bool has_ordered, has_tried_closing;
     /* of one round */
     struct call call;
     const struct node *site;
     struct buf why;           /* of REPEAT or of an exit code; empty if that is printed already */
     const char *unchecked;    /* why the service's response is not known; NULL: it is */
+    bool is_login_incomplete; /* it lets OWN_PATH_OF_LOGIN pass */
     struct buf serving, away; /* names of the gateways' hosts */
 };
 
@@ -89,6 +94,27 @@ static bool is_starting(struct site_wait *w)
 
     w->failing_ms = w->failing_ms ? w->failing_ms : now_ms;
     return now_ms - w->failing_ms < STARTING_MS;
+}
+
+/* Close the port by which callers outside the mesh would avoid the site's restrictions, if only the
+ * agent has opened it to them. Other ports may have callers that no agent has seen yet. */
+static int close_bypass(struct site_wait *w)
+{
+    const struct node *bypass = node_get(w->site, STR("bypass"));
+
+    if (w->has_tried_closing || !bypass || !node_is_true(bypass, "loopbackOnly"))
+        return NEXT_STEP;
+    w->has_tried_closing = true;
+    if (!secure_unused_port(w->args, node_text(bypass, "namespace"), node_text(bypass, "service"),
+                            node_text(bypass, "port"),
+                            arena_printf(&w->call.arena, "weft publish %.*s", STR_ARG(w->label))))
+        return NEXT_STEP;
+    output_progress_clear();
+    fprintf(stderr,
+            "weft: port %.*s of %.*s now requires mutual TLS, so that nobody bypasses the "
+            "restrictions of the site\n",
+            STR_ARG(node_text(bypass, "port")), STR_ARG(node_text(bypass, "service")));
+    return fetch_site(w);
 }
 
 /* ---- gateways ---- */
@@ -201,9 +227,9 @@ static int check_certificate(struct site_wait *w)
 
 /* ---- a request ---- */
 
-/* Return the status with which a gateway answers HEAD for the site, or 0. The certificate is not
- * verified: this host need not trust its authority. */
-static unsigned probe(struct site_wait *w, const struct node *gateway)
+/* Return the status with which a gateway answers HEAD for a path of the site, or 0. The certificate
+ * is not verified: this host need not trust its authority. */
+static unsigned probe(struct site_wait *w, const struct node *gateway, struct str path)
 {
     static const char *const alpn[] = {"http/1.1", NULL};
     const struct tls_options options = {
@@ -213,6 +239,7 @@ static unsigned probe(struct site_wait *w, const struct node *gateway)
     struct addr at;
     struct fetch_request r = {.server = {.addrs = &at, .addr_count = 1},
                               .method = STR("HEAD"),
+                              .path = path,
                               .fields = &agent,
                               .field_count = 1,
                               .answer_max = LIMIT_OBJECT_BYTES,
@@ -270,14 +297,28 @@ static const struct node *find_record(struct site_wait *w, unsigned status)
     return found;
 }
 
+static bool has_login(const struct node *site)
+{
+    const struct node *n = first_of(site, "restrictions");
+
+    while (n && !str_eq(n->text, STR("login")))
+        n = n->next;
+    return n != NULL;
+}
+
 /* An application may refuse its first page, and a site with restrictions may refuse this host. */
 static int check_response(struct site_wait *w, const struct node *gateway)
 {
-    const unsigned status = probe(w, gateway);
+    const unsigned status = probe(w, gateway, STR("/"));
     const bool is_down = status >= 502 && status <= 504;
     const struct node *record = is_down || status == 403 ? find_record(w, status) : NULL;
     const struct node *restriction = first_of(w->site, "restrictions");
 
+    if (status >= 300 && !is_down && has_login(w->site)) {
+        const unsigned other = probe(w, gateway, STR(OWN_PATH_OF_LOGIN));
+
+        w->is_login_incomplete |= other != 0 && other != status;
+    }
     if (status == 0 || (restriction && status >= 300 && !is_down))
         w->unchecked = status ? "its restrictions admit no request of this command"
                               : "no request could be made from this host";
@@ -316,6 +357,10 @@ static int report_success(struct site_wait *w)
     if (node_text(certificate, "problem").n)
         fprintf(stderr, "weft: warning: the certificate cannot be renewed or extended: %.*s\n",
                 STR_ARG(node_text(certificate, "problem")));
+    if (w->is_login_incomplete)
+        fputs("weft: warning: " OWN_PATH_OF_LOGIN " reaches the service without a login; for "
+              "oauth2-proxy, give the provider \"pathPrefix: /check\" in the MeshConfig\n",
+              stderr);
     if (w->unchecked)
         fprintf(stderr, "weft: the service behind the site was not checked, because %s\n",
                 w->unchecked);
@@ -330,7 +375,8 @@ static int report_success(struct site_wait *w)
 static int run_round(struct site_wait *w)
 {
     static int (*const steps[])(struct site_wait *w) = {
-        fetch_site, check_gateways, order, check_certificate, check_responses, report_success};
+        fetch_site,        close_bypass,    check_gateways, order,
+        check_certificate, check_responses, report_success};
     int result = NEXT_STEP;
 
     buf_clear(&w->why);
@@ -338,6 +384,7 @@ static int run_round(struct site_wait *w)
     buf_clear(&w->away);
     w->site = NULL;
     w->unchecked = NULL;
+    w->is_login_incomplete = false;
     for (size_t i = 0; i < COUNT(steps) && result == NEXT_STEP; i++)
         result = steps[i](w);
     return result;

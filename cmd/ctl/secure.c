@@ -346,21 +346,31 @@ static void print_warnings(const struct node *answer)
     }
 }
 
+/* Returns -1 on success, otherwise an exit code. */
+static int apply(struct call *c, const char *query, struct str message, struct str document)
+{
+    struct buf path;
+    int code;
+
+    buf_init(&path, 8192);
+    buf_printf(&path, "/v1/apply?%s&message=", query);
+    call_escape(&path, message);
+    code = call_ask(c, "POST", buf_str(&path), "application/json", "application/json", document);
+    buf_done(&path);
+    return code;
+}
+
 static int send_document(const struct args *a, const struct target *t, struct str document)
 {
     bool is_check = args_has(a, "check"),
          is_json = str_eq(str_from(args_text(a, "output", "table")), STR("json"));
+    const char *query = args_has(a, "wait") ? "hosts=away" : "dryRun=false";
     struct call c;
-    struct buf path;
     int code;
 
     call_init(&c, a);
-    buf_init(&path, 8192);
-    buf_printf(&path, "/v1/apply?dryRun=%s&message=", is_check ? "true" : "false");
-    call_escape(&path, str_from(args_text(a, "message", "weft secure")));
-    if (args_has(a, "wait"))
-        buf_adds(&path, "&hosts=away");
-    code = call_ask(&c, "POST", buf_str(&path), "application/json", "application/json", document);
+    code = apply(&c, is_check ? "dryRun=true" : query,
+                 str_from(args_text(a, "message", "weft secure")), document);
     if (code < 0 && is_json) {
         printf("%.*s\n", STR_ARG(buf_str(&c.body)));
         code = is_check && has_findings(c.root) ? EXIT_FINDINGS : EXIT_DONE;
@@ -377,8 +387,26 @@ static int send_document(const struct args *a, const struct target *t, struct st
         code = EXIT_FINDINGS;
     if (code == EXIT_DONE && args_has(a, "wait") && !is_json && !t->exceptions)
         printf("mutual TLS is required\n");
-    buf_done(&path);
     return call_done(&c, code);
+}
+
+bool secure_unused_port(const struct args *a, struct str ns, struct str service, struct str port,
+                        struct str message)
+{
+    struct target t = {.ns = ns, .service = service, .port = port};
+    struct buf document;
+    struct call c;
+    bool is_done;
+
+    buf_init(&document, LIMIT_OBJECT_BYTES);
+    call_init(&c, a);
+    is_done = prepare(a, &t, &document) < 0 &&
+              apply(&c, "dryRun=true", message, buf_str(&document)) < 0 && changes_ports(c.root) &&
+              !has_findings(c.root) && apply(&c, "hosts=away", message, buf_str(&document)) < 0 &&
+              change_wait(a, c.root, WAIT_MS, true) == EXIT_DONE;
+    (void)call_done(&c, 0);
+    buf_done(&document);
+    return is_done;
 }
 
 int secure_run(const struct args *a)

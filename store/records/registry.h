@@ -88,6 +88,7 @@ struct registry_workload {
     uint32_t weight;              /* 0: not set */
     struct str withdrawn;         /* why callers do not use it now; empty: they may */
     bool is_member;               /* its agent answers mutual TLS from callers that dial one of the addresses */
+    bool is_on_loopback;          /* its program listens only there, so only capture opens its port to other hosts */
 };
 
 struct registry_service {

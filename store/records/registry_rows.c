@@ -149,6 +149,7 @@ struct str registry_encode_workloads(struct arena *a, const struct registry_work
             json_int(w, "weight", one->weight);
         json_str_if(w, "withdrawn", one->withdrawn);
         json_flag(w, "member", one->is_member);
+        json_flag(w, "loopback", one->is_on_loopback);
         json_end(w);
     }
     json_end(w);
@@ -266,6 +267,7 @@ void registry_decode_workload(const struct node *m, struct str host, struct aren
         .weight = (uint32_t)row_number(m, "weight"),
         .withdrawn = arena_str(a, node_text(m, "withdrawn")),
         .is_member = node_is_true(m, "member"),
+        .is_on_loopback = node_is_true(m, "loopback"),
     };
     out->addresses = ARENA_ARRAY(a, addresses ? addresses->count : 0, struct str);
     for (const struct node *n = addresses ? addresses->first : NULL; n; n = n->next)

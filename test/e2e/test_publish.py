@@ -70,7 +70,7 @@ LOGIN = """
 import http.server
 class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
-        self.send_response(200 if self.headers["authorization"] else 302)
+        self.send_response(200 if self.headers["authorization"] or self.path == "/ping" else 302)
         self.send_header("location", "https://id.test/")
         self.send_header("x-user", "ann")
         self.send_header("content-length", "0")
@@ -185,7 +185,11 @@ def test_restrictions_concern_only_their_site(m):
     own = ("--to", "web", "--credential", "own")
     must(m.publish("open.own.test", *own, "--max-body", "1K"))
     must(m.publish("office.own.test", *own, "--allow", m["office"].ip4, "--allow", "192.0.2.0/24"))
-    must(m.publish("staff.own.test", *own, "--login", "staff"))
+    staff = m.publish("staff.own.test", *own, "--login", "staff")
+    assert staff.returncode == 0 and "/ping reaches the service without a login" in staff.stderr
+    m.apply(MESH_CONFIG + "      pathPrefix: /check\n")
+    staff = m.publish("staff.own.test", *own, "--login", "staff")
+    assert staff.returncode == 0 and "/ping" not in staff.stderr
     locked = m.publish("locked.own.test", *own, "--password", "users")
     assert "was not checked" in locked.stderr
     remedy = re.search("weft: warning: .* port 8080 of the host web bypasses .*: weft (.*)\n", locked.stderr)
@@ -213,6 +217,8 @@ def test_restrictions_concern_only_their_site(m):
 
     # Behind a trusted proxy, port 80 serves too.
     m.apply(MESH_CONFIG + "  defaultConfig: {gatewayTopology: {numTrustedProxies: 1}}\n")
+    answer = must(m.fetch("https://staff.own.test/", *flags, "-Hauthorization: own", "-Hx-email: own"))
+    assert "x-email" not in dict(json.loads(answer)["headers"])
     by_proxy = (*flags, "-H", "x-forwarded-proto: https", "-H")
     assert m.status("http://office.own.test/", *by_proxy, "x-forwarded-for: 198.51.100.1") == 404
     must(m.publish("office.own.test", *own, "--allow", "192.0.2.0/24"))
@@ -228,6 +234,28 @@ def test_restrictions_concern_only_their_site(m):
     m.delete("virtualservice", "beside")
     m.delete("gateway", "beside")
     m.delete("peerauthentication", "web")
+
+
+def test_a_program_on_loopback_of_the_gateway_is_served_as_by_a_local_proxy(m):
+    """It sees 127.0.0.1, and nobody reaches it past the restrictions."""
+    m.edge.app("local", 9000, APP, BIND="127.0.0.1").app("scraped", 9001, APP, BIND="127.0.0.1")
+    for name, port in ("local", 9000), ("scraped", 9001):
+        must(m.edge.weft("service", "add", name, f"port={port}", "protocol=http", "address=127.0.0.1"))
+        m.wait_service(m["web"], f"http://{name}:{port}/")
+    flags = ("--credential", "own", "--gateway", "edge", "--allow", m["office"].ip4)
+    closing = m.publish("local.own.test", "--to", "local", *flags)
+    assert closing.returncode == 0 and "port 9000 of local now requires mutual TLS" in closing.stderr
+    assert "warning" not in closing.stderr
+    assert m.outside.http(f"http://{m.edge.ip4}:9000/").is_refused
+    assert m.edge.http("http://127.0.0.1:9000/").status == 200
+    seen = json.loads(must(m.fetch("https://local.own.test/", *at(m.edge), by=m["office"])))
+    assert (seen["peer"], dict(seen["headers"])["x-forwarded-for"]) == ("127.0.0.1", m["office"].ip4)
+
+    # A port that has a caller outside the mesh stays open.
+    assert m.outside.http(f"http://{m.edge.ip4}:9001/").status == 200
+    wait_until("the caller is known", lambda: m.outside.ip4 in m.control.weft("secure", "scraped", "--check").stdout)
+    assert "weft secure scraped" in m.publish("scraped.own.test", "--to", "scraped", *flags).stderr
+    assert m.outside.http(f"http://{m.edge.ip4}:9001/").status == 200
 
 
 def test_documents_are_replaced_only_as_they_were_written(m):

@@ -246,6 +246,18 @@ static bool write_restrictions(struct api_call *c, const struct object *gateway)
     return has_any;
 }
 
+static bool is_only_on_loopback(const struct registry *r, const struct workload *w)
+{
+    size_t count;
+    const struct registry_workload *const *all = registry_offers(r, w->ns, w->name, &count);
+
+    for (size_t i = 0; i < count; i++) {
+        if (!all[i]->is_on_loopback)
+            return false;
+    }
+    return count > 0;
+}
+
 /* Write the first port of the destination whose agent accepts callers outside the mesh, if any. */
 static void write_bypass(struct api_call *c, const struct object *gateway,
                          const struct destination *d)
@@ -266,6 +278,7 @@ static void write_bypass(struct api_call *c, const struct object *gateway,
             json_uint(&c->writer, "port", w->ports[k].target_port);
             json_str(&c->writer, "service", labels_get(&w->labels, STR("app")));
             json_str(&c->writer, "namespace", w->ns);
+            json_bool(&c->writer, "loopbackOnly", is_only_on_loopback(c->server->registry, w));
             json_end(&c->writer);
             return;
         }
