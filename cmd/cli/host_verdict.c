@@ -77,6 +77,8 @@ struct host_verdict host_verdict_judge(const struct node *host, int64_t now_ms)
         return (struct host_verdict){.condition = state, .is_well = true};
     if (node_is_true(host, "retired"))
         return (struct host_verdict){.condition = STR("retired"), .is_well = true};
+    if (node_is_true(host, "shutDown"))
+        return (struct host_verdict){.condition = STR("off"), .is_well = true};
     reasons = reasons_of(host, now_ms);
     return (struct host_verdict){condition_of(reasons), reasons == 0, reasons};
 }

@@ -27,8 +27,8 @@ enum host_reason {
 };
 
 struct host_verdict {
-    /* "ok", "problem", "behind", "away", "awaited", "unknown", "retired", or the state of a host
-     * that is not active */
+    /* "ok", "problem", "behind", "away", "awaited", "unknown", "retired", "off", or the state of
+     * a host that is not active */
     struct str condition;
     bool is_well;     /* otherwise `weft status` exits with 1 */
     unsigned reasons; /* BIT(enum host_reason) */

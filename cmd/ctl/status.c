@@ -206,13 +206,18 @@ static void print_counts(const char *label, const struct node *hosts, const char
     map_done(&counts);
 }
 
+static bool is_off(const struct node *host)
+{
+    return str_eq(status_host_verdict(host).condition, STR("off"));
+}
+
 /* Notes and hosts that wait to be let in leave the exit code at 0, but may need an operator. */
 static bool has_notes(const struct node *root)
 {
     const struct node *hosts = node_get(root, STR("hosts"));
 
     for (const struct node *n = hosts ? hosts->first : NULL; n; n = n->next) {
-        if (has_any(n, "notes") || node_is_true(n, "restarting") ||
+        if (has_any(n, "notes") || node_is_true(n, "restarting") || is_off(n) ||
             str_eq(node_text(n, "state"), STR("pending")) || node_is_true(n, "knowsOneServer"))
             return true;
     }
@@ -266,11 +271,31 @@ static void print_pending(const struct node *hosts)
     }
 }
 
+/* One line for all, since a fleet may scale down by hundreds. */
+static void print_hosts_off(const struct node *hosts)
+{
+    const struct node *first = NULL;
+    size_t count = 0;
+
+    for (const struct node *h = hosts ? hosts->first : NULL; h; h = h->next) {
+        if (is_off(h) && count++ == 0)
+            first = h;
+    }
+    if (!first)
+        return;
+    printf("note: %.*s", STR_ARG(node_text(first, "name")));
+    if (count > 1)
+        printf(" (and %zu more)", count - 1);
+    printf(" was shut down at %.*s; if it is gone for good: weft host remove %.*s\n",
+           STR_ARG(node_text(first, "lastSeen")), STR_ARG(node_text(first, "name")));
+}
+
 /* A note that many hosts share is printed once. */
 static void print_notes(const struct node *hosts)
 {
     struct map counts;
 
+    print_hosts_off(hosts);
     map_init(&counts);
     for (const struct node *h = hosts ? hosts->first : NULL; h; h = h->next) {
         const struct node *notes = node_get(h, STR("notes"));

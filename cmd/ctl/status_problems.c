@@ -201,7 +201,8 @@ static struct troubles count_hosts(const struct node *status)
     struct troubles t = {.is_server_well = !node_first(status, "problems")};
 
     for (const struct node *n = node_first(status, "hosts"); n; n = n->next) {
-        if (!str_eq(node_text(n, "state"), STR("active")) || node_is_true(n, "retired"))
+        if (!str_eq(node_text(n, "state"), STR("active")) || node_is_true(n, "retired") ||
+            node_is_true(n, "shutDown"))
             continue;
         t.active++;
         if (status_host_verdict(n).is_well)

@@ -52,7 +52,7 @@ static const struct {
     [MESSAGE_REGISTER] = {"register", {"services:array", NULL}},
     [MESSAGE_SUBSCRIBE] = {"subscribe", {"services:array", NULL}},
     [MESSAGE_UNSUBSCRIBE] = {"unsubscribe", {"services:array", NULL}},
-    [MESSAGE_LEAVING] = {"leaving", {"", NULL}},
+    [MESSAGE_LEAVING] = {"leaving", {"shutdown:boolean", NULL}},
     [MESSAGE_ACK] = {"ack", {"seq:number revision:number", NULL}},
     [MESSAGE_NACK] = {"nack", {"seq:number revision:number errors:array", NULL}},
     [MESSAGE_PROBLEMS] = {"problems",

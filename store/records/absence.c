@@ -8,6 +8,22 @@
 #define ROWS_PER_TXN 100u
 #define ROW_BYTES    128u
 
+static const char *const departure_names[DEPARTURES] = {"", "shutdown", "failure"};
+
+enum departure departure_read(const struct node *object)
+{
+    for (size_t i = 0; i < DEPARTURES; i++) {
+        if (str_eq(node_text(object, "how"), str_from(departure_names[i])))
+            return (enum departure)i;
+    }
+    return DEPARTURE_STOP;
+}
+
+void departure_write(struct json_writer *w, enum departure how)
+{
+    json_str_if(w, "how", str_from(departure_names[how]));
+}
+
 struct absence_row absence_read(struct str key, struct str value)
 {
     struct absence_row row = {.host = str_sub(key, sizeof(ABSENCE_PREFIX) - 1, key.n),
@@ -21,6 +37,7 @@ struct absence_row absence_read(struct str key, struct str value)
         str_int(node_text(n, "ms"), 0, INT64_MAX / 2, &row.away_ms)) {
         row.written_ms = row_number(n, "written_ms");
         row.has_left = node_is_true(n, "left");
+        row.how = departure_read(n);
         row.is_withdrawn = node_is_true(n, "withdrawn");
     }
     arena_done(&a);
@@ -57,6 +74,7 @@ static void add_row(struct store_txn *t, const struct absence_row *row)
     json_int(&w, "ms", row->away_ms);
     json_int(&w, "written_ms", row->written_ms);
     json_flag(&w, "left", row->has_left);
+    departure_write(&w, row->how);
     json_flag(&w, "withdrawn", row->is_withdrawn);
     json_end(&w);
     store_txn_put(t, key, buf_str(&text));

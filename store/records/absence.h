@@ -6,16 +6,31 @@
  */
 #pragma once
 
+#include "mesh/format/json_writer.h"
+#include "mesh/format/node.h"
 #include "store/store.h"
 
 #define ABSENCE_PREFIX "/away/" /* and the id of the host */
+
+/* Why a host has left. */
+enum departure {
+    DEPARTURE_STOP,     /* its agent said that it stops */
+    DEPARTURE_SHUTDOWN, /* and that the machine does */
+    DEPARTURE_FAILURE,  /* it answers neither its neighbours nor the server */
+    DEPARTURES,
+};
+
+/* The member "how" of an object, which is absent for a stop and in releases before 0.5.0. */
+enum departure departure_read(const struct node *object);
+void departure_write(struct json_writer *w, enum departure how);
 
 struct absence_row {
     struct str host; /* its id */
     int64_t away_ms;
     int64_t written_ms; /* by the wall clock; 0 in rows of releases before 0.3.0 */
     bool is_withdrawn;  /* else its endpoints are the last resort */
-    bool has_left;      /* its agent said that it stops */
+    bool has_left;      /* it is known to be gone, so no time is given it */
+    enum departure how; /* if it has left */
     bool is_over;       /* the row is deleted */
 };
 

@@ -9,8 +9,8 @@ import time
 from collections.abc import Callable
 
 import pytest
-from conftest import IS_LONG
-from mesh import PYTHON, Mesh, wait_until
+from conftest import APP, IS_LONG
+from mesh import PYTHON, Failed, Mesh, wait_until
 from test_incidents import WITNESS, document
 from test_prometheus import Prometheus
 
@@ -280,6 +280,42 @@ def test_a_restart_with_a_health_check_is_a_note_until_no_instance_is_left():
         wait_until("it is a problem", lambda: m.control.weft("status").returncode == 1, PATIENCE, every=0.5)
 
 
+def shut_down(host):
+    """As systemd does it."""
+    host.weft("drain", "--all", "--shutdown").check_returncode()
+    host.agent.stop()
+
+
+def test_a_machine_that_was_shut_down_is_a_note_while_others_run_its_services():
+    with Mesh() as m:
+        m.server()
+        web1, web2 = (m.host(name).app("web", 8080, APP).service("web", 8080).join() for name in ("web1", "web2"))
+        job, _, stopped = (m.host(name).join() for name in ("job", "stays", "stopped"))
+        m.wait_synced()
+
+        def wait_for(code, **conditions):
+            def is_so():
+                done = m.control.weft("status", "-o", "json")
+                seen = {h["name"]: h["verdict"]["condition"] for h in json.loads(done.stdout)["hosts"]}
+                if done.returncode != code or not conditions.items() <= seen.items():
+                    raise Failed(f"{done.returncode} with {seen}")
+                return True
+
+            wait_until(f"status {code} with {conditions}", is_so)
+
+        shut_down(web1)
+        shut_down(job)
+        wait_for(0, web1="off", job="off")
+        assert "(and 1 more) was shut down" in m.control.weft("status").stdout
+        stopped.agent.stop()
+        wait_for(1, stopped="away")
+        shut_down(web2)
+        wait_for(1, web1="away", web2="away", job="off")
+        m.server_process.stop()
+        m.start_server()
+        wait_for(1, job="off", stays="ok")
+
+
 # ---- healthy days, all in one mesh: each function builds its part, and goes on after each minute that it yields ----
 
 
@@ -367,12 +403,12 @@ def restart(s):
 def scale_down(s):
     hosts = ("worker1", "worker2", "worker3")
     for host in hosts:
-        limits = {"services": "default/worker", "removeAfter": "1h"}
+        limits = {"services": "default/worker"} | ({"removeAfter": "1h"} if host == "worker2" else {})
         s.serve("worker", host, limits=limits, locality="eu/a" if host == hosts[0] else "eu/b")
     s.call("worker", 3)
     yield
     for host in hosts[1:]:
-        s.m[host].agent.stop()
+        shut_down(s.m[host])
         s.apps[host].stop()
 
 

@@ -77,6 +77,15 @@ static void write_services(struct link *l, bool serves, struct json_writer *w)
     arena_done(&labels);
 }
 
+static void send_leaving(struct link *l)
+{
+    struct buf b;
+    struct json_writer w = link_begin_message(&b, MESSAGE_LEAVING);
+
+    json_flag(&w, "shutdown", l->agent->is_host_stopping);
+    link_end_message(l, &w);
+}
+
 static void send_hello(struct link *l)
 {
     const struct agent_state *a = l->agent;
@@ -162,7 +171,7 @@ void announce_session(struct link *l)
     coverage_on_hello(l->agent->coverage);
     send_hello(l);
     if (drains_is_shutdown(l->options.drains))
-        link_send_empty(l, MESSAGE_LEAVING);
+        send_leaving(l);
     mem_free(l->told_problems);
     l->told_problems = NULL;
     link_send_problems(l);
@@ -234,7 +243,7 @@ void link_register(struct link *l)
     if (!l->up)
         return;
     if (drains_is_shutdown(l->options.drains)) { /* the server would ignore the services */
-        link_send_empty(l, MESSAGE_LEAVING);
+        send_leaving(l);
         return;
     }
     if (coverage_needs_session(l->agent->coverage)) {
@@ -260,7 +269,7 @@ void link_withdraw(struct link *l)
     struct buf b;
 
     l->withdrawn = true;
-    link_send_empty(l, MESSAGE_LEAVING);
+    send_leaving(l);
     w = link_begin_message(&b, MESSAGE_REGISTER); /* for servers that do not know "leaving" */
     json_strs(&w, "services", NULL, 0);
     link_end_message(l, &w);

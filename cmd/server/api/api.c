@@ -183,7 +183,8 @@ const struct api_route api_routes[] = {
      .summary = "List the sites of `weft publish`", .place = API_PREFERS_WRITER,
      .details = "Each has `hosts`, `destination`, `gateways` and `certificate`, whose state is "
                 "`incomplete` if it `lacks` a host. A site with "
-                "`restrictions` has `bypass` if its service accepts plaintext. The response also "
+                "`restrictions` has `bypass` if its service accepts plaintext, with "
+                "`loopbackOnly` if its programs listen only on loopback. The response also "
                 "has the `gateways`, `providers` and `dnsZones` that a site can use."},
     {"GET", "/v1/credentials/status", ACCESS_VIEW, api_list_credential_status, .filters = true,
      .summary = "List the certificates of Credentials", .place = API_PREFERS_WRITER,
@@ -288,7 +289,8 @@ const struct api_route api_routes[] = {
                 "the `steps`."},
     {"GET", "/v1/status", ACCESS_VIEW, api_status,
      .summary = "Read the state of the server and its hosts", .peer_query = PEER_QUERY_STATES | PEER_QUERY_PROBLEMS,
-     .details = "A host is `retired` if it has `removeAfter` and its agent was stopped, `awaited` "
+     .details = "A host is `retired` if it has `removeAfter` and its agent was stopped, `shutDown` "
+                "if its machine was shut down and other hosts run all its services, `awaited` "
                 "if it has not connected since a recent start of the server, `unknown` if its "
                 "server may be among the `silentServers`, and `syncUnknown` if its server is "
                 "stale. `knowsOneServer` means that it cannot fail over. It is `restarting` "

@@ -109,6 +109,33 @@ void api_write_stored_host(const struct server_state *s, struct json_writer *w,
     label_grants_write(s, h, w);
 }
 
+static bool is_served_elsewhere(const struct server_state *s, const struct registry_workload *w)
+{
+    size_t count;
+    const struct registry_workload *const *all =
+        registry_offers(s->registry, w->ns, w->service, &count);
+
+    for (size_t i = 0; i < count; i++) {
+        if (!str_eq(all[i]->host, w->host) && all[i]->withdrawn.n == 0 &&
+            presence_of(s->presences, all[i]->host) == PRESENCE_IN_USE)
+            return true;
+    }
+    return false;
+}
+
+/* Does each service and gateway of a host also run on another that is in use? */
+static bool is_dispensable(const struct server_state *s, const struct registry_host *h)
+{
+    size_t count;
+    const struct registry_workload *all = registry_workloads_of(s->registry, h->id, &count);
+
+    for (size_t i = 0; i < count; i++) {
+        if (!is_served_elsewhere(s, &all[i]))
+            return false;
+    }
+    return true;
+}
+
 static void write_facts(struct api_call *c, struct json_writer *w, const struct registry_host *h)
 {
     const struct server_state *s = c->server;
@@ -125,6 +152,9 @@ static void write_facts(struct api_call *c, struct json_writer *w, const struct 
     json_flag(w, "retired",
               h->state == REGISTRY_ACTIVE && h->remove_after_ms > 0 && !x && !envoy && !there &&
                   presence_has_stopped(s->presences, h->id));
+    json_flag(w, "shutDown",
+              h->state == REGISTRY_ACTIVE && !x && !envoy && !there &&
+                  presence_is_shut_down(s->presences, h->id) && is_dispensable(s, h));
     json_flag(w, "awaited",
               h->state == REGISTRY_ACTIVE && !there && presence_is_awaited(s->presences, h->id));
     if (there)

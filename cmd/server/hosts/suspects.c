@@ -40,7 +40,7 @@ static bool check_probe(struct suspects *all, struct str host_id, struct probe *
         return false;
     }
     log_warn("host answers neither its neighbours nor the server host=%s", session_host_name(x));
-    presence_left(all->server->presences, host_id);
+    presence_left(all->server->presences, host_id, DEPARTURE_FAILURE);
     session_close(x, "it does not answer"); /* if it lives after all, it connects again */
     return true;
 }

@@ -50,12 +50,25 @@ int64_t presence_away_ms(const struct presences *p, struct str host_id)
     return v ? v->absence.away_ms + MAX(loop_wall_ms(p->server->loop) - v->written_ms, 0) : 0;
 }
 
-bool presence_has_stopped(const struct presences *p, struct str host_id)
+/* Returns DEPARTURE_FAILURE also for a host that has not left. */
+static enum departure departure_of(const struct presences *p, struct str host_id)
 {
     const struct member *m = map_get(&p->judge.members, host_id);
     const struct verdict *v = map_get(&p->verdicts, host_id);
 
-    return m ? m->has_left : v && v->absence.has_left;
+    if (m)
+        return m->has_left ? m->how : DEPARTURE_FAILURE;
+    return v && v->absence.has_left ? v->absence.how : DEPARTURE_FAILURE;
+}
+
+bool presence_has_stopped(const struct presences *p, struct str host_id)
+{
+    return departure_of(p, host_id) != DEPARTURE_FAILURE;
+}
+
+bool presence_is_shut_down(const struct presences *p, struct str host_id)
+{
+    return departure_of(p, host_id) == DEPARTURE_SHUTDOWN;
 }
 
 bool presence_is_awaited(const struct presences *p, struct str host_id)
@@ -115,7 +128,7 @@ static void take_row(struct presences *p, const struct absence_row *row)
     }
     v = MEM_NEW(struct verdict);
     v->state = row->is_withdrawn ? PRESENCE_WITHDRAWN : PRESENCE_LAST_RESORT;
-    v->absence = (struct absence){row->away_ms, row->has_left};
+    v->absence = (struct absence){row->away_ms, row->has_left, row->how};
     v->written_ms = row->written_ms ? row->written_ms : loop_wall_ms(p->server->loop);
     mem_free(map_put(&p->verdicts, row->host, v));
 }

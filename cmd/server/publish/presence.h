@@ -15,6 +15,7 @@
 #pragma once
 
 #include "cmd/server/state/state.h"
+#include "store/records/absence.h"
 
 enum presence { PRESENCE_IN_USE, PRESENCE_LAST_RESORT, PRESENCE_WITHDRAWN, PRESENCE_GONE };
 
@@ -36,7 +37,8 @@ enum presence { PRESENCE_IN_USE, PRESENCE_LAST_RESORT, PRESENCE_WITHDRAWN, PRESE
 
 struct absence {
     int64_t away_ms;
-    bool has_left; /* its agent announced a stop */
+    bool has_left; /* it is known to be gone */
+    enum departure how;
 };
 /* The state of a host after this absence. */
 enum presence presence_classify(const struct absence *a, int64_t withdraw_ms, int64_t remove_ms);
@@ -53,8 +55,8 @@ void presence_connected(struct presences *p, struct str host_id, const struct ad
                         struct str network);
 /* An Envoy has connected, or an agent that seemed to stop goes on. */
 void presence_gained(struct presences *p, struct str host_id);
-/* The agent announced a stop; its session is still open. */
-void presence_left(struct presences *p, struct str host_id);
+/* The host is known to go; its session is still open. */
+void presence_left(struct presences *p, struct str host_id, enum departure how);
 void presence_lost(struct presences *p, struct str host_id);
 /* Send what the writer has not been told, so that it precedes the next call to the writer. */
 void presence_report(struct presences *p);
@@ -70,6 +72,8 @@ int64_t presence_away_ms(const struct presences *p, struct str host_id);
 bool presence_is_awaited(const struct presences *p, struct str host_id);
 /* Has the agent of a host that is away announced its stop? */
 bool presence_has_stopped(const struct presences *p, struct str host_id);
+/* And has it said that the machine shuts down? */
+bool presence_is_shut_down(const struct presences *p, struct str host_id);
 /* Is an agent of the host connected, and which network does it declare? Other servers than the
  * writer know their own sessions. */
 bool presence_has_agent(const struct presences *p, struct str host_id);

@@ -110,6 +110,7 @@ void claims_take(struct presences *p, const struct source *source, struct str ho
     m->is_unseen = false;
     m->before_ms = m->grace_ms = 0;
     m->since_ms = loop_now_ms(p->server->loop);
+    m->how = session->how;
     settle(p, host_id, m, session->has_left);
 }
 
@@ -222,6 +223,7 @@ static void take_hosts(struct presences *p, const struct source *source, const s
 {
     for (const struct node *n = hosts ? hosts->first : NULL; n; n = n->next) {
         struct attendance a = {.has_left = node_is_true(n, "left"),
+                               .how = departure_read(n),
                                .is_over = node_is_true(n, "over")};
         int64_t age_ms = 0;
 

@@ -70,6 +70,7 @@ static struct absence_row row_of(const struct presences *p, struct str host_id)
                                 .away_ms = judge_away_ms(p, m),
                                 .written_ms = loop_wall_ms(p->server->loop),
                                 .has_left = m->has_left,
+                                .how = m->how,
                                 .is_withdrawn = m->state >= PRESENCE_WITHDRAWN};
 }
 
@@ -216,7 +217,7 @@ static void update_host(struct presences *p, const struct registry_host *h, stru
                         int64_t *next)
 {
     const struct server_settings *s = &p->server->settings;
-    const struct absence a = {judge_away_ms(p, m), m->has_left};
+    const struct absence a = {judge_away_ms(p, m), m->has_left, m->how};
     int64_t remove_ms = h->remove_after_ms ? h->remove_after_ms : s->remove_ns / 1000000;
     int64_t grace_ms = m->grace_ms - loop_now_ms(p->server->loop);
     bool may_be_elsewhere = !m->claims && claims_lack_a_server(p);
@@ -328,6 +329,7 @@ static void adopt(struct presences *p, struct str host_id)
     if (v) {
         m->before_ms = v->absence.away_ms;
         m->has_left = v->absence.has_left;
+        m->how = v->absence.how;
         m->state = v->state;
     }
     if (store_is_shared(p->server->store)) {

@@ -22,6 +22,7 @@ struct attendance {
     char network[64]; /* a label's value; empty if it declares none */
     int64_t since_ms; /* by this server's loop */
     bool has_left;
+    enum departure how;
     bool is_over;
 };
 
@@ -52,6 +53,7 @@ struct claim {
 struct member {
     struct claim *claims;
     bool has_left;
+    enum departure how;
     bool is_unseen;    /* it has not connected since its server or the writer was lost */
     int64_t since_ms;  /* loop time at which the last session ended */
     int64_t before_ms; /* absence before this server became the writer */

@@ -58,6 +58,7 @@ static void write_session(struct presences *p, struct json_writer *w, struct str
     json_str_if(w, "network", str_from(a->network));
     json_int(w, "ageMs", loop_now_ms(p->server->loop) - a->since_ms);
     json_flag(w, "left", a->has_left);
+    departure_write(w, a->how);
     json_flag(w, "over", a->is_over);
     json_end(w);
 }
@@ -175,12 +176,13 @@ void presence_gained(struct presences *p, struct str host_id)
     note_change(p, host_id, a);
 }
 
-void presence_left(struct presences *p, struct str host_id)
+void presence_left(struct presences *p, struct str host_id, enum departure how)
 {
     struct attendance *a = map_get(&p->reporter.sessions, host_id);
 
     if (!a)
         return;
+    a->how = a->has_left ? a->how : how; /* an agent that has said why may be cut off */
     a->has_left = true;
     note_change(p, host_id, a);
 }

@@ -280,7 +280,7 @@ static void dispatch(struct session *x, const struct message *m)
         handle_problems(x, m->root);
         break;
     case MESSAGE_LEAVING:
-        session_leaving(x);
+        session_leaving(x, node_is_true(m->root, "shutdown"));
         break;
     case MESSAGE_PING:
         session_handle_ping(x);

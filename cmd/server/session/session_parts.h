@@ -208,7 +208,7 @@ void session_handle_register(struct session *x, const struct node *msg);
 void session_send_withheld(struct session *x);
 /* Check the last registration again, because grants or the services of other hosts have changed. */
 void session_recheck_services(struct session *x);
-void session_leaving(struct session *x);
+void session_leaving(struct session *x, bool is_shutdown);
 void session_handle_ping(struct session *x);
 
 /* ---- session_subscriptions.c ---- */

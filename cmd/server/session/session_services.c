@@ -266,10 +266,11 @@ void session_recheck_services(struct session *x)
         session_push(x);
 }
 
-void session_leaving(struct session *x)
+void session_leaving(struct session *x, bool is_shutdown)
 {
     x->is_leaving = true;
-    presence_left(x->server->presences, str_from(x->host_id));
+    presence_left(x->server->presences, str_from(x->host_id),
+                  is_shutdown ? DEPARTURE_SHUTDOWN : DEPARTURE_STOP);
 }
 
 /* An agent without FEATURE_LEAVING registers an empty list both when it stops and when its last
@@ -280,7 +281,7 @@ static bool may_be_stopping(struct session *x, const struct node *list)
         x->registration.service_count == 0)
         return false;
     x->emptied_ms = loop_now_ms(x->server->loop);
-    session_leaving(x);
+    session_leaving(x, false);
     return true;
 }
 

@@ -3,7 +3,7 @@ import { commandLine, relative, sentence } from "./format.js";
 
 /** How the server's conditions look. Those that usually pass by themselves are yellow. @type {Record<string, [Tone, string]>} */
 const CONDITIONS = {
-  ok: ["good", "OK"], retired: ["good", "retired"], pending: ["info", "awaits approval"],
+  ok: ["good", "OK"], retired: ["good", "retired"], off: ["info", "shut down"], pending: ["info", "awaits approval"],
   unknown: ["warn", "unknown"], awaited: ["warn", "awaited"], behind: ["warn", "behind"],
 };
 
@@ -43,6 +43,7 @@ export function problemsOfHost(host) {
       `An administrator can end the drain on the host's page, or with ${commandLine(["host", "undrain", host.name, ...service])}`);
   }
   if (condition === "pending") add("info", "This host awaits approval", `An administrator can approve it on its page, or with ${commandLine(["host", "approve", host.name])}`);
+  if (condition === "off") add("info", "Its machine was shut down", `If it is gone for good: ${commandLine(["host", "remove", host.name])}`);
   if (reasons.includes("unknown")) {
     add("warn", "It may be connected to a server that does not answer", "See Servers.");
   } else if (condition === "awaited") {

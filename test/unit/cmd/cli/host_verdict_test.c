@@ -36,6 +36,7 @@ TEST(each_state_of_a_host_has_its_verdict_whichever_side_judges)
         {CONNECTED(",'syncUnknown':true"),                    "ok",      0},
         {"{'state':'pending','refusedLabels':['l']}",         "pending", 0},
         {ACTIVE(",'retired':true"),                           "retired", 0},
+        {ACTIVE(",'shutDown':true"),                          "off",     0},
         {ACTIVE(""),                                          "away",    BIT(HOST_AWAY)},
         {ACTIVE(",'refusedLabels':['l']"),                    "away",    BIT(HOST_AWAY) | BIT(HOST_REFUSED_LABELS)},
         {ACTIVE(",'joined':'2023-11-14T22:00:00Z'"),          "away",    BIT(HOST_AWAY) | BIT(HOST_NEW)},

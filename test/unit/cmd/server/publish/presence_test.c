@@ -25,7 +25,7 @@ TEST(a_host_that_is_away_is_used_last_then_withdrawn_then_removed)
     };
 
     for (size_t i = 0; i < COUNT(rows); i++) {
-        const struct absence a = {rows[i].away_ms, rows[i].has_left};
+        const struct absence a = {.away_ms = rows[i].away_ms, .has_left = rows[i].has_left};
 
         CHECK_INT(presence_classify(&a, HOUR, 90 * DAY), rows[i].want);
     }
