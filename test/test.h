@@ -7,6 +7,7 @@
  */
 #pragma once
 
+#include <malloc.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -103,5 +104,7 @@ int main(int argc, char **argv)
         fprintf(stderr, "%s: no test matches\n", name);
         return 2;
     }
+    /* Large blocks come filled, so that a member that was never set is not zero by chance. */
+    (void)mallopt(M_PERTURB, 0x5a);
     return _cmocka_run_group_tests(name, test_list, kept, NULL, NULL);
 }

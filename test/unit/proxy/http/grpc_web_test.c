@@ -273,6 +273,18 @@ TEST(a_failure_within_a_message_is_a_reset)
     finish();
 }
 
+TEST(a_failure_before_the_first_message_is_told_in_trailers)
+{
+    static const struct http_field fields[] = {{STR_INIT("grpc-status"), STR_INIT("14")}};
+
+    begin("application/grpc-web", NULL);
+    answer("application/grpc+proto", false);
+    stream_send_trailers(w.web, fields, COUNT(fields));
+    CHECK(w.ended);
+    check_bytes(&w.out, STR("\200\0\0\0\20grpc-status:14\r\n"));
+    finish();
+}
+
 TEST(an_answer_that_has_begun_is_broken_off_by_bad_base64)
 {
     begin("application/grpc-web-text", "application/grpc-web-text");
