@@ -17,13 +17,14 @@ is_exempting() {
     nft list tables | grep -q weft-untracked
 }
 # How many of that number of connections to the port outside the mesh succeed, up to the first that fails.
-connections() { # COUNT
-    on stranger python3 - "$1" <<'END'
+# Each has a source port of its own, because a port that is used again takes no further entry.
+connections() { # COUNT FIRST_PORT
+    on stranger python3 - "$1" "$2" <<'END'
 import socket, sys
 done = 0
 try:
     while done < int(sys.argv[1]):
-        with socket.create_connection(("10.78.0.1", 9090), 10) as s:
+        with socket.create_connection(("10.78.0.1", 9090), 10, ("", int(sys.argv[2]) + done)) as s:
             s.recv(1)
         done += 1
 finally:
@@ -62,7 +63,7 @@ join member
 await exceeds max 100000
 await exceeds buckets 100000
 await answers member web:8080 guest
-fact "connections with the raised limit" "$(connections 9000)"
+fact "connections with the raised limit" "$(connections 9000 10000)"
 await exceeds count 9000
 fact "problems with the raised limit" "$(status problemCodes)"
 
@@ -71,7 +72,7 @@ sysctl -qw net.netfilter.nf_conntrack_max=8192
 fact "problems of a full table" "$(curl -sS --unix-socket /run/weft/agent.sock http://weft/status | grep -o conntrack-full)"
 nft delete table inet own
 await is_exempting
-fact "connections beside a full table" "$(connections 500)"
+fact "connections beside a full table" "$(connections 500 20000)"
 sysctl -qw net.netfilter.nf_conntrack_max="$raised"
 
 nft list ruleset >saved.nft
