@@ -33,13 +33,16 @@ END
 }
 
 echo "nameserver 10.78.0.9" >/etc/resolv.conf # nobody: names of the mesh need none
+ip netns add switch # weft would take a bridge of this host for a network of containers
 for network in lan:10.78.0 wan:10.79.0; do
     bridge=${network%:*} number=2
-    ip link add "$bridge" up type bridge
+    ip -n switch link add "$bridge" up type bridge
+    ip -n switch link add "$bridge-guest" master "$bridge" up type veth peer name "$bridge" netns 1
+    ip link set "$bridge" up
     for host in member stranger; do
         [ -d $host ] || ip netns add $host
         mkdir -p $host/etc/services.d
-        ip link add "$bridge-$host" master "$bridge" up type veth peer name "$bridge" netns $host
+        ip -n switch link add "$bridge-$host" master "$bridge" up type veth peer name "$bridge" netns $host
         printf 'link set lo up\nlink set %s up\naddress add %s/24 dev %s\n' "$bridge" "${network#*:}.$number" "$bridge" | ip -n $host -batch -
         number=$((number + 1))
     done
