@@ -9,6 +9,7 @@
 #include "mesh/os/spawn.h"
 
 #define COMMAND_LINE_BYTES 8192u
+#define UNIT_PROCESSES     "/sys/fs/cgroup/system.slice/%s.service/cgroup.procs"
 
 /* Its arguments begin with its name and the agent's folder. */
 static bool is_holder(const char *process, const char *state_dir, struct arena *a)
@@ -56,5 +57,32 @@ void left_running_print(const char *state_dir)
                     process + strlen("/proc/"), release_of(process, &a));
     }
     globfree(&found);
+    arena_done(&a);
+}
+
+void left_running_print_units(void)
+{
+    static const char *const units[][2] = {
+        {"weft-containers", "reads the sockets of Docker and Podman for the agent"},
+        {"weft-wasm", "runs WebAssembly extensions for the agent"},
+    };
+    struct buf text;
+    struct arena a;
+
+    arena_init(&a);
+    buf_init(&text, COMMAND_LINE_BYTES);
+    for (size_t i = 0; i < COUNT(units); i++) {
+        struct str rest, pid;
+        struct err stopped;
+
+        buf_clear(&text);
+        if (file_read(arena_printf(&a, UNIT_PROCESSES, units[i][0]).p, &text, &stopped))
+            continue;
+        rest = str_trim(buf_str(&text));
+        while (rest.n > 0 && str_next(&rest, '\n', &pid))
+            printf("process     %.*s %s (%s): %s\n", STR_ARG(pid), units[i][0],
+                   release_of(arena_printf(&a, "/proc/%.*s", STR_ARG(pid)).p, &a), units[i][1]);
+    }
+    buf_done(&text);
     arena_done(&a);
 }

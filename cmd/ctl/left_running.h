@@ -1,6 +1,8 @@
-/* What a stopped agent has left running: the process that keeps guarded ports closed
- * (cmd/agent/capture/backstop.h). No agent can be asked, so it is looked for in /proc. */
+/* The processes that no agent can tell of: the one that keeps guarded ports closed after a stop
+ * (cmd/agent/capture/backstop.h), and those that systemd starts for the agent. */
 #pragma once
 
 /* Print a line to standard error for each such process of the agent with this state folder. */
 void left_running_print(const char *state_dir);
+/* Print a line of weft status for each helper's unit that runs. */
+void left_running_print_units(void);

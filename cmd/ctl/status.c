@@ -799,6 +799,7 @@ static int agent_status(struct view *v, struct call *c)
     for (const struct node *n = services ? services->first : NULL; n; n = n->next)
         print_service(n);
     print_processes(node_get(c->root, STR("processes")));
+    left_running_print_units();
     print_lines("note        ", STR(""), node_get(c->root, STR("notes")));
     screen_page_end(&page, LABEL_COLUMNS);
     print_failures(v, STR_NONE);

@@ -171,7 +171,8 @@ def test_callers_see_the_same_through_join_secure_upgrade_reboot_and_leave(m):
     compare("after an upgrade", ANNOUNCED)
     for pool in pools:
         pool.query()
-    assert "earlier agent" in member.weft("status").stdout and not wants_restart(member)
+    status = member.weft("status").stdout
+    assert "earlier agent" in status and "weft-containers (release" in status and not wants_restart(member), status
 
     usual, drained = (seconds_to_shut_down(h) for h in (plain, member))
     print(f"a shutdown takes {drained:.1f} s, and {usual:.1f} s without weft")
