@@ -5,6 +5,7 @@
 #include "cmd/cli/screen.h"
 #include "cmd/cli/table.h"
 #include "cmd/ctl/joined_calls.h"
+#include "cmd/ctl/left_running.h"
 #include "cmd/ctl/requests.h"
 #include "cmd/ctl/status_level.h"
 #include "cmd/ctl/status_problems.h"
