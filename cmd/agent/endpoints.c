@@ -1,6 +1,7 @@
 #include "cmd/agent/endpoints.h"
 
 #include "cmd/agent/local/xds.h"
+#include "mesh/catalog/listing.h"
 #include "mesh/catalog/service_table.h"
 #include "mesh/compile/endpoints.h"
 #include "proxy/proxy.h"
@@ -15,13 +16,24 @@ static bool has_packed_members(const struct resources *r)
     return r->known && r->known->members;
 }
 
+/* Listings may come and go, because they are not compiled. */
+static size_t count_compiled(const struct resources *r)
+{
+    const struct map_entry *e;
+    size_t count = 0;
+
+    for (size_t i = 0; (e = map_each(&r->by_key, &i));)
+        count += !listing_is_key(e->key);
+    return count;
+}
+
 bool endpoints_alone(const struct resources *held, const struct resources *next,
                      struct resources *changed)
 {
     const struct map_entry *e;
     bool members_changed = !service_table_same(held->known, next->known, SERVICE_TABLE_MEMBERS);
 
-    if (held->by_key.count != next->by_key.count ||
+    if (count_compiled(held) != count_compiled(next) ||
         !service_table_same(held->known, next->known, SERVICE_TABLE_SERVICES) ||
         has_packed_members(held) != has_packed_members(next))
         return false;
@@ -29,7 +41,7 @@ bool endpoints_alone(const struct resources *held, const struct resources *next,
         struct resource *new = e->value, *old = map_get(&held->by_key, e->key);
         bool is_mesh = str_eq(e->key, STR(MESH)), is_members = str_starts(e->key, STR(MEMBERS));
 
-        if (old && resource_same(old, new) && !is_mesh)
+        if ((old && resource_same(old, new) && !is_mesh) || listing_is_key(e->key))
             continue;
         if (!old || !(is_members || str_starts(e->key, STR(ENDPOINTS)) ||
                       (is_mesh && resource_same(old, new))))

@@ -252,6 +252,9 @@
 /* Limit (Documents): Services on a host.
  * If exceeded: An error in services.d; the server refuses them too. */
 #define LIMIT_SERVICES_PER_HOST 256u
+/* Limit (Servers): What a host has registered by Consul's API, as JSON.
+ * If exceeded: The server refuses the further services. */
+#define LIMIT_CONSUL_HOST_BYTES (384u << 10)
 /* Limit (Documents): `[listener]` sections on a host. If exceeded: An error in services.d. */
 #define LIMIT_LISTENERS_PER_HOST 1024u
 /* Limit (Servers): Watches and long polls. If exceeded: 503 with Retry-After. */

@@ -247,6 +247,9 @@ static void add_registered(struct catalog_builder *b, const struct service *s, c
     w->marked_until_ms = r->marked_until_ms;
     w->registered_port = svc->port;
     w->withdrawn = arena_str(a, svc->withdrawn);
+    w->instance = arena_str(a, svc->instance);
+    if (str_eq(svc->name, s->name))
+        w->consul = arena_str(a, svc->consul);
     w->weight = r->weight ? r->weight : 1;
     w->locality = arena_str(a, r->locality);
     copy_labels(a, &svc->labels, &w->labels);
@@ -333,6 +336,22 @@ static void registered_ports(struct catalog_builder *b)
         registered_port(b, &b->in->known[i]);
 }
 
+static void add_listed(struct catalog_builder *b, const struct registered *r)
+{
+    struct arena *a = &b->c->arena;
+    struct service *s = service_of(b, &r->service);
+    struct workload *w = ARENA_NEW(a, struct workload);
+
+    *w = (struct workload){.host = arena_str(a, r->host),
+                           .address = r->address,
+                           .is_last_resort = r->is_last_resort,
+                           .withdrawn = arena_str(a, r->service.withdrawn),
+                           .consul = arena_str(a, r->service.consul),
+                           .next = s->listed};
+    s->listed = w;
+    s->yields_name |= r->service.yields_name;
+}
+
 static void registered_endpoints(struct catalog_builder *b)
 {
     for (size_t i = 0; i < b->in->registered_count; i++) {
@@ -340,6 +359,8 @@ static void registered_endpoints(struct catalog_builder *b)
 
         if (!svc->is_gateway)
             add_registered(b, service_of(b, svc), &b->in->registered[i]);
+        else if (model_is_only_listed(svc))
+            add_listed(b, &b->in->registered[i]);
     }
 }
 
@@ -350,7 +371,8 @@ static void add_matching(struct catalog_builder *b, const struct service *s, con
     for (size_t i = 0; i < b->in->registered_count; i++) {
         const struct registered *r = &b->in->registered[i];
 
-        if (str_eq(r->service.ns, s->ns) && entitlement_selects(&r->service, s->ns, want) &&
+        if (str_eq(r->service.ns, s->ns) && !model_is_only_listed(&r->service) &&
+            entitlement_selects(&r->service, s->ns, want) &&
             (r->service.is_gateway || service_of(b, &r->service) != s))
             add_registered(b, s, r);
     }
@@ -607,7 +629,7 @@ static void tell_members(struct catalog *c, struct service *s)
 {
     struct buf b;
 
-    if (s->is_external)
+    if (s->is_external || service_is_only_listed(s))
         return;
     buf_init(&b, LIMIT_RESOURCE_BYTES);
     catalog_write_members(s, &b);

@@ -47,7 +47,7 @@ static const struct {
          {"version:string features:array host:string address:string addressIsSet:boolean "
           "network:string metricsPort:number epoch:string revision:number stamp:string "
           "storeSeq:number digest:string sum:string ejections:string subscriptions:array "
-          "services:array sketch:string ejectionSketch:string",
+          "services:array sketch:string ejectionSketch:string listings:boolean",
           NULL}},
     [MESSAGE_REGISTER] = {"register", {"services:array", NULL}},
     [MESSAGE_SUBSCRIBE] = {"subscribe", {"services:array", NULL}},
@@ -66,7 +66,7 @@ static const struct {
     [MESSAGE_PING] = {"ping", {"", NULL}},
     [MESSAGE_WELCOME] = {"welcome",
                          {NULL, "epoch:string server:string reset:boolean diverged:boolean "
-                                "stamp:string storeSeq:number drop:string"}},
+                                "stamp:string storeSeq:number drop:string features:array"}},
     [MESSAGE_NAME] = {"name", {NULL, "name:string namespace:string commonServices:string"}},
     [MESSAGE_REFUSED] = {"refused", {NULL, "namespace:string service:string detail:string"}},
     [MESSAGE_REGISTERED] = {"registered", {NULL, ""}},
@@ -120,6 +120,7 @@ static const struct {
     {"servers", FEATURE_SERVERS},
     {"zstd", FEATURE_ZSTD},
     {"request-guards", FEATURE_REQUEST_GUARDS},
+    {"consul", FEATURE_CONSUL},
 };
 
 static const char *const json_types[] = {

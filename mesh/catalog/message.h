@@ -58,7 +58,7 @@ enum message_type {
 
 enum message_sender { MESSAGE_FROM_AGENT, MESSAGE_FROM_SERVER, MESSAGE_SENDERS };
 
-/* What an agent announces in its hello; a set of them is an unsigned. */
+/* What a hello or a welcome announces; a set of them is an unsigned. */
 enum message_feature {
     FEATURE_REQUESTS = 1 << 0,
     FEATURE_REVISIONS = 1 << 1,
@@ -71,6 +71,7 @@ enum message_feature {
     FEATURE_SERVERS = 1 << 8,
     FEATURE_ZSTD = 1 << 9,
     FEATURE_REQUEST_GUARDS = 1 << 10, /* passwords, and limits on bodies */
+    FEATURE_CONSUL = 1 << 11,         /* of a server: it keeps `consul`, and sends listings */
 };
 
 struct message {
@@ -91,7 +92,7 @@ void message_compress_changes(struct buf *message);
 int message_decode(struct str body, enum message_sender sender, struct arena *a,
                    struct message *out, struct err *err) MUST_USE;
 
-/* Add the member "features" to a hello, with all features of this release. */
+/* Add the member "features" to a hello or a welcome, with all features of this release. */
 void message_write_features(struct json_writer *w);
 unsigned message_read_features(const struct node *hello);
 

@@ -6,6 +6,7 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
+#include "mesh/catalog/listing.h"
 #include "mesh/catalog/parts.h"
 #include "mesh/catalog/service_table.h"
 #include "mesh/document/copy.h"
@@ -487,6 +488,8 @@ static void read_resource(struct sync_reading *r, struct findings *f)
     struct err err;
     bool good;
 
+    if (listing_is_key(key)) /* listings_read() reads these */
+        return;
     if (r->from->read) {
         if (r->from->read->service)
             add_service(r->c, r->from->read->service);
@@ -602,6 +605,7 @@ int sync_read_registration(const struct node *n, struct arena *a, struct local_s
                               .locality = arena_str(a, node_text(n, "locality")),
                               .instance = arena_str(a, node_text(n, "instance")),
                               .withdrawn = clean_text(node_text(n, "withdrawn"), a),
+                              .consul = arena_str(a, node_text(n, "consul")),
                               .is_gateway = node_is_true(n, "gateway"),
                               .is_member = node_is_true(n, "member")};
     struct str app = node_text(n, "app"), listen = node_text(n, "listen"),

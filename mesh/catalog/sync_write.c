@@ -306,6 +306,7 @@ void sync_write_registration(const struct local_service *s, struct buf *b)
     if (s->weight)
         json_uint(json, "weight", s->weight);
     write_member(json, "withdrawn", s->withdrawn);
+    write_member(json, "consul", s->consul);
     write_flag(json, "gateway", s->is_gateway);
     write_flag(json, "member", s->is_member);
     write_addresses(json, s->other_addresses, s->other_address_count);

@@ -106,10 +106,20 @@ bool model_has_callers(const struct local_service *s)
     return s->calls.is_set || labels_get(&s->labels, STR(CALLERS_LABEL)).n > 0;
 }
 
+bool model_is_only_listed(const struct local_service *s)
+{
+    return s->is_gateway && s->consul.n > 0;
+}
+
+bool service_is_only_listed(const struct service *s)
+{
+    return s->listed && s->port_count == 0;
+}
+
 /* A program that only calls is registered like a gateway. */
 static bool is_real_gateway(const struct local_service *s)
 {
-    return s->is_gateway && !model_has_callers(s);
+    return s->is_gateway && !model_has_callers(s) && !model_is_only_listed(s);
 }
 
 /* That of all services of the kind, if it is one; else `ns`. */
@@ -147,7 +157,7 @@ struct caller model_caller(const struct local_service *services, size_t count, s
         if (is_real_gateway(&services[i])) {
             gateway = &services[i];
             gateways++;
-        } else if (!has_default_caller(&services[i], STR("false"))) {
+        } else if (!has_default_caller(&services[i], STR("false")) && !model_is_only_listed(&services[i])) {
             has_several = has_several || (one && !(str_eq(one->name, services[i].name) && str_eq(one->ns, services[i].ns)));
             one = &services[i];
         }
@@ -169,5 +179,6 @@ struct caller model_caller(const struct local_service *services, size_t count, s
 bool workload_is_unhealthy(const struct workload *w)
 {
     return w->withdrawn.n > 0 && !str_eq(w->withdrawn, STR(WITHDRAWN_DRAINED)) &&
+           !str_eq(w->withdrawn, STR(WITHDRAWN_DEREGISTERED)) &&
            !str_eq(w->withdrawn, STR(WITHDRAWN_UNCHECKED));
 }

@@ -73,6 +73,7 @@ struct service {
     bool has_networks; /* some of them say theirs; likewise */
     bool has_private_workloads; /* some of them have an `export_to`; likewise */
     struct service *same_name; /* the next one of this fqdn; by catalog_build, else NULL */
+    struct workload *listed;   /* instances that are only listed, by their `next`; by catalog_build, else NULL */
     struct str members;        /* the resource "members/KEY" (sync.h); by catalog_build, else empty */
 };
 
@@ -116,6 +117,8 @@ struct workload {
     uint16_t registered_port; /* by catalog_build, else 0 */
     struct str export_to; /* of its ServiceEntry, if that differs from the service's; by catalog_build, else empty */
     struct str withdrawn; /* why callers do not use it, as its agent says; empty: they may */
+    struct str instance, consul; /* as in struct local_service; by catalog_build, else empty */
+    struct workload *next;
     uint64_t digest;      /* of the resource that an agent has read it from; else 0 */
 };
 
@@ -141,6 +144,8 @@ struct local_service {
     uint32_t weight;     /* among the endpoints of the service; 0: not set, which is 1 */
     const struct health_check *check; /* NULL: none */
     struct str withdrawn; /* why callers shall not use it: it is unhealthy, or drained; empty: they may */
+    struct str consul; /* how it was registered by Consul's API, as JSON (mesh/catalog/listing.h); or empty */
+    struct str listed; /* why such a one is only listed, and has `is_gateway`; known only to its host */
     bool is_gateway; /* no application: labels select Gateways, port is 0. With `calls`: a program that serves nothing */
     bool yields_name; /* of a registered name: as in struct service */
     bool lacks_rules; /* the catalog may lack policies that select it, so it serves nobody */
@@ -268,10 +273,15 @@ bool labels_match(const struct labels *have,
                   const struct labels *want); /* every wanted one equal */
 
 bool model_has_callers(const struct local_service *s);
+/* Is it in Consul's answers, but neither an endpoint nor a gateway? */
+bool model_is_only_listed(const struct local_service *s);
+/* Has the service nothing but such instances? Agents then know it only by its listing. */
+bool service_is_only_listed(const struct service *s);
 /* `ns`: of a host that speaks as itself. Lives as long as the services. */
 struct caller model_caller(const struct local_service *services, size_t count, struct str ns);
 
 #define WITHDRAWN_DRAINED   "in maintenance"
+#define WITHDRAWN_DEREGISTERED "deregistered" /* by Consul's API; it is in no listing */
 #define WITHDRAWN_STARTING "the container is starting"
 #define WITHDRAWN_STOPPING "the container is stopping"
 #define WITHDRAWN_UNCHECKED "not checked yet"

@@ -152,6 +152,8 @@ static struct str key_of(struct view_builder *x, const struct caller *caller)
     buf_init(&b, SIZE_MAX);
     /* The network's name comes from an agent, so a length prefix keeps the key unambiguous. */
     buf_printf(&b, "%.*s %zu %.*s", STR_ARG(caller->ns), x->to.network.n, STR_ARG(x->to.network));
+    if (x->wants_listings)
+        buf_adds(&b, " listings");
     if (sidecar)
         buf_printf(&b, " %.*s/%.*s", STR_ARG(sidecar->meta.ns), STR_ARG(sidecar->meta.name));
     for (size_t i = 0; i < x->namespace_count; i++)
@@ -167,6 +169,8 @@ void host_class_put_service(struct view_builder *x, const struct service *s)
         return;
     view_put_service(&x->to, s);
     view_put_members(&x->to, s);
+    if (x->wants_listings)
+        view_put_listing(&x->to, s);
 }
 
 static struct host_class *new_host_class(struct view_builder *x, struct str key)
@@ -179,6 +183,7 @@ static struct host_class *new_host_class(struct view_builder *x, struct str key)
         names[i] = arena_str(arena, x->namespaces[i]);
     a->key = arena_str(arena, key);
     a->network = arena_str(arena, x->to.network);
+    a->wants_listings = x->wants_listings;
     a->namespaces = names;
     a->namespace_count = x->namespace_count;
     return a;
@@ -196,6 +201,8 @@ static void fill(struct view_builder *x, struct host_class *a)
     x->to.set = NULL;
     x->to.list = &all;
     view_put_mesh(&x->to);
+    if (x->wants_listings)
+        view_put_listings_mark(&x->to);
     for (size_t i = 0; i < x->all->service_count; i++)
         host_class_put_service(x, x->all->services[i]);
     x->to.list = NULL;
@@ -219,6 +226,7 @@ struct host_class *host_class_find(struct view_builder *x)
     x->to.network = catalog_network_of(x->v);
     if (x->to.network.n == 0)
         x->to.network = declared_network_at(x->all, &x->v->address);
+    x->wants_listings = x->v->wants_listings;
     find_namespaces(x);
     key = key_of(x, &caller);
     if (x->names)
@@ -239,6 +247,7 @@ struct host_class *host_class_renew(struct view_builder *x, struct host_class *f
     struct host_class *a;
 
     x->to.network = from->network;
+    x->wants_listings = from->wants_listings;
     x->namespaces = from->namespaces;
     x->namespace_count = from->namespace_count;
     a = new_host_class(x, from->key);

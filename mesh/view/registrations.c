@@ -46,8 +46,9 @@ static uint64_t mix(uint64_t hash, struct str text)
 static uint64_t hash_of(uint64_t hash, const struct registered *r)
 {
     const struct local_service *s = &r->service;
-    const struct str texts[] = {s->ns,        s->name, s->protocol, s->account,        s->instance,
-                                s->withdrawn, r->host, r->locality, ip_of(&r->address)};
+    const struct str texts[] = {s->ns,       s->name,           s->protocol, s->account,
+                                s->instance, s->withdrawn,      s->consul,   r->host,
+                                r->locality, ip_of(&r->address)};
     const uint32_t numbers[] = {s->port,           s->service_port,           s->is_gateway,
                                 s->is_member,      r->address.family,         r->weight,
                                 r->is_last_resort, (uint32_t)s->labels.count, s->yields_name};
@@ -96,6 +97,7 @@ static void copy(struct arena *a, const struct registered *from, struct str doma
                                  .instance = arena_str(a, s->instance),
                                  .protocol = arena_str(a, s->protocol),
                                  .withdrawn = arena_str(a, s->withdrawn),
+                                 .consul = arena_str(a, s->consul),
                                  .port = s->port,
                                  .service_port = s->service_port,
                                  .is_gateway = s->is_gateway,
@@ -109,7 +111,7 @@ static void copy(struct arena *a, const struct registered *from, struct str doma
                                  .other_address_count = s->other_address_count};
     for (size_t i = 0; i < s->other_address_count; i++)
         to->other_addresses[i] = s->other_addresses[i];
-    if (!s->is_gateway)
+    if (!s->is_gateway || model_is_only_listed(s))
         out->key = model_service_key(a, s->ns, model_fqdn(a, s->name, s->ns, domain));
 }
 
@@ -547,7 +549,7 @@ static bool has_changed_gateway(const struct registrations *r)
 
     for (const struct registration_set *set = r->changes; set; set = set->next) {
         for (size_t i = 0; i < set->count; i++)
-            has |= set->rows[i].row.service.is_gateway;
+            has |= set->rows[i].key.n == 0;
     }
     return has;
 }

@@ -21,6 +21,7 @@ struct host_class {
     struct str key, network;
     const struct str *namespaces; /* of the calls and services of its hosts */
     size_t namespace_count;
+    bool wants_listings;
     struct scope scope; /* of their calls */
     struct shared_view *view;
     const struct object **orphan_rules; /* rules for hosts without a service; on the heap */

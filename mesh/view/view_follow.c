@@ -2,9 +2,12 @@
 #include <string.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/catalog/listing.h"
 #include "mesh/catalog/parts.h"
 #include "mesh/document/decode.h"
 #include "mesh/view/view_parts.h"
+
+#define SHARED_KINDS 3u /* of the resources of a service in a shared view */
 
 static void mark_service(struct change_set *t, const struct catalog *all, struct str key)
 {
@@ -39,6 +42,7 @@ static void select_host_class(struct view_builder *x, const struct host_class *a
     x->namespaces = a->namespaces;
     x->namespace_count = a->namespace_count;
     x->to.network = a->network;
+    x->wants_listings = a->wants_listings;
 }
 
 /* ---- services have changed, or their endpoints ---- */
@@ -175,6 +179,20 @@ static bool renew_text(struct view_builder *x, const char *what, const struct se
     return differs;
 }
 
+/* Returns true if an agent holds the listing, and it has changed. */
+static bool follow_listing(struct view_builder *x, const struct service_change *change)
+{
+    const struct service *s = change->service;
+    struct str id = id_of(x, LISTING_KIND, s);
+    const struct resource *before = view_cache_get(x->cache, id, 0);
+    bool is_held = before && before->refs > 1;
+
+    if (!change->is_gone)
+        return renew_text(x, LISTING_KIND, s, view_put_listing) && is_held;
+    forget_text(x->cache, id);
+    return is_held;
+}
+
 /* Returns true if the lists of services may have changed. */
 static bool follow_texts(struct view_builder *x, const struct service_change *change,
                          struct change_set *t)
@@ -197,7 +215,7 @@ static bool follow_texts(struct view_builder *x, const struct service_change *ch
     }
     if (is_other)
         mark_service(t, x->all, s->key);
-    return is_other || change->has_other_members;
+    return follow_listing(x, change) || is_other || change->has_other_members;
 }
 
 /* A rule goes to the whole host class as long as that sees no service with its host name. Returns
@@ -234,7 +252,7 @@ static void follow_services(struct view_builder *x, struct host_class *a,
         if (follow_orphan_rules(x, a, changes[i].service))
             change_set_add(t, VIEW_HOST_CLASS, a->key, STR_NONE);
     }
-    a->view = shared_view_replace(before, ids, 2 * count, x->to.set);
+    a->view = shared_view_replace(before, ids, SHARED_KINDS * count, x->to.set);
     if (a->view != before)
         change_set_announce(t, a->key);
     shared_view_retire(before);
@@ -252,12 +270,13 @@ void view_cache_update_services(struct view_cache *x, const struct catalog *all,
     resources_init(&set);
     b.to.set = &set;
     view_begin(&b);
-    ids = ARENA_ARRAY(&b.arena, 2 * count + 1, struct str);
+    ids = ARENA_ARRAY(&b.arena, SHARED_KINDS * count + 1, struct str);
     for (size_t i = 0; i < count; i++) {
         if (!follow_texts(&b, &changes[i], t))
             continue;
-        ids[2 * listed] = id_of(&b, "service", changes[i].service);
-        ids[2 * listed + 1] = id_of(&b, "members", changes[i].service);
+        ids[SHARED_KINDS * listed] = id_of(&b, "service", changes[i].service);
+        ids[SHARED_KINDS * listed + 1] = id_of(&b, "members", changes[i].service);
+        ids[SHARED_KINDS * listed + 2] = id_of(&b, LISTING_KIND, changes[i].service);
         changes[listed++] = changes[i];
     }
     for (size_t i = 0; listed > 0 && (e = map_each(&x->host_classes, &i));) {

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/catalog/listing.h"
 #include "mesh/catalog/parts.h"
 #include "mesh/document/encode.h"
 #include "mesh/document/redact.h"
@@ -219,6 +220,8 @@ static void write_service(struct view_out *x, const struct service *s)
 
 void view_put_service(struct view_out *x, const struct service *s)
 {
+    if (service_is_only_listed(s))
+        return;
     if (x->picked)
         pick_service(x, s);
     else
@@ -291,6 +294,8 @@ void view_put_endpoints(struct view_out *x, const struct service *s)
     struct service own;
     size_t n;
 
+    if (service_is_only_listed(s))
+        return;
     if (s->has_private_workloads) {
         own = without_private(x, s, &variant);
         s = &own;
@@ -301,6 +306,29 @@ void view_put_endpoints(struct view_out *x, const struct service *s)
     }
     workloads = catalog_reach(x->all, s, x->network, &x->picked->arena, &n);
     pick_endpoints(x->picked, s, workloads, n);
+}
+
+void view_put_listing(struct view_out *x, const struct service *s)
+{
+    struct str key = key_of(x->arena, STR(LISTING_KIND), s->key);
+
+    if (!listing_exists(s) || put_cached(x, key, key, 0))
+        return;
+    buf_clear(&x->text);
+    listing_write(s, &x->text);
+    put_text(x, key, key, 0);
+}
+
+void view_put_listings_mark(struct view_out *x)
+{
+    struct json_writer w = json_writer(&x->text);
+
+    if (put_cached(x, STR(LISTINGS_KEY), STR(LISTINGS_KEY), 0))
+        return;
+    buf_clear(&x->text);
+    json_object(&w, NULL);
+    json_end(&w);
+    put_text(x, STR(LISTINGS_KEY), STR(LISTINGS_KEY), 0);
 }
 
 void view_put_mesh(struct view_out *x)

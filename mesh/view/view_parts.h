@@ -22,7 +22,8 @@ struct view_builder {
     struct view_names *names; /* records the names that are looked up; may be NULL */
     struct map wanted;        /* service keys whose rules and endpoints go along */
     struct map providers;     /* names of the extension providers that the host uses */
-    bool is_reserve;          /* Credentials are left out */
+    bool wants_listings;
+    bool is_reserve; /* Credentials are left out */
     struct arena arena;
 };
 

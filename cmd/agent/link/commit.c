@@ -139,6 +139,7 @@ void commit_on_welcome(struct link *l, const struct node *msg)
     if (node_is_true(msg, "reset"))
         reset_pending(l, msg);
     l->uplink.is_up = true;
+    l->uplink.keeps_consul = message_read_features(msg) & FEATURE_CONSUL;
     if (!node_is_true(msg, "reset")) /* else once we agree: not everything again and again */
         backoff_reset(&l->backoff);
     l->uplink.problem[0] = 0;

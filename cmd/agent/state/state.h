@@ -17,6 +17,7 @@
 
 struct agent;
 struct coverage;
+struct listings;
 struct proxy;
 struct reserve;
 struct snapshot;
@@ -74,6 +75,7 @@ struct agent_state {
     uint64_t revision;         /* link.c advances it if a revision changes nothing here */
     struct map subscriptions;  /* by service key; subscriptions.c writes it */
     struct catalog catalog;    /* of `held`, and of what is borrowed from the reserve */
+    struct listings *listings; /* of `held`, for Consul's clients; NULL: it has none */
     struct reserve *reserve;   /* NULL: standalone */
     struct snapshot *snapshot; /* NULL before the first commit */
     struct coverage *coverage; /* the services whose rules `held` has; NULL: standalone */

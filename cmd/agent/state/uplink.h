@@ -10,6 +10,7 @@
 struct uplink {
     bool is_up;           /* a server has answered the hello */
     bool is_diverged;     /* that server lacks the revision in force, and its commits are refused */
+    bool keeps_consul;    /* that server has FEATURE_CONSUL */
     char problem[256];    /* why the session is down; "" while nothing has failed */
     char clock_skew[256]; /* a sentence about a skew that breaks certificates, or "" */
     bool is_registering;  /* no server has answered the last change of the services yet */

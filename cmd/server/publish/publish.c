@@ -113,6 +113,7 @@ static bool make_row(const struct registry_host *h, const struct registry_worklo
         .account = w->account,
         .instance = w->instance,
         .withdrawn = w->withdrawn,
+        .consul = w->consul,
         .labels = {labels, w->label_count},
         .is_gateway = w->port_count == 0,
         .is_member = w->is_member,
@@ -132,6 +133,14 @@ static bool make_row(const struct registry_host *h, const struct registry_worklo
     return true;
 }
 
+/* A name without ports has no rows of its own to say this. */
+static void mark_yielding(const struct registry *reg, struct local_service *svc)
+{
+    const struct registry_service *s = registry_service(reg, svc->ns, svc->name);
+
+    svc->yields_name = s && s->yields_name;
+}
+
 size_t publish_offered(struct publish *p, struct str host_id, struct arena *a, struct registered **out)
 {
     const struct registry_host *h = registry_host(p->server->registry, host_id);
@@ -145,6 +154,8 @@ size_t publish_offered(struct publish *p, struct str host_id, struct arena *a, s
     for (size_t i = 0; i < count; i++) {
         if (!make_row(h, &w[i], presence, a, &(*out)[n]))
             continue;
+        if (model_is_only_listed(&(*out)[n].service))
+            mark_yielding(p->server->registry, &(*out)[n].service);
         (*out)[n].marked_until_ms = marks_until_ms(p->marks, &(*out)[n]);
         label_grants_mark(p->server, h, &(*out)[n++].service, a);
     }

@@ -62,6 +62,7 @@ static void workload_of(const struct local_service *s, struct arena *a, struct s
                                    .locality = s->locality,
                                    .weight = s->weight,
                                    .withdrawn = s->withdrawn,
+                                   .consul = s->consul,
                                    .is_on_loopback = addr_is_loopback(&s->app) && !s->listen.family,
                                    .is_member = s->is_member};
     if (!address.n)
@@ -82,6 +83,7 @@ static void read_services(struct server_state *s, const struct registry_host *h,
                           struct registry_workload *rows)
 {
     struct arena *a = &o->arena;
+    size_t consul_bytes = 0;
     struct err err;
 
     for (const struct node *one = list ? list->first : NULL; one; one = one->next) {
@@ -97,6 +99,11 @@ static void read_services(struct server_state *s, const struct registry_host *h,
             refuse(o, ns, name, err.text);
             continue;
         }
+        if (consul_bytes + svc->consul.n > LIMIT_CONSUL_HOST_BYTES) {
+            refuse(o, ns, name, "the tags and meta keys of this host's services are too long");
+            continue;
+        }
+        consul_bytes += svc->consul.n;
         svc->fqdn = model_fqdn(a, svc->name, svc->ns, str_from(s->settings.domain));
         svc->key = model_service_key(a, svc->ns, svc->fqdn);
         workload_of(svc, a, workload_address(svc, a, h->address), &rows[o->service_count++]);

@@ -146,6 +146,7 @@ static void handle_hello(struct session *x, const struct node *msg)
     if (str_uint(node_text(msg, "metricsPort"), 0, UINT16_MAX, &metrics_port))
         stats_set_target(&s->stats, str_from(x->host_id), (uint16_t)metrics_port);
     x->features = message_read_features(msg);
+    x->wants_listings = node_is_true(msg, "listings");
     session_subscribe(x, node_get(msg, STR("subscriptions")));
     x->address = str_copy(read_address(x, msg));
     if (registrar_is_needed(s)) {

@@ -145,7 +145,8 @@ struct session {
         bool is_diverged;  /* the database lacks that revision */
     } hello;               /* the state that the agent reported */
     unsigned features;     /* enum message_feature */
-    bool is_present;       /* presence.h has been told */
+    bool wants_listings;
+    bool is_present; /* presence.h has been told */
     bool said_hello, closed, dirty, ejected;
     bool awaits_publish;          /* nothing is sent until the catalog has the host's services */
     bool is_announcing;           /* `waiting` is in sessions.announcing */

@@ -42,6 +42,7 @@ struct viewer session_viewer(const struct session *x)
                        .services = x->registration.services,
                        .service_count = x->registration.service_count,
                        .subscriptions = &x->subscriptions,
+                       .wants_listings = x->wants_listings,
                        .lacks_extensions = !(x->features & FEATURE_EXTENSIONS),
                        .lacks_guards = !(x->features & FEATURE_REQUEST_GUARDS)};
 
@@ -141,6 +142,7 @@ static void welcome(struct session *x)
     w = message_begin(&b, MESSAGE_WELCOME);
     json_str(&w, "epoch", epoch);
     json_cstr(&w, "server", s->name);
+    message_write_features(&w);
     json_bool(&w, "reset", !same);
     json_flag(&w, "diverged", x->hello.is_diverged);
     if (same) {

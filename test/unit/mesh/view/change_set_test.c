@@ -120,6 +120,7 @@ static const char *const forms[][3] = {
 struct offer_of_host {
     unsigned address, labels, port, weight; /* address 0: it is away */
     bool is_last_resort, is_withdrawn, is_member, has_other_address;
+    unsigned consul; /* 0: none; 1, 2: its forms; 3: it is only listed */
 };
 
 struct agent {
@@ -222,6 +223,7 @@ static void begin(struct run *r)
     map_put(&r->agents[4].subscriptions, STR("shop/listed.example"), r);
     map_put(&r->agents[4].subscriptions, STR("shop/chosen.example"), r);
     map_put(&r->agents[4].subscriptions, STR("shop/door.shop.svc.cluster.local"), r);
+    r->agents[0].viewer.wants_listings = r->agents[4].viewer.wants_listings = true;
     r->agents[5].labels[0] = (struct label){STR("istio"), STR("edge")};
     r->agents[5].services[0].is_gateway = true;
     r->agents[5].services[0].port = 0;
@@ -257,8 +259,8 @@ static bool change_some(struct run *r)
     }
     if (hosts_change)
         r->offers[pick(r, OFFERS)] = (struct offer_of_host){
-            pick(r, 5) % 3,  pick(r, 2),      pick(r, 2),      pick(r, 2),
-            pick(r, 4) == 0, pick(r, 4) == 0, pick(r, 2) == 0, pick(r, 4) == 0};
+            pick(r, 5) % 3,  pick(r, 2),      pick(r, 2),      pick(r, 2), pick(r, 4) == 0,
+            pick(r, 4) == 0, pick(r, 2) == 0, pick(r, 4) == 0, pick(r, 4)};
     if (hosts_change && pick(r, 8) == 0)
         r->is_forgotten[pick(r, NAMES)] ^= true;
     return hosts_change;
@@ -282,6 +284,9 @@ static void offer(struct run *r, struct world *w, size_t i)
     row->is_last_resort = o->is_last_resort;
     row->service.withdrawn = o->is_withdrawn ? STR("drained") : STR_NONE;
     row->service.is_member = o->is_member;
+    if (o->consul)
+        row->service.consul = arena_printf(&w->arena, "{\"Port\":%u}", o->consul);
+    row->service.is_gateway = o->consul == 3;
     row->service.other_addresses = ARENA_ARRAY(&w->arena, 1, struct addr);
     row->service.other_address_count = o->has_other_address;
     /* which is also the first one of another */
