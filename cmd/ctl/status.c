@@ -683,6 +683,7 @@ static void print_service(const struct node *n)
     bool is_gateway = node_is_true(n, "gateway"),
          has_port = !is_gateway && !str_eq(node_text(n, "port"), STR("0"));
     struct str instance = node_text(n, "instance"), health = node_text(n, "health.state");
+    struct str output = node_text(n, "health.lastFailure.output");
 
     printf("%s     %.*s/%.*s%s%.*s%s%.*s", is_gateway ? "gateway" : "service",
            STR_ARG(node_text(n, "namespace")), STR_ARG(node_text(n, "name")), instance.n ? "@" : "",
@@ -692,6 +693,8 @@ static void print_service(const struct node *n)
         printf("  %.*s since %.*s", STR_ARG(health), STR_ARG(node_text(n, "health.since")));
     printf("%s\n",
            node_is_true(n, "refused") ? "  REFUSED by the server: weft status there says why" : "");
+    if (output.n > 0 && !str_eq(health, STR("healthy")))
+        printf("            its check got: %.*s\n", STR_ARG(output));
 }
 
 /* Print the agent's other processes, each with the reason why it runs. */

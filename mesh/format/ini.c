@@ -177,7 +177,7 @@ static bool continues(struct reading *r, struct str trimmed)
     fail(r, FIND_PARSE, 1,
          "this may be a setting or part of the value above: indent it like the keys, or put the "
          "value in quotes",
-         trimmed);
+         STR_NONE);
     return true;
 }
 
@@ -377,7 +377,7 @@ static void add_piece(struct reading *r, struct str text)
         fail(r, FIND_PARSE, p->column,
              is_first ? "a value that starts with a quote must be one JSON string"
                       : "a value in quotes goes on in another JSON string",
-             text);
+             STR_NONE); /* a value may have a password */
     if (is_first)
         e->text = p->said;
 }

@@ -31,13 +31,13 @@ static SCHEMA(metadata_schema, "ObjectMeta", group_metadata, metadata_fields);
 static const struct field header_fields[] = {
     {"name", FIELD_STRING, SCHEMA_AT(probe_header, name), .flags = FIELD_REQUIRED,
      .check = check_probe_header, .editor = EDITOR_FREE, .meaning = "Name of the header."},
-    {"value", FIELD_STRING, SCHEMA_AT(probe_header, value), .editor = EDITOR_FREE,
-     .meaning = "Its value."},
+    {"value", FIELD_STRING, SCHEMA_AT(probe_header, value), .flags = FIELD_SENSITIVE,
+     .editor = EDITOR_FREE, .meaning = "Its value."},
 };
 static SCHEMA(header_schema, "HTTPHeader", probe_header, header_fields);
 
 static const struct field http_fields[] = {
-    {"path", FIELD_STRING, SCHEMA_AT(probe_http, path),
+    {"path", FIELD_STRING, SCHEMA_AT(probe_http, path), .flags = FIELD_SENSITIVE,
      .editor = EDITOR_FREE, .meaning = "Path that is asked for; / when not given."},
     {"port", FIELD_UINT32, SCHEMA_AT(probe_http, port), SCHEMA_BOUNDS(1, 65535),
      .flags = FIELD_REQUIRED | FIELD_BOUNDED, .editor = EDITOR_BY_KIND,
@@ -64,7 +64,8 @@ static const struct field tcp_fields[] = {
 static SCHEMA(tcp_schema, "TCPHealthCheckConfig", probe_tcp, tcp_fields);
 
 static const struct field exec_fields[] = {
-    {"command", FIELD_STRINGS, SCHEMA_LIST(probe_exec, command), .flags = FIELD_REQUIRED, .check = common_check_word,
+    {"command", FIELD_STRINGS, SCHEMA_LIST(probe_exec, command), .check = common_check_word,
+     .flags = FIELD_REQUIRED | FIELD_SENSITIVE,
      .meaning = "Program and arguments, without a shell; exit code 0 is healthy."},
 };
 static SCHEMA(exec_schema, "ExecHealthCheckConfig", probe_exec, exec_fields);

@@ -43,8 +43,7 @@ static int read_page(struct str text, struct health_check *c, struct arena *a, s
     if (!is_plain(text) || (port.n && !str_uint(port, 1, UINT16_MAX, &value)))
         return err_set(
             err, ERR_INVALID,
-            "\"%.*s\" is not a path such as /healthz, or a port and a path such as 9081/healthz",
-            STR_ARG(text));
+            "write a path such as /healthz, or a port and a path such as 9081/healthz");
     c->at.port = (uint16_t)value;
     c->target = slash < text.n ? arena_str(a, str_sub(text, slash, text.n)) : STR("/");
     return 0;
@@ -124,7 +123,7 @@ static int read_tcp(struct str text, struct health_check *c, struct arena *a, st
 
     if (next_word(&rest, &word) && !str_eq(word, STR("send")) && !str_eq(word, STR("expect"))) {
         if (!str_uint(word, 1, UINT16_MAX, &port))
-            return err_set(err, ERR_INVALID, "\"%.*s\" is not a port", STR_ARG(word));
+            return err_set(err, ERR_INVALID, "what follows tcp is not a port, send or expect");
         text = rest;
     }
     c->at.port = (uint16_t)port;
@@ -223,8 +222,7 @@ static int read_rest(struct str text, struct health_check *c, struct arena *a, s
         return read_tcp(text, c, a, err);
     case CHECK_GRPC:
         if (text.n > 255 || !is_plain(text))
-            return err_set(err, ERR_INVALID, "\"%.*s\" is not the name of a gRPC service",
-                           STR_ARG(text));
+            return err_set(err, ERR_INVALID, "what follows grpc is not the name of a gRPC service");
         c->target = arena_str(a, text);
         return 0;
     case CHECK_EXEC:
@@ -251,7 +249,7 @@ int health_check_parse(struct str text, struct arena *a, struct health_check *ou
             c.kind = (enum check_kind)i;
     }
     if (c.kind == CHECK_NONE)
-        return err_set(err, ERR_INVALID, "\"%.*s\" is no health check: " EXPECTED, STR_ARG(kind));
+        return err_set(err, ERR_INVALID, "this is no health check: " EXPECTED);
     if (read_rest(str_trim(rest), &c, a, err))
         return -1;
     *out = c;
@@ -289,6 +287,20 @@ void health_check_print(const struct health_check *c, struct buf *out)
         buf_addc(out, ' ');
         buf_duration(out, c->timeout_ms * 1000000);
     }
+}
+
+void health_check_show(const struct health_check *c, struct buf *out)
+{
+    struct health_check shown = *c;
+    size_t query;
+
+    if (str_find(c->target, STR("?"), &query))
+        shown.target.n = query;
+    shown.command_count = MIN(c->command_count, 1u);
+    shown.send = shown.expect = STR_NONE;
+    health_check_print(&shown, out);
+    if (shown.target.n < c->target.n || c->command_count > 1 || c->expect.n > 0)
+        buf_adds(out, " ...");
 }
 
 /* ---- results ---- */

@@ -61,10 +61,14 @@ bool health_run_is_open(const struct health_run *r); /* the next results may cha
 
 /* "http [PORT]/PATH", "https [PORT]/PATH", "tcp [PORT] [[send TEXT] expect TEXT]", "grpc
  * [SERVICE]", "exec COMMAND [ARGUMENT...]", "heartbeat DURATION" or "unit NAME". Kind and target
- * are set, and of a heartbeat its time. */
+ * are set, and of a heartbeat its time. An error does not quote the text, which may have a
+ * password. */
 int health_check_parse(struct str text, struct arena *a, struct health_check *out,
                        struct err *err) MUST_USE;
 /* Append bytes as a TEXT of a check: in double quotes, with escapes. */
 void health_check_quote(struct str bytes, struct buf *out);
-/* Describe a check for display, such as "http 10.0.0.5:8080/healthz". */
+/* Append a check with all its texts, for comparing two. They may be secrets. */
 void health_check_print(const struct health_check *c, struct buf *out);
+/* Describe a check for the host's status, such as "http 10.0.0.5:8080/healthz". A query, the
+ * arguments of a program and the texts of a TCP check are left out. */
+void health_check_show(const struct health_check *c, struct buf *out);

@@ -54,6 +54,7 @@ struct watched {
     uint64_t good, bad;
     char reason[REASON_MAX];   /* why it became unhealthy */
     char failure[REASON_MAX];  /* the last one */
+    char output[REASON_MAX];   /* of the last probe that failed; it stays on the host */
     struct verdict of_runtime; /* of its container; the reason is empty if there is none */
     bool is_wanted;
 };
@@ -227,11 +228,13 @@ static void schedule_next(struct watched *w)
     timer_in(&w->timer, add_jitter(ms));
 }
 
-static void on_probe_done(void *arg, const char *failure)
+static void on_probe_done(void *arg, const char *failure, const char *output)
 {
     struct watched *w = arg;
 
     w->probe = NULL;
+    if (failure)
+        str_fit(w->output, sizeof(w->output), str_from(output));
     record_result(w, failure);
     schedule_next(w);
 }
@@ -502,7 +505,7 @@ void health_json(const struct health *h, const struct local_service *s, struct j
         return;
     v = verdict_of(w);
     buf_init(&check, LIMIT_API_BODY_BYTES);
-    health_check_print(&w->check, &check);
+    health_check_show(&w->check, &check);
     json_object(json, "health");
     json_cstr(json, "state", state_names[v.state]);
     json_time(json, "since", v.since_ms);
@@ -512,6 +515,7 @@ void health_json(const struct health *h, const struct local_service *s, struct j
         json_object(json, "lastFailure");
         json_time(json, "at", w->failed_ms);
         json_cstr(json, "reason", w->failure);
+        json_str_if(json, "output", str_from(w->output));
         json_end(json);
     }
     json_end(json);

@@ -82,15 +82,21 @@ void probe_cancel(struct probe *p)
     loop_reap(p->loop, &p->reap, reaped);
 }
 
-static void end(struct probe *p, const char *failure)
+static void end_with_output(struct probe *p, const char *failure, struct str output)
 {
     probe_fn *done = p->done;
     void *arg = p->arg;
-    char text[FAILURE_MAX];
+    char text[FAILURE_MAX], said[FAILURE_MAX];
 
     str_fit(text, sizeof(text), str_from(failure)); /* NULL is empty */
+    str_fit(said, sizeof(said), output);
     probe_cancel(p);
-    done(arg, failure ? text : NULL);
+    done(arg, failure ? text : NULL, said);
+}
+
+static void end(struct probe *p, const char *failure)
+{
+    end_with_output(p, failure, STR_NONE);
 }
 
 /* ---- HTTP and gRPC ---- */
@@ -122,8 +128,8 @@ static void on_http_response(void *arg, const struct fetch_answer *a, const stru
 
     p->fetch = NULL;
     if (!err && !is_good)
-        (void)snprintf(text, sizeof(text), "%s%.*s answered %u", format_target(p->check, at),
-                       STR_ARG(str_sub(p->check->target, 0, 200)), a->status);
+        (void)snprintf(text, sizeof(text), "%s answered %u", format_target(p->check, at),
+                       a->status);
     end(p, is_good ? NULL : err ? err->text : text);
 }
 
@@ -232,13 +238,11 @@ static void fail_reply(struct probe *p, const char *how)
     struct buf b;
 
     buf_init(&b, ANSWER_MAX);
-    buf_printf(&b, "%s %s; expected ", format_target(p->check, at), how);
-    health_check_quote(str_sub(p->check->expect, 0, MIN(p->check->expect.n, REPLY_SHOWN)), &b);
-    buf_adds(&b, ", received ");
     health_check_quote((struct str){p->tail, MIN(p->tail_bytes, REPLY_SHOWN)}, &b);
-    str_fit(text, sizeof(text), buf_str(&b));
+    (void)snprintf(text, sizeof(text), "%s %s, without the expected text",
+                   format_target(p->check, at), how);
+    end_with_output(p, text, buf_str(&b));
     buf_done(&b);
-    end(p, text);
 }
 
 /* A send that fails is left to the read, which finds the connection closed. */
@@ -414,10 +418,10 @@ static void on_program_exit(struct probe *p)
         (void)snprintf(text, sizeof(text), "unit %s is %.*s", name,
                        STR_ARG(line.n ? str_sub(line, 0, 100) : STR("unknown")));
     else
-        (void)snprintf(text, sizeof(text), "%s ended with %s %d%s%.*s", name,
-                       how.si_code == CLD_EXITED ? "exit code" : "signal", how.si_status,
-                       line.n ? ": " : "", STR_ARG(str_sub(line, 0, 150)));
-    end(p, how.si_code == CLD_EXITED && how.si_status == 0 ? NULL : text);
+        (void)snprintf(text, sizeof(text), "%s ended with %s %d", name,
+                       how.si_code == CLD_EXITED ? "exit code" : "signal", how.si_status);
+    end_with_output(p, how.si_code == CLD_EXITED && how.si_status == 0 ? NULL : text,
+                    c->kind == CHECK_EXEC ? str_sub(line, 0, 150) : STR_NONE);
 }
 
 /* ---- interface ---- */

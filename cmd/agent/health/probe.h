@@ -15,7 +15,10 @@ struct probe;
 struct resolver;
 struct tls_context;
 
-typedef void probe_fn(void *arg, const char *failure);
+/* `failure` goes to logs and to the server, so it has no path, argument or text of the check.
+ * `output` is what the service or the program said, or empty. That may repeat a password, and so
+ * stays on the host. */
+typedef void probe_fn(void *arg, const char *failure, const char *output);
 
 struct probe_tools {
     struct loop *loop;

@@ -75,6 +75,43 @@ TEST(anything_else_is_refused_with_what_would_be_right)
     }
 }
 
+TEST(neither_the_description_of_a_check_nor_an_error_has_its_secrets)
+{
+    static const struct {
+        const char *text, *shown; /* NULL: it is refused */
+    } rows[] = {
+        {"http 81/up", "http 81/up"},
+        {"http /up?token=hush", "http /up ..."},
+        {"tcp 6379 send \"AUTH hush\" expect \"hush\"", "tcp 6379 ..."},
+        {"exec /bin/ping -phush", "exec /bin/ping ..."},
+        {"redis://:hush@db", NULL},
+        {"http http://me:hush@web/", NULL},
+        {"tcp \"AUTH hush\"", NULL},
+        {"tcp send \"hush", NULL},
+        {"grpc a hush", NULL},
+        {"exec ping -phush", NULL},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct health_check c;
+        struct arena a;
+        struct buf b;
+        struct err err = {0};
+        size_t at;
+
+        arena_init(&a);
+        buf_init(&b, 1000);
+        CHECK_INT(health_check_parse(str_from(rows[i].text), &a, &c, &err), rows[i].shown ? 0 : -1);
+        CHECK(!str_find(str_from(err.text), STR("hush"), &at));
+        if (rows[i].shown) {
+            health_check_show(&c, &b);
+            CHECK_STR(buf_str(&b), rows[i].shown);
+        }
+        buf_done(&b);
+        arena_done(&a);
+    }
+}
+
 /* Results, '+' and '-', and the state after each: s, g or b. */
 TEST(a_state_changes_after_so_many_results_in_a_row)
 {

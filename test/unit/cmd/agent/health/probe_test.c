@@ -17,15 +17,16 @@
 static struct loop *loop;
 static struct {
     bool is_over, is_good;
-    char text[400];
+    char text[400], output[400];
 } got;
 
-static void done(void *arg, const char *failure)
+static void done(void *arg, const char *failure, const char *output)
 {
     (void)arg;
     got.is_over = true;
     got.is_good = !failure;
     (void)snprintf(got.text, sizeof(got.text), "%s", failure ? failure : "");
+    (void)snprintf(got.output, sizeof(got.output), "%s", output);
 }
 
 /* `words` is a part of the expected failure, or NULL for a healthy result. */
@@ -108,14 +109,14 @@ TEST(tcp_sends_and_expects)
 {
     static char flood[5000];
     static const struct {
-        const char *first, *second, *words;
+        const char *first, *second, *words, *output;
     } rows[] = {
-        {"+PO", "NG\r\n", NULL},
-        {"hi\r\n+PONG", NULL, NULL},
-        {"", "", "closed the connection; expected \"+PONG\", received \"\""},
-        {"-LOADING\r\n", "", "received \"-LOADING\\r\\n\""},
-        {"", NULL, "did not pass within 300 ms"},
-        {flood, "+PONG", "sent 4 KiB of another reply"},
+        {"+PO", "NG\r\n", NULL, ""},
+        {"hi\r\n+PONG", NULL, NULL, ""},
+        {"", "", "closed the connection, without the expected text", "\"\""},
+        {"-LOADING\r\n", "", "closed the connection", "\"-LOADING\\r\\n\""},
+        {"", NULL, "did not pass within 300 ms", "\"\""},
+        {flood, "+PONG", "sent 4 KiB of another reply", "\"xxx"},
     };
     struct health_check c = {.kind = CHECK_TCP, .send = STR("PING\r\n"), .expect = STR("+PONG")};
     int fd = listen_here(&c.at);
@@ -131,6 +132,8 @@ TEST(tcp_sends_and_expects)
         c.timeout_ms = rows[i].words && !rows[i].second ? 300 : 10000;
         CHECK_INT(pthread_create(&thread, NULL, reply_to_ping, &r), 0);
         check_probe(&c, rows[i].words);
+        CHECK(str_starts(str_from(got.output), str_from(rows[i].output)));
+        CHECK(!strstr(got.text, "PONG") && !strstr(got.text, "LOADING"));
         CHECK_INT(pthread_join(thread, NULL), 0);
     }
     CHECK_INT(close(fd), 0);
@@ -164,7 +167,8 @@ TEST(a_2xx_or_3xx_response_is_healthy)
     c.target = STR("/302");
     check_probe(&c, NULL);
     c.target = STR("/503");
-    check_probe(&c, "/503 answered 503");
+    check_probe(&c, " answered 503");
+    CHECK(!strchr(got.text, '/'));
     serve_free(s);
     check_probe(&c, "refused");
     loop_free(loop);
@@ -292,9 +296,12 @@ TEST(a_command_check_follows_the_exit_code)
     open_loop();
     check_command("exit 0", 60000, NULL);
     check_command("echo first; echo the disk is full >&2; exit 3", 60000,
-                  "/bin/sh ended with exit code 3: the disk is full");
+                  "/bin/sh ended with exit code 3");
+    CHECK(!strstr(got.text, "disk"));
+    CHECK_STR(str_from(got.output), "the disk is full");
     check_command("head -c 3000000 /dev/zero", 60000, NULL);
-    check_command("seq 100000 && echo the end >&2; exit 4", 60000, "exit code 4: the end");
+    check_command("seq 100000 && echo the end >&2; exit 4", 60000, "exit code 4");
+    CHECK_STR(str_from(got.output), "the end");
     check_command("exec >&- 2>&-; sleep 0.05", 60000, NULL);
     check_command("yes", 50, "did not end within 50 ms");
     check_command("kill -9 $$", 60000, "signal 9");
