@@ -32,33 +32,32 @@ struct report {
 
 struct report_page {
     const char *file, *path;
-    void (*redact)(struct node *root); /* NULL: the page is not JSON, and quotes no user */
-    bool is_log;
+    enum report_form form;
 };
 
 static const struct report_page server_pages[] = {
-    {"status.json", "/v1/status", report_redact_quotes, false},
-    {"servers.json", "/v1/servers", report_redact_quotes, false},
-    {"authority.json", "/v1/authority", report_redact_quotes, false},
-    {"documents.json", "/v1/all", report_redact_documents, false},
-    {"analysis.json", "/v1/analysis", report_redact_quotes, false},
-    {"revisions.json", "/v1/revisions?limit=100", report_redact_quotes, false},
-    {"endpoints.json", "/v1/endpoints", report_redact_quotes, false},
-    {"traffic.json", "/v1/traffic", report_redact_quotes, false},
-    {"findings.json", "/v1/traffic/findings?last=24h", report_redact_quotes, false},
+    {"status.json", "/v1/status", REPORT_PAGE},
+    {"servers.json", "/v1/servers", REPORT_PAGE},
+    {"authority.json", "/v1/authority", REPORT_PAGE},
+    {"documents.json", "/v1/all", REPORT_DOCUMENTS},
+    {"analysis.json", "/v1/analysis", REPORT_PAGE},
+    {"revisions.json", "/v1/revisions?limit=100", REPORT_PAGE},
+    {"endpoints.json", "/v1/endpoints", REPORT_PAGE},
+    {"traffic.json", "/v1/traffic", REPORT_PAGE},
+    {"findings.json", "/v1/traffic/findings?last=24h", REPORT_PAGE},
     {"counts.json", "/v1/traffic/counts?last=24h&by=caller,service,status,cause",
-     report_redact_quotes, false},
-    {"metrics.txt", "/metrics", NULL, false},
+     REPORT_PAGE},
+    {"metrics.txt", "/metrics", REPORT_VERBATIM},
     {0},
 };
 
 static const struct report_page agent_pages[] = {
-    {"status.json", "/status", report_redact_quotes, false},
-    {"config_dump.json", "/config_dump", report_redact_config, false},
-    {"clusters.json", "/clusters", report_redact_quotes, false},
-    {"certs.json", "/certs", report_redact_quotes, false},
-    {"failures.json", "/failures", report_redact_quotes, false},
-    {"log.txt", "/log", NULL, true},
+    {"status.json", "/status", REPORT_PAGE},
+    {"config_dump.json", "/config_dump", REPORT_CONFIG},
+    {"clusters.json", "/clusters", REPORT_PAGE},
+    {"certs.json", "/certs", REPORT_PAGE},
+    {"failures.json", "/failures", REPORT_PAGE},
+    {"log.txt", "/log", REPORT_LOG},
     {0},
 };
 
@@ -71,17 +70,17 @@ static const struct program {
     const char *file;
     const char *const *argv;
     const char *only; /* keep only the lines that contain this; NULL: all */
-    bool is_log;
+    enum report_form form;
 } programs[] = {
-    {"kernel.txt", ARGV("uname", "-srvm"), NULL, false},
-    {"os-release.txt", ARGV("cat", "/etc/os-release"), NULL, false},
-    {"nftables.txt", ARGV("nft", "list", "table", "inet", "weft"), NULL, false},
-    {"nftables-guard.txt", ARGV("nft", "list", "table", "inet", "weft-guard"), NULL, false},
-    {"iptables.txt", ARGV("iptables-save"), "WEFT_", false},
-    {"ip6tables.txt", ARGV("ip6tables-save"), "WEFT_", false},
-    {"routing-rules.txt", ARGV("ip", "rule"), NULL, false},
-    {"journal-agent.txt", JOURNAL("weft-agent"), NULL, true},
-    {"journal-server.txt", JOURNAL("weft-server"), NULL, true},
+    {"kernel.txt", ARGV("uname", "-srvm"), NULL, REPORT_VERBATIM},
+    {"os-release.txt", ARGV("cat", "/etc/os-release"), NULL, REPORT_VERBATIM},
+    {"nftables.txt", ARGV("nft", "list", "table", "inet", "weft"), NULL, REPORT_VERBATIM},
+    {"nftables-guard.txt", ARGV("nft", "list", "table", "inet", "weft-guard"), NULL, REPORT_VERBATIM},
+    {"iptables.txt", ARGV("iptables-save"), "WEFT_", REPORT_VERBATIM},
+    {"ip6tables.txt", ARGV("ip6tables-save"), "WEFT_", REPORT_VERBATIM},
+    {"routing-rules.txt", ARGV("ip", "rule"), NULL, REPORT_VERBATIM},
+    {"journal-agent.txt", JOURNAL("weft-agent"), NULL, REPORT_LOG},
+    {"journal-server.txt", JOURNAL("weft-server"), NULL, REPORT_LOG},
 };
 
 /* ---- the archive ---- */
@@ -108,8 +107,9 @@ static void add_file(struct report *r, const char *folder, const char *file, str
 
 /* Add a file that is not JSON. The lines of a log are redacted. */
 static void add_text(struct report *r, const char *folder, const char *file, struct str text,
-                     bool is_log)
+                     enum report_form form)
 {
+    const bool is_log = form != REPORT_VERBATIM;
     struct buf log;
 
     buf_init(&log, SIZE_MAX);
@@ -161,7 +161,7 @@ static void add_output(struct report *r, const struct program *p, struct spawn s
     } else {
         keep_lines(buf_str(&out), p->only, &kept);
         if (out.n > 0 && kept.n > 0)
-            add_text(r, "machine", file, buf_str(&kept), p->is_log);
+            add_text(r, "machine", file, buf_str(&kept), p->form);
         else
             add_missing(r, "machine", file, buf_str(&errors));
     }
@@ -178,8 +178,8 @@ static void add_machine(struct report *r, const char *agent_socket)
                            args_path(r->args, "socket", "WEFT_SOCKET", CALL_SERVER_SOCKET)));
 
     version.path = doctor.path = SPAWN_SELF;
-    add_output(r, &(struct program){.file = "version.txt"}, version);
-    add_output(r, &(struct program){.file = "doctor.txt"}, doctor);
+    add_output(r, &(struct program){.file = "version.txt", .form = REPORT_VERBATIM}, version);
+    add_output(r, &(struct program){.file = "doctor.txt", .form = REPORT_LOG}, doctor);
     for (size_t i = 0; i < COUNT(programs); i++)
         add_output(r, &programs[i], spawn_command(programs[i].argv));
 }
@@ -190,9 +190,10 @@ static void add_machine(struct report *r, const char *agent_socket)
 static bool add_response(struct report *r, const char *folder, const struct report_page *page,
                          struct call *c)
 {
+    const bool is_json = page->form != REPORT_LOG && page->form != REPORT_VERBATIM;
     struct buf text;
 
-    if (c->status != 200 || (page->redact && !c->root)) {
+    if (c->status != 200 || (is_json && !c->root)) {
         struct str detail = node_text(c->root, "detail");
 
         add_missing(r, folder, page->file,
@@ -201,11 +202,11 @@ static bool add_response(struct report *r, const char *folder, const struct repo
                                        : arena_printf(&c->arena, "status %u", c->status));
         return false;
     }
-    if (!page->redact) {
-        add_text(r, folder, page->file, buf_str(&c->body), page->is_log);
+    if (!is_json) {
+        add_text(r, folder, page->file, buf_str(&c->body), page->form);
         return true;
     }
-    page->redact(c->root);
+    report_redact_json(page->form, c->root, &c->arena);
     buf_init(&text, ARCHIVE_BYTES);
     json_write(c->root, 2, &text);
     buf_addc(&text, '\n');
@@ -398,8 +399,8 @@ const struct command report_command = {
     "Collect what a bug report needs in one tar file, without secrets.",
     "It has the versions, the output of weft doctor, the capture rules and the journal of this "
     "machine; the server's status, documents and history; and an agent's configuration, "
-    "certificates, failures and last log lines. Header values, paths and all other free text of "
-    "documents are removed. Names, labels and addresses stay.\n"
+    "certificates, failures and last log lines. It keeps numbers, names, labels, addresses and "
+    "weft's own messages. Header values, paths, health checks and all other texts are removed.\n"
     "A part that cannot be read is named in contents.txt, and the others are kept. The exit code "
     "is 1 if a page of a --host is missing.\n\n"
     "  sudo weft report\n  weft report --host web-1 --host shop-2",

@@ -2,8 +2,8 @@
 
 #include "mesh/document/redact.h"
 
-/* The members of /config_dump whose texts are names, addresses or choices. The list names what
- * stays, so that a new member is hidden until somebody has considered it. */
+/* Each list names members whose texts stay, so that a new member is hidden until somebody has
+ * considered it. These are the names, addresses and choices of /config_dump. */
 static const struct str config_names = STR_INIT(
     "action address aliases app at attribute authority avoidPrevious awaitedServices balance "
     "bucket by caFile canonicalRevision canonicalService certFile certFile2 ciphers client "
@@ -15,23 +15,36 @@ static const struct str config_names = STR_INIT(
     "serviceNamespace services sni socket subnet subnets tls trustDomain unit user version "
     "workload workloadNamespace");
 
-static void hide_texts(struct node *n)
+/* Those of all other pages, with their times and versions. */
+static const struct str page_names = STR_INIT(
+    "account actor address addresses admittedBy advertise advertised at away balance behaviour "
+    "blockedGateways caller callerAddress callers callsAs capture captureBackend "
+    "certificateNotAfter cluster code commit commonServices compatibilityLevel confirmBy "
+    "containers created digest domain endpoint endpointHost endpoints engine epoch etcdVersion "
+    "expires failedEndpoints file fingerprint flags from gatewayAddresses gateways grants "
+    "highestLevel host hostId hosts id identity instance issuer joined kind lacks lastBackup "
+    "lastSeen level link listen locality members memberSample method mode name names namespace "
+    "namespaces network noteCodes notAfter notBefore object oldestAgent oldestAgentHost outcome "
+    "owner problemCodes protocol provider release reporter result role rootKeyPlace rootKeyServer "
+    "rootNamespace roots route scope seen serial server servers service serviceName services "
+    "severity side signer silentServers since source stage start state status stoppedServers "
+    "subject subscriptions time to trustDomain trustDomains until verdict version victims "
+    "waitingServers who workload zone");
+
+/* Members that hold sentences of weft's own. They are redacted like the lines of a log. */
+static const struct str page_sentences =
+    STR_INIT("because callerAddresses cause error needsRestart next notes problem problems reason "
+             "refusal refusals remedy summary text withdrawn");
+
+static bool is_listed(struct str list, struct str key)
+{
+    return key.n > 0 && str_has_word(list, key);
+}
+
+static void hide_text(struct node *n)
 {
     if (n->kind == NODE_STRING && n->text.n > 0)
         n->text = STR(SCHEMA_REDACTED);
-    for (struct node *c = n->first; c; c = c->next)
-        hide_texts(c);
-}
-
-/* `keys` are separated by blanks. */
-static void hide_members(struct node *n, struct str keys)
-{
-    for (struct node *c = n->first; c; c = c->next) {
-        if (c->key.n > 0 && str_has_word(keys, c->key))
-            hide_texts(c);
-        else
-            hide_members(c, keys);
-    }
 }
 
 /* Does this condition of a policy compare a caller, an address or a method? */
@@ -44,19 +57,39 @@ static bool compares_names(const struct node *n)
 }
 
 /* An element of a list has the key of the list. */
-static void hide_all_but_names(struct node *n, struct str key)
+static void keep_config_names(struct node *n, struct str key)
 {
-    bool is_name = key.n > 0 && str_has_word(config_names, key);
-
     if (compares_names(n) || str_eq(key, STR("method")))
         return;
-    if (n->kind == NODE_STRING && !is_name)
-        hide_texts(n);
+    if (!is_listed(config_names, key))
+        hide_text(n);
     for (struct node *c = n->first; c; c = c->next)
-        hide_all_but_names(c, n->kind == NODE_MAP ? c->key : key);
+        keep_config_names(c, n->kind == NODE_MAP ? c->key : key);
 }
 
-void report_redact_documents(struct node *list)
+static void redact_sentence(struct node *n, struct arena *a)
+{
+    struct buf kept;
+
+    buf_init(&kept, SIZE_MAX);
+    report_redact_log(n->text, &kept);
+    n->text = arena_str(a, str_trim(buf_str(&kept)));
+    buf_done(&kept);
+}
+
+static void keep_page_names(struct node *n, struct str key, struct arena *a)
+{
+    if (str_eq(key, STR("labels")))
+        return;
+    if (n->kind == NODE_STRING && is_listed(page_sentences, key))
+        redact_sentence(n, a);
+    else if (!is_listed(page_names, key))
+        hide_text(n);
+    for (struct node *c = n->first; c; c = c->next)
+        keep_page_names(c, n->kind == NODE_MAP ? c->key : key, a);
+}
+
+static void keep_document_names(struct node *list)
 {
     const struct node *items = node_get(list, STR("items"));
 
@@ -64,18 +97,14 @@ void report_redact_documents(struct node *list)
         (void)redact_document(n, REDACT_FOR_OTHERS); /* whether it hid anything does not matter */
 }
 
-void report_redact_config(struct node *dump)
+void report_redact_json(enum report_form form, struct node *root, struct arena *a)
 {
-    hide_all_but_names(dump, STR_NONE);
-}
-
-void report_redact_quotes(struct node *response)
-{
-    hide_members(response, STR("path message"));
-    for (struct node *c = response->first; c; c = c->next) {
-        if (str_eq(c->key, STR("errors")) || str_eq(c->key, STR("warnings")))
-            hide_members(c, STR("detail hint"));
-    }
+    if (form == REPORT_DOCUMENTS)
+        keep_document_names(root);
+    else if (form == REPORT_CONFIG)
+        keep_config_names(root, STR_NONE);
+    else
+        keep_page_names(root, STR_NONE, a);
 }
 
 /* A URL ends at a blank, or with the JSON string that has it. Punctuation is not part of it. */
@@ -138,6 +167,37 @@ static size_t kept_length(struct str line)
     return kept;
 }
 
+/* Return what follows a quoted text, whose opening quote is not part of `s`. */
+static struct str skip_quoted(struct str s)
+{
+    size_t n = 0;
+
+    while (n < s.n && s.p[n] != '"')
+        n += s.p[n] == '\\' ? 2 : 1;
+    return str_sub(s, n + 1, s.n);
+}
+
+/* Append a line without what it quotes, and without the query of any path. */
+static void add_own_words(struct str line, struct buf *out)
+{
+    bool is_in_path = false;
+
+    while (line.n > 0) {
+        char c = *line.p;
+
+        line = str_sub(line, 1, line.n);
+        buf_addc(out, c);
+        if (c == '"') {
+            buf_adds(out, SCHEMA_REDACTED "\"");
+            line = skip_quoted(line);
+        } else if (c == '?' && is_in_path) {
+            buf_adds(out, SCHEMA_REDACTED);
+            line = str_sub(line, url_length(line), line.n);
+        }
+        is_in_path = c == '/' || (is_in_path && c != ' ');
+    }
+}
+
 void report_redact_log(struct str log, struct buf *out)
 {
     struct str line;
@@ -145,7 +205,7 @@ void report_redact_log(struct str log, struct buf *out)
     while (str_next(&log, '\n', &line)) {
         size_t kept = kept_length(line);
 
-        buf_printf(out, "%.*s%s\n", STR_ARG(str_sub(line, 0, kept)),
-                   kept < line.n ? SCHEMA_REDACTED : "");
+        add_own_words(str_sub(line, 0, kept), out);
+        buf_printf(out, "%s\n", kept < line.n ? SCHEMA_REDACTED : "");
     }
 }

@@ -53,7 +53,27 @@ spec:
   tracing: [{customTags: {key: {literal: {value: hush-tag}}}}]
   metrics: [{overrides: [{tagOverrides: {key: {value: "'hush-metric'"}}}]}]
   accessLogging: [{providers: [{name: envoy}], filter: {expression: "request.headers['x-key'] != 'hush-filter'"}}]
+---
+apiVersion: networking.istio.io/v1
+kind: WorkloadGroup
+metadata: {name: asked}
+spec:
+  template: {ports: {http: 80}}
+  probe: {httpGet: {port: 80, path: "/up?hush-check", httpHeaders: [{name: x-key, value: hush-check}]}}
+---
+apiVersion: networking.istio.io/v1
+kind: WorkloadGroup
+metadata: {name: run}
+spec:
+  template: {ports: {http: 80}}
+  probe: {exec: {command: [/bin/ping, -phush-check]}}
 """
+# All of them fail.
+CHECKS = [
+    "http 8080/status/500?token=hush-check",
+    r'tcp 8080 send "GET /status/500?hush-check HTTP/1.0\r\n\r\n" expect "hush-check"',
+    'exec /bin/sh -c "echo wrong password hush-check && exit 1"',
+]
 PAGES = {"status.json", "config_dump.json", "clusters.json", "certs.json", "failures.json", "log.txt"}
 
 
@@ -65,7 +85,10 @@ def documents(m):
 def mesh():
     with Mesh() as m:
         m.server()
-        m.host("web").service("web", 8080, protocol="http").app("web", 8080, APP, NAME="web").join()
+        web = m.host("web").settings(exec_checks="on").service("web", 8080, protocol="http")
+        for i, check in enumerate(CHECKS):
+            web.service(f"checked-{i}", 9000 + i, check=check)
+        web.app("web", 8080, APP, NAME="web").join()
         m.host("shop").service("shop", 8080).join()
         (m.control.dir / "all.yaml").write_text(documents(m))
         done = m.control.weft("apply", "-f", "all.yaml", "-m", "hush-message")
@@ -74,6 +97,10 @@ def mesh():
         m.wait_service(m["shop"], "http://web:8080/")
         assert m["shop"].http("http://web:8080/status/500?token=hush-request").status == 500
         wait_until("the log quotes a URL", lambda: "hush-keys" in (m["shop"].dir / "agent.log").read_text())
+        wait_until(
+            "the server knows that all checks fail",
+            lambda: all(x in m.control.weft("status").stdout for x in ("answered 500", "expected text", "exit code 1")),
+        )
         yield m
 
 
@@ -105,6 +132,18 @@ def test_the_server_fetches_the_pages_of_remote_agents(mesh):
     assert '"timeout": "7s"' in files["server/documents.json"]
     assert [line for line in files["contents.txt"].splitlines() if line.startswith("server/") and " " in line] == []
     assert "agent/ is missing: nothing answers" in files["contents.txt"]
+
+
+def test_the_secrets_of_health_checks_stay_on_their_host(mesh):
+    view = {"WEFT_TOKEN": credential(mesh, "vera", "view")}
+    lines = ["status", "get hosts", "get endpoints", "get workloadgroups", "describe host web"]
+    seen = [mesh.control.weft(*line.split(), "-o", "json", env=view).stdout for line in lines]
+    assert all(seen) and "answered 500" in seen[0]
+    logs = [(mesh["web"].dir / "agent.log").read_text(), (mesh.control.dir / "server.log").read_text()]
+    assert "is unhealthy" in logs[0] and [text for text in seen + logs if "hush-check" in text] == []
+    assert "hush-check" in mesh.control.weft("get", "workloadgroups", "-o", "json").stdout
+    assert "its check got: wrong password hush-check" in mesh["web"].weft("status").stdout
+    assert "answered 500" in report(mesh["web"])["agent/status.json"]
 
 
 def test_a_host_without_a_server_reports_itself(mesh):
