@@ -9,6 +9,7 @@
 #include "cmd/agent/capture/keeper.h"
 #include "cmd/cli/code_help.h"
 #include "cmd/cli/command.h"
+#include "cmd/cli/terminal.h"
 #include "cmd/commands.h"
 #include "cmd/help.h"
 #include "mesh/base/version.h"
@@ -129,6 +130,7 @@ int main(int argc, char **argv)
     if (argc > 0 && strcmp(argv[0], BACKSTOP_HOLDER_NAME) == 0) /* likewise */
         return backstop_hold(argc, argv);
     version_commit = WEFT_COMMIT;
+    terminal_guard();
     (void)signal(SIGPIPE, SIG_IGN); /* a peer's absence is a return value, never a death */
     (void)signal(SIGCHLD, SIG_DFL); /* whoever started us may ignore it; we wait for programs that we run */
     argc--;

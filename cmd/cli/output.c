@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "cmd/cli/screen.h"
+#include "cmd/cli/terminal.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json.h"
 
@@ -113,13 +114,14 @@ void output_progress(const char *fmt, ...)
     (void)vsnprintf(line, room, fmt, ap);
     va_end(ap);
     (void)fflush(stdout);
-    fprintf(stderr, "\r\033[K%s", line);
+    terminal_clear_line();
+    fputs(line, stderr);
     has_progress = true;
 }
 
 void output_progress_clear(void)
 {
     if (has_progress)
-        fputs("\r\033[K", stderr);
+        terminal_clear_line();
     has_progress = false;
 }

@@ -7,75 +7,26 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "cmd/cli/terminal.h"
 #include "mesh/base/limits.h"
-
-static bool is_between(struct str s, const char *first, const char *last)
-{
-    return str_cmp(s, str_from(first)) >= 0 && str_cmp(s, str_from(last)) <= 0;
-}
-
-/* False for C0 and C1 controls, line separators and bidirectional overrides. `c` is one UTF-8
- * character. */
-static bool is_harmless(struct str c)
-{
-    if (c.n == 1)
-        return (unsigned char)*c.p >= 0x20 && *c.p != 0x7f;
-    return !is_between(c, "\xc2\x80", "\xc2\x9f") &&
-           !is_between(c, "\xe2\x80\xa8", "\xe2\x80\xae") &&
-           !is_between(c, "\xe2\x81\xa6", "\xe2\x81\xa9") &&
-           !is_between(c, "\xe2\x80\x8e", "\xe2\x80\x8f");
-}
+#include "mesh/base/printable.h"
 
 void screen_text(struct buf *out, struct str s)
 {
     while (s.n > 0) {
-        size_t n = str_utf8(s);
-        struct str one = str_sub(s, 0, n > 0 ? n : 1);
+        size_t n = printable_size(s);
 
-        if (n > 0 && is_harmless(one)) {
-            buf_add(out, one);
-        } else {
-            for (size_t i = 0; i < one.n; i++)
-                buf_printf(out, "\\x%02x", (unsigned char)one.p[i]);
-        }
-        s = str_sub(s, one.n, s.n);
-    }
-}
-
-/* Decode a well-formed UTF-8 character of up to three bytes. */
-static unsigned code_point(struct str c)
-{
-    static const unsigned char first_bits[] = {0, 0x7f, 0x1f, 0x0f};
-    unsigned value = (unsigned char)c.p[0] & first_bits[c.n];
-
-    for (size_t i = 1; i < c.n; i++)
-        value = value << 6 | ((unsigned char)c.p[i] & 0x3fu);
-    return value;
-}
-
-/* C0 controls pass: outside strings they are white space, and inside they are escaped already. */
-void screen_json(struct buf *out, struct str json)
-{
-    while (json.n > 0) {
-        size_t n = str_utf8(json);
-        struct str one = str_sub(json, 0, n > 0 ? n : 1);
-
-        if (is_harmless(one) || (unsigned char)*one.p < 0x20)
-            buf_add(out, one);
+        if (n > 0)
+            buf_add(out, str_sub(s, 0, n));
         else
-            buf_printf(out, "\\u%04x", code_point(one));
-        json = str_sub(json, one.n, json.n);
+            buf_printf(out, "\\x%02x", (unsigned char)*s.p);
+        s = str_sub(s, MAX(n, 1u), s.n);
     }
 }
 
 void screen_print_json(struct str json)
 {
-    struct buf b;
-
-    buf_init(&b, 6u * LIMIT_APPLY_BYTES);
-    screen_json(&b, json);
-    printf("%.*s", STR_ARG(buf_str(&b)));
-    buf_done(&b);
+    printf("%.*s", STR_ARG(json));
 }
 
 void screen_print(struct str s)
@@ -157,7 +108,7 @@ void screen_page_end(struct screen_page *p, size_t indent)
 void screen_begin(bool is_first)
 {
     if (isatty(STDOUT_FILENO))
-        printf("\033[H\033[J");
+        terminal_clear_screen();
     else if (!is_first)
         putchar('\n');
 }

@@ -8,13 +8,11 @@
 
 #include "mesh/base/buf.h"
 
-/* Write control characters and bidirectional overrides as \xNN, so that no terminal acts on them.
- */
+/* Write control characters and bidirectional overrides as \xNN. terminal.h guards all output, but
+ * lets newlines and tabs pass; this also keeps a text on its line and in its column. */
 void screen_text(struct buf *out, struct str s);
-void screen_print(struct str s); /* the same, to standard output */
-/* Write these characters in JSON as \uNNNN, which keeps the value. */
-void screen_json(struct buf *out, struct str json);
-void screen_print_json(struct str json);
+void screen_print(struct str s);         /* the same, to standard output */
+void screen_print_json(struct str json); /* terminal.h keeps its value */
 
 #define SCREEN_COLUMNS 100u
 

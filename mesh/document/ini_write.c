@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "mesh/base/limits.h"
+#include "mesh/base/printable.h"
 #include "mesh/document/ini_shape.h"
 #include "mesh/format/json.h"
 #include "mesh/kinds/kinds.h"
@@ -23,7 +24,7 @@ static bool is_plain(struct str s)
     if (s.n == 0 || str_trim(s).n != s.n || str_has(STR("\"[{;'"), s.p[0]) || str_has(s, ','))
         return false;
     for (size_t i = 0; i < s.n; i++) {
-        if ((unsigned char)s.p[i] < 0x20 || s.p[i] == 0x7F ||
+        if ((((unsigned char)s.p[i] & 0xC0) != 0x80 && printable_size(str_sub(s, i, 4)) == 0) ||
             (i > 0 && (s.p[i] == ';' || s.p[i] == '#') && (s.p[i - 1] == ' ' || s.p[i - 1] == '\t')))
             return false;
     }

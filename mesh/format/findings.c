@@ -148,7 +148,7 @@ void finding_print_text(const struct finding *f, struct buf *out)
 
 void finding_print(const struct finding *f, struct buf *out)
 {
-    buf_add(out, f->file.n ? f->file : STR("input"));
+    add_shown(out, f->file.n ? f->file : STR("input"));
     if (f->line)
         buf_printf(out, ":%u", f->line);
     if (f->line && f->column)

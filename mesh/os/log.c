@@ -266,8 +266,8 @@ void log_tell(enum log_level level, struct str text)
     /* By the stream, of which the journal knows the unit. Of an entry it looks at the process, which may have ended by then. */
     while (str_next(&text, '\n', &line)) {
         if (goes_to_journal())
-            (void)dprintf(STDERR_FILENO, "<%s>%.*s\n", levels[level].priority, STR_ARG(line));
+            (void)fprintf(stderr, "<%s>%.*s\n", levels[level].priority, STR_ARG(line));
         else
-            (void)dprintf(STDERR_FILENO, "%.*s\n", STR_ARG(line));
+            (void)fprintf(stderr, "%.*s\n", STR_ARG(line));
     }
 }

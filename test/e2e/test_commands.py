@@ -310,6 +310,31 @@ def test_an_empty_or_unknown_value_is_refused_before_anything_is_done(table, obs
             assert (code, out, requests) == (2, "", []), (name, added)
 
 
+def test_no_command_passes_control_characters_on(table, observe, monkeypatch):
+    """They come as a file's name, as the value of each flag and argument, and in the server's response."""
+    odd = "x\x1b[2J\x07\x9b2J\u202e.yaml"
+    named = {"name": odd, "namespace": odd, "detail": odd}
+    monkeypatch.setattr(Recorder, "ANSWER", {**Recorder.ANSWER, **named, "items": [named], "problems": [odd]})
+    raw, escaped = [], set()
+    for name, form in {name: form for name, form in forms(table)}.items():
+        for added in [[], [odd], *([f"--{flag}", odd] for flag, kind in table[name].items() if kind)]:
+            text = "".join(observe(*name.split(), *form.split(), *added)[1:3])
+            if re.search("[\x00-\x08\x0b-\x1f\x7f-\x9f\u202e]", text):
+                raw.append((name, added))
+            if "x\\x1b[2J" in text:
+                escaped.add(name)
+    assert raw == [] and {"lint", "apply", "convert", "get"} <= escaped
+
+
+def test_escapes_keep_the_values_of_documents(tmp_path):
+    note = "a\u202eb\x9bc\x7fd\x1be"
+    document = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "a", "annotations": {"note": note}}}
+    (tmp_path / "a.json").write_text(json.dumps(document))
+    for form in ("yaml", "ini", "json"):
+        (tmp_path / f"b.{form}").write_text(weft("convert", "-f", tmp_path / "a.json", "-o", form).stdout)
+        assert json.loads(weft("convert", "-f", tmp_path / f"b.{form}", "-o", "json").stdout) == document
+
+
 def test_flags_that_contradict_each_other_are_refused(observe):
     for line in ("delete ap -l app=a -n a -A", "ca rotate --wait --by-hand", "ca status --json -o text"):
         code, _, _, requests = observe(*line.split())

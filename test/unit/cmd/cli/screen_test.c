@@ -28,15 +28,6 @@ TEST(no_text_commands_a_terminal)
         {"\xff\xc3", "\\xff\\xc3"}, /* no UTF-8 */
     };
 
-    static const char json[] = "{\"a\":\"\xc2\x9b"
-                               "2J \xe2\x80\xae"
-                               "x \x7f ü 日 \\u001b\"}\n";
-    struct buf told;
-
-    buf_init(&told, 256);
-    screen_json(&told, str_from(json));
-    CHECK_STR(buf_str(&told), "{\"a\":\"\\u009b2J \\u202ex \\u007f ü 日 \\u001b\"}\n");
-    buf_done(&told);
     for (size_t i = 0; i < COUNT(rows); i++) {
         struct buf b;
 
