@@ -17,6 +17,11 @@
 
 #define GATEWAY_API "gateway.networking.k8s.io/"
 
+bool decode_is_protobuf(const struct decoder *d)
+{
+    return d->m->kind && (d->m->kind->id == KIND_MESH_CONFIG || d->m->kind->id == KIND_MESH_NETWORKS);
+}
+
 /* ---- envelope ---- */
 
 /* What stands around a spec, for "did you mean". */

@@ -1,3 +1,4 @@
+#include <ctype.h>
 #include <string.h>
 
 #include "mesh/base/limits.h"
@@ -533,6 +534,31 @@ static void fill_dependent_defaults(const struct schema *s, char *out)
     }
 }
 
+/* Is `written` protobuf's own name of a field, as enable_64bit_trace_id of enable64bitTraceId? */
+static bool is_protobuf_name(struct str written, const char *name)
+{
+    for (size_t i = 0; i < written.n; i++) {
+        char c = written.p[i];
+
+        if (c == '_' && i > 0 && i + 1 < written.n)
+            c = (char)toupper((unsigned char)written.p[++i]);
+        if (*name == '\0' || *name++ != c)
+            return false;
+    }
+    return *name == '\0';
+}
+
+/* Give members the names of the table, so that no later step sees another spelling. */
+static void rename_protobuf_members(const struct schema *s, const struct node *n)
+{
+    for (struct node *c = n->first; c; c = c->next) {
+        for (size_t i = 0; i < s->count && str_has(c->key, '_'); i++) {
+            if (is_protobuf_name(c->key, s->fields[i].name))
+                c->key = str_from(s->fields[i].name);
+        }
+    }
+}
+
 /* `out` has its defaults. */
 bool decode_message(const struct decoder *d, const struct schema *s, const struct node *n,
                     void *out)
@@ -542,6 +568,8 @@ bool decode_message(const struct decoder *d, const struct schema *s, const struc
         return false;
     }
     *(const struct node **)out = n;
+    if (decode_is_protobuf(d))
+        rename_protobuf_members(s, n);
     for (const struct node *c = n->first; c; c = c->next)
         decode_member(d, s, c, out);
     check_required(d, s, n);

@@ -14,6 +14,10 @@ struct decoder {
     bool is_settings; /* a settings file, not a document */
 };
 
+/* Does Istio read this kind as protobuf's JSON, in which a number may stand in quotes and a name
+ * may have underscores? Other kinds pass through Kubernetes, which allows neither. */
+bool decode_is_protobuf(const struct decoder *d);
+
 /* An error at a node; the caller may add a hint. */
 struct finding *decode_fail(const struct decoder *d, const struct node *at, enum finding_code code,
                             const char *fmt, ...) PRINTF_LIKE(4, 5);

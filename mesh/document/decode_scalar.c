@@ -3,10 +3,10 @@
 #include "mesh/base/text.h"
 #include "mesh/document/decode_parts.h"
 
-/* Settings files have text alone; in a document a number stands without quotes. */
+/* Settings files have text alone; in most documents a number stands without quotes. */
 static bool is_number(const struct decoder *d, const struct node *n)
 {
-    return n->kind == NODE_NUMBER || (n->kind == NODE_STRING && !d->m->kind);
+    return n->kind == NODE_NUMBER || (n->kind == NODE_STRING && (!d->m->kind || decode_is_protobuf(d)));
 }
 
 static struct finding *fail_number(const struct decoder *d, const struct node *n, const char *name, const char *want)
