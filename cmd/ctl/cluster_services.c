@@ -32,6 +32,37 @@ static struct str member_text(const struct node *root, const char *map, struct s
 
 /* ---- pods ---- */
 
+static struct str label_key(struct arena *a, struct str ns, const struct node *label)
+{
+    return arena_printf(a, "%.*s %.*s=%.*s", STR_ARG(ns), STR_ARG(label->key),
+                        STR_ARG(label->text));
+}
+
+static void index_pod(struct multimap *index, struct str ns, const struct node *pod)
+{
+    struct arena keys;
+
+    arena_init(&keys);
+    for (const struct node *n = node_first(pod, "metadata.labels"); n; n = n->next)
+        multimap_add(index, label_key(&keys, ns, n), (void *)(uintptr_t)pod);
+    arena_done(&keys);
+}
+
+/* Return the pods that have the rarest label of the service's selector. */
+static struct multimap_list candidates(const struct source *s, const struct multimap *index)
+{
+    const struct node *first = node_first(s->root, "spec.selector");
+    struct multimap_list fewest = {0};
+
+    for (const struct node *n = first; n; n = n->next) {
+        struct multimap_list pods = multimap_get(index, label_key(s->a, s->ns, n));
+
+        if (n == first || pods.count < fewest.count)
+            fewest = pods;
+    }
+    return fewest;
+}
+
 const struct node *cluster_services_survey(void *arg, const struct node *root,
                                            const struct node_document *doc, struct arena *a,
                                            struct findings *f)
@@ -44,9 +75,9 @@ const struct node *cluster_services_survey(void *arg, const struct node *root,
     (void)f;
     if (str_eq(kind, STR("Pod")) && !str_eq(phase, STR("Succeeded")) &&
         !str_eq(phase, STR("Failed")))
-        multimap_add(&c->pods, namespace_of(root), (void *)(uintptr_t)root);
+        index_pod(&c->pods, namespace_of(root), root);
     if (template && str_has_word(STR("Deployment StatefulSet DaemonSet"), kind))
-        multimap_add(&c->templates, namespace_of(root), (void *)(uintptr_t)template);
+        index_pod(&c->templates, namespace_of(root), template);
     return node_new(a, NODE_LIST);
 }
 
@@ -87,17 +118,30 @@ static bool lacks_sidecar(const struct node *pod)
            !str_eq(member_text(pod, "metadata.labels", STR(TLS_MODE_LABEL)), STR("istio"));
 }
 
+/* Words without repetitions, in the order of their first appearance. */
+struct words {
+    struct node *list;
+    struct map seen;
+};
+
+static void words_add(struct arena *a, struct words *w, struct str word)
+{
+    if (map_get(&w->seen, word))
+        return;
+    node_append(w->list, node_string(a, word));
+    map_put(&w->seen, word, w->list);
+}
+
 struct backends {
-    struct str accounts, versions; /* each followed by a blank; "-" is no version */
+    struct words accounts, versions; /* "-" is no version */
     size_t count, ambient, without_sidecar;
 };
 
-static void add_word(struct arena *a, struct str *list, struct str word, const char *otherwise)
+static struct str text_or(const struct node *root, const char *path, const char *otherwise)
 {
-    if (word.n == 0)
-        word = str_from(otherwise);
-    if (!str_has_word(*list, word))
-        *list = arena_printf(a, "%.*s%.*s ", STR_ARG(*list), STR_ARG(word));
+    struct str text = node_text(root, path);
+
+    return text.n > 0 ? text : str_from(otherwise);
 }
 
 /* A template has no sidecar yet, because Istio adds that to each pod. */
@@ -115,19 +159,22 @@ static void add_backends(const struct source *s, struct multimap_list pods, bool
             to->without_sidecar++;
             continue;
         }
-        add_word(s->a, &to->accounts, node_text(pod, "spec.serviceAccountName"), "default");
-        add_word(s->a, &to->versions, node_text(pod, "metadata.labels.version"), "-");
+        words_add(s->a, &to->accounts, text_or(pod, "spec.serviceAccountName", "default"));
+        words_add(s->a, &to->versions, text_or(pod, "metadata.labels.version", "-"));
     }
 }
 
 /* A service without pods, such as one that is scaled to zero, goes by those that it will have. */
 static struct backends find_backends(const struct source *s)
 {
-    struct backends found = {0};
+    struct backends found = {.accounts.list = node_new(s->a, NODE_LIST),
+                             .versions.list = node_new(s->a, NODE_LIST)};
 
-    add_backends(s, multimap_get(&s->cluster->pods, s->ns), false, &found);
+    add_backends(s, candidates(s, &s->cluster->pods), false, &found);
     if (found.count == 0)
-        add_backends(s, multimap_get(&s->cluster->templates, s->ns), true, &found);
+        add_backends(s, candidates(s, &s->cluster->templates), true, &found);
+    map_done(&found.accounts.seen);
+    map_done(&found.versions.seen);
     return found;
 }
 
@@ -156,32 +203,37 @@ static void add_ports(const struct source *s, struct node *ports)
     }
 }
 
-static void add_identities(const struct source *s, struct str accounts, struct node *spec)
+static void add_identities(const struct source *s, const struct node *accounts, struct node *spec)
 {
     struct node *names = derived_list(s->a, spec, "subjectAltNames");
 
-    for (struct str account; str_cut(&accounts, ' ', &account);)
+    for (const struct node *account = accounts->first; account; account = account->next)
         derived_text(s->a, names, NULL,
                      arena_printf(s->a, "spiffe://%.*s/ns/%.*s/sa/%.*s",
                                   STR_ARG(s->cluster->trust_domain), STR_ARG(s->ns),
-                                  STR_ARG(account)));
+                                  STR_ARG(account->text)));
 }
 
 /* One for each version, so that the usual subsets have an endpoint. */
-static void add_endpoints(const struct source *s, struct backends b, struct node *spec)
+static void add_endpoints(const struct source *s, const struct backends *b, struct node *spec)
 {
     struct node *list = derived_list(s->a, spec, "endpoints");
-    struct str account = STR_NONE;
+    const struct node *account = b->accounts.list->first;
 
-    (void)str_cut(&b.accounts, ' ', &account);
-    for (struct str version; str_cut(&b.versions, ' ', &version);) {
+    for (const struct node *n = b->versions.list->first; n && account; n = n->next) {
         struct node *endpoint = derived_map(s->a, list, NULL);
 
         derived_text(s->a, endpoint, "network", s->cluster->network);
-        derived_text(s->a, endpoint, "serviceAccount", account);
-        if (!str_eq(version, STR("-")))
-            derived_text(s->a, derived_map(s->a, endpoint, "labels"), "version", version);
+        derived_text(s->a, endpoint, "serviceAccount", account->text);
+        if (!str_eq(n->text, STR("-")))
+            derived_text(s->a, derived_map(s->a, endpoint, "labels"), "version", n->text);
     }
+}
+
+static void add_word(struct arena *a, struct str *list, struct str word)
+{
+    if (!str_has_word(*list, word))
+        *list = arena_printf(a, "%.*s%.*s ", STR_ARG(*list), STR_ARG(word));
 }
 
 /* The annotation as a list that a ServiceEntry takes, each word followed by a blank; "~" if it
@@ -198,10 +250,10 @@ static struct str exports_of(const struct source *s)
     while (str_next(&rest, ',', &ns)) {
         ns = str_trim(ns);
         if (str_eq(ns, STR(".")) || str_eq(ns, s->ns))
-            add_word(s->a, &list, STR("."), "");
+            add_word(s->a, &list, STR("."));
         else if (str_eq(ns, STR("*")) || str_eq(ns, STR("~")) ||
                  (ns.n > 0 && common_check_label(ns, &ignored) == 0))
-            add_word(s->a, &list, ns, "");
+            add_word(s->a, &list, ns);
     }
     if (list.n == 0 || str_has_word(list, STR("~")))
         return STR("~");
@@ -233,8 +285,8 @@ static struct node *entry_of(const struct source *s, const struct backends *b)
     derived_text(s->a, spec, "location", STR("MESH_INTERNAL"));
     derived_text(s->a, spec, "resolution", STR("STATIC"));
     add_ports(s, derived_list(s->a, spec, "ports"));
-    add_identities(s, b->accounts, spec);
-    add_endpoints(s, *b, spec);
+    add_identities(s, b->accounts.list, spec);
+    add_endpoints(s, b, spec);
     return root;
 }
 
@@ -274,12 +326,12 @@ const struct node *cluster_services_translate(void *arg, const struct node *root
     entry = entry_of(&s, &b);
     why = obstacle(&s, &b, entry);
     if (why) {
-        object_report(f, &at, root, FIND_WARNING, SEVERITY_WARNING,
+        object_report(f, &at, NULL, FIND_WARNING, SEVERITY_WARNING,
                       "the service %.*s/%.*s is left out: %s", STR_ARG(s.ns), STR_ARG(s.name), why);
         return list;
     }
     if (b.without_sidecar > 0)
-        object_report(f, &at, root, FIND_WARNING, SEVERITY_WARNING,
+        object_report(f, &at, NULL, FIND_WARNING, SEVERITY_WARNING,
                       "%zu of the %zu pods of %.*s/%.*s have no sidecar, and cannot be called",
                       b.without_sidecar, b.count, STR_ARG(s.ns), STR_ARG(s.name));
     node_append(list, entry);

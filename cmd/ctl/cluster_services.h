@@ -12,7 +12,7 @@
 
 struct cluster_services {
     struct str network, domain, trust_domain;
-    /* By namespace. They start zeroed, and the caller frees them. */
+    /* By namespace and label. They start zeroed, and the caller frees them. */
     struct multimap pods, templates;
 };
 

@@ -17,9 +17,13 @@
 #include "mesh/schema/identity.h"
 #include "mesh/os/file.h"
 
+/* Limit (Documents): Size of an input of `weft convert --cluster`, which needs about four times as
+ * much memory. If exceeded: It is refused; convert one namespace at a time. */
+#define CLUSTER_BYTES (1u << 30)
+
 struct input {
     struct input *next;
-    struct str name, text;
+    struct node_document *documents;
 };
 
 struct conversion {
@@ -40,25 +44,21 @@ static int survey_file(void *arg, struct str name, struct str text, struct err *
     struct findings ignored;
     int rc;
 
-    in->name = arena_str(&c->arena, name);
-    in->text = arena_str(&c->arena, text);
+    rc = documents_load(arena_str(&c->arena, text), arena_str(&c->arena, name), SYNTAX_AUTO, &c->arena,
+                        &in->documents, &c->findings);
+    (void)err;
+    (void)rc; /* the findings say it, of all files */
     *c->inputs_end = in;
     c->inputs_end = &in->next;
-    findings_init(&ignored, &c->arena);
-    rc = documents_read(in->text, in->name, &c->survey, &c->arena, &none, &ignored);
-    (void)err;
-    (void)rc; /* read_inputs() finds the same errors */
+    findings_init(&ignored, &c->arena); /* read_inputs() finds the same errors */
+    documents_decode(in->documents, &c->survey, &c->arena, &none, &ignored);
     return 0;
 }
 
 static void read_inputs(struct conversion *c)
 {
-    for (const struct input *in = c->inputs; in; in = in->next) {
-        int rc = documents_read(in->text, in->name, &c->translation, &c->arena, &c->objects,
-                                &c->findings);
-
-        (void)rc; /* the findings say it, of all files */
-    }
+    for (const struct input *in = c->inputs; in; in = in->next)
+        documents_decode(in->documents, &c->translation, &c->arena, &c->objects, &c->findings);
 }
 
 /* ---- writers: of a List ---- */
@@ -188,9 +188,22 @@ static int survey_standard_input(struct conversion *c, struct err *err)
     struct buf text;
     int rc;
 
-    buf_init(&text, LIMIT_APPLY_BYTES);
+    buf_init(&text, CLUSTER_BYTES);
     rc = file_read_input("-", &text, err) ? -1 : survey_file(c, STR("(stdin)"), buf_str(&text), err);
     buf_done(&text);
+    return rc;
+}
+
+static int survey_inputs(const struct args *a, struct conversion *c, struct err *err)
+{
+    int rc;
+
+    if (!args_has(a, "cluster"))
+        return files_each(a, survey_file, c, err);
+    rc = args_has(a, "file") || a->rest_count > 0 ? files_each_within(a, CLUSTER_BYTES, survey_file, c, err)
+                                                  : survey_standard_input(c, err);
+    if (rc && err->code == ERR_LIMIT)
+        return err_wrap(err, "convert one namespace at a time, and apply each with an --owner of its own");
     return rc;
 }
 
@@ -218,8 +231,7 @@ int convert_run(const struct args *a)
     arena_init(&c.arena);
     findings_init(&c.findings, &c.arena);
     choose_translation(a, &c);
-    if (args_has(a, "file") || a->rest_count > 0 ? files_each(a, survey_file, &c, &err)
-                                                 : survey_standard_input(&c, &err)) {
+    if (survey_inputs(a, &c, &err)) {
         code = command_failed(&err);
     } else {
         read_inputs(&c);

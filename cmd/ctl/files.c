@@ -33,6 +33,7 @@ struct walk {
     files_visit *visit;
     void *arg;
     bool is_recursive, refuses_partial;
+    size_t file_bytes_max;
     size_t count; /* of the files that were visited */
 };
 
@@ -59,7 +60,7 @@ static int read_one(struct walk *w, const char *path, struct err *err)
     w->count++;
     if (!w->visit)
         return 0;
-    buf_init(&text, LIMIT_APPLY_BYTES);
+    buf_init(&text, w->file_bytes_max);
     rc = file_read_input(path, &text, err);
     if (rc == 0 && w->ignore && is_foreign(buf_str(&text)))
         fprintf(stderr, "weft: if %s is not meant for weft, list it in " IGNORE_FILE "\n", path);
@@ -305,7 +306,13 @@ static int read_path(struct walk *w, const char *path, struct err *err)
 
 int files_each(const struct args *a, files_visit *visit, void *arg, struct err *err)
 {
+    return files_each_within(a, LIMIT_APPLY_BYTES, visit, arg, err);
+}
+
+int files_each_within(const struct args *a, size_t file_bytes_max, files_visit *visit, void *arg, struct err *err)
+{
     struct walk w = {.visit = visit,
+                     .file_bytes_max = file_bytes_max,
                      .arg = arg,
                      .is_recursive = args_has(a, "recursive"),
                      .refuses_partial = args_has(a, "prune")};

@@ -26,5 +26,8 @@ struct args;
 typedef int files_visit(void *arg, struct str name, struct str text, struct err *err);
 
 int files_each(const struct args *a, files_visit *visit, void *arg, struct err *err) MUST_USE;
+/* The same with another limit for a file than LIMIT_APPLY_BYTES. */
+int files_each_within(const struct args *a, size_t file_bytes_max, files_visit *visit, void *arg,
+                      struct err *err) MUST_USE;
 /* All of them as a body of the type FILES_TYPE. */
 int files_body(const struct args *a, struct buf *out, struct err *err) MUST_USE;

@@ -540,40 +540,49 @@ static enum syntax syntax_of(struct str text, struct str file)
     return start.n && (start.p[0] == '{' || start.p[0] == '[') ? SYNTAX_JSON : SYNTAX_YAML;
 }
 
-/* YAML may begin like JSON. A text that is neither gets JSON's errors, unless its first key is not
- * quoted. */
+/* Is a text that is not JSON meant as YAML, which may begin alike? One that is neither gets JSON's
+ * errors, unless its first key is not quoted. */
 static bool is_flow_yaml(struct str text, struct str file)
 {
     const bool is_map = str_starts(str_trim(text), STR("{"));
     const bool has_quoted_key = str_starts(str_trim(str_sub(str_trim(text), 1, text.n)), STR("\""));
     struct node_document *documents;
     struct findings ignored;
-    struct node *root;
     struct arena a;
     bool is;
 
     arena_init(&a);
     findings_init(&ignored, &a);
-    is = json_parse(text, file, &a, &root, &ignored) &&
-         ((is_map && !has_quoted_key) || yaml_parse(text, file, &a, &documents, &ignored) == 0);
+    is = (is_map && !has_quoted_key) || yaml_parse(text, file, &a, &documents, &ignored) == 0;
     arena_done(&a);
     return is;
+}
+
+static int read_json(struct str text, struct str file, bool may_be_yaml, struct arena *a,
+                     struct node_document **out, struct findings *f)
+{
+    struct node_document single = {.file = file, .number = 1, .length = text.n};
+    struct findings ignored;
+
+    findings_init(&ignored, a);
+    if (json_parse(text, file, a, &single.root, may_be_yaml ? &ignored : f) == 0) {
+        *out = ARENA_NEW(a, struct node_document);
+        **out = single;
+        return 0;
+    }
+    if (!may_be_yaml)
+        return -1;
+    if (is_flow_yaml(text, file))
+        return yaml_parse(text, file, a, out, f);
+    return json_parse(text, file, a, &single.root, f); /* again, for its finding */
 }
 
 static int read_documents(struct str text, struct str file, enum syntax syntax, struct arena *a,
                           struct node_document **out, struct findings *f)
 {
-    struct node_document single = {.file = file, .number = 1, .length = text.n};
-
     switch (syntax == SYNTAX_AUTO ? syntax_of(text, file) : syntax) {
     case SYNTAX_JSON:
-        if (syntax == SYNTAX_AUTO && !has_ending(file, STR(".json")) && is_flow_yaml(text, file))
-            return yaml_parse(text, file, a, out, f);
-        if (json_parse(text, file, a, &single.root, f))
-            return -1;
-        *out = ARENA_NEW(a, struct node_document);
-        **out = single;
-        return 0;
+        return read_json(text, file, syntax == SYNTAX_AUTO && !has_ending(file, STR(".json")), a, out, f);
     case SYNTAX_INI:
         return ini_doc_parse(text, file, a, out, f);
     case SYNTAX_AUTO:
@@ -583,24 +592,39 @@ static int read_documents(struct str text, struct str file, enum syntax syntax, 
     return yaml_parse(text, file, a, out, f);
 }
 
-int documents_read(struct str text, struct str file, const struct documents_how *how,
-                   struct arena *a, struct object_list *out, struct findings *f)
+int documents_load(struct str text, struct str file, enum syntax syntax, struct arena *a,
+                   struct node_document **out, struct findings *f)
+{
+    *out = NULL;
+    if (encoding_read(text, file, a, &text, f) || read_documents(text, file, syntax, a, out, f))
+        return -1;
+    if (!*out)
+        findings_add(f, FIND_WARNING, SEVERITY_WARNING, "there is no document in it")->file = file;
+    return 0;
+}
+
+void documents_decode(const struct node_document *docs, const struct documents_how *how,
+                      struct arena *a, struct object_list *out, struct findings *f)
 {
     const struct intake in = {a, out, f, how};
-    struct node_document *docs = NULL;
-    size_t before = errors_that_count(&in);
-    int rc = encoding_read(text, file, a, &text, f);
 
-    if (rc == 0)
-        rc = read_documents(text, file, how->syntax, a, &docs, f);
-    if (rc == 0 && !docs)
-        findings_add(f, FIND_WARNING, SEVERITY_WARNING, "there is no document in it")->file = file;
     for (const struct node_document *doc = docs; doc; doc = doc->next) {
         if (is_list(doc->root))
             take_list(&in, doc);
         else
             take_translated(&in, doc->root, doc);
     }
+}
+
+int documents_read(struct str text, struct str file, const struct documents_how *how,
+                   struct arena *a, struct object_list *out, struct findings *f)
+{
+    const struct intake in = {a, out, f, how};
+    size_t before = errors_that_count(&in);
+    struct node_document *docs;
+    int rc = documents_load(text, file, how->syntax, a, &docs, f);
+
+    documents_decode(docs, how, a, out, f);
     return rc == 0 && errors_that_count(&in) == before ? 0 : -1;
 }
 

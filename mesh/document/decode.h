@@ -47,6 +47,12 @@ struct documents_how {
 };
 int documents_read(struct str text, struct str file, const struct documents_how *how,
                    struct arena *a, struct object_list *out, struct findings *f) MUST_USE;
+/* The two halves of documents_read(), for a caller that decodes the same text twice. After an
+ * error, `out` has the documents that could be read. */
+int documents_load(struct str text, struct str file, enum syntax syntax, struct arena *a,
+                   struct node_document **out, struct findings *f) MUST_USE;
+void documents_decode(const struct node_document *docs, const struct documents_how *how,
+                      struct arena *a, struct object_list *out, struct findings *f);
 
 /* A section of a settings file, as a message of the schema: `out` is cleared and gets its defaults.
  * -1 with findings at file and line. */

@@ -148,6 +148,18 @@ def test_each_version_of_the_pods_has_an_endpoint(m):
     assert m.control.weft("apply", "--dry-run", "-f", "-", text=done.stdout).returncode == 0
 
 
+def test_a_large_cluster_is_converted(m):
+    """Its services share one namespace and one label, and its text is larger than an apply may be."""
+    items = []
+    for i in range(600):
+        items += [service(f"s{i}", PORTS), *(pod(f"s{i}") for _ in range(10))]
+        items[-11]["spec"]["selector"] = {"tier": "all", "app": f"s{i}"}
+        for one in items[-10:]:
+            one["metadata"]["labels"].update(tier="all", version=f"v{i}")
+    done = m.control.weft("convert", "--cluster", "k8s", "-o", "json", text=listed(*items) + " " * (64 << 20))
+    assert re.findall(r'"version": ?"(\w+)"', done.stdout) == [f"v{i}" for i in range(600)], done.stderr
+
+
 def test_a_service_keeps_its_entry_while_it_has_no_pod(m):
     def entry(*items):
         ports = [{"name": "sql", "port": 3306}]
