@@ -13,6 +13,8 @@
 #include "mesh/base/str.h"
 #include "pki/cert.h"
 
+/* Limit (Certificates): Certificates that lead from an imported authority to its root.
+ * If exceeded: The authority is refused. */
 #define AUTHORITY_CHAIN_MAX 3u
 
 /* PEM texts, each with its name for error messages. */

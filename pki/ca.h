@@ -34,8 +34,11 @@ struct ca;
 #define CA_ROOT_MS        (3652 * CA_DAY_MS) /* 10 years */
 #define CA_ISSUER_MS      (1826 * CA_DAY_MS) /* 5 years */
 #define CA_LEAF_MS        (3 * CA_DAY_MS)    /* default life of a leaf */
-#define CA_NAMES_MAX      16u
-#define CA_PASSPHRASE_MAX 1024u /* bytes */
+/* Limit (Certificates): DNS names and IP addresses in a certificate of the mesh's authority.
+ * If exceeded: It is not signed. */
+#define CA_NAMES_MAX 16u
+/* Limit (Certificates): Size of the passphrase of the authority. If exceeded: It is refused. */
+#define CA_PASSPHRASE_MAX 1024u
 #define CA_RECORD_MAX     (1u << 20)
 
 /* ---- making and opening ---- */

@@ -19,8 +19,11 @@
 #define NAME_MAX_BYTES 96
 /* A handshake message holds 16 KiB. The rest is for the server's leaf with its names, and for the
  * signature of a cross-certificate. */
+/* Limit (Certificates): Size of the certificates of an imported authority that a server sends.
+ * If exceeded: The authority is refused. */
 #define CHAIN_BYTES_MAX (12u << 10)
 /* During a rotation, hosts trust the present, the next and the former roots. */
+/* Limit (Certificates): Roots of an imported authority. If exceeded: The authority is refused. */
 #define ROOTS_MAX ((CERT_ROOTS_MAX - 1) / 2)
 #define NO_ROOT_KEY                                                                                \
     "the root's key is needed, and is not in %s: name its file with --root-key, or let whoever "   \

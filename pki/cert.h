@@ -21,12 +21,19 @@ struct mbedtls_x509_crt_profile;
 struct mbedtls_x509_time;
 struct cert_chain;
 
-#define CERT_BYTES_MAX  (16u << 10)
-#define CERT_CHAIN_MAX  6u /* the longest is the server's: see ca_sign_server() */
-#define CERT_ROOTS_MAX  512u       /* a whole operating system's bundle */
+/* Limit (Certificates): Size of a certificate. If exceeded: It is refused. */
+#define CERT_BYTES_MAX (16u << 10)
+/* Limit (Certificates): Certificates in a chain that weft presents.
+ * If exceeded: The chain is refused; leave out the root. */
+#define CERT_CHAIN_MAX 6u /* the longest is the server's: see ca_sign_server() */
+/* Limit (Certificates): Certificates in a bundle of trusted authorities.
+ * If exceeded: The bundle is refused. */
+#define CERT_ROOTS_MAX 512u /* a whole operating system's bundle */
 #define CERT_OID_ACME  "\x2b\x06\x01\x05\x05\x07\x01\x1f" /* id-pe-acmeIdentifier, RFC 8737 */
-#define CERT_TEXT_MAX   (1u << 20) /* bytes given to cert_parse */
-#define CERT_CSR_MAX    (16u << 10)
+/* Limit (Certificates): Size of a PEM file of certificates. If exceeded: It is refused. */
+#define CERT_TEXT_MAX (1u << 20)
+/* Limit (Certificates): Size of a certificate request. If exceeded: It is refused. */
+#define CERT_CSR_MAX (16u << 10)
 #define CERT_URI_MAX    2049 /* SPIFFE's 2048 and the NUL */
 #define CERT_NAME_MAX   256
 #define CERT_FORWARD_MAX (40u << 10)

@@ -9,6 +9,8 @@
 #include "mesh/base/arena.h"
 #include "pki/cert.h"
 
+/* Limit (Certificates): Values of a certificate's field, such as DNS names, that a script gets.
+ * If exceeded: Further ones are left out. */
 #define CERT_VALUES_MAX 256u
 
 enum cert_field {

@@ -18,6 +18,8 @@ struct mbedtls_x509_crt;
 struct cert_chain;
 struct crl;
 
+/* Limit (Certificates): Size of the revocation lists of one setting.
+ * If exceeded: They are refused. */
 #define CRL_TEXT_MAX (4u << 20)
 #define CRL_EARLY_MS 300000 /* by which the clock of an authority may be ahead */
 

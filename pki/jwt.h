@@ -11,6 +11,7 @@
 
 #include "mesh/format/node.h"
 
+/* Limit (Tokens): Size of a token (JWT). If exceeded: It is refused. */
 #define JWT_BYTES_MAX (64u << 10)
 
 struct jwt {

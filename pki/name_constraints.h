@@ -11,6 +11,8 @@
 #include "mesh/base/err.h"
 #include "pki/cert.h"
 
+/* Limit (Certificates): Comparisons of names with the name constraints of a chain.
+ * If exceeded: The chain is refused. */
 #define NAME_COMPARISONS_MAX (1u << 18)
 
 /* Checks the names of `x` against the value of the extension. The common name of a leaf without DNS

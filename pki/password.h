@@ -9,6 +9,8 @@
 #include "mesh/base/err.h"
 #include "mesh/base/str.h"
 
+/* Limit (Documents): Size of a user's password.
+ * If exceeded: `weft credential password` refuses it. */
 #define PASSWORD_BYTES_MAX 72u /* bcrypt ignores the rest */
 
 /* Fail unless a new password can be used: it is not empty, not too long, and has no control

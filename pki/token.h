@@ -29,7 +29,8 @@
 /* Limit (Servers): Addresses of servers in a token. If exceeded: Further ones are left out. */
 #define TOKEN_ENDPOINTS_MAX 8u
 #define TOKEN_ENDPOINT_MAX  262 /* host name of 253, colon, port, brackets, NUL */
-#define TOKEN_MAX           2500u
+/* Limit (Hosts): Size of a join token. If exceeded: It is refused. */
+#define TOKEN_MAX 2500u
 
 #define TOKEN_OF_OPERATOR   "weftop1."
 #define TOKEN_OF_MESH       "weftmesh1."

@@ -11,6 +11,7 @@
 #include "pki/key.h"
 
 #define FILE_BYTES_MAX (16u << 10)
+/* Limit (Hosts): Size of the name of a context. If exceeded: It is refused. */
 #define NAME_BYTES_MAX 100u
 #define SUFFIX         ".json"
 

@@ -11,6 +11,8 @@
 #include "cmd/cli/context.h"
 #include "proxy/rpc/serve.h"
 
+/* Limit (Servers): Requests that `weft console` passes to the server at a time.
+ * If exceeded: 503. */
 #define RELAY_CALLS_MAX 32u
 
 struct relay {

@@ -17,8 +17,8 @@
 #include "mesh/schema/identity.h"
 #include "mesh/os/file.h"
 
-/* Limit (Documents): Size of an input of `weft convert --cluster`, which needs about four times as
- * much memory. If exceeded: It is refused; convert one namespace at a time. */
+/* Limit (Documents): Size of an input of `weft convert --cluster`, which is read into memory.
+ * If exceeded: It is refused; convert one namespace at a time. */
 #define CLUSTER_BYTES (1u << 30)
 
 struct input {

@@ -5,7 +5,9 @@
 #include "mesh/kinds/object.h"
 #include "mesh/kinds/wasm.h"
 
-#define PATCHES_MAX  100 /* so many priorities lie between those of two EnvoyFilters */
+/* Limit (Documents): Patches of EnvoyFilters with one priority whose order `weft convert` keeps.
+ * If exceeded: It warns. */
+#define PATCHES_MAX  100
 #define PRIORITY_MAX 1000000
 
 #define ROOT_NAMESPACE "istio-system"

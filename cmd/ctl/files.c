@@ -18,6 +18,7 @@
 #include "mesh/format/json_writer.h"
 #include "mesh/os/file.h"
 
+/* Limit (Documents): Levels of folders that `-R` reads. If exceeded: The command fails. */
 #define DEPTH_MAX 32 /* of folders; it ends a loop of symbolic links */
 
 /* The ignore file of a folder that is being read, or of one above it. */

@@ -17,6 +17,8 @@
 #include "mesh/os/file.h"
 #include "mesh/os/spawn.h"
 
+/* Limit (Telemetry): Size of the file of `weft report`.
+ * If exceeded: It is not written; name fewer hosts. */
 #define ARCHIVE_BYTES ((size_t)1 << 30)
 #define PROGRAM_MS    60000
 #define AGENT_MS      15000 /* for the first page of a local agent, which may be frozen */
@@ -45,8 +47,7 @@ static const struct report_page server_pages[] = {
     {"endpoints.json", "/v1/endpoints", REPORT_PAGE},
     {"traffic.json", "/v1/traffic", REPORT_PAGE},
     {"findings.json", "/v1/traffic/findings?last=24h", REPORT_PAGE},
-    {"counts.json", "/v1/traffic/counts?last=24h&by=caller,service,status,cause",
-     REPORT_PAGE},
+    {"counts.json", "/v1/traffic/counts?last=24h&by=caller,service,status,cause", REPORT_PAGE},
     {"metrics.txt", "/metrics", REPORT_VERBATIM},
     {0},
 };
@@ -75,7 +76,8 @@ static const struct program {
     {"kernel.txt", ARGV("uname", "-srvm"), NULL, REPORT_VERBATIM},
     {"os-release.txt", ARGV("cat", "/etc/os-release"), NULL, REPORT_VERBATIM},
     {"nftables.txt", ARGV("nft", "list", "table", "inet", "weft"), NULL, REPORT_VERBATIM},
-    {"nftables-guard.txt", ARGV("nft", "list", "table", "inet", "weft-guard"), NULL, REPORT_VERBATIM},
+    {"nftables-guard.txt", ARGV("nft", "list", "table", "inet", "weft-guard"), NULL,
+     REPORT_VERBATIM},
     {"iptables.txt", ARGV("iptables-save"), "WEFT_", REPORT_VERBATIM},
     {"ip6tables.txt", ARGV("ip6tables-save"), "WEFT_", REPORT_VERBATIM},
     {"routing-rules.txt", ARGV("ip", "rule"), NULL, REPORT_VERBATIM},

@@ -12,6 +12,8 @@
 #include "mesh/os/port_holder.h"
 #include "mesh/schema/identity.h"
 
+/* Limit (Hosts): Listening sockets that `weft service discover` reads.
+ * If exceeded: Further ones are not listed. */
 #define LISTENERS_MAX 4096u
 
 const struct flag services_dir_flags[3] = {

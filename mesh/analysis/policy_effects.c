@@ -9,7 +9,10 @@
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/snapshot/app_protocol.h"
 
-#define USES_MAX           2000u /* larger rules are not examined, to bound the time of an apply */
+/* Limit (Documents): Pairs of port and subset of a DestinationRule that are checked for settings
+ * without effect.
+ * If exceeded: The rule applies, but gets no such warnings. */
+#define USES_MAX           2000u
 #define DEFAULT_EJECTION   10u
 #define DEFAULT_5XX_IN_ROW 5u
 

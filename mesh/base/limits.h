@@ -130,7 +130,9 @@
  * If exceeded: 413 for a request body, 500 for a response body. After `httpCall`, the script
  * fails. */
 #define LIMIT_EXTENSION_BODY_BYTES (1u << 20)
-#define LIMIT_EXTENSION_MS         60000       /* for our own answer to pass the extensions: cut */
+/* Limit (Proxy): Time for a response of the proxy itself to pass the extensions.
+ * If exceeded: The response is cut off. */
+#define LIMIT_EXTENSION_MS 60000
 /* Limit (Lua): Size of the memory of a script in each worker.
  * If exceeded: 503 for a request, 500 for a response. The script is restarted. */
 #define LIMIT_SCRIPT_BYTES (16u << 20)
@@ -152,7 +154,9 @@
 /* Silence of a host that is reported gone: its connections are reset. After an outage of 30 s, TCP
  * may take another 30 s to retransmit. */
 #define LIMIT_GONE_MS 65000
-#define LIMIT_FLUSH_MS 5000 /* without progress, for the bytes that precede a reset: dropped */
+/* Limit (Proxy): Time without progress for the bytes that precede a reset of a TCP connection.
+ * If exceeded: They are dropped. */
+#define LIMIT_FLUSH_MS 5000
 /* Limit (Proxy): Time to detect the protocol of a port, unless `protocolDetectionTimeout` sets
  * another. At most LIMIT_SNIFF_BYTES are read.
  * If exceeded: The connection is relayed as TCP, unless it begins with a method and a path or
@@ -220,17 +224,23 @@
  * If exceeded: Further ones are closed. */
 #define LIMIT_POOL_IDLE 256u
 /* Idle connections to applications of this host that show them one caller each: an application may have a process for each. */
-#define LIMIT_CALLER_IDLE    256u /* per worker: others are closed at once */
+/* Limit (Proxy): Idle connections of a worker to applications that show a caller's address.
+ * If exceeded: Further ones are closed. */
+#define LIMIT_CALLER_IDLE 256u
 #define LIMIT_CALLER_IDLE_MS 1000 /* a new one costs some 50 us */
 /* Idle connections to addresses that clients have dialled: there may be a new one for each of them. */
 /* Limit (Proxy): Idle connections of a worker to unregistered destinations.
  * If exceeded: Further ones are closed. */
 #define LIMIT_DIALLED_IDLE 1024u
 
-#define LIMIT_PREDIALS 1024u /* calls by address whose connect() waits; more are accepted at once */
+/* Limit (Capture): Calls by address whose `connect()` waits until the agent has connected.
+ * If exceeded: The connection is accepted at once, and reset if nothing listens. */
+#define LIMIT_PREDIALS 1024u
 
 /* metrics */
-#define LIMIT_METRICS_BYTES (64u << 20) /* of an answer to Prometheus, besides the metrics of requests and connections: left out */
+/* Limit (Telemetry): Size of a page of metrics, besides those of requests and connections.
+ * If exceeded: The rest is left out. */
+#define LIMIT_METRICS_BYTES (64u << 20)
 
 /* control plane */
 /* Limit (Servers): Size of a message in an agent's session. If exceeded: The session is closed. */

@@ -6,6 +6,8 @@
 #include "mesh/document/decode_parts.h"
 #include "mesh/kinds/virtual_service.h"
 
+/* Limit (Documents): Characters of a label's value in a selector.
+ * If exceeded: The document is refused. */
 #define LABEL_VALUE_MAX 63u
 
 /* ---- StringMatch ---- */

@@ -15,6 +15,7 @@
 #include "mesh/base/err.h"
 #include "mesh/expr/attribute.h"
 
+/* Limit (Documents): Nesting depth of a CEL expression. If exceeded: The document is refused. */
 #define CEL_DEPTH_MAX 64
 
 enum cel_op {

@@ -12,8 +12,13 @@
 #include "mesh/expr/cel_names.h"
 #include "mesh/expr/match.h"
 
-#define TEXT_MAX  4096u
-#define LIST_MAX  64u
+/* Limit (Documents): Size of a string in a CEL expression. If exceeded: The document is refused. */
+#define TEXT_MAX 4096u
+/* Limit (Documents): Elements of a list in a CEL expression.
+ * If exceeded: The document is refused. */
+#define LIST_MAX 64u
+/* Limit (Documents): Operators and operands of a CEL expression.
+ * If exceeded: The document is refused. */
 #define PARTS_MAX 256u /* nodes in all; evaluating and freeing recurse */
 
 struct reader {

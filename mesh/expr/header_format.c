@@ -6,6 +6,8 @@
 #include "mesh/expr/operator.h"
 #include "mesh/expr/time_form.h"
 
+/* Limit (Documents): Size of the argument of a variable in a header's value.
+ * If exceeded: The document is refused. */
 #define ARGUMENT_MAX 256u
 
 /* "DS_RX_BEG:US_TX_BEG:ms". The clock is one of milliseconds. */

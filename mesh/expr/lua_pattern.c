@@ -2,7 +2,9 @@
 
 #include <ctype.h>
 
-#define DEPTH_MAX 200 /* nested backtracking points */
+/* Limit (Lua): Nested backtracking points in the match of a pattern.
+ * If exceeded: The error "pattern too complex". */
+#define DEPTH_MAX 200
 
 /* The rest of a match is tried by calls that give its end, or NULL. `p` is a place in the pattern,
  * `s` one in the text. */

@@ -23,14 +23,21 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 
-#define MATCH_LIMIT    200000u /* some milliseconds at worst */
+/* Limit (HTTP): Steps to match a regular expression. If exceeded: The request is refused. */
+#define MATCH_LIMIT 200000u /* some milliseconds at worst */
 #define MATCH_DEPTH    20000u
 #define MATCH_HEAP_KIB 2048u
 #define JIT_STACK_MIN  (32u << 10)
-#define JIT_STACK_MAX  (2u << 20)
+/* Limit (HTTP): Size of the stack to match a regular expression.
+ * If exceeded: The request is refused. */
+#define JIT_STACK_MAX (2u << 20)
 #define GROUPS_MAX     10u   /* \0 to \9 of a substitution */
-#define NEST_MAX       100u  /* groups within groups */
-#define REPEAT_MAX     1000u /* RE2's bound for nested counted repetitions */
+/* Limit (Documents): Nesting depth of the groups of a regular expression.
+ * If exceeded: The document is refused. */
+#define NEST_MAX 100u
+/* Limit (Documents): Count of a repetition in a regular expression, or product of nested counts.
+ * If exceeded: The document is refused. */
+#define REPEAT_MAX 1000u /* RE2's bound for nested counted repetitions */
 
 struct regex {
     pcre2_code *code;

@@ -31,8 +31,11 @@
  * If exceeded: Further ones are omitted. */
 #define DNS_ADDRS_MAX   64u
 #define DNS_SERVERS_MAX 8u       /* nameserver lines that count */
-#define DNS_SEARCH_MAX  16u      /* domains of a search line that count */
-#define DNS_TABLE_MAX   1000000u /* names */
+/* Limit (Capture): Search domains in `resolv.conf`. If exceeded: The agent ignores further ones. */
+#define DNS_SEARCH_MAX 16u
+/* Limit (Capture): Names that an agent's DNS server knows.
+ * If exceeded: Further ones are left out. */
+#define DNS_TABLE_MAX 1000000u
 
 enum dns_type { DNS_A = 1, DNS_PTR = 12, DNS_AAAA = 28, DNS_SRV = 33, DNS_OPT = 41 };
 enum dns_class { DNS_IN = 1 };

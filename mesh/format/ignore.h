@@ -8,7 +8,8 @@
 
 #include "mesh/base/str.h"
 
-#define IGNORE_FILE  ".weftignore"
+#define IGNORE_FILE ".weftignore"
+/* Limit (Documents): Size of a `.weftignore` file. If exceeded: The folder is refused. */
 #define IGNORE_BYTES (64u << 10)
 
 enum ignore_verdict { IGNORE_NO_MATCH, IGNORE_EXCLUDED, IGNORE_INCLUDED };

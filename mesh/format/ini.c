@@ -12,6 +12,8 @@
 #include "mesh/format/encoding.h"
 #include "mesh/format/json.h"
 
+/* Limit (Documents): Size of the name of a section in an INI file.
+ * If exceeded: The file is refused. */
 #define NAME_MAX_BYTES 49 /* inih's bound for section names */
 
 static const char hidden[] = "=:;";

@@ -15,8 +15,10 @@
 #include "mesh/gossip/keyring.h"
 #include "mesh/gossip/swim.h"
 
-#define GOSSIP_PORT         7946u      /* memberlist's default */
-#define GOSSIP_STREAMS_MAX  128u       /* inbound; further streams are closed */
+#define GOSSIP_PORT 7946u /* memberlist's default */
+/* Limit (Hosts): Concurrent TCP connections to an agent's gossip port.
+ * If exceeded: Further ones are closed. */
+#define GOSSIP_STREAMS_MAX  128u
 #define GOSSIP_STREAM_BYTES (4u << 20) /* compressed or not; a longer stream is closed */
 
 struct gossip;

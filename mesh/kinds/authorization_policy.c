@@ -6,6 +6,9 @@
 
 #define DRY_RUN "istio.io/dry-run"
 
+/* Limit (Documents): Entries in `serviceAccounts` or `notServiceAccounts` of an
+ * AuthorizationPolicy.
+ * If exceeded: The document is refused. */
 #define ACCOUNTS_MAX 16u
 
 static int check_account(struct str s, struct err *err)

@@ -2,7 +2,9 @@
 #include "mesh/kinds/check.h"
 #include "mesh/kinds/virtual_service.h"
 
-#define COMPARED_MAX 1000 /* matches of one VirtualService; those behind are not looked at */
+/* Limit (Documents): Matches of a VirtualService that are checked for being unreachable.
+ * If exceeded: Later ones apply, but get no warning. */
+#define COMPARED_MAX 1000
 
 /* ---- does one match take every request that another takes? ---- */
 

@@ -4,6 +4,8 @@
 
 #include "mesh/kinds/common.h"
 
+/* Limit (Hosts): Lifetime of a credential from a login by a provider.
+ * If exceeded: The document is refused. */
 #define PROVIDER_TTL_MAX_MS (24ll * 3600 * 1000)
 
 struct claim_condition {

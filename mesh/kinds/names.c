@@ -187,6 +187,7 @@ bool common_is_socket_path(struct str s)
     return path.n > 0 && (path.p[0] == '/' || path.p[0] == '@') && path.p[path.n - 1] != '/';
 }
 
+/* Limit (Documents): Size of the path of a Unix socket. If exceeded: It is refused. */
 #define SOCKET_PATH_MAX 107u /* of Linux */
 
 int common_check_socket(struct str s, struct err *err)

@@ -48,7 +48,9 @@ struct server_tls {
     size_t cipher_suites_count;
 };
 
-#define TLS_PINS_MAX 512u /* of verifyCertificateSpki and verifyCertificateHash together */
+/* Limit (Documents): Entries in `verifyCertificateSpki` and `verifyCertificateHash` together.
+ * If exceeded: The document is refused. */
+#define TLS_PINS_MAX 512u
 
 /* A value of verifyCertificateSpki, base64, and of verifyCertificateHash, hex in either case with or without ':'. */
 bool tls_parse_spki(struct str s, uint8_t out[HASH_BYTES]) MUST_USE;

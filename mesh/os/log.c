@@ -18,6 +18,7 @@
 #include "mesh/os/log_recent.h"
 #include "mesh/os/unix_socket.h"
 
+/* Limit (Telemetry): Size of a line in the log of an agent or a server. If exceeded: It is cut. */
 #define LINE_MAX_BYTES 4096 /* with the newline; PIPE_BUF, so that lines of threads do not mix */
 
 enum log_level log_level = LOG_INFO;

@@ -17,6 +17,8 @@
 #include "mesh/base/err.h"
 #include "mesh/base/str.h"
 
+/* Limit (Proxy): Threads of a process for calls that can hang, such as look-ups of users.
+ * If exceeded: A further call fails. */
 #define OFFLOAD_THREADS_MAX 256u
 
 struct loop;

@@ -15,8 +15,11 @@
 
 #include "mesh/base/str.h"
 
-#define PROBLEMS_MAX      50u    /* in a list; further ones are dropped, unless their code is new */
-#define PROBLEM_TEXT_MAX  4096u  /* bytes */
+/* Limit (Telemetry): Problems of a host or a server, and likewise its notes.
+ * If exceeded: Further ones are listed only if their code is new. */
+#define PROBLEMS_MAX 50u
+/* Limit (Telemetry): Size of the text of a problem. If exceeded: It is cut. */
+#define PROBLEM_TEXT_MAX  4096u
 #define PROBLEM_RECENT_MS 60000  /* for problem_raise_on() */
 #define PROBLEM_HOLD_MS   300000 /* the usual time for problem_raise_for() */
 

@@ -6,7 +6,10 @@
 
 #include "mesh/base/duration.h"
 
-#define WORDS_MAX    64u
+/* Limit (Documents): Words of an `exec` health check. If exceeded: The file is refused. */
+#define WORDS_MAX 64u
+/* Limit (Documents): Size of the text after `send` or `expect` in a health check.
+ * If exceeded: The file is refused. */
 #define TEXT_MAX     1024u
 #define HEARTBEAT_NS 3600000000000ll
 
@@ -41,9 +44,8 @@ static int read_page(struct str text, struct health_check *c, struct arena *a, s
     else
         slash = text.n;
     if (!is_plain(text) || (port.n && !str_uint(port, 1, UINT16_MAX, &value)))
-        return err_set(
-            err, ERR_INVALID,
-            "write a path such as /healthz, or a port and a path such as 9081/healthz");
+        return err_set(err, ERR_INVALID,
+                       "write a path such as /healthz, or a port and a path such as 9081/healthz");
     c->at.port = (uint16_t)value;
     c->target = slash < text.n ? arena_str(a, str_sub(text, slash, text.n)) : STR("/");
     return 0;

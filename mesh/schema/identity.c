@@ -1,9 +1,13 @@
 #include "mesh/schema/identity.h"
 
 /* Sizes from SPIFFE-ID.md sections 2.1 and 2.3. */
-#define IDENTITY_MAX_BYTES     2048u
+/* Limit (Certificates): Size of a SPIFFE identity. If exceeded: It is refused. */
+#define IDENTITY_MAX_BYTES 2048u
+/* Limit (Certificates): Size of a trust domain. If exceeded: It is refused. */
 #define TRUST_DOMAIN_MAX_BYTES 255u
-#define LABEL_MAX_BYTES        63u
+/* Limit (Certificates): Size of the name of a namespace or an account in an identity.
+ * If exceeded: It is refused. */
+#define LABEL_MAX_BYTES 63u
 
 static bool is_lower_or_digit(char c)
 {

@@ -8,6 +8,7 @@
 #include "mesh/base/err.h"
 #include "mesh/base/str.h"
 
+/* Limit (Documents): Size of a locality. If exceeded: It is refused. */
 #define LOCALITY_BYTES_MAX 256u
 
 struct locality {

@@ -12,7 +12,9 @@
 #include "pki/key.h"
 #include "pki/password.h"
 
-#define LOGIN_BYTES_MAX 512u /* of "USER:PASSWORD" */
+/* Limit (Tokens): Size of the user's name and password in a request.
+ * If exceeded: The login is refused. */
+#define LOGIN_BYTES_MAX 512u
 #define KNOWN_SETS      256u
 #define KNOWN_WAYS      8u
 

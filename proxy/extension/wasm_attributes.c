@@ -8,7 +8,11 @@
 #include "proxy/telemetry/facts.h"
 #include "proxy/wasm/wasm_message.h"
 
-#define PATH_MAX_BYTES  1024u /* of a fact; one with a longer path or value is left out */
+/* Limit (Wasm): Size of the path of a property of a request.
+ * If exceeded: The property is left out. */
+#define PATH_MAX_BYTES 1024u
+/* Limit (Wasm): Size of the value of a property of a request.
+ * If exceeded: The property is left out. */
 #define VALUE_MAX_BYTES (64u << 10)
 #define FACTS_BYTES     (1u << 20) /* no further facts are added to a list of this size */
 

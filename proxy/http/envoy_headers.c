@@ -5,7 +5,9 @@
 #include "mesh/snapshot/retry_word.h"
 #include "proxy/http/exchange.h"
 
-#define ATTEMPTS_MAX   1000u
+/* Limit (HTTP): Value of `x-envoy-max-retries`. If exceeded: The header is ignored. */
+#define ATTEMPTS_MAX 1000u
+/* Limit (HTTP): Timeout in an `x-envoy-upstream-rq` header. If exceeded: The header is ignored. */
 #define TIMEOUT_MAX_MS (24 * 3600 * 1000u)
 
 enum {

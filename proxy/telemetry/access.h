@@ -18,6 +18,8 @@ struct stream_info;
 struct access_log_format;
 struct export_target;
 
+/* Limit (Telemetry): Destinations of an agent's access logs, such as files.
+ * If exceeded: A further one gets no lines. */
 #define ACCESS_SINKS_MAX 8u
 
 /* Pass a record to the exporter, on the worker's thread. It is a callback because the exporter is

@@ -10,6 +10,8 @@
 #include "proxy/telemetry/call_counts.h"
 #include "proxy/telemetry/record.h"
 
+/* Limit (Telemetry): Combinations of caller, service, peer, route and outcome that a worker counts.
+ * If exceeded: Calls are counted in less detail. */
 #define CALL_KEYS_MAX     4000u
 #define CALL_KEY_TEXT_MAX 160u /* of each text */
 #define CALL_TABLE_CACHE  128u

@@ -4,6 +4,8 @@
 #include <string.h>
 
 #define NUMBER_MAX 64u
+/* Limit (Telemetry): Labels of a sample in an application's metrics.
+ * If exceeded: The sample counts as malformed. */
 #define LABELS_MAX 100u /* of a sample: each name is compared with those before it */
 
 /* Consecutive lines of one family in the input, or one rewritten line. */

@@ -12,7 +12,9 @@
 #include "mesh/base/mem.h"
 #include "proxy/telemetry/call_counts.h"
 
-#define SERVICES_MAX 1000u /* of a summary: calls to others count as calls to "..." */
+/* Limit (Telemetry): Services in an agent's summary for `weft top`.
+ * If exceeded: Calls to others are counted together. */
+#define SERVICES_MAX 1000u
 
 /* ---- parsing a query ---- */
 

@@ -133,6 +133,8 @@ void peers_done(struct worker *w);
 
 /* ---- upstream_prelude.c ---- */
 
+/* Limit (Proxy): Size of a forward proxy's response to CONNECT.
+ * If exceeded: The connection fails. */
 #define PRELUDE_MAX 2048u
 
 /* The PROXY header of a new connection, or empty; `out` has PRELUDE_MAX bytes. */

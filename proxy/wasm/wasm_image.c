@@ -135,8 +135,9 @@ struct str wasm_challenge(struct str header, struct str name)
 
 /* ---- archives ---- */
 
-#define TAR_BLOCK     512u
-#define WRAPPINGS_MAX 4u /* of gzip and tar around a module */
+#define TAR_BLOCK 512u
+/* Limit (Wasm): Layers of gzip and tar around a module. If exceeded: The module is refused. */
+#define WRAPPINGS_MAX 4u
 
 static bool is_module(struct str s)
 {

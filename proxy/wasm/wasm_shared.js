@@ -4,9 +4,9 @@
  * If exceeded: `INTERNAL_FAILURE`. */
 const SHARED_BYTES_MAX = 64 << 20;
 const ITEM_BYTES = 128;            /* counted for each key and item, besides its own */
-/* Limit (Wasm): Queues of a module. An item may have QUEUE_ITEM_MAX bytes.
+/* Limit (Wasm): Queues of a module. An item may have QUEUE_ITEM_BYTES.
  * If exceeded: `INTERNAL_FAILURE`, or `BAD_ARGUMENT` for an item. */
-const QUEUES_MAX = 1000, QUEUE_NAME_MAX = 1024, QUEUE_ITEM_MAX = 1 << 20;
+const QUEUES_MAX = 1000, QUEUE_NAME_MAX = 1024, QUEUE_ITEM_BYTES = 1 << 20;
 const COUNTER = 0, GAUGE = 1, HISTOGRAM = 2;
 /* Increases add up over modules and their restarts, as in Envoy. */
 const METRIC_VALUE = 1, METRIC_INCREASE = 2;
@@ -136,7 +136,7 @@ Object.assign(host, {
     },
     proxy_enqueue_shared_queue(id, at, n) {
         const queue = queueOf(id), item = getBytes(at, n);
-        if (n > QUEUE_ITEM_MAX)
+        if (n > QUEUE_ITEM_BYTES)
             return BAD_ARGUMENT;
         if (queue.items)
             return enqueue(id, item);

@@ -8,7 +8,8 @@
 #include "mesh/base/mem.h"
 #include "proxy/wire/silence.h"
 
-#define BLANK_LINES_MAX   4u
+/* Limit (HTTP): Empty lines before a request. If exceeded: 400. */
+#define BLANK_LINES_MAX 4u
 #define CHUNK_DIGITS_MAX  16u
 #define CHUNK_EXCESS_MAX  (16u << 10)
 #define CHUNK_EXCESS_FREE 16u  /* framing bytes of a chunk that nobody minds */

@@ -7,7 +7,8 @@
 
 #include "mesh/base/addr.h"
 
-#define PROXY_HEADER_MAX 536u /* of what we read or write; longer headers of version 2 are refused */
+/* Limit (Proxy): Size of a PROXY protocol header. If exceeded: The connection is closed. */
+#define PROXY_HEADER_MAX 536u
 
 enum proxy_header_verdict { PROXY_HEADER_MORE, PROXY_HEADER_WHOLE, PROXY_HEADER_BAD };
 

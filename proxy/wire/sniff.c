@@ -14,7 +14,9 @@
 #define CLIENT_HELLO     1u
 #define EXT_SNI          0u
 #define EXT_ALPN         16u
-#define METHOD_MAX       20u
+/* Limit (Proxy): Size of the first method at a port without a declared protocol.
+ * If exceeded: The connection is relayed as TCP. */
+#define METHOD_MAX 20u
 #define BLANK_MAX        8u /* bytes of empty lines before a request */
 
 /* A range of bytes; `bad` once something did not fit. */

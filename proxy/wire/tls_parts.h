@@ -36,6 +36,8 @@ struct tls_proof;
 
 /* Limit (Proxy): Size of a TLS handshake message of a peer. If exceeded: The handshake fails. */
 #define TLS_MESSAGE_MAX         (64u << 10)
+/* Limit (Certificates): Size of the names of the authorities that a client is told.
+ * If exceeded: None is named. */
 #define TLS_AUTHORITY_NAMES_MAX (15u << 10) /* so that a CertificateRequest fits one record */
 
 /* A key of AES-GCM may protect 2^24.5 records of 16 KiB, which are 2^34.5 blocks (RFC 8446, 5.5;

@@ -12,6 +12,8 @@
 #include "mesh/base/map.h"
 #include "mesh/snapshot/policy.h"
 
+/* Limit (Telemetry): Label sets of the decisions of policies that a worker counts.
+ * If exceeded: Further ones are counted as `other`. */
 #define POLICY_COUNTS_MAX 4096u
 
 struct policy_counts {

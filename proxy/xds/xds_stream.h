@@ -16,9 +16,11 @@
 
 /* Limit (Capture): xDS resources of one type that a gRPC program requests.
  * If exceeded: RESOURCE_EXHAUSTED; the program keeps its configuration. */
-#define XDS_NAMES_MAX   4096u
-#define XDS_NAME_MAX    512u       /* bytes */
-#define XDS_REQUEST_MAX (1u << 20) /* bytes */
+#define XDS_NAMES_MAX 4096u
+/* Limit (Capture): Size of the name of an xDS resource. If exceeded: The request is refused. */
+#define XDS_NAME_MAX 512u
+/* Limit (Capture): Size of an xDS request of a gRPC program. If exceeded: The stream is ended. */
+#define XDS_REQUEST_MAX (1u << 20)
 #define XDS_MESSAGE_MAX (4u << 20) /* bytes; the default limit of gRPC clients */
 
 /* The limits are multiplied by this for a whole proxy, that is, for a stream with `each`. */

@@ -12,6 +12,8 @@
 #include "mesh/base/aead.h"
 #include "mesh/base/err.h"
 
+/* Limit (Servers): Keys of the store that unfinished rotations have left.
+ * If exceeded: A further rotation is refused. */
 #define ETCD_KEYS_MAX     16u
 #define ETCD_KEY_TEXT_MAX 4096u /* bytes */
 

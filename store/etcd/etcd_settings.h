@@ -8,9 +8,12 @@
 #include "mesh/base/arena.h"
 #include "mesh/base/err.h"
 
-#define ETCD_ENDPOINTS_MAX  9u
-#define ETCD_ENDPOINT_MAX   300u /* bytes */
-#define ETCD_PREFIX_MAX     128u /* bytes */
+/* Limit (Servers): Addresses of etcd in `endpoints`. If exceeded: The setting is refused. */
+#define ETCD_ENDPOINTS_MAX 9u
+/* Limit (Servers): Size of an address of etcd. If exceeded: The setting is refused. */
+#define ETCD_ENDPOINT_MAX 300u
+/* Limit (Servers): Size of the prefix of the keys in etcd. If exceeded: The setting is refused. */
+#define ETCD_PREFIX_MAX     128u
 #define ETCD_PREFIX_DEFAULT "/weft"
 
 struct json_writer;

@@ -9,7 +9,8 @@
 #include "mesh/base/arena.h"
 #include "mesh/base/buf.h"
 
-#define ETCD_MEMBERS_MAX 16u /* a longer list counts as malformed */
+/* Limit (Servers): Members of etcd. If exceeded: weft cannot read their list. */
+#define ETCD_MEMBERS_MAX 16u
 
 #define ETCD_MEMBER_ADD     "/etcdserverpb.Cluster/MemberAdd"
 #define ETCD_MEMBER_PROMOTE "/etcdserverpb.Cluster/MemberPromote"

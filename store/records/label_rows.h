@@ -15,7 +15,9 @@
 
 /* Limit (Hosts): Labels granted to a service. Hosts can take half of them without a grant.
  * If exceeded: 413. */
-#define LABEL_ROW_MAX   512u
+#define LABEL_ROW_MAX 512u
+/* Limit (Hosts): Labels that join tokens grant to a service.
+ * If exceeded: Further ones are not granted. */
 #define LABEL_TOKEN_MAX 64u /* those of tokens; their reservations fit into one transaction */
 
 struct ledger_audit;

@@ -4,7 +4,9 @@
 #include "mesh/base/text.h"
 
 #define TRIES       4u     /* when another server was faster */
-#define SUFFIX_MAX  20000u /* of NAME-2, NAME-3 and so on */
+/* Limit (Hosts): Highest number that a joining host gets behind a name that is taken.
+ * If exceeded: The join is refused. */
+#define SUFFIX_MAX 20000u
 #define LABEL_BYTES 63u    /* of a part of a name */
 
 static bool from_allowed(const struct ledger_token *t, const struct addr *source)

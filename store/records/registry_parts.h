@@ -15,7 +15,11 @@
 #include "store/records/row.h"
 #include "store/store.h"
 
-#define ROW_BYTES  (1u << 20)
+/* Limit (Hosts): Size of all registrations of a host.
+ * If exceeded: They are refused; leave out some labels. */
+#define ROW_BYTES (1u << 20)
+/* Limit (Hosts): Labels of a host, and likewise of a workload.
+ * If exceeded: The registration is refused. */
 #define LABELS_MAX 64u
 
 /* Rows in memory: each with its own arena, so that it can go alone. */

@@ -9,7 +9,9 @@
 #include "store/records/label_rows.h"
 
 #define BATCH_OPS   100u
-#define PORTS_MAX   64u /* of one workload */
+/* Limit (Hosts): Ports of a workload. If exceeded: The registration is refused. */
+#define PORTS_MAX 64u
+/* Limit (Hosts): Addresses of a workload. If exceeded: The registration is refused. */
 #define ADDRESS_MAX 16u
 
 /* One registration under way. */

@@ -9,6 +9,8 @@ A limit is a constant with a comment of this form before it:
 The value is a number of bytes if the text begins with "Size", and a time if the name has the unit
 MS, S or NS. The name of another constant in the text stands for its value.
 
+Every other constant that looks like a limit has to be listed in internal_bounds.txt.
+
 A metric is found by its name and its help text in the code that prints it.
 """
 
@@ -34,6 +36,7 @@ TOPICS = {
     "Documents": "Documents and settings",
     "Hosts": "Hosts and operators",
     "Servers": "Control plane",
+    "Certificates": "Certificates",
     "HTTP": "HTTP",
     "Tokens": "Tokens and authorizers",
     "Proxy": "Proxy",
@@ -58,7 +61,7 @@ OPERATORS: dict[type, Callable[[int, int], int]] = {
     ast.Div: operator.floordiv,
     ast.LShift: operator.lshift,
 }
-SIZES = [(1 << 20, "MiB"), (1 << 10, "KiB"), (1, "bytes")]
+SIZES = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB"), (1, "bytes")]
 TIMES = [(86400 * 10**9, "d"), (3600 * 10**9, "h"), (60 * 10**9, "min"), (10**9, "s"), (10**6, "ms")]
 NANOSECONDS = {"NS": 1, "MS": 10**6, "S": 10**9}
 
@@ -83,7 +86,7 @@ def value(name: str, path: str, sources: Sources) -> int:
     text = definition(name, path, sources)
     if text is None:
         raise ValueError(f"{path}: {name} is not defined")
-    return evaluate(ast.parse(re.sub(r"(?<=\d)(u|ll)\b|INT64_C", "", text).strip(), mode="eval").body)
+    return evaluate(ast.parse(re.sub(r"(?<=\d)(u|ll)\b|INT64_C|\(size_t\)", "", text).strip(), mode="eval").body)
 
 
 def with_unit(name: str, number: int, is_size: bool) -> str:
@@ -113,6 +116,30 @@ def limits(path: str, sources: Sources) -> Iterator[tuple[str, str]]:
             raise ValueError(f"{path}: the comment of {name} needs a known topic and 'If exceeded:'")
         amount = with_unit(name, value(name, path, sources), what.startswith("Size"))
         yield topic, f"| {CONSTANT.sub(fill, what)}. | {amount} | {CONSTANT.sub(fill, effect)} |\n"
+
+
+BOUND_NAME = re.compile(r"(?:^|_)(?:MAX|MOST|LIMIT)(?:_|$)")
+REFUSAL = re.compile(r"\b(?:ERR|FIND)_LIMIT,[^;]*;")
+
+
+def unmarked_bounds(sources: Sources) -> set[tuple[str, str]]:
+    """The file and name of each constant that is named like a bound, or that the error for an exceeded limit prints,
+    and that no comment of a limit describes."""
+    printed = {path: set(CONSTANT.findall(" ".join(REFUSAL.findall(text)))) for path, text in sources.items()}
+    marked = {
+        path: {word for _, comment, name in LIMIT.findall(text) for word in (name, *CONSTANT.findall(comment))}
+        for path, text in sources.items()
+    }
+    printed_anywhere, marked_anywhere = set().union(*printed.values()), set().union(*marked.values())
+    found = set()
+    for path, text in sources.items():
+        is_header = path.endswith(".h")
+        for name in re.findall(r"^#define (\w+) ", text, re.M):
+            is_bound = BOUND_NAME.search(name) or name in (printed_anywhere if is_header else printed[path])
+            is_marked = name in marked[path] or (name.startswith("LIMIT_") and name in marked_anywhere)
+            if is_bound and not is_marked:
+                found.add((path, name))
+    return found
 
 
 def limits_page(sources: Sources) -> str:

@@ -21,6 +21,25 @@ def test_no_metric_is_overlooked():
     assert named - NO_METRICS == set(re.findall(r"(?m)^\| `(\w+)`", reference.metrics_page(SOURCES)))
 
 
+def test_no_limit_is_overlooked():
+    text = re.sub(r"(?m)^#.*", "", (reference.ROOT / "test/lint/internal_bounds.txt").read_text())
+    rows = re.findall(r"(?m)^(\S+):(.*(?:\n .*)*)", text)
+    listed = {(path, name) for path, names in rows for name in names.split()}
+    unmarked = reference.unmarked_bounds(SOURCES)
+    assert sorted(unmarked - listed) == [], "mark it as reference.py shows, or list it in internal_bounds.txt"
+    assert sorted(listed - unmarked) == [], "remove it from internal_bounds.txt"
+
+
+def test_a_bound_is_recognized_by_its_name_or_by_its_error():
+    sources = {
+        "a.h": "#define ROW_BYTES 1\n#define MAXIMAL 1\n",
+        "a.c": "/* Limit (HTTP): Fields. If exceeded: 431. */\n#define FIELDS_MAX 1\n#define NAMES_MAX 1\n"
+        'err_set(err, ERR_LIMIT, "more than %u", ROW_BYTES);\n',
+        "b.c": "#define FIELDS_MAX 1\n",
+    }
+    assert reference.unmarked_bounds(sources) == {("a.h", "ROW_BYTES"), ("a.c", "NAMES_MAX"), ("b.c", "FIELDS_MAX")}
+
+
 def test_a_limit_has_the_value_and_the_unit_of_its_constant():
     sources = {
         "a.h": "#define BASE_BYTES (2u << 20) /* a remark */\n",

@@ -68,6 +68,8 @@
 #define CAPTURE_INBOUND_MAX 4096u
 /* Limit (Capture): Nameservers. If exceeded: Queries to further ones are not redirected. */
 #define CAPTURE_DNS_MAX     8u
+/* Limit (Capture): Bridges with containers on a host.
+ * If exceeded: Further ones are not captured. */
 #define CAPTURE_BRIDGES_MAX 256u
 /* Limit (Capture): Addresses of the mesh's servers that are exempt from capture.
  * If exceeded: Connections of other programs to further addresses are captured. */

@@ -10,7 +10,8 @@
 #include "mesh/base/err.h"
 #include "mesh/base/str.h"
 
-#define NFT_SCRIPT_BYTES (16u << 20) /* of a script, and of its messages */
+/* Limit (Capture): Size of the rules for nftables. If exceeded: They are not applied. */
+#define NFT_SCRIPT_BYTES (16u << 20)
 
 enum nft_action {
     NFT_COMMIT,

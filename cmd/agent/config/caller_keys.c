@@ -8,6 +8,7 @@
 #include "mesh/os/account.h"
 #include "proxy/worker/owner.h"
 
+/* Limit (Documents): Size of the name in `unit`. If exceeded: The file is refused. */
 #define UNIT_MAX 255u /* systemd's limit */
 #define USER_MAX (CALLER_KEY_NOBODY - 1)
 

@@ -23,6 +23,7 @@
 #include "mesh/schema/identity.h"
 #include "mesh/schema/locality.h"
 
+/* Limit (Documents): Size of agent.ini. If exceeded: The file is refused. */
 #define FILE_BYTES (1u << 20)
 
 static const struct field_value capture_modes[] = {

@@ -12,8 +12,11 @@
 #define STATE_DIR   "/var/lib/weft"
 #define SOCKET_PATH "/run/weft/agent.sock"
 
-#define AGENT_SERVERS_MAX   8
-#define CONNTRACK_LIMIT_MAX (16u << 20) /* of conntrack_max */
+/* Limit (Servers): Addresses of servers that an agent keeps from its token, and likewise learns.
+ * If exceeded: Further ones are not used. */
+#define AGENT_SERVERS_MAX 8
+/* Limit (Capture): Value of `conntrack_max`. If exceeded: The setting is refused. */
+#define CONNTRACK_LIMIT_MAX (16u << 20)
 
 /* The identity of this host: agent.json in the state folder, written by `weft join`. */
 struct agent_member {

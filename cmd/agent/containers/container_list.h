@@ -19,9 +19,11 @@
 #include "mesh/base/buf.h"
 #include "mesh/base/err.h"
 
-#define CONTAINER_SOCKET        "/run/weft-containers.socket"
-#define CONTAINER_LABEL_PREFIX  "weft."
-#define CONTAINER_LIST_BYTES    (8u << 20)
+#define CONTAINER_SOCKET       "/run/weft-containers.socket"
+#define CONTAINER_LABEL_PREFIX "weft."
+#define CONTAINER_LIST_BYTES   (8u << 20)
+/* Limit (Capture): Addresses of a container.
+ * If exceeded: Further ones are not guarded, which is the problem `application-exposed`. */
 #define CONTAINER_ADDRESSES_MAX 32u
 #define CONTAINER_ID_BYTES      12u /* as `docker ps` shows it */
 

@@ -17,7 +17,9 @@
 
 #include "cmd/agent/capture/capture.h"
 
-#define SELF_TEST_PORTS_MAX 64u /* inbound ports, and applications; further ones are not probed */
+/* Limit (Capture): Inbound ports that the self-test probes.
+ * If exceeded: Further ones are not probed. */
+#define SELF_TEST_PORTS_MAX 64u
 
 struct agent_state;
 struct containers;

@@ -18,7 +18,9 @@
 #include "cmd/agent/capture/capture.h"
 
 #define UNTRACKED_FROM_PERCENT 25u
-#define UNTRACKED_PORTS_MAX    1024u
+/* Limit (Capture): TCP ports outside the mesh whose connections the agent stops tracking.
+ * If exceeded: Those of further ports stay tracked. */
+#define UNTRACKED_PORTS_MAX 1024u
 
 struct loop;
 struct snapshot;

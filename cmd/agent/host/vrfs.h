@@ -14,6 +14,8 @@
 
 #include "cmd/agent/capture/capture.h"
 
+/* Limit (Capture): Addresses of a host in VRFs.
+ * If exceeded: Further ones are not recognized as such. */
 #define VRF_ADDRESSES_MAX 256u
 
 struct vrfs;

@@ -15,6 +15,8 @@
 
 #include "cmd/agent/capture/capture.h"
 
+/* Limit (Capture): Virtual services of IPVS at registered ports.
+ * If exceeded: The agent does not know further ones. */
 #define DIRECTOR_SERVICES_MAX 256u
 
 struct agent_state;

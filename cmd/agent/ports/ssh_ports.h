@@ -13,6 +13,8 @@
 #include "mesh/base/base.h"
 #include "mesh/schema/model.h"
 
+/* Limit (Capture): Ports of sshd other than 22.
+ * If exceeded: Further ones are not exempt from capture. */
 #define SSH_PORTS_MAX 16u
 
 struct ssh_ports;

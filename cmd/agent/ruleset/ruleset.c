@@ -12,6 +12,8 @@
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
 
+/* Limit (Capture): Nested jumps that the agent follows in the host's firewall.
+ * If exceeded: It cannot judge the call. */
 #define DEPTH_MAX 64u /* of jumps: nftables allows 16, and legacy iptables any number */
 /* With it firewalld holds up new connections while it reloads. */
 #define RELOAD_TABLE "firewalld_policy_drop"

@@ -21,7 +21,8 @@
 #define TTL_MS_DEFAULT (30 * DAY_MS)
 #define TTL_MS_UNSET   INT64_MIN
 /* Limit (Hosts): Lifetime of a credential. If exceeded: It is not created. */
-#define TTL_MS_MAX     (366 * DAY_MS)
+#define TTL_MS_MAX (366 * DAY_MS)
+/* Limit (Hosts): Size of an operator's name. If exceeded: It is refused. */
 #define NAME_BYTES_MAX 64u
 /* Limit (Hosts): Namespaces of a credential. If exceeded: It is not created. */
 #define NAMESPACES_MAX 64u

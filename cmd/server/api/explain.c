@@ -28,7 +28,9 @@
 #include "store/records/registry.h"
 #include "store/records/revision.h"
 
-#define ENDPOINTS_MAX 20u /* that are evaluated separately */
+/* Limit (Telemetry): Endpoints whose policies `weft explain` evaluates.
+ * If exceeded: Further ones are only counted. */
+#define ENDPOINTS_MAX 20u
 
 #define AT(member) .offset = offsetof(struct explain_query, member)
 const struct request_member api_explain_body[] = {

@@ -6,8 +6,10 @@
 #include "proxy/auth/authorize.h"
 #include "proxy/telemetry/attributes.h"
 
-#define RULES_MAX  20u /* that are reported */
-#define VALUES_MAX 4u  /* of a list */
+/* Limit (Telemetry): Rules of policies that `weft explain` describes.
+ * If exceeded: Further ones are left out. */
+#define RULES_MAX  20u
+#define VALUES_MAX 4u /* of a list */
 #define TEXT_BYTES (64u << 10)
 
 static void add_text(struct buf *b, struct str text)

@@ -22,7 +22,9 @@
 #include "proxy/wire/tls.h"
 #include "store/records/acme_rows.h"
 
-#define DIRECTORY      "https://acme-v02.api.letsencrypt.org/directory"
+#define DIRECTORY "https://acme-v02.api.letsencrypt.org/directory"
+/* Limit (Certificates): Hosts in a certificate from ACME.
+ * If exceeded: It is not ordered; use a second Credential. */
 #define HOSTS_MAX      100u
 #define CHECK_MS       3600000 /* between checks for renewals */
 #define RETRY_MS       60000

@@ -9,7 +9,8 @@
 #include "cmd/server/state/settings.h"
 #include "store/store.h"
 
-#define FILES_MAX 64u          /* in the CA's folder */
+/* Limit (Servers): Files in the folder of the authority. If exceeded: The backup fails. */
+#define FILES_MAX 64u
 #define INI       "server.ini" /* names within a backup */
 #define MADE      "made"
 #define CA_PREFIX SERVER_CA "/"

@@ -2,14 +2,16 @@
 
 #include <stdlib.h>
 
-#define LATER_MS     45000 /* a cause may seem to begin so much after its effect */
-#define SOONER_MS    20000 /* and an effect so much before a surge */
-#define SHARE        4u    /* a cause accounts for one in so many bad calls of a victim, or more */
-#define ENDING_MS    15000 /* for which a victim may fail after its cause */
-#define STEADY_MS    20000 /* of good calls, to compare with */
-#define RECONNECTS   5u    /* at least so many, and so many times the usual */
-#define HOSTS_NAMED  4u
-#define FINDINGS_MAX 2000u /* beyond so many, only those of one service are linked */
+#define LATER_MS    45000 /* a cause may seem to begin so much after its effect */
+#define SOONER_MS   20000 /* and an effect so much before a surge */
+#define SHARE       4u    /* a cause accounts for one in so many bad calls of a victim, or more */
+#define ENDING_MS   15000 /* for which a victim may fail after its cause */
+#define STEADY_MS   20000 /* of good calls, to compare with */
+#define RECONNECTS  5u    /* at least so many, and so many times the usual */
+#define HOSTS_NAMED 4u
+/* Limit (Telemetry): Findings among which a server looks for causes across services.
+ * If exceeded: Only findings of one service are linked. */
+#define FINDINGS_MAX 2000u
 
 struct linker {
     const struct roster *roster;

@@ -8,9 +8,13 @@
 #include "cmd/server/traffic/history.h"
 #include "mesh/base/err.h"
 
-#define COUNTS_ROWS       1000u /* without a limit */
-#define COUNTS_ROWS_MAX   20000u
+#define COUNTS_ROWS 1000u /* without a limit */
+/* Limit (Telemetry): `limit` of a query for counts. If exceeded: The query is refused. */
+#define COUNTS_ROWS_MAX 20000u
+/* Limit (Telemetry): Rows of a query for counts over time.
+ * If exceeded: Further ones are left out. */
 #define COUNTS_SERIES_MAX 200u
+/* Limit (Telemetry): Points in a row of counts over time. If exceeded: The step is made longer. */
 #define COUNTS_POINTS_MAX 360
 
 struct serve_request;

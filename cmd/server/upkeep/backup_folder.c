@@ -26,7 +26,7 @@
 #define ERRORS_BYTES  (64u << 10)
 #define QUOTED_BYTES  300u
 #define CLOCK_BACK_MS 3600000 /* a backup further in the future was made by a wrong clock */
-/* Limit (Servers): Free disk space that a daily backup leaves, beside the size of the database.
+/* Limit (Servers): Size of the free space that a daily backup leaves, beside that of the database.
  * If exceeded: Older backups are deleted, except the newest; then the backup fails. */
 #define RESERVE_BYTES (256u << 20)
 /* Limit (Servers): Time for `backup_command`. If exceeded: It is killed, and tried again. */

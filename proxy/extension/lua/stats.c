@@ -5,6 +5,7 @@
 #include "proxy/telemetry/custom_metrics.h"
 #include "proxy/worker/worker.h"
 
+/* Limit (Lua): Size of the name of a script's metric. If exceeded: It is cut. */
 #define NAME_BYTES_MAX 256
 
 enum operation { ADD_ONE, ADD, SUBTRACT_ONE, SUBTRACT, SET, READ, RECORD };

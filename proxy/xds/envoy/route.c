@@ -4,7 +4,9 @@
 #include "mesh/base/limits.h"
 #include "mesh/snapshot/retry_word.h"
 
-#define RESELECTIONS       5u /* as struct retry_policy has it */
+#define RESELECTIONS 5u /* as struct retry_policy has it */
+/* Limit (Servers): Headers that a route adds at an Envoy.
+ * If exceeded: Envoy does not get them all, and `weft status` says so. */
 #define EDITS_MAX          1000u
 #define TRIES_PER_PRIORITY 2u
 

@@ -79,8 +79,8 @@ static void check_names(const char *kind, const struct schema *s, struct str bef
         const struct field *f = &s->fields[i];
         const char *open = f->type == FIELD_MESSAGES ? "[{" : "{";
         const char *close = f->type == FIELD_MESSAGES ? "}]" : "}";
-        struct str key = arena_printf(a, "%.*s%s: ", STR_ARG(before),
-                                      str_cstr(with_underscores(f->name, a)));
+        struct str key =
+            arena_printf(a, "%.*s%s: ", STR_ARG(before), str_cstr(with_underscores(f->name, a)));
         struct docs d;
 
         docs_parse(&d, arena_printf(a, MESH("%s", "%s1%s"), kind, str_cstr(key), str_cstr(after)),
