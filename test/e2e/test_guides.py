@@ -104,6 +104,13 @@ server.add_insecure_port("[::]:9081")
 server.start()
 server.wait_for_termination()
 """
+ONLY_SHOP = """
+apiVersion: security.istio.io/v1
+kind: AuthorizationPolicy
+metadata: {name: only-shop}
+spec:
+  rules: [{from: [{source: {principals: [%s]}}]}]
+"""
 RATE = """
 import grpc
 channel = grpc.insecure_channel("ratings:9081")
@@ -199,6 +206,9 @@ class Reader:
             return
         host = self.mesh[name]
         if command.startswith("apt install ") or command == "systemctl mask etcd":
+            return
+        if command == "apt purge weft":  # test_install.py runs the package's scripts
+            self.systemctl(host, "stop weft-server")
             return
         if command.startswith("systemctl "):
             self.systemctl(host, command.removeprefix("systemctl "))
@@ -324,6 +334,24 @@ def test_the_guide_to_three_servers_does_what_it_says():
             reader.do(*step)
 
 
+def test_the_guide_to_taking_a_mesh_down_leaves_the_programs_working():
+    """In a mesh of its own, which is STRICT and admits only shop."""
+    with Mesh() as m:
+        reader = Reader(m)
+        for step in steps(GUIDES / "first-mesh.md"):
+            reader.do(*step)
+        url = f"http://{m['web'].ip4}:8080/"
+        m.apply(ROOT / "docs/examples/strict.yaml")
+        m.apply(ONLY_SHOP % m["shop"].status()["callsAs"].removeprefix("spiffe://"))
+        assert m["outside"].http(url).is_refused
+        for step in steps(GUIDES / "taking-down.md"):
+            reader.do(*step)
+        assert [m[name].http(url).status for name in ("shop", "outside")] == [200, 200]
+        for host in (m["shop"], m["web"]):
+            assert not host.agent.alive() and not (host.state / "agent/host.key").exists()
+            assert "weft" not in host.run("nft list ruleset; iptables-save").stdout.lower()
+
+
 def test_the_recipe_for_retries_repeats_only_reads():
     """In a mesh of its own, since it adds a service."""
     page, recipe = GUIDES / "retries.md", (ROOT / "docs/examples/ratings-retries.yaml").read_text()
@@ -345,7 +373,14 @@ def test_the_recipe_for_retries_repeats_only_reads():
 
 def test_every_guide_with_commands_is_read():
     guides = {p.stem: p for p in GUIDES.glob("*.md")}
-    assert set(guides) == {*PAGES, "servers", "retries", "kubernetes", "login"}, "PAGES must list every guide"
+    assert set(guides) == {
+        *PAGES,
+        "servers",
+        "retries",
+        "taking-down",
+        "kubernetes",
+        "login",
+    }, "PAGES must list every guide"
     for name, page in guides.items():
         todo = steps(page)
         assert todo, f"{name}.md has no command with a prompt"
