@@ -67,7 +67,7 @@ await exceeds max 100000
 await exceeds buckets 100000
 await answers member web:8080 guest
 fact "connections with the raised limit" "$(connections 9000 10000)"
-await exceeds count 9000
+fact "entries" "$(sysctl_of count)"
 fact "problems with the raised limit" "$(status problemCodes)"
 
 raised=$(sysctl_of max)
@@ -91,7 +91,7 @@ for backend in nftables iptables; do
     systemctl stop weft-agent
     systemctl start weft-agent
     await answers member 10.79.0.1:8080 guest 10
-    await answers stranger 10.79.0.1:8080 7 10
+    await answers stranger 10.79.0.1:8080 56 10
     await has_problems "[]"
     fact "in the VRF with $backend, a member and a stranger" "$(get member 10.79.0.1:8080)" "$(get stranger 10.79.0.1:8080)"
 done

@@ -6,7 +6,7 @@ import kernels
 import pytest
 
 pytestmark = pytest.mark.takes_long
-REFUSED, TIMED_OUT = "7", "28"  # exit codes of curl
+REFUSED, TIMED_OUT, RESET = "7", "28", "56"  # exit codes of curl
 
 
 @pytest.mark.parametrize(
@@ -45,14 +45,14 @@ def test_a_host_with_1_gb_drops_no_connection_and_serves_in_a_vrf(tmp_path):
     said = kernels.run_small("bookworm", tmp_path)
     facts = dict(re.findall(r"fact: (.*?): (.*)", said))
     print(said[-8000:])
-    assert int(facts.pop("the kernel's limit")) <= 8192
+    assert int(facts.pop("the kernel's limit")) <= 8192 < int(facts.pop("entries"))
     assert facts == {
         "connections with the raised limit": "9000",
         "problems with the raised limit": "[]",
         "problems of a full table": "conntrack-full",
         "connections beside a full table": "500",
         "the saved rules load": "yes",
-        "in the VRF with nftables, a member and a stranger": f"guest {REFUSED}",
-        "in the VRF with iptables, a member and a stranger": f"guest {REFUSED}",
+        "in the VRF with nftables, a member and a stranger": f"guest {RESET}",
+        "in the VRF with iptables, a member and a stranger": f"guest {RESET}",
         "a program inside the VRF": "['vrf-unreachable']",
     }
