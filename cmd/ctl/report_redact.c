@@ -17,24 +17,25 @@ static const struct str config_names = STR_INIT(
 
 /* Those of all other pages, with their times and versions. */
 static const struct str page_names = STR_INIT(
-    "account actor address addresses admittedBy advertise advertised at away balance behaviour "
-    "blockedGateways caller callerAddress callers callsAs capture captureBackend "
-    "certificateNotAfter cluster code commit commonServices compatibilityLevel confirmBy "
-    "containers created digest domain endpoint endpointHost endpoints engine epoch etcdVersion "
-    "expires failedEndpoints file fingerprint flags from gatewayAddresses gateways grants "
-    "highestLevel host hostId hosts id identity instance issuer joined kind lacks lastBackup "
-    "lastSeen level link listen locality members memberSample method mode name names namespace "
-    "namespaces network noteCodes notAfter notBefore object oldestAgent oldestAgentHost outcome "
-    "owner problemCodes protocol provider release reporter result role rootKeyPlace rootKeyServer "
-    "rootNamespace roots route scope seen serial server servers service serviceName services "
-    "severity side signer silentServers since source stage start state status stoppedServers "
-    "subject subscriptions time to trustDomain trustDomains until verdict version victims "
-    "waitingServers who workload zone");
+    "account action actor address addresses admittedBy advertise advertised at away balance "
+    "behaviour blockedGateways caller callerAddress callers callsAs capture captureBackend "
+    "certificateNotAfter cluster code commit commonServices compatibilityLevel condition "
+    "confirmBy containers created currentAt digest domain endpoint endpointHost endpoints engine "
+    "epoch etcdVersion expires failedEndpoints file fingerprint flags from gatewayAddresses "
+    "gateways grants highestLevel holder host hostId hosts id identity instance issuer joined "
+    "kind labelGrants lacks lastBackup lastSeen level levelOverrides link listen locality members "
+    "memberSample method mode name names namespace namespaces network notAfter notBefore "
+    "noteCodes object oldestAgent oldestAgentHost outbound outcome owner pointer problemCodes "
+    "protocol provider refusedLabels release reporter requestId result rival role rootKeyPlace "
+    "rootKeyServer rootNamespace roots rotated route scope seen serial server servers service "
+    "serviceName services severity side signer silentServers since source stage start state "
+    "status stoppedServers store subject subscriptions time to trafficSince trustDomain "
+    "trustDomains until verdict version victims waitingServers who workload zone");
 
 /* Members that hold sentences of weft's own. They are redacted like the lines of a log. */
-static const struct str page_sentences =
-    STR_INIT("because callerAddresses cause error needsRestart next notes problem problems reason "
-             "refusal refusals remedy summary text withdrawn");
+static const struct str page_sentences = STR_INIT(
+    "because callerAddresses cause details error needsRestart next notes problem problems reason "
+    "reasons refusal refusals remedy summary text unready withdrawn");
 
 static bool is_listed(struct str list, struct str key)
 {

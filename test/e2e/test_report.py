@@ -127,6 +127,7 @@ def test_the_server_fetches_the_pages_of_remote_agents(mesh):
     assert '"timeoutMs": 7000' in files["hosts/shop/config_dump.json"]
     assert "sa/stranger" in files["hosts/web/config_dump.json"]
     assert '"status": 500' in files["hosts/shop/failures.json"]
+    assert '"details": "via_upstream"' in files["hosts/shop/failures.json"]
     assert "items" in json.loads(files["server/findings.json"]) and "rows" in json.loads(files["server/counts.json"])
     assert " INFO " in files["hosts/shop/log.txt"]
     assert '"timeout": "7s"' in files["server/documents.json"]
