@@ -15,6 +15,7 @@
 #include "cmd/agent/certs/revoked_hosts.h"
 #include "cmd/agent/config/account_cache.h"
 #include "cmd/agent/config/caller_keys.h"
+#include "cmd/agent/consul/consul.h"
 #include "cmd/agent/dns/dns.h"
 #include "cmd/agent/dns/names.h"
 #include "cmd/agent/health/drains.h"
@@ -99,13 +100,11 @@ static void on_event(struct agent *a, enum agent_event event)
         repair_capture(a);
         break;
     case AGENT_CONTAINERS_CHANGED:
+    case AGENT_CONSUL_CHANGED:
         agent_apply_containers(a);
         break;
     case AGENT_FIREWALL_CHANGED:
         self_test_note_change(a->parts.self_test);
-        break;
-    case AGENT_DRAINS_CHANGED:
-        health_report(a->parts.health);
         break;
     case AGENT_OFFER_CHANGED:
         if (a->parts.link)
@@ -123,6 +122,7 @@ static void on_event(struct agent *a, enum agent_event event)
         agent_name_callers(a);
         certs_request_missing(a->parts.certs);
         agent_compile_again(a);
+        agent_apply_containers(a); /* registrations by Consul's API are in that namespace */
         break;
     case AGENT_CERTS_CHANGED:
         link_report_soon(a->parts.link);
@@ -223,6 +223,7 @@ static void catch_up(struct agent *a)
     drains_reload(a->parts.drains);
     health_reload(a->parts.health);
     outbound_reload(a->parts.outbound);
+    consul_reload(a->parts.consul);
     if (reload_files(a, &err))
         log_warn("the files cannot be read again, keeping what was read at the start: %s", err.text);
 }
@@ -562,6 +563,7 @@ static int open_member(struct agent *a, struct err *err)
     a->state.default_caller = default_caller_new(&a->state);
     a->state.coverage = coverage_new(&a->state, is_at_sshd);
     a->parts.container_services = container_services_new(&a->state);
+    a->parts.consul = consul_new(&a->state);
     if (agent_read_services(a, err) || handover_take(a->handover, err) || open_proxy(a, err))
         return -1;
     a->parts.certs = certs_new(&a->state, err);
@@ -580,6 +582,7 @@ static int open_member(struct agent *a, struct err *err)
     a->parts.neighbours = neighbours_new(&a->state);
     if (open_link(a, err))
         return -1;
+    consul_start(a->parts.consul, health_tools(a->parts.health), a->containers);
     a->parts.xds = xds_new(&a->state, a->parts.certs, err);
     return a->parts.xds ? 0 : -1;
 }
@@ -645,6 +648,8 @@ static void close_parts(struct agent *a)
     xds_free(a->parts.xds);
     outbound_free(a->parts.outbound);
     a->parts.outbound = NULL;
+    consul_free(a->parts.consul);
+    a->parts.consul = NULL;
     health_free(a->parts.health);
     a->parts.health = NULL;
     drains_free(a->parts.drains);
@@ -686,6 +691,8 @@ static void close_parts(struct agent *a)
     subscriptions_done(&a->state);
     map_done(&a->state.refused);
     arena_done(&a->services_arena);
+    arena_done(&a->self_arena);
+    arena_done(&a->former_self_arena);
     mem_free(a->state.epoch);
     container_services_free(a->parts.container_services);
     groups_free(a->parts.groups);

@@ -12,6 +12,7 @@
 #include "cmd/agent/capture/capture.h"
 #include "cmd/agent/capture/guard.h"
 #include "cmd/agent/config/caller_keys.h"
+#include "cmd/agent/consul/consul.h"
 #include "cmd/agent/dns/names.h"
 #include "cmd/agent/ports/container_guard.h"
 #include "cmd/agent/containers/container_services.h"
@@ -78,7 +79,8 @@ static void excluded_ports(const struct agent *a, struct self *self, struct aren
 static void own_ports(const struct agent *a, struct self *self, struct arena *arena)
 {
     const struct agent_settings *s = &a->state.settings;
-    const uint16_t fixed[] = {s->outbound.port, s->inbound.port, s->admin.port, s->metrics.port, s->health.port, s->xds.port};
+    const uint16_t fixed[] = {s->outbound.port, s->inbound.port, s->admin.port, s->metrics.port, s->health.port, s->xds.port,
+                              s->consul_api.port};
     uint16_t *list = ARENA_ARRAY(arena, COUNT(fixed) + CAPTURE_DNS_MAX, uint16_t);
     size_t n = 0;
 
@@ -145,7 +147,15 @@ void agent_build_self(struct agent *a, const struct local_set *local, struct are
 
 void agent_rebuild_self(struct agent *a)
 {
-    agent_build_self(a, &a->state.local, &a->services_arena);
+    arena_done(&a->former_self_arena); /* nothing points to these any more */
+    a->former_self_arena = a->self_arena;
+    arena_init(&a->self_arena);
+    agent_build_self(a, &a->state.local, &a->self_arena);
+}
+
+static struct consul_containers containers_of(const struct agent *a)
+{
+    return (struct consul_containers){a->parts.container_services, a->containers, a->parts.container_guard};
 }
 
 /* A user or a unit that is not there stops a reload, but no start: a program that was removed must not keep the host out of the mesh. */
@@ -166,6 +176,7 @@ static bool goes_without(const struct agent *a, const struct findings *f)
 
 int agent_read_services(struct agent *a, struct err *err)
 {
+    const struct consul_containers containers = containers_of(a);
     struct local_set local;
     struct findings f;
     struct arena arena;
@@ -184,6 +195,7 @@ int agent_read_services(struct agent *a, struct err *err)
     a->state.local = local;
     map_done(&a->state.refused); /* a changed file may be acceptable now */
     container_services_add(a->parts.container_services);
+    consul_add_services(a->parts.consul, &containers);
     (void)groups_expand(a->parts.groups); /* it is new anyway */
     agent_rebuild_self(a); /* until now it points into the former files */
     (void)containers_refresh(a->containers); /* a plan follows in any case */
@@ -205,15 +217,30 @@ static bool is_guard_due(const struct agent *a)
            capture_state(a->state.capture) == CAPTURE_IN_FORCE;
 }
 
+/* Bring the services that follow those of the files up to date. */
+static void update_services(struct agent *a)
+{
+    const struct consul_containers containers = containers_of(a);
+
+    if (container_services_update(a->parts.container_services))
+        consul_add_services(a->parts.consul, &containers);
+    else if (!consul_update_services(a->parts.consul, &containers))
+        return;
+    (void)groups_expand(a->parts.groups); /* they are new anyway */
+    agent_apply_services(a, true);
+}
+
 void agent_apply_containers(struct agent *a)
 {
+    bool has_new_ports;
+
     if (a->state.is_stopping || a->state.is_replaced)
         return;
-    if (container_services_update(a->parts.container_services)) {
-        (void)groups_expand(a->parts.groups); /* they are new anyway */
-        agent_apply_services(a, true);
-    }
-    if (container_guard_refresh(a->parts.container_guard) || may_hold_calls(a) || is_guard_due(a))
+    update_services(a);
+    has_new_ports = container_guard_refresh(a->parts.container_guard);
+    if (has_new_ports) /* they show the addresses of Nomad's allocations */
+        update_services(a);
+    if (has_new_ports || may_hold_calls(a) || is_guard_due(a))
         agent_refresh_capture(a);
 }
 

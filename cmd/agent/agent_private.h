@@ -44,13 +44,14 @@ struct agent {
     struct task task;
     struct timer save_timer, check_timer, drain_timer;
     struct watch signals;
-    struct watch capture_watch;         /* of a plan under way; fd -1: none */
-    uint8_t capture_digest[HASH_BYTES]; /* of the last plan */
-    struct problem *pairs_problem;      /* the plan lacks some addresses */
-    uint8_t warned[HASH_BYTES];         /* of the warnings that were logged last */
-    int64_t idle_checked_ms;            /* when subscriptions were checked for use */
-    int64_t drain_until_ms;             /* 0: not stopping */
-    struct arena services_arena;        /* holds `local`, `self` and `excluded` of the state */
+    struct watch capture_watch;                 /* of a plan under way; fd -1: none */
+    uint8_t capture_digest[HASH_BYTES];         /* of the last plan */
+    struct problem *pairs_problem;              /* the plan lacks some addresses */
+    uint8_t warned[HASH_BYTES];                 /* of the warnings that were logged last */
+    int64_t idle_checked_ms;                    /* when subscriptions were checked for use */
+    int64_t drain_until_ms;                     /* 0: not stopping */
+    struct arena services_arena;                /* holds `local` of the state */
+    struct arena self_arena, former_self_arena; /* `self` and `excluded`, now and before */
     char *identity;      /* of callers that belong to no service; NULL if standalone */
     bool catalog_is_old; /* endpoints or the fallback have changed since it was read */
 };
@@ -110,7 +111,8 @@ void agent_build_self(struct agent *a, const struct local_set *local, struct are
 void agent_rebuild_self(struct agent *a);
 /* Read services.d into a fresh arena. After a failure the services in force stay. */
 int agent_read_services(struct agent *a, struct err *err);
-/* Follow the containers of this host, and the ports that are published to them. */
+/* Follow the containers of this host, the ports that are published to them, and the registrations
+ * by Consul's API. */
 void agent_apply_containers(struct agent *a);
 int agent_init_self(struct agent *a, struct err *err);
 /* Update the addresses that other hosts can dial. Returns true if they have changed. */

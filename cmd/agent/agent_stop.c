@@ -6,6 +6,7 @@
 
 #include "cmd/agent/capture/backstop.h"
 #include "cmd/agent/certs/certs.h"
+#include "cmd/agent/consul/consul.h"
 #include "cmd/agent/containers/containers.h"
 #include "cmd/agent/dns/names.h"
 #include "cmd/agent/firewall/self_test.h"
@@ -176,6 +177,7 @@ void agent_retire(struct agent *a, bool is_captured)
     xds_free(a->parts.xds);
     a->parts.xds = NULL;
     certs_retire(a->parts.certs);
+    consul_retire(a->parts.consul);
     health_free(a->parts.health);
     a->parts.health = NULL;
     drains_free(a->parts.drains);

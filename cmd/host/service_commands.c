@@ -298,6 +298,7 @@ static int list_run(const struct args *a)
         {"NAMESPACE", "namespace"}, {"NAME", "name"},       {"INSTANCE", "instance"},
         {"PORT", "port"},           {"GATEWAY", "gateway"}, {"REFUSED", "refused"},
         {"HEALTH", "health.state"}, {"DRAINED", "drained"}, {NULL, NULL}};
+    static const struct table_column more[] = {{"ONLY LISTED", "onlyListed"}, {NULL, NULL}};
     struct node *root = NULL;
     struct buf answer;
     struct arena arena;
@@ -316,7 +317,7 @@ static int list_run(const struct args *a)
         json_node(output_begin(&o), "items", list ? list : node_new(&arena, NODE_LIST));
         output_end(&o);
     } else if (code == EXIT_DONE) {
-        table_print(root, node_get(root, STR("services")), columns);
+        table_print_wide(root, node_get(root, STR("services")), columns, more);
     }
     buf_done(&answer);
     arena_done(&arena);

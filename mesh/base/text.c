@@ -203,6 +203,17 @@ static inline char *put_hex(char *at, uint64_t bits, unsigned digits)
 }
 
 /* Its version is 4; its variant takes the two bits behind that. */
+bool text_is_uuid(struct str s)
+{
+    for (size_t i = 0; i < s.n; i++) {
+        const bool is_gap = i == 8 || i == 13 || i == 18 || i == 23;
+
+        if (is_gap ? s.p[i] != '-' : !str_has(STR("0123456789abcdef"), s.p[i]))
+            return false;
+    }
+    return s.n == TEXT_UUID_BYTES;
+}
+
 void text_uuid(const uint64_t random[2], char out[TEXT_UUID_BYTES])
 {
     char *at = put_hex(out, random[0] >> 32, 8);

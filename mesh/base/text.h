@@ -20,6 +20,7 @@ bool base64url_decode_arena(struct str s, struct arena *a, struct str *out) MUST
 /* A random UUID (RFC 9562 5.4) of 128 random bits, without a NUL. */
 #define TEXT_UUID_BYTES 36
 void text_uuid(const uint64_t random[2], char out[TEXT_UUID_BYTES]);
+bool text_is_uuid(struct str s); /* of any version, in lower case */
 
 #define TEXT_ULID_MAX 27
 const char *text_ulid(int64_t wall_ms, char out[TEXT_ULID_MAX]); /* Crockford base 32, 26 letters */

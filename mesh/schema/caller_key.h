@@ -20,7 +20,9 @@ struct caller_key {
     bool is_user_unknown;
     uint32_t *other_users;
     size_t other_user_count;
-    struct str unit; /* "orders.service"; empty: any */
+    /* "orders.service"; empty: any. For a Nomad allocation, patterns such as "ID.*.scope" that are
+     * separated by spaces. */
+    struct str unit;
     struct cidr *containers;
     size_t container_count;
 };

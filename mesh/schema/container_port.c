@@ -19,5 +19,10 @@ bool container_port_is_chosen(const struct labels *labels, uint16_t port)
 
 uint16_t container_port_named(const struct labels *labels, uint16_t port)
 {
+    uint64_t named;
+
+    if (port >= DYNAMIC_PORT_FIRST &&
+        str_uint(labels_get(labels, STR(NAMED_PORT_LABEL)), 1, UINT16_MAX, &named))
+        return (uint16_t)named;
     return container_port_is_chosen(labels, port) ? container_port_of(labels) : port;
 }

@@ -547,6 +547,15 @@ void serve_set_listener(struct serve *s, int listen_fd)
     accept_more(s);
 }
 
+void serve_drain(struct serve *s)
+{
+    serve_set_listener(s, -1);
+    for (struct conn *c = s->conns; c; c = c->next) {
+        if (c->codec)
+            codec_drain(c->codec);
+    }
+}
+
 void serve_adopt(struct serve *s, struct io *io)
 {
     struct sockaddr_storage sa = {0};

@@ -76,6 +76,9 @@ struct serve *serve_new(struct loop *l, int listen_fd, const struct serve_option
 void serve_adopt(struct serve *s, struct io *io);
 /* Close the listening socket, and listen on `listen_fd` unless that is -1. Connections stay. */
 void serve_set_listener(struct serve *s, int listen_fd);
+/* Close the listening socket, and end each connection after the request that it has or is about to
+ * get. */
+void serve_drain(struct serve *s);
 /* Handshake new connections with this from now on (renewal swaps it); NULL is plain. */
 void serve_set_tls(struct serve *s, struct tls_context *tls);
 /* Close each connection with a request that awaits or streams its answer, if `must_end` says so.

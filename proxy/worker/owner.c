@@ -20,8 +20,8 @@
 #include "mesh/os/netlink.h"
 #include "mesh/os/sockdiag.h"
 
-#define DEPTH_MAX   16u   /* of control groups in a unit, and of slices */
-#define GROUPS_MAX  4096u /* cache entries */
+#define DEPTH_MAX   16u    /* of control groups in a unit, and of slices */
+#define GROUPS_MAX  16384u /* cache entries */
 #define DEVICES_MAX 64u
 
 struct owners {
@@ -252,7 +252,7 @@ static bool search_units(struct str unit, uint64_t group)
 
 static bool is_in_unit(struct owners *o, uint64_t group, struct str unit)
 {
-    char room[sizeof(group) + 256];
+    char room[sizeof(group) + OWNER_UNIT_BYTES];
     struct str key = {room, sizeof(group) + unit.n};
     char *known;
 
@@ -355,10 +355,24 @@ bool owner_has_unit(struct str unit)
     return search_units(unit, 0);
 }
 
+static bool matches_any(struct str patterns, struct str unit)
+{
+    struct str suffix, prefix;
+
+    while (str_next(&patterns, ' ', &suffix)) {
+        if (str_cut(&suffix, '*', &prefix) && unit.n >= prefix.n + suffix.n &&
+            str_starts(unit, prefix) && str_ends(unit, suffix))
+            return true;
+    }
+    return false;
+}
+
 bool owner_names_unit(struct str pattern, struct str unit)
 {
     size_t at;
 
+    if (str_has(pattern, '*'))
+        return matches_any(pattern, unit);
     if (!find_template_mark(pattern, &at))
         return str_eq(pattern, unit);
     return unit.n > pattern.n && str_starts(unit, str_sub(pattern, 0, at + 1)) &&

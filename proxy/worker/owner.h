@@ -16,6 +16,8 @@
 
 #include "mesh/schema/caller_key.h"
 
+#define OWNER_UNIT_BYTES 512u /* of the unit in a key */
+
 enum owner_state {
     OWNER_UNASKED,
     OWNER_KNOWN,
@@ -55,5 +57,6 @@ bool owner_is_told(void); /* does the kernel report the owner of a socket? */
 /* NULL if the unit of a connection can be identified; else the reason, with a remedy. */
 const char *owner_why_no_units(void);
 bool owner_has_unit(struct str unit); /* is the unit running? */
-/* Is `pattern` the name of the unit, or of its template ("worker@.service")? */
+/* Is `pattern` the name of the unit, or of its template ("worker@.service")? It may also be a list
+ * of names, separated by spaces, in each of which one '*' stands for any text. */
 bool owner_names_unit(struct str pattern, struct str unit);

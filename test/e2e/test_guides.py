@@ -380,6 +380,7 @@ def test_every_guide_with_commands_is_read():
         "taking-down",
         "kubernetes",
         "login",
+        "nomad",
     }, "PAGES must list every guide"
     for name, page in guides.items():
         todo = steps(page)

@@ -8,6 +8,7 @@ import reference
 SOURCES = reference.read_sources()
 # These look like metrics, but are names in Lua scripts and in Envoy's filters.
 NO_METRICS = {"envoy_on", "envoy_on_request", "envoy_on_response", "istio_authn"}
+NO_METRICS |= {"weft_namespace", "weft_service_port", "weft_protocol", "weft_version", "weft_label_"}  # Consul's meta
 
 
 @pytest.mark.parametrize("name", reference.PAGES)

@@ -254,7 +254,8 @@ bool agent_has_port(const struct agent_settings *s, uint16_t port)
     if (s->dns && port >= s->dns_port && port < s->dns_port + CAPTURE_DNS_MAX)
         return true; /* one for each nameserver */
     return port == s->outbound.port || port == s->inbound.port || port == s->admin.port ||
-           port == s->metrics.port || port == s->health.port || (s->xds.family && port == s->xds.port);
+           port == s->metrics.port || port == s->health.port || (s->xds.family && port == s->xds.port) ||
+           (s->consul_api.family && port == s->consul_api.port);
 }
 
 #define REPORT(r, at, key, code, ...)                                                              \

@@ -74,6 +74,42 @@ static int check_conntrack_max(struct str text, struct err *err)
     return err_set(err, ERR_INVALID, "must be auto, off, or a number from 1 to %u", CONNTRACK_LIMIT_MAX);
 }
 
+/* Consul's configuration writes the domain with a final dot. */
+static struct str without_final_dot(struct str domain)
+{
+    return str_ends(domain, STR(".")) ? str_sub(domain, 0, domain.n - 1) : domain;
+}
+
+static int check_consul_domain(struct str text, struct err *err)
+{
+    struct str rest = without_final_dot(text), label;
+    bool is_valid = rest.n > 0 && rest.n <= 128 && !str_ends(rest, STR("."));
+
+    while (is_valid && str_next(&rest, '.', &label))
+        is_valid = identity_label_ok(label);
+    return is_valid ? 0 : err_set(err, ERR_INVALID, "must be off, or a domain in lower case, such as consul");
+}
+
+static int check_consul_datacenter(struct str text, struct err *err)
+{
+    bool is_valid = text.n > 0 && text.n <= 63;
+
+    for (size_t i = 0; is_valid && i < text.n; i++)
+        is_valid = text.p[i] && strchr("abcdefghijklmnopqrstuvwxyz0123456789-_", text.p[i]);
+    return is_valid ? 0 : err_set(err, ERR_INVALID, "must be up to 63 lower-case letters, digits, '-' and '_'");
+}
+
+static int check_consul_users(struct str list, struct err *err)
+{
+    struct str item;
+
+    while (str_next(&list, ',', &item)) {
+        if (str_trim(item).n == 0 || str_has(str_trim(item), ' '))
+            return err_set(err, ERR_INVALID, "must be names or numbers of users, separated by commas");
+    }
+    return 0;
+}
+
 bool agent_allows_container(const struct agent_settings *s, struct str ns, struct str name)
 {
     struct str list = s->container_services, item, its_ns, its_name;
@@ -182,6 +218,14 @@ static const struct field rows[] = {
      .flags = FIELD_MAY_BE_OFF, .meaning = "Address that serves only the health pages, for load balancers."},
     {"xds", FIELD_ADDRESS, SCHEMA_AT(agent_settings, xds), .flags = FIELD_MAY_BE_OFF,
      .meaning = "Loopback address for gRPC programs that cannot use the socket /run/weft/xds.sock, such as 127.0.0.1:15010. By default off."},
+    {"consul_api", FIELD_ADDRESS, SCHEMA_AT(agent_settings, consul_api), .flags = FIELD_MAY_BE_OFF,
+     .meaning = "Address at which programs and containers of this host reach Consul's HTTP API, such as 127.0.0.1:8500. By default off."},
+    {"consul_domain", FIELD_STRING, SCHEMA_AT(agent_settings, consul_domain), .check = check_consul_domain,
+     .meaning = "Domain in which Consul's DNS names are answered, such as consul. By default off."},
+    {"consul_datacenter", FIELD_STRING, SCHEMA_AT(agent_settings, consul_datacenter), SCHEMA_DEFAULT("dc1"), .check = check_consul_datacenter,
+     .meaning = "Name of the datacenter in Consul's API and DNS names."},
+    {"consul_users", FIELD_STRING, SCHEMA_AT(agent_settings, consul_users), .check = check_consul_users,
+     .meaning = "Users who may register services at consul_api, besides root; names or numbers, separated by commas."},
     {"page_hosts", FIELD_TEXT, SCHEMA_AT(agent_settings, page_hosts), SCHEMA_DEFAULT(""),
      .meaning = "Host names under which admin and metrics can be reached, besides IP addresses and localhost; separated by commas."},
     {"access_log", FIELD_TEXT, SCHEMA_AT(agent_settings, access_log), SCHEMA_DEFAULT(""),
@@ -292,6 +336,19 @@ bool agent_has_page_host(const struct agent_settings *s, struct str host)
     return false;
 }
 
+/* Check the keys for Consul against the others, and bring the domain into its one form. */
+static int settle_consul(struct agent_settings *s, bool is_standalone, const char *path, struct err *err)
+{
+    s->consul_domain = str_eq(s->consul_domain, STR("off")) ? STR_NONE : without_final_dot(s->consul_domain);
+    if (is_standalone && (s->consul_api.family || s->consul_domain.n))
+        return err_set(err, ERR_INVALID, "%s: consul_api and consul_domain need a server, and do not work with --standalone", path);
+    if (s->consul_domain.n && !s->dns)
+        return err_set(err, ERR_INVALID, "%s: consul_domain needs dns = on", path);
+    if (s->consul_users.n && !s->consul_api.family)
+        return err_set(err, ERR_INVALID, "%s: consul_users needs consul_api", path);
+    return 0;
+}
+
 /* Refuse the level and the keys that a member takes from its server. Release 0.4.0 accepted
  * resilient_defaults = off, so that line is still allowed. */
 static int check_member_compatibility(const struct compatibility *c, const char *path,
@@ -346,6 +403,8 @@ int agent_settings_read(const char *config_dir, const char *state_dir, const cha
         rc = check_page_hosts(&s, path, err);
     if (rc == 0 && s.xds.family && !addr_is_loopback(&s.xds))
         rc = err_set(err, ERR_INVALID, "%s: xds: programs of this host alone may use it, so it is a loopback address, such as 127.0.0.1:15010", path);
+    if (rc == 0)
+        rc = settle_consul(&s, standalone_dir != NULL, path, err);
     if (rc == 0 && !standalone_dir)
         rc = check_member_compatibility(&s.compatibility, path, err);
     if (rc == 0 && exclude_read(&s.exclude_texts, account_cache_user, account_cache_group, &a, &s.exclude, err))

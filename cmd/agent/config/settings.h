@@ -67,6 +67,10 @@ struct agent_settings {
     struct addr outbound,
         inbound; /* capture ports, on wildcard and loopback addresses of both families */
     struct addr admin, metrics, health, xds; /* family 0: off */
+    struct addr consul_api;                  /* likewise */
+    struct str consul_domain;                /* in lower case, without final dot; empty: off */
+    struct str consul_datacenter;
+    struct str consul_users; /* names or numbers, separated by commas */
     uint16_t dns_port;
     uint32_t gossip_port; /* 0: gossip is off on this host */
 };

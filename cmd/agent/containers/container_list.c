@@ -2,6 +2,7 @@
 
 #include <string.h>
 
+#include "mesh/base/text.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/schema/container_port.h"
@@ -188,6 +189,16 @@ void container_write(const struct container *c, struct json_writer *w)
 }
 
 /* ---- labels ---- */
+
+struct str container_allocation(const struct container *c)
+{
+    const size_t at = c->name.n - TEXT_UUID_BYTES;
+
+    if (c->name.n <= TEXT_UUID_BYTES || c->name.p[at - 1] != '-' ||
+        !text_is_uuid(str_sub(c->name, at, TEXT_UUID_BYTES)))
+        return STR_NONE;
+    return str_sub(c->name, at, TEXT_UUID_BYTES);
+}
 
 int container_read_service(const struct container *c, struct container_service *out,
                            struct err *err)

@@ -75,6 +75,8 @@ void container_list_done(struct container_list *l);
 void container_add_binding(struct container *c, struct str port, struct str host_port,
                            struct str ip);
 void container_write(const struct container *c, struct json_writer *w);
+/* The UUID with which Nomad ends the name of a task's container; else empty. */
+struct str container_allocation(const struct container *c);
 
 /* ERR_MISSING: it has no label weft.service. ERR_DENIED: it has a refusal. */
 int container_read_service(const struct container *c, struct container_service *out,

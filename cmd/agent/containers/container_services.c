@@ -32,6 +32,7 @@ struct container_services {
     struct addr *known; /* of the last plan */
     bool holds_calls;
     bool is_consulted;
+    bool follows_allocations;
     bool has_runtime, is_reviewing;
     uint64_t reviewed_links;
     int64_t review_began_ms;  /* 0: never */
@@ -60,7 +61,8 @@ static bool is_wanted(const struct container_services *c)
 
     for (size_t i = 0; i < c->file_count; i++)
         has_names |= caller_has_container_names(c->agent->local.container_keys[i]);
-    return has_names || c->agent->settings.container_services.n > 0;
+    return has_names || c->agent->settings.container_services.n > 0 ||
+           (c->follows_allocations && c->has_runtime);
 }
 
 static bool is_published_at(const struct container_binding *b, const struct addr *app)
@@ -97,7 +99,8 @@ static bool has_application(const struct container_services *c, const struct con
 
 static bool matters(const struct container_services *c, const struct container *x)
 {
-    return has_application(c, x) || (is_wanted(c) && (x->labels || is_named(c, x)));
+    return has_application(c, x) || (c->follows_allocations && container_allocation(x).n) ||
+           (is_wanted(c) && (x->labels || is_named(c, x)));
 }
 
 static void describe(const struct container_services *c, struct buf *out)
@@ -395,6 +398,15 @@ void container_services_consult(struct container_services *c, bool is_consulted)
         return;
     c->is_consulted = is_consulted;
     c->has_had_application = false;
+    c->is_new = true;
+    follow_need(c);
+}
+
+void container_services_follow_allocations(struct container_services *c, bool is_followed)
+{
+    if (!c || c->follows_allocations == is_followed)
+        return;
+    c->follows_allocations = is_followed;
     c->is_new = true;
     follow_need(c);
 }

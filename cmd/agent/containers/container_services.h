@@ -36,6 +36,8 @@ void container_services_free(struct container_services *c);
 void container_services_add(struct container_services *c);
 /* Has the containers listed although no setting names any. */
 void container_services_consult(struct container_services *c, bool is_consulted);
+/* Has the containers of Nomad's allocations followed, if the host has a runtime. */
+void container_services_follow_allocations(struct container_services *c, bool is_followed);
 /* While nothing needs the watcher, has the containers listed for a few seconds after `links` has
  * changed, and now and then. That finds labels without effect, and the aliases of open services. */
 void container_services_review(struct container_services *c, bool has_runtime, uint64_t links);

@@ -184,7 +184,7 @@ static void load(struct drains *d)
 
 static void notify_changed(const struct drains *d)
 {
-    agent_notify(d->agent, AGENT_DRAINS_CHANGED);
+    agent_notify(d->agent, AGENT_OFFER_CHANGED);
     agent_notify(d->agent, AGENT_STATUS_CHANGED);
 }
 

@@ -23,12 +23,10 @@
 #define FAST_INTERVAL_MIN_MS 250  /* between checks while the state is about to change */
 #define JITTER               10   /* percent, in both directions */
 #define CLOSE_GAP_MS         1000 /* for a withdrawal to reach callers, who then connect again */
-#define REGISTER_GAP_MS      2000 /* a server allows 60 registrations a minute */
-#define REGISTER_BURST       10   /* registrations at once; then one for each gap */
 
 static const char *const state_names[] = {"starting", "healthy", "unhealthy"};
 
-enum { NOTE_DUE = 1, NOTE_TELL = 2, NOTE_CLOSE = 4 };
+enum { NOTE_DUE = 1, NOTE_CLOSE = 2 };
 
 struct verdict {
     enum health_state state;
@@ -64,10 +62,7 @@ struct health {
     const struct drains *drains;
     struct watched *first;
     struct probe_tools tools;
-    struct task task;
-    struct timer tell_timer;
-    bool has_started;    /* the services that were there at the start are followed */
-    int64_t register_ms; /* when the allowance of registrations is full again */
+    bool has_started; /* the services that were there at the start are followed */
 };
 
 /* ---- on disk ---- */
@@ -168,20 +163,6 @@ static void close_connections(struct watched *w)
 
 /* ---- registration ---- */
 
-void health_report(struct health *h)
-{
-    int64_t now = h ? loop_now_ms(h->agent->loop) : 0;
-
-    if (!h || !h->agent->uplink)
-        return; /* a standalone agent has no server */
-    if (h->register_ms - now > (int64_t)REGISTER_GAP_MS * REGISTER_BURST) {
-        timer_set(&h->tell_timer, h->register_ms - (int64_t)REGISTER_GAP_MS * REGISTER_BURST);
-        return;
-    }
-    h->register_ms = MAX(h->register_ms, now) + REGISTER_GAP_MS;
-    agent_notify(h->agent, AGENT_OFFER_CHANGED);
-}
-
 static void report_change(struct watched *w)
 {
     bool is_bad = w->run.state == HEALTH_BAD;
@@ -194,7 +175,7 @@ static void report_change(struct watched *w)
         log_info("service is healthy name=%.*s", STR_ARG(w->name));
     schedule_closing(w);
     save(w->health);
-    health_report(w->health);
+    agent_notify(w->health->agent, AGENT_OFFER_CHANGED);
 }
 
 /* ---- results ---- */
@@ -446,9 +427,9 @@ struct str health_withdrawn(const struct health *h, const struct local_service *
 {
     const struct watched *w = h && s->check ? find(h, s) : NULL;
 
-    if (h && drains_has(h->drains, s))
+    if (h && drains_has(h->drains, s) && !str_eq(s->withdrawn, STR(WITHDRAWN_DEREGISTERED)))
         return STR(WITHDRAWN_DRAINED);
-    if (s->withdrawn.n) /* by the runtime of its container */
+    if (s->withdrawn.n) /* by the runtime of its container, or by Consul's API */
         return s->withdrawn;
     if (!w || w->run.state == HEALTH_GOOD)
         return STR_NONE;
@@ -577,10 +558,9 @@ void health_metrics(const struct health *h, struct buf *out)
     }
 }
 
-static void run(struct task *t, unsigned notes)
+const struct probe_tools *health_tools(const struct health *h)
 {
-    (void)notes;
-    health_report(CONTAINER(t, struct health, task));
+    return &h->tools;
 }
 
 /* For HTTPS. Without it those checks fail with a reason. */
@@ -607,8 +587,6 @@ struct health *health_new(struct agent_state *a, const struct drains *drains)
     h->tools =
         (struct probe_tools){.loop = a->loop, .mark = a->settings.marks.own, .https = make_tls()};
     h->tools.resolver = resolver_new(a->loop, a->settings.resolv_conf, h->tools.mark);
-    task_init(&h->task, a->loop, run);
-    timer_init(&h->tell_timer, &h->task, NOTE_TELL);
     health_follow(h);
     h->has_started = true;
     return h;
@@ -624,8 +602,6 @@ void health_free(struct health *h)
         h->first = w->next;
         stop(w);
     }
-    timer_stop(&h->tell_timer);
-    task_forget(&h->task);
     tls_context_unref(h->tools.https);
     resolver_free(h->tools.resolver);
     mem_free(h);

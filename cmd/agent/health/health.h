@@ -21,6 +21,7 @@
 struct agent_state;
 struct drains;
 struct health;
+struct probe_tools;
 struct problems;
 
 struct health *health_new(struct agent_state *a, const struct drains *drains);
@@ -28,7 +29,8 @@ void health_free(struct health *h); /* NULL is fine, here and below */
 void health_follow(struct health *h);
 /* Take the saved states again, after another process may have changed them. */
 void health_reload(struct health *h);
-void health_report(struct health *h); /* send the new states to the server, rate-limited */
+/* What other checks need for their probes. It lives as long as `h`, which must not be NULL. */
+const struct probe_tools *health_tools(const struct health *h);
 /* Return why callers must not use the service, including a drain, or an empty text. */
 struct str health_withdrawn(const struct health *h, const struct local_service *s);
 /* Record a heartbeat of the application; `failure` is empty if it is healthy. ERR_MISSING: no

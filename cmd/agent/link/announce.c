@@ -17,6 +17,10 @@
 #include "proxy/worker/plaintext.h"
 
 #define REPORT_MS 1000 /* between looks for something that the server does not know yet */
+/* A server closes the session of a host that registers more than 60 times in a minute. These allow
+ * 59, and link_withdraw() needs one. */
+#define REGISTER_BURST  16
+#define REGISTER_GAP_MS 1400
 
 /* Do calls to the host's own address get mutual TLS? They come here, and there is a certificate for
  * them. */
@@ -47,11 +51,10 @@ static size_t count_members(const struct link *l)
 static void write_services(struct link *l, bool serves, struct json_writer *w)
 {
     struct arena labels;
-    struct buf one;
 
+    l->uplink.offers_sent++;
     l->members = 0;
     arena_init(&labels);
-    buf_init(&one, LIMIT_SYNC_FRAME_BYTES);
     json_array(w, "services");
     for (size_t i = 0; i < l->agent->local.service_count; i++) {
         struct local_service s = l->agent->local.services[i];
@@ -67,13 +70,15 @@ static void write_services(struct link *l, bool serves, struct json_writer *w)
             s.other_addresses = l->agent->self.addresses;
             s.other_address_count = l->agent->self.address_count;
         }
-        buf_clear(&one);
-        sync_write_registration(&s, &one);
-        w->out->failed |= one.failed;
-        json_raw(w, NULL, buf_str(&one));
+        sync_write_registration(&s, json_slot(w, NULL));
+    }
+    for (size_t i = 0; i < l->agent->listed_count; i++) {
+        struct local_service s = l->agent->listed[i];
+
+        s.withdrawn = health_withdrawn(l->options.health, &s);
+        sync_write_registration(&s, json_slot(w, NULL));
     }
     json_end(w);
-    buf_done(&one);
     arena_done(&labels);
 }
 
@@ -234,6 +239,22 @@ void announce_changes(struct link *l)
         link_send_problems(l);
 }
 
+/* Take one registration from the allowance. If there is none, link_register() is called again when
+ * there is. */
+static bool take_allowance(struct link *l)
+{
+    const int64_t now_ms = loop_now_ms(l->agent->loop);
+    const int64_t due_ms = l->paced_ms - (int64_t)REGISTER_GAP_MS * (REGISTER_BURST - 1);
+
+    if (now_ms < due_ms) {
+        timer_set(&l->pace, due_ms);
+        return false;
+    }
+    timer_stop(&l->pace);
+    l->paced_ms = MAX(l->paced_ms, now_ms) + REGISTER_GAP_MS;
+    return true;
+}
+
 void link_register(struct link *l)
 {
     struct buf b;
@@ -250,6 +271,8 @@ void link_register(struct link *l)
         task_wake(&l->task, NOTE_RENEW);
         return;
     }
+    if (!take_allowance(l))
+        return;
     coverage_on_register(l->agent->coverage);
     w = link_begin_message(&b, MESSAGE_REGISTER);
     /* While iptables is still at work after a restart, what the hello has said stays true. */

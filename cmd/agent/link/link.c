@@ -61,6 +61,7 @@ static void close_session(struct link *l)
     timer_stop(&l->ping);
     timer_stop(&l->pong);
     timer_stop(&l->report);
+    timer_stop(&l->pace);
     timer_stop(&l->silence);
 }
 
@@ -295,6 +296,8 @@ static void run(struct task *t, unsigned notes)
         certs_check_clock(l->options.certs);
         announce_changes(l);
     }
+    if (l->up && !l->withdrawn && (notes & NOTE_REGISTER))
+        link_register(l);
     if (l->up && (notes & NOTE_IO))
         read_some(l);
 }
@@ -353,6 +356,7 @@ struct link *link_new(struct agent_state *a, const struct link_options *o, struc
     timer_init(&l->pong, &l->task, NOTE_NO_PONG);
     timer_init(&l->silence, &l->task, NOTE_SILENCE);
     timer_init(&l->report, &l->task, NOTE_REPORT);
+    timer_init(&l->pace, &l->task, NOTE_REGISTER);
     l->resolver = resolver_new(a->loop, a->settings.resolv_conf, a->settings.marks.own);
     l->revoked_hosts = revoked_hosts_new(a, REVOKED_HOSTS_MAX);
     stamp_load(&l->stamp, a->files);
@@ -388,6 +392,7 @@ void link_free(struct link *l)
     timer_stop(&l->pong);
     timer_stop(&l->report);
     timer_stop(&l->silence);
+    timer_stop(&l->pace);
     task_forget(&l->task);
     receive_clear_withheld(l);
     revoked_hosts_free(l->revoked_hosts);

@@ -31,7 +31,7 @@ struct link_options {
 /* Start to connect. state.uplink is set until link_free(). */
 struct link *link_new(struct agent_state *a, const struct link_options *o, struct err *err);
 void link_free(struct link *l);
-/* Send the services of this host. */
+/* Send the services of this host. After many changes that is delayed by a second or two. */
 void link_register(struct link *l);
 /* Report soon that the host serves or has new certificates. `l` may be NULL. */
 void link_report_soon(struct link *l);

@@ -118,7 +118,8 @@ static void commit_refusals(struct link *l)
     struct agent_state *a = l->agent;
     bool is_same = same_names(&a->refused, &l->refusing);
 
-    l->uplink.is_registering = false;
+    l->uplink.is_registering = l->pace.at_ms != 0;
+    l->uplink.offers_answered = l->uplink.offers_sent;
     if (l->refusing.count == 0)
         l->uplink.refusals[0] = '\0';
     map_done(&a->refused);

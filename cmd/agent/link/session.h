@@ -28,6 +28,7 @@ enum {
     NOTE_REPORT = 64,
     NOTE_RENEW = 128,
     NOTE_NO_PONG = 256,
+    NOTE_REGISTER = 512,
 };
 
 /* One HOST:PORT. A name is looked up when its time is over, and after each failure: it may have
@@ -47,6 +48,8 @@ struct link {
     struct map refusing; /* the refusals of the answer under way; see state.refused */
     struct task task;
     struct timer retry, ping, pong, silence, report;
+    struct timer pace;     /* runs while a registration is held back */
+    int64_t paced_ms;      /* when the allowance of registrations is full again */
     struct fetch *fetch;   /* connecting */
     struct fetch *showing; /* what the server once said of this host */
     bool has_shown;        /* and it was no member all the same */

@@ -9,6 +9,7 @@
 #include "cmd/agent/certs/certs.h"
 #include "cmd/agent/certs/file_certs.h"
 #include "cmd/agent/dns/names.h"
+#include "cmd/agent/consul/consul.h"
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/health.h"
 #include "cmd/agent/health/last_instance.h"
@@ -159,15 +160,18 @@ static void page_xds(struct agent_parts *a, struct serve_request *r)
 
 static void write_services(const struct agent_parts *a, struct json_writer *w)
 {
+    const size_t count = a->state->local.service_count;
+
     json_array(w, "services");
-    for (size_t i = 0; i < a->state->local.service_count; i++) {
-        const struct local_service *s = &a->state->local.services[i];
+    for (size_t i = 0; i < count + a->state->listed_count; i++) {
+        const struct local_service *s =
+            i < count ? &a->state->local.services[i] : &a->state->listed[i - count];
 
         json_object(w, NULL);
         json_str(w, "namespace", s->ns);
         json_str(w, "name", s->name);
         json_uint(w, "port", s->port);
-        json_bool(w, "gateway", s->is_gateway && !model_has_callers(s));
+        json_bool(w, "gateway", s->is_gateway && !model_has_callers(s) && !s->consul.n);
         json_bool(w, "refused", agent_is_refused(a->state, s));
         if (s->instance.n)
             json_str(w, "instance", s->instance);
@@ -177,6 +181,7 @@ static void write_services(const struct agent_parts *a, struct json_writer *w)
         }
         json_flag(w, "published", container_guard_is_forwarded(a->container_guard, s));
         health_json(a->health, s, w);
+        consul_service_json(a->consul, s, w);
         json_end(w);
     }
     json_end(w);

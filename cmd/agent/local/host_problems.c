@@ -2,6 +2,7 @@
 
 #include "cmd/agent/certs/certs.h"
 #include "cmd/agent/config/services.h"
+#include "cmd/agent/consul/consul.h"
 #include "cmd/agent/containers/container_services.h"
 #include "cmd/agent/dns/resolved.h"
 #include "cmd/agent/firewall/firewall_gate.h"
@@ -236,6 +237,17 @@ static bool is_of_this_host(const struct agent_parts *a, const struct addr *at)
     return is_ours;
 }
 
+static bool is_deregistered(const struct agent_parts *a, const struct addr *app)
+{
+    for (size_t i = 0; i < a->state->local.service_count; i++) {
+        const struct local_service *s = &a->state->local.services[i];
+
+        if (s->app.port == app->port)
+            return str_eq(s->withdrawn, STR(WITHDRAWN_DEREGISTERED));
+    }
+    return false;
+}
+
 /* Report an application that does not listen now; past failures do not matter. The sockets of
  * containers are not visible here. */
 static void check_application(const struct agent_parts *a, struct problems *p,
@@ -243,7 +255,7 @@ static void check_application(const struct agent_parts *a, struct problems *p,
 {
     char at[ADDR_TEXT_MAX];
 
-    if (is_of_this_host(a, &c->local) && !port_is_open(&c->local))
+    if (is_of_this_host(a, &c->local) && !is_deregistered(a, &c->local) && !port_is_open(&c->local))
         problems_note(p,
                       "nothing listens at %s, where service %.*s is called: start the application",
                       addr_format(&c->local, at), STR_ARG(c->service_name));
@@ -343,6 +355,7 @@ void host_problems(const struct agent_parts *a, struct problems *p)
     groups_problems(a->groups, p);
     container_services_problems(a->container_services, p);
     container_guard_problems(a->container_guard, p);
+    consul_problems(a->consul, p);
     firewall_gate_problems(a->firewall_gate, p);
     firewall_level_problems(a->state, p);
     coverage_problems(a->state->coverage, p);

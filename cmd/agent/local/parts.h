@@ -35,6 +35,7 @@ struct agent_parts {
 
     /* These are also NULL in a standalone agent. */
     struct certs *certs;
+    struct consul *consul; /* also NULL while consul_api is off */
     struct container_services *container_services;
     struct link *link;
     struct neighbours *neighbours;

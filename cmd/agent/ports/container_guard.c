@@ -42,6 +42,11 @@ static bool is_translated(const struct container_guard *g, uint16_t port)
     return published_ports_families(&g->published, port) > 0;
 }
 
+const struct published_ports *container_guard_published(const struct container_guard *g)
+{
+    return g ? &g->published : NULL;
+}
+
 bool container_guard_is_dual_stack(const struct container_guard *g, uint16_t port)
 {
     return g && published_ports_families(&g->published, port) > 1;

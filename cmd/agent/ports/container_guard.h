@@ -18,6 +18,7 @@ struct containers;
 struct gate_port;
 struct local_service;
 struct problems;
+struct published_ports;
 
 struct container_guard *container_guard_new(struct agent_state *a,
                                             const struct containers *networks,
@@ -27,6 +28,8 @@ struct container_guard *container_guard_new(struct agent_state *a,
 void container_guard_free(struct container_guard *g);
 /* Probes the registered ports. Returns true if one leads elsewhere than before. */
 bool container_guard_refresh(struct container_guard *g);
+/* Where NAT leads the registered ports, as last probed. */
+const struct published_ports *container_guard_published(const struct container_guard *g);
 /* Is the port published to a container by NAT in both families? */
 bool container_guard_is_dual_stack(const struct container_guard *g, uint16_t port);
 /* Is it published at the address at which other hosts call it? */

@@ -31,7 +31,7 @@ enum agent_event {
     AGENT_CAPTURE_CHANGED,    /* an input of the capture rules, such as a bridge */
     AGENT_CONTAINERS_CHANGED, /* containers, or the ports that are published to them */
     AGENT_FIREWALL_CHANGED,   /* the rules of a host with legacy iptables, which has no events */
-    AGENT_DRAINS_CHANGED,     /* the set of drained services */
+    AGENT_CONSUL_CHANGED,     /* the registrations by Consul's API, or their health */
     AGENT_OFFER_CHANGED,      /* the set of services that callers may use */
     AGENT_STATUS_CHANGED,     /* a problem or the status line */
     AGENT_NEIGHBOURS_CHANGED, /* the set of hosts that gossip considers dead */
@@ -62,8 +62,10 @@ struct agent_state {
 
     /* This host. */
     struct agent_settings settings;
-    struct agent_member member;      /* link.c writes a new name */
-    struct local_set local;          /* groups.c appends the services of groups */
+    struct agent_member member;   /* link.c writes a new name */
+    struct local_set local;       /* groups.c appends the services of groups */
+    struct local_service *listed; /* registered, but without rules; consul/offer.c writes it */
+    size_t listed_count;
     struct map refused;              /* a set of "NS/NAME"; link.c writes the server's answer */
     bool is_shut_out;                /* ejected or removed, so all are refused; see coverage.h */
     struct self self;                /* the compiler's input: `local` without what is refused */

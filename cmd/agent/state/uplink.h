@@ -15,6 +15,8 @@ struct uplink {
     char clock_skew[256]; /* a sentence about a skew that breaks certificates, or "" */
     bool is_registering;  /* no server has answered the last change of the services yet */
     char refusals[2048];  /* of its last answer: a line "NAMESPACE/NAME: why" for each */
+    uint64_t offers_sent; /* hellos and registrations */
+    uint64_t offers_answered; /* offers_sent at the last answer */
 
     /* Send a message and release `body`. Without a session the message is lost. */
     void (*send)(struct uplink *u, struct buf *body);

@@ -1,0 +1,23 @@
+/* The routes below /v1/agent of Consul's API: this host, its services and their checks.
+ *
+ * Flow:      consul.c has checked who asks. Changes go to the registry.
+ * Errors:    a status with a sentence in plain text, as in Consul. A refused registration is also a
+ *            note of `weft status`, because schedulers only log it.
+ * Threads:   the control thread.
+ */
+#pragma once
+
+#include "cmd/agent/consul/offer.h"
+#include "proxy/rpc/serve.h"
+
+struct consul_agent_api {
+    struct agent_state *agent;
+    struct consul_registry *registry;
+    struct consul_offer *offer;
+};
+
+/* Answer the request. Returns false, and does nothing, if it has none of these routes. */
+bool consul_agent_api_handle(const struct consul_agent_api *api, struct serve_request *r);
+/* Answer with a sentence. */
+void consul_answer_text(struct serve_request *r, unsigned status, const char *fmt, ...)
+    PRINTF_LIKE(3, 4);

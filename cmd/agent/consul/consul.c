@@ -1,0 +1,272 @@
+#include "cmd/agent/consul/consul.h"
+
+#include "cmd/agent/config/account_cache.h"
+#include "cmd/agent/consul/agent_api.h"
+#include "cmd/agent/containers/containers.h"
+#include "cmd/agent/state/state.h"
+#include "mesh/base/limits.h"
+#include "mesh/base/mem.h"
+#include "mesh/os/local_address.h"
+#include "mesh/os/problems.h"
+#include "mesh/os/sockdiag.h"
+
+#define LISTEN_AGAIN_MS 1000
+/* Limit (Hosts): Connections to Consul's API. If exceeded: Further ones wait. */
+#define CONNECTIONS_MAX 4096
+
+struct consul {
+    struct consul_agent_api api; /* its registry is NULL once a successor serves */
+    const struct containers *networks;
+    struct serve *serve;
+    struct sockdiag sockets;
+    struct task task;
+    struct timer listen_timer;
+    struct problem *not_listening;
+};
+
+/* ---- access ---- */
+
+static bool is_local(const struct addr *peer)
+{
+    return addr_is_loopback(peer) || local_address_exists(peer);
+}
+
+/* A page of another site must not reach the API through a name of its own that points here. */
+static bool has_allowed_host(const struct consul *c, const struct serve_request *r)
+{
+    const struct agent_settings *s = &c->api.agent->settings;
+    const struct str host = http_host_name(r->head->authority);
+    struct str domain = host, label;
+    struct addr ip;
+
+    while (str_cut(&domain, '.', &label))
+        ;
+    return domain.n == host.n || addr_parse_ip(host, &ip) || agent_has_page_host(s, host) ||
+           str_eq_nocase(domain, STR("internal")) || str_eq_nocase(domain, STR("consul"));
+}
+
+static bool may_write(const struct agent_settings *s, uint32_t user)
+{
+    struct str list = s->consul_users, name;
+    struct err ignored; /* an unknown user may not write */
+    uint32_t listed;
+
+    while (user != 0 && str_next(&list, ',', &name)) {
+        if (account_cache_user(str_trim(name), &listed, &ignored) == 0 && listed == user)
+            return true;
+    }
+    return user == 0;
+}
+
+static int check_writer(struct consul *c, const struct serve_request *r, struct err *err)
+{
+    const struct agent_settings *s = &c->api.agent->settings;
+    struct sockdiag_socket client;
+    const int found = sockdiag_find(&c->sockets, &r->peer, &r->local, 0, &client, err);
+
+    if (found < 0)
+        return err_wrap(err, "the client's user is not known, which needs the module tcp_diag");
+    /* A closed socket has the user 0, and one with the agent's mark relays somebody else. */
+    if (!found || client.inode == 0 || (client.mark & s->marks.own))
+        return err_set(err, ERR_DENIED, "only programs in the network of this host may write");
+    if (!may_write(s, client.uid))
+        return err_set(err, ERR_DENIED,
+                       "user %u may not write: add it to consul_users in agent.ini, and restart "
+                       "the agent",
+                       client.uid);
+    return 0;
+}
+
+static bool is_read(const struct serve_request *r)
+{
+    return str_eq(r->method, STR("GET")) || str_eq(r->method, STR("HEAD"));
+}
+
+static int check_access(struct consul *c, const struct serve_request *r, struct err *err)
+{
+    if (!is_local(&r->peer) && !containers_has_address(c->networks, &r->peer))
+        return err_set(err, ERR_DENIED, "only programs and containers of this host may ask");
+    if (!has_allowed_host(c, r))
+        return err_set(err, ERR_DENIED,
+                       "ask by IP address, or add this host name to page_hosts in agent.ini");
+    if (is_read(r) || check_writer(c, r, err) == 0)
+        return 0;
+    problem_raise_on(STR("consul access"), PROBLEM_NOTE, "Consul's API has refused a client: %s",
+                     err->text);
+    return -1;
+}
+
+/* ---- requests ---- */
+
+static void answer_unsupported(struct serve_request *r)
+{
+    static const struct {
+        const char *prefix, *what, *remedy;
+    } rows[] = {
+        {"/v1/kv/", "keys", "keep them in Nomad's variables, or in Vault"},
+        {"/v1/txn", "keys", "keep them in Nomad's variables, or in Vault"},
+        {"/v1/session/", "sessions and locks", "use Nomad's variable locks, or etcd"},
+        {"/v1/acl/", "ACLs", "remove Nomad's service_identity and task_identity, or the login"},
+        {"/v1/connect/", "Connect", "call services by name"},
+        {"/v1/agent/connect/", "Connect", "call services by name"},
+        {"/v1/config", "configuration entries", "use weft apply on the server"},
+        {"/v1/agent/maintenance", "maintenance of a node", "use weft drain --all"},
+        {"", "a route", "configure the client so that it needs only discovery and registration"},
+    };
+    struct str rest = r->path, part;
+    size_t i = 0;
+
+    while (!str_starts(r->path, str_from(rows[i].prefix)))
+        i++;
+    /* Further parts of the path are names, such as that of a key. */
+    for (size_t parts = *rows[i].prefix ? 3 : 4; parts > 0; parts--)
+        (void)str_next(&rest, '/', &part);
+    part = str_sub(r->path, 0, MIN(r->path.n - rest.n, 64));
+    problem_raise_on(str_from(rows[i].what), PROBLEM_NOTE,
+                     "a client has asked Consul's API for %s that weft does not have (%.*s): %s",
+                     rows[i].what, STR_ARG(part), rows[i].remedy);
+    consul_answer_text(r, 501, "this is weft, which does not have %.*s of Consul's API: %s",
+                       STR_ARG(part), rows[i].remedy);
+}
+
+/* Answer the last request of a connection after a hand-over. A client that is redirected makes a
+ * new connection, which reaches the successor. */
+static void handle_retired(struct serve_request *r)
+{
+    if (!str_starts(r->path, STR("/v1/"))) {
+        answer_unsupported(r);
+    } else {
+        serve_header(r, "location", r->head->path);
+        consul_answer_text(r, 307, "the agent has restarted: send the request again");
+    }
+}
+
+static void handle(struct serve_request *r)
+{
+    struct consul *c = r->owner;
+    struct err err;
+
+    if (!c->api.registry)
+        handle_retired(r);
+    else if (check_access(c, r, &err))
+        consul_answer_text(r, 403, "%s", err.text);
+    else if (!consul_agent_api_handle(&c->api, r))
+        answer_unsupported(r);
+}
+
+/* ---- life cycle ---- */
+
+static void listen_now(struct task *t, unsigned notes)
+{
+    struct consul *c = CONTAINER(t, struct consul, task);
+    struct agent_state *a = c->api.agent;
+    int fd = inherit_take(&a->inherited, SOCK_STREAM, &a->settings.consul_api);
+    struct err err;
+
+    (void)notes;
+    if (fd < 0)
+        fd = serve_listen_tcp(&a->settings.consul_api, &err);
+    if (fd >= 0) {
+        serve_set_listener(c->serve, fd);
+        problem_clear(&c->not_listening);
+        return;
+    }
+    problem_raise(&c->not_listening, PROBLEM_CONSUL_API,
+                  "Consul's API is not served: %s; if Consul runs there, stop it or change "
+                  "consul_api in agent.ini",
+                  err.text);
+    timer_in(&c->listen_timer, LISTEN_AGAIN_MS);
+}
+
+struct consul *consul_new(struct agent_state *a)
+{
+    struct consul *c;
+
+    if (!a->settings.consul_api.family)
+        return NULL;
+    c = MEM_NEW(struct consul);
+    c->api = (struct consul_agent_api){
+        .agent = a, .registry = consul_registry_new(a), .offer = consul_offer_new(a)};
+    task_init(&c->task, a->loop, listen_now);
+    timer_init(&c->listen_timer, &c->task, 1);
+    return c;
+}
+
+void consul_start(struct consul *c, const struct probe_tools *tools,
+                  const struct containers *networks)
+{
+    const struct serve_options o = {.handle = handle,
+                                    .owner = c,
+                                    .body_max = LIMIT_API_BODY_BYTES,
+                                    .connections_max = CONNECTIONS_MAX,
+                                    .server_name = "weft"};
+    struct err ignored; /* only options without a handler fail */
+
+    if (!c)
+        return;
+    c->networks = networks;
+    c->serve = serve_new(c->api.agent->loop, -1, &o, &ignored);
+    consul_registry_start(c->api.registry, tools);
+    listen_now(&c->task, 0);
+}
+
+void consul_reload(struct consul *c)
+{
+    if (c)
+        consul_registry_reload(c->api.registry);
+}
+
+static void stop_registry(struct consul *c)
+{
+    consul_registry_free(c->api.registry);
+    c->api.registry = NULL;
+    timer_stop(&c->listen_timer);
+    task_forget(&c->task);
+    problem_clear(&c->not_listening);
+}
+
+void consul_retire(struct consul *c)
+{
+    if (!c)
+        return;
+    consul_offer_note_accepted(c->api.offer, c->api.registry);
+    stop_registry(c);
+    serve_drain(c->serve);
+}
+
+void consul_free(struct consul *c)
+{
+    if (!c)
+        return;
+    serve_free(c->serve);
+    stop_registry(c);
+    consul_offer_free(c->api.offer);
+    sockdiag_close(&c->sockets);
+    mem_free(c);
+}
+
+/* ---- for the agent ---- */
+
+void consul_add_services(struct consul *c, const struct consul_containers *containers)
+{
+    if (c && c->api.registry)
+        consul_offer_add(c->api.offer, c->api.registry, containers);
+}
+
+bool consul_update_services(struct consul *c, const struct consul_containers *containers)
+{
+    return c && c->api.registry && consul_offer_update(c->api.offer, c->api.registry, containers);
+}
+
+void consul_service_json(const struct consul *c, const struct local_service *s,
+                         struct json_writer *w)
+{
+    if (c && c->api.registry && s->consul.n)
+        consul_offer_json(c->api.offer, c->api.registry, s, w);
+}
+
+void consul_problems(const struct consul *c, struct problems *p)
+{
+    if (c && c->api.registry)
+        consul_offer_problems(c->api.offer, c->api.registry, p);
+}

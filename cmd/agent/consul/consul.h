@@ -1,0 +1,36 @@
+/* The part of the agent that stands in for a Consul agent: its HTTP API, at consul_api.
+ *
+ * Programs and containers of this host may read. Root and the users of consul_users may write.
+ *
+ * Flow:      agent_api.c has the routes of this host's registrations, which registry.c keeps and
+ *            offer.c turns into services. reader.c has those of discovery. Any other route gets 501
+ *            and a note; never 404, which clients take for an absent key.
+ * Errors:    a port that is held is a problem, and is tried again each second.
+ * Ownership: the agent owns it. It is NULL while consul_api is off, which all functions accept.
+ * Threads:   the control thread.
+ */
+#pragma once
+
+#include "cmd/agent/consul/offer.h"
+
+struct consul;
+
+/* Load the saved registrations. Returns NULL if consul_api is off. */
+struct consul *consul_new(struct agent_state *a);
+/* Begin to check and to listen. `tools` must last until consul_retire() or consul_free(). */
+void consul_start(struct consul *c, const struct probe_tools *tools,
+                  const struct containers *networks);
+/* Take the saved registrations again, after a predecessor may have changed them. */
+void consul_reload(struct consul *c);
+/* A successor serves: answer the requests that wait, and close the connections. */
+void consul_retire(struct consul *c);
+void consul_free(struct consul *c);
+
+/* As consul_offer_add() and consul_offer_update(). */
+void consul_add_services(struct consul *c, const struct consul_containers *containers);
+bool consul_update_services(struct consul *c, const struct consul_containers *containers);
+
+/* As consul_offer_json(). */
+void consul_service_json(const struct consul *c, const struct local_service *s,
+                         struct json_writer *w);
+void consul_problems(const struct consul *c, struct problems *p);
