@@ -5,122 +5,20 @@
 #include <unistd.h>
 
 #include "cmd/cli/screen.h"
+#include "cmd/ctl/change_order.h"
 #include "cmd/ctl/change_print.h"
-#include "cmd/ctl/change_wait.h"
 #include "cmd/ctl/credential_files.h"
 #include "cmd/ctl/credential_users.h"
 #include "cmd/ctl/files.h"
 #include "cmd/ctl/get.h"
-#include "mesh/base/duration.h"
-#include "mesh/base/limits.h"
 #include "mesh/document/decode.h"
 #include "mesh/os/file.h"
 #include "mesh/os/spawn.h"
-
-#define WAIT_DEFAULT "2m"
-
-/* A request for a change, and what the flags that all these commands share ask for. */
-struct order {
-    struct call call;
-    const char *method, *type;
-    struct buf path, body;
-    bool is_json;
-    int64_t wait_ms; /* 0: do not wait */
-};
-
-static void order_init(struct order *o, const struct args *a, const char *method)
-{
-    *o = (struct order){.method = method, .type = FILES_TYPE};
-    call_init(&o->call, a);
-    buf_init(&o->path, GET_PATH_BYTES);
-    buf_init(&o->body, (size_t)LIMIT_APPLY_BYTES * 2);
-}
-
-static int order_done(struct order *o, int code)
-{
-    buf_done(&o->path);
-    buf_done(&o->body);
-    return call_done(&o->call, code);
-}
 
 static int usage(const char *text)
 {
     fprintf(stderr, "weft: %s\n", text);
     return EXIT_USAGE;
-}
-
-/* Returns -1, or an exit code. */
-static int read_flags(struct order *o)
-{
-    static const struct {
-        const char *flag, *parameter;
-    } passed[] = {
-        {"dry-run", "dryRun"},     {"message", "message"}, {"expect-revision", "expectRevision"},
-        {"confirm", "confirm"},    {"owner", "owner"},     {"prune", "prune"},
-        {"take-over", "takeOver"},
-    };
-    const struct args *a = o->call.args;
-    int64_t ns;
-
-    if (!args_wants_json(a, &o->is_json))
-        return EXIT_USAGE;
-    if ((args_has(a, "prune") || args_has(a, "take-over")) && !args_has(a, "owner"))
-        return usage("--prune and --take-over need --owner NAME");
-    if (args_has(a, "dry-run") && (args_has(a, "wait") || args_has(a, "confirm")))
-        return usage("--dry-run changes nothing, so it takes neither --wait nor --confirm");
-    if (args_has(a, "timeout") && !args_has(a, "wait"))
-        return usage("--timeout needs --wait");
-    if (!duration_parse(str_from(args_text(a, "timeout", WAIT_DEFAULT)), &ns) || ns < 1000000)
-        return usage("--timeout is a duration such as 30s");
-    o->wait_ms = args_has(a, "wait") ? ns / 1000000 : 0;
-    for (size_t i = 0; i < COUNT(passed); i++) {
-        if (args_has(a, passed[i].flag)) /* a switch has an empty value, which means true */
-            get_add_query(&o->path, passed[i].parameter,
-                          str_from(args_text(a, passed[i].flag, "")));
-    }
-    return -1;
-}
-
-static int ask(struct order *o)
-{
-    buf_clear(&o->call.body);
-    return call_ask(&o->call, o->method, buf_str(&o->path), "application/json", o->type,
-                    buf_str(&o->body));
-}
-
-/* A server before 0.3.0 refuses the details, and is then asked without them. */
-static int ask_dry_run(struct order *o)
-{
-    size_t plain = o->path.n;
-    struct err err;
-
-    buf_adds(&o->path, "&diff&hosts=all&calls");
-    buf_clear(&o->call.body);
-    if (call_send(&o->call, o->method, buf_str(&o->path), "application/json", o->type,
-                  buf_str(&o->body), &err))
-        return command_failed(&err);
-    if (o->call.status != 400)
-        return o->call.status < 300 ? -1 : call_refused(&o->call);
-    buf_truncate(&o->path, plain);
-    return ask(o);
-}
-
-/* Send the change, print its result, and wait. Returns an exit code. */
-static int submit(struct order *o)
-{
-    const struct args *a = o->call.args;
-    int code;
-
-    if (o->wait_ms)
-        get_add_query(&o->path, "hosts", STR("away"));
-    code = args_has(a, "dry-run") ? ask_dry_run(o) : ask(o);
-    if (code >= 0)
-        return code;
-    if (o->is_json)
-        screen_print_json(buf_str(&o->call.body));
-    else
-        change_print(o->call.root);
-    return o->wait_ms ? change_wait(a, o->call.root, o->wait_ms, o->is_json) : EXIT_DONE;
 }
 
 /* ---- files ---- */
@@ -137,7 +35,7 @@ static int order_files(struct order *o, const char *path)
         get_add_query(&o->path, "namespace", str_from(args_text(a, "namespace", "")));
     if (args_has(a, "skip-kinds"))
         get_add_query(&o->path, "skipKinds", str_from(args_text(a, "skip-kinds", "")));
-    code = read_flags(o);
+    code = order_read_flags(o);
     if (code < 0 && files_body(a, &o->body, &err))
         return command_failed(&err);
     return code;
@@ -150,7 +48,7 @@ static int send_files(const struct args *a, const char *path)
 
     order_init(&o, a, "POST");
     code = order_files(&o, path);
-    return order_done(&o, code < 0 ? submit(&o) : code);
+    return order_done(&o, code < 0 ? order_submit(&o) : code);
 }
 
 static int apply_run(const struct args *a)
@@ -172,10 +70,10 @@ static int credential_run(const struct args *a)
     order_init(&o, a, "POST");
     o.type = "application/json";
     buf_adds(&o.path, "/v1/apply");
-    code = read_flags(&o);
+    code = order_read_flags(&o);
     if (code < 0 && credential_files_read(a, &o.body, &err))
         code = command_failed(&err);
-    return order_done(&o, code < 0 ? submit(&o) : code);
+    return order_done(&o, code < 0 ? order_submit(&o) : code);
 }
 
 /* Read the document at the order's path, and make the order depend on it. Returns -1, or an exit
@@ -211,10 +109,10 @@ static int password_run(const struct args *a)
     get_document_path(a, kind_get(KIND_CREDENTIAL), str_from(a->rest[0]), &o.path);
     code = read_stored(&o, &stored);
     if (code < 0)
-        code = read_flags(&o);
+        code = order_read_flags(&o);
     if (code < 0 && credential_users_change(a, stored, &o.call.arena, &o.body, &err))
         code = command_failed(&err);
-    return order_done(&o, code < 0 ? submit(&o) : code);
+    return order_done(&o, code < 0 ? order_submit(&o) : code);
 }
 
 /* ---- delete ---- */
@@ -252,8 +150,8 @@ static int delete_run(const struct args *a)
         return usage("which one? weft delete KIND/NAME, or KIND -l SELECTOR; nothing was deleted");
     args_warn(a, "skip-kinds", "without -f");
     order_init(&o, a, "DELETE");
-    code = get_path(a, &o.path) ? EXIT_USAGE : read_flags(&o);
-    return order_done(&o, code < 0 ? submit(&o) : code);
+    code = get_path(a, &o.path) ? EXIT_USAGE : order_read_flags(&o);
+    return order_done(&o, code < 0 ? order_submit(&o) : code);
 }
 
 /* ---- rollback and diff ---- */
@@ -306,8 +204,8 @@ static int rollback_run(const struct args *a)
     else if (args_has(a, "namespace"))
         get_add_query(&o.path, "namespace", str_from(args_text(a, "namespace", "")));
     if (code < 0)
-        code = read_flags(&o);
-    return order_done(&o, code < 0 ? submit(&o) : code);
+        code = order_read_flags(&o);
+    return order_done(&o, code < 0 ? order_submit(&o) : code);
 }
 
 /* Returns -1, or an exit code. */
@@ -322,7 +220,7 @@ static int order_revisions(struct order *o)
     if (args_has(a, "owner") || args_has(a, "recursive") || args_has(a, "skip-kinds") ||
         args_has(a, "namespace"))
         return usage("--namespace, --owner, --skip-kinds and -R need -f FILE");
-    code = read_flags(o);
+    code = order_read_flags(o);
     if (code < 0 && to.n == 0) {
         code = get_pages(&o->call, STR("/v1/revisions"), 1);
         to = node_text(o->call.root, "revision");
@@ -340,7 +238,7 @@ static int diff_run(const struct args *a)
     order_init(&o, a, has_files ? "POST" : "GET");
     code = has_files ? order_files(&o, "/v1/apply?dryRun&diff") : order_revisions(&o);
     if (code < 0)
-        code = ask(&o);
+        code = order_ask(&o);
     if (code >= 0)
         return order_done(&o, code);
     if (o.is_json) {
@@ -412,7 +310,7 @@ static int edit_file(struct order *o, const struct node *stored, const char *fil
         o->call.status = 0;
         code = check_edited(o, stored);
         if (code < 0)
-            code = submit(o);
+            code = order_submit(o);
         if ((o->call.status != 200 || code == EXIT_UNREACHABLE) &&
             str_trim(buf_str(&o->body)).n > 0) {
             fprintf(stderr, "weft: your version is kept in %s\n", file);
@@ -457,7 +355,7 @@ static int edit_run(const struct args *a)
     o.type = "application/yaml";
     get_document_path(a, k, name, &o.path);
     path = arena_str(&o.call.arena, buf_str(&o.path));
-    code = read_flags(&o);
+    code = order_read_flags(&o);
     if (code < 0)
         code = call_ask(&o.call, "GET", path, "application/json", o.type, STR_NONE);
     stored = o.call.root; /* read first, so that its revision is not newer than the copy */
@@ -470,15 +368,6 @@ static int edit_run(const struct args *a)
 /* ---- the table ---- */
 
 /* clang-format off */
-#define CHANGE_FLAGS                                                                               \
-    {"dry-run", 0, FLAG_SWITCH, NULL, "Print the difference and its effects, and change nothing."},\
-    {"message", 'm', FLAG_TEXT, "TEXT", "Message for the history."},                               \
-    {"expect-revision", 0, FLAG_TEXT, "N", "Fail if the configuration is not at this revision."},  \
-    {"wait", 0, FLAG_SWITCH, NULL, "Return when all hosts concerned have the change."},            \
-    {"timeout", 0, FLAG_TEXT, "DURATION", "Give up waiting after this time (default 2m)."},        \
-    {"confirm", 0, FLAG_TEXT, "DURATION", "Undo the change unless weft confirm follows in time."}, \
-    JSON_FLAG,                                                                                     \
-    CALL_SOCKET_FLAG
 #define OWNER_FLAGS                                                                                \
     {"owner", 0, FLAG_TEXT, "OWNER", "Mark the documents as this owner's, such as a repository."}, \
     {"prune", 0, FLAG_SWITCH, NULL, "Delete the owner's documents that are not in the files."},    \

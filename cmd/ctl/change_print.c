@@ -136,6 +136,17 @@ static void print_calls(const struct node *calls)
         print_names("hosts that did not report their calls", silent);
 }
 
+void change_print_preview(const struct node *answer)
+{
+    (void)change_print_diffs(answer);
+    if (node_is_true(answer, "dryRun") && node_get(answer, STR("hosts")))
+        print_names("hosts concerned", node_get(answer, STR("hosts")));
+    if (node_get(answer, STR("ports")))
+        print_ports(node_get(answer, STR("ports")));
+    if (node_get(answer, STR("calls")))
+        print_calls(node_get(answer, STR("calls")));
+}
+
 void change_print(const struct node *answer)
 {
     struct str revision = node_text(answer, "revision");
@@ -146,13 +157,7 @@ void change_print(const struct node *answer)
         printf("%.*s/%.*s %.*s%s (namespace %.*s)\n", STR_ARG(node_text(n, "kind")),
                STR_ARG(node_text(n, "name")), STR_ARG(node_text(n, "result")),
                is_dry ? " (dry run)" : "", STR_ARG(node_text(n, "namespace")));
-    (void)change_print_diffs(answer);
-    if (is_dry && node_get(answer, STR("hosts")))
-        print_names("hosts concerned", node_get(answer, STR("hosts")));
-    if (node_get(answer, STR("ports")))
-        print_ports(node_get(answer, STR("ports")));
-    if (node_get(answer, STR("calls")))
-        print_calls(node_get(answer, STR("calls")));
+    change_print_preview(answer);
     if (is_dry)
         printf("dry run: nothing was changed\n");
     else

@@ -1,0 +1,104 @@
+#include "cmd/ctl/change_order.h"
+
+#include "cmd/cli/screen.h"
+#include "cmd/ctl/change_print.h"
+#include "cmd/ctl/change_wait.h"
+#include "cmd/ctl/files.h"
+#include "cmd/ctl/get.h"
+#include "mesh/base/duration.h"
+#include "mesh/base/limits.h"
+
+#define WAIT_DEFAULT "2m"
+
+void order_init(struct order *o, const struct args *a, const char *method)
+{
+    *o = (struct order){.method = method, .type = FILES_TYPE};
+    call_init(&o->call, a);
+    buf_init(&o->path, GET_PATH_BYTES);
+    buf_init(&o->body, (size_t)LIMIT_APPLY_BYTES * 2);
+}
+
+int order_done(struct order *o, int code)
+{
+    buf_done(&o->path);
+    buf_done(&o->body);
+    return call_done(&o->call, code);
+}
+
+static int usage(const char *text)
+{
+    fprintf(stderr, "weft: %s\n", text);
+    return EXIT_USAGE;
+}
+
+int order_read_flags(struct order *o)
+{
+    static const struct {
+        const char *flag, *parameter;
+    } passed[] = {
+        {"dry-run", "dryRun"},     {"message", "message"}, {"expect-revision", "expectRevision"},
+        {"confirm", "confirm"},    {"owner", "owner"},     {"prune", "prune"},
+        {"take-over", "takeOver"},
+    };
+    const struct args *a = o->call.args;
+    int64_t ns;
+
+    if (!args_wants_json(a, &o->is_json))
+        return EXIT_USAGE;
+    if ((args_has(a, "prune") || args_has(a, "take-over")) && !args_has(a, "owner"))
+        return usage("--prune and --take-over need --owner NAME");
+    if (args_has(a, "dry-run") && (args_has(a, "wait") || args_has(a, "confirm")))
+        return usage("--dry-run changes nothing, so it takes neither --wait nor --confirm");
+    if (args_has(a, "timeout") && !args_has(a, "wait"))
+        return usage("--timeout needs --wait");
+    if (!duration_parse(str_from(args_text(a, "timeout", WAIT_DEFAULT)), &ns) || ns < 1000000)
+        return usage("--timeout is a duration such as 30s");
+    o->wait_ms = args_has(a, "wait") ? ns / 1000000 : 0;
+    for (size_t i = 0; i < COUNT(passed); i++) {
+        if (args_has(a, passed[i].flag)) /* a switch has an empty value, which means true */
+            get_add_query(&o->path, passed[i].parameter,
+                          str_from(args_text(a, passed[i].flag, "")));
+    }
+    return -1;
+}
+
+int order_ask(struct order *o)
+{
+    buf_clear(&o->call.body);
+    return call_ask(&o->call, o->method, buf_str(&o->path), "application/json", o->type,
+                    buf_str(&o->body));
+}
+
+/* A server before 0.3.0 refuses the details, and is then asked without them. */
+int order_ask_dry_run(struct order *o)
+{
+    size_t plain = o->path.n;
+    struct err err;
+
+    buf_adds(&o->path, "&diff&hosts=all&calls");
+    buf_clear(&o->call.body);
+    if (call_send(&o->call, o->method, buf_str(&o->path), "application/json", o->type,
+                  buf_str(&o->body), &err))
+        return command_failed(&err);
+    if (o->call.status != 400)
+        return o->call.status < 300 ? -1 : call_refused(&o->call);
+    buf_truncate(&o->path, plain);
+    return order_ask(o);
+}
+
+int order_submit(struct order *o)
+{
+    const struct args *a = o->call.args;
+    int code;
+
+    if (o->wait_ms)
+        get_add_query(&o->path, "hosts", STR("away"));
+    code = args_has(a, "dry-run") ? order_ask_dry_run(o) : order_ask(o);
+    if (code >= 0)
+        return code;
+    if (o->is_json)
+        screen_print_json(buf_str(&o->call.body));
+    else
+        change_print(o->call.root);
+    return o->wait_ms ? change_wait(a, o->call.root, o->wait_ms, o->is_json) : EXIT_DONE;
+}
