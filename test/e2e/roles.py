@@ -33,6 +33,7 @@ ROUTES = {
         "GET /v1/revisions/{revision}",
         "GET /v1/export/istio",
         "GET /v1/services",
+        "GET /v1/services/{ns}/{name}",
         "GET /v1/sites",
         "GET /v1/credentials/status",
         "GET /v1/endpoints",

@@ -177,6 +177,11 @@ const struct api_route api_routes[] = {
                 "may know no other. `warnings` says what stops working."},
     {"GET", "/v1/services", ACCESS_VIEW, api_list_services, .filters = true,
      .summary = "List services", .query = api_page_query},
+    {"GET", "/v1/services/{ns}/{name}", ACCESS_VIEW, api_get_service, .filters = true,
+     .summary = "Describe a service or a gateway",
+     .details = "It has its `endpoints`, the `instances` that hosts register, and the `documents` "
+                "that concern it. A policy's `reach` is `own` if it applies to this service alone, "
+                "`shared`, or `part` if it applies to some instances."},
     {"GET", "/v1/endpoints", ACCESS_VIEW, api_list_endpoints, .filters = true,
      .summary = "List endpoints", .query = api_page_query},
     {"GET", "/v1/sites", ACCESS_VIEW, api_list_sites,
@@ -285,8 +290,9 @@ const struct api_route api_routes[] = {
     {"POST", "/v1/explain", ACCESS_VIEW, api_explain,
      .summary = "Predict how a call would be handled", .place = API_PREFERS_WRITER, .body = api_explain_body,
      .peer_query = PEER_QUERY_STATES,
-     .details = "Returns `allowed`, the caller's `host`, the `destinations` of the routes, and "
-                "the `steps`."},
+     .details = "Returns `allowed`, the caller's `host` and `identity`, the `destinations` of the "
+                "routes, and the `steps`. If a policy lacks the caller, `remedy` is the command "
+                "that adds it."},
     {"GET", "/v1/status", ACCESS_VIEW, api_status,
      .summary = "Read the state of the server and its hosts", .peer_query = PEER_QUERY_STATES | PEER_QUERY_PROBLEMS,
      .details = "A host is `retired` if it has `removeAfter` and its agent was stopped, `shutDown` "
@@ -330,7 +336,8 @@ const struct api_route api_routes[] = {
     {"POST", "/v1/agent/membership", ACCESS_AGENT, post_membership,
      .summary = "Register a host again after a restore"},
     {"POST", "/v1/agent/leave", ACCESS_AGENT, api_leave,
-     .summary = "Remove the calling host", .query = api_leave_query},
+     .summary = "Remove the calling host", .query = api_leave_query,
+     .details = "A dry run lists the `lastInstances`, the services that no other host serves."},
     {"GET", "/v1/agent/stream", ACCESS_AGENT, get_stream,
      .summary = "Open an agent's session",
      .details = "It needs `Upgrade: weft-sync/1`."},

@@ -190,6 +190,14 @@ void api_undrain_host(struct api_call *c);
 void api_add_drain_route(struct api *api, struct peer_route *route); /* the caller keeps `route` */
 extern const struct request_member api_drain_body[];
 
+/* api_service.c */
+struct problems;
+void api_get_service(struct api_call *c);
+/* Add a note if some services have policies, and every member may call another. */
+void api_note_open_services(const struct server_state *s, struct problems *p);
+/* Write the member lastInstances: the services that only this host serves, with their callers. */
+void api_write_last_instances(struct api_call *c, struct str host_id, struct json_writer *w);
+
 /* api_lists.c */
 struct host_totals {
     size_t hosts, away;

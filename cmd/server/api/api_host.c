@@ -346,6 +346,8 @@ void api_leave(struct api_call *c)
         return;
     }
     json_bool(api_begin(c), "removed", !is_dry);
+    if (is_dry)
+        api_write_last_instances(c, id, &c->writer);
     api_end(c, 200);
 }
 

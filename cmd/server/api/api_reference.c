@@ -47,11 +47,11 @@ static const struct api_parameter parameters[] = {
     {"limit", "integer",
      "The size of a page. In counts, the most rows, the worst first; `omitted` counts the rest."},
     {"message", "string", "A description for the history."},
-    {"name", "string", "The name of a document."},
+    {"name", "string", "The name of a document or a service."},
     {"namespace", "string",
      "Only this namespace. In an apply, it is given to documents that name none; naming another is "
      "an error, and `prune` stays within it."},
-    {"ns", "string", "The namespace of a document."},
+    {"ns", "string", "The namespace of a document or a service."},
     {"operator", "string", "The name or ID of a credential."},
     {"owner", "string", "Mark the documents as this owner's; 409 if one has another owner."},
     {"page", "string",

@@ -797,18 +797,59 @@ static struct str readable_result(const struct step *s, const struct api_caller 
     return namespace_list_allows(caller->namespaces, ns) ? s->result : s->public_result;
 }
 
+static struct str without_default_namespace(struct str name)
+{
+    return str_starts(name, STR("default/")) ? str_sub(name, strlen("default/"), name.n) : name;
+}
+
+/* Name the caller as weft allow reads it, which prefers a service to a host of the same name. */
+static struct str name_caller(const struct explanation *e)
+{
+    const struct self *self = &e->view.self;
+    const struct str as_service = arena_printf(e->a, "default/%.*s", STR_ARG(self->host));
+    struct registered *rows;
+    size_t count = publish_registered(e->server->publish, e->a, &rows);
+    bool is_clear = str_eq(e->identity, self->identity);
+
+    for (size_t i = 0; i < self->service_count; i++) {
+        const struct local_service *s = &self->services[i];
+
+        if (str_eq(s->identity, e->identity))
+            return without_default_namespace(
+                arena_printf(e->a, "%.*s/%.*s", STR_ARG(s->ns), STR_ARG(s->name)));
+    }
+    for (size_t i = 0; is_clear && i < count; i++)
+        is_clear = !offers(&rows[i], as_service);
+    return is_clear ? self->host : e->identity;
+}
+
+/* Write the command that would let the caller in, if only its name is missing from a policy. */
+static void write_remedy(const struct explanation *e, struct json_writer *w)
+{
+    const struct step *s = e->first;
+
+    while (s && !s->closed_service.n)
+        s = s->next;
+    if (s)
+        json_strf(w, "remedy", "weft allow %s %s", str_cstr(arena_str(e->a, name_caller(e))),
+                  str_cstr(without_default_namespace(s->closed_service)));
+}
+
 static void reply_steps(struct explanation *e, struct api_call *c)
 {
     struct json_writer *w = api_begin(c);
 
     json_bool(w, "allowed", !e->is_refused);
     json_str(w, "host", e->host->name);
+    json_str_if(w, "identity", e->identity);
+    write_remedy(e, w);
     json_strs(w, "destinations", e->destinations, e->destination_count);
     json_array(w, "steps");
     for (const struct step *s = e->first; s; s = s->next) {
         json_object(w, NULL);
         json_cstr(w, "name", step_names[s->kind]);
         json_str(w, "result", readable_result(s, &c->caller));
+        json_flag(w, "refuses", s->refuses);
         print_place(e, s, w);
         json_end(w);
     }

@@ -221,7 +221,12 @@ static void explain_policies(struct explanation *e, const struct catalog *c,
     } else if (j->refusing_rule) {
         explain_rule(e, str_cstr(explain_refusal(e, "refused", 403)), j->refusing_rule->name, true);
     } else {
-        explain_rule(e, str_cstr(explain_refusal(e, why, 403)), STR_NONE, true);
+        struct step *step =
+            explain_refuse(e, STEP_POLICY, explain_refusal(e, why, 403), STR_NONE, 0);
+
+        if (l->kind == LISTENER_INBOUND && j->client.is_mutual)
+            step->closed_service =
+                arena_printf(e->a, "%.*s/%.*s", STR_ARG(s->ns), STR_ARG(s->name));
         explain_allow(c, s, j->refusing_set, &j->info, add_miss, e);
     }
 }

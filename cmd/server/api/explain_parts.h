@@ -39,6 +39,7 @@ struct step {
     struct str document; /* the deciding document as "KIND NS/NAME", or empty */
     unsigned rule;       /* from 1; 0 stands for the whole document */
     bool refuses;
+    struct str closed_service; /* as NAMESPACE/NAME, if its ALLOW policies refuse a member */
 };
 
 struct explain_query {

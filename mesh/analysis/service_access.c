@@ -1,0 +1,209 @@
+#include "mesh/analysis/service_access.h"
+
+#include "mesh/kinds/authorization_policy.h"
+#include "mesh/kinds/kinds.h"
+
+/* ---- one service ---- */
+
+static struct str place_of(struct arena *a, struct str ns, struct str host_id, unsigned port)
+{
+    return arena_printf(a, "%.*s %.*s %u", STR_ARG(ns), STR_ARG(host_id), port);
+}
+
+static void find_instances(const struct access_mesh *m, struct arena *a, struct access_service *s)
+{
+    struct map places = {0};
+
+    for (size_t i = 0; s->service && i < s->service->workload_count; i++) {
+        const struct workload *w = s->service->workloads[i];
+
+        map_put(&places, place_of(a, w->ns, w->host_id, w->registered_port), s);
+    }
+    s->instances = ARENA_ARRAY(a, m->registered_count + 1, const struct registered *);
+    s->is_instance = ARENA_ARRAY(a, m->registered_count + 1, bool);
+    for (size_t i = 0; i < m->registered_count; i++) {
+        const struct registered *r = &m->registered[i];
+
+        s->is_instance[i] = str_eq(r->service.ns, s->ns) &&
+                            (str_eq(r->service.name, s->name) ||
+                             map_get(&places, place_of(a, s->ns, r->host_id, r->service.port)));
+        if (s->is_instance[i])
+            s->instances[s->instance_count++] = r;
+    }
+    map_done(&places);
+}
+
+bool access_find_service(const struct access_mesh *m, struct str ns, struct str name,
+                         struct arena *a, struct access_service *out)
+{
+    const struct str fqdn = model_fqdn(a, name, ns, m->catalog->domain);
+    const struct service *s = map_get(&m->catalog->by_service, model_service_key(a, ns, fqdn));
+    struct label *app = ARENA_NEW(a, struct label);
+
+    *out = (struct access_service){.ns = ns, .name = s ? s->name : name, .service = s};
+    *app = (struct label){STR("app"), out->name};
+    out->stand_in = (struct local_service){.ns = ns, .name = out->name, .labels = {app, 1}};
+    find_instances(m, a, out);
+    return s || out->instance_count > 0;
+}
+
+static size_t judged_count(const struct access_service *s)
+{
+    return MAX(s->instance_count, (size_t)1);
+}
+
+static const struct local_service *judged_at(const struct access_service *s, size_t i)
+{
+    return s->instance_count ? &s->instances[i]->service : &s->stand_in;
+}
+
+static bool applies(const struct catalog *c, const struct object *o, const struct local_service *s)
+{
+    return catalog_is_for(c, o->meta.ns, catalog_policy_target(o), s);
+}
+
+/* A policy of a whole namespace is shared even while that has only one service. */
+static bool is_shared(const struct access_mesh *m, const struct access_service *s,
+                      const struct object *policy)
+{
+    const struct policy_target *t = catalog_policy_target(policy);
+
+    if (!str_eq(policy->meta.ns, s->ns) || policy_target_at(t, 1) ||
+        (!policy_target_at(t, 0) && t->selector.labels.count == 0))
+        return true;
+    for (size_t i = 0; i < m->registered_count; i++) {
+        if (!s->is_instance[i] && applies(m->catalog, policy, &m->registered[i].service))
+            return true;
+    }
+    return false;
+}
+
+enum access_reach access_reach(const struct access_mesh *m, const struct access_service *s,
+                               const struct object *policy)
+{
+    size_t reached = 0;
+
+    if (!catalog_policy_target(policy) || (s->service && s->service->is_external))
+        return ACCESS_REACHES_NONE;
+    for (size_t i = 0; i < judged_count(s); i++)
+        reached += applies(m->catalog, policy, judged_at(s, i));
+    if (reached == 0)
+        return ACCESS_REACHES_NONE;
+    if (reached < judged_count(s))
+        return ACCESS_REACHES_PART;
+    return is_shared(m, s, policy) ? ACCESS_REACHES_SHARED : ACCESS_REACHES_OWN;
+}
+
+static bool is_enforced(const struct object *o)
+{
+    return o->meta.kind->id == KIND_AUTHORIZATION_POLICY && !authorization_is_dry_run(o);
+}
+
+bool access_is_allow(const struct object *o)
+{
+    return is_enforced(o) && ((const struct authorization_policy *)o->spec)->action == AUTHZ_ALLOW;
+}
+
+static bool has_allow(const struct catalog *c, const struct local_service *s)
+{
+    for (size_t i = 0; i < c->object_count; i++) {
+        if (access_is_allow(c->objects[i]) && applies(c, c->objects[i], s))
+            return true;
+    }
+    return false;
+}
+
+bool access_has_allow(const struct access_mesh *m, const struct access_service *s)
+{
+    for (size_t i = 0; i < judged_count(s); i++) {
+        if (!has_allow(m->catalog, judged_at(s, i)))
+            return false;
+    }
+    return true;
+}
+
+/* ---- open services ---- */
+
+struct restriction {
+    const struct object *policy;
+    struct restriction *next;
+};
+
+/* A policy that denies only some operations lets every member make the other calls. */
+static bool restricts_callers(const struct object *o)
+{
+    const struct authorization_policy *p = o->spec;
+
+    if (!is_enforced(o) || p->action == AUTHZ_AUDIT)
+        return false;
+    if (p->action != AUTHZ_DENY)
+        return true;
+    for (size_t i = 0; i < p->rules_count; i++) {
+        if (p->rules[i].from_count > 0 || p->rules[i].when_count > 0 || p->rules[i].to_count == 0)
+            return true;
+    }
+    return false;
+}
+
+/* Fill a map from each namespace to the list of its policies that restrict callers. */
+static void index_restrictions(const struct catalog *c, struct arena *a, struct map *out)
+{
+    for (size_t i = 0; i < c->object_count; i++) {
+        const struct object *o = c->objects[i];
+        struct restriction *r;
+
+        if (!restricts_callers(o))
+            continue;
+        r = ARENA_NEW(a, struct restriction);
+        r->policy = o;
+        r->next = map_put(out, o->meta.ns, r);
+    }
+}
+
+/* Return a policy that restricts the callers of the workload, an ALLOW policy if possible. */
+static const struct object *find_restriction(const struct catalog *c, const struct map *index,
+                                             const struct local_service *s)
+{
+    const struct str places[] = {s->ns, c->root_namespace};
+    const struct object *found = NULL;
+
+    for (size_t i = 0; i < COUNT(places); i++) {
+        for (const struct restriction *r = map_get(index, places[i]); r; r = r->next) {
+            if (!applies(c, r->policy, s))
+                continue;
+            if (access_is_allow(r->policy))
+                return r->policy;
+            found = r->policy;
+        }
+    }
+    return found;
+}
+
+size_t access_open_services(const struct access_mesh *m, struct arena *a, struct str **names)
+{
+    struct map index = {0}, seen = {0};
+    bool has_any_allow = false;
+    size_t count = 0;
+
+    index_restrictions(m->catalog, a, &index);
+    *names = ARENA_ARRAY(a, m->registered_count + 1, struct str);
+    for (size_t i = 0; index.count > 0 && i < m->registered_count; i++) {
+        const struct local_service *s = &m->registered[i].service;
+        const struct object *policy;
+        struct str name;
+
+        if (s->is_gateway)
+            continue;
+        policy = find_restriction(m->catalog, &index, s);
+        if (policy) {
+            has_any_allow = has_any_allow || access_is_allow(policy);
+            continue;
+        }
+        name = arena_printf(a, "%.*s/%.*s", STR_ARG(s->ns), STR_ARG(s->name));
+        if (!map_put(&seen, name, &seen))
+            (*names)[count++] = name;
+    }
+    map_done(&seen);
+    map_done(&index);
+    return has_any_allow ? count : 0;
+}
