@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cmd/cli/machine.h"
 #include "cmd/cli/remote.h"
 #include "cmd/cli/screen.h"
 #include "mesh/base/limits.h"
@@ -103,6 +104,20 @@ static int explain_lost_response(struct err *err)
                    cause.text);
 }
 
+static int explain_absent_server(const struct call *c, struct err *err)
+{
+    if (strcmp(c->socket, call_server_socket(c->args, CALL_NO_FLAG)) == 0 &&
+        machine_is_only_host(c->args))
+        return err_set(err, ERR_IO,
+                       "no server runs on this host: run this command on the server, or use weft "
+                       "login to call one from here");
+    (void)err_wrap(
+        err, "no server at %s (is it running here? weft server run, --socket PATH, or weft login)",
+        c->socket);
+    err->code = ERR_IO;
+    return -1;
+}
+
 int call_send(struct call *c, const char *method, struct str path, const char *accept,
               const char *type, struct str body, struct err *err)
 {
@@ -134,12 +149,7 @@ int call_send(struct call *c, const char *method, struct str path, const char *a
     } else if (fetch_wait(&r, &c->status, &c->body, err)) {
         if (is_sent && strcmp(method, "GET") != 0)
             return explain_lost_response(err);
-        (void)err_wrap(
-            err,
-            "no server at %s (is it running here? weft server run, --socket PATH, or weft login)",
-            c->socket);
-        err->code = ERR_IO;
-        return -1;
+        return explain_absent_server(c, err);
     }
     c->root = NULL;
     if (json_read(arena_str(&c->arena, buf_str(&c->body)), &c->arena, &c->root, &ignored))

@@ -45,6 +45,7 @@ struct call {
     struct node *root; /* NULL if the response is not JSON */
 };
 
+#define CALL_NO_FLAG ""
 /* The socket that `flag` names, call_remote, or the default. */
 const char *call_server_socket(const struct args *a, const char *flag);
 void call_init(struct call *c, const struct args *a);

@@ -127,6 +127,9 @@ static int print(struct call *c, const struct args *a, bool is_json)
         for (const struct node *s = steps ? steps->first : NULL; s; s = s->next)
             print_step(s);
         avoided_print_lines(avoided, "avoided    ");
+        if (node_text(c->root, "remedy").n)
+            printf("next       to allow every call of this caller: %.*s\n",
+                   STR_ARG(node_text(c->root, "remedy")));
     }
     return node_is_true(c->root, "allowed") ? EXIT_DONE : EXIT_FINDINGS;
 }

@@ -11,15 +11,16 @@ static const struct flag_help {
 } helps[] = {
     {RF_UH, "The destination has no endpoint.",
      "Look for instances that are unhealthy, drained or away, and for a subset whose labels select "
-     "none: weft get endpoints, weft status."},
+     "none: weft get endpoints on the server."},
     {RF_UT, "The endpoint did not respond in time.",
      "Compare timeout and perTryTimeout of the VirtualService with the latency in weft top."},
-    {RF_LR, "The agent reset the connection itself.", "weft failures --all gives the reason."},
+    {RF_LR, "The agent reset the connection itself.",
+     "weft failures --all on the server gives the reason."},
     {RF_UR, "The endpoint reset the stream.", "Read the log of the application."},
     {RF_UF, "The connection to the endpoint failed.",
      "Check that the application runs and listens on the registered port, that no firewall is in "
      "the way, and that both sides agree on TLS: weft doctor on that host, weft explain CALLER "
-     "SERVICE."},
+     "SERVICE on the server."},
     {RF_UC, "The endpoint closed the connection before its response was complete.",
      "Check whether the application crashed, or closes idle connections sooner than idleTimeout of "
      "the DestinationRule."},
@@ -27,7 +28,7 @@ static const struct flag_help {
      "Raise connectionPool of the DestinationRule, or add instances."},
     {RF_NR, "No route or listener matches.",
      "Check the Host header and the matches of the VirtualService, and whether a STRICT port was "
-     "called without mutual TLS: weft explain CALLER SERVICE."},
+     "called without mutual TLS: weft explain CALLER SERVICE on the server."},
     {RF_DC, "The client closed the connection before the response was complete.",
      "Compare the client's own timeout with the latency in weft top."},
     {RF_URX, "All attempts that the route allows have failed.",
@@ -41,14 +42,14 @@ static const struct flag_help {
     {RF_UPE, "The endpoint's response is not valid HTTP.",
      "Check that the protocol of the port is the one that the application speaks."},
     {RF_NC, "The route's destination does not exist.",
-     "Check its host, port and subset: weft analyze."},
+     "Check its host, port and subset: weft analyze on the server."},
     {RF_UDO, "The agent is overloaded, and refused the request.",
      "See weft status on that host; give it more workers or memory."},
     {RF_DI, "A rule delayed the request on purpose.", "See fault.delay of the VirtualService."},
     {RF_FI, "A rule failed the request on purpose.", "See fault.abort of the VirtualService."},
     {RF_DT, "The connection or request reached its longest duration.",
-     "weft failures --all gives the reason."},
-    {RF_RL, "A rate limit refused the request.", "See weft get ratelimits -A."},
+     "weft failures --all on the server gives the reason."},
+    {RF_RL, "A rate limit refused the request.", "See weft get ratelimits -A on the server."},
     {RF_UAEX, "An external authorizer refused the request, or did not answer.",
      "Read the log of the provider that the CUSTOM AuthorizationPolicy names."},
     {RF_FO, "A filter failed, and the request went on without it.",

@@ -7,6 +7,8 @@
 #include "cmd/ctl/explain_avoided.h"
 #include "cmd/ctl/explain_flag.h"
 #include "cmd/ctl/joined_calls.h"
+#include "mesh/base/limits.h"
+#include "mesh/format/json_writer.h"
 
 #define LABEL_COLUMNS 12u
 
@@ -61,9 +63,55 @@ static void print_answer(const struct joined_call *c)
                grpc.n ? grpc : node_text(n, "status"));
 }
 
-static void print_remedy(const struct joined_call *c, const struct node *witness)
+/* Ask the server how it judges the refused call when `caller` makes it. */
+static const struct node *predict(struct call *c, struct str caller, const struct node *witness)
+{
+    struct buf body;
+    struct json_writer w = json_writer(&body);
+    struct err ignored;
+    int rc;
+
+    buf_init(&body, LIMIT_OBJECT_BYTES);
+    json_object(&w, NULL);
+    json_str(&w, "caller", caller);
+    json_str(&w, "service", requests_service(witness));
+    json_str_if(&w, "method", node_text(witness, "method"));
+    json_str_if(&w, "path", node_text(witness, "path"));
+    json_end(&w);
+    rc = call_send(c, "POST", STR("/v1/explain"), "application/json", "application/json",
+                   buf_str(&body), &ignored);
+    buf_done(&body);
+    return rc == 0 && c->status == 200 ? c->root : NULL;
+}
+
+/* Print the line of weft allow that would let the call pass, if the server knows one. A record does
+ * not have the caller's namespace, so the prediction must be for the host that made the call. */
+static void print_allow(const struct requests *r, const struct joined_call *call,
+                        const struct node *witness)
+{
+    const struct str host = node_text(call->source, "host"), caller = node_text(witness, "caller");
+    const struct node *answer;
+    struct call c;
+
+    if (r->at_agent || host.n == 0)
+        return;
+    call_init(&c, r->args);
+    answer = predict(&c, caller, witness);
+    if (!str_eq(node_text(answer, "host"), host)) {
+        answer = predict(&c, host, witness);
+        if (!str_ends(node_text(answer, "identity"),
+                      arena_printf(&c.arena, "/%.*s", STR_ARG(caller))))
+            answer = NULL;
+    }
+    print_part("\n            to allow every call of this caller: ", node_text(answer, "remedy"));
+    (void)call_done(&c, 0);
+}
+
+static void print_remedy(const struct requests *r, const struct joined_call *c,
+                         const struct node *witness)
 {
     const char *remedy = explain_flag_remedy(node_text(witness, "flags"));
+    const char *where = r->at_agent ? " on the server" : "";
 
     if (node_is_true(witness, "waiting")) {
         printf("weft tap --waiting shows whether other calls hang too");
@@ -74,13 +122,16 @@ static void print_remedy(const struct joined_call *c, const struct node *witness
     } else if (!node_is_true(witness, "allowed") && !remedy) {
         print_part("weft explain ", node_text(witness, "caller"));
         print_part(" ", requests_service(witness));
-        printf(" names the rule that decides");
+        printf("%s names the rule that decides", where);
+        print_allow(r, c, witness);
+    } else if (remedy) {
+        printf("%s", remedy);
     } else {
-        printf("%s", remedy ? remedy : "weft failures --all shows whether other calls fail too");
+        printf("weft failures --all%s shows whether other calls fail too", where);
     }
 }
 
-static void print_cause(const struct joined_call *c)
+static void print_cause(const struct requests *r, const struct joined_call *c)
 {
     const struct node *witness = joined_call_witness(c);
 
@@ -94,16 +145,16 @@ static void print_cause(const struct joined_call *c)
         print_part(", says the agent on ", node_text(witness, "host"));
     }
     printf("\nnext        ");
-    print_remedy(c, witness);
+    print_remedy(r, c, witness);
     putchar('\n');
 }
 
-static void print_verdict(const struct joined_call *calls, size_t count)
+static void print_verdict(const struct requests *r, const struct joined_call *calls, size_t count)
 {
     const struct joined_call *cause = find_cause(calls, count);
 
     if (cause) {
-        print_cause(cause);
+        print_cause(r, cause);
         return;
     }
     printf("result      ");
@@ -236,15 +287,16 @@ static void print_call(struct call *answer, const struct args *a, const struct j
     print_results(c);
 }
 
-static void print_text(struct call *c, const struct args *a, const struct node *records)
+static void print_text(struct call *c, const struct requests *r, const struct node *records)
 {
+    const struct args *a = r->args;
     struct joined_call *calls;
     size_t count = joined_calls(&c->arena, records, &calls);
     struct screen_page page;
 
     qsort(calls, count, sizeof(*calls), compare);
     screen_page_begin(&page, false);
-    print_verdict(calls, count);
+    print_verdict(r, calls, count);
     print_part("request     ", str_from(a->rest[0]));
     print_part(", at ", node_text(joined_call_outer(calls), "time"));
     putchar('\n');
@@ -257,23 +309,25 @@ static int not_found(const struct args *a, bool at_agent)
 {
     fprintf(stderr,
             "weft: no agent remembers request %s. Each keeps its last 1024 requests per thread, "
-            "and failures for longer%s\n",
+            "and failures for longer%s. For a service, also name a caller: weft explain CALLER "
+            "SERVICE\n",
             a->rest[0],
             at_agent ? "; only this host was asked: on the server's machine all are" : "");
     return EXIT_NOT_FOUND;
 }
 
-static int print(struct call *c, const struct args *a, bool at_agent)
+static int print(struct call *c, const struct requests *r)
 {
+    const struct args *a = r->args;
     const struct node *items = node_get(c->root, STR("items"));
     bool is_json = str_eq(str_from(args_text(a, "output", "text")), STR("json"));
 
     if (is_json)
         screen_print_json(buf_str(&c->body));
     if (!items || !items->first)
-        return not_found(a, at_agent);
+        return not_found(a, r->at_agent);
     if (!is_json)
-        print_text(c, a, items);
+        print_text(c, r, items);
     for (const struct node *n = items->first; n; n = n->next) {
         if (node_is_true(n, "failed"))
             return EXIT_FINDINGS;
@@ -300,5 +354,5 @@ int explain_request_run(const struct args *a)
     if (!requests_init(&r, a))
         return EXIT_USAGE;
     code = requests_send(&r, &c, (struct requests_query){.id = str_from(a->rest[0])});
-    return call_done(&c, code < 0 ? print(&c, a, r.at_agent) : code);
+    return call_done(&c, code < 0 ? print(&c, &r) : code);
 }

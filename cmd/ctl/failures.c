@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "cmd/cli/call.h"
+#include "cmd/cli/machine.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
 #include "cmd/cli/table.h"
@@ -71,7 +72,7 @@ static int failures_run(const struct args *a)
         fprintf(stderr, "weft: --context needs --all, and excludes --server\n");
         return EXIT_USAGE;
     }
-    if (args_has(a, "all"))
+    if (args_has(a, "all") || (!args_has(a, "socket") && machine_is_only_operator(a)))
         return show_queried((struct requests){.args = a, .socket = call_server_socket(a, "server")},
                             is_json);
     if (args_has(a, "service"))
@@ -101,7 +102,7 @@ const struct command failures_command = {
     "responses of endpoints.\n"
     "The latest comes first. A call is listed once, by the agent that knows its cause; -o json has "
     "the records of both ends. FLAGS has the response flags of the access log. weft explain ID "
-    "follows one across the mesh.",
+    "follows one across the mesh. On a machine without an agent, --all is the default.",
     flags,
     COUNT(flags),
     0,

@@ -440,7 +440,7 @@ static void print_example(const struct node *n)
 }
 
 /* Print the latest failure of each kind. */
-static void print_examples(struct arena *a, const struct node *records)
+static void print_examples(struct arena *a, const struct node *records, bool at_agent)
 {
     const struct node *shown[FAILURES];
     struct joined_call *calls;
@@ -455,8 +455,9 @@ static void print_examples(struct arena *a, const struct node *records)
         if (k < shown_count)
             continue;
         if (shown_count == 0)
-            printf("\nLast failed requests (weft explain ID follows one, weft failures -A shows "
-                   "more):\n");
+            printf("\nLast failed requests (weft explain ID follows one, weft failures%s shows "
+                   "more):\n",
+                   at_agent ? "" : " -A");
         print_example(n);
         shown[shown_count++] = n;
     }
@@ -473,7 +474,7 @@ static void print_failures(struct view *v, struct str service)
     (void)fflush(stdout); /* a silent host delays the answer */
     if (requests_send(&v->requests, &c, query) < 0) {
         screen_page_begin(&page, true);
-        print_examples(&c.arena, node_get(c.root, STR("items")));
+        print_examples(&c.arena, node_get(c.root, STR("items")), v->requests.at_agent);
         screen_page_end(&page, 2);
     }
     (void)call_done(&c, 0);

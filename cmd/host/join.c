@@ -529,7 +529,7 @@ static int join(struct join *j, struct err *err)
         rc = write_file(j, PIN_FILE, pin_text(j), err);
     if (rc == 0 && j->provider && !trusts_root(j, j->token.pin))
         printf("  warning    this address names a former root, and ends with the next rotation: "
-               "replace it by that of weft address\n");
+               "replace it by that of weft address on the server\n");
 out:
     buf_done(&answer);
     return rc;
@@ -685,7 +685,7 @@ static int keep_bundle(struct join *j, const struct node *root, struct err *err)
     char path[4096];
 
     if (pem.n == 0 || node_text(root, "servers").n == 0)
-        return err_set(err, ERR_INVALID, "this is not a bundle of: weft host bundle");
+        return err_set(err, ERR_INVALID, "this is not a bundle; the server makes one with: weft host bundle");
     j->key = key_parse(pem, err);
     creds = j->key ? creds_new(node_text(root, "certificate"), pem, node_text(root, "roots"), err) : NULL;
     if (!creds)

@@ -7,6 +7,7 @@
 
 #include "cmd/agent/config/settings.h"
 #include "cmd/agent/health/drains.h"
+#include "cmd/cli/machine.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
 #include "mesh/base/buf.h"
@@ -21,6 +22,22 @@
 #define REGISTER_MS 10000
 #define CERTS_MS    5000
 #define POLL_US     20000
+
+/* Name the command that does the like through a server, as the end of a sentence. */
+static const char *other_way(const struct command *c)
+{
+    static const char *const rows[][2] = {
+        {"drain", ", or from here: weft host drain HOST [SERVICE]"},
+        {"undrain", ", or from here: weft host undrain HOST [SERVICE]"},
+        {"service list", ", or from here: weft get services"},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        if (strcmp(c->name, rows[i][0]) == 0)
+            return rows[i][1];
+    }
+    return "";
+}
 
 int agent_request(const struct args *args, const char *method, struct str path, struct str body,
                   struct buf *answer)
@@ -41,6 +58,10 @@ int agent_request(const struct args *args, const char *method, struct str path, 
         if (err.code == ERR_DENIED) {
             (void)err_set(&err, ERR_DENIED,
                           "permission denied: %s is for root and the group weft; use sudo", socket);
+        } else if (!args_has(args, "socket") && machine_is_only_operator(args)) {
+            (void)err_set(&err, ERR_IO,
+                          "no agent runs on this machine: run this command on the host%s",
+                          other_way(args->command));
         } else {
             (void)err_wrap(&err, "no agent at %s", socket);
             err.code = ERR_IO;

@@ -347,8 +347,8 @@ static enum filter_verdict ask_for_password(struct filter_run *r, struct filter_
     if (a->user_count == 0 && is_due(&missed_ms, state->asked_ms))
         problem_raise_on(a->name, PROBLEM_PASSWORDS_MISSING,
                          "this host has no %.*s with users, so requests that need its password are "
-                         "refused: run weft credential password, and check that the labels which "
-                         "the policy selects are granted",
+                         "refused: run weft credential password on the server, and check that the "
+                         "labels which the policy selects are granted",
                          STR_ARG(a->name));
     if (a->user_count == 0 || !c->head)
         return refuse_by_rule(r, answer);

@@ -119,7 +119,7 @@ static struct str find_failure(const struct stream_info *s)
         return s->stream ? STR("the endpoint stalled in the middle of its answer")
                          : STR("the endpoint accepted the connection and sent nothing");
     if (!s->stream && s->outcome == OUTCOME_UPSTREAM_CLOSED && s->upstream_uri.n > 0)
-        return STR("a policy may have refused it; see weft explain CALLER SERVICE");
+        return STR("a policy may have refused it; see weft explain CALLER SERVICE on the server");
     if (s->outcome == OUTCOME_OVERFLOW && !s->failure[0]) /* the other limits name themselves */
         return STR("too many requests at a time (http2MaxRequests)");
     if (is_refused_host(s))

@@ -81,7 +81,7 @@ static bool store_item(struct revoked_hosts *e, const struct node *n, struct are
         problem_raise_for(
             PROBLEM_HOLD_MS, PROBLEM_EJECTION_IGNORED,
             "an ejected host is not refused here (%s): upgrade this agent, or end the "
-            "validity of its certificates by weft ca rotate --root",
+            "validity of its certificates by weft ca rotate --root on the server",
             err.text);
         return false;
     }
@@ -176,7 +176,7 @@ static void displace(struct revoked_hosts *e, size_t count, bool *changed)
                       PROBLEM_EJECTION_IGNORED,
                       "there are more than %zu revocations and ejections, so those whose "
                       "certificates expire first are not enforced here: end the validity of "
-                      "these certificates by weft ca rotate --root",
+                      "these certificates by weft ca rotate --root on the server",
                       e->items_max);
 }
 

@@ -24,6 +24,19 @@ static struct str file_of(const struct service_name *n, struct arena *a)
                         n->instance.n ? "." : "", STR_ARG(n->instance));
 }
 
+bool added_has(const char *state_dir, const struct local_service *s)
+{
+    const struct service_name n = {s->ns, s->name, s->instance};
+    struct arena a;
+    bool has;
+
+    arena_init(&a);
+    has = file_exists(
+        arena_printf(&a, "%s/" SERVICES_ADDED "/%s", state_dir, str_cstr(file_of(&n, &a))).p);
+    arena_done(&a);
+    return has;
+}
+
 /* A key must not start another line or section. */
 static bool is_key(struct str key)
 {

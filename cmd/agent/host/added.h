@@ -10,8 +10,11 @@
 #include "mesh/base/buf.h"
 
 struct agent_state;
+struct local_service;
 
 /* Add or replace a service. `name` is as in service_name.h, and `keys` is a JSON object with keys
  * of services.d. */
 unsigned added_put(struct agent_state *a, struct str name, struct str keys, struct buf *report);
 unsigned added_remove(struct agent_state *a, struct str name, struct buf *report);
+/* Was the service registered in this way? `state_dir` is the agent's. */
+bool added_has(const char *state_dir, const struct local_service *s);

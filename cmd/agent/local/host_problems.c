@@ -275,8 +275,8 @@ static void check_addresses(const struct agent_parts *a, struct problems *p)
         if (!c || c->local_socket.n || !is_of_this_host(a, &c->local))
             continue;
         s.app = c->local;
-        app_address_check(&s, !l->is_bound && !c->keeps_destination && !listener_refuses_callers(l),
-                          p);
+        app_address_check(&s, a->state->settings.state_dir,
+                          !l->is_bound && !c->keeps_destination && !listener_refuses_callers(l), p);
     }
 }
 
@@ -302,7 +302,7 @@ static void check_cluster(void *arg, const struct cluster_health *h)
     if (h->avoided > 0)
         problems_note(p,
                       "%zu of %zu endpoints of %.*s are avoided, because they fail or are slow: "
-                      "weft explain %.*s %.*s says which",
+                      "weft explain %.*s %.*s on the server says which",
                       h->avoided, h->endpoints, STR_ARG(service),
                       STR_ARG(check->agent->state->self.host), STR_ARG(service));
 }

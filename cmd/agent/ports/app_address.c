@@ -1,13 +1,12 @@
 #include "cmd/agent/ports/app_address.h"
 
+#include "cmd/agent/host/added.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/problems.h"
 #include "mesh/os/sockdiag.h"
 
 #define FAILURE "calls of service %.*s/%.*s fail, because its program listens at port %u only on "
-#define REMEDY                                                                                     \
-    "set address = %s for the service, in services.d or with weft service add, or let the "        \
-    "program listen on all addresses"
+#define REMEDY  "set address = %s for the service %s, or let the program listen on all addresses"
 
 struct listener_search {
     const struct addr *called;
@@ -28,12 +27,14 @@ static void note_listener(const struct sockdiag_socket *s, void *arg)
         search->found = s->local;
 }
 
-void app_address_check(const struct local_service *s, bool relays_all, struct problems *p)
+void app_address_check(const struct local_service *s, const char *state_dir, bool relays_all,
+                       struct problems *p)
 {
     struct listener_search search = {.called = &s->app};
     struct sockdiag table = {0};
     char ip[ADDR_TEXT_MAX];
     struct err ignored;
+    const char *where;
     int rc;
 
     if (s->is_gateway)
@@ -49,13 +50,14 @@ void app_address_check(const struct local_service *s, bool relays_all, struct pr
     if (rc || search.is_reached || !search.found.family)
         return;
     addr_format_ip(&search.found, ip);
+    where = added_has(state_dir, s) ? "by repeating weft service add on its host" : "in services.d";
     if (addr_is_loopback(&search.found))
         problems_add(p, PROBLEM_LOOPBACK_ONLY,
                      FAILURE "the loopback address %s: " REMEDY "; either opens it to other hosts, "
                              "also to non-members unless the mode is STRICT",
-                     STR_ARG(s->ns), STR_ARG(s->name), s->app.port, ip, ip);
+                     STR_ARG(s->ns), STR_ARG(s->name), s->app.port, ip, ip, where);
     /* Beside an application on loopback, the listener may be the agent itself. */
     else if (!addr_is_loopback(&s->app) && local_address_exists(&s->app))
         problems_add(p, PROBLEM_WRONG_ADDRESS, FAILURE "%s: " REMEDY, STR_ARG(s->ns),
-                     STR_ARG(s->name), s->app.port, ip, ip);
+                     STR_ARG(s->name), s->app.port, ip, ip, where);
 }

@@ -13,4 +13,5 @@ struct problems;
 /* Adds a problem if calls of this service cannot reach its application for that reason. With
  * `relays_all`, the agent relays anyone from any address of the host to the application, which is a
  * note if that listens at one address. */
-void app_address_check(const struct local_service *s, bool relays_all, struct problems *p);
+void app_address_check(const struct local_service *s, const char *state_dir, bool relays_all,
+                       struct problems *p);

@@ -163,11 +163,10 @@ static bool note_declared(struct default_caller *d, struct arena *a)
 static void report_not_taken(struct str name)
 {
     log_info("calls keep the identity of the host, and do not get that of %.*s", STR_ARG(name));
-    problem_raise_on(
-        STR(NOTE), PROBLEM_NOTE_SETTINGS,
-        "calls from this host keep the host's identity; to give them that of service "
-        "%.*s, set default_caller = true for it, in services.d or with weft service add",
-        STR_ARG(name));
+    problem_raise_on(STR(NOTE), PROBLEM_NOTE_SETTINGS,
+                     "calls from this host keep the host's identity; to give them that of service "
+                     "%.*s, set default_caller = true where that service is defined",
+                     STR_ARG(name));
 }
 
 static const struct local_service *mark_common(const struct default_caller *d,
