@@ -196,7 +196,7 @@ const struct command ctl_commands[] = {
      "sidecars, peerauthentications (pa), requestauthentications (ra), authorizationpolicies (ap),\n"
      "telemetries, wasmplugins, trafficextensions, meshconfigs, meshnetworks, credentials (cred),\n"
      "ratelimits (rl), identityproviders (idp), namespaces (ns), serviceaccounts (sa), and proxyconfigs.\n"
-     "services (svc) are those of the mesh; with a NAME, a Service document is shown.\n"
+     "services and endpoints are those of the mesh; svc/NAME is a Service document, if there is one.\n"
      "all stands for the documents of every kind. Without -n, services, endpoints and certificates are\n"
      "those of all namespaces.\n\n"
      "A selector joins terms by commas: app=web, app!=web, app, !app, \"app in (a,b)\", \"app notin (a,b)\".\n"

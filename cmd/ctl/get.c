@@ -54,6 +54,58 @@ const char *ctl_list_name(size_t i)
     return i < COUNT(lists) ? lists[i].name : NULL;
 }
 
+/* Find a list by its name, also in the singular. */
+static const struct mesh_list *find_list(struct str word)
+{
+    for (size_t i = 0; i < COUNT(lists); i++) {
+        const struct str name = str_from(lists[i].name);
+
+        if (str_eq(word, name) ||
+            (str_ends(name, STR("s")) && str_eq(word, str_sub(name, 0, name.n - 1))))
+            return &lists[i];
+    }
+    return NULL;
+}
+
+/* Words that are neither a list nor a kind. `describe` takes a name, and may be NULL. */
+static const struct {
+    const char *words, *list, *describe;
+} nouns[] = {
+    {"host hosts node nodes member members agent agents machine machines", "weft get hosts",
+     "weft describe host"},
+    {"service services svc", "weft get services", "weft describe service"},
+    {"instance instances workload workloads pod pods ep", "weft get endpoints", NULL},
+    {"policy policies", "weft get authorizationpolicies", "weft describe authorizationpolicy"},
+    {"route routes rule rules", "weft get virtualservices", "weft describe virtualservice"},
+    {"cert certs", "weft get certificates, or weft get credentials for those of sites", NULL},
+    {"secret secrets", "weft get credentials", "weft describe credential"},
+    {"site sites ingress", "weft publish", NULL},
+    {"server servers", "weft server list", NULL},
+    {"operator operators user users", "weft operator list", NULL},
+    {"context contexts", "weft context list", NULL},
+    {"event events", "weft get audit", NULL},
+    {"config documents", "weft get all -A", NULL},
+};
+
+const char *get_command_for(struct str noun, struct str name, struct arena *a)
+{
+    const struct mesh_list *list = find_list(noun);
+    const struct kind *k = kind_find_any(noun);
+
+    for (size_t i = 0; noun.n && i < COUNT(nouns); i++) {
+        if (!str_has_word(str_from(nouns[i].words), noun))
+            continue;
+        if (name.n && nouns[i].describe)
+            return arena_printf(a, "%s %.*s", nouns[i].describe, STR_ARG(name)).p;
+        return nouns[i].list;
+    }
+    if (k && name.n)
+        return arena_printf(a, "weft describe %s %.*s", k->singular, STR_ARG(name)).p;
+    if (k)
+        return arena_printf(a, "weft get %s", k->plural).p;
+    return list ? arena_printf(a, "weft get %s", list->name).p : NULL;
+}
+
 /* ---- pages ---- */
 
 /* Add the items of the latest response to the list, which then has its "continue". */
@@ -298,30 +350,49 @@ static void print_answer(const struct call *c, enum output output,
     print_text(c, output);
 }
 
-/* The server lists the items of all namespaces. */
-static void keep_namespace(struct call *c, namespace_fn *namespace_of, struct str ns)
+/* The items of a list that are shown. The server sends all. */
+struct item_filter {
+    namespace_fn *namespace_of; /* NULL: of any namespace */
+    struct str ns;
+    struct str service; /* empty: any */
+};
+
+/* Is the item of services or endpoints about the service with this short or full name? */
+static bool is_of_service(const struct node *item, struct str name)
+{
+    struct str fqdn = node_text(item, "service"), ns;
+
+    if (!str_cut(&fqdn, '/', &ns))
+        fqdn = node_text(item, "fqdn");
+    return str_starts(fqdn, name) && (fqdn.n == name.n || fqdn.p[name.n] == '.');
+}
+
+/* Returns the number of items that remain. */
+static size_t keep_items(struct call *c, const struct item_filter *f)
 {
     struct node *items = node_get(c->root, STR("items")), *n, *next;
 
     if (!items)
-        return;
+        return 0;
     n = items->first;
     items->first = items->last = NULL;
     items->count = 0;
     for (; n; n = next) {
         next = n->next;
         n->next = NULL;
-        if (str_eq(namespace_of(n), ns))
+        if ((!f->namespace_of || str_eq(f->namespace_of(n), f->ns)) &&
+            (!f->service.n || is_of_service(n, f->service)))
             node_append(items, n);
     }
     buf_clear(&c->body);
     json_write(c->root, 2, &c->body);
     buf_addc(&c->body, '\n');
+    return items->count;
 }
 
-/* With `namespace_of`, only the items of --namespace are shown. */
+/* `filter` may be NULL. */
 static int show_list(const struct args *a, struct str path, const struct table_column *columns,
-                     namespace_fn *namespace_of)
+                     const struct item_filter *filter)
 {
     enum output output;
     struct call c;
@@ -337,8 +408,11 @@ static int show_list(const struct args *a, struct str path, const struct table_c
     }
     call_init(&c, a);
     code = get_pages(&c, path, columns == table_audit || columns == table_revisions ? LOG_ROWS : 0);
-    if (code < 0 && namespace_of)
-        keep_namespace(&c, namespace_of, str_from(args_text(a, "namespace", "")));
+    if (code < 0 && filter && keep_items(&c, filter) == 0 && filter->service.n) {
+        fprintf(stderr, "weft: there is no service %.*s; weft get services lists them\n",
+                STR_ARG(filter->service));
+        code = EXIT_NOT_FOUND;
+    }
     if (code < 0 && (output == OUTPUT_TABLE || output == OUTPUT_WIDE) && add_certificates(&c))
         columns = table_credentials;
     if (code < 0) {
@@ -365,6 +439,35 @@ static bool wants_all_namespaces(const struct args *a)
     return true;
 }
 
+/* Name the command that does to a thing other than a document what was asked. Returns false if
+ * there is none. */
+static bool print_other_command(const struct args *a, struct str word, struct str name)
+{
+    static const char *const removals[][3] = {
+        {"host hosts node", "weft host remove", ""},
+        {"token tokens", "weft token revoke", ""},
+        {"operator operators", "weft operator revoke", ""},
+        {"server servers", "weft server remove", ""},
+        {"site sites", "weft publish", " --remove"},
+    };
+    const bool deletes = a->command && strcmp(a->command->name, "delete") == 0;
+    const char *meant = NULL;
+    struct arena arena;
+
+    arena_init(&arena);
+    for (size_t i = 0; deletes && i < COUNT(removals); i++) {
+        if (str_has_word(str_from(removals[i][0]), word))
+            meant =
+                arena_printf(&arena, "%s %.*s%s", removals[i][1], STR_ARG(name), removals[i][2]).p;
+    }
+    if (!meant && !deletes)
+        meant = get_command_for(word, name, &arena);
+    if (meant)
+        fprintf(stderr, "weft: \"%.*s\" is no kind of document; try: %s\n", STR_ARG(word), meant);
+    arena_done(&arena);
+    return meant != NULL;
+}
+
 const struct kind *get_target(const struct args *a, struct str *name)
 {
     struct str first = str_from(a->rest[0]), rest = first, kind = first;
@@ -382,6 +485,8 @@ const struct kind *get_target(const struct args *a, struct str *name)
     k = kind_find_any(kind);
     if (k)
         return k;
+    if (print_other_command(a, kind, *name))
+        return NULL;
     fprintf(stderr, "weft: \"%.*s\" is no kind. There are: all", STR_ARG(kind));
     for (size_t i = 0; i < COUNT(lists); i++)
         fprintf(stderr, " %s", lists[i].name);
@@ -389,6 +494,8 @@ const struct kind *get_target(const struct args *a, struct str *name)
         fprintf(stderr, " %s%s%s%s", k->plural, k->shorts[0] ? "(" : "",
                 k->shorts[0] ? k->shorts[0] : "", k->shorts[0] ? ")" : "");
     fputc('\n', stderr);
+    if (name->n == 0 && !kind_closest(kind))
+        fprintf(stderr, "weft: if it is a service: weft describe service %.*s\n", STR_ARG(kind));
     return NULL;
 }
 
@@ -427,14 +534,16 @@ int get_path(const struct args *a, struct buf *out)
     return 0;
 }
 
-/* Of the lists only hosts can be asked for one by one. */
-static int get_named(const struct args *a, const struct mesh_list *list)
+/* Show a list, or with a name the host or the service of that name. */
+static int get_named(const struct args *a, const struct mesh_list *list, struct str name)
 {
-    bool is_restricted = false;
+    const bool is_of_services = list->columns == table_services || list->columns == table_endpoints;
+    struct item_filter filter = {.ns = str_from(args_text(a, "namespace", "")),
+                                 .service = is_of_services ? name : STR_NONE};
     struct buf one;
     int code;
 
-    if (a->rest_count > 1 && strcmp(list->name, "hosts") != 0) {
+    if (name.n && !is_of_services && list->columns != table_hosts) {
         fprintf(stderr, "weft: get %s takes no name; it shows all\n", list->name);
         return EXIT_USAGE;
     }
@@ -442,39 +551,78 @@ static int get_named(const struct args *a, const struct mesh_list *list)
         fprintf(stderr, "weft: -l selects documents, and %s are none\n", list->name);
         return EXIT_USAGE;
     }
-    if (list->namespace_of)
-        is_restricted = !wants_all_namespaces(a) && args_has(a, "namespace");
-    else
+    if (!list->namespace_of)
         args_warn(a, "namespace", "on a list without namespaces");
+    else if (!wants_all_namespaces(a) && args_has(a, "namespace"))
+        filter.namespace_of = list->namespace_of;
+    if (str_cut(&filter.service, '/', &filter.ns))
+        filter.namespace_of = list->namespace_of;
     buf_init(&one, GET_PATH_BYTES);
     buf_adds(&one, list->path);
-    if (a->rest_count > 1) {
+    if (name.n && !is_of_services) {
         buf_addc(&one, '/');
-        call_escape(&one, str_from(a->rest[1]));
+        call_escape(&one, name);
     }
-    code = show_list(a, buf_str(&one), list->columns, is_restricted ? list->namespace_of : NULL);
+    code = show_list(a, buf_str(&one), list->columns,
+                     filter.namespace_of || filter.service.n ? &filter : NULL);
     buf_done(&one);
     return code;
 }
 
+/* Does the server say that there is no such document? */
+static bool is_absent(const struct args *a, const struct kind *k, struct str name)
+{
+    struct err later;
+    struct buf path;
+    struct call c;
+    bool is;
+
+    call_init(&c, a);
+    buf_init(&path, GET_PATH_BYTES);
+    get_document_path(a, k, name, &path);
+    is = call_send(&c, "GET", buf_str(&path), "application/json", NULL, STR_NONE, &later) == 0 &&
+         c.status == 404;
+    buf_done(&path);
+    (void)call_done(&c, 0);
+    return is;
+}
+
+/* Do the words for the kind Service mean the services of the mesh? With a name, they mean the
+ * document, unless there is none and a table is wanted. */
+static bool means_mesh_services(const struct args *a, struct str word, struct str name)
+{
+    if (name.n == 0)
+        return !args_has(a, "selector");
+    if (a->rest_count > 1 && str_eq(word, STR("services")))
+        return true;
+    return str_has_word(STR("table wide"), str_from(args_text(a, "output", "table"))) &&
+           !args_has(a, "selector") && is_absent(a, kind_get(KIND_SERVICE), name);
+}
+
 static int get_one(const struct args *a)
 {
-    const struct kind *k = kind_find_any(str_from(a->rest[0]));
-    /* Services of documents are among those of the mesh; by name, svc/NAME, the document is shown.
-     */
-    const char *list = k && k->id == KIND_SERVICE && a->rest_count == 1 && !args_has(a, "selector")
-                           ? "services"
-                           : a->rest[0];
+    struct str word = str_from(a->rest[0]), name = word;
+    const struct mesh_list *list;
+    const struct kind *k;
     struct buf path;
     int code;
 
-    for (size_t i = 0; i < COUNT(lists); i++) {
-        if (strcmp(list, lists[i].name) == 0)
-            return get_named(a, &lists[i]);
-    }
+    if (a->rest_count > 1 || !str_cut(&name, '/', &word))
+        name = str_from(a->rest_count > 1 ? a->rest[1] : NULL);
+    k = kind_find_any(word);
+    list = k ? NULL : find_list(word);
+    if (k && k->id == KIND_SERVICE && means_mesh_services(a, word, name))
+        list = find_list(STR("services"));
+    if (list)
+        return get_named(a, list, name);
     buf_init(&path, GET_PATH_BYTES);
     code = get_path(a, &path) ? EXIT_USAGE : get_list(a, buf_str(&path), table_objects);
     buf_done(&path);
+    if (code == EXIT_NOT_FOUND && k && k->id == KIND_SERVICE)
+        fprintf(stderr,
+                "weft: a service that hosts register has no document; try: weft get "
+                "services %.*s\n",
+                STR_ARG(name));
     return code;
 }
 

@@ -37,3 +37,6 @@ void get_print_more(const struct call *c); /* say how to continue, if the list w
 
 /* What `get` shows besides documents; NULL past the end. */
 const char *ctl_list_name(size_t i);
+/* The command line that shows what `noun` stands for, such as "weft get hosts" for "node", or with
+ * a name "weft describe host NAME". Returns NULL if the word means nothing here. */
+const char *get_command_for(struct str noun, struct str name, struct arena *a);

@@ -3,7 +3,9 @@
 
 #include "cmd/cli/screen.h"
 #include "cmd/ctl/change_print.h"
+#include "cmd/ctl/describe_service.h"
 #include "cmd/ctl/get.h"
+#include "cmd/ctl/service_lookup.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json.h"
 #include "mesh/format/yaml.h"
@@ -138,6 +140,7 @@ static int ask_revision(struct call *c, const char *method, struct str revision,
 
 static int show_run(const struct args *a)
 {
+    const char *meant;
     struct call c;
     bool is_json;
     int code;
@@ -146,6 +149,9 @@ static int show_run(const struct args *a)
         return EXIT_USAGE;
     call_init(&c, a);
     code = ask_revision(&c, "GET", str_from(a->rest[0]), "");
+    meant = code == EXIT_USAGE ? get_command_for(str_from(a->rest[0]), STR_NONE, &c.arena) : NULL;
+    if (meant)
+        fprintf(stderr, "weft: for %s, try: %s\n", a->rest[0], meant);
     if (code >= 0)
         return call_done(&c, code);
     if (is_json) {
@@ -254,12 +260,11 @@ static void print_json(const struct node *n)
     buf_done(&b);
 }
 
-/* `c` holds a document or a list of them. */
-static int describe_documents(struct call *c, bool is_json)
+/* Describe the documents from `first` on. With `out`, add them to that object as the list `items`,
+ * and print it as JSON. */
+static int describe_documents(struct call *c, const struct node *first, struct node *out)
 {
-    const struct node *items = node_get(c->root, STR("items")),
-                      *first = items ? items->first : c->root;
-    struct node *out = node_new(&c->arena, NODE_MAP), *list = node_new(&c->arena, NODE_LIST);
+    struct node *list = node_new(&c->arena, NODE_LIST);
 
     for (const struct node *n = first; n; n = n->next) {
         struct node *item = node_new(&c->arena, NODE_MAP);
@@ -268,7 +273,7 @@ static int describe_documents(struct call *c, bool is_json)
 
         if (code >= 0)
             return code;
-        if (is_json) {
+        if (out) {
             node_set(item, STR("document"), node_copy(&c->arena, n));
             node_set(item, STR("history"), node_copy(&c->arena, node_get(c->root, STR("items"))));
             node_append(list, item);
@@ -277,29 +282,88 @@ static int describe_documents(struct call *c, bool is_json)
             print_description(n, c->root);
         }
     }
-    node_set(out, STR("items"), list);
-    if (is_json)
+    if (out) {
+        node_set(out, STR("items"), list);
         print_json(out);
-    else if (!first)
-        fprintf(stderr, "no document was found\n");
+    }
     return EXIT_DONE;
 }
 
-/* "host NAME" or "host/NAME", also in the plural. */
-static struct str host_name(const struct args *a)
+/* `c` holds a document or a list of them. */
+static int describe_response(struct call *c, bool is_json)
 {
-    struct str name = str_from(a->rest[0]), kind = name;
+    const struct node *items = node_get(c->root, STR("items")),
+                      *first = items ? items->first : c->root;
 
-    if (!str_cut(&name, '/', &kind))
+    if (!first && !is_json)
+        fprintf(stderr, "no document was found%s\n",
+                kind_find_any(str_from(c->args->rest[0])) == kind_get(KIND_SERVICE)
+                    ? "; for a service of the mesh, give its name: weft describe service NAME"
+                    : "");
+    return describe_documents(c, first, is_json ? node_new(&c->arena, NODE_MAP) : NULL);
+}
+
+/* Return the Service document of that name, or NULL. */
+static const struct node *fetch_service_document(struct call *c, struct str ns, struct str name)
+{
+    struct buf path;
+    struct err ignored;
+    int rc;
+
+    buf_init(&path, GET_PATH_BYTES);
+    buf_adds(&path, "/v1/namespaces/");
+    call_escape(&path, ns);
+    buf_adds(&path, "/svc/");
+    call_escape(&path, name);
+    rc = call_send(c, "GET", buf_str(&path), "application/json", NULL, STR_NONE, &ignored);
+    buf_done(&path);
+    return rc == 0 && c->status == 200 ? c->root : NULL;
+}
+
+/* Print the page of a service, and then its Service document, if it has one. An older server has
+ * only the document. */
+static int describe_service(struct call *c, struct str name, bool is_json)
+{
+    const struct node *service, *document = NULL;
+    struct node *page;
+    int code = service_lookup(c, name, &service);
+
+    if (code < 0 && !service)
+        document =
+            fetch_service_document(c, str_from(args_text(c->args, "namespace", "default")), name);
+    if (document)
+        return describe_response(c, is_json);
+    if (code < 0 && !service)
+        code = service_require(c, name, true, &service);
+    if (code >= 0)
+        return code;
+    page = describe_service_fetch(c, service);
+    document = fetch_service_document(c, node_text(page, "namespace"), node_text(page, "name"));
+    if (!is_json)
+        describe_service_print(page, &c->arena);
+    if (!is_json && document)
+        putchar('\n');
+    return describe_documents(c, document, is_json ? page : NULL);
+}
+
+/* Split "KIND NAME" or "KIND/NAME". The name is empty if there is none, or a selector. */
+static struct str split_target(const struct args *a, struct str *kind)
+{
+    struct str name = str_from(a->rest[0]);
+
+    *kind = name;
+    if (!str_cut(&name, '/', kind))
         name = str_from(a->rest[1]);
     else if (a->rest_count > 1)
         return STR_NONE; /* get_target refuses it */
-    return str_eq(kind, STR("host")) || str_eq(kind, STR("hosts")) ? name : STR_NONE;
+    return args_has(a, "selector") ? STR_NONE : name;
 }
 
 static int describe_run(const struct args *a)
 {
-    struct str host = args_has(a, "selector") ? STR_NONE : host_name(a);
+    struct str kind;
+    const struct str name = split_target(a, &kind),
+                     host = str_has_word(STR("host hosts"), kind) ? name : STR_NONE;
     struct buf path;
     struct call c;
     bool is_json;
@@ -310,6 +374,10 @@ static int describe_run(const struct args *a)
     if (host.n)
         args_warn(a, "namespace all-namespaces", "on a host");
     call_init(&c, a);
+    if (name.n && kind_find_any(kind) == kind_get(KIND_SERVICE)) {
+        args_warn(a, "all-namespaces", "with a name; use --namespace");
+        return call_done(&c, describe_service(&c, name, is_json));
+    }
     buf_init(&path, GET_PATH_BYTES);
     if (host.n) {
         buf_adds(&path, "/v1/hosts/");
@@ -320,7 +388,7 @@ static int describe_run(const struct args *a)
     if (code >= 0 || !c.root)
         return call_done(&c, code >= 0 ? code : EXIT_UNREACHABLE);
     if (host.n == 0)
-        return call_done(&c, describe_documents(&c, is_json));
+        return call_done(&c, describe_response(&c, is_json));
     if (is_json)
         print_json(c.root);
     else
@@ -346,8 +414,11 @@ const struct command history_commands[] = {
      history_flags, COUNT(history_flags), 0, 2, history_run},
     {"show", "REVISION [flags]", "Print what a revision changed.", "  weft show 41", plain_flags,
      COUNT(plain_flags), 1, 1, show_run},
-    {"describe", "KIND [NAME] [flags]", "Show documents with their latest changes, or a host.",
-     "  weft describe vs/reviews\n  weft describe ap -l team=shop\n  weft describe host web-1",
+    {"describe", "KIND [NAME] [flags]", "Show a service, a host, or documents with their changes.",
+     "The page of a service has its instances, its callers and the calls of the last hour, and the "
+     "rules and policies that concern it.\n\n"
+     "  weft describe service web\n  weft describe vs/reviews\n  weft describe ap -l team=shop\n  "
+     "weft describe host web-1",
      describe_flags, COUNT(describe_flags), 1, 2, describe_run},
 };
 const size_t history_command_count = COUNT(history_commands);

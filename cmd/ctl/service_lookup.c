@@ -1,0 +1,83 @@
+#include "cmd/ctl/service_lookup.h"
+
+#include "cmd/ctl/get.h"
+
+struct str service_label(struct arena *a, const struct node *service)
+{
+    return arena_printf(a, "%.*s/%.*s", STR_ARG(node_text(service, "namespace")),
+                        STR_ARG(node_text(service, "name")));
+}
+
+static int fetch(struct call *c, struct str ns, struct str name, const struct node **out)
+{
+    struct buf path;
+    struct err err;
+    int rc;
+
+    *out = NULL;
+    if (ns.n == 0 || name.n == 0)
+        return -1;
+    buf_init(&path, GET_PATH_BYTES);
+    buf_adds(&path, "/v1/services/");
+    call_escape(&path, ns);
+    buf_addc(&path, '/');
+    call_escape(&path, name);
+    rc = call_send(c, "GET", buf_str(&path), "application/json", NULL, STR_NONE, &err);
+    buf_done(&path);
+    if (rc)
+        return command_failed(&err);
+    if (c->status == 200)
+        *out = c->root;
+    return c->status == 200 || c->status == 404 ? -1 : call_refused(c);
+}
+
+int service_lookup(struct call *c, struct str name, const struct node **out)
+{
+    struct str ns = str_from(args_text(c->args, "namespace", "default")), first, second;
+    const bool has_namespace = str_cut(&name, '/', &ns);
+    int code = fetch(c, ns, name, out);
+
+    if (code >= 0 || *out || has_namespace || !str_cut(&name, '.', &first) ||
+        !str_next(&name, '.', &second))
+        return code;
+    return fetch(c, str_eq(second, STR("mesh")) ? ns : second, first, out);
+}
+
+/* Return the items of /v1/services that have this name, as a list. */
+static const struct node *find_namesakes(struct call *c, struct str name)
+{
+    struct node *found = node_new(&c->arena, NODE_LIST);
+    struct err ignored;
+
+    if (call_send(c, "GET", STR("/v1/services"), "application/json", NULL, STR_NONE, &ignored))
+        return found;
+    for (const struct node *n = node_first(c->root, "items"); n; n = n->next) {
+        if (str_eq(node_text(n, "name"), name))
+            node_append(found, node_copy(&c->arena, n));
+    }
+    return found;
+}
+
+int service_require(struct call *c, struct str name, bool may_guess, const struct node **out)
+{
+    const struct node *others;
+    int code = service_lookup(c, name, out);
+
+    if (code >= 0 || *out)
+        return code;
+    if (c->status == 404 && !str_eq(node_text(c->root, "title"), STR("No Such Service"))) {
+        fprintf(stderr, "weft: the server is of an older release than this command: upgrade it\n");
+        return EXIT_NOT_FOUND;
+    }
+    others = find_namesakes(c, name);
+    if (others->count == 1 && may_guess && !args_has(c->args, "namespace"))
+        code = fetch(c, node_text(others->first, "namespace"), name, out);
+    if (code >= 0 || *out)
+        return code;
+    fprintf(stderr, "weft: there is no service %.*s", STR_ARG(name));
+    for (const struct node *n = others->first; n; n = n->next)
+        fprintf(stderr, "%s%.*s", n == others->first ? " in this namespace; write " : " or ",
+                STR_ARG(service_label(&c->arena, n)));
+    fprintf(stderr, "%s\n", others->first ? "" : "; weft get services lists them");
+    return EXIT_NOT_FOUND;
+}

@@ -1,0 +1,17 @@
+/* Fetching the description of a service by a name that a person has typed.
+ *
+ * Ownership: the description lives in the arena of the call.
+ */
+#pragma once
+
+#include "cmd/cli/call.h"
+
+/* `name` is NAME, NAMESPACE/NAME, NAME.NAMESPACE or a full host name; --namespace gives the
+ * default. Returns -1, with *out NULL if there is no such service, or an exit code after printing
+ * an error. */
+int service_lookup(struct call *c, struct str name, const struct node **out);
+/* The same, but an absent service is an error, which names those of other namespaces. With
+ * `may_guess`, a name without a namespace stands for the only such service of the mesh. */
+int service_require(struct call *c, struct str name, bool may_guess, const struct node **out);
+/* NAMESPACE/NAME of a description. */
+struct str service_label(struct arena *a, const struct node *service);
