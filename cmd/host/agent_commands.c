@@ -235,6 +235,7 @@ static const struct flag join_flags[] = {
 };
 
 static const struct flag leave_flags[] = {
+    {"yes", 'y', FLAG_SWITCH, NULL, "Do not ask before the last instance of a service goes."},
     {"force", 0, FLAG_SWITCH, NULL,
      "Leave although no server can be reached. An operator must then run weft host remove."},
     {"state-dir", 0, FLAG_TEXT, "DIR", "DIR/agent is deleted (default /var/lib/weft, or $WEFT_STATE_DIR)."},
@@ -331,7 +332,9 @@ const struct command agent_commands[] = {
     {"leave", "[flags]", "Take this host out of the mesh.",
      "Stops and disables the agent, has the server remove the host and revoke its certificates, removes the agent's rules,\n"
      "and deletes its keys and state. The host's programs are then reached directly: guarded ports are open. agent.ini and\n"
-     "the services stay, for a later weft join. To let long requests end first, run weft drain --all.",
+     "the services stay, for a later weft join. To let long requests end first, run weft drain --all.\n\n"
+     "It warns if no other host serves a service that was called in the last week. At a terminal it then asks whether to go\n"
+     "on, unless --yes or --force is given.",
      leave_flags, COUNT(leave_flags), 0, 0, leave_run},
     {"agent run", "[flags]", "Run the data plane of this host in the foreground.",
      "Services are read from CONFIG/services.d/NAME.ini, and again on SIGHUP:\n\n"

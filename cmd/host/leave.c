@@ -15,6 +15,7 @@
 #include "cmd/cli/screen.h"
 #include "cmd/cli/unit.h"
 #include "cmd/host/installation_files.h"
+#include "cmd/host/leave_question.h"
 #include "cmd/host/member_call.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json.h"
@@ -37,6 +38,7 @@ struct leave {
     struct agent_member member;
     struct member_caller caller;
     enum membership membership; /* at the server */
+    struct node *answer;        /* of the server to the last request to leave; or NULL */
 };
 
 /* ---- the server ---- */
@@ -74,9 +76,7 @@ out:
 
 static int call_leave(struct leave *l, const char *path, struct err *err)
 {
-    struct node *answer;
-
-    if (member_call(&l->caller, path, STR_NONE, &l->arena, &answer, err) == 0)
+    if (member_call(&l->caller, path, STR_NONE, &l->arena, &l->answer, err) == 0)
         return 0;
     if (l->caller.status == 404 || l->caller.status == 405)
         return err_set(err, ERR_UNSUPPORTED,
@@ -247,7 +247,7 @@ static int leave(struct leave *l, struct err *err)
             return 0;
         if (err->code != ERR_MISSING && (err->code == ERR_DENIED || !args_has(l->args, "force")))
             return -1;
-    } else if (check_server(l, err)) {
+    } else if (check_server(l, err) || leave_question_ask(l->args, l->answer, &l->arena, err)) {
         return -1;
     }
     if (stop_agent(l, err))
