@@ -34,11 +34,14 @@ extern const size_t service_command_count;
 extern const struct command explain_command, schema_command, failures_command,
     policy_suggest_command, doctor_command, status_command, tap_command, top_command;
 extern const struct command analyze_command, console_command, export_istio_command, report_command;
-extern const struct command publish_command;
+extern const struct command publish_command, allow_command, upgrade_check_command;
 
 /* commands.c: all of them, in the order of help. */
 const struct command *command_at(size_t i);      /* NULL past the end */
 bool command_is_hidden(const struct command *c); /* for programs, not for people */
+/* Only systemd units run it. It has a manual page, but help and completion do not list it. */
+bool command_is_for_units(const struct command *c);
+bool command_is_listed(const struct command *c); /* neither hidden nor for units */
 /* Do the words of `name` stand at the front of argv? Returns how many, 0 for no. */
 int command_match(const char *name, int argc, char *const *argv);
 const char *exit_code_text(int code); /* NULL past the last */

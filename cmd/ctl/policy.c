@@ -235,8 +235,10 @@ static int suggest(struct call *c, struct str ns, struct str name)
         is_known = true;
         if (!node_first(n, "callers") && (name.n > 0 || !node_is_true(n, "gateway")))
             fprintf(stderr,
-                    "weft: no call to %.*s/%.*s by mutual TLS was seen yet, so it gets no policy\n",
-                    STR_ARG(ns), STR_ARG(node_text(n, "name")));
+                    "weft: no call to %.*s/%.*s by mutual TLS was seen yet, so it gets no policy; "
+                    "to name a caller: weft allow CALLER %.*s/%.*s\n",
+                    STR_ARG(ns), STR_ARG(node_text(n, "name")), STR_ARG(ns),
+                    STR_ARG(node_text(n, "name")));
         if (node_first(n, "callers") && add_policies(c, n, all, &err))
             return command_failed(&err);
     }
