@@ -368,6 +368,7 @@ bench: all $(LOAD) build/tester.wasm
 reference: all
 	$(Q)$(B)/$(NAME) reference docs/reference
 	$(Q)/usr/bin/python3 -B test/lint/reference.py docs/reference
+	$(Q)/usr/bin/python3 -B test/lint/changelog.py
 
 layers:
 	$(Q)/usr/bin/python3 -B test/lint/layers.py $(if $(Q),,--graph)

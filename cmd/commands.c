@@ -134,6 +134,7 @@ const struct command *command_at(size_t i)
                   {&analyze_command, 1},
                   {&console_command, 1},
                   {&report_command, 1},
+                  {&upgrade_check_command, 1},
                   {&schema_command, 1},
                   {own_commands, COUNT(own_commands)}};
 

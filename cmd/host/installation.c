@@ -20,6 +20,7 @@
 #define ACCOUNT_COMMENT "weft service mesh" /* as in sysusers.d */
 #define PROGRAM_MS      120000
 #define ANSWER_BYTES    4096u
+#define STEPS_BYTES     (256u << 10)
 #define RELEASE_TRIES   10u /* seconds; an agent whose restart had failed ends within 5 */
 
 #define ARGV(...) ((const char *const[]){__VA_ARGS__, NULL})
@@ -260,11 +261,33 @@ static int set_up_host(struct job *j, struct err *err)
     return hand_over_units(j, j->prefix, err);
 }
 
+/* Before another program is replaced, show what the upgrade needs. Nothing is shown if no daemon
+ * answers. */
+static void print_upgrade_steps(struct job *j)
+{
+    const char *installed = arena_printf(&j->arena, "%s/bin/weft", j->top).p;
+    struct buf ours, theirs;
+
+    buf_init(&ours, STEPS_BYTES);
+    buf_init(&theirs, STEPS_BYTES);
+    if (ask(ARGV(installed, "version"), &theirs) && ask(ARGV(SPAWN_SELF, "version"), &ours) &&
+        !str_eq(buf_str(&ours), buf_str(&theirs))) {
+        buf_clear(&ours);
+        (void)ask(ARGV(SPAWN_SELF, "upgrade", "check"), &ours); /* its exit code is a verdict */
+        output_text("%.*s", STR_ARG(buf_str(&ours)));
+    }
+    buf_done(&theirs);
+    buf_done(&ours);
+}
+
 static int install(struct job *j, const struct args *a, struct err *err)
 {
     (void)a;
-    if ((j->is_live && check_host(j, err)) ||
-        installation_write(j->top, j->prefix, &j->changes, err) ||
+    if (j->is_live && check_host(j, err))
+        return -1;
+    if (j->is_live)
+        print_upgrade_steps(j);
+    if (installation_write(j->top, j->prefix, &j->changes, err) ||
         (j->is_live && set_up_host(j, err)))
         return -1;
     output_text("weft " WEFT_VERSION " is %sinstalled in %s.\n", j->changes ? "" : "already ",

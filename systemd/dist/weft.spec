@@ -24,6 +24,7 @@ systemd-sysusers /usr/lib/sysusers.d/weft.conf || :
 systemd-tmpfiles --create /usr/lib/tmpfiles.d/weft.conf || :
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload || :
+    [ "$1" = 1 ] || timeout 20 /usr/bin/weft upgrade check 2>/dev/null || :
     [ "$1" = 1 ] || systemctl try-restart weft-server.service weft-agent.service || :
 fi
 for file in /usr/local/bin/weft /usr/local/lib/systemd/system/weft-*; do

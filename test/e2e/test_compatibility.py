@@ -170,3 +170,38 @@ def test_servers_and_agents_of_0_4_0_work_beside_a_level(monkeypatch):
         second.program = new
         second.start()
         wait_until("all have answered", lambda: third.get("/v1/status")["higherLevel"]["remedy"].startswith("set "))
+
+
+def test_the_new_program_lists_the_steps_that_concern_a_mesh_of_the_last_release(monkeypatch):
+    new = binary()
+
+    def check(host, code, *flags):
+        done = host.run(new, "upgrade", "check", *flags)
+        assert done.returncode == code, done
+        return done.stdout
+
+    def certain(host, code):
+        items = json.loads(check(host, code, "-o", "json"))["items"]
+        assert {item["release"] for item in items} <= {"0.5.0"}
+        return {item["condition"]: item["names"] for item in items if item["certain"]}
+
+    monkeypatch.setenv("WEFT_BIN", program_of("afa95ee"))
+    with Mesh() as m:
+        c = m.server()
+        web = m.host("web").service("web", 8080, protocol="http").join()
+        plain = certain(c, 0)
+        assert "Always" in plain and not any(plain.values())
+        assert "Calls can fail" not in check(c, 0) and len(check(c, 0, "--all")) > len(check(c, 0))
+        assert "run_as" not in str(certain(web, 0)) and "on the server" in check(web, 0)
+
+        api = m.host("api").service("api", 9000, protocol="grpc-web", run_as="nobody").join()
+        m.host("web2").service("web", 8080, protocol="http").join()
+        m.apply("{apiVersion: security.istio.io/v1, kind: AuthorizationPolicy, metadata: {name: a}, spec: {}}")
+        wait_until("all are registered", lambda: c.weft("get", "endpoints").stdout.count("10.77.0.") == 3)
+        revision, found = m.revision(), certain(c, 1)
+        assert found["A port has the protocol GRPC-WEB"] == ["default/api"]
+        assert found["A service has several instances"] == ["default/web"]
+        assert found["The mesh has an ALLOW policy"] == ["AuthorizationPolicy default/a"]
+        assert "Gateway" not in str(found) and m.revision() == revision
+        assert "Calls can fail:\n- A port has the protocol GRPC-WEB (default/api)." in check(c, 1)
+        assert "A service sets run_as or unit" in certain(api, 1)
