@@ -83,7 +83,7 @@ static const struct flag uninstall_flags[] = {
 
 static const struct command own_commands[] = {
     {"install", "[flags]", "Install this file, with its account, units and manual pages.",
-     "It enables no unit. In an upgrade it restarts the server and the agent if they run. A second "
+     "It enables no unit. In an upgrade it prints what weft upgrade check does, and restarts the server and the agent if they run. A second "
      "run changes nothing. It refuses a host that has the package.\n\n  sudo ./weft install",
      install_flags, COUNT(install_flags), 0, 0, install_run},
     {"uninstall", "[flags]", "Remove what weft install, make install or a tarball put in place.",
@@ -149,6 +149,23 @@ const struct command *command_at(size_t i)
 bool command_is_hidden(const struct command *c)
 {
     return !*c->summary;
+}
+
+bool command_is_for_units(const struct command *c)
+{
+    static const char *const names[] = {"agent containers", "agent guard", "agent hand-over",
+                                        "agent resolved",   "agent setup", "server etcd"};
+
+    for (size_t i = 0; i < COUNT(names); i++) {
+        if (strcmp(c->name, names[i]) == 0)
+            return true;
+    }
+    return false;
+}
+
+bool command_is_listed(const struct command *c)
+{
+    return !command_is_hidden(c) && !command_is_for_units(c);
 }
 
 int command_match(const char *name, int argc, char *const *argv)

@@ -187,7 +187,7 @@ static void offer_commands(const struct cursor *c)
         struct str rest = str_from(k->name), word = STR_NONE;
         int n = 0;
 
-        if (command_is_hidden(k))
+        if (!command_is_listed(k))
             continue;
         while (n < c->count && str_next(&rest, ' ', &word) && str_eq(word, str_from(c->words[n])))
             n++;

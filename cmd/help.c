@@ -7,14 +7,40 @@
 #define FLAG_COLUMNS 33
 #define TEXT_BYTES   (64u << 10)
 
-/* A command belongs to the group that has its first word, or else to the last. */
+/* The commands of an ordinary week. */
+static const struct {
+    const char *purpose, *name, *text;
+} common[] = {
+    {"Set up", "server init", "Create a mesh: weft server init --start"},
+    {"", "token create", "Create a token with which a host joins"},
+    {"", "join", "On a host: weft join TOKEN --service web:8080 --start"},
+    {"", "service add", "On a host: register a further service"},
+    {"Change", "publish", "Serve a service to the internet, with a certificate"},
+    {"", "secure", "Require mutual TLS of callers"},
+    {"", "allow", "Let one service call another: weft allow shop orders"},
+    {"", "apply", "Apply Istio's documents: weft apply -f rules.yaml"},
+    {"", "rollback", "Return to a revision that weft history lists"},
+    {"Look", "status", "Show what needs attention, and what to do"},
+    {"", "get", "List hosts, services or documents: weft get hosts"},
+    {"", "describe", "Show one of them: weft describe service web"},
+    {"", "failures", "Show the last failed calls, with their reasons"},
+    {"", "explain", "Show how a call is handled: weft explain shop web"},
+    {"", "console", "Open the web console"},
+    {"", "doctor", "Check this machine's kernel, firewall, clock and DNS"},
+    {"Maintain", "drain", "On a host: take a service out of use, losing no call"},
+    {"", "backup", "Back up the server to one file"},
+    {"", "upgrade check", "Show what an upgrade to this release needs"},
+};
+
+/* A command belongs to the group that has its first word. The last two groups take the other
+ * commands, and those for units. */
 static const struct {
     const char *title, *words;
 } groups[] = {
-    {"Set up and run servers", "install uninstall server backup restore"},
+    {"Set up and run servers", "install uninstall server backup restore upgrade"},
     {"Join hosts and run agents", "join leave agent doctor"},
     {"Change the configuration",
-     "apply diff delete edit rollback confirm history show secure publish credential"},
+     "apply diff delete edit rollback confirm history show secure allow publish credential"},
     {"Read and check documents", "get describe analyze lint convert explain-field schema policy"},
     {"Watch and troubleshoot", "console status top tap failures explain report"},
     {"Services of this host",
@@ -23,6 +49,7 @@ static const struct {
     {"Certificate authority", "ca"},
     {"Operators and remote access", "operator login logout whoami context address provider"},
     {"Other commands", ""},
+    {"Run by systemd units", ""},
 };
 
 static struct str first_word(const struct command *c)
@@ -41,7 +68,9 @@ size_t help_group_of(const struct command *c)
 {
     size_t i = 0;
 
-    while (i + 1 < COUNT(groups) && !str_has_word(str_from(groups[i].words), first_word(c)))
+    if (command_is_for_units(c))
+        return COUNT(groups) - 1;
+    while (i + 2 < COUNT(groups) && !str_has_word(str_from(groups[i].words), first_word(c)))
         i++;
     return i;
 }
@@ -73,30 +102,35 @@ void help_subcommands(FILE *to, const char *word)
     const struct command *c;
 
     for (size_t i = 0; (c = command_at(i)); i++) {
-        if (!command_is_hidden(c) && str_eq(first_word(c), str_from(word)))
+        if (command_is_listed(c) && str_eq(first_word(c), str_from(word)))
             print_row(to, c->name, NAME_COLUMNS, c->summary);
     }
 }
 
 void help_overview(FILE *to)
 {
+    fputs("usage: weft COMMAND [flags]\n\n", to);
+    for (size_t i = 0; i < COUNT(common); i++)
+        fprintf(to, "%-10s%-15s%s\n", common[i].purpose, common[i].name, common[i].text);
+    fputs("\nweft COMMAND --help describes a command, and weft help --all lists all of them.\n",
+          to);
+}
+
+void help_all(FILE *to)
+{
     const struct command *c;
 
     fputs("weft: a service mesh for virtual machines and bare hosts\n\n"
           "usage: weft COMMAND [flags]\n",
           to);
-    for (size_t g = 0; g < COUNT(groups); g++) {
+    for (size_t g = 0; g + 1 < COUNT(groups); g++) {
         fprintf(to, "\n%s:\n", groups[g].title);
         for (size_t i = 0; (c = command_at(i)); i++) {
-            if (!command_is_hidden(c) && help_group_of(c) == g)
+            if (command_is_listed(c) && help_group_of(c) == g)
                 print_row(to, c->name, NAME_COLUMNS, c->summary);
         }
     }
-    fputs("\nweft COMMAND --help describes a command. A first mesh:\n\n"
-          "  control# weft server init --start                     # prints a token\n"
-          "  host#    weft join TOKEN --service web:8080 --start\n"
-          "  control# weft apply -f rules.yaml\n",
-          to);
+    fputs("\nweft COMMAND --help describes a command.\n", to);
 }
 
 /* The lines of a paragraph are filled anew. An indented line is an example, and stays as it is. */

@@ -1,4 +1,4 @@
-/* weft help: the list of commands in groups, and the help of one command, within 100 columns. */
+/* weft help: the common commands on one screen, all commands in groups, and the help of one. */
 #pragma once
 
 #include <stdio.h>
@@ -8,6 +8,7 @@
 const char *help_group_title(size_t group); /* NULL past the last */
 size_t help_group_of(const struct command *c);
 
-void help_overview(FILE *to);
+void help_overview(FILE *to); /* fits a terminal of 80 by 24, with the prompt */
+void help_all(FILE *to);
 void help_subcommands(FILE *to, const char *word); /* those of "token", "ca", ... */
 void help_command(const struct command *c);

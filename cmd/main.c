@@ -12,6 +12,7 @@
 #include "cmd/cli/terminal.h"
 #include "cmd/commands.h"
 #include "cmd/help.h"
+#include "cmd/suggest.h"
 #include "mesh/base/version.h"
 #include "mesh/os/notify.h"
 
@@ -26,6 +27,39 @@ static bool is_help(const char *word)
     return strcmp(word, "--help") == 0 || strcmp(word, "-h") == 0;
 }
 
+/* Name the command that was probably meant. Returns false if there is none. */
+static bool print_suggestion(int argc, char **argv, bool is_group)
+{
+    const char *meant;
+    struct arena a;
+
+    arena_init(&a);
+    meant = suggest_command(argc, argv, &a);
+    if (meant)
+        fprintf(stderr, "weft: unknown command \"%s%s%s\"; try: %s\n", argv[0],
+                is_group && argc > 1 ? " " : "", is_group && argc > 1 ? argv[1] : "", meant);
+    arena_done(&a);
+    return meant != NULL;
+}
+
+static int refuse_arguments(const struct args *args, const struct err *err)
+{
+    const char *meant;
+    struct arena a;
+
+    arena_init(&a);
+    meant = suggest_for_arguments(args, &a);
+    fprintf(stderr, "weft: %s%s%s\n", err->text, meant ? "; try: " : "", meant ? meant : "");
+    arena_done(&a);
+    return EXIT_USAGE;
+}
+
+static bool wants_all_help(int argc, char **argv)
+{
+    return argc == 2 && (strcmp(argv[0], "help") == 0 || is_help(argv[0])) &&
+           str_has_word(STR("--all -a all"), str_from(argv[1]));
+}
+
 static int unknown(int argc, char **argv, bool wants_help)
 {
     bool is_group = false;
@@ -36,8 +70,10 @@ static int unknown(int argc, char **argv, bool wants_help)
 
         is_group = is_group || (strncmp(c->name, argv[0], n) == 0 && c->name[n] == ' ');
     }
+    if (!(is_group && wants_help) && print_suggestion(argc, argv, is_group))
+        return EXIT_USAGE;
     if (!is_group) {
-        fprintf(stderr, "weft: unknown command \"%s\" (weft help lists them)\n", argv[0]);
+        fprintf(stderr, "weft: unknown command \"%s\" (weft help --all lists them)\n", argv[0]);
         return EXIT_USAGE;
     }
     if (argc > 1 && !is_help(argv[1]))
@@ -135,7 +171,11 @@ int main(int argc, char **argv)
     (void)signal(SIGCHLD, SIG_DFL); /* whoever started us may ignore it; we wait for programs that we run */
     argc--;
     argv++;
-    if (argc > 0 && strcmp(argv[0], "help") == 0 && argc > 1) {
+    if (wants_all_help(argc, argv)) {
+        help_all(stdout);
+        return EXIT_DONE;
+    }
+    if (argc > 1 && strcmp(argv[0], "help") == 0 && !is_help(argv[1])) {
         int code = argc == 2 ? code_help_print(argv[1]) : -1;
 
         if (code >= 0)
@@ -171,10 +211,8 @@ int main(int argc, char **argv)
     if (!best)
         return unknown(argc, argv, argc > 1 && is_help(argv[1]));
     if (args_parse(best, argc - words, argv + words, &args, &err) ||
-        (!command_is_hidden(best) && !args_has(&args, "help") && args_check(&args, &err))) {
-        fprintf(stderr, "weft: %s\n", err.text);
-        return EXIT_USAGE;
-    }
+        (!command_is_hidden(best) && !args_has(&args, "help") && args_check(&args, &err)))
+        return refuse_arguments(&args, &err);
     if (args_has(&args, "help")) {
         help_command(best);
         return EXIT_DONE;

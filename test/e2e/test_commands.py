@@ -20,6 +20,7 @@ from jwt import Issuer
 from mesh import Mesh, binary, wait_until
 
 POLICY = "apiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata: {name: %s}\nspec: {}\n"
+OF_UNITS = ["agent containers", "agent guard", "agent hand-over", "agent resolved", "agent setup", "server etcd"]
 
 
 def weft(*argv, **more):
@@ -28,10 +29,14 @@ def weft(*argv, **more):
     )
 
 
+def listed_commands():
+    return re.findall(r"(?m)^  ([a-z][a-z-]*(?: [a-z-]+)?)  +[A-Z]", weft("help", "--all").stdout)
+
+
 @pytest.fixture(scope="module")
 def table():
     """{command: {flag: the name of its value, or ""}}"""
-    names = re.findall(r"(?m)^  ([a-z][a-z-]*(?: [a-z-]+)?)  +[A-Z]", weft("help").stdout)
+    names = listed_commands() + OF_UNITS
     assert {f"weft-{name.replace(' ', '-')}.1" for name in names} == set(re.findall(r"weft-.*\.1", weft("man").stdout))
     return {
         name: dict(
@@ -44,8 +49,21 @@ def table():
 # ---- help ----
 
 
+def test_the_overview_fits_one_screen_and_names_only_commands(table):
+    lines = weft("--help").stdout.splitlines()
+    assert len(lines) < 24 and max(map(len, lines)) <= 80 and weft("help").stdout.splitlines() == lines
+    names = [line[10:25].strip() for line in lines[2:-2]]
+    assert len(names) > 10 and set(names) <= set(listed_commands())
+
+
+def test_commands_of_units_are_not_listed():
+    units = "".join(p.read_text() for p in pathlib.Path(__file__).parents[2].glob("systemd/*.service"))
+    for name in OF_UNITS:
+        assert name in units and name not in weft("help", "--all").stdout + weft("help", name.split()[0]).stdout
+
+
 def test_help_is_in_groups_and_fits_100_columns(table):
-    overview = weft("--help").stdout
+    overview = weft("help", "--all").stdout
     groups = re.findall(r"(?m)^[A-Z].*:\n((?:  .*\n)+)", overview)
     assert len(groups) >= 5 and all(len(re.findall(r"(?m)^  \S", group)) <= 20 for group in groups)
     texts = [overview, weft("help", "codes").stdout] + [weft(*name.split(), "--help").stdout for name in table]
@@ -127,6 +145,8 @@ VALUES = {
 }
 # These need a real host or state folder. Each of their flags must be used by another test.
 NOT_MOCKED = {
+    "allow",
+    "upgrade check",
     "console",
     "report",
     "credential create",
@@ -465,6 +485,8 @@ def test_screens_fit_100_columns(s):
         "status",
         "history",
         "describe ap/a",
+        "describe service web",
+        "upgrade check",
         "analyze",
         "ca status",
         "token list",
@@ -524,6 +546,8 @@ def test_every_command_that_prints_has_json(table, s):
     each(c, "diff -f a.yaml, status, analyze, secure --check, doctor, explain client web", codes=(0, 1))
     run(c, "apply -f a.yaml")
     run(c, f"credential create a --ca {c.state}/ca/root.crt")
+    run(c, "allow client web --dry-run")
+    run(c, "upgrade check", codes=(0, 1))
     run(c, "credential password staff --user ann", text="secret")
     run(c, "edit ap/a", env={"EDITOR": "echo >>"})
     wait_until("the caller is known", lambda: c.weft("policy", "suggest", "web").returncode == 0)

@@ -163,7 +163,7 @@ def test_the_tarball_needs_glibc_alone_and_runs_a_mesh(tmp_path):
 def commands():
     """Every command with its flags, as --help tells them."""
     found = {}
-    for line in weft("help").splitlines():
+    for line in weft("help", "--all").splitlines():
         m = re.match(r"  ([a-z][a-z -]*?)\s{2,}\S", line)
         if m and not line.strip().startswith(("control#", "host#")):
             name = m[1]

@@ -15,7 +15,7 @@ import tempfile
 import pytest
 
 from mesh import Mesh, wait_until
-from test_commands import FORMS, NOT_MOCKED, POLICY, VALUES, observer, weft
+from test_commands import FORMS, NOT_MOCKED, OF_UNITS, POLICY, VALUES, listed_commands, observer, weft
 
 USAGE = 2
 RECORD = pathlib.Path(__file__).with_name("released_flags.txt")
@@ -184,7 +184,7 @@ def record(run):
         return run(*shlex.split(line))[0] != USAGE
 
     known = set(RECORD.read_text().splitlines())
-    for name in re.findall(r"(?m)^  ([a-z][a-z-]*(?: [a-z-]+)?)  +[A-Z]", weft("help").stdout):
+    for name in listed_commands() + OF_UNITS:
         flags, found, tried = list(flags_of(name)), [], set()
         runnable = [word for flag, words in flags if (name, flag) not in ENDLESS for word in words]
         for form in [] if name in NOT_MOCKED else FORMS.get(name, [""]) + MORE_FORMS.get(name, []):
