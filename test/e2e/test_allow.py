@@ -1,0 +1,202 @@
+"""The commands about one service: describe, allow, the note on open services, and leave."""
+
+import json
+import os
+import pty
+import re
+import shlex
+import subprocess
+
+import pytest
+
+from conftest import APP
+from mesh import PATIENCE, Mesh, binary, wait_until
+
+ORDERS = "http://orders:8080/"
+POLICY = "apiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata: {name: %s}\nspec: {%s}\n"
+OF_ORDERS = "selector: {matchLabels: {app: orders}}"
+SHOP = "cluster.local/ns/default/sa/shop"
+
+
+def weft(host, line, code=0):
+    done = host.weft(*shlex.split(line))
+    assert done.returncode == code, done
+    return done.stdout + done.stderr
+
+
+@pytest.fixture(scope="module")
+def mesh():
+    with Mesh() as m:
+        m.server()
+        m.host("orders").service("orders", 8080, protocol="http", version="v1").app("orders", 8080, APP).join()
+        m.host("shop").service("shop", 8080).join()
+        m.host("books").service("billing", 8080, namespace="money", account="clerk").app("books", 8080, APP).join()
+        m.host("desk").join()
+        for caller in ("shop", "desk"):
+            m.wait_service(m[caller], ORDERS)
+        m.wait_service(m["books"], "http://orders.default:8080/")
+        yield m
+
+
+@pytest.fixture
+def m(mesh):
+    yield mesh
+    mesh.clear()
+
+
+def admitted(m):
+    answers = {name: m[name].http("http://orders.default:8080/").status for name in ("shop", "books", "desk")}
+    assert set(answers.values()) <= {200, 403}, answers
+    return [name for name, status in answers.items() if status == 200]
+
+
+def policies(m):
+    return {p["metadata"]["name"]: p["spec"].get("rules", []) for p in m.api("GET", "/v1/ap")[1]["items"]}
+
+
+def test_the_page_of_a_service_has_its_instances_callers_rules_and_policies(m):
+    c = m.control
+    m.apply(
+        POLICY % ("mine", OF_ORDERS + ", rules: [{}]")
+        + "---\n"
+        + POLICY % ("shops", OF_ORDERS.replace("orders", "shop"))
+    )
+    rule = "{apiVersion: networking.istio.io/v1, kind: %s, metadata: {name: %s}, spec: {%s}}"
+    m.apply(rule % ("DestinationRule", "pool", "host: orders"))
+    m.apply(rule % ("VirtualService", "alias", "hosts: [shop], http: [{route: [{destination: {host: orders}}]}]"))
+    weft(c, "secure orders")
+    wait_until(
+        "the calls are counted", lambda: re.search(r"default/shop: \d+ call", weft(c, "describe svc orders")), every=0.5
+    )
+    page = weft(c, "describe service orders")
+    assert f"orders at {m['orders'].ip4} port 8080, version v1: in use" in page and "mutual TLS  STRICT" in page
+    assert set(re.findall(r"([A-Z]\w+) default/(\w+)", page)) == {
+        ("AuthorizationPolicy", "mine"),
+        ("DestinationRule", "pool"),
+        ("VirtualService", "alias"),
+        ("PeerAuthentication", "orders"),
+    }
+    assert re.search(r"it calls +default/orders: \d+ call", weft(c, "describe service shop"))
+    assert json.loads(weft(c, "describe svc/orders -o json"))["calls"]["total"][0]["calls"] > 0
+
+
+def test_a_listed_service_is_found_by_each_of_its_names(m):
+    c = m.control
+    for name in ("billing", "money/billing", "billing.money", "billing.money.svc.cluster.local", "billing -n money"):
+        assert weft(c, f"describe service {name}").startswith("service     money/billing\n")
+    assert "write money/billing" in weft(c, "describe service billing -n default", 7)
+    for line in ("get services orders", "get svc orders", "get service/orders", "get endpoints orders"):
+        assert len(rows := weft(c, line).splitlines()) == 2 and "orders" in rows[1]
+    for line in ("describe service order", "get services order"):
+        assert "weft get services" in weft(c, line, 7)
+    assert "try: weft get services orders" in weft(c, "get svc orders -o yaml", 7)
+    m.apply(
+        "{apiVersion: v1, kind: Service, metadata: {name: all}, spec: {selector: {app: orders}, ports: [{port: 8080}]}}"
+    )
+    assert re.search(r"instances +orders at .*\n\nKind: +Service", weft(c, "describe service all"), re.S)
+    assert json.loads(weft(c, "describe svc all -o json"))["items"][0]["document"]["kind"] == "Service"
+    m.delete("svc", "all")
+
+
+def test_the_first_policy_does_not_cut_off_other_callers_unasked(m):
+    c, revision = m.control, m.revision()
+    assert "+++ AuthorizationPolicy/default/orders" in weft(c, "allow shop orders --dry-run")
+    said = weft(c, "allow shop orders", 5)
+    assert "this would refuse" in said and "weft policy suggest default/orders" in said
+    assert "every member may call it" in weft(c, "allow shop orders --remove", 1)
+    assert m.revision() == revision
+    said = weft(c, "allow shop orders --force --wait --timeout 1m --message first")
+    assert said.index("refused: desk") < said.index("AuthorizationPolicy/orders created")
+    assert admitted(m) == ["shop"]
+
+
+def test_the_line_in_a_refusal_lets_the_caller_in_and_remove_takes_it_away(m):
+    c = m.control
+    m.apply(POLICY % ("closed", OF_ORDERS))
+    for host, caller in (("shop", "shop"), ("books", "money/billing"), ("desk", "desk")):
+        assert m[host].http("http://orders.default:8080/", headers={"x-request-id": f"of-{host}"}).status == 403
+        line = f"allow {caller} orders"
+        assert weft(c, f"explain {host} orders.default", 1).endswith(f": weft {line}\n")
+        wait_until("both ends have it", lambda: f": weft {line}\n" in c.weft("explain", f"of-{host}").stdout)
+        weft(c, f"{line} --wait --expect-revision {m.revision()}")
+        assert admitted(m)[-1] == host
+    assert "nothing changed" in weft(c, "allow shop orders") and list(policies(m)) == ["closed"]
+    assert "refused: shop" in weft(c, "allow shop orders --remove --wait")
+    assert admitted(m) == ["books", "desk"]
+    weft(c, "allow billing default/orders --remove --namespace money --confirm 1h")
+    weft(c, "confirm")
+    weft(c, "allow desk orders --remove --wait")
+    assert admitted(m) == [] and policies(m) == {"closed": []}
+
+
+def test_allow_leaves_shared_and_owned_policies_alone_and_says_what_still_decides(m):
+    c = m.control
+    m.apply(POLICY % ("team", "rules: [{from: [{source: {principals: [%s]}}]}]" % SHOP))
+    assert c.weft("apply", "--owner", "git", "-f", "-", text=POLICY % ("orders", OF_ORDERS)).returncode == 0
+    before = policies(m)
+    assert "still allowed by AuthorizationPolicy default/team" in weft(c, "allow shop orders --remove", 1)
+    m.apply(POLICY % ("never", "action: DENY, rules: [{from: [{source: {namespaces: [money]}}]}]"))
+    assert "still refused by AuthorizationPolicy default/never" in weft(c, "allow money/billing orders", 1)
+    after = policies(m)
+    assert set(after) - set(before) == {"never", "orders-callers"} and {k: after[k] for k in before} == before
+
+
+def test_allow_refuses_what_it_cannot_name(m):
+    revision = m.revision()
+    for line, code, said in (
+        ("shpo orders", 7, "no service shpo"),
+        ("shop oders", 7, "no service oders"),
+        ("billing orders", 7, "write money/billing"),
+        ("shop orders --remove --force", 2, "--force"),
+        ("shop orders --socket absent", 3, "absent"),
+        ("shop orders --context absent", 7, "absent"),
+    ):
+        assert said in weft(m.control, f"allow {line}", code)
+    assert m.revision() == revision
+
+
+def test_status_notes_an_open_service_only_beside_one_with_a_policy(m):
+    def note():
+        return re.findall(r"every member may call (.*), while", weft(m.control, "status"))
+
+    assert note() == []
+    weft(m.control, "allow '*' orders --wait")
+    assert sorted(note()[0].split(", ")) == ["default/shop", "money/billing"] and len(admitted(m)) == 3
+    weft(m.control, "allow '*' shop")
+    weft(m.control, "allow shop money/billing")
+    assert note() == []
+
+
+def leave_at_terminal(host, answer, *flags):
+    ours, theirs = pty.openpty()
+    os.write(ours, answer)
+    argv = ["ip", "netns", "exec", host.ns, binary(), "leave", *flags]
+    code = subprocess.run(
+        argv, stdin=theirs, stdout=theirs, stderr=theirs, env=host.env, timeout=2 * PATIENCE
+    ).returncode
+    text = os.read(ours, 65536).decode()
+    os.close(ours)
+    os.close(theirs)
+    return code, text
+
+
+def test_leave_asks_only_before_the_last_instance_in_use_goes(m):
+    def offer(name):
+        host = m.host(name).service("stock", 8080, protocol="http").app(name, 8080, APP, NAME=name).join()
+        wait_until("it is in use", lambda: f"{name} at" in m.control.weft("describe", "service", "stock").stdout)
+        return host
+
+    first, second = offer("one"), offer("two")
+    m.wait_apps(m["shop"], "http://stock:8080/", "one", "two")
+    code, text = leave_at_terminal(second, b"n\n")
+    assert code == 0 and "no other host" not in text
+    code, text = leave_at_terminal(first, b"\n")
+    assert code == 5 and "no other host serves default/stock, which is used by shop" in text and first.agent.alive()
+    m.wait_apps(m["shop"], "http://stock:8080/", "one")
+    assert leave_at_terminal(first, b"y\n")[0] == 0
+
+    assert m.control.http(f"http://{m['books'].ip4}:8080/").status == 200  # only its agent knows of plaintext
+    code, text = leave_at_terminal(m["books"], b"n\n", "--yes")
+    assert code == 0 and f"serves money/billing, which is used by {m.control.ip4}" in text
+    assert "no other host serves default/orders" in weft(m["orders"], "leave")  # a script is not asked
+    assert "no other host" not in weft(m["shop"], "leave")  # nobody has called it
