@@ -292,6 +292,7 @@ static void check(struct agent *a)
     if (a->parts.retained_ports)
         retained_ports_end_connections(a->parts.retained_ports);
     direct_poll(a->direct, loop_wall_ms(a->state.loop));
+    names_check(a->parts.names, true);
     check_forwarding(a);
     agent_acknowledge(a); /* if a plan under way has ended without an answer */
     retry_logs(a);

@@ -5,6 +5,7 @@
 
 #include "cmd/agent/capture/capture.h"
 #include "cmd/agent/certs/certs.h"
+#include "cmd/agent/dns/names.h"
 #include "cmd/agent/endpoints.h"
 #include "cmd/agent/firewall/firewall_level.h"
 #include "cmd/agent/health/health.h"
@@ -196,6 +197,7 @@ int agent_commit_endpoints(struct agent *a, struct resources *r, struct str epoc
     a->state.held = *r;
     a->state.revision = revision;
     a->catalog_is_old = true;
+    names_follow_endpoints(a->parts.names);
     if (members_move)
         redirect_members(a);
     if (a->save_timer.at_ms == 0)
@@ -323,6 +325,7 @@ void agent_take_addresses(void *arg, struct str name)
         agent_read_catalog_again(a);
         endpoints_apply_name(a->state.proxy, a->parts.xds, a->state.snapshot, &a->state.self,
                              &a->state.catalog, name);
+        names_follow_endpoints(a->parts.names);
     }
 }
 

@@ -41,6 +41,8 @@ struct outside_host {
 
 struct bypass {
     struct agent_state *agent;
+    void (*changed)(void *arg);
+    void *arg;
     struct resolver *resolver, *upstream; /* see resolved_is_in_front() */
     struct map hosts;                     /* service key -> struct outside_host, owned */
     struct list_node awaited;             /* the hosts whose queries have to wait */
@@ -121,6 +123,8 @@ static void store_answer(struct outside_host *h, const struct resolver_answer *a
         b->has_changed |= choose(answer, 6, &h->v6);
     }
     task_wake(&b->task, 1);
+    if (b->has_changed)
+        b->changed(b->arg);
 }
 
 static void on_resolved(void *arg, const struct resolver_answer *answer, const struct err *err)
@@ -216,15 +220,17 @@ enum dns_readiness bypass_prepare(struct bypass *b, struct str service_key, stru
     return h && h->v4.real.family && !h->v6.real.family ? DNS_READY_IPV4 : DNS_READY;
 }
 
+int64_t bypass_ready_until_ms(const struct bypass *b, struct str service_key)
+{
+    const struct outside_host *h = map_get(&b->hosts, service_key);
+
+    return h && has_address(h) ? h->fresh_until_ms : INT64_MAX;
+}
+
 static void release_queries(struct outside_host *h)
 {
-    struct search_wait *w;
-
     list_remove(&h->link);
-    while ((w = h->waits)) {
-        dns_search_cancel(w);
-        w->done(w);
-    }
+    dns_search_resume(&h->waits);
 }
 
 /* A name that the nameservers do not know may belong to a VPN. */
@@ -368,11 +374,13 @@ void bypass_plan(struct bypass *b, struct capture_plan *p)
     }
 }
 
-struct bypass *bypass_new(struct agent_state *a)
+struct bypass *bypass_new(struct agent_state *a, void (*changed)(void *arg), void *arg)
 {
     struct bypass *b = MEM_NEW(struct bypass);
 
     b->agent = a;
+    b->changed = changed;
+    b->arg = arg;
     b->resolver = resolver_new(a->loop, a->settings.resolv_conf, a->settings.marks.own);
     b->upstream = resolver_new(a->loop, RESOLVED_CONF, a->settings.marks.own);
     map_init(&b->hosts);

@@ -26,11 +26,14 @@ struct agent_state;
 struct bypass;
 struct search_wait;
 
-struct bypass *bypass_new(struct agent_state *a);
+/* `changed` is called when a result of bypass_prepare may have changed. */
+struct bypass *bypass_new(struct agent_state *a, void (*changed)(void *arg), void *arg);
 void bypass_free(struct bypass *b); /* no wait may be left; NULL is fine */
 
 /* After DNS_NOT_READY, w->done is called later from the loop. */
 enum dns_readiness bypass_prepare(struct bypass *b, struct str service_key, struct search_wait *w);
+/* Return the time from which bypass_prepare makes a query wait. */
+int64_t bypass_ready_until_ms(const struct bypass *b, struct str service_key);
 /* Follow a new catalog: forget services that are gone, and resolve those that this host calls. */
 void bypass_follow(struct bypass *b);
 /* Add the translations to a plan. They are valid until the next call. */

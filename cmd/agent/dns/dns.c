@@ -475,5 +475,6 @@ bool dns_server_is_idle(const struct dns_server *d)
 
 void dns_server_stats(const struct dns_server *d, struct dns_stats *out)
 {
-    *out = d->stats;
+    *out = (struct dns_stats){d->stats.answered, d->stats.forwarded, d->stats.failed,
+                              d->stats.inflight, d->stats.sessions};
 }

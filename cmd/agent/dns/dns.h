@@ -12,7 +12,7 @@
  * Errors:    opening reports through struct err. In traffic, when the nameserver is silent for
  *            DNS_FORWARD_MS, refuses, or too many queries are under way: SERVFAIL by UDP, a closed
  *            connection by TCP, so that the asker tries its next nameserver.
- * Threads:   everything on the loop given at opening.
+ * Threads:   the loop given at opening (dns_thread.h); any for dns_server_stats.
  * Limits:    DNS_INFLIGHT_MAX queries by UDP, DNS_SESSIONS_MAX connections; both per server.
  *            Before the first dns_server_apply every query is passed on.
  */
@@ -31,7 +31,7 @@
 /* Limit (Capture): TCP connections to the agent's DNS server.
  * If exceeded: Further ones are closed. */
 #define DNS_SESSIONS_MAX    256u
-#define DNS_PULSE_MS        1000  /* between signs of life, see dns_options.mark */
+#define DNS_PULSE_MS        2000  /* between signs of life, see dns_options.mark */
 
 struct arena;
 struct directory;

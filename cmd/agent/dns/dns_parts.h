@@ -41,6 +41,12 @@ struct dns_listener {
     bool is_udp, is_open;
 };
 
+/* As struct dns_stats; other threads read them. */
+struct dns_counters {
+    _Atomic uint64_t answered, forwarded, failed;
+    _Atomic size_t inflight, sessions;
+};
+
 struct dns_server {
     struct dns_options options;
     struct addr servers[DNS_SERVERS_MAX];
@@ -58,7 +64,7 @@ struct dns_server {
     struct dns_search *search;
     struct dns_resolv_conf resolv_conf;      /* for its search domains */
     struct list_node asks, sessions, parked; /* rings */
-    struct dns_stats stats;
+    struct dns_counters stats;
     struct task pulse_task;
     struct timer pulse;
     int pulse_fds[2]; /* -1: no pulse is sent */

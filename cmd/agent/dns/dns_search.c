@@ -289,6 +289,20 @@ void dns_search_cancel(struct search_wait *w)
     w->next = NULL;
 }
 
+void dns_search_resume(struct search_wait **list)
+{
+    struct search_wait *resumed = NULL, *w;
+
+    while ((w = *list)) {
+        dns_search_cancel(w);
+        dns_search_enqueue(&resumed, w);
+    }
+    while ((w = resumed)) {
+        dns_search_cancel(w);
+        w->done(w);
+    }
+}
+
 void dns_search_move(struct search_wait *from, struct search_wait *to)
 {
     to->next = from->next;

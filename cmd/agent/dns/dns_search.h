@@ -40,5 +40,7 @@ enum search_owner dns_search_find(struct dns_search *s, struct str name,
                                   const struct addr *nameserver, struct search_wait *w);
 void dns_search_enqueue(struct search_wait **list, struct search_wait *w);
 void dns_search_cancel(struct search_wait *w);
+/* End all waits of a list. Their `done` may enqueue them again. */
+void dns_search_resume(struct search_wait **list);
 /* Let `to` wait in the place of `from`. */
 void dns_search_move(struct search_wait *from, struct search_wait *to);

@@ -195,7 +195,6 @@ static enum dns_finding await(struct instances *in, struct str key, struct searc
 static void resume(struct task *t, unsigned notes)
 {
     struct instances *in = CONTAINER(t, struct instances, task);
-    struct search_wait *resumed = NULL, *w;
     const struct map_entry *e;
 
     (void)notes;
@@ -204,14 +203,7 @@ static void resume(struct task *t, unsigned notes)
         if (!subscriptions_is_awaited(in->agent, e->key))
             mem_free(map_del(&in->deadlines, e->key));
     }
-    while ((w = in->waits)) { /* to another list, because a query may wait again */
-        dns_search_cancel(w);
-        dns_search_enqueue(&resumed, w);
-    }
-    while ((w = resumed)) {
-        dns_search_cancel(w);
-        w->done(w);
-    }
+    dns_search_resume(&in->waits);
 }
 
 /* ---- interface ---- */

@@ -1,7 +1,7 @@
 /* The instances of a service, as the targets of SRV records.
  *
- * Flow:      dns.c asks for each query, so an answer is as new as the proxy's endpoints. A query
- *            for a service whose endpoints have not arrived waits for up to INSTANCES_WAIT_MS.
+ * Flow:      dns_thread.c asks again after each commit, so answers follow the proxy's endpoints. A
+ *            query for a service whose endpoints have not arrived waits INSTANCES_WAIT_MS at most.
  * Ownership: names.c owns it. No query may be waiting when it is freed.
  * Threads:   the control thread.
  */

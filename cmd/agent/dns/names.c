@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "cmd/agent/dns/bypass.h"
-#include "cmd/agent/dns/dns.h"
+#include "cmd/agent/dns/dns_thread.h"
 #include "cmd/agent/dns/instances.h"
 #include "cmd/agent/dns/resolved.h"
 #include "cmd/agent/state/state.h"
@@ -23,20 +23,33 @@
 #include "mesh/snapshot/snapshot.h"
 
 #define FILE_BYTES (1u << 20)
-#define POLL_MS    5000 /* for changes without an event, such as a new interface */
-
-enum { NOTE_CHANGE = 1, NOTE_LOOK = 2 };
 
 struct names {
     struct agent_state *agent;
     struct task task;
     struct watch changes; /* of resolv.conf; fd -1: only polling is used */
-    struct timer timer;
-    struct dns_server *server;
+    struct dns_thread *thread;
     struct instances *instances;
     struct bypass *bypass;       /* NULL: capture is off */
     struct dns_resolv_conf conf; /* in force */
+    struct addr at[DNS_SERVERS_MAX]; /* see dns_server_at */
+    struct directory *directory;     /* the server's; referenced, so that this thread frees it */
+    bool is_retired;
     struct problem *problem;
+};
+
+/* The arguments and results of calls on the server's thread. */
+struct conf_call {
+    struct names *names;
+    const struct dns_resolv_conf *conf;
+    int rc;
+    struct err err;
+};
+
+struct address_call {
+    struct str name;
+    const struct addr *address;
+    bool is_given;
 };
 
 /* ---- resolv.conf ---- */
@@ -117,7 +130,7 @@ static void watch_conf(struct names *n)
         return;
     if (!realpath(path, target))
         target[0] = 0;
-    /* A watch may fail, because the timer polls too. */
+    /* A watch may fail, because names_check polls too. */
     (void)inotify_add_watch(n->changes.fd, RESOLVED_CONF,
                             IN_CLOSE_WRITE | IN_DELETE_SELF | IN_MOVE_SELF | IN_ATTRIB);
     (void)inotify_add_watch(n->changes.fd, path, IN_CLOSE_WRITE);
@@ -141,60 +154,81 @@ static bool same_servers(const struct dns_resolv_conf *a, const struct dns_resol
     return same;
 }
 
+static bool same_search(const struct dns_resolv_conf *a, const struct dns_resolv_conf *b)
+{
+    bool same = a->search_count == b->search_count;
+
+    for (size_t i = 0; i < a->search_count && same; i++)
+        same = strcmp(a->search[i], b->search[i]) == 0;
+    return same;
+}
+
+static void set_conf(struct dns_server *d, void *arg)
+{
+    struct conf_call *c = arg;
+
+    c->rc = dns_server_set_nameservers(d, c->conf->servers, c->conf->server_count, &c->err);
+    if (c->rc == 0)
+        dns_server_set_search(d, c->conf);
+    for (size_t i = 0; i < DNS_SERVERS_MAX; i++)
+        c->names->at[i] = dns_server_at(d, i);
+}
+
 /* Read resolv.conf again. Returns true if the capture rules must change. */
-static bool refresh(struct names *n)
+static bool refresh(struct names *n, bool has_network_changed)
 {
     struct addr before[DNS_SERVERS_MAX];
     struct dns_resolv_conf now;
-    struct err err;
+    struct conf_call call = {.names = n, .conf = &now};
     bool changed;
 
-    for (size_t i = 0; i < n->conf.server_count; i++)
-        before[i] = dns_server_at(n->server, i);
     if (!read_conf(n, &now))
         return false; /* the known nameservers stay */
     changed = !same_servers(&now, &n->conf);
-    if (dns_server_set_nameservers(n->server, now.servers, now.server_count, &err)) {
+    if (!changed && !has_network_changed && !n->problem && same_search(&now, &n->conf))
+        return false;
+    memcpy(before, n->at, sizeof(before));
+    dns_thread_call(n->thread, set_conf, &call);
+    if (call.rc) {
         if (changed)
             log_error("the new nameservers of %s are not taken, mesh names may not be found: %s",
-                      n->agent->settings.resolv_conf, err.text);
+                      n->agent->settings.resolv_conf, call.err.text);
         problem_raise(&n->problem, PROBLEM_NAMESERVERS,
                       "the nameservers of %s are not taken, so mesh names may not be found: %s; "
                       "correct that file, or set resolv_conf in agent.ini",
-                      n->agent->settings.resolv_conf, err.text);
+                      n->agent->settings.resolv_conf, call.err.text);
         return false;
     }
     problem_clear(&n->problem);
-    for (size_t i = 0; i < now.server_count && !changed; i++) {
-        struct addr at = dns_server_at(n->server, i);
-
-        changed = !addr_eq(&at, &before[i]);
-    }
-    dns_server_set_search(n->server, &now);
+    for (size_t i = 0; i < now.server_count && !changed; i++)
+        changed = !addr_eq(&n->at[i], &before[i]);
     n->conf = now;
     return changed;
 }
 
-static void run(struct task *t, unsigned notes)
+void names_check(struct names *n, bool has_network_changed)
+{
+    if (n && !n->is_retired && refresh(n, has_network_changed))
+        agent_notify(n->agent, AGENT_CAPTURE_CHANGED);
+}
+
+static void on_conf_changed(struct task *t, unsigned notes)
 {
     struct names *n = CONTAINER(t, struct names, task);
-    struct agent_state *a = n->agent;
     char events[4096];
 
-    if (notes & NOTE_CHANGE) {
-        while (read(n->changes.fd, events, sizeof(events)) > 0)
-            ; /* the contents of the events do not matter */
-        watch_conf(n);
-    }
-    timer_in(&n->timer, POLL_MS);
-    if (refresh(n))
-        agent_notify(a, AGENT_CAPTURE_CHANGED);
+    (void)notes; /* there is one */
+    while (read(n->changes.fd, events, sizeof(events)) > 0)
+        ; /* the contents of the events do not matter */
+    watch_conf(n);
+    names_check(n, false);
 }
 
 /* ---- the table ---- */
 
 struct naming {
     struct dns_table *table;
+    struct directory *directory;
     struct capture_plan plan; /* for the ranges of virtual addresses */
     bool has_ipv6;            /* a host without IPv6 gets no virtual IPv6 addresses */
 };
@@ -220,10 +254,19 @@ static void add_name(void *arg, const struct compile_name *c)
     }
 }
 
+static void set_names(struct dns_server *d, void *arg)
+{
+    const struct naming *to = arg;
+
+    dns_server_set_directory(d, to->directory, to->has_ipv6);
+    dns_server_apply(d, to->table);
+}
+
 void names_apply(struct names *n)
 {
     struct agent_state *a = n->agent;
     struct naming to = {.table = dns_table_new(),
+                        .directory = a->snapshot ? a->snapshot->directory : NULL,
                         .has_ipv6 = !a->capture || capture_has_ipv6(a->capture)};
 
     capture_plan_init(&to.plan);
@@ -231,11 +274,19 @@ void names_apply(struct names *n)
     /* only the mesh has names in this range */
     (void)dns_table_add_range(to.table, &to.plan.range4);
     (void)dns_table_add_range(to.table, &to.plan.range6);
-    dns_server_set_directory(n->server, a->snapshot ? a->snapshot->directory : NULL, to.has_ipv6);
-    dns_server_apply(n->server, to.table);
+    dns_thread_call(n->thread, set_names, &to);
+    part_unref(n->directory);
+    n->directory = to.directory ? part_ref(to.directory) : NULL;
+    dns_thread_renew(n->thread);
     instances_follow(n->instances);
     if (n->bypass && a->capture)
         bypass_follow(n->bypass);
+}
+
+void names_follow_endpoints(struct names *n)
+{
+    if (n)
+        dns_thread_renew(n->thread);
 }
 
 /* ---- interface ---- */
@@ -249,7 +300,7 @@ size_t names_plan(const struct names *n, struct capture_dns *out)
             continue;
         out[count++] = (struct capture_dns){.server = n->conf.servers[i],
                                             .port = (uint16_t)(n->agent->settings.dns_port + i),
-                                            .at = dns_server_at(n->server, i)};
+                                            .at = n->at[i]};
     }
     return count;
 }
@@ -280,14 +331,24 @@ void names_plan_bypasses(struct names *n, struct capture_plan *p)
         bypass_plan(n->bypass, p);
 }
 
+static void find_address(struct dns_server *d, void *arg)
+{
+    struct address_call *c = arg;
+
+    c->is_given = dns_server_gives(d, c->name, c->address);
+}
+
 bool names_give(const struct names *n, struct str name, const struct addr *a)
 {
-    return dns_server_gives(n->server, name, a);
+    struct address_call call = {name, a, false};
+
+    dns_thread_call(n->thread, find_address, &call);
+    return call.is_given;
 }
 
 void names_stats(const struct names *n, struct dns_stats *out)
 {
-    dns_server_stats(n->server, out);
+    dns_server_stats(dns_thread_server(n->thread), out);
 }
 
 static void on_name_resolved(void *arg, struct str name, struct str key)
@@ -302,7 +363,21 @@ static enum dns_readiness prepare(void *arg, struct str key, struct search_wait 
 {
     const struct names *n = arg;
 
-    return n->bypass ? bypass_prepare(n->bypass, key, w) : DNS_READY;
+    return bypass_prepare(n->bypass, key, w);
+}
+
+static int64_t prepared_until_ms(void *arg, struct str key)
+{
+    const struct names *n = arg;
+
+    return bypass_ready_until_ms(n->bypass, key);
+}
+
+static void on_bypass_changed(void *arg)
+{
+    const struct names *n = arg;
+
+    dns_thread_renew(n->thread);
 }
 
 static enum dns_finding find_targets(void *arg, struct str key, struct str port,
@@ -320,46 +395,59 @@ struct names *names_new(struct agent_state *a, struct err *err)
                             .port = a->settings.dns_port,
                             .mark = a->settings.marks.own,
                             .on_lookup = on_name_resolved,
-                            .prepare = prepare,
+                            .prepare = a->capture ? prepare : NULL,
                             .find_targets = find_targets,
                             .inherited = &a->inherited,
                             .arg = n};
+    struct conf_call first = {.names = n, .conf = &n->conf};
 
     n->agent = a;
     n->instances = instances_new(a);
-    n->bypass = a->capture ? bypass_new(a) : NULL;
-    task_init(&n->task, a->loop, run);
-    timer_init(&n->timer, &n->task, NOTE_LOOK);
-    watch_init(&n->changes, &n->task, inotify_init1(IN_CLOEXEC | IN_NONBLOCK), NOTE_CHANGE, 0);
-    (void)read_conf(n, &n->conf); /* the timer tries again */
+    n->bypass = a->capture ? bypass_new(a, on_bypass_changed, n) : NULL;
+    task_init(&n->task, a->loop, on_conf_changed);
+    watch_init(&n->changes, &n->task, inotify_init1(IN_CLOEXEC | IN_NONBLOCK), 1, 0);
+    (void)read_conf(n, &n->conf); /* names_check tries again */
     o.nameservers = n->conf.servers;
     o.nameserver_count = n->conf.server_count;
-    n->server = dns_server_open(&o, err);
-    if (!n->server) {
+    n->thread = dns_thread_open(&(struct dns_thread_options){o, prepared_until_ms}, err);
+    if (!n->thread) {
         names_free(n);
         return NULL;
     }
-    dns_server_set_search(n->server, &n->conf);
+    dns_thread_call(n->thread, set_conf, &first); /* it has these nameservers already */
     if (a->capture && resolved_is_used(&n->conf))
         resolved_configure_async(a->member.domain ? a->member.domain : "cluster.local",
                                  a->settings.dns_port);
     if (n->changes.fd >= 0)
         watch_want(&n->changes, true, false);
     watch_conf(n);
-    timer_in(&n->timer, POLL_MS);
     return n;
+}
+
+static void retire(struct dns_server *d, void *arg)
+{
+    (void)arg;
+    dns_server_retire(d);
 }
 
 void names_retire(struct names *n)
 {
-    timer_stop(&n->timer);
+    n->is_retired = true;
     watch_want(&n->changes, false, false);
-    dns_server_retire(n->server);
+    dns_thread_call(n->thread, retire, NULL);
+}
+
+static void find_idle(struct dns_server *d, void *arg)
+{
+    *(bool *)arg = dns_server_is_idle(d);
 }
 
 bool names_are_idle(const struct names *n)
 {
-    return dns_server_is_idle(n->server);
+    bool is_idle;
+
+    dns_thread_call(n->thread, find_idle, &is_idle);
+    return is_idle;
 }
 
 void names_free(struct names *n)
@@ -367,10 +455,10 @@ void names_free(struct names *n)
     if (!n)
         return;
     problem_clear(&n->problem);
-    timer_stop(&n->timer);
     watch_close(&n->changes);
     task_forget(&n->task);
-    dns_server_close(n->server);
+    dns_thread_close(n->thread);
+    part_unref(n->directory);
     instances_free(n->instances);
     bypass_free(n->bypass);
     mem_free(n);

@@ -1,7 +1,7 @@
 /* The names that the agent's DNS server answers, and the nameservers that it intercepts.
  *
  * Flow:      a commit rebuilds the table (names_apply). A change of resolv.conf updates the capture
- *            rules (names_plan). dns.c serves the queries.
+ *            rules (names_plan). dns.c serves the queries, on its own thread (dns_thread.h).
  * Ownership: the agent owns it.
  * Threads:   the control thread.
  */
@@ -21,6 +21,10 @@ void names_free(struct names *n); /* NULL is fine */
 void names_retire(struct names *n);
 bool names_are_idle(const struct names *n);
 void names_apply(struct names *n);
+/* These two accept NULL. The first is for a change of endpoints without a new snapshot. */
+void names_follow_endpoints(struct names *n);
+/* Look for what changes without an event of resolv.conf, such as a new interface. */
+void names_check(struct names *n, bool has_network_changed);
 /* Write at most CAPTURE_DNS_MAX rows of a capture plan. */
 size_t names_plan(const struct names *n, struct capture_dns *out);
 /* The rows that an agent with these settings would have. Link-local nameservers are left out. */
