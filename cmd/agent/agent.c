@@ -261,7 +261,7 @@ static void check(struct agent *a)
 {
     struct err err;
 
-    timer_in(&a->check_timer, CHECK_MS);
+    timer_every(&a->check_timer, CHECK_MS);
     if (a->parts.ssh_ports && ssh_ports_refresh(a->parts.ssh_ports)) {
         tell_sshd(a);
         if (a->standalone)

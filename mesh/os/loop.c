@@ -6,7 +6,8 @@
  * timer is filed again at its new place. One that moves earlier is filed again at once. A bitmap of
  * occupied slots makes "when is the next one due" a scan of at most WHEEL_SLOTS / 64 words.
  *
- * One libevent timer stands at that moment. Nothing here calls back into an owner except
+ * One libevent timer stands at that moment. A loop with few timers sleeps until the first real
+ * deadline instead, and its hand then catches up. Nothing here calls back into an owner except
  * run_queue: events, deadlines and posts end in task_wake. Posted functions run first in their turn
  * and are expected to note as well.
  */
@@ -25,6 +26,7 @@
 
 #define WHEEL_SLOTS 4096
 #define WHEEL_WORDS (WHEEL_SLOTS / 64)
+#define FEW_TIMERS  128u
 
 struct loop {
     struct event_base *base;
@@ -42,7 +44,11 @@ struct loop {
     int64_t hand_ms;  /* every slot up to here has been emptied */
     struct timer *slots[WHEEL_SLOTS];
     uint64_t occupied[WHEEL_WORDS];
-    size_t timer_count; /* filed ones */
+    size_t timer_count;  /* filed ones */
+    int64_t earliest_ms; /* no deadline is before this */
+    int64_t made_ms;
+    struct timer *deferred; /* see timer_in_unless_idle */
+    int64_t deferred_ms;
 
     struct task *first, *last; /* run queue */
     struct list_node flushes;
@@ -264,6 +270,7 @@ void timer_set(struct timer *t, int64_t at_ms)
     struct loop *l = t->task->loop;
 
     t->at_ms = MAX(at_ms, 1); /* 0 means stopped */
+    l->earliest_ms = MIN(l->earliest_ms, t->at_ms);
     if (t->slot_ms && t->slot_ms <= t->at_ms)
         return;
     if (t->slot_ms)
@@ -276,11 +283,46 @@ void timer_in(struct timer *t, int64_t ms)
     timer_set(t, t->task->loop->now_ms + ms);
 }
 
+void timer_every(struct timer *t, int64_t period_ms)
+{
+    const struct loop *l = t->task->loop;
+
+    timer_in(t, period_ms - (l->now_ms - l->made_ms) % period_ms);
+}
+
+void timer_in_unless_idle(struct timer *t, int64_t ms, int64_t idle_ms)
+{
+    struct loop *l = t->task->loop;
+
+    assert(!l->deferred || l->deferred == t);
+    timer_in(t, idle_ms);
+    l->deferred = t;
+    l->deferred_ms = l->now_ms + ms;
+}
+
 void timer_stop(struct timer *t)
 {
     t->at_ms = 0;
-    if (t->slot_ms)
-        unfile_timer(t->task->loop, t);
+    if (!t->slot_ms)
+        return;
+    if (t->task->loop->deferred == t)
+        t->task->loop->deferred = NULL;
+    unfile_timer(t->task->loop, t);
+}
+
+static int64_t find_earliest(const struct loop *l)
+{
+    int64_t earliest_ms = INT64_MAX;
+
+    for (size_t i = 0; i < WHEEL_WORDS; i++) {
+        for (uint64_t word = l->occupied[i]; word; word &= word - 1) {
+            const struct timer *t = l->slots[i * 64 + (size_t)__builtin_ctzll(word)];
+
+            for (; t; t = t->next)
+                earliest_ms = MIN(earliest_ms, t->at_ms);
+        }
+    }
+    return earliest_ms;
 }
 
 /* When the next occupied slot behind the hand comes due; only called while there is one. */
@@ -474,13 +516,20 @@ static void run_reaps(struct loop *l)
 /* ---- turns ---- */
 
 /* How long this turn may sleep; 0 while work remains, INT64_MAX if nothing is due ever. */
-static int64_t sleep_ms(const struct loop *l, int64_t now, int64_t wait_ms)
+static int64_t sleep_ms(struct loop *l, int64_t now, int64_t wait_ms)
 {
     if (l->first || !list_is_empty(&l->flushes) || atomic_load_explicit(&l->mail, memory_order_relaxed))
         return 0;
-    if (l->timer_count)
-        wait_ms = MIN(wait_ms, next_due(l) - now);
-    return MAX(wait_ms, 0);
+    if (l->timer_count == 0)
+        return MAX(wait_ms, 0);
+    if (l->earliest_ms <= l->now_ms && l->timer_count <= FEW_TIMERS)
+        l->earliest_ms = find_earliest(l);
+    return MAX(MIN(wait_ms, MAX(next_due(l), l->earliest_ms) - now), 0);
+}
+
+int64_t loop_sleep_ms(struct loop *l)
+{
+    return sleep_ms(l, l->now_ms, INT64_MAX);
 }
 
 /* Most turns end before the next deadline, and find the event set already. */
@@ -507,6 +556,10 @@ void loop_turn(struct loop *l, int64_t wait_ms)
         arm_wheel(l, real_ms, sleep);
     event_base_loop(l->base, sleep > 0 ? EVLOOP_ONCE : EVLOOP_ONCE | EVLOOP_NONBLOCK);
     update_clock(l);
+    if (l->deferred) {
+        timer_set(l->deferred, l->deferred_ms);
+        l->deferred = NULL;
+    }
     run_posts(l);
     run_wheel(l);
     if (clock_is_frozen())
@@ -559,7 +612,7 @@ struct loop *loop_new(struct err *err)
         goto out;
     }
     update_clock(l);
-    l->hand_ms = l->now_ms;
+    l->hand_ms = l->made_ms = l->now_ms;
     return l;
 out:
     loop_free(l);

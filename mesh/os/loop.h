@@ -81,6 +81,8 @@ uint64_t loop_turns(const struct loop *l);      /* any thread: for the watchdog 
 
 int64_t loop_now_ms(const struct loop *l);  /* monotonic, fixed for a turn */
 int64_t loop_wall_ms(const struct loop *l); /* since 1970, fixed for a turn */
+/* How long the loop would sleep now; INT64_MAX without a deadline. */
+int64_t loop_sleep_ms(struct loop *l);
 size_t loop_timers(const struct loop *l);   /* deadlines that stand: the leak ledger */
 /* Tests move the clock: all deadlines up to now + ms fall due at the next turn. */
 void loop_advance(struct loop *l, int64_t ms);
@@ -98,6 +100,11 @@ int watch_detach(struct watch *w);  /* detach and give the descriptor back */
 void timer_init(struct timer *t, struct task *task, unsigned note);
 void timer_set(struct timer *t, int64_t at_ms); /* absolute, loop_now_ms scale */
 void timer_in(struct timer *t, int64_t ms);     /* relative to now */
+/* Set it to the loop's next multiple of the period, so that periodic tasks share their wakeups. */
+void timer_every(struct timer *t, int64_t period_ms);
+/* Set it to `idle_ms` from now, but to `ms` from now as soon as the loop has another turn. A loop
+ * has one such timer. */
+void timer_in_unless_idle(struct timer *t, int64_t ms, int64_t idle_ms);
 void timer_stop(struct timer *t);
 
 void loop_reap(struct loop *l, struct reap *r, void (*free_fn)(struct reap *r));

@@ -7,6 +7,7 @@
 
 #include "mesh/base/buf.h"
 #include "mesh/base/mem.h"
+#include "mesh/os/news.h"
 
 struct problem {
     struct problem *next, **from; /* *from points to this one */
@@ -81,6 +82,7 @@ static struct problem *put(struct problem *p, enum problem_code code, struct str
         *raised.end = p;
         raised.end = &p->next;
         raised.changes++;
+        news_announce();
     }
     p->code = code;
     p->text = text;
@@ -98,6 +100,7 @@ static void drop(struct problem *p)
     str_free(p->subject);
     mem_free(p);
     raised.changes++;
+    news_announce();
 }
 
 PRINTF_LIKE(3, 0)

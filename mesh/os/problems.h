@@ -58,7 +58,7 @@ void problem_raise_on(struct str subject, enum problem_code code, const char *fm
     PRINTF_LIKE(3, 4);
 void problem_clear_on(struct str subject, enum problem_code code);
 
-/* How often a problem or a note has begun or ended. It takes no lock. */
+/* How often a problem or a note has begun or ended, which is news (news.h). It takes no lock. */
 unsigned problems_changes(void);
 
 struct problem_list {

@@ -566,6 +566,7 @@ void export_report(struct worker *w)
             (b->logged && now_ms - b->logged_ms < PROBLEM_RECENT_MS)) {
             if (now_ms >= b->retry_ms)
                 send_batch(b);
+            w->needs_report = true;
             continue;
         }
         (void)map_del(w->slots[SLOT_EXPORTS], e->key);

@@ -4,6 +4,7 @@
 
 #include "mesh/base/mem.h"
 #include "mesh/base/xxh64.h"
+#include "mesh/os/news.h"
 #include "mesh/os/problems.h"
 #include "proxy/telemetry/attributes.h"
 #include "proxy/telemetry/evaluate.h"
@@ -204,6 +205,7 @@ static struct series *series_find(struct metrics *m, enum series_kind kind,
         s->identity = identity;
         m->has_outdated = m->has_outdated || is_outdated(m, s); /* it began under earlier rules */
         series_add(m, s);
+        news_announce();
     }
     buf_done(&caller);
     buf_done(&key);

@@ -44,8 +44,10 @@ static void ring_put(struct sink *k, struct sink_ring *r, struct str line)
     }
     memcpy(r->bytes + at, line.p, before_wrap);
     memcpy(r->bytes, line.p + before_wrap, line.n - before_wrap);
-    atomic_store_explicit(&r->head, head + line.n, memory_order_release);
+    atomic_store(&r->head, head + line.n); /* ordered before the look at is_asleep */
     atomic_fetch_add_explicit(&r->lines, 1, memory_order_relaxed);
+    if (atomic_load(&k->is_asleep) && atomic_exchange(&k->is_asleep, false))
+        wake(k);
     if (used + line.n < SINK_RING_BYTES / 2) {
         r->woken = false;
     } else if (!r->woken) {
@@ -190,6 +192,36 @@ static void drain_ring(struct sink *k, struct sink_ring *r, char *room)
     }
 }
 
+static void await_wake(const struct sink *k, int timeout_ms)
+{
+    struct pollfd pfd = {.fd = k->wake, .events = POLLIN};
+    eventfd_t count;
+
+    if (poll(&pfd, 1, timeout_ms) > 0)
+        (void)eventfd_read(k->wake, &count); /* it only empties the counter */
+}
+
+static size_t fullest_ring_bytes(const struct sink *k)
+{
+    size_t bytes = 0;
+
+    for (size_t i = 0; i < k->count; i++)
+        bytes = MAX(bytes, atomic_load(&k->rings[i].head) - atomic_load(&k->rings[i].tail));
+    return bytes;
+}
+
+/* Sleeps until there is a line, and then gives others the time to follow. After a failure it does
+ * not sleep, because the problem also ends when the log is turned off. */
+static void await_lines(struct sink *k)
+{
+    atomic_store(&k->is_asleep, true);
+    if (fullest_ring_bytes(k) == 0 && !k->has_failed)
+        await_wake(k, -1);
+    atomic_store(&k->is_asleep, false);
+    if (!atomic_load(&k->stopping) && fullest_ring_bytes(k) < SINK_RING_BYTES / 2)
+        await_wake(k, SINK_FLUSH_MS);
+}
+
 static void *writer(void *arg)
 {
     struct sink *k = arg;
@@ -197,12 +229,9 @@ static void *writer(void *arg)
     bool last = false;
 
     while (!last) {
-        struct pollfd pfd = {.fd = k->wake, .events = POLLIN};
-        uint64_t count;
-
         last = atomic_load_explicit(&k->stopping, memory_order_acquire);
-        if (!last && poll(&pfd, 1, SINK_FLUSH_MS) > 0 && read(k->wake, &count, sizeof(count)) < 0)
-            continue;
+        if (!last)
+            await_lines(k);
         for (size_t i = 0; i < k->count; i++)
             drain_ring(k, &k->rings[i], room);
         if (!sink_is_on(k) || atomic_load_explicit(&k->is_unused, memory_order_relaxed))

@@ -2,7 +2,8 @@
  *
  * Ownership: the sink owns its rings and its thread, not the descriptor.
  * Threads:   one producer per ring (its worker), one consumer (the writer). Workers never wait: a
- *            line that does not fit is dropped and counted.
+ *            line that does not fit is dropped and counted. The writer empties the rings every
+ *            SINK_FLUSH_MS, and sleeps while they stay empty.
  * Limits:    SINK_RING_BYTES per worker; SINK_LINE_BYTES per line (cut).
  */
 #pragma once
@@ -42,6 +43,7 @@ struct sink {
     atomic_bool is_file; /* a regular one: writing to it waits for no reader */
     int wake;            /* eventfd */
     atomic_bool stopping;
+    atomic_bool is_asleep;      /* the writer waits for a line, without a timeout */
     atomic_bool is_unused;      /* no document names its file any more */
     atomic_bool has_overflowed; /* a ring, since the writer last looked */
     bool has_failed;            /* the last write; only the writer uses it */

@@ -138,6 +138,7 @@ static void probe_unreachable(struct worker *w)
 
         if (v->has_unreachable)
             probes_start(w, v);
+        w->needs_report |= v->has_unreachable || (v->refresh_ms > 0 && v->refresh_ms < INT64_MAX);
     }
 }
 

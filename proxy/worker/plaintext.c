@@ -4,6 +4,7 @@
 
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/os/news.h"
 
 #define KEY_BYTES 19u
 
@@ -44,6 +45,13 @@ static void set_mutual(struct plaintext *p, struct plaintext_caller *c, bool is_
         atomic_fetch_sub_explicit(&p->count, 1, memory_order_relaxed);
     else
         atomic_fetch_add_explicit(&p->count, 1, memory_order_relaxed);
+}
+
+/* `p` is locked. */
+static void note_change(struct plaintext *p, struct plaintext_caller *c)
+{
+    c->change = ++p->changes;
+    news_announce();
 }
 
 static void forget_oldest(struct plaintext *p)
@@ -99,7 +107,7 @@ void plaintext_enter(struct plaintext *p, const struct addr *caller, uint16_t po
         c->was_mutual_last = false;
         c->open++;
         c->last_ms = wall_ms;
-        c->change = ++p->changes;
+        note_change(p, c);
     }
     pthread_mutex_unlock(&p->lock);
 }
@@ -113,7 +121,7 @@ void plaintext_leave(struct plaintext *p, const struct addr *caller, uint16_t po
     if (c && c->open > 0) {
         c->open--;
         c->last_ms = wall_ms;
-        c->change = ++p->changes;
+        note_change(p, c);
         if (c->open == 0 && c->was_mutual_last)
             set_mutual(p, c, true);
     }
@@ -132,7 +140,7 @@ void plaintext_note_direct(struct plaintext *p, const struct addr *caller, uint1
         c->was_mutual_last = false;
         c->is_direct = true;
         c->last_ms = wall_ms;
-        c->change = ++p->changes;
+        note_change(p, c);
     }
     pthread_mutex_unlock(&p->lock);
 }
@@ -148,11 +156,12 @@ void plaintext_clear(struct plaintext *p, const struct addr *caller, uint16_t po
     if (c && c->is_direct)
         c = NULL;
     if (c && c->open > 0) {
-        c->change = c->was_mutual_last ? c->change : ++p->changes;
+        if (!c->was_mutual_last)
+            note_change(p, c);
         c->was_mutual_last = true;
     } else if (c && !c->is_mutual) {
         set_mutual(p, c, true);
-        c->change = ++p->changes;
+        note_change(p, c);
     }
     pthread_mutex_unlock(&p->lock);
 }

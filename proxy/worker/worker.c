@@ -20,6 +20,7 @@ enum { N_REPORT = 1, N_STOP = 2, N_SERVE = 4 };
 
 #define BURST_SLICES 64
 #define REPORT_MS 2000 /* TCP bytes of open tunnels, endpoints that are back or gone */
+#define IDLE_REPORT_MS 60000
 
 /* What a client asks for: of agents, and of servers outside of the mesh. */
 static const struct client_alpn {
@@ -407,11 +408,21 @@ static void release_memory(struct worker *w)
     malloc_trim(0);
 }
 
+static bool is_idle(const struct worker *w)
+{
+    return !w->needs_report && list_is_empty(&w->conns) && list_is_empty(&w->tunnels) &&
+           list_is_empty(&w->upstreams) && w->slices_peak < BURST_SLICES;
+}
+
 static void report(struct worker *w)
 {
+    w->needs_report = false;
     dispatch(w, WORKER_REPORT);
     release_memory(w);
-    timer_in(&w->report, REPORT_MS);
+    if (is_idle(w))
+        timer_in_unless_idle(&w->report, REPORT_MS, IDLE_REPORT_MS);
+    else
+        timer_in(&w->report, REPORT_MS);
 }
 
 static void run(struct task *t, unsigned notes)

@@ -102,7 +102,7 @@ enum worker_event {
     WORKER_CREDS,  /* a certificate is new, or has gone */
     WORKER_REVOKE, /* connections to and from hosts that were ejected are to be closed */
     WORKER_SERVE,  /* worker_serve was called */
-    WORKER_REPORT, /* every few seconds */
+    WORKER_REPORT, /* every few seconds; rarely without connections, but see needs_report */
     WORKER_DRAIN,  /* nothing new may begin */
     WORKER_STOP,   /* close all client connections; this may take several turns */
     WORKER_CLOSE,  /* client connections are closed: close the rest at once */
@@ -211,6 +211,7 @@ struct worker {
     struct overload_watch watch;
     struct sockdiag sockets; /* opened by the first multiplexed connection */
     struct splice_pipe pipe; /* for plaintext in bulk */
+    bool needs_report;       /* set at WORKER_REPORT by a module that waits for the next one */
     size_t slices_peak;      /* since memory was last returned to the kernel */
     struct owners *owners;   /* NULL until the first look-up of an owner */
 };

@@ -368,7 +368,7 @@ static void load(struct neighbours *n)
 
 static void reconcile(struct neighbours *n)
 {
-    timer_in(&n->reconcile, RECONCILE_MS);
+    timer_every(&n->reconcile, RECONCILE_MS);
     if (n->gossip && n->is_on && !addr_same_ip(&n->address, &n->agent->self.address)) {
         log_info("this host has a new address, restarting gossip");
         gossip_leave(n->gossip); /* gossip starts again after it has left */

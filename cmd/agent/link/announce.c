@@ -12,11 +12,13 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/catalog/service_table.h"
+#include "mesh/os/news.h"
 #include "mesh/os/problems.h"
 #include "proxy/proxy.h"
 #include "proxy/worker/plaintext.h"
 
-#define REPORT_MS 1000 /* between looks for something that the server does not know yet */
+#define REPORT_MS 5000 /* between looks for something that the server does not know yet */
+#define NEWS_MS   500  /* from a change to its report; others usually follow */
 /* A server closes the session of a host that registers more than 60 times in a minute. These allow
  * 59, and link_withdraw() needs one. */
 #define REGISTER_BURST  16
@@ -227,9 +229,20 @@ static void report_members(struct link *l)
         buf_done(&b);
 }
 
+void announce_news(struct link *l)
+{
+    int64_t at_ms = loop_now_ms(l->agent->loop) + NEWS_MS;
+
+    watch_want(&l->news, false, false);
+    if (l->report.at_ms > at_ms)
+        timer_set(&l->report, at_ms);
+}
+
 void announce_changes(struct link *l)
 {
-    timer_in(&l->report, REPORT_MS);
+    timer_every(&l->report, REPORT_MS);
+    news_await();
+    watch_want(&l->news, true, false);
     report_callers(l);
     report_members(l);
     if (l->agent->is_ready && !l->withdrawn &&

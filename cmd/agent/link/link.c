@@ -17,6 +17,7 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/log.h"
+#include "mesh/os/news.h"
 #include "proxy/rpc/frame.h"
 #include "proxy/wire/tls.h"
 
@@ -292,6 +293,8 @@ static void run(struct task *t, unsigned notes)
         check_pong(l);
     if (l->up && (notes & NOTE_PING))
         send_ping(l);
+    if (notes & NOTE_NEWS)
+        announce_news(l);
     if (l->up && (notes & NOTE_REPORT)) {
         certs_check_clock(l->options.certs);
         announce_changes(l);
@@ -357,6 +360,7 @@ struct link *link_new(struct agent_state *a, const struct link_options *o, struc
     timer_init(&l->silence, &l->task, NOTE_SILENCE);
     timer_init(&l->report, &l->task, NOTE_REPORT);
     timer_init(&l->pace, &l->task, NOTE_REGISTER);
+    watch_init(&l->news, &l->task, news_fd(), NOTE_NEWS, 0);
     l->resolver = resolver_new(a->loop, a->settings.resolv_conf, a->settings.marks.own);
     l->revoked_hosts = revoked_hosts_new(a, REVOKED_HOSTS_MAX);
     stamp_load(&l->stamp, a->files);
@@ -393,6 +397,7 @@ void link_free(struct link *l)
     timer_stop(&l->report);
     timer_stop(&l->silence);
     timer_stop(&l->pace);
+    (void)watch_detach(&l->news);
     task_forget(&l->task);
     receive_clear_withheld(l);
     revoked_hosts_free(l->revoked_hosts);

@@ -5,7 +5,7 @@
 #include "mesh/catalog/message.h"
 #include "proxy/proxy.h"
 
-#define CHECK_MS  5000 /* a TCP connection counts from its first byte, which adds no series */
+#define CHECK_MS  1000 /* a TCP connection counts from its first byte, which adds no series */
 #define REPEAT_MS 3600000
 
 struct collection {

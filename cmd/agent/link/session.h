@@ -29,6 +29,7 @@ enum {
     NOTE_RENEW = 128,
     NOTE_NO_PONG = 256,
     NOTE_REGISTER = 512,
+    NOTE_NEWS = 1024,
 };
 
 /* One HOST:PORT. A name is looked up when its time is over, and after each failure: it may have
@@ -50,6 +51,7 @@ struct link {
     struct timer retry, ping, pong, silence, report;
     struct timer pace;     /* runs while a registration is held back */
     int64_t paced_ms;      /* when the allowance of registrations is full again */
+    struct watch news; /* see mesh/os/news.h, which owns the descriptor */
     struct fetch *fetch;   /* connecting */
     struct fetch *showing; /* what the server once said of this host */
     bool has_shown;        /* and it was no member all the same */
@@ -139,6 +141,7 @@ struct fetch *servers_probe(struct uplink *u, fetch_fn *done, void *arg);
 void announce_session(struct link *l);
 /* Send what has changed since the last call, and schedule the next one. */
 void announce_changes(struct link *l);
+void announce_news(struct link *l); /* report the changes soon */
 
 /* ---- receive.c ---- */
 

@@ -95,7 +95,7 @@ static void report(struct task *t, unsigned notes)
     struct report *r = CONTAINER(t, struct report, task);
 
     (void)notes; /* there is one */
-    timer_in(&r->timer, MIN(notify_ping_ms(&r->notify), r->notify.is_ready ? INT64_MAX : CONNECT_MS));
+    timer_every(&r->timer, MIN(notify_ping_ms(&r->notify), r->notify.is_ready ? INT64_MAX : CONNECT_MS));
     if (proxy_is_alive(r->agent->proxy))
         notify_alive(&r->notify);
     say_status(r);
