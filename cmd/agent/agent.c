@@ -764,6 +764,13 @@ static unsigned find_activity(struct agent *a)
     return proxy_activity(a->state.proxy) | handover_activity(a->handover);
 }
 
+static bool is_alive(struct agent *a)
+{
+    bool serves_names = names_are_alive(a->parts.names);
+
+    return proxy_is_alive(a->state.proxy) && serves_names;
+}
+
 static bool write_page(struct agent *a, struct str name, struct buf *out)
 {
     return a->parts.admin && admin_write_page(&a->parts, name, out);
@@ -772,6 +779,7 @@ static bool write_page(struct agent *a, struct str name, struct buf *out)
 static const struct agent_hooks hooks = {
     .step_predecessors = step_predecessors,
     .activity = find_activity,
+    .is_alive = is_alive,
     .notify = on_event,
     .subscribe = agent_request_service,
     .refresh_catalog = agent_read_catalog_again,

@@ -1,7 +1,6 @@
 """Server and agent as a service manager runs them: an unprivileged account with the units' capabilities only, told to by
 NOTIFY_SOCKET and WATCHDOG_USEC. The account is a number that no machine gives to anybody."""
 
-import ctypes
 import datetime
 import json
 import os
@@ -11,7 +10,8 @@ import signal
 
 import pytest
 from manager import Manager
-from mesh import HERE, Failed, Mesh, ask, binary, wait_until
+from mesh import HERE, Mesh, ask, binary, wait_until
+from stopped import Stopped
 
 APP = HERE / "app.py"
 ACCOUNT = 64321
@@ -167,45 +167,8 @@ def threads(pid):
     return names
 
 
-class Stopped:
-    """Holds one thread of another process, as nothing short of a debugger can: the process itself goes on.
-    The thread is held where it waits for work. Elsewhere it may own a lock, and other threads would stop too."""
-    SEIZE, INTERRUPT, DETACH, WALL = 0x4206, 0x4207, 17, 0x40000000
-
-    def __init__(self, tid):
-        self.tid, self.libc = tid, ctypes.CDLL(None, use_errno=True)
-
-    def _ptrace(self, request):
-        self.libc.ptrace.argtypes = [ctypes.c_long, ctypes.c_long, ctypes.c_void_p, ctypes.c_void_p]
-        if self.libc.ptrace(request, self.tid, None, None) != 0:
-            raise Failed(f"ptrace {request:#x} of {self.tid}: {os.strerror(ctypes.get_errno())}")
-
-    def _place(self):
-        """The number of the thread's system call, its stack pointer and its program counter; None outside of a call."""
-        words = pathlib.Path(f"/proc/{self.tid}/syscall").read_text().split()
-        return None if words[0] in ("running", "-1") else (words[0], *words[-2:])
-
-    def _stop_while_waiting(self):
-        waits_at = self._place()
-        if not waits_at:
-            return False
-        self._ptrace(self.SEIZE)
-        self._ptrace(self.INTERRUPT)
-        os.waitpid(self.tid, self.WALL)
-        if self._place() == waits_at:
-            return True
-        self._ptrace(self.DETACH)
-        return False
-
-    def __enter__(self):
-        wait_until("the thread waits for work", self._stop_while_waiting)
-
-    def __exit__(self, *_):
-        self._ptrace(self.DETACH)
-
-
 @pytest.mark.parametrize("who,thread", [("agent", "weft-worker-0"), ("agent", "weft-worker-1"), ("agent", "weft-handshake"),
-                                        ("server", "weft-handshake")])
+                                        ("agent", "weft-dns"), ("server", "weft-handshake")])
 def test_a_thread_that_stands_still_stops_the_pings(s, who, thread):
     manager = s.manager if who == "server" else s["caller"].manager
     pid = (s.server_process if who == "server" else s["caller"].agent).pid

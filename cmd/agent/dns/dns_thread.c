@@ -14,7 +14,7 @@
 #include "mesh/os/loop.h"
 
 #define FRESH_MS    1000
-#define DELIVERY_MS 100 /* a result lasts this long at least, for the queries that have waited */
+#define DELIVERY_MS 100  /* a result lasts this long at least, for the queries that have waited */
 #define CROWDED     256u /* with more questions, they are kept only for FRESH_MS */
 
 enum { NOTE_MAIL = 1, NOTE_RENEW = 2 };
@@ -37,7 +37,7 @@ struct question {
     struct str key, port;    /* owned */
     struct search_wait wait; /* the control thread's, while a callback has no result */
     /* Under the lock. */
-    bool is_wanted; /* the control thread is to compute the result */
+    bool is_wanted;  /* the control thread is to compute the result */
     bool is_awaited; /* by a query */
     int64_t asked_ms;
     struct result result;
@@ -47,6 +47,7 @@ struct dns_thread {
     struct dns_thread_options options;
     struct task task;  /* of the control thread */
     struct watch mail; /* an eventfd that wakes it */
+    uint64_t turns;    /* of the server's loop, at the last check */
 
     pthread_t thread;
     struct loop *loop;
@@ -113,10 +114,8 @@ static struct question *find_question(struct dns_thread *t, enum question_kind k
     q = map_get(&t->questions, name);
     if (!q && t->questions.count < DNS_QUESTIONS_MAX) {
         q = MEM_NEW(struct question);
-        *q = (struct question){.owner = t,
-                               .kind = kind,
-                               .key = str_copy(key),
-                               .port = str_copy(port)};
+        *q = (struct question){
+            .owner = t, .kind = kind, .key = str_copy(key), .port = str_copy(port)};
         (void)map_put(&t->questions, name, q); /* it is new */
     }
     arena_done(&arena);
@@ -321,6 +320,23 @@ void dns_thread_call(struct dns_thread *t, void (*fn)(struct dns_server *d, void
     while (sem_wait(&c.done) < 0)
         continue; /* a signal has interrupted it */
     (void)sem_destroy(&c.done);
+}
+
+bool dns_thread_is_alive(struct dns_thread *t)
+{
+    uint64_t turns = loop_turns(t->loop);
+    bool has_run = turns != t->turns, is_alive;
+
+    t->turns = turns;
+    if (has_run)
+        return true;
+    (void)pthread_mutex_lock(&t->lock);
+    is_alive = !t->is_resuming;
+    t->is_resuming = true;
+    (void)pthread_mutex_unlock(&t->lock);
+    if (is_alive)
+        loop_post(t->loop, &t->resume); /* it does no harm, and needs a turn */
+    return is_alive;
 }
 
 const struct dns_server *dns_thread_server(const struct dns_thread *t)

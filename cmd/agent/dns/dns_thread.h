@@ -36,6 +36,8 @@ void dns_thread_close(struct dns_thread *t); /* NULL is fine */
 /* Runs `fn` on the server's thread, and returns when it has ended. The server answers no query
  * meanwhile. `fn` may use any data of the control thread. */
 void dns_thread_call(struct dns_thread *t, void (*fn)(struct dns_server *d, void *arg), void *arg);
+/* Returns false if the server's thread has not answered since the last call. */
+bool dns_thread_is_alive(struct dns_thread *t);
 /* For the functions of dns.h that other threads may call. */
 const struct dns_server *dns_thread_server(const struct dns_thread *t);
 /* Computes the kept results again, later in this turn. */

@@ -30,8 +30,8 @@ struct names {
     struct watch changes; /* of resolv.conf; fd -1: only polling is used */
     struct dns_thread *thread;
     struct instances *instances;
-    struct bypass *bypass;       /* NULL: capture is off */
-    struct dns_resolv_conf conf; /* in force */
+    struct bypass *bypass;           /* NULL: capture is off */
+    struct dns_resolv_conf conf;     /* in force */
     struct addr at[DNS_SERVERS_MAX]; /* see dns_server_at */
     struct directory *directory;     /* the server's; referenced, so that this thread frees it */
     bool is_retired;
@@ -344,6 +344,11 @@ bool names_give(const struct names *n, struct str name, const struct addr *a)
 
     dns_thread_call(n->thread, find_address, &call);
     return call.is_given;
+}
+
+bool names_are_alive(struct names *n)
+{
+    return !n || dns_thread_is_alive(n->thread);
 }
 
 void names_stats(const struct names *n, struct dns_stats *out)

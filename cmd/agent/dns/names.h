@@ -33,3 +33,4 @@ void names_plan_bypasses(struct names *n, struct capture_plan *p); /* see bypass
 /* Return true if the agent itself gives this address for the name. */
 bool names_give(const struct names *n, struct str name, const struct addr *a);
 void names_stats(const struct names *n, struct dns_stats *out);
+bool names_are_alive(struct names *n); /* as dns_thread_is_alive; NULL is fine */

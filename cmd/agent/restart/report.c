@@ -88,7 +88,7 @@ static bool is_worth_waiting(const struct report *r)
     return waited_ms < PATIENCE_MS;
 }
 
-/* A worker that hangs for the watchdog's time gets no ping sent, and systemd ends us with a
+/* A thread that hangs for the watchdog's time gets no ping sent, and systemd ends us with a
  * core of all threads; the loop that sends it is watched by sending it. */
 static void report(struct task *t, unsigned notes)
 {
@@ -96,7 +96,7 @@ static void report(struct task *t, unsigned notes)
 
     (void)notes; /* there is one */
     timer_every(&r->timer, MIN(notify_ping_ms(&r->notify), r->notify.is_ready ? INT64_MAX : CONNECT_MS));
-    if (proxy_is_alive(r->agent->proxy))
+    if (agent_is_alive(r->agent))
         notify_alive(&r->notify);
     say_status(r);
     if (!is_worth_waiting(r))

@@ -45,6 +45,11 @@ unsigned agent_activity(const struct agent_state *a)
     return a->hooks->activity(a->owner);
 }
 
+bool agent_is_alive(const struct agent_state *a)
+{
+    return a->hooks->is_alive(a->owner);
+}
+
 const struct service *agent_find_service(const struct agent_state *a, struct str key,
                                          struct arena *arena)
 {

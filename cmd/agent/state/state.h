@@ -47,6 +47,7 @@ enum port_step { PORT_DRAIN, PORT_COUNT, PORT_END, PORT_UNDRAIN, PORT_STEPS };
 struct agent_hooks {
     unsigned (*step_predecessors)(struct agent *a, enum port_step step, uint16_t port);
     unsigned (*activity)(struct agent *a);
+    bool (*is_alive)(struct agent *a);
     void (*notify)(struct agent *a, enum agent_event event);
     void (*subscribe)(struct agent *a, struct str service_key);
     void (*refresh_catalog)(struct agent *a);
@@ -121,6 +122,8 @@ unsigned agent_step_port(const struct agent_state *a, enum port_step step, uint1
 /* Return the set of enum activity of this process and of those that it has replaced. Each call
  * has the result of the look that the call before has begun. */
 unsigned agent_activity(const struct agent_state *a);
+/* Have the other threads answered since the last call? */
+bool agent_is_alive(const struct agent_state *a);
 
 /* Find a service of the catalog by its key. A packed one is unpacked into `arena`. */
 const struct service *agent_find_service(const struct agent_state *a, struct str key,
