@@ -46,6 +46,12 @@ if [ -z "${BENCH_ONLY:-}" ] || [[ " $BENCH_ONLY " == *" sick "* ]]; then
     nice -n "${BENCH_NICE:-0}" ./sick_healthy.py | tee "$out/sick-healthy.md"
     [ "${PIPESTATUS[0]}" -eq 0 ] || failed=1
 fi
+for name in quiet housekeeping; do
+    [ -z "${BENCH_ONLY:-}" ] || [[ " $BENCH_ONLY " == *" $name "* ]] || continue
+    echo "== $name"
+    "./$name.py" | tee "$out/$name.md"
+    [ "${PIPESTATUS[0]}" -eq 0 ] || failed=1
+done
 tls13="haproxy nginx weft"
 tls12="haproxy@tls12 nginx@tls12 weft@tls12"
 nice="--nice ${BENCH_NICE:-0}"

@@ -3,16 +3,10 @@
 import pytest
 from conftest import APP
 from mesh import PYTHON, Mesh, binary, wait_until
+from usage import FLOWS
 
 SYSCTL = "/proc/sys/net/netfilter/nf_conntrack_"
 FIREWALL = "table inet own { chain input { type filter hook input priority 0; ct state invalid counter; }; }"
-FLOWS = """import socket, sys
-sink = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-sink.bind(("0.0.0.0", 7777))
-s = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-for i in range(int(sys.argv[1])):
-    s.sendto(b"x", (f"127.{1 + (i >> 16)}.{i >> 8 & 255}.{i & 255}", 7777))
-"""
 ECHO = """import socketserver
 class Echo(socketserver.StreamRequestHandler):
     def handle(self):
