@@ -30,6 +30,7 @@
 #include "cmd/agent/host/conntrack.h"
 #include "cmd/agent/host/groups.h"
 #include "cmd/agent/host/host_setup.h"
+#include "cmd/agent/host/network_changes.h"
 #include "cmd/agent/host/saved_rules.h"
 #include "cmd/agent/host/vrfs.h"
 #include "cmd/agent/host/outbound.h"
@@ -257,8 +258,10 @@ static void check_forwarding(struct agent *a)
     self_test_note_failed_queries(a->parts.self_test, stats.failed);
 }
 
+/* Looks at what changes without an event. Links and routes are listed only after one. */
 static void check(struct agent *a)
 {
+    bool has_changed = network_changes_take(a->network_changes, loop_now_ms(a->state.loop));
     struct err err;
 
     timer_every(&a->check_timer, CHECK_MS);
@@ -275,16 +278,17 @@ static void check(struct agent *a)
         log_info("the look-up of a run_as user has a new result");
         agent_apply_services(a, false);
     }
-    if (a->parts.link && agent_find_addresses(a))
+    if (a->parts.link && agent_find_addresses(a, has_changed))
         agent_apply_services(a, true);
     if (a->state.capture && !handover_has_lent(a->handover) &&
-        (!capture_is_whole(a->state.capture) || !backstop_is_whole(a->backstop)) && agent_apply_capture(a, &err))
+        (!capture_is_whole(a->state.capture, has_changed) || !backstop_is_whole(a->backstop)) &&
+        agent_apply_capture(a, &err))
         log_error("capture rules are not as wanted, will try again: %s", err.text);
     if (a->state.capture && a->state.snapshot &&
         app_ports_refresh(&a->app_ports, a->state.snapshot, a->parts.container_guard,
                           a->state.settings.marks.own))
         agent_refresh_capture(a);
-    if (a->state.capture && vrfs_refresh(a->parts.vrfs))
+    if (a->state.capture && vrfs_refresh(a->parts.vrfs, has_changed))
         repair_capture(a);
     untracked_check(a->parts.untracked);
     host_setup_check(a->parts.host_setup);
@@ -292,7 +296,7 @@ static void check(struct agent *a)
     if (a->parts.retained_ports)
         retained_ports_end_connections(a->parts.retained_ports);
     direct_poll(a->direct, loop_wall_ms(a->state.loop));
-    names_check(a->parts.names, true);
+    names_check(a->parts.names, has_changed);
     check_forwarding(a);
     agent_acknowledge(a); /* if a plan under way has ended without an answer */
     retry_logs(a);
@@ -570,7 +574,7 @@ static int open_member(struct agent *a, struct err *err)
     a->parts.certs = certs_new(&a->state, err);
     if (!a->parts.certs || open_host(a, err))
         return -1;
-    (void)agent_find_addresses(a); /* the first ones */
+    (void)agent_find_addresses(a, true); /* the first ones */
     a->parts.drains = drains_new(&a->state);
     a->parts.health = health_new(&a->state, a->parts.drains);
     unreachable_file_load(&a->state);
@@ -601,6 +605,7 @@ static int open_standalone(struct agent *a, struct err *err)
 static int open_parts(struct agent *a, struct err *err)
 {
     a->state.files = state_dir_new(a->state.settings.state_dir);
+    a->network_changes = network_changes_new();
     a->parts.groups = groups_new(&a->state);
     if (a->state.settings.capture)
         a->parts.ssh_ports = ssh_ports_new();
@@ -664,6 +669,7 @@ static void close_parts(struct agent *a)
     containers_free(a->containers);
     app_ports_done(&a->app_ports);
     director_done(&a->director);
+    network_changes_free(a->network_changes);
     direct_free(a->direct, loop_wall_ms(a->state.loop));
     reversed_flows_free(a->reversed_flows);
     endpoint_names_free(a->endpoint_names);

@@ -198,7 +198,8 @@ int agent_read_services(struct agent *a, struct err *err)
     consul_add_services(a->parts.consul, &containers);
     (void)groups_expand(a->parts.groups); /* it is new anyway */
     agent_rebuild_self(a); /* until now it points into the former files */
-    (void)containers_refresh(a->containers); /* a plan follows in any case */
+    if (containers_refresh(a->containers)) /* a plan follows in any case */
+        a->addresses.listed_ms = 0;
     (void)container_guard_refresh(a->parts.container_guard);
     return 0;
 }
@@ -296,14 +297,15 @@ int agent_init_self(struct agent *a, struct err *err)
     return 0;
 }
 
-bool agent_find_addresses(struct agent *a)
+bool agent_find_addresses(struct agent *a, bool has_network_changed)
 {
     struct self *self = &a->state.self;
     struct addr *now;
     size_t n = 0;
     bool changed;
 
-    host_addresses_refresh(&a->addresses, a->containers, loop_now_ms(a->state.loop));
+    if (has_network_changed || !host_addresses_confirm(&a->addresses, loop_now_ms(a->state.loop)))
+        host_addresses_refresh(&a->addresses, a->containers, loop_now_ms(a->state.loop));
     if (director_refresh(&a->director, &a->state, &a->addresses) && a->state.snapshot)
         agent_notify(&a->state, AGENT_CAPTURE_CHANGED);
     now = mem_array(a->addresses.count + 1, sizeof(*now));
@@ -517,6 +519,7 @@ static int put_plan(struct agent *a, const struct capture_plan *p, struct err *e
 {
     if (give_plan(a, p, err))
         return -1;
+    firewall_gate_set_bridges(a->parts.firewall_gate, capture_filtered_bridges(a->state.capture));
     apply_backstop(a, p);
     if (!a->standalone)
         store_guard(a, p);

@@ -26,6 +26,7 @@ struct agent {
     struct concurrency concurrency;
     struct issuers *issuers;
     struct app_ports app_ports;
+    struct network_changes *network_changes;
     struct host_addresses addresses;
     struct director director;
     struct endpoint_names *endpoint_names;
@@ -116,7 +117,7 @@ int agent_read_services(struct agent *a, struct err *err);
 void agent_apply_containers(struct agent *a);
 int agent_init_self(struct agent *a, struct err *err);
 /* Update the addresses that other hosts can dial. Returns true if they have changed. */
-bool agent_find_addresses(struct agent *a);
+bool agent_find_addresses(struct agent *a, bool has_network_changed);
 /* Set the namespace and identity of callers that belong to no service. */
 void agent_name_callers(struct agent *a);
 /* Watch for the end of a plan under way. Each call into capture may change its descriptor. */

@@ -27,6 +27,6 @@ void news_await(void)
 
     if (fd < 0)
         return;
-    (void)eventfd_read(fd, &ignored); /* it may be empty */
+    (void)eventfd_read(fd, &ignored);         /* it may be empty */
     (void)atomic_exchange(&is_awaited, true); /* unlike a store, this sees earlier changes */
 }

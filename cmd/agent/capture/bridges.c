@@ -94,17 +94,24 @@ static int compare_names(const void *a, const void *b)
     return strcmp(a, b);
 }
 
+enum bridges_filter bridges_read_filter(void)
+{
+    if (!file_exists(SYSCTL4)) /* the module is not loaded */
+        return BRIDGES_NONE;
+    return file_flag_is_on(SYSCTL4) || file_flag_is_on(SYSCTL6) ? BRIDGES_ALL : BRIDGES_EACH;
+}
+
 int bridges_find_filtered(struct bridges *out, struct err *err)
 {
     struct bridges found = {0};
-    struct bridges_search s = {.found = &found};
+    enum bridges_filter filter = bridges_read_filter();
+    struct bridges_search s = {.found = &found, .filters_all = filter == BRIDGES_ALL};
     int kernel, rc = 0;
 
-    if (!file_exists(SYSCTL4)) { /* the module is not loaded */
+    if (filter == BRIDGES_NONE) {
         *out = found;
         return 0;
     }
-    s.filters_all = file_flag_is_on(SYSCTL4) || file_flag_is_on(SYSCTL6);
     kernel = nl_open(NETLINK_ROUTE, true, 0);
     if (kernel < 0 || list_bridges(kernel, &s) < 0)
         rc = err_errno(err, ERR_IO, "cannot list the bridges of this host");

@@ -16,5 +16,9 @@ struct bridges {
     size_t count;
 };
 
+/* Which bridges have br_netfilter. It changes without an event. */
+enum bridges_filter { BRIDGES_NONE, BRIDGES_EACH /* by a switch of its own */, BRIDGES_ALL };
+
+enum bridges_filter bridges_read_filter(void);
 /* Equal lists are equal in all their bytes. */
 int bridges_find_filtered(struct bridges *out, struct err *err) MUST_USE;

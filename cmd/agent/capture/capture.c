@@ -24,6 +24,8 @@ struct capture {
     struct buf why;
     struct cidr range4, range6; /* of the newest plan */
     struct bridges filtered;    /* likewise */
+    enum bridges_filter filter; /* when that list was last confirmed */
+    bool is_filter_known;
     enum capture_state state;
     bool has_ipv6;
     bool has_guarded;
@@ -323,6 +325,7 @@ static int begin(struct capture *c, const struct capture_plan *p, struct err *er
         c->has_guarded |= p->inbound[i].access != CAPTURE_OPEN;
     c->range4 = p->range4;
     c->range6 = p->range6;
+    c->is_filter_known = false;
     if (bridges_find_filtered(&c->filtered, &ignored) < 0)
         log_debug("%s", ignored.text);
     whole.filtered = c->filtered.names;
@@ -389,21 +392,31 @@ bool capture_has_ipv6(const struct capture *c)
     return c->has_ipv6;
 }
 
-static bool has_same_bridges(const struct capture *c)
+const struct bridges *capture_filtered_bridges(const struct capture *c)
 {
-    struct bridges now;
-    struct err ignored;
-
-    return bridges_find_filtered(&now, &ignored) < 0 ||
-           memcmp(&now, &c->filtered, sizeof(now)) == 0;
+    return &c->filtered;
 }
 
-bool capture_is_whole(struct capture *c)
+static bool has_same_bridges(struct capture *c, bool has_network_changed)
+{
+    enum bridges_filter filter = bridges_read_filter();
+    struct bridges now;
+    struct err ignored; /* the next check tries again */
+
+    if (!has_network_changed && c->is_filter_known && filter == c->filter)
+        return true;
+    c->filter = filter;
+    c->is_filter_known = bridges_find_filtered(&now, &ignored) == 0;
+    return !c->is_filter_known || memcmp(&now, &c->filtered, sizeof(now)) == 0;
+}
+
+bool capture_is_whole(struct capture *c, bool has_network_changed)
 {
     struct err ignored; /* the next plan says it */
 
-    return c->state != CAPTURE_NONE && c->state != CAPTURE_REFUSED && routes_put_back_marked(c->routes, &ignored) == 0 &&
-           c->ops->is_whole(c->backend) && has_same_bridges(c);
+    return c->state != CAPTURE_NONE && c->state != CAPTURE_REFUSED &&
+           (!has_network_changed || routes_put_back_marked(c->routes, &ignored) == 0) &&
+           c->ops->is_whole(c->backend) && has_same_bridges(c, has_network_changed);
 }
 
 void capture_keep_routes(struct capture *c)

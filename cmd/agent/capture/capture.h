@@ -76,6 +76,7 @@
 #define CAPTURE_SERVERS_MAX 64u
 #define CAPTURE_BRIDGE_NAME 16u /* bytes, with the zero */
 
+struct bridges;
 struct capture;
 struct capture_exclude;
 
@@ -285,8 +286,11 @@ const char *capture_missing_for_log(const struct capture *c);
 bool capture_has_ipv6(const struct capture *c);
 
 /* To be asked now and then. False: rules are missing, bridges have changed or the last plan failed, apply again. Routing rules that others
- * removed are put back here; the iptables backend does the same with its own, in the background. */
-bool capture_is_whole(struct capture *c);
+ * removed are put back here; the iptables backend does the same with its own, in the background.
+ * Routes and links are looked at only if the network has changed. */
+bool capture_is_whole(struct capture *c, bool has_network_changed);
+/* The bridges of the last plan that have br_netfilter (bridges.h). */
+const struct bridges *capture_filtered_bridges(const struct capture *c);
 
 /* Puts our routing rules before the foreign ones again. It does nothing while the rules are lent. */
 void capture_keep_routes(struct capture *c);

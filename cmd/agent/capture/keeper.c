@@ -14,6 +14,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "cmd/agent/capture/generation.h"
 #include "cmd/agent/capture/nft.h"
 #include "cmd/agent/capture/nft_message.h"
 #include "mesh/os/file.h"
@@ -47,6 +48,8 @@ struct keeper {
     bool has_applied;
     struct buf plan[XTABLES_FAMILIES]; /* in force */
     int64_t next_look_ms;
+    struct generation_watch firewall;
+    bool is_whole; /* the last look has found all rules, and nothing has changed since */
 };
 
 static int64_t now_ms(void)
@@ -260,6 +263,7 @@ static int apply(struct keeper *k, struct buf plan[XTABLES_FAMILIES], struct err
             plan[f] = (struct buf){0};
         }
         k->has_applied = true;
+        k->is_whole = false;
         return 0;
     }
     if (!k->has_applied) {
@@ -316,12 +320,17 @@ static int look(struct keeper *k, struct err *err)
     bool changed = false, any = false;
     int rc = 0;
 
-    if (!k->has_applied || (start_ms < k->next_look_ms && !is_flushed(k)))
+    if (!k->has_applied)
+        return 0;
+    if (generation_follow(&k->firewall, start_ms))
+        k->is_whole = false;
+    if (k->is_whole || (start_ms < k->next_look_ms && !is_flushed(k)))
         return 0;
     for (unsigned f = 0; f < k->x.families && rc == 0; f++) {
         rc = put(k, f, buf_str(&k->plan[f]), true, &changed, err);
         any |= changed;
     }
+    k->is_whole = !any && rc == 0;
     if (any && rc == 0)
         log_warn("somebody removed or moved rules of ours in iptables: they were put back");
     k->next_look_ms = now_ms() + MIN(pause_after(now_ms() - start_ms, any), LOOK_LATEST_MS);

@@ -117,6 +117,35 @@ int nft_socket_open(struct err *err)
     return err_errno(err, ERR_UNSUPPORTED, "this kernel has no nftables");
 }
 
+static _Thread_local bool keeps_socket;
+static _Thread_local int kept_socket = -1;
+
+int nft_socket_borrow(struct err *err)
+{
+    int fd = kept_socket;
+    char rest;
+
+    if (fd < 0)
+        return nft_socket_open(err);
+    kept_socket = -1;
+    while (recv(fd, &rest, sizeof(rest), MSG_DONTWAIT) > 0)
+        continue; /* the answers to a query that has failed */
+    return fd;
+}
+
+void nft_socket_return(int fd)
+{
+    if (keeps_socket && kept_socket < 0)
+        kept_socket = fd;
+    else
+        (void)close(fd); /* nothing is under way on it */
+}
+
+void nft_socket_keep(void)
+{
+    keeps_socket = true;
+}
+
 int nft_socket_subscribe(unsigned group)
 {
     const struct sockaddr_nl groups = {.nl_family = AF_NETLINK, .nl_groups = BIT(group - 1)};

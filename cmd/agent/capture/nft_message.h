@@ -46,6 +46,12 @@ void nft_batch_end(struct buf *out);
 
 /* A descriptor, or -1. ERR_UNSUPPORTED: the kernel has no nftables. */
 int nft_socket_open(struct err *err) MUST_USE;
+/* A socket for queries, like nft_socket_open. After a transaction, closing one waits for the kernel
+ * for many milliseconds. So a thread that must not wait calls nft_socket_keep, and then uses the
+ * same socket for as long as the process lasts. */
+int nft_socket_borrow(struct err *err) MUST_USE;
+void nft_socket_return(int fd);
+void nft_socket_keep(void);
 /* A descriptor that receives the events of a group, an NFNLGRP_*; or -1. */
 int nft_socket_subscribe(unsigned group) MUST_USE;
 

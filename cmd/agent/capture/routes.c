@@ -16,7 +16,6 @@
 #include "mesh/os/netlink.h"
 
 #define LO_INDEX     1u /* in every network namespace; asking for it would take a descriptor */
-#define ROUTE_TAG    119
 #define ROUTES_MAX   (64u + 2 * CAPTURE_BYPASS_MAX)
 #define MARKED_TABLE 30566u /* of packets with the mark `here` */
 #define MAIN_ORDER   32766u /* the priority of the kernel's rule for the main table */

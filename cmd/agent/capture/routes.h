@@ -12,6 +12,8 @@
 
 #include "cmd/agent/capture/capture.h"
 
+#define ROUTE_TAG 119
+
 struct routes;
 
 struct routes *routes_open(struct err *err) MUST_USE;

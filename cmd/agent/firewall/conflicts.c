@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "cmd/agent/capture/capture.h"
+#include "cmd/agent/capture/generation.h"
 #include "cmd/agent/capture/marks.h"
 #include "cmd/agent/capture/routes.h"
 #include "cmd/agent/firewall/firewall_blocks.h"
@@ -12,6 +13,7 @@
 #include "cmd/agent/ruleset/ruleset.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/file.h"
+#include "mesh/os/loop.h"
 #include "mesh/os/offload.h"
 #include "mesh/os/problems.h"
 
@@ -28,13 +30,18 @@ static const enum problem_code codes[] = {PROBLEM_MARK_CONFLICT, PROBLEM_HELPER_
 struct conflict_monitor {
     struct loop *loop;
     struct offload *job;
-    struct conflict_query query; /* the newest */
-    bool is_outdated;            /* the job has begun before the last call */
+    struct conflict_query query;      /* the newest */
+    bool is_outdated;                 /* the job has begun before the last call */
+    struct generation_watch firewall; /* as of the last look that has ended */
+    int64_t review_ms;
     struct problem *problems[COUNT(codes)], *notes[NOTES_MAX];
 };
 
 struct conflict_job {
     struct conflict_query query;
+    struct generation_watch firewall;
+    int64_t now_ms;
+    bool is_unchanged;
     struct problems found;
 };
 
@@ -210,7 +217,9 @@ static void work(void *data)
 {
     struct conflict_job *job = data;
 
-    conflicts_find(&job->query, &job->found);
+    job->is_unchanged = !generation_follow(&job->firewall, job->now_ms);
+    if (!job->is_unchanged)
+        conflicts_find(&job->query, &job->found);
 }
 
 static void release(void *data)
@@ -250,22 +259,32 @@ static void on_done(void *owner, void *data, const struct err *failure)
     const struct conflict_job *job = data;
 
     m->job = NULL;
-    if (!failure)
+    m->firewall = failure ? (struct generation_watch){0} : job->firewall;
+    if (!failure && !job->is_unchanged) {
+        m->review_ms = loop_now_ms(m->loop) + CONFLICT_REVIEW_MS;
         publish(m, &job->found);
+    }
     if (m->is_outdated)
-        conflict_monitor_look(m, &m->query);
+        conflict_monitor_look(m, &m->query, false);
 }
 
-void conflict_monitor_look(struct conflict_monitor *m, const struct conflict_query *q)
+void conflict_monitor_look(struct conflict_monitor *m, const struct conflict_query *q,
+                           bool is_routine)
 {
     struct conflict_job *job;
 
-    m->query = *q;
+    is_routine = is_routine && loop_now_ms(m->loop) < m->review_ms &&
+                 str_eq((struct str){(const char *)q, sizeof(*q)},
+                        (struct str){(const char *)&m->query, sizeof(*q)});
+    memmove(&m->query, q, sizeof(*q)); /* with what is between the members */
     m->is_outdated = m->job != NULL;
     if (m->job)
         return;
     job = MEM_NEW(struct conflict_job);
     job->query = *q;
+    job->now_ms = loop_now_ms(m->loop);
+    if (is_routine)
+        job->firewall = m->firewall;
     m->job = offload_start(m->loop, &(struct offload_job){STR("nftables"), job, work, release},
                            LOOK_MS, on_done, m);
 }

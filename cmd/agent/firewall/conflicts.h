@@ -14,6 +14,7 @@
 #define CONFLICT_MEMBERS_MAX  1024u
 #define CONFLICT_NETWORKS_MAX 32u
 #define CONFLICT_BRIDGE_BYTES 16u
+#define CONFLICT_REVIEW_MS    1800000 /* for ipsets, which change without notice */
 
 struct capture_plan;
 struct conflict_monitor;
@@ -49,5 +50,7 @@ void conflicts_find(const struct conflict_query *q, struct problems *out);
 
 struct conflict_monitor *conflict_monitor_new(struct loop *l);
 void conflict_monitor_free(struct conflict_monitor *m);
-/* Looks again, and raises or clears the problems when that is done. */
-void conflict_monitor_look(struct conflict_monitor *m, const struct conflict_query *q);
+/* Looks again, and raises or clears the problems when that is done. A routine look ends early if
+ * the query and the rules are those of a look in the last CONFLICT_REVIEW_MS. */
+void conflict_monitor_look(struct conflict_monitor *m, const struct conflict_query *q,
+                           bool is_routine);

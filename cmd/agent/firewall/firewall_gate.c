@@ -7,12 +7,14 @@
 #include <time.h>
 
 #include "cmd/agent/capture/bridges.h"
+#include "cmd/agent/capture/generation.h"
+#include "cmd/agent/capture/legacy_tables.h"
 #include "cmd/agent/capture/nft_message.h"
 #include "cmd/agent/firewall/firewall_packet.h"
 #include "cmd/agent/firewall/firewall_report.h"
 #include "cmd/agent/firewall/gate_decision.h"
+#include "cmd/agent/firewall/legacy_watch.h"
 #include "cmd/agent/ruleset/kernel_sets.h"
-#include "cmd/agent/ruleset/legacy_dump.h"
 #include "cmd/agent/ruleset/ruleset.h"
 #include "cmd/agent/state/state.h"
 #include "mesh/base/limits.h"
@@ -24,18 +26,19 @@
 #include "proxy/proxy.h"
 #include "proxy/worker/gate.h"
 
-#define SETTLE_MS  100    /* after a change: others usually follow */
-#define PAUSE_MS   1000   /* between two readings, and ten times what the last one has cost */
-#define PERIOD_MS  5000   /* legacy iptables, ipsets and bridges change without an event */
-#define RENEW_MS   20     /* a reading that costs more is not done on a worker */
-#define REPORT_MS  600000 /* after a call that was refused or not decided */
-#define REVIEW_MS  30000  /* of kept connections, for sets whose change is not noticed */
-#define READ_MS    30000
-#define ANSWERS    1024u
-#define REFUSAL_MS 100 /* short, because a reload of the firewall refuses all for a moment */
-#define ANSWER_MS  2000
+#define SETTLE_MS   100  /* after a change: others usually follow */
+#define PAUSE_MS    1000 /* between two readings, and ten times what the last one has cost */
+#define PERIOD_MS   5000 /* legacy iptables, ipsets and users change without an event */
+#define RENEW_MS    20   /* a reading that costs more is not done on a worker */
+#define SHORT_BYTES (256u << 10) /* longer rules are read there only to confirm a refusal */
+#define REPORT_MS   600000       /* after a call that was refused or not decided */
+#define REVIEW_MS   30000        /* of kept connections, for sets whose change is not noticed */
+#define READ_MS     30000
+#define ANSWERS     1024u
+#define REFUSAL_MS  100 /* short, because a reload of the firewall refuses all for a moment */
+#define ANSWER_MS   2000
 
-enum { NOTE_CHANGE = 1, NOTE_TIMER = 2 };
+enum { NOTE_CHANGE = 1, NOTE_TIMER = 2, NOTE_LOOK = 4, NOTE_LEGACY = 8 };
 
 struct question {
     uint32_t kind, user;
@@ -52,12 +55,12 @@ struct answer {
 struct reading {
     int64_t generation;           /* that of the last reading at first */
     bool tests_user, tests_ipset; /* likewise */
+    uint64_t large;               /* likewise; see firewall_generation */
     uint64_t ipsets;
-    bool uses_iptables, has_legacy, is_unchanged;
+    bool reads_large, has_legacy, is_unchanged;
     struct account_ids users;
     struct ruleset *rules;
     unsigned refusing;
-    struct bridges filtered;
     int64_t cost_ms;
     struct err err;
 };
@@ -65,19 +68,23 @@ struct reading {
 struct firewall_gate {
     struct agent_state *agent;
     struct task task;
-    struct timer timer;
+    struct timer timer; /* for the next reading */
+    struct timer look;
     struct watch changes;
+    struct legacy_watch legacy;
     struct offload *job;
     int64_t next_read_ms; /* the earliest */
-    int64_t next_review_ms;
+    int64_t next_review_ms, next_large_ms;
+    bool is_wanted_again; /* a reading, after the one under way */
     struct problem *unread;
     int64_t read_generation; /* that of `refusing` */
-    bool uses_iptables, tests_ipset;
+    uint64_t large;          /* likewise */
+    bool uses_iptables, tests_ipset, has_legacy;
     uint64_t ipsets;          /* their digest */
     struct account_ids users; /* none, unless a rule tests the user */
     unsigned refusing;        /* the paths on which a rule may refuse */
 
-    pthread_mutex_t lock; /* for the following */
+    pthread_mutex_t lock; /* for the following; nobody asks the kernel while holding it */
     int64_t generation, changed_ms, cost_ms;
     struct ruleset *rules;
     struct bridges filtered;
@@ -89,6 +96,7 @@ struct firewall_gate {
     size_t port_count;
     struct addr neighbours[2]; /* of the plan */
     struct answer *answers;
+    uint64_t epoch; /* how often they were forgotten */
 };
 
 /* ---- on a worker ---- */
@@ -106,27 +114,21 @@ static int64_t now_ms(void)
     return read_clock_ms(CLOCK_MONOTONIC_COARSE);
 }
 
-/* Remembers the refusal for `weft status`: the kernel's counters and log do not show it. */
-static void note_refusal(struct firewall_gate *g, enum ruleset_path path,
-                         const struct rule_packet *p)
-{
-    char from[ADDR_TEXT_MAX], to[ADDR_TEXT_MAX];
-
-    if (now_ms() < g->refused_until_ms)
-        return;
-    buf_clear(&g->refused);
-    buf_printf(&g->refused, "a call from %s to %s is refused by ", addr_format_ip(&p->from, from),
-               addr_format(&p->to, to));
-    if (ruleset_find_refusal(g->rules, path, p, &g->refused))
-        g->refused_until_ms = now_ms() + REPORT_MS;
-}
-
 /* A call that is being judged. Its packets take netlink requests, so each is made when needed. */
 struct trial {
     struct firewall_gate *gate;
     const struct gate_call *call;
-    const struct gate_port *port; /* NULL: it leads to no container */
-    struct addr from;             /* of a container, in the family of the endpoint */
+    /* What the gate had at the start. */
+    struct ruleset *rules; /* referenced */
+    int64_t generation, cost_ms;
+    uint64_t epoch;
+    struct addr neighbour;
+    struct gate_port port; /* port 0: it leads to no container */
+
+    struct addr from; /* of a container, in the family of the endpoint */
+    /* For `weft status`; empty if there is nothing to say. */
+    struct buf undecided, refused;
+    bool explains_refusal;
     struct rule_packet packets[GATE_PACKETS];
     bool is_made[GATE_PACKETS];
 };
@@ -134,7 +136,6 @@ struct trial {
 static struct rule_packet make_packet(const struct trial *t, enum gate_packet which)
 {
     const struct gate_call *c = t->call;
-    const struct addr *neighbour = &t->gate->neighbours[c->called.family == 6];
 
     switch (which) {
     case GATE_SENT_TO_CALLED:
@@ -146,14 +147,14 @@ static struct rule_packet make_packet(const struct trial *t, enum gate_packet wh
     case GATE_ARRIVING_AT_ENDPOINT:
         return firewall_packet_arriving(&t->from, &c->endpoint);
     case GATE_TRANSLATED_FROM_CALLED:
-        return firewall_packet_to_port(&c->from, &c->called, t->port);
+        return firewall_packet_to_port(&c->from, &c->called, &t->port);
     case GATE_TRANSLATED_FROM_ENDPOINT:
-        return firewall_packet_to_port(&t->from, &c->endpoint, t->port);
+        return firewall_packet_to_port(&t->from, &c->endpoint, &t->port);
     case GATE_FORWARDED_TO_ENDPOINT:
         return firewall_packet_forwarded(&t->from, &c->endpoint);
     case GATE_FORWARDED_IN_PLACE:
         return firewall_packet_in_place(&c->from, &c->called,
-                                        neighbour->family ? *neighbour : c->called,
+                                        t->neighbour.family ? t->neighbour : c->called,
                                         t->gate->uses_iptables);
     case GATE_COPIED:
         return firewall_packet_copied(&c->from, &c->called);
@@ -174,29 +175,35 @@ static const struct rule_packet *packet_of(struct trial *t, enum gate_packet whi
     return &t->packets[which];
 }
 
+static bool is_filtered(struct firewall_gate *g, const char *link)
+{
+    bool is = false;
+
+    (void)pthread_mutex_lock(&g->lock);
+    for (size_t i = 0; i < g->filtered.count; i++)
+        is |= strcmp(g->filtered.names[i], link) == 0;
+    (void)pthread_mutex_unlock(&g->lock);
+    return is;
+}
+
 /* Finds how an inbound call has come in, which matters only with capture by iptables. */
 static void find_way_in(struct trial *t, struct gate_facts *f)
 {
-    const struct firewall_gate *g = t->gate;
     const struct rule_packet *p = packet_of(t, GATE_ARRIVING_AT_CALLED);
 
-    for (size_t i = 0; i < g->filtered.count; i++)
-        f->is_from_filtered_bridge |= strcmp(g->filtered.names[i], p->in.name) == 0;
+    f->is_from_filtered_bridge = is_filtered(t->gate, p->in.name);
     f->is_forwarded =
         f->target == GATE_TO_PUBLISHED &&
-        ruleset_judge(g->rules, RULESET_PREROUTING_NAT, p, NULL, NULL) != RULESET_ADMITS;
+        ruleset_judge(t->rules, RULESET_PREROUTING_NAT, p, NULL, NULL) != RULESET_ADMITS;
 }
 
 static struct gate_facts find_facts(struct trial *t)
 {
-    const struct firewall_gate *g = t->gate;
     const struct gate_call *c = t->call;
-    struct gate_facts f = {.kind = c->kind, .uses_iptables = g->uses_iptables};
+    struct gate_facts f = {.kind = c->kind, .uses_iptables = t->gate->uses_iptables};
 
-    t->port = firewall_find_port(g->ports, g->port_count,
-                                 c->kind == GATE_FROM_CONTAINER ? &c->endpoint : &c->called);
-    if (t->port)
-        f.target = t->port->is_labelled ? GATE_TO_LABELLED : GATE_TO_PUBLISHED;
+    if (t->port.port)
+        f.target = t->port.is_labelled ? GATE_TO_LABELLED : GATE_TO_PUBLISHED;
     if (c->kind == GATE_FROM_CONTAINER) {
         t->from = firewall_caller_in_family(&c->from, c->endpoint.family);
         f.is_to_host = packet_of(t, GATE_ARRIVING_AT_ENDPOINT)->is_to_host;
@@ -208,95 +215,182 @@ static struct gate_facts find_facts(struct trial *t)
     return f;
 }
 
-/* Asks the rules, and remembers for `weft status` why a call is refused. A kept connection is only
- * retired, so that is not reported. */
+/* Describes a refusal for `weft status`: the kernel's counters and log do not show it. */
+static void explain_refusal(struct trial *t, enum ruleset_path path, const struct rule_packet *p)
+{
+    char from[ADDR_TEXT_MAX], to[ADDR_TEXT_MAX];
+
+    buf_printf(&t->refused, "a call from %s to %s is refused by ", addr_format_ip(&p->from, from),
+               addr_format(&p->to, to));
+    if (!ruleset_find_refusal(t->rules, path, p, &t->refused))
+        buf_clear(&t->refused);
+}
+
+/* Asks the rules, and describes why a call is refused. A kept connection is only retired, so that
+ * is not reported. */
 static enum ruleset_verdict run_check(struct trial *t, const struct gate_check *check)
 {
     const struct rule_packet *p = packet_of(t, check->packet),
                              *passed = packet_of(t, check->passed);
-    struct firewall_gate *g = t->gate;
     enum ruleset_verdict verdict;
-    struct buf why;
 
     if (t->call->kind == GATE_KEPT)
-        return ruleset_judge(g->rules, check->path, p, passed, NULL);
-    buf_init(&why, ERR_TEXT_MAX);
-    verdict = ruleset_judge(g->rules, check->path, p, passed, &why);
-    if (verdict == RULESET_UNDECIDED) {
-        buf_clear(&g->undecided);
-        buf_add(&g->undecided, buf_str(&why));
-        g->undecided_until_ms = now_ms() + REPORT_MS;
-    }
-    if (verdict == RULESET_REFUSES)
-        note_refusal(g, check->path, p);
-    buf_done(&why);
+        return ruleset_judge(t->rules, check->path, p, passed, NULL);
+    verdict = ruleset_judge(t->rules, check->path, p, passed, &t->undecided);
+    if (verdict == RULESET_REFUSES && t->explains_refusal)
+        explain_refusal(t, check->path, p);
     return verdict;
 }
 
-static bool refuses(struct firewall_gate *g, const struct gate_call *c)
+static bool refuses(struct trial *t)
 {
-    struct trial t = {.gate = g, .call = c};
-    const struct gate_facts facts = find_facts(&t);
+    const struct gate_facts facts = find_facts(t);
     const struct gate_checks checks = gate_decide_checks(&facts);
 
+    buf_clear(&t->undecided);
+    buf_clear(&t->refused);
     for (size_t i = 0; i < checks.count; i++) {
-        if (gate_check_refuses(&checks.items[i], run_check(&t, &checks.items[i])))
+        if (gate_check_refuses(&checks.items[i], run_check(t, &checks.items[i])))
             return true;
     }
     return false;
 }
 
+/* The caller holds the lock. */
 static void note_change(struct firewall_gate *g)
 {
     g->changed_ms = now_ms();
     g->undecided_until_ms = g->refused_until_ms = 0;
 }
 
-/* A runtime admits a new network just before its first container calls, and outdated rules may name
- * sets that are gone. */
-static void renew_rules(struct firewall_gate *g)
+/* Reads the rules again if they have changed, and returns true if it has. They replace those of the
+ * gate, unless another thread was faster. */
+static bool renew_rules(struct trial *t)
 {
-    int64_t generation = g->cost_ms <= RENEW_MS ? nft_dump_generation() : g->generation;
+    int64_t generation = firewall_generation(NULL);
+    struct firewall_gate *g = t->gate;
     struct err ignored; /* the control thread reports it */
     struct ruleset *rules;
 
-    if (generation == g->generation)
-        return;
-    g->generation = generation;
+    if (generation == t->generation)
+        return false;
     rules = ruleset_read(&ignored);
+    (void)pthread_mutex_lock(&g->lock);
+    if (g->rules == t->rules)
+        g->generation = generation;
+    if (g->rules == t->rules && rules) {
+        ruleset_free(g->rules); /* the trial still has a reference */
+        g->rules = ruleset_ref(rules);
+        note_change(g);
+    }
+    (void)pthread_mutex_unlock(&g->lock);
     if (!rules)
-        return;
-    ruleset_free(g->rules);
-    g->rules = rules;
-    note_change(g);
+        return false;
+    ruleset_free(t->rules);
+    t->rules = rules;
+    t->explains_refusal = true;
+    return true;
+}
+
+/* Judges by the current rules where that is quick. Long ones are read only after a refusal: a
+ * runtime admits a new network just before its first container calls, and outdated rules may name
+ * sets that are gone. */
+static bool admits(struct trial *t)
+{
+    nft_socket_keep();
+    if (ruleset_bytes(t->rules) <= SHORT_BYTES) {
+        (void)renew_rules(t); /* they are used in any case */
+        return !refuses(t);
+    }
+    return !refuses(t) || (t->cost_ms <= RENEW_MS && renew_rules(t) && !refuses(t));
+}
+
+/* Copies what the call is judged by. The caller holds the lock. */
+static void begin_trial(struct firewall_gate *g, const struct gate_call *c, struct trial *t)
+{
+    const struct gate_port *port = firewall_find_port(
+        g->ports, g->port_count, c->kind == GATE_FROM_CONTAINER ? &c->endpoint : &c->called);
+
+    *t = (struct trial){.gate = g,
+                        .call = c,
+                        .rules = ruleset_ref(g->rules),
+                        .generation = g->generation,
+                        .cost_ms = g->cost_ms,
+                        .epoch = g->epoch,
+                        .neighbour = g->neighbours[c->called.family == 6],
+                        .port = port ? *port : (struct gate_port){0},
+                        .explains_refusal = now_ms() >= g->refused_until_ms};
+    buf_init(&t->undecided, ERR_TEXT_MAX);
+    buf_init(&t->refused, ERR_TEXT_MAX);
+}
+
+/* Keeps a sentence for `weft status`, unless it is empty, and ends it. The caller holds the lock.
+ */
+static void report(struct buf *sentence, struct buf *to, int64_t *until_ms)
+{
+    if (sentence->n > 0) {
+        buf_clear(to);
+        buf_add(to, buf_str(sentence));
+        *until_ms = now_ms() + REPORT_MS;
+    }
+    buf_done(sentence);
+}
+
+/* The caller holds the lock. */
+static struct answer *find_answer(struct firewall_gate *g, const struct question *q)
+{
+    if (!g->answers)
+        g->answers = mem_zalloc(ANSWERS * sizeof(*g->answers));
+    return &g->answers[str_hash((struct str){(const char *)q, sizeof(*q)}) % ANSWERS];
+}
+
+/* The caller holds the lock. */
+static enum gate_answer word_answer(const struct firewall_gate *g, bool is_admitted)
+{
+    if (is_admitted)
+        return GATE_ADMITS;
+    return now_ms() < g->changed_ms + GATE_GRACE_MS ? GATE_REFUSES_FOR_NOW : GATE_REFUSES;
+}
+
+/* Judges a call, and keeps the answer unless the rules have changed meanwhile. */
+static enum gate_answer hold_trial(struct trial *t, const struct question *q)
+{
+    struct firewall_gate *g = t->gate;
+    bool is_admitted = admits(t);
+    enum gate_answer answer;
+
+    (void)pthread_mutex_lock(&g->lock);
+    if (t->epoch == g->epoch)
+        *find_answer(g, q) =
+            (struct answer){*q, now_ms() + (is_admitted ? ANSWER_MS : REFUSAL_MS), is_admitted};
+    report(&t->undecided, &g->undecided, &g->undecided_until_ms);
+    report(&t->refused, &g->refused, &g->refused_until_ms);
+    answer = word_answer(g, is_admitted);
+    (void)pthread_mutex_unlock(&g->lock);
+    ruleset_free(t->rules);
+    return answer;
 }
 
 static enum gate_answer judge(void *arg, const struct gate_call *c)
 {
     struct question q = {c->kind, c->user, c->called.port, c->endpoint.port, {0}, {0}, {0}};
     struct firewall_gate *g = arg;
-    int64_t at_ms = now_ms();
-    struct answer *a;
-    bool admits, is_recent;
+    const struct answer *kept;
+    enum gate_answer answer;
+    struct trial trial;
+    bool is_known;
 
     memcpy(q.from, c->from.ip, sizeof(q.from));
     memcpy(q.called, c->called.ip, sizeof(q.called));
     memcpy(q.endpoint, c->endpoint.ip, sizeof(q.endpoint));
     (void)pthread_mutex_lock(&g->lock);
-    if (!g->answers)
-        g->answers = mem_zalloc(ANSWERS * sizeof(*g->answers));
-    a = &g->answers[str_hash((struct str){(const char *)&q, sizeof(q)}) % ANSWERS];
-    if (a->until_ms <= at_ms || memcmp(&a->question, &q, sizeof(q)) != 0) {
-        renew_rules(g);
-        admits = !refuses(g, c);
-        *a = (struct answer){q, at_ms + (admits ? ANSWER_MS : REFUSAL_MS), admits};
-    }
-    admits = a->admits;
-    is_recent = at_ms < g->changed_ms + GATE_GRACE_MS;
+    kept = find_answer(g, &q);
+    is_known = now_ms() < kept->until_ms && memcmp(&kept->question, &q, sizeof(q)) == 0;
+    answer = word_answer(g, kept->admits);
+    if (!is_known)
+        begin_trial(g, c, &trial);
     (void)pthread_mutex_unlock(&g->lock);
-    if (admits)
-        return GATE_ADMITS;
-    return is_recent ? GATE_REFUSES_FOR_NOW : GATE_REFUSES;
+    return is_known ? answer : hold_trial(&trial, &q);
 }
 
 /* ---- the rules ---- */
@@ -307,6 +401,7 @@ static void publish(struct firewall_gate *g)
 {
     mem_free(g->answers);
     g->answers = NULL;
+    g->epoch++;
     atomic_store(&proxy_gate(g->agent->proxy)->kinds,
                  gate_decide_kinds(g->refusing, g->ports, g->port_count, g->uses_iptables,
                                    g->filtered.count > 0));
@@ -315,14 +410,14 @@ static void publish(struct firewall_gate *g)
 static void read_rules(void *data)
 {
     struct reading *r = data;
-    int64_t began_ms = read_clock_ms(CLOCK_THREAD_CPUTIME_ID), generation = nft_dump_generation();
-    struct err ignored; /* capture reports that */
+    int64_t began_ms = read_clock_ms(CLOCK_THREAD_CPUTIME_ID);
+    uint64_t large = r->large;
+    int64_t generation = firewall_generation(r->reads_large ? &large : NULL);
 
-    if (r->uses_iptables && bridges_find_filtered(&r->filtered, &ignored))
-        r->filtered.count = 0;
     r->has_legacy = legacy_is_used();
-    r->is_unchanged = generation >= 0 && generation == r->generation;
+    r->is_unchanged = generation >= 0 && generation == r->generation && large == r->large;
     r->generation = generation;
+    r->large = large;
     r->rules = r->is_unchanged ? NULL : ruleset_read(&r->err);
     for (enum ruleset_path path = 0; r->rules && path <= RULESET_DOCKER_USER; path++)
         r->refusing |= ruleset_may_refuse(r->rules, path) ? BIT(path) : 0;
@@ -348,28 +443,42 @@ static void free_reading(void *data)
     mem_free(r);
 }
 
+/* Returns the generation of the last reading; -1 if that has failed, or a worker has replaced it. */
+static int64_t known_generation(struct firewall_gate *g)
+{
+    bool is_current;
+
+    (void)pthread_mutex_lock(&g->lock);
+    is_current = !g->unread && g->generation == g->read_generation;
+    (void)pthread_mutex_unlock(&g->lock);
+    return is_current ? g->read_generation : -1;
+}
+
 static struct reading *new_reading(struct firewall_gate *g)
 {
     struct reading *r = MEM_NEW(struct reading);
+    int64_t at_ms = loop_now_ms(g->agent->loop);
 
-    r->generation = g->unread ? -1 : g->read_generation;
-    r->uses_iptables = g->uses_iptables;
+    r->generation = known_generation(g);
+    r->large = g->large;
+    r->reads_large = at_ms >= g->next_large_ms;
+    if (r->reads_large)
+        g->next_large_ms = at_ms + GENERATION_LARGE_MS;
     r->tests_user = g->users.count > 0;
     r->tests_ipset = g->tests_ipset;
-    timer_in(&g->timer, PERIOD_MS);
     return r;
 }
 
 static void take_reading(struct firewall_gate *g, struct reading *r)
 {
     (void)pthread_mutex_lock(&g->lock);
-    g->filtered = r->filtered;
     if (r->rules) {
         struct ruleset *former = g->rules;
 
-        if (r->generation != g->generation)
+        if (r->generation != g->generation || r->large != g->large)
             note_change(g);
         g->generation = g->read_generation = r->generation;
+        g->large = r->large;
         g->cost_ms = r->cost_ms;
         g->refusing = r->refusing;
         g->rules = r->rules;
@@ -391,6 +500,22 @@ static void take_users(struct firewall_gate *g, struct reading *r)
     agent_notify(g->agent, AGENT_CAPTURE_CHANGED);
 }
 
+/* Has the rules read soon, but not before the pause after the last reading has ended. */
+static void schedule(struct firewall_gate *g, int64_t wait_ms)
+{
+    if (g->job)
+        g->is_wanted_again = true;
+    else if (!g->timer.at_ms)
+        timer_set(&g->timer, MAX(loop_now_ms(g->agent->loop) + wait_ms, g->next_read_ms));
+}
+
+/* Has the workers ask about their kept connections. */
+static void review(struct firewall_gate *g)
+{
+    g->next_review_ms = loop_now_ms(g->agent->loop) + REVIEW_MS;
+    atomic_fetch_add(&proxy_gate(g->agent->proxy)->changes, 1);
+}
+
 static void on_read(void *owner, void *data, const struct err *failure)
 {
     struct firewall_gate *g = owner;
@@ -398,8 +523,12 @@ static void on_read(void *owner, void *data, const struct err *failure)
 
     g->job = NULL;
     g->next_read_ms = loop_now_ms(g->agent->loop) + PAUSE_MS + (failure ? 0 : 10 * r->cost_ms);
-    if (!failure && r->has_legacy)
-        timer_set(&g->timer, g->next_read_ms);
+    g->has_legacy = failure ? g->has_legacy : r->has_legacy;
+    if (g->is_wanted_again)
+        schedule(g, 0);
+    g->is_wanted_again = false;
+    if (g->has_legacy)
+        (void)legacy_watch_renew(&g->legacy, LEGACY_FOLDER); /* the periodic look remains */
     if (!failure && !r->rules && r->generation < 0 && r->err.code != ERR_LIMIT)
         return; /* the kernel has no nftables */
     if (failure || (!r->rules && !r->is_unchanged)) {
@@ -412,37 +541,57 @@ static void on_read(void *owner, void *data, const struct err *failure)
     problem_clear(&g->unread);
     take_reading(g, r);
     take_users(g, r);
-    if (!r->is_unchanged || r->ipsets != g->ipsets || now_ms() >= g->next_review_ms) {
-        g->next_review_ms = now_ms() + REVIEW_MS;
-        atomic_fetch_add(&proxy_gate(g->agent->proxy)->changes, 1);
-    }
+    if (!r->is_unchanged || r->ipsets != g->ipsets)
+        review(g);
     g->tests_ipset = r->tests_ipset;
     g->ipsets = r->ipsets;
     if (!r->is_unchanged && r->has_legacy)
         agent_notify(g->agent, AGENT_FIREWALL_CHANGED);
 }
 
+/* Looks for what has changed without an event. */
+static void look(struct firewall_gate *g)
+{
+    int64_t at_ms = loop_now_ms(g->agent->loop);
+
+    timer_every(&g->look, PERIOD_MS);
+    if (at_ms >= g->next_review_ms)
+        review(g);
+    if (firewall_generation(NULL) != known_generation(g))
+        g->next_large_ms = 0;
+    if (g->next_large_ms == 0 || (g->has_legacy && at_ms >= g->next_large_ms) || g->unread ||
+        g->users.count > 0 || g->tests_ipset)
+        schedule(g, 0);
+}
+
+/* Forgets the answers at once, and has the rules read when they have settled. */
+static void follow_event(struct firewall_gate *g)
+{
+    (void)pthread_mutex_lock(&g->lock);
+    publish(g);
+    (void)pthread_mutex_unlock(&g->lock);
+    g->next_large_ms = 0;
+    schedule(g, SETTLE_MS);
+}
+
 static void run(struct task *t, unsigned notes)
 {
     struct firewall_gate *g = CONTAINER(t, struct firewall_gate, task);
-    int64_t at_ms = MAX(loop_now_ms(g->agent->loop) + SETTLE_MS, g->next_read_ms);
+    bool has_iptables_run = (notes & NOTE_LEGACY) && legacy_watch_take(&g->legacy);
     char room[256];
 
     while ((notes & NOTE_CHANGE) &&
            (recv(g->changes.fd, room, sizeof(room), MSG_DONTWAIT) > 0 || errno == ENOBUFS))
         errno = 0;
-    if (notes & NOTE_CHANGE) {
-        (void)pthread_mutex_lock(&g->lock);
-        publish(g);
-        (void)pthread_mutex_unlock(&g->lock);
-    }
-    if ((notes & NOTE_TIMER) && !g->job)
+    if (notes & NOTE_TIMER)
         g->job = offload_start(
             g->agent->loop,
             &(struct offload_job){STR("the firewall"), new_reading(g), read_rules, free_reading},
             READ_MS, on_read, g);
-    else if (!g->timer.at_ms || at_ms < g->timer.at_ms)
-        timer_set(&g->timer, at_ms);
+    if ((notes & NOTE_CHANGE) || has_iptables_run)
+        follow_event(g);
+    if (notes & NOTE_LOOK)
+        look(g);
 }
 
 /* ---- interface ---- */
@@ -456,6 +605,16 @@ void firewall_gate_set_ports(struct firewall_gate *g, const struct capture_plan 
     memcpy(g->neighbours, plan->neighbours, sizeof(g->neighbours));
     g->port_count = MIN(count, COUNT(g->ports));
     memcpy(g->ports, ports, g->port_count * sizeof(*ports));
+    publish(g);
+    (void)pthread_mutex_unlock(&g->lock);
+}
+
+void firewall_gate_set_bridges(struct firewall_gate *g, const struct bridges *filtered)
+{
+    if (!g || !g->uses_iptables)
+        return;
+    (void)pthread_mutex_lock(&g->lock);
+    g->filtered = *filtered;
     publish(g);
     (void)pthread_mutex_unlock(&g->lock);
 }
@@ -507,6 +666,9 @@ struct firewall_gate *firewall_gate_new(struct agent_state *a)
     proxy_gate(a->proxy)->arg = g;
     task_init(&g->task, a->loop, run);
     timer_init(&g->timer, &g->task, NOTE_TIMER);
+    timer_init(&g->look, &g->task, NOTE_LOOK);
+    timer_every(&g->look, PERIOD_MS);
+    legacy_watch_init(&g->legacy, &g->task, NOTE_LEGACY);
     events = nft_socket_subscribe(NFNLGRP_NFTABLES);
     watch_init(&g->changes, &g->task, events, NOTE_CHANGE, 0);
     if (events >= 0)
@@ -524,7 +686,9 @@ void firewall_gate_free(struct firewall_gate *g)
         return;
     offload_cancel(g->job);
     watch_close(&g->changes);
+    legacy_watch_done(&g->legacy);
     timer_stop(&g->timer);
+    timer_stop(&g->look);
     task_forget(&g->task);
     problem_clear(&g->unread);
     ruleset_free(g->rules);

@@ -15,9 +15,9 @@
  * Errors:    if the rules cannot be read, the former ones stay, and that is a problem. So is a
  *            call whose verdict cannot be computed, which is refused.
  * Ownership: the agent owns it, and frees it after the proxy.
- * Threads:   the control thread. Workers ask under a mutex; an answer is kept for two seconds.
- *            Before a new answer, the worker reads the rules itself if they have changed and
- *            are short.
+ * Threads:   the control thread. An answer is kept for two seconds, under a mutex. A worker finds a
+ *            new one without that, and first reads the rules itself if they have changed and are
+ *            short.
  */
 #pragma once
 
@@ -26,6 +26,7 @@
 #define FIREWALL_GATE_USERS_MAX 1024u
 
 struct agent_state;
+struct bridges;
 struct capture_plan;
 struct firewall_gate;
 struct problems;
@@ -37,6 +38,7 @@ void firewall_gate_free(struct firewall_gate *g);
  * caller is known even if it has closed its socket. Returns the new count. */
 size_t firewall_gate_add_users(const struct firewall_gate *g, uint32_t *users, size_t count);
 void firewall_gate_problems(struct firewall_gate *g, struct problems *out);
+void firewall_gate_set_bridges(struct firewall_gate *g, const struct bridges *filtered);
 /* Copies at most LIMIT_SERVICES_PER_HOST ports. */
 void firewall_gate_set_ports(struct firewall_gate *g, const struct capture_plan *plan,
                              const struct gate_port *ports, size_t count);

@@ -66,6 +66,7 @@ struct check {
 };
 
 struct self_test {
+    bool is_routine; /* no event and no request has come since the last test */
     struct agent_state *agent;
     const struct containers *containers;
     struct task task;
@@ -457,7 +458,8 @@ static void conclude(struct self_test *t)
         str_fit(t->query.ipv6_bridge, sizeof(t->query.ipv6_bridge),
                 containers_ipv6_bridge(t->containers));
     t->query.has_aardvark = containers_use_aardvark(t->containers);
-    conflict_monitor_look(t->conflicts, &t->query);
+    conflict_monitor_look(t->conflicts, &t->query, t->is_routine);
+    t->is_routine = true;
     buf_done(&cause);
     if (!v.is_broken)
         problem_clear(&t->broken);
@@ -491,6 +493,7 @@ static void schedule(struct self_test *t)
 {
     int64_t at_ms = MAX(loop_now_ms(t->agent->loop) + SETTLE_MS, t->started_ms + PAUSE_MS);
 
+    t->is_routine = false;
     if (t->round > 0)
         t->is_wanted_again = true;
     else if (t->timer.at_ms == 0 || at_ms < t->timer.at_ms)

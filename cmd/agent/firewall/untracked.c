@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "cmd/agent/capture/backend.h"
+#include "cmd/agent/capture/generation.h"
 #include "cmd/agent/capture/nft.h"
 #include "cmd/agent/capture/nft_message.h"
 #include "cmd/agent/capture/nft_script.h"
@@ -54,10 +55,8 @@ struct listening {
     size_t count;
 };
 
-static bool has_port(const void *set, uint16_t port)
+static bool has_port(const struct port_set *s, uint16_t port)
 {
-    const struct port_set *s = set;
-
     return s->bits[port / 8] & BIT(port % 8);
 }
 
@@ -98,7 +97,7 @@ static bool is_needed_by_others(struct untracked *u)
 
     if (legacy_is_used() || file_exists("/proc/net/ip_vs"))
         return true;
-    generation = nft_dump_generation();
+    generation = firewall_generation(NULL);
     if (generation < 0 || generation != u->generation)
         u->has_foreign_rules = find_foreign_rule();
     u->generation = generation;
@@ -227,7 +226,7 @@ static void forget_entries(struct untracked *u, const struct port_set *exempt)
     }
     u->exempt = *exempt;
     if (has_any)
-        reversed_flows_forget_ports(has_port, &added);
+        reversed_flows_forget_ports(added.bits);
 }
 
 /* Making the table is an event too, so a foreign rule that came just before it is noticed. */

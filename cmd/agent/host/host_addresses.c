@@ -34,12 +34,27 @@ static void add(struct host_addresses *h, struct host_address one)
         h->list[h->count++] = one;
 }
 
+bool host_addresses_confirm(struct host_addresses *h, int64_t now_ms)
+{
+    if (h->listed_ms == 0)
+        return false;
+    for (size_t i = 0; i < h->count; i++) {
+        if (h->list[i].seen_ms != h->listed_ms)
+            return false; /* it is lost, and may expire */
+    }
+    for (size_t i = 0; i < h->count; i++)
+        h->list[i].seen_ms = now_ms;
+    h->listed_ms = now_ms;
+    return true;
+}
+
 void host_addresses_refresh(struct host_addresses *h, const struct containers *c, int64_t now_ms)
 {
-    struct host_addresses now = {0};
+    struct host_addresses now = {.listed_ms = now_ms};
     struct ifaddrs *all;
     struct addr one;
 
+    h->listed_ms = 0;
     if (getifaddrs(&all) < 0)
         return;
     for (const struct ifaddrs *i = all; i; i = i->ifa_next) {

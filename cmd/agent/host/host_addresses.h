@@ -1,6 +1,6 @@
 /* The addresses at which other hosts can reach this one. Calls to each of them get mutual TLS.
  *
- * Flow:      agent.c polls them every few seconds, and link.c registers them with the services.
+ * Flow:      agent.c refreshes them every few seconds, and link.c registers them with the services.
  * Lost ones: an address stays listed for HOST_ADDRESS_KEPT_MS. A floating address must remain the
  *            mesh's until its new owner has registered it, or callers would use plaintext.
  * Threads:   the control thread.
@@ -23,7 +23,11 @@ struct host_address {
 struct host_addresses {                             /* starts zeroed */
     struct host_address list[LIMIT_HOST_ADDRESSES]; /* sorted */
     size_t count;
+    int64_t listed_ms; /* when the kernel's list was last current; 0: it has to be read */
 };
 
 /* Addresses of container bridges are left out. Those on lo count, for anycast and IPVS. */
 void host_addresses_refresh(struct host_addresses *h, const struct containers *c, int64_t now_ms);
+/* In its place, if the network has not changed: notes that the addresses are still there. Returns
+ * false if they have to be refreshed all the same. */
+bool host_addresses_confirm(struct host_addresses *h, int64_t now_ms) MUST_USE;

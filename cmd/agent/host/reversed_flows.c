@@ -13,15 +13,21 @@
 #include "mesh/os/local_address.h"
 #include "mesh/os/log.h"
 #include "mesh/os/netlink.h"
+#include "mesh/os/offload.h"
 #include "mesh/os/sockdiag.h"
 
 #define FIRST_MS      250
 #define LAST_MS       32000
 #define REQUEST_BYTES 256u
+#define SUBJECT       "connection tracking"
+#define ENTRIES_STAY                                                                               \
+    "old entries of connection tracking stay, so a new stateful firewall may stall open "          \
+    "connections: %s"
 
 struct reversed_flows {
     struct task task;
     struct timer timer;
+    struct offload *job;
     int64_t interval_ms;
     bool has_logged;
 };
@@ -39,9 +45,9 @@ struct sweep {
     struct sockdiag sockets;
     int changes; /* a second netlink socket, since the first is busy with the dump */
     size_t count;
-    int refusal; /* errno of the last removal that failed */
-    flow_port_fn *is_chosen;
-    const void *arg;
+    int refusal;              /* errno of the last removal that failed */
+    int failure;              /* errno of the dump */
+    uint8_t ports[65536 / 8]; /* to forget */
 };
 
 /* ---- reading an entry ---- */
@@ -205,6 +211,11 @@ static bool read_table(struct sweep *s, nl_message_fn *each)
     return is_read;
 }
 
+static bool is_chosen(const struct sweep *s, const struct addr *at)
+{
+    return (s->ports[at->port / 8] & BIT(at->port % 8)) && local_address_exists(at);
+}
+
 /* An entry that was taken up later may have either direction. */
 static int forget_flow(const struct nlmsghdr *h, void *arg)
 {
@@ -213,48 +224,64 @@ static int forget_flow(const struct nlmsghdr *h, void *arg)
 
     (void)nl_each_attribute(h, sizeof(struct nfgenmsg), read_flow, &f);
     if (f.is_tcp && !f.has_zone && !(f.status & IPS_NAT_MASK) &&
-        ((s->is_chosen(s->arg, f.to.port) && local_address_exists(&f.to)) ||
-         (s->is_chosen(s->arg, f.from.port) && local_address_exists(&f.from))))
+        (is_chosen(s, &f.to) || is_chosen(s, &f.from)))
         remove_flow(s, &f);
     return NL_MORE;
 }
 
-void reversed_flows_forget_ports(flow_port_fn *is_chosen, const void *arg)
+static void forget_ports(void *data)
 {
-    struct sweep s = {.is_chosen = is_chosen, .arg = arg};
+    struct sweep *s = data;
 
-    if (!read_table(&s, forget_flow) || s.refusal)
-        log_warn("old entries of connection tracking stay, so a new stateful firewall may stall "
-                 "open connections: %s",
-                 strerror(s.refusal ? s.refusal : errno));
+    if (!read_table(s, forget_flow) || s->refusal)
+        log_warn(ENTRIES_STAY, strerror(s->refusal ? s->refusal : errno));
 }
 
-/* Returns false if another sweep is of no use. */
-static bool sweep(struct reversed_flows *r)
+void reversed_flows_forget_ports(const uint8_t ports[65536 / 8])
 {
-    struct sweep s = {0};
-    bool is_read = read_table(&s, sweep_flow);
-    bool is_too_large = s.count >= REVERSED_FLOWS_READ_MAX;
+    struct sweep *s = MEM_NEW(struct sweep);
+    struct err err;
 
-    if (!r->has_logged && (!is_read || s.refusal || is_too_large)) {
+    memcpy(s->ports, ports, sizeof(s->ports));
+    if (offload_detached(&(struct offload_job){STR(SUBJECT), s, forget_ports, mem_free}, &err))
+        log_warn(ENTRIES_STAY, err.text);
+}
+
+static void sweep(void *data)
+{
+    struct sweep *s = data;
+
+    if (!read_table(s, sweep_flow))
+        s->failure = errno;
+    sockdiag_close(&s->sockets);
+}
+
+static void on_swept(void *owner, void *data, const struct err *failure)
+{
+    struct reversed_flows *r = owner;
+    const struct sweep *s = data;
+    bool is_too_large = !failure && s->count >= REVERSED_FLOWS_READ_MAX;
+
+    r->job = NULL;
+    if (!failure && !r->has_logged && (s->failure || s->refusal || is_too_large)) {
         log_info("the table of connection tracking cannot be %s, so a connection from a port "
                  "that was in use before the agent's start may wait: %s",
-                 s.refusal ? "changed" : "read",
-                 is_too_large ? "it is too large" : strerror(s.refusal ? s.refusal : errno));
+                 s->refusal ? "changed" : "read",
+                 is_too_large ? "it is too large" : strerror(s->refusal ? s->refusal : s->failure));
         r->has_logged = true;
     }
-    sockdiag_close(&s.sockets);
-    return !is_too_large;
+    r->interval_ms *= 2;
+    if (!is_too_large && r->interval_ms <= LAST_MS)
+        timer_in(&r->timer, r->interval_ms);
 }
 
 static void run(struct task *t, unsigned notes)
 {
     struct reversed_flows *r = CONTAINER(t, struct reversed_flows, task);
+    const struct offload_job job = {STR(SUBJECT), MEM_NEW(struct sweep), sweep, mem_free};
 
     (void)notes; /* the timer's alone */
-    r->interval_ms *= 2;
-    if (sweep(r) && r->interval_ms <= LAST_MS)
-        timer_in(&r->timer, r->interval_ms);
+    r->job = offload_start(t->loop, &job, 0, on_swept, r);
 }
 
 struct reversed_flows *reversed_flows_new(struct loop *l)
@@ -272,6 +299,7 @@ void reversed_flows_free(struct reversed_flows *r)
 {
     if (!r)
         return;
+    offload_cancel(r->job);
     timer_stop(&r->timer);
     task_forget(&r->task);
     mem_free(r);

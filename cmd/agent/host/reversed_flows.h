@@ -9,7 +9,7 @@
  * Flow:      the table is read at doubling intervals during the first minute. Tracking sees
  *            the end of a connection that lasts longer, and replaces or expires its entry.
  * Ownership: the agent owns it.
- * Threads:   the control thread.
+ * Threads:   the control thread. The table can be large, so it is read by offload.h.
  * Limits:    REVERSED_FLOWS_READ_MAX.
  */
 #pragma once
@@ -23,6 +23,5 @@ struct reversed_flows;
 struct reversed_flows *reversed_flows_new(struct loop *l);
 void reversed_flows_free(struct reversed_flows *r); /* NULL is fine */
 
-/* Removes at once the entries of TCP connections with a local port that `is_chosen` accepts. */
-typedef bool flow_port_fn(const void *arg, uint16_t port);
-void reversed_flows_forget_ports(flow_port_fn *is_chosen, const void *arg);
+/* Begins to remove the entries of TCP connections at local ports. `ports` has a bit for each. */
+void reversed_flows_forget_ports(const uint8_t ports[65536 / 8]);

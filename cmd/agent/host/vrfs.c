@@ -25,6 +25,7 @@ struct vrf_list {
 };
 
 struct vrfs {
+    struct vrf_list *addresses; /* NULL: they have to be read */
     struct capture_vrf *captured;
     size_t captured_count;
     uint16_t *guarded; /* ports of the last plan */
@@ -195,21 +196,28 @@ static bool set_captured(struct vrfs *v, const struct vrf_list *addresses, size_
     return true;
 }
 
-bool vrfs_refresh(struct vrfs *v)
+static void forget_addresses(struct vrfs *v)
 {
-    struct vrf_list *addresses;
-    bool has_changed = false;
+    mem_free(v->addresses);
+    v->addresses = NULL;
+}
 
+bool vrfs_refresh(struct vrfs *v, bool has_network_changed)
+{
+    if (has_network_changed)
+        forget_addresses(v);
     if (v->captured_count == 0 && !v->unreachable && !file_exists("/sys/module/vrf"))
         return false;
-    addresses = MEM_NEW(struct vrf_list);
-    if (find_addresses(addresses)) {
-        has_changed =
-            set_captured(v, addresses, file_flag_is_on(ACCEPTS_IN_VRFS) ? addresses->count : 0);
-        check_listeners(v, addresses);
+    if (!v->addresses) {
+        v->addresses = MEM_NEW(struct vrf_list);
+        if (!find_addresses(v->addresses)) {
+            forget_addresses(v);
+            return false;
+        }
     }
-    mem_free(addresses);
-    return has_changed;
+    check_listeners(v, v->addresses);
+    return set_captured(v, v->addresses,
+                        file_flag_is_on(ACCEPTS_IN_VRFS) ? v->addresses->count : 0);
 }
 
 void vrfs_plan(struct vrfs *v, struct capture_plan *p)
@@ -228,7 +236,7 @@ struct vrfs *vrfs_new(void)
 {
     struct vrfs *v = MEM_NEW(struct vrfs);
 
-    (void)vrfs_refresh(v); /* there is no plan yet */
+    (void)vrfs_refresh(v, true); /* there is no plan yet */
     return v;
 }
 
@@ -237,6 +245,7 @@ void vrfs_free(struct vrfs *v)
     if (!v)
         return;
     problem_clear(&v->unreachable);
+    mem_free(v->addresses);
     mem_free(v->captured);
     mem_free(v->guarded);
     mem_free(v);

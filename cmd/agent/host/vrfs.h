@@ -25,6 +25,6 @@ void vrfs_free(struct vrfs *v); /* NULL is fine */
 
 /* Read the addresses again, and report the guarded ports that cannot be served there. Returns true
  * if the plan has to change. */
-bool vrfs_refresh(struct vrfs *v);
+bool vrfs_refresh(struct vrfs *v, bool has_network_changed);
 /* Add the addresses to a plan that has its inbound ports. The plan borrows them. */
 void vrfs_plan(struct vrfs *v, struct capture_plan *p);

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "cmd/agent/capture/bridges.h"
+#include "cmd/agent/capture/generation.h"
 #include "cmd/agent/containers/container_services.h"
 #include "cmd/agent/containers/containers.h"
 #include "cmd/agent/containers/published_ports.h"
@@ -20,7 +21,8 @@
 #include "mesh/snapshot/refusals.h"
 #include "proxy/proxy.h"
 
-#define FIREWALL_MS 10000 /* between readings */
+#define FIREWALL_MS 10000  /* between readings */
+#define REVIEW_MS   600000 /* likewise without a change, for ipsets */
 
 struct container_guard {
     struct agent_state *agent;
@@ -32,7 +34,9 @@ struct container_guard {
     size_t guarded_count;
     struct alias_list aliases;
     struct problems firewall;
-    int64_t firewall_due_ms;
+    int64_t firewall_due_ms, review_due_ms;
+    struct generation_watch rules;
+    uint64_t subjects; /* the digest of what else `firewall` depends on */
 };
 
 /* ---- where applications are ---- */
@@ -323,56 +327,101 @@ static void begin_report(const struct agent_state *a, const struct bridges *filt
     firewall_report_init(report, &a->settings, &callers, filtered);
 }
 
-/* Renews what is reported of the firewall. Its rules are read only if a service depends on them. */
-static void check_firewall(struct container_guard *g)
+enum { CALLS_LABELLED = 1, CALLS_PUBLISHED = 2, CALLS_BRIDGED = 4 };
+
+/* Returns the set of ways in which the calls to a service depend on the firewall. */
+static unsigned find_ways(const struct container_guard *g, const struct local_service *s)
 {
-    const struct local_set *local = &g->agent->local;
-    bool is_read = false, has_labelled = false, is_range_reported = false;
+    unsigned ways = 0;
+
+    if (s->port && container_services_find(g->labelled, s))
+        return CALLS_LABELLED;
+    if (!uses_iptables(g))
+        return 0;
+    if (is_translated(g, s->port))
+        ways |= CALLS_PUBLISHED;
+    if (capture_filtered_bridges(g->agent->capture)->count > 0 && s->port &&
+        agent_captures_port(s) && !inbound_port_must_stay_open(g->agent, s->port))
+        ways |= CALLS_BRIDGED;
+    return ways;
+}
+
+/* Returns a digest of the services, members and links that the report is about; 0 if no service
+ * depends on the firewall. */
+static uint64_t digest_subjects(const struct container_guard *g)
+{
+    const struct agent_state *a = g->agent;
+    const struct bridges *filtered = capture_filtered_bridges(a->capture);
+    struct addr members[FIREWALL_MEMBERS_MAX];
+    uint64_t digest = 0;
+
+    for (const struct local_service *s = a->local.services;
+         s && s < a->local.services + a->local.service_count; s++) {
+        unsigned ways = find_ways(g, s);
+
+        if (ways)
+            digest = digest * 31 + (ways << 16 | s->port);
+    }
+    if (digest == 0)
+        return 0;
+    for (size_t i = firewall_sample_members(a, members); i > 0; i--)
+        digest = digest * 31 + addr_hash(&members[i - 1]);
+    return digest + containers_links(g->networks) +
+           str_hash((struct str){(const char *)filtered, sizeof(*filtered)});
+}
+
+static void report_firewall(struct container_guard *g)
+{
+    static const struct bridges none;
+    const struct agent_state *a = g->agent;
+    bool has_labelled = false, is_range_reported = false;
     struct firewall_report report;
-    struct bridges filtered = {0};
-    struct err ignored; /* capture reports it */
 
-    problems_done(&g->firewall);
-    g->firewall = (struct problems){0};
-    if (uses_iptables(g))
-        (void)!bridges_find_filtered(&filtered, &ignored);
-    for (size_t i = 0; i < local->service_count; i++) {
-        const struct local_service *s = &local->services[i];
-        bool is_labelled = s->port && container_services_find(g->labelled, s);
-        bool is_published = !is_labelled && is_translated(g, s->port) && uses_iptables(g);
-        bool is_bridged = !is_labelled && filtered.count > 0 && s->port && agent_captures_port(s) &&
-                          !inbound_port_must_stay_open(g->agent, s->port);
+    begin_report(a, uses_iptables(g) ? capture_filtered_bridges(a->capture) : &none, &report);
+    for (size_t i = 0; i < a->local.service_count; i++) {
+        const struct local_service *s = &a->local.services[i];
+        unsigned ways = find_ways(g, s);
 
-        if (!is_labelled && !is_published && !is_bridged)
-            continue;
-        if (!is_read)
-            begin_report(g->agent, &filtered, &report);
-        is_read = true;
-        has_labelled |= is_labelled;
-        if (is_labelled && !is_range_reported)
+        has_labelled |= ways == CALLS_LABELLED;
+        if (ways == CALLS_LABELLED && !is_range_reported)
             is_range_reported = firewall_report_labelled(&report, s->port, &g->firewall);
-        if (is_published)
+        if (ways & CALLS_PUBLISHED)
             firewall_report_published(&report, s->port, &g->firewall);
-        if (is_bridged)
+        if (ways & CALLS_BRIDGED)
             firewall_report_bridged(&report, s->port, &g->firewall);
     }
-    if (!is_read)
-        return;
-    if (has_labelled && !g->agent->settings.firewall_checks && report.has_docker_rules)
+    if (has_labelled && !a->settings.firewall_checks && report.has_docker_rules)
         problems_note(&g->firewall, "the rules of DOCKER-USER do not see the calls of other hosts "
                                     "to labelled containers; " FIREWALL_CHECKS_REMEDY);
     firewall_report_done(&report);
-    g->firewall_due_ms = loop_now_ms(g->agent->loop) + FIREWALL_MS;
+}
+
+/* Renews what is reported of the firewall. Its rules are read only if a service depends on them,
+ * and something has changed. */
+static void check_firewall(struct container_guard *g)
+{
+    int64_t now_ms = loop_now_ms(g->agent->loop);
+    uint64_t subjects = digest_subjects(g);
+
+    if (subjects) {
+        g->firewall_due_ms = now_ms + FIREWALL_MS;
+        if (!generation_follow(&g->rules, now_ms) && subjects == g->subjects &&
+            now_ms < g->review_due_ms)
+            return;
+    }
+    g->subjects = subjects;
+    g->review_due_ms = now_ms + REVIEW_MS;
+    problems_done(&g->firewall);
+    g->firewall = (struct problems){0};
+    if (subjects)
+        report_firewall(g);
 }
 
 /* iptables sees the frames between the containers of a bridge only with br_netfilter. */
 static void check_bridges(const struct container_guard *g, struct problems *p)
 {
-    struct bridges filtered;
-    struct err ignored;
-
     if (g->guarded_count > 0 && uses_iptables(g) &&
-        bridges_find_filtered(&filtered, &ignored) == 0 && filtered.count == 0)
+        capture_filtered_bridges(g->agent->capture)->count == 0)
         problems_add(p, PROBLEM_APPLICATION_EXPOSED,
                      "containers can call a guarded service of their own network past its "
                      "policies: load the module br_netfilter and set "

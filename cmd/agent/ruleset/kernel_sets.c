@@ -110,14 +110,14 @@ enum set_answer kernel_test_ipset(uint16_t index, unsigned dimensions, const str
     enum set_answer answer = SET_UNKNOWN;
     const struct set_type *type;
     struct err ignored;
-    int fd = find_name(&name) ? nft_socket_open(&ignored) : -1;
+    int fd = find_name(&name) ? nft_socket_borrow(&ignored) : -1;
 
     if (fd < 0)
         return SET_UNKNOWN;
     type = find_type(fd, name.set.name);
     if (type && dimensions == (unsigned)type->has_ip + type->has_port)
         answer = ask(fd, name.set.name, type, ip, port);
-    (void)close(fd);
+    nft_socket_return(fd);
     return answer;
 }
 
@@ -130,7 +130,7 @@ uint64_t kernel_ipset_digest(void)
     struct err ignored;
     struct buf answer;
     struct str rest;
-    int fd = nft_socket_open(&ignored);
+    int fd = nft_socket_borrow(&ignored);
 
     if (fd < 0)
         return 0;
@@ -142,7 +142,7 @@ uint64_t kernel_ipset_digest(void)
         digest +=
             str_hash((struct str){(const char *)(header + 1), header->nlmsg_len - sizeof(*header)});
     buf_done(&answer);
-    (void)close(fd);
+    nft_socket_return(fd);
     return digest;
 }
 
@@ -173,7 +173,7 @@ static int get_element(int fd, const struct nft_object *set, struct str key, str
 enum set_answer kernel_test_nft_set(const struct nft_object *set, struct str key, struct buf *data)
 {
     struct err ignored;
-    int fd = nft_socket_open(&ignored), error;
+    int fd = nft_socket_borrow(&ignored), error;
     struct nft_object list;
     struct buf answer;
     struct str rest;
@@ -184,7 +184,7 @@ enum set_answer kernel_test_nft_set(const struct nft_object *set, struct str key
     error = get_element(fd, set, key, &answer);
     if (error == ENOENT && get_element(fd, set, STR_NONE, &answer) == 0)
         error = 0;
-    (void)close(fd);
+    nft_socket_return(fd);
     rest = buf_str(&answer);
     if (nft_next_object(&rest, NFT_MSG_NEWSETELEM, &list)) {
         struct str elements = nft_attribute(list.attributes, NFTA_SET_ELEM_LIST_ELEMENTS);

@@ -1,14 +1,9 @@
 #include "cmd/agent/ruleset/legacy_dump.h"
 
 #include <endian.h>
-#include <errno.h>
 #include <net/if.h>
 #include <netinet/in.h>
-#include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <sys/socket.h>
-#include <unistd.h>
 
 #include <linux/netfilter/nf_tables.h>
 #include <linux/netfilter/nf_tables_compat.h>
@@ -16,12 +11,9 @@
 #include <linux/netfilter_ipv6/ip6_tables.h>
 
 #include "cmd/agent/capture/nft_message.h"
-#include "mesh/base/mem.h"
-#include "mesh/os/file.h"
 
-#define NAT_TABLE   LEGACY_PREFIX "nat"
-#define NAMES_BYTES 4096u
-#define HEAD_BYTES  XT_ALIGN(sizeof(struct xt_error_target)) /* it ends where its chain begins */
+#define NAT_TABLE  LEGACY_PREFIX "nat"
+#define HEAD_BYTES XT_ALIGN(sizeof(struct xt_error_target)) /* it ends where its chain begins */
 
 /* What the entries of both families have. The inversions are IPT_INV_*. */
 struct entry {
@@ -278,8 +270,10 @@ static void add_rule(const struct legacy_table *t, struct str chain, uint64_t nu
     put_address_test(&m, source, e->source, e->source_mask, e->inversions & IPT_INV_SRCIP);
     put_address_test(&m, source + (uint32_t)e->source.n, e->destination, e->destination_mask,
                      e->inversions & IPT_INV_DSTIP);
-    while (next_extension(&matches, &x))
-        put_extension(&m, STR("match"), &x);
+    while (next_extension(&matches, &x)) {
+        if (!str_eq(x.name, STR("comment"))) /* its 256 bytes decide nothing */
+            put_extension(&m, STR("match"), &x);
+    }
     put_target(&m, t, e);
     nft_nest_end(&m, list);
     nft_message_append(&m, out);
@@ -351,119 +345,17 @@ void legacy_translate(const struct legacy_table *t, struct buf *out)
     }
 }
 
-/* ---- the kernel ---- */
-
-static const char *const tables[] = {LEGACY_PREFIX "filter", LEGACY_PREFIX "raw",
-                                     LEGACY_PREFIX "mangle", NAT_TABLE};
-
-static const char *own_name(const char *table)
+static void dump_table(const struct legacy_table *t, void *arg)
 {
-    return table + strlen(LEGACY_PREFIX);
-}
+    struct buf *out = arg;
 
-static bool is_default_program(void)
-{
-    char *program = realpath("/usr/sbin/iptables", NULL);
-    bool is = program && strstr(program, "legacy");
-
-    free(program);
-    return is;
-}
-
-static bool has_module(uint8_t family, const char *table)
-{
-    char path[64];
-
-    (void)snprintf(path, sizeof(path), "/sys/module/ip%stable_%s",
-                   family == NFPROTO_IPV4 ? "" : "6", table);
-    return strcmp(table, "filter") == 0 || access(path, F_OK) == 0;
-}
-
-/* Only root can read the list. The lock is made by legacy iptables when it first runs. */
-static bool has_table(uint8_t family, const char *table)
-{
-    const char *list = family == NFPROTO_IPV4 ? "/proc/self/net/ip_tables_names"
-                                              : "/proc/self/net/ip6_tables_names";
-    bool has;
-    struct err ignored;
-    struct buf names;
-    size_t at;
-
-    if (access(list, F_OK) != 0)
-        return false;
-    buf_init(&names, NAMES_BYTES);
-    if (file_read(list, &names, &ignored) == 0)
-        has = str_find(buf_str(&names), str_from(table), &at);
-    else
-        has = (is_default_program() || access("/run/xtables.lock", F_OK) == 0) &&
-              has_module(family, table);
-    buf_done(&names);
-    return has;
-}
-
-bool legacy_is_used(void)
-{
-    bool is = is_default_program();
-
-    for (size_t i = 0; i < COUNT(tables) && !is; i++)
-        is = has_table(NFPROTO_IPV4, own_name(tables[i])) ||
-             has_table(NFPROTO_IPV6, own_name(tables[i]));
-    return is;
-}
-
-/* The requests of IPv6 have the same numbers and layout. */
-static int dump_table(int fd, uint8_t family, const char *table, struct buf *out)
-{
-    int level = family == NFPROTO_IPV4 ? IPPROTO_IP : IPPROTO_IPV6, error = 0;
-    struct ipt_getinfo summary = {0};
-    struct legacy_table t = {.name = table, .family = family};
-    struct ipt_get_entries *request;
-    socklen_t size = sizeof(summary);
-
-    str_fit(summary.name, sizeof(summary.name), str_from(own_name(table)));
-    if (getsockopt(fd, level, IPT_SO_GET_INFO, &summary, &size) < 0)
-        return errno == ENOENT || errno == ENOPROTOOPT ? 0 : errno;
-    if (summary.size > out->max) {
+    if (t->entries.n < t->bytes)
         out->failed = true;
-        return 0;
-    }
-    size = (socklen_t)(sizeof(*request) + summary.size);
-    request = mem_zalloc(size);
-    memcpy(request->name, summary.name, sizeof(request->name));
-    request->size = summary.size;
-    t.hooks = summary.valid_hooks;
-    memcpy(t.starts, summary.hook_entry, sizeof(t.starts));
-    memcpy(t.policies, summary.underflow, sizeof(t.policies));
-    t.entries = (struct str){(const char *)request->entrytable, summary.size};
-    if (getsockopt(fd, level, IPT_SO_GET_ENTRIES, request, &size) == 0)
-        legacy_translate(&t, out);
     else
-        error = errno == EAGAIN ? EINTR : errno;
-    mem_free(request);
-    return error;
-}
-
-static int dump_family(uint8_t family, const char *table, struct buf *out)
-{
-    int fd, error;
-
-    if (!has_table(family, own_name(table)))
-        return 0;
-    fd = socket(family == NFPROTO_IPV4 ? AF_INET : AF_INET6, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-    if (fd < 0)
-        return errno == EAFNOSUPPORT ? 0 : errno;
-    error = dump_table(fd, family, table, out);
-    (void)close(fd); /* nothing was sent */
-    return error;
+        legacy_translate(t, out);
 }
 
 int legacy_dump(struct buf *out)
 {
-    int error = 0;
-
-    for (size_t i = 0; i < COUNT(tables) && !error; i++) {
-        error = dump_family(NFPROTO_IPV4, tables[i], out);
-        error = error ? error : dump_family(NFPROTO_IPV6, tables[i], out);
-    }
-    return error;
+    return legacy_each_table(out->max, dump_table, out);
 }

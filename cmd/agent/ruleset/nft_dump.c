@@ -2,7 +2,6 @@
 
 #include <errno.h>
 #include <string.h>
-#include <unistd.h>
 
 #include <linux/netfilter.h>
 #include <linux/netfilter/nf_tables.h>
@@ -14,7 +13,6 @@
 #include "cmd/agent/ruleset/legacy_dump.h"
 
 #define READ_ATTEMPTS 5 /* while others change the rules */
-#define LEGACY_BYTES  (64u << 20)
 
 /* ---- attributes: one that is missing or malformed is empty ---- */
 
@@ -98,7 +96,26 @@ static int dump(int fd, unsigned type, struct buf *out)
     return nft_query(fd, &request, out);
 }
 
-static int dump_all(int fd, struct buf *rules)
+/* Appends the rules of the foreign tables that `rules` lists. */
+static int dump_foreign_rules(int fd, struct buf *rules)
+{
+    struct str tables = str_copy(buf_str(rules)), rest = tables;
+    struct nft_message request;
+    struct nft_object table;
+    int error = 0;
+
+    while (!error && nft_next_object(&rest, NFT_MSG_NEWTABLE, &table)) {
+        if (!nft_is_foreign(&table))
+            continue;
+        nft_message_init(&request, NFT_MSG_GETRULE, NLM_F_DUMP, table.family, 0);
+        nft_put_name(&request, NFTA_RULE_TABLE, table.table);
+        error = nft_query(fd, &request, rules);
+    }
+    str_free(tables);
+    return error;
+}
+
+static int dump_all(int fd, bool only_foreign, struct buf *rules)
 {
     int error = legacy_dump(rules);
 
@@ -110,21 +127,21 @@ static int dump_all(int fd, struct buf *rules)
     if (!error)
         error = dump(fd, NFT_MSG_GETCHAIN, rules);
     if (!error)
-        error = dump(fd, NFT_MSG_GETRULE, rules);
+        error = only_foreign ? dump_foreign_rules(fd, rules) : dump(fd, NFT_MSG_GETRULE, rules);
     return error ? error : dump(fd, NFT_MSG_GETSET, rules);
 }
 
-int nft_dump_read(struct buf *rules, struct err *err)
+static int read_rules(bool only_foreign, struct buf *rules, struct err *err)
 {
-    int fd = nft_socket_open(err), error = EINTR;
+    int fd = nft_socket_borrow(err), error = EINTR;
 
     if (fd < 0)
         return -1;
     for (unsigned i = 0; i < READ_ATTEMPTS && error == EINTR; i++) {
         buf_clear(rules);
-        error = dump_all(fd, rules);
+        error = dump_all(fd, only_foreign, rules);
     }
-    (void)close(fd);
+    nft_socket_return(fd);
     errno = error;
     if (error)
         return err_errno(err, error == EPERM ? ERR_DENIED : ERR_IO,
@@ -135,30 +152,14 @@ int nft_dump_read(struct buf *rules, struct err *err)
     return 0;
 }
 
-int64_t nft_dump_generation(void)
+int nft_dump_read(struct buf *rules, struct err *err)
 {
-    struct err ignored; /* nft_dump_read reports it */
-    int fd = nft_socket_open(&ignored);
-    struct nft_message request;
-    int64_t generation = -1;
-    struct nft_object o;
-    struct buf answer;
-    struct str rest;
+    return read_rules(false, rules, err);
+}
 
-    if (fd < 0)
-        return -1;
-    buf_init(&answer, NFT_MESSAGE_BYTES);
-    nft_message_init(&request, NFT_MSG_GETGEN, 0, NFPROTO_UNSPEC, 0);
-    rest = nft_query(fd, &request, &answer) == 0 ? buf_str(&answer) : STR_NONE;
-    if (nft_next_object(&rest, NFT_MSG_NEWGEN, &o))
-        generation = nft_number(o.attributes, NFTA_GEN_ID);
-    buf_done(&answer);
-    (void)close(fd);
-    buf_init(&answer, LEGACY_BYTES);
-    if (legacy_dump(&answer) == 0 && answer.n > 0)
-        generation = (int64_t)((str_hash(buf_str(&answer)) + (uint64_t)generation) >> 1);
-    buf_done(&answer);
-    return generation;
+int nft_dump_read_foreign(struct buf *rules, struct err *err)
+{
+    return read_rules(true, rules, err);
 }
 
 /* ---- objects of other programs ---- */

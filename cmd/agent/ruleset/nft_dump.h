@@ -21,10 +21,8 @@ struct nft_object {
 /* All tables, chains, rules and sets. For the elements of sets see kernel_sets.h. ERR_DENIED: only
  * root sees them. */
 int nft_dump_read(struct buf *rules, struct err *err) MUST_USE;
-
-/* A number that changes with every change of the rules; -1 if the kernel does not tell it. With
- * legacy iptables that takes a reading of its rules. */
-int64_t nft_dump_generation(void);
+/* The same without the rules of weft's own tables of nftables. */
+int nft_dump_read_foreign(struct buf *rules, struct err *err) MUST_USE;
 
 /* The next object of an NFT_MSG_NEW* type. */
 bool nft_next_object(struct str *rules, unsigned type, struct nft_object *out);

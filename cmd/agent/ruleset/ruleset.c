@@ -1,6 +1,7 @@
 #include "cmd/agent/ruleset/ruleset.h"
 
 #include <netinet/in.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -35,6 +36,7 @@ struct chain {
 };
 
 struct ruleset {
+    atomic_uint references;
     struct arena arena;
     struct str text;
     struct str sets; /* what follows the last rule */
@@ -114,6 +116,7 @@ struct ruleset *ruleset_new(struct str rules)
     char *copy;
     struct nft_object o;
 
+    r->references = 1;
     arena_init(&r->arena);
     map_init(&r->by_name);
     copy = (char *)ARENA_ARRAY(&r->arena, rules.n / sizeof(uint32_t) + 1, uint32_t); /* aligned */
@@ -136,9 +139,20 @@ struct ruleset *ruleset_new(struct str rules)
     return r;
 }
 
+struct ruleset *ruleset_ref(struct ruleset *r)
+{
+    r->references++;
+    return r;
+}
+
+size_t ruleset_bytes(const struct ruleset *r)
+{
+    return r->text.n;
+}
+
 void ruleset_free(struct ruleset *r)
 {
-    if (!r)
+    if (!r || --r->references > 0)
         return;
     map_done(&r->by_name);
     arena_done(&r->arena);
@@ -151,7 +165,7 @@ struct ruleset *ruleset_read(struct err *err)
     struct buf rules;
 
     buf_init(&rules, RULESET_BYTES);
-    if (nft_dump_read(&rules, err) == 0)
+    if (nft_dump_read_foreign(&rules, err) == 0)
         r = ruleset_new(buf_str(&rules));
     buf_done(&rules);
     return r;

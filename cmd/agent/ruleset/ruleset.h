@@ -4,7 +4,7 @@
  * Both ways of a rule with an unknown condition are followed (rule_match.h). Other uncertain rules,
  * such as rate limits, are taken in the packet's favour.
  *
- * Ownership: a ruleset has a copy of the rules, and never changes.
+ * Ownership: a ruleset has a copy of the rules, and never changes. It has a reference count.
  * Threads:   any; reading and judging wait for netlink requests.
  * Limits:    RULESET_BYTES, RULESET_STEPS.
  */
@@ -46,7 +46,9 @@ struct ruleset_refusal {
 struct ruleset *ruleset_read(struct err *err) MUST_USE;
 /* `rules` is what nft_dump_read returns. */
 struct ruleset *ruleset_new(struct str rules);
-void ruleset_free(struct ruleset *r); /* NULL is fine */
+struct ruleset *ruleset_ref(struct ruleset *r);
+void ruleset_free(struct ruleset *r);          /* drops a reference; NULL is fine */
+size_t ruleset_bytes(const struct ruleset *r); /* that the kernel has listed */
 
 bool ruleset_may_refuse(const struct ruleset *r, enum ruleset_path path); /* any packet */
 /* May the verdict for a program of this host depend on its user? */

@@ -172,6 +172,73 @@ TEST(deadlines_beyond_the_wheel_are_kept)
     loop_free(loop);
 }
 
+/* Sleeps as the loop would, until the actor has run. Returns the number of wakeups. */
+static unsigned sleep_until_run(struct actor *a)
+{
+    unsigned wakeups = 0;
+
+    for (a->calls = 0; a->calls == 0; wakeups++) {
+        loop_advance(loop, loop_sleep_ms(loop));
+        loop_turn(loop, 0);
+    }
+    return wakeups;
+}
+
+TEST(far_deadlines_wake_a_loop_only_when_they_are_due)
+{
+    struct actor a[20];
+    int64_t start_ms;
+
+    start();
+    start_ms = loop_now_ms(loop);
+    for (int64_t i = 0; i < (int64_t)COUNT(a); i++) {
+        actor_init(&a[i], 'a');
+        timer_in(&a[i].timer, (i + 1) * 60001);
+    }
+    for (int64_t i = 0; i < (int64_t)COUNT(a); i++) {
+        CHECK_INT(sleep_until_run(&a[i]), 1);
+        CHECK_INT(loop_now_ms(loop), start_ms + (i + 1) * 60001);
+    }
+    loop_free(loop);
+}
+
+TEST(periodic_timers_share_their_wakeups)
+{
+    struct actor a, b;
+
+    start();
+    actor_init(&a, 'a');
+    actor_init(&b, 'b');
+    timer_every(&a.timer, 5000);
+    loop_advance(loop, 1234);
+    loop_turn(loop, 0);
+    timer_every(&b.timer, 5000);
+    CHECK_INT(sleep_until_run(&a), 1);
+    CHECK_INT(b.calls, 1);
+    timer_every(&a.timer, 5000);
+    CHECK_INT(loop_sleep_ms(loop), 5000);
+    loop_free(loop);
+}
+
+TEST(another_turn_ends_the_long_wait_of_an_idle_timer)
+{
+    struct actor a;
+
+    start();
+    actor_init(&a, 'a');
+    timer_in_unless_idle(&a.timer, 2000, 60000);
+    CHECK_INT(loop_sleep_ms(loop), 60000);
+    loop_advance(loop, 500);
+    loop_turn(loop, 0);
+    CHECK_INT(loop_sleep_ms(loop), 1500);
+    CHECK_INT(sleep_until_run(&a), 1);
+    timer_in_unless_idle(&a.timer, 2000, 60000);
+    timer_stop(&a.timer);
+    loop_turn(loop, 0);
+    CHECK_INT(loop_timers(loop), 0);
+    loop_free(loop);
+}
+
 TEST(a_deadline_may_move_later_earlier_or_away)
 {
     struct actor a;

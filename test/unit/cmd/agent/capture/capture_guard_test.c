@@ -87,14 +87,14 @@ EACH(connections_by_a_bridge_are_captured_with_and_without_br_netfilter)
     app = accept_one(w.other);
     for (int round = 0; round < 2; round++) {
         apply(&w);
-        CHECK(capture_is_whole(w.capture));
+        CHECK(capture_is_whole(w.capture, true));
         CHECK(delivers(client, app) && delivers(app, client)); /* it was open before */
         check_captured(&w, "10.9.0.1:8080");
         check_captured(&w, "10.9.0.9:9090");
         check_captured(&w, "[fd09::1]:8080");
         check_arrived(dial_from_peer(&w, "10.9.0.1:7070"), w.nobody, NULL);
         filter_bridges(round == 1);
-        CHECK(!capture_is_whole(w.capture));
+        CHECK(!capture_is_whole(w.capture, true));
     }
     check_refused(dial_from_peer(&w, guarded[0])); /* until the rules know of the change */
     apply(&w);

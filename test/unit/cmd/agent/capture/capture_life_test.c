@@ -119,7 +119,7 @@ EACH(after_kill_9_strict_ports_refuse_and_permissive_ones_answer)
 
     /* The next agent takes over what is there, and leaves nothing. */
     apply(&w);
-    CHECK(capture_is_whole(w.capture));
+    CHECK(capture_is_whole(w.capture, true));
     check_arrived(dial_from_peer(&w, "10.9.0.1:8080"), w.inbound, "10.9.0.1:8080");
     capture_close(w.capture, true);
     w.capture = NULL;
@@ -185,12 +185,12 @@ TEST(flushing_everything_spares_the_redirects_and_applying_again_repairs_the_gua
     use(&nftables);
     world_init(&w);
     apply(&w);
-    CHECK(capture_is_whole(w.capture));
+    CHECK(capture_is_whole(w.capture, true));
     shell("nft flush ruleset");
-    CHECK(!capture_is_whole(w.capture));
+    CHECK(!capture_is_whole(w.capture, true));
     check_arrived(dial("240.240.0.7:80"), w.outbound4, "240.240.0.7:80");
     apply(&w);
-    CHECK(capture_is_whole(w.capture));
+    CHECK(capture_is_whole(w.capture, true));
     world_done(&w);
 }
 
@@ -202,7 +202,7 @@ TEST(routing_rules_that_somebody_removed_are_put_back)
     world_init(&w);
     apply(&w);
     shell("ip rule flush table 30566; ip -6 rule flush table 30566; ip route flush table 30566");
-    CHECK(capture_is_whole(w.capture));
+    CHECK(capture_is_whole(w.capture, true));
     CHECK(shell_says("ip rule | grep -q 'fwmark 0x10000000/0x30000000 lookup 30566' && ip -6 rule | grep -q 'fwmark 0x10000000/0x30000000 lookup 30566'"));
     check_arrived(dial("240.240.0.7:80"), w.outbound4, "240.240.0.7:80");
     world_done(&w);
@@ -378,9 +378,9 @@ TEST(a_keeper_that_was_killed_is_started_again)
     CHECK_INT(capture_settle(w.capture, 0, &err), CAPTURE_REFUSED);
     CHECK(strstr(err.text, "has ended") != NULL);
     CHECK_INT(capture_fd(w.capture), -1);
-    CHECK(!capture_is_whole(w.capture));
+    CHECK(!capture_is_whole(w.capture, true));
     apply(&w);
-    CHECK(capture_is_whole(w.capture));
+    CHECK(capture_is_whole(w.capture, true));
     check_arrived(dial("240.240.0.7:80"), w.outbound4, "240.240.0.7:80");
     world_done(&w);
 }
@@ -407,7 +407,7 @@ static void check_repair(const struct flavour *f)
         shell(damages[i]);
         do { /* the next look may be seconds away */
             CHECK(now_ms() - start < 60000);
-            CHECK(capture_is_whole(w.capture));
+            CHECK(capture_is_whole(w.capture, true));
         } while (!shell_says("test \"$(iptables-save -t nat | grep -m1 '^-A PREROUTING')\" = "
                              "'-A PREROUTING -j WEFT_PREROUTING' && test \"$(iptables-save -t mangle | grep -m1 '^-A "
                              "PREROUTING')\" = '-A PREROUTING -j WEFT_TPROXY' && iptables -t nat -S WEFT_OUTPUT | grep -q "
@@ -439,12 +439,12 @@ static void check_looks(const char *damage, const char *expected_runs)
     shell(command);
     world_init(&w);
     apply(&w);
-    CHECK(capture_is_whole(w.capture));
+    CHECK(capture_is_whole(w.capture, true));
     snprintf(command, sizeof(command), "test $(wc -l <%s/runs) = 2", folder);
     for (int64_t start = now_ms(); !shell_says(command);)
         CHECK(now_ms() - start < PATIENCE_MS);
     shell(damage);
-    CHECK(capture_is_whole(w.capture));
+    CHECK(capture_is_whole(w.capture, true));
     CHECK_INT(capture_lend(w.capture), -1);
     snprintf(command, sizeof(command),
              "test $(wc -l <%s/runs) = %s && "

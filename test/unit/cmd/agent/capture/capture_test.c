@@ -594,7 +594,7 @@ TEST(others_changing_nftables_meanwhile_do_not_cost_the_ownership)
     }
     for (unsigned i = 0; i < 100; i++) {
         apply(&w);
-        CHECK(capture_is_whole(w.capture));
+        CHECK(capture_is_whole(w.capture, true));
     }
     CHECK_INT(kill(child, SIGTERM), 0);
     CHECK_INT(waitpid(child, &status, 0), child);

@@ -8,6 +8,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "cmd/agent/capture/generation.h"
 #include "test/test.h"
 
 /* A slow machine must find the neighbour still unresolved, so its lookup does not time out. */
@@ -336,11 +337,29 @@ TEST(a_change_of_legacy_iptables_changes_the_generation_and_traffic_does_not)
     int64_t before;
 
     ruleset_free(load(XT("-d 10.1.0.5 -j DROP"), true));
-    before = nft_dump_generation();
+    before = firewall_generation(NULL);
     CHECK(kernel_refuses(&p));
-    CHECK(before >= 0 && nft_dump_generation() == before);
+    CHECK(before >= 0 && firewall_generation(NULL) == before);
     CHECK_INT(system("iptables-legacy -R OUTPUT 1 -d 10.1.0.6 -j DROP"), 0);
-    CHECK(nft_dump_generation() != before);
+    CHECK(firewall_generation(NULL) != before);
+}
+
+TEST(a_large_table_shows_a_new_size_at_once_and_a_replaced_rule_when_it_is_read)
+{
+    const struct rule_packet p = {.to = {.family = 4, .port = 80, .ip = {10, 1, 0, 5}}};
+    struct generation_watch w = {0};
+
+    ruleset_free(load("(echo '*filter'; yes -- '-A OUTPUT -d 10.1.0.5 -j DROP' | head -n 1000; "
+                      "echo COMMIT) | iptables-$X-restore",
+                      true));
+    CHECK(generation_follow(&w, 0));
+    CHECK(kernel_refuses(&p));
+    CHECK(!generation_follow(&w, GENERATION_LARGE_MS));
+    CHECK_INT(system("iptables-legacy -D OUTPUT 1"), 0);
+    CHECK(generation_follow(&w, GENERATION_LARGE_MS));
+    CHECK_INT(system("iptables-legacy -R OUTPUT 1 -d 10.1.0.6 -j DROP"), 0);
+    CHECK(!generation_follow(&w, GENERATION_LARGE_MS));
+    CHECK(generation_follow(&w, (int64_t)2 * GENERATION_LARGE_MS));
 }
 
 TEST(reading_creates_no_table_of_legacy_iptables)

@@ -1,0 +1,43 @@
+#include "cmd/agent/firewall/legacy_watch.h"
+
+#include <fcntl.h>
+#include <sched.h>
+#include <unistd.h>
+
+#include "cmd/agent/capture/legacy_tables.h"
+#include "test/test.h"
+
+static void ignore(struct task *t, unsigned notes)
+{
+    (void)t, (void)notes;
+}
+
+/* Needs root. */
+TEST(a_run_of_iptables_is_noticed_by_the_folder_and_then_by_its_lock)
+{
+    char folder[] = "/tmp/weft-legacy-XXXXXX";
+    struct legacy_watch w;
+    struct task task;
+    struct err err;
+    struct loop *loop = loop_new(&err);
+
+    CHECK_INT(unshare(CLONE_NEWNET), 0);
+    CHECK(mkdtemp(folder) != NULL);
+    CHECK_INT(chdir(folder), 0);
+    setenv("XTABLES_LOCKFILE", LEGACY_LOCK, 1);
+    task_init(&task, loop, ignore);
+    legacy_watch_init(&w, &task, 1);
+    for (unsigned i = 0; i < 2; i++) {
+        CHECK(legacy_watch_renew(&w, folder));
+        (void)legacy_watch_take(&w); /* the end of the former watch */
+        CHECK_INT(system("touch other && ls >/dev/null"), 0);
+        CHECK(!legacy_watch_take(&w));
+        CHECK_INT(system("iptables-legacy -P INPUT DROP"), 0);
+        CHECK(legacy_watch_take(&w));
+        CHECK_INT(system("echo '*filter\nCOMMIT' | iptables-legacy-restore"), 0);
+        CHECK(legacy_watch_take(&w));
+    }
+    legacy_watch_done(&w);
+    loop_free(loop);
+    CHECK_INT(unlink("other") | unlink(LEGACY_LOCK) | rmdir(folder), 0);
+}
