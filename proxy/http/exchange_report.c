@@ -3,6 +3,33 @@
 #include "proxy/http/trace.h"
 #include "proxy/telemetry/evaluate.h"
 
+/* The values that determine the metric labels of a request. */
+static struct metric_key key_of(const struct exchange *x, enum series_kind kind)
+{
+    const struct stream_info *s = &x->info;
+    struct str peer = s->client->kind == LISTENER_INBOUND ? s->client->peer_uri : s->upstream_uri;
+
+    return (struct metric_key){
+        .listener = s->listener,
+        .cluster = s->cluster,
+        .endpoint = s->endpoint,
+        .peer = str_hash(peer) + (s->client->labels ? s->client->labels->hash : 0) +
+                (s->upstream_labels_text.n ? str_hash(s->upstream_labels_text) : 0) + s->is_grpc,
+        .code = s->status,
+        .flags = outcome_flag(s->outcome) | s->flags,
+        .grpc_status = s->grpc_status,
+        .kind = kind,
+    };
+}
+
+static struct series_set series_of(struct exchange *x, enum series_kind kind)
+{
+    bool cached = worker_has_snap(x->worker, x->snap) && x->info.listener;
+    struct metric_key key = key_of(x, kind);
+
+    return metrics_series(&x->worker->metrics, cached ? &key : NULL, kind, &x->info);
+}
+
 void exchange_watch_messages(struct exchange *x)
 {
     if (x->report.at_ms == 0 && (x->up_messages.messages != x->up_reported ||
@@ -18,7 +45,7 @@ void exchange_count_messages(struct exchange *x)
 
     if (up + down == 0)
         return;
-    set = metrics_series(&x->worker->metrics, NULL, SERIES_MESSAGES, &x->info);
+    set = series_of(x, SERIES_MESSAGES);
     metrics_messages(&set, up, down);
     x->up_reported += up;
     x->down_reported += down;
@@ -56,30 +83,9 @@ void exchange_count_try(struct exchange *x, enum outcome why, const struct http_
     recorder_add_retried(&x->worker->recorder, &s);
 }
 
-/* The values that determine the metric labels of a request. */
-static struct metric_key key_of(const struct exchange *x)
-{
-    const struct stream_info *s = &x->info;
-    struct str peer = s->client->kind == LISTENER_INBOUND ? s->client->peer_uri : s->upstream_uri;
-
-    return (struct metric_key){
-        .listener = s->listener,
-        .cluster = s->cluster,
-        .endpoint = s->endpoint,
-        .peer = str_hash(peer) + (s->client->labels ? s->client->labels->hash : 0) +
-                (s->upstream_labels_text.n ? str_hash(s->upstream_labels_text) : 0) + s->is_grpc,
-        .code = s->status,
-        .flags = outcome_flag(s->outcome) | s->flags,
-        .grpc_status = s->grpc_status,
-    };
-}
-
 static void count(struct exchange *x)
 {
-    bool cached = worker_has_snap(x->worker, x->snap) && x->info.listener;
-    struct metric_key key = key_of(x);
-    struct series_set s =
-        metrics_series(&x->worker->metrics, cached ? &key : NULL, SERIES_HTTP, &x->info);
+    struct series_set s = series_of(x, SERIES_HTTP);
 
     metrics_request(&s, (uint64_t)MAX(x->info.ended_ms - x->info.started_ms, 0),
                     x->info.request_head_bytes + x->down->in_body_bytes,
