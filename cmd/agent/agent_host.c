@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "cmd/agent/capture/backstop.h"
+#include "cmd/agent/capture/bridges.h"
 #include "cmd/agent/capture/capture.h"
 #include "cmd/agent/capture/guard.h"
 #include "cmd/agent/config/caller_keys.h"
@@ -498,9 +499,13 @@ static struct capture_inbound *list_inbound(struct agent *a, size_t *count)
 
 static void apply_backstop(struct agent *a, const struct capture_plan *p)
 {
+    const struct bridges *filtered = capture_filtered_bridges(a->state.capture);
+    struct capture_plan whole = *p;
     struct err err;
 
-    if (backstop_apply(a->backstop, p, &err))
+    whole.filtered = filtered->names;
+    whole.filtered_count = filtered->count;
+    if (backstop_apply(a->backstop, &whole, &err))
         problem_raise(&a->backstop_problem, PROBLEM_NO_BACKSTOP,
                       "a reload of the firewall would open guarded ports for some seconds: %s; "
                       "check that the kernel has nftables with nft_socket and nft_ct, and restart "

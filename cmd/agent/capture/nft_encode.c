@@ -96,6 +96,17 @@ static bool encode_chain(struct nft_command *c, unsigned type)
     return true;
 }
 
+static bool encode_delete_chain(struct nft_command *c, unsigned type)
+{
+    struct nft_message m;
+
+    nft_message_init(&m, type, 0, c->family, c->line);
+    nft_put_name(&m, NFTA_CHAIN_TABLE, c->table);
+    nft_put_name(&m, NFTA_CHAIN_NAME, nft_word(c));
+    nft_message_append(&m, c->out);
+    return c->word.n > 0;
+}
+
 /* Deleting a rule without naming one empties the chain. */
 static bool encode_flush(struct nft_command *c, unsigned type)
 {
@@ -180,15 +191,16 @@ static const struct {
     bool (*encode)(struct nft_command *c, unsigned type);
     unsigned type;
 } commands[] = {
-    {"add rule",       encode_rule,       NFT_MSG_NEWRULE},
-    {"add table",      encode_table,      NFT_MSG_NEWTABLE},
-    {"delete table",   encode_table,      NFT_MSG_DELTABLE},
-    {"add chain",      encode_chain,      NFT_MSG_NEWCHAIN},
-    {"flush chain",    encode_flush,      NFT_MSG_DELRULE},
-    {"add set",        encode_new_set,    NFT_MSG_NEWSET},
-    {"delete set",     encode_delete_set, NFT_MSG_DELSET},
-    {"add element",    encode_elements,   NFT_MSG_NEWSETELEM},
-    {"delete element", encode_elements,   NFT_MSG_DELSETELEM},
+    {"add rule",       encode_rule,         NFT_MSG_NEWRULE},
+    {"add table",      encode_table,        NFT_MSG_NEWTABLE},
+    {"delete table",   encode_table,        NFT_MSG_DELTABLE},
+    {"add chain",      encode_chain,        NFT_MSG_NEWCHAIN},
+    {"flush chain",    encode_flush,        NFT_MSG_DELRULE},
+    {"delete chain",   encode_delete_chain, NFT_MSG_DELCHAIN},
+    {"add set",        encode_new_set,      NFT_MSG_NEWSET},
+    {"delete set",     encode_delete_set,   NFT_MSG_DELSET},
+    {"add element",    encode_elements,     NFT_MSG_NEWSETELEM},
+    {"delete element", encode_elements,     NFT_MSG_DELSETELEM},
 };
 /* clang-format on */
 

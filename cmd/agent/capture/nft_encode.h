@@ -5,7 +5,7 @@
  *
  *     add table FAMILY TABLE [{ flags owner; }]         delete table FAMILY TABLE
  *     add chain FAMILY TABLE CHAIN [{ type T hook H priority NUMBER; policy accept; }]
- *     flush chain FAMILY TABLE CHAIN
+ *     flush chain FAMILY TABLE CHAIN                    delete chain FAMILY TABLE CHAIN
  *     add set FAMILY TABLE SET { type T [. T]; [flags dynamic, timeout; timeout SECONDSs;] }
  *     delete set FAMILY TABLE SET
  *     add element FAMILY TABLE SET { KEY, ... }         delete element FAMILY TABLE SET { ... }

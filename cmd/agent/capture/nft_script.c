@@ -7,11 +7,11 @@
 #include "mesh/base/mem.h"
 #include "mesh/os/packet_log.h"
 
-#define NAMES           NFT_CAPTURE_TABLE " names"
+#define NAMES           NFT_CAPTURE_TABLE " names" /* of releases up to 0.4.0 */
 #define TRACKING        NFT_CAPTURE_TABLE " tracking"
 #define SAVE            NFT_CAPTURE_TABLE " save"
 #define RESTORE_OUT     NFT_CAPTURE_TABLE " restore-out"
-#define RESTORE_IN      NFT_CAPTURE_TABLE " restore-in"
+#define RESTORE_IN      NFT_CAPTURE_TABLE " restore-in" /* likewise */
 #define OUTPUT          NFT_CAPTURE_TABLE " output"
 #define BALANCED        NFT_CAPTURE_TABLE " balanced"
 #define CALLERS         NFT_CAPTURE_TABLE " callers"
@@ -40,16 +40,17 @@
  *
  * Agents of different releases hand the table to each other, and each empties only the chains that
  * it knows. So a chain never changes its hook, and a new chain must do no harm beside the rules of
- * an earlier release. */
+ * an earlier release.
+ *
+ * Every packet of the host pays for every chain with a hook, also for an empty one. So a chain that
+ * a plan does not need is removed, and the first rule of the others lets foreign packets leave. */
 /* clang-format off */
 static const struct {
     const char *name, *hook; /* hook: NULL for a chain that others jump to */
 } chains[] = {
-    {NAMES,           "type filter hook output priority -300"},
     {TRACKING,        "type filter hook output priority -201"},
     {SAVE,            "type filter hook output priority -199"},
     {OUTPUT,          "type route hook output priority -150"},
-    {CALLERS,         "type filter hook output priority -149"},
     {RESTORE_OUT,     "type route hook output priority -110"},
     {BALANCED,        NULL},
     {CONTAINERS,      NULL},
@@ -58,7 +59,6 @@ static const struct {
     {NAT_LISTENER,    NULL},
     {BYPASS,          NULL},
     {PREROUTING,      "type filter hook prerouting priority -150"},
-    {RESTORE_IN,      "type filter hook prerouting priority -110"},
     {DELIVER,         "type filter hook prerouting priority 1000"},
     {NAT_OUTPUT,      "type nat hook output priority -101"},
     {NAT_PREROUTING,  "type nat hook prerouting priority -101"},
@@ -113,6 +113,14 @@ static void reset_chain(struct script *s, const char *name, const char *hook)
     if (hook)
         buf_printf(s->out, " { %s; policy accept; }", hook);
     buf_printf(s->out, "\nflush chain %s\n", name);
+}
+
+/* Removes a chain if it exists. It is added without a hook, because the kernel drops all queued
+ * packets whenever a hook goes. */
+static void remove_chain(struct script *s, const char *name)
+{
+    reset_chain(s, name, NULL);
+    buf_printf(s->out, "delete chain %s\n", name);
 }
 
 static const char *header(uint8_t family)
@@ -240,19 +248,24 @@ static void skip_others(struct script *s, const char *bridges, const char *ports
     const char *open = "ct mark 0 " SYN_FLAGS " != syn";
 
     if (!bridges)
-        rule(s, NAMES, "meta mark 0 th dport != 53 return");
+        rule(s, TRACKING, "ct state != untracked th dport != 53 return");
     rule(s, SAVE, "ct mark 0 meta mark 0 return");
     rule(s, OUTPUT, "%s return", open);
+    rule(s, RESTORE_OUT, "%s return", s->none.ct_is);
+    rule(s, DELIVER, "%s return", open);
     rule(s, PREROUTING, "%s ct state established%s%s return", open, ports ? " tcp dport != " : "",
          ports ? ports : "");
 }
 
 /* ---- what earlier releases have marked ---- */
 
-static void add_former_sockets(struct script *s)
+/* The packets get the present mark in OUTPUT, because an agent of 0.2.0 that takes the table back
+ * empties that chain, and not SAVE. */
+static void add_former_socket(struct script *s, uint32_t former, uint32_t present,
+                              const struct mark_text *text)
 {
-    rule(s, NAMES, "meta mark %#x meta mark set %#x", CAPTURE_FORMER_OWN, s->plan->marks.own);
-    rule(s, NAMES, "meta mark %#x meta mark set %#x", CAPTURE_FORMER_CALLER, s->plan->marks.caller);
+    rule(s, SAVE, "meta mark %#x ct direction original %s return", former, text->ct_set);
+    rule(s, OUTPUT, "meta mark %#x meta mark set %#x", former, present);
 }
 
 /* These connections keep their marks, because their agent goes on if the upgrade fails. */
@@ -281,7 +294,6 @@ static void add_former_connections(struct script *s)
 /* Before any rule of the priority mangle, the marks of sockets are copied to their connections. */
 static void add_save(struct script *s)
 {
-    skip_former_connections(s, SAVE);
     rule(s, SAVE, "%s ct direction original %s return", s->own.is, s->own.ct_set);
     rule(s, SAVE, "%s ct direction original %s return", s->caller.is, s->caller.ct_set);
     /* Another socket may have had these addresses and ports a moment ago. */
@@ -291,32 +303,25 @@ static void add_save(struct script *s)
     rule(s, SAVE, "oifname \"lo\" %s ct direction reply %s", s->here.ct_is, s->here.set);
 }
 
-/* After those rules, packets get back the bits that a foreign rule has overwritten. */
+/* After those rules, packets get back the bits that a foreign rule has overwritten. Only those on
+ * their way to the agent, and those without a mark, go on to the chain's further rules. */
 static void add_restore(struct script *s, const char *chain)
 {
-    const struct mark_text *marks[] = {&s->here, &s->own, &s->caller};
-
-    rule(s, chain, "%s return", s->none.ct_is);
     skip_former_connections(s, chain);
     add_answers(s, chain);
     rule(s, chain, "ct direction reply return");
-    for (size_t i = 0; i < COUNT(marks); i++)
-        rule(s, chain, "%s %s return", marks[i]->ct_is, marks[i]->set);
+    rule(s, chain, "%s %s return", s->own.ct_is, s->own.set);
+    rule(s, chain, "%s %s return", s->caller.ct_is, s->caller.set);
+    rule(s, chain, "%s %s", s->here.ct_is, s->here.set);
 }
 
 /* firewalld's reverse path filter for IPv6 routes by the mark, and would find lo. So the answers of
- * containers to a caller's address pass it without one. */
+ * containers to a caller's address pass it without one, and get it from add_restore. */
 static void postpone_answers(struct script *s)
 {
-    const char *answer =
-        arena_printf(&s->arena, "%s ct direction reply iifname != \"lo\" ip6 daddr != ::1",
-                     s->caller.ct_is)
-            .p;
-
-    if (!s->plan->has_containers)
-        return;
-    rule(s, RESTORE_IN, "%s %s return", answer, s->none.set);
-    rule(s, DELIVER, "%s %s", answer, s->here.set);
+    if (s->plan->has_containers)
+        rule(s, PREROUTING, "%s ct direction reply iifname != \"lo\" ip6 daddr != ::1 %s return",
+             s->caller.ct_is, s->none.set);
 }
 
 /* ---- DNS ---- */
@@ -332,11 +337,11 @@ static void add_heartbeat(struct script *s)
                "add set %s alive { type inet_service; flags dynamic, timeout; timeout %us; }\n",
                NFT_CAPTURE_TABLE, CAPTURE_ALIVE_S);
     buf_adds(s->out, "add element " NFT_CAPTURE_TABLE " alive { 53 }\n");
-    rule(s, NAMES, "%s oifname \"lo\" udp dport 53 udp length 9 %s drop", s->own.is,
+    rule(s, TRACKING, "%s oifname \"lo\" udp dport 53 udp length 9 %s drop", s->own.is,
          "update @alive { udp dport }");
     for (size_t i = 0; i < p->dns_count; i++)
-        rule(s, NAMES, "%s " DNS_QUERY " th dport != @alive %s", to_address(s, &p->dns[i].server),
-             s->own.set);
+        rule(s, TRACKING, "%s " DNS_QUERY " th dport != @alive %s",
+             to_address(s, &p->dns[i].server), s->own.set);
 }
 
 /* Queries to the nameservers at whose address the agent does not listen. See CAPTURE_DNS_ZONE. */
@@ -352,7 +357,7 @@ static void add_translated_queries(struct script *s)
 
         if (capture_stands_in(d))
             continue;
-        rule(s, NAMES, "meta mark & %#x != %#x %s udp dport 53 ct original zone set %u",
+        rule(s, TRACKING, "meta mark & %#x != %#x %s udp dport 53 ct original zone set %u",
              p->marks.mask, p->marks.own, server, CAPTURE_DNS_ZONE);
         if (d->at.family)
             rule(s, NAT_OUTPUT, "%s " DNS_QUERY " dnat ip6 to [%s]:%u", server,
@@ -609,10 +614,14 @@ static void add_callers(struct script *s)
     for (size_t i = 0; i < p->caller_count && !p->only_guard; i++)
         buf_printf(&items, ", %u : %u", p->callers[i], p->callers[i] + 1);
     users = finish_list(s, &items);
-    if (!users)
+    if (!users) {
+        remove_chain(s, CALLERS);
         return;
-    rule(s, CALLERS, "%s " SYN_FLAGS " == syn tcp ackseq set %u", s->here.is, CAPTURE_CALLER_OTHER);
-    rule(s, CALLERS, "%s " SYN_FLAGS " == syn tcp ackseq set meta skuid map %s", s->here.is, users);
+    }
+    reset_chain(s, CALLERS, "type filter hook output priority -149");
+    rule(s, CALLERS, SYN_FLAGS " != syn return");
+    rule(s, CALLERS, "%s tcp ackseq set %u", s->here.is, CAPTURE_CALLER_OTHER);
+    rule(s, CALLERS, "%s tcp ackseq set meta skuid map %s", s->here.is, users);
 }
 
 /* ---- containers ---- */
@@ -904,7 +913,7 @@ static void add_containers(struct script *s, const char *bridges)
     add_frames(s);
     if (!bridges)
         return;
-    rule(s, NAMES, "oifname %s %s fib saddr type != local notrack", bridges, s->none.is);
+    rule(s, TRACKING, "oifname %s %s fib saddr type != local notrack", bridges, s->none.is);
     add_queries(s, CONTAINERS, arena_printf(&s->arena, DNS_QUERY " th dport @alive %s", capture).p);
     rule(s, CONTAINERS, "meta l4proto != tcp return");
     rule(s, CONTAINERS, "tcp dport %u return", CAPTURE_SSH_PORT);
@@ -1043,7 +1052,6 @@ static void add_prerouting(struct script *s, const char *bridges, const char *po
     add_refusals(s);
     rule(s, DELIVER, "iifname != \"lo\" return");
     rule(s, DELIVER, "%s return", s->own.is);
-    rule(s, DELIVER, "ct direction reply return");
     rule(s, DELIVER, "tcp dport 53 return");
     if (bridges) {
         rule(s, PREROUTING, "iifname %s ct state != established fib daddr type != local %s",
@@ -1447,20 +1455,23 @@ void nft_script_rules(const struct capture_plan *p, struct buf *out)
     buf_adds(out, "add table " NFT_GUARD_TABLE "\n");
     for (size_t i = 0; i < COUNT(chains); i++)
         reset_chain(&s, chains[i].name, chains[i].hook);
+    remove_chain(&s, NAMES);
+    remove_chain(&s, RESTORE_IN);
     for (size_t i = 0; i < COUNT(families); i++)
         replace_set(&s, families[i]);
     skip_others(&s, bridges, ports);
-    add_former_sockets(&s);
+    skip_former_connections(&s, SAVE);
+    add_former_socket(&s, CAPTURE_FORMER_OWN, p->marks.own, &s.own);
+    add_former_socket(&s, CAPTURE_FORMER_CALLER, p->marks.caller, &s.caller);
     add_former_connections(&s);
     add_balanced(&s);
-    add_tracking(&s);
     add_save(&s);
     add_copy_marks(&s, RESTORE_OUT, "oifname");
     add_copy_marks(&s, PREROUTING, "iifname");
-    add_copy_marks(&s, RESTORE_IN, "iifname");
+    add_copy_marks(&s, DELIVER, "iifname");
     postpone_answers(&s);
     add_restore(&s, RESTORE_OUT);
-    add_restore(&s, RESTORE_IN);
+    add_restore(&s, DELIVER);
     add_heartbeat(&s);
     add_detours(&s);
     add_translated_queries(&s);
@@ -1468,6 +1479,7 @@ void nft_script_rules(const struct capture_plan *p, struct buf *out)
         rule(&s, NAT_PREROUTING, "%s return", s.own.ct_is);
     add_bypasses(&s, bridges);
     add_containers(&s, bridges);
+    add_tracking(&s); /* after the rules for queries and containers in its chain */
     add_published(&s, ports);
     add_output(&s);
     add_callers(&s);
@@ -1498,14 +1510,17 @@ void nft_script_backstop(const struct capture_plan *p, const char *table, struct
     reset_chain(&s, input, "type filter hook input priority 1");
     reset_chain(&s, forward, "type filter hook forward priority 1");
     reset_chain(&s, output, "type filter hook output priority 1");
+    rule(&s, output, SYN_FLAGS " != syn return");
     if (ports)
         rule(&s, input, SYN_FLAGS " == syn tcp dport %s jump strict", ports);
-    refuse_untranslated(&s, arena_printf(&s.arena, "inet %s", table).p, "drop");
     skip_own_calls(&s, strict);
     skip_first_packets(&s, strict);
     if (unserved)
         rule(&s, strict, "tcp dport %s drop", unserved);
-    rule(&s, strict, "%s return", translated_to_agent(&s));
+    if (p->filtered_count > 0) {
+        refuse_untranslated(&s, arena_printf(&s.arena, "inet %s", table).p, "drop");
+        rule(&s, strict, "%s return", translated_to_agent(&s));
+    }
     /* A socket in TIME_WAIT is still transparent, but its SYN goes to the application. The test of
      * the mark fails only for such a socket, which has none. */
     rule(&s, strict, "socket transparent 1 socket mark != 0xffffffff return");

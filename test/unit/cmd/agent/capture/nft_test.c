@@ -347,3 +347,55 @@ TEST(the_tables_of_earlier_releases_are_replaced)
     buf_done(&script);
     close(fd);
 }
+
+#define HOOKED                                                                                     \
+    "nft list ruleset | awk '/^\\tchain/ { name = $2 } / hook / { printf \"%s \", name }'"
+
+static void commit_plan(int fd, const struct capture_plan *p)
+{
+    struct buf script;
+
+    buf_init(&script, NFT_SCRIPT_BYTES);
+    nft_script_plan(p, &script);
+    buf_adds(&script, "add table inet weft-backstop-0 { flags owner; }\n");
+    nft_script_backstop(p, "weft-backstop-0", &script);
+    commit(fd, buf_str(&script));
+    buf_done(&script);
+}
+
+/* Every packet of the host pays for these. */
+TEST(only_the_chains_that_a_plan_needs_have_a_hook)
+{
+    static const char usual[] = "tracking save output restore-out prerouting deliver "
+                                "nat-output nat-prerouting nat-postrouting "
+                                "input forward output input forward output ";
+    static const struct capture_inbound port = {8080, CAPTURE_GUARDED};
+    static const uint32_t user = 1000;
+    int fd = enter_namespace();
+    struct capture_plan p;
+    char *found;
+
+    commit(fd, STR("add table inet weft { flags owner; }\n" /* as 0.4.0 hands it over */
+                   "add chain inet weft names "
+                   "{ type filter hook output priority -300; policy accept; }\n"
+                   "add chain inet weft restore-in "
+                   "{ type filter hook prerouting priority -110; policy accept; }\n"
+                   "add rule inet weft restore-in ct direction reply return\n"
+                   "add chain inet weft callers "
+                   "{ type filter hook output priority -149; policy accept; }\n"));
+    capture_plan_init(&p);
+    p.inbound = &port;
+    p.inbound_count = 1;
+    p.callers = &user;
+    for (int round = 0; round < 3; round++) {
+        p.caller_count = round == 1;
+        commit_plan(fd, &p);
+        found = output_of(HOOKED);
+        if (p.caller_count > 0)
+            CHECK(strstr(found, " callers ") != NULL);
+        else
+            CHECK_TEXT(found, usual);
+        mem_free(found);
+    }
+    close(fd);
+}
