@@ -2,7 +2,8 @@
 """What a call costs as users run it: two joined hosts with capture, default settings, STRICT and a policy. Beside them,
 on the same hosts, are two HAProxies with mutual TLS and two that only relay bytes, the floor of a proxy in user space.
 
-The measure is the CPU time of both hops. Rounds are interleaved; ratios are medians of the rounds. It needs root.
+The measure is the CPU time of both hops, or the latency. Rounds are interleaved; ratios are medians of the rounds.
+It needs root.
 """
 
 import argparse
@@ -47,6 +48,13 @@ OUTSIDE = {
     "outside-new": ("-m cps -c 16", "request"),
     "outside-bulk": ("-m bulk -c 1", "MB"),
 }
+# name: arguments of the load
+LATENCY = {
+    "call": "-m rate -r 500 -c 1",
+    "call-new": "-m cps -c 1",
+    "call-1000rps": "-m rate -r 1000 -c 16",
+    "call-busy": "-m max -c 64",
+}
 RULES = """apiVersion: security.istio.io/v1
 kind: PeerAuthentication
 metadata: {name: default, namespace: istio-system}
@@ -77,6 +85,16 @@ def cpu_us(processes):
     return sum(int((t / "schedstat").read_text().split()[0]) for t in tasks) / 1000
 
 
+def hload(host, address, port, arguments, seconds):
+    """What the load generator has seen."""
+    where = ("-h", address, "-p", port, "-d", seconds, "-H", "http")
+    done = host.run(TOOLS / "hload", *arguments.split(), *where, env={"HLOAD_NETNS_OK": "1"})
+    seen = json.loads(done.stdout.splitlines()[-1])
+    if seen["errors"] or seen["non2xx"]:
+        sys.exit(f"{address}:{port} {arguments}: {seen}")
+    return seen
+
+
 def load(host, protocol, address, port, arguments, unit, seconds):
     """How many units were carried."""
     if protocol == "grpc":
@@ -87,11 +105,7 @@ def load(host, protocol, address, port, arguments, unit, seconds):
         ).stdout
         done = re.search(r" ([1-9]\d*) succeeded, 0 failed", out) or sys.exit(out)
         return int(done[1])
-    where = ("-h", address, "-p", port, "-d", seconds, "-H", "http")
-    done = host.run(TOOLS / "hload", *arguments.split(), *where, env={"HLOAD_NETNS_OK": "1"})
-    seen = json.loads(done.stdout.splitlines()[-1])
-    if seen["errors"] or seen["non2xx"]:
-        sys.exit(f"{address}:{port} {arguments}: {seen}")
+    seen = hload(host, address, port, arguments, seconds)
     return seen["bytes"] / 1e6 if unit == "MB" else seen["requests"]
 
 
@@ -198,15 +212,21 @@ def start_plain(mesh, name, rules):
     return shop, origin, web.ip4
 
 
-def compare_hosts(mesh, origin, rows, a):
+def compare_latency(ways, rows, a):
+    """The median and the p99 of an HTTP call as its client sees it. Each is the median of the rounds."""
+    print(f"\n| row | {' | '.join(n + ', µs' for n in ways)} |")
+    print("|---" * (1 + len(ways)) + "|")
+    for row in rows:
+        found = measure(ways, a.rounds, lambda way: hload(*way, LATENCY[row], a.seconds))
+        cells = [[statistics.median(r[p] for r in rounds) for p in ("p50_us", "p99_us")] for rounds in found.values()]
+        print(f"| `{row}` | {' | '.join(f'{p50:.0f}, {p99:.0f}' for p50, p99 in cells)} |", flush=True)
+
+
+def compare_hosts(ways, rows, a):
     """Traffic that is not the mesh's: the CPU time of client and server on joined hosts, and on hosts without weft."""
-    ways = {
-        "no rules": start_plain(mesh, "plain", ""),
-        "firewall": start_plain(mesh, "firewall", FIREWALL),
-        "joined": (mesh["shop"], origin, mesh["web"].ip4),
-    }
-    print(f"\n| row | µs for a | {' | '.join(ways)} | firewall / no rules | joined / no rules | joined / firewall |")
-    print("|---" * 8 + "|")
+    pairs = [(name, "no rules") for name in ways if name != "no rules"] + [("joined", "firewall")]
+    print(f"\n| row | µs for a | {' | '.join(ways)} | {' | '.join(' / '.join(pair) for pair in pairs)} |")
+    print("|---" * (2 + len(ways) + len(pairs)) + "|")
     for row in rows:
         arguments, unit = OUTSIDE[row]
 
@@ -216,23 +236,23 @@ def compare_hosts(mesh, origin, rows, a):
             units = load(caller, "http", address, UNDECLARED, arguments, unit, a.seconds)
             return (cpu_us([server]) - before + (sum(os.times()[2:4]) - children) * 1e6) / units
 
-        plain, firewall, joined = costs = measure(ways, a.rounds, cost).values()
-        cells = [f"{statistics.median(c):.1f}" for c in costs]
-        cells += [ratio(firewall, plain), ratio(joined, plain), ratio(joined, firewall)]
+        costs = measure(ways, a.rounds, cost)
+        cells = [f"{statistics.median(c):.1f}" for c in costs.values()]
+        cells += [ratio(costs[ours], costs[theirs]) for ours, theirs in pairs]
         print(f"| `{row}` | {unit} | {' | '.join(cells)} |", flush=True)
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("rows", nargs="*", metavar="ROW", help=" ".join([*ROWS, *OUTSIDE]))
+    parser.add_argument("rows", nargs="*", metavar="ROW", help=" ".join([*ROWS, *LATENCY, *OUTSIDE]))
     parser.add_argument("--rounds", type=int, default=9)
     parser.add_argument("--seconds", type=int, default=1)
     parser.add_argument("--release", help="also the HAProxy of this release of Debian, such as trixie")
     parser.add_argument("--before", metavar="WEFT", help="also another build of weft")
     a = parser.parse_args()
-    rows = a.rows or [*ROWS, *OUTSIDE]
-    if set(rows) - {*ROWS, *OUTSIDE}:
-        parser.error(f"the rows are {' '.join([*ROWS, *OUTSIDE])}")
+    rows = a.rows or [*ROWS, *LATENCY, *OUTSIDE]
+    if set(rows) - {*ROWS, *LATENCY, *OUTSIDE}:
+        parser.error(f"the rows are {' '.join([*ROWS, *LATENCY, *OUTSIDE])}")
     commands = [["haproxy"]] + ([haproxy_of(a.release)] if a.release else [])
     with tempfile.TemporaryDirectory() as folder, Mesh() as mesh, Mesh() as other:
         key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=peer -keyout peer.key -out peer"
@@ -251,8 +271,17 @@ def main():
         ways["weft"] = weft
         if set(rows) & set(ROWS):
             compare_proxies(ways, [r for r in rows if r in ROWS], a)
+        shop, _, address = plain = start_plain(mesh, "plain", "")
+        if set(rows) & set(LATENCY):
+            proxies = {name: (caller, *at["http"]) for name, (caller, _, at) in ways.items()}
+            compare_latency({"no mesh": (shop, address, UNDECLARED), **proxies}, [r for r in rows if r in LATENCY], a)
         if set(rows) & set(OUTSIDE):
-            compare_hosts(mesh, origin, [r for r in rows if r in OUTSIDE], a)
+            hosts = {"no rules": plain, "firewall": start_plain(mesh, "firewall", FIREWALL)}
+            if a.before:
+                hosts["before"] = (other["shop"], start_origin(other["web"], UNDECLARED), other["web"].ip4)
+                wait_until("the origin listens", lambda: other["web"].listens(UNDECLARED))
+            hosts["joined"] = (mesh["shop"], origin, mesh["web"].ip4)
+            compare_hosts(hosts, [r for r in rows if r in OUTSIDE], a)
 
 
 if __name__ == "__main__":
