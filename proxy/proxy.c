@@ -377,8 +377,10 @@ static int open_capture(struct proxy *p, const struct addr *at, enum socket_kind
         return 0;
     n = bind_all(p, at, false, fds, err);
     for (size_t i = 0; i < n; i++) {
+        size_t worker = kind == SOCKET_OUTBOUND ? 0 : i % p->shared.worker_count;
+
         listener_set_transparent(fds[i]);
-        listener_open(&p->shared.workers[i % p->shared.worker_count], fds[i], kind, at);
+        listener_open(&p->shared.workers[worker], fds[i], kind, at);
     }
     return n ? 0 : -1;
 }

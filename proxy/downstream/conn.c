@@ -146,6 +146,8 @@ static enum conn_state on_http(struct conn *c)
         return finish(c, OUTCOME_DRAINED);
     if (c->speaks_http2)
         conn_change_to_http2(c);
+    if (c->moves_to && conn_move(c))
+        return CONN_CLOSED;
     if (!c->child_done)
         return CONN_HTTP;
     return finish(c, c->client.codec->failure ? client_broken_protocol(&c->client)
@@ -289,13 +291,15 @@ static void close_conn(struct conn *c)
 {
     struct worker *w = c->client.worker;
 
-    log_end(c);
+    if (!c->has_moved)
+        log_end(c);
     worker_unpark(&c->park);
     conn_end_silence(c);
     if (c->state != CONN_FLUSH)
         close_inside(c);
     wasm_relay_close(c->relay);
     conn_end_mux(c);
+    conn_end_move(c);
     if (outcome_is_error(c->outcome))
         stat_add(&w->live.refused, 1);
     if (c->io)
@@ -421,14 +425,15 @@ struct conn *conn_new(struct worker *w, enum socket_kind socket)
     return c;
 }
 
-void conn_open(struct worker *w, int fd, enum socket_kind socket, const struct addr *socket_at)
+struct conn *conn_open(struct worker *w, int fd, enum socket_kind socket,
+                       const struct addr *socket_at)
 {
     struct conn *c;
 
     if (w->stopping) { /* another worker had accepted it */
         close(fd);
         atomic_fetch_sub_explicit(&w->load, 1, memory_order_relaxed);
-        return;
+        return NULL;
     }
     c = conn_new(w, socket);
     c->client.socket_at = *socket_at;
@@ -441,6 +446,7 @@ void conn_open(struct worker *w, int fd, enum socket_kind socket, const struct a
     }
     callers_enter(&w->proxy->callers, &c->peer);
     c->client.info.remote = c->peer;
+    return c;
 }
 
 void conn_open_pair(struct worker *w, struct io *io, struct task *task, unsigned note_shift,

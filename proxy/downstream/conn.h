@@ -73,6 +73,11 @@ struct conn {
     bool is_plaintext;     /* counted as a plaintext caller */
     uint16_t drained_port; /* the draining port at which it is counted; 0: none */
     unsigned gate_changes; /* gate.changes when the firewall last judged it */
+    int64_t first_calls;   /* the first worker's count of calls after the last one here */
+    uint8_t alternations;  /* calls in a row before which that count had grown */
+    bool has_moved;        /* another worker has its socket */
+    /* where it goes after this request, and where it has come from (conn_move.c); NULL: nowhere */
+    struct worker *moves_to, *home;
     struct http1 http1;
     struct http2 *http2; /* one of the two is the client's codec */
     struct tunnel *tunnel;
@@ -85,8 +90,12 @@ struct conn {
     int64_t started_ms, started_wall_ms;
 };
 
-/* Takes the descriptor; worker->load was raised for it. */
-void conn_open(struct worker *w, int fd, enum socket_kind socket, const struct addr *socket_at);
+/* Takes the descriptor; worker->load was raised for it. NULL: the worker stops. */
+struct conn *conn_open(struct worker *w, int fd, enum socket_kind socket,
+                       const struct addr *socket_at);
+/* Let the first worker serve an outbound connection that would go to `home`, if it is likely to be
+ * brief (proxy/worker/packing.h). True: it has taken the descriptor. */
+bool conn_open_guest(struct worker *w, struct worker *home, int fd, const struct addr *socket_at);
 /* Make the other end of `io` an inbound connection from `from` (family 0: this host) to the local
  * address `to`. `identity` is the caller's, or empty as for plaintext; `xfcc` describes its
  * certificate, and `labels` are its labels. `container` is as in struct connection_info. A

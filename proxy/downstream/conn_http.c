@@ -42,6 +42,8 @@ static void on_idle(void *owner)
 
     if (is_draining(c))
         conn_drain(c);
+    else
+        conn_plan_move(c);
 }
 
 static void on_http2(void *owner)

@@ -43,6 +43,14 @@ void conn_change_to_http2(struct conn *c);
 void conn_set_http1(struct conn *c); /* options of the codec, as the mesh has them now */
 void conn_drain(struct conn *c);     /* begin no more requests */
 
+/* ---- conn_move.c ---- */
+
+void conn_plan_move(struct conn *c); /* after each request by HTTP/1; it may set `moves_to` */
+/* Give the socket to `moves_to`. True: the connection must close. False: it is in use, and stays.
+ */
+bool conn_move(struct conn *c);
+void conn_end_move(struct conn *c); /* when any connection closes */
+
 /* ---- conn_mux.c ---- */
 
 void conn_start_mux(struct conn *c);
@@ -73,6 +81,7 @@ bool conn_is_trusted(struct conn *c); /* its client, which is reviewed if that i
 /* ---- conns.c ---- */
 
 void conn_abort(struct conn *c, enum outcome why); /* it closes at its next turn */
+void conn_apply(struct conn *c);                   /* the worker's current snapshot */
 
 /* Is it plaintext at a port that is STRICT in the current snapshot? */
 bool conn_violates_strict(const struct conn *c);

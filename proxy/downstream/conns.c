@@ -87,33 +87,42 @@ static void drain_if_outdated(struct conn *c)
         conn_drain(c);
 }
 
+static void apply(struct conn *c, bool has_modules)
+{
+    const struct worker *w = c->client.worker;
+
+    c->client.rules = NULL;
+    c->client.snap = NULL;
+    if (c->client.codec)
+        c->client.codec->server_name = client_server_name(&c->client);
+    conn_set_http1(c);
+    review_kept(c);
+    if ((c->state == CONN_HTTP || c->state == CONN_TUNNEL) && conn_violates_strict(c))
+        conn_abort(c, OUTCOME_STRICT_PLAINTEXT);
+    else
+        recheck_requests(c);
+    if (c->state == CONN_HTTP && w->snap->root->telemetry.wants_client_cert &&
+        c->client.info.xfcc.n > 0 && c->client.info.cert.n == 0) {
+        /* A script or a log now reads the certificate, which was not kept. No further request
+         * may come without it, so an idle connection is not given time for one. */
+        c->client.codec->drain_idle_ms = 1;
+        codec_drain(c->client.codec);
+    }
+    if (has_modules && (c->state == CONN_HTTP || c->state == CONN_TUNNEL))
+        drain_if_outdated(c);
+}
+
+void conn_apply(struct conn *c)
+{
+    apply(c, wasm_relay_is_used(c->client.worker->snap->root));
+}
+
 void conns_apply(struct worker *w)
 {
     bool has_modules = wasm_relay_is_used(w->snap->root);
 
-    for (struct list_node *at = w->conns.next; at != &w->conns; at = at->next) {
-        struct conn *c = CONTAINER(at, struct conn, link);
-
-        c->client.rules = NULL;
-        c->client.snap = NULL;
-        if (c->client.codec)
-            c->client.codec->server_name = client_server_name(&c->client);
-        conn_set_http1(c);
-        review_kept(c);
-        if ((c->state == CONN_HTTP || c->state == CONN_TUNNEL) && conn_violates_strict(c))
-            conn_abort(c, OUTCOME_STRICT_PLAINTEXT);
-        else
-            recheck_requests(c);
-        if (c->state == CONN_HTTP && w->snap->root->telemetry.wants_client_cert &&
-            c->client.info.xfcc.n > 0 && c->client.info.cert.n == 0) {
-            /* A script or a log now reads the certificate, which was not kept. No further request
-             * may come without it, so an idle connection is not given time for one. */
-            c->client.codec->drain_idle_ms = 1;
-            codec_drain(c->client.codec);
-        }
-        if (has_modules && (c->state == CONN_HTTP || c->state == CONN_TUNNEL))
-            drain_if_outdated(c);
-    }
+    for (struct list_node *at = w->conns.next; at != &w->conns; at = at->next)
+        apply(CONTAINER(at, struct conn, link), has_modules);
 }
 
 void conns_review(struct worker *w)

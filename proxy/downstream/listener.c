@@ -70,13 +70,14 @@ static void arrive(struct post *p)
     mem_free(h);
 }
 
-static void dispatch(struct listener_socket *l, int fd)
+static void dispatch(struct listener_socket *l, int fd, struct worker *to)
 {
-    struct worker *to = worker_choose(l->worker);
     struct handoff *h;
 
-    atomic_fetch_add_explicit(&to->load, 1, memory_order_relaxed);
     stat_add(&l->worker->live.accepted, 1);
+    if (to != l->worker && l->kind == SOCKET_OUTBOUND && conn_open_guest(l->worker, to, fd, &l->at))
+        return;
+    atomic_fetch_add_explicit(&to->load, 1, memory_order_relaxed);
     if (to == l->worker) {
         serve(to, fd, l->kind, &l->at);
         return;
@@ -113,15 +114,16 @@ static void run(struct task *t, unsigned notes)
     if (notes & N_PAUSE)
         watch_want(&l->watch, true, false);
     for (int i = 0; i < ACCEPTS_PER_TURN; i++) {
+        struct worker *to = worker_choose(l->worker);
         int fd;
 
-        if (listener_is_full(l->worker)) {
+        if (listener_is_full(to)) {
             pause_accept(l);
             return;
         }
         fd = accept4(l->watch.fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
         if (fd >= 0) {
-            dispatch(l, fd);
+            dispatch(l, fd, to);
             if (overload_admits_connection(l->worker, true))
                 continue;
             pause_for(l, OVERLOAD_SOON_MS);

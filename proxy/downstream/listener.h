@@ -1,8 +1,9 @@
 /* Listening sockets of one worker: accept, choose a worker, hand over.
  *
  * Flow:      the control thread binds (SO_REUSEPORT, one socket per worker) and gives the
- *            descriptor to the worker; accepted descriptors move to the less loaded of two workers
- *            before any byte is read.
+ *            descriptor to the worker; an accepted descriptor moves to the least loaded worker
+ *            before any byte is read. The first worker has all sockets for captured outbound
+ *            connections, so that a quiet proxy wakes no other (proxy/worker/packing.h).
  * Ownership: a listener_socket belongs to its worker; it is freed when its port leaves the snapshot
  *            or at the end.
  * Limits:    LIMIT_CONNECTIONS per worker, EMFILE and want of memory (proxy/worker/overload.h):

@@ -108,6 +108,7 @@ static inline bool io_is_broken(const struct io *io)
     return io->failed || io->write_error;
 }
 void io_want_read(struct io *io, bool want); /* back-pressure: false stops reading the socket */
+void io_push(struct io *io); /* write now, and not at the end of the turn */
 void io_shutdown(
     struct io *io); /* after the pending bytes: close_notify and SHUT_WR; reading goes on */
 bool io_is_shut(const struct io *io); /* shutdown has reached the socket */

@@ -74,6 +74,20 @@ void snap_unref(struct snap *s)
     mem_free(s);
 }
 
+struct snap *snap_adopt(struct worker *w, struct snapshot *root, const struct snapshot *part)
+{
+    bool is_current = w->snap->root == root;
+    struct snap *whole = is_current ? snap_ref(w->snap) : snap_new(root);
+
+    if (is_current)
+        snapshot_unref(root);
+    for (size_t i = 0; i < whole->root->caller_count; i++) {
+        if (whole->callers[i].root == part)
+            return &whole->callers[i];
+    }
+    return whole;
+}
+
 bool worker_has_snap(const struct worker *w, const struct snap *s)
 {
     return s && w->snap == (s->whole ? s->whole : s);
@@ -372,21 +386,32 @@ uint64_t worker_random(struct worker *w)
     return random_next(&w->rng);
 }
 
+/* Returns the connections that the worker would have if the proxy became busy and its guests left.
+ * Where descriptors may run out, guests count where they are. */
+static int load_of(const struct worker *w)
+{
+    unsigned load = atomic_load_explicit(&w->load, memory_order_relaxed);
+
+    if (load >= w->proxy->admission.per_worker / 2)
+        return (int)load;
+    return (int)load - atomic_load_explicit(&w->packing.guests, memory_order_relaxed);
+}
+
 struct worker *worker_choose(struct worker *w)
 {
     const struct proxy_shared *p = w->proxy;
-    size_t a, b;
+    struct worker *best = w;
+    int least = load_of(w);
 
-    if (p->worker_count == 1)
-        return w;
-    a = (size_t)(worker_random(w) % p->worker_count);
-    b = (size_t)(worker_random(w) % (p->worker_count - 1));
-    if (b >= a)
-        b++;
-    return atomic_load_explicit(&p->workers[b].load, memory_order_relaxed) <
-                   atomic_load_explicit(&p->workers[a].load, memory_order_relaxed)
-               ? &p->workers[b]
-               : &p->workers[a];
+    for (struct worker *other = p->workers; other < p->workers + p->worker_count; other++) {
+        int load = load_of(other);
+
+        if (load < least) {
+            best = other;
+            least = load;
+        }
+    }
+    return best;
 }
 
 void worker_serve(struct worker *w)
@@ -504,6 +529,7 @@ static void *thread(void *arg)
     mem_set_wiping(false);
     bytes_pool_skip_wiping();
     mem_set_caching(true);
+    packing_start(w);
     loop_run(w->loop);
     bytes_pool_trim();
     mem_set_caching(false);

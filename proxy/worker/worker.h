@@ -27,6 +27,7 @@
 #include "proxy/worker/callers.h"
 #include "proxy/worker/gate.h"
 #include "proxy/worker/overload.h"
+#include "proxy/worker/packing.h"
 #include "proxy/worker/plaintext.h"
 #include "proxy/worker/policy_counts.h"
 #include "proxy/worker/protocol_hints.h"
@@ -54,6 +55,8 @@ struct snap {
 
 struct snap *snap_ref(struct snap *s);
 void snap_unref(struct snap *s); /* NULL is fine */
+/* Turn a reference to `root` into this worker's reference to `part`: that, or a caller's part. */
+struct snap *snap_adopt(struct worker *w, struct snapshot *root, const struct snapshot *part);
 
 /* The kind of a listening socket: for redirected connections, or bound to a listener's own address.
  */
@@ -153,6 +156,7 @@ struct proxy_shared {
     bool prefers_tls13, multiplexes;   /* likewise */
     struct admission admission;
     struct overload overload;
+    struct packing packing;
     struct aliases aliases;
     struct callers callers;
     struct gate gate;
@@ -209,6 +213,7 @@ struct worker {
     struct recorder recorder;
     unsigned refused_share; /* of new requests, of OVERLOAD_ALL */
     struct overload_watch watch;
+    struct packing_worker packing;
     struct sockdiag sockets; /* opened by the first multiplexed connection */
     struct splice_pipe pipe; /* for plaintext in bulk */
     bool needs_report;       /* set at WORKER_REPORT by a module that waits for the next one */
@@ -250,7 +255,7 @@ static inline void worker_record_end(struct worker *w, const struct stream_info 
     access_write(&w->proxy->access, w->index, s);
     recorder_add(&w->recorder, s);
 }
-/* The less loaded of two workers of the proxy, one of which may be this one. */
+/* The worker with the fewest connections. Among equals it is `w`, which is awake. */
 struct worker *worker_choose(struct worker *w);
 /* Schedule WORKER_SERVE, because a connection may be free for queued requests. */
 void worker_serve(struct worker *w);

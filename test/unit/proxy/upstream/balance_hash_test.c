@@ -184,7 +184,7 @@ static void stop(void)
         origin_stop(&origins[i]);
 }
 
-/* On a connection of its own, so on any worker. */
+/* On a connection of its own. */
 static int ask_once(const char *field, char *body, size_t bytes, struct message *m)
 {
     char text[512];
@@ -206,9 +206,10 @@ TEST(a_value_keeps_to_its_endpoint_over_all_workers_and_values_spread)
     node_apply(&n, s);
     for (int user = 0; user < 24; user++) {
         char field[64], first[64] = "", body[64];
+        int held[4];
 
         snprintf(field, sizeof(field), "X-User: u%d\r\n", user);
-        for (int i = 0; i < 6; i++) {
+        for (size_t i = 0; i < COUNT(held); i++) {
             struct message m;
 
             CHECK_INT(ask_once(field, body, sizeof(body), &m), 200);
@@ -216,7 +217,10 @@ TEST(a_value_keeps_to_its_endpoint_over_all_workers_and_values_spread)
             if (i == 0)
                 memcpy(first, body, sizeof(first));
             CHECK_TEXT(body, first);
+            held[i] = dial(n.outbound); /* so that the next goes to another worker */
         }
+        for (size_t i = 0; i < COUNT(held); i++)
+            close(held[i]);
         seen[first[strlen("hello from o")] - '0'] = true;
     }
     CHECK(seen[0] && seen[1] && seen[2]);

@@ -32,20 +32,25 @@ static void set_endpoints(struct proxy_node *n, const uint16_t *ports, size_t co
     part_unref(c);
 }
 
-/* Until so many requests in a row, each by a connection of its own, are answered by `name`. */
+/* Until so many requests in a row are answered by `name`. They take turns on connections that are
+ * open together, and so on all workers. */
 static bool all_go_to(struct proxy_node *n, const char *name, int times)
 {
     char want[40];
-    int row = 0;
+    int row = 0, fds[2 * WORKERS];
 
+    for (size_t i = 0; i < COUNT(fds); i++)
+        fds[i] = dial(n->outbound);
     snprintf(want, sizeof(want), "hello from %s", name);
-    for (int i = 0; i < 1000 && row < times; i++) {
+    for (size_t i = 0; i < 1000 && row < times; i++) {
         struct message m;
 
-        CHECK_INT(get_once(n->outbound, "/", &m), 200);
+        CHECK_INT(get(fds[i % COUNT(fds)], "/", &m), 200);
         row = strcmp(m.body, want) == 0 ? row + 1 : 0;
         message_free(&m);
     }
+    for (size_t i = 0; i < COUNT(fds); i++)
+        close(fds[i]);
     return row == times;
 }
 
