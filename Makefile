@@ -11,6 +11,7 @@
 # make uninstall    remove them
 # make deb          build/weft_VERSION_ARCH.deb, for this release of Debian and later ones; installs what it needs (root)
 # make tarball      build/weft-VERSION-ARCH.tar.gz, for Linux with a glibc as new as this machine's
+# make GUIDED=1     build/release/weft as these packages have it: optimized with a profile of test/world/ordinary_test.c
 # make dist         a release in build/dist, for x86-64 and arm64 with glibc 2.28 (docs/releasing.md); installs what it needs (root)
 #
 # make quick        the layer check and the fast unit tests, without optimization; T=FOLDER selects a folder
@@ -103,13 +104,23 @@ FLAGS_tsan    := -O1 -g -fno-omit-frame-pointer -fsanitize=thread
 FLAGS_fuzz    := -O1 -g -fsanitize=fuzzer-no-link,address,undefined -fno-sanitize-recover=all -DFUZZING
 CFLAGS_ALL     = -std=gnu17 -D_GNU_SOURCE -DWEFT_VERSION='"$(VERSION)"' -DWEFT_RELEASED='"$(RELEASED)"' -I. $(MBEDINC) -MMD -MP $(WARN) $(FLAGS_$(MODE)) $(CFLAGS)
 
+# The code that every call passes. GUIDED=1 links it as compiled with the profile; that needs gcc and -O2.
+HOT       := $(filter $(addprefix proxy/,$(addsuffix /%,auth downstream http telemetry upstream wire worker)) \
+                 $(addprefix mesh/base/,$(addsuffix .c,addr arena buf clock mem str text)) mesh/os/loop.c,$(SRC))
+IS_GUIDED := $(if $(filter 1,$(GUIDED)),$(if $(filter -O2,$(FLAGS_$(MODE))),$(if $(findstring clang,$(shell $(CC) --version)),,yes)))
+$(if $(filter 1,$(GUIDED)),$(if $(IS_GUIDED),,$(info note: only gcc with -O2 uses the profile, so this build has none)))
+LINKED    := $(if $(IS_GUIDED),$(foreach c,$(SRC),$(B)/$(if $(filter $c,$(HOT)),guided/)$(c:.c=.o)),$(OBJ))
+LINK_KIND := $(B)/linked-$(if $(IS_GUIDED),guided,plain)
+
 all: $(B)/$(NAME)
 
 # With gcc's shared runtimes, UBSan ignores log_path, and its reports are lost with a daemon's output.
 RUNTIMES = $(if $(filter asan,$(MODE)),$(if $(findstring clang,$(shell $(CC) --version)),,-static-libasan -static-libubsan))
-$(B)/$(NAME): $(OBJ) $(OLD_GLIBC)
+$(B)/$(NAME): $(LINKED) $(LINK_KIND) $(OLD_GLIBC)
 	@echo "  LINK  $@"; mkdir -p $(@D)
-	$(Q)$(CC) $(CFLAGS_ALL) $(LINK) $(LDFLAGS) $(RUNTIMES) -o $@ $(OBJ) $(LDLIBS)
+	$(Q)$(CC) $(CFLAGS_ALL) $(LINK) $(LDFLAGS) $(RUNTIMES) -o $@ $(LINKED) $(LDLIBS)
+$(B)/linked-%:
+	$(Q)mkdir -p $(@D); rm -f $(B)/linked-*; touch $@
 
 # $(B)/weft-OMIT_GUARD and so on lack a safeguard of store/etcd/etcd_parts.h, for test/e2e/test_histories.py.
 $(B)/$(NAME)-OMIT_%: $(OBJ)
@@ -192,6 +203,29 @@ $(B)/test/world/%_test: $(B)/test/world/%_test.o $(B)/test/world/chaos.o $(TESTL
 	@mkdir -p $(@D)
 	$(Q)$(CC) $(CFLAGS_ALL) $(LINK) $(LDFLAGS) $(WRAP:%=-Wl$(comma)--wrap=%) -o $@ $^ $(TESTLIBS) -lcmocka
 
+# The profile: how often each branch is taken. It is the same in every run, so that packages are reproducible. Only the
+# addresses of objects are left to chance, unless setarch may fix them. A build with FOR uses that of this machine's build.
+PROFILE  := build/profile
+TRAINING := $(addprefix $(B)/test/world/,ordinary_test.o chaos.o training.o)
+ifndef FOR
+profile: $(if $(IS_GUIDED),$(PROFILE)/stamp)
+$(PROFILE)/%.o: %.c $(MBEDTLS)/stamp $(B)/version-$(VERSION)-$(RELEASED) | has-packages
+	@echo "  CC    $< (to count)"; mkdir -p $(@D)
+	$(Q)$(CC) $(CFLAGS_ALL) -g0 -w -fprofile-arcs -c -o $@ $<
+$(PROFILE)/stories: $(TRAINING) $(HOT:%.c=$(PROFILE)/%.o) $(filter-out $(HOT:%.c=$(B)/%.o) $(B)/cmd/main.o,$(OBJ))
+	$(Q)$(CC) $(CFLAGS_ALL) $(LINK) $(LDFLAGS) $(WRAP:%=-Wl$(comma)--wrap=%) -fprofile-arcs -o $@ $^ $(LDLIBS) -lcmocka
+$(PROFILE)/stamp: $(PROFILE)/stories
+	@echo "  TRAIN $<"; find $(@D) -name '*.gcda' -delete
+	$(Q)fix="setarch -R"; $$fix true 2>/dev/null || { fix=; echo "note: setarch -R is refused here, so builds may differ"; }; \
+	    env -i $$fix $< >$@.log 2>&1 || { cat $@.log; exit 1; }
+	$(Q)touch $@
+endif
+# Functions that no story calls are compiled as usual. The build without a profile shows the warnings.
+$(B)/guided/%.o: %.c $(PROFILE)/stamp $(MBEDTLS)/stamp | has-packages
+	@echo "  CC    $< (guided)"; mkdir -p $(@D); cp $(PROFILE)/$*.gcda $(@D)
+	$(Q)$(CC) $(CFLAGS_ALL) -w -Wno-coverage-mismatch -fprofile-use -fno-profile-values -fno-vpt -fprofile-partial-training \
+	    --param hot-bb-count-fraction=1000000 -c -o $@ $<
+
 # Outside MODE=fuzz a fuzzer is linked with replay.c, so that any compiler can run its corpus.
 REPLAY := $(if $(filter fuzz,$(MODE)),,$(B)/test/fuzz/replay.o)
 $(B)/test/fuzz/fuzz_%: $(B)/test/fuzz/fuzz_%.o $(REPLAY) $(TESTLIB)
@@ -221,7 +255,7 @@ quick-tests: $(QUICK)
 	$(if $(QUICK),@$(RUN_PROGRAMS) --quiet $(QUICK),@echo "the tests of $(T) are slow or need root: make unit T=$(T)")
 
 # The programs that only long groups and benchmarks run, so that CI at least compiles them.
-test-objects: $(addsuffix .o,$(SOAKS) $(LOAD) $(MEMBER))
+test-objects: $(addsuffix .o,$(SOAKS) $(LOAD) $(MEMBER)) $(TRAINING)
 
 MUTANTS := /usr/bin/python3 -B test/mutants/mutants.py
 mutants:
@@ -311,8 +345,8 @@ install: stage
 
 # build/weft_VERSION_ARCH.deb, for this release of Debian and later ones. debhelper works in a copy below build/.
 deb:
-	$(Q)$(PACKAGES) install $(BUILD) package
-	$(Q)$(MAKE) --no-print-directory $(JOBS) deb-package
+	$(Q)$(PACKAGES) install $(BUILD) profile package
+	$(Q)$(MAKE) --no-print-directory $(JOBS) GUIDED=$(or $(GUIDED),1) deb-package
 DEB     := $(B)/deb/weft
 COMPONENTS := systemd/dist/components.py $(VERSION) $(MBEDTLS)
 PACKAGE  = build/weft_$(VERSION)_$(shell dpkg --print-architecture).deb
@@ -329,12 +363,13 @@ build/weft_%.deb: $(B)/$(NAME) README.md LICENSE $(shell find docs systemd -type
 
 # build/weft-VERSION-ARCH.tar.gz, to be unpacked below /usr/local: `tar -C /usr/local --strip-components=1 -xf ...`. It needs glibc, as new as
 # this machine's, and nothing else.
-tarball: build-deps
-	$(Q)$(MAKE) --no-print-directory tarball-package
+tarball:
+	$(Q)$(PACKAGES) install $(BUILD) profile
+	$(Q)$(MAKE) --no-print-directory $(JOBS) GUIDED=$(or $(GUIDED),1) tarball-package
 PORTABLE   := weft-$(VERSION)-$(shell uname -m)
-$(B)/portable/weft: $(OBJ)
+$(B)/portable/weft: $(LINKED) $(LINK_KIND)
 	@echo "  LINK  $@"; mkdir -p $(@D)
-	$(Q)$(CC) $(CFLAGS_ALL) $(LINK) $(LDFLAGS) -s -o $@ $(OBJ) -Wl,-Bstatic $(MBEDLIBS) $(ALL_LIBS) -lpthread -lm
+	$(Q)$(CC) $(CFLAGS_ALL) $(LINK) $(LDFLAGS) -s -o $@ $(LINKED) -Wl,-Bstatic $(MBEDLIBS) $(ALL_LIBS) -lpthread -lm
 tarball-package: $(B)/portable/weft
 	$(Q)$(MAKE) --no-print-directory PREFIX=/usr/local STAGE=$(B)/$(PORTABLE) stage
 	$(Q)cp $< $(B)/$(PORTABLE)/bin/weft
@@ -343,7 +378,7 @@ tarball-package: $(B)/portable/weft
 
 ARCHES ?= x86_64 aarch64
 dist:
-	$(Q)$(PACKAGES) install $(BUILD) package dist
+	$(Q)$(PACKAGES) install $(BUILD) profile package dist
 	$(Q)$(MAKE) --no-print-directory $(JOBS) dist-files
 dist-files:
 	+$(Q)MAKE="$(MAKE)" VERSION=$(VERSION) RELEASED=$(RELEASED) ARCHES="$(ARCHES)" SIGNING_KEY="$(SIGNING_KEY)" systemd/dist/dist.sh
@@ -361,7 +396,9 @@ load: all $(LOAD)
 churn: all
 	$(Q)/usr/bin/python3 test/load/churn.py
 
-bench: all $(LOAD) build/tester.wasm
+bench: $(LOAD) build/tester.wasm
+	$(Q)$(PACKAGES) install $(BUILD) profile
+	$(Q)$(MAKE) --no-print-directory $(JOBS) GUIDED=$(or $(GUIDED),1) all
 	$(Q)$(MAKE) --no-print-directory -s -C test/bench
 	$(Q)test/bench/bench.sh
 
@@ -391,8 +428,9 @@ lint: $(TIDY) $(TIDY:.tidy=.o)
 format:
 	$(Q)test/lint/style.sh --fix $(F)
 
-clean: ; rm -rf build/release build/quick build/asan build/tsan build/fuzz
+clean: ; rm -rf build/release build/profile build/quick build/asan build/tsan build/fuzz
 
-.PHONY: quick quick-tests mutants reference all bench load churn unit test-objects stories soak soaks $(GROUPS) check-long groups repeat has-packages build-deps asan tsan fuzz fuzzers deps e2e programs moving-in demo fresh stage deb deb-package tarball tarball-package dist dist-files install uninstall lint layers format clean
+.PHONY: profile quick quick-tests mutants reference all bench load churn unit test-objects stories soak soaks $(GROUPS) check-long groups repeat has-packages build-deps asan tsan fuzz fuzzers deps e2e programs moving-in demo fresh stage deb deb-package tarball tarball-package dist dist-files install uninstall lint layers format clean
 .SECONDARY: $(addsuffix .o,$(TESTS) $(FUZZ) $(STORIES) $(SOAKS)) $(REPLAY) $(B)/test/world/chaos.o
 -include $(OBJ:.o=.d) $(TESTS:=.d) $(STORIES:=.d) $(SOAKS:=.d) $(LOAD).d $(MEMBER).d $(FUZZ:=.d)
+-include $(HOT:%.c=$(PROFILE)/%.d) $(HOT:%.c=$(B)/guided/%.d) $(TRAINING:.o=.d)

@@ -23,6 +23,7 @@ members() { # GROUP
         ;;
     demo) echo curl iproute2 nftables procps python3 tcpdump util-linux ;;
     etcd) echo etcd-client etcd-server python3-cryptography ;; # for the demo with three servers
+    profile) echo libcmocka-dev ;; # for make GUIDED=1
     package) echo debhelper ;;
     dist)
         echo apt-utils createrepo-c debian-archive-keyring gnupg rpm

@@ -16,7 +16,7 @@ say() { echo "dist: $*" >&2; }
 make_for() { # ARCH ARGUMENT...
     for_arch=$1
     shift
-    "$MAKE" --no-print-directory -s FOR="$for_arch" "$@"
+    "$MAKE" --no-print-directory -s FOR="$for_arch" GUIDED=1 "$@"
 }
 
 build() { # ARCH
@@ -108,6 +108,8 @@ gpg --batch --list-secret-keys "$SIGNING_KEY" >/dev/null 2>&1 || {
 rm -rf "$out"
 mkdir -p "$out/sources"
 cp "$(pki/mbedtls.sh --fetch build/deps)" "$out/sources"
+say "making the profile"
+"$MAKE" --no-print-directory -s GUIDED=1 profile >/dev/null
 build "$native"
 for arch in $ARCHES; do
     [ "$arch" = "$native" ] || build "$arch"
