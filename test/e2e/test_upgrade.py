@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 
 import pytest
@@ -10,6 +11,7 @@ from machine import Site
 from mesh import ROOT, Mesh, binary, wait_until
 from releases import make_old, old_package, program_of
 from servers import Servers
+from test_restart import Everybody, populate, replace
 
 pytestmark = pytest.mark.takes_long
 STRICT = (ROOT / "docs/examples/strict.yaml").read_text()
@@ -139,3 +141,27 @@ def test_the_files_of_release_0_1_0_are_noticed_and_give_way_to_the_package(tmp_
         h.must("mv /usr/bin/weft.old /usr/bin/weft")
         m.start_server()
         assert "before" in h.must("weft get vs web -o yaml")
+
+
+def test_agents_of_0_4_0_and_of_this_release_leave_each_other_no_chain_and_no_open_port(monkeypatch):
+    def chains():
+        listed = web.run("nft", "list", "table", "inet", "weft").stdout
+        found = re.findall(r"\tchain (\S+) \{(.*?)\n\t\}", listed, re.S)
+        return {name: rules.count("\n") for name, rules in found}
+
+    def hand_over(program):
+        monkeypatch.setenv("WEFT_BIN", program)
+        before = replace(web)
+        everybody.wait_for(20)
+        wait_until("the former agent ends", lambda: not before.alive())
+        return chains()
+
+    old, new = program_of("afa95ee"), binary()
+    monkeypatch.setenv("WEFT_BIN", old)
+    with Mesh(capture="nftables") as m:
+        m.server()
+        web = populate(m, m.host("web"))["web"]
+        everybody, theirs = Everybody(m), chains()
+        assert set(theirs) - set(hand_over(new)) == {"names", "restore-in", "callers"}
+        assert hand_over(old) == theirs
+        everybody.verify()
