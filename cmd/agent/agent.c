@@ -693,6 +693,7 @@ static void close_parts(struct agent *a)
     retained_ports_free(a->parts.retained_ports);
     standalone_free(a->standalone);
     snapshot_unref(a->state.snapshot);
+    part_unref(a->state.listings);
     catalog_done(&a->state.catalog);
     resources_done(&a->state.held);
     subscriptions_done(&a->state);

@@ -5,6 +5,8 @@
 
 #include "cmd/agent/capture/capture.h"
 #include "cmd/agent/certs/certs.h"
+#include "cmd/agent/consul/consul.h"
+#include "cmd/agent/consul/reader.h"
 #include "cmd/agent/dns/names.h"
 #include "cmd/agent/endpoints.h"
 #include "cmd/agent/firewall/firewall_level.h"
@@ -26,6 +28,7 @@
 #include "mesh/base/buf.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/catalog/listing.h"
 #include "mesh/catalog/service_table.h"
 #include "mesh/compile/compile.h"
 #include "mesh/os/log.h"
@@ -113,6 +116,22 @@ static void adopt(struct agent *a, struct snapshot *s)
     timer_in(&a->save_timer, SAVE_MS);
 }
 
+/* Pass the listings of `held` to the parts that answer Consul's clients. */
+static void follow_listings(struct agent *a)
+{
+    const struct self *self = &a->state.self;
+    const struct caller caller = model_caller(self->services, self->service_count, self->ns);
+    struct listings *before = a->state.listings;
+
+    a->state.listings = listings_read(&a->state.held, caller.ns, before);
+    if (a->state.listings != before) {
+        consul_reader_follow(consul_reader(a->parts.consul));
+        if (a->parts.names)
+            names_follow_listings(a->parts.names);
+    }
+    part_unref(before);
+}
+
 static int read_catalog(const struct resources *r, struct str epoch, uint64_t revision,
                         struct catalog *c, struct findings *f)
 {
@@ -198,6 +217,7 @@ int agent_commit_endpoints(struct agent *a, struct resources *r, struct str epoc
     a->state.revision = revision;
     a->catalog_is_old = true;
     names_follow_endpoints(a->parts.names);
+    follow_listings(a);
     if (members_move)
         redirect_members(a);
     if (a->save_timer.at_ms == 0)
@@ -259,6 +279,7 @@ int agent_compile_commit(struct agent *a, struct resources *r, struct str epoch,
         timer_in(&a->save_timer, 0);
     resources_done(&a->state.held);
     a->state.held = *r;
+    follow_listings(a);
     return 0;
 }
 
@@ -304,6 +325,7 @@ void agent_compile_again(struct agent *a)
     s = build(a, &a->state.catalog, &f);
     if (s) {
         adopt(a, s);
+        follow_listings(a); /* the callers' namespace may have changed */
         host_problems_set_warnings(&a->parts, &f);
     } else if (findings_err(&f, &err)) {
         log_error("the change of own services cannot be built, keeping what runs: %s", err.text);

@@ -19,6 +19,7 @@
 #define POINTER     0xc0u
 #define POINTER_MAX 0x3fffu /* the last offset that a name can point to */
 #define SRV_BYTES   18u     /* of a record, without its target */
+#define SOA_BYTES   50u
 #define OPT_BYTES   11u
 #define OPT_UDP_MAX 1232u /* what we take by UDP, said in our OPT record */
 
@@ -505,6 +506,52 @@ size_t dns_format_targets(struct str message, const struct dns_query *q,
     p = out + DNS_HEADER - 2;
     put16(&p, additional + q->has_edns);
     return n;
+}
+
+static bool is_negative(const uint8_t *answer, size_t n)
+{
+    struct cursor c = {.s = {(const char *)answer, n}, .at = 2, .ok = true};
+    unsigned flags = get16(&c), rcode = flags & 0xfu;
+
+    skip(&c, 2);
+    return get32(&c) == 0 && c.ok && !(flags & FLAG_CUT) &&
+           (rcode == DNS_NOERROR || rcode == DNS_NXDOMAIN);
+}
+
+/* Write LABEL.ZONE, with a pointer to the zone. */
+static void put_name_in(uint8_t **p, struct str label, unsigned zone)
+{
+    put_name(p, label);
+    (*p)--;
+    put16(p, zone);
+}
+
+size_t dns_add_authority(const struct dns_query *q, size_t zone_bytes, uint32_t ttl_s,
+                         uint8_t *answer, size_t n, size_t max)
+{
+    static const uint32_t times_s[] = {3600, 600, 86400}; /* refresh, retry, expire */
+    const size_t zone_at = q->question_end - 6 - zone_bytes; /* root, type, class and a length */
+    const unsigned zone = POINTER << 8 | (unsigned)zone_at;
+    uint8_t *p = answer + q->question_end;
+
+    if (!is_negative(answer, n) || q->edns_version != 0 || n + SOA_BYTES > max ||
+        zone_bytes == 0 ||         zone_bytes + sizeof("hostmaster.") + 1 > DNS_NAME_MAX)
+        return n;
+    memmove(p + SOA_BYTES, p, n - q->question_end);
+    put16(&p, zone);
+    put16(&p, DNS_SOA);
+    put16(&p, DNS_IN);
+    put32(&p, ttl_s);
+    put16(&p, SOA_BYTES - 12);
+    put_name_in(&p, STR("ns"), zone);
+    put_name_in(&p, STR("hostmaster"), zone);
+    put32(&p, 1); /* the serial number */
+    for (size_t i = 0; i < COUNT(times_s); i++)
+        put32(&p, times_s[i]);
+    put32(&p, ttl_s);
+    p = answer + DNS_HEADER - 4;
+    put16(&p, 1);
+    return n + SOA_BYTES;
 }
 
 void dns_admit_name(uint8_t *message, size_t n)

@@ -37,7 +37,7 @@
  * If exceeded: Further ones are left out. */
 #define DNS_TABLE_MAX 1000000u
 
-enum dns_type { DNS_A = 1, DNS_PTR = 12, DNS_AAAA = 28, DNS_SRV = 33, DNS_OPT = 41 };
+enum dns_type { DNS_A = 1, DNS_SOA = 6, DNS_PTR = 12, DNS_AAAA = 28, DNS_SRV = 33, DNS_OPT = 41 };
 enum dns_class { DNS_IN = 1 };
 enum dns_rcode {
     DNS_NOERROR = 0,
@@ -108,6 +108,12 @@ struct dns_target {
 size_t dns_format_targets(struct str message, const struct dns_query *q,
                           const struct dns_target *targets, size_t count, uint32_t ttl_s,
                           uint8_t *out, size_t max) MUST_USE;
+
+/* Add an SOA record to an answer of `n` bytes that says "no such name" or "no such record", if it
+ * fits (RFC 2308). The zone is the last `zone_bytes` of the question's name, which must be whole
+ * labels, and not the root. Other answers stay as they are. Returns the new size. */
+size_t dns_add_authority(const struct dns_query *q, size_t zone_bytes, uint32_t ttl_s,
+                         uint8_t *answer, size_t n, size_t max) MUST_USE;
 
 /* Can a message carry this name? */
 bool dns_is_name(struct str name);

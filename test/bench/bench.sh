@@ -46,7 +46,7 @@ if [ -z "${BENCH_ONLY:-}" ] || [[ " $BENCH_ONLY " == *" sick "* ]]; then
     nice -n "${BENCH_NICE:-0}" ./sick_healthy.py | tee "$out/sick-healthy.md"
     [ "${PIPESTATUS[0]}" -eq 0 ] || failed=1
 fi
-for name in quiet housekeeping; do
+for name in quiet housekeeping consul; do
     [ -z "${BENCH_ONLY:-}" ] || [[ " $BENCH_ONLY " == *" $name "* ]] || continue
     echo "== $name"
     "./$name.py" | tee "$out/$name.md"

@@ -220,6 +220,9 @@ static const struct field rows[] = {
      .meaning = "Loopback address for gRPC programs that cannot use the socket /run/weft/xds.sock, such as 127.0.0.1:15010. By default off."},
     {"consul_api", FIELD_ADDRESS, SCHEMA_AT(agent_settings, consul_api), .flags = FIELD_MAY_BE_OFF,
      .meaning = "Address at which programs and containers of this host reach Consul's HTTP API, such as 127.0.0.1:8500. By default off."},
+    {"consul_previous", FIELD_ADDRESS, SCHEMA_AT(agent_settings, consul_previous), .flags = FIELD_MAY_BE_OFF,
+     .meaning = "Address of the HTTP API of a Consul agent that still runs. Registrations are repeated there, and answers "
+                "include its instances. By default off."},
     {"consul_domain", FIELD_STRING, SCHEMA_AT(agent_settings, consul_domain), .check = check_consul_domain,
      .meaning = "Domain in which Consul's DNS names are answered, such as consul. By default off."},
     {"consul_datacenter", FIELD_STRING, SCHEMA_AT(agent_settings, consul_datacenter), SCHEMA_DEFAULT("dc1"), .check = check_consul_datacenter,
@@ -336,6 +339,11 @@ bool agent_has_page_host(const struct agent_settings *s, struct str host)
     return false;
 }
 
+static bool is_same_listener(const struct addr *listener, const struct addr *to)
+{
+    return listener->port == to->port && (addr_is_any(listener) || addr_is_any(to) || addr_same_ip(listener, to));
+}
+
 /* Check the keys for Consul against the others, and bring the domain into its one form. */
 static int settle_consul(struct agent_settings *s, bool is_standalone, const char *path, struct err *err)
 {
@@ -344,6 +352,8 @@ static int settle_consul(struct agent_settings *s, bool is_standalone, const cha
         return err_set(err, ERR_INVALID, "%s: consul_api and consul_domain need a server, and do not work with --standalone", path);
     if (s->consul_domain.n && !s->dns)
         return err_set(err, ERR_INVALID, "%s: consul_domain needs dns = on", path);
+    if (s->consul_previous.family && (!s->consul_api.family || is_same_listener(&s->consul_api, &s->consul_previous)))
+        return err_set(err, ERR_INVALID, "%s: consul_previous needs consul_api, at another port", path);
     if (s->consul_users.n && !s->consul_api.family)
         return err_set(err, ERR_INVALID, "%s: consul_users needs consul_api", path);
     return 0;

@@ -68,6 +68,7 @@ struct agent_settings {
         inbound; /* capture ports, on wildcard and loopback addresses of both families */
     struct addr admin, metrics, health, xds; /* family 0: off */
     struct addr consul_api;                  /* likewise */
+    struct addr consul_previous;             /* likewise */
     struct str consul_domain;                /* in lower case, without final dot; empty: off */
     struct str consul_datacenter;
     struct str consul_users; /* names or numbers, separated by commas */

@@ -1,5 +1,6 @@
 #include "cmd/agent/consul/agent_api.h"
 
+#include "cmd/agent/consul/reader.h"
 #include "cmd/agent/state/state.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
@@ -378,6 +379,9 @@ static void refuse(struct call *c, const struct route *route)
 {
     const unsigned status = c->err.code == ERR_MISSING ? 404 : 400;
 
+    /* A client may still update a check that it has registered at the previous Consul. */
+    if (status == 404 && consul_reader_relay(c->api->reader, c->request))
+        return;
     if (status == 400 && (route->run == put_service || route->run == put_check))
         problem_raise_on(STR("consul registration"), PROBLEM_NOTE,
                          "a registration by Consul's API was refused: %s", c->err.text);
@@ -403,6 +407,8 @@ bool consul_agent_api_handle(const struct consul_agent_api *api, struct serve_re
     if (check_parameters(&c) || route->run(&c)) {
         refuse(&c, route);
     } else {
+        if (str_eq(r->method, STR("PUT")))
+            consul_reader_copy_write(api->reader, r);
         serve_answer(r, 200, answer.n ? "application/json" : NULL, buf_str(&answer));
     }
     buf_done(&answer);

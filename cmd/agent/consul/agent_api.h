@@ -10,10 +10,13 @@
 #include "cmd/agent/consul/offer.h"
 #include "proxy/rpc/serve.h"
 
+struct consul_reader;
+
 struct consul_agent_api {
     struct agent_state *agent;
     struct consul_registry *registry;
     struct consul_offer *offer;
+    struct consul_reader *reader; /* repeats changes at the previous Consul */
 };
 
 /* Answer the request. Returns false, and does nothing, if it has none of these routes. */

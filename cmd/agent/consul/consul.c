@@ -2,6 +2,7 @@
 
 #include "cmd/agent/config/account_cache.h"
 #include "cmd/agent/consul/agent_api.h"
+#include "cmd/agent/consul/reader.h"
 #include "cmd/agent/containers/containers.h"
 #include "cmd/agent/state/state.h"
 #include "mesh/base/limits.h"
@@ -131,10 +132,13 @@ static void answer_unsupported(struct serve_request *r)
 
 /* Answer the last request of a connection after a hand-over. A client that is redirected makes a
  * new connection, which reaches the successor. */
-static void handle_retired(struct serve_request *r)
+static void handle_retired(struct consul *c, struct serve_request *r)
 {
     if (!str_starts(r->path, STR("/v1/"))) {
         answer_unsupported(r);
+    } else if (is_local(&r->peer) && has_allowed_host(c, r) &&
+               consul_reader_handle(c->api.reader, r)) {
+        consul_reader_retire(c->api.reader);
     } else {
         serve_header(r, "location", r->head->path);
         consul_answer_text(r, 307, "the agent has restarted: send the request again");
@@ -147,10 +151,11 @@ static void handle(struct serve_request *r)
     struct err err;
 
     if (!c->api.registry)
-        handle_retired(r);
+        handle_retired(c, r);
     else if (check_access(c, r, &err))
         consul_answer_text(r, 403, "%s", err.text);
-    else if (!consul_agent_api_handle(&c->api, r))
+    else if (!consul_agent_api_handle(&c->api, r) && !consul_reader_handle(c->api.reader, r) &&
+             !consul_reader_relay(c->api.reader, r))
         answer_unsupported(r);
 }
 
@@ -205,6 +210,7 @@ void consul_start(struct consul *c, const struct probe_tools *tools,
     if (!c)
         return;
     c->networks = networks;
+    c->api.reader = consul_reader_new(c->api.agent);
     c->serve = serve_new(c->api.agent->loop, -1, &o, &ignored);
     consul_registry_start(c->api.registry, tools);
     listen_now(&c->task, 0);
@@ -232,6 +238,7 @@ void consul_retire(struct consul *c)
     consul_offer_note_accepted(c->api.offer, c->api.registry);
     stop_registry(c);
     serve_drain(c->serve);
+    consul_reader_retire(c->api.reader);
 }
 
 void consul_free(struct consul *c)
@@ -239,6 +246,7 @@ void consul_free(struct consul *c)
     if (!c)
         return;
     serve_free(c->serve);
+    consul_reader_free(c->api.reader);
     stop_registry(c);
     consul_offer_free(c->api.offer);
     sockdiag_close(&c->sockets);
@@ -256,6 +264,11 @@ void consul_add_services(struct consul *c, const struct consul_containers *conta
 bool consul_update_services(struct consul *c, const struct consul_containers *containers)
 {
     return c && c->api.registry && consul_offer_update(c->api.offer, c->api.registry, containers);
+}
+
+struct consul_reader *consul_reader(const struct consul *c)
+{
+    return c ? c->api.reader : NULL;
 }
 
 void consul_service_json(const struct consul *c, const struct local_service *s,

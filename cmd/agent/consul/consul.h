@@ -14,6 +14,7 @@
 #include "cmd/agent/consul/offer.h"
 
 struct consul;
+struct consul_reader;
 
 /* Load the saved registrations. Returns NULL if consul_api is off. */
 struct consul *consul_new(struct agent_state *a);
@@ -30,6 +31,7 @@ void consul_free(struct consul *c);
 void consul_add_services(struct consul *c, const struct consul_containers *containers);
 bool consul_update_services(struct consul *c, const struct consul_containers *containers);
 
+struct consul_reader *consul_reader(const struct consul *c);
 /* As consul_offer_json(). */
 void consul_service_json(const struct consul *c, const struct local_service *s,
                          struct json_writer *w);

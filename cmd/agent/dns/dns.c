@@ -245,6 +245,30 @@ static bool answer_instances(struct dns_server *d, const struct instance_query *
 
 /* ---- the server ---- */
 
+/* Return the length of the zone of a mesh name: the mesh's domain if it has that, or else its
+ * parent. A single label is its own zone. */
+static size_t zone_bytes_of(struct str name)
+{
+    struct str label;
+    size_t at;
+
+    if (str_find(name, STR(".svc."), &at))
+        return name.n - at - (sizeof(".svc.") - 1);
+    if (str_ends(name, STR(".mesh")))
+        return sizeof("mesh") - 1;
+    (void)str_cut(&name, '.', &label);
+    return name.n;
+}
+
+/* A missing name is not cached, so that a new service is found at once. */
+static size_t add_authority(const struct dns_query *q, uint8_t *out, size_t n, size_t max)
+{
+    uint32_t ttl_s = n > 0 && (out[3] & 0xf) == DNS_NXDOMAIN ? 0 : DNS_TTL_MESH;
+
+    return dns_add_authority(q, zone_bytes_of((struct str){q->name, q->name_bytes}), ttl_s, out, n,
+                             max);
+}
+
 enum way dns_decide(struct dns_server *d, size_t index, struct str message, bool is_udp,
                        struct search_wait *w, uint8_t *out, size_t *n)
 {
@@ -256,10 +280,16 @@ enum way dns_decide(struct dns_server *d, size_t index, struct str message, bool
 
     if (index >= d->server_count || !dns_parse_query(message, &q))
         return way;
+    max = is_udp ? MIN(DNS_ANSWER_MAX, q.udp_bytes) : DNS_ANSWER_MAX;
+    *n = consul_names_answer(&d->options.consul, d->listings, message, &q, out, max);
+    if (*n > 0) {
+        d->stats.answered++;
+        d->stats.failed += (out[3] & 0xf) == DNS_SERVFAIL;
+        return WAY_ANSWER;
+    }
     e = find_entry(d, &q, &d->servers[index], w, &way);
     if (way == WAY_WAIT)
         return way;
-    max = is_udp ? MIN(DNS_ANSWER_MAX, q.udp_bytes) : DNS_ANSWER_MAX;
     if (is_about_instances(d, &q, e, &iq)) {
         if (!answer_instances(d, &iq, message, &q, w, out, max, n))
             return WAY_WAIT;
@@ -271,6 +301,8 @@ enum way dns_decide(struct dns_server *d, size_t index, struct str message, bool
     } else if (!d->servers[index].family) {
         *n = format(NULL, message, &q, out, max);
     }
+    if (q.is_plain && (!e || e->kind != DNS_SHARED)) /* that zone is the nameserver's */
+        *n = add_authority(&q, out, *n, max);
     d->stats.answered += *n > 0;
     return *n > 0 ? WAY_ANSWER : WAY_FORWARD;
 }
@@ -320,6 +352,12 @@ void dns_server_set_directory(struct dns_server *d, struct directory *services, 
         d->stale_directory = old;
     else
         part_unref(old);
+}
+
+void dns_server_set_listings(struct dns_server *d, struct listings *all)
+{
+    part_unref(d->listings);
+    d->listings = all ? part_ref(all) : NULL;
 }
 
 int dns_server_set_nameservers(struct dns_server *d, const struct addr *servers, size_t count,
@@ -441,6 +479,7 @@ static void free_server(struct reap *r)
     dns_table_free(d->table);
     dns_table_free(d->stale);
     part_unref(d->directory);
+    part_unref(d->listings);
     part_unref(d->stale_directory);
     mem_free(d->answer);
     mem_free(d->room);

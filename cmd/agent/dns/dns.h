@@ -18,6 +18,7 @@
  */
 #pragma once
 
+#include "cmd/agent/dns/consul_names.h"
 #include "mesh/base/addr.h"
 #include "mesh/base/err.h"
 #include "mesh/base/str.h"
@@ -75,6 +76,7 @@ struct dns_options {
     enum dns_finding (*find_targets)(void *arg, struct str key, struct str port,
                                      struct search_wait *w, struct dns_targets *out);
     void *arg;
+    struct consul_zone consul;
     struct inherit *inherited; /* sockets to listen at; others are bound. Read until the server is closed; may be NULL */
 };
 
@@ -96,6 +98,8 @@ bool dns_server_is_idle(const struct dns_server *d);
 void dns_server_apply(struct dns_server *d, struct dns_table *t); /* replaces the whole table */
 /* Services whose names the table leaves out; referenced, may be NULL. Without IPv6 they have no such addresses. */
 void dns_server_set_directory(struct dns_server *d, struct directory *services, bool has_ipv6);
+/* The instances behind Consul's names; referenced, NULL if they are not known. */
+void dns_server_set_listings(struct dns_server *d, struct listings *all);
 /* resolv.conf changed: the nth nameserver is again at the nth port, which capture must then be
  * told. Queries under way end as they began. On failure everything stays as it was. */
 int dns_server_set_nameservers(struct dns_server *d, const struct addr *servers, size_t count,

@@ -58,6 +58,7 @@ struct dns_server {
     struct dns_table *stale; /* replaced during on_lookup, which may still use it */
     struct directory *directory, *stale_directory; /* likewise */
     bool directory_has_ipv6;
+    struct listings *listings;
     struct dns_entry found; /* from the directory; valid until the next query */
     struct addr found_addrs[2];
     bool looking;

@@ -289,6 +289,17 @@ void names_follow_endpoints(struct names *n)
         dns_thread_renew(n->thread);
 }
 
+static void set_listings(struct dns_server *d, void *listings)
+{
+    dns_server_set_listings(d, listings);
+}
+
+void names_follow_listings(struct names *n)
+{
+    if (n->agent->settings.consul_domain.n)
+        dns_thread_call(n->thread, set_listings, n->agent->listings);
+}
+
 /* ---- interface ---- */
 
 size_t names_plan(const struct names *n, struct capture_dns *out)
@@ -402,6 +413,7 @@ struct names *names_new(struct agent_state *a, struct err *err)
                             .on_lookup = on_name_resolved,
                             .prepare = a->capture ? prepare : NULL,
                             .find_targets = find_targets,
+                            .consul = {a->settings.consul_domain, a->settings.consul_datacenter},
                             .inherited = &a->inherited,
                             .arg = n};
     struct conf_call first = {.names = n, .conf = &n->conf};
@@ -420,9 +432,10 @@ struct names *names_new(struct agent_state *a, struct err *err)
         return NULL;
     }
     dns_thread_call(n->thread, set_conf, &first); /* it has these nameservers already */
+    names_follow_listings(n);
     if (a->capture && resolved_is_used(&n->conf))
         resolved_configure_async(a->member.domain ? a->member.domain : "cluster.local",
-                                 a->settings.dns_port);
+                                 a->settings.consul_domain, a->settings.dns_port);
     if (n->changes.fd >= 0)
         watch_want(&n->changes, true, false);
     watch_conf(n);

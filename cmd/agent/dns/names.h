@@ -21,6 +21,7 @@ void names_free(struct names *n); /* NULL is fine */
 void names_retire(struct names *n);
 bool names_are_idle(const struct names *n);
 void names_apply(struct names *n);
+void names_follow_listings(struct names *n);
 /* These two accept NULL. The first is for a change of endpoints without a new snapshot. */
 void names_follow_endpoints(struct names *n);
 /* Look for what changes without an event of resolv.conf, such as a new interface. */

@@ -69,7 +69,8 @@ static int make_link(struct err *err)
     return 0;
 }
 
-int resolved_configure(const char *domain, uint16_t dns_port, struct err *err)
+int resolved_configure(const char *domain, struct str consul_domain, uint16_t dns_port,
+                       struct err *err)
 {
     static const char *const off[] = {"default-route", "llmnr", "mdns", "dnssec", "dnsovertls"};
     const struct timespec pause = {.tv_nsec = TRY_MS * 1000000L};
@@ -85,8 +86,9 @@ int resolved_configure(const char *domain, uint16_t dns_port, struct err *err)
         if (rc)
             (void)nanosleep(&pause, NULL); /* an early return is harmless */
     }
-    (void)snprintf(line, sizeof(line), "resolvectl domain " LINK " " RESOLVED_DOMAIN " ~mesh ~%s",
-                   domain);
+    (void)snprintf(line, sizeof(line),
+                   "resolvectl domain " LINK " " RESOLVED_DOMAIN " ~mesh ~%s%s%.*s", domain,
+                   consul_domain.n ? " ~" : "", STR_ARG(consul_domain));
     if (rc || run_line(line, false))
         return err_set(err, ERR_IO,
                        "systemd-resolved does not take the mesh's domains for the link " LINK);
@@ -153,6 +155,7 @@ bool resolved_is_too_old(void)
 
 struct order {
     char *domain;
+    struct str consul_domain;
     uint16_t dns_port;
 };
 
@@ -161,7 +164,7 @@ static void run_order(void *data)
     const struct order *o = data;
     struct err err;
 
-    if (is_in_our_namespace() && resolved_configure(o->domain, o->dns_port, &err))
+    if (is_in_our_namespace() && resolved_configure(o->domain, o->consul_domain, o->dns_port, &err))
         log_warn(NOT_CONFIGURED, err.text);
 }
 
@@ -170,10 +173,11 @@ static void order_free(void *data)
     struct order *o = data;
 
     mem_free(o->domain);
+    str_free(o->consul_domain);
     mem_free(o);
 }
 
-void resolved_configure_async(const char *domain, uint16_t dns_port)
+void resolved_configure_async(const char *domain, struct str consul_domain, uint16_t dns_port)
 {
     struct order *o;
     struct err err;
@@ -181,7 +185,7 @@ void resolved_configure_async(const char *domain, uint16_t dns_port)
     if (geteuid() != 0)
         return;
     o = MEM_NEW(struct order);
-    *o = (struct order){str_dup(str_from(domain)), dns_port};
+    *o = (struct order){str_dup(str_from(domain)), str_copy(consul_domain), dns_port};
     if (offload_detached(&(struct offload_job){STR("systemd-resolved"), o, run_order, order_free},
                          &err))
         log_warn(NOT_CONFIGURED, err.text);
@@ -209,8 +213,8 @@ int resolved_run(const struct args *args)
     rc = agent_settings_read(args_path(args, "config-dir", "WEFT_CONFIG_DIR", CONFIG_DIR), dir,
                              SOCKET_PATH, NULL, &s, &err);
     if (rc == 0 && s.dns && s.capture)
-        rc = agent_member_read(dir, &m, &err) || resolved_configure(m.domain, s.dns_port, &err) ? -1
-                                                                                                : 0;
+        rc = agent_member_read(dir, &m, &err) ||
+             resolved_configure(m.domain, s.consul_domain, s.dns_port, &err);
     agent_member_done(&m);
     agent_settings_done(&s);
     return rc ? command_failed(&err) : EXIT_DONE;

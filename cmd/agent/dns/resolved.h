@@ -35,10 +35,12 @@ bool resolved_is_too_old(void);
 #define RESOLVED_TOO_OLD_REMEDY                                                                    \
     "in /etc/nsswitch.conf, replace resolve with dns in the line \"hosts:\""
 
-/* Configure the link with the mesh's domain and the agent's port. This is idempotent. */
-int resolved_configure(const char *domain, uint16_t dns_port, struct err *err) MUST_USE;
+/* Configure the link with the mesh's domain, Consul's unless it is empty, and the agent's port.
+ * This is idempotent. */
+int resolved_configure(const char *domain, struct str consul_domain, uint16_t dns_port,
+                       struct err *err) MUST_USE;
 
 /* Do the same in a new thread, if the process runs as root. A failure is logged. */
-void resolved_configure_async(const char *domain, uint16_t dns_port);
+void resolved_configure_async(const char *domain, struct str consul_domain, uint16_t dns_port);
 
 int resolved_run(const struct args *args); /* weft agent resolved */

@@ -218,6 +218,13 @@ static void check_membership(const struct agent_parts *a, struct problems *p)
 
 static void check_server(const struct agent_parts *a, struct problems *p)
 {
+    const struct agent_settings *s = &a->state->settings;
+
+    if ((s->consul_api.family || s->consul_domain.n) && uplink_is_up(a->state->uplink) &&
+        !a->state->uplink->keeps_consul)
+        problems_add(p, PROBLEM_CONSUL_API,
+                     "the server's release cannot serve Consul's clients, so their queries fail "
+                     "and their services get no checks: upgrade the servers");
     if (a->state->uplink && a->state->uplink->is_diverged)
         problems_add(p, PROBLEM_SERVER_DIVERGED,
                      "the server's database is older than this host's state, so the host keeps "

@@ -1,0 +1,37 @@
+/* The routes of Consul's discovery API, and their answers as JSON. These functions are pure.
+ *
+ * Flow:      reader.c reads a query, and writes its answer again whenever the listings change.
+ * Ownership: a query points into the arena that it was read with.
+ */
+#pragma once
+
+#include "mesh/catalog/listing.h"
+
+/* Limit (Hosts): Size of an answer of Consul's discovery API. If exceeded: 500. */
+#define ANSWER_BYTES_MAX (64u << 20)
+
+struct answer_route;
+
+struct consul_query {
+    const struct answer_route *route;
+    struct str subject; /* the service, node or state in the path */
+    struct str *tags;   /* an instance needs all of them */
+    size_t tag_count;
+    bool wants_passing;
+    uint64_t index;  /* of the answer that the client has; 0: none */
+    int64_t wait_ms; /* 0: not given */
+    struct str datacenter;
+};
+
+/* Read a request's path with its query string. Returns ERR_MISSING for a path without a route, and
+ * ERR_INVALID for a parameter that is wrong or not supported. */
+int answers_read_query(struct str path, struct str datacenter, struct arena *a,
+                       struct consul_query *out, struct err *err) MUST_USE;
+
+/* Write the answer. Returns false if it is not known, for which `all` may be NULL. */
+bool answers_write(const struct consul_query *q, const struct listings *all, struct buf *out);
+
+/* Write Consul's answer `theirs`, and add what only `ours` has. Returns false if `theirs` is no
+ * answer to this query. */
+bool answers_merge(const struct consul_query *q, struct str theirs, struct str ours,
+                   struct buf *out);

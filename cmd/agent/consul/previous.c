@@ -1,0 +1,199 @@
+#include "cmd/agent/consul/previous.h"
+
+#include "cmd/agent/consul/answers.h"
+#include "mesh/base/mem.h"
+#include "mesh/os/problems.h"
+
+#define ANSWER_MS 10000 /* besides the time for which Consul may hold a request */
+/* Limit (Hosts): Writes that wait to be repeated at `consul_previous`.
+ * If exceeded: Further ones are not repeated, and `weft status` reports it. */
+#define QUEUED_MAX 4096u
+
+enum { NOTE_SEND = 1 };
+
+struct queued_write {
+    struct list_node link;
+    struct arena arena;
+    struct fetch_request request;
+};
+
+struct previous_consul {
+    struct agent_state *agent;
+    struct task task;
+    struct timer retry;
+    struct list_node queue;
+    size_t queued;
+    struct fetch *sending; /* the first of the queue */
+    struct problem *problem;
+};
+
+/* The result points into `a`. */
+static struct fetch_request request_of(const struct previous_consul *p,
+                                       const struct serve_request *r, struct str path,
+                                       struct arena *a)
+{
+    static const struct str tokens[] = {STR_INIT("x-consul-token"), STR_INIT("authorization")};
+    const struct agent_settings *s = &p->agent->settings;
+    struct http_field *fields = ARENA_ARRAY(a, COUNT(tokens), struct http_field);
+    struct fetch_request out = {.server = {.addrs = &s->consul_previous, .addr_count = 1},
+                                .method = arena_str(a, r->method),
+                                .path = arena_str(a, path),
+                                .fields = fields,
+                                .body = arena_str(a, r->body),
+                                .answer_max = ANSWER_BYTES_MAX,
+                                .timeout_ms = ANSWER_MS,
+                                .connect_ms = ANSWER_MS};
+    struct str value;
+
+    out.server.mark = s->marks.own;
+    for (size_t i = 0; i < COUNT(tokens); i++) {
+        if (http_get(r->head, tokens[i], &value))
+            fields[out.field_count++] = (struct http_field){tokens[i], arena_str(a, value)};
+    }
+    return out;
+}
+
+struct fetch *previous_ask(struct previous_consul *p, const struct serve_request *r,
+                           struct str path, int64_t wait_ms, fetch_fn *done, void *arg)
+{
+    struct fetch_request request;
+    struct fetch *f;
+    struct arena a;
+
+    arena_init(&a);
+    request = request_of(p, r, path, &a);
+    request.timeout_ms += wait_ms + wait_ms / 16; /* Consul adds up to a sixteenth */
+    f = fetch_start(p->agent->loop, &request, done, arg);
+    arena_done(&a);
+    return f;
+}
+
+void previous_report(struct previous_consul *p, const char *failure)
+{
+    if (!failure) {
+        problem_clear(&p->problem);
+        return;
+    }
+    problem_raise(&p->problem, PROBLEM_CONSUL_API,
+                  "the Consul at consul_previous does not answer, so queries fail and "
+                  "registrations do not reach it: %s; start it, or remove consul_previous from "
+                  "agent.ini if all hosts have moved",
+                  failure);
+}
+
+void previous_pass_answer(struct serve_request *r, const struct fetch_answer *answer)
+{
+    struct str type = STR("text/plain");
+    struct arena a;
+
+    arena_init(&a);
+    for (size_t i = 0; i < answer->head->count; i++) {
+        const struct http_field *f = &answer->head->fields[i];
+
+        if (str_starts(f->name, STR("x-consul-")))
+            serve_header(r, arena_str(&a, f->name).p, f->value);
+    }
+    (void)http_get(answer->head, STR("content-type"), &type);
+    serve_answer(r, answer->status, arena_str(&a, type).p, answer->body);
+    arena_done(&a);
+}
+
+/* ---- writes ---- */
+
+static struct queued_write *first_write(const struct previous_consul *p)
+{
+    return CONTAINER(p->queue.next, struct queued_write, link);
+}
+
+static void drop_first(struct previous_consul *p)
+{
+    struct queued_write *w = first_write(p);
+
+    list_remove(&w->link);
+    arena_done(&w->arena);
+    mem_free(w);
+    p->queued--;
+}
+
+/* Consul also refuses to remove or update what it does not have, which does no harm. */
+static bool is_harmful(const struct fetch_request *request, unsigned status)
+{
+    return status == 403 ||
+           (status >= 300 && str_ends(http_path_only(request->path), STR("/register")));
+}
+
+static void on_repeated(void *arg, const struct fetch_answer *answer, const struct err *err)
+{
+    struct previous_consul *p = arg;
+
+    p->sending = NULL;
+    previous_report(p, err ? err->text : NULL);
+    if (err) {
+        timer_in(&p->retry, PREVIOUS_RETRY_MS);
+        return;
+    }
+    if (is_harmful(&first_write(p)->request, answer->status))
+        problem_raise_for(PROBLEM_HOLD_MS, PROBLEM_CONSUL_API,
+                          "the Consul at consul_previous has refused a registration with status "
+                          "%u, so hosts that have not moved miss it; see Consul's log, and "
+                          "register the service again",
+                          answer->status);
+    drop_first(p);
+    task_wake(&p->task, NOTE_SEND);
+}
+
+static void send_next(struct task *t, unsigned notes)
+{
+    struct previous_consul *p = CONTAINER(t, struct previous_consul, task);
+
+    (void)notes;
+    timer_stop(&p->retry);
+    if (!p->sending && p->queued > 0)
+        p->sending = fetch_start(p->agent->loop, &first_write(p)->request, on_repeated, p);
+}
+
+void previous_repeat(struct previous_consul *p, const struct serve_request *r)
+{
+    struct queued_write *w;
+
+    if (p->queued == QUEUED_MAX) {
+        problem_raise_for(PROBLEM_HOLD_MS, PROBLEM_CONSUL_API,
+                          "too many writes wait for the Consul at consul_previous, so some are "
+                          "lost there; start it, and register this host's services again");
+        return;
+    }
+    w = MEM_NEW(struct queued_write);
+    arena_init(&w->arena);
+    w->request = request_of(p, r, r->head->path, &w->arena);
+    list_push(&p->queue, &w->link);
+    if (p->queued++ == 0)
+        task_wake(&p->task, NOTE_SEND);
+}
+
+struct previous_consul *previous_new(struct agent_state *a)
+{
+    struct previous_consul *p;
+
+    if (!a->settings.consul_previous.family)
+        return NULL;
+    p = MEM_NEW(struct previous_consul);
+    p->agent = a;
+    list_init(&p->queue);
+    task_init(&p->task, a->loop, send_next);
+    timer_init(&p->retry, &p->task, NOTE_SEND);
+    return p;
+}
+
+void previous_free(struct previous_consul *p)
+{
+    if (!p)
+        return;
+    if (p->sending)
+        fetch_cancel(p->sending);
+    while (p->queued > 0)
+        drop_first(p);
+    problem_clear(&p->problem);
+    timer_stop(&p->retry);
+    task_forget(&p->task);
+    mem_free(p);
+}

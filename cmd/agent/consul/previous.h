@@ -1,0 +1,30 @@
+/* The Consul that still runs while a fleet moves in: the setting consul_previous.
+ *
+ * Hosts that have not moved read only Consul's catalog, so every registration is repeated there.
+ * Hosts that have moved get what either catalog has (reader.c).
+ *
+ * Flow:      writes are repeated in their order, each until Consul answers. A request carries the
+ *            client's token.
+ * Errors:    no answer, a refused registration and a full queue are problems of `weft status`.
+ * Threads:   the control thread.
+ */
+#pragma once
+
+#include "cmd/agent/state/state.h"
+#include "proxy/rpc/fetch.h"
+#include "proxy/rpc/serve.h"
+
+#define PREVIOUS_RETRY_MS 1000
+
+struct previous_consul *previous_new(struct agent_state *a); /* NULL without the setting */
+void previous_free(struct previous_consul *p);               /* NULL is fine */
+
+/* Send a client's request to this path. `wait_ms` is how long Consul may hold it. */
+struct fetch *previous_ask(struct previous_consul *p, const struct serve_request *r,
+                           struct str path, int64_t wait_ms, fetch_fn *done, void *arg);
+/* Report why Consul has not answered, or with NULL that it has. */
+void previous_report(struct previous_consul *p, const char *failure);
+/* Pass Consul's answer to the client. */
+void previous_pass_answer(struct serve_request *r, const struct fetch_answer *answer);
+
+void previous_repeat(struct previous_consul *p, const struct serve_request *r);

@@ -1,0 +1,205 @@
+#include "cmd/agent/dns/consul_names.h"
+
+#include "mesh/base/random.h"
+#include "mesh/base/text.h"
+#include "mesh/catalog/listing.h"
+#include "mesh/format/dns.h"
+
+enum name_kind { NAME_OTHER, NAME_SERVICE, NAME_NODE, NAME_ADDRESS };
+
+struct consul_name {
+    enum name_kind kind;
+    struct str name, tag;
+};
+
+/* ---- names ---- */
+
+/* Remove ".END" from the name. Returns false if it does not end so. */
+static bool cut_end(struct str *name, struct str end)
+{
+    if (name->n < end.n + 2 || name->p[name->n - end.n - 1] != '.' ||
+        !str_eq_nocase(str_sub(*name, name->n - end.n, end.n), end))
+        return false;
+    name->n -= end.n + 1;
+    return true;
+}
+
+/* Read _NAME._TAG, the form of RFC 2782. */
+static bool read_underscores(struct str text, struct consul_name *out)
+{
+    struct str name;
+
+    if (!str_cut(&text, '.', &name) || !str_starts(name, STR("_")) || !str_starts(text, STR("_")) ||
+        str_has(text, '.'))
+        return false;
+    *out = (struct consul_name){.kind = NAME_SERVICE, .name = str_sub(name, 1, name.n)};
+    if (!str_eq(text, STR("_tcp")))
+        out->tag = str_sub(text, 1, text.n);
+    return true;
+}
+
+/* A tag may have dots. */
+static struct consul_name read_service(struct str text)
+{
+    struct consul_name n = {.kind = NAME_SERVICE, .name = text};
+    struct str label;
+
+    if (read_underscores(text, &n))
+        return n;
+    while (str_cut(&n.name, '.', &label))
+        n.tag = str_sub(text, 0, text.n - n.name.n - 1);
+    return n;
+}
+
+/* `text` is without datacenter and domain. */
+static struct consul_name read_relative(struct str text)
+{
+    struct consul_name n = {.kind = NAME_OTHER};
+
+    if (cut_end(&text, STR("service")))
+        return read_service(text);
+    if (cut_end(&text, STR("node")))
+        return (struct consul_name){.kind = NAME_NODE, .name = text};
+    if (cut_end(&text, STR("addr")))
+        return (struct consul_name){.kind = NAME_ADDRESS, .name = text};
+    (void)read_underscores(text, &n);
+    return n;
+}
+
+static struct consul_name read_name(const struct consul_zone *zone, struct str text)
+{
+    struct str local;
+
+    if (!cut_end(&text, zone->domain))
+        return (struct consul_name){.kind = NAME_OTHER};
+    local = text;
+    if (cut_end(&local, zone->datacenter))
+        return read_relative(local);
+    if (cut_end(&local, STR("dc")) && cut_end(&local, zone->datacenter))
+        return read_relative(local);
+    return read_relative(text);
+}
+
+static bool read_hex(struct str text, struct addr *out)
+{
+    *out = (struct addr){.family = text.n == 8 ? 4 : 6};
+    return hex_decode(text, out->ip, out->family == 4 ? 4 : 16);
+}
+
+static bool find_host(const struct listings *all, struct str host, struct addr *out)
+{
+    const struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(&all->by_key, &i));) {
+        const struct listing *l = e->value;
+
+        for (size_t k = 0; k < l->count; k++) {
+            if (!str_eq_nocase(l->instances[k].host, host))
+                continue;
+            *out = l->instances[k].host_address;
+            return true;
+        }
+    }
+    return false;
+}
+
+/* ---- answers ---- */
+
+static struct dns_target target_of(const struct consul_zone *zone,
+                                   const struct listed_instance *one, struct arena *a)
+{
+    struct dns_target t = {.name = one->address, .addr = one->at, .priority = 1};
+    const struct str hex = arena_hex(a, one->at.ip, one->at.family == 4 ? 4 : 16);
+
+    t.weight =
+        (uint16_t)(one->status == LISTED_WARNING ? one->warning_weight : one->passing_weight);
+    if (one->at.family)
+        t.name = arena_printf(a, "%.*s.addr.%.*s.%.*s", STR_ARG(hex), STR_ARG(zone->datacenter),
+                              STR_ARG(zone->domain));
+    return t;
+}
+
+/* Collect the instances that serve, in random order, and return their number. */
+static size_t collect(const struct consul_zone *zone, const struct listing *l, struct str tag,
+                      struct arena *a, struct dns_target *out)
+{
+    size_t count = 0;
+
+    for (const struct listed_instance *one = l->instances; one < l->instances + l->count; one++) {
+        size_t at = (size_t)(random_u64() % (count + 1));
+
+        if (one->status == LISTED_CRITICAL || (tag.n && !listed_has_tag(one, tag)))
+            continue;
+        out[count++] = out[at];
+        out[at] = target_of(zone, one, a);
+    }
+    return count;
+}
+
+/* Copy each address once, and return their number. */
+static size_t distinct_addresses(const struct dns_target *targets, size_t count, struct addr *out)
+{
+    struct map seen;
+    size_t n = 0;
+
+    map_init(&seen);
+    for (size_t i = 0; i < count; i++) {
+        if (!map_put(&seen, targets[i].name, &seen))
+            out[n++] = targets[i].addr;
+    }
+    map_done(&seen);
+    return n;
+}
+
+static size_t answer_service(const struct consul_zone *zone, const struct listing *l,
+                             struct str tag, struct str message, const struct dns_query *q,
+                             uint8_t *out, size_t max)
+{
+    struct dns_target *targets;
+    struct addr *addrs;
+    struct arena a;
+    size_t count, n;
+
+    if (!l->is_known)
+        return dns_format_failure(message, out, max);
+    arena_init(&a);
+    targets = ARENA_ARRAY(&a, l->count + 1, struct dns_target);
+    addrs = ARENA_ARRAY(&a, l->count + 1, struct addr);
+    count = collect(zone, l, tag, &a, targets);
+    if (count > 0 && q->type == DNS_SRV)
+        n = dns_format_targets(message, q, targets, count, 0, out, max);
+    else
+        n = dns_format_answer(message, q, count ? DNS_NOERROR : DNS_NXDOMAIN, addrs,
+                              distinct_addresses(targets, count, addrs), 0, out, max);
+    arena_done(&a);
+    return n;
+}
+
+static size_t answer(const struct consul_zone *zone, const struct listings *all, struct str message,
+                     const struct dns_query *q, uint8_t *out, size_t max)
+{
+    const struct consul_name n = read_name(zone, (struct str){q->name, q->name_bytes});
+    const struct listing *l;
+    struct addr at;
+
+    if (n.kind == NAME_OTHER)
+        return 0;
+    if (n.kind != NAME_ADDRESS && !all)
+        return dns_format_failure(message, out, max);
+    if (n.kind == NAME_SERVICE) {
+        l = listings_find(all, n.name);
+        return l ? answer_service(zone, l, n.tag, message, q, out, max) : 0;
+    }
+    if (n.kind == NAME_NODE ? !find_host(all, n.name, &at) : !read_hex(n.name, &at))
+        return 0;
+    return dns_format_answer(message, q, DNS_NOERROR, &at, 1, 0, out, max);
+}
+
+size_t consul_names_answer(const struct consul_zone *zone, const struct listings *all,
+                           struct str message, const struct dns_query *q, uint8_t *out, size_t max)
+{
+    if (zone->domain.n == 0 || !q->is_plain || q->class != DNS_IN || q->edns_version != 0)
+        return 0;
+    return dns_add_authority(q, zone->domain.n, 0, out, answer(zone, all, message, q, out, max),
+                             max);
+}

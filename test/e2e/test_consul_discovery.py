@@ -1,0 +1,430 @@
+"""Consul's discovery API and DNS names. The long cases put the same services into a real Consul and
+into weft, and compare what real clients get; they also run docs/guides/consul.md.
+"""
+
+import concurrent.futures
+import http.client
+import json
+import re
+import subprocess
+import threading
+import time
+
+import pytest
+
+import conda
+from conftest import APP
+from mesh import NAMESERVER, ROOT, Mesh, binary, wait_until
+from test_guides import steps
+
+WEFT, CONSUL = 8510, 8500
+TRAEFIK = ["traefik.enable=true", "traefik.http.routers.web.rule=Host(`web.example`)"]
+
+
+def call(host, path, body=None, port=WEFT):
+    """(status, index, answer) of a GET, or of a PUT if there is a body."""
+
+    def run():
+        host.enter()
+        c = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
+        try:
+            c.request("GET" if body is None else "PUT", f"/v1/{path}", None if body is None else json.dumps(body))
+            r = c.getresponse()
+            text = r.read().decode()
+            return r.status, r.getheader("x-consul-index"), json.loads(text) if text[:1] in ("[", "{") else text
+        except http.client.HTTPException as e:
+            raise OSError(str(e)) from e
+        finally:
+            c.close()
+
+    with concurrent.futures.ThreadPoolExecutor(1) as thread:
+        return thread.submit(run).result()
+
+
+def put(host, path, body="", port=WEFT):
+    status, _, text = call(host, f"agent/{path}", body or {}, port)
+    assert status == 200, text
+
+
+def ids(host, query="web?passing", port=WEFT):
+    status, _, rows = call(host, f"health/service/{query}", port=port)
+    return sorted(row["Service"]["ID"] for row in rows) if status == 200 else status
+
+
+def dig(host, name, kind="A", *where):
+    """(status, records, the type of the authority). An SRV record has its target's address."""
+    done = host.run("kdig", "+tcp", "+timeout=10", *where, name, kind)
+    assert done.returncode == 0 and "malformed" not in done.stdout + done.stderr, done
+    text = done.stdout
+    parts = {
+        section: [line.split() for line in lines.splitlines()]
+        for section, lines in re.findall(r";; (\w+) SECTION:\n((?:[^;\n].*\n)+)", text)
+    }
+    addresses = {r[0]: r[4] for r in parts.get("ADDITIONAL", []) if r[3] in ("A", "AAAA")}
+    records = sorted(" ".join([r[1], *r[4:-1], addresses.get(r[-1], r[-1])]) for r in parts.get("ANSWER", []))
+    return re.search(r"status: (\w+)", text)[1], records, [f"{r[0]} {r[3]}" for r in parts.get("AUTHORITY", [])]
+
+
+def restart(host):
+    """As systemctl restart does: the new agent takes over from the old one."""
+    host.agent = host.start(f"agent-{time.monotonic_ns()}", binary(), "agent", "run", "--replace")
+    wait_until("the new agent has taken over", lambda: "took over from the agent" in host.agent.text())
+
+
+def definitions(mesh):
+    """(host, definition) of each instance. web3 is critical, and web4 warns."""
+    a, b = mesh["a"], mesh["b"]
+    for host, number, tags, status in (
+        (a, 1, ["v1", *TRAEFIK], "passing"),
+        (b, 2, ["v2", *TRAEFIK], "passing"),
+        (b, 3, ["v3", *TRAEFIK], "critical"),
+        (b, 4, ["v2", *TRAEFIK], "warning"),
+    ):
+        yield host, {
+            "ID": f"web{number}",
+            "Name": "web",
+            "Tags": tags,
+            "Address": host.ip4 if number % 2 else "",
+            "Port": 8080 + number,
+            "Meta": {"number": str(number)},
+            "Weights": {"Passing": 256 * number, "Warning": 256},
+            "Check": {"TTL": "1h", "Status": status},
+        }
+    yield a, {"ID": "db", "Name": "db", "Address": "10.77.0.200", "Port": 5432}  # only listed
+
+
+def start_consul(host, server=None):
+    program = conda.program("consul", "consul")
+    role = ["-retry-join", server.ip4] if server else ["-server", "-bootstrap"]
+    (host.dir / "consul.d").mkdir(exist_ok=True)
+    host.env["PATH"] = f"{program.parent}:{host.env['PATH']}"
+    host.start(
+        "consul",
+        *(program, "agent", *role, "-node", host.name, "-bind", host.ip4),
+        *("-data-dir", host.dir / "consul", "-config-dir", host.dir / "consul.d"),
+        *("-hcl", "disable_update_check = true", "-hcl", "performance { raft_multiplier = 1 }"),
+    )
+    wait_until(f"Consul on {host.name} has a leader", lambda: call(host, "catalog/nodes", port=CONSUL)[0] == 200, 60)
+
+
+@pytest.fixture(scope="module")
+def fleet():
+    with Mesh() as mesh:
+        mesh.server()
+        for name in ("a", "b"):
+            mesh.host(name).settings(consul_api=f"127.0.0.1:{WEFT}", consul_domain="consul")
+            mesh[name].join(services="web,db,cache")
+        for host, definition in definitions(mesh):
+            put(host, "service/register", definition)
+        for host in mesh.agents():
+            wait_until("all are listed", lambda h=host: len(ids(h, "web")) == 4 and ids(h) == ["web1", "web2"])
+            wait_until("db is listed", lambda h=host: ids(h, "db") == ["db"])
+        yield mesh
+
+
+def test_names_lead_to_the_instances_that_serve(fleet):
+    a, b = fleet["a"], fleet["b"]
+    assert dig(a, "web.service.consul") == ("NOERROR", [f"0 {a.ip4}", f"0 {b.ip4}"], [])
+    assert dig(a, "v2.web.service.dc1.consul", "SRV")[1] == [f"0 1 256 8084 {b.ip4}", f"0 1 512 8082 {b.ip4}"]
+    assert dig(a, "v3.web.service.consul") == ("NXDOMAIN", [], ["consul. SOA"])
+    assert dig(b, "db.service.consul")[1] == ["0 10.77.0.200"]
+    with open(fleet.dir / "names", "a") as names:
+        names.write("10.77.0.201 old.service.consul\n")
+    assert b.resolve("old.service.consul") == ["10.77.0.201"]
+
+
+def test_a_negative_answer_for_a_mesh_name_has_an_soa(fleet):
+    a = fleet["a"]
+    assert dig(a, "web.mesh", "MX") == ("NOERROR", [], ["mesh. SOA"])
+    assert dig(a, "web", "MX", "+edns") == ("NOERROR", [], ["web. SOA"])
+    assert dig(a, "nobody.web.default.svc.cluster.local") == ("NXDOMAIN", [], ["cluster.local. SOA"])
+
+
+def test_a_waiting_query_ends_when_its_own_answer_changes(fleet, record_property):
+    a, b = fleet["a"], fleet["b"]
+    index = call(a, "health/service/web?passing")[1]
+    with concurrent.futures.ThreadPoolExecutor() as threads:
+        web = threads.submit(call, a, f"health/service/web?passing&index={index}")
+        db = threads.submit(call, a, f"health/service/db?index={index}&wait=3s")
+        wait_until("both wait", lambda: a.run("ss", "-Htn", f"dport = :{WEFT}").stdout.count("ESTAB") == 2)
+        assert not web.done()
+        began = time.monotonic()
+        put(b, "check/pass/service:web3")
+        _, later, rows = web.result()
+        record_property("figure", f"a change reached a waiting client in {time.monotonic() - began:.2f} s")
+        assert int(later) > int(index) and len(rows) == 3
+        assert db.result()[0] == 200
+    put(b, "check/fail/service:web3")
+    wait_until("it is critical again", lambda: ids(a) == ["web1", "web2"])
+
+
+def test_bad_queries_get_a_reason(fleet):
+    a = fleet["a"]
+    assert call(a, "health/service/web?filter=x") == (400, None, "weft does not support the parameter filter")
+    assert call(a, "catalog/services?dc=dc2")[0] == 400
+    assert call(a, "health/connect/web")[0] == 501
+    assert ids(a, "nobody") == []
+
+
+def test_without_a_server_a_list_is_the_last_one_or_none(fleet):
+    a = fleet["a"]
+    new = fleet.host("new").join()
+    new.agent.stop()
+    a.agent.stop()  # it saves its state
+    fleet.server_process.stop()
+    try:
+        a.start_agent()
+        assert len(ids(a, "web")) >= 3
+        new.settings(consul_api=f"127.0.0.1:{WEFT}", consul_domain="consul").start_agent()
+        assert ids(new, "web?wait=100ms") == ids(new, "nobody?wait=100ms") == 500
+        assert dig(new, "web.service.consul")[0] == "SERVFAIL"
+    finally:
+        fleet.start_server()
+    assert len(ids(new, "web?wait=50s")) >= 3
+    for host in fleet.agents():
+        wait_until("all serve again", lambda h=host: ids(h) == ["web1", "web2"])
+
+
+def test_a_previous_consul_gets_the_writes_and_adds_its_instances(fleet):
+    """A small server stands in for Consul; a long case uses the real one."""
+    host = fleet.host("moving")
+    host.settings(consul_api=f"127.0.0.1:{WEFT}", consul_previous=f"127.0.0.1:{CONSUL}").join(services="web,db,cache")
+    assert ids(host, "web?wait=200ms") == 500
+    put(host, "service/register", {"Name": "cache", "Port": 6379})
+    wait_until("status says so", lambda: "consul_previous" in host.weft("status").stdout)
+    host.app("consul", CONSUL, "-c", STAND_IN)
+    wait_until("the write is repeated", lambda: '"cache"' in host.apps["consul"].text())
+    assert ids(host) == ["old", "web1", "web2"]
+    assert call(host, "kv/key") == (200, "7", "value")
+    assert call(host, "health/service/secret")[::2] == (403, "denied")
+    assert "consul_previous" not in host.weft("status").stdout
+
+
+STAND_IN = """
+import http.server, json
+OLD = json.dumps([{"Node": {"Node": "old"}, "Service": {"ID": "old"}}])
+class Consul(http.server.BaseHTTPRequestHandler):
+    def send(self, status, text):
+        self.send_response(status)
+        self.send_header("X-Consul-Index", "7")
+        self.send_header("Content-Length", str(len(text)))
+        self.end_headers()
+        self.wfile.write(text.encode())
+    def do_GET(self):
+        self.send(*(403, "denied") if "secret" in self.path else (200, "value" if "/kv/" in self.path else OLD))
+    def do_PUT(self):
+        print(self.rfile.read(int(self.headers["content-length"])).decode(), flush=True)
+        self.send(200, "")
+http.server.ThreadingHTTPServer(("127.0.0.1", 8500), Consul).serve_forever()
+"""
+
+
+# ---- beside the real Consul ----
+
+PROMETHEUS = """scrape_configs:
+- {job_name: all, consul_sd_configs: [{server: "127.0.0.1:PORT", services: [web, db], refresh_interval: 1s}]}
+"""
+HAPROXY = """global
+    stats socket NAME.sock
+defaults
+    timeout connect 5s
+    timeout client 30s
+    timeout server 30s
+resolvers names
+    nameserver one SERVER
+    accepted_payload_size 8192
+    hold obsolete 1s
+frontend front
+    bind unix@NAME-front.sock
+    default_backend web
+backend web
+    server-template web 8 _web._tcp.service.consul resolvers names resolve-opts allow-dup-ip init-addr none
+"""
+# The nodes of weft have no meta keys.
+OTHER_LABELS = re.compile("__meta_consul_metadata_")
+
+
+class Clients:
+    """One of each program on a host, which follows either Consul or weft."""
+
+    def __init__(self, host, port):
+        self.host, self.port, self.name = host, port, f"clients-{port}"
+        self.dns = ["@127.0.0.1", "-p", "8600"] if port == CONSUL else []
+        host.start(
+            f"traefik-{port}",
+            conda.program("traefik", "traefik"),
+            *("--api.insecure", f"--entrypoints.traefik.address=127.0.0.1:{port + 1000}"),
+            *(f"--entrypoints.web.address=127.0.0.1:{port + 2000}", "--global.checknewversion=false"),
+            f"--providers.consulcatalog.endpoint.address=127.0.0.1:{port}",
+            *("--providers.consulcatalog.watch", "--providers.consulcatalog.exposedbydefault=false"),
+            "--providers.providersthrottleduration=100ms",
+        )
+        (host.dir / f"{self.name}.yml").write_text(PROMETHEUS.replace("PORT", str(port)))
+        host.start(
+            f"prometheus-{port}",
+            conda.program("prometheus", "prometheus"),
+            *(f"--config.file={self.name}.yml", f"--storage.tsdb.path={self.name}"),
+            f"--web.listen-address=127.0.0.1:{port + 3000}",
+        )
+        server = "127.0.0.1:8600" if port == CONSUL else f"{NAMESERVER}:53"
+        (host.dir / f"{self.name}.cfg").write_text(
+            HAPROXY.replace("SERVER", server).replace("NAME", str(host.dir / self.name))
+        )
+        host.start(f"haproxy-{port}", "haproxy", "-db", "-f", f"{self.name}.cfg")
+        watch = (
+            "consul",
+            "watch",
+            f"-http-addr=127.0.0.1:{port}",
+            "-type=service",
+            "-service=web",
+            "-passingonly=true",
+        )
+        host.start(f"watch-{port}", *watch, f"cat > {self.name}.json")
+
+    def traefik(self):
+        service = self.host.http(f"http://127.0.0.1:{self.port + 1000}/api/http/services/web@consulcatalog").json()
+        return sorted(server["url"] for server in service["loadBalancer"]["servers"])
+
+    def prometheus(self):
+        targets = self.host.http(f"http://127.0.0.1:{self.port + 3000}/api/v1/targets").json()["data"]["activeTargets"]
+        labels = [{k: v for k, v in t["discoveredLabels"].items() if not OTHER_LABELS.match(k)} for t in targets]
+        return sorted(labels, key=lambda one: one["__address__"])
+
+    def haproxy(self):
+        ask = "import socket, sys; s = socket.socket(socket.AF_UNIX); s.connect(sys.argv[1]); "
+        ask += "s.send(b'show servers state web\\n'); print(s.makefile().read())"
+        text = subprocess.run(
+            ["python3", "-c", ask, self.host.dir / f"{self.name}.sock"], capture_output=True, text=True
+        ).stdout
+        rows = [line.split() for line in text.splitlines() if " web" in line]
+        return sorted((row[4], row[18], row[7]) for row in rows if row[5] == "2")  # address, port and weight
+
+    def watch(self):
+        rows = json.loads((self.host.dir / f"{self.name}.json").read_text())
+        members = ("ID", "Service", "Tags", "Address", "Port", "Meta", "Weights")
+        return [(r["Node"]["Node"], r["Node"]["Address"], *(r["Service"][m] for m in members)) for r in rows]
+
+    def names(self):
+        names = "web.service v2.web.service.dc1 v3.web.service _web._tcp.service _web._v1.service db.service b.node"
+        return [
+            dig(self.host, f"{name}.consul", kind, *self.dns)
+            for name in names.split()
+            for kind in (("SRV",) if name[0] == "_" else ("A",) if "node" in name else ("A", "AAAA", "SRV"))
+        ]
+
+
+def compare(real, ours, counts):
+    """Wait until each client has that many results from Consul, and the same ones from weft."""
+    for client, count in counts.items():
+
+        def is_same(client=client, count=count):
+            want, got = getattr(real, client)(), getattr(ours, client)()
+            if want != got or len(want) != count:
+                raise ValueError(f"Consul gives {len(want)}:\n{want}\nand weft:\n{got}")
+            return True
+
+        wait_until(f"{client} gets the same", is_same, 60, every=0.5)
+
+
+@pytest.mark.takes_long
+def test_real_clients_get_the_same_from_consul_and_from_weft(fleet):
+    a, b = fleet["a"], fleet["b"]
+    start_consul(a)
+    start_consul(b, a)
+    for host, definition in definitions(fleet):
+        put(host, "service/register", definition, CONSUL)
+    real, ours = Clients(a, CONSUL), Clients(a, WEFT)
+    compare(real, ours, {"traefik": 3, "prometheus": 5, "haproxy": 3, "watch": 2, "names": 15})
+    for port in (CONSUL, WEFT):
+        put(b, "check/pass/service:web3", port=port)
+        put(b, "check/fail/service:web4", port=port)
+        put(a, "service/deregister/web1", port=port)
+    compare(real, ours, {"traefik": 2, "prometheus": 4, "haproxy": 2, "watch": 2, "names": 15})
+
+
+class Template(threading.Thread):
+    """Follows the passing instances of web, as a template does, at the port that the host uses."""
+
+    def __init__(self, host):
+        super().__init__(daemon=True)
+        self.host, self.port, self.lists, self.is_over = host, CONSUL, [], False
+        self.start()
+
+    def run(self):
+        index = "0"
+        while not self.is_over:
+            try:
+                status, index, rows = call(
+                    self.host, f"health/service/web?passing&wait=1s&index={index}", port=self.port
+                )
+                self.lists.append(sorted(r["Node"]["Address"] for r in rows) if status == 200 else status)
+            except OSError as e:
+                self.lists.append(str(e))
+
+
+def follow(host, part, addresses):
+    """Run a part of the guide on this host."""
+    for _, command, expected in part:
+        if command == "systemctl restart weft-agent":
+            restart(host)
+            continue
+        command = command.replace("/etc/weft", str(host.config)).replace("/etc/consul.d", "consul.d")
+        text = "\n".join(expected).replace("10.0.0.11", addresses[0]).replace("10.0.0.13", addresses[1])
+        want = ".*".join(map(re.escape, text.split("…")))
+
+        def says(command=command, want=want):
+            done = host.run("sh", "-c", command)
+            if done.returncode or not re.fullmatch(want, done.stdout.strip()):
+                raise ValueError(done.stdout + done.stderr)
+            return True
+
+        wait_until(f"{host.name}# {command}", says)
+
+
+@pytest.mark.takes_long
+def test_no_template_has_a_partial_list_while_a_fleet_follows_the_guide(tmp_path):
+    parts = []
+    for text in (ROOT / "docs/guides/consul.md").read_text().split("\n### ")[1:]:
+        (tmp_path / "part.md").write_text(text)
+        parts.append(steps(tmp_path / "part.md"))
+    with Mesh() as mesh:
+        start_consul(mesh.server())
+        hosts = [mesh.host("web"), mesh.host("web2")]
+        both = [host.ip4 for host in hosts]
+        for host in hosts:
+            (host.dir / "consul.d").mkdir()
+            (host.dir / "consul.d/web.hcl").write_text(
+                'service { name = "web", port = 8080, check { http = "http://127.0.0.1:8080/", interval = "1s" } }'
+            )
+            start_consul(host.app("web", 8080, APP, NAME="web"), mesh.control)
+            host.settings().join(services="web,cache")
+        wait_until("Consul has both", lambda: ids(hosts[0], port=CONSUL) == ["web", "web"])
+        templates = [Template(host) for host in hosts]
+        for number, part in enumerate(parts):
+            for host, template in zip(hosts, templates):
+                follow(host, part, both)
+                template.port = WEFT
+                if (number, host) == (0, hosts[0]):
+                    check_both_catalogs(*hosts)
+                count = len(template.lists)
+                wait_until("the template goes on", lambda t=template, n=count: len(t.lists) > n + 2)
+        for template in templates:
+            template.is_over = True
+            template.join()
+            assert [seen for seen in template.lists if seen != both] == []
+
+
+def check_both_catalogs(moved, other):
+    """Each host sees what the other one registers, and a waiting query hears of it."""
+    put(moved, "service/register", {"ID": "new", "Name": "cache", "Port": 6379})
+    wait_until("Consul has it", lambda: ids(other, "cache", CONSUL) == ["new"])
+    wait_until("the mesh has it", lambda: "cache" in moved.mesh.control.weft("get", "services").stdout)
+    index = call(moved, "health/service/cache")[1]
+    with concurrent.futures.ThreadPoolExecutor() as threads:
+        waiting = threads.submit(call, moved, f"health/service/cache?index={index}")
+        put(other, "service/register", {"ID": "old", "Name": "cache", "Port": 6379}, CONSUL)
+        assert waiting.result()[1] != index
+    wait_until("the moved host has both", lambda: ids(moved, "cache") == ["new", "old"])
+    put(moved, "service/deregister/new")
+    put(other, "service/deregister/old", port=CONSUL)
+    wait_until("both are gone", lambda: ids(moved, "cache") == [] == ids(other, "cache", CONSUL))
