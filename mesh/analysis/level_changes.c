@@ -34,7 +34,7 @@ static void add_name(struct search *x, struct str ns, struct str name)
 /* A program that only makes calls is registered like a gateway. */
 static bool is_gateway(const struct local_service *s)
 {
-    return s->is_gateway && !model_has_callers(s);
+    return s->is_gateway && !model_has_callers(s) && !model_is_only_listed(s);
 }
 
 static void find_gateways(struct search *x)

@@ -55,7 +55,7 @@ static struct multimap_list documents(const struct withheld_search *x, enum docu
 /* A program that only calls is registered like a gateway, but does not expect to be one. */
 static void require_role(struct withheld_search *x, const struct object *o)
 {
-    if (x->s->is_gateway && !model_has_callers(x->s))
+    if (x->s->is_gateway && !model_has_callers(x->s) && !model_is_only_listed(x->s))
         require(x, o, entitlement_gateway_selector(NULL));
 }
 

@@ -163,7 +163,7 @@ static struct gateway_list list_gateways(struct api_call *c)
     for (size_t i = 0; (w = registry_workload_each(r, &i));) {
         struct gateway_instance one = {w->ns, w->service, .host = registry_host(r, w->host)};
 
-        if (w->port_count > 0 || !one.host || one.host->state != REGISTRY_ACTIVE)
+        if (w->port_count > 0 || w->consul.n || !one.host || one.host->state != REGISTRY_ACTIVE)
             continue;
         one.labels.items = ARENA_ARRAY(&c->arena, w->label_count + 1, struct label);
         for (size_t k = 0; k < w->label_count; k++)

@@ -104,7 +104,8 @@ static int find_caller(struct explanation *e, struct str name, struct err *err)
 
     e->host = registry_host_named(e->server->registry, name);
     for (size_t i = 0; !e->service.n && i < count; i++) {
-        bool is_gateway = rows[i].service.is_gateway && !model_has_callers(&rows[i].service);
+        bool is_gateway = rows[i].service.is_gateway && !model_has_callers(&rows[i].service) &&
+                          !model_is_only_listed(&rows[i].service);
 
         if (!offers(&rows[i], name) ||
             (e->host && !(is_gateway && str_eq(e->host->id, rows[i].host_id))))
@@ -136,7 +137,8 @@ static const struct local_service *find_calling_gateway(const struct explanation
     for (size_t i = 0; i < e->view.self.service_count; i++) {
         const struct local_service *s = &e->view.self.services[i];
 
-        if (s->is_gateway && !model_has_callers(s) && str_eq(s->key, e->service))
+        if (s->is_gateway && !model_has_callers(s) && !model_is_only_listed(s) &&
+            str_eq(s->key, e->service))
             return s;
     }
     return NULL;

@@ -65,14 +65,14 @@ static size_t workloads(void *arg, struct arena *a, struct known_workload **out)
 
         for (size_t k = 0; k < w->label_count; k++)
             labels[k] = (struct label){w->labels[k].name, w->labels[k].value};
-        (*out)[count++] =
-            (struct known_workload){.role = w->port_count ? ROLE_OF_SERVICE : ROLE_OF_GATEWAY,
-                                    .ns = w->ns,
-                                    .name = w->service,
-                                    .account = w->account,
-                                    .labels = {labels, w->label_count},
-                                    .ports = ports_of(w->ports, w->port_count, a),
-                                    .port_count = w->port_count};
+        (*out)[count++] = (struct known_workload){
+            .role = w->port_count || w->consul.n ? ROLE_OF_SERVICE : ROLE_OF_GATEWAY,
+            .ns = w->ns,
+            .name = w->service,
+            .account = w->account,
+            .labels = {labels, w->label_count},
+            .ports = ports_of(w->ports, w->port_count, a),
+            .port_count = w->port_count};
     }
     return count;
 }
@@ -95,7 +95,7 @@ static bool has_labels(const struct registry_workload *w, const struct labels *w
 static bool is_selected(const struct server_state *s, const struct registry_workload *w,
                         const struct object *gateway)
 {
-    return w->port_count == 0 &&
+    return w->port_count == 0 && w->consul.n == 0 &&
            has_labels(w, &((const struct gateway *)gateway->spec)->selector) &&
            (str_eq(w->ns, gateway->meta.ns) || label_grants_select_gateway(s, w, gateway));
 }

@@ -14,7 +14,8 @@ struct namesake {
 
 static struct party party_of_workload(const struct registry_workload *w)
 {
-    return (struct party){w->port_count ? PARTY_SERVICE : PARTY_GATEWAY, w->ns, w->service};
+    return (struct party){w->port_count || w->consul.n ? PARTY_SERVICE : PARTY_GATEWAY, w->ns,
+                          w->service};
 }
 
 static void add_namesake(struct parties *p, const struct registry_workload *w)
@@ -334,7 +335,7 @@ static void write_gateways(const struct registry *r, struct json_writer *w)
         struct gateway_count *g;
         struct str key;
 
-        if (one->port_count > 0)
+        if (one->port_count > 0 || one->consul.n)
             continue;
         key = model_service_key(&a, one->ns, one->service);
         g = map_get(&gateways, key);

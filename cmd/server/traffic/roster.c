@@ -155,7 +155,8 @@ static void add_workloads(struct roster *r, const struct server_state *s, struct
         roster_add_instance(
             r, host,
             (struct roster_instance){
-                .service = {w->port_count ? PARTY_SERVICE : PARTY_GATEWAY, w->ns, w->service},
+                .service = {w->port_count || w->consul.n ? PARTY_SERVICE : PARTY_GATEWAY, w->ns,
+                            w->service},
                 .name = w->instance,
                 .labels = labels_of(w, &r->arena),
                 .run = socket ? socket->text : STR_NONE,
