@@ -77,6 +77,7 @@ struct ca *ca_close(struct ca *ca); /* NULL is fine; returns NULL */
 /* Continue with another record. On failure nothing changes. */
 int ca_load(struct ca *ca, struct str record, struct err *err) MUST_USE;
 struct str ca_record(const struct ca *ca); /* the one in use */
+struct str ca_passphrase(const struct ca *ca); /* empty: there is none */
 /* Bring the folder up to the record in use. Cut short, it can be repeated. */
 int ca_write_folder(const struct ca *ca, struct err *err) MUST_USE;
 

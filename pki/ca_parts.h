@@ -53,7 +53,6 @@ struct ca {
 /* ca.c: signs the leaf on trial and verifies it, which name constraints can make fail. */
 int ca_try_leaf(const struct authority *a, const struct ca_leaf *leaf, int64_t now_ms,
                 struct err *err) MUST_USE;
-struct str ca_passphrase(const struct ca *ca);
 
 /* ca_record.c */
 extern const char *const ca_text_names[CA_TEXTS]; /* members of the record */

@@ -170,6 +170,18 @@ static int encrypt(const struct key *k, struct str passphrase, struct der *out)
     return out->rc;
 }
 
+int key_pkcs8(const struct key *k, struct buf *der, struct err *err)
+{
+    unsigned char plain[DER_MAX];
+    struct der d = {.start = plain, .p = plain + sizeof(plain)};
+
+    put_private(&d, k);
+    if (d.rc == 0)
+        buf_add(der, (struct str){(const char *)d.p, (size_t)(plain + sizeof(plain) - d.p)});
+    key_wipe(plain, sizeof(plain));
+    return d.rc == 0 ? 0 : mbed_err(err, ERR_INVALID, d.rc, "cannot write the private key");
+}
+
 int key_lock(const struct key *k, struct str passphrase, struct buf *pem, struct err *err)
 {
     unsigned char der[DER_MAX + 512];

@@ -20,5 +20,7 @@ struct key;
 bool key_is_locked(struct str pem);
 /* Any kind of key, plain or encrypted; `passphrase` may be empty. */
 struct key *key_unlock(struct str pem, struct str passphrase, struct err *err) MUST_USE;
+/* Append it without a passphrase, as PKCS #8 in DER. */
+int key_pkcs8(const struct key *k, struct buf *der, struct err *err) MUST_USE;
 /* Append it as PEM: encrypted, or plain if the passphrase is empty. */
 int key_lock(const struct key *k, struct str passphrase, struct buf *pem, struct err *err) MUST_USE;

@@ -1,0 +1,144 @@
+#include "pki/service_jwt.h"
+
+#include "mesh/base/text.h"
+#include "mesh/format/json_writer.h"
+#include "mesh/schema/identity.h"
+#include "pki/jwk.h"
+#include "pki/mbed.h"
+
+#define ALGORITHM   "RS256"
+#define SECONDS_MAX (INT64_MAX / 4000)
+
+/* ---- settings ---- */
+
+static bool has_only(struct str s, char lowest, const char *excluded)
+{
+    for (size_t i = 0; i < s.n; i++) {
+        if (s.p[i] < lowest || s.p[i] > '~' || strchr(excluded, s.p[i]))
+            return false;
+    }
+    return true;
+}
+
+/* OpenID Connect Discovery 1.0, section 3. Verifiers append a path to it, so no slash ends it. */
+int service_jwt_check_issuer(struct str url, struct err *err)
+{
+    const struct str scheme = STR("https://");
+    struct str rest = str_sub(url, scheme.n, url.n), authority = STR_NONE;
+
+    if (str_starts(url, scheme) && url.n <= SERVICE_JWT_TEXT_MAX &&
+        has_only(url, '!', "?#@\"\\<>") && !str_ends(url, STR("/")) &&
+        str_next(&rest, '/', &authority) && authority.n > 0 && authority.p[0] != ':')
+        return 0;
+    return err_set(err, ERR_INVALID,
+                   "service_jwt_issuer must be an https URL without user, query, fragment or "
+                   "final slash, such as https://id.example.com/prod");
+}
+
+int service_jwt_check_audience(struct str audience, struct err *err)
+{
+    if (audience.n > 0 && audience.n <= SERVICE_JWT_TEXT_MAX && has_only(audience, ' ', ""))
+        return 0;
+    return err_set(err, ERR_INVALID, "an audience has 1 to %u printable ASCII characters",
+                   SERVICE_JWT_TEXT_MAX);
+}
+
+/* ---- signing ---- */
+
+static void write_header(struct str key_id, struct buf *out)
+{
+    struct json_writer w = json_writer(out);
+
+    json_object(&w, NULL);
+    json_cstr(&w, "alg", ALGORITHM);
+    json_str(&w, "kid", key_id);
+    json_cstr(&w, "typ", "JWT");
+    json_end(&w);
+}
+
+static void write_claims(const struct service_jwt *c, struct buf *out)
+{
+    struct json_writer w = json_writer(out);
+
+    json_object(&w, NULL);
+    json_str(&w, "iss", c->issuer);
+    json_str(&w, "sub", c->subject);
+    json_str(&w, "aud", c->audience);
+    json_int(&w, "iat", c->issued_ms / 1000);
+    json_int(&w, "exp", c->expires_ms / 1000);
+    json_str(&w, "namespace", c->ns);
+    json_str(&w, "account", c->account);
+    json_str(&w, "host", c->host);
+    json_end(&w);
+}
+
+int service_jwt_sign(const struct service_jwt *claims, const struct key *key, struct str key_id,
+                     struct buf *out, struct err *err)
+{
+    uint8_t hash[HASH_BYTES], signature[MBEDTLS_PK_SIGNATURE_MAX_SIZE];
+    const size_t start = out->n;
+    struct buf json;
+    size_t n = 0;
+    int rc;
+
+    buf_init(&json, JWT_BYTES_MAX);
+    write_header(key_id, &json);
+    base64url_encode(out, json.p, json.n);
+    buf_addc(out, '.');
+    buf_clear(&json);
+    write_claims(claims, &json);
+    base64url_encode(out, json.p, json.n);
+    buf_done(&json);
+    hash_sha256(str_sub(buf_str(out), start, out->n), hash);
+    rc = mbedtls_pk_sign(key_mbedtls(key), MBEDTLS_MD_SHA256, hash, sizeof(hash), signature,
+                         sizeof(signature), &n MBED_AND_RANDOM);
+    if (rc)
+        return mbed_err(err, ERR_IO, rc, "cannot sign the JWT");
+    buf_addc(out, '.');
+    base64url_encode(out, signature, n);
+    return out->failed ? err_set(err, ERR_LIMIT, "the JWT is too long") : 0;
+}
+
+/* ---- reading ---- */
+
+bool service_jwt_read(struct str token, struct arena *a, struct jwt *parts,
+                      struct service_jwt *claims)
+{
+    const struct node *c;
+    int64_t issued, expires;
+
+    if (!jwt_read(token, a, parts) || !parts->claims)
+        return false;
+    c = parts->claims;
+    if (!str_int(node_text(c, "iat"), 0, SECONDS_MAX, &issued) ||
+        !str_int(node_text(c, "exp"), issued + 1, SECONDS_MAX, &expires))
+        return false;
+    *claims = (struct service_jwt){.issuer = node_text(c, "iss"),
+                                   .subject = node_text(c, "sub"),
+                                   .audience = node_text(c, "aud"),
+                                   .ns = node_text(c, "namespace"),
+                                   .account = node_text(c, "account"),
+                                   .host = node_text(c, "host"),
+                                   .issued_ms = issued * 1000,
+                                   .expires_ms = expires * 1000};
+    return claims->subject.n > 0 && claims->audience.n > 0;
+}
+
+int service_jwt_verify(const struct service_jwt_verifier *v, struct str token, struct arena *a,
+                       struct jwt *parts, struct service_jwt *claims, struct err *err)
+{
+    struct identity id;
+
+    if (!service_jwt_read(token, a, parts, claims))
+        return err_set(err, ERR_INVALID, "the token is not a JWT of a service");
+    if (!v->keys ||
+        jwk_set_verify(v->keys, parts->alg, parts->kid, parts->text, parts->signature) != JWK_GOOD)
+        return err_set(err, ERR_INVALID, "no key of this mesh has signed the token");
+    if (identity_parse(claims->subject, &id, err) || !str_eq(id.trust_domain, v->trust_domain))
+        return err_set(err, ERR_INVALID, "the token's subject is not in this trust domain");
+    if (v->now_ms >= claims->expires_ms)
+        return err_set(err, ERR_INVALID, "the token has expired");
+    if (!str_eq(claims->audience, v->audience))
+        return err_set(err, ERR_INVALID, "the token is for another audience");
+    return 0;
+}
