@@ -14,6 +14,7 @@ enum { NOTE_WAKE = 1 << STREAM_NOTE_BITS };
 enum status {
     STATUS_OK = 0,
     STATUS_INVALID_ARGUMENT = 3,
+    STATUS_PERMISSION_DENIED = 7,
     STATUS_RESOURCE_EXHAUSTED = 8,
     STATUS_UNIMPLEMENTED = 12,
     STATUS_UNAVAILABLE = 14
@@ -27,6 +28,7 @@ struct call {
     struct stream *stream;
     struct buf frame; /* the incomplete request, which may be larger than the stream's window */
     bool is_open;     /* on_open has succeeded */
+    bool has_request;
     struct reap reap;
 };
 
@@ -108,6 +110,8 @@ static void fail(struct call *c, const struct err *err)
         status = STATUS_RESOURCE_EXHAUSTED;
     else if (err->code == ERR_INVALID)
         status = STATUS_INVALID_ARGUMENT;
+    else if (err->code == ERR_DENIED)
+        status = STATUS_PERMISSION_DENIED;
     else if (err->code == ERR_MISSING && !c->is_open)
         status = STATUS_UNIMPLEMENTED;
     log_debug("a gRPC call fails: %s", err->text);
@@ -151,6 +155,7 @@ static int call_open(struct call *c, struct err *err)
     if (!str_eq(h->method, STR("POST")))
         return err_set(err, ERR_MISSING, "gRPC calls use POST");
     c->visible.path = h->path;
+    c->visible.head = h;
     if (c->server->o.on_open(&c->visible, err))
         return -1;
     c->is_open = true;
@@ -183,6 +188,8 @@ static int read_messages(struct call *c, struct err *err)
 
         if (p[0] != 0 || n > s->o.message_bytes_max)
             return err_set(err, ERR_INVALID, "a message is compressed or too long");
+        if (c->has_request && s->o.takes_one_request)
+            return err_set(err, ERR_INVALID, "this method takes only one request");
         if (!fill_frame(c, PREFIX_BYTES + n)) {
             if (s->buffered_bytes > s->o.buffered_bytes_max)
                 return err_set(err, ERR_LIMIT, "too many incomplete requests");
@@ -191,9 +198,23 @@ static int read_messages(struct call *c, struct err *err)
         if (s->o.on_message(&c->visible, str_sub(buf_str(&c->frame), PREFIX_BYTES, n), err))
             return -1;
         drop_frame(c);
+        c->has_request = true;
     }
     stream_consumed(c->stream);
+    if (c->stream->in_ended && s->o.takes_one_request && !c->has_request)
+        return err_set(err, ERR_INVALID, "the request is missing or incomplete");
     return 0;
+}
+
+static void write_responses(struct call *c)
+{
+    struct err err;
+    enum grpc_step step = c->server->o.on_writable(&c->visible, &err);
+
+    if (step == GRPC_FAILED)
+        fail(c, &err);
+    else if (step == GRPC_DONE && c->stream->in_ended)
+        finish(c, STATUS_OK, "");
 }
 
 static void call_run(struct task *t, unsigned notes)
@@ -207,10 +228,10 @@ static void call_run(struct task *t, unsigned notes)
         return;
     else if ((!c->is_open && call_open(c, &err)) || read_messages(c, &err))
         fail(c, &err);
-    else if (c->stream->in_ended)
+    else if (c->stream->in_ended && !c->server->o.takes_one_request)
         finish(c, STATUS_OK, "");
     else
-        c->server->o.on_writable(&c->visible);
+        write_responses(c);
 }
 
 static void on_stream(const struct serve_request *who, struct stream *stream)
@@ -234,8 +255,10 @@ struct grpc_server *grpc_server_new(struct loop *l, int listen_fd,
                                     const struct grpc_server_options *o)
 {
     struct grpc_server *s = MEM_NEW(struct grpc_server);
-    const struct serve_options http = {
-        .on_stream = on_stream, .owner = s, .connections_max = o->connections_max};
+    const struct serve_options http = {.on_stream = on_stream,
+                                       .owner = s,
+                                       .connections_max = o->connections_max,
+                                       .connections_per_user = o->connections_per_user};
     struct err err;
 
     s->loop = l;

@@ -454,6 +454,15 @@ static struct conn *conn_new(struct serve *s, int fd, const struct sockaddr_stor
     return c;
 }
 
+static bool exceeds_share(const struct conn *c)
+{
+    size_t limit = c->serve->o.connections_per_user, count = 0;
+
+    for (const struct conn *other = c->serve->conns; limit && other; other = other->next)
+        count += other->uid == c->uid;
+    return count > limit;
+}
+
 static void conn_accept(struct serve *s, int fd, const struct sockaddr_storage *sa)
 {
     struct conn *c = conn_new(s, fd, sa);
@@ -461,6 +470,10 @@ static void conn_accept(struct serve *s, int fd, const struct sockaddr_storage *
     struct tls *tls;
 
     io_init(&c->io, &c->task, CONN_IO_SHIFT, fd);
+    if (exceeds_share(c)) {
+        conn_close(c);
+        return;
+    }
     if (!s->tls) {
         c->local_peer = (struct serve_peer){.loop = s->loop, .uid = (uint32_t)c->uid};
         c->is_held = c->uid >= 0 && s->o.identify && !s->o.identify(&c->local_peer);

@@ -55,6 +55,7 @@ struct serve_options {
         unsigned status,
         struct buf *out); /* body of errors made here; NULL: problem+json default */
     size_t connections_max;
+    size_t connections_per_user; /* on a Unix socket; further ones are closed. 0: no limit */
     const char *server_name;
     /* May change the bound once the head is known, by path and caller; NULL: body_max. */
     void (*body_limit)(const struct serve_request *r, size_t *max);

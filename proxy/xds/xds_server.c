@@ -136,12 +136,13 @@ static int on_message(struct grpc_call *grpc, struct str message, struct err *er
     return 0;
 }
 
-static void on_writable(struct grpc_call *grpc)
+static enum grpc_step on_writable(struct grpc_call *grpc, struct err *err)
 {
     struct call *c = grpc->user;
     const struct xds_server *s = c->server;
     struct buf message;
 
+    (void)err; /* nothing fails here */
     buf_init(&message, XDS_MESSAGE_MAX * s->scale + XDS_NAME_MAX);
     while (!s->is_held && grpc_call_has_room(grpc) && xds_stream_next(c->xds, &message)) {
         if (message.failed)
@@ -152,6 +153,7 @@ static void on_writable(struct grpc_call *grpc)
         buf_clear(&message);
     }
     buf_done(&message);
+    return GRPC_GO_ON;
 }
 
 /* ---- the server ---- */
