@@ -127,6 +127,7 @@ const struct command *command_at(size_t i)
                   {provider_commands, provider_command_count},
                   {gossip_commands, gossip_command_count},
                   {ca_commands, ca_command_count},
+                  {&ca_jwks_command, 1},
                   {&passphrase_command, 1},
                   {service_commands, service_command_count},
                   {&explain_command, 1},  {&failures_command, 1},  {&tap_command, 1},  {&top_command, 1},

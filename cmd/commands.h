@@ -19,6 +19,7 @@ extern const struct command ctl_commands[];
 extern const size_t ctl_command_count;
 extern const struct command ca_commands[];
 extern const size_t ca_command_count;
+extern const struct command ca_jwks_command;
 extern const struct command login_commands[];
 extern const size_t login_command_count;
 extern const struct command provider_commands[];

@@ -6,6 +6,7 @@
 #include "cmd/server/auth/activity.h"
 #include "cmd/server/auth/throttle.h"
 #include "cmd/server/certs/acme.h"
+#include "cmd/server/certs/jwt_signer.h"
 #include "cmd/server/certs/rotation.h"
 #include "cmd/server/change/change_log.h"
 #include "cmd/server/change/change_queue.h"
@@ -113,7 +114,8 @@ int server_parts_open(struct server_parts *p, struct err *err)
     api->envoys = envoys_new(s);
     api->rotation =
         rotation_new(s, &(struct rotation_options){api->envoys, p->certify, p->arg}, err);
-    if (!api->rotation)
+    api->jwt_signer = api->rotation ? jwt_signer_new(s, err) : NULL;
+    if (!api->jwt_signer)
         return -1;
     p->authority_renewal = authority_renewal_new(s);
     s->key_holders = key_holders_new(s, api->rotation);
@@ -161,6 +163,7 @@ void server_parts_close(struct server_parts *p)
     daily_backup_free(api->daily_backup);
     key_holders_free(s->key_holders);
     authority_renewal_free(p->authority_renewal);
+    jwt_signer_free(api->jwt_signer);
     rotation_free(api->rotation);
     renewal_queue_free(api->renewals);
     gate_free(api->gate);

@@ -47,6 +47,7 @@ enum message_type {
     MESSAGE_PONG,
     MESSAGE_SERVERS,
     MESSAGE_MOVE,
+    MESSAGE_JWT_KEYS,
     /* from both */
     MESSAGE_EJECTIONS,
     MESSAGE_GOSSIP,

@@ -24,6 +24,7 @@ struct api {
     struct envoys *envoys;
     struct renewal_queue *renewals;
     struct rotation *rotation;
+    struct jwt_signer *jwt_signer;
     struct daily_backup *daily_backup;
     struct acme *acme;
     struct traffic *traffic;
@@ -233,6 +234,15 @@ void api_share_root_key(struct api_call *c);
 void api_export_root_key(struct api_call *c);
 void api_unshare_root_key(struct api_call *c);
 extern const struct request_member api_rotate_body[], api_advance_body[], api_online_body[], api_offline_body[];
+
+/* api_jwts.c */
+void api_issue_jwts(struct api_call *c);
+void api_get_jwks(struct api_call *c);
+void api_get_jwt_keys(struct api_call *c);
+void api_add_jwt_key(struct api_call *c);
+void api_use_jwt_key(struct api_call *c);
+void api_drop_jwt_keys(struct api_call *c);
+extern const struct request_member api_jwts_body[];
 
 /* revocations.c */
 void api_get_revocations(struct api_call *c);

@@ -1,8 +1,7 @@
 /* The certificate authority in the store: the row /ca holds its record (pki/ca.h).
  *
- * Flow:      any server may make a new record, because root.key may be a file on one of them. It
- *            hands the record to the writer, which stores it if the row is still the one that it
- *            was made from. A watcher then loads it on every server, and updates the folder.
+ * Flow:      any server may make a new record, because root.key may be a file on one of them. It is
+ *            stored as key_row.h describes. Every server then loads it, and updates the folder.
  * Ownership: server.c owns the server's `ca`; rotation.c owns the follower.
  * Errors:    a record that cannot be loaded raises a problem, and the previous one stays in use.
  * Threads:   the server's loop. Commands use the first part on a stopped server.
@@ -22,8 +21,8 @@ int authority_row_read(struct store *s, const char *ca_dir, struct buf *record,
 /* ERR_CONFLICT if the row is not `before`, which is empty for a new one. `audit` may be NULL. */
 int authority_row_write(struct store *s, struct str before, struct str record,
                         const struct ledger_audit *audit, struct err *err) MUST_USE;
-/* Give all keys of a state folder and its store another passphrase. On etcd the new record waits in
- * a file until this server runs. */
+/* Give all keys of a state folder and its store another passphrase, also those for JWTs. On etcd the
+ * new records wait in files until this server runs. */
 int authority_row_protect(struct store *s, const char *state_dir, struct str from, struct str to,
                           size_t *changed, struct err *err) MUST_USE;
 /* Open the authority of a state folder, which is migrated if it is of store format 1 or 2. */

@@ -36,7 +36,8 @@
 /* Limit (Hosts): Certificates in one request.
  * If exceeded: 422; agents request the rest separately. */
 #define REQUESTS_MAX      100
-/* Limit (Hosts): Certificates for one host in a minute. If exceeded: 429 with Retry-After. */
+/* Limit (Hosts): Certificates and JWTs for one host in a minute.
+ * If exceeded: 429 with Retry-After. */
 #define SIGNED_MINUTE     1000
 #define TWICE_HOLD_MS     3600000 /* for which a second join of a machine is a problem */
 /* Limit (Hosts): Refused joins and recoveries from one address or IPv6 /64 in a minute.
@@ -56,6 +57,12 @@ static bool too_often(struct server_state *s, struct serve_request *r, struct st
 }
 
 /* ---- signing ---- */
+
+bool enrol_signs_too_often(struct server_state *s, struct serve_request *r, struct str host_id,
+                           unsigned count)
+{
+    return too_often(s, r, host_id, count, SIGNED_MINUTE);
+}
 
 /* Sign for `uri`, note it in `row`, append the chain to `pem`. */
 static int sign_key(struct server_state *s, const struct key_pub *key, struct str uri, struct str host_id,
@@ -604,7 +611,7 @@ static bool prepare_renewal(struct server_state *s, const struct enrol_renewal *
         reply_err(renewal->request, &err);
         return false;
     }
-    if (too_often(s, renewal->request, renewal->host_id, (unsigned)list->count, SIGNED_MINUTE))
+    if (enrol_signs_too_often(s, renewal->request, renewal->host_id, (unsigned)list->count))
         return false;
     json_object(&w, NULL);
     json_array(&w, "certificates");

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "cmd/server/certs/authority_row.h"
+#include "cmd/server/certs/jwt_signer.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/clock.h"
 #include "mesh/os/file.h"
@@ -84,6 +85,18 @@ static void read_root(struct store *old, const char *ca_dir, struct cert_info *o
     cacerts_wipe(&record);
 }
 
+/* Equal records of the authority show that the passphrase is the same. */
+static int keep_jwt_keys(struct store *s, struct store *old, struct arena *a, struct err *err)
+{
+    struct store_kv own, theirs;
+    struct err lost;
+    bool is_same = store_get(s, STR(AUTHORITY_ROW), a, &own, &lost) == 0 &&
+                   store_get(old, STR(AUTHORITY_ROW), a, &theirs, &lost) == 0 &&
+                   str_eq(own.value, theirs.value);
+
+    return jwt_keys_carry_over(s, old, is_same, err);
+}
+
 int carry_over(const struct carry_over_paths *paths, bool has_authority, struct arena *a,
                struct carried *out, struct err *err)
 {
@@ -108,6 +121,8 @@ int carry_over(const struct carry_over_paths *paths, bool has_authority, struct 
         rc = later_documents_keep(s, old, audit.now_ms, a, &out->documents, err);
     if (rc == 0 && !has_authority)
         rc = keep_authority(s, old, paths->ca_dir, &out->keeps_authority, err);
+    if (rc == 0 && is_same_mesh(s, old))
+        rc = keep_jwt_keys(s, old, a, err);
     store_close(old);
     store_close(s);
     for (size_t i = 0; i < COUNT(left); i++) {

@@ -44,6 +44,7 @@ static const struct shared shared[] = {
     {"keep_revisions", AT(keep_revisions), .type = SHARED_COUNT},
     {"keep_audit_rows", AT(keep_audit_rows), .type = SHARED_COUNT},
     {"leaf_lifetime", AT(leaf_ns), .type = SHARED_DURATION},
+    {"service_jwt_issuer", AT(service_jwt_issuer), .type = SHARED_TEXT},
     {"withdraw_after", AT(withdraw_ns), .type = SHARED_DURATION},
     {"remove_after", AT(remove_ns), .type = SHARED_DURATION},
     {"forget_after", AT(forget_ns), .type = SHARED_DURATION},

@@ -9,6 +9,7 @@
 #include "mesh/os/file.h"
 #include "mesh/schema/identity.h"
 #include "mesh/schema/service_name.h"
+#include "pki/service_jwt.h"
 #include "pki/token.h"
 #include "proxy/wire/http.h"
 #include "store/records/registry.h"
@@ -121,6 +122,9 @@ static const struct field rows[] = {
      .flags = FIELD_BOUNDED, .def = 72 * HOUR, SCHEMA_BOUNDS(MINUTE, 2160 * HOUR),
      .meaning = "Lifetime of certificates. They are renewed after a sixth of it, and backdated by "
                 "10 minutes for hosts with slow clocks."},
+    {"service_jwt_issuer", FIELD_TEXT, SCHEMA_AT(server_settings, service_jwt_issuer), .flags = FIELD_NOT_EMPTY, .check = service_jwt_check_issuer,
+     .meaning = "Issuer of the JWTs that services get with jwt.NAME: an https URL, at which you can publish the files of weft ca jwks. "
+                "If it is not set, none are signed."},
     {"keep_backups", FIELD_UINT32, SCHEMA_AT(server_settings, keep_backups), .flags = FIELD_BOUNDED, SCHEMA_BOUNDS(0, 1000),
      .meaning = "Number of daily backups to keep in state_dir/backups. With 0 the server makes none, or keeps 7 if backup_command is set. "
                 "weft server init and weft server join set it to 7."},

@@ -24,6 +24,7 @@ struct server_settings {
     const char *link_advertise; /* NULL: see server_link_address */
     const char *trust_domain, *domain, *root_namespace;
     const char *common_services;    /* NULL: none */
+    const char *service_jwt_issuer; /* NULL: no JWTs are signed */
     const char *ca_passphrase_file; /* NULL: none */
     const char *backup_command;     /* NULL: none */
     struct compatibility compatibility;

@@ -2,6 +2,7 @@
 
 #include "cmd/server/auth/activity.h"
 #include "cmd/server/certs/authority_row.h"
+#include "cmd/server/certs/jwt_signer.h"
 #include "cmd/server/upkeep/backup_folder.h"
 #include "cmd/server/upkeep/expiries.h"
 #include "mesh/base/mem.h"
@@ -119,7 +120,7 @@ static void begin(struct daily_backup *b, enum backup_step step, const struct ba
 static struct backup_mark find_mark(const struct daily_backup *b)
 {
     struct backup_mark mark = b->state.mark;
-    struct store_kv row;
+    struct store_kv row, jwts;
     struct ca_view v;
     struct err unread;
     struct arena a;
@@ -128,8 +129,9 @@ static struct backup_mark find_mark(const struct daily_backup *b)
     mark.offline_ms = v.offline_ms;
     arena_init(&a);
     if (v.stage == CA_STEADY &&
-        store_get(b->server->store, STR(AUTHORITY_ROW), &a, &row, &unread) == 0)
-        hash_sha256(row.value, mark.authority);
+        store_get(b->server->store, STR(AUTHORITY_ROW), &a, &row, &unread) == 0 &&
+        store_get(b->server->store, STR(JWT_KEYS_ROW), &a, &jwts, &unread) == 0)
+        hash_sha256_2(row.value, jwts.mod_seq ? jwts.value : STR(""), mark.authority);
     arena_done(&a);
     return mark;
 }

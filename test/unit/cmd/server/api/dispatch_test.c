@@ -19,6 +19,7 @@ static const struct {
     {"GET /healthz", ANYONE},
     {"GET /readyz", ANYONE},
     {"POST /v1/join", ANYONE},
+    {"GET /v1/jwks", ANYONE},
     {"GET /v1/login", ANYONE},
     {"POST /v1/login", ANYONE},
     {"DELETE /v1/login", VIEWERS},
