@@ -12,6 +12,7 @@
 #include "cmd/agent/capture/backstop.h"
 #include "cmd/agent/capture/capture.h"
 #include "cmd/agent/certs/certs.h"
+#include "cmd/agent/certs/jwts.h"
 #include "cmd/agent/certs/revoked_hosts.h"
 #include "cmd/agent/config/account_cache.h"
 #include "cmd/agent/config/caller_keys.h"
@@ -42,6 +43,7 @@
 #include "cmd/agent/link/link.h"
 #include "cmd/agent/local/admin.h"
 #include "cmd/agent/local/host_problems.h"
+#include "cmd/agent/local/workload_api.h"
 #include "cmd/agent/local/xds.h"
 #include "cmd/agent/lookup/endpoint_names.h"
 #include "cmd/agent/lookup/issuers.h"
@@ -126,9 +128,11 @@ static void on_event(struct agent *a, enum agent_event event)
         agent_apply_containers(a); /* registrations by Consul's API are in that namespace */
         break;
     case AGENT_CERTS_CHANGED:
+        workload_api_follow(a->parts.workload_api);
         link_report_soon(a->parts.link);
         break;
     case AGENT_HOST_CERT_CHANGED:
+        workload_api_follow(a->parts.workload_api); /* others may have come with it */
         if (a->parts.link)
             link_restart(a->parts.link);
         break;
@@ -542,6 +546,7 @@ static void write_problems(struct agent *a, struct json_writer *w)
 static int open_link(struct agent *a, struct err *err)
 {
     const struct link_options o = {.certs = a->parts.certs,
+                                   .jwts = a->parts.jwts,
                                    .health = a->parts.health,
                                    .drains = a->parts.drains,
                                    .neighbours = a->parts.neighbours,
@@ -585,9 +590,11 @@ static int open_member(struct agent *a, struct err *err)
         agent_refresh_capture(a);
     }
     a->parts.neighbours = neighbours_new(&a->state);
+    a->parts.jwts = jwts_new(&a->state);
     if (open_link(a, err))
         return -1;
     consul_start(a->parts.consul, health_tools(a->parts.health), a->containers);
+    a->parts.workload_api = workload_api_new(&a->state, a->parts.certs, a->parts.jwts);
     a->parts.xds = xds_new(&a->state, a->parts.certs, err);
     return a->parts.xds ? 0 : -1;
 }
@@ -652,6 +659,10 @@ static void close_parts(struct agent *a)
     inherit_done(&a->state.inherited);
     admin_free(a->parts.admin);
     xds_free(a->parts.xds);
+    workload_api_free(a->parts.workload_api);
+    a->parts.workload_api = NULL;
+    jwts_free(a->parts.jwts);
+    a->parts.jwts = NULL;
     outbound_free(a->parts.outbound);
     a->parts.outbound = NULL;
     consul_free(a->parts.consul);

@@ -8,6 +8,7 @@
 #include "cmd/agent/consul/consul.h"
 #include "cmd/agent/consul/reader.h"
 #include "cmd/agent/dns/names.h"
+#include "cmd/agent/certs/jwts.h"
 #include "cmd/agent/endpoints.h"
 #include "cmd/agent/firewall/firewall_level.h"
 #include "cmd/agent/health/health.h"
@@ -15,6 +16,7 @@
 #include "cmd/agent/host/host_setup.h"
 #include "cmd/agent/link/link.h"
 #include "cmd/agent/local/host_problems.h"
+#include "cmd/agent/local/workload_api.h"
 #include "cmd/agent/local/xds.h"
 #include "cmd/agent/lookup/endpoint_names.h"
 #include "cmd/agent/lookup/issuers.h"
@@ -102,6 +104,12 @@ static void subscribe_ahead(struct agent *a, const struct snapshot *s)
     }
 }
 
+static void follow_credentials(struct agent *a)
+{
+    jwts_follow(a->parts.jwts);
+    workload_api_follow(a->parts.workload_api);
+}
+
 static void adopt(struct agent *a, struct snapshot *s)
 {
     problem_clear(&a->not_built);
@@ -113,6 +121,7 @@ static void adopt(struct agent *a, struct snapshot *s)
     agent_apply_host(a);
     firewall_level_follow(&a->state);
     xds_follow(a->parts.xds);
+    follow_credentials(a);
     timer_in(&a->save_timer, SAVE_MS);
 }
 
@@ -230,6 +239,7 @@ void agent_apply_services(struct agent *a, bool is_offer_new)
     agent_rebuild_self(a);
     agent_compile_again(a);
     agent_refresh_capture(a); /* ports are closed even if nothing could be compiled */
+    follow_credentials(a);    /* and credentials are withdrawn */
     if (!is_offer_new)
         return;
     host_setup_check(a->parts.host_setup);

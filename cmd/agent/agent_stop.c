@@ -7,6 +7,7 @@
 #include "cmd/agent/capture/backstop.h"
 #include "cmd/agent/certs/certs.h"
 #include "cmd/agent/consul/consul.h"
+#include "cmd/agent/certs/jwts.h"
 #include "cmd/agent/containers/containers.h"
 #include "cmd/agent/dns/names.h"
 #include "cmd/agent/firewall/self_test.h"
@@ -17,6 +18,7 @@
 #include "cmd/agent/host/direct.h"
 #include "cmd/agent/link/link.h"
 #include "cmd/agent/local/admin.h"
+#include "cmd/agent/local/workload_api.h"
 #include "cmd/agent/local/xds.h"
 #include "cmd/agent/lookup/endpoint_names.h"
 #include "cmd/agent/restart/handover.h"
@@ -176,6 +178,10 @@ void agent_retire(struct agent *a, bool is_captured)
     a->parts.admin = NULL;
     xds_free(a->parts.xds);
     a->parts.xds = NULL;
+    workload_api_free(a->parts.workload_api);
+    a->parts.workload_api = NULL;
+    jwts_free(a->parts.jwts);
+    a->parts.jwts = NULL;
     certs_retire(a->parts.certs);
     consul_retire(a->parts.consul);
     health_free(a->parts.health);

@@ -7,9 +7,12 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "cmd/agent/certs/jwts.h"
 #include "cmd/agent/certs/recovery.h"
+#include "cmd/agent/certs/user_folder.h"
 #include "cmd/agent/config/services.h"
 #include "cmd/agent/config/settings.h"
+#include "cmd/agent/local/xds.h"
 #include "cmd/agent/state/default_caller.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
@@ -228,6 +231,21 @@ static int delete_all_but_services(const struct leave *l, struct err *err)
     return rc;
 }
 
+/* Delete the tokens and keys that the agent has given to the users of services. */
+static int delete_credentials(const struct leave *l, struct err *err)
+{
+    static const char *const folders[] = {JWTS_FOLDER, XDS_FILES};
+    const char *socket = args_path(l->args, "socket", "WEFT_AGENT_SOCKET", SOCKET_PATH);
+    struct arena a;
+    int rc = 0;
+
+    arena_init(&a);
+    for (size_t i = 0; i < COUNT(folders) && rc == 0; i++)
+        rc = file_remove_tree(user_folder_beside(socket, folders[i], &a), err);
+    arena_done(&a);
+    return rc;
+}
+
 static int delete_state(const struct leave *l, struct err *err)
 {
     const struct owner owner = owner_of_folder(l->state_dir);
@@ -237,6 +255,8 @@ static int delete_state(const struct leave *l, struct err *err)
     if (owner_become(&owner, err))
         return -1;
     rc = delete_all_but_services(l, err);
+    if (rc == 0 && delete_credentials(l, &later))
+        fprintf(stderr, "weft: warning: %s\n", later.text);
     return owner_return(&owner, rc ? &later : err) ? -1 : rc;
 }
 

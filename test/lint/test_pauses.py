@@ -9,6 +9,7 @@ IS_PAUSE = re.compile(r"(?:^|_)(?:RETRY|AGAIN|BACKOFF|PAUSE|RESIGN)_")
 BOUND = re.compile(r"\bmax_ms = (\w+)")
 
 LONGER = {
+    "cmd/agent/certs/jwts.c RETRY_MAX_MS": "a new session with a server ends the pause",
     "cmd/agent/containers/container_services.c REVIEW_PAUSE_MS": "it is a periodic review, and no failure causes it",
     "cmd/agent/lookup/endpoint_names.c SAVE_AGAIN_MS": "it only writes a file",
     "cmd/agent/lookup/issuers.c RETRY_MOST_MS": "a refused token causes a try after PAUSE_MS",

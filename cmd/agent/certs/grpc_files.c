@@ -1,33 +1,23 @@
 #include "cmd/agent/certs/grpc_files.h"
 
-#include <endian.h>
-#include <errno.h>
-#include <stdio.h>
-#include <string.h>
-#include <sys/stat.h>
-#include <sys/xattr.h>
-#include <unistd.h>
-
+#include "cmd/agent/certs/user_folder.h"
+#include "cmd/agent/state/state.h"
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
-#include "mesh/os/file.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "pki/creds.h"
 #include "pki/key.h"
 
-#define PATH_BYTES 4096
-
-static const char *const names[] = {"key.pem", "roots.pem", "cert.pem"};
-
 struct grpc_files {
     char *dir;
-    struct map given; /* "NAMESPACE.NAME" -> struct given * */
+    struct map given; /* the path of a folder -> struct given * */
 };
 
 struct given {
     uint64_t generation; /* of the credentials in the files; 0: the write failed */
     uint32_t user;
+    bool is_wanted;
     struct problem *problem;
 };
 
@@ -60,183 +50,95 @@ void grpc_files_free(struct grpc_files *f)
     mem_free(f);
 }
 
-/* A namespace and a name are DNS labels, so neither contains a dot. */
-static struct str name_of(const struct local_service *s, char name[PATH_BYTES])
+static struct given *find_given(const struct grpc_files *f, const struct local_service *s)
 {
-    int n = snprintf(name, PATH_BYTES, "%.*s.%.*s", STR_ARG(s->ns), STR_ARG(s->name));
+    struct given *g;
+    struct arena a;
 
-    return (struct str){name, (size_t)n};
+    arena_init(&a);
+    g = map_get(&f->given, str_from(user_folder_path(f->dir, s, &a)));
+    arena_done(&a);
+    return g;
 }
 
-/* ---- permissions ---- */
-
-/* An access control list in the kernel's format (linux/posix_acl_xattr.h), little-endian. */
-struct acl_entry {
-    uint16_t tag, rights;
-    uint32_t id;
-};
-
-struct acl {
-    uint32_t version;
-    struct acl_entry entries[5];
-};
-
-enum {
-    ACL_VERSION = 2,
-    ACL_OWNER = 0x01,
-    ACL_USER = 0x02,
-    ACL_GROUP = 0x04,
-    ACL_MASK = 0x10,
-    ACL_OTHERS = 0x20
-};
-
-static int grant_read(const char *path, const char *list, uint32_t user, uint16_t rights,
-                      struct err *err)
+static int write_files(const char *folder, const struct creds *c, struct arena *a, struct err *err)
 {
-    const struct acl a = {.version = htole32(ACL_VERSION),
-                          .entries = {{htole16(ACL_OWNER), htole16(7), UINT32_MAX},
-                                      {htole16(ACL_USER), htole16(rights), htole32(user)},
-                                      {htole16(ACL_GROUP), 0, UINT32_MAX},
-                                      {htole16(ACL_MASK), htole16(rights), UINT32_MAX},
-                                      {htole16(ACL_OTHERS), 0, UINT32_MAX}}};
-
-    if (setxattr(path, list, &a, sizeof(a), 0))
-        return err_errno(err, ERR_IO, "%s cannot be given to user %u", path, user);
-    return 0;
-}
-
-/* Refuse a symbolic link and a folder of another user, because the agent's socket may be anywhere.
- */
-static int check_folder(const char *path, struct err *err)
-{
-    struct stat st;
-
-    if (lstat(path, &st))
-        return err_errno(err, ERR_IO, "cannot inspect %s", path);
-    if (!S_ISDIR(st.st_mode) || st.st_uid != geteuid())
-        return err_set(err, ERR_CONFLICT, "%s is not a folder of the agent's user: remove it",
-                       path);
-    return 0;
-}
-
-/* The default ACL lets the user read each file from the moment it is created. */
-static int make_folder(const struct grpc_files *f, const char *path, uint32_t user, struct err *err)
-{
-    if ((!file_exists(f->dir) && file_mkdirs(f->dir, 0711, err)) || check_folder(f->dir, err) ||
-        file_mkdirs(path, 0700, err) || check_folder(path, err))
-        return -1;
-    if (chmod(f->dir, 0711))
-        return err_errno(err, ERR_IO, "%s cannot be opened to others", f->dir);
-    if (grant_read(path, "system.posix_acl_access", user, 5, err))
-        return -1;
-    return grant_read(path, "system.posix_acl_default", user, 4, err);
-}
-
-/* ---- files ---- */
-
-static int write_files(const char *folder, const struct creds *c, struct err *err)
-{
-    char pem[KEY_PEM_MAX], path[PATH_BYTES];
+    static const char *const names[] = {"key.pem", "roots.pem", "cert.pem"};
+    char pem[KEY_PEM_MAX];
     const struct str texts[] = {
         {pem, key_pem(creds_key(c, 0), pem)}, creds_roots_pem(c), creds_chain_pem(c)};
     int rc = 0;
 
-    for (size_t i = 0; i < COUNT(names) && rc == 0; i++) {
-        if ((size_t)snprintf(path, sizeof(path), "%s/%s", folder, names[i]) >= sizeof(path))
-            rc = err_set(err, ERR_INVALID, "the path of %s is too long", folder);
-        else
-            rc = file_write(path, texts[i], 0640, err);
-    }
+    for (size_t i = 0; i < COUNT(names) && rc == 0; i++)
+        rc = user_folder_write(arena_printf(a, "%s/%s", folder, names[i]).p, texts[i], err);
     key_wipe(pem, sizeof(pem));
     return rc;
 }
 
-static void remove_folder(const struct grpc_files *f, struct str name)
-{
-    char path[PATH_BYTES];
-
-    for (size_t i = 0; i < COUNT(names); i++) {
-        if ((size_t)snprintf(path, sizeof(path), "%s/%.*s/%s", f->dir, STR_ARG(name), names[i]) <
-            sizeof(path))
-            (void)unlink(path); /* it may not exist */
-    }
-    if ((size_t)snprintf(path, sizeof(path), "%s/%.*s", f->dir, STR_ARG(name)) < sizeof(path) &&
-        rmdir(path) && errno != ENOENT)
-        log_warn("%s cannot be removed: %s", path, strerror(errno));
-}
-
 bool grpc_files_write(struct grpc_files *f, const struct local_service *s, const struct creds *c)
 {
-    char text[PATH_BYTES], path[PATH_BYTES];
-    struct str name = name_of(s, text);
-    struct given *g = map_get(&f->given, name);
+    struct given *g = find_given(f, s);
+    const char *path;
+    struct arena a;
     struct err err;
 
-    if (!c || !s->calls.has_user || s->calls.user == CALLER_KEY_NOBODY)
+    if (!c || !user_folder_has_user(s))
         return false;
     if (g && g->generation == creds_generation(c) && g->user == s->calls.user)
         return true;
+    arena_init(&a);
+    path = user_folder_path(f->dir, s, &a);
     if (!g) {
         g = MEM_NEW(struct given);
-        map_put(&f->given, name, g);
+        map_put(&f->given, str_from(path), g);
     }
-    if (g->user != s->calls.user)
-        remove_folder(f, name); /* its ACLs name another user */
     g->generation = 0;
     g->user = s->calls.user;
-    (void)snprintf(path, sizeof(path), "%s/%.*s", f->dir, STR_ARG(name));
-    if (make_folder(f, path, g->user, &err) || write_files(path, c, &err)) {
+    if (user_folder_open(f->dir, path, g->user, &err) || write_files(path, c, &a, &err)) {
         log_error("gRPC programs of service %.*s get no certificate and call through the agent: %s",
                   STR_ARG(s->name), err.text);
         problem_raise_note(&g->problem,
                            "gRPC programs of service %.*s get no certificate and call through the "
                            "agent: %s; check the permissions of %s",
                            STR_ARG(s->name), err.text, f->dir);
-        return false;
+    } else {
+        problem_clear(&g->problem);
+        g->generation = creds_generation(c);
     }
-    problem_clear(&g->problem);
-    g->generation = creds_generation(c);
-    return true;
+    arena_done(&a);
+    return g->generation != 0;
 }
 
 bool grpc_files_has(const struct grpc_files *f, const struct local_service *s)
 {
-    char text[PATH_BYTES];
-    const struct given *g = map_get(&f->given, name_of(s, text));
+    const struct given *g = find_given(f, s);
 
     return g && g->generation && g->user == s->calls.user;
 }
 
-static bool is_wanted(struct str name, const struct local_service *services, size_t count)
+static bool wants_files(const struct local_service *s)
 {
-    char text[PATH_BYTES];
-    bool is = false;
-
-    for (size_t i = 0; i < count && !is; i++)
-        is = services[i].connects && str_eq(name_of(&services[i], text), name);
-    return is;
+    return s->connects;
 }
 
-void grpc_files_prune(struct grpc_files *f, const struct local_service *services, size_t count)
+void grpc_files_prune(struct grpc_files *f, const struct agent_state *agent)
 {
-    static const char *const any[] = {"", NULL};
     const struct map_entry *e;
-    char **found = NULL;
-    size_t n = 0;
-    struct err err;
 
+    for (size_t i = 0; i < agent->self.service_count; i++) {
+        const struct local_service *s = &agent->self.services[i];
+        struct given *g = wants_files(s) && user_folder_has_user(s) ? find_given(f, s) : NULL;
+
+        if (g)
+            g->is_wanted = true;
+    }
     for (size_t i = 0; (e = map_each(&f->given, &i));) {
-        if (!is_wanted(e->key, services, count))
+        struct given *g = e->value;
+
+        if (g->is_wanted)
+            g->is_wanted = false;
+        else
             free_given(map_del(&f->given, e->key));
     }
-    if (!file_exists(f->dir) || check_folder(f->dir, &err) ||
-        file_list(f->dir, any, &found, &n, &err))
-        return;
-    for (size_t i = 0; i < n; i++) {
-        struct str name = str_from(found[i]);
-
-        if (!is_wanted(name, services, count))
-            remove_folder(f, name);
-    }
-    file_list_free(found, n);
+    user_folders_prune(f->dir, agent, wants_files);
 }

@@ -3,16 +3,16 @@
  *
  *     DIR/NAMESPACE.NAME/cert.pem, key.pem, roots.pem
  *
- * Access:    an ACL lets the service's run_as user read them, because the agent may not change
- *            their owner. That user has the service's identity in any case.
- * Ownership: struct xds owns it. The folder belongs to the agent, and is in /run so that keys reach
- *            no disk.
+ * Access:    the service's run_as user can read them (user_folder.h). That user has the service's
+ *            identity in any case.
+ * Ownership: struct xds owns it.
  * Threads:   the control thread.
  */
 #pragma once
 
 #include "mesh/schema/model.h"
 
+struct agent_state;
 struct creds;
 struct grpc_files;
 
@@ -24,4 +24,4 @@ void grpc_files_free(struct grpc_files *f); /* the files stay; `f` may be NULL *
 bool grpc_files_write(struct grpc_files *f, const struct local_service *s, const struct creds *c);
 bool grpc_files_has(const struct grpc_files *f, const struct local_service *s);
 /* Remove the files of all other services. */
-void grpc_files_prune(struct grpc_files *f, const struct local_service *services, size_t count);
+void grpc_files_prune(struct grpc_files *f, const struct agent_state *agent);

@@ -28,6 +28,7 @@
 #include "cmd/agent/capture/capture.h"
 #include "cmd/agent/config/caller_keys.h"
 #include "cmd/agent/config/check_keys.h"
+#include "cmd/agent/config/identity_keys.h"
 #include "cmd/agent/config/services.h"
 #include "mesh/base/limits.h"
 #include "mesh/document/settings.h"
@@ -52,7 +53,8 @@ struct service_settings {
     struct check_values check;
     struct str instance, locality;
     uint32_t weight;
-    bool direct_grpc, default_caller;
+    bool direct_grpc, default_caller, workload_api;
+    struct labels jwts;
 };
 
 struct listener_settings {
@@ -138,6 +140,12 @@ static const struct field service_rows[] = {
     {"direct_grpc", FIELD_BOOL, SCHEMA_AT(service_settings, direct_grpc),
      .meaning = "Lets gRPC programs of the run_as user connect directly to other hosts. They get "
                 "the service's certificate and key."},
+    {"jwt", FIELD_LABELS, SCHEMA_AT(service_settings, jwts), .flags = FIELD_FREE_KEYS,
+     .meaning = "Audience of a JWT that the agent keeps for the run_as user in "
+                "/run/weft/jwt/NAMESPACE.NAME/KEY.jwt. The servers need service_jwt_issuer."},
+    {"workload_api", FIELD_BOOL, SCHEMA_AT(service_settings, workload_api),
+     .meaning = "Gives the service's certificate, key and JWTs to the run_as user by the SPIFFE "
+                "Workload API, at /run/weft/workload/api.sock."},
     {"instance", FIELD_STRING, SCHEMA_AT(service_settings, instance), .check = check_dns_label,
      .meaning = "Name of this instance, where the host has several of the service. Each has its own port."},
     {"weight", FIELD_UINT32, SCHEMA_AT(service_settings, weight), .flags = FIELD_BOUNDED, .def = 1, SCHEMA_BOUNDS(1, 1000000),
@@ -493,6 +501,9 @@ static void read_service(struct reading *r, const struct settings_section *at)
                STR_ARG(s.name));
     if (w->direct_grpc && r->settings->standalone_dir)
         REPORT(r, at, "direct_grpc", FIND_VALUE, "service %.*s: direct_grpc needs a server", STR_ARG(s.name));
+    s.jwts = w->jwts;
+    s.has_workload_api = w->workload_api;
+    identity_keys_check(&s, r->out->services, r->out->service_count, r->settings->standalone_dir != NULL, r->file, at, r->findings);
     check_container_names(r, at, &s, w->callers.containers);
     r->out->container_keys[r->out->service_count] = w->callers.containers;
     r->out->services[r->out->service_count++] = s;
@@ -585,7 +596,7 @@ static void read_group(struct reading *r, const struct settings_section *at)
 static void check_for_envoy(struct reading *r, const struct settings_section *at)
 {
     static const char *const needed[] = {"listen", "protocol"};
-    static const char *const of_agents[] = {"check", "metrics", "run_as", "unit", "containers", "direct_grpc"};
+    static const char *const of_agents[] = {"check", "metrics", "run_as", "unit", "containers", "direct_grpc", "jwt", "workload_api"};
     const struct service_settings *w = at->values;
 
     if (at->type->schema == &group_schema)

@@ -15,6 +15,7 @@ struct link;
 /* The parts that a session reports on and passes messages to. They outlive the link. */
 struct link_options {
     struct certs *certs;
+    struct jwts *jwts;
     struct health *health;
     struct drains *drains;
     struct neighbours *neighbours;

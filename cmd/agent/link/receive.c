@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "cmd/agent/certs/certs.h"
+#include "cmd/agent/certs/jwts.h"
 #include "cmd/agent/certs/revoked_hosts.h"
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/neighbours.h"
@@ -231,6 +232,9 @@ static void dispatch(struct link *l, enum message_type type, const struct node *
         break;
     case MESSAGE_AUTHORITY:
         certs_follow(l->options.certs, msg);
+        break;
+    case MESSAGE_JWT_KEYS:
+        jwts_take_keys(l->options.jwts, msg);
         break;
     case MESSAGE_PONG:
         commit_on_pong(l, msg);

@@ -37,8 +37,10 @@ struct agent_parts {
     struct certs *certs;
     struct consul *consul; /* also NULL while consul_api is off */
     struct container_services *container_services;
+    struct jwts *jwts;
     struct link *link;
     struct neighbours *neighbours;
+    struct workload_api *workload_api;
     struct xds *xds;
 
     /* Only a standalone agent has these. */

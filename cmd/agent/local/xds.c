@@ -1,17 +1,15 @@
 #include "cmd/agent/local/xds.h"
 
-#include <stdio.h>
-#include <string.h>
 #include <sys/socket.h>
 
 #include "cmd/agent/certs/certs.h"
 #include "cmd/agent/certs/grpc_files.h"
+#include "cmd/agent/certs/user_folder.h"
 #include "cmd/agent/state/state.h"
 #include "mesh/base/mem.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
-#include "mesh/os/unix_socket.h"
 #include "proxy/rpc/serve.h"
 #include "proxy/worker/owner.h"
 #include "proxy/xds/grpc/xds_grpc.h"
@@ -211,33 +209,20 @@ void xds_follow(struct xds *x)
     if (!x)
         return;
     forget_sets(x);
-    grpc_files_prune(x->files, x->agent->self.services, x->agent->self.service_count);
+    grpc_files_prune(x->files, x->agent);
     (void)write_files(x); /* all clients are updated in any case */
     xds_notify(x);
 }
 
 /* ---- setup ---- */
 
-/* Build a path beside the agent's socket; it is empty if it would be too long. */
-static void find_path(const struct agent_state *a, const char *name, char *out, size_t n)
-{
-    const char *slash = strrchr(a->settings.socket_path, '/');
-    int folder = slash ? (int)(slash - a->settings.socket_path) + 1 : 0;
-
-    if ((size_t)snprintf(out, n, "%.*s%s", folder, a->settings.socket_path, name) >= n)
-        *out = 0;
-}
-
 /* A failure is only a note, because most programs do not use xDS. */
-static void open_socket(struct xds *x, const struct xds_server_options *o)
+static void open_socket(struct xds *x, const char *path, const struct xds_server_options *o)
 {
     struct agent_state *a = x->agent;
-    char path[UNIX_NAME_MAX];
     struct err err;
-    int fd;
+    int fd = inherit_take_path(&a->inherited, path);
 
-    find_path(a, XDS_SOCKET, path, sizeof(path));
-    fd = *path ? inherit_take_path(&a->inherited, path) : -1;
     if (fd < 0)
         fd = serve_listen_unix(path, SOCKET_MODE, &err);
     if (fd >= 0) {
@@ -271,15 +256,16 @@ struct xds *xds_new(struct agent_state *a, const struct certs *certs, struct err
 {
     struct xds *x = MEM_NEW(struct xds);
     const struct xds_server_options o = {.clients = "a gRPC program", .find = find, .arg = x};
-    char dir[4096];
+    struct arena paths;
 
     x->agent = a;
     x->certs = certs;
     x->owners = owners_new();
     map_init(&x->sets);
-    find_path(a, XDS_FILES, dir, sizeof(dir));
-    x->files = grpc_files_new(dir);
-    open_socket(x, &o);
+    arena_init(&paths);
+    x->files = grpc_files_new(user_folder_beside(a->settings.socket_path, XDS_FILES, &paths));
+    open_socket(x, user_folder_beside(a->settings.socket_path, XDS_SOCKET, &paths), &o);
+    arena_done(&paths);
     if (open_address(x, &o, err)) {
         xds_free(x);
         return NULL;

@@ -36,7 +36,7 @@ enum agent_event {
     AGENT_STATUS_CHANGED,     /* a problem or the status line */
     AGENT_NEIGHBOURS_CHANGED, /* the set of hosts that gossip considers dead */
     AGENT_NAMESPACE_CHANGED,  /* that of callers that belong to no service */
-    AGENT_CERTS_CHANGED,      /* the certificate of a service */
+    AGENT_CERTS_CHANGED,      /* the certificate of a service, or the keys for JWTs */
     AGENT_HOST_CERT_CHANGED,  /* the certificate with which the host connects to servers */
     AGENT_STATE_SAVED,        /* a file that draining predecessors read */
 };

@@ -477,3 +477,65 @@ TEST(more_services_than_a_host_may_have_are_refused)
     CHECK_INT(x.f.first->line, 513);
     reading_done(&x);
 }
+
+/* ---- jwt.NAME and workload_api ---- */
+
+#define ORDERS "[service orders]\nrun_as = 52001\n"
+#define FIRST  "[service orders]\nport = 81\ninstance = a\nrun_as = 52001\njwt.a = a\n"
+#define SECOND "[service orders]\nport = 82\ninstance = b\n"
+
+TEST(audiences_are_taken_as_they_are_written)
+{
+    struct reading x;
+
+    reading_init(&x);
+    write_file(&x, "a.ini",
+               ORDERS "jwt.gcp = //iam.googleapis.com/projects/1\njwt.n = 1234\n"
+                      "jwt.entra = api://AzureADTokenExchange\nworkload_api = true\n"
+                      "containers = 172.20.0.0/24\n");
+    read_all(&x);
+    CHECK(x.rc == 0 && x.services[0].has_workload_api);
+    CHECK(str_eq(labels_get(&x.services[0].jwts, STR("gcp")), STR("//iam.googleapis.com/projects/1")));
+    CHECK(str_eq(labels_get(&x.services[0].jwts, STR("n")), STR("1234")));
+    write_file(&x, "a.ini", FIRST SECOND "run_as = 52001\njwt.a = a\n");
+    read_all(&x);
+    CHECK_INT(x.rc, 0);
+    reading_done(&x);
+}
+
+TEST(credentials_need_a_user_and_plain_names)
+{
+    check_refused("[service orders]\nport = 80\njwt.a = a\n", FIND_CONFLICT, 3, "needs run_as");
+    check_refused("[service orders]\nport = 80\nworkload_api = true\n", FIND_CONFLICT, 3, "needs run_as");
+    check_refused(ORDERS "jwt.a = a\njwt.Vault = a\n", FIND_VALUE, 4, "jwt.Vault: a name has");
+    check_refused(ORDERS "jwt.a.b = a\n", FIND_VALUE, 3, "jwt.a.b: a name has");
+    check_refused(ORDERS "jwt.a/b = a\n", FIND_VALUE, 3, "a name has");
+    check_refused(ORDERS "jwt.a = \"\"\n", FIND_VALUE, 3, "an audience has");
+    check_refused(ORDERS "jwt.a =\n", FIND_VALUE, 3, "an audience has");
+    check_refused(ORDERS "jwt.a = a\njwt.b = a\njwt.c = a\njwt.d = a\njwt.e = a\njwt.f = a\n"
+                         "jwt.g = a\njwt.h = a\njwt.i = a\n",
+                  FIND_LIMIT, 11, "at most 8");
+}
+
+TEST(credentials_are_not_for_one_unit_of_a_user_or_a_standalone_agent)
+{
+    for (int is_standalone = 0; is_standalone <= 1; is_standalone++) {
+        struct reading x;
+
+        reading_init(&x);
+        x.settings.standalone_dir = is_standalone ? x.dir : NULL;
+        write_file(&x, "a.ini", is_standalone ? ORDERS "jwt.a = a\n" : ORDERS "jwt.a = a\nunit = a\n");
+        read_all(&x);
+        CHECK_INT(findings_errors_besides(&x.f, FIND_REFERENCE), 1);
+        reading_done(&x);
+    }
+}
+
+TEST(instances_have_the_same_credentials)
+{
+    check_refused(FIRST SECOND "run_as = 52002\njwt.a = a\n", FIND_CONFLICT, 10, "all instances");
+    check_refused(FIRST SECOND "run_as = 52001\njwt.a = b\n", FIND_CONFLICT, 10, "all instances");
+    check_refused(FIRST SECOND "run_as = 52001\n", FIND_CONFLICT, 6, "all instances");
+    check_refused(FIRST SECOND "run_as = 52001\njwt.a = a\naccount = b\n", FIND_CONFLICT, 10, "all instances");
+    check_refused(FIRST SECOND "run_as = 52001\njwt.a = a\nworkload_api = true\n", FIND_CONFLICT, 10, "all instances");
+}
