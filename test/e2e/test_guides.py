@@ -381,6 +381,7 @@ def test_every_guide_with_commands_is_read():
         "kubernetes",
         "login",
         "nomad",
+        "app-identity",
     }, "PAGES must list every guide"
     for name, page in guides.items():
         todo = steps(page)
