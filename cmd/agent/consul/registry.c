@@ -7,6 +7,7 @@
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/state/state.h"
 #include "cmd/agent/state/state_file.h"
+#include "mesh/base/clock.h"
 #include "mesh/base/hash.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -16,8 +17,10 @@
 #include "mesh/os/log.h"
 
 #define FOLDER           "consul"
-#define QUIET_MS         100 /* without a change, before the changes are applied */
-#define GATHER_MS        500 /* for which a change waits at most */
+#define QUIET_MS         100  /* without a change, before the changes are applied */
+#define GATHER_MS        500  /* for which a change waits while others keep coming, */
+#define GATHER_FACTOR    4    /* and this many times as long as the last changes took to apply, */
+#define GATHER_MORE_MS   4000 /* up to this */
 #define PORT_INTERVAL_MS 1000
 #define PORT_TIMEOUT_MS  10000
 
@@ -70,22 +73,34 @@ static void save(const struct consul_instance *x)
 
 /* ---- changes ---- */
 
+/* Tell the agent of the changes, unless more are coming. The quiet time begins only in the turn
+ * after a change, because saving it may have taken longer than that. */
 static void on_quiet(struct task *t, unsigned notes)
 {
     struct consul_registry *r = CONTAINER(t, struct consul_registry, task);
+    const int64_t gather_ms = GATHER_MS + MIN(GATHER_FACTOR * r->apply_ms, GATHER_MORE_MS);
+    const int64_t left_ms = r->first_change_ms + gather_ms - loop_now_ms(t->loop);
+    const int64_t began_ms = clock_monotonic_ms();
+    const bool was_changed = r->has_new_change;
 
     (void)notes;
+    r->has_new_change = false;
+    if (was_changed && left_ms > 0) {
+        timer_in(&r->quiet, MIN(QUIET_MS, left_ms));
+        return;
+    }
+    timer_stop(&r->quiet);
     r->first_change_ms = 0;
     agent_notify(r->agent, AGENT_CONSUL_CHANGED);
+    r->apply_ms = clock_monotonic_ms() - began_ms;
 }
 
 static void note_change(struct consul_registry *r)
 {
-    const int64_t now_ms = loop_now_ms(r->agent->loop);
-
     if (!r->first_change_ms)
-        r->first_change_ms = now_ms;
-    timer_set(&r->quiet, MIN(now_ms + QUIET_MS, r->first_change_ms + GATHER_MS));
+        r->first_change_ms = loop_now_ms(r->agent->loop);
+    r->has_new_change = true;
+    timer_in(&r->quiet, 1);
 }
 
 static void commit(void *instance)

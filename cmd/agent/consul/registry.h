@@ -63,6 +63,8 @@ struct consul_registry {
     struct task task;
     struct timer quiet;
     int64_t first_change_ms; /* that the agent has not been told of; 0: none */
+    int64_t apply_ms;
+    bool has_new_change;
 };
 
 #define CONSUL_EACH(type, x, list)                                                                 \

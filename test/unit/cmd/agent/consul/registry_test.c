@@ -96,6 +96,10 @@ static void pass(struct host *h, int64_t ms)
 {
     loop_advance(h->state.loop, ms);
     loop_turn(h->state.loop, 0);
+    while (consul_registry_is_busy(h->registry)) {
+        loop_advance(h->state.loop, 50);
+        loop_turn(h->state.loop, 0);
+    }
 }
 
 static int try_register(struct host *h, const char *text)
@@ -335,9 +339,9 @@ TEST(a_leaving_instance_ends_in_time)
     instance(&h, "_nomad-task-" OLD "-web")->closed_ms = loop_wall_ms(h.state.loop);
     consul_deregister(instance(&h, "_nomad-task-" OLD "-web"));
     consul_deregister(instance(&h, "_nomad-task-" NEW "-job"));
-    pass(&h, LEAVING_CLOSED_MS - 1000);
+    pass(&h, LEAVING_CLOSED_MS - 2000);
     CHECK_TEXT(summary(&h), "web:20001* job:0*");
-    pass(&h, 1000);
+    pass(&h, 2000);
     pass(&h, 200);
     CHECK_TEXT(summary(&h), "job:0*");
     pass(&h, LEAVING_MAX_MS);
