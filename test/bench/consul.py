@@ -69,7 +69,7 @@ def main() -> None:
             for n in range(SERVICES)
         )
         mesh.apply("---\n".join(documents))
-        off = mesh.host("off").join()
+        off = mesh.host("off").settings().join()
         on, source = (
             mesh.host(name).settings(consul_api="127.0.0.1:8500", consul_domain="consul").join()
             for name in ("on", "source")
