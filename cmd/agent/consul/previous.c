@@ -74,7 +74,7 @@ void previous_report(struct previous_consul *p, const char *failure)
         problem_clear(&p->problem);
         return;
     }
-    problem_raise(&p->problem, PROBLEM_CONSUL_API,
+    problem_raise(&p->problem, PROBLEM_CONSUL_CATALOG,
                   "the Consul at consul_previous does not answer, so queries fail and "
                   "registrations do not reach it: %s; start it, or remove consul_previous from "
                   "agent.ini if all hosts have moved",
@@ -133,7 +133,7 @@ static void on_repeated(void *arg, const struct fetch_answer *answer, const stru
         return;
     }
     if (is_harmful(&first_write(p)->request, answer->status))
-        problem_raise_for(PROBLEM_HOLD_MS, PROBLEM_CONSUL_API,
+        problem_raise_for(PROBLEM_HOLD_MS, PROBLEM_CONSUL_CATALOG,
                           "the Consul at consul_previous has refused a registration with status "
                           "%u, so hosts that have not moved miss it; see Consul's log, and "
                           "register the service again",
@@ -157,7 +157,7 @@ void previous_repeat(struct previous_consul *p, const struct serve_request *r)
     struct queued_write *w;
 
     if (p->queued == QUEUED_MAX) {
-        problem_raise_for(PROBLEM_HOLD_MS, PROBLEM_CONSUL_API,
+        problem_raise_for(PROBLEM_HOLD_MS, PROBLEM_CONSUL_CATALOG,
                           "too many writes wait for the Consul at consul_previous, so some are "
                           "lost there; start it, and register this host's services again");
         return;

@@ -222,7 +222,7 @@ static void check_server(const struct agent_parts *a, struct problems *p)
 
     if ((s->consul_api.family || s->consul_domain.n) && uplink_is_up(a->state->uplink) &&
         !a->state->uplink->keeps_consul)
-        problems_add(p, PROBLEM_CONSUL_API,
+        problems_add(p, PROBLEM_CONSUL_CATALOG,
                      "the server's release cannot serve Consul's clients, so their queries fail "
                      "and their services get no checks: upgrade the servers");
     if (a->state->uplink && a->state->uplink->is_diverged)
