@@ -145,56 +145,112 @@ static bool restricts_callers(const struct object *o)
     return false;
 }
 
-/* Fill a map from each namespace to the list of its policies that restrict callers. */
-static void index_restrictions(const struct catalog *c, struct arena *a, struct map *out)
-{
-    for (size_t i = 0; i < c->object_count; i++) {
-        const struct object *o = c->objects[i];
-        struct restriction *r;
+/* The policies that restrict callers, indexed so that a workload is matched with few of them. A key
+ * is "NAMESPACE LABEL=VALUE" for a selector, "NAMESPACE NAME" for a target, and "NAMESPACE " for a
+ * policy of a whole namespace. */
+struct restrictions {
+    const struct catalog *catalog;
+    struct arena *arena;
+    struct map lists; /* of struct restriction */
+};
 
-        if (!restricts_callers(o))
-            continue;
-        r = ARENA_NEW(a, struct restriction);
-        r->policy = o;
-        r->next = map_put(out, o->meta.ns, r);
+static struct str key_of(struct arena *a, struct str ns, struct str name, const struct label *l)
+{
+    if (l)
+        return arena_printf(a, "%.*s %.*s=%.*s", STR_ARG(ns), STR_ARG(l->key), STR_ARG(l->value));
+    return arena_printf(a, "%.*s %.*s", STR_ARG(ns), STR_ARG(name));
+}
+
+static void add_restriction(struct restrictions *all, const struct object *o, struct str name,
+                            const struct label *l)
+{
+    struct restriction *r = ARENA_NEW(all->arena, struct restriction);
+
+    r->policy = o;
+    r->next = map_put(&all->lists, key_of(all->arena, o->meta.ns, name, l), r);
+}
+
+static const struct label *first_label(const struct labels *selector)
+{
+    return selector && selector->count > 0 ? &selector->items[0] : NULL;
+}
+
+static void index_policy(struct restrictions *all, const struct object *o)
+{
+    const struct policy_target *t = catalog_policy_target(o);
+    const struct target_ref *ref;
+
+    if (!policy_target_at(t, 0))
+        add_restriction(all, o, STR(""), first_label(&t->selector.labels));
+    for (size_t i = 0; (ref = policy_target_at(t, i)); i++) {
+        const struct object *document = catalog_target(all->catalog, o->meta.ns, ref);
+        const struct label *l = document ? first_label(catalog_service_selector(document)) : NULL;
+
+        add_restriction(all, o, ref->name, NULL);
+        if (l)
+            add_restriction(all, o, STR(""), l);
     }
 }
 
-/* Return a policy that restricts the callers of the workload, an ALLOW policy if possible. */
-static const struct object *find_restriction(const struct catalog *c, const struct map *index,
+/* Improve *found by the policies under a key. An ALLOW policy is preferred to others. */
+static void search_list(const struct restrictions *all, struct str key,
+                        const struct local_service *s, const struct object **found)
+{
+    for (const struct restriction *r = map_get(&all->lists, key); r; r = r->next) {
+        if (*found && access_is_allow(*found))
+            return;
+        if (applies(all->catalog, r->policy, s))
+            *found = r->policy;
+    }
+}
+
+static const struct object *find_restriction(const struct restrictions *all,
                                              const struct local_service *s)
 {
-    const struct str places[] = {s->ns, c->root_namespace};
+    const struct str places[] = {s->ns, all->catalog->root_namespace};
     const struct object *found = NULL;
+    struct arena a;
 
+    arena_init(&a);
+    search_list(all, key_of(&a, s->ns, s->name, NULL), s, &found);
     for (size_t i = 0; i < COUNT(places); i++) {
-        for (const struct restriction *r = map_get(index, places[i]); r; r = r->next) {
-            if (!applies(c, r->policy, s))
-                continue;
-            if (access_is_allow(r->policy))
-                return r->policy;
-            found = r->policy;
-        }
+        search_list(all, key_of(&a, places[i], STR(""), NULL), s, &found);
+        for (size_t k = 0; k < s->labels.count; k++)
+            search_list(all, key_of(&a, places[i], STR(""), &s->labels.items[k]), s, &found);
     }
+    arena_done(&a);
     return found;
+}
+
+bool access_has_any_allow(const struct catalog *c)
+{
+    for (size_t i = 0; i < c->object_count; i++) {
+        if (access_is_allow(c->objects[i]))
+            return true;
+    }
+    return false;
 }
 
 size_t access_open_services(const struct access_mesh *m, struct arena *a, struct str **names)
 {
-    struct map index = {0}, seen = {0};
+    struct restrictions all = {.catalog = m->catalog, .arena = a};
+    struct map seen = {0};
     bool has_any_allow = false;
     size_t count = 0;
 
-    index_restrictions(m->catalog, a, &index);
+    for (size_t i = 0; i < m->catalog->object_count; i++) {
+        if (restricts_callers(m->catalog->objects[i]))
+            index_policy(&all, m->catalog->objects[i]);
+    }
     *names = ARENA_ARRAY(a, m->registered_count + 1, struct str);
-    for (size_t i = 0; index.count > 0 && i < m->registered_count; i++) {
+    for (size_t i = 0; i < m->registered_count; i++) {
         const struct local_service *s = &m->registered[i].service;
         const struct object *policy;
         struct str name;
 
         if (s->is_gateway)
             continue;
-        policy = find_restriction(m->catalog, &index, s);
+        policy = find_restriction(&all, s);
         if (policy) {
             has_any_allow = has_any_allow || access_is_allow(policy);
             continue;
@@ -204,6 +260,6 @@ size_t access_open_services(const struct access_mesh *m, struct arena *a, struct
             (*names)[count++] = name;
     }
     map_done(&seen);
-    map_done(&index);
+    map_done(&all.lists);
     return has_any_allow ? count : 0;
 }

@@ -42,6 +42,7 @@ bool access_is_allow(const struct object *o);
 /* Does such a policy apply to every instance? Otherwise a new one refuses further callers. */
 bool access_has_allow(const struct access_mesh *m, const struct access_service *s);
 
+bool access_has_any_allow(const struct catalog *c);
 /* List the services, as NAMESPACE/NAME, with an instance whose callers no policy restricts. The
  * list is empty unless another service has an ALLOW policy. Returns the count. */
 size_t access_open_services(const struct access_mesh *m, struct arena *a, struct str **names);

@@ -219,6 +219,8 @@ void api_note_open_services(const struct server_state *s, struct problems *p)
     struct arena a;
     size_t count;
 
+    if (!access_has_any_allow(publish_catalog(s->publish)))
+        return;
     arena_init(&a);
     m = mesh_of(s, &a);
     count = access_open_services(&m, &a, &names);

@@ -90,6 +90,11 @@ TEST(a_service_is_open_if_another_has_a_policy_and_nothing_restricts_its_callers
         {POLICY("db" TRIAL, FOR("db")), ""},
         {POLICY("db", FOR("db") ", action: DENY, rules: [{}]"), ""},
         {POLICY("gone", FOR("gone")), ""},
+        {OF_DB POLICY("a, namespace: istio-system", "selector: {matchLabels: {tier: a}}"), ""},
+        {OF_DB POLICY("front",
+                      FOR("front")) "---\napiVersion: v1\nkind: Service\nmetadata: {name: "
+                                    "front}\nspec: {selector: {tier: a}, ports: [{port: 80}]}\n",
+         ""},
     };
 
     for (size_t i = 0; i < COUNT(rows); i++) {
