@@ -155,6 +155,20 @@ def test_allow_refuses_what_it_cannot_name(m):
     assert m.revision() == revision
 
 
+def test_a_team_describes_and_opens_only_its_own_services(m):
+    c = m.control
+    token = weft(c, "operator create money --role edit --namespace money --read-own -o json")
+    c.env["WEFT_TOKEN"] = json.loads(token)["token"]
+    try:
+        assert weft(c, "describe service billing -n money").startswith("service     money/billing")
+        for line in ("describe service default/orders", "allow money/billing orders"):
+            weft(c, line, 6)
+        assert "created" in weft(c, f"allow {SHOP} money/billing")
+    finally:
+        del c.env["WEFT_TOKEN"]
+    assert list(policies(m)) == ["billing"]
+
+
 def test_status_notes_an_open_service_only_beside_one_with_a_policy(m):
     def note():
         return re.findall(r"every member may call (.*), while", weft(m.control, "status"))
