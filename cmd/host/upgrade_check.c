@@ -21,6 +21,7 @@ struct check {
     struct call call;
     struct node *facts; /* in the arena of the call */
     struct str from;    /* the oldest release that runs */
+    bool is_standalone;
 };
 
 /* ---- the facts ---- */
@@ -143,6 +144,7 @@ static int read_agent(struct check *c)
         return EXIT_UNREACHABLE;
     }
     note_version(c, node_text(c->call.root, "version"));
+    c->is_standalone = str_eq(node_text(c->call.root, "mode"), STR("standalone"));
     return -1;
 }
 
@@ -253,7 +255,10 @@ static void print_text(const struct check *c, const struct node *items)
     if (version_compare(c->from, STR(OLDEST_KNOWN)) < 0)
         printf("Release 0.2.0 reports this version too. For 0.1.0, also read the section 0.2.0 of "
                "the changelog.\n");
-    if (!has_mesh)
+    if (c->is_standalone)
+        printf(
+            "The documents of a standalone agent are not examined; the changelog has all steps.\n");
+    else if (!has_mesh)
         printf("For the steps of the whole mesh, run weft upgrade check on the server.\n");
     shown = print_group(items, "Calls can fail", true, "outage");
     shown += print_group(items, "To do", true, "action");

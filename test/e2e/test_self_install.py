@@ -8,6 +8,7 @@ import pytest
 from conftest import APP
 from machine import Site
 from mesh import ROOT, binary
+from releases import program_of
 
 
 def weft(*argv):
@@ -126,3 +127,15 @@ def test_purging_removes_only_what_is_ours_and_never_under_a_running_daemon():
                 h.must("weft status && rm /usr/sbin/policy-rc.d")
             h.must(purge)
             h.must("! id weft && umount /var/lib/weft && rmdir /srv/state /var/lib/weft")
+
+
+@pytest.mark.takes_long
+def test_an_upgrade_lists_its_steps_before_it_restarts_the_server():
+    with Site(installs=False) as m:
+        h = m.host("single")
+        shutil.copy(program_of("afa95ee"), h.path("/root/old"))
+        shutil.copy(binary(), h.path("/root/weft"))
+        h.must("/root/old install && weft server init --start")
+        said = h.must("/root/weft install")
+        assert said.index("this mesh runs release 0.4.0") < said.index("Restarted weft-server")
+        assert "this mesh runs" not in h.must("/root/weft install")
