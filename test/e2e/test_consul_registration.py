@@ -202,7 +202,7 @@ def test_vault_is_used_while_it_is_unsealed():
         host = m.host("safe").settings(consul_api=ADDRESS).join()
         shop = m.host("shop").join()
         (host.dir / "vault.hcl").write_text(
-            f'disable_mlock = true\napi_addr = "http://{host.ip4}:8200"\nstorage "inmem" {{}}\n'
+            f'disable_mlock = true\napi_addr = "http://{host.ip4}:8200"\nstorage "inmem_ha" {{}}\n'
             'listener "tcp" {\n address = "0.0.0.0:8200"\n tls_disable = true\n}\n'
             f'service_registration "consul" {{\n address = "{ADDRESS}"\n}}\n'
         )

@@ -29,6 +29,7 @@ struct drain {
     enum drain_state state;
     int64_t since_ms;                   /* wall clock */
     int64_t propagated_ms, deadline_ms; /* loop time */
+    uint64_t offers_before;             /* uplink.offers_sent at its beginning */
     bool is_shutdown;
     unsigned closed; /* connections at the deadline */
 };
@@ -213,8 +214,10 @@ static bool step(struct drains *d, struct drain *x, int64_t now)
     if (x->is_shutdown)
         return step_shutdown(d, x, now);
     if (x->state == DRAIN_TELLING) {
-        if (d->agent->uplink && !d->agent->uplink->is_up) {
-            /* without a server, callers still use the service */
+        const struct uplink *u = d->agent->uplink;
+
+        if (u && (!u->is_up || (u->is_registering && u->offers_sent == x->offers_before))) {
+            /* until a server is told, callers still use the service */
             x->propagated_ms = now + DRAIN_PROPAGATION_MS;
             x->deadline_ms += LOOK_MS;
             return true;
@@ -283,6 +286,7 @@ int drains_begin(struct drains *d, struct str service, int64_t deadline_ms, stru
     }
     buf_done(&b);
     x->is_shutdown = false;
+    x->offers_before = d->agent->uplink ? d->agent->uplink->offers_sent : 0;
     x->state = DRAIN_TELLING;
     x->propagated_ms = now + DRAIN_PROPAGATION_MS;
     x->deadline_ms = now + DRAIN_PROPAGATION_MS + deadline_ms;
