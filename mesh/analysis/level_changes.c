@@ -7,6 +7,7 @@
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/gateway.h"
+#include "mesh/kinds/identity_provider.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/snapshot/app_protocol.h"
@@ -314,6 +315,17 @@ static void find_custom_policies_with_hosts(struct search *x)
         if (o->meta.kind->id == KIND_AUTHORIZATION_POLICY && p->action == AUTHZ_CUSTOM)
             authorization_each_value(p, note_host, &is_named);
         if (is_named)
+            add_name(x, o->meta.ns, o->meta.name);
+    }
+}
+
+static void find_providers_with_several_rules(struct search *x)
+{
+    for (size_t i = 0; i < x->c->object_count; i++) {
+        const struct object *o = x->c->objects[i];
+        const struct identity_provider *p = o->spec;
+
+        if (o->meta.kind->id == KIND_IDENTITY_PROVIDER && p->operators_count > 1)
             add_name(x, o->meta.ns, o->meta.name);
     }
 }

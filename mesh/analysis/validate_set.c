@@ -5,6 +5,7 @@
 #include "mesh/kinds/identity_provider.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/service_entry.h"
+#include "mesh/kinds/shared_issuers.h"
 #include "mesh/schema/namespace_list.h"
 
 /* The MeshConfig's CA certificates get the same checks as a Credential's. */
@@ -50,6 +51,7 @@ static void check_provider(struct world *w, const struct check *c, const struct 
                 FAIL(c, check_element(r->node, "namespaces", n), FIND_VALUE, "%s", err.text);
         }
     }
+    shared_issuer_check(c, p);
     if (k.ca_certificates.n > 0 && w->scope && w->scope->check_credential)
         w->scope->check_credential(c, &k);
 }

@@ -1,6 +1,5 @@
 #include "mesh/kinds/identity_provider.h"
 
-#include "mesh/base/addr.h"
 #include "mesh/expr/url.h"
 #include "mesh/kinds/check.h"
 #include "mesh/kinds/credential.h"
@@ -11,14 +10,46 @@
 #define SECOND_NS           1000000000ll
 #define REMOVE_AFTER_MIN_NS (10 * SECOND_NS) /* as for a join token */
 
+/* Find the address of a URL's host, if that is on the loopback interface. */
+static bool find_loopback(struct str host, struct addr *ip)
+{
+    if (str_starts(host, STR("[")))
+        host = str_sub(host, 1, host.n - 2);
+    if (str_eq_nocase(host, STR("localhost")))
+        host = STR("127.0.0.1");
+    return addr_parse_ip(host, ip) && addr_is_loopback(ip);
+}
+
 static bool is_loopback(struct str host)
 {
     struct addr ip;
 
-    if (str_starts(host, STR("[")))
-        host = str_sub(host, 1, host.n - 2);
-    return str_eq_nocase(host, STR("localhost")) ||
-           (addr_parse_ip(host, &ip) && addr_is_loopback(&ip));
+    return find_loopback(host, &ip);
+}
+
+int identity_provider_parse_redirect(struct str s, struct login_redirect *out, struct err *err)
+{
+    struct addr at;
+    uint64_t port = 0;
+    struct err why;
+    struct url u;
+
+    if (url_parse_request(s, &u, &why) || !str_eq(u.scheme, STR("http")) ||
+        !find_loopback(u.host, &at) || str_has(s, '?') || str_has(s, '#') || str_has(s, '@') ||
+        (u.port.n > 0 && !str_uint(u.port, 1, UINT16_MAX, &port)))
+        return err_set(err, ERR_INVALID,
+                       "the browser must return to the person's own machine: write a URL such as "
+                       "http://localhost:8400/callback, without a query");
+    at.port = (uint16_t)port;
+    *out = (struct login_redirect){.host = u.host, .path = u.target, .address = at};
+    return 0;
+}
+
+static int check_redirect(struct str s, struct err *err)
+{
+    struct login_redirect parts;
+
+    return identity_provider_parse_redirect(s, &parts, err);
 }
 
 int identity_provider_check_url(struct str s, struct err *err)
@@ -107,7 +138,7 @@ static const struct field host_fields[] = {
      .since = "0.4.0", .meaning = "Each host waits until an operator approves it."},
     {"maxHosts", FIELD_UINT32, SCHEMA_AT(host_rule, hosts_max), SCHEMA_BOUNDS(1, 20000),
      .flags = FIELD_BOUNDED, .since = "0.4.0",
-     .meaning = "The most hosts that this provider has admitted with these services at a time."},
+     .meaning = "The most hosts with these services at a time. One that is gone makes room for a new one."},
     {"removeAfter", FIELD_DURATION, SCHEMA_AT(host_rule, remove_after_ns), .def = DURATION_UNSET,
      .since = "0.4.0",
      .meaning = "A host that is away so long is removed; remove_after of the server when not given."},
@@ -141,6 +172,8 @@ static const struct field operator_fields[] = {
     {"mayCreateCredentials", FIELD_BOOL, SCHEMA_AT(operator_rule, may_create_credentials),
      .since = "0.4.0",
      .meaning = "An administrator may create credentials and join tokens that outlive this one."},
+    {"reusableToken", FIELD_BOOL, SCHEMA_AT(operator_rule, is_token_reusable), .since = "0.5.0",
+     .meaning = "A token may log in more than once, for an issuer that hands out a cached one."},
 };
 static SCHEMA(operator_schema, "OperatorRule", operator_rule, operator_fields);
 
@@ -149,6 +182,15 @@ static const struct field login_fields[] = {
      .since = "0.4.0", .meaning = "Scopes to request besides openid."},
     {"clientSecret", FIELD_STRING, SCHEMA_AT(provider_login, client_secret), .since = "0.4.0",
      .meaning = "For a provider that demands one of desktop programs. The server shows it to anyone."},
+    {"redirectUri", FIELD_STRING, SCHEMA_AT(provider_login, redirect_uri), SCHEMA_BOUNDS(1, 256),
+     .flags = FIELD_BOUNDED, .check = check_redirect, .since = "0.5.0",
+     .meaning = "The redirect that is registered; http://127.0.0.1/callback when not given. "
+                "Without a port, a free one is used."},
+    {"deviceClientId", FIELD_STRING, SCHEMA_AT(provider_login, device_client_id),
+     SCHEMA_BOUNDS(1, 2048), .flags = FIELD_BOUNDED, .since = "0.5.0",
+     .meaning = "The client for --device, if the issuer needs a separate one. It is a second audience."},
+    {"deviceClientSecret", FIELD_STRING, SCHEMA_AT(provider_login, device_client_secret),
+     .since = "0.5.0", .meaning = "The secret of that client. The server shows it to anyone."},
 };
 static SCHEMA(login_schema, "ProviderLogin", provider_login, login_fields);
 
@@ -176,7 +218,8 @@ static const struct field provider_fields[] = {
      .most = 256, .since = "0.4.0", .meaning = "Rules for weft join; the first that fits counts."},
     {"operators", FIELD_MESSAGES, SCHEMA_LIST(identity_provider, operators),
      .message = &operator_schema, .most = 256,
-     .since = "0.4.0", .meaning = "Rules for weft login; the first that fits counts."},
+     .since = "0.4.0", .meaning = "Rules for weft login. All that fit are combined; below compatibility level 0.5, only the "
+     "first counts."},
 };
 SCHEMA(identity_provider_schema, "IdentityProvider", identity_provider, provider_fields);
 
@@ -200,8 +243,7 @@ static bool has_star(const struct str *list, size_t count)
     return false;
 }
 
-/* Does it tell some holders of the issuer's tokens from others? */
-static bool is_selective(const struct claim_condition *c)
+bool identity_provider_is_selective(const struct claim_condition *c)
 {
     return c->claim_count > 0 && !has_star(c->values, c->values_count) &&
            !str_has_word(STR("iss aud azp exp nbf iat email_verified"), c->claim[0]);
@@ -211,7 +253,7 @@ static void check_conditions(const struct check *c, const struct node *rule,
                              const struct claim_condition *when, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
-        if (is_selective(&when[i]))
+        if (identity_provider_is_selective(&when[i]))
             return;
     }
     if (count > 0)
@@ -279,6 +321,9 @@ void identity_provider_validate(const struct check *c, const void *spec)
              "login needs the issuer's discovery document, so leave out jwks and jwksUri");
     if (p->login && check_absent(p->node, "operators"))
         FAIL(c, p->login->node, FIND_REQUIRED, "login needs a rule in operators");
+    if (p->login && p->login->device_client_secret.n > 0 &&
+        check_absent(p->login->node, "deviceClientId"))
+        FAIL(c, p->login->node, FIND_REQUIRED, "deviceClientSecret needs deviceClientId");
     for (size_t i = 0; i < p->hosts_count; i++)
         check_host_rule(c, &p->hosts[i]);
     for (size_t i = 0; i < p->operators_count; i++)

@@ -2,6 +2,7 @@
  * in, and the rules that say what each may then do. Fields: mesh/kinds/identity_provider.c. */
 #pragma once
 
+#include "mesh/base/addr.h"
 #include "mesh/kinds/common.h"
 
 /* Limit (Hosts): Lifetime of a credential from a login by a provider.
@@ -35,7 +36,7 @@ struct operator_rule {
     struct str *name_claim, *namespaces;
     size_t name_claim_count, namespaces_count;
     struct str role;
-    bool reads_own, may_create_credentials;
+    bool reads_own, may_create_credentials, is_token_reusable;
     int64_t ttl_ns; /* 0 or less: the default */
 };
 
@@ -43,7 +44,7 @@ struct provider_login {
     const struct node *node;
     struct str *scopes;
     size_t scopes_count;
-    struct str client_secret;
+    struct str client_secret, redirect_uri, device_client_id, device_client_secret;
 };
 
 struct identity_provider {
@@ -55,8 +56,18 @@ struct identity_provider {
     size_t hosts_count, operators_count;
 };
 
+/* The parts of a login's redirectUri. */
+struct login_redirect {
+    struct str host, path; /* the path may be empty */
+    struct addr address;   /* at which to listen; its port is 0 if the URI has none */
+};
+
 extern const struct schema identity_provider_schema;
 void identity_provider_validate(const struct check *c, const void *spec);
 /* Accept a URL with https, or with http on the loopback interface. */
 int identity_provider_check_url(struct str s, struct err *err) MUST_USE;
+int identity_provider_parse_redirect(struct str s, struct login_redirect *out,
+                                     struct err *err) MUST_USE;
+/* Does the condition tell some holders of the issuer's tokens from others? */
+bool identity_provider_is_selective(const struct claim_condition *c);
 int64_t identity_provider_ttl_ms(const struct identity_provider *p, const struct operator_rule *r);

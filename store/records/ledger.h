@@ -22,6 +22,7 @@
 
 #define LEDGER_REPLAY_MS 600000 /* the same key may spend its token again: a lost answer */
 
+struct node;
 struct store;
 struct store_txn;
 
@@ -31,6 +32,7 @@ struct store_txn;
 struct ledger_audit {
     int64_t now_ms;
     struct str actor;   /* "uid 0 (root) pid 4711", "token 1a2b3c4d", "host 01J..." */
+    struct str job;     /* if the actor is a CI job: "run_id=7 actor=ann" */
     struct str source;  /* address or "local" */
     struct str action;  /* "apply", "token.create", "host.eject" */
     struct str object;  /* what it was done to */
@@ -52,6 +54,7 @@ int ledger_audit_parse(struct str text, struct arena *a, struct ledger_audit *ou
 struct ledger_row {
     int64_t number; /* from 1, without gaps */
     struct ledger_audit audit;
+    const struct node *documents; /* of a revision; else NULL */
     struct str previous; /* SHA-256 of the row before, hex; zeros in the first */
     struct str json;     /* the row as stored: what is hashed */
 };
@@ -71,6 +74,14 @@ int ledger_audit_list_after(struct store *s, int64_t after, size_t limit, struct
 /* Remove the oldest rows beyond `keep`, one transaction of them; *has_more says that there are more. The number and the hash of the
  * last row removed stay, and the chain continues from there. */
 int ledger_audit_trim(struct store *s, int64_t keep, bool *has_more, struct err *err);
+/* Where a walk along the chain stands. It starts zeroed. */
+struct ledger_chain {
+    int64_t n;                     /* the last row seen */
+    char hash[2 * HASH_BYTES + 1]; /* of that row, in hex */
+    int64_t rows;                  /* how many were checked */
+};
+/* Check one page of rows. Rows may be added and trimmed between two calls. Errors as below. */
+int ledger_audit_verify_step(struct store *s, struct ledger_chain *c, bool *is_done, struct err *err);
 /* Walks the rows that are kept, and counts them. ERR_CONFLICT names the first row that was changed, added or removed. */
 int ledger_audit_verify(struct store *s, int64_t *rows, struct err *err);
 
@@ -155,6 +166,14 @@ int ledger_spend_token(struct store *s, const struct ledger_join *join,
 /* Fail as ledger_spend_token would if the machine was ejected, or has a host with another key. */
 int ledger_check_machine(struct store *s, const struct ledger_join *join, struct arena *a,
                          struct err *err);
+
+/* The hosts that count against the maxHosts of this admission. */
+int ledger_group_members(struct store *s, const struct ledger_admission *x, struct arena *a,
+                         struct registry_host **out, size_t *count, struct err *err);
+/* The provider that has admitted this host, even a removed one, by a rule without machineClaim;
+ * empty if there is none. */
+int ledger_find_unnamed_machine(struct store *s, struct str host, struct arena *a,
+                                struct str *provider, struct err *err);
 
 /* Forget the machines whose hosts are gone, once their tokens and certificates have expired. */
 int ledger_machine_sweep(struct store *s, int64_t now_ms, struct err *err);

@@ -29,6 +29,7 @@ static struct str encode_audit(int64_t n, const struct ledger_audit *audit, stru
     json_time_ms(w, "at", audit->now_ms);
     json_int(w, "at_ms", audit->now_ms);
     ledger_put_text(w, "actor", audit->actor);
+    ledger_put_text(w, "job", audit->job);
     ledger_put_text(w, "source", audit->source);
     ledger_put_text(w, "action", audit->action);
     ledger_put_text(w, "object", audit->object);
@@ -109,6 +110,7 @@ static int decode_audit(struct str text, struct arena *a, struct ledger_row *out
         .number = row_number(m, "n"),
         .audit = {.now_ms = row_number(m, "at_ms"),
                   .actor = node_text(m, "actor"),
+                  .job = node_text(m, "job"),
                   .source = node_text(m, "source"),
                   .action = node_text(m, "action"),
                   .object = node_text(m, "object"),
@@ -119,6 +121,7 @@ static int decode_audit(struct str text, struct arena *a, struct ledger_row *out
                   .revision = row_number(m, "revision"),
                   .count = row_number(m, "count"),
                   .first_ms = row_number(m, "first_ms")},
+        .documents = node_get(m, STR("documents")),
         .previous = node_text(m, "previous"),
         .json = text,
     };
@@ -215,32 +218,23 @@ int ledger_audit_carry_over(struct store *s, struct store *before, struct err *e
     return 0;
 }
 
-/* Where the chain stands while it is walked. */
-struct chain {
-    int64_t n; /* the last row seen */
-    char hash[HEX + 1];
-    char last_key[64];
-    size_t last_key_bytes;
-};
-
 static int broken(int64_t n, const char *how, struct err *err)
 {
     return err_set(err, ERR_CONFLICT, "audit row %lld %s: the log was tampered with", (long long)n,
                    how);
 }
 
-static int walk_page(struct store *s, struct chain *c, size_t limit, bool *more, struct err *err)
+static int walk_page(struct store *s, struct ledger_chain *c, size_t limit, bool *more, struct err *err)
 {
-    struct store_range range = {
-        .prefix = STR(LEDGER_AUDIT), .after = {c->last_key, c->last_key_bytes},
-             .limit = limit
-    };
+    struct store_range range = {.prefix = STR(LEDGER_AUDIT), .limit = limit};
     struct store_kv *kvs;
     struct arena a;
     size_t count;
     int rc;
 
     arena_init(&a);
+    if (c->rows > 0)
+        range.after = row_number_key(&a, LEDGER_AUDIT, c->n);
     rc = store_list(s, &range, &a, &kvs, &count, more, err);
     for (size_t i = 0; rc == 0 && i < count; i++) {
         struct str key = row_number_key(&a, LEDGER_AUDIT, c->n + 1);
@@ -256,20 +250,19 @@ static int walk_page(struct store *s, struct chain *c, size_t limit, bool *more,
             break;
         c->n++;
         memcpy(c->hash, hash_hex(kvs[i].value, &a).p, HEX);
-        memcpy(c->last_key, key.p, key.n);
-        c->last_key_bytes = key.n;
+        c->rows++;
     }
     arena_done(&a);
     return rc;
 }
 
 /* Where the rows that are kept begin. */
-static int read_tail(struct store *s, struct chain *c, struct arena *a, struct err *err)
+static int read_tail(struct store *s, struct ledger_chain *c, struct arena *a, struct err *err)
 {
     struct node *tail;
     int64_t seq;
 
-    *c = (struct chain){0};
+    *c = (struct ledger_chain){0};
     memcpy(c->hash, zeros, HEX);
     if (ledger_get_row(s, STR(TAIL), "the start of the audit log", a, &tail, &seq, err))
         return -1;
@@ -287,7 +280,7 @@ int ledger_audit_trim(struct store *s, int64_t keep, bool *has_more, struct err 
 {
     struct store_txn t;
     struct node *head = NULL;
-    struct chain c;
+    struct ledger_chain c;
     int64_t seq, excess = 0, first;
     bool more;
     int rc;
@@ -314,29 +307,49 @@ int ledger_audit_trim(struct store *s, int64_t keep, bool *has_more, struct err 
     return rc;
 }
 
-int ledger_audit_verify(struct store *s, int64_t *rows, struct err *err)
+/* The chain must end where the head says. */
+static int check_head(struct store *s, const struct ledger_chain *c, struct arena *a, struct err *err)
 {
-    struct chain c;
     struct node *head;
+    int64_t seq;
+
+    if (ledger_get_row(s, STR("/audit-head"), "the head of the audit log", a, &head, &seq, err))
+        return -1;
+    if (c->n != (head ? row_number(head, "n") : 0))
+        return broken(c->n + 1, "is missing", err);
+    if (head && !str_eq(node_text(head, "hash"), str_from(c->hash)))
+        return broken(c->n, "was changed", err);
+    return 0;
+}
+
+int ledger_audit_verify_step(struct store *s, struct ledger_chain *c, bool *is_done, struct err *err)
+{
+    struct ledger_chain tail;
     struct arena a;
     bool more = true;
-    int64_t seq, removed;
     int rc;
 
     arena_init(&a);
-    rc = read_tail(s, &c, &a, err);
-    removed = c.n;
-    while (rc == 0 && more)
-        rc = walk_page(s, &c, PAGE, &more, err);
+    rc = read_tail(s, &tail, &a, err);
+    if (rc == 0 && tail.n >= c->n) /* at the start, or trimming has overtaken the walk */
+        *c = tail;
     if (rc == 0)
-        rc = ledger_get_row(s, STR("/audit-head"), "the head of the audit log", &a, &head, &seq,
-                            err);
-    if (rc == 0 && c.n != (head ? row_number(head, "n") : 0))
-        rc = broken(c.n + 1, "is missing", err);
-    if (rc == 0 && head && !str_eq(node_text(head, "hash"), str_from(c.hash)))
-        rc = broken(c.n, "was changed", err);
+        rc = walk_page(s, c, PAGE, &more, err);
+    if (rc == 0 && !more)
+        rc = check_head(s, c, &a, err);
+    *is_done = !more;
     arena_done(&a);
-    if (rc == 0)
-        *rows = c.n - removed;
     return rc;
+}
+
+int ledger_audit_verify(struct store *s, int64_t *rows, struct err *err)
+{
+    struct ledger_chain c = {0};
+
+    for (bool is_done = false; !is_done;) {
+        if (ledger_audit_verify_step(s, &c, &is_done, err))
+            return -1;
+    }
+    *rows = c.rows;
+    return 0;
 }

@@ -362,8 +362,9 @@ static int spend_once(struct store *s, const struct ledger_join *j,
         return -1;
     if (*replayed)
         return 0;
-    if ((j->admission ? ledger_check_group(s, j->admission, a, err) : check_life(&x.token, j, err)) ||
-        make_host(s, j, a, &x, err))
+    /* The group comes last, so that no room is made for a join that would fail anyway. */
+    if ((!j->admission && check_life(&x.token, j, err)) || make_host(s, j, a, &x, err) ||
+        (j->admission && ledger_check_group(s, j->admission, a, err)))
         return -1;
     store_txn_init(&t);
     put_join(&t, j, &x);

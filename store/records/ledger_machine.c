@@ -80,7 +80,8 @@ int ledger_find_machine(struct store *s, const struct ledger_join *j, struct are
         return err_set(err, ERR_CONFLICT,
                        "this machine has joined already with another key, as the host %.*s at "
                        "%.*s. If it was installed anew: weft host remove %.*s. If not, somebody "
-                       "else has used its token: weft host eject %.*s",
+                       "else has used its token: weft host eject %.*s. If several machines have "
+                       "this name in their tokens, the rule needs another machineClaim",
                        STR_ARG(out->name), STR_ARG(out->address), STR_ARG(out->name),
                        STR_ARG(out->name));
     *is_member = host_seq != 0;
@@ -97,35 +98,76 @@ int ledger_check_machine(struct store *s, const struct ledger_join *join, struct
     return ledger_find_machine(s, join, a, &host, &is_member, &seq, err);
 }
 
-int ledger_check_group(struct store *s, const struct ledger_admission *x, struct arena *a,
-                       struct err *err)
+int ledger_group_members(struct store *s, const struct ledger_admission *x, struct arena *a,
+                         struct registry_host **out, size_t *count, struct err *err)
 {
     const struct store_range range = {
         .prefix = registry_machine_path(a, arena_printf(a, "%.*s/", STR_ARG(x->provider)))};
     const struct str group = group_of(x->token.grants, x->token.grant_count, a);
+    struct registry_host *hosts;
     struct store_kv *rows;
-    size_t count, members = 0;
+    size_t row_count, n = 0;
 
-    if (x->hosts_max == 0)
-        return 0;
-    if (store_list(s, &range, a, &rows, &count, NULL, err))
+    if (store_list(s, &range, a, &rows, &row_count, NULL, err))
         return -1;
-    for (size_t i = 0; count >= x->hosts_max && i < count; i++) {
-        struct registry_host h;
+    hosts = ARENA_ARRAY(a, row_count + 1, struct registry_host);
+    for (size_t i = 0; i < row_count; i++) {
         struct node *m;
         int64_t seq = 0;
 
         if (row_parse(rows[i].value, "a machine", a, &m, err) ||
             (str_eq(node_text(m, "group"), group) &&
-             ledger_get_host(s, node_text(m, "host"), a, &h, &seq, err)))
+             ledger_get_host(s, node_text(m, "host"), a, &hosts[n], &seq, err)))
             return -1;
-        members += seq && h.state != REGISTRY_EJECTED;
+        n += seq && hosts[n].state != REGISTRY_EJECTED;
     }
+    *out = hosts;
+    *count = n;
+    return 0;
+}
+
+int ledger_check_group(struct store *s, const struct ledger_admission *x, struct arena *a,
+                       struct err *err)
+{
+    const struct store_range range = {
+        .prefix = registry_machine_path(a, arena_printf(a, "%.*s/", STR_ARG(x->provider))),
+        .keys_only = true};
+    struct registry_host *hosts;
+    struct store_kv *keys;
+    size_t machines, members = 0;
+
+    if (x->hosts_max == 0)
+        return 0;
+    if (store_list(s, &range, a, &keys, &machines, NULL, err) ||
+        (machines >= x->hosts_max && ledger_group_members(s, x, a, &hosts, &members, err)))
+        return -1;
     if (members >= x->hosts_max)
         return err_set(err, ERR_LIMIT,
                        "the provider %.*s has admitted %zu hosts with these services, which is its "
-                       "maxHosts; remove those that are gone, or raise it",
+                       "maxHosts; stop or remove one, or raise it",
                        STR_ARG(x->provider), members);
+    return 0;
+}
+
+int ledger_find_unnamed_machine(struct store *s, struct str host, struct arena *a,
+                                struct str *provider, struct err *err)
+{
+    const struct store_range range = {.prefix = registry_machine_path(a, STR(""))};
+    struct store_kv *rows;
+    size_t count;
+
+    *provider = STR_NONE;
+    if (store_list(s, &range, a, &rows, &count, NULL, err))
+        return -1;
+    for (size_t i = 0; i < count && provider->n == 0; i++) {
+        struct str machine = str_sub(rows[i].key, range.prefix.n, rows[i].key.n);
+        struct node *m;
+
+        if (row_parse(rows[i].value, "a machine", a, &m, err))
+            return -1;
+        if (str_eq(node_text(m, "host"), host) && !node_get(m, STR("pin")))
+            (void)str_cut(&machine, '/', provider);
+    }
     return 0;
 }
 

@@ -13,6 +13,11 @@ static struct str use_path(struct arena *a, struct str id)
     return arena_printf(a, "/operator-use/%.*s", STR_ARG(id));
 }
 
+static struct str claims_path(struct arena *a, struct str id)
+{
+    return arena_printf(a, "/operator-claims/%.*s", STR_ARG(id));
+}
+
 /* The limit is stored in the role, so that a server before 0.4.0 refuses such a credential. */
 #define READS_OWN ":own"
 
@@ -28,6 +33,7 @@ static void put_row(struct store_txn *t, const struct operator_row *r)
     json_str(w, "secret", r->secret);
     json_strf(w, "role", "%.*s%s", STR_ARG(r->role), r->reads_own ? READS_OWN : "");
     json_str_if(w, "namespaces", r->namespaces);
+    json_str_if(w, "viewed", r->viewed);
     json_str_if(w, "creator", r->creator);
     json_str_if(w, "address", r->address);
     json_int(w, "created_ms", r->created_ms);
@@ -36,6 +42,8 @@ static void put_row(struct store_txn *t, const struct operator_row *r)
     json_str_if(w, "provider", r->provider);
     json_str_if(w, "rules", r->rules);
     json_flag(w, "bounded", r->is_bounded);
+    json_str_if(w, "login", r->login);
+    json_str_if(w, "job", r->job);
     json_str_if(w, "spent", r->spent);
     if (r->spent_until_ms)
         json_int(w, "spent_until_ms", r->spent_until_ms);
@@ -50,6 +58,8 @@ static int write_row(struct store *s, const struct operator_row *row,
 
     store_txn_init(&t);
     put_row(&t, row);
+    if (row->claims.n > 0)
+        store_txn_put(&t, claims_path(&t.arena, row->id), row->claims);
     rc = ledger_write_txn(s, &t, audit, err);
     store_txn_done(&t);
     return rc;
@@ -66,6 +76,7 @@ static int read_row(struct str text, struct arena *a, struct operator_row *out, 
                                  .secret = node_text(m, "secret"),
                                  .role = node_text(m, "role"),
                                  .namespaces = node_text(m, "namespaces"),
+                                 .viewed = node_text(m, "viewed"),
                                  .creator = node_text(m, "creator"),
                                  .address = node_text(m, "address"),
                                  .created_ms = row_number(m, "created_ms"),
@@ -74,6 +85,8 @@ static int read_row(struct str text, struct arena *a, struct operator_row *out, 
                                  .provider = node_text(m, "provider"),
                                  .rules = node_text(m, "rules"),
                                  .is_bounded = node_is_true(m, "bounded"),
+                                 .login = node_text(m, "login"),
+                                 .job = node_text(m, "job"),
                                  .spent = node_text(m, "spent"),
                                  .spent_until_ms = row_number(m, "spent_until_ms")};
     out->reads_own = str_ends(out->role, STR(READS_OWN));
@@ -102,6 +115,14 @@ int operator_row_find(struct store *s, struct str id, struct arena *a, struct op
     if (!kv.mod_seq)
         return err_set(err, ERR_MISSING, "there is no credential %.*s", STR_ARG(id));
     return read_row(kv.value, a, out, err);
+}
+
+int operator_claims_find(struct store *s, struct str id, struct arena *a, struct node **out,
+                         struct err *err)
+{
+    int64_t seq;
+
+    return ledger_get_row(s, claims_path(a, id), "the claims of a login", a, out, &seq, err);
 }
 
 int operator_row_list(struct store *s, struct arena *a, struct operator_row **rows, size_t *count,
@@ -136,9 +157,10 @@ static int check_room(struct store *s, const struct operator_row *row, struct ar
     for (size_t i = 0; i < count; i++) {
         if (str_eq(rows[i].id, row->id))
             return err_set(err, ERR_CONFLICT, "the random ID is in use; repeat the request");
-        if (is_login && str_eq(rows[i].spent, row->spent)) {
+        if (is_login && str_eq(rows[i].spent, row->spent) && !row->is_token_reusable) {
             (void)err_set(err, ERR_DENIED,
-                          "this token was used for a login already; get a new one");
+                          "this token was used for a login already; get a new one, or set "
+                          "reusableToken in the rule if the issuer caches its tokens");
             return err_because(err, CAUSE_TOKEN_SPENT);
         }
         if (operator_row_is_valid(&rows[i], row->created_ms) && is_login == (rows[i].spent.n > 0)) {
@@ -269,6 +291,7 @@ int operator_rows_sweep(struct store *s, int64_t now_ms, int64_t keep_ms, struct
             !map_get(&creators, operator_row_actor(&rows[i], &a))) {
             store_txn_delete(&t, path_of(&a, rows[i].id));
             store_txn_delete(&t, use_path(&a, rows[i].id));
+            store_txn_delete(&t, claims_path(&a, rows[i].id));
         }
         if (t.op_count >= SWEEP_BATCH || (t.op_count && i + 1 == count)) {
             rc = ledger_write_txn(s, &t, NULL, err);
@@ -333,6 +356,18 @@ static const struct operator_row *find_in(const struct operator_row *rows, size_
     return NULL;
 }
 
+/* Copy a credential that `s` lacks, with the claims of its login. */
+static int copy_row(struct store *s, struct store *before, struct operator_row *row,
+                    struct arena *a, struct err *err)
+{
+    struct store_kv claims;
+
+    if (store_get(before, claims_path(a, row->id), a, &claims, err))
+        return -1;
+    row->claims = claims.mod_seq ? claims.value : STR_NONE;
+    return write_row(s, row, NULL, err);
+}
+
 int operator_rows_carry_over(struct store *s, struct store *before, int64_t now_ms, size_t *revoked,
                              struct err *err)
 {
@@ -357,7 +392,7 @@ int operator_rows_carry_over(struct store *s, struct store *before, int64_t now_
     for (size_t i = 0; rc == 0 && i < other_count; i++) {
         struct operator_use use;
 
-        if ((!find_in(own, own_count, other[i].id) && write_row(s, &other[i], NULL, err)) ||
+        if ((!find_in(own, own_count, other[i].id) && copy_row(s, before, &other[i], &a, err)) ||
             operator_use_find(before, other[i].id, &a, &use, err) ||
             operator_use_put(s, other[i].id, &use, err))
             rc = -1;

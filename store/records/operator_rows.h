@@ -1,5 +1,5 @@
-/* The credentials of operators, at /operator/ID, and their last use, at /operator-use/ID. The
- * secret itself is stored nowhere.
+/* The credentials of operators, at /operator/ID, their last use, at /operator-use/ID, and the claims
+ * of logins, at /operator-claims/ID. The secret itself is stored nowhere.
  *
  * Flow:      cmd/server/api/api_operators.c adds and revokes; cmd/server/auth/role.c looks one up
  *            for each request.
@@ -26,6 +26,7 @@
 #define OPERATOR_LOGINS_OF_NAME_MAX 200u
 
 struct ledger_audit;
+struct node;
 struct store;
 
 struct operator_row {
@@ -33,6 +34,7 @@ struct operator_row {
     struct str secret;     /* its SHA-256, in hex */
     struct str role;       /* "view", "edit" or "admin" */
     struct str namespaces; /* with commas; empty or "*": all */
+    struct str viewed;     /* all that an editor may view, if that is more; else empty */
     bool reads_own;        /* it reads nothing of other namespaces */
     struct str creator;
     struct str address; /* the root and the servers that its token names; may be empty */
@@ -41,9 +43,14 @@ struct operator_row {
     /* Of a login, and of what a bounded credential has created. */
     struct str provider, rules; /* its name, and a digest of its rules at the time */
     bool is_bounded;            /* it creates no credential that outlives it */
+    struct str login;           /* the ID of the login from which it descends; empty for that */
+    struct str job;             /* the run of a CI job, for the audit log; may be empty */
     /* Of a login only. */
     struct str spent;       /* SHA-256 of the signed part of its token, in hex */
     int64_t spent_until_ms; /* when that token expires */
+    /* Of a login that is being added; they are not read back. */
+    struct str claims;      /* JSON; may be empty */
+    bool is_token_reusable; /* the token may have been spent */
 };
 
 bool operator_row_is_valid(const struct operator_row *row, int64_t now_ms);
@@ -56,6 +63,9 @@ int operator_row_add(struct store *s, const struct operator_row *row,
                      const struct ledger_audit *audit, struct err *err);
 int operator_row_find(struct store *s, struct str id, struct arena *a, struct operator_row *out,
                       struct err *err); /* ERR_MISSING */
+/* The claims with which a login was added; *out is NULL if none are stored. */
+int operator_claims_find(struct store *s, struct str id, struct arena *a, struct node **out,
+                         struct err *err);
 int operator_row_list(struct store *s, struct arena *a, struct operator_row **rows, size_t *count,
                       struct err *err);
 /* Revoke the valid credentials that have this ID or name. ERR_MISSING if no row has it. */

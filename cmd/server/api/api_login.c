@@ -52,6 +52,9 @@ void api_list_logins(struct api_call *c)
         json_str(w, "issuer", p->issuer);
         json_str(w, "clientId", p->audience);
         json_str_if(w, "clientSecret", p->login->client_secret);
+        json_str_if(w, "redirectUri", p->login->redirect_uri);
+        json_str_if(w, "deviceClientId", p->login->device_client_id);
+        json_str_if(w, "deviceClientSecret", p->login->device_client_secret);
         json_strs(w, "scopes", p->login->scopes, p->login->scopes_count);
         json_str_if(w, "caCertificates", p->ca_certificates);
         json_end(w);
@@ -99,6 +102,7 @@ static void grant(struct login *l, struct operator_row *row)
 
     role_audit(l->server, l->r, "operator.login", &l->arena, &audit);
     audit.actor = row->creator;
+    audit.job = row->job;
     l->r->on_gone = NULL;
     if (api_issue_operator(l->server, l->r, row, &audit, &l->arena, &err) == 0) {
         login_free(l);
@@ -134,8 +138,7 @@ static int ask_userinfo(struct login *l, struct provider_refusal *refusal)
 
 static bool needs_userinfo(struct login *l, const struct verified *v)
 {
-    return !l->has_userinfo && v->provider->login &&
-           claims_are_incomplete(v->provider, v->token.claims) &&
+    return !l->has_userinfo && login_needs_userinfo(v, l->access_token.n > 0, &l->arena) &&
            providers_userinfo_url(l->server->providers, l->provider, &l->arena).n > 0;
 }
 

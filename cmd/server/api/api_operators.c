@@ -124,28 +124,37 @@ static int mint(const struct server_state *s, struct operator_row *row, struct a
     return rc;
 }
 
-static void write_members(struct json_writer *w, const struct operator_row *row)
+static void write_list(struct json_writer *w, const char *name, struct str list)
 {
-    struct str list = row->namespaces, ns;
+    struct str ns;
 
-    json_str(w, "name", row->name);
-    json_str(w, "id", row->id);
-    json_str(w, "role", row->role);
-    json_array(w, "namespaces");
+    json_array(w, name);
     while (list.n && str_next(&list, ',', &ns))
         json_str(w, NULL, ns);
     json_end(w);
+}
+
+static void write_members(struct json_writer *w, const struct operator_row *row)
+{
+    json_str(w, "name", row->name);
+    json_str(w, "id", row->id);
+    json_str(w, "role", row->role);
+    write_list(w, "namespaces", row->namespaces);
+    if (row->viewed.n > 0)
+        write_list(w, "viewNamespaces", row->viewed);
     json_flag(w, "readOwn", row->reads_own);
     json_time(w, "expires", row->expires_ms);
     json_str_if(w, "provider", row->provider);
+    json_str_if(w, "job", row->job);
 }
 
 static int store(struct server_state *s, const struct operator_row *row, struct ledger_audit *audit,
                  struct arena *a, struct err *err)
 {
     audit->object = arena_printf(a, "%.*s (%.*s)", STR_ARG(row->name), STR_ARG(row->id));
-    audit->message = arena_printf(a, "role %.*s%s%.*s%s; for %llds", STR_ARG(row->role),
+    audit->message = arena_printf(a, "role %.*s%s%.*s%s%.*s%s; for %llds", STR_ARG(row->role),
                                   row->namespaces.n ? " in " : "", STR_ARG(row->namespaces),
+                                  row->viewed.n ? ", view in " : "", STR_ARG(row->viewed),
                                   row->reads_own ? ", reads only these" : "",
                                   (long long)((row->expires_ms - row->created_ms) / 1000));
     return operator_row_add(s->store, row, audit, err);
@@ -219,6 +228,8 @@ static int create(struct api_call *c, struct err *err)
     if (creator.is_bounded) {
         row->provider = creator.provider;
         row->rules = creator.rules;
+        row->login = creator.login.n > 0 ? creator.login : creator.id;
+        row->job = creator.job;
         row->is_bounded = true;
     }
     return api_issue_operator(c->server, c->r, row, &audit, &c->arena, err);

@@ -19,7 +19,9 @@
 #include "store/records/revision.h"
 #include "store/store.h"
 
-#define SECRETS_NAMED 20u /* documents in one audit row */
+/* Limit (Servers): Size of a login, whose two tokens may each list many groups. If exceeded: 413. */
+#define LOGIN_BODY_BYTES (136u << 10)
+#define SECRETS_NAMED    20u /* documents in one audit row */
 
 /* Does the path fit the pattern? Segments in braces go to params. */
 static bool path_matches(struct str pattern, struct str path, struct api_call *c)
@@ -117,7 +119,7 @@ static bool read_limits(struct api_call *c)
 {
     struct err err;
 
-    if (role_limits(c->server, c->r, &c->arena, &c->caller, &err)) {
+    if (role_limits(c->server, c->r, c->route->access, &c->arena, &c->caller, &err)) {
         reply_err(c->r, &err);
         return false;
     }
@@ -264,6 +266,8 @@ void api_body_limit(const struct serve_request *r, size_t *max)
         *max = REQUESTS_BODY_BYTES;
     else if (role != ROLE_NONE)
         *max = LIMIT_API_BODY_BYTES;
+    else if (route && route->run == api_log_in)
+        *max = LOGIN_BODY_BYTES;
 }
 
 void api_accept_http2(const struct serve_request *who, struct io *io)

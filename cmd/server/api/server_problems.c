@@ -4,6 +4,7 @@
 #include "cmd/server/api/route_problems.h"
 #include "cmd/server/certs/acme.h"
 #include "cmd/server/peers/peers.h"
+#include "cmd/server/provider/providers.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/storage/storage.h"
 #include "cmd/server/upkeep/daily_backup.h"
@@ -123,6 +124,7 @@ void server_problems(const struct api *api, struct problems *p)
     expiries_problems(api->server, p);
     daily_backup_problems(api->daily_backup, p);
     acme_problems(api->acme, p);
+    providers_problems(api->server, p);
     check_own_certificate(api->server, p);
     route_problems(publish_catalog(api->server->publish), p);
     note_changed_settings(api->server, p);

@@ -149,8 +149,8 @@ int role_credential(const struct server_state *s, const struct serve_request *r,
                                 : "an administrator can make a new one with weft operator create");
 }
 
-int role_limits(const struct server_state *s, const struct serve_request *r, struct arena *a,
-                struct api_caller *caller, struct err *err)
+int role_limits(const struct server_state *s, const struct serve_request *r, enum access access,
+                struct arena *a, struct api_caller *caller, struct err *err)
 {
     struct operator_row row;
 
@@ -160,6 +160,8 @@ int role_limits(const struct server_state *s, const struct serve_request *r, str
         return -1;
     if (caller->role == ROLE_EDIT && row.namespaces.n == 0)
         return err_set(err, ERR_DENIED, "the credential has no namespaces");
+    if (access == ACCESS_VIEW && row.viewed.n > 0)
+        row.namespaces = row.viewed;
     if (!str_eq(row.namespaces, STR("*")))
         caller->namespaces = row.namespaces;
     caller->reads_own = row.reads_own;
@@ -250,6 +252,8 @@ void role_audit(const struct server_state *s, const struct serve_request *r, con
         out->actor = r->peer_uri.n ? arena_str(a, r->peer_uri) : STR("anonymous");
         out->source = arena_str(a, str_from(addr_format_ip(&r->peer, text)));
     }
-    if (role_has_token(r) && role_find_credential(s, r, a, &row, &err) == 0)
+    if (role_has_token(r) && role_find_credential(s, r, a, &row, &err) == 0) {
         out->actor = operator_row_actor(&row, a);
+        out->job = row.job;
+    }
 }

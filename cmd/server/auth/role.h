@@ -64,9 +64,10 @@ struct str role_describe_token(const struct server_state *s, const struct serve_
 int role_credential(const struct server_state *s, const struct serve_request *r, struct arena *a,
                     struct operator_row *out, struct err *err) MUST_USE;
 
-/* Add the limits of the request's credential, if it has one, to the caller. */
-int role_limits(const struct server_state *s, const struct serve_request *r, struct arena *a,
-                struct api_caller *caller, struct err *err) MUST_USE;
+/* Add the limits of the request's credential, if it has one, to the caller. On a route that the
+ * view role may call, an editor also has the namespaces that it may only view. */
+int role_limits(const struct server_state *s, const struct serve_request *r, enum access access,
+                struct arena *a, struct api_caller *caller, struct err *err) MUST_USE;
 
 /* Actor and source of a request for the audit log, printed into the arena. */
 void role_audit(const struct server_state *s, const struct serve_request *r, const char *action,

@@ -86,6 +86,7 @@ static void write_proposal(struct str before, struct str value, const struct led
     json_hex(&w, "before", hash, sizeof(hash));
     json_str(&w, "record", value);
     json_str(&w, "actor", audit->actor);
+    json_str_if(&w, "job", audit->job);
     json_str(&w, "source", audit->source);
     json_str(&w, "action", audit->action);
     json_end(&w);
@@ -197,6 +198,7 @@ static void store_proposal(struct peer_request *r)
         key_row_read(f->row, s->store, &stored, &err) == 0) {
         const struct ledger_audit audit = {.now_ms = loop_wall_ms(s->loop),
                                            .actor = node_text(proposal, "actor"),
+                                           .job = node_text(proposal, "job"),
                                            .source = node_text(proposal, "source"),
                                            .action = node_text(proposal, "action"),
                                            .object = str_from(f->row->object)};

@@ -7,7 +7,7 @@
 #include "cmd/server/change/registered.h"
 #include "cmd/server/change/renewal.h"
 #include "cmd/server/change/restored.h"
-#include "cmd/server/provider/providers.h"
+#include "cmd/server/provider/review.h"
 #include "cmd/server/publish/documents.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/plain_callers.h"
@@ -167,7 +167,7 @@ static void check_set(struct server_state *s, struct change *x)
                     &x->findings);
     if (x->findings.errors > 0)
         return;
-    providers_warn_of_change(s, &x->objects, x->deletion_count, &x->findings);
+    review_warn_of_change(s, &x->objects, x->deletion_count, &x->findings);
     renewal_warn_of_lost_names(x);
     old_agents_warn(x);
 }

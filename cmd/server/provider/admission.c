@@ -1,5 +1,7 @@
 #include "cmd/server/provider/admission.h"
 
+#include "mesh/kinds/shared_issuers.h"
+
 #define SHOWN_BYTES 300u /* of a claim in the audit log and in the host's row */
 
 static bool is_allowed_from(const struct host_rule *r, const struct addr *source)
@@ -43,7 +45,8 @@ int admission_of(const struct verified *v, const struct addr *source, struct are
                  struct ledger_admission *out, struct provider_refusal *refusal)
 {
     const struct node *claims = v->token.claims;
-    const struct host_rule *r = claims_host_rule(v->provider, claims);
+    const struct identity_provider *p = v->rules.provider;
+    const struct host_rule *r = claims_host_rule(p, claims);
     const struct str subject = str_sub(node_text(claims, "sub"), 0, SHOWN_BYTES);
     char address[ADDR_TEXT_MAX];
     struct str machine, rule;
@@ -52,8 +55,10 @@ int admission_of(const struct verified *v, const struct addr *source, struct are
         return providers_refuse(refusal, 403, true,
                                 "no rule in hosts of the provider %.*s fits the subject %.*s",
                                 STR_ARG(v->name), STR_ARG(subject));
+    if (shared_issuer_admits_strangers(p->issuer, r->when, r->when_count))
+        return providers_refuse_open_rule(v, (size_t)(r - p->hosts), refusal);
     rule = arena_printf(a, "provider %.*s, rule %zu, subject %.*s", STR_ARG(v->name),
-                        (size_t)(r - v->provider->hosts) + 1, STR_ARG(subject));
+                        (size_t)(r - p->hosts) + 1, STR_ARG(subject));
     if (source && !is_allowed_from(r, source))
         return providers_refuse(refusal, 403, true, "%.*s: it may not join from %s", STR_ARG(rule),
                                 addr_format_ip(source, address));

@@ -83,18 +83,27 @@ static bool has_audience(const struct node *aud, struct str audience)
     return is_string(aud, audience);
 }
 
-static int check_parties(const struct identity_provider *p, const struct node *claims,
+/* The client to which the token was issued, if it is one of the provider's; else `audience`. */
+static struct str client_of(const struct identity_provider *p, const struct node *claims)
+{
+    const struct str device = p->login ? p->login->device_client_id : STR_NONE;
+
+    return device.n > 0 && is_string(node_get(claims, STR("aud")), device) ? device : p->audience;
+}
+
+int claims_check_parties(const struct identity_provider *p, const struct node *claims,
                          struct err *err)
 {
     const struct node *azp = node_get(claims, STR("azp"));
+    const struct str client = client_of(p, claims);
 
     if (!is_string(node_get(claims, STR("iss")), p->issuer))
         return err_set(err, ERR_DENIED, "the token's issuer is \"%.*s\", not \"%.*s\"",
                        STR_ARG(shown(node_text(claims, "iss"))), STR_ARG(shown(p->issuer)));
-    if (!has_audience(node_get(claims, STR("aud")), p->audience))
+    if (!has_audience(node_get(claims, STR("aud")), client))
         return err_set(err, ERR_DENIED, "the token's audience (aud) does not have \"%.*s\"",
                        STR_ARG(shown(p->audience)));
-    if (p->login && azp && !is_string(azp, p->audience))
+    if (p->login && azp && !is_string(azp, client))
         return err_set(err, ERR_DENIED, "the token was issued to another client (azp), \"%.*s\"",
                        STR_ARG(shown(azp->text)));
     return 0;
@@ -111,7 +120,7 @@ enum claims_verdict claims_verify(const struct identity_provider *p, struct jwk_
         return CLAIMS_BAD;
     }
     /* Before the signature, so that the token of another issuer causes no fetch of keys. */
-    if (check_parties(p, token->claims, err))
+    if (claims_check_parties(p, token->claims, err))
         return CLAIMS_BAD;
     signature = jwk_set_verify(keys, token->alg, token->kid, token->text, token->signature);
     if (signature == JWK_NO_KEY) {
@@ -216,39 +225,41 @@ const struct operator_rule *claims_operator_rule(const struct identity_provider 
     return NULL;
 }
 
-/* An empty `name` stands for any. */
-static bool lacks(const struct node *claims, struct str claim, struct str name)
+bool claims_lack(const struct node *claims, struct str claim, struct str name)
 {
     return !node_get(claims, claim) && (name.n == 0 || str_eq(claim, name));
 }
 
-/* Could the rule fit if the token had that claim, and any others that it lacks? */
-static bool is_undecided(const struct operator_rule *r, const struct node *claims, struct str name)
+bool claims_is_undecided(const struct operator_rule *r, const struct node *claims, struct str name)
 {
     bool is = false;
 
     for (size_t i = 0; i < r->when_count; i++) {
         const struct claim_condition *c = &r->when[i];
 
-        if (!lacks(claims, c->claim[0], STR_NONE) && !holds(c, claims))
+        if (!claims_lack(claims, c->claim[0], STR_NONE) && !holds(c, claims))
             return false;
-        is |= lacks(claims, c->claim[0], name);
+        is |= claims_lack(claims, c->claim[0], name);
     }
     return is;
 }
 
-bool claims_needs(const struct identity_provider *p, const struct node *claims, struct str name)
-{
-    const struct operator_rule *fits = claims_operator_rule(p, claims);
+/* ---- jobs ---- */
 
-    for (size_t i = 0; i < p->operators_count && &p->operators[i] != fits; i++) {
-        if (is_undecided(&p->operators[i], claims, name))
-            return true;
+struct str claims_job(const struct node *claims, struct arena *a)
+{
+    /* Of GitHub, GitLab, Buildkite and HCP Terraform. */
+    static const char *const names[] = {"run_id",       "run_attempt",      "actor",
+                                        "pipeline_id",  "job_id",           "user_login",
+                                        "build_number", "terraform_run_id", "sha"};
+    struct str text = STR("");
+
+    for (size_t i = 0; i < COUNT(names); i++) {
+        const struct str value = node_text(claims, names[i]);
+
+        if (value.n > 0)
+            text = arena_printf(a, "%.*s%s%s=%.*s", STR_ARG(text), text.n ? " " : "", names[i],
+                                STR_ARG(shown(value)));
     }
-    return fits && fits->name_claim_count > 0 && lacks(claims, fits->name_claim[0], name);
-}
-
-bool claims_are_incomplete(const struct identity_provider *p, const struct node *claims)
-{
-    return claims_needs(p, claims, STR_NONE);
+    return text;
 }

@@ -25,6 +25,9 @@ enum claims_verdict {
  * CLAIMS_GOOD. */
 enum claims_verdict claims_verify(const struct identity_provider *p, struct jwk_set *keys,
                                   const struct jwt *token, int64_t now_ms, struct err *err);
+/* Check only the issuer, the audience and the client. */
+int claims_check_parties(const struct identity_provider *p, const struct node *claims,
+                         struct err *err) MUST_USE;
 /* Of the signed part, since a signature can be written in several ways. */
 struct str claims_digest(const struct jwt *token, struct arena *a);
 int64_t claims_expiry_ms(const struct node *claims); /* of a token that was verified */
@@ -43,7 +46,10 @@ const struct host_rule *claims_host_rule(const struct identity_provider *p,
                                          const struct node *claims);
 const struct operator_rule *claims_operator_rule(const struct identity_provider *p,
                                                  const struct node *claims);
-/* Could this claim, if the token lacks it, decide on the rule of a login or on its name? */
-bool claims_needs(const struct identity_provider *p, const struct node *claims, struct str name);
-/* The same for any claim. */
-bool claims_are_incomplete(const struct identity_provider *p, const struct node *claims);
+/* Is `claim` absent, and is it the one called `name`? An empty name stands for any. */
+bool claims_lack(const struct node *claims, struct str claim, struct str name);
+/* Could the rule fit if the token had the claim `name`, and any others that it lacks? */
+bool claims_is_undecided(const struct operator_rule *r, const struct node *claims, struct str name);
+
+/* The run of a CI job and who has started it, as "run_id=7 actor=ann"; empty for other tokens. */
+struct str claims_job(const struct node *claims, struct arena *a);

@@ -1,10 +1,14 @@
 #include "cmd/server/provider/login.h"
 
+#include "cmd/server/provider/review.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
+#include "mesh/kinds/shared_issuers.h"
 
 #define NAME_BYTES  128u /* of the part behind the provider */
 #define SHOWN_BYTES 300u /* of a claim in a message */
+/* Limit (Hosts): Claims that are kept of a login. If exceeded: A change of its rule revokes it. */
+#define KEPT_BYTES (64u << 10)
 
 int login_add_claims(struct verified *v, struct str userinfo, struct arena *a,
                      struct provider_refusal *refusal)
@@ -31,13 +35,32 @@ int login_add_claims(struct verified *v, struct str userinfo, struct arena *a,
     return 0;
 }
 
+/* Could this claim, which the token lacks, decide on the rights or on the name? An empty `name`
+ * stands for any. */
+static bool needs(const struct verified *v, struct str name, struct arena *a)
+{
+    const struct operator_rule *r = rights_grant(&v->rules, v->token.claims, a).first;
+
+    return rights_depend_on(&v->rules, v->token.claims, name, a) ||
+           (r && r->name_claim_count > 0 && claims_lack(v->token.claims, r->name_claim[0], name));
+}
+
+/* Combined rules only add rights, so a ready token gets what its own claims give. */
+bool login_needs_userinfo(const struct verified *v, bool has_access_token, struct arena *a)
+{
+    if (!has_access_token && v->rules.are_combined &&
+        rights_grant(&v->rules, v->token.claims, a).first)
+        return false;
+    return v->rules.provider->login && needs(v, STR_NONE, a);
+}
+
 /* Entra sends a reference in place of a long list of groups (OpenID Connect Core 1.0, 5.6.2). */
-static int check_whole(const struct verified *v, struct provider_refusal *refusal)
+static int check_whole(const struct verified *v, struct arena *a, struct provider_refusal *refusal)
 {
     const struct node *names = node_get(v->token.claims, STR("_claim_names"));
 
     for (const struct node *n = names ? names->first : NULL; n; n = n->next) {
-        if (n->key.n > 0 && claims_needs(v->provider, v->token.claims, n->key))
+        if (n->key.n > 0 && needs(v, n->key, a))
             return providers_refuse(
                 refusal, 403, false,
                 "the provider has left the claim %.*s out of the token, because "
@@ -70,10 +93,14 @@ static struct str shown_claim(const struct node *claims, const char *name, struc
 static int refuse_unfit(const struct verified *v, struct arena *a, struct provider_refusal *refusal)
 {
     const struct node *claims = v->token.claims;
+    const struct operator_rule *r = claims_operator_rule(v->rules.provider, claims);
     const struct str subject = shown_claim(claims, "sub", a),
                      email = shown_claim(claims, "email", a),
-                     groups = shown_claim(claims, "groups", a);
+                     groups = shown_claim(claims,
+                                          node_get(claims, STR("roles")) ? "roles" : "groups", a);
 
+    if (r && shared_issuer_admits_strangers(v->rules.provider->issuer, r->when, r->when_count))
+        return providers_refuse_open_rule(v, (size_t)(r - v->rules.provider->operators), refusal);
     return providers_refuse(refusal, 403, false,
                             "no rule of the provider %.*s gives a role to this token%.*s%.*s%s%.*s",
                             STR_ARG(v->name), STR_ARG(subject), STR_ARG(email),
@@ -102,32 +129,37 @@ struct str login_name(struct str provider, struct str value, struct arena *a)
     return arena_printf(a, "%.*s/%s", STR_ARG(provider), plain);
 }
 
-static struct str namespaces_of(const struct operator_rule *r, struct arena *a)
+/* The claims as JSON, by which a change of the rules judges the login again; empty if too long. */
+static struct str keep_claims(const struct node *claims, struct arena *a)
 {
-    struct str list = STR("");
+    struct buf json;
+    struct json_writer w = json_writer(&json);
+    struct str text;
 
-    for (size_t i = 0; i < r->namespaces_count; i++)
-        list =
-            arena_printf(a, "%.*s%s%.*s", STR_ARG(list), i ? "," : "", STR_ARG(r->namespaces[i]));
-    return list;
+    buf_init(&json, KEPT_BYTES);
+    json_node(&w, NULL, claims);
+    text = json.failed ? STR_NONE : arena_str(a, buf_str(&json));
+    buf_done(&json);
+    return text;
 }
 
 int login_credential(const struct verified *v, int64_t now_ms, struct arena *a,
                      struct operator_row *out, struct provider_refusal *refusal)
 {
     static const struct str subject_claim = STR_INIT("sub");
+    const struct identity_provider *p = v->rules.provider;
     const struct node *claims = v->token.claims;
-    const struct operator_rule *r = claims_operator_rule(v->provider, claims);
+    const struct grant g = rights_grant(&v->rules, claims, a);
     const struct str *path;
     struct str value;
     size_t depth;
 
-    if (check_whole(v, refusal))
+    if (check_whole(v, a, refusal))
         return -1;
-    if (!r)
+    if (!g.first)
         return refuse_unfit(v, a, refusal);
-    path = r->name_claim_count ? r->name_claim : &subject_claim;
-    depth = MAX(r->name_claim_count, 1);
+    path = g.first->name_claim_count ? g.first->name_claim : &subject_claim;
+    depth = MAX(g.first->name_claim_count, 1);
     value = claims_text(claims, path, depth);
     if (value.n == 0)
         return providers_refuse(
@@ -137,18 +169,18 @@ int login_credential(const struct verified *v, int64_t now_ms, struct arena *a,
             STR_ARG(claims_path_text(path, depth, a)));
     *out = (struct operator_row){
         .name = login_name(v->name, value, a),
-        .role = r->role,
-        .namespaces = namespaces_of(r, a),
-        .reads_own = r->reads_own || (str_eq(r->role, STR("view")) && r->namespaces_count > 0),
-        .creator = arena_printf(a, "provider %.*s, rule %zu, subject %.*s", STR_ARG(v->name),
-                                (size_t)(r - v->provider->operators) + 1,
+        .creator = arena_printf(a, "provider %.*s, rule%s %.*s, subject %.*s", STR_ARG(v->name),
+                                str_has(g.numbers, ',') ? "s" : "", STR_ARG(g.numbers),
                                 STR_ARG(str_sub(node_text(claims, "sub"), 0, SHOWN_BYTES))),
         .created_ms = now_ms,
-        .expires_ms = now_ms + identity_provider_ttl_ms(v->provider, r),
+        .expires_ms = now_ms + g.ttl_ms,
         .provider = v->name,
-        .rules = providers_rule_digests(v->provider, a)[r - v->provider->operators],
-        .is_bounded = !r->may_create_credentials,
+        .rules = review_rule_digests(p, a)[g.last - p->operators],
+        .job = claims_job(claims, a),
         .spent = claims_digest(&v->token, a),
-        .spent_until_ms = claims_expiry_ms(claims)};
+        .spent_until_ms = claims_expiry_ms(claims),
+        .claims = keep_claims(claims, a),
+        .is_token_reusable = g.is_token_reusable};
+    rights_to_row(&g.rights, out);
     return 0;
 }

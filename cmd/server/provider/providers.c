@@ -4,23 +4,23 @@
 #include <stdio.h>
 
 #include "cmd/server/auth/audit.h"
+#include "cmd/server/provider/digest.h"
+#include "cmd/server/provider/review.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/state/reply.h"
 #include "mesh/analysis/validate_set.h"
 #include "mesh/base/backoff.h"
-#include "mesh/base/hash.h"
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
 #include "mesh/kinds/kinds.h"
+#include "mesh/kinds/shared_issuers.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "mesh/os/resolver.h"
 #include "pki/jwk.h"
 #include "proxy/rpc/destination.h"
 #include "proxy/rpc/key_fetch.h"
-#include "store/records/ledger.h"
-#include "store/records/operator_rows.h"
 #include "store/records/provider_rows.h"
 #include "store/records/revision.h"
 #include "store/store.h"
@@ -79,102 +79,45 @@ const struct identity_provider *providers_find(const struct server_state *s, str
     return o ? o->spec : NULL;
 }
 
-static void add_texts(struct buf *b, const struct str *texts, size_t count)
-{
-    buf_printf(b, "%zu:", count);
-    for (size_t i = 0; i < count; i++) {
-        buf_printf(b, "%zu:", texts[i].n);
-        buf_add(b, texts[i]);
-    }
-}
-
-static struct str finish_digest(struct buf *b, struct arena *a)
-{
-    uint8_t hash[HASH_BYTES];
-
-    hash_sha256(buf_str(b), hash);
-    buf_done(b);
-    return arena_hex(a, hash, sizeof(hash));
-}
-
 static struct str source_digest(const struct identity_provider *p, struct arena *a)
 {
     const struct str parts[] = {p->issuer, p->jwks_uri, p->jwks, p->ca_certificates};
     struct buf b;
 
     buf_init(&b, SIZE_MAX);
-    add_texts(&b, parts, COUNT(parts));
-    return finish_digest(&b, a);
+    digest_add_texts(&b, parts, COUNT(parts));
+    return digest_finish(&b, a);
 }
 
-/* Stored credentials have these digests, so their form must not change. */
-struct str *providers_rule_digests(const struct identity_provider *p, struct arena *a)
+static void add_open_rule(struct problems *p, struct str name, const char *list, size_t index)
 {
-    struct str *digests = ARENA_ARRAY(a, p->operators_count + 1, struct str);
+    problems_add(
+        p, PROBLEM_PROVIDER_RULE_OPEN,
+        "rule %zu in %s of IdentityProvider %.*s admits nobody, because any customer of "
+        "its issuer could meet it; add the condition that weft analyze names, and look for "
+        "strangers in weft get audit",
+        index + 1, list, STR_ARG(name));
+}
 
-    for (size_t i = 0; i < p->operators_count; i++) {
-        const struct str before[] = {p->issuer, p->audience, i ? digests[i - 1] : STR("")};
-        const struct operator_rule *r = &p->operators[i];
-        struct buf b;
+void providers_problems(const struct server_state *s, struct problems *p)
+{
+    size_t count;
+    struct object *const *objects = publish_objects(s->publish, &count);
 
-        buf_init(&b, SIZE_MAX);
-        add_texts(&b, before, COUNT(before));
-        buf_printf(&b, "rule %.*s %d %d %lld %zu:", STR_ARG(r->role), r->reads_own,
-                   r->may_create_credentials, (long long)identity_provider_ttl_ms(p, r),
-                   r->when_count);
-        for (size_t k = 0; k < r->when_count; k++) {
-            add_texts(&b, r->when[k].claim, r->when[k].claim_count);
-            add_texts(&b, r->when[k].values, r->when[k].values_count);
+    for (size_t i = 0; i < count; i++) {
+        const struct identity_provider *x = objects[i]->spec;
+
+        if (objects[i]->meta.kind->id != KIND_IDENTITY_PROVIDER)
+            continue;
+        for (size_t k = 0; k < x->hosts_count; k++) {
+            if (shared_issuer_admits_strangers(x->issuer, x->hosts[k].when, x->hosts[k].when_count))
+                add_open_rule(p, objects[i]->meta.name, "hosts", k);
         }
-        add_texts(&b, r->name_claim, r->name_claim_count);
-        add_texts(&b, r->namespaces, r->namespaces_count);
-        digests[i] = finish_digest(&b, a);
-    }
-    return digests;
-}
-
-/* The list ends with an empty text. NULL: the provider does not exist. */
-static bool has_digest(const struct str *digests, struct str digest)
-{
-    while (digests && digests->n > 0 && !str_eq(*digests, digest))
-        digests++;
-    return digests && digests->n > 0;
-}
-
-static void warn_of_provider(const struct server_state *s, const struct object_meta *meta,
-                             const struct str *digests, struct findings *f)
-{
-    struct operator_row *rows;
-    size_t count = 0, lost = 0;
-    struct arena a;
-    struct err err;
-
-    arena_init(&a);
-    if (operator_row_list(s->store, &a, &rows, &count, &err))
-        log_warn("the credentials of a provider cannot be counted: %s", err.text);
-    for (size_t i = 0; i < count; i++)
-        lost += str_eq(rows[i].provider, meta->name) && !has_digest(digests, rows[i].rules) &&
-                operator_row_is_valid(&rows[i], loop_wall_ms(s->loop));
-    if (lost > 0)
-        object_report(f, meta, NULL, FIND_WARNING, SEVERITY_WARNING,
-                      "this change revokes %zu credential%s of logins", lost, lost == 1 ? "" : "s")
-            ->hint =
-            STR("their holders must log in again; a rule that is added at the end revokes none");
-    arena_done(&a);
-}
-
-void providers_warn_of_change(const struct server_state *s, const struct object_list *objects,
-                              size_t deletion_count, struct findings *f)
-{
-    for (size_t i = 0; i < objects->count; i++) {
-        const struct object *o = objects->items[i];
-
-        if (o->meta.kind->id == KIND_IDENTITY_PROVIDER)
-            warn_of_provider(s, &o->meta,
-                             i < objects->count - deletion_count
-                                 ? providers_rule_digests(o->spec, f->arena)
-                                 : NULL,
-                             f);
+        for (size_t k = 0; k < x->operators_count; k++) {
+            if (shared_issuer_admits_strangers(x->issuer, x->operators[k].when,
+                                               x->operators[k].when_count))
+                add_open_rule(p, objects[i]->meta.name, "operators", k);
+        }
     }
 }
 
@@ -388,44 +331,29 @@ static bool has_provider(void *arg, struct str name)
     return map_get(&all->items, name) != NULL;
 }
 
-static bool is_outdated(void *arg, const struct operator_row *row)
-{
-    const struct map *digests = arg;
-
-    return row->provider.n > 0 && !has_digest(map_get(digests, row->provider), row->rules);
-}
-
-/* The rows are read only when a provider has changed. */
+/* Revoke the logins that the rules no longer give. The rows are read only when a provider has
+ * changed. */
 static int review(struct providers *all, struct arena *a, struct err *err)
 {
     struct server_state *s = all->server;
-    const struct ledger_audit audit = {.now_ms = loop_wall_ms(s->loop),
-                                       .actor = STR("server"),
-                                       .action = STR("operator.revoke"),
-                                       .message = STR("their IdentityProvider has changed")};
     struct str rules = STR(":");
     const struct map_entry *e;
-    struct map digests;
-    size_t revoked;
+    struct review r;
     int rc = 0;
 
-    map_init(&digests);
+    review_init(&r, s, a);
     for (size_t i = 0; (e = map_each(&all->items, &i));) {
-        const struct identity_provider *p = providers_find(s, e->key);
-        struct str *list = providers_rule_digests(p, a);
+        const struct str digest = review_add_provider(&r, e->key, providers_find(s, e->key));
 
-        map_put(&digests, e->key, list);
-        rules = arena_printf(a, "%.*s%.*s=%.*s,", STR_ARG(rules), STR_ARG(e->key),
-                             STR_ARG(p->operators_count ? list[p->operators_count - 1] : STR("")));
+        rules = arena_printf(a, "%.*s%.*s=%.*s,", STR_ARG(rules), STR_ARG(e->key), STR_ARG(digest));
     }
     if (!str_eq(rules, all->rules)) {
-        if (operator_rows_revoke_if(s->store, is_outdated, &digests, &audit, &revoked, err) ||
-            provider_keys_sweep(s->store, has_provider, all, err))
+        if (review_revoke(&r, err) || provider_keys_sweep(s->store, has_provider, all, err))
             rc = -1;
         str_free(all->rules);
         all->rules = rc ? STR_NONE : str_copy(rules);
     }
-    map_done(&digests);
+    review_done(&r);
     return rc;
 }
 
@@ -562,6 +490,15 @@ int providers_refuse(struct provider_refusal *refusal, unsigned status, bool is_
     return -1;
 }
 
+int providers_refuse_open_rule(const struct verified *v, size_t index,
+                               struct provider_refusal *refusal)
+{
+    return providers_refuse(refusal, 403, true,
+                            "rule %zu of the provider %.*s admits nobody, because any customer of "
+                            "the issuer could meet it; see weft status",
+                            index + 1, STR_ARG(v->name));
+}
+
 /* Fetch the keys again as soon as that is allowed, and tell the caller when to return. */
 static int refuse_for_now(struct provider *p, const char *why, struct provider_refusal *refusal)
 {
@@ -607,8 +544,8 @@ int providers_verify(struct server_state *s, struct str name, struct str text, s
     struct provider *p;
     struct err why;
 
-    *out = (struct verified){.name = name, .provider = providers_find(s, name)};
-    if (!out->provider)
+    *out = (struct verified){.name = name, .rules = review_rules(s, providers_find(s, name))};
+    if (!out->rules.provider)
         return providers_refuse(refusal, 404, false, "there is no IdentityProvider \"%.*s\"",
                                 STR_ARG(str_sub(name, 0, NAME_SHOWN)));
     if (!jwt_read(text, a, &out->token) || !out->token.claims)
@@ -622,7 +559,7 @@ int providers_verify(struct server_state *s, struct str name, struct str text, s
     if (!has_keys(p))
         return refuse_for_now(p, "the provider has no keys yet", refusal);
     jwk_set_advance(p->keys, loop_now_ms(s->loop));
-    verdict = claims_verify(out->provider, p->keys, &out->token, loop_wall_ms(s->loop), &why);
+    verdict = claims_verify(out->rules.provider, p->keys, &out->token, loop_wall_ms(s->loop), &why);
     if ((verdict == CLAIMS_UNKNOWN_KEY && p->fetch.uri.n > 0) ||
         (verdict == CLAIMS_BAD_SIGNATURE && may_be_outdated(p)))
         return refuse_for_now(p, why.text, refusal);

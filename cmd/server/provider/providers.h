@@ -2,7 +2,7 @@
  *
  * Flow:      the writer follows the documents. It fetches a provider's keys when the document
  *            appears, every 20 minutes, and when a token names a key that it does not have. It
- *            revokes the credentials of logins when the rules that gave them change.
+ *            has the logins reviewed when the rules change (review.h).
  * Errors:    a failed fetch raises a problem and is repeated. The last keys, which are also in the
  *            store, serve for PROVIDERS_KEYS_KEEP_MS.
  * Ownership: server_parts.c owns it. Documents are valid until the end of the turn.
@@ -11,12 +11,13 @@
  */
 #pragma once
 
-#include "cmd/server/provider/claims.h"
+#include "cmd/server/provider/rights.h"
 #include "cmd/server/state/state.h"
 #include "proxy/rpc/fetch.h"
 
 #define PROVIDERS_KEYS_KEEP_MS (24ll * 3600 * 1000)
 
+struct problems;
 struct providers;
 struct serve_request;
 
@@ -25,12 +26,8 @@ void providers_free(struct providers *all); /* NULL is fine */
 
 /* NULL if there is no such provider. */
 const struct identity_provider *providers_find(const struct server_state *s, struct str name);
-/* For each rule in `operators`, a digest of it and of those before it. A credential is valid while
- * its provider has the digest of the rule that gave it. */
-struct str *providers_rule_digests(const struct identity_provider *p, struct arena *a);
-/* Warn of the credentials that a change would revoke. Its last objects are deletions. */
-void providers_warn_of_change(const struct server_state *s, const struct object_list *objects,
-                              size_t deletion_count, struct findings *f);
+/* Add the stored rules that strangers could meet. */
+void providers_problems(const struct server_state *s, struct problems *p);
 /* Fetch a provider's keys, unless that has just happened. Returns true while new ones are
  * awaited. */
 bool providers_refresh(struct server_state *s, struct str name);
@@ -45,7 +42,7 @@ struct provider_refusal {
 
 struct verified {
     struct str name;
-    const struct identity_provider *provider;
+    struct rules rules;
     struct jwt token;
 };
 
@@ -56,6 +53,9 @@ int providers_verify(struct server_state *s, struct str name, struct str text, s
 /* Fill in a refusal; returns -1. */
 int providers_refuse(struct provider_refusal *refusal, unsigned status, bool is_private,
                      const char *fmt, ...) PRINTF_LIKE(4, 5);
+/* The same for a token that fits only a rule which strangers could meet. */
+int providers_refuse_open_rule(const struct verified *v, size_t index,
+                               struct provider_refusal *refusal);
 /* Respond with it. `what` is "join" or "login", for the audit log and the server's log. */
 void providers_reply(struct server_state *s, struct serve_request *r, const char *what,
                      const struct verified *v, const struct provider_refusal *refusal);

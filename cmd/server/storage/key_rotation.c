@@ -55,7 +55,7 @@ struct key_rotation {
     storage_moved_fn *done; /* NULL: none */
     void *arg;
     struct arena arena;
-    struct str actor, source;
+    struct str actor, job, source;
     struct aead_key key;
     struct etcd_authority authorities[NO_AUTHORITY];
     struct str servers[PEERS_MAX];
@@ -88,6 +88,7 @@ static int record(struct storage *st, const struct node *body, struct err *err)
     const struct node *given = node_get(body, STR("authority"));
     const struct ledger_audit audit = {.now_ms = loop_wall_ms(st->server->loop),
                                        .actor = node_text(body, "actor"),
+                                       .job = node_text(body, "job"),
                                        .source = node_text(body, "source"),
                                        .action = STR("server.rotate-key"),
                                        .object = STR(STORAGE_KEY_FILE)};
@@ -197,6 +198,7 @@ static void write_body(const struct key_rotation *r, const struct step *s, struc
         json_str(&w, "signer", r->authorities[s->stage].signer.cert);
     } else if (s->stage == NO_AUTHORITY) {
         json_str(&w, "actor", r->actor);
+        json_str_if(&w, "job", r->job);
         json_str(&w, "source", r->source);
     } else {
         etcd_authority_write(&r->authorities[s->stage], "authority", &w);
@@ -314,6 +316,7 @@ int storage_rotate_key(struct storage *st, const struct ledger_audit *audit, sto
         check_servers(r, err) || (st->managed && plan_authorities(r, err)))
         return -1;
     r->actor = arena_str(&r->arena, audit->actor);
+    r->job = arena_str(&r->arena, audit->job);
     r->source = arena_str(&r->arena, audit->source);
     r->key.size = AEAD_KEY_MAX;
     random_bytes(r->key.bytes, r->key.size);

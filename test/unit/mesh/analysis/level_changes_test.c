@@ -21,6 +21,11 @@
     POLICY("domain", "{notTrustDomains: [cluster.local]}")                                         \
     POLICY("hosts", "{principals: [vm.local/ns/a/sa/b]}")
 
+#define VIEWERS "{when: [{claim: [sub], values: [a]}], role: view}"
+#define PROVIDER(rules)                                                                            \
+    "{apiVersion: weft/v1, kind: IdentityProvider, metadata: {name: corp}, spec: {issuer: "        \
+    "'https://a.test', audience: a, operators: [" rules "]}}"
+
 /* The mesh has web twice (HTTP), db twice (TCP), api once (gRPC) and old once (undeclared). */
 struct scene {
     const char *documents;
@@ -124,6 +129,8 @@ TEST(each_change_names_what_it_affects)
                             "{httpCookie: {name: s, ttl: 0s}}}}}")},
          "hash_cookie_sessions",
          "r"},
+        {{.documents = PROVIDER(VIEWERS)}, "combined_logins", ""},
+        {{.documents = PROVIDER(VIEWERS ", " VIEWERS)}, "combined_logins", "corp"},
         {{0}, "gateway_http1", ""},
         {{.has_gateway = true}, "gateway_http1", "old"},
         {{0}, "direct_grpc", "api"},

@@ -1,0 +1,45 @@
+/* What the rules in `operators` give to the holder of some claims.
+ *
+ * If rules are combined, the holder gets the rights of all rules that fit, for the shortest ttl of
+ * those that add a right. Below compatibility level 0.5, only the first rule that fits counts, and
+ * may thus restrict those after it.
+ *
+ * Ownership: results live in the arena and the document.
+ * Threads:   pure.
+ */
+#pragma once
+
+#include "cmd/server/provider/claims.h"
+
+struct operator_row;
+
+struct rights {
+    bool is_admin, may_create_credentials;
+    struct str edited, viewed; /* namespaces with commas, or "*" */
+    bool sees_others;          /* it sees what the other namespaces have, without their texts */
+};
+
+struct grant {
+    struct rights rights;
+    const struct operator_rule *first, *last; /* of those that count; NULL: none fits */
+    struct str numbers;                       /* of these rules: "2, 3" */
+    int64_t ttl_ms;
+    bool is_token_reusable;
+};
+
+/* A provider with the way in which its rules are read. */
+struct rules {
+    const struct identity_provider *provider;
+    bool are_combined;
+};
+
+struct grant rights_grant(const struct rules *rules, const struct node *claims, struct arena *a);
+/* Could the claim `name`, which is absent, change the rights? An empty name stands for any claim. */
+bool rights_depend_on(const struct rules *rules, const struct node *claims, struct str name,
+                      struct arena *a);
+/* Set the role and the limits of a credential. */
+void rights_to_row(const struct rights *r, struct operator_row *row);
+/* Would the rules still give all that this login has, and for as long, to the claims that it had?
+ * `is_unchanged` says that its rule and those before it are as they were. */
+bool rights_still_hold(const struct rules *rules, const struct node *claims,
+                       const struct operator_row *login, bool is_unchanged, struct arena *a);
