@@ -49,6 +49,10 @@ static int eject_run(const struct args *a)
             printf("%.*s agent(s) without a session follow when they are back: weft status\n",
                    STR_ARG(node_text(c.root, "away")));
     }
+    if (code < 0 && node_text(c.root, "warning").n > 0) {
+        (void)fflush(stdout);
+        fprintf(stderr, "weft: warning: %.*s\n", STR_ARG(node_text(c.root, "warning")));
+    }
     return call_done(&c, code < 0 ? EXIT_DONE : code);
 }
 

@@ -8,6 +8,7 @@
 #include "cmd/server/envoy/envoys.h"
 #include "cmd/server/hosts/enrol.h"
 #include "cmd/server/peers/peers.h"
+#include "cmd/server/provider/providers.h"
 #include "cmd/server/publish/label_grants.h"
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/publish/registration.h"
@@ -267,8 +268,38 @@ static int eject(struct api_call *c, struct ledger_audit *audit, struct err *err
     return ledger_eject_removed(s->store, &removal, reason, audit, err);
 }
 
+/* Say how an ejected machine can join again with a new key; empty if no way is known. `token` is
+ * the ID of its join token, or empty. */
+static struct str way_back(struct api_call *c, struct str host_id, struct str token)
+{
+    const struct server_state *s = c->server;
+    struct ledger_token t;
+    struct str provider;
+    struct err err;
+
+    if (ledger_find_unnamed_machine(s->store, host_id, &c->arena, &provider, &err))
+        return arena_printf(&c->arena, "whether a provider admits it again is unknown: %s",
+                            err.text);
+    if (provider.n > 0 && providers_find(s, provider))
+        return arena_printf(
+            &c->arena,
+            "the machine can join again with a new key, because its rule of the "
+            "provider %.*s has no machineClaim; delete the machine or take away its "
+            "identity, or set approval in the rule",
+            STR_ARG(provider));
+    if (token.n > 0 && ledger_token_find(s->store, token, &c->arena, &t, &err) == 0 && !t.revoked &&
+        t.uses_left > 0 && t.expires_ms > loop_wall_ms(s->loop))
+        return arena_printf(&c->arena,
+                            "the machine can join again with a new key, because its join token has "
+                            "uses left: weft token revoke %.*s",
+                            STR_ARG(token));
+    return STR_NONE;
+}
+
 void api_eject_host(struct api_call *c)
 {
+    const struct registry_host *h = lookup_host(c);
+    const struct str token = h ? arena_str(&c->arena, h->token) : STR_NONE;
     struct ledger_audit audit;
     struct err err;
 
@@ -279,6 +310,7 @@ void api_eject_host(struct api_call *c)
     }
     json_bool(api_begin(c), "ejected", true);
     json_uint(&c->writer, "away", count_away(c->server));
+    json_str_if(&c->writer, "warning", way_back(c, audit.object, token));
     api_end(c, 200);
 }
 

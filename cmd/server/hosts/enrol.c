@@ -9,6 +9,7 @@
 #include "cmd/server/auth/role.h"
 #include "cmd/server/auth/throttle.h"
 #include "cmd/server/hosts/enrol.h"
+#include "cmd/server/hosts/host_group.h"
 #include "cmd/server/hosts/join_address.h"
 #include "cmd/server/provider/admission.h"
 #include "cmd/server/publish/label_grants.h"
@@ -269,6 +270,7 @@ static int read_id_token(struct joining *x, struct err *err)
     }
     x->want.admission = &x->admission;
     x->audit.actor = x->admission.description;
+    x->audit.job = claims_job(v->token.claims, &x->arena);
     if (ledger_check_machine(s->store, &x->want, &x->arena, err)) {
         if (err->code == ERR_CONFLICT)
             problem_raise_for(TWICE_HOLD_MS, PROBLEM_MACHINE_JOINED_TWICE, "a join (%.*s) was refused: %s",
@@ -316,14 +318,25 @@ static int read_join(struct joining *x, struct err *err)
     return read_join_token(x, err) ? -1 : read_host(x, err);
 }
 
+/* Spend the token. If the group of its rule is full, hosts that are gone make room. */
+static int admit(struct joining *x, struct registry_host *host, bool *replayed, struct err *err)
+{
+    struct store *store = x->server->store;
+
+    if (ledger_spend_token(store, &x->want, &x->audit, &x->arena, host, replayed, err) == 0)
+        return 0;
+    if (!x->want.admission || err->code != ERR_LIMIT || !host_group_make_room(x->server, &x->want, &x->arena))
+        return -1;
+    return ledger_spend_token(store, &x->want, &x->audit, &x->arena, host, replayed, err);
+}
+
 static int join(struct joining *x, struct err *err)
 {
     struct registry_host host;
     bool replayed = false;
     struct str by;
 
-    if (read_join(x, err) ||
-        ledger_spend_token(x->server->store, &x->want, &x->audit, &x->arena, &host, &replayed, err))
+    if (read_join(x, err) || admit(x, &host, &replayed, err))
         return -1;
     if (x->want.admission)
         enrol_note_address(x->server, x->admission.provider, node_text(x->body, "meshAddress"));

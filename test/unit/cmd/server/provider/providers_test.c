@@ -4,6 +4,8 @@
 
 #include <netinet/in.h>
 
+#include "cmd/server/hosts/host_group.h"
+#include "cmd/server/provider/review.h"
 #include "mesh/os/problems.h"
 #include "store/records/operator_rows.h"
 #include "test/unit/fixtures/server_world.h"
@@ -568,6 +570,95 @@ TEST(a_rule_admits_no_more_than_its_limit)
     site_close(&s);
 }
 
+#define GROUP(max)                                                                                 \
+    "hosts: [{when: [{claim: [sub], values: [web]}], services: [web], from: [192.0.2.0/24], "      \
+    "maxHosts: " max "}]"
+
+/* Join a host whose agent is connected. Returns its ID. */
+static struct str join_running(struct site *s)
+{
+    const struct response r = join(s, machine(s, "any"));
+    struct addr from;
+
+    CHECK(r.status == 200 && addr_parse_ip(STR("192.0.2.1"), &from));
+    presence_connected(s->m.state.presences, node_text(r.body, "hostId"), &from, STR_NONE);
+    server_pass(&s->m, 1000);
+    return node_text(r.body, "hostId");
+}
+
+static void stop_agent(struct site *s, struct str id)
+{
+    presence_left(s->m.state.presences, id, DEPARTURE_STOP);
+    presence_lost(s->m.state.presences, id);
+    server_pass(&s->m, 1000);
+}
+
+TEST(hosts_that_are_gone_make_room_and_no_others)
+{
+    struct str first, second, third;
+    struct site s;
+
+    site_ready(&s, GROUP("2"));
+    first = join_running(&s);
+    second = join_running(&s);
+    server_pass(&s.m, HOUR_MS);
+    presence_left(s.m.state.presences, second, DEPARTURE_STOP); /* it still drains */
+    server_pass(&s.m, 1000);
+    CHECK_INT(join(&s, machine(&s, "any")).status, 413);
+    stop_agent(&s, second);
+    stop_agent(&s, first);
+    CHECK_INT(join_with(&s, machine(&s, "any"), server_csr(&s.m), true).status, 409);
+    CHECK_INT(registry_host_count(s.m.state.registry), 2);
+    third = join_running(&s);
+    CHECK(registry_host(s.m.state.registry, first) && !registry_host(s.m.state.registry, second));
+    apply(&s, GROUP("1"));
+    CHECK_INT(join(&s, machine(&s, "any")).status, 413);
+    CHECK_INT(registry_host_count(s.m.state.registry), 2);
+    presence_lost(s.m.state.presences, third);
+    server_pass(&s.m, 0);
+    server_pass(&s.m, HOST_GROUP_LOST_MS - 5000);
+    CHECK_INT(join(&s, machine(&s, "any")).status, 413);
+    server_pass(&s.m, 5000);
+    CHECK_INT(join(&s, machine(&s, "any")).status, 200);
+    CHECK_INT(registry_host_count(s.m.state.registry), 1);
+    site_close(&s);
+}
+
+static struct str eject(struct site *s, const char *name)
+{
+    const struct response r =
+        server_call(&s->m, SENDER_ROOT, "POST", text(s, "/v1/hosts/%s/eject", name), NULL);
+
+    CHECK_INT(r.status, 200);
+    return node_text(r.body, "warning");
+}
+
+TEST(an_ejection_says_how_the_machine_could_come_back)
+{
+    struct token twice;
+    struct site s;
+
+    site_ready(&s, HOSTS);
+    CHECK_INT(join(&s, machine(&s, "a")).status, 200);
+    CHECK_STR(eject(&s, "web.example.com"), "");
+    apply(&s, GROUP("5"));
+    for (int i = 0; i < 3; i++)
+        CHECK_INT(join(&s, machine(&s, "any")).status, 200);
+    CHECK(text_has(eject(&s, "web-2.example.com"), "provider corp has no machineClaim"));
+    CHECK_INT(call(&s, "DELETE", "/v1/hosts/web-3.example.com"), 200);
+    CHECK(text_has(eject(&s, "web-3.example.com"), "provider corp has no machineClaim"));
+    CHECK(text_has(server_call(&s.m, SENDER_ROOT, "DELETE",
+                               "/v1/namespaces/istio-system/identityproviders/corp", NULL)
+                       .text,
+                   "stay members: 1"));
+    twice = server_token(&s.m, (struct enrol_token){.uses = 2});
+    for (int i = 0; i < 2; i++) {
+        CHECK_INT(server_join(&s.m, &twice, "db", server_csr(&s.m), 0).status, 200);
+        CHECK(text_has(eject(&s, "db"), "weft token revoke") == (i == 0));
+    }
+    site_close(&s);
+}
+
 TEST(a_restored_database_still_knows_the_machines)
 {
     struct ledger_carried carried;
@@ -683,10 +774,11 @@ TEST(a_login_creates_nothing_that_outlives_it_or_its_rule)
     apply(&s, text(&s, HOSTS ", %.*s, {when: [{claim: [sub], values: [new]}], role: view}]",
                    (int)strlen(PEOPLE) - 1, PEOPLE));
     CHECK(whoami(&s, ann) == 200 && !s.m.change.findings.first);
-    apply(&s, "operators: [{when: [{claim: [groups], values: [sre]}], role: admin, "
-              "mayCreateCredentials: true}]");
+    apply(&s, "operators: [{when: [{claim: [groups], values: [sre]}], role: view}]");
     CHECK(text_has(s.m.change.findings.first->detail, "revokes 2 credentials"));
     CHECK(whoami(&s, ann) == 401 && whoami(&s, made) == 401);
+    apply(&s, "operators: [{when: [{claim: [groups], values: [sre]}], role: admin, "
+              "mayCreateCredentials: true}]");
     ann = holder(log_in(&s, person(&s, ANN), ""));
     made = holder(server_call(&s.m, ann, "POST", "/v1/operators",
                               "{\"name\":\"b\",\"role\":\"view\",\"ttl\":\"2h\"}"));
@@ -710,7 +802,363 @@ TEST(a_pipeline_has_many_logins_and_they_are_revoked_by_name)
     site_close(&s);
 }
 
+TEST(a_token_logs_in_again_only_if_all_its_rules_allow_that)
+{
+    struct site s;
+
+    site_ready(&s,
+               "operators: [{when: [{claim: [groups], values: [a]}], role: edit, namespaces: "
+               "[a], reusableToken: true}, {when: [{claim: [groups], values: [b]}], role: view}]");
+    s.m.state.settings.compatibility.level = "0.5";
+    const char *one = person(&s, "\"sub\":\"x\",\"groups\":[\"a\"]");
+    const char *both = person(&s, "\"sub\":\"x\",\"groups\":[\"a\",\"b\"]");
+    for (int i = 0; i < 2; i++) {
+        CHECK_INT(log_in(&s, one, "").status, 201);
+        CHECK_INT(log_in(&s, both, "").status, i ? 401 : 201);
+    }
+    site_close(&s);
+}
+
+TEST(the_client_for_devices_is_an_audience_while_the_document_names_it)
+{
+    const struct shape device = {.aud = "\"tv\",\"azp\":\"tv\"", .claims = ANN};
+    struct sender ann;
+    struct site s;
+
+    site_ready(&s, "login: {deviceClientId: tv}, " PEOPLE);
+    CHECK_INT(log_in(&s, token(&s, (struct shape){.aud = "\"radio\"", .claims = ANN}), "").status,
+              401);
+    CHECK_INT(
+        log_in(&s, token(&s, (struct shape){.aud = "\"tv\",\"azp\":\"radio\"", .claims = ANN}), "")
+            .status,
+        401);
+    ann = holder(log_in(&s, token(&s, device), ""));
+    apply(&s, "login: {}, " PEOPLE);
+    CHECK_INT(whoami(&s, ann), 401);
+    CHECK_INT(log_in(&s, token(&s, device), "").status, 401);
+    site_close(&s);
+}
+
+TEST(a_login_may_be_larger_than_other_requests_of_strangers)
+{
+    struct site s;
+
+    site_ready(&s, PEOPLE);
+    for (int kib = 136; kib <= 137; kib++) {
+        struct client c;
+
+        client_open(&s.m, &c,
+                    str_from(text(&s,
+                                  "POST /v1/login HTTP/1.1\r\nHost: a\r\nTest-Peer: 192.0.2.1\r\n"
+                                  "Expect: 100-continue\r\nContent-Length: %d\r\n\r\n",
+                                  kib << 10)));
+        RUN_UNTIL(&s.m, text_has(client_read(&c), "\r\n"));
+        CHECK(text_has(client_read(&c), kib == 136 ? " 100 " : " 413 "));
+        client_close(&c);
+    }
+    site_close(&s);
+}
+
+/* ---- several rules ---- */
+
+#define RULE(groups, rest) "{when: [{claim: [groups], values: [" groups "]}], " rest "}"
+#define EDIT(team)         RULE(team, "role: edit, namespaces: [" team "]")
+#define TEAMS                                                                                      \
+    "operators: [" RULE("all", "role: view, ttl: 30m") ", " EDIT(                                  \
+        "store") ", " EDIT("bank") ", " RULE("own", "role: edit, namespaces: [own], readOwn: "     \
+                                                    "true") ", " RULE("audit",                     \
+                                                                      "role: view, namespaces: "   \
+                                                                      "[audit]") ", " RULE("sre",  \
+                                                                                           "role:" \
+                                                                                           " admi" \
+                                                                                           "n") "]"
+
+static struct response log_in_with(struct site *s, const char *groups)
+{
+    return log_in(s, person(s, text(s, "\"sub\":\"ann\",\"groups\":[%s]", groups)), "");
+}
+
+static bool may_edit(struct site *s, struct sender who, const char *ns)
+{
+    const char *policy = text(s,
+                              "{apiVersion: security.istio.io/v1, kind: PeerAuthentication, "
+                              "metadata: {name: a, namespace: %s}, spec: {}}",
+                              ns);
+
+    return server_call(&s->m, who, "POST", "/v1/apply", policy).status == 200;
+}
+
+static bool may_view(struct site *s, struct sender who, const char *ns)
+{
+    return server_get(&s->m, who, text(s, "/v1/analysis?namespace=%s", ns)).status == 200;
+}
+
+TEST(a_person_gets_the_rights_of_all_rules_that_fit_and_no_more)
+{
+    static const char *const all[] = {"store", "bank", "own", "audit", "other"};
+    static const struct {
+        const char *level, *groups, *edited, *viewed;
+        int64_t minutes;
+    } rows[] = {
+        {"0.5", "\"store\",\"bank\"", "store bank", "store bank", 60},
+        {"0.5", "\"bank\",\"all\"", "bank", "store bank own audit other", 30},
+        {"0.5", "\"own\",\"audit\"", "own", "own audit", 60},
+        {"0.5", "\"audit\"", "", "audit", 60},
+        {"0.5", "\"all\",\"sre\"", "store bank own audit other", "store bank own audit other", 60},
+        {"0.4", "\"store\",\"bank\"", "store", "store", 60},
+        {"0.4", "\"all\",\"sre\"", "", "store bank own audit other", 30},
+    };
+    struct site s;
+
+    site_ready(&s, TEAMS);
+    for (size_t k = 0; k < COUNT(all); k++)
+        CHECK(may_edit(&s, SENDER_ROOT, all[k]));
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct sender ann;
+
+        s.m.state.settings.compatibility.level = rows[i].level;
+        ann = holder(log_in_with(&s, rows[i].groups));
+        for (size_t k = 0; k < COUNT(all); k++) {
+            if (may_edit(&s, ann, all[k]) !=
+                    str_has_word(str_from(rows[i].edited), str_from(all[k])) ||
+                may_view(&s, ann, all[k]) !=
+                    str_has_word(str_from(rows[i].viewed), str_from(all[k])))
+                fail_msg("row %zu, namespace %s", i, all[k]);
+        }
+        server_pass(&s.m, rows[i].minutes * 60000 - 1000);
+        CHECK_INT(whoami(&s, ann), 200);
+        server_pass(&s.m, 1000);
+        CHECK_INT(whoami(&s, ann), 401);
+    }
+    s.m.state.settings.compatibility.level = "0.5";
+    CHECK(node_is_true(log_in_with(&s, "\"own\",\"audit\"").body, "readOwn"));
+    CHECK(!node_is_true(log_in_with(&s, "\"own\",\"bank\"").body, "readOwn"));
+    site_close(&s);
+}
+
+TEST(userinfo_is_asked_for_a_claim_that_could_add_a_right)
+{
+    static const char member[] = "\"sub\":\"ann\",\"groups\":[\"store\"]";
+    struct site s;
+
+    site_ready(&s, "login: {}, operators: [" EDIT("store") ", {when: [{claim: [roles], values: "
+                                                           "[sre]}], role: admin}]");
+    s.m.state.settings.compatibility.level = "0.5";
+    CHECK_STR(node_text(log_in(&s, person(&s, member), "").body, "role"), "edit");
+    CHECK_STR(
+        node_text(log_in(&s, person(&s, "\"sub\":\"a\",\"roles\":\"sre\""), "x").body, "role"),
+        "admin");
+    s.userinfo = "{\"sub\":\"ann\",\"roles\":[\"sre\"]}";
+    CHECK_STR(node_text(log_in(&s, person(&s, member), "x").body, "role"), "admin");
+    site_close(&s);
+}
+
+#define STORE EDIT("store")
+#define ADMIN RULE("store", "role: admin")
+
+TEST(a_change_of_rules_revokes_only_the_logins_that_lose_a_right)
+{
+    static const struct {
+        const char *before, *after;
+        bool stays_combined, stays_by_first_rule;
+    } rows[] = {
+        {STORE, RULE("store, oncall", "role: edit, namespaces: [store]"), true, true},
+        {STORE, RULE("store", "role: edit, namespaces: [bank, store], ttl: 9h"), true, true},
+        {STORE, RULE("store", "role: edit, namespaces: ['*']"), true, true},
+        {STORE, RULE("sre", "role: admin") ", " STORE, true, true},
+        {STORE, ADMIN, true, true},
+        {RULE("store, oncall", "role: view"), RULE("store", "role: view"), true, true},
+        {STORE, RULE("store", "role: view, ttl: 1m") ", " STORE, true, false},
+        {STORE, "{when: [{claim: [kind], values: [guest]}], role: view}, " STORE, true, false},
+        {STORE, RULE("bank", "role: edit, namespaces: [store]"), false, false},
+        {STORE, RULE("store", "role: edit, namespaces: [bank]") ", " RULE("store", "role: view"),
+         false, false},
+        {STORE, RULE("store", "role: edit, namespaces: [store], readOwn: true"), false, false},
+        {STORE, RULE("store", "role: edit, namespaces: [store], ttl: 7h"), false, false},
+        {RULE("store", "role: view"), STORE, false, false},
+        {STORE ", " RULE("store", "role: view"), STORE, false, true},
+        {ADMIN, RULE("store", "role: edit, namespaces: ['*']"), false, false},
+        {RULE("store", "role: admin, mayCreateCredentials: true"), ADMIN, false, false},
+    };
+    struct site s;
+
+    site_ready(&s, HOSTS);
+    for (size_t i = 0; i < 2 * COUNT(rows); i++) {
+        const bool stays = i % 2 ? rows[i / 2].stays_combined : rows[i / 2].stays_by_first_rule;
+        struct sender ann;
+
+        s.m.state.settings.compatibility.level = i % 2 ? "0.5" : "0.4";
+        apply(&s, HOSTS);
+        apply(&s, text(&s, "login: {}, operators: [%s]", rows[i / 2].before));
+        ann = holder(log_in_with(&s, "\"store\""));
+        apply(&s, text(&s, "login: {}, operators: [%s]", rows[i / 2].after));
+        if ((whoami(&s, ann) == 200) != stays || (s.m.change.findings.first == NULL) != stays)
+            fail_msg("row %zu, %s", i / 2, i % 2 ? "combined" : "by the first rule");
+    }
+    site_close(&s);
+}
+
+TEST(what_a_login_has_created_stays_and_ends_with_it)
+{
+    struct sender made;
+    struct site s;
+
+    site_ready(&s, "operators: [" ADMIN "]");
+    made = holder(log_in_with(&s, "\"store\""));
+    for (int i = 0; i < 2; i++)
+        made = holder(server_call(&s.m, made, "POST", "/v1/operators",
+                                  i ? "{\"name\":\"b\",\"role\":\"view\"}"
+                                    : "{\"name\":\"a\",\"role\":\"admin\"}"));
+    apply(&s, "operators: [" RULE("store, oncall", "role: admin") "]");
+    CHECK_INT(whoami(&s, made), 200);
+    apply(&s, "operators: [" RULE("store", "role: view") "]");
+    CHECK_INT(whoami(&s, made), 401);
+    WORLD_OK(&s.m.w, operator_rows_sweep(s.m.w.store, INT64_MAX / 2, 0, &s.m.w.err));
+    WORLD_OK(&s.m.w, operator_rows_sweep(s.m.w.store, INT64_MAX / 2, 0, &s.m.w.err));
+    CHECK_INT(count_rows(&s, "/operator-claims/"), 1);
+    WORLD_OK(&s.m.w, operator_rows_sweep(s.m.w.store, INT64_MAX / 2, 0, &s.m.w.err));
+    CHECK_INT(count_rows(&s, "/operator"), 0);
+    site_close(&s);
+}
+
+/* Add a login as release 0.4.0 stored it, without claims. */
+static void add_former_login(struct site *s, const char *id, size_t rule)
+{
+    const int64_t now_ms = loop_wall_ms(s->m.state.loop);
+    const struct operator_row row = {
+        .id = str_from(id),
+        .name = STR("corp/a"),
+        .role = STR("admin"),
+        .provider = STR("corp"),
+        .rules = review_rule_digests(providers_find(&s->m.state, STR("corp")), &s->m.w.arena)[rule],
+        .spent = str_from(id),
+        .created_ms = now_ms,
+        .expires_ms = now_ms + HOUR_MS};
+
+    WORLD_OK(&s->m.w, operator_row_add(s->m.w.store, &row, NULL, &s->m.w.err));
+}
+
+static bool is_revoked(struct site *s, const char *id)
+{
+    struct operator_row row;
+
+    WORLD_OK(&s->m.w,
+             operator_row_find(s->m.w.store, str_from(id), &s->m.w.arena, &row, &s->m.w.err));
+    return row.is_revoked;
+}
+
+TEST(a_login_without_claims_stays_while_its_rule_is_unchanged)
+{
+    struct site s;
+
+    site_ready(&s, "operators: [" ADMIN "]");
+    add_former_login(&s, "a", 0);
+    apply(&s, "operators: [" ADMIN ", " STORE "]");
+    CHECK(!is_revoked(&s, "a"));
+    apply(&s, "operators: [" RULE("sre", "role: admin") "]");
+    CHECK(is_revoked(&s, "a"));
+    site_close(&s);
+}
+
 /* ---- the document ---- */
+
+#define ON_MAIN "{claim: [ref], values: [refs/heads/main]}"
+
+/* The keys are in the document, so the issuer is not asked. */
+TEST(a_stored_rule_that_strangers_can_meet_admits_nobody)
+{
+    static const char stranger[] =
+        "\"sub\":\"x\",\"ref\":\"refs/heads/main\",\"repository_id\":\"8\"";
+    struct problems problems = {0};
+    const char *stored;
+    struct site s;
+
+    site_open(&s, NULL);
+    s.issuer = "https://token.actions.githubusercontent.com";
+    stored = document(&s, text(&s,
+                               "jwks: '%s', hosts: [{when: [" ON_MAIN "], machineClaim: [sub], "
+                               "services: [a]}], operators: [{when: [{claim: [repository_id], "
+                               "values: ['7']}], role: admin}, {when: [" ON_MAIN "], role: admin}]",
+                               jwks(&s)));
+    CHECK_INT(server_call(&s.m, SENDER_ROOT, "POST", "/v1/apply", stored).status, 422);
+    server_change(&s.m)->is_undo = true; /* it skips the checks that release 0.4.0 lacked */
+    CHECK_INT(server_commit(&s.m, stored), CHANGE_DONE);
+    server_pass(&s.m, 0);
+    add_former_login(&s, "own", 0);
+    add_former_login(&s, "open", 1);
+    jobs_set_writer(&s.m.state.jobs, false);
+    jobs_set_writer(&s.m.state.jobs, true);
+    server_pass(&s.m, 0);
+    CHECK(!is_revoked(&s, "own") && is_revoked(&s, "open"));
+    for (int is_combined = 0; is_combined <= 1; is_combined++) {
+        s.m.state.settings.compatibility.level = is_combined ? "0.5" : "0.4";
+        CHECK_INT(log_in(&s, person(&s, stranger), "").status, 403);
+        CHECK_INT(log_in(&s, person(&s, "\"sub\":\"x\",\"repository_id\":\"7\""), "").status, 201);
+    }
+    CHECK_INT(join(&s, person(&s, stranger)).status, 403);
+    providers_problems(&s.m.state, &problems);
+    CHECK_INT(problems.problems.count, 2);
+    CHECK_STR(problems.problems.codes[0], "provider-rule-open");
+    problems_done(&problems);
+    CHECK_INT(
+        server_call(&s.m, SENDER_ROOT, "POST", "/v1/apply", server_route_yaml(&s.m, "a", 200, ""))
+            .status,
+        200);
+    site_close(&s);
+}
+
+TEST(a_rule_for_a_shared_issuer_must_name_a_customer)
+{
+    static const char github[] = "https://token.actions.githubusercontent.com";
+    static const char gitlab[] = "https://gitlab.com", google[] = "https://accounts.google.com";
+    static const struct {
+        const char *issuer, *claim, *values;
+        bool is_refused, has_warning;
+    } rows[] = {
+        {github, "repository_id", "'7', '8'", false, false},
+        {github, "repository_id", "'7', '8*'", true, false},
+        {github, "repository_id, a", "'7'", true, false},
+        {github, "repository", "'acme/*'", false, false},
+        {github, "repository", "'acme*'", true, false},
+        {github, "sub", "'repo:acme/*'", false, false},
+        {github, "sub", "'repo:*'", true, false},
+        {github, "sub", "'environment:a/prod'", true, false},
+        {github, "job_workflow_ref", "'acme/ci/.github/*'", true, false},
+        {github, "actor", "ann", true, false},
+        {github, "environment", "prod", true, false},
+        {gitlab, "sub", "'project_path:acme/*'", false, false},
+        {gitlab, "sub", "'project_path:acme*'", true, false},
+        {gitlab, "ref_protected", "'true'", true, false},
+        {google, "google, compute_engine, project_id", "shop", false, false},
+        {google, "google, compute_engine, instance_name", "web", true, false},
+        {google, "google, compute_engine", "shop", true, false},
+        {google, "email", "'ann@*'", true, false},
+        {"https://agent.buildkite.com", "sub", "'organization:acme:*'", false, false},
+        {"https://agent.buildkite.com", "sub", "'organization:acme*'", true, false},
+        {"https://app.terraform.io", "terraform_workspace_name", "prod", true, false},
+        {"https://gitlab.example.com", "project_id", "'7'", false, false},
+        {"https://gitlab.example.com", "ref_protected", "'true'", false, true},
+    };
+    struct site s;
+
+    site_open(&s, NULL);
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct response r;
+
+        s.issuer = rows[i].issuer;
+        r = server_call(
+            &s.m, SENDER_ROOT, "POST", "/v1/apply?dryRun=true",
+            document(&s, text(&s,
+                              "jwks: '%s', operators: [{when: [" ON_MAIN ", {claim: [%s], "
+                              "values: [%s]}], role: view}]",
+                              jwks(&s), rows[i].claim, rows[i].values)));
+        if (r.status != (rows[i].is_refused ? 422 : 200) ||
+            text_has(r.text, "any customer") != rows[i].is_refused ||
+            text_has(r.text, "any repository") != rows[i].has_warning)
+            fail_msg("row %zu: %.*s", i, STR_ARG(r.text));
+    }
+    site_close(&s);
+}
 
 TEST(no_editor_changes_a_provider_in_any_way)
 {
@@ -765,6 +1213,11 @@ TEST(a_document_that_would_admit_too_many_is_refused)
          "whole mesh"},
         {"operators: [{when: [{claim: [sub], values: [a]}], role: view, ttl: 25h}]", "24h"},
         {"jwksUri: 'http://login.example.com/keys', " HOSTS, "https://"},
+        {"login: {redirectUri: 'http://192.0.2.1/callback'}, " PEOPLE, "own machine"},
+        {"login: {redirectUri: 'https://localhost/callback'}, " PEOPLE, "own machine"},
+        {"login: {redirectUri: 'http://localhost:65536/callback'}, " PEOPLE, "own machine"},
+        {"login: {redirectUri: 'http://localhost/callback?a=b'}, " PEOPLE, "own machine"},
+        {"login: {deviceClientSecret: a}, " PEOPLE, "needs deviceClientId"},
     };
     struct site s;
 
