@@ -9,6 +9,7 @@
 #include "cmd/cli/output.h"
 #include "cmd/cli/table.h"
 #include "cmd/ctl/analyze.h"
+#include "cmd/ctl/audit.h"
 #include "cmd/ctl/convert.h"
 #include "cmd/ctl/explain_field.h"
 #include "cmd/ctl/files.h"
@@ -149,6 +150,7 @@ static const struct flag get_flags[] = {
     GET_NAMESPACE_FLAG,
     GET_SELECTOR_FLAGS,
     GET_PAGE_FLAGS,
+    AUDIT_FLAGS,
     {"output", 'o', FLAG_TEXT, "table|wide|yaml|json|ini|name",
      "Output format (default table); wide has more columns; ini for documents only."},
     CALL_SOCKET_FLAG,

@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "cmd/ctl/audit.h"
 #include "cmd/ctl/convert.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json.h"
@@ -312,6 +313,7 @@ static const struct {
     {table_endpoints, {{"IDENTITIES", "endpoints.workloads[].identity"}}},
     {table_tokens, {{"USES", "uses"}, {"FROM", "from"}, {"APPROVAL", "approval"}}},
     {table_revisions, {{"ACTION", "action"}, {"SOURCE", "source"}}},
+    {table_audit, {{"JOB", "job"}}},
 };
 
 static void print_wide(const struct node *root, const struct node *items,
@@ -324,6 +326,20 @@ static void print_wide(const struct node *root, const struct node *items,
     table_print_wide(root, items, columns, more);
 }
 
+static const struct table_column table_audit_of_jobs[] = {
+    {"NUMBER", "n"},    {"TIME", "at"},       {"ACTION", "action"},   {"OBJECT", "object"},
+    {"ACTOR", "actor"}, {"SOURCE", "source"}, {"VERDICT", "verdict"}, {"MESSAGE", "message"},
+    {"JOB", "job"},     {NULL, NULL}};
+
+static bool has_job(const struct node *items)
+{
+    const struct node *n = items ? items->first : NULL;
+
+    while (n && !node_get(n, STR("job")))
+        n = n->next;
+    return n != NULL;
+}
+
 static void print_answer(const struct call *c, enum output output,
                          const struct table_column *columns)
 {
@@ -333,6 +349,8 @@ static void print_answer(const struct call *c, enum output output,
         printf("%.*s", STR_ARG(buf_str(&c->body)));
         return;
     }
+    if (output == OUTPUT_TABLE && columns == table_audit && has_job(items))
+        columns = table_audit_of_jobs;
     if (output == OUTPUT_TABLE) {
         table_print(c->root, items, columns);
         return;
@@ -557,14 +575,19 @@ static int get_named(const struct args *a, const struct mesh_list *list, struct 
         filter.namespace_of = list->namespace_of;
     if (str_cut(&filter.service, '/', &filter.ns))
         filter.namespace_of = list->namespace_of;
+    if (args_has(a, "verify"))
+        return audit_verify(a);
     buf_init(&one, GET_PATH_BYTES);
     buf_adds(&one, list->path);
     if (name.n && !is_of_services) {
         buf_addc(&one, '/');
         call_escape(&one, name);
     }
-    code = show_list(a, buf_str(&one), list->columns,
-                     filter.namespace_of || filter.service.n ? &filter : NULL);
+    if (audit_add_filters(a, &one))
+        code = EXIT_USAGE;
+    else
+        code = show_list(a, buf_str(&one), list->columns,
+                         filter.namespace_of || filter.service.n ? &filter : NULL);
     buf_done(&one);
     return code;
 }
@@ -635,6 +658,8 @@ int get_run(const struct args *a)
     struct args one = *a;
     int code = EXIT_DONE;
 
+    if (!str_eq(rest, STR("audit")) && args_refuse(a, AUDIT_FILTERS " verify", "except on audit"))
+        return EXIT_USAGE;
     if (!str_has(rest, ','))
         return get_one(a);
     if (a->rest_count > 1 || str_eq(output, STR("json"))) {

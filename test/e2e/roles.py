@@ -52,6 +52,7 @@ ROUTES = {
         "GET /v1/authority/jwks",
         "GET /v1/revocations",
         "GET /v1/audit",
+        "GET /v1/audit/chain",
         "POST /v1/explain",
         "GET /v1/analysis",
         "POST /v1/requests",

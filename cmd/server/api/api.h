@@ -267,9 +267,13 @@ extern const char *const api_apply_query[], *const api_put_query[], *const api_d
 /* api_history.c */
 void api_list_revisions(struct api_call *c);
 void api_get_revision(struct api_call *c);
-void api_list_audit(struct api_call *c);
-void api_collect_audit(struct api_call *c);
 extern const char *const api_revisions_query[], *const api_revision_query[];
+
+/* api_audit.c */
+void api_list_audit(struct api_call *c);
+void api_verify_audit(struct api_call *c);
+void api_collect_audit(struct api_call *c);
+extern const char *const api_audit_query[];
 
 /* api_model.c */
 void api_get(struct api_call *c);

@@ -1,70 +1,14 @@
-/* What was changed, when and by whom: revisions and the audit log. */
+/* What was changed, when and by whom: the revisions. */
 #include "cmd/server/api/api_model.h"
 #include "cmd/server/api/api_page.h"
 #include "cmd/server/api/api_slices.h"
-#include "cmd/server/auth/activity.h"
 #include "cmd/server/auth/reading.h"
 #include "mesh/schema/namespace_list.h"
-#include "store/records/ledger.h"
 
-#define ROWS_PAGE     500u /* of a request without a limit */
 #define SEARCHED_PAGE 100u /* revisions that one request searches for a document */
 
 const char *const api_revisions_query[] = {"limit", "continue", "document", NULL};
 const char *const api_revision_query[] = {"from", NULL};
-
-/* Both lists are numbered, and the newest row is the first. Returns false after responding. */
-static bool read_page(struct api_call *c, struct api_page *page, int64_t *before)
-{
-    *before = 0;
-    if (!api_page_read(c, ROWS_PAGE, page))
-        return false;
-    if (page->after.n == 0 || str_int(page->after, 1, INT64_MAX, before))
-        return true;
-    reply_problem(c->r, 400, "Bad Request", "continue is the value from the page before");
-    return false;
-}
-
-static void continue_before(struct api_call *c, struct api_page *page, int64_t number)
-{
-    api_page_continue(c, page, arena_printf(&c->arena, "%lld", (long long)number));
-}
-
-void api_list_audit(struct api_call *c)
-{
-    struct ledger_row *rows;
-    struct json_writer *w;
-    struct api_page page;
-    int64_t before;
-    size_t count;
-    struct err err;
-
-    if (!read_page(c, &page, &before))
-        return;
-    if (ledger_audit_list(c->server->store, before, page.limit + 1, &c->arena, &rows, &count,
-                          &err)) {
-        reply_err(c->r, &err);
-        return;
-    }
-    if (count > page.limit)
-        continue_before(c, &page, rows[--count - 1].number);
-    w = api_page_begin(c, &page);
-    for (size_t i = 0; i < count; i++)
-        json_raw(w, NULL, rows[i].json);
-    api_end(c, 200);
-}
-
-void api_collect_audit(struct api_call *c)
-{
-    struct err err;
-
-    if (api_read(c, NULL, &err) || activity_collect(c->server->activity, &err)) {
-        reply_err(c->r, &err);
-        return;
-    }
-    (void)api_begin(c);
-    api_end(c, 200);
-}
 
 /* ---- the list of revisions ---- */
 
@@ -165,7 +109,7 @@ void api_list_revisions(struct api_call *c)
     size_t count;
     struct err err;
 
-    if (!read_page(c, &page, &before) || !read_document(c, &key))
+    if (!api_page_read_numbered(c, &page, &before) || !read_document(c, &key))
         return;
     if (key.n)
         page.limit = MIN(page.limit, SEARCHED_PAGE);
@@ -176,7 +120,7 @@ void api_list_revisions(struct api_call *c)
         return;
     }
     if (count > page.limit)
-        continue_before(c, &page, list[--count - 1].revision);
+        api_page_continue_before(c, &page, list[--count - 1].revision);
     w = api_page_begin(c, &page);
     for (size_t i = 0; i < count; i++) {
         if (key.n ? effects[i].result == REVISION_UNCHANGED : !is_readable(c, &list[i]))

@@ -6,6 +6,8 @@
 #include "store/records/revision.h"
 #include "store/store.h"
 
+#define NUMBERED_PAGE 500u /* rows for a request without a limit */
+
 const char *const api_page_query[] = {"limit", "continue", NULL};
 
 bool api_page_read(struct api_call *c, size_t limit, struct api_page *out)
@@ -37,6 +39,22 @@ void api_page_continue(struct api_call *c, struct api_page *p, struct str key)
     base64url_encode(&b, key.p, key.n);
     p->next = arena_str(&c->arena, buf_str(&b));
     buf_done(&b);
+}
+
+bool api_page_read_numbered(struct api_call *c, struct api_page *out, int64_t *before)
+{
+    *before = 0;
+    if (!api_page_read(c, NUMBERED_PAGE, out))
+        return false;
+    if (out->after.n == 0 || str_int(out->after, 1, INT64_MAX, before))
+        return true;
+    reply_problem(c->r, 400, "Bad Request", "continue is the value from the page before");
+    return false;
+}
+
+void api_page_continue_before(struct api_call *c, struct api_page *p, int64_t number)
+{
+    api_page_continue(c, p, arena_printf(&c->arena, "%lld", (long long)number));
 }
 
 static int compare_keys(const void *a, const void *b)

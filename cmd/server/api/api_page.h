@@ -21,6 +21,10 @@ struct api_page {
 bool api_page_read(struct api_call *c, size_t limit, struct api_page *out);
 /* Record that more items follow the one with this key. */
 void api_page_continue(struct api_call *c, struct api_page *p, struct str key);
+/* The same two for a list of numbered rows, of which the newest is the first. *before is 0 for the
+ * first page. */
+bool api_page_read_numbered(struct api_call *c, struct api_page *out, int64_t *before);
+void api_page_continue_before(struct api_call *c, struct api_page *p, int64_t number);
 /* Find the page among all keys, which are sorted unless the page is the whole list. Returns the
  * index of its first key, and changes *count to its length. */
 size_t api_page_cut(struct api_call *c, struct api_page *p, struct str *keys, size_t *count);

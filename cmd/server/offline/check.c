@@ -132,6 +132,8 @@ int server_check(const struct args *a)
         store_close(store);
     }
     arena_done(&arena);
+    if (rc && err.code == ERR_CONFLICT)
+        (void)err_wrap(&err, "while the server runs, weft get audit --verify checks the audit log");
     if (rc)
         return command_failed(&err);
     return good ? EXIT_DONE : EXIT_FINDINGS;
