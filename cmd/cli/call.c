@@ -58,7 +58,7 @@ static int send_remote(struct call *c, const struct fetch_request *r, struct err
     if (!c->context && remote_context(c->args, &c->arena, x, err))
         return -1;
     /* The server takes no large body with a bad token, and that error would be about the size. */
-    if (r->body.n > SMALL_BODY_BYTES) {
+    if (r->body.n > SMALL_BODY_BYTES && x->token_text.n > 0) {
         if (remote_send(x, &check, &c->status, &c->body, err))
             return -1;
         if (c->status != 200)

@@ -121,6 +121,7 @@ int context_load(const char *name, struct arena *a, struct context *out, struct 
     const char *path;
     struct node *root;
     struct str text;
+    uint64_t port;
 
     if (find_file(name, a, &path, err) || read_text(path, a, &text, err))
         return -1;
@@ -132,6 +133,8 @@ int context_load(const char *name, struct arena *a, struct context *out, struct 
     str_fit(out->learned, sizeof(out->learned), node_text(root, "servers"));
     out->provider = node_text(root, "provider");
     out->is_device = node_is_true(root, "device");
+    if (str_uint(node_text(root, "port"), 1, UINT16_MAX, &port))
+        out->port = (uint16_t)port;
     out->name = arena_str(a, str_from(name)).p;
     return 0;
 }
@@ -156,6 +159,8 @@ int context_save(const struct context *x, struct err *err)
     json_str_if(&w, "servers", str_from(x->learned));
     json_str_if(&w, "provider", x->provider);
     json_flag(&w, "device", x->is_device);
+    if (x->port)
+        json_uint(&w, "port", x->port);
     json_str(&w, "roots", buf_str(&roots));
     json_end(&w);
     buf_addc(&text, '\n');

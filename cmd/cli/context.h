@@ -27,6 +27,7 @@ struct context {
     char learned[TOKEN_MAX]; /* HOST:PORT[,...] of all servers, as one has named them; or empty */
     struct str provider;     /* the IdentityProvider of the login; empty: there was none */
     bool is_device;          /* that login was by a device code */
+    uint16_t port;           /* its --port; 0: none */
 };
 
 /* Fill in a context without a name. `server` may begin with "https://". */

@@ -1,5 +1,6 @@
 /* weft login, logout, whoami and context: using a server from another machine. */
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -16,22 +17,28 @@
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/file.h"
+#include "pki/key.h"
 #include "proxy/wire/http1.h"
 
 #define JSON "application/json"
 
+static void print_list(const char *before, const struct node *list)
+{
+    for (const struct node *n = list ? list->first : NULL; n; n = n->next) {
+        printf("%s", n == list->first ? before : ", ");
+        screen_print(n->text);
+    }
+}
+
 static void print_identity(const struct node *who)
 {
-    const struct node *namespaces = node_get(who, STR("namespaces"));
     struct str expires = node_text(who, "expires");
 
     screen_print(node_text(who, "name"));
     printf(", role ");
     screen_print(node_text(who, "role"));
-    for (const struct node *n = namespaces ? namespaces->first : NULL; n; n = n->next) {
-        printf("%s", n == namespaces->first ? " in " : ", ");
-        screen_print(n->text);
-    }
+    print_list(" in ", node_get(who, STR("namespaces")));
+    print_list(" and view in ", node_get(who, STR("viewNamespaces")));
     printf("%s", node_is_true(who, "readOwn") ? " (reads nothing else)" : "");
     printf("%s", expires.n ? ", until " : "");
     screen_print(expires);
@@ -80,6 +87,38 @@ static int choose_name(const struct args *a, const struct context *x, struct are
     return context_check_name(*name, err);
 }
 
+/* Print the token for $WEFT_TOKEN. It names the addresses by which this command has reached the
+ * mesh, since those that the server knows may be behind a balancer. */
+static int print_token(const struct args *a, const struct context *x)
+{
+    struct str list = x->server.n > 0 ? x->server : str_from(x->learned), endpoint;
+    struct token token = x->token;
+    struct buf text;
+    struct err err;
+    int rc;
+
+    token.endpoint_count = 0;
+    while (token.endpoint_count < TOKEN_ENDPOINTS_MAX && str_next(&list, ',', &endpoint))
+        str_fit(token.endpoints[token.endpoint_count++], TOKEN_ENDPOINT_MAX, endpoint);
+    buf_init(&text, TOKEN_MAX + 1);
+    rc = token_format(&token, &text, &err);
+    buf_addc(&text, '\0');
+    if (rc == 0 && !output_members(a, OUTPUT_MEMBERS("token", text.p)))
+        puts(text.p);
+    key_wipe(&token, sizeof(token));
+    key_wipe(text.p, text.cap);
+    buf_done(&text);
+    return rc ? command_failed(&err) : EXIT_DONE;
+}
+
+/* GitHub, GitLab and most other CI systems set $CI. */
+static void warn_of_saved_job(const struct args *a)
+{
+    if (id_token_is_given(a) && getenv("CI"))
+        fprintf(stderr, "weft: warning: the credential is saved, so the next job with this home "
+                        "folder can use it; use --token-only and $WEFT_TOKEN\n");
+}
+
 /* Nothing is saved unless the server accepts the token. */
 static int log_in(const struct args *a, struct call *c, bool is_json)
 {
@@ -96,6 +135,8 @@ static int log_in(const struct args *a, struct call *c, bool is_json)
         code = command_failed(&err);
     if (code >= 0)
         return code;
+    if (args_has(a, "token-only"))
+        return print_token(a, &x);
     if (choose_name(a, &x, &c->arena, &name, &err))
         return command_failed(&err);
     c->socket = call_remote;
@@ -108,6 +149,7 @@ static int log_in(const struct args *a, struct call *c, bool is_json)
     if (context_save(&x, &err) || context_set_current(name, &err))
         return command_failed(&err);
     remote_warn_of_override(name);
+    warn_of_saved_job(a);
     if (is_json && c->root) {
         node_set(c->root, STR("context"), node_string(&c->arena, str_from(name)));
         output_node(c->root);
@@ -206,8 +248,33 @@ static int log_out(const struct args *a, struct arena *arena, const char **name,
     return strcmp(*name, current) == 0 ? context_set_current(CONTEXT_LOCAL, err) : 0;
 }
 
+/* Revoke the token of the environment. Returns -1 if it is not that of a login, and otherwise an
+ * exit code. */
+static int revoke_variable(const struct args *a)
+{
+    struct call c;
+    struct err err;
+    int code = -1;
+
+    call_init(&c, a);
+    c.socket = call_remote;
+    if (call_send(&c, "DELETE", STR("/v1/login"), JSON, NULL, STR_NONE, &err)) {
+        fprintf(stderr, "weft: warning: the token in the environment was not revoked: %s\n",
+                err.text);
+    } else if (c.status == 200) {
+        if (!output_response(a, &c.body))
+            printf("revoked the credential in the environment\n");
+        code = EXIT_DONE;
+    }
+    return call_done(&c, code);
+}
+
 static int logout_run(const struct args *a)
 {
+    const int code = a->rest_count == 0 && remote_has_token_variable() ? revoke_variable(a) : -1;
+
+    if (code >= 0)
+        return code;
     return change_context(a, log_out, "removed the context ");
 }
 
@@ -297,7 +364,8 @@ static const struct flag login_flags[] = {
      "The IdentityProvider (default: the only one with a login)."},
     {"device", 0, FLAG_SWITCH, NULL, "Log in with a code, in a browser on any machine."},
     {"port", 0, FLAG_TEXT, "PORT",
-     "The port on 127.0.0.1 to which the browser returns (default: a free one)."},
+     "The port to which the browser returns (default: as the provider says)."},
+    {"token-only", 0, FLAG_SWITCH, NULL, "Print the credential for $WEFT_TOKEN, and save nothing."},
     ID_TOKEN_FLAGS,
     JSON_FLAG,
 };
@@ -317,12 +385,11 @@ const struct command login_commands[] = {
      "$WEFT_TOKEN, without a login.\n\n"
      "The credential is saved as a context in ~/.config/weft, which becomes the current one.\n\n"
      "  weft login weftmesh1.... --name prod\n"
-     "  weft login weftmesh1.... --provider github --id-token-command ./id-token.sh",
+     "  WEFT_TOKEN=$(weft login weftmesh1.... --provider ci --id-token-file id.jwt --token-only)",
      login_flags, COUNT(login_flags), 0, 1, login_run},
     {"logout", "[CONTEXT]", "Remove a context and its token from this machine.",
-     "The default is the current context. The credential of a login by a provider is revoked. To "
-     "end\n"
-     "any other, use weft operator revoke.",
+     "The default is a login in $WEFT_TOKEN, or else the current context. The credential of a\n"
+     "login by a provider is revoked. To end any other, use weft operator revoke.",
      flags, COUNT(flags), 0, 1, logout_run},
     {"whoami", "", "Show the name and role with which the server is called.", NULL, whoami_flags,
      COUNT(whoami_flags), 0, 0, whoami_run},

@@ -29,6 +29,7 @@
 #define CONNECTIONS  16
 #define SHOWN_BYTES  400u /* of a provider's text in a message */
 #define RANDOM_BYTES 32
+#define REDIRECT     "http://127.0.0.1/callback" /* unless the provider names one */
 
 struct flow {
     struct login_flow *out;
@@ -37,7 +38,8 @@ struct flow {
     /* of the code flow */
     struct task task;
     struct timer timer;
-    struct str state, callback; /* the query that the browser has brought */
+    struct str path, state;
+    struct str callback; /* the query that the browser has brought */
 };
 
 /* ---- requests to the provider ---- */
@@ -66,10 +68,12 @@ static void add_field(struct flow *f, struct str *form, const char *name, struct
 
 static struct str form_of_client(struct flow *f, bool with_secret)
 {
-    const struct str secret = node_text(f->out->provider, "clientSecret");
+    const struct node *p = f->out->provider;
+    const bool is_separate = f->out->is_device && node_text(p, "deviceClientId").n > 0;
+    const struct str secret = node_text(p, is_separate ? "deviceClientSecret" : "clientSecret");
     struct str form = STR("");
 
-    add_field(f, &form, "client_id", node_text(f->out->provider, "clientId"));
+    add_field(f, &form, "client_id", node_text(p, is_separate ? "deviceClientId" : "clientId"));
     if (with_secret && secret.n > 0)
         add_field(f, &form, "client_secret", secret);
     return form;
@@ -166,11 +170,38 @@ static int post(struct flow *f, const char *endpoint, struct str form, struct no
     return 0;
 }
 
+static bool lists(const struct node *list, struct str text)
+{
+    const struct node *n = list->first;
+
+    while (n && !str_eq(n->text, text))
+        n = n->next;
+    return n != NULL;
+}
+
+/* Name a scope that was requested and that the discovery document does not list; else empty. */
+static struct str hint_at_scope(struct flow *f)
+{
+    const struct node *offered = node_get(f->discovery, STR("scopes_supported"));
+    const struct node *scopes = node_get(f->out->provider, STR("scopes"));
+
+    for (const struct node *n = scopes && offered ? scopes->first : NULL; n; n = n->next) {
+        if (!lists(offered, n->text))
+            return arena_printf(
+                f->arena,
+                "; it does not list the scope %.*s, which an administrator can take "
+                "out of login.scopes of the IdentityProvider",
+                STR_ARG(shown(f, str_sub(n->text, 0, SHOWN_BYTES))));
+    }
+    return STR("");
+}
+
 static int refuse(struct flow *f, struct str code, struct str description, struct err *err)
 {
-    return err_set(err, ERR_DENIED, "the provider has refused the login: %.*s%s%.*s",
+    return err_set(err, ERR_DENIED, "the provider has refused the login: %.*s%s%.*s%.*s",
                    STR_ARG(shown(f, str_sub(code, 0, SHOWN_BYTES))), description.n ? ": " : "",
-                   STR_ARG(shown(f, str_sub(description, 0, SHOWN_BYTES))));
+                   STR_ARG(shown(f, str_sub(description, 0, SHOWN_BYTES))),
+                   STR_ARG(str_starts(code, STR("invalid_")) ? hint_at_scope(f) : STR("")));
 }
 
 static int check_response(struct flow *f, const struct node *response, struct err *err)
@@ -214,6 +245,15 @@ static struct str random_text(struct flow *f)
     return encode(f, bytes, sizeof(bytes));
 }
 
+static void add_challenge(struct flow *f, struct str *form, struct str verifier)
+{
+    uint8_t challenge[HASH_BYTES];
+
+    hash_sha256(verifier, challenge);
+    add_field(f, form, "code_challenge", encode(f, challenge, sizeof(challenge)));
+    add_field(f, form, "code_challenge_method", STR("S256"));
+}
+
 static struct str query_value(struct flow *f, struct str query, const char *name)
 {
     struct str item, key, value = STR("");
@@ -238,7 +278,7 @@ static void on_callback(struct serve_request *r)
 {
     struct flow *f = r->owner;
 
-    if (!str_eq(r->path, STR("/callback"))) {
+    if (!str_eq(r->path, f->path)) {
         serve_answer(r, 404, "text/plain", STR("Not found.\n"));
     } else if (f->callback.n > 0 || !str_eq(query_value(f, r->query, "state"), f->state)) {
         serve_answer(r, 400, "text/plain",
@@ -273,19 +313,29 @@ static void open_browser(struct str url)
                 "No browser could be started. If yours is on another machine, use --device.\n");
 }
 
-static int listen_on_loopback(uint16_t *port, struct err *err)
+/* Listen where the provider's redirect says. Returns the descriptor, and that URL with its port. */
+static int listen_for_browser(struct flow *f, struct str *redirect, struct err *err)
 {
-    struct sockaddr_in bound = {0};
+    const struct str registered = node_text(f->out->provider, "redirectUri");
+    struct sockaddr_in6 bound = {0}; /* the port is at the same place for IPv4 */
     socklen_t size = sizeof(bound);
-    struct addr at;
-    int fd = -1;
+    struct login_redirect r;
+    int fd;
 
-    if (addr_parse_ip(STR("127.0.0.1"), &at)) {
-        at.port = *port;
-        fd = serve_listen_tcp(&at, err);
-    }
-    if (fd >= 0 && getsockname(fd, (struct sockaddr *)&bound, &size) == 0)
-        *port = ntohs(bound.sin_port);
+    if (identity_provider_parse_redirect(registered.n ? registered : STR(REDIRECT), &r, err))
+        return -1;
+    if (f->out->port)
+        r.address.port = f->out->port;
+    fd = serve_listen_tcp(&r.address, err);
+    if (fd < 0)
+        return err_wrap(err,
+                        "the browser cannot return here, so end the program that has the port, "
+                        "or use --device");
+    if (getsockname(fd, (struct sockaddr *)&bound, &size) == 0)
+        r.address.port = ntohs(bound.sin6_port);
+    f->path = r.path.n > 0 ? r.path : STR("/");
+    *redirect = arena_printf(f->arena, "http://%.*s:%u%.*s", STR_ARG(r.host), r.address.port,
+                             STR_ARG(r.path));
     return fd;
 }
 
@@ -345,26 +395,21 @@ static int run_code_flow(struct flow *f, struct err *err)
 {
     const struct str verifier = random_text(f), nonce = random_text(f);
     struct str endpoint, redirect, query = form_of_client(f, false), form = form_of_client(f, true);
-    uint16_t port = f->out->port;
-    uint8_t challenge[HASH_BYTES];
     struct node *response;
     int fd;
 
     if (find_endpoint(f, "authorization_endpoint", &endpoint, err))
         return -1;
-    fd = listen_on_loopback(&port, err);
+    fd = listen_for_browser(f, &redirect, err);
     if (fd < 0)
         return -1;
-    redirect = arena_printf(f->arena, "http://127.0.0.1:%u/callback", port);
     f->state = random_text(f);
-    hash_sha256(verifier, challenge);
     add_field(f, &query, "response_type", STR("code"));
     add_field(f, &query, "redirect_uri", redirect);
     add_scope(f, &query);
     add_field(f, &query, "state", f->state);
     add_field(f, &query, "nonce", nonce);
-    add_field(f, &query, "code_challenge", encode(f, challenge, sizeof(challenge)));
-    add_field(f, &query, "code_challenge_method", STR("S256"));
+    add_challenge(f, &query, verifier);
     if (await_callback(f, fd,
                        arena_printf(f->arena, "%.*s%c%.*s", STR_ARG(endpoint),
                                     str_has(endpoint, '?') ? '&' : '?', STR_ARG(query)),
@@ -382,7 +427,9 @@ static int run_code_flow(struct flow *f, struct err *err)
 
 /* ---- the device flow ---- */
 
-static int poll_device(struct flow *f, const struct node *device, struct err *err)
+/* `verifier` is empty without PKCE. */
+static int poll_device(struct flow *f, const struct node *device, struct str verifier,
+                       struct err *err)
 {
     const int64_t until_ms = screen_now_ms() + PERSON_MS;
     struct str form = form_of_client(f, true);
@@ -393,6 +440,8 @@ static int poll_device(struct flow *f, const struct node *device, struct err *er
         interval_s = INTERVAL_S;
     add_field(f, &form, "grant_type", STR("urn:ietf:params:oauth:grant-type:device_code"));
     add_field(f, &form, "device_code", node_text(device, "device_code"));
+    if (verifier.n > 0)
+        add_field(f, &form, "code_verifier", verifier);
     while (screen_now_ms() < until_ms) {
         struct node *response;
         struct str code;
@@ -417,14 +466,28 @@ static int poll_device(struct flow *f, const struct node *device, struct err *er
     return err_set(err, ERR_IO, "nobody has entered the code in time; repeat weft login");
 }
 
-static int run_device_flow(struct flow *f, struct err *err)
+/* Ask for a device code. RFC 8628 has no PKCE, so that is used only if the request is refused without
+ * it, as Keycloak does for a client that must use it. */
+static int request_code(struct flow *f, struct node **device, struct str *verifier, struct err *err)
 {
-    struct str form = form_of_client(f, true), page;
-    struct node *device;
+    struct str form = form_of_client(f, true);
 
     add_scope(f, &form);
-    if (post(f, "device_authorization_endpoint", form, &device, err) ||
-        check_response(f, device, err))
+    if (post(f, "device_authorization_endpoint", form, device, err))
+        return -1;
+    if (!str_eq(node_text(*device, "error"), STR("invalid_request")))
+        return 0;
+    *verifier = random_text(f);
+    add_challenge(f, &form, *verifier);
+    return post(f, "device_authorization_endpoint", form, device, err);
+}
+
+static int run_device_flow(struct flow *f, struct err *err)
+{
+    struct str verifier = STR_NONE, page;
+    struct node *device;
+
+    if (request_code(f, &device, &verifier, err) || check_response(f, device, err))
         return -1;
     page = node_text(device, "verification_uri");
     if (page.n == 0) /* as Google documents it */
@@ -436,7 +499,7 @@ static int run_device_flow(struct flow *f, struct err *err)
     page = node_text(device, "verification_uri_complete");
     if (page.n > 0)
         fprintf(stderr, "This link has the code in it: %.*s\n", STR_ARG(shown(f, page)));
-    return poll_device(f, device, err);
+    return poll_device(f, device, verifier, err);
 }
 
 int login_flow_run(struct login_flow *f, struct arena *a, struct err *err)

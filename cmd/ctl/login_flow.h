@@ -12,7 +12,7 @@
 struct login_flow {
     const struct node *provider; /* an item of GET /v1/login */
     bool is_device;
-    uint16_t port; /* 0: a free one */
+    uint16_t port; /* 0: that of the provider's redirect, or a free one */
     /* results */
     struct str id_token, access_token;
     bool has_timed_out;

@@ -41,7 +41,7 @@ bool login_provider_is_chosen(const struct args *a, struct arena *arena)
     struct err none;
 
     if (args_has(a, "provider") || args_has(a, "device") || args_has(a, "port") ||
-        id_token_is_given(a))
+        args_has(a, "token-only") || id_token_is_given(a))
         return true;
     if (a->rest_count > 0)
         return token_is_address(str_from(a->rest[0]));
@@ -59,8 +59,10 @@ static int find_mesh(const struct args *a, struct arena *arena, struct context *
     if (a->rest_count > 0)
         memcpy(out->roots.pins[0], out->token.pin, HASH_BYTES);
     out->token_text = STR_NONE;
-    if (args_has(a, "provider"))
+    if (args_has(a, "provider") && !str_eq(out->provider, str_from(args_text(a, "provider", "")))) {
         out->provider = str_from(args_text(a, "provider", ""));
+        out->port = 0;
+    }
     out->is_device = args_has(a, "device") || (out->is_device && !args_has(a, "port"));
     return args_has(a, "server")
                ? context_set_server(out, str_from(args_text(a, "server", "")), arena, err)
@@ -100,6 +102,7 @@ static int ask_person(struct call *c, struct context *mesh, struct login_flow *f
         return command_failed(&err);
     mesh->provider = node_text(flow->provider, "name");
     flow->is_device = mesh->is_device;
+    flow->port = mesh->port;
     if (login_flow_run(flow, &c->arena, &err) == 0)
         return -1;
     code = command_failed(&err);
@@ -181,6 +184,8 @@ static bool has_conflict(const struct args *a, uint16_t *port)
     uint64_t number = 0;
 
     if (args_refuse(a, "token-file", "with a provider") ||
+        (args_has(a, "token-only") && a->rest_count > 0 &&
+         args_refuse(a, "name", "with --token-only")) ||
         (id_token_is_given(a) && args_refuse(a, "device port", "with a ready token")) ||
         (args_has(a, "device") && args_refuse(a, "port", "with --device")))
         return true;
@@ -207,13 +212,16 @@ int login_provider_run(struct call *c, struct context *out)
     struct login_flow flow = {0};
     struct context mesh;
     const char *name;
+    uint16_t port;
     struct err err;
     int code;
 
-    if (has_conflict(c->args, &flow.port))
+    if (has_conflict(c->args, &port))
         return EXIT_USAGE;
     if (find_mesh(c->args, &c->arena, &mesh, &err))
         return command_failed(&err);
+    if (port)
+        mesh.port = port;
     name = mesh.name;
     mesh.name = NULL; /* so that it is not saved without a token */
     c->socket = call_remote;
@@ -228,5 +236,6 @@ int login_provider_run(struct call *c, struct context *out)
     out->name = name;
     out->provider = mesh.provider;
     out->is_device = mesh.is_device;
+    out->port = mesh.port;
     return -1;
 }
