@@ -358,6 +358,16 @@ def test_vault_admits_machines_and_jobs_and_rotates_its_key(m):
                                seconds=6 * PATIENCE))  # fmt: skip
         vault("write", "-f", "identity/oidc/key/weft/rotate")
         vault("write", "-f", "identity/oidc/key/weft/rotate")  # the first takes a key that was published already
+    vault("auth", "enable", "approle")
+    vault("write", "auth/approle/role/web", "token_policies=web")
+    role = vault("read", "-field=role_id", "auth/approle/role/web/role-id")
+    text = example("approle").replace("https://vault.example.com:8200", url).replace("10.0.0.0/16", "10.77.0.0/24")
+    m.apply(text + f"  caCertificates: {json.dumps((host.dir / 'vault-ca.pem').read_text())}\n")
+    for name in ("rack3", "rack4"):
+        secret = vault("write", "-f", "-field=secret_id", "auth/approle/role/web/secret-id")
+        shared = vault("write", "-field=token", "auth/approle/login", f"role_id={role}", f"secret_id={secret}")
+        flags = "--provider", "approle", "--name", name, "--id-token-command", command.replace(own, shared)
+        must(m.host(name).weft("join", m.address, *flags, seconds=6 * PATIENCE))
     done = m["rack2"].weft("login", m.address, "--provider", "vault", "--id-token-command", command,
                            env={"HOME": str(m["rack2"].dir)}, seconds=6 * PATIENCE)  # fmt: skip
     assert "role view" in must(done)
