@@ -209,9 +209,10 @@ PROFILE  := build/profile
 TRAINING := $(addprefix $(B)/test/world/,ordinary_test.o chaos.o training.o)
 ifndef FOR
 profile: $(if $(IS_GUIDED),$(PROFILE)/stamp)
+# Each object has the absolute path of its counts, so a cached one from another folder would write them there.
 $(PROFILE)/%.o: %.c $(MBEDTLS)/stamp $(B)/version-$(VERSION)-$(RELEASED) | has-packages
 	@echo "  CC    $< (to count)"; mkdir -p $(@D)
-	$(Q)$(CC) $(CFLAGS_ALL) -g0 -w -fprofile-arcs -c -o $@ $<
+	$(Q)CCACHE_DISABLE=1 $(CC) $(CFLAGS_ALL) -g0 -w -fprofile-arcs -c -o $@ $<
 $(PROFILE)/stories: $(TRAINING) $(HOT:%.c=$(PROFILE)/%.o) $(filter-out $(HOT:%.c=$(B)/%.o) $(B)/cmd/main.o,$(OBJ))
 	$(Q)$(CC) $(CFLAGS_ALL) $(LINK) $(LDFLAGS) $(WRAP:%=-Wl$(comma)--wrap=%) -fprofile-arcs -o $@ $^ $(LDLIBS) -lcmocka
 $(PROFILE)/stamp: $(PROFILE)/stories
