@@ -1,6 +1,7 @@
 #include "cmd/agent/firewall/conflicts.h"
 
 #include <string.h>
+#include <time.h>
 
 #include "cmd/agent/capture/capture.h"
 #include "cmd/agent/capture/generation.h"
@@ -20,6 +21,7 @@
 #define RULES_BYTES       (16u << 20)
 #define WHERE_BYTES       1024u
 #define LOOK_MS           30000
+#define LOOK_SHARE        10 /* looking takes a tenth of a CPU at most */
 #define NOTES_MAX         13u
 #define RESOLV_CONF_BYTES (64u << 10)
 #define FTP_PORT          21u
@@ -28,10 +30,13 @@ static const enum problem_code codes[] = {PROBLEM_MARK_CONFLICT, PROBLEM_HELPER_
                                           PROBLEM_FIREWALL_BLOCKS_CALLS};
 
 struct conflict_monitor {
-    struct loop *loop;
+    struct task task;
+    struct timer timer;
     struct offload *job;
     struct conflict_query query;      /* the newest */
-    bool is_outdated;                 /* the job has begun before the last call */
+    bool is_wanted;                   /* a look that has not begun */
+    bool must_read;                   /* that look is no routine */
+    int64_t next_ms;                  /* when it may begin */
     struct generation_watch firewall; /* as of the last look that has ended */
     int64_t review_ms;
     struct problem *problems[COUNT(codes)], *notes[NOTES_MAX];
@@ -40,7 +45,7 @@ struct conflict_monitor {
 struct conflict_job {
     struct conflict_query query;
     struct generation_watch firewall;
-    int64_t now_ms;
+    int64_t now_ms, cost_ms;
     bool is_unchanged;
     struct problems found;
 };
@@ -216,10 +221,13 @@ void conflicts_find(const struct conflict_query *q, struct problems *out)
 static void work(void *data)
 {
     struct conflict_job *job = data;
+    struct timespec used = {0};
 
     job->is_unchanged = !generation_follow(&job->firewall, job->now_ms);
     if (!job->is_unchanged)
         conflicts_find(&job->query, &job->found);
+    (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used); /* the thread is new */
+    job->cost_ms = used.tv_sec * 1000 + used.tv_nsec / 1000000;
 }
 
 static void release(void *data)
@@ -257,49 +265,59 @@ static void on_done(void *owner, void *data, const struct err *failure)
 {
     struct conflict_monitor *m = owner;
     const struct conflict_job *job = data;
+    int64_t now_ms = loop_now_ms(m->task.loop);
 
     m->job = NULL;
     m->firewall = failure ? (struct generation_watch){0} : job->firewall;
+    m->next_ms = now_ms + (failure ? 0 : MIN(LOOK_SHARE * job->cost_ms, (int64_t)LOOK_MS));
     if (!failure && !job->is_unchanged) {
-        m->review_ms = loop_now_ms(m->loop) + CONFLICT_REVIEW_MS;
+        m->review_ms = now_ms + CONFLICT_REVIEW_MS;
         publish(m, &job->found);
     }
-    if (m->is_outdated)
-        conflict_monitor_look(m, &m->query, false);
+    if (m->is_wanted)
+        timer_set(&m->timer, m->next_ms);
+}
+
+static void start_look(struct task *t, unsigned notes)
+{
+    struct conflict_monitor *m = CONTAINER(t, struct conflict_monitor, task);
+    struct conflict_job *job = MEM_NEW(struct conflict_job);
+
+    (void)notes; /* the timer's alone */
+    job->query = m->query;
+    job->now_ms = loop_now_ms(t->loop);
+    if (!m->must_read && job->now_ms < m->review_ms)
+        job->firewall = m->firewall;
+    m->is_wanted = m->must_read = false;
+    m->job = offload_start(t->loop, &(struct offload_job){STR("nftables"), job, work, release},
+                           LOOK_MS, on_done, m);
 }
 
 void conflict_monitor_look(struct conflict_monitor *m, const struct conflict_query *q,
                            bool is_routine)
 {
-    struct conflict_job *job;
-
-    is_routine = is_routine && loop_now_ms(m->loop) < m->review_ms &&
-                 str_eq((struct str){(const char *)q, sizeof(*q)},
-                        (struct str){(const char *)&m->query, sizeof(*q)});
-    memmove(&m->query, q, sizeof(*q)); /* with what is between the members */
-    m->is_outdated = m->job != NULL;
-    if (m->job)
-        return;
-    job = MEM_NEW(struct conflict_job);
-    job->query = *q;
-    job->now_ms = loop_now_ms(m->loop);
-    if (is_routine)
-        job->firewall = m->firewall;
-    m->job = offload_start(m->loop, &(struct offload_job){STR("nftables"), job, work, release},
-                           LOOK_MS, on_done, m);
+    m->must_read |= !is_routine || !str_eq((struct str){(const char *)q, sizeof(*q)},
+                                           (struct str){(const char *)&m->query, sizeof(*q)});
+    memcpy(&m->query, q, sizeof(*q)); /* with what is between the members */
+    if (!m->job && !m->is_wanted)
+        timer_set(&m->timer, m->next_ms);
+    m->is_wanted = true;
 }
 
 struct conflict_monitor *conflict_monitor_new(struct loop *l)
 {
     struct conflict_monitor *m = MEM_NEW(struct conflict_monitor);
 
-    m->loop = l;
+    task_init(&m->task, l, start_look);
+    timer_init(&m->timer, &m->task, 1);
     return m;
 }
 
 void conflict_monitor_free(struct conflict_monitor *m)
 {
     offload_cancel(m->job);
+    timer_stop(&m->timer);
+    task_forget(&m->task);
     for (size_t i = 0; i < COUNT(codes); i++)
         problem_clear(&m->problems[i]);
     for (size_t i = 0; i < NOTES_MAX; i++)

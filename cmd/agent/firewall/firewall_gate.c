@@ -443,7 +443,7 @@ static void free_reading(void *data)
     mem_free(r);
 }
 
-/* Returns the generation of the last reading; -1 if that has failed, or a worker has replaced it. */
+/* Returns the generation of the last reading; -1 if it has failed or a worker has replaced it. */
 static int64_t known_generation(struct firewall_gate *g)
 {
     bool is_current;
