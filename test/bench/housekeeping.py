@@ -16,7 +16,7 @@ import time
 from collections.abc import Callable
 
 NETNS = pathlib.Path(__file__).resolve().parent.parent / "netns"
-sys.path.insert(0, str(NETNS))
+sys.path.append(str(NETNS))  # behind this folder, because both have a sites.py
 
 import sites  # noqa: E402
 import usage  # noqa: E402
@@ -113,7 +113,9 @@ def containers(m: Mesh, seconds: int) -> None:
     """Each second a network comes or goes, with its rule, on a host whose firewall judges the calls."""
     host = m.host("docker")
     usage.add_bridges(host, 50)
-    usage.add_rules(host, RULES, "nft", "OUTPUT")
+    for h in (host, m["plain"]):
+        usage.add_rules(h, RULES, "nft", "OUTPUT")
+        h.run("nft", "insert rule inet bans c ct state established accept").check_returncode()
     join(m, host)
 
     def work() -> None:
@@ -125,6 +127,7 @@ def containers(m: Mesh, seconds: int) -> None:
             time.sleep(1)
 
     measure(m, host, "containers come and go", work)
+    m["plain"].run("nft", "flush ruleset").check_returncode()
     host.agent.stop()
 
 
@@ -140,9 +143,10 @@ def changed_sites(m: Mesh, seconds: int) -> None:
             time.sleep(1.5)
 
     measure(m, host, f"changes among {sites.SITES:,} sites", work)
+    host.agent.stop()
 
 
-SITUATIONS = {"flows": many_flows, "containers": containers, "sites": changed_sites}
+SITUATIONS = {"containers": containers, "sites": changed_sites, "flows": many_flows}
 
 
 def main() -> None:

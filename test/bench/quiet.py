@@ -31,7 +31,7 @@ def start(m: Mesh, capture: str) -> dict[str, Host]:
         hosts[f"{RULES:,} rules of {program}"] = m.host(f"rules{i}")
         usage.add_rules(m[f"rules{i}"], RULES, program)
     for h in hosts.values():
-        h.service(h.name, 8080).settings().join()
+        usage.use_own_lock(h).service(h.name, 8080).settings().join()
     return hosts
 
 

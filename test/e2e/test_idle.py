@@ -1,7 +1,7 @@
 """What an agent does while nothing changes, and what goes on while its control thread is busy.
 
-The tests count wakeups and system calls between the agent's periodic checks. The first minute has work of its own, so they
-wait for a period without it.
+The tests count wakeups and system calls between the agent's periodic checks. The first minute has work of its own,
+so they wait for a period without it.
 """
 
 import contextlib
@@ -27,12 +27,12 @@ def meshes():
         found = {capture: stack.enter_context(Mesh(capture=capture)) for capture in PROGRAMS}
         for capture, m in found.items():
             m.server()
-            busy = m.host("busy").service("busy", 8080).settings()
+            busy = usage.use_own_lock(m.host("busy")).service("busy", 8080).settings()
             usage.add_bridges(busy, 5)
             usage.add_rules(busy, 2000, PROGRAMS[capture])
             busy.join()
         m = found["nftables"]
-        m.host("bare").service("bare", 8080).settings().join()
+        usage.use_own_lock(m.host("bare")).service("bare", 8080).settings().join()
         m.host("web").service("web", 8080, protocol="http").app("web", 8080, APP).join()
         yield found
 

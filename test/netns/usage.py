@@ -7,6 +7,7 @@ import time
 
 from mesh import Host, ip
 
+LOCK = "/run/xtables.lock"
 BRIDGE = """link add br-{i:012x} type bridge
 address add 172.18.{i}.1/24 dev br-{i:012x}
 link set br-{i:012x} up
@@ -39,6 +40,14 @@ def add_rules(host: Host, count: int, program: str, chain: str = "INPUT") -> Non
         rule = "-A {} -s {} -p tcp --dport {} -m comment --comment ban -j DROP\n"
         rules = "".join(rule.format(chain, net, port) for net, port in bans)
         host.run(f"{program}-restore", "-w", text=f"*filter\n{rules}COMMIT\n").check_returncode()
+
+
+def use_own_lock(host: Host) -> Host:
+    """Give the agent its own lock of legacy iptables, because other hosts' use of that would wake it."""
+    for path in (pathlib.Path(LOCK), host.dir / "xtables.lock"):
+        path.touch(0o600)
+    host.as_service = ["sh", "-c", f'mount --bind {host.dir}/xtables.lock {LOCK} && exec "$@"', "sh"]
+    return host
 
 
 def read(path: pathlib.Path | str) -> str:
