@@ -830,6 +830,7 @@ int agent_run(const struct args *args)
     int rc = -1;
 
     master_begin();
+    mem_release_large_blocks();
     log_name("weft-agent");
     if (args_has(args, "debug"))
         log_level = LOG_DEBUG;

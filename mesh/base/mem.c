@@ -3,6 +3,7 @@
 #include <malloc.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 #include "mesh/base/mem_checker.h"
@@ -10,6 +11,7 @@
 #define CLASS_BYTES  16u /* blocks of class c have room for 16 c + 8 bytes, as glibc's do */
 #define CLASS_MAX    512u
 #define CACHED_BYTES (2u << 20)
+#define LARGE_BYTES  (64u << 10)
 
 /* Links are masked with their own address, so that a stray write cannot choose the next block. */
 struct cached {
@@ -21,6 +23,7 @@ struct cache {
     size_t bytes;
 };
 
+static size_t page_bytes; /* 0: large blocks are not released */
 static _Thread_local bool is_wiping = true;
 static _Thread_local struct cache *cache;
 
@@ -127,11 +130,28 @@ bool mem_set_wiping(bool on)
     return was;
 }
 
+void mem_release_large_blocks(void)
+{
+    page_bytes = (size_t)sysconf(_SC_PAGESIZE);
+}
+
+static void release_pages(char *p, size_t bytes)
+{
+    size_t skip = page_bytes - (uintptr_t)p % page_bytes;
+
+    if (bytes > skip) /* after a failure the pages only stay */
+        (void)madvise(p + skip, (bytes - skip) / page_bytes * page_bytes, MADV_DONTNEED);
+}
+
 /* Not inlined, because _FORTIFY_SOURCE would refuse to write beyond the size that was requested. */
 __attribute__((noinline)) void mem_free(void *p)
 {
-    if (is_wiping && p)
-        explicit_bzero(p, malloc_usable_size(p));
+    size_t bytes = is_wiping && p ? malloc_usable_size(p) : 0;
+
+    if (bytes > 0)
+        explicit_bzero(p, bytes);
+    if (bytes >= LARGE_BYTES && page_bytes)
+        release_pages(p, bytes);
     if (!cache || !p || !put_cached(p))
         free(p);
 }

@@ -19,6 +19,10 @@ void mem_free(void *p);                     /* NULL is fine */
  * the proxy's workers turn it off, because they free memory with every request. */
 bool mem_set_wiping(bool on);
 
+/* From now on, threads that wipe return the pages of each large block to the kernel as they free it.
+ * glibc would keep several megabytes for each thread. Call it before other threads start. */
+void mem_release_large_blocks(void);
+
 /* Whether this thread keeps up to 2 MB of freed blocks for reuse; turn it off before the thread
  * ends. glibc keeps 7 of a size, and a worker begins and ends a hundred requests in one turn. */
 void mem_set_caching(bool on);

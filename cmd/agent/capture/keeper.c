@@ -17,6 +17,7 @@
 #include "cmd/agent/capture/generation.h"
 #include "cmd/agent/capture/nft.h"
 #include "cmd/agent/capture/nft_message.h"
+#include "mesh/base/mem.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
 #include "mesh/os/unix_socket.h"
@@ -486,6 +487,7 @@ int capture_keeper_run(void)
     sigfillset(&all);
     (void)sigprocmask(SIG_SETMASK, &all, NULL);
     (void)prctl(PR_SET_NAME, KEEPER_NAME); /* for ps */
+    mem_release_large_blocks();
     log_name(KEEPER_NAME);
     if (xtables_find(&k.x, &err) < 0) {
         log_error("%s", err.text);

@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <malloc.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 #include "mesh/base/arena.h"
@@ -91,4 +92,25 @@ TEST(a_thread_that_caches_gets_whole_and_cleared_blocks_of_every_size)
     for (size_t at = 0; at < BLOCKS; at++)
         mem_free(blocks[at].p);
     mem_set_caching(false);
+}
+
+TEST(the_pages_of_a_large_block_return_to_the_kernel_and_its_neighbours_stay)
+{
+    enum { BYTES = 100 << 10 }; /* glibc does not map it by itself */
+    const uintptr_t page = (uintptr_t)sysconf(_SC_PAGESIZE);
+    unsigned char *blocks[3], is_resident = 1;
+    uintptr_t middle;
+
+    (void)mallopt(M_PERTURB, 0); /* it would write to the freed block */
+    mem_release_large_blocks();
+    for (size_t i = 0; i < COUNT(blocks); i++)
+        blocks[i] = memset(mem_alloc(BYTES), 7, BYTES);
+    middle = ((uintptr_t)blocks[1] + BYTES / 2) / page * page;
+    mem_free(blocks[1]);
+    CHECK_INT(mincore((void *)middle, page, &is_resident), 0);
+    CHECK_INT(is_resident & 1, 0);
+    for (size_t i = 0; i < BYTES; i++)
+        CHECK(blocks[0][i] == 7 && blocks[2][i] == 7);
+    mem_free(blocks[0]);
+    mem_free(blocks[2]);
 }
