@@ -73,8 +73,6 @@ struct conn {
     bool is_plaintext;     /* counted as a plaintext caller */
     uint16_t drained_port; /* the draining port at which it is counted; 0: none */
     unsigned gate_changes; /* gate.changes when the firewall last judged it */
-    int64_t first_calls;   /* the first worker's count of calls after the last one here */
-    uint8_t alternations;  /* calls in a row before which that count had grown */
     bool has_moved;        /* another worker has its socket */
     /* where it goes after this request, and where it has come from (conn_move.c); NULL: nowhere */
     struct worker *moves_to, *home;

@@ -12,15 +12,13 @@
 #include "mesh/base/mem.h"
 #include "proxy/downstream/origdst.h"
 
-/* Calls of a connection, each after one on the first worker, before it moves there. */
-#define ALTERNATIONS 3u
 /* Connections of the first worker: far fewer than its share of descriptors and memory allows. */
 #define PACKED_CONNECTIONS 64u
 
-/* A connection on its way to another worker. */
+/* A connection on its way home. */
 struct move {
     struct post post;
-    struct worker *to, *home;
+    struct worker *to;
     int fd;
     struct client client;        /* without anything that belongs to a worker */
     struct snapshot *root;       /* a reference to the snapshot that it began with */
@@ -40,19 +38,6 @@ static bool is_movable(const struct conn *c)
            !c->http2 && !c->relay && !c->client.info.is_tls && io->watch.fd >= 0;
 }
 
-/* Tell whether this connection and those of the first worker have been taking turns. */
-static bool alternates(struct conn *c, const struct worker *first)
-{
-    int64_t calls = atomic_load_explicit(&first->packing.calls, memory_order_relaxed);
-
-    if (calls == c->first_calls)
-        c->alternations = 0;
-    else if (c->alternations < ALTERNATIONS)
-        c->alternations++;
-    c->first_calls = calls;
-    return c->alternations == ALTERNATIONS;
-}
-
 static bool has_room(const struct worker *first)
 {
     return atomic_load_explicit(&first->load, memory_order_relaxed) <
@@ -61,17 +46,15 @@ static bool has_room(const struct worker *first)
 
 void conn_plan_move(struct conn *c)
 {
-    struct worker *w = c->client.worker, *first = &w->proxy->workers[0];
+    struct worker *w = c->client.worker;
 
     if (!is_movable(c))
         return;
     packing_note_request(w);
-    if (!packing_is_quiet(&w->proxy->packing))
-        c->moves_to = c->home;
-    else if (w != first && alternates(c, first) && has_room(first))
-        c->moves_to = first;
-    if (c->moves_to)
-        task_wake(&c->task, N_GO);
+    if (!c->home || packing_is_quiet(&w->proxy->packing))
+        return;
+    c->moves_to = c->home;
+    task_wake(&c->task, N_GO);
 }
 
 /* Count a connection of `home` that is on `w`, or with -1 stop counting it. */
@@ -119,12 +102,10 @@ static void resume(const struct move *m)
     c->client = m->client;
     list_init(&c->client.exchanges);
     c->snap = snap_adopt(m->to, m->root, m->part);
-    c->home = m->home;
     c->peer = m->peer;
     c->gate_changes = m->gate_changes;
     c->started_ms = m->started_ms;
     c->started_wall_ms = m->started_wall_ms;
-    count_guest(m->to, c->home, 1);
     overload_watch(m->to);
     io_accepted(c->io, &c->task, 0, m->fd);
     c->state = CONN_HTTP;
@@ -191,7 +172,6 @@ bool conn_move(struct conn *c)
     m = MEM_NEW(struct move);
     *m = (struct move){.post.fn = arrive,
                        .to = to,
-                       .home = c->home ? NULL : c->client.worker,
                        .fd = watch_detach(&io->watch),
                        .client = client_for(&c->client, to),
                        .root = snapshot_ref(whole->root),

@@ -3,10 +3,10 @@
  * Calls that are spread over workers cost more than the same calls on one: more threads wake, each
  * has its own connections to endpoints, and fewer calls share a packet. But a busy proxy needs all
  * workers, and most connections cannot leave theirs. So while the proxy is quiet, the first worker
- * takes only those that will not be in its way later (proxy/downstream/conn_move.c):
+ * takes only new connections to a destination whose connections end at once. One of HTTP/1 that
+ * lasts after all leaves when the proxy is busy (proxy/downstream/conn_move.c).
  *
- *   - HTTP/1 connections, which move between two requests, and return when the proxy is busy;
- *   - new connections to a destination whose connections end at once.
+ * Kept connections are not gathered on one worker: that saves no CPU time, and raises the p99.
  *
  * Flow:      a worker reports each call on such a connection. That is also when the CPU time is
  *            read, so an idle proxy needs no timer.

@@ -97,83 +97,6 @@ static void make_call(const struct rig *r, int fd)
         nap_ms(1);
 }
 
-static void take_turns(const struct rig *r, int times)
-{
-    for (int i = 0; i < 2 * times; i++)
-        make_call(r, r->fds[i % 2]);
-}
-
-TEST(connections_that_take_turns_share_a_worker_until_their_caller_is_busy)
-{
-    struct rig r;
-
-    rig_start(&r, true);
-    take_turns(&r, 3);
-    CHECK(workers_have(&r, 2, 0));
-    take_turns(&r, PACKING_BURST_CALLS / 2);
-    CHECK(workers_have(&r, 1, 1));
-    take_turns(&r, 2);
-    rig_stop(&r);
-}
-
-TEST(a_connection_that_calls_alone_stays)
-{
-    struct rig r;
-
-    rig_start(&r, true);
-    make_call(&r, r.fds[0]);
-    for (int i = 0; i < 8; i++)
-        make_call(&r, r.fds[1]);
-    CHECK_INT(proxy_live(r.n.proxy, "weft_upstream_connections"), 2);
-    CHECK_INT(conns_of(&r, 1), 1);
-    rig_stop(&r);
-}
-
-TEST(nothing_moves_before_the_proxy_is_known_to_be_quiet)
-{
-    struct rig r;
-
-    rig_start(&r, false);
-    take_turns(&r, 6);
-    CHECK_INT(conns_of(&r, 1), 1);
-    rig_stop(&r);
-}
-
-TEST(new_connections_are_spread_as_if_none_had_moved)
-{
-    struct rig r;
-    int fds[2];
-    size_t worker;
-
-    rig_start(&r, true);
-    take_turns(&r, 3);
-    CHECK(workers_have(&r, 2, 0));
-    worker = connect_to(&r, &fds[0]);
-    CHECK_INT(connect_to(&r, &fds[1]), !worker);
-    close(fds[0]);
-    close(fds[1]);
-    rig_stop(&r);
-}
-
-TEST(a_connection_of_an_earlier_snapshot_moves_and_follows_the_current_one)
-{
-    struct origin other;
-    struct message m;
-    struct rig r;
-
-    rig_start(&r, true);
-    take_turns(&r, 1);
-    origin_start(&other, "two", ORIGIN_HTTP);
-    node_apply(&r.n, snapshot_of(&r, other.port));
-    take_turns(&r, 2);
-    CHECK(workers_have(&r, 2, 0));
-    CHECK_INT(get(r.fds[1], "/", &m), 200);
-    CHECK_TEXT(m.body, "hello from two");
-    message_free(&m);
-    rig_stop(&r);
-    origin_stop(&other);
-}
-
 /* Makes calls on connections of their own, one after the other, which the first worker gets. */
 static void call_briefly(const struct rig *r, unsigned times)
 {
@@ -213,6 +136,47 @@ TEST(connections_that_are_likely_to_be_brief_stay_with_a_quiet_first_worker)
         close(fds[1]);
         rig_stop(&r);
     }
+}
+
+TEST(a_burst_of_calls_ends_the_quiet)
+{
+    struct rig r;
+
+    rig_start(&r, true);
+    for (unsigned i = 0; i < PACKING_BURST_CALLS; i++) {
+        CHECK(packing_is_quiet(&r.n.proxy->shared.packing));
+        make_call(&r, r.fds[0]);
+    }
+    CHECK(!packing_is_quiet(&r.n.proxy->shared.packing));
+    rig_stop(&r);
+}
+
+TEST(a_guest_stays_while_it_is_quiet_and_then_moves_to_the_current_snapshot)
+{
+    struct origin other;
+    struct message m;
+    struct rig r;
+    int fds[2];
+
+    rig_start(&r, false);
+    call_briefly(&r, PACKING_BRIEF_COUNT);
+    atomic_store(&r.n.proxy->shared.packing.is_quiet, true);
+    CHECK_INT(connect_to(&r, &fds[0]), 0);
+    CHECK_INT(connect_to(&r, &fds[1]), 0);
+    origin_start(&other, "two", ORIGIN_HTTP);
+    node_apply(&r.n, snapshot_of(&r, other.port));
+    make_call(&r, fds[1]);
+    CHECK(workers_have(&r, 3, 1));
+    atomic_store(&r.n.proxy->shared.packing.is_quiet, false);
+    make_call(&r, fds[1]);
+    CHECK(workers_have(&r, 2, 2));
+    CHECK_INT(get(fds[1], "/", &m), 200);
+    CHECK_TEXT(m.body, "hello from two");
+    message_free(&m);
+    close(fds[0]);
+    close(fds[1]);
+    rig_stop(&r);
+    origin_stop(&other);
 }
 
 TEST(the_proxy_is_quiet_while_calls_would_not_wait_for_one_worker)
