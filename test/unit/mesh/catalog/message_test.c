@@ -29,7 +29,7 @@ TEST(each_message_is_decoded_from_its_sender_only)
         json_bool(&w, "ofALaterRelease", true);
         json_end(&w);
         CHECK_INT(decode(buf_str(&b), MESSAGE_FROM_AGENT),
-                  type < MESSAGE_WELCOME || type > MESSAGE_MOVE ? type : MESSAGE_UNKNOWN);
+                  type < MESSAGE_WELCOME || type > MESSAGE_JWT_KEYS ? type : MESSAGE_UNKNOWN);
         CHECK_INT(decode(buf_str(&b), MESSAGE_FROM_SERVER),
                   type >= MESSAGE_WELCOME ? type : MESSAGE_UNKNOWN);
         buf_done(&b);
