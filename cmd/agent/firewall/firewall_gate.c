@@ -596,10 +596,25 @@ static void run(struct task *t, unsigned notes)
 
 /* ---- interface ---- */
 
+static bool has_ports(const struct firewall_gate *g, const struct gate_port *ports, size_t count)
+{
+    bool has = count == g->port_count;
+
+    for (size_t i = 0; i < count && has; i++) {
+        const struct gate_port *a = &g->ports[i], *b = &ports[i];
+
+        has = a->port == b->port && a->published == b->published &&
+              a->is_labelled == b->is_labelled && addr_eq(&a->container, &b->container);
+    }
+    return has;
+}
+
+/* Only this thread writes the ports and bridges, so it compares them without the lock. */
 void firewall_gate_set_ports(struct firewall_gate *g, const struct capture_plan *plan,
                              const struct gate_port *ports, size_t count)
 {
-    if (!g)
+    if (!g || (has_ports(g, ports, count) && addr_eq(&g->neighbours[0], &plan->neighbours[0]) &&
+               addr_eq(&g->neighbours[1], &plan->neighbours[1])))
         return;
     (void)pthread_mutex_lock(&g->lock);
     memcpy(g->neighbours, plan->neighbours, sizeof(g->neighbours));
@@ -611,7 +626,7 @@ void firewall_gate_set_ports(struct firewall_gate *g, const struct capture_plan 
 
 void firewall_gate_set_bridges(struct firewall_gate *g, const struct bridges *filtered)
 {
-    if (!g || !g->uses_iptables)
+    if (!g || !g->uses_iptables || memcmp(&g->filtered, filtered, sizeof(*filtered)) == 0)
         return;
     (void)pthread_mutex_lock(&g->lock);
     g->filtered = *filtered;
