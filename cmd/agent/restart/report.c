@@ -95,7 +95,10 @@ static void report(struct task *t, unsigned notes)
     struct report *r = CONTAINER(t, struct report, task);
 
     (void)notes; /* there is one */
-    timer_every(&r->timer, MIN(notify_ping_ms(&r->notify), r->notify.is_ready ? INT64_MAX : CONNECT_MS));
+    if (r->notify.is_ready)
+        timer_every(&r->timer, notify_ping_ms(&r->notify));
+    else
+        timer_in(&r->timer, MIN(notify_ping_ms(&r->notify), CONNECT_MS));
     if (agent_is_alive(r->agent))
         notify_alive(&r->notify);
     say_status(r);
