@@ -17,7 +17,7 @@
 #define DELIVERY_MS 100  /* a result lasts this long at least, for the queries that have waited */
 #define CROWDED     256u /* with more questions, they are kept only for FRESH_MS */
 
-enum { NOTE_MAIL = 1, NOTE_RENEW = 2 };
+enum { NOTE_MAIL = 1, NOTE_RENEW = 2, NOTE_BEGIN = 4 };
 
 enum question_kind { QUESTION_PREPARE, QUESTION_TARGETS };
 
@@ -50,6 +50,8 @@ struct dns_thread {
     uint64_t turns;    /* of the server's loop, at the last check */
 
     pthread_t thread;
+    sem_t begin;     /* the thread waits for it */
+    bool is_serving; /* that is posted; the control thread's */
     struct loop *loop;
     struct dns_server *server;
     struct search_wait *waits; /* the queries that wait for any result */
@@ -191,10 +193,17 @@ static void run_call(struct post *p)
     (void)sem_post(&c->done); /* it cannot overflow */
 }
 
+static void await(sem_t *s)
+{
+    while (sem_wait(s) < 0)
+        continue; /* a signal has interrupted it */
+}
+
 static void *serve(void *arg)
 {
     struct dns_thread *t = arg;
 
+    await(&t->begin);
     loop_run(t->loop);
     return NULL;
 }
@@ -285,6 +294,13 @@ static void review_questions(struct dns_thread *t, bool renews_all)
     mem_free(due);
 }
 
+static void begin(struct dns_thread *t)
+{
+    if (!t->is_serving)
+        (void)sem_post(&t->begin); /* it cannot overflow */
+    t->is_serving = true;
+}
+
 /* Takes the look-ups first, because they subscribe to the services that questions wait for. */
 static void run(struct task *task, unsigned notes)
 {
@@ -295,7 +311,8 @@ static void run(struct task *task, unsigned notes)
     eventfd_t ignored;
     bool has_wanted;
 
-    (void)eventfd_read(t->mail.fd, &ignored); /* it is empty after NOTE_RENEW */
+    begin(t);
+    (void)eventfd_read(t->mail.fd, &ignored); /* it may be empty */
     (void)pthread_mutex_lock(&t->lock);
     looked_up = t->looked_up;
     map_init(&t->looked_up);
@@ -315,10 +332,13 @@ void dns_thread_call(struct dns_thread *t, void (*fn)(struct dns_server *d, void
 {
     struct call c = {.post.fn = run_call, .owner = t, .fn = fn, .arg = arg};
 
+    if (!t->is_serving) {
+        fn(t->server, arg);
+        return;
+    }
     (void)sem_init(&c.done, 0, 0); /* it cannot fail for these values */
     loop_post(t->loop, &c.post);
-    while (sem_wait(&c.done) < 0)
-        continue; /* a signal has interrupted it */
+    await(&c.done);
     (void)sem_destroy(&c.done);
 }
 
@@ -363,6 +383,7 @@ static void free_thread(struct dns_thread *t)
     watch_close(&t->mail);
     task_forget(&t->task);
     (void)pthread_mutex_destroy(&t->lock);
+    (void)sem_destroy(&t->begin);
     mem_free(t);
 }
 
@@ -384,6 +405,7 @@ static int start(struct dns_thread *t, struct err *err)
         return err_set(err, ERR_IO, "the thread for DNS cannot be started");
     (void)pthread_setname_np(t->thread, "weft-dns"); /* for ps -T */
     watch_want(&t->mail, true, false);
+    task_wake(&t->task, NOTE_BEGIN);
     return 0;
 }
 
@@ -396,6 +418,7 @@ struct dns_thread *dns_thread_open(const struct dns_thread_options *o, struct er
     map_init(&t->questions);
     map_init(&t->looked_up);
     (void)pthread_mutex_init(&t->lock, NULL);
+    (void)sem_init(&t->begin, 0, 0); /* it cannot fail for these values */
     task_init(&t->task, o->server.loop, run);
     watch_init(&t->mail, &t->task, eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK), NOTE_MAIL, 0);
     if (start(t, err) == 0)
@@ -409,6 +432,7 @@ void dns_thread_close(struct dns_thread *t)
     if (!t)
         return;
     loop_stop(t->loop);
+    begin(t);
     (void)pthread_join(t->thread, NULL);
     free_thread(t);
 }

@@ -30,6 +30,8 @@ struct dns_thread_options {
     int64_t (*prepared_until_ms)(void *arg, struct str key);
 };
 
+/* It takes no query before the next turn of the control thread's loop. Until then its table is not
+ * complete, and a predecessor may be answering at the same sockets. */
 struct dns_thread *dns_thread_open(const struct dns_thread_options *o, struct err *err) MUST_USE;
 void dns_thread_close(struct dns_thread *t); /* NULL is fine */
 

@@ -65,11 +65,10 @@ static void set_table(struct dns_server *d, void *arg)
     dns_server_apply(d, t);
 }
 
-static void world_init(struct world *w)
+static void world_open(struct world *w)
 {
     struct addr nobody = {0}, at = {.family = 4, .ip = {127, 0, 0, 1}};
     struct sockaddr_storage raw;
-    bool has_table = false;
     struct err err;
 
     *w = (struct world){.loop = loop_new(&err), .instances = 1};
@@ -87,10 +86,23 @@ static void world_init(struct world *w)
                             &err);
     }
     CHECK(w->thread != NULL);
-    dns_thread_call(w->thread, set_table, &has_table);
-    CHECK(has_table);
     w->client = socket(AF_INET, SOCK_DGRAM, 0);
     CHECK_INT(connect(w->client, (struct sockaddr *)&raw, addr_to_sockaddr(&at, &raw)), 0);
+}
+
+static void world_begin(struct world *w)
+{
+    bool has_table = false;
+
+    dns_thread_call(w->thread, set_table, &has_table);
+    CHECK(has_table);
+    loop_turn(w->loop, 0);
+}
+
+static void world_init(struct world *w)
+{
+    world_open(w);
+    world_begin(w);
 }
 
 static void world_done(struct world *w)
@@ -134,6 +146,20 @@ static void run_control(struct world *w)
     ask(w, "unknown", DNS_A);
     CHECK_INT(receive(w), -DNS_NXDOMAIN);
     loop_turn(w->loop, 0);
+}
+
+TEST(no_query_is_taken_before_the_control_thread_has_made_the_table)
+{
+    struct world w;
+
+    world_open(&w);
+    ask(&w, "web", DNS_A);
+    CHECK_INT(poll(&(struct pollfd){.fd = w.client, .events = POLLIN}, 1, 200), 0);
+    world_begin(&w);
+    CHECK_INT(receive(&w), 1);
+    world_done(&w);
+    world_open(&w);
+    world_done(&w);
 }
 
 TEST(the_table_answers_at_once_and_the_look_ups_are_reported_later)
