@@ -366,6 +366,10 @@ static const struct codec_owner_ops http2_ops = {
 static void conn_speak(struct conn *c)
 {
     timer_stop(&c->timer);
+    if (c->serve->o.on_stream && c->uid >= 0) {
+        c->codec = http2_codec(http2_local_server_new(c->serve->loop, &c->io, &http2_ops, c));
+        return;
+    }
     if (c->serve->o.on_stream) {
         c->codec = http2_codec(http2_server_new(c->serve->loop, &c->io, NULL, NULL, &http2_ops, c));
         return;

@@ -458,6 +458,7 @@ static void open_session(struct http2 *c)
     must(nghttp2_session_callbacks_new(&callbacks));
     must(nghttp2_option_new(&options));
     nghttp2_option_set_no_auto_window_update(options, 1);
+    nghttp2_option_set_no_http_messaging(options, c->is_local); /* it would check :authority */
     nghttp2_option_set_max_settings(options, 32);
     /* Resets and parts of heads are counted here (http2_frames.c); the library's own measure knows no honest work. */
     nghttp2_option_set_stream_reset_rate_limit(options, UINT32_MAX, UINT32_MAX);
@@ -491,7 +492,9 @@ static void greet(struct http2 *c, bool offers_upgrades)
     must(nghttp2_session_set_local_window_size(c->session, NGHTTP2_FLAG_NONE, 0, WINDOW_GROWTH_MAX));
 }
 
-static struct http2 *http2_new(struct loop *l, struct io *io, bool is_server, bool offers_upgrades,
+enum role { CLIENT, SERVER, SERVER_WITHOUT_UPGRADES, LOCAL_SERVER };
+
+static struct http2 *http2_new(struct loop *l, struct io *io, enum role role,
                                const struct codec_owner_ops *ops, void *owner)
 {
     struct http2 *c = MEM_NEW(struct http2);
@@ -500,7 +503,7 @@ static struct http2 *http2_new(struct loop *l, struct io *io, bool is_server, bo
                               .loop = l,
                               .to = ops,
                               .owner = owner,
-                              .is_server = is_server,
+                              .is_server = role != CLIENT,
                               .idle_ms_max = LIMIT_IDLE_MS};
     c->readable = true; /* a TLS session or a pair may hold bytes already */
     c->frames.at_ms = c->resets.at_ms = c->idle_ms = c->heard_ms = c->stall_ms = loop_now_ms(l);
@@ -509,8 +512,9 @@ static struct http2 *http2_new(struct loop *l, struct io *io, bool is_server, bo
     task_init(&c->task, l, run);
     timer_init(&c->timer, &c->task, N_TIMER);
     io_move(&c->codec.io, io, &c->task, 0);
+    c->is_local = role == LOCAL_SERVER;
     open_session(c);
-    greet(c, offers_upgrades);
+    greet(c, role == SERVER);
     timer_in(&c->timer, LIMIT_HEAD_MS);
     http2_kick(c);
     return c;
@@ -530,19 +534,25 @@ static struct http2 *begin_server(struct http2 *c, struct bytes *first,
 struct http2 *http2_server_new(struct loop *l, struct io *io, struct bytes *first, const struct http_head *asked,
                                const struct codec_owner_ops *ops, void *owner)
 {
-    return begin_server(http2_new(l, io, true, true, ops, owner), first, asked);
+    return begin_server(http2_new(l, io, SERVER, ops, owner), first, asked);
 }
 
 struct http2 *http2_server_without_upgrades(struct loop *l, struct io *io, struct bytes *first,
                                             const struct codec_owner_ops *ops, void *owner)
 {
-    return begin_server(http2_new(l, io, true, false, ops, owner), first, NULL);
+    return begin_server(http2_new(l, io, SERVER_WITHOUT_UPGRADES, ops, owner), first, NULL);
+}
+
+struct http2 *http2_local_server_new(struct loop *l, struct io *io,
+                                     const struct codec_owner_ops *ops, void *owner)
+{
+    return begin_server(http2_new(l, io, LOCAL_SERVER, ops, owner), NULL, NULL);
 }
 
 struct http2 *http2_client_new(struct loop *l, struct io *io, uint32_t streams_max,
                                const struct codec_owner_ops *ops, void *owner)
 {
-    struct http2 *c = http2_new(l, io, false, false, ops, owner);
+    struct http2 *c = http2_new(l, io, CLIENT, ops, owner);
 
     c->streams_max = streams_max ? streams_max : UINT32_MAX;
     return c;

@@ -24,6 +24,11 @@ struct http2 *http2_server_new(struct loop *l, struct io *io, struct bytes *firs
 /* Like http2_server_new, but the server does not offer the extended CONNECT of RFC 8441. */
 struct http2 *http2_server_without_upgrades(struct loop *l, struct io *io, struct bytes *first,
                                             const struct codec_owner_ops *ops, void *owner);
+/* A server for a Unix socket. It ignores :authority, in which gRPC libraries send the socket's path.
+ * The syntax of fields and the length of bodies are not checked either, so its requests must never
+ * be forwarded. */
+struct http2 *http2_local_server_new(struct loop *l, struct io *io,
+                                     const struct codec_owner_ops *ops, void *owner);
 /* `streams_max`: message pairs at a time, 0 for what the peer allows. */
 struct http2 *http2_client_new(struct loop *l, struct io *io, uint32_t streams_max,
                                const struct codec_owner_ops *ops, void *owner);

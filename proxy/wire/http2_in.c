@@ -83,7 +83,7 @@ static void take_pseudo(struct http2_stream *h, struct str name, struct str valu
         h->head.method = kept;
     else if (str_eq(name, STR(":path")))
         h->head.path = kept;
-    else if (str_eq(name, STR(":authority")))
+    else if (str_eq(name, STR(":authority")) && !h->c->is_local)
         h->head.authority = kept;
     else if (str_eq(name, STR(":protocol")))
         h->protocol = kept;

@@ -86,6 +86,7 @@ struct http2 {
     size_t linger_bytes;
     uint8_t state;
     bool readable, cut;    /* cut: nghttp2 must not be fed any more */
+    bool is_local;         /* see http2_local_server_new */
     bool told_final;       /* drain: the last GOAWAY was sent */
     bool limits_unsent;    /* in its socket */
     bool greeted;          /* the peer's settings have come */

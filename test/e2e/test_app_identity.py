@@ -152,6 +152,8 @@ def test_the_workload_api_serves_a_grpc_client(m):
     assert valid[1] == claims[b"sub"][3] == [ORDERS.encode()]
     assert struct.unpack("<d", claims[b"exp"][2][0]) == (part(token, 1)["exp"],)
     assert call(shop, "FetchX509SVID", UNMARKED="1") == ("INVALID_ARGUMENT", None)
+    for authority in ("run%2Fweft%2Fworkload%2Fapi.sock", "/run/weft/workload/api.sock"):  # as gRPC 1.57 and Java send
+        assert call(shop, "FetchX509SVID", AUTHORITY=authority)[0] == "OK"
 
 
 def test_another_user_gets_nothing(m):

@@ -3,7 +3,8 @@
 Usage: workload_client.py SOCKET METHOD [FIELD...]
 
 The fields are the texts of the request, from number 1. Each response is printed as a line of hex, and the last line is
-the name of the status. $UNMARKED leaves out the metadata, and $RESPONSES ends a stream after so many.
+the name of the status. $UNMARKED leaves out the metadata, $AUTHORITY is sent as :authority, and $RESPONSES ends a
+stream after so many.
 """
 
 import itertools
@@ -43,7 +44,8 @@ def main(path: str, method: str, *texts: str) -> None:
 
     request = b"".join(text_field(number, text) for number, text in enumerate(texts, 1))
     metadata = [] if "UNMARKED" in os.environ else [("workload.spiffe.io", "true")]
-    with grpc.insecure_channel(f"unix://{path}") as channel:
+    options = [("grpc.default_authority", os.environ.get("AUTHORITY", "localhost"))]
+    with grpc.insecure_channel(f"unix://{path}", options) as channel:
         name = f"/SpiffeWorkloadAPI/{method}"
         try:
             if method.endswith("JWTSVID"):

@@ -16,11 +16,11 @@
 #include "proxy/rpc/grpc_server.h"
 #include "proxy/rpc/serve.h"
 
-#define SOCKET_MODE     0666 /* every user of this host */
-#define REQUEST_BYTES   (JWT_BYTES_MAX + 1024)
-#define BUFFERED_BYTES  (16u << 20)
-#define RESPONSE_BYTES  (4u << 20) /* what gRPC's clients accept by default */
-#define RETRY_MS        5000
+#define SOCKET_MODE    0666 /* every user of this host */
+#define REQUEST_BYTES  (JWT_BYTES_MAX + 1024)
+#define BUFFERED_BYTES (16u << 20)
+#define RESPONSE_BYTES (4u << 20) /* what gRPC's clients accept by default */
+#define RETRY_MS       5000
 /* Limit (Hosts): Connections of all users to the Workload API. If exceeded: They wait. */
 #define CONNECTIONS_MAX 4096u
 

@@ -8,6 +8,7 @@
 #include "mesh/snapshot/snapshot.h"
 #include "mesh/snapshot/tls_rules.h"
 #include "proxy/proxy.h"
+#include "test/h2_frame.h"
 #include "test/unit/fixtures/identity_world.h"
 
 enum {
@@ -392,19 +393,129 @@ TEST(a_user_has_a_limited_number_of_calls)
     host_close(&h);
 }
 
-TEST(a_user_cannot_take_all_connections)
+/* ---- connections by hand ---- */
+
+#define MARK "|workload.spiffe.io: true"
+#define CALL ":method: POST|:scheme: http|:path: /SpiffeWorkloadAPI/FetchJWTBundles"
+
+static int connect_to(struct host *h)
 {
     struct sockaddr_un at = {.sun_family = AF_UNIX};
+    int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0);
+
+    str_fit(at.sun_path, sizeof(at.sun_path), str_from(identity_path(&h->w, WORKLOAD_SOCKET)));
+    CHECK_INT(connect(fd, (struct sockaddr *)&at, sizeof(at)), 0);
+    return fd;
+}
+
+static void send_frames(struct host *h, int fd, struct buf *frames)
+{
+    CHECK_INT(send(fd, frames->p, frames->n, MSG_NOSIGNAL), frames->n);
+    buf_clear(frames);
+    identity_pass(&h->w, 0);
+}
+
+/* Open a connection with this window, and make a call with this head and an empty request. */
+static int call_by_hand(struct host *h, uint32_t window, const char *head, struct buf *frames)
+{
+    int fd = connect_to(h);
+
+    buf_add(frames, H2_PREFACE);
+    h2_setting(frames, 4, window);
+    h2_head(frames, 1, 0, head);
+    h2_frame(frames, H2_DATA, H2_END_STREAM, 1, STR("\0\0\0\0\0"));
+    send_frames(h, fd, frames);
+    return fd;
+}
+
+/* Append what has arrived, and look for the words in all of it. */
+static bool has_received(int fd, struct buf *in, const char *words)
+{
+    char bytes[4096];
+    ssize_t n;
+    size_t at;
+
+    while ((n = recv(fd, bytes, sizeof(bytes), 0)) > 0)
+        buf_add(in, (struct str){bytes, (size_t)n});
+    return str_find(buf_str(in), str_from(words), &at);
+}
+
+/* gRPC libraries send the socket's path as the authority, plain or escaped, or nothing. */
+TEST(any_authority_is_served_and_a_malformed_head_is_not)
+{
+    static const struct {
+        const char *head;
+        bool is_served;
+    } rows[] = {
+        {CALL "|:authority: /run/weft/workload/api.sock" MARK, true},
+        {CALL "|:authority: run%2Fweft%2Fworkload%2Fapi.sock" MARK, true},
+        {CALL MARK, true},
+        {":path: /SpiffeWorkloadAPI/FetchJWTBundles" MARK, false},
+        {":method: POST" MARK, false},
+        {":method: CONNECT|:protocol: websocket|:path: /" MARK, false},
+        {":status: 200" MARK, false},
+        {CALL "|content-length: x" MARK, false},
+        {"", false},
+    };
+    struct buf frames, in;
+    struct host h;
+
+    host_open(&h);
+    buf_init(&frames, 1 << 16);
+    buf_init(&in, 1 << 16);
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        int fd = call_by_hand(&h, 65535, rows[i].head, &frames);
+
+        h2_frame(&frames, H2_PING, 0, 0, STR("the end."));
+        for (int turn = 0; turn < 5; turn++)
+            identity_pass(&h.w, 0);
+        send_frames(&h, fd, &frames);
+        RUN_UNTIL(&h, has_received(fd, &in, "the end."));
+        CHECK_INT(has_received(fd, &in, "jwt-svid"), rows[i].is_served);
+        buf_clear(&in);
+        close(fd);
+    }
+    buf_done(&frames);
+    buf_done(&in);
+    host_close(&h);
+}
+
+TEST(a_client_that_does_not_read_gets_the_newest_response_when_it_resumes)
+{
+    struct buf frames, in;
+    struct host h;
+    int fd;
+
+    host_open(&h);
+    buf_init(&frames, 1 << 16);
+    buf_init(&in, 1 << 24);
+    fd = call_by_hand(&h, 0, CALL MARK, &frames);
+    for (int i = 1; i <= 40; i++) {
+        identity_send_keys(&h.w, arena_printf(&h.w.arena, "{\"keys\":[{\"n\":\"%32768d.\"}]}", i));
+        workload_api_follow(h.api);
+        identity_pass(&h.w, 0);
+    }
+    h2_frame32(&frames, H2_WINDOW, 0, 1 << 24);
+    h2_frame32(&frames, H2_WINDOW, 1, 1 << 24);
+    send_frames(&h, fd, &frames);
+    RUN_UNTIL(&h, has_received(fd, &in, " 40.\""));
+    CHECK(!has_received(fd, &in, " 20.\"") && !has_received(fd, &in, " 39.\""));
+    close(fd);
+    buf_done(&frames);
+    buf_done(&in);
+    host_close(&h);
+}
+
+TEST(a_user_cannot_take_all_connections)
+{
     int fds[WORKLOAD_CONNECTIONS_MAX + 1];
     ssize_t got[COUNT(fds)];
     struct host h;
     char byte;
 
     host_open(&h);
-    str_fit(at.sun_path, sizeof(at.sun_path), str_from(identity_path(&h.w, WORKLOAD_SOCKET)));
     for (size_t i = 0; i < COUNT(fds); i++) {
-        fds[i] = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0);
-        CHECK_INT(connect(fds[i], (struct sockaddr *)&at, sizeof(at)), 0);
+        fds[i] = connect_to(&h);
         identity_pass(&h.w, 0);
         got[i] = recv(fds[i], &byte, 1, 0);
     }
