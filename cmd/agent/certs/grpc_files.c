@@ -1,7 +1,6 @@
 #include "cmd/agent/certs/grpc_files.h"
 
 #include "cmd/agent/certs/user_folder.h"
-#include "cmd/agent/state/state.h"
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/log.h"
@@ -121,12 +120,12 @@ static bool wants_files(const struct local_service *s)
     return s->connects;
 }
 
-void grpc_files_prune(struct grpc_files *f, const struct agent_state *agent)
+void grpc_files_prune(struct grpc_files *f, const struct self *self)
 {
     const struct map_entry *e;
 
-    for (size_t i = 0; i < agent->self.service_count; i++) {
-        const struct local_service *s = &agent->self.services[i];
+    for (size_t i = 0; i < self->service_count; i++) {
+        const struct local_service *s = &self->services[i];
         struct given *g = wants_files(s) && user_folder_has_user(s) ? find_given(f, s) : NULL;
 
         if (g)
@@ -140,5 +139,5 @@ void grpc_files_prune(struct grpc_files *f, const struct agent_state *agent)
         else
             free_given(map_del(&f->given, e->key));
     }
-    user_folders_prune(f->dir, agent, wants_files);
+    user_folders_prune(f->dir, self, wants_files);
 }

@@ -12,7 +12,6 @@
 
 #include "mesh/schema/model.h"
 
-struct agent_state;
 struct creds;
 struct grpc_files;
 
@@ -24,4 +23,4 @@ void grpc_files_free(struct grpc_files *f); /* the files stay; `f` may be NULL *
 bool grpc_files_write(struct grpc_files *f, const struct local_service *s, const struct creds *c);
 bool grpc_files_has(const struct grpc_files *f, const struct local_service *s);
 /* Remove the files of all other services. */
-void grpc_files_prune(struct grpc_files *f, const struct agent_state *agent);
+void grpc_files_prune(struct grpc_files *f, const struct self *self);

@@ -138,7 +138,7 @@ static void load(const struct jwts *j, struct token *t)
     if (!open_folder(j, t))
         return;
     buf_init(&text, JWT_BYTES_MAX);
-    if (file_read(t->file, &text, &absent) || !adopt(j, t, buf_str(&text), false, random_u64()))
+    if (file_read(t->file, &text, &absent) || !adopt(j, t, buf_str(&text), false, 0))
         discard(j, t);
     buf_done(&text);
 }
@@ -248,7 +248,7 @@ static void follow(struct jwts *j)
         if (!((const struct token *)e->value)->is_wanted)
             token_free(map_del(&j->tokens, e->key));
     }
-    user_folders_prune(j->dir, j->agent, wants_folder);
+    user_folders_prune(j->dir, self, wants_folder);
 }
 
 /* ---- asking ---- */

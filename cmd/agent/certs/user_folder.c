@@ -6,7 +6,6 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
-#include "cmd/agent/state/state.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
 
@@ -113,29 +112,21 @@ int user_folder_write(const char *file, struct str text, struct err *err)
     return file_write(file, text, 0640, err);
 }
 
-static void remove_path(const char *path)
-{
-    struct err err;
-
-    if (file_remove_tree(path, &err))
-        log_warn("%s", err.text);
-}
-
 void user_folder_clear(const char *path, user_folder_keep_fn *keep, void *arg)
 {
     char **names;
     size_t count;
-    struct err absent;
+    struct err err;
     struct arena a;
 
-    if (check_folder(path, &absent) || file_list(path, any_suffix, &names, &count, &absent))
+    if (check_folder(path, &err) || file_list(path, any_suffix, &names, &count, &err))
         return;
     arena_init(&a);
     for (size_t i = 0; i < count; i++) {
         const char *file = arena_printf(&a, "%s/%s", path, names[i]).p;
 
-        if (!keep || !keep(arg, file))
-            remove_path(file);
+        if ((!keep || !keep(arg, file)) && file_remove_tree(file, &err))
+            log_warn("%s", err.text);
     }
     arena_done(&a);
     file_list_free(names, count);
@@ -143,22 +134,24 @@ void user_folder_clear(const char *path, user_folder_keep_fn *keep, void *arg)
 
 /* ---- all folders ---- */
 
-static const struct local_service *find_service(const struct local_service *services, size_t count,
-                                                struct str folder,
-                                                bool (*wants)(const struct local_service *s))
+/* The files stay while the user directory does not answer. */
+static bool keeps_files(const struct self *self, struct str folder,
+                        bool (*wants)(const struct local_service *s))
 {
     struct str ns;
 
     if (!str_cut(&folder, '.', &ns))
-        return NULL;
-    for (const struct local_service *s = services; s < services + count; s++) {
+        return false;
+    for (size_t i = 0; i < self->service_count; i++) {
+        const struct local_service *s = &self->services[i];
+
         if (str_eq(s->ns, ns) && str_eq(s->name, folder) && wants(s))
-            return s;
+            return user_folder_has_user(s) || s->calls.is_user_unknown;
     }
-    return NULL;
+    return false;
 }
 
-void user_folders_prune(const char *parent, const struct agent_state *agent,
+void user_folders_prune(const char *parent, const struct self *self,
                         bool (*wants)(const struct local_service *s))
 {
     char **names;
@@ -170,15 +163,8 @@ void user_folders_prune(const char *parent, const struct agent_state *agent,
         return;
     arena_init(&a);
     for (size_t i = 0; i < count; i++) {
-        const struct str name = str_from(names[i]);
-        const char *path = arena_printf(&a, "%s/%s", parent, names[i]).p;
-        const struct local_service *served =
-            find_service(agent->self.services, agent->self.service_count, name, wants);
-
-        if (!find_service(agent->local.services, agent->local.service_count, name, wants))
-            remove_path(path);
-        else if (!served || (!user_folder_has_user(served) && !served->calls.is_user_unknown))
-            user_folder_clear(path, NULL, NULL);
+        if (!keeps_files(self, str_from(names[i]), wants))
+            user_folder_clear(arena_printf(&a, "%s/%s", parent, names[i]).p, NULL, NULL);
     }
     arena_done(&a);
     file_list_free(names, count);

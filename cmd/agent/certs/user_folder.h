@@ -4,8 +4,7 @@
  *
  * Access:    an ACL lets that user read the files, because the agent may not change their owner.
  * Ownership: the folders belong to the agent, and are in /run so that credentials reach no disk. A
- *            container may have one mounted, so it is removed only when services.d no longer asks
- *            for it. A restart, a refusal and another user leave the folder itself in place.
+ *            container may have one mounted, so the agent deletes only files, and never a folder.
  * Errors:    for people.
  * Threads:   the control thread.
  */
@@ -13,8 +12,6 @@
 
 #include "mesh/base/err.h"
 #include "mesh/schema/model.h"
-
-struct agent_state;
 
 /* The path of `name` beside the agent's socket. */
 const char *user_folder_beside(const char *socket, const char *name, struct arena *a);
@@ -32,7 +29,6 @@ typedef bool user_folder_keep_fn(void *arg, const char *file);
 /* Delete the files of a folder, except those whose path `keep` accepts. It may be NULL. */
 void user_folder_clear(const char *path, user_folder_keep_fn *keep, void *arg);
 
-/* Remove the folders that no service `wants`. Clear those of services that the server refuses, or
- * whose user does not exist. */
-void user_folders_prune(const char *parent, const struct agent_state *agent,
+/* Clear all folders but those that an accepted service `wants`, and whose user may exist. */
+void user_folders_prune(const char *parent, const struct self *self,
                         bool (*wants)(const struct local_service *s));

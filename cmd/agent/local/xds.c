@@ -209,7 +209,7 @@ void xds_follow(struct xds *x)
     if (!x)
         return;
     forget_sets(x);
-    grpc_files_prune(x->files, x->agent);
+    grpc_files_prune(x->files, &x->agent->self);
     (void)write_files(x); /* all clients are updated in any case */
     xds_notify(x);
 }

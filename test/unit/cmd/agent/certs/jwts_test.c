@@ -255,10 +255,15 @@ TEST(what_is_no_longer_wanted_is_deleted)
     w.orders.calls.is_user_unknown = false;
     follow(&w);
     CHECK(!exists(&w, VAULT) && !w.done);
-    check_still_mounted(mount);
+    w.orders.calls.user = geteuid();
+    follow(&w);
+    identity_grant(&w);
+    w.orders.jwts.count = 0;
+    follow(&w);
+    CHECK(!exists(&w, VAULT));
     w.state.self.service_count = w.state.local.service_count = 0;
     follow(&w);
-    CHECK(!exists(&w, FOLDER));
+    check_still_mounted(mount);
     identity_close(&w);
 }
 
@@ -343,11 +348,11 @@ TEST(the_folder_of_direct_grpc_outlasts_a_restart_and_a_refusal)
     mount = hold(&w, "grpc/default.orders");
     grpc_files_free(files);
     files = grpc_files_new(identity_path(&w, "grpc"));
-    grpc_files_prune(files, &w.state);
+    grpc_files_prune(files, &w.state.self);
     CHECK(exists(&w, "grpc/default.orders/key.pem"));
     CHECK(grpc_files_write(files, &w.orders, creds));
     w.state.self.service_count = 0;
-    grpc_files_prune(files, &w.state);
+    grpc_files_prune(files, &w.state.self);
     CHECK(!exists(&w, "grpc/default.orders/key.pem"));
     w.state.self.service_count = 1;
     CHECK(grpc_files_write(files, &w.orders, creds));
