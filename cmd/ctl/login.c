@@ -102,9 +102,8 @@ static int print_token(const struct args *a, const struct context *x)
         str_fit(token.endpoints[token.endpoint_count++], TOKEN_ENDPOINT_MAX, endpoint);
     buf_init(&text, TOKEN_MAX + 1);
     rc = token_format(&token, &text, &err);
-    buf_addc(&text, '\0');
-    if (rc == 0 && !output_members(a, OUTPUT_MEMBERS("token", text.p)))
-        puts(text.p);
+    if (rc == 0 && !output_members(a, OUTPUT_MEMBERS("token", buf_cstr(&text))))
+        puts(buf_cstr(&text));
     key_wipe(&token, sizeof(token));
     key_wipe(text.p, text.cap);
     buf_done(&text);

@@ -466,8 +466,8 @@ static int poll_device(struct flow *f, const struct node *device, struct str ver
     return err_set(err, ERR_IO, "nobody has entered the code in time; repeat weft login");
 }
 
-/* Ask for a device code. RFC 8628 has no PKCE, so that is used only if the request is refused without
- * it, as Keycloak does for a client that must use it. */
+/* Ask for a device code. RFC 8628 has no PKCE, so that is used only if the request is refused
+ * without it, as Keycloak does for a client that must use it. */
 static int request_code(struct flow *f, struct node **device, struct str *verifier, struct err *err)
 {
     struct str form = form_of_client(f, true);

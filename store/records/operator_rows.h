@@ -1,5 +1,5 @@
-/* The credentials of operators, at /operator/ID, their last use, at /operator-use/ID, and the claims
- * of logins, at /operator-claims/ID. The secret itself is stored nowhere.
+/* The credentials of operators, at /operator/ID, their last use, at /operator-use/ID, and the
+ * claims of logins, at /operator-claims/ID. The secret itself is stored nowhere.
  *
  * Flow:      cmd/server/api/api_operators.c adds and revokes; cmd/server/auth/role.c looks one up
  *            for each request.

@@ -1,8 +1,8 @@
-"""Mocks of the issuers that the manual has recipes for, in one HTTPS server. Each answers at its own host name with ".test"
-appended, and refuses what its manual or source says that it refuses. Its clients are registered as the manual says.
+"""Mocks of the issuers that the manual has recipes for, in one HTTPS server.
 
-They differ from the real ones in two ways: a person is chosen by login_hint without a password, and a device may poll each
-second.
+Each answers at its own host name with ".test" appended, and refuses what its manual or source says that it refuses.
+Its clients are registered as weft's manual says. The paths of the endpoints are not the real ones, a person is chosen
+by login_hint without a password, and a device may poll each second.
 """
 
 import base64

@@ -19,7 +19,8 @@
 #include "store/records/revision.h"
 #include "store/store.h"
 
-/* Limit (Servers): Size of a login, whose two tokens may each list many groups. If exceeded: 413. */
+/* Limit (Servers): Size of a login, whose two tokens may each list many groups.
+ * If exceeded: 413. */
 #define LOGIN_BODY_BYTES (136u << 10)
 #define SECRETS_NAMED    20u /* documents in one audit row */
 

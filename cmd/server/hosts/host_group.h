@@ -9,8 +9,8 @@
 
 #include "cmd/server/state/state.h"
 
-/* Limit (Hosts): Absence of a host that has not announced a stop, while its provider's `maxHosts` is
- * reached. If exceeded: It is removed when another machine joins. */
+/* Limit (Hosts): Absence of a host that has not announced a stop, while its provider's `maxHosts`
+ * is reached. If exceeded: It is removed when another machine joins. */
 #define HOST_GROUP_LOST_MS 120000
 
 struct ledger_join;

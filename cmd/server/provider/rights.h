@@ -34,7 +34,7 @@ struct rules {
 };
 
 struct grant rights_grant(const struct rules *rules, const struct node *claims, struct arena *a);
-/* Could the claim `name`, which is absent, change the rights? An empty name stands for any claim. */
+/* Could the claim `name`, which is absent, change the rights? An empty name stands for any. */
 bool rights_depend_on(const struct rules *rules, const struct node *claims, struct str name,
                       struct arena *a);
 /* Set the role and the limits of a credential. */

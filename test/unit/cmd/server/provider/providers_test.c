@@ -775,8 +775,8 @@ TEST(a_login_creates_nothing_that_outlives_it_or_its_rule)
                    (int)strlen(PEOPLE) - 1, PEOPLE));
     CHECK(whoami(&s, ann) == 200 && !s.m.change.findings.first);
     apply(&s, "operators: [{when: [{claim: [groups], values: [sre]}], role: view}]");
-    CHECK(text_has(s.m.change.findings.first->detail, "revokes 2 credentials"));
     CHECK(whoami(&s, ann) == 401 && whoami(&s, made) == 401);
+    CHECK(text_has(s.m.change.findings.first->detail, "revokes 2 credentials"));
     apply(&s, "operators: [{when: [{claim: [groups], values: [sre]}], role: admin, "
               "mayCreateCredentials: true}]");
     ann = holder(log_in(&s, person(&s, ANN), ""));
@@ -863,15 +863,12 @@ TEST(a_login_may_be_larger_than_other_requests_of_strangers)
 
 #define RULE(groups, rest) "{when: [{claim: [groups], values: [" groups "]}], " rest "}"
 #define EDIT(team)         RULE(team, "role: edit, namespaces: [" team "]")
-#define TEAMS                                                                                      \
-    "operators: [" RULE("all", "role: view, ttl: 30m") ", " EDIT(                                  \
-        "store") ", " EDIT("bank") ", " RULE("own", "role: edit, namespaces: [own], readOwn: "     \
-                                                    "true") ", " RULE("audit",                     \
-                                                                      "role: view, namespaces: "   \
-                                                                      "[audit]") ", " RULE("sre",  \
-                                                                                           "role:" \
-                                                                                           " admi" \
-                                                                                           "n") "]"
+#define VIEWERS            RULE("all", "role: view, ttl: 30m")
+#define LONERS             RULE("own", "role: edit, namespaces: [own], readOwn: true")
+#define AUDITORS           RULE("audit", "role: view, namespaces: [audit]")
+#define SRE                RULE("sre", "role: admin")
+#define EDITORS            EDIT("store") ", " EDIT("bank")
+#define TEAMS              "operators: [" VIEWERS ", " EDITORS ", " LONERS ", " AUDITORS ", " SRE "]"
 
 static struct response log_in_with(struct site *s, const char *groups)
 {
