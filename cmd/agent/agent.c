@@ -579,6 +579,9 @@ static int open_member(struct agent *a, struct err *err)
     a->parts.certs = certs_new(&a->state, err);
     if (!a->parts.certs || open_host(a, err))
         return -1;
+    /* Only now are the networks known in which Nomad's allocations have their addresses. */
+    if (a->parts.consul && agent_read_services(a, err))
+        return -1;
     (void)agent_find_addresses(a, true); /* the first ones */
     a->parts.drains = drains_new(&a->state);
     a->parts.health = health_new(&a->state, a->parts.drains);

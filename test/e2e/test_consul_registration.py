@@ -119,6 +119,19 @@ def test_bad_input_gets_its_reason_and_changes_nothing(m, path, body, status, sa
     assert "x" not in get(m["node"], "agent/services").json()
 
 
+def test_clients_that_look_for_a_leader_find_one(m):
+    own = f"{m['node'].ip4}:8500"
+    assert [get(m["node"], f"status/{what}").json() for what in ("leader", "peers")] == [own, [own]]
+
+
+def test_a_check_warns_before_it_is_critical(m):
+    check = {"TCP": "localhost:25099", "Interval": "1s", "Status": "passing"}
+    task = register_task(
+        m["node"], "w", 25099, Check={**check, "FailuresBeforeWarning": 1, "FailuresBeforeCritical": 999}
+    )
+    wait_until("it warns", lambda: states(m["node"], task) == ["warning"])
+
+
 def test_status_names_what_clients_miss(m):
     assert get(m["node"], "kv/secret-name").status == 501
     assert get(m["node"], "agent/services?filter=x").status == 400

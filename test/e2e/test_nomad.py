@@ -64,7 +64,7 @@ JOB = """job "%(name)s" {
 """
 CALLER = """job "%(name)s" {
   group "main" {
-    service { name = "%(name)s" }
+    %(service)s
     task "main" {
       driver = "%(driver)s"
       kill_timeout = "1s"
@@ -76,11 +76,23 @@ CALLER = """job "%(name)s" {
 }
 """
 CALL = "while sleep 1; do %s wget -qO- http://web/ 2>&1; done"
+IN_CONTAINER = f'image = "busybox:1"\nargs = ["sh", "-c", "{CALL % ""}"]'
+NO_PORT = 'service { name = "%s" }'
+BRIDGE = 'network {\nmode = "bridge"\nport "http" { to = 8080 }\n}\nservice {\nname = "%s"\nport = "http"\n}'
 CALLERS = {
-    "process": ("raw_exec", f'command = "/bin/sh"\nargs = ["-c", "{ENTER_GROUP}{CALL % "busybox"}"]'),
-    "container": ("docker", f'image = "busybox:1"\nargs = ["sh", "-c", "{CALL % ""}"]'),
-    "host-network": ("docker", f'image = "busybox:1"\nnetwork_mode = "host"\nargs = ["sh", "-c", "{CALL % ""}"]'),
+    "process": ("raw_exec", NO_PORT, f'command = "/bin/sh"\nargs = ["-c", "{ENTER_GROUP}{CALL % "busybox"}"]'),
+    "container": ("docker", NO_PORT, IN_CONTAINER),
+    "shared-network": ("docker", NO_PORT, IN_CONTAINER + '\nnetwork_mode = "host"'),
+    "bridge": ("docker", BRIDGE, IN_CONTAINER.replace("while", "httpd -p 8080; while")),
 }
+# It is restarted whenever the list changes.
+TEMPLATE = """args = ["sh", "-c", "cat local/list; echo; exec sleep 86400"]
+        image = "busybox:1"
+      }
+      template {
+        destination = "local/list"
+        data = "{{ len (service \\"steady\\") }} instances"
+"""
 ADMIT = """apiVersion: security.istio.io/v1
 kind: AuthorizationPolicy
 metadata: {name: web, namespace: apps}
@@ -98,6 +110,7 @@ class Cluster:
         self.nodes = [site.guest("node"), site.guest("node2")]
         for node in self.nodes:
             node.start_docker()
+            node.path("/root/.curlrc").write_text("silent\nshow-error\n")  # as at a terminal
         self.nomad, self.client = Nomad(self.nodes[0], is_server=True), Nomad(self.nodes[1], is_server=False)
 
     def do(self, host, command, expected):
@@ -160,14 +173,22 @@ def test_the_guide_leaves_healthy_hosts_whose_nomad_is_only_listed(c):
 
 @pytest.mark.parametrize("name", CALLERS)
 def test_a_policy_tells_jobs_apart(c, name):
-    driver, config = CALLERS[name]
-    c.nomad.run(CALLER % {"name": name, "driver": driver, "config": config})
+    driver, service, config = CALLERS[name]
+    c.nomad.run(CALLER % {"name": name, "driver": driver, "service": service % name, "config": config})
     wait_until("it is denied", lambda: c.nomad.running(name) and "403" in c.last_line(name), 3 * PATIENCE, every=1)
     c.site.apply(ADMIT % name, sync=False)
     wait_until("it is admitted", lambda: c.last_line(name) == "hello", every=1)
     assert [node.http("http://web/").status for node in c.nodes] == [403, 403]
     assert "403" in c.nodes[0].run("nomad alloc exec -job shop wget -qO- http://web/").stderr
     c.nodes[0].must("nomad", "job", "stop", "-detach", name)
+
+
+def test_programs_of_the_host_do_not_reach_a_task_past_its_policy(c):
+    for allocation in c.nomad.running("web"):
+        node, container = c.site[allocation["NodeName"]], f"server-{allocation['ID']}"
+        address = node.must("docker", "inspect", "-f", "{{.NetworkSettings.IPAddress}}", container).strip()
+        assert node.http(f"http://{address}:8080/", timeout=3).status in (0, 403)
+        assert node.http("http://" + node.must("docker", "port", container, "8080/tcp").strip()).status == 403
 
 
 @pytest.mark.parametrize("driver", CONFIGS)
@@ -205,6 +226,9 @@ def test_restarts_of_agents_and_the_loss_of_the_server_restart_no_task(c):
     c.nomad.wait_deployed("steady")
     wait_until("it answers", lambda: c.releases("steady") == {"one"})
     c.site.apply(ADMIT % "shop", sync=False)
+    c.nomad.run(CALLER % {"name": "lister", "driver": "docker", "service": "", "config": TEMPLATE})
+    wait_until("the template is rendered", lambda: c.nomad.running("lister"), 2 * PATIENCE)
+    wait_until("it has both instances", lambda: c.last_line("lister") == "2 instances", every=1)
     before, calls = c.tasks(), c.caller.load("http://steady/")
     for node in c.nodes:
         node.must("systemctl", "restart", "weft-agent")
@@ -229,3 +253,15 @@ def test_restarts_of_agents_and_the_loss_of_the_server_restart_no_task(c):
     print(json.dumps(seen))
     assert (set(seen["statuses"]), seen["errors"]) == ({"200"}, [])
     assert {restarts for _, restarts, _ in c.tasks()} == {0}
+
+
+def test_nomad_restarts_a_task_whose_check_fails(c):
+    config = 'command = "/bin/sleep"\nargs = ["86400"]'
+    job = JOB % {"name": "sick", "driver": "raw_exec", "release": "one", "canary": 0, "config": config}
+    c.nomad.run(job.replace('grace = "30s"', 'grace = "1s"'))
+
+    def events():
+        states = [a["TaskStates"] or {} for a in c.nomad.get("job/sick/allocations")]
+        return [e["DisplayMessage"] for state in states for task in state.values() for e in task["Events"]]
+
+    wait_until("it is restarted", lambda: any("unhealthy" in e for e in events()), 2 * PATIENCE, every=1)

@@ -9,10 +9,14 @@
 """
 
 import json
+import os
+import pathlib
+import subprocess
 from typing import Any
 
 import conda
-from mesh import PATIENCE, Failed, wait_until
+from machine import FETCHED
+from mesh import PATIENCE, making, wait_until
 from runtimes import Guest
 
 # The fingerprinters of clouds would ask their metadata services.
@@ -33,6 +37,7 @@ client {{
   enabled = true
   network_interface = "eth0"
   preferred_address_family = "ipv4"
+  cni_path = "/usr/lib/cni"
   cpu_total_compute = 8000
   gc_disk_usage_threshold = 100
   gc_inode_usage_threshold = 100
@@ -43,6 +48,7 @@ plugin "raw_exec" {{
 }}
 plugin "docker" {{
   config {{
+    infra_image = "pause:1"
     gc {{ image = false }}
   }}
 }}
@@ -51,6 +57,16 @@ UNIT = """[Service]
 ExecStart=/usr/local/bin/nomad agent -config /etc/nomad.hcl
 KillMode=process
 """
+
+
+def cni_plugins() -> pathlib.Path:
+    """Debian's package, which is fetched when it is first needed."""
+    folder = FETCHED / "cni"
+    with making(folder):
+        folder.mkdir(exist_ok=True)
+        if not any(folder.glob("*.deb")):
+            subprocess.run(["apt-get", "-qq", "download", "containernetworking-plugins"], cwd=folder, check=True)
+    return next(folder.glob("*.deb"))
 
 
 class Nomad:
@@ -64,6 +80,12 @@ class Nomad:
         guest.path("/etc/nomad.hcl").write_text(config)
         guest.path("/etc/systemd/system/nomad.service").write_text(UNIT)
         guest.must("systemctl daemon-reload && docker tag box busybox:1")
+        # For bridge mode, Nomad wants plugins, an image that holds the network, and word of the kernel's bridge.
+        guest.install(cni_plugins())
+        guest.must("docker", "import", "-c", 'CMD ["sleep", "1000000"]', "/srv/image.tar", "pause:1")
+        modules = guest.path(f"/usr/lib/modules/{os.uname().release}")
+        modules.mkdir(parents=True, exist_ok=True)
+        (modules / "modules.builtin").write_text("kernel/net/bridge/bridge.ko\n")
 
     def start(self) -> None:
         """Start or restart it, and wait until it can run containers."""
@@ -76,10 +98,7 @@ class Nomad:
         wait_until(f"Nomad on {self.guest.name} is ready", is_ready, 4 * PATIENCE, every=0.5)
 
     def get(self, path: str) -> Any:
-        answer = self.guest.http(f"http://127.0.0.1:4646/v1/{path}")
-        if answer.status != 200:
-            raise Failed(f"Nomad: {path}: {answer}")
-        return answer.json()
+        return json.loads(self.guest.must("curl", "-sSf", f"http://127.0.0.1:4646/v1/{path}"))
 
     def run(self, job: str) -> None:
         self.guest.must("nomad", "job", "run", "-detach", "-", text=job)

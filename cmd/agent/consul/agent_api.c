@@ -246,9 +246,9 @@ static int put_maintenance(struct call *c)
     if (!x)
         return -1;
     if (!find_parameter(c, "enable", &value) ||
-        !(str_eq(value, STR("true")) || str_eq(value, STR("false"))))
+        !(str_eq_nocase(value, STR("true")) || str_eq_nocase(value, STR("false"))))
         return err_set(&c->err, ERR_INVALID, "the parameter enable must be true or false");
-    consul_set_maintenance(x, str_eq(value, STR("true")));
+    consul_set_maintenance(x, str_eq_nocase(value, STR("true")));
     return 0;
 }
 

@@ -31,6 +31,17 @@ static void set_status(struct consul_check *c, enum consul_status status, struct
     c->hooks->changed(c->arg);
 }
 
+static enum consul_status status_of_run(const struct consul_check *c)
+{
+    const uint32_t warning_failures = c->definition.warning_failures;
+
+    if (c->run.state != HEALTH_GOOD)
+        return CONSUL_CRITICAL;
+    if (warning_failures && c->run.last == HEALTH_BAD && c->run.in_row >= warning_failures)
+        return CONSUL_WARNING;
+    return CONSUL_PASSING;
+}
+
 static void on_probe_done(void *arg, const char *failure, const char *output)
 {
     struct consul_check *c = arg;
@@ -42,8 +53,7 @@ static void on_probe_done(void *arg, const char *failure, const char *output)
     c->probe = NULL;
     timer_in(&c->timer, is_starting ? STARTING_CHECK_MS : check->interval_ms);
     (void)health_run_record(&c->run, check, !failure); /* its state is read below */
-    set_status(c, c->run.state == HEALTH_GOOD ? CONSUL_PASSING : CONSUL_CRITICAL,
-               str_from(failure));
+    set_status(c, status_of_run(c), str_from(failure));
 }
 
 static void run(struct task *t, unsigned notes)

@@ -7,6 +7,7 @@
 #include "cmd/agent/state/state.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/format/json_writer.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/problems.h"
 #include "mesh/os/sockdiag.h"
@@ -130,6 +131,30 @@ static void answer_unsupported(struct serve_request *r)
                        STR_ARG(part), rows[i].remedy);
 }
 
+/* Many clients ask for the leader to see whether Consul works. The agent needs no server to answer
+ * them, so it names itself. */
+static bool handle_status(const struct consul *c, struct serve_request *r)
+{
+    const bool is_list = str_eq(r->path, STR("/v1/status/peers"));
+    struct addr own = c->api.agent->self.address;
+    char text[ADDR_TEXT_MAX];
+    struct buf answer;
+    struct json_writer w = json_writer(&answer);
+
+    if (!is_read(r) || !(is_list || str_eq(r->path, STR("/v1/status/leader"))))
+        return false;
+    own.port = c->api.agent->settings.consul_api.port;
+    buf_init(&answer, 2 * sizeof(text));
+    if (is_list)
+        json_array(&w, NULL);
+    json_cstr(&w, NULL, addr_format(&own, text));
+    if (is_list)
+        json_end(&w);
+    serve_answer(r, 200, "application/json", buf_str(&answer));
+    buf_done(&answer);
+    return true;
+}
+
 /* Answer the last request of a connection after a hand-over. A client that is redirected makes a
  * new connection, which reaches the successor. */
 static void handle_retired(struct consul *c, struct serve_request *r)
@@ -155,7 +180,7 @@ static void handle(struct serve_request *r)
     else if (check_access(c, r, &err))
         consul_answer_text(r, 403, "%s", err.text);
     else if (!consul_agent_api_handle(&c->api, r) && !consul_reader_handle(c->api.reader, r) &&
-             !consul_reader_relay(c->api.reader, r))
+             !consul_reader_relay(c->api.reader, r) && !handle_status(c, r))
         answer_unsupported(r);
 }
 

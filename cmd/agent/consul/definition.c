@@ -341,6 +341,7 @@ int check_definition_read(const struct node *n, struct str default_id, struct ar
         read_duration(n, "DeregisterCriticalServiceAfter", DEREGISTER_MIN_MS, &d.deregister_ms,
                       err) ||
         read_number(n, "SuccessBeforePassing", UINT16_MAX, &d.check.successes, err) ||
+        read_number(n, "FailuresBeforeWarning", UINT16_MAX, &d.warning_failures, err) ||
         read_number(n, "FailuresBeforeCritical", UINT16_MAX, &d.check.failures, err) ||
         read_target(n, a, &d.check, err))
         return err_wrap(err, "check");

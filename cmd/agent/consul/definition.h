@@ -27,6 +27,7 @@ struct check_definition {
     struct str id, name, notes, service_id;
     enum consul_status initial;
     struct health_check check;
+    uint32_t warning_failures; /* in a row, after which it warns; 0: it never does */
     int64_t deregister_ms; /* the service goes after this time in the state critical; 0: never */
 };
 

@@ -607,6 +607,7 @@ void consul_offer_json(const struct consul_offer *o, const struct consul_registr
         json_str_if(w, "onlyListed", row->listed);
         json_object(w, "health");
         json_cstr(w, "state", health_of(x));
+        json_time(w, "since", x->changed_ms);
         json_str(w, "reason", s->withdrawn);
         json_end(w);
     }

@@ -105,8 +105,9 @@ static void note_change(struct consul_registry *r)
 
 static void commit(void *instance)
 {
-    const struct consul_instance *x = instance;
+    struct consul_instance *x = instance;
 
+    x->changed_ms = loop_wall_ms(x->task.loop);
     save(x);
     note_change(x->registry);
 }
@@ -321,11 +322,24 @@ static void run_leaving(struct task *t, unsigned notes)
     }
 }
 
+/* Has the instance rules or callers that must outlast its registration? The port of a refused
+ * service is closed, and whoever deregisters one by hand wants it open. */
+static bool needs_to_leave(const struct consul_instance *x)
+{
+    const struct agent_state *a = x->registry->agent;
+    const struct local_service s = {.ns = x->service.ns.n ? x->service.ns : str_from(a->member.ns),
+                                    .name = x->service.mesh_name};
+
+    if (x->service.allocation.n)
+        return true;
+    return !x->service.is_nomad_agent && x->app.port && !agent_is_refused(a, &s);
+}
+
 void consul_deregister(struct consul_instance *x)
 {
     log_info("service is deregistered name=%.*s instance=%s", STR_ARG(x->service.name), x->name);
-    if (x->service.is_nomad_agent || (!x->service.allocation.n && !x->app.port)) {
-        remove_instance(x); /* it has neither rules nor callers */
+    if (!needs_to_leave(x)) {
+        remove_instance(x);
         return;
     }
     drop_checks(x, NULL, 0);
@@ -361,6 +375,7 @@ static struct consul_instance *new_instance(struct consul_registry *r, struct st
     uint8_t digest[HASH_BYTES];
 
     x->registry = r;
+    x->changed_ms = loop_wall_ms(r->agent->loop);
     arena_init(&x->arena);
     hash_sha256(id, digest);
     str_fit(x->name, sizeof(x->name), arena_hex(&x->arena, digest, sizeof(digest)));

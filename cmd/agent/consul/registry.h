@@ -34,6 +34,7 @@ struct consul_instance {
     struct list_node checks; /* of struct consul_check */
     bool is_in_maintenance;
     bool is_accepted;   /* a server has accepted it at some time */
+    int64_t changed_ms; /* wall time at which it was loaded, or last changed */
     int64_t leaving_ms; /* wall time of the deregistration; 0: it is registered */
 
     /* offer.c writes these. */

@@ -45,6 +45,14 @@ static struct capture_container guard_at(const struct container_facts *f, struct
         .at = at, .is_held = f->access == CAPTURE_HELD, .is_private = is_private};
 }
 
+/* Is it a task of Nomad to which NAT alone leads? The programs of its host include other jobs. */
+static bool is_forwarded_task(const struct local_service *s,
+                              const struct published_ports *published)
+{
+    return s->consul.n > 0 && model_has_callers(s) && !addr_is_loopback(&s->app) &&
+           published_ports_families(published, s->port) > 0;
+}
+
 /* The runtime's own proxy calls a published port for programs of the host, so they stay allowed. */
 size_t container_decide_guards(const struct container_facts *f,
                                const struct published_ports *published,
@@ -53,21 +61,23 @@ size_t container_decide_guards(const struct container_facts *f,
     const struct local_service *s = f->service;
     const struct container_place place = container_decide_place(f->place, s->port, published);
     const struct container *x = place.container;
+    const bool is_task = is_forwarded_task(s, published);
     size_t count = 0;
 
     assert(published->count + CONTAINER_ADDRESSES_MAX <= CONTAINER_GUARDS_MAX);
     if (s->is_gateway || f->access == CAPTURE_OPEN)
         return 0;
     for (size_t i = 0; x && i < x->address_count; i++)
-        out[count++] = guard_at(f, x->addresses[i], place.port,
-                                !place.is_published && !is_published_for_host(x, place.port));
+        out[count++] =
+            guard_at(f, x->addresses[i], place.port,
+                     is_task || (!place.is_published && !is_published_for_host(x, place.port)));
     if (!x && f->is_direct)
         out[count++] = guard_at(f, s->app, s->app.port, true);
     for (size_t i = 0; i < published->count; i++) {
         const struct published_port *p = &published->items[i];
 
         if (p->port == s->port)
-            out[count++] = guard_at(f, p->to, p->to.port, false);
+            out[count++] = guard_at(f, p->to, p->to.port, is_task);
     }
     return count;
 }

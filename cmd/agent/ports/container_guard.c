@@ -479,8 +479,10 @@ static bool note_unlisted(const struct container_guard *g, const struct local_se
 {
     struct str why = g->labelled ? container_services_why_unlisted(g->labelled) : STR_NONE;
 
-    if (why.n == 0 || containers_are_starting(g->networks) || !is_translated(g, s->port) ||
-        find_place(g, s).container || inbound_access_of(g->agent, s) != CAPTURE_CLOSED)
+    /* Nomad's bridge mode has no runtime, and one address. */
+    if (why.n == 0 || s->consul.n > 0 || containers_are_starting(g->networks) ||
+        !is_translated(g, s->port) || find_place(g, s).container ||
+        inbound_access_of(g->agent, s) != CAPTURE_CLOSED)
         return false;
     problems_note(p,
                   "the container of service %.*s/%.*s is guarded only where port %u leads, so "

@@ -295,16 +295,20 @@ void coverage_problems(const struct coverage *c, struct problems *p)
         if (!agent_is_refused(c->agent, s))
             problems_add(p, PROBLEM_RULES_UNKNOWN,
                          "service %.*s/%.*s serves nobody, because its rules are not known: bring "
-                         "back the connection to the server, or undo the change in services.d and "
-                         "run systemctl reload weft-agent",
-                         STR_ARG(s->ns), STR_ARG(s->name));
+                         "back the connection to the server%s",
+                         STR_ARG(s->ns), STR_ARG(s->name),
+                         s->consul.n ? ""
+                                     : ", or undo the change in services.d and run systemctl "
+                                       "reload weft-agent");
         else if (c->agent->capture && agent_captures_port(s) && !c->agent->is_shut_out)
-            problems_add(
-                p, PROBLEM_PORT_CLOSED,
-                "port %u is closed, because the server refuses service %.*s/%.*s: correct "
-                "the cause that weft status shows, or open the port by removing the service "
-                "from services.d and running systemctl reload weft-agent",
-                s->port, STR_ARG(s->ns), STR_ARG(s->name));
+            problems_add(p, PROBLEM_PORT_CLOSED,
+                         "port %u is closed, because the server refuses service %.*s/%.*s: correct "
+                         "the cause that weft status shows, or open the port by %s",
+                         s->port, STR_ARG(s->ns), STR_ARG(s->name),
+                         s->consul.n
+                             ? "deregistering the service"
+                             : "removing the service from services.d and running systemctl reload "
+                               "weft-agent");
     }
 }
 

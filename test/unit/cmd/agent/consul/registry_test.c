@@ -329,6 +329,21 @@ TEST(a_leaving_instance_keeps_its_port_until_another_takes_it)
     host_done(&h);
 }
 
+TEST(deregistering_a_refused_service_opens_its_port_at_once)
+{
+    struct host h;
+
+    host_init(&h);
+    add(&h, "{'Name':'web','Port':81}");
+    add(&h, "{'Name':'db','Port':82}");
+    map_put(&h.state.refused, STR("apps/web"), &h);
+    consul_deregister(instance(&h, "web"));
+    consul_deregister(instance(&h, "db"));
+    pass(&h, 1);
+    CHECK_TEXT(summary(&h), "db:82");
+    host_done(&h);
+}
+
 TEST(a_leaving_instance_ends_in_time)
 {
     struct host h;

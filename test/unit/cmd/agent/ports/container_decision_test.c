@@ -16,7 +16,7 @@ TEST(an_application_is_guarded_at_all_addresses_of_its_container)
         enum place place;
         uint8_t nat_to; /* the last byte of the address to which NAT leads the port; or 0 */
         unsigned reaches;
-        bool is_lost, is_direct, is_gateway;
+        bool is_lost, is_direct, is_gateway, is_task;
         const char *guards;
     } rows[] = {
         {CAPTURE_CLOSED, LABELLED, .guards = "2:80 private;3:80 private;"},
@@ -31,6 +31,10 @@ TEST(an_application_is_guarded_at_all_addresses_of_its_container)
         {CAPTURE_CLOSED, PUBLISHED, 9, .guards = "9:80;"}, /* the list is out of date */
         {CAPTURE_CLOSED, PUBLISHED, 9, .is_lost = true, .guards = "2:80;3:80;9:80;"},
         {CAPTURE_CLOSED, UNLISTED, 9, .guards = "9:80;"},
+        {CAPTURE_CLOSED, UNLISTED, 9, .is_task = true, .guards = "9:80 private;"},
+        {CAPTURE_CLOSED, PUBLISHED, 3, .is_task = true,
+         .guards = "2:80 private;3:80 private;3:80 private;"},
+        {CAPTURE_CLOSED, PUBLISHED, .is_task = true, .guards = "2:80;3:80;"}, /* by docker-proxy */
         {CAPTURE_CLOSED, UNLISTED, .is_direct = true, .guards = "7:81 private;"},
         {CAPTURE_CLOSED, UNLISTED, .guards = ""},
     };
@@ -40,8 +44,11 @@ TEST(an_application_is_guarded_at_all_addresses_of_its_container)
         struct container_binding bindings[3];
         struct container x = {
             .addresses = {IP(2, 0), IP(3, 0)}, .address_count = 2, .bindings = bindings};
-        const struct local_service s = {
-            .port = 8080, .app = IP(7, 81), .is_gateway = rows[i].is_gateway};
+        const struct local_service s = {.port = 8080,
+                                        .app = IP(7, 81),
+                                        .is_gateway = rows[i].is_gateway,
+                                        .consul = rows[i].is_task ? STR("{}") : STR_NONE,
+                                        .calls.is_set = rows[i].is_task};
         const struct container_facts f = {
             &s,
             {rows[i].place == UNLISTED ? NULL : &x, 80, rows[i].place == PUBLISHED},
