@@ -110,6 +110,7 @@ static void on_event(struct agent *a, enum agent_event event)
         self_test_note_change(a->parts.self_test);
         break;
     case AGENT_OFFER_CHANGED:
+        consul_follow_drains(a->parts.consul, a->parts.drains);
         if (a->parts.link)
             link_register(a->parts.link);
         link_send_problems(a->parts.link);

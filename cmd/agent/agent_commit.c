@@ -5,10 +5,10 @@
 
 #include "cmd/agent/capture/capture.h"
 #include "cmd/agent/certs/certs.h"
+#include "cmd/agent/certs/jwts.h"
 #include "cmd/agent/consul/consul.h"
 #include "cmd/agent/consul/reader.h"
 #include "cmd/agent/dns/names.h"
-#include "cmd/agent/certs/jwts.h"
 #include "cmd/agent/endpoints.h"
 #include "cmd/agent/firewall/firewall_level.h"
 #include "cmd/agent/health/health.h"
@@ -244,6 +244,7 @@ void agent_apply_services(struct agent *a, bool is_offer_new)
         return;
     host_setup_check(a->parts.host_setup);
     health_follow(a->parts.health);
+    consul_follow_drains(a->parts.consul, a->parts.drains);
     if (a->parts.link)
         link_register(a->parts.link);
     if (a->parts.certs)

@@ -199,9 +199,23 @@ def test_a_previous_consul_gets_the_writes_and_adds_its_instances(fleet):
     assert call(host, "health/service/secret")[::2] == (403, "denied")
     assert "consul_previous" not in host.weft("status").stdout
 
+    assert ids(host, "web?filter=x") == ["old"]
+    put(host, "service/register", {"Name": "node_exporter"})
+    as_other = ("setpriv", "--reuid=4002", "curl", "-qsf", "-XPUT", "-d", "of-a-user")
+    assert host.run(*as_other, f"127.0.0.1:{WEFT}/v1/kv/key").returncode == 0
+    assert "node_exporter" in host.apps["consul"].text() and "of-a-user" in host.apps["consul"].text()
+    for command, value in ("drain --no-wait", "true"), ("undrain", "false"):
+        assert host.weft(*command.split(), "--all").returncode == 0
+        said = f"/maintenance/cache?enable={value}"
+        wait_until(f"Consul hears of the {command}", lambda said=said: said in host.apps["consul"].text())
+
+    host.settings(consul_api=f"127.0.0.1:{WEFT}", consul_previous=f"127.0.0.1:{CONSUL}", consul_datacenter="fra1")
+    restart(host)
+    wait_until("status has the right name", lambda: "consul_datacenter = dc1" in str(host.status()["problems"]))
+
 
 STAND_IN = """
-import http.server, json
+import http.server, json, urllib.parse
 OLD = json.dumps([{"Node": {"Node": "old"}, "Service": {"ID": "old"}}])
 class Consul(http.server.BaseHTTPRequestHandler):
     def send(self, status, text):
@@ -211,9 +225,11 @@ class Consul(http.server.BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(text.encode())
     def do_GET(self):
+        if self.path.endswith("/datacenters"):
+            return self.send(200, '["dc1"]')
         self.send(*(403, "denied") if "secret" in self.path else (200, "value" if "/kv/" in self.path else OLD))
     def do_PUT(self):
-        print(self.rfile.read(int(self.headers["content-length"])).decode(), flush=True)
+        print(urllib.parse.unquote(self.path), self.rfile.read(int(self.headers["content-length"] or 0)).decode(), flush=True)
         self.send(200, "")
 http.server.ThreadingHTTPServer(("127.0.0.1", 8500), Consul).serve_forever()
 """
@@ -425,6 +441,9 @@ def check_both_catalogs(moved, other):
         put(other, "service/register", {"ID": "old", "Name": "cache", "Port": 6379}, CONSUL)
         assert waiting.result()[1] != index
     wait_until("the moved host has both", lambda: ids(moved, "cache") == ["new", "old"])
+    for command, passing in ("drain --no-wait", ["old"]), ("undrain", ["new", "old"]):
+        assert moved.weft(*command.split(), "cache").returncode == 0
+        wait_until(command, lambda p=passing: ids(moved, "cache?passing") == p == ids(other, "cache?passing", CONSUL))
     put(moved, "service/deregister/new")
     put(other, "service/deregister/old", port=CONSUL)
     wait_until("both are gone", lambda: ids(moved, "cache") == [] == ids(other, "cache", CONSUL))

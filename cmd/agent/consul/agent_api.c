@@ -379,13 +379,11 @@ static void refuse(struct call *c, const struct route *route)
 {
     const unsigned status = c->err.code == ERR_MISSING ? 404 : 400;
 
-    /* A client may still update a check that it has registered at the previous Consul. */
-    if (status == 404 && consul_reader_relay(c->api->reader, c->request))
-        return;
     if (status == 400 && (route->run == put_service || route->run == put_check))
         problem_raise_on(STR("consul registration"), PROBLEM_NOTE,
                          "a registration by Consul's API was refused: %s", c->err.text);
-    consul_answer_text(c->request, status, "%s", c->err.text);
+    if (!consul_reader_relay(c->api->reader, c->request))
+        consul_answer_text(c->request, status, "%s", c->err.text);
 }
 
 bool consul_agent_api_handle(const struct consul_agent_api *api, struct serve_request *r)

@@ -364,7 +364,8 @@ static int read_parameter(struct consul_query *q, struct str name, struct str va
     if (str_eq(name, STR("index")) && !str_uint(value, 0, UINT64_MAX, &q->index))
         return err_set(err, ERR_INVALID, "index must be a number");
     if (str_eq(name, STR("dc")) && !str_eq_nocase(value, q->datacenter))
-        return err_set(err, ERR_INVALID, "weft has only the datacenter %.*s",
+        return err_set(err, ERR_INVALID,
+                       "weft has only the datacenter %.*s; see consul_datacenter in agent.ini",
                        STR_ARG(q->datacenter));
     if (str_has_word(STR("filter node-meta ns partition peer sameness-group"), name))
         return err_set(err, ERR_INVALID, "weft does not support the parameter %.*s", STR_ARG(name));
@@ -417,23 +418,73 @@ static struct str key_of(const struct row_paths *p, size_t i, const struct node 
                         STR_ARG(place), STR_ARG(id));
 }
 
+static bool is_passing(const struct node *row)
+{
+    const struct node *checks = node_get(row, STR("Checks"));
+
+    for (const struct node *check = checks ? checks->first : NULL; check; check = check->next) {
+        if (!str_eq(node_text(check, "Status"), STR("passing")))
+            return false;
+    }
+    return true;
+}
+
+/* Has Consul lost its agent on the row's node? That may just have been stopped for good. */
+static bool is_stale(const struct node *checks)
+{
+    for (const struct node *check = checks->first; check; check = check->next) {
+        if (str_eq(node_text(check, "CheckID"), STR("serfHealth")))
+            return !str_eq(node_text(check, "Status"), STR("passing"));
+    }
+    return false;
+}
+
+/* Give Consul's row of an instance our verdict, if that is worse or Consul's is out of date. */
+static void merge_checks(struct node *row, const struct node *ours, struct arena *a)
+{
+    struct node *checks = node_get(row, STR("Checks"));
+    const struct node *own = node_get(ours, STR("Checks"));
+
+    if (!checks || checks->kind != NODE_LIST || !own || !own->first)
+        return;
+    if (is_stale(checks)) {
+        checks->first = checks->last = NULL;
+        checks->count = 0;
+    }
+    if (checks->count == 0 || (is_passing(row) && !is_passing(ours)))
+        node_append(checks, node_copy(a, own->first));
+}
+
+static struct node *select_passing(const struct node *rows, struct arena *a)
+{
+    struct node *passing = node_new(a, NODE_LIST);
+
+    for (const struct node *row = rows->first; row; row = row->next) {
+        if (is_passing(row))
+            node_append(passing, node_copy(a, row));
+    }
+    return passing;
+}
+
 static void merge_rows(const struct row_paths *p, struct node *to, const struct node *from,
                        struct arena *a)
 {
     struct map keys;
 
     map_init(&keys);
-    for (const struct node *row = to->first; row; row = row->next) {
+    for (struct node *row = to->first; row; row = row->next) {
         for (size_t i = 0; i < PLACES; i++)
-            map_put(&keys, key_of(p, i, row, a), to);
+            map_put(&keys, key_of(p, i, row, a), row);
     }
     map_del(&keys, STR_NONE);
     for (const struct node *row = from->first; row; row = row->next) {
-        bool is_there = false;
+        struct node *same = NULL;
 
-        for (size_t i = 0; i < PLACES; i++)
-            is_there |= map_get(&keys, key_of(p, i, row, a)) != NULL;
-        if (!is_there)
+        for (size_t i = 0; i < PLACES && !same; i++)
+            same = map_get(&keys, key_of(p, i, row, a));
+        if (same)
+            merge_checks(same, row, a);
+        else
             node_append(to, node_copy(a, row));
     }
     map_done(&keys);
@@ -493,7 +544,8 @@ bool answers_merge(const struct consul_query *q, struct str theirs, struct str o
               (to->kind == from->kind || to->kind == NODE_NULL || from->kind == NODE_NULL);
     if (is_good) {
         merge(q->route, to, from, &a);
-        json_write(to->kind == NODE_NULL ? from : to, 0, out);
+        to = to->kind == NODE_NULL ? from : to;
+        json_write(q->wants_passing ? select_passing(to, &a) : to, 0, out);
     }
     arena_done(&a);
     return is_good && !out->failed;

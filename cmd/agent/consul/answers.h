@@ -31,7 +31,8 @@ int answers_read_query(struct str path, struct str datacenter, struct arena *a,
 /* Write the answer. Returns false if it is not known, for which `all` may be NULL. */
 bool answers_write(const struct consul_query *q, const struct listings *all, struct buf *out);
 
-/* Write Consul's answer `theirs`, and add what only `ours` has. Returns false if `theirs` is no
- * answer to this query. */
+/* Write Consul's answer `theirs`, and add what only `ours` has. An instance passes only if it does
+ * so in both, so they must have been made without `passing`. Returns false if `theirs` is no answer
+ * to this query. */
 bool answers_merge(const struct consul_query *q, struct str theirs, struct str ours,
                    struct buf *out);

@@ -4,6 +4,7 @@
 #include "cmd/agent/consul/agent_api.h"
 #include "cmd/agent/consul/reader.h"
 #include "cmd/agent/containers/containers.h"
+#include "cmd/agent/health/drains.h"
 #include "cmd/agent/state/state.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -91,11 +92,7 @@ static int check_access(struct consul *c, const struct serve_request *r, struct 
     if (!has_allowed_host(c, r))
         return err_set(err, ERR_DENIED,
                        "ask by IP address, or add this host name to page_hosts in agent.ini");
-    if (is_read(r) || check_writer(c, r, err) == 0)
-        return 0;
-    problem_raise_on(STR("consul access"), PROBLEM_NOTE, "Consul's API has refused a client: %s",
-                     err->text);
-    return -1;
+    return 0;
 }
 
 /* ---- requests ---- */
@@ -170,6 +167,15 @@ static void handle_retired(struct consul *c, struct serve_request *r)
     }
 }
 
+/* A program of this host may call the previous Consul by itself, so its write may go there. */
+static void refuse_writer(struct consul *c, struct serve_request *r, const struct err *err)
+{
+    problem_raise_on(STR("consul access"), PROBLEM_NOTE, "Consul's API has refused a client: %s",
+                     err->text);
+    if (!is_local(&r->peer) || !consul_reader_relay(c->api.reader, r))
+        consul_answer_text(r, 403, "%s", err->text);
+}
+
 static void handle(struct serve_request *r)
 {
     struct consul *c = r->owner;
@@ -179,6 +185,8 @@ static void handle(struct serve_request *r)
         handle_retired(c, r);
     else if (check_access(c, r, &err))
         consul_answer_text(r, 403, "%s", err.text);
+    else if (!is_read(r) && check_writer(c, r, &err))
+        refuse_writer(c, r, &err);
     else if (!consul_agent_api_handle(&c->api, r) && !consul_reader_handle(c->api.reader, r) &&
              !consul_reader_relay(c->api.reader, r) && !handle_status(c, r))
         answer_unsupported(r);
@@ -289,6 +297,23 @@ void consul_add_services(struct consul *c, const struct consul_containers *conta
 bool consul_update_services(struct consul *c, const struct consul_containers *containers)
 {
     return c && c->api.registry && consul_offer_update(c->api.offer, c->api.registry, containers);
+}
+
+void consul_follow_drains(struct consul *c, const struct drains *drains)
+{
+    struct consul_instance *x;
+
+    if (!c || !c->api.registry || !c->api.reader || drains_is_shutdown(drains))
+        return;
+    EACH_INSTANCE (x, c->api.registry) {
+        const struct local_service *s = consul_offer_service(c->api.offer, x);
+        const bool is_drained = s && drains_has(drains, s);
+
+        if (s && !x->leaving_ms && is_drained != x->is_drain_copied &&
+            consul_reader_copy_drain(c->api.reader, x->service.id,
+                                     is_drained || x->is_in_maintenance))
+            consul_set_drain_copied(x, is_drained);
+    }
 }
 
 struct consul_reader *consul_reader(const struct consul *c)

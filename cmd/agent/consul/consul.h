@@ -15,6 +15,7 @@
 
 struct consul;
 struct consul_reader;
+struct drains;
 
 /* Load the saved registrations. Returns NULL if consul_api is off. */
 struct consul *consul_new(struct agent_state *a);
@@ -30,6 +31,9 @@ void consul_free(struct consul *c);
 /* As consul_offer_add() and consul_offer_update(). */
 void consul_add_services(struct consul *c, const struct consul_containers *containers);
 bool consul_update_services(struct consul *c, const struct consul_containers *containers);
+
+/* Repeat the drains of registered services at consul_previous, for the hosts that have not moved. */
+void consul_follow_drains(struct consul *c, const struct drains *drains);
 
 struct consul_reader *consul_reader(const struct consul *c);
 /* As consul_offer_json(). */

@@ -514,6 +514,14 @@ static const struct row *find_row(const struct consul_offer *o, const struct con
     return NULL;
 }
 
+const struct local_service *consul_offer_service(const struct consul_offer *o,
+                                                 const struct consul_instance *x)
+{
+    const struct row *row = find_row(o, x);
+
+    return row ? row->service : NULL;
+}
+
 /* Beyond its limit a server refuses a whole service, also the instances that work. */
 static bool fits_server(const struct consul_registry *r, const struct service_definition *s)
 {

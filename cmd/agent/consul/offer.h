@@ -43,6 +43,9 @@ bool consul_offer_update(struct consul_offer *o, struct consul_registry *r,
 /* Refuse a service whose port a file or a container has, or that is too much for a server. */
 int consul_offer_check(const struct consul_offer *o, const struct consul_registry *r,
                        const struct service_definition *s, struct err *err) MUST_USE;
+/* The service that an instance has become, or NULL. */
+const struct local_service *consul_offer_service(const struct consul_offer *o,
+                                                 const struct consul_instance *x);
 /* The number of instances for which this host has room. */
 size_t consul_offer_room(const struct consul_offer *o);
 /* Mark the instances that a server has accepted by now. */

@@ -2,12 +2,15 @@
 
 #include "cmd/agent/consul/answers.h"
 #include "mesh/base/mem.h"
+#include "mesh/format/json.h"
 #include "mesh/os/problems.h"
 
 #define ANSWER_MS 10000 /* besides the time for which Consul may hold a request */
 /* Limit (Hosts): Writes that wait to be repeated at `consul_previous`.
  * If exceeded: Further ones are not repeated, and `weft status` reports it. */
 #define QUEUED_MAX 4096u
+
+#define DATACENTERS "/v1/catalog/datacenters" /* it needs no token, and the own one is first */
 
 enum { NOTE_SEND = 1 };
 
@@ -24,8 +27,23 @@ struct previous_consul {
     struct list_node queue;
     size_t queued;
     struct fetch *sending; /* the first of the queue */
-    struct problem *problem;
+    struct problem *problem, *datacenter_problem;
 };
+
+/* A request without a client. It borrows its texts. */
+static struct fetch_request own_request(const struct previous_consul *p, struct str method,
+                                        struct str path)
+{
+    const struct agent_settings *s = &p->agent->settings;
+
+    return (struct fetch_request){
+        .server = {.addrs = &s->consul_previous, .addr_count = 1, .mark = s->marks.own},
+        .method = method,
+        .path = path,
+        .answer_max = ANSWER_BYTES_MAX,
+        .timeout_ms = ANSWER_MS,
+        .connect_ms = ANSWER_MS};
+}
 
 /* The result points into `a`. */
 static struct fetch_request request_of(const struct previous_consul *p,
@@ -33,19 +51,12 @@ static struct fetch_request request_of(const struct previous_consul *p,
                                        struct arena *a)
 {
     static const struct str tokens[] = {STR_INIT("x-consul-token"), STR_INIT("authorization")};
-    const struct agent_settings *s = &p->agent->settings;
     struct http_field *fields = ARENA_ARRAY(a, COUNT(tokens), struct http_field);
-    struct fetch_request out = {.server = {.addrs = &s->consul_previous, .addr_count = 1},
-                                .method = arena_str(a, r->method),
-                                .path = arena_str(a, path),
-                                .fields = fields,
-                                .body = arena_str(a, r->body),
-                                .answer_max = ANSWER_BYTES_MAX,
-                                .timeout_ms = ANSWER_MS,
-                                .connect_ms = ANSWER_MS};
+    struct fetch_request out = own_request(p, arena_str(a, r->method), arena_str(a, path));
     struct str value;
 
-    out.server.mark = s->marks.own;
+    out.fields = fields;
+    out.body = arena_str(a, r->body);
     for (size_t i = 0; i < COUNT(tokens); i++) {
         if (http_get(r->head, tokens[i], &value))
             fields[out.field_count++] = (struct http_field){tokens[i], arena_str(a, value)};
@@ -122,6 +133,23 @@ static bool is_harmful(const struct fetch_request *request, unsigned status)
            (status >= 300 && str_ends(http_path_only(request->path), STR("/register")));
 }
 
+static void check_datacenter(struct previous_consul *p, struct str answer)
+{
+    const struct str ours = p->agent->settings.consul_datacenter;
+    struct err ignored; /* queries report a Consul that makes no sense */
+    struct node *list;
+    struct arena a;
+
+    arena_init(&a);
+    if (json_read(answer, &a, &list, &ignored) == 0 && list->first && list->first->text.n &&
+        !str_eq_nocase(list->first->text, ours))
+        problem_raise(&p->datacenter_problem, PROBLEM_CONSUL_CATALOG,
+                      "the Consul at consul_previous is in another datacenter than %.*s: set "
+                      "consul_datacenter = %.*s in agent.ini, and restart the agent",
+                      STR_ARG(ours), STR_ARG(str_sub(list->first->text, 0, 64)));
+    arena_done(&a);
+}
+
 static void on_repeated(void *arg, const struct fetch_answer *answer, const struct err *err)
 {
     struct previous_consul *p = arg;
@@ -132,7 +160,9 @@ static void on_repeated(void *arg, const struct fetch_answer *answer, const stru
         timer_in(&p->retry, PREVIOUS_RETRY_MS);
         return;
     }
-    if (is_harmful(&first_write(p)->request, answer->status))
+    if (str_eq(first_write(p)->request.path, STR(DATACENTERS)))
+        check_datacenter(p, answer->body);
+    else if (is_harmful(&first_write(p)->request, answer->status))
         problem_raise_for(PROBLEM_HOLD_MS, PROBLEM_CONSUL_CATALOG,
                           "the Consul at consul_previous has refused a registration with status "
                           "%u, so hosts that have not moved miss it; see Consul's log, and "
@@ -152,7 +182,8 @@ static void send_next(struct task *t, unsigned notes)
         p->sending = fetch_start(p->agent->loop, &first_write(p)->request, on_repeated, p);
 }
 
-void previous_repeat(struct previous_consul *p, const struct serve_request *r)
+/* Append an empty request to the queue, unless that is full. */
+static struct queued_write *enqueue(struct previous_consul *p)
 {
     struct queued_write *w;
 
@@ -160,19 +191,44 @@ void previous_repeat(struct previous_consul *p, const struct serve_request *r)
         problem_raise_for(PROBLEM_HOLD_MS, PROBLEM_CONSUL_CATALOG,
                           "too many writes wait for the Consul at consul_previous, so some are "
                           "lost there; start it, and register this host's services again");
-        return;
+        return NULL;
     }
     w = MEM_NEW(struct queued_write);
     arena_init(&w->arena);
-    w->request = request_of(p, r, r->head->path, &w->arena);
     list_push(&p->queue, &w->link);
     if (p->queued++ == 0)
         task_wake(&p->task, NOTE_SEND);
+    return w;
+}
+
+void previous_repeat(struct previous_consul *p, const struct serve_request *r)
+{
+    struct queued_write *w = enqueue(p);
+
+    if (w)
+        w->request = request_of(p, r, r->head->path, &w->arena);
+}
+
+void previous_set_maintenance(struct previous_consul *p, struct str id, bool is_on)
+{
+    struct queued_write *w = enqueue(p);
+    struct buf path;
+
+    if (!w)
+        return;
+    buf_init(&path, SIZE_MAX);
+    buf_adds(&path, "/v1/agent/service/maintenance/");
+    for (size_t i = 0; i < id.n; i++)
+        buf_printf(&path, "%%%02X", (unsigned char)id.p[i]);
+    buf_printf(&path, "?enable=%s&reason=weft+drain", is_on ? "true" : "false");
+    w->request = own_request(p, STR("PUT"), arena_str(&w->arena, buf_str(&path)));
+    buf_done(&path);
 }
 
 struct previous_consul *previous_new(struct agent_state *a)
 {
     struct previous_consul *p;
+    struct queued_write *first;
 
     if (!a->settings.consul_previous.family)
         return NULL;
@@ -181,6 +237,9 @@ struct previous_consul *previous_new(struct agent_state *a)
     list_init(&p->queue);
     task_init(&p->task, a->loop, send_next);
     timer_init(&p->retry, &p->task, NOTE_SEND);
+    first = enqueue(p);
+    if (first)
+        first->request = own_request(p, STR("GET"), STR(DATACENTERS));
     return p;
 }
 
@@ -193,6 +252,7 @@ void previous_free(struct previous_consul *p)
     while (p->queued > 0)
         drop_first(p);
     problem_clear(&p->problem);
+    problem_clear(&p->datacenter_problem);
     timer_stop(&p->retry);
     task_forget(&p->task);
     mem_free(p);

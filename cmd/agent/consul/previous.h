@@ -5,7 +5,8 @@
  *
  * Flow:      writes are repeated in their order, each until Consul answers. A request carries the
  *            client's token.
- * Errors:    no answer, a refused registration and a full queue are problems of `weft status`.
+ * Errors:    no answer, a refused registration, a full queue and another name of the datacenter are
+ *            problems of `weft status`.
  * Threads:   the control thread.
  */
 #pragma once
@@ -28,3 +29,5 @@ void previous_report(struct previous_consul *p, const char *failure);
 void previous_pass_answer(struct serve_request *r, const struct fetch_answer *answer);
 
 void previous_repeat(struct previous_consul *p, const struct serve_request *r);
+/* Begin or end the maintenance of a service there, for a drain. */
+void previous_set_maintenance(struct previous_consul *p, struct str id, bool is_on);

@@ -91,10 +91,12 @@ static void answer(struct reading *x, uint64_t index, struct str body)
 static const char *write_answer(const struct reading *x, struct buf *out)
 {
     const struct consul_reader *r = x->reader;
+    struct consul_query own = x->query;
     struct buf ours;
     bool is_merged;
 
-    if (!answers_write(&x->query, r->listings, out))
+    own.wants_passing &= !r->previous; /* the merge needs the verdicts of both */
+    if (!answers_write(&own, r->listings, out))
         return "weft does not know the instances; see weft status";
     if (!r->previous)
         return NULL;
@@ -188,6 +190,7 @@ static void ask_previous(struct reading *x)
     arena_init(&a);
     path = http_query_set(&a, x->request->head->path, STR("index"), index);
     path = http_query_set(&a, path, STR("wait"), STR_NONE);
+    path = http_query_set(&a, path, STR("passing"), STR_NONE);
     x->asking = previous_ask(x->reader->previous, x->request, path, index.n ? WAIT_DEFAULT_MS : 0,
                              on_previous, x);
     arena_done(&a);
@@ -238,7 +241,7 @@ bool consul_reader_handle(struct consul_reader *r, struct serve_request *q)
     if (answers_read_query(q->head->path, r->agent->settings.consul_datacenter, &x->arena,
                            &x->query, &err)) {
         end_reading(x);
-        if (err.code == ERR_INVALID)
+        if (err.code == ERR_INVALID && !consul_reader_relay(r, q))
             serve_answer(q, 400, "text/plain", str_from(err.text));
         return err.code == ERR_INVALID;
     }
@@ -282,6 +285,13 @@ void consul_reader_copy_write(struct consul_reader *r, const struct serve_reques
 {
     if (r->previous)
         previous_repeat(r->previous, q);
+}
+
+bool consul_reader_copy_drain(struct consul_reader *r, struct str id, bool is_drained)
+{
+    if (r->previous)
+        previous_set_maintenance(r->previous, id, is_drained);
+    return r->previous != NULL;
 }
 
 bool consul_reader_relay(struct consul_reader *r, struct serve_request *q)

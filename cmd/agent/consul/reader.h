@@ -26,5 +26,7 @@ void consul_reader_retire(struct consul_reader *r);
 
 /* Repeat an accepted write at consul_previous, if that is set. */
 void consul_reader_copy_write(struct consul_reader *r, const struct serve_request *q);
+/* Repeat the beginning or the end of a drain there. Returns false if that is not set. */
+bool consul_reader_copy_drain(struct consul_reader *r, struct str id, bool is_drained);
 /* Let consul_previous answer a request. Returns false if that is not set. */
 bool consul_reader_relay(struct consul_reader *r, struct serve_request *q);

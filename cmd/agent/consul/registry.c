@@ -52,6 +52,7 @@ static void save(const struct consul_instance *x)
     json_int(&w, "serial", x->serial);
     json_flag(&w, "accepted", x->is_accepted);
     json_flag(&w, "maintenance", x->is_in_maintenance);
+    json_flag(&w, "drainCopied", x->is_drain_copied);
     json_int(&w, "leavingMs", x->leaving_ms);
     json_int(&w, "closedMs", x->closed_ms);
     if (x->leaving_ms && x->forwarded.family)
@@ -343,7 +344,7 @@ void consul_deregister(struct consul_instance *x)
         return;
     }
     drop_checks(x, NULL, 0);
-    x->is_in_maintenance = false;
+    x->is_in_maintenance = x->is_drain_copied = false;
     x->leaving_ms = loop_wall_ms(x->task.loop);
     timer_in(&x->timer, DRAIN_PROPAGATION_MS);
     commit(x);
@@ -482,6 +483,12 @@ void consul_set_accepted(struct consul_instance *x)
     save(x);
 }
 
+void consul_set_drain_copied(struct consul_instance *x, bool is_copied)
+{
+    x->is_drain_copied = is_copied;
+    save(x);
+}
+
 /* ---- life cycle ---- */
 
 static int64_t number_of(const struct node *object, const char *name)
@@ -528,6 +535,7 @@ static int load_instance(struct consul_registry *r, const struct node *saved, st
     define(x, definition, number_of(saved, "serial"));
     x->is_accepted = node_is_true(saved, "accepted");
     x->is_in_maintenance = node_is_true(saved, "maintenance");
+    x->is_drain_copied = node_is_true(saved, "drainCopied");
     x->leaving_ms = number_of(saved, "leavingMs");
     x->closed_ms = number_of(saved, "closedMs");
     if (!addr_parse_ip(node_text(saved, "forwarded"), &x->forwarded))

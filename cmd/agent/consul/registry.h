@@ -33,9 +33,10 @@ struct consul_instance {
     char name[17];           /* of the instance in the mesh: a hash of the ID */
     struct list_node checks; /* of struct consul_check */
     bool is_in_maintenance;
-    bool is_accepted;   /* a server has accepted it at some time */
-    int64_t changed_ms; /* wall time at which it was loaded, or last changed */
-    int64_t leaving_ms; /* wall time of the deregistration; 0: it is registered */
+    bool is_drain_copied; /* consul_previous has been told of a drain */
+    bool is_accepted;     /* a server has accepted it at some time */
+    int64_t changed_ms;   /* wall time at which it was loaded, or last changed */
+    int64_t leaving_ms;   /* wall time of the deregistration; 0: it is registered */
 
     /* offer.c writes these. */
     struct addr app;        /* where it listens; family 0: that is not on this host */
@@ -97,6 +98,7 @@ int consul_register(struct consul_registry *r, const struct service_definition *
 void consul_deregister(struct consul_instance *x);
 void consul_set_maintenance(struct consul_instance *x, bool is_on);
 void consul_set_accepted(struct consul_instance *x);
+void consul_set_drain_copied(struct consul_instance *x, bool is_copied);
 int consul_register_check(struct consul_instance *x, const struct check_definition *d,
                           struct err *err) MUST_USE;
 void consul_deregister_check(struct consul_check *c);

@@ -96,6 +96,10 @@ TEST(a_parameter_that_would_narrow_the_answer_is_refused)
 #define ROW(id, node, address)                                                                     \
     "{\"ServiceID\":\"" id "\",\"Node\":\"" node "\",\"Address\":\"" address "\"}"
 
+#define HEALTH(id, status)                                                                         \
+    "[{\"Node\":{\"Node\":\"a\"},\"Checks\":[{\"CheckID\":\"" id "\",\"Status\":\"" status "\"}]}" \
+                                                                                           "]"
+
 TEST(an_instance_that_both_catalogs_have_is_listed_once)
 {
     static const struct {
@@ -114,6 +118,14 @@ TEST(an_instance_that_both_catalogs_have_is_listed_once)
         {"/v1/catalog/node/a", "{\"Services\":{\"x\":{}}}", "{\"Services\":{\"y\":{}}}", NULL,
          "{\"Services\":{\"x\":{},\"y\":{}}}"},
         {"/v1/catalog/node/a", "null", "{\"Services\":{}}", NULL, "{\"Services\":{}}"},
+        {"/v1/health/service/x?passing", HEALTH("disk", "passing"), HEALTH("x", "passing"),
+         "Node.Node", "a"},
+        {"/v1/health/service/x?passing", HEALTH("disk", "critical"), HEALTH("x", "passing"), NULL,
+         "[]"},
+        {"/v1/health/service/x?passing", HEALTH("disk", "passing"), HEALTH("x", "critical"), NULL,
+         "[]"},
+        {"/v1/health/service/x?passing", HEALTH("serfHealth", "critical"), HEALTH("x", "passing"),
+         "Node.Node", "a"},
         {"/v1/catalog/service/x", "", "[]", NULL, NULL},
         {"/v1/catalog/service/x", "{}", "[]", NULL, NULL},
     };
