@@ -133,6 +133,13 @@ def test_names_lead_to_the_instances_that_serve(fleet):
     assert b.resolve("old.service.consul") == ["10.77.0.201"]
 
 
+def test_each_host_has_a_node_id_of_its_own(fleet):
+    """Traefik keeps health by the IDs of node and service, and hosts often give their instances the same one."""
+    nodes = {(row["Node"]["Node"], row["Node"]["ID"]) for row in call(fleet["a"], "health/service/web")[2]}
+    assert len(nodes) == len({id_ for _, id_ in nodes}) == 2
+    assert nodes == {(row["Node"], row["ID"]) for row in call(fleet["b"], "catalog/service/web")[2]}
+
+
 def test_a_negative_answer_for_a_mesh_name_has_an_soa(fleet):
     a = fleet["a"]
     assert dig(a, "web.mesh", "MX") == ("NOERROR", [], ["mesh. SOA"])
@@ -200,6 +207,8 @@ def test_a_previous_consul_gets_the_writes_and_adds_its_instances(fleet):
     assert "consul_previous" not in host.weft("status").stdout
 
     assert ids(host, "web?filter=x") == ["old"]
+    notes = str(host.status()["notes"])
+    assert "/v1/kv" in notes and "some instances of web" in notes and "parameter filter" in notes
     put(host, "service/register", {"Name": "node_exporter"})
     as_other = ("setpriv", "--reuid=4002", "curl", "-qsf", "-XPUT", "-d", "of-a-user")
     assert host.run(*as_other, f"127.0.0.1:{WEFT}/v1/kv/key").returncode == 0
@@ -229,7 +238,8 @@ class Consul(http.server.BaseHTTPRequestHandler):
             return self.send(200, '["dc1"]')
         self.send(*(403, "denied") if "secret" in self.path else (200, "value" if "/kv/" in self.path else OLD))
     def do_PUT(self):
-        print(urllib.parse.unquote(self.path), self.rfile.read(int(self.headers["content-length"] or 0)).decode(), flush=True)
+        body = self.rfile.read(int(self.headers["content-length"] or 0))
+        print(urllib.parse.unquote(self.path), body.decode(), flush=True)
         self.send(200, "")
 http.server.ThreadingHTTPServer(("127.0.0.1", 8500), Consul).serve_forever()
 """

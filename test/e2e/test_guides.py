@@ -381,6 +381,7 @@ def test_every_guide_with_commands_is_read():
         "kubernetes",
         "login",
         "nomad",
+        "consul",
         "app-identity",
     }, "PAGES must list every guide"
     for name, page in guides.items():

@@ -1,6 +1,7 @@
 #include "cmd/agent/consul/answers.h"
 
 #include "mesh/base/text.h"
+#include "mesh/base/xxh64.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 
@@ -47,8 +48,11 @@ static void write_node_members(struct answering *x, const struct listed_instance
 {
     struct json_writer *w = &x->w;
     const bool is_ipv4 = one->host_address.family == 4;
+    char id[TEXT_UUID_BYTES];
 
-    json_cstr(w, "ID", "");
+    /* Traefik tells the instances of hosts apart by it. */
+    text_uuid((const uint64_t[]){xxh64(one->host, 0), xxh64(one->host, 1)}, id);
+    json_str(w, "ID", (struct str){id, sizeof(id)});
     json_str(w, "Node", one->host);
     write_ip(w, "Address", &one->host_address);
     json_str(w, "Datacenter", x->q->datacenter);
@@ -531,7 +535,7 @@ static void merge(const struct answer_route *route, struct node *to, const struc
 }
 
 bool answers_merge(const struct consul_query *q, struct str theirs, struct str ours,
-                   struct buf *out)
+                   struct buf *out, bool *is_ours_short)
 {
     struct node *to, *from;
     struct err ignored;
@@ -544,6 +548,7 @@ bool answers_merge(const struct consul_query *q, struct str theirs, struct str o
               (to->kind == from->kind || to->kind == NODE_NULL || from->kind == NODE_NULL);
     if (is_good) {
         merge(q->route, to, from, &a);
+        *is_ours_short = q->route->subject == SUBJECT_SERVICE && to->count > from->count;
         to = to->kind == NODE_NULL ? from : to;
         json_write(q->wants_passing ? select_passing(to, &a) : to, 0, out);
     }

@@ -33,6 +33,6 @@ bool answers_write(const struct consul_query *q, const struct listings *all, str
 
 /* Write Consul's answer `theirs`, and add what only `ours` has. An instance passes only if it does
  * so in both, so they must have been made without `passing`. Returns false if `theirs` is no answer
- * to this query. */
+ * to this query. *is_ours_short says whether only Consul has some instances of a service. */
 bool answers_merge(const struct consul_query *q, struct str theirs, struct str ours,
-                   struct buf *out);
+                   struct buf *out, bool *is_ours_short);

@@ -97,7 +97,8 @@ static int check_access(struct consul *c, const struct serve_request *r, struct 
 
 /* ---- requests ---- */
 
-static void answer_unsupported(struct serve_request *r)
+/* Note what the client misses, and refuse it unless the previous Consul still has it. */
+static void answer_unsupported(struct consul *c, struct serve_request *r)
 {
     static const struct {
         const char *prefix, *what, *remedy;
@@ -124,6 +125,8 @@ static void answer_unsupported(struct serve_request *r)
     problem_raise_on(str_from(rows[i].what), PROBLEM_NOTE,
                      "a client has asked Consul's API for %s that weft does not have (%.*s): %s",
                      rows[i].what, STR_ARG(part), rows[i].remedy);
+    if (c->api.registry && consul_reader_relay(c->api.reader, r))
+        return;
     consul_answer_text(r, 501, "this is weft, which does not have %.*s of Consul's API: %s",
                        STR_ARG(part), rows[i].remedy);
 }
@@ -157,7 +160,7 @@ static bool handle_status(const struct consul *c, struct serve_request *r)
 static void handle_retired(struct consul *c, struct serve_request *r)
 {
     if (!str_starts(r->path, STR("/v1/"))) {
-        answer_unsupported(r);
+        answer_unsupported(c, r);
     } else if (is_local(&r->peer) && has_allowed_host(c, r) &&
                consul_reader_handle(c->api.reader, r)) {
         consul_reader_retire(c->api.reader);
@@ -188,8 +191,8 @@ static void handle(struct serve_request *r)
     else if (!is_read(r) && check_writer(c, r, &err))
         refuse_writer(c, r, &err);
     else if (!consul_agent_api_handle(&c->api, r) && !consul_reader_handle(c->api.reader, r) &&
-             !consul_reader_relay(c->api.reader, r) && !handle_status(c, r))
-        answer_unsupported(r);
+             !handle_status(c, r))
+        answer_unsupported(c, r);
 }
 
 /* ---- life cycle ---- */

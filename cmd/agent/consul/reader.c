@@ -4,6 +4,8 @@
 #include "cmd/agent/consul/previous.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/xxh64.h"
+#include "mesh/os/problems.h"
+#include "mesh/schema/identity.h"
 
 #define UNKNOWN_MS      5000 /* a request without `wait` waits for an answer that is not known */
 #define WAIT_DEFAULT_MS 300000
@@ -93,7 +95,7 @@ static const char *write_answer(const struct reading *x, struct buf *out)
     const struct consul_reader *r = x->reader;
     struct consul_query own = x->query;
     struct buf ours;
-    bool is_merged;
+    bool is_merged, is_short = false;
 
     own.wants_passing &= !r->previous; /* the merge needs the verdicts of both */
     if (!answers_write(&own, r->listings, out))
@@ -102,7 +104,12 @@ static const char *write_answer(const struct reading *x, struct buf *out)
         return NULL;
     ours = *out;
     buf_init(out, ANSWER_BYTES_MAX);
-    is_merged = answers_merge(&x->query, x->theirs, buf_str(&ours), out);
+    is_merged = answers_merge(&x->query, x->theirs, buf_str(&ours), out, &is_short);
+    if (is_short && identity_label_ok(own.subject) && !str_eq(own.subject, STR("consul")))
+        problem_raise_on(STR("consul instances"), PROBLEM_NOTE,
+                         "only the previous Consul has some instances of %.*s: register them with "
+                         "weft before you stop it",
+                         STR_ARG(own.subject));
     buf_done(&ours);
     return is_merged ? NULL : "the Consul at consul_previous does not answer; see weft status";
 }
@@ -241,6 +248,9 @@ bool consul_reader_handle(struct consul_reader *r, struct serve_request *q)
     if (answers_read_query(q->head->path, r->agent->settings.consul_datacenter, &x->arena,
                            &x->query, &err)) {
         end_reading(x);
+        if (err.code == ERR_INVALID)
+            problem_raise_on(STR("consul query"), PROBLEM_NOTE,
+                             "a query of Consul's API was refused: %s", err.text);
         if (err.code == ERR_INVALID && !consul_reader_relay(r, q))
             serve_answer(q, 400, "text/plain", str_from(err.text));
         return err.code == ERR_INVALID;

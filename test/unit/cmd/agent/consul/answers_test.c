@@ -98,7 +98,7 @@ TEST(a_parameter_that_would_narrow_the_answer_is_refused)
 
 #define HEALTH(id, status)                                                                         \
     "[{\"Node\":{\"Node\":\"a\"},\"Checks\":[{\"CheckID\":\"" id "\",\"Status\":\"" status "\"}]}" \
-                                                                                           "]"
+    "]"
 
 TEST(an_instance_that_both_catalogs_have_is_listed_once)
 {
@@ -137,8 +137,9 @@ TEST(an_instance_that_both_catalogs_have_is_listed_once)
         struct buf b;
 
         buf_init(&b, SIZE_MAX);
-        CHECK_INT(answers_merge(&q, str_from(rows[i].theirs), str_from(rows[i].ours), &b),
-                  rows[i].want != NULL);
+        CHECK_INT(
+            answers_merge(&q, str_from(rows[i].theirs), str_from(rows[i].ours), &b, &(bool){false}),
+            rows[i].want != NULL);
         if (rows[i].want)
             CHECK_STR(shown(&w, &b, rows[i].member), rows[i].want);
     }
