@@ -52,6 +52,20 @@ def test_look_ups_and_calls_go_on_while_the_control_thread_stands_still(meshes):
         assert shop.http("http://web:8080/").status == 200
 
 
+def test_no_look_up_fails_while_a_new_agent_loads_its_state(meshes):
+    web = meshes["nftables"]["web"]
+    address = wait_until("the name is known", lambda: web.resolve("bare.mesh"))
+    former, answers = web.agent, []
+
+    def has_ended():
+        answers.append(web.resolve("bare.mesh"))
+        return not former.alive()
+
+    web.start_agent("--replace", ready=False)
+    wait_until("the former agent has ended", has_ended, 60, every=0)
+    assert [a for a in answers if a != address] == []
+
+
 def test_a_bare_host_wakes_at_most_twice_a_second(meshes):
     pid = meshes["nftables"]["bare"].agent.pid
 
