@@ -95,6 +95,7 @@ static const struct shared_issuer {
      "oid"},
     {"https://agent.buildkite.com", buildkite, "organization_slug"},
     {"https://app.terraform.io", terraform, "terraform_organization_id"},
+    {"https://app.eu.terraform.io", terraform, "terraform_organization_id"},
 };
 
 /* Claims whose values the owner of any repository chooses. */
