@@ -52,6 +52,18 @@ int audit_add_filters(const struct args *a, struct buf *path)
     return add_time(a, "since", path) || add_time(a, "until", path) ? -1 : 0;
 }
 
+void audit_note_no_match(const struct call *c)
+{
+    const struct node *items = node_get(c->root, STR("items"));
+
+    if (args_has(c->args, "action") && items && items->count == 0)
+        fprintf(
+            stderr,
+            "weft: no row fits; check that \"%s\" is an action, as in the column ACTION of weft "
+            "get audit\n",
+            args_text(c->args, "action", ""));
+}
+
 static void print_result(const struct node *root)
 {
     if (!node_is_true(root, "whole")) {

@@ -22,5 +22,7 @@
 
 /* Add the filters to the path as a query. */
 int audit_add_filters(const struct args *a, struct buf *path) MUST_USE;
+/* Say so if --action has matched no row, since it may be misspelt. */
+void audit_note_no_match(const struct call *c);
 /* weft get audit --verify. Returns an exit code. */
 int audit_verify(const struct args *a);

@@ -436,6 +436,7 @@ static int show_list(const struct args *a, struct str path, const struct table_c
     if (code < 0) {
         print_answer(&c, output, columns);
         get_print_more(&c);
+        audit_note_no_match(&c);
         code = EXIT_DONE;
     }
     return call_done(&c, code);

@@ -59,12 +59,23 @@ static int create_run(const struct args *a)
 
 static void print_list(const struct node *r)
 {
-    static const struct table_column columns[] = {
-        {"NAME", "name"},          {"ID", "id"},           {"ROLE", "role"},
-        {"STATE", "state"},        {"EXPIRES", "expires"}, {"NAMESPACES", "namespaces"},
-        {"LAST USED", "lastUsed"}, {"CREATOR", "creator"}, {NULL, NULL}};
+    struct table_column columns[] = {{"NAME", "name"},
+                                     {"ID", "id"},
+                                     {"ROLE", "role"},
+                                     {"STATE", "state"},
+                                     {"EXPIRES", "expires"},
+                                     {"NAMESPACES", "namespaces"},
+                                     {"LAST USED", "lastUsed"},
+                                     {"CREATOR", "creator"},
+                                     {NULL, NULL},
+                                     {NULL, NULL}};
+    const struct node *items = node_get(r, STR("items"));
 
-    table_print(r, node_get(r, STR("items")), columns);
+    for (const struct node *n = items ? items->first : NULL; n; n = n->next) {
+        if (node_get(n, STR("viewNamespaces")))
+            columns[COUNT(columns) - 2] = (struct table_column){"VIEWS", "viewNamespaces"};
+    }
+    table_print(r, items, columns);
 }
 
 static int list_run(const struct args *a)

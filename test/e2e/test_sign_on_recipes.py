@@ -129,6 +129,14 @@ def test_a_renewal_uses_the_same_port(s):
         assert code == 0 and "localhost%3A8401" in said, said
 
 
+def test_a_person_in_two_teams_sees_both_rights(s):
+    rules = "  - {when: [{claim: [email], values: [bob@example.com]}], role: view, namespaces: [bank]}\n  caCert"
+    s.m.apply(s.document("dex").replace("name: dex", "name: two").replace("  caCert", rules))
+    code, said = result(s.answer(s.begin(s.env("dex"), s.address, "--provider", "two"), "bob"))
+    assert code == 0 and "role edit in store and view in store, bank" in said, said
+    assert "store,bank" in must(s.control.weft("operator", "list"))
+
+
 def test_a_scope_that_the_issuer_does_not_know_is_named(s):
     s.m.apply(s.document("entra").replace("name: entra", "name: old").replace("[profile]", "[profile, groups]"))
     code, said = result(s.answer(s.begin(s.env("entra"), s.address, "--provider", "old"), "ann"))
@@ -171,6 +179,7 @@ def test_a_job_leaves_no_credential_and_is_in_the_audit_log(s, name):
     assert all("=574" in row["job"] and "=octocat" in row["job"] for row in rows)
     assert s.audit("--action", "apply", "--object", f"store/{name}") == rows[1:2]
     assert "=octocat" in must(s.control.weft("get", "audit"))
+    assert "no row fits" in s.control.weft("get", "audit", "--action", "aply").stderr
     assert "the chain is whole" in must(s.control.weft("get", "audit", "--verify"))
 
 

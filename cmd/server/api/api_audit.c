@@ -54,13 +54,13 @@ static bool contains(struct str text, struct str part)
     return false;
 }
 
-/* "host" stands for host.join, host.eject and so on. */
+/* "host" stands for host.join, host.eject and so on, and "login" for operator.login. */
 static bool is_action(struct str action, struct str wanted)
 {
     struct str rest = action, group;
 
     return wanted.n == 0 || str_eq(action, wanted) ||
-           (str_cut(&rest, '.', &group) && str_eq(group, wanted));
+           (str_cut(&rest, '.', &group) && (str_eq(group, wanted) || str_eq(rest, wanted)));
 }
 
 /* A login is found by the name of its credential, which is the object of its row. */

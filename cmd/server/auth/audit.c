@@ -78,11 +78,19 @@ static void add_event(const struct server_state *s, const struct serve_request *
 void audit_refusal(const struct server_state *s, const struct serve_request *r, struct str verdict,
                    struct str detail)
 {
+    audit_job_refusal(s, r, verdict, detail, STR_NONE);
+}
+
+void audit_job_refusal(const struct server_state *s, const struct serve_request *r,
+                       struct str verdict, struct str detail, struct str job)
+{
     struct ledger_audit row;
     struct arena a;
 
     arena_init(&a);
     role_audit(s, r, "refused", &a, &row);
+    if (job.n > 0)
+        row.job = job;
     row.object = request_line(r, &a);
     row.verdict = verdict;
     row.message = str_sub(detail, 0, DETAIL_BYTES);

@@ -12,6 +12,9 @@
 /* `detail` may be empty. Neither text may have a secret. */
 void audit_refusal(const struct server_state *s, const struct serve_request *r, struct str verdict,
                    struct str detail);
+/* The same for the token of a CI job; `job` is as in struct ledger_audit. */
+void audit_job_refusal(const struct server_state *s, const struct serve_request *r,
+                       struct str verdict, struct str detail, struct str job);
 /* The response shows secrets of these documents. */
 void audit_secret_read(const struct server_state *s, const struct serve_request *r,
                        struct str documents);

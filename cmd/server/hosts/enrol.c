@@ -270,7 +270,7 @@ static int read_id_token(struct joining *x, struct err *err)
     }
     x->want.admission = &x->admission;
     x->audit.actor = x->admission.description;
-    x->audit.job = claims_job(v->token.claims, &x->arena);
+    x->audit.job = v->job;
     if (ledger_check_machine(s->store, &x->want, &x->arena, err)) {
         if (err->code == ERR_CONFLICT)
             problem_raise_for(TWICE_HOLD_MS, PROBLEM_MACHINE_JOINED_TWICE, "a join (%.*s) was refused: %s",

@@ -565,6 +565,7 @@ int providers_verify(struct server_state *s, struct str name, struct str text, s
         return refuse_for_now(p, why.text, refusal);
     if (verdict != CLAIMS_GOOD)
         return providers_refuse(refusal, 401, verdict != CLAIMS_NOT_NOW, "%s", why.text);
+    out->job = claims_job(out->token.claims, a);
     return 0;
 }
 
@@ -580,11 +581,12 @@ void providers_reply(struct server_state *s, struct serve_request *r, const char
     if (refusal->status == 503)
         serve_header(r, "retry-after", str_of_uint(refusal->retry_s, text));
     else
-        audit_refusal(s, r, arena_printf(&a, "%s refused", what),
-                      arena_printf(&a, "provider %.*s, alleged subject %.*s: %s",
-                                   STR_ARG(str_sub(v->name, 0, NAME_SHOWN)),
-                                   STR_ARG(subject.n ? subject : STR("unknown")),
-                                   refusal->why.text));
+        audit_job_refusal(s, r, arena_printf(&a, "%s refused", what),
+                          arena_printf(&a, "provider %.*s, alleged subject %.*s: %s",
+                                       STR_ARG(str_sub(v->name, 0, NAME_SHOWN)),
+                                       STR_ARG(subject.n ? subject : STR("unknown")),
+                                       refusal->why.text),
+                          v->job);
     if (refusal->status == 401)
         serve_header(r, "www-authenticate", STR("Bearer realm=\"weft\""));
     reply_cause(r, refusal->status,

@@ -44,6 +44,7 @@ struct verified {
     struct str name;
     struct rules rules;
     struct jwt token;
+    struct str job; /* see claims_job(); empty until the token is verified */
 };
 
 /* Verify a token of the provider with that name. `out->token.claims` is set, if the token can be

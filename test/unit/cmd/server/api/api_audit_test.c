@@ -59,6 +59,7 @@ TEST(filters_find_their_rows_on_any_page)
         {"action=host", "ca"},
         {"action=host.eject", "a"},
         {"action=hos", ""},
+        {"action=eject", "a"},
         {"action=host&actor=bob", "c"},
         {"object=web", "ba"},
         {"object=gateway/shop/", "b"},

@@ -8,7 +8,7 @@
 #include "cmd/server/provider/review.h"
 #include "mesh/os/problems.h"
 #include "store/records/operator_rows.h"
-#include "test/unit/fixtures/server_world.h"
+#include "test/unit/fixtures/audit_rows.h"
 
 #define HOUR_MS 3600000ll
 #define WEB     "{when: [{claim: [sub], values: [web]}], machineClaim: [vm, id], services: [shop/web]"
@@ -819,6 +819,21 @@ TEST(a_token_logs_in_again_only_if_all_its_rules_allow_that)
     site_close(&s);
 }
 
+TEST(a_refused_job_is_in_the_audit_log_only_if_its_token_is_genuine)
+{
+    static const char job[] = "\"sub\":\"x\",\"run_id\":\"7\",\"actor\":\"eve\"";
+    struct site s;
+    int64_t head;
+
+    site_ready(&s, PEOPLE);
+    head = audit_head(&s.m);
+    CHECK_INT(log_in(&s, token(&s, (struct shape){.alg = "none", .claims = job}), "").status, 401);
+    CHECK_STR(audit_next(&s.m, &head).job, "");
+    CHECK_INT(log_in(&s, person(&s, job), "").status, 403);
+    CHECK_STR(audit_next(&s.m, &head).job, "run_id=7 actor=eve");
+    site_close(&s);
+}
+
 TEST(the_client_for_devices_is_an_audience_while_the_document_names_it)
 {
     const struct shape device = {.aud = "\"tv\",\"azp\":\"tv\"", .claims = ANN};
@@ -1133,6 +1148,7 @@ TEST(a_rule_for_a_shared_issuer_must_name_a_customer)
         {"https://agent.buildkite.com", "sub", "'organization:acme:*'", false, false},
         {"https://agent.buildkite.com", "sub", "'organization:acme*'", true, false},
         {"https://app.terraform.io", "terraform_workspace_name", "prod", true, false},
+        {"https://app.eu.terraform.io", "terraform_workspace_name", "prod", true, false},
         {"https://gitlab.example.com", "project_id", "'7'", false, false},
         {"https://gitlab.example.com", "ref_protected", "'true'", false, true},
     };
