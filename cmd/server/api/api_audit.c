@@ -1,4 +1,6 @@
 /* /v1/audit: reading, searching and checking the audit log. */
+#include <ctype.h>
+
 #include "cmd/server/api/api_page.h"
 #include "cmd/server/api/api_slices.h"
 #include "cmd/server/auth/activity.h"
@@ -44,11 +46,23 @@ static bool read_filter(struct api_call *c, struct filter *f)
     return false;
 }
 
-/* Does the text have this part, in any case of ASCII letters? */
+/* Does the text begin with this part, in any case of ASCII letters? The name of a login has '_' for
+ * unusual characters, so that stands for any punctuation. */
+static bool begins(struct str text, struct str part)
+{
+    size_t i = 0;
+
+    while (i < part.n && i < text.n &&
+           (str_eq_nocase(str_sub(text, i, 1), str_sub(part, i, 1)) ||
+            (text.p[i] == '_' && !isalnum((unsigned char)part.p[i]))))
+        i++;
+    return i == part.n;
+}
+
 static bool contains(struct str text, struct str part)
 {
     for (size_t at = 0; at + part.n <= text.n; at++) {
-        if (part.n == 0 || str_eq_nocase(str_sub(text, at, part.n), part))
+        if (part.n == 0 || begins(str_sub(text, at, part.n), part))
             return true;
     }
     return false;
