@@ -84,7 +84,7 @@ static const struct {
     [MESSAGE_SERVERS] = {"servers",
                          {NULL, "addresses:array several:boolean store:array storeSeq:number"}},
     [MESSAGE_MOVE] = {"move", {NULL, "to:string"}},
-    [MESSAGE_JWT_KEYS] = {"jwt-keys", {NULL, "keys:array"}},
+    [MESSAGE_JWT_KEYS] = {"jwt-keys", {NULL, "issuer:string keys:array"}},
     [MESSAGE_EJECTIONS] = {"ejections",
                            {"items:array", "items:array complete:boolean drop:string now:number"}},
     [MESSAGE_GOSSIP] =

@@ -154,6 +154,8 @@ def test_the_workload_api_serves_a_grpc_client(m):
     assert call(shop, "FetchX509SVID", UNMARKED="1") == ("INVALID_ARGUMENT", None)
     for authority in ("run%2Fweft%2Fworkload%2Fapi.sock", "/run/weft/workload/api.sock"):  # as gRPC 1.57 and Java send
         assert call(shop, "FetchX509SVID", AUTHORITY=authority)[0] == "OK"
+        at_xds = shop.run(PYTHON, HERE / "workload_client.py", shop.dir / "xds.sock", "A", env={"AUTHORITY": authority})
+        assert at_xds.stdout == "UNIMPLEMENTED\n"
 
 
 def test_another_user_gets_nothing(m):
@@ -194,6 +196,11 @@ def test_a_backup_has_the_key_and_a_restore_does_not_bring_back_a_replaced_one(m
     must(control.weft("restore", "first.backup"))
     m.start_server()
     assert listed_keys(m) == first
+
+
+def test_a_new_issuer_reaches_the_token_at_once(m):
+    restart_server(m, service_jwt_issuer=ISSUER + "2")
+    wait_until("the token has it", lambda: part(token_of(m["shop"]), 1)["iss"] == ISSUER + "2")
 
 
 def test_an_issuer_with_a_final_slash_stops_the_server(m):

@@ -21,6 +21,7 @@
 #define RETRY_MAX_MS 30000
 #define REPORT_MS    4000 /* a missing token is a problem once the pause between tries is this long */
 #define REASON_BYTES 300
+#define COPIES_BYTES (16u << 20)
 
 enum { NOTE_TIMER = 1, NOTE_FOLLOW = 2 };
 
@@ -31,8 +32,8 @@ struct token {
     uint32_t user;
     bool is_wanted;
 
-    struct str text, key_id; /* on the heap; empty: there is no token */
-    int64_t issued_ms;       /* by this host's wall clock */
+    struct str text, key_id, issuer; /* on the heap; empty: there is no token */
+    int64_t issued_ms;               /* by this host's wall clock */
     int64_t life_ms, renew_after_ms;
     bool is_written;
     struct str unwritten; /* on the heap: why not; empty: nothing has failed */
@@ -47,6 +48,8 @@ struct jwts {
     struct agent_state *agent;
     struct arena arena; /* of the paths */
     const char *dir, *keys_file;
+    const char *copies_file; /* a map from each file to its token, because a boot empties /run */
+    bool has_old_copies;
     struct task task;
     struct timer timer;
     struct map tokens; /* by file -> struct token * */
@@ -69,6 +72,7 @@ static void token_free(struct token *t)
         return;
     str_free(t->text);
     str_free(t->key_id);
+    str_free(t->issuer);
     str_free(t->unwritten);
     str_free(t->failure);
     arena_done(&t->arena);
@@ -102,6 +106,7 @@ static bool adopt(const struct jwts *j, struct token *t, struct str text, bool i
     if (fits) {
         replace_text(&t->text, text);
         replace_text(&t->key_id, parts.kid);
+        replace_text(&t->issuer, claims.issuer);
         t->issued_ms = is_new ? now_ms : claims.issued_ms;
         t->life_ms = claims.expires_ms - claims.issued_ms;
         t->renew_after_ms = t->life_ms / LIFETIME_SHARE;
@@ -122,25 +127,33 @@ static bool open_folder(const struct jwts *j, struct token *t)
     return is_open;
 }
 
-static void discard(const struct jwts *j, struct token *t)
+static void discard(struct jwts *j, struct token *t)
 {
+    j->has_old_copies |= t->text.n > 0;
     replace_text(&t->text, STR_NONE);
     if (open_folder(j, t))
         (void)unlink(t->file); /* there may be none */
 }
 
-/* Take the token that an earlier agent has left, or delete a file that has another. */
-static void load(const struct jwts *j, struct token *t)
+/* Take the token that an earlier agent has left in the file, or else its copy if that is valid. A
+ * file with another token is deleted. */
+static void load(struct jwts *j, struct token *t, const struct node *copies)
 {
+    const struct node *copy = node_get(copies, str_from(t->file));
     struct err absent;
     struct buf text;
+    bool has_file;
 
-    if (!open_folder(j, t))
-        return;
     buf_init(&text, JWT_BYTES_MAX);
-    if (file_read(t->file, &text, &absent) || !adopt(j, t, buf_str(&text), false, 0))
-        discard(j, t);
+    has_file = open_folder(j, t) && file_read(t->file, &text, &absent) == 0 &&
+               adopt(j, t, buf_str(&text), false, 0);
     buf_done(&text);
+    if (has_file)
+        return;
+    discard(j, t);
+    if (copy && adopt(j, t, copy->text, false, 0) && !is_valid(j, t))
+        discard(j, t);
+    t->is_written = false;
 }
 
 /* Write the file if it is outdated, or if somebody has deleted it. */
@@ -157,6 +170,45 @@ static void save(const struct jwts *j, struct token *t)
         replace_text(&t->unwritten, str_from(err.text));
     else
         t->is_written = true;
+}
+
+/* ---- the copies ---- */
+
+/* NULL if there are none. */
+static const struct node *read_copies(const struct jwts *j, struct arena *a)
+{
+    struct node *copies = NULL;
+    struct err absent;
+    struct buf text;
+
+    buf_init(&text, COPIES_BYTES);
+    if (file_read(j->copies_file, &text, &absent) ||
+        json_read(arena_str(a, buf_str(&text)), a, &copies, &absent))
+        copies = NULL;
+    buf_done(&text);
+    return copies;
+}
+
+static void write_copies(struct jwts *j)
+{
+    struct buf text;
+    struct json_writer w = json_writer(&text);
+    const struct map_entry *e;
+    struct err err;
+
+    buf_init(&text, COPIES_BYTES);
+    json_object(&w, NULL);
+    for (size_t i = 0; (e = map_each(&j->tokens, &i));) {
+        json_key(&w, e->key);
+        json_str(&w, NULL, ((const struct token *)e->value)->text);
+    }
+    json_end(&w);
+    if (file_write(j->copies_file, buf_str(&text), 0600, &err)) {
+        log_warn("after a boot, the JWTs need a server: %s", err.text);
+        (void)unlink(j->copies_file); /* it may have a token that was refused */
+    }
+    j->has_old_copies = false;
+    buf_done(&text);
 }
 
 /* ---- the services ---- */
@@ -196,7 +248,6 @@ static struct token *add(struct jwts *j, const struct local_service *s, const st
     t->file = file_of(j, s, jwt, a);
     t->user = s->calls.user;
     token_free(map_put(&j->tokens, str_from(t->file), t));
-    load(j, t);
     return t;
 }
 
@@ -214,22 +265,30 @@ static bool wants_folder(const struct local_service *s)
 
 static void follow_service(struct jwts *j, const struct local_service *s)
 {
+    const struct node *copies = NULL;
     const char *folder = NULL;
+    struct arena a;
 
+    arena_init(&a);
     for (size_t i = 0; i < s->jwts.count; i++) {
         struct token *t = find(j, s, &s->jwts.items[i]);
 
-        if (!t)
+        if (!t) {
+            copies = copies ? copies : read_copies(j, &a);
             t = add(j, s, &s->jwts.items[i]);
+            load(j, t, copies);
+        }
         if (t->user != s->calls.user) {
             t->user = s->calls.user;
             t->is_written = false;
         }
+        save(j, t);
         t->is_wanted = true;
         folder = t->folder;
     }
     if (folder)
         user_folder_clear(folder, is_wanted_file, j);
+    arena_done(&a);
 }
 
 /* Bring the list and the folders up to the services that the server has not refused. */
@@ -245,8 +304,10 @@ static void follow(struct jwts *j)
             follow_service(j, &self->services[i]);
     }
     for (size_t i = 0; (e = map_each(&j->tokens, &i));) {
-        if (!((const struct token *)e->value)->is_wanted)
-            token_free(map_del(&j->tokens, e->key));
+        if (((const struct token *)e->value)->is_wanted)
+            continue;
+        token_free(map_del(&j->tokens, e->key));
+        j->has_old_copies = true;
     }
     user_folders_prune(j->dir, self, wants_folder);
 }
@@ -316,6 +377,7 @@ static void take_items(struct jwts *j, const struct node *list)
         } else if (!adopt(j, t, node_text(item, "token"), true, spread)) {
             note_failure(j, t, KEEP, STR("the server has sent another token than was requested"));
         } else {
+            j->has_old_copies = true;
             t->retry_ms = 0;
             t->rest_until_ms = loop_now_ms(j->agent->loop) + LIFETIME_RETRY_MIN_MS;
             replace_text(&t->failure, STR_NONE);
@@ -455,6 +517,8 @@ static void run(struct task *task, unsigned notes)
         if (!j->fetch) /* else its answer wakes this task */
             next_ms = MIN(next_ms, MAX(wait_ms(j, e->value), 1));
     }
+    if (j->has_old_copies)
+        write_copies(j);
     report(j);
     if (j->tokens.count)
         timer_in(&j->timer, next_ms);
@@ -494,6 +558,7 @@ static void store_keys(struct jwts *j, const struct node *keys)
 void jwts_take_keys(struct jwts *j, const struct node *msg)
 {
     const struct node *keys = node_get(msg, STR("keys"));
+    const struct str issuer = node_text(msg, "issuer");
     const int64_t soon_ms = loop_now_ms(j->agent->loop) + (int64_t)(random_u64() % 1000);
     const struct map_entry *e;
 
@@ -503,7 +568,7 @@ void jwts_take_keys(struct jwts *j, const struct node *msg)
     for (size_t i = 0; (e = map_each(&j->tokens, &i));) {
         struct token *t = e->value;
 
-        if (t->text.n && !lists_key(keys, t->key_id))
+        if (t->text.n && (!lists_key(keys, t->key_id) || (issuer.n && !str_eq(issuer, t->issuer))))
             t->renew_after_ms = 0;
         if (wait_ms(j, t) <= 0 || t->retry_ms)
             t->rest_until_ms = soon_ms;
@@ -533,11 +598,13 @@ struct jwts *jwts_new(struct agent_state *a)
     j->dir = user_folder_beside(a->settings.socket_path, JWTS_FOLDER, &j->arena);
     j->keys_file = /* after another join, the keys may be those of another mesh */
         arena_printf(&j->arena, "%s/jwks-%s.json", a->settings.state_dir, a->member.host_id).p;
+    j->copies_file =
+        arena_printf(&j->arena, "%s/jwts-%s.json", a->settings.state_dir, a->member.host_id).p;
     map_init(&j->tokens);
     task_init(&j->task, a->loop, run);
     timer_init(&j->timer, &j->task, NOTE_TIMER);
     load_keys(j);
-    follow(j); /* the folders exist when the agent is ready */
+    follow(j); /* the folders and files exist when the agent is ready */
     task_wake(&j->task, NOTE_TIMER);
     return j;
 }

@@ -3,8 +3,9 @@
  *     JWTS_FOLDER/NAMESPACE.NAME/JWT.jwt
  *
  * Flow:      a token is renewed after a sixth of its life, and at once if its key is no longer
- *            listed. After a restart it is read from its file. It stays while no server answers,
- *            and is deleted when a server refuses it.
+ *            listed or the issuer has changed. After a restart it is read from its file, and after
+ *            a boot from a copy in the state folder. It stays while no server answers, and is
+ *            deleted when a server refuses it.
  * Access:    only the service's run_as user can read the files (user_folder.h).
  * Ownership: the agent owns it.
  * Errors:    the problem jwt-missing.

@@ -3,7 +3,7 @@
  *     PARENT/NAMESPACE.NAME/FILE
  *
  * Access:    an ACL lets that user read the files, because the agent may not change their owner.
- * Ownership: the folders belong to the agent, and are in /run so that credentials reach no disk. A
+ * Ownership: the folders belong to the agent, and are in /run, which every user can reach. A
  *            container may have one mounted, so the agent deletes only files, and never a folder.
  * Errors:    for people.
  * Threads:   the control thread.

@@ -21,8 +21,8 @@ int authority_row_read(struct store *s, const char *ca_dir, struct buf *record,
 /* ERR_CONFLICT if the row is not `before`, which is empty for a new one. `audit` may be NULL. */
 int authority_row_write(struct store *s, struct str before, struct str record,
                         const struct ledger_audit *audit, struct err *err) MUST_USE;
-/* Give all keys of a state folder and its store another passphrase, also those for JWTs. On etcd the
- * new records wait in files until this server runs. */
+/* Give all keys of a state folder and its store another passphrase, also those for JWTs. On etcd
+ * the new records wait in files until this server runs. */
 int authority_row_protect(struct store *s, const char *state_dir, struct str from, struct str to,
                           size_t *changed, struct err *err) MUST_USE;
 /* Open the authority of a state folder, which is migrated if it is of store format 1 or 2. */

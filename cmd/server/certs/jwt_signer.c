@@ -69,6 +69,7 @@ static void send_keys(void *arg, struct session *x)
         return;
     buf_init(&b, JWT_KEYS_RECORD_MAX);
     w = message_begin(&b, MESSAGE_JWT_KEYS);
+    json_str_if(&w, "issuer", str_from(j->server->settings.service_jwt_issuer));
     jwt_keys_write_public(&j->keys, loop_wall_ms(j->server->loop), &w);
     json_end(&w);
     session_send(x, &b);

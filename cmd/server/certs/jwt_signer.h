@@ -31,9 +31,9 @@ int jwt_signer_check(const struct jwt_signer *j, struct err *err) MUST_USE;
 int jwt_signer_sign(const struct jwt_signer *j, const struct service_jwt *claims, struct buf *out,
                     struct err *err) MUST_USE;
 
-/* Change the keys, and have the writer store them with the audit row. A thread makes the new record,
- * because generating a key can take seconds. `done` is called in a later turn, with NULL if this
- * server has the new keys. Returns NULL, with ERR_CONFLICT, while another change is under way. */
+/* Change the keys, and have the writer store them with the audit row. A thread makes the new
+ * record, because generating a key can take seconds. `done` is called in a later turn, with NULL
+ * if this server has the new keys. Returns NULL while another change is under way. */
 struct jwt_change;
 struct jwt_change *jwt_signer_change(struct jwt_signer *j, jwt_keys_change_fn *change,
                                      const struct ledger_audit *audit,
@@ -42,7 +42,7 @@ struct jwt_change *jwt_signer_change(struct jwt_signer *j, jwt_keys_change_fn *c
 /* `done` will not be called. The change may still be stored. NULL is fine. */
 void jwt_change_cancel(struct jwt_change *c);
 
-/* For a restore: take the keys of the database `old`, of the same mesh, if they are newer. Verifiers
- * know those, and a key that was replaced must not sign again. */
+/* For a restore: take the keys of the database `old`, of the same mesh, if they are newer.
+ * Verifiers know those, and a key that was replaced must not sign again. */
 int jwt_keys_carry_over(struct store *s, struct store *old, bool has_same_passphrase,
                         struct err *err) MUST_USE;

@@ -117,8 +117,6 @@ TEST(only_the_user_of_the_service_may_read_a_token)
     identity_stop(&w);
     w.orders.calls.user = 52002;
     identity_start(&w);
-    CHECK(!exists(&w, VAULT)); /* its ACL named the former user */
-    identity_grant(&w);
     check_access(&w, VAULT, 52002, 4);
     check_still_mounted(mount);
     identity_close(&w);
@@ -168,6 +166,45 @@ TEST(without_a_server_a_token_outlasts_a_restart_and_becomes_a_problem)
     identity_grant(&w);
     CHECK(!has_problem("jwt."));
     check_still_mounted(mount);
+    identity_close(&w);
+}
+
+/* Returns the token that is there when the agent has started, before its loop runs. */
+static struct str reboot(struct identity_world *w, int64_t down_ms)
+{
+    struct err err;
+
+    identity_stop(w);
+    CHECK_INT(file_remove_tree(identity_path(w, JWTS_FOLDER), &err), 0);
+    identity_pass(w, down_ms);
+    w->jwts = jwts_new(&w->state);
+    return text_of(w, VAULT);
+}
+
+TEST(a_boot_brings_back_a_token_unless_it_has_expired_or_was_refused)
+{
+    struct identity_world w;
+    struct str first;
+    struct stat st;
+
+    open_with_tokens(&w);
+    first = text_of(&w, VAULT);
+    CHECK_INT(stat(identity_path(&w, "jwts-01ARZ3NDEKTSV4RRFFQ69G5FAV.json"), &st), 0);
+    CHECK_INT(st.st_mode & 077, 0);
+    CHECK(str_eq(reboot(&w, 59 * MINUTE_MS), first));
+    check_access(&w, VAULT, geteuid(), 4);
+    CHECK_INT(reboot(&w, MINUTE_MS).n, 0);
+    identity_pass(&w, 0);
+    identity_grant(&w);
+    identity_pass(&w, 11 * MINUTE_MS);
+    identity_answer(&w, 403, "");
+    CHECK_INT(reboot(&w, 0).n, 0);
+    identity_pass(&w, 0);
+    identity_grant(&w);
+    w.state.self.service_count = 0; /* the server refuses the service */
+    follow(&w);
+    w.state.self.service_count = 1; /* a new agent does not know that */
+    CHECK_INT(reboot(&w, 0).n, 0);
     identity_close(&w);
 }
 
@@ -299,6 +336,20 @@ TEST(a_token_is_renewed_at_once_only_if_its_key_is_gone)
     identity_grant(&w);
     identity_pass(&w, MINUTE_MS);
     CHECK_INT(w.requests, 2);
+    identity_close(&w);
+}
+
+TEST(a_token_is_renewed_at_once_only_if_the_issuer_has_changed)
+{
+    struct identity_world w;
+
+    open_with_tokens(&w);
+    for (int is_other = 0; is_other <= 1; is_other++) {
+        identity_send_keys(&w, arena_printf(&w.arena, "{\"issuer\":\"https://id.example.com%s\",%s",
+                                            is_other ? "/prod" : "", jwt_world()->jwks.p + 1));
+        identity_pass(&w, 2000);
+        CHECK_INT(w.done != NULL, is_other);
+    }
     identity_close(&w);
 }
 
