@@ -23,7 +23,7 @@ static const char *variable(const char *name)
 }
 
 /* An empty $WEFT_TOKEN counts: a CI job whose secret is missing must not reach another server. */
-bool remote_has_token_variable(void)
+static bool has_token_variable(void)
 {
     return getenv("WEFT_TOKEN") || variable("WEFT_TOKEN_FILE") || variable("WEFT_SERVER");
 }
@@ -32,7 +32,7 @@ bool remote_has_token_variable(void)
 static int choose(const struct args *a, struct arena *arena, const char **name, struct err *err)
 {
     *name = args_text(a, "context", NULL);
-    if (*name || remote_has_token_variable())
+    if (*name || has_token_variable())
         return 0;
     *name = variable("WEFT_CONTEXT");
     if (!*name && variable("WEFT_SOCKET"))
@@ -44,7 +44,7 @@ void remote_warn_of_override(const char *current)
 {
     const char *context = variable("WEFT_CONTEXT"), *name = NULL;
 
-    if (remote_has_token_variable())
+    if (has_token_variable())
         name = getenv("WEFT_TOKEN")          ? "WEFT_TOKEN"
                : variable("WEFT_TOKEN_FILE") ? "WEFT_TOKEN_FILE"
                                              : "WEFT_SERVER";

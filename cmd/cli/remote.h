@@ -19,8 +19,6 @@
 bool remote_is_chosen(const struct args *a, const char *socket_flag);
 /* Print a warning if a variable of the environment takes precedence over the current context. */
 void remote_warn_of_override(const char *current);
-/* Does the environment have a token, which takes precedence over the contexts? */
-bool remote_has_token_variable(void);
 /* Load the context that is chosen. */
 int remote_context(const struct args *a, struct arena *arena, struct context *out,
                    struct err *err) MUST_USE;

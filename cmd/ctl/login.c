@@ -247,30 +247,31 @@ static int log_out(const struct args *a, struct arena *arena, const char **name,
     return strcmp(*name, current) == 0 ? context_set_current(CONTEXT_LOCAL, err) : 0;
 }
 
-/* Revoke the token of the environment. Returns -1 if it is not that of a login, and otherwise an
- * exit code. */
+/* Revoke the token of the environment. Returns an exit code, or -1 if the server says that it is
+ * not of a login. A token that does not work is an error: a job whose login has failed must not end
+ * the context that somebody else has saved. */
 static int revoke_variable(const struct args *a)
 {
     struct call c;
     struct err err;
-    int code = -1;
 
     call_init(&c, a);
     c.socket = call_remote;
-    if (call_send(&c, "DELETE", STR("/v1/login"), JSON, NULL, STR_NONE, &err)) {
-        fprintf(stderr, "weft: warning: the token in the environment was not revoked: %s\n",
-                err.text);
-    } else if (c.status == 200) {
-        if (!output_response(a, &c.body))
-            printf("revoked the credential in the environment\n");
-        code = EXIT_DONE;
-    }
-    return call_done(&c, code);
+    if (call_send(&c, "DELETE", STR("/v1/login"), JSON, NULL, STR_NONE, &err))
+        return call_done(&c, command_failed(&err));
+    if (c.status == 409)
+        return call_done(&c, -1);
+    if (c.status != 200)
+        return call_done(&c, call_refused(&c));
+    if (!output_response(a, &c.body))
+        printf("revoked the credential in the environment\n");
+    return call_done(&c, EXIT_DONE);
 }
 
 static int logout_run(const struct args *a)
 {
-    const int code = a->rest_count == 0 && remote_has_token_variable() ? revoke_variable(a) : -1;
+    const bool has_token = getenv("WEFT_TOKEN") || str_from(getenv("WEFT_TOKEN_FILE")).n > 0;
+    const int code = a->rest_count == 0 && has_token ? revoke_variable(a) : -1;
 
     if (code >= 0)
         return code;

@@ -183,12 +183,13 @@ def test_a_job_leaves_no_credential_and_is_in_the_audit_log(s, name):
     assert "the chain is whole" in must(s.control.weft("get", "audit", "--verify"))
 
 
-def test_a_job_that_saves_its_login_is_warned(s):
+def test_a_job_that_saves_its_login_is_warned_and_no_other_job_ends_it(s):
     env = {**s.env("gitlab"), "CI": "true"}
     flags = "--provider", "gitlab", "--id-token-command", 'curl -fsS "$MOCK/?aud=weft-prod&project=123456"'
     done = s.laptop.weft("login", s.address, *flags, env=env)
     assert done.returncode == 0 and "use --token-only" in done.stderr
-    must(s.laptop.weft("logout", env=env))
+    assert s.laptop.weft("logout", env={**env, "WEFT_TOKEN": ""}).returncode == 6  # a job whose login has failed
+    assert "removed the context" in must(s.laptop.weft("logout", env=env))
 
 
 def test_the_replacement_of_a_stopped_machine_joins_a_full_group(s):
