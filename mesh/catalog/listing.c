@@ -59,6 +59,7 @@ static void write_instance(const struct workload *w, bool has_others, struct jso
     json_str(json, "host", w->host.n ? w->host : w->name);
     json_cstr(json, "address", addr_format_ip(&w->address, text));
     json_flag(json, "critical", w->withdrawn.n || (w->is_last_resort && has_others));
+    json_flag(json, "unchecked", str_eq(w->withdrawn, STR(WITHDRAWN_UNCHECKED)));
     if (w->consul.n) {
         json_str(json, "consul", w->consul);
     } else {
@@ -198,6 +199,7 @@ static void read_instance(const struct node *n, struct arena *nodes, struct list
         read_consul(consul, a, &one);
     if (node_is_true(n, "critical"))
         one.status = LISTED_CRITICAL;
+    one.is_unchecked = node_is_true(n, "unchecked");
     l->instances[l->count++] = one;
 }
 

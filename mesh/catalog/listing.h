@@ -30,6 +30,7 @@ struct listed_instance {
     struct str meta, tagged_addresses; /* JSON objects; the latter may be empty */
     uint32_t passing_weight, warning_weight;
     bool has_tag_override;
+    bool is_unchecked; /* it is critical only because no check has passed yet */
     enum listed_status status;
 };
 

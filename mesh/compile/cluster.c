@@ -448,9 +448,10 @@ void compile_inbound_cluster(struct compiler *b, const struct inbound *in, struc
     c->protocol = app_protocol_of(in->protocol);
     c->http = compile_http_of(in->protocol);
     c->local = in->app;
+    /* A registration by Consul's API says where a program is, and opens it at no other address. */
     c->keeps_destination = !in->listen.family && in->app.port == in->port &&
                            !addr_is_loopback(&in->app) &&
-                           addr_same_ip(&in->app, model_local_address(b->self));
+                           addr_same_ip(&in->app, s->consul.n ? &s->app : model_local_address(b->self));
     c->local_socket = arena_str(&c->part.arena, in->app_socket);
     apply_pool(c, in->pool ? in->pool : compile_own_pool(b, in));
     if (in->offered)

@@ -197,10 +197,11 @@ def test_a_previous_consul_gets_the_writes_and_adds_its_instances(fleet):
     host = fleet.host("moving")
     host.settings(consul_api=f"127.0.0.1:{WEFT}", consul_previous=f"127.0.0.1:{CONSUL}").join(services="web,db,cache")
     assert ids(host, "web?wait=200ms") == 500
-    put(host, "service/register", {"Name": "cache", "Port": 6379})
+    put(host, "service/register", {"Name": "cache", "Port": 6379, "Check": {"TTL": "1h"}})
     wait_until("status says so", lambda: "consul_previous" in host.weft("status").stdout)
     host.app("consul", CONSUL, "-c", STAND_IN)
     wait_until("the write is repeated", lambda: '"cache"' in host.apps["consul"].text())
+    assert '"Status":"warning"' in host.apps["consul"].text()
     assert ids(host) == ["old", "web1", "web2"]
     assert call(host, "kv/key") == (200, "7", "value")
     assert call(host, "health/service/secret")[::2] == (403, "denied")
@@ -236,6 +237,8 @@ class Consul(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         if self.path.endswith("/datacenters"):
             return self.send(200, '["dc1"]')
+        if self.path.endswith("/agent/checks"):
+            return self.send(200, '{"service:cache": {"Status": "warning"}}')
         self.send(*(403, "denied") if "secret" in self.path else (200, "value" if "/kv/" in self.path else OLD))
     def do_PUT(self):
         body = self.rfile.read(int(self.headers["content-length"] or 0))

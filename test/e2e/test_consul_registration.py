@@ -83,6 +83,22 @@ def test_a_task_is_guarded_until_it_has_stopped_and_its_port_is_reused(m):
     assert stranger.http(direct, timeout=2).status == 0
 
 
+def test_a_registration_opens_no_program_at_another_address(m):
+    """In a namespace that is not STRICT."""
+    host, stranger = m.host("several").settings(consul_api=ADDRESS).join(), m["stranger"]
+    places = {"alpha": ("10.77.0.101", 8080), "beta": ("10.77.0.102", 8080), "admin": ("127.0.0.1", 8081)}
+    host.run("ip address add 10.77.0.101/24 dev eth0; ip address add 10.77.0.102/24 dev eth0")
+    for name, (address, port) in places.items():
+        host.app(name, port, APP, NAME=name, BIND=address)
+        assert put(host, "agent/service/register", {"Name": name, "Address": address, "Port": port}).status == 200
+    for caller in (m["shop"], host):
+        m.wait_apps(caller, "http://alpha.default:8080/", "alpha")
+    for caller in (stranger, m["shop"], host):
+        for name in ("alpha", "beta"):
+            m.wait_apps(caller, f"http://{places[name][0]}:8080/", name)
+        assert 200 not in [caller.http(f"http://{host.ip4}:{port}/").status for port in (8080, 8081)]
+
+
 def test_only_this_host_reads_and_only_its_listed_users_write(m):
     node = m["node"]
 

@@ -121,7 +121,7 @@ static void write_check_row(struct answering *x, const struct listed_instance *o
     json_strf(w, "Name", "Service '%.*s' check", STR_ARG(one->name));
     json_cstr(w, "Status", statuses[one->status]);
     json_cstr(w, "Notes", "");
-    json_cstr(w, "Output", "");
+    json_cstr(w, "Output", one->is_unchecked ? WITHDRAWN_UNCHECKED : "");
     json_str(w, "ServiceID", one->id);
     json_str(w, "ServiceName", one->name);
     json_strs(w, "ServiceTags", one->tags, one->tag_count);
@@ -455,7 +455,9 @@ static void merge_checks(struct node *row, const struct node *ours, struct arena
         checks->first = checks->last = NULL;
         checks->count = 0;
     }
-    if (checks->count == 0 || (is_passing(row) && !is_passing(ours)))
+    /* An instance that has just moved in has passed its checks only at Consul. */
+    if (checks->count == 0 || (is_passing(row) && !is_passing(ours) &&
+                               !str_eq(node_text(own->first, "Output"), STR(WITHDRAWN_UNCHECKED))))
         node_append(checks, node_copy(a, own->first));
 }
 

@@ -66,7 +66,8 @@ static bool is_own_name(const struct agent_state *a, struct str name)
     return str_eq_nocase(name, own) || str_eq_nocase(name, str_from(a->member.name));
 }
 
-/* Return where the service listens, or no address if that is not on this host. */
+/* Return where the service listens, or no address if that is not on this host. A loopback address
+ * has the port 0, because a registration must not open it to other hosts. */
 static struct addr find_on_host(const struct agent_state *a, const struct service_definition *s)
 {
     const struct addr *host = model_local_address(&a->self);
@@ -83,7 +84,7 @@ static struct addr find_on_host(const struct agent_state *a, const struct servic
     } else if (!addr_same_ip(&at, host) && !local_address_exists(&at)) {
         return (struct addr){0};
     }
-    at.port = s->port;
+    at.port = addr_is_loopback(&at) && !addr_same_ip(&at, host) ? 0 : s->port;
     return at;
 }
 
@@ -128,6 +129,8 @@ static struct str why_listed(const struct plan *plans, size_t count,
         return STR("it has no port");
     if (!x->app.family)
         return STR("its address is not this host's");
+    if (!x->app.port)
+        return STR("its address is a loopback address");
     owner = find_owner(plans, count, x);
     if (owner == x)
         return STR_NONE;

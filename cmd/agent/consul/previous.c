@@ -1,6 +1,7 @@
 #include "cmd/agent/consul/previous.h"
 
 #include "cmd/agent/consul/answers.h"
+#include "cmd/agent/consul/definition.h"
 #include "mesh/base/mem.h"
 #include "mesh/format/json.h"
 #include "mesh/os/problems.h"
@@ -18,6 +19,7 @@ struct queued_write {
     struct list_node link;
     struct arena arena;
     struct fetch_request request;
+    bool lacks_statuses; /* a registration, for whose checks Consul has not been asked yet */
 };
 
 struct previous_consul {
@@ -126,11 +128,15 @@ static void drop_first(struct previous_consul *p)
     p->queued--;
 }
 
+static bool is_registration(const struct fetch_request *request)
+{
+    return str_ends(http_path_only(request->path), STR("/register"));
+}
+
 /* Consul also refuses to remove or update what it does not have, which does no harm. */
 static bool is_harmful(const struct fetch_request *request, unsigned status)
 {
-    return status == 403 ||
-           (status >= 300 && str_ends(http_path_only(request->path), STR("/register")));
+    return status == 403 || (status >= 300 && is_registration(request));
 }
 
 static void check_datacenter(struct previous_consul *p, struct str answer)
@@ -172,14 +178,76 @@ static void on_repeated(void *arg, const struct fetch_answer *answer, const stru
     task_wake(&p->task, NOTE_SEND);
 }
 
+/* Set Status in the definition of a check, which is `root` or below it, if Consul has the check. */
+static void copy_status(struct node *root, const struct check_definition *d,
+                        const struct node *known, struct arena *a)
+{
+    const struct str status = node_text(node_get(known, d->id), "Status");
+    struct node *check = d->node == root ? root : d->node->parent->first;
+
+    while (check != d->node)
+        check = check->next;
+    if (status.n && !consul_member(check, "Status"))
+        node_set(check, STR("Status"), node_string(a, status));
+}
+
+/* Consul would publish a check that is registered again as critical for a moment. */
+static void copy_statuses(struct queued_write *w, struct str answer)
+{
+    struct service_definition s = {0};
+    struct check_definition one;
+    struct node *root, *known;
+    struct err ignored; /* the request then goes as it is */
+    struct arena a;
+    struct buf body;
+
+    arena_init(&a);
+    buf_init(&body, SIZE_MAX);
+    if (json_read(answer, &a, &known, &ignored) == 0 &&
+        json_read(w->request.body, &a, &root, &ignored) == 0) {
+        if (check_definition_read(root, STR_NONE, &a, &one, &ignored) == 0)
+            copy_status(root, &one, known, &a);
+        else if (service_definition_read(root, &a, &s, &ignored))
+            s.check_count = 0;
+        for (size_t i = 0; i < s.check_count; i++)
+            copy_status(root, &s.checks[i], known, &a);
+        json_write(root, 0, &body);
+        w->request.body = arena_str(&w->arena, buf_str(&body));
+    }
+    buf_done(&body);
+    arena_done(&a);
+}
+
+static void on_statuses(void *arg, const struct fetch_answer *answer, const struct err *err)
+{
+    struct previous_consul *p = arg;
+
+    p->sending = NULL;
+    previous_report(p, err ? err->text : NULL);
+    if (!err) {
+        copy_statuses(first_write(p), answer->body);
+        first_write(p)->lacks_statuses = false;
+    }
+    timer_in(&p->retry, err ? PREVIOUS_RETRY_MS : 0);
+}
+
 static void send_next(struct task *t, unsigned notes)
 {
     struct previous_consul *p = CONTAINER(t, struct previous_consul, task);
+    struct fetch_request request;
 
     (void)notes;
     timer_stop(&p->retry);
-    if (!p->sending && p->queued > 0)
-        p->sending = fetch_start(p->agent->loop, &first_write(p)->request, on_repeated, p);
+    if (p->sending || p->queued == 0)
+        return;
+    request = first_write(p)->request;
+    if (first_write(p)->lacks_statuses) {
+        request.method = STR("GET");
+        request.path = STR("/v1/agent/checks");
+        request.body = STR_NONE;
+    }
+    p->sending = fetch_start(p->agent->loop, &request,
+                             first_write(p)->lacks_statuses ? on_statuses : on_repeated, p);
 }
 
 /* Append an empty request to the queue, unless that is full. */
@@ -205,8 +273,10 @@ void previous_repeat(struct previous_consul *p, const struct serve_request *r)
 {
     struct queued_write *w = enqueue(p);
 
-    if (w)
-        w->request = request_of(p, r, r->head->path, &w->arena);
+    if (!w)
+        return;
+    w->request = request_of(p, r, r->head->path, &w->arena);
+    w->lacks_statuses = is_registration(&w->request);
 }
 
 void previous_set_maintenance(struct previous_consul *p, struct str id, bool is_on)

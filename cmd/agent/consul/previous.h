@@ -4,7 +4,7 @@
  * Hosts that have moved get what either catalog has (reader.c).
  *
  * Flow:      writes are repeated in their order, each until Consul answers. A request carries the
- *            client's token.
+ *            client's token. A check that Consul has already is repeated with its status there.
  * Errors:    no answer, a refused registration, a full queue and another name of the datacenter are
  *            problems of `weft status`.
  * Threads:   the control thread.

@@ -72,6 +72,9 @@ static void write_services(struct link *l, bool serves, struct json_writer *w)
             s.other_addresses = l->agent->self.addresses;
             s.other_address_count = l->agent->self.address_count;
         }
+        /* Calls to such a service keep their destination, so callers must dial its address. */
+        if (s.consul.n && s.port && !addr_same_ip(&s.app, model_local_address(&l->agent->self)))
+            s.listen = s.app;
         sync_write_registration(&s, json_slot(w, NULL));
     }
     for (size_t i = 0; i < l->agent->listed_count; i++) {

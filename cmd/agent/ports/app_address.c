@@ -51,6 +51,8 @@ void app_address_check(const struct local_service *s, const char *state_dir, boo
         return;
     addr_format_ip(&search.found, ip);
     where = added_has(state_dir, s) ? "by repeating weft service add on its host" : "in services.d";
+    if (s->consul.n)
+        where = "in its registration";
     if (addr_is_loopback(&search.found))
         problems_add(p, PROBLEM_LOOPBACK_ONLY,
                      FAILURE "the loopback address %s: " REMEDY "; either opens it to other hosts, "

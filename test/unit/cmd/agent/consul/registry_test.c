@@ -213,6 +213,8 @@ TEST(each_instance_becomes_a_service_or_is_only_listed)
         {"{'Name':'web','Port':8080,'Address':'node1.example.com'}", NULL, "web:8080"},
         {"{'Name':'web','Port':8080,'Address':'192.0.2.1'}", NULL, "(web)"},
         {"{'Name':'web','Port':8080,'Address':'other.example.com'}", NULL, "(web)"},
+        {"{'Name':'web','Port':8080,'Address':'127.0.0.1'}", NULL, "(web)"},
+        {"{'Name':'web','Port':8080,'Address':'localhost'}", NULL, "(web)"},
         {"{'Name':'web'}", NULL, "(web)"},
         {"{'Name':'ssh','Port':22}", NULL, "(ssh)"},
         {"{'ID':'_nomad-client-x','Name':'nomad-client','Port':4646}", NULL, "(nomad-client)"},
