@@ -297,6 +297,8 @@ static void give_names(struct listings *all)
         struct listing *l = e->value;
         const struct listing *rival = map_get(&strongest, l->name);
 
+        if (rival && rival->count > 0 && l->count > 0)
+            all->shared_name = l->name;
         if (!rival || claim_of(all, l) > claim_of(all, rival)) {
             map_put(&strongest, l->name, l);
             map_put(&all->by_name, l->name, l);

@@ -50,6 +50,7 @@ struct listings {
     struct map by_key; /* key of the resource -> struct listing *, a reference each */
     /* NAME -> the listing that NAME.mesh would mean, in the order of the keys */
     struct map by_name;
+    struct str shared_name; /* one that has instances in several namespaces, or empty */
 };
 
 /* ---- the server ---- */

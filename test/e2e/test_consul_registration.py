@@ -98,6 +98,9 @@ def test_a_registration_opens_no_program_at_another_address(m):
             m.wait_apps(caller, f"http://{places[name][0]}:8080/", name)
         assert 200 not in [caller.http(f"http://{host.ip4}:{port}/").status for port in (8080, 8081)]
 
+    register_task(m["node"], "alpha", 25030)
+    wait_until("a note", lambda: any("alpha has instances in several" in note for note in host.status()["notes"]))
+
 
 def test_only_this_host_reads_and_only_its_listed_users_write(m):
     node = m["node"]

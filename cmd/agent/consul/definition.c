@@ -496,8 +496,9 @@ int service_definition_read(const struct node *n, struct arena *a, struct servic
     s.allocation = allocation_of(s.id);
     s.is_nomad_agent =
         str_starts(s.id, STR("_nomad-server-")) || str_starts(s.id, STR("_nomad-client-"));
+    s.has_task_port = !s.service_port && s.allocation.n && port >= DYNAMIC_PORT_FIRST;
     if (!s.service_port)
-        s.service_port = s.allocation.n && port >= DYNAMIC_PORT_FIRST ? TASK_SERVICE_PORT : s.port;
+        s.service_port = s.has_task_port ? TASK_SERVICE_PORT : s.port;
     *out = s;
     return 0;
 }

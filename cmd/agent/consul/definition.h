@@ -47,6 +47,7 @@ struct service_definition {
     struct str ns, protocol; /* from Meta, like the next two; empty if absent */
     struct labels labels;
     uint16_t service_port; /* with its default */
+    bool has_task_port;    /* that is the default for a task's dynamic port */
 };
 
 int service_definition_read(const struct node *n, struct arena *a, struct service_definition *out,

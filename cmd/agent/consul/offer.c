@@ -28,6 +28,7 @@
 struct plan {
     struct consul_instance *instance;
     struct str ns, protocol;
+    uint16_t service_port;
     struct str listed; /* why it has no port in the mesh; empty: it has one */
     struct caller_key calls;
 };
@@ -137,6 +138,36 @@ static struct str why_listed(const struct plan *plans, size_t count,
     return arena_printf(a, "service %.*s has its port", STR_ARG(owner->service.mesh_name));
 }
 
+/* Rank a port of a task as the one that its name means. Nomad ends an ID with the port's label. */
+static int compare_ports(const struct service_definition *x, const struct service_definition *y)
+{
+    const bool is_http[] = {str_ends(x->id, STR("-http")), str_ends(y->id, STR("-http"))};
+    const bool is_metrics[] = {str_ends(x->id, STR("metrics")), str_ends(y->id, STR("metrics"))};
+
+    if (is_http[0] != is_http[1])
+        return is_http[0] ? -1 : 1;
+    if (is_metrics[0] != is_metrics[1])
+        return is_metrics[0] ? 1 : -1;
+    return strcmp(str_cstr(x->id), str_cstr(y->id));
+}
+
+/* The further dynamic ports that an allocation registers under one name follow the first. */
+static uint16_t choose_service_port(const struct plan *plans, size_t count, const struct plan *p)
+{
+    const struct service_definition *own = &p->instance->service;
+    uint16_t port = own->service_port;
+
+    for (const struct plan *other = plans; own->has_task_port && other < plans + count; other++) {
+        const struct service_definition *s = &other->instance->service;
+
+        if (s->has_task_port && !other->listed.n && str_eq(s->allocation, own->allocation) &&
+            str_eq(s->mesh_name, own->mesh_name) && compare_ports(s, own) < 0 &&
+            (!other->instance->leaving_ms || p->instance->leaving_ms))
+            port++;
+    }
+    return port;
+}
+
 /* The instances on a host must agree about the protocol of a port, so the newest decides. */
 static struct str choose_protocol(const struct plan *plans, size_t count, const struct plan *p)
 {
@@ -147,7 +178,7 @@ static struct str choose_protocol(const struct plan *plans, size_t count, const 
         const struct service_definition *s = &other->instance->service;
 
         if (!other->listed.n && str_eq(other->ns, p->ns) && str_eq(s->mesh_name, own->mesh_name) &&
-            s->service_port == own->service_port)
+            other->service_port == p->service_port)
             protocol = s->protocol;
     }
     return protocol;
@@ -291,6 +322,8 @@ static struct plan *make_plans(const struct consul_offer *o, const struct consul
     has_units = has_allocations && !owner_why_no_units();
     for (struct plan *p = plans; p < end; p++)
         p->listed = why_listed(plans, r->count, p->instance, a);
+    for (struct plan *p = plans; p < end; p++)
+        p->service_port = choose_service_port(plans, r->count, p);
     for (struct plan *p = plans; p < end; p++) {
         p->protocol = choose_protocol(plans, r->count, p);
         if (p->instance->service.allocation.n)
@@ -318,9 +351,9 @@ static void write_section(const struct plan *p, bool has_port, struct buf *out)
     if (!has_port)
         return;
     buf_printf(out, "instance = %s\naddress = %s\nport = %u\nservice_port = %u\n", x->name,
-               addr_format_ip(&x->app, text), s->port, s->service_port);
-    if (s->port >= DYNAMIC_PORT_FIRST && s->port != s->service_port)
-        buf_printf(out, "label." NAMED_PORT_LABEL " = %u\n", s->service_port);
+               addr_format_ip(&x->app, text), s->port, p->service_port);
+    if (s->port >= DYNAMIC_PORT_FIRST && s->port != p->service_port)
+        buf_printf(out, "label." NAMED_PORT_LABEL " = %u\n", p->service_port);
     if (p->protocol.n)
         buf_printf(out, "protocol = %.*s\n", STR_ARG(p->protocol));
 }

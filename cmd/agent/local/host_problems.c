@@ -26,6 +26,7 @@
 #include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/state_file.h"
 #include "cmd/agent/state/uplink.h"
+#include "mesh/catalog/listing.h"
 #include "mesh/format/findings.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/port_holder.h"
@@ -94,6 +95,19 @@ static void check_callers(const struct agent_parts *a, struct problems *p)
                          "%.*s calls without the identity of service %.*s/%.*s, because %s",
                          STR_ARG(s->calls.unit), STR_ARG(s->ns), STR_ARG(s->name), why);
     }
+}
+
+/* Consul has one catalog, so its clients expect all instances of a name. */
+static void note_shared_name(const struct agent_parts *a, struct problems *p)
+{
+    const struct listings *all = a->state->listings;
+
+    if (all && all->shared_name.n)
+        problems_note(p,
+                      "%.*s has instances in several namespaces, and Consul's clients get those of "
+                      "one at most: if it is one service, register it everywhere with the same "
+                      "meta key weft_namespace",
+                      STR_ARG(all->shared_name));
 }
 
 static void check_resolved(const struct agent_parts *a, struct problems *p)
@@ -363,6 +377,7 @@ void host_problems(const struct agent_parts *a, struct problems *p)
     container_services_problems(a->container_services, p);
     container_guard_problems(a->container_guard, p);
     consul_problems(a->consul, p);
+    note_shared_name(a, p);
     firewall_gate_problems(a->firewall_gate, p);
     firewall_level_problems(a->state, p);
     coverage_problems(a->state->coverage, p);

@@ -261,6 +261,20 @@ TEST(a_task_has_the_same_labels_at_any_port_and_the_newest_protocol)
     host_done(&h);
 }
 
+TEST(a_name_with_several_dynamic_ports_means_one_of_them)
+{
+    struct host h;
+
+    host_init(&h);
+    add(&h, "{'ID':'_nomad-task-" OLD "-web-metrics','Name':'web','Port':20001}");
+    add(&h, "{'ID':'_nomad-task-" OLD "-web-http','Name':'web','Port':20002}");
+    add(&h, "{'ID':'_nomad-task-" OLD "-web-admin','Name':'web','Port':20003}");
+    CHECK_INT(h.state.local.services[0].service_port, 82);
+    CHECK_INT(h.state.local.services[1].service_port, 80);
+    CHECK_INT(h.state.local.services[2].service_port, 81);
+    host_done(&h);
+}
+
 TEST(the_pattern_of_an_allocation_names_only_its_groups)
 {
     const struct str pattern = STR(OLD ".*.scope docker-0123456789ab*.scope");
