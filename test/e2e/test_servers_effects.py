@@ -128,6 +128,13 @@ def host(servers):
     forget(servers, h)
 
 
+def test_a_request_that_revokes_its_own_credential_is_answered_at_every_server(servers):
+    for server in servers:
+        token = weft(server, "operator", "create", "leaver", "--role", "admin").strip()
+        env = {"WEFT_TOKEN": token, "WEFT_SERVER": server.address}
+        weft(server, "operator", "revoke", "leaver", env=env, says="revoked 1 credential")
+
+
 def test_a_host_that_moves_causes_no_write_and_is_sent_nothing(servers, host):
     one, other = servers.followers()
     apply(one, entry("constant"))

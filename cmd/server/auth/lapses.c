@@ -16,9 +16,12 @@ struct lapses {
     struct timer timer;
 };
 
+/* Has the credential of an open request ended? A DELETE is left alone: it may be what has revoked
+ * the credential, while the writer's response is still on its way to this server. */
 static bool has_lapsed(void *arg, const struct serve_request *r)
 {
-    return role_has_token(r) && caller_of(arg, r).role == ROLE_NONE;
+    return !str_eq(r->method, STR("DELETE")) && role_has_token(r) &&
+           caller_of(arg, r).role == ROLE_NONE;
 }
 
 static void wait_for_expiry(struct lapses *l)
