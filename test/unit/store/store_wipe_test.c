@@ -47,9 +47,11 @@ static bool heap_has_mark(void)
 
 TEST(a_closed_store_leaves_no_value_in_memory)
 {
-    struct world w = world_open();
     char value[10000] = "";
+    struct world w;
 
+    (void)mallopt(M_PERTURB, 0); /* it would overwrite what weft has failed to wipe */
+    w = world_open();
     for (size_t n = MARK_RUN; n < sizeof(value); n *= 2) {
         memset(value, MARK, n);
         world_put(&w, "/key", value);

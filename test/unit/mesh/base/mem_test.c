@@ -55,6 +55,7 @@ TEST(arenas_are_wiped_when_freed)
     uintptr_t address;
     struct arena a;
 
+    (void)mallopt(M_PERTURB, 0); /* it would overwrite what weft has failed to wipe */
     arena_init(&a);
     address = (uintptr_t)arena_str(&a, STR(SECRET)).p;
     CHECK(secret_remains(address));
