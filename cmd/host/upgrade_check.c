@@ -42,7 +42,8 @@ static void note_version(struct check *c, struct str version)
         c->from = version;
 }
 
-static bool names_callers(const struct args *args, struct arena *a)
+/* Append an item for each service that this host declares. */
+static void add_local_services(const struct args *args, struct node *list, struct arena *a)
 {
     static const struct addr some_host = {.family = 4, .ip = {192, 0, 2, 1}};
     const char *config_dir = args_path(args, "config-dir", "WEFT_CONFIG_DIR", CONFIG_DIR);
@@ -52,17 +53,24 @@ static bool names_callers(const struct args *args, struct arena *a)
     struct local_set set;
     struct findings f;
     struct err ignored;
-    bool names = false;
 
     if (agent_settings_read(config_dir, state_dir, SOCKET_PATH, NULL, &settings, &ignored))
-        return false;
+        return;
     findings_init(&f, a);
     if (services_read(config_dir, &settings, &some_host, a, &set, &f) == 0) {
-        for (size_t i = 0; i < set.service_count; i++)
-            names = names || set.services[i].calls.is_set;
+        for (size_t i = 0; i < set.service_count; i++) {
+            const struct local_service *s = &set.services[i];
+            struct node *item = node_new(a, NODE_MAP);
+
+            node_set(item, STR("namespace"), node_string(a, s->ns));
+            node_set(item, STR("name"), node_string(a, s->name));
+            node_set(item, STR("protocol"), node_string(a, s->protocol));
+            node_set(item, STR("user"), node_string(a, s->calls.user_name));
+            node_set(item, STR("unit"), node_string(a, s->calls.unit));
+            node_append(list, node_copy(a, item));
+        }
     }
     agent_settings_done(&settings);
-    return names;
 }
 
 static bool has_saved_rules(void)
@@ -84,12 +92,13 @@ static void read_machine(struct check *c, bool is_host)
     struct node *machine = node_new(a, NODE_MAP);
 
     if (is_host) {
-        node_set(machine, STR("namesCallers"), node_bool(a, names_callers(c->call.args, a)));
         node_set(machine, STR("hasSavedRules"), node_bool(a, has_saved_rules()));
         node_set(machine, STR("runsContainers"),
                  node_bool(a, file_exists("/run/docker.sock") || file_exists("/run/libpod")));
     }
     add_single(c, "machine", machine);
+    if (is_host)
+        add_local_services(c->call.args, node_get(c->facts, STR("machine")), a);
 }
 
 static void mark_namesakes(struct check *c)
@@ -176,6 +185,7 @@ static struct node *find_steps(struct check *c)
 {
     static const char *const effects[] = {[UPGRADE_OUTAGE] = "outage",
                                           [UPGRADE_ACTION] = "action",
+                                          [UPGRADE_AFTER] = "after",
                                           [UPGRADE_CHANGE] = "change",
                                           [UPGRADE_LEVEL] = "level"};
     struct arena *a = &c->call.arena;
@@ -249,7 +259,7 @@ static void print_text(const struct check *c, const struct node *items)
     struct screen_page page;
     size_t shown;
 
-    screen_page_begin(&page, false);
+    screen_page_begin(&page, true);
     printf("%s runs release %.*s. %s\n", has_mesh ? "The oldest part of this mesh" : "This host",
            STR_ARG(c->from), items->first ? "These steps concern it." : "No step concerns it.");
     if (version_compare(c->from, STR(OLDEST_KNOWN)) < 0)
@@ -261,17 +271,23 @@ static void print_text(const struct check *c, const struct node *items)
     else if (!has_mesh)
         printf("For the steps of the whole mesh, run weft upgrade check on the server.\n");
     shown = print_group(items, "Calls can fail", true, "outage");
-    shown += print_group(items, "To do", true, "action");
-    shown +=
-        print_group(items, "weft cannot see whether these apply; calls can fail", false, "outage");
-    shown += print_group(items, "weft cannot see whether these need to be done", false, "action");
+    shown += print_group(items, "Calls can fail, if the answer is yes", false, "outage");
+    shown += print_group(items, "Before or during the upgrade", true, "action");
+    shown += print_group(items, "After the upgrade; the running release does not know these", true,
+                         "after");
     shown += print_group(items, "Changes", true, "change");
-    shown += print_group(items, "Only when you raise the compatibility level", true, "level");
-    if (args_has(c->call.args, "all"))
-        shown += print_group(items, "Changes that may concern you", false, "change level");
+    shown += print_group(items, "Later, when you raise the compatibility level", true, "level");
+    if (args_has(c->call.args, "all")) {
+        shown += print_group(items, "Before or during the upgrade, if the answer is yes", false,
+                             "action");
+        shown += print_group(items, "After the upgrade, if the answer is yes", false, "after");
+        shown += print_group(items, "Changes, if the answer is yes", false, "change level");
+    }
     if (shown < items->count)
-        printf("\n%zu further changes may concern you: weft upgrade check --all\n",
-               items->count - shown);
+        printf(
+            "\n%zu further steps depend on your hosts, scripts and monitoring: weft upgrade check "
+            "--all lists them.\n",
+            items->count - shown);
     screen_page_end(&page, 2);
 }
 
@@ -314,7 +330,7 @@ static int check_run(const struct args *a)
 
 static const struct flag flags[] = {
     {"all", 0, FLAG_SWITCH, NULL,
-     "Also list the changes of which weft cannot see whether they apply."},
+     "Also list the steps of which weft cannot see whether they apply."},
     JSON_FLAG,
     CALL_SOCKET_FLAG,
 };

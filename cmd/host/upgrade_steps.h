@@ -6,7 +6,13 @@
 
 #include "mesh/format/node.h"
 
-enum upgrade_weight { UPGRADE_OUTAGE, UPGRADE_ACTION, UPGRADE_CHANGE, UPGRADE_LEVEL };
+enum upgrade_weight {
+    UPGRADE_OUTAGE,
+    UPGRADE_ACTION,
+    UPGRADE_AFTER,
+    UPGRADE_CHANGE,
+    UPGRADE_LEVEL
+};
 
 struct upgrade_condition {
     bool is_known; /* its query decides it, and can not only rule it out */

@@ -191,7 +191,7 @@ def test_the_new_program_lists_the_steps_that_concern_a_mesh_of_the_last_release
         web = m.host("web").service("web", 8080, protocol="http").join()
         plain = certain(c, 0)
         assert "Always" in plain and not any(plain.values())
-        assert "Calls can fail" not in check(c, 0) and len(check(c, 0, "--all")) > len(check(c, 0))
+        assert "Calls can fail:" not in check(c, 0) and len(check(c, 0, "--all")) > len(check(c, 0))
         assert "run_as" not in str(certain(web, 0)) and "on the server" in check(web, 0)
 
         api = m.host("api").service("api", 9000, protocol="grpc-web", run_as="nobody").join()
@@ -204,4 +204,5 @@ def test_the_new_program_lists_the_steps_that_concern_a_mesh_of_the_last_release
         assert found["The mesh has an ALLOW policy"] == ["AuthorizationPolicy default/a"]
         assert "Gateway" not in str(found) and m.revision() == revision
         assert "Calls can fail:\n- A port has the protocol GRPC-WEB (default/api)." in check(c, 1)
-        assert "A service sets run_as or unit" in certain(api, 1)
+        assert certain(api, 1) == {"A port has the protocol GRPC-WEB": ["default/api"]}
+        assert "keep_backups" in check(c, 1).partition("After the upgrade")[2]

@@ -10,7 +10,13 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 PAGE = ROOT / "docs/changelog.md"
 TABLE = ROOT / "cmd/host/upgrade_steps.def"
-WEIGHTS = {"OUTAGE": "**Calls can fail.** ", "ACTION": "**To do.** ", "CHANGE": "", "LEVEL": "**With the level.** "}
+WEIGHTS = {
+    "OUTAGE": "**Calls can fail.** ",
+    "ACTION": "**Before or during the upgrade.** ",
+    "AFTER": "**After the upgrade.** ",
+    "CHANGE": "",
+    "LEVEL": "**With the level.** ",
+}
 STRING = r'"(?:\\.|[^"\\])*"'
 MARKED = re.compile(r"(?ms)^(<!-- steps (\S+) -->\n).*?^(?=<!-- end -->)")
 
