@@ -333,8 +333,8 @@ const struct command agent_commands[] = {
      "Stops and disables the agent, has the server remove the host and revoke its certificates, removes the agent's rules,\n"
      "and deletes its keys and state. The host's programs are then reached directly: guarded ports are open. agent.ini and\n"
      "the services stay, for a later weft join. To let long requests end first, run weft drain --all.\n\n"
-     "It warns if no other host serves a service that was called in the last week. At a terminal it then asks whether to go\n"
-     "on, unless --yes or --force is given.",
+     "It warns if no other host serves a service that was called in the last week. If its input is a terminal, it then asks\n"
+     "whether to go on, unless --yes, --force or -o json is given. Through ssh, use ssh -t to be asked.",
      leave_flags, COUNT(leave_flags), 0, 0, leave_run},
     {"agent run", "[flags]", "Run the data plane of this host in the foreground.",
      "Services are read from CONFIG/services.d/NAME.ini, and again on SIGHUP:\n\n"

@@ -10,6 +10,7 @@
 #include "mesh/format/json.h"
 #include "proxy/rpc/fetch.h"
 
+#define QUESTION      "This host has the last instance of a service in use. Leave anyway? [y/N] "
 #define AGENT_MS      5000
 #define CALLERS_SHOWN 3u
 #define ANSWER_BYTES  16
@@ -60,7 +61,7 @@ static struct str user_of(const struct node *row, const struct node *service, st
                                    arena_printf(a, "%.*s.%.*s.", STR_ARG(name),
                                                 STR_ARG(node_text(service, "namespace")))))
         return STR_NONE;
-    if (caller.n)
+    if (caller.n && !str_starts(caller, STR("host-"))) /* that is an ID */
         return caller;
     return address.n ? address : STR("clients outside the mesh");
 }
@@ -97,7 +98,7 @@ static bool warn_if_in_use(const struct node *service, const struct node *counts
 static bool is_attended(const struct args *a)
 {
     return !args_has(a, "yes") && !args_has(a, "force") && !output_is_json(a) &&
-           isatty(STDIN_FILENO) && isatty(STDOUT_FILENO) && isatty(STDERR_FILENO);
+           isatty(STDIN_FILENO);
 }
 
 int leave_question_ask(const struct args *a, const struct node *preview, struct arena *arena,
@@ -112,7 +113,9 @@ int leave_question_ask(const struct args *a, const struct node *preview, struct 
         is_in_use |= warn_if_in_use(n, counts, arena);
     if (!is_in_use || !is_attended(a))
         return 0;
-    fprintf(stderr, "These calls will fail. Leave anyway? [y/N] ");
+    /* The output may be redirected, so the question goes to the terminal that answers it. */
+    if (dprintf(STDIN_FILENO, QUESTION) < 0)
+        fputs(QUESTION, stderr);
     if (fgets(answer, sizeof(answer), stdin) &&
         str_has_word(STR("y Y yes Yes YES"), str_trim(str_from(answer))) &&
         str_trim(str_from(answer)).n > 0)
