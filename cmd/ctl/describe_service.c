@@ -3,6 +3,7 @@
 #include "cmd/cli/screen.h"
 #include "cmd/ctl/get.h"
 #include "cmd/ctl/service_lookup.h"
+#include "mesh/schema/model.h"
 
 #define LABEL_COLUMNS 12u
 #define DATE_BYTES    10 /* at the start of a time */
@@ -47,6 +48,7 @@ struct node *describe_service_fetch(struct call *c, const struct node *service)
     const struct str name = node_is_true(service, "service.external")
                                 ? node_text(service, "name")
                                 : service_label(&c->arena, service);
+    const struct str domain = node_text(service, "trustDomain");
     const struct node *n;
 
     add_counts(c, calls, "total", "service", name);
@@ -63,6 +65,18 @@ struct node *describe_service_fetch(struct call *c, const struct node *service)
             node_append(findings, node_copy(&c->arena, n));
     }
     node_set(page, STR("findings"), findings);
+    for (struct node *seen = node_first(page, "callers"); seen; seen = seen->next)
+        node_set(
+            seen, STR("name"),
+            node_string(&c->arena, service_name_identity(c, node_text(seen, "caller"), domain)));
+    for (struct node *d = node_first(page, "documents"); d; d = d->next) {
+        struct node *names = node_new(&c->arena, NODE_LIST);
+
+        for (n = node_first(d, "sources"); n; n = n->next)
+            node_append(names, node_string(&c->arena, service_name_identity(c, n->text, domain)));
+        if (names->count > 0)
+            node_set(d, STR("sourceNames"), names);
+    }
     return page;
 }
 
@@ -170,6 +184,8 @@ static void print_findings(const struct node *page)
 
 static struct str state_of(const struct node *workload)
 {
+    if (str_eq(node_text(workload, "withdrawn"), STR(WITHDRAWN_DRAINED)))
+        return STR("drained");
     if (node_text(workload, "withdrawn").n)
         return node_text(workload, "withdrawn");
     if (node_is_true(workload, "lastResort"))
@@ -189,7 +205,9 @@ static void print_instances(const struct node *page)
         print_part(host.n ? " at " : "", node_text(n, "address"));
         print_part("", node_text(n, "dnsName"));
         print_part("", node_text(n, "socket"));
-        print_part(" port ", node_text(node_first(n, "ports"), "targetPort"));
+        for (const struct node *port = node_first(n, "ports"); port; port = port->next)
+            print_part(" port ",
+                       node_is_true(port, "anothers") ? STR_NONE : node_text(port, "targetPort"));
         print_part(", version ", node_text(n, "labels.version"));
         print_part(", in ", node_text(n, "locality"));
         print_part(": ", state_of(n));
@@ -204,21 +222,29 @@ static void print_instances(const struct node *page)
     end_section(&s, "none");
 }
 
-/* Print each value that the instances have for a member, once. */
+/* Print each value that the instances have for a member once, and where, if they differ. */
 static void print_values(const struct node *page, const char *label, const char *member)
 {
     const struct node *first = node_first(page, "instances");
     struct section s = {.label = label};
+    bool differ = false;
 
+    for (const struct node *n = first; n; n = n->next)
+        differ = differ || !str_eq(node_text(n, member), node_text(first, member));
     for (const struct node *n = first; n; n = n->next) {
         const struct node *same = first;
 
-        while (!str_eq(node_text(same, member), node_text(n, member)))
+        while (same && !str_eq(node_text(same, member), node_text(n, member)))
             same = same->next;
         if (same != n || node_text(n, member).n == 0)
             continue;
         begin_line(&s);
         screen_print(node_text(n, member));
+        for (same = n; differ && same; same = same->next) {
+            if (str_eq(node_text(same, member), node_text(n, member)))
+                printf("%s%.*s:%.*s", same == n ? " at " : ", ", STR_ARG(node_text(same, "host")),
+                       STR_ARG(node_text(same, "port")));
+        }
         putchar('\n');
     }
 }
@@ -226,8 +252,12 @@ static void print_values(const struct node *page, const char *label, const char 
 static void print_calls(const struct node *page)
 {
     const struct node *total = node_first(page, "calls.total");
-    struct section seen = {.label = "has called"};
+    struct section seen = {.label = "called by"};
 
+    if (!node_get(page, STR("service"))) { /* its clients are not counted as callers */
+        print_rows(page, "it calls", "calls.made", "service");
+        return;
+    }
     printf("last hour   ");
     if (total)
         print_figures(total);
@@ -238,7 +268,7 @@ static void print_calls(const struct node *page)
     print_rows(page, "it calls", "calls.made", "service");
     for (const struct node *n = node_first(page, "callers"); n; n = n->next) {
         begin_line(&seen);
-        screen_print(node_text(n, "caller"));
+        screen_print(node_text(n, "name"));
         print_part(", last on ", str_sub(node_text(n, "last"), 0, DATE_BYTES));
         putchar('\n');
     }
@@ -251,6 +281,12 @@ static bool is_policy(const struct node *document)
         node_text(document, "kind"));
 }
 
+static void print_list(const char *before, const struct node *first)
+{
+    for (const struct node *n = first; n; n = n->next)
+        print_part(n == first ? before : ", ", n->text);
+}
+
 static void print_documents(const struct node *page, struct section *s, bool wants_policies)
 {
     for (const struct node *n = node_first(page, "documents"); n; n = n->next) {
@@ -261,6 +297,8 @@ static void print_documents(const struct node *page, struct section *s, bool wan
         print_part(" ", node_text(n, "namespace"));
         print_part("/", node_text(n, "name"));
         print_part(": ", node_text(n, "action"));
+        print_list(" for ", node_first(n, "hosts"));
+        print_list(", from ", node_first(n, "sourceNames"));
         printf("%s%s\n", node_is_true(n, "dryRun") ? ", as a trial" : "",
                str_eq(node_text(n, "reach"), STR("part")) ? " (for some instances)" : "");
     }

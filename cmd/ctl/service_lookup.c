@@ -1,6 +1,9 @@
 #include "cmd/ctl/service_lookup.h"
 
+#include <ctype.h>
+
 #include "cmd/ctl/get.h"
+#include "mesh/schema/identity.h"
 
 struct str service_label(struct arena *a, const struct node *service)
 {
@@ -80,4 +83,30 @@ int service_require(struct call *c, struct str name, bool may_guess, const struc
                 STR_ARG(service_label(&c->arena, n)));
     fprintf(stderr, "%s\n", others->first ? "" : "; weft get services lists them");
     return EXIT_NOT_FOUND;
+}
+
+struct str service_name_identity(struct call *c, struct str identity, struct str trust_domain)
+{
+    const struct str prefix = arena_printf(&c->arena, "%.*s/ns/", STR_ARG(trust_domain));
+    struct str account = identity, ns, word;
+    struct err ignored;
+    char *id;
+
+    if (str_starts(account, STR("spiffe://")))
+        account = str_sub(account, strlen("spiffe://"), account.n);
+    if (!str_starts(account, prefix))
+        return identity;
+    account = str_sub(account, prefix.n, account.n);
+    if (!str_cut(&account, '/', &ns) || !str_cut(&account, '/', &word))
+        return identity;
+    if (str_starts(account, STR("host-")) && identity_label_ok(account)) {
+        id = ARENA_ARRAY(&c->arena, account.n, char);
+        for (size_t i = strlen("host-"); i < account.n; i++)
+            id[i - strlen("host-")] = (char)toupper((unsigned char)account.p[i]);
+        if (call_send(c, "GET", arena_printf(&c->arena, "/v1/hosts/%s", id), "application/json",
+                      NULL, STR_NONE, &ignored) == 0 &&
+            c->status == 200)
+            return arena_printf(&c->arena, "host:%.*s", STR_ARG(node_text(c->root, "name")));
+    }
+    return arena_printf(&c->arena, "%.*s/%.*s", STR_ARG(ns), STR_ARG(account));
 }

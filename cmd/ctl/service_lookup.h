@@ -15,3 +15,5 @@ int service_lookup(struct call *c, struct str name, const struct node **out);
 int service_require(struct call *c, struct str name, bool may_guess, const struct node **out);
 /* NAMESPACE/NAME of a description. */
 struct str service_label(struct arena *a, const struct node *service);
+/* Shorten an identity or principal for people: "host:NAME", "NAMESPACE/ACCOUNT", or as it is. */
+struct str service_name_identity(struct call *c, struct str identity, struct str trust_domain);

@@ -5,8 +5,10 @@
 #include "cmd/server/publish/host_view.h"
 #include "cmd/server/publish/publish.h"
 #include "mesh/analysis/service_access.h"
+#include "mesh/catalog/entitlement.h"
 #include "mesh/catalog/parts.h"
 #include "mesh/kinds/authorization_policy.h"
+#include "mesh/kinds/gateway.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/service_entry.h"
 #include "mesh/kinds/virtual_service.h"
@@ -14,6 +16,7 @@
 #include "mesh/schema/identity.h"
 #include "mesh/snapshot/snapshot.h"
 #include "store/records/caller_rows.h"
+#include "store/records/registry.h"
 #include "store/records/revision.h"
 
 #define OPEN_NAMES_SHOWN 3u
@@ -44,13 +47,19 @@ struct description {
     struct map named; /* the labels of the documents that name the service or set its mode */
 };
 
+static bool is_destination(const struct description *d, const struct object *o,
+                           const struct destination *to)
+{
+    return to &&
+           str_eq_nocase(d->of.service->fqdn, model_fqdn(&d->call->arena, to->host, o->meta.ns,
+                                                         d->mesh.catalog->domain));
+}
+
 static bool leads_to(const struct description *d, const struct object *o,
                      const struct rule_destination *routes, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
-        if (str_eq_nocase(d->of.service->fqdn,
-                          model_fqdn(&d->call->arena, routes[i].destination.host, o->meta.ns,
-                                     d->mesh.catalog->domain)))
+        if (is_destination(d, o, &routes[i].destination))
             return true;
     }
     return false;
@@ -61,13 +70,43 @@ static bool routes_to(const struct description *d, const struct object *o)
     const struct virtual_service *vs = o->spec;
     bool routes = false;
 
-    for (size_t i = 0; i < vs->http_count; i++)
-        routes = routes || leads_to(d, o, vs->http[i].route, vs->http[i].route_count);
+    for (const struct http_rule *r = vs->http; r && r < vs->http + vs->http_count; r++) {
+        routes =
+            routes || leads_to(d, o, r->route, r->route_count) || is_destination(d, o, r->mirror);
+        for (size_t i = 0; i < r->mirrors_count; i++)
+            routes = routes || is_destination(d, o, &r->mirrors[i].destination);
+    }
     for (size_t i = 0; i < vs->tcp_count; i++)
         routes = routes || leads_to(d, o, vs->tcp[i].route, vs->tcp[i].route_count);
     for (size_t i = 0; i < vs->tls_count; i++)
         routes = routes || leads_to(d, o, vs->tls[i].route, vs->tls[i].route_count);
     return routes;
+}
+
+/* Is it a Gateway that selects an instance? */
+static bool selects(const struct description *d, const struct object *o)
+{
+    for (size_t i = 0; o && o->meta.kind->id == KIND_GATEWAY && i < d->of.instance_count; i++) {
+        if (entitlement_selects_gateway(&d->of.instances[i]->service, o->meta.ns,
+                                        &((const struct gateway *)o->spec)->selector))
+            return true;
+    }
+    return false;
+}
+
+/* Is it a VirtualService of such a Gateway? */
+static bool is_bound(const struct description *d, const struct object *o)
+{
+    const struct virtual_service *vs = o->spec;
+
+    for (size_t i = 0; o->meta.kind->id == KIND_VIRTUAL_SERVICE && i < vs->gateways_count; i++) {
+        struct str name = model_gateway_ref(&d->call->arena, vs->gateways[i], o->meta.ns), ns;
+
+        if (str_cut(&name, '/', &ns) &&
+            selects(d, catalog_object(d->mesh.catalog, KIND_GATEWAY, ns, name)))
+            return true;
+    }
+    return false;
 }
 
 static bool declares(const struct description *d, const struct object *o)
@@ -96,8 +135,27 @@ static bool is_about(const struct description *d, const struct object *o)
     if (map_get(&d->named, object_label(&d->call->arena, &o->meta)))
         return true;
     if (!d->of.service)
-        return false;
+        return selects(d, o) || is_bound(d, o);
     return o->meta.kind->id == KIND_VIRTUAL_SERVICE ? routes_to(d, o) : declares(d, o);
+}
+
+/* List the principals, namespaces and addresses that the rules name as sources. */
+static void write_sources(const struct authorization_policy *p, struct json_writer *w)
+{
+    json_array(w, "sources");
+    for (const struct authz_rule *r = p->rules; r && r < p->rules + p->rules_count; r++) {
+        for (size_t i = 0; i < r->from_count; i++) {
+            const struct authz_source *s = &r->from[i].source;
+
+            for (size_t k = 0; k < s->principals_count; k++)
+                json_str(w, NULL, s->principals[k]);
+            for (size_t k = 0; k < s->namespaces_count; k++)
+                json_strf(w, NULL, "namespace %.*s", STR_ARG(s->namespaces[k]));
+            for (size_t k = 0; k < s->ip_blocks_count; k++)
+                json_str(w, NULL, s->ip_blocks[k]);
+        }
+    }
+    json_end(w);
 }
 
 static void write_policy(const struct object *o, enum access_reach reach, struct json_writer *w)
@@ -115,6 +173,7 @@ static void write_policy(const struct object *o, enum access_reach reach, struct
         return;
     json_cstr(w, "action", actions[((const struct authorization_policy *)o->spec)->action]);
     json_flag(w, "dryRun", authorization_is_dry_run(o));
+    write_sources(o->spec, w);
 }
 
 static void write_documents(const struct description *d, struct json_writer *w)
@@ -135,6 +194,9 @@ static void write_documents(const struct description *d, struct json_writer *w)
         json_str(w, "name", o->meta.name);
         if (reach != ACCESS_REACHES_NONE)
             write_policy(o, reach, w);
+        if (o->meta.kind->id == KIND_VIRTUAL_SERVICE)
+            json_strs(w, "hosts", ((const struct virtual_service *)o->spec)->hosts,
+                      ((const struct virtual_service *)o->spec)->hosts_count);
         json_end(w);
     }
     json_end(w);
@@ -152,6 +214,7 @@ static void write_instance(struct description *d, const struct registered *r, st
     json_object(w, NULL);
     json_str(w, "host", r->host);
     json_str(w, "identity", s.identity);
+    json_uint(w, "port", s.port);
     json_flag(w, "gateway", is_gateway(&s));
     if (!s.is_gateway)
         json_cstr(w, "mtls", modes[mtls.mode]);
@@ -233,7 +296,7 @@ void api_note_open_services(const struct server_state *s, struct problems *p)
             p,
             "every member may call %.*s, while other services have policies: weft policy "
             "suggest %.*s writes one for its callers; if it is meant to be open, run weft "
-            "allow '*' %.*s",
+            "allow '*' %.*s --keep",
             STR_ARG(shown), STR_ARG(names[0]), STR_ARG(names[0]));
     arena_done(&a);
 }
@@ -259,6 +322,19 @@ static bool is_last_instance(const struct access_mesh *m, const struct registere
     return true;
 }
 
+/* Name a host by its name, and a service by its account. */
+static struct str name_of_caller(struct api_call *c, const struct identity *id)
+{
+    const struct registry_host *h;
+
+    for (size_t i = 0; str_starts(id->account, STR("host-")) &&
+                       (h = registry_host_each(c->server->registry, &i));) {
+        if (str_eq_nocase(h->id, str_sub(id->account, strlen("host-"), id->account.n)))
+            return h->name;
+    }
+    return id->account.n ? id->account : id->uri;
+}
+
 /* A store that cannot be read names no caller. */
 static void write_recent_callers(struct api_call *c, const struct local_service *s,
                                  struct json_writer *w)
@@ -277,7 +353,7 @@ static void write_recent_callers(struct api_call *c, const struct local_service 
     for (size_t i = 0; i < count; i++) {
         if (rows[i].last_ms >= since_ms &&
             !identity_parse(str_sub(rows[i].pair, prefix.n, rows[i].pair.n), &id, &ignored))
-            json_str(w, NULL, id.account.n ? id.account : id.uri);
+            json_str(w, NULL, name_of_caller(c, &id));
     }
     json_end(w);
 }
