@@ -1,79 +1,36 @@
 /* weft allow: add one caller to the policy of a service, or remove it. */
 #include <stdio.h>
+#include <unistd.h>
 
 #include "cmd/cli/output.h"
+#include "cmd/ctl/allow_parts.h"
 #include "cmd/ctl/allow_plan.h"
-#include "cmd/ctl/change_order.h"
 #include "cmd/ctl/change_print.h"
 #include "cmd/ctl/get.h"
 #include "cmd/ctl/service_lookup.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json.h"
 
-#define SCHEME     "spiffe://"
-#define EVERYBODY  "*"
+#define TRIES      8 /* while others change the same policy */
+#define PAUSE_US   100000
 #define OWNER_PATH "metadata.annotations.weft/owner"
 
-/* Unless it is said otherwise, the functions here return -1 or an exit code. */
-struct allow {
-    struct order order;
-    struct call *call; /* of the order; its arena has everything below */
-    const struct args *args;
-    bool removes;
-    const struct node *service; /* its description */
-    struct str service_name;
-    struct str caller_name;  /* for weft explain; empty if the caller was given as a principal */
-    struct node *principals; /* a list */
-    struct node *policies;   /* the ALLOW policies of this service alone */
-    struct node *changed;    /* the documents to apply */
-};
-
-static struct str principal_of(struct str id)
+static bool is_first_policy(const struct allow *x)
 {
-    return str_starts(id, STR(SCHEME)) ? str_sub(id, strlen(SCHEME), id.n) : id;
+    return !x->removes && !node_is_true(x->service, "hasAllowPolicy");
 }
-
-static bool has_principal(const struct allow *x, struct str id)
-{
-    for (const struct node *n = x->principals->first; n; n = n->next) {
-        if (str_eq(n->text, principal_of(id)))
-            return true;
-    }
-    return false;
-}
-
-static void add_principal(struct allow *x, struct str id)
-{
-    if (!has_principal(x, id))
-        node_append(x->principals, node_string(&x->call->arena, principal_of(id)));
-}
-
-/* Return the server's explanation of a call to the service, or NULL if it gives none. */
-static const struct node *explain(struct allow *x, struct str caller)
-{
-    struct buf body;
-    struct json_writer w = json_writer(&body);
-    struct err ignored;
-    int rc;
-
-    buf_init(&body, LIMIT_OBJECT_BYTES);
-    json_object(&w, NULL);
-    json_str(&w, "caller", caller);
-    json_str(&w, "service", x->service_name);
-    json_end(&w);
-    rc = call_send(x->call, "POST", STR("/v1/explain"), "application/json", "application/json",
-                   buf_str(&body), &ignored);
-    buf_done(&body);
-    return rc == 0 && x->call->status == 200 ? x->call->root : NULL;
-}
-
-/* ---- the two parties ---- */
 
 static int find_service(struct allow *x)
 {
-    int code = service_require(x->call, str_from(x->args->rest[1]), false, &x->service);
     const char *why = NULL;
+    int code;
 
+    if (strchr(x->args->rest[1], ':')) {
+        fprintf(stderr, "weft: %s: leave out the port; the caller is allowed at all ports\n",
+                x->args->rest[1]);
+        return EXIT_USAGE;
+    }
+    code = service_require(x->call, str_from(x->args->rest[1]), false, &x->service);
     if (code >= 0)
         return code;
     x->service_name = service_label(&x->call->arena, x->service);
@@ -84,46 +41,6 @@ static int find_service(struct allow *x)
     if (why)
         fprintf(stderr, "weft: %.*s %s\n", STR_ARG(x->service_name), why);
     return why ? EXIT_REFUSED : -1;
-}
-
-/* A service that is gone has had the account of its name, unless it chose another. */
-static void assume_account(struct allow *x, struct str name)
-{
-    struct str ns = str_from(args_text(x->args, "namespace", "default"));
-
-    (void)str_cut(&name, '/', &ns); /* the namespace is optional */
-    add_principal(x, arena_printf(&x->call->arena, "%.*s/ns/%.*s/sa/%.*s",
-                                  STR_ARG(node_text(x->service, "trustDomain")), STR_ARG(ns),
-                                  STR_ARG(name)));
-}
-
-static int find_caller(struct allow *x)
-{
-    const struct str name = str_from(x->args->rest[0]);
-    const struct node *caller, *as_host;
-    size_t at;
-    int code;
-
-    if (str_eq(name, STR(EVERYBODY)) || str_find(name, STR("/ns/"), &at)) {
-        add_principal(x, name);
-        return -1;
-    }
-    code = service_lookup(x->call, name, &caller);
-    if (code >= 0)
-        return code;
-    x->caller_name = caller ? service_label(&x->call->arena, caller) : name;
-    for (const struct node *n = node_first(caller, "instances"); n; n = n->next)
-        add_principal(x, node_text(n, "identity"));
-    for (const struct node *n = node_first(caller, "endpoints.workloads"); n; n = n->next) {
-        if (node_text(n, "identity").n)
-            add_principal(x, node_text(n, "identity"));
-    }
-    as_host = caller ? NULL : explain(x, name);
-    if (str_eq(node_text(as_host, "host"), name) && node_text(as_host, "identity").n)
-        add_principal(x, node_text(as_host, "identity"));
-    if (x->principals->count == 0 && (caller || x->removes))
-        assume_account(x, x->caller_name);
-    return x->principals->count > 0 ? -1 : service_require(x->call, name, false, &caller);
 }
 
 /* ---- the documents ---- */
@@ -242,62 +159,39 @@ static int plan_removal(struct allow *x)
 
 /* ---- the preview ---- */
 
-/* Name the callers of the last 90 days that a first policy would refuse. Returns their number. */
-static size_t print_former_callers(struct allow *x)
-{
-    const struct node *service;
-    struct err ignored;
-    size_t count = 0;
-
-    if (has_principal(x, STR(EVERYBODY)) ||
-        call_send(x->call, "GET", STR("/v1/callers"), "application/json", NULL, STR_NONE, &ignored))
-        return 0;
-    service = node_first(x->call->root, "items");
-    while (service && !str_eq(service_label(&x->call->arena, service), x->service_name))
-        service = service->next;
-    for (const struct node *n = node_first(service, "callers"); n; n = n->next) {
-        if (has_principal(x, n->text))
-            continue;
-        fprintf(stderr, "weft: this would refuse %.*s, which has called %.*s\n",
-                STR_ARG(principal_of(n->text)), STR_ARG(x->service_name));
-        count++;
-    }
-    return count;
-}
-
-/* Name the recent calls that the change refuses. Returns their number. */
-static size_t print_refused_calls(const struct node *preview)
+/* Count the recent calls that the change refuses, which the preview lists. */
+static size_t count_refused_calls(const struct node *preview)
 {
     size_t count = 0;
 
-    for (const struct node *n = node_first(preview, "calls.affected"); n; n = n->next) {
-        if (!str_eq(node_text(n, "effect"), STR("refused")))
-            continue;
-        if (count++ == 0)
-            fprintf(stderr, "weft: this would refuse recent calls, such as %.*s -> %.*s\n",
-                    STR_ARG(node_text(n, "caller")), STR_ARG(node_text(n, "service")));
-    }
+    for (const struct node *n = node_first(preview, "calls.affected"); n; n = n->next)
+        count += str_eq(node_text(n, "effect"), STR("refused"));
     return count;
 }
 
 /* The first ALLOW policy of a service refuses everybody whom it does not name. */
 static int check_other_callers(struct allow *x, const struct node *preview)
 {
-    size_t refused;
+    const size_t refused = count_refused_calls(preview);
 
-    if (x->removes || node_is_true(x->service, "hasAllowPolicy"))
+    if (!is_first_policy(x))
         return -1;
     (void)fflush(stdout);
     fprintf(stderr, "weft: this is the first policy of %.*s, so all other callers are refused\n",
             STR_ARG(x->service_name));
-    refused = print_refused_calls(preview) + print_former_callers(x);
-    if (refused == 0 || args_has(x->args, "force") || args_has(x->args, "dry-run"))
+    for (const struct node *n = x->others->first; n; n = n->next)
+        fprintf(stderr, "weft: this would refuse %s, which has called it\n",
+                str_cstr(arena_str(&x->call->arena,
+                                   service_name_identity(x->call, n->text,
+                                                         node_text(x->service, "trustDomain")))));
+    if (!x->knows_others)
+        fprintf(stderr, "weft: this credential may not see who has called it\n");
+    if ((refused == 0 && x->others->count == 0 && x->knows_others) || args_has(x->args, "force") ||
+        args_has(x->args, "dry-run"))
         return -1;
-    fprintf(
-        stderr,
-        "weft: nothing was changed; to keep these callers, first apply the output of weft policy "
-        "suggest %.*s; to refuse them, add --force\n",
-        STR_ARG(x->service_name));
+    fprintf(stderr, "weft: nothing was changed; %s\n",
+            x->others->count ? "add --keep to allow these callers too, or --force to refuse them"
+                             : "add --force to refuse its other callers");
     return EXIT_CONFLICT;
 }
 
@@ -309,7 +203,7 @@ static int preview(struct allow *x)
     int code;
 
     buf_clear(&o->path);
-    buf_adds(&o->path, "/v1/apply?dryRun");
+    buf_printf(&o->path, "/v1/apply?dryRun%s", x->deletes ? "&delete=true" : "");
     code = order_ask_dry_run(o);
     buf_clear(&o->path);
     buf_add(&o->path, path);
@@ -337,7 +231,7 @@ static const struct node *find_verdict(const struct node *explanation)
 /* Say so if other rules keep the call from being judged as was asked. Returns an exit code. */
 static int check_effect(struct allow *x)
 {
-    const struct node *answer = x->caller_name.n ? explain(x, x->caller_name) : NULL,
+    const struct node *answer = x->caller_name.n ? allow_explain(x, x->caller_name) : NULL,
                       *verdict = find_verdict(answer);
     const struct str document = node_text(verdict, "document"),
                      identity = node_text(answer, "identity");
@@ -354,13 +248,15 @@ static int check_effect(struct allow *x)
     if (!verdict || node_is_true(verdict, "refuses") == x->removes)
         return EXIT_DONE;
     fprintf(stderr, "weft: %s is still %s", x->args->rest[0], x->removes ? "allowed" : "refused");
-    if (!has_principal(x, identity))
-        fprintf(stderr, ", because on host %.*s it calls as %.*s",
-                STR_ARG(node_text(answer, "host")), STR_ARG(principal_of(identity)));
-    else if (document.n)
-        fprintf(stderr, " by %.*s", STR_ARG(document));
-    fprintf(stderr, "; see weft explain %.*s %.*s\n", STR_ARG(x->caller_name),
-            STR_ARG(x->service_name));
+    if (x->removes && !allow_has_principal(x, identity)) {
+        fprintf(stderr,
+                ", because it calls as %.*s; for all that do so: weft allow %.*s %.*s --remove\n",
+                STR_ARG(node_text(answer, "caller")), STR_ARG(node_text(answer, "caller")),
+                STR_ARG(x->service_name));
+        return EXIT_FINDINGS;
+    }
+    fprintf(stderr, "%s%.*s; see weft explain %.*s %.*s\n", document.n ? " by " : "",
+            STR_ARG(document), STR_ARG(x->caller_name), STR_ARG(x->service_name));
     return EXIT_FINDINGS;
 }
 
@@ -382,6 +278,23 @@ static int report_no_change(const struct allow *x)
     return EXIT_DONE;
 }
 
+/* Has the removal emptied the policy that this command made beside another? Left in place, it would
+ * refuse everybody once the other is deleted. */
+static bool empties_second_policy(const struct allow *x)
+{
+    const struct node *policy = x->changed->first;
+    size_t allowing = 0;
+
+    for (const struct node *n = node_first(x->service, "documents"); n; n = n->next)
+        allowing += str_eq(node_text(n, "action"), STR("ALLOW")) && !node_is_true(n, "dryRun") &&
+                    !str_eq(node_text(n, "reach"), STR("part"));
+    return x->removes && x->changed->count == 1 && allowing > 1 &&
+           !node_first(policy, "spec.rules") && !node_text(policy, OWNER_PATH).n &&
+           str_eq(node_text(policy, "metadata.name"),
+                  arena_printf(&x->call->arena, "%.*s-callers",
+                               STR_ARG(node_text(x->service, "name"))));
+}
+
 /* Returns an exit code. */
 static int apply_changes(struct allow *x)
 {
@@ -398,20 +311,25 @@ static int apply_changes(struct allow *x)
                       arena_printf(&x->call->arena, "%s %s to call %.*s",
                                    x->removes ? "no longer allow" : "allow", x->args->rest[0],
                                    STR_ARG(x->service_name)));
+    x->deletes = empties_second_policy(x);
+    if (x->deletes)
+        get_add_query(&x->order.path, "delete", STR("true"));
+    if (x->deletes && !args_has(x->args, "expect-revision"))
+        get_add_query(&x->order.path, "expectRevision", node_text(x->service, "revision"));
     code = preview(x);
     return code < 0 ? order_submit(&x->order) : code;
 }
 
-static int allow_run(const struct args *a)
+/* `*revision` becomes that which the attempt has read, if the server has refused it as outdated. */
+static int attempt(const struct args *a, uint64_t *revision)
 {
     struct allow x = {.args = a, .call = &x.order.call, .removes = args_has(a, "remove")};
     int code;
 
-    if (x.removes && args_refuse(a, "force", "with --remove"))
-        return EXIT_USAGE;
     order_init(&x.order, a, "POST");
     x.order.type = "application/json";
     x.principals = node_new(&x.call->arena, NODE_LIST);
+    x.others = node_new(&x.call->arena, NODE_LIST);
     x.policies = node_new(&x.call->arena, NODE_LIST);
     x.changed = node_new(&x.call->arena, NODE_LIST);
     buf_adds(&x.order.path, "/v1/apply");
@@ -420,7 +338,11 @@ static int allow_run(const struct args *a)
     if (code < 0)
         code = find_service(&x);
     if (code < 0)
-        code = find_caller(&x);
+        code = allow_find_caller(&x);
+    if (code < 0 && is_first_policy(&x))
+        allow_find_others(&x);
+    else if (code < 0)
+        args_warn(a, "keep force", "on a service that has a policy");
     if (code < 0)
         code = fetch_policies(&x);
     if (code < 0)
@@ -429,11 +351,33 @@ static int allow_run(const struct args *a)
         code = x.changed->count ? apply_changes(&x) : report_no_change(&x);
     if (code == EXIT_DONE && !(args_has(a, "dry-run") && x.changed->count))
         code = check_effect(&x);
+    if (code == EXIT_CONFLICT && (x.call->status == 409 || x.call->status == 412))
+        *revision = node_uint(x.service, "revision");
     return order_done(&x.order, code);
+}
+
+/* The change does not depend on what others have changed meanwhile, so it is made again. */
+static int allow_run(const struct args *a)
+{
+    uint64_t before = UINT64_MAX;
+
+    if (args_has(a, "remove") && args_refuse(a, "force keep", "with --remove"))
+        return EXIT_USAGE;
+    for (int i = 1;; i++) {
+        uint64_t revision = before;
+        const int code = attempt(a, &revision);
+
+        if (revision == before || i == TRIES || args_has(a, "expect-revision"))
+            return code;
+        fprintf(stderr, "weft: trying again\n");
+        (void)usleep((useconds_t)(getpid() % 10) * PAUSE_US / 10); /* each waits for another time */
+        before = revision;
+    }
 }
 
 static const struct flag flags[] = {
     {"remove", 0, FLAG_SWITCH, NULL, "Remove the caller from the service's policies."},
+    {"keep", 0, FLAG_SWITCH, NULL, "Let a first policy also allow the service's known callers."},
     {"force", 0, FLAG_SWITCH, NULL, "Create a first policy although it refuses known callers."},
     GET_NAMESPACE_FLAG,
     CHANGE_FLAGS,
@@ -444,12 +388,12 @@ const struct command allow_command = {
     "CALLER SERVICE [flags]",
     "Let one caller call a service, or stop that.",
     "Adds the caller to the service's own AuthorizationPolicy, for all methods, paths and ports, "
-    "and "
-    "creates that policy if there is none. The difference and the recent calls that it affects are "
-    "printed first. A first policy refuses all other callers, so it needs --force if the service "
-    "has had others.\n\n"
-    "CALLER is a service, a host, a principal, or '*' for every member. A service of another "
-    "namespace is NAMESPACE/NAME. The exit code is 1 if another rule still decides otherwise.\n\n"
+    "and creates that policy if there is none. The difference and the recent calls that it affects "
+    "are printed first. A first policy refuses all other callers, so it needs --keep or --force if "
+    "the service has had others.\n\n"
+    "CALLER is a service or a gateway, host:NAME for the programs that call as their host, an "
+    "address, a principal, or '*' for every member. A service of another namespace is "
+    "NAMESPACE/NAME. The exit code is 1 if another rule still decides otherwise.\n\n"
     "  weft allow shop orders\n"
     "  weft allow shop orders --dry-run\n"
     "  weft allow billing/invoices orders --remove",

@@ -1,6 +1,6 @@
 #include "cmd/ctl/allow_plan.h"
 
-#include "mesh/base/base.h"
+#include "mesh/base/addr.h"
 
 static struct node *add_child(struct node *parent, const char *key, enum node_kind kind,
                               struct arena *a)
@@ -51,17 +51,24 @@ static bool contains(const struct node *list, struct str text)
     return n != NULL;
 }
 
-/* Return a list of principals that no condition restricts, or NULL. Unless `principal` is empty,
- * the list must contain it. */
-static struct node *find_plain_list(const struct node *policy, struct str principal)
+static const char *list_name(struct str caller)
+{
+    struct cidr block;
+
+    return cidr_parse(caller, &block) ? "ipBlocks" : "principals";
+}
+
+/* Return a list that could have the caller and that no condition restricts, or NULL. */
+static struct node *find_plain_list(const struct node *policy, struct str principal,
+                                    bool must_contain)
 {
     for (const struct node *rule = node_first(policy, "spec.rules"); rule; rule = rule->next) {
         for (const struct node *from = rule->count == 1 ? node_first(rule, "from") : NULL; from;
              from = from->next) {
-            struct node *list = node_path(from, "source.principals");
+            struct node *list = node_path(node_path(from, "source"), list_name(principal));
 
             if (list && list->count > 0 && list->parent->count == 1 &&
-                (principal.n == 0 || contains(list, principal)))
+                (!must_contain || contains(list, principal)))
                 return list;
         }
     }
@@ -70,18 +77,18 @@ static struct node *find_plain_list(const struct node *policy, struct str princi
 
 bool allow_plan_has(const struct node *policy, struct str principal)
 {
-    return find_plain_list(policy, principal) != NULL;
+    return find_plain_list(policy, principal, true) != NULL;
 }
 
 void allow_plan_add(struct node *policy, struct str principal, struct arena *a)
 {
-    struct node *n = find_plain_list(policy, STR_NONE);
+    struct node *n = find_plain_list(policy, principal, false);
 
     if (!n) {
         n = need_child(need_child(policy, "spec", NODE_MAP, a), "rules", NODE_LIST, a);
         n = add_child(add_child(n, NULL, NODE_MAP, a), "from", NODE_LIST, a);
         n = add_child(add_child(n, NULL, NODE_MAP, a), "source", NODE_MAP, a);
-        n = add_child(n, "principals", NODE_LIST, a);
+        n = add_child(n, list_name(principal), NODE_LIST, a);
     }
     add_text(n, NULL, principal, a);
 }
@@ -138,6 +145,7 @@ static bool is_account(struct node *n, struct removal *r)
 static bool empties_source(struct node *from, struct removal *r)
 {
     return delete_children(node_path(from, "source.principals"), is_principal, r) ||
+           delete_children(node_path(from, "source.ipBlocks"), is_principal, r) ||
            delete_children(node_path(from, "source.serviceAccounts"), is_account, r);
 }
 

@@ -1,5 +1,7 @@
 /* The edits of AuthorizationPolicies that add or remove a caller.
  *
+ * In place of a principal, a caller may be an address or a block, which goes into ipBlocks.
+ *
  * A caller is added to a rule that only lists principals, so that no condition restricts it. An
  * empty list of principals or sources would match everybody, so a removal deletes what it empties.
  *

@@ -193,6 +193,27 @@ static int prepare(const struct args *a, struct target *t, struct buf *body)
     return call_done(&c, code);
 }
 
+const struct node *secure_plain_callers(struct call *c, struct str ns, struct str app)
+{
+    const struct target t = {.ns = ns, .service = app};
+    struct err ignored;
+    struct buf body;
+    int rc;
+
+    if (call_send(c, "GET", STR("/v1/peerauthentications"), "application/json", NULL, STR_NONE,
+                  &ignored))
+        return NULL;
+    buf_init(&body, LIMIT_APPLY_BYTES);
+    json_write(make_document(&c->arena, find_document(node_get(c->root, STR("items")), &t), &t), 0,
+               &body);
+    rc = call_send(c, "POST", STR("/v1/apply?dryRun"), "application/json", "application/json",
+                   buf_str(&body), &ignored);
+    buf_done(&body);
+    if (rc || c->status != 200)
+        return NULL;
+    return node_get(c->root, STR("refused")) ? node_get(c->root, STR("refused")) : c->root;
+}
+
 /* "1 caller", "2 callers" */
 static void print_count(size_t n, const char *noun)
 {

@@ -16,3 +16,8 @@ bool secure_unused_port(const struct args *a, struct str ns, struct str service,
 
 /* Print which callers an apply refuses, or a dry run would refuse, if there are any. */
 void secure_print_refused(const struct node *answer);
+
+struct call;
+/* Ask which callers have used plaintext in the last days at the workloads with this label app. The
+ * result has them in `callers`, and lives in the call. It is NULL if the server does not say. */
+const struct node *secure_plain_callers(struct call *c, struct str ns, struct str app);

@@ -102,7 +102,7 @@ def test_the_first_policy_does_not_cut_off_other_callers_unasked(m):
     c, revision = m.control, m.revision()
     assert "+++ AuthorizationPolicy/default/orders" in weft(c, "allow shop orders --dry-run")
     said = weft(c, "allow shop orders", 5)
-    assert "this would refuse" in said and "weft policy suggest default/orders" in said
+    assert "this would refuse" in said and "refuse host:desk, which has called" in said and "--keep" in said
     assert "every member may call it" in weft(c, "allow shop orders --remove", 1)
     assert m.revision() == revision
     said = weft(c, "allow shop orders --force --wait --timeout 1m --message first")
@@ -113,7 +113,7 @@ def test_the_first_policy_does_not_cut_off_other_callers_unasked(m):
 def test_the_line_in_a_refusal_lets_the_caller_in_and_remove_takes_it_away(m):
     c = m.control
     m.apply(POLICY % ("closed", OF_ORDERS))
-    for host, caller in (("shop", "shop"), ("books", "money/billing"), ("desk", "desk")):
+    for host, caller in (("shop", "shop"), ("books", "money/billing"), ("desk", "host:desk")):
         assert m[host].http("http://orders.default:8080/", headers={"x-request-id": f"of-{host}"}).status == 403
         line = f"allow {caller} orders"
         assert weft(c, f"explain {host} orders.default", 1).endswith(f": weft {line}\n")
@@ -139,12 +139,57 @@ def test_allow_leaves_shared_and_owned_policies_alone_and_says_what_still_decide
     assert "still refused by AuthorizationPolicy default/never" in weft(c, "allow money/billing orders", 1)
     after = policies(m)
     assert set(after) - set(before) == {"never", "orders-callers"} and {k: after[k] for k in before} == before
+    weft(c, "allow money/billing orders --remove")
+    assert "orders-callers" not in policies(m)
+
+
+def test_keep_allows_the_known_callers_also_in_plaintext(m):
+    c, url = m.control, f"http://{m['orders'].ip4}:8080/"
+    assert c.http(url).status == 200
+    wait_until("it is known", lambda: f"refuse {c.ip4}, which" in weft(c, "allow shop orders --dry-run"))
+    weft(c, "allow shop orders --keep --wait")
+    assert len(admitted(m)) == 3 and c.http(url).status == 200
+    assert re.search(rf"default/orders: ALLOW, from default/shop, .*{c.ip4}", weft(c, "describe service orders"))
+    weft(c, f"allow {c.ip4} orders --remove --wait")
+    assert c.http(url).status == 403
+
+
+def test_an_identity_that_the_calls_lack_is_not_written(m):
+    c, both = m.control, m.host("cart").service("cart", 81).service("wiki", 82).join()
+    edge = m.host("edge")
+    edge.join_flags = ["--gateway"]
+    edge.join()
+    m.apply(POLICY % ("closed", OF_ORDERS))
+    for caller, line in (("cart", "host:cart"), ("books", "money/billing"), ("edge", "default/gateway")):
+        wait_until(
+            "it is refused",
+            lambda: f"weft allow {line} default/orders" in c.weft("allow", caller, "orders", "--dry-run").stderr,
+        )  # noqa: B023
+    weft(c, "allow cart orders", 4)
+    assert policies(m) == {"closed": []}
+    weft(c, "allow host:cart orders")
+    m.wait_service(both, ORDERS)
+    weft(c, "allow money/billing orders")
+    assert "weft allow money/billing default/orders --remove" in weft(c, "allow books orders --remove", 1)
+    weft(c, "allow cart orders --remove --wait")
+    assert both.http(ORDERS).status == 403 and admitted(m) == ["books"]
+    for host in (both, edge):
+        host.agent.kill()
+        weft(c, f"host remove {host.name}")
+
+
+def test_commands_that_run_at_once_all_add_their_caller(m):
+    m.apply(POLICY % ("closed", OF_ORDERS))
+    started = [m.control.start(f"allow{i}", binary(), "allow", f"192.0.2.{i}", "orders") for i in range(4)]
+    assert [p.popen.wait(PATIENCE) for p in started] == [0] * 4
+    assert len(policies(m)["closed"][0]["from"][0]["source"]["ipBlocks"]) == 4
 
 
 def test_allow_refuses_what_it_cannot_name(m):
     revision = m.revision()
     for line, code, said in (
         ("shpo orders", 7, "no service shpo"),
+        ("shop orders:8080", 2, "leave out the port"),
         ("shop oders", 7, "no service oders"),
         ("billing orders", 7, "write money/billing"),
         ("shop orders --remove --force", 2, "--force"),
@@ -163,7 +208,8 @@ def test_a_team_describes_and_opens_only_its_own_services(m):
         assert weft(c, "describe service billing -n money").startswith("service     money/billing")
         for line in ("describe service default/orders", "allow money/billing orders"):
             weft(c, line, 6)
-        assert "created" in weft(c, f"allow {SHOP} money/billing")
+        assert "may not see who has called" in weft(c, f"allow {SHOP} money/billing", 5)
+        assert "created" in weft(c, f"allow {SHOP} money/billing --force")
     finally:
         del c.env["WEFT_TOKEN"]
     assert list(policies(m)) == ["billing"]
@@ -174,7 +220,7 @@ def test_status_notes_an_open_service_only_beside_one_with_a_policy(m):
         return re.findall(r"every member may call (.*), while", weft(m.control, "status"))
 
     assert note() == []
-    weft(m.control, "allow '*' orders --wait")
+    weft(m.control, "allow '*' orders --keep --wait")
     assert sorted(note()[0].split(", ")) == ["default/shop", "money/billing"] and len(admitted(m)) == 3
     weft(m.control, "allow '*' shop")
     weft(m.control, "allow shop money/billing")

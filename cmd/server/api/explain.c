@@ -804,14 +804,10 @@ static struct str without_default_namespace(struct str name)
     return str_starts(name, STR("default/")) ? str_sub(name, strlen("default/"), name.n) : name;
 }
 
-/* Name the caller as weft allow reads it, which prefers a service to a host of the same name. */
+/* Name the caller's identity as weft allow reads it. */
 static struct str name_caller(const struct explanation *e)
 {
     const struct self *self = &e->view.self;
-    const struct str as_service = arena_printf(e->a, "default/%.*s", STR_ARG(self->host));
-    struct registered *rows;
-    size_t count = publish_registered(e->server->publish, e->a, &rows);
-    bool is_clear = str_eq(e->identity, self->identity);
 
     for (size_t i = 0; i < self->service_count; i++) {
         const struct local_service *s = &self->services[i];
@@ -820,9 +816,9 @@ static struct str name_caller(const struct explanation *e)
             return without_default_namespace(
                 arena_printf(e->a, "%.*s/%.*s", STR_ARG(s->ns), STR_ARG(s->name)));
     }
-    for (size_t i = 0; is_clear && i < count; i++)
-        is_clear = !offers(&rows[i], as_service);
-    return is_clear ? self->host : e->identity;
+    return str_eq(e->identity, self->identity)
+               ? arena_printf(e->a, "host:%.*s", STR_ARG(self->host))
+               : e->identity;
 }
 
 /* Write the command that would let the caller in, if only its name is missing from a policy. */
@@ -844,6 +840,7 @@ static void reply_steps(struct explanation *e, struct api_call *c)
     json_bool(w, "allowed", !e->is_refused);
     json_str(w, "host", e->host->name);
     json_str_if(w, "identity", e->identity);
+    json_str_if(w, "caller", e->identity.n ? name_caller(e) : STR_NONE);
     write_remedy(e, w);
     json_strs(w, "destinations", e->destinations, e->destination_count);
     json_array(w, "steps");

@@ -56,6 +56,21 @@ TEST(a_caller_is_added_where_no_condition_restricts_it)
     arena_done(&a);
 }
 
+TEST(an_address_has_a_rule_of_its_own)
+{
+    struct node *policy;
+    struct arena a;
+
+    arena_init(&a);
+    policy = policy_with(RULE(NAMED(CART)), &a);
+    allow_plan_add(policy, STR("10.0.0.1"), &a);
+    CHECK(node_eq(policy,
+                  policy_with(RULE(NAMED(CART)) "," RULE(SOURCE("'ipBlocks':['10.0.0.1']")), &a)));
+    CHECK(allow_plan_remove(policy, STR("10.0.0.1"), STR("vm")));
+    CHECK(node_eq(policy, policy_with(RULE(NAMED(CART)), &a)));
+    arena_done(&a);
+}
+
 TEST(a_removal_never_leaves_a_rule_that_matches_more)
 {
     static const struct row rows[] = {

@@ -1,0 +1,241 @@
+/* Which identities the caller of weft allow stands for, and who else calls the service. */
+#include "cmd/ctl/allow_parts.h"
+
+#include "cmd/ctl/get.h"
+#include "cmd/ctl/secure.h"
+#include "cmd/ctl/service_lookup.h"
+#include "mesh/base/addr.h"
+#include "mesh/base/limits.h"
+#include "mesh/format/json_writer.h"
+
+#define SCHEME     "spiffe://"
+#define EVERYBODY  "*"
+#define AS_HOST    "host:"
+#define AS_ACCOUNT "host-" /* and the ID */
+
+static struct str principal_of(struct str id)
+{
+    return str_starts(id, STR(SCHEME)) ? str_sub(id, strlen(SCHEME), id.n) : id;
+}
+
+bool allow_has_principal(const struct allow *x, struct str id)
+{
+    for (const struct node *n = x->principals->first; n; n = n->next) {
+        if (str_eq(n->text, principal_of(id)))
+            return true;
+    }
+    return false;
+}
+
+static void add_principal(struct allow *x, struct str id)
+{
+    if (!allow_has_principal(x, id))
+        node_append(x->principals, node_string(&x->call->arena, principal_of(id)));
+}
+
+const struct node *allow_explain(struct allow *x, struct str caller)
+{
+    struct buf body;
+    struct json_writer w = json_writer(&body);
+    struct err ignored;
+    int rc;
+
+    buf_init(&body, LIMIT_OBJECT_BYTES);
+    json_object(&w, NULL);
+    json_str(&w, "caller", caller);
+    json_str(&w, "service", x->service_name);
+    json_end(&w);
+    rc = call_send(x->call, "POST", STR("/v1/explain"), "application/json", "application/json",
+                   buf_str(&body), &ignored);
+    buf_done(&body);
+    return rc == 0 && x->call->status == 200 ? x->call->root : NULL;
+}
+
+/* ---- the caller ---- */
+
+static void add_account(struct allow *x, struct str ns, struct str account)
+{
+    add_principal(x, arena_printf(&x->call->arena, "%.*s/ns/%.*s/sa/%.*s",
+                                  STR_ARG(node_text(x->service, "trustDomain")), STR_ARG(ns),
+                                  STR_ARG(account)));
+}
+
+/* A service without instances has had the account of its name, unless it chose another. */
+static void assume_account(struct allow *x, struct str name)
+{
+    struct str ns = str_from(args_text(x->args, "namespace", "default"));
+
+    (void)str_cut(&name, '/', &ns); /* the namespace is optional */
+    add_account(x, ns, name);
+}
+
+static void add_service(struct allow *x, const struct node *caller)
+{
+    x->caller_name = service_label(&x->call->arena, caller);
+    for (const struct node *n = node_first(caller, "instances"); n; n = n->next)
+        add_principal(x, node_text(n, "identity"));
+    for (const struct node *n = node_first(caller, "endpoints.workloads"); n; n = n->next) {
+        if (node_text(n, "identity").n)
+            add_principal(x, node_text(n, "identity"));
+    }
+    if (x->principals->count == 0)
+        assume_account(x, x->caller_name);
+}
+
+/* Returns NULL if the server knows no such host, or does not say. */
+static const struct node *fetch_host(struct allow *x, struct str name)
+{
+    struct err ignored;
+    struct buf path;
+    int rc;
+
+    buf_init(&path, GET_PATH_BYTES);
+    buf_adds(&path, "/v1/hosts/");
+    call_escape(&path, name);
+    rc = call_send(x->call, "GET", buf_str(&path), "application/json", NULL, STR_NONE, &ignored);
+    buf_done(&path);
+    return rc == 0 && x->call->status == 200 && name.n > 0 ? x->call->root : NULL;
+}
+
+static void add_host(struct allow *x, const struct node *host)
+{
+    const struct str ns = node_text(host, "namespace");
+
+    add_account(x, ns.n ? ns : STR("default"),
+                arena_lower(&x->call->arena, arena_printf(&x->call->arena, AS_ACCOUNT "%.*s",
+                                                          STR_ARG(node_text(host, "id")))));
+}
+
+/* The name of a gateway's host is easily taken for that of the gateway. */
+static int refuse_gateway_host(struct allow *x, const struct node *host)
+{
+    const char *name = x->args->rest[0];
+
+    for (const struct node *n = node_first(host, "services"); n; n = n->next) {
+        const struct node *service;
+
+        if (service_lookup(x->call, n->text, &service) >= 0 ||
+            !node_is_true(node_first(service, "instances"), "gateway"))
+            continue;
+        fprintf(stderr,
+                "weft: %s is a host; for its gateway, run weft allow %.*s %.*s; for its "
+                "other programs, write " AS_HOST "%s\n",
+                name, STR_ARG(n->text), STR_ARG(x->service_name), name);
+        return EXIT_REFUSED;
+    }
+    return -1;
+}
+
+/* Allowing an identity that the calls do not have would lock the caller out. */
+static int refuse_other_identity(struct allow *x)
+{
+    const struct node *answer = allow_explain(x, x->caller_name);
+    const struct str identity = node_text(answer, "identity"), as = node_text(answer, "caller");
+
+    if (identity.n == 0 || allow_has_principal(x, identity))
+        return -1;
+    fprintf(stderr,
+            "weft: nothing was changed, because on host %.*s the calls of %s have the "
+            "identity of %.*s; to allow all that call so, run weft allow %.*s %.*s\n",
+            STR_ARG(node_text(answer, "host")), x->args->rest[0], STR_ARG(as), STR_ARG(as),
+            STR_ARG(x->service_name));
+    if (str_starts(as, STR(AS_HOST)))
+        fprintf(stderr,
+                "weft: to give the service its own, set default_caller = true or run_as for it\n");
+    return EXIT_REFUSED;
+}
+
+static int refuse_unknown(struct allow *x, struct str name)
+{
+    const struct node *none;
+    const int code = service_require(x->call, name, false, &none);
+
+    fprintf(stderr, "weft: nor is there such a host; weft get hosts lists them\n");
+    return code < 0 ? EXIT_NOT_FOUND : code;
+}
+
+int allow_find_caller(struct allow *x)
+{
+    struct str name = str_from(x->args->rest[0]);
+    const bool is_host = str_starts(name, STR(AS_HOST));
+    const struct node *service = NULL, *host;
+    struct cidr block;
+    size_t at;
+    int code;
+
+    if (str_eq(name, STR(EVERYBODY)) || str_find(name, STR("/ns/"), &at) ||
+        cidr_parse(name, &block)) {
+        add_principal(x, name);
+        return -1;
+    }
+    if (is_host)
+        name = str_sub(name, strlen(AS_HOST), name.n);
+    code = is_host ? -1 : service_lookup(x->call, name, &service);
+    if (code >= 0)
+        return code;
+    x->caller_name = name;
+    if (service)
+        add_service(x, service);
+    /* A removal also finds the host, which the name meant before there was such a service. */
+    host = service && !x->removes ? NULL : fetch_host(x, name);
+    if (host)
+        add_host(x, host);
+    if (x->removes && !is_host && !service && !host)
+        assume_account(x, name);
+    if (x->principals->count == 0)
+        return refuse_unknown(x, name);
+    if (x->removes)
+        return -1;
+    code = host && !is_host ? refuse_gateway_host(x, host) : -1;
+    return code < 0 ? refuse_other_identity(x) : code;
+}
+
+/* ---- the other callers ---- */
+
+static void add_other(struct allow *x, struct str id)
+{
+    const struct node *n = x->others->first;
+
+    while (n && !str_eq(n->text, id))
+        n = n->next;
+    if (args_has(x->args, "keep"))
+        add_principal(x, id);
+    else if (!n && !allow_has_principal(x, id))
+        node_append(x->others, node_string(&x->call->arena, id));
+}
+
+/* Add those that have used mutual TLS in the last 90 days. Returns false if they are unknown. */
+static bool add_members(struct allow *x)
+{
+    const struct node *service;
+    struct err ignored;
+
+    if (allow_has_principal(x, STR(EVERYBODY)))
+        return true;
+    if (call_send(x->call, "GET", STR("/v1/callers"), "application/json", NULL, STR_NONE,
+                  &ignored) ||
+        x->call->status != 200)
+        return false;
+    service = node_first(x->call->root, "items");
+    while (service && !str_eq(service_label(&x->call->arena, service), x->service_name))
+        service = service->next;
+    for (const struct node *n = node_first(service, "callers"); n; n = n->next)
+        add_other(x, n->text);
+    return true;
+}
+
+void allow_find_others(struct allow *x)
+{
+    const struct str app = node_text(node_first(x->service, "endpoints.workloads"), "labels.app");
+    const bool knows_members = add_members(x);
+    const struct node *plain = secure_plain_callers(x->call, node_text(x->service, "namespace"),
+                                                    app.n ? app : node_text(x->service, "name"));
+
+    for (const struct node *n = node_first(plain, "callers"); n; n = n->next) {
+        struct cidr block;
+
+        if (cidr_parse(node_text(n, "address"), &block))
+            add_other(x, node_text(n, "address"));
+    }
+    x->knows_others = knows_members && plain;
+}

@@ -1,0 +1,31 @@
+/* What the files of weft allow share. Unless it is said otherwise, their functions return -1, or an
+ * exit code after printing an error. */
+#pragma once
+
+#include "cmd/ctl/change_order.h"
+
+struct allow {
+    struct order order;
+    struct call *call; /* of the order; its arena has everything below */
+    const struct args *args;
+    bool removes;
+    const struct node *service; /* its description */
+    struct str service_name;
+    struct str caller_name;  /* for weft explain; empty if the caller was given as a principal */
+    struct node *principals; /* a list */
+    struct node *policies;   /* the ALLOW policies of this service alone */
+    struct node *others;     /* the known callers that a first policy would refuse */
+    bool knows_others;
+    bool deletes;         /* the changed policy, instead of applying it */
+    struct node *changed; /* the documents to apply */
+};
+
+/* ---- allow_callers.c ---- */
+
+/* Set `principals` and `caller_name`. A caller whose calls would not have them is refused. */
+int allow_find_caller(struct allow *x);
+/* Fill `others`, or with --keep add these callers to `principals`. */
+void allow_find_others(struct allow *x);
+bool allow_has_principal(const struct allow *x, struct str id);
+/* Return the server's explanation of a call to the service, or NULL if it gives none. */
+const struct node *allow_explain(struct allow *x, struct str caller);
