@@ -26,8 +26,8 @@ static const struct {
     {"", "failures", "Show the last failed calls, with their reasons"},
     {"", "explain", "Show how a call is handled: weft explain shop web"},
     {"", "console", "Open the web console"},
-    {"", "doctor", "Check this machine's kernel, firewall, clock and DNS"},
     {"Maintain", "drain", "On a host: take a service out of use, losing no call"},
+    {"", "leave", "On a host: take it out of the mesh"},
     {"", "backup", "Back up the server to one file"},
     {"", "upgrade check", "Show what an upgrade to this release needs"},
 };

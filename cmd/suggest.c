@@ -197,6 +197,14 @@ const char *suggest_for_arguments(const struct args *given, struct arena *a)
     const struct command *c = given->command;
     const struct str name = str_from(c->name);
 
+    if (str_starts(name, STR("service")) && str_ends(name, STR("add")) && given->rest_count == 1) {
+        struct str port = str_from(given->rest[0]), service = port;
+
+        if (!str_cut(&port, ':', &service))
+            port = STR("PORT");
+        return arena_printf(a, "weft service add %.*s port=%.*s", STR_ARG(service), STR_ARG(port))
+            .p;
+    }
     if (given->rest_count <= c->rest_max || given->rest_count == 0)
         return NULL;
     if (is_one_of("tap top failures", name))

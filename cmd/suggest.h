@@ -10,5 +10,5 @@
 const char *suggest_command(int argc, char *const *argv, struct arena *a);
 
 struct args;
-/* The same for a command that has got more arguments than it takes. */
+/* The same for a command that has got too many arguments, or too few. */
 const char *suggest_for_arguments(const struct args *given, struct arena *a);

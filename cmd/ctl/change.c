@@ -358,6 +358,11 @@ static int edit_run(const struct args *a)
     code = order_read_flags(&o);
     if (code < 0)
         code = call_ask(&o.call, "GET", path, "application/json", o.type, STR_NONE);
+    if (code == EXIT_NOT_FOUND && k->id == KIND_SERVICE)
+        fprintf(stderr,
+                "weft: a service that hosts register has no document: change it on its host, in "
+                "services.d or with weft service add; weft describe service %.*s shows it\n",
+                STR_ARG(name));
     stored = o.call.root; /* read first, so that its revision is not newer than the copy */
     buf_clear(&o.call.body);
     if (code < 0)

@@ -5,6 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cmd/cli/machine.h"
 #include "cmd/cli/screen.h"
 #include "cmd/ctl/left_running.h"
 #include "mesh/base/limits.h"
@@ -99,6 +100,11 @@ int requests_unreachable(const struct requests *r, const struct err *err)
         return EXIT_DENIED;
     }
     fprintf(stderr, "weft: neither a server nor an agent answers on this host\n");
+    if (machine_has_agent(r->args))
+        fprintf(stderr, "weft: start the agent with systemctl start weft-agent; journalctl -u "
+                        "weft-agent says why it has stopped\n");
+    else
+        fprintf(stderr, "weft: weft doctor says what is missing\n");
     left_running_print(args_path(r->args, "state-dir", "WEFT_STATE_DIR", "/var/lib/weft"));
     return EXIT_UNREACHABLE;
 }

@@ -148,6 +148,8 @@ def test_every_remedy_in_the_sources_works_where_it_is_printed(table, machines):
         ("server", "show hosts", 2, "try: weft get hosts"),
         ("server", "show service web", 2, "try: weft describe service web"),
         ("server", "status web", 2, "try: weft describe service web"),
+        ("server", "backup list", 2, "the name of a file"),
+        ("host", "service add web:80", 2, "try: weft service add web port=80"),
         ("server", "top web", 2, "try: weft top --service web"),
         ("server", "delete host a", 2, "try: weft host remove a"),
     ],

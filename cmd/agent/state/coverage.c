@@ -303,12 +303,12 @@ void coverage_problems(const struct coverage *c, struct problems *p)
         else if (c->agent->capture && agent_captures_port(s) && !c->agent->is_shut_out)
             problems_add(p, PROBLEM_PORT_CLOSED,
                          "port %u is closed, because the server refuses service %.*s/%.*s: correct "
-                         "the cause that weft status shows, or open the port by %s",
+                         "the cause that weft status shows on the server, or open the port by %s",
                          s->port, STR_ARG(s->ns), STR_ARG(s->name),
                          s->consul.n
                              ? "deregistering the service"
-                             : "removing the service from services.d and running systemctl reload "
-                               "weft-agent");
+                             : "removing the service, with weft service remove, or from services.d "
+                               "with systemctl reload weft-agent");
     }
 }
 
