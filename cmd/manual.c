@@ -340,7 +340,7 @@ int manual_run(const struct args *a)
     }
     for (size_t i = 0; (c = command_at(i)); i++) {
         page_name(c, name);
-        if (!command_is_hidden(c) && str_eq(want, str_from(name))) {
+        if (!command_is_hidden(c) && (str_eq(want, str_from(name)) || str_eq(want, str_from(c->name)))) {
             command_page(c);
             return EXIT_DONE;
         }

@@ -762,6 +762,7 @@ static void print_agent_verdict(struct call *c)
     const struct node *blocked = node_get(c->root, STR("blocked")),
                       *traffic = node_get(c->root, STR("traffic")),
                       *finding = traffic ? traffic->first : NULL;
+    struct str refusals = node_text(c->root, "refusals"), line;
 
     if (agent_has_problem(c->root)) {
         printf("status      NOT OK: this host needs attention: %.*s",
@@ -781,6 +782,8 @@ static void print_agent_verdict(struct call *c)
     for (const struct node *n = blocked ? blocked->first : NULL; n; n = n->next)
         print_blocked(n);
     print_other_problems(c->root);
+    while (str_next(&refusals, '\n', &line))
+        printf("refused     %.*s\n", STR_ARG(line));
     print_own_traffic(finding);
 }
 

@@ -12,6 +12,7 @@
 #include "cmd/host/doctor.h"
 #include "mesh/base/limits.h"
 #include "mesh/os/file.h"
+#include "mesh/os/local_address.h"
 #include "mesh/os/port_holder.h"
 #include "mesh/os/problems.h"
 #include "mesh/os/spawn.h"
@@ -265,6 +266,32 @@ static void check_service_files(struct doctor *d)
     doctor_remedy(d, "correct or remove the file: the agent does not start with it");
 }
 
+/* The agent notes this only after some kinds of calls have failed. */
+static void check_applications(struct doctor *d)
+{
+    const struct agent_settings *s = &d->settings;
+    struct addr own = s->address;
+    char at[ADDR_TEXT_MAX];
+    struct local_set local;
+    struct findings f;
+
+    findings_init(&f, &d->arena);
+    if (!s->config_dir || (!own.family && !addr_parse_ip(str_from(d->member.address), &own)) ||
+        services_read(s->config_dir, s, &own, &d->arena, &local, &f))
+        return;
+    for (size_t i = 0; i < local.service_count; i++) {
+        const struct local_service *one = &local.services[i];
+
+        if (one->is_gateway || !(addr_is_loopback(&one->app) || local_address_exists(&one->app)) ||
+            port_is_open(&one->app))
+            continue;
+        doctor_report(d, DOCTOR_WARNING, "application",
+                      "nothing listens at %s, where service %.*s/%.*s is called",
+                      addr_format(&one->app, at), STR_ARG(one->ns), STR_ARG(one->name));
+        doctor_remedy(d, "start the application, unless a container's published port leads to it");
+    }
+}
+
 /* A server may answer and still give the agent no session. */
 static void check_session(struct doctor *d)
 {
@@ -284,6 +311,7 @@ void doctor_agent(struct doctor *d)
                       STR_ARG(node_text(d->running, "version")));
         report_problems(d, d->running, "agent-problem", "agent-note");
         check_session(d);
+        check_applications(d);
     } else if (d->is_denied) {
         doctor_report(d, DOCTOR_SKIPPED, "agent", "its socket is for root and the group weft");
         doctor_remedy(d, "run weft doctor as root");

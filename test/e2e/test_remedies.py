@@ -213,3 +213,13 @@ def test_the_advice_on_a_service_names_the_way_in_which_it_was_registered(m):
     assert "by repeating weft service add" in late.weft("service", "add", "two", "port=82").stderr
     done = late.weft("service", "add", "two", "port=82", "address=127.0.0.1")
     assert done.returncode == 0 and "default/two" not in done.stderr
+
+
+def test_a_host_names_the_application_that_is_down_and_the_grant_that_is_missing(m):
+    host = m.host("narrow").service("idle", 8080).join(services="idle")
+    assert f"nothing listens at {host.ip4}:8080" in host.weft("doctor").stdout
+    assert "nothing listens" not in m["web"].weft("doctor").stdout
+    assert host.weft("service", "add", "extra", "port=81").returncode == 6
+    grant = re.search(r"on the server: weft (host grant \S+ \S+)", host.weft("status").stdout)[1]
+    assert m.control.weft(*grant.split()).returncode == 0
+    wait_until("it is accepted", lambda: "refused" not in host.weft("status").stdout.lower())
