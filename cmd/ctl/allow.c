@@ -174,9 +174,11 @@ static int check_other_callers(struct allow *x, const struct node *preview)
 {
     const size_t refused = count_refused_calls(preview);
 
+    (void)fflush(stdout);
+    if (x->removes)
+        allow_warn_of_use(x);
     if (!is_first_policy(x))
         return -1;
-    (void)fflush(stdout);
     fprintf(stderr, "weft: this is the first policy of %.*s, so all other callers are refused\n",
             STR_ARG(x->service_name));
     for (const struct node *n = x->others->first; n; n = n->next)

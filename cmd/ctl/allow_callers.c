@@ -187,7 +187,12 @@ int allow_find_caller(struct allow *x)
     if (x->removes)
         return -1;
     code = host && !is_host ? refuse_gateway_host(x, host) : -1;
-    return code < 0 ? refuse_other_identity(x) : code;
+    if (code < 0)
+        code = refuse_other_identity(x);
+    if (code < 0 && host)
+        fprintf(stderr, "weft: note: a host that joins anew gets another identity, and must be "
+                        "allowed again\n");
+    return code;
 }
 
 /* ---- the other callers ---- */
@@ -204,24 +209,41 @@ static void add_other(struct allow *x, struct str id)
         node_append(x->others, node_string(&x->call->arena, id));
 }
 
-/* Add those that have used mutual TLS in the last 90 days. Returns false if they are unknown. */
-static bool add_members(struct allow *x)
+/* Return the service's item of /v1/callers, or NULL. */
+static const struct node *fetch_callers(struct allow *x)
 {
     const struct node *service;
     struct err ignored;
 
-    if (allow_has_principal(x, STR(EVERYBODY)))
-        return true;
-    if (call_send(x->call, "GET", STR("/v1/callers"), "application/json", NULL, STR_NONE,
-                  &ignored) ||
-        x->call->status != 200)
-        return false;
+    if (call_send(x->call, "GET", STR("/v1/callers"), "application/json", NULL, STR_NONE, &ignored))
+        return NULL;
     service = node_first(x->call->root, "items");
     while (service && !str_eq(service_label(&x->call->arena, service), x->service_name))
         service = service->next;
-    for (const struct node *n = node_first(service, "callers"); n; n = n->next)
+    return service;
+}
+
+/* Add those that have used mutual TLS in the last 90 days. Returns false if they are unknown. */
+static bool add_members(struct allow *x)
+{
+    if (allow_has_principal(x, STR(EVERYBODY)))
+        return true;
+    for (const struct node *n = node_first(fetch_callers(x), "callers"); n; n = n->next)
         add_other(x, n->text);
-    return true;
+    return x->call->status == 200;
+}
+
+void allow_warn_of_use(struct allow *x)
+{
+    const struct node *n = node_first(fetch_callers(x), "callers");
+
+    while (n && !allow_has_principal(x, n->text))
+        n = n->next;
+    if (n)
+        fprintf(stderr,
+                "weft: warning: %s has called %.*s; its open connections, which the preview may "
+                "lack, are closed\n",
+                x->args->rest[0], STR_ARG(x->service_name));
 }
 
 void allow_find_others(struct allow *x)

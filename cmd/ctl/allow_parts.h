@@ -26,6 +26,8 @@ struct allow {
 int allow_find_caller(struct allow *x);
 /* Fill `others`, or with --keep add these callers to `principals`. */
 void allow_find_others(struct allow *x);
+/* Before a removal, say so if the caller has used the service. */
+void allow_warn_of_use(struct allow *x);
 bool allow_has_principal(const struct allow *x, struct str id);
 /* Return the server's explanation of a call to the service, or NULL if it gives none. */
 const struct node *allow_explain(struct allow *x, struct str caller);

@@ -41,6 +41,23 @@ static bool is_same_service(const struct node *a, const struct node *b)
            str_eq(node_text(a, "name"), node_text(b, "name"));
 }
 
+/* The counts have a connection only once it has ended, which that of a pool rarely does. */
+static void add_open(struct call *c, struct node *calls, const struct node *service)
+{
+    struct node *open = node_new(&c->arena, NODE_LIST);
+    struct buf path;
+
+    buf_init(&path, GET_PATH_BYTES);
+    buf_adds(&path, "/v1/traffic");
+    get_add_query(&path, "service", node_text(service, "name"));
+    for (const struct node *n = node_first(fetch(c, buf_str(&path)), "edges"); n; n = n->next) {
+        if (node_uint(n, "open") > 0 && is_same_service(node_get(n, STR("to")), service))
+            node_append(open, node_copy(&c->arena, n));
+    }
+    buf_done(&path);
+    node_set(calls, STR("open"), open);
+}
+
 struct node *describe_service_fetch(struct call *c, const struct node *service)
 {
     struct node *page = node_copy(&c->arena, service), *calls = node_new(&c->arena, NODE_MAP),
@@ -55,6 +72,7 @@ struct node *describe_service_fetch(struct call *c, const struct node *service)
     add_counts(c, calls, "byCaller", "by=caller&service", name);
     add_counts(c, calls, "byInstance", "by=instance&service", name);
     add_counts(c, calls, "made", "by=service&caller", name);
+    add_open(c, calls, service);
     node_set(page, STR("calls"), calls);
     for (n = node_first(fetch(c, STR("/v1/callers")), "items"); n; n = n->next) {
         if (is_same_service(n, service) && node_get(n, STR("seen")))
@@ -252,7 +270,7 @@ static void print_values(const struct node *page, const char *label, const char 
 static void print_calls(const struct node *page)
 {
     const struct node *total = node_first(page, "calls.total");
-    struct section seen = {.label = "called by"};
+    struct section seen = {.label = "called by"}, open = {.label = "connected"};
 
     if (!node_get(page, STR("service"))) { /* its clients are not counted as callers */
         print_rows(page, "it calls", "calls.made", "service");
@@ -262,8 +280,15 @@ static void print_calls(const struct node *page)
     if (total)
         print_figures(total);
     else
-        puts(node_path(page, "calls.total") ? "no calls to it" : "the server gives no counts");
+        puts(node_path(page, "calls.total") ? "no call to it has ended"
+                                            : "the server gives no counts");
     print_rows(page, "callers", "calls.byCaller", "caller");
+    for (const struct node *n = node_first(page, "calls.open"); n; n = n->next) {
+        begin_line(&open);
+        print_part("", node_text(n, "from.namespace"));
+        print_part(node_text(n, "from.namespace").n ? "/" : "", node_text(n, "from.name"));
+        printf(": %.*s open now\n", STR_ARG(node_text(n, "open")));
+    }
     print_rows(page, "served by", "calls.byInstance", "instance");
     print_rows(page, "it calls", "calls.made", "service");
     for (const struct node *n = node_first(page, "callers"); n; n = n->next) {

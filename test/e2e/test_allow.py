@@ -121,7 +121,8 @@ def test_the_line_in_a_refusal_lets_the_caller_in_and_remove_takes_it_away(m):
         weft(c, f"{line} --wait --expect-revision {m.revision()}")
         assert admitted(m)[-1] == host
     assert "nothing changed" in weft(c, "allow shop orders") and list(policies(m)) == ["closed"]
-    assert "refused: shop" in weft(c, "allow shop orders --remove --wait")
+    said = weft(c, "allow shop orders --remove --wait")
+    assert "refused: shop" in said and "shop has called default/orders" in said
     assert admitted(m) == ["books", "desk"]
     weft(c, "allow billing default/orders --remove --namespace money --confirm 1h")
     weft(c, "confirm")
