@@ -293,7 +293,7 @@ def test_a_wildcard_hides_no_short_name_where_its_domain_is_searched(m):
     try:
         conf.write_text(f"search dynamic.test\n{before}")
         wait_until("the domain is searched", lambda: client.resolve("a") == virtual)
-        assert client.resolve("client") == own != virtual
+        wait_until("the agent has read the file", lambda: client.resolve("client") == own != virtual)
     finally:
         conf.write_text(before)
         wait_until("it is not", lambda: client.resolve("a") != virtual)
