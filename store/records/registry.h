@@ -110,6 +110,8 @@ void registry_close(struct registry *r); /* NULL is fine */
 
 /* Set the services that count as granted to every host: "[NAMESPACE/]NAME,...". It is borrowed. */
 void registry_set_common(struct registry *r, struct str list);
+/* From now on, an identity that a host was granted is not free, even before that host offers it. */
+void registry_reserve_grants(struct registry *r);
 
 /* Hears what may have changed, while memory follows the store: it notes the names, and looks them up later. */
 struct registry_listener {

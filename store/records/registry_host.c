@@ -327,6 +327,11 @@ void registry_set_common(struct registry *r, struct str list)
     r->common = list;
 }
 
+void registry_reserve_grants(struct registry *r)
+{
+    r->reserves_grants = true;
+}
+
 /* The account of a common service is its name. */
 static bool is_common(const struct registry *r, struct str ns, struct str service,
                       struct str account)
@@ -462,6 +467,45 @@ bool registry_may_be(const struct registry *r, const struct registry_host *h, st
            (h->unrestricted && registry_claimed(r, h, ns, STR(""), account, &ignored) == 0);
 }
 
+static bool owns_account(const struct registry *r, const struct registry_host *h, struct str ns,
+                         struct str account)
+{
+    struct multimap_list services;
+    bool owns = false;
+    struct arena a;
+
+    arena_init(&a);
+    services = multimap_get(&r->accounts, registry_pair(&a, ns, account));
+    arena_done(&a);
+    for (size_t i = 0; i < services.count; i++)
+        owns |= str_eq(((const struct service *)services.items[i])->seen.owner, h->id);
+    return owns;
+}
+
+/* Refuse an identity that another host was granted before this one has taken it. */
+static int check_reserved(const struct registry *r, const struct registry_host *h, struct str ns,
+                          struct str service, struct str account, struct err *err)
+{
+    const struct map_entry *e;
+
+    if (!r->reserves_grants || owns_account(r, h, ns, account))
+        return 0;
+    for (size_t i = 0; (e = map_each(&r->hosts, &i));) {
+        const struct registry_host *other = &((const struct host *)e->value)->seen;
+
+        for (size_t k = 0; other->state != REGISTRY_EJECTED && k < other->grant_count; k++) {
+            if (other != h && registry_grant_has_identity(&other->grants[k], ns, account))
+                return err_set(err, ERR_DENIED,
+                               "host %.*s may not offer %.*s/%.*s as account %.*s: that was granted "
+                               "to %.*s; on the server: weft host grant %.*s %.*s/%.*s",
+                               STR_ARG(h->name), STR_ARG(ns), STR_ARG(service), STR_ARG(account),
+                               STR_ARG(other->name), STR_ARG(h->name), STR_ARG(ns),
+                               STR_ARG(needed_grant(service, account)));
+        }
+    }
+    return 0;
+}
+
 int registry_may(const struct registry *r, struct str host, struct str ns, struct str service,
                  struct str account, struct err *err)
 {
@@ -493,5 +537,7 @@ int registry_may(const struct registry *r, struct str host, struct str ns, struc
                        STR_ARG(s->seen.account));
     if (registry_has_grant(r, &h->seen, ns, service, wanted))
         return 0;
-    return registry_claimed(r, &h->seen, ns, service, wanted, err);
+    if (registry_claimed(r, &h->seen, ns, service, wanted, err))
+        return -1;
+    return check_reserved(r, &h->seen, ns, service, wanted, err);
 }

@@ -30,6 +30,7 @@ static struct sender open_signing(struct server_world *m)
     m->state.settings.service_jwt_issuer = ISSUER;
     WORLD_OK(&m->w, key_row_write(&jwt_keys_row, m->w.store, STR_NONE, jwt_world()->record, NULL,
                                   &m->w.err));
+    restart_signer(m);
     return sender_host(m, server_add_host(m, "shop", "orders"));
 }
 
@@ -135,6 +136,28 @@ TEST(a_host_that_may_take_free_names_cannot_write_its_own_subject)
     CHECK(node_text(item_of(ask(&m, open, ITEM("default", "free", "free", "a")), 0), "token").n);
     for (size_t i = 0; i < COUNT(items); i++)
         CHECK(!node_get(item_of(ask(&m, open, items[i]), 0), STR("token")));
+    server_close(&m);
+}
+
+TEST(a_name_that_another_host_was_granted_is_not_free_unless_it_was_taken_before)
+{
+    struct str address = STR("192.0.2.1");
+    const struct registry_workload first = {
+        .ns = STR("default"), .service = STR("first"), .addresses = &address, .address_count = 1};
+    bool is_changed;
+    struct server_world m;
+    struct sender open;
+    struct str id;
+
+    (void)open_signing(&m);
+    id = server_add_host(&m, "open", "");
+    open = sender_host(&m, id);
+    CHECK(node_is_true(item_of(ask(&m, open, ORDERS), 0), "refused"));
+    CHECK(node_is_true(item_of(ask(&m, open, ITEM("default", "a", "orders", "a")), 0), "refused"));
+    WORLD_OK(&m.w, registry_register(m.state.registry, id, &first, 1, loop_wall_ms(m.state.loop),
+                                     &m.alice, &is_changed, &m.w.err));
+    (void)server_add_host(&m, "second", "first");
+    CHECK(node_text(item_of(ask(&m, open, ITEM("default", "first", "first", "a")), 0), "token").n);
     server_close(&m);
 }
 
