@@ -83,13 +83,28 @@ static struct workload_facts facts_of(const struct workload_api *w, const struct
 
 /* ---- calls ---- */
 
-static size_t count_calls(const struct workload_api *w, int64_t uid)
+static size_t count_streams(const struct workload_api *w, int64_t uid)
 {
     size_t count = 0;
 
-    for (struct list_node *l = w->calls.next; l != &w->calls; l = l->next)
-        count += CONTAINER(l, struct call, link)->grpc->uid == uid;
+    for (struct list_node *l = w->calls.next; l != &w->calls; l = l->next) {
+        const struct call *c = CONTAINER(l, struct call, link);
+
+        count += c->method->is_stream && c->grpc->uid == uid;
+    }
     return count;
+}
+
+/* Libraries try again in silence, so this is also a problem. */
+static int refuse_stream(int64_t uid, struct err *err)
+{
+    (void)err_set(err, ERR_LIMIT, "user %lld has %u streams open already", (long long)uid,
+                  WORKLOAD_STREAMS_MAX);
+    problem_raise_for(PROBLEM_HOLD_MS, PROBLEM_WORKLOAD_API,
+                      "the Workload API has refused a stream: %s; run fewer processes, or let each "
+                      "share one source",
+                      err->text);
+    return -1;
 }
 
 /* The metadata shows that a program means to call this API, and is not relaying a request. */
@@ -106,8 +121,8 @@ static int on_open(struct grpc_call *grpc, struct err *err)
         return err_set(err, ERR_INVALID, "the metadata workload.spiffe.io: true is missing");
     if (!find_service(w, grpc->uid, err))
         return -1;
-    if (count_calls(w, grpc->uid) >= WORKLOAD_CALLS_MAX)
-        return err_set(err, ERR_LIMIT, "this user has %u calls open already", WORKLOAD_CALLS_MAX);
+    if (method->is_stream && count_streams(w, grpc->uid) >= WORKLOAD_STREAMS_MAX)
+        return refuse_stream(grpc->uid, err);
     c = MEM_NEW(struct call);
     c->grpc = grpc;
     c->method = method;

@@ -8,7 +8,7 @@
  * Ownership: the agent owns it.
  * Errors:    the problem workload-api.
  * Threads:   the control thread.
- * Limits:    WORKLOAD_CALLS_MAX, WORKLOAD_CONNECTIONS_MAX.
+ * Limits:    WORKLOAD_STREAMS_MAX, WORKLOAD_CONNECTIONS_MAX.
  */
 #pragma once
 
@@ -19,8 +19,9 @@ struct workload_api;
 
 /* Beside the agent's socket. It has a folder of its own, which containers can mount. */
 #define WORKLOAD_SOCKET "workload/api.sock"
-/* Limit (Hosts): Open calls of one user to the Workload API. If exceeded: RESOURCE_EXHAUSTED. */
-#define WORKLOAD_CALLS_MAX 64u
+/* Limit (Hosts): Streams of one user at the Workload API.
+ * If exceeded: RESOURCE_EXHAUSTED, and `weft status` reports it. */
+#define WORKLOAD_STREAMS_MAX 64u
 /* Limit (Hosts): Connections of one user to the Workload API. If exceeded: It is closed. */
 #define WORKLOAD_CONNECTIONS_MAX 128u
 

@@ -376,9 +376,10 @@ TEST(an_authority_of_another_mesh_is_trusted_only_for_its_domains)
     host_close(&h);
 }
 
-TEST(a_user_has_a_limited_number_of_calls)
+TEST(a_user_has_a_limited_number_of_streams)
 {
-    struct call calls[WORKLOAD_CALLS_MAX];
+    struct call calls[WORKLOAD_STREAMS_MAX];
+    struct problems problems = {0};
     struct host h;
 
     host_open(&h);
@@ -387,6 +388,10 @@ TEST(a_user_has_a_limited_number_of_calls)
         CHECK_INT(calls[i].status, OPEN);
     }
     CHECK_INT(status_of(&h, "FetchX509SVID"), RESOURCE_EXHAUSTED);
+    CHECK_INT(status_of(&h, "FetchJWTSVID"), OK);
+    problems_add_raised(&problems);
+    CHECK(problems.problems.count == 1 && str_eq(problems.problems.codes[0], STR("workload-api")));
+    problems_done(&problems);
     for (size_t i = 0; i < COUNT(calls); i++)
         end(&calls[i]);
     RUN_UNTIL(&h, status_of(&h, "FetchX509SVID") == OPEN);
