@@ -16,12 +16,15 @@ struct lapses {
     struct timer timer;
 };
 
-/* Has the credential of an open request ended? A DELETE is left alone: it may be what has revoked
- * the credential, while the writer's response is still on its way to this server. */
+/* Has the credential of an open request ended? A change that the writer has is left alone: it may
+ * be what has revoked the credential, and its response is on the way. */
 static bool has_lapsed(void *arg, const struct serve_request *r)
 {
-    return !str_eq(r->method, STR("DELETE")) && role_has_token(r) &&
-           caller_of(arg, r).role == ROLE_NONE;
+    const struct server_state *s = arg;
+
+    if (!str_eq(r->method, STR("GET")) && !store_is_writer(s->store))
+        return false;
+    return role_has_token(r) && caller_of(s, r).role == ROLE_NONE;
 }
 
 static void wait_for_expiry(struct lapses *l)
