@@ -175,6 +175,11 @@ int ledger_group_members(struct store *s, const struct ledger_admission *x, stru
 int ledger_find_unnamed_machine(struct store *s, struct str host, struct arena *a,
                                 struct str *provider, struct err *err);
 
+/* Let the machine of an ejected host that has no row any more join again, with a new key.
+ * ERR_MISSING if there is no such machine. */
+int ledger_forget_ejected_machine(struct store *s, struct str host,
+                                  const struct ledger_audit *audit, struct err *err);
+
 /* Forget the machines whose hosts are gone, once their tokens and certificates have expired. */
 int ledger_machine_sweep(struct store *s, int64_t now_ms, struct err *err);
 

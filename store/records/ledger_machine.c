@@ -69,10 +69,10 @@ int ledger_find_machine(struct store *s, const struct ledger_join *j, struct are
         (m && ledger_get_host(s, node_text(m, "host"), a, out, &host_seq, err)))
         return -1;
     if (m && ledger_ejected(s, node_text(m, "host")))
-        return err_set(err, ERR_DENIED, "this machine was ejected from the mesh%s%.*s",
-                       host_seq ? "; an administrator lets it join again with weft host remove "
-                                : "",
-                       STR_ARG(host_seq ? out->name : STR("")));
+        return err_set(err, ERR_DENIED,
+                       "this machine was ejected from the mesh; an administrator lets it join "
+                       "again, on the server: weft host remove %.*s",
+                       STR_ARG(host_seq ? out->name : node_text(m, "host")));
     if (!host_seq && str_eq(node_text(m, "spent"), j->admission->spent) &&
         j->admission->spent.n > 0 && !str_eq(node_text(m, "pin"), j->pin))
         return err_set(err, ERR_DENIED, "this token has admitted a host already; get a new one");
@@ -149,26 +149,60 @@ int ledger_check_group(struct store *s, const struct ledger_admission *x, struct
     return 0;
 }
 
-int ledger_find_unnamed_machine(struct store *s, struct str host, struct arena *a,
-                                struct str *provider, struct err *err)
+/* Find the row of the machine that has or had this host. *out is NULL if there is none. */
+static int find_by_host(struct store *s, struct str host, struct arena *a, struct str *key,
+                        struct node **out, struct err *err)
 {
     const struct store_range range = {.prefix = registry_machine_path(a, STR(""))};
     struct store_kv *rows;
     size_t count;
 
-    *provider = STR_NONE;
     if (store_list(s, &range, a, &rows, &count, NULL, err))
         return -1;
-    for (size_t i = 0; i < count && provider->n == 0; i++) {
-        struct str machine = str_sub(rows[i].key, range.prefix.n, rows[i].key.n);
-        struct node *m;
-
-        if (row_parse(rows[i].value, "a machine", a, &m, err))
+    for (size_t i = 0; i < count; i++) {
+        *key = rows[i].key;
+        if (row_parse(rows[i].value, "a machine", a, out, err))
             return -1;
-        if (str_eq(node_text(m, "host"), host) && !node_get(m, STR("pin")))
-            (void)str_cut(&machine, '/', provider);
+        if (str_eq(node_text(*out, "host"), host))
+            return 0;
     }
+    *out = NULL;
     return 0;
+}
+
+int ledger_find_unnamed_machine(struct store *s, struct str host, struct arena *a,
+                                struct str *provider, struct err *err)
+{
+    struct str key = STR_NONE;
+    struct node *m;
+
+    *provider = STR_NONE;
+    if (find_by_host(s, host, a, &key, &m, err))
+        return -1;
+    key = str_sub(key, registry_machine_path(a, STR("")).n, key.n);
+    if (m && !node_get(m, STR("pin")))
+        (void)str_cut(&key, '/', provider);
+    return 0;
+}
+
+int ledger_forget_ejected_machine(struct store *s, struct str host,
+                                  const struct ledger_audit *audit, struct err *err)
+{
+    struct str key = STR_NONE;
+    struct store_txn t;
+    struct node *m;
+    int rc;
+
+    store_txn_init(&t);
+    rc = find_by_host(s, host, &t.arena, &key, &m, err);
+    if (rc == 0 && !(m && ledger_ejected(s, host)))
+        rc = err_set(err, ERR_MISSING, "no host of that name or id (weft get hosts)");
+    if (rc == 0) {
+        store_txn_delete(&t, key);
+        rc = ledger_write_txn(s, &t, audit, err);
+    }
+    store_txn_done(&t);
+    return rc;
 }
 
 static int is_forgotten(struct store *s, const struct store_kv *row, int64_t now_ms, bool *out,

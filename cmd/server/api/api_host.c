@@ -235,6 +235,12 @@ void api_get_host(struct api_call *c)
     api_end(c, 200);
 }
 
+/* The object of an audit row. */
+static struct str describe_host(struct api_call *c, struct str name, struct str id)
+{
+    return arena_printf(&c->arena, "host %.*s (%.*s)", STR_ARG(name), STR_ARG(id));
+}
+
 /* Count the disconnected hosts, which learn of an ejection when they reconnect. */
 static size_t count_away(const struct server_state *s)
 {
@@ -246,8 +252,8 @@ static size_t count_away(const struct server_state *s)
     return n;
 }
 
-/* The host of the path is a member, or was removed. */
-static int eject(struct api_call *c, struct ledger_audit *audit, struct err *err)
+/* Eject the host of the path, which is a member or was removed, and set *id. */
+static int eject(struct api_call *c, struct ledger_audit *audit, struct str *id, struct err *err)
 {
     const struct str reason = STR("ejected by an operator");
     const struct registry_host *h = lookup_host(c);
@@ -255,8 +261,9 @@ static int eject(struct api_call *c, struct ledger_audit *audit, struct err *err
     struct ledger_ejection removal;
 
     if (h) {
-        audit->object = arena_str(&c->arena, h->id);
-        return ledger_eject(s->store, audit->object, reason, audit, err);
+        *id = arena_str(&c->arena, h->id);
+        audit->object = describe_host(c, h->name, *id);
+        return ledger_eject(s->store, *id, reason, audit, err);
     }
     if (ledger_removal_find(s->store, c->params[0], &c->arena, &removal, err))
         return -1;
@@ -264,7 +271,8 @@ static int eject(struct api_call *c, struct ledger_audit *audit, struct err *err
     if (h)
         return err_set(err, ERR_CONFLICT, "this host has joined again: weft host eject %.*s",
                        STR_ARG(h->name));
-    audit->object = ledger_revoked_of(&removal).host;
+    *id = ledger_revoked_of(&removal).host;
+    audit->object = describe_host(c, removal.name, *id);
     return ledger_eject_removed(s->store, &removal, reason, audit, err);
 }
 
@@ -301,16 +309,17 @@ void api_eject_host(struct api_call *c)
     const struct registry_host *h = lookup_host(c);
     const struct str token = h ? arena_str(&c->arena, h->token) : STR_NONE;
     struct ledger_audit audit;
+    struct str id = STR_NONE;
     struct err err;
 
     role_audit(c->server, c->r, "host.eject", &c->arena, &audit);
-    if (eject(c, &audit, &err)) {
+    if (eject(c, &audit, &id, &err)) {
         reply_err(c->r, &err);
         return;
     }
     json_bool(api_begin(c), "ejected", true);
     json_uint(&c->writer, "away", count_away(c->server));
-    json_str_if(&c->writer, "warning", way_back(c, audit.object, token));
+    json_str_if(&c->writer, "warning", way_back(c, id, token));
     api_end(c, 200);
 }
 
@@ -325,7 +334,7 @@ bool api_begin_host_change(struct api_call *c, const char *action, struct str *i
         return false;
     *id = arena_str(&c->arena, h->id);
     role_audit(c->server, c->r, action, &c->arena, audit);
-    audit->object = arena_printf(&c->arena, "host %.*s (%.*s)", STR_ARG(h->name), STR_ARG(h->id));
+    audit->object = describe_host(c, h->name, h->id);
     return true;
 }
 
@@ -341,15 +350,26 @@ static void reply_host(struct api_call *c, struct str id, int rc, const struct e
     api_end(c, 200);
 }
 
+/* Remove the host of the path. Of an ejected one, only the ID and its machine may be left. */
+static int remove_host(struct api_call *c, struct err *err)
+{
+    const struct registry_host *h = lookup_host(c);
+    struct ledger_audit audit;
+
+    role_audit(c->server, c->r, "host.remove", &c->arena, &audit);
+    if (!h) {
+        audit.object = arena_printf(&c->arena, "ejected host %.*s", STR_ARG(c->params[0]));
+        return ledger_forget_ejected_machine(c->server->store, c->params[0], &audit, err);
+    }
+    audit.object = describe_host(c, h->name, h->id);
+    return registry_host_delete(c->server->registry, arena_str(&c->arena, h->id), &audit, err);
+}
+
 void api_remove_host(struct api_call *c)
 {
-    struct ledger_audit audit;
-    struct str id;
     struct err err;
 
-    if (!api_begin_host_change(c, "host.remove", &id, &audit))
-        return;
-    if (registry_host_delete(c->server->registry, id, &audit, &err)) {
+    if (remove_host(c, &err)) {
         reply_err(c->r, &err);
         return;
     }
@@ -372,7 +392,7 @@ void api_leave(struct api_call *c)
         return;
     }
     role_audit(c->server, c->r, "host.leave", &c->arena, &audit);
-    audit.object = arena_printf(&c->arena, "host %.*s (%.*s)", STR_ARG(h->name), STR_ARG(id));
+    audit.object = describe_host(c, h->name, id);
     if (!is_dry && registry_host_delete(c->server->registry, id, &audit, &err)) {
         reply_err(c->r, &err);
         return;

@@ -659,6 +659,33 @@ TEST(an_ejection_says_how_the_machine_could_come_back)
     site_close(&s);
 }
 
+TEST(an_ejected_machine_is_let_in_by_its_id_when_its_name_is_reused)
+{
+    struct response r;
+    const char *path;
+    struct site s;
+    struct str id;
+    int64_t head;
+
+    site_ready(&s, HOSTS);
+    id = node_text(join(&s, machine(&s, "a")).body, "hostId");
+    path = text(&s, "/v1/hosts/%.*s", STR_ARG(id));
+    head = audit_head(&s.m);
+    CHECK_STR(eject(&s, "web.example.com"), "");
+    CHECK_STR(audit_next(&s.m, &head).object, text(&s, "host web.example.com (%.*s)", STR_ARG(id)));
+    r = join_with(&s, machine(&s, "b"), server_csr(&s.m), true);
+    CHECK_INT(r.status, 200);
+    CHECK_INT(call(&s, "DELETE", "/v1/hosts/web.example.com"), 200);
+    CHECK_INT(call(&s, "DELETE", text(&s, "/v1/hosts/%.*s", STR_ARG(node_text(r.body, "hostId")))),
+              404);
+    r = join(&s, machine(&s, "a"));
+    CHECK(r.status == 403 && text_has(r.text, text(&s, "weft host remove %.*s", STR_ARG(id))));
+    CHECK_INT(call(&s, "DELETE", path), 200);
+    CHECK_INT(call(&s, "DELETE", path), 404);
+    CHECK_INT(join(&s, machine(&s, "a")).status, 200);
+    site_close(&s);
+}
+
 TEST(a_restored_database_still_knows_the_machines)
 {
     struct ledger_carried carried;
