@@ -335,7 +335,7 @@ static int attempt(const struct args *a, uint64_t *revision)
     x.policies = node_new(&x.call->arena, NODE_LIST);
     x.changed = node_new(&x.call->arena, NODE_LIST);
     buf_adds(&x.order.path, "/v1/apply");
-    get_add_query(&x.order.path, "file", STR("weft allow")); /* for the history and weft explain */
+    get_add_query(&x.order.path, "file", STR(ALLOW_FILE));
     code = order_read_flags(&x.order);
     if (code < 0)
         code = find_service(&x);

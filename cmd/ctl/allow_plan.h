@@ -12,6 +12,8 @@
 
 #include "mesh/format/node.h"
 
+#define ALLOW_FILE "allow command" /* in place of a file, in the history and in weft explain */
+
 /* Has the policy a rule without conditions that lists the principal? */
 bool allow_plan_has(const struct node *policy, struct str principal);
 void allow_plan_add(struct node *policy, struct str principal, struct arena *a);

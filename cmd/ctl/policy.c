@@ -3,6 +3,8 @@
 
 #include "cmd/cli/call.h"
 #include "cmd/cli/output.h"
+#include "cmd/ctl/allow_plan.h"
+#include "cmd/ctl/get.h"
 #include "mesh/base/clock.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
@@ -221,6 +223,34 @@ static void print_json(const struct node *all, bool is_list)
     output_end(&o);
 }
 
+/* Has weft allow made the last change to the service's policy? Observed callers would undo it. */
+static bool is_kept_by_hand(const struct args *a, struct str ns, struct str name)
+{
+    const struct node *last = NULL;
+    struct err unknown;
+    struct call c;
+    struct str path;
+    bool is_kept;
+
+    call_init(&c, a);
+    path = arena_printf(&c.arena, "/v1/revisions?document=AuthorizationPolicy/%.*s/%.*s",
+                        STR_ARG(ns), STR_ARG(name));
+    /* A server that does not know the query is not asked for further pages. */
+    if (call_send(&c, "GET", path, "application/json", NULL, STR_NONE, &unknown) == 0 &&
+        c.status == 200 &&
+        (node_first(c.root, "items") || !node_text(c.root, "continue").n ||
+         get_pages(&c, path, 1) < 0))
+        last = node_first(c.root, "items");
+    is_kept = str_eq(node_text(last, "file"), STR(ALLOW_FILE));
+    (void)call_done(&c, EXIT_DONE);
+    if (is_kept)
+        fprintf(stderr,
+                "weft: %.*s/%.*s is left out, because weft allow has changed its policy; to "
+                "replace that, name the service\n",
+                STR_ARG(ns), STR_ARG(name));
+    return is_kept;
+}
+
 /* An empty `name` stands for all services of the namespace. */
 static int suggest(struct call *c, struct str ns, struct str name)
 {
@@ -233,6 +263,9 @@ static int suggest(struct call *c, struct str ns, struct str name)
             (name.n > 0 && !str_eq(node_text(n, "name"), name)))
             continue;
         is_known = true;
+        if (name.n == 0 && !args_has(c->args, "trial") &&
+            is_kept_by_hand(c->args, ns, node_text(n, "name")))
+            continue;
         if (!node_first(n, "callers") && (name.n > 0 || !node_is_true(n, "gateway")))
             fprintf(stderr,
                     "weft: no call to %.*s/%.*s by mutual TLS was seen yet, so it gets no policy; "
@@ -285,7 +318,7 @@ const struct command policy_suggest_command = {
     "A policy lists everybody who has called its service by mutual TLS in the last 90 days and was "
     "not refused. It refuses all others, so review it before you apply it; comments give the "
     "period that was observed. Without SERVICE, each service of the namespace that has been "
-    "called gets a policy.\n"
+    "called gets a policy, unless weft allow has made the last change to it.\n"
     "\n"
     "  weft policy suggest web > web-callers.yaml\n"
     "  weft policy suggest -n shop --trial | weft apply -f -",

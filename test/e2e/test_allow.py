@@ -108,6 +108,9 @@ def test_the_first_policy_does_not_cut_off_other_callers_unasked(m):
     said = weft(c, "allow shop orders --force --wait --timeout 1m --message first")
     assert said.index("refused: desk") < said.index("AuthorizationPolicy/orders created")
     assert admitted(m) == ["shop"]
+    again = c.weft("policy", "suggest")
+    assert "name: orders" not in again.stdout and "default/orders is left out" in again.stderr
+    assert "name: orders" in weft(c, "policy suggest orders")
 
 
 def test_the_line_in_a_refusal_lets_the_caller_in_and_remove_takes_it_away(m):
