@@ -527,6 +527,7 @@ static void on_read(void *owner, void *data, const struct err *failure)
     if (g->is_wanted_again)
         schedule(g, 0);
     g->is_wanted_again = false;
+    legacy_watch_note_reading(&g->legacy, failure || !r->is_unchanged);
     if (g->has_legacy)
         (void)legacy_watch_renew(&g->legacy, LEGACY_FOLDER); /* the periodic look remains */
     if (!failure && !r->rules && r->generation < 0 && r->err.code != ERR_LIMIT)
@@ -555,6 +556,8 @@ static void look(struct firewall_gate *g)
     int64_t at_ms = loop_now_ms(g->agent->loop);
 
     timer_every(&g->look, PERIOD_MS);
+    if (g->has_legacy)
+        (void)legacy_watch_renew(&g->legacy, LEGACY_FOLDER); /* the next look tries again */
     if (at_ms >= g->next_review_ms)
         review(g);
     if (firewall_generation(NULL) != known_generation(g))

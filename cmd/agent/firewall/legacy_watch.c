@@ -10,13 +10,28 @@
 
 void legacy_watch_init(struct legacy_watch *w, struct task *t, unsigned note)
 {
+    *w = (struct legacy_watch){.number = -1};
     watch_init(&w->events, t, -1, note, 0);
-    w->number = -1;
 }
 
 void legacy_watch_done(struct legacy_watch *w)
 {
     watch_close(&w->events);
+}
+
+static void listen_if_allowed(struct legacy_watch *w)
+{
+    int64_t used_ms = w->rested_ms - loop_now_ms(w->events.task->loop);
+
+    watch_want(&w->events, used_ms <= (int64_t)(LEGACY_FUTILE_BURST - 1) * LEGACY_FUTILE_MS, false);
+}
+
+void legacy_watch_note_reading(struct legacy_watch *w, bool has_changed)
+{
+    if (w->has_run && !has_changed)
+        w->rested_ms = MAX(w->rested_ms, loop_now_ms(w->events.task->loop)) + LEGACY_FUTILE_MS;
+    w->has_run = false;
+    listen_if_allowed(w);
 }
 
 bool legacy_watch_renew(struct legacy_watch *w, const char *folder)
@@ -26,7 +41,7 @@ bool legacy_watch_renew(struct legacy_watch *w, const char *folder)
 
     if (w->events.fd < 0)
         w->events.fd = inotify_init1(IN_CLOEXEC | IN_NONBLOCK);
-    watch_want(&w->events, true, false);
+    listen_if_allowed(w);
     (void)snprintf(path, sizeof(path), "%s/" LEGACY_LOCK, folder);
     number = inotify_add_watch(w->events.fd, path, IN_CLOSE);
     if (number < 0)
@@ -52,5 +67,6 @@ bool legacy_watch_take(struct legacy_watch *w)
             at += sizeof(*e) + e->len;
         }
     }
+    w->has_run |= has_run;
     return has_run;
 }

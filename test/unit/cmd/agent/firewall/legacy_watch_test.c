@@ -7,8 +7,11 @@
 #include "cmd/agent/capture/legacy_tables.h"
 #include "test/test.h"
 
-static void ignore(struct task *t, unsigned notes)
+static unsigned wakeups;
+
+static void count_wakeup(struct task *t, unsigned notes)
 {
+    wakeups++;
     (void)t, (void)notes;
 }
 
@@ -25,7 +28,7 @@ TEST(a_run_of_iptables_is_noticed_by_the_folder_and_then_by_its_lock)
     CHECK(mkdtemp(folder) != NULL);
     CHECK_INT(chdir(folder), 0);
     setenv("XTABLES_LOCKFILE", LEGACY_LOCK, 1);
-    task_init(&task, loop, ignore);
+    task_init(&task, loop, count_wakeup);
     legacy_watch_init(&w, &task, 1);
     for (unsigned i = 0; i < 2; i++) {
         CHECK(legacy_watch_renew(&w, folder));
@@ -40,4 +43,44 @@ TEST(a_run_of_iptables_is_noticed_by_the_folder_and_then_by_its_lock)
     legacy_watch_done(&w);
     loop_free(loop);
     CHECK_INT(unlink("other") | unlink(LEGACY_LOCK) | rmdir(folder), 0);
+}
+
+/* Opens the lock `count` times, with a reading after each wakeup. Returns the number of those. */
+static unsigned open_lock(struct legacy_watch *w, unsigned count, bool changes_rules)
+{
+    wakeups = 0;
+    for (unsigned i = 0; i < count; i++) {
+        unsigned before = wakeups;
+
+        CHECK_INT(close(open(LEGACY_LOCK, O_RDONLY | O_CLOEXEC)), 0);
+        loop_turn(w->events.task->loop, 0);
+        if (wakeups > before && legacy_watch_take(w))
+            legacy_watch_note_reading(w, changes_rules);
+    }
+    return wakeups;
+}
+
+TEST(only_runs_that_change_nothing_are_limited)
+{
+    char folder[] = "/tmp/weft-legacy-XXXXXX";
+    struct legacy_watch w;
+    struct task task;
+    struct err err;
+    struct loop *loop = loop_new(&err);
+
+    CHECK(mkdtemp(folder) != NULL);
+    CHECK_INT(chdir(folder), 0);
+    CHECK_INT(close(creat(LEGACY_LOCK, 0600)), 0);
+    task_init(&task, loop, count_wakeup);
+    legacy_watch_init(&w, &task, 1);
+    CHECK(legacy_watch_renew(&w, folder));
+    CHECK_INT(open_lock(&w, 20, true), 20);
+    CHECK_INT(open_lock(&w, 20, false), LEGACY_FUTILE_BURST);
+    loop_advance(loop, LEGACY_FUTILE_MS);
+    loop_turn(loop, 0);
+    CHECK(legacy_watch_renew(&w, folder));
+    CHECK_INT(open_lock(&w, 20, false), 1);
+    legacy_watch_done(&w);
+    loop_free(loop);
+    CHECK_INT(unlink(LEGACY_LOCK) | rmdir(folder), 0);
 }
