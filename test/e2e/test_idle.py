@@ -55,14 +55,14 @@ def test_look_ups_and_calls_go_on_while_the_control_thread_stands_still(meshes):
 def test_no_look_up_fails_while_a_new_agent_loads_its_state(meshes):
     web = meshes["nftables"]["web"]
     address = wait_until("the name is known", lambda: web.resolve("bare.mesh"))
-    former, answers = web.agent, []
+    answers = []
 
-    def has_ended():
+    def has_started():
         answers.append(web.resolve("bare.mesh"))
-        return not former.alive()
+        return web.agent.text().count("agent runs") == 2
 
     web.start_agent("--replace", ready=False)
-    wait_until("the former agent has ended", has_ended, 60, every=0)
+    wait_until("the new agent has started", has_started, 60, every=0)
     assert [a for a in answers if a != address] == []
 
 
