@@ -196,8 +196,9 @@ def request_for(path, op, spec, r):
 
 
 def send_seeded(mesh, client, seed, roles):
-    r, succeeded = random.Random(seed), set()
+    succeeded = set()
     for method, path, op in mesh.operations:
+        r = random.Random(f"{seed} {method} {path}")  # so that a new route changes no request of another
         for _ in range((200 if path == "/v1/apply" else 12) if op["x-weft-role"] in roles else 0):
             target, body = request_for(path, op, mesh.spec, r)
             response, text = client.ask(method, target, body)

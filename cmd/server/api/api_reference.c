@@ -3,6 +3,8 @@
 #include "cmd/server/api/api.h"
 
 static const struct api_parameter parameters[] = {
+    {"action", "string", "Only audit rows of this action, or with this part of it."},
+    {"actor", "string", "Only audit rows whose actor or job contains this text."},
     {"after", "integer", "Wait until a document of the kind changes after this revision."},
     {"by", "string",
      "A row for each `caller`, `service`, `version`, `host`, `instance`, `route`, `status` or "
@@ -52,6 +54,7 @@ static const struct api_parameter parameters[] = {
      "Only this namespace. In an apply, it is given to documents that name none; naming another is "
      "an error, and `prune` stays within it."},
     {"ns", "string", "The namespace of a document or a service."},
+    {"object", "string", "Only audit rows whose object or changed documents contain this text."},
     {"operator", "string", "The name or ID of a credential."},
     {"owner", "string", "Mark the documents as this owner's; 409 if one has another owner."},
     {"page", "string",
@@ -65,6 +68,7 @@ static const struct api_parameter parameters[] = {
     {"route", "string", "Only the calls by this route."},
     {"server", "string", "The name or ID of a server."},
     {"service", "string", "Only the calls of this service, and those to it."},
+    {"since", "string", "Only audit rows from this time on, in RFC 3339."},
     {"skipKinds", "string",
      "Skip documents of these kinds, with commas, and warn of each. `all` skips every unsupported "
      "kind."},
@@ -74,6 +78,7 @@ static const struct api_parameter parameters[] = {
      "the actual `step` in seconds."},
     {"takeOver", "boolean", "Take documents from another owner."},
     {"to", "integer", "The end of the time to cover, in seconds since 1970."},
+    {"until", "string", "Only audit rows up to this time, in RFC 3339."},
     {"version", "string", "Only the calls to this version."},
     {"wait", "string", "How long to wait, such as 60s; at most 10m."},
     {"withCreated", "boolean", "Also revoke the credentials and join tokens that it has created."},
