@@ -139,6 +139,9 @@ enum conn_state conn_on_accept(struct conn *c)
         return refuse(c, OUTCOME_LOOP);
     if (!c->client.worker->snap)
         return park(c, STR_NONE);
+    /* It was accepted as inbound, so it takes no part in the placing of outbound ones. */
+    if (!c->is_pair && !c->is_stream && client_take_container_call(&c->client))
+        c->has_moved = true;
     client_find_owner(&c->client, c->io->watch.fd);
     client_resolve_alias(&c->client);
     rules = client_snap(&c->client);

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/os/local_address.h"
 #include "mesh/os/tcp_info.h"
 #include "proxy/upstream/pick.h"
 
@@ -101,6 +102,26 @@ void client_find_owner(struct client *c, int fd)
         c->owner = owner_find(c->worker->owners, &c->info.remote, &called);
     if (c->owner.state == OWNER_GONE)
         (void)!owner_read_syn(fd, &c->owner); /* else it stays unknown */
+}
+
+bool client_take_container_call(struct client *c)
+{
+    struct aliases *aliases = &c->worker->proxy->aliases;
+    const struct snapshot *s = c->worker->snap->root;
+    const struct listener *members;
+
+    /* The bridge's own address is that of whatever the host relays or masquerades. */
+    if (c->socket != SOCKET_INBOUND ||
+        !atomic_load_explicit(&aliases->takes_own_ports, memory_order_relaxed) ||
+        !aliases_is_container(aliases, &c->info.remote) || local_address_exists(&c->info.remote))
+        return false;
+    members = snapshot_members(s);
+    if (!members ||
+        !pick_has_dialled(c->worker, snapshot_cluster(s, members->tcp[0].clusters[0].cluster),
+                          &c->info.original))
+        return false;
+    c->socket = SOCKET_OUTBOUND;
+    return true;
 }
 
 void client_resolve_alias(struct client *c)

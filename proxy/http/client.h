@@ -46,6 +46,10 @@ void client_copy_labels(struct client *c, const struct client *from);
 void client_find_owner(struct client *c, int fd);
 /* Looks the calling program up, unless that has been done. */
 void client_need_owner(struct client *c);
+/* Capture takes a container's call to a port of its own host as inbound, without an identity.
+ * Where Consul's API gives out such addresses, this turns it into an outbound call, like one to
+ * any other member. Returns true if it has. */
+bool client_take_container_call(struct client *c);
 /* Turns a captured call to a guarded alias (proxy/worker/aliases.h) into one to its service. */
 void client_resolve_alias(struct client *c);
 /* The worker's snapshot, or this caller's part of it. NULL if the caller closed its socket before

@@ -44,6 +44,7 @@ struct aliases {
     _Atomic size_t count;
     struct cidr *networks; /* of containers */
     size_t network_count;
+    atomic_bool takes_own_ports; /* see client_take_container_call(); cmd/agent sets it */
     struct map callers; /* "NAMESPACE/SERVICE PRINCIPAL" -> int64_t *: the time of the last call */
 };
 

@@ -183,6 +183,24 @@ def test_a_policy_tells_jobs_apart(c, name):
     c.nodes[0].must("nomad", "job", "stop", "-detach", name)
 
 
+def test_a_container_calls_real_addresses_also_on_its_own_host(c):
+    shop = c.nomad.running("shop")[0]
+    node, container = c.site[shop["NodeName"]], f"main-{shop['ID']}"
+    urls = [
+        "http://{ServiceAddress}:{ServicePort}/".format(**row)
+        for row in node.http("http://127.0.0.1:8500/v1/catalog/service/web").json()
+    ]
+    assert any(node.ip4 in url for url in urls)
+
+    def answers():
+        calls = [node.run("docker", "exec", container, "wget", "-qO-", url) for url in urls]
+        return {"403" if "403" in call.stderr else call.stdout for call in calls}
+
+    for admitted, answer in ("nobody", "403"), ("shop", "hello\n"):
+        c.site.apply(ADMIT % admitted, sync=False)
+        wait_until(f"only {admitted} is admitted", lambda answer=answer: answers() == {answer})
+
+
 def test_programs_of_the_host_do_not_reach_a_task_past_its_policy(c):
     for allocation in c.nomad.running("web"):
         node, container = c.site[allocation["NodeName"]], f"server-{allocation['ID']}"

@@ -279,6 +279,9 @@ void container_guard_plan(struct container_guard *g, struct capture_plan *p)
     p->guarded = g->guarded;
     p->guarded_count = g->guarded_count;
     alias_list_plan(&g->aliases, p);
+    proxy_aliases(g->agent->proxy)->takes_own_ports =
+        g->agent->settings.containers &&
+        (g->agent->settings.consul_api.family || g->agent->settings.consul_domain.n);
     aliases_set(proxy_aliases(g->agent->proxy), g->aliases.items, g->aliases.count, p->local,
                 p->local_count);
 }
