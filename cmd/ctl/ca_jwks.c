@@ -22,7 +22,8 @@ static const struct change {
 } changes[] = {
     {"new-key", "When all verifiers have the new key, run: weft ca jwks --use-new-key"},
     {"use-new-key", "Tokens get the new key when they are renewed."},
-    {"drop-other-keys", "Verifiers accept the other keys for as long as they have copies."},
+    {"drop-other-keys", "Verifiers accept the other keys until they fetch the keys again. For "
+                        "Vault, repeat: vault write auth/jwt/config ..."},
 };
 
 /* ---- files ---- */

@@ -430,7 +430,8 @@ def test_vault_and_traefik_work_through_renewals_new_keys_and_a_restart_until_th
         web = m.host("web").service("web", 8080, protocol="http").app("web", 8080, APP).join()
         shop.settings(exclude_outbound_users=USER).join(services="orders")
         m.apply(ONLY_ORDERS)
-        follow_guide(m, start_vault(m))
+        issuer = start_vault(m)
+        follow_guide(m, issuer)
         wait_for_key(shop, listed_keys(m)[0])
 
         def log_in(name, user=USER):
@@ -444,6 +445,14 @@ def test_vault_and_traefik_work_through_renewals_new_keys_and_a_restart_until_th
         (home / "agent.hcl").write_text(VAULT_AGENT % (token_file(shop), home / "token"))
         done = shop.run(*as_user(USER, "vault", "agent", f"-config={home}/agent.hcl"), env={"HOME": str(home)})
         assert (home / "token").read_text().startswith("hvs.") and "ERROR" not in done.stdout + done.stderr
+
+        (vault.dir / "leaked.jwt").write_text(token_of(shop))
+        with_leaked = "vault write auth/jwt/login role=orders jwt=@leaked.jwt"
+        must(vault.run(with_leaked))
+        wait_for_key(shop, replace_key(control))
+        must(control.weft("ca", "jwks", "--dir", "srv/site"))
+        must(vault.run(f"vault write auth/jwt/config oidc_discovery_url={issuer}"))
+        assert "signature" in vault.run(with_leaked).stderr
 
         start_traefik(shop, web)
         assert ORDERS in m.wait_service(shop, "http://127.0.0.1:8000/", 3 * PATIENCE).body
