@@ -160,7 +160,7 @@ static void read_consul(const struct node *n, struct arena *a, struct listed_ins
         one->name = arena_str(a, node_text(n, "Service"));
     one->address = arena_str(a, node_text(n, "Address"));
     if (one->address.n && !addr_parse_ip(one->address, &one->at))
-        one->at = (struct addr){0};
+        one->at = node_is_true(n, "AtHost") ? one->host_address : (struct addr){0};
     one->at.port = (uint16_t)read_number(n, "Port", UINT16_MAX, 0);
     one->tags = ARENA_ARRAY(a, tags ? tags->parent->count : 0, struct str);
     for (; tags; tags = tags->next)

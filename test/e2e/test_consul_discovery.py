@@ -128,6 +128,9 @@ def test_names_lead_to_the_instances_that_serve(fleet):
     assert dig(a, "v2.web.service.dc1.consul", "SRV")[1] == [f"0 1 256 8084 {b.ip4}", f"0 1 512 8082 {b.ip4}"]
     assert dig(a, "v3.web.service.consul") == ("NXDOMAIN", [], ["consul. SOA"])
     assert dig(b, "db.service.consul")[1] == ["0 10.77.0.200"]
+    put(a, "service/register", {"Name": "cache", "Address": "a.example.com", "Port": 6380})
+    wait_until("the host's own name is known", lambda: dig(b, "cache.service.consul")[1] == [f"0 {a.ip4}"])
+    put(a, "service/deregister/cache")
     with open(fleet.dir / "names", "a") as names:
         names.write("10.77.0.201 old.service.consul\n")
     assert b.resolve("old.service.consul") == ["10.77.0.201"]

@@ -358,12 +358,14 @@ static void write_section(const struct plan *p, bool has_port, struct buf *out)
         buf_printf(out, "protocol = %.*s\n", STR_ARG(p->protocol));
 }
 
-static void write_member(const struct service_definition *s, bool is_warning, struct buf *out)
+static void write_member(const struct service_definition *s, bool is_at_host, bool is_warning,
+                         struct buf *out)
 {
     struct json_writer w = json_writer(out);
 
     json_object(&w, NULL);
     service_definition_write(s, &w);
+    json_flag(&w, "AtHost", is_at_host); /* a host name in Address is this host's */
     if (is_warning)
         json_cstr(&w, "Status", "warning");
     json_end(&w);
@@ -376,7 +378,7 @@ static void describe(const struct plan *plans, size_t count, struct buf *out)
 
     for (const struct plan *p = plans; p < plans + count; p++) {
         write_section(p, !p->listed.n, out);
-        write_member(&p->instance->service, false, out);
+        write_member(&p->instance->service, p->instance->app.port, false, out);
         buf_printf(out, "%.*s %d %.*s", STR_ARG(p->listed), p->calls.is_set,
                    STR_ARG(p->calls.unit));
         for (size_t i = 0; i < p->calls.container_count; i++)
@@ -413,13 +415,13 @@ static struct local_service *add_listed(struct consul_offer *o, const struct pla
     return &a->listed[a->listed_count++];
 }
 
-static struct str member_text(const struct service_definition *s, bool is_warning, struct arena *a)
+static struct str member_text(const struct consul_instance *x, bool is_warning, struct arena *a)
 {
     struct str member;
     struct buf text;
 
     buf_init(&text, LIMIT_API_BODY_BYTES);
-    write_member(s, is_warning, &text);
+    write_member(&x->service, x->app.port, is_warning, &text);
     member = arena_str(a, buf_str(&text));
     buf_done(&text);
     return member;
@@ -435,8 +437,8 @@ static void add_row(struct consul_offer *o, const struct plan *p)
 
     *row = (struct row){.instance = arena_str(&o->arena, str_from(x->name)),
                         .listed = p->listed,
-                        .member = member_text(&x->service, false, &o->arena),
-                        .warning_member = member_text(&x->service, true, &o->arena)};
+                        .member = member_text(x, false, &o->arena),
+                        .warning_member = member_text(x, true, &o->arena)};
     if (!p->listed.n) {
         row->service = add_section(o, p, true, &err);
         if (!row->service)
@@ -566,10 +568,10 @@ static bool fits_server(const struct consul_registry *r, const struct service_de
     bool fits;
 
     buf_init(&text, LIMIT_CONSUL_HOST_BYTES);
-    write_member(s, true, &text);
+    write_member(s, true, true, &text);
     EACH_INSTANCE (x, r) {
         if (!str_eq(x->service.id, s->id))
-            write_member(&x->service, true, &text);
+            write_member(&x->service, true, true, &text);
     }
     fits = !text.failed;
     buf_done(&text);
