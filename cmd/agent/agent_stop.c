@@ -6,8 +6,8 @@
 
 #include "cmd/agent/capture/backstop.h"
 #include "cmd/agent/certs/certs.h"
-#include "cmd/agent/consul/consul.h"
 #include "cmd/agent/certs/jwts.h"
+#include "cmd/agent/consul/consul.h"
 #include "cmd/agent/containers/containers.h"
 #include "cmd/agent/dns/names.h"
 #include "cmd/agent/firewall/self_test.h"

@@ -41,7 +41,7 @@ static void ask_api(const struct listings *all, struct str path, struct str thei
     buf_init(&merged, SIZE_MAX);
     if (answers_read_query(path, STR("dc1"), &a, &q, &err) == 0 &&
         (!answers_write(&q, all, &ours) || json_read(buf_str(&ours), &a, &root, &err) ||
-         (answers_merge(&q, theirs, buf_str(&ours), &merged) &&
+         (answers_merge(&q, theirs, buf_str(&ours), &merged, &(bool){false}) &&
           json_read(buf_str(&merged), &a, &root, &err))))
         abort();
     buf_done(&merged);

@@ -32,7 +32,7 @@ void consul_free(struct consul *c);
 void consul_add_services(struct consul *c, const struct consul_containers *containers);
 bool consul_update_services(struct consul *c, const struct consul_containers *containers);
 
-/* Repeat the drains of registered services at consul_previous, for the hosts that have not moved. */
+/* Repeat the drains of registered services at consul_previous, for hosts that have not moved. */
 void consul_follow_drains(struct consul *c, const struct drains *drains);
 
 struct consul_reader *consul_reader(const struct consul *c);

@@ -22,7 +22,7 @@ struct enrol_renewal {
 };
 #define ENROL_RENEWALS_MAX 32u
 void enrol_certificates(struct server_state *s, const struct enrol_renewal *renewals, size_t count);
-/* Count signatures for a host. Returns true, after responding with 429, if they exceed its limit. */
+/* Count signatures for a host. Returns true, after responding with 429, if they are too many. */
 bool enrol_signs_too_often(struct server_state *s, struct serve_request *r, struct str host_id,
                            unsigned count);
 void enrol_recover(struct server_state *s, struct serve_request *r);
