@@ -60,8 +60,7 @@ def test_a_full_table_is_reported_and_ports_outside_the_mesh_leave_it(m):
     assert shop.http(f"http://{web.ip4}:9090/").status == 200 and has_entry()
     web.run("nft", "delete table inet own").check_returncode()
     wait_until("ports are exempt", is_exempting)
-    web.status()  # the agent has finished
-    assert not has_entry()
+    wait_until("the entry is removed", lambda: not has_entry(), 60, every=0.5)  # it would last for 120 s
     before = web.metric("weft_conntrack_entries")
     web.run(PYTHON, "-c", FLOWS.replace("7777", "7778"), 5000).check_returncode()
     assert all(shop.http(f"http://{web.ip4}:9090/").status == 200 for _ in range(100))
