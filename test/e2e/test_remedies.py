@@ -4,13 +4,15 @@ The first test collects every proposal from the sources, and runs it on a machin
 only a recording agent. The others cause faults in a real mesh, and follow what is printed.
 """
 
+import os
 import re
 import shlex
+import subprocess
 
 import pytest
 
 from conftest import APP
-from mesh import ROOT, Mesh, wait_until
+from mesh import ROOT, Mesh, binary, wait_until
 from test_commands import FORMS, NOT_MOCKED, observer, table, weft  # noqa: F401 (a fixture)
 
 USAGE, UNREACHABLE = 2, 3
@@ -148,7 +150,6 @@ def test_every_remedy_in_the_sources_works_where_it_is_printed(table, machines):
         ("server", "show hosts", 2, "try: weft get hosts"),
         ("server", "show service web", 2, "try: weft describe service web"),
         ("server", "status web", 2, "try: weft describe service web"),
-        ("server", "backup list", 2, "the name of a file"),
         ("host", "service add web:80", 2, "try: weft service add web port=80"),
         ("server", "top web", 2, "try: weft top --service web"),
         ("server", "delete host a", 2, "try: weft host remove a"),
@@ -157,6 +158,16 @@ def test_every_remedy_in_the_sources_works_where_it_is_printed(table, machines):
 def test_a_plausible_command_works_or_names_the_right_one(machines, place, line, code, said):
     done = machines[place](*line.split())
     assert done[0] == code and said in done[2] and "weft server run" not in done[2], done
+
+
+def test_backup_stops_a_person_who_means_a_subcommand_but_not_a_script(tmp_path):
+    master, terminal = os.openpty()
+    env = {"WEFT_STATE_DIR": str(tmp_path), "WEFT_CONFIG_DIR": str(tmp_path)}
+    with open(master), open(terminal):
+        for stdin, is_stopped in (terminal, True), (subprocess.DEVNULL, False):
+            argv = [binary(), "backup", "list"]
+            done = subprocess.run(argv, stdin=stdin, cwd=tmp_path, env=env, capture_output=True, text=True, timeout=60)
+            assert "the name of a file" in done.stderr and (done.returncode == USAGE) == is_stopped, done
 
 
 # ---- with a real mesh ----

@@ -279,7 +279,8 @@ int server_backup(const struct args *args)
     struct backup b = {.args = args};
     int code;
 
-    /* A file of such a name would leave the keys of the mesh in a working folder. */
+    /* A file of such a name would leave the keys of the mesh in a working folder. A script may
+     * mean it, so only a person is stopped. */
     if (args->rest_count > 0 &&
         str_has_word(STR("list ls show status create now"), str_from(args->rest[0])) &&
         !file_exists(args->rest[0])) {
@@ -287,7 +288,8 @@ int server_backup(const struct args *args)
                 "weft: backup takes the name of a file, such as ./%s.backup; weft status shows the "
                 "last backup, and the daily ones are in the folder backups of the server's state\n",
                 args->rest[0]);
-        return EXIT_USAGE;
+        if (isatty(STDIN_FILENO))
+            return EXIT_USAGE;
     }
     arena_init(&b.arena);
     (void)umask(077);
