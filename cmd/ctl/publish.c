@@ -51,13 +51,6 @@ static int usage(const char *text)
     return EXIT_USAGE;
 }
 
-static const struct node *first_of(const struct node *parent, const char *member)
-{
-    const struct node *list = node_get(parent, str_from(member));
-
-    return list ? list->first : NULL;
-}
-
 static bool wants_yaml(const struct args *a)
 {
     return strcmp(args_text(a, "output", ""), "yaml") == 0;
@@ -327,13 +320,13 @@ static void print_documents(const struct site_plan *plan)
 /* The documents were made here, so a warning has no file and line that the user would know. */
 static void print_warnings(const struct node *response)
 {
-    for (const struct node *n = first_of(response, "warnings"); n; n = n->next) {
+    for (const struct node *n = node_first(response, "warnings"); n; n = n->next) {
         struct str hint = node_text(n, "hint");
 
         fprintf(stderr, "%.*s warning: %.*s%s%.*s\n", STR_ARG(node_text(n, "code")),
                 STR_ARG(node_text(n, "detail")), hint.n ? "; " : "", STR_ARG(hint));
     }
-    for (const struct node *n = first_of(response, "results"); n; n = n->next) {
+    for (const struct node *n = node_first(response, "results"); n; n = n->next) {
         if (str_eq(node_text(n, "result"), STR("deleted")) &&
             str_eq(node_text(n, "kind"), STR("AuthorizationPolicy")))
             fprintf(stderr,
@@ -409,7 +402,7 @@ static int remove_site(struct publication *p)
         code = check_removal(p, sites, label);
     if (code < 0)
         code = fetch(p, buf_str(&path), &p->stored);
-    if (code < 0 && !first_of(p->stored, "items")) {
+    if (code < 0 && !node_first(p->stored, "items")) {
         fprintf(stderr, "weft: there is no site %.*s; weft publish lists the sites\n",
                 STR_ARG(p->hosts[0]));
         code = EXIT_NOT_FOUND;
@@ -440,11 +433,11 @@ static int list_sites(struct publication *p)
         return code;
     if (output_response(p->args, &p->call.body))
         return EXIT_DONE;
-    if (first_of(sites, "items"))
+    if (node_first(sites, "items"))
         table_print(sites, node_get(sites, STR("items")), site_columns);
     else
         puts("no site is published; add one with: weft publish HOST --to SERVICE");
-    for (const struct node *n = first_of(sites, "items"); n; n = n->next)
+    for (const struct node *n = node_first(sites, "items"); n; n = n->next)
         publish_warn_of_bypass(n);
     return EXIT_DONE;
 }

@@ -30,16 +30,9 @@ struct planner {
     struct json_writer w;
 };
 
-static const struct node *first_of(const struct node *parent, const char *path)
-{
-    const struct node *list = parent ? node_path(parent, path) : NULL;
-
-    return list ? list->first : NULL;
-}
-
 struct str site_first_host(const struct node *site)
 {
-    const struct node *host = first_of(site, "hosts");
+    const struct node *host = node_first(site, "hosts");
 
     return host ? host->text : STR_NONE;
 }
@@ -47,7 +40,7 @@ struct str site_first_host(const struct node *site)
 /* Is the member this text, or a list that has it? */
 static bool has_text(const struct node *parent, const char *member, struct str text)
 {
-    const struct node *n = first_of(parent, member);
+    const struct node *n = node_first(parent, member);
 
     while (n && !str_eq_nocase(n->text, text))
         n = n->next;
@@ -56,7 +49,7 @@ static bool has_text(const struct node *parent, const char *member, struct str t
 
 const struct node *site_listed(const struct node *sites, const char *member, struct str text)
 {
-    const struct node *n = first_of(sites, "items");
+    const struct node *n = node_first(sites, "items");
 
     while (n && !has_text(n, member, text))
         n = n->next;
@@ -236,7 +229,7 @@ static struct node *common_labels(const struct planner *p, const struct node *fi
 {
     struct node *labels = node_new(p->a, NODE_MAP);
 
-    for (const struct node *l = first_of(first, "labels"); l; l = l->next) {
+    for (const struct node *l = node_first(first, "labels"); l; l = l->next) {
         const struct node *g = first;
 
         while (g && (!is_chosen(p, g) || has_label(g, l)))
@@ -250,7 +243,7 @@ static struct node *common_labels(const struct planner *p, const struct node *fi
 /* Return a gateway that was not chosen and that the selector takes, or NULL. */
 static const struct node *find_unwanted(const struct planner *p)
 {
-    for (const struct node *g = first_of(p->facts->sites, "gateways"); g; g = g->next) {
+    for (const struct node *g = node_first(p->facts->sites, "gateways"); g; g = g->next) {
         const struct node *l = p->selector->first;
 
         while (l && has_label(g, l))
@@ -285,7 +278,7 @@ static struct str present_gateways(const struct planner *p)
     const struct node *own = site_listed(p->facts->sites, "site", p->plan.label);
     struct str list = STR_NONE;
 
-    for (const struct node *g = first_of(own, "gateways"); g; g = g->next)
+    for (const struct node *g = node_first(own, "gateways"); g; g = g->next)
         list = arena_printf(p->a, "%.*s%s%.*s/%.*s", STR_ARG(list), list.n ? "," : "",
                             STR_ARG(node_text(g, "namespace")), STR_ARG(node_text(g, "name")));
     return list;
@@ -293,7 +286,7 @@ static struct str present_gateways(const struct planner *p)
 
 static int choose_gateways(struct planner *p, struct err *err)
 {
-    const struct node *all = first_of(p->facts->sites, "gateways"), *first = NULL, *g;
+    const struct node *all = node_first(p->facts->sites, "gateways"), *first = NULL, *g;
     struct str rest = p->gateways, name;
     struct candidates names = {0};
 
@@ -352,8 +345,8 @@ static int refuse_service(const struct planner *p, struct str name, struct err *
     struct candidates names = {0};
 
     for (int is_near = 1; is_near >= 0; is_near--) {
-        for (const struct node *s = first_of(p->facts->services, "items"); s; s = s->next) {
-            if (first_of(s, "ports") &&
+        for (const struct node *s = node_first(p->facts->services, "items"); s; s = s->next) {
+            if (node_first(s, "ports") &&
                 (str_distance(node_text(s, "name"), name, 2) <= 2) == is_near)
                 add_candidate(&names, service_name(s));
         }
@@ -366,17 +359,17 @@ static int refuse_service(const struct planner *p, struct str name, struct err *
 
 static int choose_destination(struct planner *p, struct err *err)
 {
-    const struct node *s = first_of(p->facts->services, "items");
+    const struct node *s = node_first(p->facts->services, "items");
     struct str port = p->r->to, name = port;
     struct candidates ports = {0};
     bool has_port = str_cut(&port, ':', &name);
 
-    while (s && !(first_of(s, "ports") && is_service(p, s, name)))
+    while (s && !(node_first(s, "ports") && is_service(p, s, name)))
         s = s->next;
     if (!s)
         return refuse_service(p, name, err);
     p->service = node_text(s, "fqdn");
-    for (const struct node *n = first_of(s, "ports"); n; n = n->next) {
+    for (const struct node *n = node_first(s, "ports"); n; n = n->next) {
         add_candidate(&ports, arena_printf(p->a, "%.*s:%.*s", STR_ARG(name),
                                            STR_ARG(node_text(n, "number"))));
         if (!has_port || has_text(n, "number", port) || (port.n && has_text(n, "name", port)))
@@ -393,7 +386,7 @@ static int choose_destination(struct planner *p, struct err *err)
 
 static bool is_in_zone(const struct planner *p, struct str wildcard)
 {
-    for (const struct node *z = first_of(p->facts->sites, "dnsZones"); z; z = z->next) {
+    for (const struct node *z = node_first(p->facts->sites, "dnsZones"); z; z = z->next) {
         if (str_ends(wildcard, arena_printf(p->a, ".%.*s", STR_ARG(z->text))))
             return true;
     }
@@ -417,7 +410,7 @@ static int find_credential(const struct planner *p, struct str name, const char 
 {
     struct candidates names = {0};
 
-    for (const struct node *n = first_of(p->facts->credentials, "items"); n; n = n->next) {
+    for (const struct node *n = node_first(p->facts->credentials, "items"); n; n = n->next) {
         if (!has_text(n, "metadata.namespace", p->plan.ns) ||
             !(node_path(n, members[0]) || node_path(n, members[1])))
             continue;
@@ -434,7 +427,7 @@ static int find_credential(const struct planner *p, struct str name, const char 
 
 static const struct node *status_of(const struct planner *p, struct str name)
 {
-    const struct node *n = first_of(p->facts->status, "items");
+    const struct node *n = node_first(p->facts->status, "items");
 
     while (n && !(has_text(n, "namespace", p->plan.ns) && has_text(n, "name", name)))
         n = n->next;
@@ -449,7 +442,7 @@ static int check_host_is_certified(const struct planner *p, const struct node *c
 
     if (credential && !acme)
         is_covered = names_cover(p, status_of(p, p->r->credential), "certificate.names", host);
-    else if (first_of(acme, "hosts"))
+    else if (node_first(acme, "hosts"))
         is_covered = names_cover(p, acme, "hosts", host);
     if (!is_covered)
         return err_set(err, ERR_INVALID,
@@ -498,7 +491,7 @@ static int check_access(const struct planner *p, struct err *err)
         return err_wrap(err, "--password takes what weft credential password has stored");
     if (p->r->login.n == 0)
         return 0;
-    for (const struct node *n = first_of(p->facts->sites, "providers"); n; n = n->next) {
+    for (const struct node *n = node_first(p->facts->sites, "providers"); n; n = n->next) {
         if (str_eq(n->text, p->r->login))
             return 0;
         add_candidate(&names, n->text);
@@ -515,7 +508,7 @@ static bool is_restricted(const struct site_request *r)
 
 static bool shares_gateway(const struct planner *p, const struct node *site)
 {
-    const struct node *g = first_of(site, "gateways");
+    const struct node *g = node_first(site, "gateways");
 
     while (g && !is_chosen(p, g))
         g = g->next;
@@ -525,11 +518,11 @@ static bool shares_gateway(const struct planner *p, const struct node *site)
 /* Refuse a restricted wildcard that covers the host of another site, whichever of them is new. */
 static int check_wildcards(const struct planner *p, const struct node *other, struct err *err)
 {
-    for (const struct node *h = first_of(other, "hosts"); h; h = h->next) {
+    for (const struct node *h = node_first(other, "hosts"); h; h = h->next) {
         for (const struct str *own = p->r->hosts; own < p->r->hosts + p->r->host_count; own++) {
             const bool closes = is_restricted(p->r) && match_host_covers(*own, h->text);
 
-            if (closes || (first_of(other, "restrictions") && match_host_covers(h->text, *own)))
+            if (closes || (node_first(other, "restrictions") && match_host_covers(h->text, *own)))
                 return err_set(err, ERR_CONFLICT,
                                "the restrictions of %.*s would apply to the site %.*s too; give "
                                "the wildcard a domain of its own, or add --force",
@@ -541,7 +534,7 @@ static int check_wildcards(const struct planner *p, const struct node *other, st
 
 static int check_other_sites(const struct planner *p, struct err *err)
 {
-    for (const struct node *n = first_of(p->facts->sites, "items"); n; n = n->next) {
+    for (const struct node *n = node_first(p->facts->sites, "items"); n; n = n->next) {
         if (!p->r->is_forced && !has_text(n, "site", p->plan.label) && shares_gateway(p, n) &&
             check_wildcards(p, n, err))
             return -1;
@@ -846,7 +839,7 @@ int site_plan_make(const struct site_request *r, const struct site_facts *facts,
 
 int site_check_rivals(const struct node *dry_run, struct err *err)
 {
-    for (const struct node *n = first_of(dry_run, "warnings"); n; n = n->next) {
+    for (const struct node *n = node_first(dry_run, "warnings"); n; n = n->next) {
         if (finding_code_is_listed(FIND_GATEWAY_CONFLICT, node_text(n, "code")))
             return err_set(err, ERR_CONFLICT, "%.*s; change or delete that Gateway first",
                            STR_ARG(node_text(n, "detail")));
@@ -856,7 +849,7 @@ int site_check_rivals(const struct node *dry_run, struct err *err)
 
 static const struct node *find_stored(const struct node *stored, const struct node *result)
 {
-    const struct node *n = first_of(stored, "items");
+    const struct node *n = node_first(stored, "items");
 
     while (n && !(has_text(n, "kind", node_text(result, "kind")) &&
                   has_text(n, "metadata.namespace", node_text(result, "namespace")) &&
@@ -888,7 +881,7 @@ struct str site_owner(struct str label, struct arena *a)
 int site_check_authorship(const struct node *dry_run, const struct node *stored, struct arena *a,
                           struct err *err)
 {
-    for (const struct node *n = first_of(dry_run, "results"); n; n = n->next) {
+    for (const struct node *n = node_first(dry_run, "results"); n; n = n->next) {
         const char *why = has_text(n, "result", STR("created"))
                               ? NULL
                               : find_objection(find_stored(stored, n), a);

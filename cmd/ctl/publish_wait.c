@@ -39,13 +39,6 @@ struct site_wait {
     struct buf serving, away; /* names of the gateways' hosts */
 };
 
-static const struct node *first_of(const struct node *parent, const char *path)
-{
-    const struct node *list = node_path(parent, path);
-
-    return list ? list->first : NULL;
-}
-
 static int say(struct site_wait *w, int result, const char *fmt, ...) PRINTF_LIKE(3, 4);
 
 /* Set the reason for a result, and return that. */
@@ -136,7 +129,7 @@ static int check_host(struct site_wait *w, const struct node *host)
                    STR_ARG(node_text(host, "refused")));
     if (!str_int(node_text(host, "revision"), w->revision, INT64_MAX, &ignored))
         return say(w, REPEAT, "the host %.*s does not have the change yet", STR_ARG(name));
-    for (const struct node *n = first_of(host, "blockedGateways"); n; n = n->next) {
+    for (const struct node *n = node_first(host, "blockedGateways"); n; n = n->next) {
         if (str_eq(node_text(n, "document"), gateway))
             return say(w, is_starting(w) ? REPEAT : EXIT_REFUSED,
                        "on the host %.*s, %.*s; free the port and repeat this command",
@@ -150,7 +143,7 @@ static int check_gateways(struct site_wait *w)
 {
     int result = NEXT_STEP;
 
-    for (const struct node *g = first_of(w->site, "gateways"); g && result == NEXT_STEP;
+    for (const struct node *g = node_first(w->site, "gateways"); g && result == NEXT_STEP;
          g = g->next) {
         result = ask(w, "GET",
                      arena_printf(&w->call.arena, "/v1/hosts/%.*s", STR_ARG(node_text(g, "host"))),
@@ -190,7 +183,7 @@ static struct str end_date(const struct node *certificate)
 static int explain_failed_order(struct site_wait *w, const struct node *certificate)
 {
     const struct str next = node_text(certificate, "nextOrder");
-    const struct node *lacking = first_of(certificate, "lacks");
+    const struct node *lacking = node_first(certificate, "lacks");
 
     (void)say(w, 0, "no certificate was issued: %.*s", STR_ARG(node_text(certificate, "problem")));
     if (end_date(certificate).n)
@@ -207,7 +200,7 @@ static int explain_failed_order(struct site_wait *w, const struct node *certific
 static int check_certificate(struct site_wait *w)
 {
     const struct node *certificate = node_get(w->site, STR("certificate")),
-                      *lacking = first_of(certificate, "lacks");
+                      *lacking = node_first(certificate, "lacks");
     const struct str state = node_text(certificate, "state");
 
     if (node_is_true(certificate, "ordering"))
@@ -235,7 +228,7 @@ static unsigned probe(struct site_wait *w, const struct node *gateway, struct st
     const struct tls_options options = {
         .peer = TLS_PEER_ANY, .alpn = alpn, .min_version = 12, .max_version = 13};
     const struct http_field agent = {STR("user-agent"), STR("weft-publish")};
-    const struct node *host = first_of(w->site, "hosts");
+    const struct node *host = node_first(w->site, "hosts");
     struct addr at;
     struct fetch_request r = {.server = {.addrs = &at, .addr_count = 1},
                               .method = STR("HEAD"),
@@ -288,7 +281,7 @@ static const struct node *find_record(struct site_wait *w, unsigned status)
     buf_done(&query);
     if (rc || w->call.status != 200)
         return NULL;
-    for (const struct node *n = first_of(w->call.root, "items"); n; n = n->next) {
+    for (const struct node *n = node_first(w->call.root, "items"); n; n = n->next) {
         bool is_by_agent = !node_is_true(n, "allowed") || !str_eq(node_text(n, "flags"), STR("-"));
 
         if (is_by_agent && (!found || str_eq(node_text(n, "reporter"), STR("destination"))))
@@ -299,7 +292,7 @@ static const struct node *find_record(struct site_wait *w, unsigned status)
 
 static bool has_login(const struct node *site)
 {
-    const struct node *n = first_of(site, "restrictions");
+    const struct node *n = node_first(site, "restrictions");
 
     while (n && !str_eq(n->text, STR("login")))
         n = n->next;
@@ -312,7 +305,7 @@ static int check_response(struct site_wait *w, const struct node *gateway)
     const unsigned status = probe(w, gateway, STR("/"));
     const bool is_down = status >= 502 && status <= 504;
     const struct node *record = is_down || status == 403 ? find_record(w, status) : NULL;
-    const struct node *restriction = first_of(w->site, "restrictions");
+    const struct node *restriction = node_first(w->site, "restrictions");
 
     if (status >= 300 && !is_down && has_login(w->site)) {
         const unsigned other = probe(w, gateway, STR(OWN_PATH_OF_LOGIN));
@@ -338,7 +331,7 @@ static int check_responses(struct site_wait *w)
 {
     int result = NEXT_STEP;
 
-    for (const struct node *g = first_of(w->site, "gateways"); g && result == NEXT_STEP;
+    for (const struct node *g = node_first(w->site, "gateways"); g && result == NEXT_STEP;
          g = g->next)
         result = check_response(w, g);
     return result;
