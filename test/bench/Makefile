@@ -1,7 +1,7 @@
-# Load generator and origin, into build/bench of the tree.
+# Load generator, origin and the simplest proxy, into build/bench of the tree.
 CFLAGS ?= -O2 -g -Wall -Wextra
 OUT    := $(abspath ../../build/bench)
-all: $(OUT)/origin $(OUT)/hload
+all: $(OUT)/origin $(OUT)/hload $(OUT)/floor
 $(OUT)/%: src/%.c
 	@mkdir -p $(@D)
 	$(CC) $(CFLAGS) -o $@ $< -pthread

@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 """What a call costs as users run it: two joined hosts with capture, default settings, STRICT and a policy. Beside them,
-on the same hosts, are two HAProxies with mutual TLS and two that only relay bytes, the floor of a proxy in user space.
+on the same hosts, are two HAProxies with mutual TLS, two that only relay bytes, and two of src/floor.c.
 
 The measure is the CPU time of both hops, or the latency. Rounds are interleaved; ratios are medians of the rounds.
 It needs root.
@@ -159,6 +159,18 @@ def start_haproxy(mesh, name, command, first_port, tls):
     return shop, processes, ports
 
 
+def start_floor(mesh, first_port):
+    """The protocols whose messages are small, and which the origin speaks itself."""
+    web, shop = mesh["web"], mesh["shop"]
+    processes, ports = [], {}
+    for port, (protocol, origin) in enumerate({"http": UNDECLARED, "grpc": UNDECLARED + 1}.items(), first_port):
+        processes.append(web.start(f"floor-{protocol}", TOOLS / "floor", port, "127.0.0.1", origin))
+        processes.append(shop.start(f"floor-{protocol}", TOOLS / "floor", port, web.ip4, port))
+        ports[protocol] = ("127.0.0.1", port)
+    wait_until("the floor listens", lambda: all(h.listens(port) for h in (web, shop) for _, port in ports.values()))
+    return shop, processes, ports
+
+
 def haproxy_of(release):
     """The command of that release's HAProxy, with its own OpenSSL and C library."""
     root = debian.install(f"haproxy-{release}", ["haproxy"], release)
@@ -259,7 +271,7 @@ def main():
         subprocess.run(["openssl", "req", "-x509", *key.split()], check=True, cwd=folder, capture_output=True)
         weft = join(mesh, binary())
         origin = start_origin(mesh["web"], UNDECLARED)
-        ways = {"relay": start_haproxy(mesh, "relay", commands[0], 7000, "")}
+        ways = {"floor": start_floor(mesh, 6990), "relay": start_haproxy(mesh, "relay", commands[0], 7000, "")}
         for i, command in enumerate(commands, 1):
             tls = f"ssl crt {folder}/peer.pem ca-file {folder}/peer verify required"
             pathlib.Path(folder, "peer.pem").write_text(
