@@ -15,6 +15,7 @@
 #include "cmd/server/hosts/gossip_zones.h"
 #include "cmd/server/hosts/membership.h"
 #include "cmd/server/hosts/renewal_queue.h"
+#include "cmd/server/hosts/reserved_names.h"
 #include "cmd/server/peers/settings_follower.h"
 #include "cmd/server/provider/providers.h"
 #include "cmd/server/publish/label_grants.h"
@@ -81,6 +82,7 @@ int server_parts_open(struct server_parts *p, struct err *err)
     s->presences = s->publish ? presence_new(s, err) : NULL;
     if (!s->presences)
         return -1;
+    reserved_names_install(s);
     p->registrar = registrar_new(s);
     p->retention = retention_new(s);
     p->audit_trim = audit_trim_new(s);

@@ -109,6 +109,8 @@ struct ledger_token {
     size_t label_count;
 };
 
+/* Report whether it can still admit a machine. */
+bool ledger_token_is_usable(const struct ledger_token *t, int64_t now_ms);
 int ledger_token_add(struct store *s, const struct ledger_token *token,
                      const struct ledger_audit *audit,
                      struct err *err); /* ERR_CONFLICT: id in use */

@@ -73,6 +73,11 @@ static void decode_token(const struct node *m, struct arena *a, struct ledger_to
     *out = t;
 }
 
+bool ledger_token_is_usable(const struct ledger_token *t, int64_t now_ms)
+{
+    return !t->revoked && t->uses_left > 0 && t->expires_ms > now_ms;
+}
+
 static int check_token(const struct ledger_token *t, struct err *err)
 {
     struct cidr c;

@@ -110,8 +110,13 @@ void registry_close(struct registry *r); /* NULL is fine */
 
 /* Set the services that count as granted to every host: "[NAMESPACE/]NAME,...". It is borrowed. */
 void registry_set_common(struct registry *r, struct str list);
-/* From now on, an identity that a host was granted is not free, even before that host offers it. */
-void registry_reserve_grants(struct registry *r);
+
+/* Say in words for whom an identity is reserved. `holder` is empty if the host may take it. */
+typedef int registry_reservation_fn(void *arg, const struct registry_host *asking, struct str ns,
+                                    struct str account, struct arena *a, struct str *holder,
+                                    struct err *err);
+/* Ask `find` before a host takes a free name. NULL: nothing is reserved. */
+void registry_set_reservations(struct registry *r, registry_reservation_fn *find, void *arg);
 
 /* Hears what may have changed, while memory follows the store: it notes the names, and looks them up later. */
 struct registry_listener {

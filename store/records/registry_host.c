@@ -327,9 +327,10 @@ void registry_set_common(struct registry *r, struct str list)
     r->common = list;
 }
 
-void registry_reserve_grants(struct registry *r)
+void registry_set_reservations(struct registry *r, registry_reservation_fn *find, void *arg)
 {
-    r->reserves_grants = true;
+    r->find_reservation = find;
+    r->reservation_arg = arg;
 }
 
 /* The account of a common service is its name. */
@@ -482,28 +483,27 @@ static bool owns_account(const struct registry *r, const struct registry_host *h
     return owns;
 }
 
-/* Refuse an identity that another host was granted before this one has taken it. */
+/* Refuse an identity that was reserved before this host has taken it. */
 static int check_reserved(const struct registry *r, const struct registry_host *h, struct str ns,
                           struct str service, struct str account, struct err *err)
 {
-    const struct map_entry *e;
+    struct str holder;
+    struct arena a;
+    int rc;
 
-    if (!r->reserves_grants || owns_account(r, h, ns, account))
+    if (!r->find_reservation || owns_account(r, h, ns, account))
         return 0;
-    for (size_t i = 0; (e = map_each(&r->hosts, &i));) {
-        const struct registry_host *other = &((const struct host *)e->value)->seen;
-
-        for (size_t k = 0; other->state != REGISTRY_EJECTED && k < other->grant_count; k++) {
-            if (other != h && registry_grant_has_identity(&other->grants[k], ns, account))
-                return err_set(err, ERR_DENIED,
-                               "host %.*s may not offer %.*s/%.*s as account %.*s: that was granted "
-                               "to %.*s; on the server: weft host grant %.*s %.*s/%.*s",
-                               STR_ARG(h->name), STR_ARG(ns), STR_ARG(service), STR_ARG(account),
-                               STR_ARG(other->name), STR_ARG(h->name), STR_ARG(ns),
-                               STR_ARG(needed_grant(service, account)));
-        }
-    }
-    return 0;
+    arena_init(&a);
+    rc = r->find_reservation(r->reservation_arg, h, ns, account, &a, &holder, err);
+    if (rc == 0 && holder.n > 0)
+        rc = err_set(err, ERR_DENIED,
+                     "host %.*s may not offer %.*s/%.*s as account %.*s: that was granted to %.*s; "
+                     "on the server: weft host grant %.*s %.*s/%.*s",
+                     STR_ARG(h->name), STR_ARG(ns), STR_ARG(service), STR_ARG(account),
+                     STR_ARG(holder), STR_ARG(h->name), STR_ARG(ns),
+                     STR_ARG(needed_grant(service, account)));
+    arena_done(&a);
+    return rc;
 }
 
 int registry_may(const struct registry *r, struct str host, struct str ns, struct str service,

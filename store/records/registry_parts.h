@@ -63,7 +63,8 @@ struct registry {
     struct store *store;
     char *domain;
     struct str common;             /* see registry_set_common */
-    bool reserves_grants;          /* see registry_reserve_grants */
+    registry_reservation_fn *find_reservation;
+    void *reservation_arg;
     struct map hosts, names, pins; /* id -> struct host; name, pin -> the same */
     struct map services;           /* ns/name -> struct service */
     struct map offers;             /* ns/name -> struct offers */

@@ -295,8 +295,8 @@ static struct str way_back(struct api_call *c, struct str host_id, struct str to
             "provider %.*s has no machineClaim; delete the machine or take away its "
             "identity, or set approval in the rule",
             STR_ARG(provider));
-    if (token.n > 0 && ledger_token_find(s->store, token, &c->arena, &t, &err) == 0 && !t.revoked &&
-        t.uses_left > 0 && t.expires_ms > loop_wall_ms(s->loop))
+    if (token.n > 0 && ledger_token_find(s->store, token, &c->arena, &t, &err) == 0 &&
+        ledger_token_is_usable(&t, loop_wall_ms(s->loop)))
         return arena_printf(&c->arena,
                             "the machine can join again with a new key, because its join token has "
                             "uses left: weft token revoke %.*s",

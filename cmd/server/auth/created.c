@@ -42,7 +42,7 @@ static int find_tokens(const struct server_state *s, const struct map *makers, s
         if (!map_get(makers, t.creator))
             continue;
         map_put(ids, t.id, out);
-        if (!t.revoked && t.uses_left > 0 && t.expires_ms > loop_wall_ms(s->loop))
+        if (ledger_token_is_usable(&t, loop_wall_ms(s->loop)))
             out->tokens[out->token_count++] = t;
     }
     return 0;

@@ -12,7 +12,6 @@
 #include "pki/key_lock.h"
 #include "pki/service_jwt.h"
 #include "store/records/ledger.h"
-#include "store/records/registry.h"
 
 #define RETRY_MS 10000
 
@@ -334,10 +333,8 @@ struct jwt_signer *jwt_signer_new(struct server_state *s, struct err *err)
         jwt_signer_free(j);
         return NULL;
     }
-    if (!s->settings.service_jwt_issuer)
-        return j;
-    registry_reserve_grants(s->registry); /* a name may have a role before its service runs */
-    task_wake(&j->task, NOTE_CREATE);
+    if (s->settings.service_jwt_issuer)
+        task_wake(&j->task, NOTE_CREATE);
     return j;
 }
 

@@ -15,7 +15,7 @@ static bool is_allowed_from(const struct host_rule *r, const struct addr *source
     return r->from_count == 0;
 }
 
-static struct ledger_token token_of(const struct host_rule *r, struct arena *a)
+struct ledger_token admission_token(const struct host_rule *r, struct arena *a)
 {
     struct ledger_token t = {.grants = ARENA_ARRAY(a, r->services_count, struct registry_grant),
                              .grant_count = r->services_count,
@@ -74,7 +74,7 @@ int admission_of(const struct verified *v, const struct addr *source, struct are
         .spent_until_ms = claims_expiry_ms(claims),
         .description = arena_printf(a, "%.*s%s%.*s", STR_ARG(rule), machine.n ? ", machine " : "",
                                     STR_ARG(str_sub(machine, 0, SHOWN_BYTES))),
-        .token = token_of(r, a),
+        .token = admission_token(r, a),
         .labels = labels_of(r, a),
         .hosts_max = r->hosts_max};
     return 0;

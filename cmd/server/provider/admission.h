@@ -9,6 +9,8 @@
 #include "cmd/server/provider/providers.h"
 #include "store/records/ledger.h"
 
+/* The join token that would give a host what this rule gives it. */
+struct ledger_token admission_token(const struct host_rule *r, struct arena *a);
 /* `source` is the address from which the machine calls; NULL: it is not checked. */
 int admission_of(const struct verified *v, const struct addr *source, struct arena *a,
                  struct ledger_admission *out, struct provider_refusal *refusal) MUST_USE;

@@ -161,6 +161,52 @@ TEST(a_name_that_another_host_was_granted_is_not_free_unless_it_was_taken_before
     server_close(&m);
 }
 
+static bool gets_token(struct server_world *m, struct sender who, const char *item)
+{
+    return node_text(item_of(ask(m, who, item), 0), "token").n > 0;
+}
+
+TEST(a_rule_of_a_provider_reserves_its_names)
+{
+    const char *batch = ITEM("default", "batch", "batch", "a"), *team = ITEM("shop", "x", "x", "a");
+    struct server_world m;
+    struct sender open;
+
+    (void)open_signing(&m);
+    open = sender_host(&m, server_add_host(&m, "open", ""));
+    CHECK(gets_token(&m, open, batch) && gets_token(&m, open, team));
+    server_apply(&m, "{apiVersion: weft/v1, kind: IdentityProvider, metadata: {name: cloud, "
+                     "namespace: istio-system}, spec: {issuer: 'http://127.0.0.1:1', audience: a, "
+                     "hosts: [{when: [{claim: [role], values: [a]}], machineClaim: [sub], "
+                     "services: [batch]}, "
+                     "{when: [{claim: [role], values: [b]}], machineClaim: [sub], "
+                     "services: ['shop/*']}]}}");
+    CHECK(!gets_token(&m, open, batch) && !gets_token(&m, open, team));
+    CHECK(str_ends(node_text(item_of(ask(&m, open, batch), 0), "problem"),
+                   STR("cloud; on the server: weft host grant open default/batch")));
+    CHECK(gets_token(&m, open, ITEM("default", "other", "other", "a")));
+    server_close(&m);
+}
+
+TEST(a_join_token_reserves_its_names_while_it_can_be_used)
+{
+    const char *batch = ITEM("default", "batch", "batch", "a");
+    struct server_world m;
+    struct sender open;
+    struct token token;
+
+    (void)open_signing(&m);
+    open = sender_host(&m, server_add_host(&m, "open", ""));
+    (void)server_token(&m, (struct enrol_token){0});
+    CHECK(gets_token(&m, open, batch));
+    token = server_token(&m, (struct enrol_token){.services = STR("batch")});
+    CHECK(!gets_token(&m, open, batch));
+    CHECK(gets_token(&m, open, ITEM("default", "other", "other", "a")));
+    WORLD_OK(&m.w, ledger_token_revoke(m.w.store, str_from(token.id), &m.alice, &m.w.err));
+    CHECK(gets_token(&m, open, batch));
+    server_close(&m);
+}
+
 TEST(a_revoked_grant_and_an_ejection_end_the_tokens)
 {
     struct server_world m;
