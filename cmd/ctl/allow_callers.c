@@ -240,9 +240,7 @@ void allow_warn_of_use(struct allow *x)
     while (n && !allow_has_principal(x, n->text))
         n = n->next;
     if (n)
-        fprintf(stderr,
-                "weft: warning: %s has called %.*s; its open connections, which the preview may "
-                "lack, are closed\n",
+        fprintf(stderr, "weft: warning: %s has called %.*s; its open connections are closed\n",
                 x->args->rest[0], STR_ARG(x->service_name));
 }
 

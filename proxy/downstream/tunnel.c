@@ -876,6 +876,19 @@ static void check_liveness(struct tunnel *t)
         task_wake(&t->task, N_GO);
 }
 
+/* Show the connection to dry runs while it is open. One of a pool may never end. */
+static void record_kind(struct tunnel *t)
+{
+    struct stream_info s;
+
+    if (t->state != TUNNEL_RELAY || now(t) < t->kind_due_ms)
+        return;
+    t->kind_due_ms = now(t) + CALL_KINDS_PERIOD_MS;
+    s = t->info;
+    s.ended_ms = now(t); /* so far */
+    recorder_add_kind(&t->worker->recorder, &s);
+}
+
 void tunnels_report(struct worker *w)
 {
     for (struct list_node *at = w->tunnels.next; at != &w->tunnels; at = at->next) {
@@ -884,6 +897,7 @@ void tunnels_report(struct worker *w)
         /* this runs every LIMIT_REPORT_MS */
         if (now(t) - t->reported_ms >= telemetry_report_ms(&t->info) - LIMIT_REPORT_MS / 2)
             report(t);
+        record_kind(t);
         check_liveness(t);
     }
 }

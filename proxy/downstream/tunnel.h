@@ -81,6 +81,7 @@ struct tunnel {
     int64_t asked_ms;                /* last time the client sent a byte, or began_ms */
     bool has_answered;               /* protocol_hints knows that the endpoint has sent a byte */
     int64_t moved_ms, began_ms;      /* last time a byte moved; when both sides were connected */
+    int64_t kind_due_ms;             /* when it is next recorded for dry runs */
     int64_t checked_ms;              /* the last look for silence */
     int64_t recovered_ms;            /* TUNNEL_FLUSH: when TCP will have resumed after an outage */
     size_t unconfirmed;              /* bytes, at the last look */

@@ -63,7 +63,7 @@ struct recorder {
 void recorder_init(struct recorder *r);
 void recorder_done(struct recorder *r);
 void recorder_add(struct recorder *r, const struct stream_info *s); /* what has ended */
-/* Keeps a call that has not passed the proxy for dry runs, without counting it. */
+/* Keeps a call for dry runs without counting it: one that is open, or has not passed the proxy. */
 void recorder_add_kind(struct recorder *r, const struct stream_info *s);
 /* `s` has the outcome or the status of a try that is repeated. */
 void recorder_add_retried(struct recorder *r, const struct stream_info *s);

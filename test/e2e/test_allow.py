@@ -10,12 +10,18 @@ import subprocess
 import pytest
 
 from conftest import APP
-from mesh import PATIENCE, Mesh, binary, wait_until
+from mesh import PATIENCE, PYTHON, Mesh, binary, wait_until
 
 ORDERS = "http://orders:8080/"
 POLICY = "apiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata: {name: %s}\nspec: {%s}\n"
 OF_ORDERS = "selector: {matchLabels: {app: orders}}"
 SHOP = "cluster.local/ns/default/sa/shop"
+POOL = """import socket
+s = socket.create_connection(("db", 5432))
+s.sendall(b"ready")
+print(s.recv(5))
+s.recv(1)
+"""
 
 
 def weft(host, line, code=0):
@@ -111,6 +117,23 @@ def test_the_first_policy_does_not_cut_off_other_callers_unasked(m):
     again = c.weft("policy", "suggest")
     assert "name: orders" not in again.stdout and "default/orders is left out" in again.stderr
     assert "name: orders" in weft(c, "policy suggest orders")
+
+
+def test_a_dry_run_finds_a_connection_that_has_never_ended():
+    with Mesh() as m:
+        m.server()
+        m.host("db").service("db", 5432, protocol="tcp").app("db", 5432, APP, MODE="echo").join()
+        shop = m.host("shop").service("shop", 8080).join()
+        wait_until("db has a name", lambda: shop.resolve("db"))
+        pool = shop.start("pool", PYTHON, "-uc", POOL)
+        wait_until("the pool is connected", lambda: "ready" in pool.text())
+        closed = POLICY % ("closed", "")
+
+        def is_found():
+            return "1 affected" in m.control.weft("apply", "-f", "-", "--dry-run", text=closed).stdout
+
+        wait_until("the dry run has the connection", is_found)
+        assert pool.alive()
 
 
 def test_the_line_in_a_refusal_lets_the_caller_in_and_remove_takes_it_away(m):
