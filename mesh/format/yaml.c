@@ -491,6 +491,17 @@ static struct str hint_for(const struct reader *r, const char *problem)
     return STR_NONE;
 }
 
+/* Set the position to what follows `before`. libyaml has only an offset for a bad character. */
+static void place_at(struct finding *f, struct str before)
+{
+    struct str line;
+
+    for (f->line = 1; str_cut(&before, '\n', &line);)
+        f->line++;
+    for (f->column = 1; before.n > 0; f->column++)
+        before = str_sub(before, MAX(str_utf8(before), 1), before.n);
+}
+
 static int on_parser_error(struct reader *r)
 {
     const yaml_parser_t *p = &r->parser;
@@ -505,6 +516,8 @@ static int on_parser_error(struct reader *r)
     f->column = (unsigned)p->problem_mark.column + 1;
     f->document = r->documents + 1;
     f->hint = hint_for(r, problem);
+    if (p->error == YAML_READER_ERROR)
+        place_at(f, str_sub(r->given, 0, p->problem_offset));
     if (begins_before)
         f->detail = arena_printf(r->arena, "%.*s that begins on line %zu", STR_ARG(f->detail), p->context_mark.line + 1);
     return -1;

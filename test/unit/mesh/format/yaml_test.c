@@ -260,6 +260,11 @@ TEST(a_very_long_key_reads_back)
     written_as(json, yaml);
 }
 
+TEST(a_control_character_is_reported_where_it_stands)
+{
+    refused("a: 1\nb: |\n  \xC3\xA9\x1b\n", FIND_PARSE, 3, 4);
+}
+
 TEST(several_lines_become_a_block)
 {
     written_as("{\"a\":\"x\\n  y\\n\\nz\\n\",\"b\":[\"p\\nq\"]}",
