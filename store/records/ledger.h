@@ -310,6 +310,8 @@ struct ledger_carried {
     size_t revoked_tokens, ejections, hosts, revoked_labels, revoked_operators;
     size_t lost_hosts;         /* later hosts that were left out, because their names are taken */
     char lost_names[32][256];  /* the first of them */
+    size_t lost_grants;        /* given after the backup, to hosts that the backup has */
+    char regrants[32][400];    /* the first of them, as "HOST NAMESPACE/SERVICE" */
 };
 
 /* `s` was restored from a backup; `before` is what was there, NULL if that is lost. Ejections and the use of tokens are taken from

@@ -24,11 +24,6 @@ static int write_token(struct store *s, const struct ledger_token *t, struct err
     return rc;
 }
 
-static bool is_usable(const struct ledger_token *t, int64_t now_ms)
-{
-    return !t->revoked && t->uses_left > 0 && t->expires_ms > now_ms;
-}
-
 /* Revoke a token whose uses and revocation since the backup are unknown. */
 static int revoke_unknown(struct store *s, struct store *before, struct ledger_token *t,
                           struct arena *a, int64_t now_ms, size_t *revoked, struct err *err)
@@ -38,7 +33,7 @@ static int revoke_unknown(struct store *s, struct store *before, struct ledger_t
 
     if (before && ledger_get_token(before, t->id, a, &known, &seq, err))
         return -1;
-    if (seq || !is_usable(t, now_ms))
+    if (seq || !ledger_token_is_usable(t, now_ms))
         return 0;
     t->revoked = t->is_revoked_by_restore = true;
     (*revoked)++;
@@ -361,10 +356,36 @@ static int take_grants(struct store *s, const struct registry_host *later,
     return rc;
 }
 
+/* Name the grants of `later` that the restored host lacks. Its services are refused without them. */
+static int list_lost_grants(struct store *s, const struct registry_host *later, struct arena *a,
+                            struct ledger_carried *out, struct err *err)
+{
+    struct registry_grant *all;
+    struct registry_host h;
+    int64_t seq;
+    size_t own, n;
+
+    if (ledger_get_host(s, later->id, a, &h, &seq, err))
+        return -1;
+    if (!seq || later->state != REGISTRY_ACTIVE)
+        return 0;
+    all = ARENA_ARRAY(a, h.grant_count + later->grant_count + 1, struct registry_grant);
+    own = registry_join_grants(all, 0, h.grants, h.grant_count);
+    n = registry_join_grants(all, own, later->grants, later->grant_count);
+    for (const struct registry_grant *g = all + own; g < all + n; g++) {
+        if (out->lost_grants++ < COUNT(out->regrants))
+            str_fit(out->regrants[out->lost_grants - 1], sizeof(*out->regrants),
+                    arena_printf(a, "%.*s %.*s/%.*s", STR_ARG(h.name), STR_ARG(g->ns),
+                                 STR_ARG(g->service)));
+    }
+    return 0;
+}
+
 /* A grant without a certificate leaves no revocation behind, so the rows are compared. The audit
  * log tells a revoked grant from one that `before` never had, as when a restore is undone. */
 static int merge_grants(struct store *s, struct store *before, const struct losses *losses,
-                        const struct ledger_audit *audit, struct arena *a, struct err *err)
+                        const struct ledger_audit *audit, struct arena *a,
+                        struct ledger_carried *out, struct err *err)
 {
     struct store_range range = {.prefix = STR("/reg/host/")};
     struct store_kv *rows;
@@ -377,6 +398,8 @@ static int merge_grants(struct store *s, struct store *before, const struct loss
         rc = registry_decode_host(rows[i].value, a, &later, err);
         if (rc == 0 && (!losses->is_complete || map_get(&losses->revoked, later.id)))
             rc = take_grants(s, &later, audit, err);
+        if (rc == 0)
+            rc = list_lost_grants(s, &later, a, out, err);
     }
     return rc;
 }
@@ -496,7 +519,7 @@ int ledger_carry_over(struct store *s, struct store *before, const struct ledger
         rc = operator_rows_carry_over(s, before, audit->now_ms, &out->revoked_operators, err);
     if (rc == 0 && before_ms > own_ms) {
         find_losses(before, own_ms, &losses);
-        rc = merge_grants(s, before, &losses, audit, &a, err);
+        rc = merge_grants(s, before, &losses, audit, &a, out, err);
     }
     if (rc == 0 && before)
         rc = merge_secret(s, before, &a, err) || merge_ejections(s, before, &a, audit, out, err)

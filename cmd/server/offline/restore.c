@@ -512,6 +512,21 @@ static void report_lost_hosts(const struct ledger_carried *c)
         printf("  lost      %zu more host(s) in the same way\n", c->lost_hosts - named);
 }
 
+static void report_lost_grants(const struct ledger_carried *c)
+{
+    size_t named = MIN(c->lost_grants, COUNT(c->regrants));
+
+    if (named == 0)
+        return;
+    printf("  lost      %zu grant(s) given after the backup was made. Their services refuse all\n"
+           "            calls from the start of the server until you run:\n",
+           c->lost_grants);
+    for (size_t i = 0; i < named; i++)
+        printf("              weft host grant %s\n", c->regrants[i]);
+    if (c->lost_grants > named)
+        puts("            weft status names the others.");
+}
+
 static void report(const struct restore *r)
 {
     const struct store_file *made = backup_find_file(&r->files, MADE);
@@ -525,6 +540,7 @@ static void report(const struct restore *r)
         printf("  joined    %zu host(s) after the backup was made: they stay members\n",
                r->carried.ledger.hosts);
     report_lost_hosts(&r->carried.ledger);
+    report_lost_grants(&r->carried.ledger);
     if (r->carried.ledger.ejections)
         printf("  ejected   %zu host(s) after the backup was made: they stay out\n",
                r->carried.ledger.ejections);

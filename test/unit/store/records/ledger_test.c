@@ -707,6 +707,8 @@ TEST(a_restore_does_not_bring_back_a_grant_that_had_no_certificate)
         CHECK(!h.unrestricted);
         CHECK_INT(h.grant_count, 1);
         CHECK_STR(h.grants[0].service, way == NOT_REVOKED ? "web" : "api");
+        CHECK_INT(carried.lost_grants, way == NOT_REVOKED);
+        CHECK(way != NOT_REVOKED || str_ends(str_from(carried.regrants[0]), STR(" shop/api")));
         registry_close(r);
         world_close(&w);
         world_close(&restored);
