@@ -356,7 +356,7 @@ static int take_grants(struct store *s, const struct registry_host *later,
     return rc;
 }
 
-/* Name the grants of `later` that the restored host lacks. Its services are refused without them. */
+/* Name the grants of `later` that the restored host lacks, and so may no longer use. */
 static int list_lost_grants(struct store *s, const struct registry_host *later, struct arena *a,
                             struct ledger_carried *out, struct err *err)
 {
