@@ -30,13 +30,6 @@ static const struct {
     {PEER_QUERY_TARGETS, "targets"},
 };
 
-static const struct node *first_of(const struct node *object, const char *list)
-{
-    const struct node *n = node_get(object, str_from(list));
-
-    return n ? n->first : NULL;
-}
-
 /* ---- answering ---- */
 
 struct peer_query_route {
@@ -247,7 +240,7 @@ static void take_answer(struct peer_query *c, const struct peer_answer *answer,
         return;
     }
     out->root = root;
-    for (const struct node *n = first_of(root, "hosts"); n; n = n->next)
+    for (const struct node *n = node_first(root, "hosts"); n; n = n->next)
         take_host(c, out, n);
 }
 
@@ -384,14 +377,14 @@ struct elsewhere peer_query_rows(struct peer_query *c, enum peer_query_topic top
     for (size_t i = 0; i < COUNT(topic_names); i++)
         name = topic_names[i].topic == topic ? topic_names[i].name : name;
     for (size_t i = 0; i < c->count; i++) {
-        const struct node *first = first_of(c->answers[i].root, name);
+        const struct node *first = node_first(c->answers[i].root, name);
 
         room += first ? first->parent->count : 0;
     }
     out.rows = ARENA_ARRAY(&c->arena, room, const struct node *);
     for (int is_connected = 0; is_connected <= 1; is_connected++) {
         for (size_t i = 0; i < c->count; i++) {
-            for (const struct node *n = first_of(c->answers[i].root, name); n; n = n->next) {
+            for (const struct node *n = node_first(c->answers[i].root, name); n; n = n->next) {
                 if (node_is_true(n, "connected") == is_connected)
                     out.rows[out.count++] = n;
             }
@@ -413,16 +406,16 @@ void peer_query_add_problems(struct peer_query *c, struct problems *p)
 {
     for (size_t i = 0; c && i < c->count; i++) {
         const struct peer_query_answer *from = &c->answers[i];
-        const struct node *code = first_of(from->root, "problemCodes");
+        const struct node *code = node_first(from->root, "problemCodes");
 
-        for (const struct node *n = first_of(from->root, "problems"); n && code;
+        for (const struct node *n = node_first(from->root, "problems"); n && code;
              n = n->next, code = code->next) {
             if (!has_sentence(&p->problems, n->text))
                 problems_add_reported(p, arena_str(&c->arena, code->text),
                                       arena_printf(&c->arena, "on %.*s: %.*s", STR_ARG(from->name),
                                                    STR_ARG(n->text)));
         }
-        for (const struct node *n = first_of(from->root, "notes"); n; n = n->next) {
+        for (const struct node *n = node_first(from->root, "notes"); n; n = n->next) {
             if (!has_sentence(&p->notes, n->text))
                 problems_note(p, "on %.*s: %.*s", STR_ARG(from->name), STR_ARG(n->text));
         }

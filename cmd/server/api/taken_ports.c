@@ -38,13 +38,6 @@ static const struct node *state_of(struct api_call *c, const struct registry_hos
     return state;
 }
 
-static const struct node *first_of(const struct node *state, const char *member)
-{
-    const struct node *list = state ? node_get(state, str_from(member)) : NULL;
-
-    return list ? list->first : NULL;
-}
-
 static bool is_port_taken(const struct node *code)
 {
     return str_eq(code->text, problem_code_name(PROBLEM_PORT_TAKEN));
@@ -52,7 +45,7 @@ static bool is_port_taken(const struct node *code)
 
 static bool has_taken_port(const struct node *state)
 {
-    const struct node *code = first_of(state, "problemCodes");
+    const struct node *code = node_first(state, "problemCodes");
 
     while (code && !is_port_taken(code))
         code = code->next;
@@ -76,7 +69,8 @@ static bool sentence_names_port(struct str text, uint16_t port)
  * servers of those releases do not pass it on. */
 static struct str fall_back_on_old_sentence(const struct node *state, uint16_t port)
 {
-    const struct node *text = first_of(state, "problems"), *code = first_of(state, "problemCodes");
+    const struct node *text = node_first(state, "problems"),
+                      *code = node_first(state, "problemCodes");
 
     for (; text && code; text = text->next, code = code->next) {
         if (is_port_taken(code) && sentence_names_port(text->text, port))
@@ -87,7 +81,7 @@ static struct str fall_back_on_old_sentence(const struct node *state, uint16_t p
 
 struct str taken_ports_in_state(const struct node *state, uint16_t port)
 {
-    const struct node *taken = first_of(state, "takenPorts");
+    const struct node *taken = node_first(state, "takenPorts");
     uint64_t number;
 
     if (!taken)
