@@ -44,7 +44,8 @@ static struct fetch_request own_request(const struct previous_consul *p, struct 
         .path = path,
         .answer_max = ANSWER_BYTES_MAX,
         .timeout_ms = ANSWER_MS,
-        .connect_ms = ANSWER_MS};
+        .connect_ms = ANSWER_MS,
+        .takes_redirects = true}; /* Consul's answer to a path with "//" */
 }
 
 /* The result points into `a`. */
@@ -103,7 +104,7 @@ void previous_pass_answer(struct serve_request *r, const struct fetch_answer *an
     for (size_t i = 0; i < answer->head->count; i++) {
         const struct http_field *f = &answer->head->fields[i];
 
-        if (str_starts(f->name, STR("x-consul-")))
+        if (str_starts(f->name, STR("x-consul-")) || str_eq(f->name, STR("location")))
             serve_header(r, arena_str(&a, f->name).p, f->value);
     }
     (void)http_get(answer->head, STR("content-type"), &type);
