@@ -252,6 +252,8 @@ static struct offload *start_job(struct jwt_change *c, jwt_keys_change_fn *chang
     return offload_start(s->loop, &job, 0, on_made, c);
 }
 
+static void on_created(void *arg, const struct err *err);
+
 struct jwt_change *jwt_signer_change(struct jwt_signer *j, jwt_keys_change_fn *change,
                                      const struct ledger_audit *audit,
                                      void (*done)(void *arg, const struct err *err), void *arg,
@@ -259,6 +261,9 @@ struct jwt_change *jwt_signer_change(struct jwt_signer *j, jwt_keys_change_fn *c
 {
     struct jwt_change *c;
 
+    /* This server may still be making a first key, although another has stored one. */
+    if (j->change && j->change->done == on_created && j->record.n)
+        jwt_change_cancel(j->change);
     if (j->change) {
         (void)err_set(err, ERR_CONFLICT, "the keys for JWTs are being changed: try again");
         return NULL;

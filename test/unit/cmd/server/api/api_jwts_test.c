@@ -255,6 +255,21 @@ TEST(there_is_no_key_and_no_token_until_there_is_an_issuer)
     server_close(&m);
 }
 
+TEST(a_first_key_that_another_server_has_stored_can_be_replaced_at_once)
+{
+    const struct str theirs = jwt_world()->record;
+    struct server_world m;
+
+    server_open(&m);
+    m.state.settings.service_jwt_issuer = ISSUER;
+    restart_signer(&m);
+    loop_turn(m.state.loop, 0); /* this server begins to make its own */
+    WORLD_OK(&m.w, key_row_write(&jwt_keys_row, m.w.store, STR_NONE, theirs, NULL, &m.w.err));
+    CHECK_INT(change(&m, "new-key"), 200);
+    CHECK_INT(keys_of(&m)->count, 2);
+    server_close(&m);
+}
+
 TEST(tokens_count_against_the_limit_for_certificates)
 {
     struct server_world m;
