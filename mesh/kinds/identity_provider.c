@@ -138,7 +138,7 @@ static const struct field host_fields[] = {
      .since = "0.4.0", .meaning = "Each host waits until an operator approves it."},
     {"maxHosts", FIELD_UINT32, SCHEMA_AT(host_rule, hosts_max), SCHEMA_BOUNDS(1, 20000),
      .flags = FIELD_BOUNDED, .since = "0.4.0",
-     .meaning = "The most hosts with these services at a time. One that is gone makes room for a new one."},
+     .meaning = "The most hosts with these services or conditions at a time. One that is gone makes room for a new one."},
     {"removeAfter", FIELD_DURATION, SCHEMA_AT(host_rule, remove_after_ns), .def = DURATION_UNSET,
      .since = "0.4.0",
      .meaning = "A host that is away so long is removed; remove_after of the server when not given."},

@@ -137,7 +137,8 @@ struct ledger_admission {
     struct str description;    /* for the audit log and the host's row */
     struct ledger_token token; /* its grants, `pending` and `remove_after_ms` count */
     struct str labels;         /* "KEY=VALUE,..." */
-    size_t hosts_max;          /* with these grants; 0: no limit */
+    struct str conditions;     /* a digest of those of the rule, which has no name */
+    size_t hosts_max;          /* with these grants or conditions; 0: no limit */
 };
 
 struct ledger_join {

@@ -49,6 +49,8 @@ void ledger_put_machine(struct store_txn *t, const struct registry_host *h,
     json_str(w, "group",
              x ? group_of(x->token.grants, x->token.grant_count, &t->arena)
                : group_of(h->grants, h->grant_count, &t->arena));
+    if (x)
+        json_str_if(w, "conditions", x->conditions);
     if (x && x->machine.n > 0) {
         json_str(w, "pin", h->pin);
         json_str(w, "spent", x->spent);
@@ -98,6 +100,13 @@ int ledger_check_machine(struct store *s, const struct ledger_join *join, struct
     return ledger_find_machine(s, join, a, &host, &is_member, &seq, err);
 }
 
+/* A rule is known by its grants or by its conditions, so a change of either keeps its hosts. */
+static bool is_in_group(const struct node *machine, struct str group, struct str conditions)
+{
+    return str_eq(node_text(machine, "group"), group) ||
+           (conditions.n > 0 && str_eq(node_text(machine, "conditions"), conditions));
+}
+
 int ledger_group_members(struct store *s, const struct ledger_admission *x, struct arena *a,
                          struct registry_host **out, size_t *count, struct err *err)
 {
@@ -116,7 +125,7 @@ int ledger_group_members(struct store *s, const struct ledger_admission *x, stru
         int64_t seq = 0;
 
         if (row_parse(rows[i].value, "a machine", a, &m, err) ||
-            (str_eq(node_text(m, "group"), group) &&
+            (is_in_group(m, group, x->conditions) &&
              ledger_get_host(s, node_text(m, "host"), a, &hosts[n], &seq, err)))
             return -1;
         n += seq && hosts[n].state != REGISTRY_EJECTED;
@@ -143,8 +152,8 @@ int ledger_check_group(struct store *s, const struct ledger_admission *x, struct
         return -1;
     if (members >= x->hosts_max)
         return err_set(err, ERR_LIMIT,
-                       "the provider %.*s has admitted %zu hosts with these services, which is its "
-                       "maxHosts; stop or remove one, or raise it",
+                       "the provider %.*s has admitted %zu hosts by this rule or with its "
+                       "services, which is its maxHosts; stop or remove one, or raise it",
                        STR_ARG(x->provider), members);
     return 0;
 }

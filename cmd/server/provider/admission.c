@@ -1,5 +1,6 @@
 #include "cmd/server/provider/admission.h"
 
+#include "cmd/server/provider/digest.h"
 #include "mesh/kinds/shared_issuers.h"
 
 #define SHOWN_BYTES 300u /* of a claim in the audit log and in the host's row */
@@ -41,6 +42,18 @@ static struct str labels_of(const struct host_rule *r, struct arena *a)
     return list;
 }
 
+static struct str conditions_digest(const struct host_rule *r, struct arena *a)
+{
+    struct buf b;
+
+    buf_init(&b, SIZE_MAX);
+    for (size_t i = 0; i < r->when_count; i++) {
+        digest_add_texts(&b, r->when[i].claim, r->when[i].claim_count);
+        digest_add_texts(&b, r->when[i].values, r->when[i].values_count);
+    }
+    return digest_finish(&b, a);
+}
+
 int admission_of(const struct verified *v, const struct addr *source, struct arena *a,
                  struct ledger_admission *out, struct provider_refusal *refusal)
 {
@@ -76,6 +89,7 @@ int admission_of(const struct verified *v, const struct addr *source, struct are
                                     STR_ARG(str_sub(machine, 0, SHOWN_BYTES))),
         .token = admission_token(r, a),
         .labels = labels_of(r, a),
+        .conditions = conditions_digest(r, a),
         .hosts_max = r->hosts_max};
     return 0;
 }

@@ -574,6 +574,24 @@ TEST(a_rule_admits_no_more_than_its_limit)
     "hosts: [{when: [{claim: [sub], values: [web]}], services: [web], from: [192.0.2.0/24], "      \
     "maxHosts: " max "}]"
 
+#define LIMITED(subjects, services)                                                                \
+    "{when: [{claim: [sub], values: [" subjects "]}], services: [" services "], "                  \
+    "from: [192.0.2.0/24], maxHosts: 1}"
+
+TEST(the_hosts_of_a_rule_still_count_after_a_change_of_its_services_or_conditions)
+{
+    struct site s;
+
+    site_ready(&s, "hosts: [" LIMITED("web", "web") "]");
+    CHECK_INT(join(&s, person(&s, "\"sub\":\"web\"")).status, 200);
+    apply(&s, "hosts: [" LIMITED("web, www", "web") "]");
+    CHECK_INT(join(&s, person(&s, "\"sub\":\"web\"")).status, 413);
+    apply(&s, "hosts: [" LIMITED("db", "db") ", " LIMITED("web", "web, cache") "]");
+    CHECK_INT(join(&s, person(&s, "\"sub\":\"web\"")).status, 413);
+    CHECK_INT(join(&s, person(&s, "\"sub\":\"db\"")).status, 200);
+    site_close(&s);
+}
+
 /* Join a host whose agent is connected. Returns its ID. */
 static struct str join_running(struct site *s)
 {
