@@ -56,6 +56,8 @@ struct dns_thread {
     struct dns_server *server;
     struct search_wait *waits; /* the queries that wait for any result */
     struct post resume;
+    struct map reported; /* the keys that were looked up since reported_ms */
+    int64_t reported_ms;
 
     pthread_mutex_t lock; /* for the following */
     struct map questions;
@@ -91,11 +93,23 @@ static void send_mail(struct dns_thread *t)
     t->has_mail = true;
 }
 
+static void forget_reports(struct dns_thread *t)
+{
+    map_done(&t->reported);
+    map_init(&t->reported);
+    t->reported_ms = loop_now_ms(t->loop);
+}
+
+/* Has on_lookup called, unless that was done for this key a moment ago. */
 static void note_lookup(void *arg, struct str name, struct str key)
 {
     struct dns_thread *t = arg;
 
     (void)name; /* the key identifies the service */
+    if (loop_now_ms(t->loop) - t->reported_ms >= FRESH_MS)
+        forget_reports(t);
+    if (map_put(&t->reported, key, t))
+        return;
     (void)pthread_mutex_lock(&t->lock);
     (void)map_put(&t->looked_up, key, t); /* only the key matters */
     send_mail(t);
@@ -190,6 +204,7 @@ static void run_call(struct post *p)
     struct call *c = CONTAINER(p, struct call, post);
 
     c->fn(c->owner->server, c->arg);
+    forget_reports(c->owner); /* a commit may have ended subscriptions */
     (void)sem_post(&c->done); /* it cannot overflow */
 }
 
@@ -380,6 +395,7 @@ static void free_thread(struct dns_thread *t)
         free_question(e->value);
     map_done(&t->questions);
     map_done(&t->looked_up);
+    map_done(&t->reported);
     watch_close(&t->mail);
     task_forget(&t->task);
     (void)pthread_mutex_destroy(&t->lock);
@@ -417,6 +433,7 @@ struct dns_thread *dns_thread_open(const struct dns_thread_options *o, struct er
     t->resume.fn = resume_queries;
     map_init(&t->questions);
     map_init(&t->looked_up);
+    map_init(&t->reported);
     (void)pthread_mutex_init(&t->lock, NULL);
     (void)sem_init(&t->begin, 0, 0); /* it cannot fail for these values */
     task_init(&t->task, o->server.loop, run);

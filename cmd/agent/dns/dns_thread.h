@@ -23,7 +23,8 @@
 struct dns_thread;
 
 struct dns_thread_options {
-    /* `loop` is that of the control thread. The `name` of on_lookup is empty. */
+    /* `loop` is that of the control thread. The `name` of on_lookup is empty. It gets the same key
+     * again only in the next second, or after dns_thread_call. */
     struct dns_options server;
     /* Returns the time after which queries have to wait for a new result of `prepare`. It is called
      * after that, with the same `arg`; may be NULL. */

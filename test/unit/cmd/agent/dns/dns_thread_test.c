@@ -7,6 +7,7 @@
 
 #include "cmd/agent/dns/dns_search.h"
 #include "mesh/base/arena.h"
+#include "mesh/base/clock.h"
 #include "mesh/format/dns.h"
 #include "mesh/os/loop.h"
 #include "test/test.h"
@@ -174,6 +175,31 @@ TEST(the_table_answers_at_once_and_the_look_ups_are_reported_later)
     CHECK_INT(w.lookups, 0);
     run_control(&w);
     CHECK_INT(w.lookups, 1);
+    world_done(&w);
+}
+
+static unsigned look_up(struct world *w)
+{
+    ask(w, "web", DNS_A);
+    CHECK_INT(receive(w), 1);
+    run_control(w);
+    return w->lookups;
+}
+
+/* A commit may have ended the subscription. */
+TEST(a_key_is_reported_again_only_after_a_second_or_a_new_table)
+{
+    struct world w;
+
+    world_init(&w);
+    CHECK_INT(look_up(&w), 1);
+    CHECK_INT(look_up(&w), 1);
+    world_begin(&w);
+    CHECK_INT(look_up(&w), 2);
+    CHECK_INT(look_up(&w), 2);
+    CHECK_INT(poll(NULL, 0, 1000), 0);
+    clock_freeze(); /* at the present time */
+    CHECK_INT(look_up(&w), 3);
     world_done(&w);
 }
 
