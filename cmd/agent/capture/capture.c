@@ -410,12 +410,21 @@ static bool has_same_bridges(struct capture *c, bool has_network_changed)
     return !c->is_filter_known || memcmp(&now, &c->filtered, sizeof(now)) == 0;
 }
 
-bool capture_is_whole(struct capture *c, bool has_network_changed)
+/* Puts missing routes back. Returns false if that takes a plan: those of the bypasses may have gone
+ * with that of a range. */
+static bool has_routes(struct capture *c)
 {
+    static const struct cidr none;
     struct err ignored; /* the next plan says it */
 
+    return routes_put_back_marked(c->routes, &ignored) == 0 &&
+           !routes_put_back_ranges(c->routes, &c->range4, c->has_ipv6 ? &c->range6 : &none);
+}
+
+bool capture_is_whole(struct capture *c, bool has_network_changed)
+{
     return c->state != CAPTURE_NONE && c->state != CAPTURE_REFUSED &&
-           (!has_network_changed || routes_put_back_marked(c->routes, &ignored) == 0) &&
+           (!has_network_changed || has_routes(c)) &&
            c->ops->is_whole(c->backend) && has_same_bridges(c, has_network_changed);
 }
 

@@ -256,6 +256,17 @@ int routes_add(struct routes *r, const struct capture_plan *p, bool *has_ipv6, s
     return 0;
 }
 
+bool routes_put_back_ranges(struct routes *r, const struct cidr *range4, const struct cidr *range6)
+{
+    struct route_key keys[2];
+    size_t count = range_keys(range4, range6, keys);
+    bool was_missing = false;
+
+    for (size_t i = 0; i < count; i++)
+        was_missing |= route_change(r, &keys[i], true) == 0;
+    return was_missing;
+}
+
 /* ---- packets with the mark `here` ---- */
 
 static int change_marked_route(struct routes *r, uint8_t family, bool add)

@@ -24,6 +24,9 @@ bool routes_exist(struct routes *r);
 /* *has_ipv6: the IPv6 range could be routed; if not, that is no error. */
 int routes_add(struct routes *r, const struct capture_plan *p, bool *has_ipv6,
                struct err *err) MUST_USE;
+/* Adds the routes of these ranges; one with base.family 0 is skipped. Returns true if a route was
+ * missing. */
+bool routes_put_back_ranges(struct routes *r, const struct cidr *range4, const struct cidr *range6);
 /* Remove those with our tag that are not of the ranges or of the last plan's bypasses; both with
  * base.family 0: all. */
 int routes_trim(struct routes *r, const struct cidr *range4, const struct cidr *range6,

@@ -208,6 +208,25 @@ TEST(routing_rules_that_somebody_removed_are_put_back)
     world_done(&w);
 }
 
+TEST(a_missing_route_of_a_virtual_range_is_noticed)
+{
+    static const char *const damages[] = {"ip route del 240.240.0.0/16",
+                                          "ip -6 route del 2001:2::/48"};
+    struct world w;
+
+    use(&nftables);
+    world_init(&w);
+    apply(&w);
+    for (size_t i = 0; i < COUNT(damages); i++) {
+        shell(damages[i]);
+        CHECK(!capture_is_whole(w.capture, true));
+        apply(&w);
+        CHECK(capture_is_whole(w.capture, true));
+        check_arrived(dial("240.240.0.7:80"), w.outbound4, "240.240.0.7:80");
+    }
+    world_done(&w);
+}
+
 /* It removes rules of any other protocol than the kernel's, which is the one that ip does not print, when it configures a link. */
 TEST(systemd_networkd_leaves_the_routing_rules_alone)
 {
