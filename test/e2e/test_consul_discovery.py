@@ -14,7 +14,7 @@ import pytest
 
 import conda
 from conftest import APP
-from mesh import NAMESERVER, ROOT, Mesh, binary, wait_until
+from mesh import NAMESERVER, ROOT, Mesh, binary, ip, wait_until
 from test_guides import steps
 
 WEFT, CONSUL = 8510, 8500
@@ -225,6 +225,21 @@ def test_a_previous_consul_gets_the_writes_and_adds_its_instances(fleet):
     host.settings(consul_api=f"127.0.0.1:{WEFT}", consul_previous=f"127.0.0.1:{CONSUL}", consul_datacenter="fra1")
     restart(host)
     wait_until("status has the right name", lambda: "consul_datacenter = dc1" in str(host.status()["problems"]))
+
+
+def test_a_container_gets_no_keys_of_a_consul_that_it_could_not_call_itself(fleet):
+    host, box = fleet.host("docker"), fleet.host("box")
+    bridge = "link add docker0 up type bridge\naddress add 172.17.0.1/16 dev docker0\n"
+    bridge += f"link add veth0 up master docker0 type veth peer name eth9 netns {box.ns}\n"
+    ip("-n", host.ns, "-batch", "-", text=bridge)
+    ip("-n", box.ns, "-batch", "-", text="address add 172.17.0.2/16 dev eth9\nlink set eth9 up\n")
+    host.app("consul", CONSUL, "-c", STAND_IN)
+    host.settings(consul_api=f"0.0.0.0:{WEFT}", consul_previous=f"127.0.0.1:{CONSUL}").join()
+    api = f"http://172.17.0.1:{WEFT}/v1"
+    wait_until("the container may ask", lambda: box.http(f"{api}/status/leader").status == 200)
+    assert call(host, "kv/key")[::2] == (200, "value")
+    refusal = box.http(f"{api}/kv/key")
+    assert refusal.status == 403 and "consul_previous" in refusal.body
 
 
 STAND_IN = """

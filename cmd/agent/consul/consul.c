@@ -97,6 +97,13 @@ static int check_access(struct consul *c, const struct serve_request *r, struct 
 
 /* ---- requests ---- */
 
+/* Report whether the client could not call the previous Consul by itself. That Consul may give its
+ * keys to anybody who reaches it. */
+static bool is_previous_hidden(const struct consul *c, const struct serve_request *r)
+{
+    return addr_is_loopback(&c->api.agent->settings.consul_previous) && !is_local(&r->peer);
+}
+
 /* Note what the client misses, and refuse it unless the previous Consul still has it. */
 static void answer_unsupported(struct consul *c, struct serve_request *r)
 {
@@ -125,10 +132,13 @@ static void answer_unsupported(struct consul *c, struct serve_request *r)
     problem_raise_on(str_from(rows[i].what), PROBLEM_NOTE,
                      "a client has asked Consul's API for %s that weft does not have (%.*s): %s",
                      rows[i].what, STR_ARG(part), rows[i].remedy);
-    if (c->api.registry && consul_reader_relay(c->api.reader, r))
-        return;
-    consul_answer_text(r, 501, "this is weft, which does not have %.*s of Consul's API: %s",
-                       STR_ARG(part), rows[i].remedy);
+    if (is_previous_hidden(c, r))
+        consul_answer_text(r, 403,
+                           "this is weft, which passes no request of a container to Consul while "
+                           "consul_previous is a loopback address");
+    else if (!c->api.registry || !consul_reader_relay(c->api.reader, r))
+        consul_answer_text(r, 501, "this is weft, which does not have %.*s of Consul's API: %s",
+                           STR_ARG(part), rows[i].remedy);
 }
 
 /* Many clients ask for the leader to see whether Consul works. The agent needs no server to answer
