@@ -349,11 +349,19 @@ void agent_name_callers(struct agent *a)
 /* (address, port) of ServiceEntries and Services that callers see. */
 struct pairs {
     struct addr *list;
-    size_t count;
+    size_t count, room;
     struct capture_block *blocks;
     size_t block_count;
     bool is_cut; /* a limit was reached */
 };
+
+/* Doubles the room. It is zeroed, because the digest of a plan has all bytes. */
+static void grow_pairs(struct pairs *p)
+{
+    p->room *= 2;
+    p->list = mem_realloc(p->list, p->room * sizeof(*p->list));
+    memset(p->list + p->count, 0, (p->room - p->count) * sizeof(*p->list));
+}
 
 static void add_pair(void *arg, const struct cidr *block, uint16_t port)
 {
@@ -365,6 +373,8 @@ static void add_pair(void *arg, const struct cidr *block, uint16_t port)
         p->blocks[p->block_count++] = (struct capture_block){*block, port};
     if (!is_single || p->count == CAPTURE_SERVICE_MAX)
         return;
+    if (p->count == p->room)
+        grow_pairs(p);
     p->list[p->count] = block->base;
     p->list[p->count++].port = port;
 }
@@ -542,7 +552,8 @@ static int apply_capture(struct agent *a, bool is_repair, struct err *err)
     struct capture_plan plan;
     struct capture_inbound *inbound;
     uint16_t *loopback = mem_array(a->state.snapshot->cluster_count + 1, sizeof(*loopback));
-    struct pairs pairs = {.list = mem_array(CAPTURE_SERVICE_MAX, sizeof(struct addr)),
+    struct pairs pairs = {.list = MEM_NEW(struct addr),
+                          .room = 1,
                           .blocks = mem_array(CAPTURE_BLOCK_MAX, sizeof(struct capture_block))};
     struct capture_dns dns[CAPTURE_DNS_MAX];
     uint32_t callers[LIMIT_SERVICES_PER_HOST + FIREWALL_GATE_USERS_MAX];
