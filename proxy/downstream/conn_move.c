@@ -86,12 +86,15 @@ bool conn_open_guest(struct worker *w, struct worker *home, int fd, const struct
     return true;
 }
 
+/* Only HTTP/1 makes a destination known for brief connections, since no other guest could leave. */
 void conn_end_move(struct conn *c)
 {
     struct worker *w = c->client.worker;
+    bool is_http1 = c->client.codec == &c->http1.codec;
 
     count_guest(w, c->home, -1);
-    if (c->client.socket == SOCKET_OUTBOUND && w->proxy->worker_count > 1 && !c->has_moved)
+    if (c->client.socket == SOCKET_OUTBOUND && w->proxy->worker_count > 1 && is_http1 &&
+        !c->has_moved)
         packing_note_end(w, &c->client.info.original, loop_now_ms(w->loop) - c->started_ms);
 }
 

@@ -3,8 +3,8 @@
  * Calls that are spread over workers cost more than the same calls on one: more threads wake, each
  * has its own connections to endpoints, and fewer calls share a packet. But a busy proxy needs all
  * workers, and most connections cannot leave theirs. So while the proxy is quiet, the first worker
- * takes only new connections to a destination whose connections end at once. One of HTTP/1 that
- * lasts after all leaves when the proxy is busy (proxy/downstream/conn_move.c).
+ * takes only new connections to a destination whose connections use HTTP/1 and end at once. One
+ * that lasts after all leaves when the proxy is busy (proxy/downstream/conn_move.c).
  *
  * Kept connections are not gathered on one worker: that saves no CPU time, and raises the p99.
  *

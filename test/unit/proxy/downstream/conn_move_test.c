@@ -10,11 +10,11 @@ struct rig {
     int fds[2]; /* one of each worker */
 };
 
-static struct snapshot *snapshot_of(const struct rig *r, uint16_t port)
+static struct snapshot *snapshot_of(const struct rig *r, uint16_t port, enum app_protocol protocol)
 {
     struct snapshot *s = snapshot_new();
     struct cluster *c = cluster_part(CLUSTER, CLUSTER_ENDPOINTS);
-    struct listener *l = listener_part(LISTENER_OUTBOUND, r->n.outbound, APP_HTTP);
+    struct listener *l = listener_part(LISTENER_OUTBOUND, r->n.outbound, protocol);
 
     cluster_endpoints(c, &port, 1, NULL);
     (void)listener_route(l, CLUSTER);
@@ -61,7 +61,7 @@ static void rig_start(struct rig *r, bool is_quiet)
 
     origin_start(&r->o, "one", ORIGIN_HTTP);
     node_start(&r->n, 2, 0, NULL, NULL);
-    node_apply(&r->n, snapshot_of(r, r->o.port));
+    node_apply(&r->n, snapshot_of(r, r->o.port, APP_HTTP));
     worker = connect_to(r, &fd);
     r->fds[worker] = fd;
     CHECK_INT(connect_to(r, &r->fds[!worker]), !worker);
@@ -138,6 +138,26 @@ TEST(connections_that_are_likely_to_be_brief_stay_with_a_quiet_first_worker)
     }
 }
 
+/* Those of a pool could never leave the first worker. */
+TEST(connections_that_cannot_move_are_spread_even_after_brief_ones)
+{
+    struct rig r;
+    int fds[2];
+
+    rig_start(&r, false);
+    for (size_t i = 0; i < COUNT(r.fds); i++)
+        make_call(&r, r.fds[i]); /* so that they may stay idle */
+    clock_thaw();                /* the end of a tunnel takes a timer */
+    node_apply(&r.n, snapshot_of(&r, r.o.port, APP_TCP));
+    call_briefly(&r, PACKING_BRIEF_COUNT);
+    atomic_store(&r.n.proxy->shared.packing.is_quiet, true);
+    CHECK_INT(connect_to(&r, &fds[0]), 0);
+    CHECK_INT(connect_to(&r, &fds[1]), 1);
+    close(fds[0]);
+    close(fds[1]);
+    rig_stop(&r);
+}
+
 TEST(a_burst_of_calls_ends_the_quiet)
 {
     struct rig r;
@@ -164,7 +184,7 @@ TEST(a_guest_stays_while_it_is_quiet_and_then_moves_to_the_current_snapshot)
     CHECK_INT(connect_to(&r, &fds[0]), 0);
     CHECK_INT(connect_to(&r, &fds[1]), 0);
     origin_start(&other, "two", ORIGIN_HTTP);
-    node_apply(&r.n, snapshot_of(&r, other.port));
+    node_apply(&r.n, snapshot_of(&r, other.port, APP_HTTP));
     make_call(&r, fds[1]);
     CHECK(workers_have(&r, 3, 1));
     atomic_store(&r.n.proxy->shared.packing.is_quiet, false);
