@@ -146,7 +146,8 @@ bool str_has_word(struct str words, struct str word)
  * colliding header or host names; it is not a MAC. */
 static uint64_t hash_key[4];
 
-__attribute__((constructor)) static void hash_seed(void)
+/* It runs before other constructors, which may hash. */
+__attribute__((constructor(101))) static void hash_seed(void)
 {
     if (getrandom(hash_key, sizeof(hash_key), 0) != (ssize_t)sizeof(hash_key))
         abort();
