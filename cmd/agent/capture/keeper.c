@@ -8,6 +8,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/inotify.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -15,6 +16,7 @@
 #include <unistd.h>
 
 #include "cmd/agent/capture/generation.h"
+#include "cmd/agent/capture/legacy_tables.h"
 #include "cmd/agent/capture/nft.h"
 #include "cmd/agent/capture/nft_message.h"
 #include "mesh/base/mem.h"
@@ -50,6 +52,7 @@ struct keeper {
     struct buf plan[XTABLES_FAMILIES]; /* in force */
     int64_t next_look_ms;
     struct generation_watch firewall;
+    int runs;      /* inotify, for the lock of legacy iptables; -1: none */
     bool is_whole; /* the last look has found all rules, and nothing has changed since */
 };
 
@@ -315,6 +318,21 @@ static bool is_flushed(const struct keeper *k)
     return is;
 }
 
+/* Returns true if legacy iptables has run since the last call. Its lock file may be new. */
+static bool has_iptables_run(const struct keeper *k)
+{
+    char events[256];
+    bool has_run = false;
+
+    if (k->runs < 0)
+        return false;
+    /* After a failure, large tables are still read every GENERATION_LARGE_MS. */
+    (void)inotify_add_watch(k->runs, LEGACY_FOLDER "/" LEGACY_LOCK, IN_CLOSE);
+    while (read(k->runs, events, sizeof(events)) > 0)
+        has_run = true;
+    return has_run;
+}
+
 static int look(struct keeper *k, struct err *err)
 {
     int64_t start_ms = now_ms();
@@ -323,6 +341,9 @@ static int look(struct keeper *k, struct err *err)
 
     if (!k->has_applied)
         return 0;
+    /* The size of a large table shows neither a rule that was moved nor the repair of that. */
+    if (has_iptables_run(k) || !k->is_whole)
+        k->firewall.next_large_ms = MIN(k->firewall.next_large_ms, start_ms);
     if (generation_follow(&k->firewall, start_ms))
         k->is_whole = false;
     if (k->is_whole || (start_ms < k->next_look_ms && !is_flushed(k)))
@@ -493,6 +514,7 @@ int capture_keeper_run(void)
         log_error("%s", err.text);
         return 1;
     }
+    k.runs = strstr(k.x.version, "nf_tables") ? -1 : inotify_init1(IN_CLOEXEC | IN_NONBLOCK);
     while (go_on) {
         struct pollfd p[2] = {
             {.fd = STDIN_FILENO, .events = POLLIN},
@@ -512,6 +534,8 @@ int capture_keeper_run(void)
     if (go_on && k.has_applied)
         clean_after_death(&k);
     drop_lock(&k);
+    if (k.runs >= 0)
+        (void)close(k.runs); /* only read from */
     for (unsigned f = 0; f < XTABLES_FAMILIES; f++)
         buf_done(&k.plan[f]);
     return 0;

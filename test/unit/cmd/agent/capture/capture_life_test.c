@@ -8,6 +8,8 @@
 #include <sys/un.h>
 #include <time.h>
 
+#include "cmd/agent/capture/generation.h"
+
 /* ---- life and death ---- */
 
 static void check_nothing_left(void)
@@ -482,6 +484,40 @@ TEST(a_flush_is_repaired_during_the_pause_after_a_slow_look)
     check_looks("iptables -t mangle -F", "3");
     check_looks("iptables -F INPUT", "3");
     check_looks("iptables -A INPUT -j ACCEPT", "2");
+}
+
+/* Neither the size of the table nor the place of a chain changes. The second run of iptables-save is
+ * that of the first look. */
+TEST(a_rule_that_moves_before_ours_in_a_large_legacy_table_is_noticed)
+{
+    char command[512];
+    struct world w;
+    int64_t start;
+
+    use(&iptables_legacy);
+    snprintf(command, sizeof(command),
+             "cd %s && rm iptables-save && printf '#!/bin/sh\\n/usr/sbin/iptables-legacy-save; "
+             "echo >>%s/runs\\n' >iptables-save && chmod +x iptables-save",
+             folder, folder);
+    shell(command);
+    world_init(&w);
+    shell("{ echo '*filter'; seq -f '-A INPUT -p udp --dport %g -j ACCEPT' 20001 20500; echo COMMIT; } "
+          "| iptables-restore -w");
+    apply(&w);
+    start = now_ms();
+    CHECK(capture_is_whole(w.capture, true));
+    snprintf(command, sizeof(command), "test $(wc -l <%s/runs) = 2", folder);
+    while (!shell_says(command))
+        CHECK(now_ms() - start < PATIENCE_MS);
+    shell("iptables -D INPUT -p udp --dport 20500 -j ACCEPT && "
+          "iptables -I INPUT -p udp --dport 20500 -j ACCEPT");
+    do { /* the next look may be seconds away */
+        CHECK(now_ms() - start < GENERATION_LARGE_MS);
+        CHECK(capture_is_whole(w.capture, true));
+    } while (!shell_says("iptables -S INPUT 1 | grep -q WEFT_"));
+    world_done(&w);
+    snprintf(command, sizeof(command), "rm %s/runs", folder);
+    shell(command);
 }
 
 TEST(others_changing_iptables_meanwhile_do_not_disturb)
