@@ -153,7 +153,7 @@ $(B)/commit-%:
 $(TESTLIB): $(filter-out $(B)/cmd/main.o,$(OBJ))
 	@echo "  AR    $@"; rm -f $@
 	$(Q)ar rcsT $@ $^
-INSTALLED := $(wildcard systemd/weft-* systemd/*.conf)
+INSTALLED := $(wildcard systemd/weft-* systemd/*.conf systemd/debian/*.conf)
 $(B)/cmd/host/installation_files.o: $(INSTALLED)
 $(B)/cmd/host/installation_files.o: CFLAGS_ALL += -DINSTALLED_SUM=$(firstword $(shell cat $(INSTALLED) | cksum))
 # A text in its object file; a module for tests, which is not linked with them.
@@ -357,7 +357,6 @@ build/weft_%.deb: $(B)/$(NAME) README.md LICENSE $(shell find docs systemd -type
 	$(Q)[ "$$(dpkg-parsechangelog -l systemd/debian/changelog -S Version)" = $(VERSION) ] || \
 	    { echo "systemd/debian/changelog has no entry for $(VERSION)"; exit 1; }
 	$(Q)rm -rf $(B)/deb; $(MAKE) --no-print-directory stage && cp -r systemd/debian $(DEB)/debian
-	$(Q)cp systemd/needrestart.conf $(DEB)/debian
 	$(Q)$(COMPONENTS) $(STAGE)/share/doc/weft
 	$(Q)cd $(DEB) && env -u MAKEFLAGS -u MAKELEVEL -u MFLAGS dpkg-buildpackage -b --no-sign >../log 2>&1 || { cat ../log; exit 1; }
 	$(Q)cp $(B)/deb/$(@F) $@

@@ -50,7 +50,7 @@
             ".previous\n");                                                                        \
     extern const char installation_##id[];
 TEXTS(EMBED)
-EMBED(needrestart, "needrestart.conf", INSTALLATION_NEEDRESTART)
+EMBED(needrestart, "debian/needrestart.conf", INSTALLATION_NEEDRESTART)
 
 #define ROW(id, source, path) {path, installation_##id},
 static const struct {
