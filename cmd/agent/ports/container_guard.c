@@ -447,10 +447,13 @@ static void check_networks(const struct container_guard *g, const struct local_s
                            struct problems *p)
 {
     const struct container *x = s->port ? find_place(g, s).container : NULL;
-    bool is_guarded = x && inbound_access_of(g->agent, s) != CAPTURE_OPEN;
-    bool is_labelled = x && container_services_find(g->labelled, s);
+    bool is_guarded, is_labelled;
     char text[ADDR_TEXT_MAX];
 
+    if (!x)
+        return;
+    is_guarded = inbound_access_of(g->agent, s) != CAPTURE_OPEN;
+    is_labelled = container_services_find(g->labelled, s);
     if (is_labelled && x->is_internal) {
         problems_note(p,
                       "other hosts cannot call container %.*s, because all its networks are "
@@ -462,7 +465,7 @@ static void check_networks(const struct container_guard *g, const struct local_s
                      "container %.*s is guarded at no more than %u of its addresses, counting "
                      "those for IPv6: attach it to fewer networks",
                      STR_ARG(x->name), CONTAINER_ADDRESSES_MAX);
-    for (size_t i = 0; x && i < x->address_count; i++) {
+    for (size_t i = 0; i < x->address_count; i++) {
         const struct addr *at = &x->addresses[i];
 
         if (addr_is_link_local(at) || containers_has_network(g->networks, at) ||
