@@ -325,7 +325,6 @@ def test_no_recovery_is_advised_while_another_server_follows_etcd(mesh):
     assert f"weft server remove {third.name}" in text and "recover" not in text
 
 
-@long
 def test_a_recovery_keeps_what_only_the_member_had(mesh, version):
     cluster = Cluster(mesh, 3, version)
     first, second, third = cluster

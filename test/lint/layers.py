@@ -78,7 +78,7 @@ def forbidden_calls(layers: Layers, root: pathlib.Path) -> Iterator[str]:
             files = [f for pattern, some in layers.calls.items() if fnmatch.fnmatch(name, pattern) for f in some]
             if not any(fnmatch.fnmatch(file, f) for f in files):
                 number = next(n for n, line in enumerate(code.split("\n"), 1) if name in CALL.findall(line))
-                yield f"{file}:{number}: {name}() can wait, and only {', '.join(files) or 'no file'} may call it"
+                yield f"{file}:{number}: {name}() may be called by {', '.join(files) or 'no file'}; see layers.txt"
 
 
 def check(layers: Layers, root: pathlib.Path) -> list[str]:

@@ -6,6 +6,7 @@
  * The copy then becomes a database with a new epoch, in one rename. At its next start the server
  * creates a cluster with a new key and a new authority, which no former server can enter. A former
  * server stops when it meets this one (cmd/server/peers/superseded.c). */
+#include <fcntl.h>
 #include <limits.h>
 #include <poll.h>
 #include <signal.h>
@@ -133,7 +134,9 @@ static int catch_up(struct recovery *r, struct err *err)
     (void)fflush(NULL); /* or the child has a copy of the output */
     pid = fork();
     if (pid == 0) {
-        if (freopen("/dev/null", "w", stdout) && freopen("/dev/null", "w", stderr) &&
+        int null = open("/dev/null", O_WRONLY | O_CLOEXEC);
+
+        if (null >= 0 && dup2(null, STDOUT_FILENO) >= 0 && dup2(null, STDERR_FILENO) >= 0 &&
             own_member_exec(&r->member, true, err))
             _exit(EXIT_FINDINGS);
         _exit(EXIT_USAGE);
