@@ -374,9 +374,9 @@ spec: {selector: {matchLabels: {app: apart}}, rules: [{from: [{source: {principa
 """
 
 
-def has_note(box, words):
+def has_note(box, *phrases):
     box.weft("doctor")
-    return words in " ".join(box.status()["notes"])
+    return any(all(phrase in note for phrase in phrases) for note in box.status()["notes"])
 
 
 @LONG
@@ -491,8 +491,8 @@ def test_docker_user_judges_calls_to_a_labelled_container(m):
     wait_answers(m, url, "fenced")
     box.must(f"iptables -w -I DOCKER-USER -i eth0 -s {m['web'].ip4} -p tcp --dport 8080 -j DROP")
     wait_answers(m, url, 403)
-    wait_until("the rule is named", lambda: answers(m, url) and has_note(box, "is refused by rule"))
-    assert has_note(box, f"from {m['web'].ip4} to 172.17.") and has_note(box, "DOCKER-USER")
+    named = (f"from {m['web'].ip4} to 172.17.", "is refused by rule", "DOCKER-USER")
+    wait_until("the rule is named", lambda: answers(m, url) and has_note(box, *named))
     box.must(f"iptables -w -R DOCKER-USER 1 -i eth0 ! -s {m['web'].ip4} -j DROP")
     wait_answers(m, url, "fenced")
     wait_until("the note is gone", lambda: not has_note(box, "is refused by"))
@@ -599,7 +599,7 @@ def test_without_br_netfilter_neighbours_pass_the_agent_or_that_is_reported(m):
     box.must(switches.format(0))
     try:
         if box.status()["captureBackend"] == "iptables":
-            assert "application-exposed" in box.container_problems()
+            wait_until("it is reported", lambda: "application-exposed" in box.container_problems())
         else:
             wait_until("the rules follow", lambda: way_to(other, f"http://{vault.ip4}:8080/") != "refused")
             assert way_to(other, f"http://{vault.ip4}:8080/") == "agent"
