@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 #include "cmd/agent/agent.h"
@@ -30,6 +31,7 @@
 #include "mesh/base/limits.h"
 #include "mesh/os/log.h"
 #include "mesh/os/owner.h"
+#include "mesh/os/unix_socket.h"
 
 static void print_release(bool removed)
 {
@@ -97,6 +99,18 @@ static int release_saved(const struct args *args)
     return EXIT_DONE;
 }
 
+/* While one agent hands over to the next, no keeper holds the lock of the rules of iptables. */
+static bool is_agent_listening(const struct args *args)
+{
+    const char *path = args_path(args, "socket", "WEFT_AGENT_SOCKET", SOCKET_PATH);
+    struct err ignored;
+    int fd = unix_connect(str_from(path), SOCK_STREAM | SOCK_NONBLOCK, &ignored);
+
+    if (fd >= 0)
+        (void)close(fd); /* nothing was sent */
+    return fd >= 0;
+}
+
 static int release_run(const struct args *args)
 {
     bool all = args_has(args, "all"), removed;
@@ -110,7 +124,9 @@ static int release_run(const struct args *args)
         return release_saved(args);
     if (args_has(args, "port"))
         return release_port(args, args_text(args, "port", NULL));
-    if (capture_release(all, &removed, &err) < 0) {
+    if (args_has(args, "unless-alive") && is_agent_listening(args)) {
+        removed = false;
+    } else if (capture_release(all, &removed, &err) < 0) {
         if (err.code != ERR_CONFLICT || !args_has(args, "unless-alive"))
             return command_failed(&err);
         removed = false;

@@ -170,6 +170,20 @@ def test_an_agent_that_starts_meanwhile_keeps_its_rules(g, web):
         assert answers(g, 8080) == 200 and answers(g, 8081) == 0
 
 
+def test_the_rules_stay_while_an_agent_runs_without_a_keeper():
+    """That is the state during a restart, between the keeper of one agent and that of the next."""
+    with Mesh(capture="iptables-nft") as m:
+        h = populate(m)["web"]
+        keeper, = (p["pid"] for p in h.status()["processes"] if "keeper" in str(p))
+        os.kill(h.agent.pid, signal.SIGSTOP)
+        try:
+            os.kill(keeper, signal.SIGKILL)
+            done = h.weft("agent", "release", "--unless-alive")
+            assert (done.returncode, done.stdout) == (0, "") and "-j WEFT_TPROXY" in rules(h), done
+        finally:
+            os.kill(h.agent.pid, signal.SIGCONT)
+
+
 def test_without_the_right_it_says_what_is_missing(web):
     done = web.run("setpriv", f"--reuid={ACCOUNT}", f"--regid={ACCOUNT}", "--clear-groups", binary(), "agent", "release",
                    "--unless-alive")
