@@ -124,6 +124,8 @@ static int release_run(const struct args *args)
         return release_saved(args);
     if (args_has(args, "port"))
         return release_port(args, args_text(args, "port", NULL));
+    if (capture_check_capability(&err))
+        return command_failed(&err);
     if (args_has(args, "unless-alive") && is_agent_listening(args)) {
         removed = false;
     } else if (capture_release(all, &removed, &err) < 0) {

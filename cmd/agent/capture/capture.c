@@ -190,7 +190,7 @@ struct addr *capture_services(const struct capture_plan *p, uint8_t family, size
 
 /* ---- opening ---- */
 
-static int check_capability(struct err *err)
+int capture_check_capability(struct err *err)
 {
     struct __user_cap_header_struct header = {.version = _LINUX_CAPABILITY_VERSION_3};
     struct __user_cap_data_struct sets[2] = {{0}};
@@ -229,7 +229,7 @@ static struct capture *open_with(enum capture_mode mode, int owner, struct err *
     struct capture *c;
 
     assert(mode != CAPTURE_OFF);
-    if (check_capability(err) < 0)
+    if (capture_check_capability(err) < 0)
         return NULL;
     c = MEM_NEW(struct capture);
     buf_init(&c->why, WHY_MAX);
@@ -505,7 +505,7 @@ int capture_release(bool with_guard, bool *removed, struct err *err)
     int rc = 0;
 
     *removed = false;
-    if (check_capability(err) < 0)
+    if (capture_check_capability(err) < 0)
         return -1;
     if (check_nobody_redirects(err) < 0)
         return -1;

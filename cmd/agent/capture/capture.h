@@ -311,6 +311,8 @@ bool capture_find_conflict(struct capture *c, enum capture_conflict kind, struct
  * addresses refused, exactly as after a crash. What this process never put there is left alone. */
 void capture_close(struct capture *c, bool remove_guard);
 
+/* Fail unless this process may change rules and routes. */
+int capture_check_capability(struct err *err) MUST_USE;
 /* Remove what an agent left that is dead, without being that agent; nothing there is fine. The
  * redirects, if its keeper died with it; `with_guard` also guard and routes. *removed: was there
  * anything? ERR_CONFLICT: an agent is alive, nothing is touched. An agent that starts meanwhile
