@@ -45,10 +45,11 @@ def audit(mesh):
     return mesh.api("GET", "/v1/audit")[1]["items"]
 
 
-def watch(mesh, token):
+def watch(mesh, name, token):
+    """Processes of one name share their log, so each watch needs its own."""
     url = f"https://{mesh.control.ip4}:{PORT}/v1/watch"
     root = mesh.control.state / "ca" / "root.crt"
-    p = mesh["laptop"].start("watch", "curl", "-sN", "--cacert", root, "-H", f"Authorization: Bearer {token}", url)
+    p = mesh["laptop"].start(name, "curl", "-sN", "--cacert", root, "-H", f"Authorization: Bearer {token}", url)
     wait_until("the watch is open", lambda: "watching" in p.text())
     return p
 
@@ -126,7 +127,7 @@ def test_a_credential_that_would_not_mean_what_it_says_is_refused(mesh, body):
 
 def test_a_revocation_ends_watches_and_taps_of_that_operator_only(mesh):
     token, others = create(mesh, "dave", "view"), create(mesh, "erin", "view")
-    ended, kept = watch(mesh, token), watch(mesh, others)
+    ended, kept = watch(mesh, "watch-dave", token), watch(mesh, "watch-erin", others)
     tap = mesh["laptop"].start("tap", binary(), "tap", env={"WEFT_TOKEN": token})
     assert mesh.control.weft("operator", "revoke", "dave").stdout == "revoked 1 credential\n"
     wait_until("the watch and the tap end", lambda: not ended.alive() and not tap.alive())
