@@ -131,11 +131,13 @@ static void on_event(struct agent *a, enum agent_event event)
     case AGENT_CERTS_CHANGED:
         workload_api_follow(a->parts.workload_api);
         link_report_soon(a->parts.link);
+        agent_note_ready(a);
         break;
     case AGENT_HOST_CERT_CHANGED:
         workload_api_follow(a->parts.workload_api); /* others may have come with it */
         if (a->parts.link)
             link_restart(a->parts.link);
+        agent_note_ready(a);
         break;
     case AGENT_STATE_SAVED:
         handover_state(a->handover);

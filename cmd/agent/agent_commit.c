@@ -22,6 +22,7 @@
 #include "cmd/agent/lookup/issuers.h"
 #include "cmd/agent/lookup/tls_files.h"
 #include "cmd/agent/restart/handover.h"
+#include "cmd/agent/restart/report.h"
 #include "cmd/agent/state/cache.h"
 #include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/default_caller.h"
@@ -43,11 +44,12 @@
 
 void agent_note_ready(struct agent *a)
 {
-    if (a->state.is_ready || !a->state.snapshot ||
+    if (a->state.is_ready || !a->state.snapshot || certs_are_awaited(a->parts.certs) ||
         (a->state.capture && capture_state(a->state.capture) == CAPTURE_UNDER_WAY))
         return;
     a->state.is_ready = true;
     link_report_soon(a->parts.link);
+    report_soon(a->report);
     log_info("serving revision=%llu services=%zu", (unsigned long long)a->state.revision,
              a->state.catalog.service_count + service_table_count(a->state.catalog.known));
 }

@@ -9,6 +9,7 @@ import subprocess
 
 import pytest
 from conftest import APP
+from link import Link
 from mesh import NETNS_ETC, PORT, binary, wait_until
 
 
@@ -59,6 +60,15 @@ def test_join_gives_an_identity_and_leaves_no_secret(empty, host):
     for f in agent.iterdir():
         assert secret not in f.read_text(), f
     assert any(h["name"] == host.name and h["state"] == "active" for h in empty.api("GET", "/v1/hosts")[1]["items"])
+
+
+def test_a_new_host_is_ready_only_when_it_has_its_certificates(empty, host):
+    """They need a second connection to the server, so on a long path they come well after the configuration."""
+    Link(host).set(rtt_ms=200)
+    host.join()
+    certificates = json.loads(host.page("/certs")[1])["certificates"]
+    assert len(certificates) == 2 and all("serial" in c for c in certificates), certificates
+    host.agent.stop()
 
 
 def test_the_token_comes_from_a_file_or_standard_input(empty, host):

@@ -453,6 +453,8 @@ static void schedule(struct certs *c, bool failed)
         problem_clear(&c->problem);
     spread = has_all ? wait / 10 : wait;
     timer_in(&c->timer, wait + (int64_t)(random_u64() % (uint64_t)(spread + 1)));
+    if (failed && !has_all) /* they are no longer awaited */
+        agent_notify(c->agent, AGENT_CERTS_CHANGED);
 }
 
 /* The server goes on when every host has told that it uses what is wanted, and nothing else. */
@@ -666,6 +668,17 @@ void certs_request_missing(struct certs *c)
         log_error("no key for callers that belong to no service: %s", err.text);
     add_services(c);
     timer_in(&c->timer, 1);
+}
+
+bool certs_are_awaited(const struct certs *c)
+{
+    if (!c || c->is_retired || !uplink_is_up(c->agent->uplink) || (c->retry_ms && !c->fetch))
+        return false;
+    for (const struct svid *v = c->list; v; v = v->next) {
+        if (!v->creds)
+            return true;
+    }
+    return false;
 }
 
 void certs_check_clock(struct certs *c)

@@ -31,6 +31,9 @@ struct creds *certs_host(const struct certs *c); /* borrowed */
 void certs_check_clock(struct certs *c);
 /* Request the certificates that are missing, if the session is up. */
 void certs_request_missing(struct certs *c);
+/* Is a first certificate about to arrive? Not without a session, nor after a request has failed.
+ * NULL is fine. */
+bool certs_are_awaited(const struct certs *c);
 bool certs_has(const struct certs *c, struct str identity);
 /* borrowed; NULL: there are none yet */
 struct creds *certs_of(const struct certs *c, struct str identity);

@@ -592,8 +592,9 @@ static const struct {
     {"/healthz", ON(SOCKET) | ON(ADMIN) | ON(METRICS) | ON(HEALTH), page_health,
      "200 while the process runs."},
     {"/readyz", ON(SOCKET) | ON(ADMIN) | ON(METRICS) | ON(HEALTH), page_ready,
-     "200 once the agent has a configuration, otherwise 503. At the address health it is also 503 "
-     "while the whole host is drained, and at every TCP address once the host is no member."},
+     "200 once the agent has a configuration and, from a server that answers, its certificates; "
+     "otherwise 503. At the address health it is also 503 while the whole host is drained, and at "
+     "every TCP address once the host is no member."},
     {"/healthz/ready", ON(SOCKET) | ON(ADMIN) | ON(METRICS) | ON(HEALTH), page_ready,
      "The same as /readyz."},
     {"/metrics", ON(SOCKET) | ON(ADMIN) | ON(METRICS), page_metrics,
