@@ -113,26 +113,33 @@ static int on_close(void *arg)
     return rc;
 }
 
-FILE *terminal_open(int fd)
+static FILE *open_stream(struct guard *g, cookie_close_function_t *end)
 {
-    struct guard *g = MEM_NEW(struct guard);
-    FILE *stream;
+    FILE *stream = fopencookie(g, "w", (cookie_io_functions_t){.write = on_write, .close = end});
 
-    *g = (struct guard){.fd = fd};
-    stream = fopencookie(g, "w", (cookie_io_functions_t){.write = on_write, .close = on_close});
     if (!stream) /* out of memory */
         abort();
     (void)setvbuf(stream, NULL, _IONBF, 0); /* it fails for a bad mode only */
     return stream;
 }
 
+FILE *terminal_open(int fd)
+{
+    struct guard *g = MEM_NEW(struct guard);
+
+    *g = (struct guard){.fd = fd};
+    return open_stream(g, on_close);
+}
+
 /* The streams are never closed, so an unfinished character at the very end is not written. */
 void terminal_guard(void)
 {
+    /* LeakSanitizer does not see the pointer in a stream, and would report allocated guards. */
+    static struct guard output = {.fd = STDOUT_FILENO}, errors = {.fd = STDERR_FILENO};
     static char buffer[BUFSIZ];
 
-    stdout = terminal_open(STDOUT_FILENO);
-    stderr = terminal_open(STDERR_FILENO);
+    stdout = open_stream(&output, NULL);
+    stderr = open_stream(&errors, NULL);
     (void)setvbuf(stdout, buffer, isatty(STDOUT_FILENO) ? _IOLBF : _IOFBF, sizeof(buffer));
 }
 
