@@ -130,6 +130,7 @@ class Site(Mesh):
         self.number += 1
         g = self.hosts[name] = Guest(self, name, 9 + self.number)
         g.wait_booted()
+        g.must("systemctl set-environment ASAN_OPTIONS=detect_leaks=0")  # the units forbid the ptrace that it needs
         shutil.copy(binary(), g.path("/root/weft"))
         g.must(f"/root/weft install && rm /root/weft && ip route add default via {NAMESERVER}")
         return g
