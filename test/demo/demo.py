@@ -261,8 +261,9 @@ class Bookshop:
             raise Failed("weft tap shows no request")
         print()
         told = s.run(m.control, f"weft explain {found[1]}", lines=30).stdout
-        s.check("a request is followed across all hosts", all(f"\n{name}" in told for name in ("edge", "front", "details", "reviews")),
-                "edge > front > details, reviews")
+        calls = re.findall(r"^(\w+) -> (\w+)\.default ", told, re.M)
+        s.check("a request is followed across all hosts", {("edge", "front"), ("front", "details"), ("front", "reviews")} <= set(calls),
+                ", ".join(f"{caller} > {service}" for caller, service in calls))
 
     def till(self):
         s, m = self.s, self.m
