@@ -269,7 +269,8 @@ enum search_owner dns_search_find(struct dns_search *s, struct str name,
     return SEARCH_UNKNOWN;
 }
 
-void dns_search_enqueue(struct search_wait **list, struct search_wait *w)
+/* Inlined in dns_search_resume, it makes gcc 14 warn of a pointer to a list that ends up empty. */
+__attribute__((noinline)) void dns_search_enqueue(struct search_wait **list, struct search_wait *w)
 {
     w->next = *list;
     w->at = list;
