@@ -119,8 +119,9 @@ step() { # SUITE NAME COMMAND
         tail -n 40 "$log"
         return 1
     fi
-    if grep -n ' warning:' "$log"; then
-        echo "FAILED: the compiler warns, see $log"
+    # Packages of Debian 12 have their units in /lib, a folder that no package of Debian 13 claims.
+    if grep -n ' warning:' "$log" | grep -vF "while removing weft, directory '/lib/systemd/system' not empty"; then
+        echo "FAILED: there is a warning, see $log"
         return 1
     fi
     printf 'ok %4d s   %s\n' $((SECONDS - began)) "$(tail -n 1 "$log")"
