@@ -20,6 +20,7 @@ def test_arm64_captures_under_its_own_kernel(tmp_path):
 
 # qemu-user has no NETLINK_SOCK_DIAG, by which weft learns that a local client has gone. These would wait for that.
 NEEDS_A_KERNEL = "/(limits|proxy|fetch)_test"
+PROGRAMS_IN_A_GUEST = 6  # all of them together would take longer than guest.SECONDS
 
 
 def test_the_unit_tests_pass_on_arm64(tmp_path):
@@ -42,7 +43,10 @@ def test_the_unit_tests_pass_on_arm64(tmp_path):
 
     left = [p for p in programs if re.search(NEEDS_A_KERNEL, p) or not passes(p)]
     print(len(programs), "programs; under a kernel:", *left)
-    files = {name: ROOT / name for name in (*left, "test/corpus", "test/tables", "docs")} | {cmocka.name: cmocka}
-    script = "".join(f"LD_LIBRARY_PATH=/test {p} >log 2>&1 && echo passed {p} || tail -n 30 log\n" for p in left)
-    said = guest.run_arm64(tmp_path, script, files)
+    common = {name: ROOT / name for name in ("test/corpus", "test/tables", "docs")} | {cmocka.name: cmocka}
+    said = ""
+    for first in range(0, len(left), PROGRAMS_IN_A_GUEST):
+        some = left[first : first + PROGRAMS_IN_A_GUEST]
+        script = "".join(f"LD_LIBRARY_PATH=/test {p} >log 2>&1 && echo passed {p} || tail -n 30 log\n" for p in some)
+        said += guest.run_arm64(tmp_path, script, common | {name: ROOT / name for name in some})
     assert re.findall(r"passed (build\S+)", said) == left, said[-8000:]

@@ -349,7 +349,7 @@ TEST(the_tables_of_earlier_releases_are_replaced)
 }
 
 #define HOOKED                                                                                     \
-    "nft list ruleset | awk '/^\\tchain/ { name = $2 } / hook / { printf \"%s \", name }'"
+    "nft list ruleset | sed -n '/^\\tchain/h; / hook /{g;p}' | cut -d' ' -f2 | tr '\\n' ' '"
 
 static void commit_plan(int fd, const struct capture_plan *p)
 {
