@@ -268,7 +268,6 @@ static int find(enum account_kind kind, struct str name, bool may_wait, uint32_t
     }
     e = entry_of(kind, name);
     is_late = !refresh(e, may_wait);
-    save_changes();
     is_local = is_late && ask(e, true, &local_id, &absent) == 0;
     pthread_mutex_lock(&lock);
     if (e->has_id && !(is_late && e->is_local)) {
@@ -287,6 +286,7 @@ static int find(enum account_kind kind, struct str name, bool may_wait, uint32_t
         rc = -1;
     }
     pthread_mutex_unlock(&lock);
+    save_changes(); /* last, because a running look-up may have just set the id that is returned */
     return rc;
 }
 
