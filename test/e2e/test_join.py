@@ -71,6 +71,19 @@ def test_a_new_host_is_ready_only_when_it_has_its_certificates(empty, host):
     host.agent.stop()
 
 
+def test_a_request_for_certificates_that_hangs_delays_readiness_only_until_it_fails(empty, host):
+    host.join(start=False)
+    one_connection = f"tcp dport {PORT} tcp flags syn limit rate over 1/day burst 1 packets drop"
+    rules = f"table inet one {{ chain out {{ type filter hook output priority 0; {one_connection}; }}; }}"
+    assert host.run("nft", rules).returncode == 0
+    host.start_agent(ready=False)
+    wait_until("it says what it waits for", lambda: host.page("/readyz") == (503, "no certificates yet\n"))
+    host.wait_ready(60)
+    assert host.run("nft", "delete table inet one").returncode == 0
+    wait_until("it has them", lambda: all("serial" in c for c in json.loads(host.page("/certs")[1])["certificates"]), 60)
+    host.agent.stop()
+
+
 def test_the_token_comes_from_a_file_or_standard_input(empty, host):
     done = host.run(binary(), "join", "--name", host.name, "--token-file", "-", text=empty.token() + "\n")
     assert done.returncode == 0, done.stderr

@@ -90,6 +90,8 @@ static void page_ready(struct agent_parts *a, struct serve_request *r)
         serve_answer(r, 503, "text/plain", STR("drained\n"));
     else if (a->state->is_ready)
         serve_answer(r, 200, "text/plain", STR("ready\n"));
+    else if (a->state->snapshot && certs_are_awaited(a->certs))
+        serve_answer(r, 503, "text/plain", STR("no certificates yet\n"));
     else
         serve_answer(r, 503, "text/plain", STR("no configuration yet\n"));
 }
