@@ -41,10 +41,10 @@ if [ -z "${BENCH_ONLY:-}" ] || [[ " $BENCH_ONLY " == *" links "* ]]; then
 fi
 if [ -z "${BENCH_ONLY:-}" ] || [[ " $BENCH_ONLY " == *" sick "* ]]; then
     echo "== sick"
-    nice -n "${BENCH_NICE:-0}" ./sick.py | tee "$out/sick.md"
-    [ "${PIPESTATUS[0]}" -eq 0 ] || failed=1
-    nice -n "${BENCH_NICE:-0}" ./sick_healthy.py | tee "$out/sick-healthy.md"
-    [ "${PIPESTATUS[0]}" -eq 0 ] || failed=1
+    for name in sick sick_quiet sick_healthy; do
+        nice -n "${BENCH_NICE:-0}" "./$name.py" | tee "$out/${name/_/-}.md"
+        [ "${PIPESTATUS[0]}" -eq 0 ] || failed=1
+    done
 fi
 for name in quiet housekeeping consul; do
     [ -z "${BENCH_ONLY:-}" ] || [[ " $BENCH_ONLY " == *" $name "* ]] || continue
