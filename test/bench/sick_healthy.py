@@ -7,6 +7,9 @@ The default is worse if one of its figures exceeds the mean of the controls by m
 difference between the controls, or twice the standard error of that difference if that is more. The standard error is
 estimated from their differences in slices of five seconds. The exit code is 1 if the default is worse in any situation
 or misses a goal.
+
+"Avoided" counts how often a caller began to avoid an instance, which agents log at most once a minute for each. If it is
+0, the default has chosen by the same rule as the controls.
 """
 
 import argparse
@@ -95,6 +98,7 @@ class Cell:
     places: list[tuple[str, int]]  # host and port of each instance
     calls: list[Call] = field(default_factory=list)
     seen: list[list[float]] = field(default_factory=list)  # when each instance received its calls
+    avoided_count: int = 0
 
     @property
     def port(self) -> int:
@@ -173,7 +177,8 @@ def print_row(cells: list[Cell]) -> bool:
         text, is_met = GOALS[s.goal](cells[0], cells[1])
         verdict += f"; {text}" if is_met else f"; GOAL MISSED: {text}"
         is_good = is_good and is_met
-    print("| " + " | ".join([s.name, *(text for text, _ in figures), verdict]) + " |", flush=True)
+    row = [s.name, *(text for text, _ in figures), str(cells[0].avoided_count), verdict]
+    print("| " + " | ".join(row) + " |", flush=True)
     return is_good
 
 
@@ -288,6 +293,8 @@ class Lab:
             self.restart_instances(cells, turn)
         for cell, finish in zip(cells, loads):
             cell.calls = [Call(at - zero, took, outcome != 200) for at, took, outcome in finish() if at >= zero]
+            logged = f"endpoint is avoided cluster=outbound|{cell.port}|"
+            cell.avoided_count = sum(self.mesh[host].agent.text().count(logged) for host in CALLERS)
             if cell.situation.goal:
                 cell.seen = [[t - zero for t in self.peers[host].ask("seen", port)] for host, port in cell.places]
         self.stop_jvms(jvms)
@@ -306,7 +313,8 @@ def main() -> int:
     if not rounds:
         parser.error("no situation has such a name")
     print(f"The default (the two controls ± their noise). A slow call takes more than {1000 * SLOW_S:.0f} ms.\n")
-    print("| Situation | " + " | ".join(f.name for f in FIGURES) + " | Verdict |\n" + "|---" * (len(FIGURES) + 2) + "|")
+    head = ["Situation", *(f.name for f in FIGURES), "Avoided", "Verdict"]
+    print("| " + " | ".join(head) + " |\n" + "|---" * len(head) + "|")
     verdicts = []
     with Mesh() as mesh:
         lab = Lab(mesh, [cell for rows in rounds for cells in rows for cell in cells])
