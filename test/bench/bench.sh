@@ -1,5 +1,5 @@
 #!/bin/bash
-# make bench: weft beside HAProxy and nginx on the same work, in one run; about an hour. Installs what it compares with.
+# make bench: weft beside HAProxy and nginx on the same work, in one run; about 80 minutes. Installs what it compares with.
 # BENCH_ROUNDS, BENCH_SECONDS, BENCH_ONLY="rps idle ..." choose; BENCH_NICE=-10 goes ahead of other work (for latency). Tables and raw results go to build/bench; rows that are
 # not run again keep theirs, and the summary at the end is of all of them.
 set -u
