@@ -8,8 +8,8 @@ difference between the controls, or twice the standard error of that difference 
 estimated from their differences in slices of five seconds. The exit code is 1 if the default is worse in any situation
 or misses a goal.
 
-"Avoided" counts how often a caller began to avoid an instance, which agents log at most once a minute for each. If it is
-0, the default has chosen by the same rule as the controls.
+"Avoided" counts how often a caller began to avoid an instance, which agents log at most once a minute for each. If it
+is 0, the default has chosen by the same rule as the controls.
 """
 
 import argparse
