@@ -124,14 +124,17 @@ static bool runs_other_file(struct job *j, const char *unit, const char *prefix)
                          arena_printf(&j->arena, "%s/bin/weft", prefix).p);
 }
 
-/* An earlier upgrade may have left it so. Status 66 is that of a host that has not joined. */
+/* An earlier upgrade may have left it so. Between two starts, it is deactivating while ExecStopPost
+ * runs. Status 66 is that of a host that has not joined. */
 static bool fails_to_start(struct job *j, const char *unit)
 {
     struct str state = unit_property(j, unit, "ActiveState");
+    struct str result = unit_property(j, unit, "Result");
+    const bool has_failed = str_eq(state, STR("failed")) ||
+                            (str_eq(state, STR("deactivating")) && !str_eq(result, STR("success")));
 
     return str_eq(state, STR("activating")) ||
-           (str_eq(state, STR("failed")) &&
-            !str_eq(unit_property(j, unit, "ExecMainStatus"), STR("66")));
+           (has_failed && !str_eq(unit_property(j, unit, "ExecMainStatus"), STR("66")));
 }
 
 /* Restart the daemons that should run the program below `prefix`, and do not. */

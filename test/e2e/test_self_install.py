@@ -7,7 +7,7 @@ import subprocess
 import pytest
 from conftest import APP
 from machine import Site
-from mesh import ROOT, binary
+from mesh import ROOT, binary, wait_until
 from releases import program_of
 
 
@@ -65,6 +65,12 @@ def test_a_host_is_installed_upgraded_and_left_clean():
 
         h.must("printf '[agent]\\nbogus = 1\\n' >/etc/weft/agent.ini; echo >>/root/weft")
         assert [h.run("/root/weft", "install").returncode for _ in range(2)] == [3, 3]
+        drop_in = "/run/systemd/system/weft-agent.service.d"
+        h.must(f"mkdir {drop_in}; printf '[Service]\\nExecStopPost=/bin/sleep 3\\n' >{drop_in}/slow.conf")
+        h.must("systemctl daemon-reload")
+        wait_until("it is between two starts", lambda: "sleep 3" in h.run("systemctl status weft-agent").stdout)
+        assert h.run("/root/weft", "install").returncode == 3
+        h.must(f"rm -r {drop_in}")
         h.must("rm /etc/weft/agent.ini; /root/weft install && systemctl is-active weft-agent")
         read_only = "unshare -m sh -c 'mount --bind -o ro /usr/local /usr/local && weft uninstall'"
         assert "nothing was removed" in h.run(read_only).stderr and h.agent.alive()
