@@ -215,6 +215,12 @@ class Peer:
         return self.wait(self.send(command, port, argument))
 
 
+def balancer_rule(service: str, balancer: dict[str, Any]) -> str:
+    head = {"apiVersion": "networking.istio.io/v1", "kind": "DestinationRule", "metadata": {"name": service}}
+    spec = {"host": service, "trafficPolicy": {"loadBalancer": balancer}}
+    return f"---\n{json.dumps(head | {'spec': spec})}\n"
+
+
 def haproxy_section(mesh: Mesh, s: Situation, port: int) -> str:
     h2 = " proto h2" * (s.protocol == "grpc")
     lines = [f"listen p{port}", f"bind 127.0.0.1:{port + HAPROXY_OFFSET}{h2}"]

@@ -14,7 +14,6 @@ is 0, the default has chosen by the same rule as the controls.
 
 import argparse
 import itertools
-import json
 import math
 import pathlib
 import signal
@@ -29,7 +28,7 @@ from typing import Any
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "netns"))
 from mesh import Mesh, Process, wait_until  # noqa: E402
-from sick import CALLERS, SLOW_S, Call, Peer, Phases  # noqa: E402
+from sick import CALLERS, SLOW_S, Call, Peer, Phases, balancer_rule  # noqa: E402
 
 CONTENDERS = ("default", "control", "second control")
 HOSTS = ("s1", "s2", "s3", "s4")
@@ -184,9 +183,7 @@ def print_row(cells: list[Cell]) -> bool:
 
 def destination_rule(cell: Cell) -> str:
     balancer = cell.situation.policy | ({} if cell.contender == "default" else {"simple": "LEAST_REQUEST"})
-    head = {"apiVersion": "networking.istio.io/v1", "kind": "DestinationRule", "metadata": {"name": cell.service}}
-    spec = {"host": cell.service, "trafficPolicy": {"loadBalancer": balancer}}
-    return f"---\n{json.dumps(head | {'spec': spec})}\n" if balancer else ""
+    return balancer_rule(cell.service, balancer) if balancer else ""
 
 
 def protocol(cell: Cell) -> str:

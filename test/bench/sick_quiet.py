@@ -2,12 +2,11 @@
 """What quiet callers notice of a failing instance, beside a control with LEAST_REQUEST. It needs root and 4 minutes.
 
 Ten hosts call a service at random times, each with its own mean interval. One of four instances then answers every call
-with 500. So few calls say little, so eight such services run at the same time, each with a control that gets the same
-calls at the same moments.
+with 500. To get enough calls, eight such services run at the same time, each with a control that gets the same calls
+at the same moments.
 """
 
 import itertools
-import json
 import pathlib
 import sys
 import time
@@ -16,7 +15,7 @@ from dataclasses import dataclass, field
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "netns"))
 from mesh import Mesh, wait_until  # noqa: E402
-from sick import DEADLINE_S, Call, Peer, error  # noqa: E402
+from sick import DEADLINE_S, Call, Peer, balancer_rule, error  # noqa: E402
 
 CONTENDERS = ("default", "LEAST_REQUEST")
 HOSTS = ("s1", "s2", "s3", "s4")
@@ -38,12 +37,6 @@ class Service:
         return f"svc{self.port}"
 
 
-def least_request(service: Service) -> str:
-    head = {"apiVersion": "networking.istio.io/v1", "kind": "DestinationRule", "metadata": {"name": service.name}}
-    spec = {"host": service.name, "trafficPolicy": {"loadBalancer": {"simple": "LEAST_REQUEST"}}}
-    return f"---\n{json.dumps(head | {'spec': spec})}\n"
-
-
 def start(mesh: Mesh, services: list[Service]) -> dict[str, Peer]:
     mesh.server()
     peers = {name: Peer(mesh.host(name)) for name in (*HOSTS, *INTERVALS_S)}
@@ -54,7 +47,8 @@ def start(mesh: Mesh, services: list[Service]) -> dict[str, Peer]:
         mesh[host].join(services=",".join(s.name for s in services))
     for host in INTERVALS_S:
         mesh[host].service(f"caller-{host}", 9).join()
-    mesh.apply("".join(least_request(s) for s in services if s.contender == "LEAST_REQUEST"))
+    controls = [s for s in services if s.contender != "default"]
+    mesh.apply("".join(balancer_rule(s.name, {"simple": s.contender}) for s in controls))
     return peers
 
 
