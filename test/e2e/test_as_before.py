@@ -26,7 +26,8 @@ def must(host, command):
 
 def add_addresses(host, number):
     second4, second6 = f"10.77.0.{number}", f"fd77::{number}"
-    must(host, f"ip address add {second4}/24 dev eth0 && ip address add {second6}/64 dev eth0 nodad")
+    must(host, f"ip address add {second4}/24 dev eth0")
+    host.add_ipv6(second6)
     return {"4": [host.ip4, second4], "6": [host.ip6, second6]}
 
 

@@ -210,7 +210,7 @@ class Table:
         others.append(m.host("edge").service("edge", 0, kind="gateway", label_istio="edge"))
         others.append(m.host("authorizer").service("authorizer", 9000, protocol="http"))
         m["authorizer"].app("authorizer", 9000, WITNESS, "authorize", 9000)
-        must(m.host("stranger").run("ip address add fe80::1/64 dev eth0 nodad"))
+        m.host("stranger").add_ipv6("fe80::1")
         self.policies = "".join(policies(s, self.issuer) for s in services(False) + services(True))
         m.apply(surroundings() + self.policies)
         for h in self.targets:
@@ -227,10 +227,11 @@ class Table:
             device = "br0"
             must(h.run("ip link add br0 type bridge forward_delay 0 && ip address flush dev eth0"))
             must(h.run(f"ip link set eth0 master br0 && ip link set br0 up && ip address add {h.ip4}/24 dev br0"))
-            must(h.run(f"ip address add {h.ip6}/64 dev br0 nodad"))
+            h.add_ipv6(h.ip6, "br0")
             must(h.run("sysctl -w net.bridge.bridge-nf-call-iptables=1 net.bridge.bridge-nf-call-ip6tables=1"))
         second, local = f"10.77.0.{100 + number}", f"fe80::{number}"
-        must(h.run(f"ip address add {second}/24 dev {device} && ip address add {local}/64 dev {device} nodad"))
+        must(h.run(f"ip address add {second}/24 dev {device}"))
+        h.add_ipv6(local, device)
         self.addresses[name] = {"first": h.ip4, "second": second, "IPv6": h.ip6, "link-local": f"{local}%eth0"}
         ports, home = [s.port for is_late in (False, True) for s in services(is_late, [name])], h
         if name in WITH_CONTAINERS:

@@ -55,9 +55,9 @@ def bridge(s: Site) -> None:
         h,
         "sysctl -qw net.bridge.bridge-nf-call-iptables=1 net.bridge.bridge-nf-call-ip6tables=1;"
         "ip link add br0 address $(cat /sys/class/net/eth0/address) type bridge forward_delay 0; ip link set br0 up;"
-        f"ip address add {h.ip4}/24 dev br0; ip address add {h.ip6}/64 dev br0 nodad;"
-        "ip link set eth0 master br0; ip address flush dev eth0",
+        f"ip address add {h.ip4}/24 dev br0; ip link set eth0 master br0; ip address flush dev eth0",
     )
+    h.add_ipv6(h.ip6, "br0")
 
 
 def two_cards(s: Site) -> None:

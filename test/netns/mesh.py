@@ -271,13 +271,22 @@ class Host:
             # An address of its own: without, the bridge takes that of a port, another one whenever a host is added.
             ip("-n", self.ns, "-batch", "-", text="link set lo up\n"
                "link add br0 address 02:77:65:66:74:fe type bridge forward_delay 0 stp_state 0\nlink set br0 up\n"
-               f"address add {NAMESERVER}/24 dev br0\naddress add fd77::fe/64 dev br0 nodad\n")
+               f"address add {NAMESERVER}/24 dev br0\n")
+            self.add_ipv6("fd77::fe", "br0")
             return
         lan = self.mesh.lan.ns
         ip("-batch", "-", text=f"link add eth0 netns {self.ns} type veth peer name {self.name} netns {lan}\n")
         ip("-n", lan, "-batch", "-", text=f"link set dev {self.name} master br0\nlink set dev {self.name} up\n")
         ip("-n", self.ns, "-batch", "-", text="link set lo up\nlink set eth0 up\n"
-           f"address add {self.ip4}/24 dev eth0\naddress add {self.ip6}/64 dev eth0 nodad\n")
+           f"address add {self.ip4}/24 dev eth0\n")
+        self.add_ipv6(self.ip6)
+
+    def add_ipv6(self, address, device="eth0"):
+        """Add an IPv6 address and wait for its local route. Even with nodad, the kernel adds that route later, from a work
+        queue that all namespaces share; until then calls get EHOSTUNREACH."""
+        ip("-n", self.ns, "address", "add", f"{address}/64", "dev", device, "nodad")
+        wait_until(f"{address} is an address of {self.name}",
+                   lambda: ip("-n", self.ns, "-6", "route", "show", "table", "local", address, "dev", device).stdout)
 
     # ---- commands and processes ----
 

@@ -12,7 +12,8 @@ static void move_to_bridge(void)
     shell(
         "ip link add br0 type bridge forward_delay 0 mcast_snooping 0 && ip addr flush dev eth0 && "
         "ip link set eth0 master br0 && ip link set br0 up && ip addr add 10.9.0.1/24 dev br0 && "
-        "ip addr add 10.9.0.9/24 dev br0 && ip addr add fd09::1/64 dev br0 nodad");
+        "ip addr add 10.9.0.9/24 dev br0");
+    add_ipv6("fd09::1", "br0");
 }
 
 static void filter_bridges(bool is_on)
