@@ -353,12 +353,20 @@ def test_the_window_of_an_http2_stream_grows_on_a_long_path(t, sender):
     size = 3 << 20
     t.link.set(rtt_ms=100)
     request = ("POST", "/", "rpc", (), bytes(size)) if sender == "caller" else ("GET", f"/bytes/{size}", "rpc")
+    caller, seen = http2_caller(t), threading.Event()
+
+    def transfer():  # one stream at a time, because the peak of a single one can fall between two samples
+        while not seen.is_set():
+            answer = caller.ask(*request)
+            assert (answer.json()["length"] if sender == "caller" else len(answer.body)) == size
+
     with concurrent.futures.ThreadPoolExecutor(1) as thread:
-        answer, most = thread.submit(http2_caller(t).ask, *request), 0
-        while not answer.done() and most <= WINDOW:
-            most = bytes_in_flight(t[sender], RPC_PORT)
-    assert most > WINDOW
-    assert (answer.result().json()["length"] if sender == "caller" else len(answer.result().body)) == size
+        transfers = thread.submit(transfer)
+        try:
+            wait_until("more than the first window is in flight", lambda: bytes_in_flight(t[sender], RPC_PORT) > WINDOW)
+        finally:
+            seen.set()
+            transfers.result()
 
 
 @pytest.mark.parametrize("method, status", [("GET", 200), ("POST", 503)])
