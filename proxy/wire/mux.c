@@ -580,12 +580,15 @@ void mux_close(struct mux *m)
     loop_reap(m->task.loop, &m->reap, free_mux);
 }
 
+/* A client does not tell the server, which needs only the end of the connection. The path may be
+ * down, and idle streams would then wait behind the frame until TCP has repeated it. */
 void mux_retire(struct mux *m)
 {
     if (m->is_retired || m->is_over)
         return;
     m->is_retired = true;
-    mux_send(m, MUX_RETIRE, 0, NULL, 0);
+    if (m->is_server)
+        mux_send(m, MUX_RETIRE, 0, NULL, 0);
     task_wake(&m->task, N_GO);
 }
 

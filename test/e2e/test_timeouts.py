@@ -49,7 +49,8 @@ class World:
 
     def is_acknowledged(self):
         """Whether no session has sent bytes that await their acknowledgement."""
-        listed = "".join(host.run("ss", "-Htn", "state", "established").stdout for host in self.hosts)
+        sessions = ("state", "established", f"( sport = :{TCP} or dport = :{TCP} )")
+        listed = "".join(host.run("ss", "-Htn", *sessions).stdout for host in self.hosts)
         return all(line.split()[1] == "0" for line in listed.splitlines())
 
     def set_down(self, is_down):
@@ -115,6 +116,7 @@ def test_a_short_outage_costs_neither_sessions_nor_time(w):
     wait_until("the sessions are idle", w.is_acknowledged)  # or retransmissions would back off in the outage
     w.set_down(True)
     time.sleep(19)
+    assert w.is_acknowledged()  # the agents have added nothing that the sessions would have to wait for
     w.set_down(False)
     began = time.monotonic()
     for near, far in pairs:

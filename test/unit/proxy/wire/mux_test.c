@@ -398,6 +398,26 @@ TEST(a_retired_connection_ends_after_its_last_stream)
     finish();
 }
 
+TEST(a_client_retires_a_connection_without_writing_to_it)
+{
+    struct end *near;
+    uint64_t written;
+
+    begin();
+    near = open_stream();
+    turns(w.loop, 10);
+    written = mux_io(w.client)->bytes_out;
+    mux_retire(w.client);
+    turns(w.loop, 10);
+    CHECK_INT(mux_io(w.client)->bytes_out, written);
+    say(near, MUX_WINDOW, true);
+    say(&w.far[0], MUX_WINDOW, true);
+    AWAIT(mux_is_over(w.server) && near->ended && w.far[0].ended);
+    CHECK(near->received == MUX_WINDOW && w.far[0].received == MUX_WINDOW);
+    CHECK(!near->failed && !w.far[0].failed);
+    finish();
+}
+
 TEST(streams_fail_with_their_connection)
 {
     struct end *near;
