@@ -23,7 +23,7 @@ static int take_id(const struct nlattr *a, void *id)
     return NL_MORE;
 }
 
-static int64_t count_transactions(void)
+int64_t firewall_count_transactions(void)
 {
     struct err ignored; /* reading the rules reports it */
     int fd = nft_socket_borrow(&ignored);
@@ -64,7 +64,7 @@ static void add_table(const struct legacy_table *t, void *arg)
 
 int64_t firewall_generation(uint64_t *large)
 {
-    int64_t transactions = count_transactions();
+    int64_t transactions = firewall_count_transactions();
     struct digests d = {0};
     int error = legacy_each_table(large ? TABLE_BYTES : GENERATION_SMALL_BYTES, add_table, &d);
 

@@ -16,6 +16,9 @@
  * same. If exceeded: A rule that was replaced there is noticed later. */
 #define GENERATION_LARGE_MS 60000
 
+/* Returns the count of nftables alone, or -1 if the kernel does not tell it. */
+int64_t firewall_count_transactions(void);
+
 /* Returns a number that changes with the rules, or -1 if the kernel does not tell it. Larger tables
  * than GENERATION_SMALL_BYTES count only by their sizes. Unless `large` is NULL, they are read too,
  * and it gets their digest. */

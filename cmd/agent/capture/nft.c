@@ -2,6 +2,9 @@
  *
  * In a large mesh addresses of hosts come and go all the time. A plan that differs from the last in
  * nothing else only adds and deletes these elements.
+ *
+ * The guard has no owner, so other programs can change it. Its rules are read back after each whole
+ * plan, and compared after each later transaction.
  */
 #include "cmd/agent/capture/nft.h"
 
@@ -16,11 +19,13 @@
 #include <unistd.h>
 
 #include "cmd/agent/capture/backend.h"
+#include "cmd/agent/capture/generation.h"
 #include "cmd/agent/capture/nft_encode.h"
 #include "cmd/agent/capture/nft_message.h"
 #include "cmd/agent/capture/nft_script.h"
 #include "mesh/base/hash.h"
 #include "mesh/base/mem.h"
+#include "mesh/os/log.h"
 #include "mesh/os/netlink.h"
 
 #define QUOTE_BYTES 300u /* of a command, in an error */
@@ -37,6 +42,8 @@ struct nft {
     bool has_plan;
     uint8_t rules_digest[HASH_BYTES];
     struct nft_services sets[COUNT(families)];
+    uint64_t guard_digest; /* see read_guard */
+    int64_t checked_at;    /* the count of transactions when the guard last had that digest */
 };
 
 /* ---- transactions ---- */
@@ -245,6 +252,43 @@ int64_t nft_chain_uses(int fd, uint8_t family, const char *table, struct str cha
     return uses;
 }
 
+static int mix_expressions(const struct nlattr *a, void *arg)
+{
+    uint64_t *digest = arg;
+
+    if (nl_type(a) == NFTA_RULE_EXPRESSIONS)
+        *digest = *digest * 31 + str_hash((struct str){nl_value(a), nl_size(a)});
+    return NL_MORE;
+}
+
+/* Returns a digest of the guard's rules; 0: there are none, or they cannot be read. A transaction
+ * on another table interrupts the listing without making it wrong. */
+static uint64_t read_guard(int fd)
+{
+    static const uint8_t table_families[] = {NFPROTO_INET, NFPROTO_BRIDGE};
+    struct nft_message request;
+    const struct nlmsghdr *m;
+    bool has_failed = false;
+    uint64_t digest = 0;
+    struct buf rules;
+    struct str rest;
+
+    buf_init(&rules, NFT_SCRIPT_BYTES);
+    for (size_t i = 0; i < COUNT(table_families) && !has_failed; i++) {
+        int error;
+
+        nft_message_init(&request, NFT_MSG_GETRULE, NLM_F_DUMP, table_families[i], 0);
+        nft_put_name(&request, NFTA_RULE_TABLE, STR(NFT_GUARD_NAME));
+        error = nft_query(fd, &request, &rules);
+        has_failed = rules.failed || (error && error != EINTR);
+    }
+    rest = has_failed ? STR_NONE : buf_str(&rules);
+    while ((m = nft_next_message(&rest)))
+        (void)nl_each_attribute(m, sizeof(struct nfgenmsg), mix_expressions, &digest);
+    buf_done(&rules);
+    return digest;
+}
+
 static int delete_table(int fd, const char *table, struct err *err)
 {
     char command[64];
@@ -300,6 +344,15 @@ static int nft_lend(void *b)
     return fcntl(n->fd, F_DUPFD_CLOEXEC, 0);
 }
 
+static bool run_whole_plan(struct nft *n, const struct capture_plan *p, struct err *err)
+{
+    if (run_plan(n, p, NFT_COMMIT, err) < 0)
+        return false;
+    n->guard_digest = read_guard(n->fd);
+    n->checked_at = -1;
+    return true;
+}
+
 static int nft_apply(void *b, const struct capture_plan *wanted, enum capture_state *state,
                      struct err *err)
 {
@@ -313,18 +366,32 @@ static int nft_apply(void *b, const struct capture_plan *wanted, enum capture_st
     p.has_log = n->has_log;
     if (p.queue != CAPTURE_QUEUE_NONE)
         p.queue = n->queue;
-    n->has_plan = run_difference(n, &p) || run_plan(n, &p, NFT_COMMIT, err) == 0;
+    n->has_plan = run_difference(n, &p) || run_whole_plan(n, &p, err);
     if (!n->has_plan)
         return -1;
     *state = CAPTURE_IN_FORCE;
     return 0;
 }
 
+static bool has_same_guard(struct nft *n)
+{
+    int64_t transactions = firewall_count_transactions();
+
+    if (transactions >= 0 && transactions == n->checked_at)
+        return true;
+    if (n->guard_digest == 0 || read_guard(n->fd) != n->guard_digest)
+        return false;
+    n->checked_at = transactions;
+    return true;
+}
+
 static bool nft_is_whole(void *b)
 {
     struct nft *n = b;
-    bool is_whole = nft_has_table(NFT_CAPTURE_NAME) && nft_has_table(NFT_GUARD_NAME);
+    bool is_whole = nft_has_table(NFT_CAPTURE_NAME) && has_same_guard(n);
 
+    if (!is_whole)
+        log_warn("another program has removed or changed weft's rules in nftables: restoring them");
     n->has_plan &= is_whole;
     return is_whole;
 }

@@ -128,6 +128,54 @@ TEST(with_nftables_a_firewall_sees_the_port_that_was_called_by_a_bridge)
     world_done(&w);
 }
 
+TEST(with_nftables_each_change_of_the_guard_is_noticed_and_repaired)
+{
+    static const char *const damages[] = {
+        "nft flush table inet weft-guard",
+        "nft flush chain inet weft-guard strict",
+        "nft insert rule inet weft-guard input accept",
+        ("nft replace rule inet weft-guard input handle $(nft -a list chain inet weft-guard input |"
+         " sed -n 's/.*jump strict.*handle //p') accept"),
+        "nft flush ruleset bridge",
+    };
+    const struct capture_container container = {.at = address("172.17.0.2:80")};
+    struct world w;
+
+    use(&nftables);
+    world_init(&w);
+    w.plan.guarded = &container;
+    w.plan.guarded_count = 1;
+    apply(&w);
+    for (size_t i = 0; i < COUNT(damages); i++) {
+        shell("nft 'add table inet other; add chain inet other c; add rule inet other c drop'");
+        CHECK(capture_is_whole(w.capture, false));
+        shell(damages[i]);
+        CHECK(!capture_is_whole(w.capture, false));
+        CHECK(!capture_is_whole(w.capture, false));
+        apply(&w);
+    }
+    capture_close(w.capture, false);
+    w.capture = NULL;
+    check_refused(dial_from_peer(&w, guarded[0]));
+    world_done(&w);
+}
+
+TEST(new_service_addresses_do_not_hide_a_change_of_the_guard)
+{
+    const struct addr service = address("10.9.0.3:80");
+    struct world w;
+
+    use(&nftables);
+    world_init(&w);
+    apply(&w);
+    shell("nft flush table inet weft-guard");
+    w.plan.services = &service;
+    w.plan.service_count = 1;
+    apply(&w);
+    CHECK(!capture_is_whole(w.capture, false));
+    world_done(&w);
+}
+
 EACH(without_an_agent_the_host_itself_reaches_a_guarded_port_by_loopback_alone)
 {
     struct world w;
