@@ -16,9 +16,11 @@
 
 /* ---- attributes: one that is missing or malformed is empty ---- */
 
-bool nft_next_attribute(struct str *rest, uint16_t *type, struct str *value)
+/* Inline and without calls, because a walk through the firewall spends most of its time here. */
+static inline bool next_attribute(struct str *rest, uint16_t *type, struct str *value)
 {
     struct nlattr header;
+    size_t step;
 
     if (rest->n < sizeof(header))
         return false;
@@ -26,9 +28,15 @@ bool nft_next_attribute(struct str *rest, uint16_t *type, struct str *value)
     if (header.nla_len < sizeof(header) || header.nla_len > rest->n)
         return false;
     *type = header.nla_type & (uint16_t)NLA_TYPE_MASK;
-    *value = str_sub(*rest, sizeof(header), header.nla_len - sizeof(header));
-    *rest = str_sub(*rest, nft_align(header.nla_len), rest->n);
+    *value = (struct str){rest->p + sizeof(header), header.nla_len - sizeof(header)};
+    step = MIN(nft_align(header.nla_len), rest->n);
+    *rest = (struct str){rest->p + step, rest->n - step};
     return true;
+}
+
+bool nft_next_attribute(struct str *rest, uint16_t *type, struct str *value)
+{
+    return next_attribute(rest, type, value);
 }
 
 struct str nft_attribute(struct str attributes, uint16_t wanted)
@@ -36,7 +44,7 @@ struct str nft_attribute(struct str attributes, uint16_t wanted)
     struct str value;
     uint16_t type;
 
-    while (nft_next_attribute(&attributes, &type, &value)) {
+    while (next_attribute(&attributes, &type, &value)) {
         if (type == wanted)
             return value;
     }

@@ -361,14 +361,16 @@ static void run_lookup(struct machine *m, struct str data)
 /* ---- a rule ---- */
 
 static const struct {
-    const char *name;
+    struct str name;
     void (*run)(struct machine *m, struct str data);
 } expressions[] = {
-    {"payload", load_payload},     {"meta", load_meta},       {"ct", load_connection},
-    {"bitwise", run_bitwise},      {"cmp", run_compare},      {"range", run_range},
-    {"lookup", run_lookup},        {"match", rule_run_match}, {"target", rule_run_target},
-    {"immediate", run_immediate},  {"fib", load_route},       {"exthdr", load_extension},
-    {"byteorder", run_byte_order},
+    {STR_INIT("payload"), load_payload},     {STR_INIT("meta"), load_meta},
+    {STR_INIT("ct"), load_connection},       {STR_INIT("bitwise"), run_bitwise},
+    {STR_INIT("cmp"), run_compare},          {STR_INIT("range"), run_range},
+    {STR_INIT("lookup"), run_lookup},        {STR_INIT("match"), rule_run_match},
+    {STR_INIT("target"), rule_run_target},   {STR_INIT("immediate"), run_immediate},
+    {STR_INIT("fib"), load_route},           {STR_INIT("exthdr"), load_extension},
+    {STR_INIT("byteorder"), run_byte_order},
 };
 
 static bool is_rate(struct str name, struct str data)
@@ -383,7 +385,7 @@ static bool is_rate(struct str name, struct str data)
 static void run_expression(struct machine *m, struct str name, struct str data)
 {
     for (size_t i = 0; i < COUNT(expressions); i++) {
-        if (str_eq(name, str_from(expressions[i].name))) {
+        if (str_eq(name, expressions[i].name)) {
             expressions[i].run(m, data);
             return;
         }
