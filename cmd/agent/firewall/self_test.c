@@ -156,18 +156,16 @@ static bool probe_application(struct self_test *t, const struct addr *app)
 }
 
 /* Further addresses are probed only where answers come back, lest these go to the neighbours. */
-static void probe_applications(struct self_test *t)
+static void probe_applications(struct self_test *t, const struct host_addresses *further)
 {
     const struct targets *x = &t->targets;
-    struct host_addresses further = {0};
     bool answers[SELF_TEST_PORTS_MAX];
 
     for (size_t i = 0; i < x->app_count; i++)
         answers[i] = probe_application(t, &x->apps[i]);
-    host_addresses_refresh(&further, t->containers, loop_now_ms(t->agent->loop));
     for (size_t i = 0; i < x->app_count; i++) {
-        for (size_t k = 0; k < further.count && answers[i] && x->is_at_all_addresses[i]; k++) {
-            struct addr to = with_port(further.list[k].at, x->apps[i].port);
+        for (size_t k = 0; k < further->count && answers[i] && x->is_at_all_addresses[i]; k++) {
+            struct addr to = with_port(further->list[k].at, x->apps[i].port);
 
             if (!addr_eq(&to, &x->apps[i]))
                 probe_further_address(t, &to);
@@ -176,13 +174,10 @@ static void probe_applications(struct self_test *t)
 }
 
 /* The agent answers over lo, and a VPN may admit packets to its address only from its interface. */
-static void probe_sources(struct self_test *t)
+static void probe_sources(struct self_test *t, const struct host_addresses *own)
 {
-    struct host_addresses own = {0};
-
-    host_addresses_refresh(&own, t->containers, loop_now_ms(t->agent->loop));
-    for (size_t i = 0; i < own.count; i++) {
-        const struct addr *from = &own.list[i].at;
+    for (size_t i = 0; i < own->count; i++) {
+        const struct addr *from = &own->list[i].at;
         const struct path path = {
             .from = *from,
             .to = with_port(t->targets.ranges[from->family == 6], OUTBOUND_PORT),
@@ -213,6 +208,7 @@ static void probe_all(struct self_test *t)
 {
     const struct targets *x = &t->targets;
     const struct addr *own = model_local_address(&t->agent->self);
+    struct host_addresses all = {0};
 
     for (size_t i = 0; i < COUNT(x->ranges); i++) {
         if (x->ranges[i].family)
@@ -226,8 +222,9 @@ static void probe_all(struct self_test *t)
     }
     for (size_t i = 0; i < x->port_count && local_address_exists(own); i++)
         (void)add_check(t, WAY_INBOUND, &(struct path){.to = with_port(*own, x->ports[i])});
-    probe_applications(t);
-    probe_sources(t);
+    host_addresses_refresh(&all, t->containers, loop_now_ms(t->agent->loop));
+    probe_applications(t, &all);
+    probe_sources(t, &all);
     probe_forwarding(t);
 }
 
