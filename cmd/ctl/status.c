@@ -741,6 +741,12 @@ static void print_own_traffic(const struct node *first)
     }
 }
 
+/* What an agent that is not ready lacks. */
+static const char *awaited(const struct node *root)
+{
+    return node_is_true(root, "awaitsCertificates") ? "certificates" : "configuration";
+}
+
 /* Say why agent_has_problem(). */
 static struct str agent_cause(struct arena *a, const struct node *root)
 {
@@ -752,7 +758,7 @@ static struct str agent_cause(struct arena *a, const struct node *root)
         return status_problem_meaning(a, codes && codes->first ? codes->first->text : STR_NONE);
     if (is_standalone(root))
         return STR("its documents cannot be used");
-    return node_is_true(root, "link.connected") ? STR("it has no configuration yet")
+    return node_is_true(root, "link.connected") ? arena_printf(a, "it has no %s yet", awaited(root))
                                                 : STR("it is not connected to a server");
 }
 
@@ -798,7 +804,9 @@ static int agent_status(struct view *v, struct call *c)
            STR_ARG(node_text(c->root, "id")));
     print_version(c->root);
     printf("serving     %s, revision %.*s, capture %.*s, names %s\n",
-           node_is_true(c->root, "ready") ? "yes" : "no, no configuration yet",
+           node_is_true(c->root, "ready")
+               ? "yes"
+               : arena_printf(&c->arena, "no, no %s yet", awaited(c->root)).p,
            STR_ARG(node_text(c->root, "revision")), STR_ARG(node_text(c->root, "captureBackend")),
            node_is_true(c->root, "dns") ? "on" : "off");
     print_source(c->root);

@@ -78,6 +78,8 @@ def test_a_request_for_certificates_that_hangs_delays_readiness_only_until_it_fa
     assert host.run("nft", rules).returncode == 0
     host.start_agent(ready=False)
     wait_until("it says what it waits for", lambda: host.page("/readyz") == (503, "no certificates yet\n"))
+    shown = host.weft("status").stdout
+    assert "it has no certificates yet" in shown and "no configuration" not in shown, shown
     host.wait_ready(60)
     assert host.run("nft", "delete table inet one").returncode == 0
     wait_until("it has them", lambda: all("serial" in c for c in json.loads(host.page("/certs")[1])["certificates"]), 60)

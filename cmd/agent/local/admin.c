@@ -78,6 +78,11 @@ static void page_health(struct agent_parts *a, struct serve_request *r)
 
 #define ON(face) BIT(FACE_##face)
 
+static bool awaits_certificates(const struct agent_parts *a)
+{
+    return !a->state->is_ready && a->state->snapshot && certs_are_awaited(a->certs);
+}
+
 /* Balancers take a host out that is drained as a whole, or that is no member. On the socket the page
  * says only whether the agent has started. */
 static void page_ready(struct agent_parts *a, struct serve_request *r)
@@ -90,7 +95,7 @@ static void page_ready(struct agent_parts *a, struct serve_request *r)
         serve_answer(r, 503, "text/plain", STR("drained\n"));
     else if (a->state->is_ready)
         serve_answer(r, 200, "text/plain", STR("ready\n"));
-    else if (a->state->snapshot && certs_are_awaited(a->certs))
+    else if (awaits_certificates(a))
         serve_answer(r, 503, "text/plain", STR("no certificates yet\n"));
     else
         serve_answer(r, 503, "text/plain", STR("no configuration yet\n"));
@@ -247,6 +252,7 @@ static void write_status(struct agent_parts *a, struct buf *b)
     json_str(&w, "callsAs", s->snapshot ? s->snapshot->default_identity : STR_NONE);
     json_cstr(&w, "mode", s->settings.standalone_dir ? "standalone" : "member");
     json_bool(&w, "ready", s->is_ready);
+    json_bool(&w, "awaitsCertificates", awaits_certificates(a));
     json_uint(&w, "revision", s->revision);
     json_bool(&w, "capture", s->capture != NULL);
     json_cstr(&w, "captureBackend", s->capture ? capture_backend(s->capture) : "off");
