@@ -14,6 +14,9 @@ reaches_both() { # HOST
 has_calls() { # COUNT
     [ "$(wc -l <calls)" -ge "$1" ]
 }
+count_repairs() {
+    journalctl -u weft-agent | grep -c "weft's rules in nftables: restoring them"
+}
 # How often, and over how many milliseconds, a stranger who tries without a pause is served after a flush.
 flush_under_calls() {
     on stranger python3 - <<'END'
@@ -121,6 +124,12 @@ fact "calls during restarts" "$(sort -u calls | xargs)"
 fact "handed over" "$(journalctl -u weft-agent | grep -c 'serves until the next one does')"
 fact "domain of the agent" "$(tr -d '\0\n' <"/proc/$(systemctl show -P MainPID weft-agent)/attr/current")"
 
+fact "repairs without a cause" "$(count_repairs)"
+if [ "$(status captureBackend)" = nftables ]; then
+    nft flush table inet weft-guard
+    await sh -c 'nft list table inet weft-guard | grep -q reject'
+    await count_repairs
+fi
 fact "served after a flush" "$(flush_under_calls)"
 await answers member 10.78.0.1:8080 guest 5
 systemctl stop weft-agent

@@ -34,6 +34,7 @@ def test_a_kernel_captures_guards_and_restarts(release, version, selinux, tmp_pa
         "problems": "[]",
         "calls during restarts": "200",
         "handed over": "2",
+        "repairs without a cause": "0",
         "a stranger without an agent": REFUSED,
         "a stranger after that": TIMED_OUT,
         "released": "guest 0",
