@@ -206,21 +206,33 @@ def test_a_unit_that_waits_for_the_network_starts_after_the_agent_and_stops_befo
     site.wait_service(site.control, "http://web:8080/")
 
 
-def test_no_call_fails_when_a_host_shuts_down(site):
-    """The application is not enabled, and dies of SIGTERM. Another unit calls the only instance of a service of this
-    host as it stops. The calls are not repeated, because they are POSTs that have arrived."""
+@pytest.fixture
+def slow(site):
+    """A further host. It has the only instance of the service only, and shares the service slow with web."""
     web, control = site["web"], site.control
-    slow = site.host("slow")
-    for machine in slow, web:
+    host = site.host("slow")
+    for machine in host, web:
         machine.path("/opt/app.py").write_text(APP.read_text())
         machine.must("systemd-run --unit=slow -E PORT=8070 -E NAME=$(hostname) python3 /opt/app.py")
-    slow.must("systemd-run --unit=only -E PORT=8071 python3 /opt/app.py")
-    slow.must(
+    host.must("systemd-run --unit=only -E PORT=8071 python3 /opt/app.py")
+    host.must(
         "weft", "join", control.must("weft", "token", "create", "--service", "slow,only").strip(),
         "--service", "slow:8070:http", "--service", "only:8071:http", "--start",
     )  # fmt: skip
     control.must("weft", "host", "grant", "web", "slow")
     web.must("weft service add slow port=8070 protocol=http")
+    yield host
+    web.must("weft service remove slow && systemctl stop slow")
+    host.must("weft leave")
+
+
+def test_no_call_fails_when_a_host_shuts_down(site, slow):
+    """The application is not enabled, and dies of SIGTERM. Another unit calls the only instance of a service of this
+    host as it stops. The calls are not repeated, because they are POSTs that have arrived."""
+    control, drain = site.control, slow.unit("weft-drain")
+    # A join waits for neither of these.
+    wait_until("the unit of the drain is active", lambda: drain.show("ActiveState") == "active")
+    wait_until("the drop-in is loaded", lambda: "weft-drain" in slow.unit("lan").show("Before"))
     site.wait_service(slow, "http://only:8071/")
     last = "sh -c 'curl -fsm 9 http://only:8071/ && curl -fsm 9 http://shop:8080/ && touch /var/called'"
     slow.must("systemd-run", "-p", "After=only.service network-online.target", "-p", f"ExecStop={last}", "sleep", "999")
@@ -229,7 +241,7 @@ def test_no_call_fails_when_a_host_shuts_down(site):
         wait_until(f"{name} answers", lambda n=name: control.http("http://slow:8070/").headers.get("x-app") == n)
 
     def post(_):
-        return control.run(*"curl -s -o /dev/null -w %{http_code} -d x http://slow:8070/delay/3".split()).stdout
+        return control.run("curl -s -w ' after %{time_total} s: %{http_code}' -d x http://slow:8070/delay/3").stdout
 
     with concurrent.futures.ThreadPoolExecutor(10) as pool:
         answers = pool.map(post, range(10))
@@ -237,14 +249,13 @@ def test_no_call_fails_when_a_host_shuts_down(site):
             "calls are in progress", lambda: slow.must("ss -Htn state established sport = :8070").count("\n") > 4
         )
         slow.reboot()
-        assert list(answers) == ["200"] * 10
+        failed = [answer for answer in answers if not answer.endswith(": 200")]
     slow.wait_booted()
+    assert not failed, "\n".join(failed)
     assert slow.path("/var/called").exists()
-    assert slow.unit("weft-drain").show("ActiveState") == "active" and "drained" not in slow.weft("status").stdout
+    assert drain.show("ActiveState") == "active" and "drained" not in slow.weft("status").stdout
     slow.must("systemctl stop weft-drain")
     assert "drained" not in slow.weft("status").stdout
-    slow.must("weft leave")
-    web.must("weft service remove slow && systemctl stop slow")
 
 
 def test_doctor_knows_the_units(site):
