@@ -56,8 +56,8 @@ B := $(DEPS)/objects
 endif
 Q      := $(if $(filter 0,$(V)),@,)
 
-VERSION := 0.5.0
-RELEASED := 2026-12-30
+VERSION := 0.6.0
+RELEASED := 2026-12-31
 # git archive writes the commit into .commit. Other copies without git can say: make COMMIT=...
 COMMIT  := $(shell { grep -E '^[0-9a-f]{40}' .commit || { test -e .git && git rev-parse HEAD; } || echo unknown; } 2>/dev/null | cut -c1-12)
 SRC     := $(sort $(shell find mesh store pki proxy cmd -name '*.c'))

@@ -18,7 +18,15 @@
 struct json_writer;
 struct node;
 
-enum compatibility_level { LEVEL_0_1, LEVEL_0_2, LEVEL_0_3, LEVEL_0_4, LEVEL_0_5, LEVEL_COUNT };
+enum compatibility_level {
+    LEVEL_0_1,
+    LEVEL_0_2,
+    LEVEL_0_3,
+    LEVEL_0_4,
+    LEVEL_0_5,
+    LEVEL_0_6,
+    LEVEL_COUNT,
+};
 #define LEVEL_HIGHEST ((enum compatibility_level)(LEVEL_COUNT - 1))
 
 /* Settings that override the level for some behaviours. */
