@@ -81,7 +81,8 @@ MBEDLIBS := $(addprefix $(MBEDTLS)/lib/lib,mbedtls.a mbedx509.a mbedcrypto.a)
 WARN   := -Wall -Wextra -Wformat=2 -Wshadow -Wconversion -Wcast-qual -Wwrite-strings \
           -Wpointer-arith -Wundef -Wvla -Wstrict-prototypes -Wmissing-prototypes \
           -Wold-style-definition -Wnull-dereference -Wimplicit-fallthrough $(if $(CI),-Werror)
-HARDEN  = -fstack-protector-strong -fstack-clash-protection $(if $(filter -O0,$(OPTIMIZE)),,-D_FORTIFY_SOURCE=3) -fPIE
+PROBED := $(shell systemd/hardening.sh $(CC))
+HARDEN  = -fstack-protector-strong -fstack-clash-protection $(if $(filter -O0,$(OPTIMIZE)),,-D_FORTIFY_SOURCE=3) -fPIE $(PROBED)
 LINK   := -pie -Wl,-z,relro,-z,now,-z,noexecstack
 # The libraries of systemd/libraries.txt whose column MAKE matches the pattern.
 libraries = $(addprefix -l,$(subst $(comma), ,$(shell systemd/libraries.sh $(FOR) | awk '$$4 ~ /$1/ { print $$3 }')))
@@ -417,8 +418,8 @@ layers:
 TIDY := $(patsubst %.c,$(B)/%.tidy,$(if $(F),$(filter %.c,$(F)),$(SRC) $(shell find test/unit -name '*.c') $(wildcard test/world/*.c test/soak/*.c test/fuzz/*.c test/fault/*.c)))
 $(B)/%.tidy: $(B)/%.o .clang-tidy test/lint/c_strings.query
 	@echo "  TIDY  $*.c"
-	$(Q)/usr/bin/python3 -B test/lint/c_strings.py $*.c -- $(filter-out -MMD -MP,$(CFLAGS_ALL))
-	$(Q)clang-tidy --quiet $*.c -- $(CFLAGS_ALL) -Xclang -analyzer-config -Xclang max-nodes=20000 >$@.log 2>&1 \
+	$(Q)/usr/bin/python3 -B test/lint/c_strings.py $*.c -- $(filter-out -MMD -MP $(PROBED),$(CFLAGS_ALL))
+	$(Q)clang-tidy --quiet $*.c -- $(filter-out $(PROBED),$(CFLAGS_ALL)) -Xclang -analyzer-config -Xclang max-nodes=20000 >$@.log 2>&1 \
 	    && mv $@.log $@ || { grep -v 'warnings generated' $@.log; exit 1; }
 
 lint: $(TIDY) $(TIDY:.tidy=.o)

@@ -38,7 +38,7 @@ deps=$(cd "$1" && pwd)
 
 prefix=$deps/mbedtls-accel
 [ "$mode" != --stock ] || prefix=$deps/mbedtls
-mark="mbedTLS $VERSION $(uname -m) $(cat "$0" "$here/pki/gcm_alt.h" | cksum)"
+mark="mbedTLS $VERSION $(uname -m) $(cat "$0" "$here/pki/gcm_alt.h" "$here/systemd/hardening.sh" | cksum)"
 [ "$mode" = --fetch ] || [ "$(cat "$prefix/stamp" 2>/dev/null)" != "$mark" ] || exit 0
 
 work=$(mktemp -d "$deps/work.XXXXXX")
@@ -138,7 +138,8 @@ fi
 
 say "building mbedTLS $VERSION, about 20 s on two cores"
 tree=$work/tree new=$work/installed log=$deps/mbedtls.log
-flags="-fPIC -fstack-protector-strong -D_FORTIFY_SOURCE=2"
+# shellcheck disable=SC2086 # CC may be several words
+flags="-fPIC -fstack-protector-strong -fstack-clash-protection -D_FORTIFY_SOURCE=2 $("$here/systemd/hardening.sh" ${CC:-cc})"
 prefix_map=-ffile-prefix-map=$work=mbedtls
 mkdir -p "$tree" "$new/include/mbedtls/library"
 tar -C "$tree" --strip-components=1 --no-same-owner -xjf "$archive" || die "cannot unpack $archive"

@@ -42,11 +42,12 @@ class Machine:
     def __init__(self, folder, server):
         self.folder, self.server, self.url = folder, server, f"http://127.0.0.1:{server.server_port}"
         self.archive = folder / "deps" / NAME
-        for name in ("pki", "bin", "empty"):
+        for name in ("pki", "systemd", "bin", "empty"):
             (folder / name).mkdir()
         pinned = re.sub(r"^SHA256=.*", f"SHA256={hashlib.sha256(GOOD).hexdigest()}", SCRIPT, flags=re.M)
         self.write_program("pki/mbedtls.sh", pinned)
         (folder / "pki/gcm_alt.h").touch()
+        self.write_program("systemd/hardening.sh", "")
         (folder / "apt.conf").write_text(f'Dir::Etc::Parts "{folder}/empty";\nDir::Etc::Main "/dev/null";\n')
 
     def write_program(self, name, text):
