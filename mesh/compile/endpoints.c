@@ -4,6 +4,7 @@
 
 #include "mesh/compile/parts.h"
 #include "mesh/compile/passthrough.h"
+#include "mesh/schema/identity.h"
 #include "mesh/schema/locality.h"
 
 #define NOWHERE   UINT32_MAX /* not within any locality that has a share */
@@ -119,6 +120,19 @@ static const struct service_port *port_of(const struct workload *w, struct str n
     return NULL;
 }
 
+/* Return both identities of a registered workload that is changing its account, or nothing. */
+static struct str both_identities(const struct workload *w, struct arena *a)
+{
+    const struct str former = labels_get(&w->labels, STR(FORMER_ACCOUNT_LABEL));
+    struct str prefix = w->identity;
+
+    if (w->host_id.n == 0 || !identity_label_ok(former))
+        return STR_NONE;
+    while (prefix.n > 0 && prefix.p[prefix.n - 1] != '/')
+        prefix.n--;
+    return arena_printf(a, "%.*s %.*s%.*s", STR_ARG(w->identity), STR_ARG(prefix), STR_ARG(former));
+}
+
 static void fill_endpoint(const struct cluster *c, struct arena *a, const struct workload *w,
                           const struct addr *at, const struct service_port *port,
                           struct endpoint *e)
@@ -137,6 +151,7 @@ static void fill_endpoint(const struct cluster *c, struct arena *a, const struct
     e->weight = MAX(w->weight, 1u);
     e->locality = arena_str(a, w->locality);
     e->identity = arena_str(a, w->identity);
+    e->identities = both_identities(w, a);
     if (w->is_relayed) {
         e->relayed_to = arena_str(a, w->network);
         e->sni = passthrough_relayed(a, c->sni, w->network);

@@ -25,6 +25,8 @@ struct health_check;
 #define CALLERS_LABEL "weft/callers"
 /* "true": callers that no service names call as this service. "false": they never do. */
 #define DEFAULT_CALLER_LABEL "weft/default-caller"
+/* Set while a service changes its account: callers accept the identity of this one too. */
+#define FORMER_ACCOUNT_LABEL "weft/former-account"
 
 /* Of a Service, a ServiceEntry or a registration: the name of the cookie, or of the header, that
  * keeps a client with its endpoint. */
@@ -149,6 +151,7 @@ struct local_service {
     bool is_gateway; /* no application: labels select Gateways, port is 0. With `calls`: a program that serves nothing */
     bool yields_name; /* of a registered name: as in struct service */
     bool lacks_rules; /* the catalog may lack policies that select it, so it serves nobody */
+    bool is_tentative; /* its port is left alone until a server accepts it; known only to its host */
     bool takes_proxy_header; /* a gateway behind a balancer that says so where connections come from */
     enum underscores underscores;
     bool is_member; /* the agent answers mTLS there: it has the certificate, and connections to the port come to it */
@@ -283,7 +286,7 @@ bool service_is_only_listed(const struct service *s);
 struct caller model_caller(const struct local_service *services, size_t count, struct str ns);
 
 #define WITHDRAWN_DRAINED   "in maintenance"
-#define WITHDRAWN_DEREGISTERED "deregistered" /* by Consul's API; it is in no listing */
+#define WITHDRAWN_DEREGISTERED "deregistered" /* it is about to go, and is in no listing */
 #define WITHDRAWN_STARTING "the container is starting"
 #define WITHDRAWN_STOPPING "the container is stopping"
 #define WITHDRAWN_UNCHECKED "not checked yet"

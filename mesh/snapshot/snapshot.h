@@ -131,6 +131,7 @@ struct endpoint {
     uint32_t share;        /* index of its locality's among the set's shares, if it has any */
     struct str locality;   /* region/zone/subzone, or empty */
     struct str identity;   /* expected SPIFFE URI, empty if unknown */
+    struct str identities; /* while its account changes: `identity`, a space and the former one */
     struct str relayed_to; /* a gateway of our network, which passes on to this one; else empty */
     struct str sni;        /* in place of the cluster's; or empty */
     /* who it is, for metrics and logs; never NULL, "unknown"/"latest" where unknown */

@@ -112,7 +112,8 @@ static void into_mesh(const struct upstream_target *t, struct transport *transpo
     if (t->cluster->sans.n)
         transport->expect = t->cluster->sans;
     else if (t->endpoint && !t->endpoint->is_floating) /* upstream.c checks those */
-        transport->expect = t->endpoint->identity;
+        transport->expect =
+            t->endpoint->identities.n ? t->endpoint->identities : t->endpoint->identity;
 }
 
 /* An address is no server name (RFC 6066 section 3), but a certificate may be for one. */

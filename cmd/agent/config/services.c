@@ -707,7 +707,7 @@ int services_read_changed(const char *config_dir, const struct agent_settings *s
     services_warn_of_misnamed(arena_printf(a, "%s/services.d", config_dir), r.findings);
     if (!settings->standalone_dir)
         read_folder(&r, arena_printf(a, "%s/" SERVICES_ADDED, settings->state_dir), change);
-    out->file_service_count = out->service_count;
+    out->written_count = out->file_service_count = out->service_count;
     return f->errors == before ? 0 : -1;
 }
 

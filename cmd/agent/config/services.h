@@ -20,6 +20,7 @@ struct local_group {
 struct local_set {
     struct local_service *services; /* gateways too */
     size_t service_count;
+    size_t written_count;       /* the first ones, which files declare */
     size_t file_service_count;  /* the first ones, also of containers and Consul; groups follow */
     struct str *container_keys; /* for each of the first ones, the value of `containers` */
     struct local_listener *listeners;

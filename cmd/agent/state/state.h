@@ -22,6 +22,7 @@ struct proxy;
 struct reserve;
 struct snapshot;
 struct state_dir;
+struct transition;
 struct uplink;
 
 enum agent_event {
@@ -82,6 +83,7 @@ struct agent_state {
     struct reserve *reserve;   /* NULL: standalone */
     struct snapshot *snapshot; /* NULL before the first commit */
     struct coverage *coverage; /* the services whose rules `held` has; NULL: standalone */
+    struct transition *transition;         /* NULL: standalone */
     struct default_caller *default_caller; /* NULL: standalone */
     char reload_problem[ERR_TEXT_MAX];
     char unused_settings[ERR_TEXT_MAX];    /* keys of agent.ini that wait for a restart */
