@@ -140,6 +140,10 @@ void proxy_drain_port(struct proxy *p, uint16_t port);
 void proxy_end_port(struct proxy *p, uint16_t port); /* close them, with or without a drain */
 void proxy_undrain_port(struct proxy *p, uint16_t port);
 unsigned proxy_port_connections(const struct proxy *p, uint16_t port); /* that are left of a drain */
+/* Hold new calls to the application at this port (proxy/upstream/hold.h). Repeat the call until it returns 0: the requests that were
+ * in progress have then ended. */
+unsigned proxy_hold_port(struct proxy *p, uint16_t port);
+void proxy_release_port(struct proxy *p, uint16_t port);
 
 /* In Prometheus' text format. */
 void proxy_metrics(struct proxy *p, struct buf *out);

@@ -19,6 +19,9 @@ enum exit_code {
     EXIT_DENIED = 6,
     EXIT_NOT_FOUND = 7,
     EXIT_TIMEOUT = 8,
+    EXIT_COMMAND_FAILED = 9, /* these three end a deploy */
+    EXIT_UNHEALTHY = 10,
+    EXIT_CALLS_FAIL = 11,
 };
 
 enum flag_kind { FLAG_SWITCH, FLAG_TEXT, FLAG_REPEATED };

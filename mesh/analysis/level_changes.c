@@ -121,6 +121,13 @@ static bool may_be_http(const struct search *x, const struct service *s,
     return app_protocol_of(p->protocol) != APP_TCP;
 }
 
+static bool is_own(const struct search *x, const struct service *s, const struct service_port *p)
+{
+    (void)x;
+    (void)p;
+    return is_behind_agents(s);
+}
+
 static bool is_own_http(const struct search *x, const struct service *s,
                         const struct service_port *p)
 {
@@ -194,6 +201,11 @@ static void find_http_services_with_default_paths(struct search *x)
 {
     if (mesh_config_has_default_paths(catalog_mesh_config(x->c)))
         find_http_services(x);
+}
+
+static void find_own_services(struct search *x)
+{
+    add_services(x, is_own);
 }
 
 static void find_own_http_services(struct search *x)

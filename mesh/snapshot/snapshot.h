@@ -122,6 +122,7 @@ struct endpoint {
     bool is_local;         /* on this very host: reached through an in-memory pair */
     bool is_mixed;         /* a gateway of another network, with workloads of several names behind it */
     bool is_last_resort;   /* its host may be gone: used only while no other one can be */
+    bool is_deploying;     /* it is a last resort only because of a deploy */
     bool is_unhealthy;     /* its check fails, and it is here because of minHealthPercent */
     bool takes_plaintext;  /* BALANCE_DIALLED: called as before the mesh where its agent has gone and TLS fails */
     bool is_floating;      /* BALANCE_DIALLED: any member with this port may hold the address now */
@@ -285,6 +286,7 @@ struct retry_policy {
     int64_t per_try_timeout_ms; /* 0: none but the route's */
     int64_t backoff_base_ms;    /* jittered exponential, capped at 10 times this */
     bool goes_remote;                /* after two tries to other priorities than theirs */
+    bool awaits_endpoint;            /* a document asks for RETRY_CONNECT_FAILURE, also if no other endpoint is left */
     enum retry_avoid avoid_previous; /* an endpoint already tried, at most 5 reselections */
 };
 

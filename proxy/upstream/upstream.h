@@ -73,6 +73,7 @@ struct upstream_wait {
     /* upstream_queue.c's */
     bool is_queued, is_counted, is_dialling;
     int64_t deferred_until_ms; /* the deadline in view->deferred; 0: it is not there */
+    int64_t held_until_ms;     /* the deadline of its hold (hold.h); 0: it is not held */
     struct list_node link;     /* in view->queue, view->deferred or up->waits */
     struct pool *pool;
     struct cluster_view *view; /* NULL: it does not wait for room or for a new connection */

@@ -172,6 +172,7 @@ struct proxy_shared {
     size_t worker_count;
     struct cluster_table *clusters;
     atomic_llong given_up_call_ms; /* start of the latest call that ran out of retries */
+    atomic_llong renewals_due_us;  /* paces the new connections for requests that write */
     struct limiter_table limiters;
     struct policy_counts policies;
     struct access_log access;

@@ -10,7 +10,8 @@ struct port_count {
 };
 
 static const char *const step_names[PORT_STEPS] = {
-    [PORT_DRAIN] = "begin", [PORT_COUNT] = "count", [PORT_END] = "end", [PORT_UNDRAIN] = "undo"};
+    [PORT_DRAIN] = "begin", [PORT_COUNT] = "count", [PORT_END] = "end", [PORT_UNDRAIN] = "undo",
+    [PORT_HOLD] = "hold", [PORT_RELEASE] = "release"};
 
 static struct str key_of(const uint16_t *port)
 {

@@ -42,8 +42,16 @@ enum agent_event {
     AGENT_STATE_SAVED,        /* a file that draining predecessors read */
 };
 
-/* The steps of a drain at one port. */
-enum port_step { PORT_DRAIN, PORT_COUNT, PORT_END, PORT_UNDRAIN, PORT_STEPS };
+/* The steps of a drain, or of a deploy, at one port. */
+enum port_step {
+    PORT_DRAIN,
+    PORT_COUNT,
+    PORT_END,
+    PORT_UNDRAIN,
+    PORT_HOLD, /* it is repeated, and returns 0 once the requests in progress have ended */
+    PORT_RELEASE,
+    PORT_STEPS
+};
 
 struct agent_hooks {
     unsigned (*step_predecessors)(struct agent *a, enum port_step step, uint16_t port);
@@ -95,6 +103,11 @@ struct agent_state {
     struct capture *capture;  /* NULL: capture is off */
     struct uplink *uplink;    /* set by link.c; NULL: standalone, starting or replaced */
     struct inherit inherited; /* the predecessor's sockets; each part removes its own */
+
+    /* health.c sets these two. They are NULL in an agent that is starting or replaced. */
+    struct readiness *readiness;
+    struct deploys *deploys;
+    struct map held_ports; /* a set, by the bytes of a uint16_t; deploys.c writes it */
 
     bool is_ready;
     bool is_host_stopping; /* the host is shutting down */

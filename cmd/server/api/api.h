@@ -28,6 +28,7 @@ struct api {
     struct daily_backup *daily_backup;
     struct acme *acme;
     struct traffic *traffic;
+    struct deploy_turns *deploy_turns;
     struct gate *gate;
     struct storage *storage;
     struct offload *backup; /* NULL unless one is being made */
@@ -120,6 +121,10 @@ void api_body_limit_with_console(const struct serve_request *r, size_t *max);
 void api_create_link(struct api_call *c);
 void api_note_login(struct api_call *c);
 void api_audit_sign_in(void *api, struct serve_request *r, const struct str *credential); /* gate.h */
+
+/* api_deploy.c */
+void api_deploy(struct api_call *c);
+extern const struct request_member api_deploy_body[];
 
 /* api_tokens.c */
 void api_create_token(struct api_call *c);
