@@ -12,15 +12,24 @@ void buf_init(struct buf *b, size_t max_bytes)
     *b = (struct buf){.max = max_bytes};
 }
 
+static void free_block(const struct buf *b)
+{
+    if (b->is_secret && b->p)
+        explicit_bzero(b->p, b->cap);
+    mem_free(b->p);
+}
+
 void buf_done(struct buf *b)
 {
-    mem_free(b->p);
-    buf_init(b, b->max);
+    free_block(b);
+    *b = (struct buf){.max = b->max, .is_secret = b->is_secret};
 }
 
 void buf_truncate(struct buf *b, size_t n)
 {
     assert(n <= b->n);
+    if (b->is_secret && b->p)
+        explicit_bzero(b->p + n, b->n - n);
     b->n = n;
     if (b->p)
         b->p[n] = '\0';
@@ -49,14 +58,14 @@ void buf_remove(struct buf *b, size_t from, size_t n)
 /* Move the contents to a block of `cap` bytes. realloc would free the old one without wiping it. */
 static void resize(struct buf *b, size_t cap)
 {
-    char *old = b->p;
+    char *p = mem_alloc(cap);
 
-    b->p = mem_alloc(cap);
-    if (old)
-        memcpy(b->p, old, b->n);
-    b->p[b->n] = '\0';
+    if (b->p)
+        memcpy(p, b->p, b->n);
+    p[b->n] = '\0';
+    free_block(b);
+    b->p = p;
     b->cap = cap;
-    mem_free(old);
 }
 
 void buf_shrink(struct buf *b)
@@ -284,6 +293,7 @@ char *buf_steal(struct buf *b)
 {
     char *p;
 
+    assert(!b->is_secret);
     if (b->failed) {
         buf_done(b);
         return NULL;

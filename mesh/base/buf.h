@@ -19,7 +19,8 @@ struct buf {
     size_t n;
     size_t cap;
     size_t max;
-    bool failed; /* something did not fit; contents are cut */
+    bool failed;    /* something did not fit; contents are cut */
+    bool is_secret; /* part of a struct secret */
 };
 
 void buf_init(struct buf *b, size_t max_bytes);

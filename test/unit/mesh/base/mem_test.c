@@ -8,6 +8,7 @@
 #include "mesh/base/arena.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/secret.h"
 
 /* The allocator overwrites the start of a freed block itself. */
 #define SECRET "................................................................private key"
@@ -48,6 +49,29 @@ TEST(buffers_are_wiped_when_they_grow_and_when_freed)
     CHECK(secret_remains(last));
     buf_done(&b);
     CHECK(!secret_remains(first) && !secret_remains(last));
+}
+
+TEST(a_secret_is_wiped_even_if_the_thread_opts_out)
+{
+    uintptr_t first, last;
+    struct secret s;
+
+    (void)mallopt(M_PERTURB, 0); /* it would overwrite what weft has failed to wipe */
+    mem_set_wiping(false);
+    secret_init(&s, 4096);
+    for (int use = 0; use < 2; use++) {
+        buf_adds(&s.buf, SECRET);
+        first = (uintptr_t)s.buf.p;
+        buf_clear(&s.buf);
+        CHECK(!secret_remains(first));
+        buf_adds(&s.buf, SECRET);
+        buf_printf(&s.buf, "%1000s", "");
+        last = (uintptr_t)s.buf.p;
+        CHECK(!secret_remains(first) && secret_remains(last));
+        secret_done(&s);
+        CHECK(!secret_remains(last));
+    }
+    mem_set_wiping(true);
 }
 
 TEST(arenas_are_wiped_when_freed)
