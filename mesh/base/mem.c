@@ -130,6 +130,11 @@ bool mem_set_wiping(bool on)
     return was;
 }
 
+bool mem_is_wiping(void)
+{
+    return is_wiping;
+}
+
 void mem_release_large_blocks(void)
 {
     page_bytes = (size_t)sysconf(_SC_PAGESIZE);

@@ -18,6 +18,7 @@ void mem_free(void *p);                     /* NULL is fine */
 /* Whether mem_free wipes on this thread; it does by default. Returns the previous setting. Only
  * the proxy's workers turn it off, because they free memory with every request. */
 bool mem_set_wiping(bool on);
+bool mem_is_wiping(void);
 
 /* From now on, threads that wipe return the pages of each large block to the kernel as they free it.
  * glibc would keep several megabytes for each thread. Call it before other threads start. */

@@ -23,11 +23,15 @@ static _Thread_local struct stock *stock;
 static pthread_once_t once = PTHREAD_ONCE_INIT;
 static pthread_key_t at_exit; /* of the thread */
 
-/* Buffers in stock hold the last record that went through them; what is freed is wiped. */
-static void pair_free(struct pair p)
+static void pair_wipe(struct pair p)
 {
     explicit_bzero(p.in, MBEDTLS_SSL_IN_BUFFER_LEN);
     explicit_bzero(p.out, MBEDTLS_SSL_OUT_BUFFER_LEN);
+}
+
+static void pair_free(struct pair p)
+{
+    pair_wipe(p);
     mem_free(p.in);
     mem_free(p.out);
 }
@@ -63,6 +67,8 @@ static void pair_give(struct pair p)
         stock = MEM_NEW(struct stock);
         pthread_setspecific(at_exit, stock);
     }
+    if (mem_is_wiping()) /* the last record may have had a private key */
+        pair_wipe(p);
     if (stock->count < LEAN_STOCK_MAX)
         stock->pairs[stock->count++] = p;
     else
