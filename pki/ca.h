@@ -23,6 +23,7 @@
 #include "mesh/base/addr.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/err.h"
+#include "mesh/base/secret.h"
 #include "pki/authority.h"
 #include "pki/cert.h"
 #include "pki/key.h"
@@ -143,8 +144,8 @@ bool ca_record_shares_root_key(struct str record);
 /* Append the record with the root's key in it: `pem`, or if that is empty, root.key. `passphrase` is needed if the key has another
  * than the authority. */
 int ca_share_root_key(const struct ca *ca, struct str pem, struct str passphrase, struct buf *record, struct err *err) MUST_USE;
-/* Append the root's key as it is stored. The caller wipes `pem`. */
-int ca_export_root_key(const struct ca *ca, struct buf *pem, struct err *err) MUST_USE;
+/* Append the root's key as it is stored. */
+int ca_export_root_key(const struct ca *ca, struct secret *pem, struct err *err) MUST_USE;
 /* Append the record without the root's key. `saved` must be that key, which proves that it is not lost. When the record is stored,
  * ca_remove_root_key_file ends the work. */
 int ca_unshare_root_key(const struct ca *ca, struct str saved, int64_t now_ms, struct buf *record, struct err *err) MUST_USE;

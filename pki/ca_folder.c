@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/base/secret.h"
 #include "mesh/base/text.h"
 #include "mesh/os/file.h"
 #include "pki/ca_parts.h"
@@ -76,14 +77,14 @@ static int read_key_text(const char *dir, const char *name, char *text, size_t *
     return ca_path(path, dir, name, err) ? -1 : key_read(path, text, KEY_LOCK_PEM_MAX, n, err);
 }
 
-int ca_read_key(const char *dir, const char *name, struct buf *out, struct err *err)
+int ca_read_key(const char *dir, const char *name, struct secret *out, struct err *err)
 {
     char *text = mem_zalloc(KEY_LOCK_PEM_MAX);
     size_t n = 0;
     int rc = read_key_text(dir, name, text, &n, err);
 
     if (rc == 0)
-        buf_add(out, (struct str){text, n});
+        buf_add(&out->buf, (struct str){text, n});
     key_wipe(text, KEY_LOCK_PEM_MAX);
     mem_free(text);
     return rc;
@@ -92,13 +93,12 @@ int ca_read_key(const char *dir, const char *name, struct buf *out, struct err *
 int ca_write_key(const char *dir, const char *name, const struct key *k, struct str passphrase,
                  struct err *err)
 {
-    struct buf pem;
+    struct secret pem;
     int rc;
 
-    buf_init(&pem, KEY_LOCK_PEM_MAX);
-    rc = key_lock(k, passphrase, &pem, err) ? -1 : ca_write_text(dir, name, buf_str(&pem), err);
-    key_wipe(pem.p, pem.cap);
-    buf_done(&pem);
+    secret_init(&pem, KEY_LOCK_PEM_MAX);
+    rc = key_lock(k, passphrase, &pem, err) ? -1 : ca_write_text(dir, name, secret_str(&pem), err);
+    secret_done(&pem);
     return rc;
 }
 
@@ -106,19 +106,18 @@ static int protect_file(const char *dir, const char *name, struct str from, stru
                         size_t *changed, struct err *err)
 {
     char *text = mem_zalloc(KEY_LOCK_PEM_MAX);
-    struct buf pem;
+    struct secret pem;
     size_t n = 0;
     int rc = 0;
 
-    buf_init(&pem, KEY_LOCK_PEM_MAX);
+    secret_init(&pem, KEY_LOCK_PEM_MAX);
     if (read_key_text(dir, name, text, &n, err) ||
         ca_protect_key((struct str){text, n}, from, to, &pem, err) ||
-        (pem.n && ca_write_text(dir, name, buf_str(&pem), err)))
+        (pem.buf.n && ca_write_text(dir, name, secret_str(&pem), err)))
         rc = err_wrap(err, "%s/%s", dir, name);
-    else if (pem.n)
+    else if (pem.buf.n)
         ++*changed;
-    key_wipe(pem.p, pem.cap);
-    buf_done(&pem);
+    secret_done(&pem);
     key_wipe(text, KEY_LOCK_PEM_MAX);
     mem_free(text);
     return rc;

@@ -1,4 +1,5 @@
 /* The authority of store formats 1 and 2: a file for each text of the record, and state.json. */
+#include "mesh/base/secret.h"
 #include "mesh/format/json.h"
 #include "mesh/os/file.h"
 #include "pki/ca_parts.h"
@@ -16,14 +17,13 @@ struct folder_state {
 static int read_file(const char *dir, const char *name, struct arena *a, struct str *out,
                      struct err *err)
 {
-    struct buf text;
+    struct secret text;
     int rc;
 
-    buf_init(&text, CA_PEM_MAX);
-    rc = ca_has_file(dir, name) ? ca_read_text(dir, name, &text, err) : 0;
-    *out = arena_str(a, buf_str(&text));
-    key_wipe(text.p, text.cap);
-    buf_done(&text);
+    secret_init(&text, CA_PEM_MAX);
+    rc = ca_has_file(dir, name) ? ca_read_text(dir, name, &text.buf, err) : 0;
+    *out = arena_str(a, secret_str(&text));
+    secret_done(&text);
     return rc;
 }
 

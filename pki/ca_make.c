@@ -10,6 +10,7 @@
 #include "mesh/base/buf.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/random.h"
+#include "mesh/base/secret.h"
 #include "mesh/schema/identity.h"
 #include "pki/ca_parts.h"
 #include "pki/cert_write.h"
@@ -263,10 +264,8 @@ void ca_material_done(struct ca_material *m)
     key_free(m->issuer_key);
     buf_done(&m->roots);
     buf_done(&m->chain);
-    key_wipe(m->issuer_pem.p, m->issuer_pem.cap);
-    buf_done(&m->issuer_pem);
-    key_wipe(m->shared_pem.p, m->shared_pem.cap);
-    buf_done(&m->shared_pem);
+    secret_done(&m->issuer_pem);
+    secret_done(&m->shared_pem);
 }
 
 static int check_trust_domain(const struct authority *a, struct str trust_domain, int64_t now_ms,
@@ -321,15 +320,15 @@ static int check_material(struct ca_material *m, const struct ca *now, struct st
                           int64_t now_ms, struct err *err)
 {
     struct authority *a;
-    struct buf key;
+    struct secret key;
     int rc = -1;
 
-    buf_init(&key, KEY_LOCK_PEM_MAX);
+    secret_init(&key, KEY_LOCK_PEM_MAX);
     if (key_lock(m->issuer_key, STR_NONE, &key, err) == 0) {
         const struct authority_texts t = {.certificate = {"the issuer", buf_str(&m->chain)},
                                           .chain = {"its chain", STR_NONE},
                                           .roots = {"the root", buf_str(&m->roots)},
-                                          .key = {"the issuer's key", buf_str(&key)}};
+                                          .key = {"the issuer's key", secret_str(&key)}};
 
         a = authority_new(&t, false, err);
         rc = a ? authority_check_time(a, now_ms, err) : -1;
@@ -341,8 +340,7 @@ static int check_material(struct ca_material *m, const struct ca *now, struct st
             memcpy(m->pin, a->root.pin, sizeof(m->pin));
         authority_free(a);
     }
-    key_wipe(key.p, key.cap);
-    buf_done(&key);
+    secret_done(&key);
     return rc;
 }
 
@@ -354,8 +352,8 @@ int ca_make(const struct ca_source *s, const struct ca *now, int64_t now_ms,
     *out = (struct ca_material){0};
     buf_init(&out->roots, CA_PEM_MAX);
     buf_init(&out->chain, CA_PEM_MAX);
-    buf_init(&out->issuer_pem, KEY_LOCK_PEM_MAX);
-    buf_init(&out->shared_pem, KEY_LOCK_PEM_MAX);
+    secret_init(&out->issuer_pem, KEY_LOCK_PEM_MAX);
+    secret_init(&out->shared_pem, KEY_LOCK_PEM_MAX);
     rc = s->given ? import_supplied(s, now, now_ms, out, err) : generate(s, now, now_ms, out, err);
     if (rc == 0 && out->roots.failed)
         rc = err_set(err, ERR_LIMIT,
@@ -374,7 +372,7 @@ void ca_put_material(struct ca_state *s, enum ca_text first, const struct ca_mat
 {
     s->texts[first + CA_ROOTS] = buf_str(&m->roots);
     s->texts[first + CA_ISSUER] = buf_str(&m->chain);
-    s->texts[first + CA_ISSUER_KEY] = buf_str(&m->issuer_pem);
+    s->texts[first + CA_ISSUER_KEY] = secret_str(&m->issuer_pem);
 }
 
 int ca_make_cross(const struct ca *ca, const struct ca_source *s, const struct cert_chain *root,
@@ -443,18 +441,17 @@ int ca_request(const struct ca *ca, struct str trust_domain, struct buf *pem, st
     struct ca_state s = ca->state;
     struct str *stored = &s.texts[CA_REQUEST_KEY];
     struct key *k = stored->n ? key_unlock(*stored, ca_passphrase(ca), err) : key_new();
-    struct buf locked;
+    struct secret locked;
     int rc = k ? 0 : -1;
 
-    buf_init(&locked, KEY_LOCK_PEM_MAX);
+    secret_init(&locked, KEY_LOCK_PEM_MAX);
     if (rc == 0 && stored->n == 0) {
         rc = key_lock(k, ca_passphrase(ca), &locked, err);
-        *stored = buf_str(&locked);
+        *stored = secret_str(&locked);
     }
     if (rc == 0)
         rc = write_request(k, trust_domain, pem, err) ? -1 : ca_encode(&s, record, err);
-    key_wipe(locked.p, locked.cap);
-    buf_done(&locked);
+    secret_done(&locked);
     key_free(k);
     return rc;
 }

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "mesh/base/arena.h"
+#include "mesh/base/secret.h"
 #include "pki/ca.h"
 
 #define CA_PEM_MAX  (256u << 10)
@@ -60,7 +61,7 @@ int ca_decode(struct str record, struct arena *a, struct ca_state *out, struct e
 int ca_encode(const struct ca_state *s, struct buf *record, struct err *err) MUST_USE;
 void ca_state_wipe(const struct ca_state *s); /* the keys; only of a state whose texts one owns */
 /* Appends the key under another passphrase; nothing if it is to stay as it is. */
-int ca_protect_key(struct str pem, struct str from, struct str to, struct buf *out,
+int ca_protect_key(struct str pem, struct str from, struct str to, struct secret *out,
                    struct err *err) MUST_USE;
 
 /* ca_folder.c */
@@ -72,8 +73,8 @@ int ca_write_text(const char *dir, const char *name, struct str text, struct err
 int ca_remove(const char *dir, const char *name, struct err *err) MUST_USE;
 int ca_move(const char *dir, const char *name, const char *to_dir, const char *to_name,
             struct err *err) MUST_USE;
-/* Append the text of a key's file. The caller wipes it. */
-int ca_read_key(const char *dir, const char *name, struct buf *out, struct err *err) MUST_USE;
+/* Append the text of a key's file. */
+int ca_read_key(const char *dir, const char *name, struct secret *out, struct err *err) MUST_USE;
 int ca_write_key(const char *dir, const char *name, const struct key *k, struct str passphrase,
                  struct err *err) MUST_USE;
 /* The file for the key of a new root, whose rotation begins with this change of the record. */
@@ -99,9 +100,9 @@ struct ca_material {
     struct buf roots, chain; /* PEM; chain: the issuer first */
     struct key *root_key;    /* NULL: the key is stored offline */
     struct key *issuer_key;
-    struct buf issuer_pem;   /* that key under the passphrase */
-    struct buf shared_pem;   /* the same of a new root's key, if it is to be shared */
-    uint8_t pin[HASH_BYTES]; /* of the root that the chain leads to: there may be others */
+    struct secret issuer_pem; /* that key under the passphrase */
+    struct secret shared_pem; /* the same of a new root's key, if it is to be shared */
+    uint8_t pin[HASH_BYTES];  /* of the root that the chain leads to: there may be others */
 };
 /* `now` is the current authority in a rotation, and NULL otherwise. */
 int ca_make(const struct ca_source *s, const struct ca *now, int64_t now_ms,

@@ -1,4 +1,5 @@
 /* The authority's record as JSON, and the passphrase of the keys in it. */
+#include "mesh/base/secret.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 #include "pki/ca_parts.h"
@@ -112,7 +113,8 @@ static bool is_protected_by(struct str pem, struct str passphrase)
 }
 
 /* What is encrypted stays as it is where nobody says by what. */
-int ca_protect_key(struct str pem, struct str from, struct str to, struct buf *out, struct err *err)
+int ca_protect_key(struct str pem, struct str from, struct str to, struct secret *out,
+                   struct err *err)
 {
     bool is_locked = key_is_locked(pem);
     struct key *k;
@@ -133,29 +135,28 @@ int ca_protect_record(struct str record, struct str from, struct str to, struct 
 {
     struct ca_state s;
     struct arena a;
-    struct buf pem;
+    struct secret pem;
     int rc;
 
     arena_init(&a);
-    buf_init(&pem, KEY_LOCK_PEM_MAX);
+    secret_init(&pem, KEY_LOCK_PEM_MAX);
     rc = ca_decode(arena_str(&a, record), &a, &s, err);
     for (size_t i = 0; rc == 0 && i < COUNT(keys); i++) {
         struct str *key = &s.texts[keys[i]];
 
-        buf_clear(&pem);
+        buf_clear(&pem.buf);
         if (key->n && ca_protect_key(*key, from, to, &pem, err)) {
             rc = err_wrap(err, "%s", ca_text_names[keys[i]]);
-        } else if (pem.n) {
+        } else if (pem.buf.n) {
             key_wipe((char *)(uintptr_t)key->p, key->n);
-            *key = arena_str(&a, buf_str(&pem));
+            *key = arena_str(&a, secret_str(&pem));
             ++*changed;
         }
     }
     if (rc == 0)
         rc = ca_encode(&s, out, err);
     ca_state_wipe(&s);
-    key_wipe(pem.p, pem.cap);
-    buf_done(&pem);
+    secret_done(&pem);
     arena_done(&a);
     return rc;
 }

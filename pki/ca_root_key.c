@@ -1,8 +1,8 @@
 /* The root's key: shared in the record, a file of one server, or offline. */
 #include <mbedtls/x509_crt.h>
 
+#include "mesh/base/secret.h"
 #include "pki/ca_parts.h"
-#include "pki/cacerts.h"
 #include "pki/key_lock.h"
 #include "pki/mbed.h"
 
@@ -50,28 +50,28 @@ static struct key *unlock(const struct ca *ca, struct str pem, struct str passph
     return k;
 }
 
-static int read_stored(const struct ca *ca, struct buf *pem, struct err *err)
+static int read_stored(const struct ca *ca, struct secret *pem, struct err *err)
 {
     if (!ca_has_root_key(ca)) {
         (void)err_set(err, ERR_MISSING, "the root's key is not on this server");
         return err_because(err, CAUSE_NO_ROOT_KEY);
     }
-    buf_add(pem, ca->state.texts[CA_SHARED_KEY]);
-    return pem->n ? 0 : ca_read_key(ca->dir, CA_ROOT_KEY, pem, err);
+    buf_add(&pem->buf, ca->state.texts[CA_SHARED_KEY]);
+    return pem->buf.n ? 0 : ca_read_key(ca->dir, CA_ROOT_KEY, pem, err);
 }
 
 struct key *ca_root_key(const struct ca *ca, struct str given, struct str passphrase,
                         struct err *err)
 {
     struct key *k = NULL;
-    struct buf pem;
+    struct secret pem;
 
     if (given.n)
         return unlock(ca, given, passphrase, "the given key", err);
-    buf_init(&pem, KEY_LOCK_PEM_MAX);
+    secret_init(&pem, KEY_LOCK_PEM_MAX);
     if (read_stored(ca, &pem, err) == 0)
-        k = unlock(ca, buf_str(&pem), passphrase, CA_ROOT_KEY, err);
-    cacerts_wipe(&pem);
+        k = unlock(ca, secret_str(&pem), passphrase, CA_ROOT_KEY, err);
+    secret_done(&pem);
     return k;
 }
 
@@ -89,27 +89,27 @@ int ca_share_root_key(const struct ca *ca, struct str pem, struct str passphrase
 {
     struct key *k = check_steady(ca, err) ? NULL : ca_root_key(ca, pem, passphrase, err);
     struct ca_state s = ca->state;
-    struct buf locked;
+    struct secret locked;
     int rc = -1;
 
-    buf_init(&locked, KEY_LOCK_PEM_MAX);
+    secret_init(&locked, KEY_LOCK_PEM_MAX);
     if (k && key_lock(k, ca_passphrase(ca), &locked, err) == 0) {
-        s.texts[CA_SHARED_KEY] = buf_str(&locked);
+        s.texts[CA_SHARED_KEY] = secret_str(&locked);
         s.shares_new_keys = true;
         s.offline_ms = 0;
         rc = ca_encode(&s, record, err);
     }
-    cacerts_wipe(&locked);
+    secret_done(&locked);
     key_free(k);
     return rc;
 }
 
-int ca_export_root_key(const struct ca *ca, struct buf *pem, struct err *err)
+int ca_export_root_key(const struct ca *ca, struct secret *pem, struct err *err)
 {
     struct key *k = NULL;
 
     if (check_steady(ca, err) == 0 && read_stored(ca, pem, err) == 0)
-        k = unlock(ca, buf_str(pem), STR_NONE, CA_ROOT_KEY, err);
+        k = unlock(ca, secret_str(pem), STR_NONE, CA_ROOT_KEY, err);
     key_free(k);
     return k ? 0 : -1;
 }
@@ -135,12 +135,12 @@ int ca_remove_root_key_file(const struct ca *ca, struct err *err)
 {
     struct key *k = NULL;
     struct err another;
-    struct buf pem;
+    struct secret pem;
 
-    buf_init(&pem, KEY_LOCK_PEM_MAX);
+    secret_init(&pem, KEY_LOCK_PEM_MAX);
     if (ca_has_file(ca->dir, CA_ROOT_KEY) && ca_read_key(ca->dir, CA_ROOT_KEY, &pem, &another) == 0)
-        k = unlock(ca, buf_str(&pem), STR_NONE, CA_ROOT_KEY, &another);
-    cacerts_wipe(&pem);
+        k = unlock(ca, secret_str(&pem), STR_NONE, CA_ROOT_KEY, &another);
+    secret_done(&pem);
     key_free(k);
     return k ? ca_remove(ca->dir, CA_ROOT_KEY, err) : 0;
 }

@@ -134,13 +134,13 @@ int ca_begin(const struct ca *ca, const struct ca_source *s, int64_t now_ms, str
     else if (rc == 0 && state.new_root && !s->without_cross &&
              now_ms <= ca->current->root.not_after_ms)
         rc = make_cross(ca, s, &m, now_ms, &cross, err);
-    state.texts[CA_NEXT_SHARED_KEY] = buf_str(&m.shared_pem);
+    state.texts[CA_NEXT_SHARED_KEY] = secret_str(&m.shared_pem);
     ca_put_material(&state, CA_NEXT_ROOTS, &m);
     state.texts[CA_NEXT_CROSS] = buf_str(&cross);
     if (rc == 0)
         rc = ca_encode(&state, record, err);
     ca_next_key_name(name, state.change, m.pin);
-    if (rc == 0 && m.root_key && m.shared_pem.n == 0 &&
+    if (rc == 0 && m.root_key && m.shared_pem.buf.n == 0 &&
         (s->given || (s->new_root && !s->keeps_root_key)))
         rc = ca_write_key(ca->dir, name, m.root_key, ca_passphrase(ca), err);
     buf_done(&cross);

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <sys/stat.h>
 
+#include "mesh/base/secret.h"
 #include "mesh/format/encoding.h"
 #include "mesh/format/pem.h"
 #include "mesh/os/file.h"
@@ -21,27 +22,26 @@ const char *const cacerts_names[CACERTS_FILES] = {"ca-cert.pem", "ca-key.pem", "
 static const char *const secret_names[CACERTS_FILES] = {"tls.crt", "tls.key", NULL, "ca.crt"};
 
 /* The texts may travel in JSON, so DER becomes PEM here. The issuer is put before its chain. */
-static int make_pem(size_t file, struct buf *text, struct err *err)
+static int make_pem(size_t file, struct secret *text, struct err *err)
 {
     struct cert_chain *chain;
     struct key *key;
     int rc;
 
-    if (text->n == 0 || (file != CACERTS_CERTIFICATE && pem_has_block(buf_str(text))))
+    if (text->buf.n == 0 || (file != CACERTS_CERTIFICATE && pem_has_block(secret_str(text))))
         return 0;
     if (file == CACERTS_KEY) {
-        key = key_parse_any(buf_str(text), err);
-        key_wipe(text->p, text->n);
-        buf_clear(text);
+        key = key_parse_any(secret_str(text), err);
+        buf_clear(&text->buf);
         rc = key ? key_lock(key, STR_NONE, text, err) : -1;
         key_free(key);
         return rc;
     }
-    chain = cert_parse_chain(buf_str(text), err);
+    chain = cert_parse_chain(secret_str(text), err);
     if (!chain)
         return -1;
-    buf_clear(text);
-    cert_pem(chain, text);
+    buf_clear(&text->buf);
+    cert_pem(chain, &text->buf);
     cert_free(chain);
     return 0;
 }
@@ -50,13 +50,13 @@ static int make_pem(size_t file, struct buf *text, struct err *err)
 static void find_root(struct cacerts *c)
 {
     struct err ignored; /* the authority is checked as a whole later */
-    struct cert_chain *all = cert_parse(buf_str(&c->texts[CACERTS_CERTIFICATE]), &ignored);
+    struct cert_chain *all = cert_parse(secret_str(&c->texts[CACERTS_CERTIFICATE]), &ignored);
 
     for (size_t i = 1; all && i < cert_count(all); i++) {
         struct cert_chain *one = cert_parse(cert_der(all, i), &ignored);
 
         if (one && authority_is_root(one))
-            cert_pem(one, &c->texts[CACERTS_ROOTS]);
+            cert_pem(one, &c->texts[CACERTS_ROOTS].buf);
         cert_free(one);
     }
     cert_free(all);
@@ -88,47 +88,41 @@ int cacerts_read(const char *dir, struct cacerts *out, struct err *err)
             "openssl pkcs12 -in FILE -nocerts -nodes -out ca/ca-key.pem`",
             dir);
     for (size_t i = 0; i < CACERTS_FILES; i++)
-        buf_init(&out->texts[i], FILE_BYTES);
+        secret_init(&out->texts[i], FILE_BYTES);
     for (size_t i = 0; i < CACERTS_FILES && rc == 0; i++) {
         if (!names[i])
             continue;
         if (snprintf(path, sizeof(path), "%s/%s", dir, names[i]) >= (int)sizeof(path))
             rc = err_set(err, ERR_INVALID, "the folder's name is too long");
         else if (i == CACERTS_CERTIFICATE || !file_is_absent(path))
-            rc = file_read(path, &out->texts[i], err);
-        encoding_convert(&out->texts[i]);
+            rc = file_read(path, &out->texts[i].buf, err);
+        encoding_convert(&out->texts[i].buf);
         if (rc == 0 && make_pem(i, &out->texts[i], err))
             rc = err_wrap(err, "%s", names[i]);
     }
     if (rc)
         cacerts_done(out);
-    else if (out->texts[CACERTS_ROOTS].n == 0)
+    else if (out->texts[CACERTS_ROOTS].buf.n == 0)
         find_root(out);
     return rc;
-}
-
-void cacerts_wipe(struct buf *secret)
-{
-    key_wipe(secret->p, secret->cap);
-    buf_done(secret);
 }
 
 void cacerts_done(struct cacerts *c)
 {
     for (size_t i = 0; i < CACERTS_FILES; i++)
-        cacerts_wipe(&c->texts[i]);
+        secret_done(&c->texts[i]);
 }
 
-int cacerts_passphrase(const char *path, struct buf *out, struct err *err)
+int cacerts_passphrase(const char *path, struct secret *out, struct err *err)
 {
-    struct buf text;
+    struct secret text;
     struct str rest, line = STR_NONE;
     int rc;
 
-    buf_init(&text, CA_PASSPHRASE_MAX + 2);
-    rc = file_read_input(path, &text, err);
+    secret_init(&text, CA_PASSPHRASE_MAX + 2);
+    rc = file_read_input(path, &text.buf, err);
     if (rc == 0) {
-        rest = buf_str(&text);
+        rest = secret_str(&text);
         (void)str_next(&rest, '\n', &line); /* an empty file has none */
         if (line.n && line.p[line.n - 1] == '\r')
             line.n--;
@@ -138,8 +132,8 @@ int cacerts_passphrase(const char *path, struct buf *out, struct err *err)
             rc = err_set(err, ERR_LIMIT, "%s: a passphrase has at most %u bytes", path,
                          CA_PASSPHRASE_MAX);
         else
-            buf_add(out, line);
+            buf_add(&out->buf, line);
     }
-    cacerts_wipe(&text);
+    secret_done(&text);
     return rc;
 }

@@ -7,11 +7,12 @@
 
 #include "mesh/base/buf.h"
 #include "mesh/base/err.h"
+#include "mesh/base/secret.h"
 
 enum cacerts_file { CACERTS_CERTIFICATE, CACERTS_KEY, CACERTS_CHAIN, CACERTS_ROOTS, CACERTS_FILES };
 
 struct cacerts {
-    struct buf texts[CACERTS_FILES]; /* empty if the file is missing */
+    struct secret texts[CACERTS_FILES]; /* empty if the file is missing */
 };
 
 extern const char *const cacerts_names[CACERTS_FILES];
@@ -20,8 +21,5 @@ extern const char *const cacerts_names[CACERTS_FILES];
 int cacerts_read(const char *dir, struct cacerts *out, struct err *err) MUST_USE;
 void cacerts_done(struct cacerts *c);
 
-void cacerts_wipe(struct buf *secret); /* and frees */
-
-/* A passphrase: the first line of a file, "-" for standard input. The caller wipes *out
- * (cacerts_wipe). */
-int cacerts_passphrase(const char *path, struct buf *out, struct err *err) MUST_USE;
+/* A passphrase: the first line of a file, "-" for standard input. */
+int cacerts_passphrase(const char *path, struct secret *out, struct err *err) MUST_USE;

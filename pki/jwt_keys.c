@@ -4,11 +4,11 @@
 
 #include <psa/crypto.h>
 
+#include "mesh/base/secret.h"
 #include "mesh/base/text.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 #include "pki/ca_parts.h"
-#include "pki/cacerts.h"
 #include "pki/der.h"
 #include "pki/key_lock.h"
 #include "pki/library.h"
@@ -184,7 +184,7 @@ static void describe(struct str der, struct arena *a, struct jwt_key *out)
 }
 
 /* Generate a key, set its public members, and append its private part to `pem`. */
-static int generate(struct str passphrase, struct arena *a, struct jwt_key *out, struct buf *pem,
+static int generate(struct str passphrase, struct arena *a, struct jwt_key *out, struct secret *pem,
                     struct err *err)
 {
     psa_key_attributes_t attributes = psa_key_attributes_init();
@@ -224,7 +224,7 @@ int jwt_keys_add(const struct jwt_keys *k, struct str passphrase, int64_t now_ms
     struct jwt_key key = {.state = k->count ? JWT_KEY_NEXT : JWT_KEY_SIGNING, .since_ms = now_ms};
     struct jwt_keys next = {0};
     struct arena a;
-    struct buf pem;
+    struct secret pem;
     int rc;
 
     if (jwt_keys_find(k, JWT_KEY_NEXT))
@@ -241,14 +241,14 @@ int jwt_keys_add(const struct jwt_keys *k, struct str passphrase, int64_t now_ms
                        "ones (--drop-other-keys)",
                        JWT_KEYS_MAX);
     arena_init(&a);
-    buf_init(&pem, KEY_LOCK_PEM_MAX);
+    secret_init(&pem, KEY_LOCK_PEM_MAX);
     rc = generate(passphrase, &a, &key, &pem, err);
     if (rc == 0) {
-        key.pem = buf_str(&pem);
+        key.pem = secret_str(&pem);
         next.items[next.count++] = key;
         rc = encode(&next, now_ms, record, err);
     }
-    cacerts_wipe(&pem);
+    secret_done(&pem);
     arena_done(&a);
     return rc;
 }
@@ -299,27 +299,27 @@ int jwt_keys_protect(struct str record, struct str from, struct str to, struct b
 {
     struct jwt_keys k = {0};
     struct arena a;
-    struct buf pem;
+    struct secret pem;
     int rc;
 
     arena_init(&a);
-    buf_init(&pem, KEY_LOCK_PEM_MAX);
+    secret_init(&pem, KEY_LOCK_PEM_MAX);
     rc = jwt_keys_decode(record, &a, &k, err);
     for (size_t i = 0; rc == 0 && i < k.count; i++) {
         struct str *key = &k.items[i].pem;
 
-        buf_clear(&pem);
+        buf_clear(&pem.buf);
         rc = key->n ? ca_protect_key(*key, from, to, &pem, err) : 0;
-        if (rc == 0 && pem.n) {
+        if (rc == 0 && pem.buf.n) {
             key_wipe((char *)(uintptr_t)key->p, key->n);
-            *key = arena_str(&a, buf_str(&pem));
+            *key = arena_str(&a, secret_str(&pem));
             ++*changed;
         }
     }
     if (rc == 0 && k.count)
         rc = encode(&k, k.changed_ms, out, err);
     jwt_keys_wipe(&k);
-    cacerts_wipe(&pem);
+    secret_done(&pem);
     arena_done(&a);
     return rc ? err_wrap(err, "the keys for JWTs") : 0;
 }

@@ -12,6 +12,7 @@
 #include "mesh/base/buf.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/random.h"
+#include "mesh/base/secret.h"
 #include "pki/key.h"
 #include "pki/mbed.h"
 
@@ -170,19 +171,19 @@ static int encrypt(const struct key *k, struct str passphrase, struct der *out)
     return out->rc;
 }
 
-int key_pkcs8(const struct key *k, struct buf *der, struct err *err)
+int key_pkcs8(const struct key *k, struct secret *der, struct err *err)
 {
     unsigned char plain[DER_MAX];
     struct der d = {.start = plain, .p = plain + sizeof(plain)};
 
     put_private(&d, k);
     if (d.rc == 0)
-        buf_add(der, (struct str){(const char *)d.p, (size_t)(plain + sizeof(plain) - d.p)});
+        buf_add(&der->buf, (struct str){(const char *)d.p, (size_t)(plain + sizeof(plain) - d.p)});
     key_wipe(plain, sizeof(plain));
     return d.rc == 0 ? 0 : mbed_err(err, ERR_INVALID, d.rc, "cannot write the private key");
 }
 
-int key_lock(const struct key *k, struct str passphrase, struct buf *pem, struct err *err)
+int key_lock(const struct key *k, struct str passphrase, struct secret *pem, struct err *err)
 {
     unsigned char der[DER_MAX + 512];
     struct der d = {.start = der, .p = der + sizeof(der)};
@@ -200,7 +201,7 @@ int key_lock(const struct key *k, struct str passphrase, struct buf *pem, struct
                                           KEY_LOCK_PEM_MAX, &n);
     }
     if (rc == 0)
-        buf_adds(pem, (const char *)text);
+        buf_adds(&pem->buf, (const char *)text);
     key_wipe(text, KEY_LOCK_PEM_MAX);
     mem_free(text);
     return rc == 0 ? 0 : mbed_err(err, ERR_INVALID, rc, "cannot write the private key");

@@ -4,6 +4,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "mesh/base/secret.h"
 #include "mesh/base/text.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
@@ -32,14 +33,13 @@ static const char *file_of(struct arena *a, const char *name)
 
 static int read_text(const char *path, struct arena *a, struct str *out, struct err *err)
 {
-    struct buf text;
+    struct secret text;
     int rc;
 
-    buf_init(&text, FILE_BYTES_MAX);
-    rc = file_read(path, &text, err);
-    *out = arena_str(a, str_trim(buf_str(&text)));
-    key_wipe(text.p, text.cap);
-    buf_done(&text);
+    secret_init(&text, FILE_BYTES_MAX);
+    rc = file_read(path, &text.buf, err);
+    *out = arena_str(a, str_trim(secret_str(&text)));
+    secret_done(&text);
     return rc;
 }
 
@@ -141,13 +141,14 @@ int context_load(const char *name, struct arena *a, struct context *out, struct 
 
 int context_save(const struct context *x, struct err *err)
 {
-    struct buf text, roots;
-    struct json_writer w = json_writer(&text);
+    struct secret text;
+    struct buf roots;
+    struct json_writer w = json_writer(&text.buf);
     struct arena a;
     int rc;
 
     arena_init(&a);
-    buf_init(&text, FILE_BYTES_MAX);
+    secret_init(&text, FILE_BYTES_MAX);
     buf_init(&roots, FILE_BYTES_MAX);
     for (size_t i = 0; i < x->roots.count; i++) {
         buf_adds(&roots, i ? "," : "");
@@ -163,10 +164,9 @@ int context_save(const struct context *x, struct err *err)
         json_uint(&w, "port", x->port);
     json_str(&w, "roots", buf_str(&roots));
     json_end(&w);
-    buf_addc(&text, '\n');
-    rc = write_text(file_of(&a, x->name), buf_str(&text), &a, err);
-    key_wipe(text.p, text.cap);
-    buf_done(&text);
+    buf_addc(&text.buf, '\n');
+    rc = write_text(file_of(&a, x->name), secret_str(&text), &a, err);
+    secret_done(&text);
     buf_done(&roots);
     arena_done(&a);
     return rc;

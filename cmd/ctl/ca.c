@@ -13,6 +13,7 @@
 #include "cmd/cli/screen.h"
 #include "mesh/base/duration.h"
 #include "mesh/base/limits.h"
+#include "mesh/base/secret.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/file.h"
 #include "pki/cacerts.h"
@@ -297,18 +298,18 @@ static void add_text(struct json_writer *w, const char *name, const struct buf *
 /* Add the contents of a key's file, or of a passphrase's. `path` may be NULL. */
 static int add_secret(struct json_writer *w, const char *name, const char *path, struct err *err)
 {
-    struct buf text;
+    struct secret text;
     int rc;
 
     if (!path)
         return 0;
-    buf_init(&text, KEY_LOCK_PEM_MAX);
+    secret_init(&text, KEY_LOCK_PEM_MAX);
     rc = strcmp(name, "passphrase") == 0 ? cacerts_passphrase(path, &text, err)
-                                         : file_read_input(path, &text, err);
-    if (rc == 0 && text.n == 0)
+                                         : file_read_input(path, &text.buf, err);
+    if (rc == 0 && text.buf.n == 0)
         rc = err_set(err, ERR_INVALID, "%s is empty", path);
-    add_text(w, name, &text);
-    cacerts_wipe(&text);
+    add_text(w, name, &text.buf);
+    secret_done(&text);
     return rc;
 }
 
@@ -326,7 +327,7 @@ static int add_files(const struct args *a, struct json_writer *w, struct err *er
         if (cacerts_read(dir, &files, err))
             return err_wrap(err, "--from");
         for (size_t i = 0; i < CACERTS_FILES; i++)
-            add_text(w, members[i], &files.texts[i]);
+            add_text(w, members[i], &files.texts[i].buf);
         cacerts_done(&files);
     }
     return add_secret(w, "passphrase", path, err);
@@ -335,15 +336,15 @@ static int add_files(const struct args *a, struct json_writer *w, struct err *er
 static int rotate_run(const struct args *a)
 {
     struct json_writer w;
-    struct buf body;
+    struct secret body;
     struct err err;
     int64_t wait_ms;
     int code, rc = 0;
 
     if (!read_wait(a, &wait_ms))
         return EXIT_USAGE;
-    buf_init(&body, LIMIT_API_BODY_BYTES);
-    w = json_writer(&body);
+    secret_init(&body, LIMIT_API_BODY_BYTES);
+    w = json_writer(&body.buf);
     json_object(&w, NULL);
     json_bool(&w, "root", args_has(a, "root"));
     json_flag(&w, "keepKey", args_has(a, "keep-key"));
@@ -354,8 +355,9 @@ static int rotate_run(const struct args *a)
     else
         rc = add_files(a, &w, &err);
     json_end(&w);
-    code = rc ? command_failed(&err) : change(a, "/v1/authority/rotate", buf_str(&body), wait_ms);
-    cacerts_wipe(&body);
+    code =
+        rc ? command_failed(&err) : change(a, "/v1/authority/rotate", secret_str(&body), wait_ms);
+    secret_done(&body);
     return code;
 }
 
@@ -397,21 +399,21 @@ static int csr_run(const struct args *a)
 
 static int online_run(const struct args *a)
 {
-    struct buf body;
-    struct json_writer w = json_writer(&body);
+    struct secret body;
+    struct json_writer w = json_writer(&body.buf);
     struct err err;
     int code;
 
-    buf_init(&body, LIMIT_API_BODY_BYTES);
+    secret_init(&body, LIMIT_API_BODY_BYTES);
     json_object(&w, NULL);
     if (add_secret(&w, "key", a->rest_count ? a->rest[0] : NULL, &err) ||
         add_secret(&w, "passphrase", args_text(a, "passphrase-file", NULL), &err)) {
         code = command_failed(&err);
     } else {
         json_end(&w);
-        code = change(a, "/v1/authority/online", buf_str(&body), 0);
+        code = change(a, "/v1/authority/online", secret_str(&body), 0);
     }
-    cacerts_wipe(&body);
+    secret_done(&body);
     return code;
 }
 
@@ -437,20 +439,20 @@ static int save_key(const char *path, struct call *exported, struct err *err)
 /* The key that is sent is read back from the file, so it is removed only if that can be read. */
 static int remove_key(const struct args *a, const char *path)
 {
-    struct buf body;
-    struct json_writer w = json_writer(&body);
+    struct secret body;
+    struct json_writer w = json_writer(&body.buf);
     struct err err;
     int code;
 
-    buf_init(&body, LIMIT_API_BODY_BYTES);
+    secret_init(&body, LIMIT_API_BODY_BYTES);
     json_object(&w, NULL);
     if (add_secret(&w, "key", path, &err)) {
         code = command_failed(&err);
     } else {
         json_end(&w);
-        code = change(a, "/v1/authority/offline", buf_str(&body), 0);
+        code = change(a, "/v1/authority/offline", secret_str(&body), 0);
     }
-    cacerts_wipe(&body);
+    secret_done(&body);
     return code;
 }
 

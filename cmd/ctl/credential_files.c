@@ -5,6 +5,7 @@
 #include "mesh/base/clock.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/secret.h"
 #include "mesh/format/encoding.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/format/pem.h"
@@ -66,24 +67,22 @@ static int read_part(enum part part, const char *path, struct str bytes, struct 
 static int read_parts(const struct args *args, struct arena *a, struct str *texts, struct err *err)
 {
     const char *last = NULL;
-    struct buf bytes;
+    struct secret bytes;
     int rc = 0;
 
-    buf_init(&bytes, LIMIT_APPLY_BYTES);
+    secret_init(&bytes, LIMIT_APPLY_BYTES);
     for (enum part i = 0; rc == 0 && i < PARTS; i++) {
         const char *path = args_text(args, parts[i].flag, i == PART_KEY ? last : NULL);
 
         if (path && (!last || strcmp(path, last) != 0)) { /* a pipe can be read only once */
-            key_wipe(bytes.p, bytes.cap);
-            buf_clear(&bytes);
-            rc = file_read_input(path, &bytes, err);
+            buf_clear(&bytes.buf);
+            rc = file_read_input(path, &bytes.buf, err);
             last = path;
         }
         if (path && rc == 0)
-            rc = read_part(i, path, buf_str(&bytes), a, &texts[i], err);
+            rc = read_part(i, path, secret_str(&bytes), a, &texts[i], err);
     }
-    key_wipe(bytes.p, bytes.cap);
-    buf_done(&bytes);
+    secret_done(&bytes);
     return rc;
 }
 

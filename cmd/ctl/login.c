@@ -14,6 +14,7 @@
 #include "cmd/cli/token_file.h"
 #include "cmd/ctl/login_provider.h"
 #include "mesh/base/limits.h"
+#include "mesh/base/secret.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/file.h"
@@ -93,20 +94,19 @@ static int print_token(const struct args *a, const struct context *x)
 {
     struct str list = x->server.n > 0 ? x->server : str_from(x->learned), endpoint;
     struct token token = x->token;
-    struct buf text;
+    struct secret text;
     struct err err;
     int rc;
 
     token.endpoint_count = 0;
     while (token.endpoint_count < TOKEN_ENDPOINTS_MAX && str_next(&list, ',', &endpoint))
         str_fit(token.endpoints[token.endpoint_count++], TOKEN_ENDPOINT_MAX, endpoint);
-    buf_init(&text, TOKEN_MAX + 1);
-    rc = token_format(&token, &text, &err);
-    if (rc == 0 && !output_members(a, OUTPUT_MEMBERS("token", buf_cstr(&text))))
-        puts(buf_cstr(&text));
+    secret_init(&text, TOKEN_MAX + 1);
+    rc = token_format(&token, &text.buf, &err);
+    if (rc == 0 && !output_members(a, OUTPUT_MEMBERS("token", buf_cstr(&text.buf))))
+        puts(buf_cstr(&text.buf));
     key_wipe(&token, sizeof(token));
-    key_wipe(text.p, text.cap);
-    buf_done(&text);
+    secret_done(&text);
     return rc ? command_failed(&err) : EXIT_DONE;
 }
 

@@ -8,6 +8,7 @@
 #include "cmd/cli/screen.h"
 #include "cmd/ctl/login_flow.h"
 #include "mesh/base/limits.h"
+#include "mesh/base/secret.h"
 #include "mesh/format/json_writer.h"
 #include "pki/key.h"
 
@@ -132,22 +133,22 @@ static int exchange(struct call *c, struct str provider, const struct login_flow
                     bool may_repeat)
 {
     const int64_t until_ms = screen_now_ms() + KEYS_WAIT_MS;
-    struct buf body;
-    struct json_writer w = json_writer(&body);
+    struct secret body;
+    struct json_writer w = json_writer(&body.buf);
     struct err err;
     int rc;
 
-    buf_init(&body, LIMIT_API_BODY_BYTES);
+    secret_init(&body, LIMIT_API_BODY_BYTES);
     json_object(&w, NULL);
     json_str(&w, "provider", provider);
     json_str(&w, "idToken", flow->id_token);
     json_str_if(&w, "accessToken", flow->access_token);
     json_end(&w);
-    while ((rc = call_send(c, "POST", STR("/v1/login"), JSON, JSON, buf_str(&body), &err)) == 0 &&
+    while ((rc = call_send(c, "POST", STR("/v1/login"), JSON, JSON, secret_str(&body), &err)) ==
+               0 &&
            c->status == 503 && screen_now_ms() < until_ms)
         (void)sleep(1);
-    key_wipe(body.p, body.cap);
-    buf_done(&body);
+    secret_done(&body);
     if (rc && err.code == ERR_UNKNOWN && may_repeat) {
         c->status = 504;
         return -1;

@@ -29,6 +29,7 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/old_messages.h"
+#include "mesh/base/secret.h"
 #include "mesh/base/text.h"
 #include "mesh/format/encoding.h"
 #include "mesh/format/json.h"
@@ -86,34 +87,33 @@ static int read_token(const struct args *a, struct join *j, struct err *err)
 {
     const char *file = args_text(a, "token-file", NULL), *variable = getenv("WEFT_JOIN_TOKEN"),
                *credential = credential_path(&j->arena);
-    struct buf text;
+    struct secret text;
     int rc = -1;
 
     if (!file && !variable && *credential)
         file = credential;
 
-    buf_init(&text, TOKEN_BYTES);
+    secret_init(&text, TOKEN_BYTES);
     if (a->rest_count)
-        buf_adds(&text, a->rest[0]);
-    else if (file && file_read_input(file, &text, err))
+        buf_adds(&text.buf, a->rest[0]);
+    else if (file && file_read_input(file, &text.buf, err))
         goto out;
     else if (!file && variable)
-        buf_adds(&text, variable);
-    if (text.n == 0 && j->provider) {
+        buf_adds(&text.buf, variable);
+    if (text.buf.n == 0 && j->provider) {
         (void)err_set(err, ERR_INVALID, "no address of the mesh; the server prints it with: weft address");
         goto out;
     }
-    if (text.n == 0) {
+    if (text.buf.n == 0) {
         (void)err_set(err, ERR_INVALID,
                       "no token: weft join TOKEN, or --token-file FILE, or $WEFT_JOIN_TOKEN, or the credential " CREDENTIAL ". "
                       "The server makes one with: weft token create");
         goto out;
     }
-    token_file_clean(&text);
-    rc = (j->provider ? token_parse_address : token_parse)(buf_str(&text), &j->token, err);
+    token_file_clean(&text.buf);
+    rc = (j->provider ? token_parse_address : token_parse)(secret_str(&text), &j->token, err);
 out:
-    key_wipe(text.p, text.cap);
-    buf_done(&text);
+    secret_done(&text);
     return rc;
 }
 
@@ -130,16 +130,17 @@ static int write_recovery(const struct join *j, const char *endpoint, struct buf
 static int write_request(const struct join *j, const char *endpoint, struct buf *out, struct err *err)
 {
     struct json_writer w = json_writer(out);
-    struct buf csr, secret;
+    struct secret secret;
+    struct buf csr;
     struct arena a;
     int rc;
 
     arena_init(&a);
     buf_init(&csr, TOKEN_BYTES);
-    buf_init(&secret, TOKEN_BYTES);
+    secret_init(&secret, TOKEN_BYTES);
     rc = key_csr(j->key, &csr, err);
     if (rc == 0) {
-        token_format_secret(j->token.secret, &secret);
+        token_format_secret(j->token.secret, &secret.buf);
         json_object(&w, NULL);
         if (j->provider) {
             json_cstr(&w, "provider", j->provider);
@@ -147,7 +148,7 @@ static int write_request(const struct join *j, const char *endpoint, struct buf 
             json_str(&w, "meshAddress", token_address(&j->token, &a));
         } else {
             json_cstr(&w, "token", j->token.id);
-            json_str(&w, "secret", buf_str(&secret));
+            json_str(&w, "secret", secret_str(&secret));
         }
         json_flag(&w, "nameIsDefault", !args_has(j->args, "name"));
         json_cstr(&w, "name", j->name);
@@ -159,8 +160,7 @@ static int write_request(const struct join *j, const char *endpoint, struct buf 
         json_str(&w, "csr", buf_str(&csr));
         json_end(&w);
     }
-    key_wipe(secret.p, secret.cap);
-    buf_done(&secret);
+    secret_done(&secret);
     arena_done(&a);
     buf_done(&csr);
     return rc;
@@ -401,21 +401,20 @@ static const char *call_any(struct join *j, const char *path, request_fn *write_
 {
     size_t count = j->token.endpoint_count, first = choose_endpoint(j);
     const char *answered = NULL;
-    struct buf body;
+    struct secret body;
 
-    buf_init(&body, LIMIT_API_BODY_BYTES);
+    secret_init(&body, LIMIT_API_BODY_BYTES);
     for (size_t i = 0; !answered && i < count; i++) {
         const char *endpoint = j->token.endpoints[(first + i) % count];
 
         buf_clear(answer);
-        buf_clear(&body);
-        if ((!write_body || write_body(j, endpoint, &body, err) == 0) &&
-            call(j, endpoint, path, buf_str(&body), status, answer, err) == 0 &&
+        buf_clear(&body.buf);
+        if ((!write_body || write_body(j, endpoint, &body.buf, err) == 0) &&
+            call(j, endpoint, path, secret_str(&body), status, answer, err) == 0 &&
             (i + 1 == count || (*status != 503 && *status != 504)))
             answered = endpoint;
     }
-    key_wipe(body.p, body.cap);
-    buf_done(&body);
+    secret_done(&body);
     return answered;
 }
 
@@ -702,13 +701,13 @@ static int keep_bundle(struct join *j, const struct node *root, struct err *err)
 static int join_by_bundle(const struct args *a, struct join *j, struct err *err)
 {
     struct node *root;
-    struct buf text;
+    struct secret text;
     int rc;
 
-    buf_init(&text, LIMIT_API_BODY_BYTES);
-    rc = file_read_input(args_text(a, "bundle", ""), &text, err); /* before the state folder's owner is who reads */
-    encoding_convert(&text);
-    if (rc || json_read(buf_str(&text), &j->arena, &root, err) || open_state(a, &j->owner, err))
+    secret_init(&text, LIMIT_API_BODY_BYTES);
+    rc = file_read_input(args_text(a, "bundle", ""), &text.buf, err); /* before the state folder's owner is who reads */
+    encoding_convert(&text.buf);
+    if (rc || json_read(secret_str(&text), &j->arena, &root, err) || open_state(a, &j->owner, err))
         rc = -1;
     else if (!is_repeated(a, j, &j->arena))
         rc = keep_bundle(j, root, err);
@@ -716,8 +715,7 @@ static int join_by_bundle(const struct args *a, struct join *j, struct err *err)
         j->was_member = true;
     else
         rc = refuse_member(j, "but not by this bundle", err);
-    key_wipe(text.p, text.cap);
-    buf_done(&text);
+    secret_done(&text);
     return rc;
 }
 

@@ -32,13 +32,13 @@
 #include "mesh/base/buf.h"
 #include "mesh/base/clock.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/secret.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
 #include "mesh/os/notify.h"
 #include "mesh/os/owner.h"
 #include "mesh/os/problems.h"
 #include "pki/ca.h"
-#include "pki/cacerts.h"
 #include "pki/creds.h"
 #include "proxy/wire/crypto.h"
 #include "proxy/wire/tls.h"
@@ -237,22 +237,22 @@ static void run(struct task *t, unsigned notes)
 /* Keys that were stored plain get the passphrase that there is now. */
 static int open_ca(struct server_state *s, const char *dir, struct err *err)
 {
-    struct buf passphrase;
+    struct secret passphrase;
     size_t changed = 0;
     struct err unchanged;
 
-    buf_init(&passphrase, CA_PASSPHRASE_MAX);
+    secret_init(&passphrase, CA_PASSPHRASE_MAX);
     if (passphrase_find(NULL, &s->settings, &passphrase, err) == 0)
-        s->ca = authority_row_open(s->store, dir, buf_str(&passphrase), err);
-    s->has_ca_passphrase = passphrase.n > 0;
-    if (s->ca && s->has_ca_passphrase && authority_row_protect(s->store, dir, STR_NONE, buf_str(&passphrase), &changed, &unchanged))
+        s->ca = authority_row_open(s->store, dir, secret_str(&passphrase), err);
+    s->has_ca_passphrase = passphrase.buf.n > 0;
+    if (s->ca && s->has_ca_passphrase && authority_row_protect(s->store, dir, STR_NONE, secret_str(&passphrase), &changed, &unchanged))
         log_warn("a key of the certificate authority is stored without its passphrase: %s", unchanged.text);
     if (changed) {
         log_info("keys of the certificate authority are encrypted now keys=%zu", changed);
         ca_close(s->ca);
-        s->ca = authority_row_open(s->store, dir, buf_str(&passphrase), err);
+        s->ca = authority_row_open(s->store, dir, secret_str(&passphrase), err);
     }
-    cacerts_wipe(&passphrase);
+    secret_done(&passphrase);
     return s->ca ? 0 : -1;
 }
 

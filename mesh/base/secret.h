@@ -1,8 +1,8 @@
 /* The text of a private key, a passphrase, a password or a token.
  *
  * Any function that appends to a buf can fill `buf`. Its memory is wiped when it grows, when it is
- * cut and when it is freed, even on a thread for which mem_free does not wipe. A function that
- * returns a secret takes this type, so that its caller cannot keep one in a plain buf.
+ * cut and when it is freed, even on a thread for which mem_free does not wipe. Functions that
+ * produce a key or a passphrase take this type, so that no caller keeps one in a plain buf.
  *
  * Ownership: the secret owns its memory until secret_done. buf_steal does not accept it.
  */

@@ -6,6 +6,7 @@
 #include "cmd/agent/state/state_file.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/secret.h"
 #include "mesh/base/text.h"
 #include "mesh/catalog/message.h"
 #include "mesh/format/json_writer.h"
@@ -137,14 +138,13 @@ static void write_keys(const struct zone_config *w, struct json_writer *json)
 {
     json_array(json, "keys");
     for (size_t i = 0; i < w->keyring.count; i++) {
-        struct buf key;
+        struct secret key;
 
-        buf_init(&key, LIMIT_API_BODY_BYTES);
-        base64_encode(
-            &key, (struct str){(const char *)w->keyring.keys[i].bytes, w->keyring.keys[i].size});
-        json_str(json, NULL, buf_str(&key));
-        key_wipe(key.p, key.cap);
-        buf_done(&key);
+        secret_init(&key, LIMIT_API_BODY_BYTES);
+        base64_encode(&key.buf, (struct str){(const char *)w->keyring.keys[i].bytes,
+                                             w->keyring.keys[i].size});
+        json_str(json, NULL, secret_str(&key));
+        secret_done(&key);
     }
     json_end(json);
 }
@@ -159,10 +159,10 @@ static const struct state_file file = {
 static void save(const struct neighbours *n)
 {
     struct json_writer json;
-    struct buf b;
+    struct secret b;
 
-    buf_init(&b, file.max_bytes);
-    json = json_writer(&b);
+    secret_init(&b, file.max_bytes);
+    json = json_writer(&b.buf);
     json_object(&json, NULL);
     if (n->is_on) {
         json_str(&json, "zone", n->config.zone);
@@ -171,9 +171,8 @@ static void save(const struct neighbours *n)
         write_seeds(n, &json);
     }
     json_end(&json);
-    (void)state_file_save(n->agent->files, &file, &b, NULL);
-    key_wipe(b.p, b.cap);
-    buf_done(&b);
+    (void)state_file_save(n->agent->files, &file, &b.buf, NULL);
+    secret_done(&b);
 }
 
 /* ---- the zone's configuration ---- */
@@ -188,22 +187,21 @@ static void config_done(struct zone_config *w)
 static bool read_keys(const struct node *list, struct keyring *out)
 {
     bool good = true;
-    struct buf b;
+    struct secret b;
 
-    buf_init(&b, AEAD_KEY_MAX);
+    secret_init(&b, AEAD_KEY_MAX);
     for (const struct node *k = list ? list->first : NULL;
          k && good && out->count < KEYRING_KEYS_MAX; k = k->next) {
         struct aead_key *key = &out->keys[out->count++];
 
-        buf_clear(&b);
-        good = base64_decode(k->text, &b) && aead_is_key_size(b.n);
+        buf_clear(&b.buf);
+        good = base64_decode(k->text, &b.buf) && aead_is_key_size(b.buf.n);
         if (good) {
-            memcpy(key->bytes, b.p, b.n);
-            key->size = (uint8_t)b.n;
+            memcpy(key->bytes, b.buf.p, b.buf.n);
+            key->size = (uint8_t)b.buf.n;
         }
     }
-    key_wipe(b.p, b.cap);
-    buf_done(&b);
+    secret_done(&b);
     return good && out->count > 0;
 }
 

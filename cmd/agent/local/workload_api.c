@@ -8,10 +8,10 @@
 #include "mesh/base/hash.h"
 #include "mesh/base/list.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/secret.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "mesh/snapshot/snapshot.h"
-#include "pki/cacerts.h"
 #include "pki/jwt.h"
 #include "proxy/rpc/grpc_server.h"
 #include "proxy/rpc/serve.h"
@@ -145,22 +145,22 @@ static int answer(struct call *c, const struct local_service *s, struct str requ
 {
     const struct workload_facts facts = facts_of(c->grpc->owner, s);
     uint8_t digest[HASH_BYTES];
-    struct buf response;
+    struct secret response;
     struct arena a;
     int rc;
 
     arena_init(&a);
-    buf_init(&response, RESPONSE_BYTES);
-    rc = c->method->answer(&facts, request, &a, &response, err);
-    if (rc == 0 && response.failed)
+    secret_init(&response, RESPONSE_BYTES);
+    rc = c->method->answer(&facts, request, &a, &response.buf, err);
+    if (rc == 0 && response.buf.failed)
         rc = err_set(err, ERR_LIMIT, "the response has more than %u bytes", RESPONSE_BYTES);
-    hash_sha256(buf_str(&response), digest);
+    hash_sha256(secret_str(&response), digest);
     if (rc == 0 && !(c->is_answered && hash_eq(digest, c->sent))) {
-        grpc_call_send(c->grpc, buf_str(&response));
+        grpc_call_send(c->grpc, secret_str(&response));
         memcpy(c->sent, digest, sizeof(digest));
         c->is_answered = true;
     }
-    cacerts_wipe(&response);
+    secret_done(&response);
     arena_done(&a);
     return rc;
 }

@@ -1,10 +1,10 @@
 #include "cmd/agent/local/workload_methods.h"
 
+#include "mesh/base/secret.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/format/protobuf.h"
 #include "mesh/snapshot/tls_rules.h"
-#include "pki/cacerts.h"
 #include "pki/cert.h"
 #include "pki/creds.h"
 #include "pki/jwk.h"
@@ -118,24 +118,24 @@ static int fetch_x509_svid(const struct workload_facts *f, struct str request, s
                            struct buf *out, struct err *err)
 {
     size_t svid, chain;
-    struct buf key;
+    struct secret key;
     int rc;
 
     (void)request;
     if (!f->creds || f->service->lacks_rules || f->now_ms >= creds_not_after_ms(f->creds))
         return refuse_early(f, err);
-    buf_init(&key, KEY_LOCK_PEM_MAX);
+    secret_init(&key, KEY_LOCK_PEM_MAX);
     rc = key_pkcs8(creds_key(f->creds, 0), &key, err);
     svid = protobuf_begin(out, X509_RESPONSE_SVIDS);
     protobuf_text(out, X509_ID, creds_uri(f->creds));
     chain = protobuf_begin(out, X509_CHAIN);
     add_certificates(creds_chain(f->creds, 0), out);
     protobuf_end(out, chain);
-    protobuf_bytes(out, X509_KEY, buf_str(&key));
+    protobuf_bytes(out, X509_KEY, secret_str(&key));
     write_roots(f, f->trust_domain, X509_BUNDLE, out);
     protobuf_end(out, svid);
     write_other_bundles(f, X509_RESPONSE_FEDERATED, a, out);
-    cacerts_wipe(&key);
+    secret_done(&key);
     return rc;
 }
 

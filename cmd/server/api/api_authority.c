@@ -11,11 +11,11 @@
 #include "cmd/server/upkeep/key_holders.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/secret.h"
 #include "mesh/base/text.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/problems.h"
 #include "pki/ca.h"
-#include "pki/cacerts.h"
 #include "pki/key_lock.h"
 #include "store/records/ledger.h"
 
@@ -186,13 +186,13 @@ static void on_stored(void *arg, const struct peer_answer *answer)
 }
 
 /* Store the record, or respond with the error. The record is wiped. */
-static void hand_in(struct pending *p, int rc, struct buf *record, const struct err *err)
+static void hand_in(struct pending *p, int rc, struct secret *record, const struct err *err)
 {
     if (rc)
         fail(p, err);
     else
-        p->call = authority_hand_in(p->c.server, buf_str(record), &p->audit, on_stored, p);
-    cacerts_wipe(record);
+        p->call = authority_hand_in(p->c.server, secret_str(record), &p->audit, on_stored, p);
+    secret_done(record);
 }
 
 static void on_root_key_sought(void *arg, const struct peer_answer *answers, size_t count)
@@ -212,7 +212,7 @@ static void on_root_key_sought(void *arg, const struct peer_answer *answers, siz
 }
 
 /* Like hand_in(), but if the root's key is missing, the error names a server that has it. */
-static void hand_in_or_seek(struct pending *p, int rc, struct buf *record, const struct err *err)
+static void hand_in_or_seek(struct pending *p, int rc, struct secret *record, const struct err *err)
 {
     struct ca_view v;
 
@@ -223,7 +223,7 @@ static void hand_in_or_seek(struct pending *p, int rc, struct buf *record, const
     }
     p->missing = *err;
     p->call = rotation_ask(p->c.api->rotation, on_root_key_sought, p);
-    cacerts_wipe(record);
+    secret_done(record);
 }
 
 struct rotate_request {
@@ -257,11 +257,11 @@ void api_rotate_authority(struct api_call *c)
                   .chain = {.name = "cert-chain.pem"},
                   .roots = {.name = "root-cert.pem"}}};
     struct pending *p = pending_new(c, "authority.rotate");
-    struct buf record;
+    struct secret record;
     struct err err;
     int rc = api_read(c, &r, &err);
 
-    buf_init(&record, CA_RECORD_MAX);
+    secret_init(&record, CA_RECORD_MAX);
     if (!r.given.certificate.text.n)
         r.source.root_key_passphrase = r.given.passphrase;
     if (r.given.certificate.text.n)
@@ -269,18 +269,18 @@ void api_rotate_authority(struct api_call *c)
     else if (rc == 0 && (r.given.key.text.n || r.given.chain.text.n || r.given.roots.text.n))
         rc = err_set(&err, ERR_INVALID, "certificate is missing");
     if (rc == 0)
-        rc = ca_begin(c->server->ca, &r.source, loop_wall_ms(c->server->loop), &record, &err);
+        rc = ca_begin(c->server->ca, &r.source, loop_wall_ms(c->server->loop), &record.buf, &err);
     hand_in_or_seek(p, rc, &record, &err);
 }
 
 static void advance(struct pending *p)
 {
     const struct server_state *s = p->c.server;
-    struct buf record;
+    struct secret record;
     struct err err;
 
-    buf_init(&record, CA_RECORD_MAX);
-    hand_in(p, ca_advance(s->ca, loop_wall_ms(s->loop), &record, &err), &record, &err);
+    secret_init(&record, CA_RECORD_MAX);
+    hand_in(p, ca_advance(s->ca, loop_wall_ms(s->loop), &record.buf, &err), &record, &err);
 }
 
 static void on_readiness(void *arg, const struct peer_answer *answers, size_t count)
@@ -321,12 +321,12 @@ void api_advance_authority(struct api_call *c)
 void api_retreat_authority(struct api_call *c)
 {
     const struct server_state *s = c->server;
-    struct buf record;
+    struct secret record;
     struct err err;
     int rc;
 
-    buf_init(&record, CA_RECORD_MAX);
-    rc = api_read(c, NULL, &err) || ca_retreat(s->ca, loop_wall_ms(s->loop), &record, &err);
+    secret_init(&record, CA_RECORD_MAX);
+    rc = api_read(c, NULL, &err) || ca_retreat(s->ca, loop_wall_ms(s->loop), &record.buf, &err);
     hand_in(pending_new(c, "authority.back"), rc, &record, &err);
 }
 
@@ -334,14 +334,15 @@ void api_request_authority(struct api_call *c)
 {
     const struct server_state *s = c->server;
     struct pending *p = pending_new(c, "authority.request");
-    struct buf pem, record;
+    struct secret record;
+    struct buf pem;
     struct err err;
     int rc;
 
     buf_init(&pem, LIMIT_API_BODY_BYTES);
-    buf_init(&record, CA_RECORD_MAX);
+    secret_init(&record, CA_RECORD_MAX);
     rc = api_read(c, NULL, &err) ||
-         ca_request(s->ca, str_from(s->settings.trust_domain), &pem, &record, &err);
+         ca_request(s->ca, str_from(s->settings.trust_domain), &pem, &record.buf, &err);
     p->member = "request";
     p->text = arena_str(&p->c.arena, buf_str(&pem));
     buf_done(&pem);
@@ -370,18 +371,18 @@ static void on_releases(void *arg, const struct peer_answer *answers, size_t cou
     struct pending *p = arg;
     struct rotation_survey *survey = rotation_survey_new(p->c.api->rotation, answers, count);
     struct str old = rotation_survey_old_server(survey);
-    struct buf record;
+    struct secret record;
     struct err err;
     int rc;
 
     p->call = NULL;
-    buf_init(&record, CA_RECORD_MAX);
+    secret_init(&record, CA_RECORD_MAX);
     if (old.n)
         rc = err_set(&err, ERR_CONFLICT,
                      "the server %.*s has a release that cannot keep the root's key: upgrade it",
                      STR_ARG(old));
     else
-        rc = ca_share_root_key(p->c.server->ca, p->text, p->passphrase, &record, &err);
+        rc = ca_share_root_key(p->c.server->ca, p->text, p->passphrase, &record.buf, &err);
     rotation_survey_free(survey);
     hand_in_or_seek(p, rc, &record, &err);
 }
@@ -414,18 +415,18 @@ static int check_local(const struct api_call *c, struct err *err)
 void api_export_root_key(struct api_call *c)
 {
     struct pending *p = pending_new(c, "authority.export");
-    struct buf pem, record;
+    struct secret pem, record;
     struct err err;
     int rc;
 
-    buf_init(&pem, KEY_LOCK_PEM_MAX);
-    buf_init(&record, CA_RECORD_MAX);
+    secret_init(&pem, KEY_LOCK_PEM_MAX);
+    secret_init(&record, CA_RECORD_MAX);
     rc = api_read(c, NULL, &err) || check_local(c, &err) ||
          ca_export_root_key(c->server->ca, &pem, &err);
-    buf_add(&record, ca_record(c->server->ca));
+    buf_add(&record.buf, ca_record(c->server->ca));
     p->member = "key";
-    p->text = arena_str(&p->c.arena, buf_str(&pem));
-    cacerts_wipe(&pem);
+    p->text = arena_str(&p->c.arena, secret_str(&pem));
+    secret_done(&pem);
     hand_in_or_seek(p, rc, &record, &err);
 }
 
@@ -434,13 +435,13 @@ void api_unshare_root_key(struct api_call *c)
     const struct server_state *s = c->server;
     struct pending *p = pending_new(c, "authority.offline");
     struct key_request r = {0};
-    struct buf record;
+    struct secret record;
     struct err err;
     int rc;
 
-    buf_init(&record, CA_RECORD_MAX);
+    secret_init(&record, CA_RECORD_MAX);
     rc = api_read(c, &r, &err) ||
-         ca_unshare_root_key(s->ca, r.key, loop_wall_ms(s->loop), &record, &err);
+         ca_unshare_root_key(s->ca, r.key, loop_wall_ms(s->loop), &record.buf, &err);
     p->removes_key_file = true;
     hand_in(p, rc, &record, &err);
 }

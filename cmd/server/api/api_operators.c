@@ -8,6 +8,7 @@
 #include "cmd/server/hosts/enrol.h"
 #include "cmd/server/provider/login.h"
 #include "mesh/base/limits.h"
+#include "mesh/base/secret.h"
 #include "mesh/base/text.h"
 #include "mesh/schema/identity.h"
 #include "pki/ca.h"
@@ -163,25 +164,23 @@ static int store(struct server_state *s, const struct operator_row *row, struct 
 int api_issue_operator(struct server_state *s, struct serve_request *r, struct operator_row *row,
                        struct ledger_audit *audit, struct arena *a, struct err *err)
 {
-    struct buf token, body;
+    struct secret token, body;
     int rc;
 
-    buf_init(&token, TOKEN_MAX);
-    buf_init(&body, LIMIT_API_BODY_BYTES);
-    rc = mint(s, row, a, &token, err) || store(s, row, audit, a, err) ? -1 : 0;
+    secret_init(&token, TOKEN_MAX);
+    secret_init(&body, LIMIT_API_BODY_BYTES);
+    rc = mint(s, row, a, &token.buf, err) || store(s, row, audit, a, err) ? -1 : 0;
     if (rc == 0) {
-        struct json_writer w = json_writer(&body);
+        struct json_writer w = json_writer(&body.buf);
 
         json_object(&w, NULL);
         write_members(&w, row);
-        json_str(&w, "token", buf_str(&token));
+        json_str(&w, "token", secret_str(&token));
         json_end(&w);
-        reply_json(r, 201, &body);
+        reply_json(r, 201, &body.buf);
     }
-    key_wipe(token.p, token.cap);
-    key_wipe(body.p, body.cap);
-    buf_done(&token);
-    buf_done(&body);
+    secret_done(&token);
+    secret_done(&body);
     return rc;
 }
 

@@ -2,6 +2,7 @@
 #include "cmd/server/api/api_operators.h"
 #include "cmd/server/api/api_page.h"
 #include "cmd/server/hosts/enrol.h"
+#include "mesh/base/secret.h"
 #include "pki/key.h"
 #include "store/records/ledger.h"
 #include "store/records/operator_rows.h"
@@ -38,26 +39,26 @@ void api_create_token(struct api_call *c)
 {
     struct enrol_token want = {.uses = 1, .ttl_ms = TTL_MS_DEFAULT};
     struct ledger_audit audit;
-    struct buf join, id;
+    struct secret join;
+    struct buf id;
     struct err err;
 
-    buf_init(&join, 4096);
+    secret_init(&join, 4096);
     buf_init(&id, 64);
     role_audit(c->server, api_defer(c), "token.create", &c->arena, &audit);
-    if (create_token(c, &want, &audit, &join, &id, &err)) {
+    if (create_token(c, &want, &audit, &join.buf, &id, &err)) {
         reply_err(c->r, &err);
     } else {
         struct json_writer *w = api_begin(c);
 
         json_str(w, "id", buf_str(&id));
-        json_str(w, "token", buf_str(&join));
+        json_str(w, "token", secret_str(&join));
         json_int(w, "uses", want.uses);
         json_time(w, "expires", audit.now_ms + want.ttl_ms);
         api_end(c, 201);
     }
-    key_wipe(join.p, join.cap);
     key_wipe(c->out.p, c->out.cap);
-    buf_done(&join);
+    secret_done(&join);
     buf_done(&id);
 }
 

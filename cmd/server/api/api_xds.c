@@ -3,6 +3,7 @@
 #include "cmd/server/api/api.h"
 #include "cmd/server/envoy/envoy_parts.h"
 #include "mesh/base/limits.h"
+#include "mesh/base/secret.h"
 #include "mesh/base/text.h"
 #include "mesh/format/json.h"
 #include "pki/key.h"
@@ -72,23 +73,22 @@ static void answer_poll(struct api_call *c, struct envoy *e, enum xds_type type,
     const struct node *error = field(request, STR("error_detail"), STR("errorDetail"));
     struct str what, version;
     struct map chosen;
-    struct buf out;
+    struct secret out;
     bool has_it;
 
     map_init(&chosen);
-    buf_init(&out, LIMIT_APPLY_BYTES);
+    secret_init(&out, LIMIT_APPLY_BYTES);
     what = choose(&c->arena, &e->config.resources[type], type,
                   field(request, STR("resource_names"), STR("resourceNames")), &chosen);
-    version = write_response(&c->arena, type, &chosen, &out);
+    version = write_response(&c->arena, type, &chosen, &out.buf);
     has_it = has && str_eq(has->text, version);
     if (what.n)
         envoy_confirm(e, what, has_it, error ? node_text(error, "message") : STR_NONE);
     if (has_it)
         serve_answer(c->r, 304, NULL, STR_NONE);
     else
-        reply_json(c->r, 200, &out);
-    key_wipe(out.p, out.cap);
-    buf_done(&out);
+        reply_json(c->r, 200, &out.buf);
+    secret_done(&out);
     map_done(&chosen);
 }
 

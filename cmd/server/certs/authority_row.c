@@ -2,10 +2,10 @@
 
 #include "cmd/server/certs/jwt_signer.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/secret.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "pki/ca.h"
-#include "pki/cacerts.h"
 #include "store/store.h"
 
 #define KEPT_DIR SERVER_CA ".before-3" /* the files of store format 2 */
@@ -58,20 +58,20 @@ static int migrate(struct store *s, const char *state_dir, struct arena *a, stru
     const char *dir = server_path(a, state_dir, SERVER_CA),
                *kept = server_path(a, state_dir, KEPT_DIR);
     struct ca *ca = NULL;
-    struct buf record;
+    struct secret record;
     int rc;
 
     if (!ca_can_import(dir))
         return 0;
-    buf_init(&record, CA_RECORD_MAX);
-    rc = key_row_read(&ca_row, s, &record, err);
-    if (rc == 0 && record.n == 0) {
-        if (ca_import(dir, &record, err) == 0)
-            ca = ca_look(dir, buf_str(&record), STR_NONE, err);
-        rc = ca ? authority_row_write(s, STR_NONE, buf_str(&record), NULL, err) : -1;
+    secret_init(&record, CA_RECORD_MAX);
+    rc = key_row_read(&ca_row, s, &record.buf, err);
+    if (rc == 0 && record.buf.n == 0) {
+        if (ca_import(dir, &record.buf, err) == 0)
+            ca = ca_look(dir, secret_str(&record), STR_NONE, err);
+        rc = ca ? authority_row_write(s, STR_NONE, secret_str(&record), NULL, err) : -1;
     }
     ca_close(ca);
-    cacerts_wipe(&record);
+    secret_done(&record);
     if (rc || ca_import_finish(dir, kept, err))
         return err_wrap(err, "moving %s to the database", dir);
     log_info("the certificate authority is in the database; its former files are in %s", kept);
@@ -81,17 +81,17 @@ static int migrate(struct store *s, const char *state_dir, struct arena *a, stru
 static int protect_rows(struct store *s, const char *state_dir, struct str from, struct str to,
                         size_t *changed, struct arena *a, struct err *err)
 {
-    struct buf authority, jwts;
+    struct secret authority, jwts;
     int rc;
 
-    buf_init(&authority, CA_RECORD_MAX);
-    buf_init(&jwts, JWT_KEYS_RECORD_MAX);
-    rc = authority_row_read(s, server_path(a, state_dir, SERVER_CA), &authority, err) ||
-         key_row_read(&jwt_keys_row, s, &jwts, err) ||
-         key_row_protect(&jwt_keys_row, s, state_dir, buf_str(&jwts), from, to, changed, err) ||
-         key_row_protect(&ca_row, s, state_dir, buf_str(&authority), from, to, changed, err);
-    cacerts_wipe(&authority);
-    cacerts_wipe(&jwts);
+    secret_init(&authority, CA_RECORD_MAX);
+    secret_init(&jwts, JWT_KEYS_RECORD_MAX);
+    rc = authority_row_read(s, server_path(a, state_dir, SERVER_CA), &authority.buf, err) ||
+         key_row_read(&jwt_keys_row, s, &jwts.buf, err) ||
+         key_row_protect(&jwt_keys_row, s, state_dir, secret_str(&jwts), from, to, changed, err) ||
+         key_row_protect(&ca_row, s, state_dir, secret_str(&authority), from, to, changed, err);
+    secret_done(&authority);
+    secret_done(&jwts);
     return rc ? -1 : 0;
 }
 
@@ -117,18 +117,18 @@ struct ca *authority_row_open(struct store *s, const char *state_dir, struct str
     struct ca *ca = NULL;
     const char *dir;
     struct arena a;
-    struct buf row;
+    struct secret row;
 
     arena_init(&a);
-    buf_init(&row, CA_RECORD_MAX);
+    secret_init(&row, CA_RECORD_MAX);
     dir = server_path(&a, state_dir, SERVER_CA);
-    if (migrate(s, state_dir, &a, err) == 0 && authority_row_read(s, dir, &row, err) == 0) {
-        struct str record = buf_str(&row);
+    if (migrate(s, state_dir, &a, err) == 0 && authority_row_read(s, dir, &row.buf, err) == 0) {
+        struct str record = secret_str(&row);
 
         if (key_row_latest(&ca_row, state_dir, &a, &record, err) == 0)
             ca = ca_open(dir, record, passphrase, err);
     }
-    cacerts_wipe(&row);
+    secret_done(&row);
     arena_done(&a);
     return ca;
 }

@@ -15,7 +15,7 @@ struct ledger_audit;
 #define AUTHORITY_ROW "/ca"
 
 /* Append the record: that of the row or, if there is none or `s` is NULL, that of a folder of store
- * format 1 or 2. Initialize `record` with CA_RECORD_MAX, and end it with cacerts_wipe. */
+ * format 1 or 2. `record` is the buf of a secret of CA_RECORD_MAX bytes. */
 int authority_row_read(struct store *s, const char *ca_dir, struct buf *record,
                        struct err *err) MUST_USE;
 /* ERR_CONFLICT if the row is not `before`, which is empty for a new one. `audit` may be NULL. */

@@ -4,11 +4,11 @@
 
 #include "cmd/server/session/session.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/secret.h"
 #include "mesh/os/log.h"
 #include "mesh/os/offload.h"
 #include "mesh/os/problems.h"
 #include "pki/ca.h"
-#include "pki/cacerts.h"
 #include "pki/key_lock.h"
 #include "pki/service_jwt.h"
 #include "store/records/ledger.h"
@@ -51,7 +51,7 @@ struct jwt_change {
 /* What the thread of a change works on. */
 struct job_data {
     jwt_keys_change_fn *change;
-    struct buf before, passphrase, record;
+    struct secret before, passphrase, record;
     int64_t now_ms;
     struct err err;
     int rc;
@@ -147,20 +147,20 @@ static void load(void *arg, struct str record)
 static int load_latest(struct jwt_signer *j, struct err *err)
 {
     const struct server_state *s = j->server;
-    struct buf stored;
+    struct secret stored;
     struct str record;
     struct arena a;
     int rc;
 
     arena_init(&a);
-    buf_init(&stored, JWT_KEYS_RECORD_MAX);
-    rc = key_row_read(&jwt_keys_row, s->store, &stored, err);
-    record = buf_str(&stored);
+    secret_init(&stored, JWT_KEYS_RECORD_MAX);
+    rc = key_row_read(&jwt_keys_row, s->store, &stored.buf, err);
+    record = secret_str(&stored);
     if (rc == 0)
         rc = key_row_latest(&jwt_keys_row, s->settings.state_dir, &a, &record, err);
     if (rc == 0)
         load(j, record);
-    cacerts_wipe(&stored);
+    secret_done(&stored);
     arena_done(&a);
     return rc;
 }
@@ -174,9 +174,9 @@ static void make_record(void *data)
     struct arena a;
 
     arena_init(&a);
-    d->rc = jwt_keys_decode(buf_str(&d->before), &a, &keys, &d->err);
+    d->rc = jwt_keys_decode(secret_str(&d->before), &a, &keys, &d->err);
     if (d->rc == 0)
-        d->rc = d->change(&keys, buf_str(&d->passphrase), d->now_ms, &d->record, &d->err);
+        d->rc = d->change(&keys, secret_str(&d->passphrase), d->now_ms, &d->record.buf, &d->err);
     jwt_keys_wipe(&keys);
     arena_done(&a);
 }
@@ -185,9 +185,9 @@ static void release_job(void *data)
 {
     struct job_data *d = data;
 
-    cacerts_wipe(&d->before);
-    cacerts_wipe(&d->passphrase);
-    cacerts_wipe(&d->record);
+    secret_done(&d->before);
+    secret_done(&d->passphrase);
+    secret_done(&d->record);
     mem_free(d);
 }
 
@@ -229,8 +229,8 @@ static void on_made(void *owner, void *data, const struct err *failure)
     else if (d->rc)
         finish(c, &d->err);
     else
-        c->call = key_row_hand_in(&jwt_keys_row, c->signer->server, buf_str(&d->before),
-                                  buf_str(&d->record), &c->audit, on_stored, c);
+        c->call = key_row_hand_in(&jwt_keys_row, c->signer->server, secret_str(&d->before),
+                                  secret_str(&d->record), &c->audit, on_stored, c);
 }
 
 static struct offload *start_job(struct jwt_change *c, jwt_keys_change_fn *change)
@@ -244,11 +244,11 @@ static struct offload *start_job(struct jwt_change *c, jwt_keys_change_fn *chang
 
     d->change = change;
     d->now_ms = loop_wall_ms(s->loop);
-    buf_init(&d->before, JWT_KEYS_RECORD_MAX);
-    buf_init(&d->passphrase, CA_PASSPHRASE_MAX);
-    buf_init(&d->record, JWT_KEYS_RECORD_MAX);
-    buf_add(&d->before, c->signer->record);
-    buf_add(&d->passphrase, ca_passphrase(s->ca));
+    secret_init(&d->before, JWT_KEYS_RECORD_MAX);
+    secret_init(&d->passphrase, CA_PASSPHRASE_MAX);
+    secret_init(&d->record, JWT_KEYS_RECORD_MAX);
+    buf_add(&d->before.buf, c->signer->record);
+    buf_add(&d->passphrase.buf, ca_passphrase(s->ca));
     return offload_start(s->loop, &job, 0, on_made, c);
 }
 
@@ -415,17 +415,17 @@ static bool supersedes(struct str old, struct str own, bool has_same_passphrase)
 int jwt_keys_carry_over(struct store *s, struct store *old, bool has_same_passphrase,
                         struct err *err)
 {
-    struct buf own, theirs;
+    struct secret theirs, own;
     struct err lost;
     int rc;
 
-    buf_init(&own, JWT_KEYS_RECORD_MAX);
-    buf_init(&theirs, JWT_KEYS_RECORD_MAX);
-    rc = key_row_read(&jwt_keys_row, s, &own, err);
-    if (rc == 0 && key_row_read(&jwt_keys_row, old, &theirs, &lost) == 0 &&
-        supersedes(buf_str(&theirs), buf_str(&own), has_same_passphrase))
-        rc = key_row_write(&jwt_keys_row, s, buf_str(&own), buf_str(&theirs), NULL, err);
-    cacerts_wipe(&own);
-    cacerts_wipe(&theirs);
+    secret_init(&own, JWT_KEYS_RECORD_MAX);
+    secret_init(&theirs, JWT_KEYS_RECORD_MAX);
+    rc = key_row_read(&jwt_keys_row, s, &own.buf, err);
+    if (rc == 0 && key_row_read(&jwt_keys_row, old, &theirs.buf, &lost) == 0 &&
+        supersedes(secret_str(&theirs), secret_str(&own), has_same_passphrase))
+        rc = key_row_write(&jwt_keys_row, s, secret_str(&own), secret_str(&theirs), NULL, err);
+    secret_done(&own);
+    secret_done(&theirs);
     return rc;
 }

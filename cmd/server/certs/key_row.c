@@ -3,12 +3,12 @@
 #include <unistd.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/base/secret.h"
 #include "mesh/base/text.h"
 #include "mesh/format/json.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
 #include "pki/ca.h"
-#include "pki/cacerts.h"
 #include "store/records/ledger.h"
 #include "store/records/row.h"
 
@@ -109,16 +109,16 @@ static int read_waiting(const struct key_row *row, const char *state_dir, struct
     const char *path = server_path(a, state_dir, row->waiting_file);
     struct node *proposal;
     struct err damaged;
-    struct buf b;
+    struct secret b;
     int rc;
 
     *text = STR_NONE;
     if (file_is_absent(path))
         return 0;
-    buf_init(&b, PROPOSAL_BYTES);
-    rc = file_read(path, &b, err);
+    secret_init(&b, PROPOSAL_BYTES);
+    rc = file_read(path, &b.buf, err);
     if (rc == 0) {
-        *text = arena_str(a, buf_str(&b));
+        *text = arena_str(a, secret_str(&b));
         if (json_read(*text, a, &proposal, &damaged) == 0 && replaces(proposal, *value)) {
             *value = node_text(proposal, "record");
         } else {
@@ -126,7 +126,7 @@ static int read_waiting(const struct key_row *row, const char *state_dir, struct
             (void)unlink(path);
         }
     }
-    cacerts_wipe(&b);
+    secret_done(&b);
     return rc;
 }
 
@@ -135,13 +135,13 @@ static int write_waiting(const struct key_row *row, const char *state_dir, struc
 {
     const struct ledger_audit audit = {
         .actor = STR("server"), .source = STR("local"), .action = STR("authority.passphrase")};
-    struct buf b;
+    struct secret b;
     int rc;
 
-    buf_init(&b, PROPOSAL_BYTES);
-    write_proposal(stored, value, &audit, &b);
-    rc = file_write(server_path(a, state_dir, row->waiting_file), buf_str(&b), 0600, err);
-    cacerts_wipe(&b);
+    secret_init(&b, PROPOSAL_BYTES);
+    write_proposal(stored, value, &audit, &b.buf);
+    rc = file_write(server_path(a, state_dir, row->waiting_file), secret_str(&b), 0600, err);
+    secret_done(&b);
     return rc;
 }
 
@@ -159,23 +159,23 @@ int key_row_protect(const struct key_row *row, struct store *s, const char *stat
 {
     struct str latest = stored;
     size_t count = 0;
-    struct buf value;
+    struct secret value;
     struct arena a;
     int rc;
 
     arena_init(&a);
-    buf_init(&value, VALUE_BYTES);
+    secret_init(&value, VALUE_BYTES);
     rc = key_row_latest(row, state_dir, &a, &latest, err);
     if (rc == 0)
-        rc = row->protect(latest, from, to, &value, &count, err);
+        rc = row->protect(latest, from, to, &value.buf, &count, err);
     if (rc == 0 && count && store_is_shared(s))
-        rc = write_waiting(row, state_dir, stored, buf_str(&value), &a, err);
+        rc = write_waiting(row, state_dir, stored, secret_str(&value), &a, err);
     else if (rc == 0 && count) /* the store's log has the keys as they were */
-        rc = key_row_write(row, s, stored, buf_str(&value), NULL, err)
+        rc = key_row_write(row, s, stored, secret_str(&value), NULL, err)
                  ? -1
                  : store_compact(s, store_seq(s), err);
     *changed += count;
-    cacerts_wipe(&value);
+    secret_done(&value);
     arena_done(&a);
     return rc;
 }
@@ -187,15 +187,15 @@ static void store_proposal(struct peer_request *r)
     const struct key_row_follower *f = r->owner;
     struct server_state *s = f->server;
     struct node *proposal;
-    struct buf stored;
+    struct secret stored;
     struct arena a;
     struct err err;
     int rc = -1;
 
     arena_init(&a);
-    buf_init(&stored, VALUE_BYTES);
+    secret_init(&stored, VALUE_BYTES);
     if (json_read(r->body, &a, &proposal, &err) == 0 &&
-        key_row_read(f->row, s->store, &stored, &err) == 0) {
+        key_row_read(f->row, s->store, &stored.buf, &err) == 0) {
         const struct ledger_audit audit = {.now_ms = loop_wall_ms(s->loop),
                                            .actor = node_text(proposal, "actor"),
                                            .job = node_text(proposal, "job"),
@@ -203,16 +203,16 @@ static void store_proposal(struct peer_request *r)
                                            .action = node_text(proposal, "action"),
                                            .object = str_from(f->row->object)};
 
-        rc = replaces(proposal, buf_str(&stored))
-                 ? key_row_write(f->row, s->store, buf_str(&stored), node_text(proposal, "record"),
-                                 &audit, &err)
+        rc = replaces(proposal, secret_str(&stored))
+                 ? key_row_write(f->row, s->store, secret_str(&stored),
+                                 node_text(proposal, "record"), &audit, &err)
                  : refuse_outdated(f->row, &err);
     }
     if (rc)
         peer_refuse(r, &err);
     else
         peer_answer(r, STR_NONE);
-    cacerts_wipe(&stored);
+    secret_done(&stored);
     arena_done(&a);
 }
 
@@ -229,12 +229,12 @@ struct peer_call *key_row_hand_in(const struct key_row *row, struct server_state
                                   const struct ledger_audit *audit, peer_done_fn *done, void *arg)
 {
     struct peer_call *call;
-    struct buf b;
+    struct secret b;
 
-    buf_init(&b, PROPOSAL_BYTES);
-    write_proposal(before, value, audit, &b);
-    call = propose(row, s, buf_str(&b), done, arg);
-    cacerts_wipe(&b);
+    secret_init(&b, PROPOSAL_BYTES);
+    write_proposal(before, value, audit, &b.buf);
+    call = propose(row, s, secret_str(&b), done, arg);
+    secret_done(&b);
     return call;
 }
 
@@ -257,7 +257,7 @@ static void catch_up(struct task *t, unsigned notes)
     struct key_row_follower *f = CONTAINER(t, struct key_row_follower, task);
     struct server_state *s = f->server;
     struct str proposal = STR_NONE;
-    struct buf stored;
+    struct secret stored;
     struct arena a;
     struct err err;
 
@@ -270,14 +270,14 @@ static void catch_up(struct task *t, unsigned notes)
         f->replaced_seq = 0;
     }
     arena_init(&a);
-    buf_init(&stored, VALUE_BYTES);
-    if (key_row_read(f->row, s->store, &stored, &err) ||
+    secret_init(&stored, VALUE_BYTES);
+    if (key_row_read(f->row, s->store, &stored.buf, &err) ||
         read_waiting(f->row, s->settings.state_dir, &a, &proposal,
-                     &(struct str){stored.p, stored.n}, &err))
+                     &(struct str){stored.buf.p, stored.buf.n}, &err))
         timer_in(&f->timer, RETRY_MS);
     if (proposal.n && !f->call)
         f->call = propose(f->row, s, proposal, on_proposed, f);
-    cacerts_wipe(&stored);
+    secret_done(&stored);
     arena_done(&a);
 }
 

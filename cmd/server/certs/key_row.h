@@ -27,7 +27,7 @@ struct key_row {
                    size_t *changed, struct err *err);
 };
 
-/* Append the value, if there is one. End `value` with cacerts_wipe. */
+/* Append the value, if there is one. `value` is the buf of a secret. */
 int key_row_read(const struct key_row *row, struct store *s, struct buf *value,
                  struct err *err) MUST_USE;
 /* `before` is empty for a new row. `audit` may be NULL. */

@@ -9,6 +9,7 @@
 #include "cmd/server/session/session.h"
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/secret.h"
 #include "mesh/base/text.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/format/json.h"
@@ -17,7 +18,6 @@
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "pki/ca.h"
-#include "pki/cacerts.h"
 #include "pki/creds.h"
 #include "pki/lifetime.h"
 #include "store/records/ledger.h"
@@ -438,19 +438,19 @@ static void on_authority_changed(void *arg)
 static void advance(struct rotation *r)
 {
     struct server_state *s = r->server;
-    struct buf record;
+    struct secret record;
     struct err err;
 
-    buf_init(&record, CA_RECORD_MAX);
-    if (ca_advance(s->ca, loop_wall_ms(s->loop), &record, &err) ||
-        authority_row_write(s->store, ca_record(s->ca), buf_str(&record), NULL, &err)) {
+    secret_init(&record, CA_RECORD_MAX);
+    if (ca_advance(s->ca, loop_wall_ms(s->loop), &record.buf, &err) ||
+        authority_row_write(s->store, ca_record(s->ca), secret_str(&record), NULL, &err)) {
         log_error("the rotation of the authority stays in its stage, trying again: %s", err.text);
         problem_raise(&r->problem, PROBLEM_ROTATION_STUCK,
                       "the rotation of the authority stays in its stage: %s; check the disk of the "
                       "server, and weft ca status",
                       err.text);
     }
-    cacerts_wipe(&record);
+    secret_done(&record);
 }
 
 /* Two checks must succeed, so that an agent's workers have what the agent has reported. */

@@ -17,6 +17,7 @@
 #include "cmd/server/state/request.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/secret.h"
 #include "mesh/base/text.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
@@ -161,26 +162,25 @@ static int answer_host(struct server_state *s, struct serve_request *r, const st
                        const struct key_pub *key, struct str key_text, struct arena *a, struct err *err)
 {
     struct ledger_certificate row;
-    struct buf uri, pem, body;
+    struct secret body;
+    struct buf uri, pem;
     int rc = -1;
 
     buf_init(&uri, 4096);
     buf_init(&pem, LIMIT_API_BODY_BYTES);
-    buf_init(&body, LIMIT_API_BODY_BYTES);
+    secret_init(&body, LIMIT_API_BODY_BYTES);
     identity_host(&uri, str_from(s->settings.trust_domain), h->id);
     if (sign_key(s, key, buf_str(&uri), h->id, &pem, a, &row, err) == 0 &&
         remember(s, &row, 1, err) == 0) {
         if (s->host_hooks.on_certified)
             s->host_hooks.on_certified(s->host_hooks.arg, h->id, row.not_after_ms);
-        write_host(s, h, buf_str(&pem), key_text, &body);
-        reply_json(r, 200, &body);
+        write_host(s, h, buf_str(&pem), key_text, &body.buf);
+        reply_json(r, 200, &body.buf);
         rc = 0;
     }
-    if (key_text.n)
-        key_wipe(body.p, body.cap);
     buf_done(&uri);
     buf_done(&pem);
-    buf_done(&body);
+    secret_done(&body);
     return rc;
 }
 
@@ -401,14 +401,15 @@ static int spend_own_token(struct server_state *s, const struct enrol_token *lim
                            struct arena *a, struct registry_host *host, struct err *err)
 {
     uint8_t hash[HASH_BYTES];
-    struct buf join, id, hex;
+    struct secret join;
+    struct buf id, hex;
     struct token token;
     int rc;
 
-    buf_init(&join, TOKEN_MAX + 1);
+    secret_init(&join, TOKEN_MAX + 1);
     buf_init(&id, TOKEN_ID_MAX + 1);
     buf_init(&hex, 2 * HASH_BYTES + 1);
-    rc = enrol_token_create(s, limits, audit, &join, &id, err) || token_parse(buf_str(&join), &token, err) ? -1 : 0;
+    rc = enrol_token_create(s, limits, audit, &join.buf, &id, err) || token_parse(secret_str(&join), &token, err) ? -1 : 0;
     if (rc == 0) {
         token_hash(token.secret, hash);
         key_wipe(&token, sizeof(token));
@@ -417,8 +418,7 @@ static int spend_own_token(struct server_state *s, const struct enrol_token *lim
         want->secret_hash = buf_str(&hex);
         rc = ledger_spend_token(s->store, want, audit, a, host, NULL, err);
     }
-    key_wipe(join.p, join.cap);
-    buf_done(&join);
+    secret_done(&join);
     buf_done(&id);
     buf_done(&hex);
     return rc;

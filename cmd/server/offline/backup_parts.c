@@ -8,6 +8,7 @@
 #include "cmd/server/storage/storage.h"
 #include "mesh/base/clock.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/secret.h"
 #include "mesh/base/text.h"
 #include "mesh/os/file.h"
 #include "mesh/os/owner.h"
@@ -48,17 +49,16 @@ const struct store_file *backup_find_file(const struct backup_files *f, const ch
 int backup_add_file(struct backup_files *f, const char *path, struct str name, struct arena *a,
                     struct err *err)
 {
-    struct buf b;
+    struct secret b;
     int rc;
 
     if (f->count == COUNT(f->list))
         return err_set(err, ERR_LIMIT, "%s: more than %u files", path, FILES_MAX);
-    buf_init(&b, FILE_BYTES);
-    rc = file_read_input(path, &b, err);
+    secret_init(&b, FILE_BYTES);
+    rc = file_read_input(path, &b.buf, err);
     if (rc == 0)
-        f->list[f->count++] = (struct store_file){name, arena_str(a, buf_str(&b))};
-    key_wipe(b.p, b.cap);
-    buf_done(&b);
+        f->list[f->count++] = (struct store_file){name, arena_str(a, secret_str(&b))};
+    secret_done(&b);
     return rc;
 }
 

@@ -8,10 +8,10 @@
 #include "cmd/server/certs/jwt_signer.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/clock.h"
+#include "mesh/base/secret.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
 #include "pki/ca.h"
-#include "pki/cacerts.h"
 #include "store/records/row.h"
 #include "store/store.h"
 
@@ -42,19 +42,19 @@ static int keep_authority(struct store *s, struct store *old, const char *ca_dir
                           struct err *err)
 {
     struct store_txn t;
-    struct buf record;
+    struct secret record;
     struct err lost;
     int rc = 0;
 
-    buf_init(&record, CA_RECORD_MAX);
+    secret_init(&record, CA_RECORD_MAX);
     store_txn_init(&t);
-    *is_kept = authority_row_read(old, ca_dir, &record, &lost) == 0;
+    *is_kept = authority_row_read(old, ca_dir, &record.buf, &lost) == 0;
     if (*is_kept) {
-        store_txn_put(&t, STR(AUTHORITY_ROW), buf_str(&record));
+        store_txn_put(&t, STR(AUTHORITY_ROW), secret_str(&record));
         rc = row_commit(s, &t, "", err);
     }
     store_txn_done(&t);
-    cacerts_wipe(&record);
+    secret_done(&record);
     return rc;
 }
 
@@ -71,18 +71,18 @@ static void read_root(struct store *old, const char *ca_dir, struct cert_info *o
 {
     struct ca *ca = NULL;
     struct ca_view view;
-    struct buf record;
+    struct secret record;
     struct err lost;
 
-    buf_init(&record, CA_RECORD_MAX);
-    if (authority_row_read(old, ca_dir, &record, &lost) == 0)
-        ca = ca_look(ca_dir, buf_str(&record), STR_NONE, &lost);
+    secret_init(&record, CA_RECORD_MAX);
+    if (authority_row_read(old, ca_dir, &record.buf, &lost) == 0)
+        ca = ca_look(ca_dir, secret_str(&record), STR_NONE, &lost);
     if (ca) {
         ca_view(ca, &view);
         *out = view.current->root;
     }
     ca_close(ca);
-    cacerts_wipe(&record);
+    secret_done(&record);
 }
 
 /* Equal records of the authority show that the passphrase is the same. */

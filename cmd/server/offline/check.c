@@ -9,9 +9,9 @@
 #include "cmd/server/offline/passphrase.h"
 #include "cmd/server/state/settings.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/secret.h"
 #include "mesh/base/text.h"
 #include "pki/ca.h"
-#include "pki/cacerts.h"
 #include "store/records/check.h"
 #include "store/records/ledger.h"
 #include "store/records/revision.h"
@@ -64,19 +64,20 @@ static bool check_rows(struct json_writer *w, struct store *s, struct arena *a)
 static bool check_ca(struct json_writer *w, struct store *s, const char *dir, const struct args *args,
                      const struct server_settings *settings, struct arena *a)
 {
-    struct buf until, passphrase, record;
+    struct secret record, passphrase;
+    struct buf until;
     struct ca_view v = {.stage = CA_STEADY};
     struct err err, ignored;
     struct ca *ca;
     bool good;
 
     buf_init(&until, 64);
-    buf_init(&passphrase, CA_PASSPHRASE_MAX);
+    secret_init(&passphrase, CA_PASSPHRASE_MAX);
     if (passphrase_find(args, settings, &passphrase, &ignored))
-        buf_clear(&passphrase);
-    buf_init(&record, CA_RECORD_MAX);
-    ca = authority_row_read(s, dir, &record, &err) ? NULL : ca_look(dir, buf_str(&record), buf_str(&passphrase), &err);
-    cacerts_wipe(&record);
+        buf_clear(&passphrase.buf);
+    secret_init(&record, CA_RECORD_MAX);
+    ca = authority_row_read(s, dir, &record.buf, &err) ? NULL : ca_look(dir, secret_str(&record), secret_str(&passphrase), &err);
+    secret_done(&record);
     if (ca) {
         ca_view(ca, &v);
         time_format(&until, ca_issuer_not_after_ms(ca), false);
@@ -86,7 +87,7 @@ static bool check_ca(struct json_writer *w, struct store *s, const char *dir, co
                              v.is_locked ? "root and issuer fit, the key is encrypted and was not looked at" : "root, issuer and key fit",
                              STR_ARG(buf_str(&until)))
                     .p);
-    cacerts_wipe(&passphrase);
+    secret_done(&passphrase);
     buf_done(&until);
     ca_close(ca);
     return good;

@@ -31,6 +31,7 @@
 #include "mesh/base/clock.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/secret.h"
 #include "mesh/os/file.h"
 #include "mesh/os/owner.h"
 #include "mesh/os/unix_socket.h"
@@ -332,16 +333,16 @@ int init_claim_folder(const char *state, const char *ini, struct arena *a, struc
 struct own_ca {
     struct cacerts files;
     struct authority_texts texts;
-    struct buf passphrase;
+    struct secret passphrase;
     bool is_given;
 };
 
 static int read_own_ca(const struct args *a, struct server_settings *s, struct own_ca *own, struct err *err)
 {
     const char *dir = args_text(a, "ca", NULL);
-    const struct buf *t = own->files.texts;
+    const struct secret *t = own->files.texts;
 
-    buf_init(&own->passphrase, CA_PASSPHRASE_MAX);
+    secret_init(&own->passphrase, CA_PASSPHRASE_MAX);
     s->ca_passphrase_file = args_text(a, "ca-passphrase-file", NULL);
     if (s->ca_passphrase_file && s->ca_passphrase_file[0] != '/')
         return err_set(err, ERR_INVALID, "--ca-passphrase-file %s: write a whole path, /...: the server reads it at each start", s->ca_passphrase_file);
@@ -352,11 +353,11 @@ static int read_own_ca(const struct args *a, struct server_settings *s, struct o
     if (cacerts_read(dir, &own->files, err))
         return err_wrap(err, "--ca");
     own->is_given = true;
-    own->texts = (struct authority_texts){.certificate = {cacerts_names[CACERTS_CERTIFICATE], buf_str(&t[CACERTS_CERTIFICATE])},
-                                          .key = {cacerts_names[CACERTS_KEY], buf_str(&t[CACERTS_KEY])},
-                                          .chain = {cacerts_names[CACERTS_CHAIN], buf_str(&t[CACERTS_CHAIN])},
-                                          .roots = {cacerts_names[CACERTS_ROOTS], buf_str(&t[CACERTS_ROOTS])},
-                                          .passphrase = buf_str(&own->passphrase)};
+    own->texts = (struct authority_texts){.certificate = {cacerts_names[CACERTS_CERTIFICATE], secret_str(&t[CACERTS_CERTIFICATE])},
+                                          .key = {cacerts_names[CACERTS_KEY], secret_str(&t[CACERTS_KEY])},
+                                          .chain = {cacerts_names[CACERTS_CHAIN], secret_str(&t[CACERTS_CHAIN])},
+                                          .roots = {cacerts_names[CACERTS_ROOTS], secret_str(&t[CACERTS_ROOTS])},
+                                          .passphrase = secret_str(&own->passphrase)};
     return 0;
 }
 
@@ -364,7 +365,7 @@ static void own_ca_done(struct own_ca *own)
 {
     if (own->is_given)
         cacerts_done(&own->files);
-    cacerts_wipe(&own->passphrase);
+    secret_done(&own->passphrase);
 }
 
 /* As the state folder's owner. */
@@ -373,15 +374,15 @@ static int create_state(struct server_state *s, const struct own_ca *own, const 
 {
     const char *state = s->settings.state_dir, *ca = server_path(a, state, SERVER_CA);
     const struct ca_source source = {.trust_domain = str_from(s->settings.trust_domain),
-                                     .passphrase = buf_str(&own->passphrase),
+                                     .passphrase = secret_str(&own->passphrase),
                                      .shares_root_key = true,
                                      .given = own->is_given ? &own->texts : NULL};
-    struct buf record;
+    struct secret record;
 
-    buf_init(&record, CA_RECORD_MAX);
-    if (init_claim_folder(state, ini, a, err) == 0 && ca_create(ca, &source, clock_wall_ms(), &record, err) == 0)
-        s->ca = ca_look(ca, buf_str(&record), STR_NONE, err); /* for the pin of the first token */
-    cacerts_wipe(&record);
+    secret_init(&record, CA_RECORD_MAX);
+    if (init_claim_folder(state, ini, a, err) == 0 && ca_create(ca, &source, clock_wall_ms(), &record.buf, err) == 0)
+        s->ca = ca_look(ca, secret_str(&record), STR_NONE, err); /* for the pin of the first token */
+    secret_done(&record);
     s->store = s->ca ? store_create(server_path(a, state, SERVER_DATABASE), err) : NULL;
     if (s->store && (authority_row_write(s->store, STR_NONE, ca_record(s->ca), NULL, err) || ca_write_folder(s->ca, err) ||
                      ledger_secret_make(s->store, err)))
@@ -495,12 +496,12 @@ int server_init(const struct args *a)
     struct owner owner;
     struct own_ca own = {.is_given = false};
     struct err err;
-    struct buf join;
+    struct secret join;
     const char *ini, *dir = args_path(a, "config-dir", "WEFT_CONFIG_DIR", SERVER_CONFIG_DIR);
     int rc = -1, lock = -1;
 
     arena_init(&arena);
-    buf_init(&join, 4096);
+    secret_init(&join, 4096);
     ini = server_config_path(a, &arena);
     if (init_read_settings(a, &s.settings, &arena, &err) == 0 && read_own_ca(a, &s.settings, &own, &err) == 0 &&
         init_check_settings(&s.settings, &arena, &err) == 0 && unit_check(a, SERVER_UNIT, &err) == 0 &&
@@ -511,7 +512,7 @@ int server_init(const struct args *a)
         (void)umask(077); /* what others may read says so when it is made */
         lock = init_lock_folder(s.settings.state_dir, &err);
         if (lock >= 0)
-            rc = create(&s, args_has(a, "cluster"), &own, &owner, ini, arena_printf(&arena, "uid %u", getuid()), &join, &arena, &err);
+            rc = create(&s, args_has(a, "cluster"), &own, &owner, ini, arena_printf(&arena, "uid %u", getuid()), &join.buf, &arena, &err);
     }
     store_close(s.store);
     ca_close(s.ca);
@@ -519,9 +520,8 @@ int server_init(const struct args *a)
     if (lock >= 0)
         close(lock);
     if (rc == 0)
-        rc = start_and_report(a, &s, ini, buf_str(&join), &err);
-    key_wipe(join.p, join.cap);
-    buf_done(&join);
+        rc = start_and_report(a, &s, ini, secret_str(&join), &err);
+    secret_done(&join);
     arena_done(&arena);
     return rc ? command_failed(&err) : EXIT_DONE;
 }

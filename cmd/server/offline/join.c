@@ -27,11 +27,11 @@
 #include "cmd/server/storage/storage.h"
 #include "mesh/base/clock.h"
 #include "mesh/base/limits.h"
+#include "mesh/base/secret.h"
 #include "mesh/format/json.h"
 #include "mesh/os/file.h"
 #include "mesh/os/owner.h"
 #include "pki/ca.h"
-#include "pki/cacerts.h"
 #include "pki/key.h"
 #include "proxy/rpc/fetch.h"
 #include "proxy/wire/tls.h"
@@ -55,7 +55,7 @@ struct joining {
     struct node *offer; /* the answer to the first request */
     struct own_member member;
     const char *kept; /* the folder with the files of a server that is replaced */
-    struct buf passphrase;
+    struct secret passphrase;
     char name[256];
 };
 
@@ -207,10 +207,11 @@ static int read_offer(struct joining *j, struct err *err)
     if (server_choose(&j->mesh, &j->server, err) || ask(j, REQUEST_CHECK, &j->offer, err))
         return -1;
     j->etcd = etcd_settings_read(node_get(j->offer, STR("etcd")), &j->arena);
-    if (node_is_true(j->offer, "needsPassphrase") != (j->passphrase.n > 0))
+    if (node_is_true(j->offer, "needsPassphrase") != (j->passphrase.buf.n > 0))
         return err_set(err, ERR_INVALID, "the keys of the certificate authority have %s",
-                       j->passphrase.n ? "no passphrase: leave out --ca-passphrase-file"
-                                       : "a passphrase: name its file with --ca-passphrase-file");
+                       j->passphrase.buf.n
+                           ? "no passphrase: leave out --ca-passphrase-file"
+                           : "a passphrase: name its file with --ca-passphrase-file");
     if (j->etcd.is_managed &&
         (args_has(j->args, "ca") || args_has(j->args, "cert") || args_has(j->args, "key")))
         return err_set(err, ERR_INVALID,
@@ -345,7 +346,8 @@ static int read_copy(struct joining *j, struct err *err)
 {
     const char *state = j->settings.state_dir;
     struct store *store = store_open(server_path(&j->arena, state, SERVER_DATABASE), err);
-    struct ca *ca = store ? authority_row_open(store, state, buf_str(&j->passphrase), err) : NULL;
+    struct ca *ca =
+        store ? authority_row_open(store, state, secret_str(&j->passphrase), err) : NULL;
     int rc = ca ? mesh_settings_take(store, &j->settings, &j->arena, err) : -1;
 
     if (rc == 0 && j->kept) /* take_root_key compares the roots */
@@ -442,12 +444,12 @@ int server_join(const struct args *a)
     bool has_failed;
 
     arena_init(&j.arena);
-    buf_init(&j.passphrase, CA_PASSPHRASE_MAX);
+    secret_init(&j.passphrase, CA_PASSPHRASE_MAX);
     j.ini = server_config_path(a, &j.arena);
     has_failed = read_token(&j, &err) || read_settings(&j, &err) ||
                  unit_check(a, SERVER_UNIT, &err) || create(&j, &err) || start_and_report(&j, &err);
     key_wipe(&j.mesh.token, sizeof(j.mesh.token));
-    cacerts_wipe(&j.passphrase);
+    secret_done(&j.passphrase);
     own_member_done(&j.member);
     arena_done(&j.arena);
     return has_failed ? command_failed(&err) : EXIT_DONE;

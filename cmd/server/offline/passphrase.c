@@ -10,13 +10,14 @@
 #include "cmd/server/certs/authority_row.h"
 #include "cmd/server/state/settings.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/secret.h"
 #include "mesh/os/file.h"
 #include "mesh/os/owner.h"
 #include "pki/ca.h"
 #include "pki/cacerts.h"
 #include "store/store.h"
 
-int passphrase_find(const struct args *a, const struct server_settings *s, struct buf *out,
+int passphrase_find(const struct args *a, const struct server_settings *s, struct secret *out,
                     struct err *err)
 {
     const char *path = a ? args_text(a, "ca-passphrase-file", NULL) : NULL,
@@ -107,20 +108,20 @@ static int passphrase_run(const struct args *args)
 {
     const char *path = args_text(args, "new-file", NULL);
     struct server_settings settings = {0};
-    struct buf from, to;
+    struct secret from, to;
     struct arena a;
     struct err err;
     size_t changed = 0;
     int rc;
 
     arena_init(&a);
-    buf_init(&from, CA_PASSPHRASE_MAX);
-    buf_init(&to, CA_PASSPHRASE_MAX);
+    secret_init(&from, CA_PASSPHRASE_MAX);
+    secret_init(&to, CA_PASSPHRASE_MAX);
     (void)umask(077);
     rc = server_settings_read(server_config_path(args, &a), &a, &settings, &err) ||
          passphrase_find(args, &settings, &from, &err) ||
          (path && cacerts_passphrase(path, &to, &err)) ||
-         protect(settings.state_dir, buf_str(&from), buf_str(&to), &changed, &a, &err);
+         protect(settings.state_dir, secret_str(&from), secret_str(&to), &changed, &a, &err);
     if (rc == 0 && output_is_json(args))
         print_json(changed, path != NULL);
     else if (rc == 0 && path)
@@ -130,8 +131,8 @@ static int passphrase_run(const struct args *args)
                     "and of the unit, or the next start encrypts them "
                     "again\n",
                     changed, settings.state_dir);
-    cacerts_wipe(&from);
-    cacerts_wipe(&to);
+    secret_done(&from);
+    secret_done(&to);
     arena_done(&a);
     return rc ? command_failed(&err) : EXIT_DONE;
 }

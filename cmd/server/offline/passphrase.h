@@ -3,6 +3,7 @@
 
 #include "mesh/base/buf.h"
 #include "mesh/base/err.h"
+#include "mesh/base/secret.h"
 
 struct args;
 struct command;
@@ -15,9 +16,9 @@ struct server_settings;
      "path), or of standard input (-)."}
 
 /* By --ca-passphrase-file, ca_passphrase_file of server.ini, or systemd's credential
- * weft-ca-passphrase, in this order; none of them: `out` stays empty. The caller wipes it
- * (cacerts_wipe). `a` and `s` may be NULL. */
-int passphrase_find(const struct args *a, const struct server_settings *s, struct buf *out,
+ * weft-ca-passphrase, in this order; none of them: `out` stays empty.
+ * `a` and `s` may be NULL. */
+int passphrase_find(const struct args *a, const struct server_settings *s, struct secret *out,
                     struct err *err) MUST_USE;
 
 extern const struct command passphrase_command; /* weft ca passphrase */

@@ -25,6 +25,7 @@
 #include "cmd/server/state/settings.h"
 #include "cmd/server/storage/storage.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/secret.h"
 #include "mesh/os/file.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/owner.h"
@@ -237,18 +238,18 @@ static int check_passphrase(struct restore *r, const char *ca_dir, struct str re
                             struct err *err)
 {
     const char *path = r->settings.ca_passphrase_file;
-    struct buf passphrase;
+    struct secret passphrase;
     struct err unread;
     struct ca *ca;
     int rc = 0;
 
     if (!path)
         return 0;
-    buf_init(&passphrase, CA_PASSPHRASE_MAX);
+    secret_init(&passphrase, CA_PASSPHRASE_MAX);
     if (cacerts_passphrase(path, &passphrase, &unread)) {
         r->needs_passphrase = true;
     } else {
-        ca = ca_look(ca_dir, record, buf_str(&passphrase), err);
+        ca = ca_look(ca_dir, record, secret_str(&passphrase), err);
         if (!ca)
             rc = err_wrap(err,
                           "the server would not start; first write the passphrase of the "
@@ -256,7 +257,7 @@ static int check_passphrase(struct restore *r, const char *ca_dir, struct str re
                           path);
         ca_close(ca);
     }
-    cacerts_wipe(&passphrase);
+    secret_done(&passphrase);
     return rc;
 }
 
@@ -281,26 +282,26 @@ static int check_authority(struct restore *r, const char *ca_dir, struct err *er
     struct store *s = store_open(server_path(&r->arena, r->fresh, SERVER_DATABASE), err);
     struct ca *ca = NULL;
     struct ca_view view;
-    struct buf record;
+    struct secret record;
     int rc;
 
     if (!s)
         return -1;
-    buf_init(&record, CA_RECORD_MAX);
-    if (authority_row_read(s, ca_dir, &record, err) == 0)
-        ca = ca_look(ca_dir, buf_str(&record), STR_NONE, err);
+    secret_init(&record, CA_RECORD_MAX);
+    if (authority_row_read(s, ca_dir, &record.buf, err) == 0)
+        ca = ca_look(ca_dir, secret_str(&record), STR_NONE, err);
     if (ca) {
         ca_view(ca, &view);
         r->needs_passphrase = view.is_locked;
         r->has_another_root = r->carried.root.not_after_ms != 0 &&
                               memcmp(r->carried.root.pin, view.current->root.pin, HASH_BYTES) != 0;
-        rc = check_passphrase(r, ca_dir, buf_str(&record), err);
+        rc = check_passphrase(r, ca_dir, secret_str(&record), err);
     } else {
         rc = err_wrap(err, r->has_authority ? "the authority of the backup"
                                             : "the backup has no authority, and the one here");
     }
     ca_close(ca);
-    cacerts_wipe(&record);
+    secret_done(&record);
     store_close(s);
     return rc;
 }

@@ -2,9 +2,9 @@
 
 #include "cmd/server/storage/own_member.h"
 #include "mesh/base/clock.h"
+#include "mesh/base/secret.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
-#include "pki/cacerts.h"
 #include "pki/key.h"
 #include "store/records/row.h"
 
@@ -13,18 +13,19 @@
 
 int etcd_authority_create(struct arena *a, struct etcd_authority *out, struct err *err)
 {
-    struct buf cert, key;
+    struct secret key;
+    struct buf cert;
     int rc;
 
     buf_init(&cert, PEM_BYTES);
-    buf_init(&key, KEY_PEM_MAX);
-    rc = plain_authority_create("etcd", clock_wall_ms(), &cert, &key, err);
+    secret_init(&key, KEY_PEM_MAX);
+    rc = plain_authority_create("etcd", clock_wall_ms(), &cert, &key.buf, err);
     if (rc == 0) {
         out->signer.cert = out->trusted = arena_str(a, buf_str(&cert));
-        out->signer.key = arena_str(a, buf_str(&key));
+        out->signer.key = arena_str(a, secret_str(&key));
     }
     buf_done(&cert);
-    cacerts_wipe(&key);
+    secret_done(&key);
     return rc;
 }
 

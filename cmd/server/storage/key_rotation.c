@@ -11,13 +11,13 @@
 #include "cmd/server/storage/storage_parts.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/random.h"
+#include "mesh/base/secret.h"
 #include "mesh/base/text.h"
 #include "mesh/base/version.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
-#include "pki/cacerts.h"
 #include "pki/key.h"
 #include "store/etcd/etcd_reseal.h"
 #include "store/records/ledger.h"
@@ -210,7 +210,7 @@ static void take_step(struct key_rotation *r, const struct step *s)
 {
     struct storage *st = r->storage;
     struct peer_question q = {.timeout_ms = CALL_MS};
-    struct buf body;
+    struct secret body;
 
     if (s->action == RESEAL) {
         r->reseal = etcd_reseal_start(&(struct etcd_reseal_options){r->task.loop, &grpc_transport,
@@ -221,14 +221,14 @@ static void take_step(struct key_rotation *r, const struct step *s)
             task_wake(&r->task, 1);
         return;
     }
-    buf_init(&body, BODY_BYTES);
-    write_body(r, s, &body);
+    secret_init(&body, BODY_BYTES);
+    write_body(r, s, &body.buf);
     q.route = r->routes[s->action].name;
-    q.body = buf_str(&body);
+    q.body = secret_str(&body);
     r->call = s->action == RECORD
                   ? peers_call_writer(st->server->peers, &q, on_answer, r)
                   : peers_call(st->server->peers, r->servers[r->server], &q, on_answer, r);
-    cacerts_wipe(&body);
+    secret_done(&body);
 }
 
 static void finish(struct key_rotation *r)

@@ -3,10 +3,10 @@
 #include "cmd/server/certs/authority_row.h"
 #include "cmd/server/certs/rotation.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/secret.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "pki/ca.h"
-#include "pki/cacerts.h"
 #include "store/records/ledger.h"
 
 #define FIRST_MS 1000 /* the catalog, which names other meshes, is published by then */
@@ -34,13 +34,13 @@ static int begin(struct server_state *s, enum ca_end due, struct err *err)
                                        .object = STR("certificate authority"),
                                        .message = source.new_root ? STR("root and issuer")
                                                                   : STR("issuer")};
-    struct buf record;
+    struct secret record;
     int rc;
 
-    buf_init(&record, CA_RECORD_MAX);
-    rc = ca_begin(s->ca, &source, audit.now_ms, &record, err) ||
-         authority_row_write(s->store, ca_record(s->ca), buf_str(&record), &audit, err);
-    cacerts_wipe(&record);
+    secret_init(&record, CA_RECORD_MAX);
+    rc = ca_begin(s->ca, &source, audit.now_ms, &record.buf, err) ||
+         authority_row_write(s->store, ca_record(s->ca), secret_str(&record), &audit, err);
+    secret_done(&record);
     return rc ? -1 : 0;
 }
 

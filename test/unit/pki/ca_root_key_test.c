@@ -61,12 +61,15 @@ static void rotate(struct pki_world *w, const struct ca_source *s)
 
 static char *exported(const struct pki_world *w)
 {
-    struct buf pem;
+    struct secret pem;
     struct err err;
+    char *text;
 
-    buf_init(&pem, KEY_LOCK_PEM_MAX);
+    secret_init(&pem, KEY_LOCK_PEM_MAX);
     CHECK_INT(ca_export_root_key(w->ca, &pem, &err), 0);
-    return buf_steal(&pem);
+    text = str_dup(secret_str(&pem));
+    secret_done(&pem);
+    return text;
 }
 
 /* Is a certificate that is signed now valid under these roots? */

@@ -45,15 +45,15 @@ TEST(a_byte_order_mark_before_a_passphrase_does_not_count)
 
     for (size_t i = 0; i < COUNT(forms); i++) {
         struct key *unlocked;
-        struct buf pem;
+        struct secret pem;
 
-        buf_init(&pem, 4096);
+        secret_init(&pem, 4096);
         assert_int_equal(key_lock(k, forms[i], &pem, &err), 0);
-        unlocked = key_unlock(buf_str(&pem), forms[1 - i], &err);
+        unlocked = key_unlock(secret_str(&pem), forms[1 - i], &err);
         assert_non_null(unlocked);
-        assert_null(key_unlock(buf_str(&pem), STR("other"), &err));
+        assert_null(key_unlock(secret_str(&pem), STR("other"), &err));
         key_free(unlocked);
-        buf_done(&pem);
+        secret_done(&pem);
     }
     key_free(k);
 }
