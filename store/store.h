@@ -151,7 +151,7 @@ void store_watch_close(struct store_watch *w); /* NULL is fine; no call after th
 /* Forget the log up to and with `seq`, but not what a watch has still to hear of it. The store does
  * it by itself beyond STORE_LOG_KEEP. */
 int store_compact(struct store *s, int64_t seq, struct err *err);
-/* The same, and take former values out of the database's files. ERR_CONFLICT during a backup. */
+/* The same, and take former values out of files and memory. ERR_CONFLICT during a backup. */
 int store_erase_past(struct store *s, int64_t seq, struct err *err);
 
 /* ---------------------------------------------------------- several servers */

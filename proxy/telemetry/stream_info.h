@@ -96,6 +96,7 @@ struct stream_info {
     struct arena *arena;              /* for values that have to be put together */
     const struct stream *stream;      /* the client's; NULL: a TCP connection */
     const struct stream *upstream;    /* the last attempt's, while it lasts; else NULL */
+    const struct http_head *withheld; /* the client's own login headers; NULL: it sent none */
     const struct http_head *request;  /* as it is sent on; NULL: it is not yet */
     const struct http_head *response; /* as the client gets it; NULL: none yet */
     uint64_t request_head_bytes, response_head_bytes; /* as the client sent it, as it got it */
