@@ -19,7 +19,7 @@
 # make mutants      take each guard of test/mutants/guards.txt out of a copy; its test must fail. M=WORD selects rows
 # make stories      simulation tests of connections (test/world/world.h)
 #                   For unit and stories, SLOW=no leaves out the programs of test/slow.txt, and SLOW=only the others
-# make e2e          the real binary in network namespaces (root); T=tcp selects a file
+# make e2e          the real binary in network namespaces (root); T=tcp selects a file, T=guard/ a folder
 # make repeat       run the end-to-end file T until it fails, at most TIMES (20) times, to find why it is unreliable (root)
 # make moving-in    thirteen hosts with programs of Debian join a mesh under load (root; ten minutes)
 # make programs     after make deps, download all else that the groups of CI need; they then run without a network
@@ -123,13 +123,13 @@ $(B)/$(NAME): $(LINKED) $(LINK_KIND) $(OLD_GLIBC)
 $(B)/linked-%:
 	$(Q)mkdir -p $(@D); rm -f $(B)/linked-*; touch $@
 
-# $(B)/weft-OMIT_GUARD and so on lack a safeguard of store/etcd/etcd_parts.h, for test/e2e/test_histories.py.
+# $(B)/weft-OMIT_GUARD and so on lack a safeguard of store/etcd/etcd_parts.h, for test/e2e/servers/test_histories.py.
 $(B)/$(NAME)-OMIT_%: $(OBJ)
 	@echo "  LINK  $@"
 	$(Q)$(CC) $(filter-out -MMD -MP,$(CFLAGS_ALL)) -DETCD_OMIT=OMIT_$* $(LINK) $(LDFLAGS) -o $@ \
 	    $(filter store/etcd/%,$(SRC)) $(filter-out $(B)/store/etcd/%,$(OBJ)) $(LDLIBS)
 
-# For valgrind, which must see every object being allocated: test/e2e/test_valgrind.py.
+# For valgrind, which must see every object being allocated: test/e2e/agent/test_valgrind.py.
 ALLOCATORS := mesh/base/mem.c mesh/base/arena.c
 $(B)/$(NAME)-valgrind: $(OBJ)
 	@echo "  LINK  $@"
@@ -307,7 +307,7 @@ check-long: build-deps
 groups:
 	$(Q)test/groups.py --list
 
-E2E = /usr/bin/python3 -B -m pytest -q -p no:cacheprovider --tb=short $(if $(T),$(if $(findstring /,$(T)),$(T),test/e2e/test_$(T).py),test/e2e)
+E2E = /usr/bin/python3 -B -m pytest -q -p no:cacheprovider --tb=short $(if $(T),$(or $(wildcard test/e2e/*/test_$(T).py),$(wildcard test/e2e/$(T)),$(T)),test/e2e)
 e2e: all build/tester.wasm
 	$(Q)$(E2E)
 
@@ -317,13 +317,13 @@ repeat: all build/tester.wasm
 	$(Q)for n in $$(seq $(TIMES)); do echo "run $$n of $(TIMES)"; $(E2E) -x || exit; done
 
 programs: all
-	$(Q)/usr/bin/python3 test/netns/programs.py
-	$(Q)/usr/bin/python3 test/netns/runtimes.py
-	$(Q)PYTHONPATH=test/netns /usr/bin/python3 test/e2e/npm.py
+	$(Q)/usr/bin/python3 test/harness/programs.py
+	$(Q)/usr/bin/python3 test/harness/runtimes.py
+	$(Q)/usr/bin/python3 test/harness/npm.py
 	$(Q)test/lint/style.sh --install
 
 moving-in: all
-	$(Q)CHECK_LONG=1 /usr/bin/python3 -m pytest -q -p no:cacheprovider test/e2e/test_moving_in.py
+	$(Q)CHECK_LONG=1 /usr/bin/python3 -m pytest -q -p no:cacheprovider test/e2e/install/test_migration.py
 
 demo:
 	$(Q)$(PACKAGES) install $(BUILD) demo $(if $(filter-out 1,$(SERVERS)),etcd)

@@ -91,7 +91,7 @@ prepare_apt() {
     fi
 }
 
-# The machines of the tests install these (test/netns/machine.py). Installed here, they would close or occupy ports.
+# The machines of the tests install these (test/harness/machine.py). Installed here, they would close or occupy ports.
 download_for_tests() {
     folder=$(realpath -m "${DEPS:-build/deps}")/packages
     for p in ufw firewalld nginx; do

@@ -71,7 +71,9 @@ def parse(text: str) -> Table:
 
 
 def path_of(file: str) -> str:
-    return f"test/e2e/test_{file}.py"
+    """The path of an end-to-end file. Names are unique among the folders."""
+    pattern = f"test/e2e/*/test_{file}.py"
+    return next((str(path.relative_to(ROOT)) for path in ROOT.glob(pattern)), pattern)
 
 
 def environment(has_long_cases: bool) -> dict[str, str]:
@@ -213,7 +215,7 @@ def collect(has_long_cases: bool) -> set[tuple[str, str]]:
     done = subprocess.run(command, shell=True, env=environment(has_long_cases), capture_output=True, text=True)
     if done.returncode:
         sys.exit(done.stdout[-4000:] + done.stderr)
-    return set(re.findall(r"^test/e2e/test_(\w+)\.py::(.*)", done.stdout, re.M))
+    return set(re.findall(r"^test/e2e/\w+/test_(\w+)\.py::(.*)", done.stdout, re.M))
 
 
 def find_strays(table: Table, short: set[tuple[str, str]], every: set[tuple[str, str]]) -> list[str]:

@@ -1,6 +1,6 @@
 #!/bin/sh
-# Runs in /test of a machine of test_guests.py, beside weft.deb. The machine gets server and agent by their units. A second host,
-# in a network namespace, calls its service while the agent restarts. The last lines are facts for test_guests.py.
+# Runs in /test of a machine of test_distributions.py, beside weft.deb. The machine gets server and agent by their units. A second host,
+# in a network namespace, calls its service while the agent restarts. The last lines are facts for test_distributions.py.
 set -eux
 trap 'journalctl --no-pager -n 40 -u weft-agent; tail -n 20 other.log' EXIT
 

@@ -83,5 +83,5 @@ for program in $programs; do
     $program || failed=1
 done
 WEFT_BIN=$PWD/$out/weft /usr/bin/python3 -B -m pytest -q -p no:cacheprovider \
-    test/e2e/test_{mtls,multiplex,authority,gateway_tls,origination,tokens,pem_forms}.py || failed=1
+    test/e2e/*/test_{mtls,multiplex,certificate_authority,gateway_tls,origination,request_authentication,pem_forms}.py || failed=1
 exit $failed

@@ -80,7 +80,7 @@ int args_check(struct args *a, struct err *err) MUST_USE;
  * `where` and return true. */
 bool args_refuse(const struct args *a, const char *names, const char *where) MUST_USE;
 /* The same as a warning, for a flag that a release has accepted there. Scripts depend on it, so it is
- * refused only if going on would do harm (test/e2e/test_released_flags.py). */
+ * refused only if going on would do harm (test/e2e/cli/test_released_flags.py). */
 void args_warn(const struct args *a, const char *names, const char *where);
 bool args_has(const struct args *a, const char *name);
 const char *args_text(const struct args *a, const char *name, const char *otherwise);

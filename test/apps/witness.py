@@ -1,4 +1,4 @@
-"""Both ends of the calls in test_closed.py. They know nothing of the mesh.
+"""Both ends of the calls in test_fail_closed.py. They know nothing of the mesh.
 
     witness.py serve LOG PORT...   an application that appends "ID plain" or "ID mutual" to LOG for every call
     witness.py authorize PORT      an external authorizer that allows requests with the header `x-key: good`

@@ -14,7 +14,7 @@ import sys
 import time
 
 sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "netns"))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "harness"))
 from joined import cpu_us  # noqa: E402
 from mesh import Host, Mesh, wait_until  # noqa: E402
 

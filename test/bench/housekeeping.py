@@ -15,8 +15,8 @@ import sys
 import time
 from collections.abc import Callable
 
-NETNS = pathlib.Path(__file__).resolve().parent.parent / "netns"
-sys.path.append(str(NETNS))  # behind this folder, because both have a sites.py
+HARNESS = pathlib.Path(__file__).resolve().parent.parent / "harness"
+sys.path.append(str(HARNESS))  # behind this folder, because both have a sites.py
 
 import sites  # noqa: E402
 import usage  # noqa: E402

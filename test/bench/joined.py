@@ -17,7 +17,7 @@ import sys
 import tempfile
 
 sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "netns"))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "harness"))
 import debian  # noqa: E402
 from lib.table import span  # noqa: E402
 from mesh import ROOT, Mesh, binary, wait_until  # noqa: E402

@@ -13,7 +13,8 @@ import subprocess
 import sys
 import time
 
-from mesh import ROOT, Mesh, wait_until
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "harness"))
+from mesh import ROOT, Mesh, wait_until  # noqa: E402
 
 CHANGES = 10
 REST = 7  # seconds until a change is in force and saved, and memory given back

@@ -17,7 +17,7 @@ import time
 from dataclasses import dataclass
 
 sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "netns"))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "harness"))
 from link import Link, set_congestion  # noqa: E402
 from mesh import ROOT, Mesh, wait_until  # noqa: E402
 

@@ -22,7 +22,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "netns"))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "harness"))
 from link import Link, set_congestion  # noqa: E402
 from mesh import PYTHON, ROOT, Failed, Host, Mesh, wait_until  # noqa: E402
 

@@ -26,7 +26,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "netns"))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "harness"))
 from mesh import Mesh, Process, wait_until  # noqa: E402
 from sick import CALLERS, SLOW_S, Call, Peer, Phases, balancer_rule  # noqa: E402
 

@@ -13,7 +13,7 @@ import time
 from dataclasses import dataclass, field
 
 sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "netns"))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "harness"))
 from mesh import Mesh, wait_until  # noqa: E402
 from sick import DEADLINE_S, Call, Peer, balancer_rule, error  # noqa: E402
 

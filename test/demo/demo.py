@@ -17,7 +17,7 @@ import time
 
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
-sys.path.insert(0, str(ROOT / "test" / "netns"))
+sys.path.insert(0, str(ROOT / "test" / "harness"))
 
 from browser import Console  # noqa: E402
 from mesh import PORT, PYTHON, Capture, Failed, Mesh, binary, sweep, wait_until  # noqa: E402

@@ -9,11 +9,11 @@ import tempfile
 
 import pytest
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "netns"))
+sys.path[:0] = [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ("harness", "apps", "mocks")]
+pytest.register_assert_rewrite("fixtures")
 
-from mesh import HERE, Failed, Mesh, require  # noqa: E402
+from mesh import APP, Failed, Mesh, require  # noqa: E402
 
-APP = HERE / "app.py"
 IS_LONG = "CHECK_LONG" in os.environ
 
 

@@ -1,4 +1,4 @@
-/* An emulated link between two tap devices, for kernels without netem. test/netns/link.py runs it.
+/* An emulated link between two tap devices, for kernels without netem. harness/link.py runs it.
  *
  *     link HOST_TAP NETWORK_TAP SEED
  *

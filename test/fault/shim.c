@@ -27,7 +27,7 @@
 enum { KILL_BEFORE = 1, KILL_AFTER = 2, KILL_TORN = 3, FAIL = 4, FAIL_SHORT = 5 };
 enum { WRITE = 1, SYNC = 2, TRUNCATE = 4, RENAME = 8, CREATE = 16, UNLINK = 32 };
 
-/* Little-endian words, in the order that test/netns/faults.py packs. */
+/* Little-endian words, in the order that test/harness/faults.py packs. */
 struct board {
     _Atomic int64_t seen;  /* calls of the chosen kinds, since the test set it to 0 */
     _Atomic int64_t at;    /* act at this one, from 1; 0: never */

@@ -1,4 +1,4 @@
-/* One member of a pool, for test/e2e/test_gossip.py. It prints membership changes, and leaves when
+/* One member of a pool, for test_gossip.py. It prints membership changes, and leaves when
  * its standard input ends.
  *
  * Usage: member NAME ADDRESS[:PORT] KEY|- [SEED...], with KEY in base64.

@@ -3,7 +3,7 @@
 import json
 import subprocess
 
-from mesh import HERE, PATIENCE, Failed, binary, wait_until
+from mesh import HARNESS, PATIENCE, Failed, binary, wait_until
 
 SETTLED = ("show", "scope", "link", "-tentative")
 
@@ -14,7 +14,7 @@ class Browser:
         wait_until("addresses are settled", lambda: "inet6" in host.run("ip", "address", *SETTLED).stdout)
         env = {"NODE_PATH": str(modules / "node_modules"), "HOME": str(host.dir)}
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
-        self.process = host.start("browser", "node", HERE / "browser.js", env=env, **pipes)
+        self.process = host.start("browser", "node", HARNESS / "browser.js", env=env, **pipes)
 
     def send(self, *command):
         p = self.process.popen

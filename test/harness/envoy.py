@@ -5,7 +5,7 @@ import ipaddress
 import json
 import re
 
-from mesh import HERE, ROOT, Failed, wait_until
+from mesh import MOCKS, ROOT, Failed, wait_until
 
 
 class Envoy:
@@ -27,7 +27,7 @@ class Envoy:
         self.process = host.start(
             "envoy",
             "node",
-            HERE / "envoy.js",
+            MOCKS / "envoy.js",
             bootstrap,
             self.file,
             env={"NODE_PATH": str(ROOT / "build/npm/node_modules")},

@@ -31,8 +31,12 @@ import sys
 import tempfile
 import time
 
-HERE = pathlib.Path(__file__).resolve().parent
-ROOT = HERE.parent.parent
+HARNESS = pathlib.Path(__file__).resolve().parent
+ROOT = HARNESS.parent.parent
+APPS = ROOT / "test" / "apps"
+APP = APPS / "app.py"
+MOCKS = ROOT / "test" / "mocks"
+HERE = ROOT / "test" / "netns"  # only for scripts outside the repository
 CORPUS = pathlib.Path(os.environ.get("WEFT_CORPUS", ROOT.parent / "shared" / "corpus"))  # of cases that others wrote
 PYTHON = "/usr/bin/python3"
 NAMESERVER = "10.77.0.254"
@@ -406,7 +410,7 @@ class Host:
 
     def hand(self, op, **args):
         if self.hand_process is None or not self.hand_process.alive():
-            self.hand_process = self.start("hand", PYTHON, "-u", HERE / "hand.py", stdin=subprocess.PIPE,
+            self.hand_process = self.start("hand", PYTHON, "-u", APPS / "hand.py", stdin=subprocess.PIPE,
                                            stdout=subprocess.PIPE)
         p = self.hand_process.popen
         p.stdin.write(json.dumps({"op": op, **args}).encode() + b"\n")
@@ -522,7 +526,7 @@ class Mesh:
         self.server_process = None
         atexit.register(self.close)
         self.lan = Host(self, "lan", 254)
-        self.lan.start("nameserver", PYTHON, "-u", HERE / "nameserver.py", NAMESERVER, self.dir / "names")
+        self.lan.start("nameserver", PYTHON, "-u", MOCKS / "nameserver.py", NAMESERVER, self.dir / "names")
 
     def __enter__(self):
         return self

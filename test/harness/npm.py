@@ -5,13 +5,12 @@ import shutil
 import subprocess
 
 import pytest
-from mesh import HERE, ROOT, making, wait_until
+from mesh import ROOT, making, wait_until
 
 MODULES = ("@grpc/grpc-js@1.14", "@grpc/grpc-js-xds@1.14", "ws@8", "oidc-provider@8.8", "@opentelemetry/otlp-transformer@0.203")
 BROWSER_MODULES = ("playwright-core@1.56", "axe-core@4.11")
 WHERE = ROOT / "build" / "npm"
 BROWSER_WHERE = ROOT / "build" / "npm-browser"
-NODE = HERE
 ENV = {"NODE_PATH": str(WHERE / "node_modules")}
 
 
@@ -44,8 +43,8 @@ def browser_modules():
 
 
 def node(host, script, *argv, port):
-    """Start a script of test/netns in a host, and wait until it listens."""
-    p = host.start(f"node-{port}", "node", NODE / script, *argv, env=ENV)
+    """Start a script in a host, and wait until it listens."""
+    p = host.start(f"node-{port}", "node", script, *argv, env=ENV)
     wait_until(f"{script} listens on {port}", lambda: p.alive() and host.listens(port))
     return p
 

@@ -48,7 +48,7 @@ def test_every_file_of_ci_runs_under_a_sanitizer_or_has_a_reason():
 def test_only_check_long_selects_cases():
     """Any other variable would hide a case from all groups."""
     pattern = re.compile(r"takes_long\(|skipif\(.*environ|^\s*if .*environ.*:\n+\s*(@pytest|def test_)", re.M)
-    assert [path.name for path in (ROOT / "test/e2e").glob("test_*.py") if pattern.search(path.read_text())] == []
+    assert [path.name for path in (ROOT / "test/e2e").rglob("test_*.py") if pattern.search(path.read_text())] == []
 
 
 @pytest.mark.parametrize(

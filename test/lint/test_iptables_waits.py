@@ -32,6 +32,6 @@ def test_the_pattern(line, is_hasty):
 
 
 def test_no_test_gives_up_on_the_lock():
-    files = [*TESTS.glob("e2e/**/*.py"), *TESTS.glob("netns/*.py")]
+    files = [path for folder in ("e2e", "harness", "apps", "mocks") for path in (TESTS / folder).rglob("*.py")]
     lines = [(file.name, line) for file in files for line in file.read_text().splitlines()]
     assert [(name, line.strip()) for name, line in lines if HASTY.search(line)] == []

@@ -19,7 +19,7 @@ import time
 from typing import Any
 
 TOP = pathlib.Path(__file__).resolve().parents[2]
-sys.path[:0] = [str(TOP / "test/netns")]
+sys.path[:0] = [str(TOP / "test/harness")]
 
 from jwt import Issuer  # noqa: E402
 from light import memory_mb  # noqa: E402

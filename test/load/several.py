@@ -18,7 +18,7 @@ import time
 
 from light import AGENTS, CHANGES, RULE, SERVERS, TOP, Agents, change, cpu_ms, memory_mb, now_ms, wait_in_sync
 
-sys.path.insert(0, str(TOP / "test/netns"))
+sys.path.insert(0, str(TOP / "test/harness"))
 
 from etcd import Etcd  # noqa: E402
 from mesh import Failed, Mesh, binary, require, wait_until  # noqa: E402

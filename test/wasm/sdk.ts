@@ -1,4 +1,4 @@
-/* A module by the SDK for AssemblyScript: test/e2e/test_wasm.py. */
+/* A module by the SDK for AssemblyScript: test/e2e/extensions/test_wasm.py. */
 export * from "@solo-io/proxy-runtime/proxy";
 import { RootContext, Context, registerRootContext, FilterHeadersStatusValues, stream_context, log, LogLevelValues, send_local_response, GrpcStatusValues } from "@solo-io/proxy-runtime";
 

@@ -5,8 +5,8 @@ import json
 import conftest
 import pytest
 from conftest import APP
+from fixtures.documents import SUBSETS, to, virtual_service
 from mesh import PATIENCE, wait_until
-from test_routing import SUBSETS, to, virtual_service
 
 m = conftest.on_each_backend
 

@@ -10,20 +10,19 @@ import select
 import signal
 import socket
 import ssl
-import struct
 import threading
 import time
 
 import pytest
-from conftest import HERE, Mesh
-from mesh import NETNS_ETC, PATIENCE, binary, wait_until
-from test_standalone import authority, leaf
+from conftest import Mesh
+from fixtures.certificates import authority, leaf
+from fixtures.http2 import PREFACE, frame
+from mesh import APPS, NETNS_ETC, PATIENCE, binary, wait_until
 
 V1 = pathlib.Path("/sys/fs/cgroup/memory")
 MEGABYTES = 64
 PORTS = {"raw": 7000, "web": 7001, "other": 7002}
 SIZE = 1_000_000
-PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 GATEWAY = """apiVersion: networking.istio.io/v1
 kind: Gateway
 metadata: {{name: door}}
@@ -102,7 +101,7 @@ def mesh(tmp_path_factory):
         db, shop = m.host("db"), m.host("shop")
         for name, port in PORTS.items():
             db.service(name, port, protocol="tcp" if name == "raw" else "http")
-        db.app("flood", PORTS["raw"], HERE / "flood_app.py")
+        db.app("flood", PORTS["raw"], APPS / "flood_app.py")
         shop.service("door", 0, kind="gateway", label_istio="ingressgateway")
         for h in (db, shop):
             h.settings(resolv_conf=NETNS_ETC / h.ns / "resolv.conf").join(start=False)
@@ -156,10 +155,6 @@ def writers(w, count, name):
             with contextlib.suppress(OSError):  # full, or reset
                 s.send(bytes(32768))
         time.sleep(0.05)
-
-
-def frame(kind, flags, stream, payload=b""):
-    return struct.pack(">I", len(payload))[1:] + struct.pack(">BBI", kind, flags, stream) + payload
 
 
 def streams(w, count, name):

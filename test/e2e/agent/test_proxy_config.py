@@ -3,8 +3,8 @@
 import json
 import pathlib
 
+from fixtures.documents import mesh_config, telemetry
 from mesh import wait_until
-from test_telemetry import mesh_config, telemetry
 
 
 def proxy_config(name, ns, **spec):

@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from mesh import HERE, Mesh, wait_until
+from mesh import APP, Mesh, wait_until
 
 
 @pytest.fixture(scope="module")
@@ -11,7 +11,7 @@ def web():
     with Mesh() as m:
         m.server()
         h = m.host("web").settings(access_log="off")
-        yield h.service("web", 8080, protocol="http").app("web", 8080, HERE / "app.py", NAME="web").join()
+        yield h.service("web", 8080, protocol="http").app("web", 8080, APP, NAME="web").join()
 
 
 def reload(host):
@@ -58,7 +58,7 @@ def test_a_reload_needs_access_to_the_socket(web):
 
 
 def test_a_second_instance_is_registered_by_command_and_removed(web):
-    web.app("second", 8081, HERE / "app.py", NAME="second")
+    web.app("second", 8081, APP, NAME="second")
     done = web.weft(
         "service",
         "add",
@@ -127,7 +127,7 @@ spec:
 
 
 def test_a_host_registers_by_a_workload_group(web):
-    web.app("vm", 8082, HERE / "app.py", NAME="vm")
+    web.app("vm", 8082, APP, NAME="vm")
     path = web.config / "services.d" / "vms.ini"
     path.write_text("[group vms]\n")
     try:
@@ -150,7 +150,7 @@ def test_a_host_registers_by_a_workload_group(web):
 
 
 def test_what_listens_is_proposed_and_checked_before_a_reload(web):
-    web.app("shop", 8090, HERE / "app.py", NAME="shop", BIND="127.0.0.1")
+    web.app("shop", 8090, APP, NAME="shop", BIND="127.0.0.1")
     found = web.weft("service", "discover")
     assert (
         found.returncode == 0

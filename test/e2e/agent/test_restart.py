@@ -9,66 +9,12 @@ import subprocess
 
 import pytest
 from conftest import APP
+from fixtures.hand_over import ATTEMPTS, STRICT, Everybody, populate, replace
 from machine import Site
 from mesh import PYTHON, Mesh, binary, wait_until
 
 RESTARTS = int(os.environ.get("RESTARTS", 4))  # every second one an upgrade
 REQUESTS = int(os.environ.get("RESTART_REQUESTS", 1000))  # in all, at least
-STRICT = """apiVersion: security.istio.io/v1
-kind: PeerAuthentication
-metadata: {name: %(name)s}
-spec:
-  selector: {matchLabels: {app: %(name)s}}
-  mtls: {mode: STRICT}
-"""
-FAST = """apiVersion: networking.istio.io/v1
-kind: DestinationRule
-metadata: {name: %(name)s}
-spec:
-  host: %(name)s
-  trafficPolicy: {connectionPool: {http: {idleTimeout: 1s}}}
-"""  # an agent that was replaced waits for idle clients
-GATEWAY = """apiVersion: networking.istio.io/v1
-kind: Gateway
-metadata: {name: door}
-spec:
-  selector: {istio: door}
-  servers:
-  - {port: {number: 8000, name: http, protocol: HTTP}, hosts: ["*"]}
----
-apiVersion: networking.istio.io/v1
-kind: VirtualService
-metadata: {name: door}
-spec:
-  hosts: ["*"]
-  gateways: [door]
-  http:
-  - route: [{destination: {host: shop}}]
-"""
-ATTEMPTS = r"""
-import socket, sys, time
-while True:  # plaintext to the strict port: did the application answer?
-    try:
-        s = socket.create_connection((sys.argv[1], 8081), timeout=5)
-        s.sendall(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
-        print("open" if s.recv(9) else "refused")
-        s.close()
-    except OSError as e:
-        print("refused", e)
-    time.sleep(0.01)
-"""
-NAMES = r"""
-import socket, time
-while True:  # a query that is lost is asked again after 5 s
-    start = time.monotonic()
-    try:
-        found = socket.getaddrinfo("shop", 80, socket.AF_INET)[0][4][0]
-    except OSError as e:
-        found = repr(e)
-    took = time.monotonic() - start
-    print("right" if found.startswith("240.240.") and took < 4.9 else f"wrong {found} {took}")
-    time.sleep(0.01)
-"""
 SUCCESSOR = r"""
 import socket, sys
 s = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)  # takes all over, and dies
@@ -96,78 +42,11 @@ for line in sys.stdin.buffer:
 """
 
 
-def populate(m, h):
-    """web: HTTP on 8080, the same but STRICT on 8081, echo on 9000, a gateway to shop on 8000; shop calls and is
-    called; outsider is no member."""
-    h.service("web", 8080, protocol="http").app("web", 8080, APP, NAME="web")
-    h.service("safe", 8081, protocol="http").app("safe", 8081, APP, NAME="safe")
-    h.service("echo", 9000, protocol="tcp").app("echo", 9000, APP, NAME="echo", MODE="echo")
-    h.service("door", 0, kind="gateway", label_istio="door")
-    h.join()
-    shop = m.host("shop").service("shop", 8080, protocol="http").app("shop", 8080, APP, NAME="shop")
-    shop.join()
-    m.host("outsider")
-    m.apply(
-        "---\n".join(
-            [STRICT % {"name": "safe"}, GATEWAY, *(FAST % {"name": n} for n in ("web", "safe", "echo", "shop"))]
-        )
-    )
-    for url in ("http://web:8080/", "http://safe:8081/"):
-        m.wait_service(shop, url)
-    m.wait_service(h, "http://shop:8080/")
-    m.wait_service(m["outsider"], f"http://{h.ip4}:8000/")
-    wait_until("the strict port is closed", lambda: m["outsider"].http(f"http://{h.ip4}:8081/").status == 0)
-    return m
-
-
 @pytest.fixture(scope="module", params=["nftables", "iptables-nft"])
 def m(request):
     with Mesh(capture=request.param) as mesh:
         mesh.server()
         yield populate(mesh, mesh.host("web"))
-
-
-def replace(h):
-    """Answers the agent from before."""
-    old, h.number_of_agents = h.agent, getattr(h, "number_of_agents", 0) + 1
-    h.agent = h.start(f"agent-{h.number_of_agents}", binary(), "agent", "run", "--replace")
-    wait_until("the new agent has taken over", lambda: "took over from the agent" in h.agent.text())
-    return old
-
-
-class Everybody:
-    """All that clients of `web` and the host itself do, all the time."""
-
-    def __init__(self, m):
-        self.m, h = m, m["web"]
-        to, fresh = f"http://{h.ip4}:8080/", {"Connection": "close"}
-        self.loads = {
-            "mesh": m["shop"].load("http://web:8080/"),
-            "mesh, new connections": m["shop"].load("http://safe:8081/", headers=fresh),
-            "plaintext": m["outsider"].load(to),
-            "plaintext, new connections": m["outsider"].load(to, headers=fresh),
-            "gateway": m["outsider"].load(f"http://{h.ip4}:8000/"),
-            "outbound": h.load("http://shop:8080/", headers=fresh),
-        }
-        self.attempts = m["outsider"].start("attempts", PYTHON, "-u", "-c", ATTEMPTS, h.ip4)
-        self.names = h.start("names", PYTHON, "-u", "-c", NAMES)
-        self.wait_for(10)
-
-    def wait_for(self, count):
-        for load in self.loads.values():
-            load.wait_for(count)
-
-    def verify(self):
-        """How many requests there were."""
-        seen = {name: load.stop() for name, load in self.loads.items()}
-        self.attempts.stop()
-        self.names.stop()
-        assert {name: (list(s["statuses"]), s["errors"]) for name, s in seen.items()} == {
-            name: (["200"], []) for name in seen
-        }
-        assert "refused" in self.attempts.text() and "open" not in self.attempts.text()
-        assert "right" in self.names.text() and "wrong" not in self.names.text(), self.names.text()[-500:]
-        return sum(s["total"] for s in seen.values())
 
 
 class Talk:

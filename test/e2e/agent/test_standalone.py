@@ -9,158 +9,18 @@ import socket
 import ssl
 import subprocess
 
+import fixtures.standalone
 import pytest
-from conftest import APP
+from fixtures.certificates import authority, leaf, put
+from fixtures.documents import STRICT
+from fixtures.standalone import ENTRY, Edge, get
 from manager import Manager
-from mesh import PATIENCE, PYTHON, Failed, UnixHTTP, binary, free_port, wait_until
+from mesh import PATIENCE, free_port, wait_until
 
-ENTRY = """apiVersion: networking.istio.io/v1
-kind: ServiceEntry
-metadata: {{name: {name}}}
-spec:
-  hosts: [{name}.test]
-  location: {location}
-  resolution: STATIC
-  ports: [{{number: 80, name: http, protocol: HTTP}}]
-  endpoints: [{{address: 127.0.0.1, ports: {{http: {port}}}{more}}}]
----
-"""
-STRICT = """apiVersion: security.istio.io/v1
-kind: PeerAuthentication
-metadata: {name: default, namespace: istio-system}
-spec: {mtls: {mode: STRICT}}
-"""
 MESH = ", serviceAccount: {account}, labels: {{security.istio.io/tlsMode: istio}}"
 
 
-def openssl(where, *argv):
-    subprocess.run(["openssl", *argv], cwd=where, check=True, capture_output=True)
-
-
-def authority(where, name="ca"):
-    where.mkdir(exist_ok=True)
-    openssl(where, "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", f"{name}.key", "-out",
-            f"{name}.pem", "-days", "2", "-subj", f"/CN={name}", "-addext", "basicConstraints=critical,CA:TRUE",
-            "-addext", "keyUsage=critical,keyCertSign,cRLSign")  # Python 3.13 asks for it
-    return where
-
-
-def revoked(ca, names, out, authority_name="ca"):
-    """`out`: the authority's list with the certificates of these names, put in place whole."""
-    (ca / "crl.cnf").write_text("[ca]\ndefault_ca = c\n[c]\ndatabase = index.txt\ndefault_md = sha256\ndefault_crl_days = 1\n")
-    (ca / "index.txt").write_text("")
-    by = ["-config", "crl.cnf", "-cert", f"{authority_name}.pem", "-keyfile", f"{authority_name}.key"]
-    for name in names:
-        openssl(ca, "ca", *by, "-revoke", f"{name}.crt")
-    openssl(ca, "ca", *by, "-gencrl", "-out", "new.crl")
-    os.replace(ca / "new.crl", out)
-
-
-def put(file, at, mode):
-    """A copy in its place, whole at any moment."""
-    fresh = file.with_name("copy.tmp")
-    shutil.copy(file, fresh)
-    os.chmod(fresh, mode)
-    os.replace(fresh, at)
-
-
-def leaf(ca, name, sans, out, authority_name="ca", subject=None, key=("ec", "-pkeyopt", "ec_paramgen_curve:P-256")):
-    """NAME.crt and NAME.key in `out`, each put in place whole."""
-    (ca / f"{name}.ext").write_text(f"basicConstraints=CA:FALSE\nkeyUsage=critical,digitalSignature\nsubjectAltName={sans}\n")
-    openssl(ca, "req", "-newkey", *key, "-nodes", "-keyout", f"{name}.key", "-out", f"{name}.csr",
-            "-subj", subject or f"/CN={name}")
-    openssl(ca, "x509", "-req", "-in", f"{name}.csr", "-CA", f"{authority_name}.pem", "-CAkey", f"{authority_name}.key",
-            "-CAcreateserial", "-days", "1", "-extfile", f"{name}.ext", "-out", f"{name}.crt")
-    out.mkdir(exist_ok=True)
-    for suffix, mode in (("key", 0o600), ("crt", 0o644)):
-        put(ca / f"{name}.{suffix}", out / f"{name}.{suffix}", mode)
-
-
-class Edge:
-    """A standalone agent and its folder."""
-
-    def __init__(self, where, settings=""):
-        self.dir = where / "dir"
-        self.socket, self.log = where / "agent.sock", where / "log"
-        (self.dir / "services.d").mkdir(parents=True)
-        (self.dir / "agent.ini").write_text(f"[agent]\nadmin = off\nmetrics = off\nhealth = off\n{settings}")
-        self.process = None
-
-    def write(self, name, text):
-        """A new file in the place of the old one: one change of the folder, hence one load."""
-        fresh = self.dir.parent / f"{self.dir.name}.tmp"
-        fresh.write_text(text)
-        os.replace(fresh, self.dir / name)
-
-    def argv(self):
-        return [binary(), "agent", "--standalone", str(self.dir), "--socket", str(self.socket)]
-
-    def start(self, **env):
-        self.process = subprocess.Popen(self.argv(), stdout=subprocess.DEVNULL, stderr=open(self.log, "ab"),
-                                        env={**os.environ, "WEFT_STATE_DIR": str(self.dir.parent / "state"), **env})
-        wait_until("it is ready", lambda: self.process.poll() is None and self.page("/readyz")[0] == 200)
-        return self
-
-    def page(self, target):
-        c = UnixHTTP(self.socket)
-        try:
-            c.request("GET", target)
-            r = c.getresponse()
-            return r.status, r.read().decode()
-        except (OSError, http.client.HTTPException) as e:
-            raise Failed(str(e)) from None
-        finally:
-            c.close()
-
-    def status(self):
-        return json.loads(self.page("/status")[1])
-
-    def wait_revision(self, n):
-        wait_until(f"revision {n}", lambda: self.status()["revision"] == n)
-
-    def stop(self):
-        if self.process and self.process.poll() is None:
-            self.process.terminate()
-            self.process.wait(PATIENCE)
-        return self.process.returncode if self.process else None
-
-
-def front(http, *servers, bind="127.0.0.1"):
-    """A Gateway for `[gateway door]` with `label.istio = ingressgateway`; a server is
-    (name, protocol, port). `http`: the rules of its VirtualService, for every host."""
-    ports = [f"  - port: {{number: {port}, name: {name}, protocol: {protocol}}}\n    bind: {bind}\n    hosts: [\"*\"]\n"
-             for name, protocol, port in servers]
-    head = "apiVersion: networking.istio.io/v1\nkind: {}\nmetadata: {{name: door}}\nspec:\n"
-    return (f"{head.format('Gateway')}  selector: {{istio: ingressgateway}}\n  servers:\n{''.join(ports)}---\n"
-            f"{head.format('VirtualService')}  hosts: [\"*\"]\n  gateways: [door]\n  http:\n{http}---\n")
-
-
-def get(port, host="x", path="/"):
-    c = http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE)
-    try:
-        c.request("GET", path, headers={"Host": host})
-        r = c.getresponse()
-        return r.status, r.getheader("x-app"), r.read().decode()
-    except (OSError, http.client.HTTPException) as e:
-        return 0, None, type(e).__name__
-    finally:
-        c.close()
-
-
-@pytest.fixture(scope="module")
-def apps():
-    """{"a": port, "b": port}"""
-    ports, running = {}, []
-    for name in ("a", "b"):
-        ports[name] = free_port()
-        running.append(subprocess.Popen([PYTHON, str(APP)], env={**os.environ, "PORT": str(ports[name]), "NAME": name, "BIND": "127.0.0.1"},
-                                        stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
-    for port in ports.values():
-        wait_until("the app answers", lambda port=port: get(port)[0] == 200)
-    yield ports
-    for p in running:
-        p.terminate()
-        p.wait(PATIENCE)
+apps = fixtures.standalone.apps
 
 
 @pytest.fixture

@@ -1,7 +1,5 @@
 """Tests that are generated from /v1/openapi.json, and so from the table of routes; and the schemas of the kinds."""
 
-import concurrent.futures
-import ctypes
 import http.client
 import json
 import pathlib
@@ -16,11 +14,11 @@ import urllib.parse
 import jsonschema
 import pytest
 import yaml
+from fixtures.api import connect_from
 from mesh import PATIENCE, PORT, ROOT, Mesh, UnixHTTP, binary
 from roles import ROLES
 
 OPENAPI_SCHEMA = pathlib.Path("/usr/share/openapi-specification/schemas/v3.0/schema.yaml")
-CLONE_NEWNET = 0x40000000
 # The least roles that each caller satisfies.
 CALLERS = {
     "nobody": {"anyone"},
@@ -51,18 +49,6 @@ TEXTS = [
     " ",
 ]
 TEXTS += ["web.shop.svc.cluster.local", "9" * 30, "x" * 300, "%s%n", "a\0b", "a\nb", "app=web", "vs/shop/web"]
-
-
-def connect_from(host, address):
-    """A thread enters the host's network namespace, in which the socket then stays."""
-
-    def connect():
-        with open(f"/run/netns/{host.ns}") as ns:
-            assert ctypes.CDLL(None).setns(ns.fileno(), CLONE_NEWNET) == 0
-        return socket.create_connection(address, PATIENCE)
-
-    with concurrent.futures.ThreadPoolExecutor(1) as thread:
-        return thread.submit(connect).result()
 
 
 class Client:

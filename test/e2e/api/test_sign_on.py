@@ -9,11 +9,11 @@ import conda
 import pytest
 from browser import Browser, Console
 from conftest import APP
+from fixtures.certificates import authority, leaf
+from fixtures.identity_providers import PROVIDER, document, mesh_config
 from jwt import Issuer
-from mesh import HERE, PATIENCE, ROOT, Mesh, binary, wait_until
+from mesh import MOCKS, PATIENCE, ROOT, Mesh, binary, wait_until
 from npm import browser_modules, npm_modules  # noqa: F401 (fixtures)
-from test_identity_providers import PROVIDER, document, mesh_config
-from test_standalone import authority, leaf
 
 PAGES = (ROOT / "docs/providers.md").read_text() + (ROOT / "docs/sign-on.md").read_text()
 PEOPLE = [
@@ -228,7 +228,7 @@ class Company:
 
     def provider(self, name, port, claims):
         issuer = f"https://{self.idp.ip4}:{port}"
-        process = self.idp.start(name, "node", HERE / "oidc.mjs", issuer, self.modules, claims)
+        process = self.idp.start(name, "node", MOCKS / "oidc.mjs", issuer, self.modules, claims)
         wait_until("the provider listens", lambda: process.alive() and self.idp.listens(port), 3 * PATIENCE)
         authority, login = (self.idp.dir / "tls.pem").read_text(), {"scopes": ["email", "groups"]}
         self.m.apply(

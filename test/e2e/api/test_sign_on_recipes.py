@@ -1,12 +1,12 @@
-"""Every recipe of docs/sign-on.md and docs/providers.md, against the mocks of test/netns/issuers.py."""
+"""Every recipe of docs/sign-on.md and docs/providers.md, against the mocks of test/mocks/issuers.py."""
 
 import json
 import re
 import subprocess
 
 import pytest
-from mesh import HERE, PATIENCE, ROOT, Mesh, binary, wait_until
-from test_standalone import authority, leaf
+from fixtures.certificates import authority, leaf
+from mesh import MOCKS, PATIENCE, ROOT, Mesh, binary, wait_until
 
 PAGES = (ROOT / "docs/providers.md").read_text() + (ROOT / "docs/sign-on.md").read_text()
 # {name: (document, the commands below it)}
@@ -45,7 +45,7 @@ class Site:
             file.writelines(f"{mocks.ip4} {name}\n" for name in names)
         self.ca = authority(mocks.dir) / "ca.pem"
         leaf(self.ca.parent, "issuers", ",".join(f"DNS:{name}" for name in names), mocks.dir)
-        mocks.app("issuers", 443, HERE / "issuers.py")
+        mocks.app("issuers", 443, MOCKS / "issuers.py")
         (m.dir / "bin").mkdir()
         (m.dir / "bin/weft").symlink_to(binary())
         for name, text in PROGRAMS.items():

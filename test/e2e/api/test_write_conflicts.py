@@ -4,7 +4,7 @@ import json
 
 import pytest
 from faults import Lone
-from test_disk import document, generation_of
+from fixtures.storage import document, generation_of
 
 
 @pytest.fixture

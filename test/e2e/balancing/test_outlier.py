@@ -7,8 +7,8 @@ import socket
 import threading
 
 import pytest
-from mesh import PATIENCE, wait_until
-from test_standalone import Edge, free_port
+from fixtures.standalone import Edge
+from mesh import PATIENCE, free_port, wait_until
 
 DOCUMENTS = """apiVersion: networking.istio.io/v1
 kind: ServiceEntry

@@ -8,15 +8,10 @@ import time
 
 import conftest
 from conftest import APP
+from fixtures.documents import STRICT
 from mesh import PATIENCE, PYTHON, Mesh, wait_until
 
 m = conftest.on_each_backend
-
-STRICT = """apiVersion: security.istio.io/v1
-kind: PeerAuthentication
-metadata: {name: default, namespace: istio-system}
-spec: {mtls: {mode: STRICT}}
-"""
 
 
 KEPT = """import socket, sys
@@ -206,7 +201,7 @@ def test_an_existing_policy_keeps_the_rest(m, clean):
         STRICT.replace("default", "old")
         .replace("istio-system", "default")
         .replace(
-            "STRICT}", "PERMISSIVE}, selector: {matchLabels: " "{app: bank}}, portLevelMtls: {8099: {mode: DISABLE}}"
+            "STRICT", "PERMISSIVE\n  selector: {matchLabels: {app: bank}}\n  portLevelMtls: {8099: {mode: DISABLE}}"
         )
     )
     secure(m, "bank")

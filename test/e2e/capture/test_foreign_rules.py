@@ -7,17 +7,12 @@ import signal
 
 import pytest
 from conftest import APP
+from fixtures.capture import problem, seen_from, self_test
+from fixtures.documents import STRICT_TIER
 from host_setups import must, nft
 from manager import Manager
 from mesh import NAMESERVER, Mesh, binary, wait_until
-from test_shared_kernel import problem, seen_from, self_test
 
-STRICT = """
-apiVersion: security.istio.io/v1
-kind: PeerAuthentication
-metadata: {name: safe}
-spec: {selector: {matchLabels: {tier: safe}}, mtls: {mode: STRICT}}
-"""
 # The rule of netavark and of CNI portmap.
 MASQUERADE = "iptables-nft -t nat -A POSTROUTING -m mark --mark 0x2000/0x2000 -j MASQUERADE"
 # Like systemd-resolved, it ignores queries that do not come from loopback.
@@ -37,7 +32,7 @@ def m():
     with Mesh() as mesh:
         mesh.server()
         mesh.host("shop").service("shop", 8080, protocol="http", label_tier="safe").app("shop", 8080, APP).join()
-        mesh.apply(STRICT)
+        mesh.apply(STRICT_TIER)
         yield mesh
 
 
@@ -286,7 +281,7 @@ def test_a_closed_connection_of_the_agent_does_not_open_the_backstop(m):
     h.app("flushed", 8080, APP).join()
     m.wait_service(m["shop"], "http://flushed:8080/")
     assert " 200 " in stranger.run("python3", "-c", FROM_ONE_PORT, h.ip4).stdout
-    m.apply(STRICT.replace("name: safe", "name: flushed").replace("tier: safe", "app: flushed"))
+    m.apply(STRICT_TIER.replace("name: safe", "name: flushed").replace("tier: safe", "app: flushed"))
     wait_until("the port is guarded", lambda: "weft-backstop" in must(h, "nft list tables"))
     h.agent.stop()
     must(h, "nft flush ruleset")

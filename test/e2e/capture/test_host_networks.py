@@ -6,7 +6,6 @@ runs by default (KERNEL_SEED chooses another), and all of it with CHECK_LONG.
 
 import contextlib
 import itertools
-import json
 import os
 import random
 import re
@@ -14,16 +13,12 @@ import re
 import pytest
 from conftest import APP
 from dockerd import Docker
+from fixtures.capture import problem, seen_from, self_test
+from fixtures.documents import STRICT_TIER
 from host_setups import SETUPS, Site, must, nft
 from mesh import PYTHON, Mesh, wait_until
 
 BACK_ENDS = ("nftables", "iptables-nft", "iptables-legacy")
-STRICT = """
-apiVersion: security.istio.io/v1
-kind: PeerAuthentication
-metadata: {name: safe}
-spec: {selector: {matchLabels: {tier: safe}}, mtls: {mode: STRICT}}
-"""
 LONG = pytest.mark.takes_long
 numbers = itertools.count(1)
 
@@ -46,7 +41,7 @@ def m(meshes, back_end):
         mesh.server()
         shop = mesh.host("shop").service("shop", 8081, protocol="http", label_tier="safe")
         shop.app("shop", 8081, APP).join()
-        mesh.apply(STRICT)
+        mesh.apply(STRICT_TIER)
     return meshes[back_end]
 
 
@@ -61,23 +56,6 @@ def site(m):
         yield s
     for p in s.host.processes[::-1] + s.outsider.processes + [p for c in s.containers for p in c.processes]:
         p.kill()
-
-
-def self_test(h):
-    """The agent's status after a test that begins now."""
-    runs = wait_until("the agent can test itself", lambda: json.loads(h.page("/capture/test", "POST")[1])["runs"])
-    return wait_until("the test ends", lambda: (s := h.status())["captureTest"]["runs"] >= runs and s)
-
-
-def problem(h, code):
-    s = h.status()
-    return dict(zip(s["problemCodes"], s["problems"], strict=True)).get(code)
-
-
-def seen_from(caller, url):
-    """The address that the application sees. The rules may be changing, so the call is repeated until it is served."""
-    answer = wait_until(f"{caller.name} reaches {url}", lambda: (a := caller.http(url, timeout=3)).status == 200 and a)
-    return answer.json()["peer"].removeprefix("::ffff:")
 
 
 def check_site(m, s):

@@ -4,17 +4,9 @@ import json
 
 import pytest
 from conftest import APP
+from fixtures.documents import STRICT
 from mesh import Mesh, wait_until
 
-STRICT = """apiVersion: security.istio.io/v1
-kind: PeerAuthentication
-metadata:
-  name: default
-  namespace: istio-system
-spec:
-  mtls:
-    mode: STRICT
-"""
 ROUTE = """apiVersion: networking.istio.io/v1
 kind: VirtualService
 metadata:

@@ -6,33 +6,9 @@ import signal
 
 import pytest
 from conftest import APP
+from fixtures.echo import CLIENT, SERVER
 from mesh import PYTHON, ROOT, Mesh, wait_until
 
-SERVER = """
-import socket, threading
-
-def echo(c):
-    try:
-        while data := c.recv(100):
-            c.sendall(data)
-        print("closed", flush=True)
-    except ConnectionError:
-        print("reset", flush=True)
-
-with socket.create_server(("", 7000)) as s:
-    while True:
-        threading.Thread(target=echo, args=(s.accept()[0],)).start()
-"""
-CLIENT = """
-import socket, sys
-idle, busy = (socket.create_connection((sys.argv[1], 7000)) for _ in range(2))
-for line in sys.stdin.buffer:
-    try:
-        busy.sendall(line)
-        print("echo" if busy.recv(100) == line else "closed", flush=True)
-    except ConnectionError:
-        print("reset", flush=True)
-"""
 CALLERS = """
 import sys, threading, urllib.request
 

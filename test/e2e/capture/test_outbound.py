@@ -5,9 +5,9 @@ import json
 
 import pytest
 from conftest import APP
+from fixtures.certificates import authority, leaf
+from fixtures.documents import STRICT
 from mesh import PYTHON, Mesh, wait_until
-from test_sidecar import STRICT
-from test_standalone import authority, leaf
 
 POLICY = """apiVersion: mesh.istio.io/v1alpha1
 kind: MeshConfig

@@ -11,14 +11,9 @@ from typing import NamedTuple
 
 import pytest
 from conftest import APP
-from mesh import HERE, PYTHON, Failed, Host, wait_until
+from fixtures.documents import STRICT_NAMESPACE
+from mesh import APPS, PYTHON, Failed, Host, wait_until
 from runtimes import Site
-
-STRICT = """apiVersion: security.istio.io/v1
-kind: PeerAuthentication
-metadata: {name: default}
-spec: {mtls: {mode: STRICT}}
-"""
 
 # Each admits the ports of the host's own programs, and no published port.
 FIREWALLS = {
@@ -110,7 +105,7 @@ def survey(callers, targets, expected):
         wanted = {name: (t.host, t.port, (caller.name, name) in expected) for name, t in targets.items()}
         env = {} if (caller.name, BY_NAME) in expected else {"RES_OPTIONS": "timeout:1 attempts:1"}
         host, uid = (caller.host, caller.uid) if isinstance(caller, User) else (caller, 0)
-        done = Host.run(host, PYTHON, "-S", HERE / "reach.py", str(uid), text=json.dumps(wanted), env=env)
+        done = Host.run(host, PYTHON, "-S", APPS / "reach.py", str(uid), text=json.dumps(wanted), env=env)
         return {(caller.name, name) for name in json.loads(done.stdout)}
 
     with concurrent.futures.ThreadPoolExecutor(len(callers)) as pool:
@@ -160,7 +155,9 @@ def check_predicted(m, closed, targets):
         return {(c["address"], c["service"]) for c in refused["callers"]}
 
     def by_dry_run():
-        calls = json.loads(m.control.weft("apply", "--dry-run", "-f", "-", "-o", "json", text=STRICT).stdout)["calls"]
+        calls = json.loads(m.control.weft("apply", "--dry-run", "-f", "-", "-o", "json", text=STRICT_NAMESPACE).stdout)[
+            "calls"
+        ]
         names = {(port, "box"): service for service, port in SERVICES.items()} | {(8080, h): h for h in ("web", "db")}
         return {
             (c["caller"].split()[0], names[int(c["service"].rsplit(":", 1)[1]), c["host"]])
@@ -356,7 +353,7 @@ def test_only_the_rules_of_the_mesh_change_who_reaches_what(capture, iptables, f
 
         strict = {(c, name) for c, name in joined if survives_strict(c, name, targets[name])}
         check_predicted(m, joined - strict, targets)
-        m.apply(STRICT)
+        m.apply(STRICT_NAMESPACE)
         compare("STRICT", callers, targets, strict, exempt)
         check_reported(m, joined - strict, targets)
         assert exempt or box.container_problems() == {}

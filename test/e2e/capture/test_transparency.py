@@ -10,9 +10,9 @@ import pytest
 from conftest import APP
 from conversations import generate
 from dockerd import Docker
-from mesh import HERE, PYTHON, Mesh, binary, ip, wait_until
+from mesh import APPS, PYTHON, Mesh, binary, ip, wait_until
 
-CONVERSATIONS = HERE / "conversations.py"
+CONVERSATIONS = APPS / "conversations.py"
 COUNT = 60
 PIPES = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
 MUTUAL = "x-forwarded-client-cert"

@@ -1,17 +1,13 @@
 """After a command has ended with exit code 0, its user's next step works. Each test takes that step at once."""
 
-import datetime
 import json
 import pathlib
 import re
 import shlex
 
 import pytest
-from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
-
 from conftest import APP
+from fixtures.site_certificate import write_certificate
 from mesh import PATIENCE, Mesh, binary, wait_until
 
 GATEWAY = """apiVersion: networking.istio.io/v1
@@ -36,26 +32,6 @@ def weft(host, line, code=0):
     done = host.weft(*shlex.split(line))
     assert done.returncode == code, done
     return done.stdout + done.stderr
-
-
-def write_certificate(host, name, days=30.0, site="www.test"):
-    key = ec.generate_private_key(ec.SECP256R1())
-    subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "www.test")])
-    now = datetime.datetime.now(datetime.timezone.utc)
-    builder = x509.CertificateBuilder(
-        subject,
-        subject,
-        key.public_key(),
-        x509.random_serial_number(),
-        now - datetime.timedelta(60),
-        now + datetime.timedelta(days),
-    )
-    builder = builder.add_extension(x509.SubjectAlternativeName([x509.DNSName(site)]), False)
-    pem = serialization.Encoding.PEM
-    (host.dir / f"{name}.crt").write_bytes(builder.sign(key, hashes.SHA256()).public_bytes(pem))
-    (host.dir / f"{name}.key").write_bytes(
-        key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-    )
 
 
 def visit(m, trusted):

@@ -1,49 +1,22 @@
 """What holds for every command. The commands and their flags come from the binary's own help, so a new one is tested
 without being named here, or fails until it is."""
 
-import contextlib
-import http.server
 import json
 import os
-import pathlib
 import pty
 import re
 import shlex
-import socketserver
 import subprocess
-import threading
 
+import fixtures.commands
 import pytest
-
 from conftest import APP
+from fixtures.commands import FORMS, NOT_MOCKED, OF_UNITS, POLICY, VALUES, Recorder, listed_commands, observer, weft
 from jwt import Issuer
-from mesh import Mesh, binary, wait_until
-
-POLICY = "apiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata: {name: %s}\nspec: {}\n"
-OF_UNITS = ["agent containers", "agent guard", "agent hand-over", "agent resolved", "agent setup", "server etcd"]
+from mesh import ROOT, Mesh, binary, wait_until
 
 
-def weft(*argv, **more):
-    return subprocess.run(
-        [binary(), *argv], capture_output=True, text=True, stdin=subprocess.DEVNULL, timeout=60, **more
-    )
-
-
-def listed_commands():
-    return re.findall(r"(?m)^  ([a-z][a-z-]*(?: [a-z-]+)?)  +[A-Z]", weft("help", "--all").stdout)
-
-
-@pytest.fixture(scope="module")
-def table():
-    """{command: {flag: the name of its value, or ""}}"""
-    names = listed_commands() + OF_UNITS
-    assert {f"weft-{name.replace(' ', '-')}.1" for name in names} == set(re.findall(r"weft-.*\.1", weft("man").stdout))
-    return {
-        name: dict(
-            re.findall(r"(?m)^  (?:-\w,|   ) --([a-z-]+)(?: (\S+(?: \S+)?))?  ", weft(*name.split(), "--help").stdout)
-        )
-        for name in names
-    }
+table = fixtures.commands.table
 
 
 # ---- help ----
@@ -57,7 +30,7 @@ def test_the_overview_fits_one_screen_and_names_only_commands(table):
 
 
 def test_commands_of_units_are_not_listed():
-    units = "".join(p.read_text() for p in pathlib.Path(__file__).parents[2].glob("systemd/*.service"))
+    units = "".join(p.read_text() for p in ROOT.glob("systemd/*.service"))
     for name in OF_UNITS:
         assert name in units and name not in weft("help", "--all").stdout + weft("help", name.split()[0]).stdout
 
@@ -78,7 +51,7 @@ def test_version_is_a_flag_too():
 
 def test_every_response_flag_is_explained_without_a_server():
     flags = re.findall(
-        r"RF_([A-Z]+) = 1", (pathlib.Path(__file__).parents[2] / "proxy/telemetry/outcome.h").read_text()
+        r"RF_([A-Z]+) = 1", (ROOT / "proxy/telemetry/outcome.h").read_text()
     )
     items = json.loads(weft("explain", ",".join(flags), "-o", "json", env={"WEFT_SOCKET": "absent"}).stdout)["items"]
     assert [item["flag"] for item in items] == flags and len(flags) > 20
@@ -88,98 +61,6 @@ def test_every_response_flag_is_explained_without_a_server():
 
 # ---- every flag and argument is obeyed or refused ----
 
-# The ways to call a command. One that is not listed is called without arguments.
-FORMS = {
-    "apply": ["-f docs", "-f docs --owner git", "-f docs --dry-run"],
-    "diff": ["-f docs", "1 2"],
-    "delete": ["ap/a", "ap a", "ap -l app=a", "-f docs"],
-    "edit": ["ap/a"],
-    "rollback": ["1", "1 ap/a"],
-    "confirm": ["1"],
-    "history": ["", "ap/a"],
-    "show": ["1"],
-    "describe": ["ap", "ap/a", "host a", "host/a"],
-    "get": ["ap", "ap/a", "ap a", "all", "hosts", "hosts a", "services", "endpoints", "tokens", "audit"],
-    "secure": ["", "web"],
-    "lint": ["-f docs"],
-    "convert": ["-f docs"],
-    "explain-field": ["", "vs"],
-    "explain": ["a web", "request-1"],
-    "failures": ["", "--all"],
-    "tap": ["--count 1", "--waiting"],
-    "top": ["--count 1 --interval 100ms"],
-    "policy suggest": ["web", "shop/web", ""],
-    "server remove": ["a"],
-    "ca offline": ["root.key"],
-    "token revoke": ["a"],
-    "operator create": ["a --role edit"],
-    "operator revoke": ["a"],
-    "context use": ["local"],
-    "host eject": ["a"],
-    "host approve": ["a"],
-    "host refuse": ["a"],
-    "host bundle": ["a a.bundle"],
-    "host remove": ["a"],
-    "host drain": ["a"],
-    "host undrain": ["a"],
-    "host rename": ["a b"],
-    "host grant": ["a web"],
-    "host revoke": ["a web"],
-    "service add": ["web port=80"],
-    "service remove": ["web"],
-    "drain": ["web", "--all"],
-    "undrain": ["web", "--all"],
-    "heartbeat": ["web"],
-    "grpc-bootstrap": ["web"],
-    "completion": ["bash"],
-}
-VALUES = {
-    "N": "2",
-    "DURATION": "45s",
-    "PORT": "81",
-    "NAME: VALUE": "a: b",
-    "PATH": "{folder}/other/api.sock",
-    "ignore": "WEFT2101",
-    "file": "more.yaml",
-    "skip-kinds": "all",
-}
-# These need a real host or state folder. Each of their flags must be used by another test.
-NOT_MOCKED = {
-    "allow",
-    "upgrade check",
-    "console",
-    "report",
-    "credential create",
-    "credential password",
-    "server init",
-    "server run",
-    "server join",
-    "server check",
-    "server recover",
-    "server etcd",
-    "backup",
-    "restore",
-    "ca passphrase",
-    "join",
-    "leave",
-    "agent run",
-    "agent rules",
-    "agent guard",
-    "agent release",
-    "agent containers",
-    "agent resolved",
-    "agent setup",
-    "agent hand-over",
-    "doctor",
-    "envoy-bootstrap",
-    "export xds",
-    "service check",
-    "service discover",
-    "install",
-    "uninstall",
-    "login",
-    "provider check",
-}
 # So must these, whose effect shows only with time or with particular data.
 NOT_SEEN = {
     ("status", "watch"),
@@ -199,69 +80,6 @@ NOT_SEEN = {
 ALWAYS_TRUE = {
     ("get", form, "all-namespaces") for form in ("hosts", "hosts a", "services", "endpoints", "tokens", "audit")
 }
-
-
-class Recorder(http.server.BaseHTTPRequestHandler):
-    """Stands for a server and an agent: it records each request, and answers all alike."""
-
-    ANSWER = {
-        "revision": 1,
-        "stage": "steady",
-        "results": [],
-        "items": [
-            {"name": "web", "namespace": ns, "callers": ["spiffe://cluster.local/ns/a/sa/a"]}
-            for ns in ("default", "shop")
-        ],
-    }
-
-    def answer(self):
-        body = self.rfile.read(int(self.headers.get("content-length", 0)))
-        self.server.seen.append((self.server.server_address, self.command, self.path, body))
-        drains = [{"name": name, "state": "drained", "connections": 0} for name in ("default/web", "*")]
-        text = json.dumps(drains if self.path == "/drain" else self.ANSWER).encode()
-        status = b"404 Not Found" if self.path == "/v1/revisions/2" else b"200 OK"  # --wait looks for later changes
-        self.wfile.write(b"HTTP/1.1 %s\r\ncontent-length: %d\r\n\r\n%s" % (status, len(text), text))
-
-    do_GET = do_POST = do_PUT = do_DELETE = answer
-
-
-@contextlib.contextmanager
-def observer(folder):
-    """Gives a function that runs a command against the recorder, and returns all that it did."""
-    seen = []
-    (folder / "docs" / "sub").mkdir(parents=True)
-    (folder / "other").mkdir()
-    for name, path in (("a", "docs/a.yaml"), ("b", "docs/sub/b.yaml"), ("c", "more.yaml")):
-        (folder / path).write_text(POLICY % name + ("" if name == "a" else "wrong: 1\n"))
-    servers = [
-        socketserver.UnixStreamServer(str(folder / f"{name}.sock"), Recorder) for name in ("api", "agent", "other/api")
-    ]
-    for server in servers:
-        server.seen = seen
-        threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
-    env = {
-        "PATH": os.environ["PATH"],
-        "HOME": str(folder),
-        "TMPDIR": str(folder),
-        "EDITOR": "echo >>",
-        "WEFT_SOCKET": str(folder / "api.sock"),
-        "WEFT_AGENT_SOCKET": str(folder / "agent.sock"),
-        "WEFT_CONFIG_DIR": str(folder / "etc"),
-        "WEFT_STATE_DIR": str(folder / "state"),
-        **{k: v for k, v in os.environ.items() if k.endswith("SAN_OPTIONS")},
-    }
-
-    def run(*argv):
-        seen.clear()
-        (folder / "a.bundle").unlink(missing_ok=True)
-        done = weft(*(word.format(folder=folder) for word in argv), cwd=folder, env=env)
-        assert 0 <= done.returncode <= 8, (argv, done.stderr)
-        return done.returncode, done.stdout, done.stderr, list(seen)
-
-    yield run
-    for server in servers:
-        server.shutdown()
-        server.server_close()
 
 
 @pytest.fixture(scope="module")
@@ -294,9 +112,8 @@ def test_every_flag_and_argument_changes_what_a_command_does_or_is_refused(table
 
 
 def test_a_flag_that_the_recorder_cannot_show_has_a_test_elsewhere(table):
-    here = pathlib.Path(__file__)
-    texts = [p.read_text() for p in [*here.parent.glob("*.py"), *here.parent.parent.glob("netns/*.py")]]
-    texts += [p.read_text() for p in here.parent.parent.parent.glob("systemd/*.service*")]
+    texts = [p.read_text() for p in [*ROOT.glob("test/e2e/**/*.py"), *ROOT.glob("test/harness/**/*.py")]]
+    texts += [p.read_text() for p in ROOT.glob("systemd/*.service*")]
     wanted = NOT_SEEN | {
         (name, flag) for name in NOT_MOCKED for flag in table[name] if flag not in ("output", "config-dir", "state-dir")
     }  # see below
@@ -414,7 +231,7 @@ def test_commands_look_in_the_folders_that_flags_name(table, s):
     }
     # `agent resolved` reads nothing where systemd-resolved does not run.
     left_out = {("agent resolved", "config-dir"), ("agent resolved", "state-dir"), ("join", "config-dir")}
-    left_out |= {("server join", "state-dir"), ("leave", "state-dir")}  # test_next_step.py has the second
+    left_out |= {("server join", "state-dir"), ("leave", "state-dir")}  # test_command_effects.py has the second
     ignored = []
     for name, flag in ((name, flag) for name in table for flag in ("config-dir", "state-dir") if flag in table[name]):
         if (name, flag) not in left_out:

@@ -2,7 +2,8 @@
 
 released_flags.txt records what the releases accepted. To add a release:
 
-    WEFT_BIN=PROGRAM PYTHONPATH=test/netns python3 test/e2e/test_released_flags.py >>test/e2e/released_flags.txt
+    cd test/e2e/cli
+    WEFT_BIN=PROGRAM PYTHONPATH=../../harness python3 test_released_flags.py >>released_flags.txt
 """
 
 import itertools
@@ -13,9 +14,8 @@ import shlex
 import tempfile
 
 import pytest
-
+from fixtures.commands import FORMS, NOT_MOCKED, OF_UNITS, POLICY, VALUES, listed_commands, observer, weft
 from mesh import Mesh, wait_until
-from test_commands import FORMS, NOT_MOCKED, OF_UNITS, POLICY, VALUES, listed_commands, observer, weft
 
 USAGE = 2
 RECORD = pathlib.Path(__file__).with_name("released_flags.txt")

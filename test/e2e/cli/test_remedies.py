@@ -10,10 +10,9 @@ import shlex
 import subprocess
 
 import pytest
-
 from conftest import APP
+from fixtures.commands import FORMS, NOT_MOCKED, observer, table, weft  # noqa: F401 (a fixture)
 from mesh import ROOT, Mesh, binary, wait_until
-from test_commands import FORMS, NOT_MOCKED, observer, table, weft  # noqa: F401 (a fixture)
 
 USAGE, UNREACHABLE = 2, 3
 STRINGS = re.compile(r"/\*.*?\*/|'(?:\\.|[^'\\])'|((?:\"(?:\\.|[^\"\\\n])*\"(?:\s|\\\n)*)+)", re.S)

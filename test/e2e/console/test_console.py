@@ -2,7 +2,6 @@
 
 import contextlib
 import json
-import os
 import re
 import shlex
 import sys
@@ -10,10 +9,11 @@ import sys
 import pytest
 from browser import Browser, Console
 from conftest import APP
+from fixtures.api import credential
+from fixtures.console import inspect
 from mesh import PYTHON, ROOT, Mesh, binary, wait_until
 from npm import browser_modules  # noqa: F401
 from servers import Servers
-from test_console_api import credential
 
 sys.path.insert(0, str(ROOT / "test" / "demo"))
 
@@ -115,14 +115,6 @@ def views(m):
         "#/editor/VirtualService/default/reviews": ["Edit reviews"],
         "#/nowhere": ["no such view"],
     }
-
-
-def inspect(tab, name):
-    """No serious finding of axe-core, and nothing wider than the window."""
-    if "CONSOLE_SHOTS" in os.environ:
-        tab.screenshot(f"{os.environ['CONSOLE_SHOTS']}/{re.sub(r'[^a-zA-Z0-9]+', '-', name)[:48]}.png", True)
-    assert [v for v in tab.axe() if v["impact"] in ("serious", "critical")] == [], name
-    assert tab.evaluate("document.documentElement.scrollWidth <= innerWidth"), name
 
 
 @pytest.mark.parametrize(

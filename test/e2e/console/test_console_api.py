@@ -10,8 +10,8 @@ import urllib.parse
 import pytest
 from browser import Console
 from conftest import APP
+from fixtures.api import connect_from, credential
 from mesh import PORT, PYTHON, ROOT, wait_until
-from test_api_routes import connect_from
 
 PAGE = ROOT / "cmd" / "console" / "page"
 DENY = """
@@ -64,12 +64,6 @@ class Client:
         self.cookie = response.getheader("set-cookie")
         self.headers.update({"cookie": self.cookie.split(";")[0], "weft-console": response.text})
         return self
-
-
-def credential(m, name, role="admin", **more):
-    status, made = m.api("POST", "/v1/operators", {"name": name, "role": role, **more})
-    assert status == 201, made
-    return made["token"]
 
 
 @pytest.fixture(params=["loopback", "direct"])

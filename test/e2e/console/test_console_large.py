@@ -5,10 +5,10 @@ import re
 
 import pytest
 from browser import Browser, Console
+from fixtures.console import inspect
 from generated_api import NAMESPACES, Model, Shop, generated_api, party
 from mesh import Mesh, wait_until
 from npm import browser_modules  # noqa: F401
-from test_console import LONG, inspect
 
 LEDGER = "#/services/payments/ledger"
 IN_VIEW = """(selector) => [...document.querySelectorAll(selector)].filter((e) => {
@@ -210,7 +210,7 @@ def test_services_sort_and_filter(tab):
     assert sorted(column(tab, "Services", "Name")) == ["ledger.payments", "quotes.payments"]
 
 
-@pytest.mark.parametrize("theme", ["dark", pytest.param("light", marks=LONG)])
+@pytest.mark.parametrize("theme", ["dark", pytest.param("light", marks=pytest.mark.takes_long)])
 def test_a_phone_shows_the_cause_and_every_number_without_scrolling_sideways(tab, theme):
     tab.theme(theme)
     tab.resize(390, 844)
@@ -223,7 +223,7 @@ def test_a_phone_shows_the_cause_and_every_number_without_scrolling_sideways(tab
     tab.resize(1440, 900)
 
 
-@LONG
+@pytest.mark.takes_long
 def test_a_thousand_services_open_by_namespace_with_search_and_focus(laptop):
     with opened(laptop, 15081, Model(more_namespaces=40)) as tab:
         assert tab.count(".label.failing") == 10

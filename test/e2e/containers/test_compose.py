@@ -5,8 +5,9 @@ import json
 import pytest
 import runtimes
 from conftest import APP
+from fixtures.containers import identity, wait_answers
+from fixtures.documents import STRICT_NAMESPACE
 from mesh import wait_until
-from test_container_services import STRICT, identity, wait_answers
 
 pytestmark = pytest.mark.takes_long
 URL = "http://orders:8080/"
@@ -36,7 +37,7 @@ def m(request):
         box.start_docker()
         box.settings(capture=request.param, container_services="orders").join()
         box.path("/root/docker-compose.yml").write_text(PROJECT)
-        site.apply(STRICT)
+        site.apply(STRICT_NAMESPACE)
         yield site
 
 

@@ -5,14 +5,11 @@ import re
 
 import pytest
 from conftest import APP
+from fixtures.containers import answers, has_note, identity, wait_answers
+from fixtures.documents import STRICT_NAMESPACE
 from mesh import NAMESERVER, wait_until
 from runtimes import Site, way_to
 
-STRICT = """apiVersion: security.istio.io/v1
-kind: PeerAuthentication
-metadata: {name: default}
-spec: {mtls: {mode: STRICT}}
-"""
 LONG = pytest.mark.takes_long
 RUNTIMES = ("docker", "podman")
 # It answers as iptables-restore does on a kernel without xt_TEE.
@@ -37,21 +34,8 @@ def m(request):
             box.must(f"iptables -w -A FORWARD {match} -j ACCEPT")
         box.settings(capture=request.param, container_services="orders, job, shop/*, lax/*")
         box.service("billing", None, containers="bills").join()
-        site.apply(STRICT)
+        site.apply(STRICT_NAMESPACE)
         yield site
-
-
-def identity(text):
-    """The account with which a call has reached web."""
-    return {k.lower(): v for k, v in json.loads(text)["headers"]}["x-forwarded-client-cert"].split("/")[-1]
-
-
-def answers(m, url):
-    return {a.body.strip() if a.status == 200 else a.status for a in m["web"].many(url, 12, threads=4, timeout=2)}
-
-
-def wait_answers(m, url, *names):
-    wait_until(f"{url} is served by {names}", lambda: answers(m, url) == set(names))
 
 
 def test_labelled_containers_are_guarded_instances_until_they_stop(m):
@@ -201,7 +185,7 @@ def test_the_drop_in_for_legacy_iptables_suffices_and_doctor_finds_a_failed_boot
     with Site() as site:
         site.server()
         site.host("web").join()
-        site.apply(STRICT)
+        site.apply(STRICT_NAMESPACE)
         box = site.guest("box")
         box.use_legacy_iptables()
         box.start_docker()
@@ -372,11 +356,6 @@ kind: AuthorizationPolicy
 metadata: {name: apart, namespace: lax}
 spec: {selector: {matchLabels: {app: apart}}, rules: [{from: [{source: {principals: ["*/sa/web"]}}]}]}
 """
-
-
-def has_note(box, *phrases):
-    box.weft("doctor")
-    return any(all(phrase in note for phrase in phrases) for note in box.status()["notes"])
 
 
 @LONG
@@ -593,7 +572,7 @@ def test_without_br_netfilter_neighbours_pass_the_agent_or_that_is_reported(m):
     box = m["box"]
     vault = box.container("docker", "vault", "--label weft.service=shop/vault:8080")
     other = box.container("docker", "other")
-    m.apply(STRICT.replace("{name: default}", "{name: default, namespace: shop}"))
+    m.apply(STRICT_NAMESPACE.replace("{name: default}", "{name: default, namespace: shop}"))
     wait_answers(m, "http://vault.shop:8080/", "vault")
     switches = "sysctl -w net.bridge.bridge-nf-call-iptables={0} net.bridge.bridge-nf-call-ip6tables={0}"
     box.must(switches.format(0))

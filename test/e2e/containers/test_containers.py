@@ -6,6 +6,7 @@ import subprocess
 import pytest
 from conftest import APP
 from dockerd import Docker
+from fixtures.documents import STRICT
 from mesh import PYTHON, Mesh, ip, wait_until
 
 CLOSED = """*filter
@@ -30,11 +31,6 @@ DOCKER_NFTABLES = """table ip docker-bridges {{
   }}
   chain raw-PREROUTING {{ type filter hook prerouting priority -300; ip daddr {shop} iifname != "docker0" drop; }}
 }}
-"""
-STRICT = """apiVersion: security.istio.io/v1
-kind: PeerAuthentication
-metadata: {name: default, namespace: istio-system}
-spec: {mtls: {mode: STRICT}}
 """
 
 ENTRY = """apiVersion: networking.istio.io/v1

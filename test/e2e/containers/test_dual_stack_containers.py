@@ -2,15 +2,11 @@
 
 import pytest
 from conftest import APP
+from fixtures.documents import STRICT_NAMESPACE
 from mesh import wait_until
 from runtimes import Site
 
 pytestmark = pytest.mark.takes_long
-STRICT = """apiVersion: security.istio.io/v1
-kind: PeerAuthentication
-metadata: {name: default}
-spec: {mtls: {mode: STRICT}}
-"""
 
 
 @pytest.mark.parametrize("has_firewalld", [False, True])
@@ -44,6 +40,6 @@ def test_registered_ports_stay_open_by_ipv6_until_they_are_guarded(has_firewalld
         assert served() == before
         assert near.http("http://[fd00:5::1]:8081/").status == 200
         assert stranger.http(f"http://[{box.ip6}]:8081/").json()["peer"] == stranger.ip6
-        m.apply(STRICT)
+        m.apply(STRICT_NAMESPACE)
         wait_until("only the member is served", lambda: {name for name, _, _ in served()} == {"member"})
         assert served() == {call for call in before if call[0] == "member"}

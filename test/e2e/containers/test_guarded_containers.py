@@ -7,9 +7,10 @@ import re
 import socket
 
 import pytest
+from fixtures.containers import has_note
+from fixtures.documents import STRICT_NAMESPACE
 from mesh import PATIENCE, wait_until
 from runtimes import Site, way_to
-from test_container_services import LONG, STRICT, has_note
 
 SWITCHES = "sysctl -w net.bridge.bridge-nf-call-iptables={0} net.bridge.bridge-nf-call-ip6tables={0}"
 API = "--network project --stop-signal KILL --label weft.service=api:8080"
@@ -27,7 +28,7 @@ def only(account, trial=False):
     return allow({"from": [{"source": {"principals": [f"cluster.local/ns/default/sa/{account}"]}}]}, trial)
 
 
-@pytest.fixture(scope="module", params=["nftables", pytest.param("iptables", marks=LONG)])
+@pytest.fixture(scope="module", params=["nftables", pytest.param("iptables", marks=pytest.mark.takes_long)])
 def site(request):
     with Site() as m:
         m.server()
@@ -91,7 +92,7 @@ def test_direct_callers_are_known_before_a_policy_and_keep_working_under_it(m):
     wait_until("they are listed", lambda: plaintext() == {(a, "api", 8080) for a in (stranger.ip4, stranger.ip6)})
     assert "open connections to 1 container" in m.control.weft("secure", "--check").stdout
     strangers = {f"{address} at box" for address in (stranger.ip4, stranger.ip6)}
-    assert refused_by_dry_run(m, STRICT) == strangers
+    assert refused_by_dry_run(m, STRICT_NAMESPACE) == strangers
     assert refused_by_dry_run(m, only("job")) == strangers | {"box"}
     network = api.ip4.rsplit(".", 1)[0] + ".0/24"
     assert "job on box" not in refused_by_dry_run(m, allow({"from": [{"source": {"ipBlocks": [network]}}]}))
@@ -105,7 +106,7 @@ def test_direct_callers_are_known_before_a_policy_and_keep_working_under_it(m):
     done = wait_until("the policy has both identities", suggested)
     assert f"refuses a recent call: {stranger.ip4} at box" in done.stderr
     before = box.metric("weft_guard_refusals_total")
-    m.apply(STRICT)
+    m.apply(STRICT_NAMESPACE)
     m.apply(done.stdout)
     assert [status_of(*call) for call in local + outside] == [200] * 5 + [0] * 2
     wait_until("both are counted", lambda: box.metric("weft_guard_refusals_total") == before + 2)
@@ -122,7 +123,7 @@ def test_connections_from_before_the_guard_are_reset_and_do_not_hang(m, filtered
     box = m["box"]
     box.must(SWITCHES.format(int(filtered or uses_iptables(box))))
     pools = [connect(caller, m["api"].ip4) for caller in (m["job"], box)]
-    m.apply(STRICT)
+    m.apply(STRICT_NAMESPACE)
     for pool in pools:
         with pool, pytest.raises(ConnectionResetError):
             pool.sendall(b"GET / HTTP/1.0\r\n\r\n")
@@ -157,7 +158,7 @@ def test_without_br_netfilter_neighbours_are_judged_too(m):
 
 def test_the_rules_for_forwarding_still_keep_neighbours_apart(m):
     box, rule = m["box"], f"DOCKER-USER -s {m['cron'].ip4} -d {m['api'].ip4} -j DROP"
-    m.apply(STRICT)
+    m.apply(STRICT_NAMESPACE)
     box.must(f"iptables -w -I {rule}")
     try:
         assert m["cron"].http("http://api:8080/", timeout=1.5).status == 0
@@ -171,7 +172,7 @@ def test_a_call_arrives_at_the_address_that_was_called(m):
     box, api = m["box"], m["api"]
     box.must("docker network create --subnet 10.94.0.0/24 second")
     box.must("docker network connect --ip 10.94.0.9 second api && docker network connect second job")
-    m.apply(STRICT)
+    m.apply(STRICT_NAMESPACE)
     try:
         wait_until("it is guarded there", lambda: way_to(m["job"], "http://10.94.0.9:8080/") == "agent")
         for address in api.ip4, "10.94.0.9":
@@ -190,7 +191,7 @@ def test_the_raw_rule_of_recent_docker_does_not_stop_captured_calls(m):
     box, api = m["box"], m["api"]
     bridge = "br-" + box.must("docker network inspect -f {{.Id}} project")[:12]
     rule = f"PREROUTING -d {api.ip4} ! -i {bridge} -j DROP"
-    m.apply(STRICT)
+    m.apply(STRICT_NAMESPACE)
     box.must(f"iptables -w -t raw -A {rule}")
     try:
         assert status_of(m["job"], "api") == status_of(box, api.ip4) == 200
@@ -198,7 +199,7 @@ def test_the_raw_rule_of_recent_docker_does_not_stop_captured_calls(m):
         box.must(f"iptables -w -t raw -D {rule}")
 
 
-@LONG
+@pytest.mark.takes_long
 @pytest.mark.parametrize("runtime", ["docker", "podman"])
 @pytest.mark.parametrize("filtered", [1, 0])
 def test_an_internal_network_works_in_both_families(m, runtime, filtered):
@@ -221,10 +222,10 @@ def test_an_internal_network_works_in_both_families(m, runtime, filtered):
         box.must(f"iptables -w -D {accepted} && ip6tables -w -D {accepted}")
 
 
-@LONG
+@pytest.mark.takes_long
 def test_a_neighbour_connects_only_once_the_application_listens(m):
     box = m["box"]
-    m.apply(STRICT)
+    m.apply(STRICT_NAMESPACE)
     box.must(f"docker run -d --name late --hostname late {API} box sleep 999")
     try:
         wait_until("it is a service", lambda: len([s for s in box.status()["services"] if s["name"] == "api"]) == 2)
@@ -238,10 +239,10 @@ def test_a_neighbour_connects_only_once_the_application_listens(m):
         box.must("docker rm -f late")
 
 
-@LONG
+@pytest.mark.takes_long
 def test_docker_proxy_lends_no_stranger_the_identity_of_the_host(m):
     box = m["box"]
-    m.apply(STRICT)
+    m.apply(STRICT_NAMESPACE)
     one = box.container("docker", "one", f"{API} -p [{box.ip6}]:8089:8080 -p 8090:9090")
     try:
         m.wait_service(m["job"], "http://one:8080/")
@@ -254,9 +255,9 @@ def test_docker_proxy_lends_no_stranger_the_identity_of_the_host(m):
         box.must("docker rm -f one")
 
 
-@LONG
+@pytest.mark.takes_long
 def test_a_connection_of_a_neighbour_outlasts_a_restart_of_the_agent(m):
-    m.apply(STRICT)
+    m.apply(STRICT_NAMESPACE)
     load = m["job"].load("http://api:8080/", threads=2)
     m["box"].must("systemctl restart weft-agent")
     load.wait_for(20)

@@ -5,9 +5,9 @@ import time
 
 import pytest
 from conftest import APP
+from fixtures.documents import STRICT_NAMESPACE
 from mesh import wait_until
 from runtimes import Site, way_to
-from test_dual_stack_containers import STRICT
 
 
 @pytest.fixture(scope="module")
@@ -40,7 +40,7 @@ def open_ports(m):
 
 def test_only_the_ports_of_the_guarded_container_close(m):
     assert open_ports(m) == {8084, 8085, 8086, 8090}
-    m.apply(STRICT)
+    m.apply(STRICT_NAMESPACE)
     wait_until("two ports close", lambda: open_ports(m) == {8086, 8090})
     assert m["member"].http("http://shop:8081/").status == 200
     assert m["box"].http("http://127.0.0.1:8084/").status == 200
@@ -150,7 +150,7 @@ def test_a_container_stays_guarded_while_docker_is_down_and_podman_is_not_starte
     box.launch("docker", "twin", f"-p {box.ip4}:8087:8080")
     url = f"http://[{box.ip6}]:8088/"
     wait_until("it is served", lambda: m["stranger"].http(url).status == 200)
-    m.apply(STRICT)
+    m.apply(STRICT_NAMESPACE)
     box.service("kept", 8087, address="127.0.0.1").join()
     wait_until("it is guarded", lambda: m["stranger"].http(url).status != 200)
     wait_until("the other one is noted", lambda: "twin is published at port 8087" in str(box.status()))
@@ -164,7 +164,7 @@ def test_a_container_stays_guarded_while_docker_is_down_and_podman_is_not_starte
 
 def test_a_port_in_a_range_of_podman_is_found(m):
     box = m.guest("ranges")
-    m.apply(STRICT)
+    m.apply(STRICT_NAMESPACE)
     box.start_podman()
     box.must("podman network create --ipv6 --subnet 10.95.0.0/24 --subnet fd00:5::/64 six")
     near = box.container("podman", "beside", "--network six")
@@ -226,13 +226,13 @@ def test_doctor_names_the_chain_that_closes_each_published_port(m):
 
 
 def test_they_open_when_the_rules_refuse_nobody(m):
-    m.apply(STRICT.replace("STRICT", "PERMISSIVE"))
+    m.apply(STRICT_NAMESPACE.replace("STRICT", "PERMISSIVE"))
     wait_until("all are open", lambda: open_ports(m) == {8084, 8085, 8086, 8090})
 
 
 def test_without_the_watcher_the_guard_follows_nat_and_status_says_so(m):
     box = m["box"]
-    m.apply(STRICT)
+    m.apply(STRICT_NAMESPACE)
     box.must("systemctl mask --now weft-containers.socket weft-containers.service && docker rm -f shop")
     spare = box.container("docker", "spare")  # it gets the address that the list still has for shop
     shop = box.container("docker", "shop", "-p 8081:8080")
@@ -266,7 +266,7 @@ def test_a_host_that_identifies_its_callers_and_its_other_networks_call_a_publis
 def test_a_missing_watcher_is_noted_before_a_guarded_service_has_a_container(m):
     box = m.guest("blind")
     box.start_docker()
-    m.apply(STRICT)
+    m.apply(STRICT_NAMESPACE)
     box.must("systemctl mask --now weft-containers.socket weft-containers.service")
     box.service("later", 8091, address="127.0.0.1").join()
     wait_until("it is noted", lambda: "a new container is not guarded" in str(box.status()["notes"]))

@@ -10,9 +10,9 @@ from collections.abc import Callable
 
 import pytest
 from conftest import APP, IS_LONG
+from fixtures.incidents import WITNESS, document
+from fixtures.prometheus import Prometheus
 from mesh import PYTHON, Failed, Mesh, wait_until
-from test_incidents import WITNESS, document
-from test_prometheus import Prometheus
 
 PORT = 9000
 PATIENCE = 180

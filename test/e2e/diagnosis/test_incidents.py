@@ -13,18 +13,13 @@ import pytest
 from browser import Browser, Console
 from clocks import Clock
 from conftest import IS_LONG
-from mesh import PYTHON, ROOT, Mesh, wait_until
+from fixtures.incidents import WITNESS, document
+from fixtures.prometheus import Prometheus
+from mesh import PYTHON, Mesh, wait_until
 from npm import browser_modules  # noqa: F401
-from test_prometheus import Prometheus
 
-WITNESS = ROOT / "test" / "netns" / "staged_calls.py"
 WEBS = ("web1", "web2", "web3")
 PATIENCE = 120
-
-
-def document(kind, name, **spec):
-    group = {"RateLimit": "weft/v1", "AuthorizationPolicy": "security.istio.io/v1"}.get(kind, "networking.istio.io/v1")
-    return "---\n%s\n" % json.dumps({"apiVersion": group, "kind": kind, "metadata": {"name": name}, "spec": spec})
 
 
 def route(name, subset=None, **rule):
@@ -117,7 +112,7 @@ each_incident = pytest.mark.parametrize("incident", INCIDENTS, ids=lambda i: i.s
 
 
 def hasten(rules):
-    """test_pager.py has the rules as they are shipped."""
+    """test_alerts.py has the rules as they are shipped."""
     return re.sub(r"for: \d+[mh]", "for: 2s", rules).replace("[1m]", "[10s]")
 
 

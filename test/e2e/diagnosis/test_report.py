@@ -7,8 +7,8 @@ import tarfile
 
 import pytest
 from conftest import APP
+from fixtures.api import credential
 from mesh import Mesh, wait_until
-from test_console_api import credential
 
 # Each text with "hush" stands where users keep secrets.
 DOCUMENTS = """

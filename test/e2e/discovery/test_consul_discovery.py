@@ -10,12 +10,11 @@ import subprocess
 import threading
 import time
 
-import pytest
-
 import conda
+import pytest
 from conftest import APP
+from fixtures.guides import steps
 from mesh import NAMESERVER, ROOT, Mesh, binary, ip, wait_until
-from test_guides import steps
 
 WEFT, CONSUL = 8510, 8500
 TRAEFIK = ["traefik.enable=true", "traefik.http.routers.web.rule=Host(`web.example`)"]

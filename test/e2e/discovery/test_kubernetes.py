@@ -8,7 +8,7 @@ import textwrap
 
 import pytest
 from conftest import APP
-from mesh import HERE, PYTHON, ROOT, Mesh, binary, wait_until
+from mesh import MOCKS, PYTHON, ROOT, Mesh, binary, wait_until
 
 GUIDE = (ROOT / "docs/guides/kubernetes.md").read_text()
 ROOTS, EXPORT, IMPORT = re.findall(r"^    control# (.*)", GUIDE, re.M)
@@ -79,7 +79,7 @@ def m():
         roots = json.loads(shell(mesh, f"{ROOTS} -o json").stdout)["caCertificates"]
         assert [r["trustDomains"] for r in roots] == [["vm.local"]]
         (k8s.dir / "mesh.crt").write_text(roots[0]["pem"])
-        k8s.app("sidecar", 15443, HERE / "sidecar.py", k8s.dir, "serve")
+        k8s.app("sidecar", 15443, MOCKS / "sidecar.py", k8s.dir, "serve")
         documents = textwrap.dedent(GUIDE[GUIDE.index("    apiVersion") : GUIDE.index("In policies")])
         pem = textwrap.indent((k8s.dir / "root.crt").read_text(), " " * 6)
         mesh.apply(re.sub(r" +-----BEGIN.*\n +…\n", pem, documents).replace("198.51.100.9", k8s.ip4))
@@ -114,7 +114,7 @@ def test_a_pod_calls_hosts_by_the_exported_entries(m):
             endpoint["ports"][port["name"]],
             f"outbound_.{port['number']}_._.{spec['hosts'][0]}",
         )
-        done = m["k8s"].run(PYTHON, HERE / "sidecar.py", m["k8s"].dir, "call", protocol, *where, text)
+        done = m["k8s"].run(PYTHON, MOCKS / "sidecar.py", m["k8s"].dir, "call", protocol, *where, text)
         assert done.returncode == 0, done.stderr
         seen = json.loads(done.stdout)
         assert [seen["peer"]] == spec["subjectAltNames"]

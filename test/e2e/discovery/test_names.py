@@ -3,7 +3,7 @@
 import ipaddress
 
 import pytest
-from mesh import HERE, NETNS_ETC, PYTHON, wait_until
+from mesh import MOCKS, NETNS_ETC, PYTHON, wait_until
 
 FORMS = ["web", "WEB", "web.default", "web.default.svc", "web.default.svc.cluster.local", "web.mesh"]
 
@@ -104,7 +104,7 @@ def test_a_new_nameserver_is_taken_over_and_its_search_domain_hides_nothing(m):
     conf = NETNS_ETC / c.ns / "resolv.conf"
     before = conf.read_text()
     m.lan.run("ip", "address", "add", "10.77.0.253/24", "dev", "br0")
-    p = m.lan.start("nameserver-2", PYTHON, "-u", HERE / "nameserver.py", "10.77.0.253")
+    p = m.lan.start("nameserver-2", PYTHON, "-u", MOCKS / "nameserver.py", "10.77.0.253")
     try:
         wait_until("it listens", lambda: "10.77.0.253:53" in m.lan.run("ss", "-Hlun", "sport = :53").stdout)
         conf.write_text("search test\nnameserver 10.77.0.253\n")

@@ -4,10 +4,10 @@ import json
 import re
 
 import pytest
+from fixtures.guides import steps
 from mesh import PATIENCE, ROOT, binary, wait_until
 from nomad import Nomad
 from runtimes import Site
-from test_guides import steps
 
 pytestmark = pytest.mark.takes_long
 

@@ -2,8 +2,8 @@
 
 import pytest
 from conftest import APP
+from fixtures.documents import STRICT
 from mesh import Mesh, wait_until
-from test_ejection import STRICT
 
 URL = "http://web:8080/"
 

@@ -4,8 +4,8 @@ import json
 
 import pytest
 from conftest import APP, Mesh
+from fixtures.external_servers import UNIX, authority
 from mesh import NETNS_ETC, PATIENCE, PYTHON, wait_until
-from test_origination import authority
 
 HOST = "api.example.test"
 
@@ -233,22 +233,6 @@ def test_the_same_by_the_servers_name_in_tls(m, tmp_path):
             m["client"].curl("--http1.1", "-k", "--connect-to", "other.test:443:a.dynamic.test:443", url).returncode
             != 0
         )
-
-
-UNIX = """
-import http.server, os, socketserver
-class Answer(http.server.BaseHTTPRequestHandler):
-    def address_string(self):
-        return "unix"
-    def do_GET(self):
-        body = b'{"app": "unix"}'
-        self.send_response(200)
-        self.send_header("content-length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-os.setuid(int(os.environ["WHO"]))
-socketserver.ThreadingUnixStreamServer("\\0" + os.environ["AT"], Answer).serve_forever()
-"""
 
 
 def test_an_endpoint_may_be_a_unix_socket_of_the_callers_host(m):

@@ -2,19 +2,11 @@
 
 import pytest
 from conftest import APP
+from fixtures.certificates import authority, leaf
+from fixtures.documents import STRICT
+from fixtures.external_servers import UNIX
 from mesh import PYTHON, Mesh, wait_until
-from test_service_entries import UNIX
-from test_standalone import authority, leaf
 
-STRICT = """apiVersion: security.istio.io/v1
-kind: PeerAuthentication
-metadata:
-  name: default
-  namespace: istio-system
-spec:
-  mtls:
-    mode: STRICT
-"""
 SELECTED = "  workloadSelector: {labels: {app: reviews}}\n"
 TAKEN = SELECTED + "  ingress:\n  - port: {number: 9080, protocol: HTTP}\n    defaultEndpoint: 127.0.0.1:9080\n"
 

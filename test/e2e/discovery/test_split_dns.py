@@ -2,7 +2,7 @@
 
 import pytest
 from conftest import APP, Mesh
-from mesh import HERE, NAMESERVER, NETNS_ETC, PYTHON, wait_until
+from mesh import MOCKS, NAMESERVER, NETNS_ETC, PYTHON, wait_until
 
 VPN = "10.77.0.253"
 # The agent intercepts what this stand-in for systemd-resolved sends to the usual nameserver.
@@ -53,7 +53,7 @@ def m():
             f.writelines(f"{outer.ip4} {name}\n" for name in ("both.corp.test", "db.lan.test", "fixed.lan.test"))
         (mesh.dir / "vpn").write_text(f"{inner.ip4} db.corp.test\n{inner.ip4} both.corp.test\n")
         mesh.lan.run("ip", "address", "add", f"{VPN}/24", "dev", "br0")
-        mesh.lan.start("vpn", PYTHON, HERE / "nameserver.py", VPN, mesh.dir / "vpn")
+        mesh.lan.start("vpn", PYTHON, MOCKS / "nameserver.py", VPN, mesh.dir / "vpn")
         shop = mesh.host("shop")
         (shop.dir / "run/resolve").mkdir(parents=True)
         start_stub(shop)

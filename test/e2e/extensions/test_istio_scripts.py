@@ -6,8 +6,8 @@ import subprocess
 
 import pytest
 from conftest import APP
+from fixtures.documents import extension
 from mesh import Mesh, wait_until
-from test_lua import extension
 
 WEB = "http://web:8080/"
 AT_WEB = "selector: {matchLabels: {app: web}}"

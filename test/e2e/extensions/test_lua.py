@@ -4,18 +4,10 @@ and at both."""
 import json
 
 import pytest
+from fixtures.documents import extension, virtual_service
 from mesh import PATIENCE, wait_until
-from test_routing import virtual_service
 
 BANK = "http://bank:8081/"
-
-
-def extension(code, name="script", spec="selector: {matchLabels: {app: bank}}"):
-    lines = "".join(f"      {line}\n" for line in code.strip("\n").split("\n"))
-    return (
-        f"---\napiVersion: extensions.istio.io/v1alpha1\nkind: TrafficExtension\nmetadata:\n  name: {name}\nspec:\n"
-        f"  {spec}\n  lua:\n    inlineCode: |\n{lines}"
-    )
 
 
 def ask(m, url, host="client", **headers):

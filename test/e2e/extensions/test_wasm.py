@@ -2,24 +2,21 @@
 
 import base64
 import contextlib
-import ctypes.util
 import hashlib
-import http.client
 import io
 import json
-import os
 import socket
 import subprocess
 import tarfile
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from pathlib import Path
 
+import fixtures.wasm
 import pytest
+from fixtures.standalone import ENTRY, apps  # noqa: F401 (a fixture)
+from fixtures.wasm import MODULE, ask, plugin
 from mesh import PATIENCE, PYTHON, wait_until
-from test_standalone import ENTRY, Edge, apps, free_port  # noqa: F401 (a fixture)
 
-MODULE = Path(__file__).parents[2] / "build/tester.wasm"
 SDK = ("@solo-io/proxy-runtime@0.1.8", "assemblyscript@0.14.9")
 LOGIN = "Basic " + base64.b64encode(b"ann:secret").decode()
 CREDENTIAL = """apiVersion: weft/v1
@@ -28,48 +25,12 @@ metadata: {name: images}
 spec: {registry: {username: ann, password: secret}}
 ---
 """
-PLUGIN = """apiVersion: extensions.istio.io/v1alpha1
-kind: WasmPlugin
-metadata: {{name: tester}}
-spec:
-  url: {url}
-{more}"""
 
 
-@pytest.fixture(scope="module", autouse=True)
-def engine():
-    require_engine()
+engine = fixtures.wasm.engine
 
 
-def require_engine():
-    found = any(ctypes.util.find_library(f"javascriptcoregtk-{api}") for api in ("4.1", "4.0", "6.0"))
-    if not found and os.environ.get("CI") != "true":
-        pytest.skip("the package libjavascriptcoregtk-4.1-0 is not installed")
-
-
-def plugin(url=f"file://{MODULE}", **more):
-    return PLUGIN.format(url=url, more="".join(f"  {name}: {json.dumps(value)}\n" for name, value in more.items()))
-
-
-def ask(port, do="", body=None, **headers):
-    """Status, headers and body; of the app that is what it saw."""
-    c = http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE)
-    try:
-        c.request("POST" if body else "GET", "/", body=body, headers={"Host": "x", "x-do": do, **headers})
-        r = c.getresponse()
-        return r.status, r.headers, r.read().decode()
-    finally:
-        c.close()
-
-
-@pytest.fixture
-def edge(tmp_path, apps):  # noqa: F811
-    e = Edge(tmp_path)
-    e.port = free_port()
-    e.write("services.d/main.ini", f"[listener main]\nbind = 127.0.0.1:{e.port}\nservice = app.test\n")
-    e.write("app.yaml", ENTRY.format(name="app", location="MESH_EXTERNAL", port=apps["a"], more=""))
-    yield e
-    e.stop()
+edge = fixtures.wasm.edge
 
 
 def test_a_module_edits_requests_and_answers_them(edge, apps):  # noqa: F811

@@ -11,9 +11,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import conda
 import pytest
-from mesh import PATIENCE, ROOT, wait_until
-from test_standalone import ENTRY, apps, free_port  # noqa: F401 (a fixture)
-from test_wasm import ask, edge, engine, plugin  # noqa: F401 (fixtures)
+from fixtures.standalone import ENTRY, apps  # noqa: F401 (a fixture)
+from fixtures.wasm import ask, edge, engine, plugin  # noqa: F401 (fixtures)
+from mesh import PATIENCE, ROOT, free_port, wait_until
 
 PEER = "outbound|80||peer.test"
 SCRIPT = """---

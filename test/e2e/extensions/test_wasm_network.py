@@ -3,8 +3,8 @@ says."""
 
 import pytest
 from conftest import APP
+from fixtures.wasm import engine, plugin  # noqa: F401 (a fixture)
 from mesh import PYTHON, Mesh, wait_until
-from test_wasm import engine, plugin  # noqa: F401 (a fixture)
 
 ECHO = "echo:9000"
 BULK = """

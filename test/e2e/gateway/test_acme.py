@@ -5,49 +5,15 @@ import json
 import re
 import shutil
 import ssl
-import subprocess
 import sys
 
 import pytest
 from conftest import APP
+from fixtures.acme import GATEWAY, RATE_LIMITED, credential, make_certificate, start_pebble
 from mesh import Mesh, wait_until
 
 NAMES = ("shop.test", "www.shop.test", "bank.test", "admin.test", "bound.test", "forwarded.test")
 SECRET = base64.b64encode(b"\xfb\xff" * 16).decode()
-
-CREDENTIAL = """apiVersion: weft/v1
-kind: Credential
-metadata: {name: shop}
-spec:
-  acme:
-    directory: https://authority.test:14000/dir
-    email: ops@example.com
-    caCertificates: |
-%s
-"""
-
-GATEWAY = """apiVersion: networking.istio.io/v1
-kind: Gateway
-metadata: {name: edge}
-spec:
-  selector: {istio: edge}
-  servers:
-  - port: {number: 80, name: http, protocol: HTTP}
-    hosts: [shop.test, www.shop.test]
-    tls: {httpsRedirect: true}
-  - port: {number: 443, name: https, protocol: HTTPS}
-    hosts: [shop.test, www.shop.test]
-    tls: {mode: SIMPLE, credentialName: shop}
----
-apiVersion: networking.istio.io/v1
-kind: VirtualService
-metadata: {name: shop}
-spec:
-  hosts: [shop.test, www.shop.test]
-  gateways: [edge]
-  http:
-  - route: [{destination: {host: web}}]
-"""
 
 TLS_ONLY = """apiVersion: networking.istio.io/v1
 kind: Gateway
@@ -110,86 +76,9 @@ urllib.request.build_opener(urllib.request.ProxyHandler(dict())).open(request)
 
 ZONE = "@ 5 SOA ns.test. ops.test. 1 60 60 60 1\n@ 5 NS ns.test.\n"
 
-# pebble has no rate limits.
-RATE_LIMITED = """
-import http.server, ssl, sys
-class Handler(http.server.BaseHTTPRequestHandler):
-    def do_GET(self):
-        body = b'{"type": "urn:ietf:params:acme:error:rateLimited", "detail": "too many new orders"}'
-        self.send_response(429)
-        self.send_header("Retry-After", "172800")
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-context.load_cert_chain(*sys.argv[1:])
-server = http.server.HTTPServer(("", 14002), Handler)
-server.socket = context.wrap_socket(server.socket, server_side=True)
-server.serve_forever()
-"""
-
-
-def credential(m, name, port=14000):
-    return CREDENTIAL.replace("shop", name).replace("14000", str(port)) % "".join(
-        f"      {line}\n" for line in m.root.splitlines()
-    )
-
 
 def problems(m):
     return "\n".join(json.loads(m.control.weft("status", "-o", "json").stdout)["problems"])
-
-
-def start_pebble(host, port, *flags, **settings):
-    (host.dir / f"pebble-{port}.json").write_text(
-        json.dumps(
-            {
-                "pebble": {
-                    "listenAddress": f"0.0.0.0:{port}",
-                    "certificate": str(host.dir / "tls.pem"),
-                    "privateKey": str(host.dir / "tls.key"),
-                    "httpPort": 80,
-                    "tlsPort": 443,
-                    **settings,
-                }
-            }
-        )
-    )
-    process = host.start(
-        f"pebble-{port}",
-        "pebble",
-        "-config",
-        host.dir / f"pebble-{port}.json",
-        *flags,
-        env={"PEBBLE_VA_NOSLEEP": "1", "PEBBLE_WFE_NONCEREJECT": "20", "PEBBLE_AUTHZREUSE": "0"},
-    )
-    wait_until("pebble listens", lambda: host.listens(port))
-    return process
-
-
-def make_certificate(folder, name):
-    subprocess.run(
-        [
-            "openssl",
-            "req",
-            "-x509",
-            "-newkey",
-            "rsa:2048",
-            "-nodes",
-            "-keyout",
-            folder / "tls.key",
-            "-out",
-            folder / "tls.pem",
-            "-days",
-            "2",
-            "-subj",
-            f"/CN={name}",
-            "-addext",
-            f"subjectAltName=DNS:{name}",
-        ],
-        check=True,
-        capture_output=True,
-    )
-    return (folder / "tls.pem").read_text()
 
 
 @pytest.fixture(scope="module")

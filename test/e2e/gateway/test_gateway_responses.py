@@ -10,8 +10,9 @@ import types
 import zlib
 
 import pytest
-from mesh import PATIENCE, binary
-from test_standalone import ENTRY, Edge, authority, free_port, leaf
+from fixtures.certificates import authority, leaf
+from fixtures.standalone import ENTRY, Edge
+from mesh import PATIENCE, binary, free_port
 
 TEXT = b"".join(b"line %d\n" % i for i in range(2000))
 LARGE = random.Random(1).randbytes(1 << 20).hex().encode()

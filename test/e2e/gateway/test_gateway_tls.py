@@ -11,9 +11,10 @@ import threading
 import urllib.parse
 
 import pytest
-from mesh import PATIENCE, wait_until
+from fixtures.certificates import authority, leaf, revoked
+from fixtures.standalone import ENTRY, Edge, apps  # noqa: F401 (a fixture)
+from mesh import PATIENCE, free_port, wait_until
 from peers import end_listening
-from test_standalone import ENTRY, Edge, apps, authority, free_port, leaf, revoked  # noqa: F401 (a fixture)
 
 GATEWAY = """apiVersion: networking.istio.io/v1
 kind: Gateway

@@ -8,8 +8,8 @@ import threading
 import time
 
 import pytest
+from fixtures.standalone import ENTRY, Edge, apps, front  # noqa: F401 (a fixture)
 from mesh import free_port, wait_until
-from test_standalone import ENTRY, Edge, apps, front  # noqa: F401 (a fixture)
 
 V1 = pathlib.Path("/sys/fs/cgroup/memory")
 ROOM = 32 << 20

@@ -16,10 +16,10 @@ import conda
 import pytest
 from browser import Browser
 from conftest import APP
-from mesh import HERE, PYTHON, ROOT, binary, wait_until
+from fixtures.guides import steps
+from mesh import MOCKS, PYTHON, ROOT, binary, wait_until
 from npm import browser_modules, npm_modules  # noqa: F401 (fixtures)
 from sites import DIRECTORY, Sites, must, self_signed
-from test_guides import steps
 
 pytestmark = pytest.mark.takes_long
 
@@ -305,7 +305,7 @@ def test_the_guide_to_a_login_with_oauth2_proxy(npm_modules, browser_modules):  
             m.point(name, m.edge.ip4)
         self_signed(provider, "tls", "id.example.com")
         provider.start(
-            "oidc", "node", HERE / "oidc.mjs", "https://id.example.com", npm_modules / "node_modules", "complete"
+            "oidc", "node", MOCKS / "oidc.mjs", "https://id.example.com", npm_modules / "node_modules", "complete"
         )
         m.host("web").app("web", 8080, APP, NAME="web").service("web", 8080, protocol="http").join()
         self_signed(m.control, "www", "*.example.com")

@@ -5,8 +5,8 @@ import socket
 import subprocess
 
 import pytest
+from fixtures.standalone import Edge
 from mesh import wait_until
-from test_standalone import Edge
 
 
 def documents(*binds):

@@ -26,10 +26,10 @@ from collections.abc import Callable
 import pytest
 from dockerd import Docker
 from jwt import Issuer
-from mesh import HERE, PATIENCE, PYTHON, Mesh, binary, wait_until
+from mesh import APPS, PATIENCE, PYTHON, Mesh, binary, wait_until
 from witness import SERVED
 
-WITNESS = HERE / "witness.py"
+WITNESS = APPS / "witness.py"
 BACK_ENDS = ("nftables", "iptables-nft", "iptables-legacy")
 PROTOCOLS = ("http", "tcp", "tls", "none")  # as declared in services.d; the applications always speak HTTP
 RULES = ("strict", "allow", "deny", "custom", "token")

@@ -9,9 +9,8 @@ import signal
 import subprocess
 
 import pytest
-from mesh import HERE, PATIENCE, PYTHON, ROOT, Mesh, binary, wait_until
+from mesh import APP, PATIENCE, PYTHON, ROOT, Mesh, binary, wait_until
 
-APP = HERE / "app.py"
 ACCOUNT = 64321
 UNITS = ROOT / "systemd"
 ATTEMPTS = r"""

@@ -6,10 +6,10 @@ import subprocess
 
 import pytest
 from dockerd import Docker
-from mesh import HERE, PATIENCE, PYTHON, Mesh, wait_until
+from mesh import APPS, PATIENCE, PYTHON, Mesh, wait_until
 from witness import SERVED
 
-WITNESS = HERE / "witness.py"
+WITNESS = APPS / "witness.py"
 NUMBERS = itertools.count()
 
 

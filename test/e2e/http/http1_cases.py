@@ -16,7 +16,7 @@ import sys
 import threading
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "netns"))
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "harness"))
 
 from mesh import PATIENCE, ask, wait_until  # noqa: E402
 

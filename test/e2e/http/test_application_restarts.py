@@ -8,11 +8,11 @@ import subprocess
 import pytest
 import streams
 from conftest import APP
-from mesh import PYTHON, Mesh, wait_until
-from npm import ENV, NODE, npm_modules  # noqa: F401
+from mesh import APPS, PYTHON, Mesh, wait_until
+from npm import ENV, npm_modules  # noqa: F401
 
 UNAVAILABLE = 14
-LIBRARIES = {"grpc-js": ("node", NODE / "grpc_watch.js"), "grpcio": (PYTHON, NODE / "grpc_watch.py")}
+LIBRARIES = {"grpc-js": ("node", APPS / "grpc_watch.js"), "grpcio": (PYTHON, APPS / "grpc_watch.py")}
 
 
 @pytest.fixture(scope="module")

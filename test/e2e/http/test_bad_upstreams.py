@@ -1,22 +1,18 @@
 """Endpoints that break HTTP, of both versions: a 502 or 503 with its flag, or a clean answer; then another connection."""
 
 import socket
-import sys
 import threading
 
 import pytest
+from fixtures.http2 import ENTRY
+from fixtures.standalone import Edge
+from h2.errors import ErrorCodes
+from h2.events import RequestReceived, SettingsAcknowledged
+from h2.exceptions import ProtocolError
+from h2.settings import SettingCodes
 from hyperframe.frame import DataFrame, GoAwayFrame, HeadersFrame, PushPromiseFrame, RstStreamFrame
-from mesh import HERE, wait_until
-from test_standalone import Edge, free_port
-
-sys.path.insert(0, str(HERE))
-
-from h2.errors import ErrorCodes  # noqa: E402
-from h2.events import RequestReceived, SettingsAcknowledged  # noqa: E402
-from h2.exceptions import ProtocolError  # noqa: E402
-from h2.settings import SettingCodes  # noqa: E402
-from peers import H2, Closed, H2Caller, Reader, ask  # noqa: E402
-from test_http2 import ENTRY  # noqa: E402
+from mesh import free_port, wait_until
+from peers import H2, Closed, H2Caller, Reader, ask
 
 GOOD = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 

@@ -1,7 +1,8 @@
 """Applications that close idle connections, or are gone: what the serving agent makes of that for callers."""
 
 import pytest
-from conftest import HERE, Mesh
+from conftest import Mesh
+from mesh import APPS
 
 
 @pytest.fixture(scope="module")
@@ -9,7 +10,7 @@ def mesh():
     with Mesh() as m:
         m.server()
         m.host("client").join()
-        m.host("web").service("web", 8080, protocol="http").app("web", 8080, HERE / "closing_app.py").join()
+        m.host("web").service("web", 8080, protocol="http").app("web", 8080, APPS / "closing_app.py").join()
         m.wait_synced()
         m.wait_service(m["client"], "http://web:8080/")
         yield m
@@ -29,7 +30,7 @@ def test_a_request_that_cannot_begin_is_tried_twice_more_at_its_host(mesh):
         assert answer.status == 503
         assert web.metric("weft_retries_total") - before == 2
     finally:
-        web.app("web", 8080, HERE / "closing_app.py")
+        web.app("web", 8080, APPS / "closing_app.py")
 
 
 def test_the_mesh_says_how_long_connections_have_when_an_agent_stops(mesh):

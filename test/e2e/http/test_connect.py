@@ -2,17 +2,13 @@
 
 import socket
 import subprocess
-import sys
 import threading
 
 import pytest
-from mesh import HERE, PATIENCE, wait_until
-from test_http2 import ENTRY
-from test_standalone import Edge, free_port, front
-
-sys.path.insert(0, str(HERE))
-
-from peers import Answer, H2Caller, Origin, Reader, end_listening, pattern  # noqa: E402
+from fixtures.http2 import ENTRY
+from fixtures.standalone import Edge, front
+from mesh import PATIENCE, free_port, wait_until
+from peers import Answer, H2Caller, Origin, Reader, end_listening, pattern
 
 RULES = """\
   - match: [{method: {exact: CONNECT}, authority: {prefix: refused.}}]

@@ -4,9 +4,9 @@ import json
 import time
 
 import pytest
-from mesh import Mesh, wait_until
-from npm import ENV, NODE, node, npm_modules  # noqa: F401
-from test_routing import virtual_service
+from fixtures.documents import virtual_service
+from mesh import APPS, Mesh, wait_until
+from npm import ENV, node, npm_modules  # noqa: F401
 
 pytestmark = pytest.mark.usefixtures("npm_modules")
 
@@ -17,7 +17,7 @@ def m(npm_modules):  # noqa: F811
         mesh.server()
         caller = mesh.host("caller").service("caller", 8080, protocol="http")
         host = mesh.host("host").service("web", 9000, protocol="grpc")
-        node(host, "grpc_peer.js", "serve", 9000, port=9000)
+        node(host, APPS / "grpc_peer.js", "serve", 9000, port=9000)
         host.join()
         caller.join()
         wait_until("the service answers", lambda: call(mesh, "Unary")["code"] == 0)
@@ -31,7 +31,7 @@ def clean(m):
 
 
 def call(mesh, method, *messages, to="web:9000", **wish):
-    done = mesh["caller"].run("node", NODE / "grpc_peer.js", "call", to, env=ENV,
+    done = mesh["caller"].run("node", APPS / "grpc_peer.js", "call", to, env=ENV,
                               text=json.dumps({"method": method, "messages": list(messages) or ["m"], **wish}))
     assert done.returncode == 0 and done.stdout, done.stderr
     return json.loads(done.stdout)
@@ -47,7 +47,7 @@ def test_calls_reach_a_host_that_has_changed_its_protocol_to_tcp(m):
     """The second host still declares gRPC, so callers do, too."""
     hosts = [m.host(name).service("mixed", 9000, protocol="grpc") for name in ("changed", "unchanged")]
     for h in hosts:
-        node(h, "grpc_peer.js", "serve", 9000, port=9000)
+        node(h, APPS / "grpc_peer.js", "serve", 9000, port=9000)
         h.join(services="mixed")
     assert hosts[0].service("mixed", 9000, protocol="tcp").weft("agent", "reload").returncode == 0
     assert hosts[1].weft("drain", "mixed").returncode == 0

@@ -3,19 +3,15 @@
 import base64
 import os
 import subprocess
-import sys
 import threading
 from urllib.parse import unquote
 
 import pytest
-from mesh import HERE, PATIENCE, wait_until
-from npm import ENV, NODE, npm_modules  # noqa: F401
-from test_http2 import ENTRY
-from test_standalone import Edge, free_port, front
-
-sys.path.insert(0, str(HERE))
-
-from peers import CALLERS, Origin, ask  # noqa: E402
+from fixtures.http2 import ENTRY
+from fixtures.standalone import Edge, front
+from mesh import APPS, PATIENCE, free_port, wait_until
+from npm import ENV, npm_modules  # noqa: F401
+from peers import CALLERS, Origin, ask
 
 pytestmark = pytest.mark.usefixtures("npm_modules")
 RULES = """\
@@ -47,7 +43,7 @@ def door(tmp_path_factory, npm_modules):  # noqa: F811
     e.write("all.yaml", "".join(ENTRY.format(name=n, protocol=p, port=port) for n, p, port in entries) +
             front(RULES, ("web", "GRPC-WEB", e.ports["web"]), ("plain", "HTTP", e.ports["plain"])))
     log = open(where / "node.log", "w")
-    app = subprocess.Popen(["node", NODE / "grpc_peer.js", "serve", str(e.ports["app"])], env={**os.environ, **ENV}, stdout=log,
+    app = subprocess.Popen(["node", APPS / "grpc_peer.js", "serve", str(e.ports["app"])], env={**os.environ, **ENV}, stdout=log,
                            stderr=log)
     e.start()
     wait_until("the server answers", lambda: app.poll() is None and frames(call(e, "Unary").body)[0] == [b"m"])

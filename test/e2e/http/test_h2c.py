@@ -4,16 +4,12 @@ import base64
 import json
 import socket
 import subprocess
-import sys
 
 import pytest
-from mesh import HERE, PATIENCE, wait_until
-from test_http2 import ENTRY
-from test_standalone import Edge, free_port, front
-
-sys.path.insert(0, str(HERE))
-
-from peers import H2cCaller, Origin, Reader, pattern  # noqa: E402
+from fixtures.http2 import ENTRY
+from fixtures.standalone import Edge, front
+from mesh import PATIENCE, free_port, wait_until
+from peers import H2cCaller, Origin, Reader, pattern
 
 RULES = """\
   - match: [{uri: {prefix: /no}}]

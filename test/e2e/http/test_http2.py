@@ -6,27 +6,14 @@ import shutil
 import socket
 import ssl
 import subprocess
-import sys
 
 import pytest
-from mesh import HERE, PATIENCE, wait_until
-from test_standalone import Edge, authority, free_port, leaf
+from fixtures.certificates import authority, leaf
+from fixtures.http2 import ENTRY
+from fixtures.standalone import Edge
+from mesh import PATIENCE, free_port, wait_until
+from peers import CALLERS, H2Caller, Origin, ask, digest, pattern
 
-sys.path.insert(0, str(HERE))
-
-from peers import CALLERS, H2Caller, Origin, ask, digest, pattern  # noqa: E402
-
-ENTRY = """apiVersion: networking.istio.io/v1
-kind: ServiceEntry
-metadata: {{name: {name}}}
-spec:
-  hosts: [{name}.test]
-  location: MESH_EXTERNAL
-  resolution: STATIC
-  ports: [{{number: 80, name: http, protocol: {protocol}}}]
-  endpoints: [{{address: 127.0.0.1, ports: {{http: {port}}}}}]
----
-"""
 GATEWAY = """apiVersion: networking.istio.io/v1
 kind: Gateway
 metadata: {{name: door}}

@@ -2,18 +2,14 @@
 
 import socket
 import struct
-import sys
 import threading
 import time
 
 import pytest
-from mesh import HERE, PATIENCE, wait_until
-from test_http2 import ENTRY
-from test_standalone import Edge, free_port, front
-
-sys.path.insert(0, str(HERE))
-
-from peers import Closed, H2Caller, Origin, Reader, ask, pattern  # noqa: E402
+from fixtures.http2 import ENTRY
+from fixtures.standalone import Edge, front
+from mesh import PATIENCE, free_port, wait_until
+from peers import Closed, H2Caller, Origin, Reader, ask, pattern
 
 
 class Door(Edge):

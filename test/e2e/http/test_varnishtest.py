@@ -8,9 +8,9 @@ import shutil
 import subprocess
 
 import pytest
-from mesh import ROOT
-from test_http2 import ENTRY
-from test_standalone import Edge, free_port
+from fixtures.http2 import ENTRY
+from fixtures.standalone import Edge
+from mesh import ROOT, free_port
 
 VTC = sorted((ROOT / "test" / "vtc").glob("*.vtc"))
 RULE = """apiVersion: networking.istio.io/v1

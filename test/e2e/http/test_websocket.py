@@ -4,9 +4,9 @@ import json
 import textwrap
 
 import pytest
-from mesh import Mesh, wait_until
-from npm import ENV, NODE, node, npm_modules  # noqa: F401
-from test_routing import virtual_service
+from fixtures.documents import virtual_service
+from mesh import APPS, Mesh, wait_until
+from npm import ENV, node, npm_modules  # noqa: F401
 
 GATEWAY = """apiVersion: networking.istio.io/v1
 kind: Gateway
@@ -44,7 +44,7 @@ def m(npm_modules):  # noqa: F811
         edge = mesh.host("edge").service("edge", 0, kind="gateway", label_istio="ingressgateway")
         host = mesh.host("host").service("web", 9000, protocol="http")
         mesh.host("outside")
-        node(host, "ws_peer.js", "serve", 9000, port=9000)
+        node(host, APPS / "ws_peer.js", "serve", 9000, port=9000)
         for h in (host, caller, edge):
             h.join()
         mesh.wait_service(caller, "http://web:9000/")
@@ -67,7 +67,7 @@ def way(request, m):
 
 
 def talk(m, way, path="/", **wish):
-    done = m[way[0]].run("node", NODE / "ws_peer.js", "call", f"ws://{way[1]}{path}", env=ENV, text=json.dumps(wish))
+    done = m[way[0]].run("node", APPS / "ws_peer.js", "call", f"ws://{way[1]}{path}", env=ENV, text=json.dumps(wish))
     assert done.returncode == 0 and done.stdout, done.stderr
     return json.loads(done.stdout)
 

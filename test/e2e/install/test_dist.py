@@ -105,7 +105,7 @@ def under_old_glibc(tmp_path_factory):
 def test_it_runs_a_mesh_and_scripts_under_glibc_2_28(under_old_glibc):
     path = f"{under_old_glibc.parent}:{os.environ['PATH']}"
     assert "smoke: ok" in must(ROOT / "test/smoke.sh", env={**os.environ, "PATH": path})
-    pytest_with(under_old_glibc, "test_lua.py")
+    pytest_with(under_old_glibc, "extensions/test_lua.py")
 
 
 def test_users_come_from_nss(under_old_glibc, tmp_path):
@@ -203,4 +203,4 @@ def test_arm64_serves_under_glibc_2_28(tmp_path):
         f'#!/bin/sh\nexec qemu-aarch64-static -L {WORK}/aarch64/toolchain/glibc {one("*-aarch64")} "$@"\n'
     )
     program.chmod(0o755)
-    pytest_with(program, "test_standalone.py")
+    pytest_with(program, "agent/test_standalone.py")

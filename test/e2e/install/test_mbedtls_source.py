@@ -5,14 +5,14 @@ import functools
 import hashlib
 import http.server
 import os
-import pathlib
 import re
 import subprocess
 import threading
 
 import pytest
+from mesh import ROOT
 
-SCRIPT = (pathlib.Path(__file__).resolve().parents[2] / "pki/mbedtls.sh").read_text()
+SCRIPT = (ROOT / "pki/mbedtls.sh").read_text()
 VERSION = re.findall(r"^VERSION=(.*)", SCRIPT, re.M)[0]
 NAME = f"mbedtls-{VERSION}.tar.bz2"
 IN_MIRROR = f"/debian/pool/main/m/mbedtls/mbedtls_{VERSION}.orig.tar.bz2"

@@ -7,10 +7,10 @@ import json
 import subprocess
 import time
 
-from machine import Site
 import pytest
 from conftest import IS_LONG
-from mesh import HERE, PATIENCE, ROOT, Process, wait_until
+from machine import Site
+from mesh import APPS, PATIENCE, ROOT, Process, wait_until
 from programs import ALL, FEW, HOSTS, files, write
 
 PROGRAMS = ALL if IS_LONG else FEW
@@ -25,7 +25,7 @@ class Load:
     """Requests of all programs' clients, from one machine."""
 
     def __init__(self, machine, cases):
-        write(machine, "/root/load.py", (HERE / "load.py").read_text())
+        write(machine, "/root/load.py", (APPS / "load.py").read_text())
         write(machine, "/root/cases.json", json.dumps(cases))
         self.process = Process(
             machine,

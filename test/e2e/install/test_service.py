@@ -10,10 +10,9 @@ import signal
 
 import pytest
 from manager import Manager
-from mesh import HERE, Mesh, ask, binary, wait_until
+from mesh import APP, Mesh, ask, binary, wait_until
 from stopped import Stopped
 
-APP = HERE / "app.py"
 ACCOUNT = 64321
 SERVER_SERVES = r"^STATUS=serving revision \d+, \d agents connected$"
 AGENT_SERVES = r"^STATUS=serving revision \d+, services here: 1$"

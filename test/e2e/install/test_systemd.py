@@ -7,11 +7,9 @@ import re
 import textwrap
 
 import pytest
+from fixtures.guides import GUIDES, steps
 from machine import Site
-from mesh import HERE, ROOT, wait_until
-from test_guides import GUIDES, steps
-
-APP = HERE / "app.py"
+from mesh import APP, ROOT, wait_until
 
 
 @pytest.fixture(scope="module")

@@ -7,11 +7,11 @@ import shutil
 
 import pytest
 from conftest import APP
+from fixtures.hand_over import Everybody, populate, replace
 from machine import Site
 from mesh import ROOT, Mesh, binary, wait_until
 from releases import make_old, old_package, program_of
 from servers import Servers
-from test_restart import Everybody, populate, replace
 
 pytestmark = pytest.mark.takes_long
 STRICT = (ROOT / "docs/examples/strict.yaml").read_text()

@@ -12,14 +12,13 @@ import re
 import shutil
 import signal
 
-import pytest
-
 import nginx
+import pytest
 from conftest import APP
-from mesh import HERE, PYTHON, ROOT, Mesh, binary, wait_until
+from fixtures.guides import GUIDES, steps
+from mesh import MOCKS, PYTHON, ROOT, Mesh, binary, wait_until
 from npm import ENV, npm_modules  # noqa: F401 (a fixture)
 
-GUIDES = ROOT / "docs" / "guides"
 ADDRESSES = {
     "control": "10.0.0.5",
     "control2": "10.0.0.6",
@@ -56,7 +55,6 @@ NOT_RUN = {
     "weft console": "it runs until it is interrupted; test_console.py runs it",
     "weft tap": "it runs until it is interrupted",
 }
-PROMPT = re.compile(r"(\w+)# (.*)")
 # In a page, revision 41 is the first that the page makes.
 REVISION = re.compile(r"\b(revision|rollback|show|confirm) (4\d)\b")
 ORIGIN = """
@@ -116,29 +114,6 @@ import grpc
 channel = grpc.insecure_channel("ratings:9081")
 print(*(int(channel.unary_unary("/shop.Ratings/" + name)(b"")) > 1 for name in ("Get", "Put")))
 """
-
-
-def steps(page):
-    """(host, command, lines of output) of each command of a page, in order."""
-    found, here_end, in_block = [], None, False
-    for line in page.read_text().splitlines():
-        text = line.removeprefix("    ")
-        prompt = PROMPT.fullmatch(text) if line.startswith("    ") else None
-        if here_end:
-            found[-1][1] += "\n" + text
-            here_end = None if text == here_end else here_end
-        elif found and found[-1][1].endswith("\\"):
-            found[-1][1] += "\n" + text
-        elif prompt:
-            found.append([prompt[1], prompt[2], []])
-            here = re.search(r"<<'?(\w+)'?$", prompt[2])
-            here_end = here[1] if here else None
-            in_block = True
-        elif in_block and line.startswith("    "):
-            found[-1][2].append(text)
-        else:
-            in_block = False
-    return found
 
 
 class Reader:
@@ -303,7 +278,7 @@ def prepare_envoy(mesh, request):
     """Debian has no Envoy, so an xDS client that reads the same bootstrap file takes its place."""
     request.getfixturevalue("npm_modules")
     envoy = mesh["api"].dir / "bin" / "envoy"
-    envoy.write_text(f'#!/bin/sh\nNODE_PATH={ENV["NODE_PATH"]} exec node {HERE / "envoy.js"} "$2" envoy-state.json\n')
+    envoy.write_text(f'#!/bin/sh\nNODE_PATH={ENV["NODE_PATH"]} exec node {MOCKS / "envoy.js"} "$2" envoy-state.json\n')
     envoy.chmod(0o755)
 
 

@@ -4,10 +4,10 @@ import re
 
 import pytest
 from browser import Browser
+from fixtures.guides import steps
 from machine import Site
 from mesh import ROOT, Mesh, wait_until
 from npm import browser_modules  # noqa: F401 (a fixture)
-from test_guides import steps
 
 STEPS = steps(ROOT / "docs/tutorial.md")
 MACHINES = ("control", "data", "web", "web2", "edge")

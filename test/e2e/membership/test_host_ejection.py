@@ -6,41 +6,9 @@ import time
 
 import pytest
 from conftest import APP
+from fixtures.documents import STRICT
+from fixtures.echo import ECHO, TALK
 from mesh import PYTHON, Mesh, wait_until
-
-ECHO = """
-import socket, threading
-
-def echo(c):
-    try:
-        while data := c.recv(100):
-            c.sendall(data)
-    except ConnectionError:
-        pass
-
-with socket.create_server(("", 7000)) as s:
-    while True:
-        threading.Thread(target=echo, args=(s.accept()[0],)).start()
-"""
-TALK = """
-import socket, sys, time
-c = socket.create_connection(("echo", 7000))
-c.settimeout(60)
-try:
-    while True:
-        c.sendall(b"x")
-        if not c.recv(1):
-            break
-        print("echo", flush=True)
-        time.sleep(0.02)
-except ConnectionError:
-    pass
-print("closed", time.time(), flush=True)
-"""
-STRICT = (
-    "apiVersion: security.istio.io/v1\nkind: PeerAuthentication\n"
-    "metadata: {name: default, namespace: istio-system}\nspec: {mtls: {mode: STRICT}}\n"
-)
 
 
 @pytest.fixture(scope="module")

@@ -15,8 +15,8 @@ import pytest
 import releases
 from cluster import Cluster, must
 from conftest import APP
-from mesh import HERE, PATIENCE, PYTHON, ROOT, Mesh, binary, wait_until
-from test_guides import steps
+from fixtures.guides import steps
+from mesh import APPS, PATIENCE, PYTHON, ROOT, Mesh, binary, wait_until
 from workload_client import fields
 
 if os.environ.get("CI") != "true":
@@ -78,7 +78,7 @@ def wait_for_key(shop, key):
 
 
 def client(shop, user, *argv):
-    return as_user(user, PYTHON, HERE / "workload_client.py", shop.dir / "workload/api.sock", *argv)
+    return as_user(user, PYTHON, APPS / "workload_client.py", shop.dir / "workload/api.sock", *argv)
 
 
 def call(shop, *argv, user=USER, **env):
@@ -154,7 +154,7 @@ def test_the_workload_api_serves_a_grpc_client(m):
     assert call(shop, "FetchX509SVID", UNMARKED="1") == ("INVALID_ARGUMENT", None)
     for authority in ("run%2Fweft%2Fworkload%2Fapi.sock", "/run/weft/workload/api.sock"):  # as gRPC 1.57 and Java send
         assert call(shop, "FetchX509SVID", AUTHORITY=authority)[0] == "OK"
-        at_xds = shop.run(PYTHON, HERE / "workload_client.py", shop.dir / "xds.sock", "A", env={"AUTHORITY": authority})
+        at_xds = shop.run(PYTHON, APPS / "workload_client.py", shop.dir / "xds.sock", "A", env={"AUTHORITY": authority})
         assert at_xds.stdout == "UNIMPLEMENTED\n"
 
 

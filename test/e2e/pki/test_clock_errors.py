@@ -8,12 +8,9 @@ import time
 import pytest
 from clocks import Clock
 from conftest import APP
+from fixtures.documents import STRICT
 from mesh import Mesh, wait_until
 
-STRICT = (
-    "apiVersion: security.istio.io/v1\nkind: PeerAuthentication\n"
-    "metadata: {name: default, namespace: istio-system}\nspec: {mtls: {mode: STRICT}}\n"
-)
 URL = "http://web:8080/"
 NAMES = ("web", "caller")
 

@@ -2,8 +2,9 @@
 
 import pytest
 from conftest import APP
+from fixtures.documents import STRICT
+from fixtures.echo import ECHO, TALK
 from mesh import PYTHON, Mesh, wait_until
-from test_ejection import ECHO, STRICT, TALK
 
 
 @pytest.fixture(scope="module")

@@ -1,4 +1,6 @@
-"""What a kernel or systemd of RHEL 8's age lacks has a fallback, or is reported. test_guests.py boots real ones."""
+"""What a kernel or systemd of RHEL 8's age lacks has a fallback, or is reported.
+
+test_distributions.py boots real ones."""
 
 import json
 import os
@@ -6,9 +8,9 @@ import subprocess
 
 import pytest
 from conftest import APP
+from fixtures.echo import CLIENT, SERVER
 from manager import Manager
 from mesh import PYTHON, ROOT, Mesh, binary, wait_until
-from test_open_connections import CLIENT, SERVER
 
 STRICT = "apiVersion: security.istio.io/v1\nkind: PeerAuthentication\nmetadata: {name: a}\nspec: {mtls: {mode: STRICT}}"
 

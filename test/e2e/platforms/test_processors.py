@@ -4,8 +4,8 @@ import os
 import ssl
 
 import pytest
+from fixtures.api import connect_from
 from mesh import PORT, Mesh, binary
-from test_api_routes import connect_from
 
 pytestmark = pytest.mark.takes_long
 # Processors of qemu for x86-64: without AES, with AES but without AVX, and with AVX2.

@@ -4,9 +4,9 @@ import json
 
 import pytest
 from conftest import APP
-from mesh import Failed, Mesh, wait_until
+from fixtures.documents import document
+from mesh import MOCKS, Failed, Mesh, wait_until
 from npm import node, npm_modules  # noqa: F401
-from test_tokens import document
 
 # Its answer is what the request's header x-say wants: {"status": 403, "headers": {...}, "body": "..."}. Questions are
 # written to asked.json.
@@ -46,7 +46,7 @@ class Asked:
         )
         (self.authorizer.dir / "authorizer.py").write_text(AUTHORIZER)
         self.authorizer.app("authorizer", 9000, self.authorizer.dir / "authorizer.py")
-        node(self.authorizer, "authorizer.js", 9001, self.authorizer.dir / "asked.json", port=9001)
+        node(self.authorizer, MOCKS / "authorizer.js", 9001, self.authorizer.dir / "asked.json", port=9001)
         self.authorizer.join()
         app = mesh.host("app").service("web", 8080, protocol="http").service("raw", 7000, protocol="tcp")
         app.app("web", 8080, APP, NAME="web").app("raw", 7000, APP, NAME="raw")

@@ -4,8 +4,8 @@ import signal
 
 import pytest
 from conftest import APP
+from fixtures.documents import document
 from mesh import Mesh, wait_until
-from test_tokens import document
 
 GATEWAY = """
 apiVersion: networking.istio.io/v1

@@ -6,34 +6,10 @@ import subprocess
 
 import pytest
 from conftest import APP
+from fixtures.identity_providers import PROVIDER, document, mesh_config
 from jwt import Issuer
 from mesh import NETNS_ETC, Mesh, wait_until
 
-# It serves the files of www and appends each request to "asked"; with CERT, by TLS.
-PROVIDER = """
-import http.server, os, ssl
-class Answer(http.server.BaseHTTPRequestHandler):
-    def do_GET(self):
-        print(self.path, self.client_address[0], file=open("asked", "a"))
-        try:
-            body = open("www" + self.path, "rb").read()
-        except OSError:
-            self.send_error(404)
-            return
-        self.send_response(200)
-        self.send_header("content-length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-    def do_POST(self):
-        self.rfile.read(int(self.headers["content-length"]))
-        self.do_GET()
-server = http.server.ThreadingHTTPServer(("", int(os.environ["PORT"])), Answer)
-if "CERT" in os.environ:
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(os.environ["CERT"], "tls.key")
-    server.socket = context.wrap_socket(server.socket, server_side=True)
-server.serve_forever()
-"""
 # A gRPC authorizer that denies with 302 and two cookies.
 AUTHORIZER = """
 const part = (n, ...x) => {
@@ -62,14 +38,6 @@ http.server.ThreadingHTTPServer(("", 8090), Answer).serve_forever()
 """
 CA = "weft/jwks-ca-certificates"
 needs_proxy = pytest.mark.skipif(not shutil.which("tinyproxy"), reason="Debian's tinyproxy-bin is not installed")
-
-
-def document(kind, spec, name="one", api="security.istio.io/v1", **metadata):
-    return json.dumps({"apiVersion": api, "kind": kind, "metadata": {"name": name, **metadata}, "spec": spec})
-
-
-def mesh_config(**spec):
-    return document("MeshConfig", spec, "default", "mesh.istio.io/v1alpha1", namespace="istio-system")
 
 
 class World:

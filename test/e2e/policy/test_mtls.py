@@ -5,19 +5,11 @@ import re
 
 import conftest
 import pytest
+from fixtures.documents import STRICT
 from mesh import Capture, wait_until
 
 m = conftest.on_each_backend
 
-STRICT = """apiVersion: security.istio.io/v1
-kind: PeerAuthentication
-metadata:
-  name: default
-  namespace: istio-system
-spec:
-  mtls:
-    mode: STRICT
-"""
 MARKER = "marker-8d1f"
 
 

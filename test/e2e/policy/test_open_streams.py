@@ -3,9 +3,9 @@
 import json
 
 import pytest
+from fixtures.documents import document
 from jwt import Issuer
 from mesh import Mesh, wait_until
-from test_tokens import document
 
 # Streams a line every 50 ms, without end.
 TICKER = """

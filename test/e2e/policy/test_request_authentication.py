@@ -4,6 +4,7 @@ import json
 
 import pytest
 from conftest import APP
+from fixtures.documents import document
 from jwt import Issuer, encode
 from mesh import ROOT, Mesh, wait_until
 
@@ -60,17 +61,6 @@ class Tokens:
         self.mesh.apply(
             document("AuthorizationPolicy", "p", {"selector": {"matchLabels": {"app": "web"}}, "rules": [rule]})
         )
-
-
-def document(kind, name, spec):
-    return json.dumps(
-        {
-            "apiVersion": "security.istio.io/v1",
-            "kind": kind,
-            "metadata": {"name": name, "namespace": "default"},
-            "spec": spec,
-        }
-    )
 
 
 @pytest.fixture(scope="module")

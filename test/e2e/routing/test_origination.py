@@ -1,22 +1,12 @@
 """TLS with servers outside of the mesh: DestinationRule tls SIMPLE and MUTUAL, from a plain request of an application."""
 
-import subprocess
-
 import pytest
 from conftest import APP, Mesh
+from fixtures.certificates import revoked
+from fixtures.external_servers import authority, openssl
 from mesh import wait_until
-from test_standalone import revoked
 
 HOST = "api.example.com"
-
-
-def openssl(*args, cwd):
-    subprocess.run(["openssl", *args], cwd=cwd, check=True, capture_output=True)
-
-
-def authority(folder, name):
-    openssl("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2", "-keyout", f"{name}.key",
-            "-out", f"{name}.pem", "-subj", f"/CN={name}", cwd=folder)
 
 
 def certificate(folder, name, by, sans, usage="serverAuth"):

@@ -3,17 +3,11 @@
 import http.client
 
 import pytest
-from mesh import PATIENCE, wait_until
-from test_routing import virtual_service
-from test_standalone import ENTRY, Edge, apps, free_port  # noqa: F401 (a fixture)
+from fixtures.documents import rate_limit, virtual_service
+from fixtures.standalone import ENTRY, Edge, apps  # noqa: F401 (a fixture)
+from mesh import PATIENCE, free_port, wait_until
 
 BANK = "http://bank:8081/"
-
-
-def rate_limit(limits, name="bank", app="bank"):
-    lines = "".join(f"  - {one}\n" for one in limits)
-    return (f"---\napiVersion: weft/v1\nkind: RateLimit\nmetadata:\n  name: {name}\nspec:\n"
-            f"  selector: {{matchLabels: {{app: {app}}}}}\n  limits:\n{lines}")
 
 
 def counts(host, name="bank", limit="all"):

@@ -6,33 +6,9 @@ import re
 
 import pytest
 from conftest import APP
+from fixtures.certificates import authority, leaf
+from fixtures.documents import SUBSETS, to, virtual_service
 from mesh import wait_until
-from test_standalone import authority, leaf
-
-SUBSETS = """apiVersion: networking.istio.io/v1
-kind: DestinationRule
-metadata:
-  name: web
-spec:
-  host: web
-  subsets:
-  - name: v1
-    labels:
-      version: v1
-  - name: v2
-    labels:
-      version: v2
-"""
-
-
-def virtual_service(http, name="web", host="web"):
-    body = "\n".join("  " + line for line in http.strip("\n").splitlines())
-    return (f"---\napiVersion: networking.istio.io/v1\nkind: VirtualService\nmetadata:\n  name: {name}\nspec:\n"
-            f"  hosts:\n  - {host}\n  http:\n{body}\n")
-
-
-def to(subset, weight=None):
-    return f"  - destination:\n      host: web\n      subset: {subset}\n" + (f"    weight: {weight}\n" if weight else "")
 
 
 def apps(answers):

@@ -4,8 +4,8 @@ import http.client
 import json
 
 import pytest
-from mesh import PATIENCE
-from test_standalone import ENTRY, Edge, apps, free_port, front  # noqa: F401
+from fixtures.standalone import ENTRY, Edge, apps, front  # noqa: F401
+from mesh import PATIENCE, free_port
 
 A = "    route: [{destination: {host: a.test}}]\n"
 B = "  - route: [{destination: {host: b.test}}]\n"

@@ -4,9 +4,9 @@ import json
 
 import pytest
 from conftest import APP
+from fixtures.documents import rate_limit
 from jwt import Issuer
 from mesh import Mesh, wait_until
-from test_rate_limit import rate_limit
 
 WEB = "http://web:8080/"
 

@@ -3,8 +3,8 @@
 import re
 
 import pytest
+from fixtures.documents import virtual_service
 from mesh import wait_until
-from test_routing import virtual_service
 
 ROUTE = "  route:\n  - destination:\n      host: web\n"
 

@@ -7,13 +7,12 @@ import shutil
 import signal
 
 import pytest
-
 import releases
 from clocks import Clock
 from etcd import Etcd, Member
+from fixtures.managed_etcd import apply, problem
 from mesh import Mesh, binary, wait_until
 from servers import Servers
-from test_cluster import apply, problem
 
 long = pytest.mark.takes_long
 REGISTRY_ONLY = (

@@ -1,5 +1,5 @@
 """Three servers and three members of etcd suffer seeded outages while clients write, read, join and eject, and agents
-carry requests. Afterwards the clients' history must obey the rules of test/netns/history_rules.py, and all must agree.
+carry requests. Afterwards the clients' history must obey the rules of history_rules.py, and all must agree.
 That includes a fourth server that joins at the end, and no request between agents may have failed.
 
 WEFT_SEED repeats the outages and the clients' choices, but not their timing. HISTORY_SECONDS sets the length of the

@@ -12,9 +12,9 @@ import shutil
 import subprocess
 
 import pytest
-from cryptography import x509
-
 from cluster import CLIENT_PORT, PEER_PORT, Cluster, etcdctl, member_file, must
+from cryptography import x509
+from fixtures.managed_etcd import apply, problem
 from mesh import PORT, Mesh, binary, wait_until
 from relays import relay
 from servers import LINK_PORT, Server, Servers
@@ -26,25 +26,8 @@ def members(server):
     return json.loads(must(etcdctl(server, "member", "list", "-w", "json")))["members"]
 
 
-def apply(server, name):
-    document = (
-        "apiVersion: networking.istio.io/v1\nkind: ServiceEntry\n"
-        f"metadata: {{name: {name}}}\n"
-        f"spec: {{hosts: [{name}.example.com], ports: [{{number: 80, name: http, protocol: HTTP}}]}}\n"
-    )
-    return server.api("POST", "/v1/apply", document)[0] == 200
-
-
 def names(server):
     return {d["metadata"]["name"] for d in server.get("/v1/serviceentries")["items"]}
-
-
-def problem(server, code):
-    def find():
-        status = server.get("/v1/status")
-        return dict(zip(status["problemCodes"], status["problems"])).get(code)
-
-    return wait_until(f"the problem {code}", find, 60, every=0.2)
 
 
 def remedy(text, start):

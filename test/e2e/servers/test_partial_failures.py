@@ -6,11 +6,11 @@ import re
 
 import pytest
 from conftest import APP
+from fixtures.several_servers import apply, confine, entry, join, row, weft, workloads
 from half_failures import dropping, wrong_mtu
 from mesh import PORT, Failed, Mesh, binary, wait_until
 from relays import far_url, relay
 from servers import LINK_PORT, Server, Servers
-from test_servers_effects import apply, confine, entry, join, row, weft, workloads
 
 long = pytest.mark.takes_long
 DENY_ALL = "apiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata: {name: deny-all}\nspec: {}\n"

@@ -8,16 +8,13 @@ import pytest
 import releases
 from conftest import APP
 from etcd import CLIENT_PORT, Authority
+from fixtures.documents import STRICT_NAMESPACE
 from mesh import PORT, Mesh, binary, wait_until
 from servers import LINK_PORT, Server, Servers
 
 long = pytest.mark.takes_long
 
 POLICY = "apiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata: {name: %s, namespace: x}\nspec: {}\n"
-STRICT = (
-    "apiVersion: security.istio.io/v1\nkind: PeerAuthentication\nmetadata: {name: default}\n"
-    "spec: {mtls: {mode: STRICT}}\n"
-)
 ROUTE = (
     "apiVersion: networking.istio.io/v1\nkind: VirtualService\nmetadata: {name: web}\n"
     "spec: {hosts: [web], http: [{timeout: 7s, route: [{destination: {host: web}}]}]}\n"
@@ -259,7 +256,7 @@ def test_the_hosts_of_a_silent_server_are_unknown(mesh, servers):
         found = asked.api("POST", "/v1/requests", {})[1]
         assert found["silentServers"] == [silent.name] and found["silent"] == ["web"]
         assert next(x for x in asked.get("/v1/callers")["items"] if x["name"] == "web")["unknown"] == ["web"]
-        assert asked.api("POST", "/v1/apply?dryRun", STRICT)[1]["refused"]["unknown"] == ["web"]
+        assert asked.api("POST", "/v1/apply?dryRun", STRICT_NAMESPACE)[1]["refused"]["unknown"] == ["web"]
         assert f"server {silent.name} does not answer" in asked.weft("get", "hosts").stderr
         shown = asked.host.run("script", "-qec", f"{binary()} status", "/dev/null")  # the table of a terminal
         assert shown.returncode == 1 and re.search(r"^web +unknown", shown.stdout, re.M)

@@ -12,11 +12,11 @@ import time
 import pytest
 from conftest import APP
 from envoy import Envoy
+from fixtures.acme import GATEWAY, RATE_LIMITED, credential, make_certificate, start_pebble
+from fixtures.envoy_hosts import SHOP, call_web, sidecar
 from mesh import PORT, Mesh, wait_until
 from npm import npm_modules  # noqa: F401 (a fixture)
 from servers import LINK_PORT, Servers
-from test_acme import GATEWAY, RATE_LIMITED, credential, make_certificate, start_pebble
-from test_envoy import SHOP, call_web, sidecar
 
 ZONE = "eu/a"
 

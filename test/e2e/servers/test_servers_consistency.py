@@ -11,65 +11,17 @@ import time
 import pytest
 from conftest import APP
 from etcd import Etcd, Relay
+from fixtures.several_servers import apply, confine, entry, join, row, weft, workloads
 from history_rules import Copy
-from mesh import PORT, ROOT, Mesh, UnixHTTP, ask, wait_until
+from mesh import ROOT, Mesh, UnixHTTP, ask, wait_until
 from servers import LINK_PORT, Servers
 
 URL = "http://web:8080/"
 
 
-def entry(name, port=80):
-    return (
-        "apiVersion: networking.istio.io/v1\nkind: ServiceEntry\n"
-        f"metadata: {{name: {name}}}\nspec:\n  hosts: [{name}.example.com]\n  resolution: DNS\n"
-        f"  ports: [{{number: {port}, name: http, protocol: HTTP}}]\n"
-    )
-
-
-def weft(server, *argv, code=0, says="", **more):
-    done = server.weft(*argv, **more)
-    assert done.returncode == code and says in done.stdout + done.stderr, (
-        argv,
-        done.returncode,
-        done.stdout,
-        done.stderr,
-    )
-    return done.stdout
-
-
-def apply(server, text, *flags, **more):
-    return weft(server, "apply", "-f", "-", *flags, text=text, **more)
-
-
-def row(server, host):
-    return server.get(f"/v1/hosts/{host.name}")
-
-
-def workloads(server, service):
-    items = server.get("/v1/endpoints")["items"]
-    return next((e["endpoints"]["workloads"] for e in items if f"/{service}." in e["service"]), [])
-
-
 def connections(server, host):
     """Whether the agent had the server's view, for each of its sessions there."""
     return re.findall(rf"agent connected host={host.name} .* in_sync=(\d)", server.process.text())
-
-
-def confine(servers, host, server):
-    """Let the host reach no other server."""
-    others = ", ".join(s.host.ip4 for s in servers if s is not server)
-    rules = (
-        "table inet confined\ndelete table inet confined\n"
-        "table inet confined {\nchain out {\ntype filter hook output priority -10\n"
-        f"ip daddr {{ {others} }} tcp dport {PORT} reject with tcp reset\n}}\n}}\n"
-    )
-    assert host.run("nft", "-f", "-", text=rules).returncode == 0
-
-
-def join(servers, host, server, **limits):
-    host.join(start=False, **limits)
-    confine(servers, host, server)
-    return host.start_agent()
 
 
 def move(servers, host, server):

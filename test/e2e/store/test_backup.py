@@ -9,8 +9,8 @@ import stat
 
 import pytest
 from faults import KILL_BEFORE, RENAME, Lone
-from test_disk import apply, check, document, generation_of
-from test_next_step import write_certificate
+from fixtures.site_certificate import write_certificate
+from fixtures.storage import apply, check, document, generation_of
 
 
 @pytest.fixture

@@ -20,21 +20,12 @@ import time
 
 import pytest
 from faults import EVERYTHING, KILL_AFTER, KILL_BEFORE, KILL_TORN, SYNC, WRITE, Key, Lone, join_request
+from fixtures.storage import document, generation_of
 from mesh import PATIENCE, Failed
 
 ROUNDS = int(os.environ.get("CRASH_ROUNDS", "130"))
 KEEP_REVISIONS = 1000  # as weft server init sets it; a fast machine makes more
 SEED = int(os.environ.get("WEFT_SEED", random.SystemRandom().randrange(1 << 32)))
-
-
-def document(name, generation):
-    return {"apiVersion": "networking.istio.io/v1", "kind": "ServiceEntry", "metadata": {"name": name, "namespace": "default"},
-            "spec": {"hosts": [f"{name}.example.com"], "ports": [{"number": 80, "name": "http", "protocol": "HTTP"}],
-                     "resolution": "STATIC", "endpoints": [{"address": "192.0.2.1", "labels": {"generation": f"g{generation}"}}]}}
-
-
-def generation_of(stored):
-    return int(stored["spec"]["endpoints"][0]["labels"]["generation"][1:])
 
 
 class Caller(threading.Thread):

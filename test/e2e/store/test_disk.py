@@ -9,10 +9,10 @@ import subprocess
 import time
 
 import pytest
-from faults import KILL_AFTER, KILL_BEFORE, KILL_TORN, Disk, Key, Lone, join_request, shim
 from conftest import APP
+from faults import KILL_AFTER, KILL_BEFORE, KILL_TORN, Disk, Key, Lone, join_request, shim
+from fixtures.storage import apply, check, document, generation_of
 from mesh import PATIENCE, Failed, Mesh, wait_until
-from test_crash import document, generation_of
 
 
 @pytest.fixture
@@ -22,17 +22,6 @@ def s():
         assert done.returncode == 0, done.stderr
         lone.start()
         yield lone
-
-
-def apply(s, *documents):
-    return s.api("POST", "/v1/apply", "---\n" + "\n---\n".join(json.dumps(d) for d in documents))
-
-
-def check(s, orphans=0):
-    """The stopped server's files are whole."""
-    done = s.weft("server", "check")
-    assert done.returncode == 0, done.stdout + done.stderr
-    assert f"; {orphans} unfinished commits" in done.stdout, done.stdout
 
 
 class Writes:

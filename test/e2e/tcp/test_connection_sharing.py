@@ -10,7 +10,7 @@ import pytest
 import releases
 from conftest import APP
 from link import Link, set_congestion
-from mesh import PATIENCE, ROOT, Mesh, binary, wait_until
+from mesh import APPS, PATIENCE, Mesh, binary, wait_until
 from peers import H2Caller
 from sockets import dial, get
 
@@ -32,7 +32,7 @@ def hosts():
         for host in (caller, mesh["one"]):
             set_congestion(host, "reno")  # the others are slow to trust a path whose round trip has grown
         mesh["one"].service("web", 8080, protocol="http").app("web", 8080, APP, NAME="web")
-        mesh["one"].service("rpc", RPC_PORT, protocol="http2").app("rpc", RPC_PORT, ROOT / "test/netns/peers.py")
+        mesh["one"].service("rpc", RPC_PORT, protocol="http2").app("rpc", RPC_PORT, APPS / "peers.py")
         mesh["one"].join(services="echo,banner,web,rpc")
         mesh["two"].join(services="banner")
         caller.settings(workers=1).join()

@@ -14,10 +14,10 @@ import pytest
 import releases
 import streams
 from conftest import APP, Mesh
+from fixtures.http2 import PREFACE, frame
 from link import Link
 from mesh import binary, wait_until
 from streams import Route
-from test_budget import PREFACE, frame
 
 PORT = 7000
 PATHS = {

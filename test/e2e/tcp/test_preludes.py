@@ -6,9 +6,9 @@ import struct
 import threading
 
 import pytest
-from mesh import PATIENCE, wait_until
+from fixtures.standalone import Edge
+from mesh import PATIENCE, free_port, wait_until
 from peers import end_listening
-from test_standalone import Edge, free_port
 
 SIGNATURE = b"\r\n\r\n\0\r\nQUIT\n"
 DOCUMENTS = """apiVersion: networking.istio.io/v1

@@ -3,8 +3,8 @@
 import subprocess
 
 import pytest
+from fixtures.wasm import plugin, require_engine
 from mesh import PYTHON, Mesh, wait_until
-from test_wasm import plugin, require_engine
 
 # Answers each connection without end. The head makes it a response that only the close delimits.
 SOURCE = r"""

@@ -8,14 +8,13 @@ import random
 import re
 import shutil
 import time
-import urllib.parse
 
 import pytest
 from conftest import APP
-from mesh import CORPUS, PYTHON, ROOT, Failed, wait_until
-from test_telemetry import telemetry
+from fixtures.documents import telemetry
+from fixtures.prometheus import DOCS, Prometheus
+from mesh import CORPUS, PYTHON, Failed, wait_until
 
-DOCS = ROOT / "docs" / "monitoring"
 QUERIES = CORPUS / "istio" / "observability" / "dashboard_queries.tsv"
 
 pytestmark = pytest.mark.skipif(not shutil.which("prometheus"), reason="Debian's package prometheus is not installed")
@@ -46,54 +45,6 @@ spec:
   defaultProviders: {{tracing: [spans]}}
   defaultConfig: {{tracing: {{sampling: 100}}}}
 """
-
-
-def fill(query):
-    """A query of a panel, with what Grafana puts in for variables."""
-    query = query.replace("$__rate_interval", "10s")
-    return re.sub(r'="?\$\w+"', '=~".*"', query.replace('=~"$', '="$'))
-
-
-class Prometheus:
-    def __init__(self, m, host, edit_rules=str, every="1s"):
-        self.host, folder = host, host.dir / "prometheus"
-        folder.mkdir()
-        text = (DOCS / "prometheus.yml").read_text().replace("control.example.com", m.control.ip4)
-        text = text.replace("scrape_interval: 15s", f"scrape_interval: {every}\n  evaluation_interval: {every}")
-        text = text.replace(
-            "http_sd_configs:\n      - url", "http_sd_configs:\n      - refresh_interval: 1s\n        url"
-        )
-        (folder / "prometheus.yml").write_text(text)
-        (folder / "alerts.yml").write_text(edit_rules((DOCS / "alerts.yml").read_text()))
-        shutil.copy(m.control.state / "ca" / "root.crt", folder / "weft-ca.crt")
-        shutil.copy(m.control.state / "metrics.token", folder / "weft.token")
-        self.folder = folder
-        host.start(
-            "prometheus",
-            "prometheus",
-            f"--config.file={folder}/prometheus.yml",
-            f"--storage.tsdb.path={folder}/data",
-            "--web.listen-address=127.0.0.1:9090",
-            "--enable-feature=exemplar-storage",
-        )
-        wait_until("Prometheus answers", lambda: host.http("http://127.0.0.1:9090/-/ready").status == 200)
-
-    def get(self, path, **query):
-        done = self.host.curl(f"http://127.0.0.1:9090/api/v1/{path}?{urllib.parse.urlencode(query)}")
-        answer = json.loads(done.stdout)
-        assert answer["status"] == "success", (query, answer)
-        return answer["data"]
-
-    def ask(self, query):
-        return self.get("query", query=query)["result"]
-
-    def empty(self, queries):
-        """Those without a result, asked in one go."""
-        urls = [f"http://127.0.0.1:9090/api/v1/query?{urllib.parse.urlencode({'query': fill(q)})}" for q in queries]
-        answers = [json.loads(x) for x in self.host.curl("-w", "\n", *urls).stdout.splitlines()]
-        wrong = [(q, a) for q, a in zip(queries, answers) if a["status"] != "success"]
-        assert len(answers) == len(queries) and not wrong, wrong
-        return [q for q, a in zip(queries, answers) if not a["data"]["result"]]
 
 
 @pytest.fixture(scope="module")

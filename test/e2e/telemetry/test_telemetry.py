@@ -5,30 +5,9 @@ import re
 
 import pytest
 from conftest import APP
-from mesh import PYTHON, wait_until
+from fixtures.documents import mesh_config, telemetry
+from mesh import MOCKS, PYTHON, wait_until
 from npm import node, npm_modules  # noqa: F401
-
-
-def telemetry(name, spec, ns="istio-system"):
-    return json.dumps(
-        {
-            "apiVersion": "telemetry.istio.io/v1",
-            "kind": "Telemetry",
-            "metadata": {"name": name, "namespace": ns},
-            "spec": spec,
-        }
-    )
-
-
-def mesh_config(spec):
-    return json.dumps(
-        {
-            "apiVersion": "mesh.istio.io/v1alpha1",
-            "kind": "MeshConfig",
-            "metadata": {"name": "default", "namespace": "istio-system"},
-            "spec": spec,
-        }
-    )
 
 
 def test_labels_are_added_and_metrics_disabled_for_one_side(m, clean):
@@ -348,7 +327,7 @@ def test_prometheus_elsewhere_reads_the_server_with_its_token(m, scraped, clean)
 def test_lines_go_to_a_collector_as_log_records(m, clean, npm_modules):  # noqa: F811
     h = m.host("collector").service("otlp", 4317, protocol="grpc").service("posted", 9411, protocol="http")
     file = h.dir / "told.json"
-    node(h, "collector.js", 4317, 9411, file, port=9411)
+    node(h, MOCKS / "collector.js", 4317, 9411, file, port=9411)
     h.join()
     form = {
         "text": "%REQ(:METHOD)% %REQ(:PATH)%",

@@ -7,9 +7,9 @@ import re
 import conda
 import pytest
 from conftest import APP
-from mesh import Mesh, wait_until
+from fixtures.documents import document
+from mesh import MOCKS, Mesh, wait_until
 from npm import node, npm_modules  # noqa: F401
-from test_tokens import document
 
 # Passes on what it was sent to http://back:8080, with the headers of traces, as applications are asked to.
 FRONT = """
@@ -44,7 +44,7 @@ class Traced:
             mesh.host("collector").service("otlp", 4317, protocol="grpc").service("spans", 9411, protocol="http")
         )
         self.file = self.collector.dir / "spans.json"
-        node(self.collector, "collector.js", 4317, 9411, self.file, port=9411)
+        node(self.collector, MOCKS / "collector.js", 4317, 9411, self.file, port=9411)
         self.collector.join()
         front = mesh.host("front").service("front", 8080, protocol="http", version="v2")
         (front.dir / "front.py").write_text(FRONT)

@@ -15,12 +15,11 @@ import subprocess
 import pytest
 from conftest import APP
 from envoy import Envoy, allows, chain_for, listener_at
-from mesh import PYTHON, ROOT, Mesh, wait_until
-from npm import ENV, NODE, npm_modules  # noqa: F401 (a fixture)
+from fixtures.envoy_hosts import SHOP, WEB, add_envoy_hosts, call_web, document, save_secrets, sidecar
+from mesh import MOCKS, ROOT, Mesh, wait_until
+from npm import ENV, npm_modules  # noqa: F401 (a fixture)
 
 KINDS = ("listeners", "routes", "clusters", "endpoints", "secrets")
-SHOP = "spiffe://cluster.local/ns/default/sa/shop"
-WEB = "outbound|8080||web.default.svc.cluster.local"
 AGENT_ALPN = ("weft-http/1.1", "istio-http/1.1", "istio", "http/1.1")
 SECRET = b"0123456789abcdef" * 2
 # Fields of messages.def that only gRPC clients receive; xds_grpc_test.c and test_grpc_xds.py use them.
@@ -47,45 +46,6 @@ const number = (type, name) => String(type.values ? type.values[name] : type.fie
 const rows = JSON.parse(require('fs').readFileSync(0));
 console.log(JSON.stringify(rows.map(([type, name]) => [type, name, number(typeOf(type), name)])));
 """
-CALL = """
-import socket, ssl, sys
-ip, port, sni, *alpn = sys.argv[1:]
-c = ssl.create_default_context(cafile="roots.pem")
-c.check_hostname = False
-c.load_cert_chain("cert.pem", "key.pem")
-c.set_alpn_protocols(alpn)
-s = c.wrap_socket(socket.create_connection((ip, port), 30), server_hostname=sni)
-print(s.getpeercert()["subjectAltName"][0][1])
-s.sendall(b"GET / HTTP/1.1\\r\\nHost: web\\r\\nConnection: close\\r\\n\\r\\n")
-print(s.makefile().read())
-"""
-
-
-def document(kind, name, spec):
-    group = (
-        "networking"
-        if kind in ("VirtualService", "DestinationRule")
-        else "extensions"
-        if kind in ("WasmPlugin", "TrafficExtension")
-        else "security"
-    )
-    version = "v1alpha1" if group == "extensions" else "v1"
-    return (
-        f"apiVersion: {group}.istio.io/{version}\nkind: {kind}\nmetadata: {{name: {name}}}\n"
-        f"spec: {json.dumps(spec)}\n---\n"
-    )
-
-
-def sidecar(mesh, name):
-    return mesh.host(name).service(name, 8081, listen="0.0.0.0:8080", protocol="http").settings(locality="eu/a")
-
-
-def add_envoy_hosts(mesh):
-    shop = sidecar(mesh, "shop").join(start=False)
-    (shop.config / "services.d" / "calls.ini").write_text(
-        "[listener all]\nbind = 127.0.0.1:9000\n[listener any]\nbind = 127.0.0.1:9001\nservice = many.test:83\n"
-    )
-    mesh.host("door").service("door", None, kind="gateway", proxy_protocol="true").join(start=False)
 
 
 @pytest.fixture(scope="module")
@@ -145,7 +105,7 @@ def test_each_field_of_the_table_was_checked(everything):
 def test_the_table_has_the_numbers_of_the_protos(npm_modules):  # noqa: F811
     rows = table_rows("FIELD|MESSAGE|ENUM|MAP|MAP_OF|VALUE")
     done = subprocess.run(
-        ["node", "-e", NUMBERS], input=json.dumps(rows), capture_output=True, text=True, cwd=NODE, env=os.environ | ENV
+        ["node", "-e", NUMBERS], input=json.dumps(rows), capture_output=True, text=True, cwd=MOCKS, env=os.environ | ENV
     )
     assert done.returncode == 0, done.stderr
     assert len(rows) > 400 and [tuple(row) for row in json.loads(done.stdout)] == rows
@@ -229,32 +189,6 @@ def test_endpoints_have_priorities_shares_and_names(everything):
         ("10.77.0.202", 20),
     ]
     assert groups(state["clusters"]["outbound|80||named.test"]["load_assignment"], "priority") == [("named.test", 0)]
-
-
-def save_secrets(host, state, context):
-    own = state["secrets"][context["tls_certificate_sds_secret_configs"][0]["name"]]["tls_certificate"]
-    roots = state["secrets"][context["combined_validation_context"]["validation_context_sds_secret_config"]["name"]][
-        "validation_context"
-    ]
-    for name, source in (
-        ("cert", own["certificate_chain"]),
-        ("key", own["private_key"]),
-        ("roots", roots["trusted_ca"]),
-    ):
-        (host.dir / f"{name}.pem").write_text(source["inline_string"])
-
-
-def call_web(host, state):
-    """As the cluster says. What came back; empty if the agent there refused."""
-    tls = state["clusters"][WEB]["transport_socket"]["typed_config"]
-    at = state["endpoints"][WEB]["endpoints"][0]["lb_endpoints"][0]["endpoint"]["address"]["socket_address"]
-    common = tls["common_tls_context"]
-    save_secrets(host, state, common)
-    done = host.run(PYTHON, "-c", CALL, at["address"], at["port_value"], tls["sni"], *common["alpn_protocols"])
-    peer, _, answer = done.stdout.partition("\n")
-    names = common["combined_validation_context"]["default_validation_context"]["match_typed_subject_alt_names"]
-    assert not peer or names == [{"san_type": "URI", "matcher": {"exact": peer}}]
-    return answer.strip()
 
 
 def test_mutual_tls_with_agents_in_both_directions(m, clean):

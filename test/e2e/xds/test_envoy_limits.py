@@ -10,10 +10,10 @@ import re
 import subprocess
 
 import pytest
-from mesh import HERE, Mesh, wait_until
+from fixtures.documents import mesh_config, telemetry
+from fixtures.envoy_hosts import add_envoy_hosts, document, sidecar
+from mesh import MOCKS, Mesh, wait_until
 from npm import ENV, npm_modules  # noqa: F401 (a fixture)
-from test_envoy import add_envoy_hosts, document, sidecar
-from test_telemetry import mesh_config, telemetry
 
 # These tie the documents together; other values would leave nothing to translate.
 LINKS = {
@@ -118,7 +118,7 @@ def export(host, name):
 
 def violations(files):
     done = subprocess.run(
-        ["node", HERE / "envoy_protos.js", *files], capture_output=True, text=True, env=os.environ | ENV
+        ["node", MOCKS / "envoy_protos.js", *files], capture_output=True, text=True, env=os.environ | ENV
     )
     assert done.returncode == 0, done.stderr
     return done.stdout.splitlines()

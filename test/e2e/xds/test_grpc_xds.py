@@ -5,14 +5,14 @@ import os
 import subprocess
 
 import pytest
-from mesh import HERE, PYTHON, Mesh, wait_until
-from npm import ENV, NODE, npm_modules  # noqa: F401
+from mesh import APPS, PYTHON, Mesh, wait_until
+from npm import ENV, npm_modules  # noqa: F401
 
 if os.environ.get("CI") != "true":
     pytest.importorskip("grpc", reason="python3-grpcio is missing")
 XDS = "127.0.0.1:15010"
 ORDERS, NOBODY, AGENT = 52011, 52012, 52013  # users by number need no account
-PEER = HERE / "grpc_xds.py"
+PEER = APPS / "grpc_xds.py"
 
 
 long = pytest.mark.takes_long
@@ -252,7 +252,7 @@ def test_node_calls_by_mutual_tls(m, orders, npm_modules):  # noqa: F811
             f"--reuid={ORDERS}",
             "--clear-groups",
             "node",
-            NODE / "grpc_peer.js",
+            APPS / "grpc_peer.js",
             "call",
             "xds:///web:9000",
         ],

@@ -1,4 +1,4 @@
-/* maxRequestBytes of a route. HTTP/2 is in test/e2e/test_edge.py. */
+/* maxRequestBytes of a route. HTTP/2 is in test/e2e/gateway/test_gateway_features.py. */
 #include "test/unit/fixtures/gateway_world.h"
 
 #define LIMITS                                                                                     \

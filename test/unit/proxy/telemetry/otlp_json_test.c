@@ -1,4 +1,4 @@
-/* Requests of OTLP as JSON. That collectors take them is tested in test/e2e/test_traces.py, by
+/* Requests of OTLP as JSON. That collectors take them is tested in test_traces.py, by
  * other people's code. */
 #include "proxy/telemetry/otlp_json.h"
 

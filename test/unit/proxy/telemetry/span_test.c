@@ -1,5 +1,5 @@
 /* Spans as collectors read them. The messages of OTLP are read by other people's code in
- * test/e2e/test_traces.py. */
+ * test/e2e/telemetry/test_traces.py. */
 #include "proxy/telemetry/span.h"
 
 #include "mesh/format/json.h"

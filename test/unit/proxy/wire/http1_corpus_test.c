@@ -181,7 +181,7 @@ static bool is_refusal(unsigned status)
            status == 502 || status == 505;
 }
 
-/* The rules of test/e2e/http1_cases.py. NULL is right. */
+/* The rules of test/e2e/http/http1_cases.py. NULL is right. */
 static const char *judge(struct str row, const struct verdict *v)
 {
     struct str verdict = json_value(row, "verdict");

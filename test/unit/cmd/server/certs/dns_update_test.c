@@ -1,4 +1,4 @@
-/* Valid signatures are tested against Knot DNS, in test/e2e/test_acme.py. */
+/* Valid signatures are tested against Knot DNS, in test/e2e/gateway/test_acme.py. */
 #include "cmd/server/certs/dns_update.h"
 
 #include "test/test.h"

@@ -1,4 +1,4 @@
-/* What is due in the folder of daily backups. test/e2e/test_years.py has the work itself. */
+/* What is due in the folder of daily backups. test/e2e/pki/test_renewal.py has the work itself. */
 #include "cmd/server/upkeep/backup_folder.h"
 #include "test/test.h"
 

@@ -1,4 +1,4 @@
-/* Resources for gRPC clients, read by field name. test/e2e/test_grpc_xds.py gives them to real
+/* Resources for gRPC clients, read by field name. test/e2e/xds/test_grpc_xds.py gives them to real
  * clients, and test_envoy.py compares the field numbers with the published protos. */
 #include "proxy/xds/grpc/xds_rules.h"
 

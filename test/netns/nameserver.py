@@ -1,0 +1,1 @@
+../mocks/nameserver.py

@@ -1,0 +1,1 @@
+../apps/workload_client.py
