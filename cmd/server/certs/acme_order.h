@@ -1,7 +1,7 @@
 /* Orders one certificate by ACME: the account, the order, a challenge for each host, the
  * certificate.
  *
- * Flow:      acme.c starts the order, has gateways respond to the challenges, and gets the result.
+ * Flow:      acme_attempt.c starts the order and gets the result; acme_serve.c answers challenges.
  * Ownership: an order is freed after `done`, or by acme_order_cancel.
  * Errors:    `done` gets them, with the authority's text.
  * Threads:   the loop given.
