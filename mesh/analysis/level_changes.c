@@ -88,7 +88,27 @@ static void find_gateways_with_redirects(struct search *x)
     }
 }
 
+static void find_sites(struct search *x)
+{
+    for (size_t i = 0; i < x->c->object_count; i++) {
+        const struct object_meta *m = &x->c->objects[i]->meta;
+
+        if (m->kind->id == KIND_GATEWAY && labels_get(&m->labels, STR(SITE_LABEL)).n)
+            add_name(x, m->ns, m->name);
+    }
+}
+
 /* ---- services ---- */
+
+static void find_own_https_services(struct search *x)
+{
+    for (size_t i = 0; i < x->mesh->registered_count; i++) {
+        const struct local_service *s = &x->mesh->registered[i].service;
+
+        if (str_eq_nocase(s->protocol, STR("HTTPS")))
+            add_name(x, s->ns, s->name);
+    }
+}
 
 /* Add each service that has a port for which the test holds. */
 static void add_services(struct search *x, port_test_fn *test)

@@ -61,6 +61,7 @@ struct viewer {
     bool wants_listings;   /* of all services that it sees (listing.h) */
     bool lacks_extensions; /* an agent of the first release: it would refuse everything for one TrafficExtension */
     bool lacks_guards;     /* an agent before release 0.5: mesh/view/without_guards.h */
+    bool lacks_apr1;       /* one before release 0.6; likewise */
 };
 
 /* What a subscription to `s` would add for the host's callers, without Credentials. Returns false if

@@ -73,6 +73,7 @@ enum message_feature {
     FEATURE_ZSTD = 1 << 9,
     FEATURE_REQUEST_GUARDS = 1 << 10, /* passwords, and limits on bodies */
     FEATURE_CONSUL = 1 << 11,         /* of a server: it keeps `consul`, and sends listings */
+    FEATURE_APR1 = 1 << 12,           /* password hashes of that type */
 };
 
 struct message {

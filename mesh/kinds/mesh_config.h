@@ -178,6 +178,8 @@ enum forward_client_cert {
 struct gateway_topology {
     const struct node *node;
     uint32_t trusted_proxies;
+    struct str *trusted_blocks; /* the addresses of these proxies; none: any */
+    size_t trusted_blocks_count;
     enum forward_client_cert client_cert;
     struct empty_settings *proxy_protocol; /* NULL: clients come without its header */
 };
@@ -277,3 +279,11 @@ void mesh_config_validate(const struct check *c, const void *spec);
 bool mesh_config_trusts(const struct mesh_config *m, struct str trust_domain);
 /* Is pathNormalization left to its default? `m` may be NULL. */
 bool mesh_config_has_default_paths(const struct mesh_config *m);
+
+/* Do gateways believe the x-forwarded headers of some peers? `m` may be NULL. */
+static inline bool mesh_config_trusts_proxies(const struct mesh_config *m)
+{
+    const struct gateway_topology *t = m && m->proxy ? m->proxy->topology : NULL;
+
+    return t && (t->trusted_proxies > 0 || t->trusted_blocks_count > 0);
+}

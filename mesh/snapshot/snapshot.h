@@ -501,6 +501,8 @@ struct listener {
     size_t tcp_count;
     bool reads_sni;           /* the ClientHello is looked at: its chains, or its TCP routes, go by server name */
     unsigned trusted_hops;    /* of a gateway: proxies before it, whose x-forwarded-for is believed */
+    struct pattern *trusted_proxies; /* of a gateway: subnets of the only peers that are such proxies; none: any peer is */
+    size_t trusted_proxy_count;
     enum client_cert_rule client_cert; /* of a gateway */
     bool takes_ipv6;          /* of a gateway at 0.0.0.0: it listens at [::] too, unless another listener does */
     bool takes_unknown;       /* outbound: for destinations that no other listener has */

@@ -686,6 +686,7 @@ static const struct member listener_rows[] = {
     MEMBER("isHttp2", struct listener, is_http2),
     MEMBER("isGrpcWeb", struct listener, is_grpc_web),
     MEMBER("trustedHops", struct listener, trusted_hops, .is_optional = true),
+    LIST("trustedProxies", struct listener, trusted_proxies, trusted_proxy_count, AS_OBJECT, .of = &pattern_shape, .is_optional = true),
     NAMED("clientCert", struct listener, client_cert, client_cert_rules),
     MEMBER("takesUnknown", struct listener, takes_unknown, .is_optional = true),
     MEMBER("takesProxyHeader", struct listener, takes_proxy_header),
