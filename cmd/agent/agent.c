@@ -15,7 +15,6 @@
 #include "cmd/agent/certs/jwts.h"
 #include "cmd/agent/certs/revoked_hosts.h"
 #include "cmd/agent/config/account_cache.h"
-#include "cmd/agent/config/caller_keys.h"
 #include "cmd/agent/consul/consul.h"
 #include "cmd/agent/dns/dns.h"
 #include "cmd/agent/dns/names.h"
@@ -31,7 +30,6 @@
 #include "cmd/agent/host/conntrack.h"
 #include "cmd/agent/host/groups.h"
 #include "cmd/agent/host/host_setup.h"
-#include "cmd/agent/host/network_changes.h"
 #include "cmd/agent/host/saved_rules.h"
 #include "cmd/agent/host/vrfs.h"
 #include "cmd/agent/host/outbound.h"
@@ -73,7 +71,6 @@
 
 #define SAVE_AGAIN_MS  5000
 #define CLOSE_PORTS_MS 2000 /* that a reload waits for iptables */
-#define CHECK_MS       5000 /* capture rules still there? */
 #define CRYPTO_THREADS 1
 
 /* ---- events ---- */
@@ -107,9 +104,12 @@ static void on_event(struct agent *a, enum agent_event event)
         agent_apply_containers(a);
         break;
     case AGENT_FIREWALL_CHANGED:
-        self_test_note_change(a->parts.self_test);
+        agent_mark_stale(a, FACT_FIREWALL);
+        break;
+    case AGENT_CALLERS_KNOW:
         break;
     case AGENT_OFFER_CHANGED:
+        agent_unsettle(a);
         consul_follow_drains(a->parts.consul, a->parts.drains);
         if (a->parts.link)
             link_register(a->parts.link);
@@ -236,84 +236,6 @@ static void catch_up(struct agent *a)
         log_warn("the files cannot be read again, keeping what was read at the start: %s", err.text);
 }
 
-static void tell_sshd(const struct agent *a)
-{
-    for (size_t i = 0; i < a->state.local.service_count; i++) {
-        const struct local_service *s = &a->state.local.services[i];
-
-        if (ssh_ports_conflict(a->parts.ssh_ports, s))
-            log_error("service is not offered name=%.*s/%.*s: this host's sshd listens at port %u, which is never captured", STR_ARG(s->ns),
-                      STR_ARG(s->name), s->port);
-    }
-}
-
-static void retry_logs(struct agent *a)
-{
-    if (a->access_log.wants_retry)
-        access_log_reopen(&a->access_log);
-    if (proxy_retry_logs(a->state.proxy))
-        agent_compile_again(a);
-}
-
-static void check_forwarding(struct agent *a)
-{
-    struct dns_stats stats;
-
-    if (!a->parts.names)
-        return;
-    names_stats(a->parts.names, &stats);
-    self_test_note_failed_queries(a->parts.self_test, stats.failed);
-}
-
-/* Looks at what changes without an event. Links and routes are listed only after one. */
-static void check(struct agent *a)
-{
-    bool has_changed = network_changes_take(a->network_changes, loop_now_ms(a->state.loop));
-    struct err err;
-
-    timer_every(&a->check_timer, CHECK_MS);
-    if (a->parts.ssh_ports && ssh_ports_refresh(a->parts.ssh_ports)) {
-        tell_sshd(a);
-        if (a->standalone)
-            standalone_reload(a->standalone);
-        else
-            agent_apply_services(a, true);
-    }
-    if (!a->standalone &&
-        caller_keys_find_users(a->state.local.services, a->state.local.service_count,
-                               &a->services_arena)) {
-        log_info("the look-up of a run_as user has a new result");
-        agent_apply_services(a, false);
-    }
-    if (a->parts.link && agent_find_addresses(a, has_changed))
-        agent_apply_services(a, true);
-    if (a->state.capture && !handover_has_lent(a->handover) &&
-        (!capture_is_whole(a->state.capture, has_changed) || !backstop_is_whole(a->backstop)) &&
-        agent_apply_capture(a, &err))
-        log_error("capture rules are not as wanted, will try again: %s", err.text);
-    if (a->state.capture && a->state.snapshot &&
-        app_ports_refresh(&a->app_ports, a->state.snapshot, a->parts.container_guard,
-                          a->state.settings.marks.own))
-        agent_refresh_capture(a);
-    if (a->state.capture && vrfs_refresh(a->parts.vrfs, has_changed))
-        repair_capture(a);
-    untracked_check(a->parts.untracked);
-    host_setup_check(a->parts.host_setup);
-    agent_apply_containers(a);
-    if (a->parts.retained_ports)
-        retained_ports_end_connections(a->parts.retained_ports);
-    direct_poll(a->direct, loop_wall_ms(a->state.loop));
-    names_check(a->parts.names, has_changed);
-    check_forwarding(a);
-    agent_acknowledge(a); /* if a plan under way has ended without an answer */
-    retry_logs(a);
-    xds_refresh_files(a->parts.xds);
-    agent_drop_idle_subscriptions(a);
-    if (!a->standalone && !a->state.is_replaced)
-        unreachable_file_save(&a->state);
-    link_send_problems(a->parts.link);
-}
-
 static void take_signals(struct agent *a)
 {
     struct signalfd_siginfo info;
@@ -340,7 +262,8 @@ static void save_state(struct agent *a)
     if (!has_state(a))
         return;
     unreachable_file_save(&a->state);
-    if (cache_save(&a->state) == 0)
+    a->has_save_failed = cache_save(&a->state) != 0;
+    if (!a->has_save_failed)
         handover_config_saved(a->handover);
     else
         timer_in(&a->save_timer, SAVE_AGAIN_MS);
@@ -354,8 +277,6 @@ static void run(struct task *t, unsigned notes)
         save_state(a);
         malloc_trim(0); /* commits, and the text of the state, pass through many times the memory that they leave behind */
     }
-    if (notes & NOTE_CHECK)
-        check(a);
     if (notes & NOTE_SIGNAL)
         take_signals(a);
     if (notes & NOTE_CAPTURE)
@@ -618,7 +539,7 @@ static int open_standalone(struct agent *a, struct err *err)
 static int open_parts(struct agent *a, struct err *err)
 {
     a->state.files = state_dir_new(a->state.settings.state_dir);
-    a->network_changes = network_changes_new();
+    agent_loop_init(a);
     a->parts.groups = groups_new(&a->state);
     if (a->state.settings.capture)
         a->parts.ssh_ports = ssh_ports_new();
@@ -686,7 +607,6 @@ static void close_parts(struct agent *a)
     containers_free(a->containers);
     app_ports_done(&a->app_ports);
     director_done(&a->director);
-    network_changes_free(a->network_changes);
     direct_free(a->direct, loop_wall_ms(a->state.loop));
     reversed_flows_free(a->reversed_flows);
     endpoint_names_free(a->endpoint_names);
@@ -721,6 +641,7 @@ static void close_parts(struct agent *a)
     mem_free(a->state.epoch);
     container_services_free(a->parts.container_services);
     groups_free(a->parts.groups);
+    agent_loop_done(a);
     state_dir_free(a->state.files);
     mem_free(a->identity);
     mem_free(a->state.self.addresses);
@@ -750,13 +671,11 @@ static int serve_until_stopped(struct agent *a, struct err *err)
 
     task_init(&a->task, a->state.loop, run);
     timer_init(&a->save_timer, &a->task, NOTE_SAVE);
-    timer_init(&a->check_timer, &a->task, NOTE_CHECK);
     timer_init(&a->drain_timer, &a->task, NOTE_DRAIN);
     if (catch_signals(a, err)) /* before threads start: they inherit the mask */
         return -1;
     if (open_parts(a, err) == 0) {
-        timer_in(&a->check_timer, CHECK_MS);
-        tell_sshd(a);
+        agent_loop_start(a);
         report_soon(a->report);
         log_info("agent runs version=%s host=%s address=%s services=%zu capture=%s dns=%s",
                  WEFT_VERSION, a->state.member.name, addr_format_ip(&a->state.self.address, at),
@@ -770,7 +689,6 @@ static int serve_until_stopped(struct agent *a, struct err *err)
         err->code = err->code ? err->code : ERR_IO;
     }
     timer_stop(&a->save_timer);
-    timer_stop(&a->check_timer);
     timer_stop(&a->drain_timer);
     close_parts(a);
     watch_close(&a->signals);

@@ -114,6 +114,7 @@ static void follow_credentials(struct agent *a)
 
 static void adopt(struct agent *a, struct snapshot *s)
 {
+    agent_unsettle(a);
     problem_clear(&a->not_built);
     concurrency_follow(&a->concurrency, &a->state.settings, s->telemetry.concurrency);
     subscribe_ahead(a, s);

@@ -1,13 +1,15 @@
 /* struct agent, and the functions that the files of this folder share.
  *
  * agent.c assembles the parts and reacts to events. agent_commit.c applies commits. agent_host.c
- * describes this host to the compiler and applies capture rules and names. agent_stop.c stops or
- * retires the agent. standalone.c reads the configuration from a folder instead of a server.
+ * describes this host to the compiler and applies capture rules and names. agent_loop.c follows
+ * changes of the host. agent_stop.c stops or retires the agent. standalone.c reads the
+ * configuration from a folder instead of a server.
  */
 #pragma once
 
 #include "cmd/agent/access_log.h"
 #include "cmd/agent/host/host_addresses.h"
+#include "cmd/agent/host/host_plan.h"
 #include "cmd/agent/local/parts.h"
 #include "cmd/agent/ports/app_ports.h"
 #include "cmd/agent/ports/director.h"
@@ -15,7 +17,7 @@
 #include "cmd/agent/state/state.h"
 #include "mesh/base/hash.h"
 
-enum { NOTE_SIGNAL = 1, NOTE_SAVE = 2, NOTE_CHECK = 4, NOTE_DRAIN = 8, NOTE_CAPTURE = 16 };
+enum { NOTE_SIGNAL = 1, NOTE_SAVE = 2, NOTE_DRAIN = 8, NOTE_CAPTURE = 16 };
 
 struct agent {
     struct agent_state state;
@@ -26,7 +28,7 @@ struct agent {
     struct concurrency concurrency;
     struct issuers *issuers;
     struct app_ports app_ports;
-    struct network_changes *network_changes;
+    struct host_loop *host_loop;
     struct host_addresses addresses;
     struct director director;
     struct endpoint_names *endpoint_names;
@@ -43,7 +45,7 @@ struct agent {
     struct access_log_file access_log;
 
     struct task task;
-    struct timer save_timer, check_timer, drain_timer;
+    struct timer save_timer, drain_timer;
     struct watch signals;
     struct watch capture_watch;                 /* of a plan under way; fd -1: none */
     uint8_t capture_digest[HASH_BYTES];         /* of the last plan */
@@ -53,7 +55,8 @@ struct agent {
     int64_t drain_until_ms;                     /* 0: not stopping */
     struct arena services_arena;                /* holds `local` of the state */
     struct arena self_arena, former_self_arena; /* `self` and `excluded`, now and before */
-    char *identity;      /* of callers that belong to no service; NULL if standalone */
+    char *identity; /* of callers that belong to no service; NULL if standalone */
+    bool has_save_failed;
     bool catalog_is_old; /* endpoints or the fallback have changed since it was read */
 };
 
@@ -93,6 +96,17 @@ void agent_need_service(void *arg, struct str key);
 void agent_need_name(void *arg, struct str name);
 void agent_need_keys(void *arg, struct str source);
 void agent_give_addresses(void *arg, struct str name, const struct addr *addrs, size_t count);
+
+/* ---- agent_loop.c ---- */
+
+void agent_loop_init(struct agent *a); /* before the parts first read the host */
+void agent_loop_start(struct agent *a);
+void agent_loop_stop(struct agent *a);
+void agent_loop_done(struct agent *a);
+/* Have a set of enum host_fact read again soon. */
+void agent_mark_stale(struct agent *a, unsigned facts);
+/* Begin a generation: something has changed that has yet to settle. */
+void agent_unsettle(struct agent *a);
 
 /* ---- agent_stop.c ---- */
 

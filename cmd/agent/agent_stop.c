@@ -57,7 +57,7 @@ static void stop_capture(struct agent *a)
         (void)agent_activity(&a->state); /* the last look may be long ago */
     if (!a->state.capture)
         return;
-    timer_stop(&a->check_timer); /* it would restore the rules */
+    agent_loop_stop(a); /* it would restore the rules */
     if (a->state.snapshot && agent_apply_capture(a, &err))
         log_warn("redirects stay until the end of the drain: %s", err.text);
 }
@@ -172,7 +172,7 @@ void agent_retire(struct agent *a, bool is_captured)
     log_info("another agent serves: draining connections");
     a->state.is_replaced = a->state.is_stopping = true;
     timer_stop(&a->save_timer);
-    timer_stop(&a->check_timer);
+    agent_loop_stop(a);
     report_leave(a->report, NULL, -1);
     admin_free(a->parts.admin);
     a->parts.admin = NULL;

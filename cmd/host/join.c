@@ -22,7 +22,7 @@
 #include "cmd/host/own_address.h"
 #include "cmd/host/preview.h"
 #include "cmd/host/readable.h"
-#include "cmd/host/reload.h"
+#include "cmd/host/settled.h"
 #include "mesh/base/backoff.h"
 #include "mesh/base/clock.h"
 #include "mesh/base/duration.h"
@@ -815,7 +815,8 @@ static int start_agent(const struct args *a, const struct join *j, bool has_new_
     if (readable_check(DEFAULT_CONFIG, j->state_dir, err) ||
         unit_start(UNIT, needs_restart ? "restart" : verb, err))
         return -1;
-    agent_await_start(SOCKET_PATH);
+    if (agent_await_settled_at(SOCKET_PATH, err))
+        fprintf(stderr, "weft: warning: %s\n", err->text);
     printf("  joined.    " UNIT " is running, and starts at boot\n");
     return 0;
 }

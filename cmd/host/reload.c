@@ -10,6 +10,7 @@
 #include "cmd/cli/machine.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
+#include "cmd/host/settled.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/old_messages.h"
@@ -18,10 +19,8 @@
 #include "mesh/schema/service_name.h"
 #include "proxy/rpc/fetch.h"
 
-#define RELOAD_MS   60000
-#define REGISTER_MS 10000
-#define CERTS_MS    5000
-#define POLL_US     20000
+#define RELOAD_MS 60000
+#define POLL_US   20000
 
 /* Name the command that does the like through a server, as the end of a sentence. */
 static const char *other_way(const struct command *c)
@@ -93,18 +92,6 @@ static int read_status(const struct args *args, struct arena *a, struct node **s
     return code;
 }
 
-/* A new service or gateway opens its ports only when its rules have come. */
-static bool is_unconfirmed(const struct node *status)
-{
-    return node_is_true(status, "registering") || node_is_true(status, "awaitingRules");
-}
-
-static bool expects_answer(const struct node *status)
-{
-    return is_unconfirmed(status) &&
-           (node_is_true(status, "link.connected") || node_text(status, "link.problem").n == 0);
-}
-
 static int report_refusals(struct str lines, const char *service, struct arena *a)
 {
     const struct service_name name = service_name_read(str_from(service ? service : "any"));
@@ -153,22 +140,14 @@ static void warn_of_settings(const struct node *status)
 
 int agent_await_registration(const struct args *args, const char *service)
 {
-    const int64_t end_ms = screen_now_ms() + REGISTER_MS;
     struct node *status = NULL;
     struct arena a;
     int code;
 
     arena_init(&a);
-    while ((code = read_status(args, &a, &status)) == EXIT_DONE && expects_answer(status) &&
-           screen_now_ms() < end_ms) {
-        arena_done(&a);
-        arena_init(&a);
-        status = NULL;
-        (void)usleep(POLL_US); /* a signal only shortens it */
-    }
-    if (code == EXIT_DONE && is_unconfirmed(status))
-        fprintf(stderr, "weft: warning: no server has confirmed the services yet; until one does, "
-                        "callers do not know of a change: weft status\n");
+    code = agent_await_settled(args);
+    if (code == EXIT_DONE)
+        code = read_status(args, &a, &status);
     if (code == EXIT_DONE && !node_is_true(status, "registering"))
         code = report_refusals(node_text(status, "refusals"), service, &a);
     warn_of_settings(status);
@@ -185,19 +164,7 @@ int agent_await_registration(const struct args *args, const char *service)
 
 int agent_await_callers(const struct args *args)
 {
-    struct node *status = NULL;
-    struct arena a;
-    int code;
-
-    arena_init(&a);
-    code = read_status(args, &a, &status);
-    if (code == EXIT_DONE && node_is_true(status, "link.connected"))
-        (void)usleep(DRAIN_PROPAGATION_MS * 1000); /* a signal only shortens it */
-    else if (code == EXIT_DONE && node_text(status, "link.problem").n > 0)
-        fprintf(stderr, "weft: warning: no server is connected; until one is, callers do not know "
-                        "of the change: weft status\n");
-    arena_done(&a);
-    return code;
+    return agent_await_settled(args);
 }
 
 /* Returns false while the agent does not know the other instances of a drained service. */
@@ -243,53 +210,6 @@ void agent_warn_of_last_instances(const struct args *args, const char *service)
     }
     print_last_instances(node_get(status, STR("services")), service);
     arena_done(&a);
-}
-
-/* NULL if the agent does not answer. */
-static const struct node *read_page(const char *socket, struct str path, struct arena *a)
-{
-    const struct fetch_request r = {.server = {.unix_path = socket},
-                                    .path = path,
-                                    .host = STR("weft"),
-                                    .answer_max = LIMIT_APPLY_BYTES,
-                                    .timeout_ms = CERTS_MS};
-    struct node *root = NULL;
-    struct buf answer;
-    struct err ignored;
-    unsigned status;
-
-    buf_init(&answer, LIMIT_APPLY_BYTES);
-    if (fetch_wait(&r, &status, &answer, &ignored) || status != 200 ||
-        json_read(arena_str(a, buf_str(&answer)), a, &root, &ignored))
-        root = NULL;
-    buf_done(&answer);
-    return root;
-}
-
-static bool is_starting(const char *socket)
-{
-    const struct node *status, *list;
-    struct arena a;
-    bool expects;
-
-    arena_init(&a);
-    status = read_page(socket, STR("/status"), &a);
-    list = node_get(read_page(socket, STR("/certs"), &a), STR("certificates"));
-    expects = status && list && node_is_true(status, "link.connected");
-    for (const struct node *n = list ? list->first : NULL; expects && n; n = n->next)
-        expects = !str_eq(node_text(n, "identity"), node_text(status, "callsAs")) ||
-                  node_text(n, "serial").n == 0;
-    expects = expects || (status && expects_answer(status));
-    arena_done(&a);
-    return expects;
-}
-
-void agent_await_start(const char *socket)
-{
-    const int64_t end_ms = screen_now_ms() + CERTS_MS;
-
-    while (is_starting(socket) && screen_now_ms() < end_ms)
-        (void)usleep(POLL_US); /* a signal only shortens it */
 }
 
 int reload_run(const struct args *args)

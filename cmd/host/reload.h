@@ -12,12 +12,9 @@
  * code, after printing any error. */
 int agent_request(const struct args *args, const char *method, struct str path, struct str body,
                   struct buf *answer);
-/* After a change of the services: wait for the server's answer, and return an exit code. Only a
+/* After a change of the services: wait until it is settled, and return an exit code. Only a
  * refusal of `service` counts; if it is NULL, any refusal does, and so do unused settings. */
 int agent_await_registration(const struct args *args, const char *service);
-/* A new agent is ready a moment before it has the certificate for its calls and the rules of new
- * services. Wait a few seconds at most for these, and only while it has a server. */
-void agent_await_start(const char *socket);
 int reload_run(const struct args *args);  /* weft agent reload */
 int confirm_run(const struct args *args); /* weft agent confirm: see outbound.h */
 /* After a drain has begun: warn if it leaves callers no instance. NULL stands for all services. */

@@ -75,32 +75,15 @@ static int remove_drop_in(struct err *err)
 
 /* ---- the command ---- */
 
-/* The request is deleted in any case, or weft-host.path would start this command again. */
-static int take_request(struct host_request *out, struct err *err)
-{
-    struct buf text;
-    int rc;
-
-    buf_init(&text, TEXT_BYTES);
-    rc = file_read(HOST_SETUP_REQUEST, &text, err);
-    (void)unlink(HOST_SETUP_REQUEST); /* the agent reports one that stays */
-    if (rc == 0 && !host_request_parse(buf_str(&text), out))
-        rc = err_set(err, ERR_INVALID, HOST_SETUP_REQUEST " is not a request of the agent");
-    buf_done(&text);
-    return rc;
-}
-
 /* In a container the limit cannot be raised, which is no failure. */
-static int serve_request(struct err *err)
+static int carry_out(struct str request, struct err *err)
 {
     struct host_request r = {0};
     struct err why;
     int rc;
 
-    if (file_is_absent(HOST_SETUP_REQUEST))
-        return 0;
-    if (take_request(&r, err))
-        return -1;
+    if (!host_request_parse(request, &r))
+        return err_set(err, ERR_INVALID, HOST_SETUP_REQUEST " is not a request of the agent");
     if (r.conntrack_limit > 0 && conntrack_raise(CONNTRACK_PROC, r.conntrack_limit, &why))
         printf("the limit for connection tracking stays as it is: %s\n", why.text);
     else if (r.conntrack_limit > 0)
@@ -108,6 +91,26 @@ static int serve_request(struct err *err)
                (unsigned long long)r.conntrack_limit);
     rc = saved_rules_write_report("", err);
     return (r.wants_drop_in ? add_drop_in(err) : remove_drop_in(err)) ? -1 : rc;
+}
+
+/* Deleting the request tells the agent that the work is over. One that a new agent has written
+ * meanwhile stays, and weft-host.path starts this command again. */
+static int serve_request(struct err *err)
+{
+    struct stat before, after;
+    struct buf text;
+    int rc;
+
+    if (lstat(HOST_SETUP_REQUEST, &before))
+        return 0;
+    buf_init(&text, TEXT_BYTES);
+    rc = file_read(HOST_SETUP_REQUEST, &text, err);
+    if (rc == 0)
+        rc = carry_out(buf_str(&text), err);
+    buf_done(&text);
+    if (lstat(HOST_SETUP_REQUEST, &after) == 0 && after.st_ino == before.st_ino)
+        (void)unlink(HOST_SETUP_REQUEST); /* the agent reports one that stays */
+    return rc;
 }
 
 int setup_clean_saved_rules(bool *removed, struct err *err)

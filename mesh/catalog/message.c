@@ -100,6 +100,8 @@ static const struct {
     [MESSAGE_RESERVE] = {"reserve",
                          {"sketch:string",
                           "epoch:string services:object complete:boolean drop:string"}},
+    [MESSAGE_PROPAGATION] = {"propagation",
+                             {"number:number", "number:number late:string partial:boolean"}},
 };
 
 /* Most features are named after the messages that the agent handles. With "revisions" it reads the
@@ -122,6 +124,7 @@ static const struct {
     {"zstd", FEATURE_ZSTD},
     {"request-guards", FEATURE_REQUEST_GUARDS},
     {"consul", FEATURE_CONSUL},
+    {"propagation", FEATURE_PROPAGATION},
 };
 
 static const char *const json_types[] = {

@@ -54,6 +54,7 @@ enum message_type {
     MESSAGE_REQUESTS,
     MESSAGE_AUTHORITY,
     MESSAGE_RESERVE,
+    MESSAGE_PROPAGATION,
     MESSAGE_TYPES,
 };
 
@@ -74,6 +75,7 @@ enum message_feature {
     FEATURE_REQUEST_GUARDS = 1 << 10, /* passwords, and limits on bodies */
     FEATURE_CONSUL = 1 << 11,         /* of a server: it keeps `consul`, and sends listings */
     FEATURE_APR1 = 1 << 12,           /* password hashes of that type */
+    FEATURE_PROPAGATION = 1 << 13,
 };
 
 struct message {

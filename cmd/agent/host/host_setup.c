@@ -12,6 +12,7 @@
 #include "mesh/os/problems.h"
 
 #define PATIENCE_MS 60000 /* for a request to be carried out */
+#define AWAITED_MS  20000 /* likewise, by a command */
 
 struct host_setup {
     const struct agent_state *agent;
@@ -101,6 +102,21 @@ void host_setup_check(struct host_setup *h)
         raise_limit(h);
     else if (!h->asked_ms || !file_exists(HOST_SETUP_REQUEST))
         send_request(h);
+}
+
+enum host_setup_state host_setup_state(const struct host_setup *h)
+{
+    bool is_wanted;
+
+    if (!h || !h->asked_ms || h->agent->is_host_stopping)
+        return HOST_SETUP_DONE;
+    if (file_exists(HOST_SETUP_REQUEST))
+        return loop_now_ms(h->agent->loop) - h->asked_ms < AWAITED_MS ? HOST_SETUP_PENDING
+                                                                      : HOST_SETUP_FAILED;
+    is_wanted = wants_drop_in(h->agent);
+    if (is_wanted != has_drop_in() && is_wanted != h->wants_drop_in)
+        return HOST_SETUP_PENDING;
+    return is_wanted && !has_drop_in() ? HOST_SETUP_FAILED : HOST_SETUP_DONE;
 }
 
 void host_setup_problems(const struct host_setup *h, struct problems *p)

@@ -6,7 +6,7 @@
  *   - a look into the saved firewalls that it cannot read (saved_rules.h).
  *
  * Flow:      if one of these is due, the agent writes HOST_SETUP_REQUEST. weft-host.path then
- *            starts `weft agent setup`, which deletes the request and carries it out. The request
+ *            starts `weft agent setup`, which carries the request out and deletes it. The request
  *            has two numbers and no path, so it gives the agent no further rights. An agent that
  *            runs as root without the unit raises the limit itself.
  * Threads:   the control thread.
@@ -22,6 +22,8 @@ struct host_setup;
 struct problems;
 struct saved_rules;
 
+enum host_setup_state { HOST_SETUP_DONE, HOST_SETUP_PENDING, HOST_SETUP_FAILED };
+
 struct host_request {
     bool wants_drop_in;
     uint64_t conntrack_limit; /* 0: it stays */
@@ -35,4 +37,5 @@ struct host_setup *host_setup_new(const struct agent_state *a, struct saved_rule
 void host_setup_free(struct host_setup *h); /* NULL is fine, here and below */
 /* Ask for what is due. Call it after a change of the services, and every few seconds. */
 void host_setup_check(struct host_setup *h);
+enum host_setup_state host_setup_state(const struct host_setup *h);
 void host_setup_problems(const struct host_setup *h, struct problems *p);

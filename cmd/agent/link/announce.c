@@ -242,6 +242,11 @@ void announce_news(struct link *l)
         timer_set(&l->report, at_ms);
 }
 
+bool link_owes_registration(const struct link *l)
+{
+    return l && l->agent->is_ready && !l->withdrawn && count_members(l) != l->members;
+}
+
 void announce_changes(struct link *l)
 {
     timer_every(&l->report, REPORT_MS);
@@ -249,8 +254,7 @@ void announce_changes(struct link *l)
     watch_want(&l->news, true, false);
     report_callers(l);
     report_members(l);
-    if (l->agent->is_ready && !l->withdrawn &&
-        count_members(l) != l->members) /* certificates have come */
+    if (link_owes_registration(l))
         link_register(l);
     if (l->problem_changes != problems_changes())
         link_send_problems(l);

@@ -64,6 +64,8 @@ static void close_session(struct link *l)
     timer_stop(&l->report);
     timer_stop(&l->pace);
     timer_stop(&l->silence);
+    timer_stop(&l->propagation.timer);
+    l->propagation.number = 0;
 }
 
 void link_fail(struct link *l, const char *why)
@@ -301,8 +303,11 @@ static void run(struct task *t, unsigned notes)
     }
     if (l->up && !l->withdrawn && (notes & NOTE_REGISTER))
         link_register(l);
+    if (l->propagation.number > 0 && (notes & NOTE_PROPAGATED))
+        link_confirm_propagation(l);
     if (l->up && (notes & NOTE_IO))
         read_some(l);
+    link_ask_propagation(l);
 }
 
 static void uplink_send(struct uplink *u, struct buf *body)
@@ -360,6 +365,7 @@ struct link *link_new(struct agent_state *a, const struct link_options *o, struc
     timer_init(&l->silence, &l->task, NOTE_SILENCE);
     timer_init(&l->report, &l->task, NOTE_REPORT);
     timer_init(&l->pace, &l->task, NOTE_REGISTER);
+    timer_init(&l->propagation.timer, &l->task, NOTE_PROPAGATED);
     watch_init(&l->news, &l->task, news_fd(), NOTE_NEWS, 0);
     l->resolver = resolver_new(a->loop, a->settings.resolv_conf, a->settings.marks.own);
     l->revoked_hosts = revoked_hosts_new(a, REVOKED_HOSTS_MAX);
@@ -397,6 +403,7 @@ void link_free(struct link *l)
     timer_stop(&l->report);
     timer_stop(&l->silence);
     timer_stop(&l->pace);
+    timer_stop(&l->propagation.timer);
     (void)watch_detach(&l->news);
     task_forget(&l->task);
     receive_clear_withheld(l);

@@ -34,6 +34,8 @@ struct link *link_new(struct agent_state *a, const struct link_options *o, struc
 void link_free(struct link *l);
 /* Send the services of this host. After many changes that is delayed by a second or two. */
 void link_register(struct link *l);
+/* Have certificates come that the next report will register? `l` may be NULL. */
+bool link_owes_registration(const struct link *l);
 /* Report soon that the host serves or has new certificates. `l` may be NULL. */
 void link_report_soon(struct link *l);
 /* Send the problems of this host if they have changed. `l` may be NULL. */

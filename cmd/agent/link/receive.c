@@ -187,6 +187,7 @@ static void dispatch(struct link *l, enum message_type type, const struct node *
         commit_on_welcome(l, msg);
         if (!l->up)
             break;
+        l->propagation.is_supported = message_read_features(msg) & FEATURE_PROPAGATION;
         take_withheld(l, NULL);
         reserve_request(l->agent->reserve);
         break;
@@ -213,6 +214,9 @@ static void dispatch(struct link *l, enum message_type type, const struct node *
         break;
     case MESSAGE_REGISTERED:
         commit_refusals(l);
+        break;
+    case MESSAGE_PROPAGATION:
+        link_take_propagation(l, msg);
         break;
     case MESSAGE_MEMBERSHIP:
         membership_keep(l->agent, msg);

@@ -30,6 +30,7 @@ enum {
     NOTE_NO_PONG = 256,
     NOTE_REGISTER = 512,
     NOTE_NEWS = 1024,
+    NOTE_PROPAGATED = 2048,
 };
 
 /* One HOST:PORT. A name is looked up when its time is over, and after each failure: it may have
@@ -89,6 +90,11 @@ struct link {
     } ack;                                  /* of the last commit of this session */
     struct problem *withheld[PROBLEMS_MAX]; /* the labels that the server has not granted */
     char server_name[256];
+    struct {
+        bool is_supported; /* by the server */
+        uint64_t number;   /* the offer that was asked about last in this session */
+        struct timer timer;
+    } propagation;
 };
 
 /* ---- link.c ---- */
@@ -142,6 +148,13 @@ void announce_session(struct link *l);
 /* Send what has changed since the last call, and schedule the next one. */
 void announce_changes(struct link *l);
 void announce_news(struct link *l); /* report the changes soon */
+
+/* ---- propagation.c ---- */
+
+/* Ask when the callers have the last registration, unless they do or a question is open. */
+void link_ask_propagation(struct link *l);
+void link_take_propagation(struct link *l, const struct node *msg);
+void link_confirm_propagation(struct link *l);
 
 /* ---- receive.c ---- */
 

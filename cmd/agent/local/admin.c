@@ -270,6 +270,7 @@ static void write_status(struct agent_parts *a, struct buf *b)
     write_services(a, &w);
     write_member_sample(s, &w);
     write_gateway_addresses(s->snapshot, &w);
+    a->write_settled(s->owner, &w);
     json_flag(&w, "registering", s->uplink && s->uplink->is_registering);
     json_flag(&w, "awaitingRules", coverage_is_pending(s->coverage));
     json_str_if(&w, "refusals", s->uplink ? str_from(s->uplink->refusals) : STR_NONE);
@@ -440,6 +441,32 @@ static struct str query_text(const struct serve_request *r, struct str name, str
         return item;
     }
     return STR_NONE;
+}
+
+static void page_settle(struct agent_parts *a, struct serve_request *r)
+{
+    uint64_t generation = 0;
+    struct arena arena;
+    struct str text;
+    struct buf b;
+    struct json_writer w = json_writer(&b);
+
+    arena_init(&arena);
+    buf_init(&b, LIMIT_API_BODY_BYTES);
+    text = query_text(r, STR("generation"), &arena);
+    if (!str_eq(r->method, STR("POST"))) {
+        serve_answer(r, 405, "text/plain", STR("settling needs POST; /status has the state\n"));
+    } else if (text.n > 0 && !str_uint(text, 0, UINT64_MAX, &generation)) {
+        serve_answer(r, 400, "text/plain", STR("generation must be a number\n"));
+    } else {
+        a->settle(a->state->owner, generation);
+        json_object(&w, NULL);
+        a->write_settled(a->state->owner, &w);
+        json_end(&w);
+        answer_json(r, &b);
+    }
+    buf_done(&b);
+    arena_done(&arena);
 }
 
 static void page_heartbeat(struct agent_parts *a, struct serve_request *r)
@@ -629,6 +656,9 @@ static const struct {
      "The log level. On the socket, POST ?level=debug changes it."},
     {"/reload", ON(SOCKET), page_reload,
      "POST performs weft agent reload."},
+    {"/settle", ON(SOCKET), page_settle,
+     "POST makes the agent look at the host now, and returns generation, settled and waitingFor, "
+     "as in /status. Repeat it with ?generation=N until settled reaches N."},
     {"/services", ON(SOCKET), page_services,
      "POST ?service=[NAMESPACE/]NAME[@INSTANCE] registers a service from a JSON object with keys "
      "of services.d. An empty body removes it."},

@@ -43,6 +43,10 @@ struct agent_parts {
     struct workload_api *workload_api;
     struct xds *xds;
 
+    /* Of agent_loop.c. */
+    void (*settle)(struct agent *a, uint64_t generation);
+    void (*write_settled)(struct agent *a, struct json_writer *w);
+
     /* Only a standalone agent has these. */
     const struct file_certs *file_certs;
     void (*standalone_json)(struct agent *a, struct json_writer *w, const char *name);

@@ -31,9 +31,10 @@ enum agent_event {
     AGENT_REFUSALS_CHANGED,   /* the services that are refused, or whose rules are not known */
     AGENT_CAPTURE_CHANGED,    /* an input of the capture rules, such as a bridge */
     AGENT_CONTAINERS_CHANGED, /* containers, or the ports that are published to them */
-    AGENT_FIREWALL_CHANGED,   /* the rules of a host with legacy iptables, which has no events */
+    AGENT_FIREWALL_CHANGED,   /* the rules of other programs */
     AGENT_CONSUL_CHANGED,     /* the registrations by Consul's API, or their health */
     AGENT_OFFER_CHANGED,      /* the set of services that callers may use */
+    AGENT_CALLERS_KNOW,       /* uplink.offers_known has grown */
     AGENT_STATUS_CHANGED,     /* a problem or the status line */
     AGENT_NEIGHBOURS_CHANGED, /* the set of hosts that gossip considers dead */
     AGENT_NAMESPACE_CHANGED,  /* that of callers that belong to no service */
@@ -84,14 +85,14 @@ struct agent_state {
     /* The configuration in force. */
     struct resources held;
     char *epoch;
-    uint64_t revision;         /* link.c advances it if a revision changes nothing here */
-    struct map subscriptions;  /* by service key; subscriptions.c writes it */
-    struct catalog catalog;    /* of `held`, and of what is borrowed from the reserve */
-    struct listings *listings; /* of `held`, for Consul's clients; NULL: it has none */
-    struct reserve *reserve;   /* NULL: standalone */
-    struct snapshot *snapshot; /* NULL before the first commit */
-    struct coverage *coverage; /* the services whose rules `held` has; NULL: standalone */
-    struct transition *transition;         /* NULL: standalone */
+    uint64_t revision;             /* link.c advances it if a revision changes nothing here */
+    struct map subscriptions;      /* by service key; subscriptions.c writes it */
+    struct catalog catalog;        /* of `held`, and of what is borrowed from the reserve */
+    struct listings *listings;     /* of `held`, for Consul's clients; NULL: it has none */
+    struct reserve *reserve;       /* NULL: standalone */
+    struct snapshot *snapshot;     /* NULL before the first commit */
+    struct coverage *coverage;     /* the services whose rules `held` has; NULL: standalone */
+    struct transition *transition; /* NULL: standalone */
     struct default_caller *default_caller; /* NULL: standalone */
     char reload_problem[ERR_TEXT_MAX];
     char unused_settings[ERR_TEXT_MAX];    /* keys of agent.ini that wait for a restart */

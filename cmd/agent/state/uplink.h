@@ -17,6 +17,8 @@ struct uplink {
     char refusals[2048];  /* of its last answer: a line "NAMESPACE/NAME: why" for each */
     uint64_t offers_sent; /* hellos and registrations */
     uint64_t offers_answered; /* offers_sent at the last answer */
+    uint64_t offers_known;    /* offers_sent of the last one that the callers have */
+    char late_caller[256];    /* a host that has not confirmed that one in time, or "" */
 
     /* Send a message and release `body`. Without a session the message is lost. */
     void (*send)(struct uplink *u, struct buf *body);
@@ -37,6 +39,12 @@ struct uplink {
 static inline bool uplink_is_up(const struct uplink *u)
 {
     return u && u->is_up;
+}
+
+/* Do the agents of all other hosts have the services as they are now? `u` may be NULL. */
+static inline bool uplink_callers_know(const struct uplink *u)
+{
+    return !u || (u->is_up && !u->is_registering && u->offers_known == u->offers_sent);
 }
 
 /* Explain a failed call. Clock skew shows up as a certificate that is not valid. */

@@ -142,6 +142,7 @@ struct sessions *sessions_new(struct server_state *s, struct err *err)
     multimap_init(&all->readers);
     sessions_init_pushes(all, s);
     contests_init(&all->contests, s);
+    propagation_init(&all->propagation, s);
     reserves_init(&all->reserves, s);
     if (session_news_init(&all->news, s, err) == 0)
         return all;
@@ -162,6 +163,7 @@ void sessions_free(struct sessions *all)
         return;
     contests_done(&all->contests);
     session_news_done(&all->news);
+    propagation_done(&all->propagation);
     reserves_done(&all->reserves);
     list_remove(&all->listener.link);
     timer_stop(&all->push_timer);

@@ -262,6 +262,9 @@ static void dispatch(struct session *x, const struct message *m)
     case MESSAGE_REGISTER:
         session_handle_register(x, m->root);
         break;
+    case MESSAGE_PROPAGATION:
+        propagation_request(x, m->root);
+        break;
     case MESSAGE_SUBSCRIBE:
         session_subscribe(x, node_get(m->root, STR("services")));
         task_wake(&x->task, SESSION_PUSH); /* one push serves several such messages */

@@ -70,6 +70,17 @@ struct unstored {
     bool has_written;
 };
 
+/* Agents that wait until the others have their registrations: propagation.c. */
+struct propagation {
+    struct server_state *server;
+    struct task task;
+    struct timer timer;
+    struct peer_route route;
+    struct list_node barriers;
+    struct peer_call *round;
+    bool is_asked; /* a session waits for the next round */
+};
+
 struct sessions {
     struct session *first;
     struct map by_host;       /* host id -> struct session * */
@@ -89,6 +100,8 @@ struct sessions {
     struct session_news news;
     struct list_node handlers;
     struct contests contests;
+    struct propagation propagation;
+    uint64_t publication; /* counts them */
     struct {
         uint64_t revision;
         int64_t at_ms;
@@ -135,6 +148,10 @@ struct session {
     struct str held_hello; /* owned; while it waits, no other message is read */
     struct store_wait barrier;
     uint64_t seq_sent, seq_acked, revision_sent, revision_acked;
+    uint64_t publication_sent, publication_acked;
+    struct {
+        uint64_t asked, in_round;
+    } propagation; /* the agent's numbers; 0: none */
     int64_t connected_ms, seen_ms;
     int64_t pushed_ms; /* the time of the last commit */
     size_t sent_bytes; /* since that commit */
@@ -185,6 +202,14 @@ void session_news_done(struct session_news *n);
 void contest_begin(struct server_state *s, struct serve_request *r, struct str host_id);
 void contests_init(struct contests *all, struct server_state *s);
 void contests_done(struct contests *all); /* may be called twice */
+
+/* ---- propagation.c ---- */
+
+void propagation_init(struct propagation *p, struct server_state *s);
+void propagation_done(struct propagation *p); /* after peers_stop_answering */
+void propagation_request(struct session *x, const struct node *msg);
+/* Begin a round soon if a session waits for one, as after its registration was stored. */
+void propagation_resume(struct propagation *p);
 
 /* ---- session_messages.c ---- */
 

@@ -207,6 +207,9 @@ void session_push(struct session *x)
         send_commit(x, revision);
     else if (is_first)
         session_pong(x);
+    x->publication_sent = x->server->sessions->publication;
+    if (x->seq_sent == x->seq_acked)
+        x->publication_acked = x->publication_sent;
     register_dependencies(x);
 }
 
@@ -282,6 +285,7 @@ void session_handle_ack(struct session *x, const struct node *msg, bool good)
     x->nack = NULL;
     if (good) {
         x->revision_acked = x->revision_sent;
+        x->publication_acked = x->publication_sent;
         stats_acked(&x->server->stats, x->pushed_ms, loop_now_ms(x->server->loop));
     } else {
         const struct node *errors = node_get(msg, STR("errors"));
@@ -359,6 +363,7 @@ static void on_published(void *arg, const struct change_set *touched, bool is_ch
 {
     struct sessions *all = arg;
 
+    all->publication++;
     if (all->first) {
         all->published_seq = store_seq(all->first->server->store);
         watch_for_crowd(all, all->first->server);

@@ -155,6 +155,7 @@ static void advance(struct session *x, bool is_stored)
     }
     if (need == REGISTRY_NEEDS_NOTHING || is_stored) {
         session_drop_unstored(x);
+        propagation_resume(&x->server->sessions->propagation);
     } else {
         u->is_outdated = false;
         timer_stop(&u->timer);

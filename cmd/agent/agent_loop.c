@@ -1,0 +1,322 @@
+/* The loop that owns the state of the host.
+ *
+ *     event or period -> stale facts -> read them -> host_plan() -> apply -> settled
+ *
+ * Each change begins a generation. That is settled when nothing is left to wait for: it is in
+ * force, saved, and known to the callers. This is computed when somebody asks, so it costs no
+ * wakeup. */
+#include "cmd/agent/agent_private.h"
+
+#include "cmd/agent/capture/backstop.h"
+#include "cmd/agent/certs/certs.h"
+#include "cmd/agent/config/caller_keys.h"
+#include "cmd/agent/dns/dns.h"
+#include "cmd/agent/dns/names.h"
+#include "cmd/agent/firewall/self_test.h"
+#include "cmd/agent/firewall/untracked.h"
+#include "cmd/agent/host/direct.h"
+#include "cmd/agent/host/host_setup.h"
+#include "cmd/agent/host/network_changes.h"
+#include "cmd/agent/host/vrfs.h"
+#include "cmd/agent/link/link.h"
+#include "cmd/agent/local/xds.h"
+#include "cmd/agent/ports/retained_ports.h"
+#include "cmd/agent/ports/ssh_ports.h"
+#include "cmd/agent/restart/handover.h"
+#include "cmd/agent/state/coverage.h"
+#include "cmd/agent/state/unreachable_file.h"
+#include "cmd/agent/state/uplink.h"
+#include "mesh/base/mem.h"
+#include "mesh/os/log.h"
+#include "proxy/proxy.h"
+
+#define PERIOD_MS 5000 /* for what changes without an event */
+#define BURST_MS  50   /* after an event: others usually follow */
+
+enum { NOTE_PERIOD = 1, NOTE_STALE = 2 };
+
+struct host_loop {
+    struct agent *agent;
+    struct task task;
+    struct timer period, soon;
+    struct network_changes *network;
+    bool is_running;
+    unsigned stale; /* enum host_fact */
+    uint64_t generation, settled;
+};
+
+/* ---- facts ---- */
+
+static bool has_lost_rules(struct agent *a, bool has_network_changed)
+{
+    return !handover_has_lent(a->handover) &&
+           (!capture_is_whole(a->state.capture, has_network_changed) ||
+            !backstop_is_whole(a->backstop));
+}
+
+/* Reads the facts that no event announces, and returns those that have changed. Lost rules are
+ * among them on purpose: a repair at once would fall between the commands of a script such as
+ * "iptables -F; iptables -X", and make it fail. */
+static unsigned read_polled_facts(struct agent *a, bool has_network_changed)
+{
+    struct agent_state *s = &a->state;
+    unsigned changed = 0;
+
+    if (!a->standalone &&
+        caller_keys_find_users(s->local.services, s->local.service_count, &a->services_arena))
+        changed |= FACT_USERS;
+    if (a->parts.link && agent_find_addresses(a, has_network_changed))
+        changed |= FACT_ADDRESSES;
+    if (!s->capture)
+        return changed;
+    if (ssh_ports_refresh(a->parts.ssh_ports))
+        changed |= FACT_SSH_PORTS;
+    if (has_lost_rules(a, has_network_changed))
+        changed |= FACT_OWN_RULES;
+    if (s->snapshot && app_ports_refresh(&a->app_ports, s->snapshot, a->parts.container_guard,
+                                         s->settings.marks.own))
+        changed |= FACT_LISTENERS;
+    if (vrfs_refresh(a->parts.vrfs, has_network_changed))
+        changed |= FACT_VRFS;
+    return changed;
+}
+
+/* Reads the facts that events have marked, and returns those that have changed. */
+static unsigned read_stale_facts(struct host_loop *h)
+{
+    unsigned changed = h->stale;
+
+    h->stale = 0;
+    timer_stop(&h->soon);
+    return changed;
+}
+
+/* ---- applying them ---- */
+
+static void tell_sshd(const struct agent *a)
+{
+    for (size_t i = 0; i < a->state.local.service_count; i++) {
+        const struct local_service *s = &a->state.local.services[i];
+
+        if (ssh_ports_conflict(a->parts.ssh_ports, s))
+            log_error("service is not offered name=%.*s/%.*s: this host's sshd listens at port %u, "
+                      "which is never captured",
+                      STR_ARG(s->ns), STR_ARG(s->name), s->port);
+    }
+}
+
+static void retry_logs(struct agent *a)
+{
+    if (a->access_log.wants_retry)
+        access_log_reopen(&a->access_log);
+    if (proxy_retry_logs(a->state.proxy))
+        agent_compile_again(a);
+}
+
+static void check_forwarding(struct agent *a)
+{
+    struct dns_stats stats;
+
+    if (!a->parts.names)
+        return;
+    names_stats(a->parts.names, &stats);
+    self_test_note_failed_queries(a->parts.self_test, stats.failed);
+}
+
+static void apply_changes(struct agent *a, unsigned changed)
+{
+    const struct host_plan plan = host_plan(changed, a->standalone != NULL);
+    struct err err;
+
+    if (changed)
+        agent_unsettle(a);
+    if (changed & FACT_SSH_PORTS)
+        tell_sshd(a);
+    if (changed & FACT_USERS)
+        log_info("the look-up of a run_as user has a new result");
+    if (plan.reloads_folder)
+        standalone_reload(a->standalone);
+    if (plan.compiles)
+        agent_apply_services(a, plan.registers);
+    if (plan.repairs_capture && agent_apply_capture(a, &err))
+        log_error("capture rules are not as wanted, will try again: %s", err.text);
+    if (plan.updates_capture)
+        agent_refresh_capture(a);
+    if (plan.tests_capture)
+        self_test_note_change(a->parts.self_test);
+}
+
+/* Does the periodic work of the parts. Its order does not matter. */
+static void maintain_parts(struct agent *a, bool has_network_changed)
+{
+    untracked_check(a->parts.untracked);
+    host_setup_check(a->parts.host_setup);
+    if (a->parts.retained_ports)
+        retained_ports_end_connections(a->parts.retained_ports);
+    direct_poll(a->direct, loop_wall_ms(a->state.loop));
+    names_check(a->parts.names, has_network_changed);
+    check_forwarding(a);
+    retry_logs(a);
+    xds_refresh_files(a->parts.xds);
+    agent_drop_idle_subscriptions(a);
+    if (!a->standalone)
+        unreachable_file_save(&a->state);
+}
+
+static void review_host(struct host_loop *h)
+{
+    struct agent *a = h->agent;
+    const bool has_network_changed = network_changes_take(h->network, loop_now_ms(a->state.loop));
+    const unsigned changed = read_polled_facts(a, has_network_changed);
+
+    apply_changes(a, changed | read_stale_facts(h));
+    agent_apply_containers(a);
+    maintain_parts(a, has_network_changed);
+    agent_acknowledge(a); /* if a plan under way has ended without an answer */
+    link_send_problems(a->parts.link);
+}
+
+static void run(struct task *t, unsigned notes)
+{
+    struct host_loop *h = CONTAINER(t, struct host_loop, task);
+
+    if (!h->is_running)
+        return;
+    if (notes & NOTE_PERIOD) {
+        timer_every(&h->period, PERIOD_MS);
+        review_host(h);
+    } else if (notes & NOTE_STALE) {
+        apply_changes(h->agent, read_stale_facts(h));
+    }
+}
+
+/* ---- the settled generation ---- */
+
+/* Returns a set of enum host_wait. */
+static unsigned find_waits(const struct agent *a)
+{
+    const struct agent_state *s = &a->state;
+    const struct uplink *u = s->uplink;
+    const enum host_setup_state setup = host_setup_state(a->parts.host_setup);
+    const bool waits[HOST_WAITS] = {
+        [WAIT_NO_SERVER] = u && (u->is_diverged || (!u->is_up && u->problem[0])),
+        [WAIT_CAPTURE_REFUSED] = s->capture && capture_state(s->capture) == CAPTURE_REFUSED,
+        [WAIT_NOT_BUILT] = a->not_built != NULL,
+        [WAIT_NOT_SAVED] = a->has_save_failed,
+        [WAIT_NO_SETUP] = setup == HOST_SETUP_FAILED,
+        [WAIT_CONFIGURATION] = !s->snapshot || coverage_is_pending(s->coverage),
+        [WAIT_CERTIFICATES] = certs_are_awaited(a->parts.certs),
+        [WAIT_CAPTURE] = s->capture && capture_state(s->capture) == CAPTURE_UNDER_WAY,
+        [WAIT_PREDECESSORS] = handover_is_syncing(a->handover),
+        [WAIT_CALLERS] = !s->is_host_stopping &&
+                         (!uplink_callers_know(u) || link_owes_registration(a->parts.link)),
+        [WAIT_SETUP] = setup == HOST_SETUP_PENDING,
+        [WAIT_SAVE] = !a->standalone && a->save_timer.at_ms != 0,
+    };
+    unsigned set = 0;
+
+    for (unsigned i = 0; i < HOST_WAITS; i++) {
+        if (waits[i])
+            set |= BIT(i);
+    }
+    return host_waits_reduce(set);
+}
+
+/* Does at once what would wait for a timer. A `generation` that this process has not given out
+ * begins a new one, for which the whole host is read. */
+static void settle(struct agent *a, uint64_t generation)
+{
+    struct host_loop *h = a->host_loop;
+
+    if (!h->is_running)
+        return;
+    if (generation == 0 || generation > h->generation) {
+        agent_unsettle(a);
+        review_host(h);
+    }
+    if (host_setup_state(a->parts.host_setup) == HOST_SETUP_PENDING)
+        host_setup_check(a->parts.host_setup); /* a request may wait for the one before */
+    if (find_waits(a) & BIT(WAIT_SAVE))
+        timer_in(&a->save_timer, 0);
+}
+
+static void write_settled(struct agent *a, struct json_writer *w)
+{
+    struct host_loop *h = a->host_loop;
+    const unsigned waits = find_waits(a);
+
+    if (waits == 0)
+        h->settled = h->generation;
+    else if (h->settled == h->generation)
+        agent_unsettle(a);
+    json_uint(w, "generation", h->generation);
+    json_uint(w, "settled", h->settled);
+    json_array(w, "waitingFor");
+    for (unsigned i = 0; i < HOST_WAITS; i++) {
+        if (!(waits & BIT(i)))
+            continue;
+        json_object(w, NULL);
+        json_cstr(w, "code", host_wait_kinds[i].code);
+        json_cstr(w, "text", host_wait_kinds[i].text);
+        json_flag(w, "blocked", host_wait_kinds[i].is_blocked);
+        json_end(w);
+    }
+    json_end(w);
+    if (a->state.uplink)
+        json_str_if(w, "lateCaller", str_from(a->state.uplink->late_caller));
+}
+
+/* ---- interface ---- */
+
+void agent_unsettle(struct agent *a)
+{
+    a->host_loop->generation++;
+}
+
+void agent_mark_stale(struct agent *a, unsigned facts)
+{
+    struct host_loop *h = a->host_loop;
+
+    h->stale |= facts;
+    if (h->is_running && h->soon.at_ms == 0)
+        timer_in(&h->soon, BURST_MS);
+}
+
+void agent_loop_init(struct agent *a)
+{
+    struct host_loop *h = a->host_loop = MEM_NEW(struct host_loop);
+
+    h->agent = a;
+    task_init(&h->task, a->state.loop, run);
+    timer_init(&h->period, &h->task, NOTE_PERIOD);
+    timer_init(&h->soon, &h->task, NOTE_STALE);
+    h->network = network_changes_new();
+    a->parts.settle = settle;
+    a->parts.write_settled = write_settled;
+}
+
+void agent_loop_start(struct agent *a)
+{
+    a->host_loop->is_running = true;
+    timer_in(&a->host_loop->period, PERIOD_MS);
+    tell_sshd(a);
+}
+
+void agent_loop_stop(struct agent *a)
+{
+    struct host_loop *h = a->host_loop;
+
+    h->is_running = false;
+    timer_stop(&h->period);
+    timer_stop(&h->soon);
+}
+
+void agent_loop_done(struct agent *a)
+{
+    struct host_loop *h = a->host_loop;
+
+    agent_loop_stop(a);
+    network_changes_free(h->network);
+    task_forget(&h->task);
+    mem_free(h);
+}

@@ -1,0 +1,49 @@
+/* Finds out when the callers have the services that this host has registered. */
+#include "cmd/agent/health/drains.h"
+#include "cmd/agent/link/session.h"
+
+void link_confirm_propagation(struct link *l)
+{
+    l->uplink.offers_known = l->propagation.number;
+    agent_notify(l->agent, AGENT_CALLERS_KNOW);
+}
+
+/* Where a server cannot tell, the callers get a fixed time. */
+static void confirm_later(struct link *l)
+{
+    timer_in(&l->propagation.timer, DRAIN_PROPAGATION_MS);
+}
+
+void link_ask_propagation(struct link *l)
+{
+    const struct uplink *u = &l->uplink;
+    struct json_writer w;
+    struct buf b;
+
+    if (!u->is_up || l->withdrawn || l->propagation.number > u->offers_known ||
+        u->offers_answered <= u->offers_known)
+        return;
+    l->propagation.number = u->offers_answered;
+    if (!l->propagation.is_supported) {
+        l->uplink.late_caller[0] = '\0';
+        confirm_later(l);
+        return;
+    }
+    w = link_begin_message(&b, MESSAGE_PROPAGATION);
+    json_uint(&w, "number", l->propagation.number);
+    link_end_message(l, &w);
+}
+
+void link_take_propagation(struct link *l, const struct node *msg)
+{
+    uint64_t number;
+
+    if (!str_uint(node_text(msg, "number"), 1, UINT64_MAX, &number) ||
+        number != l->propagation.number)
+        return;
+    str_fit(l->uplink.late_caller, sizeof(l->uplink.late_caller), node_text(msg, "late"));
+    if (node_is_true(msg, "partial"))
+        confirm_later(l);
+    else
+        link_confirm_propagation(l);
+}

@@ -1,0 +1,14 @@
+/* The wait of a command until the host is settled: each change is in force, saved, and known to the
+ * callers (cmd/agent/agent_loop.c).
+ *
+ * After two seconds it says on stderr what it waits for. What does not end by itself, such as the
+ * lack of a server, is a warning and no failure, because the agent completes the change later.
+ */
+#pragma once
+
+#include "cmd/cli/command.h"
+
+/* Returns an exit code, which is a failure only if the agent does not answer. */
+int agent_await_settled(const struct args *args);
+/* The same for a command without --socket. */
+int agent_await_settled_at(const char *socket, struct err *err) MUST_USE;
