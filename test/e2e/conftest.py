@@ -12,6 +12,8 @@ import pytest
 sys.path[:0] = [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ("harness", "apps", "mocks")]
 pytest.register_assert_rewrite("fixtures")
 
+import evidence  # noqa: E402
+from failures import Failures  # noqa: E402
 from mesh import APP, Failed, Mesh, require  # noqa: E402
 
 IS_LONG = "CHECK_LONG" in os.environ
@@ -19,6 +21,7 @@ IS_LONG = "CHECK_LONG" in os.environ
 
 def pytest_configure(config):
     config.addinivalue_line("markers", "takes_long: runs only with CHECK_LONG in the environment")
+    config.pluginmanager.register(Failures(config))
 
 
 def pytest_collection_modifyitems(config, items):
@@ -35,32 +38,11 @@ def pytest_sessionstart(session):
         pytest.exit(f"\n{e}", returncode=1)  # a machine that cannot run these tests has not passed them
 
 
-@pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_makereport(item, call):
-    report = (yield).get_result()
-    if report.failed:
-        for value in getattr(item, "funcargs", {}).values():
-            if isinstance(value, Mesh):
-                report.sections.append(("what the processes said", Tail(value).text()))
-
-
 def pytest_terminal_summary(terminalreporter):
     """What tests have measured."""
     for report in terminalreporter.stats.get("passed", []):
         for text in (value for name, value in report.user_properties if name == "figure"):
             terminalreporter.write_line(f"figure: {report.head_line}: {text}")
-
-
-class Tail:
-    def __init__(self, mesh):
-        self.lines = []
-        mesh.dump(out=self, lines=25)
-
-    def write(self, text):
-        self.lines.append(text)
-
-    def text(self):
-        return "".join(self.lines)
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -71,7 +53,9 @@ def sanitizer_reports():
         # The search for leaks needs ptrace, which a daemon without root lacks. Unit tests and stories find leaks.
         patch.setenv("ASAN_OPTIONS", f"log_path={folder}/report:detect_leaks=0")
         patch.setenv("UBSAN_OPTIONS", f"log_path={folder}/report:print_stacktrace=1")
+        evidence.watch(pathlib.Path(folder))
         yield
+        evidence.unwatch(pathlib.Path(folder))
         reports = [path.read_text(errors="replace") for path in sorted(pathlib.Path(folder).iterdir())]
     if reports:
         pytest.fail(f"{len(reports)} reports of sanitizers; the first:\n{reports[0][:8000]}", pytrace=False)

@@ -13,7 +13,6 @@ import json
 import mmap
 import os
 import pathlib
-import shutil
 import signal
 import ssl
 import struct
@@ -21,7 +20,8 @@ import subprocess
 import tempfile
 import time
 
-from mesh import PATIENCE, PR_SET_PDEATHSIG, ROOT, Failed, ask, binary, free_port, wait_until
+import evidence
+from mesh import PATIENCE, PR_SET_PDEATHSIG, ROOT, Failed, ask, binary, free_port, status_text, wait_until
 
 SOURCE = ROOT / "test" / "fault" / "shim.c"
 KILL_BEFORE, KILL_AFTER, KILL_TORN, FAIL, FAIL_SHORT = 1, 2, 3, 4, 5
@@ -94,13 +94,15 @@ class Lone:
         self.process = None
 
     def __enter__(self):
+        evidence.watch(self.dir, lambda: {"server-status.json": lambda: status_text(self.socket, "/v1/status")})
         return self
 
     def __exit__(self, kind, *_):
+        evidence.unwatch(self.dir)
         self.kill()
         if kind:
             print(self.log()[-3000:])
-        shutil.rmtree(self.dir, ignore_errors=True)
+        evidence.remove(self.dir)
 
     def log(self):
         path = self.dir / "server.log"

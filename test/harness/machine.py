@@ -19,6 +19,7 @@ import shutil
 import signal
 import subprocess
 
+import evidence
 from mesh import NAMESERVER, PATIENCE, ROOT, Failed, Host, Mesh, Process, ask, wait_until
 
 # Packages that `make deps` has fetched for machines and not installed here: a folder for each, with what it needs.
@@ -204,13 +205,32 @@ class Machine(Host):
             None,
         )
 
+    def _journal(self) -> str:
+        return self.must("journalctl", "--no-pager", "-o", "short-precise", seconds=PATIENCE)
+
+    def _save_journal(self) -> None:
+        """The journal is in memory, so a shutdown would lose it."""
+        for file, text in evidence.read_state({"earlier-journal.log": self._journal}).items():
+            with open(self.dir / file, "a") as out:
+                out.write(text)
+
+    def probes(self) -> evidence.Probes:
+        return {
+            **super().probes(),
+            "journal.log": self._journal,
+            "units.txt": lambda: self.run("systemctl --failed; systemctl status --all 'weft*'").stdout,
+            "files.txt": lambda: self.run("grep -rI '' /etc/weft /var/lib/weft /var/log/weft").stdout,
+        }
+
     def power_off(self):
         """Without a word to anybody."""
+        self._save_journal()
         os.kill(self.leader, signal.SIGKILL)
         self.system.stop()
 
     def reboot(self):
         """In good order and with its disk; `wait_booted` is for you."""
+        self._save_journal()
         self.must("systemctl", "--no-block", "reboot")
 
     def run(self, *argv, text=None, seconds=2 * PATIENCE, env=None):
@@ -319,7 +339,7 @@ class Site(Mesh):
     def host_list(self, *names):
         """They boot side by side."""
         if not self.hosts:
-            wait_until("the nameserver listens", lambda: self.lan.run("ss", "-Hlun", "sport = :53").stdout.strip())
+            wait_until("the nameserver listens", lambda: self.lan.listens(53))
         for name in names:
             self.number += 1
             self.hosts[name] = Machine(self, name, 9 + self.number)

@@ -17,6 +17,7 @@ import atexit
 import contextlib
 import ctypes
 import fcntl
+import functools
 import http.client
 import json
 import os
@@ -30,6 +31,10 @@ import subprocess
 import sys
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
+
+import evidence
+from sock_diag import listening_ports
 
 HARNESS = pathlib.Path(__file__).resolve().parent
 ROOT = HARNESS.parent.parent
@@ -45,6 +50,13 @@ NETNS_ETC = pathlib.Path("/etc/netns")
 PR_SET_PDEATHSIG = 1
 CLONE_NEWNET = 0x40000000
 PATIENCE = 30  # seconds for what has to happen: a busy machine stands still for some of them, and who waits in vain fails anyway
+STATUS_SECONDS = 10  # after a failure, when a daemon may be stopped
+# What is saved of each host after a failure.
+NETWORK_STATE = {
+    "nftables.txt": "nft list ruleset",
+    "iptables.txt": "for t in iptables-nft ip6tables-nft iptables-legacy ip6tables-legacy; do $t-save -c; done",
+    "network.txt": "ip address; ip rule; ip -6 rule; ip route show table all; ip neighbour; ss -tuanoe",
+}
 
 
 class Failed(Exception):
@@ -71,6 +83,7 @@ def ip(*args, check=True, text=None):
     return done
 
 
+@functools.cache
 def require():
     """Can namespaces be made here? A machine where not gets a clear message, never a skip."""
     why = None
@@ -171,9 +184,9 @@ class UnixHTTP(http.client.HTTPConnection):
         self.sock.connect(str(self.path))
 
 
-def ask(path, method, target, body=None, headers=None):
+def ask(path, method, target, body=None, headers=None, timeout=PATIENCE):
     """One HTTP call to a Unix socket: (status, body as text)."""
-    c = UnixHTTP(path)
+    c = UnixHTTP(path, timeout)
     try:
         c.request(method, target, body=body, headers=headers or {})
         r = c.getresponse()
@@ -182,6 +195,11 @@ def ask(path, method, target, body=None, headers=None):
         raise Failed(f"{method} {target} at {path}: {type(e).__name__}: {e}") from None
     finally:
         c.close()
+
+
+def status_text(path: pathlib.Path, target: str) -> str:
+    """A daemon's status as evidence; empty if there is no daemon."""
+    return ask(path, "GET", target, timeout=STATUS_SECONDS)[1] if path.exists() else ""
 
 
 class Process:
@@ -279,8 +297,8 @@ class Host:
             self.add_ipv6("fd77::fe", "br0")
             return
         lan = self.mesh.lan.ns
-        ip("-batch", "-", text=f"link add eth0 netns {self.ns} type veth peer name {self.name} netns {lan}\n")
-        ip("-n", lan, "-batch", "-", text=f"link set dev {self.name} master br0\nlink set dev {self.name} up\n")
+        ip("-n", lan, "-batch", "-", text=f"link add eth0 netns {self.ns} type veth peer name {self.name} netns {lan}\n"
+           f"link set dev {self.name} master br0\nlink set dev {self.name} up\n")
         ip("-n", self.ns, "-batch", "-", text="link set lo up\nlink set eth0 up\n"
            f"address add {self.ip4}/24 dev eth0\n")
         self.add_ipv6(self.ip6)
@@ -288,9 +306,9 @@ class Host:
     def add_ipv6(self, address, device="eth0"):
         """Add an IPv6 address and wait for its local route. Even with nodad, the kernel adds that route later, from a work
         queue that all namespaces share; until then calls get EHOSTUNREACH."""
-        ip("-n", self.ns, "address", "add", f"{address}/64", "dev", device, "nodad")
-        wait_until(f"{address} is an address of {self.name}",
-                   lambda: ip("-n", self.ns, "-6", "route", "show", "table", "local", address, "dev", device).stdout)
+        batch, show = ("-n", self.ns, "-6", "-batch", "-"), f"route show table local {address} dev {device}\n"
+        if not ip(*batch, text=f"address add {address}/64 dev {device} nodad\n{show}").stdout:
+            wait_until(f"{address} is an address of {self.name}", lambda: ip(*batch, text=show).stdout)
 
     # ---- commands and processes ----
 
@@ -337,7 +355,17 @@ class Host:
         return self
 
     def listens(self, port):
-        return bool(self.run("ss", "-Hltn", f"sport = :{port}").stdout.strip())
+        with ThreadPoolExecutor(1) as thread:
+            thread.submit(self.enter).result()
+            return int(port) in thread.submit(listening_ports).result()
+
+    def probes(self) -> evidence.Probes:
+        def output(command: str) -> str:
+            return Host.run(self, command, seconds=PATIENCE).stdout
+
+        return {"agent-status.json": lambda: status_text(self.agent_socket, "/status"),
+                "server-status.json": lambda: status_text(self.socket, "/v1/status"),
+                **{file: functools.partial(output, command) for file, command in NETWORK_STATE.items()}}
 
     # ---- membership ----
 
@@ -527,12 +555,13 @@ class Mesh:
         atexit.register(self.close)
         self.lan = Host(self, "lan", 254)
         self.lan.start("nameserver", PYTHON, "-u", MOCKS / "nameserver.py", NAMESERVER, self.dir / "names")
+        evidence.watch(self.dir, self.probes)
 
     def __enter__(self):
         return self
 
     def __exit__(self, kind, *_):
-        if kind:
+        if kind and not evidence.Evidence.current:
             self.dump()
         self.close()
 
@@ -541,7 +570,7 @@ class Mesh:
 
     def host(self, name):
         if not self.hosts:  # the first one that may ask
-            wait_until("the nameserver listens", lambda: self.lan.run("ss", "-Hlun", "sport = :53").stdout.strip())
+            wait_until("the nameserver listens", lambda: self.lan.listens(53))
         self.number += 1
         self.hosts[name] = Host(self, name, 9 + self.number)
         return self.hosts[name]
@@ -656,6 +685,9 @@ class Mesh:
 
     # ---- the end ----
 
+    def probes(self) -> evidence.Probes:
+        return {f"{h.name}/{file}": probe for h in [*self.hosts.values(), self.lan] for file, probe in h.probes().items()}
+
     def dump(self, out=sys.stderr, lines=40):
         """What the processes said last; for a failure."""
         for h in [self.lan, *self.hosts.values()]:
@@ -668,6 +700,7 @@ class Mesh:
         if self.keep and not force:
             return
         atexit.unregister(self.close)
+        evidence.unwatch(self.dir)
         everyone = [p for h in [*self.hosts.values(), self.lan] for p in h.processes]
         for p in everyone:
             if p.alive():
@@ -680,13 +713,13 @@ class Mesh:
                 p.popen.kill()
                 p.popen.wait(PATIENCE)
             p.stop()
+        ip("-force", "-batch", "-", text="".join(f"netns del {name}\n" for name in self.namespaces), check=False)
         for name in self.namespaces:
-            ip("netns", "del", name, check=False)
             shutil.rmtree(NETNS_ETC / name, ignore_errors=True)
         self.namespaces = []
         while self.cleanups:
             self.cleanups.pop()()
-        shutil.rmtree(self.dir, ignore_errors=True)
+        evidence.remove(self.dir)
         try:
             NETNS_ETC.rmdir()  # only when nobody else uses it
         except OSError:

@@ -10,6 +10,7 @@ from conftest import APP
 from fixtures.site_certificate import write_certificate
 from mesh import PATIENCE, Mesh, binary, wait_until
 
+pytestmark = pytest.mark.sequential
 GATEWAY = """apiVersion: networking.istio.io/v1
 kind: Gateway
 metadata: {name: public}

@@ -19,6 +19,7 @@ from fixtures.guides import GUIDES, steps
 from mesh import MOCKS, PYTHON, ROOT, Mesh, binary, wait_until
 from npm import ENV, npm_modules  # noqa: F401 (a fixture)
 
+pytestmark = pytest.mark.sequential
 ADDRESSES = {
     "control": "10.0.0.5",
     "control2": "10.0.0.6",

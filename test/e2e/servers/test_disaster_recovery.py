@@ -15,7 +15,6 @@ pytestmark = pytest.mark.takes_long
 def mesh():
     with Mesh() as m:
         yield m
-        m.dump()  # shown if the test has failed
 
 
 def apply(server, name):

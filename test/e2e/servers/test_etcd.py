@@ -32,7 +32,6 @@ def mesh():
     with Mesh() as m:
         m.server()
         yield m
-        m.dump()  # shown if the test has failed
 
 
 def document(name, padding=0):

@@ -1,0 +1,1 @@
+../harness/sock_diag.py
