@@ -13,6 +13,7 @@
 #include "cmd/commands.h"
 #include "cmd/help.h"
 #include "cmd/suggest.h"
+#include "mesh/base/clock.h"
 #include "mesh/base/version.h"
 #include "mesh/os/notify.h"
 
@@ -102,14 +103,6 @@ static const struct command *run_of_group(int argc, char **argv)
  * starts that fail take this long. */
 #define FAILED_START_MS 5000
 
-static int64_t now_ms(void)
-{
-    struct timespec t;
-
-    clock_gettime(CLOCK_MONOTONIC, &t);
-    return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
-}
-
 /* Or until we are told to stop. */
 static void wait_ms(int64_t ms)
 {
@@ -143,10 +136,10 @@ static int run(const struct command *c, const struct args *args)
     bool is_ours = strncmp(c->name, "agent ", 6) == 0 || strncmp(c->name, "server ", 7) == 0;
     bool is_of_unit = is_ours && notify_is_of_unit(), is_service = is_ours && notify_is_service();
     bool is_daemon = str_ends(str_from(c->name), STR(" run")); /* not the unit's ExecReload */
-    int64_t start_ms = now_ms(), end_ms;
+    int64_t start_ms = clock_running_ms(), end_ms;
     int code = c->run(args);
 
-    end_ms = now_ms();
+    end_ms = clock_running_ms();
     /* What is missing before `join` or `init` is not tried again. */
     if (is_service && is_daemon && code != EXIT_DONE && code != EXIT_NOT_FOUND &&
         end_ms - start_ms < FAILED_START_MS)

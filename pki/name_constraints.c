@@ -36,17 +36,13 @@ static struct str without_final_dot(struct str s)
     return s.n > 0 && s.p[s.n - 1] == '.' ? str_sub(s, 0, s.n - 1) : s;
 }
 
-static bool has_suffix(struct str name, struct str suffix)
-{
-    return name.n > suffix.n && str_eq_nocase(str_sub(name, name.n - suffix.n, suffix.n), suffix);
-}
-
 /* A base that begins with a dot stands for its subdomains, any other for one host. */
 static bool host_matches(struct str host, struct str base)
 {
     host = without_final_dot(host);
     base = without_final_dot(base);
-    return str_starts(base, STR(".")) ? has_suffix(host, base) : str_eq_nocase(host, base);
+    return str_starts(base, STR(".")) ? str_has_proper_suffix_nocase(host, base)
+                                      : str_eq_nocase(host, base);
 }
 
 static enum match match_dns(struct str name, struct str base)
@@ -56,7 +52,7 @@ static enum match match_dns(struct str name, struct str base)
     name = without_final_dot(name);
     base = without_final_dot(base);
     if (base.n == 0 || host_matches(name, base) ||
-        (has_suffix(name, base) && name.p[name.n - base.n - 1] == '.'))
+        (str_has_proper_suffix_nocase(name, base) && name.p[name.n - base.n - 1] == '.'))
         return INSIDE;
     /* "*.example.com" is partly inside "a.example.com". */
     if (str_starts(name, STR("*.")) && str_cut(&base, '.', &label) &&

@@ -1,4 +1,5 @@
 /* What the proxy reports: the health of endpoints, recorded calls and metrics. */
+#include "mesh/base/clock.h"
 #include "proxy/proxy.h"
 
 #include <string.h>
@@ -13,14 +14,6 @@
 #include "proxy/upstream/cluster.h"
 #include "proxy/worker/worker.h"
 
-static int64_t clock_ms(void)
-{
-    struct timespec now;
-
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
-}
-
 struct cluster_table *proxy_cluster_table(struct proxy *p)
 {
     return &p->clusters;
@@ -28,7 +21,7 @@ struct cluster_table *proxy_cluster_table(struct proxy *p)
 
 void proxy_health(struct proxy *p, cluster_health_fn *fn, void *arg)
 {
-    cluster_health(&p->clusters, p->snapshot, clock_ms(), fn, arg);
+    cluster_health(&p->clusters, p->snapshot, clock_running_ms(), fn, arg);
 }
 
 void proxy_calls(struct proxy *p, cluster_calls_fn *fn, void *arg)
@@ -50,7 +43,7 @@ struct call_journal *proxy_journal(struct proxy *p)
 
 void proxy_clusters(struct proxy *p, struct buf *json)
 {
-    cluster_print(&p->clusters, p->snapshot, clock_ms(), json);
+    cluster_print(&p->clusters, p->snapshot, clock_running_ms(), json);
 }
 
 void proxy_dump(struct proxy *p, const struct snapshot *s, struct buf *json)
@@ -142,7 +135,7 @@ struct metrics_sum *proxy_metrics_sum(struct proxy *p, struct str scraper)
     struct metrics *tables[LIMIT_WORKERS];
     size_t count = proxy_metric_tables(p, tables);
 
-    return metrics_sum_new(tables, count, scraper, clock_ms());
+    return metrics_sum_new(tables, count, scraper, clock_running_ms());
 }
 
 void proxy_metrics(struct proxy *p, struct buf *out)
@@ -169,7 +162,7 @@ void proxy_other_metrics(struct proxy *p, struct buf *out)
                       p->endpoint_updates);
     call_journal_collect(p->journal, loop_now_ms(p->options.control));
     call_metrics_print(&p->journal->metrics, out);
-    cluster_metrics(&p->clusters, p->snapshot, clock_ms(), out);
+    cluster_metrics(&p->clusters, p->snapshot, clock_running_ms(), out);
     limiter_table_print(&p->shared.limiters, p->snapshot, out);
     policy_counts_print(&p->shared.policies, out);
     overload_print(&p->shared.overload, out);

@@ -336,3 +336,9 @@ int command_failed(const struct err *err)
     }
     return EXIT_UNREACHABLE;
 }
+
+int command_usage_error(const char *text)
+{
+    fprintf(stderr, "weft: %s\n", text);
+    return EXIT_USAGE;
+}

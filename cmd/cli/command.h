@@ -104,3 +104,5 @@ const char *command_start_hint(const char *unit, const char *otherwise);
 bool args_path_is_default(const struct args *a, const char *flag, const char *variable);
 const char *args_path(const struct args *a, const char *flag, const char *variable,
                       const char *otherwise);
+/* Print the text as an error. Returns EXIT_USAGE. */
+int command_usage_error(const char *text);

@@ -15,18 +15,11 @@ static const char *const reason_names[HOST_REASONS] = {
     [HOST_RIVAL] = "rival",
 };
 
-static bool has_any(const struct node *host, const char *list)
-{
-    const struct node *l = node_get(host, str_from(list));
-
-    return l && l->first;
-}
-
 static bool is_new(const struct node *host, int64_t now_ms)
 {
     int64_t joined_ms;
 
-    return !has_any(host, "services") && time_parse(node_text(host, "joined"), &joined_ms) &&
+    return !node_first(host, "services") && time_parse(node_text(host, "joined"), &joined_ms) &&
            now_ms - joined_ms < HOST_NEW_MS;
 }
 
@@ -43,9 +36,9 @@ static unsigned reasons_of(const struct node *host, int64_t now_ms)
         [HOST_NEW] = is_away && is_new(host, now_ms),
         [HOST_BEHIND] = lacks_revision && !refuses,
         [HOST_REFUSES_REVISION] = lacks_revision && refuses,
-        [HOST_REFUSED_SERVICES] = has_any(host, "refusedServices"),
-        [HOST_REFUSED_LABELS] = has_any(host, "refusedLabels"),
-        [HOST_PROBLEMS] = has_any(host, "problems") && !node_is_true(host, "restarting"),
+        [HOST_REFUSED_SERVICES] = node_first(host, "refusedServices"),
+        [HOST_REFUSED_LABELS] = node_first(host, "refusedLabels"),
+        [HOST_PROBLEMS] = node_first(host, "problems") && !node_is_true(host, "restarting"),
         [HOST_RIVAL] = node_text(host, "rival").n > 0,
     };
     unsigned reasons = 0;

@@ -42,15 +42,6 @@ struct node *allow_plan_new(struct str ns, struct str name, struct str service, 
 
 /* ---- adding ---- */
 
-static bool contains(const struct node *list, struct str text)
-{
-    const struct node *n = list->first;
-
-    while (n && !str_eq(n->text, text))
-        n = n->next;
-    return n != NULL;
-}
-
 static const char *list_name(struct str caller)
 {
     struct cidr block;
@@ -68,7 +59,7 @@ static struct node *find_plain_list(const struct node *policy, struct str princi
             struct node *list = node_path(node_path(from, "source"), list_name(principal));
 
             if (list && list->count > 0 && list->parent->count == 1 &&
-                (!must_contain || contains(list, principal)))
+                (!must_contain || node_list_has(list, principal)))
                 return list;
         }
     }

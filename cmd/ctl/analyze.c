@@ -36,13 +36,6 @@ int analyze_read_options(const struct args *a, const char *fail_on, struct arena
     return 0;
 }
 
-static size_t number(const struct node *map, const char *name)
-{
-    uint64_t n = 0;
-
-    return str_uint(node_text(map, name), 0, SIZE_MAX, &n) ? (size_t)n : 0;
-}
-
 static const char *plural(size_t n)
 {
     return n == 1 ? "" : "s";
@@ -51,8 +44,8 @@ static const char *plural(size_t n)
 static void print_text(const struct node *root)
 {
     const struct node *lists[] = {node_get(root, STR("errors")), node_get(root, STR("warnings"))};
-    size_t errors = number(root, "errorCount"), warnings = number(root, "warningCount"),
-           documents = number(root, "documents"), listed = 0;
+    size_t errors = node_uint(root, "errorCount"), warnings = node_uint(root, "warningCount"),
+           documents = node_uint(root, "documents"), listed = 0;
 
     for (size_t i = 0; i < COUNT(lists); i++) {
         call_print_findings_to(stdout, lists[i]);
@@ -84,9 +77,10 @@ static int report(const struct call *c, const struct analyze_options *o)
         print_suggestions(node_get(c->root, STR("suggestions")));
         print_text(c->root);
     }
-    if (number(c->root, "errorCount") > 0)
+    if (node_uint(c->root, "errorCount") > 0)
         return EXIT_REFUSED;
-    return o->fails_on_warning && number(c->root, "warningCount") > 0 ? EXIT_FINDINGS : EXIT_DONE;
+    return o->fails_on_warning && node_uint(c->root, "warningCount") > 0 ? EXIT_FINDINGS
+                                                                         : EXIT_DONE;
 }
 
 static int analyze_run(const struct args *a)

@@ -4,6 +4,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "cmd/cli/command.h"
 #include "cmd/cli/screen.h"
 #include "cmd/ctl/change_order.h"
 #include "cmd/ctl/change_print.h"
@@ -14,12 +15,6 @@
 #include "mesh/document/decode.h"
 #include "mesh/os/file.h"
 #include "mesh/os/spawn.h"
-
-static int usage(const char *text)
-{
-    fprintf(stderr, "weft: %s\n", text);
-    return EXIT_USAGE;
-}
 
 /* ---- files ---- */
 
@@ -54,8 +49,9 @@ static int send_files(const struct args *a, const char *path)
 static int apply_run(const struct args *a)
 {
     if (!args_has(a, "file"))
-        return usage("what shall be applied? weft apply -f FILE (a file, a folder, or - for "
-                     "standard input)");
+        return command_usage_error(
+            "what shall be applied? weft apply -f FILE (a file, a folder, or - for "
+            "standard input)");
     return send_files(a, "/v1/apply");
 }
 
@@ -66,7 +62,7 @@ static int credential_run(const struct args *a)
     int code;
 
     if (!args_has(a, "cert") && (args_has(a, "key") || !args_has(a, "ca")))
-        return usage("give --cert FILE --key FILE, or --ca FILE, or both");
+        return command_usage_error("give --cert FILE --key FILE, or --ca FILE, or both");
     order_init(&o, a, "POST");
     o.type = "application/json";
     buf_adds(&o.path, "/v1/apply");
@@ -103,7 +99,8 @@ static int password_run(const struct args *a)
 
     if (args_has(a, "user") == args_has(a, "htpasswd") ||
         (args_has(a, "remove") && !args_has(a, "user")))
-        return usage("give --user NAME, with or without --remove, or --htpasswd FILE");
+        return command_usage_error(
+            "give --user NAME, with or without --remove, or --htpasswd FILE");
     order_init(&o, a, "PUT");
     o.type = "application/json";
     get_document_path(a, kind_get(KIND_CREDENTIAL), str_from(a->rest[0]), &o.path);
@@ -124,7 +121,7 @@ static int delete_files(const struct args *a)
     for (size_t i = 0; i < a->rest_count; i++)
         has_name = has_name || !file_exists(a->rest[i]);
     if (has_name)
-        return usage("give either one KIND/NAME or -f FILE; nothing was deleted");
+        return command_usage_error("give either one KIND/NAME or -f FILE; nothing was deleted");
     return send_files(a, "/v1/apply?delete=true");
 }
 
@@ -137,17 +134,20 @@ static int delete_run(const struct args *a)
     if (args_has(a, "file"))
         return delete_files(a);
     if (args_has(a, "recursive"))
-        return usage("-R needs -f FILE; nothing was deleted");
+        return command_usage_error("-R needs -f FILE; nothing was deleted");
     if (args_has(a, "all-namespaces") && args_has(a, "namespace"))
-        return usage("--namespace and --all-namespaces exclude each other; nothing was deleted");
+        return command_usage_error(
+            "--namespace and --all-namespaces exclude each other; nothing was deleted");
     if (a->rest_count == 0)
-        return usage("what shall be deleted? weft delete KIND/NAME, or weft delete -f FILE");
+        return command_usage_error(
+            "what shall be deleted? weft delete KIND/NAME, or weft delete -f FILE");
     if (a->rest_count > (has_slash ? 1u : 2u))
-        return usage("give either one KIND/NAME or -f FILE; nothing was deleted");
+        return command_usage_error("give either one KIND/NAME or -f FILE; nothing was deleted");
     if (!args_has(a, "selector") &&
         (args_has(a, "all-namespaces") || str_ends(str_from(a->rest[0]), STR("/")) ||
          (!has_slash && a->rest_count == 1)))
-        return usage("which one? weft delete KIND/NAME, or KIND -l SELECTOR; nothing was deleted");
+        return command_usage_error(
+            "which one? weft delete KIND/NAME, or KIND -l SELECTOR; nothing was deleted");
     args_warn(a, "skip-kinds", "without -f");
     order_init(&o, a, "DELETE");
     code = get_path(a, &o.path) ? EXIT_USAGE : order_read_flags(&o);
@@ -178,7 +178,7 @@ static int order_restored(struct order *o)
     if (!k)
         return EXIT_USAGE;
     if (name.n == 0)
-        return usage("which one? weft rollback REVISION KIND/NAME");
+        return command_usage_error("which one? weft rollback REVISION KIND/NAME");
     get_add_query(&o->path, "kind", str_from(k->singular));
     get_add_query(&o->path, "name", name);
     if (k->is_namespaced)
@@ -195,8 +195,9 @@ static int rollback_run(const struct args *a)
     int code = -1;
 
     if (!str_int(str_from(a->rest[0]), 0, INT64_MAX, &ignored))
-        return usage("a revision is a number; weft history lists them: weft rollback REVISION "
-                     "[KIND/NAME]");
+        return command_usage_error(
+            "a revision is a number; weft history lists them: weft rollback REVISION "
+            "[KIND/NAME]");
     order_init(&o, a, "POST");
     buf_printf(&o.path, "/v1/revisions/%s/rollback", a->rest[0]);
     if (a->rest_count > 1)
@@ -216,10 +217,11 @@ static int order_revisions(struct order *o)
     int code;
 
     if (!are_revisions(a) || a->rest_count > 2)
-        return usage("what shall be compared? weft diff -f FILE, or weft diff REVISION [REVISION]");
+        return command_usage_error(
+            "what shall be compared? weft diff -f FILE, or weft diff REVISION [REVISION]");
     if (args_has(a, "owner") || args_has(a, "recursive") || args_has(a, "skip-kinds") ||
         args_has(a, "namespace"))
-        return usage("--namespace, --owner, --skip-kinds and -R need -f FILE");
+        return command_usage_error("--namespace, --owner, --skip-kinds and -R need -f FILE");
     code = order_read_flags(o);
     if (code < 0 && to.n == 0) {
         code = get_pages(&o->call, STR("/v1/revisions"), 1);
@@ -350,7 +352,7 @@ static int edit_run(const struct args *a)
     if (!k)
         return EXIT_USAGE;
     if (name.n == 0 || (a->rest_count > 1 && strchr(a->rest[0], '/')))
-        return usage("which one? weft edit KIND/NAME");
+        return command_usage_error("which one? weft edit KIND/NAME");
     order_init(&o, a, "PUT");
     o.type = "application/yaml";
     get_document_path(a, k, name, &o.path);

@@ -1,5 +1,6 @@
 #include "cmd/ctl/change_order.h"
 
+#include "cmd/cli/command.h"
 #include "cmd/cli/screen.h"
 #include "cmd/ctl/change_print.h"
 #include "cmd/ctl/change_wait.h"
@@ -25,12 +26,6 @@ int order_done(struct order *o, int code)
     return call_done(&o->call, code);
 }
 
-static int usage(const char *text)
-{
-    fprintf(stderr, "weft: %s\n", text);
-    return EXIT_USAGE;
-}
-
 int order_read_flags(struct order *o)
 {
     static const struct {
@@ -46,13 +41,14 @@ int order_read_flags(struct order *o)
     if (!args_wants_json(a, &o->is_json))
         return EXIT_USAGE;
     if ((args_has(a, "prune") || args_has(a, "take-over")) && !args_has(a, "owner"))
-        return usage("--prune and --take-over need --owner NAME");
+        return command_usage_error("--prune and --take-over need --owner NAME");
     if (args_has(a, "dry-run") && (args_has(a, "wait") || args_has(a, "confirm")))
-        return usage("--dry-run changes nothing, so it takes neither --wait nor --confirm");
+        return command_usage_error(
+            "--dry-run changes nothing, so it takes neither --wait nor --confirm");
     if (args_has(a, "timeout") && !args_has(a, "wait"))
-        return usage("--timeout needs --wait");
+        return command_usage_error("--timeout needs --wait");
     if (!duration_parse(str_from(args_text(a, "timeout", WAIT_DEFAULT)), &ns) || ns < 1000000)
-        return usage("--timeout is a duration such as 30s");
+        return command_usage_error("--timeout is a duration such as 30s");
     o->wait_ms = args_has(a, "wait") ? ns / 1000000 : 0;
     for (size_t i = 0; i < COUNT(passed); i++) {
         if (args_has(a, passed[i].flag)) /* a switch has an empty value, which means true */

@@ -10,12 +10,6 @@
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 
-static void put_text(struct json_writer *w, const char *name, struct str value)
-{
-    if (value.n > 0)
-        json_str(w, name, value);
-}
-
 /* SERVICE[:PORT]; more than one colon is an IPv6 address. */
 static void put_service(struct json_writer *w, struct str text)
 {
@@ -26,10 +20,10 @@ static void put_service(struct json_writer *w, struct str text)
         at--;
     if (at > 0 && str_uint(str_sub(text, at, text.n), 0, UINT64_MAX, &port) &&
         !str_has(str_sub(text, 0, at - 1), ':')) {
-        put_text(w, "port", str_sub(text, at, text.n));
+        json_str_if(w, "port", str_sub(text, at, text.n));
         text = str_sub(text, 0, at - 1);
     }
-    put_text(w, "service", text);
+    json_str_if(w, "service", text);
 }
 
 /* The called service and the path, which a URL gives together. Returns false if it has been said
@@ -51,11 +45,11 @@ static bool put_target(struct json_writer *w, const struct args *a)
                 a->rest[1]);
         return false;
     } else {
-        put_text(w, "service", url.host);
-        put_text(w, "port", url.port.n ? url.port : is_https ? STR("443") : STR("80"));
+        json_str_if(w, "service", url.host);
+        json_str_if(w, "port", url.port.n ? url.port : is_https ? STR("443") : STR("80"));
         path = url.target.n ? url.target : path;
     }
-    put_text(w, "path", path);
+    json_str_if(w, "path", path);
     return true;
 }
 
@@ -158,9 +152,9 @@ static int explain_run(const struct args *a)
     call_init(&c, a);
     buf_init(&b, LIMIT_OBJECT_BYTES);
     json_object(&w, NULL);
-    put_text(&w, "caller", str_from(a->rest[0]));
-    put_text(&w, "method", str_from(args_text(a, "method", "")));
-    put_text(&w, "token", str_from(args_text(a, "token", "")));
+    json_str_if(&w, "caller", str_from(a->rest[0]));
+    json_str_if(&w, "method", str_from(args_text(a, "method", "")));
+    json_str_if(&w, "token", str_from(args_text(a, "token", "")));
     if (put_target(&w, a) && put_headers(&w, a)) {
         json_end(&w);
         code = call_ask(&c, "POST", STR("/v1/explain"), "application/json", "application/json",

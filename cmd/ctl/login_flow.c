@@ -170,15 +170,6 @@ static int post(struct flow *f, const char *endpoint, struct str form, struct no
     return 0;
 }
 
-static bool lists(const struct node *list, struct str text)
-{
-    const struct node *n = list->first;
-
-    while (n && !str_eq(n->text, text))
-        n = n->next;
-    return n != NULL;
-}
-
 /* Name a scope that was requested and that the discovery document does not list; else empty. */
 static struct str hint_at_scope(struct flow *f)
 {
@@ -186,7 +177,7 @@ static struct str hint_at_scope(struct flow *f)
     const struct node *scopes = node_get(f->out->provider, STR("scopes"));
 
     for (const struct node *n = scopes && offered ? scopes->first : NULL; n; n = n->next) {
-        if (!lists(offered, n->text))
+        if (!node_list_has(offered, n->text))
             return arena_printf(
                 f->arena,
                 "; it does not list the scope %.*s, which an administrator can take "

@@ -220,13 +220,6 @@ static void print_count(size_t n, const char *noun)
     printf("%zu %s%s", n, noun, n == 1 ? "" : "s");
 }
 
-static size_t number(const struct node *map, const char *name)
-{
-    uint64_t n = 0;
-
-    return str_uint(node_text(map, name), 0, SIZE_MAX, &n) ? (size_t)n : 0;
-}
-
 static size_t count_of(const struct node *map, const char *name)
 {
     const struct node *list = node_get(map, str_from(name));
@@ -249,10 +242,10 @@ static void print_unknown(const struct node *refused)
 /* Their callers are not refused, but a connection cannot be moved to the agent. */
 static void print_containers(const struct node *refused)
 {
-    if (number(refused, "containers") == 0)
+    if (node_uint(refused, "containers") == 0)
         return;
     printf("open connections to ");
-    print_count(number(refused, "containers"), "container");
+    print_count(node_uint(refused, "containers"), "container");
     printf(" from the same host are reset once; new ones pass through the agent, which "
            "refuses malformed HTTP unless the label weft.protocol is tcp\n");
 }
@@ -262,10 +255,10 @@ void secure_print_refused(const struct node *answer)
     const struct node *refused = node_get(answer, STR("refused"));
     bool is_dry = node_is_true(answer, "dryRun");
 
-    if (number(refused, "ports") == 0)
+    if (node_uint(refused, "ports") == 0)
         return;
     printf("STRICT %s ", is_dry ? "would close" : "closes");
-    print_count(number(refused, "connections"), "open plaintext connection");
+    print_count(node_uint(refused, "connections"), "open plaintext connection");
     printf(" and %s ", is_dry ? "refuse" : "refuses");
     print_count(count_of(refused, "callers"), "recent caller");
     printf("%s\n",
@@ -294,7 +287,7 @@ static bool has_warning(const struct node *answer, enum finding_code code)
 /* Has STRICT changed a port? Then a warning is about another part of the document. */
 static bool changes_ports(const struct node *answer)
 {
-    return number(node_get(answer, STR("refused")), "ports") > 0;
+    return node_uint(node_get(answer, STR("refused")), "ports") > 0;
 }
 
 static bool has_no_effect(const struct node *answer)
@@ -316,9 +309,9 @@ static int print_check(const struct node *answer, const struct target *t)
         printf("this server is of an older release, and does not know who calls\n");
         return EXIT_FINDINGS;
     }
-    if (number(refused, "ports") == 0 && t->exceptions) {
+    if (node_uint(refused, "ports") == 0 && t->exceptions) {
         printf("nothing would change, and other policies would still allow plaintext\n");
-    } else if (number(refused, "ports") == 0) {
+    } else if (node_uint(refused, "ports") == 0) {
         printf("nothing would change: no such service is registered, or its ports are STRICT "
                "already\n");
     } else if (count_of(refused, "callers")) {
@@ -326,7 +319,7 @@ static int print_check(const struct node *answer, const struct target *t)
         printf("\n");
         print_count(count_of(refused, "callers"), "caller");
         printf(" would be refused, ");
-        print_count(number(refused, "connections"), "open connection");
+        print_count(node_uint(refused, "connections"), "open connection");
         printf(" closed\n");
     } else {
         printf("no known caller would be refused\n");

@@ -41,23 +41,11 @@ static void print_lines(const char *before, struct str who, const struct node *l
     }
 }
 
-static bool has_any(const struct node *n, const char *list)
-{
-    const struct node *l = node_get(n, str_from(list));
-
-    return l && l->first;
-}
-
 /* ---- the server ---- */
 
 static bool host_has_problem(const struct node *host)
 {
     return !status_host_verdict(host).is_well;
-}
-
-static bool has_reason(const struct node *host, enum host_reason reason)
-{
-    return status_host_verdict(host).reasons & BIT(reason);
 }
 
 /* ---- the table of hosts ---- */
@@ -171,7 +159,7 @@ static bool server_has_problem(const struct node *root)
         if (host_has_problem(n))
             return true;
     }
-    return has_any(root, "problems");
+    return node_first(root, "problems");
 }
 
 static void count_text(struct map *counts, struct str text)
@@ -218,11 +206,11 @@ static bool has_notes(const struct node *root)
     const struct node *hosts = node_get(root, STR("hosts"));
 
     for (const struct node *n = hosts ? hosts->first : NULL; n; n = n->next) {
-        if (has_any(n, "notes") || node_is_true(n, "restarting") || is_off(n) ||
+        if (node_first(n, "notes") || node_is_true(n, "restarting") || is_off(n) ||
             str_eq(node_text(n, "state"), STR("pending")) || node_is_true(n, "knowsOneServer"))
             return true;
     }
-    return has_any(root, "notes") || has_any(root, "trafficEnded");
+    return node_first(root, "notes") || node_first(root, "trafficEnded");
 }
 
 static const char *good_verdict(const struct node *root)
@@ -639,8 +627,8 @@ static bool agent_has_problem(const struct node *root)
     bool has_source = is_standalone(root) ? node_text(root, "standalone.problem").n == 0
                                           : node_is_true(root, "link.connected");
 
-    return !has_source || !node_is_true(root, "ready") || has_any(root, "problems") ||
-           has_any(root, "blocked");
+    return !has_source || !node_is_true(root, "ready") || node_first(root, "problems") ||
+           node_first(root, "blocked");
 }
 
 /* Print the source of the agent's configuration. */
@@ -752,9 +740,9 @@ static struct str agent_cause(struct arena *a, const struct node *root)
 {
     const struct node *codes = node_get(root, STR("problemCodes"));
 
-    if (has_any(root, "blocked"))
+    if (node_first(root, "blocked"))
         return status_problem_meaning(a, problem_code_name(PROBLEM_PORT_TAKEN));
-    if (has_any(root, "problems"))
+    if (node_first(root, "problems"))
         return status_problem_meaning(a, codes && codes->first ? codes->first->text : STR_NONE);
     if (is_standalone(root))
         return STR("its documents cannot be used");
@@ -773,7 +761,7 @@ static void print_agent_verdict(struct call *c)
     if (agent_has_problem(c->root)) {
         printf("status      NOT OK: this host needs attention: %.*s",
                STR_ARG(agent_cause(&c->arena, c->root)));
-        if (has_any(c->root, "blocked") || has_any(c->root, "problems"))
+        if (node_first(c->root, "blocked") || node_first(c->root, "problems"))
             putchar('\n');
         else
             print_next(STR("weft doctor"));
@@ -845,7 +833,7 @@ static bool has_behind(const struct call *c)
     const struct node *hosts = c->status < 300 ? node_get(c->root, STR("hosts")) : NULL,
                       *n = hosts ? hosts->first : NULL;
 
-    while (n && !has_reason(n, HOST_BEHIND))
+    while (n && !status_host_has_reason(n, HOST_BEHIND))
         n = n->next;
     return n != NULL;
 }
@@ -877,7 +865,8 @@ static int exit_code(const struct view *v, const struct call *c, int code)
 {
     if (!args_has(v->args, "check-traffic"))
         return code;
-    return has_any(c->root, "traffic") || !node_get(c->root, STR("traffic")) ? EXIT_FINDINGS : code;
+    return node_first(c->root, "traffic") || !node_get(c->root, STR("traffic")) ? EXIT_FINDINGS
+                                                                                : code;
 }
 
 static int print(struct view *v)

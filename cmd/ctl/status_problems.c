@@ -17,11 +17,6 @@ struct host_verdict status_host_verdict(const struct node *host)
     return host_verdict_of(host, clock_wall_ms());
 }
 
-static bool has_reason(const struct node *host, enum host_reason reason)
-{
-    return status_host_verdict(host).reasons & BIT(reason);
-}
-
 static bool contains(const struct node *n, const char *list, struct str text)
 {
     for (n = node_first(n, list); n; n = n->next) {
@@ -149,10 +144,10 @@ static void add_connection(struct finder *f, const struct node *host, bool is_en
     struct str name = node_text(host, "name");
     struct arena *a = f->a;
 
-    if (has_reason(host, HOST_UNKNOWN)) {
+    if (status_host_has_reason(host, HOST_UNKNOWN)) {
         add(f, arena_printf(a, "%.*s is connected to no server that answers", STR_ARG(name)),
             STR("it may be at a silent one: see weft server list"));
-    } else if (has_reason(host, HOST_AWAY)) {
+    } else if (status_host_has_reason(host, HOST_AWAY)) {
         if (is_in_failed_zone(f, host))
             return;
         add(f,
@@ -162,7 +157,7 @@ static void add_connection(struct finder *f, const struct node *host, bool is_en
                          "see systemctl status weft-agent and weft doctor there; if the machine is "
                          "gone: weft host remove %.*s",
                          STR_ARG(name)));
-    } else if (has_reason(host, HOST_BEHIND)) {
+    } else if (status_host_has_reason(host, HOST_BEHIND)) {
         add(f, arena_printf(a, "%.*s has not confirmed the newest revision yet", STR_ARG(name)),
             arena_printf(a, "if that lasts, see %s there",
                          is_envoy ? "Envoy's log" : "journalctl -u weft-agent"));
@@ -176,7 +171,7 @@ static void add_host(struct finder *f, const struct node *host)
     struct arena *a = f->a;
 
     add_connection(f, host, is_envoy);
-    if (has_reason(host, HOST_REFUSES_REVISION))
+    if (status_host_has_reason(host, HOST_REFUSES_REVISION))
         add(f,
             arena_printf(a, "%.*s refuses the newest revision: %.*s", STR_ARG(name),
                          STR_ARG(node_text(host, "refused"))),
@@ -187,7 +182,7 @@ static void add_host(struct finder *f, const struct node *host)
     add_refused_services(f, host);
     add_refused_labels(f, host);
     add_reported(f, name, host);
-    if (has_reason(host, HOST_RIVAL))
+    if (status_host_has_reason(host, HOST_RIVAL))
         add(f,
             arena_printf(
                 a, "two machines have the identity of %.*s: %.*s is connected, %.*s is not let in",
@@ -208,8 +203,8 @@ static struct troubles count_hosts(const struct node *status)
         if (status_host_verdict(n).is_well)
             continue;
         t.troubled++;
-        t.away += has_reason(n, HOST_AWAY);
-        t.awaited += has_reason(n, HOST_AWAITED);
+        t.away += status_host_has_reason(n, HOST_AWAY);
+        t.awaited += status_host_has_reason(n, HOST_AWAITED);
         t.only_behind += status_host_verdict(n).reasons == BIT(HOST_BEHIND);
     }
     return t;
@@ -258,7 +253,7 @@ struct troubles status_troubles(struct arena *a, const struct node *status, size
 
         if (status_host_verdict(n).is_well)
             continue;
-        if (has_reason(n, HOST_AWAITED) || are_all_away(&t)) {
+        if (status_host_has_reason(n, HOST_AWAITED) || are_all_away(&t)) {
             add_refused_labels(&f, n); /* the server knows nothing else of a host that is away */
         } else if (room == 0) {
             t.hosts_left_out++;
@@ -290,4 +285,9 @@ void status_print_troubles(const struct troubles *t, const struct trouble *shown
     }
     if (t->hosts_left_out > 0)
         printf("and %zu more hosts: weft status | less\n", t->hosts_left_out);
+}
+
+bool status_host_has_reason(const struct node *host, enum host_reason reason)
+{
+    return status_host_verdict(host).reasons & BIT(reason);
 }

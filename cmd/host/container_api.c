@@ -9,13 +9,6 @@
 #define WITHOUT_PROCESS "created configured initialized stopped exited removing dead"
 #define UNHEALTHY       "the health check of the container fails"
 
-static bool contains(struct str text, const char *part)
-{
-    size_t at;
-
-    return str_find(text, str_from(part), &at);
-}
-
 static const struct node *first_child(const struct node *n)
 {
     return n ? n->first : NULL;
@@ -106,9 +99,9 @@ static struct str why_unready(const struct node *n)
         return STR(WITHDRAWN_STOPPING);
     if (!str_eq(node_text(n, "State"), STR("running")))
         return STR("the container is paused or restarting");
-    if (contains(status, "(unhealthy)"))
+    if (str_contains(status, "(unhealthy)"))
         return STR(UNHEALTHY);
-    return contains(status, "starting)") ? STR(WITHDRAWN_STARTING) : STR_NONE;
+    return str_contains(status, "starting)") ? STR(WITHDRAWN_STARTING) : STR_NONE;
 }
 
 /* A container that others are linked to also has names such as "/web/db". */

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "cmd/agent/capture/bridges.h"
+#include "cmd/agent/capture/exclude.h"
 #include "cmd/agent/capture/nft_script.h"
 #include "cmd/agent/capture/routes.h"
 #include "cmd/agent/capture/xtables.h"
@@ -39,15 +40,6 @@ struct preview {
 
 /* ---- the plan ---- */
 
-static bool is_excluded(const struct capture_exclude *x, uint16_t port)
-{
-    for (size_t i = 0; i < x->inbound_count; i++) {
-        if (port >= x->inbound[i].first && port <= x->inbound[i].last)
-            return true;
-    }
-    return false;
-}
-
 static void add_ports(struct preview *p, const struct agent_settings *s,
                       const struct local_set *local, enum capture_access access)
 {
@@ -64,7 +56,7 @@ static void add_ports(struct preview *p, const struct agent_settings *s,
         while (k < p->plan.inbound_count && inbound[k].port != service->port)
             k++;
         if (k < p->plan.inbound_count || !agent_captures_port(service) ||
-            ssh_ports_conflict(ssh, service) || is_excluded(&s->exclude, service->port))
+            ssh_ports_conflict(ssh, service) || exclude_has_inbound(&s->exclude, service->port))
             continue;
         inbound[p->plan.inbound_count++] = (struct capture_inbound){service->port, access};
         if (service->app.port == service->port && !addr_is_loopback(&service->app))

@@ -32,18 +32,12 @@ static void add_name(struct search *x, struct str ns, struct str name)
 
 /* ---- gateways ---- */
 
-/* A program that only makes calls is registered like a gateway. */
-static bool is_gateway(const struct local_service *s)
-{
-    return s->is_gateway && !model_has_callers(s) && !model_is_only_listed(s);
-}
-
 static void find_gateways(struct search *x)
 {
     for (size_t i = 0; i < x->mesh->registered_count; i++) {
         const struct local_service *s = &x->mesh->registered[i].service;
 
-        if (is_gateway(s))
+        if (model_is_gateway(s))
             add_name(x, s->ns, s->name);
     }
 }
@@ -252,7 +246,7 @@ static void find_undeclared_services_with_gateways(struct search *x)
 {
     size_t i = 0;
 
-    while (i < x->mesh->registered_count && !is_gateway(&x->mesh->registered[i].service))
+    while (i < x->mesh->registered_count && !model_is_gateway(&x->mesh->registered[i].service))
         i++;
     if (i < x->mesh->registered_count)
         add_services(x, is_undeclared);
@@ -376,11 +370,6 @@ static void (*const finders[BEHAVIOUR_COUNT])(struct search *x) = {
 #undef BEHAVIOUR
 };
 
-static int compare_names(const void *a, const void *b)
-{
-    return str_cmp(*(const struct str *)a, *(const struct str *)b);
-}
-
 /* Find what the behaviour at this index of the table affects. */
 static struct level_change find_change(size_t index, const struct level_mesh *m, struct arena *a)
 {
@@ -393,7 +382,7 @@ static struct level_change find_change(size_t index, const struct level_mesh *m,
     change.names = ARENA_ARRAY(a, x.names.count + 1, struct str);
     for (size_t i = 0; (e = map_each(&x.names, &i));)
         change.names[change.name_count++] = arena_str(a, e->key);
-    qsort(change.names, change.name_count, sizeof(*change.names), compare_names);
+    qsort(change.names, change.name_count, sizeof(*change.names), str_compare);
     map_done(&x.names);
     return change;
 }

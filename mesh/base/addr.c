@@ -287,3 +287,14 @@ bool addr_from_sockaddr(const struct sockaddr *sa, struct addr *out)
     *out = a;
     return true;
 }
+
+struct addr addr_with_port(struct addr a, uint16_t port)
+{
+    a.port = port;
+    return a;
+}
+
+int addr_compare(const void *a, const void *b)
+{
+    return addr_order(a, b);
+}

@@ -31,6 +31,9 @@ bool cidr_has(const struct cidr *c, const struct addr *a);
 bool addr_eq(const struct addr *a, const struct addr *b);      /* address and port */
 bool addr_same_ip(const struct addr *a, const struct addr *b); /* address alone */
 int addr_order(const struct addr *a, const struct addr *b);    /* < 0, 0, > 0: by family, address and port */
+/* addr_order for qsort and bsearch. */
+int addr_compare(const void *a, const void *b);
+struct addr addr_with_port(struct addr a, uint16_t port);
 bool addr_is_loopback(const struct addr *a);
 bool addr_is_any(const struct addr *a);
 bool addr_is_link_local(const struct addr *a); /* of IPv6: means something on one interface alone */

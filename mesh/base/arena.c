@@ -140,6 +140,11 @@ void *arena_array(struct arena *a, size_t count, size_t size)
     return arena_zalloc(a, bytes);
 }
 
+void *arena_copy(struct arena *a, const void *from, size_t bytes)
+{
+    return memcpy(arena_alloc(a, bytes), from, bytes);
+}
+
 struct str arena_str(struct arena *a, struct str s)
 {
     char *p = alloc_text(a, s.n + 1);

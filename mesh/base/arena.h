@@ -28,6 +28,7 @@ void arena_join(struct arena *a, struct arena *other); /* what is in `other` liv
 void *arena_alloc(struct arena *a, size_t bytes);  /* aligned for any type; not cleared */
 void *arena_zalloc(struct arena *a, size_t bytes); /* cleared */
 void *arena_array(struct arena *a, size_t count, size_t size); /* cleared; checks overflow */
+void *arena_copy(struct arena *a, const void *from, size_t bytes);
 struct str arena_str(struct arena *a, struct str s); /* a copy, with a NUL behind for free */
 struct str arena_lower(struct arena *a, struct str s); /* the same, in lower case (ASCII) */
 struct str arena_printf(struct arena *a, const char *fmt, ...) PRINTF_LIKE(2, 3);

@@ -33,6 +33,11 @@ int64_t clock_monotonic_ms(void)
     return (frozen ? frozen : system_us(CLOCK_MONOTONIC)) / 1000;
 }
 
+int64_t clock_running_ms(void)
+{
+    return system_us(CLOCK_MONOTONIC) / 1000;
+}
+
 void clock_freeze(void)
 {
     frozen_wall_us = system_us(CLOCK_REALTIME);

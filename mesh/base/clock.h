@@ -11,6 +11,7 @@
 int64_t clock_wall_ms(void); /* milliseconds since 1970 */
 int64_t clock_wall_us(void); /* microseconds */
 int64_t clock_monotonic_ms(void);
+int64_t clock_running_ms(void); /* the monotonic clock, even while it is frozen */
 
 /* For tests (test/test.h). A frozen clock keeps the time of the call of clock_freeze. */
 void clock_freeze(void);

@@ -5,6 +5,7 @@
 #include <string.h>
 #include <sys/random.h>
 
+#include "mesh/base/ascii.h"
 #include "mesh/base/mem.h"
 
 struct str str_from(const char *cstr)
@@ -23,22 +24,12 @@ struct str str_sub(struct str s, size_t from, size_t n)
     return (struct str){s.p + from, n};
 }
 
-static char lower(char c)
-{
-    return c >= 'A' && c <= 'Z' ? (char)(c - 'A' + 'a') : c;
-}
-
-static bool is_digit(char c)
-{
-    return c >= '0' && c <= '9';
-}
-
 bool str_eq_nocase(struct str a, struct str b)
 {
     if (a.n != b.n)
         return false;
     for (size_t i = 0; i < a.n; i++) {
-        if (lower(a.p[i]) != lower(b.p[i]))
+        if (ascii_lower(a.p[i]) != ascii_lower(b.p[i]))
             return false;
     }
     return true;
@@ -203,7 +194,7 @@ bool str_uint(struct str s, uint64_t min, uint64_t max, uint64_t *out)
     if (s.n == 0)
         return false;
     for (size_t i = 0; i < s.n; i++) {
-        if (!is_digit(s.p[i]) || __builtin_mul_overflow(v, 10u, &v) ||
+        if (!ascii_is_digit(s.p[i]) || __builtin_mul_overflow(v, 10u, &v) ||
             __builtin_add_overflow(v, (uint64_t)(s.p[i] - '0'), &v))
             return false;
     }
@@ -236,10 +227,10 @@ bool str_hex(struct str s, uint64_t max, uint64_t *out)
     if (s.n == 0)
         return false;
     for (size_t i = 0; i < s.n; i++) {
-        char c = lower(s.p[i]);
+        char c = ascii_lower(s.p[i]);
         unsigned digit;
 
-        if (is_digit(c))
+        if (ascii_is_digit(c))
             digit = (unsigned)(c - '0');
         else if (c >= 'a' && c <= 'f')
             digit = (unsigned)(c - 'a') + 10;
@@ -259,7 +250,7 @@ static size_t count_digits(struct str s, size_t at)
 {
     size_t n = 0;
 
-    while (at + n < s.n && is_digit(s.p[at + n]))
+    while (at + n < s.n && ascii_is_digit(s.p[at + n]))
         n++;
     return n;
 }
@@ -518,4 +509,57 @@ struct str str_copy(struct str s)
 void str_free(struct str s)
 {
     mem_free((void *)(uintptr_t)s.p);
+}
+
+int str_compare(const void *a, const void *b)
+{
+    return str_cmp(*(const struct str *)a, *(const struct str *)b);
+}
+
+void str_replace(struct str *slot, struct str text)
+{
+    str_free(*slot);
+    *slot = text.n ? str_copy(text) : STR_NONE;
+}
+
+bool str_contains(struct str text, const char *part)
+{
+    size_t at;
+
+    return str_find(text, str_from(part), &at);
+}
+
+bool str_is_listed(const struct str *list, size_t count, struct str name)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (str_eq(list[i], name))
+            return true;
+    }
+    return false;
+}
+
+bool str_is_printable_ascii(struct str s)
+{
+    for (size_t i = 0; i < s.n; i++) {
+        if (s.p[i] < ' ' || s.p[i] > '~')
+            return false;
+    }
+    return true;
+}
+
+struct str str_span(struct str first, struct str last)
+{
+    return (struct str){first.p, (size_t)(last.p - first.p) + last.n};
+}
+
+uint64_t str_uint_or_zero(struct str text, uint64_t max)
+{
+    uint64_t value;
+
+    return str_uint(text, 0, max, &value) ? value : 0;
+}
+
+bool str_has_proper_suffix_nocase(struct str host, struct str suffix)
+{
+    return host.n > suffix.n && str_eq_nocase(str_sub(host, host.n - suffix.n, suffix.n), suffix);
 }

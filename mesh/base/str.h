@@ -20,6 +20,8 @@ struct str {
 
 struct str str_from(const char *cstr); /* NULL gives the empty slice */
 struct str str_sub(struct str s, size_t from, size_t n); /* clamped to s */
+/* From the start of `first` to the end of `last`, which are parts of one text. */
+struct str str_span(struct str first, struct str last);
 /* Inline, for most texts that are compared differ in length: names of header fields, say. */
 static inline bool str_eq(struct str a, struct str b)
 {
@@ -27,11 +29,16 @@ static inline bool str_eq(struct str a, struct str b)
 }
 bool str_eq_nocase(struct str a, struct str b); /* ASCII only */
 int str_cmp(struct str a, struct str b);        /* bytewise, shorter first */
+/* str_cmp for qsort and bsearch. */
+int str_compare(const void *a, const void *b);
 bool str_starts(struct str s, struct str prefix);
 bool str_starts_nocase(struct str s, struct str prefix);
 bool str_ends(struct str s, struct str suffix);
+bool str_has_proper_suffix_nocase(struct str host, struct str suffix);
 bool str_find(struct str s, struct str needle, size_t *at);
+bool str_contains(struct str text, const char *part);
 bool str_has(struct str s, char c);
+bool str_is_printable_ascii(struct str s);
 struct str str_trim(struct str s); /* blanks, tabs, CR, LF at both ends */
 void str_fit(char *to, size_t bytes, struct str s); /* a C string of at most `bytes` with its NUL; the rest is cut */
 
@@ -48,9 +55,11 @@ bool str_cut(struct str *line, char sep, struct str *head);
  * False when nothing is left. */
 bool str_next(struct str *list, char sep, struct str *item);
 bool str_has_word(struct str words, struct str word); /* among those that blanks part */
+bool str_is_listed(const struct str *list, size_t count, struct str name);
 
 /* Strict decimal: digits only, at least one, no sign, and min <= value <= max. */
 bool str_uint(struct str s, uint64_t min, uint64_t max, uint64_t *out) MUST_USE;
+uint64_t str_uint_or_zero(struct str text, uint64_t max);
 bool str_int(struct str s, int64_t min, int64_t max, int64_t *out) MUST_USE; /* one '-' allowed */
 bool str_hex(struct str s, uint64_t max, uint64_t *out) MUST_USE;
 bool str_is_number(struct str s); /* by JSON's number grammar */
@@ -74,3 +83,13 @@ const char *str_cstr(struct str s);
 char *str_dup(struct str s);
 struct str str_copy(struct str s); /* its text on the heap, for str_free */
 void str_free(struct str s);       /* an empty one is fine */
+/* Free *slot, and put a copy of the text there. */
+void str_replace(struct str *slot, struct str text);
+
+/* Copy the text to `at`, which has room for it. Returns the end of the copy. */
+static inline char *str_put(char *at, struct str text)
+{
+    if (text.n > 0)
+        memcpy(at, text.p, text.n);
+    return at + text.n;
+}

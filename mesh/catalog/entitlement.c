@@ -3,15 +3,6 @@
 #include "mesh/catalog/parts.h"
 #include "mesh/kinds/kinds.h"
 
-static bool has_key(const struct labels *l, struct str key)
-{
-    for (size_t i = 0; i < l->count; i++) {
-        if (str_eq(l->items[i].key, key))
-            return true;
-    }
-    return false;
-}
-
 bool entitlement_is_common(struct str key)
 {
     return str_eq(key, STR("version")) || str_eq(key, STR(NETWORK_LABEL)) ||
@@ -32,9 +23,10 @@ static bool has_only_common(const struct labels *selector)
 bool entitlement_lacks(const struct local_service *s, struct str ns, const struct labels *selector,
                        struct str key)
 {
-    if (!has_key(&s->ungranted, key) || (str_eq(ns, s->ns) && has_key(&s->namespace_only, key)))
+    if (!labels_have_key(&s->ungranted, key) ||
+        (str_eq(ns, s->ns) && labels_have_key(&s->namespace_only, key)))
         return false;
-    if (has_key(selector, STR("app")))
+    if (labels_have_key(selector, STR("app")))
         return str_eq(key, STR("app"));
     return !entitlement_is_common(key) || has_only_common(selector);
 }

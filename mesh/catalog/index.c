@@ -9,6 +9,7 @@
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/mesh_config.h"
+#include "mesh/kinds/object.h"
 #include "mesh/kinds/virtual_service.h"
 #include "mesh/expr/match.h"
 
@@ -110,13 +111,6 @@ void catalog_index_object(struct catalog *c, struct object *o, bool is_added)
         index_rule(c, vs->hosts[i], o, is_added);
 }
 
-static int older_first(const void *x, const void *y)
-{
-    const struct object *const *a = x, *const *b = y;
-
-    return object_older_first(*a, *b);
-}
-
 void catalog_set_objects(struct catalog *c, struct object *const *objects, size_t count)
 {
     c->objects = ARENA_ARRAY(&c->arena, count + 1, struct object *);
@@ -124,7 +118,7 @@ void catalog_set_objects(struct catalog *c, struct object *const *objects, size_
         c->objects[c->object_count++] = objects[i];
         catalog_index_object(c, objects[i], true);
     }
-    qsort(c->objects, c->object_count, sizeof(struct object *), older_first);
+    qsort(c->objects, c->object_count, sizeof(struct object *), object_compare_age);
 }
 
 /* Services of one name stand in one list, in their order. */

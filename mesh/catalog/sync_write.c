@@ -11,26 +11,12 @@
 #include "mesh/format/json_writer.h"
 #include "mesh/snapshot/member_table.h"
 
-/* Empty strings and false are left out. */
-static void write_member(struct json_writer *json, const char *name, struct str value)
-{
-    if (value.n > 0)
-        json_str(json, name, value);
-}
-
-static void write_flag(struct json_writer *json, const char *name, bool value)
-{
-    if (value)
-        json_bool(json, name, true);
-}
-
 static void write_addr(struct json_writer *json, const char *name, const struct addr *a)
 {
     char text[ADDR_TEXT_MAX];
 
     if (a->family)
-        write_member(json, name,
-                     str_from(a->port ? addr_format(a, text) : addr_format_ip(a, text)));
+        json_str_if(json, name, str_from(a->port ? addr_format(a, text) : addr_format_ip(a, text)));
 }
 
 static void write_ports(struct json_writer *json, const struct service_port *ports, size_t count)
@@ -38,12 +24,12 @@ static void write_ports(struct json_writer *json, const struct service_port *por
     json_array(json, "ports");
     for (size_t i = 0; i < count; i++) {
         json_object(json, NULL);
-        write_member(json, "name", ports[i].name);
+        json_str_if(json, "name", ports[i].name);
         json_uint(json, "number", ports[i].number);
         json_uint(json, "targetPort", ports[i].target_port);
-        write_member(json, "protocol", ports[i].protocol);
-        write_flag(json, "plain", ports[i].is_plain);
-        write_flag(json, "anothers", ports[i].is_anothers);
+        json_str_if(json, "protocol", ports[i].protocol);
+        json_flag(json, "plain", ports[i].is_plain);
+        json_flag(json, "anothers", ports[i].is_anothers);
         json_end(json);
     }
     json_end(json);
@@ -90,22 +76,22 @@ void catalog_write_service(const struct service *s, struct buf *b)
     struct json_writer writer = json_writer(b), *json = &writer;
 
     json_object(json, NULL);
-    write_member(json, "namespace", s->ns);
-    write_member(json, "name", s->name);
-    write_member(json, "fqdn", s->fqdn);
+    json_str_if(json, "namespace", s->ns);
+    json_str_if(json, "name", s->name);
+    json_str_if(json, "fqdn", s->fqdn);
     write_addr(json, "vip4", &s->vip4);
     write_addr(json, "vip6", &s->vip6);
     write_addresses(json, s->addresses, s->address_count);
     write_blocks(json, s);
     write_ports(json, s->ports, s->port_count);
-    write_flag(json, "external", s->is_external);
-    write_flag(json, "originalDst", s->is_original_dst);
-    write_flag(json, "named", s->is_named);
-    write_flag(json, "yieldsName", s->yields_name);
-    write_member(json, "sans", s->sans);
-    write_member(json, "sessionCookie", s->session_cookie);
-    write_member(json, "sessionHeader", s->session_header);
-    write_member(json, "exportTo", s->export_to);
+    json_flag(json, "external", s->is_external);
+    json_flag(json, "originalDst", s->is_original_dst);
+    json_flag(json, "named", s->is_named);
+    json_flag(json, "yieldsName", s->yields_name);
+    json_str_if(json, "sans", s->sans);
+    json_str_if(json, "sessionCookie", s->session_cookie);
+    json_str_if(json, "sessionHeader", s->session_header);
+    json_str_if(json, "exportTo", s->export_to);
     if (s->since_s)
         json_uint(json, "since", (uint64_t)s->since_s);
     json_end(json);
@@ -114,31 +100,31 @@ void catalog_write_service(const struct service *s, struct buf *b)
 static void write_workload(const struct workload *w, struct json_writer *json)
 {
     json_object(json, NULL);
-    write_member(json, "name", w->name);
-    write_member(json, "namespace", w->ns);
-    write_member(json, "account", w->account);
-    write_member(json, "hostId", w->host_id);
-    write_member(json, "host", w->host);
+    json_str_if(json, "name", w->name);
+    json_str_if(json, "namespace", w->ns);
+    json_str_if(json, "account", w->account);
+    json_str_if(json, "hostId", w->host_id);
+    json_str_if(json, "host", w->host);
     if (w->socket.n)
-        write_member(json, "socket", w->socket);
+        json_str_if(json, "socket", w->socket);
     else
         write_addr(json, "address", &w->address);
-    write_member(json, "dnsName", w->dns_name);
-    write_flag(json, "firstAddress", w->uses_first_address);
+    json_str_if(json, "dnsName", w->dns_name);
+    json_flag(json, "firstAddress", w->uses_first_address);
     write_ports(json, w->ports, w->port_count);
     write_labels(json, &w->labels);
-    write_member(json, "identity", w->identity);
-    write_flag(json, "mesh", w->is_mesh);
+    json_str_if(json, "identity", w->identity);
+    json_flag(json, "mesh", w->is_mesh);
     json_uint(json, "weight", w->weight);
-    write_member(json, "locality", w->locality);
-    write_member(json, "network", w->network);
-    write_flag(json, "gateway", w->is_gateway);
-    write_flag(json, "relayed", w->is_relayed);
-    write_flag(json, "foreign", w->is_foreign);
-    write_flag(json, "lastResort", w->is_last_resort);
+    json_str_if(json, "locality", w->locality);
+    json_str_if(json, "network", w->network);
+    json_flag(json, "gateway", w->is_gateway);
+    json_flag(json, "relayed", w->is_relayed);
+    json_flag(json, "foreign", w->is_foreign);
+    json_flag(json, "lastResort", w->is_last_resort);
     if (w->marked_until_ms)
         json_int(json, "failingUntilMs", w->marked_until_ms);
-    write_member(json, "withdrawn", w->withdrawn);
+    json_str_if(json, "withdrawn", w->withdrawn);
     json_end(json);
 }
 
@@ -290,25 +276,25 @@ void sync_write_registration(const struct local_service *s, struct buf *b)
     struct json_writer writer = json_writer(b), *json = &writer;
 
     json_object(json, NULL);
-    write_member(json, "namespace", s->ns);
-    write_member(json, "name", s->name);
-    write_member(json, "instance", s->instance);
-    write_member(json, "account", s->account);
+    json_str_if(json, "namespace", s->ns);
+    json_str_if(json, "name", s->name);
+    json_str_if(json, "instance", s->instance);
+    json_str_if(json, "account", s->account);
     json_uint(json, "port", s->port);
     json_uint(json, "servicePort", s->service_port);
-    write_member(json, "protocol", s->protocol);
+    json_str_if(json, "protocol", s->protocol);
     write_addr(json, "app", &s->app);
     if (s->listen.family && !addr_is_any(&s->listen))
         write_addr(json, "listen", &s->listen);
     write_labels(json, &s->labels);
     if (s->locality.n)
-        write_member(json, "locality", s->locality);
+        json_str_if(json, "locality", s->locality);
     if (s->weight)
         json_uint(json, "weight", s->weight);
-    write_member(json, "withdrawn", s->withdrawn);
-    write_member(json, "consul", s->consul);
-    write_flag(json, "gateway", s->is_gateway);
-    write_flag(json, "member", s->is_member);
+    json_str_if(json, "withdrawn", s->withdrawn);
+    json_str_if(json, "consul", s->consul);
+    json_flag(json, "gateway", s->is_gateway);
+    json_flag(json, "member", s->is_member);
     write_addresses(json, s->other_addresses, s->other_address_count);
     json_end(json);
 }

@@ -3,6 +3,7 @@
 #include "mesh/compile/parts.h"
 
 #include "mesh/compile/compile.h"
+#include "mesh/kinds/common.h"
 #include "mesh/kinds/virtual_service.h"
 
 #define SHARE_ALL 1000000u
@@ -44,11 +45,6 @@ void compile_action_inputs(struct compiler *b, const struct object *o, const str
 
 /* ---- header edits ---- */
 
-static bool is_authority(struct str name)
-{
-    return str_eq_nocase(name, STR(":authority")) || str_eq_nocase(name, STR("host"));
-}
-
 /* A name that no message can carry was warned about; its edit has no effect. */
 static bool is_name(struct str name)
 {
@@ -62,7 +58,7 @@ static void add_edits(struct arena *a, const struct labels *from, struct header_
                       size_t *count, struct header_format *authority)
 {
     for (size_t i = 0; i < from->count; i++) {
-        if (is_authority(from->items[i].key)) {
+        if (common_is_authority_header(from->items[i].key)) {
             if (authority && authority->text.n == 0)
                 *authority = header_format_compile(a, from->items[i].value);
             continue;

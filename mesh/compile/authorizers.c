@@ -79,11 +79,6 @@ static void fill_provider(struct compiler *b, struct arena *a,
 
 /* ---- its policies ---- */
 
-static int compare_names(const void *x, const void *y)
-{
-    return str_cmp(*(const struct str *)x, *(const struct str *)y);
-}
-
 /* Collect the distinct providers that the workload's policies name. */
 static size_t find_names(struct compiler *b, const struct local_service *s, struct str *names)
 {
@@ -96,7 +91,7 @@ static size_t find_names(struct compiler *b, const struct local_service *s, stru
             catalog_is_for(b->c, b->authorizations[i]->meta.ns, &p->target, s))
             names[count++] = compile_authorizer_name(b, b->authorizations[i]);
     }
-    qsort(names, count, sizeof(*names), compare_names);
+    qsort(names, count, sizeof(*names), str_compare);
     for (size_t i = 0; i < count; i++) {
         if (kept == 0 || !str_eq(names[kept - 1], names[i]))
             names[kept++] = names[i];

@@ -17,6 +17,7 @@
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/mesh_config.h"
+#include "mesh/kinds/object.h"
 #include "mesh/kinds/virtual_service.h"
 
 /* ---- small helpers ---- */
@@ -141,13 +142,6 @@ static int compare_rules(const void *x, const void *y)
     return a->group != b->group ? a->group - b->group : object_older_first(a->object, b->object);
 }
 
-static int compare_objects(const void *x, const void *y)
-{
-    const struct object *const *a = x, *const *b = y;
-
-    return object_older_first(*a, *b);
-}
-
 /* Inside one host: rules with a selector first, then the oldest. */
 static int compare_policies(const void *x, const void *y)
 {
@@ -247,10 +241,10 @@ static void find_rules(struct compiler *b)
         map_put(&b->policies_by_host, p->host, p);
     }
     compile_find_extensions(b);
-    qsort(b->gateways, b->gateway_count, sizeof(struct object *), compare_objects);
-    qsort(b->limits, b->limit_count, sizeof(struct object *), compare_objects);
-    qsort(b->authorizations, b->authorization_count, sizeof(struct object *), compare_objects);
-    qsort(b->authentications, b->authentication_count, sizeof(struct object *), compare_objects);
+    qsort(b->gateways, b->gateway_count, sizeof(struct object *), object_compare_age);
+    qsort(b->limits, b->limit_count, sizeof(struct object *), object_compare_age);
+    qsort(b->authorizations, b->authorization_count, sizeof(struct object *), object_compare_age);
+    qsort(b->authentications, b->authentication_count, sizeof(struct object *), object_compare_age);
 }
 
 /* The one VirtualService of a host for mesh callers: the most specific host, then the order of

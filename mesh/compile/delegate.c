@@ -113,15 +113,6 @@ static void join_matches(struct arena *a, const struct named_match *root, size_t
     *leaf_count = n;
 }
 
-static bool has_label(const struct labels *l, struct str key)
-{
-    for (size_t i = 0; i < l->count; i++) {
-        if (str_eq(l->items[i].key, key))
-            return true;
-    }
-    return false;
-}
-
 static void join_labels(struct arena *a, const struct labels *root, struct labels *leaf)
 {
     struct label *all = ARENA_ARRAY(a, root->count + leaf->count + 1, struct label);
@@ -130,7 +121,7 @@ static void join_labels(struct arena *a, const struct labels *root, struct label
     if (n)
         memcpy(all, leaf->items, n * sizeof(*all));
     for (size_t i = 0; i < root->count; i++) {
-        if (!has_label(leaf, root->items[i].key))
+        if (!labels_have_key(leaf, root->items[i].key))
             all[n++] = root->items[i];
     }
     leaf->items = all;

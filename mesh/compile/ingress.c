@@ -28,12 +28,6 @@ static void left_out(const struct inbound_builder *t, const struct sidecar_ingre
     f->pointer = STR("/spec/ingress");
 }
 
-static struct addr with_port(struct addr a, uint16_t port)
-{
-    a.port = port;
-    return a;
-}
-
 /* defaultEndpoint: loopback as it is written; every other address means this host's. */
 static struct addr application(const struct inbound_builder *t, const struct sidecar_ingress *in, uint16_t number, struct str *socket)
 {
@@ -43,15 +37,15 @@ static struct addr application(const struct inbound_builder *t, const struct sid
     uint64_t port = number;
 
     if (text.n == 0)
-        return number == t->service->port ? t->service->app : with_port(*host, number);
+        return number == t->service->port ? t->service->app : addr_with_port(*host, number);
     if (common_is_socket_path(text)) {
         *socket = str_sub(text, sizeof("unix://") - 1, text.n);
         return addr_of_socket(*socket);
     }
     if (addr_parse(text, &at))
-        return addr_is_any(&at) ? with_port(*host, at.port) : at;
+        return addr_is_any(&at) ? addr_with_port(*host, at.port) : at;
     /* ":PORT" is what the kind's check leaves over */
-    return with_port(*host, str_uint(str_sub(text, 1, text.n), 1, 65535, &port) ? (uint16_t)port : number);
+    return addr_with_port(*host, str_uint(str_sub(text, 1, text.n), 1, 65535, &port) ? (uint16_t)port : number);
 }
 
 /* captureMode NONE opens `bind`, or the host's own address. */
@@ -62,8 +56,8 @@ static struct addr own_socket(const struct inbound_builder *t, const struct side
     if (in->capture != SIDECAR_CAPTURE_NONE)
         return number == t->service->port ? t->service->listen : (struct addr){0};
     if (in->bind.n && addr_parse_ip(in->bind, &at))
-        return with_port(at, number);
-    return with_port(*model_local_address(t->b->self), number);
+        return addr_with_port(at, number);
+    return addr_with_port(*model_local_address(t->b->self), number);
 }
 
 static bool has_own_port(const struct self *self, uint16_t port)
@@ -187,7 +181,7 @@ static void take_offered(struct inbound_builder *t, const struct offer *offer, c
     struct inbound one = {.service = s,
                           .port = target,
                           .protocol = protocol_beside(t, p->protocol),
-                          .app = with_port(s->app, target),
+                          .app = addr_with_port(s->app, target),
                           .pool = t->spec ? t->spec->inbound_connection_pool : NULL,
                           .offer = offer,
                           .offered_port = p->number,

@@ -2,6 +2,8 @@
 
 #include <string.h>
 
+#include "mesh/base/ascii.h"
+
 /* The grammar of the language's definition, by recursive descent:
  *
  *   expr    = or ["?" or ":" expr]
@@ -25,11 +27,6 @@ static bool expr(struct cel *c);
 static bool is_name(char x)
 {
     return (x >= 'a' && x <= 'z') || (x >= 'A' && x <= 'Z') || x == '_';
-}
-
-static bool is_digit(char x)
-{
-    return x >= '0' && x <= '9';
 }
 
 static void blanks(struct cel *c)
@@ -58,7 +55,7 @@ static bool word(struct cel *c, struct str *out)
     start = c->at;
     if (c->at == c->end || !is_name(*c->at))
         return false;
-    while (c->at < c->end && (is_name(*c->at) || is_digit(*c->at)))
+    while (c->at < c->end && (is_name(*c->at) || ascii_is_digit(*c->at)))
         c->at++;
     *out = (struct str){start, (size_t)(c->at - start)};
     return true;
@@ -88,9 +85,9 @@ static bool is_reserved(struct str name)
 static bool number(struct cel *c)
 {
     blanks(c);
-    if (c->at == c->end || !is_digit(*c->at))
+    if (c->at == c->end || !ascii_is_digit(*c->at))
         return false;
-    while (c->at < c->end && (is_digit(*c->at) || is_name(*c->at) || *c->at == '.')) {
+    while (c->at < c->end && (ascii_is_digit(*c->at) || is_name(*c->at) || *c->at == '.')) {
         bool exponent = *c->at == 'e' || *c->at == 'E';
 
         c->at++;
@@ -251,7 +248,7 @@ static bool word_in(struct cel *c)
 {
     const char *start = c->at;
 
-    if (take(c, "in") && (c->at == c->end || (!is_name(*c->at) && !is_digit(*c->at))))
+    if (take(c, "in") && (c->at == c->end || (!is_name(*c->at) && !ascii_is_digit(*c->at))))
         return true;
     c->at = start;
     return false;

@@ -19,6 +19,7 @@
 #include <pthread.h>
 #include <string.h>
 
+#include "mesh/base/ascii.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -55,11 +56,6 @@ struct scan {
     uint64_t inner[NEST_MAX]; /* largest product seen in each open group */
     size_t depth;
 };
-
-static bool is_digit(char c)
-{
-    return c >= '0' && c <= '9';
-}
 
 static bool is_octal(char c)
 {
@@ -361,7 +357,7 @@ static size_t count_length(const struct scan *s, uint64_t *low, uint64_t *high)
     size_t n = 1, start = 1;
     bool ok;
 
-    while (is_digit(peek(s, n)))
+    while (ascii_is_digit(peek(s, n)))
         n++;
     if (n == start)
         return 0;
@@ -369,7 +365,7 @@ static size_t count_length(const struct scan *s, uint64_t *low, uint64_t *high)
     *high = *low;
     if (peek(s, n) == ',') {
         start = ++n;
-        while (is_digit(peek(s, n)))
+        while (ascii_is_digit(peek(s, n)))
             n++;
         if (n > start)
             ok = str_uint(str_sub(s->in, s->at + start, n - start), 0, REPEAT_MAX, high) && ok;
@@ -619,10 +615,10 @@ int regex_check_substitution(const struct regex *r, struct str to, struct err *e
         if (to.p[i] != '\\')
             continue;
         i++;
-        if (i == to.n || (!is_digit(to.p[i]) && to.p[i] != '\\'))
+        if (i == to.n || (!ascii_is_digit(to.p[i]) && to.p[i] != '\\'))
             return err_set(err, ERR_INVALID,
                            "in a substitution a backslash stands before a digit or a backslash");
-        if (is_digit(to.p[i]) && (uint32_t)(to.p[i] - '0') > groups)
+        if (ascii_is_digit(to.p[i]) && (uint32_t)(to.p[i] - '0') > groups)
             return err_set(err, ERR_INVALID, "the expression has no group \\%c", to.p[i]);
     }
     return 0;
@@ -636,7 +632,7 @@ static void substitute(const struct matcher *m, int pairs, struct str subject, s
     for (size_t i = 0; i < to.n; i++) {
         int group;
 
-        if (to.p[i] != '\\' || i + 1 == to.n || !is_digit(to.p[i + 1])) {
+        if (to.p[i] != '\\' || i + 1 == to.n || !ascii_is_digit(to.p[i + 1])) {
             if (to.p[i] == '\\' && i + 1 < to.n)
                 i++;
             buf_addc(out, to.p[i]);
@@ -719,17 +715,11 @@ static bool is_wildcard(struct str pattern)
     return pattern.n > 0 && pattern.p[0] == '*';
 }
 
-/* `host` is longer than `suffix` and ends in it. */
-static bool ends_below(struct str host, struct str suffix)
-{
-    return host.n > suffix.n && str_eq_nocase(str_sub(host, host.n - suffix.n, suffix.n), suffix);
-}
-
 bool match_host(struct str pattern, struct str host)
 {
     if (!is_wildcard(pattern))
         return str_eq_nocase(pattern, host);
-    return pattern.n == 1 || ends_below(host, str_sub(pattern, 1, pattern.n - 1));
+    return pattern.n == 1 || str_has_proper_suffix_nocase(host, str_sub(pattern, 1, pattern.n - 1));
 }
 
 bool match_host_covers(struct str outer, struct str inner)
@@ -741,5 +731,5 @@ bool match_host_covers(struct str outer, struct str inner)
     if (outer.n == 1)
         return true;
     /* The '*' of `inner` stands for at least one byte, so equal suffixes are covered. */
-    return inner.n >= outer.n && ends_below(inner, str_sub(outer, 1, outer.n - 1));
+    return inner.n >= outer.n && str_has_proper_suffix_nocase(inner, str_sub(outer, 1, outer.n - 1));
 }

@@ -265,12 +265,6 @@ static void report_once(struct review *r, enum script_call kind, struct str name
     r->report(r->arg, kind, name);
 }
 
-/* The text from the start of one token to the end of a later one. */
-static struct str span(struct str first, struct str last)
-{
-    return (struct str){first.p, (size_t)(last.p - first.p) + last.n};
-}
-
 /* In `x:method():other()`, the object that `method` returns must have `other`. */
 static void review_chain(struct review *r, struct cursor c)
 {
@@ -283,7 +277,7 @@ static void review_chain(struct review *r, struct cursor c)
         !advance(&c) || !advance(&c) || !str_eq(c.next, STR(":")))
         return;
     if (str_has_word(script_methods, c.after_next) && !str_has_word(o->methods, c.after_next))
-        report_once(r, SCRIPT_CALL_UNKNOWN, span(method, c.after_next));
+        report_once(r, SCRIPT_CALL_UNKNOWN, str_span(method, c.after_next));
 }
 
 static void review_method(struct review *r, const struct cursor *c)
@@ -338,7 +332,7 @@ static void review_global(struct review *r, const struct cursor *c)
     else if (is_member && str_has_word(libraries, c->token) &&
              !script_knows(r->script, c->token, c->after_next) &&
              !map_get(&r->defined, c->after_next))
-        report_once(r, SCRIPT_CALL_UNKNOWN, span(c->token, c->after_next));
+        report_once(r, SCRIPT_CALL_UNKNOWN, str_span(c->token, c->after_next));
 }
 
 void script_review_calls(struct script *s, struct str code, script_call_fn *report, void *arg)

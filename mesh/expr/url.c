@@ -1,13 +1,10 @@
 #include "mesh/expr/url.h"
 
+#include "mesh/base/ascii.h"
+
 static bool is_letter(char c)
 {
     return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z');
-}
-
-static bool is_digit(char c)
-{
-    return c >= '0' && c <= '9';
 }
 
 static int hex_digit(char c)
@@ -57,7 +54,7 @@ static bool cut_scheme(struct str *rest, struct str *scheme)
         }
         if (c == ':')
             return false;
-        if (!is_letter(c) && (i == 0 || (!is_digit(c) && !str_has(STR("+-."), c))))
+        if (!is_letter(c) && (i == 0 || (!ascii_is_digit(c) && !str_has(STR("+-."), c))))
             return true;
     }
     return true;
@@ -76,7 +73,7 @@ static size_t last_of(struct str s, char c)
 static int read_port(struct str s, struct url *out, struct err *err)
 {
     for (size_t i = 0; i < s.n; i++) {
-        if (i == 0 ? s.p[i] != ':' : !is_digit(s.p[i]))
+        if (i == 0 ? s.p[i] != ':' : !ascii_is_digit(s.p[i]))
             return err_set(err, ERR_INVALID, "a port that is not a number");
     }
     out->port = str_sub(s, 1, s.n);
@@ -88,7 +85,7 @@ static int check_host(struct str host, struct err *err)
     for (size_t i = 0; i < host.n; i++) {
         char c = host.p[i];
 
-        if ((unsigned char)c < 128 && !is_letter(c) && !is_digit(c) && !str_has(STR("!$&'()*+,;=:[]<>\"-_.~%"), c))
+        if ((unsigned char)c < 128 && !is_letter(c) && !ascii_is_digit(c) && !str_has(STR("!$&'()*+,;=:[]<>\"-_.~%"), c))
             return err_set(err, ERR_INVALID, "the character '%c' in the host", c);
     }
     return check_escapes(host, true, err);
@@ -97,7 +94,7 @@ static int check_host(struct str host, struct err *err)
 static int check_user(struct str user, struct err *err)
 {
     for (size_t i = 0; i < user.n; i++) {
-        if (!is_letter(user.p[i]) && !is_digit(user.p[i]) && !str_has(STR("-._:~!$&'()*+,;=%@"), user.p[i]))
+        if (!is_letter(user.p[i]) && !ascii_is_digit(user.p[i]) && !str_has(STR("-._:~!$&'()*+,;=%@"), user.p[i]))
             return err_set(err, ERR_INVALID, "a character before '@' that must be escaped");
     }
     return check_escapes(user, false, err);
@@ -182,7 +179,7 @@ struct str url_host_of(struct str authority)
 {
     size_t at = authority.n;
 
-    while (at > 0 && is_digit(authority.p[at - 1]))
+    while (at > 0 && ascii_is_digit(authority.p[at - 1]))
         at--;
     if (at == 0 || authority.p[at - 1] != ':')
         return authority;

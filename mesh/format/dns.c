@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "mesh/base/ascii.h"
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
 
@@ -85,11 +86,6 @@ static void skip_name(struct cursor *c)
     }
 }
 
-static char lower(char ch)
-{
-    return ch >= 'A' && ch <= 'Z' ? (char)(ch - 'A' + 'a') : ch;
-}
-
 static bool is_name_char(char ch)
 {
     return ch > ' ' && ch < 0x7f && ch != '.' && ch != '\\';
@@ -118,7 +114,7 @@ static void get_name(struct cursor *c, struct dns_query *q)
             char ch = (char)get8(c);
 
             q->is_plain &= is_name_char(ch);
-            q->name[q->name_bytes++] = lower(ch);
+            q->name[q->name_bytes++] = ascii_lower(ch);
         }
     }
     q->name[q->name_bytes] = '\0';
@@ -305,7 +301,7 @@ static bool fold_name(struct str name, char *text, size_t *n)
         if (name.p[i] == '.' ? label == 0 : !is_name_char(name.p[i]) || label == LABEL_MAX)
             return false;
         label = name.p[i] == '.' ? 0 : label + 1;
-        text[i] = lower(name.p[i]);
+        text[i] = ascii_lower(name.p[i]);
     }
     *n = name.n;
     return label > 0;

@@ -8,6 +8,7 @@
 #include <ini.h>
 #include <string.h>
 
+#include "mesh/base/ascii.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/encoding.h"
 #include "mesh/format/json.h"
@@ -49,11 +50,6 @@ static void fail(struct reading *r, enum finding_code code, unsigned column, con
     r->failed = true;
 }
 
-static bool is_blank(char c)
-{
-    return c == ' ' || c == '\t';
-}
-
 static bool is_comment(struct str s)
 {
     return s.n == 0 || s.p[0] == ';' || s.p[0] == '#';
@@ -68,7 +64,7 @@ struct str ini_cut_comment(struct str s)
             i++;
         else if (s.p[i] == '"')
             is_quoted = !is_quoted;
-        else if (!is_quoted && s.p[i] == '#' && i > 0 && is_blank(s.p[i - 1]))
+        else if (!is_quoted && s.p[i] == '#' && i > 0 && ascii_is_blank(s.p[i - 1]))
             return str_trim(str_sub(s, 0, i));
     }
     return s;
@@ -102,7 +98,7 @@ static void start_section(struct reading *r, struct str line)
     name = str_trim(name);
     s->title = s->type = name;
     for (size_t i = 0; i < name.n; i++) {
-        if (is_blank(name.p[i])) {
+        if (ascii_is_blank(name.p[i])) {
             s->type = str_sub(name, 0, i);
             s->name = str_trim(str_sub(name, i, name.n));
             s->name_column = column_at(r->line, (size_t)(s->name.p - r->line.p));
@@ -121,17 +117,12 @@ static void start_section(struct reading *r, struct str line)
     r->last = s;
 }
 
-static bool is_letter(char c)
-{
-    return (c | 32) >= 'a' && (c | 32) <= 'z';
-}
-
 /* "name = value", where the name has only letters, '_' and '.'. */
 static bool is_plain_setting(struct str line)
 {
     size_t i = 0;
 
-    while (i < line.n && (is_letter(line.p[i]) || line.p[i] == '_' || line.p[i] == '.'))
+    while (i < line.n && (ascii_is_letter(line.p[i]) || line.p[i] == '_' || line.p[i] == '.'))
         i++;
     return i > 0 && str_starts(str_trim(str_sub(line, i, line.n)), STR("="));
 }
@@ -142,8 +133,8 @@ static bool is_statement(struct str line)
     struct str name;
 
     if (line.n > 1 && line.p[0] == '[')
-        return is_letter(line.p[1]) || line.p[1] == '.';
-    return is_letter(line.p[0]) && str_cut(&line, '=', &name) && !str_has(str_trim(name), ' ');
+        return ascii_is_letter(line.p[1]) || line.p[1] == '.';
+    return ascii_is_letter(line.p[0]) && str_cut(&line, '=', &name) && !str_has(str_trim(name), ' ');
 }
 
 /* Release 0.3.0 refused such a file, so nothing that it accepted changes its meaning. */
@@ -157,9 +148,9 @@ static bool has_indented_keys(struct str text)
 
         if (is_comment(trimmed))
             continue;
-        if (has_value && is_blank(line.p[0]) && is_plain_setting(trimmed))
+        if (has_value && ascii_is_blank(line.p[0]) && is_plain_setting(trimmed))
             return true;
-        if (!has_value || !is_blank(line.p[0]))
+        if (!has_value || !ascii_is_blank(line.p[0]))
             has_value = trimmed.p[0] != '[';
     }
     return false;
@@ -215,7 +206,7 @@ static size_t hide_strings(struct reading *r, char *line, size_t n, size_t at, c
             hid = true;
         } else if (!opened && strchr(end, line[at])) {
             return at;
-        } else if (!opened && line[at] == ';' && at > 0 && is_blank(line[at - 1])) {
+        } else if (!opened && line[at] == ';' && at > 0 && ascii_is_blank(line[at - 1])) {
             return n; /* the rest is a comment */
         }
     }
@@ -227,7 +218,7 @@ static size_t hide_strings(struct reading *r, char *line, size_t n, size_t at, c
 
 static void hide_value(struct reading *r, char *line, size_t n, size_t at, bool has_strings)
 {
-    while (at < n && is_blank(line[at]))
+    while (at < n && ascii_is_blank(line[at]))
         at++;
     r->value_at = at;
     if (has_strings || (at < n && strchr("\"[{", line[at])))
@@ -307,7 +298,7 @@ static void look_at(struct reading *r, char *out, size_t n)
         fail(r, FIND_LIMIT, LIMIT_INI_LINE,
              "a line may have at most 198 bytes; a long value goes on in an indented line",
              STR_NONE);
-    if (is_blank(line.p[0]) && r->open && continues(r, trimmed)) {
+    if (ascii_is_blank(line.p[0]) && r->open && continues(r, trimmed)) {
         hide_value(r, out, n, 0, value_has_strings(r->open));
         return;
     }
@@ -348,7 +339,7 @@ static char *next_line(char *out, int room, void *stream)
 static struct str without_comment(struct str s)
 {
     for (size_t i = 1; i < s.n; i++) {
-        if (s.p[i] == ';' && is_blank(s.p[i - 1]))
+        if (s.p[i] == ';' && ascii_is_blank(s.p[i - 1]))
             return str_trim(str_sub(s, 0, i));
     }
     return s;
@@ -416,7 +407,7 @@ static int on_value(void *user, const char *section, const char *name, const cha
     struct reading *r = user;
 
     (void)section; /* cut at 49 bytes; ours is whole */
-    if (r->open && is_blank(r->line.p[0]))
+    if (r->open && ascii_is_blank(r->line.p[0]))
         add_piece(r, shown(r, without_comment(str_from(value))));
     else
         add_entry(r, shown(r, str_from(name)), shown(r, str_from(value)));

@@ -288,3 +288,12 @@ const char *node_kind_name(enum node_kind kind)
     }
     return "nothing";
 }
+
+bool node_list_has(const struct node *list, struct str text)
+{
+    const struct node *n = list->first;
+
+    while (n && !str_eq(n->text, text))
+        n = n->next;
+    return n != NULL;
+}

@@ -39,6 +39,7 @@ void node_set(struct node *map, struct str key, struct node *child); /* appends;
 
 struct node *node_get(const struct node *map, struct str key); /* NULL if absent or not a map */
 struct node *node_at(const struct node *list, size_t i);
+bool node_list_has(const struct node *list, struct str text);
 /* Follow "metadata.labels" style paths through maps; NULL if any part is missing. */
 struct node *node_path(const struct node *map, const char *dotted);
 struct str node_text(const struct node *map, const char *dotted); /* scalar text or empty */

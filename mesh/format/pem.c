@@ -7,16 +7,9 @@
 #define DASHES       "-----"
 #define LINE_COLUMNS 64u
 
-static bool contains(struct str s, const char *part)
-{
-    size_t at;
-
-    return str_find(s, str_from(part), &at);
-}
-
 bool pem_has_block(struct str s)
 {
-    return contains(s, BEGIN);
+    return str_contains(s, BEGIN);
 }
 
 /* ---- tidying ---- */
@@ -116,23 +109,24 @@ static bool is_pkcs7_der(struct str s)
 
 static bool is_pkcs7(struct str s)
 {
-    return contains(s, BEGIN "PKCS7-");
+    return str_contains(s, BEGIN "PKCS7-");
 }
 
 static bool is_encrypted(struct str s)
 {
-    return contains(s, BEGIN "ENCRYPTED PRIVATE KEY-") || contains(s, "Proc-Type: 4,ENCRYPTED") ||
+    return str_contains(s, BEGIN "ENCRYPTED PRIVATE KEY-") ||
+           str_contains(s, "Proc-Type: 4,ENCRYPTED") ||
            str_starts(inside_sequence(inside_sequence(s)), STR("\x06\x09" OID_PKCS "\x05"));
 }
 
 static bool is_encrypted_and_indented(struct str s)
 {
-    return is_encrypted(s) && (contains(s, " " END) || contains(s, "\t" END));
+    return is_encrypted(s) && (str_contains(s, " " END) || str_contains(s, "\t" END));
 }
 
 static bool is_trusted(struct str s)
 {
-    return contains(s, BEGIN "TRUSTED CERTIFICATE-");
+    return str_contains(s, BEGIN "TRUSTED CERTIFICATE-");
 }
 
 static bool is_utf16(struct str s)
@@ -142,7 +136,7 @@ static bool is_utf16(struct str s)
 
 static bool is_secret(struct str s)
 {
-    return contains(s, "kind: Secret");
+    return str_contains(s, "kind: Secret");
 }
 
 static bool is_base64_pem(struct str s)
@@ -162,17 +156,17 @@ static bool is_base64_pkcs12(struct str s)
 
 static bool is_request(struct str s)
 {
-    return contains(s, "CERTIFICATE REQUEST-----");
+    return str_contains(s, "CERTIFICATE REQUEST-----");
 }
 
 static bool is_only_key(struct str s)
 {
-    return contains(s, "PRIVATE KEY-----") && !contains(s, "CERTIFICATE-----");
+    return str_contains(s, "PRIVATE KEY-----") && !str_contains(s, "CERTIFICATE-----");
 }
 
 static bool is_only_certificate(struct str s)
 {
-    return contains(s, "CERTIFICATE-----") && !contains(s, "PRIVATE KEY-----");
+    return str_contains(s, "CERTIFICATE-----") && !str_contains(s, "PRIVATE KEY-----");
 }
 
 #define CONVERT "; convert it with `"

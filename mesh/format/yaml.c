@@ -11,6 +11,7 @@
 #include <string.h>
 #include <yaml.h>
 
+#include "mesh/base/ascii.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/map.h"
 #include "mesh/format/encoding.h"
@@ -617,16 +618,6 @@ static bool is_reserved(struct str s)
     return false;
 }
 
-static bool is_letter(char c)
-{
-    return (c | 32) >= 'a' && (c | 32) <= 'z';
-}
-
-static bool is_digit(char c)
-{
-    return c >= '0' && c <= '9';
-}
-
 /* Text that starts with a digit and that nobody takes for a number or a date: addresses (two
  * dots), blocks (a slash) and durations (a unit). */
 static bool is_plain_digits(struct str s)
@@ -649,13 +640,13 @@ static bool is_plain(struct str s)
 {
     if (s.n == 0 || is_reserved(s))
         return false;
-    if (is_digit(s.p[0]) && !is_plain_digits(s))
+    if (ascii_is_digit(s.p[0]) && !is_plain_digits(s))
         return false;
-    if (!is_digit(s.p[0]) && !is_letter(s.p[0]) && s.p[0] != '/' && s.p[0] != '_')
+    if (!ascii_is_digit(s.p[0]) && !ascii_is_letter(s.p[0]) && s.p[0] != '/' && s.p[0] != '_')
         return false;
     for (size_t i = 0; i < s.n; i++) {
         char c = s.p[i];
-        bool safe = is_letter(c) || is_digit(c) || strchr("_-./+@=", c) != NULL;
+        bool safe = ascii_is_letter(c) || ascii_is_digit(c) || strchr("_-./+@=", c) != NULL;
         bool inner = i > 0 && i + 1 < s.n;
 
         /* A colon before a blank would end a key; a blank before '#' would start a comment. */

@@ -420,15 +420,6 @@ static bool names_ports(const struct authz_rule *r)
     return false;
 }
 
-static bool labels_has(const struct labels *l, struct str key)
-{
-    for (size_t i = 0; i < l->count; i++) {
-        if (str_eq(l->items[i].key, key))
-            return true;
-    }
-    return false;
-}
-
 static void check_dry_run(const struct check *c, const struct authorization_policy *p)
 {
     static const struct str switches[] = {STR_INIT("true"), STR_INIT("false"), STR_INIT("1"),
@@ -438,7 +429,7 @@ static void check_dry_run(const struct check *c, const struct authorization_poli
     struct str value = labels_get(&c->m->annotations, STR(DRY_RUN));
     bool known = false;
 
-    if (!labels_has(&c->m->annotations, STR(DRY_RUN)))
+    if (!labels_have_key(&c->m->annotations, STR(DRY_RUN)))
         return;
     for (size_t i = 0; i < COUNT(switches); i++)
         known = known || str_eq(value, switches[i]);

@@ -81,13 +81,6 @@ static bool has_any(struct str s, const char *characters)
     return false;
 }
 
-static bool contains(struct str s, const char *text)
-{
-    size_t at;
-
-    return str_find(s, str_from(text), &at);
-}
-
 /* Only one star is a wildcard: the first character, or else the last. */
 static const char *star_flaw(struct str s)
 {
@@ -117,11 +110,11 @@ static const char *path_flaw(struct str s)
         return "a path has no space";
     if (has_any(s, "?#"))
         return "paths are compared without the query and the fragment";
-    if (contains(s, "{*}") || contains(s, "{**}"))
+    if (str_contains(s, "{*}") || str_contains(s, "{**}"))
         return NULL;
     if (s.p[0] != '/' && s.p[0] != '*')
         return "a path begins with '/'";
-    if (str_ends(s, STR(",")) || contains(s, ",/"))
+    if (str_ends(s, STR(",")) || str_contains(s, ",/"))
         return "each path is an element of the list";
     /* A message, not JSON output */
     return star_flaw(s) ? "'*' is a wildcard only once, at the beginning or the end; "

@@ -322,6 +322,7 @@ int common_check_name(struct str s, struct err *err);  /* a DNS-1123 subdomain *
 int common_check_ip(struct str s, struct err *err);
 bool common_is_socket_path(struct str s); /* "unix:///path", "unix://@name" */
 int common_check_socket(struct str s, struct err *err); /* the same, of a length that Linux takes */
+int common_check_bind(struct str s, struct err *err);
 int common_check_cidr(struct str s, struct err *err); /* an IP or CIDR */
 int common_check_export_to(struct str s, struct err *err);
 int common_check_gateway_name(struct str s, struct err *err); /* "name", "ns/name", "mesh" */
@@ -330,6 +331,9 @@ int common_check_token(struct str s, struct err *err); /* the name of a header, 
 int common_check_word(struct str s, struct err *err);  /* anything but an empty string */
 /* Letters, digits and the characters of `also`; not a field_check by itself. */
 int common_check_plain_name(struct str s, const char *also, struct err *err);
+bool common_is_authority_header(struct str name);
+int common_check_plain_header(struct str s, struct err *err);
+int common_check_no_controls(struct str s, struct err *err);
 /* "*", "*.example.com" or a name with a dot: no short name, no partial wildcard. */
 int common_check_full_host(struct str s, struct err *err);
 bool common_is_sni_name(struct str s); /* "outbound_.80_._.reviews.shop", which no other check takes */

@@ -1,6 +1,7 @@
 #include "mesh/kinds/gateway.h"
 
 #include "mesh/kinds/check.h"
+#include "mesh/kinds/common.h"
 #include "mesh/kinds/gateway_responses.h"
 
 /* Rows of designated initialisers, which clang-format 14 cannot lay out (it even crashes). */
@@ -35,19 +36,6 @@ static const struct field port_fields[] = {
 };
 static SCHEMA(port_schema, "Port", gateway_port, port_fields);
 
-static int check_bind(struct str s, struct err *err)
-{
-    struct addr ip;
-
-    if (addr_parse_ip(s, &ip))
-        return 0;
-    if (common_is_socket_path(s))
-        return common_check_socket(s, err);
-    return err_set(err, ERR_INVALID,
-                   "\"%.*s\" is neither an IP address nor a socket such as \"unix:///path\"",
-                   STR_ARG(s));
-}
-
 static int check_gateway_host(struct str s, struct err *err)
 {
     struct str ns, host = s;
@@ -68,7 +56,7 @@ static int check_gateway_host(struct str s, struct err *err)
 static const struct field server_fields[] = {
     {"port", FIELD_EMBED, SCHEMA_AT(gateway_server, port), .message = &port_schema,
      .flags = FIELD_REQUIRED, .editor = EDITOR_FREE, .meaning = "Where it listens."},
-    {"bind", FIELD_STRING, SCHEMA_AT(gateway_server, bind), .check = check_bind,
+    {"bind", FIELD_STRING, SCHEMA_AT(gateway_server, bind), .check = common_check_bind,
      .editor = EDITOR_NO_SOCKET,
      .meaning = "Address to listen on; all addresses when not given, from level 0.5 also of IPv6. With port 0 it may be "
                 "unix://@name or unix:///path, in a directory that the user weft can write, "

@@ -33,22 +33,13 @@ bool gateway_page_statuses(struct str key, unsigned *first, unsigned *last)
     return true;
 }
 
-static bool is_printable(struct str s)
-{
-    for (size_t i = 0; i < s.n; i++) {
-        if (s.p[i] < ' ' || s.p[i] > '~')
-            return false;
-    }
-    return true;
-}
-
 static bool is_media_type(struct str s)
 {
     struct str type;
 
-    return is_printable(s) && !str_has(s, ' ') && !str_has(s, ';') && str_cut(&s, '/', &type) &&
-           type.n > 0 && !str_has(type, '*') && s.n > 0 && !str_has(s, '/') &&
-           (s.n == 1 || !str_has(s, '*'));
+    return str_is_printable_ascii(s) && !str_has(s, ' ') && !str_has(s, ';') &&
+           str_cut(&s, '/', &type) && type.n > 0 && !str_has(type, '*') && s.n > 0 &&
+           !str_has(s, '/') && (s.n == 1 || !str_has(s, '*'));
 }
 
 static bool is_coding(struct str s)
@@ -71,7 +62,7 @@ static bool is_content_type(struct str s)
 {
     struct str type;
 
-    return is_printable(s) && is_media_type(str_trim(str_cut(&s, ';', &type) ? type : s));
+    return str_is_printable_ascii(s) && is_media_type(str_trim(str_cut(&s, ';', &type) ? type : s));
 }
 
 /* Return what the value of an annotation other than a page must be, or NULL if it is valid. */

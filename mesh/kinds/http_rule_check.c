@@ -1,6 +1,7 @@
 /* Rules of a VirtualService for HTTP: what goes together, and what the values must be that no single field can tell. */
 #include "mesh/expr/header_format.h"
 #include "mesh/kinds/check.h"
+#include "mesh/kinds/common.h"
 #include "mesh/kinds/virtual_service.h"
 
 /* Limit (Documents): Size of the body of a `directResponse`.
@@ -158,11 +159,6 @@ static void check_fault(const struct check *c, const struct http_fault *f)
 
 /* ---- header edits ---- */
 
-static bool is_authority(struct str name)
-{
-    return str_eq_nocase(name, STR(":authority")) || str_eq_nocase(name, STR("host"));
-}
-
 /* What says how a message is framed on its connection is each hop's own. */
 static bool is_framing(struct str name)
 {
@@ -184,9 +180,9 @@ static void check_edit_name(const struct check *c, const struct node *at, struct
 {
     struct err err;
 
-    if (is_authority(name) && may_be_authority)
+    if (common_is_authority_header(name) && may_be_authority)
         return;
-    if (str_starts(name, STR(":")) || is_authority(name))
+    if (str_starts(name, STR(":")) || common_is_authority_header(name))
         FAIL(c, at, FIND_VALUE,
              "\"%.*s\" cannot be edited here; request.set and request.add take Host (or "
              ":authority), and no other pseudo header",
@@ -233,7 +229,7 @@ static size_t count_authority(const struct labels *list)
     size_t n = 0;
 
     for (size_t i = 0; i < list->count; i++)
-        n += is_authority(list->items[i].key);
+        n += common_is_authority_header(list->items[i].key);
     return n;
 }
 

@@ -3,6 +3,7 @@
 #include "mesh/expr/header_format.h"
 #include "mesh/format/json.h"
 #include "mesh/kinds/check.h"
+#include "mesh/kinds/common.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/kinds.h"
@@ -18,15 +19,6 @@
 int check_log_file(struct str s, struct err *err)
 {
     return s.n == 0 || (s.p[0] == '/' && !str_ends(s, STR("/"))) ? 0 : err_set(err, ERR_INVALID, "\"%.*s\" is not the path of a file", STR_ARG(s));
-}
-
-static int check_server(struct str s, struct err *err)
-{
-    for (size_t i = 0; i < s.n; i++) {
-        if ((uint8_t)s.p[i] < ' ' || s.p[i] == 0x7f)
-            return err_set(err, ERR_INVALID, "the value of a header may not hold control characters or line ends");
-    }
-    return 0;
 }
 
 static int check_trust_domain(struct str s, struct err *err)
@@ -174,7 +166,7 @@ static SCHEMA(topology_schema, "Topology", gateway_topology, topology_fields);
 
 static const struct field server_fields[] = {
     {"disabled", FIELD_BOOL, SCHEMA_AT(proxy_header, is_disabled), .meaning = "Pass on that of the endpoint."},
-    {"value", FIELD_STRING, SCHEMA_AT(proxy_header, value), .check = check_server, .meaning = "Value in place of istio-envoy."},
+    {"value", FIELD_STRING, SCHEMA_AT(proxy_header, value), .check = common_check_no_controls, .meaning = "Value in place of istio-envoy."},
 };
 static SCHEMA(server_schema, "Server", proxy_header, server_fields);
 

@@ -1,5 +1,6 @@
 #include "mesh/base/addr.h"
 #include "mesh/kinds/check.h"
+#include "mesh/kinds/common.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/expr/header_format.h"
 #include "mesh/expr/url.h"
@@ -20,15 +21,6 @@ static int check_status_text(struct str s, struct err *err)
             return 0;
     }
     return err_set(err, ERR_INVALID, "\"%.*s\" is not a status that there is, such as 403 or 503", STR_ARG(s));
-}
-
-static int check_header_value(struct str s, struct err *err)
-{
-    for (size_t i = 0; i < s.n; i++) {
-        if ((uint8_t)s.p[i] < ' ' || s.p[i] == 0x7f)
-            return err_set(err, ERR_INVALID, "the value of a header may not hold control characters or line ends");
-    }
-    return 0;
 }
 
 static int check_path_prefix(struct str s, struct err *err)
@@ -123,7 +115,7 @@ static SCHEMA(authz_grpc_schema, "EnvoyExternalAuthorizationGrpcProvider", ext_a
 static const struct field collector_header_fields[] = {
     {"name", FIELD_STRING, SCHEMA_AT(collector_header, name), .flags = FIELD_REQUIRED, .check = common_check_token,
      .meaning = "Name of the header."},
-    {"value", FIELD_STRING, SCHEMA_AT(collector_header, value), .check = check_header_value, .oneof = "header_value",
+    {"value", FIELD_STRING, SCHEMA_AT(collector_header, value), .check = common_check_no_controls, .oneof = "header_value",
      .flags = FIELD_SENSITIVE, .meaning = "Its value."},
     {"envName", FIELD_STRING, SCHEMA_AT(collector_header, variable), .oneof = "header_value",
      .meaning = "Variable of the agent's environment that has the value, for secrets."},

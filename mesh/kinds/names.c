@@ -1,19 +1,15 @@
+#include "mesh/base/ascii.h"
 #include "mesh/kinds/common.h"
 
 #include "mesh/schema/schema.h"
 
-static bool is_alnum(char c)
-{
-    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9');
-}
-
 /* [a-zA-Z0-9]([-a-zA-Z0-9]*[a-zA-Z0-9])?, at most 63. */
 static bool is_dns_label(struct str s)
 {
-    if (s.n == 0 || s.n > 63 || !is_alnum(s.p[0]) || !is_alnum(s.p[s.n - 1]))
+    if (s.n == 0 || s.n > 63 || !ascii_is_alnum(s.p[0]) || !ascii_is_alnum(s.p[s.n - 1]))
         return false;
     for (size_t i = 0; i < s.n; i++) {
-        if (!is_alnum(s.p[i]) && s.p[i] != '-')
+        if (!ascii_is_alnum(s.p[i]) && s.p[i] != '-')
             return false;
     }
     return true;
@@ -243,7 +239,7 @@ int common_check_gateway_name(struct str s, struct err *err)
 static bool is_token(struct str s)
 {
     for (size_t i = 0; i < s.n; i++) {
-        if (!is_alnum(s.p[i]) && !str_has(STR("!#$%&'*+-.^_`|~"), s.p[i]))
+        if (!ascii_is_alnum(s.p[i]) && !str_has(STR("!#$%&'*+-.^_`|~"), s.p[i]))
             return false;
     }
     return s.n > 0;
@@ -295,7 +291,7 @@ int common_check_word(struct str s, struct err *err)
 int common_check_plain_name(struct str s, const char *also, struct err *err)
 {
     for (size_t i = 0; i < s.n; i++) {
-        if (!is_alnum(s.p[i]) && !str_has(str_from(also), s.p[i]))
+        if (!ascii_is_alnum(s.p[i]) && !str_has(str_from(also), s.p[i]))
             return err_set(err, ERR_INVALID,
                            "\"%.*s\" is not a name here: letters, digits and \"%s\"", STR_ARG(s),
                            also);
@@ -323,10 +319,10 @@ int common_check_full_host(struct str host, struct err *err)
 /* Letters, digits, '-', '_' and '.', with a letter or digit at both ends. */
 static bool is_label_word(struct str s)
 {
-    if (s.n == 0 || !is_alnum(s.p[0]) || !is_alnum(s.p[s.n - 1]))
+    if (s.n == 0 || !ascii_is_alnum(s.p[0]) || !ascii_is_alnum(s.p[s.n - 1]))
         return false;
     for (size_t i = 0; i < s.n; i++) {
-        if (!is_alnum(s.p[i]) && s.p[i] != '-' && s.p[i] != '_' && s.p[i] != '.')
+        if (!ascii_is_alnum(s.p[i]) && s.p[i] != '-' && s.p[i] != '_' && s.p[i] != '.')
             return false;
     }
     return true;
@@ -412,4 +408,36 @@ struct str common_protocol_at(struct str declared, uint16_t port)
             return STR("TCP");
     }
     return declared;
+}
+
+int common_check_bind(struct str s, struct err *err)
+{
+    struct addr ip;
+
+    if (addr_parse_ip(s, &ip))
+        return 0;
+    if (common_is_socket_path(s))
+        return common_check_socket(s, err);
+    return err_set(err, ERR_INVALID,
+                   "\"%.*s\" is neither an IP address nor a socket such as \"unix:///path\"",
+                   STR_ARG(s));
+}
+
+int common_check_no_controls(struct str s, struct err *err)
+{
+    for (size_t i = 0; i < s.n; i++) {
+        if ((uint8_t)s.p[i] < ' ' || s.p[i] == 0x7f)
+            return err_set(err, ERR_INVALID, "the value of a header may not hold control characters or line ends");
+    }
+    return 0;
+}
+
+int common_check_plain_header(struct str s, struct err *err)
+{
+    return common_check_plain_name(s, "-_", err);
+}
+
+bool common_is_authority_header(struct str name)
+{
+    return str_eq_nocase(name, STR(":authority")) || str_eq_nocase(name, STR("host"));
 }

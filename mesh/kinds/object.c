@@ -114,3 +114,10 @@ struct str object_namespace(const struct object_meta *m)
 {
     return m->kind->id == KIND_NAMESPACE ? m->name : m->ns;
 }
+
+int object_compare_age(const void *x, const void *y)
+{
+    const struct object *const *a = x, *const *b = y;
+
+    return object_older_first(*a, *b);
+}

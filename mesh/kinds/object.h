@@ -58,6 +58,8 @@ struct finding *object_report_v(struct findings *f, const struct object_meta *m,
 /* For sorting, the oldest first: creationTimestamp in whole seconds, then name, then namespace.
  * The server and every agent order rules by this. */
 int object_older_first(const struct object *a, const struct object *b);
+/* object_older_first for qsort of an array of pointers. */
+int object_compare_age(const void *x, const void *y);
 
 /* The namespace to which it belongs. A Namespace belongs to itself. */
 struct str object_namespace(const struct object_meta *m);

@@ -4,6 +4,7 @@
 #include "mesh/expr/url.h"
 #include "mesh/format/json.h"
 #include "mesh/kinds/check.h"
+#include "mesh/kinds/common.h"
 
 static int check_jwks_uri(struct str s, struct err *err)
 {
@@ -15,11 +16,6 @@ static int check_jwks_uri(struct str s, struct err *err)
     return str_eq_nocase(u.scheme, STR("http")) || str_eq_nocase(u.scheme, STR("https"))
                ? 0
                : err_set(err, ERR_INVALID, "\"%.*s\" is not a URL with http:// or https://", STR_ARG(s));
-}
-
-static int check_claim_header(struct str s, struct err *err)
-{
-    return common_check_plain_name(s, "-_", err);
 }
 
 /* Rows of designated initialisers, which clang-format 14 cannot lay out (it even crashes). */
@@ -37,7 +33,7 @@ static SCHEMA(header_schema, "JWTHeader", jwt_header, header_fields);
 
 static const struct field claim_fields[] = {
     {"header", FIELD_STRING, SCHEMA_AT(claim_header, header), .flags = FIELD_REQUIRED,
-     .check = check_claim_header, .editor = EDITOR_FREE,
+     .check = common_check_plain_header, .editor = EDITOR_FREE,
      .meaning = "Header that gets the claim; what came in is removed."},
     {"claim", FIELD_STRING, SCHEMA_AT(claim_header, claim), .flags = FIELD_REQUIRED,
      .editor = EDITOR_FREE,

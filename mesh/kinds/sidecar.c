@@ -2,19 +2,7 @@
 
 #include "mesh/base/map.h"
 #include "mesh/kinds/check.h"
-
-static int check_bind(struct str s, struct err *err)
-{
-    struct addr ip;
-
-    if (addr_parse_ip(s, &ip))
-        return 0;
-    if (common_is_socket_path(s))
-        return common_check_socket(s, err);
-    return err_set(err, ERR_INVALID,
-                   "\"%.*s\" is neither an IP address nor a socket such as \"unix:///path\"",
-                   STR_ARG(s));
-}
+#include "mesh/kinds/common.h"
 
 /* Istio sends to the host itself only: loopback, or the address of the workload. */
 static int check_default_endpoint(struct str s, struct err *err)
@@ -125,7 +113,7 @@ static const struct field egress_fields[] = {
     {"port", FIELD_MESSAGE, SCHEMA_AT(sidecar_egress, port), .message = &port_schema,
      .editor = EDITOR_FREE,
      .meaning = "Port that the hosts are for; every other port when not given, in the last entry only."},
-    {"bind", FIELD_STRING, SCHEMA_AT(sidecar_egress, bind), .check = check_bind,
+    {"bind", FIELD_STRING, SCHEMA_AT(sidecar_egress, bind), .check = common_check_bind,
      .partly = "without captureMode NONE", .editor = EDITOR_NO_HOST_ACCESS,
      .meaning = "Address to listen on with captureMode NONE or HTTP_PROXY, 127.0.0.1 when not given; or unix:///path, unix://@name."},
     {"captureMode", FIELD_ENUM, SCHEMA_AT(sidecar_egress, capture), .values = capture_values,

@@ -1,5 +1,6 @@
 #include "mesh/kinds/telemetry.h"
 
+#include "mesh/base/ascii.h"
 #include "mesh/expr/cel.h"
 #include "mesh/expr/header_format.h"
 #include "mesh/kinds/check.h"
@@ -251,14 +252,9 @@ static void check_tracing(const struct check *c, const struct telemetry *t)
     }
 }
 
-static bool is_alphanumeric(char c)
-{
-    return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9');
-}
-
 bool telemetry_is_reserved_label(struct str name)
 {
-    return str_eq(name, STR("le")) || (name.n >= 2 && !is_alphanumeric(name.p[0]) && !is_alphanumeric(name.p[1]));
+    return str_eq(name, STR("le")) || (name.n >= 2 && !ascii_is_alnum(name.p[0]) && !ascii_is_alnum(name.p[1]));
 }
 
 static void check_label(const struct check *c, const struct node *override, const struct named_override *x)

@@ -1,11 +1,7 @@
 #include "mesh/kinds/workload_group.h"
 
 #include "mesh/kinds/check.h"
-
-static int check_probe_header(struct str s, struct err *err)
-{
-    return common_check_plain_name(s, "-_", err);
-}
+#include "mesh/kinds/common.h"
 
 static int check_scheme(struct str s, struct err *err)
 {
@@ -30,7 +26,7 @@ static SCHEMA(metadata_schema, "ObjectMeta", group_metadata, metadata_fields);
 
 static const struct field header_fields[] = {
     {"name", FIELD_STRING, SCHEMA_AT(probe_header, name), .flags = FIELD_REQUIRED,
-     .check = check_probe_header, .editor = EDITOR_FREE, .meaning = "Name of the header."},
+     .check = common_check_plain_header, .editor = EDITOR_FREE, .meaning = "Name of the header."},
     {"value", FIELD_STRING, SCHEMA_AT(probe_header, value), .flags = FIELD_SENSITIVE,
      .editor = EDITOR_FREE, .meaning = "Its value."},
 };

@@ -6,6 +6,7 @@
 #include <time.h>
 
 #include "mesh/base/buf.h"
+#include "mesh/base/clock.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/news.h"
 
@@ -42,14 +43,6 @@ struct str problem_code_name(enum problem_code code)
 unsigned problems_changes(void)
 {
     return atomic_load_explicit(&raised.changes, memory_order_relaxed);
-}
-
-static int64_t now_ms(void)
-{
-    struct timespec t;
-
-    clock_gettime(CLOCK_MONOTONIC, &t);
-    return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
 }
 
 /* A sentence is one line. */
@@ -159,7 +152,7 @@ static void hold(struct str subject, enum problem_code code, int64_t hold_ms, st
     p = put(find_held(subject, code), code, text);
     if (!p->until_ms)
         p->subject = str_copy(subject);
-    p->until_ms = now_ms() + hold_ms;
+    p->until_ms = clock_running_ms() + hold_ms;
     pthread_mutex_unlock(&raised.lock);
 }
 
@@ -275,7 +268,7 @@ void problems_add_all(struct problems *p, const struct problems *from)
 
 void problems_add_raised(struct problems *p)
 {
-    int64_t now = now_ms();
+    int64_t now = clock_running_ms();
 
     pthread_mutex_lock(&raised.lock);
     for (struct problem *x = raised.first, *next; x; x = next) {

@@ -13,6 +13,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "mesh/base/clock.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/file.h"
 #include "mesh/os/offload.h"
@@ -20,22 +21,14 @@
 #define STREAMS 3
 #define POLL_MS 1 /* between calls of waitpid, where the kernel has no pidfd */
 
-static int64_t now_ms(void)
-{
-    struct timespec now;
-
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
-}
-
 static int64_t deadline_after(int64_t timeout_ms)
 {
-    return timeout_ms < 0 ? INT64_MAX : now_ms() + timeout_ms;
+    return timeout_ms < 0 ? INT64_MAX : clock_running_ms() + timeout_ms;
 }
 
 static int remaining_ms(int64_t deadline_ms)
 {
-    int64_t left = deadline_ms - now_ms();
+    int64_t left = deadline_ms - clock_running_ms();
 
     return (int)MIN(MAX(left, 0), INT32_MAX);
 }

@@ -116,19 +116,13 @@ bool service_is_only_listed(const struct service *s)
     return s->listed && s->port_count == 0;
 }
 
-/* A program that only calls is registered like a gateway. */
-static bool is_real_gateway(const struct local_service *s)
-{
-    return s->is_gateway && !model_has_callers(s) && !model_is_only_listed(s);
-}
-
 /* That of all services of the kind, if it is one; else `ns`. */
 static struct str common_namespace(const struct local_service *services, size_t count, bool of_gateways, struct str ns)
 {
     const struct local_service *first = NULL;
 
     for (size_t i = 0; i < count; i++) {
-        if (is_real_gateway(&services[i]) != of_gateways)
+        if (model_is_gateway(&services[i]) != of_gateways)
             continue;
         if (first && !str_eq(services[i].ns, first->ns))
             return ns;
@@ -154,7 +148,7 @@ struct caller model_caller(const struct local_service *services, size_t count, s
         c.has_others = c.has_others || model_has_callers(&services[i]);
         if (has_default_caller(&services[i], STR("true")))
             chosen = &services[i];
-        if (is_real_gateway(&services[i])) {
+        if (model_is_gateway(&services[i])) {
             gateway = &services[i];
             gateways++;
         } else if (!has_default_caller(&services[i], STR("false")) && !model_is_only_listed(&services[i])) {
@@ -181,4 +175,18 @@ bool workload_is_unhealthy(const struct workload *w)
     return w->withdrawn.n > 0 && !str_eq(w->withdrawn, STR(WITHDRAWN_DRAINED)) &&
            !str_eq(w->withdrawn, STR(WITHDRAWN_DEREGISTERED)) &&
            !str_eq(w->withdrawn, STR(WITHDRAWN_UNCHECKED));
+}
+
+bool model_is_gateway(const struct local_service *s)
+{
+    return s->is_gateway && !model_has_callers(s) && !model_is_only_listed(s);
+}
+
+bool labels_have_key(const struct labels *l, struct str key)
+{
+    for (size_t i = 0; i < l->count; i++) {
+        if (str_eq(l->items[i].key, key))
+            return true;
+    }
+    return false;
 }

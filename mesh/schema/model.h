@@ -276,12 +276,15 @@ const struct mesh_config *catalog_mesh_config(const struct catalog *c); /* the o
 bool service_is_exported(const struct service *s, struct str ns);
 
 struct str labels_get(const struct labels *l, struct str key); /* empty if absent */
+bool labels_have_key(const struct labels *l, struct str key);
 bool labels_match(const struct labels *have,
                   const struct labels *want); /* every wanted one equal */
 
 bool model_has_callers(const struct local_service *s);
 /* Is it in Consul's answers, but neither an endpoint nor a gateway? */
 bool model_is_only_listed(const struct local_service *s);
+/* Is it a gateway, and not another of the services without a port? */
+bool model_is_gateway(const struct local_service *s);
 /* Has the service nothing but such instances? Agents then know it only by its listing. */
 bool service_is_only_listed(const struct service *s);
 /* `ns`: of a host that speaks as itself. Lives as long as the services. */

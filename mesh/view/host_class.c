@@ -120,11 +120,6 @@ void host_class_add_rule(struct host_class *a, const struct object *o)
     a->orphan_rules[a->orphan_rule_count++] = o;
 }
 
-static int by_name(const void *a, const void *b)
-{
-    return str_cmp(*(const struct str *)a, *(const struct str *)b);
-}
-
 static void find_namespaces(struct view_builder *x)
 {
     const struct viewer *v = x->v;
@@ -133,7 +128,7 @@ static void find_namespaces(struct view_builder *x)
     names[0] = v->ns;
     for (size_t i = 0; i < v->service_count; i++)
         names[i + 1] = v->services[i].ns;
-    qsort(names, v->service_count + 1, sizeof(*names), by_name);
+    qsort(names, v->service_count + 1, sizeof(*names), str_compare);
     x->namespace_count = 0;
     for (size_t i = 0; i <= v->service_count; i++) {
         if (i == 0 || !str_eq(names[i], names[x->namespace_count - 1]))

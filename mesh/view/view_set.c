@@ -31,11 +31,6 @@ static int by_key(const void *a, const void *b)
     return compare(*(struct resource *const *)a, *(struct resource *const *)b);
 }
 
-static int by_text(const void *a, const void *b)
-{
-    return str_cmp(*(const struct str *)a, *(const struct str *)b);
-}
-
 /* Where the key is, or would be. */
 static size_t place_of(const struct shared_view *s, struct str key)
 {
@@ -110,7 +105,7 @@ struct shared_view *shared_view_replace(struct shared_view *before, struct str *
     if (resource_sum_equal(&sum, &before->sum))
         return shared_view_ref(before);
     s = shared_alloc(&sum, before->count + count);
-    qsort(keys, count, sizeof(*keys), by_text);
+    qsort(keys, count, sizeof(*keys), str_compare);
     for (size_t i = 0; i < count; i++) {
         struct resource *new = map_get(&now->by_key, keys[i]);
         size_t at = place_of(before, keys[i]);

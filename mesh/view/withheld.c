@@ -19,15 +19,6 @@ struct withheld_search {
     struct withheld found;
 };
 
-static bool is_listed(const struct labels *l, struct str key)
-{
-    for (size_t i = 0; i < l->count; i++) {
-        if (str_eq(l->items[i].key, key))
-            return true;
-    }
-    return false;
-}
-
 /* Record what the workload lacks for a selector that matches it. */
 static void require(struct withheld_search *x, const struct object *o,
                     const struct labels *selector)
@@ -39,7 +30,7 @@ static void require(struct withheld_search *x, const struct object *o,
     for (size_t i = 0; i < selector->count; i++) {
         const struct label *l = &selector->items[i];
 
-        if (!entitlement_lacks(x->s, o->meta.ns, selector, l->key) || is_listed(to, l->key))
+        if (!entitlement_lacks(x->s, o->meta.ns, selector, l->key) || labels_have_key(to, l->key))
             continue;
         to->items[to->count++] = *l;
         if (!x->found.document)

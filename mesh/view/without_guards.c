@@ -8,11 +8,6 @@
 /* It appears in the agent's warning. */
 #define NO_PROVIDER "passwords need an agent of release 0.5"
 
-static void *copy_of(const void *from, size_t bytes, struct arena *a)
-{
-    return memcpy(arena_alloc(a, bytes), from, bytes);
-}
-
 static struct http_rule closed_rule(const struct http_rule *from, struct arena *a)
 {
     struct http_rule to = {.name = from->name,
@@ -36,8 +31,8 @@ static void *close_routes(const struct virtual_service *from, struct arena *a)
         if (from->http[i].max_request_bytes == 0)
             continue;
         if (!to) {
-            to = copy_of(from, sizeof(*from), a);
-            to->http = copy_of(from->http, from->http_count * sizeof(*from->http), a);
+            to = arena_copy(a, from, sizeof(*from));
+            to->http = arena_copy(a, from->http, from->http_count * sizeof(*from->http));
         }
         to->http[i] = closed_rule(&from->http[i], a);
     }
@@ -50,7 +45,7 @@ static void *close_policy(const struct authorization_policy *from, struct arena 
 
     if (!from->provider || from->provider->credential_name.n == 0)
         return NULL;
-    to = copy_of(from, sizeof(*from), a);
+    to = arena_copy(a, from, sizeof(*from));
     to->provider = ARENA_NEW(a, struct authz_provider);
     to->provider->name = STR(NO_PROVIDER);
     return to;
@@ -67,5 +62,5 @@ const struct object *without_guards(const struct object *o, struct arena *a)
         copy.spec = close_routes(o->spec, a);
     else if (kind == KIND_AUTHORIZATION_POLICY)
         copy.spec = close_policy(o->spec, a);
-    return copy.spec ? copy_of(&copy, sizeof(copy), a) : o;
+    return copy.spec ? arena_copy(a, &copy, sizeof(copy)) : o;
 }

@@ -11,11 +11,6 @@
 /* No file can have this path. It appears in the agent's report of the failure. */
 #define NO_MODULE "file:///dev/null/withheld-until-the-label-is-granted"
 
-static void *copy_of(const void *from, size_t bytes, struct arena *a)
-{
-    return memcpy(arena_alloc(a, bytes), from, bytes);
-}
-
 static void *strip_authentication(const struct request_authentication *from, struct arena *a)
 {
     struct request_authentication *to = NULL;
@@ -24,8 +19,8 @@ static void *strip_authentication(const struct request_authentication *from, str
         if (from->rules[i].jwks.n == 0 || redact_is_public_key_set(from->rules[i].jwks))
             continue;
         if (!to) {
-            to = copy_of(from, sizeof(*from), a);
-            to->rules = copy_of(from->rules, from->rules_count * sizeof(*from->rules), a);
+            to = arena_copy(a, from, sizeof(*from));
+            to->rules = arena_copy(a, from->rules, from->rules_count * sizeof(*from->rules));
         }
         to->rules[i].jwks = unusable_keys(a);
     }
@@ -54,7 +49,7 @@ static void *strip_plugin(const struct wasm_plugin *from, struct arena *a)
 
     if (!has_settings(&from->module))
         return NULL;
-    to = copy_of(from, sizeof(*from), a);
+    to = arena_copy(a, from, sizeof(*from));
     to->module = unloadable(&from->module);
     return to;
 }
@@ -65,7 +60,7 @@ static void *strip_extension(const struct traffic_extension *from, struct arena 
 
     if (!from->wasm || !has_settings(from->wasm))
         return NULL;
-    to = copy_of(from, sizeof(*from), a);
+    to = arena_copy(a, from, sizeof(*from));
     to->wasm = ARENA_NEW(a, struct wasm_module);
     *to->wasm = unloadable(from->wasm);
     return to;
@@ -82,5 +77,5 @@ const struct object *without_secrets(const struct object *o, struct arena *a)
         copy.spec = strip_plugin(o->spec, a);
     else if (kind == KIND_TRAFFIC_EXTENSION)
         copy.spec = strip_extension(o->spec, a);
-    return copy.spec ? copy_of(&copy, sizeof(copy), a) : NULL;
+    return copy.spec ? arena_copy(a, &copy, sizeof(copy)) : NULL;
 }

@@ -38,25 +38,19 @@ void call_json_write(const struct call_counts *c, bool with_zeros, struct json_w
     json_end(w);
 }
 
-static uint64_t number_in(struct str text, uint64_t max)
-{
-    uint64_t value;
-
-    return str_uint(text, 0, max, &value) ? value : 0;
-}
-
 void call_json_add(struct call_counts *to, const struct node *row)
 {
     const struct node *latency = node_get(row, STR("latency"));
 
     for (size_t i = 0; i < COUNTERS; i++) {
         if (names[i])
-            to->n[i] += number_in(node_text(row, names[i]), COUNT_MAX);
+            to->n[i] += str_uint_or_zero(node_text(row, names[i]), COUNT_MAX);
     }
     for (const struct node *n = latency ? latency->first : NULL; n; n = n->next) {
         if (n->kind != NODE_LIST || n->count != 2)
             continue;
-        to->n[COUNTER_LATENCY + latency_bucket((uint32_t)number_in(n->first->text, UINT32_MAX))] +=
-            number_in(n->last->text, COUNT_MAX);
+        to->n[COUNTER_LATENCY +
+              latency_bucket((uint32_t)str_uint_or_zero(n->first->text, UINT32_MAX))] +=
+            str_uint_or_zero(n->last->text, COUNT_MAX);
     }
 }

@@ -145,13 +145,6 @@ static struct key_texts find_texts(struct call_key *k, const struct record *r,
     return t;
 }
 
-static char *put_text(char *at, struct str text)
-{
-    if (text.n > 0)
-        memcpy(at, text.p, text.n);
-    return at + text.n;
-}
-
 /* ---- the table ---- */
 
 struct call_table *call_table_new(void)
@@ -222,7 +215,7 @@ static uint64_t *counters_of(struct call_table *t, const struct record *r,
     texts = find_texts(&k, r, s);
     slot = &t->cache[cache_slot(&k)];
     if (!*slot || !is_row_of(*slot, &k, &texts)) {
-        (void)put_text(put_text(put_text(k.text, texts.names), texts.route), texts.detail);
+        (void)str_put(str_put(str_put(k.text, texts.names), texts.route), texts.detail);
         *slot = find_row(t, &k);
     }
     if (s)

@@ -10,17 +10,12 @@ struct away {
     struct addr hosts[]; /* sorted, without ports */
 };
 
-static int by_address(const void *a, const void *b)
-{
-    return addr_order(a, b);
-}
-
 bool away_has(const struct away *a, const struct addr *endpoint)
 {
     struct addr host = *endpoint;
 
     host.port = 0;
-    return a && bsearch(&host, a->hosts, a->count, sizeof(host), by_address);
+    return a && bsearch(&host, a->hosts, a->count, sizeof(host), addr_compare);
 }
 
 void away_free(struct away *a)
@@ -37,7 +32,7 @@ static struct away *away_new(const struct addr *hosts, size_t count)
         a->hosts[i] = hosts[i];
         a->hosts[i].port = 0;
     }
-    qsort(a->hosts, count, sizeof(*hosts), by_address);
+    qsort(a->hosts, count, sizeof(*hosts), addr_compare);
     return a;
 }
 

@@ -13,6 +13,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "mesh/base/clock.h"
 #include "mesh/base/hash.h"
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
@@ -53,14 +54,6 @@ struct wasm_store {
     int leash;                    /* closing it makes them exit */
     pid_t starter;                /* their parent; 0: none */
 };
-
-static int64_t now_ms(void)
-{
-    struct timespec t;
-
-    clock_gettime(CLOCK_MONOTONIC, &t);
-    return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
-}
 
 struct wasm_store *wasm_store_new(const struct wasm_store_options *o)
 {
@@ -170,7 +163,7 @@ static void set_presence(struct entry *e, enum wasm_presence presence, const str
 {
     pthread_mutex_lock(&e->store->lock);
     e->presence = presence;
-    e->retry_ms = now_ms() + WASM_RETRY_MS;
+    e->retry_ms = clock_running_ms() + WASM_RETRY_MS;
     if (err)
         e->err = *err;
     pthread_mutex_unlock(&e->store->lock);
@@ -351,7 +344,7 @@ enum wasm_presence wasm_store_open(struct wasm_store *s, const struct wasm_sourc
         return open_file(from, file, err);
     pthread_mutex_lock(&s->lock);
     e = find(s, from);
-    if (e->presence == WASM_ABSENT && now_ms() >= e->retry_ms)
+    if (e->presence == WASM_ABSENT && clock_running_ms() >= e->retry_ms)
         request_fetch(e);
     presence = e->presence;
     if (presence == WASM_PRESENT)

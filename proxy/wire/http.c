@@ -42,13 +42,6 @@ static bool is_listed(const struct http_field *f, struct str name, bool with_emp
     return str_eq(f->name, name) && (with_empty || f->value.n > 0);
 }
 
-static char *put(char *at, struct str s)
-{
-    if (s.n > 0)
-        memcpy(at, s.p, s.n);
-    return at + s.n;
-}
-
 struct str http_list(const struct http_head *h, struct str name, bool with_empty, struct arena *a)
 {
     struct str between = str_eq(name, STR("cookie")) ? STR("; ") : STR(","), one = STR_NONE;
@@ -69,8 +62,8 @@ struct str http_list(const struct http_head *h, struct str name, bool with_empty
         if (!is_listed(&h->fields[i], name, with_empty))
             continue;
         if (at > all)
-            at = put(at, between);
-        at = put(at, h->fields[i].value);
+            at = str_put(at, between);
+        at = str_put(at, h->fields[i].value);
     }
     return (struct str){all, (size_t)(at - all)};
 }
@@ -94,7 +87,7 @@ static bool hop_get(const struct http_head *h, struct str name, struct str *valu
         if (!str_eq(f->field.name, name))
             continue;
         at -= f->field.value.n;
-        put(at, f->field.value);
+        str_put(at, f->field.value);
         if (--count > 0)
             *--at = ',';
     }
@@ -135,9 +128,9 @@ void http_add(struct http_head *h, struct str name, struct str value)
     if (h->count == h->cap)
         grow(h);
     text = arena_alloc(h->arena, name.n + value.n + 2); /* both with a NUL behind, as arena_str has it */
-    at = put(text, name);
+    at = str_put(text, name);
     *at++ = '\0';
-    *put(at, value) = '\0';
+    *str_put(at, value) = '\0';
     h->fields[h->count++] = (struct http_field){{text, name.n}, {at, value.n}};
 }
 

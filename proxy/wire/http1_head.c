@@ -9,6 +9,7 @@
  */
 #include <string.h>
 
+#include "mesh/base/ascii.h"
 #include "mesh/base/limits.h"
 #include "proxy/wire/http1.h"
 
@@ -56,16 +57,6 @@ static bool is_value(char c)
     return (u >= 0x20 && u != 0x7f) || u == '\t';
 }
 
-static bool is_blank(char c)
-{
-    return c == ' ' || c == '\t';
-}
-
-static bool is_digit(char c)
-{
-    return c >= '0' && c <= '9';
-}
-
 static struct str since(const char *from, const struct cursor *c)
 {
     return (struct str){from, (size_t)(c->at - from)};
@@ -90,8 +81,8 @@ static const char *parse_version(struct cursor *c, struct http_head *h, unsigned
 
     if (!take(c, STR("HTTP/")))
         return "no HTTP version";
-    if (c->end - c->at < 4 || !is_digit(c->at[0]) || c->at[1] != '.' || !is_digit(c->at[2]) ||
-        is_digit(c->at[3]))
+    if (c->end - c->at < 4 || !ascii_is_digit(c->at[0]) || c->at[1] != '.' || !ascii_is_digit(c->at[2]) ||
+        ascii_is_digit(c->at[3]))
         return "malformed HTTP version";
     major = c->at[0];
     minor = c->at[2];
@@ -218,8 +209,8 @@ static const char *parse_status_line(struct cursor *c, struct http_head *h, unsi
 
     if (why)
         return why;
-    if (!take(c, STR(" ")) || c->end - c->at < 4 || !is_digit(c->at[0]) || !is_digit(c->at[1]) ||
-        !is_digit(c->at[2]))
+    if (!take(c, STR(" ")) || c->end - c->at < 4 || !ascii_is_digit(c->at[0]) || !ascii_is_digit(c->at[1]) ||
+        !ascii_is_digit(c->at[2]))
         return "malformed status line";
     h->status = (unsigned)((c->at[0] - '0') * 100 + (c->at[1] - '0') * 10 + (c->at[2] - '0'));
     c->at += 3;
@@ -259,16 +250,16 @@ static const char *parse_field(struct cursor *c, struct http_field *f)
     c->at = end;
     f->name = since(from, c);
     if (f->name.n == 0)
-        return is_blank(*c->at) ? "folded line" : "malformed field name";
+        return ascii_is_blank(*c->at) ? "folded line" : "malformed field name";
     if (!take(c, STR(":")))
         return "malformed field name";
-    while (is_blank(*c->at))
+    while (ascii_is_blank(*c->at))
         c->at++;
     from = c->at;
     end = c->at = skip_value(from, c->end);
     if (!take_eol(c))
         return "control character in a field";
-    while (end > from && is_blank(end[-1]))
+    while (end > from && ascii_is_blank(end[-1]))
         end--;
     f->value = (struct str){from, (size_t)(end - from)};
     return NULL;
@@ -614,7 +605,7 @@ static struct str mend_lines(const char *p, size_t n, bool has_start, struct are
     for (bool is_start = has_start; rest.n > 0; is_start = false) {
         struct str line = take_line(&rest), name;
 
-        if (!is_start && line.n > 0 && is_blank(line.p[0])) {
+        if (!is_start && line.n > 0 && ascii_is_blank(line.p[0])) {
             if (fields == 0)
                 continue; /* it continues nothing: RFC 9112 2.2 */
             at -= 2;
@@ -623,7 +614,7 @@ static struct str mend_lines(const char *p, size_t n, bool has_start, struct are
         } else if (!is_start && line.n > 0) {
             fields++;
             if (str_cut(&line, ':', &name)) {
-                while (name.n > 0 && is_blank(name.p[name.n - 1]))
+                while (name.n > 0 && ascii_is_blank(name.p[name.n - 1]))
                     name.n--;
                 at = put_line(at, name);
                 *at++ = ':';

@@ -20,13 +20,6 @@ struct pair *http1_pair_new(struct http1 *c)
 
 /* Writing */
 
-static char *put(char *at, struct str s)
-{
-    if (s.n > 0)
-        memcpy(at, s.p, s.n);
-    return at + s.n;
-}
-
 static char *put_uint(char *at, uint64_t value, unsigned base)
 {
     static const char digits[] = "0123456789abcdef";
@@ -37,7 +30,7 @@ static char *put_uint(char *at, uint64_t value, unsigned base)
         text[--n] = digits[value % base];
         value /= base;
     } while (value > 0);
-    return put(at, (struct str){text + n, sizeof(text) - n});
+    return str_put(at, (struct str){text + n, sizeof(text) - n});
 }
 
 #define HEAD_EXTRA 256u /* room for all that is not a field, beside the start line's texts */
@@ -79,10 +72,10 @@ static char *put_fields(char *at, const struct http_field *f, size_t count)
     for (size_t i = 0; i < count; i++) {
         if (is_ours(f[i].name))
             continue;
-        at = put(at, f[i].name);
+        at = str_put(at, f[i].name);
         *at++ = ':';
         *at++ = ' ';
-        at = put(at, f[i].value);
+        at = str_put(at, f[i].value);
         *at++ = '\r';
         *at++ = '\n';
     }
@@ -92,18 +85,18 @@ static char *put_fields(char *at, const struct http_field *f, size_t count)
 static char *put_start(char *at, const struct http_head *h, bool is_request)
 {
     if (is_request) {
-        at = put(at, h->method);
+        at = str_put(at, h->method);
         *at++ = ' ';
-        at = put(at, http_is_connect(h) ? h->authority : h->path);
-        at = put(at, STR(" HTTP/1.1\r\nhost: "));
-        at = put(at, h->authority);
-        return put(at, STR("\r\n"));
+        at = str_put(at, http_is_connect(h) ? h->authority : h->path);
+        at = str_put(at, STR(" HTTP/1.1\r\nhost: "));
+        at = str_put(at, h->authority);
+        return str_put(at, STR("\r\n"));
     }
-    at = put(at, STR("HTTP/1.1 "));
+    at = str_put(at, STR("HTTP/1.1 "));
     at = put_uint(at, h->status, 10);
     *at++ = ' ';
-    at = put(at, str_from(http_reason(h->status)));
-    return put(at, STR("\r\n"));
+    at = str_put(at, str_from(http_reason(h->status)));
+    return str_put(at, STR("\r\n"));
 }
 
 struct framing {
@@ -116,20 +109,20 @@ struct framing {
 static char *put_framing(char *at, const struct framing *f)
 {
     if (f->show_length) {
-        at = put(at, STR("content-length: "));
+        at = str_put(at, STR("content-length: "));
         at = put_uint(at, f->length, 10);
-        at = put(at, STR("\r\n"));
+        at = str_put(at, STR("\r\n"));
     }
     if (f->show_chunked)
-        at = put(at, STR("transfer-encoding: chunked\r\n"));
+        at = str_put(at, STR("transfer-encoding: chunked\r\n"));
     if (f->upgrade.n > 0) {
-        at = put(at, STR("connection: upgrade\r\nupgrade: "));
-        at = put(at, f->upgrade);
-        at = put(at, STR("\r\n"));
+        at = str_put(at, STR("connection: upgrade\r\nupgrade: "));
+        at = str_put(at, f->upgrade);
+        at = str_put(at, STR("\r\n"));
     } else if (f->close) {
-        at = put(at, STR("connection: close\r\n"));
+        at = str_put(at, STR("connection: close\r\n"));
     }
-    return put(at, STR("\r\n"));
+    return str_put(at, STR("\r\n"));
 }
 
 /* The whole head in one run of memory. */
@@ -280,7 +273,7 @@ static void put_chunk(struct http1 *c, struct bytes *from)
 {
     char line[24], *at = put_uint(line, from->n, 16);
 
-    at = put(at, STR("\r\n"));
+    at = str_put(at, STR("\r\n"));
     io_write_str(&c->codec.io, (struct str){line, (size_t)(at - line)});
     io_write(&c->codec.io, from);
     io_write_str(&c->codec.io, STR("\r\n")); /* as above: a dead io drops all three */
@@ -327,9 +320,9 @@ static void op_send_trailers(struct stream *s, const struct http_field *fields, 
         return;
     if (c->out_framing == HTTP_BODY_CHUNKED) {
         text = mem_alloc(max);
-        at = put(text, STR("0\r\n"));
+        at = str_put(text, STR("0\r\n"));
         at = put_fields(at, fields, count);
-        at = put(at, STR("\r\n"));
+        at = str_put(at, STR("\r\n"));
         io_write_str(&c->codec.io, (struct str){text, (size_t)(at - text)});
         mem_free(text);
     }

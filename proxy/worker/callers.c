@@ -78,11 +78,6 @@ void callers_leave(struct callers *c, const struct addr *caller)
 
 /* ---- what an application will see ---- */
 
-static bool is_link_local(const struct addr *a)
-{
-    return a->family == 6 && a->ip[0] == 0xfe && (a->ip[1] & 0xc0) == 0x80;
-}
-
 /* An address by which other hosts reach this one; family 0 if there is none. */
 static struct addr own_address(uint8_t family)
 {
@@ -93,7 +88,7 @@ static struct addr own_address(uint8_t family)
         return found;
     for (const struct ifaddrs *i = all; i && found.family == 0; i = i->ifa_next) {
         if (i->ifa_addr && addr_from_sockaddr(i->ifa_addr, &one) && one.family == family &&
-            !addr_is_loopback(&one) && !is_link_local(&one))
+            !addr_is_loopback(&one) && !addr_is_link_local(&one))
             found = one;
     }
     freeifaddrs(all);
@@ -144,7 +139,7 @@ struct addr callers_source(const struct callers *c, const struct addr *caller,
 
     if (caller->family == 0 || addr_is_loopback(caller))
         return source;
-    if (atomic_load_explicit(&c->mark, memory_order_relaxed) && !is_link_local(caller) &&
+    if (atomic_load_explicit(&c->mark, memory_order_relaxed) && !addr_is_link_local(caller) &&
         !is_hidden(c, app)) {
         source = *caller;
     } else if (addr_is_loopback(app)) {

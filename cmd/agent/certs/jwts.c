@@ -58,12 +58,6 @@ struct jwts {
     struct problem *problem;
 };
 
-static void replace_text(struct str *slot, struct str text)
-{
-    str_free(*slot);
-    *slot = text.n ? str_copy(text) : STR_NONE;
-}
-
 /* ---- one token ---- */
 
 static void token_free(struct token *t)
@@ -104,9 +98,9 @@ static bool adopt(const struct jwts *j, struct token *t, struct str text, bool i
     fits = service_jwt_read(text, &a, &parts, &claims) && str_eq(claims.subject, t->identity) &&
            str_eq(claims.audience, t->audience);
     if (fits) {
-        replace_text(&t->text, text);
-        replace_text(&t->key_id, parts.kid);
-        replace_text(&t->issuer, claims.issuer);
+        str_replace(&t->text, text);
+        str_replace(&t->key_id, parts.kid);
+        str_replace(&t->issuer, claims.issuer);
         t->issued_ms = is_new ? now_ms : claims.issued_ms;
         t->life_ms = claims.expires_ms - claims.issued_ms;
         t->renew_after_ms = t->life_ms / LIFETIME_SHARE;
@@ -123,14 +117,14 @@ static bool open_folder(const struct jwts *j, struct token *t)
     struct err err;
     bool is_open = user_folder_open(j->dir, t->folder, t->user, &err) == 0;
 
-    replace_text(&t->unwritten, is_open ? STR_NONE : str_from(err.text));
+    str_replace(&t->unwritten, is_open ? STR_NONE : str_from(err.text));
     return is_open;
 }
 
 static void discard(struct jwts *j, struct token *t)
 {
     j->has_old_copies |= t->text.n > 0;
-    replace_text(&t->text, STR_NONE);
+    str_replace(&t->text, STR_NONE);
     if (open_folder(j, t))
         (void)unlink(t->file); /* there may be none */
 }
@@ -167,7 +161,7 @@ static void save(const struct jwts *j, struct token *t)
     if (!open_folder(j, t))
         return;
     if (user_folder_write(t->file, t->text, &err))
-        replace_text(&t->unwritten, str_from(err.text));
+        str_replace(&t->unwritten, str_from(err.text));
     else
         t->is_written = true;
 }
@@ -335,7 +329,7 @@ static void note_failure(struct jwts *j, struct token *t, enum verdict verdict, 
     if (t->retry_ms == LIFETIME_RETRY_MIN_MS || (t->retry_ms && !str_eq(why, t->failure)))
         log_warn("no new JWT for service %.*s, trying again: %.*s", STR_ARG(t->service),
                  STR_ARG(why));
-    replace_text(&t->failure, why);
+    str_replace(&t->failure, why);
     if (verdict == DISCARD || (verdict == KEEP_WHILE_VALID && !is_valid(j, t)))
         discard(j, t);
     t->retry_ms = lifetime_retry_ms(t->retry_ms, RETRY_MAX_MS);
@@ -380,7 +374,7 @@ static void take_items(struct jwts *j, const struct node *list)
             j->has_old_copies = true;
             t->retry_ms = 0;
             t->rest_until_ms = loop_now_ms(j->agent->loop) + LIFETIME_RETRY_MIN_MS;
-            replace_text(&t->failure, STR_NONE);
+            str_replace(&t->failure, STR_NONE);
         }
     }
 }
@@ -546,7 +540,7 @@ static void store_keys(struct jwts *j, const struct node *keys)
     json_node(&w, "keys", keys);
     json_end(&w);
     if (!text.failed && !str_eq(buf_str(&text), j->keys)) {
-        replace_text(&j->keys, buf_str(&text));
+        str_replace(&j->keys, buf_str(&text));
         if (file_write(j->keys_file, j->keys, 0644, &err))
             log_warn("after a restart, the keys for JWTs need a server: %s", err.text);
         agent_notify(j->agent, AGENT_CERTS_CHANGED);
@@ -583,7 +577,7 @@ static void load_keys(struct jwts *j)
 
     buf_init(&text, JWK_SET_BYTES_MAX);
     if (file_read(j->keys_file, &text, &absent) == 0)
-        replace_text(&j->keys, buf_str(&text));
+        str_replace(&j->keys, buf_str(&text));
     buf_done(&text);
 }
 

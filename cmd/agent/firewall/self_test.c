@@ -115,12 +115,6 @@ static bool has_route(const struct addr *to)
     return local_address_towards(to, &source);
 }
 
-static struct addr with_port(struct addr a, uint16_t port)
-{
-    a.port = port;
-    return a;
-}
-
 /* The answers to a caller need a route, so the probe poses as the server if there is one to it. The
  * first address of a virtual range belongs to no service. */
 static struct addr some_caller(const struct self_test *t, uint8_t family)
@@ -165,7 +159,7 @@ static void probe_applications(struct self_test *t, const struct host_addresses 
         answers[i] = probe_application(t, &x->apps[i]);
     for (size_t i = 0; i < x->app_count; i++) {
         for (size_t k = 0; k < further->count && answers[i] && x->is_at_all_addresses[i]; k++) {
-            struct addr to = with_port(further->list[k].at, x->apps[i].port);
+            struct addr to = addr_with_port(further->list[k].at, x->apps[i].port);
 
             if (!addr_eq(&to, &x->apps[i]))
                 probe_further_address(t, &to);
@@ -180,7 +174,7 @@ static void probe_sources(struct self_test *t, const struct host_addresses *own)
         const struct addr *from = &own->list[i].at;
         const struct path path = {
             .from = *from,
-            .to = with_port(t->targets.ranges[from->family == 6], OUTBOUND_PORT),
+            .to = addr_with_port(t->targets.ranges[from->family == 6], OUTBOUND_PORT),
             .is_from_host = true};
 
         if (path.to.family)
@@ -213,7 +207,7 @@ static void probe_all(struct self_test *t)
     for (size_t i = 0; i < COUNT(x->ranges); i++) {
         if (x->ranges[i].family)
             (void)add_check(t, WAY_OUTBOUND,
-                            &(struct path){.to = with_port(x->ranges[i], OUTBOUND_PORT)});
+                            &(struct path){.to = addr_with_port(x->ranges[i], OUTBOUND_PORT)});
     }
     for (size_t i = 0; i < x->dns_count; i++) {
         if (has_route(&x->dns[i]))
@@ -221,7 +215,7 @@ static void probe_all(struct self_test *t)
                             &(struct path){.to = x->dns[i], .datagram = STR(DNS_PROBE)});
     }
     for (size_t i = 0; i < x->port_count && local_address_exists(own); i++)
-        (void)add_check(t, WAY_INBOUND, &(struct path){.to = with_port(*own, x->ports[i])});
+        (void)add_check(t, WAY_INBOUND, &(struct path){.to = addr_with_port(*own, x->ports[i])});
     host_addresses_refresh(&all, t->containers, loop_now_ms(t->agent->loop));
     probe_applications(t, &all);
     probe_sources(t, &all);
@@ -593,7 +587,7 @@ void self_test_plan(struct self_test *t, const struct capture_plan *p,
         x.server = p->servers[0];
     for (size_t i = 0; i < p->dns_count; i++) {
         if (!addr_is_link_local(&p->dns[i].server)) /* it would need its interface */
-            x.dns[x.dns_count++] = with_port(p->dns[i].server, 53);
+            x.dns[x.dns_count++] = addr_with_port(p->dns[i].server, 53);
     }
     t->query = (struct conflict_query){.has_firewall_checks = t->agent->settings.firewall_checks,
                                        .uses_iptables =

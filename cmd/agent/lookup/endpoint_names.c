@@ -173,11 +173,6 @@ static bool has_route(const struct addr *to)
     return has;
 }
 
-static int by_address(const void *a, const void *b)
-{
-    return addr_order(a, b);
-}
-
 /* Store the usable addresses in `out`, sorted. Returns false if there are none. */
 static bool pick(const struct resolver_answer *answer, struct addr *out, size_t *count,
                  struct addr *first)
@@ -193,7 +188,7 @@ static bool pick(const struct resolver_answer *answer, struct addr *out, size_t 
     if (*count == 0)
         return false;
     *first = out[0];
-    qsort(out, *count, sizeof(*out), by_address);
+    qsort(out, *count, sizeof(*out), addr_compare);
     return true;
 }
 

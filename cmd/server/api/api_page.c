@@ -57,18 +57,13 @@ void api_page_continue_before(struct api_call *c, struct api_page *p, int64_t nu
     api_page_continue(c, p, arena_printf(&c->arena, "%lld", (long long)number));
 }
 
-static int compare_keys(const void *a, const void *b)
-{
-    return str_cmp(*(const struct str *)a, *(const struct str *)b);
-}
-
 size_t api_page_cut(struct api_call *c, struct api_page *p, struct str *keys, size_t *count)
 {
     size_t first = 0;
 
     if (p->limit == SIZE_MAX && p->after.n == 0)
         return 0;
-    qsort(keys, *count, sizeof(*keys), compare_keys);
+    qsort(keys, *count, sizeof(*keys), str_compare);
     while (first < *count && str_cmp(keys[first], p->after) <= 0)
         first++;
     *count -= first;

@@ -32,12 +32,6 @@ static struct access_mesh mesh_of(const struct server_state *s, struct arena *a)
     return m;
 }
 
-/* Programs that only make calls, and instances that are only listed, are registered alike. */
-static bool is_gateway(const struct local_service *s)
-{
-    return s->is_gateway && !model_has_callers(s) && !model_is_only_listed(s);
-}
-
 /* ---- the description ---- */
 
 struct description {
@@ -215,7 +209,7 @@ static void write_instance(struct description *d, const struct registered *r, st
     json_str(w, "host", r->host);
     json_str(w, "identity", s.identity);
     json_uint(w, "port", s.port);
-    json_flag(w, "gateway", is_gateway(&s));
+    json_flag(w, "gateway", model_is_gateway(&s));
     if (!s.is_gateway)
         json_cstr(w, "mtls", modes[mtls.mode]);
     if (!s.is_gateway && mtls.by)
@@ -311,7 +305,7 @@ static bool is_same_service(const struct registered *a, const struct registered 
 /* Is it the first serving instance on its host of a service that no other host serves? */
 static bool is_last_instance(const struct access_mesh *m, const struct registered *own)
 {
-    if (own->service.withdrawn.n || (own->service.is_gateway && !is_gateway(&own->service)))
+    if (own->service.withdrawn.n || (own->service.is_gateway && !model_is_gateway(&own->service)))
         return false;
     for (const struct registered *r = m->registered; r < m->registered + m->registered_count; r++) {
         if (!is_same_service(r, own) || r->service.withdrawn.n || model_is_only_listed(&r->service))

@@ -280,15 +280,6 @@ static const char *not_below_floor(const struct review *r, struct str mode)
                                                                             : NULL;
 }
 
-static bool is_listed(const struct str *list, size_t count, struct str name)
-{
-    for (size_t i = 0; i < count; i++) {
-        if (str_eq(list[i], name))
-            return true;
-    }
-    return false;
-}
-
 /* A host that uses a provider is sent the values of its headers. All get those of a default one. */
 static const char *shared_provider(const struct review *r, struct str name)
 {
@@ -299,8 +290,8 @@ static const char *shared_provider(const struct review *r, struct str name)
     if (!m ||
         namespace_list_has(labels_get(&o->meta.annotations, STR(SHARED_PROVIDERS_ANNOTATION)),
                            name) ||
-        (d && (is_listed(d->tracing, d->tracing_count, name) ||
-               is_listed(d->access_logging, d->access_logging_count, name))))
+        (d && (str_is_listed(d->tracing, d->tracing_count, name) ||
+               str_is_listed(d->access_logging, d->access_logging_count, name))))
         return NULL;
     for (size_t i = 0; i < m->providers_count; i++) {
         const struct schema *s = &extension_provider_schema;

@@ -81,11 +81,6 @@ static void collect_names(const struct acme_scope *s, struct names *out)
     }
 }
 
-static int compare_names(const void *a, const void *b)
-{
-    return str_cmp(*(const struct str *)a, *(const struct str *)b);
-}
-
 /* In a certificate, the '*' stands for exactly one label. */
 static bool is_wildcard_for(struct str wildcard, struct str host)
 {
@@ -117,7 +112,7 @@ void acme_list_hosts(const struct acme_scope *s, struct buf *out)
     arena_init(&n.arena);
     collect_names(s, &n);
     if (n.count > 0)
-        qsort(n.items, n.count, sizeof(*n.items), compare_names);
+        qsort(n.items, n.count, sizeof(*n.items), str_compare);
     for (size_t i = 0; i < n.count; i++) {
         if (!is_redundant(s, &n, i))
             buf_printf(out, "%s%.*s", out->n ? "," : "", STR_ARG(n.items[i]));

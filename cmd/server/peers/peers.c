@@ -68,15 +68,6 @@ struct str peer_address_at(const struct peer_server *s, size_t index)
     return str_trim(one);
 }
 
-static bool has_address(const struct str *all, size_t count, struct str one)
-{
-    for (size_t i = 0; i < count; i++) {
-        if (str_eq(all[i], one))
-            return true;
-    }
-    return false;
-}
-
 /* Rendezvous hashing: a server that comes or goes leaves the order of the others as it is. */
 static void rank_servers(const struct peers *p, struct str host_id, const struct peer_server **out)
 {
@@ -102,7 +93,7 @@ size_t peers_addresses(const struct peers *p, struct str host_id, struct str *ou
         for (size_t i = 0; i < p->count && count < max; i++) {
             struct str one = peer_address_at(ranked[i], round);
 
-            if (one.n > 0 && !has_address(out, count, one))
+            if (one.n > 0 && !str_is_listed(out, count, one))
                 out[count++] = one;
         }
     }

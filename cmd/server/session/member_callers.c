@@ -177,11 +177,6 @@ struct reports {
     const struct caller_row *stored_end;
 };
 
-static int compare_text(const void *x, const void *y)
-{
-    return str_cmp(*(const struct str *)x, *(const struct str *)y);
-}
-
 static void add_callers(const struct map *callers, struct str service, struct map *found)
 {
     const struct map_entry *e;
@@ -203,7 +198,7 @@ static void write_sorted(const char *name, const struct map *found, struct arena
 
     for (size_t i = 0; (e = map_each(found, &i));)
         list[n++] = arena_str(a, e->key);
-    qsort(list, n, sizeof(*list), compare_text);
+    qsort(list, n, sizeof(*list), str_compare);
     json_strs(w, name, list, n);
 }
 

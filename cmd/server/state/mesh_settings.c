@@ -266,15 +266,6 @@ static struct str new_token(struct arena *a)
     return arena_hex(a, secret, sizeof(secret));
 }
 
-static bool is_printable(struct str s)
-{
-    for (size_t i = 0; i < s.n; i++) {
-        if (s.p[i] < ' ' || s.p[i] > '~')
-            return false;
-    }
-    return true;
-}
-
 /* *token is empty if there is no such file. */
 static int read_token(const char *path, struct arena *a, struct str *token, struct err *err)
 {
@@ -286,8 +277,8 @@ static int read_token(const char *path, struct arena *a, struct str *token, stru
         return 0;
     buf_init(&text, TOKEN_TEXT);
     rc = file_read(path, &text, err);
-    if (rc == 0 &&
-        (str_trim(buf_str(&text)).n < TOKEN_BYTES / 2 || !is_printable(str_trim(buf_str(&text)))))
+    if (rc == 0 && (str_trim(buf_str(&text)).n < TOKEN_BYTES / 2 ||
+                    !str_is_printable_ascii(str_trim(buf_str(&text)))))
         rc = err_set(err, ERR_INVALID,
                      "%s holds no token of at least %u characters; remove it for a new one", path,
                      TOKEN_BYTES / 2);

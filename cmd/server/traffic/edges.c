@@ -193,16 +193,9 @@ static struct edge *find_edge(struct edges *all, struct party from, struct party
     return e;
 }
 
-static uint64_t number_of(struct str text, uint64_t max)
-{
-    uint64_t value;
-
-    return str_uint(text, 0, max, &value) ? value : 0;
-}
-
 static float count_of(const struct node *row, const char *name)
 {
-    return (float)number_of(node_text(row, name), INT64_MAX);
+    return (float)str_uint_or_zero(node_text(row, name), INT64_MAX);
 }
 
 static void add_counts(struct counts *to, const struct counts *more, float share)
@@ -239,8 +232,8 @@ static void read_calls(const struct node *row, struct slot *out)
     for (const struct node *n = latency ? latency->first : NULL; n; n = n->next) {
         if (n->kind != NODE_LIST || !n->first || !n->first->next)
             continue;
-        out->latency[latency_bucket((uint32_t)number_of(n->first->text, UINT32_MAX))] +=
-            (float)number_of(n->first->next->text, INT64_MAX);
+        out->latency[latency_bucket((uint32_t)str_uint_or_zero(n->first->text, UINT32_MAX))] +=
+            (float)str_uint_or_zero(n->first->next->text, INT64_MAX);
     }
 }
 
@@ -280,12 +273,12 @@ static struct interval interval_before(int64_t now_ms, int64_t age_ms, int64_t l
 /* When the calls of a row have ended. */
 static struct interval interval_of(const struct node *row, int64_t now_ms)
 {
-    int64_t age_s = (int64_t)number_of(node_text(row, "age"), EDGE_SPAN_S);
+    int64_t age_s = (int64_t)str_uint_or_zero(node_text(row, "age"), EDGE_SPAN_S);
     int64_t step_s = age_s < EDGE_RECENT_S ? 1 : EDGE_STEP_S, least_s = age_s / step_s * step_s;
 
     if (node_get(row, STR("ageMs")))
-        return interval_before(now_ms, (int64_t)number_of(node_text(row, "ageMs"), HOUR_MS),
-                               (int64_t)number_of(node_text(row, "lengthMs"), HOUR_MS));
+        return interval_before(now_ms, (int64_t)str_uint_or_zero(node_text(row, "ageMs"), HOUR_MS),
+                               (int64_t)str_uint_or_zero(node_text(row, "lengthMs"), HOUR_MS));
     return (struct interval){now_ms - (least_s + step_s) * 1000,
                              now_ms - MAX(least_s, MIN(age_s, EDGE_RECENT_S)) * 1000};
 }
@@ -307,7 +300,7 @@ static void add_row(struct edges *all, struct edge *e, const struct node *row, b
 {
     bool is_source = str_eq(node_text(row, "reporter"), STR("source"));
     int64_t now_ms = all->now_ms;
-    int64_t span_ms = (int64_t)number_of(node_text(row, "span"), EDGE_SPAN_S) * 1000;
+    int64_t span_ms = (int64_t)str_uint_or_zero(node_text(row, "span"), EDGE_SPAN_S) * 1000;
     struct interval t = interval_of(row, now_ms);
     struct end *end = note_report(all, e, is_source, node_is_true(row, "tcp"), t);
     struct slot calls;
@@ -317,8 +310,8 @@ static void add_row(struct edges *all, struct edge *e, const struct node *row, b
     if (is_late && node_is_true(row, "estimated") && calls.counts.requests > 0)
         weight = count_of(row, "records") / calls.counts.requests;
     if (node_is_true(row, "current"))
-        end->waiting += number_of(node_text(row, "waiting"), UINT32_MAX);
-    end->open += number_of(node_text(row, "open"), UINT32_MAX);
+        end->waiting += str_uint_or_zero(node_text(row, "waiting"), UINT32_MAX);
+    end->open += str_uint_or_zero(node_text(row, "open"), UINT32_MAX);
     add_to_hour(end, now_ms, t, &calls.counts, weight);
     if (span_ms > 0) {
         end->known_ms = MAX(end->known_ms, now_ms - span_ms);

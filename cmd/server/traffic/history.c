@@ -108,11 +108,6 @@ static bool read_party(struct str text, struct party *out)
     return str_cut(&out->name, '/', &out->ns);
 }
 
-static struct str span(struct str first, struct str last)
-{
-    return (struct str){first.p, (size_t)(last.p - first.p) + last.n};
-}
-
 static bool read_key(struct history_key *k)
 {
     struct str rest = str_sub(k->key.text, 1, k->key.text.n), *texts = k->texts;
@@ -124,7 +119,7 @@ static bool read_key(struct history_key *k)
         if (!str_cut(&rest, '\n', &texts[i]))
             return false;
     }
-    texts[BY_HOST_PAIR] = span(texts[BY_HOST], texts[BY_INSTANCE]);
+    texts[BY_HOST_PAIR] = str_span(texts[BY_HOST], texts[BY_INSTANCE]);
     k->name = (struct call_name){.edge.version = texts[BY_VERSION],
                                  .host = texts[BY_HOST],
                                  .instance = texts[BY_INSTANCE],
@@ -142,7 +137,7 @@ static bool read_key(struct history_key *k)
 
 static struct str pair_of(const struct history_key *k)
 {
-    return span(k->texts[BY_CALLER], k->texts[BY_SERVICE]);
+    return str_span(k->texts[BY_CALLER], k->texts[BY_SERVICE]);
 }
 
 static void note_source(struct history *h, const struct history_key *k)

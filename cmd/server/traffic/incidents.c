@@ -37,17 +37,11 @@ struct incidents *incidents_new(void)
     return MEM_NEW(struct incidents);
 }
 
-static void set_text(struct str *slot, struct str text)
-{
-    str_free(*slot);
-    *slot = text.n ? str_copy(text) : STR_NONE;
-}
-
 static void set_party(struct party *slot, const struct party *p)
 {
     slot->kind = p->kind;
-    set_text(&slot->ns, p->ns);
-    set_text(&slot->name, p->name);
+    str_replace(&slot->ns, p->ns);
+    str_replace(&slot->name, p->name);
 }
 
 static void remove_at(struct incidents *all, size_t at)
@@ -221,13 +215,13 @@ static struct incident *add(struct incidents *all, const struct traffic_finding 
             slightest = is_slighter(all->all[i], all->all[slightest]) ? i : slightest;
         remove_at(all, slightest);
     }
-    set_text(&one->finding.kind, f->kind);
+    str_replace(&one->finding.kind, f->kind);
     set_party(&one->finding.service, &f->service);
     set_party(&one->finding.caller, &f->caller);
-    set_text(&one->finding.instance, f->instance);
-    set_text(&one->finding.host, f->host);
-    set_text(&one->finding.zone, f->zone);
-    set_text(&one->finding.protocol, f->protocol);
+    str_replace(&one->finding.instance, f->instance);
+    str_replace(&one->finding.host, f->host);
+    str_replace(&one->finding.zone, f->zone);
+    str_replace(&one->finding.protocol, f->protocol);
     one->relapse_ms = one->finding.since_ms = f->since_ms;
     one->finding.began_by_ms = f->began_by_ms;
     one->finding.usual = f->usual;
@@ -250,13 +244,13 @@ static void update(struct incident *one, const struct traffic_finding *f)
     /* Afterwards, a longer window would add the good calls that have followed. */
     if ((f->weight > old->weight && !f->is_over) || one->worst_text.n == 0) {
         old->weight = f->weight;
-        set_text(&one->worst_text, f->text);
-        set_text(&one->worst_summary, f->summary);
+        str_replace(&one->worst_text, f->text);
+        str_replace(&one->worst_summary, f->summary);
     }
-    set_text(&old->hosts, f->hosts);
-    set_text(&old->summary, f->summary);
-    set_text(&old->text, f->text);
-    set_text(&old->remedy, f->remedy);
+    str_replace(&old->hosts, f->hosts);
+    str_replace(&old->summary, f->summary);
+    str_replace(&old->text, f->text);
+    str_replace(&old->remedy, f->remedy);
 }
 
 static void set_change(struct str *slot, const struct node *change)
@@ -267,7 +261,7 @@ static void set_change(struct str *slot, const struct node *change)
         return;
     buf_init(&text, SIZE_MAX);
     json_write(change, 0, &text);
-    set_text(slot, str_trim(buf_str(&text)));
+    str_replace(slot, str_trim(buf_str(&text)));
     buf_done(&text);
 }
 
@@ -579,7 +573,7 @@ static void keep_labels(const struct incidents *all, struct incident *one)
     }
     if (text.n == 0)
         add_cause_labels(one, &text);
-    set_text(&one->labels, buf_str(&text));
+    str_replace(&one->labels, buf_str(&text));
     one->labelled_ms = all->now_ms;
     buf_done(&text);
 }
@@ -712,7 +706,7 @@ static void decode_one(struct incidents *all, const struct node *n, struct buf *
         one->id = read_id(n, "id");
     all->last_id = MAX(all->last_id, one->id);
     one->cause_id = read_id(n, "causedBy");
-    set_text(&one->labels, node_text(n, "labels"));
+    str_replace(&one->labels, node_text(n, "labels"));
     one->labelled_ms = (int64_t)read_id(n, "labelledMs");
     incident_set_revision(one, node_get(n, STR("change")));
     incident_set_instance_change(one, node_get(n, STR("instanceChange")));

@@ -1,6 +1,7 @@
 #include "cmd/server/traffic/tries.h"
 
 #include "mesh/format/protobuf.h"
+#include "mesh/schema/model.h"
 #include "proxy/telemetry/outcome.h"
 
 #define STEP_COUNT_MAX (UINT32_MAX / TRIES_AGES) /* so that no sum overflows */
@@ -11,18 +12,13 @@ struct use {
     bool is_known;
 };
 
-static struct str service_key(struct arena *a, struct str ns, struct str name)
-{
-    return arena_printf(a, "%.*s/%.*s", STR_ARG(ns), STR_ARG(name));
-}
-
 const struct service_tries *tries_of(const struct tries *t, struct str ns, struct str name)
 {
     const struct service_tries *s;
     struct arena a;
 
     arena_init(&a);
-    s = map_get(&t->services, service_key(&a, ns, name));
+    s = map_get(&t->services, model_service_key(&a, ns, name));
     arena_done(&a);
     return s;
 }
@@ -85,7 +81,7 @@ static bool is_plain_success(const struct call_name *name)
 
 static void add_service(struct tries *t, const struct party *party)
 {
-    struct str key = service_key(&t->arena, party->ns, party->name);
+    struct str key = model_service_key(&t->arena, party->ns, party->name);
     struct service_tries *s;
 
     if (map_get(&t->services, key))
@@ -133,7 +129,7 @@ static struct instance_tries *find_instance(struct tries *t, struct service_trie
 static struct use find_use(struct tries *t, const struct call_name *name)
 {
     struct service_tries *s =
-        map_get(&t->services, service_key(&t->arena, name->edge.to.ns, name->edge.to.name));
+        map_get(&t->services, model_service_key(&t->arena, name->edge.to.ns, name->edge.to.name));
     struct instance_tries *one;
     struct key_tries *key;
 

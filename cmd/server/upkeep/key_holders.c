@@ -55,16 +55,11 @@ static struct str known_ids(const struct server_state *s, struct arena *a)
     return has_asked(s) ? s->key_holders->ids : stored_ids(s, a);
 }
 
-static int by_text(const void *a, const void *b)
-{
-    return str_cmp(*(const struct str *)a, *(const struct str *)b);
-}
-
 static struct str join_sorted(struct str *words, size_t count, const char *between, struct arena *a)
 {
     struct str all = STR("");
 
-    qsort(words, count, sizeof(*words), by_text);
+    qsort(words, count, sizeof(*words), str_compare);
     for (size_t i = 0; i < count; i++)
         all = arena_printf(a, "%.*s%s%.*s", STR_ARG(all), i ? between : "", STR_ARG(words[i]));
     return all;

@@ -155,11 +155,6 @@ static void add_mesh_names(struct translator *t, struct msg common, struct str n
     }
 }
 
-static int by_text(const void *a, const void *b)
-{
-    return str_cmp(*(const struct str *)a, *(const struct str *)b);
-}
-
 /* Sorted, so that the cluster stays as it is while endpoints come and go. */
 static void add_endpoint_names(struct translator *t, struct msg common, const struct cluster *c)
 {
@@ -170,7 +165,7 @@ static void add_endpoint_names(struct translator *t, struct msg common, const st
         if (c->endpoints->endpoints[i].is_mesh || c->tls == CLUSTER_TLS_MUTUAL)
             names[count++] = c->endpoints->endpoints[i].identity;
     }
-    qsort(names, count, sizeof(*names), by_text);
+    qsort(names, count, sizeof(*names), str_compare);
     for (size_t i = 0; i < MAX(count, 1); i++) {
         if (i == 0 || !str_eq(names[i], names[i - 1]))
             add_mesh_names(t, common, names[i]);
