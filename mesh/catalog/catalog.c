@@ -1,4 +1,5 @@
 /* Documents and registrations become services and workloads. */
+#include "mesh/base/array.h"
 #include "mesh/catalog/declared_networks.h"
 #include "mesh/catalog/entitlement.h"
 #include "mesh/catalog/parts.h"
@@ -77,11 +78,7 @@ static struct service *service_for(struct catalog_builder *b, struct str ns, str
     s->name = arena_str(a, name);
     s->fqdn = arena_str(a, fqdn);
     s->export_to = b->default_export_to;
-    if (b->c->service_count == b->service_cap) {
-        b->service_cap = b->service_cap ? b->service_cap * 2 : 64;
-        b->services = mem_realloc(b->services, b->service_cap * sizeof(struct service *));
-    }
-    b->services[b->c->service_count++] = s;
+    ARRAY_PUSH(b->services, b->c->service_count, b->service_cap, s);
     map_put(&b->c->by_service, key, s);
     return s;
 }
@@ -92,11 +89,7 @@ static struct workload *add_workload(struct catalog_builder *b, struct str servi
 
     w->service = service;
     w->weight = 1;
-    if (b->c->workload_count == b->workload_cap) {
-        b->workload_cap = b->workload_cap ? b->workload_cap * 2 : 64;
-        b->workloads = mem_realloc(b->workloads, b->workload_cap * sizeof(struct workload *));
-    }
-    b->workloads[b->c->workload_count++] = w;
+    ARRAY_PUSH(b->workloads, b->c->workload_count, b->workload_cap, w);
     return w;
 }
 

@@ -4,6 +4,7 @@
  */
 #include <math.h>
 
+#include "mesh/base/array.h"
 #include "mesh/base/mem.h"
 #include "mesh/gossip/swim_parts.h"
 
@@ -23,10 +24,7 @@ static struct swim_member *add_member(struct swim *s, struct str name)
     struct swim_member *m = MEM_NEW(struct swim_member);
     size_t at;
 
-    if (s->count == s->cap) {
-        s->cap = s->cap ? 2 * s->cap : 16;
-        s->members = mem_realloc(s->members, s->cap * sizeof(*s->members));
-    }
+    ARRAY_RESERVE(s->members, s->count, s->cap);
     m->name = str_copy(name);
     m->state = SWIM_IS_DEAD;
     list_init(&m->suspects);

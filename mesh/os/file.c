@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "mesh/base/array.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/offload.h"
 #include "mesh/os/owner.h"
@@ -342,11 +343,7 @@ int file_list(const char *dir, const char *const *suffixes, char ***names, size_
         /* Hidden files are editors' and our own temporary ones. */
         if (entry->d_name[0] == '.' || !has_suffix(str_from(entry->d_name), suffixes))
             continue;
-        if (n == cap) {
-            cap = cap ? cap * 2 : 16;
-            list = mem_realloc(list, cap * sizeof(*list));
-        }
-        list[n++] = str_dup(str_from(entry->d_name));
+        ARRAY_PUSH(list, n, cap, str_dup(str_from(entry->d_name)));
     }
     if (errno != 0) {
         int result = fail(err, "cannot list", dir);

@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "mesh/base/array.h"
 #include "mesh/base/mem.h"
 
 struct row {
@@ -49,11 +50,7 @@ void member_table_add(struct member_table *t, const struct member_address *m)
         r.identity = t->rows[t->count - 1].identity;
     else
         buf_add(&t->identities, m->identity);
-    if (t->count == t->cap) {
-        t->cap = t->cap ? 2 * t->cap : 16;
-        t->rows = mem_realloc(t->rows, t->cap * sizeof(*t->rows));
-    }
-    t->rows[t->count++] = r;
+    ARRAY_PUSH(t->rows, t->count, t->cap, r);
 }
 
 /* Strict rows come first within an address, so the order of adding does not matter. */

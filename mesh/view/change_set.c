@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "mesh/base/array.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/xxh64.h"
 #include "mesh/catalog/parts.h"
@@ -33,11 +34,7 @@ void view_names_done(struct view_names *n)
 
 void view_names_add(struct view_names *n, enum view_name kind, struct str a, struct str b)
 {
-    if (n->count == n->cap) {
-        n->cap = n->cap ? n->cap * 2 : 16;
-        n->items = mem_realloc(n->items, n->cap * sizeof(*n->items));
-    }
-    n->items[n->count++] = hash_of(kind, a, b);
+    ARRAY_PUSH(n->items, n->count, n->cap, hash_of(kind, a, b));
 }
 
 static struct str bytes_of(const uint32_t *name)

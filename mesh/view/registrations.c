@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "mesh/base/array.h"
 #include "mesh/base/mem.h"
 #include "mesh/catalog/parts.h"
 #include "mesh/document/decode.h"
@@ -239,11 +240,7 @@ struct row_list {
 
 static void add_row(struct row_list *l, const struct registration_row *one)
 {
-    if (l->count == l->cap) {
-        l->cap = l->cap ? 2 * l->cap : 64;
-        l->items = mem_realloc(l->items, l->cap * sizeof(struct registration_row *));
-    }
-    l->items[l->count++] = one;
+    ARRAY_PUSH(l->items, l->count, l->cap, one);
 }
 
 static void add_sets(struct row_list *l, const struct map *sets)

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "mesh/base/array.h"
 #include "mesh/base/mem.h"
 #include "mesh/catalog/listing.h"
 #include "mesh/catalog/parts.h"
@@ -32,11 +33,7 @@ static void pick_service(struct view_out *x, const struct service *s)
 
 static void add(struct resource_list *l, struct resource *one)
 {
-    if (l->count == l->cap) {
-        l->cap = l->cap ? l->cap * 2 : 256;
-        l->items = mem_realloc(l->items, l->cap * sizeof(struct resource *));
-    }
-    l->items[l->count++] = one;
+    ARRAY_PUSH(l->items, l->count, l->cap, one);
 }
 
 static void put(struct view_out *x, struct str key, struct resource *one)

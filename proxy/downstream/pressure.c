@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "mesh/base/array.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
@@ -54,11 +55,7 @@ static void add_holder(struct scan *s, struct holder h, struct progress *p, uint
     if (p->at_ms < s->valid_from_ms || moved - p->bytes >= STALL_BYTES)
         *p = (struct progress){moved, s->now_ms};
     h.is_stalled = s->now_ms - p->at_ms >= STALL_MS;
-    if (s->count == s->room) {
-        s->room = 2 * s->room + 64;
-        s->holders = mem_realloc(s->holders, s->room * sizeof(h));
-    }
-    s->holders[s->count++] = h;
+    ARRAY_PUSH(s->holders, s->count, s->room, h);
 }
 
 /* A complete request that waits for its answer is not stalled, though it keeps its body. What

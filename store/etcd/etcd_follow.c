@@ -4,6 +4,7 @@
  * etcd 3.4 leaves out deletes without a word. Every revision is checked against its @last. A watch
  * can be silent for ever, so the summary decides whether the copy is behind.
  */
+#include "mesh/base/array.h"
 #include "store/etcd/etcd_parts.h"
 
 #include "mesh/base/mem.h"
@@ -342,11 +343,7 @@ static void start_listing(struct etcd_store *e)
 
 static void add_event(struct listing *l, struct store_event row)
 {
-    if (l->count == l->cap) {
-        l->cap = MAX(2 * l->cap, 64u);
-        l->rows = mem_realloc(l->rows, l->cap * sizeof(*l->rows));
-    }
-    l->rows[l->count++] = row;
+    ARRAY_PUSH(l->rows, l->count, l->cap, row);
 }
 
 /* Add to `diff` what makes the copy equal to the listing. Both are in order of key. */

@@ -1,4 +1,5 @@
 /* The registry in memory, as the rows have it: open, follow, close. */
+#include "mesh/base/array.h"
 #include "store/records/registry_parts.h"
 
 #include <stdlib.h>
@@ -132,11 +133,7 @@ static void apply_service(struct registry *r, struct str key, const struct store
 
 static void add_offer(struct offers *o, const struct registry_workload *w)
 {
-    if (o->count == o->cap) {
-        o->cap = o->cap ? o->cap * 2 : 4;
-        o->list = mem_realloc(o->list, o->cap * sizeof(struct registry_workload *));
-    }
-    o->list[o->count++] = w;
+    ARRAY_PUSH(o->list, o->count, o->cap, w);
 }
 
 static void remove_offer(struct registry *r, struct str key, const struct registry_workload *w)

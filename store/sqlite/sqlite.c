@@ -5,6 +5,7 @@
  * log when the key is overwritten or deleted. So a 64 MiB configuration is stored once, and a late
  * watcher still sees every value in order.
  */
+#include "mesh/base/array.h"
 #include "store/sqlite/sqlite_parts.h"
 
 #include <errno.h>
@@ -250,10 +251,7 @@ static int list_rows(struct store *s, const struct store_range *range, struct ar
             cut = true;
             break;
         }
-        if (n == cap) {
-            cap = cap ? cap * 2 : 32;
-            list = mem_realloc(list, cap * sizeof(*list));
-        }
+        ARRAY_RESERVE(list, n, cap);
         db_take_row(st, a, &list[n++]);
     }
     sqlite3_reset(st);

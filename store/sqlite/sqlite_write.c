@@ -1,4 +1,5 @@
 /* Changes: events are noted in a batch, which is queued and delivered after COMMIT. */
+#include "mesh/base/array.h"
 #include "store/sqlite/sqlite_parts.h"
 
 #define TRIM_EVERY 64 /* transactions between two trims of the log */
@@ -16,10 +17,7 @@ static bool watched(const struct store *s, struct str key)
 
 void db_note_event(struct batch *b, struct store_event e)
 {
-    if (b->count == b->cap) {
-        b->cap = b->cap ? b->cap * 2 : 16;
-        b->events = mem_realloc(b->events, b->cap * sizeof(*b->events));
-    }
+    ARRAY_RESERVE(b->events, b->count, b->cap);
     e.key = arena_str(&b->arena, e.key);
     e.value = arena_str(&b->arena, e.value);
     b->events[b->count++] = e;

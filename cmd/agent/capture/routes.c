@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "mesh/base/arena.h"
+#include "mesh/base/array.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/netlink.h"
 
@@ -423,10 +424,7 @@ static int note_rule(const struct nlmsghdr *h, void *arg)
     if (h->nlmsg_type != RTM_NEWRULE ||
         nl_each_attribute(h, sizeof(struct fib_rule_hdr), note_attribute, &rule) != NL_MORE)
         return NL_MORE;
-    if (list->count == list->room) {
-        list->room = MAX(16, 2 * list->room);
-        list->rules = mem_realloc(list->rules, list->room * sizeof(*list->rules));
-    }
+    ARRAY_RESERVE(list->rules, list->count, list->room);
     rule.message = memcpy(arena_alloc(&list->arena, h->nlmsg_len), h, h->nlmsg_len);
     list->rules[list->count++] = rule;
     return NL_MORE;

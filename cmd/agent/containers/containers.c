@@ -12,6 +12,7 @@
 
 #include "cmd/agent/capture/route_lookup.h"
 #include "cmd/agent/state/state.h"
+#include "mesh/base/array.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/log.h"
@@ -103,10 +104,7 @@ static int parse_link(const struct nlmsghdr *h, void *arg)
 
     if (h->nlmsg_type != RTM_NEWLINK)
         return NL_MORE;
-    if (list->count == list->room) {
-        list->room = MAX(64, 2 * list->room);
-        list->rows = mem_realloc(list->rows, list->room * sizeof(*list->rows));
-    }
+    ARRAY_RESERVE(list->rows, list->count, list->room);
     row = &list->rows[list->count++];
     *row = (struct link_row){.index = (uint32_t)body->ifi_index};
     return nl_each_attribute(h, sizeof(*body), parse_attribute, row);

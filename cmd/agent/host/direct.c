@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "mesh/base/addr.h"
+#include "mesh/base/array.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/log.h"
@@ -37,11 +38,7 @@ static void add_socket(const struct sockdiag_socket *s, void *arg)
 {
     struct tcp_sockets *all = arg;
 
-    if (all->count == all->room) {
-        all->room = MAX(64, 2 * all->room);
-        all->list = mem_realloc(all->list, all->room * sizeof(*all->list));
-    }
-    all->list[all->count++] = *s;
+    ARRAY_PUSH(all->list, all->count, all->room, *s);
 }
 
 /* Only the agent's sockets are transparent. Linux before 5.10 does not report that, and there the

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "mesh/base/addr.h"
+#include "mesh/base/array.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/str.h"
 #include "mesh/os/problems.h"
@@ -42,12 +43,8 @@ static void add_listener(const struct sockdiag_socket *s, void *arg)
 
     if (s->uid != 0 || addr_is_loopback(&s->local))
         return;
-    if (list->count == list->room) {
-        list->room = MAX(64, 2 * list->room);
-        list->items = mem_realloc(list->items, list->room * sizeof(*list->items));
-    }
-    list->items[list->count++] =
-        (struct listening){.group = s->cgroup_id, .inode = s->inode, .port = s->local.port};
+    ARRAY_PUSH(list->items, list->count, list->room,
+               (struct listening){.group = s->cgroup_id, .inode = s->inode, .port = s->local.port});
 }
 
 static int list_listening(struct listening_list *out, struct err *err)

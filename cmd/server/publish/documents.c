@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "mesh/analysis/validate_set.h"
+#include "mesh/base/array.h"
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
 #include "mesh/document/copy.h"
@@ -148,10 +149,7 @@ static void insert(struct documents *d, struct document *new)
         retire(d, old);
     if (!new->object)
         return;
-    if (d->count == d->cap) {
-        d->cap = d->cap ? 2 * d->cap : 64;
-        d->all = mem_realloc(d->all, d->cap * sizeof(struct object *));
-    }
+    ARRAY_RESERVE(d->all, d->count, d->cap);
     at = position_of(d, new->object);
     memmove(&d->all[at + 1], &d->all[at], (d->count - at) * sizeof(struct object *));
     d->all[at] = new->object;
