@@ -8,6 +8,7 @@
 #include "mesh/base/buf.h"
 #include "mesh/base/clock.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/metric_text.h"
 #include "mesh/os/news.h"
 
 struct problem {
@@ -294,8 +295,7 @@ void problems_metric(const struct problems *p, struct buf *out)
     const struct problem_list *l = &p->problems;
 
     if (l->count > 0)
-        buf_adds(out, "# HELP weft_problems Problems that weft status reports, by code.\n"
-                      "# TYPE weft_problems gauge\n");
+        metric_head(out, "weft_problems", "gauge", "Problems that weft status reports, by code.");
     for (size_t i = 0; i < l->count; i++) {
         if (count_code(l, i, l->codes[i]) == 0)
             buf_printf(out, "weft_problems{code=\"%.*s\"} %zu\n", STR_ARG(l->codes[i]),

@@ -1,5 +1,6 @@
 #include "proxy/telemetry/call_metrics.h"
 
+#include "mesh/base/metric_text.h"
 #include "proxy/telemetry/metric_labels.h"
 
 enum value { SERVED, CLIENT_ERROR, REFUSED, FAILED, RETRIED, WAITING, VALUES };
@@ -103,11 +104,6 @@ static void print_values(const struct call_metrics *m, const char *name, enum va
     }
 }
 
-static void print_head(const char *name, const char *type, const char *help, struct buf *out)
-{
-    buf_printf(out, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, type);
-}
-
 void call_metrics_print(const struct call_metrics *m, struct buf *out)
 {
     static const char *const results[] = {[SERVED] = ",result=\"served\"",
@@ -115,15 +111,14 @@ void call_metrics_print(const struct call_metrics *m, struct buf *out)
                                           [REFUSED] = ",result=\"refused\"",
                                           [FAILED] = ",result=\"failed\""};
 
-    print_head("weft_calls_total", "counter",
-               "Requests and TCP connections that have ended, by result, reporter, protocol, "
-               "source_workload, destination_service and endpoint.",
-               out);
+    metric_head(out, "weft_calls_total", "counter",
+                "Requests and TCP connections that have ended, by result, reporter, protocol, "
+                "source_workload, destination_service and endpoint.");
     for (enum value v = SERVED; v <= FAILED; v++)
         print_values(m, "weft_calls_total", v, results[v], out);
-    print_head("weft_calls_retried_total", "counter", "Attempts that failed and were repeated.",
-               out);
+    metric_head(out, "weft_calls_retried_total", "counter",
+                "Attempts that failed and were repeated.");
     print_values(m, "weft_calls_retried_total", RETRIED, "", out);
-    print_head("weft_calls_waiting", "gauge", "Requests without a response for 2 s or more.", out);
+    metric_head(out, "weft_calls_waiting", "gauge", "Requests without a response for 2 s or more.");
     print_values(m, "weft_calls_waiting", WAITING, "", out);
 }

@@ -6,6 +6,7 @@
 
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/metric_text.h"
 #include "mesh/os/problems.h"
 
 struct custom_metric {
@@ -84,9 +85,9 @@ void custom_metrics_print(struct custom_metrics *m, struct buf *out)
     for (size_t i = 0; (e = map_each(&m->by_name, &i));) {
         const struct custom_metric *c = e->value;
 
-        buf_printf(out, "# HELP %.*s Defined by an extension.\n# TYPE %.*s %s\n%.*s %" PRIu64 "\n",
-                   STR_ARG(e->key), STR_ARG(e->key), c->is_gauge ? "gauge" : "counter",
-                   STR_ARG(e->key), c->value);
+        metric_head_str(out, e->key, c->is_gauge ? STR("gauge") : STR("counter"),
+                        STR("Defined by an extension."));
+        buf_printf(out, "%.*s %" PRIu64 "\n", STR_ARG(e->key), c->value);
     }
     pthread_mutex_unlock(&m->lock);
 }

@@ -3,6 +3,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "mesh/base/metric_text.h"
+
 #define NUMBER_MAX 64u
 /* Limit (Telemetry): Labels of a sample in an application's metrics.
  * If exceeded: The sample counts as malformed. */
@@ -413,10 +415,7 @@ static void write_head(const struct family *f, enum exposition_form form, struct
         if (str_eq(type, STR("counter")))
             name.n -= strlen("_total");
     }
-    if (f->help.n > 0)
-        buf_printf(out, "# HELP %.*s %.*s\n", STR_ARG(name), STR_ARG(f->help));
-    if (type.n > 0)
-        buf_printf(out, "# TYPE %.*s %.*s\n", STR_ARG(name), STR_ARG(type));
+    metric_head_str(out, name, type, f->help);
 }
 
 void exposition_each(const struct exposition *e, exposition_part_fn *fn, void *arg)

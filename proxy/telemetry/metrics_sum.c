@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/base/metric_text.h"
 #include "mesh/snapshot/telemetry.h"
 #include "proxy/telemetry/metrics_parts.h"
 
@@ -340,8 +341,8 @@ static void print_head(size_t family, bool is_open, struct buf *out)
 
     if (is_open && !families[family].is_histogram)
         name.n -= strlen("_total");
-    buf_printf(out, "# HELP %.*s %s\n# TYPE %.*s %s\n", STR_ARG(name), families[family].help,
-               STR_ARG(name), families[family].is_histogram ? "histogram" : "counter");
+    metric_head_str(out, name, families[family].is_histogram ? STR("histogram") : STR("counter"),
+                    str_from(families[family].help));
 }
 
 static void print_series(struct series *s, size_t family, bool is_open, struct buf *out)
@@ -390,7 +391,7 @@ void metrics_print(struct metrics *const *tables, size_t count, struct buf *out)
 void metrics_print_one(struct buf *out, const char *name, const char *type, const char *help,
                        const char *labels, uint64_t value)
 {
-    buf_printf(out, "# HELP %s %s\n# TYPE %s %s\n%s", name, help, name, type, name);
+    buf_adds(out, metric_head(out, name, type, help));
     if (*labels)
         buf_printf(out, "{%s}", labels);
     buf_printf(out, " %" PRIu64 "\n", value);

@@ -6,6 +6,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include "mesh/base/metric_text.h"
 #include "mesh/base/str.h"
 #include "proxy/telemetry/metrics.h"
 
@@ -58,10 +59,8 @@ void process_metrics(int64_t started_s, struct buf *out)
 
     getrusage(RUSAGE_SELF, &usage);
     getrlimit(RLIMIT_NOFILE, &limit);
-    buf_printf(out,
-               "# HELP process_cpu_seconds_total User and system CPU time.\n# TYPE "
-               "process_cpu_seconds_total counter\n"
-               "process_cpu_seconds_total %.3f\n",
+    metric_head(out, "process_cpu_seconds_total", "counter", "User and system CPU time.");
+    buf_printf(out, "process_cpu_seconds_total %.3f\n",
                (double)(usage.ru_utime.tv_sec + usage.ru_stime.tv_sec) +
                    (double)(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec) / 1e6);
     metrics_print_one(out, "process_virtual_memory_bytes", "gauge", "Address space.", "",

@@ -1,3 +1,4 @@
+#include "mesh/base/metric_text.h"
 #include "proxy/upstream/cluster.h"
 
 #include "mesh/format/json_writer.h"
@@ -220,9 +221,8 @@ static void print_avoided(void *arg, const struct cluster_health *h)
     if (h->avoided + h->unreachable == 0)
         return;
     if (!page->is_named)
-        buf_adds(page->out, "# HELP weft_endpoints_avoided Endpoints that are unreachable or have "
-                            "been avoided for 10 s.\n"
-                            "# TYPE weft_endpoints_avoided gauge\n");
+        metric_head(page->out, "weft_endpoints_avoided", "gauge",
+                    "Endpoints that are unreachable or have been avoided for 10 s.");
     page->is_named = true;
     buf_printf(page->out, "weft_endpoints_avoided{cluster_name=\"%.*s\"} %zu\n",
                STR_ARG(h->cluster->name), h->avoided + h->unreachable);
@@ -244,8 +244,7 @@ void cluster_metrics(struct cluster_table *t, const struct snapshot *s, int64_t 
             if (value == 0 && !(families[f].is_of_outliers && c->outlier.is_on))
                 continue;
             if (!named)
-                buf_printf(out, "# HELP %s %s\n# TYPE %s %s\n", families[f].name, families[f].help,
-                           families[f].name, families[f].type);
+                metric_head(out, families[f].name, families[f].type, families[f].help);
             named = true;
             buf_printf(out, "%s{cluster_name=\"%.*s\"} %llu\n", families[f].name, STR_ARG(c->name),
                        (unsigned long long)value);

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/base/metric_text.h"
 
 void policy_counts_init(struct policy_counts *t)
 {
@@ -61,9 +62,9 @@ void policy_counts_print(struct policy_counts *t, struct buf *out)
 
     pthread_mutex_lock(&t->lock);
     if (t->by_labels.count > 0)
-        buf_adds(out, "# HELP weft_policy_matches_total Requests and connections that a rule of an "
-                      "AuthorizationPolicy refused or marked, by rule, action and dry_run.\n"
-                      "# TYPE weft_policy_matches_total counter\n");
+        metric_head(out, "weft_policy_matches_total", "counter",
+                    "Requests and connections that a rule of an AuthorizationPolicy refused or "
+                    "marked, by rule, action and dry_run.");
     for (size_t i = 0; (e = map_each(&t->by_labels, &i));)
         buf_printf(out, "weft_policy_matches_total{%.*s} %" PRIu64 "\n", STR_ARG(e->key),
                    *(const uint64_t *)e->value);

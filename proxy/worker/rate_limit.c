@@ -3,6 +3,7 @@
 #include <inttypes.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/base/metric_text.h"
 #include "proxy/worker/bucket_table.h"
 
 struct limiter {
@@ -194,28 +195,21 @@ static void print_row(struct buf *out, const char *name, const struct numbers *n
                STR_ARG(n->limit->name), result, value);
 }
 
-/* Returns `name`. */
-static const char *print_head(struct buf *out, const char *name, const char *type, const char *help)
-{
-    buf_printf(out, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, type);
-    return name;
-}
-
 static void print_numbers(struct buf *out, const struct numbers *list, size_t count)
 {
-    const char *name = print_head(out, "weft_rate_limit_requests_total", "counter",
+    const char *name = metric_head(out, "weft_rate_limit_requests_total", "counter",
                                   "Requests by RateLimit and result: allowed or refused.");
 
     for (size_t i = 0; i < count; i++) {
         print_row(out, name, &list[i], ",result=\"allowed\"", list[i].allowed);
         print_row(out, name, &list[i], ",result=\"refused\"", list[i].refused);
     }
-    name = print_head(out, "weft_rate_limit_keys", "gauge", "Clients that have a bucket.");
+    name = metric_head(out, "weft_rate_limit_keys", "gauge", "Clients that have a bucket.");
     for (size_t i = 0; i < count; i++) {
         if (list[i].limit->key != LIMIT_KEY_NONE)
             print_row(out, name, &list[i], "", list[i].keys);
     }
-    name = print_head(out, "weft_rate_limit_evicted_total", "counter",
+    name = metric_head(out, "weft_rate_limit_evicted_total", "counter",
                       "Buckets that were evicted at maxKeys before they were full again.");
     for (size_t i = 0; i < count; i++) {
         if (list[i].limit->key != LIMIT_KEY_NONE)

@@ -159,7 +159,6 @@ METRICS_HEAD = """# Metrics
 use may be absent. Metrics that modules and scripts define have the prefix `wasm_` or `lua_`.
 """
 NAME = r"(?:weft|istio|istiod|envoy|pilot|galley|citadel|process)_[a-z0-9_]+"
-AS_TEXT = re.compile(rf"# HELP ({NAME}) (.*?)\\n# TYPE \1 (\w+)")
 # Arguments or a row: the name, perhaps labels and the type, the help text, and what follows it.
 AS_ARGUMENTS = re.compile(rf'"({NAME})",([^;]{{0,100}}?)\s"([A-Z0-9][^"]*\.)"[,)](?=([^;]{{0,40}}))')
 OF_BOTH = ("mesh/os/problems.c", "proxy/telemetry/process.c")
@@ -168,8 +167,6 @@ OF_BOTH = ("mesh/os/problems.c", "proxy/telemetry/process.c")
 def metrics(text: str) -> Iterator[tuple[str, str, str]]:
     """The name, type and help text of each metric that a file prints."""
     text = re.sub(r'(?<!\\)"\s+"', "", text)
-    for name, help_text, kind in AS_TEXT.findall(text):
-        yield name, kind, help_text
     for name, before, help_text, after in AS_ARGUMENTS.findall(text):
         named = re.search(r'"(counter|gauge)"', before)
         yield name, named[1] if named else "counter" if "false" in after else "histogram", help_text

@@ -8,6 +8,7 @@
 #include "cmd/agent/state/state_file.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/metric_text.h"
 #include "mesh/base/random.h"
 #include "mesh/base/text.h"
 #include "mesh/format/json_writer.h"
@@ -538,16 +539,15 @@ void health_metrics(const struct health *h, struct buf *out)
 {
     if (!h || !h->first)
         return;
-    buf_adds(out, "# HELP weft_service_healthy 1 if a service of this host passes its health "
-                  "check.\n# TYPE weft_service_healthy gauge\n");
+    metric_head(out, "weft_service_healthy", "gauge",
+                "1 if a service of this host passes its health check.");
     for (const struct watched *w = h->first; w; w = w->next) {
         buf_adds(out, "weft_service_healthy{");
         print_labels(w, out);
         buf_printf(out, "} %d\n", verdict_of(w).state == HEALTH_GOOD);
     }
-    buf_adds(out,
-             "# HELP weft_health_checks_total Health checks by result: passed or failed.\n# TYPE "
-             "weft_health_checks_total counter\n");
+    metric_head(out, "weft_health_checks_total", "counter",
+                "Health checks by result: passed or failed.");
     for (const struct watched *w = h->first; w; w = w->next) {
         for (int is_bad = 0; is_bad < 2; is_bad++) {
             buf_adds(out, "weft_health_checks_total{");

@@ -6,6 +6,7 @@
 #include "cmd/agent/state/state_file.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/metric_text.h"
 #include "mesh/base/secret.h"
 #include "mesh/base/text.h"
 #include "mesh/catalog/message.h"
@@ -523,21 +524,17 @@ void neighbours_metrics(const struct neighbours *n, struct buf *out)
         return;
     stats = swim_stats(gossip_swim(n->gossip));
     count_states(n, counts);
-    buf_adds(out, "# HELP weft_gossip_members Hosts of this zone, including this one, by state.\n"
-                  "# TYPE weft_gossip_members gauge\n");
+    metric_head(out, "weft_gossip_members", "gauge",
+                "Hosts of this zone, including this one, by state.");
     for (int i = 0; i < SWIM_STATES; i++)
         buf_printf(out, "weft_gossip_members{state=\"%s\"} %zu\n", names[i], counts[i]);
-    buf_printf(
-        out,
-        "# HELP weft_gossip_health Lifeguard score, from 0 (healthy) to 7.\n# "
-        "TYPE weft_gossip_health gauge\n"
-        "weft_gossip_health %u\n"
-        "# HELP weft_gossip_failed_probes_total Unanswered pings.\n# TYPE "
-        "weft_gossip_failed_probes_total counter\n"
-        "weft_gossip_failed_probes_total %llu\n"
-        "# HELP weft_gossip_refused_total Messages not encrypted with the zone's key.\n# TYPE "
-        "weft_gossip_refused_total counter\n"
-        "weft_gossip_refused_total %llu\n",
-        swim_health(gossip_swim(n->gossip)), (unsigned long long)stats->failed_probes,
-        (unsigned long long)gossip_refused(n->gossip));
+    metric_head(out, "weft_gossip_health", "gauge", "Lifeguard score, from 0 (healthy) to 7.");
+    buf_printf(out, "weft_gossip_health %u\n", swim_health(gossip_swim(n->gossip)));
+    metric_head(out, "weft_gossip_failed_probes_total", "counter", "Unanswered pings.");
+    buf_printf(out, "weft_gossip_failed_probes_total %llu\n",
+               (unsigned long long)stats->failed_probes);
+    metric_head(out, "weft_gossip_refused_total", "counter",
+                "Messages not encrypted with the zone's key.");
+    buf_printf(out, "weft_gossip_refused_total %llu\n",
+               (unsigned long long)gossip_refused(n->gossip));
 }

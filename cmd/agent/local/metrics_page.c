@@ -19,6 +19,7 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/list.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/metric_text.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/os/problems.h"
@@ -42,8 +43,7 @@ static void print_rows(const struct own_row *rows, size_t count, struct buf *out
     for (size_t i = 0; i < count; i++) {
         const struct own_row *r = &rows[i];
 
-        buf_printf(out, "# HELP %s %s\n# TYPE %s %s\n%s", r->name, r->help, r->name, r->type,
-                   r->name);
+        buf_adds(out, metric_head(out, r->name, r->type, r->help));
         if (*r->labels)
             buf_printf(out, "{%s}", r->labels);
         buf_printf(out, " %lld\n", (long long)r->value);

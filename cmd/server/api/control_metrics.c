@@ -19,6 +19,7 @@
 #include "mesh/base/hash.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/metric_text.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/format/encoding.h"
 #include "mesh/format/json_writer.h"
@@ -36,17 +37,12 @@
 
 /* ---- text ---- */
 
-static void head(struct buf *out, const char *name, const char *type, const char *help)
-{
-    buf_printf(out, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, type);
-}
-
 static void print_timing(struct buf *out, const char *name, const char *help, const char *label,
                          const struct timing *t, const double *bounds)
 {
     uint64_t count = 0;
 
-    head(out, name, "histogram", help);
+    metric_head(out, name, "histogram", help);
     for (size_t i = 0; i < TIMING_BUCKETS; i++) {
         count += t->buckets[i];
         buf_printf(out, "%s_bucket{%s%sle=\"", name, label, *label ? "," : "");
@@ -65,7 +61,7 @@ static void print_events(const struct control_stats *t, struct buf *out)
     static const char *const events[CHANGE_EVENTS] = {"add", "update", "delete"};
     static const char *const triggers[PUSH_TRIGGERS] = {"config", "endpoint"};
 
-    head(out, "pilot_k8s_cfg_events", "counter", "Changes of documents.");
+    metric_head(out, "pilot_k8s_cfg_events", "counter", "Changes of documents.");
     for (size_t k = 0; k < KIND_COUNT; k++) {
         for (size_t e = 0; e < CHANGE_EVENTS; e++) {
             if (t->documents[k][e])
@@ -74,10 +70,10 @@ static void print_events(const struct control_stats *t, struct buf *out)
                            (unsigned long long)t->documents[k][e]);
         }
     }
-    head(out, "pilot_k8s_reg_events", "counter", "Changes of the registrations of hosts.");
+    metric_head(out, "pilot_k8s_reg_events", "counter", "Changes of the registrations of hosts.");
     buf_printf(out, "pilot_k8s_reg_events{type=\"Endpoints\",event=\"update\"} %llu\n",
                (unsigned long long)t->triggers[TRIGGER_ENDPOINT]);
-    head(out, "pilot_push_triggers", "counter", "Publications, by what changed.");
+    metric_head(out, "pilot_push_triggers", "counter", "Publications, by what changed.");
     for (size_t i = 0; i < PUSH_TRIGGERS; i++)
         buf_printf(out, "pilot_push_triggers{type=\"%s\"} %llu\n", triggers[i],
                    (unsigned long long)t->triggers[i]);
@@ -88,7 +84,7 @@ static void print_hosts(const struct server_state *s, struct buf *out)
     size_t counts[PRESENCE_GONE];
 
     presence_count(s->presences, counts);
-    head(out, "weft_hosts", "gauge", "Hosts, by the state of their endpoints.");
+    metric_head(out, "weft_hosts", "gauge", "Hosts, by the state of their endpoints.");
     for (int i = 0; i < PRESENCE_GONE; i++)
         buf_printf(out, "weft_hosts{endpoints=\"%s\"} %zu\n", presence_name((enum presence)i),
                    counts[i]);
@@ -101,14 +97,15 @@ static void print_servers(const struct api *api, struct buf *out)
 
     for (size_t i = 0; i < peers_count(s->peers); i++)
         counts[server_condition(s, peers_at(s->peers, i), NULL)]++;
-    head(out, "weft_servers", "gauge", "Servers of the mesh, by their state as this one sees it.");
+    metric_head(out, "weft_servers", "gauge",
+                "Servers of the mesh, by their state as this one sees it.");
     for (int i = 0; i < SERVER_CONDITIONS; i++)
         buf_printf(out, "weft_servers{state=\"%s\"} %zu\n",
                    server_condition_name((enum server_condition)i), counts[i]);
-    head(out, "weft_server_writer", "gauge", "1 if this server is the writer.");
+    metric_head(out, "weft_server_writer", "gauge", "1 if this server is the writer.");
     buf_printf(out, "weft_server_writer %d\n", peers_at(s->peers, 0)->is_writer);
-    head(out, "weft_hosts_with_one_server", "gauge",
-         "Hosts that are connected to this one of several servers, and know no other.");
+    metric_head(out, "weft_hosts_with_one_server", "gauge",
+                "Hosts that are connected to this one of several servers, and know no other.");
     buf_printf(out, "weft_hosts_with_one_server %zu\n", hosts_with_one_server(api));
 }
 
@@ -185,10 +182,10 @@ static void print(const struct api *api, struct buf *out)
     };
 
     for (size_t i = 0; i < COUNT(rows); i++) {
-        head(out, rows[i].name, rows[i].type, rows[i].help);
+        metric_head(out, rows[i].name, rows[i].type, rows[i].help);
         buf_printf(out, "%s%s %lld\n", rows[i].name, rows[i].labels, rows[i].value);
     }
-    head(out, "weft_joins_total", "counter", "Requests to join, by result.");
+    metric_head(out, "weft_joins_total", "counter", "Requests to join, by result.");
     buf_printf(
         out,
         "weft_joins_total{result=\"joined\"} %llu\nweft_joins_total{result=\"refused\"} %llu\n",

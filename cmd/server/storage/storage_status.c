@@ -6,6 +6,7 @@
 #include "cmd/server/storage/member_checks.h"
 #include "cmd/server/storage/storage_parts.h"
 #include "mesh/base/clock.h"
+#include "mesh/base/metric_text.h"
 #include "mesh/base/text.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/problems.h"
@@ -351,9 +352,10 @@ static void print_metrics(const struct storage *st, const struct etcd_status *s,
          (double)database.quota_bytes},
     };
 
-    for (size_t i = 0; i < COUNT(rows); i++)
-        buf_printf(out, "# HELP %s %s\n# TYPE %s %s\n%s %.15g\n", rows[i].name, rows[i].help,
-                   rows[i].name, rows[i].type, rows[i].name, rows[i].value);
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        metric_head(out, rows[i].name, rows[i].type, rows[i].help);
+        buf_printf(out, "%s %.15g\n", rows[i].name, rows[i].value);
+    }
 }
 
 void storage_metrics(struct storage *st, struct buf *out)

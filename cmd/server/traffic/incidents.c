@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/base/metric_text.h"
 #include "mesh/base/text.h"
 #include "mesh/format/json.h"
 #include "proxy/telemetry/metric_labels.h"
@@ -611,9 +612,9 @@ static void add_cause(const struct incident *one, struct str domain, struct buf 
 
 void incidents_metrics(const struct incidents *all, struct str domain, struct buf *out)
 {
-    buf_adds(out, "# HELP weft_findings 1 for each finding about the traffic that is active, by "
-                  "kind, level, service, namespace, service_instance, at_host and at_zone.\n"
-                  "# TYPE weft_findings gauge\n");
+    metric_head(out, "weft_findings", "gauge",
+                "1 for each finding about the traffic that is active, by kind, level, "
+                "service, namespace, service_instance, at_host and at_zone.");
     for (size_t i = 0; all && i < all->count; i++) {
         if (!all->all[i]->is_active)
             continue;
@@ -621,11 +622,10 @@ void incidents_metrics(const struct incidents *all, struct str domain, struct bu
         add_labels(all->all[i], out);
         buf_adds(out, "} 1\n");
     }
-    buf_adds(out,
-             "# HELP weft_causes 1 for each service, host or zone that causes findings, until a "
-             "minute after its last bad call. It has the labels of weft_findings, and "
-             "destination_service, protocol and critical.\n"
-             "# TYPE weft_causes gauge\n");
+    metric_head(out, "weft_causes", "gauge",
+                "1 for each service, host or zone that causes findings, until a minute after "
+                "its last bad call. It has the labels of weft_findings, and "
+                "destination_service, protocol and critical.");
     for (size_t i = 0; all && i < all->count; i++) {
         if (is_of_cause(all, all->all[i]) && is_first_of_subject(all, all->all[i]))
             add_cause(all->all[i], domain, out);

@@ -1,6 +1,7 @@
 #include "cmd/server/traffic/parties.h"
 
 #include "cmd/server/publish/publish.h"
+#include "mesh/base/metric_text.h"
 #include "mesh/catalog/expectations.h"
 #include "mesh/schema/expected_traffic.h"
 #include "proxy/telemetry/metric_labels.h"
@@ -291,9 +292,9 @@ void parties_expected_metric(const struct server_state *s, struct buf *out)
     arena_init(&a);
     map_init(&by_name);
     expectations_index(publish_catalog(s->publish), &a, &by_name);
-    buf_adds(out, "# HELP weft_expected 1 for each word (kind) in the annotation weft/expected of "
-                  "a destination_service.\n"
-                  "# TYPE weft_expected gauge\n");
+    metric_head(out, "weft_expected", "gauge",
+                "1 for each word (kind) in the annotation weft/expected of a "
+                "destination_service.");
     for (size_t i = 0; (e = map_each(&by_name, &i));) {
         for (unsigned kind = 0; kind < EXPECTED_KINDS; kind++) {
             if (!(*(const unsigned *)e->value & BIT(kind)))

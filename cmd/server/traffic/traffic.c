@@ -10,6 +10,7 @@
 #include "cmd/server/traffic/rows.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/metric_text.h"
 #include "mesh/schema/locality.h"
 #include "proxy/telemetry/metric_labels.h"
 #include "proxy/telemetry/record_query.h"
@@ -189,10 +190,9 @@ static void write_accounted(const struct traffic *t, struct buf *out)
     struct roster roster;
     struct map of_causes;
 
-    buf_adds(out, "# HELP weft_hosts_accounted 1 for each host (at_host) that is away for a known "
-                  "reason: it is retired or stopped, or a series of weft_causes stands for it "
-                  "(cause).\n"
-                  "# TYPE weft_hosts_accounted gauge\n");
+    metric_head(out, "weft_hosts_accounted", "gauge",
+                "1 for each host (at_host) that is away for a known reason: it is retired or "
+                "stopped, or a series of weft_causes stands for it (cause).");
     roster_init(&roster);
     map_init(&of_causes);
     roster_read(&roster, t->server, NULL, NULL, NULL);
@@ -215,9 +215,8 @@ static void write_accounted(const struct traffic *t, struct buf *out)
 
 void traffic_metrics(const struct traffic *t, struct buf *out)
 {
-    buf_adds(out, "# HELP weft_traffic_judged 1 if this server judges the traffic all the time, "
-                  "which keep_traffic sets.\n"
-                  "# TYPE weft_traffic_judged gauge\n");
+    metric_head(out, "weft_traffic_judged", "gauge",
+                "1 if this server judges the traffic all the time, which keep_traffic sets.");
     buf_printf(out, "weft_traffic_judged %d\n", t && t->server->settings.keeps_traffic);
     incidents_metrics(t ? t->incidents : NULL, str_from(t ? t->server->settings.domain : ""), out);
     if (!t)

@@ -6,6 +6,7 @@
 #include "cmd/server/upkeep/backup_folder.h"
 #include "cmd/server/upkeep/expiries.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/metric_text.h"
 #include "mesh/os/log.h"
 #include "mesh/os/offload.h"
 #include "mesh/os/problems.h"
@@ -234,16 +235,12 @@ void daily_backup_problems(const struct daily_backup *b, struct problems *p)
 
 void daily_backup_metrics(const struct daily_backup *b, struct buf *out)
 {
-    buf_printf(out,
-               "# HELP weft_backup_timestamp_seconds When any server last made a backup; 0 if none "
-               "is recorded.\n"
-               "# TYPE weft_backup_timestamp_seconds gauge\n"
-               "weft_backup_timestamp_seconds %lld\n",
+    metric_head(out, "weft_backup_timestamp_seconds", "gauge",
+                "When any server last made a backup; 0 if none is recorded.");
+    buf_printf(out, "weft_backup_timestamp_seconds %lld\n",
                (long long)(daily_backup_last_ms(b) / 1000));
-    buf_printf(out,
-               "# HELP weft_backup_copy_timestamp_seconds When backup_command last succeeded on "
-               "any server; 0 if never.\n"
-               "# TYPE weft_backup_copy_timestamp_seconds gauge\n"
-               "weft_backup_copy_timestamp_seconds %lld\n",
+    metric_head(out, "weft_backup_copy_timestamp_seconds", "gauge",
+                "When backup_command last succeeded on any server; 0 if never.");
+    buf_printf(out, "weft_backup_copy_timestamp_seconds %lld\n",
                (long long)(backup_row_get(b->server->store, BACKUP_COPIED) / 1000));
 }

@@ -2,6 +2,7 @@
 
 #include "cmd/server/peers/peers.h"
 #include "cmd/server/upkeep/key_holders.h"
+#include "mesh/base/metric_text.h"
 #include "mesh/base/text.h"
 #include "pki/ca.h"
 #include "pki/token.h"
@@ -194,9 +195,8 @@ void expiries_metric(const struct server_state *s, struct buf *out)
 
     arena_init(&a);
     expiry_list_init(&l, s, false, &a);
-    buf_adds(out, "# HELP weft_expiry_timestamp_seconds When a certificate of an authority, or a "
-                  "long-lived token, ends.\n"
-                  "# TYPE weft_expiry_timestamp_seconds gauge\n");
+    metric_head(out, "weft_expiry_timestamp_seconds", "gauge",
+                "When a certificate of an authority, or a long-lived token, ends.");
     for (const struct expiry *e = l.first; e; e = e->next) {
         if (e->kind)
             buf_printf(out, "weft_expiry_timestamp_seconds{kind=\"%s\",name=\"%.*s\"} %lld\n",
