@@ -1,7 +1,7 @@
 /* The mesh's certificate authority: a root that is rarely used and an issuer that signs leaves.
  *
- * Flow:      `weft server init` creates it; server/enrol.c signs with it. It decides no identity: callers do, from tokens and
- *            policy. ledger.c remembers what was issued. server/rotation.c exchanges issuer and root, stage by stage.
+ * Flow:      `weft server init` creates it; server/hosts/enrol.c signs with it. It decides no identity: callers do, from tokens and
+ *            policy. ledger.c remembers what was issued. server/certs/rotation.c exchanges issuer and root, stage by stage.
  * Ownership: ca_open gives one owner until ca_close, which wipes the keys. Texts live until the authority changes.
  * Errors:    for people.
  * Threads:   one.

@@ -1,6 +1,6 @@
 /* X.509 certificates: parse, verify a chain and whom it names, check a request.
  *
- * Flow:      creds.c and proxy/wire/tls_verify.c verify peers here; server/enrol.c takes requests here.
+ * Flow:      creds.c and proxy/wire/tls_verify.c verify peers here; server/hosts/enrol.c takes requests here.
  * Ownership: cert_parse gives a chain with one owner until cert_free; it is immutable.
  *            cert_info is a value.
  * Errors:    for people, through struct err; they say which certificate and what is wrong.

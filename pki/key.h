@@ -1,6 +1,6 @@
 /* P-256 keys: made on the machine that uses them, kept in 0600 files, wiped when freed.
  *
- * Flow:      agent/certs.c makes keys and requests, ca.c signs with one, creds.c carries one.
+ * Flow:      agent/certs/certs.c makes keys and requests, ca.c signs with one, creds.c carries one.
  * Ownership: a key has one owner until key_free; it is immutable, so it may be lent.
  * Errors:    for people, through struct err. A failing random source ends the process.
  * Threads:   a key may be read by many.

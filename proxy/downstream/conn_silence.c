@@ -128,18 +128,19 @@ static void look(struct task *t, unsigned notes)
 {
     struct conn_silence *s = CONTAINER(t, struct conn_silence, task);
     struct sides sides = find_sides(s->conn);
-    struct hearing h = sides.remote ? io_hearing(sides.remote) : (struct hearing){0};
+    struct peer_liveness h =
+        sides.remote ? io_peer_liveness(sides.remote) : (struct peer_liveness){0};
     int64_t now_ms = loop_now_ms(t->loop);
 
     (void)notes; /* only the timer wakes it */
-    if (!h.is_in_doubt) {
+    if (!h.awaits_ack) {
         conn_end_silence(s->conn);
         return;
     }
     if (h.segments != s->segments)
         s->alive_until_ms = now_ms + HEARD_MS;
     s->segments = h.segments;
-    io_hasten_probes(sides.remote);
+    io_keepalive_repeat(sides.remote);
     if (h.is_silent && h.quiet_ms >= PASSED_ON_MS && now_ms >= s->alive_until_ms)
         mute(sides.local, level_in_silence(sides));
     else
@@ -171,13 +172,13 @@ void conns_check_silence(struct worker *w)
     for (struct list_node *at = w->conns.next; at != &w->conns; at = at->next) {
         struct conn *c = CONTAINER(at, struct conn, link);
         const struct io *remote = find_sides(c).remote;
-        struct hearing h;
+        struct peer_liveness h;
 
         if (!remote || c->silence || awaits_probe(c, now_ms))
             continue;
-        h = io_hearing(remote);
+        h = io_peer_liveness(remote);
         c->probe_ms = now_ms - h.quiet_ms + 1000 * LIMIT_PROBE_AFTER_S;
-        if (h.is_in_doubt)
+        if (h.awaits_ack)
             begin_silence(c, h.segments);
     }
 }

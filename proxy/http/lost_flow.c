@@ -36,7 +36,7 @@ static void end_confirmation(struct attempt *a)
     f->confirmation = CONFIRMATION_OVER;
     timer_stop(&f->confirmation_timer);
     if (a->wait.up)
-        io_end_asking(&a->wait.up->codec->io, f->probe_after_s);
+        io_keepalive_restore(&a->wait.up->codec->io, f->probe_after_s);
 }
 
 /* What has lost one pooled connection has probably lost the others. */
@@ -62,7 +62,7 @@ bool lost_flow_delays(struct attempt *a)
     if (f->confirmation == CONFIRMATION_NONE && needs_confirmation(a)) {
         f->confirmation = CONFIRMATION_AWAITED;
         f->asked_ms = now_ms;
-        f->probe_after_s = io_ask_for_life(&a->wait.up->codec->io);
+        f->probe_after_s = io_keepalive_probe_now(&a->wait.up->codec->io);
         timer_init(&f->confirmation_timer, &a->exchange->task, EXCHANGE_NOTE_GO);
     }
     if (f->confirmation != CONFIRMATION_AWAITED)

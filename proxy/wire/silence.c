@@ -74,7 +74,7 @@ static void set_probe_delay(const struct io *io, int after_s)
     (void)setsockopt(io->watch.fd, IPPROTO_TCP, TCP_KEEPIDLE, &after_s, sizeof(after_s));
 }
 
-int io_ask_for_life(const struct io *io)
+int io_keepalive_probe_now(const struct io *io)
 {
     int after_s = get_option(io, IPPROTO_TCP, TCP_KEEPIDLE);
 
@@ -82,21 +82,22 @@ int io_ask_for_life(const struct io *io)
     return after_s;
 }
 
-/* With 1, somebody else was asking already, and restores it. */
-void io_end_asking(const struct io *io, int after_s)
+/* Restore TCP_KEEPIDLE. A saved value of 1 means that another probe is active and will restore
+ * it. */
+void io_keepalive_restore(const struct io *io, int after_s)
 {
     if (after_s > 1)
         set_probe_delay(io, after_s);
 }
 
 /* A full receiver drops retransmissions too, but acknowledges each. */
-struct hearing io_hearing(const struct io *io)
+struct peer_liveness io_peer_liveness(const struct io *io)
 {
     struct tcp_info info = read_info(io);
     bool is_answered = info.tcpi_last_ack_recv < info.tcpi_last_data_sent + SILENT_MS / 3;
 
-    return (struct hearing){
-        .is_in_doubt = info.tcpi_probes > 0 || (info.tcpi_retransmits > 0 && !is_answered),
+    return (struct peer_liveness){
+        .awaits_ack = info.tcpi_probes > 0 || (info.tcpi_retransmits > 0 && !is_answered),
         .is_silent = silent_ms(&info) > 0 && (info.tcpi_probes > PROBES ||
                                               (info.tcpi_retransmits >= REPEATS && !is_answered)),
         .segments = info.tcpi_segs_in,
@@ -104,7 +105,7 @@ struct hearing io_hearing(const struct io *io)
 }
 
 /* Setting the delay again makes the kernel probe at once if it has passed. */
-void io_hasten_probes(const struct io *io)
+void io_keepalive_repeat(const struct io *io)
 {
     struct tcp_info info = read_info(io);
     int after_s;

@@ -25,22 +25,22 @@ int64_t io_recovery_ms(const struct io *io);
 /* The silence after which keep-alive probes would end the connection if it were idle. */
 int64_t io_probe_limit_ms(const struct io *io);
 /* Make the kernel send a keep-alive probe now, on a connection that has been silent for a second.
- * Returns what io_end_asking needs to restore its timer. */
-int io_ask_for_life(const struct io *io);
-void io_end_asking(const struct io *io, int after_s);
+ * Returns what io_keepalive_restore needs to restore its timer. */
+int io_keepalive_probe_now(const struct io *io);
+void io_keepalive_restore(const struct io *io, int after_s);
 
-/* The kernel's evidence on a peer, for a caller that polls while it is in doubt. */
-struct hearing {
-    bool is_in_doubt;  /* a probe or a retransmission awaits its answer */
+/* The kernel's evidence on a peer, for a caller that polls while it awaits an ACK. */
+struct peer_liveness {
+    bool awaits_ack;   /* a probe or a retransmission awaits its answer */
     bool is_silent;    /* several have had none */
     uint32_t segments; /* received so far, including the peer's own probes */
     int64_t quiet_ms;  /* since the last acknowledgement */
 };
 
-struct hearing io_hearing(const struct io *io);
+struct peer_liveness io_peer_liveness(const struct io *io);
 /* Repeat an unanswered keep-alive probe once a second, at first. This uses up a twelfth of the
  * probes at most. Several streams of a connection may call it. */
-void io_hasten_probes(const struct io *io);
+void io_keepalive_repeat(const struct io *io);
 
 /* Shut the socket down; the owner sees the end at its next turn. */
 void io_give_up(const struct io *io);

@@ -1,7 +1,7 @@
 /* Room in the group of hosts that a rule's maxHosts limits.
  *
- * A host that is gone does not keep its replacement out. It is removed, and not merely left out of
- * the count, or one token could admit any number of hosts by stopping each in turn.
+ * When a join would exceed maxHosts, remove the hosts that have been offline longest. If they were
+ * only left out of the count, one token could admit any number of hosts by stopping each in turn.
  *
  * Threads: the writer's loop.
  */
