@@ -9,11 +9,11 @@
  *     then the response is written in slices */
 #include "cmd/server/api/api_model.h"
 #include "cmd/server/api/api_slices.h"
-#include "cmd/server/api/impact.h"
 #include "cmd/server/api/peer_query.h"
 #include "cmd/server/auth/audit.h"
 #include "cmd/server/auth/reading.h"
 #include "cmd/server/change/change_queue.h"
+#include "cmd/server/explain/impact.h"
 #include "cmd/server/session/requests.h"
 #include "mesh/base/duration.h"
 #include "mesh/base/mem.h"
@@ -344,6 +344,7 @@ static struct change_request *change_request_new(struct api_call *caller)
     q->job.change.namespaces = c->caller.namespaces;
     q->job.change.is_of_editor = c->caller.role != ROLE_ADMIN;
     q->impact.reader = &c->caller;
+    q->impact.find_elsewhere = peer_query_host;
     if (q->job.change.confirm_ms > 0 && check_may_confirm(c, &err)) {
         api_slices_free(l);
         reply_err(c->r, &err);

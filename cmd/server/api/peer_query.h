@@ -28,18 +28,6 @@ enum peer_query_topic {
     PEER_QUERY_TARGETS = 1 << 6,
 };
 
-/* A host that is connected to another server. */
-struct peer_query_host {
-    struct str server_id, server_name;
-    bool is_server_stale;
-    struct str network;
-    int64_t since_ms;
-    bool is_envoy;
-    bool learns_servers, lacks_extensions;
-    const struct node *state;         /* PEER_QUERY_STATES */
-    const struct node *subscriptions; /* PEER_QUERY_VIEWERS */
-};
-
 /* The route that answers the others. */
 struct peer_query_route *peer_query_route_new(struct api *api);
 void peer_query_route_free(struct peer_query_route *r); /* NULL is fine */

@@ -14,3 +14,15 @@ struct elsewhere {
      */
     bool is_partial;
 };
+
+/* A host that is connected to another server. */
+struct peer_query_host {
+    struct str server_id, server_name;
+    bool is_server_stale;
+    struct str network;
+    int64_t since_ms;
+    bool is_envoy;
+    bool learns_servers, lacks_extensions;
+    const struct node *state;         /* PEER_QUERY_STATES */
+    const struct node *subscriptions; /* PEER_QUERY_VIEWERS */
+};

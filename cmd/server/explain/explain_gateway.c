@@ -1,5 +1,5 @@
 /* A call from outside the mesh, as a gateway serves it. */
-#include "cmd/server/api/explain_parts.h"
+#include "cmd/server/explain/explain_parts.h"
 
 #include "mesh/expr/url.h"
 #include "pki/cert.h"

@@ -1,4 +1,4 @@
-#include "cmd/server/api/explain_allow.h"
+#include "cmd/server/explain/explain_allow.h"
 
 #include "mesh/catalog/catalog.h"
 #include "mesh/kinds/authorization_policy.h"

@@ -1,9 +1,9 @@
 /* Predicts what the rules of a catalog do with a call that an agent has recorded. */
-#include "cmd/server/api/explain.h"
+#include "cmd/server/explain/explain.h"
 
 #include <string.h>
 
-#include "cmd/server/api/explain_parts.h"
+#include "cmd/server/explain/explain_parts.h"
 #include "cmd/server/publish/host_view.h"
 #include "cmd/server/publish/publish.h"
 #include "mesh/base/limits.h"

@@ -1,9 +1,9 @@
 /* What the agent that receives a call, at a gateway or before an application, decides about it. */
-#include "cmd/server/api/explain_parts.h"
+#include "cmd/server/explain/explain_parts.h"
 
 #include <string.h>
 
-#include "cmd/server/api/explain_allow.h"
+#include "cmd/server/explain/explain_allow.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/document/decode.h"
 #include "mesh/snapshot/extension.h"

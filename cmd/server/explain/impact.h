@@ -10,9 +10,9 @@
  */
 #pragma once
 
-#include "cmd/server/api/openings.h"
 #include "cmd/server/auth/reading.h"
 #include "cmd/server/change/change.h"
+#include "cmd/server/explain/openings.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/format/json_writer.h"
 
@@ -32,6 +32,7 @@ struct impact {
     bool shows_paths;
     const struct api_caller *reader;     /* only the hosts that it may read are examined */
     const struct peer_query *peer_query; /* of the hosts at other servers; may be NULL */
+    const struct peer_query_host *(*find_elsewhere)(const struct peer_query *q, struct str host_id);
     /* private */
     struct forecast_side *sides; /* before and after; NULL until they are needed */
     size_t side_count;

@@ -1,4 +1,4 @@
-#include "cmd/server/api/openings.h"
+#include "cmd/server/explain/openings.h"
 
 #include "cmd/server/auth/reading.h"
 #include "cmd/server/publish/host_view.h"

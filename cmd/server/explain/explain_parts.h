@@ -1,7 +1,7 @@
 /* What the files explain*.c share. */
 #pragma once
 
-#include "cmd/server/api/explain.h"
+#include "cmd/server/explain/explain.h"
 #include "cmd/server/publish/host_view.h"
 #include "proxy/auth/authenticate.h"
 #include "store/records/registry.h"
@@ -42,14 +42,8 @@ struct step {
     struct str closed_service; /* as NAMESPACE/NAME, if its ALLOW policies refuse a member */
 };
 
-struct explain_query {
-    struct str caller, service, port, method, path, token;
-    const struct node *headers;
-};
-
 struct explanation {
     struct server_state *server;
-    struct api_call *call; /* NULL for a recorded call */
     const struct catalog *all;
     struct arena *a;
     struct explain_query query;

@@ -1,5 +1,5 @@
 /* The headers of the call: what a proxy reads from them, and what a gateway does to them. */
-#include "cmd/server/api/explain_parts.h"
+#include "cmd/server/explain/explain_parts.h"
 
 #include <inttypes.h>
 

@@ -1,17 +1,10 @@
-/* POST /v1/explain: how a call is handled, and which documents decide it. No request is sent:
- * the rules of both hosts are compiled here as their agents do it, and judge a request that is made
- * up.
- *
- * {"caller": HOST or SERVICE, "service": NAME, "port": N, "method", "path", "headers": {NAME:
- * VALUE}, "token"}
- * -> {"allowed": BOOL, "steps": [{"name", "result", "document", "rule", "file", "line"}...]} */
-#include "cmd/server/api/explain.h"
+/* How a call is handled, and which documents decide it. No request is sent: the rules of both hosts
+ * are compiled here as their agents do it, and judge a request that is made up. */
+#include "cmd/server/explain/explain.h"
 
 #include <string.h>
 
-#include "cmd/server/api/api.h"
-#include "cmd/server/api/explain_parts.h"
-#include "cmd/server/api/taken_ports.h"
+#include "cmd/server/explain/explain_parts.h"
 #include "cmd/server/publish/host_view.h"
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/publish/publish.h"
@@ -31,14 +24,6 @@
 /* Limit (Telemetry): Endpoints whose policies `weft explain` evaluates.
  * If exceeded: Further ones are only counted. */
 #define ENDPOINTS_MAX 20u
-
-#define AT(member) .offset = offsetof(struct explain_query, member)
-const struct request_member api_explain_body[] = {
-    {"caller", REQUEST_TEXT, AT(caller)},     {"service", REQUEST_TEXT, AT(service)},
-    {"port", REQUEST_TEXT, AT(port)},         {"method", REQUEST_TEXT, AT(method)},
-    {"path", REQUEST_TEXT, AT(path)},         {"token", REQUEST_TEXT, AT(token)},
-    {"headers", REQUEST_OBJECT, AT(headers)}, {0},
-};
 
 int explain_make_view(const struct explanation *e, const struct registry_host *h,
                       struct str service, struct host_view *out, struct err *err)
@@ -790,13 +775,13 @@ static void print_place(struct explanation *e, const struct step *s, struct json
     json_uint(w, "line", line_of(e, o, s->rule));
 }
 
-static struct str readable_result(const struct step *s, const struct api_caller *caller)
+static struct str readable_result(const struct step *s, struct str namespaces)
 {
     struct str rest = s->document, kind, ns = STR_NONE;
 
     if (str_cut(&rest, ' ', &kind))
         (void)str_cut(&rest, '/', &ns);
-    return namespace_list_allows(caller->namespaces, ns) ? s->result : s->public_result;
+    return namespace_list_allows(namespaces, ns) ? s->result : s->public_result;
 }
 
 static struct str without_default_namespace(struct str name)
@@ -833,10 +818,8 @@ static void write_remedy(const struct explanation *e, struct json_writer *w)
                   str_cstr(without_default_namespace(s->closed_service)));
 }
 
-static void reply_steps(struct explanation *e, struct api_call *c)
+void explain_write(struct explanation *e, struct str namespaces, struct json_writer *w)
 {
-    struct json_writer *w = api_begin(c);
-
     json_bool(w, "allowed", !e->is_refused);
     json_str(w, "host", e->host->name);
     json_str_if(w, "identity", e->identity);
@@ -847,12 +830,12 @@ static void reply_steps(struct explanation *e, struct api_call *c)
     for (const struct step *s = e->first; s; s = s->next) {
         json_object(w, NULL);
         json_cstr(w, "name", step_names[s->kind]);
-        json_str(w, "result", readable_result(s, &c->caller));
+        json_str(w, "result", readable_result(s, namespaces));
         json_flag(w, "refuses", s->refuses);
         print_place(e, s, w);
         json_end(w);
     }
-    api_end(c, 200);
+    json_end(w);
 }
 
 /* If the caller's host has a gateway, add to the error why the name may not be served there. */
@@ -906,7 +889,7 @@ static bool explain_site(struct explanation *e, struct str name, struct err *err
                      arena_printf(e->a,
                                   "a client of the gateway on host %.*s, port %u; it calls as %.*s",
                                   STR_ARG(e->host->name), e->port, STR_ARG(l->identity)));
-    taken = taken_ports_find(e->call, e->host, e->port);
+    taken = e->query.find_taken_port(e->query.arg, e->host, e->port);
     if (taken.n)
         explain_refuse(
             e, STEP_LISTENER,
@@ -941,21 +924,19 @@ static int explain(struct explanation *e, struct err *err)
     return 0;
 }
 
-void api_explain(struct api_call *c)
+struct explanation *explain_new(struct server_state *s, const struct explain_query *query,
+                                struct arena *a, struct err *err)
 {
-    struct explanation e = {.server = c->server, .call = c, .a = &c->arena};
-    struct err err;
+    struct explanation *e = ARENA_NEW(a, struct explanation);
 
-    e.end = &e.first;
-    if (api_read(c, &e.query, &err) || publish_now(c->server->publish, &err)) {
-        reply_err(c->r, &err);
-        return;
-    }
-    e.all = publish_catalog(c->server->publish);
-    if (explain(&e, &err)) {
-        reply_err(c->r, &err);
-        return;
-    }
-    reply_steps(&e, c);
-    host_view_done(&e.view);
+    if (publish_now(s->publish, err))
+        return NULL;
+    *e = (struct explanation){
+        .server = s, .all = publish_catalog(s->publish), .a = a, .query = *query, .end = &e->first};
+    return explain(e, err) ? NULL : e;
+}
+
+void explain_free(struct explanation *e)
+{
+    host_view_done(&e->view);
 }

@@ -1,15 +1,31 @@
-/* What would become of a call that an agent has recorded, under the rules of any catalog. It is
- * judged as by POST /v1/explain, without headers and tokens, which are not recorded.
+/* How the rules handle a call: step by step for an operator's query, or as a prediction for a call
+ * that an agent has recorded. Records have no headers and no tokens.
  *
  * Threads:   the server's loop.
  */
 #pragma once
 
 #include "cmd/server/state/state.h"
+#include "mesh/format/json_writer.h"
 #include "mesh/snapshot/snapshot.h"
 
 struct catalog;
 struct registry_host;
+
+struct explain_query {
+    struct str caller, service, port, method, path, token;
+    const struct node *headers;
+    /* Returns the problem of a gateway's port that another program holds, or an empty text. */
+    struct str (*find_taken_port)(void *arg, const struct registry_host *h, uint16_t port);
+    void *arg;
+};
+
+/* Follow the call through the current rules. The result needs `a` until explain_free. */
+struct explanation *explain_new(struct server_state *s, const struct explain_query *query,
+                                struct arena *a, struct err *err);
+/* Write the members of the API's response, for a reader of these namespaces. */
+void explain_write(struct explanation *e, struct str namespaces, struct json_writer *w);
+void explain_free(struct explanation *e);
 
 struct recorded_call {
     const struct registry_host *host; /* that has recorded it */

@@ -1,7 +1,6 @@
-#include "cmd/server/api/impact.h"
+#include "cmd/server/explain/impact.h"
 
-#include "cmd/server/api/explain.h"
-#include "cmd/server/api/peer_query.h"
+#include "cmd/server/explain/explain.h"
 #include "cmd/server/publish/host_view.h"
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/publish/publish.h"
@@ -77,7 +76,7 @@ static void add_side(struct impact *m, struct server_state *s, const struct chan
 
 static const struct peer_query_host *agent_elsewhere(const struct impact *m, struct str host_id)
 {
-    const struct peer_query_host *there = peer_query_host(m->peer_query, host_id);
+    const struct peer_query_host *there = m->find_elsewhere(m->peer_query, host_id);
 
     return there && !there->is_envoy ? there : NULL;
 }
