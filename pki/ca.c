@@ -44,9 +44,9 @@ int ca_create(const char *dir, const struct ca_source *s, int64_t now_ms, struct
     if (ca_make(s, NULL, now_ms, &m, err) != 0)
         return -1;
     ca_put_material(&state, CA_ROOTS, &m);
-    state.texts[CA_SHARED_KEY] = buf_str(&m.shared_pem);
+    state.texts[CA_SHARED_KEY] = secret_str(&m.shared_pem);
     rc = ca_encode(&state, record, err);
-    if (rc == 0 && m.root_key && m.shared_pem.n == 0)
+    if (rc == 0 && m.root_key && secret_str(&m.shared_pem).n == 0)
         rc = ca_write_key(dir, CA_ROOT_KEY, m.root_key, s->passphrase, err);
     ca_material_done(&m);
     return rc;

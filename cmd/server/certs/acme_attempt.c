@@ -11,6 +11,7 @@
 #include "pki/key.h"
 #include "proxy/rpc/web_client.h"
 #include "proxy/wire/tls.h"
+#include "store/store.h"
 
 /* Limit (Certificates): Hosts in a certificate from ACME.
  * If exceeded: It is not ordered; use a second Credential. */
