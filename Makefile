@@ -416,13 +416,18 @@ layers:
 # clang-tidy and the check of C strings, on each source and test that changed since it passed. The analyzer's bound on the paths that it
 # follows in a function keeps a first run short.
 TIDY := $(patsubst %.c,$(B)/%.tidy,$(if $(F),$(filter %.c,$(F)),$(SRC) $(shell find test/unit -name '*.c') $(wildcard test/world/*.c test/soak/*.c test/fuzz/*.c test/fault/*.c)))
-$(B)/%.tidy: $(B)/%.o .clang-tidy test/lint/c_strings.query
+$(B)/%.tidy: $(B)/%.o .clang-tidy
 	@echo "  TIDY  $*.c"
-	$(Q)/usr/bin/python3 -B test/lint/c_strings.py $*.c -- $(filter-out -MMD -MP $(PROBED),$(CFLAGS_ALL))
 	$(Q)clang-tidy --quiet $*.c -- $(filter-out $(PROBED),$(CFLAGS_ALL)) -Xclang -analyzer-config -Xclang max-nodes=20000 >$@.log 2>&1 \
 	    && mv $@.log $@ || { grep -v 'warnings generated' $@.log; exit 1; }
 
-lint: $(TIDY) $(TIDY:.tidy=.o)
+# Starting clang-query takes longer than checking a file, so one command gets all files. A selection leaves no stamp.
+$(B)/c-strings$(if $(F),-selected): $(TIDY:.tidy=.o) test/lint/c_strings.query
+	$(Q)/usr/bin/python3 -B test/lint/c_strings.py $(patsubst $(B)/%.o,%.c,$(filter %.o,$(if $(filter %.query,$?),$^,$?))) \
+	    -- $(filter-out -MMD -MP $(PROBED),$(CFLAGS_ALL)) -DWEFT_COMMIT='""' -DCONSOLE_FILES='""'
+	$(Q)$(if $(F),,touch $@)
+
+lint: $(TIDY) $(B)/c-strings$(if $(F),-selected)
 	$(Q)test/lint/style.sh $(F)
 	$(Q)/usr/bin/python3 -B test/lint/json_literals.py
 

@@ -6,6 +6,7 @@ Only the arguments of calls are examined: a pointer that is first stored in a va
 that is no C string is allowed by the comment "not a C string" on its line.
 """
 
+import concurrent.futures
 import os
 import pathlib
 import re
@@ -13,6 +14,7 @@ import subprocess
 import sys
 
 QUERY = pathlib.Path(__file__).resolve().with_suffix(".query")
+BATCH = 25  # clang-query keeps the syntax trees of all its files in memory
 MATCH = re.compile(r'^(.+?):(\d+):\d+: note: "([a-z-]+)" binds here$', re.M)
 MESSAGES = {
     "buf-write": "only the functions of buf.h change a buf",
@@ -43,7 +45,10 @@ def findings(files: list[str], flags: list[str]) -> list[str]:
 
 def main() -> int:
     split = sys.argv.index("--")
-    found = findings(sys.argv[1:split], sys.argv[split + 1 :])
+    files, flags = sys.argv[1:split], sys.argv[split + 1 :]
+    with concurrent.futures.ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
+        batches = pool.map(lambda at: findings(files[at : at + BATCH], flags), range(0, len(files), BATCH))
+        found = dict.fromkeys(line for batch in batches for line in batch)
     for line in found:
         print(line)
     return 1 if found else 0

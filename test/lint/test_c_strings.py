@@ -70,3 +70,14 @@ def test_marked_lines_are_found(tmp_path, monkeypatch):
 def test_a_file_that_does_not_compile_fails(tmp_path):
     (tmp_path / "a.c").write_text('#include "absent.h"\n')
     assert "clang-query failed" in c_strings.findings([str(tmp_path / "a.c")], FLAGS)[0]
+
+
+def test_each_file_of_each_batch_is_checked(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    files = ["a.c", "b.c", "c.c"]
+    for file in files:
+        (tmp_path / file).write_text(SOURCE)
+    monkeypatch.setattr(c_strings, "BATCH", 2)
+    monkeypatch.setattr("sys.argv", ["", *files, "--", *FLAGS])
+    assert c_strings.main() == 1
+    assert capsys.readouterr().out.splitlines() == [line for f in files for line in c_strings.findings([f], FLAGS)]
