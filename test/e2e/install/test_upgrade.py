@@ -35,7 +35,9 @@ def route(m, client, step):
 
 
 @pytest.mark.parametrize("order", ["control web shop", "shop web control"], ids=["server first", "agents first"])
-@pytest.mark.parametrize("release", ["329fc86", "6c98fc6", "afa95ee"], ids=["0.2.0", "0.3.0", "0.4.0"])
+@pytest.mark.parametrize(
+    "release", ["329fc86", "6c98fc6", "afa95ee", "ddb3a3a"], ids=["0.2.0", "0.3.0", "0.4.0", "0.5.0"]
+)
 def test_a_mesh_with_one_server_is_upgraded_under_load_without_a_failed_request(release, order):
     old = old_package(release)
     with Site(installs=False) as m:
@@ -65,7 +67,7 @@ def test_a_mesh_with_one_server_is_upgraded_under_load_without_a_failed_request(
 
 
 @pytest.mark.parametrize("order", ["s1 s2 s3 web shop", "shop s3 web s2 s1"], ids=["writer first", "mixed"])
-@pytest.mark.parametrize("release", ["6c98fc6", "afa95ee"], ids=["0.3.0", "0.4.0"])
+@pytest.mark.parametrize("release", ["6c98fc6", "afa95ee", "ddb3a3a"], ids=["0.3.0", "0.4.0", "0.5.0"])
 def test_three_servers_are_upgraded_under_load_without_a_failed_request(release, order, monkeypatch):
     new, old = binary(), program_of(release)
     monkeypatch.setenv("WEFT_BIN", old)
