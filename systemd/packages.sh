@@ -31,7 +31,7 @@ members() { # GROUP
         ;;
     check) # for make check
         echo clang lld libcmocka-dev libjavascriptcoregtk-4.1-0 valgrind
-        echo python3-cryptography python3-h2 python3-pytest python3-pytest-xdist python3-yaml
+        echo python3-cryptography python3-h2 python3-pytest python3-yaml
         echo etcd-client etcd-server ipset iptables iputils-ping kmod nghttp2-client nghttp2-server openssl sqlite3 sslscan
         ;;
     test) # what the other groups of CI add

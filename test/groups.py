@@ -6,9 +6,11 @@
     test/groups.py --long      run the long groups that have not passed yet in this round
     test/groups.py --list      describe the groups
     test/groups.py --verify    check with pytest that every end-to-end case is in a group
+    test/groups.py --record    write the durations of this tree's runs to test/durations.txt
 
-A group installs its packages, builds weft, and stops at its first step that fails. The output of
-each step is kept in build/groups/GROUP/.
+A group installs its packages, builds weft, and stops at its first step that fails. Then the
+end-to-end files of all groups run from one queue; only a long group has a queue of its own. The
+output of each step and file is kept in build/groups/GROUP/.
 """
 
 import argparse
@@ -16,20 +18,25 @@ import dataclasses
 import os
 import pathlib
 import re
-import shlex
 import shutil
 import socket
 import subprocess
 import sys
 import time
 import tomllib
-from collections.abc import Iterable
+import uuid
+from collections.abc import Collection
+
+import e2e_queue
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 TABLE = ROOT / "test/groups.toml"
+DURATIONS = ROOT / "test/durations.txt"
 RESULTS = ROOT / "build/groups"
 PYTEST = "/usr/bin/python3 -m pytest -q -p no:cacheprovider --strict-markers"
-FAILURE = re.compile(r"^(FAILED|ERROR|E  +|\[  (FAILED|ERROR) |replay: )|: (fatal )?error: |ERROR: .*Sanitizer")
+FAILURE = re.compile(
+    r"^(failure: +evidence|FAILED|ERROR|E  +|\[  (FAILED|ERROR) |replay: )|: (fatal )?error: |ERROR: .*Sanitizer"
+)
 PASSED = re.compile(r"^(?:(\d+) tests passed in \d+ programs|(\d+) passed\b.* in \d+\.\d+s)", re.M)
 SKIPPED = re.compile(r"^(?:skipped: |SKIPPED \[\d+\] \S+ )(.*)", re.M)
 
@@ -82,26 +89,35 @@ def environment(has_long_cases: bool) -> dict[str, str]:
     variables = re.search(r"(^| )-- .*", env.get("MAKEFLAGS", ""))  # those of make's command line
     env["MAKEFLAGS"] = f"s -j{len(os.sched_getaffinity(0))} {variables[0] if variables else ''}"
     env["PYTHONDONTWRITEBYTECODE"] = "1"
+    env["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"
     if has_long_cases:
         env["CHECK_LONG"] = "1"
     return env
 
 
-def steps_of(table: Table, group: Group) -> list[tuple[str, str]]:
+def steps_of(group: Group) -> list[tuple[str, str]]:
     """The title and the shell command of each step. Nothing is compiled while tests with real clocks run."""
     packages = group.packages or "package check test" + " dist long" * group.long
     steps = [("packages", f"systemd/packages.sh install build demo {packages}")]
     steps.append(("build", "make all build/tester.wasm"))
     if group.asan:
         steps.append(("build with ASan and UBSan", "make MODE=asan all"))
-    steps += [(command, command) for command in group.steps]
-    if files := table.files(group):
-        command = f"{PYTEST} --tb=short -rsfE --durations=5 -n {group.workers} --dist loadfile"
-        command += "".join(f" {path_of(file)}" for file in files)
-        if group.asan:
-            command = f"WEFT_BIN={shlex.quote(str(ROOT / 'build/asan/weft'))} {command}"
-        steps.append(("end to end", command))
-    return steps
+    return steps + [(command, command) for command in group.steps]
+
+
+def command_of(file: str) -> list[str]:
+    return [*PYTEST.split(), "--tb=short", "-rsfE", "--durations=0", "--durations-min=1", path_of(file)]
+
+
+def jobs_of(table: Table, group: Group) -> list[e2e_queue.Job]:
+    env = {**environment(group.long and not group.asan), "WEFT_TEST_RUN": uuid.uuid4().hex}
+    if group.asan:
+        env["WEFT_BIN"] = str(ROOT / "build/asan/weft")
+    kind = ":asan" if group.asan else ":long" if group.long else ""
+    return [
+        e2e_queue.Job(file + kind, group.name, position, command_of(file), env, RESULTS / group.name / f"{file}.log")
+        for position, file in enumerate(table.files(group))
+    ]
 
 
 def show_failure(output: str, log: pathlib.Path) -> None:
@@ -115,6 +131,19 @@ def show_failure(output: str, log: pathlib.Path) -> None:
 class Result:
     passed: int = 0
     has_failed: bool = False
+    left_out: set[str] = dataclasses.field(default_factory=set)
+
+    def add(self, log: pathlib.Path, has_passed: bool) -> None:
+        """Count the tests of a step or file, and print its figures or its failure."""
+        output = log.read_text(errors="replace")
+        if not has_passed:
+            self.has_failed = True
+            show_failure(output, log)
+            return
+        self.passed += sum(int(unit or e2e) for unit, e2e in PASSED.findall(output))
+        self.left_out.update(SKIPPED.findall(output))
+        for line in re.findall(r"^figure: .*", output, re.M):
+            print(f"    {line}")
 
 
 def run_step(command: str, env: dict[str, str], log: pathlib.Path) -> int:
@@ -129,38 +158,61 @@ def run_step(command: str, env: dict[str, str], log: pathlib.Path) -> int:
         raise
 
 
-def run_group(table: Table, group: Group) -> Result:
+def run_steps(group: Group, done: set[str]) -> Result:
+    """Run the steps that are not in `done`, and add those that pass."""
     folder = RESULTS / group.name
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
-    env = environment(group.long and not group.asan)
-    result, left_out, began = Result(), set(), time.monotonic()
+    env, result = environment(group.long and not group.asan), Result()
     print(f"{group.name}: {group.about}")
-    for number, (title, command) in enumerate(steps_of(table, group), 1):
-        print(f"  {title:36}", end="", flush=True)
-        log, step_began = folder / f"{number}.log", time.monotonic()
+    for number, (title, command) in enumerate(steps_of(group), 1):
+        if command in done:
+            continue
+        print(f"  {title:35} ", end="", flush=True)
+        log, began = folder / f"{number}.log", time.monotonic()
         code = run_step(command, env, log)
-        output = log.read_text(errors="replace")
+        print("FAILED" if code else f"ok {time.monotonic() - began:4.0f} s")
+        result.add(log, code == 0)
         if code:
-            print("FAILED")
-            show_failure(output, log)
-            result.has_failed = True
-            return result
-        passed = sum(int(unit or e2e) for unit, e2e in PASSED.findall(output))
-        print(f"ok {time.monotonic() - step_began:4.0f} s" + (f"  {passed} tests" if passed else ""))
-        result.passed += passed
-        left_out.update(SKIPPED.findall(output))
-        for line in re.findall(r"^figure: .*", output, re.M):
-            print(f"    {line}")
-    for reason in sorted(left_out):
-        print(f"  left out: {reason}")
-    # A group installs the programs that it needs, so only the corpus of other projects may be missing.
-    if any(not reason.startswith("no corpus") for reason in left_out):
-        print(f"{group.name}: FAILED, because tests were skipped")
-        result.has_failed = True
-    else:
-        print(f"{group.name}: passed in {time.monotonic() - began:.0f} s")
+            break
+        done.add(command)
     return result
+
+
+def run_together(table: Table, groups: list[Group]) -> dict[str, Result]:
+    """Run the steps of each group, and then the files of all whose steps have passed."""
+    done: set[str] = set()
+    began = time.monotonic()
+    results = {group.name: run_steps(group, done) for group in groups}
+    if jobs := [job for group in groups if not results[group.name].has_failed for job in jobs_of(table, group)]:
+        print(f"end to end: {len(jobs)} files", flush=True)
+        queue = e2e_queue.in_order(jobs, e2e_queue.read_durations(DURATIONS))
+        e2e_queue.run(queue, min(group.workers for group in groups), RESULTS / DURATIONS.name)
+    for job in jobs:
+        results[job.group].add(job.log, job.has_passed)
+    for name, result in results.items():
+        for reason in sorted(result.left_out):
+            print(f"{name}: left out: {reason}")
+        # A group installs the programs that it needs, so only the corpus of other projects may be missing.
+        if any(not reason.startswith("no corpus") for reason in result.left_out):
+            print(f"{name}: FAILED, because tests were skipped")
+            result.has_failed = True
+        elif not result.has_failed:
+            print(f"{name}: passed" + (f", {result.passed} tests" if result.passed else ""))
+    print(f"elapsed: {time.monotonic() - began:.0f} s")
+    return results
+
+
+def record_durations(table: Table) -> int:
+    """Update the rows of the files that have passed in this tree, and drop those of files that are gone."""
+    measured = e2e_queue.read_durations(RESULTS / DURATIONS.name)
+    if not measured:
+        sys.exit("No end-to-end file has passed in this tree yet. Run a group first.")
+    names = {job.name for group in table.groups.values() for job in jobs_of(table, group)}
+    rows = {name: row for name, row in (e2e_queue.read_durations(DURATIONS) | measured).items() if name in names}
+    DURATIONS.write_text(e2e_queue.HEAD + e2e_queue.format_durations(rows))
+    print(f"{DURATIONS} has {len(rows)} of {len(names)} files")
+    return 0
 
 
 def version() -> str:
@@ -175,19 +227,20 @@ def load_bridge_module() -> None:
         subprocess.run("modprobe br_netfilter", shell=True, stderr=subprocess.DEVNULL)
 
 
-def run_groups(table: Table, groups: Iterable[Group], record: pathlib.Path | None = None) -> int:
+def run_groups(table: Table, groups: Collection[Group], record: pathlib.Path | None = None) -> int:
     """Run all groups, even after one has failed. Each that passes gets a line in `record`."""
     load_bridge_module()
     passed, failed = 0, []
-    for group in groups:
+    short = [group for group in groups if not group.long]
+    for batch in filter(None, [short, *([group] for group in groups if group.long)]):
         tree = version()
-        result = run_group(table, group)
-        passed += result.passed
-        if result.has_failed:
-            failed.append(group.name)
-        elif record:
-            with record.open("a") as out:
-                print(group.name, tree, file=out)
+        for name, result in run_together(table, batch).items():
+            passed += result.passed
+            if result.has_failed:
+                failed.append(name)
+            elif record:
+                with record.open("a") as out:
+                    print(name, tree, file=out)
     if failed:
         print(f"FAILED: {' '.join(failed)}")
         return 1
@@ -211,7 +264,7 @@ def run_long(table: Table) -> int:
 
 def collect(has_long_cases: bool) -> set[tuple[str, str]]:
     """The file and the name of each end-to-end case."""
-    command = f"{PYTEST} --collect-only test/e2e"
+    command = f"{PYTEST} --collect-only --assert=plain test/e2e"
     done = subprocess.run(command, shell=True, env=environment(has_long_cases), capture_output=True, text=True)
     if done.returncode:
         sys.exit(done.stdout[-4000:] + done.stderr)
@@ -250,7 +303,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     what = parser.add_mutually_exclusive_group(required=True)
     what.add_argument("groups", nargs="*", default=[], metavar="GROUP")
-    for flag in ("--ci", "--long", "--list", "--verify"):
+    for flag in ("--ci", "--long", "--list", "--verify", "--record"):
         what.add_argument(flag, action="store_true")
     args = parser.parse_args()
     os.chdir(ROOT)
@@ -260,6 +313,8 @@ def main() -> int:
         return 0
     if args.verify:
         return verify(table)
+    if args.record:
+        return record_durations(table)
     for name in args.groups:
         if name not in table.groups:
             parser.error(f"there is no group {name}; make groups lists them")
@@ -271,7 +326,7 @@ def main() -> int:
         return run_long(table)
     if args.ci:
         return run_groups(table, [group for group in table.groups.values() if not group.long and group.name != "check"])
-    return run_groups(table, [table.groups[name] for name in args.groups])
+    return run_groups(table, [table.groups[name] for name in dict.fromkeys(args.groups)])
 
 
 if __name__ == "__main__":

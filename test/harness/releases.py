@@ -1,5 +1,7 @@
 """Earlier releases, built from this repository's history without optimization, and the files of make dist.
 
+    releases.py COMMIT...    builds these releases ahead of the tests
+
 $WEFT_329FC86 or $WEFT_8EF624F may name a program of that release, which is then not built.
 """
 
@@ -8,6 +10,7 @@ import functools
 import os
 import shutil
 import subprocess
+import sys
 
 from mesh import ROOT, Failed, making
 
@@ -64,7 +67,7 @@ def old_package(commit):
 @functools.cache
 def dist():
     """build/dist, as made for this run of the tests. With $WEFT_DIST=keep it is taken as it is."""
-    run = os.environ.get("PYTEST_XDIST_TESTRUNUID", str(os.getpid()))
+    run = os.environ.get("WEFT_TEST_RUN", str(os.getpid()))
     with open(ROOT / "build/dist.lock", "a+") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         lock.seek(0)
@@ -73,3 +76,8 @@ def dist():
             lock.truncate(0)
             lock.write(run)
     return ROOT / "build/dist"
+
+
+if __name__ == "__main__":
+    for release in sys.argv[1:]:
+        print(program_of(release))

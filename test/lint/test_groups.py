@@ -1,4 +1,5 @@
 """Every test is in a group of test/groups.toml, and the runner reports what its steps did."""
+import contextlib
 import pathlib
 import re
 import subprocess
@@ -73,7 +74,7 @@ def table_of(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(groups, "RESULTS", tmp_path)
     monkeypatch.setattr(groups, "load_bridge_module", lambda: None)
-    monkeypatch.setattr(groups, "steps_of", lambda table, group: [(step, step) for step in group.steps])
+    monkeypatch.setattr(groups, "steps_of", lambda group: [(step, step) for step in group.steps])
     return lambda **steps: groups.Table({n: groups.Group(n, "", True, steps=(s,)) for n, s in steps.items()}, [])
 
 
@@ -100,6 +101,58 @@ def test_a_group_counts_its_tests_and_allows_no_skips(table_of, capsys, output, 
     table = table_of(a=f"echo '{output}'")
     assert groups.run_groups(table, table.groups.values()) == code
     assert capsys.readouterr().out.splitlines()[-1] == last_line
+
+
+@pytest.fixture
+def run_files(table_of, tmp_path, monkeypatch):
+    """Runs two groups with one worker. Each file appends its name to the file `ran`, and then runs its script."""
+    monkeypatch.setattr(groups, "DURATIONS", tmp_path / "recorded/durations.txt")
+    groups.DURATIONS.parent.mkdir()
+    groups.DURATIONS.write_text("a 1 0\nb 30 0\nc 20 0\ngone 5 0\n")
+
+    def run(step="true", **scripts):
+        def command_of(file):
+            return ["sh", "-c", f"printf {file} >>ran; " + scripts.get(file, "echo 2 passed in 0.1s")]
+
+        monkeypatch.setattr(groups, "command_of", command_of)
+        x = groups.Group("x", "", files="a b", workers=1, steps=("printf X >>ran", step))
+        y = groups.Group("y", "", files="c d", steps=("printf X >>ran", "printf Y >>ran"))
+        run.table = groups.Table({"x": x, "y": y}, [])
+        return groups.run_groups(run.table, [x, y]), (tmp_path / "ran").read_text()
+
+    return run
+
+
+def test_the_files_of_all_groups_follow_the_steps_with_unknown_and_long_ones_first(run_files, capsys):
+    assert run_files() == (0, "XYdbca")
+    assert capsys.readouterr().out.endswith("\n8 passed, 0 failed\n")
+
+
+def test_a_failed_step_stops_only_its_group(run_files):
+    assert run_files(step="false") == (1, "XYdc")
+
+
+@pytest.mark.parametrize("end", ["exit 1", "exit 5", "kill -9 $$", "echo 'SKIPPED [1] c.py:1: no serf'; exit 5"])
+def test_a_failed_file_fails_only_its_group(run_files, capsys, end):
+    assert run_files(c=end) == (1, "XYdbca")
+    assert capsys.readouterr().out.endswith("\nFAILED: y\n")
+
+
+def test_a_whole_file_may_be_skipped_for_lack_of_the_corpus(run_files):
+    assert run_files(c="echo 'SKIPPED [1] c.py:1: no corpus'; exit 5")[0] == 0
+
+
+def test_a_failure_is_printed_while_its_file_runs(run_files):
+    script = "echo failure: early; timeout 30 sh -c 'until grep -q early out; do sleep 0.02; done'"
+    with open("out", "w") as out, contextlib.redirect_stdout(out):
+        assert run_files(c=script)[0] == 0
+
+
+def test_the_durations_of_passed_files_are_recorded(run_files):
+    run_files(c="exit 1")
+    groups.record_durations(run_files.table)
+    rows = groups.e2e_queue.read_durations(groups.DURATIONS)
+    assert set(rows) == set("abcd") and rows["c"] == (20, 0) and rows["b"][0] < 30
 
 
 def test_each_group_is_a_target_of_make():

@@ -7,6 +7,7 @@ import threading
 import time
 
 import conftest
+import pytest
 from conftest import APP
 from fixtures.documents import STRICT
 from mesh import PATIENCE, PYTHON, Mesh, wait_until
@@ -164,6 +165,7 @@ def callers(m, *argv):
     return {(c["address"], c.get("host"), c["service"], c["port"], c["open"]) for c in listed}
 
 
+@pytest.mark.sequential
 def test_a_dry_run_lists_the_callers_that_would_be_refused(m, clean):
     stranger, vault = m["outsider"], m["vault"]
     for port in (8081, 8082):  # it was called in plaintext by an earlier test
