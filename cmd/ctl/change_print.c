@@ -112,9 +112,14 @@ static void print_calls(const struct node *calls)
 {
     const struct node *affected = node_get(calls, STR("affected")),
                       *silent = node_get(calls, STR("silent"));
+    const unsigned long long late = node_uint(calls, "timedOut"),
+                             skipped = node_uint(calls, "skipped");
+    const bool is_partial =
+        skipped || node_is_true(calls, "incomplete") || (silent && silent->count);
 
-    printf("kinds of calls in the last hour: %.*s examined, %zu affected\n",
-           STR_ARG(node_text(calls, "examined")), affected ? affected->count : 0);
+    printf("kinds of calls in the last hour: %.*s examined, %zu affected%s\n",
+           STR_ARG(node_text(calls, "examined")), affected ? affected->count : 0,
+           is_partial ? " (incomplete: more may be affected)" : "");
     for (const struct node *n = affected ? affected->first : NULL; n; n = n->next) {
         print_member("  ", n, "effect");
         print_member(": ", n, "caller");
@@ -126,10 +131,12 @@ static void print_calls(const struct node *calls)
         print_member("\n      by:   ", n, "document");
         putchar('\n');
     }
-    if (!str_eq(node_text(calls, "skipped"), STR("0")))
-        printf("%.*s more not examined: they need headers or tokens, are refused now, or time ran "
-               "out\n",
-               STR_ARG(node_text(calls, "skipped")));
+    if (late)
+        printf("%llu more not examined: time ran out; try important calls with weft explain\n",
+               late);
+    if (skipped > late)
+        printf("%llu more not examined: they need headers or tokens, or are refused now\n",
+               skipped - late);
     if (node_is_true(calls, "incomplete"))
         puts("some hosts have seen more kinds of calls than they keep");
     if (silent && silent->count)

@@ -12,7 +12,8 @@ static const struct api_parameter parameters[] = {
     {"caller", "string", "Only the calls of this caller: NAME or NAMESPACE/NAME."},
     {"calls", "boolean",
      "In a dry run, add `calls`: the calls of the last hour that the change refuses or reroutes "
-     "(`affected`), the numbers `examined` and `skipped`, `incomplete`, and the `silent` hosts."},
+     "(`affected`), the numbers `examined`, `skipped` and of those `timedOut`, "
+     "`incomplete`, and the `silent` hosts."},
     {"cause", "string", "Only the calls with this cause."},
     {"confirm", "string",
      "Undo the change unless it is confirmed within this time, such as 2m. The response has "

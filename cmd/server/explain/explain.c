@@ -25,11 +25,13 @@
  * If exceeded: Further ones are only counted. */
 #define ENDPOINTS_MAX 20u
 
-int explain_make_view(const struct explanation *e, const struct registry_host *h,
-                      struct str service, struct host_view *out, struct err *err)
+int explain_load_view(struct explanation *e, struct str service, struct err *err)
 {
-    return host_view_make(e->server, e->all, h, presence_network(e->server->presences, h->id),
-                          service, out, err);
+    e->view = compiled_views_get(e->views, e->host, service, err);
+    if (!e->view)
+        return -1;
+    e->source = e->view->self.address;
+    return 0;
 }
 
 static const char *const step_names[STEP_KINDS] = {
@@ -108,7 +110,7 @@ static int find_caller(struct explanation *e, struct str name, struct err *err)
 
 void explain_find_rules(struct explanation *e)
 {
-    const struct snapshot *all = e->rules = e->view.rules;
+    const struct snapshot *all = e->rules = e->view->rules;
 
     for (size_t i = 0; i < all->caller_count; i++) {
         if (str_eq(all->callers[i].service, e->service))
@@ -119,8 +121,8 @@ void explain_find_rules(struct explanation *e)
 /* The gateway that the query names as its caller, or NULL. */
 static const struct local_service *find_calling_gateway(const struct explanation *e)
 {
-    for (size_t i = 0; i < e->view.self.service_count; i++) {
-        const struct local_service *s = &e->view.self.services[i];
+    for (size_t i = 0; i < e->view->self.service_count; i++) {
+        const struct local_service *s = &e->view->self.services[i];
 
         if (s->is_gateway && !model_has_callers(s) && !model_is_only_listed(s) &&
             str_eq(s->key, e->service))
@@ -131,7 +133,7 @@ static const struct local_service *find_calling_gateway(const struct explanation
 
 static void explain_caller(struct explanation *e, struct str identity)
 {
-    const struct self *self = &e->view.self;
+    const struct self *self = &e->view->self;
     const struct local_service *s = NULL;
 
     for (size_t i = 0; i < self->service_count; i++) {
@@ -148,7 +150,7 @@ static void explain_caller(struct explanation *e, struct str identity)
     else
         explain_add_step(e, STEP_CALLER,
                          arena_printf(e->a, "host %.*s%s, %.*s", STR_ARG(self->host),
-                                      e->view.rules->caller_count
+                                      e->view->rules->caller_count
                                           ? ", for callers that no service names"
                                       : self->service_count > 1
                                           ? ", which offers several services and so calls as itself"
@@ -173,7 +175,7 @@ static void compare_name(void *arg, const struct compile_name *n)
 /* What becomes of calls to destinations without an entry, as the end of a sentence. */
 static struct str unknown_text(struct explanation *e)
 {
-    struct outbound_rule r = compile_outbound_rule(&e->view.catalog, &e->view.self);
+    struct outbound_rule r = compile_outbound_rule(&e->view->catalog, &e->view->self);
 
     e->refuses_unknown = r.refuses;
     if (r.refuses)
@@ -194,25 +196,24 @@ int explain_find_service(struct explanation *e, struct str name, struct err *err
                                    : name};
     struct str key, unknown;
 
-    if (explain_make_view(e, e->host, STR_NONE, &e->view, err))
+    if (explain_load_view(e, STR_NONE, err))
         return -1;
-    compile_names(&e->view.catalog, &e->view.self, compare_name, &w);
+    compile_names(&e->view->catalog, &e->view->self, compare_name, &w);
     key = arena_str(e->a, w.key);
     unknown = unknown_text(e);
     if (str_ends(name, STR(".mesh")))
         unknown = arena_printf(
             e->a, " (NAME.mesh means no service if several namespaces have one of that name)%.*s",
             STR_ARG(unknown));
-    host_view_done(&e->view);
     if (key.n == 0)
         return err_set(err, ERR_MISSING, "%.*s sees no service \"%.*s\"%.*s",
                        STR_ARG(e->host->name), STR_ARG(name), STR_ARG(unknown));
-    if (explain_make_view(e, e->host, key, &e->view, err))
+    if (explain_load_view(e, key, err))
         return -1;
     explain_find_rules(e);
-    for (size_t i = 0; i < e->view.catalog.service_count; i++) {
-        if (str_eq(e->view.catalog.services[i]->key, key))
-            e->to = e->view.catalog.services[i];
+    for (size_t i = 0; i < e->view->catalog.service_count; i++) {
+        if (str_eq(e->view->catalog.services[i]->key, key))
+            e->to = e->view->catalog.services[i];
     }
     return 0;
 }
@@ -495,7 +496,7 @@ static struct str network_behind(const struct explanation *e, const struct endpo
 /* Report endpoints whose addresses only the agent resolves. */
 static size_t explain_named_endpoints(struct explanation *e, const struct endpoint_rule *r)
 {
-    const struct catalog *c = &e->view.catalog;
+    const struct catalog *c = &e->view->catalog;
     const struct labels wanted = {r->subset, r->subset_count};
     size_t count = 0;
 
@@ -694,9 +695,8 @@ void explain_routes(struct explanation *e, const struct listener *l, struct stre
 
 void explain_outbound(struct explanation *e, const struct listener *l)
 {
-    struct judged j = {.client = {.kind = LISTENER_OUTBOUND,
-                                  .remote = e->view.self.address,
-                                  .original = e->address}};
+    struct judged j = {
+        .client = {.kind = LISTENER_OUTBOUND, .remote = e->source, .original = e->address}};
 
     j.info = (struct stream_info){.client = &j.client,
                                   .arena = e->a,
@@ -792,7 +792,7 @@ static struct str without_default_namespace(struct str name)
 /* Name the caller's identity as weft allow reads it. */
 static struct str name_caller(const struct explanation *e)
 {
-    const struct self *self = &e->view.self;
+    const struct self *self = &e->view->self;
 
     for (size_t i = 0; i < self->service_count; i++) {
         const struct local_service *s = &self->services[i];
@@ -841,12 +841,12 @@ void explain_write(struct explanation *e, struct str namespaces, struct json_wri
 /* If the caller's host has a gateway, add to the error why the name may not be served there. */
 static void mention_gateway(struct explanation *e, struct err *err)
 {
-    const struct snapshot *rules = e->view.rules;
+    const struct snapshot *rules = e->view->rules;
     struct str ports = STR_NONE, text = arena_str(e->a, str_from(err->text));
     bool has_gateway = false;
 
-    for (size_t i = 0; i < e->view.self.service_count; i++)
-        has_gateway |= e->view.self.services[i].is_gateway;
+    for (size_t i = 0; i < e->view->self.service_count; i++)
+        has_gateway |= e->view->self.services[i].is_gateway;
     for (size_t i = 0; i < rules->listener_count; i++) {
         const struct listener *l = rules->listeners[i];
 
@@ -861,7 +861,7 @@ static void mention_gateway(struct explanation *e, struct err *err)
 }
 
 /* Does the caller's host have a gateway that serves the name to clients outside the mesh? Then
- * explain such a request, and keep the view. */
+ * explain such a request. */
 static bool explain_site(struct explanation *e, struct str name, struct err *err)
 {
     static const uint16_t usual[] = {443, 80};
@@ -871,7 +871,7 @@ static bool explain_site(struct explanation *e, struct str name, struct err *err
     struct str taken;
 
     if ((e->query.port.n && !str_uint(e->query.port, 1, UINT16_MAX, &port)) ||
-        explain_make_view(e, e->host, STR_NONE, &e->view, &ignored))
+        explain_load_view(e, STR_NONE, &ignored))
         return false;
     for (size_t i = 0; !l && i < COUNT(usual); i++) {
         e->port = port ? (uint16_t)port : usual[i];
@@ -880,10 +880,9 @@ static bool explain_site(struct explanation *e, struct str name, struct err *err
     }
     if (!l) {
         mention_gateway(e, err);
-        host_view_done(&e->view);
         return false;
     }
-    e->address = e->view.self.address;
+    e->address = e->view->self.address;
     e->address.port = e->port;
     explain_add_step(e, STEP_CALLER,
                      arena_printf(e->a,
@@ -910,10 +909,8 @@ static int explain(struct explanation *e, struct err *err)
         return -1;
     if (explain_find_service(e, name, err))
         return err->code == ERR_MISSING && explain_site(e, name, err) ? 0 : -1;
-    if (explain_find_port(e, e->query.port, err) || explain_make_request(e, name, err)) {
-        host_view_done(&e->view);
+    if (explain_find_port(e, e->query.port, err) || explain_make_request(e, name, err))
         return -1;
-    }
     gateway = find_calling_gateway(e);
     explain_caller(e, gateway ? gateway->identity : e->rules->default_identity);
     l = explain_find_listener(e);
@@ -933,10 +930,15 @@ struct explanation *explain_new(struct server_state *s, const struct explain_que
         return NULL;
     *e = (struct explanation){
         .server = s, .all = publish_catalog(s->publish), .a = a, .query = *query, .end = &e->first};
-    return explain(e, err) ? NULL : e;
+    e->views = ARENA_NEW(a, struct compiled_views);
+    *e->views = (struct compiled_views){.server = s, .all = e->all};
+    if (explain(e, err) == 0)
+        return e;
+    explain_free(e);
+    return NULL;
 }
 
 void explain_free(struct explanation *e)
 {
-    host_view_done(&e->view);
+    compiled_views_done(e->views);
 }

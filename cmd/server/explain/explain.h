@@ -9,7 +9,7 @@
 #include "mesh/format/json_writer.h"
 #include "mesh/snapshot/snapshot.h"
 
-struct catalog;
+struct compiled_views;
 struct registry_host;
 
 struct explain_query {
@@ -62,6 +62,5 @@ struct prediction {
 /* A record does not say how its client has connected, but the rules that served it do. Make `after`
  * a refusal if such a client can no longer connect. */
 void explain_compare_handshakes(const struct prediction *before, struct prediction *after);
-int explain_predict(struct server_state *s, const struct catalog *all,
-                    const struct recorded_call *call, struct arena *a, struct prediction *out,
-                    struct err *err) MUST_USE;
+int explain_predict(struct compiled_views *views, const struct recorded_call *call, struct arena *a,
+                    struct prediction *out, struct err *err) MUST_USE;

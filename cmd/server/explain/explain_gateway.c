@@ -6,7 +6,7 @@
 
 const struct listener *explain_find_gateway(const struct explanation *e, uint16_t port)
 {
-    const struct snapshot *rules = e->view.rules;
+    const struct snapshot *rules = e->view->rules;
 
     for (size_t i = 0; i < rules->listener_count; i++) {
         const struct listener *l = rules->listeners[i];
@@ -112,7 +112,7 @@ void explain_gateway(struct explanation *e, const struct listener *l, const stru
     if (l->is_chain)
         j.client.sni = server_name_of(e);
     explain_handshake(e, l);
-    e->rules = e->view.rules;
+    e->rules = e->view->rules;
     e->forwarded_for = *from;
     e->is_client_unknown = from->family == 0;
     if (l->tls)
@@ -125,7 +125,7 @@ void explain_gateway(struct explanation *e, const struct listener *l, const stru
         explain_edge_headers(e, l, from);
     http_head_share(&j.stream.in_head, &e->stream.in_head, e->a);
     j.info.stream = e->is_connection ? NULL : &j.stream;
-    explain_filters(e, &e->view, find_owner(&e->view.self, l), l, &j);
+    explain_filters(e, e->view, find_owner(&e->view->self, l), l, &j);
     if (!e->is_refused)
         explain_routes(e, l, &j.info);
     authentication_done(&j.tokens);

@@ -335,7 +335,7 @@ static void judge_inbound(struct explanation *e, const struct host_view *v,
     struct judged j = {.client = {.kind = LISTENER_INBOUND,
                                   .is_mutual = is_mutual,
                                   .is_tls = is_mutual,
-                                  .remote = e->view.self.address,
+                                  .remote = e->source,
                                   .original = at->addr}};
     const struct local_service *s = NULL;
     struct err err;
@@ -374,16 +374,15 @@ static void judge_inbound(struct explanation *e, const struct host_view *v,
 void explain_call(struct explanation *e, const struct registry_host *h, const struct endpoint *at,
                   bool is_mutual)
 {
-    struct host_view v;
     struct err err;
+    const struct host_view *v = compiled_views_get(e->views, h, STR_NONE, &err);
 
-    if (explain_make_view(e, h, STR_NONE, &v, &err)) {
+    if (!v) {
         explain_refuse(e, STEP_POLICY,
                        arena_printf(e->a, "the rules of host %.*s cannot be built: %s",
                                     STR_ARG(h->name), err.text),
                        STR_NONE, 0);
         return;
     }
-    judge_inbound(e, &v, at, is_mutual);
-    host_view_done(&v);
+    judge_inbound(e, v, at, is_mutual);
 }

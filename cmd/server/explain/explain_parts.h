@@ -1,8 +1,8 @@
 /* What the files explain*.c share. */
 #pragma once
 
+#include "cmd/server/explain/compiled_views.h"
 #include "cmd/server/explain/explain.h"
-#include "cmd/server/publish/host_view.h"
 #include "proxy/auth/authenticate.h"
 #include "store/records/registry.h"
 
@@ -45,6 +45,7 @@ struct step {
 struct explanation {
     struct server_state *server;
     const struct catalog *all;
+    struct compiled_views *views; /* of `all` */
     struct arena *a;
     struct explain_query query;
     struct step *first, **end;
@@ -57,7 +58,8 @@ struct explanation {
     /* the caller */
     const struct registry_host *host;
     struct str service; /* the key of the calling service; empty if the caller is a host */
-    struct host_view view;
+    const struct host_view *view;
+    struct addr source;           /* the address that the called host sees */
     const struct snapshot *rules; /* of the view: the rules that apply to the caller */
     struct str identity;          /* that the called host sees */
     struct addr forwarded_for;    /* the client of a gateway; family 0: none */
@@ -84,8 +86,8 @@ struct judged {
     const struct authorization_rule *refusing_rule;
 };
 
-int explain_make_view(const struct explanation *e, const struct registry_host *h,
-                      struct str service, struct host_view *out, struct err *err);
+/* Set the view of the caller's host, which calls the service with this key or none. */
+int explain_load_view(struct explanation *e, struct str service, struct err *err);
 struct step *explain_add_step(struct explanation *e, enum step_kind kind, struct str result);
 struct step *explain_refuse(struct explanation *e, enum step_kind kind, struct str result,
                             struct str document, unsigned rule);

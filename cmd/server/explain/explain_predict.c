@@ -58,7 +58,7 @@ static bool predict_by_address(struct explanation *e, const struct recorded_call
     const struct listener *members;
     struct err err;
 
-    if (!h || explain_make_view(e, e->host, STR_NONE, &e->view, &err))
+    if (!h || explain_load_view(e, STR_NONE, &err))
         return false;
     explain_find_rules(e);
     members = snapshot_members(e->rules);
@@ -68,14 +68,13 @@ static bool predict_by_address(struct explanation *e, const struct recorded_call
         e->stream.in_head.path = STR("/");
     explain_add_step(e, STEP_ROUTE, STR("to the address that the client dials"));
     if (is_to_neighbour && call->from.family && !addr_is_loopback(&call->from))
-        e->view.self.address = call->from;
+        e->source = call->from;
     explain_call(e, h, &(struct endpoint){.addr = call->to}, is_mutual && members);
     if (is_to_neighbour && e->is_connection && !e->is_refused) {
         e->stream.in_head.method = STR("POST");
         e->stream.in_head.path = STR("/any/other/path");
         explain_call(e, h, &(struct endpoint){.addr = call->to}, is_mutual && members);
     }
-    host_view_done(&e->view);
     return true;
 }
 
@@ -108,7 +107,6 @@ static void predict_outbound(struct explanation *e, const struct recorded_call *
         if (l)
             explain_outbound(e, l);
     }
-    host_view_done(&e->view);
 }
 
 /* No policy judges a call that bypasses the agent. The guard refuses it if there is any. */
@@ -116,15 +114,14 @@ static int predict_direct(struct explanation *e, const struct recorded_call *cal
 {
     const struct listener *l;
 
-    if (explain_make_view(e, e->host, STR_NONE, &e->view, err))
+    if (explain_load_view(e, STR_NONE, err))
         return -1;
-    l = snapshot_inbound(e->view.rules, call->to.port);
+    l = snapshot_inbound(e->view->rules, call->to.port);
     if (!l)
-        l = snapshot_bound(e->view.rules, &call->to);
-    if (l && guarded_by_listener(&e->view.catalog, &e->view.self, l))
+        l = snapshot_bound(e->view->rules, &call->to);
+    if (l && guarded_by_listener(&e->view->catalog, &e->view->self, l))
         explain_refuse(e, STEP_POLICY, STR("refused by the guard, because it bypasses the agent"),
                        STR_NONE, 0);
-    host_view_done(&e->view);
     return 0;
 }
 
@@ -132,7 +129,7 @@ static int predict_gateway(struct explanation *e, const struct recorded_call *ca
 {
     const struct listener *l;
 
-    if (explain_make_view(e, e->host, STR_NONE, &e->view, err))
+    if (explain_load_view(e, STR_NONE, err))
         return -1;
     e->address = call->to;
     l = explain_find_gateway(e, call->to.port);
@@ -140,7 +137,6 @@ static int predict_gateway(struct explanation *e, const struct recorded_call *ca
         explain_gateway(e, l, &call->from);
     else
         explain_refuse(e, STEP_ROUTE, STR("no server of a Gateway takes it"), STR_NONE, 0);
-    host_view_done(&e->view);
     return 0;
 }
 
@@ -184,14 +180,18 @@ static bool is_host_address(const struct server_state *s, const struct addr *ip)
     return false;
 }
 
-int explain_predict(struct server_state *s, const struct catalog *all,
-                    const struct recorded_call *call, struct arena *a, struct prediction *out,
-                    struct err *err)
+int explain_predict(struct compiled_views *views, const struct recorded_call *call, struct arena *a,
+                    struct prediction *out, struct err *err)
 {
-    struct explanation e = {
-        .server = s, .all = all, .a = a, .host = call->host, .is_recorded = true};
+    struct explanation e = {.server = views->server,
+                            .all = views->all,
+                            .views = views,
+                            .a = a,
+                            .host = call->host,
+                            .is_recorded = true};
 
     e.end = &e.first;
+    compiled_views_trim(views);
     if (make_recorded(&e, call, err))
         return -1;
     if (call->side == LISTENER_OUTBOUND) {
@@ -200,7 +200,7 @@ int explain_predict(struct server_state *s, const struct catalog *all,
         if (predict_direct(&e, call, err))
             return -1;
     } else if (call->side == LISTENER_INBOUND) {
-        e.view.self.address = call->from;
+        e.source = call->from;
         explain_call(&e, call->host, &(struct endpoint){.addr = call->to}, false);
     } else if (predict_gateway(&e, call, err)) {
         return -1;
@@ -209,6 +209,6 @@ int explain_predict(struct server_state *s, const struct catalog *all,
     /* Agents send plaintext to such a port only for as long as its mutual TLS is disabled. */
     out->is_duplicate = call->side == LISTENER_INBOUND && !call->is_direct &&
                         (call->was_mtls_disabled || e.is_tls_disabled) &&
-                        is_host_address(s, &call->from);
+                        is_host_address(e.server, &call->from);
     return 0;
 }

@@ -1,5 +1,8 @@
 #include "cmd/server/explain/impact.h"
 
+#include <stdlib.h>
+
+#include "cmd/server/explain/compiled_views.h"
 #include "cmd/server/explain/explain.h"
 #include "cmd/server/publish/host_view.h"
 #include "cmd/server/publish/presence.h"
@@ -17,6 +20,7 @@ enum { BEFORE, AFTER, SIDES };
 struct forecast_side {
     struct catalog catalog;
     struct view_cache *views;
+    struct compiled_views compiled;
 };
 
 /* ---- the two catalogs ---- */
@@ -66,6 +70,7 @@ static void add_side(struct impact *m, struct server_state *s, const struct chan
     list_documents(s, x, m->side_count == AFTER ? r : NULL, &documents);
     catalog_init(&side->catalog);
     publish_forecast(s->publish, &documents, &side->catalog);
+    side->compiled = (struct compiled_views){.server = s, .all = &side->catalog};
     side->views = view_cache_new(&side->catalog, NULL);
     for (size_t i = 0; i < side->catalog.service_count; i++)
         map_put(&m->all_services, side->catalog.services[i]->key, m);
@@ -173,6 +178,28 @@ static void examine_host(struct impact *m, const struct server_state *s, bool is
 }
 
 /* ---- calls ---- */
+
+static int compare_rows(const void *x, const void *y)
+{
+    static const char *const members[] = {"host", "to", "caller", "path", "method"};
+    const struct node *const *a = x, *const *b = y;
+    int order = 0;
+
+    for (size_t i = 0; i < COUNT(members) && order == 0; i++)
+        order = str_cmp(node_text(*a, members[i]), node_text(*b, members[i]));
+    return order;
+}
+
+/* Sort the calls so that those which need the same views follow each other. */
+static void list_calls(struct impact *m, const struct node *items, struct arena *a)
+{
+    if (!items || items->count == 0)
+        return;
+    m->rows = ARENA_ARRAY(a, items->count, const struct node *);
+    for (const struct node *n = items->first; n; n = n->next)
+        m->rows[m->row_count++] = n;
+    qsort(m->rows, m->row_count, sizeof(const struct node *), compare_rows);
+}
 
 static bool has_address(const struct service *s, const struct addr *at)
 {
@@ -299,18 +326,18 @@ static bool is_outdated(const struct change *x, const struct recorded_call *call
 static void examine_call(struct impact *m, struct server_state *s, const struct change *x,
                          bool is_late)
 {
-    const struct node *row = m->next_call;
+    const struct node *row = m->rows[m->next_row++];
     struct recorded_call call;
     struct prediction p[SIDES];
     struct arena scratch;
     struct err ignored;
 
-    m->next_call = row->next;
+    m->late += is_late;
     arena_init(&scratch);
     if (is_late || !read_call(m, s, row, &call) ||
-        explain_predict(s, &m->sides[BEFORE].catalog, &call, &scratch, &p[BEFORE], &ignored) ||
+        explain_predict(&m->sides[BEFORE].compiled, &call, &scratch, &p[BEFORE], &ignored) ||
         p[BEFORE].is_refused ||
-        explain_predict(s, &m->sides[AFTER].catalog, &call, &scratch, &p[AFTER], &ignored)) {
+        explain_predict(&m->sides[AFTER].compiled, &call, &scratch, &p[AFTER], &ignored)) {
         m->skipped++;
     } else if (!p[BEFORE].is_duplicate && !is_outdated(x, &call)) {
         m->examined++;
@@ -366,13 +393,13 @@ static void begin(struct impact *m, struct server_state *s, const struct change 
         return;
     }
     list_hosts(m, s, x->arena);
-    m->next_call = items ? items->first : NULL;
+    list_calls(m, items, x->arena);
     m->sides = ARENA_ARRAY(x->arena, SIDES, struct forecast_side);
 }
 
 static bool is_done(const struct impact *m)
 {
-    return m->next_host == m->host_count && !has_host_to_open(m) && !m->next_call;
+    return m->next_host == m->host_count && !has_host_to_open(m) && m->next_row == m->row_count;
 }
 
 bool impact_step(struct impact *m, struct server_state *s, const struct change *x,
@@ -411,6 +438,7 @@ void impact_done(struct impact *m)
     while (m->side_count > 0) {
         struct forecast_side *side = &m->sides[--m->side_count];
 
+        compiled_views_done(&side->compiled);
         view_cache_free(side->views);
         catalog_done(&side->catalog);
     }
@@ -429,6 +457,7 @@ void impact_write(const struct impact *m, struct json_writer *w)
     json_object(w, "calls");
     json_uint(w, "examined", m->examined);
     json_uint(w, "skipped", m->skipped);
+    json_uint(w, "timedOut", m->late);
     json_bool(w, "incomplete", !str_eq(node_text(m->calls, "missed"), STR("0")));
     json_node(w, "silent", node_get(m->calls, STR("silent")));
     json_node(w, "affected", m->affected);

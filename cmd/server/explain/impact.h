@@ -39,13 +39,15 @@ struct impact {
     struct map all_services;
     struct str *host_ids;
     size_t host_count, next_host;
-    const struct node *next_call;
+    const struct node **rows; /* of `calls` */
+    size_t row_count, next_row;
     struct node *hosts, *affected;
     struct openings openings;
     bool finds_openings;
     size_t opened_hosts; /* of `hosts`, those that have been examined for openings */
     const struct node *last_opened;
     size_t examined, skipped;
+    size_t late; /* of those skipped, the calls for which no time was left */
     int64_t end_ms;
 };
 

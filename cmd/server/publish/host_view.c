@@ -46,6 +46,25 @@ void host_view_self(const struct server_state *s, const struct registry_host *h,
         a, network.n ? network : declared_network_at(publish_catalog(s->publish), &out->address));
 }
 
+/* Copy the texts that a service borrows from the registry, which can change while a view lives. */
+static void copy_texts(struct local_service *s, struct arena *a)
+{
+    struct str *const texts[] = {&s->ns,        &s->name,   &s->account,  &s->instance,
+                                 &s->withdrawn, &s->consul, &s->protocol, &s->locality};
+    struct labels *const sets[] = {&s->labels, &s->ungranted, &s->namespace_only};
+
+    for (size_t i = 0; i < COUNT(texts); i++)
+        *texts[i] = arena_str(a, *texts[i]);
+    for (size_t i = 0; i < COUNT(sets); i++) {
+        const struct label *from = sets[i]->items;
+        struct label *to = ARENA_ARRAY(a, sets[i]->count + 1, struct label);
+
+        for (size_t k = 0; k < sets[i]->count; k++)
+            to[k] = (struct label){arena_str(a, from[k].key), arena_str(a, from[k].value)};
+        sets[i]->items = to;
+    }
+}
+
 /* The service as its agent has it. Agents do not report the address of the application, so the
  * host's address stands in. */
 static struct local_service complete(struct host_view *v, const struct server_state *s,
@@ -54,6 +73,7 @@ static struct local_service complete(struct host_view *v, const struct server_st
     struct local_service out = host_view_service(s, &r->service, &v->arena);
 
     out.locality = r->locality;
+    copy_texts(&out, &v->arena);
     out.calls.is_set = model_has_callers(&out);
     if (out.app.family == 0)
         out.app = v->self.address;

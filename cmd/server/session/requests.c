@@ -47,7 +47,7 @@ struct question {
     bool is_for_server;       /* another server has asked, and will add the rest */
     size_t limit;
     uint64_t missed;
-    bool is_summary, has_after, wants_edges;
+    bool is_summary, has_after, wants_edges, wants_kinds;
 };
 
 static void reaped(struct reap *reap)
@@ -122,7 +122,8 @@ static void put_absent(struct question *q)
     const struct registry_host *h;
     struct map heard;
 
-    if (q->is_for_server || (!q->named && !q->wants_edges && q->silent_servers->count == 0))
+    if (q->is_for_server ||
+        (!q->named && !q->wants_edges && !q->wants_kinds && q->silent_servers->count == 0))
         return;
     map_init(&heard);
     for (const struct node *n = q->after->first; n; n = n->next)
@@ -147,8 +148,9 @@ static void reply(struct question *q)
     node_drop_twins(q->after); /* of a host that was moving between servers */
     node_set(root, q->is_summary ? STR("services") : STR("items"), q->rows);
     node_set(root, STR("next"), q->after);
-    node_set(root, STR("missed"),
-             node_number(&q->arena, (int64_t)(q->missed + (q->has_after ? more : 0))));
+    node_set(
+        root, STR("missed"),
+        node_number(&q->arena, (int64_t)(q->missed + (q->has_after || q->wants_kinds ? more : 0))));
     node_set(root, STR("silent"), q->silent);
     if (q->silent_servers->count > 0)
         node_set(root, STR("silentServers"), q->silent_servers);
@@ -471,6 +473,7 @@ static struct question *ask_agents(struct questions *all, const struct node *bod
     q->is_summary = query->is_summary;
     q->has_after = query->has_after;
     q->wants_edges = node_is_true(body, "edges");
+    q->wants_kinds = node_is_true(body, "kinds");
     q->number = ++all->number;
     arena_init(&q->arena);
     map_init(&q->waiting);

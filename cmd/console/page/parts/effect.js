@@ -34,13 +34,14 @@ export function effectSummary({ calls, ports, refused, hosts = [] }) {
     .map(([word, n]) => `${plural(n, "kind")} of recent ${n === 1 ? "call" : "calls"} would be ${word}`);
   const lockedOut = (refused?.callers ?? []).map((c) => `${c.host ?? c.address} → ${c.service}:${c.port}`);
   const opened = (ports?.affected ?? []).filter((p) => p.effect === "opened").map((p) => `${p.service}:${p.port} (${p.reason})`);
+  const isPartial = silent.length > 0 || calls?.incomplete || Boolean(calls?.skipped) || Boolean(ports?.skipped);
   return [
     opened.length > 0 && notice("warn", "More callers would be admitted:", someOf(opened)),
     calls && (refusals + reroutes > 0
       ? notice(refusals ? "bad" : "warn", `${outcomes.join(", and ")}.`, reach)
-      : notice("good", `No recent call is refused or rerouted (${plural(calls.examined, "kind")} examined).`, reach)),
+      : notice(isPartial ? "info" : "good", `No recent call is refused or rerouted (${plural(calls.examined, "kind")} examined).`, reach)),
     lockedOut.length > 0 && notice("bad", "Plaintext callers would be refused:", someOf(lockedOut)),
-    (silent.length > 0 || calls?.incomplete || Boolean(calls?.skipped) || Boolean(ports?.skipped)) &&
+    isPartial &&
       notice("info", "This preview is not complete.",
         silent.length > 0 && `No report from ${someOf(silent)}. `,
         Boolean(calls?.skipped) && `${plural(calls?.skipped ?? 0, "kind")} of call could not be judged. `,
