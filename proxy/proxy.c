@@ -51,6 +51,12 @@ static void report_waiting(struct worker *w)
     exchanges_report(w);
     tunnels_report_waiting(w);
     recorder_end_scan(&w->recorder);
+    for (struct list_node *at = w->conns.next; at != &w->conns; at = at->next) {
+        struct conn *c = CONTAINER(at, struct conn, link);
+
+        if (c->state == CONN_HTTP)
+            exchanges_record_open(&c->client);
+    }
 }
 
 static void sweep_metrics(struct worker *w)

@@ -160,11 +160,10 @@ int allow_find_caller(struct allow *x)
     const bool is_host = str_starts(name, STR(AS_HOST));
     const struct node *service = NULL, *host;
     struct cidr block;
-    size_t at;
     int code;
 
-    if (str_eq(name, STR(EVERYBODY)) || str_find(name, STR("/ns/"), &at) ||
-        cidr_parse(name, &block)) {
+    if (str_eq(name, STR(EVERYBODY)) || str_starts(name, STR(SCHEME)) ||
+        str_contains(name, "/ns/") || cidr_parse(name, &block)) {
         add_principal(x, name);
         return -1;
     }

@@ -90,6 +90,7 @@ struct exchange {
     uint64_t up_reported, down_reported;           /* how many of them are in the metrics */
     struct timer report;                           /* of the messages of a long call */
     int64_t relayed_ms; /* when a part of the response last went to the client */
+    int64_t kind_due_ms; /* when it is next recorded for dry runs */
     struct progress progress;
     struct arena arena;
     _Alignas(max_align_t) char first[LIMIT_HEAD_ARENA];
@@ -104,4 +105,6 @@ void exchange_recheck(struct exchange *x);
 void exchange_abort(struct exchange *x, enum outcome why);
 /* Note those that wait for an answer for long, for people who ask why (recorder.h). */
 void exchanges_report(struct worker *w);
+/* Show WebSockets and streams to dry runs while they are open. */
+void exchanges_record_open(struct client *c);
 void exchanges_check_silence(struct worker *w);

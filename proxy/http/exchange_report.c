@@ -165,3 +165,18 @@ void exchanges_report(struct worker *w)
         (void)recorder_add_open(&w->recorder, &s); /* it is counted even without a record */
     }
 }
+
+void exchanges_record_open(struct client *c)
+{
+    for (struct list_node *at = c->exchanges.next; at != &c->exchanges; at = at->next) {
+        struct exchange *x = CONTAINER(at, struct exchange, link);
+        struct stream_info s;
+
+        if (!x->responded || x->info.ended_ms || exchange_now(x) < x->kind_due_ms)
+            continue;
+        x->kind_due_ms = exchange_now(x) + CALL_KINDS_PERIOD_MS;
+        s = x->info;
+        s.ended_ms = exchange_now(x); /* so far */
+        recorder_add_kind(&x->worker->recorder, &s);
+    }
+}

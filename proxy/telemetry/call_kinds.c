@@ -36,6 +36,8 @@ uint64_t call_kinds_hash(const struct record *r, struct str authority, const str
 
     if (r->is_inbound) /* a caller that stays with plaintext after DISABLE makes a new kind */
         hash = hash_ip(&r->caller, hash + r->was_mtls_disabled + 2ull * r->is_direct);
+    if (r->is_inbound && r->is_mutual)
+        hash = xxh64(record_text(r, RECORD_CALLER), hash);
     for (unsigned i = 0; i <= SEGMENTS_MAX && str_next(&rest, '/', &segment); i++)
         hash = call_kinds_is_identifier(segment) ? hash + 1 : xxh64(segment, hash);
     return hash;
@@ -46,7 +48,8 @@ enum call_novelty call_kinds_note(struct call_kinds *k, const struct record *r,
 {
     const struct addr *to = &s->client->original;
     uint64_t hash =
-        call_kinds_hash(r, s->stream ? s->stream->in_head.authority : s->client->sni, to);
+        call_kinds_hash(r, s->stream ? s->stream->in_head.authority : s->client->sni, to) +
+        (r->is_inbound && r->is_mutual ? xxh64(s->client->peer_uri, 0) : 0);
     int64_t period = record_end_ms(r) / CALL_KINDS_PERIOD_MS;
     uint32_t mark = (uint32_t)(hash ^ hash >> 32) | 1u << 31;
     size_t at = mark % COUNT(k->slots);

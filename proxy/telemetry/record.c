@@ -219,6 +219,9 @@ size_t record_fill_kind(struct record *r, size_t room, const struct stream_info 
     r->is_gateway = s->client->kind == LISTENER_GATEWAY;
     texts[RECORD_METHOD] = head ? head->method : STR_NONE;
     texts[RECORD_CALLER] = find(&w, ATTRIBUTE_SOURCE_WORKLOAD);
+    if (r->is_inbound && r->is_mutual) /* a part of an identity would be judged wrongly */
+        texts[RECORD_CALLER] =
+            s->client->peer_uri.n <= text_max[RECORD_CALLER] ? s->client->peer_uri : STR_NONE;
     texts[RECORD_SERVICE] = head ? head->authority : s->client->sni;
     texts[RECORD_ROUTE] = find_bound_service(s, service);
     texts[RECORD_PATH] = head ? http_path_only(head->path) : STR_NONE;
@@ -332,6 +335,7 @@ void record_print_kind(const struct record *r, bool with_path, struct json_write
     json_cstr(w, "from", r->caller.family ? addr_format_ip(&r->caller, at) : "");
     json_cstr(w, "to", r->endpoint.family ? addr_format(&r->endpoint, at) : "");
     json_flag(w, "mtlsDisabled", r->was_mtls_disabled);
+    json_flag(w, "mutual", r->is_inbound && r->is_mutual); /* "caller" is then its identity */
     json_flag(w, "direct", r->is_direct);
     print_text(w, "authority", record_text(r, RECORD_SERVICE));
     if (record_text(r, RECORD_ROUTE).n)

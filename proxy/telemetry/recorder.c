@@ -8,6 +8,7 @@
 #include <stddef.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/schema/identity.h"
 #include "proxy/telemetry/call_table.h"
 #include "proxy/telemetry/path_counts.h"
 
@@ -78,13 +79,24 @@ static void ring_put(struct record_ring *r, const uint64_t *record, size_t bytes
     atomic_store_explicit(&r->count, n + 1, memory_order_release);
 }
 
-/* The scratch record is that of the call. One by mutual TLS is recorded by its caller. */
+/* Has an agent of this mesh made the call, and so recorded it? Other clients send no labels. */
+static bool is_from_agent(const struct stream_info *s)
+{
+    const struct connection_info *c = s->client;
+
+    if (!c->is_mutual || !c->peer)
+        return false;
+    return c->is_from_host ||
+           (c->labels && (!s->rules || str_eq(c->peer->trust_domain, s->rules->trust_domain)));
+}
+
+/* The scratch record is that of the call. */
 static void add_kind(struct recorder *r, const struct stream_info *s)
 {
     struct record *one = &r->scratch.record;
     enum call_novelty novelty;
 
-    if ((one->is_inbound && one->is_mutual) || !record_was_served(one))
+    if ((one->is_inbound && is_from_agent(s)) || !record_was_served(one))
         return;
     novelty = call_kinds_note(&r->seen, one, s);
     if (novelty == CALL_NEW)

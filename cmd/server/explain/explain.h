@@ -29,7 +29,8 @@ void explain_free(struct explanation *e);
 
 struct recorded_call {
     const struct registry_host *host; /* that has recorded it */
-    enum listener_kind side;          /* inbound: a plaintext call */
+    enum listener_kind side;          /* inbound: no agent of the mesh has made it */
+    struct str identity;              /* inbound: of a caller with a certificate, or empty */
     struct str caller;                /* outbound: the name of the calling service, or empty */
     struct str service;               /* outbound: the name of the service at `to`, or empty */
     bool is_bound;          /* through a listener of services.d; `to` has the service's port */

@@ -201,13 +201,14 @@ int explain_predict(struct compiled_views *views, const struct recorded_call *ca
             return -1;
     } else if (call->side == LISTENER_INBOUND) {
         e.source = call->from;
-        explain_call(&e, call->host, &(struct endpoint){.addr = call->to}, false);
+        e.identity = call->identity;
+        explain_call(&e, call->host, &(struct endpoint){.addr = call->to}, call->identity.n > 0);
     } else if (predict_gateway(&e, call, err)) {
         return -1;
     }
     summarize(&e, out);
     /* Agents send plaintext to such a port only for as long as its mutual TLS is disabled. */
-    out->is_duplicate = call->side == LISTENER_INBOUND && !call->is_direct &&
+    out->is_duplicate = call->side == LISTENER_INBOUND && !call->is_direct && !call->identity.n &&
                         (call->was_mtls_disabled || e.is_tls_disabled) &&
                         is_host_address(e.server, &call->from);
     return 0;

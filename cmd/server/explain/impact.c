@@ -246,6 +246,10 @@ static bool read_call(const struct impact *m, const struct server_state *s, cons
         return false;
     out->was_mtls_disabled = node_is_true(row, "mtlsDisabled");
     out->is_direct = node_is_true(row, "direct");
+    if (node_is_true(row, "mutual")) {
+        out->identity = out->caller;
+        return out->identity.n > 0;
+    }
     if (out->side != LISTENER_OUTBOUND)
         return true;
     out->is_bound = str_cut(&port, ':', &out->service) && str_uint(port, 1, UINT16_MAX, &number);
@@ -266,7 +270,8 @@ static struct str caller_of_call(const struct recorded_call *call, const struct 
                                  struct arena *a)
 {
     if (call->side != LISTENER_OUTBOUND)
-        return arena_printf(a, "%.*s at %.*s", STR_ARG(node_text(row, "from")),
+        return arena_printf(a, "%.*s at %.*s",
+                            STR_ARG(call->identity.n ? call->identity : node_text(row, "from")),
                             STR_ARG(call->host->name));
     return call->caller.n && !str_eq(call->caller, call->host->name)
                ? arena_printf(a, "%.*s on %.*s", STR_ARG(call->caller), STR_ARG(call->host->name))
@@ -317,7 +322,7 @@ static bool is_outdated(const struct change *x, const struct recorded_call *call
     struct addr at = call->from;
 
     at.port = call->to.port;
-    return call->side == LISTENER_INBOUND && !call->is_direct &&
+    return call->side == LISTENER_INBOUND && !call->is_direct && !call->identity.n &&
            plain_callers_is_mutual(x->to->plain_callers, &x->plaintext, call->host->id, &at);
 }
 
