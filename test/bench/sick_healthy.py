@@ -3,10 +3,8 @@
 
 The three contenders run at the same time, and get the same calls at the same moments. A run takes seven minutes.
 
-The default is worse if one of its figures exceeds the mean of the controls by more than their noise. The noise is the
-difference between the controls, or twice the standard error of that difference if that is more. The standard error is
-estimated from their differences in slices of five seconds. The exit code is 1 if the default is worse in any situation
-or misses a goal.
+Their order is random. joint_verdict.py judges all figures together. The exit code is 1 if it finds the default worse,
+or if the default misses a goal.
 
 "Avoided" counts how often a caller began to avoid an instance, which agents log at most once a minute for each. If it
 is 0, the default has chosen by the same rule as the controls.
@@ -14,8 +12,8 @@ is 0, the default has chosen by the same rule as the controls.
 
 import argparse
 import itertools
-import math
 import pathlib
+import random
 import signal
 import statistics
 import subprocess
@@ -27,6 +25,7 @@ from typing import Any
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "harness"))
+from joint_verdict import Measured, judge  # noqa: E402
 from mesh import Mesh, Process, wait_until  # noqa: E402
 from sick import CALLERS, SLOW_S, Call, Peer, Phases, balancer_rule  # noqa: E402
 
@@ -130,12 +129,8 @@ class Figure:
             parts[min(int(call.began // SLICE_S), len(parts) - 1)] += self.value(call) / len(cell.calls)
         return parts
 
-    def judge(self, cells: list[Cell]) -> tuple[str, bool]:
-        """Returns the text of the figure, and whether the default is no worse."""
-        default, one, other = (self.slices(cell) for cell in cells)
-        noise = max(abs(sum(one) - sum(other)), 2 * math.dist(one, other), self.resolution(cells[0]))
-        text = f"{sum(default):.1f} ({sum(one):.1f}, {sum(other):.1f} ± {noise:.1f})"
-        return text, sum(default) <= (sum(one) + sum(other)) / 2 + noise
+    def measure(self, cells: list[Cell]) -> Measured:
+        return Measured([self.slices(cell) for cell in cells], self.resolution(cells[0]))
 
 
 def two_calls(cell: Cell) -> float:
@@ -166,19 +161,14 @@ def added_goal(default: Cell, control: Cell) -> tuple[str, bool]:
 GOALS = {"restart": restart_goal, "added": added_goal}
 
 
-def print_row(cells: list[Cell]) -> bool:
-    """Returns whether the default has passed."""
+def print_row(cells: list[Cell], figures: list[Measured]) -> bool:
+    """Returns whether the default has met the goal of the situation."""
     s = cells[0].situation
-    figures = [figure.judge(cells) for figure in FIGURES]
-    is_good = all(passed for _, passed in figures)
-    verdict = "not worse" if is_good else "WORSE"
-    if s.goal:
-        text, is_met = GOALS[s.goal](cells[0], cells[1])
-        verdict += f"; {text}" if is_met else f"; GOAL MISSED: {text}"
-        is_good = is_good and is_met
-    row = [s.name, *(text for text, _ in figures), str(cells[0].avoided_count), verdict]
+    goal, is_met = GOALS[s.goal](cells[0], cells[1]) if s.goal else ("", True)
+    texts = ["{:.1f} ({:.1f}, {:.1f} ± {:.1f})".format(*map(sum, f.slices), f.noise()) for f in figures]
+    row = [s.name, *texts, str(cells[0].avoided_count), goal if is_met else f"MISSED: {goal}"]
     print("| " + " | ".join(row) + " |", flush=True)
-    return is_good
+    return is_met
 
 
 def destination_rule(cell: Cell) -> str:
@@ -310,15 +300,19 @@ def main() -> int:
     if not rounds:
         parser.error("no situation has such a name")
     print(f"The default (the two controls ± their noise). A slow call takes more than {1000 * SLOW_S:.0f} ms.\n")
-    head = ["Situation", *(f.name for f in FIGURES), "Avoided", "Verdict"]
+    head = ["Situation", *(f.name for f in FIGURES), "Avoided", "Goal"]
     print("| " + " | ".join(head) + " |\n" + "|---" * len(head) + "|")
-    verdicts = []
+    goals, measured = [], []
     with Mesh() as mesh:
         lab = Lab(mesh, [cell for rows in rounds for cells in rows for cell in cells])
         for rows in rounds:
-            lab.run([cell for cells in rows for cell in cells])
-            verdicts += [print_row(cells) for cells in rows]
-    return 0 if all(verdicts) else 1
+            lab.run([cell for cells in rows for cell in random.sample(cells, len(cells))])
+            for cells in rows:
+                measured.append([figure.measure(cells) for figure in FIGURES])
+                goals.append(print_row(cells, measured[-1]))
+    verdict, is_good = judge(measured)
+    print(f"\n{verdict}")
+    return 0 if is_good and all(goals) else 1
 
 
 if __name__ == "__main__":
