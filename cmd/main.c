@@ -210,5 +210,6 @@ int main(int argc, char **argv)
         help_command(best);
         return EXIT_DONE;
     }
+    args.command_at = command_at;
     return run(best, &args);
 }

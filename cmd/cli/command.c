@@ -1,5 +1,6 @@
 #include "cmd/cli/command.h"
 
+#include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -221,8 +222,19 @@ void args_warn(const struct args *a, const char *names, const char *where)
     (void)print_ineffective(a, names, where, true);
 }
 
+/* Code that commands share may ask for a flag that only some of them have. */
+static bool is_flag_name(const struct args *a, const char *name)
+{
+    const struct command *c = a->command;
+
+    for (size_t i = 0; c && !find_flag(c, str_from(name), 0); i++)
+        c = a->command_at(i);
+    return c != NULL;
+}
+
 const char *args_nth(const struct args *a, const char *name, size_t n)
 {
+    assert(!a->command_at || is_flag_name(a, name));
     for (size_t i = 0; i < a->given_count; i++) {
         if (strcmp(a->given[i].flag->name, name) == 0 && n-- == 0)
             return a->given[i].value;

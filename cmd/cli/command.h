@@ -55,6 +55,8 @@ struct args {
     size_t given_count;
     const char *rest[ARGS_MAX]; /* what is not a flag */
     size_t rest_count;
+    /* Lists all commands. If it is set, asking for a flag that none of them has fails an assertion. */
+    const struct command *(*command_at)(size_t i);
 };
 
 struct command {

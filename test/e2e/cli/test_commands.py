@@ -50,9 +50,7 @@ def test_version_is_a_flag_too():
 
 
 def test_every_response_flag_is_explained_without_a_server():
-    flags = re.findall(
-        r"RF_([A-Z]+) = 1", (ROOT / "proxy/telemetry/outcome.h").read_text()
-    )
+    flags = re.findall(r"RF_([A-Z]+) = 1", (ROOT / "proxy/telemetry/outcome.h").read_text())
     items = json.loads(weft("explain", ",".join(flags), "-o", "json", env={"WEFT_SOCKET": "absent"}).stdout)["items"]
     assert [item["flag"] for item in items] == flags and len(flags) > 20
     text = weft("explain", "uf,NoHealthyUpstream").stdout
@@ -108,7 +106,7 @@ def test_every_flag_and_argument_changes_what_a_command_does_or_is_refused(table
             other = observe(*words, *added)
             if other == plain or (other[0] == 2 and other[3]):  # a refusal comes before any request
                 ignored.append(" ".join(words + added))
-    assert not ignored, "\n".join(ignored)
+    assert not ignored, "these change no request or output; if they do elsewhere, see NOT_SEEN:\n" + "\n".join(ignored)
 
 
 def test_a_flag_that_the_recorder_cannot_show_has_a_test_elsewhere(table):
