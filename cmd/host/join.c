@@ -37,6 +37,7 @@
 #include "mesh/os/file.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/owner.h"
+#include "mesh/os/spawn.h"
 #include "pki/cert.h"
 #include "pki/creds.h"
 #include "pki/key.h"
@@ -51,6 +52,7 @@
 #define POLL_S         3 /* between two looks for an approval; less at first */
 #define SERVER_WAIT_MS 30000      /* for a server that is away, without --wait */
 #define PIN_FILE       "join.pin" /* the pin of the token with which the host joined */
+#define DRAIN_UNIT_MS 30000
 #define UNIT           "weft-agent"
 
 struct join {
@@ -797,6 +799,21 @@ static void warn_of_address(const struct join *j)
                j->address, j->address);
 }
 
+/* The agent's unit has only queued this start. */
+static void await_drain_unit(void)
+{
+    static const char *const argv[] = {"systemctl", "start", "--job-mode=ignore-dependencies",
+                                       "weft-drain.service", NULL};
+    struct spawn s = spawn_command(argv);
+    struct err ignored;
+    int status;
+
+    s.in = s.errors = SPAWN_NULL;
+    if (spawn_run(&s, DRAIN_UNIT_MS, NULL, NULL, &status, &ignored) || status != 0)
+        fprintf(stderr, "weft: warning: a shutdown will not drain this host: systemctl status "
+                        "weft-drain\n");
+}
+
 static int start_agent(const struct args *a, const struct join *j, bool has_new_services,
                        struct err *err)
 {
@@ -815,6 +832,7 @@ static int start_agent(const struct args *a, const struct join *j, bool has_new_
     if (readable_check(DEFAULT_CONFIG, j->state_dir, err) ||
         unit_start(UNIT, needs_restart ? "restart" : verb, err))
         return -1;
+    await_drain_unit();
     if (agent_await_settled_at(SOCKET_PATH, err))
         fprintf(stderr, "weft: warning: %s\n", err->text);
     printf("  joined.    " UNIT " is running, and starts at boot\n");

@@ -217,6 +217,7 @@ def slow(site):
         "weft", "join", control.must("weft", "token", "create", "--service", "slow,only").strip(),
         "--service", "slow:8070:http", "--service", "only:8071:http", "--start",
     )  # fmt: skip
+    assert "weft-drain" in host.unit("lan").show("Before") and host.unit("weft-drain").show("ActiveState") == "active"
     control.must("weft", "host", "grant", "web", "slow")
     web.must("weft service add slow port=8070 protocol=http")
     yield host
@@ -228,10 +229,7 @@ def test_no_call_fails_when_a_host_shuts_down(site, slow):
     """The application is not enabled, and dies of SIGTERM. Another unit calls the only instance of a service of this
     host as it stops. The calls are not repeated, because they are POSTs that have arrived."""
     control, drain = site.control, slow.unit("weft-drain")
-    # A join waits for neither of these.
-    wait_until("the unit of the drain is active", lambda: drain.show("ActiveState") == "active")
-    wait_until("the drop-in is loaded", lambda: "weft-drain" in slow.unit("lan").show("Before"))
-    site.wait_service(slow, "http://only:8071/")
+    assert slow.http("http://only:8071/").status == 200
     last = "sh -c 'curl -fsm 9 http://only:8071/ && curl -fsm 9 http://shop:8080/ && touch /var/called'"
     slow.must("systemd-run", "-p", "After=only.service network-online.target", "-p", f"ExecStop={last}", "sleep", "999")
     slow.must("systemctl start network-online.target")
