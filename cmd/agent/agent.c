@@ -104,8 +104,6 @@ static void on_event(struct agent *a, enum agent_event event)
         agent_apply_containers(a);
         break;
     case AGENT_FIREWALL_CHANGED:
-        agent_mark_stale(a, FACT_FIREWALL);
-        break;
     case AGENT_CALLERS_KNOW:
         break;
     case AGENT_OFFER_CHANGED:
@@ -274,7 +272,13 @@ static void run(struct task *t, unsigned notes)
     struct agent *a = CONTAINER(t, struct agent, task);
 
     if (notes & NOTE_SAVE) {
+        const bool had_failed = a->has_save_failed;
+
         save_state(a);
+        if (a->has_save_failed != had_failed) /* before the acknowledgement, for --wait */
+            link_send_problems(a->parts.link);
+        a->is_save_awaited = false;
+        agent_acknowledge(a);
         malloc_trim(0); /* commits, and the text of the state, pass through many times the memory that they leave behind */
     }
     if (notes & NOTE_SIGNAL)
@@ -426,6 +430,8 @@ static int load_stored(struct agent *a, struct err *err)
 
 static int open_capture(struct agent *a, struct err *err)
 {
+    const struct firewall_facts *firewall;
+
     if (!a->state.settings.capture)
         return 0;
     a->state.capture = capture_inherit(a->state.settings.capture, handover_owner(a->handover), err);
@@ -441,10 +447,11 @@ static int open_capture(struct agent *a, struct err *err)
     a->parts.retained_ports = retained_ports_new(&a->state);
     a->parts.outbound = outbound_new(&a->state);
     a->containers = containers_new(&a->state);
+    firewall = agent_loop_watch_kernel(a);
     a->parts.container_guard =
-        container_guard_new(&a->state, a->containers, a->parts.container_services);
-    a->parts.firewall_gate = firewall_gate_new(&a->state);
-    a->parts.self_test = self_test_new(&a->state, a->containers);
+        container_guard_new(&a->state, a->containers, a->parts.container_services, firewall);
+    a->parts.firewall_gate = firewall_gate_new(&a->state, firewall);
+    a->parts.self_test = self_test_new(&a->state, a->containers, firewall);
     a->direct = direct_new(proxy_plaintext(a->state.proxy));
     a->reversed_flows = reversed_flows_new(a->state.loop);
     return 0;
@@ -465,6 +472,7 @@ static void write_problems(struct agent *a, struct json_writer *w)
 {
     problems_write(&a->parts, w);
     ports_write_taken(a->parts.ports, w);
+    json_flag(w, "unsaved", a->has_save_failed);
 }
 
 static int open_link(struct agent *a, struct err *err)

@@ -125,7 +125,7 @@ static void adopt(struct agent *a, struct snapshot *s)
     firewall_level_follow(&a->state);
     xds_follow(a->parts.xds);
     follow_credentials(a);
-    timer_in(&a->save_timer, SAVE_MS);
+    timer_in(&a->save_timer, a->is_save_awaited ? 0 : SAVE_MS);
 }
 
 /* Pass the listings of `held` to the parts that answer Consul's clients. */
@@ -280,6 +280,7 @@ int agent_commit_catalog(struct agent *a, struct catalog *c, struct findings *f)
 int agent_compile_commit(struct agent *a, struct resources *r, struct str epoch, uint64_t revision,
                          struct findings *f)
 {
+    const bool is_new_revision = revision != a->state.revision;
     int64_t save_ms = a->save_timer.at_ms;
     struct catalog c;
 
@@ -287,10 +288,12 @@ int agent_compile_commit(struct agent *a, struct resources *r, struct str epoch,
         catalog_done(&c);
         return -1;
     }
-    if (cache_can_wait(&a->state.held, r))
+    if (cache_can_wait(&a->state.held, r)) {
         timer_set(&a->save_timer, save_ms ? save_ms : loop_now_ms(a->state.loop) + SAVE_AGAIN_MS);
-    else if (a->parts.link && handover_begin_sync(a->handover))
+    } else if (a->parts.link && (handover_begin_sync(a->handover) || is_new_revision)) {
+        a->is_save_awaited = true;
         timer_in(&a->save_timer, 0);
+    }
     resources_done(&a->state.held);
     a->state.held = *r;
     follow_listings(a);
@@ -299,7 +302,7 @@ int agent_compile_commit(struct agent *a, struct resources *r, struct str epoch,
 
 bool agent_is_in_force(const struct agent *a)
 {
-    return !handover_is_syncing(a->handover) &&
+    return !a->is_save_awaited && !handover_is_syncing(a->handover) &&
            !(a->state.capture && capture_state(a->state.capture) == CAPTURE_UNDER_WAY);
 }
 

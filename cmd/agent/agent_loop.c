@@ -12,11 +12,15 @@
 #include "cmd/agent/config/caller_keys.h"
 #include "cmd/agent/dns/dns.h"
 #include "cmd/agent/dns/names.h"
+#include "cmd/agent/firewall/firewall_gate.h"
+#include "cmd/agent/firewall/firewall_reader.h"
 #include "cmd/agent/firewall/self_test.h"
 #include "cmd/agent/firewall/untracked.h"
 #include "cmd/agent/host/direct.h"
+#include "cmd/agent/host/host_plan.h"
 #include "cmd/agent/host/host_setup.h"
 #include "cmd/agent/host/network_changes.h"
+#include "cmd/agent/host/routing_watch.h"
 #include "cmd/agent/host/vrfs.h"
 #include "cmd/agent/link/link.h"
 #include "cmd/agent/local/xds.h"
@@ -33,19 +37,58 @@
 #define PERIOD_MS 5000 /* for what changes without an event */
 #define BURST_MS  50   /* after an event: others usually follow */
 
-enum { NOTE_PERIOD = 1, NOTE_STALE = 2 };
+enum { NOTE_PERIOD = 1, NOTE_STALE = 2, NOTE_ROUTING = 4 };
 
 struct host_loop {
     struct agent *agent;
     struct task task;
     struct timer period, soon;
     struct network_changes *network;
-    bool is_running;
-    unsigned stale; /* enum host_fact */
+    struct firewall_reader *firewall; /* NULL: capture is off */
+    struct routing_watch routing;     /* only with `firewall` */
+    bool is_running; /* afterwards only the firewall is followed, for open connections */
+    unsigned stale;  /* enum host_fact */
     uint64_t generation, settled;
 };
 
+/* ---- events ---- */
+
+static void mark_stale(struct host_loop *h, unsigned facts)
+{
+    h->stale |= facts;
+    if (h->is_running && h->soon.at_ms == 0)
+        timer_in(&h->soon, BURST_MS);
+}
+
+static void on_firewall(void *arg, unsigned news)
+{
+    struct host_loop *h = arg;
+
+    firewall_gate_follow(h->agent->parts.firewall_gate, news);
+    if (news & FIREWALL_READ)
+        self_test_note_reading(h->agent->parts.self_test);
+    if (news & FIREWALL_FOREIGN)
+        mark_stale(h, FACT_FIREWALL);
+    if (news & FIREWALL_NEW_USERS)
+        mark_stale(h, FACT_FIREWALL_USERS);
+}
+
+static void on_routing(struct host_loop *h)
+{
+    routing_watch_take_events(&h->routing);
+    /* Until this is done, a new routing rule may send captured packets astray. */
+    if (h->agent->state.capture)
+        capture_keep_routes(h->agent->state.capture);
+    mark_stale(h, FACT_ROUTING);
+}
+
 /* ---- facts ---- */
+
+static void poll_firewall(struct host_loop *h)
+{
+    if (h->firewall)
+        firewall_reader_poll(h->firewall, firewall_gate_check(h->agent->parts.firewall_gate));
+}
 
 static bool has_lost_rules(struct agent *a, bool has_network_changed)
 {
@@ -86,6 +129,8 @@ static unsigned read_stale_facts(struct host_loop *h)
 {
     unsigned changed = h->stale;
 
+    if ((changed & FACT_ROUTING) && !routing_watch_read(&h->routing))
+        changed &= ~(unsigned)FACT_ROUTING;
     h->stale = 0;
     timer_stop(&h->soon);
     return changed;
@@ -171,6 +216,7 @@ static void review_host(struct host_loop *h)
 
     apply_changes(a, changed | read_stale_facts(h));
     agent_apply_containers(a);
+    poll_firewall(h);
     maintain_parts(a, has_network_changed);
     agent_acknowledge(a); /* if a plan under way has ended without an answer */
     link_send_problems(a->parts.link);
@@ -180,12 +226,15 @@ static void run(struct task *t, unsigned notes)
 {
     struct host_loop *h = CONTAINER(t, struct host_loop, task);
 
-    if (!h->is_running)
-        return;
+    if (notes & NOTE_ROUTING)
+        on_routing(h);
     if (notes & NOTE_PERIOD) {
         timer_every(&h->period, PERIOD_MS);
-        review_host(h);
-    } else if (notes & NOTE_STALE) {
+        if (h->is_running)
+            review_host(h);
+        else
+            poll_firewall(h);
+    } else if ((notes & NOTE_STALE) && h->is_running) {
         apply_changes(h->agent, read_stale_facts(h));
     }
 }
@@ -202,7 +251,7 @@ static unsigned find_waits(const struct agent *a)
         [WAIT_NO_SERVER] = u && (u->is_diverged || (!u->is_up && u->problem[0])),
         [WAIT_CAPTURE_REFUSED] = s->capture && capture_state(s->capture) == CAPTURE_REFUSED,
         [WAIT_NOT_BUILT] = a->not_built != NULL,
-        [WAIT_NOT_SAVED] = a->has_save_failed,
+        [WAIT_NOT_SAVED] = a->has_save_failed && !a->is_save_awaited,
         [WAIT_NO_SETUP] = setup == HOST_SETUP_FAILED,
         [WAIT_CONFIGURATION] = !s->snapshot || coverage_is_pending(s->coverage),
         [WAIT_CERTIFICATES] = certs_are_awaited(a->parts.certs),
@@ -211,7 +260,9 @@ static unsigned find_waits(const struct agent *a)
         [WAIT_CALLERS] = !s->is_host_stopping &&
                          (!uplink_callers_know(u) || link_owes_registration(a->parts.link)),
         [WAIT_SETUP] = setup == HOST_SETUP_PENDING,
-        [WAIT_SAVE] = !a->standalone && a->save_timer.at_ms != 0,
+        [WAIT_FIREWALL] = firewall_reader_is_busy(a->host_loop->firewall),
+        [WAIT_SELF_TEST] = a->host_loop->stale || self_test_is_busy(a->parts.self_test),
+        [WAIT_SAVE] = a->is_save_awaited || (!a->standalone && a->save_timer.at_ms != 0),
     };
     unsigned set = 0;
 
@@ -232,8 +283,13 @@ static void settle(struct agent *a, uint64_t generation)
         return;
     if (generation == 0 || generation > h->generation) {
         agent_unsettle(a);
+        if (a->has_save_failed)
+            a->is_save_awaited = true; /* the disk may have room by now */
         review_host(h);
     }
+    apply_changes(a, read_stale_facts(h));
+    firewall_reader_hurry(h->firewall);
+    self_test_hurry(a->parts.self_test);
     if (host_setup_state(a->parts.host_setup) == HOST_SETUP_PENDING)
         host_setup_check(a->parts.host_setup); /* a request may wait for the one before */
     if (find_waits(a) & BIT(WAIT_SAVE))
@@ -273,13 +329,17 @@ void agent_unsettle(struct agent *a)
     a->host_loop->generation++;
 }
 
-void agent_mark_stale(struct agent *a, unsigned facts)
+const struct firewall_facts *agent_loop_watch_kernel(struct agent *a)
 {
     struct host_loop *h = a->host_loop;
+    const struct firewall_reader_options o = {.loop = a->state.loop,
+                                              .judges_calls = a->state.settings.firewall_checks,
+                                              .on_news = on_firewall,
+                                              .arg = h};
 
-    h->stale |= facts;
-    if (h->is_running && h->soon.at_ms == 0)
-        timer_in(&h->soon, BURST_MS);
+    routing_watch_init(&h->routing, &h->task, NOTE_ROUTING);
+    h->firewall = firewall_reader_new(&o);
+    return firewall_reader_facts(h->firewall);
 }
 
 void agent_loop_init(struct agent *a)
@@ -304,18 +364,18 @@ void agent_loop_start(struct agent *a)
 
 void agent_loop_stop(struct agent *a)
 {
-    struct host_loop *h = a->host_loop;
-
-    h->is_running = false;
-    timer_stop(&h->period);
-    timer_stop(&h->soon);
+    a->host_loop->is_running = false;
 }
 
 void agent_loop_done(struct agent *a)
 {
     struct host_loop *h = a->host_loop;
 
-    agent_loop_stop(a);
+    timer_stop(&h->period);
+    timer_stop(&h->soon);
+    if (h->firewall)
+        routing_watch_done(&h->routing);
+    firewall_reader_free(h->firewall);
     network_changes_free(h->network);
     task_forget(&h->task);
     mem_free(h);

@@ -9,7 +9,6 @@
 
 #include "cmd/agent/access_log.h"
 #include "cmd/agent/host/host_addresses.h"
-#include "cmd/agent/host/host_plan.h"
 #include "cmd/agent/local/parts.h"
 #include "cmd/agent/ports/app_ports.h"
 #include "cmd/agent/ports/director.h"
@@ -57,7 +56,8 @@ struct agent {
     struct arena self_arena, former_self_arena; /* `self` and `excluded`, now and before */
     char *identity; /* of callers that belong to no service; NULL if standalone */
     bool has_save_failed;
-    bool catalog_is_old; /* endpoints or the fallback have changed since it was read */
+    bool is_save_awaited; /* by the acknowledgement of a revision, or by a command */
+    bool catalog_is_old;  /* endpoints or the fallback have changed since it was read */
 };
 
 /* ---- agent_commit.c ---- */
@@ -103,8 +103,8 @@ void agent_loop_init(struct agent *a); /* before the parts first read the host *
 void agent_loop_start(struct agent *a);
 void agent_loop_stop(struct agent *a);
 void agent_loop_done(struct agent *a);
-/* Have a set of enum host_fact read again soon. */
-void agent_mark_stale(struct agent *a, unsigned facts);
+/* With capture: follow routing and the firewall too. The facts live until agent_loop_done. */
+const struct firewall_facts *agent_loop_watch_kernel(struct agent *a);
 /* Begin a generation: something has changed that has yet to settle. */
 void agent_unsettle(struct agent *a);
 

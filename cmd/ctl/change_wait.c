@@ -181,6 +181,19 @@ static int check_gateways(const struct waiting *w, const struct call *c)
     return EXIT_REFUSED;
 }
 
+static void warn_of_unsaved(const struct call *c)
+{
+    size_t count = 0;
+
+    for (const struct node *n = first_host(c); n; n = n->next) {
+        if (node_is_true(n, "unsaved") && count++ < HOSTS_SHOWN)
+            fprintf(stderr,
+                    "weft: warning: host %.*s cannot write its configuration, so after a reboot "
+                    "without a server it would serve an older one; see weft status\n",
+                    STR_ARG(node_text(n, "name")));
+    }
+}
+
 /* Returns -1 to go on, or an exit code. A server that restarts meanwhile is waited for. The history
  * is read after the hosts, so that it has every revision that they report. */
 static int poll_once(struct waiting *w, struct call *c, int64_t waited_ms, bool is_last)
@@ -200,8 +213,10 @@ static int poll_once(struct waiting *w, struct call *c, int64_t waited_ms, bool 
     if (rc >= 0)
         return rc;
     count_hosts(w, c);
-    if (w->missing == 0)
+    if (w->missing == 0) {
+        warn_of_unsaved(c);
         return check_gateways(w, c);
+    }
     if (is_last || (w->refusing == w->missing && waited_ms >= REFUSAL_MS)) {
         print_missing(w, c);
         fprintf(stderr,

@@ -157,7 +157,7 @@ static void check_iptables(const struct agent_settings *s, const struct capture_
     (void)!agent_member_read(s->state_dir, &membership, &ignored);
     firewall_callers_init(&callers, &q->host, NULL, 0, &membership);
     agent_member_done(&membership);
-    firewall_report_init(&report, s, &callers, &filtered);
+    firewall_report_init(&report, ruleset_read(&(struct err){0}), s, &callers, &filtered);
     for (size_t i = 0; i < q->container_count; i++)
         firewall_report_published(&report, q->containers[i].port, out);
     for (size_t i = 0; i < plan->inbound_count && filtered.count > 0; i++)

@@ -58,7 +58,7 @@ static const struct {
     [MESSAGE_PROBLEMS] = {"problems",
                           {"capture:string certificateNotAfter:string problems:array notes:array "
                            "problemCodes:array noteCodes:array drains:array takenPorts:array "
-                           "lacksFirewallChecks:boolean",
+                           "lacksFirewallChecks:boolean unsaved:boolean",
                            NULL}},
     [MESSAGE_PLAINTEXT] = {"plaintext", {"callers:array", NULL}},
     [MESSAGE_CALLERS] = {"callers", {"callers:array agoMs:array", NULL}},

@@ -4,11 +4,11 @@
 #include <time.h>
 
 #include "cmd/agent/capture/capture.h"
-#include "cmd/agent/capture/generation.h"
 #include "cmd/agent/capture/marks.h"
 #include "cmd/agent/capture/routes.h"
 #include "cmd/agent/firewall/firewall_blocks.h"
 #include "cmd/agent/firewall/firewall_notes.h"
+#include "cmd/agent/firewall/firewall_reader.h"
 #include "cmd/agent/firewall/firewall_report.h"
 #include "cmd/agent/ruleset/firewall.h"
 #include "cmd/agent/ruleset/ruleset.h"
@@ -18,7 +18,6 @@
 #include "mesh/os/offload.h"
 #include "mesh/os/problems.h"
 
-#define RULES_BYTES       (16u << 20)
 #define WHERE_BYTES       1024u
 #define LOOK_MS           30000
 #define LOOK_SHARE        10 /* looking takes a tenth of a CPU at most */
@@ -33,20 +32,20 @@ struct conflict_monitor {
     struct task task;
     struct timer timer;
     struct offload *job;
-    struct conflict_query query;      /* the newest */
-    bool is_wanted;                   /* a look that has not begun */
-    bool must_read;                   /* that look is no routine */
-    int64_t next_ms;                  /* when it may begin */
-    struct generation_watch firewall; /* as of the last look that has ended */
+    struct conflict_query query; /* the newest */
+    bool is_wanted;              /* a look that has not begun */
+    int64_t next_ms;             /* when it may begin */
+    const struct firewall_facts *facts;
+    uint64_t version; /* of the facts when the last look began */
     int64_t review_ms;
     struct problem *problems[COUNT(codes)], *notes[NOTES_MAX];
 };
 
 struct conflict_job {
     struct conflict_query query;
-    struct generation_watch firewall;
-    int64_t now_ms, cost_ms;
-    bool is_unchanged;
+    struct ruleset *rules; /* referenced; NULL: they could not be read */
+    struct err failure;
+    int64_t cost_ms;
     struct problems found;
 };
 
@@ -138,14 +137,14 @@ static bool has_helper(const struct conflict_query *q, struct str rules, uint16_
     return firewall_has_helper(rules, &p, where);
 }
 
-static void check_rules(const struct conflict_query *q, struct str rules, struct problems *out)
+static void check_rules(const struct conflict_query *q, const struct ruleset *r,
+                        struct problems *out)
 {
-    struct ruleset *r = ruleset_new(rules);
+    const struct str rules = ruleset_text(r);
     struct buf where;
 
     firewall_blocks_find(r, q, out);
     firewall_notes_find(r, q, out);
-    ruleset_free(r);
     buf_init(&where, WHERE_BYTES);
     if (firewall_uses_marks(rules, q->mark_mask, &where))
         report_marks(q->mark_mask, rules, buf_str(&where), out);
@@ -194,26 +193,32 @@ static void check_short_names(struct problems *out)
     buf_done(&text);
 }
 
-void conflicts_find(const struct conflict_query *q, struct problems *out)
+/* `rules` is NULL if reading them has failed with `err`. */
+static void find_in(const struct conflict_query *q, const struct ruleset *rules,
+                    const struct err *err, struct problems *out)
 {
-    struct buf rules;
-    struct err err;
-
-    buf_init(&rules, RULES_BYTES);
-    if (nft_dump_read(&rules, &err) == 0)
-        check_rules(q, buf_str(&rules), out);
-    else if (err.code == ERR_LIMIT)
+    if (rules)
+        check_rules(q, rules, out);
+    else if (err->code == ERR_LIMIT)
         problems_note(out,
                       "the firewall was not checked for conflicts with capture: %s; look for "
                       "its marks and helpers with nft list ruleset",
-                      err.text);
+                      err->text);
     check_routing_rules(out);
     if (q->has_aardvark)
         check_short_names(out);
     if (conflicts_has_port(q, FTP_PORT))
         problems_note(out, "the address of a service does not serve the data connections of FTP; "
                            "let FTP clients call this host by its own name or address");
-    buf_done(&rules);
+}
+
+void conflicts_find(const struct conflict_query *q, struct problems *out)
+{
+    struct err err = {0};
+    struct ruleset *rules = ruleset_read(&err);
+
+    find_in(q, rules, &err, out);
+    ruleset_free(rules);
 }
 
 /* ---- in the agent ---- */
@@ -223,9 +228,7 @@ static void work(void *data)
     struct conflict_job *job = data;
     struct timespec used = {0};
 
-    job->is_unchanged = !generation_follow(&job->firewall, job->now_ms);
-    if (!job->is_unchanged)
-        conflicts_find(&job->query, &job->found);
+    find_in(&job->query, job->rules, &job->failure, &job->found);
     (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used); /* the thread is new */
     job->cost_ms = used.tv_sec * 1000 + used.tv_nsec / 1000000;
 }
@@ -234,6 +237,7 @@ static void release(void *data)
 {
     struct conflict_job *job = data;
 
+    ruleset_free(job->rules);
     problems_done(&job->found);
     mem_free(job);
 }
@@ -268,12 +272,11 @@ static void on_done(void *owner, void *data, const struct err *failure)
     int64_t now_ms = loop_now_ms(m->task.loop);
 
     m->job = NULL;
-    m->firewall = failure ? (struct generation_watch){0} : job->firewall;
     m->next_ms = now_ms + (failure ? 0 : MIN(LOOK_SHARE * job->cost_ms, (int64_t)LOOK_MS));
-    if (!failure && !job->is_unchanged) {
-        m->review_ms = now_ms + CONFLICT_REVIEW_MS;
+    if (failure)
+        m->review_ms = 0;
+    else
         publish(m, &job->found);
-    }
     if (m->is_wanted)
         timer_set(&m->timer, m->next_ms);
 }
@@ -285,10 +288,11 @@ static void start_look(struct task *t, unsigned notes)
 
     (void)notes; /* the timer's alone */
     job->query = m->query;
-    job->now_ms = loop_now_ms(t->loop);
-    if (!m->must_read && job->now_ms < m->review_ms)
-        job->firewall = m->firewall;
-    m->is_wanted = m->must_read = false;
+    job->failure = m->facts->failure;
+    job->rules = job->failure.code ? NULL : ruleset_ref(m->facts->rules);
+    m->version = m->facts->version;
+    m->review_ms = job->rules ? loop_now_ms(t->loop) + CONFLICT_REVIEW_MS : 0;
+    m->is_wanted = false;
     m->job = offload_start(t->loop, &(struct offload_job){STR("nftables"), job, work, release},
                            LOOK_MS, on_done, m);
 }
@@ -296,18 +300,26 @@ static void start_look(struct task *t, unsigned notes)
 void conflict_monitor_look(struct conflict_monitor *m, const struct conflict_query *q,
                            bool is_routine)
 {
-    m->must_read |= !is_routine || !str_eq((struct str){(const char *)q, sizeof(*q)},
-                                           (struct str){(const char *)&m->query, sizeof(*q)});
+    if (is_routine && m->version == m->facts->version && loop_now_ms(m->task.loop) < m->review_ms &&
+        str_eq((struct str){(const char *)q, sizeof(*q)},
+               (struct str){(const char *)&m->query, sizeof(*q)}))
+        return;
     memcpy(&m->query, q, sizeof(*q)); /* with what is between the members */
     if (!m->job && !m->is_wanted)
         timer_set(&m->timer, m->next_ms);
     m->is_wanted = true;
 }
 
-struct conflict_monitor *conflict_monitor_new(struct loop *l)
+bool conflict_monitor_is_busy(const struct conflict_monitor *m)
+{
+    return m->job || m->is_wanted;
+}
+
+struct conflict_monitor *conflict_monitor_new(struct loop *l, const struct firewall_facts *facts)
 {
     struct conflict_monitor *m = MEM_NEW(struct conflict_monitor);
 
+    m->facts = facts;
     task_init(&m->task, l, start_look);
     timer_init(&m->timer, &m->task, 1);
     return m;

@@ -1,7 +1,7 @@
 /* Rules of the host's firewall that do not go together with capture, although every probe passes.
  *
- * Flow:      the self-test has them looked for after each run; `weft join` and `weft doctor`
- *            look before an agent runs.
+ * Flow:      the self-test has them looked for after each run and reading; `weft join` and `weft
+ *            doctor` look before an agent runs.
  * Threads:   conflicts_find waits for netlink, on any thread. A monitor belongs to its loop, and
  *            does that by offload.h.
  */
@@ -18,6 +18,7 @@
 
 struct capture_plan;
 struct conflict_monitor;
+struct firewall_facts;
 struct loop;
 struct problems;
 
@@ -48,9 +49,10 @@ void conflicts_add_container(struct conflict_query *q, const struct gate_port *p
 /* Adds at most one problem of each code, and thirteen notes. */
 void conflicts_find(const struct conflict_query *q, struct problems *out);
 
-struct conflict_monitor *conflict_monitor_new(struct loop *l);
+struct conflict_monitor *conflict_monitor_new(struct loop *l, const struct firewall_facts *facts);
 void conflict_monitor_free(struct conflict_monitor *m);
-/* Looks again, and raises or clears the problems when that is done. A routine look ends early if
+bool conflict_monitor_is_busy(const struct conflict_monitor *m);
+/* Looks again, and raises or clears the problems when that is done. A routine look is skipped if
  * the query and the rules are those of a look in the last CONFLICT_REVIEW_MS. */
 void conflict_monitor_look(struct conflict_monitor *m, const struct conflict_query *q,
                            bool is_routine);

@@ -1,44 +1,33 @@
 #include "cmd/agent/firewall/firewall_gate.h"
 
-#include <errno.h>
-#include <linux/netfilter/nfnetlink.h>
 #include <pthread.h>
 #include <string.h>
 #include <time.h>
 
 #include "cmd/agent/capture/bridges.h"
 #include "cmd/agent/capture/generation.h"
-#include "cmd/agent/capture/legacy_tables.h"
 #include "cmd/agent/capture/nft_message.h"
 #include "cmd/agent/firewall/firewall_packet.h"
+#include "cmd/agent/firewall/firewall_reader.h"
 #include "cmd/agent/firewall/firewall_report.h"
 #include "cmd/agent/firewall/gate_decision.h"
-#include "cmd/agent/firewall/legacy_watch.h"
-#include "cmd/agent/ruleset/kernel_sets.h"
 #include "cmd/agent/ruleset/ruleset.h"
 #include "cmd/agent/state/state.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/account.h"
 #include "mesh/os/local_address.h"
-#include "mesh/os/offload.h"
 #include "mesh/os/problems.h"
 #include "proxy/proxy.h"
 #include "proxy/worker/gate.h"
 
-#define SETTLE_MS   100  /* after a change: others usually follow */
-#define PAUSE_MS    1000 /* between two readings, and ten times what the last one has cost */
-#define PERIOD_MS   5000 /* legacy iptables, ipsets and users change without an event */
-#define RENEW_MS    20   /* a reading that costs more is not done on a worker */
+#define RENEW_MS    20           /* a reading that costs more is not done on a worker */
 #define SHORT_BYTES (256u << 10) /* longer rules are read there only to confirm a refusal */
 #define REPORT_MS   600000       /* after a call that was refused or not decided */
 #define REVIEW_MS   30000        /* of kept connections, for sets whose change is not noticed */
-#define READ_MS     30000
 #define ANSWERS     1024u
 #define REFUSAL_MS  100 /* short, because a reload of the firewall refuses all for a moment */
 #define ANSWER_MS   2000
-
-enum { NOTE_CHANGE = 1, NOTE_TIMER = 2, NOTE_LOOK = 4, NOTE_LEGACY = 8 };
 
 struct question {
     uint32_t kind, user;
@@ -52,37 +41,13 @@ struct answer {
     bool admits;
 };
 
-struct reading {
-    int64_t generation;           /* that of the last reading at first */
-    bool tests_user, tests_ipset; /* likewise */
-    uint64_t large;               /* likewise; see firewall_generation */
-    uint64_t ipsets;
-    bool reads_large, has_legacy, is_unchanged;
-    struct account_ids users;
-    struct ruleset *rules;
-    unsigned refusing;
-    int64_t cost_ms;
-    struct err err;
-};
-
 struct firewall_gate {
     struct agent_state *agent;
-    struct task task;
-    struct timer timer; /* for the next reading */
-    struct timer look;
-    struct watch changes;
-    struct legacy_watch legacy;
-    struct offload *job;
-    int64_t next_read_ms; /* the earliest */
-    int64_t next_review_ms, next_large_ms;
-    bool is_wanted_again; /* a reading, after the one under way */
+    const struct firewall_facts *facts;
+    int64_t next_review_ms;
     struct problem *unread;
-    int64_t read_generation; /* that of `refusing` */
-    uint64_t large;          /* likewise */
-    bool uses_iptables, tests_ipset, has_legacy;
-    uint64_t ipsets;          /* their digest */
-    struct account_ids users; /* none, unless a rule tests the user */
-    unsigned refusing;        /* the paths on which a rule may refuse */
+    uint64_t large; /* of the facts that were taken last */
+    bool uses_iptables;
 
     pthread_mutex_t lock; /* for the following; nobody asks the kernel while holding it */
     int64_t generation, changed_ms, cost_ms;
@@ -101,17 +66,12 @@ struct firewall_gate {
 
 /* ---- on a worker ---- */
 
-static int64_t read_clock_ms(clockid_t clock)
+static int64_t now_ms(void)
 {
     struct timespec now;
 
-    (void)clock_gettime(clock, &now); /* Linux always has the two that are used */
+    (void)clock_gettime(CLOCK_MONOTONIC_COARSE, &now); /* Linux always has it */
     return now.tv_sec * 1000 + now.tv_nsec / 1000000;
-}
-
-static int64_t now_ms(void)
-{
-    return read_clock_ms(CLOCK_MONOTONIC_COARSE);
 }
 
 /* A call that is being judged. Its packets take netlink requests, so each is made when needed. */
@@ -403,110 +363,22 @@ static void publish(struct firewall_gate *g)
     g->answers = NULL;
     g->epoch++;
     atomic_store(&proxy_gate(g->agent->proxy)->kinds,
-                 gate_decide_kinds(g->refusing, g->ports, g->port_count, g->uses_iptables,
+                 gate_decide_kinds(g->facts->refusing, g->ports, g->port_count, g->uses_iptables,
                                    g->filtered.count > 0));
 }
 
-static void read_rules(void *data)
+/* The caller holds the lock. */
+static void take_rules(struct firewall_gate *g)
 {
-    struct reading *r = data;
-    int64_t began_ms = read_clock_ms(CLOCK_THREAD_CPUTIME_ID);
-    uint64_t large = r->large;
-    int64_t generation = firewall_generation(r->reads_large ? &large : NULL);
+    const struct firewall_facts *f = g->facts;
 
-    r->has_legacy = legacy_is_used();
-    r->is_unchanged = generation >= 0 && generation == r->generation && large == r->large;
-    r->generation = generation;
-    r->large = large;
-    r->rules = r->is_unchanged ? NULL : ruleset_read(&r->err);
-    for (enum ruleset_path path = 0; r->rules && path <= RULESET_DOCKER_USER; path++)
-        r->refusing |= ruleset_may_refuse(r->rules, path) ? BIT(path) : 0;
-    if (r->rules) {
-        r->tests_user = ruleset_tests_user(r->rules);
-        r->tests_ipset = false;
-    }
-    for (enum ruleset_path path = 0; r->rules && path <= RULESET_FORWARD; path++)
-        r->tests_ipset |= ruleset_tests_ipset(r->rules, path);
-    if (r->tests_ipset)
-        r->ipsets = kernel_ipset_digest();
-    if (r->tests_user)
-        r->users = account_local_uids();
-    r->cost_ms = read_clock_ms(CLOCK_THREAD_CPUTIME_ID) - began_ms;
-}
-
-static void free_reading(void *data)
-{
-    struct reading *r = data;
-
-    ruleset_free(r->rules);
-    mem_free(r->users.items);
-    mem_free(r);
-}
-
-/* Returns the generation of the last reading; -1 if it has failed or a worker has replaced it. */
-static int64_t known_generation(struct firewall_gate *g)
-{
-    bool is_current;
-
-    (void)pthread_mutex_lock(&g->lock);
-    is_current = !g->unread && g->generation == g->read_generation;
-    (void)pthread_mutex_unlock(&g->lock);
-    return is_current ? g->read_generation : -1;
-}
-
-static struct reading *new_reading(struct firewall_gate *g)
-{
-    struct reading *r = MEM_NEW(struct reading);
-    int64_t at_ms = loop_now_ms(g->agent->loop);
-
-    r->generation = known_generation(g);
-    r->large = g->large;
-    r->reads_large = at_ms >= g->next_large_ms;
-    if (r->reads_large)
-        g->next_large_ms = at_ms + GENERATION_LARGE_MS;
-    r->tests_user = g->users.count > 0;
-    r->tests_ipset = g->tests_ipset;
-    return r;
-}
-
-static void take_reading(struct firewall_gate *g, struct reading *r)
-{
-    (void)pthread_mutex_lock(&g->lock);
-    if (r->rules) {
-        struct ruleset *former = g->rules;
-
-        if (r->generation != g->generation || r->large != g->large)
-            note_change(g);
-        g->generation = g->read_generation = r->generation;
-        g->large = r->large;
-        g->cost_ms = r->cost_ms;
-        g->refusing = r->refusing;
-        g->rules = r->rules;
-        r->rules = former;
-    }
-    publish(g);
-    (void)pthread_mutex_unlock(&g->lock);
-}
-
-static void take_users(struct firewall_gate *g, struct reading *r)
-{
-    struct account_ids former = g->users;
-
-    if (str_eq((struct str){(const char *)former.items, former.count * sizeof(*former.items)},
-               (struct str){(const char *)r->users.items, r->users.count * sizeof(*former.items)}))
-        return;
-    g->users = r->users;
-    r->users = former;
-    agent_notify(g->agent, AGENT_CAPTURE_CHANGED);
-}
-
-/* Has the rules read soon, but not before the pause after the last reading has ended. */
-static void schedule(struct firewall_gate *g, int64_t wait_ms)
-{
-    if (g->job)
-        g->is_wanted_again = true;
-    else if (!g->timer.at_ms)
-        timer_set(&g->timer, MAX(loop_now_ms(g->agent->loop) + wait_ms, g->next_read_ms));
+    if (f->generation != g->generation || f->large != g->large)
+        note_change(g);
+    g->generation = f->generation;
+    g->large = f->large;
+    g->cost_ms = f->cost_ms;
+    ruleset_free(g->rules);
+    g->rules = ruleset_ref(f->rules);
 }
 
 /* Has the workers ask about their kept connections. */
@@ -516,88 +388,41 @@ static void review(struct firewall_gate *g)
     atomic_fetch_add(&proxy_gate(g->agent->proxy)->changes, 1);
 }
 
-static void on_read(void *owner, void *data, const struct err *failure)
-{
-    struct firewall_gate *g = owner;
-    struct reading *r = data;
+/* ---- interface ---- */
 
-    g->job = NULL;
-    g->next_read_ms = loop_now_ms(g->agent->loop) + PAUSE_MS + (failure ? 0 : 10 * r->cost_ms);
-    g->has_legacy = failure ? g->has_legacy : r->has_legacy;
-    if (g->is_wanted_again)
-        schedule(g, 0);
-    g->is_wanted_again = false;
-    legacy_watch_note_reading(&g->legacy, failure || !r->is_unchanged);
-    if (g->has_legacy)
-        (void)legacy_watch_renew(&g->legacy, LEGACY_FOLDER); /* the periodic look remains */
-    if (!failure && !r->rules && r->generation < 0 && r->err.code != ERR_LIMIT)
-        return; /* the kernel has no nftables */
-    if (failure || (!r->rules && !r->is_unchanged)) {
+void firewall_gate_follow(struct firewall_gate *g, unsigned news)
+{
+    if (!g)
+        return;
+    if (g->facts->failure.code)
         problem_raise(&g->unread, PROBLEM_FIREWALL_BYPASSED,
                       "calls by name are not judged by the current firewall: %s; restrict them "
                       "with an AuthorizationPolicy, and set firewall_checks = off in agent.ini",
-                      failure ? failure->text : r->err.text);
-        return;
-    }
-    problem_clear(&g->unread);
-    take_reading(g, r);
-    take_users(g, r);
-    if (!r->is_unchanged || r->ipsets != g->ipsets)
-        review(g);
-    g->tests_ipset = r->tests_ipset;
-    g->ipsets = r->ipsets;
-    if (!r->is_unchanged && r->has_legacy)
-        agent_notify(g->agent, AGENT_FIREWALL_CHANGED);
-}
-
-/* Looks for what has changed without an event. */
-static void look(struct firewall_gate *g)
-{
-    int64_t at_ms = loop_now_ms(g->agent->loop);
-
-    timer_every(&g->look, PERIOD_MS);
-    if (g->has_legacy)
-        (void)legacy_watch_renew(&g->legacy, LEGACY_FOLDER); /* the next look tries again */
-    if (at_ms >= g->next_review_ms)
-        review(g);
-    if (firewall_generation(NULL) != known_generation(g))
-        g->next_large_ms = 0;
-    if (g->next_large_ms == 0 || (g->has_legacy && at_ms >= g->next_large_ms) || g->unread ||
-        g->users.count > 0 || g->tests_ipset)
-        schedule(g, 0);
-}
-
-/* Forgets the answers at once, and has the rules read when they have settled. */
-static void follow_event(struct firewall_gate *g)
-{
+                      g->facts->failure.text);
+    else
+        problem_clear(&g->unread);
     (void)pthread_mutex_lock(&g->lock);
+    if ((news & FIREWALL_READ) && !g->unread)
+        take_rules(g);
     publish(g);
     (void)pthread_mutex_unlock(&g->lock);
-    g->next_large_ms = 0;
-    schedule(g, SETTLE_MS);
+    if (news & FIREWALL_CHANGED)
+        review(g);
 }
 
-static void run(struct task *t, unsigned notes)
+bool firewall_gate_check(struct firewall_gate *g)
 {
-    struct firewall_gate *g = CONTAINER(t, struct firewall_gate, task);
-    bool has_iptables_run = (notes & NOTE_LEGACY) && legacy_watch_take(&g->legacy);
-    char room[256];
+    bool has_other_rules;
 
-    while ((notes & NOTE_CHANGE) &&
-           (recv(g->changes.fd, room, sizeof(room), MSG_DONTWAIT) > 0 || errno == ENOBUFS))
-        errno = 0;
-    if (notes & NOTE_TIMER)
-        g->job = offload_start(
-            g->agent->loop,
-            &(struct offload_job){STR("the firewall"), new_reading(g), read_rules, free_reading},
-            READ_MS, on_read, g);
-    if ((notes & NOTE_CHANGE) || has_iptables_run)
-        follow_event(g);
-    if (notes & NOTE_LOOK)
-        look(g);
+    if (!g)
+        return false;
+    if (loop_now_ms(g->agent->loop) >= g->next_review_ms)
+        review(g);
+    (void)pthread_mutex_lock(&g->lock);
+    has_other_rules = g->rules && g->generation != g->facts->generation;
+    (void)pthread_mutex_unlock(&g->lock);
+    return has_other_rules;
 }
-
-/* ---- interface ---- */
 
 static bool has_ports(const struct firewall_gate *g, const struct gate_port *ports, size_t count)
 {
@@ -641,8 +466,8 @@ size_t firewall_gate_add_users(const struct firewall_gate *g, uint32_t *users, s
 {
     struct account_ids all = {users, count};
 
-    for (size_t i = 0; g && i < MIN(g->users.count, (size_t)FIREWALL_GATE_USERS_MAX); i++) {
-        uint32_t user = g->users.items[i];
+    for (size_t i = 0; g && i < MIN(g->facts->users.count, (size_t)FIREWALL_GATE_USERS_MAX); i++) {
+        uint32_t user = g->facts->users.items[i];
 
         if (user < CAPTURE_CALLER_OTHER - 1 && !account_ids_has(&all, user))
             users[all.count++] = user;
@@ -665,36 +490,22 @@ void firewall_gate_problems(struct firewall_gate *g, struct problems *out)
     (void)pthread_mutex_unlock(&g->lock);
 }
 
-struct firewall_gate *firewall_gate_new(struct agent_state *a)
+struct firewall_gate *firewall_gate_new(struct agent_state *a, const struct firewall_facts *facts)
 {
     struct firewall_gate *g;
-    struct reading *first;
-    int events;
 
     if (!a->settings.firewall_checks)
         return NULL;
     g = MEM_NEW(struct firewall_gate);
     g->agent = a;
-    g->read_generation = -1;
+    g->facts = facts;
     buf_init(&g->undecided, ERR_TEXT_MAX);
     buf_init(&g->refused, ERR_TEXT_MAX);
     g->uses_iptables = capture_mode(a->capture) == CAPTURE_IPTABLES;
     (void)pthread_mutex_init(&g->lock, NULL);
     proxy_gate(a->proxy)->judge = judge;
     proxy_gate(a->proxy)->arg = g;
-    task_init(&g->task, a->loop, run);
-    timer_init(&g->timer, &g->task, NOTE_TIMER);
-    timer_init(&g->look, &g->task, NOTE_LOOK);
-    timer_every(&g->look, PERIOD_MS);
-    legacy_watch_init(&g->legacy, &g->task, NOTE_LEGACY);
-    events = nft_socket_subscribe(NFNLGRP_NFTABLES);
-    watch_init(&g->changes, &g->task, events, NOTE_CHANGE, 0);
-    if (events >= 0)
-        watch_want(&g->changes, true, false);
-    first = new_reading(g); /* before the first call */
-    read_rules(first);
-    on_read(g, first, NULL);
-    free_reading(first);
+    firewall_gate_follow(g, FIREWALL_READ | FIREWALL_CHANGED);
     return g;
 }
 
@@ -702,18 +513,11 @@ void firewall_gate_free(struct firewall_gate *g)
 {
     if (!g)
         return;
-    offload_cancel(g->job);
-    watch_close(&g->changes);
-    legacy_watch_done(&g->legacy);
-    timer_stop(&g->timer);
-    timer_stop(&g->look);
-    task_forget(&g->task);
     problem_clear(&g->unread);
     ruleset_free(g->rules);
     (void)pthread_mutex_destroy(&g->lock);
     buf_done(&g->undecided);
     buf_done(&g->refused);
     mem_free(g->answers);
-    mem_free(g->users.items);
     mem_free(g);
 }

@@ -10,7 +10,7 @@
  *   with iptables, a call from a filtered bridge   the input chains, with the port that was called
  *   a connection that another agent keeps          the chains that a new one would pass
  *
- * Flow:      the rules are read at the start and after each change (ruleset/ruleset.h). The proxy
+ * Flow:      the rules are read at the start and after each change (firewall_reader.h). The proxy
  *            asks only about the kinds of call that some rule can refuse.
  * Errors:    if the rules cannot be read, the former ones stay, and that is a problem. So is a
  *            call whose verdict cannot be computed, which is refused.
@@ -28,12 +28,18 @@
 struct agent_state;
 struct bridges;
 struct capture_plan;
+struct firewall_facts;
 struct firewall_gate;
 struct problems;
 
 /* NULL if firewall_checks is off. The others accept that. */
-struct firewall_gate *firewall_gate_new(struct agent_state *a);
+struct firewall_gate *firewall_gate_new(struct agent_state *a, const struct firewall_facts *facts);
 void firewall_gate_free(struct firewall_gate *g);
+/* `news` is a set of enum firewall_news. */
+void firewall_gate_follow(struct firewall_gate *g, unsigned news);
+/* Call it every few seconds. Returns true if a worker has seen other rules than those of the facts.
+ */
+bool firewall_gate_check(struct firewall_gate *g);
 /* If a rule tests the user, appends the users of /etc/passwd to capture_plan.callers, so that a
  * caller is known even if it has closed its socket. Returns the new count. */
 size_t firewall_gate_add_users(const struct firewall_gate *g, uint32_t *users, size_t count);

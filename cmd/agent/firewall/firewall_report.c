@@ -7,23 +7,16 @@
 #include "mesh/os/problems.h"
 #include "mesh/schema/container_port.h"
 
-void firewall_report_init(struct firewall_report *r, const struct agent_settings *s,
-                          const struct firewall_callers *callers, const struct bridges *bridges)
+void firewall_report_init(struct firewall_report *r, struct ruleset *rules,
+                          const struct agent_settings *s, const struct firewall_callers *callers,
+                          const struct bridges *bridges)
 {
-    struct err ignored;
-    struct buf rules;
-
-    buf_init(&rules, RULESET_BYTES);
-    if (nft_dump_read(&rules, &ignored))
-        buf_clear(&rules);
     *r = (struct firewall_report){.settings = s,
                                   .bridges = bridges,
-                                  .rules = ruleset_new(buf_str(&rules)),
-                                  .callers = *callers,
-                                  .has_docker_rules =
-                                      firewall_has_conditions(buf_str(&rules), STR("DOCKER-USER"))};
+                                  .rules = rules ? rules : ruleset_new(STR_NONE),
+                                  .callers = *callers};
+    r->has_docker_rules = firewall_has_conditions(ruleset_text(r->rules), STR("DOCKER-USER"));
     firewall_callers_on_bridges(callers, bridges, &r->bridged);
-    buf_done(&rules);
 }
 
 void firewall_report_done(struct firewall_report *r)

@@ -25,9 +25,10 @@ struct firewall_report {
     bool has_docker_rules; /* DOCKER-USER has rules that apply to some packets only */
 };
 
-/* Reads the rules. */
-void firewall_report_init(struct firewall_report *r, const struct agent_settings *s,
-                          const struct firewall_callers *callers, const struct bridges *bridges);
+/* Takes a reference to `rules` from the caller; NULL stands for no rules. */
+void firewall_report_init(struct firewall_report *r, struct ruleset *rules,
+                          const struct agent_settings *s, const struct firewall_callers *callers,
+                          const struct bridges *bridges);
 void firewall_report_done(struct firewall_report *r);
 
 /* The agent listens at the port for a labelled container. Returns true if it has added anything,

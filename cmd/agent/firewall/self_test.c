@@ -1,13 +1,8 @@
 #include "cmd/agent/firewall/self_test.h"
 
-#include <errno.h>
-#include <linux/netfilter/nfnetlink.h>
-#include <linux/rtnetlink.h>
 #include <string.h>
-#include <sys/socket.h>
 #include <unistd.h>
 
-#include "cmd/agent/capture/nft_message.h"
 #include "cmd/agent/capture/path_probe.h"
 #include "cmd/agent/containers/containers.h"
 #include "cmd/agent/firewall/conflicts.h"
@@ -37,8 +32,6 @@
 #define FULL_PERCENT  90u /* of the table for connection tracking */
 #define CAUSE_BYTES   1024u
 
-enum { NOTE_TIMER = 1, NOTE_ROUTING = 2, NOTE_FIREWALL = 4 };
-
 enum way {
     WAY_OUTBOUND,    /* from a program to a virtual address */
     WAY_SOURCE,      /* the same from a given address of this host */
@@ -54,6 +47,7 @@ struct targets {
     struct addr ranges[2], server, dns[CAPTURE_DNS_MAX], apps[SELF_TEST_PORTS_MAX];
     bool is_at_all_addresses[SELF_TEST_PORTS_MAX]; /* for each of `apps` */
     uint16_t ports[SELF_TEST_PORTS_MAX];
+    bool is_guarded[SELF_TEST_PORTS_MAX]; /* for each of `ports` */
     size_t dns_count, app_count, port_count;
 };
 
@@ -71,7 +65,6 @@ struct self_test {
     const struct containers *containers;
     struct task task;
     struct timer timer;
-    struct watch routing, firewall;
     struct targets targets;
     bool has_targets;
     struct conflict_monitor *conflicts;
@@ -269,14 +262,6 @@ static void probe_control(struct self_test *t, struct check *c, size_t index)
         path_probe_send(&c->controls[index]);
 }
 
-static void drain(const struct watch *w)
-{
-    char room[64]; /* the contents of the events do not matter */
-
-    while (w->fd >= 0 && (recv(w->fd, room, sizeof(room), MSG_DONTWAIT) > 0 || errno == ENOBUFS))
-        errno = 0;
-}
-
 static void probe_again(struct self_test *t)
 {
     struct nft_trace_flow flows[CHECKS_MAX];
@@ -294,7 +279,6 @@ static void probe_again(struct self_test *t)
     }
     t->check_count = count;
     t->trace = count > 0 ? nft_trace_open(flows, count) : NULL;
-    drain(&t->firewall); /* the table of the trace is no reason for another test */
     for (size_t i = 0; i < t->check_count; i++) {
         probe_control(t, &t->checks[i], 0);
         path_probe_send(&t->checks[i].probe);
@@ -428,6 +412,15 @@ static void check_mask(struct self_test *t, struct buf *rule)
         problem_clear(&t->same_bit);
 }
 
+static void look_for_conflicts(struct self_test *t, bool is_routine)
+{
+    if (capture_has_ipv6(t->agent->capture))
+        str_fit(t->query.ipv6_bridge, sizeof(t->query.ipv6_bridge),
+                containers_ipv6_bridge(t->containers));
+    t->query.has_aardvark = containers_use_aardvark(t->containers);
+    conflict_monitor_look(t->conflicts, &t->query, is_routine);
+}
+
 static void conclude(struct self_test *t)
 {
     struct verdict v = {0};
@@ -445,12 +438,7 @@ static void conclude(struct self_test *t)
             judge(t, i, &v, &cause);
     }
     check_mask(t, &cause);
-    if (capture_has_ipv6(t->agent->capture))
-        str_fit(t->query.ipv6_bridge, sizeof(t->query.ipv6_bridge),
-                containers_ipv6_bridge(t->containers));
-    t->query.has_aardvark = containers_use_aardvark(t->containers);
-    conflict_monitor_look(t->conflicts, &t->query, t->is_routine);
-    t->is_routine = true;
+    look_for_conflicts(t, t->is_routine);
     buf_done(&cause);
     if (!v.is_broken)
         problem_clear(&t->broken);
@@ -507,12 +495,12 @@ static void begin_test(struct self_test *t)
     t->path_count = t->check_count;
 }
 
-/* Missing firewall rules are left to the agent's periodic check. A repair at once would fall
- * between the commands of a script such as "iptables -F; iptables -X", and make it fail. */
-static void step(struct self_test *t)
+static void step(struct task *task, unsigned notes)
 {
+    struct self_test *t = CONTAINER(task, struct self_test, task);
     struct capture *capture = t->agent->capture;
 
+    (void)notes; /* the timer's alone */
     /* Rules that are refused are a problem of their own. */
     if (!t->has_targets || !has_rules(t) || capture_state(capture) != CAPTURE_IN_FORCE) {
         end_test(t);
@@ -535,26 +523,10 @@ static void step(struct self_test *t)
         return;
     }
     conclude(t);
+    t->is_routine = true;
     end_test(t);
     timer_in(&t->timer, t->failed_count > 0 ? FAILING_MS : PERIOD_MS);
     if (t->is_wanted_again || t->runs < t->promised_runs)
-        schedule(t);
-}
-
-static void run(struct task *task, unsigned notes)
-{
-    struct self_test *t = CONTAINER(task, struct self_test, task);
-
-    if (notes & NOTE_ROUTING)
-        drain(&t->routing);
-    if (notes & NOTE_FIREWALL)
-        drain(&t->firewall);
-    /* Until this is done, a new routing rule may send captured packets astray. */
-    if ((notes & NOTE_ROUTING) && t->agent->capture)
-        capture_keep_routes(t->agent->capture);
-    if (notes & NOTE_TIMER)
-        step(t);
-    if (notes & (NOTE_ROUTING | NOTE_FIREWALL))
         schedule(t);
 }
 
@@ -601,8 +573,10 @@ void self_test_plan(struct self_test *t, const struct capture_plan *p,
         if (p->inbound[i].access != CAPTURE_OPEN && p->inbound[i].access != CAPTURE_GUARDED)
             continue;
         conflicts_add_port(&t->query, p->inbound[i].port);
-        if (x.port_count < SELF_TEST_PORTS_MAX)
-            x.ports[x.port_count++] = p->inbound[i].port;
+        if (x.port_count == SELF_TEST_PORTS_MAX)
+            continue;
+        x.is_guarded[x.port_count] = p->inbound[i].access == CAPTURE_GUARDED;
+        x.ports[x.port_count++] = p->inbound[i].port;
     }
     list_applications(t->agent->snapshot, &x);
     if (t->has_targets && str_eq((struct str){(const char *)&x, sizeof(x)},
@@ -632,6 +606,24 @@ void self_test_note_change(struct self_test *t)
         schedule(t);
 }
 
+void self_test_note_reading(struct self_test *t)
+{
+    if (t && t->is_routine && has_rules(t)) /* otherwise a test is due, which looks too */
+        look_for_conflicts(t, true);
+}
+
+bool self_test_is_busy(const struct self_test *t)
+{
+    return t && t->has_targets && has_rules(t) &&
+           (!t->is_routine || conflict_monitor_is_busy(t->conflicts));
+}
+
+void self_test_hurry(struct self_test *t)
+{
+    if (t && !t->is_routine && t->round == 0)
+        timer_in(&t->timer, 0);
+}
+
 void self_test_note_failed_queries(struct self_test *t, uint64_t count)
 {
     if (!t || count == t->failed_queries ||
@@ -658,41 +650,16 @@ void self_test_json(const struct self_test *t, struct json_writer *w, const char
     json_end(w);
 }
 
-static int subscribe_to_routing(void)
-{
-    const struct sockaddr_nl groups = {
-        .nl_family = AF_NETLINK,
-        .nl_groups = RTMGRP_LINK | RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR | RTMGRP_IPV4_RULE |
-                     BIT(RTNLGRP_IPV6_RULE - 1) | BIT(RTNLGRP_IPV4_NETCONF - 1)};
-    int fd = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC | SOCK_NONBLOCK, NETLINK_ROUTE);
-
-    if (fd < 0 || bind(fd, (const struct sockaddr *)&groups, sizeof(groups)) == 0)
-        return fd;
-    (void)close(fd); /* nothing was sent */
-    return -1;
-}
-
-/* Without events, the periodic check of the agent and the periodic test remain. */
-static void watch_events(struct self_test *t, struct watch *w, int fd, unsigned note)
-{
-    w->fd = -1;
-    if (fd < 0)
-        return;
-    watch_init(w, &t->task, fd, note, 0);
-    watch_want(w, true, false);
-}
-
-struct self_test *self_test_new(struct agent_state *a, const struct containers *containers)
+struct self_test *self_test_new(struct agent_state *a, const struct containers *containers,
+                                const struct firewall_facts *facts)
 {
     struct self_test *t = MEM_NEW(struct self_test);
 
     t->agent = a;
     t->containers = containers;
-    t->conflicts = conflict_monitor_new(a->loop);
-    task_init(&t->task, a->loop, run);
-    timer_init(&t->timer, &t->task, NOTE_TIMER);
-    watch_events(t, &t->routing, subscribe_to_routing(), NOTE_ROUTING);
-    watch_events(t, &t->firewall, nft_socket_subscribe(NFNLGRP_NFTABLES), NOTE_FIREWALL);
+    t->conflicts = conflict_monitor_new(a->loop, facts);
+    task_init(&t->task, a->loop, step);
+    timer_init(&t->timer, &t->task, 1);
     return t;
 }
 
@@ -701,10 +668,6 @@ void self_test_free(struct self_test *t)
     if (!t)
         return;
     end_test(t);
-    if (t->routing.fd >= 0)
-        watch_close(&t->routing);
-    if (t->firewall.fd >= 0)
-        watch_close(&t->firewall);
     timer_stop(&t->timer);
     task_forget(&t->task);
     problem_clear(&t->broken);

@@ -1,8 +1,8 @@
 /* The agent tests whether capture works, by probes along the paths that calls take in this host's
- * kernel (path_probe.h). It also watches the routing rules and the firewall around its own.
+ * kernel (path_probe.h). It also has the firewall searched for conflicts (conflicts.h).
  *
- * Flow:      a test runs when the paths change, when netlink reports a change of links, addresses,
- *            routing rules or nftables, on request, and periodically. Paths that fail are probed
+ * Flow:      a test runs when the paths change, when the agent's loop finds a change of routing or
+ *            of another program's rules, on request, and periodically. Paths that fail are probed
  *            again under a trace (nft_trace.h). A second failure raises a problem that names the
  *            foreign rule. If only the caller's address is at fault, the proxy dials that
  *            application without it.
@@ -23,12 +23,14 @@
 
 struct agent_state;
 struct containers;
+struct firewall_facts;
 struct gate_port;
 struct json_writer;
 struct self_test;
 
-/* It borrows `containers`, which may be NULL. */
-struct self_test *self_test_new(struct agent_state *a, const struct containers *containers);
+/* It borrows `containers`, which may be NULL, and `facts`. */
+struct self_test *self_test_new(struct agent_state *a, const struct containers *containers,
+                                const struct firewall_facts *facts);
 
 /* These accept NULL, which stands for an agent without capture. */
 void self_test_free(struct self_test *t);
@@ -39,6 +41,12 @@ void self_test_plan(struct self_test *t, const struct capture_plan *p,
 uint64_t self_test_request(struct self_test *t);
 /* A test follows soon. */
 void self_test_note_change(struct self_test *t);
+/* The firewall was read again. That needs no probes. */
+void self_test_note_reading(struct self_test *t);
+/* Has a change or a request yet to be judged? */
+bool self_test_is_busy(const struct self_test *t);
+/* Starts a test that is due without the usual pause. */
+void self_test_hurry(struct self_test *t);
 /* `count` queries have failed to be forwarded so far. If that has risen, a test follows soon. */
 void self_test_note_failed_queries(struct self_test *t, uint64_t count);
 /* Is there an application that does not see the addresses of its callers? */

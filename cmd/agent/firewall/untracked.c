@@ -84,8 +84,7 @@ static bool find_foreign_rule(void)
     is_found = nft_dump_read(&dump, &ignored) != 0;
     rest = buf_str(&dump);
     while (!is_found && nft_next_object(&rest, NFT_MSG_NEWRULE, &rule))
-        is_found = !str_eq(rule.table, STR(NFT_CAPTURE_NAME)) &&
-                   !str_starts(rule.table, STR(NFT_CAPTURE_NAME "-"));
+        is_found = !nft_is_own(&rule);
     buf_done(&dump);
     return is_found;
 }

@@ -1,6 +1,6 @@
 /* The addresses at which other hosts can reach this one. Calls to each of them get mutual TLS.
  *
- * Flow:      agent.c refreshes them every few seconds, and link.c registers them with the services.
+ * Flow:      the agent refreshes them periodically, and link.c registers them with the services.
  * Lost ones: an address stays listed for HOST_ADDRESS_KEPT_MS. A floating address must remain the
  *            mesh's until its new owner has registered it, or callers would use plaintext.
  * Threads:   the control thread.

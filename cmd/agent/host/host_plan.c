@@ -9,7 +9,8 @@ struct host_plan host_plan(unsigned changed_facts, bool is_standalone)
     p.registers = !is_standalone && is_offer_new;
     p.compiles = p.registers || (changed_facts & FACT_USERS);
     p.repairs_capture = changed_facts & (FACT_OWN_RULES | FACT_VRFS);
-    p.updates_capture = (changed_facts & FACT_LISTENERS) && !p.compiles && !p.repairs_capture;
+    p.updates_capture = (changed_facts & (FACT_LISTENERS | FACT_FIREWALL_USERS)) && !p.compiles &&
+                        !p.repairs_capture;
     p.tests_capture = p.repairs_capture || (changed_facts & (FACT_ROUTING | FACT_FIREWALL));
     return p;
 }

@@ -13,9 +13,9 @@ enum host_fact {
     FACT_OWN_RULES = 1 << 3, /* changed: the kernel no longer has what was applied */
     FACT_LISTENERS = 1 << 4, /* the sockets of applications */
     FACT_VRFS = 1 << 5,
-    FACT_ROUTING = 1 << 6,  /* routing rules, and the addresses of links that are up */
-    FACT_FIREWALL = 1 << 7, /* the rules of other programs */
-    FACTS_ALL = (1 << 8) - 1,
+    FACT_ROUTING = 1 << 6,        /* routing rules, and the addresses of links that are up */
+    FACT_FIREWALL = 1 << 7,       /* the rules of other programs */
+    FACT_FIREWALL_USERS = 1 << 8, /* those that its rules may test */
 };
 
 /* The steps, in the order in which they are applied. */

@@ -5,7 +5,7 @@
  * VRF, so further rules capture these. The agent then calls the application outside the VRF. One
  * that listens only inside cannot be reached, which is reported.
  *
- * Flow:      agent.c refreshes them every few seconds. Without the module vrf that is one stat().
+ * Flow:      agent_loop.c refreshes them periodically. Without the module vrf that is one stat().
  * Threads:   the control thread.
  * Limits:    VRF_ADDRESSES_MAX; at further addresses, guarded ports stay refused.
  * Source:    Documentation/networking/vrf.rst of Linux.

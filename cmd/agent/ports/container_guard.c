@@ -3,11 +3,11 @@
 #include <string.h>
 
 #include "cmd/agent/capture/bridges.h"
-#include "cmd/agent/capture/generation.h"
 #include "cmd/agent/containers/container_services.h"
 #include "cmd/agent/containers/containers.h"
 #include "cmd/agent/containers/published_ports.h"
 #include "cmd/agent/firewall/firewall_packet.h"
+#include "cmd/agent/firewall/firewall_reader.h"
 #include "cmd/agent/firewall/firewall_report.h"
 #include "cmd/agent/ports/alias_list.h"
 #include "cmd/agent/ports/container_decision.h"
@@ -21,7 +21,7 @@
 #include "mesh/snapshot/refusals.h"
 #include "proxy/proxy.h"
 
-#define FIREWALL_MS 10000  /* between readings */
+#define FIREWALL_MS 10000  /* between reports on the same rules */
 #define REVIEW_MS   600000 /* likewise without a change, for ipsets */
 
 struct container_guard {
@@ -35,7 +35,8 @@ struct container_guard {
     struct alias_list aliases;
     struct problems firewall;
     int64_t firewall_due_ms, review_due_ms;
-    struct generation_watch rules;
+    const struct firewall_facts *facts;
+    uint64_t version;  /* of the facts that `firewall` is about */
     uint64_t subjects; /* the digest of what else `firewall` depends on */
 };
 
@@ -319,15 +320,16 @@ size_t container_guard_list_ports(const struct container_guard *g, struct gate_p
     return n;
 }
 
-static void begin_report(const struct agent_state *a, const struct bridges *filtered,
+static void begin_report(const struct container_guard *g, const struct bridges *filtered,
                          struct firewall_report *report)
 {
+    const struct agent_state *a = g->agent;
     struct addr members[FIREWALL_MEMBERS_MAX];
     struct firewall_callers callers;
     size_t count = firewall_sample_members(a, members);
 
     firewall_callers_init(&callers, model_local_address(&a->self), members, count, &a->member);
-    firewall_report_init(report, &a->settings, &callers, filtered);
+    firewall_report_init(report, ruleset_ref(g->facts->rules), &a->settings, &callers, filtered);
 }
 
 enum { CALLS_LABELLED = 1, CALLS_PUBLISHED = 2, CALLS_BRIDGED = 4 };
@@ -380,7 +382,7 @@ static void report_firewall(struct container_guard *g)
     bool has_labelled = false, is_range_reported = false;
     struct firewall_report report;
 
-    begin_report(a, uses_iptables(g) ? capture_filtered_bridges(a->capture) : &none, &report);
+    begin_report(g, uses_iptables(g) ? capture_filtered_bridges(a->capture) : &none, &report);
     for (size_t i = 0; i < a->local.service_count; i++) {
         const struct local_service *s = &a->local.services[i];
         unsigned ways = find_ways(g, s);
@@ -399,7 +401,7 @@ static void report_firewall(struct container_guard *g)
     firewall_report_done(&report);
 }
 
-/* Renews what is reported of the firewall. Its rules are read only if a service depends on them,
+/* Renews what is reported of the firewall. Its rules are judged only if a service depends on them,
  * and something has changed. */
 static void check_firewall(struct container_guard *g)
 {
@@ -408,10 +410,10 @@ static void check_firewall(struct container_guard *g)
 
     if (subjects) {
         g->firewall_due_ms = now_ms + FIREWALL_MS;
-        if (!generation_follow(&g->rules, now_ms) && subjects == g->subjects &&
-            now_ms < g->review_due_ms)
+        if (g->version == g->facts->version && subjects == g->subjects && now_ms < g->review_due_ms)
             return;
     }
+    g->version = g->facts->version;
     g->subjects = subjects;
     g->review_due_ms = now_ms + REVIEW_MS;
     problems_done(&g->firewall);
@@ -648,7 +650,7 @@ void container_guard_problems(struct container_guard *g, struct problems *p)
 
     if (!g || !g->agent->capture)
         return;
-    if (loop_now_ms(g->agent->loop) >= g->firewall_due_ms)
+    if (loop_now_ms(g->agent->loop) >= g->firewall_due_ms || g->version != g->facts->version)
         check_firewall(g);
     problems_add_all(p, &g->firewall);
     check_modules(g, p);
@@ -675,13 +677,15 @@ void container_guard_problems(struct container_guard *g, struct problems *p)
 
 struct container_guard *container_guard_new(struct agent_state *a,
                                             const struct containers *networks,
-                                            struct container_services *labelled)
+                                            struct container_services *labelled,
+                                            const struct firewall_facts *facts)
 {
     struct container_guard *g = MEM_NEW(struct container_guard);
 
     g->agent = a;
     g->networks = networks;
     g->labelled = labelled;
+    g->facts = facts;
     (void)container_guard_refresh(g); /* the first plan comes later */
     g->ports = container_ports_new(a, labelled);
     return g;

@@ -15,6 +15,7 @@ struct agent_state;
 struct container_guard;
 struct container_services;
 struct containers;
+struct firewall_facts;
 struct gate_port;
 struct local_service;
 struct problems;
@@ -22,7 +23,8 @@ struct published_ports;
 
 struct container_guard *container_guard_new(struct agent_state *a,
                                             const struct containers *networks,
-                                            struct container_services *labelled);
+                                            struct container_services *labelled,
+                                            const struct firewall_facts *facts);
 
 /* The others accept NULL, which stands for an agent without capture. */
 void container_guard_free(struct container_guard *g);

@@ -181,10 +181,15 @@ const char *nft_family_name(uint8_t family)
     return family == NFPROTO_IPV6 ? "ip6" : NULL;
 }
 
+bool nft_is_own(const struct nft_object *o)
+{
+    return str_eq(o->table, STR(NFT_CAPTURE_NAME)) ||
+           str_starts(o->table, STR(NFT_CAPTURE_NAME "-"));
+}
+
 bool nft_is_foreign(const struct nft_object *o)
 {
-    return nft_family_name(o->family) && !str_eq(o->table, STR(NFT_CAPTURE_NAME)) &&
-           !str_starts(o->table, STR(NFT_CAPTURE_NAME "-"));
+    return nft_family_name(o->family) && !nft_is_own(o);
 }
 
 bool nft_next_foreign_rule(struct str *rules, struct nft_object *out)

@@ -33,6 +33,7 @@ int64_t nft_number(struct str attributes, uint16_t type); /* -1: there is none *
 
 /* NULL for a family whose hooks do not see connections. */
 const char *nft_family_name(uint8_t family);
+bool nft_is_own(const struct nft_object *o); /* in one of weft's tables */
 /* Is it in another program's table of one of those families? */
 bool nft_is_foreign(const struct nft_object *o);
 bool nft_next_foreign_rule(struct str *rules, struct nft_object *out);

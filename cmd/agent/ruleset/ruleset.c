@@ -145,6 +145,11 @@ struct ruleset *ruleset_ref(struct ruleset *r)
     return r;
 }
 
+struct str ruleset_text(const struct ruleset *r)
+{
+    return r->text;
+}
+
 size_t ruleset_bytes(const struct ruleset *r)
 {
     return r->text.n;

@@ -47,8 +47,9 @@ struct ruleset *ruleset_read(struct err *err) MUST_USE;
 /* `rules` is what nft_dump_read returns. */
 struct ruleset *ruleset_new(struct str rules);
 struct ruleset *ruleset_ref(struct ruleset *r);
-void ruleset_free(struct ruleset *r);          /* drops a reference; NULL is fine */
-size_t ruleset_bytes(const struct ruleset *r); /* that the kernel has listed */
+void ruleset_free(struct ruleset *r);             /* drops a reference; NULL is fine */
+size_t ruleset_bytes(const struct ruleset *r);    /* that the kernel has listed */
+struct str ruleset_text(const struct ruleset *r); /* that listing, for firewall.h */
 
 bool ruleset_may_refuse(const struct ruleset *r, enum ruleset_path path); /* any packet */
 /* May the verdict for a program of this host depend on its user? */

@@ -243,6 +243,7 @@ static void handle_problems(struct session *x, const struct node *msg)
     x->problem_codes = join_lines(node_get(msg, STR("problemCodes")));
     x->notes = join_lines(node_get(msg, STR("notes")));
     x->note_codes = join_lines(node_get(msg, STR("noteCodes")));
+    x->is_unsaved = node_is_true(msg, "unsaved");
     x->lacks_firewall_checks = node_is_true(msg, "lacksFirewallChecks");
     replace_text(&x->capture, node_text(msg, "capture"));
     replace_text(&x->certificates_end, node_text(msg, "certificateNotAfter"));

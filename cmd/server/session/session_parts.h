@@ -130,6 +130,7 @@ struct session {
     char *capture; /* the capture back end or "off"; NULL if the agent does not report it */
     char *certificates_end; /* the earliest expiry of its certificates, or NULL */
     bool lacks_firewall_checks;
+    bool is_unsaved; /* the agent cannot write its configuration to the disk */
     struct addr peer;
     struct str address; /* of the host, by its hello; owned, and empty if it is not believed */
     struct addr rival;  /* another machine with the same identity; family 0 if there is none */

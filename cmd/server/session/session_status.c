@@ -95,6 +95,7 @@ void session_json(const struct session *x, struct json_writer *w)
     write_lines(w, "problemCodes", x->problem_codes);
     write_lines(w, "notes", x->notes);
     write_note_codes(x, w);
+    json_flag(w, "unsaved", x->is_unsaved);
     if (x->taken_ports)
         json_raw(w, "takenPorts", str_from(x->taken_ports));
     if (x->drains)
