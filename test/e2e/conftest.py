@@ -84,9 +84,10 @@ def populate(mesh):
     b.join()
     mesh.host("outsider").app("other", 8080, APP, NAME="other")
     c.join()
+    for host in mesh.agents():
+        host.settle()
     for name, port in (("web", 8080), ("bank", 8081), ("safe", 8082)):
-        mesh.wait_service(c, f"http://{name}:{port}/")
-    mesh.wait_apps(c, "http://web:8080/", "web-v1", "web-v2")  # the first answer came from one of them
+        assert c.http(f"http://{name}:{port}/").status == 200
     return mesh
 
 

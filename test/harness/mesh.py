@@ -415,6 +415,25 @@ class Host:
             return self.page("/readyz")[0] == 200
         wait_until(f"the agent of {self.name} is ready", probe, seconds)
 
+    def settle(self, seconds: float = PATIENCE) -> "Host":
+        """Until the agent has caught up with its host, and all is in force, saved and known to the callers. An agent of an
+        earlier release cannot tell, and gets a second."""
+        generation = 0
+
+        def probe() -> bool:
+            nonlocal generation
+            status, text = self.page(f"/settle?generation={generation}", "POST")
+            if status == 404:
+                time.sleep(1)
+                return True
+            page = json.loads(text)
+            generation = page["generation"]
+            if page["settled"] < generation:
+                raise Failed("; ".join(wait["text"] for wait in page["waitingFor"]))
+            return True
+        wait_until(f"{self.name} is settled", probe, seconds)
+        return self
+
     def page(self, target, method="GET"):
         return ask(self.agent_socket, method, target)
 

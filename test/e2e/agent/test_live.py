@@ -85,7 +85,7 @@ def test_an_agent_restarted_without_server_serves_at_once(m, clean):
     m.apply(SUBSETS + virtual_service(f"- route:\n{to('v2')}"))
     wait_until("the rule is in force", lambda: m["client"].http("http://web:8080/").json()["app"] == "web-v2")
     saved = m["client"].state / "agent" / "state.json"
-    wait_until("it is on disk", lambda: json.loads(saved.read_text())["revision"] == m.revision())
+    assert json.loads(saved.read_text())["revision"] == m.revision()
     m.server_process.kill()
     try:
         for name in ("client", "web-v2"):  # the caller and the called

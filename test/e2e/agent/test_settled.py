@@ -1,10 +1,11 @@
-"""A command on a host returns when its change is in force, saved and known to the callers, or says what it waits for."""
+"""A command returns when its change is in force, saved and known to the callers, or says what it waits for."""
 
 import contextlib
 import os
 import signal
 
 import pytest
+from fixtures.documents import STRICT
 from mesh import APP, Mesh, binary, wait_until
 
 
@@ -63,6 +64,39 @@ def test_a_restarted_server_waits_for_the_callers_to_come_back(m):
         assert status["settled"] < status["generation"]
     assert command.popen.wait() == 0
     assert m["shop"].status()["link"]["connected"]
+
+
+def test_apply_waits_until_the_change_is_saved_and_names_a_host_that_cannot_save(m):
+    saved = m["web"].state / "agent" / "state.json"
+    (m.control.dir / "strict.yaml").write_text(STRICT)
+    must(m["web"], "service add kept port=8080")
+    must(m.control, "apply --wait -f strict.yaml")
+    assert "STRICT" in saved.read_text()
+    saved.unlink()
+    saved.mkdir()
+    assert "host web cannot write" in must(m.control, "delete --wait -f strict.yaml")
+    assert "cannot be saved" in must(m["web"], "service remove kept")
+    saved.rmdir()
+    assert "warning" not in must(m["web"], "agent reload")
+
+
+@pytest.mark.parametrize(
+    ("command", "matters"),
+    [
+        ("ip link add one type veth peer name two && ip link set one up && ip link set two up", False),
+        ("ip address change {ip}/24 dev eth0 valid_lft 9000 preferred_lft 9000", False),
+        ("ip address add 10.78.0.1/24 dev eth0", True),
+        ("ip rule add from 10.79.0.0/24 table 7 priority 900", True),
+        ("echo 1 >/proc/sys/net/ipv4/conf/eth0/proxy_arp", True),
+        ("nft add table inet other", True),
+    ],
+)
+def test_only_an_event_that_matters_causes_a_self_test(m, command, matters):
+    shop = m["shop"]
+    shop.page("/capture/test", "POST")  # the periodic one is then a minute away
+    runs = shop.settle().status()["captureTest"]["runs"]
+    assert shop.run(command.format(ip=shop.ip4)).returncode == 0
+    assert (shop.settle().status()["captureTest"]["runs"] > runs) == matters
 
 
 def test_the_page_refuses_bad_requests(m):

@@ -180,7 +180,7 @@ def test_a_rule_that_forwards_a_registered_port_is_named_with_its_remedy(m):
     assert "service_port = 80; the same holds for 82" in said
     must(h, "ip6tables-nft -t nat -F PREROUTING")
     assert h.service(h.name, 8080, protocol="http", service_port=80).weft("agent", "reload").returncode == 0
-    m.wait_service(m["shop"], "http://forwarded/")
+    assert m["shop"].http("http://forwarded/").status == 200
     wait_until("the problem is gone", lambda: not problem(h, "firewall-blocks-calls"))
 
 

@@ -223,7 +223,7 @@ def test_traffic_shows_open_connections(m):
     listen = "import socket, time; s = socket.create_server(('', 8083)); time.sleep(99)"
     sink = m["vault"].start("sink", PYTHON, "-c", listen)
     m["vault"].weft("agent", "reload")
-    wait_until("sink has an address", lambda: m["client"].run("getent", "hosts", "sink").returncode == 0)
+    assert m["client"].run("getent", "hosts", "sink").returncode == 0
     m.wait_synced()
     holder = m["client"].start("hold", PYTHON, "-c", hold)
     wait_until("the connection is an edge", lambda: edges(m)["client", "sink", None]["open"] == 1, every=0.3)
@@ -247,7 +247,7 @@ def test_traffic_counts_a_refused_connection_once(clean):
     m, client = clean, clean["client"]
     m["vault"].service("db", 8084, protocol="tcp", version="v1").app("db", 8084, APP, NAME="db")
     m["vault"].weft("agent", "reload")
-    wait_until("db has an address", lambda: client.run("getent", "hosts", "db").returncode == 0)
+    assert client.run("getent", "hosts", "db").returncode == 0
     m.wait_synced()
     assert [client.curl("http://db:8084/").returncode for _ in range(6)] == [0] * 6
     m.apply(DENY.replace("bank", "db"))

@@ -99,7 +99,6 @@ def test_an_http_server_behind_a_tcp_port_is_not_predicted_to_fail(m):
 def register(m, port=8080, **keys):
     m["web2"].service("web", port, protocol="http", **keys)
     assert m["web2"].weft("agent", "reload").returncode == 0
-    m.wait_synced()
 
 
 def test_a_suggested_policy_covers_a_later_replica_with_other_labels(m):

@@ -222,7 +222,7 @@ def test_many_registrations_do_not_end_the_session(m):
     wait_until("all are accepted", lambda: ids <= {c["ServiceID"] for c in get(node, "agent/checks").json().values()})
     for _ in range(70):  # each reload registers
         assert node.page("/reload", "POST")[0] == 200
-    wait_until("the last one is answered", lambda: not node.status().get("registering"))
+    node.settle()
     assert "too often" not in m.server_process.text()
     assert "session" not in node.status()["link"]["problem"]
 

@@ -20,12 +20,7 @@ def m():
 
 
 def change(m, name, port=8080, **keys):
-    """Returns when callers have the host's new registration, which a label shows."""
-    m.changes = getattr(m, "changes", 0) + 1
-    mark = f"change-{m.changes}"
-    assert m[name].service("web", port, version=mark, **keys).weft("agent", "reload").returncode == 0
-    wait_until("the server has it", lambda: mark in str(m.api("GET", "/v1/endpoints")[1]))
-    m.wait_synced()
+    assert m[name].service("web", port, **keys).weft("agent", "reload").returncode == 0
 
 
 def apps(m):

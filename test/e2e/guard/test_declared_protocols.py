@@ -68,6 +68,6 @@ def test_a_host_reaches_its_own_address_when_the_application_speaks_first(mesh):
     caller = f"import socket; print(socket.create_connection(('{web.ip4}', 8085), {PATIENCE}).recv(5).decode())"
     web.service("greeter", 8085).app("greeter", 8085, "-c", greeter)
     assert web.weft("agent", "reload").returncode == 0
-    wait_until("the address is that of a member", lambda: f"{web.ip4}:8085" in mesh["shop"].page("/clusters")[1])
+    assert f"{web.ip4}:8085" in mesh["shop"].page("/clusters")[1]
     mesh.wait_synced()
     assert web.run(PYTHON, "-c", caller).stdout == "hello\n"

@@ -412,7 +412,7 @@ def test_the_port_of_a_refused_service_is_closed_until_it_is_granted_or_removed(
     wait_until("it is refused again", lambda: answers(m, 8080) == 0)
     (h.config / "services.d" / "web.ini").unlink()
     reload(h)
-    wait_until("root has opened the port", lambda: answers(m, 8080) == 200)
+    assert answers(m, 8080) == 200
 
 
 def test_a_new_or_relabelled_service_waits_for_its_rules(plain):
@@ -449,7 +449,7 @@ def test_without_any_rules_nobody_is_served_even_where_the_agent_listens_itself(
         wait_until("the rules have come", lambda: answers(m, 8080) == 200)
         m.server_process.kill()
         reload(h.service("own", 8090, protocol="http", listen=f"{h.ip4}:8091"))
-        wait_until("the agent refuses callers itself", lambda: answers(m, 8091) == 403)
+        assert answers(m, 8091) == 403
         m.start_server()
         wait_until("these rules have come, too", lambda: answers(m, 8091) == 200)
 

@@ -67,7 +67,7 @@ def test_the_port_of_an_application_behind_listen_is_closed_while_it_has_rules(m
     h, stranger = serving(m, "behind").join(), m["stranger"]
     m.apply(strict("behind"))
     must(h.service("behind", 8080, protocol="http", listen=f"{h.ip4}:8081").weft("agent", "reload"))
-    wait_until("members are served", lambda: is_served(m["friend"], "behind", 8081))
+    assert is_served(m["friend"], "behind", 8081)
     assert not any(is_served(caller, at) for caller in (stranger, h) for at in (h.ip4, h.ip6))
     assert is_served(h, "127.0.0.1") and "application-exposed" not in codes(h)
     h.agent.stop()

@@ -141,7 +141,7 @@ def test_other_services_do_not_change_the_identity_of_a_host(m):
     reload(host)
     assert account(host).startswith("host-")
     reload(host.service("second", 9006, default_caller="true"))
-    wait_until("the chosen service is the caller", lambda: account(host) == "second")
+    assert account(host) == "second"
     host.service("front", 8080, default_caller="true")
     assert "is the default caller already" in host.weft("service", "check").stderr
 
@@ -204,7 +204,7 @@ def test_a_program_that_listens_only_on_loopback_is_a_problem(m):
     wait_until("it is reported", lambda: "loopback-only" in host.status()["problemCodes"])
     assert "set address = 127.0.0.1" in host.weft("agent", "reload").stderr
     reload(host.service("cache", 6379, address="127.0.0.1"))
-    m.wait_service(m["shop"], "http://cache.mesh:6379/")
+    assert m["shop"].http("http://cache.mesh:6379/").status == 200
     opened = "listens only at 127.0.0.1, but the agent offers its port 6379"
     assert opened in str(host.status()["notes"]) and opened in host.weft("agent", "reload").stderr
     assert opened in host.weft("join", m.token(), "--name", "cache").stdout
@@ -222,7 +222,7 @@ def test_a_program_that_listens_only_at_another_address_is_a_problem(m, family):
     host.start_agent()
     wait_until("it is reported", lambda: "wrong-address" in host.status()["problemCodes"])
     reload(host.service(name, 6380, address=address))
-    m.wait_service(m["shop"], f"http://{name}.mesh:6380/")
+    assert m["shop"].http(f"http://{name}.mesh:6380/").status == 200
     assert "wrong-address" not in host.status()["problemCodes"]
 
 

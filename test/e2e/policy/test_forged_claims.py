@@ -121,7 +121,7 @@ def test_a_forged_trailer_is_removed(m):
     """The application sends back all that it receives, as the body of a response."""
     m["web"].service("mirror", 8086, protocol="http").app("mirror", 8086, "-c", MIRROR)
     assert m["web"].weft("agent", "reload").returncode == 0
-    m.wait_service(m["shop"], "http://mirror:8086/")
+    assert m["shop"].http("http://mirror:8086/").status == 200
     head = b"POST / HTTP/1.1\r\nhost: mirror\r\ntransfer-encoding: chunked\r\nconnection: close\r\n\r\n"
     with dial(m["stranger"], m["web"].ip4, 8086) as s:
         seen = read_all(s, head + b"1\r\na\r\n0\r\nx-user: forged\r\nx-sum: kept\r\n\r\n")
