@@ -536,6 +536,26 @@ static void merge(const struct answer_route *route, struct node *to, const struc
         merge_members(to, from, a);
 }
 
+/* Empty the details of all checks in the tree, whose depth the JSON reader limits. */
+static void clear_check_details(struct node *n)
+{
+    static const struct str names[] = {STR_INIT("Output"), STR_INIT("Notes"),
+                                       STR_INIT("Definition")};
+
+    for (struct node *child = n->first; child; child = child->next)
+        clear_check_details(child);
+    for (size_t i = 0; i < COUNT(names) && node_get(n, STR("CheckID")); i++) {
+        struct node *detail = node_get(n, names[i]);
+
+        if (!detail)
+            continue;
+        if (detail->kind == NODE_STRING)
+            detail->text = STR("");
+        detail->first = detail->last = NULL;
+        detail->count = 0;
+    }
+}
+
 bool answers_merge(const struct consul_query *q, struct str theirs, struct str ours,
                    struct buf *out, bool *is_ours_short)
 {
@@ -549,6 +569,8 @@ bool answers_merge(const struct consul_query *q, struct str theirs, struct str o
               json_read(ours, &a, &from, &ignored) == 0 &&
               (to->kind == from->kind || to->kind == NODE_NULL || from->kind == NODE_NULL);
     if (is_good) {
+        if (q->hides_check_details)
+            clear_check_details(to);
         merge(q->route, to, from, &a);
         *is_ours_short = q->route->subject == SUBJECT_SERVICE && to->count > from->count;
         to = to->kind == NODE_NULL ? from : to;

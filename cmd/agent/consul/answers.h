@@ -18,8 +18,9 @@ struct consul_query {
     struct str *tags;   /* an instance needs all of them */
     size_t tag_count;
     bool wants_passing;
-    uint64_t index;  /* of the answer that the client has; 0: none */
-    int64_t wait_ms; /* 0: not given */
+    bool hides_check_details; /* the output, notes and definition of Consul's checks */
+    uint64_t index;           /* of the answer that the client has; 0: none */
+    int64_t wait_ms;          /* 0: not given */
     struct str datacenter;
 };
 

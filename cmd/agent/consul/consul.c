@@ -2,6 +2,7 @@
 
 #include "cmd/agent/config/account_cache.h"
 #include "cmd/agent/consul/agent_api.h"
+#include "cmd/agent/consul/client.h"
 #include "cmd/agent/consul/reader.h"
 #include "cmd/agent/containers/containers.h"
 #include "cmd/agent/health/drains.h"
@@ -9,7 +10,6 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/format/json_writer.h"
-#include "mesh/os/local_address.h"
 #include "mesh/os/problems.h"
 #include "mesh/os/sockdiag.h"
 
@@ -28,11 +28,6 @@ struct consul {
 };
 
 /* ---- access ---- */
-
-static bool is_local(const struct addr *peer)
-{
-    return addr_is_loopback(peer) || local_address_exists(peer);
-}
 
 /* A page of another site must not reach the API through a name of its own that points here. */
 static bool has_allowed_host(const struct consul *c, const struct serve_request *r)
@@ -80,14 +75,9 @@ static int check_writer(struct consul *c, const struct serve_request *r, struct 
     return 0;
 }
 
-static bool is_read(const struct serve_request *r)
-{
-    return str_eq(r->method, STR("GET")) || str_eq(r->method, STR("HEAD"));
-}
-
 static int check_access(struct consul *c, const struct serve_request *r, struct err *err)
 {
-    if (!is_local(&r->peer) && !containers_has_address(c->networks, &r->peer))
+    if (!consul_client_is_local(r) && !containers_has_address(c->networks, &r->peer))
         return err_set(err, ERR_DENIED, "only programs and containers of this host may ask");
     if (!has_allowed_host(c, r))
         return err_set(err, ERR_DENIED,
@@ -96,13 +86,6 @@ static int check_access(struct consul *c, const struct serve_request *r, struct 
 }
 
 /* ---- requests ---- */
-
-/* Report whether the client could not call the previous Consul by itself. That Consul may give its
- * keys to anybody who reaches it. */
-static bool is_previous_hidden(const struct consul *c, const struct serve_request *r)
-{
-    return addr_is_loopback(&c->api.agent->settings.consul_previous) && !is_local(&r->peer);
-}
 
 /* Note what the client misses, and refuse it unless the previous Consul still has it. */
 static void answer_unsupported(struct consul *c, struct serve_request *r)
@@ -132,11 +115,13 @@ static void answer_unsupported(struct consul *c, struct serve_request *r)
     problem_raise_on(str_from(rows[i].what), PROBLEM_NOTE,
                      "a client has asked Consul's API for %s that weft does not have (%.*s): %s",
                      rows[i].what, STR_ARG(part), rows[i].remedy);
-    if (is_previous_hidden(c, r))
+    if (c->api.registry && consul_reader_relay(c->api.reader, r))
+        return;
+    if (consul_previous_is_hidden(&c->api.agent->settings.consul_previous, r))
         consul_answer_text(r, 403,
                            "this is weft, which passes no request of a container to Consul while "
                            "consul_previous is a loopback address");
-    else if (!c->api.registry || !consul_reader_relay(c->api.reader, r))
+    else
         consul_answer_text(r, 501, "this is weft, which does not have %.*s of Consul's API: %s",
                            STR_ARG(part), rows[i].remedy);
 }
@@ -151,7 +136,7 @@ static bool handle_status(const struct consul *c, struct serve_request *r)
     struct buf answer;
     struct json_writer w = json_writer(&answer);
 
-    if (!is_read(r) || !(is_list || str_eq(r->path, STR("/v1/status/leader"))))
+    if (!consul_client_reads(r) || !(is_list || str_eq(r->path, STR("/v1/status/leader"))))
         return false;
     own.port = c->api.agent->settings.consul_api.port;
     buf_init(&answer, 2 * sizeof(text));
@@ -171,7 +156,7 @@ static void handle_retired(struct consul *c, struct serve_request *r)
 {
     if (!str_starts(r->path, STR("/v1/"))) {
         answer_unsupported(c, r);
-    } else if (is_local(&r->peer) && has_allowed_host(c, r) &&
+    } else if (consul_client_is_local(r) && has_allowed_host(c, r) &&
                consul_reader_handle(c->api.reader, r)) {
         consul_reader_retire(c->api.reader);
     } else {
@@ -185,7 +170,7 @@ static void refuse_writer(struct consul *c, struct serve_request *r, const struc
 {
     problem_raise_on(STR("consul access"), PROBLEM_NOTE, "Consul's API has refused a client: %s",
                      err->text);
-    if (!is_local(&r->peer) || !consul_reader_relay(c->api.reader, r))
+    if (!consul_reader_relay(c->api.reader, r))
         consul_answer_text(r, 403, "%s", err->text);
 }
 
@@ -198,7 +183,7 @@ static void handle(struct serve_request *r)
         handle_retired(c, r);
     else if (check_access(c, r, &err))
         consul_answer_text(r, 403, "%s", err.text);
-    else if (!is_read(r) && check_writer(c, r, &err))
+    else if (!consul_client_reads(r) && check_writer(c, r, &err))
         refuse_writer(c, r, &err);
     else if (!consul_agent_api_handle(&c->api, r) && !consul_reader_handle(c->api.reader, r) &&
              !handle_status(c, r))

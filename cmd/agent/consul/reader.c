@@ -1,6 +1,7 @@
 #include "cmd/agent/consul/reader.h"
 
 #include "cmd/agent/consul/answers.h"
+#include "cmd/agent/consul/client.h"
 #include "cmd/agent/consul/previous.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/xxh64.h"
@@ -255,6 +256,8 @@ bool consul_reader_handle(struct consul_reader *r, struct serve_request *q)
             serve_answer(q, 400, "text/plain", str_from(err.text));
         return err.code == ERR_INVALID;
     }
+    x->query.hides_check_details =
+        consul_previous_is_hidden(&r->agent->settings.consul_previous, q);
     set_deadline(x, UNKNOWN_MS);
     if (r->previous)
         ask_previous(x);
@@ -308,7 +311,9 @@ bool consul_reader_relay(struct consul_reader *r, struct serve_request *q)
 {
     struct reading *x;
 
-    if (!r->previous)
+    if (!r->previous || consul_previous_is_hidden(&r->agent->settings.consul_previous, q))
+        return false;
+    if (!consul_client_reads(q) && !consul_client_is_local(q))
         return false;
     x = begin_reading(r, q);
     x->asking = previous_ask(r->previous, q, q->head->path, WAIT_MAX_MS, on_previous, x);

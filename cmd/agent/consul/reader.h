@@ -28,5 +28,6 @@ void consul_reader_retire(struct consul_reader *r);
 void consul_reader_copy_write(struct consul_reader *r, const struct serve_request *q);
 /* Repeat the beginning or the end of a drain there. Returns false if that is not set. */
 bool consul_reader_copy_drain(struct consul_reader *r, struct str id, bool is_drained);
-/* Let consul_previous answer a request. Returns false if that is not set. */
+/* Let consul_previous answer a request. Returns false if that is not set, and for a container that
+ * writes or could not reach it. */
 bool consul_reader_relay(struct consul_reader *r, struct serve_request *q);

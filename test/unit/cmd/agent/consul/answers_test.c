@@ -145,3 +145,31 @@ TEST(an_instance_that_both_catalogs_have_is_listed_once)
     }
     world_done(&w);
 }
+
+#define DETAILED_CHECK                                                                             \
+    "{\"CheckID\":\"a\",\"Status\":\"warning\",\"Output\":\"secret\",\"Notes\":\"secret\","        \
+    "\"Definition\":{\"HTTP\":\"secret\"}}"
+
+TEST(the_details_of_checks_can_be_hidden)
+{
+    static const char *const rows[][2] = {
+        {"/v1/health/state/any", "[" DETAILED_CHECK "]"},
+        {"/v1/health/service/web", "[{\"Checks\":[" DETAILED_CHECK "]}]"},
+    };
+    struct consul_query q;
+    struct arena a;
+    struct err err;
+    struct buf b;
+
+    arena_init(&a);
+    for (size_t i = 0; i < 2 * COUNT(rows); i++) {
+        CHECK_INT(answers_read_query(str_from(rows[i / 2][0]), STR("dc1"), &a, &q, &err), 0);
+        q.hides_check_details = i % 2;
+        buf_init(&b, ANSWER_BYTES_MAX);
+        CHECK(answers_merge(&q, str_from(rows[i / 2][1]), STR("[]"), &b, &(bool){false}));
+        CHECK(strstr(buf_cstr(&b), "warning"));
+        CHECK_INT(!strstr(buf_cstr(&b), "secret"), q.hides_check_details);
+        buf_done(&b);
+    }
+    arena_done(&a);
+}

@@ -88,20 +88,58 @@ static void take_answer(void *arg, const struct http_head *answer, struct str bo
         str_fit(f->location, sizeof(f->location), location);
 }
 
-TEST(a_client_gets_the_redirect_for_a_relayed_request)
+static const struct addr program = {.family = 4, .ip = {127, 0, 0, 1}},
+                         container = {.family = 4, .ip = {198, 51, 100, 77}};
+
+static struct serve_request *request_of(struct fleet *f, struct addr peer, const char *path)
 {
-    struct serve_request *r;
-    struct http_head head;
     struct arena *a;
+    struct serve_request *r = serve_relayed_new(f->state.loop, take_answer, f, &a);
+    struct http_head *head = ARENA_NEW(a, struct http_head);
+
+    http_head_init(head, a, true);
+    head->path = str_from(path);
+    r->head = head;
+    r->method = STR("GET");
+    r->peer = peer;
+    f->status = 0;
+    return r;
+}
+
+TEST(a_container_is_not_relayed_to_loopback)
+{
     struct fleet f;
 
     fleet_open(&f);
-    r = serve_relayed_new(f.state.loop, take_answer, &f, &a);
-    http_head_init(&head, a, true);
-    head.path = STR("/v1/kv//a");
-    r->head = &head;
-    r->method = STR("GET");
-    CHECK(consul_reader_relay(f.reader, r));
+    CHECK(consul_reader_handle(f.reader, request_of(&f, program, "/v1/catalog/nodes?filter=a")));
+    run_until_set(&f, &f.status);
+    CHECK_INT(f.status, 200);
+    CHECK(consul_reader_handle(f.reader, request_of(&f, container, "/v1/catalog/nodes?filter=a")));
+    run_until_set(&f, &f.status);
+    CHECK_INT(f.status, 400);
+    fleet_close(&f);
+}
+
+TEST(a_write_of_a_container_is_not_relayed)
+{
+    struct serve_request *r;
+    struct fleet f;
+
+    fleet_open(&f);
+    f.state.settings.consul_previous = (struct addr){0}; /* not loopback, and nothing to dial */
+    r = request_of(&f, container, "/v1/kv/a");
+    r->method = STR("PUT");
+    CHECK(!consul_reader_relay(f.reader, r));
+    serve_answer(r, 403, NULL, STR_NONE);
+    fleet_close(&f);
+}
+
+TEST(a_client_gets_the_redirect_for_a_relayed_request)
+{
+    struct fleet f;
+
+    fleet_open(&f);
+    CHECK(consul_reader_relay(f.reader, request_of(&f, program, "/v1/kv//a")));
     run_until_set(&f, &f.status);
     CHECK_INT(f.status, 301);
     CHECK_TEXT(f.location, "/v1/kv/a");
