@@ -229,17 +229,64 @@ int db_new_epoch(sqlite3 *db, struct err *err)
     return db_exec(db, text, err);
 }
 
+static int prepare_statements(sqlite3 *db, sqlite3_stmt *out[SQL_COUNT], struct err *err)
+{
+    for (size_t i = 0; i < SQL_COUNT; i++) {
+        int rc = sqlite3_prepare_v3(db, sql[i], -1, SQLITE_PREPARE_PERSISTENT, &out[i], NULL);
+
+        if (rc != SQLITE_OK)
+            return db_failed(db, rc, err);
+    }
+    return 0;
+}
+
+static void disconnect(sqlite3 *db, sqlite3_stmt *statements[SQL_COUNT])
+{
+    for (size_t i = 0; i < SQL_COUNT; i++)
+        sqlite3_finalize(statements[i]);
+    sqlite3_close(db);
+}
+
+static int copy_setting(sqlite3 *from, sqlite3 *to, const char *pragma, struct err *err)
+{
+    char text[64];
+    int64_t value;
+
+    if (db_pragma(from, pragma, &value, NULL, 0, err))
+        return -1;
+    (void)snprintf(text, sizeof(text), "%s = %lld", pragma, (long long)value);
+    return db_exec(to, text, err);
+}
+
+int db_reconnect(struct store *s, struct err *err)
+{
+    sqlite3_stmt *statements[SQL_COUNT] = {0};
+    sqlite3 *db = NULL;
+    int has_moved = 0;
+
+    if (!sqlite3_get_autocommit(s->db))
+        return err_set(err, ERR_CONFLICT, "a transaction is under way");
+    if (sqlite3_file_control(s->db, "main", SQLITE_FCNTL_HAS_MOVED, &has_moved) || has_moved)
+        return err_set(err, ERR_CONFLICT, "%s is no longer the open database", s->path);
+    if (db_open(s->path, SQLITE_OPEN_READWRITE, &db, err) ||
+        copy_setting(s->db, db, "PRAGMA synchronous", err) ||
+        copy_setting(s->db, db, "PRAGMA max_page_count", err) ||
+        prepare_statements(db, statements, err)) {
+        disconnect(db, statements);
+        return -1;
+    }
+    disconnect(s->db, s->statements);
+    s->db = db;
+    memcpy(s->statements, statements, sizeof(statements));
+    return 0;
+}
+
 static int load_state(struct store *s, struct err *err)
 {
     int64_t epochs;
 
-    for (size_t i = 0; i < SQL_COUNT; i++) {
-        int rc = sqlite3_prepare_v3(s->db, sql[i], -1, SQLITE_PREPARE_PERSISTENT, &s->statements[i],
-                                    NULL);
-
-        if (rc != SQLITE_OK)
-            return db_failed(s->db, rc, err);
-    }
+    if (prepare_statements(s->db, s->statements, err))
+        return -1;
     if (db_meta_get(s, "seq", &s->seq, err) || db_meta_get(s, "compacted", &s->compacted, err))
         return -1;
     if (db_load_kind(s, err) ||
@@ -403,9 +450,7 @@ void store_close(struct store *s)
         mem_free(w->prefix);
         mem_free(w);
     }
-    for (size_t i = 0; i < SQL_COUNT; i++)
-        sqlite3_finalize(s->statements[i]);
-    sqlite3_close(s->db);
+    disconnect(s->db, s->statements);
     if (s->lock_fd >= 0)
         close(s->lock_fd); /* the file stays: removing it would race with another opener */
     mem_free(s->path);

@@ -127,6 +127,9 @@ int db_make_file(const char *path, int flags, struct err *err);
 int db_open(const char *path, int flags, sqlite3 **db, struct err *err);
 /* Settings of every connection. */
 int db_prepare(sqlite3 *db, struct err *err);
+/* Replace the connection, whose scratch pages keep former values until it is closed. After a failure
+ * the store has the old one. */
+int db_reconnect(struct store *s, struct err *err);
 int db_empty_wal(sqlite3 *db, struct err *err); /* ERR_CONFLICT: another process reads it */
 /* The path as SQLite wants it: no link in it but, refused then, the file itself. */
 int db_real_path(const char *path, char out[PATH_BYTES], struct err *err);

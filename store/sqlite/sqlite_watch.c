@@ -184,5 +184,7 @@ int store_compact(struct store *s, int64_t seq, struct err *err)
 
 int store_erase_past(struct store *s, int64_t seq, struct err *err)
 {
-    return store_compact(s, seq, err) ? -1 : db_empty_wal(s->db, err);
+    if (store_compact(s, seq, err) || db_reconnect(s, err))
+        return -1;
+    return db_empty_wal(s->db, err);
 }
