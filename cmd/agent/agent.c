@@ -61,6 +61,7 @@
 #include "mesh/base/clock.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/os/core_dump.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
 #include "mesh/os/owner.h"
@@ -764,6 +765,7 @@ int agent_run(const struct args *args)
     master_begin();
     mem_release_large_blocks();
     log_name("weft-agent");
+    core_dump_configure();
     if (args_has(args, "debug"))
         log_level = LOG_DEBUG;
     catalog_init(&a->state.catalog);

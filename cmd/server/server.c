@@ -33,6 +33,7 @@
 #include "mesh/base/clock.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/secret.h"
+#include "mesh/os/core_dump.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
 #include "mesh/os/notify.h"
@@ -426,6 +427,7 @@ static int run_server(const struct args *a)
     arena_init(&arena);
     map_init(&s.state.stats.targets);
     log_name("weft-server");
+    core_dump_configure();
     if (gethostname(s.state.name, sizeof(s.state.name) - 1))
         (void)snprintf(s.state.name, sizeof(s.state.name), "server");
     if (args_has(a, "debug"))

@@ -5,12 +5,12 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
-#include <sys/resource.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "cmd/agent/config/settings.h"
 #include "cmd/agent/restart/handover.h"
+#include "mesh/os/core_dump.h"
 #include "mesh/os/log.h"
 #include "mesh/os/notify.h"
 #include "mesh/os/problems.h"
@@ -26,12 +26,11 @@ static struct problem *no_master;
 /* Exit as the agent did. Only the agent's core dump is of use. */
 _Noreturn static void exit_like(int status)
 {
-    static const struct rlimit none;
     sigset_t all;
 
     if (WIFEXITED(status))
         _exit(WEXITSTATUS(status));
-    (void)setrlimit(RLIMIT_CORE, &none); /* a failure only leaves a second core dump */
+    core_dump_forbid();
     (void)signal(WTERMSIG(status), SIG_DFL);
     sigfillset(&all);
     (void)raise(WTERMSIG(status)); /* pending until it is unblocked */
