@@ -59,6 +59,8 @@ static void fill_provider(struct compiler *b, struct arena *a,
     const struct service *s = e ? compile_provider_service(b, e->service) : NULL;
     uint64_t status;
 
+    if (e) /* a gateway removes clients' login headers even while the service is missing */
+        fill_headers(a, e, to);
     if (!s)
         return;
     to->protocol = from->authz_http ? AUTHORIZER_HTTP : AUTHORIZER_GRPC;
@@ -74,7 +76,6 @@ static void fill_provider(struct compiler *b, struct arena *a,
         to->may_cut_body = e->body->allow_partial;
         to->has_raw_body = e->body->as_bytes;
     }
-    fill_headers(a, e, to);
 }
 
 /* ---- its policies ---- */

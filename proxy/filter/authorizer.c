@@ -125,47 +125,12 @@ static bool set_authority(struct filter_run *r, struct str value)
     return !http_check_authority((char *)(uintptr_t)copy.p, copy.n, &r->chain->head->authority);
 }
 
-/* Is it a header in which the authorizer names the client to the application? The client's own
- * credentials are not, nor what the gateway has written, and "*" or "x-*" name no such header. */
-static bool is_authorizers_header(const struct authorizer *a, struct str name)
-{
-    if (str_ends(name, STR("authorization")) || str_eq(name, STR("cookie")) ||
-        str_eq(name, STR("x-request-id")) || edge_is_forwarding_header(name))
-        return false;
-    for (size_t i = 0; i < a->upstream_headers.count; i++) {
-        const struct pattern *p = &a->upstream_headers.items[i];
-
-        if (p->text.n > strlen("x-") && pattern_has(p, name, true))
-            return true;
-    }
-    return false;
-}
-
-/* Removes the client's own values of these headers, which the authorizer may not return. */
-static void drop_forged_headers(struct filter_run *r, struct http_head *h)
-{
-    for (size_t i = h->count; i > 0; i = MIN(i - 1, h->count)) {
-        const struct str sent = h->fields[i - 1].name;
-        char *name = (char *)(uintptr_t)arena_str(r->chain->info->arena, sent).p;
-
-        for (size_t k = 0; k < sent.n; k++) {
-            if (name[k] == '_')
-                name[k] = '-';
-        }
-        if (is_authorizers_header(r->instance->config, (struct str){name, sent.n}))
-            http_remove(h, sent);
-    }
-}
-
 /* False if the new path or host is invalid. */
 static bool edit_request(struct filter_run *r, const struct ext_authz_answer *said)
 {
     struct http_head *h = filter_edit(r);
-    const struct listener *l = r->chain->info->listener;
     bool is_valid = true;
 
-    if (l->kind == LISTENER_GATEWAY && r->chain->snap->root->behaviours.gateway_drops_login_headers)
-        drop_forged_headers(r, h);
     for (const struct field_edit *e = said->request; e && is_valid; e = e->next) {
         if (r->chain->snap->root->behaviours.gateway_passes_underscores)
             edge_drop_spellings_of(h, e->name);

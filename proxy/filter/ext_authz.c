@@ -46,6 +46,12 @@ static void make_http_check(const struct authorizer *a, const struct stream_info
             has_name(&a->request_headers, h->fields[i].name))
             http_add(head, h->fields[i].name, h->fields[i].value);
     }
+    for (size_t i = 0; s->withheld && i < s->withheld->count; i++) {
+        const struct http_field *f = &s->withheld->fields[i];
+
+        if (has_name(&a->request_headers, f->name) && http_count(h, f->name) == 0)
+            http_add(head, f->name, f->value);
+    }
     if (a->body_max)
         http_set(head, STR(PARTIAL), is_cut ? STR("true") : STR("false"));
     for (size_t i = 0; i < a->added_count; i++)

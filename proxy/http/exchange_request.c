@@ -10,6 +10,7 @@
 #include "proxy/http/edit.h"
 #include "proxy/http/envoy_headers.h"
 #include "proxy/http/exchange_parts.h"
+#include "proxy/http/login_headers.h"
 #include "proxy/http/mirror.h"
 #include "proxy/http/received_path.h"
 #include "proxy/http/trace.h"
@@ -159,19 +160,36 @@ static bool refuses_underscores(const struct exchange *x)
     return x->client->info.kind == LISTENER_GATEWAY && !x->info.listener->takes_underscores;
 }
 
+/* Remove the fields that only proxies may send to this listener, from a head or from trailers. */
+static void drop_fields_of_proxies(const struct exchange *x, struct http_head *h)
+{
+    envoy_headers_drop(x->client->info.kind, h);
+    if (x->client->info.kind == LISTENER_GATEWAY)
+        edge_drop_headers(x->snap->root, x->info.listener, x->info.is_grpc, h);
+}
+
+/* Likewise for those in which a token's claims or an authorizer name the client. Returns the login
+ * headers that the request has lost so far. */
+static const struct http_head *drop_fields_of_rules(const struct exchange *x, struct http_head *h)
+{
+    const struct listener *l = x->info.listener;
+
+    authentication_drop_outputs(l->tokens, l->token_count, h);
+    return login_take_headers(x->snap->root, l, h, x->info.withheld);
+}
+
 void exchange_sanitize_head(struct exchange *x)
 {
     struct http_head *h = &x->down->in_head;
     struct str value;
 
+    if (!x->received)
+        drop_fields_of_proxies(x, h);
     /* A request that has waited comes here again, possibly with other rules. */
-    authentication_drop_outputs(x->info.listener->tokens, x->info.listener->token_count, h);
+    x->info.withheld = drop_fields_of_rules(x, h);
     if (x->received)
         return;
     x->received = true;
-    envoy_headers_drop(x->client->info.kind, h);
-    if (x->client->info.kind == LISTENER_GATEWAY)
-        edge_drop_headers(x->snap->root, x->info.listener, x->info.is_grpc, h);
     if ((!http_get(h, STR("x-request-id"), &value) || value.n == 0) &&
         !x->snap->root->headers.no_request_id)
         new_request_id(x, h);
@@ -323,14 +341,16 @@ static void drop_forged_trailers(struct exchange *x)
     const bool is_at_edge =
         l->kind == LISTENER_GATEWAY && x->snap->root->behaviours.gateway_writes_forwarded;
 
-    if (s->in_trailer_count == 0 || (l->token_count == 0 && !is_at_edge))
+    if (s->in_trailer_count == 0)
         return;
     http_head_init(&kept, &x->arena, false);
     for (size_t i = 0; i < s->in_trailer_count; i++) {
         if (!is_at_edge || !edge_is_forwarding_header(s->in_trailers[i].name))
             http_add(&kept, s->in_trailers[i].name, s->in_trailers[i].value);
     }
-    authentication_drop_outputs(l->tokens, l->token_count, &kept);
+    drop_fields_of_proxies(x, &kept);
+    (void)drop_fields_of_rules(x, &kept); /* no authorizer sees trailers */
+    http_remove_alike(&kept, STR(CLIENT_CERT));
     s->in_trailers = kept.fields;
     s->in_trailer_count = kept.count;
 }

@@ -7,6 +7,7 @@
 #include "proxy/http/edge_headers.h"
 #include "proxy/http/envoy_headers.h"
 #include "proxy/http/grpc.h"
+#include "proxy/http/login_headers.h"
 #include "proxy/http/route.h"
 #include "proxy/wire/http1.h"
 
@@ -44,8 +45,11 @@ int explain_read_headers(struct explanation *e, const struct node *headers, stru
     return 0;
 }
 
-static const char *reason_of_drop(const struct listener *l, struct str name)
+static const char *reason_of_drop(const struct snapshot *s, const struct listener *l,
+                                  struct str name)
 {
+    if (login_is_header(s, l, name))
+        return "only an authorizer may set it";
     if (edge_is_forwarding_header(name))
         return "only a trusted proxy may send it";
     if (str_has(name, '_') && !l->takes_underscores)
@@ -62,12 +66,14 @@ void explain_edge_headers(struct explanation *e, const struct listener *l, const
     http_head_share(&sent, h, e->a);
     envoy_headers_drop(LISTENER_GATEWAY, h);
     edge_drop_headers(e->rules, l, grpc_is(h), h);
+    if (!e->is_recorded) /* there they are the authorizer's */
+        (void)login_take_headers(e->rules, l, h, NULL);
     for (const struct http_field *f = sent.fields; f < sent.fields + sent.count; f++) {
         /* A recorded call has the headers that the gateway wrote itself. */
         if (!e->is_recorded && !http_get(h, f->name, &value))
             explain_add_step(e, STEP_HEADERS,
                              arena_printf(e->a, "the client's %.*s is dropped: %s",
-                                          STR_ARG(f->name), reason_of_drop(l, f->name)));
+                                          STR_ARG(f->name), reason_of_drop(e->rules, l, f->name)));
     }
     explain_set_scheme(e, h->scheme, l->trusted_hops > 0);
     if (!edge_is_first_proxy(e->rules, l))

@@ -2,9 +2,12 @@
  * mesh/snapshot/filters.h. */
 #include "proxy/xds/envoy/parts.h"
 
+#include <ctype.h>
+
 #include "mesh/schema/cert_parts.h"
 #include "mesh/snapshot/extension.h"
 #include "proxy/http/edge_headers.h"
+#include "proxy/http/login_headers.h"
 
 #define EDGE_HEAD_MS           10000 /* these four follow Envoy's advice for edge proxies */
 #define EDGE_STREAMS           100u
@@ -41,6 +44,94 @@ static void add_limit(struct translator *t, struct msg manager, const struct lim
         msg_word(m, "enable_x_ratelimit_headers", "DRAFT_VERSION_03");
 }
 
+/* Return the members of a Lua table that has these names as its keys. */
+static struct str lua_members(struct arena *a, const struct str *names)
+{
+    struct str text = STR("");
+
+    for (; names->n > 0; names++)
+        text = arena_printf(a, "%.*s['%.*s'] = true, ", STR_ARG(text), STR_ARG(*names));
+    return text;
+}
+
+/* Append a Lua pattern for the same header names, in which '-' and '_' match either. */
+static void add_lua_pattern(struct buf *b, const struct pattern *p)
+{
+    buf_adds(b, p->kind == PATTERN_SUFFIX ? "'" : "'^");
+    for (size_t i = 0; i < p->text.n; i++) {
+        const unsigned char c = (unsigned char)p->text.p[i];
+
+        if (c == '-' || c == '_')
+            buf_adds(b, "[_-]");
+        else if (isalnum(c))
+            buf_addc(b, (char)c);
+        else
+            buf_printf(b, "%%\\%03u", c);
+    }
+    buf_adds(b, p->kind == PATTERN_PREFIX ? "', " : "$', ");
+}
+
+/* Does the provider ask for exactly this header of the client? */
+static bool is_in_check(const struct authorizer *a, const struct pattern *p)
+{
+    for (size_t i = 0; i < a->request_headers.count; i++) {
+        if (str_eq(a->request_headers.items[i].text, p->text))
+            return true;
+    }
+    return false;
+}
+
+static void add_login_patterns(struct translator *t, const struct authorizer *a, struct buf *b)
+{
+    for (size_t i = 0; i < a->upstream_headers.count; i++) {
+        const struct pattern *p = &a->upstream_headers.items[i];
+
+        if (!login_pattern_is_specific(p) || (p->kind == PATTERN_EXACT && login_keeps(p->text)))
+            continue;
+        if (is_in_check(a, p))
+            envoy_problem(t,
+                          "provider %.*s: Envoy passes a client's own %.*s to the application; "
+                          "remove it from includeRequestHeadersInCheck",
+                          STR_ARG(a->name), STR_ARG(p->text));
+        else
+            add_lua_pattern(b, p);
+    }
+}
+
+/* Remove a client's own login headers as login_headers.h does. */
+static void drop_login_headers(struct translator *t, struct msg m, const struct listener *l)
+{
+    static const char code[] =
+        "function envoy_on_request(h)\n"
+        "  local headers, forged = h:headers(), {}\n"
+        "  for name in pairs(headers) do\n"
+        "    for _, pattern in ipairs(logins) do\n"
+        "      if name:find(pattern) and not kept[name] and name:sub(1, 1) ~= ':' then\n"
+        "        forged[#forged + 1] = name\n"
+        "      end\n"
+        "    end\n"
+        "  end\n"
+        "  for _, name in ipairs(forged) do headers:remove(name) end\n"
+        "end\n";
+    struct buf patterns;
+
+    buf_init(&patterns, SIZE_MAX); /* the size of the MeshConfig bounds it */
+    for (size_t i = 0; i < l->authorizer_count; i++) {
+        if (login_is_guarded(t->rules, l, &l->authorizers[i]))
+            add_login_patterns(t, &l->authorizers[i], &patterns);
+    }
+    if (patterns.n > 0) {
+        const struct str kept = lua_members(m.arena, login_kept_headers),
+                         forwarding = lua_members(m.arena, edge_forwarding_headers);
+
+        msg_text(msg_extension(m, "http_filters[]", "envoy.filters.http.lua", MSG_LUA),
+                 "default_source_code.inline_string",
+                 arena_printf(m.arena, "local logins = {%s}\nlocal kept = {%.*s%.*s}\n%s",
+                              buf_cstr(&patterns), STR_ARG(kept), STR_ARG(forwarding), code));
+    }
+    buf_done(&patterns);
+}
+
 /* Replace the headers about the client as edge_headers.h does. Envoy has appended the peer's
  * address to x-forwarded-for, and has set x-forwarded-proto and perhaps x-forwarded-port. */
 static void add_forwarded(const struct translator *t, struct msg m)
@@ -64,10 +155,8 @@ static void add_forwarded(const struct translator *t, struct msg m)
         "  if host:find(':') then host = '\"' .. host .. '\"' end\n"
         "  headers:add('forwarded', 'for=' .. ip .. ';host=' .. host .. ';proto=' .. proto)\n"
         "end\n";
-    struct str names = STR("");
+    const struct str names = lua_members(m.arena, edge_forwarding_headers);
 
-    for (const struct str *name = edge_forwarding_headers; name->n > 0; name++)
-        names = arena_printf(m.arena, "%.*s['%.*s'] = true, ", STR_ARG(names), STR_ARG(*name));
     msg_text(
         msg_extension(m, "http_filters[]", "envoy.filters.http.lua", MSG_LUA),
         "default_source_code.inline_string",
@@ -83,6 +172,7 @@ static void add_filters(struct translator *t, struct msg m, const struct listene
     if (l->kind == LISTENER_GATEWAY && edge_is_first_proxy(t->rules, l))
         add_forwarded(t, m);
     envoy_drop_claim_headers(m, l);
+    drop_login_headers(t, m, l);
     envoy_extensions(t, m, l, BIT(EXTENSION_FIRST), false);
     envoy_authorizers(t, m, l, false);
     envoy_extensions(t, m, l, BIT(EXTENSION_AUTHN), false);
