@@ -430,6 +430,7 @@ $(B)/c-strings$(if $(F),-selected): $(TIDY:.tidy=.o) test/lint/c_strings.query
 lint: $(TIDY) $(B)/c-strings$(if $(F),-selected)
 	$(Q)test/lint/style.sh $(F)
 	$(Q)/usr/bin/python3 -B test/lint/json_literals.py
+	$(Q)/usr/bin/python3 -B test/lint/uninitialized.py $(F)
 
 format:
 	$(Q)test/lint/style.sh --fix $(F)

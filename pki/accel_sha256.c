@@ -9,7 +9,7 @@
 /* Nettle 3.8 exports no compression function, but it compresses a whole block at once. */
 int mbedtls_internal_sha256_process(mbedtls_sha256_context *c, const unsigned char data[64])
 {
-    struct sha256_ctx n;
+    struct sha256_ctx n = {0};
 
     n.count = 0;
     n.index = 0;

@@ -39,7 +39,7 @@ static struct str spki(const struct key_pub *pub)
 static int sign_root(const struct key *k, struct str trust_domain, bool is_first, int64_t now_ms,
                      struct buf *pem, struct err *err)
 {
-    struct key_pub pub;
+    struct key_pub pub = {0};
     char name[NAME_MAX_BYTES], tag[10] = "";
     struct cert_draft d = {.subject_key = spki(&pub),
                            .subject = name,
@@ -63,7 +63,7 @@ static int sign_issuer(const struct cert_chain *root, const struct key *root_key
                        struct buf *pem, struct err *err)
 {
     struct cert_info info;
-    struct key_pub pub;
+    struct key_pub pub = {0};
     char name[NAME_MAX_BYTES];
     struct cert_draft d = {.subject_key = spki(&pub),
                            .subject = name,

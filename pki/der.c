@@ -33,6 +33,7 @@ bool der_next_extension(struct str *rest, struct der_extension *out)
     struct str fields;
     int tag;
 
+    *out = (struct der_extension){0};
     if (!der_next(rest, &tag, &fields) || !der_next(&fields, &tag, &out->oid) ||
         !der_next(&fields, &tag, &out->value))
         return false;

@@ -24,6 +24,7 @@ bool jwt_read(struct str token, struct arena *a, struct jwt *out)
     struct str rest = token, head, json, claims;
     const struct node *header;
 
+    *out = (struct jwt){0};
     if (token.n > JWT_BYTES_MAX || !str_cut(&rest, '.', &head) ||
         !str_cut(&rest, '.', &out->payload) || rest.n == 0 || str_has(rest, '.'))
         return false;

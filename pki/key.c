@@ -94,6 +94,7 @@ bool key_public_of(const struct mbedtls_pk_context *pk, struct key_pub *out)
 
     if (n != KEY_PUB_BYTES || memcmp(at, p256_head, sizeof(p256_head)) != 0)
         return false;
+    *out = (struct key_pub){0};
     memcpy(out->der, at, KEY_PUB_BYTES);
     return true;
 }

@@ -670,7 +670,7 @@ static void forget_bound(struct proxy *p, const struct snapshot *s)
 static void bind_again(struct blocked *b)
 {
     struct proxy *p = CONTAINER(b, struct proxy, blocked);
-    struct list_node fresh;
+    struct list_node fresh = {0};
 
     list_init(&fresh);
     bind_new(p, p->snapshot, &fresh);
@@ -679,7 +679,7 @@ static void bind_again(struct blocked *b)
 
 void proxy_apply(struct proxy *p, struct snapshot *s)
 {
-    struct list_node fresh;
+    struct list_node fresh = {0};
 
     list_init(&fresh);
     access_follow(&p->shared.access, s);

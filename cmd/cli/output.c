@@ -30,6 +30,7 @@ static void print_json(struct str json)
 
 struct json_writer *output_begin(struct output_object *o)
 {
+    *o = (struct output_object){0};
     buf_init(&o->text, LIMIT_APPLY_BYTES);
     o->writer = json_writer(&o->text);
     json_object(&o->writer, NULL);

@@ -317,7 +317,7 @@ static int add_files(const struct args *a, struct json_writer *w, struct err *er
 {
     static const char *const members[CACERTS_FILES] = {"certificate", "key", "chain", "roots"};
     const char *dir = args_text(a, "from", NULL), *path = args_text(a, "passphrase-file", NULL);
-    struct cacerts files;
+    struct cacerts files = {0};
 
     if (path && !dir && !args_has(a, "root-key"))
         return err_set(err, ERR_INVALID, "--passphrase-file belongs to --from or --root-key");

@@ -83,7 +83,7 @@ static int tap_run(const struct args *a)
 {
     struct call calls[2], *now = &calls[0], *before = NULL;
     uint64_t last;
-    struct tap t;
+    struct tap t = {0};
     int code;
 
     if (!read_flags(&t, a, &last))

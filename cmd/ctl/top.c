@@ -300,7 +300,7 @@ static void print(struct call *c, int64_t ms, bool is_json, bool with_instances)
     const struct node *reports = node_get(c->root, STR("services"));
     size_t lines = screen_lines(), room = lines > HEADING_LINES ? lines - HEADING_LINES : 1;
     struct row **versions, **services, **instances;
-    struct totals t;
+    struct totals t = {0};
 
     map_init(&t.services);
     map_init(&t.versions);

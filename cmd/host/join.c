@@ -383,7 +383,7 @@ static struct str token_servers(struct join *j)
 static size_t choose_endpoint(const struct join *j)
 {
     struct context mesh = {.token = j->token, .roots.count = 1};
-    struct server_choice choice;
+    struct server_choice choice = {0};
     struct err ignored; /* the request itself finds the same */
     size_t at = j->token.endpoint_count - 1;
 

@@ -123,7 +123,7 @@ static int plan_gateway(struct plan *p, const char *text, struct join_services *
 
 static int plan_one(struct plan *p, const char *text, struct join_services *out, struct err *err)
 {
-    struct wanted w;
+    struct wanted w = {0};
     struct str section;
 
     if (read_wanted(text, &w, err))

@@ -184,7 +184,7 @@ void preview_conflicts(const struct agent_settings *s, struct problems *out)
     struct agent_state agent = {.settings = *s, .self.address = s->address};
     struct containers *containers;
     struct err ignored; /* without a loop, containers are not looked for */
-    struct preview p;
+    struct preview p = {0};
 
     if (s->capture == CAPTURE_OFF)
         return;
@@ -308,7 +308,7 @@ int preview_rules_run(const struct args *args)
 {
     struct agent_settings s;
     struct err err = {0};
-    struct preview p;
+    struct preview p = {0};
     char dir[4096];
     int rc;
 

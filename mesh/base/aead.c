@@ -28,7 +28,7 @@ static void begin(struct aes_gcm *g, const struct aead_key *k, const uint8_t *no
 void aead_seal(const struct aead_key *k, struct str aad, struct str plain, struct buf *out)
 {
     uint8_t *p = mem_alloc(plain.n + AEAD_OVERHEAD);
-    struct aes_gcm g;
+    struct aes_gcm g = {0};
 
     random_bytes(p, NONCE);
     begin(&g, k, p, aad);
@@ -45,7 +45,7 @@ bool aead_open(const struct aead_key *k, struct str aad, struct str sealed, stru
     size_t n = sealed.n - AEAD_OVERHEAD;
     uint8_t *plain, tag[TAG];
     bool is_authentic;
-    struct aes_gcm g;
+    struct aes_gcm g = {0};
 
     if (sealed.n < AEAD_OVERHEAD)
         return false;

@@ -64,8 +64,7 @@ static struct arena_chunk *add_chunk(struct arena *a, size_t bytes)
 {
     struct arena_chunk *c = mem_alloc(sizeof(*c) + bytes);
 
-    c->bytes = bytes;
-    c->next = a->chunks;
+    *c = (struct arena_chunk){.next = a->chunks, .bytes = bytes};
     a->chunks = c;
     return c;
 }

@@ -13,8 +13,8 @@
 
 void resources_init(struct resources *r)
 {
+    *r = (struct resources){0};
     map_init(&r->by_key);
-    r->known = NULL;
     map_init(&r->deleted);
 }
 
@@ -22,11 +22,7 @@ struct resource *resource_new(struct str key, struct str json)
 {
     struct resource *r = mem_alloc(sizeof(*r) + json.n + 1 + key.n);
 
-    r->refs = 1;
-    r->is_unpacked = false;
-    r->n = json.n;
-    r->key_n = key.n;
-    r->read = NULL;
+    *r = (struct resource){.refs = 1, .n = json.n, .key_n = key.n};
     if (json.n)
         memcpy(r->json, json.p, json.n);
     r->json[json.n] = 0;

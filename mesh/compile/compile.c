@@ -80,6 +80,7 @@ void compile_who_is(struct arena *a, const struct labels *l, struct str workload
     struct str app = labels_get(l, STR("app")), version = labels_get(l, STR("version"));
     struct str service = STR_NONE, revision = STR_NONE, network = labels_get(l, STR(NETWORK_LABEL));
 
+    *out = (struct workload_labels){0};
     for (size_t i = 0; service.n == 0 && i < COUNT(names); i++)
         service = labels_get(l, str_from(names[i]));
     for (size_t i = 0; revision.n == 0 && i < COUNT(revisions); i++)

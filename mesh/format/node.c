@@ -154,7 +154,7 @@ static bool keys_add(struct keys *k, const struct node *n)
 struct node *node_twin(const struct node *map)
 {
     struct node *n = map->first;
-    struct keys k;
+    struct keys k = {0};
 
     if (map->count < 2)
         return NULL;
@@ -168,7 +168,7 @@ struct node *node_twin(const struct node *map)
 void node_drop_twins(struct node *map)
 {
     struct node *n = map->first;
-    struct keys k;
+    struct keys k = {0};
 
     keys_init(&k, map->count);
     map->first = map->last = NULL;

@@ -29,7 +29,7 @@ static uint32_t crc32(struct str s)
 
 void swim_packet_init(struct swim_packet *p, size_t overhead_bytes)
 {
-    p->count = p->n = 0;
+    *p = (struct swim_packet){0};
     p->max = SWIM_PACKET_BYTES - MIN(overhead_bytes, SWIM_PACKET_BYTES / 2);
 }
 

@@ -59,7 +59,7 @@ void swim_queue_add(struct swim_queue *q, struct str node, struct str message)
 
 void swim_queue_fill(struct swim_queue *q, unsigned sends, struct swim_packet *p)
 {
-    struct list_node taken;
+    struct list_node taken = {0};
 
     list_init(&taken);
     for (unsigned i = 0; i < SWIM_SENDS_MAX && swim_packet_room(p) >= SMALLEST; i++) {

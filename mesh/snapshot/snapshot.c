@@ -320,7 +320,7 @@ static struct str chain_key(const struct addr *at, struct str name, bool is_for_
 
 static void index_chain(struct snapshot *s, struct listener *l)
 {
-    struct chain_key k;
+    struct chain_key k = {0};
 
     if (l->server_name_count == 0)
         index_at(&s->by_chain, chain_key(&l->at, STR_NONE, l->is_for_acme, &k), l);
@@ -610,7 +610,7 @@ const struct listener *snapshot_inbound(const struct snapshot *s, uint16_t port)
 
 static const struct listener *find_chain(const struct snapshot *s, const struct addr *at, struct str server_name, bool is_for_acme)
 {
-    struct chain_key k;
+    struct chain_key k = {0};
     struct str name = server_name.n <= SERVER_NAME_MAX ? server_name : STR_NONE;
     const struct listener *l = at->family == 6 ? snapshot_bound(s, at) : NULL;
 

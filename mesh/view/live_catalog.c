@@ -213,7 +213,7 @@ static bool update_services(struct live_catalog *c, const struct catalog_input *
 bool live_catalog_update(struct live_catalog *c, const struct catalog_input *in,
                          struct change_set *touched)
 {
-    struct object_change change;
+    struct object_change change = {0};
     struct arena a;
     bool done;
 

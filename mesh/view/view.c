@@ -695,7 +695,7 @@ bool catalog_view_reserve(const struct catalog *all, const struct viewer *v,
 void catalog_view(const struct catalog *all, const struct viewer *v, struct resources *out)
 {
     struct view_cache *cache = view_cache_new(all, NULL);
-    struct view view;
+    struct view view = {0};
 
     view_init(&view);
     catalog_share_view(all, v, cache, &view);

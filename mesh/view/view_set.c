@@ -212,8 +212,7 @@ struct changes {
 
 static void changes_begin(struct changes *c, bool compresses, struct buf *frames)
 {
-    c->frames = frames;
-    c->compresses = compresses;
+    *c = (struct changes){.frames = frames, .compresses = compresses};
     buf_init(frames, SIZE_MAX);
     buf_init(&c->message, LIMIT_SYNC_FRAME_BYTES); /* enough for one of LIMIT_RESOURCE_BYTES */
 }
@@ -339,7 +338,7 @@ static const struct shared_ids *ids_of(struct shared_view *s)
 {
     if (s->ids)
         return s->ids;
-    s->ids = mem_alloc(sizeof(*s->ids) + s->count * sizeof(uint64_t));
+    s->ids = mem_zalloc(sizeof(*s->ids) + s->count * sizeof(uint64_t));
     sketch_init(&s->ids->sketch, SIZE_MAX);
     for (size_t i = 0; i < s->count; i++) {
         s->ids->items[i] = resource_id(s->items[i]);

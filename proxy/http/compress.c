@@ -269,11 +269,10 @@ struct stream *compress_wrap(struct stream *s, const struct site *site)
 
     if (!site || site->codings.n == 0 || h->upgrade.n > 0 || http_is_connect(h) || grpc_is(h))
         return s;
-    c = mem_alloc(sizeof(*c));
+    c = MEM_NEW(struct compression);
     stream_init(&c->s, &c->codec);
     c->codec = (struct codec){.ops = &ops, .loop = s->codec->loop, .is_server = true};
     c->real = s;
-    c->encoder = NULL;
     c->types = site->types.n ? arena_str(&c->s.arena, site->types) : STR(DEFAULT_TYPES);
     accepted = http_list(h, STR("accept-encoding"), false, &c->s.arena);
     c->coding = str_eq(h->method, STR("HEAD")) ? CODING_NONE

@@ -289,13 +289,11 @@ struct stream *grpc_web_wrap(struct stream *s)
     text = is_type(type, TYPE_TEXT);
     if (!text && !is_type(type, TYPE))
         return s;
-    w = mem_alloc(sizeof(*w));
+    w = MEM_NEW(struct web);
     stream_init(&w->s, &w->codec);
     w->codec = (struct codec){.ops = &ops, .loop = s->codec->loop, .is_server = true};
     w->real = s;
-    w->sent = (struct grpc_frames){0};
     w->text_in = text;
-    w->text_out = w->plain = false;
     task_init(&w->task, s->codec->loop, run);
     tell_grpc(w, type);
     w->s.started_ms = s->started_ms;

@@ -90,7 +90,7 @@ static void check_policies(struct filter_chain *c, const struct listener *l)
 {
     struct authentication result = {0};
     enum outcome why = OUTCOME_NONE;
-    struct subject s;
+    struct subject s = {0};
 
     subject_init(&s, c, l, authorized_head(c));
     if (s.info.stream)

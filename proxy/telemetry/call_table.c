@@ -95,6 +95,7 @@ static void put_head(struct call_key *k, const struct record *r)
 {
     const struct addr *peer = r->is_inbound ? &r->caller : &r->endpoint;
 
+    memset(k, 0, offsetof(struct call_key, text));
     memcpy(k->ip, peer->ip, sizeof(k->ip));
     k->family = peer->family;
     k->port = r->endpoint.port;
@@ -105,7 +106,6 @@ static void put_head(struct call_key *k, const struct record *r)
         (uint8_t)((r->is_inbound ? CALL_INBOUND : 0) | (r->is_request ? 0 : CALL_TCP) |
                   (r->is_mutual ? CALL_MUTUAL : 0) | (r->has_failed ? CALL_IS_FAILURE : 0) |
                   (r->flags & RF_UO ? CALL_NO_RETRY : 0) | (r->flags & RF_DI ? CALL_DELAYED : 0));
-    k->unused = 0;
 }
 
 /* What the clients of a gateway ask for in vain is up to them, and would fill the table. */

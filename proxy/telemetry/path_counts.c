@@ -126,9 +126,8 @@ static struct call_counts *find_row(struct path_period *p, struct key *k, const 
 void path_counts_add(struct path_counts *p, const struct record *r, struct str path)
 {
     struct call_counts *row;
-    struct key k;
+    struct key k = {0};
 
-    k.n = 0;
     put(&k, r->is_inbound ? STR("1") : STR("0"));
     put(&k, record_text(r, RECORD_SERVICE));
     put(&k, STR("\n"));

@@ -247,7 +247,7 @@ static void write_b3_single(const struct trace_context *c, const struct ids *ids
 
 void trace_context_write(const struct trace_context *c, struct http_head *h)
 {
-    struct ids ids;
+    struct ids ids = {0};
 
     put_hex(ids.trace, c->trace_id, TRACE_ID_BYTES);
     put_hex(ids.span, c->span_id, SPAN_ID_BYTES);

@@ -27,7 +27,7 @@ static struct away *away_new(const struct addr *hosts, size_t count)
 {
     struct away *a = mem_alloc(sizeof(*a) + count * sizeof(*hosts));
 
-    a->count = count;
+    *a = (struct away){.count = count};
     for (size_t i = 0; i < count; i++) {
         a->hosts[i] = hosts[i];
         a->hosts[i].port = 0;

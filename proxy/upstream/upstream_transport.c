@@ -135,9 +135,8 @@ bool transport_find(struct upstream_wait *wait, struct transport *transport)
     const struct upstream_target *t = &wait->target;
     bool is_web = t->cluster->tls == CLUSTER_TLS_ORIGINATE;
 
+    memset(transport, 0, offsetof(struct transport, text));
     transport->is_tls = transport_wants_tls(t) && !transport_is_local(t);
-    transport->creds = transport->sni = transport->expect = STR_NONE;
-    transport->id = NULL;
     if (transport->is_tls) {
         (is_web ? out_of_mesh : into_mesh)(t, transport);
         transport->id = worker_identity(wait->worker, transport->creds);

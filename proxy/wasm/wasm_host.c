@@ -58,7 +58,7 @@ static int receive_file(int socket, void *bytes, size_t n)
 int wasm_host_connect(struct str name, const uint8_t key[HASH_BYTES], int file, struct err *err)
 {
     int s = unix_connect(name, SOCK_STREAM | SOCK_NONBLOCK, err);
-    struct greeting g;
+    struct greeting g = {0};
 
     wasm_engine_version(g.version);
     memcpy(g.key, key, HASH_BYTES);

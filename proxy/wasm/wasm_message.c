@@ -126,7 +126,7 @@ size_t wasm_frame_bytes(struct str in)
 
 bool wasm_read_frame(struct str in, struct wasm_frame *f)
 {
-    struct wasm_frame got;
+    struct wasm_frame got = {0};
     uint32_t length, low, high;
 
     if (!get_word(&in, &length) || length != in.n + 4 || !get_word(&in, &got.kind) ||

@@ -63,17 +63,15 @@ static struct slice *slice_new(size_t cap)
     if (s) {
         from->first = s->next;
         from->count--;
+        cap = s->cap;
     } else {
         cap = from == &pool.small ? SMALL_SLICE : MAX(cap, (size_t)BYTES_SLICE);
         s = mem_alloc(sizeof(*s) + cap);
-        s->cap = cap;
     }
+    *s = (struct slice){.refs = 1, .cap = cap};
     pool.live++;
     pool.held += s->cap;
     pool.peak = MAX(pool.peak, pool.live);
-    s->next = NULL;
-    s->refs = 1;
-    s->used = 0;
     return s;
 }
 

@@ -223,10 +223,8 @@ void http_head_copy(struct http_head *to, const struct http_head *from, struct a
         to->spelling = copy_spelling(a, from->spelling);
     to->cap = from->count + 4;
     to->fields = arena_alloc(a, to->cap * sizeof(*to->fields));
-    for (size_t i = 0; i < from->count; i++) {
-        to->fields[i].name = copy(a, from->fields[i].name);
-        to->fields[i].value = copy(a, from->fields[i].value);
-    }
+    for (size_t i = 0; i < from->count; i++)
+        to->fields[i] = (struct http_field){copy(a, from->fields[i].name), copy(a, from->fields[i].value)};
     for (struct http_hop_field **f = &to->hop_fields; *f; f = &(*f)->next) {
         const struct http_hop_field *old = *f;
 

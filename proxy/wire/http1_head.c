@@ -482,7 +482,7 @@ static const char *parse_fields(struct cursor *c, struct http_head *h, struct fa
 
     while (!take_eol(c)) {
         const size_t count = h->count;
-        struct http_field f;
+        struct http_field f = {0};
         const char *why = parse_field(c, &f);
 
         if (!why && ++lines > LIMIT_HEADERS + extra_fields) {
@@ -515,7 +515,7 @@ static const char *parse_head(struct str text, bool is_request, unsigned extra_f
                               struct arena *a, struct http_head *h, unsigned *status)
 {
     struct facts facts = {.connection_count = 0};
-    struct cursor c;
+    struct cursor c = {0};
     const char *why;
 
     http_head_init(h, a, is_request);
@@ -537,14 +537,14 @@ static const char *parse_head(struct str text, bool is_request, unsigned extra_f
 static const char *parse_trailers(const char *p, size_t n, struct arena *a, struct http_field **fields, size_t *count)
 {
     struct http_head kept;
-    struct cursor c;
+    struct cursor c = {0};
     size_t lines = 0;
 
     http_head_init(&kept, a, true);
     if (!copy_text(p, n, a, &c))
         return "trailers are not complete";
     while (!take_eol(&c)) {
-        struct http_field f;
+        struct http_field f = {0};
         const char *why = parse_field(&c, &f);
 
         if (why)

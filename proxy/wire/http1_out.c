@@ -11,10 +11,9 @@ struct pair *http1_pair_new(struct http1 *c)
 {
     struct pair *p = mem_alloc(sizeof(*p));
 
+    memset((char *)p + sizeof(p->s), 0, sizeof(*p) - sizeof(p->s));
     stream_init(&p->s, &c->codec);
     p->c = c;
-    p->asked = STR_NONE;
-    p->is_head = p->is_connect = false;
     return p;
 }
 

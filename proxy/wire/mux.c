@@ -312,7 +312,7 @@ static void take_open(struct mux *m, uint32_t id)
 static void take_join(struct mux *m, uint32_t id, const uint8_t *payload)
 {
     struct mux_socket socket;
-    struct mux_name name;
+    struct mux_name name = {0};
 
     if (m->has_opened || m->peer_version > 0 || m->in.n > 0) {
         refuse(m, "a request to join among other frames");

@@ -104,7 +104,7 @@ static bool read_hex(struct str *text, uint8_t *out, size_t n)
 struct tls_tickets *tls_tickets_load(struct str text)
 {
     struct tls_tickets *t = tls_tickets_new();
-    struct ticket_key k;
+    struct ticket_key k = {0};
     struct str made;
     uint64_t ms;
 

@@ -115,7 +115,7 @@ static void set_budget(struct overload *o, const struct memory_use *use)
 static int64_t check_memory(struct overload *o, int64_t now_ms)
 {
     enum overload_level before = atomic_load_explicit(&o->level, memory_order_relaxed), now;
-    struct memory_use use;
+    struct memory_use use = {0};
     int64_t next_ms;
 
     if (!memory_use_read(&o->files, &use))
@@ -232,7 +232,7 @@ static void check_load(struct task *t, unsigned notes)
 
 void overload_init(struct overload *o, bool is_on)
 {
-    struct memory_use use;
+    struct memory_use use = {0};
 
     o->is_on = is_on;
     if (!is_on)

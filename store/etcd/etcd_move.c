@@ -201,7 +201,7 @@ static int step(struct etcd_move *m, struct err *err)
     bool is_looking = m->phase == PHASE_LOOKING;
     struct etcd_call *answered = m->call;
     struct etcd_reply reply;
-    struct fault refusal;
+    struct fault refusal = {0};
     struct arena a;
     int rc = -1;
 

@@ -147,7 +147,7 @@ static int take_answer(struct etcd_reseal *r, const struct etcd_answer *answer, 
                        struct err *err)
 {
     struct etcd_reply reply;
-    struct fault refusal;
+    struct fault refusal = {0};
 
     if (answer->status == ETCD_OUT_OF_RANGE) { /* the revision was compacted */
         begin_pass(r, a);

@@ -447,7 +447,7 @@ static void end_waits(struct etcd_store *e, bool all)
 {
     bool is_alone = !store_is_shared(e->store);
     int64_t now = etcd_now_ms();
-    struct list_node due, *n;
+    struct list_node due = {0}, *n;
 
     list_init(&due);
     for (struct list_node *next = e->waits.next; (n = next) != &e->waits;) {

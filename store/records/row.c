@@ -4,6 +4,7 @@
 
 struct json_writer *row_begin(struct row_writer *r, size_t max_bytes)
 {
+    *r = (struct row_writer){0};
     buf_init(&r->text, max_bytes);
     r->json = json_writer(&r->text);
     json_object(&r->json, NULL);

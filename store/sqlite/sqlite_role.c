@@ -73,7 +73,7 @@ void store_unobserve(struct store_observer *o)
 /* By way of a second list, so that an observer may add and remove others. */
 void replica_tell_observers(struct store *s)
 {
-    struct list_node untold, *n;
+    struct list_node untold = {0}, *n;
 
     list_init(&untold);
     while ((n = s->observers.next) != &s->observers) {

@@ -3,10 +3,8 @@
 
 void store_txn_init(struct store_txn *t)
 {
+    memset(t, 0, sizeof(*t));
     arena_init(&t->arena);
-    t->compare_count = 0;
-    t->op_count = 0;
-    t->bytes = 0;
 }
 
 void store_txn_done(struct store_txn *t)

@@ -131,7 +131,7 @@ static bool run_difference(struct nft *n, const struct capture_plan *p)
     memcpy(n->rules_digest, digest, sizeof(digest));
     buf_clear(&script);
     for (size_t i = 0; i < COUNT(families); i++) {
-        struct nft_services now;
+        struct nft_services now = {0};
 
         now.items = capture_services(p, families[i], &now.count);
         if (is_enough)

@@ -215,7 +215,7 @@ void nft_script_plan(const struct capture_plan *p, struct buf *out)
 {
     nft_script_rules(p, out);
     for (size_t i = 0; i < COUNT(families); i++) {
-        struct nft_services set;
+        struct nft_services set = {0};
 
         set.items = capture_services(p, families[i], &set.count);
         nft_script_services(&(struct nft_services){0}, &set, out);

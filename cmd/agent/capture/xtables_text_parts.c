@@ -8,7 +8,7 @@
 
 struct masked xt_masked(const struct capture_plan *p, uint32_t value)
 {
-    struct masked m;
+    struct masked m = {0};
 
     (void)snprintf(m.text, sizeof(m.text), "0x%" PRIx32 "/0x%" PRIx32, value, p->marks.mask);
     return m;

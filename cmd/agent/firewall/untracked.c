@@ -216,7 +216,7 @@ static int open_sockets(struct untracked *u, struct err *err)
  * stale, so that every packet is invalid once a firewall needs tracking again. */
 static void forget_entries(struct untracked *u, const struct port_set *exempt)
 {
-    struct port_set added;
+    struct port_set added = {0};
     bool has_any = false;
 
     for (size_t i = 0; i < COUNT(added.bits); i++) {

@@ -50,6 +50,7 @@ static int write_number(const char *proc, const char *name, uint64_t value, stru
 
 bool conntrack_read(const char *proc, struct conntrack_use *out)
 {
+    *out = (struct conntrack_use){0};
     return read_number(proc, SYSCTL "count", STR_NONE, &out->entries) &&
            read_number(proc, SYSCTL "max", STR_NONE, &out->limit) && out->limit > 0;
 }

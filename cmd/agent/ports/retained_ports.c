@@ -233,7 +233,7 @@ struct capture_inbound *retained_ports_add(struct retained_ports *r, struct capt
 {
     const struct agent_state *a = r->agent;
     size_t room = *count + r->list.count;
-    struct owned_list next;
+    struct owned_list next = {0};
 
     ports = mem_realloc(ports, (room + 1) * sizeof(*ports));
     /* Plans are compared by their bytes, padding included. */

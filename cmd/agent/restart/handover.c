@@ -151,7 +151,7 @@ static int connect_agent(const char *path, struct err *err)
 /* Send a request. Returns 0 for "yes", 1 for "yes changed", or -1 with the reply as the error. */
 static int request(int fd, const char *command, struct err *err)
 {
-    struct packet *p = mem_alloc(sizeof(*p));
+    struct packet *p = MEM_NEW(struct packet);
     struct str rest;
     int rc = -1;
 
@@ -291,7 +291,7 @@ int handover_take(struct handover *h, struct err *err)
 
     if (h->former < 0)
         return 0;
-    p = mem_alloc(sizeof(*p));
+    p = MEM_NEW(struct packet);
     got = send_text(h->former, "take");
     while (got == 0 && (got = receive(h->former, p, 0)) > 0 && !is_command(p, "yes", &rest)) {
         store_packet(h, p);
@@ -820,7 +820,7 @@ static void accept_successor(struct handover *h)
 
 static void read_successor(struct handover *h)
 {
-    struct packet *p = mem_alloc(sizeof(*p));
+    struct packet *p = MEM_NEW(struct packet);
     int got = 0;
 
     while (h->successor.fd >= 0 && (got = receive(h->successor.fd, p, MSG_DONTWAIT)) > 0) {
@@ -858,7 +858,7 @@ void handover_send_callers(struct handover *h)
 
 static void read_predecessors(struct handover *h)
 {
-    struct packet *p = mem_alloc(sizeof(*p));
+    struct packet *p = MEM_NEW(struct packet);
     struct str rest;
 
     for (size_t i = 0; i < HANDOVER_PREDECESSORS; i++) {

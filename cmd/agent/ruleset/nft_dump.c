@@ -86,8 +86,8 @@ bool nft_next_object(struct str *rules, unsigned type, struct nft_object *out)
 
         if (m->nlmsg_type != (NFNL_SUBSYS_NFTABLES << 8 | type) || bytes.n < headers)
             continue;
-        out->family = (uint8_t)bytes.p[sizeof(*m)];
-        out->attributes = str_sub(bytes, headers, bytes.n);
+        *out = (struct nft_object){.family = (uint8_t)bytes.p[sizeof(*m)],
+                                   .attributes = str_sub(bytes, headers, bytes.n)};
         out->table = nft_name(out->attributes, NFTA_CHAIN_TABLE);
         return true;
     }

@@ -364,7 +364,7 @@ void coverage_on_failure(struct coverage *c)
 
 void coverage_on_register(struct coverage *c)
 {
-    struct service_list now;
+    struct service_list now = {0};
 
     arena_init(&now.arena);
     list_registration(c, &now);

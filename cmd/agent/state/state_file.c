@@ -101,7 +101,7 @@ const struct node *state_file_load(struct state_dir *d, const struct state_file 
     char path[PATH_MAX];
     struct err err;
 
-    out->root = NULL;
+    *out = (struct state_json){0};
     buf_init(&out->text, f->max_bytes);
     arena_init(&out->arena);
     if (file_is_absent(state_file_path(d, f->name, path)))

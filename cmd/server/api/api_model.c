@@ -83,7 +83,7 @@ static void diff_side_done(struct diff_side *side)
 /* Secrets are hidden before the texts are compared, so the lines tell nothing about them. */
 void api_write_diff(struct api_call *c, struct str before, struct str after)
 {
-    struct diff_side old, new;
+    struct diff_side old = {0}, new = {0};
     struct buf diff;
     struct arena a;
 
@@ -287,7 +287,7 @@ bool api_select(struct api_call *c, struct arena *a, struct object_list *out)
     const struct kind *k = is_all ? NULL : api_find_kind(c, c->params[0]);
     struct str ns = STR_NONE, selector = STR_NONE;
     struct object *const *all;
-    struct label_query query;
+    struct label_query query = {0};
     struct err err;
     size_t count;
 

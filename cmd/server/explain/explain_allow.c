@@ -75,7 +75,7 @@ static struct explain_miss public_miss(struct str reason)
 
 static struct explain_miss reason_of(const struct condition *c, const struct stream_info *call)
 {
-    struct explain_miss out;
+    struct explain_miss out = {0};
     bool is_of_source;
     struct buf b;
 

@@ -156,7 +156,7 @@ static bool is_concerned(const struct impact *m, const struct server_state *s,
     if (there)
         refine_viewer(there, &subscriptions, &viewer);
     for (size_t i = 0; i < SIDES; i++) {
-        struct view view;
+        struct view view = {0};
 
         view_init(&view);
         catalog_share_view(&m->sides[i].catalog, &viewer, m->sides[i].views, &view);

@@ -240,7 +240,7 @@ static bool may_wait(const struct call *c, const struct peer *x)
 
 void calls_send(struct peers *p)
 {
-    struct list_node round;
+    struct list_node round = {0};
     bool is_writer_barred = false; /* a call to it waits, and later ones must not overtake that */
     struct err err;
 

@@ -319,7 +319,7 @@ static int adopt_workload(struct server_state *s, const struct registry_workload
 {
     const struct registry_host *h = registry_host(s->registry, w->host);
     struct local_service svc = service_of(w, a);
-    struct label_row row;
+    struct label_row row = {0};
     struct label_list *own = list_for(&row, &svc);
     struct labels needed;
     bool changed = false;
@@ -532,7 +532,7 @@ static struct str print_grant(const struct local_service *svc, struct str label,
 static void find_grants(const struct server_state *s, const struct registry_host *h,
                         const struct local_service *svc, struct arena *a, struct label_list *out)
 {
-    struct label_row row;
+    struct label_row row = {0};
     const struct label_list *own = list_for(&row, svc), *carried = &row.roles[LABEL_OF_TOKEN];
     const struct label_list *local = &row.roles[LABEL_OF_NAMESPACE];
     struct err ignored;

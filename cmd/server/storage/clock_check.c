@@ -46,7 +46,7 @@ static void on_times(void *arg, const struct peer_answer *answers, size_t count)
 {
     struct clock_check *c = arg;
     int64_t allowed_ms = ALLOWED_MS + loop_now_ms(c->server->loop) - c->asked_ms;
-    struct reading all[PEERS_MAX];
+    struct reading all[PEERS_MAX] = {0};
     struct buf text;
     size_t n = 0;
 

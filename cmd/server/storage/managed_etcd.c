@@ -150,7 +150,7 @@ static int begin_member(struct managed_etcd *m, uint64_t id, struct str initial,
 int managed_etcd_create(struct managed_etcd *m, struct err *err)
 {
     struct own_member *own = &m->own;
-    struct etcd_authority authority;
+    struct etcd_authority authority = {0};
     struct arena a;
     int rc;
 

@@ -333,7 +333,7 @@ void failing_judge(struct failing *f, const struct history *h, int64_t pause_ms,
                    traffic_finding_fn *fn, void *arg)
 {
     const struct mark_row *rows;
-    struct tries t;
+    struct tries t = {0};
     size_t count;
 
     tries_init(&t, h);

@@ -241,7 +241,7 @@ static uint64_t count_accusers(const struct judgement *j, const struct subject *
     uint64_t accusers = 0, witnesses = 0;
     bool depends_on_one = false;
     const struct map_entry *e;
-    struct callers all;
+    struct callers all = {0};
 
     callers_init(&all, j, x, age);
     for (size_t i = 0; (e = map_each(&all.hosts, &i));) {

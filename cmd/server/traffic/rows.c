@@ -86,7 +86,7 @@ static void add_rows(struct round *r, struct parties *p, const struct node *rows
                      struct str reporter, const struct map *late)
 {
     for (const struct node *row = rows->first; row; row = row->next) {
-        struct edge_name name;
+        struct edge_name name = {0};
 
         if (!str_eq(node_text(row, "reporter"), reporter) || !parties_of_row(p, row, &name))
             continue;
@@ -101,7 +101,7 @@ static void add_rows(struct round *r, struct parties *p, const struct node *rows
 /* The rows of sources come first: they tell callers of the same name apart. */
 void rows_add(struct round *r, const struct node *rows)
 {
-    struct parties parties;
+    struct parties parties = {0};
     struct map late;
 
     r->oldest_ms = r->history->now_ms;

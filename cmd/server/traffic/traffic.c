@@ -187,7 +187,7 @@ bool traffic_may_restart(const struct traffic *t, const struct registry_host *h)
 static void write_accounted(const struct traffic *t, struct buf *out)
 {
     const struct map_entry *e;
-    struct roster roster;
+    struct roster roster = {0};
     struct map of_causes;
 
     metric_head(out, "weft_hosts_accounted", "gauge",
