@@ -2,6 +2,7 @@
 
 #include <luajit-2.1/lauxlib.h>
 
+#include "mesh/base/uninitialized.h"
 #include "mesh/expr/lua_pattern.h"
 
 static struct str text_at(lua_State *l, int at)
@@ -201,7 +202,7 @@ static int gsub(lua_State *l)
     lua_Integer most = luaL_optinteger(l, 4, (lua_Integer)m.text.n + 1), count = 0;
     int kind = lua_type(l, 3);
     bool is_anchored = strip_anchor(&m.pattern);
-    luaL_Buffer b;
+    UNINITIALIZED luaL_Buffer b;
     size_t at = 0;
 
     luaL_argcheck(l,

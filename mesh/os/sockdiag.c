@@ -8,6 +8,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "mesh/base/uninitialized.h"
 #include "mesh/os/netlink.h"
 
 #define RESPONSE_BYTES 32768u /* the most that the kernel puts into one datagram */
@@ -125,7 +126,7 @@ static struct request request_of(uint16_t type, uint16_t flags, uint8_t family)
 static int exchange(struct sockdiag *d, struct request *r, struct visitor v, struct err *err)
 {
     bool is_dump = r->head.nlmsg_flags & NLM_F_DUMP;
-    _Alignas(struct nlmsghdr) char response[RESPONSE_BYTES];
+    UNINITIALIZED _Alignas(struct nlmsghdr) char response[RESPONSE_BYTES];
     int step;
 
     if (sockdiag_open(d, err))

@@ -1,5 +1,6 @@
 #include "proxy/auth/authorize.h"
 
+#include "mesh/base/uninitialized.h"
 #include "proxy/auth/variants.h"
 #include "proxy/telemetry/attributes.h"
 
@@ -127,7 +128,7 @@ static bool is_permitted(const struct condition *c, const struct pattern *patter
 
 static bool holds(const struct condition *c, const struct question *q)
 {
-    char scratch[ATTRIBUTE_TEXT_MAX];
+    UNINITIALIZED char scratch[ATTRIBUTE_TEXT_MAX];
     struct attribute_value v = attribute_get(q->s, &c->attribute, scratch);
 
     if (q->is_allow)
@@ -233,7 +234,7 @@ static const struct authorization_rule *find_indexed(const struct policy_set *se
     const struct variant *others = NULL;
     const struct policy_index *x = &set->index;
     const struct authorization_rule *r = NULL;
-    char scratch[ATTRIBUTE_TEXT_MAX];
+    UNINITIALIZED char scratch[ATTRIBUTE_TEXT_MAX];
     struct attribute_value v = {0};
 
     for (size_t i = 0; i < x->other_count; i++) {

@@ -2,6 +2,7 @@
 #include "proxy/downstream/conn_parts.h"
 
 #include "mesh/base/limits.h"
+#include "mesh/base/uninitialized.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/log.h"
 #include "mesh/snapshot/directory.h"
@@ -459,7 +460,7 @@ enum conn_state conn_on_sniff(struct conn *c)
 {
     struct sniff_result r;
     enum sniff_verdict v;
-    uint8_t text[LIMIT_SNIFF_BYTES];
+    UNINITIALIZED uint8_t text[LIMIT_SNIFF_BYTES];
     size_t n, have;
     bool is_hello, waits_anew;
 
@@ -566,7 +567,7 @@ static void send_labels(struct conn *c)
 
 enum conn_state conn_on_labels(struct conn *c)
 {
-    char text[PEER_LABELS_MAX];
+    UNINITIALIZED char text[PEER_LABELS_MAX];
     size_t n, size;
 
     for (;;) {

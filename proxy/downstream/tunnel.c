@@ -5,6 +5,7 @@
 
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/uninitialized.h"
 #include "mesh/os/log.h"
 #include "proxy/auth/authenticate.h"
 #include "proxy/auth/authorize.h"
@@ -518,7 +519,7 @@ static int64_t stalled_since_ms(const struct tunnel *t)
 static bool is_late_mesh_hello(struct tunnel *t)
 {
     struct conn *c = t->conn;
-    uint8_t text[LIMIT_SNIFF_BYTES];
+    UNINITIALIZED uint8_t text[LIMIT_SNIFF_BYTES];
     struct sniff_result r;
     bool is_mesh;
 
@@ -536,7 +537,7 @@ static bool is_late_mesh_hello(struct tunnel *t)
  * connection that it has accepted. */
 static bool needs_detection(struct tunnel *t)
 {
-    uint8_t text[LIMIT_SNIFF_BYTES];
+    UNINITIALIZED uint8_t text[LIMIT_SNIFF_BYTES];
     struct sniff_result r;
     enum sniff_verdict v = sniff(text, bytes_copy_out(&t->first, 0, text, sizeof(text)), true, &r);
 

@@ -3,6 +3,7 @@
 #include <pthread.h>
 #include <string.h>
 
+#include "mesh/base/uninitialized.h"
 #include "mesh/snapshot/extension.h"
 #include "proxy/telemetry/attributes.h"
 #include "proxy/telemetry/facts.h"
@@ -54,7 +55,7 @@ static void put_attribute(struct list to, struct str path, const struct stream_i
                           enum attribute id)
 {
     const struct attribute_ref a = {.id = id};
-    char scratch[ATTRIBUTE_TEXT_MAX];
+    UNINITIALIZED char scratch[ATTRIBUTE_TEXT_MAX];
     struct attribute_value v = attribute_get(s, &a, scratch);
 
     if (!v.is_there)

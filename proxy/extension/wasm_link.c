@@ -5,6 +5,7 @@
 
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
+#include "mesh/base/uninitialized.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "proxy/extension/wasm_attributes.h"
@@ -276,7 +277,7 @@ static bool handle_command(struct wasm_link *l, const struct wasm_frame *f)
 static struct str peek(struct wasm_link *l, size_t n)
 {
     struct str front = bytes_front(&l->in);
-    char some[4096];
+    UNINITIALIZED char some[4096];
 
     if (front.n >= n)
         return str_sub(front, 0, n);

@@ -1,5 +1,6 @@
 #include "proxy/http/route.h"
 
+#include "mesh/base/uninitialized.h"
 #include "proxy/telemetry/attributes.h"
 #include "proxy/wire/grpc_status.h"
 
@@ -46,7 +47,7 @@ static bool get_whole(struct matching *q, struct str name, struct str *value)
 static enum match_result match_claim(const struct header_match *m, const struct matching *q)
 {
     const struct attribute_ref claim = {.id = ATTRIBUTE_TOKEN_CLAIM, .name = m->claim};
-    char scratch[ATTRIBUTE_TEXT_MAX];
+    UNINITIALIZED char scratch[ATTRIBUTE_TEXT_MAX];
     struct attribute_value v = {0};
     enum match_result r = MATCH_NO;
     struct str value;

@@ -4,6 +4,7 @@
 #include <time.h>
 
 #include "mesh/base/text.h"
+#include "mesh/base/uninitialized.h"
 #include "mesh/snapshot/trace_rule.h"
 #include "proxy/http/exchange.h"
 #include "proxy/http/export.h"
@@ -263,7 +264,7 @@ static void add_tags(const struct exchange *x, const struct trace_rule *r, bool 
 {
     const struct stream_info *s = &x->info;
     const struct listener *own = s->listener;
-    char scratch[ATTRIBUTE_TEXT_MAX];
+    UNINITIALIZED char scratch[ATTRIBUTE_TEXT_MAX];
 
     add_tag(t, STR("component"), STR("proxy"));
     add_tag(t, STR("http.url"), url_of(s, r->path_max));
@@ -292,7 +293,7 @@ static struct str name_of(const struct exchange *x)
     struct attribute_ref host = {.id = ATTRIBUTE_DESTINATION_HOST};
     struct str rest = x->info.cluster ? x->info.cluster->name : STR_NONE, port = STR_NONE, ignored,
                path = STR("/");
-    char scratch[ATTRIBUTE_TEXT_MAX];
+    UNINITIALIZED char scratch[ATTRIBUTE_TEXT_MAX];
     struct str service = attribute_text(&x->info, &host, scratch);
     enum match_kind kind = x->route ? x->route->match.path.kind : MATCH_ANY;
 

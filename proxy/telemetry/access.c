@@ -6,6 +6,7 @@
 
 #include "mesh/base/mem.h"
 #include "mesh/base/printable.h"
+#include "mesh/base/uninitialized.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "proxy/telemetry/evaluate.h"
@@ -58,7 +59,7 @@ static void add_field(struct buf *b, const char *name, struct str value, size_t 
 static void put_entry(const struct stream_info *s, const struct access_log_format *f,
                       size_t field_max, size_t line_max, struct buf *b)
 {
-    char scratch[ATTRIBUTE_TEXT_MAX];
+    UNINITIALIZED char scratch[ATTRIBUTE_TEXT_MAX];
     struct buf line;
 
     buf_clear(b);

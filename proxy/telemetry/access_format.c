@@ -1,4 +1,5 @@
 /* The text of one line of an access log. */
+#include "mesh/base/uninitialized.h"
 #include "mesh/format/json_writer.h"
 #include "proxy/telemetry/access.h"
 
@@ -218,7 +219,7 @@ static void put_line(const struct stream_info *s, const struct access_log_format
     const struct access_log_piece *p = is_default ? default_format : f->pieces,
                                   *end = p + (is_default ? COUNT(default_format) : f->count);
     struct str absent = f && f->omits_empty ? STR_NONE : STR("-");
-    char scratch[ATTRIBUTE_TEXT_MAX];
+    UNINITIALIZED char scratch[ATTRIBUTE_TEXT_MAX];
 
     for (; p < end; p++) {
         struct str value = value_of(p, s, scratch);

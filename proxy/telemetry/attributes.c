@@ -5,6 +5,7 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/random.h"
 #include "mesh/base/text.h"
+#include "mesh/base/uninitialized.h"
 #include "mesh/expr/time_form.h"
 #include "pki/cert.h"
 #include "proxy/telemetry/evaluate.h"
@@ -1103,7 +1104,7 @@ struct str attribute_text(const struct stream_info *s, const struct attribute_re
 /* Most values contain no attribute. */
 struct str header_value(const struct stream_info *s, const struct header_format *f)
 {
-    char scratch[ATTRIBUTE_TEXT_MAX];
+    UNINITIALIZED char scratch[ATTRIBUTE_TEXT_MAX];
     struct str out = STR_NONE;
     struct buf b;
 

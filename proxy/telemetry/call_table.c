@@ -3,6 +3,7 @@
 #include <stddef.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/base/uninitialized.h"
 #include "proxy/wire/grpc_status.h"
 
 #define HEAD_BYTES offsetof(struct call_key, text)
@@ -208,7 +209,7 @@ static uint64_t *counters_of(struct call_table *t, const struct record *r,
 {
     struct call_row **slot;
     struct key_texts texts;
-    struct call_key k;
+    UNINITIALIZED struct call_key k;
 
     put_head(&k, r);
     k.stuck_age = (uint8_t)stuck_age;

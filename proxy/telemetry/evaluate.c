@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "mesh/base/limits.h"
+#include "mesh/base/uninitialized.h"
 #include "mesh/expr/match.h"
 #include "proxy/telemetry/facts.h"
 
@@ -105,7 +106,7 @@ static struct value metadata(const struct stream_info *s, struct str path, struc
 static struct value attribute(struct evaluator *w, const struct expression *e)
 {
     const struct attribute_ref *a = &e->attribute;
-    char scratch[ATTRIBUTE_TEXT_MAX];
+    UNINITIALIZED char scratch[ATTRIBUTE_TEXT_MAX];
     struct attribute_value v = attribute_get(w->s, a, scratch);
     struct str text;
 
@@ -386,7 +387,7 @@ static struct value evaluate(struct evaluator *w, const struct expression *e)
 
 bool expression_is_true(const struct expression *e, const struct stream_info *s)
 {
-    char scratch[ATTRIBUTE_TEXT_MAX];
+    UNINITIALIZED char scratch[ATTRIBUTE_TEXT_MAX];
     struct evaluator w = {s, scratch, scratch + sizeof(scratch)};
     struct value v = evaluate(&w, e);
 

@@ -1,5 +1,6 @@
 #include "proxy/telemetry/metric_labels.h"
 
+#include "mesh/base/uninitialized.h"
 #include "proxy/telemetry/attributes.h"
 #include "proxy/telemetry/evaluate.h"
 
@@ -114,7 +115,7 @@ static bool is_standard(const struct metric_tag *tag, enum series_kind kind)
 uint64_t metric_labels(const struct stream_info *s, enum series_kind kind,
                        const struct metric_group *g, enum label_detail detail, struct buf *b)
 {
-    char scratch[ATTRIBUTE_TEXT_MAX];
+    UNINITIALIZED char scratch[ATTRIBUTE_TEXT_MAX];
     uint64_t identity = kind;
 
     for (size_t i = 0; i < COUNT(rows); i++) {

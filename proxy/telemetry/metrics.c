@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/base/uninitialized.h"
 #include "mesh/base/xxh64.h"
 #include "mesh/os/news.h"
 #include "mesh/os/problems.h"
@@ -112,7 +113,7 @@ static void caller_format(const struct stream_info *s, struct buf *b)
 {
     static const struct attribute_ref ns = {.id = ATTRIBUTE_DESTINATION_HOST_NAMESPACE},
                                       name = {.id = ATTRIBUTE_DESTINATION_HOST_NAME};
-    char scratch[ATTRIBUTE_TEXT_MAX];
+    UNINITIALIZED char scratch[ATTRIBUTE_TEXT_MAX];
 
     if (s->client->kind != LISTENER_INBOUND || !s->client->is_mutual ||
         !str_starts(s->client->peer_uri, STR("spiffe://")) || (s->stream && s->status == 403))

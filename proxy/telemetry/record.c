@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "mesh/base/text.h"
+#include "mesh/base/uninitialized.h"
 #include "proxy/telemetry/attributes.h"
 #include "proxy/wire/grpc_status.h"
 
@@ -166,7 +167,7 @@ static void put_numbers(struct record *r, const struct stream_info *s)
 
 size_t record_fill(struct record *r, size_t room, const struct stream_info *s)
 {
-    char scratch[ATTRIBUTE_TEXT_MAX];
+    UNINITIALIZED char scratch[ATTRIBUTE_TEXT_MAX];
     struct writer w = {.info = s, .r = r, .room = MIN(room, sizeof(r->text)), .scratch = scratch};
 
     put_numbers(r, s);
@@ -208,11 +209,11 @@ static struct str find_bound_service(const struct stream_info *s, char text[ATTR
 
 size_t record_fill_kind(struct record *r, size_t room, const struct stream_info *s)
 {
-    char scratch[ATTRIBUTE_TEXT_MAX];
+    UNINITIALIZED char scratch[ATTRIBUTE_TEXT_MAX];
     struct writer w = {.info = s, .r = r, .room = MIN(room, sizeof(r->text)), .scratch = scratch};
     const struct http_head *head = s->stream ? &s->stream->in_head : NULL;
     struct str texts[RECORD_TEXTS] = {0};
-    char service[ATTRIBUTE_TEXT_MAX];
+    UNINITIALIZED char service[ATTRIBUTE_TEXT_MAX];
 
     put_numbers(r, s);
     r->endpoint = s->client->original;

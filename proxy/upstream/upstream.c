@@ -6,6 +6,7 @@
 
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/uninitialized.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/log.h"
 #include "pki/creds.h"
@@ -342,7 +343,7 @@ static enum upstream_state introduce(struct upstream *u)
     bool asks = agreed.has_labels && !agreed.is_multiplexed && !agreed.is_kept_ready &&
                 (u->asks_labels || strcmp(u->tls_version, "TLSv1.2") != 0);
     struct upstream_wait *wait = NULL;
-    struct transport transport;
+    UNINITIALIZED struct transport transport;
 
     if ((u->offers_mux || u->is_unshared) && !(wait = find_transport(u, &transport)))
         return UPSTREAM_CLOSED;
@@ -369,7 +370,7 @@ static enum upstream_state await_kept(struct upstream *u, enum io_step step)
     bool has_failed = step != IO_AGAIN || u->kept.has_second_failed;
     bool is_overdue = !has_failed && u->kept.is_due && peer_is_overdue(u);
     struct upstream_wait *wait;
-    struct transport transport;
+    UNINITIALIZED struct transport transport;
 
     u->kept.is_due = false;
     if (u->timed_out || u->kept.has_second_failed)
@@ -415,7 +416,7 @@ static enum upstream_state on_confirm(struct upstream *u)
 /* Not a byte more than these, for what follows is read by others. */
 static enum upstream_state on_labels(struct upstream *u)
 {
-    char text[PEER_LABELS_MAX];
+    UNINITIALIZED char text[PEER_LABELS_MAX];
     size_t have, size, n;
 
     for (;;) {
@@ -712,7 +713,7 @@ static void dial(struct upstream *u, const struct upstream_target *t)
     if (transport_is_local(t)) {
         open_pair(u, t);
     } else {
-        char text[PRELUDE_MAX];
+        UNINITIALIZED char text[PRELUDE_MAX];
 
         struct str path = t->endpoint ? t->endpoint->socket : t->cluster->local_socket;
 
@@ -791,7 +792,7 @@ static struct upstream *upstream_new(struct upstream_wait *wait, struct pool *po
 bool upstream_dial(struct upstream_wait *wait)
 {
     struct upstream *u;
-    struct transport transport;
+    UNINITIALIZED struct transport transport;
 
     if (!transport_find(wait, &transport))
         return false;
@@ -812,7 +813,7 @@ bool upstream_dial(struct upstream_wait *wait)
 /* False: the waiter was answered. */
 static bool find_pool(struct upstream_wait *wait)
 {
-    struct transport transport;
+    UNINITIALIZED struct transport transport;
 
     wait->pool = pool_recall(wait->worker, &wait->target);
     if (wait->pool)

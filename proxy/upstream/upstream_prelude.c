@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "mesh/base/limits.h"
+#include "mesh/base/uninitialized.h"
 #include "proxy/upstream/upstream_parts.h"
 #include "proxy/wire/proxy_header.h"
 
@@ -22,7 +23,7 @@ struct str prelude_proxy_header(const struct upstream_target *t, char *out)
 
 void prelude_ask(struct upstream *u, struct str authority)
 {
-    char text[PRELUDE_MAX];
+    UNINITIALIZED char text[PRELUDE_MAX];
     int n = snprintf(text, sizeof(text), "CONNECT %.*s HTTP/1.1\r\nHost: %.*s\r\n\r\n", STR_ARG(authority),
                      STR_ARG(authority));
 
@@ -31,7 +32,7 @@ void prelude_ask(struct upstream *u, struct str authority)
 
 static bool is_whole(const struct bytes *b, size_t *head)
 {
-    char text[PRELUDE_MAX];
+    UNINITIALIZED char text[PRELUDE_MAX];
     size_t n = bytes_copy_out(b, 0, text, sizeof(text));
     const char *end = memmem(text, n, "\r\n\r\n", 4);
 

@@ -6,6 +6,7 @@
 #include <zstd.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/base/uninitialized.h"
 
 /* Encoders run in the event loop, so the levels are fast ones. */
 enum {
@@ -84,7 +85,7 @@ static bool feed(struct encoder *e, struct str input, enum action action, struct
     static enum step (*const steps[CODINGS])(struct encoder *, struct window *, enum action) = {
         [CODING_GZIP] = gzip_step, [CODING_BROTLI] = brotli_step, [CODING_ZSTD] = zstd_step};
     struct window w = {.in = (const uint8_t *)input.p, .in_left = input.n};
-    uint8_t room[BYTES_SLICE];
+    UNINITIALIZED uint8_t room[BYTES_SLICE];
     enum step step;
 
     do {

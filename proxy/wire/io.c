@@ -19,6 +19,7 @@
 
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/uninitialized.h"
 #include "mesh/os/file.h"
 #include "mesh/os/unix_socket.h"
 #include "proxy/wire/budget.h"
@@ -756,7 +757,7 @@ static void write_socket(struct io *io, bool is_last)
         set_option(io->watch.fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, BUDGET_TIGHT_BYTES);
     }
     while (io->out.n > 0) {
-        struct iovec iov[WRITE_IOVS];
+        UNINITIALIZED struct iovec iov[WRITE_IOVS];
         struct msghdr msg = {.msg_iov = iov, .msg_iovlen = bytes_iov(&io->out, iov, WRITE_IOVS)};
         ssize_t n = msg.msg_iovlen == 1 ? send(io->watch.fd, iov[0].iov_base, iov[0].iov_len, flags) /* the cheaper of the two */
                                         : sendmsg(io->watch.fd, &msg, flags);

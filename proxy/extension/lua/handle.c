@@ -4,6 +4,7 @@
 #include "mesh/base/clock.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
+#include "mesh/base/uninitialized.h"
 #include "mesh/os/log.h"
 #include "mesh/snapshot/directory.h"
 #include "proxy/http/trace.h"
@@ -286,8 +287,8 @@ static void push_field(lua_State *l, const struct http_field *f, bool keeps_dupl
 
 static void push_body(lua_State *l, const struct bytes *body)
 {
-    luaL_Buffer b;
-    char piece[1024];
+    UNINITIALIZED luaL_Buffer b;
+    UNINITIALIZED char piece[1024];
 
     if (body->n == 0) {
         lua_pushnil(l);
@@ -476,8 +477,8 @@ static int get_bytes(lua_State *l)
     struct lua_side *x;
     const struct bytes *b = piece_of(l, &x);
     lua_Integer from = luaL_checkinteger(l, 2), n = luaL_checkinteger(l, 3);
-    luaL_Buffer out;
-    char piece[1024];
+    UNINITIALIZED luaL_Buffer out;
+    UNINITIALIZED char piece[1024];
 
     if (from < 0 || n < 0 || (size_t)from > b->n || (size_t)n > b->n - (size_t)from)
         return luaL_error(l, "index and length must be within the buffer");

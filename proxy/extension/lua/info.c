@@ -1,6 +1,7 @@
 /* streamInfo() and connection(): the attributes that logs and policies also use. */
 #include "proxy/extension/lua/lua_parts.h"
 
+#include "mesh/base/uninitialized.h"
 #include "proxy/telemetry/attributes.h"
 
 /* The attribute is the second upvalue of the method. */
@@ -18,7 +19,7 @@ static int push_text(lua_State *l, const char *type)
 {
     const struct lua_side *x = lua_this(l, type);
     struct attribute_ref a = {.id = (enum attribute)lua_tointeger(l, lua_upvalueindex(2))};
-    char scratch[ATTRIBUTE_TEXT_MAX];
+    UNINITIALIZED char scratch[ATTRIBUTE_TEXT_MAX];
 
     lua_push(l, attribute_text(extension_info(x->stage->run), &a, scratch));
     return 1;
@@ -36,7 +37,7 @@ static int get_certificate_text(lua_State *l)
 
 static int get_certificate_time(lua_State *l)
 {
-    char scratch[ATTRIBUTE_TEXT_MAX];
+    UNINITIALIZED char scratch[ATTRIBUTE_TEXT_MAX];
     enum attribute which;
     struct attribute_value v = value_of(l, "ssl", scratch, &which);
 

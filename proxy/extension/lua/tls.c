@@ -2,6 +2,7 @@
 #include "proxy/extension/lua/lua_parts.h"
 
 #include "mesh/base/text.h"
+#include "mesh/base/uninitialized.h"
 #include "pki/cert.h"
 #include "pki/cert_fields.h"
 #include "pki/creds.h"
@@ -16,7 +17,7 @@
 static struct str connection_text(const struct stream_info *s, enum attribute id)
 {
     const struct attribute_ref a = {.id = id};
-    char scratch[ATTRIBUTE_TEXT_MAX];
+    UNINITIALIZED char scratch[ATTRIBUTE_TEXT_MAX];
     struct attribute_value v = attribute_get(s, &a, scratch);
 
     return v.is_there ? v.text : STR_NONE;
