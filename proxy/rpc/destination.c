@@ -17,3 +17,8 @@ bool destination_is_allowed(const struct addr *a)
     }
     return true;
 }
+
+bool destination_is_allowed_or_loopback(const struct addr *a)
+{
+    return addr_is_loopback(a) || destination_is_allowed(a);
+}

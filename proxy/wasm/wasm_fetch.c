@@ -6,6 +6,7 @@
 #include "mesh/expr/url.h"
 #include "mesh/format/json.h"
 #include "mesh/os/loop.h"
+#include "proxy/rpc/destination.h"
 #include "proxy/rpc/fetch.h"
 #include "proxy/wasm/wasm_image.h"
 
@@ -29,6 +30,8 @@ struct wasm_fetch {
     struct str url, sha256, authorization;
     struct str basic;    /* the login as a header has it; empty: none */
     struct str last_url; /* the URL under way */
+    struct str own_url;  /* the last one that comes from the document, and not from a server */
+    bool is_elsewhere;   /* since then, a redirect has led to another server */
     unsigned redirects;
     bool has_answered;
     struct str tls_failure; /* why plain HTTP is tried; empty: it is not */
@@ -68,6 +71,25 @@ static void fail(struct wasm_fetch *f, struct err *err)
 
 static fetch_fn on_response;
 
+bool wasm_fetch_may_use_loopback(struct str own_url, struct str url)
+{
+    struct url own, next;
+    struct err ignored;
+    struct addr ip;
+
+    if (url_parse(own_url, &own, &ignored) || url_parse(url, &next, &ignored))
+        return false;
+    return str_eq_nocase(own.host, next.host) || str_eq_nocase(own.host, STR("localhost")) ||
+           str_eq(own.host, STR("[::1]")) ||
+           (addr_parse_ip(own.host, &ip) && addr_is_loopback(&ip));
+}
+
+static bool loses_tls(struct str from, struct str to)
+{
+    return str_starts_nocase(from, STR("https:")) && !str_starts_nocase(to, STR("https:"));
+}
+
+/* Servers choose URLs too, by redirects and by naming their token service. */
 static int request_url(struct wasm_fetch *f, struct str url, struct err *err)
 {
     struct http_field fields[2] = {
@@ -81,6 +103,14 @@ static int request_url(struct wasm_fetch *f, struct str url, struct err *err)
                               .takes_redirects = true};
     struct str proof = f->step == STEP_TOKEN ? f->basic : f->authorization;
 
+    r.server.may_ask = wasm_fetch_may_use_loopback(f->own_url, url)
+                           ? destination_is_allowed_or_loopback
+                           : destination_is_allowed;
+    if (f->is_elsewhere)
+        proof = STR_NONE;
+    if (proof.n > 0 && loses_tls(f->own_url, url))
+        return err_set(err, ERR_DENIED, "the login is not sent without TLS to \"%.*s\"",
+                       STR_ARG(url));
     if (proof.n > 0)
         fields[r.field_count++] = (struct http_field){STR("authorization"), proof};
     f->last_url = arena_str(&f->arena, url);
@@ -93,12 +123,11 @@ static int request_url(struct wasm_fetch *f, struct str url, struct err *err)
 static int request_from_registry(struct wasm_fetch *f, const char *what, struct str which,
                                  struct err *err)
 {
-    return request_url(f,
-                       arena_printf(&f->arena, "%s://%.*s/v2/%.*s/%s/%.*s",
-                                    f->image.is_plain ? "http" : "https",
-                                    STR_ARG(f->image.registry), STR_ARG(f->image.repository), what,
-                                    STR_ARG(which)),
-                       err);
+    f->own_url = arena_printf(&f->arena, "%s://%.*s/v2/%.*s/%s/%.*s",
+                              f->image.is_plain ? "http" : "https", STR_ARG(f->image.registry),
+                              STR_ARG(f->image.repository), what, STR_ARG(which));
+    f->is_elsewhere = false;
+    return request_url(f, f->own_url, err);
 }
 
 /* Repeat the request that needed a token. */
@@ -184,8 +213,8 @@ static int follow(struct wasm_fetch *f, const struct http_head *h, struct err *e
                           STR_ARG(from.host), from.port.n ? ":" : "", STR_ARG(from.port),
                           STR_ARG(to));
     else if (!str_eq(next.host, from.host) || !str_eq(next.port, from.port))
-        f->authorization = STR_NONE;
-    if (str_starts_nocase(f->last_url, STR("https:")) && !str_starts_nocase(to, STR("https:")))
+        f->is_elsewhere = true;
+    if (loses_tls(f->last_url, to))
         return err_set(err, ERR_DENIED, "the server sends us from https to \"%.*s\"", STR_ARG(to));
     return request_url(f, to, err);
 }
@@ -344,7 +373,7 @@ struct wasm_fetch *wasm_fetch_start(const struct wasm_fetch_options *o, struct s
     f->arg = arg;
     arena_init(&f->arena);
     task_init(&f->task, o->loop, fail_later);
-    f->url = arena_str(&f->arena, url);
+    f->url = f->own_url = arena_str(&f->arena, url);
     f->sha256 = arena_str(&f->arena, sha256);
     f->basic = basic_of(&f->arena, login);
     f->step = is_web ? STEP_FILE : STEP_MANIFEST;

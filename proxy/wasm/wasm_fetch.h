@@ -1,8 +1,8 @@
 /* Downloads a module from a web server or an image registry.
  *
  * Flow:      one request after the other: for an image its manifest, a token if the registry asks
- *            for one, then the layer. Up to WASM_REDIRECTS redirects are followed; the token is
- *            not sent to other hosts.
+ *            for one, then the layer. Up to WASM_REDIRECTS redirects are followed; token and login
+ *            do not follow them to other servers.
  * Ownership: wasm_fetch_start gives a handle; `done` is called exactly once, from the loop, unless
  *            wasm_fetch_cancel came first. Then it is freed.
  * Errors:    one sentence, also for a wrong digest.
@@ -35,3 +35,7 @@ struct wasm_fetch *wasm_fetch_start(const struct wasm_fetch_options *o, struct s
                                     struct str sha256, struct str login, wasm_fetch_fn *done,
                                     void *arg);
 void wasm_fetch_cancel(struct wasm_fetch *f);
+
+/* May a request for `url` go to a loopback address, if the document has led to `own_url`? Only to
+ * the document's own host, or if that is a loopback address itself. */
+bool wasm_fetch_may_use_loopback(struct str own_url, struct str url);

@@ -188,18 +188,12 @@ static void on_keys(struct key_fetch *k, struct str json, const char *why)
     task_wake(&p->all->task, NOTE_DUE);
 }
 
-/* An administrator may run the issuer beside the server. */
-static bool may_call(const struct addr *a)
-{
-    return addr_is_loopback(a) || destination_is_allowed(a);
-}
-
 static int prepare(struct key_fetch *k, struct fetch_request *r, struct arena *a, struct err *err)
 {
     const struct provider *p = CONTAINER(k, struct provider, fetch);
 
     r->server.resolver = p->all->resolver;
-    r->server.may_ask = may_call;
+    r->server.may_ask = destination_is_allowed_or_loopback;
     r->server.agent_socket = fetch_agent_socket();
     return r->tls ? 0
                   : identity_provider_check_url(arena_printf(a, "http://%s/", r->server.name), err);

@@ -275,6 +275,30 @@ def test_a_registry_without_tls_serves_only_pinned_images(m, clean):
     assert status() == 503
 
 
+REDIRECT = """
+import http.server
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response(302)
+        self.send_header("location", "http:/" + self.path)
+        self.end_headers()
+http.server.HTTPServer(("", 5001), Handler).serve_forever()
+"""
+
+
+def test_a_server_cannot_redirect_a_download_to_loopback(m, clean):
+    def status(ip):
+        url = f"http://{m.control.ip4}:5001/{ip}:5002/{MODULE.name}"
+        m.apply(plugin(url, selector={"matchLabels": {"app": "bank"}}))
+        return m["client"].http("http://bank:8081/", headers={"x-do": "deny"}).status
+
+    host = m["BANKHOST"]
+    m.control.start("redirect", PYTHON, "-c", REDIRECT)
+    host.start("files", PYTHON, "-m", "http.server", "-d", MODULE.parent, "5002")
+    wait_until("both listen", lambda: m.control.listens(5001) and host.listens(5002))
+    assert [status(host.ip4), status("127.0.0.1")] == [403, 503]
+
+
 @pytest.mark.takes_long
 def test_a_module_of_a_public_sdk_runs(edge):
     where = MODULE.parent / "npm-wasm"
