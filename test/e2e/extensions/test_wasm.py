@@ -292,7 +292,7 @@ def test_a_server_cannot_redirect_a_download_to_loopback(m, clean):
         m.apply(plugin(url, selector={"matchLabels": {"app": "bank"}}))
         return m["client"].http("http://bank:8081/", headers={"x-do": "deny"}).status
 
-    host = m["BANKHOST"]
+    host = m["vault"]
     m.control.start("redirect", PYTHON, "-c", REDIRECT)
     host.start("files", PYTHON, "-m", "http.server", "-d", MODULE.parent, "5002")
     wait_until("both listen", lambda: m.control.listens(5001) and host.listens(5002))

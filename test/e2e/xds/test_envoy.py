@@ -119,6 +119,7 @@ def test_a_gateway_has_its_servers_and_rules(everything):
     assert [f["name"].split(".")[-1] for f in https["filters"][-1]["typed_config"]["http_filters"]] == [
         "lua",  # replaces the headers about the client
         "lua",  # removes the headers of claims
+        "lua",  # removes the headers of logins
         "rbac",
         "ext_authz",
         "rbac",
@@ -162,16 +163,20 @@ def test_a_gateway_has_its_servers_and_rules(everything):
 def test_the_script_of_a_gateway_replaces_forged_headers(everything):
     """An agent runs the script, since it has Envoy's interface for Lua."""
     manager = chain_for(listener_at(everything["door", "grpc"], 80))["filters"][-1]["typed_config"]
-    code = manager["http_filters"][0]["typed_config"]["default_source_code"]["inline_string"]
+    scripts = [f["typed_config"] for f in manager["http_filters"] if f["name"].endswith(".lua")]
+    codes = [script["default_source_code"]["inline_string"] for script in scripts]
+    codes = [code for code in codes if "forged" in code]
     forged = {"x-forwarded-for": "192.0.2.66,2001:db8::1", "x_real_ip": "forged", "x-forwarded-user": "forged"}
+    forged |= {"x-user": "forged", "x_user_groups": "forged", "my-x-user": "own"}
     with Mesh() as m:
         m.server()
         web = m.host("web").app("web", 8080, APP).service("web", 8080, protocol="http").join()
-        m.apply(document("TrafficExtension", "x", {"lua": {"inlineCode": code}}))
+        for i, code in enumerate(codes):
+            m.apply(document("TrafficExtension", f"x{i}", {"lua": {"inlineCode": code}}))
         answer = m.host("outside").http(f"http://{web.ip4}:8080/", headers={"host": "a:81", **forged})
     seen = {name.lower(): value for name, value in answer.json()["headers"]}
     assert seen["x-forwarded-for"] == seen["x-real-ip"] == "2001:db8::1" and "forged" not in str(seen)
-    assert seen["forwarded"] == 'for="[2001:db8::1]";host="a:81";proto=http'
+    assert seen["forwarded"] == 'for="[2001:db8::1]";host="a:81";proto=http' and seen["my-x-user"] == "own"
 
 
 def test_endpoints_have_priorities_shares_and_names(everything):

@@ -62,3 +62,26 @@ TEST(a_closed_store_leaves_no_value_in_memory)
     world_close(&w);
     CHECK(!heap_has_mark());
 }
+
+TEST(an_erased_value_leaves_the_memory_of_an_open_store)
+{
+    char value[10000] = "", key[32];
+    struct world w;
+
+    (void)mallopt(M_PERTURB, 0);
+    w = world_open();
+    for (size_t n = MARK_RUN + 50; n < sizeof(value); n += n / 2) {
+        memset(value, MARK, n);
+        world_put(&w, "/key", value);
+        memset(value, 'a', n);
+        for (int i = 0; i < 4; i++) { /* neighbours make SQLite move it between pages */
+            (void)snprintf(key, sizeof(key), "/%c%zu", "ajlz"[i], n);
+            world_put(&w, key, value + n / 2);
+        }
+        CHECK(heap_has_mark());
+        OK(store_erase_past(w.store, world_put(&w, "/key", "short"), &w.err));
+        CHECK_STR(world_get(&w, "/key").value, "short");
+        CHECK(!heap_has_mark());
+    }
+    world_close(&w);
+}

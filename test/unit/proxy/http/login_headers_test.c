@@ -75,3 +75,18 @@ TEST(a_dry_run_and_an_earlier_level_remove_nothing)
     CHECK_TEXT(gateway_forwarded(&g, "id"), "2");
     gateway_stop(&g);
 }
+
+TEST(trailers_lose_what_a_head_loses)
+{
+    gateway_start(&g, ORIGIN_HTTP);
+    gateway_apply(&g, ALL_TO_WEB STAFF ELSEWHERE);
+    CHECK_INT(gateway_send(
+                  &g, g.port,
+                  "POST /headers HTTP/1.1\r\nHost: www.test\r\ntransfer-encoding: chunked\r\n\r\n"
+                  "1\r\na\r\n0\r\nx-user: forged\r\nx_envoy_internal: forged\r\nx-sum: 1\r\n\r\n"),
+              200);
+    pthread_mutex_lock(&g.instances[0].lock);
+    CHECK_TEXT(g.instances[0].last_trailers, "x-sum: 1\r\n\r\n");
+    pthread_mutex_unlock(&g.instances[0].lock);
+    gateway_stop(&g);
+}

@@ -126,7 +126,7 @@ TEST(a_write_of_a_container_is_not_relayed)
     struct fleet f;
 
     fleet_open(&f);
-    f.state.settings.consul_previous = (struct addr){0}; /* not loopback, and nothing to dial */
+    memset(f.state.settings.consul_previous.ip, 0, 4); /* still the mock, but not as loopback */
     r = request_of(&f, container, "/v1/kv/a");
     r->method = STR("PUT");
     CHECK(!consul_reader_relay(f.reader, r));
