@@ -31,16 +31,10 @@ bool login_keeps(struct str name)
     return is_listed(login_kept_headers, name) || is_listed(edge_forwarding_headers, name);
 }
 
-bool login_is_guarded(const struct snapshot *s, const struct listener *l,
-                      const struct authorizer *a)
+bool login_is_guarded(const struct snapshot *s, const struct listener *l)
 {
-    if (l->kind != LISTENER_GATEWAY || !s->behaviours.gateway_drops_login_headers)
-        return false;
-    for (size_t i = 0; i < a->rule_count; i++) {
-        if (!a->rules[i].is_dry_run)
-            return true;
-    }
-    return false;
+    return l->authorizer_count > 0 && l->kind == LISTENER_GATEWAY &&
+           s->behaviours.gateway_drops_login_headers;
 }
 
 bool login_pattern_is_specific(const struct pattern *p)
@@ -65,7 +59,7 @@ bool login_is_header(const struct snapshot *s, const struct listener *l, struct 
         const struct authorizer *a = &l->authorizers[i];
 
         for (size_t k = 0; k < a->upstream_headers.count; k++) {
-            if (matches_alike(&a->upstream_headers.items[k], name) && login_is_guarded(s, l, a))
+            if (matches_alike(&a->upstream_headers.items[k], name) && login_is_guarded(s, l))
                 return !login_keeps(name);
         }
     }
@@ -89,7 +83,7 @@ const struct http_head *login_take_headers(const struct snapshot *s, const struc
     struct http_head *taken = NULL;
     size_t kept = 0;
 
-    if (l->authorizer_count == 0)
+    if (!login_is_guarded(s, l))
         return earlier;
     for (size_t i = 0; i < h->count; i++) {
         const struct http_field f = h->fields[i];

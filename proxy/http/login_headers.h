@@ -19,9 +19,8 @@
 extern const struct str login_kept_headers[];
 bool login_keeps(struct str name); /* it is in either list */
 
-/* Does the listener remove the headers of this one of its authorizers? */
-bool login_is_guarded(const struct snapshot *s, const struct listener *l,
-                      const struct authorizer *a);
+/* Does the listener remove login headers? */
+bool login_is_guarded(const struct snapshot *s, const struct listener *l);
 /* Does the pattern name particular headers? "*" and "x-*" do not. */
 bool login_pattern_is_specific(const struct pattern *p);
 bool login_is_header(const struct snapshot *s, const struct listener *l, struct str name);

@@ -115,11 +115,11 @@ static void drop_login_headers(struct translator *t, struct msg m, const struct 
         "end\n";
     struct buf patterns;
 
+    if (!login_is_guarded(t->rules, l))
+        return;
     buf_init(&patterns, SIZE_MAX); /* the size of the MeshConfig bounds it */
-    for (size_t i = 0; i < l->authorizer_count; i++) {
-        if (login_is_guarded(t->rules, l, &l->authorizers[i]))
-            add_login_patterns(t, &l->authorizers[i], &patterns);
-    }
+    for (size_t i = 0; i < l->authorizer_count; i++)
+        add_login_patterns(t, &l->authorizers[i], &patterns);
     if (patterns.n > 0) {
         const struct str kept = lua_members(m.arena, login_kept_headers),
                          forwarding = lua_members(m.arena, edge_forwarding_headers);

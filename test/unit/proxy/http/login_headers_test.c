@@ -61,14 +61,9 @@ TEST(an_authorizer_gets_those_that_it_asks_for)
     gateway_stop(&g);
 }
 
-TEST(a_dry_run_and_an_earlier_level_remove_nothing)
+TEST(an_earlier_level_removes_nothing)
 {
     gateway_start(&g, ORIGIN_HTTP);
-    gateway_apply(&g, ALL_TO_WEB STAFF DOCUMENT("security.istio.io", "AuthorizationPolicy",
-                                                "trial, annotations: {istio.io/dry-run: 'true'}",
-                                                LOGIN_AT("paths: ['*']")));
-    CHECK_INT(gateway_get(&g, "/", "id: 1\r\n"), 200);
-    CHECK_TEXT(gateway_forwarded(&g, "id"), "1");
     g.level = "0.4";
     gateway_apply(&g, ALL_TO_WEB STAFF ELSEWHERE);
     CHECK_INT(gateway_get(&g, "/", "id: 2\r\n"), 200);
