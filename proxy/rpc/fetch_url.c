@@ -45,7 +45,8 @@ int fetch_url(struct fetch_request *r, struct str url, struct arena *a, struct e
         return err_set(err, ERR_INVALID, "\"%.*s\" wants TLS, for which there are no certificates",
                        STR_ARG(whole));
     name = is_tls ? arena_str(a, http_host_name(u.host)) : STR_NONE;
-    r->server = (struct fetch_server){.resolver = r->server.resolver, .mark = r->server.mark};
+    r->server = (struct fetch_server){
+        .resolver = r->server.resolver, .mark = r->server.mark, .may_ask = r->server.may_ask};
     r->server.name = arena_printf(a, "%.*s:%.*s", STR_ARG(u.host),
                                   STR_ARG(u.port.n ? u.port
                                           : is_tls ? STR("443")
