@@ -3,11 +3,13 @@
 import json
 
 import pytest
+from clocks import HOUR, Clock
 from conftest import APP, Mesh
 from fixtures.external_servers import UNIX, authority
 from mesh import NETNS_ETC, PATIENCE, PYTHON, wait_until
 
 HOST = "api.example.test"
+TTL_MIN_S = 5  # the agent keeps every answer for at least this long
 
 
 @pytest.fixture(scope="module")
@@ -16,7 +18,8 @@ def module():
         mesh.server()
         for name in ("one", "two"):
             mesh.host(name).app(name, 9000, APP, NAME=name)
-        mesh.host("client").service("client", 8081).join()
+        mesh.clock = Clock(mesh.dir)
+        mesh.host("client").service("client", 8081).join(start=False).start_agent(env=mesh.clock.env)
         mesh.known = (mesh.dir / "names").read_text()
         yield mesh
 
@@ -96,6 +99,7 @@ def test_a_name_that_is_not_known_fails_at_once_until_it_is(m):
     entry(m, endpoints=[{"address": "b.example.test"}])
     wait_until("calls fail", lambda: m["client"].http(f"http://{HOST}/").status == 503)
     names(m, b_example_test="one")
+    m.clock.pass_time(TTL_MIN_S / HOUR)
     m.wait_service(m["client"], f"http://{HOST}/", 2 * PATIENCE)
 
 
@@ -105,7 +109,7 @@ def test_a_restarted_agent_goes_on_without_a_nameserver(m):
     assert apps(m) == {"one"}
     names(m)
     m["client"].agent.stop()
-    m["client"].start_agent()
+    m["client"].start_agent(env=m.clock.env)
     assert apps(m) == {"one"}
 
 
@@ -131,6 +135,7 @@ def test_round_robin_uses_the_first_address_alone(m):
     first = apps(m)
     assert first in ({"one"}, {"two"})
     names(m, api_example_test="one" if first == {"two"} else "two")
+    m.clock.pass_time(TTL_MIN_S / HOUR)
     wait_until("calls go to the new address", lambda: apps(m) == {"one", "two"} - first, 2 * PATIENCE)
 
 
