@@ -172,7 +172,25 @@ def test_servers_and_agents_of_0_4_0_work_beside_a_level(monkeypatch):
         wait_until("all have answered", lambda: third.get("/v1/status")["higherLevel"]["remedy"].startswith("set "))
 
 
-def test_the_new_program_lists_the_steps_that_concern_a_mesh_of_the_last_release(monkeypatch):
+@pytest.mark.takes_long
+def test_a_mesh_of_0_5_0_gets_only_later_steps_and_keeps_its_level(monkeypatch):
+    new = binary()
+    monkeypatch.setenv("WEFT_BIN", program_of("ddb3a3a"))
+    with Mesh() as m:
+        done = m.server().run(new, "upgrade", "check", "--all", "-o", "json")
+        assert done.returncode == 0 and "0.5.0" not in {item["release"] for item in json.loads(done.stdout)["items"]}
+        web = m.host("web").service("web", 8080, protocol="http").join()
+        before = config(web)["behaviours"]
+        monkeypatch.setenv("WEFT_BIN", new)
+        m.server_process.stop()
+        m.start_server()
+        web.agent.stop()
+        web.start_agent()
+        m.wait_synced()
+        assert status(m)["compatibilityLevel"] == "0.5" and config(web)["behaviours"] == before
+
+
+def test_the_new_program_lists_the_steps_that_concern_a_mesh_of_0_4_0(monkeypatch):
     new = binary()
 
     def check(host, code, *flags):
@@ -182,8 +200,8 @@ def test_the_new_program_lists_the_steps_that_concern_a_mesh_of_the_last_release
 
     def certain(host, code):
         items = json.loads(check(host, code, "-o", "json"))["items"]
-        assert {item["release"] for item in items} <= {"0.5.0"}
-        return {item["condition"]: item["names"] for item in items if item["certain"]}
+        assert {item["release"] for item in items}.isdisjoint({"0.1.0", "0.2.0", "0.3.0", "0.4.0"})
+        return {item["condition"]: item["names"] for item in items if item["certain"] and item["release"] == "0.5.0"}
 
     monkeypatch.setenv("WEFT_BIN", program_of("afa95ee"))
     with Mesh() as m:
