@@ -200,6 +200,7 @@ static void fill_retry(const struct compiler *b, struct arena *a, const struct h
         out->avoid_previous = from->retry_ignore_previous_hosts ? AVOID_ALWAYS : AVOID_NEVER;
     if (from->retry_on.n)
         fill_retry_on(a, from->retry_on, out);
+    out->awaits_endpoint = (out->on & RETRY_CONNECT_FAILURE) != 0;
 }
 
 void compile_inbound_retry(struct retry_policy *out)

@@ -182,6 +182,7 @@ static const struct member retry_rows[] = {
     MEMBER("perTryTimeoutMs", struct retry_policy, per_try_timeout_ms),
     MEMBER("backoffBaseMs", struct retry_policy, backoff_base_ms),
     MEMBER("goesRemote", struct retry_policy, goes_remote),
+    MEMBER("awaitsEndpoint", struct retry_policy, awaits_endpoint, .is_optional = true),
     NAMED("avoidPrevious", struct retry_policy, avoid_previous, avoids),
 };
 static const struct shape retry_shape = SHAPE(retry_rows);
@@ -279,6 +280,7 @@ static const struct member endpoint_rows[] = {
     MEMBER("socket", struct endpoint, socket, .is_optional = true),
     MEMBER("local", struct endpoint, is_local),
     MEMBER("lastResort", struct endpoint, is_last_resort, .is_optional = true),
+    MEMBER("deploying", struct endpoint, is_deploying, .is_optional = true),
     MEMBER("unhealthy", struct endpoint, is_unhealthy, .is_optional = true),
     MEMBER("failingUntilMs", struct endpoint, marked_until_ms, .is_optional = true),
     MEMBER("floating", struct endpoint, is_floating, .is_optional = true),

@@ -334,6 +334,7 @@ static enum tunnel_state connect_failed(struct tunnel *t)
     dial_watch_stop(&t->connecting->watch);
     end_try(t);
     t->connecting->wait.done = false;
+    t->connecting->tried.was_refused = true;
     if (t->info.tries >= TRIES_MAX + t->connecting->watch.moves || !others ||
         why == OUTCOME_OVERFLOW)
         return end(t, why);

@@ -61,7 +61,8 @@ static enum outcome pick(struct exchange *x, struct picked *out)
 
     if (x->info.cluster->session.is_on && pick_session(x, out))
         return OUTCOME_NONE;
-    x->tried.may_repeat = !avoids_previous(x);
+    x->tried.was_refused = x->leaves_session;
+    x->tried.may_repeat = !x->tried.was_refused && !avoids_previous(x);
     x->tried.goes_remote = x->retry->goes_remote;
     return client_pick(x->client, x->info.cluster, destination(x, &named), &x->tried, key_hash(x),
                        out);

@@ -38,7 +38,7 @@ static const struct {
     [EXCHANGE_AUTHENTICATE] = {"authenticate", on_authenticate, TO(PARK) | TO(ROUTE) | ENDS,                    0},
     [EXCHANGE_ROUTE]        = {"route",        on_route,        TO(PARK) | TO(FILTER) | ENDS,                   0},
     [EXCHANGE_PARK]         = {"park",         on_park,         TO(BEGIN) | ENDS,                               LIMIT_PENDING_MS},
-    [EXCHANGE_FILTER]       = {"filter",       on_filter,       TO(CONNECT) | ENDS,                             0},
+    [EXCHANGE_FILTER]       = {"filter",       on_filter,       TO(CONNECT) | TO(BACKOFF) | ENDS,               0},
     [EXCHANGE_CONNECT]      = {"connect",      on_connect,      TO(AWAIT) | TO(BACKOFF) | ENDS,                 0},
     [EXCHANGE_AWAIT]        = {"await",        on_await,        TO(BACKOFF) | TO(RELAY) | ENDS,                 0},
     [EXCHANGE_BACKOFF]      = {"backoff",      on_backoff,      TO(CONNECT) | ENDS,                             0},
@@ -339,6 +339,21 @@ static enum exchange_state answer(struct exchange *x)
     return exchange_local_reply(x, OUTCOME_DIRECT_ANSWER, &h, x->route->answer.body);
 }
 
+static enum exchange_state back_off(struct exchange *x)
+{
+    x->retries++;
+    x->waited = false;
+    stat_add(&x->worker->live.retries, 1);
+    timer_in(&x->wait, route_backoff_ms(x->retry, x->retries, worker_random(x->worker)));
+    return EXCHANGE_BACKOFF;
+}
+
+/* A service without a healthy endpoint is retried like one that refuses connections. */
+static bool awaits_endpoint(const struct exchange *x, enum outcome why)
+{
+    return why == OUTCOME_NO_ENDPOINT && retry_awaits_endpoint(x);
+}
+
 static enum exchange_state forward(struct exchange *x)
 {
     enum outcome why;
@@ -352,11 +367,11 @@ static enum exchange_state forward(struct exchange *x)
     why = exchange_prepare(x);
     if (why == OUTCOME_NONE)
         why = attempt_open(x, false);
-    if (why != OUTCOME_NONE)
+    if (why != OUTCOME_NONE && !awaits_endpoint(x, why))
         return exchange_fail(x, why);
     retry_count_request(x);
     mirrors_start(x);
-    return EXCHANGE_CONNECT;
+    return why == OUTCOME_NONE ? EXCHANGE_CONNECT : back_off(x);
 }
 
 static void send_continue(struct exchange *x)
@@ -500,10 +515,7 @@ static enum exchange_state retry(struct exchange *x, enum outcome why, const str
     attempt_withdraw(x->attempt);
     exchange_count_try(x, why, head);
     close_try(x, why);
-    x->retries++;
-    stat_add(&x->worker->live.retries, 1);
-    timer_in(&x->wait, route_backoff_ms(x->retry, x->retries, worker_random(x->worker)));
-    return EXCHANGE_BACKOFF;
+    return back_off(x);
 }
 
 /* The default budget has refused the retry that the route asks for. The request may be nearly
@@ -561,12 +573,15 @@ static enum exchange_state on_backoff(struct exchange *x)
 {
     enum outcome why;
 
+    arm_timers(x);
     if (x->timed_out)
         return exchange_fail(x, timeout_of(x));
     if (!x->waited)
         return EXCHANGE_BACKOFF;
     why = attempt_open(x, x->want_fresh);
     x->want_fresh = false;
+    if (awaits_endpoint(x, why))
+        return back_off(x);
     return why == OUTCOME_NONE ? EXCHANGE_CONNECT : exchange_fail(x, why);
 }
 

@@ -77,6 +77,11 @@ bool retry_begin(struct exchange *x, enum outcome why, const struct http_head *h
     return false;
 }
 
+bool retry_awaits_endpoint(const struct exchange *x)
+{
+    return x->retry->awaits_endpoint && x->retries < x->retry->attempts && !x->replay_off;
+}
+
 bool retry_has_default_budget(const struct exchange *x)
 {
     const struct cluster *c = x->info.cluster;

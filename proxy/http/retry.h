@@ -29,6 +29,8 @@ void retry_count_request(struct exchange *x);
 /* May the current attempt be repeated? It ended with `why`, or with the response `head`. The retry
  * counts until the next one, or until retry_end(). */
 bool retry_begin(struct exchange *x, enum outcome why, const struct http_head *head);
+/* Does a rule ask for a further try although no other endpoint is left? */
+bool retry_awaits_endpoint(const struct exchange *x);
 /* Does only the default budget limit the retries? */
 bool retry_has_default_budget(const struct exchange *x);
 void retry_end(struct exchange *x);

@@ -19,7 +19,7 @@ void unsent_tell(const struct exchange *x, enum outcome why, struct http_head *a
  * would have lost its connection with an application that has stopped or that closes without a
  * response, and a balancer then tries another host. */
 bool unsent_resets(const struct exchange *x, enum outcome why);
-/* Does the response carry the header, and is there another endpoint to try? */
+/* Does the response carry the header, and is another endpoint or a later try left? */
 bool unsent_is_reported(struct exchange *x);
 /* Remove the header from an endpoint's response. */
 void unsent_strip(const struct exchange *x, struct http_head *answer);

@@ -84,6 +84,28 @@ static void refresh(struct worker *w, const struct cluster *c, struct cluster_vi
         probes_start(w, v);
 }
 
+/* Return the best endpoint that was not tried, of any priority, or else `otherwise`. */
+static size_t find_untried(const struct cluster_view *v, uint64_t start,
+                           const struct balance_tried *tried, size_t otherwise)
+{
+    uint64_t best = UINT64_MAX;
+    size_t found = otherwise;
+
+    for (size_t k = 0; k < v->set->count; k++) {
+        const size_t i = (start % v->set->count + k) % v->set->count;
+        const struct endpoint *e = &v->set->endpoints[i];
+        const uint64_t rank = (uint64_t)v->use[i] << 32 | e->priority;
+        const bool serves =
+            v->use[i] == ENDPOINT_USED || (v->use[i] == ENDPOINT_LAST && e->is_deploying);
+
+        if (serves && rank < best && balance_may_take(v, i, tried)) {
+            best = rank;
+            found = i;
+        }
+    }
+    return found;
+}
+
 static bool choose(struct worker *w, const struct cluster *c, const struct addr *original,
                    const struct balance_tried *tried, const uint64_t *hash, struct picked *out)
 {
@@ -117,6 +139,8 @@ static bool choose(struct worker *w, const struct cluster *c, const struct addr 
                     : balance_pick(v, c->balance, &w->rng, hash, tried);
     if (i == BALANCE_NONE)
         return false;
+    if (tried && tried->was_refused && !balance_may_take(v, i, tried))
+        i = find_untried(v, hash ? *hash : random_next(&w->rng), tried, i);
     pick_endpoint(out, v, i);
     out->adaptive_view = is_adaptive ? v : NULL;
     out->is_trial = is_trial;
