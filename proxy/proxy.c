@@ -30,6 +30,7 @@
 #include "proxy/proxy_parts.h"
 #include "proxy/telemetry/call_journal.h"
 #include "proxy/upstream/away.h"
+#include "proxy/upstream/hold.h"
 #include "proxy/upstream/predial.h"
 #include "proxy/upstream/upstream.h"
 #include "proxy/telemetry/custom_metrics.h"
@@ -241,6 +242,35 @@ static void do_end_port(struct post *p)
 
     if (!o->worker->stopping)
         conns_drain_port(o->worker, o->at.port, true);
+    mem_free(o);
+}
+
+static void do_hold_port(struct post *p)
+{
+    struct order *o = CONTAINER(p, struct order, post);
+
+    if (!o->worker->stopping)
+        hold_begin(o->worker, o->at.port);
+    mem_free(o);
+}
+
+static void do_review_hold(struct post *p)
+{
+    struct order *o = CONTAINER(p, struct order, post);
+    bool with_streams;
+
+    if (!o->worker->stopping && hold_is_finishing(o->worker, o->at.port, &with_streams) &&
+        !conns_await_application(o->worker, o->at.port, with_streams))
+        hold_note_finished(o->worker, o->at.port);
+    mem_free(o);
+}
+
+static void do_release_port(struct post *p)
+{
+    struct order *o = CONTAINER(p, struct order, post);
+
+    if (!o->worker->stopping)
+        hold_release(o->worker, o->at.port);
     mem_free(o);
 }
 
@@ -917,6 +947,24 @@ void proxy_undrain_port(struct proxy *p, uint16_t port)
 unsigned proxy_port_connections(const struct proxy *p, uint16_t port)
 {
     return draining_left(p->shared.draining, port);
+}
+
+unsigned proxy_hold_port(struct proxy *p, uint16_t port)
+{
+    unsigned finishing;
+
+    if (draining_hold(p->shared.draining, port, (unsigned)p->shared.worker_count))
+        give_port(p, port, do_hold_port);
+    finishing = draining_finishing(p->shared.draining, port);
+    if (finishing > 0)
+        give_port(p, port, do_review_hold);
+    return finishing;
+}
+
+void proxy_release_port(struct proxy *p, uint16_t port)
+{
+    draining_release(p->shared.draining, port);
+    give_port(p, port, do_release_port);
 }
 
 void proxy_begin(struct proxy *p)

@@ -249,6 +249,51 @@ unsigned conns_activity(struct worker *w)
     return found;
 }
 
+#define FIRST_MESSAGES_MS 1000
+
+/* A WebSocket has no end to wait for, and counts only during its first messages. */
+static bool exchange_awaits_application(const struct exchange *x, bool with_streams)
+{
+    const struct attempt *a = x->attempt;
+
+    if (!a || a->wait.held_until_ms)
+        return false;
+    if (!a->stream || !a->stream->in_has_head)
+        return true;
+    if (a->stream->in_ended)
+        return false;
+    if (a->stream->in_head.framing == HTTP_BODY_TUNNEL)
+        return loop_now_ms(x->worker->loop) - x->info.answered_ms < FIRST_MESSAGES_MS;
+    return with_streams || a->stream->in_head.framing == HTTP_BODY_LENGTH;
+}
+
+static bool awaits_application(const struct conn *c, bool with_streams)
+{
+    const struct list_node *all = &c->client.exchanges;
+
+    if (c->state == CONN_TUNNEL && c->tunnel->connecting)
+        return !c->tunnel->connecting->wait.held_until_ms;
+    if (c->state == CONN_TUNNEL)
+        return with_streams && tunnel_is_busy(c->tunnel);
+    for (struct list_node *at = all->next; at != all; at = at->next) {
+        if (exchange_awaits_application(CONTAINER(at, struct exchange, link), with_streams))
+            return true;
+    }
+    return false;
+}
+
+bool conns_await_application(struct worker *w, uint16_t port, bool with_streams)
+{
+    for (struct list_node *at = w->conns.next; at != &w->conns; at = at->next) {
+        const struct conn *c = CONTAINER(at, struct conn, link);
+
+        if (c->client.info.kind == LISTENER_INBOUND && c->client.info.original.port == port &&
+            awaits_application(c, with_streams))
+            return true;
+    }
+    return false;
+}
+
 void conns_abort_all(struct worker *w)
 {
     for (struct list_node *at = w->conns.next; at != &w->conns; at = at->next)

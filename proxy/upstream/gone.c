@@ -10,7 +10,7 @@
 
 static bool is_lost(const struct cluster_view *v, size_t i)
 {
-    return v->set->endpoints[i].is_last_resort ||
+    return (v->set->endpoints[i].is_last_resort && !v->set->endpoints[i].is_deploying) ||
            atomic_load_explicit(&v->blocks[i]->is_away, memory_order_relaxed);
 }
 

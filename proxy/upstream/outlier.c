@@ -276,6 +276,8 @@ static enum endpoint_use use_of(const struct endpoint *e, unsigned causes)
 {
     if (causes & CAUSE_EJECTED)
         return e->is_unhealthy ? ENDPOINT_LAST : ENDPOINT_EJECTED;
+    if (e->is_deploying && !(causes & CAUSE_AWAY))
+        return ENDPOINT_LAST;
     if (e->is_last_resort || (causes & CAUSE_AWAY)) /* nobody waits for one that was not there a moment ago */
         return causes & CAUSE_REFUSING ? ENDPOINT_EJECTED : ENDPOINT_LAST;
     return causes & CAUSES_LAST ? ENDPOINT_LAST : ENDPOINT_USED;

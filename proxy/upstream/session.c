@@ -54,7 +54,7 @@ bool session_of_request(const struct cluster *c, const struct http_head *h, uint
 size_t session_find(const struct cluster_view *v, uint64_t id, int64_t now_ms)
 {
     for (size_t i = 0; v->set && i < v->set->count; i++) {
-        if (id_of(&v->set->endpoints[i]) == id)
+        if (id_of(&v->set->endpoints[i]) == id && !v->set->endpoints[i].is_deploying)
             return endpoint_causes_in(v, i, now_ms) & CAUSES_DOWN ? BALANCE_NONE : i;
     }
     return BALANCE_NONE;

@@ -11,6 +11,7 @@
 #include "mesh/os/log.h"
 #include "pki/creds.h"
 #include "mesh/snapshot/member_table.h"
+#include "proxy/upstream/hold.h"
 #include "proxy/upstream/predial.h"
 #include "proxy/upstream/reach.h"
 #include "proxy/wire/path.h"
@@ -20,6 +21,10 @@
 #define RETIRE_POLL_MS 1
 #define PAIR_TOLD_MAX  (64u << 10)
 #define LAST_RESORT_MS 2000 /* for a connection to an endpoint that may be gone */
+/* Limit (Proxy): Requests per second that write, and for which an agent replaces an idle connection to an application. Each leaves
+ * a port in TIME_WAIT for a minute.
+ * If exceeded: Further ones use idle connections, and a reload of the application may lose them. */
+#define RENEWALS_PER_S 300
 
 typedef enum upstream_state step_fn(struct upstream *u);
 
@@ -753,7 +758,7 @@ int64_t upstream_connect_limit_ms(const struct upstream_target *t)
     int64_t limit =
         t->cluster->connect_timeout_ms > 0 ? t->cluster->connect_timeout_ms : LIMIT_CONNECT_MS;
 
-    return t->endpoint && t->endpoint->is_last_resort ? MIN(limit, (int64_t)LAST_RESORT_MS) : limit;
+    return t->endpoint && t->endpoint->is_last_resort && !t->endpoint->is_deploying ? MIN(limit, (int64_t)LAST_RESORT_MS) : limit;
 }
 
 static struct upstream *upstream_new(struct upstream_wait *wait, struct pool *pool)
@@ -825,18 +830,36 @@ static bool find_pool(struct upstream_wait *wait)
     return true;
 }
 
-static void ask(struct upstream_wait *wait, const struct upstream_target *t)
+/* Is the idle connection to be replaced for a request that cannot be repeated? A worker of the application that is ending may have
+ * stopped reading it, and its close would not show whether the request was carried out. */
+static bool takes_renewal(struct worker *w, const struct upstream_target *t)
 {
+    const struct cluster *c = t->cluster;
+    const int64_t second_us = 1000000, now_us = loop_now_ms(w->loop) * 1000;
+    long long due_us;
+
+    if (c->kind != CLUSTER_LOCAL || t->protocol != UPSTREAM_HTTP1 || c->keeps_clients_apart ||
+        !w->snap->root->behaviours.new_connections_for_writes)
+        return false;
+    due_us = RELAXED_GET(w->proxy->renewals_due_us);
+    while (due_us < now_us + second_us) {
+        if (atomic_compare_exchange_weak(&w->proxy->renewals_due_us, &due_us, MAX(due_us, now_us) + second_us / RENEWALS_PER_S))
+            return true;
+    }
+    return false;
+}
+
+void upstream_proceed(struct upstream_wait *wait)
+{
+    const struct upstream_target *t = &wait->target;
     struct worker *w = wait->worker;
     struct upstream *u;
 
-    list_init(&wait->link);
-    wait->pending = true;
     wait->target.shown = who_is_shown(w, t);
     if (!find_pool(wait))
         return;
     u = wait->pool && !t->fresh ? apart_take(wait->pool, t, true) : NULL;
-    if (u && t->cannot_repeat && peer_doubts(u)) {
+    if (u && t->cannot_repeat && (peer_doubts(u) || takes_renewal(w, t))) {
         upstream_close(u); /* a new stream costs a short round trip, which tests the connection */
         u = NULL;
     }
@@ -848,8 +871,10 @@ static void ask(struct upstream_wait *wait, const struct upstream_target *t)
 
 bool upstream_ask(struct worker *w, struct upstream_wait *wait, struct task *task, unsigned note, const struct upstream_target *t)
 {
-    *wait = (struct upstream_wait){.task = task, .note = note, .worker = w, .target = *t, .is_asking = true};
-    ask(wait, t);
+    *wait = (struct upstream_wait){.task = task, .note = note, .worker = w, .target = *t, .pending = true, .is_asking = true};
+    list_init(&wait->link);
+    if (list_is_empty(&upstream_slot(w)->holds) || !hold_take(wait))
+        upstream_proceed(wait);
     wait->is_asking = false;
     return wait->done;
 }
@@ -864,6 +889,8 @@ void upstream_cancel(struct upstream_wait *wait)
 {
     struct upstream *u = wait->up;
 
+    if (wait->held_until_ms)
+        hold_forget(wait);
     queue_forget(wait);
     wait->pending = wait->done = false;
     if (!u)

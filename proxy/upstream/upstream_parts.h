@@ -23,6 +23,7 @@ struct upstream_slot {
     struct list_node deferring_clusters; /* views whose bare connections wait for memory */
     struct list_node probes;           /* unreachable_probe.c's */
     size_t probe_count;
+    struct list_node holds; /* hold.c's */
 };
 
 static inline struct upstream_slot *upstream_slot(const struct worker *w)
@@ -39,6 +40,8 @@ enum {
     UPSTREAM_NOTE_BITS = IO_NOTE_BITS + 3
 };
 
+/* Find or dial a connection for a waiter that is not held. */
+void upstream_proceed(struct upstream_wait *wait);
 /* The one close path. */
 void upstream_close(struct upstream *u);
 /* The same for one that is being dialled; who waits for it may go elsewhere. */
@@ -163,6 +166,7 @@ struct pool {
     struct str cluster, creds; /* owned */
     uint64_t generation;       /* of the credentials; 0: plaintext */
     struct addr addr;
+    uint16_t inbound_port; /* at which an application of this host is called; else 0 */
     bool has_endpoint; /* its address comes from an endpoint set */
     bool has_caller;   /* the application sees one caller on all of them */
     bool is_gone;      /* nobody is to go there any more: connections close as they become idle */
@@ -199,6 +203,7 @@ void pool_settle(struct upstream *u); /* into the list or out of it, by whether 
 void pool_leave(struct upstream *u);  /* nobody may have it; harmless if it was not there */
 void pools_sweep(struct worker *w); /* forget callers, and addresses that were dialled, with which there is no connection any more */
 void pools_trim(struct worker *w, struct str cluster); /* as upstream_trim, of that cluster alone; empty: of all */
+void pools_close_port(struct worker *w, uint16_t inbound_port); /* the idle connections to its application */
 void pools_done(struct worker *w);    /* all, after the thread */
 
 /* ---- upstream_queue.c ---- */

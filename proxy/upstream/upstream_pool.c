@@ -69,6 +69,7 @@ struct pool *pool_get(struct worker *w, const struct upstream_target *t,
     p->creds = str_copy(transport->creds);
     p->generation = transport->id ? creds_generation(transport->id->creds) : 0;
     p->addr = t->addr;
+    p->inbound_port = t->cluster->kind == CLUSTER_LOCAL ? t->destination.port : 0;
     p->has_endpoint = t->endpoint != NULL;
     p->has_caller = t->shown.family != 0;
     list_init(&p->idle);
@@ -280,6 +281,18 @@ void upstream_drain(struct worker *w)
     for (size_t i = 0; (e = map_each(&upstream_slot(w)->pools, &i));)
         close_idle(e->value);
     peers_drain(w);
+}
+
+void pools_close_port(struct worker *w, uint16_t inbound_port)
+{
+    struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(&upstream_slot(w)->pools, &i));) {
+        struct pool *p = e->value;
+
+        if (p->inbound_port == inbound_port)
+            close_idle(p);
+    }
 }
 
 void pools_done(struct worker *w)

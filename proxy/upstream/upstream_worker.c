@@ -3,6 +3,7 @@
  */
 #include "mesh/base/mem.h"
 #include "proxy/upstream/gone.h"
+#include "proxy/upstream/hold.h"
 #include "proxy/upstream/reach.h"
 #include "proxy/upstream/upstream_parts.h"
 #include "proxy/wire/silence.h"
@@ -19,6 +20,7 @@ void upstream_init(struct worker *w)
     list_init(&slot->waiting_clusters);
     list_init(&slot->deferring_clusters);
     list_init(&slot->probes);
+    list_init(&slot->holds);
     w->slots[SLOT_UPSTREAM] = slot;
 }
 
@@ -158,6 +160,7 @@ void upstream_close_all(struct worker *w)
     while (!list_is_empty(&w->upstreams))
         upstream_close(CONTAINER(w->upstreams.next, struct upstream, link));
     probes_close(w);
+    holds_close(w);
     peers_close(w);
 }
 

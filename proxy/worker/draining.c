@@ -1,6 +1,8 @@
 #include "proxy/worker/draining.h"
 
 #define DRAINING_PORT 0x80000000u
+#define HELD_PORT     0x80000000u
+#define HELD_CALL     0x40000000u
 
 void draining_set(struct draining *d, uint16_t port, bool is_draining)
 {
@@ -31,4 +33,38 @@ unsigned draining_left(const struct draining *d, uint16_t port)
     unsigned pending = atomic_load_explicit(&d->pending, memory_order_acquire);
 
     return pending + (atomic_load_explicit(&d->ports[port], memory_order_relaxed) & ~DRAINING_PORT);
+}
+
+bool draining_hold(struct draining *d, uint16_t port, unsigned workers)
+{
+    if (atomic_fetch_or(&d->holds[port], HELD_PORT) & HELD_PORT)
+        return false;
+    atomic_fetch_and(&d->holds[port], ~HELD_CALL);
+    atomic_fetch_add(&d->holds[port], workers);
+    return true;
+}
+
+void draining_release(struct draining *d, uint16_t port)
+{
+    atomic_fetch_and(&d->holds[port], ~HELD_PORT);
+}
+
+void draining_note_finished(struct draining *d, uint16_t port)
+{
+    atomic_fetch_sub(&d->holds[port], 1);
+}
+
+unsigned draining_finishing(const struct draining *d, uint16_t port)
+{
+    return atomic_load(&d->holds[port]) & ~(HELD_PORT | HELD_CALL);
+}
+
+void draining_note_held_call(struct draining *d, uint16_t port)
+{
+    atomic_fetch_or(&d->holds[port], HELD_CALL);
+}
+
+bool draining_has_held_call(const struct draining *d, uint16_t port)
+{
+    return (atomic_load(&d->holds[port]) & HELD_CALL) != 0;
 }
