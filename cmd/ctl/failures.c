@@ -59,6 +59,31 @@ static int show_queried(struct requests r, bool is_json)
                      code < 0 ? print(&c, node_get(c.root, STR("items")), columns, is_json) : code);
 }
 
+/* Does a server run on this machine, and may this user ask it? */
+static bool reaches_own_server(const struct args *a)
+{
+    struct err ignored;
+    struct call c;
+    bool reaches;
+
+    call_init(&c, a);
+    c.socket = call_server_socket(a, "server");
+    reaches = c.socket != call_remote &&
+              call_send(&c, "GET", STR("/v1/whoami"), "application/json", NULL, STR_NONE,
+                        &ignored) == 0 &&
+              c.status == 200;
+    (void)call_done(&c, EXIT_DONE);
+    return reaches;
+}
+
+/* Scripts that ask a member for JSON get the list of that host, whose form is another. */
+static bool asks_all(const struct args *a)
+{
+    if (args_has(a, "all") || args_has(a, "socket"))
+        return args_has(a, "all");
+    return machine_is_only_operator(a) || (!output_is_json(a) && reaches_own_server(a));
+}
+
 static int failures_run(const struct args *a)
 {
     const char *socket = args_path(a, "socket", "WEFT_AGENT_SOCKET", CALL_AGENT_SOCKET);
@@ -72,7 +97,7 @@ static int failures_run(const struct args *a)
         fprintf(stderr, "weft: --context needs --all, and excludes --server\n");
         return EXIT_USAGE;
     }
-    if (args_has(a, "all") || (!args_has(a, "socket") && machine_is_only_operator(a)))
+    if (asks_all(a))
         return show_queried((struct requests){.args = a, .socket = call_server_socket(a, "server")},
                             is_json);
     if (args_has(a, "service"))
@@ -102,7 +127,8 @@ const struct command failures_command = {
     "responses of endpoints.\n"
     "The latest comes first. A call is listed once, by the agent that knows its cause; -o json has "
     "the records of both ends. FLAGS has the response flags of the access log. weft explain ID "
-    "follows one across the mesh. On a machine without an agent, --all is the default.",
+    "follows one across the mesh. On a machine without an agent, --all is the default. So it is "
+    "for the table on the machine of a server, unless --socket is given.",
     flags,
     COUNT(flags),
     0,

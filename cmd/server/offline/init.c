@@ -489,6 +489,18 @@ static int start_and_report(const struct args *a, const struct server_state *s, 
     return rc;
 }
 
+/* The machine of a server may be a member of its own mesh; init_claim_folder() refuses that. */
+static int refuse_member(const struct args *a, const char *ini, struct arena *arena, struct err *err)
+{
+    const char *state = args_path(a, "state-dir", "WEFT_STATE_DIR", "/var/lib/weft");
+
+    if (file_exists(ini) || !file_exists(server_path(arena, state, "agent/agent.json")))
+        return 0;
+    return err_set(err, ERR_CONFLICT,
+                   "this host is a member of a mesh already, and this would create another mesh: to add a server to its mesh, use "
+                   "weft server join; to begin anew, run weft leave first");
+}
+
 int server_init(const struct args *a)
 {
     struct server_state s = {0};
@@ -503,7 +515,7 @@ int server_init(const struct args *a)
     arena_init(&arena);
     secret_init(&join, 4096);
     ini = server_config_path(a, &arena);
-    if (init_read_settings(a, &s.settings, &arena, &err) == 0 && read_own_ca(a, &s.settings, &own, &err) == 0 &&
+    if (refuse_member(a, ini, &arena, &err) == 0 && init_read_settings(a, &s.settings, &arena, &err) == 0 && read_own_ca(a, &s.settings, &own, &err) == 0 &&
         init_check_settings(&s.settings, &arena, &err) == 0 && unit_check(a, SERVER_UNIT, &err) == 0 &&
         (!args_has(a, "cluster") || check_cluster(&s.settings, &arena, &err) == 0) &&
         file_mkdirs(dir, 0755, &err) == 0 &&
