@@ -11,6 +11,7 @@
 #include "cmd/server/change/change_log.h"
 #include "cmd/server/change/change_queue.h"
 #include "cmd/server/envoy/envoys.h"
+#include "cmd/server/hosts/deploy_turns.h"
 #include "cmd/server/hosts/ejections.h"
 #include "cmd/server/hosts/gossip_zones.h"
 #include "cmd/server/hosts/membership.h"
@@ -50,8 +51,11 @@ static int open_settings(struct server_parts *p, struct err *err)
 
 static void follow_role(struct store_observer *o)
 {
-    struct server_state *s = CONTAINER(o, struct server_parts, role)->state;
+    struct server_parts *p = CONTAINER(o, struct server_parts, role);
+    struct server_state *s = p->state;
 
+    if (store_is_writer(s->store) && s->jobs.is_follower)
+        deploy_turns_restart(p->api.deploy_turns, loop_now_ms(s->loop));
     jobs_set_writer(&s->jobs, store_is_writer(s->store));
 }
 
@@ -111,6 +115,7 @@ int server_parts_open(struct server_parts *p, struct err *err)
     api->questions = questions_new(s);
     api->renewals = renewal_queue_new(s);
     api->traffic = traffic_new(s, api->questions);
+    api->deploy_turns = deploy_turns_new(loop_now_ms(s->loop));
     api->gate = gate_new(s->loop, true);
     gate_observe(api->gate, api_audit_sign_in, api);
     api->envoys = envoys_new(s);
@@ -170,6 +175,7 @@ void server_parts_close(struct server_parts *p)
     renewal_queue_free(api->renewals);
     gate_free(api->gate);
     traffic_free(api->traffic);
+    deploy_turns_free(api->deploy_turns);
     questions_free(api->questions);
     member_callers_free(api->member_callers);
     plain_callers_free(api->plain_callers);

@@ -236,7 +236,8 @@ static void add_registered(struct catalog_builder *b, const struct service *s, c
     w->is_mesh = !svc->is_gateway; /* there the Gateway says which TLS it wants */
     w->is_member = svc->is_member;
     copy_other_addresses(b, r, w);
-    w->is_last_resort = r->is_last_resort;
+    w->is_last_resort = r->is_last_resort || svc->is_deploying;
+    w->is_deploying = svc->is_deploying && !r->is_last_resort;
     w->marked_until_ms = r->marked_until_ms;
     w->registered_port = svc->port;
     w->withdrawn = arena_str(a, svc->withdrawn);

@@ -256,6 +256,7 @@ static struct workload *read_workload(struct sync_reading *r, struct str service
                            .is_relayed = node_is_true(n, "relayed"),
                            .is_foreign = node_is_true(n, "foreign"),
                            .is_last_resort = node_is_true(n, "lastResort"),
+                           .is_deploying = node_is_true(n, "deploying"),
                            .digest = hash_short(r->from->hash)};
     read_labels(r, node_get(n, STR("labels")), &w->labels);
     if (w->socket.n)
@@ -607,6 +608,7 @@ int sync_read_registration(const struct node *n, struct arena *a, struct local_s
                               .withdrawn = clean_text(node_text(n, "withdrawn"), a),
                               .consul = arena_str(a, node_text(n, "consul")),
                               .is_gateway = node_is_true(n, "gateway"),
+                              .is_deploying = node_is_true(n, "deploying"),
                               .is_member = node_is_true(n, "member")};
     struct str app = node_text(n, "app"), listen = node_text(n, "listen"),
                weight = node_text(n, "weight");

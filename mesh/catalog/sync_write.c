@@ -122,6 +122,7 @@ static void write_workload(const struct workload *w, struct json_writer *json)
     json_flag(json, "relayed", w->is_relayed);
     json_flag(json, "foreign", w->is_foreign);
     json_flag(json, "lastResort", w->is_last_resort);
+    json_flag(json, "deploying", w->is_deploying);
     if (w->marked_until_ms)
         json_int(json, "failingUntilMs", w->marked_until_ms);
     json_str_if(json, "withdrawn", w->withdrawn);
@@ -180,7 +181,8 @@ void catalog_write_endpoints(struct workload *const *workloads, size_t count, st
  * strict ports do. */
 static bool is_member_port(const struct workload *w, const struct service_port *p)
 {
-    return w->is_member && !p->is_plain && !p->is_anothers && (p->is_strict || !w->is_last_resort);
+    return w->is_member && !p->is_plain && !p->is_anothers &&
+           (p->is_strict || !w->is_last_resort || w->is_deploying);
 }
 
 static void write_member_address(struct json_writer *json, struct addr at, uint16_t port)
@@ -295,6 +297,7 @@ void sync_write_registration(const struct local_service *s, struct buf *b)
     json_str_if(json, "consul", s->consul);
     json_flag(json, "gateway", s->is_gateway);
     json_flag(json, "member", s->is_member);
+    json_flag(json, "deploying", s->is_deploying);
     write_addresses(json, s->other_addresses, s->other_address_count);
     json_end(json);
 }

@@ -146,6 +146,7 @@ static void fill_endpoint(const struct cluster *c, struct arena *a, const struct
     e->is_mesh = w->is_mesh && !(port && port->is_plain);
     e->is_local = w->host_id.n && str_eq(w->host_id, r->host_id);
     e->is_last_resort = w->is_last_resort;
+    e->is_deploying = w->is_deploying;
     e->marked_until_ms = c->is_adaptive ? w->marked_until_ms : 0;
     e->is_unhealthy = w->withdrawn.n > 0;
     e->weight = MAX(w->weight, 1u);

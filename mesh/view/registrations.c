@@ -52,7 +52,8 @@ static uint64_t hash_of(uint64_t hash, const struct registered *r)
                                 r->locality, ip_of(&r->address)};
     const uint32_t numbers[] = {s->port,           s->service_port,           s->is_gateway,
                                 s->is_member,      r->address.family,         r->weight,
-                                r->is_last_resort, (uint32_t)s->labels.count, s->yields_name};
+                                r->is_last_resort, (uint32_t)s->labels.count, s->yields_name,
+                                s->is_deploying};
 
     hash = mix(hash, (struct str){(const char *)numbers, sizeof(numbers)});
     hash = mix(hash, (struct str){(const char *)&r->marked_until_ms, sizeof(r->marked_until_ms)});
@@ -103,6 +104,7 @@ static void copy(struct arena *a, const struct registered *from, struct str doma
                                  .service_port = s->service_port,
                                  .is_gateway = s->is_gateway,
                                  .is_member = s->is_member,
+                                 .is_deploying = s->is_deploying,
                                  .yields_name = s->yields_name,
                                  .labels = copy_labels(a, &s->labels),
                                  .ungranted = copy_labels(a, &s->ungranted),

@@ -150,6 +150,7 @@ struct str registry_encode_workloads(struct arena *a, const struct registry_work
         json_str_if(w, "withdrawn", one->withdrawn);
         json_str_if(w, "consul", one->consul);
         json_flag(w, "member", one->is_member);
+        json_flag(w, "deploying", one->is_deploying);
         json_flag(w, "loopback", one->is_on_loopback);
         json_end(w);
     }
@@ -269,6 +270,7 @@ void registry_decode_workload(const struct node *m, struct str host, struct aren
         .withdrawn = arena_str(a, node_text(m, "withdrawn")),
         .consul = arena_str(a, node_text(m, "consul")),
         .is_member = node_is_true(m, "member"),
+        .is_deploying = node_is_true(m, "deploying"),
         .is_on_loopback = node_is_true(m, "loopback"),
     };
     out->addresses = ARENA_ARRAY(a, addresses ? addresses->count : 0, struct str);

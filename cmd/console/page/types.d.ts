@@ -89,7 +89,7 @@ interface Avoided {
 interface Host {
   id: string; name: string; address: string; state: string; joined: string; endpoints: string;
   connected: boolean; awaited?: boolean; retired?: boolean; restarting?: boolean; unknown?: boolean; server?: string; version?: string; revision?: number;
-  verdict: { well: boolean; condition: string; reasons: string[] }; drains?: { name: string; since: string }[];
+  verdict: { well: boolean; condition: string; reasons: string[] }; drains?: { name: string; state: string; since: string }[];
   lastSeen?: string; capture?: string; certificateNotAfter?: string; source?: string; rival?: string;
   refused?: string; problems?: string[]; problemCodes?: string[]; notes?: string[]; noteCodes?: string[];
   refusedServices?: { namespace: string; name: string; detail: string }[]; refusedLabels?: string[];
@@ -110,7 +110,7 @@ interface Site {
 interface Problem { tone: Tone; where: string; host?: string; code?: string; text: string; remedy?: string }
 interface Instance {
   name: string; host?: string; address?: string; dnsName?: string; socket?: string; identity?: string;
-  labels?: Record<string, string>; locality?: string; withdrawn?: string; lastResort?: boolean;
+  labels?: Record<string, string>; locality?: string; withdrawn?: string; lastResort?: boolean; deploying?: boolean;
 }
 interface ServiceRow { namespace: string; name: string; fqdn: string; vip4?: string; ports?: { number: number; protocol?: string }[] }
 interface JoinToken { id: string; state: string; uses: number; usesLeft: number; expires: string; creator: string; services: string[]; approval: boolean }

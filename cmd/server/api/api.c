@@ -357,6 +357,10 @@ const struct api_route api_routes[] = {
                 "`jwts` has a `token` or a `problem`, with `refused` if the host lacks the grant."},
     {"POST", "/v1/agent/membership", ACCESS_AGENT, post_membership,
      .summary = "Register a host again after a restore"},
+    {"POST", "/v1/agent/deploy", ACCESS_AGENT, api_deploy,
+     .summary = "Take, renew or end the turn of a deploy", .body = api_deploy_body,
+     .details = "`state` is waiting, active, failed or ended. With `after`, the `next` of the last "
+                "response, it also counts the calls of the other instances since then."},
     {"POST", "/v1/agent/leave", ACCESS_AGENT, api_leave,
      .summary = "Remove the calling host", .query = api_leave_query,
      .details = "A dry run lists the `lastInstances`, the services that no other host serves."},

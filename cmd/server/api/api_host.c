@@ -9,6 +9,7 @@
 #include "cmd/server/hosts/enrol.h"
 #include "cmd/server/peers/peers.h"
 #include "cmd/server/provider/providers.h"
+#include "cmd/server/publish/host_view.h"
 #include "cmd/server/publish/label_grants.h"
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/publish/registration.h"
@@ -232,6 +233,7 @@ void api_get_host(struct api_call *c)
     if (!h)
         return;
     api_write_host(c, api_begin(c), h);
+    json_str(&c->writer, "callsAs", host_view_calls_as(c->server, h, &c->arena));
     api_end(c, 200);
 }
 

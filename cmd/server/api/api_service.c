@@ -202,12 +202,15 @@ static void write_instance(struct description *d, const struct registered *r, st
         [MTLS_PERMISSIVE] = "PERMISSIVE", [MTLS_STRICT] = "STRICT", [MTLS_DISABLE] = "DISABLE"};
     const struct catalog *c = d->mesh.catalog;
     const struct local_service s = host_view_service(d->call->server, &r->service, &d->call->arena);
+    const struct registry_host *h = registry_host(d->call->server->registry, r->host_id);
     const struct mtls_choice mtls = catalog_mtls_choice(c->objects, c->object_count,
                                                         c->root_namespace, s.ns, &s.labels, s.port);
 
     json_object(w, NULL);
     json_str(w, "host", r->host);
     json_str(w, "identity", s.identity);
+    json_flag(w, "defaultCaller",
+              h && str_eq(host_view_calls_as(d->call->server, h, &d->call->arena), s.identity));
     json_uint(w, "port", s.port);
     json_flag(w, "gateway", model_is_gateway(&s));
     if (!s.is_gateway)

@@ -451,7 +451,9 @@ static void explain_endpoint(struct explanation *e, const struct cluster *c,
                      at->socket.n                  ? arena_str(e->a, at->socket).p
                      : !at->addr.family && through ? "another network"
                                                    : addr_format(&at->addr, text),
-                     at->is_last_resort ? " (away)" : "",
+                     at->is_deploying     ? " (in a deploy)"
+                     : at->is_last_resort ? " (away)"
+                                          : "",
                      at->marked_until_ms ? " (marked as failing: see weft status)" : "",
                      at->is_unhealthy ? " (unhealthy; used because of minHealthPercent)" : "",
                      through ? " through " : "", through ? addr_format(through, gateway) : ""),
@@ -615,7 +617,7 @@ static void explain_cluster(struct explanation *e, struct str name, struct group
             explain_behind(e, c, &at->addr, network, g);
         else
             explain_endpoint(e, c, at, NULL, g);
-        away += at->is_last_resort;
+        away += at->is_last_resort && !at->is_deploying;
     }
     g->lacks_hosts |= away == endpoints + names;
 }

@@ -93,6 +93,23 @@ static void fill_self(struct server_state *s, const struct registry_host *h, str
         v->self.services[v->self.service_count++] = complete(v, s, &rows[i]);
 }
 
+struct str host_view_calls_as(struct server_state *s, const struct registry_host *h,
+                              struct arena *a)
+{
+    const struct local_service *chosen;
+    struct host_view v = {0};
+    struct str identity;
+
+    arena_init(&v.arena);
+    fill_self(s, h, STR_NONE, &v);
+    chosen = model_caller(v.self.services, v.self.service_count, v.self.ns).service;
+    if (chosen && model_is_gateway(chosen))
+        chosen = NULL;
+    identity = arena_str(a, chosen ? chosen->identity : v.self.identity);
+    arena_done(&v.arena);
+    return identity;
+}
+
 int host_view_make(struct server_state *s, const struct catalog *all, const struct registry_host *h,
                    struct str network, struct str service, struct host_view *out, struct err *err)
 {

@@ -31,3 +31,6 @@ void host_view_self(const struct server_state *s, const struct registry_host *h,
                     struct arena *a, struct self *out);
 struct local_service host_view_service(const struct server_state *s,
                                        const struct local_service *registered, struct arena *a);
+/* Return the identity of the host's programs that no service names. */
+struct str host_view_calls_as(struct server_state *s, const struct registry_host *h,
+                              struct arena *a);

@@ -64,6 +64,7 @@ static void workload_of(const struct local_service *s, struct arena *a, struct s
                                    .withdrawn = s->withdrawn,
                                    .consul = s->consul,
                                    .is_on_loopback = addr_is_loopback(&s->app) && !s->listen.family,
+                                   .is_deploying = s->is_deploying,
                                    .is_member = s->is_member};
     if (!address.n)
         return;

@@ -368,7 +368,8 @@ void parties_write(const struct server_state *s, struct json_writer *w)
         size_t serving = 0;
 
         for (size_t k = 0; k < one->workload_count; k++)
-            serving += one->workloads[k]->withdrawn.n == 0 && !one->workloads[k]->is_last_resort;
+            serving += one->workloads[k]->withdrawn.n == 0 &&
+                       (!one->workloads[k]->is_last_resort || one->workloads[k]->is_deploying);
         write_node(&p, one->workload_count, serving, w);
     }
 }

@@ -32,7 +32,7 @@ function useOfInstances({ endpoints }) {
 export function problemsOfHost(host) {
   const { condition, reasons } = host.verdict;
   // An agent's note of a drain names the command for its own machine, so it is written anew.
-  const drains = host.noteCodes?.includes("drain") ? host.drains ?? [] : [];
+  const drains = host.noteCodes?.includes("drain") ? host.drains?.filter((d) => d.state !== "returning") ?? [] : [];
   const found = reported({ ...host, notes: host.notes?.filter((_, i) => drains.length === 0 || host.noteCodes?.[i] !== "drain") });
   /** @param {Tone} tone @param {string} text @param {string} [remedy] */
   const add = (tone, text, remedy) => found.push({ tone, text: sentence(text), remedy });

@@ -76,7 +76,8 @@ export function outcomesCard({ causes, causesThere, total }, requests) {
 const INSTANCE_WORDS = { instance: "failing", "slow-instance": "slow", avoided: "avoided" };
 
 /** One whose calls have failed is not green. @param {Instance} instance @param {Totals} total */
-function healthBadge({ withdrawn, lastResort }, { calls, failed, tries, waiting }) {
+function healthBadge({ withdrawn, lastResort, deploying }, { calls, failed, tries, waiting }) {
+  if (deploying && !withdrawn) return badge("warn", "in a deploy");
   return withdrawn ? badge("bad", withdrawn) : lastResort ? badge("warn", "its agent is away") : badge(failed + waiting > 0 || tries > calls ? "plain" : "good", "serving");
 }
 

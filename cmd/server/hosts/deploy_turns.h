@@ -1,0 +1,60 @@
+/* Decides which instances of a service may be deployed now.
+ *
+ * Flow:      an agent reports the state of its deploy to the writer, again and again. Waiting
+ *            deploys get their turns in the order of their first reports. A failure stops all that
+ *            wait, and those that come later, for as long as its agent reports it.
+ * Storage:   none. A report lasts for DEPLOY_LEASE_MS. A new writer gives no turn until the agents
+ *            have had time to report to it.
+ * Threads:   the server's loop. The functions read no clock.
+ */
+#pragma once
+
+#include "mesh/base/arena.h"
+
+/* Limit (Servers): Time for which a host keeps its turn to deploy without renewing it.
+ * If exceeded: The turn ends, and an instance that is out of use counts as down. */
+#define DEPLOY_LEASE_MS 20000
+#define DEPLOY_GRACE_MS 3000 /* of a new writer */
+/* A new deploy is stopped by an earlier failure only after this time. If all hosts were given a
+ * corrected build at once, the one that failed has begun by then. */
+#define DEPLOY_REPAIR_MS 5000
+
+enum turn_state { TURN_WAITING, TURN_ACTIVE, TURN_FAILED, TURN_ENDED, TURN_STATES };
+
+struct turn_report {
+    struct str service; /* NAMESPACE/NAME */
+    struct str host_id, host;
+    struct str instance; /* empty: all of the host */
+    struct str id;       /* of this run of the command */
+    enum turn_state state;
+    size_t max_unavailable;
+};
+
+struct turn_instance {
+    struct str host_id, host, instance;
+    struct str down; /* why callers do not use it; empty: they do */
+};
+
+enum turn_verdict { TURN_GRANTED, TURN_QUEUED, TURN_BLOCKED, TURN_STOPPED };
+
+struct turn_answer {
+    enum turn_verdict verdict;
+    struct str host; /* that deploys, is down, or has failed; may be empty for TURN_QUEUED */
+    struct str why;  /* it is down */
+    size_t ahead;    /* deploys that have waited longer */
+};
+
+struct deploy_turns *deploy_turns_new(int64_t now_ms);
+void deploy_turns_free(struct deploy_turns *t); /* NULL is fine */
+/* This server has become the writer. */
+void deploy_turns_restart(struct deploy_turns *t, int64_t now_ms);
+
+/* Record a report. `instances` are all of the service. The texts of the answer are valid until the
+ * next call. */
+struct turn_answer deploy_turns_report(struct deploy_turns *t, const struct turn_report *r,
+                                       const struct turn_instance *instances, size_t count,
+                                       int64_t now_ms);
+/* Does the instance have a turn, or has its deploy failed? */
+bool deploy_turns_cover(const struct deploy_turns *t, struct str service,
+                        const struct turn_instance *x);
+bool turn_report_covers(const struct turn_report *r, const struct turn_instance *x);
