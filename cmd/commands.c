@@ -7,6 +7,8 @@
 #include "cmd/cli/command.h"
 #include "cmd/cli/output.h"
 #include "cmd/commands.h"
+#include "cmd/host/deploy.h"
+#include "cmd/host/drain.h"
 #include "cmd/host/installation.h"
 #include "cmd/reference_pages.h"
 #include "cmd/server/offline/passphrase.h"
@@ -24,6 +26,9 @@ static const char *const exit_codes[] = {
     [EXIT_DENIED] = "not allowed",
     [EXIT_NOT_FOUND] = "not found",
     [EXIT_TIMEOUT] = "timed out waiting",
+    [EXIT_COMMAND_FAILED] = "the command of a deploy has failed",
+    [EXIT_UNHEALTHY] = "the deployed instance is not healthy",
+    [EXIT_CALLS_FAIL] = "the deployed instance fails calls",
 };
 
 const char *exit_code_text(int code)
@@ -130,6 +135,8 @@ const struct command *command_at(size_t i)
                   {&ca_jwks_command, 1},
                   {&passphrase_command, 1},
                   {service_commands, service_command_count},
+                  {&deploy_command, 1},
+                  {drain_commands, COUNT(drain_commands)},
                   {&explain_command, 1},  {&failures_command, 1},  {&tap_command, 1},  {&top_command, 1},
                   {&policy_suggest_command, 1},
                   {&analyze_command, 1},

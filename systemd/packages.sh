@@ -45,6 +45,7 @@ members() { # GROUP
     # For make check-long: virtual machines, dnf, and the libraries of earlier releases.
     long) echo cpio dnf e2fsprogs git libmnl-dev libnftables-dev patchelf qemu-system-arm qemu-system-x86 qemu-user-static ;;
     sites) echo docker-registry git python3-django skopeo ;; # for make check-long-sites
+    deploy) echo default-jdk-headless gunicorn ;; # for make check-long-deploy
     *) die "unknown group $1" ;;
     esac
 }

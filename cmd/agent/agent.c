@@ -18,6 +18,7 @@
 #include "cmd/agent/consul/consul.h"
 #include "cmd/agent/dns/dns.h"
 #include "cmd/agent/dns/names.h"
+#include "cmd/agent/health/deploys.h"
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/health.h"
 #include "cmd/agent/health/neighbours.h"
@@ -229,6 +230,7 @@ static void catch_up(struct agent *a)
 
     drains_reload(a->parts.drains);
     health_reload(a->parts.health);
+    deploys_reload(a->state.deploys);
     outbound_reload(a->parts.outbound);
     consul_reload(a->parts.consul);
     if (reload_files(a, &err))

@@ -191,6 +191,10 @@ int agent_read_services(struct agent *a, struct err *err)
         arena_done(&arena);
         return -1;
     }
+    if (default_caller_reload(a->state.default_caller, err)) {
+        arena_done(&arena);
+        return -1;
+    }
     arena_done(&a->services_arena);
     a->services_arena = arena;
     a->state.local = local;
@@ -575,7 +579,7 @@ static int apply_capture(struct agent *a, bool is_repair, struct err *err)
     plan.detour_count = a->director.detour_count;
     plan.only_guard = a->state.is_stopping;
     plan.inbound = inbound = list_inbound(a, &plan.inbound_count);
-    (void)app_ports_refresh(&a->app_ports, a->state.snapshot, a->parts.container_guard,
+    (void)app_ports_refresh(&a->app_ports, a->state.snapshot, &a->state.held_ports, a->parts.container_guard,
                             plan.marks.own); /* the digest tells */
     plan.listeners = a->app_ports.listeners;
     plan.listener_count = a->app_ports.count;

@@ -116,8 +116,8 @@ static unsigned read_polled_facts(struct agent *a, bool has_network_changed)
         changed |= FACT_SSH_PORTS;
     if (has_lost_rules(a, has_network_changed))
         changed |= FACT_OWN_RULES;
-    if (s->snapshot && app_ports_refresh(&a->app_ports, s->snapshot, a->parts.container_guard,
-                                         s->settings.marks.own))
+    if (s->snapshot && app_ports_refresh(&a->app_ports, s->snapshot, &a->state.held_ports,
+                                         a->parts.container_guard, s->settings.marks.own))
         changed |= FACT_LISTENERS;
     if (vrfs_refresh(a->parts.vrfs, has_network_changed))
         changed |= FACT_VRFS;

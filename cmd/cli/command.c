@@ -187,7 +187,7 @@ int args_check(struct args *a, struct err *err)
             return -1;
     }
     for (size_t i = 0; i < a->rest_count; i++) {
-        if (!*a->rest[i])
+        if (!*a->rest[i] && (i < 2 || !strstr(a->command->usage, "-- COMMAND"))) /* the others are that command's */
             return err_set(err, ERR_INVALID, "an argument is empty: weft %s %s", a->command->name,
                            a->command->usage);
     }

@@ -9,6 +9,7 @@
 #include "mesh/base/buf.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/printable.h"
+#include "mesh/base/str.h"
 
 #define CHARACTER_BYTES 4u
 
@@ -153,4 +154,16 @@ void terminal_clear_screen(void)
 void terminal_clear_line(void)
 {
     (void)write_all(STDERR_FILENO, STR("\r\033[K"));
+}
+
+bool terminal_confirm(const char *question)
+{
+    char answer[16];
+
+    /* The output may be redirected, so the question goes to the terminal that answers it. */
+    if (dprintf(STDIN_FILENO, "%s [y/N] ", question) < 0)
+        fprintf(stderr, "%s [y/N] ", question);
+    return fgets(answer, sizeof(answer), stdin) &&
+           (str_eq_nocase(str_trim(str_from(answer)), STR("y")) ||
+            str_eq_nocase(str_trim(str_from(answer)), STR("yes")));
 }

@@ -12,6 +12,7 @@
  */
 #pragma once
 
+#include <stdbool.h>
 #include <stdio.h>
 
 /* Replace stdout and stderr. Call it once, before anything is printed. */
@@ -22,3 +23,6 @@ FILE *terminal_open(int fd);
 /* weft's own control sequences, which go past the guard. */
 void terminal_clear_screen(void); /* of standard output */
 void terminal_clear_line(void);   /* of standard error */
+
+/* Ask for yes or no at the terminal of standard input. The default is no. */
+bool terminal_confirm(const char *question);

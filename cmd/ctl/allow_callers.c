@@ -134,6 +134,15 @@ static int refuse_other_identity(struct allow *x)
 
     if (identity.n == 0 || allow_has_principal(x, identity))
         return -1;
+    if (str_starts(str_from(x->args->rest[0]), STR(AS_HOST))) {
+        fprintf(
+            stderr,
+            "weft: nothing was changed, because the programs of %s call as the service %.*s; give "
+            "the job an identity of its own there, with weft service add JOB run_as=USER or "
+            "unit=UNIT, and run weft allow JOB %.*s\n",
+            x->args->rest[0], STR_ARG(as), STR_ARG(x->service_name));
+        return EXIT_REFUSED;
+    }
     fprintf(stderr,
             "weft: nothing was changed, because on host %.*s the calls of %s have the "
             "identity of %.*s; to allow all that call so, run weft allow %.*s %.*s\n",

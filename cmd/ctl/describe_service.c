@@ -206,6 +206,8 @@ static struct str state_of(const struct node *workload)
         return STR("drained");
     if (node_text(workload, "withdrawn").n)
         return node_text(workload, "withdrawn");
+    if (node_is_true(workload, "deploying"))
+        return STR("a last resort, because of a deploy");
     if (node_is_true(workload, "lastResort"))
         return STR("its host is away");
     return node_get(workload, STR("failingUntilMs")) ? STR("marked as failing") : STR("in use");
@@ -265,6 +267,23 @@ static void print_values(const struct node *page, const char *label, const char 
         }
         putchar('\n');
     }
+}
+
+static void print_default_callers(const struct node *page)
+{
+    bool is_first = true;
+
+    for (const struct node *n = node_first(page, "instances"); n; n = n->next) {
+        if (!node_is_true(n, "defaultCaller"))
+            continue;
+        if (is_first)
+            printf("%*s", (int)LABEL_COLUMNS, "");
+        print_part(is_first ? "other programs call as this service on " : ", ",
+                   node_text(n, "host"));
+        is_first = false;
+    }
+    if (!is_first)
+        putchar('\n');
 }
 
 static void print_calls(const struct node *page)
@@ -339,6 +358,7 @@ void describe_service_print(const struct node *page, struct arena *a)
     print_findings(page);
     print_instances(page);
     print_values(page, "identity", "identity");
+    print_default_callers(page);
     print_values(page, "mutual TLS", "mtls");
     print_calls(page);
     print_documents(page, &rules, false);

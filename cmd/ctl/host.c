@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "cmd/cli/call.h"
+#include "cmd/cli/drain_checks.h"
 #include "cmd/cli/output.h"
 #include "cmd/ctl/bundle.h"
 #include "cmd/ctl/host_drain.h"
@@ -173,9 +174,12 @@ static const struct flag drain_flags[] = {
     {"deadline", 'd', FLAG_TEXT, "DURATION",
      "Time after which connections that are still open are closed (default 30s)."},
     {"no-wait", 0, FLAG_SWITCH, NULL, "Return at once."},
+    DRAIN_FORCE_FLAG,
     JSON_FLAG,
     CALL_SOCKET_FLAG,
 };
+
+static const struct flag undrain_flags[] = {UNDRAIN_FLAGS, JSON_FLAG, CALL_SOCKET_FLAG};
 
 static const struct flag bundle_flags[] = {
     {"address", 0, FLAG_TEXT, "IP", "Address at which other hosts reach this one."},
@@ -239,8 +243,9 @@ const struct command host_commands[] = {
      "--deadline 5m",
      drain_flags, COUNT(drain_flags), 1, 2, host_drain_run},
     {"host undrain", "HOST [SERVICE] [flags]", "Bring a drained host or service back into use.",
-     "Without SERVICE, all that is drained.\n\n  weft host undrain web-3", flags, COUNT(flags), 1,
-     2, host_undrain_run},
+     "Without SERVICE, all that is drained. It returns when that is healthy.\n\n  weft host "
+     "undrain web-3",
+     undrain_flags, COUNT(undrain_flags), 1, 2, host_undrain_run},
     {"host rename", "HOST NAME", "Rename a host.", "  weft host rename web-3 web-4", flags,
      COUNT(flags), 2, 2, rename_run},
     {"host grant", "HOST SERVICE...", "Allow a host to offer these services.",

@@ -4,10 +4,12 @@
 #include <unistd.h>
 
 #include "cmd/cli/call.h"
+#include "cmd/cli/drain_checks.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
 #include "mesh/base/duration.h"
 #include "mesh/base/limits.h"
+#include "mesh/schema/compatibility.h"
 
 #define DEADLINE    "30s"
 #define POLL_US     200000
@@ -32,7 +34,8 @@ static int ask(struct call *c, const char *method, const char *action, struct st
     return code;
 }
 
-static int send_command(struct call *c, const char *action)
+/* `deadline` may be NULL. */
+static int send_command(struct call *c, const char *action, const char *deadline)
 {
     const struct args *a = c->args;
     struct buf body;
@@ -43,8 +46,8 @@ static int send_command(struct call *c, const char *action)
     json_object(&w, NULL);
     if (a->rest_count > 1)
         json_cstr(&w, "service", a->rest[1]);
-    if (args_has(a, "deadline"))
-        json_cstr(&w, "deadline", args_text(a, "deadline", ""));
+    if (deadline)
+        json_cstr(&w, "deadline", deadline);
     json_end(&w);
     code = ask(c, "POST", action, buf_str(&body));
     buf_done(&body);
@@ -84,7 +87,7 @@ static int wait_for_drain(struct call *c, int64_t deadline_ms)
         int64_t ms = screen_now_ms() - start_ms;
 
         output_progress_clear();
-        if (is_reported && !drain) {
+        if (is_reported && (!drain || drain_is_returning(drain))) {
             fprintf(stderr, "weft: it was brought back into use meanwhile\n");
             return EXIT_CONFLICT;
         }
@@ -130,23 +133,24 @@ static bool is_served_elsewhere(const struct node *instances, struct str host, s
     return false;
 }
 
-static void warn_if_last(struct call *c, const struct node *item)
+/* Returns true if the service would have no instance left, of any version. */
+static bool warn_if_last(struct call *c, const struct node *item)
 {
     const struct args *a = c->args;
     const struct node *instances = node_path(item, "endpoints.workloads");
     const struct node *own = instances ? instances->first : NULL;
     struct str host = str_from(a->rest[0]), fqdn = node_text(item, "service"), ns, name, version;
 
-    while (own && !is_on_host(own, host))
+    while (own && (!is_on_host(own, host) || node_text(own, "withdrawn").n))
         own = own->next;
     if (!own || node_is_true(own, "gateway") || !str_cut(&fqdn, '/', &ns) ||
         !str_cut(&fqdn, '.', &name))
-        return;
+        return false;
     name = arena_printf(&c->arena, "%.*s/%.*s", STR_ARG(ns), STR_ARG(name));
     if (a->rest_count > 1 &&
         !str_eq(name, arena_printf(&c->arena, "%s%s", strchr(a->rest[1], '/') ? "" : "default/",
                                    a->rest[1])))
-        return;
+        return false;
     version = is_served_elsewhere(instances, host, STR_NONE) ? node_text(own, "labels.version")
                                                              : STR_NONE;
     if (!is_served_elsewhere(instances, host, version))
@@ -155,20 +159,34 @@ static void warn_if_last(struct call *c, const struct node *item)
                 "undrain %s\n",
                 STR_ARG(name), version.n ? " in version " : "", STR_ARG(version),
                 version.n ? "that a rule sends to this version" : "to it", a->rest[0]);
+    return !is_served_elsewhere(instances, host, STR_NONE);
 }
 
-static void warn_of_last_instances(const struct args *a)
+/* A level that this release does not know is a later one. */
+static bool needs_force(const struct node *status, struct arena *a)
 {
-    const struct node *items = NULL;
-    struct call c;
+    const struct str level = arena_str(a, node_text(status, "compatibilityLevel"));
+    struct err unknown;
 
-    call_init(&c, a);
-    if (call_ask(&c, "GET", STR("/v1/endpoints"), "application/json", "application/json",
-                 STR_NONE) < 0)
-        items = node_get(c.root, STR("items"));
-    for (const struct node *n = items ? items->first : NULL; n; n = n->next)
-        warn_if_last(&c, n);
-    (void)call_done(&c, EXIT_DONE);
+    return level.n > 0 && (compatibility_check_level(level, &unknown) ||
+                           compatibility_behaviours(&(struct compatibility){.level = level.p})
+                               .drain_keeps_last_instance);
+}
+
+/* Returns -1 if the drain may begin, or an exit code. */
+static int check_last_instances(struct call *c)
+{
+    int code = call_ask(c, "GET", STR("/v1/endpoints"), "application/json", NULL, STR_NONE);
+    bool has_last = false;
+
+    for (const struct node *n = code < 0 ? node_first(c->root, "items") : NULL; n; n = n->next)
+        has_last |= warn_if_last(c, n);
+    if (has_last)
+        code = call_ask(c, "GET", STR("/v1/status"), "application/json", NULL, STR_NONE);
+    if (!has_last || code >= 0)
+        return code;
+    code = drain_confirm_last(c->args, needs_force(c->root, &c->arena));
+    return code == EXIT_DONE ? -1 : code;
 }
 
 int host_drain_run(const struct args *a)
@@ -179,9 +197,9 @@ int host_drain_run(const struct args *a)
     int code;
 
     call_init(&c, a);
-    code = send_command(&c, "/drain");
+    code = check_last_instances(&c);
     if (code < 0)
-        warn_of_last_instances(a);
+        code = send_command(&c, "/drain", args_text(a, "deadline", NULL));
     waits = code < 0 && !args_has(a, "no-wait") && node_is_true(c.root, "connected") &&
             duration_parse(str_from(args_text(a, "deadline", DEADLINE)), &ns);
     if (waits)
@@ -196,11 +214,9 @@ int host_drain_run(const struct args *a)
     return call_done(&c, EXIT_DONE);
 }
 
-static bool has_drain(struct call *c)
+static const struct node *find_remaining(struct call *c)
 {
-    const struct node *list = node_get(c->root, STR("drains"));
-
-    return c->args->rest_count > 1 ? find_drain(c) != NULL : list && list->first;
+    return c->args->rest_count > 1 ? find_drain(c) : node_first(c->root, "drains");
 }
 
 static bool is_wholly_drained(const struct call *c)
@@ -208,26 +224,30 @@ static bool is_wholly_drained(const struct call *c)
     const struct node *list = node_get(c->root, STR("drains"));
     const struct node *n = list ? list->first : NULL;
 
-    while (n && !str_eq(node_text(n, "name"), STR("*")))
+    while (n && (!str_eq(node_text(n, "name"), STR("*")) || drain_is_returning(n)))
         n = n->next;
     return n != NULL;
 }
 
 /* Returns -1 once callers use the host again, or an exit code. */
-static int wait_for_return(const struct args *a)
+static int wait_for_return(const struct args *a, int64_t timeout_ms)
 {
-    const int64_t end_ms = screen_now_ms() + PATIENCE_MS;
+    const int64_t end_ms = screen_now_ms() + timeout_ms;
+    const struct node *drain;
     struct call c;
     int code;
 
     call_init(&c, a);
-    while ((code = ask(&c, "GET", "", STR_NONE)) < 0 && has_drain(&c)) {
-        if (screen_now_ms() >= end_ms) {
+    while ((code = ask(&c, "GET", "", STR_NONE)) < 0 && (drain = find_remaining(&c))) {
+        if (drain_is_returning(drain) && drain_report_return(drain, end_ms) >= 0)
+            return call_done(&c, EXIT_TIMEOUT);
+        if (screen_now_ms() >= end_ms + PATIENCE_MS) {
             fprintf(stderr, "weft: the agent has not reported the end of the drain: weft status\n");
             return call_done(&c, EXIT_TIMEOUT);
         }
         (void)usleep(POLL_US); /* a signal only shortens it */
     }
+    output_progress_clear();
     if (code < 0 && is_wholly_drained(&c)) {
         fprintf(stderr, "weft: %s stays drained with the whole host: weft host undrain %s\n",
                 describe_target(a), a->rest[0]);
@@ -241,12 +261,16 @@ static int wait_for_return(const struct args *a)
 int host_undrain_run(const struct args *a)
 {
     struct call c;
+    int64_t timeout_ms;
     int code;
 
+    if (!drain_read_timeout(a, &timeout_ms))
+        return EXIT_USAGE;
     call_init(&c, a);
-    code = send_command(&c, "/undrain");
-    if (code < 0 && node_is_true(c.root, "connected"))
-        code = wait_for_return(a);
+    code = send_command(&c, "/undrain",
+                        arena_printf(&c.arena, "%lldms", (long long)MAX(timeout_ms, 1)).p);
+    if (code < 0 && node_is_true(c.root, "connected") && !args_has(a, "no-wait"))
+        code = wait_for_return(a, timeout_ms);
     if (code < 0 && !output_response(a, &c.body))
         printf("host %s brings %s back into use\n", a->rest[0], describe_target(a));
     return call_done(&c, code < 0 ? EXIT_DONE : code);

@@ -916,7 +916,7 @@ static int run(const struct args *a, struct join *j, struct err *err)
     join_services_warn(&j->services, j->state_dir);
     warn_of_address(j);
     if (!j->was_member || j->services.count > 0)
-        join_services_warn_of_identity(&j->services, j->state_dir, &j->arena);
+        join_services_tell_identity(&j->services, args_path(a, "config-dir", "WEFT_CONFIG_DIR", DEFAULT_CONFIG), j->state_dir, &j->arena);
     return start_agent(a, j, j->services.count > 0, err);
 }
 

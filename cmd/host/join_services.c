@@ -6,6 +6,7 @@
 #include "cmd/agent/ports/app_address.h"
 #include "cmd/agent/state/default_caller.h"
 #include "cmd/agent/state/state.h"
+#include "cmd/host/identity_file.h"
 #include "mesh/format/json.h"
 #include "mesh/os/file.h"
 #include "mesh/os/problems.h"
@@ -238,14 +239,19 @@ int join_services_judge(struct str answer, bool must_pass, struct arena *a, stru
     return 0;
 }
 
-void join_services_warn_of_identity(const struct join_services *s, const char *state_dir,
-                                    struct arena *a)
+void join_services_tell_identity(const struct join_services *s, const char *config_dir,
+                                 const char *state_dir, struct arena *a)
 {
+    const struct agent_settings settings = {.config_dir = config_dir, .state_dir = state_dir};
     struct agent_member member = {0};
+    struct str calls_as = STR_NONE;
     struct err unknown;
 
-    if (file_is_absent(arena_printf(a, "%s/" DEFAULT_CALLER_FILE, state_dir).p) &&
-        !agent_member_read(state_dir, &member, &unknown) &&
+    if (agent_member_read(state_dir, &member, &unknown) == 0)
+        calls_as = default_caller_predict(&settings, &member, &s->all, a);
+    if (calls_as.n)
+        identity_file_print("  calls      ", calls_as);
+    if (str_eq(calls_as, STR(CALLS_AS_HOST)) &&
         default_caller_is_open(s->all.services, s->all.service_count,
                                str_from(member.common_services)))
         printf("  warning    with several services, calls from this host have the identity of none "

@@ -29,6 +29,6 @@ int join_services_judge(struct str answer, bool must_pass, struct arena *a,
                         struct err *err) MUST_USE;
 /* Warn of programs that listen only where they are not called. */
 void join_services_warn(const struct join_services *s, const char *state_dir);
-/* Warn if the host's calls will get the identity of none of its services. */
-void join_services_warn_of_identity(const struct join_services *s, const char *state_dir,
-                                    struct arena *a);
+/* Say as whom the host's programs will call, and warn if that is none of its services. */
+void join_services_tell_identity(const struct join_services *s, const char *config_dir,
+                                 const char *state_dir, struct arena *a);

@@ -5,15 +5,15 @@
 
 #include "cmd/agent/config/settings.h"
 #include "cmd/cli/output.h"
+#include "cmd/cli/terminal.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/map.h"
 #include "mesh/format/json.h"
 #include "proxy/rpc/fetch.h"
 
-#define QUESTION      "This host has the last instance of a service in use. Leave anyway? [y/N] "
+#define QUESTION      "This host has the last instance of a service in use. Leave anyway?"
 #define AGENT_MS      5000
 #define CALLERS_SHOWN 3u
-#define ANSWER_BYTES  16
 
 /* Return the agent's counts of the last hour, or NULL. Unlike the server, it also knows calls in
  * plaintext, open connections and the calls of the last seconds. */
@@ -106,19 +106,11 @@ int leave_question_ask(const struct args *a, const struct node *preview, struct 
 {
     const struct node *first = node_first(preview, "lastInstances");
     const struct node *counts = first ? fetch_counts(a, arena) : NULL;
-    char answer[ANSWER_BYTES];
     bool is_in_use = false;
 
     for (const struct node *n = first; n; n = n->next)
         is_in_use |= warn_if_in_use(n, counts, arena);
-    if (!is_in_use || !is_attended(a))
-        return 0;
-    /* The output may be redirected, so the question goes to the terminal that answers it. */
-    if (dprintf(STDIN_FILENO, QUESTION) < 0)
-        fputs(QUESTION, stderr);
-    if (fgets(answer, sizeof(answer), stdin) &&
-        str_has_word(STR("y Y yes Yes YES"), str_trim(str_from(answer))) &&
-        str_trim(str_from(answer)).n > 0)
+    if (!is_in_use || !is_attended(a) || terminal_confirm(QUESTION))
         return 0;
     return err_set(err, ERR_CONFLICT, "nothing was changed");
 }

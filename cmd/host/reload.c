@@ -3,13 +3,11 @@
 #include "cmd/host/reload.h"
 
 #include <stdio.h>
-#include <unistd.h>
 
 #include "cmd/agent/config/settings.h"
-#include "cmd/agent/health/drains.h"
 #include "cmd/cli/machine.h"
 #include "cmd/cli/output.h"
-#include "cmd/cli/screen.h"
+#include "cmd/host/identity_file.h"
 #include "cmd/host/settled.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/limits.h"
@@ -20,7 +18,6 @@
 #include "proxy/rpc/fetch.h"
 
 #define RELOAD_MS 60000
-#define POLL_US   20000
 
 /* Name the command that does the like through a server, as the end of a sentence. */
 static const char *other_way(const struct command *c)
@@ -162,56 +159,6 @@ int agent_await_registration(const struct args *args, const char *service)
     return code;
 }
 
-int agent_await_callers(const struct args *args)
-{
-    return agent_await_settled(args);
-}
-
-/* Returns false while the agent does not know the other instances of a drained service. */
-static bool knows_instances(const struct node *services)
-{
-    for (const struct node *n = services ? services->first : NULL; n; n = n->next) {
-        if (node_is_true(n, "drained") && !node_is_true(n, "refused") &&
-            !str_eq(node_text(n, "port"), STR("0")) && !node_get(n, STR("servedElsewhere")))
-            return false;
-    }
-    return true;
-}
-
-static void print_last_instances(const struct node *services, const char *service)
-{
-    const struct service_name name = service_name_read(str_from(service ? service : "any"));
-
-    for (const struct node *n = services ? services->first : NULL; n; n = n->next) {
-        struct str ns = node_text(n, "namespace"), own = node_text(n, "name");
-
-        if (node_get(n, STR("servedElsewhere")) && !node_is_true(n, "servedElsewhere") &&
-            (!service || (str_eq(ns, name.ns) && str_eq(own, name.service))))
-            fprintf(stderr,
-                    "warning: no other host serves %.*s/%.*s, so calls to it fail until weft "
-                    "undrain %s\n",
-                    STR_ARG(ns), STR_ARG(own), service ? service : "--all");
-    }
-}
-
-void agent_warn_of_last_instances(const struct args *args, const char *service)
-{
-    const int64_t end_ms = screen_now_ms() + DRAIN_PROPAGATION_MS;
-    struct node *status = NULL;
-    struct arena a;
-
-    arena_init(&a);
-    while (read_status(args, &a, &status) == EXIT_DONE && node_is_true(status, "link.connected") &&
-           !knows_instances(node_get(status, STR("services"))) && screen_now_ms() < end_ms) {
-        arena_done(&a);
-        arena_init(&a);
-        status = NULL;
-        (void)usleep(POLL_US); /* a signal only shortens it */
-    }
-    print_last_instances(node_get(status, STR("services")), service);
-    arena_done(&a);
-}
-
 int reload_run(const struct args *args)
 {
     struct buf answer;
@@ -221,6 +168,8 @@ int reload_run(const struct args *args)
     code = agent_request(args, "POST", STR("/reload"), STR_NONE, &answer);
     if (code == EXIT_DONE)
         code = agent_await_registration(args, NULL);
+    if (code == EXIT_DONE)
+        identity_file_update(args, false);
     if (code == EXIT_DONE)
         (void)output_members(args, OUTPUT_MEMBERS("state", "reloaded"));
     buf_done(&answer);

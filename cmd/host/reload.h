@@ -17,7 +17,3 @@ int agent_request(const struct args *args, const char *method, struct str path, 
 int agent_await_registration(const struct args *args, const char *service);
 int reload_run(const struct args *args);  /* weft agent reload */
 int confirm_run(const struct args *args); /* weft agent confirm: see outbound.h */
-/* After a drain has begun: warn if it leaves callers no instance. NULL stands for all services. */
-void agent_warn_of_last_instances(const struct args *args, const char *service);
-/* Wait until callers know that a drain has ended. Returns an exit code. */
-int agent_await_callers(const struct args *args);

@@ -1,35 +1,23 @@
 /* Commands for the services of this host, which call its agent. */
 #include <stdio.h>
-#include <time.h>
 
 #include "cmd/agent/config/services.h"
 #include "cmd/agent/config/settings.h"
-#include "cmd/cli/call.h"
 #include "cmd/cli/output.h"
-#include "cmd/cli/screen.h"
 #include "cmd/cli/table.h"
+#include "cmd/host/agent_page.h"
 #include "cmd/host/discover.h"
+#include "cmd/host/identity_file.h"
 #include "cmd/host/reload.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/schema/service_name.h"
 
-#define AGENT_SOCKET_FLAG                                                                          \
-    {"socket", 's', FLAG_TEXT, "PATH",                                                             \
-     "The agent's socket (default /run/weft/agent.sock, or $WEFT_AGENT_SOCKET)."}
-
-static void add_parameter(struct buf *path, const char *name, const char *value)
-{
-    buf_printf(path, "%c%s=", str_has(buf_str(path), '?') ? '&' : '?', name);
-    call_escape(path, str_from(value));
-}
-
 /* With -o json, print the state that the command has left the service in, and return true. */
 static bool print_state(const struct args *a, const char *state)
 {
-    return output_members(a,
-                          OUTPUT_MEMBERS("name", a->rest_count ? a->rest[0] : "*", "state", state));
+    return output_members(a, OUTPUT_MEMBERS("name", a->rest[0], "state", state));
 }
 
 static int heartbeat_run(const struct args *a)
@@ -40,154 +28,14 @@ static int heartbeat_run(const struct args *a)
     buf_init(&path, LIMIT_TARGET_BYTES);
     buf_init(&answer, LIMIT_API_BODY_BYTES);
     buf_adds(&path, "/heartbeat");
-    add_parameter(&path, "service", a->rest[0]);
+    agent_page_add_parameter(&path, "service", a->rest[0]);
     if (args_has(a, "failure"))
-        add_parameter(&path, "failure", args_text(a, "failure", ""));
+        agent_page_add_parameter(&path, "failure", args_text(a, "failure", ""));
     code = agent_request(a, "POST", buf_str(&path), STR_NONE, &answer);
     buf_done(&answer);
     buf_done(&path);
     if (code == EXIT_DONE)
         (void)print_state(a, args_has(a, "failure") ? "unhealthy" : "healthy");
-    return code;
-}
-
-/* ---- maintenance ---- */
-
-#define LOOK_MS 50
-
-/* SERVICE, or --all. */
-static bool read_target(const struct args *a, struct buf *path)
-{
-    if ((a->rest_count == 1) == args_has(a, "all")) {
-        fprintf(stderr, "weft: which service? weft %s SERVICE, or --all for all of this host\n",
-                a->command->name);
-        return false;
-    }
-    if (a->rest_count)
-        add_parameter(path, "service", a->rest[0]);
-    return true;
-}
-
-/* Return the drain that the command refers to, or NULL if it has ended. */
-static const struct node *find_drain(const struct args *a, const struct node *list)
-{
-    const char *name = a->rest_count ? a->rest[0] : "*";
-    bool is_short = a->rest_count && !str_has(str_from(name), '/');
-
-    for (const struct node *n = list ? list->first : NULL; n; n = n->next) {
-        struct str rest = node_text(n, "name"), ns = STR_NONE;
-
-        if (str_eq(rest, str_from(name)) ||
-            (is_short && str_cut(&rest, '/', &ns) && str_eq(ns, STR("default")) &&
-             str_eq(rest, str_from(name))))
-            return n;
-    }
-    return NULL;
-}
-
-static void print_drained(const struct args *a, const struct node *n)
-{
-    struct str closed = node_text(n, "connections");
-
-    if (output_is_json(a)) {
-        output_node(n);
-        return;
-    }
-    if (a->rest_count)
-        output_text("%s is drained: callers do not use it until weft undrain %s\n", a->rest[0],
-                    a->rest[0]);
-    else if (args_has(a, "shutdown"))
-        output_text("this host is drained for its shutdown\n");
-    else
-        output_text(
-            "all services of this host are drained: callers do not use them until weft undrain "
-            "--all\n");
-    if (!str_eq(closed, STR("0")))
-        printf("%.*s connections were still open at the deadline, and were closed\n",
-               STR_ARG(closed));
-}
-
-/* Return an exit code, or -1 while the drain is in progress. */
-static int poll_drain(const struct args *a)
-{
-    const struct node *row;
-    struct buf answer;
-    struct node *list = NULL;
-    struct arena arena;
-    struct err err;
-    int code;
-
-    arena_init(&arena);
-    buf_init(&answer, LIMIT_API_BODY_BYTES);
-    output_progress_clear();
-    code = agent_request(a, "GET", STR("/drain"), STR_NONE, &answer);
-    if (code == EXIT_DONE && json_read(buf_str(&answer), &arena, &list, &err))
-        code = command_failed(&err);
-    row = find_drain(a, list);
-    if (code == EXIT_DONE && !row) {
-        fprintf(stderr, "weft: it was brought back into use meanwhile\n");
-        code = EXIT_CONFLICT;
-    } else if (code == EXIT_DONE && str_eq(node_text(row, "state"), STR("drained"))) {
-        print_drained(a, row);
-    } else if (code == EXIT_DONE) {
-        code = -1;
-    }
-    buf_done(&answer);
-    arena_done(&arena);
-    return code;
-}
-
-static int drain_run(const struct args *a)
-{
-    static const struct timespec pause = {0, LOOK_MS * 1000000};
-    const char *deadline = args_text(a, "deadline", "30s");
-    struct buf path, answer;
-    int code = EXIT_USAGE;
-
-    buf_init(&path, LIMIT_TARGET_BYTES);
-    buf_init(&answer, LIMIT_API_BODY_BYTES);
-    buf_adds(&path, args_has(a, "shutdown") ? "/drain/shutdown" : "/drain");
-    if (args_has(a, "shutdown") && !args_has(a, "all")) {
-        fprintf(stderr, "weft: --shutdown needs --all\n");
-    } else if (read_target(a, &path)) {
-        add_parameter(&path, "deadline", deadline);
-        code = agent_request(a, "POST", buf_str(&path), STR_NONE, &answer);
-        if (code == EXIT_DONE && !args_has(a, "shutdown"))
-            agent_warn_of_last_instances(a, a->rest_count ? a->rest[0] : NULL);
-        if (code == EXIT_DONE && !args_has(a, "no-wait")) {
-            int64_t start_ms = screen_now_ms();
-
-            while ((code = poll_drain(a)) < 0) {
-                output_progress(
-                    "draining: waiting for callers and connections (%lld s, deadline %s)",
-                    (long long)(screen_now_ms() - start_ms) / 1000, deadline);
-                (void)nanosleep(&pause, NULL); /* a signal only shortens it */
-            }
-        } else if (code == EXIT_DONE) {
-            (void)print_state(a, "draining");
-        }
-    }
-    buf_done(&answer);
-    buf_done(&path);
-    return code;
-}
-
-static int undrain_run(const struct args *a)
-{
-    struct buf path, answer;
-    int code = EXIT_USAGE;
-
-    buf_init(&path, LIMIT_TARGET_BYTES);
-    buf_init(&answer, LIMIT_API_BODY_BYTES);
-    buf_adds(&path, "/undrain");
-    if (read_target(a, &path))
-        code = agent_request(a, "POST", buf_str(&path), STR_NONE, &answer);
-    buf_done(&answer);
-    buf_done(&path);
-    if (code == EXIT_DONE)
-        code = agent_await_callers(a);
-    if (code == EXIT_DONE)
-        (void)print_state(a, "undrained");
     return code;
 }
 
@@ -201,7 +49,7 @@ static int change_service(const struct args *a, struct str body)
     buf_init(&path, LIMIT_TARGET_BYTES);
     buf_init(&answer, LIMIT_API_BODY_BYTES);
     buf_adds(&path, "/services");
-    add_parameter(&path, "service", a->rest[0]);
+    agent_page_add_parameter(&path, "service", a->rest[0]);
     code = agent_request(a, "POST", buf_str(&path), body, &answer);
     buf_done(&answer);
     buf_done(&path);
@@ -232,7 +80,7 @@ static void warn_if_drained(const struct args *a)
     for (const struct node *n = list ? list->first : NULL; n; n = n->next) {
         struct str drain = node_text(n, "name");
 
-        if (drain_covers(drain, &name))
+        if (drain_covers(drain, &name) && !str_eq(node_text(n, "state"), STR("returning")))
             fprintf(stderr,
                     "weft: warning: %s stays drained: callers do not use it until weft undrain "
                     "%.*s\n",
@@ -270,6 +118,8 @@ static int add_run(const struct args *a)
         warn_if_drained(a);
     if (code == EXIT_DONE && !print_state(a, "registered"))
         printf("service %s is registered\n", a->rest[0]);
+    if (code == EXIT_DONE)
+        identity_file_update(a, true);
     buf_done(&body);
     return code;
 }
@@ -289,6 +139,8 @@ static int remove_run(const struct args *a)
         code = agent_await_registration(a, a->rest[0]);
     if (code == EXIT_DONE && !print_state(a, "removed"))
         printf("service %s is removed\n", a->rest[0]);
+    if (code == EXIT_DONE)
+        identity_file_update(a, false);
     return code;
 }
 
@@ -325,24 +177,6 @@ static int list_run(const struct args *a)
 }
 
 static const struct flag agent_flags[] = {JSON_FLAG, AGENT_SOCKET_FLAG};
-static const struct flag drain_flags[] = {
-    {"all", 'a', FLAG_SWITCH, NULL, "All services and gateways of this host."},
-    {"deadline", 'd', FLAG_TEXT, "DURATION",
-     "Time after which connections that are still open are closed (default 30s)."},
-    {"shutdown", 0, FLAG_SWITCH, NULL,
-     "Only until the agent restarts. The services stay a last resort, and no connection is closed. "
-     "Only requests in progress are waited for. "
-     "weft-drain.service does this at a shutdown."},
-    {"no-wait", 0, FLAG_SWITCH, NULL, "Return at once."},
-    JSON_FLAG,
-    AGENT_SOCKET_FLAG,
-};
-static const struct flag undrain_flags[] = {
-    {"all", 'a', FLAG_SWITCH, NULL, "All services and gateways of this host."},
-    JSON_FLAG,
-    AGENT_SOCKET_FLAG,
-};
-
 static const struct flag heartbeat_flags[] = {
     {"failure", 'f', FLAG_TEXT, "TEXT", "The service is not healthy, for this reason."},
     JSON_FLAG,
@@ -371,16 +205,6 @@ const struct command service_commands[] = {
     {"service check", "[flags]", "Check services.d without a reload.",
      "Reports all mistakes, as a reload would. The exit code is 4 if there is one.",
      services_dir_flags, COUNT(services_dir_flags), 0, 0, services_check_run},
-    {"drain", "SERVICE [flags]",
-     "Take a service of this host out of use, without failing a request.",
-     "Callers use other instances from now on. Then connections are asked to end, and those that "
-     "remain at the deadline are closed.\n"
-     "The service stays out of use, also after a restart, until weft undrain.\n\n"
-     "  weft drain web\n  weft drain shop/web --deadline 5m\n  weft drain --all",
-     drain_flags, COUNT(drain_flags), 0, 1, drain_run},
-    {"undrain", "SERVICE [flags]", "Bring a drained service of this host back into use.",
-     "  weft undrain web\n  weft undrain --all", undrain_flags, COUNT(undrain_flags), 0, 1,
-     undrain_run},
     {"heartbeat", "SERVICE [flags]", "Tell the agent of this host that a service is healthy.",
      "For services with check = heartbeat TIME in services.d. Without a heartbeat for that time, "
      "callers no longer use the service.\n\n"

@@ -9,7 +9,7 @@
 
 HTTP: /status/503   /delay/1.5   /bytes/100000   /chunked/5   /close (ends without an answer)   /fail/N (503 while a count of
 N lasts)   /at/NAME/PATH (PATH, if the program has this NAME)   anything else: what was asked, as JSON.
-BIND is the address (default: all, both families).
+ALWAYS=/status/500 answers every request as that path. BIND is the address (default: all, both families).
 """
 
 import json
@@ -66,7 +66,7 @@ class Handler(BaseHTTPRequestHandler):
     def do_GET(self):
         body = self.body()
         path = self.path.split("?")[0].replace(f"/at/{NAME}/", "/", 1)
-        word, _, value = path.strip("/").partition("/")
+        word, _, value = os.environ.get("ALWAYS", path).strip("/").partition("/")
         with LOCK:
             COUNTS[path] = COUNTS.get(path, 0) + 1
             seen = COUNTS[path]

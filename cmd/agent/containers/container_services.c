@@ -4,6 +4,7 @@
 
 #include "cmd/agent/config/caller_keys.h"
 #include "cmd/agent/containers/container_feed.h"
+#include "cmd/agent/containers/vacancies.h"
 #include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/state.h"
 #include "mesh/base/hash.h"
@@ -29,6 +30,7 @@ struct container_services {
     size_t file_count;          /* of the services in `local` that files have declared */
     struct arena arena, former; /* of what is in `local`, and of what was before */
     struct problems refusals;
+    struct vacancy *vacancies;
     struct addr *known; /* of the last plan */
     bool holds_calls;
     bool is_consulted;
@@ -137,7 +139,8 @@ static bool is_port_taken(const struct container_services *c, uint16_t port)
         if (s->port == port || s->app.port == port)
             return true;
     }
-    return agent_has_port(&c->agent->settings, port);
+    return agent_has_port(&c->agent->settings, port) ||
+           map_get(&c->agent->held_ports, (struct str){(const char *)&port, sizeof(port)});
 }
 
 /* The search begins at a place that the name gives. So a port seldom passes to another service
@@ -232,6 +235,8 @@ static int add_labelled(struct container_services *c, struct container *x, struc
                        "and restart the agent, or remove the label",
                        STR_ARG(wanted.ns), STR_ARG(wanted.name));
     if (wanted.port && !x->host_port)
+        x->host_port = vacancies_take(&c->vacancies, &wanted);
+    if (wanted.port && !x->host_port)
         x->host_port = choose_port(c, x);
     if (wanted.port && !x->host_port)
         return err_set(err, ERR_LIMIT, "all %u ports for containers are in use",
@@ -274,6 +279,7 @@ static void fill(struct container_services *c)
             problems_add(&c->refusals, PROBLEM_CONTAINER_REFUSED,
                          "container %.*s is not a service: %s", STR_ARG(x->name), err.text);
     }
+    vacancies_add_services(c->vacancies, c->agent, &c->arena);
     local->file_service_count = local->service_count;
     c->was_lost = *c->lost != 0;
     c->is_new = false;
@@ -304,6 +310,7 @@ static void on_line(void *arg, struct str line)
     }
     container_list_keep_unlisted(&list, &c->list);
     keep_ports(&c->list, &list);
+    vacancies_note(&c->vacancies, c->agent, &c->list, &list);
     container_list_done(&c->list);
     c->list = list;
     c->line_ms = loop_now_ms(c->agent->loop);
@@ -348,6 +355,7 @@ void container_services_free(struct container_services *c)
     if (!c)
         return;
     container_feed_free(c->feed);
+    vacancies_free(&c->vacancies);
     container_list_done(&c->list);
     mem_free(c->known);
     buf_done(&c->path);
@@ -425,6 +433,10 @@ bool container_services_update(struct container_services *c)
     struct buf now;
     bool has_changed;
 
+    if (c && vacancies_sweep(&c->vacancies, c->agent)) {
+        fill(c);
+        return true;
+    }
     if (!c || !c->is_new)
         return false;
     c->is_new = false;

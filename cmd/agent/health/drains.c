@@ -2,6 +2,8 @@
 
 #include <stdio.h>
 
+#include "cmd/agent/health/deploys.h"
+#include "cmd/agent/health/readiness.h"
 #include "cmd/agent/state/state.h"
 #include "cmd/agent/state/state_file.h"
 #include "cmd/agent/state/uplink.h"
@@ -19,6 +21,7 @@
 #define ALL        "*"
 #define UNFINISHED "unfinished" /* in the file: the time that these drains have left */
 #define LOOK_MS    100
+#define LISTED_MS  3000 /* beyond the wait of a command, which must not take the end for success */
 
 enum drain_state { DRAIN_TELLING, DRAIN_CLOSING, DRAIN_DONE };
 static const char *const state_names[] = {"telling callers", "closing connections", "drained"};
@@ -32,11 +35,13 @@ struct drain {
     uint64_t offers_before;             /* uplink.offers_sent at its beginning */
     bool is_shutdown;
     unsigned closed; /* connections at the deadline */
+    char lack[300];  /* why one that returns is not ready */
 };
 
 struct drains {
     struct agent_state *agent;
     struct list_node list;
+    struct list_node returning; /* drains that have ended */
     struct task task;
     struct timer timer;
     bool is_shutdown; /* for the rest of this process */
@@ -242,6 +247,62 @@ static bool step(struct drains *d, struct drain *x, int64_t now)
     return false;
 }
 
+static void drop(struct drain *x)
+{
+    list_remove(&x->link);
+    str_free(x->name);
+    mem_free(x);
+}
+
+/* Returns true while a service of an ended drain is not ready. */
+static bool step_return(struct drains *d, struct drain *x)
+{
+    const struct local_set *local = &d->agent->local;
+
+    x->lack[0] = '\0';
+    for (size_t i = 0; i < local->service_count; i++) {
+        const struct local_service *s = &local->services[i];
+        const struct str lack = is_named(s, x->name) && !drains_has(d, s)
+                                    ? readiness_lack(d->agent->readiness, s)
+                                    : STR_NONE;
+
+        if (lack.n)
+            (void)snprintf(x->lack, sizeof(x->lack), "%.*s is not healthy (%.*s)", STR_ARG(s->name),
+                           STR_ARG(lack));
+    }
+    return *x->lack && loop_now_ms(d->agent->loop) < x->deadline_ms;
+}
+
+static void step_returns(struct drains *d)
+{
+    for (struct list_node *at = d->returning.next, *next; at != &d->returning; at = next) {
+        struct drain *x = CONTAINER(at, struct drain, link);
+        char before[sizeof(x->lack)];
+        bool goes_on;
+
+        next = at->next;
+        memcpy(before, x->lack, sizeof(before));
+        goes_on = step_return(d, x);
+        if (goes_on && strcmp(before, x->lack) == 0)
+            continue;
+        if (!goes_on)
+            drop(x);
+        agent_notify(d->agent, AGENT_STATUS_CHANGED); /* weft host undrain waits for it */
+    }
+}
+
+/* Returns whether there was one of this name. */
+static bool forget_return(struct drains *d, struct str name)
+{
+    for (struct list_node *at = d->returning.next; at != &d->returning; at = at->next) {
+        if (str_eq(CONTAINER(at, struct drain, link)->name, name)) {
+            drop(CONTAINER(at, struct drain, link));
+            return true;
+        }
+    }
+    return false;
+}
+
 static void run(struct task *t, unsigned notes)
 {
     struct drains *d = CONTAINER(t, struct drains, task);
@@ -251,7 +312,8 @@ static void run(struct task *t, unsigned notes)
     (void)notes;
     EACH(d, x)
     is_under_way |= step(d, x, loop_now_ms(d->agent->loop));
-    if (is_under_way)
+    step_returns(d);
+    if (is_under_way || !list_is_empty(&d->returning))
         timer_in(&d->timer, LOOK_MS);
 }
 
@@ -280,6 +342,7 @@ int drains_begin(struct drains *d, struct str service, int64_t deadline_ms, stru
                                  : "this host has no services%.*s",
                        STR_ARG(service));
     }
+    (void)forget_return(d, name);
     if (!x) {
         x = add(d, name, loop_wall_ms(d->agent->loop));
         log_info("draining service name=%.*s", STR_ARG(name));
@@ -318,45 +381,87 @@ bool drains_is_shutdown(const struct drains *d)
     return d && d->is_shutdown;
 }
 
-static void drop(struct drain *x)
-{
-    list_remove(&x->link);
-    str_free(x->name);
-    mem_free(x);
-}
-
 static void end_one(struct drains *d, struct drain *x)
 {
+    const struct local_set *local = &d->agent->local;
+
     log_info("service is in use again name=%.*s", STR_ARG(x->name));
     (void)each_port(d, x, PORT_UNDRAIN);
+    for (size_t i = 0; i < local->service_count; i++) {
+        if (is_named(&local->services[i], x->name))
+            readiness_reset(d->agent->readiness, &local->services[i]);
+    }
     drop(x);
-}
-
-int drains_end(struct drains *d, struct str service, struct err *err)
-{
-    struct buf b;
-    struct drain *x = find(d, full_name(service, &b));
-
-    buf_done(&b);
-    if (d->is_shutdown)
-        return err_set(
-            err, ERR_MISSING,
-            "this host is drained for a shutdown, which only a restart of the agent ends");
-    if (service.n ? !x : list_is_empty(&d->list))
-        return err_set(err, ERR_MISSING, "%.*s is not drained%s",
-                       STR_ARG(service.n ? service : STR("this host")),
-                       drains_all(d) ? " by itself, but with the whole host: weft undrain --all"
-                                     : "");
-    if (x && service.n)
-        end_one(d, x);
-    while (!service.n && !list_is_empty(&d->list))
-        end_one(d, CONTAINER(d->list.next, struct drain, link));
     EACH(d, x)
     { /* another drain may cover the same ports */
         if (x->state != DRAIN_TELLING)
             (void)each_port(d, x, PORT_DRAIN);
     }
     save(d);
+}
+
+static void begin_return(struct drains *d, struct str name, int64_t wait_ms)
+{
+    struct drain *x = MEM_NEW(struct drain);
+
+    x->name = str_copy(name);
+    x->since_ms = loop_wall_ms(d->agent->loop);
+    x->deadline_ms = loop_now_ms(d->agent->loop) + wait_ms + LISTED_MS;
+    (void)forget_return(d, x->name);
+    list_push(&d->returning, &x->link);
+    timer_in(&d->timer, 0);
+}
+
+void drains_cancel(struct drains *d, struct str service)
+{
+    struct buf b;
+    struct drain *x = find(d, full_name(service, &b));
+
+    buf_done(&b);
+    if (x)
+        end_one(d, x);
+}
+
+/* Returns whether there was a drain to end, or to wait for again. */
+static bool end_named(struct drains *d, struct str name, int64_t wait_ms)
+{
+    bool has_one = forget_return(d, name);
+
+    if (has_one)
+        begin_return(d, name, wait_ms);
+    for (struct list_node *at = d->list.next, *next; at != &d->list; at = next) {
+        struct drain *x = CONTAINER(at, struct drain, link);
+
+        next = at->next;
+        if (!str_eq(name, STR(ALL)) && !str_eq(name, x->name))
+            continue;
+        begin_return(d, x->name, wait_ms);
+        end_one(d, x);
+        has_one = true;
+    }
+    return has_one;
+}
+
+int drains_end(struct drains *d, struct str service, int64_t wait_ms, struct err *err)
+{
+    bool has_one;
+    struct buf b;
+
+    if (d->is_shutdown)
+        return err_set(
+            err, ERR_MISSING,
+            "this host is drained for a shutdown, which only a restart of the agent ends");
+    has_one = end_named(d, full_name(service, &b), wait_ms);
+    if (deploys_accept(d->agent->deploys, service) && !has_one) {
+        begin_return(d, buf_str(&b), wait_ms);
+        has_one = true;
+    }
+    buf_done(&b);
+    if (!has_one)
+        return err_set(err, ERR_MISSING, "%.*s is not drained%s",
+                       STR_ARG(service.n ? service : STR("this host")),
+                       drains_all(d) ? " by itself, but with the whole host: weft undrain --all"
+                                     : "");
     notify_changed(d);
     return 0;
 }
@@ -376,7 +481,8 @@ void drains_handle(struct drains *d, const struct node *msg, bool is_end)
 
     if (!str_int(node_text(msg, "deadlineMs"), 0, INT64_MAX / 2, &deadline_ms))
         deadline_ms = DRAIN_DEADLINE_MS;
-    if (is_end ? drains_end(d, service, &err) : drains_begin(d, service, deadline_ms, &err))
+    if (is_end ? drains_end(d, service, deadline_ms, &err)
+               : drains_begin(d, service, deadline_ms, &err))
         log_warn("what the server asked for is not done: %s", err.text);
 }
 
@@ -411,22 +517,29 @@ size_t drains_count(const struct drains *d)
     return n;
 }
 
+static void write_list(const struct list_node *list, bool is_returning, struct json_writer *w)
+{
+    for (struct list_node *at = list->next; at != list; at = at->next) {
+        const struct drain *x = CONTAINER(at, struct drain, link);
+
+        json_object(w, NULL);
+        json_str(w, "name", x->name);
+        json_cstr(w, "state", is_returning ? "returning" : state_names[x->state]);
+        json_str_if(w, "reason", str_from(x->lack));
+        json_uint(w, "connections", x->closed);
+        json_time(w, "since", x->since_ms);
+        json_end(w);
+    }
+}
+
 void drains_json(const struct drains *d, struct buf *out)
 {
     struct json_writer w = json_writer(out);
-    const struct drain *x;
 
     json_array(&w, NULL);
     if (d) {
-        EACH(d, x)
-        {
-            json_object(&w, NULL);
-            json_str(&w, "name", x->name);
-            json_cstr(&w, "state", state_names[x->state]);
-            json_uint(&w, "connections", x->closed);
-            json_time(&w, "since", x->since_ms);
-            json_end(&w);
-        }
+        write_list(&d->list, false, &w);
+        write_list(&d->returning, true, &w);
     }
     json_end(&w);
 }
@@ -467,6 +580,7 @@ struct drains *drains_new(struct agent_state *a)
 
     d->agent = a;
     list_init(&d->list);
+    list_init(&d->returning);
     task_init(&d->task, a->loop, run);
     timer_init(&d->timer, &d->task, 1);
     load(d);
@@ -479,6 +593,8 @@ void drains_free(struct drains *d)
         return;
     while (!list_is_empty(&d->list))
         drop(CONTAINER(d->list.next, struct drain, link));
+    while (!list_is_empty(&d->returning))
+        drop(CONTAINER(d->returning.next, struct drain, link));
     timer_stop(&d->timer);
     task_forget(&d->task);
     mem_free(d);

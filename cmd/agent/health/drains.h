@@ -1,10 +1,12 @@
 /* Drains take services of this host out of use for maintenance, without failing a request.
  *
- *     telling -> closing -> drained, until drains_end()
+ *     telling -> closing -> drained, until drains_end() -> returning
  *
  * In `telling`, the server withdraws the endpoint from callers (health.h). In `closing`,
  * connections are asked to end, with GOAWAY in HTTP/2 and Connection: close in HTTP/1. Those that
- * remain at the deadline are closed. No request is refused at any time.
+ * remain at the deadline are closed. No request is refused at any time. In `returning`, only its
+ * health keeps the service from callers. The drain stays listed until the application is ready
+ * (readiness.h), for the commands that wait for that.
  *
  * Flow:      the pages /drain and /undrain and the server start and end drains. health.c calls
  *            drains_has().
@@ -38,7 +40,10 @@ int drains_begin(struct drains *d, struct str service, int64_t deadline_ms,
  * as soon as no request is in progress. */
 void drains_begin_shutdown(struct drains *d, int64_t deadline_ms);
 bool drains_is_shutdown(const struct drains *d);
-int drains_end(struct drains *d, struct str service, struct err *err) MUST_USE;
+/* End a drain, or the failure of a deploy. It stays listed for a little longer than `wait_ms`. */
+int drains_end(struct drains *d, struct str service, int64_t wait_ms, struct err *err) MUST_USE;
+/* End the drain of a failed deploy, if it is still there. The caller reports the change. */
+void drains_cancel(struct drains *d, struct str service);
 /* Replace the drains with the saved ones, after another process may have changed them. */
 void drains_reload(struct drains *d);
 /* Handle the message "drain" or "undrain". */

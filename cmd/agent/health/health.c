@@ -2,8 +2,10 @@
 
 #include <stdio.h>
 
+#include "cmd/agent/health/deploys.h"
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/probe.h"
+#include "cmd/agent/health/readiness.h"
 #include "cmd/agent/state/state.h"
 #include "cmd/agent/state/state_file.h"
 #include "mesh/base/limits.h"
@@ -132,12 +134,12 @@ static struct local_service service_of(const struct watched *w)
     return (struct local_service){.ns = w->ns, .name = w->service, .instance = w->instance};
 }
 
-/* A drained service may fail its check. */
+/* A service may fail its check while it is drained, or while a deploy holds its calls. */
 static bool is_drained(const struct watched *w)
 {
     const struct local_service s = service_of(w);
 
-    return drains_has(w->health->drains, &s);
+    return drains_has(w->health->drains, &s) || deploys_hold(w->health->agent->deploys, &s);
 }
 
 static bool must_close(const struct watched *w)
@@ -430,6 +432,8 @@ struct str health_withdrawn(const struct health *h, const struct local_service *
 
     if (h && drains_has(h->drains, s) && !str_eq(s->withdrawn, STR(WITHDRAWN_DEREGISTERED)))
         return STR(WITHDRAWN_DRAINED);
+    if (h && deploys_hold(h->agent->deploys, s))
+        return STR_NONE;
     if (s->withdrawn.n) /* by the runtime of its container, or by Consul's API */
         return s->withdrawn;
     if (!w || w->run.state == HEALTH_GOOD)
@@ -437,6 +441,33 @@ struct str health_withdrawn(const struct health *h, const struct local_service *
     return w->run.state == HEALTH_STARTING ? STR(WITHDRAWN_UNCHECKED)
            : *w->reason                    ? str_from(w->reason)
                                            : STR(WITHDRAWN_UNHEALTHY);
+}
+
+void health_restart(struct health *h, const struct local_service *s)
+{
+    struct watched *w = s->check ? find(h, s) : NULL;
+
+    if (!w)
+        return;
+    probe_cancel(w->probe);
+    w->probe = NULL;
+    w->run = (struct health_run){0};
+    w->since_ms = loop_wall_ms(h->agent->loop);
+    w->reason[0] = '\0';
+    timer_in(&w->timer, w->check.kind == CHECK_HEARTBEAT ? w->check.timeout_ms : 0);
+    save(h);
+}
+
+struct str health_hurry(struct health *h, const struct local_service *s)
+{
+    struct watched *w = s->check ? find(h, s) : NULL;
+
+    if (!w || w->run.state == HEALTH_GOOD)
+        return STR_NONE;
+    if (w->check.kind != CHECK_HEARTBEAT &&
+        w->timer.at_ms > loop_now_ms(h->agent->loop) + FAST_INTERVAL_MIN_MS)
+        timer_in(&w->timer, FAST_INTERVAL_MIN_MS);
+    return w->run.last == HEALTH_BAD ? str_from(w->failure) : STR(WITHDRAWN_UNCHECKED);
 }
 
 static bool has_name(const struct watched *w, struct str text)
@@ -519,7 +550,7 @@ void health_problems(const struct health *h, struct problems *p)
                          "service %.*s is unhealthy since %.*s, and callers do not use it unless "
                          "minHealthPercent applies: %s",
                          STR_ARG(w->name), STR_ARG(buf_str(&since)), v.reason);
-        else if (w->run.state == HEALTH_STARTING && w->bad && !*v.reason)
+        else if (w->run.state == HEALTH_STARTING && w->run.last == HEALTH_BAD && !*v.reason)
             problems_add(p, PROBLEM_SERVICE_UNHEALTHY,
                          "service %.*s has not been healthy yet, and callers do not use it: %s",
                          STR_ARG(w->name), w->failure);
@@ -578,7 +609,7 @@ static struct tls_context *make_tls(void)
     return tls;
 }
 
-struct health *health_new(struct agent_state *a, const struct drains *drains)
+struct health *health_new(struct agent_state *a, struct drains *drains)
 {
     struct health *h = MEM_NEW(struct health);
 
@@ -589,6 +620,8 @@ struct health *health_new(struct agent_state *a, const struct drains *drains)
     h->tools.resolver = resolver_new(a->loop, a->settings.resolv_conf, h->tools.mark);
     health_follow(h);
     h->has_started = true;
+    a->readiness = readiness_new(a, h);
+    a->deploys = deploys_new(a, drains);
     return h;
 }
 
@@ -596,6 +629,10 @@ void health_free(struct health *h)
 {
     if (!h)
         return;
+    deploys_free(h->agent->deploys);
+    readiness_free(h->agent->readiness);
+    h->agent->deploys = NULL;
+    h->agent->readiness = NULL;
     while (h->first) {
         struct watched *w = h->first;
 

@@ -24,7 +24,7 @@ struct health;
 struct probe_tools;
 struct problems;
 
-struct health *health_new(struct agent_state *a, const struct drains *drains);
+struct health *health_new(struct agent_state *a, struct drains *drains);
 void health_free(struct health *h); /* NULL is fine, here and below */
 void health_follow(struct health *h);
 /* Take the saved states again, after another process may have changed them. */
@@ -33,6 +33,10 @@ void health_reload(struct health *h);
 const struct probe_tools *health_tools(const struct health *h);
 /* Return why callers must not use the service, including a drain, or an empty text. */
 struct str health_withdrawn(const struct health *h, const struct local_service *s);
+/* The application has restarted, so it is not healthy until it passes its check again. */
+void health_restart(struct health *h, const struct local_service *s);
+/* Return why the service does not pass its check, and check it again soon; or an empty text. */
+struct str health_hurry(struct health *h, const struct local_service *s);
 /* Record a heartbeat of the application; `failure` is empty if it is healthy. ERR_MISSING: no
  * service of that name (service_name.h) has a heartbeat check. */
 int health_beat(struct health *h, struct str name, struct str failure, struct err *err) MUST_USE;

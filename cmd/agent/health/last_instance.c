@@ -1,8 +1,11 @@
 #include "cmd/agent/health/last_instance.h"
 
 #include "cmd/agent/health/drains.h"
+#include "cmd/agent/health/health.h"
 #include "cmd/agent/state/state.h"
 #include "mesh/format/json_writer.h"
+#include "mesh/schema/service_name.h"
+#include "mesh/snapshot/snapshot.h"
 
 void last_instance_ask(struct agent_state *a, const struct drains *d)
 {
@@ -14,12 +17,8 @@ void last_instance_ask(struct agent_state *a, const struct drains *d)
     }
 }
 
-static bool is_served(const struct agent_state *a, const struct drains *d, struct str key)
+static bool is_served_elsewhere(const struct agent_state *a, struct str key)
 {
-    for (size_t i = 0; i < a->self.service_count; i++) {
-        if (str_eq(a->self.services[i].key, key) && !drains_has(d, &a->self.services[i]))
-            return true;
-    }
     for (size_t i = 0; i < a->catalog.workload_count; i++) {
         const struct workload *x = a->catalog.workloads[i];
 
@@ -28,6 +27,15 @@ static bool is_served(const struct agent_state *a, const struct drains *d, struc
             return true;
     }
     return false;
+}
+
+static bool is_served(const struct agent_state *a, const struct drains *d, struct str key)
+{
+    for (size_t i = 0; i < a->self.service_count; i++) {
+        if (str_eq(a->self.services[i].key, key) && !drains_has(d, &a->self.services[i]))
+            return true;
+    }
+    return is_served_elsewhere(a, key);
 }
 
 /* The services of services.d have no key yet. Empty for one that is refused. */
@@ -49,4 +57,70 @@ void last_instance_write(struct agent_state *a, const struct drains *d,
         return;
     agent_refresh_catalog(a);
     json_bool(w, "servedElsewhere", is_served(a, d, key));
+}
+
+/* Subscribe to the service, and return its key once its instances are in the catalog. */
+static struct str look_up(struct agent_state *a, const struct local_service *s)
+{
+    if (!a->uplink || s->is_gateway || find_key(a, s).n == 0)
+        return STR_NONE;
+    agent_subscribe(a, find_key(a, s));
+    agent_refresh_catalog(a);
+    return map_get(&a->catalog.subscribed, find_key(a, s)) ? find_key(a, s) : STR_NONE;
+}
+
+bool last_instance_has_other_hosts(struct agent_state *a, const struct local_service *s)
+{
+    const struct str key = look_up(a, s);
+
+    for (size_t i = 0; key.n && i < a->catalog.workload_count; i++) {
+        const struct workload *x = a->catalog.workloads[i];
+
+        if (str_eq(x->service, key) && !str_eq(x->host_id, a->self.host_id))
+            return true;
+    }
+    return false;
+}
+
+/* Is `s` the first of its service that serves here, and does the drain take all that do? */
+static bool takes_all(const struct agent_state *a, const struct health *h, struct str service,
+                      const struct local_service *s)
+{
+    const struct service_name drained = service_name_read(service);
+    const struct local_service *first = NULL;
+
+    for (size_t i = 0; i < a->local.service_count; i++) {
+        const struct local_service *x = &a->local.services[i];
+
+        if (!str_eq(x->ns, s->ns) || !str_eq(x->name, s->name) || health_withdrawn(h, x).n)
+            continue;
+        if (service.n && !service_name_is(&drained, x))
+            return false;
+        first = first ? first : x;
+    }
+    return first == s;
+}
+
+void last_instance_preview(struct agent_state *a, const struct health *h, struct str service,
+                           struct json_writer *w)
+{
+    bool is_pending = false;
+
+    json_object(w, NULL);
+    json_array(w, "last");
+    for (size_t i = 0; i < a->local.service_count; i++) {
+        const struct local_service *s = &a->local.services[i];
+        struct str key;
+
+        if (s->is_gateway || agent_is_refused(a, s) || !takes_all(a, h, service, s))
+            continue;
+        key = look_up(a, s);
+        is_pending |= key.n == 0;
+        if (key.n && !is_served_elsewhere(a, key))
+            json_strf(w, NULL, "%.*s/%.*s", STR_ARG(s->ns), STR_ARG(s->name));
+    }
+    json_end(w);
+    json_bool(w, "pending", is_pending && a->uplink);
+    json_bool(w, "needsForce", a->snapshot && a->snapshot->behaviours.drain_keeps_last_instance);
+    json_end(w);
 }

@@ -1,11 +1,14 @@
-/* Whether a drained service of this host has an instance left that callers can use.
+/* Whether a service of this host has another instance that callers can use.
  *
  * Flow:      the page /drain asks the server for the endpoints; the page /status has the answer.
  * Threads:   the control thread.
  */
 #pragma once
 
+#include "mesh/base/str.h"
+
 struct agent_state;
+struct health;
 struct drains;
 struct json_writer;
 struct local_service;
@@ -16,3 +19,9 @@ void last_instance_ask(struct agent_state *a, const struct drains *d);
  * invalidates pointers into the catalog. */
 void last_instance_write(struct agent_state *a, const struct drains *d,
                          const struct local_service *s, struct json_writer *w);
+/* Write what a drain of `service`, or of all if it is empty, would do: "last" has the services
+ * that it would leave without an instance, and "pending" says that an answer is still awaited. */
+void last_instance_preview(struct agent_state *a, const struct health *h, struct str service,
+                           struct json_writer *w);
+/* Is the service known to be on other hosts? The first call subscribes to it. */
+bool last_instance_has_other_hosts(struct agent_state *a, const struct local_service *s);

@@ -1,6 +1,7 @@
 /* What the agent reports without being asked: the hello, its services, its problems and its
  * callers. */
 #include "cmd/agent/certs/certs.h"
+#include "cmd/agent/health/deploys.h"
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/health.h"
 #include "cmd/agent/health/neighbours.h"
@@ -65,6 +66,7 @@ static void write_services(struct link *l, bool serves, struct json_writer *w)
             continue;
         default_caller_mark(l->agent->default_caller, &s, &labels);
         s.withdrawn = health_withdrawn(l->options.health, &s);
+        s.is_deploying = deploys_set_aside(l->agent->deploys, &s);
         s.is_member = serves && is_member(l, &s);
         l->members += s.is_member;
         if (s.is_member &&

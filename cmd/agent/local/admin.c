@@ -10,6 +10,7 @@
 #include "cmd/agent/certs/file_certs.h"
 #include "cmd/agent/dns/names.h"
 #include "cmd/agent/consul/consul.h"
+#include "cmd/agent/health/deploys.h"
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/health.h"
 #include "cmd/agent/health/last_instance.h"
@@ -32,6 +33,7 @@
 #include "cmd/agent/local/supplied_certs.h"
 #include "cmd/agent/local/xds.h"
 #include "cmd/agent/state/coverage.h"
+#include "cmd/agent/state/default_caller.h"
 #include "cmd/agent/state/reserve.h"
 #include "cmd/agent/state/uplink.h"
 #include "mesh/base/duration.h"
@@ -40,6 +42,7 @@
 #include "mesh/base/text.h"
 #include "mesh/base/version.h"
 #include "mesh/catalog/expectations.h"
+#include "mesh/format/json.h"
 #include "mesh/os/log.h"
 #include "mesh/os/log_recent.h"
 #include "mesh/snapshot/snapshot.h"
@@ -250,6 +253,7 @@ static void write_status(struct agent_parts *a, struct buf *b)
     json_cstr(&w, "id", s->member.host_id);
     json_cstr(&w, "trustDomain", s->member.trust_domain);
     json_str(&w, "callsAs", s->snapshot ? s->snapshot->default_identity : STR_NONE);
+    default_caller_json(s->default_caller, &w);
     json_cstr(&w, "mode", s->settings.standalone_dir ? "standalone" : "member");
     json_bool(&w, "ready", s->is_ready);
     json_bool(&w, "awaitsCertificates", awaits_certificates(a));
@@ -557,8 +561,44 @@ static void page_drain(struct agent_parts *a, struct serve_request *r)
     arena_done(&arena);
 }
 
+static void page_drain_preview(struct agent_parts *a, struct serve_request *r)
+{
+    struct arena arena;
+    struct buf b;
+    struct json_writer w = json_writer(&b);
+
+    arena_init(&arena);
+    buf_init(&b, LIMIT_API_BODY_BYTES);
+    last_instance_preview(a->state, a->health, query_text(r, STR("service"), &arena), &w);
+    answer_json(r, &b);
+    buf_done(&b);
+    arena_done(&arena);
+}
+
+static void page_deploy(struct agent_parts *a, struct serve_request *r)
+{
+    struct node *request;
+    struct arena arena;
+    struct err err;
+    struct buf b;
+
+    arena_init(&arena);
+    buf_init(&b, LIMIT_API_BODY_BYTES);
+    if (!str_eq(r->method, STR("POST")))
+        serve_answer(r, 405, "text/plain", STR("a deploy needs POST\n"));
+    else if (json_read(arena_str(&arena, r->body), &arena, &request, &err) ||
+             deploys_handle(a->state->deploys, request, r->pid, &b, &err))
+        serve_answer(r, err.code == ERR_MISSING ? 404 : err.code == ERR_CONFLICT ? 409 : 400, "text/plain", str_from(err.text));
+    else
+        answer_json(r, &b);
+    buf_done(&b);
+    arena_done(&arena);
+}
+
 static void page_undrain(struct agent_parts *a, struct serve_request *r)
 {
+    int64_t wait_ns = 0;
+    struct str deadline;
     struct arena arena;
     struct err err;
 
@@ -569,7 +609,10 @@ static void page_undrain(struct agent_parts *a, struct serve_request *r)
     if (refuse_mistyped_drain(r))
         return;
     arena_init(&arena);
-    if (drains_end(a->drains, query_text(r, STR("service"), &arena), &err))
+    deadline = query_text(r, STR("deadline"), &arena);
+    if (deadline.n && (!duration_parse(deadline, &wait_ns) || wait_ns < 0))
+        serve_answer(r, 400, "text/plain", STR("deadline is a time such as 30s\n"));
+    else if (drains_end(a->drains, query_text(r, STR("service"), &arena), wait_ns / 1000000, &err))
         serve_answer(r, 404, "text/plain", str_from(err.text));
     else
         serve_answer(r, 200, "text/plain", STR("in use\n"));
@@ -668,7 +711,12 @@ static const struct {
     {"/drain/shutdown", ON(SOCKET), page_drain,
      "POST ?deadline=10s performs weft drain --all --shutdown."},
     {"/undrain", ON(SOCKET), page_undrain,
-     "POST ?service=NAME ends a drain."},
+     "POST ?service=NAME ends a drain. /drain lists it as returning until the service is healthy, "
+     "or until a few seconds after &deadline=0s."},
+    {"/drain/preview", ON(SOCKET), page_drain_preview,
+     "?service=NAME lists the services that this drain would leave without an instance."},
+    {"/deploy", ON(SOCKET), page_deploy,
+     "weft deploy posts its steps here."},
     {"/heartbeat", ON(SOCKET), page_heartbeat,
      "POST ?service=NAME reports a service as healthy, or with &failure=TEXT as unhealthy."},
     {"/stop", ON(SOCKET), page_stop,

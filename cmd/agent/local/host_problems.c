@@ -7,6 +7,7 @@
 #include "cmd/agent/dns/resolved.h"
 #include "cmd/agent/firewall/firewall_gate.h"
 #include "cmd/agent/firewall/firewall_level.h"
+#include "cmd/agent/health/deploys.h"
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/health.h"
 #include "cmd/agent/health/neighbours.h"
@@ -24,6 +25,7 @@
 #include "cmd/agent/ports/retained_ports.h"
 #include "cmd/agent/ports/ssh_ports.h"
 #include "cmd/agent/state/coverage.h"
+#include "cmd/agent/state/default_caller.h"
 #include "cmd/agent/state/state_file.h"
 #include "cmd/agent/state/uplink.h"
 #include "mesh/catalog/listing.h"
@@ -385,6 +387,8 @@ void host_problems(const struct agent_parts *a, struct problems *p)
     retained_ports_problems(a->retained_ports, p);
     health_problems(a->health, p);
     drains_problems(a->drains, p);
+    deploys_problems(a->state->deploys, p);
+    default_caller_problems(a->state->default_caller, p);
     neighbours_problems(a->neighbours, p);
     check_addresses(a, p);
     check_endpoints(a, p);

@@ -73,7 +73,7 @@ static const struct cluster *find_application(const struct snapshot *s, const st
 }
 
 /* A translated port stays so until a socket listens there, so its application is tried once. */
-bool app_ports_refresh(struct app_ports *p, const struct snapshot *s,
+bool app_ports_refresh(struct app_ports *p, const struct snapshot *s, const struct map *held_ports,
                        const struct container_guard *containers, uint32_t mark)
 {
     struct app_ports now = {.listeners = mem_array(s->listener_count + 1, sizeof(struct addr)),
@@ -91,6 +91,8 @@ bool app_ports_refresh(struct app_ports *p, const struct snapshot *s,
         if (!(listening[port / 8] & BIT(port % 8)) &&
             (was_translated(p, port) || accepts(&c->local, mark)))
             now.translated[now.translated_count++] = port;
+        else if (map_get(held_ports, (struct str){(const char *)&port, sizeof(port)}))
+            continue;
         else if (c->keeps_destination)
             now.listeners[now.count++].port = port;
         else

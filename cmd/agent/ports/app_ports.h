@@ -13,6 +13,7 @@
 #include "mesh/base/addr.h"
 
 struct container_guard;
+struct map;
 struct snapshot;
 
 struct app_ports {          /* starts zeroed */
@@ -22,7 +23,8 @@ struct app_ports {          /* starts zeroed */
     size_t translated_count;
 };
 
-/* Returns true if `listeners` has changed. `mark` is that of the agent's sockets. */
-bool app_ports_refresh(struct app_ports *p, const struct snapshot *s,
+/* Returns true if `listeners` has changed. `mark` is that of the agent's sockets. A port whose
+ * calls are held is left out, because they must reach the agent while nothing listens. */
+bool app_ports_refresh(struct app_ports *p, const struct snapshot *s, const struct map *held_ports,
                        const struct container_guard *containers, uint32_t mark);
 void app_ports_done(struct app_ports *p);

@@ -3,7 +3,9 @@
 #include "cmd/agent/state/state_file.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/format/ini.h"
 #include "mesh/format/json_writer.h"
+#include "mesh/os/file.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "mesh/schema/service_name.h"
@@ -18,6 +20,7 @@ struct default_caller {
     bool is_host_used;   /* calls have been made as the host since then */
     bool is_host;        /* the present choice */
     struct str marked;   /* the service that gets the label, or empty. Owned */
+    struct str written;  /* calls_as of IDENTITY_FILE at the last reload, or empty. Owned */
 };
 
 static const struct state_file caller_file = {
@@ -70,12 +73,6 @@ static bool is_common(const struct default_caller *d, const struct local_service
            !str_eq(name_of(s, a), d->service);
 }
 
-static void replace(struct str *to, struct str text)
-{
-    str_free(*to);
-    *to = text.n ? str_copy(text) : STR_NONE;
-}
-
 /* ---- on disk ---- */
 
 static void load(struct default_caller *d)
@@ -85,7 +82,7 @@ static void load(struct default_caller *d)
     const struct node *names = root ? node_get(root, STR("declared")) : NULL;
 
     if (root) {
-        replace(&d->service, node_text(root, "service"));
+        str_replace(&d->service, node_text(root, "service"));
         d->is_host_used = node_is_true(root, "hostUsed");
     }
     for (const struct node *n = names ? names->first : NULL; n; n = n->next)
@@ -112,6 +109,70 @@ static void save(const struct default_caller *d)
     json_end(&w);
     (void)state_file_save(d->agent->files, &caller_file, &text, NULL); /* it reports a failure */
     buf_done(&text);
+}
+
+static bool parse_file(struct str text, struct arena *a, struct str *calls_as)
+{
+    struct ini_section *s = NULL;
+    struct service_name name;
+    struct findings f;
+    struct str value;
+
+    findings_init(&f, a);
+    if (ini_read(text, STR(IDENTITY_FILE), a, &s, &f) || !s || s->next ||
+        !str_eq(s->title, STR("identity")) || !s->first || s->first->next ||
+        !str_eq(s->first->key, STR("calls_as")))
+        return false;
+    value = str_trim(ini_cut_comment(s->first->text));
+    name = service_name_read(value);
+    if (!service_name_ok(&name) || name.instance.n)
+        return false;
+    *calls_as = str_eq(value, STR(CALLS_AS_HOST))
+                    ? STR(CALLS_AS_HOST)
+                    : arena_printf(a, "%.*s/%.*s", STR_ARG(name.ns), STR_ARG(name.service));
+    return true;
+}
+
+static const char *path_of(const char *config_dir, struct arena *a)
+{
+    return arena_printf(a, "%s/" IDENTITY_FILE, config_dir).p;
+}
+
+/* Read calls_as of IDENTITY_FILE, with a namespace. It is empty if there is no such file. */
+static int read_file(const char *config_dir, struct arena *a, struct str *calls_as, struct err *err)
+{
+    const char *path = path_of(config_dir, a);
+    struct buf text;
+    int rc;
+
+    *calls_as = STR_NONE;
+    if (file_is_absent(path))
+        return 0;
+    buf_init(&text, LIMIT_API_BODY_BYTES);
+    rc = file_read(path, &text, err);
+    if (rc == 0 && !parse_file(buf_str(&text), a, calls_as))
+        rc = err_set(err, ERR_INVALID,
+                     "%s: write the section [identity] with one key, calls_as = host or calls_as = "
+                     "[NAMESPACE/]SERVICE",
+                     path);
+    buf_done(&text);
+    return rc;
+}
+
+int default_caller_reload(struct default_caller *d, struct err *err)
+{
+    struct str calls_as;
+    struct arena a;
+    int rc;
+
+    if (!d)
+        return 0;
+    arena_init(&a);
+    rc = read_file(d->agent->settings.config_dir, &a, &calls_as, err);
+    if (rc == 0)
+        str_replace(&d->written, calls_as);
+    arena_done(&a);
+    return rc;
 }
 
 /* ---- the choice ---- */
@@ -183,22 +244,35 @@ static const struct local_service *mark_common(const struct default_caller *d,
     return copies;
 }
 
+/* Put the choice of IDENTITY_FILE in the place of the remembered one. A service that this host does
+ * not have leaves it the host's identity. Returns true if that is a change. */
+static bool follow_file(struct default_caller *d)
+{
+    const struct str service = str_eq(d->written, STR(CALLS_AS_HOST)) ? STR_NONE : d->written;
+
+    if (!d->written.n || str_eq(d->service, service))
+        return false;
+    str_replace(&d->service, service);
+    return true;
+}
+
 void default_caller_choose(struct default_caller *d, const struct local_service *services,
                            size_t count)
 {
     const struct local_service *usual, *chosen;
-    bool has_changed = false;
+    bool has_changed;
     struct str marked = STR_NONE;
     struct arena a;
 
     if (!d)
         return;
     arena_init(&a);
+    has_changed = follow_file(d);
     services = mark_common(d, services, count, &a);
     usual = model_caller(services, count, STR_NONE).service;
     usual = usual && !usual->is_gateway ? usual : NULL;
     chosen = usual && label_of(usual).n ? usual : find_remembered(d, services, count, &a);
-    if (!chosen && usual && is_first(d, name_of(usual, &a)))
+    if (!chosen && usual && !d->written.n && is_first(d, name_of(usual, &a)))
         chosen = usual;
     if (chosen || usual)
         marked = name_of(chosen ? chosen : usual, &a);
@@ -206,13 +280,13 @@ void default_caller_choose(struct default_caller *d, const struct local_service 
         marked = STR_NONE;
     if (chosen || !str_eq(marked, d->marked))
         problem_clear_on(STR(NOTE), PROBLEM_NOTE_SETTINGS);
-    if (!chosen && usual && !str_eq(marked, d->marked))
+    if (!chosen && usual && !str_eq(marked, d->marked) && !d->agent->is_replaced)
         report_not_taken(marked);
-    replace(&d->marked, marked);
+    str_replace(&d->marked, marked);
     d->is_host = !chosen;
     if (chosen) {
-        has_changed = d->is_host_used || !str_eq(d->service, name_of(chosen, &a));
-        replace(&d->service, name_of(chosen, &a));
+        has_changed |= d->is_host_used || !str_eq(d->service, name_of(chosen, &a));
+        str_replace(&d->service, name_of(chosen, &a));
         d->is_host_used = false;
     }
     if (note_declared(d, &a) || has_changed)
@@ -255,6 +329,75 @@ void default_caller_note_call(struct default_caller *d)
     save(d);
 }
 
+static struct str choice_of(const struct default_caller *d)
+{
+    return d->is_host ? STR(CALLS_AS_HOST) : d->service;
+}
+
+/* Is the choice one that no file shows? A command may have written the file since the reload. */
+static bool is_unwritten(const struct default_caller *d, struct arena *a)
+{
+    return d->marked.n > 0 && file_is_absent(path_of(d->agent->settings.config_dir, a));
+}
+
+void default_caller_json(const struct default_caller *d, struct json_writer *w)
+{
+    struct arena a;
+
+    if (!d)
+        return;
+    arena_init(&a);
+    json_object(w, "defaultCaller");
+    json_str(w, "name", choice_of(d));
+    if (is_unwritten(d, &a))
+        json_cstr(w, "unwrittenTo", path_of(d->agent->settings.config_dir, &a));
+    json_end(w);
+    arena_done(&a);
+}
+
+void default_caller_problems(const struct default_caller *d, struct problems *p)
+{
+    struct arena a;
+
+    if (!d)
+        return;
+    arena_init(&a);
+    if (is_unwritten(d, &a))
+        problems_note(
+            p,
+            "this host's programs call as %.*s because they did so earlier, which no file "
+            "says: sudo weft agent reload writes it to " IDENTITY_FILE,
+            STR_ARG(d->is_host ? STR("the host") : d->service));
+    else if (d->is_host && d->written.n && !str_eq(d->written, STR(CALLS_AS_HOST)))
+        problems_add(p, PROBLEM_NOTE_SETTINGS,
+                     "this host's programs call as the host, because %.*s is not a service here or "
+                     "is limited to its own callers: correct calls_as in " IDENTITY_FILE,
+                     STR_ARG(d->written));
+    arena_done(&a);
+}
+
+struct str default_caller_predict(const struct agent_settings *settings,
+                                  const struct agent_member *member, const struct local_set *local,
+                                  struct arena *a)
+{
+    struct agent_state agent = {.settings = *settings,
+                                .member = *member,
+                                .local = *local,
+                                .files = state_dir_new(settings->state_dir),
+                                .is_replaced = true}; /* so it saves nothing */
+    struct default_caller *d = default_caller_new(&agent);
+    struct str choice = STR_NONE;
+    struct err ignored; /* the agent reports it */
+
+    if (default_caller_reload(d, &ignored) == 0) {
+        default_caller_choose(d, local->services, local->service_count);
+        choice = arena_str(a, choice_of(d));
+    }
+    default_caller_free(d);
+    state_dir_free(agent.files);
+    return choice;
+}
+
 struct default_caller *default_caller_new(struct agent_state *a)
 {
     struct default_caller *d = MEM_NEW(struct default_caller);
@@ -271,6 +414,7 @@ void default_caller_free(struct default_caller *d)
         return;
     str_free(d->service);
     str_free(d->marked);
+    str_free(d->written);
     map_done(&d->declared);
     mem_free(d);
 }

@@ -6,6 +6,9 @@
  * DEFAULT_CALLER_LABEL, so that the compiler and the server come to the remembered choice.
  * A first service is taken unless the host has already made calls with its own identity.
  *
+ * Such a choice does not follow from services.d, so the commands that change services write it to
+ * IDENTITY_FILE (cmd/host/identity_file.h). That file overrides what is remembered.
+ *
  * Flow:      agent_host.c calls default_caller_choose() whenever the services change; it and the
  *            registration pass each service through default_caller_mark().
  * Ownership: agent_state.default_caller. It is NULL in a standalone agent, which all but
@@ -17,6 +20,22 @@
 #include "cmd/agent/state/state.h"
 
 #define DEFAULT_CALLER_FILE "default-caller.json" /* in the agent's folder */
+#define IDENTITY_FILE       "identity.ini"        /* beside agent.ini */
+#define CALLS_AS_HOST       "host" /* as its calls_as; any other value is [NAMESPACE/]NAME */
+
+struct json_writer;
+struct problems;
+
+/* Take the choice of IDENTITY_FILE. A failure changes nothing. */
+int default_caller_reload(struct default_caller *d, struct err *err) MUST_USE;
+/* Write "defaultCaller", with the choice as "name", and "unwrittenTo" if the file should have it
+ * and does not. */
+void default_caller_json(const struct default_caller *d, struct json_writer *w);
+void default_caller_problems(const struct default_caller *d, struct problems *p);
+/* Return the value of calls_as that an agent would come to if it started with these services. */
+struct str default_caller_predict(const struct agent_settings *settings,
+                                  const struct agent_member *member, const struct local_set *local,
+                                  struct arena *a);
 
 struct default_caller *default_caller_new(struct agent_state *a);
 void default_caller_free(struct default_caller *d);

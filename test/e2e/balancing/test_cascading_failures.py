@@ -91,7 +91,7 @@ def test_unhealthy_instances_serve_if_the_rule_asks_for_it(mesh):
     assert shop.http(url).status == 200
     assert "are used although they are unhealthy" in shop.weft("status").stdout
     assert "used because of minHealthPercent" in mesh.control.weft("explain", "shop", "last").stdout
-    assert last.weft("drain", "last", "--deadline", "1s").returncode == 0
+    assert last.weft("drain", "last", "--force", "--deadline", "1s").returncode == 0
     mesh.wait_service(shop, url, good=lambda a: a.status == 503)
     assert last.weft("undrain", "last").returncode == 0
     mesh.wait_service(shop, url)

@@ -153,7 +153,7 @@ def test_what_is_left_at_the_deadline_is_closed(mesh):
     program = "s = socket.create_connection(('echo', 9000)); s.send(b'x'); print(s.recv(1), flush=True); s.recv(1)"
     open_one = mesh["shop"].start("open", PYTHON, "-c", f"import socket; {program}")
     wait_until("it is open", lambda: "b'x'" in open_one.text())
-    said = a.weft("drain", "--all", "--deadline", "100ms")
+    said = a.weft("drain", "--all", "--force", "--deadline", "100ms")
     assert said.returncode == 0 and "1 connections were still open" in said.stdout, said
     open_one.popen.wait(PATIENCE)
     assert a.http("http://127.0.0.1:15021/healthz/ready").status == 503  # for balancers

@@ -346,7 +346,7 @@ def test_a_service_that_the_server_refuses_is_not_reported_as_registered(m):
     shop = m["shop"]
     assert "the server refuses default/web" in weft(shop, "service add web port=8081 service_port=8080", 6)
     assert "the server refuses default/web" in weft(shop, "agent reload", 6)
-    assert weft(shop, "service add extra port=8082") == "service extra is registered\n"
+    assert weft(shop, "service add extra port=8082").startswith("service extra is registered\n")
     assert "default/extra" in m.api("GET", "/v1/hosts/shop")[1]["services"]
     weft(m.control, "host grant shop web")
     wait_until("the grant applies", lambda: shop.weft("agent", "reload").returncode == 0)
@@ -362,28 +362,28 @@ def test_no_request_is_under_way_when_host_drain_returns(m):
     words = "curl -sv -m 60 -o /dev/null -w status=%{http_code} http://web:8080/delay/3".split()
     slow = m["shop"].start("slow", *words)
     wait_until("the request is sent", lambda: "> GET" in slow.text())
-    assert weft(c, "host drain web web") == (
+    assert weft(c, "host drain web web --force") == (
         "host web has drained web\n"
         "warning: no other host serves default/web, so calls to it fail until weft host undrain web\n"
     )
     assert slow.popen.wait(PATIENCE) == 0 and "status=200" in slow.text()
     assert [drain["state"] for drain in json.loads(web.page("/drain")[1])] == ["drained"]
     weft(c, "host undrain web")
-    assert "drains" in weft(c, "host drain web --no-wait")
+    assert "drains" in weft(c, "host drain web --no-wait --force")
     weft(c, "host undrain web")
     m.wait_service(m["shop"], "http://web:8080/")
 
 
 @pytest.mark.parametrize("where, line", [("control", "host undrain web web"), ("web", "undrain web")])
 def test_callers_use_a_service_when_undrain_returns(m, where, line):
-    weft(m["web"], "drain web --deadline 1s")
+    weft(m["web"], "drain web --deadline 1s --force")
     wait_until("callers avoid it", lambda: m["shop"].http("http://web:8080/").status == 503)
     weft(m[where], line)
     assert m["shop"].http("http://web:8080/").status == 200
 
 
 def test_one_service_is_not_reported_as_back_while_its_host_is_drained(m):
-    weft(m.control, "host drain web --deadline 1s")
+    weft(m.control, "host drain web --deadline 1s --force")
     assert "stays drained with the whole host" in weft(m.control, "host undrain web web", 5)
     weft(m.control, "host undrain web")
     assert m["shop"].http("http://web:8080/").status == 200
@@ -400,9 +400,11 @@ def test_a_local_drain_warns_of_the_last_instance_and_outlasts_service_add(m):
     assert "stays drained" not in weft(one, "service add pair2 port=82")
     weft(two, "service add pair@b port=82 service_port=81")
     assert "no other host" not in weft(two, "drain pair@b --deadline 1s")
-    assert "serves default/pair, so calls to it fail until weft undrain --all" in weft(two, "drain --all --no-wait")
+    assert "serves default/pair, so calls to it fail until weft undrain --all" in weft(
+        two, "drain --all --no-wait --force"
+    )
     assert "until weft undrain --all" in weft(two, "service add pair port=81")
-    assert "serves default/pair2," in weft(one, "drain pair2 --deadline 1s")
+    assert "serves default/pair2," in weft(one, "drain pair2 --deadline 1s --force")
     for host in (one, two):
         weft(host, "leave")
 

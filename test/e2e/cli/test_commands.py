@@ -63,6 +63,8 @@ def test_every_response_flag_is_explained_without_a_server():
 NOT_SEEN = {
     ("status", "watch"),
     ("host drain", "no-wait"),
+    ("drain", "force"),
+    ("host drain", "force"),
     ("ca rotate", "wait"),
     ("ca jwks", "dir"),
     ("lint", "allow-not-yet"),
@@ -196,7 +198,7 @@ def test_long_work_shows_progress_on_a_terminal_only(s):
     for host, line, says in (
         (s.control, "backup one.backup", "backup, step 2 of 2"),
         (s.host("spare"), f"restore {s.control.dir}/one.backup", "restore, step 3 of 3"),
-        (s["client"], "drain client", "draining: "),
+        (s["client"], "drain client --force", "draining: "),
         (s.control, "ca rotate --wait --timeout 40s", "rotating: stage "),
     ):
         code, text = on_terminal(host, line)

@@ -89,7 +89,7 @@ def test_the_server_acknowledges_no_drain_that_the_agent_has_not_received(m):
     h = m.host("hung").service("hung", 8080).join()
     m.wait_synced()
     os.kill(h.agent.pid, signal.SIGSTOP)
-    command = m.control.start("drain", binary(), "host", "drain", "hung")
+    command = m.control.start("drain", binary(), "host", "drain", "hung", "--force")
     wait_until("the server has sent it", lambda: "host hung (" in json.dumps(m.api("GET", "/v1/audit")[1]))
     h.agent.kill()
     assert command.popen.wait(PATIENCE) != 0 and "has not confirmed" in command.text()

@@ -537,7 +537,7 @@ def revoked(t, _):
 
 @state(serves="direct")
 def drained(t, _):
-    t.on_targets("drain", "--all", "--no-wait", "--deadline", "0s")
+    t.on_targets("drain", "--all", "--force", "--no-wait", "--deadline", "0s")
     yield
     t.on_targets("undrain", "--all")
 

@@ -357,6 +357,7 @@ def test_every_guide_with_commands_is_read():
         "kubernetes",
         "login",
         "nomad",
+        "deploy",
         "consul",
         "app-identity",
     }, "PAGES must list every guide"

@@ -182,7 +182,7 @@ def test_every_column_of_every_list_has_something_to_say(mesh, host):
     document = "apiVersion: v1\nkind: Service\nmetadata: {name: paper}\nspec: {ports: [{port: 80}]}\n"
     (mesh.control.dir / "paper.yaml").write_text(document)
     weft(mesh, "apply", "-f", "paper.yaml", "-m", "a reason")
-    host.weft("drain", "shown", "--deadline", "10ms")
+    host.weft("drain", "shown", "--force", "--deadline", "10ms")
     wait_until("it is not used", lambda: row(mesh, host.name).get("withdrawn"))
     for what in ("hosts", "services", "endpoints", "certificates", "tokens", "revisions", "audit", "svc"):
         head, *rows = weft(mesh, "get", what).splitlines()

@@ -144,7 +144,7 @@ def test_a_host_registers_is_drained_and_is_ejected_through_other_servers(server
     mesh.wait_service(caller, URL)
     weft(one, "explain", "caller", "web:8080", says="web.default")
 
-    weft(other, "host", "drain", host.name, "--deadline", "10ms")
+    weft(other, "host", "drain", host.name, "--force", "--deadline", "10ms")
     wait_until("the drain is stored", lambda: row(servers.writer(), host)["withdrawn"])
     weft(other, "host", "undrain", host.name)
     wait_until("its end is stored", lambda: not row(servers.writer(), host)["withdrawn"])

@@ -124,11 +124,11 @@ def test_a_drain_reaches_the_agent_from_before_a_restart(m):
     db.start_agent("--replace", env=m.clock.env)
     wait_until("the new agent has taken over", lambda: "took over from" in db.agent.text())
     m.wait_synced()
-    assert db.weft("drain", "db", "--deadline", "1s").returncode == 0
+    assert db.weft("drain", "db", "--force", "--deadline", "1s").returncode == 0
     wait_until("its connection is closed", lambda: not drained.is_open())
     assert other.is_open()
 
-    db.start("drain", binary(), "drain", "other", "--deadline", "2s")
+    db.start("drain", binary(), "drain", "other", "--force", "--deadline", "2s")
     wait_until("it has begun", lambda: "draining service name=default/other" in db.agent.text())
     db.start_agent("--replace", env=m.clock.env)
     wait_until("the next agent finishes the drain", lambda: not other.is_open())

@@ -28,3 +28,9 @@ weft_id_token_command: ""
 # or of weft_binary restarts the agent, and a change of the services reloads it.
 weft_agent_settings: {}
 weft_services: {}
+
+# For `tasks_from: deploy`: the service, the command that restarts it as a list, and further arguments
+# of `weft deploy`, such as [--watch, 2m].
+weft_deploy_service: ""
+weft_deploy_command: [systemctl, restart, "{{ weft_deploy_service | basename }}"]
+weft_deploy_arguments: []

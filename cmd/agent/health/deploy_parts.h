@@ -1,0 +1,103 @@
+/* What the files of a deploy share. deploys.c keeps the list, deploy_steps.c has the phases,
+ * deploy_report.c talks to the server, and deploy_calls.c counts the calls of this host. */
+#pragma once
+
+#include "cmd/agent/health/deploy_watch.h"
+#include "cmd/agent/health/deploys.h"
+#include "cmd/agent/state/state.h"
+#include "mesh/schema/service_name.h"
+
+#define DEPLOY_TEXT_MAX 512
+
+enum deploy_phase {
+    DEPLOY_WAITING,
+    DEPLOY_TELLING,
+    DEPLOY_FINISHING,
+    DEPLOY_RUNNING,
+    DEPLOY_STARTING,
+    DEPLOY_WATCHING,
+    DEPLOY_FAILED,
+    DEPLOY_ENDED,
+    DEPLOY_PHASES
+};
+
+enum deploy_turn {
+    DEPLOY_QUEUED,
+    DEPLOY_GRANTED,
+    DEPLOY_BLOCKED,
+    DEPLOY_STOPPED,
+    DEPLOY_NO_SERVER
+};
+
+/* The exchange with the server, and what it has said last. */
+struct deploy_report {
+    struct fetch *fetch;
+    int64_t sent_ms, due_ms;
+    bool is_done; /* a report has been answered, or has failed, in this phase */
+    enum deploy_turn turn;
+    int64_t turn_since_ms;
+    char host[128], why[DEPLOY_TEXT_MAX];
+    uint64_t others, serving; /* instances */
+    bool is_replaceable;
+    struct buf cursors; /* of the others' counts, as JSON */
+};
+
+/* The calls of this host to the service in some time. */
+struct deploy_calls {
+    struct deploy_tally own, others;
+};
+
+struct deploy {
+    struct deploy *next;
+    struct deploys *all;
+    struct str id, text; /* owned; `text` is the service as the user has written it */
+    struct service_name name;
+    int64_t max_unavailable, deadline_ms, timeout_ms, watch_ms;
+    enum deploy_phase phase;
+    int64_t since_ms;      /* of the phase */
+    int64_t pid, heard_ms; /* of the command line; pid 0: unknown */
+    int exit_code;
+    char detail[DEPLOY_TEXT_MAX]; /* what it waits for, or why it has failed */
+    bool has_drain;               /* the failure has drained the service */
+    bool is_late;                 /* requests were still in progress at the deadline */
+    int64_t judged_ms;            /* when the calls of the whole watch had passed; else 0 */
+    struct deploy_report report;
+    struct deploy_watch watch;
+    struct deploy_calls pending; /* counted when the last report was sent */
+    uint64_t period;             /* the last of the journal that was counted */
+};
+
+struct deploys {
+    struct agent_state *agent;
+    struct drains *drains;
+    struct deploy *first;
+    struct task task;
+    struct timer timer;
+};
+
+static inline int64_t deploy_now_ms(const struct deploy *d)
+{
+    return loop_now_ms(d->all->agent->loop);
+}
+
+/* deploys.c */
+void deploys_save(const struct deploys *all);
+/* Iterate over the instances that a deploy is about. `*i` starts as 0. */
+const struct local_service *deploy_each_service(const struct deploy *d, size_t *i);
+
+/* deploy_steps.c */
+const char *deploy_phase_name(enum deploy_phase phase);
+void deploy_enter(struct deploy *d, enum deploy_phase next);
+void deploy_resume(struct deploy *d);             /* one that was loaded */
+bool deploy_is_abandoned(const struct deploy *d); /* its command line is gone */
+void deploy_step(struct deploy *d);
+
+/* deploy_report.c */
+void deploy_report_step(struct deploy *d);    /* send a report if one is due */
+void deploy_report_restart(struct deploy *d); /* the phase has changed */
+void deploy_report_cancel(struct deploy *d);
+
+/* deploy_calls.c. Count the calls that have ended since the last count, in the last minutes. */
+struct deploy_calls deploy_calls_take(struct deploy *d);
+/* Count the requests that have been waiting long for a response. */
+uint64_t deploy_calls_waiting(const struct deploy *d);

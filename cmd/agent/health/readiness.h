@@ -1,0 +1,24 @@
+/* Whether the application of a service is ready after a restart: it listens, and has passed its
+ * health check since. `weft deploy` and `weft undrain` wait for that.
+ *
+ * Flow:      the one who waits calls readiness_reset(), and then readiness_lack() every
+ *            READINESS_POLL_MS. These calls start the probes, and hurry the health check.
+ * Ownership: agent_state.readiness.
+ * Threads:   the control thread.
+ */
+#pragma once
+
+#include "mesh/schema/model.h"
+
+#define READINESS_POLL_MS 50
+
+struct agent_state;
+struct health;
+
+struct readiness *readiness_new(struct agent_state *a, struct health *h);
+void readiness_free(struct readiness *r);
+
+/* Forget what is known of the application. The caller reports AGENT_OFFER_CHANGED. */
+void readiness_reset(struct readiness *r, const struct local_service *s);
+/* Return why it is not ready, or an empty text. The text is valid during this turn. */
+struct str readiness_lack(struct readiness *r, const struct local_service *s);

@@ -1,0 +1,63 @@
+#include "cmd/cli/drain_checks.h"
+
+#include <stdio.h>
+#include <unistd.h>
+
+#include "cmd/cli/output.h"
+#include "cmd/cli/screen.h"
+#include "cmd/cli/terminal.h"
+#include "mesh/base/duration.h"
+
+#define DAY_MS 86400000
+
+int drain_confirm_last(const struct args *a, bool needs_force)
+{
+    const bool asks = !output_is_json(a) && isatty(STDIN_FILENO);
+
+    if (args_has(a, "force") ||
+        (asks ? terminal_confirm("Drain the last instance?") : !needs_force))
+        return EXIT_DONE;
+    fprintf(stderr, "weft: nothing was drained; --force drains the last instance, and weft deploy "
+                    "restarts it without failing a call\n");
+    return EXIT_CONFLICT;
+}
+
+bool drain_read_duration(const struct args *a, const char *flag, const char *otherwise, int64_t *ms)
+{
+    int64_t ns;
+
+    if (!duration_parse(str_from(args_text(a, flag, otherwise)), &ns) || ns < 0 ||
+        ns / 1000000 > DAY_MS) {
+        fprintf(stderr, "weft: --%s takes a time of up to a day, such as %s\n", flag, otherwise);
+        return false;
+    }
+    *ms = ns / 1000000;
+    return true;
+}
+
+bool drain_read_timeout(const struct args *a, int64_t *ms)
+{
+    if (!args_has(a, "no-wait"))
+        return drain_read_duration(a, "timeout", "2m", ms);
+    *ms = 0;
+    return !args_refuse(a, "timeout", "with --no-wait");
+}
+
+bool drain_is_returning(const struct node *drain)
+{
+    return str_eq(node_text(drain, "state"), STR("returning"));
+}
+
+int drain_report_return(const struct node *drain, int64_t end_ms)
+{
+    const struct str said = node_text(drain, "reason"),
+                     reason = said.n ? said : STR("its health is not known yet");
+
+    if (screen_now_ms() < end_ms) {
+        output_progress("waiting: %.*s", STR_ARG(reason));
+        return -1;
+    }
+    output_progress_clear();
+    fprintf(stderr, "weft: the drain has ended, but %.*s\n", STR_ARG(reason));
+    return EXIT_TIMEOUT;
+}

@@ -1,0 +1,26 @@
+/* What `weft drain` and `undrain` share with `weft host drain` and `host undrain`. */
+#pragma once
+
+#include "cmd/cli/command.h"
+#include "mesh/format/node.h"
+
+/* clang-format off */
+#define DRAIN_FORCE_FLAG \
+    {"force", 0, FLAG_SWITCH, NULL, "Also drain the last instance of a service."}
+#define UNDRAIN_FLAGS \
+    {"timeout", 't', FLAG_TEXT, "DURATION", "How long to wait for health (default 2m)."}, \
+    {"no-wait", 0, FLAG_SWITCH, NULL, "Return at once."}
+/* clang-format on */
+
+/* The drain would take the last instance of a service. Returns EXIT_DONE if it may. */
+int drain_confirm_last(const struct args *a, bool needs_force);
+
+/* Read a duration of up to a day. These two return false after printing an error. */
+bool drain_read_duration(const struct args *a, const char *flag, const char *otherwise,
+                         int64_t *ms);
+bool drain_read_timeout(const struct args *a, int64_t *ms); /* of UNDRAIN_FLAGS */
+
+/* Has this drain of an agent's list ended, so that it only waits for health? */
+bool drain_is_returning(const struct node *drain);
+/* Say what such a drain waits for. Returns -1, or from `end_ms` on an exit code. */
+int drain_report_return(const struct node *drain, int64_t end_ms);

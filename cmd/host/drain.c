@@ -1,0 +1,261 @@
+#include "cmd/host/drain.h"
+
+#include <stdio.h>
+#include <unistd.h>
+
+#include "cmd/cli/drain_checks.h"
+#include "cmd/cli/output.h"
+#include "cmd/cli/screen.h"
+#include "cmd/host/agent_page.h"
+#include "cmd/host/reload.h"
+#include "cmd/host/settled.h"
+#include "mesh/base/limits.h"
+#include "mesh/format/json.h"
+
+#define POLL_US    50000
+#define PREVIEW_MS 3000 /* for the agent to learn of the other instances */
+
+static void print_state(const struct args *a, const char *state)
+{
+    (void)output_members(a,
+                         OUTPUT_MEMBERS("name", a->rest_count ? a->rest[0] : "*", "state", state));
+}
+
+/* SERVICE, or --all. */
+static bool read_target(const struct args *a, struct buf *path)
+{
+    if ((a->rest_count == 1) == args_has(a, "all")) {
+        fprintf(stderr, "weft: which service? weft %s SERVICE, or --all for all of this host\n",
+                a->command->name);
+        return false;
+    }
+    if (a->rest_count)
+        agent_page_add_parameter(path, "service", a->rest[0]);
+    return true;
+}
+
+/* Return the drain that the command refers to, or NULL if it has ended. */
+static const struct node *find_drain(const struct args *a, const struct node *list)
+{
+    const char *name = a->rest_count ? a->rest[0] : "*";
+    bool is_short = a->rest_count && !str_has(str_from(name), '/');
+
+    for (const struct node *n = list ? list->first : NULL; n; n = n->next) {
+        struct str rest = node_text(n, "name"), ns = STR_NONE;
+
+        if (str_eq(rest, str_from(name)) ||
+            (is_short && str_cut(&rest, '/', &ns) && str_eq(ns, STR("default")) &&
+             str_eq(rest, str_from(name))))
+            return n;
+    }
+    return NULL;
+}
+
+static void print_drained(const struct args *a, const struct node *n)
+{
+    struct str closed = node_text(n, "connections");
+
+    if (output_is_json(a)) {
+        output_node(n);
+        return;
+    }
+    if (a->rest_count)
+        output_text("%s is drained: callers do not use it until weft undrain %s\n", a->rest[0],
+                    a->rest[0]);
+    else if (args_has(a, "shutdown"))
+        output_text("this host is drained for its shutdown\n");
+    else
+        output_text(
+            "all services of this host are drained: callers do not use them until weft undrain "
+            "--all\n");
+    if (!str_eq(closed, STR("0")))
+        printf("%.*s connections were still open at the deadline, and were closed\n",
+               STR_ARG(closed));
+}
+
+/* Return an exit code, or -1 while the drain is in progress. */
+static int poll_drain(const struct args *a)
+{
+    const struct node *row;
+    struct buf answer;
+    struct node *list = NULL;
+    struct arena arena;
+    struct err err;
+    int code;
+
+    arena_init(&arena);
+    buf_init(&answer, LIMIT_API_BODY_BYTES);
+    output_progress_clear();
+    code = agent_request(a, "GET", STR("/drain"), STR_NONE, &answer);
+    if (code == EXIT_DONE && json_read(buf_str(&answer), &arena, &list, &err))
+        code = command_failed(&err);
+    row = find_drain(a, list);
+    if (code == EXIT_DONE && (!row || drain_is_returning(row))) {
+        fprintf(stderr, "weft: it was brought back into use meanwhile\n");
+        code = EXIT_CONFLICT;
+    } else if (code == EXIT_DONE && str_eq(node_text(row, "state"), STR("drained"))) {
+        print_drained(a, row);
+    } else if (code == EXIT_DONE) {
+        code = -1;
+    }
+    buf_done(&answer);
+    arena_done(&arena);
+    return code;
+}
+
+/* Return EXIT_DONE if the drain may begin. An agent before release 0.6.0 has no preview. */
+static int check_last_instances(const struct args *a)
+{
+    const int64_t end_ms = screen_now_ms() + PREVIEW_MS;
+    const struct node *preview;
+    struct arena arena;
+    struct buf path;
+    int code = EXIT_DONE;
+
+    arena_init(&arena);
+    buf_init(&path, LIMIT_TARGET_BYTES);
+    buf_adds(&path, "/drain/preview");
+    if (a->rest_count)
+        agent_page_add_parameter(&path, "service", a->rest[0]);
+    while ((preview = agent_page_try(a, buf_str(&path), STR_NONE, &arena)) &&
+           node_is_true(preview, "pending") && screen_now_ms() < end_ms)
+        (void)usleep(POLL_US); /* a signal only shortens it */
+    for (const struct node *n = node_first(preview, "last"); n; n = n->next)
+        fprintf(stderr,
+                "warning: no other host serves %.*s, so calls to it fail until weft undrain %s\n",
+                STR_ARG(n->text), a->rest_count ? a->rest[0] : "--all");
+    if (node_first(preview, "last"))
+        code = drain_confirm_last(a, node_is_true(preview, "needsForce"));
+    else if (node_is_true(preview, "pending"))
+        fprintf(stderr, "warning: no server has said whether another instance serves\n");
+    buf_done(&path);
+    arena_done(&arena);
+    return code;
+}
+
+static int await_drain(const struct args *a, const char *deadline)
+{
+    const int64_t start_ms = screen_now_ms();
+    int code;
+
+    while ((code = poll_drain(a)) < 0) {
+        output_progress("draining: waiting for callers and connections (%lld s, deadline %s)",
+                        (long long)(screen_now_ms() - start_ms) / 1000, deadline);
+        (void)usleep(POLL_US); /* a signal only shortens it */
+    }
+    return code;
+}
+
+static int drain_run(const struct args *a)
+{
+    const char *deadline = args_text(a, "deadline", "30s");
+    const bool is_shutdown = args_has(a, "shutdown");
+    struct buf path, answer;
+    int code = EXIT_USAGE;
+
+    if (is_shutdown && args_refuse(a, "force", "with --shutdown"))
+        return EXIT_USAGE;
+    buf_init(&path, LIMIT_TARGET_BYTES);
+    buf_init(&answer, LIMIT_API_BODY_BYTES);
+    buf_adds(&path, is_shutdown ? "/drain/shutdown" : "/drain");
+    if (is_shutdown && !args_has(a, "all"))
+        fprintf(stderr, "weft: --shutdown needs --all\n");
+    else if (read_target(a, &path))
+        code = is_shutdown ? EXIT_DONE : check_last_instances(a);
+    agent_page_add_parameter(&path, "deadline", deadline);
+    if (code == EXIT_DONE)
+        code = agent_request(a, "POST", buf_str(&path), STR_NONE, &answer);
+    if (code == EXIT_DONE && args_has(a, "no-wait"))
+        print_state(a, "draining");
+    else if (code == EXIT_DONE)
+        code = await_drain(a, deadline);
+    buf_done(&answer);
+    buf_done(&path);
+    return code;
+}
+
+/* Return an exit code, or -1 while a service that the command has brought back is not healthy. */
+static int poll_return(const struct args *a, int64_t end_ms)
+{
+    const struct node *list, *row;
+    struct arena arena;
+    int code = EXIT_DONE;
+
+    arena_init(&arena);
+    list = agent_page_try(a, STR("/drain"), STR_NONE, &arena);
+    row = a->rest_count || !list ? find_drain(a, list) : list->first;
+    if (row && drain_is_returning(row))
+        code = drain_report_return(row, end_ms);
+    arena_done(&arena);
+    return code;
+}
+
+static int await_return(const struct args *a, int64_t timeout_ms)
+{
+    const int64_t end_ms = screen_now_ms() + timeout_ms;
+    int code;
+
+    while ((code = poll_return(a, end_ms)) < 0)
+        (void)usleep(POLL_US); /* a signal only shortens it */
+    output_progress_clear();
+    return code == EXIT_DONE ? agent_await_settled(a) : code;
+}
+
+static int undrain_run(const struct args *a)
+{
+    struct buf path, answer;
+    int64_t timeout_ms;
+    int code = EXIT_USAGE;
+
+    if (!drain_read_timeout(a, &timeout_ms))
+        return EXIT_USAGE;
+    buf_init(&path, LIMIT_TARGET_BYTES);
+    buf_init(&answer, LIMIT_API_BODY_BYTES);
+    buf_printf(&path, "/undrain?deadline=%lldms", (long long)timeout_ms);
+    if (read_target(a, &path))
+        code = agent_request(a, "POST", buf_str(&path), STR_NONE, &answer);
+    buf_done(&answer);
+    buf_done(&path);
+    if (code == EXIT_DONE && !args_has(a, "no-wait"))
+        code = await_return(a, timeout_ms);
+    if (code == EXIT_DONE)
+        print_state(a, "undrained");
+    return code;
+}
+
+static const struct flag drain_flags[] = {
+    {"all", 'a', FLAG_SWITCH, NULL, "All services and gateways of this host."},
+    {"deadline", 'd', FLAG_TEXT, "DURATION",
+     "Time after which connections that are still open are closed (default 30s)."},
+    {"shutdown", 0, FLAG_SWITCH, NULL,
+     "Only until the agent restarts. The services stay a last resort, and no connection is closed. "
+     "Only requests in progress are waited for. "
+     "weft-drain.service does this at a shutdown."},
+    {"no-wait", 0, FLAG_SWITCH, NULL, "Return at once."},
+    DRAIN_FORCE_FLAG,
+    JSON_FLAG,
+    AGENT_SOCKET_FLAG,
+};
+static const struct flag undrain_flags[] = {
+    {"all", 'a', FLAG_SWITCH, NULL, "All services and gateways of this host."},
+    UNDRAIN_FLAGS,
+    JSON_FLAG,
+    AGENT_SOCKET_FLAG,
+};
+
+const struct command drain_commands[] = {
+    {"drain", "SERVICE [flags]",
+     "Take a service of this host out of use, without failing a request.",
+     "Callers use other instances from now on. Then connections are asked to end, and those that "
+     "remain at the deadline are closed.\n"
+     "The service stays out of use, also after a restart, until weft undrain. Before it takes the "
+     "last instance of a service, the command asks at a terminal. Elsewhere it needs --force, from "
+     "compatibility level 0.6. To restart a service, use weft deploy.\n\n"
+     "  weft drain web\n  weft drain shop/web --deadline 5m\n  weft drain --all",
+     drain_flags, COUNT(drain_flags), 0, 1, drain_run},
+    {"undrain", "SERVICE [flags]", "Bring a drained service of this host back into use.",
+     "It returns when the service listens, has passed its health check, and is known to callers. "
+     "It also ends the failure of a deploy.\n\n"
+     "  weft undrain web\n  weft undrain --all",
+     undrain_flags, COUNT(undrain_flags), 0, 1, undrain_run},
+};

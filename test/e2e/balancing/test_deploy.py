@@ -1,0 +1,270 @@
+"""weft deploy, and the parts that are safe alone: drain, undrain, retries, and the identity of other programs."""
+
+import json
+import os
+import pty
+import subprocess
+
+import pytest
+from mesh import APP, PATIENCE, PYTHON, Mesh, binary, wait_until
+
+API, SOLO = "http://api:8000/", "http://solo:8001/"
+PORTS = {"api": 8000, "solo": 8001, "echo": 8002}
+GATE = "echo command runs; read code; exit $code"
+
+
+@pytest.fixture(scope="module")
+def m():
+    with Mesh() as mesh:
+        mesh.server()
+        for name in "ab":
+            start(mesh.host(name).service("api", 8000, protocol="http", check="tcp", check_interval="1s"), "api")
+        start(mesh["a"].service("solo", 8001, protocol="http", check="http /", check_interval="1s"), "solo")
+        start(mesh["a"].service("echo", 8002, protocol="tcp"), "echo", MODE="echo")
+        for name in "ab":
+            mesh[name].join()
+        mesh.wait_apps(mesh.host("shop").join(), API, "a", "b")
+        mesh.wait_service(mesh["shop"], SOLO)
+        yield mesh
+
+
+def start(host, name, **env):
+    if name in host.apps:
+        host.apps[name].stop()
+    host.app(name, PORTS[name], APP, NAME=host.name, **env)
+
+
+def health(host, name):
+    return next(s["health"]["state"] for s in host.status()["services"] if s["name"] == name)
+
+
+def rule(kind, name, **spec):
+    return json.dumps({"apiVersion": "networking.istio.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec})
+
+
+class Deploy:
+    """A deploy whose command runs until the test ends it."""
+
+    def __init__(self, host, name, *flags, watch="0s"):
+        argv = ("deploy", name, "--watch", watch, *flags, "--", "sh", "-c", GATE)
+        self.process = host.start(f"deploy-{os.urandom(4).hex()}", binary(), *argv, stdin=subprocess.PIPE)
+        self.text = self.process.text
+
+    def says(self, text="command runs"):
+        wait_until(f"the deploy says {text!r}", lambda: text in self.text())
+        return self
+
+    def end_command(self, code=0):
+        self.process.popen.stdin.write(b"%d\n" % code)
+        self.process.popen.stdin.flush()
+        return self
+
+    def exits(self, code=0):
+        assert self.process.popen.wait(2 * PATIENCE) == code, self.text()
+        return self.text()
+
+
+def call(m, url, *flags):
+    """Start a POST, and return once it is sent."""
+    p = m["shop"].start(f"curl-{os.urandom(4).hex()}", "curl", "-sv", "-d", "x", *flags, url)
+    wait_until("the request is sent", lambda: "> POST" in p.text())
+    return p
+
+
+def is_answered(curl):
+    return curl.popen.wait(PATIENCE) == 0 and "< HTTP/1.1 200" in curl.text()
+
+
+def test_hosts_take_turns_and_no_call_fails(m):
+    first = Deploy(m["a"], "api").says()
+    second = Deploy(m["b"], "api").says("waiting for a, which is deploying api")
+    assert m["a"].weft("deploy", "api", "--", "true").returncode == 5
+    for deploy, name, other in ((first, "a", "b"), (second, "b", "a")):
+        deploy.says()
+        assert {a.json()["app"] for a in m["shop"].many(API, 20)} == {other}
+        m[name].apps["api"].stop()
+        deploy.end_command()
+        assert {a.status for a in m["shop"].many(API, 20)} == {200}
+        assert "healthy" not in deploy.text() and ("command runs" in second.text()) == (name == "b")
+        start(m[name], "api")
+        deploy.exits()
+
+
+def test_an_only_instance_finishes_and_holds_its_requests(m):
+    a, slow = m["a"], call(m, SOLO + "delay/2")
+    deploy = Deploy(a, "solo", "--deadline", "1m").says()
+    a.apps["solo"].kill()
+    wait_until("its check fails", lambda: health(a, "solo") == "unhealthy")
+    held = [call(m, SOLO), call(m, f"http://{a.ip4}:8001/")]
+    assert call(m, SOLO + "impatient", "--max-time", "1").popen.wait(PATIENCE) == 28
+    a.start_agent("--replace")
+    wait_until("the new agent has taken over", lambda: "took over from" in a.agent.text())
+    held.append(call(m, SOLO))
+    start(a, "solo")
+    assert all(p.alive() for p in held)
+    deploy.end_command().exits()
+    assert all(map(is_answered, [slow, *held]))
+    assert m["shop"].http(SOLO + "impatient").json()["seen"] == 1
+
+
+def test_an_only_instance_needs_no_server_and_several_do(m):
+    a = m["a"]
+    m.wait_service(a, API)
+    wait_until("it is reached", lambda: m["shop"].tcp("echo:8002", send="x", first=0, until="x")["got"])
+    m.server_process.stop()
+    deploy = Deploy(a, "echo").says()
+    a.apps["echo"].stop()
+    program = "s = socket.create_connection(('echo', 8002)); print('sent', s.send(b'x')); print(s.recv(1))"
+    client = m["shop"].start("client", PYTHON, "-uc", f"import socket; {program}")
+    wait_until("it has connected", lambda: "sent" in client.text())
+    deploy.end_command()
+    start(a, "echo", MODE="echo")
+    deploy.exits()
+    assert client.popen.wait(PATIENCE) == 0 and "b'x'" in client.text()
+    assert "command runs" not in Deploy(a, "api", "--timeout", "1s").exits(3)
+    Deploy(a, "api", "--force").end_command().exits()
+    m.start_server()
+    m.wait_synced()
+
+
+@pytest.mark.parametrize("code", [9, 10, 11])
+def test_a_bad_build_stays_out_and_stops_the_others(m, code):
+    a, b = m["a"], m["b"]
+    first = Deploy(a, "api", "--timeout", "1s" if code == 10 else "1m", watch="10s").says()
+    second = Deploy(b, "api").says("waiting for a")
+    if code == 10:
+        a.apps["api"].stop()
+    elif code == 11:
+        start(a, "api", ALWAYS="/status/500")
+    first.end_command(int(code == 9))
+    wait_until("it ends", lambda: m["shop"].many(API, 8) and not first.process.alive(), every=0.2)
+    assert "stays out of use" in first.exits(code)
+    assert "command runs" not in second.exits(5)
+    assert {answer.json()["app"] for answer in m["shop"].many(API, 20)} == {"b"}
+    assert "weft deploy api -- COMMAND" in m.control.weft("status").stdout
+    start(a, "api")
+    if code == 9:
+        assert "has failed on a" in Deploy(b, "api").exits(5)
+        assert m.control.weft("host", "undrain", "a", "api").returncode == 0
+    else:
+        Deploy(a, "api").end_command().exits()
+    assert "deploy-failed" not in a.status()["problemCodes"]
+    m.wait_apps(m["shop"], API, "a", "b")
+
+
+def test_a_failed_command_does_not_take_an_only_instance_away(m):
+    assert m["a"].weft("deploy", "solo", "--", "no-such-program").returncode == 9
+    assert m["shop"].http(SOLO).status == 200
+    words = ("deploy", "solo", "--socket", m["a"].agent_socket, "--watch", "1s", "-o", "json", "--", "echo", "x", "")
+    done = m["shop"].weft(*words)
+    assert json.loads(done.stdout)["state"] == "deployed" and "too few calls to judge" in done.stderr
+
+
+def test_an_outage_of_all_instances_blames_none(m):
+    deploy = Deploy(m["a"], "api", watch="5s").end_command()
+    wait_until("it ends", lambda: m["shop"].many(API + "status/500", 8) and not deploy.process.alive(), every=0.2)
+    assert "(the other instances: 100.0%)" in deploy.exits()
+
+
+def test_the_turn_of_a_killed_deploy_ends(m):
+    first = Deploy(m["a"], "api").says()
+    second = Deploy(m["b"], "api").end_command().says("waiting for a")
+    first.process.kill()
+    second.exits()
+
+
+def test_instances_that_are_out_count_for_deploy_and_drain(m):
+    a, b = m["a"], m["b"]
+    assert b.weft("drain", "api", "--deadline", "1s").returncode == 0
+    assert "out of use on b" in Deploy(a, "api", "--timeout", "1s").exits(8)
+    Deploy(a, "api", "--max-unavailable", "2").end_command().exits()
+    assert a.weft("drain", "api").returncode == m.control.weft("host", "drain", "a").returncode == 5
+    for answer, code in ((b"\n", 5), (b"y\n", 0)):
+        assert m["shop"].http(API).status == 200
+        ours, theirs = pty.openpty()
+        os.write(ours, answer)
+        assert a.start("drain", binary(), "drain", "api", "--no-wait", stdin=theirs).popen.wait(PATIENCE) == code
+        os.close(ours)
+        os.close(theirs)
+    b.apps["api"].stop()
+    assert b.weft("undrain", "api", "--timeout", "1s").returncode == 8
+    assert a.weft("undrain", "api").returncode == 0 and m["shop"].http(API).status == 200
+    start(b, "api")
+    m.wait_apps(m["shop"], API, "a", "b")
+
+
+def test_a_dead_instance_fails_calls_unless_a_rule_waits_for_it(m):
+    a = m["a"]
+    retries = {"attempts": 1000, "backoff": "20ms", "retryOn": "connect-failure"}
+    route = {"route": [{"destination": {"host": "solo"}}]}
+    routes = [
+        {"match": [{"uri": {"exact": "/patient"}}], "retries": retries, **route},
+        {"match": [{"uri": {"exact": "/limited"}}], "retries": retries, "timeout": "0.2s", **route},
+        route,
+    ]
+    m.apply(rule("VirtualService", "solo", hosts=["solo"], http=routes))
+    a.apps["solo"].stop()
+    refused = call(m, SOLO + "patient")
+    m.wait_service(m["shop"], SOLO, good=lambda answer: "no healthy upstream" in answer.body)
+    unhealthy = call(m, SOLO + "patient")
+    assert m["shop"].http(SOLO + "limited").status == 504
+    start(a, "solo")
+    assert is_answered(refused) and is_answered(unhealthy)
+    m.delete("virtualservice", "solo")
+
+
+def test_a_refused_call_goes_to_another_instance_despite_its_hash(m):
+    hosts = [m.host(name).service("sticky", 8000, protocol="http") for name in "cd"]
+    start(hosts[0], "api")
+    for host in hosts:
+        host.join()
+    policy = {"loadBalancer": {"consistentHash": {"httpHeaderName": "x-user"}}, "outlierDetection": {"interval": "9s"}}
+    m.apply(rule("DestinationRule", "sticky", host="sticky", trafficPolicy=policy))
+    wait_until("it resolves", lambda: m["shop"].http("http://sticky:8000/").status)
+    assert {m["shop"].http("http://sticky:8000/", headers={"x-user": f"{n}"}).status for n in range(20)} == {200}
+
+
+ONE_REQUEST = """
+import socket, threading
+def serve(c):
+    c.recv(65536)
+    c.sendall(b"HTTP/1.1 200 OK\\r\\ncontent-length: 0\\r\\n\\r\\n")
+    c.recv(1, socket.MSG_PEEK)
+    c.close()
+s = socket.create_server(("", 8003))
+while True:
+    threading.Thread(target=serve, args=(s.accept()[0],)).start()
+"""
+
+
+def test_a_post_is_not_lost_on_an_idle_connection_that_nobody_reads(m):
+    m.host("e").app("once", 8003, "-c", ONE_REQUEST).service("once", 8003, protocol="http").join()
+    m.wait_service(m["shop"], "http://once:8003/")
+    assert {m["shop"].http("http://once:8003/", method="POST").status for _ in range(10)} == {200}
+
+
+def test_the_identity_of_other_programs_is_told_and_stands_in_a_file(m):
+    data = m.host("data").join()
+    file = data.config / "identity.ini"
+    assert "call as the host" in data.said_by_join
+    for name, port in (("db", 5432), ("cache", 6379)):
+        assert "call as service default/db" in data.weft("service", "add", name, f"port={port}").stdout
+        assert file.exists() == (name == "cache")
+    assert "/sa/db\n" in m.control.weft("describe", "host", "data").stdout
+    assert "other programs call as this service on data" in m.control.weft("describe", "service", "db").stdout
+    assert "weft service add JOB" in m.control.weft("allow", "host:data", "api", "--force").stderr
+    data.agent.stop()
+    (data.state / "agent/default-caller.json").unlink()
+    assert data.start_agent().status()["callsAs"].endswith("/sa/db")
+    for value, code, account in (("cache", 0, "cache"), ("No Name", 4, "cache"), ("host", 0, "host-")):
+        file.write_text(f"[identity]\r\ncalls_as = {value}\r\n")
+        assert data.weft("agent", "reload").returncode == code
+        assert f"/sa/{account}" in data.status()["callsAs"]
+
+
+def test_a_member_is_told_from_a_server(m):
+    done = m["shop"].weft("server", "init")
+    assert done.returncode == 5 and "member of a mesh" in done.stderr and not (m["shop"].config / "server.ini").exists()
+    m.control.join()
+    assert m["shop"].http(API + "status/507").status == 507
+    wait_until("the server lists the mesh's failures", lambda: " 507 " in m.control.weft("failures").stdout)

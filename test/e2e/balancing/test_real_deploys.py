@@ -1,0 +1,278 @@
+"""weft deploy with real programs under systemd, and the commands of its guide. The control is nginx in front of the
+same programs, which are restarted one after the other. pytest -s prints the figures."""
+
+import concurrent.futures
+import contextlib
+import json
+import os
+import re
+import shutil
+import subprocess
+import time
+
+import machine
+import nginx
+import pytest
+import runtimes
+from fixtures.guides import GUIDES, steps
+from mesh import APPS, PATIENCE, PYTHON, ROOT, Mesh, binary, wait_until
+from npm import ENV, npm_modules  # noqa: F401 (a fixture)
+
+pytestmark = [pytest.mark.takes_long, pytest.mark.usefixtures("npm_modules")]
+GUIDE = GUIDES / "deploy.md"
+GUNICORN = "gunicorn -b 0.0.0.0:%s --threads 4 wsgi:app"
+PROGRAMS = {
+    "gunicorn": (GUNICORN % 8000, ["protocol=http", "check=http /health"], "GET POST"),
+    "node": ("node server.js", ["protocol=http"], "GET POST WebSocket"),
+    "grpc": ("node grpc_peer.js serve 8000", ["protocol=grpc", "check=tcp"], "gRPC"),
+    "jvm": ("java -Xmx32m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 App", ["check=http /"], "GET POST"),
+}
+UNIT = """[Unit]
+StartLimitIntervalSec=0
+[Service]
+WorkingDirectory=/srv/app
+EnvironmentFile=-/etc/api.env
+ExecStart=%s
+"""
+BALANCER = """upstream app { %s }
+server {
+    listen 8000 %s;
+    proxy_http_version 1.1;
+    proxy_set_header Upgrade $http_upgrade;
+    proxy_set_header Connection $http_connection;
+    location / { %s://app; }
+}"""
+
+
+def on_all(hosts, work):
+    with concurrent.futures.ThreadPoolExecutor(len(hosts)) as pool:
+        return list(pool.map(work, hosts))
+
+
+@pytest.fixture(scope="module")
+def m(npm_modules):  # noqa: F811
+    with machine.Site(installs=False) as site:
+        app = shutil.copytree(APPS / "deployed", site.dir / "app")
+        shutil.copy(APPS / "grpc_peer.js", app)
+        (app / "node_modules").symlink_to((npm_modules / "node_modules").resolve())
+        subprocess.run(["javac", app / "App.java"], check=True)
+        control, *site.webs = site.host_list("control", *(f"web{n}" for n in range(1, 11)))
+        for host in (control, *site.webs):
+            shutil.copy(binary(), host.path("/root/weft"))
+            host.must("/root/weft install && rm /root/weft")
+            shutil.copytree(app, host.path("/srv/app"), symlinks=True)
+        site.server()
+        for host in site.webs:
+            host.join(services=",".join([*PROGRAMS, "api", "shop"]))
+        Mesh.host(site, "caller").join()
+        Mesh.host(site, "balancer")
+        yield site
+
+
+@contextlib.contextmanager
+def calls(host, target, kinds="GET POST", per_second=5):
+    """Gives a dictionary that has the number of each result afterwards."""
+    argv = ("node", APPS / "deployed/caller.js", target, per_second, *kinds.split())
+    caller, results = host.start(f"caller-{os.urandom(4).hex()}", *argv, env=ENV, stdin=subprocess.PIPE), {}
+    wait_until("it calls", lambda: "calling" in caller.text())
+    yield results
+    caller.popen.stdin.close()
+    assert caller.popen.wait(3 * PATIENCE) == 0, caller.text()
+    results.update(json.loads(caller.text().splitlines()[-1]))
+
+
+def restart(host, name):
+    host.must("systemctl", "restart", name)
+    wait_until(f"{name} listens", lambda: host.listens(8000), every=0.2)
+
+
+@contextlib.contextmanager
+def running(hosts, name, command):
+    for host in hosts:
+        host.path(f"/etc/systemd/system/{name}.service").write_text(UNIT % command)
+        restart(host, name)
+    yield
+    on_all(hosts, lambda host: host.must(f"weft service remove {name}; systemctl stop {name}; rm -f /etc/api.env"))
+
+
+def register(m, hosts, name, keys):
+    def serving():
+        return m.control.weft("describe", "service", name).stdout.count(": in use")
+
+    on_all(hosts, lambda host: host.must("weft", "service", "add", name, "port=8000", *keys))
+    wait_until("all serve", lambda: serving() == len(hosts), every=0.5)
+
+
+def behind_nginx(m, addresses, path, kinds, restart_all):
+    servers = " ".join(f"server {address} fail_timeout=1s;" for address in addresses)
+    how = ("http2", "grpc_pass grpc") if kinds == "gRPC" else ("", "proxy_pass http")
+    balancer = nginx.start(m["balancer"], 8000, BALANCER % (servers, *how))
+    with calls(m["balancer"], f"127.0.0.1:8000{path}", kinds) as results:
+        restart_all()
+    balancer.stop()
+    return results
+
+
+def deploy_all(hosts, name, command, watch="1s"):
+    line = f"cd /root && weft deploy {name} --watch {watch} -- {command}"
+    return on_all(hosts, lambda host: host.run(line, seconds=20 * PATIENCE))
+
+
+def failures(runs):
+    return [done.stdout + done.stderr for done in runs if done.returncode]
+
+
+@pytest.mark.parametrize("name", PROGRAMS)
+@pytest.mark.parametrize("count", [1, 2, 10])
+def test_no_call_fails(m, name, count):
+    (command, keys, kinds), hosts = PROGRAMS[name], m.webs[:count]
+    with running(hosts, name, command):
+        control = behind_nginx(
+            m, [f"{h.ip4}:8000" for h in hosts], "/", kinds, lambda: [restart(h, name) for h in hosts]
+        )
+        register(m, hosts, name, keys)
+        with calls(m["caller"], f"{name}:8000/", kinds) as results:
+            assert not failures(deploy_all(hosts, name, f"systemctl restart {name}"))
+    print(f"\n{name} x {count}: weft {results}; nginx {control}")
+    assert set(results) == {"ok"}
+
+
+@contextlib.contextmanager
+def api_on(m, hosts):
+    command, keys, _ = PROGRAMS["gunicorn"]
+    with running(hosts, "api", command):
+        register(m, hosts, "api", keys)
+        yield
+
+
+def install(hosts, build):
+    for host in hosts:
+        host.path("/etc/api.env").write_text(build)
+
+
+def test_a_bad_build_reaches_one_of_ten_hosts(m):
+    with api_on(m, m.webs):
+        install(m.webs, "STATUS=500")
+        with calls(m["caller"], "api:8000/", per_second=15) as results:
+            end = time.monotonic() + 60
+            runs = deploy_all(m.webs, "api", "systemctl restart api", watch="30s")
+            wait_until("the minute is over", lambda: time.monotonic() > end, 60, every=0.5)
+        bad = [h for h in m.webs if h.curl("-f", "http://127.0.0.1:8000/").returncode]
+        print(f"\na bad build: {results}", *failures(runs)[:2], *[r.stdout for r in runs if r.returncode == 11])
+        assert sorted(done.returncode for done in runs) == [5] * 9 + [11] and len(bad) == 1
+        assert results["ok"] > 0.99 * sum(results.values())
+        install(m.webs, "")
+        assert not failures(deploy_all(bad, "api", "systemctl restart api"))
+
+
+def test_none_of_fifty_good_deploys_is_stopped(m):
+    with api_on(m, m.webs), calls(m["caller"], "api:8000/", per_second=15) as results:
+        for build in ("", "", "COLD=4", "", ""):
+            install(m.webs, build)
+            assert not failures(deploy_all(m.webs, "api", "systemctl restart api", watch="5s"))
+    print(f"\nfifty deploys: {results}")
+    assert set(results) == {"ok"}
+
+
+def test_the_guide_switches_between_two_colours(m):
+    host, commands = m["web1"], [command for _, command, _ in steps(GUIDE) if "shop@" in command]
+    for colour, port in (("blue", 8001), ("green", 8002)):
+        host.path(f"/etc/systemd/system/shop@{colour}.service").write_text(UNIT % (GUNICORN % port))
+    host.must(" && ".join(["systemctl start shop@blue shop@green", *commands[:2]]))
+    m.wait_service(m["caller"], "http://shop:8000/")
+    with calls(m["caller"], "shop:8000/") as results:
+        said = [host.must(command.replace(" -- ", " --watch 3s -- ")) for command in commands[2:]]
+    assert set(results) == {"ok"} and "none failed (the other instances: 0%)" in said[0]
+
+
+def test_the_play_of_the_guide_deploys(m):
+    host = m["web1"].install("ansible-core")
+    shutil.copytree(ROOT / "systemd/ansible", host.path("/root/ansible"))
+    host.path("/root/ansible/play.yml").write_text(re.search(r"```yaml\n(.*?)```", GUIDE.read_text(), re.S)[1])
+    settings = {"weft_binary": "weft", "weft_deploy_arguments": ["--watch", "5s"], "ansible_python_interpreter": PYTHON}
+    argv = ("ansible-playbook", "-i", "api,", "-c", "local", "-e", json.dumps(settings), "/root/ansible/play.yml")
+    with api_on(m, [host]), calls(m["caller"], "api:8000/"):
+        for build, recap in (("STATUS=500", "the deploy of api has failed"), ("STATUS=200", "changed=2")):
+            host.path("/root/ansible/api.env").write_text(build)
+            assert recap in host.run(*argv, text="", seconds=10 * PATIENCE).stdout
+        assert m["caller"].http("http://api:8000/").status == 200
+
+
+def test_jobs_get_the_identities_of_their_recipe(m):
+    echo = Mesh.host(m, "echo").service("echo", 8000, protocol="http").app("echo", 8000, APPS / "app.py").join()
+    host, curl = m.control.join(), "curl -s http://echo:8000/"
+    host.must("useradd export")
+    for name, command, _ in steps(ROOT / "docs/identities.md"):
+        host.must(command if name == "data" else command.replace(" api", " echo --force"))
+    m.wait_synced()
+    assert "/sa/export" in host.must(f"runuser -u export -- {curl}")
+    assert "/sa/report" in host.must(f"systemd-run --wait --collect --pipe --unit report {curl}", text="")
+    assert "denied" in host.must(curl)
+    echo.agent.stop()
+
+
+# ---- containers ----
+
+PROJECT = """version: "2.4"
+services:
+  api:
+    image: box
+    command: sh -c "sleep 1; exec serve"
+    stop_signal: SIGKILL
+    volumes: ["/srv/cgi:/www/cgi-bin"]
+    environment: {BUILD: "%s"}
+    %s
+"""
+CGI = "#!/bin/sh\nbusybox head -c ${CONTENT_LENGTH:-0} >/dev/null; printf 'Content-Length: 2\\r\\n\\r\\nok'\n"
+COMPOSE = "docker-compose up -d api"  # Debian 12 has no `docker compose`
+
+
+@pytest.fixture(scope="module")
+def boxes():
+    root = runtimes.files("compose", "docker-compose")
+    with runtimes.Site() as site:
+        site.root = root
+        site.server()
+        site.host("caller").join()
+        site.host("balancer")
+        for box in (site.guest("box1"), site.guest("box2")):
+            box.start_docker()
+            box.settings(container_services="orders").join(services="orders,published")
+            box.must("mkdir /srv/cgi && cat >/srv/cgi/ok && chmod +x /srv/cgi/ok", text=CGI)
+        yield site
+
+
+def new_build(hosts, keys):
+    for host in hosts:
+        host.path("/root/docker-compose.yml").write_text(PROJECT % (os.urandom(4).hex(), keys))
+
+
+def recreate(m, hosts, keys, port=None):
+    new_build(hosts, keys)
+    for host in hosts:
+        host.must(f"cd /root && {COMPOSE}", seconds=10 * PATIENCE)
+        if port:
+            m.wait_service(m["balancer"], f"http://{host.ip4}:{port}/")
+
+
+@pytest.mark.parametrize(
+    "name, count", [("published", 1), ("published", 2), ("orders", 1), ("orders", 2), ("orders", 10)]
+)
+def test_no_call_to_a_container_fails(boxes, name, count):
+    m, hosts, control = boxes, [boxes["box1"], boxes["box2"]][:count], None
+    if name == "published":
+        keys = 'ports: ["8000:8080"]'
+        recreate(m, hosts, keys, 8000)
+        addresses = [f"{host.ip4}:8000" for host in hosts]
+        control = behind_nginx(m, addresses, "/cgi-bin/ok", "GET POST", lambda: recreate(m, hosts, keys, 8000))
+        register(m, hosts, name, ["service_port=8080"])
+    else:
+        keys = f"labels: {{weft.service: 'orders:8080'}}\n    scale: {count // len(hosts)}"
+        recreate(m, hosts, keys)
+    m.wait_service(m["caller"], f"http://{name}:8080/")
+    new_build(hosts, keys)
+    with calls(m["caller"], f"{name}:8080/cgi-bin/ok") as results:
+        runs = deploy_all(hosts, name, COMPOSE)
+    print(f"\n{name} x {count}: weft {results}; nginx {control}")
+    assert not failures(runs) and all("Recreat" in done.stderr for done in runs) and set(results) == {"ok"}
+    on_all(hosts, lambda host: host.must("weft service remove published; cd /root && docker-compose down"))
