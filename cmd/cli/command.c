@@ -234,7 +234,7 @@ static bool is_flag_name(const struct args *a, const char *name)
 
 const char *args_nth(const struct args *a, const char *name, size_t n)
 {
-    assert(!a->command_at || is_flag_name(a, name));
+    assert(!a->command_at || !*name || is_flag_name(a, name)); /* CALL_NO_FLAG is empty */
     for (size_t i = 0; i < a->given_count; i++) {
         if (strcmp(a->given[i].flag->name, name) == 0 && n-- == 0)
             return a->given[i].value;
