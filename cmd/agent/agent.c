@@ -264,10 +264,9 @@ static void save_state(struct agent *a)
         return;
     unreachable_file_save(&a->state);
     a->has_save_failed = cache_save(&a->state) != 0;
-    if (!a->has_save_failed)
-        handover_config_saved(a->handover);
-    else
+    if (a->has_save_failed)
         timer_in(&a->save_timer, SAVE_AGAIN_MS);
+    handover_config_saved(a->handover);
 }
 
 static void run(struct task *t, unsigned notes)
@@ -549,7 +548,6 @@ static int open_standalone(struct agent *a, struct err *err)
 
 static int open_parts(struct agent *a, struct err *err)
 {
-    a->state.files = state_dir_new(a->state.settings.state_dir);
     agent_loop_init(a);
     a->parts.groups = groups_new(&a->state);
     if (a->state.settings.capture)
@@ -653,7 +651,6 @@ static void close_parts(struct agent *a)
     container_services_free(a->parts.container_services);
     groups_free(a->parts.groups);
     agent_loop_done(a);
-    state_dir_free(a->state.files);
     mem_free(a->identity);
     mem_free(a->state.self.addresses);
 }
@@ -785,9 +782,11 @@ int agent_run(const struct args *args)
                             &a->state.settings, &err) == 0 &&
         (alone || agent_member_read(path, &a->state.member, &err) == 0) &&
         (a->state.loop = loop_new(&err))) {
+        a->state.files = state_dir_new(a->state.settings.state_dir);
         a->handover = handover_connect(&a->state, &handover_hooks, args_has(args, "replace"), &err);
         if (a->handover)
             rc = serve_until_stopped(a, &err);
+        state_dir_free(a->state.files);
         loop_free(a->state.loop);
     }
     agent_member_done(&a->state.member);

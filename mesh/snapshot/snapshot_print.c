@@ -290,6 +290,7 @@ static const struct member endpoint_rows[] = {
     MEMBER("share", struct endpoint, share),
     MEMBER("locality", struct endpoint, locality),
     MEMBER("identity", struct endpoint, identity),
+    MEMBER("identities", struct endpoint, identities, .is_optional = true),
     MEMBER("relayedTo", struct endpoint, relayed_to, .is_optional = true),
     MEMBER("sni", struct endpoint, sni, .is_optional = true),
     MEMBER("workload", struct endpoint, workload),

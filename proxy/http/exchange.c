@@ -504,6 +504,9 @@ static bool is_stale(const struct exchange *x, enum outcome why)
 {
     const struct attempt *a = x->attempt;
 
+    /* An agent that is being replaced also refuses streams on a connection that it has just accepted. */
+    if (why == OUTCOME_UPSTREAM_REFUSED && x->info.endpoint && x->info.endpoint->is_mesh && x->info.tries < TRIES_UNSENT)
+        return true;
     if (x->free_retry_used || !a->reused)
         return false;
     return why == OUTCOME_UPSTREAM_REFUSED ||

@@ -11,12 +11,14 @@
 #include "cmd/agent/certs/recovery.h"
 #include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/state.h"
+#include "cmd/agent/state/state_file.h"
 #include "cmd/agent/state/uplink.h"
 #include "mesh/base/backoff.h"
 #include "mesh/base/hash.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/random.h"
+#include "mesh/base/secret.h"
 #include "mesh/base/text.h"
 #include "mesh/catalog/message.h"
 #include "mesh/format/json.h"
@@ -91,12 +93,40 @@ static void svid_free(struct svid *v)
 
 /* ---- disk ---- */
 
+static struct unsaved *files_of(const struct certs *c)
+{
+    return state_dir_unsaved(c->agent->files);
+}
+
+static struct key *load_key(const struct certs *c, const char *path, struct err *err)
+{
+    struct key *key = NULL;
+    struct secret pem;
+
+    if (!unsaved_has(files_of(c), path))
+        return key_load(path, err);
+    secret_init(&pem, FILE_BYTES);
+    if (unsaved_read(files_of(c), path, &pem.buf, err) == 0)
+        key = key_parse(secret_str(&pem), err);
+    secret_done(&pem);
+    return key;
+}
+
+static int save_key(const struct certs *c, const struct key *key, const char *path, struct err *err)
+{
+    char pem[KEY_PEM_MAX];
+    int rc = unsaved_write(files_of(c), path, (struct str){pem, key_pem(key, pem)}, 0600, err);
+
+    key_wipe(pem, sizeof(pem));
+    return rc;
+}
+
 static int read_roots(const struct certs *c, struct buf *out, struct err *err)
 {
     char path[4096];
 
     (void)snprintf(path, sizeof(path), "%s/roots.pem", c->agent->settings.state_dir);
-    return file_read(path, out, err);
+    return unsaved_read(files_of(c), path, out, err);
 }
 
 static struct creds *build(const struct svid *v, struct str chain, struct str roots,
@@ -127,19 +157,19 @@ static int load(struct certs *c, struct svid *v, struct err *err)
     buf_init(&chain, FILE_BYTES);
     buf_init(&roots, FILE_BYTES);
     file_path(c, v, "key", path, sizeof(path));
-    if (!file_is_absent(path)) {
-        v->key = key_load(path, err);
+    if (!unsaved_is_absent(files_of(c), path)) {
+        v->key = load_key(c, path, err);
         if (!v->key)
             goto out;
     } else { /* the host's came with the join; any other may be another one after a restart */
         v->key = key_new();
-        if (key_save(v->key, path, err))
-            log_warn("the key of %s is not on the disk, a restart makes another: %s", v->identity,
+        if (save_key(c, v->key, path, err))
+            log_warn("the key of %s is not on the disk, a reboot makes another: %s", v->identity,
                      err->text);
     }
     file_path(c, v, "crt", path, sizeof(path));
-    if (!file_is_absent(path)) {
-        if (file_read(path, &chain, err) || read_roots(c, &roots, err))
+    if (!unsaved_is_absent(files_of(c), path)) {
+        if (unsaved_read(files_of(c), path, &chain, err) || read_roots(c, &roots, err))
             goto out;
         v->creds = build(v, buf_str(&chain), buf_str(&roots), err);
         if (!v->creds)
@@ -166,7 +196,7 @@ static bool is_valid(const struct certs *c, const struct creds *x)
     return creds_not_before_ms(x) <= now && now < creds_not_after_ms(x);
 }
 
-/* Takes effect also when the disk does not take it: a restart then begins with the former one and
+/* Takes effect also when the disk does not take it: a reboot then begins with the former one and
  * asks again, which is better than letting this one run out in memory. */
 static int store(struct certs *c, struct svid *v, struct str chain, struct str roots,
                  struct err *err)
@@ -174,6 +204,7 @@ static int store(struct certs *c, struct svid *v, struct str chain, struct str r
     struct creds *fresh = build(v, chain, roots, err);
     char path[4096], roots_path[4096];
     struct err unsaved;
+    int rc;
 
     if (!fresh)
         return -1;
@@ -184,7 +215,11 @@ static int store(struct certs *c, struct svid *v, struct str chain, struct str r
     (void)snprintf(roots_path, sizeof(roots_path), "%s/roots.pem", c->agent->settings.state_dir);
     file_path(c, v, "crt", path, sizeof(path));
     problem_clear(&v->unsaved);
-    if (file_write(roots_path, roots, 0644, &unsaved) || file_write(path, chain, 0644, &unsaved)) {
+    rc = unsaved_write(files_of(c), roots_path, roots, 0644, &unsaved);
+    if (rc)
+        unsaved_keep(files_of(c), path, chain, 0644);
+    if (rc || unsaved_write(files_of(c), path, chain, 0644, &unsaved)) {
+        agent_notify(c->agent, AGENT_STATE_SAVED);
         log_warn("the new certificate of %s is used but not on the disk: %s", v->identity,
                  unsaved.text);
         problem_raise_note(&v->unsaved,
@@ -226,8 +261,7 @@ static void take_stored(struct certs *c, struct svid *v, struct str roots)
 
     buf_init(&chain, FILE_BYTES);
     file_path(c, v, "crt", path, sizeof(path));
-    hash = file_read(path, &chain, &ignored) ? v->stored_hash
-                                             : str_hash(buf_str(&chain)) ^ str_hash(roots);
+    hash = unsaved_read(files_of(c), path, &chain, &ignored) ? v->stored_hash : str_hash(buf_str(&chain)) ^ str_hash(roots);
     if (hash != v->stored_hash)
         fresh = build(v, buf_str(&chain), roots, &ignored);
     buf_done(&chain);

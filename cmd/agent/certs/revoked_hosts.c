@@ -297,8 +297,9 @@ static void save(struct revoked_hosts *e, struct buf *lines, size_t needed_bytes
             state_file_extend(e->agent->files, &file, e->file_bytes, FILE_END, buf_str(lines));
         e->file_bytes = size;
     }
-    if (is_saved || save_whole(e))
-        agent_notify(e->agent, AGENT_STATE_SAVED);
+    if (!is_saved)
+        (void)save_whole(e); /* a failure is reported, and the text is kept in memory */
+    agent_notify(e->agent, AGENT_STATE_SAVED);
 }
 
 /* Take the intact lines of a damaged file. */

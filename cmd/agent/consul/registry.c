@@ -265,11 +265,10 @@ static void forget(struct consul_instance *x)
 
 static void remove_instance(struct consul_instance *x)
 {
-    char name[PATH_MAX], path[PATH_MAX];
+    char name[PATH_MAX];
 
     /* A file that stays brings back a leaving instance, which then ends again. */
-    (void)unlink(
-        state_file_path(x->registry->agent->files, file_of(str_from(x->name), name).name, path));
+    state_file_remove(x->registry->agent->files, file_of(str_from(x->name), name).name);
     note_change(x->registry);
     forget(x);
 }
@@ -549,6 +548,36 @@ static int load_instance(struct consul_registry *r, const struct node *saved, st
     return 0;
 }
 
+/* Load the file of this name in FOLDER. */
+static void load_file(struct consul_registry *r, struct str name)
+{
+    char path[PATH_MAX];
+    const struct state_file file = file_of(str_sub(name, 0, name.n - strlen(".json")), path);
+    struct state_json saved;
+    struct err err;
+
+    if (state_file_load(r->agent->files, &file, &saved) &&
+        load_instance(r, saved.root, &saved.arena, &err))
+        log_error("%s is not usable, so %s: %s", file.name, file.if_unusable, err.text);
+    state_json_done(&saved);
+}
+
+/* Load the registrations that have never reached the disk. */
+static void load_unsaved(struct consul_registry *r)
+{
+    const struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(&state_dir_unsaved(r->agent->files)->files, &i));) {
+        struct str name = e->key, folder;
+        char whole[PATH_MAX], path[PATH_MAX];
+
+        str_fit(whole, sizeof(whole), name);
+        if (str_cut(&name, '/', &folder) && str_eq(folder, STR(FOLDER)) &&
+            file_is_absent(state_file_path(r->agent->files, whole, path)))
+            load_file(r, name);
+    }
+}
+
 static void load(struct consul_registry *r)
 {
     static const char *const suffixes[] = {".json", NULL};
@@ -557,6 +586,7 @@ static void load(struct consul_registry *r)
     char **names;
     size_t count;
 
+    load_unsaved(r);
     if (file_is_absent(state_file_path(r->agent->files, FOLDER, path)))
         return;
     if (file_list(path, suffixes, &names, &count, &err)) {
@@ -564,16 +594,8 @@ static void load(struct consul_registry *r)
                   err.text);
         return;
     }
-    for (size_t i = 0; i < count; i++) {
-        const struct str stem = {names[i], strlen(names[i]) - strlen(suffixes[0])};
-        const struct state_file file = file_of(stem, path);
-        struct state_json saved;
-
-        if (state_file_load(r->agent->files, &file, &saved) &&
-            load_instance(r, saved.root, &saved.arena, &err))
-            log_error("%s is not usable, so %s: %s", file.name, file.if_unusable, err.text);
-        state_json_done(&saved);
-    }
+    for (size_t i = 0; i < count; i++)
+        load_file(r, str_from(names[i]));
     file_list_free(names, count);
 }
 

@@ -293,12 +293,11 @@ static void drop_unwanted(struct issuers *s)
 
     for (size_t at = 0; (e = map_each(&s->keys, &at));) {
         struct issuer *i = CONTAINER(e->value, struct issuer, keys);
-        char name[FILE_NAME_BYTES], path[PATH_MAX];
+        char name[FILE_NAME_BYTES];
 
         if (i->is_wanted)
             continue;
-        state_file_path(s->agent->files, file_of(i, name).name, path);
-        (void)remove(path); /* it may not have been written */
+        state_file_remove(s->agent->files, file_of(i, name).name);
         map_del(&s->keys, e->key);
         drop(i);
     }

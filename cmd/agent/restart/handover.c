@@ -14,7 +14,9 @@
 #include "cmd/agent/restart/predecessor_drain.h"
 #include "cmd/agent/restart/report.h"
 #include "cmd/agent/restart/successor.h"
+#include "cmd/agent/state/cache.h"
 #include "cmd/agent/state/state.h"
+#include "cmd/agent/state/state_file.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/inherit.h"
@@ -136,6 +138,27 @@ static bool is_command(const struct packet *p, const char *command, struct str *
     return true;
 }
 
+/* Send a packet with the files that the disk lacks, if there are any. */
+static int send_with_files(const struct handover *h, int to, const char *text, int flags)
+{
+    struct err err;
+    int fd, rc;
+
+    if (unsaved_export(state_dir_unsaved(h->agent->files), &fd, &err)) {
+        log_error("%s", err.text);
+        return -1;
+    }
+    rc = send_packet(to, str_from(text), &fd, fd >= 0, flags);
+    if (fd >= 0)
+        (void)close(fd);
+    return rc;
+}
+
+static int take_files(const struct handover *h, const struct packet *p, struct err *err)
+{
+    return unsaved_import(state_dir_unsaved(h->agent->files), p->fd_count ? p->fds[0] : -1, err);
+}
+
 /* ---- reaching an agent ---- */
 
 static bool find_path(const char *agent_socket, char *out, size_t n)
@@ -148,8 +171,9 @@ static int connect_agent(const char *path, struct err *err)
     return unix_connect_timed(str_from(path), SOCK_SEQPACKET, HANDOVER_WAIT_MS, err);
 }
 
-/* Send a request. Returns 0 for "yes", 1 for "yes changed", or -1 with the reply as the error. */
-static int request(int fd, const char *command, struct err *err)
+/* Send a request. Returns 0 for "yes", 1 for "yes changed", or -1 with the reply as the error.
+ * `h` takes the files of the reply, unless it is NULL. */
+static int request(const struct handover *h, int fd, const char *command, struct err *err)
 {
     struct packet *p = MEM_NEW(struct packet);
     struct str rest;
@@ -158,7 +182,7 @@ static int request(int fd, const char *command, struct err *err)
     if (send_text(fd, command) || receive(fd, p, 0) <= 0)
         (void)err_set(err, ERR_IO, "the agent that runs on this host does not answer");
     else if (is_command(p, "yes", &rest))
-        rc = str_eq(rest, STR("changed"));
+        rc = h && take_files(h, p, err) ? -1 : str_eq(rest, STR("changed"));
     else
         (void)err_set(err, ERR_CONFLICT, "%s", p->text);
     drop_fds(p);
@@ -192,7 +216,7 @@ int handover_request_await(const char *agent_socket, struct err *err)
     fd = connect_agent(path, err);
     if (fd < 0)
         return err_wrap(err, "no agent at %s hands over", agent_socket);
-    rc = request(fd, "await", err);
+    rc = request(NULL, fd, "await", err);
     if (rc && err->code == ERR_IO)
         kill_hung(fd); /* faster than the unit's timeout */
     (void)close(fd);
@@ -245,7 +269,7 @@ struct handover *handover_connect(struct agent_state *a, const struct handover_h
         log_warn("a running agent cannot be asked to hand over: %s", err->text);
     if (h->former >= 0) /* a failure shows at the next packet */
         (void)send_text(h->former, "release weft " WEFT_VERSION);
-    if (h->former >= 0 && request(h->former, replace ? "hello replace" : "hello", err) == 0)
+    if (h->former >= 0 && request(h, h->former, replace ? "hello replace" : "hello", err) == 0)
         return h;
     if (h->former >= 0 && err->code == ERR_IO && (replace || master_is_running())) {
         kill_hung(h->former);
@@ -287,7 +311,7 @@ int handover_take(struct handover *h, struct err *err)
 {
     struct packet *p;
     struct str rest;
-    int got;
+    int got, rc;
 
     if (h->former < 0)
         return 0;
@@ -297,10 +321,12 @@ int handover_take(struct handover *h, struct err *err)
         store_packet(h, p);
         got = 0;
     }
+    rc = got > 0 ? take_files(h, p, err)
+                 : err_set(err, ERR_IO, "the agent that runs on this host does not hand over");
+    drop_fds(p);
     key_wipe(p->text, p->n);
     mem_free(p);
-    return got > 0 ? 0
-                   : err_set(err, ERR_IO, "the agent that runs on this host does not hand over");
+    return rc;
 }
 
 bool handover_is_taking(const struct handover *h)
@@ -407,7 +433,7 @@ void handover_serving(struct handover *h, struct report *report)
         return; /* the predecessor has released nothing yet */
     if (h->former >= 0) {
         bool is_captured = a->capture && capture_state(a->capture) != CAPTURE_REFUSED;
-        int reply = request(h->former, is_captured ? "serving captured" : "serving", &err);
+        int reply = request(h, h->former, is_captured ? "serving captured" : "serving", &err);
 
         if (reply > 0 && h->hooks->load_state(a->owner, &err))
             log_error("the last state of the previous agent cannot be used: %s", err.text);
@@ -433,9 +459,28 @@ void handover_serving(struct handover *h, struct report *report)
     send_to_predecessors(h, STR("callers"));
 }
 
+/* Have the predecessors load the state, and confirm it if `wants_reply`. Releases before 0.6.0 read
+ * only the disk. If that is behind, they get commands that they ignore, and so do not confirm. */
+static void send_state(struct handover *h, bool wants_reply)
+{
+    for (size_t i = 0; i < HANDOVER_PREDECESSORS; i++) {
+        const int fd = h->predecessors[i].fd;
+        const bool is_in_memory = fd >= 0 && cache_is_in_memory(h->agent);
+
+        if (fd < 0)
+            continue;
+        h->unconfirmed[i] += wants_reply;
+        /* "hello" is the one packet to which every release replies. */
+        if (send_with_files(h, fd, is_in_memory ? "unsaved" : "state", MSG_DONTWAIT) == 0 &&
+            wants_reply)
+            (void)send_packet(fd, is_in_memory ? STR("confirm") : STR("hello"), NULL, 0,
+                              MSG_DONTWAIT);
+    }
+}
+
 void handover_state(struct handover *h)
 {
-    send_to_predecessors(h, STR("state"));
+    send_state(h, false);
 }
 
 bool handover_begin_sync(struct handover *h)
@@ -453,14 +498,8 @@ bool handover_begin_sync(struct handover *h)
 
 void handover_config_saved(struct handover *h)
 {
-    handover_state(h);
-    if (!h->awaits_save)
-        return;
+    send_state(h, h->awaits_save);
     h->awaits_save = false;
-    /* "hello" is the one packet to which every release replies. */
-    send_to_predecessors(h, STR("hello"));
-    for (size_t i = 0; i < HANDOVER_PREDECESSORS; i++)
-        h->unconfirmed[i] += h->predecessors[i].fd >= 0;
 }
 
 bool handover_is_syncing(const struct handover *h)
@@ -600,7 +639,7 @@ static int hand_over(struct handover *h)
     if (send_sockets(h) || send_tickets(h) || send_predecessors(h))
         return -1;
     h->state = LENDING;
-    return send_capture(h) || send_text(h->successor.fd, "yes") ? -1 : 0;
+    return send_capture(h) || send_with_files(h, h->successor.fd, "yes", 0) ? -1 : 0;
 }
 
 /* Complete the unit's stop, but keep serving until a successor does. */
@@ -638,7 +677,7 @@ static void send_reply(struct handover *h, int to, bool good, const char *otherw
         (void)snprintf(text, sizeof(text),
                        "an agent runs on this host already (process %d, %s): %s", getpid(),
                        h->agent->settings.socket_path, otherwise);
-    (void)send_text(to, good ? "yes" : text);
+    (void)(good ? send_with_files(h, to, "yes", 0) : send_text(to, text));
 }
 
 /* Handle the end of the connection to the successor. */
@@ -678,6 +717,8 @@ static bool expects_successor(const struct handover *h)
 
 static const char *oldest_successor(const struct handover *h)
 {
+    if (cache_is_in_memory(h->agent)) /* earlier releases would read the older one on the disk */
+        return "0.6.0";
     return successor_oldest(h->agent->settings.marks.mask);
 }
 
@@ -727,7 +768,7 @@ static void retire(struct handover *h)
     for (size_t i = 0; i < HANDOVER_PREDECESSORS; i++)
         forget_predecessor(h, i); /* the successor has their connections */
     h->hooks->retire(h->agent->owner, h->is_successor_captured);
-    (void)send_text(h->successor.fd, is_changed ? "yes changed" : "yes");
+    (void)send_with_files(h, h->successor.fd, is_changed ? "yes changed" : "yes", 0);
 }
 
 /* A stream moves by a new connection to this process, so it must do so while this one accepts. */
@@ -773,8 +814,12 @@ static void serve_successor(struct handover *h, const struct packet *p)
         h->is_successor_captured = str_eq(rest, STR("captured"));
         h->moves_until_ms = loop_now_ms(h->agent->loop) + HANDOVER_MOVE_MS;
         await_moves(h);
-    } else if (is_command(p, "state", &rest) && h->state == REPLACED) {
-        if (h->hooks->load_state(h->agent->owner, &err) && err.code != ERR_MISSING) {
+    } else if (is_command(p, "confirm", &rest)) {
+        (void)send_text(h->successor.fd, "yes");
+    } else if ((is_command(p, "state", &rest) || is_command(p, "unsaved", &rest)) &&
+               h->state == REPLACED) {
+        if (take_files(h, p, &err) ||
+            (h->hooks->load_state(h->agent->owner, &err) && err.code != ERR_MISSING)) {
             log_warn("the next agent's rules cannot be applied, closing connections: %s", err.text);
             h->hooks->end_soon(h->agent->owner);
         }
@@ -824,8 +869,8 @@ static void read_successor(struct handover *h)
     int got = 0;
 
     while (h->successor.fd >= 0 && (got = receive(h->successor.fd, p, MSG_DONTWAIT)) > 0) {
-        drop_fds(p);
         serve_successor(h, p);
+        drop_fds(p);
     }
     mem_free(p);
     if (got < 0)

@@ -12,10 +12,14 @@
  *                    a newer revision than at "take", it saves that and replies "yes changed".
  *     state     ->   loads the saved state, and evaluates its connections against it
  *     hello     ->   refuses. Packets are handled in order, so that confirms the "state" before.
+ *     unsaved   ->   the same as "state", if the disk lacks the configuration
+ *     confirm   ->   replies, which confirms the "unsaved" before
  *     callers   ->   sends all "callers" again (predecessor_callers.h)
  *     drain     ->   takes this step of `weft drain` at a port (predecessor_drain.h)
  *     activity  ->   replies whether it has requests in progress (predecessor.h)
  *     (end)     ->   drains and ends, since no stop or new rule could reach it any more
+ *
+ * Each "yes", "state" and "unsaved" carries the files that the disk has not taken (unsaved.h).
  *
  * The old agent obeys commands until "serving", and saves their effect before it acknowledges them.
  * The new agent therefore reads those files again after "serving", before it takes any command.

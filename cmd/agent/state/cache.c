@@ -19,7 +19,7 @@
 
 #define STATE_BYTES     (LIMIT_APPLY_BYTES * 4u)
 #define NOT_SAVED \
-    "the state was not saved, a restart without a server would serve an older one; trying again"
+    "the state was not saved, a reboot without a server would serve an older one; trying again"
 #define SERVICES_FEW    200u /* stay in state.json */
 #define SERVICES_KEY    STR("services")
 #define SERVICES_PREFIX "services-"
@@ -56,7 +56,7 @@ static int load_resources(const struct agent_state *a, const char *name, struct 
 
     state_file_path(a->files, name, path);
     buf_init(&text, STATE_BYTES);
-    if (file_read(path, &text, err) == 0)
+    if (unsaved_read(state_dir_unsaved(a->files), path, &text, err) == 0)
         rc = resources_read(arena_str(arena, buf_str(&text)), out, epoch, revision, arena, err);
     buf_done(&text);
     return rc ? err_wrap(err, "%s", path) : 0;
@@ -94,7 +94,7 @@ int cache_load(struct agent_state *a, struct resources *out, struct str *epoch, 
     char path[PATH_MAX];
 
     state_file_path(a->files, "state.json", path);
-    if (file_is_absent(path))
+    if (unsaved_is_absent(state_dir_unsaved(a->files), path))
         return err_set(err, ERR_MISSING, "no stored state");
     load_subscriptions(a);
     if (load_resources(a, "state.json", out, epoch, revision, arena, err) || load_services(a, out, arena, err))
@@ -110,8 +110,9 @@ static int write_state(const struct agent_state *a, const char *name, const stru
                                     .max_bytes = STATE_BYTES,
                                     .if_unsaved = NOT_SAVED,
                                     .is_critical = true};
+    struct err reported;
 
-    return state_file_save(a->files, &file, text, NULL);
+    return state_file_save(a->files, &file, text, &reported);
 }
 
 static bool has_many_services(const struct resources *r)
@@ -205,6 +206,22 @@ static int save_subscriptions(const struct agent_state *a, struct buf *text)
     return state_file_update(a->files, &subscriptions_file, text, NULL);
 }
 
+/* Keep the whole configuration in memory, for the agents before and after this one. */
+static void keep(const struct agent_state *a, struct buf *text)
+{
+    buf_clear(text);
+    resources_write(&a->held, str_from(a->epoch), a->revision, text);
+    state_file_keep(a->files, "state.json", text);
+    coverage_keep(a->coverage);
+}
+
+bool cache_is_in_memory(const struct agent_state *a)
+{
+    char path[PATH_MAX];
+
+    return unsaved_has(state_dir_unsaved(a->files), state_file_path(a->files, "state.json", path));
+}
+
 int cache_save(const struct agent_state *a)
 {
     struct buf text;
@@ -219,6 +236,10 @@ int cache_save(const struct agent_state *a)
         rc = save_resources(a, &text);
     if (rc == 0)
         rc = coverage_store(a->coverage);
+    if (rc == 0)
+        unsaved_flush(state_dir_unsaved(a->files));
+    else
+        keep(a, &text);
     buf_done(&text);
     return rc;
 }

@@ -8,6 +8,8 @@ int cache_load(struct agent_state *a, struct resources *out, struct str *epoch, 
                struct arena *arena, struct err *err);
 /* A failure is reported as state_file.h describes. */
 int cache_save(const struct agent_state *a);
+/* Is the configuration on the disk older than the one that was saved last? */
+bool cache_is_in_memory(const struct agent_state *a);
 /* Return true if the two differ only in the services of a large mesh. These change all the time,
  * so saving them is not urgent. */
 bool cache_can_wait(const struct resources *held, const struct resources *next);

@@ -1,12 +1,9 @@
 #include "cmd/agent/state/coverage.h"
 
-#include <unistd.h>
-
 #include "cmd/agent/state/state_file.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/format/json_writer.h"
-#include "mesh/os/file.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 
@@ -165,14 +162,13 @@ static bool load_shut_out(const struct agent_state *a)
 
 static void set_shut_out(struct agent_state *a, bool is_shut_out)
 {
-    char path[PATH_MAX];
     struct buf text;
     struct json_writer w = json_writer(&text);
 
     a->is_shut_out = is_shut_out;
     if (!is_shut_out) {
         /* If the file stays, the next agent serves from its first session on. */
-        (void)unlink(state_file_path(a->files, shut_out_file.name, path));
+        state_file_remove(a->files, shut_out_file.name);
         return;
     }
     buf_init(&text, shut_out_file.max_bytes);
@@ -401,7 +397,7 @@ static const struct state_file covered_file = {
     .name = "covered.json",
     .max_bytes = LIMIT_APPLY_BYTES,
     .if_unusable = "the services of this host serve nobody until a server answers",
-    .if_unsaved = "a restart without a server would serve an older configuration",
+    .if_unsaved = "a reboot without a server would serve an older configuration",
     .is_array = true,
     .is_critical = true,
 };
@@ -423,10 +419,10 @@ static struct local_service read_service(const struct node *n, struct arena *a)
 }
 
 /* A file that is damaged lists nothing. */
-static bool load_stored(struct coverage *c)
+static bool load_list(struct coverage *c, const struct state_file *f, struct service_list *l)
 {
     struct state_json file;
-    const struct node *root = state_file_load(c->agent->files, &covered_file, &file);
+    const struct node *root = state_file_load(c->agent->files, f, &file);
     struct local_service *items = mem_array(root ? root->count + 1 : 1, sizeof(*items));
     size_t count = 0;
 
@@ -434,7 +430,7 @@ static bool load_stored(struct coverage *c)
         if (n->kind == NODE_MAP)
             items[count++] = read_service(n, &file.arena);
     }
-    list_set(&c->stored, items, count);
+    list_set(l, items, count);
     mem_free(items);
     state_json_done(&file);
     return root != NULL;
@@ -442,16 +438,20 @@ static bool load_stored(struct coverage *c)
 
 bool coverage_begin_load(struct coverage *c)
 {
+    struct state_file on_disk = covered_file;
+    const struct unsaved *unsaved;
     char path[PATH_MAX];
-    bool has_changed;
 
     if (!c)
         return false;
-    c->assumes_all = file_is_absent(state_file_path(c->agent->files, covered_file.name, path));
-    c->is_stored = load_stored(c);
-    has_changed = c->assumes_all || !list_equals(&c->known, &c->stored);
-    list_set(&c->known, c->stored.items, c->stored.count);
-    return has_changed;
+    on_disk.ignores_memory = true;
+    unsaved = state_dir_unsaved(c->agent->files);
+    state_file_path(c->agent->files, covered_file.name, path);
+    c->assumes_all = unsaved_is_absent(unsaved, path);
+    c->is_stored = load_list(c, &on_disk, &c->stored) && !unsaved_has(unsaved, path);
+    list_set(&c->previous, c->known.items, c->known.count);
+    (void)load_list(c, &covered_file, &c->known);
+    return c->assumes_all || !list_equals(&c->known, &c->previous);
 }
 
 void coverage_end_load(struct coverage *c)
@@ -481,21 +481,40 @@ static void write_service(struct json_writer *w, const struct local_service *s)
     json_end(w);
 }
 
+/* Initialize `text` with the list. */
+static void write_list(const struct service_list *l, struct buf *text)
+{
+    struct json_writer w = json_writer(text);
+
+    buf_init(text, LIMIT_APPLY_BYTES);
+    json_array(&w, NULL);
+    for (size_t i = 0; i < l->count; i++)
+        write_service(&w, &l->items[i]);
+    json_end(&w);
+}
+
 static int write_stored(struct coverage *c)
 {
     struct buf text;
-    struct json_writer w = json_writer(&text);
     int rc;
 
-    buf_init(&text, LIMIT_APPLY_BYTES);
-    json_array(&w, NULL);
-    for (size_t i = 0; i < c->stored.count; i++)
-        write_service(&w, &c->stored.items[i]);
-    json_end(&w);
+    write_list(&c->stored, &text);
     rc = state_file_save(c->agent->files, &covered_file, &text, NULL);
     c->is_stored = rc == 0;
     buf_done(&text);
     return rc;
+}
+
+void coverage_keep(struct coverage *c)
+{
+    struct buf text;
+
+    if (!c)
+        return;
+    write_list(&c->known, &text);
+    state_file_keep(c->agent->files, covered_file.name, &text);
+    c->is_stored = false;
+    buf_done(&text);
 }
 
 int coverage_store_common(struct coverage *c)

@@ -85,3 +85,5 @@ void coverage_end_load(struct coverage *c);
  * state_file.h describes. */
 int coverage_store_common(struct coverage *c) MUST_USE;
 int coverage_store(struct coverage *c) MUST_USE;
+/* The configuration is kept in memory only, and so is the list. */
+void coverage_keep(struct coverage *c);

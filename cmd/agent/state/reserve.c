@@ -9,7 +9,6 @@
 #include "mesh/catalog/message.h"
 #include "mesh/catalog/sketch.h"
 #include "mesh/format/json.h"
-#include "mesh/os/file.h"
 #include "mesh/os/log.h"
 
 #define SAVE_MS       200  /* after its arrival, so that the configuration is saved first */
@@ -59,7 +58,7 @@ static struct str read_newest(const struct reserve *r, struct buf *text)
     buf_init(text, file.max_bytes);
     if (r->unsaved.n > 0)
         return buf_str(&r->unsaved);
-    return file_read(state_file_path(r->agent->files, file.name, path), text, &ignored)
+    return unsaved_read(state_dir_unsaved(r->agent->files), state_file_path(r->agent->files, file.name, path), text, &ignored)
                ? STR_NONE
                : buf_str(text);
 }

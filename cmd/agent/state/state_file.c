@@ -17,6 +17,7 @@
 struct state_dir {
     char *path;
     struct map failures; /* file name -> sentence, owned */
+    struct unsaved unsaved;
 };
 
 struct state_dir *state_dir_new(const char *path)
@@ -25,6 +26,7 @@ struct state_dir *state_dir_new(const char *path)
 
     d->path = str_dup(str_from(path));
     map_init(&d->failures);
+    unsaved_init(&d->unsaved, d->path);
     return d;
 }
 
@@ -37,8 +39,14 @@ void state_dir_free(struct state_dir *d)
     for (size_t i = 0; (e = map_each(&d->failures, &i));)
         mem_free(e->value);
     map_done(&d->failures);
+    unsaved_done(&d->unsaved);
     mem_free(d->path);
     mem_free(d);
+}
+
+struct unsaved *state_dir_unsaved(struct state_dir *d)
+{
+    return &d->unsaved;
 }
 
 void state_dir_problems(const struct state_dir *d, struct problems *p)
@@ -86,8 +94,6 @@ static int read_json(const char *path, bool is_array, struct state_json *j, stru
 {
     struct node *root;
 
-    if (file_read(path, &j->text, err))
-        return -1;
     if (json_read(buf_str(&j->text), &j->arena, &root, err) ||
         root->kind != (is_array ? NODE_LIST : NODE_MAP))
         return err_set(err, ERR_INVALID, "%s is damaged", path);
@@ -100,13 +106,17 @@ const struct node *state_file_load(struct state_dir *d, const struct state_file 
 {
     char path[PATH_MAX];
     struct err err;
+    int rc;
 
     *out = (struct state_json){0};
     buf_init(&out->text, f->max_bytes);
     arena_init(&out->arena);
-    if (file_is_absent(state_file_path(d, f->name, path)))
+    state_file_path(d, f->name, path);
+    if (f->ignores_memory ? file_is_absent(path) : unsaved_is_absent(&d->unsaved, path))
         return NULL;
-    if (read_json(path, f->is_array, out, &err))
+    rc = f->ignores_memory ? file_read(path, &out->text, &err)
+                           : unsaved_read(&d->unsaved, path, &out->text, &err);
+    if (rc || read_json(path, f->is_array, out, &err))
         report_failure(d, f, f->if_unusable, &err);
     return out->root;
 }
@@ -146,10 +156,29 @@ int state_file_save(struct state_dir *d, const struct state_file *f, const struc
         err = &own;
     if (write_text(state_file_path(d, f->name, path), f, text, err)) {
         report_failure(d, f, f->if_unsaved, err);
+        if (err == &own && text->n <= f->max_bytes)
+            state_file_keep(d, f->name, text);
         return -1;
     }
+    unsaved_forget(&d->unsaved, path);
     clear_failure(d, f);
     return 0;
+}
+
+void state_file_keep(struct state_dir *d, const char *name, const struct buf *text)
+{
+    char path[PATH_MAX];
+
+    if (!text->failed)
+        unsaved_keep(&d->unsaved, state_file_path(d, name, path), buf_str(text), 0600);
+}
+
+void state_file_remove(struct state_dir *d, const char *name)
+{
+    char path[PATH_MAX];
+
+    unsaved_forget(&d->unsaved, state_file_path(d, name, path));
+    (void)unlink(path);
 }
 
 static bool has_end(int fd, size_t size, struct str end)
@@ -176,7 +205,7 @@ bool state_file_extend(const struct state_dir *d, const struct state_file *f, si
 
     if (fd < 0)
         return false;
-    if (size + text.n <= f->max_bytes && has_end(fd, size, end)) {
+    if (size + text.n <= f->max_bytes && !unsaved_has(&d->unsaved, path) && has_end(fd, size, end)) {
         is_done = write_at(fd, size - end.n, text) && fdatasync(fd) == 0;
         if (!is_done && ftruncate(fd, (off_t)size) == 0)
             (void)write_at(fd, size - end.n, end); /* if not, it is as after a crash */
@@ -200,6 +229,7 @@ int state_file_update(struct state_dir *d, const struct state_file *f, const str
     buf_done(&saved);
     if (!is_same)
         return state_file_save(d, f, text, err);
+    unsaved_forget(&d->unsaved, path);
     clear_failure(d, f);
     return 0;
 }

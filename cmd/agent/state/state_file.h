@@ -1,7 +1,7 @@
 /* The JSON files in the agent's state folder.
  *
  * Errors:    an absent file is no error. A file that is unreadable or damaged counts as absent, and
- *            one that cannot be written keeps its former contents. Either failure is logged once,
+ *            one that cannot be written is kept in memory (unsaved.h). Either failure is logged once,
  *            with its consequence, and is a note of `weft status` until the file is saved again.
  * Secrets:   files have mode 0600, and no message quotes their contents.
  * Threads:   the control thread.
@@ -10,6 +10,7 @@
 
 #include <limits.h>
 
+#include "cmd/agent/state/unsaved.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/err.h"
 #include "mesh/format/node.h"
@@ -25,6 +26,7 @@ struct state_file {
     const char *if_unsaved;  /* the consequence of a failed save */
     bool is_array;           /* otherwise the file holds an object */
     bool is_critical;        /* failures are logged as errors, not as warnings */
+    bool ignores_memory;     /* a load reads what the disk has */
     bool makes_folder;       /* a save creates the file's folder */
 };
 
@@ -36,6 +38,7 @@ struct state_json {
 
 struct state_dir *state_dir_new(const char *path);
 void state_dir_free(struct state_dir *d);
+struct unsaved *state_dir_unsaved(struct state_dir *d);
 /* Add a note for each file whose last load or save failed. */
 void state_dir_problems(const struct state_dir *d, struct problems *p);
 
@@ -49,9 +52,14 @@ const struct node *state_file_load(struct state_dir *d, const struct state_file 
 void state_json_done(struct state_json *j);
 
 /* Replace a file atomically. Fails if `text` has overflowed or exceeds max_bytes. The failure is
- * reported already, so `err` may be NULL. */
+ * reported already. With `err`, the caller undoes its change; with NULL, the change stands and the
+ * text is kept in memory. */
 int state_file_save(struct state_dir *d, const struct state_file *f, const struct buf *text,
                     struct err *err);
+/* Keep the text in memory only, because the disk lacks a file that must precede it. */
+void state_file_keep(struct state_dir *d, const char *name, const struct buf *text);
+/* A failure is ignored. */
+void state_file_remove(struct state_dir *d, const char *name);
 /* Replace the last bytes of a file, `end`, by `text`, which is longer. Returns false, and reports
  * nothing, if that fails or the file does not have `size` bytes and this end; the caller then saves
  * it whole. A crash can damage only the end of the file. */
