@@ -56,6 +56,7 @@
 #include "cmd/agent/state/reserve.h"
 #include "cmd/agent/state/state_file.h"
 #include "cmd/agent/state/subscriptions.h"
+#include "cmd/agent/state/transition.h"
 #include "cmd/agent/state/unreachable_file.h"
 #include "cmd/cli/command.h"
 #include "mesh/base/buf.h"
@@ -84,6 +85,13 @@ static void repair_capture(struct agent *a)
     if (a->state.capture && a->state.snapshot && !a->state.is_stopping &&
         agent_apply_capture(a, &err))
         log_error("capture rules were not changed, will try again: %s", err.text);
+}
+
+static void follow_certificates(struct agent *a)
+{
+    if (transition_has_new_certificate(a->state.transition))
+        agent_apply_services(a, false);
+    workload_api_follow(a->parts.workload_api);
 }
 
 static void on_event(struct agent *a, enum agent_event event)
@@ -129,12 +137,12 @@ static void on_event(struct agent *a, enum agent_event event)
         agent_apply_containers(a); /* registrations by Consul's API are in that namespace */
         break;
     case AGENT_CERTS_CHANGED:
-        workload_api_follow(a->parts.workload_api);
+        follow_certificates(a);
         link_report_soon(a->parts.link);
         agent_note_ready(a);
         break;
     case AGENT_HOST_CERT_CHANGED:
-        workload_api_follow(a->parts.workload_api); /* others may have come with it */
+        follow_certificates(a); /* others may have come with it */
         if (a->parts.link)
             link_restart(a->parts.link);
         agent_note_ready(a);
@@ -498,6 +506,11 @@ static bool is_at_sshd(struct agent *a, const struct local_service *s)
     return ssh_ports_conflict(a->parts.ssh_ports, s);
 }
 
+static bool has_certificate(struct agent *a, struct str identity)
+{
+    return a->parts.certs && certs_has(a->parts.certs, identity);
+}
+
 static int open_member(struct agent *a, struct err *err)
 {
     if (agent_init_self(a, err))
@@ -506,6 +519,7 @@ static int open_member(struct agent *a, struct err *err)
     a->state.reserve = reserve_new(&a->state);
     a->state.default_caller = default_caller_new(&a->state);
     a->state.coverage = coverage_new(&a->state, is_at_sshd);
+    a->state.transition = transition_new(&a->state, is_at_sshd, has_certificate);
     a->parts.container_services = container_services_new(&a->state);
     a->parts.consul = consul_new(&a->state);
     if (agent_read_services(a, err) || handover_take(a->handover, err) || open_proxy(a, err))
@@ -520,12 +534,16 @@ static int open_member(struct agent *a, struct err *err)
     a->parts.drains = drains_new(&a->state);
     a->parts.health = health_new(&a->state, a->parts.drains);
     unreachable_file_load(&a->state);
+    transition_load(a->state.transition);
     if (load_stored(a, err))
         return -1;
+    certs_load_missing(a->parts.certs); /* of former services */
     if (!a->state.snapshot) { /* the ports of services wait for the first configuration */
         agent_rebuild_self(a);
         agent_refresh_capture(a);
     }
+    if (!handover_is_taking(a->handover)) /* else catch_up() stores the states */
+        health_follow(a->parts.health);
     a->parts.neighbours = neighbours_new(&a->state);
     a->parts.jwts = jwts_new(&a->state);
     if (open_link(a, err))
@@ -630,6 +648,7 @@ static void close_parts(struct agent *a)
     ports_free(a->parts.ports);
     if (has_state(a))
         (void)cache_save(&a->state); /* it reports a failure */
+    transition_free(a->state.transition);
     coverage_free(a->state.coverage);
     default_caller_free(a->state.default_caller);
     reserve_free(a->state.reserve);

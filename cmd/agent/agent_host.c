@@ -33,6 +33,7 @@
 #include "cmd/agent/restart/report.h"
 #include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/default_caller.h"
+#include "cmd/agent/state/transition.h"
 #include "cmd/cli/command.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -46,19 +47,6 @@
 #define GUARD_REVIEW_MS 3600000 /* between looks for stopped containers that guard.json may forget */
 
 /* ---- who we are ---- */
-
-static struct str service_identity(const struct agent *a, struct str ns, struct str account,
-                                   struct arena *arena)
-{
-    struct buf b;
-    struct str out;
-
-    buf_init(&b, 4096);
-    identity_service(&b, str_from(a->state.member.trust_domain), ns, account);
-    out = arena_str(arena, buf_str(&b));
-    buf_done(&b);
-    return out;
-}
 
 /* Ports that are not captured, whatever documents say. */
 static void excluded_ports(const struct agent *a, struct self *self, struct arena *arena)
@@ -115,27 +103,44 @@ static void exclude_users(struct agent *a, struct arena *arena)
     }
 }
 
-void agent_build_self(struct agent *a, const struct local_set *local, struct arena *arena)
+/* The caller of the host is chosen among the declared services, before former ones take their place. */
+static void list_services(struct agent *a, const struct local_set *local, struct arena *arena)
 {
-    size_t n = 0;
+    const struct transition *t = a->state.transition;
+    struct local_service *list;
+    size_t n = 0, former = 0;
 
-    coverage_update(a->state.coverage);
-    a->state.self.services = ARENA_ARRAY(arena, local->service_count + 1, struct local_service);
+    while (transition_former_port(t, former))
+        former++;
+    list = ARENA_ARRAY(arena, local->service_count + former + 1, struct local_service);
     for (size_t i = 0; i < local->service_count; i++) {
         struct local_service s = local->services[i];
 
-        if (agent_is_refused(&a->state, &s) || ssh_ports_conflict(a->parts.ssh_ports, &s))
-            continue;
-        coverage_mark(a->state.coverage, &s, arena);
-        s.fqdn = model_fqdn(arena, s.name, s.ns, str_from(a->state.member.domain));
-        s.key = model_service_key(arena, s.ns, s.fqdn);
-        s.identity = service_identity(a, s.ns, s.account, arena);
-        a->state.self.services[n++] = s;
+        if (!transition_serves(t, &s)) {
+            if (agent_is_refused(&a->state, &s) || ssh_ports_conflict(a->parts.ssh_ports, &s) || coverage_leaves_alone(a->state.coverage, &s))
+                continue;
+            coverage_mark(a->state.coverage, &s, arena);
+        }
+        list[n++] = s;
     }
-    a->state.self.service_count = n;
-    default_caller_choose(a->state.default_caller, a->state.self.services, n);
+    default_caller_choose(a->state.default_caller, list, n);
     for (size_t i = 0; i < n; i++)
-        default_caller_mark(a->state.default_caller, &a->state.self.services[i], arena);
+        default_caller_mark(a->state.default_caller, &list[i], arena);
+    for (size_t i = 0; i < former; i++)
+        list[n++] = *transition_former_port(t, i);
+    for (size_t i = 0; i < n; i++) {
+        transition_apply(t, &list[i], arena);
+        agent_name_service(&a->state, &list[i], arena);
+    }
+    a->state.self.services = list;
+    a->state.self.service_count = n;
+}
+
+void agent_build_self(struct agent *a, const struct local_set *local, struct arena *arena)
+{
+    coverage_update(a->state.coverage);
+    transition_update(a->state.transition);
+    list_services(a, local, arena);
     exclude_users(a, arena);
     a->state.self.listeners = local->listeners;
     a->state.self.listener_count = local->listener_count;

@@ -218,6 +218,19 @@ static bool has_rules_for(const struct listener *l, const struct filter_chain *c
     return listener_may_carry(l, !c->head);
 }
 
+/* A connection outlives a change of its service's port, and follows the rules of the new one. */
+static const struct listener *find_moved(const struct filter_chain *c, const struct snapshot *s)
+{
+    for (size_t i = 0; i < s->listener_count; i++) {
+        const struct listener *l = s->listeners[i];
+
+        if (l->kind == LISTENER_INBOUND && str_eq(l->service, c->info->listener->service) &&
+            has_rules_for(l, c))
+            return l;
+    }
+    return NULL;
+}
+
 /* A connection may outlive the server of a gateway that accepted it. The policies belong to the
  * gateway's workload, so its other servers have the same. */
 static const struct listener *find_listener(const struct filter_chain *c,
@@ -226,6 +239,8 @@ static const struct listener *find_listener(const struct filter_chain *c,
     const struct snapshot *s = c->worker->snap->root;
     const struct listener *old = c->info->listener, *l = client_listener(client, s);
 
+    if (!l && old->kind == LISTENER_INBOUND)
+        return find_moved(c, s);
     if (old->kind != LISTENER_GATEWAY || (l && l->filters.count > 0 && has_rules_for(l, c)))
         return l;
     for (size_t i = 0; i < s->listener_count; i++) {

@@ -12,6 +12,7 @@
 #include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/state.h"
 #include "cmd/agent/state/state_file.h"
+#include "cmd/agent/state/transition.h"
 #include "cmd/agent/state/uplink.h"
 #include "mesh/base/backoff.h"
 #include "mesh/base/hash.h"
@@ -336,16 +337,23 @@ static struct svid *find(const struct certs *c, struct str identity)
     return NULL;
 }
 
+/* The services that are served, then those that are about to be, and then NULL. */
+static const struct local_service *service_at(const struct certs *c, size_t i)
+{
+    const struct self *self = &c->agent->self;
+
+    return i < self->service_count ? &self->services[i] : transition_successor(c->agent->transition, i - self->service_count);
+}
+
 /* Do local callers or services need it? The host's own always stays. */
 static bool is_wanted(const struct certs *c, const struct svid *v)
 {
     const struct self *self = &c->agent->self;
+    const struct local_service *s;
 
     if (v == c->list || str_eq(self->identity, str_from(v->identity)))
         return true;
-    for (size_t i = 0; i < self->service_count; i++) {
-        const struct local_service *s = &self->services[i];
-
+    for (size_t i = 0; (s = service_at(c, i)); i++) {
         if (str_eq(s->identity, str_from(v->identity)) && str_eq(s->name, str_from(v->service)))
             return true;
     }
@@ -387,13 +395,11 @@ static int add_callers(struct certs *c, struct err *err)
     return v ? 0 : -1;
 }
 
-/* Identities of the local services that have no row yet. */
-static void add_services(struct certs *c)
+void certs_load_missing(struct certs *c)
 {
-    const struct self *self = &c->agent->self;
+    const struct local_service *s;
 
-    for (size_t i = 0; i < self->service_count; i++) {
-        const struct local_service *s = &self->services[i];
+    for (size_t i = 0; (s = service_at(c, i)); i++) {
         struct buf file;
         struct svid *v;
         struct err err;
@@ -537,6 +543,7 @@ static bool take(struct certs *c, const struct node *root)
             log_error("no certificate for service %.*s, trying again: %.*s",
                       STR_ARG(node_text(n, "service")), STR_ARG(problem));
             report_refusal(c, node_text(n, "service"), problem);
+            transition_on_certificate_refused(c->agent->transition, node_text(n, "service"), problem);
             good = false;
         }
         if (!v)
@@ -687,6 +694,8 @@ static void run(struct task *t, unsigned notes)
         follow_successor(c);
     else
         ask(c);
+    if (!c->is_retired && transition_has_new_certificate(c->agent->transition)) /* from the disk */
+        agent_notify(c->agent, AGENT_CERTS_CHANGED);
 }
 
 /* ---- face ---- */
@@ -700,7 +709,7 @@ void certs_request_missing(struct certs *c)
     drop_services(c);
     if (add_callers(c, &err))
         log_error("no key for callers that belong to no service: %s", err.text);
-    add_services(c);
+    certs_load_missing(c);
     timer_in(&c->timer, 1);
 }
 
@@ -805,7 +814,7 @@ struct certs *certs_new(struct agent_state *a, struct err *err)
         certs_free(c);
         return NULL;
     }
-    add_services(c);
+    certs_load_missing(c);
     schedule(c, false);
     return c;
 }

@@ -29,6 +29,8 @@ void certs_follow(struct certs *c, const struct node *msg);
 struct creds *certs_host(const struct certs *c); /* borrowed */
 /* Renew the certificates that have expired unnoticed, as while the machine was suspended. */
 void certs_check_clock(struct certs *c);
+/* Load the saved certificates of services that have been added. */
+void certs_load_missing(struct certs *c);
 /* Request the certificates that are missing, if the session is up. */
 void certs_request_missing(struct certs *c);
 /* Is a first certificate about to arrive? Not without a session, nor after a request has failed.

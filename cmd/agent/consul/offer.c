@@ -453,6 +453,9 @@ static void add_row(struct consul_offer *o, const struct plan *p)
         return;
     row->service->instance = row->instance;
     row->service->calls = p->calls;
+    /* The request has succeeded, and at Consul it would not change who reaches the port. That of
+     * a task is new, so nobody depends on it. */
+    row->service->is_tentative = !x->is_accepted && x->service.allocation.n == 0;
     if (!x->awaited_offer)
         x->awaited_offer = u ? u->offers_sent + 1 : 1;
 }
@@ -621,8 +624,10 @@ void consul_offer_note_accepted(const struct consul_offer *o, struct consul_regi
         const struct local_service *s = row ? row->service : NULL;
 
         if (s && a->uplink->offers_answered >= x->awaited_offer && !agent_is_refused(a, s) &&
-            (!row->has_rules || coverage_status(a->coverage, s) == COVERAGE_KNOWN))
+            (!row->has_rules || coverage_status(a->coverage, s) == COVERAGE_KNOWN)) {
             consul_set_accepted(x);
+            row->service->is_tentative = false;
+        }
     }
 }
 

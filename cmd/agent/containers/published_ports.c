@@ -70,8 +70,8 @@ bool published_ports_refresh(struct published_ports *p, const struct agent_state
                        .found.links = containers_links(networks)};
     bool has_changed;
 
-    for (size_t i = 0; containers_exist(networks) && i < a->local.service_count; i++) {
-        const struct local_service *service = &a->local.services[i];
+    for (size_t i = 0; containers_exist(networks) && agent_service_at(a, i); i++) {
+        const struct local_service *service = agent_service_at(a, i);
 
         if (!agent_captures_port(service) || s.found.count + 2 > COUNT(s.found.items))
             continue;

@@ -27,6 +27,8 @@
 #define JITTER               10   /* percent, in both directions */
 #define CLOSE_GAP_MS         1000 /* for a withdrawal to reach callers, who then connect again */
 
+#define IN_USE "unchecked" /* the stored state of a service that callers use without a result */
+
 static const char *const state_names[] = {"starting", "healthy", "unhealthy"};
 
 enum { NOTE_DUE = 1, NOTE_CLOSE = 2 };
@@ -57,7 +59,8 @@ struct watched {
     char failure[REASON_MAX];  /* the last one */
     char output[REASON_MAX];   /* of the last probe that failed; it stays on the host */
     struct verdict of_runtime; /* of its container; the reason is empty if there is none */
-    bool is_wanted;
+    bool is_in_use; /* callers had it before it had this check, so it stays until it fails */
+    bool is_wanted, is_container;
 };
 
 struct health {
@@ -79,10 +82,26 @@ static const struct state_file file = {
                   "before they are used",
 };
 
+static struct str name_of(const struct local_service *s, struct buf *b)
+{
+    buf_init(b, 2048);
+    service_name_print(s, b);
+    return buf_str(b);
+}
+
+static void begin_entry(struct json_writer *json, struct str name, uint16_t port, const char *state)
+{
+    json_key(json, name);
+    json_object(json, NULL);
+    json_uint(json, "port", port);
+    json_cstr(json, "state", state);
+}
+
 static void save(const struct health *h)
 {
+    const struct local_set *local = &h->agent->local;
     struct json_writer json;
-    struct buf b;
+    struct buf b, name;
 
     if (h->agent->settings.standalone_dir)
         return;
@@ -90,21 +109,60 @@ static void save(const struct health *h)
     json = json_writer(&b);
     json_object(&json, NULL);
     for (const struct watched *w = h->first; w; w = w->next) {
-        if (w->run.state == HEALTH_STARTING)
+        const bool is_starting = w->run.state == HEALTH_STARTING;
+
+        if (is_starting && !w->is_in_use)
             continue;
-        json_key(&json, w->name);
-        json_object(&json, NULL);
-        json_cstr(&json, "state", state_names[w->run.state]);
+        begin_entry(&json, w->name, w->port, is_starting ? IN_USE : state_names[w->run.state]);
         json_int(&json, "since", w->since_ms);
         json_cstr(&json, "reason", w->reason);
         json_end(&json);
     }
+    for (size_t i = 0; i < local->service_count; i++) {
+        const struct local_service *s = &local->services[i];
+
+        if (s->check || s->is_gateway || (i >= local->written_count && i < local->file_service_count))
+            continue;
+        begin_entry(&json, name_of(s, &name), s->port, IN_USE);
+        json_end(&json);
+        buf_done(&name);
+    }
     json_end(&json);
-    (void)state_file_save(h->agent->files, &file, &b, NULL);
+    (void)state_file_update(h->agent->files, &file, &b, NULL);
     buf_done(&b);
 }
 
-/* Restore the state that the service had under the previous agent. */
+static bool is_declared(const struct health *h, struct str text)
+{
+    const struct local_set *local = &h->agent->local;
+    bool is = false;
+
+    for (size_t i = 0; i < local->service_count && !is; i++) {
+        struct buf name;
+
+        is = str_eq(name_of(&local->services[i], &name), text);
+        buf_done(&name);
+    }
+    return is;
+}
+
+/* Does the service take the place of one that callers use, at its port or as another instance? */
+static bool replaces_used(const struct health *h, const struct watched *w, const struct node *all)
+{
+    for (const struct node *n = all ? all->first : NULL; n; n = n->next) {
+        const struct service_name name = service_name_read(n->key);
+        uint64_t port;
+
+        if (!str_eq(node_text(n, "state"), str_from(state_names[HEALTH_BAD])) &&
+            (str_uint(node_text(n, "port"), w->port, w->port, &port) ||
+             (str_eq(name.ns, w->ns) && str_eq(name.service, w->service))) &&
+            !is_declared(h, n->key))
+            return true;
+    }
+    return false;
+}
+
+/* Restore the state that the service had before an edit, or under the previous agent. */
 static void restore(const struct health *h, struct watched *w)
 {
     struct state_json saved;
@@ -115,6 +173,7 @@ static void restore(const struct health *h, struct watched *w)
     all = state_file_load(h->agent->files, &file, &saved);
     was = all ? node_get(all, w->name) : NULL;
     if (was) {
+        w->is_in_use = str_eq(node_text(was, "state"), STR(IN_USE));
         for (enum health_state s = HEALTH_GOOD; s <= HEALTH_BAD; s++) {
             if (str_eq(node_text(was, "state"), str_from(state_names[s])))
                 w->run.state = s;
@@ -122,6 +181,8 @@ static void restore(const struct health *h, struct watched *w)
         if (!str_int(node_text(was, "since"), 0, INT64_MAX, &w->since_ms))
             w->since_ms = loop_wall_ms(h->agent->loop);
         str_fit(w->reason, sizeof(w->reason), node_text(was, "reason"));
+    } else if (!w->is_container) {
+        w->is_in_use |= replaces_used(h, w, all);
     }
     state_json_done(&saved);
 }
@@ -243,13 +304,6 @@ static void run_watched(struct task *t, unsigned notes)
 
 /* ---- the set of services ---- */
 
-static struct str name_of(const struct local_service *s, struct buf *b)
-{
-    buf_init(b, 2048);
-    service_name_print(s, b);
-    return buf_str(b);
-}
-
 static struct watched *find(const struct health *h, const struct local_service *s)
 {
     struct watched *w = h ? h->first : NULL;
@@ -334,6 +388,7 @@ static struct watched *watch_service(struct health *h, const struct local_servic
     w->service = arena_str(&w->arena, s->name);
     w->instance = arena_str(&w->arena, s->instance);
     w->port = s->port;
+    w->is_container = container_port_of(&s->labels) != 0;
     copy_check(w, s->check, &s->app);
     w->text = describe(&w->check, &w->arena);
     w->since_ms = loop_wall_ms(h->agent->loop);
@@ -347,6 +402,7 @@ static struct watched *watch_service(struct health *h, const struct local_servic
 static void inherit_state(struct watched *w, const struct watched *old)
 {
     w->run.state = old->run.state;
+    w->is_in_use = old->is_in_use;
     w->since_ms = old->since_ms;
     w->failed_ms = old->failed_ms;
     w->good = old->good;
@@ -379,7 +435,7 @@ static void follow(struct health *h, const struct local_service *s)
     }
     if (old)
         inherit_state(w, old);
-    else if (!h->has_started || !container_port_of(&s->labels)) /* a container starts anew */
+    else if (!h->has_started || !w->is_container) /* a container starts anew */
         restore(h, w);
     follow_runtime(w, s->withdrawn);
     schedule_closing(w);
@@ -393,7 +449,6 @@ void health_follow(struct health *h)
 {
     const struct local_set *local;
     struct watched **at, *w;
-    bool has_lost_one = false;
 
     if (!h)
         return;
@@ -409,10 +464,9 @@ void health_follow(struct health *h)
             continue;
         }
         *at = w->next;
-        has_lost_one = true;
         stop(w);
     }
-    if (has_lost_one && !h->agent->is_replaced)
+    if (h->has_started && !h->agent->is_replaced)
         save(h);
 }
 
@@ -436,7 +490,7 @@ struct str health_withdrawn(const struct health *h, const struct local_service *
         return STR_NONE;
     if (s->withdrawn.n) /* by the runtime of its container, or by Consul's API */
         return s->withdrawn;
-    if (!w || w->run.state == HEALTH_GOOD)
+    if (!w || w->run.state == HEALTH_GOOD || (w->run.state == HEALTH_STARTING && w->is_in_use))
         return STR_NONE;
     return w->run.state == HEALTH_STARTING ? STR(WITHDRAWN_UNCHECKED)
            : *w->reason                    ? str_from(w->reason)
@@ -550,7 +604,7 @@ void health_problems(const struct health *h, struct problems *p)
                          "service %.*s is unhealthy since %.*s, and callers do not use it unless "
                          "minHealthPercent applies: %s",
                          STR_ARG(w->name), STR_ARG(buf_str(&since)), v.reason);
-        else if (w->run.state == HEALTH_STARTING && w->run.last == HEALTH_BAD && !*v.reason)
+        else if (w->run.state == HEALTH_STARTING && w->run.last == HEALTH_BAD && !*v.reason && !w->is_in_use)
             problems_add(p, PROBLEM_SERVICE_UNHEALTHY,
                          "service %.*s has not been healthy yet, and callers do not use it: %s",
                          STR_ARG(w->name), w->failure);

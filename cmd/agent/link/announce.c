@@ -10,6 +10,7 @@
 #include "cmd/agent/ports/ssh_ports.h"
 #include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/default_caller.h"
+#include "cmd/agent/state/transition.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/catalog/service_table.h"
@@ -24,6 +25,8 @@
  * 59, and link_withdraw() needs one. */
 #define REGISTER_BURST  16
 #define REGISTER_GAP_MS 1400
+
+#define CAPTURE_POLL_MS 20
 
 /* Do calls to the host's own address get mutual TLS? They come here, and there is a certificate for
  * them. */
@@ -50,12 +53,27 @@ static size_t count_members(const struct link *l)
     return n;
 }
 
+static void write_service(const struct link *l, struct local_service s, struct json_writer *w)
+{
+    if (s.is_member &&
+        s.listen.family == 0) { /* what comes to the port is captured, whatever the address */
+        s.other_addresses = l->agent->self.addresses;
+        s.other_address_count = l->agent->self.address_count;
+    }
+    /* Calls to such a service keep their destination, so callers must dial its address. */
+    if (s.consul.n && s.port && !addr_same_ip(&s.app, model_local_address(&l->agent->self)))
+        s.listen = s.app;
+    sync_write_registration(&s, json_slot(w, NULL));
+}
+
 /* `serves`: what is in force takes calls. */
 static void write_services(struct link *l, bool serves, struct json_writer *w)
 {
+    struct transition *t = l->agent->transition;
+    struct local_service former = {0};
     struct arena labels;
 
-    l->uplink.offers_sent++;
+    transition_on_sent(t, ++l->uplink.offers_sent);
     l->members = 0;
     arena_init(&labels);
     json_array(w, "services");
@@ -69,15 +87,16 @@ static void write_services(struct link *l, bool serves, struct json_writer *w)
         s.is_deploying = deploys_set_aside(l->agent->deploys, &s);
         s.is_member = serves && is_member(l, &s);
         l->members += s.is_member;
-        if (s.is_member &&
-            s.listen.family == 0) { /* what comes to the port is captured, whatever the address */
-            s.other_addresses = l->agent->self.addresses;
-            s.other_address_count = l->agent->self.address_count;
+        if (transition_register(t, &s, &former, &labels)) {
+            former.is_member = serves && is_member(l, &former);
+            write_service(l, former, w);
         }
-        /* Calls to such a service keep their destination, so callers must dial its address. */
-        if (s.consul.n && s.port && !addr_same_ip(&s.app, model_local_address(&l->agent->self)))
-            s.listen = s.app;
-        sync_write_registration(&s, json_slot(w, NULL));
+        write_service(l, s, w);
+    }
+    for (size_t i = 0; transition_former_port(t, i); i++) {
+        former = *transition_former_port(t, i);
+        if (transition_register_port(t, &former, &labels))
+            write_service(l, former, w);
     }
     for (size_t i = 0; i < l->agent->listed_count; i++) {
         struct local_service s = l->agent->listed[i];
@@ -288,6 +307,10 @@ void link_register(struct link *l)
         return;
     if (drains_is_shutdown(l->options.drains)) { /* the server would ignore the services */
         send_leaving(l);
+        return;
+    }
+    if (transition_awaits_capture(l->agent->transition)) {
+        timer_in(&l->pace, CAPTURE_POLL_MS);
         return;
     }
     if (coverage_needs_session(l->agent->coverage)) {

@@ -35,6 +35,7 @@
 #include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/default_caller.h"
 #include "cmd/agent/state/reserve.h"
+#include "cmd/agent/state/transition.h"
 #include "cmd/agent/state/uplink.h"
 #include "mesh/base/duration.h"
 #include "mesh/base/limits.h"
@@ -277,7 +278,7 @@ static void write_status(struct agent_parts *a, struct buf *b)
     a->write_settled(s->owner, &w);
     json_flag(&w, "registering", s->uplink && s->uplink->is_registering);
     json_flag(&w, "awaitingRules", coverage_is_pending(s->coverage));
-    json_str_if(&w, "refusals", s->uplink ? str_from(s->uplink->refusals) : STR_NONE);
+    json_str_if(&w, "refusals", str_from(s->uplink && *s->uplink->refusals ? s->uplink->refusals : transition_refusal(s->transition)));
     json_str_if(&w, "needsRestart", str_from(s->unused_settings));
     processes_json(a, &w, "processes");
     problems_write(a, &w);

@@ -27,6 +27,7 @@
 #include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/default_caller.h"
 #include "cmd/agent/state/state_file.h"
+#include "cmd/agent/state/transition.h"
 #include "cmd/agent/state/uplink.h"
 #include "mesh/catalog/listing.h"
 #include "mesh/format/findings.h"
@@ -383,6 +384,7 @@ void host_problems(const struct agent_parts *a, struct problems *p)
     firewall_gate_problems(a->firewall_gate, p);
     firewall_level_problems(a->state, p);
     coverage_problems(a->state->coverage, p);
+    transition_problems(a->state->transition, p);
     inbound_ports_problems(a->state, a->ssh_ports, p);
     retained_ports_problems(a->retained_ports, p);
     health_problems(a->health, p);

@@ -274,8 +274,8 @@ void container_guard_plan(struct container_guard *g, struct capture_plan *p)
         return;
     g->guarded_count = 0;
     alias_list_clear(&g->aliases);
-    for (size_t i = 0; i < g->agent->local.service_count; i++)
-        guard_service(g, &g->agent->local.services[i]);
+    for (size_t i = 0; agent_service_at(g->agent, i); i++)
+        guard_service(g, agent_service_at(g->agent, i));
     p->expects_containers = g->agent->settings.container_services.n > 0;
     p->guarded = g->guarded;
     p->guarded_count = g->guarded_count;
@@ -298,8 +298,8 @@ size_t container_guard_list_ports(const struct container_guard *g, struct gate_p
 {
     size_t n = 0;
 
-    for (size_t i = 0; g && i < g->agent->local.service_count && n < LIMIT_SERVICES_PER_HOST; i++) {
-        const struct local_service *s = &g->agent->local.services[i];
+    for (size_t i = 0; g && agent_service_at(g->agent, i) && n < LIMIT_SERVICES_PER_HOST; i++) {
+        const struct local_service *s = agent_service_at(g->agent, i);
         const struct container *x = s->port ? container_services_find(g->labelled, s) : NULL;
 
         if (x) {

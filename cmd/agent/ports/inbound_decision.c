@@ -28,8 +28,10 @@ enum capture_access inbound_decide_access(const struct inbound_facts *f,
     for (size_t i = 0; f->listener_count > 0 && i < f->self->service_count; i++) {
         const struct local_service *own = &f->self->services[i];
 
-        if (str_eq(own->name, s->name) && str_eq(own->ns, s->ns))
-            return refuses_callers(f, own) ? CAPTURE_CLOSED : CAPTURE_OPEN;
+        /* Its port may still be served under a former name. */
+        if (((str_eq(own->name, s->name) && str_eq(own->ns, s->ns)) ||
+             (s->port && own->port == s->port)) && refuses_callers(f, own))
+            return CAPTURE_CLOSED;
     }
     return CAPTURE_OPEN;
 }

@@ -26,7 +26,7 @@ static struct inbound_service describe(const struct agent_state *a, const struct
 {
     return (struct inbound_service){
         .service = s,
-        .coverage = coverage_status(a->coverage, s),
+        .coverage = coverage_of_port(a->coverage, s),
         .is_at_sshd = ssh_ports_conflict(ssh, s),
         .has_local_application =
             !s->is_gateway &&
@@ -37,7 +37,7 @@ enum capture_access inbound_access_of(const struct agent_state *a, const struct 
 {
     const struct inbound_facts f = facts_of(a);
 
-    return inbound_decide_access(&f, s, coverage_status(a->coverage, s));
+    return inbound_decide_access(&f, s, coverage_of_port(a->coverage, s));
 }
 
 bool inbound_port_must_stay_open(const struct agent_state *a, uint16_t port)

@@ -5,6 +5,7 @@
 #include "cmd/agent/ports/inbound_decision.h"
 #include "cmd/agent/ports/inbound_ports.h"
 #include "cmd/agent/state/state_file.h"
+#include "cmd/agent/state/transition.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/catalog/catalog.h"
@@ -143,9 +144,15 @@ static bool is_owner(const struct owned_port *p, struct str ns, struct str name)
 
 static const struct local_service *declared_at(const struct agent_state *a, uint16_t port)
 {
+    const struct local_service *former;
+
     for (size_t i = 0; i < a->local.file_service_count; i++) {
         if (a->local.services[i].port == port)
             return &a->local.services[i];
+    }
+    for (size_t i = 0; (former = transition_former_port(a->transition, i)); i++) {
+        if (former->port == port)
+            return former;
     }
     return NULL;
 }

@@ -11,6 +11,7 @@
 #include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/state_file.h"
 #include "cmd/agent/state/subscriptions.h"
+#include "cmd/agent/state/transition.h"
 #include "mesh/base/limits.h"
 #include "mesh/catalog/service_table.h"
 #include "mesh/format/json_writer.h"
@@ -228,6 +229,7 @@ int cache_save(const struct agent_state *a)
     int rc;
 
     buf_init(&text, STATE_BYTES);
+    transition_save(a->transition);
     rc = save_subscriptions(a, &text);
     buf_clear(&text);
     if (rc == 0)

@@ -1,6 +1,7 @@
 #include "cmd/agent/state/coverage.h"
 
 #include "cmd/agent/state/state_file.h"
+#include "cmd/agent/state/transition.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/format/json_writer.h"
@@ -117,13 +118,18 @@ static void list_drop_refused(struct service_list *l, const struct agent_state *
 static void list_registration(const struct coverage *c, struct service_list *l)
 {
     const struct local_set *local = &c->agent->local;
+    struct local_service *all = mem_array(local->service_count + LIMIT_SERVICES_PER_HOST, sizeof(*all));
+    const struct local_service *former;
+    size_t count = 0;
 
-    list_set(l, local->services, local->service_count);
-    l->count = 0;
     for (size_t i = 0; i < local->service_count; i++) {
         if (!c->omits(c->agent->owner, &local->services[i]))
-            l->items[l->count++] = l->items[i];
+            all[count++] = local->services[i];
     }
+    for (size_t i = 0; (former = transition_former(c->agent->transition, i)); i++)
+        all[count++] = *former;
+    list_set(l, all, count);
+    mem_free(all);
 }
 
 /* Does this host register a service that is not refused, and not in the list? */
@@ -191,8 +197,7 @@ static void on_timeout(struct task *t, unsigned notes)
     c->pending = COVERAGE_UNKNOWN;
     if (c->agent->is_replaced)
         return;
-    log_error(
-        "the server has not sent the rules for a service of this host: its callers are refused");
+    log_error("the server has not sent the rules for a new or changed service of this host");
     agent_notify(c->agent, AGENT_REFUSALS_CHANGED);
     agent_notify(c->agent, AGENT_STATUS_CHANGED);
 }
@@ -255,23 +260,42 @@ enum coverage_status coverage_status(const struct coverage *c, const struct loca
     return c->pending == COVERAGE_UNKNOWN ? COVERAGE_UNKNOWN : COVERAGE_AWAITED;
 }
 
-/* An agent that has been replaced follows the labels of its successor in the same way. */
-void coverage_mark(const struct coverage *c, struct local_service *s, struct arena *arena)
+/* Find the same instance among the known services, whatever its labels. An agent that has been
+ * replaced follows the labels of its successor in this way. */
+static const struct local_service *find_relabelled(const struct coverage *c, const struct local_service *s)
 {
-    enum coverage_status status = coverage_status(c, s);
-
-    s->lacks_rules = status != COVERAGE_KNOWN;
-    if (!s->lacks_rules ||
-        (!c->agent->is_replaced && (status != COVERAGE_AWAITED || c->is_server_away)))
-        return;
-    for (size_t i = 0; i < c->known.count && s->lacks_rules; i++) {
+    for (size_t i = 0; i < c->known.count; i++) {
         const struct local_service *former = &c->known.items[i];
 
-        if (has_same_name(former, s) && str_eq(former->instance, s->instance)) {
-            s->labels = copy_labels(&former->labels, arena);
-            s->lacks_rules = false;
-        }
+        if (has_same_name(former, s) && str_eq(former->instance, s->instance))
+            return agent_is_refused(c->agent, s) ? NULL : former;
     }
+    return NULL;
+}
+
+void coverage_mark(const struct coverage *c, struct local_service *s, struct arena *arena)
+{
+    const bool is_known = coverage_status(c, s) == COVERAGE_KNOWN;
+    const struct local_service *former = is_known ? NULL : find_relabelled(c, s);
+
+    s->lacks_rules = !is_known && !former;
+    if (former)
+        s->labels = copy_labels(&former->labels, arena);
+}
+
+bool coverage_leaves_alone(const struct coverage *c, const struct local_service *s)
+{
+    return s->is_tentative && coverage_status(c, s) != COVERAGE_KNOWN && !find_relabelled(c, s);
+}
+
+enum coverage_status coverage_of_port(const struct coverage *c, const struct local_service *s)
+{
+    const enum coverage_status status = coverage_status(c, s);
+
+    if (status == COVERAGE_KNOWN || s->is_tentative || find_relabelled(c, s) ||
+        transition_serves(c->agent->transition, s))
+        return COVERAGE_KNOWN;
+    return status;
 }
 
 void coverage_problems(const struct coverage *c, struct problems *p)
@@ -283,8 +307,13 @@ void coverage_problems(const struct coverage *c, struct problems *p)
                      "systemctl disable --now weft-agent and weft agent release --all");
     for (size_t i = 0; c && i < c->agent->local.service_count; i++) {
         const struct local_service *s = &c->agent->local.services[i];
-        enum coverage_status status = coverage_status(c, s);
+        enum coverage_status status = coverage_of_port(c, s);
 
+        if (s->is_tentative && agent_is_refused(c->agent, s))
+            problems_add(p, PROBLEM_CONSUL_API,
+                         "service %.*s/%.*s is not in the mesh, and its port %u stays as it was, "
+                         "because the server refuses it: correct the cause that weft status shows "
+                         "on the server", STR_ARG(s->ns), STR_ARG(s->name), s->port);
         if (c->omits(c->agent->owner, s) || status == COVERAGE_KNOWN ||
             (status == COVERAGE_AWAITED && !c->is_server_away))
             continue;
@@ -332,8 +361,10 @@ void coverage_end_refused(const struct coverage *c)
     const struct local_set *local = &c->agent->local;
 
     for (size_t i = 0; i < local->service_count; i++) {
-        if (!local->services[i].is_gateway && agent_is_refused(c->agent, &local->services[i]))
-            (void)agent_step_port(c->agent, PORT_END, local->services[i].port);
+        const struct local_service *s = &local->services[i];
+
+        if (!s->is_gateway && agent_is_refused(c->agent, s) && !transition_serves(c->agent->transition, s))
+            (void)agent_step_port(c->agent, PORT_END, s->port);
     }
 }
 
@@ -351,11 +382,7 @@ void coverage_on_shut_out(struct coverage *c)
 
 void coverage_on_failure(struct coverage *c)
 {
-    bool is_news = !c->is_server_away && c->pending == COVERAGE_AWAITED;
-
     c->is_server_away = true;
-    if (is_news)
-        agent_notify(c->agent, AGENT_REFUSALS_CHANGED);
 }
 
 void coverage_on_register(struct coverage *c)

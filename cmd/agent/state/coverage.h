@@ -2,7 +2,7 @@
  *
  * The server sends a host only the policies that select the services which it has accepted. For any
  * other service, one that is refused, new or relabelled, the absence of a policy means nothing, and
- * the service must not be served.
+ * the service must not be served as it is declared. transition.h says what is served instead.
  *
  * Only the start of a session shows that the configuration belongs to a registration: the server
  * computes it after the hello, and either commits it or says that the agent has it already. Later
@@ -45,9 +45,14 @@ void coverage_update(struct coverage *c);
 bool coverage_is_pending(const struct coverage *c);
 enum coverage_status coverage_status(const struct coverage *c, const struct local_service *s);
 
-/* Prepares a copy of a service for the compiler. If its rules are not known, it either lacks_rules,
- * or keeps its former labels, which are copied to `arena`, while the server is expected to answer:
- * a change of labels must not close the connections that both sets of rules allow. */
+/* The same for the guard of its port. That needs no closing while a former state of the service
+ * serves there, or while it is left alone. */
+enum coverage_status coverage_of_port(const struct coverage *c, const struct local_service *s);
+/* Is it a tentative service whose port stays outside the mesh? */
+bool coverage_leaves_alone(const struct coverage *c, const struct local_service *s);
+
+/* Prepares a copy of a service for the compiler. If its rules are not known, it keeps its former
+ * labels, which are copied to `arena`, or else it lacks_rules. */
 void coverage_mark(const struct coverage *c, struct local_service *s, struct arena *arena);
 
 void coverage_problems(const struct coverage *c, struct problems *p);

@@ -1,7 +1,9 @@
 #include "cmd/agent/state/state.h"
 
+#include "cmd/agent/state/transition.h"
 #include "mesh/catalog/service_table.h"
 #include "mesh/os/owner.h"
+#include "mesh/schema/identity.h"
 #include "proxy/proxy.h"
 
 void agent_notify(struct agent_state *a, enum agent_event event)
@@ -92,6 +94,25 @@ bool agent_is_refused(const struct agent_state *a, const struct local_service *s
     refused = map_get(&a->refused, buf_str(&name));
     buf_done(&name);
     return refused || a->is_shut_out;
+}
+
+void agent_name_service(const struct agent_state *a, struct local_service *s, struct arena *arena)
+{
+    struct buf identity;
+
+    s->fqdn = model_fqdn(arena, s->name, s->ns, str_from(a->member.domain));
+    s->key = model_service_key(arena, s->ns, s->fqdn);
+    buf_init(&identity, 4096);
+    identity_service(&identity, str_from(a->member.trust_domain), s->ns, s->account);
+    s->identity = arena_str(arena, buf_str(&identity));
+    buf_done(&identity);
+}
+
+const struct local_service *agent_service_at(const struct agent_state *a, size_t index)
+{
+    if (index < a->local.service_count)
+        return &a->local.services[index];
+    return transition_former_port(a->transition, index - a->local.service_count);
 }
 
 bool agent_captures_port(const struct local_service *s)

@@ -28,7 +28,7 @@ struct uplink;
 enum agent_event {
     AGENT_INPUTS_CHANGED,     /* an input of the compiler, such as the keys of an issuer */
     AGENT_FALLBACK_CHANGED,   /* the resources that are borrowed from the reserve */
-    AGENT_REFUSALS_CHANGED,   /* the services that are refused, or whose rules are not known */
+    AGENT_REFUSALS_CHANGED,   /* the services that are refused, lack their rules or have retired */
     AGENT_CAPTURE_CHANGED,    /* an input of the capture rules, such as a bridge */
     AGENT_CONTAINERS_CHANGED, /* containers, or the ports that are published to them */
     AGENT_FIREWALL_CHANGED,   /* the rules of other programs */
@@ -155,6 +155,11 @@ const char *agent_reload_problem(const struct agent_state *a);
 /* Initialize `out` with the key of a service in `refused`. */
 void agent_service_name(struct str ns, struct str name, struct buf *out);
 bool agent_is_refused(const struct agent_state *a, const struct local_service *s);
+
+/* Set the members `fqdn`, `key` and `identity` of a service. */
+void agent_name_service(const struct agent_state *a, struct local_service *s, struct arena *arena);
+/* Return the services of `local`, then those at former ports (transition.h), and then NULL. */
+const struct local_service *agent_service_at(const struct agent_state *a, size_t index);
 
 /* Has the service an application whose port is captured, on a host that captures? */
 bool agent_captures_port(const struct local_service *s);

@@ -1,0 +1,125 @@
+#include "cmd/agent/state/transition_plan.h"
+
+bool transition_same_name(const struct local_service *a, const struct local_service *b)
+{
+    return str_eq(a->name, b->name) && str_eq(a->ns, b->ns) && a->is_gateway == b->is_gateway;
+}
+
+static bool is_declared(const struct transition_facts *f, const struct local_service *s)
+{
+    for (size_t i = 0; i < f->declared_count; i++) {
+        const struct local_service *d = &f->declared[i].service;
+
+        if (transition_same_name(d, s) && str_eq(d->instance, s->instance))
+            return true;
+    }
+    return false;
+}
+
+static bool is_port_declared(const struct transition_facts *f, uint16_t port)
+{
+    for (size_t i = 0; i < f->declared_count; i++) {
+        if (f->declared[i].service.port == port)
+            return true;
+    }
+    return false;
+}
+
+enum likeness { UNRELATED, SAME_PLACE, REPLACED_INSTANCE, SAME_PORT, SAME_INSTANCE, UNMOVED };
+
+static enum likeness compare(const struct transition_facts *f, const struct declared_service *d,
+                             const struct served_service *former)
+{
+    const struct local_service *s = &former->service;
+    const bool has_port = s->port == d->service.port;
+
+    if (!transition_same_name(s, &d->service)) {
+        if (has_port && s->is_gateway) /* it has no port, so its callers tell which one it is */
+            return str_eq(former->callers, d->callers) && !is_declared(f, s) ? SAME_PLACE
+                                                                             : UNRELATED;
+        return has_port ? SAME_PLACE : UNRELATED;
+    }
+    if (has_port)
+        return str_eq(s->instance, d->service.instance) ? UNMOVED : SAME_PORT;
+    if (former->kind == SERVED_FORMER_PORT)
+        return UNRELATED;
+    if (str_eq(s->instance, d->service.instance))
+        return SAME_INSTANCE;
+    return is_declared(f, s) ? UNRELATED : REPLACED_INSTANCE;
+}
+
+/* Find the service of which this one is an edit, or NULL. */
+static const struct served_service *find_former(const struct transition_facts *f,
+                                                const struct declared_service *d)
+{
+    const struct served_service *found = NULL;
+    enum likeness best = UNRELATED;
+
+    for (size_t i = 0; i < f->served_count; i++) {
+        const enum likeness likeness = compare(f, d, &f->served[i]);
+
+        if (likeness > best) {
+            best = likeness;
+            found = &f->served[i];
+        }
+    }
+    return found;
+}
+
+/* Make `next` go on with `former`. Returns false if no caller needs that any more. */
+static bool prolong(const struct transition_facts *f, const struct served_service *former,
+                    enum served_kind kind, bool is_retiring, struct served_service *next)
+{
+    const uint64_t offer = is_retiring && former->kind == kind ? former->offer : 0;
+
+    if (is_retiring && (former->service.is_gateway || (offer > 0 && offer <= f->known_offer)))
+        return false;
+    next->kind = kind;
+    next->callers = former->callers;
+    next->is_retiring = is_retiring;
+    next->offer = offer;
+    return true;
+}
+
+static struct served_service plan_declared(const struct transition_facts *f,
+                                           const struct declared_service *d, bool has_room)
+{
+    const struct served_service *former = find_former(f, d);
+    const bool is_ready = d->has_rules && d->has_certificate;
+    struct served_service next = {.service = d->service, .callers = d->callers, .declared = d};
+
+    if (former && transition_same_name(&former->service, &d->service)) {
+        if (!d->has_rules)
+            next.service.labels = former->service.labels;
+        if (!str_eq(former->service.account, d->service.account) &&
+            prolong(f, former, SERVED_FORMER_ACCOUNT, d->has_certificate, &next))
+            next.service.account = former->service.account;
+    } else if (former && has_room && prolong(f, former, SERVED_FORMER_NAME, is_ready, &next)) {
+        next.service = former->service;
+    } else if (!is_ready) {
+        next.kind = SERVED_NOT_YET;
+    }
+    return next;
+}
+
+size_t transition_plan(const struct transition_facts *f, struct served_service *out)
+{
+    size_t count = 0, room = f->room;
+
+    for (size_t i = 0; i < f->declared_count; i++) {
+        if (!f->declared[i].is_in_file)
+            continue;
+        out[count] = plan_declared(f, &f->declared[i], room > 0);
+        room -= out[count++].kind == SERVED_FORMER_NAME;
+    }
+    for (size_t i = 0; i < f->served_count && room > 0; i++) {
+        struct served_service next = {.service = f->served[i].service};
+
+        if (!is_port_declared(f, next.service.port) &&
+            prolong(f, &f->served[i], SERVED_FORMER_PORT, true, &next)) {
+            out[count++] = next;
+            room--;
+        }
+    }
+    return count;
+}
