@@ -89,7 +89,7 @@ static bool is_known_after_restart(struct host *h, struct label *label)
     return is;
 }
 
-TEST(a_relabelled_service_keeps_its_former_labels_only_while_a_server_is_expected)
+TEST(a_relabelled_service_keeps_its_former_labels_until_its_rules_arrive)
 {
     struct local_service compiled;
     struct arena a;
@@ -107,7 +107,10 @@ TEST(a_relabelled_service_keeps_its_former_labels_only_while_a_server_is_expecte
     coverage_on_failure(h.coverage);
     compiled = h.web;
     coverage_mark(h.coverage, &compiled, &a);
-    CHECK(compiled.lacks_rules);
+    CHECK(!compiled.lacks_rules && coverage_of_port(h.coverage, &h.web) == COVERAGE_KNOWN);
+    compiled.name = STR("new");
+    coverage_mark(h.coverage, &compiled, &a);
+    CHECK(compiled.lacks_rules && coverage_of_port(h.coverage, &compiled) != COVERAGE_KNOWN);
     start_session(&h);
     CHECK(is_known(&h) && !coverage_needs_session(h.coverage));
     coverage_revert(h.coverage); /* the commit could not be compiled */

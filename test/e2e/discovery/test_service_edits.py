@@ -1,0 +1,338 @@
+"""An edit of services.d costs callers only what it takes from them.
+
+Every key is added, changed and removed, and every service is added, renamed, moved and removed, under HTTP, gRPC and TCP
+calls. Each edit is made by a reload, by a restart, and while the server is away. A caller whom a policy refuses is never
+served meanwhile. A sample runs by default, and all of it with CHECK_LONG.
+"""
+
+import contextlib
+import dataclasses
+import errno
+import json
+import re
+import subprocess
+
+import pytest
+from faults import Disk, shim
+from mesh import APP, PYTHON, ROOT, Mesh, wait_until
+
+PROGRAM = APP.with_name("steady_calls.py")
+SERVICES = {"web": ("http", 8000), "rpc": ("grpc", 8100), "db": ("tcp", 8200)}  # programs also listen at the next port
+BY_NAME = [("http", "web", 8000), ("grpc", "rpc", 8100), ("pooled", "db", 8200), ("tcp", "db", 8200)]
+GROUP_PORT, GATEWAY_PORT, LISTENER_PORT = 8300, 8400, 8500
+# The sections before an edit. Values are formatted by write().
+SERVICE = {"name": "{name}", "port": "{port}", "service_port": "{port}", "protocol": "{protocol}"}
+OTHERS = {
+    "gateway": {"name": "edge", "label.istio": "edge"},
+    "group": {"name": "team"},
+    "listener": {"name": "local", "bind": f"127.0.0.1:{LISTENER_PORT}", "service": "web:8000"},
+}
+
+
+@dataclasses.dataclass
+class Edit:
+    states: list  # each has the keys that differ from the usual section; None: there is no section
+    section: str = "service"
+    needs_spare: bool = False  # the host stops offering what is called, so another one offers it too
+    takes: bool = False  # the section's own callers lose it, so only the others are judged
+
+
+def key(name, *values, given=None, **more):
+    """Add a key, change it and remove it."""
+    given = given or {}
+    return Edit([given, *({**given, name: value} for value in values), given], **more)
+
+
+USER, CHECK = {"run_as": "{port}"}, {"check": "tcp"}
+KEYS = [
+    key("port", "{next}"),
+    key("service_port", "{next}", needs_spare=True),
+    key("protocol", "", "{protocol}", "tcp"),
+    key("version", "v1", "v2"),
+    key("label.tier", "a", "b"),
+    key("namespace", "other", needs_spare=True),
+    key("account", "{name}-a", "{name}-b"),
+    key("address", "127.0.0.1", "{ip}"),
+    key("listen", "{ip}:1{port}", "0.0.0.0:1{next}"),
+    key("metrics", "9100", "9101/stats"),
+    key("run_as", "{port}", "{next}"),
+    key("unit", "{name}.service", "{name}@.service"),
+    key("containers", "fd00:{port}::/64", "fd00:{next}::/64"),
+    key("default_caller", "false", "{is_web}"),
+    key("direct_grpc", "true", "false", given=USER),
+    key("jwt.vault", "a", "b", given=USER),
+    key("workload_api", "true", "false", given=USER),
+    key("instance", "a", "b", given=CHECK),
+    key("weight", 5, 7),
+    key("locality", "eu/a", "us/b"),
+    key("check", "tcp", "heartbeat 1h"),
+    key("check_interval", "2s", "200ms", given=CHECK),
+    key("check_timeout", "5s", "9s", given=CHECK),
+    key("check_delay", "1s", "1m", given=CHECK),
+    key("check_failures", 3, 4, given=CHECK),
+    key("check_successes", 3, 4, given=CHECK),
+    key("check_closes_connections", "true", "false", given=CHECK),
+    key("name", "{name}-new", needs_spare=True),
+    key("version", "v1", "v2", section="gateway"),
+    key("label.tier", "a", "b", section="gateway"),
+    key("namespace", "other", section="gateway", takes=True),
+    key("account", "edge-a", "edge-b", section="gateway"),
+    key("address", "{ip}", "192.0.2.1", section="gateway"),
+    key("relay", "true", "false", section="gateway"),
+    key("proxy_protocol", "true", "false", section="gateway", takes=True),
+    key("underscores_in_headers", "true", "false", section="gateway"),
+    key("name", "edge-new", section="gateway"),
+    key("namespace", "other", section="group", takes=True),
+    key("version", "v1", "v2", section="group"),
+    key("label.tier", "a", "b", section="group"),
+    key("address", "127.0.0.1", "{ip}", section="group"),
+    key("locality", "eu/a", "us/b", section="group"),
+    key("bind", f"127.0.0.1:{LISTENER_PORT + 1}", section="listener", takes=True),
+    key("service", "web", "web.default.svc.cluster.local:8000", section="listener"),
+    key("protocol", "http", given={"service": ""}, section="listener", takes=True),
+    key("name", "other", section="listener"),
+]
+BLUE = {"instance": "blue", "version": "v1"}
+GREEN = {"instance": "green", "version": "v2", "port": "{next}", "check": "tcp", "check_delay": "1m"}
+EDITS = {
+    **{f"{edit.section}.{list(edit.states[1])[-1]}": edit for edit in KEYS},
+    "blue-green": Edit([BLUE, GREEN]),
+    "all-at-once": Edit([BLUE, {**GREEN, "account": "{name}-c"}, BLUE]),
+    "service": Edit([{}, None, {}], needs_spare=True),
+    **{section: Edit([{}, None, {}], section, takes=True) for section in OTHERS},
+}
+SAMPLE = {("all-at-once", "reload"), ("service.name", "reload"), ("blue-green", "restart"), ("blue-green", "away")}
+
+
+def document(group, kind, name, **spec):
+    d = {"apiVersion": f"{group}.istio.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
+    return f"---\n{json.dumps(d)}\n"
+
+
+def deny(caller, **labels):
+    rule = {"from": [{"source": {"principals": [f"cluster.local/ns/default/sa/{caller}"]}}]}
+    spec = {"selector": {"matchLabels": labels}, "action": "DENY", "rules": [rule]}
+    return document("security", "AuthorizationPolicy", caller, **spec)
+
+
+def documents():
+    server = {"port": {"number": GATEWAY_PORT, "name": "http", "protocol": "HTTP"}, "hosts": ["*"]}
+    route = {"route": [{"destination": {"host": "web", "port": {"number": 8000}}}]}
+    return (
+        deny("intruder", app="web")
+        + document("networking", "WorkloadGroup", "team", template={"ports": {"http": GROUP_PORT}})
+        + document("networking", "Gateway", "edge", selector={"istio": "edge"}, servers=[server])
+        + document("networking", "VirtualService", "edge", hosts=["*"], gateways=["edge"], http=[route])
+    )
+
+
+def write(host, keys, section="service"):
+    text = ""
+    for name, (protocol, port) in list(SERVICES.items())[: None if section == "service" else 1]:
+        facts = {"name": name, "protocol": protocol, "port": port, "next": port + 1, "ip": host.ip4}
+        own = {**OTHERS.get(section, SERVICE), **(keys or {})}
+        lines = [f"[{section} {own.pop('name')}]", *(f"{k} = {v}" for k, v in own.items() if v != ""), ""]
+        text += "\n".join(lines).format(**facts, is_web=str(name == "web").lower())
+    (host.config / "services.d" / f"{section}.ini").write_text("" if keys is None else text)
+    return host
+
+
+def reload(host, code=0):
+    done = host.weft("agent", "reload")
+    assert done.returncode == code, done
+    return done.stderr
+
+
+def settle(host):
+    wait_until("the change is settled", lambda: not host.status()["waitingFor"], 60, 0.1)
+
+
+def restart(host):
+    host.start_agent("--replace", ready=False)
+    wait_until("the new agent serves", lambda: host.status()["processes"][0]["pid"] == host.agent.pid)
+
+
+class Calls:
+    def __init__(self, host):
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+        self.process = host.start("calls", PYTHON, PROGRAM, "call", **pipes).popen
+
+    def tell(self, targets=None):
+        self.process.stdin.write(json.dumps(targets).encode() + b"\n")
+        self.process.stdin.flush()
+        return json.loads(self.process.stdout.readline())
+
+    def go_on(self):
+        """Wait until each caller has made some more calls, and return what they have seen."""
+
+        def counts():
+            return [seen["served"] + len(seen["errors"]) for seen in self.tell().values()]
+
+        before = counts()
+        wait_until("more calls", lambda: all(now >= then + 5 for now, then in zip(counts(), before)), 60, 0.05)
+        return self.tell()
+
+
+@contextlib.contextmanager
+def calling(m, **more):
+    """Yields a function that asserts that no call has been lost so far, and that the intruder has not been served."""
+    targets = {"shop": BY_NAME, "intruder": BY_NAME[:1], **more}
+
+    def check(when):
+        for name in targets:
+            for target, seen in m.calls[name].go_on().items():
+                assert not seen["served" if name == "intruder" else "errors"], (when, name, target, seen)
+
+    try:
+        for name, own in targets.items():
+            m.calls[name].tell(own)
+        check("before")
+        yield check
+        check("after")
+    finally:
+        for name in targets:
+            m.calls[name].tell([])
+
+
+def application_host(m, name):
+    places = [f"{kind}:{port + i}" for kind, port in SERVICES.values() for i in (0, 1)]
+    return m.host(name).app("programs", GROUP_PORT, PROGRAM, "serve", *places, f"http:{GROUP_PORT}")
+
+
+@pytest.fixture(scope="module")
+def mesh():
+    with Mesh() as m:
+        m.server()
+        m.apply(documents())
+        application_host(m, "app").join()
+        application_host(m, "spare").join(services=",".join(SERVICES))
+        assert m.control.weft("host", "grant", "app", ",".join(SERVICES)).returncode == 0
+        for name in ("shop", "intruder"):
+            m.host(name).service(name, 8080).join()
+        m.calls = {name: Calls(m[name]) for name in ("shop", "intruder", "app")}
+        yield m
+
+
+@pytest.fixture
+def m(mesh):
+    """Only the host app offers the services."""
+    reload(write(mesh["spare"], None))
+    for section in OTHERS:
+        write(mesh["app"], None, section)
+    reload(write(mesh["app"], {}))
+    return mesh
+
+
+@contextlib.contextmanager
+def without_server(m):
+    m.server_process.stop()
+    try:
+        yield
+    finally:
+        m.start_server()
+
+
+def test_every_key_has_an_edit():
+    text = (ROOT / "docs/reference/settings.md").read_text().split("\n## services.d")[1].split("\n## ")[0]
+    sections = re.findall(r"### \[(\w+) NAME\](.*?)(?=###|\Z)", text, re.S)
+    keys = {(section, name) for section, rows in sections for name in re.findall(r"^\| `(\w+)", rows, re.M)}
+    assert keys == {tuple(name.split(".")[:2]) for name in EDITS if "." in name and not name.endswith(".name")}
+
+
+def rows():
+    for way in ("reload", "restart", "away"):
+        for name in EDITS:
+            yield pytest.param(name, way, marks=() if (name, way) in SAMPLE else pytest.mark.takes_long)
+
+
+@pytest.mark.parametrize("name, way", rows())
+def test_an_edit_loses_no_call(m, name, way):
+    edit, app = EDITS[name], m["app"]
+    callers = {
+        "service": {"app": BY_NAME[:1]},
+        "gateway": {"shop": [*BY_NAME, ("http", app.ip4, GATEWAY_PORT)]},
+        "group": {"shop": [*BY_NAME, ("http", "team", GROUP_PORT)]},
+        "listener": {"app": [("http", "127.0.0.1", LISTENER_PORT)]},
+    }
+    reload(write(app, edit.states[0], edit.section))
+    with calling(m, **({} if edit.takes else callers[edit.section])) as check:
+        if edit.needs_spare:
+            reload(write(m["spare"], {}))
+        for state in edit.states[1:]:
+            write(app, state, edit.section)
+            if way == "reload":
+                reload(app)
+            elif way == "restart":
+                restart(app)
+                settle(app)
+            else:
+                with without_server(m):
+                    reload(app)
+                    check((state, "without a server"))
+                    restart(app)
+                    check((state, "restarted without a server"))
+                settle(app)
+            check(state)
+
+
+def test_a_service_moves_to_another_host(m):
+    with calling(m):
+        reload(write(m["spare"], {}))
+        reload(write(m["app"], None))
+        assert m.control.weft("get", "endpoints").stdout.count(m["app"].ip4) == 0
+
+
+@pytest.mark.takes_long
+def test_a_service_moves_to_a_host_that_joins(m):
+    new = write(application_host(m, "new"), {})
+    with calling(m):
+        settle(new.join(services=",".join(SERVICES)))
+        reload(write(m["app"], None))
+        reload(write(m["app"], {}))
+        reload(write(new, None))
+
+
+@pytest.mark.parametrize("keys", [{"name": "{name}-x"}, {"account": "{name}-x"}], ids=["name", "account"])
+def test_an_edit_that_lacks_its_grant_fails_and_changes_nothing(m, keys):
+    reload(write(m["spare"], {}))
+    reload(write(m["app"], None))
+    with calling(m):
+        said = reload(write(m["spare"], keys), code=6)
+        assert "weft host grant" in said and "still serves" in said
+
+
+def test_a_policy_reaches_a_connection_at_a_former_port(m):
+    calls = m.calls["shop"]
+    calls.tell([("pooled", "db", 8200)])
+    calls.go_on()
+    reload(write(m["app"], {"port": "{next}"}))
+    assert not calls.go_on()["pooled db:8200"]["errors"]
+    m.apply(deny("shop", app="db"))
+    try:
+        wait_until("the connection is closed", lambda: calls.tell()["pooled db:8200"]["errors"])
+    finally:
+        calls.tell([])
+        m.delete("authorizationpolicies", "shop")
+
+
+def test_restarts_on_a_full_disk_keep_connections_and_policies(m):
+    app = m["app"]
+    disk = Disk(app.dir / "board")
+    app.env.update(LD_PRELOAD=str(shim()), SHIM_DIR=str(app.state), SHIM_CONTROL=str(disk.path))
+    restart(app)
+    m.delete("authorizationpolicies", "intruder")
+    settle(app)
+    disk.fail(errno.ENOSPC)
+    try:
+        m.apply(documents())
+        reload(write(app, {"version": "unsaved", "account": "{name}-unsaved"}))
+        with calling(m) as check:
+            restart(app)
+            m.apply(deny("nobody", app="db"))  # the previous agent, which has the pool, must confirm this
+            check("with a server")
+            assert len(app.status()["processes"]) > 1 and "has not applied the new rules" not in app.agent.text()
+            with without_server(m):
+                restart(app)
+                check("without a server")
+    finally:
+        disk.heal()
