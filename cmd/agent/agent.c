@@ -115,6 +115,8 @@ static void on_event(struct agent *a, enum agent_event event)
         break;
     case AGENT_FIREWALL_CHANGED:
     case AGENT_CALLERS_KNOW:
+        transition_on_callers_know(a->state.transition);
+        consul_note_accepted(a->parts.consul);
         break;
     case AGENT_OFFER_CHANGED:
         agent_unsettle(a);

@@ -28,6 +28,7 @@
 #include "cmd/agent/ports/ssh_ports.h"
 #include "cmd/agent/restart/handover.h"
 #include "cmd/agent/state/coverage.h"
+#include "cmd/agent/state/transition.h"
 #include "cmd/agent/state/unreachable_file.h"
 #include "cmd/agent/state/uplink.h"
 #include "mesh/base/mem.h"
@@ -258,7 +259,8 @@ static unsigned find_waits(const struct agent *a)
         [WAIT_CAPTURE] = s->capture && capture_state(s->capture) == CAPTURE_UNDER_WAY,
         [WAIT_PREDECESSORS] = handover_is_syncing(a->handover),
         [WAIT_CALLERS] = !s->is_host_stopping &&
-                         (!uplink_callers_know(u) || link_owes_registration(a->parts.link)),
+                         (!uplink_callers_know(u) || link_owes_registration(a->parts.link) ||
+                          transition_is_under_way(s->transition)),
         [WAIT_SETUP] = setup == HOST_SETUP_PENDING,
         [WAIT_FIREWALL] = firewall_reader_is_busy(a->host_loop->firewall),
         [WAIT_SELF_TEST] = a->host_loop->stale || self_test_is_busy(a->parts.self_test),

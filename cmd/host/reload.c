@@ -104,7 +104,8 @@ static int report_refusals(struct str lines, const char *service, struct arena *
     }
     if (code != EXIT_DONE)
         fprintf(stderr,
-                "weft: the port of a refused service is closed until it is granted or removed\n");
+                "weft: the port of a refused service is closed until it is granted or removed, "
+                "unless it still serves as before\n");
     return code;
 }
 

@@ -262,6 +262,12 @@ static void stop_registry(struct consul *c)
     problem_clear(&c->not_listening);
 }
 
+void consul_note_accepted(struct consul *c)
+{
+    if (c && c->api.registry)
+        consul_offer_note_accepted(c->api.offer, c->api.registry);
+}
+
 void consul_retire(struct consul *c)
 {
     if (!c)

@@ -40,3 +40,5 @@ struct consul_reader *consul_reader(const struct consul *c);
 void consul_service_json(const struct consul *c, const struct local_service *s,
                          struct json_writer *w);
 void consul_problems(const struct consul *c, struct problems *p);
+/* Record which registrations a server has accepted by now. */
+void consul_note_accepted(struct consul *c);

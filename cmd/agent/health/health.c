@@ -121,7 +121,8 @@ static void save(const struct health *h)
     for (size_t i = 0; i < local->service_count; i++) {
         const struct local_service *s = &local->services[i];
 
-        if (s->check || s->is_gateway || (i >= local->written_count && i < local->file_service_count))
+        if (s->check || s->is_gateway ||
+            (i >= local->written_count && i < local->file_service_count))
             continue;
         begin_entry(&json, name_of(s, &name), s->port, IN_USE);
         json_end(&json);

@@ -30,7 +30,8 @@ enum capture_access inbound_decide_access(const struct inbound_facts *f,
 
         /* Its port may still be served under a former name. */
         if (((str_eq(own->name, s->name) && str_eq(own->ns, s->ns)) ||
-             (s->port && own->port == s->port)) && refuses_callers(f, own))
+             (s->port && own->port == s->port)) &&
+            refuses_callers(f, own))
             return CAPTURE_CLOSED;
     }
     return CAPTURE_OPEN;

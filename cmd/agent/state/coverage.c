@@ -118,7 +118,8 @@ static void list_drop_refused(struct service_list *l, const struct agent_state *
 static void list_registration(const struct coverage *c, struct service_list *l)
 {
     const struct local_set *local = &c->agent->local;
-    struct local_service *all = mem_array(local->service_count + LIMIT_SERVICES_PER_HOST, sizeof(*all));
+    struct local_service *all =
+        mem_array(local->service_count + LIMIT_SERVICES_PER_HOST, sizeof(*all));
     const struct local_service *former;
     size_t count = 0;
 
@@ -262,7 +263,8 @@ enum coverage_status coverage_status(const struct coverage *c, const struct loca
 
 /* Find the same instance among the known services, whatever its labels. An agent that has been
  * replaced follows the labels of its successor in this way. */
-static const struct local_service *find_relabelled(const struct coverage *c, const struct local_service *s)
+static const struct local_service *find_relabelled(const struct coverage *c,
+                                                   const struct local_service *s)
 {
     for (size_t i = 0; i < c->known.count; i++) {
         const struct local_service *former = &c->known.items[i];
@@ -313,7 +315,8 @@ void coverage_problems(const struct coverage *c, struct problems *p)
             problems_add(p, PROBLEM_CONSUL_API,
                          "service %.*s/%.*s is not in the mesh, and its port %u stays as it was, "
                          "because the server refuses it: correct the cause that weft status shows "
-                         "on the server", STR_ARG(s->ns), STR_ARG(s->name), s->port);
+                         "on the server",
+                         STR_ARG(s->ns), STR_ARG(s->name), s->port);
         if (c->omits(c->agent->owner, s) || status == COVERAGE_KNOWN ||
             (status == COVERAGE_AWAITED && !c->is_server_away))
             continue;
@@ -363,7 +366,8 @@ void coverage_end_refused(const struct coverage *c)
     for (size_t i = 0; i < local->service_count; i++) {
         const struct local_service *s = &local->services[i];
 
-        if (!s->is_gateway && agent_is_refused(c->agent, s) && !transition_serves(c->agent->transition, s))
+        if (!s->is_gateway && agent_is_refused(c->agent, s) &&
+            !transition_serves(c->agent->transition, s))
             (void)agent_step_port(c->agent, PORT_END, s->port);
     }
 }

@@ -58,7 +58,8 @@ static struct str read_newest(const struct reserve *r, struct buf *text)
     buf_init(text, file.max_bytes);
     if (r->unsaved.n > 0)
         return buf_str(&r->unsaved);
-    return unsaved_read(state_dir_unsaved(r->agent->files), state_file_path(r->agent->files, file.name, path), text, &ignored)
+    return unsaved_read(state_dir_unsaved(r->agent->files),
+                        state_file_path(r->agent->files, file.name, path), text, &ignored)
                ? STR_NONE
                : buf_str(text);
 }

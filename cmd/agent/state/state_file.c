@@ -205,7 +205,8 @@ bool state_file_extend(const struct state_dir *d, const struct state_file *f, si
 
     if (fd < 0)
         return false;
-    if (size + text.n <= f->max_bytes && !unsaved_has(&d->unsaved, path) && has_end(fd, size, end)) {
+    if (size + text.n <= f->max_bytes && !unsaved_has(&d->unsaved, path) &&
+        has_end(fd, size, end)) {
         is_done = write_at(fd, size - end.n, text) && fdatasync(fd) == 0;
         if (!is_done && ftruncate(fd, (off_t)size) == 0)
             (void)write_at(fd, size - end.n, end); /* if not, it is as after a crash */

@@ -1,8 +1,8 @@
 /* The JSON files in the agent's state folder.
  *
  * Errors:    an absent file is no error. A file that is unreadable or damaged counts as absent, and
- *            one that cannot be written is kept in memory (unsaved.h). Either failure is logged once,
- *            with its consequence, and is a note of `weft status` until the file is saved again.
+ *            one that cannot be written is kept in memory (unsaved.h). Either failure is logged
+ *            once, with its consequence, and is a note of `weft status` until the file is saved.
  * Secrets:   files have mode 0600, and no message quotes their contents.
  * Threads:   the control thread.
  */

@@ -32,7 +32,8 @@ struct transition {
     char refusal[ERR_TEXT_MAX];
 };
 
-#define EACH_SERVED(e, t) for (size_t at = 0; (t) && at < (t)->now.count && ((e) = &(t)->now.items[at]); at++)
+#define EACH_SERVED(e, t)                                                                          \
+    for (size_t at = 0; (t) && at < (t)->now.count && ((e) = &(t)->now.items[at]); at++)
 
 /* ---- copies ---- */
 
@@ -157,7 +158,8 @@ static uint64_t digest_plan(const struct transition *t)
     uint64_t digest = 0;
 
     EACH_SERVED (e, t)
-        digest = digest * 1000003 + ((uint64_t)e->service.port << 8 | e->kind << 1 | e->is_retiring);
+        digest =
+            digest * 1000003 + ((uint64_t)e->service.port << 8 | e->kind << 1 | e->is_retiring);
     return digest;
 }
 

@@ -1,8 +1,8 @@
 """An edit of services.d costs callers only what it takes from them.
 
-Every key is added, changed and removed, and every service is added, renamed, moved and removed, under HTTP, gRPC and TCP
-calls. Each edit is made by a reload, by a restart, and while the server is away. A caller whom a policy refuses is never
-served meanwhile. A sample runs by default, and all of it with CHECK_LONG.
+Every key is added, changed and removed, and every service is added, renamed, moved and removed, under HTTP, gRPC and
+TCP calls. Each edit is made by a reload, by a restart, and while the server is away. A caller whom a policy refuses
+is never served meanwhile. A sample runs by default, and all of it with CHECK_LONG.
 """
 
 import contextlib

@@ -415,7 +415,7 @@ def test_the_port_of_a_refused_service_is_closed_until_it_is_granted_or_removed(
     assert answers(m, 8080) == 200
 
 
-def test_a_new_or_relabelled_service_waits_for_its_rules(plain):
+def test_a_new_service_waits_for_its_rules_and_a_relabelled_one_keeps_its_former_ones(plain):
     m, h = plain, plain["web"]
     h.app("till", 8085, APP).join()
     m.apply(deny("secret", "tier: secret"))
@@ -426,11 +426,11 @@ def test_a_new_or_relabelled_service_waits_for_its_rules(plain):
     m.wait_synced()
     m.server_process.kill()
     reload(h.service("web", 8080, protocol="http", label_tier="secret").service("till", 8085, protocol="http"))
-    assert not is_served(m, 8080) and not is_served(m, 8085) and kept.works()
+    assert answers(m, 8080) == 200 and not is_served(m, 8085) and kept.works()
     wait_until("the agent says so", lambda: "service default/till serves nobody" in problems(h))
     assert h.agent.stop() == 0
     h.start_agent()  # from the disk
-    assert not is_served(m, 8080) and not is_served(m, 8085) and Connection(m, 9000).works()
+    assert answers(m, 8080) == 200 and not is_served(m, 8085) and Connection(m, 9000).works()
     m.start_server()
     wait_until("the rules have come", lambda: answers(m, 8085) == 200)
     assert answers(m, 8080) == 403 and "serves nobody" not in problems(h)
