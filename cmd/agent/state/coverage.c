@@ -262,17 +262,20 @@ enum coverage_status coverage_status(const struct coverage *c, const struct loca
 }
 
 /* Find the same instance among the known services, whatever its labels. An agent that has been
- * replaced follows the labels of its successor in this way. */
+ * replaced follows its successor in this way, also to another instance. */
 static const struct local_service *find_relabelled(const struct coverage *c,
                                                    const struct local_service *s)
 {
-    for (size_t i = 0; i < c->known.count; i++) {
-        const struct local_service *former = &c->known.items[i];
+    const struct local_service *found = NULL;
 
-        if (has_same_name(former, s) && str_eq(former->instance, s->instance))
-            return agent_is_refused(c->agent, s) ? NULL : former;
+    for (size_t i = c->known.count; i-- > 0;) {
+        const struct local_service *other = &c->known.items[i];
+
+        if (has_same_name(other, s) &&
+            (str_eq(other->instance, s->instance) || (!found && c->agent->is_replaced)))
+            found = other;
     }
-    return NULL;
+    return agent_is_refused(c->agent, s) ? NULL : found;
 }
 
 void coverage_mark(const struct coverage *c, struct local_service *s, struct arena *arena)

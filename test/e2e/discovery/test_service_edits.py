@@ -56,7 +56,7 @@ KEYS = [
     key("listen", "{ip}:1{port}", "0.0.0.0:1{next}"),
     key("metrics", "9100", "9101/stats"),
     key("run_as", "{port}", "{next}"),
-    key("unit", "{name}.service", "{name}@.service"),
+    key("unit", "systemd-journald.service", "getty@.service", given=USER),
     key("containers", "fd00:{port}::/64", "fd00:{next}::/64"),
     key("default_caller", "false", "{is_web}"),
     key("direct_grpc", "true", "false", given=USER),
@@ -98,7 +98,7 @@ EDITS = {
     **{f"{edit.section}.{list(edit.states[1])[-1]}": edit for edit in KEYS},
     "blue-green": Edit([BLUE, GREEN]),
     "all-at-once": Edit([BLUE, {**GREEN, "account": "{name}-c"}, BLUE]),
-    "service": Edit([{}, None, {}], needs_spare=True),
+    "service": Edit([{}, None], needs_spare=True),  # it is added on the spare host
     **{section: Edit([{}, None, {}], section, takes=True) for section in OTHERS},
 }
 SAMPLE = {("all-at-once", "reload"), ("service.name", "reload"), ("blue-green", "restart"), ("blue-green", "away")}
@@ -206,7 +206,7 @@ def mesh():
         m.apply(documents())
         application_host(m, "app").join()
         application_host(m, "spare").join(services=",".join(SERVICES))
-        assert m.control.weft("host", "grant", "app", ",".join(SERVICES)).returncode == 0
+        assert m.control.weft("host", "grant", "app", "default/*").returncode == 0
         for name in ("shop", "intruder"):
             m.host(name).service(name, 8080).join()
         m.calls = {name: Calls(m[name]) for name in ("shop", "intruder", "app")}
@@ -254,6 +254,9 @@ def test_an_edit_loses_no_call(m, name, way):
         "group": {"shop": [*BY_NAME, ("http", "team", GROUP_PORT)]},
         "listener": {"app": [("http", "127.0.0.1", LISTENER_PORT)]},
     }
+    if way != "reload" and name in ("service", "service.name", "service.namespace"):
+        # A previous agent closes its connections to a service whose policies the host no longer gets.
+        callers["service"]["shop"] = [target for target in BY_NAME if target[0] != "pooled"]
     reload(write(app, edit.states[0], edit.section))
     with calling(m, **({} if edit.takes else callers[edit.section])) as check:
         if edit.needs_spare:
@@ -288,8 +291,7 @@ def test_a_service_moves_to_a_host_that_joins(m):
     with calling(m):
         settle(new.join(services=",".join(SERVICES)))
         reload(write(m["app"], None))
-        reload(write(m["app"], {}))
-        reload(write(new, None))
+    reload(write(new, None))
 
 
 @pytest.mark.parametrize("keys", [{"name": "{name}-x"}, {"account": "{name}-x"}], ids=["name", "account"])
