@@ -338,3 +338,20 @@ def test_restarts_on_a_full_disk_keep_connections_and_policies(m):
                 check("without a server")
     finally:
         disk.heal()
+
+
+@pytest.mark.takes_long
+def test_restarts_lose_no_grpc_call_on_a_new_connection(m):
+    """The route does not ask for a retry of refused streams."""
+    pool = {"connectionPool": {"http": {"maxRequestsPerConnection": 2}}}
+    route = {"route": [{"destination": {"host": "rpc"}}], "retries": {"attempts": 3, "retryOn": "unavailable"}}
+    m.apply(
+        document("networking", "DestinationRule", "rpc", host="rpc", trafficPolicy=pool)
+        + document("networking", "VirtualService", "rpc", hosts=["rpc"], http=[route])
+    )
+    with calling(m, shop=[("grpc", name, 8100) for name in ("rpc", "rpc.mesh", "rpc.default.mesh")]) as check:
+        for number in range(25):
+            restart(m["app"])
+            check(number)
+    for kind in ("destinationrules", "virtualservices"):
+        m.delete(kind, "rpc")
