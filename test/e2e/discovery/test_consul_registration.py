@@ -168,6 +168,18 @@ def test_checks_are_left_out_without_a_grant(m):
     wait_until("status has the remedy", lambda: "weft host grant" in m.control.weft("status").stdout)
 
 
+def test_a_registration_without_a_grant_leaves_a_working_port_as_it_was(m):
+    node = m["node"].app("exporter", 9100, APP)
+    load = m["stranger"].load(f"http://{node.ip4}:9100/")
+    body = {"Name": "exporter", "Port": 9100, "Meta": {"weft_namespace": "other"}}
+    assert put(node, "agent/service/register", body).status == 200
+    wait_until("status says so", lambda: "port 9100 stays as it was" in str(node.status()["problems"]))
+    load.wait_for(10)
+    seen = load.stop()
+    assert set(seen["statuses"]) == {"200"} and not seen["errors"], seen
+    assert put(node, "agent/service/deregister/exporter").status == 200
+
+
 def test_consuls_command_line_registers_a_file(m):
     node = m["node"].app("legacy", 8081, APP, NAME="legacy")
     (node.dir / "legacy.hcl").write_text(
