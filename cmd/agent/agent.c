@@ -105,6 +105,7 @@ static void on_event(struct agent *a, enum agent_event event)
         break;
     case AGENT_REFUSALS_CHANGED:
         agent_apply_services(a, false);
+        link_report_soon(a->parts.link);
         break;
     case AGENT_CAPTURE_CHANGED:
         repair_capture(a);

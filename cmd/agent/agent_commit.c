@@ -320,8 +320,11 @@ int agent_take_commit(struct agent *a, struct resources *r, struct str epoch, ui
                    ? agent_compile_commit(a, r, epoch, revision, f)
                    : 0;
     agent_rebuild_self(a);
-    if (agent_compile_commit(a, r, epoch, revision, f) == 0)
+    if (agent_compile_commit(a, r, epoch, revision, f) == 0) {
+        certs_request_missing(a->parts.certs); /* for tentative services, which are served now */
+        link_report_soon(a->parts.link);
         return 0;
+    }
     coverage_revert(a->state.coverage);
     agent_rebuild_self(a);
     return -1;

@@ -507,6 +507,7 @@ void health_restart(struct health *h, const struct local_service *s)
     probe_cancel(w->probe);
     w->probe = NULL;
     w->run = (struct health_run){0};
+    w->is_in_use = false;
     w->since_ms = loop_wall_ms(h->agent->loop);
     w->reason[0] = '\0';
     timer_in(&w->timer, w->check.kind == CHECK_HEARTBEAT ? w->check.timeout_ms : 0);
@@ -605,7 +606,8 @@ void health_problems(const struct health *h, struct problems *p)
                          "service %.*s is unhealthy since %.*s, and callers do not use it unless "
                          "minHealthPercent applies: %s",
                          STR_ARG(w->name), STR_ARG(buf_str(&since)), v.reason);
-        else if (w->run.state == HEALTH_STARTING && w->run.last == HEALTH_BAD && !*v.reason && !w->is_in_use)
+        else if (w->run.state == HEALTH_STARTING && w->run.last == HEALTH_BAD && !*v.reason &&
+                 !w->is_in_use)
             problems_add(p, PROBLEM_SERVICE_UNHEALTHY,
                          "service %.*s has not been healthy yet, and callers do not use it: %s",
                          STR_ARG(w->name), w->failure);

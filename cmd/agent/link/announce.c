@@ -34,6 +34,8 @@ static bool is_member(const struct link *l, const struct local_service *s)
 {
     const struct agent_state *a = l->agent;
 
+    if (coverage_leaves_alone(a->coverage, s))
+        return false;
     for (size_t i = 0; i < a->self.service_count; i++) {
         const struct local_service *own = &a->self.services[i];
 
@@ -85,7 +87,9 @@ static void write_services(struct link *l, bool serves, struct json_writer *w)
         default_caller_mark(l->agent->default_caller, &s, &labels);
         s.withdrawn = health_withdrawn(l->options.health, &s);
         s.is_deploying = deploys_set_aside(l->agent->deploys, &s);
-        s.is_member = serves && is_member(l, &s);
+        s.is_member = serves && is_member(l, &l->agent->local.services[i]);
+        if (s.is_tentative && !s.is_member && s.withdrawn.n == 0)
+            s.withdrawn = STR(WITHDRAWN_UNCHECKED);
         l->members += s.is_member;
         if (transition_register(t, &s, &former, &labels)) {
             former.is_member = serves && is_member(l, &former);
