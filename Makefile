@@ -230,10 +230,13 @@ $(B)/guided/%.o: %.c $(PROFILE)/stamp $(MBEDTLS)/stamp | has-packages
 
 # Outside MODE=fuzz a fuzzer is linked with replay.c, so that any compiler can run its corpus.
 REPLAY := $(if $(filter fuzz,$(MODE)),,$(B)/test/fuzz/replay.o)
+# The functions that a fuzzer replaces, by itself or by including test/fuzz/isolation.h.
+replaced_in = $(sort $(shell grep -ohP '__wrap_\K\w+' $1 $$(grep -o test/fuzz/isolation.h $1)))
+$(B)/test/fuzz/fuzz_tls: private FAST_LINKER :=
 $(B)/test/fuzz/fuzz_%: $(B)/test/fuzz/fuzz_%.o $(REPLAY) $(TESTLIB)
 	@mkdir -p $(@D)
 	$(Q)$(CC) $(CFLAGS_ALL) $(LDFLAGS) $(if $(filter fuzz,$(MODE)),-fsanitize=fuzzer,$(LINK)) \
-	    -o $@ $(filter %.o %.a,$^) $(TESTLIBS)
+	    $(addprefix -Wl$(comma)--wrap=,$(call replaced_in,test/fuzz/fuzz_$*.c)) -o $@ $(filter %.o %.a,$^) $(TESTLIBS) -lcmocka
 
 RUN_PROGRAMS := /usr/bin/python3 -B test/run_programs.py
 # These make network namespaces, or listen at port 53.
@@ -277,9 +280,10 @@ tsan:  ; $(Q)$(MAKE) --no-print-directory MODE=tsan unit
 FUZZ_SECONDS ?= 20
 fuzz:    ; $(Q)$(MAKE) --no-print-directory MODE=fuzz CC=clang fuzzers
 fuzzers: $(FUZZ:%=%.run)
+# The entropic schedule would take half of the time of the fuzzers that run a server.
 $(B)/test/fuzz/fuzz_%.run: $(B)/test/fuzz/fuzz_%
 	@echo "fuzz $*"; mkdir -p build/fuzz/found/$*
-	$(Q)$< -max_total_time=$(FUZZ_SECONDS) -verbosity=0 -artifact_prefix=build/fuzz/$*- build/fuzz/found/$* test/corpus/$*
+	$(Q)$< -max_total_time=$(FUZZ_SECONDS) -verbosity=0 -entropic=0 -artifact_prefix=build/fuzz/$*- build/fuzz/found/$* test/corpus/$*
 
 has-packages:
 	$(Q)$(PACKAGES) check $(BUILD)
