@@ -95,12 +95,12 @@ static void pointers(struct mbedtls_ssl_context *s, unsigned char **in[5], unsig
 #endif
 }
 
-/* No part of a record, no unread data, no second handshake message behind the one that was read
- * last. */
+/* No part of a record or of a handshake message, no unread data, and no second handshake message
+ * behind the one that was read last. */
 static bool is_empty(const struct mbedtls_ssl_context *s)
 {
     return s->in_buf && s->out_buf && s->state == MBEDTLS_SSL_HANDSHAKE_OVER && s->in_left == 0 &&
-           !s->in_offt && (s->in_hslen == 0 || s->in_hslen >= s->in_msglen) && s->out_left == 0 &&
+           !s->in_offt && (s->in_hslen == 0 || s->in_hslen == s->in_msglen) && s->out_left == 0 &&
            !s->keep_current_message;
 }
 

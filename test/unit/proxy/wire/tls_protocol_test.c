@@ -1,5 +1,8 @@
 /* Messages after the handshake, and the limits of keys. For the latter, the tests set a session's
  * counters to just below a limit. */
+#define MBEDTLS_ALLOW_PRIVATE_ACCESS
+#include <mbedtls/library/ssl_misc.h>
+
 #include "mesh/os/problems.h"
 #include "proxy/wire/tls_parts.h"
 #include "test/unit/fixtures/tls_world.h"
@@ -103,6 +106,33 @@ TEST(tls_13_updates_its_key_in_the_middle_of_a_write)
     CHECK_INT(p.server->blocks_received / RECORD_BLOCKS, 3);
     CHECK(!p.server->owes_key_update);
     transfer(p.server, p.client, &p.down, 1);
+    pair_done(&p);
+}
+
+static void send_fragment(struct tls *t, struct str fragment)
+{
+    tls_lean_take(&t->lean, &t->ssl);
+    memcpy(t->ssl.out_msg, fragment.p, fragment.n);
+    t->ssl.out_msglen = fragment.n;
+    t->ssl.out_msgtype = MBEDTLS_SSL_MSG_HANDSHAKE;
+    CHECK_INT(mbedtls_ssl_write_record(&t->ssl, true), 0);
+    tls_lean_give(&t->lean, &t->ssl);
+}
+
+TEST(a_session_keeps_its_buffer_between_the_fragments_of_a_message)
+{
+    struct pair p, other;
+
+    open_pair(&p, 13, "");
+    open_pair(&other, 13, "");
+    send_fragment(p.client, STR("\x18\0\0\1")); /* a KeyUpdate */
+    transfer(p.client, p.server, &p.up, 0);
+    transfer(other.client, other.server, &other.up, 1);
+    send_fragment(p.client, STR("\1"));
+    transfer(p.client, p.server, &p.up, 0);
+    CHECK(p.server->owes_key_update);
+    CHECK(p.server->lean.is_away);
+    pair_done(&other);
     pair_done(&p);
 }
 
