@@ -97,7 +97,8 @@ int acme_row_read(struct store *s, struct str name, struct arena *a, struct acme
     *out = (struct acme_row){.hosts = node_text(n, "hosts"),
                              .directory = node_text(n, "directory"),
                              .chain = node_text(n, "certificate"),
-                             .key = key};
+                             .key = key,
+                             .failing_ms = (int64_t)node_uint(n, "failingSinceMs")};
     if (str_int(node_text(n, "retryAfterMs"), 0, INT64_MAX, &out->retry_after_ms)) {
         out->limited_by = node_text(n, "limitedBy");
         out->problem = node_text(n, "problem");
@@ -118,6 +119,8 @@ int acme_row_write(struct store *s, struct str name, const struct acme_row *row,
     json_str(&w, "directory", row->directory);
     json_str(&w, "certificate", row->chain);
     json_str(&w, "privateKey", row->key);
+    if (row->failing_ms)
+        json_strf(&w, "failingSinceMs", "%lld", (long long)row->failing_ms);
     if (row->retry_after_ms) {
         json_strf(&w, "retryAfterMs", "%lld", (long long)row->retry_after_ms);
         json_str(&w, "limitedBy", row->limited_by);

@@ -21,6 +21,7 @@ struct acme_row {
     /* An authority has sent Retry-After: until when (wall clock; 0: none has), which, and why. */
     int64_t retry_after_ms;
     struct str limited_by, problem;
+    int64_t failing_ms; /* since when orders fail (wall clock); 0: the last one did not */
 };
 
 /* The `name` of the functions below: "NAMESPACE/NAME" of the Credential. */

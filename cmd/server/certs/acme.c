@@ -126,12 +126,18 @@ static void update_wanted(struct acme_item *i, const struct acme_scope *scope,
     buf_init(&hosts, LIMIT_OBJECT_BYTES);
     acme_list_hosts(scope, &hosts);
     if (i->revision != scope->credential->meta.revision || !str_eq(i->wanted, buf_str(&hosts))) {
+        /* The failures of other hosts, or at another authority, do not count. */
+        if (i->revision && (!acme_covers_all(i->wanted, buf_str(&hosts)) ||
+                            !str_eq(i->wanted_directory, directory))) {
+            backoff_reset(&i->retry);
+            i->failing_ms = 0;
+        }
         i->revision = scope->credential->meta.revision;
         if (!str_eq(i->wanted_directory, directory))
             i->allowed_ms = 0;
         acme_end_pause(i);
-        acme_set_text(&i->wanted, buf_str(&hosts));
-        acme_set_text(&i->wanted_directory, directory);
+        str_replace(&i->wanted, buf_str(&hosts));
+        str_replace(&i->wanted_directory, directory);
     }
     buf_done(&hosts);
 }
@@ -176,6 +182,17 @@ static void item_free(struct acme_item *i)
     mem_free(i);
 }
 
+/* Stop all work for an item whose Credential is gone. Returns whether its certificate is still
+ * valid; it is then kept, so that a rollback needs no order. */
+static bool retire(struct acme_item *i, int64_t now_ms)
+{
+    acme_order_cancel(i->order);
+    acme_end_order(i);
+    acme_delete_challenge(i);
+    str_replace(&i->wanted, STR_NONE);
+    return i->chain.n > 0 && now_ms < i->end_ms;
+}
+
 static void run(struct task *t, unsigned notes)
 {
     struct acme *a = CONTAINER(t, struct acme, task);
@@ -200,13 +217,12 @@ static void run(struct task *t, unsigned notes)
     for (size_t i = 0; (e = map_each(&a->items, &i));) {
         struct acme_item *item = e->value;
 
-        if (!item->is_present) {
-            acme_delete_challenge(item);
+        if (item->is_present) {
+            next_ms = MIN(next_ms, acme_next_check_ms(item, now_ms) - now_ms);
+        } else if (!retire(item, now_ms)) {
             acme_delete_row(item);
             map_del(&a->items, e->key);
             item_free(item);
-        } else {
-            next_ms = MIN(next_ms, acme_next_check_ms(item, now_ms) - now_ms);
         }
     }
     timer_in(&a->timer, next_ms + 1);
@@ -243,10 +259,10 @@ static void follow_row(struct acme *a, struct str key, struct str value)
         return;
     name = str_sub(key, strlen(is_challenge ? ACME_CHALLENGES : ACME_CERTIFICATES), key.n);
     i = map_get(&a->items, name);
-    if (!is_challenge && a->job.is_running && (!i || i->chain.n))
+    if (!is_challenge && a->job.is_running && (!i || (i->chain.n && i->is_present)))
         return;
     if (i && !is_challenge) {
-        acme_set_text(&i->chain, STR_NONE);
+        str_replace(&i->chain, STR_NONE);
         acme_load(i, !a->job.is_running);
     }
     i = i ? i : item_for(a, name);

@@ -7,8 +7,9 @@
  *            publishes, and the authority is asked to validate when all have pushed the response. A
  *            new writer drops the open challenges and starts over, but obeys a stored Retry-After.
  * Ownership: server.c owns it. Accounts and certificates are stored by store/records/acme_rows.h.
- *            The last good certificate stays until there is another. The first may be one that the
- *            gateways had before (cmd/server/change/former_certificate.h).
+ *            The last good certificate stays until there is another, or without its Credential
+ *            until it ends. The first may be one that the gateways had before
+ *            (cmd/server/change/former_certificate.h).
  * Threads:   the server's loop.
  */
 #pragma once

@@ -27,9 +27,9 @@ static void note_failed_hosts(struct acme_item *i, const struct acme_result *r, 
     buf_add(&failed, i->failed);
     for (size_t k = 0; k < r->host_count; k++)
         acme_add_host(r->hosts[k].failure.n ? &failed : &passed, r->hosts[k].name);
-    acme_set_text(&i->failed, failed.failed ? STR_NONE : buf_str(&failed));
+    str_replace(&i->failed, failed.failed ? STR_NONE : buf_str(&failed));
     if (r->is_about_hosts && acme_is_worth_ordering(i, buf_str(&passed), now_ms)) {
-        acme_set_text(&i->subset, buf_str(&passed));
+        str_replace(&i->subset, buf_str(&passed));
         i->next_ms = i->allowed_ms;
     }
     buf_done(&failed);
@@ -39,13 +39,17 @@ static void note_failed_hosts(struct acme_item *i, const struct acme_result *r, 
 static void on_failure(struct acme_item *i, const struct acme_result *r, const struct err *err,
                        int64_t now_ms)
 {
-    acme_set_text(&i->problem, str_from(err->text));
+    const bool is_first = i->failing_ms == 0;
+
+    if (is_first)
+        i->failing_ms = now_ms;
+    str_replace(&i->problem, str_from(err->text));
     i->allowed_ms = now_ms + r->retry_ms;
     i->next_ms = acme_next_attempt_ms(i, now_ms);
     note_failed_hosts(i, r, now_ms);
     log_error("no certificate for Credential %.*s (%.*s), next try in %lld s: %s", STR_ARG(i->name),
               STR_ARG(i->ordered), (long long)(i->next_ms - now_ms) / 1000, err->text);
-    if (r->retry_ms > 0)
+    if (r->retry_ms > 0 || is_first)
         acme_save(i);
 }
 
@@ -55,13 +59,13 @@ static void on_issued(struct acme_item *i, int64_t now_ms)
     if (i->is_subset) { /* the problem of the other hosts stays, and so does the back-off */
         i->next_ms = acme_next_attempt_ms(i, now_ms);
     } else {
-        acme_set_text(&i->problem, STR_NONE);
+        str_replace(&i->problem, STR_NONE);
         backoff_reset(&i->retry);
-        i->next_ms = 0;
+        i->next_ms = i->failing_ms = 0;
     }
     if (i->renew_ms <= now_ms) /* a wrong clock must not cause one order after the other */
         i->next_ms = now_ms + CHECK_MS;
-    acme_set_text(&i->directory, i->wanted_directory);
+    str_replace(&i->directory, i->wanted_directory);
     acme_save(i);
     publish_soon(i->all->server->publish);
     i->is_spreading = true;
@@ -122,6 +126,9 @@ static int start(struct acme_item *i, const struct acme_scope *scope,
         if (acme_choose_challenge(scope, &hosts[o.host_count++], acme_count_host(i->failed, name),
                                   err))
             return -1;
+        /* After a failure records are added in turn, since some providers keep one for a name. */
+        if (hosts[o.host_count - 1].challenge == ACME_DNS && i->failed.n == 0)
+            o.prepare = acme_prepare;
     }
     key_free(i->account);
     o.account = i->account = acme_find_account(i->all, o.directory, err);
@@ -155,7 +162,26 @@ static void list_fit_hosts(struct acme_item *i, const struct acme_scope *scope, 
     }
     if (first.code && !str_eq(i->unfit, str_from(first.text)))
         log_error("no certificate for Credential %.*s: %s", STR_ARG(i->name), first.text);
-    acme_set_text(&i->unfit, str_from(first.text));
+    str_replace(&i->unfit, str_from(first.text));
+}
+
+/* While other hosts keep failing, renew the certified ones without them: the authority may refuse
+ * every order that has such a host. */
+static void plan_renewal(struct acme_item *i, struct str fit, int64_t now_ms)
+{
+    struct buf certified;
+    struct str name;
+
+    if (i->subset.n || !i->failing_ms || now_ms < i->renew_ms || now_ms >= i->end_ms ||
+        acme_has_other_authority(i) || acme_covers_all(i->hosts, fit))
+        return;
+    buf_init(&certified, LIMIT_OBJECT_BYTES);
+    while (str_next(&fit, ',', &name)) {
+        if (acme_hosts_cover(i->hosts, name))
+            acme_add_host(&certified, name);
+    }
+    str_replace(&i->subset, buf_str(&certified));
+    buf_done(&certified);
 }
 
 void acme_order_if_due(struct acme_item *i, const struct acme_scope *scope,
@@ -167,16 +193,19 @@ void acme_order_if_due(struct acme_item *i, const struct acme_scope *scope,
     buf_init(&fit, LIMIT_OBJECT_BYTES);
     list_fit_hosts(i, scope, now_ms, &fit);
     if (!acme_is_worth_ordering(i, buf_str(&fit), now_ms)) {
-        acme_set_text(&i->problem, STR_NONE);
-        acme_set_text(&i->subset, STR_NONE);
+        str_replace(&i->problem, STR_NONE);
+        str_replace(&i->subset, STR_NONE);
+        i->is_unsaved |= i->failing_ms != 0;
+        i->failing_ms = 0;
     } else if (now_ms >= i->next_ms) {
+        plan_renewal(i, buf_str(&fit), now_ms);
         i->is_subset = i->subset.n > 0;
-        acme_set_text(&i->ordered, i->is_subset ? i->subset : buf_str(&fit));
-        acme_set_text(&i->subset, STR_NONE);
+        str_replace(&i->ordered, i->is_subset ? i->subset : buf_str(&fit));
+        str_replace(&i->subset, STR_NONE);
         if (start(i, scope, acme, &err)) {
             if (!str_eq(i->problem, str_from(err.text)))
                 log_error("no certificate for Credential %.*s: %s", STR_ARG(i->name), err.text);
-            acme_set_text(&i->problem, str_from(err.text));
+            str_replace(&i->problem, str_from(err.text));
             i->next_ms = now_ms + RETRY_MS; /* the authority was not asked: no back-off */
         }
     }

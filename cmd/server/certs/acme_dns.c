@@ -199,7 +199,21 @@ static int start_program(struct acme_dns *d, struct err *err)
     const char *const argv[] = {r->zone->program, d->update.is_removal ? "cleanup" : "present",
                                 arena_printf(&r->arena, "%.*s.", STR_ARG(r->name)).p, r->text.p,
                                 NULL};
-    struct spawn s = spawn_command(argv);
+    /* The text may begin with a hyphen. --delegated keeps lexicon from guessing the zone. */
+    const char *const lexicon[] = {"lexicon",
+                                   "--config-dir",
+                                   r->zone->lexicon_dir ? r->zone->lexicon_dir : "/etc/weft",
+                                   "--delegated",
+                                   arena_str(&r->arena, r->zone->name).p,
+                                   r->zone->lexicon,
+                                   d->update.is_removal ? "delete" : "create",
+                                   arena_str(&r->arena, r->zone->name).p,
+                                   "TXT",
+                                   "--name",
+                                   argv[2],
+                                   arena_printf(&r->arena, "--content=%s", r->text.p).p,
+                                   NULL};
+    struct spawn s = spawn_command(r->zone->lexicon ? lexicon : argv);
     int ends[2], rc, fd;
     pid_t pid;
 
@@ -208,7 +222,7 @@ static int start_program(struct acme_dns *d, struct err *err)
     s.in = SPAWN_NULL;
     s.out = s.errors = ends[1];
     s.has_own_group = true;
-    s.checks_mount = true;
+    s.checks_mount = !r->zone->lexicon;
     rc = fcntl(ends[0], F_SETFL, O_NONBLOCK) ? err_errno(err, ERR_IO, "a pipe cannot be made")
                                              : spawn_start(&s, &pid, err);
     close(ends[1]);
@@ -255,7 +269,8 @@ static int reap_program(struct acme_dns *d, struct err *err)
     if (status == 0)
         return 0;
     output = acme_problem_text(NULL, buf_str(&d->received), &d->current->arena);
-    return err_set(err, ERR_IO, "%s ended with %s %d%s%.*s", d->current->zone->program,
+    return err_set(err, ERR_IO, "%s ended with %s %d%s%.*s",
+                   d->current->zone->lexicon ? "lexicon" : d->current->zone->program,
                    WIFEXITED(status) ? "status" : "signal",
                    WIFEXITED(status) ? WEXITSTATUS(status) : WTERMSIG(status), output.n ? ": " : "",
                    STR_ARG(output));
@@ -279,7 +294,7 @@ static void start_next(struct acme_dns *d)
         return;
     }
     r->was_tried = true; /* even a failure may leave the record behind */
-    if (r->zone->program ? start_program(d, &err) : start_update(d, &err))
+    if (r->zone->program || r->zone->lexicon ? start_program(d, &err) : start_update(d, &err))
         finish(d, &err);
 }
 

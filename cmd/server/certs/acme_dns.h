@@ -1,4 +1,4 @@
-/* Adds and removes the TXT records of DNS-01 challenges, by RFC 2136 or by the operator's program.
+/* Adds and removes the TXT records of DNS-01 challenges, by RFC 2136, lexicon or another program.
  *
  * Flow:      changes are made one at a time and in order, so that a program never races with
  *            itself.

@@ -378,12 +378,19 @@ static void fail_host(struct acme_order *x, struct str why)
     next_authorization(x);
 }
 
-static void serve_challenge(struct acme_order *x, const struct node *challenge)
+static struct acme_challenge read_challenge(struct acme_order *x, const struct node *challenge)
 {
     struct acme_challenge c = {.host = x->host, .token = node_text(challenge, "token")};
 
     c.key_authorization =
         arena_printf(&x->arena, "%.*s.%.*s", STR_ARG(c.token), STR_ARG(x->thumbprint));
+    return c;
+}
+
+static void serve_challenge(struct acme_order *x, const struct node *challenge)
+{
+    const struct acme_challenge c = read_challenge(x, challenge);
+
     x->challenge = node_text(challenge, "url");
     if (c.token.n == 0 || x->challenge.n == 0)
         fail_host(x, arena_printf(&x->arena, "the authority offers no challenge of type %s",
@@ -456,6 +463,26 @@ void acme_order_served(struct acme_order *x, const struct err *err)
     post(x, x->challenge, end_object(x, &w), on_challenge_accepted);
 }
 
+/* The first of two passes over the authorizations. */
+static void on_authorization_to_prepare(struct acme_order *x, const struct fetch_answer *answer,
+                                        const struct node *body)
+{
+    struct acme_challenge c;
+
+    (void)answer;
+    x->host = find_host(x, body);
+    c = read_challenge(x, find_challenge(body, ACME_DNS));
+    if (x->host && x->host->challenge == ACME_DNS && c.token.n &&
+        str_eq(node_text(body, "status"), STR("pending")))
+        x->o.prepare(x->o.arg, &c);
+    if (++x->at < x->count) {
+        post(x, x->authorizations[x->at], STR_NONE, on_authorization_to_prepare);
+        return;
+    }
+    x->at = 0;
+    next_authorization(x);
+}
+
 static void on_order(struct acme_order *x, const struct fetch_answer *answer,
                      const struct node *body)
 {
@@ -471,7 +498,10 @@ static void on_order(struct acme_order *x, const struct fetch_answer *answer,
     x->authorizations = ARENA_ARRAY(&x->arena, list->count, struct str);
     for (const struct node *n = list->first; n; n = n->next)
         x->authorizations[x->count++] = arena_str(&x->arena, n->text);
-    next_authorization(x);
+    if (x->o.prepare && x->count > 1)
+        post(x, x->authorizations[0], STR_NONE, on_authorization_to_prepare);
+    else
+        next_authorization(x);
 }
 
 static struct str order_request(struct acme_order *x)
@@ -569,10 +599,26 @@ static bool repeat_later(struct acme_order *x)
     return true;
 }
 
+/* Let's Encrypt names a host that it has paused only in the text of the problem. */
+static bool is_limit_of(const struct node *problem, struct str host)
+{
+    const struct str text = node_text(problem, "detail"), marks = STR(" ,:;\"'()[]");
+
+    for (size_t at = 0, end = 0; acme_problem_is(problem, "rateLimited") && at < text.n;
+         at = ++end) {
+        while (end < text.n && !str_has(marks, text.p[end]))
+            end++;
+        if (end > at && str_eq_nocase(str_sub(text, at, end - at - (text.p[end - 1] == '.')), host))
+            return true;
+    }
+    return false;
+}
+
 static bool fail_by_problem(struct acme_order *x, const struct node *problem)
 {
     for (struct acme_host *h = x->hosts; h < x->hosts + x->o.host_count; h++) {
-        const struct node *part = acme_problem_about(problem, h->name);
+        const struct node *part =
+            is_limit_of(problem, h->name) ? problem : acme_problem_about(problem, h->name);
 
         if (part)
             h->failure = acme_problem_text(part, STR("the authority rejects it"), &x->arena);

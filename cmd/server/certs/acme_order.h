@@ -51,6 +51,9 @@ struct acme_order_options {
     struct str replaces; /* acme_renewal_id of the certificate that is renewed, or empty */
     const struct acme_host *hosts;
     size_t host_count;
+    /* Gets all challenges of DNS-01 before the first is served, so that their records spread
+     * together. It may be NULL. */
+    void (*prepare)(void *arg, const struct acme_challenge *c);
     /* Call acme_order_served later, once the challenge is answered or cannot be. */
     void (*serve)(void *arg, const struct acme_challenge *c);
     void (*done)(void *arg, const struct acme_result *r);

@@ -43,20 +43,20 @@ struct acme_item {
     /* the open challenge has a document for gateways, or a record */
     struct str response; /* as its row has it */
     int64_t response_seq, served_by_ms;
-    struct peer_call *call; /* asks whether it was pushed */
-    struct acme_record *record;
-    int64_t wait_ms;     /* for the record to spread */
-    struct err unserved; /* with NOTE_UNSERVED */
+    struct peer_call *call;               /* asks whether it was pushed */
+    struct txt_record *records, *awaited; /* of the order, and of the open challenge */
+    struct err unserved;                  /* with NOTE_UNSERVED */
     /* after a failure */
     struct str problem;
     struct str unfit;  /* why some of `wanted` cannot be ordered; empty: all can */
     struct str failed; /* hosts, once for each validation that failed */
     struct backoff retry;
+    int64_t failing_ms; /* since when some of `wanted` fail; 0: none does */
     int64_t next_ms;    /* of the next attempt */
     int64_t allowed_ms; /* Retry-After: a change of documents does not shorten it */
     struct task task;
     struct timer timer;
-    bool is_present;
+    bool is_present;   /* its Credential exists */
     bool is_unchecked; /* an order has ended, and the next may be due */
     bool is_repeated;  /* no pause follows this order, which began before an operator asked */
     bool is_spreading; /* a new certificate is being pushed; `response_seq` and `call` serve that */
@@ -78,9 +78,8 @@ struct acme {
 
 /* ---- acme_store.c ---- */
 
-void acme_set_text(struct str *to, struct str value);
 void acme_wipe(struct str secret);
-/* acme_set_text for a text with a private key in it. */
+/* str_replace for a text with a private key in it. */
 void acme_set_secret(struct str *to, struct str value);
 /* A certificate is renewed when a third of its life is left, unless the authority advises. */
 int acme_set_certificate(struct acme_item *i, struct str hosts, struct str chain, struct str key,
@@ -109,7 +108,7 @@ bool acme_is_worth_ordering(const struct acme_item *i, struct str hosts, int64_t
 /* The back-off starts lower for a short-lived certificate, so that there are several attempts
  * before it expires. It does not pass a moment at which an order for some hosts becomes due. */
 int64_t acme_next_attempt_ms(struct acme_item *i, int64_t now_ms);
-/* Forget the failures, so that the next check orders. */
+/* Let the next check order. If that fails too, the pause is as long as before. */
 void acme_end_pause(struct acme_item *i);
 /* The next moment at which something may be due. */
 int64_t acme_next_check_ms(const struct acme_item *i, int64_t now_ms);
@@ -118,6 +117,7 @@ void acme_ask_for_advice(struct acme_item *i, const struct credential_acme *c, i
 /* ---- acme_serve.c ---- */
 
 void acme_stop_serving(struct acme_item *i);
+void acme_prepare(void *arg, const struct acme_challenge *c);
 void acme_serve(void *arg, const struct acme_challenge *c);
 void acme_answer_pushed(struct peer_request *r);
 void acme_item_run(struct task *t, unsigned notes);

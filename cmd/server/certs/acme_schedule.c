@@ -16,11 +16,16 @@
 #define ASK_MAX_MS     86400000
 #define STORE_RETRY_MS 5000
 
-/* The longest pause while a host has no issued certificate, which follows QUICK_RETRIES shorter
- * ones. It keeps to five failed validations in an hour, which is what Let's Encrypt allows. */
-#define URGENT_MIN_MS 720000
+/* While a host has no issued certificate, QUICK_RETRIES short pauses are followed by these. Let's
+ * Encrypt allows five failed validations of a name in an hour, which leaves the operator some. */
+#define URGENT_MIN_MS 840000
 #define URGENT_MAX_MS 900000
-#define QUICK_RETRIES 4u
+#define QUICK_RETRIES 2u
+
+/* Let's Encrypt also pauses a name after 1,152 consecutive failures, and forgives one a day. So the
+ * pause is at least this part of the time since the first failure, up to a day. */
+#define FAILING_PARTS 8
+#define DAY_MS        86400000
 
 /* ---- lists of hosts ---- */
 
@@ -83,6 +88,16 @@ static bool is_urgent(const struct acme_item *i, int64_t now_ms)
            !acme_covers_all(i->hosts, i->wanted);
 }
 
+/* A certificate that is due gets several attempts before it ends. */
+static int64_t least_pause_ms(const struct acme_item *i, int64_t now_ms)
+{
+    int64_t span_ms = i->failing_ms ? now_ms - i->failing_ms : 0;
+
+    if (now_ms >= i->renew_ms && now_ms < i->end_ms)
+        span_ms = MIN(span_ms, i->end_ms - now_ms);
+    return MIN(span_ms / FAILING_PARTS, DAY_MS);
+}
+
 int64_t acme_next_attempt_ms(struct acme_item *i, int64_t now_ms)
 {
     int64_t first_ms = i->chain.n ? MIN(RETRY_MS, (i->end_ms - i->start_ms) / 48) : RETRY_MS;
@@ -93,15 +108,15 @@ int64_t acme_next_attempt_ms(struct acme_item *i, int64_t now_ms)
     at_ms = now_ms + backoff_next_ms(&i->retry);
     if (is_urgent(i, now_ms) && i->retry.failures > QUICK_RETRIES)
         at_ms = now_ms + URGENT_MIN_MS + (int64_t)(random_u64() % (URGENT_MAX_MS - URGENT_MIN_MS));
+    at_ms = MAX(at_ms, now_ms + least_pause_ms(i, now_ms));
     return MAX(due_ms > now_ms ? MIN(at_ms, due_ms) : at_ms, i->allowed_ms);
 }
 
 void acme_end_pause(struct acme_item *i)
 {
-    backoff_reset(&i->retry);
     i->next_ms = i->allowed_ms;
-    acme_set_text(&i->subset, STR_NONE);
-    acme_set_text(&i->failed, STR_NONE);
+    str_replace(&i->subset, STR_NONE);
+    str_replace(&i->failed, STR_NONE);
 }
 
 int64_t acme_next_check_ms(const struct acme_item *i, int64_t now_ms)

@@ -6,6 +6,7 @@
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/session.h"
 #include "mesh/base/limits.h"
+#include "mesh/base/mem.h"
 #include "pki/key.h"
 #include "store/records/acme_rows.h"
 
@@ -19,25 +20,80 @@ static bool is_credential_of(const struct object *o, const struct acme_item *i)
            str_eq(o->meta.name, name);
 }
 
-void acme_stop_serving(struct acme_item *i)
+/* The record of a DNS-01 challenge. */
+struct txt_record {
+    struct acme_item *item;
+    const struct acme_host *host;
+    struct acme_record *record;
+    int64_t wait_ms;  /* for it to reach all name servers */
+    int64_t ready_ms; /* when that is over; 0: it is being added */
+    struct err err;
+    struct txt_record *next;
+};
+
+static void remove_records(struct acme_item *i)
+{
+    for (struct txt_record *r; (r = i->records);) {
+        i->records = r->next;
+        acme_dns_remove(r->record);
+        mem_free(r);
+    }
+}
+
+static void end_challenge(struct acme_item *i)
 {
     peers_cancel(i->call);
     i->call = NULL;
     i->is_spreading = false;
-    acme_dns_remove(i->record);
-    i->record = NULL;
+    i->awaited = NULL;
     timer_stop(&i->timer);
     task_forget(&i->task);
 }
 
+void acme_stop_serving(struct acme_item *i)
+{
+    end_challenge(i);
+    remove_records(i);
+}
+
+static void await_record(struct acme_item *i)
+{
+    if (i->awaited && i->awaited->ready_ms)
+        timer_in(&i->timer, MAX(i->awaited->ready_ms - loop_now_ms(i->all->server->loop), 0) + 1);
+}
+
 static void on_record_added(void *arg, const struct err *err)
 {
-    struct acme_item *i = arg;
+    struct txt_record *r = arg;
 
     if (err)
-        acme_order_served(i->order, err);
-    else
-        timer_in(&i->timer, i->wait_ms + 1);
+        r->err = *err;
+    r->ready_ms = loop_now_ms(r->item->all->server->loop) + (err ? 0 : r->wait_ms);
+    await_record(r->item);
+}
+
+void acme_prepare(void *arg, const struct acme_challenge *c)
+{
+    struct acme_item *i = arg;
+    const struct acme_zone *zone = acme_zone_find(i->all->server->settings.sections, c->host->name);
+    struct txt_record *r = MEM_NEW(struct txt_record);
+
+    *r = (struct txt_record){i, c->host, .wait_ms = zone->wait_ns / 1000000, .next = i->records};
+    r->record =
+        acme_dns_add(i->all->dns, zone, c->host->name, c->key_authorization, on_record_added, r);
+    i->records = r;
+}
+
+/* Return the prepared record. Without one, records are added one at a time. */
+static struct txt_record *record_for(struct acme_item *i, const struct acme_challenge *c)
+{
+    for (struct txt_record *r = i->records; r; r = r->next) {
+        if (r->host == c->host)
+            return r;
+    }
+    remove_records(i);
+    acme_prepare(i, c);
+    return i->records;
 }
 
 static int publish_response(struct acme_item *i, const struct acme_challenge *c, struct err *err)
@@ -70,15 +126,11 @@ void acme_serve(void *arg, const struct acme_challenge *c)
 {
     struct acme_item *i = arg;
 
-    acme_stop_serving(i);
+    end_challenge(i);
     if (c->host->challenge == ACME_DNS) {
-        const struct acme_zone *zone =
-            acme_zone_find(i->all->server->settings.sections, c->host->name);
-
         acme_delete_challenge(i);
-        i->wait_ms = zone->wait_ns / 1000000;
-        i->record = acme_dns_add(i->all->dns, zone, c->host->name, c->key_authorization,
-                                 on_record_added, i);
+        i->awaited = record_for(i, c);
+        await_record(i);
     } else if (publish_response(i, c, &i->unserved)) {
         task_wake(&i->task, NOTE_UNSERVED);
     }
@@ -119,13 +171,15 @@ static void on_pushed(void *arg, const struct peer_answer *answers, size_t count
 void acme_item_run(struct task *t, unsigned notes)
 {
     struct acme_item *i = CONTAINER(t, struct acme_item, task);
+    const struct txt_record *r = i->awaited;
 
     if (!notes || !(i->order || i->is_spreading))
         return;
+    i->awaited = NULL;
     if (notes & NOTE_UNSERVED)
         acme_order_served(i->order, &i->unserved);
-    else if (i->record)
-        acme_order_served(i->order, NULL);
+    else if (r)
+        acme_order_served(i->order, r->err.code ? &r->err : NULL);
     else
         i->call = peers_ask_all(i->all->server->peers, &(struct peer_question){.route = ROUTE},
                                 on_pushed, i);

@@ -47,6 +47,8 @@ void acme_problems(const struct acme *a, struct problems *p)
     for (size_t k = 0; a->job.is_running && (e = map_each(&a->items, &k));) {
         const struct acme_item *i = e->value;
 
+        if (!i->is_present)
+            continue;
         if (i->is_unsaved)
             add_problem(i, STR("it cannot be stored; check the server's disk"), 0, p);
         add_problem(i, i->problem, i->order ? 0 : i->next_ms, p);

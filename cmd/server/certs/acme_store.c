@@ -7,12 +7,6 @@
 #include "pki/key.h"
 #include "store/records/acme_rows.h"
 
-void acme_set_text(struct str *to, struct str value)
-{
-    str_free(*to);
-    *to = value.n ? str_copy(value) : STR_NONE;
-}
-
 void acme_wipe(struct str secret)
 {
     if (secret.n)
@@ -22,7 +16,7 @@ void acme_wipe(struct str secret)
 void acme_set_secret(struct str *to, struct str value)
 {
     acme_wipe(*to);
-    acme_set_text(to, value);
+    str_replace(to, value);
 }
 
 int acme_set_certificate(struct acme_item *i, struct str hosts, struct str chain, struct str key,
@@ -40,8 +34,8 @@ int acme_set_certificate(struct acme_item *i, struct str hosts, struct str chain
     i->ask_ms = 0;
     i->was_advised = false;
     creds_unref(c);
-    acme_set_text(&i->hosts, hosts);
-    acme_set_text(&i->chain, chain);
+    str_replace(&i->hosts, hosts);
+    str_replace(&i->chain, chain);
     acme_set_secret(&i->key, key);
     return 0;
 }
@@ -56,11 +50,12 @@ void acme_load(struct acme_item *i, bool is_whole)
     arena_init(&a);
     rc = acme_row_read(i->all->server->store, i->name, &a, &row, &err);
     if (rc == 0)
-        acme_set_text(&i->directory, row.directory);
+        str_replace(&i->directory, row.directory);
     if (rc == 0 && is_whole) {
-        acme_set_text(&i->wanted_directory, row.limited_by);
-        acme_set_text(&i->problem, row.problem);
+        str_replace(&i->wanted_directory, row.limited_by);
+        str_replace(&i->problem, row.problem);
         i->allowed_ms = row.retry_after_ms;
+        i->failing_ms = row.failing_ms;
     }
     if (rc || (row.chain.n && acme_set_certificate(i, row.hosts, row.chain, row.key, &err)))
         log_warn("the certificate of Credential %.*s cannot be used, asking for another: %s",
@@ -74,8 +69,11 @@ void acme_load(struct acme_item *i, bool is_whole)
 void acme_save(struct acme_item *i)
 {
     const struct server_state *s = i->all->server;
-    struct acme_row row = {
-        .hosts = i->hosts, .directory = i->directory, .chain = i->chain, .key = i->key};
+    struct acme_row row = {.hosts = i->hosts,
+                           .directory = i->directory,
+                           .chain = i->chain,
+                           .key = i->key,
+                           .failing_ms = i->failing_ms};
     struct err err;
 
     if (i->allowed_ms > loop_wall_ms(s->loop)) { /* Retry-After outlasts a restart */

@@ -69,7 +69,8 @@ static int write_row(const struct change *x, const struct object *credential, st
     return rc;
 }
 
-/* Give `to` the certificate of `from`, if it is to have one by ACME and has none. */
+/* Give `to` the certificate of `from`, if it is to have one by ACME and serves none. One that is
+ * left from a deleted Credential may be for other hosts. */
 static int pass_on(const struct change *x, const struct object *from, const struct object *to,
                    struct err *err)
 {
@@ -82,7 +83,7 @@ static int pass_on(const struct change *x, const struct object *from, const stru
     rc = read_row(x, to, &own, err);
     if (rc == 0 && files->acme)
         rc = read_row(x, from, &former, err);
-    if (rc == 0 && own.chain.n == 0)
+    if (rc == 0 && (own.chain.n == 0 || !has_acme(find_stored(x, &to->meta))))
         rc = files->acme ? write_row(x, to, own, former.chain, former.key, err)
                          : write_row(x, to, own, files->certificate, files->private_key, err);
     wipe_key(&own);

@@ -37,6 +37,11 @@ static const struct field zone_rows[] = {
     {"program", FIELD_TEXT, SCHEMA_AT(acme_zone, program), .check = check_path,
      .meaning = "Program that changes the zone, instead of a server. Its arguments are present or "
                 "cleanup, the name of the TXT record, and its text."},
+    {"lexicon", FIELD_TEXT, SCHEMA_AT(acme_zone, lexicon),
+     .meaning = "DNS provider at which the program lexicon changes the zone, such as cloudflare, "
+                "instead of a server."},
+    {"lexicon_dir", FIELD_TEXT, SCHEMA_AT(acme_zone, lexicon_dir), .check = check_path,
+     .meaning = "Folder of lexicon.yml, which has the provider's credentials; by default /etc/weft."},
     {"wait", FIELD_DURATION, SCHEMA_AT(acme_zone, wait_ns), .flags = FIELD_BOUNDED | FIELD_ZERO,
      .def = 60 * SECOND_NS, SCHEMA_BOUNDS(0, 3600 * SECOND_NS),
      .meaning = "Time for a new record to reach all name servers of the zone."},
@@ -90,8 +95,10 @@ static const char *check_zone(const struct settings_section *all, struct setting
         return "needs the name of a zone, such as example.com";
     if (acme_zone_find(all, z->name) != z)
         return "is there twice";
-    if (given != (z->program ? 0 : 3))
-        return "needs either program, or server, key_name and key_file";
+    if (given != (z->program || z->lexicon ? 0 : 3) || (z->program && z->lexicon))
+        return "needs either program, or lexicon, or server, key_name and key_file";
+    if (z->lexicon_dir && !z->lexicon)
+        return "has lexicon_dir without lexicon";
     return NULL;
 }
 

@@ -26,7 +26,8 @@ struct acme_zone {
     struct str name; /* lower case, without a final dot */
     struct addr server;
     const char *key_name, *key_file;
-    const char *program; /* NULL: the three above apply */
+    const char *program, *lexicon; /* both NULL: the three above apply */
+    const char *lexicon_dir;
     int64_t wait_ns;
 };
 

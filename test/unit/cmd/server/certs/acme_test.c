@@ -31,6 +31,7 @@ struct mock {
     unsigned outages;        /* so many polls get 503 */
     bool is_processing;      /* the order is, with Retry-After of an hour */
     const char *rejected;    /* a host that no order may have */
+    const char *pause;       /* the problem with which it is refused, if not the usual one */
     int64_t window_ms;       /* where the suggested minute begins; 0: no renewal information */
     bool refuses_replaces;   /* as for a certificate that was replaced already */
     struct str asked, order; /* the identifier in the last query, and the last new order */
@@ -155,6 +156,10 @@ static bool refuse_order(struct mock *k, struct serve_request *r)
     }
     if (!k->rejected || !text_has(k->order, k->rejected))
         return false;
+    if (k->pause) {
+        serve_answer(r, 429, "application/json", str_from(k->pause));
+        return true;
+    }
     serve_answer(
         r, 400, "application/json",
         arena_printf(&w->arena,
@@ -309,7 +314,7 @@ TEST(the_response_to_a_challenge_is_published_until_the_certificate_is)
     mock_close(&k);
 }
 
-TEST(a_certificate_outlasts_a_restart_and_goes_with_its_credential)
+TEST(a_certificate_outlasts_a_restart_and_its_credential_until_it_ends)
 {
     struct mock k;
 
@@ -323,6 +328,15 @@ TEST(a_certificate_outlasts_a_restart_and_goes_with_its_credential)
     server_change(&k.m)->deleting = true;
     CHECK_INT(server_commit(&k.m, credential_yaml(&k, "a@shop.test")), CHANGE_DONE);
     server_pass(&k.m, QUIET_MS);
+    restart(&k);
+    CHECK(!published(&k, KIND_CREDENTIAL));
+    order(&k);
+    idle(&k);
+    CHECK(str_eq(published_chain(&k), k.chain) && k.orders == 1);
+    server_change(&k.m)->deleting = true;
+    CHECK_INT(server_commit(&k.m, credential_yaml(&k, "a@shop.test")), CHANGE_DONE);
+    server_pass(&k.m, QUIET_MS);
+    server_pass(&k.m, 31 * HOUR_MS);
     CHECK_INT(world_count(&k.m.w, "/acme/certificate/"), 0);
     mock_close(&k);
 }
@@ -660,7 +674,7 @@ TEST(a_missing_certificate_is_ordered_within_15_minutes_and_within_the_rate_limi
     k.is_accepted = true;
     k.rejected = "a.test";
     want(&k, "a.test");
-    for (unsigned number = 1; number < 15; number++) {
+    for (unsigned number = 1; number < 10; number++) {
         int64_t pause_ms = pause_after(&k, number) + 1000;
 
         CHECK_INT(k.orders, number);
@@ -669,7 +683,7 @@ TEST(a_missing_certificate_is_ordered_within_15_minutes_and_within_the_rate_limi
         credit_ms += pause_ms;
         server_pass(&k.m, pause_ms);
     }
-    CHECK(pause_after(&k, 15) > 10 * minute_ms);
+    CHECK(pause_after(&k, 10) > 10 * minute_ms);
     k.rejected = NULL;
     for (int i = 0; i < 2; i++) { /* the second time nothing is due */
         CHECK_INT(server_call(&k.m, SENDER_ROOT, "POST",
@@ -678,8 +692,45 @@ TEST(a_missing_certificate_is_ordered_within_15_minutes_and_within_the_rate_limi
                   200);
         wait_for_certificate(&k, 1);
         idle(&k);
-        CHECK_INT(k.orders, 16);
+        CHECK_INT(k.orders, 11);
     }
+    mock_close(&k);
+}
+
+TEST(the_pause_grows_to_a_day_and_outlasts_a_restart)
+{
+    struct mock k;
+
+    mock_open(&k);
+    k.rejected = "a.test";
+    want(&k, "a.test");
+    CHECK(pause_after(&k, 1) < HOUR_MS);
+    server_pass(&k.m, 24 * HOUR_MS);
+    CHECK(pause_after(&k, 2) > 2 * HOUR_MS);
+    restart(&k);
+    CHECK(pause_after(&k, 3) > 2 * HOUR_MS);
+    server_pass(&k.m, 300 * HOUR_MS);
+    CHECK_INT((pause_after(&k, 4) + HOUR_MS / 2) / HOUR_MS, 24);
+    want(&k, "other.a.test");
+    CHECK(pause_after(&k, 5) < HOUR_MS);
+    mock_close(&k);
+}
+
+TEST(a_paused_host_does_not_keep_the_others_from_a_certificate)
+{
+    struct mock k;
+
+    mock_open(&k);
+    k.is_accepted = true;
+    k.rejected = "www.a.test";
+    k.pause =
+        "{\"type\":\"urn:ietf:params:acme:error:rateLimited\",\"detail\":\"paused: www.a.test.\"}";
+    want(&k, "a.test, www.a.test");
+    wait_for_certificate(&k, 1);
+    k.pause = "{}"; /* a renewal does not depend on the text */
+    server_pass(&k.m, 21 * HOUR_MS);
+    wait_for_certificate(&k, 2);
+    CHECK(has_problem(&k, "is only for a.test"));
     mock_close(&k);
 }
 
