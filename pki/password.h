@@ -18,5 +18,5 @@
 int password_check_new(struct str password, struct err *err) MUST_USE;
 /* Hash a password that has passed password_check_new(), with a random salt. */
 struct str password_hash(struct str password, struct arena *a);
-/* Is it the password of this hash? The caller has limited the hash's cost. */
+/* Is it the password of this bcrypt or $apr1$ hash? The caller has limited the hash's cost. */
 bool password_verify(struct str password, struct str hash) MUST_USE;

@@ -5,6 +5,7 @@
 #include "cmd/cli/secret_input.h"
 #include "mesh/base/limits.h"
 #include "mesh/document/redact.h"
+#include "mesh/format/encoding.h"
 #include "mesh/format/json.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/os/file.h"
@@ -22,26 +23,38 @@ static void add_user(struct arena *a, struct node *users, struct str name, struc
     node_append(users, user);
 }
 
+static struct str first_word(struct str s)
+{
+    size_t n = 0;
+
+    while (n < s.n && s.p[n] != ' ' && s.p[n] != '\t')
+        n++;
+    return str_sub(s, 0, n);
+}
+
 int credential_users_read(const char *path, struct arena *a, struct node *users, struct err *err)
 {
-    struct str rest, line, name;
+    struct str rest, line, name, hash;
     unsigned number = 0;
     struct buf text;
     int rc;
 
     buf_init(&text, LIMIT_APPLY_BYTES);
     rc = file_read_input(path, &text, err);
+    encoding_convert(&text);
     for (rest = buf_str(&text); rc == 0 && str_next(&rest, '\n', &line);) {
         number++;
         line = str_trim(line);
         if (line.n == 0 || line.p[0] == '#')
             continue;
-        if (!str_cut(&line, ':', &name))
+        /* A third field is a comment. */
+        if (!str_cut(&line, ':', &name) || !str_next(&line, ':', &hash))
             rc = err_set(err, ERR_INVALID, "%s:%u: a line must be USER:HASH", path, number);
-        else if (credential_check_user_name(name, err) || credential_check_password_hash(line, err))
+        else if (credential_check_user_name(name, err) ||
+                 credential_check_password_hash(first_word(hash), err))
             rc = err_wrap(err, "%s:%u", path, number);
         else
-            add_user(a, users, name, line);
+            add_user(a, users, name, first_word(hash));
     }
     buf_done(&text);
     return rc == 0 && users->count == 0 ? err_set(err, ERR_INVALID, "%s has no user", path) : rc;

@@ -124,6 +124,7 @@ static const struct {
     {"zstd", FEATURE_ZSTD},
     {"request-guards", FEATURE_REQUEST_GUARDS},
     {"consul", FEATURE_CONSUL},
+    {"apr1", FEATURE_APR1},
     {"propagation", FEATURE_PROPAGATION},
 };
 

@@ -47,14 +47,26 @@ int credential_check_user_name(struct str s, struct err *err)
 #define BCRYPT_HEAD_BYTES 7
 
 /* The message does not repeat the text, which may be a password. */
+/* $apr1$SALT$DIGEST, which htpasswd writes by default. */
+static bool is_apr1(struct str s)
+{
+    struct str digest = str_sub(s, strlen("$apr1$"), s.n), salt;
+    struct err ignored;
+
+    return str_starts(s, STR("$apr1$")) && str_cut(&digest, '$', &salt) && salt.n <= 8 && digest.n == 22 &&
+           common_check_plain_name(digest, "./", &ignored) == 0;
+}
+
 int credential_check_password_hash(struct str s, struct err *err)
 {
     struct err ignored;
     uint64_t cost;
 
+    if (is_apr1(s))
+        return 0;
     if (s.n != BCRYPT_BYTES || !str_starts(s, STR("$2")) || !str_has(STR("aby"), s.p[2]) || s.p[3] != '$' || s.p[6] != '$' ||
         common_check_plain_name(str_sub(s, BCRYPT_HEAD_BYTES, s.n), "./", &ignored))
-        return err_set(err, ERR_INVALID, "this is no bcrypt hash: use weft credential password, or htpasswd -B");
+        return err_set(err, ERR_INVALID, "this is no bcrypt hash, and no $apr1$ hash: use weft credential password, or htpasswd -B");
     if (!str_uint(str_sub(s, 4, 2), 4, LIMIT_PASSWORD_COST, &cost))
         return err_set(err, ERR_INVALID, "the cost of a bcrypt hash must be from 4 to %u", LIMIT_PASSWORD_COST);
     return 0;
@@ -107,7 +119,7 @@ static const struct field user_fields[] = {
      .editor = EDITOR_FREE, .since = "0.5.0", .meaning = "Name of the user."},
     {"passwordHash", FIELD_STRING, SCHEMA_AT(credential_user, password_hash), .flags = FIELD_REQUIRED | FIELD_SENSITIVE,
      .check = credential_check_password_hash, .editor = EDITOR_FREE, .since = "0.5.0",
-     .meaning = "The bcrypt hash of the password; shown only to administrators."},
+     .meaning = "The bcrypt hash of the password, or its $apr1$ hash; shown only to administrators."},
 };
 static SCHEMA(user_schema, "User", credential_user, user_fields);
 

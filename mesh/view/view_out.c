@@ -101,6 +101,8 @@ void view_put_object(struct view_out *x, const struct object *o)
     const struct object *shown =
         x->viewer && x->viewer->lacks_guards ? without_guards(o, arena_of_copies(x)) : o;
 
+    if (shown && x->viewer && x->viewer->lacks_apr1)
+        shown = without_apr1(shown, arena_of_copies(x));
     if (shown)
         put_variant(x, shown, shown == o ? NULL : "without guards");
 }

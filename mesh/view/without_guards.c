@@ -64,3 +64,24 @@ const struct object *without_guards(const struct object *o, struct arena *a)
         copy.spec = close_policy(o->spec, a);
     return copy.spec ? arena_copy(a, &copy, sizeof(copy)) : o;
 }
+
+const struct object *without_apr1(const struct object *o, struct arena *a)
+{
+    const struct credential *from = o->spec;
+    struct credential *to;
+    struct object *copy;
+
+    if (o->meta.kind->id != KIND_CREDENTIAL || from->users_count == 0)
+        return o;
+    to = ARENA_NEW(a, struct credential);
+    to->users = ARENA_ARRAY(a, from->users_count, struct credential_user);
+    for (size_t i = 0; i < from->users_count; i++) {
+        if (!str_starts(from->users[i].password_hash, STR("$apr1$")))
+            to->users[to->users_count++] = from->users[i];
+    }
+    if (to->users_count == from->users_count)
+        return o;
+    copy = ARENA_NEW(a, struct object);
+    *copy = (struct object){.meta = o->meta, .spec = to};
+    return to->users_count ? copy : NULL;
+}

@@ -13,3 +13,5 @@
 
 /* Return the document for such an agent: `o` itself, a copy in `a`, or NULL if it gets none. */
 const struct object *without_guards(const struct object *o, struct arena *a);
+/* The same for an agent that knows only bcrypt: users with another hash are left out. */
+const struct object *without_apr1(const struct object *o, struct arena *a);

@@ -44,6 +44,7 @@ struct viewer session_viewer(const struct session *x)
                        .subscriptions = &x->subscriptions,
                        .wants_listings = x->wants_listings,
                        .lacks_extensions = !(x->features & FEATURE_EXTENSIONS),
+                       .lacks_apr1 = !(x->features & FEATURE_APR1),
                        .lacks_guards = !(x->features & FEATURE_REQUEST_GUARDS)};
 
     if (!h || !addr_parse_ip(h->address, &v.address))

@@ -6,13 +6,15 @@
 #define X8  "xxxxxxxx"
 #define X72 X8 X8 X8 X8 X8 X8 X8 X8 X8
 
-TEST(hashes_of_libxcrypt_are_verified)
+TEST(hashes_of_libxcrypt_and_openssl_are_verified)
 {
     static const struct {
         const char *password, *hash;
     } rows[] = {
         {"open sesame", "$2y$04$abcdefghijklmnopqrstuu/LVz6MZlItEy42I2juLihZ66HnQx/cy"},
         {"p\xc3\xa4ss:word", "$2a$04$ABCDEFGHIJKLMNOPQRSTUu0oaRh4fcm39TtBe.aTiD35H2Xb1LuRi"},
+        {"pw", "$apr1$abcdefgh$5VEbMkemELfbhC5ck.U.z1"},
+        {"a password of more than thirty-two bytes", "$apr1$x$n6wdXBuFQWzyeIPTmDLLW."},
         {X72, "$2b$04$ABCDEFGHIJKLMNOPQRSTUuuPMGVdMuE6yqNwaDAANxW.7cK/ZbrX6"},
     };
     struct err err;
@@ -52,11 +54,11 @@ TEST(unusable_passwords_are_refused)
     CHECK_INT(password_check_new(STR("a\nb"), &err), -1);
 }
 
-TEST(only_bcrypt_of_a_bounded_cost_is_accepted)
+TEST(only_a_whole_hash_of_a_bounded_cost_is_accepted)
 {
 #define TAIL X8 X8 X8 X8 X8 X8 "xxxxx"
     static const char *const wrong[] = {"secret",
-                                        "$apr1$abcdefgh$0123456789012345678901",
+                                        "$apr1$abcdefgh$012345678901234567890",
                                         "$2b$15$" TAIL,
                                         "$2b$03$" TAIL,
                                         "$2x$10$" TAIL,

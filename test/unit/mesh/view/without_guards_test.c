@@ -57,6 +57,23 @@ TEST(an_old_agent_gets_a_policy_that_refuses)
     world_done(&w);
 }
 
+TEST(an_agent_without_apr1_gets_only_the_other_users)
+{
+    const char *at = strstr(PASSWORD, "{name: alice");
+    char text[1024];
+    struct world w;
+
+    snprintf(text, sizeof(text),
+             "%.*s{name: bob, passwordHash: $apr1$a$0123456789012345678901}, %s",
+             (int)(strlen(PASSWORD) - strlen(at)), PASSWORD, at);
+    start(&w, text, "app=reviews", false);
+    w.viewer.lacks_apr1 = true;
+    (void)seen(&w);
+    CHECK(has_text(&w, "object/Credential/shop/staff", "alice"));
+    CHECK(!has_text(&w, "object/Credential/shop/staff", "bob"));
+    world_done(&w);
+}
+
 TEST(an_old_agent_gets_a_rule_that_refuses)
 {
     static const char key[] = "object/VirtualService/shop/reviews";
