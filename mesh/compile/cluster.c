@@ -444,6 +444,9 @@ void compile_inbound_cluster(struct compiler *b, const struct inbound *in, struc
     const struct local_service *s = in->service;
     struct cluster *c = compile_new_cluster(b, name, CLUSTER_LOCAL);
 
+    /* Only requests use this TLS; connections bring their own. The application is on this host, so it is not verified. */
+    if (c->behaviours.tls_to_https_ports && str_eq_nocase(in->protocol, STR("HTTPS")))
+        originate(b, c, &(struct client_tls){.mode = CLIENT_TLS_SIMPLE, .insecure_skip_verify = true});
     c->tls = CLUSTER_TLS_OFF;
     c->protocol = app_protocol_of(in->protocol);
     c->http = compile_http_of(in->protocol);

@@ -37,8 +37,7 @@ static bool is_particular(const struct upstream_target *t)
     const struct cluster *c = t->cluster;
 
     return c->keeps_clients_apart || transport_has_header(t) ||
-           (c->tls == CLUSTER_TLS_ORIGINATE &&
-            (c->origination->sni.n == 0 || c->origination->names.n == 0));
+           (c->origination && (c->origination->sni.n == 0 || c->origination->names.n == 0));
 }
 
 void pool_remember(struct worker *w, const struct upstream_target *t, struct pool *p)

@@ -5,10 +5,16 @@
 #include "proxy/upstream/upstream_parts.h"
 #include "proxy/wire/tls.h"
 
+/* An application that speaks HTTPS gets requests over TLS, and connections as they come. */
+static bool originates_tls(const struct upstream_target *t)
+{
+    return t->cluster->origination &&
+           (t->cluster->kind != CLUSTER_LOCAL || t->protocol != UPSTREAM_TCP);
+}
+
 bool transport_wants_tls(const struct upstream_target *t)
 {
-    return t->cluster->tls == CLUSTER_TLS_ORIGINATE ||
-           cluster_uses_mesh_tls(t->cluster, t->endpoint);
+    return originates_tls(t) || cluster_uses_mesh_tls(t->cluster, t->endpoint);
 }
 
 /* The PROXY protocol is for servers outside of the mesh: an agent takes its header for broken TLS
@@ -133,7 +139,7 @@ static void out_of_mesh(const struct upstream_target *t, struct transport *trans
 bool transport_find(struct upstream_wait *wait, struct transport *transport)
 {
     const struct upstream_target *t = &wait->target;
-    bool is_web = t->cluster->tls == CLUSTER_TLS_ORIGINATE;
+    bool is_web = originates_tls(t);
 
     memset(transport, 0, offsetof(struct transport, text));
     transport->is_tls = transport_wants_tls(t) && !transport_is_local(t);
@@ -165,9 +171,8 @@ struct tls *transport_new_tls(struct worker *w, const struct upstream_target *t,
 {
     const struct origination *o = t->cluster->origination;
     struct tls_context *context =
-        t->cluster->tls == CLUSTER_TLS_ORIGINATE
-            ? worker_web_context(w, transport->id, t->protocol, o->skip_verify)
-            : worker_client_context(w, transport->id, t->protocol, offer);
+        originates_tls(t) ? worker_web_context(w, transport->id, t->protocol, o->skip_verify)
+                          : worker_client_context(w, transport->id, t->protocol, offer);
     struct err err;
     struct tls *tls = context ? tls_new(context, transport->sni, transport->key, &err) : NULL;
 

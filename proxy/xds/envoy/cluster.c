@@ -112,7 +112,7 @@ static void fill_http(const struct translator *t, struct msg m, const struct clu
             msg_extension(http1, "header_key_format.stateful_formatter", "preserve_case",
                           MSG_PRESERVE_CASE_FORMATTER_CONFIG);
     }
-    if (c->origination && !c->origination->sni.n) {
+    if (c->tls == CLUSTER_TLS_ORIGINATE && !c->origination->sni.n) {
         msg_bool(m, "upstream_http_protocol_options.auto_sni", true);
         msg_bool(m, "upstream_http_protocol_options.auto_san_validation",
                  !c->origination->skip_verify && !c->origination->names.n);
@@ -132,7 +132,7 @@ static void fill_outside_socket(struct translator *t, struct msg socket, const s
         msg_word(outer, "config.version", c->proxy_header == CLUSTER_HEADER_TEXT ? "V1" : "V2");
         socket = msg_at(outer, "transport_socket");
     }
-    if (c->origination)
+    if (c->tls == CLUSTER_TLS_ORIGINATE)
         envoy_origination(t, socket, c);
     else
         msg_extension(socket, "", "envoy.transport_sockets.raw_buffer", MSG_RAW_BUFFER);
