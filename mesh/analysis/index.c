@@ -26,6 +26,7 @@ void validate_index_free(struct validate_index *x)
     multimap_done(&x->documented);
     multimap_done(&x->entries);
     multimap_done(&x->mesh_hosts);
+    multimap_done(&x->gateway_hosts);
     multimap_done(&x->policies);
     multimap_done(&x->selectors);
     multimap_done(&x->servers);
@@ -184,6 +185,10 @@ void validate_index_set(struct validate_index *x, struct object *o, bool is_adde
          kind == KIND_VIRTUAL_SERVICE && virtual_service_is_for_mesh(vs) && i < vs->hosts_count;
          i++)
         multimap_set(&x->mesh_hosts, model_fqdn(&a, vs->hosts[i], o->meta.ns, x->domain), o,
+                     is_added);
+    for (size_t i = 0; kind == KIND_VIRTUAL_SERVICE && vs->gateways_count && i < vs->hosts_count;
+         i++)
+        multimap_set(&x->gateway_hosts, model_fqdn(&a, vs->hosts[i], o->meta.ns, x->domain), o,
                      is_added);
     if (kind == KIND_GATEWAY)
         set_servers(x, o, is_added, &a);

@@ -50,9 +50,7 @@ static void find_gateways_with_default_paths(struct search *x)
 
 static void find_gateways_without_trusted_proxies(struct search *x)
 {
-    const struct mesh_config *m = catalog_mesh_config(x->c);
-
-    if (!m || !m->proxy || !m->proxy->topology || m->proxy->topology->trusted_proxies == 0)
+    if (!mesh_config_trusts_proxies(catalog_mesh_config(x->c)))
         find_gateways(x);
 }
 

@@ -19,9 +19,10 @@ struct validate_index {
     struct multimap entries;    /* namespace and host: ServiceEntries */
     /* FQDN, wildcards as they are: VirtualServices for callers in the mesh */
     struct multimap mesh_hosts;
-    struct multimap policies;  /* FQDN: DestinationRules */
-    struct multimap selectors; /* see index_selecting() and index_in_namespace() */
-    struct multimap servers;   /* see index_servers() */
+    struct multimap gateway_hosts; /* the same for those that name gateways */
+    struct multimap policies;      /* FQDN: DestinationRules */
+    struct multimap selectors;     /* see index_selecting() and index_in_namespace() */
+    struct multimap servers;       /* see index_servers() */
 };
 
 /* Servers of different families cannot share a port. */
@@ -168,6 +169,10 @@ void policy_effects_check(struct world *w, const struct check *c, const struct o
 void route_effects_check(struct world *w, const struct check *c, const struct object *o);
 void routes_check(struct world *w, const struct check *c, const struct object *o);
 void routes_check_references(struct world *w, const struct check *c, const struct object *o);
+void merged_routes_check(struct world *w, const struct check *c, const struct object *o);
+void sites_check(struct world *w, const struct check *c, const struct object *o);
+/* Warn if a policy of a gateway reads an address that any client can choose. */
+void sites_check_addresses(struct world *w, const struct check *c, const struct object *policy);
 void gateways_check(struct world *w, const struct check *c, const struct object *o);
 void gateways_check_credentials(struct world *w, const struct check *c, const struct object *o);
 /* Check what a VirtualService expects of the Gateway that it names at `at`. */

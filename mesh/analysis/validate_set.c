@@ -59,8 +59,8 @@ static void check_provider(struct world *w, const struct check *c, const struct 
 #define CHECKS_MAX 3
 
 static check_fn *const checks[KIND_COUNT][CHECKS_MAX] = {
-    [KIND_GATEWAY] = {gateways_check},
-    [KIND_VIRTUAL_SERVICE] = {routes_check, route_effects_check},
+    [KIND_GATEWAY] = {gateways_check, sites_check},
+    [KIND_VIRTUAL_SERVICE] = {routes_check, route_effects_check, merged_routes_check},
     [KIND_DESTINATION_RULE] = {destination_rules_check, selectors_check, policy_effects_check},
     [KIND_SERVICE_ENTRY] = {services_check_entry, selectors_check, destination_rules_check_entry},
     [KIND_WORKLOAD_ENTRY] = {services_check_workload},
@@ -68,7 +68,7 @@ static check_fn *const checks[KIND_COUNT][CHECKS_MAX] = {
     [KIND_SIDECAR] = {selectors_check},
     [KIND_PEER_AUTHENTICATION] = {selectors_check, policies_check},
     [KIND_REQUEST_AUTHENTICATION] = {selectors_check, policies_check_protocols},
-    [KIND_AUTHORIZATION_POLICY] = {selectors_check, policies_check},
+    [KIND_AUTHORIZATION_POLICY] = {selectors_check, policies_check, sites_check_addresses},
     [KIND_TELEMETRY] = {selectors_check, policies_check_providers},
     [KIND_PROXY_CONFIG] = {selectors_check},
     [KIND_WASM_PLUGIN] = {selectors_check, extensions_check},
@@ -198,7 +198,11 @@ static void check_dependents(struct world *w, struct findings *f)
         recheck(w, KIND_DESTINATION_RULE, destination_rules_check_strict, f);
     if (touches(w, KIND_CREDENTIAL))
         recheck(w, KIND_AUTHORIZATION_POLICY, policies_check_users, f);
+    if (touches(w, KIND_AUTHORIZATION_POLICY) || touches(w, KIND_VIRTUAL_SERVICE) ||
+        touches(w, KIND_RATE_LIMIT) || touches(w, KIND_MESH_CONFIG))
+        recheck(w, KIND_GATEWAY, sites_check, f);
     if (touches(w, KIND_MESH_CONFIG)) {
+        recheck(w, KIND_AUTHORIZATION_POLICY, sites_check_addresses, f);
         recheck(w, KIND_AUTHORIZATION_POLICY, policies_check_providers, f);
         recheck(w, KIND_TELEMETRY, policies_check_providers, f);
     }

@@ -1,5 +1,6 @@
 /* Gateways: the ports that a gateway service of this host opens, and the VirtualServices bound to
  * them. */
+#include "mesh/compile/gateway_policies.h"
 #include "mesh/compile/own_headers.h"
 #include "mesh/compile/parts.h"
 #include "mesh/compile/passthrough.h"
@@ -44,6 +45,7 @@ struct gate {
     struct str *refs; /* of the Gateways, as many as servers */
     const struct host_grants *grants; /* of the whole port */
     const struct host_grants *all_grants; /* of all ports */
+    struct gateway_policies *policies;
     struct str only_host;             /* of a chain for one host of a server; else empty */
 };
 
@@ -338,14 +340,6 @@ static bool is_challenge(const struct route *r)
            str_starts(r->match.path.text, STR(ACME_PATH));
 }
 
-/* Proxies before the mesh's gateways whom it believes. */
-static unsigned trusted_hops(const struct compiler *b)
-{
-    const struct gateway_topology *t = b->mesh && b->mesh->proxy ? b->mesh->proxy->topology : NULL;
-
-    return t ? t->trusted_proxies : 0;
-}
-
 /* What came to a trusted proxy by HTTPS is served: it would come back in the same way. */
 static void add_https_redirect(const struct compiler *b, struct vhost_builder *v, struct str method, unsigned status)
 {
@@ -357,7 +351,7 @@ static void add_https_redirect(const struct compiler *b, struct vhost_builder *v
     r->redirect = (struct route_redirect){.status = status, .scheme = STR("https")};
     if (method.n)
         r->match.method = (struct match_string){.kind = MATCH_EXACT, .text = method};
-    if (trusted_hops(b) > 0) {
+    if (mesh_config_trusts_proxies(b->mesh)) {
         r->match.headers = ARENA_NEW(&v->vhost->part.arena, struct header_match);
         r->match.headers[0] = (struct header_match){.name = STR("x-forwarded-proto"), .value = {.kind = MATCH_EXACT, .text = STR("http")}};
         r->match.header_count = 1;
@@ -383,7 +377,7 @@ static enum rank rank_of(const struct compiler *b, const struct gate_host *host,
 {
     if (host->to_https && is_challenge(r))
         return RANK_CHALLENGE;
-    if (host->to_https && trusted_hops(b) == 0)
+    if (host->to_https && !mesh_config_trusts_proxies(b->mesh))
         return RANK_NONE;
     return compile_is_catch_all(r) ? RANK_CATCH_ALL : RANK_SPECIFIC;
 }
@@ -673,6 +667,12 @@ static void fill_topology(const struct compiler *b, struct listener *l)
     if (!t)
         return;
     l->trusted_hops = t->trusted_proxies;
+    l->trusted_proxies = ARENA_ARRAY(&l->part.arena, t->trusted_blocks_count, struct pattern);
+    l->trusted_proxy_count = t->trusted_blocks_count;
+    for (size_t i = 0; i < t->trusted_blocks_count; i++) {
+        if (cidr_parse(t->trusted_blocks[i], &l->trusted_proxies[i].subnet))
+            l->trusted_proxies[i].kind = PATTERN_SUBNET;
+    }
     l->client_cert = compile_client_cert(t->client_cert, CLIENT_CERT_SET);
     l->takes_proxy_header = l->takes_proxy_header || t->proxy_protocol;
 }
@@ -690,9 +690,25 @@ static void fill_underscores(const struct compiler *b, const struct local_servic
         l->takes_underscores = l->underscores_by_default = is->gateway_passes_underscores && l->extension_count == 0;
 }
 
-static struct listener *gate_listener(struct compiler *b, const struct local_service *s, struct str name,
-                                      enum app_protocol protocol, const struct gate *gate)
+static struct listener_scope scope_of_chain(struct compiler *b, const struct gate_server *g)
 {
+    struct str *names = NULL;
+    size_t count = 0, cap = 0;
+
+    for (const struct binding *one = g->bound; b->limit_count > 0 && one; one = one->next) {
+        for (size_t i = 0; i < one->rules->http_count; i++) {
+            names = compile_room(&b->tmp, names, count, &cap, sizeof(*names));
+            names[count++] = one->rules->http[i].rule->name;
+        }
+    }
+    return (struct listener_scope){g->server, names, count};
+}
+
+/* `chain` is the server of a chain, or NULL for the listener of the port. */
+static struct listener *gate_listener(struct compiler *b, const struct local_service *s, struct str name,
+                                      enum app_protocol protocol, const struct gate *gate, const struct gate_server *chain)
+{
+    const struct listener_scope scope = chain ? scope_of_chain(b, chain) : (struct listener_scope){0};
     struct listener *l = compile_new_listener(name, LISTENER_GATEWAY, protocol, &gate->at);
     struct workload_labels who;
 
@@ -704,10 +720,8 @@ static struct listener *gate_listener(struct compiler *b, const struct local_ser
     l->identity = arena_str(&l->part.arena, s->identity);
     compile_who_is(&b->tmp, &s->labels, s->name, s->ns, &who);
     compile_listener_who(l, &who);
-    compile_limits(b, s, l);
     compile_tokens(b, s, l);
-    compile_authorizers(b, s, l);
-    compile_authorization(b, s, l);
+    gateway_policies_compile(gate->policies, &scope, l);
     compile_extensions(b, s, l);
     fill_underscores(b, s, l);
     return l;
@@ -758,7 +772,7 @@ static void open_challenge_chain(struct compiler *b, const struct local_service 
 
     if (tls.credential_name.n == 0)
         return;
-    l = gate_listener(b, s, arena_printf(&b->tmp, "acme.%.*s", STR_ARG(name)), APP_TCP, gate);
+    l = gate_listener(b, s, arena_printf(&b->tmp, "acme.%.*s", STR_ARG(name)), APP_TCP, gate, g);
     l->is_chain = l->is_for_acme = true;
     chain_names(l, g->server->hosts, g->server->hosts_count);
     if (compile_tls_end(b, &l->part.arena, &tls, s->ns, false, &l->tls))
@@ -776,7 +790,7 @@ static bool open_chain(struct compiler *b, const struct local_service *s, const 
                        .grants = gate->grants, .all_grants = gate->all_grants, .only_host = only_host};
     struct route_scope p = place_of(b, s, &one);
     bool is_http = is_https(g) && !passes_tls(g);
-    struct listener *l = gate_listener(b, s, name, is_http ? APP_HTTP : APP_TCP, gate);
+    struct listener *l = gate_listener(b, s, name, is_http ? APP_HTTP : APP_TCP, gate, g);
     const char *why = passes_tls(g) ? NULL
                                     : compile_tls_end(b, &l->part.arena, g->server->tls, s->ns, is_http, &l->tls);
 
@@ -891,7 +905,7 @@ static void open_gate(struct compiler *b, const struct local_service *s, struct 
         gate_conflict(b, &gate->servers[0], "another gateway service of this host has opened it");
         return;
     }
-    l = gate_listener(b, s, name, gate->kind == GATE_HTTP ? APP_HTTP : APP_TCP, gate);
+    l = gate_listener(b, s, name, gate->kind == GATE_HTTP ? APP_HTTP : APP_TCP, gate, NULL);
     l->takes_ipv6 = takes_ipv6(b, gate);
     switch (gate->kind) {
     case GATE_HTTP:
@@ -912,6 +926,7 @@ static void open_gate(struct compiler *b, const struct local_service *s, struct 
 
 static void open_gates(struct compiler *b, const struct local_service *s, struct gate *gates, size_t count)
 {
+    struct gateway_policies *policies = gateway_policies_list(b, s);
     struct host_grants all = {0};
 
     for (size_t i = 0; i < count; i++) {
@@ -930,6 +945,7 @@ static void open_gates(struct compiler *b, const struct local_service *s, struct
         }
         gates[i].grants = &grants;
         gates[i].all_grants = &all;
+        gates[i].policies = policies;
         open_gate(b, s, &gates[i]);
         host_grants_done(&grants);
     }

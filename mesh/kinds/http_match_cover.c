@@ -1,4 +1,6 @@
 /* Rules that can never be reached, because earlier ones take every request that they would take. */
+#include "mesh/kinds/http_match_cover.h"
+
 #include "mesh/kinds/check.h"
 #include "mesh/kinds/virtual_service.h"
 
@@ -94,7 +96,7 @@ static bool gateways_cover(const struct http_rule_match *wide, const struct http
     return true;
 }
 
-static bool match_covers(const struct http_rule_match *wide, const struct http_rule_match *narrow)
+bool http_match_covers(const struct http_rule_match *wide, const struct http_rule_match *narrow)
 {
     if (wide->port && wide->port != narrow->port)
         return false;
@@ -122,7 +124,7 @@ static const struct tried *find_cover(const struct tried *earlier, size_t count,
 {
     for (size_t i = 0; i < count; i++) {
         /* what a delegate does not take goes on to the next rule */
-        if (!earlier[i].rule->delegate && match_covers(earlier[i].match, m))
+        if (!earlier[i].rule->delegate && http_match_covers(earlier[i].match, m))
             return &earlier[i];
     }
     return NULL;

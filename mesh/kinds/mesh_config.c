@@ -154,6 +154,10 @@ static const struct field_value forward_values[] = {
 static const struct field topology_fields[] = {
     {"numTrustedProxies", FIELD_UINT32, SCHEMA_AT(gateway_topology, trusted_proxies), SCHEMA_BOUNDS(0, 100),
      .flags = FIELD_BOUNDED, .meaning = "Proxies before a gateway whose X-Forwarded-For and X-Forwarded-Proto are believed."},
+    {"trustedProxies", FIELD_STRINGS, SCHEMA_LIST(gateway_topology, trusted_blocks), .check = common_check_cidr, .most = 1024,
+     .editor = EDITOR_FREE, .since = "0.6.0",
+     .meaning = "Addresses or CIDR blocks of those proxies; other peers are not believed. Without numTrustedProxies, the client "
+                "is the last address in X-Forwarded-For that is not listed here."},
     {"forwardClientCertDetails", FIELD_ENUM, SCHEMA_AT(gateway_topology, client_cert), .values = forward_values,
      .meaning = "What X-Forwarded-Client-Cert tells of clients. By default (SANITIZE_SET) a "
                 "client's own header is removed, and the Hash, Cert, Subject, URI and DNS of "

@@ -345,3 +345,56 @@ bool authorize(const struct policy_set *sets, size_t count, struct stream_info *
     }
     return true;
 }
+
+/* ---- before the authorizers ---- */
+
+/* Does the clause read only the addresses, and what the client asks for? */
+static bool needs_no_login(const struct clause *c, bool *reads_address)
+{
+    for (size_t i = 0; i < c->count; i++) {
+        const enum attribute a = c->conditions[i].attribute.id;
+
+        if (attribute_kind(a) == VALUE_IP)
+            *reads_address = true;
+        else if (attribute_kind(a) != VALUE_PORT && a != ATTRIBUTE_REQUESTED_SERVER_NAME &&
+                 a != ATTRIBUTE_REQUEST_HOST && a != ATTRIBUTE_REQUEST_URL_PATH &&
+                 a != ATTRIBUTE_REQUEST_METHOD)
+            return false;
+    }
+    return true;
+}
+
+static bool are_address_rules(const struct authorization_rule *rules, size_t count)
+{
+    bool reads_address = false;
+
+    for (size_t i = 0; i < count; i++) {
+        for (size_t g = 0; g < rules[i].group_count; g++) {
+            for (size_t k = 0; k < rules[i].groups[g].count; k++) {
+                if (!needs_no_login(&rules[i].groups[g].clauses[k], &reads_address))
+                    return false;
+            }
+        }
+    }
+    return reads_address;
+}
+
+bool authorize_refuses_address(const struct snapshot *rules, const struct stream_info *s)
+{
+    const struct listener *l = s->listener;
+
+    if (l->kind != LISTENER_GATEWAY || !rules->behaviours.gateway_addresses_first || !s->stream)
+        return false;
+    for (size_t i = 0; i < l->policy_count; i++) {
+        const struct policy_set *set = &l->policies[i];
+        const struct authorization_rule *r;
+
+        if (set->is_dry_run || set->is_tcp || set->action == POLICY_AUDIT)
+            continue;
+        r = authorize_find(set, s);
+        if (set->action == POLICY_DENY ? r && are_address_rules(r, 1)
+                                       : !r && are_address_rules(set->rules, set->rule_count))
+            return true;
+    }
+    return false;
+}

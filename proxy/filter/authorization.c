@@ -13,12 +13,18 @@ static void count(void *arg, const struct policy_set *set, const struct authoriz
     policy_counts_add(&run->chain->worker->proxy->policies, set, r);
 }
 
-static enum filter_verdict begin(struct filter_run *r, struct filter_answer *answer)
+enum filter_verdict authorization_judge(struct filter_run *r, const struct policy_set *sets,
+                                        size_t set_count, struct filter_answer *answer)
 {
-    if (authorize(r->instance->config, r->instance->count, r->chain->info, count, r))
+    if (authorize(sets, set_count, r->chain->info, count, r))
         return FILTER_CONTINUE;
     filter_refusal(r, OUTCOME_ACCESS_DENIED, 403, GRPC_PERMISSION_DENIED, answer);
     return FILTER_REPLY;
+}
+
+static enum filter_verdict begin(struct filter_run *r, struct filter_answer *answer)
+{
+    return authorization_judge(r, r->instance->config, r->instance->count, answer);
 }
 
 const struct filter authorization_filter = {

@@ -354,11 +354,15 @@ static bool find_rule(struct filter_run *r)
 static enum filter_verdict begin(struct filter_run *r, struct filter_answer *answer)
 {
     const struct authorizer *a = r->instance->config;
+    const struct listener *l = r->chain->info->listener;
     bool is_http = r->chain->info->stream != NULL, is_cut;
     struct bytes none;
 
     if (!find_rule(r))
         return FILTER_CONTINUE;
+    if (authorize_refuses_address(r->chain->snap->root, r->chain->info) &&
+        authorization_judge(r, l->policies, l->policy_count, answer) == FILTER_REPLY)
+        return FILTER_REPLY;
     if (a->protocol == AUTHORIZER_PASSWORD)
         return ask_for_password(r, answer);
     if (a->protocol == AUTHORIZER_UNKNOWN || (a->protocol == AUTHORIZER_HTTP && !is_http))

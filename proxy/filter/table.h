@@ -7,3 +7,7 @@ extern const struct filter authorizer_filter, token_filter, authorization_filter
     cors_filter, rate_limit_filter, extension_filter;
 
 extern const struct filter *const filter_table[FILTER_KINDS];
+
+/* Evaluate and count the policies, as authorization_filter does. */
+enum filter_verdict authorization_judge(struct filter_run *r, const struct policy_set *sets,
+                                        size_t set_count, struct filter_answer *answer);

@@ -46,10 +46,49 @@ bool edge_is_forwarding_header(struct str name)
     return false;
 }
 
-static bool is_refused(const struct snapshot *s, const struct listener *l, bool is_grpc,
-                       struct str name)
+bool edge_lists_proxy(const struct listener *l, const struct addr *address)
 {
-    if (edge_is_first_proxy(s, l) && edge_is_forwarding_header(name))
+    for (size_t i = 0; i < l->trusted_proxy_count; i++) {
+        if (cidr_has(&l->trusted_proxies[i].subnet, address))
+            return true;
+    }
+    return false;
+}
+
+static struct str take_last(struct str *list)
+{
+    const struct str all = *list;
+    size_t at = all.n;
+
+    while (at > 0 && all.p[at - 1] != ',')
+        at--;
+    list->n = at > 0 ? at - 1 : 0;
+    return str_trim(str_sub(all, at, all.n));
+}
+
+struct addr edge_forwarded_client(const struct listener *l, struct str list, unsigned hops)
+{
+    struct addr client = {0}, next;
+
+    for (; hops > 1; hops--)
+        (void)take_last(&list); /* a proxy */
+    if (hops == 1)
+        return addr_parse_ip(take_last(&list), &next) ? next : client;
+    do {
+        const struct str item = take_last(&list);
+
+        if (!addr_parse_ip(item, &next) && !addr_parse(item, &next))
+            break;
+        client = next;
+        addr_fold(&client);
+    } while (edge_lists_proxy(l, &client));
+    return client;
+}
+
+static bool is_refused(const struct snapshot *s, const struct listener *l, bool is_first,
+                       bool is_grpc, struct str name)
+{
+    if (is_first && edge_is_forwarding_header(name))
         return true;
     if (!str_has(name, '_'))
         return false;
@@ -60,13 +99,14 @@ static bool is_refused(const struct snapshot *s, const struct listener *l, bool 
            (edge_is_forwarding_header(name) || starts_alike(name, STR("x-envoy-")));
 }
 
-void edge_drop_headers(const struct snapshot *s, const struct listener *l, bool is_grpc,
-                       struct http_head *h)
+void edge_drop_headers(const struct snapshot *s, const struct listener *l, const struct addr *peer,
+                       bool is_grpc, struct http_head *h)
 {
+    const bool is_first = edge_is_first_proxy(s, l, peer);
     size_t kept = 0;
 
     for (size_t i = 0; i < h->count; i++) {
-        if (!is_refused(s, l, is_grpc, h->fields[i].name))
+        if (!is_refused(s, l, is_first, is_grpc, h->fields[i].name))
             h->fields[kept++] = h->fields[i];
     }
     h->count = kept;

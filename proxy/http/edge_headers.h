@@ -12,11 +12,25 @@
 #include "mesh/snapshot/snapshot.h"
 #include "proxy/wire/http.h"
 
-/* Is the gateway the first proxy, which alone says who the client is? */
-static inline bool edge_is_first_proxy(const struct snapshot *s, const struct listener *l)
+bool edge_lists_proxy(const struct listener *l, const struct addr *address);
+
+/* Does the gateway believe what this peer says about the client? */
+static inline bool edge_trusts_peer(const struct listener *l, const struct addr *peer)
 {
-    return s->behaviours.gateway_writes_forwarded && l->trusted_hops == 0;
+    return l->trusted_proxy_count > 0 ? edge_lists_proxy(l, peer) : l->trusted_hops > 0;
 }
+
+/* Is the gateway the first proxy for this peer, and so alone says who the client is? */
+static inline bool edge_is_first_proxy(const struct snapshot *s, const struct listener *l,
+                                       const struct addr *peer)
+{
+    return (s->behaviours.gateway_writes_forwarded || l->trusted_proxy_count > 0) &&
+           !edge_trusts_peer(l, peer);
+}
+
+/* Return the client in a value of x-forwarded-for, or an address without family. It is the
+ * `hops`-th from the end, or with 0 the last that is not a listed proxy. */
+struct addr edge_forwarded_client(const struct listener *l, struct str list, unsigned hops);
 
 /* Those that common frameworks read, besides x-forwarded-*. An empty name ends the list. */
 extern const struct str edge_forwarding_headers[];
@@ -24,8 +38,8 @@ extern const struct str edge_forwarding_headers[];
 /* Is it a header in which proxies name the client, or the host and scheme that it asked for? */
 bool edge_is_forwarding_header(struct str name);
 /* Remove the headers that the gateway's clients may not send. A gRPC call keeps those with '_'. */
-void edge_drop_headers(const struct snapshot *s, const struct listener *l, bool is_grpc,
-                       struct http_head *h);
+void edge_drop_headers(const struct snapshot *s, const struct listener *l, const struct addr *peer,
+                       bool is_grpc, struct http_head *h);
 /* Add x-real-ip, x-forwarded-host and forwarded. `ip` is the client's address. */
 void edge_add_forwarded(struct http_head *h, struct str ip, bool is_https);
 

@@ -86,35 +86,12 @@ static bool get_scheme(const struct http_head *h, struct str *scheme)
            (str_eq(*scheme, STR("http")) || str_eq(*scheme, STR("https")));
 }
 
-/* The number of trailing addresses in x-forwarded-for that trusted proxies wrote: those in front of
- * a gateway, or the caller's agent in the mesh. */
-static unsigned trusted_hops(const struct exchange *x)
+/* Take the client's address from x-forwarded-for, which a trusted proxy has written. */
+static void set_remote(struct exchange *x, const struct http_head *h, unsigned hops)
 {
-    const struct connection_info *c = &x->client->info;
-
-    return c->kind == LISTENER_GATEWAY ? x->info.listener->trusted_hops
-                                       : c->kind == LISTENER_INBOUND && c->is_mutual;
-}
-
-static void set_remote(struct exchange *x, const struct http_head *h)
-{
-    unsigned hops = trusted_hops(x);
-    struct str list, item = STR_NONE;
-    struct addr client;
-
-    if (hops == 0 || http_count(h, STR("x-forwarded-for")) == 0)
-        return;
-    list = http_list(h, STR("x-forwarded-for"), false, &x->arena);
-    for (; hops > 0 && list.n > 0; hops--) {
-        size_t at = list.n;
-
-        while (at > 0 && list.p[at - 1] != ',')
-            at--;
-        item = str_trim(str_sub(list, at, list.n));
-        list = str_sub(list, 0, at > 0 ? at - 1 : 0);
-    }
-    if (hops == 0 && addr_parse_ip(item, &client))
-        x->info.remote = client;
+    if (http_count(h, STR("x-forwarded-for")) > 0)
+        x->info.remote = edge_forwarded_client(
+            x->info.listener, http_list(h, STR("x-forwarded-for"), false, &x->arena), hops);
 }
 
 /* A gateway replaces the client's x-forwarded-proto unless trusted proxies are in front of it, and
@@ -124,12 +101,15 @@ static void set_forwarded(struct exchange *x, struct http_head *h)
 {
     const struct connection_info *c = &x->client->info;
     bool at_edge = c->kind == LISTENER_GATEWAY;
-    bool is_believed = !at_edge || x->info.listener->trusted_hops > 0;
+    bool is_believed = !at_edge || edge_trusts_peer(x->info.listener, &c->remote);
     bool is_https = c->is_tls && (at_edge || x->info.listener->tls);
     char ip[ADDR_TEXT_MAX], port[STR_UINT_MAX];
     struct str value;
 
-    set_remote(x, h);
+    if (at_edge && is_believed)
+        set_remote(x, h, x->info.listener->trusted_hops);
+    else if (c->kind == LISTENER_INBOUND && c->is_mutual)
+        set_remote(x, h, 1);
     if (!is_believed || !get_scheme(h, &value))
         http_set(h, STR("x-forwarded-proto"), is_https ? STR("https") : STR("http"));
     /* HTTP/1 has no other field for the original scheme */
@@ -144,7 +124,7 @@ static void set_forwarded(struct exchange *x, struct http_head *h)
     value = http_list(h, STR("x-forwarded-for"), false, &x->arena);
     value = value.n > 0 ? arena_printf(&x->arena, "%.*s,%s", STR_ARG(value), ip) : str_from(ip);
     http_set(h, STR("x-forwarded-for"), value);
-    if (edge_is_first_proxy(x->snap->root, x->info.listener))
+    if (edge_is_first_proxy(x->snap->root, x->info.listener, &c->remote))
         edge_add_forwarded(h, str_from(ip), is_https);
     if (x->info.remote.family)
         addr_format_ip(&x->info.remote, ip);
@@ -165,7 +145,8 @@ static void drop_fields_of_proxies(const struct exchange *x, struct http_head *h
 {
     envoy_headers_drop(x->client->info.kind, h);
     if (x->client->info.kind == LISTENER_GATEWAY)
-        edge_drop_headers(x->snap->root, x->info.listener, x->info.is_grpc, h);
+        edge_drop_headers(x->snap->root, x->info.listener, &x->client->info.remote, x->info.is_grpc,
+                          h);
 }
 
 /* Likewise for those in which a token's claims or an authorizer name the client. Returns the login

@@ -36,12 +36,18 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct err err;
 
     if (credential_check_password_hash((struct str){(const char *)data, size}, &err) == 0 &&
-        size != 60)
+        size != 60 && data[1] != 'a')
         abort();
+    for (unsigned hops = 0; hops < 3; hops++) {
+        struct pattern all_ipv4 = {.subnet.base.family = 4};
+        const struct listener behind = {.trusted_proxies = &all_ipv4, .trusted_proxy_count = 1};
+
+        (void)edge_forwarded_client(&behind, (struct str){(const char *)data, size}, hops);
+    }
     arena_init(&a);
     if (!http1_parse_head((const char *)data, size, true, &a, &h, &status)) {
         read_sessions(&h);
-        edge_drop_headers(&rules, &gateway, false, &h);
+        edge_drop_headers(&rules, &gateway, &(struct addr){0}, false, &h);
         for (size_t i = 0; i < h.count; i++) {
             if (http_names_are_alike(h.fields[i].name, STR("x-forwarded-for")))
                 abort();

@@ -65,7 +65,7 @@ void explain_edge_headers(struct explanation *e, const struct listener *l, const
 
     http_head_share(&sent, h, e->a);
     envoy_headers_drop(LISTENER_GATEWAY, h);
-    edge_drop_headers(e->rules, l, grpc_is(h), h);
+    edge_drop_headers(e->rules, l, from, grpc_is(h), h);
     if (!e->is_recorded) /* there they are the authorizer's */
         (void)login_take_headers(e->rules, l, h, NULL);
     for (const struct http_field *f = sent.fields; f < sent.fields + sent.count; f++) {
@@ -75,8 +75,8 @@ void explain_edge_headers(struct explanation *e, const struct listener *l, const
                              arena_printf(e->a, "the client's %.*s is dropped: %s",
                                           STR_ARG(f->name), reason_of_drop(e->rules, l, f->name)));
     }
-    explain_set_scheme(e, h->scheme, l->trusted_hops > 0);
-    if (!edge_is_first_proxy(e->rules, l))
+    explain_set_scheme(e, h->scheme, edge_trusts_peer(l, from));
+    if (!edge_is_first_proxy(e->rules, l, from))
         return;
     value = from->family ? str_from(addr_format_ip(from, ip)) : STR("unknown");
     http_add(h, STR("x-forwarded-for"), value);

@@ -134,6 +134,9 @@ static void explain_authorizers(struct explanation *e, const struct listener *l,
 {
     bool is_tcp = j->info.stream == NULL;
 
+    if (l->kind == LISTENER_GATEWAY && !e->is_client_unknown &&
+        authorize_refuses_address(e->rules, &j->info))
+        return;
     for (size_t i = 0; i < l->authorizer_count && !e->is_refused; i++) {
         const struct authorizer *a = &l->authorizers[i];
         bool is_usable =

@@ -169,7 +169,7 @@ static void add_forwarded(const struct translator *t, struct msg m)
 
 static void add_filters(struct translator *t, struct msg m, const struct listener *l)
 {
-    if (l->kind == LISTENER_GATEWAY && edge_is_first_proxy(t->rules, l))
+    if (l->kind == LISTENER_GATEWAY && edge_is_first_proxy(t->rules, l, &(struct addr){0}))
         add_forwarded(t, m);
     envoy_drop_claim_headers(m, l);
     drop_login_headers(t, m, l);
@@ -232,7 +232,10 @@ static void add_edge(struct translator *t, struct msg m, const struct listener *
         envoy_problem(t, "listener %.*s: Envoy does not get a Gateway's compression or error pages",
                       STR_ARG(l->name));
     msg_bool(m, "use_remote_address", true);
-    msg_uint(m, "xff_num_trusted_hops", l->trusted_hops);
+    if (l->trusted_proxy_count > 0)
+        envoy_problem(t, "listener %.*s: Envoy does not get trustedProxies, and so trusts no proxy",
+                      STR_ARG(l->name));
+    msg_uint(m, "xff_num_trusted_hops", l->trusted_proxy_count > 0 ? 0 : l->trusted_hops);
     msg_duration(m, "request_headers_timeout", EDGE_HEAD_MS);
     msg_uint(m, "http2_protocol_options.max_concurrent_streams", EDGE_STREAMS);
     msg_uint(m, "http2_protocol_options.initial_stream_window_size", EDGE_STREAM_WINDOW);

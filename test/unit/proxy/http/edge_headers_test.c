@@ -56,6 +56,28 @@ TEST(a_trusted_proxy_is_believed_but_not_in_another_spelling)
     gateway_stop(&g);
 }
 
+#define TRUSTS(fields) ALL_TO_WEB MESH_CONFIG("{defaultConfig: {gatewayTopology: {" fields "}}}")
+
+TEST(only_listed_proxies_are_believed)
+{
+    static const char *const rows[][3] = {
+        {TRUSTS("trustedProxies: [10.0.0.0/8]"), "127.0.0.1", "www.test"},
+        {TRUSTS("trustedProxies: [10.0.0.0/8], numTrustedProxies: 1"), "127.0.0.1", "www.test"},
+        {TRUSTS("trustedProxies: [127.0.0.1]"), "10.0.0.1", "bank.test"},
+        {TRUSTS("trustedProxies: [127.0.0.1, 10.0.0.0/8]"), "192.0.2.7", "bank.test"},
+        {TRUSTS("trustedProxies: [127.0.0.1], numTrustedProxies: 3"), "192.0.2.66", "bank.test"},
+    };
+
+    gateway_start(&g, ORIGIN_HTTP);
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        gateway_apply(&g, rows[i][0]);
+        CHECK_INT(gateway_get(&g, "/", FORGED "X-Forwarded-For: 192.0.2.7:80, 10.0.0.1\r\n"), 200);
+        CHECK_TEXT(gateway_forwarded(&g, "x-envoy-external-address"), rows[i][1]);
+        CHECK_TEXT(gateway_forwarded(&g, "x-forwarded-host"), rows[i][2]);
+    }
+    gateway_stop(&g);
+}
+
 TEST(an_earlier_level_forwards_as_before)
 {
     gateway_start(&g, ORIGIN_HTTP);

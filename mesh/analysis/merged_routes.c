@@ -1,0 +1,109 @@
+/* Rules that are never reached, because another VirtualService has the host at the same Gateway.
+ *
+ * A gateway tries the rules of the older document first, and those for all requests last. */
+#include "mesh/analysis/parts.h"
+
+#include "mesh/kinds/http_match_cover.h"
+
+static const struct http_rule_match *match_at(const struct http_rule *r, size_t i)
+{
+    static const struct http_rule_match any;
+
+    return r->match_count ? &r->match[i] : &any;
+}
+
+static bool is_catch_all(const struct http_rule_match *m)
+{
+    return http_match_covers(m, &(struct http_rule_match){.port = m->port});
+}
+
+/* A restricted site may have its rule only for port 443, since port 80 redirects. */
+static bool hides_match(const struct virtual_service *older, struct http_rule_match m)
+{
+    m.port = m.port ? m.port : 443;
+    for (size_t i = 0; i < older->http_count; i++) {
+        const struct http_rule *r = &older->http[i];
+
+        for (size_t k = 0; !r->delegate && k < MAX(r->match_count, 1); k++) {
+            if (http_match_covers(match_at(r, k), &m) &&
+                (is_catch_all(&m) || !is_catch_all(match_at(r, k))))
+                return true;
+        }
+    }
+    return false;
+}
+
+static bool hides_rule(const struct virtual_service *older, const struct http_rule *r)
+{
+    for (size_t i = 0; i < MAX(r->match_count, 1); i++) {
+        if (!hides_match(older, *match_at(r, i)))
+            return false;
+    }
+    return !r->delegate;
+}
+
+static bool share_gateway(struct world *w, const struct object *x, const struct object *y)
+{
+    const struct virtual_service *a = x->spec, *b = y->spec;
+
+    for (size_t i = 0; i < a->gateways_count; i++) {
+        const struct str ref = model_gateway_ref(&w->scratch, a->gateways[i], x->meta.ns);
+
+        for (size_t k = 0; !str_eq(a->gateways[i], STR("mesh")) && k < b->gateways_count; k++) {
+            if (str_eq(ref, model_gateway_ref(&w->scratch, b->gateways[k], y->meta.ns)))
+                return true;
+        }
+    }
+    return false;
+}
+
+/* Return the document with the creation time that it has after the change. */
+static struct object as_stored(const struct world *w, const struct object *o)
+{
+    struct object copy = {.meta = o->meta};
+
+    for (size_t i = 0; w->touched && i < w->touched->count; i++) {
+        if (w->touched->items[i] == o)
+            copy.meta.created_ms = w->replaced[i] ? w->replaced[i]->meta.created_ms : INT64_MAX;
+    }
+    return copy;
+}
+
+/* Warn of the first rule that `other` hides, and return whether there is one. */
+static bool check_pair(struct world *w, const struct check *c, const struct object *o,
+                       const struct object *other, struct str host)
+{
+    const struct virtual_service *vs = o->spec;
+    struct object own, rival;
+    size_t i = 0;
+
+    while (i < vs->http_count && !hides_rule(other->spec, &vs->http[i]))
+        i++;
+    if (i == vs->http_count || !share_gateway(w, o, other))
+        return false;
+    own = as_stored(w, o);
+    rival = as_stored(w, other);
+    if (object_older_first(&rival, &own) > 0)
+        return false;
+    WARN_AS(c, FIND_UNREACHABLE, vs->http[i].node,
+            "rule %zu is never reached for %.*s: the older %.*s takes its requests at the gateway",
+            i + 1, STR_ARG(host), STR_ARG(object_label(&w->scratch, &other->meta)))
+        ->hint = STR("put the rule into that document; a rule for all paths comes first if it "
+                     "matches the authority");
+    return true;
+}
+
+void merged_routes_check(struct world *w, const struct check *c, const struct object *o)
+{
+    const struct virtual_service *vs = o->spec;
+
+    for (size_t i = 0; vs->gateways_count > 0 && i < vs->hosts_count; i++) {
+        struct multimap_list list =
+            multimap_get(&w->index->gateway_hosts, world_fqdn(w, vs->hosts[i], o->meta.ns));
+
+        for (const struct object *other; (other = pop_last(&list));) {
+            if (!world_is_same(c, other) && check_pair(w, c, o, other, vs->hosts[i]))
+                return;
+        }
+    }
+}

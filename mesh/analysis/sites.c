@@ -1,0 +1,303 @@
+#include "mesh/analysis/sites.h"
+
+#include "mesh/analysis/parts.h"
+#include "mesh/kinds/mesh_config.h"
+#include "mesh/kinds/rate_limit.h"
+#include "mesh/kinds/site.h"
+#include "mesh/kinds/virtual_service.h"
+
+#define FORGEABLE                                                                                  \
+    "with numTrustedProxies alone, a client that reaches the gateway directly can claim any "      \
+    "address in x-forwarded-for"
+#define LIST_PROXIES                                                                               \
+    "list the addresses of the proxies in defaultConfig.gatewayTopology.trustedProxies of the "    \
+    "MeshConfig"
+
+struct search {
+    struct world *w;
+    const struct object *gateway;
+    struct arena *a;
+    const struct site_gap *gaps;
+};
+
+static void add_gap(struct search *x, enum site_gap_kind kind, const char *flag, struct str text)
+{
+    struct site_gap *gap = ARENA_NEW(x->a, struct site_gap);
+
+    *gap = (struct site_gap){
+        kind,
+        arena_printf(x->a, "--%s of the site %.*s %.*s", flag,
+                     STR_ARG(labels_get(&x->gateway->meta.labels, STR(SITE_LABEL))), STR_ARG(text)),
+        x->gaps};
+    x->gaps = gap;
+}
+
+static const struct mesh_config *mesh_config_of(struct world *w)
+{
+    const struct object *o =
+        world_find(w, KIND_MESH_CONFIG, w->root_namespace, STR(MESH_CONFIG_NAME));
+
+    return o ? o->spec : NULL;
+}
+
+static bool trusts_any_peer(struct world *w)
+{
+    const struct mesh_config *m = mesh_config_of(w);
+
+    return mesh_config_trusts_proxies(m) && m->proxy->topology->trusted_blocks_count == 0;
+}
+
+/* Return the spec of the site's document of that kind, or NULL. */
+static const void *spec_of(const struct search *x, enum kind_id kind)
+{
+    const struct object *o = world_find(x->w, kind, x->gateway->meta.ns, x->gateway->meta.name);
+
+    return o ? o->spec : NULL;
+}
+
+/* ---- policies ---- */
+
+static bool routes_port(const struct virtual_service *vs, uint32_t port)
+{
+    for (size_t i = 0; vs && i < vs->http_count; i++) {
+        const struct http_rule *r = &vs->http[i];
+
+        for (size_t k = 0; k < MAX(r->match_count, 1); k++) {
+            if (r->match_count == 0 || r->match[k].port == 0 || r->match[k].port == port)
+                return true;
+        }
+    }
+    return false;
+}
+
+static void find_missed_hosts(struct search *x, const char *flag, const struct object *policy)
+{
+    const struct gateway *g = x->gateway->spec;
+
+    for (const struct gateway_server *s = g->servers; s < g->servers + g->servers_count; s++) {
+        const struct str host = site_missed_host(policy->spec, s);
+
+        if (host.n && site_server_routes(s, mesh_config_trusts_proxies(mesh_config_of(x->w))) &&
+            routes_port(spec_of(x, KIND_VIRTUAL_SERVICE), s->port.number))
+            add_gap(x, GAP_OPEN, flag,
+                    arena_printf(x->a,
+                                 "does not cover %.*s at port %u; add that to %.*s, or raise "
+                                 "compatibility_level to 0.6",
+                                 STR_ARG(host), s->port.number,
+                                 STR_ARG(object_label(x->a, &policy->meta))));
+    }
+}
+
+static void find_other_gateways(struct search *x, const char *flag)
+{
+    const struct virtual_service *vs = spec_of(x, KIND_VIRTUAL_SERVICE);
+    const struct object_meta *m = &x->gateway->meta;
+
+    for (size_t i = 0; vs && i < vs->gateways_count; i++) {
+        const struct str ref = model_gateway_ref(x->a, vs->gateways[i], m->ns);
+
+        if (!str_eq(vs->gateways[i], STR("mesh")) &&
+            !str_eq(ref, model_gateway_ref(x->a, m->name, m->ns)))
+            add_gap(x, GAP_EXCEPTION, flag,
+                    arena_printf(x->a,
+                                 "is not meant for Gateway %.*s, to which its routes are bound "
+                                 "too; restrict that separately",
+                                 STR_ARG(ref)));
+    }
+}
+
+static void find_exceptions(struct search *x, const char *flag, const struct object *policy,
+                            const struct authz_operation *o)
+{
+    const struct {
+        const char *verb;
+        const struct str *values;
+        size_t count;
+    } rows[] = {
+        {"covers only", o->paths, o->paths_count},
+        {"covers only", o->methods, o->methods_count},
+        {"does not cover", o->not_paths, o->not_paths_count},
+        {"does not cover", o->not_methods, o->not_methods_count},
+        {"does not cover", o->not_hosts, o->not_hosts_count},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        if (rows[i].count > 0)
+            add_gap(x, GAP_EXCEPTION, flag,
+                    arena_printf(x->a, "%s %.*s%s; see %.*s", rows[i].verb,
+                                 STR_ARG(rows[i].values[0]), rows[i].count > 1 ? " and others" : "",
+                                 STR_ARG(object_label(x->a, &policy->meta))));
+    }
+}
+
+/* Say why the policy is not enforced at all gateways of the site, or return NULL. */
+static const char *find_flaw(struct search *x, const struct object *policy)
+{
+    const struct authorization_policy *p = policy->spec;
+    const struct gateway *g = x->gateway->spec;
+    struct selection s;
+
+    if (p->rules_count == 0 && p->action != AUTHZ_ALLOW)
+        return "has no rule";
+    if (p->action == AUTHZ_AUDIT || authorization_is_dry_run(policy))
+        return "only logs";
+    if (gateway_is_scoped(x->gateway) && labels_match(&g->selector, &p->target.selector.labels))
+        return NULL;
+    s = workloads_select(x->w,
+                         (struct workload_query){.roles = ROLE_OF_GATEWAY, .labels = &g->selector});
+    for (const struct known_workload *k; (k = selection_next(&s));) {
+        if (gateway_reaches(x->gateway, k->ns) &&
+            (!labels_match(&k->labels, &p->target.selector.labels) ||
+             !(str_eq(k->ns, policy->meta.ns) || str_eq(x->w->root_namespace, policy->meta.ns))))
+            return arena_printf(x->a, "does not select the gateway %.*s/%.*s", STR_ARG(k->ns),
+                                STR_ARG(k->name))
+                .p;
+    }
+    return NULL;
+}
+
+static void search_policy(struct search *x, enum site_restriction which,
+                          const struct object *policy)
+{
+    const struct authorization_policy *p = policy->spec;
+    const char *flag = site_restriction_names[which], *flaw = find_flaw(x, policy);
+
+    if (flaw)
+        add_gap(x, GAP_OPEN, flag,
+                arena_printf(x->a, "is not enforced, because %.*s %s; correct it with weft edit",
+                             STR_ARG(object_label(x->a, &policy->meta)), flaw));
+    else if (!x->w->scope || !x->w->scope->has_site_wide_restrictions)
+        find_missed_hosts(x, flag, policy);
+    find_other_gateways(x, flag);
+    if (p->rules_count > 0 && p->rules[0].to_count > 0)
+        find_exceptions(x, flag, policy, &p->rules[0].to[0].operation);
+    if (which == SITE_ALLOW && trusts_any_peer(x->w))
+        add_gap(x, GAP_FORGEABLE, flag, STR("can be bypassed: " FORGEABLE "; " LIST_PROXIES));
+}
+
+/* ---- limits, which belong to single rules ---- */
+
+static bool limits_rule(const struct rate_limit *r, struct str name)
+{
+    for (size_t i = 0; i < r->limits_count; i++) {
+        if (r->limits[i].route.n == 0 || str_eq(r->limits[i].route, name))
+            return true;
+    }
+    return false;
+}
+
+static void search_rules(struct search *x)
+{
+    const struct virtual_service *vs = spec_of(x, KIND_VIRTUAL_SERVICE);
+    const struct rate_limit *rate = spec_of(x, KIND_RATE_LIMIT);
+
+    for (size_t i = 0; vs && i < vs->http_count; i++) {
+        const struct http_rule *r = &vs->http[i];
+        const struct str text = arena_printf(
+            x->a,
+            "does not cover rule %zu of its VirtualService; repeat weft publish with that flag",
+            i + 1);
+
+        if (r->route_count && rate && !limits_rule(rate, r->name))
+            add_gap(x, GAP_EXCEPTION, "rate-limit", text);
+        if (r->route_count && !r->max_request_bytes &&
+            vs->http[vs->http_count - 1].max_request_bytes)
+            add_gap(x, GAP_EXCEPTION, "max-body", text);
+    }
+}
+
+/* ---- all ---- */
+
+static const struct site_gap *find_gaps(struct world *w, const struct object *gateway,
+                                        struct arena *a)
+{
+    struct search x = {w, gateway, a, NULL};
+
+    search_rules(&x);
+    for (enum site_restriction i = 0; i < SITE_RESTRICTIONS; i++) {
+        const struct object *policy = world_find(w, KIND_AUTHORIZATION_POLICY, gateway->meta.ns,
+                                                 site_policy_name(a, gateway->meta.name, i));
+
+        if (policy)
+            search_policy(&x, i, policy);
+    }
+    return x.gaps;
+}
+
+const struct site_gap *site_gaps(const struct validate_index *index,
+                                 const struct validate_scope *scope, const struct object *gateway,
+                                 struct arena *a)
+{
+    const struct site_gap *gaps;
+    struct world w;
+
+    world_init(&w, index, scope);
+    gaps = find_gaps(&w, gateway, a);
+    world_done(&w);
+    return gaps;
+}
+
+/* Warn of each restriction that the change deletes. Returns whether it touches one. */
+static bool check_touched_policies(struct world *w, const struct check *c)
+{
+    bool is_touched = false;
+
+    for (enum site_restriction i = 0; i < SITE_RESTRICTIONS; i++) {
+        const struct str name = site_policy_name(&w->scratch, c->m->name, i);
+
+        if (!world_touched(w, KIND_AUTHORIZATION_POLICY, c->m->ns, name))
+            continue;
+        is_touched = true;
+        if (!world_find(w, KIND_AUTHORIZATION_POLICY, c->m->ns, name))
+            WARN_AS(c, FIND_WARNING, NULL, "the site %.*s is no longer restricted by %.*s",
+                    STR_ARG(labels_get(&c->m->labels, STR(SITE_LABEL))), STR_ARG(name));
+    }
+    return is_touched;
+}
+
+static bool touches_routes(const struct world *w, const struct object_meta *m)
+{
+    return world_touched(w, KIND_VIRTUAL_SERVICE, m->ns, m->name) ||
+           world_touched(w, KIND_RATE_LIMIT, m->ns, m->name) ||
+           world_touched(w, KIND_MESH_CONFIG, w->root_namespace, STR(MESH_CONFIG_NAME));
+}
+
+/* An exception is reported when the site is changed, and is no finding of weft analyze. */
+void sites_check(struct world *w, const struct check *c, const struct object *o)
+{
+    if (!site_is_gateway(o) || (w->wants_breaks_only && !world_is_bystander(w, c)))
+        return;
+    if (w->touched && !check_touched_policies(w, c) && w->wants_breaks_only &&
+        !touches_routes(w, c->m))
+        return;
+    for (const struct site_gap *gap = find_gaps(w, o, &w->scratch); gap; gap = gap->next) {
+        if (gap->kind == GAP_OPEN || (gap->kind == GAP_EXCEPTION && w->touched))
+            WARN_AS(c, FIND_WARNING, NULL, "%.*s", STR_ARG(gap->text));
+    }
+}
+
+static bool reads_client_address(const struct authz_rule *r)
+{
+    bool does = false;
+
+    for (size_t i = 0; i < r->from_count; i++)
+        does |= r->from[i].source.remote_ip_blocks_count +
+                    r->from[i].source.not_remote_ip_blocks_count >
+                0;
+    for (size_t i = 0; i < r->when_count; i++)
+        does |= str_eq(r->when[i].key, STR("remote.ip"));
+    return does;
+}
+
+void sites_check_addresses(struct world *w, const struct check *c, const struct object *policy)
+{
+    const struct authorization_policy *p = policy->spec;
+    struct workload_query q = selectors_query(w, policy);
+    size_t i = 0;
+
+    while (i < p->rules_count && !reads_client_address(&p->rules[i]))
+        i++;
+    q.roles = ROLE_OF_GATEWAY;
+    if (i < p->rules_count && trusts_any_peer(w) && workloads_first(w, q))
+        WARN_AS(c, FIND_WARNING, p->rules[i].node, FORGEABLE)->hint = STR(LIST_PROXIES);
+}

@@ -1,0 +1,102 @@
+#include "mesh/kinds/site.h"
+
+#include "mesh/kinds/kinds.h"
+
+const char *const site_restriction_names[SITE_RESTRICTIONS] = {"allow", "login", "password"};
+
+bool site_is_gateway(const struct object *o)
+{
+    return o->meta.kind->id == KIND_GATEWAY && labels_get(&o->meta.labels, STR(SITE_LABEL)).n > 0;
+}
+
+struct str site_policy_name(struct arena *a, struct str site, enum site_restriction which)
+{
+    return arena_printf(a, "%.*s-%s", STR_ARG(site), site_restriction_names[which]);
+}
+
+struct str site_bare_host(struct str host)
+{
+    struct str ns;
+
+    (void)str_cut(&host, '/', &ns); /* most have none */
+    return host;
+}
+
+bool site_server_has_tls(const struct gateway_server *s)
+{
+    return str_eq(s->port.protocol, STR("HTTPS"));
+}
+
+bool site_server_routes(const struct gateway_server *s, bool trusts_proxies)
+{
+    if (site_server_has_tls(s))
+        return s->tls && s->tls->mode != SERVER_TLS_PASSTHROUGH &&
+               s->tls->mode != SERVER_TLS_AUTO_PASSTHROUGH;
+    return (str_starts(s->port.protocol, STR("HTTP")) ||
+            str_starts(s->port.protocol, STR("GRPC"))) &&
+           (trusts_proxies || !s->tls || !s->tls->https_redirect);
+}
+
+const struct authz_condition *site_server_names(const struct authz_rule *r)
+{
+    for (size_t i = 0; i < r->when_count; i++) {
+        if (str_eq(r->when[i].key, STR("connection.sni")) && r->when[i].values_count > 0)
+            return &r->when[i];
+    }
+    return NULL;
+}
+
+/* Does a value of a policy match the text? It may begin with '*'. */
+static bool lists(const struct str *values, size_t count, struct str text)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (str_eq(values[i], text) ||
+            (str_starts(values[i], STR("*")) && str_ends(text, str_sub(values[i], 1, values[i].n))))
+            return true;
+    }
+    return false;
+}
+
+static bool rule_has_host(const struct authz_rule *r, const struct gateway_server *s,
+                          struct str host)
+{
+    const struct authz_condition *names = site_server_names(r);
+    char text[STR_UINT_MAX];
+    const struct str port = str_of_uint(s->port.number, text);
+
+    /* A client chooses its server name, so even that of an exempt host must be listed. */
+    if (names && !(site_server_has_tls(s) && lists(names->values, names->values_count, host)))
+        return false;
+    for (size_t i = 0; i < r->to_count; i++) {
+        const struct authz_operation *o = &r->to[i].operation;
+
+        if ((o->hosts_count == 0 || lists(o->hosts, o->hosts_count, host) ||
+             lists(o->not_hosts, o->not_hosts_count, host)) &&
+            (o->ports_count == 0 || lists(o->ports, o->ports_count, port)))
+            return true;
+    }
+    return r->to_count == 0;
+}
+
+/* A further rule for some paths does not stand in for the first. */
+static bool is_narrower(const struct authz_rule *r, const struct authz_rule *first)
+{
+    const struct authz_operation *o = r->to_count ? &r->to[0].operation : NULL;
+
+    return r != first && o && o->paths_count + o->methods_count > 0;
+}
+
+struct str site_missed_host(const struct authorization_policy *p, const struct gateway_server *s)
+{
+    for (size_t i = 0; i < s->hosts_count; i++) {
+        const struct str host = site_bare_host(s->hosts[i]);
+        size_t k = 0;
+
+        while (k < p->rules_count &&
+               (is_narrower(&p->rules[k], p->rules) || !rule_has_host(&p->rules[k], s, host)))
+            k++;
+        if (k == p->rules_count)
+            return host;
+    }
+    return STR_NONE;
+}

@@ -1,0 +1,30 @@
+/* What the documents of `weft publish` mean to the compiler and the analysis.
+ *
+ * A site is a Gateway with SITE_LABEL, and the documents of its namespace that are named after it.
+ * Its restrictions are the AuthorizationPolicies NAME-allow, NAME-login and NAME-password.
+ *
+ * Threads:   pure, any.
+ */
+#pragma once
+
+#include "mesh/kinds/authorization_policy.h"
+#include "mesh/kinds/gateway.h"
+
+/* The hosts of the ServiceEntries for backends outside the mesh end with it. */
+#define SITE_BACKEND_DOMAIN ".site.internal"
+
+enum site_restriction { SITE_ALLOW, SITE_LOGIN, SITE_PASSWORD, SITE_RESTRICTIONS };
+
+extern const char *const site_restriction_names[SITE_RESTRICTIONS];
+
+bool site_is_gateway(const struct object *o);
+struct str site_policy_name(struct arena *a, struct str site, enum site_restriction which);
+/* Return a host of a server without its namespace. */
+struct str site_bare_host(struct str host);
+/* Does the server route requests? One that redirects to HTTPS does so behind a trusted proxy. */
+bool site_server_routes(const struct gateway_server *s, bool trusts_proxies);
+bool site_server_has_tls(const struct gateway_server *s);
+/* Return the condition of a rule that lists server names, or NULL. */
+const struct authz_condition *site_server_names(const struct authz_rule *r);
+/* Return the first host of the server that the policy neither matches nor exempts, or empty. */
+struct str site_missed_host(const struct authorization_policy *p, const struct gateway_server *s);
