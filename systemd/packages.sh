@@ -39,7 +39,7 @@ members() { # GROUP
         echo openapi-specification python3-jsonschema
         echo dbus jq lintian mandoc mmdebstrap systemd systemd-container systemd-sysv
         echo chromium fonts-inter haproxy keepalived knot knot-dnsutils pebble prometheus python3-grpcio serf
-        echo tinyproxy-bin varnish wireguard-go wireguard-tools
+        echo lexicon tinyproxy-bin varnish wireguard-go wireguard-tools
         command -v npm >/dev/null || echo nodejs npm
         ;;
     # For make check-long: virtual machines, dnf, and the libraries of earlier releases.

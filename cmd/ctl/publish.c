@@ -1,26 +1,32 @@
-/* weft publish: write the documents of a site in one revision, list the sites, or remove one.
+/* weft publish: write the documents of a site in one revision, show or list sites, or remove one.
  *
  * The documents have an owner of their own (cmd/server/change/owner.h), so that the same revision
  * deletes those that a repeated command no longer needs. */
 #include <stdio.h>
+#include <unistd.h>
 
 #include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
 #include "cmd/ctl/change_print.h"
 #include "cmd/ctl/get.h"
-#include "cmd/ctl/publish_plan.h"
 #include "cmd/ctl/publish_wait.h"
+#include "cmd/ctl/site/input.h"
+#include "cmd/ctl/site/plan.h"
 #include "mesh/base/duration.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json.h"
 #include "mesh/format/yaml.h"
-#include "mesh/kinds/gateway.h"
+#include "mesh/kinds/site.h"
 #include "mesh/os/file.h"
 #include "pki/cert.h"
 
 #define SITE_FLAGS                                                                                 \
-    "to namespace gateway email credential acme-directory acme-ca hsts allow login password "      \
-    "max-body force"
+    "to path strip-path redirect namespace gateway email credential acme-directory acme-ca hsts "  \
+    "header request-header compress allow login password rate-limit max-body force no-allow "      \
+    "no-login no-password no-rate-limit no-max-body no-hsts no-compress no-credential no-host "    \
+    "no-path no-redirect no-header"
+#define NO_BACKEND   "which service shall answer? weft publish HOST --to SERVICE[:PORT]"
+#define ANSWER_BYTES 16
 
 #define CHANGED_MEANWHILE (-2) /* beside -1 for success, and the exit codes */
 
@@ -31,8 +37,7 @@ struct publication {
     struct str hosts[ARGS_MAX];
     int64_t timeout_ms;
     struct site_plan plan;
-    struct str revision;       /* on which the plan is based */
-    const struct node *stored; /* the documents with the site's label, at that revision */
+    struct site_facts facts; /* on which the plan is based */
 };
 
 static const struct table_column site_columns[] = {{"HOSTS", "hosts"},
@@ -44,12 +49,6 @@ static const struct table_column site_columns[] = {{"HOSTS", "hosts"},
                                                    {"NEXT ORDER", "certificate.nextOrder"},
                                                    {"PROBLEM", "certificate.problem"},
                                                    {NULL, NULL}};
-
-static int usage(const char *text)
-{
-    fprintf(stderr, "weft: %s\n", text);
-    return EXIT_USAGE;
-}
 
 static bool wants_yaml(const struct args *a)
 {
@@ -63,31 +62,26 @@ static struct str flag_text(const struct args *a, const char *name)
     return str_from(args_text(a, name, NULL));
 }
 
-/* Join the values of a repeated flag with commas. */
-static struct str flag_list(struct publication *p, const char *name)
+/* `names` are separated by blanks. */
+static bool has_any(const struct args *a, const char *names)
 {
-    struct str list = STR_NONE;
-    const char *value;
-
-    for (size_t i = 0; (value = args_nth(p->args, name, i)); i++)
-        list = arena_printf(&p->call.arena, "%.*s%s%s", STR_ARG(list), i ? "," : "", value);
-    return list;
+    for (size_t i = 0; i < a->given_count; i++) {
+        if (str_has_word(str_from(names), str_from(a->given[i].flag->name)))
+            return true;
+    }
+    return false;
 }
 
-/* Read a number of bytes, which may end with K, M or G for powers of 1024. */
-static bool read_size(struct str text, uint64_t *out)
+/* Refuse a flag beside the switch that removes it. */
+static bool refuse_opposites(struct publication *p)
 {
-    static const char *const units[] = {"", "K", "M", "G"};
-    size_t digits = 0;
+    for (size_t i = 0; i < p->args->given_count; i++) {
+        const struct flag *f = p->args->given[i].flag;
 
-    while (digits < text.n && text.p[digits] >= '0' && text.p[digits] <= '9')
-        digits++;
-    for (unsigned i = 0; i < COUNT(units); i++) {
-        if (str_eq_nocase(str_sub(text, digits, text.n), str_from(units[i])) &&
-            str_uint(str_sub(text, 0, digits), 1, (uint64_t)INT64_MAX >> (10 * i), out)) {
-            *out <<= 10 * i;
+        if (f->kind == FLAG_SWITCH && str_starts(str_from(f->name), STR("no-")) &&
+            args_refuse(p->args, f->name + strlen("no-"),
+                        arena_printf(&p->call.arena, "with --%s", f->name).p))
             return true;
-        }
     }
     return false;
 }
@@ -99,7 +93,9 @@ static int read_authority(struct publication *p, const char *path, struct err *e
     struct buf text;
 
     buf_init(&text, CERT_TEXT_MAX);
-    if (file_read_input(path, &text, err) == 0)
+    if (str_starts(str_from(path), STR("-----BEGIN ")))
+        chain = cert_parse(str_from(path), err);
+    else if (file_read_input(path, &text, err) == 0)
         chain = cert_parse(buf_str(&text), err);
     buf_clear(&text);
     if (chain)
@@ -114,28 +110,22 @@ static int read_authority(struct publication *p, const char *path, struct err *e
 static int read_site_flags(struct publication *p)
 {
     const struct args *a = p->args;
-    struct site_request *r = &p->request;
+    struct str interval;
     struct err err;
+    uint64_t n;
 
-    r->to = flag_text(a, "to");
-    r->ns = flag_text(a, "namespace");
-    r->gateways = flag_list(p, "gateway");
-    r->credential = flag_text(a, "credential");
-    r->email = flag_text(a, "email");
-    r->directory = flag_text(a, "acme-directory");
-    r->allow = flag_list(p, "allow");
-    r->login = flag_text(a, "login");
-    r->password = flag_text(a, "password");
-    r->is_forced = args_has(a, "force");
-    r->has_hsts = args_has(a, "hsts");
-    if (r->to.n == 0)
-        return usage("which service shall answer? weft publish HOST --to SERVICE[:PORT]");
-    if (r->credential.n && args_refuse(a, "email acme-directory acme-ca", "with --credential"))
+    if (refuse_opposites(p) ||
+        (args_has(a, "credential") &&
+         args_refuse(a, "email acme-directory acme-ca", "with --credential")) ||
+        (!has_any(a, "to path strip-path") && args_refuse(a, "namespace", "without a service")))
         return EXIT_USAGE;
-    if (args_has(a, "allow") && r->allow.n == 0)
-        return usage("--allow is empty; omit it for a site that admits all addresses");
-    if (args_has(a, "max-body") && !read_size(flag_text(a, "max-body"), &r->body_max))
-        return usage("--max-body is a number of bytes, such as 65536, 512K or 10M");
+    if (args_has(a, "allow") && flag_text(a, "allow").n == 0)
+        return command_usage_error("--allow is empty; --no-allow admits all addresses");
+    if (args_has(a, "max-body") && !site_read_size(flag_text(a, "max-body"), &n))
+        return command_usage_error("--max-body is a number of bytes, such as 65536, 512K or 10MB");
+    if (args_has(a, "rate-limit") && !site_read_rate(flag_text(a, "rate-limit"), &n, &interval))
+        return command_usage_error(
+            "--rate-limit is a number of requests in a time, such as 10/s or 100/5m");
     if (args_has(a, "acme-ca") && read_authority(p, args_text(a, "acme-ca", ""), &err))
         return command_failed(&err);
     return -1;
@@ -151,15 +141,16 @@ static int read_arguments(struct publication *p)
 
     for (size_t i = 0; i < a->rest_count; i++) {
         if (site_read_host(str_from(a->rest[i]), &p->call.arena, &p->hosts[i], &err))
-            return usage(err.text);
+            return command_usage_error(err.text);
     }
-    p->request = (struct site_request){.hosts = p->hosts, .host_count = a->rest_count};
+    p->request = (struct site_request){.hosts = p->hosts, .host_count = a->rest_count, .flags = a};
     if (!duration_parse(str_from(args_text(a, "timeout", "2m")), &ns) || ns < 1000000)
-        return usage("--timeout is a duration such as 30s");
+        return command_usage_error("--timeout is a duration such as 30s");
     p->timeout_ms = ns / 1000000;
     if (wants_yaml(a) && (removes || !args_has(a, "dry-run")))
-        return usage("-o yaml prints the documents of a site instead of storing them, and needs "
-                     "--to and --dry-run");
+        return command_usage_error(
+            "-o yaml prints the documents of a site instead of storing them, and needs "
+            "--dry-run");
     if (args_has(a, "dry-run") && args_refuse(a, "timeout", "with --dry-run"))
         return EXIT_USAGE;
     if (removes)
@@ -210,19 +201,19 @@ static void add_message(struct publication *p, const char *suffix, struct buf *p
     get_add_query(path, "message", str_from(args_text(p->args, "message", fallback.p)));
 }
 
-static struct node *list_of(struct publication *p)
+static struct node *list_of(struct publication *p, const struct node *documents)
 {
     struct arena *a = &p->call.arena;
     struct node *list = node_new(a, NODE_MAP);
 
     node_set(list, STR("apiVersion"), node_string(a, STR("v1")));
     node_set(list, STR("kind"), node_string(a, STR("List")));
-    node_set(list, STR("items"), node_copy(a, p->plan.documents));
+    node_set(list, STR("items"), node_copy(a, documents));
     return list;
 }
 
 /* Apply the plan, if nothing has changed since it was made. May return CHANGED_MEANWHILE. */
-static int send_plan(struct publication *p, bool is_dry)
+static int send_plan(struct publication *p, const struct node *documents, bool is_dry)
 {
     struct buf path, body;
     struct err err;
@@ -232,9 +223,9 @@ static int send_plan(struct publication *p, bool is_dry)
     buf_init(&body, LIMIT_APPLY_BYTES);
     buf_printf(&path, "/v1/apply?prune&takeOver%s", is_dry ? "&dryRun&diff" : "");
     get_add_query(&path, "owner", site_owner(p->plan.label, &p->call.arena));
-    get_add_query(&path, "expectRevision", p->revision);
+    get_add_query(&path, "expectRevision", node_text(p->facts.sites, "revision"));
     add_message(p, "", &path);
-    json_write(list_of(p), 0, &body);
+    json_write(list_of(p, documents), 0, &body);
     if (call_send(&p->call, "POST", buf_str(&path), "application/json", "application/json",
                   buf_str(&body), &err))
         code = command_failed(&err);
@@ -249,28 +240,86 @@ static int send_plan(struct publication *p, bool is_dry)
 
 /* ---- publishing ---- */
 
-static int make_plan(struct publication *p)
+/* Fetch the documents among which the site's are. One that an edit has replaced may lack the
+ * label. */
+static int fetch_documents(struct publication *p, bool is_by_label)
 {
-    struct site_facts facts = {0};
     struct buf path;
-    struct err err;
-    int code = fetch_sites(p, &facts.sites);
+    int code;
 
-    if (code < 0)
-        code = fetch(p, STR("/v1/services"), &facts.services);
-    if (code < 0 && (p->request.credential.n || p->request.password.n))
-        code = fetch(p, STR("/v1/credentials"), &facts.credentials);
-    if (code < 0 && p->request.credential.n)
-        code = fetch(p, STR("/v1/credentials/status"), &facts.status);
-    if (code >= 0)
-        return code;
-    if (site_plan_make(&p->request, &facts, &p->call.arena, &p->plan, &err))
-        return command_failed(&err);
-    p->revision = node_text(facts.sites, "revision");
-    begin_selection(p, p->plan.label, &path);
-    code = fetch(p, buf_str(&path), &p->stored);
+    begin_selection(p, site_label(p->hosts[0], &p->call.arena), &path);
+    code = fetch(p, is_by_label ? buf_str(&path) : STR("/v1/all"), &p->facts.stored);
     buf_done(&path);
     return code;
+}
+
+static int make_plan(struct publication *p)
+{
+    struct site_facts *facts = &p->facts;
+    struct err err;
+    int code = fetch_sites(p, &facts->sites);
+    const bool keeps = site_keeps_settings(facts);
+
+    if (code < 0 && !has_any(p->args, "to path strip-path redirect") &&
+        !(keeps && site_listed(facts->sites, "hosts", p->hosts[0])))
+        return command_usage_error(
+            keeps ? NO_BACKEND
+                  : NO_BACKEND "\nBelow compatibility_level 0.6 the command replaces a site, and "
+                               "so needs all flags; weft publish HOST shows them.");
+    if (code < 0)
+        code = fetch(p, STR("/v1/services"), &facts->services);
+    if (code < 0)
+        code = fetch(p, STR("/v1/credentials"), &facts->credentials);
+    if (code < 0)
+        code = fetch(p, STR("/v1/credentials/status"), &facts->status);
+    if (code < 0)
+        code = fetch_documents(p, !keeps);
+    if (code >= 0)
+        return code;
+    return site_plan_make(&p->request, facts, &p->call.arena, &p->plan, &err) ? command_failed(&err)
+                                                                              : -1;
+}
+
+/* Return the flag of a restriction that this result deletes, though no flag asks for that; or
+ * NULL. */
+static const char *lost_restriction(struct publication *p, const struct node *result)
+{
+    const char *flag = str_eq(node_text(result, "kind"), STR("RateLimit")) ? "rate-limit" : NULL;
+
+    for (enum site_restriction i = 0; i < SITE_RESTRICTIONS; i++) {
+        if (str_eq(node_text(result, "name"), site_policy_name(&p->call.arena, p->plan.name, i)))
+            flag = site_restriction_names[i];
+    }
+    if (!flag || p->plan.keeps_edits || !str_eq(node_text(result, "result"), STR("deleted")))
+        return NULL;
+    return has_any(p->args, arena_printf(&p->call.arena, "%s no-%s", flag, flag).p) ? NULL : flag;
+}
+
+/* Ask a terminal before a restriction goes. The output may be redirected, so the question goes to
+ * the terminal that answers it. */
+static int confirm(struct publication *p)
+{
+    for (const struct node *n = node_first(p->call.root, "results"); n && isatty(STDIN_FILENO);
+         n = n->next) {
+        const char *flag = lost_restriction(p, n), *question;
+        char answer[ANSWER_BYTES];
+
+        if (!flag)
+            continue;
+        question =
+            arena_printf(
+                &p->call.arena,
+                "The command lacks --%s, so the site loses that restriction. Go on? [y/N] ", flag)
+                .p;
+        if (dprintf(STDIN_FILENO, "%s", question) < 0)
+            fputs(question, stderr);
+        if (!fgets(answer, sizeof(answer), stdin) || !str_has(STR("yY"), answer[0])) {
+            fprintf(stderr, "weft: nothing was changed; weft publish %.*s shows all its flags\n",
+                    STR_ARG(p->hosts[0]));
+            return EXIT_CONFLICT;
+        }
+    }
+    return -1;
 }
 
 /* Judge the response to the dry run. The documents for a repository may replace any others. */
@@ -282,7 +331,7 @@ static int review(struct publication *p)
     if (site_check_rivals(dry_run, &err))
         return command_failed(&err);
     if (args_has(p->args, "force") || wants_yaml(p->args) ||
-        site_check_authorship(dry_run, p->stored, &p->call.arena, &err) == 0)
+        site_check_authorship(dry_run, &p->plan, &p->call.arena, &err) == 0)
         return -1;
     if (!output_response(p->args, &p->call.body))
         (void)change_print_diffs(dry_run);
@@ -296,12 +345,15 @@ static int try_change(struct publication *p)
     int code = make_plan(p);
 
     if (code == -1)
-        code = send_plan(p, true);
+        code = send_plan(p, p->plan.documents, true);
     if (code == -1)
         code = review(p);
-    if (code == -1 && !args_has(p->args, "dry-run"))
-        code = send_plan(p, false);
-    return code;
+    if (code != -1 || args_has(p->args, "dry-run"))
+        return code;
+    code = confirm(p);
+    if (code == -1)
+        code = send_plan(p, p->plan.needs_ownership ? p->plan.present : p->plan.documents, false);
+    return code == -1 && p->plan.needs_ownership ? CHANGED_MEANWHILE : code;
 }
 
 static void print_documents(const struct site_plan *plan)
@@ -318,8 +370,12 @@ static void print_documents(const struct site_plan *plan)
 }
 
 /* The documents were made here, so a warning has no file and line that the user would know. */
-static void print_warnings(const struct node *response)
+static void print_warnings(struct publication *p)
 {
+    const struct node *response = p->call.root;
+
+    for (const struct node *n = p->plan.notes->first; n; n = n->next)
+        fprintf(stderr, "weft: warning: %.*s\n", STR_ARG(n->text));
     for (const struct node *n = node_first(response, "warnings"); n; n = n->next) {
         struct str hint = node_text(n, "hint");
 
@@ -327,8 +383,7 @@ static void print_warnings(const struct node *response)
                 STR_ARG(node_text(n, "detail")), hint.n ? "; " : "", STR_ARG(hint));
     }
     for (const struct node *n = node_first(response, "results"); n; n = n->next) {
-        if (str_eq(node_text(n, "result"), STR("deleted")) &&
-            str_eq(node_text(n, "kind"), STR("AuthorizationPolicy")))
+        if (lost_restriction(p, n))
             fprintf(stderr,
                     "weft: warning: the site is no longer restricted by %.*s, because the command "
                     "lacks its flag\n",
@@ -360,13 +415,13 @@ static int publish_site(struct publication *p)
             print_change(p);
         return EXIT_DONE;
     }
-    print_warnings(p->call.root);
+    print_warnings(p);
     if (!str_int(node_text(p->call.root, "revision"), 0, INT64_MAX, &revision))
         return EXIT_UNREACHABLE;
     return publish_wait(p->args, p->plan.label, revision, end_ms - screen_now_ms());
 }
 
-/* ---- removing and listing ---- */
+/* ---- removing, showing and listing ---- */
 
 /* Refuse a host that is not of the site, and one that is not its first. */
 static int check_removal(struct publication *p, const struct node *sites, struct str label)
@@ -378,8 +433,8 @@ static int check_removal(struct publication *p, const struct node *sites, struct
             continue;
         if (i == 0)
             fprintf(stderr,
-                    "weft: %.*s is a further host of the site %.*s; remove that, or publish it "
-                    "without this host\n",
+                    "weft: %.*s is a further host of the site %.*s; remove that, or take the host "
+                    "from it with --no-host\n",
                     STR_ARG(p->hosts[0]), STR_ARG(site_first_host(site)));
         else
             fprintf(stderr, "weft: %.*s is no host of the site %.*s; remove one site at a time\n",
@@ -401,8 +456,8 @@ static int remove_site(struct publication *p)
     if (code < 0)
         code = check_removal(p, sites, label);
     if (code < 0)
-        code = fetch(p, buf_str(&path), &p->stored);
-    if (code < 0 && !node_first(p->stored, "items")) {
+        code = fetch(p, buf_str(&path), &p->facts.stored);
+    if (code < 0 && !node_first(p->facts.stored, "items")) {
         fprintf(stderr, "weft: there is no site %.*s; weft publish lists the sites\n",
                 STR_ARG(p->hosts[0]));
         code = EXIT_NOT_FOUND;
@@ -418,6 +473,48 @@ static int remove_site(struct publication *p)
     return code < 0 ? EXIT_DONE : code;
 }
 
+static void warn_of_gaps(const struct node *site)
+{
+    publish_warn_of_bypass(site);
+    for (const struct node *n = node_first(site, "gaps"); n; n = n->next)
+        fprintf(stderr, "weft: warning: %.*s\n", STR_ARG(n->text));
+    if (node_text(site, "problem").n)
+        fprintf(stderr, "weft: warning: %.*s\n", STR_ARG(node_text(site, "problem")));
+}
+
+static int show_site(struct publication *p)
+{
+    struct arena *a = &p->call.arena;
+    int code = fetch_sites(p, &p->facts.sites);
+    const struct node *site = site_listed(p->facts.sites, "hosts", p->hosts[0]);
+    struct node *shown;
+    struct buf text;
+
+    if (code >= 0)
+        return code;
+    if (!site)
+        return command_usage_error(
+            arena_printf(a, "there is no site %.*s yet; " NO_BACKEND, STR_ARG(p->hosts[0])).p);
+    for (const struct node *h = node_first(site, "hosts"); h; h = h->next) {
+        if (str_eq(site_label(h->text, a), node_text(site, "site")))
+            p->hosts[0] = h->text;
+    }
+    code = fetch_documents(p, false);
+    if (code >= 0)
+        return code;
+    buf_init(&text, LIMIT_APPLY_BYTES);
+    site_show(p->hosts[0], &p->facts, a, &text);
+    shown = node_copy(a, site);
+    node_set(shown, STR("command"), node_string(a, buf_str(&text)));
+    if (output_is_json(p->args))
+        output_node(shown);
+    else
+        puts(buf_cstr(&text));
+    buf_done(&text);
+    warn_of_gaps(site);
+    return EXIT_DONE;
+}
+
 static int list_sites(struct publication *p)
 {
     const struct node *sites = NULL;
@@ -426,8 +523,9 @@ static int list_sites(struct publication *p)
     if (args_refuse(p->args, SITE_FLAGS " remove dry-run message timeout", "without a host name"))
         return EXIT_USAGE;
     if (wants_yaml(p->args))
-        return usage("the sites are listed as text or json; for their documents: weft get all -A "
-                     "-l " SITE_LABEL " -o yaml");
+        return command_usage_error(
+            "the sites are listed as text or json; for their documents: weft get all -A "
+            "-l " SITE_LABEL " -o yaml");
     code = fetch_sites(p, &sites);
     if (code >= 0)
         return code;
@@ -438,7 +536,7 @@ static int list_sites(struct publication *p)
     else
         puts("no site is published; add one with: weft publish HOST --to SERVICE");
     for (const struct node *n = node_first(sites, "items"); n; n = n->next)
-        publish_warn_of_bypass(n);
+        warn_of_gaps(n);
     return EXIT_DONE;
 }
 
@@ -449,6 +547,8 @@ static int publish_run(const struct args *a)
 
     call_init(&p.call, a);
     code = a->rest_count ? read_arguments(&p) : list_sites(&p);
+    if (code < 0 && a->rest_count == 1 && !has_any(a, SITE_FLAGS " remove dry-run"))
+        code = args_refuse(a, "message timeout", "without a change") ? EXIT_USAGE : show_site(&p);
     if (code < 0)
         code = args_has(a, "remove") ? remove_site(&p) : publish_site(&p);
     return call_done(&p.call, code);
@@ -456,7 +556,10 @@ static int publish_run(const struct args *a)
 
 /* clang-format off */
 static const struct flag publish_flags[] = {
-    {"to", 0, FLAG_TEXT, "SERVICE[:PORT]", "The service that answers."},
+    {"to", 0, FLAG_TEXT, "BACKEND", "The service or address that answers."},
+    {"path", 0, FLAG_REPEATED, "PATH=BACKEND", "Send this path and all below it elsewhere."},
+    {"strip-path", 0, FLAG_REPEATED, "PATH=BACKEND", "The same, but without PATH in the request."},
+    {"redirect", 0, FLAG_REPEATED, "[FROM=]URL", "Redirect the site, or one host or path of it."},
     {"namespace", 'n', FLAG_TEXT, "NAME", "Namespace of the service (default \"default\")."},
     {"gateway", 0, FLAG_REPEATED, "NAME", "The gateway, if there are several; may be repeated."},
     {"email", 0, FLAG_TEXT, "ADDRESS", "Whom the ACME authority may write to."},
@@ -464,12 +567,28 @@ static const struct flag publish_flags[] = {
     {"acme-ca", 0, FLAG_TEXT, "FILE", "Trust these certificates for the authority's URL."},
     {"credential", 0, FLAG_TEXT, "NAME", "Use this Credential of the gateway's namespace."},
     {"hsts", 0, FLAG_SWITCH, NULL, "Tell browsers to use only HTTPS for a year."},
+    {"header", 0, FLAG_REPEATED, "NAME:VALUE", "Set a response header; without a value, remove it."},
+    {"request-header", 0, FLAG_REPEATED, "NAME:VALUE", "The same for requests to the backends."},
+    {"compress", 0, FLAG_SWITCH, NULL, "Compress responses with zstd, Brotli or gzip."},
     {"allow", 0, FLAG_REPEATED, "CIDR", "Refuse all other addresses; may be repeated."},
     {"login", 0, FLAG_TEXT, "PROVIDER", "Ask this extension provider of the MeshConfig."},
     {"password", 0, FLAG_TEXT, "CREDENTIAL", "Admit only the users of weft credential password."},
     {"max-body", 0, FLAG_TEXT, "SIZE", "Refuse larger request bodies, such as 10M."},
+    {"rate-limit", 0, FLAG_TEXT, "RATE", "Limit the requests of each address, such as 100/m."},
+    {"no-allow", 0, FLAG_SWITCH, NULL, "Admit all addresses again."},
+    {"no-login", 0, FLAG_SWITCH, NULL, "Remove the login."},
+    {"no-password", 0, FLAG_SWITCH, NULL, "Remove the password."},
+    {"no-max-body", 0, FLAG_SWITCH, NULL, "Remove the limit on bodies."},
+    {"no-rate-limit", 0, FLAG_SWITCH, NULL, "Remove the rate limit."},
+    {"no-hsts", 0, FLAG_SWITCH, NULL, "Stop sending the header of --hsts."},
+    {"no-compress", 0, FLAG_SWITCH, NULL, "Stop compressing."},
+    {"no-credential", 0, FLAG_SWITCH, NULL, "Order the certificate by ACME instead."},
+    {"no-host", 0, FLAG_REPEATED, "HOST", "Remove a further host."},
+    {"no-path", 0, FLAG_REPEATED, "PATH", "Undo --path or --strip-path."},
+    {"no-redirect", 0, FLAG_REPEATED, "FROM", "Remove the redirect of a host or path."},
+    {"no-header", 0, FLAG_REPEATED, "NAME", "Undo --header and --request-header."},
     {"remove", 0, FLAG_SWITCH, NULL, "Delete the documents of the site."},
-    {"force", 0, FLAG_SWITCH, NULL, "Replace edited documents; let a wildcard restrict others."},
+    {"force", 0, FLAG_SWITCH, NULL, "Take over others' documents; let a wildcard restrict others."},
     {"dry-run", 0, FLAG_SWITCH, NULL, "Print the difference, and change nothing."},
     {"message", 'm', FLAG_TEXT, "TEXT", "Message for the history."},
     {"timeout", 0, FLAG_TEXT, "DURATION", "Give up waiting after this time (default 2m)."},
@@ -482,10 +601,18 @@ const struct command publish_command = {
     "Writes a Gateway, a VirtualService and a Credential whose certificate is ordered by ACME, "
     "which accepts the authority's terms of service. Port 80 redirects to HTTPS. The command "
     "returns when the site answers, or says why it does not; the documents stay in both cases.\n\n"
-    "The first host names the site. Repeating the command replaces its documents, so give all "
-    "flags again. It also repeats a failed order at once.\n\n"
+    "The first host names the site. A further command adds its hosts, changes what its flags name, "
+    "and keeps the rest, also edits by hand. It repeats a failed order at once. Below "
+    "compatibility_level 0.6 it replaces the site instead. With only a host, it prints the "
+    "command that would make that site.\n\n"
+    "A BACKEND is [NAMESPACE/]SERVICE[:PORT], ADDRESS:PORT, localhost:PORT on the gateway's host, "
+    "unix:PATH, or a URL with http, https, https+insecure (any certificate) or h2c.\n\n"
     "  weft publish www.example.com example.com --to web\n"
     "  weft publish admin.example.com --to admin:8080 -n shop --allow 198.51.100.0/24\n"
+    "  weft publish pve.example.com --to https+insecure://10.0.0.5:8006\n"
+    "  weft publish www.example.com --strip-path /api=api --compress\n"
+    "  weft publish example.org --redirect https://www.example.com\n"
+    "  weft publish www.example.com\n"
     "  weft publish www.example.com --to web --dry-run -o yaml\n"
     "  weft publish www.example.com --remove\n"
     "  weft publish",

@@ -5,8 +5,9 @@
 
 #include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
-#include "cmd/ctl/publish_plan.h"
 #include "cmd/ctl/secure.h"
+#include "cmd/ctl/site/plan.h"
+#include "cmd/ctl/site/tree.h"
 #include "mesh/base/limits.h"
 #include "pki/creds.h"
 #include "proxy/rpc/fetch.h"
@@ -91,23 +92,39 @@ static bool is_starting(struct site_wait *w)
 
 /* Close the port by which callers outside the mesh would avoid the site's restrictions, if only the
  * agent has opened it to them. Other ports may have callers that no agent has seen yet. */
-static int close_bypass(struct site_wait *w)
+static bool close_port(struct site_wait *w, const struct node *bypass)
 {
-    const struct node *bypass = node_get(w->site, STR("bypass"));
-
-    if (w->has_tried_closing || !bypass || !node_is_true(bypass, "loopbackOnly"))
-        return NEXT_STEP;
-    w->has_tried_closing = true;
-    if (!secure_unused_port(w->args, node_text(bypass, "namespace"), node_text(bypass, "service"),
+    if (!node_is_true(bypass, "loopbackOnly") ||
+        !secure_unused_port(w->args, node_text(bypass, "namespace"), node_text(bypass, "service"),
                             node_text(bypass, "port"),
                             arena_printf(&w->call.arena, "weft publish %.*s", STR_ARG(w->label))))
-        return NEXT_STEP;
+        return false;
     output_progress_clear();
     fprintf(stderr,
             "weft: port %.*s of %.*s now requires mutual TLS, so that nobody bypasses the "
             "restrictions of the site\n",
             STR_ARG(node_text(bypass, "port")), STR_ARG(node_text(bypass, "service")));
-    return fetch_site(w);
+    return true;
+}
+
+/* Servers before release 0.6 report only one. */
+static const struct node *bypass_at(const struct node *site, size_t i)
+{
+    const struct node *all = node_path(site, "bypasses");
+
+    if (all)
+        return node_at(all, i);
+    return i == 0 ? node_path(site, "bypass") : NULL;
+}
+
+static int close_bypass(struct site_wait *w)
+{
+    bool has_closed = false;
+
+    for (size_t i = 0; !w->has_tried_closing && bypass_at(w->site, i); i++)
+        has_closed |= close_port(w, bypass_at(w->site, i));
+    w->has_tried_closing = true;
+    return has_closed ? fetch_site(w) : NEXT_STEP;
 }
 
 /* ---- gateways ---- */
@@ -243,7 +260,7 @@ static unsigned probe(struct site_wait *w, const struct node *gateway, struct st
     unsigned status = 0;
     struct buf body;
 
-    while (host && str_has(host->text, '*'))
+    while (host && (str_has(host->text, '*') || tree_has(w->site, "redirectedHosts", host->text)))
         host = host->next;
     if (!host || !addr_parse_ip(node_text(gateway, "address"), &at))
         return 0;
@@ -300,9 +317,9 @@ static bool has_login(const struct node *site)
 }
 
 /* An application may refuse its first page, and a site with restrictions may refuse this host. */
-static int check_response(struct site_wait *w, const struct node *gateway)
+static int check_response(struct site_wait *w, const struct node *gateway, struct str path)
 {
-    const unsigned status = probe(w, gateway, STR("/"));
+    const unsigned status = probe(w, gateway, path);
     const bool is_down = status >= 502 && status <= 504;
     const struct node *record = is_down || status == 403 ? find_record(w, status) : NULL;
     const struct node *restriction = node_first(w->site, "restrictions");
@@ -318,7 +335,8 @@ static int check_response(struct site_wait *w, const struct node *gateway)
     if (!is_down && (!record || (restriction && str_eq(restriction->text, STR("allow")) &&
                                  str_eq(node_text(record, "reporter"), STR("source")))))
         return NEXT_STEP;
-    (void)say(w, 0, "%.*s answers with status %u", STR_ARG(node_text(gateway, "host")), status);
+    (void)say(w, 0, "%.*s answers%s%.*s with status %u", STR_ARG(node_text(gateway, "host")),
+              path.n > 1 ? " " : "", STR_ARG(path.n > 1 ? path : STR("")), status);
     if (record)
         (void)say(w, 0, ": %.*s; see weft explain %.*s", STR_ARG(node_text(record, "reason")),
                   STR_ARG(node_text(record, "requestId")));
@@ -332,8 +350,12 @@ static int check_responses(struct site_wait *w)
     int result = NEXT_STEP;
 
     for (const struct node *g = node_first(w->site, "gateways"); g && result == NEXT_STEP;
-         g = g->next)
-        result = check_response(w, g);
+         g = g->next) {
+        result = check_response(w, g, STR("/"));
+        for (const struct node *n = node_first(w->site, "paths");
+             n && result == NEXT_STEP && !w->unchecked; n = n->next)
+            result = check_response(w, g, n->text);
+    }
     return result;
 }
 
@@ -403,10 +425,10 @@ static void report_failure(const struct site_wait *w)
 
 void publish_warn_of_bypass(const struct node *site)
 {
-    const struct node *bypass = site ? node_get(site, STR("bypass")) : NULL;
+    const struct node *bypass;
 
     (void)fflush(stdout);
-    if (bypass)
+    for (size_t i = 0; (bypass = bypass_at(site, i)); i++)
         fprintf(
             stderr,
             "weft: warning: whoever reaches port %.*s of the host %.*s bypasses the restrictions "

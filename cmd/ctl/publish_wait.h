@@ -1,8 +1,8 @@
 /* weft publish after its change: wait until the site answers, or say why it does not.
  *
  * Flow:      the gateways get the revision, the server orders the certificate, and then each
- *            gateway is sent one HEAD request. A gateway that cannot be reached from here is taken
- *            to serve, because the command may run anywhere.
+ *            gateway is sent a HEAD request for each path. One that cannot be reached from here
+ *            is taken to serve, because the command may run anywhere.
  * Errors:    printed to standard error and turned into an exit code.
  */
 #pragma once

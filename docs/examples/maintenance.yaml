@@ -1,5 +1,5 @@
 # A maintenance page for the site www.example.com, for all clients but the office at 10.0.0.70.
-# A rule with a match comes before the site's own rule, which has none.
+# A rule that matches only some requests comes before the site's rule for all.
 apiVersion: networking.istio.io/v1
 kind: VirtualService
 metadata: {name: www-maintenance}

@@ -38,7 +38,7 @@ class Sites(Mesh):
             raise
         return self
 
-    def start_authority(self) -> None:
+    def start_authority(self, *flags: str) -> None:
         host = self.authority
         self.point("authority.test", host.ip4)
         self_signed(host, "tls", "authority.test")
@@ -46,7 +46,7 @@ class Sites(Mesh):
         settings |= {"certificate": "tls.pem", "privateKey": "tls.key"}
         (host.dir / "pebble.json").write_text(json.dumps({"pebble": {**settings, "httpPort": 80, "tlsPort": 443}}))
         quick = {"PEBBLE_VA_NOSLEEP": "1", "PEBBLE_WFE_NONCEREJECT": "0", "PEBBLE_AUTHZREUSE": "0"}
-        host.start("pebble", "pebble", "-config", "pebble.json", env=quick)
+        self.pebble = host.start("pebble", "pebble", "-config", "pebble.json", *flags, env=quick)
         wait_until("pebble listens", lambda: host.listens(14000) and host.listens(14001), every=0.1)
         self.root = self.dir / "pebble-root.pem"
         self.root.write_text(must(host.curl("-k", "https://127.0.0.1:14001/roots/0")))
@@ -60,7 +60,7 @@ class Sites(Mesh):
 
     def publish_argv(self, *words: str) -> list[str]:
         """Certificates are ordered only from the mesh's own authority."""
-        is_ordered = "--to" in words and "--credential" not in words
+        is_ordered = {"--to", "--redirect", "--no-credential"} & set(words) and "--credential" not in words
         own = ["--acme-directory", DIRECTORY, "--acme-ca", str(self.authority.dir / "tls.pem")]
         return ["publish", *words, *(own if is_ordered else [])]
 

@@ -190,7 +190,7 @@ const struct api_route api_routes[] = {
      .details = "Each has `hosts`, `destination`, `gateways` and `certificate`, whose state is "
                 "`incomplete` if it `lacks` a host. A site with "
                 "`restrictions` has `bypass` if its service accepts plaintext, with "
-                "`loopbackOnly` if its programs listen only on loopback. The response also "
+                "`loopbackOnly` if its programs listen only on loopback; `bypasses` has these for all its services, and `gaps` says what the restrictions miss. `problem` says why a site does not answer. The response also "
                 "has the `gateways`, `providers` and `dnsZones` that a site can use."},
     {"GET", "/v1/credentials/status", ACCESS_VIEW, api_list_credential_status, .filters = true,
      .summary = "List the certificates of Credentials", .place = API_PREFERS_WRITER,

@@ -1,19 +1,22 @@
 /* The sites of `weft publish`, and the certificates of Credentials.
  *
  * A site is a Gateway with SITE_LABEL, and the documents that are named after it. The command
- * writes them (cmd/ctl/publish_plan.h); this file only reads them. */
+ * writes them (cmd/ctl/site/plan.h); this file only reads them. */
 #include "cmd/server/api/api.h"
+#include "cmd/server/api/site_problems.h"
 #include "cmd/server/auth/reading.h"
 #include "cmd/server/certs/acme.h"
 #include "cmd/server/certs/acme_challenge.h"
+#include "cmd/server/change/registered.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/state/acme_settings.h"
-#include "mesh/analysis/validate_set.h"
+#include "cmd/server/traffic/traffic.h"
+#include "mesh/analysis/sites.h"
 #include "mesh/document/settings.h"
 #include "mesh/kinds/credential.h"
-#include "mesh/kinds/gateway.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/mesh_config.h"
+#include "mesh/kinds/site.h"
 #include "mesh/kinds/virtual_service.h"
 #include "pki/cert.h"
 #include "store/records/registry.h"
@@ -217,29 +220,38 @@ static const struct destination *find_destination(const struct object *routes)
     return NULL;
 }
 
-static void write_destination(struct api_call *c, const struct destination *d)
+/* Write what a request must avoid or name to reach each backend. */
+static void write_matches(struct json_writer *w, const struct virtual_service *vs)
 {
-    size_t at;
-    struct str name = str_find(d->host, STR(".svc."), &at) ? str_sub(d->host, 0, at) : d->host;
+    json_array(w, "paths");
+    for (size_t i = 0; i < vs->http_count; i++) {
+        const struct http_rule *r = &vs->http[i];
 
-    if (d->port.number)
-        name = arena_printf(&c->arena, "%.*s:%u", STR_ARG(name), d->port.number);
-    json_str(&c->writer, "destination", name);
+        if (r->route_count && r->match_count == 2 && r->match[1].uri.kind == MATCH_PREFIX)
+            json_str(w, NULL, r->match[1].uri.text);
+    }
+    json_end(w);
+    json_array(w, "redirectedHosts");
+    for (size_t i = 0; i < vs->http_count; i++) {
+        const struct http_rule *r = &vs->http[i];
+
+        if (r->redirect && r->match_count && r->match[0].authority.kind == MATCH_EXACT)
+            json_str(w, NULL, r->match[0].authority.text);
+    }
+    json_end(w);
 }
 
 /* Returns whether the site has any. */
 static bool write_restrictions(struct api_call *c, const struct object *gateway)
 {
-    static const char *const names[] = {"allow", "login", "password"};
     bool has_any = false;
 
     json_array(&c->writer, "restrictions");
-    for (size_t i = 0; i < COUNT(names); i++) {
-        if (!find_document(
-                c, KIND_AUTHORIZATION_POLICY, gateway->meta.ns,
-                arena_printf(&c->arena, "%.*s-%s", STR_ARG(gateway->meta.name), names[i])))
+    for (enum site_restriction i = 0; i < SITE_RESTRICTIONS; i++) {
+        if (!find_document(c, KIND_AUTHORIZATION_POLICY, gateway->meta.ns,
+                           site_policy_name(&c->arena, gateway->meta.name, i)))
             continue;
-        json_cstr(&c->writer, NULL, names[i]);
+        json_cstr(&c->writer, NULL, site_restriction_names[i]);
         has_any = true;
     }
     json_end(&c->writer);
@@ -259,12 +271,10 @@ static bool is_only_on_loopback(const struct registry *r, const struct workload 
 }
 
 /* Write the first port of the destination whose agent accepts callers outside the mesh, if any. */
-static void write_bypass(struct api_call *c, const struct object *gateway,
+static void write_bypass(struct api_call *c, const char *member, const struct object *gateway,
                          const struct destination *d)
 {
-    const struct catalog *all = publish_catalog(c->server->publish);
-    const struct service *s = map_get(
-        &all->services_by_fqdn, model_fqdn(&c->arena, d->host, gateway->meta.ns, all->domain));
+    const struct service *s = site_service(c->server, gateway, d, &c->arena);
 
     for (size_t i = 0; s && i < s->workload_count; i++) {
         const struct workload *w = s->workloads[i];
@@ -273,7 +283,7 @@ static void write_bypass(struct api_call *c, const struct object *gateway,
             if (w->ports[k].is_strict || w->ports[k].is_anothers ||
                 (d->port.number && s->ports[k].number != d->port.number))
                 continue;
-            json_object(&c->writer, "bypass");
+            json_object(&c->writer, member);
             json_str(&c->writer, "host", w->host);
             json_uint(&c->writer, "port", w->ports[k].target_port);
             json_str(&c->writer, "service", labels_get(&w->labels, STR("app")));
@@ -283,6 +293,59 @@ static void write_bypass(struct api_call *c, const struct object *gateway,
             return;
         }
     }
+}
+
+static void write_bypasses(struct api_call *c, const struct object *gateway,
+                           const struct virtual_service *vs)
+{
+    struct map seen = {0};
+
+    json_array(&c->writer, "bypasses");
+    for (size_t i = 0; i < vs->http_count; i++) {
+        for (size_t k = 0; k < vs->http[i].route_count; k++) {
+            const struct destination *d = &vs->http[i].route[k].destination;
+
+            if (!map_put(&seen, site_backend_name(c->server, gateway, d, &c->arena), c))
+                write_bypass(c, NULL, gateway, d);
+        }
+    }
+    json_end(&c->writer);
+    map_done(&seen);
+}
+
+static void write_routes(struct api_call *c, const struct object *gateway, bool is_restricted)
+{
+    const struct object *routes =
+        find_document(c, KIND_VIRTUAL_SERVICE, gateway->meta.ns, gateway->meta.name);
+    const struct destination *d = find_destination(routes);
+    const struct virtual_service *vs = routes ? routes->spec : NULL;
+    const struct http_redirect *redirect;
+
+    if (!vs || vs->http_count == 0)
+        return;
+    redirect = vs->http[vs->http_count - 1].redirect;
+    if (d)
+        json_str(&c->writer, "destination", site_backend_name(c->server, gateway, d, &c->arena));
+    else if (redirect)
+        json_strf(&c->writer, "destination", "redirect to %.*s%.*s", STR_ARG(redirect->authority),
+                  STR_ARG(redirect->uri));
+    write_matches(&c->writer, vs);
+    if (d && is_restricted) {
+        write_bypass(c, "bypass", gateway, d);
+        write_bypasses(c, gateway, vs);
+    }
+}
+
+static void write_gaps(struct api_call *c, const struct object *gateway)
+{
+    const struct validate_scope scope = registered_scope(c->server);
+
+    json_array(&c->writer, "gaps");
+    for (const struct site_gap *gap =
+             site_gaps(publish_index(c->server->publish), &scope, gateway, &c->arena);
+         gap; gap = gap->next)
+        json_str(&c->writer, NULL, gap->text);
+    json_end(&c->writer);
 }
 
 /* Return the first server that has a Credential, or else the first. */
@@ -295,12 +358,11 @@ static const struct gateway_server *main_server(const struct gateway *g)
     return &g->servers[0];
 }
 
-static void write_site(struct api_call *c, const struct object *o, const struct gateway_list *list)
+static void write_site(struct api_call *c, const struct object *o, const struct gateway_list *list,
+                       const struct map *failed)
 {
     const struct gateway_server *server = main_server(o->spec);
     const struct str credential = server->tls ? server->tls->credential_name : STR_NONE;
-    const struct destination *destination =
-        find_destination(find_document(c, KIND_VIRTUAL_SERVICE, o->meta.ns, o->meta.name));
     struct json_writer *w = &c->writer;
 
     json_object(w, NULL);
@@ -308,10 +370,9 @@ static void write_site(struct api_call *c, const struct object *o, const struct 
     json_str(w, "namespace", o->meta.ns);
     json_str(w, "name", o->meta.name);
     json_strs(w, "hosts", server->hosts, server->hosts_count);
-    if (destination)
-        write_destination(c, destination);
-    if (write_restrictions(c, o) && destination)
-        write_bypass(c, o, destination);
+    write_routes(c, o, write_restrictions(c, o));
+    write_gaps(c, o);
+    json_str_if(w, "problem", site_failure(c->server, o, failed, &c->arena));
     write_gateways(w, list, o);
     json_str(w, "credential", credential);
     write_certificate(c, find_document(c, KIND_CREDENTIAL, o->meta.ns, credential), server->hosts,
@@ -325,6 +386,7 @@ static void write_mesh(struct api_call *c)
     const struct object *o = find_document(
         c, KIND_MESH_CONFIG, str_from(c->server->settings.root_namespace), STR(MESH_CONFIG_NAME));
     const struct mesh_config *m = o ? o->spec : &(struct mesh_config){0};
+    const struct behaviours is = compatibility_behaviours(&c->server->settings.compatibility);
     struct json_writer *w = &c->writer;
 
     json_array(w, "providers");
@@ -333,8 +395,9 @@ static void write_mesh(struct api_call *c)
             json_str(w, NULL, m->providers[i].name);
     }
     json_end(w);
-    json_flag(w, "trustsProxies",
-              m->proxy && m->proxy->topology && m->proxy->topology->trusted_proxies > 0);
+    json_flag(w, "trustsProxies", mesh_config_trusts_proxies(m));
+    json_flag(w, "keepsSettings", is.publish_keeps_settings);
+    json_flag(w, "callsHttpsPorts", is.tls_to_https_ports);
     json_array(w, "dnsZones");
     for (const struct settings_section *s = c->server->settings.sections; s; s = s->next) {
         if (s->type->schema == &acme_zone_schema)
@@ -349,12 +412,14 @@ void api_list_sites(struct api_call *c)
     struct json_writer *w = api_begin_list(c);
     size_t count;
     struct object *const *all = publish_objects(c->server->publish, &count);
+    struct map failed = {0};
 
+    traffic_list_unanswered(c->api->traffic, &failed);
     for (size_t i = 0; i < count; i++) {
-        if (all[i]->meta.kind->id == KIND_GATEWAY &&
-            labels_get(&all[i]->meta.labels, STR(SITE_LABEL)).n)
-            write_site(c, all[i], &gateways);
+        if (site_is_gateway(all[i]))
+            write_site(c, all[i], &gateways, &failed);
     }
+    map_done(&failed);
     json_end(w);
     write_gateways(w, &gateways, NULL);
     write_mesh(c);

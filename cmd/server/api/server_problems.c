@@ -2,6 +2,7 @@
 
 #include "cmd/server/api/api.h"
 #include "cmd/server/api/route_problems.h"
+#include "cmd/server/api/site_problems.h"
 #include "cmd/server/certs/acme.h"
 #include "cmd/server/peers/peers.h"
 #include "cmd/server/provider/providers.h"
@@ -127,6 +128,7 @@ void server_problems(const struct api *api, struct problems *p)
     providers_problems(api->server, p);
     check_own_certificate(api->server, p);
     route_problems(publish_catalog(api->server->publish), p);
+    site_problems(api, p);
     note_changed_settings(api->server, p);
     note_unconfirmed(api->server, p);
     note_ambiguous_names(api->server, p);

@@ -8,6 +8,7 @@
 #include "cmd/server/traffic/judgement.h"
 #include "cmd/server/traffic/parties.h"
 #include "cmd/server/traffic/rows.h"
+#include "cmd/server/traffic/unanswered.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/metric_text.h"
@@ -535,4 +536,10 @@ void traffic_free(struct traffic *t)
     history_file_done(&t->file);
     forget(t);
     mem_free(t);
+}
+
+void traffic_list_unanswered(const struct traffic *t, struct map *out)
+{
+    if (t && t->history)
+        unanswered_list(t->history, out);
 }

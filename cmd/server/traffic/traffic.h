@@ -37,3 +37,6 @@ void traffic_write_status(const struct traffic *t, struct json_writer *w);
  * instance of its service takes the calls. `t` may be NULL. */
 bool traffic_may_restart(const struct traffic *t, const struct registry_host *h);
 void traffic_metrics(const struct traffic *t, struct buf *out);
+/* Fill an empty map with the services whose last request from a gateway, within an hour, got 502,
+ * 503 or 504: NAMESPACE/NAME -> its struct history_key. `t` may be NULL. */
+void traffic_list_unanswered(const struct traffic *t, struct map *out);

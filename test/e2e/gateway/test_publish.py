@@ -1,4 +1,4 @@
-"""weft publish, with certificates from a Pebble. test/unit/cmd/ctl/publish_plan_test.c has the table of bad input."""
+"""weft publish, with certificates from a Pebble. test/unit/cmd/ctl/site/plan_test.c has the table of bad input."""
 
 import concurrent.futures
 import datetime
@@ -220,14 +220,14 @@ def test_restrictions_concern_only_their_site(m):
     answer = must(m.fetch("https://staff.own.test/", *flags, "-Hauthorization: own", "-Hx-email: own"))
     assert "x-email" not in dict(json.loads(answer)["headers"])
     by_proxy = (*flags, "-H", "x-forwarded-proto: https", "-H")
-    assert m.status("http://office.own.test/", *by_proxy, "x-forwarded-for: 198.51.100.1") == 404
+    assert m.status("http://office.own.test/", *by_proxy, "x-forwarded-for: 198.51.100.1") == 403
     must(m.publish("office.own.test", *own, "--allow", "192.0.2.0/24"))
     assert m.status("http://office.own.test/", *by_proxy, "x-forwarded-for: 198.51.100.1") == 403
     assert m.status("http://office.own.test/", *by_proxy, "x-forwarded-for: 192.0.2.1") == 200
     m.apply(MESH_CONFIG)
 
     before = m.revision()
-    assert "no longer restricted by office-own-test-allow" in m.publish("office.own.test", *own).stderr
+    assert "no longer restricted by office-own-test-allow" in m.publish("office.own.test", "--no-allow").stderr
     assert m.status("https://office.own.test/", *flags) == 200 and m.revision() == before + 1
     taken = m.publish("passed.test", "--to", "web")
     assert taken.returncode == 5 and "Gateway default/beside" in taken.stderr and m.revision() == before + 1
@@ -258,21 +258,26 @@ def test_a_program_on_loopback_of_the_gateway_is_served_as_by_a_local_proxy(m):
     assert m.outside.http(f"http://{m.edge.ip4}:9001/").status == 200
 
 
-def test_documents_are_replaced_only_as_they_were_written(m):
+def test_edits_stay_and_the_documents_of_others_are_not_replaced(m):
     words = ("a.own.test", "--to", "web:8080", "--credential", "own", "--gateway", "edge")
     documents = must(m.publish(*words, "--dry-run", "-o", "yaml"))
     assert [d["kind"] for d in yaml.safe_load_all(documents)] == ["Gateway", "VirtualService"]
     assert "+++ Gateway/default/a-own-test" in must(m.publish(*words, "--dry-run")) and not m.sites()
     m.apply(documents)
     assert json.loads(must(m.publish(*words, "-o", "json")))["certificate"]["state"] == "valid"
-    for change, objection in ("- route:", "- timeout: 7s\n      route:"), ("weft/site:", "team:"):
-        gateway, routes = documents.split("---\n")
-        m.apply(routes.replace(change, objection))
-        before, refused = m.revision(), m.publish(*words)
-        assert refused.returncode == 5 and "VirtualService default/a-own-test" in refused.stderr
-        assert re.search(r"^-.*(timeout: 7s|team:)", refused.stdout, re.M) and m.revision() == before
-        must(m.publish(*words, "--force"))
-        must(m.publish(*words))
+    edited = (
+        documents.split("---\n")[1].replace("- route:", "- timeout: 7s\n      route:").replace("weft/site:", "team:")
+    )
+    m.apply(edited)
+    must(m.publish("a.own.test", "--hsts"))
+    assert "timeout: 7s" in must(m.control.weft("get", "virtualservice", "a-own-test", "-o", "yaml"))
+    assert "# VirtualService default/a-own-test was edited" in must(m.publish("a.own.test"))
+    must(m.control.weft("apply", "-f", "-", "--owner", "git", "--take-over", text=edited))
+    before, refused = m.revision(), m.publish(*words)
+    assert refused.returncode == 5 and "VirtualService default/a-own-test" in refused.stderr
+    assert re.search(r"^-.*timeout: 7s", refused.stdout, re.M) and m.revision() == before
+    must(m.publish(*words, "--force"))
+    must(m.publish(*words))
 
 
 def test_it_says_why_a_site_does_not_answer(m):
@@ -310,6 +315,8 @@ def test_it_says_why_a_site_does_not_answer(m):
         "--to web",
         "--remove",
         "www.test --remove --hsts",
+        "www.test --to web --hsts --no-hsts",
+        "www.test --to web --rate-limit 5",
         "www.test --to web --credential own --email a@example.com",
         "www.test --to web --max-body 1x",
         "www.test --to web --timeout soon",

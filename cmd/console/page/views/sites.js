@@ -57,6 +57,8 @@ export function sitesView() {
     return [
       header("Sites", "What weft publish serves at the gateways.", search("Find a site")),
       rows.map(failedOrder),
+      rows.map((s) => s.problem ? notice("bad", sentence(s.problem)) : null),
+      rows.flatMap((s) => s.gaps ?? []).map((gap) => notice("warn", sentence(gap))),
       rows.map(bypassed),
       h("div", { class: "card", "data-key": "list" }, rows.length ? table("Sites", COLUMNS, rows, (s) => `${s.namespace}/${s.name}`) : none),
       sites.length > 0 && command("weft publish"),

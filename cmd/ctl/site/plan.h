@@ -1,5 +1,8 @@
 /* The documents of a site, from what `weft publish` was told and what the server knows.
  *
+ * Each flag edits the part of the stored documents that it names. So the documents are the only
+ * record of a site, and edits by hand stay.
+ *
  * Flow:      publish.c fetches the facts, makes the plan, applies it as a dry run, has that
  *            reviewed, and applies it.
  * Ownership: everything lives in the caller's arena.
@@ -9,7 +12,8 @@
  */
 #pragma once
 
-#include "mesh/base/err.h"
+#include "cmd/cli/command.h"
+#include "mesh/base/buf.h"
 #include "mesh/format/node.h"
 
 /* The digest of a document as it was written, by which a later edit is noticed. */
@@ -18,15 +22,8 @@
 struct site_request {
     const struct str *hosts; /* from site_read_host; the first names the site */
     size_t host_count;
-    struct str to, ns;     /* SERVICE[:PORT], and its namespace or empty */
-    struct str gateways;   /* [NAMESPACE/]NAME, with commas; empty: the site's, or the only one */
-    struct str credential; /* empty: one with these three is written */
-    struct str email, directory, authority; /* `authority` is PEM */
-    struct str allow;                       /* blocks of addresses, with commas */
-    struct str login, password;             /* a provider, and a Credential with users */
-    uint64_t body_max;                      /* 0: no limit */
-    bool has_hsts;
-    bool is_forced; /* the restrictions of a wildcard may cover other sites */
+    const struct args *flags; /* of weft publish; the caller has checked sizes and rates */
+    struct str authority;     /* the PEM of --acme-ca */
 };
 
 /* Responses of the API. */
@@ -35,15 +32,20 @@ struct site_facts {
     const struct node *services;    /* /v1/services */
     const struct node *credentials; /* /v1/credentials */
     const struct node *status;      /* /v1/credentials/status */
+    const struct node *stored;      /* /v1/all, or a part that has the site's documents */
 };
 
 struct site_plan {
     struct str label, ns, name;
-    struct node *documents; /* a list, in canonical form */
+    struct node *documents; /* a list, in canonical form unless edited */
+    struct node *present;   /* a list of those that the site has now */
+    struct node *notes;     /* a list of warnings */
+    bool keeps_edits;
+    bool needs_ownership; /* a document is to go that the site must own first */
 };
 
-/* Check a host name as it was typed, and return it in lower case without a final dot. */
-int site_read_host(struct str text, struct arena *a, struct str *out, struct err *err) MUST_USE;
+/* Does a flag change only what it names? Otherwise the command replaces the site. */
+bool site_keeps_settings(const struct site_facts *facts);
 /* The value of SITE_LABEL for the site with this first host. */
 struct str site_label(struct str host, struct arena *a);
 /* The owner of the documents of the site with this label. */
@@ -56,9 +58,12 @@ struct str site_first_host(const struct node *site);
 int site_plan_make(const struct site_request *r, const struct site_facts *facts, struct arena *a,
                    struct site_plan *out, struct err *err) MUST_USE;
 
+/* Write the command that would make the site with this first host, and a comment for each document
+ * that was edited. */
+void site_show(struct str host, const struct site_facts *facts, struct arena *a, struct buf *out);
+
 /* Refuse a plan that conflicts with another Gateway. `dry_run` is the response to its dry run. */
 int site_check_rivals(const struct node *dry_run, struct err *err) MUST_USE;
-/* Refuse to replace a document that weft publish has not written, or that was changed since.
- * `stored` lists the documents with the site's label. */
-int site_check_authorship(const struct node *dry_run, const struct node *stored, struct arena *a,
+/* Refuse to replace a document that weft publish has not written, or to lose an edit. */
+int site_check_authorship(const struct node *dry_run, const struct site_plan *plan, struct arena *a,
                           struct err *err) MUST_USE;

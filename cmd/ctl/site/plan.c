@@ -1,0 +1,255 @@
+#include "cmd/ctl/site/plan.h"
+
+#include "cmd/ctl/site/parts.h"
+#include "mesh/base/hash.h"
+#include "mesh/base/text.h"
+#include "mesh/expr/match.h"
+
+#define NAME_BYTES   63u /* of a Gateway, and of the value of a label */
+#define SUFFIX_BYTES 4u  /* of the hash that tells two names apart */
+
+struct str site_first_host(const struct node *site)
+{
+    const struct node *host = node_first(site, "hosts");
+
+    return host ? host->text : STR_NONE;
+}
+
+const struct node *site_listed(const struct node *sites, const char *member, struct str text)
+{
+    const struct node *n = node_first(sites, "items");
+
+    while (n && !tree_has(n, member, text))
+        n = n->next;
+    return n;
+}
+
+void candidates_add(struct candidates *c, struct str name)
+{
+    for (size_t i = 0; i < c->count; i++) {
+        if (str_eq(c->items[i], name))
+            return;
+    }
+    if (c->count == CANDIDATES_SHOWN)
+        c->has_more = true;
+    else
+        c->items[c->count++] = name;
+}
+
+const char *candidates_format(const struct candidates *c, struct arena *a)
+{
+    struct str text = c->count ? c->items[0] : STR("none");
+
+    for (size_t i = 1; i < c->count; i++)
+        text = arena_printf(a, "%.*s, %.*s", STR_ARG(text), STR_ARG(c->items[i]));
+    return arena_printf(a, "%.*s%s", STR_ARG(text), c->has_more ? ", and more" : "").p;
+}
+
+/* ---- hosts and names ---- */
+
+/* Turn a host into a name of one label. A hash ends it if it is too long, or `needs_hash`. */
+static struct str name_of(struct str host, bool needs_hash, struct arena *a)
+{
+    struct str rest = host, label, name = STR_NONE;
+    uint8_t hash[HASH_BYTES];
+
+    while (str_next(&rest, '.', &label))
+        name = arena_printf(a, "%.*s%s%.*s", STR_ARG(name), name.n ? "-" : "",
+                            STR_ARG(str_eq(label, STR("*")) ? STR("wildcard") : label));
+    if (!needs_hash && name.n <= NAME_BYTES)
+        return name;
+    hash_sha256(host, hash);
+    return arena_printf(a, "%.*s-%s", STR_ARG(str_sub(name, 0, NAME_BYTES - 1 - 2 * SUFFIX_BYTES)),
+                        str_cstr(arena_hex(a, hash, SUFFIX_BYTES)));
+}
+
+struct str site_label(struct str host, struct arena *a)
+{
+    struct err ignored;
+
+    return common_check_label_value(host, &ignored) ? name_of(host, true, a) : host;
+}
+
+/* A site keeps its name. a-b.test and a.b.test would have the same, so the second gets a hash. */
+static void choose_name(struct planner *p)
+{
+    struct str plain = name_of(p->r->hosts[0], false, p->a);
+
+    if (p->listed)
+        p->plan.name = node_text(p->listed, "name");
+    else
+        p->plan.name = name_of(p->r->hosts[0], site_listed(p->facts->sites, "name", plain), p->a);
+}
+
+/* Refuse a host that is named twice, or that another site has. */
+static int check_hosts(const struct planner *p, struct err *err)
+{
+    for (size_t i = 0; i < p->r->host_count; i++) {
+        const struct str host = p->r->hosts[i];
+        const struct node *other = site_listed(p->facts->sites, "hosts", host);
+
+        for (size_t k = 0; k < i; k++) {
+            if (str_eq(p->r->hosts[k], host))
+                return err_set(err, ERR_INVALID, "%.*s is named twice", STR_ARG(host));
+        }
+        if (other && !tree_has(other, "site", p->plan.label))
+            return err_set(err, ERR_CONFLICT,
+                           "%.*s belongs to the site %.*s (Gateway %.*s/%.*s); name that first to "
+                           "change it, or take the host from it with --no-host",
+                           STR_ARG(host), STR_ARG(site_first_host(other)),
+                           STR_ARG(node_text(other, "namespace")),
+                           STR_ARG(node_text(other, "name")));
+    }
+    return 0;
+}
+
+/* Refuse a restricted wildcard that covers the host of another site, whichever of them is new. */
+static int check_wildcards(const struct planner *p, const struct node *other, struct err *err)
+{
+    const bool was_restricted = node_first(p->listed, "restrictions") != NULL;
+
+    for (const struct node *own = p->hosts->first; own; own = own->next) {
+        const bool is_new = !tree_has(p->listed, "hosts", own->text);
+
+        for (const struct node *h = node_first(other, "hosts"); h; h = h->next) {
+            const bool closes = (is_new || !was_restricted) &&
+                                match_host_covers(own->text, h->text) && site_is_restricted(p);
+
+            if (closes || (is_new && node_first(other, "restrictions") &&
+                           match_host_covers(h->text, own->text)))
+                return err_set(err, ERR_CONFLICT,
+                               "the restrictions of %.*s would apply to the site %.*s too; give "
+                               "the wildcard a domain of its own, or add --force",
+                               STR_ARG(closes ? own->text : h->text),
+                               STR_ARG(closes ? h->text : own->text));
+        }
+    }
+    return 0;
+}
+
+static int check_other_sites(const struct planner *p, struct err *err)
+{
+    for (const struct node *n = node_first(p->facts->sites, "items"); n; n = n->next) {
+        if (!site_has_flag(p, "force") && !tree_has(n, "site", p->plan.label) &&
+            site_shares_gateway(p, n) && check_wildcards(p, n, err))
+            return -1;
+    }
+    return 0;
+}
+
+/* ---- flags ---- */
+
+struct str site_flag_list(const struct planner *p, const char *name)
+{
+    struct str list = STR_NONE;
+    const char *value;
+
+    for (size_t i = 0; (value = args_nth(p->r->flags, name, i)); i++)
+        list = arena_printf(p->a, "%.*s%s%s", STR_ARG(list), i ? "," : "", value);
+    return list;
+}
+
+int site_each_value(struct planner *p, const char *flag, site_value_fn *fn, struct err *err)
+{
+    const char *value;
+
+    for (size_t i = 0; (value = args_nth(p->r->flags, flag, i)); i++) {
+        if (fn(p, str_from(value), err))
+            return err_wrap(err, "--%s", flag);
+    }
+    return 0;
+}
+
+static bool needs_quotes(struct str word)
+{
+    for (size_t i = 0; i < word.n; i++) {
+        const char c = word.p[i];
+
+        if (!(c >= 'a' && c <= 'z') && !(c >= 'A' && c <= 'Z') &&
+            !str_has(STR("0123456789+-./:=@_"), c))
+            return true;
+    }
+    return false;
+}
+
+void site_show_flag(const struct planner *p, const char *flag, struct str value)
+{
+    const char *quote = needs_quotes(value) ? "'" : "";
+
+    if (value.n == 0)
+        return;
+    buf_addc(p->command, ' ');
+    if (flag)
+        buf_printf(p->command, "--%s%c", flag, value.p[0] == '-' ? '=' : ' ');
+    buf_adds(p->command, quote);
+    for (size_t i = 0; i < value.n; i++)
+        buf_add(p->command, value.p[i] == '\'' ? STR("'\\''") : str_sub(value, i, 1));
+    buf_adds(p->command, quote);
+}
+
+/* ---- all ---- */
+
+bool site_keeps_settings(const struct site_facts *facts)
+{
+    return node_is_true(facts->sites, "keepsSettings");
+}
+
+static struct planner begin(const struct site_request *r, const struct site_facts *facts,
+                            struct arena *a)
+{
+    struct planner p = {.r = r,
+                        .facts = facts,
+                        .a = a,
+                        .plan = {.label = site_label(r->hosts[0], a),
+                                 .documents = node_new(a, NODE_LIST),
+                                 .present = node_new(a, NODE_LIST),
+                                 .notes = node_new(a, NODE_LIST),
+                                 .keeps_edits = site_keeps_settings(facts)}};
+
+    p.listed = site_listed(facts->sites, "site", p.plan.label);
+    p.plan.ns = node_text(p.listed, "namespace");
+    choose_name(&p);
+    site_load_documents(&p);
+    return p;
+}
+
+int site_plan_make(const struct site_request *r, const struct site_facts *facts, struct arena *a,
+                   struct site_plan *out, struct err *err)
+{
+    struct planner p = begin(r, facts, a);
+
+    if (!p.plan.keeps_edits)
+        p.plan.documents = node_new(a, NODE_LIST);
+    if (site_choose_gateways(&p, err) || check_hosts(&p, err) || site_edit_servers(&p, err) ||
+        site_edit_policies(&p, err) || site_edit_routes(&p, err) ||
+        site_edit_rule_settings(&p, err) || check_other_sites(&p, err) ||
+        site_finish_documents(&p, err))
+        return -1;
+    *out = p.plan;
+    return 0;
+}
+
+void site_show(struct str host, const struct site_facts *facts, struct arena *a, struct buf *out)
+{
+    const struct site_request r = {.hosts = &host, .host_count = 1};
+    struct planner p = begin(&r, facts, a);
+
+    p.command = out;
+    buf_adds(out, "weft publish");
+    site_list_hosts(&p);
+    for (const struct node *h = p.hosts->first; h; h = h->next)
+        site_show_flag(&p, NULL, h->text);
+    site_show_routes(&p);
+    site_show_policies(&p);
+    site_show_rule_settings(&p);
+    site_show_gateways(&p);
+    site_show_servers(&p);
+    for (const struct node *d = p.plan.documents->first; d; d = d->next) {
+        if (site_is_edited(d))
+            buf_printf(
+                out,
+                "\n# %.*s %.*s/%.*s was edited by hand, and may have more than these flags say",
+                STR_ARG(node_text(d, "kind")), STR_ARG(p.plan.ns),
+                STR_ARG(node_text(d, "metadata.name")));
+    }
+}

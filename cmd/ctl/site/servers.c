@@ -1,0 +1,302 @@
+/* The Gateway of a site: its hosts, its certificate, and compression. */
+#include "cmd/ctl/site/parts.h"
+
+#define COMPRESSION STR("weft/compression")
+#define CODINGS     STR("zstd, br, gzip")
+
+static struct node *first_server(const struct planner *p)
+{
+    return node_first(site_find_spec(p, "Gateway", ""), "servers");
+}
+
+/* ---- hosts ---- */
+
+static void add_server(struct planner *p, bool is_https)
+{
+    struct node *s = tree_add(p->a, site_make_spec(p, "Gateway", ""), "servers");
+
+    tree_set_number(p->a, s, "port.number", is_https ? 443 : 80);
+    tree_set(p->a, s, "port.name", is_https ? STR("https") : STR("http"));
+    tree_set(p->a, s, "port.protocol", is_https ? STR("HTTPS") : STR("HTTP"));
+    tree_add_text(p->a, s, "hosts", p->r->hosts[0]);
+    if (is_https) {
+        tree_set(p->a, s, "tls.mode", STR("SIMPLE"));
+        tree_set(p->a, s, "tls.credentialName", p->plan.name);
+    } else {
+        tree_make(p->a, s, "tls.httpsRedirect", NODE_BOOL)->text = STR("true");
+    }
+}
+
+static struct node *find_host(const struct node *server, struct str host)
+{
+    struct node *n = node_first(server, "hosts");
+
+    while (n && !str_eq_nocase(site_bare_host(n->text), host))
+        n = n->next;
+    return n;
+}
+
+void site_list_hosts(struct planner *p)
+{
+    p->hosts = node_new(p->a, NODE_LIST);
+    node_append(p->hosts, node_string(p->a, p->r->hosts[0]));
+    for (const struct node *s = first_server(p); s; s = s->next) {
+        for (const struct node *n = node_first(s, "hosts"); n; n = n->next) {
+            const struct str host = site_bare_host(n->text);
+
+            if (str_starts(node_text(s, "port.protocol"), STR("HTTP")) && str_has(host, '.') &&
+                !tree_find_text(p->hosts, host))
+                node_append(p->hosts, node_string(p->a, host));
+        }
+    }
+}
+
+static bool port_has_host(const struct planner *p, uint64_t port, struct str host)
+{
+    const struct node *s = first_server(p);
+
+    while (s && !(node_uint(s, "port.number") == port && find_host(s, host)))
+        s = s->next;
+    return s != NULL;
+}
+
+static void add_host(struct planner *p, struct str host)
+{
+    for (struct node *s = first_server(p); s; s = s->next) {
+        if (find_host(s, p->r->hosts[0]) && !port_has_host(p, node_uint(s, "port.number"), host))
+            tree_add_text(p->a, s, "hosts", host);
+    }
+    tree_add_text(p->a, site_make_spec(p, "VirtualService", ""), "hosts", host);
+}
+
+static int remove_host(struct planner *p, struct str text, struct err *err)
+{
+    struct str host;
+
+    if (site_read_host(text, p->a, &host, err))
+        return -1;
+    for (size_t i = 0; i < p->r->host_count; i++) {
+        if (str_eq(host, p->r->hosts[i]))
+            return err_set(err, ERR_INVALID,
+                           "%.*s is also named as a host; the first one goes only with --remove",
+                           STR_ARG(host));
+    }
+    if (!tree_has(site_find_spec(p, "VirtualService", ""), "hosts", host) &&
+        !tree_has(p->listed, "hosts", host))
+        node_append(p->plan.notes, node_string(p->a, arena_printf(p->a, "the site has no host %.*s",
+                                                                  STR_ARG(host))));
+    for (struct node *s = first_server(p); s; s = s->next) {
+        tree_remove(find_host(s, host));
+        if (!node_first(s, "hosts"))
+            tree_remove(s);
+    }
+    tree_remove(find_host(site_find_spec(p, "VirtualService", ""), host));
+    site_remove_policy_host(p, host);
+    return 0;
+}
+
+/* ---- the certificate ---- */
+
+static bool is_in_zone(const struct planner *p, struct str wildcard)
+{
+    for (const struct node *z = node_first(p->facts->sites, "dnsZones"); z; z = z->next) {
+        if (str_ends(wildcard, arena_printf(p->a, ".%.*s", STR_ARG(z->text))))
+            return true;
+    }
+    return false;
+}
+
+/* Is the host among the names of a certificate, where '*' stands for one label? */
+static bool names_cover(const struct planner *p, const struct node *parent, const char *member,
+                        struct str host)
+{
+    struct str domain = host, label;
+
+    (void)str_cut(&domain, '.', &label);
+    return tree_has(parent, member, host) ||
+           tree_has(parent, member, arena_printf(p->a, "*.%.*s", STR_ARG(domain)));
+}
+
+int site_find_credential(const struct planner *p, struct str name, const char *const members[2],
+                         const struct node **out, struct err *err)
+{
+    struct candidates names = {0};
+
+    for (const struct node *n = node_first(p->facts->credentials, "items"); n; n = n->next) {
+        if (!tree_has(n, "metadata.namespace", p->plan.ns) ||
+            !(node_path(n, members[0]) || node_path(n, members[1])))
+            continue;
+        *out = n;
+        if (str_eq(node_text(n, "metadata.name"), name))
+            return 0;
+        candidates_add(&names, node_text(n, "metadata.name"));
+    }
+    return err_set(err, ERR_MISSING,
+                   "the gateway's namespace %.*s has no Credential %.*s with %s; there are: %s",
+                   STR_ARG(p->plan.ns), STR_ARG(name), members[0] + strlen("spec."),
+                   candidates_format(&names, p->a));
+}
+
+static const struct node *status_of(const struct planner *p, struct str name)
+{
+    const struct node *n = node_first(p->facts->status, "items");
+
+    while (n && !(tree_has(n, "namespace", p->plan.ns) && tree_has(n, "name", name)))
+        n = n->next;
+    return n;
+}
+
+static int check_host_is_certified(const struct planner *p, const struct node *credential,
+                                   struct str host, struct err *err)
+{
+    const struct node *acme = credential ? node_path(credential, "spec.acme") : NULL;
+    const struct str name = node_text(credential, "metadata.name");
+    bool is_covered = true;
+
+    if (credential && !acme)
+        is_covered = names_cover(p, status_of(p, name), "certificate.names", host);
+    else if (node_first(acme, "hosts"))
+        is_covered = names_cover(p, acme, "hosts", host);
+    if (!is_covered)
+        return err_set(err, ERR_INVALID,
+                       "the certificate of Credential %.*s is not for %.*s; see weft get "
+                       "credentials -n %.*s",
+                       STR_ARG(name), STR_ARG(host), STR_ARG(p->plan.ns));
+    if ((!credential || acme) && str_starts(host, STR("*")) && !is_in_zone(p, host))
+        return err_set(
+            err, ERR_INVALID,
+            "an authority validates the wildcard %.*s only by DNS; add an [acme_dns] "
+            "section for its zone to server.ini, or give --credential with a certificate",
+            STR_ARG(host));
+    return 0;
+}
+
+static struct str credential_name(const struct planner *p)
+{
+    const struct node *s = first_server(p);
+
+    while (s && !node_path(s, "tls.credentialName"))
+        s = s->next;
+    return node_text(s, "tls.credentialName");
+}
+
+/* Check the hosts that are new to the certificate: with `is_new` all, else those that were
+ * added. */
+static int check_certificate(const struct planner *p, bool is_new, struct err *err)
+{
+    static const char *const members[] = {"spec.certificate", "spec.acme"};
+    const struct str name = credential_name(p);
+    const struct node *own =
+        str_eq(name, p->plan.name) ? site_find_spec(p, "Credential", "") : NULL;
+    const struct node *credential = own ? own->parent : NULL;
+
+    for (const struct node *h = p->hosts->first; h && name.n; h = h->next) {
+        if (!is_new && tree_has(p->listed, "hosts", h->text))
+            continue;
+        if (!credential && site_find_credential(p, name, members, &credential, err))
+            return -1;
+        if (!own && node_get(node_path(credential, "metadata.labels"), STR(SITE_LABEL)))
+            return err_set(
+                err, ERR_INVALID,
+                "Credential %.*s belongs to a site and goes with it; leave out --credential",
+                STR_ARG(name));
+        if (port_has_host(p, 443, h->text) && check_host_is_certified(p, credential, h->text, err))
+            return -1;
+    }
+    return 0;
+}
+
+static void use_credential(struct planner *p, struct str name)
+{
+    const struct str former = credential_name(p);
+
+    for (struct node *s = first_server(p); s; s = s->next) {
+        if (former.n && tree_has(s, "tls.credentialName", former))
+            tree_set(p->a, s, "tls.credentialName", name);
+    }
+    if (!str_eq(name, p->plan.name))
+        site_drop(p, "Credential", "");
+}
+
+/* The certificates that were trusted for one authority say nothing about another. */
+static void use_acme(struct planner *p)
+{
+    struct node *spec = site_make_spec(p, "Credential", ""),
+                *acme = tree_make(p->a, spec, "acme", NODE_MAP);
+    const struct str directory = site_flag(p, "acme-directory");
+
+    tree_put(spec, STR("certificate"), NULL);
+    tree_put(spec, STR("privateKey"), NULL);
+    if (directory.n && !str_eq(directory, node_text(acme, "directory")))
+        tree_put(acme, STR("caCertificates"), NULL);
+    tree_set(p->a, acme, "directory", directory);
+    tree_set(p->a, acme, "email", site_flag(p, "email"));
+    tree_set(p->a, acme, "caCertificates", p->r->authority);
+    use_credential(p, p->plan.name);
+}
+
+static int edit_certificate(struct planner *p, bool is_new, struct err *err)
+{
+    const bool wants_acme =
+        is_new || site_has_flag(p, "no-credential") || site_has_flag(p, "acme-directory");
+    const bool sets_acme = site_has_flag(p, "email") || site_has_flag(p, "acme-ca");
+
+    if (site_has_flag(p, "credential"))
+        use_credential(p, site_flag(p, "credential"));
+    else if (wants_acme || (sets_acme && node_path(site_find_spec(p, "Credential", ""), "acme")))
+        use_acme(p);
+    else if (sets_acme)
+        return err_set(
+            err, ERR_INVALID,
+            "the site uses Credential %.*s; add --no-credential to order its certificate by ACME",
+            STR_ARG(credential_name(p)));
+    return check_certificate(
+        p, wants_acme || site_has_flag(p, "credential") || site_has_flag(p, "gateway"), err);
+}
+
+/* ---- all ---- */
+
+int site_edit_servers(struct planner *p, struct err *err)
+{
+    const bool is_new = !first_server(p), lacks_routes = !site_find_spec(p, "VirtualService", "");
+    struct node *gateway = site_make_spec(p, "Gateway", ""),
+                *routes = site_make_spec(p, "VirtualService", "");
+    struct node *annotations = tree_make(p->a, gateway->parent, "metadata.annotations", NODE_MAP);
+
+    if (is_new) {
+        tree_set(p->a, annotations, GATEWAY_SCOPE_ANNOTATION, STR(GATEWAY_SCOPE_NAMESPACE));
+        tree_put(gateway, STR("selector"), node_copy(p->a, p->selector));
+        add_server(p, true);
+        add_server(p, false);
+    }
+    for (size_t i = 0; i < p->r->host_count; i++)
+        add_host(p, p->r->hosts[i]);
+    if (site_each_value(p, "no-host", remove_host, err))
+        return -1;
+    site_list_hosts(p);
+    for (const struct node *h = p->hosts->first; h && lacks_routes; h = h->next) {
+        tree_add_text(p->a, routes, "hosts", h->text);
+        tree_add_text(p->a, routes, "gateways", p->plan.name);
+    }
+    if (site_has_flag(p, "no-compress"))
+        tree_put(annotations, COMPRESSION, NULL);
+    if (site_has_flag(p, "compress") && !node_get(annotations, COMPRESSION))
+        tree_put(annotations, COMPRESSION, node_string(p->a, CODINGS));
+    return edit_certificate(p, is_new, err);
+}
+
+void site_show_servers(const struct planner *p)
+{
+    const struct node *gateway = site_find_spec(p, "Gateway", ""),
+                      *acme = node_path(site_find_spec(p, "Credential", ""), "acme");
+
+    if (gateway && node_get(node_path(gateway->parent, "metadata.annotations"), COMPRESSION))
+        site_show_flag(p, NULL, STR("--compress"));
+    if (!acme || !str_eq(credential_name(p), p->plan.name)) {
+        site_show_flag(p, "credential", credential_name(p));
+        return;
+    }
+    site_show_flag(p, "email", node_text(acme, "email"));
+    site_show_flag(p, "acme-directory", node_text(acme, "directory"));
+    site_show_flag(p, "acme-ca", str_trim(node_text(acme, "caCertificates")));
+}

@@ -1,0 +1,142 @@
+#include "cmd/server/api/site_problems.h"
+
+#include "cmd/server/change/registered.h"
+#include "cmd/server/publish/publish.h"
+#include "cmd/server/traffic/traffic.h"
+#include "mesh/analysis/sites.h"
+#include "mesh/kinds/kinds.h"
+#include "mesh/kinds/site.h"
+#include "mesh/kinds/virtual_service.h"
+#include "mesh/os/problems.h"
+
+const struct service *site_service(const struct server_state *s, const struct object *gateway,
+                                   const struct destination *d, struct arena *a)
+{
+    const struct catalog *all = publish_catalog(s->publish);
+
+    return map_get(&all->services_by_fqdn,
+                   arena_lower(a, model_fqdn(a, d->host, gateway->meta.ns, all->domain)));
+}
+
+struct str site_backend_name(const struct server_state *s, const struct object *gateway,
+                             const struct destination *d, struct arena *a)
+{
+    const struct service *to = site_service(s, gateway, d, a);
+    const uint32_t port =
+        !d->port.number && to && to->port_count == 1 ? to->ports[0].number : d->port.number;
+    size_t at;
+    struct str name = str_find(d->host, STR(".svc."), &at) ? str_sub(d->host, 0, at) : d->host;
+
+    if (to && to->workload_count > 0 && str_ends(name, STR(SITE_BACKEND_DOMAIN))) {
+        const struct workload *w = to->workloads[0];
+        struct addr address = w->address;
+        char text[ADDR_TEXT_MAX];
+
+        address.port = (uint16_t)port;
+        if (w->socket.n)
+            return arena_printf(a, "unix:%.*s", STR_ARG(w->socket));
+        if (w->dns_name.n == 0)
+            return arena_str(a, str_from(addr_format(&address, text)));
+        name = w->dns_name;
+    }
+    return port ? arena_printf(a, "%.*s:%u", STR_ARG(name), port) : name;
+}
+
+/* Say what is wrong with a backend, or return NULL. */
+static const char *judge_backend(const struct service *s, const struct destination *d,
+                                 const struct map *failed, struct arena *a)
+{
+    bool has_port = d->port.number == 0,
+         has_instance = s && (s->is_original_dst || s->is_named || s->same_name);
+    const struct history_key *last;
+
+    if (!s)
+        return "is no known service; register it, or name another with weft publish";
+    for (size_t i = 0; i < s->port_count; i++)
+        has_port |= s->ports[i].number == d->port.number;
+    for (size_t i = 0; i < s->workload_count; i++)
+        has_instance |= s->workloads[i]->withdrawn.n == 0;
+    if (!has_instance)
+        return "has no instance that takes calls; see weft get services";
+    if (!has_port)
+        return "no longer has that port; name the service again with weft publish";
+    last = map_get(failed, model_service_key(a, s->ns, s->name));
+    if (!last)
+        return NULL;
+    return arena_printf(
+               a,
+               "has failed the last request with status %.*s (%.*s); start it, and visit the site",
+               STR_ARG(last->name.status), STR_ARG(last->name.cause))
+        .p;
+}
+
+static struct str judge_routes(const struct server_state *s, const struct object *gateway,
+                               const struct virtual_service *vs, const struct map *failed,
+                               struct arena *a)
+{
+    for (size_t i = 0; i < vs->http_count; i++) {
+        const struct http_rule *r = &vs->http[i];
+
+        for (size_t k = 0; k < r->route_count; k++) {
+            const struct destination *d = &r->route[k].destination;
+            const char *why = judge_backend(site_service(s, gateway, d, a), d, failed, a);
+
+            if (why && (r->route_count == 1 || r->route[k].weight > 0))
+                return arena_printf(a, "its backend %.*s %s",
+                                    STR_ARG(site_backend_name(s, gateway, d, a)), why);
+        }
+    }
+    return STR_NONE;
+}
+
+struct str site_failure(struct server_state *s, const struct object *gateway,
+                        const struct map *failed, struct arena *a)
+{
+    const struct validate_scope scope = registered_scope(s);
+    const struct object *routes = validate_index_find(
+        publish_index(s->publish), &(struct object_meta){.kind = kind_get(KIND_VIRTUAL_SERVICE),
+                                                         .ns = gateway->meta.ns,
+                                                         .name = gateway->meta.name});
+    struct str why = STR("its VirtualService is missing; repeat weft publish with --to"), ns;
+    bool has_gateway = false;
+
+    for (size_t i = 0; !has_gateway && scope.gateway_ns(scope.arg, gateway, &i, &ns);)
+        has_gateway = gateway_reaches(gateway, ns);
+    if (!has_gateway)
+        why = STR("no gateway serves it; name one with weft publish --gateway");
+    else if (routes)
+        why = judge_routes(s, gateway, routes->spec, failed, a);
+    if (why.n == 0)
+        return why;
+    return arena_printf(a, "the site %.*s does not answer: %.*s",
+                        STR_ARG(labels_get(&gateway->meta.labels, STR(SITE_LABEL))), STR_ARG(why));
+}
+
+void site_problems(const struct api *api, struct problems *p)
+{
+    const struct validate_scope scope = registered_scope(api->server);
+    size_t count;
+    struct object *const *all = publish_objects(api->server->publish, &count);
+    struct map failed = {0};
+    struct arena a;
+
+    arena_init(&a);
+    traffic_list_unanswered(api->traffic, &failed);
+    for (size_t i = 0; i < count; i++) {
+        struct str failure;
+
+        if (!site_is_gateway(all[i]))
+            continue;
+        failure = site_failure(api->server, all[i], &failed, &a);
+        if (failure.n)
+            problems_add(p, PROBLEM_SITE_DOWN, "%.*s", STR_ARG(failure));
+        for (const struct site_gap *gap =
+                 site_gaps(publish_index(api->server->publish), &scope, all[i], &a);
+             gap; gap = gap->next) {
+            if (gap->kind == GAP_OPEN)
+                problems_add(p, PROBLEM_SITE_OPEN, "%.*s", STR_ARG(gap->text));
+        }
+    }
+    map_done(&failed);
+    arena_done(&a);
+}

@@ -1,0 +1,23 @@
+/* Published sites that do not answer, or that a restriction does not cover.
+ *
+ * The findings about traffic need many calls. A site is judged by its documents, the instances of
+ * its backends, and the last request that a gateway has sent to each.
+ */
+#pragma once
+
+#include "cmd/server/api/api.h"
+
+struct destination;
+struct problems;
+
+/* Return the service that a destination of the site names, or NULL. */
+const struct service *site_service(const struct server_state *s, const struct object *gateway,
+                                   const struct destination *d, struct arena *a);
+/* Return its name and port, or the address of a backend outside the mesh. */
+struct str site_backend_name(const struct server_state *s, const struct object *gateway,
+                             const struct destination *d, struct arena *a);
+/* Say why the site with this Gateway does not answer, or return nothing. `failed` is from
+ * traffic_list_unanswered(). */
+struct str site_failure(struct server_state *s, const struct object *gateway,
+                        const struct map *failed, struct arena *a);
+void site_problems(const struct api *api, struct problems *p);

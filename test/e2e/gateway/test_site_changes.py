@@ -1,0 +1,383 @@
+"""A site of weft publish over its life: its flags, edits by hand, rollbacks and a repository."""
+
+import collections
+import copy
+import itertools
+import json
+import os
+import pty
+import random
+import re
+import shlex
+import subprocess
+
+import pytest
+import yaml
+from mesh import APP, MOCKS, binary, wait_until
+from sites import Sites, must, self_signed
+
+OWN = ("--credential", "own")
+LOGIN = """
+import http.server
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response(200 if self.headers["x-session"] else 302)
+        self.send_header("content-length", "0")
+        self.end_headers()
+    do_HEAD = do_GET
+http.server.ThreadingHTTPServer(("", 4180), Handler).serve_forever()
+"""
+
+
+def configure(m, **topology):
+    login = {"service": "login.default.svc.cluster.local", "port": 4180, "includeRequestHeadersInCheck": ["x-session"]}
+    spec = {"extensionProviders": [{"name": "staff", "envoyExtAuthzHttp": login}]}
+    spec["defaultConfig"] = {"gatewayTopology": topology}
+    head = {"apiVersion": "mesh.istio.io/v1alpha1", "kind": "MeshConfig"}
+    return said(
+        m.apply(json.dumps({**head, "metadata": {"name": "default", "namespace": "istio-system"}, "spec": spec}))
+    )
+
+
+@pytest.fixture(scope="module")
+def mesh():
+    with Sites() as m:
+        web, office = m.host("web"), m.host("office")
+        for host in web, office:
+            self_signed(host, "tls", "panel")
+            host.app("panel", 8006, APP, NAME="panel", CERT="tls.pem", KEY="tls.key")
+        for name, port in ("web", 8080), ("api", 8081):
+            web.app(name, port, APP, NAME=name).service(name, port, protocol="http")
+        web.app("login", 4180, "-c", LOGIN).service("login", 4180, protocol="http")
+        web.service("panel", 8006, protocol="https").join()
+        self_signed(m.control, "own", "*.own.test")
+        must(m.control.weft("credential", "create", "own", "--cert", "own.pem", "--key", "own.key"))
+        hashed = must(m.control.run("openssl", "passwd", "-apr1", "secret")).strip()
+        (m.control.dir / "users").write_text(f"\ufeffann:{hashed}:sales\r\n# left: bob\r\n")
+        must(m.control.weft("credential", "password", "users", "--htpasswd", "users"))
+        yield m
+
+
+@pytest.fixture
+def m(mesh):
+    configure(mesh)
+    yield mesh
+    for site in mesh.sites().values():
+        must(mesh.publish(site["hosts"][0], "--remove"))
+
+
+def said(done):
+    return must(done) + done.stderr
+
+
+def change(m, *words):
+    """Change a site that has the certificate "own"."""
+    return said(m.publish(*words, *OWN))
+
+
+def edit(m, kind, name, how):
+    document = json.loads(must(m.control.weft("get", kind, name, "-o", "json")))
+    how(document)
+    return said(m.apply(json.dumps(document)))
+
+
+def at_edge(m):
+    return "-k", "--connect-to", f"::{m.edge.ip4}:"
+
+
+def status(m, url, *flags, by=None):
+    return m.status(url, *at_edge(m), *flags, by=by)
+
+
+def visit(m, url, *flags):
+    return must(m.fetch(url, *at_edge(m), *flags))
+
+
+def add_name(m, site, name):
+    edit(m, "gateway", site, lambda d: [s["hosts"].append(name) for s in d["spec"]["servers"]])
+    return edit(m, "virtualservice", site, lambda d: d["spec"]["hosts"].append(name))
+
+
+def problems(m):
+    return " ".join(json.loads(m.control.weft("status", "-o", "json").stdout)["problems"])
+
+
+def test_one_command_has_what_sites_need_and_is_shown_again(m):
+    m.edge.app("local", 3000, APP, NAME="local", BIND="127.0.0.1")
+    m["office"].app("nas", 5000, APP, NAME="nas")
+    m.point("nas.test", m["office"].ip4)
+    words = f"""a.own.test www.own.test --to default/web --redirect a.own.test --redirect /old=/new --path /api=api
+        --strip-path /api/v1/=localhost:3000 --path /nas=http://nas.test:5000 --compress --hsts --max-body 1KB
+        --strip-path /pve=https+insecure://{m['office'].ip4}:8006 --rate-limit 1000/m
+        --header "X-Note: it's 100%" --header content-language: --request-header 'Host: inner'"""
+    assert "warning" not in change(m, *shlex.split(words))
+    for _ in range(2):
+        for path, name, seen in (
+            ("/apiary", "web", "/apiary"),
+            ("/api", "api", "/api"),
+            ("/api/v1?q", "local", "/?q"),
+            ("/api/v1/x", "local", "/x"),
+            ("/nas/x", "nas", "/nas/x"),
+            ("/pve/x", "panel", "/x"),
+        ):
+            answer = json.loads(visit(m, f"https://a.own.test{path}"))
+            assert (answer["app"], answer["path"], dict(answer["headers"])["host"]) == (name, seen, "inner")
+        head = visit(m, "https://a.own.test/api/", "-i", "--compressed")
+        assert "x-note: it's 100%\n" in head and "content-encoding: " in head and "strict-transport" in head
+        assert visit(m, "https://www.own.test/api?q", "-w%{redirect_url}") == "https://a.own.test/api?q"
+        assert visit(m, "https://a.own.test/old", "-w%{redirect_url}") == "https://a.own.test/new"
+        assert status(m, "https://a.own.test/nas", "-d", "x" * 1025) == 413
+        shown, before = shlex.split(must(m.publish("www.own.test")))[2:], m.revision()
+        assert must(m.publish(*shown)) and m.revision() == before
+        must(m.publish("a.own.test", "--remove"))
+        must(m.publish(*shown))
+    must(m.control.weft("analyze"))
+    change(m, "b.own.test", "--redirect", "https://example.test")
+    change(m, "a.own.test", "--rate-limit", "1/h")
+    assert [status(m, f"https://a.own.test/{path}") for path in ("", "api")][1] == 429
+    assert visit(m, "https://b.own.test/x", "-w%{redirect_url}") == "https://example.test/x"
+    unverified = m.publish("b.own.test", "--to", "web", "--path", f"/x=https://{m['office'].ip4}:8006", *OWN)
+    assert unverified.returncode == 1 and "answers /x/ with status 503" in unverified.stderr
+
+
+def test_a_program_that_speaks_https_is_served_under_strict(m):
+    assert "weft secure panel" in change(m, "a.own.test", "--to", "web", "--path", "/p=panel", "--password", "users")
+    must(m.control.weft("secure", "panel", "--wait"))
+    assert json.loads(visit(m, "https://a.own.test/p", "-u", "ann:secret"))["app"] == "panel"
+    assert json.loads(must(m.edge.curl("-k", "--http1.1", "https://panel:8006/")))["app"] == "panel"
+
+
+def test_proxies_are_trusted_by_address_and_an_address_comes_before_a_password(m):
+    change(m, "a.own.test", "--to", "web", "--allow", "192.0.2.0/24", "--password", "users")
+    assert "can claim any address" in configure(m, numTrustedProxies=1)
+    assert "trustedProxies" in m.publish().stderr and "trustedProxies" in m.control.weft("analyze").stdout
+    assert "warning" not in configure(m, trustedProxies=[m["office"].ip4])
+    claim = ("-Hx-forwarded-for: 192.0.2.1", "-Hx-forwarded-proto: https")
+    for url, direct in ("https://a.own.test/", 403), ("http://a.own.test/", 301):
+        assert [status(m, url, *claim, by=by) for by in (m.outside, m["office"])] == [direct, 401]
+        assert status(m, url, *claim, "-Hx-forwarded-for: 198.51.100.1", by=m["office"]) == 403
+
+
+def test_weft_says_what_a_site_misses(m):
+    change(m, "a.own.test", "--to", "web", "--password", "users", "--rate-limit", "9/s")
+    policy, routes = ("authorizationpolicy", "a-own-test-password"), ("virtualservice", "a-own-test")
+    rule = {"match": [{"uri": {"prefix": "/x"}}], "route": [{"destination": {"host": "api"}}]}
+    assert "does not cover rule 1" in edit(m, *routes, lambda d: d["spec"]["http"].insert(0, rule))
+    assert "does not cover" not in change(m, "a.own.test", "--rate-limit", "99/s")
+    assert "never reached" in edit(m, *routes, lambda d: d.update(metadata={"name": "beside"}))
+    m.delete("virtualservice", "beside")
+    told = edit(m, *policy, lambda d: d["spec"]["rules"][0]["to"][0]["operation"].update(notPaths=["/open"]))
+    assert "does not cover /open" in told and "/open" in m.publish().stderr and "a.own.test" not in problems(m)
+    edit(m, *policy, lambda d: d["spec"]["selector"].update(matchLabels={"app": "other"}))
+    assert "does not select the gateway" in problems(m)
+    assert "no longer restricted" in said(m.control.weft("delete", "/".join(policy)))
+
+
+def test_one_failed_visit_is_a_problem(m):
+    m["office"].app("shop", 5001, APP)
+    change(m, "a.own.test", "--to", f"{m['office'].ip4}:5001")
+    assert "does not answer" not in problems(m)
+    m["office"].apps["shop"].stop()
+    assert status(m, "https://a.own.test/") == 503
+    wait_until("it is reported", lambda: f"its backend {m['office'].ip4}:5001 has failed" in problems(m), 60, 0.5)
+    m["office"].app("shop", 5001, APP)
+    wait_until("it ends", lambda: status(m, "https://a.own.test/") and "does not answer" not in problems(m), 60, 0.5)
+
+
+def restart(m, settings):
+    m.server_process.stop()
+    (m.control.config / "server.ini").write_text(settings)
+    # lexicon would download the list of public suffixes; the mock refuses that.
+    proxy = {"HTTPS_PROXY": f"http://{m.authority.ip4}:8081", "NO_PROXY": "authority.test"}
+    m.start_server({**proxy, "TLDEXTRACT_CACHE_PATH": "/nonexistent/cache"})
+    m.wait_synced()
+
+
+@pytest.fixture
+def settings(m):
+    text = (m.control.config / "server.ini").read_text()
+    yield text
+    restart(m, text)
+
+
+def test_below_the_level_a_site_is_replaced_and_a_terminal_is_asked(m, settings):
+    restart(m, re.sub("compatibility_level = .*", "compatibility_level = 0.5", settings))
+    words = ("a.own.test", "--to", "web", *OWN)
+    must(m.publish(*words, "--password", "users"))
+    for answer, code, result in (b"\n", 5, 401), (b"y\n", 0, 200):
+        ours, theirs = pty.openpty()
+        os.write(ours, answer)
+        done = subprocess.run(
+            ["ip", "netns", "exec", m.control.ns, binary(), "publish", *words], stdin=theirs, env=m.control.env
+        )
+        assert (done.returncode, status(m, "https://a.own.test/")) == (code, result)
+        assert b"lacks --password" in os.read(ours, 999)
+        os.close(ours)
+        os.close(theirs)
+    must(m.publish(*words, "--password", "users"))
+    assert "does not cover b.own.test" in add_name(m, "a-own-test", "b.own.test") and "b.own.test" in problems(m)
+    assert "edited by hand" in m.publish(*words).stderr
+    assert "because the command lacks its flag" in said(m.publish(*words, "--force"))
+
+
+def test_lexicon_sets_the_records_of_an_order_together(m, settings):
+    dns = m.authority
+    off = [flag for name in ("http01", "https01", "tlsalpn01") for flag in (f"-{name}", "")]
+    dns.start("records", "pebble-challtestsrv", "-dns01", ":8053", "-management", ":8055", *off)
+    dns.app("provider", 8081, MOCKS / "powerdns.py")
+    wait_until("it listens", lambda: dns.listens(8055))
+    m.pebble.stop()
+    m.start_authority("-dnsserver", "127.0.0.1:8053")
+    (m.control.config / "lexicon.yml").write_text(
+        f"powerdns:\n  auth_token: sesame\n  pdns_server: http://{dns.ip4}:8081"
+    )
+    restart(
+        m, f"{settings}\n[acme_dns lab.example.com]\nlexicon = powerdns\nlexicon_dir = {m.control.config}\nwait = 0s\n"
+    )
+    must(m.publish("lab.example.com", "*.lab.example.com", "--to", "web"))
+    assert m.status("https://a.lab.example.com/", "--connect-to", f"::{m.edge.ip4}:") == 200
+    wait_until("the records are removed", lambda: "records: 0" in dns.apps["provider"].text(), 60)
+    assert re.findall(r"records: (\d)", dns.apps["provider"].text()) == ["1", "2", "1", "0"]
+    before = m.revision()
+    must(m.control.weft(*shlex.split(must(m.publish("lab.example.com")))[1:]))
+    assert m.revision() == before
+
+
+# ---- random histories ----
+
+REFUSALS = {"allow": 403, "password": 401, "login": 302}
+PATHS = ("/", "/api/x", "/hand", "/open")
+
+
+class History:
+    """Takes random steps, and knows the names of each site, its restrictions, and what was opened by name."""
+
+    def __init__(self, m, seed):
+        self.m, self.random, self.numbers = m, random.Random(seed), itertools.count()
+        self.values = {"allow": m["office"].ip4, "password": "users", "login": "staff"}
+        self.sites, self.past, self.seen = {}, {}, collections.Counter()
+
+    def step(self):
+        self.host = self.random.choice(("a.own.test", "b.own.test"))
+        self.name, self.site = self.host.replace(".", "-"), self.sites.get(self.host)
+        steps = (
+            self.publish,
+            self.publish,
+            self.restrict,
+            self.add_host,
+            self.edit,
+            self.exempt,
+            self.rollback,
+            self.prune,
+        )
+        step = self.random.choice(steps) if self.site else self.create
+        print(step.__name__, self.host, self.site)
+        step()
+        self.m.wait_synced()
+        self.past[self.m.revision()] = copy.deepcopy(self.sites)
+
+    def change(self, *words):
+        change(self.m, self.host, *words, "--force")  # a repository may own it
+
+    def create(self):
+        self.change(
+            "--to", "web", "--rate-limit", "9999/s", "--max-body", "1M", *(f"--{k}={v}" for k, v in self.values.items())
+        )
+        self.sites[self.host] = {"names": [self.host], "ports": [443, 80], "guards": {k: [] for k in REFUSALS}}
+
+    def publish(self):
+        flags = "--to=api --to=web --path=/api=api --strip-path=/api=web --no-path=/api --gateway=edge"
+        self.change(self.random.choice(flags.split()))
+
+    def restrict(self):
+        which = self.random.choice(list(REFUSALS))
+        if self.random.random() < 0.4:
+            self.change(f"--no-{which}")
+            self.site["guards"].pop(which, None)
+        else:
+            self.change(f"--{which}", self.values[which])
+            self.site["guards"].setdefault(which, [])
+
+    def add_host(self):
+        names = self.site["names"]
+        if len(names) > 2:
+            self.change("--no-host", names.pop(1))
+        names.append(f"n{next(self.numbers)}.own.test")
+        if self.random.random() < 0.3:
+            self.change(names[-1])
+        else:
+            add_name(self.m, self.name, names[-1])
+
+    def edit(self):
+        def add_port(document):
+            servers = document["spec"]["servers"]
+            servers.append({**servers[0], "port": {"number": 8443, "name": "more", "protocol": "HTTPS"}})
+            self.site["ports"].append(8443)
+
+        def add_rule(document):
+            rule = {"match": [{"uri": {"prefix": "/hand"}}], "route": [{"destination": {"host": "api"}}]}
+            document["spec"]["http"].insert(0, rule)
+
+        if 8443 not in self.site["ports"] and self.random.random() < 0.5:
+            edit(self.m, "gateway", self.name, add_port)
+        else:
+            edit(self.m, "virtualservice", self.name, add_rule)
+
+    def exempt(self):
+        field, value = self.random.choice((("notPaths", "/open"), ("notHosts", self.site["names"][-1])))
+
+        def add_exception(document):
+            for rule in document["spec"]["rules"]:
+                rule["to"][0]["operation"].setdefault(field, []).append(value)
+
+        for which in self.random.sample(list(self.site["guards"]), min(len(self.site["guards"]), 1)):
+            edit(self.m, "authorizationpolicy", f"{self.name}-{which}", add_exception)
+            self.site["guards"][which].append(value)
+
+    def rollback(self):
+        revision = self.random.choice(list(self.past))
+        told = said(self.m.control.weft("rollback", str(revision)))
+        before, self.sites = self.sites, copy.deepcopy(self.past[revision])
+        for host in before.keys() & self.sites.keys():
+            for which in before[host]["guards"].keys() - self.sites[host]["guards"].keys():
+                assert f"no longer restricted by {host.replace('.', '-')}-{which}" in told
+
+    def prune(self):
+        """All sites move into a repository, and then one leaves it."""
+        files = {host: must(self.m.publish(host, "--dry-run", "-o", "yaml")) for host in self.sites}
+        for hosts in list(files), [host for host in files if host != self.host]:
+            if hosts:
+                documents = [d for host in hosts for d in yaml.safe_load_all(files[host])]
+                (self.m.control.dir / "git.yaml").write_text(yaml.safe_dump_all(documents))
+                must(self.m.control.weft("apply", "-f", "git.yaml", "--owner", "git", "--take-over", "--prune"))
+                self.sites = {host: self.sites[host] for host in hosts}
+
+    def check(self):
+        """Each stranger lacks one of the three things. Port 80 is called as by a trusted proxy."""
+        for which, refusal in REFUSALS.items():
+            wanted = {}
+            for site in self.sites.values():
+                for name, port, path in itertools.product(site["names"], site["ports"], PATHS):
+                    is_open = which not in site["guards"] or {name, path} & set(site["guards"][which])
+                    wanted[f"http{'s' * (port != 80)}://{name}:{port}{path}"] = 200 if is_open else refusal
+            has = {"allow": "-Ha: b", "password": "-uann:secret", "login": "-Hx-session: 1"}
+            has[which] = "-Hx-forwarded-for: 198.51.100.1" if which == "allow" else "-Ha: b"
+            flags = (*at_edge(self.m), *has.values(), "-Hx-forwarded-proto: https", "-w", "%{stderr}%{http_code} ")
+            got = self.m["office"].curl(*flags, *wanted).stderr.split()
+            assert dict(zip(wanted, map(int, got))) == wanted, f"without {which}"
+            self.seen.update(wanted.values())
+
+
+@pytest.mark.parametrize(
+    "seed,steps", [(1, 25), *(pytest.param(n, 100, marks=pytest.mark.takes_long) for n in (2, 3, 4))]
+)
+def test_no_history_opens_what_nobody_has_named(m, seed, steps):
+    history = History(m, seed)
+    history.step()  # this site is older than the trust
+    configure(m, trustedProxies=[m["office"].ip4])
+    history.past = {m.revision(): copy.deepcopy(history.sites)}
+    for _ in range(steps):
+        history.step()
+        history.check()
+    print(history.seen)
+    assert set(history.seen) == {200, *REFUSALS.values()}
