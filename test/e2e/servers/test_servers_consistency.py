@@ -137,6 +137,19 @@ def test_hosts_and_endpoints_are_watched_at_every_server(servers, host):
         w.stop()
 
 
+def test_a_command_waits_for_the_callers_at_other_servers(servers, host):
+    one, other = servers.followers()
+    join(servers, host.app("far", 8080, APP), one)
+    caller = join(servers, servers.mesh.host("far-caller"), other)
+    assert "warning" not in host.weft("service", "add", "far", "port=8080").stderr
+    assert caller.http("http://far:8080/").status == 200
+    caller.agent.popen.send_signal(signal.SIGSTOP)
+    said = host.weft("service", "remove", "far").stderr
+    caller.agent.popen.send_signal(signal.SIGCONT)
+    assert "host far-caller has not confirmed" in said
+    forget(servers, caller)
+
+
 def test_a_host_registers_is_drained_and_is_ejected_through_other_servers(servers, host):
     mesh, (one, other) = servers.mesh, servers.followers()
     join(servers, host.service("web", 8080, protocol="http").app("web", 8080, APP), one, services="web")
@@ -150,7 +163,7 @@ def test_a_host_registers_is_drained_and_is_ejected_through_other_servers(server
     wait_until("its end is stored", lambda: not row(servers.writer(), host)["withdrawn"])
 
     host.service("db", 5432).weft("agent", "reload")
-    wait_until("db is refused", lambda: "db" in json.dumps(row(one, host)["refusedServices"]))
+    assert "db" in json.dumps(row(one, host)["refusedServices"])
     weft(other, "host", "grant", host.name, "db")
     wait_until("db is registered", lambda: all(workloads(s, "db") for s in servers.all))
     weft(other, "host", "revoke", host.name, "db")
