@@ -16,6 +16,7 @@
 #include "cmd/agent/firewall/firewall_reader.h"
 #include "cmd/agent/firewall/self_test.h"
 #include "cmd/agent/firewall/untracked.h"
+#include "cmd/agent/health/health.h"
 #include "cmd/agent/host/direct.h"
 #include "cmd/agent/host/host_plan.h"
 #include "cmd/agent/host/host_setup.h"
@@ -258,6 +259,7 @@ static unsigned find_waits(const struct agent *a)
         [WAIT_CERTIFICATES] = certs_are_awaited(a->parts.certs),
         [WAIT_CAPTURE] = s->capture && capture_state(s->capture) == CAPTURE_UNDER_WAY,
         [WAIT_PREDECESSORS] = handover_is_syncing(a->handover),
+        [WAIT_HEALTH] = health_is_deciding(a->parts.health),
         [WAIT_CALLERS] = !s->is_host_stopping &&
                          (!uplink_callers_know(u) || link_owes_registration(a->parts.link) ||
                           transition_is_under_way(s->transition)),

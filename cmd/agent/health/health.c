@@ -23,6 +23,7 @@
 #include "proxy/wire/tls.h"
 
 #define REASON_MAX           300
+#define DECIDING_MS          9000 /* that a command waits for the first checks */
 #define FAST_INTERVAL_MIN_MS 250  /* between checks while the state is about to change */
 #define JITTER               10   /* percent, in both directions */
 #define CLOSE_GAP_MS         1000 /* for a withdrawal to reach callers, who then connect again */
@@ -644,6 +645,16 @@ void health_metrics(const struct health *h, struct buf *out)
                        (unsigned long long)(is_bad ? w->bad : w->good));
         }
     }
+}
+
+bool health_is_deciding(const struct health *h)
+{
+    for (const struct watched *w = h ? h->first : NULL; w; w = w->next) {
+        if (w->run.state == HEALTH_STARTING && w->bad == 0 && w->check.kind != CHECK_HEARTBEAT &&
+            w->check.delay_ms == 0 && loop_wall_ms(h->agent->loop) - w->since_ms < DECIDING_MS)
+            return true;
+    }
+    return false;
 }
 
 const struct probe_tools *health_tools(const struct health *h)

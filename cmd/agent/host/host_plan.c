@@ -38,6 +38,7 @@ const struct host_wait_kind host_wait_kinds[HOST_WAITS] = {
     [WAIT_CAPTURE] = {"capture", "iptables to install the capture rules", false, 0},
     [WAIT_PREDECESSORS] = {"predecessors", "the agent's former process to apply the change", false,
                            0},
+    [WAIT_HEALTH] = {"health", "the first health checks", false, 0},
     [WAIT_CALLERS] = {"callers", "the other hosts to learn of this host's services", false, 0},
     [WAIT_SETUP] = {"setup", "weft-host.service to set up this host", false, 0},
     [WAIT_FIREWALL] = {"firewall", "the firewall to be read", false, 0},

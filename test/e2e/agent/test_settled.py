@@ -43,6 +43,14 @@ def test_the_first_call_after_a_command_meets_its_change(m):
         assert web.ip4 not in shop.page("/clusters")[1]
 
 
+def test_a_command_waits_for_the_first_health_check(m):
+    keys = "port=8080", "protocol=http", "check=http /delay/1", "check_timeout=8s"
+    done = m["web"].weft("service", "add", "checked", *keys)
+    assert done.returncode == 0, done.stderr
+    assert m["shop"].http("http://checked:8080/").status == 200
+    must(m["web"], "service remove checked")
+
+
 def test_a_command_waits_for_a_caller_and_names_one_that_hangs(m):
     with paused(m["shop"].agent):
         said = must(m["web"], "service add late port=8080")
