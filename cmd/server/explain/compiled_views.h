@@ -1,7 +1,7 @@
 /* The compiled rules of hosts under one catalog. Each view is compiled once for all calls that are
  * judged by it.
  *
- * Ownership: a view lives until compiled_views_trim or compiled_views_done. The catalog is borrowed.
+ * Ownership: a view lives until compiled_views_trim or compiled_views_done. `all` is borrowed.
  * Threads:   the server's loop.
  */
 #pragma once
