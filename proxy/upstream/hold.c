@@ -5,8 +5,10 @@
 #include "proxy/wire/budget.h"
 #include "proxy/worker/draining.h"
 
-#define RELEASED_AT_ONCE 2u
-#define RELEASE_GAP_MS   2
+/* Released calls go on this many times as fast as they came, with gaps between the two bounds. */
+#define RELEASE_SPEEDUP 4
+#define SHORTEST_GAP_MS 1
+#define LONGEST_GAP_MS  25
 
 struct hold {
     struct list_node link; /* in upstream_slot.holds */
@@ -16,7 +18,7 @@ struct hold {
     struct reap reap;
     struct list_node waits; /* struct upstream_wait, the oldest first */
     size_t count;
-    int64_t began_ms;
+    int64_t began_ms, gap_ms;
     uint16_t port;
     bool is_finishing, is_released;
 };
@@ -80,19 +82,16 @@ static void run(struct task *t, unsigned notes)
 {
     struct hold *h = CONTAINER(t, struct hold, task);
     const int64_t now_ms = loop_now_ms(h->worker->loop);
-    struct upstream_wait *wait;
+    struct upstream_wait *wait = oldest(h);
 
     (void)notes; /* the timer's */
-    for (unsigned passed = 0; (wait = oldest(h)); passed++) {
-        const int64_t left_ms = h->is_released ? 0 : wait->held_until_ms - now_ms;
-
-        if (left_ms > 0 || passed == RELEASED_AT_ONCE) {
-            timer_in(&h->timer, MAX(left_ms, RELEASE_GAP_MS));
-            return;
-        }
+    if (wait && (h->is_released || wait->held_until_ms <= now_ms))
         pass_on(h, wait);
-    }
-    if (h->is_released)
+    wait = oldest(h);
+    if (wait)
+        timer_in(&h->timer,
+                 MAX(h->is_released ? h->gap_ms : wait->held_until_ms - now_ms, SHORTEST_GAP_MS));
+    else if (h->is_released)
         close_hold(h);
 }
 
@@ -143,6 +142,8 @@ void hold_release(struct worker *w, uint16_t port)
     if (!h)
         return;
     hold_note_finished(w, port);
+    h->gap_ms = (loop_now_ms(w->loop) - h->began_ms) / RELEASE_SPEEDUP / ((int64_t)h->count + 1);
+    h->gap_ms = MIN(h->gap_ms, LONGEST_GAP_MS);
     h->is_released = true;
     task_wake(&h->task, 1);
 }

@@ -2,7 +2,7 @@
  *
  * Flow:      a request or a TCP connection is held when it asks for its connection to the
  *            application. It has passed the policies by then, its timeouts keep running, and its
- *            body stays unread. After the release, calls go on in their order, a few at a time, so
+ *            body stays unread. After the release, calls go on in their order, one at a time, so
  *            that they do not overflow the application's listen queue.
  * Errors:    none. A call beyond a limit goes to the application, as it would without a hold.
  * Threads:   the worker's. proxy_hold_port() and proxy_release_port() post to each worker.
