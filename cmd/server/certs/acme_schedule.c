@@ -16,11 +16,11 @@
 #define ASK_MAX_MS     86400000
 #define STORE_RETRY_MS 5000
 
-/* While a host has no issued certificate, QUICK_RETRIES short pauses are followed by these. Let's
+/* While a host has no issued certificate, these pauses follow those up to QUICK_MS. Let's
  * Encrypt allows five failed validations of a name in an hour, which leaves the operator some. */
 #define URGENT_MIN_MS 840000
 #define URGENT_MAX_MS 900000
-#define QUICK_RETRIES 2u
+#define QUICK_MS      120000
 
 /* Let's Encrypt also pauses a name after 1,152 consecutive failures, and forgives one a day. So the
  * pause is at least this part of the time since the first failure, up to a day. */
@@ -106,7 +106,7 @@ int64_t acme_next_attempt_ms(struct acme_item *i, int64_t now_ms)
     i->retry.first_ms = MAX(first_ms, RETRY_MIN_MS);
     i->retry.max_ms = RETRY_MAX_MS;
     at_ms = now_ms + backoff_next_ms(&i->retry);
-    if (is_urgent(i, now_ms) && i->retry.failures > QUICK_RETRIES)
+    if (is_urgent(i, now_ms) && at_ms - now_ms > QUICK_MS)
         at_ms = now_ms + URGENT_MIN_MS + (int64_t)(random_u64() % (URGENT_MAX_MS - URGENT_MIN_MS));
     at_ms = MAX(at_ms, now_ms + least_pause_ms(i, now_ms));
     return MAX(due_ms > now_ms ? MIN(at_ms, due_ms) : at_ms, i->allowed_ms);
