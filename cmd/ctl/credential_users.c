@@ -4,12 +4,12 @@
 
 #include "cmd/cli/secret_input.h"
 #include "mesh/base/limits.h"
+#include "mesh/base/secret.h"
 #include "mesh/document/redact.h"
 #include "mesh/format/encoding.h"
 #include "mesh/format/json.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/os/file.h"
-#include "pki/key.h"
 #include "pki/password.h"
 
 #define INPUT_BYTES_MAX 4096u
@@ -69,29 +69,27 @@ static struct str without_line_end(struct str s)
 
 int credential_users_ask(struct str name, struct arena *a, struct node *users, struct err *err)
 {
-    struct buf first, second;
+    struct secret first, second;
     struct str password;
     int rc;
 
-    buf_init(&first, INPUT_BYTES_MAX);
-    buf_init(&second, INPUT_BYTES_MAX);
+    secret_init(&first, INPUT_BYTES_MAX);
+    secret_init(&second, INPUT_BYTES_MAX);
     rc = credential_check_user_name(name, err);
     if (rc == 0)
-        rc = secret_input_ask("Password", "password", &first, err);
-    password = without_line_end(buf_str(&first));
+        rc = secret_input_ask("Password", "password", &first.buf, err);
+    password = without_line_end(secret_str(&first));
     if (rc == 0)
         rc = password_check_new(password, err);
     if (rc == 0 && isatty(STDIN_FILENO)) {
-        rc = secret_input_ask("Again", "password", &second, err);
-        if (rc == 0 && !str_eq(password, buf_str(&second)))
+        rc = secret_input_ask("Again", "password", &second.buf, err);
+        if (rc == 0 && !str_eq(password, secret_str(&second)))
             rc = err_set(err, ERR_INVALID, "the passwords differ");
     }
     if (rc == 0)
         add_user(a, users, name, password_hash(password, a));
-    key_wipe(first.p, first.n);
-    key_wipe(second.p, second.n);
-    buf_done(&first);
-    buf_done(&second);
+    secret_done(&first);
+    secret_done(&second);
     return rc;
 }
 

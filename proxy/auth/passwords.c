@@ -7,6 +7,7 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/random.h"
+#include "mesh/base/secret.h"
 #include "mesh/base/text.h"
 #include "mesh/os/offload.h"
 #include "pki/key.h"
@@ -213,18 +214,17 @@ static enum password_verdict check_login(struct password_check *c, struct str lo
 enum password_verdict password_check_step(struct password_check *c)
 {
     struct str encoded = c->header, scheme;
-    struct buf login;
+    struct secret login;
 
     if (c->verdict != PASSWORD_BUSY)
         return c->verdict;
-    buf_init(&login, LOGIN_BYTES_MAX);
+    secret_init(&login, LOGIN_BYTES_MAX);
     if (str_cut(&encoded, ' ', &scheme) && str_eq_nocase(scheme, STR("basic")) &&
-        base64_decode(str_trim(encoded), &login))
-        c->verdict = check_login(c, buf_str(&login));
+        base64_decode(str_trim(encoded), &login.buf))
+        c->verdict = check_login(c, secret_str(&login));
     else
         c->verdict = PASSWORD_WRONG;
-    key_wipe(login.p, login.n);
-    buf_done(&login);
+    secret_done(&login);
     return c->verdict;
 }
 

@@ -10,6 +10,7 @@
 #include "mesh/base/arena.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/random.h"
+#include "mesh/base/secret.h"
 #include "mesh/base/text.h"
 #include "mesh/format/dns.h"
 #include "mesh/os/dial.h"
@@ -45,7 +46,8 @@ struct acme_dns {
     struct dns_update update;
     struct timer timer;
     struct watch input, exit; /* the socket or the program's output; the program's end */
-    struct buf received, secret;
+    struct buf received;
+    struct secret secret;
     struct dial *dial;
     pid_t pid;
 };
@@ -80,9 +82,7 @@ static void close_change(struct acme_dns *d)
         watch_close(&d->input);
     if (d->exit.fd >= 0)
         watch_close(&d->exit);
-    if (d->secret.n > 0)
-        key_wipe(d->secret.p, d->secret.n);
-    buf_done(&d->secret);
+    secret_done(&d->secret);
     buf_done(&d->received);
     timer_stop(&d->timer);
     task_forget(&d->task);
@@ -153,13 +153,13 @@ static int start_update(struct acme_dns *d, struct err *err)
 {
     const struct acme_record *r = d->current;
 
-    if (acme_secret_read(r->zone->key_file, &d->secret, err))
+    if (acme_secret_read(r->zone->key_file, &d->secret.buf, err))
         return -1;
     d->update.zone = r->zone->name;
     d->update.name = r->name;
     d->update.text = r->text;
     d->update.key_name = str_from(r->zone->key_name);
-    d->update.secret = buf_str(&d->secret);
+    d->update.secret = secret_str(&d->secret);
     random_bytes(&d->update.id, sizeof(d->update.id));
     d->dial = dial_start(d->loop, &r->zone->server, 1, 0, on_connected, d);
     timer_in(&d->timer, UPDATE_MS);
@@ -357,7 +357,7 @@ struct acme_dns *acme_dns_new(struct loop *l)
     task_init(&d->task, l, run);
     timer_init(&d->timer, &d->task, NOTE_TIMEOUT);
     buf_init(&d->received, 2 * DNS_MESSAGE_MAX);
-    buf_init(&d->secret, ACME_SECRET_BYTES);
+    secret_init(&d->secret, ACME_SECRET_BYTES);
     return d;
 }
 

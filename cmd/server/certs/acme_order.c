@@ -3,6 +3,7 @@
 #include "cmd/server/certs/acme_reply.h"
 #include "cmd/server/state/acme_settings.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/secret.h"
 #include "mesh/base/text.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
@@ -38,7 +39,7 @@ struct acme_order {
     size_t count, at; /* of authorizations, and the current one */
     struct str challenge;
     struct acme_host *hosts, *host; /* all, and the one that is being validated */
-    struct buf binding_key;
+    struct secret binding_key;
     /* the request under way */
     struct str url, payload;
     step_fn *next;
@@ -66,9 +67,7 @@ void acme_order_cancel(struct acme_order *x)
     timer_stop(&x->timer);
     task_forget(&x->task);
     key_free(x->key);
-    if (x->binding_key.n > 0)
-        key_wipe(x->binding_key.p, x->binding_key.n);
-    buf_done(&x->binding_key);
+    secret_done(&x->binding_key);
     tls_context_unref(x->o.tls);
     loop_reap(x->o.loop, &x->reap, reaped);
 }
@@ -546,7 +545,7 @@ static void write_binding(struct acme_order *x, struct json_writer *out)
     json_str(&w, "url", x->new_account);
     header = end_object(x, &w);
     header = encode(&x->arena, header.p, header.n);
-    hash_hmac(buf_str(&x->binding_key),
+    hash_hmac(secret_str(&x->binding_key),
               arena_printf(&x->arena, "%.*s.%.*s", STR_ARG(header), STR_ARG(payload)), mac);
     json_object(out, "externalAccountBinding");
     json_str(out, "protected", header);
@@ -691,7 +690,7 @@ struct acme_order *acme_order_start(const struct acme_order_options *o, struct e
     struct fetch_request probe = {0};
 
     arena_init(&x->arena);
-    buf_init(&x->binding_key, ACME_SECRET_BYTES);
+    secret_init(&x->binding_key, ACME_SECRET_BYTES);
     x->o = *o;
     x->o.tls = tls_context_ref(o->tls);
     x->o.email = arena_str(&x->arena, o->email);
@@ -704,7 +703,7 @@ struct acme_order *acme_order_start(const struct acme_order_options *o, struct e
     timer_init(&x->timer, &x->task, 1);
     probe.tls = o->tls; /* `done` must not be called from here, so the URL is checked first */
     if (fetch_url(&probe, o->directory, &x->arena, err) ||
-        (o->binding && acme_secret_read(o->binding->key_file, &x->binding_key, err))) {
+        (o->binding && acme_secret_read(o->binding->key_file, &x->binding_key.buf, err))) {
         acme_order_cancel(x);
         return NULL;
     }
