@@ -374,8 +374,6 @@ static void print_warnings(struct publication *p)
 {
     const struct node *response = p->call.root;
 
-    for (const struct node *n = p->plan.notes->first; n; n = n->next)
-        fprintf(stderr, "weft: warning: %.*s\n", STR_ARG(n->text));
     for (const struct node *n = node_first(response, "warnings"); n; n = n->next) {
         struct str hint = node_text(n, "hint");
 
@@ -408,6 +406,8 @@ static int publish_site(struct publication *p)
     while (code == CHANGED_MEANWHILE && screen_now_ms() < end_ms);
     if (code != -1)
         return code == CHANGED_MEANWHILE ? call_refused(&p->call) : code;
+    for (const struct node *n = p->plan.notes->first; n; n = n->next)
+        fprintf(stderr, "weft: warning: %.*s\n", STR_ARG(n->text));
     if (args_has(p->args, "dry-run")) {
         if (wants_yaml(p->args))
             print_documents(&p->plan);

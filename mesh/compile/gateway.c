@@ -701,7 +701,7 @@ static struct listener_scope scope_of_chain(struct compiler *b, const struct gat
             names[count++] = one->rules->http[i].rule->name;
         }
     }
-    return (struct listener_scope){g->server, names, count};
+    return (struct listener_scope){g->server, g->gateway, names, count};
 }
 
 /* `chain` is the server of a chain, or NULL for the listener of the port. */

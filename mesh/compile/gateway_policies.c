@@ -135,7 +135,7 @@ static void extend_to_site(struct gateway_policies *all, const struct object *o,
     }
 }
 
-/* Return the Gateway of the site that the policy restricts, or NULL. */
+/* Return the Gateway that the policy is named after, or NULL. */
 static const struct object *site_of(const struct object *policy, const struct map *sites)
 {
     const struct str name = policy->meta.name;
@@ -156,7 +156,7 @@ struct gateway_policies *gateway_policies_list(struct compiler *b, const struct 
 
     *all = (struct gateway_policies){.b = b, .service = s};
     for (size_t i = 0; b->c->behaviours.site_wide_restrictions && i < b->gateway_count; i++) {
-        if (site_is_gateway(b->gateways[i]) && str_eq(b->gateways[i]->meta.ns, s->ns))
+        if (str_eq(b->gateways[i]->meta.ns, s->ns))
             map_put(&sites, b->gateways[i]->meta.name, b->gateways[i]);
     }
     for (size_t i = 0; i < b->authorization_count; i++) {
@@ -166,7 +166,7 @@ struct gateway_policies *gateway_policies_list(struct compiler *b, const struct 
         if (!catalog_is_for(b->c, o->meta.ns, catalog_policy_target(o), s))
             continue;
         add_policy(all, o, &providers);
-        if (site)
+        if (site && (site_is_gateway(site) || labels_get(&o->meta.labels, STR(SITE_LABEL)).n))
             extend_to_site(all, o, site->spec);
     }
     map_done(&providers);
@@ -219,13 +219,25 @@ static size_t choose_policies(const struct gateway_policies *all, const struct g
     return count;
 }
 
-static bool limits_listener(const struct rate_limit *r, const struct listener_scope *scope)
+/* The limit of a site leaves alone the rules of another that have the same name. */
+static bool is_of_other_site(const struct object *o, const struct object *gateway)
 {
+    const struct str site = labels_get(&o->meta.labels, STR(SITE_LABEL));
+
+    return site.n && site_is_gateway(gateway) &&
+           !str_eq(site, labels_get(&gateway->meta.labels, STR(SITE_LABEL)));
+}
+
+static bool limits_listener(const struct object *o, const struct listener_scope *scope)
+{
+    const struct rate_limit *r = o->spec;
+
     for (size_t i = 0; scope->server && i < r->limits_count; i++) {
         if (r->limits[i].route.n == 0)
             return true;
         for (size_t k = 0; k < scope->route_count; k++) {
-            if (str_eq(r->limits[i].route, scope->routes[k]))
+            if (str_eq(r->limits[i].route, scope->routes[k]) &&
+                !is_of_other_site(o, scope->gateway))
                 return true;
         }
     }
@@ -244,7 +256,7 @@ void gateway_policies_compile(struct gateway_policies *all, const struct listene
     b->limits = all->chosen + b->authorization_count;
     b->limit_count = 0;
     for (size_t i = 0; i < limit_count; i++) {
-        if (limits_listener(limits[i]->spec, scope))
+        if (limits_listener(limits[i], scope))
             b->limits[b->limit_count++] = limits[i];
     }
     compile_limits(b, all->service, l);

@@ -15,6 +15,7 @@ struct gateway_server;
 /* What distinguishes one listener. */
 struct listener_scope {
     const struct gateway_server *server; /* of a chain; NULL: the listener of the port */
+    const struct object *gateway;        /* that has the server */
     const struct str *routes;            /* of a chain: the names of its http rules */
     size_t route_count;
 };

@@ -31,6 +31,12 @@ static inline struct str site_flag(const struct planner *p, const char *name)
     return str_from(args_text(p->r->flags, name, NULL));
 }
 
+static inline void site_warn(const struct planner *p, struct str text)
+{
+    if (!tree_find_text(p->plan.notes, text))
+        node_append(p->plan.notes, node_string(p->a, text));
+}
+
 /* ---- plan.c ---- */
 
 /* The names that an error offers. Each is listed once. */

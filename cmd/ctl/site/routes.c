@@ -210,9 +210,7 @@ static void remove_rule(struct planner *p, struct subject s, const char *action,
     if (node_path(rule, action))
         tree_remove(rule);
     else
-        node_append(p->plan.notes,
-                    node_string(p->a, arena_printf(p->a, "the site has no %s for %.*s", action,
-                                                   STR_ARG(name))));
+        site_warn(p, arena_printf(p->a, "the site has no %s for %.*s", action, STR_ARG(name)));
 }
 
 static int remove_path(struct planner *p, struct str value, struct err *err)
@@ -288,6 +286,10 @@ static int set_redirect(struct planner *p, struct subject s, const struct node *
     if (s.kind == FOR_HOST && tree_has(opposite, "redirect.authority", s.text))
         tree_remove(opposite);
     rule = make_rule(p, s);
+    if (node_path(rule, "route") &&
+        (node_path(rule, "maxRequestBytes") || node_path(rule, "headers.request")))
+        site_warn(p, STR("a redirect has no --max-body and no --request-header; give them again "
+                         "with the next --to"));
     status = node_uint(rule, "redirect.redirectCode");
     remove_members(rule,
                    STR("route directResponse delegate rewrite maxRequestBytes timeout retries"));

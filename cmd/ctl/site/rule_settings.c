@@ -107,6 +107,13 @@ static int add_header(struct planner *p, const struct direction *d, struct str t
     if (!str_cut(&text, ':', &name) || common_check_token(str_trim(name), err))
         return err_set(err, ERR_INVALID, "write 'NAME: VALUE', or 'NAME:' to remove a header");
     text = replace_all(p->a, str_trim(text), STR("%"), STR("%%"));
+    if (str_starts(text, STR("$")) || (str_starts(text, STR("{")) && !str_has(text, '"')))
+        site_warn(p, STR("the value of a header is text, without variables; the gateway itself "
+                         "tells backends the client's address, host and scheme"));
+    if (d == &response && str_eq_nocase(str_trim(name), STR("server")) &&
+        node_is_true(p->facts->sites, "writesServerHeader"))
+        site_warn(p, STR("the gateway overwrites the header server, until the MeshConfig has "
+                         "defaultConfig.proxyHeaders.server.disabled: true"));
     set_header(p, d, arena_lower(p->a, str_trim(name)), &text);
     return 0;
 }
@@ -162,18 +169,14 @@ static void set_body_limit(struct planner *p, uint64_t bytes)
 static void limit_rule(struct planner *p, struct node *rule, uint64_t requests, struct str interval)
 {
     struct node *spec = site_make_spec(p, "RateLimit", ""), *limit = node_first(spec, "limits");
-    struct str name = node_text(rule, "name");
+    const struct str name = node_path(rule, "name") ? node_text(rule, "name") : p->plan.name;
 
-    /* Another site may have a rule of the same name. */
-    if (!str_starts(name, p->plan.name))
-        name = name.n ? arena_printf(p->a, "%.*s-%.*s", STR_ARG(p->plan.name), STR_ARG(name))
-                      : p->plan.name;
     tree_set(p->a, rule, "name", name);
-    while (limit && !tree_has(limit, "name", name))
+    while (limit && !(tree_has(limit, "route", name) && !node_path(limit, "pathPrefix")))
         limit = limit->next;
     if (!limit) {
         limit = tree_add(p->a, spec, "limits");
-        tree_set(p->a, limit, "name", name);
+        tree_set(p->a, limit, "name", arena_printf(p->a, "client-%zu", limit->parent->count));
         tree_set(p->a, limit, "route", name);
         tree_make(p->a, limit, "key.sourceIp", NODE_BOOL)->text = STR("true");
     }

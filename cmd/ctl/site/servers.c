@@ -83,8 +83,7 @@ static int remove_host(struct planner *p, struct str text, struct err *err)
     }
     if (!tree_has(site_find_spec(p, "VirtualService", ""), "hosts", host) &&
         !tree_has(p->listed, "hosts", host))
-        node_append(p->plan.notes, node_string(p->a, arena_printf(p->a, "the site has no host %.*s",
-                                                                  STR_ARG(host))));
+        site_warn(p, arena_printf(p->a, "the site has no host %.*s", STR_ARG(host)));
     for (struct node *s = first_server(p); s; s = s->next) {
         tree_remove(find_host(s, host));
         if (!node_first(s, "hosts"))

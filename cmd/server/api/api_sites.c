@@ -396,6 +396,9 @@ static void write_mesh(struct api_call *c)
     }
     json_end(w);
     json_flag(w, "trustsProxies", mesh_config_trusts_proxies(m));
+    json_flag(w, "writesServerHeader",
+              !(m->proxy && m->proxy->headers && m->proxy->headers->server &&
+                m->proxy->headers->server->is_disabled));
     json_flag(w, "keepsSettings", is.publish_keeps_settings);
     json_flag(w, "callsHttpsPorts", is.tls_to_https_ports);
     json_array(w, "dnsZones");

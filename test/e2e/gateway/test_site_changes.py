@@ -173,6 +173,16 @@ def test_weft_says_what_a_site_misses(m):
     assert "no longer restricted" in said(m.control.weft("delete", "/".join(policy)))
 
 
+def test_a_rate_limit_keeps_the_names_of_rules_and_stays_with_its_site(m):
+    for name in "ab":
+        change(m, f"{name}.own.test", "--to", "web")
+        edit(m, "virtualservice", f"{name}-own-test", lambda d: d["spec"]["http"][0].update(name="Main rule"))
+    told = change(m, "a.own.test", "--rate-limit", "1/h", "--header", "Server:", "--header", "x: $host")
+    assert "overwrites the header server" in told and "without variables" in told
+    assert [status(m, f"https://{name}.own.test/") for name in "aabb"] == [200, 429, 200, 200]
+    assert "name: Main rule" in must(m.control.weft("get", "virtualservice", "a-own-test", "-o", "yaml"))
+
+
 def test_one_failed_visit_is_a_problem(m):
     m["office"].app("shop", 5001, APP)
     change(m, "a.own.test", "--to", f"{m['office'].ip4}:5001")
