@@ -114,7 +114,6 @@ static void on_event(struct agent *a, enum agent_event event)
     case AGENT_CONSUL_CHANGED:
         agent_apply_containers(a);
         break;
-    case AGENT_FIREWALL_CHANGED:
     case AGENT_CALLERS_KNOW:
         transition_on_callers_know(a->state.transition);
         consul_note_accepted(a->parts.consul);

@@ -31,7 +31,6 @@ enum agent_event {
     AGENT_REFUSALS_CHANGED,   /* the services that are refused, lack their rules or have retired */
     AGENT_CAPTURE_CHANGED,    /* an input of the capture rules, such as a bridge */
     AGENT_CONTAINERS_CHANGED, /* containers, or the ports that are published to them */
-    AGENT_FIREWALL_CHANGED,   /* the rules of other programs */
     AGENT_CONSUL_CHANGED,     /* the registrations by Consul's API, or their health */
     AGENT_OFFER_CHANGED,      /* the set of services that callers may use */
     AGENT_CALLERS_KNOW,       /* uplink.offers_known has grown */
