@@ -8,6 +8,7 @@
 #include <spawn.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
 #include <time.h>
@@ -117,12 +118,37 @@ static int check_mount(const char *program, struct err *err)
     return 0;
 }
 
+static int ambient(unsigned long operation, unsigned long capability)
+{
+    return prctl(PR_CAP_AMBIENT, operation, capability, 0UL, 0UL);
+}
+
+/* A program gets its capabilities from the ambient set of the thread that starts it. Empty that
+ * set, and store what it had. Returns an error number. */
+static int lower_ambient(uint64_t *had)
+{
+    int is_set;
+
+    for (unsigned i = 0; i < 64 && (is_set = ambient(PR_CAP_AMBIENT_IS_SET, i)) >= 0; i++)
+        *had |= (uint64_t)is_set << i;
+    return *had && ambient(PR_CAP_AMBIENT_CLEAR_ALL, 0) ? errno : 0;
+}
+
+static void raise_ambient(uint64_t set)
+{
+    for (unsigned i = 0; i < 64; i++) {
+        if (set >> i & 1)
+            (void)ambient(PR_CAP_AMBIENT_RAISE, i); /* a child that lacks it reports that */
+    }
+}
+
 int spawn_start(const struct spawn *s, pid_t *pid, struct err *err)
 {
     posix_spawn_file_actions_t actions;
     posix_spawnattr_t attributes;
     const char *program = s->path ? s->path : s->argv[0];
     int copies[STREAMS] = {-1, -1, -1}, error;
+    uint64_t lowered = 0;
 
     if (s->checks_mount && strchr(program, '/') && check_mount(program, err))
         return -1;
@@ -130,9 +156,12 @@ int spawn_start(const struct spawn *s, pid_t *pid, struct err *err)
     posix_spawnattr_init(&attributes);
     set_attributes(s, &attributes);
     error = redirect(s, &actions, copies);
+    if (!error && !s->keeps_capabilities)
+        error = lower_ambient(&lowered);
     if (!error)
         error = posix_spawnp(pid, program, &actions, &attributes, (char *const *)(uintptr_t)s->argv,
                              environ);
+    raise_ambient(lowered);
     posix_spawnattr_destroy(&attributes);
     posix_spawn_file_actions_destroy(&actions);
     close_all(copies, STREAMS);

@@ -30,6 +30,7 @@ struct spawn {
     int in, out, errors;     /* a descriptor, SPAWN_INHERIT or SPAWN_NULL */
     bool has_own_group;      /* the child leads a new process group */
     bool keeps_signals;      /* the child inherits blocked and ignored signals; else it has none */
+    bool keeps_capabilities; /* else the child has none, unless it runs as root */
     bool checks_mount; /* fail unless the path can be opened within FILE_OPEN_MS; for a loop */
 };
 

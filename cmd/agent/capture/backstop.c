@@ -188,6 +188,7 @@ static int spawn_holder(struct backstop *b, int out, struct err *err)
     struct spawn holder = spawn_command(argv);
     int rc;
 
+    holder.keeps_capabilities = true;
     holder.path = SPAWN_SELF;
     holder.in = nft_socket_subscribe(NFNLGRP_NFTABLES);
     holder.out = out;

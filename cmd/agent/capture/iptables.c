@@ -37,6 +37,7 @@ static int start_keeper(struct iptables *t, struct err *err)
 
     if (unix_pair(SOCK_SEQPACKET, pair, err))
         return err_wrap(err, "cannot make a socket for the keeper of the rules");
+    keeper.keeps_capabilities = true;
     keeper.path = SPAWN_SELF;
     keeper.in = pair[1];
     keeper.keeps_signals = true;

@@ -58,6 +58,7 @@ static int run(const char *const *argv, int in, struct buf *out, struct err *err
     struct buf errors, reason;
     int status, rc;
 
+    program.keeps_capabilities = true;
     program.in = in;
     buf_init(&errors, WHY_MAX);
     buf_init(&reason, 2 * WHY_MAX);
