@@ -59,6 +59,9 @@ extern const struct capture_ops capture_nft, capture_iptables;
 /* Packets of open connections that are logged in a second, so that old connections are seen too. */
 #define CAPTURE_SAMPLE_RATE 10u
 
+/* Let status show that rules which another program had changed are back. */
+void capture_note_repair(const char *backend);
+
 /* Does this bridge of the plan have br_netfilter? */
 bool capture_is_filtered(const struct capture_plan *p, const char *bridge);
 

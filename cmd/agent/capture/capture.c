@@ -12,7 +12,9 @@
 #include "cmd/agent/capture/routes.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/log.h"
+#include "mesh/os/problems.h"
 
+#define REPAIR_NOTE_MS 3600000
 #define WHY_MAX 512u
 
 static const struct capture_ops *const backends[] = {&capture_nft, &capture_iptables};
@@ -419,6 +421,15 @@ static bool has_routes(struct capture *c)
 
     return routes_put_back_marked(c->routes, &ignored) == 0 &&
            !routes_put_back_ranges(c->routes, &c->range4, c->has_ipv6 ? &c->range6 : &none);
+}
+
+void capture_note_repair(const char *backend)
+{
+    problem_raise_for(REPAIR_NOTE_MS, PROBLEM_NOTE,
+                      "another program has removed or changed weft's rules in %s within the last "
+                      "hour, and the agent has restored them: unless the firewall was reloaded, find "
+                      "that program by the times in the agent's log",
+                      backend);
 }
 
 bool capture_is_whole(struct capture *c, bool has_network_changed)

@@ -212,6 +212,8 @@ static enum capture_state iptables_settle(void *b, int wait_ms, struct err *err)
             bury_keeper(t);
             t->state = CAPTURE_REFUSED;
             err_set(err, ERR_IO, "the keeper of the iptables rules has ended");
+        } else if (a.is_repair) {
+            capture_note_repair(capture_iptables.name);
         } else if (a.number == t->number) {
             t->state = a.code ? CAPTURE_REFUSED : CAPTURE_IN_FORCE;
             if (a.code)

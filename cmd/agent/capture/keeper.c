@@ -50,6 +50,8 @@ struct keeper {
     bool is_lock_foreign; /* a process that is no keeper holds the name */
     bool has_applied;
     struct buf plan[XTABLES_FAMILIES]; /* in force */
+    uint64_t digest[XTABLES_FAMILIES]; /* of its rules, which iptables-save spells in its own way */
+    bool was_edited; /* the last look found more than a jump out of place, which is routine */
     int64_t next_look_ms;
     struct generation_watch firewall;
     int runs;      /* inotify, for the lock of legacy iptables; -1: none */
@@ -187,7 +189,20 @@ static int take_lock(struct keeper *k, struct err *err)
 
 /* ---- changing rules ---- */
 
-static int put(const struct keeper *k, enum xtables_family f, struct str plan, bool only_if_broken,
+/* After a failure the next look puts the rules in again. */
+static void read_back(struct keeper *k, enum xtables_family f)
+{
+    struct xtables_state found;
+    struct err ignored;
+
+    k->digest[f] = 0;
+    if (xtables_save(&k->x, f, &found, &ignored) < 0)
+        return;
+    k->digest[f] = found.digest;
+    xtables_state_done(&found);
+}
+
+static int put(struct keeper *k, enum xtables_family f, struct str plan, bool only_if_broken,
                bool *changed, struct err *err)
 {
     struct xtables_state found;
@@ -196,7 +211,8 @@ static int put(const struct keeper *k, enum xtables_family f, struct str plan, b
 
     if (xtables_save(&k->x, f, &found, err) < 0)
         return -1;
-    *changed = !only_if_broken || !xtables_is_whole(plan, &found);
+    k->was_edited |= k->digest[f] && found.digest != k->digest[f];
+    *changed = !only_if_broken || found.digest != k->digest[f] || !xtables_is_whole(plan, &found);
     if (!*changed) {
         xtables_state_done(&found);
         return 0;
@@ -208,6 +224,8 @@ static int put(const struct keeper *k, enum xtables_family f, struct str plan, b
                                 XTABLES_TEXT_MAX)
                       : xtables_restore(&k->x, f, buf_str(&input), false, err);
     buf_done(&input);
+    if (rc == 0)
+        read_back(k, f);
     return rc;
 }
 
@@ -275,7 +293,7 @@ static int apply(struct keeper *k, struct buf plan[XTABLES_FAMILIES], struct err
         return -1;
     }
     for (f = 0; f < k->x.families; f++)
-        (void)put(k, f, buf_str(&k->plan[f]), true, &changed, &ignored);
+        (void)put(k, f, buf_str(&k->plan[f]), false, &changed, &ignored);
     return -1;
 }
 
@@ -354,7 +372,7 @@ static int look(struct keeper *k, struct err *err)
     }
     k->is_whole = !any && rc == 0;
     if (any && rc == 0)
-        log_warn("somebody removed or moved rules of ours in iptables: they were put back");
+        log_warn("somebody removed, changed or moved rules of ours in iptables: they were put back");
     k->next_look_ms = now_ms() + MIN(pause_after(now_ms() - start_ms, any), LOOK_LATEST_MS);
     return rc;
 }
@@ -412,6 +430,12 @@ static int receive(struct inbox *in)
     return -1;
 }
 
+static void send_answer(const struct keeper_answer *a)
+{
+    /* A dead agent, and one that lets two hundred answers wait, goes without. */
+    (void)send(STDIN_FILENO, a, sizeof(*a), MSG_DONTWAIT | MSG_NOSIGNAL);
+}
+
 static void answer(const struct inbox *to, const struct err *err)
 {
     struct keeper_answer a = {.number = to->request.number};
@@ -420,8 +444,7 @@ static void answer(const struct inbox *to, const struct err *err)
         a.code = err->code;
         memcpy(a.text, err->text, sizeof(a.text));
     }
-    /* A dead agent, and one that lets two hundred answers wait, goes without. */
-    (void)send(STDIN_FILENO, &a, sizeof(a), MSG_DONTWAIT | MSG_NOSIGNAL);
+    send_answer(&a);
 }
 
 static int read_plan(const struct inbox *in, unsigned f, struct buf *out, struct err *err)
@@ -467,8 +490,11 @@ static bool serve(struct keeper *k, const struct inbox *in)
         rc = serve_apply(k, in, &err);
         break;
     case KEEPER_LOOK:
+        k->was_edited = false;
         if (look(k, &err) < 0)
             answer(in, &err);
+        else if (k->was_edited)
+            send_answer(&(struct keeper_answer){.is_repair = true});
         return true;
     case KEEPER_RELEASE:
     case KEEPER_REMOVE:

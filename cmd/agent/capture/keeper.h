@@ -25,7 +25,7 @@
 
 enum keeper_order {
     KEEPER_APPLY,   /* with the plan's text as a file for each family */
-    KEEPER_LOOK,    /* put back what others removed; answered only when that fails */
+    KEEPER_LOOK,    /* undo what others changed; answered only after a repair or a failure */
     KEEPER_RELEASE, /* remove the redirects and end */
     KEEPER_REMOVE,  /* the same with the guard */
     KEEPER_YIELD,   /* end, and leave all as it is to the keeper of the next agent */
@@ -38,6 +38,7 @@ struct keeper_request {
 
 struct keeper_answer {
     uint64_t number;
+    bool is_repair;     /* it reports only that, and nothing about a plan */
     enum err_code code; /* ERR_NONE: done */
     char text[ERR_TEXT_MAX];
 };

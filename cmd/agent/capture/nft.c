@@ -3,8 +3,8 @@
  * In a large mesh addresses of hosts come and go all the time. A plan that differs from the last in
  * nothing else only adds and deletes these elements.
  *
- * The guard has no owner, so other programs can change it. Its rules are read back after each whole
- * plan, and compared after each later transaction.
+ * The guard has no owner, so other programs can change it. Its rules and policies are read back
+ * after each whole plan, and compared after each later transaction.
  */
 #include "cmd/agent/capture/nft.h"
 
@@ -32,6 +32,14 @@
 
 static const uint8_t families[] = {4, 6};
 
+static const struct {
+    uint8_t family;
+    const char *wake; /* clears the flag dormant */
+} guards[] = {
+    {NFPROTO_INET, "add table " NFT_GUARD_TABLE},
+    {NFPROTO_BRIDGE, "add table " NFT_BRIDGE_TABLE},
+};
+
 struct nft {
     int fd;
     bool has_dup; /* the kernel can do what containers need */
@@ -44,6 +52,7 @@ struct nft {
     struct nft_services sets[COUNT(families)];
     uint64_t guard_digest; /* see read_guard */
     int64_t checked_at;    /* the count of transactions when the guard last had that digest */
+    bool needs_repair;
 };
 
 /* ---- transactions ---- */
@@ -98,12 +107,53 @@ int nft_run(int fd, struct str script, enum nft_action action, struct err *err)
     return rc;
 }
 
+static int take_flags(const struct nlattr *a, void *flags)
+{
+    if (nl_type(a) == NFTA_TABLE_FLAGS)
+        *(uint32_t *)flags = ntohl(nl_u32(a));
+    return NL_MORE;
+}
+
+/* A dormant table keeps its rules, but sees no packets. */
+static bool is_guard_dormant(int fd, uint8_t family)
+{
+    struct nft_message request;
+    const struct nlmsghdr *m;
+    uint32_t flags = 0;
+    struct buf answer;
+    struct str rest;
+
+    nft_message_init(&request, NFT_MSG_GETTABLE, 0, family, 0);
+    nft_put_name(&request, NFTA_TABLE_NAME, STR(NFT_GUARD_NAME));
+    buf_init(&answer, NFT_MESSAGE_BYTES);
+    rest = nft_query(fd, &request, &answer) == 0 ? buf_str(&answer) : STR_NONE;
+    while ((m = nft_next_message(&rest)))
+        (void)nl_each_attribute(m, sizeof(struct nfgenmsg), take_flags, &flags);
+    buf_done(&answer);
+    return flags & NFT_TABLE_F_DORMANT;
+}
+
+/* The kernel refuses to wake a table and to add or delete its base chains in one transaction. */
+static int wake_guard(struct nft *n, struct err *err)
+{
+    for (size_t i = 0; i < COUNT(guards); i++) {
+        if (!is_guard_dormant(n->fd, guards[i].family))
+            continue;
+        n->needs_repair = true;
+        if (nft_run(n->fd, str_from(guards[i].wake), NFT_COMMIT, err))
+            return -1;
+    }
+    return 0;
+}
+
 static int run_plan(struct nft *n, const struct capture_plan *p, enum nft_action action,
                     struct err *err)
 {
     struct buf script;
     int rc;
 
+    if (wake_guard(n, err))
+        return -1;
     buf_init(&script, NFT_SCRIPT_BYTES);
     nft_script_plan(p, &script);
     if (script.failed)
@@ -261,11 +311,50 @@ static int mix_expressions(const struct nlattr *a, void *arg)
     return NL_MORE;
 }
 
-/* Returns a digest of the guard's rules; 0: there are none, or they cannot be read. A transaction
+struct chain_policy {
+    bool is_of_guard, drops;
+};
+
+static int take_policy(const struct nlattr *a, void *arg)
+{
+    struct chain_policy *c = arg;
+
+    if (nl_type(a) == NFTA_CHAIN_TABLE)
+        c->is_of_guard = nl_size(a) == sizeof(NFT_GUARD_NAME) &&
+                         memcmp(nl_value(a), NFT_GUARD_NAME, sizeof(NFT_GUARD_NAME)) == 0;
+    else if (nl_type(a) == NFTA_CHAIN_POLICY)
+        c->drops = ntohl(nl_u32(a)) != NF_ACCEPT;
+    return NL_MORE;
+}
+
+/* The kernel lists the chains of all tables. A listing that a transaction interrupts may lack some,
+ * but another check follows that transaction. */
+static unsigned count_drop_policies(int fd, uint8_t family)
+{
+    struct nft_message request;
+    const struct nlmsghdr *m;
+    unsigned count = 0;
+    struct buf chains;
+    struct str rest;
+
+    nft_message_init(&request, NFT_MSG_GETCHAIN, NLM_F_DUMP, family, 0);
+    buf_init(&chains, NFT_SCRIPT_BYTES);
+    (void)!nft_query(fd, &request, &chains);
+    rest = buf_str(&chains);
+    while ((m = nft_next_message(&rest))) {
+        struct chain_policy c = {0};
+
+        (void)nl_each_attribute(m, sizeof(struct nfgenmsg), take_policy, &c);
+        count += c.is_of_guard && c.drops;
+    }
+    buf_done(&chains);
+    return count;
+}
+
+/* Returns a digest of the guard's rules and policies; 0: there are none, they cannot be read, or a table is dormant. A transaction
  * on another table interrupts the listing without making it wrong. */
 static uint64_t read_guard(int fd)
 {
-    static const uint8_t table_families[] = {NFPROTO_INET, NFPROTO_BRIDGE};
     struct nft_message request;
     const struct nlmsghdr *m;
     bool has_failed = false;
@@ -274,19 +363,21 @@ static uint64_t read_guard(int fd)
     struct str rest;
 
     buf_init(&rules, NFT_SCRIPT_BYTES);
-    for (size_t i = 0; i < COUNT(table_families) && !has_failed; i++) {
+    for (size_t i = 0; i < COUNT(guards) && !has_failed; i++) {
         int error;
 
-        nft_message_init(&request, NFT_MSG_GETRULE, NLM_F_DUMP, table_families[i], 0);
+        nft_message_init(&request, NFT_MSG_GETRULE, NLM_F_DUMP, guards[i].family, 0);
         nft_put_name(&request, NFTA_RULE_TABLE, STR(NFT_GUARD_NAME));
         error = nft_query(fd, &request, &rules);
-        has_failed = rules.failed || (error && error != EINTR);
+        has_failed =
+            rules.failed || (error && error != EINTR) || is_guard_dormant(fd, guards[i].family);
+        digest += count_drop_policies(fd, guards[i].family);
     }
     rest = has_failed ? STR_NONE : buf_str(&rules);
     while ((m = nft_next_message(&rest)))
         (void)nl_each_attribute(m, sizeof(struct nfgenmsg), mix_expressions, &digest);
     buf_done(&rules);
-    return digest;
+    return has_failed ? 0 : digest;
 }
 
 static int delete_table(int fd, const char *table, struct err *err)
@@ -350,6 +441,9 @@ static bool run_whole_plan(struct nft *n, const struct capture_plan *p, struct e
         return false;
     n->guard_digest = read_guard(n->fd);
     n->checked_at = -1;
+    if (n->needs_repair)
+        capture_note_repair(capture_nft.name);
+    n->needs_repair = false;
     return true;
 }
 
@@ -393,6 +487,7 @@ static bool nft_is_whole(void *b)
     if (!is_whole)
         log_warn("another program has removed or changed weft's rules in nftables: restoring them");
     n->has_plan &= is_whole;
+    n->needs_repair |= !is_whole;
     return is_whole;
 }
 

@@ -61,6 +61,7 @@ static void record_rule(struct xtables_state *s, enum xtables_table table, struc
 
     if (c && c->table == table) {
         c->rules++;
+        s->digest += str_hash(rule) * ((str_hash(chain) + c->rules) * 2 + 1);
         return;
     }
     if (!str_starts(rule, target))

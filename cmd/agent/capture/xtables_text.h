@@ -38,6 +38,7 @@ struct xtables_chain {
 struct xtables_state {
     struct arena arena;
     struct map chains; /* name -> xtables_chain; names are unique over the tables */
+    uint64_t digest;   /* of their rules, whatever the order of tables and chains */
     struct {
         unsigned count;
         bool is_first; /* the first rule of its built-in chain */

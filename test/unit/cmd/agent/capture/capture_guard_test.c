@@ -137,6 +137,9 @@ TEST(with_nftables_each_change_of_the_guard_is_noticed_and_repaired)
         ("nft replace rule inet weft-guard input handle $(nft -a list chain inet weft-guard input |"
          " sed -n 's/.*jump strict.*handle //p') accept"),
         "nft flush ruleset bridge",
+        "nft 'add chain inet weft-guard input { policy drop; }'",
+        "nft 'add table inet weft-guard { flags dormant; }'",
+        "nft 'add table bridge weft-guard { flags dormant; }'",
     };
     const struct capture_container container = {.at = address("172.17.0.2:80")};
     struct world w;
@@ -153,6 +156,7 @@ TEST(with_nftables_each_change_of_the_guard_is_noticed_and_repaired)
         CHECK(!capture_is_whole(w.capture, false));
         CHECK(!capture_is_whole(w.capture, false));
         apply(&w);
+        CHECK(!shell_says("nft list ruleset | grep -qE 'dormant|policy drop'"));
     }
     capture_close(w.capture, false);
     w.capture = NULL;

@@ -444,8 +444,8 @@ TEST(a_look_puts_back_what_others_removed_from_iptables)
     check_repair(&iptables_legacy);
 }
 
-/* iptables-save counts its runs here. That of the first look is slow, so a long pause follows. The
- * keeper serves in order: once it has ended, it has made every look. */
+/* iptables-save counts its runs here: two for each change. That of the first look is slow, so a long
+ * pause follows. The keeper serves in order: once it has ended, it has made every look. */
 static void check_looks(const char *damage, const char *expected_runs)
 {
     char command[512];
@@ -454,14 +454,14 @@ static void check_looks(const char *damage, const char *expected_runs)
     use(&iptables_nft);
     snprintf(command, sizeof(command),
              "cd %s && rm iptables-save && printf '#!/bin/sh\\n/usr/sbin/iptables-nft-save; cd %s; "
-             "echo >>runs; test $(wc -l <runs) != 2 || sleep 1.5\\n' >iptables-save && "
+             "echo >>runs; test $(wc -l <runs) != 3 || sleep 1.5\\n' >iptables-save && "
              "chmod +x iptables-save",
              folder, folder);
     shell(command);
     world_init(&w);
     apply(&w);
     CHECK(capture_is_whole(w.capture, true));
-    snprintf(command, sizeof(command), "test $(wc -l <%s/runs) = 2", folder);
+    snprintf(command, sizeof(command), "test $(wc -l <%s/runs) = 3", folder);
     for (int64_t start = now_ms(); !shell_says(command);)
         CHECK(now_ms() - start < PATIENCE_MS);
     shell(damage);
@@ -480,13 +480,13 @@ static void check_looks(const char *damage, const char *expected_runs)
 
 TEST(a_flush_is_repaired_during_the_pause_after_a_slow_look)
 {
-    check_looks("nft flush ruleset", "3");
-    check_looks("iptables -t mangle -F", "3");
-    check_looks("iptables -F INPUT", "3");
-    check_looks("iptables -A INPUT -j ACCEPT", "2");
+    check_looks("nft flush ruleset", "5");
+    check_looks("iptables -t mangle -F", "5");
+    check_looks("iptables -F INPUT", "5");
+    check_looks("iptables -A INPUT -j ACCEPT", "3");
 }
 
-/* Neither the size of the table nor the place of a chain changes. The second run of iptables-save is
+/* Neither the size of the table nor the place of a chain changes. The third run of iptables-save is
  * that of the first look. */
 TEST(a_rule_that_moves_before_ours_in_a_large_legacy_table_is_noticed)
 {
@@ -506,7 +506,7 @@ TEST(a_rule_that_moves_before_ours_in_a_large_legacy_table_is_noticed)
     apply(&w);
     start = now_ms();
     CHECK(capture_is_whole(w.capture, true));
-    snprintf(command, sizeof(command), "test $(wc -l <%s/runs) = 2", folder);
+    snprintf(command, sizeof(command), "test $(wc -l <%s/runs) = 3", folder);
     while (!shell_says(command))
         CHECK(now_ms() - start < PATIENCE_MS);
     shell("iptables -D INPUT -p udp --dport 20500 -j ACCEPT && "
