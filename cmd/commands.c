@@ -162,7 +162,8 @@ bool command_is_hidden(const struct command *c)
 bool command_is_for_units(const struct command *c)
 {
     static const char *const names[] = {"agent containers", "agent guard", "agent hand-over",
-                                        "agent resolved",   "agent setup", "server etcd"};
+                                        "agent resolved",   "agent setup", "server etcd",
+                                        "agent chown", "server chown"};
 
     for (size_t i = 0; i < COUNT(names); i++) {
         if (strcmp(c->name, names[i]) == 0)

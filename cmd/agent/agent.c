@@ -782,7 +782,7 @@ int agent_run(const struct args *args)
     struct err err = {0};
     int rc = -1;
 
-    master_begin();
+    master_begin(args);
     mem_release_large_blocks();
     log_name("weft-agent");
     core_dump_configure();
@@ -796,7 +796,7 @@ int agent_run(const struct args *args)
     a->access_log = (struct access_log_file){.agent = &a->state, .fd = -1};
     a->capture_watch.fd = -1;
     a->state.started_ms = clock_wall_ms();
-    owner_serve_folder(state);
+    owner_serve(owner_of_agent(state));
     (void)snprintf(path, sizeof(path), "%s/agent", state);
     if (agent_settings_read(config, path,
                             args_path(args, "socket", "WEFT_AGENT_SOCKET", SOCKET_PATH), alone,

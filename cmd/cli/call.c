@@ -13,6 +13,7 @@
 #include "mesh/format/findings.h"
 #include "mesh/format/json.h"
 #include "mesh/os/file.h"
+#include "mesh/os/server_account.h"
 #include "proxy/rpc/fetch.h"
 
 #define CALL_MS          60000
@@ -23,7 +24,7 @@ const char call_remote[] = "the server of the context";
 const char *call_server_socket(const struct args *a, const char *flag)
 {
     return remote_is_chosen(a, flag) ? call_remote
-                                     : args_path(a, flag, "WEFT_SOCKET", CALL_SERVER_SOCKET);
+                                     : args_path(a, flag, "WEFT_SOCKET", server_account_socket());
 }
 
 void call_init(struct call *c, const struct args *a)

@@ -13,8 +13,7 @@
 #include "mesh/base/buf.h"
 #include "mesh/format/node.h"
 
-#define CALL_SERVER_SOCKET "/run/weft/api.sock"
-#define CALL_AGENT_SOCKET  "/run/weft/agent.sock"
+#define CALL_AGENT_SOCKET "/run/weft/agent.sock"
 
 #define CALL_CONTEXT_FLAG                                                                          \
     {"context", 0, FLAG_TEXT, "CONTEXT", "Call the server of this context (see weft login)."}
@@ -22,7 +21,7 @@
 /* Two rows: the ways to choose a server. */
 #define CALL_SOCKET_FLAG                                                                           \
     {"socket", 's', FLAG_TEXT, "PATH",                                                             \
-     "The server's socket (default /run/weft/api.sock, or $WEFT_SOCKET)."},                        \
+     "The server's socket (default /run/weft-server/api.sock, or $WEFT_SOCKET)."},                 \
         CALL_CONTEXT_FLAG
 
 #define CALL_AGENT_FLAG                                                                            \

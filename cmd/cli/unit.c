@@ -72,3 +72,8 @@ int unit_pause(const char *unit, struct err *err)
 {
     return systemctl("stop", unit, err);
 }
+
+int unit_resume(const char *unit, struct err *err)
+{
+    return systemctl("start", unit, err);
+}

@@ -14,3 +14,4 @@ int unit_start(const char *unit, const char *verb, struct err *err) MUST_USE;
 int unit_stop(const char *unit, struct err *err) MUST_USE;
 /* The same, but it stays enabled. */
 int unit_pause(const char *unit, struct err *err) MUST_USE;
+int unit_resume(const char *unit, struct err *err) MUST_USE;

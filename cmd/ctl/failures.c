@@ -114,7 +114,7 @@ static const struct flag flags[] = {
     {"socket", 's', FLAG_TEXT, "PATH",
      "The agent's socket (default /run/weft/agent.sock, or $WEFT_AGENT_SOCKET)."},
     {"server", 0, FLAG_TEXT, "PATH",
-     "With --all: the server's socket (default /run/weft/api.sock, or $WEFT_SOCKET)."},
+     "With --all: the server's socket (default /run/weft-server/api.sock, or $WEFT_SOCKET)."},
     CALL_CONTEXT_FLAG,
 };
 

@@ -18,6 +18,7 @@
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/file.h"
+#include "mesh/os/server_account.h"
 #include "pki/key.h"
 #include "proxy/wire/http1.h"
 
@@ -299,7 +300,7 @@ static int use_run(const struct args *a)
 static struct node *describe(struct arena *a, const char *name, const char *current)
 {
     struct node *item = node_new(a, NODE_MAP);
-    struct str server = STR(CALL_SERVER_SOCKET), id = STR("");
+    struct str server = str_from(server_account_socket()), id = STR("");
     struct context x;
     struct err damaged;
 

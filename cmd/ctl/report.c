@@ -15,6 +15,7 @@
 #include "mesh/format/json.h"
 #include "mesh/format/tar.h"
 #include "mesh/os/file.h"
+#include "mesh/os/server_account.h"
 #include "mesh/os/spawn.h"
 
 /* Limit (Telemetry): Size of the file of `weft report`.
@@ -157,6 +158,7 @@ static void add_output(struct report *r, const struct program *p, struct spawn s
     buf_init(&kept, LIMIT_APPLY_BYTES);
     buf_init(&errors, ERR_TEXT_MAX);
     s.in = SPAWN_NULL;
+    s.keeps_capabilities = true; /* to read the firewall */
     output_progress("reading %s", file);
     if (spawn_run(&s, PROGRAM_MS, &out, &errors, &status, &err)) {
         add_missing(r, "machine", file, str_from(err.text));
@@ -177,7 +179,7 @@ static void add_machine(struct report *r, const char *agent_socket)
     struct spawn version = spawn_command(ARGV("weft", "version"));
     struct spawn doctor =
         spawn_command(ARGV("weft", "doctor", "--agent", agent_socket, "--socket",
-                           args_path(r->args, "socket", "WEFT_SOCKET", CALL_SERVER_SOCKET)));
+                           args_path(r->args, "socket", "WEFT_SOCKET", server_account_socket())));
 
     version.path = doctor.path = SPAWN_SELF;
     add_output(r, &(struct program){.file = "version.txt", .form = REPORT_VERBATIM}, version);

@@ -31,6 +31,7 @@
 #include "mesh/base/limits.h"
 #include "mesh/os/log.h"
 #include "mesh/os/owner.h"
+#include "mesh/os/state_owner.h"
 #include "mesh/os/unix_socket.h"
 
 static void print_release(bool removed)
@@ -143,6 +144,21 @@ static int release_run(const struct args *args)
     else if (removed)
         printf("removed what a dead agent left: %s\n",
                all ? "redirects, guard, routes" : "redirects; the guard stays");
+    return EXIT_DONE;
+}
+
+static int chown_run(const struct args *args)
+{
+    struct owner to = {0};
+    struct err err;
+
+    if (geteuid() != 0) {
+        (void)err_set(&err, ERR_DENIED, "weft agent chown needs root; use sudo");
+        return command_failed(&err);
+    }
+    if (owner_find_account(args_text(args, "user", OWNER_ACCOUNT), true, &to, &err) ||
+        state_owner_set_agent(args_path(args, "state-dir", "WEFT_STATE_DIR", STATE_DIR), &to, &err))
+        return command_failed(&err);
     return EXIT_DONE;
 }
 
@@ -317,6 +333,11 @@ static const struct flag resolved_flags[] = {
     {"remove",     0, FLAG_SWITCH, NULL, "Remove this configuration."                                              },
 };
 
+static const struct flag chown_flags[] = {
+    {"user", 'u', FLAG_TEXT, "NAME", "The agent's account (default weft)."},
+    {"state-dir", 0, FLAG_TEXT, "DIR", "The state folder (default /var/lib/weft, or $WEFT_STATE_DIR)."},
+};
+
 static const struct flag setup_flags[] = {
     {"remove", 0, FLAG_SWITCH, NULL, "Remove the drop-in, and weft's rules from saved firewalls. The limit stays until the next boot."},
 };
@@ -395,6 +416,10 @@ const struct command agent_commands[] = {
      "Creates a link weft0 whose nameserver for the mesh's domains is the agent. Needs root. The agent's unit runs it at\n"
      "each start, and so does an agent that runs as root. On a host without systemd-resolved, the command does nothing.",
      resolved_flags, COUNT(resolved_flags), 0, 0, resolved_run},
+    {"agent chown", "[flags]", "Give the agent's files to its account.",
+     "weft-agent.service runs it as root before each start. The account gets the state folder, or only agent/ in it if the\n"
+     "machine has a server. No link in the folder is followed.",
+     chown_flags, COUNT(chown_flags), 0, 0, chown_run},
     {"agent setup", "[flags]", "Make the changes to this host for which the agent needs root.",
      "weft-host.service runs it when the agent asks. It raises a small limit for connection tracking, adds or removes the\n"
      "drop-in for the drain at a shutdown, and tells the agent which saved firewalls contain weft's rules.",

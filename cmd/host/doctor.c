@@ -14,11 +14,11 @@
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/log.h"
+#include "mesh/os/server_account.h"
 #include "proxy/rpc/fetch.h"
 
-#define ANSWER_MS          3000 /* for a response at a socket */
-#define TEXT_COLUMN        28u
-#define SERVER_SOCKET_PATH "/run/weft/api.sock"
+#define ANSWER_MS   3000 /* for a response at a socket */
+#define TEXT_COLUMN 28u
 
 static void (*const checks[])(struct doctor *d) = {
     doctor_kernel,   doctor_installation, doctor_capture, doctor_clock, doctor_names,
@@ -131,7 +131,7 @@ static void read_host(struct doctor *d, const struct args *a)
     struct err err;
 
     d->config_dir = config;
-    d->server_socket = args_path(a, "socket", "WEFT_SOCKET", SERVER_SOCKET_PATH);
+    d->server_socket = args_path(a, "socket", "WEFT_SOCKET", server_account_socket());
     if (agent_settings_read(config, dir, agent_socket, NULL, &d->settings, &err)) {
         bool is_hidden =
             access(arena_printf(&d->arena, "%s/agent.ini", config).p, R_OK) && errno == EACCES;
@@ -250,7 +250,7 @@ static const struct flag flags[] = {
     {"agent", 'a', FLAG_TEXT, "PATH",
      "Socket of this host's agent (default /run/weft/agent.sock, or $WEFT_AGENT_SOCKET)."},
     {"socket", 's', FLAG_TEXT, "PATH",
-     "Socket of a server on this machine (default /run/weft/api.sock, or $WEFT_SOCKET)."},
+     "Socket of a server on this machine (default /run/weft-server/api.sock, or $WEFT_SOCKET)."},
 };
 
 const struct command doctor_command = {

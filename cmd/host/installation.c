@@ -12,6 +12,7 @@
 #include "cmd/host/installation_files.h"
 #include "mesh/os/file.h"
 #include "mesh/os/owner.h"
+#include "mesh/os/server_account.h"
 #include "mesh/os/spawn.h"
 
 #define LOCAL           "/usr/local"
@@ -243,14 +244,17 @@ static int check_host(struct job *j, struct err *err)
 static int set_up_host(struct job *j, struct err *err)
 {
     const char *hiding = installation_hiding_file(&j->arena);
+    const bool is_new = file_is_absent(STATE_DIR);
 
-    j->changes += !getpwnam(OWNER_ACCOUNT);
+    j->changes += !getpwnam(OWNER_ACCOUNT) || !getpwnam(SERVER_ACCOUNT);
     if (run(ARGV("systemd-sysusers",
                  arena_printf(&j->arena, "%s/lib/sysusers.d/weft.conf", j->top).p),
             err) ||
         run(ARGV("systemd-tmpfiles", "--create",
                  arena_printf(&j->arena, "%s/lib/tmpfiles.d/weft.conf", j->top).p),
             err))
+        return -1;
+    if (is_new && run(ARGV(SPAWN_SELF, "agent", "chown", "--state-dir", STATE_DIR), err))
         return -1;
     if (installation_write_needrestart(&j->changes, err))
         return -1;
@@ -335,16 +339,21 @@ static int stop_units(struct job *j, struct err *err)
 
 static int remove_accounts(struct job *j, bool purges, struct err *err)
 {
-    static const char *const groups[] = {OWNER_ACCOUNT, "weft-admin", "weft-view"};
-    const struct passwd *user = getpwnam(OWNER_ACCOUNT);
+    static const char *const users[] = {SERVER_ACCOUNT, OWNER_ACCOUNT};
+    static const char *const groups[] = {SERVER_ACCOUNT, OWNER_ACCOUNT, "weft-admin", "weft-view"};
 
-    if (user && strcmp(user->pw_gecos, ACCOUNT_COMMENT) != 0) {
-        output_text("The account weft and the groups remain, because weft has not created it.\n");
-        return 0;
+    for (size_t i = 0; i < COUNT(users); i++) {
+        const struct passwd *user = getpwnam(users[i]);
+
+        if (user && strcmp(user->pw_gecos, ACCOUNT_COMMENT) != 0) {
+            output_text("The account %s and the groups remain, because weft has not created it.\n",
+                        users[i]);
+            return 0;
+        }
+        j->changes += user != NULL;
+        if (user && run(ARGV("userdel", users[i]), err))
+            return -1;
     }
-    j->changes += user != NULL;
-    if (user && run(ARGV("userdel", OWNER_ACCOUNT), err))
-        return -1;
     for (size_t i = 0; i < COUNT(groups); i++) {
         const struct group *group = getgrnam(groups[i]);
 
@@ -362,6 +371,7 @@ static int remove_data(struct job *j, bool purges, struct err *err)
     struct stat s;
 
     if (installation_remove_tree("/run/weft", err) ||
+        installation_remove_tree(SERVER_ACCOUNT_RUN, err) ||
         (purges && installation_remove_tree(CONFIG_DIR, err)))
         return -1;
     (void)rmdir(CONFIG_DIR "/services.d"); /* only if they are empty */

@@ -38,6 +38,7 @@
 #include "mesh/os/local_address.h"
 #include "mesh/os/owner.h"
 #include "mesh/os/spawn.h"
+#include "mesh/os/state_owner.h"
 #include "pki/cert.h"
 #include "pki/creds.h"
 #include "pki/key.h"
@@ -540,7 +541,7 @@ static int open_state(const struct args *a, struct owner *owner, struct err *err
 {
     const char *dir = args_path(a, "state-dir", "WEFT_STATE_DIR", DEFAULT_STATE);
 
-    return owner_open(args_text(a, "user", NULL), dir,
+    return state_owner_open_agent(args_text(a, "user", NULL), dir,
                       args_path_is_default(a, "state-dir", "WEFT_STATE_DIR"), owner, err) ||
                    owner_become(owner, err)
                ? -1

@@ -226,7 +226,6 @@ static int delete_all_but_services(const struct leave *l, struct err *err)
             rc = installation_remove_tree(path, err);
     }
     (void)closedir(folder);
-    (void)rmdir(l->agent_dir);
     arena_done(&a);
     return rc;
 }
@@ -248,7 +247,7 @@ static int delete_credentials(const struct leave *l, struct err *err)
 
 static int delete_state(const struct leave *l, struct err *err)
 {
-    const struct owner owner = owner_of_folder(l->state_dir);
+    const struct owner owner = owner_of_agent(l->state_dir);
     struct err later;
     int rc;
 
@@ -257,7 +256,10 @@ static int delete_state(const struct leave *l, struct err *err)
     rc = delete_all_but_services(l, err);
     if (rc == 0 && delete_credentials(l, &later))
         fprintf(stderr, "weft: warning: %s\n", later.text);
-    return owner_return(&owner, rc ? &later : err) ? -1 : rc;
+    if (owner_return(&owner, rc ? &later : err))
+        return -1;
+    (void)rmdir(l->agent_dir); /* if it is empty; the folder above may be the server's */
+    return rc;
 }
 
 static int leave(struct leave *l, struct err *err)

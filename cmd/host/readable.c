@@ -2,12 +2,9 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <grp.h>
 #include <unistd.h>
 
 #include "mesh/base/arena.h"
-#include "mesh/base/mem.h"
-#include "mesh/os/account.h"
 #include "mesh/os/file.h"
 #include "mesh/os/owner.h"
 
@@ -45,22 +42,6 @@ static int try_all(const char *config_dir, struct arena *a, struct err *err)
     return rc;
 }
 
-/* Like owner_become(), but with the further groups that systemd gives the account. */
-static int become(const struct owner *o, struct err *err)
-{
-    struct account_ids groups = {0};
-    struct account user;
-    struct err unknown; /* a folder may belong to a number without an account */
-    int rc = 0;
-
-    if (account_find_uid(o->uid, &user, &unknown) == 0)
-        groups = account_find_groups(&user);
-    if (setgroups(groups.count, groups.items) || setegid(o->gid) || seteuid(o->uid))
-        rc = err_errno(err, ERR_DENIED, "cannot act as user %u", (unsigned)o->uid);
-    mem_free(groups.items);
-    return rc;
-}
-
 int readable_check(const char *config_dir, const char *state_dir, struct err *err)
 {
     const struct owner owner = owner_of_folder(state_dir);
@@ -70,7 +51,7 @@ int readable_check(const char *config_dir, const char *state_dir, struct err *er
     if (!owner.is_other)
         return 0;
     arena_init(&a);
-    rc = become(&owner, err) ? -1 : try_all(config_dir, &a, err);
+    rc = owner_become_with_groups(&owner, err) ? -1 : try_all(config_dir, &a, err);
     arena_done(&a);
     return owner_return(&owner, err) ? -1 : rc;
 }

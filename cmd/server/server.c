@@ -19,6 +19,7 @@
 #include "cmd/server/certs/own_certificate.h"
 #include "cmd/server/envoy/envoys.h"
 #include "cmd/server/offline/offline.h"
+#include "cmd/server/offline/ownership.h"
 #include "cmd/server/offline/passphrase.h"
 #include "cmd/server/peers/peers.h"
 #include "cmd/server/publish/presence.h"
@@ -318,7 +319,7 @@ static int open_faces(struct server *s, struct err *err)
                               .identify = local_user_identify,
                               .idle_ms = IDLE_MS,
                               .server_name = "weft"};
-    int fd = serve_listen_unix(s->state.settings.socket_path, 0666, err);
+    int fd = serve_listen_unix(server_socket_path(&s->state.settings), 0666, err);
 
     if (fd < 0)
         return -1;
@@ -403,7 +404,7 @@ static void serve_until_stopped(struct server *s, int signal_fd)
     if (s->notify.fd >= 0)
         timer_in(&s->report_timer, 1);
     log_info("server runs version=%s agents=%s api=%s revision=%lld", WEFT_VERSION,
-             addr_format(&s->state.settings.listen, at), s->state.settings.socket_path,
+             addr_format(&s->state.settings.listen, at), server_socket_path(&s->state.settings),
              (long long)revision_current(s->state.revisions));
     loop_run(s->state.loop);
     watch_close(&signals);
@@ -435,7 +436,7 @@ static int run_server(const struct args *a)
     if (server_settings_read(server_config_path(a, &arena), &arena, &s.state.settings, &err))
         goto out;
     s.state.config_dir = args_path(a, "config-dir", "WEFT_CONFIG_DIR", SERVER_CONFIG_DIR);
-    owner_serve_folder(s.state.settings.state_dir);
+    owner_serve(owner_of_folder(s.state.settings.state_dir));
     if (s.state.settings.name)
         str_fit(s.state.name, sizeof(s.state.name), str_from(s.state.settings.name));
     (void)umask(077); /* what others may read says so when it is made */
@@ -449,7 +450,7 @@ static int run_server(const struct args *a)
         serve_until_stopped(&s, fd);
         rc = server_check_membership(&s.state, &err);
         if (rc) /* so that commands on this machine turn to its agent */
-            (void)unlink(s.state.settings.socket_path);
+            (void)unlink(server_socket_path(&s.state.settings));
     }
     server_parts_close(&s.parts);
     if (storage_has_ended(s.parts.api.storage, &err))
@@ -465,6 +466,11 @@ out:
 }
 
 /* ---- commands ---- */
+
+#define SERVER_OWNER_FLAG                                                                          \
+    {"user", 'u', FLAG_TEXT, "NAME",                                                               \
+     "For root: the server's account, which will own the files (default: weft-server, if that "    \
+     "account exists and the folder is the default one)."}
 
 static const struct flag init_flags[] = {
     JSON_FLAG,
@@ -485,7 +491,7 @@ static const struct flag init_flags[] = {
      "Use the certificate authority in DIR: ca-cert.pem, ca-key.pem, root-cert.pem and cert-chain.pem, as in Istio's cacerts."},
     PASSPHRASE_FLAG,
     {"state-dir",      0,   FLAG_TEXT, "DIR",             "Database and CA (default /var/lib/weft, or $WEFT_STATE_DIR)."},
-    OWNER_FLAG,
+    SERVER_OWNER_FLAG,
     {"config-dir",     0,   FLAG_TEXT, "DIR",             "Settings (default /etc/weft, or $WEFT_CONFIG_DIR)."       },
     {"socket",         0,   FLAG_TEXT, "PATH",            "Local API (default /run/weft/api.sock, or $WEFT_SOCKET)." },
     {"start", 0, FLAG_SWITCH, NULL, "Enable and start weft-server.service."},
@@ -505,7 +511,7 @@ static const struct flag join_flags[] = {
     {"replace", 0, FLAG_SWITCH, NULL, "Move the files of a former server on this machine into a folder replaced-TIME first."},
     {"ca-passphrase-file", 0, FLAG_TEXT, "FILE", "Passphrase of the authority's keys, if they have one: the first line of FILE."},
     {"state-dir", 0, FLAG_TEXT, "DIR", "Database and CA (default /var/lib/weft, or $WEFT_STATE_DIR)."},
-    OWNER_FLAG,
+    SERVER_OWNER_FLAG,
     {"config-dir", 0, FLAG_TEXT, "DIR", "Settings (default /etc/weft, or $WEFT_CONFIG_DIR)."},
     {"socket", 0, FLAG_TEXT, "PATH", "Local API (default /run/weft/api.sock, or $WEFT_SOCKET)."},
     {"start", 0, FLAG_SWITCH, NULL, "Enable and start weft-server.service."},
@@ -544,7 +550,7 @@ static const struct flag restore_flags[] = {
     {"state-dir",  0, FLAG_TEXT, "DIR",
      "Database and CA, if there is no server.ini yet (default: as in the backup)."          },
     {"force", 0, FLAG_SWITCH, NULL, "Restore although another server of the mesh is running."},
-    OWNER_FLAG,
+    SERVER_OWNER_FLAG,
 };
 
 static const struct flag move_flags[] = {
@@ -570,6 +576,11 @@ static const struct flag recover_flags[] = {
 static const struct flag etcd_flags[] = {
     {"state-dir", 0, FLAG_TEXT, "DIR", "The server's state folder (default /var/lib/weft, or $WEFT_STATE_DIR)."},
     {"child", 0, FLAG_SWITCH, NULL, "End when the parent process does."},
+};
+
+static const struct flag chown_flags[] = {
+    {"user", 'u', FLAG_TEXT, "NAME", "The server's account (default weft-server)."},
+    {"config-dir", 0, FLAG_TEXT, "DIR", "Settings (default /etc/weft, or $WEFT_CONFIG_DIR)."},
 };
 
 const struct command server_commands[] = {
@@ -621,6 +632,11 @@ const struct command server_commands[] = {
      "weft-etcd.service runs it. Without that unit, weft server run does. Variables of etcd, such as ETCD_QUOTA_BACKEND_BYTES,\n"
      "apply, except for names, addresses and certificates.",
      etcd_flags, COUNT(etcd_flags), 0, 0, server_etcd},
+    {"server chown", "[flags]", "Give the server's files to its account.",
+     "weft-server.service runs it as root before each start. The account gets the state folder except for agent/, the folder\n"
+     "/run/weft-server, and the files that the server's settings name if they belong to the account weft. No link in the state\n"
+     "folder is followed. If the database changes its owner, the server must be stopped, and weft-etcd.service is restarted.",
+     chown_flags, COUNT(chown_flags), 0, 0, server_chown},
     {"server upgrade", "[flags]", "End a rolling upgrade of the servers.",
      "Run it when all servers have the new version. It allows the newest format of rows that they\n"
      "all read. Until then a server can be downgraded; afterwards an older one may not start.",

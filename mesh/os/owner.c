@@ -7,10 +7,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "mesh/base/mem.h"
 #include "mesh/os/account.h"
 #include "mesh/os/file.h"
 
-static int find_account(const char *name, bool is_asked, struct owner *out, struct err *err)
+int owner_find_account(const char *name, bool is_asked, struct owner *out, struct err *err)
 {
     struct account user;
     struct err lookup;
@@ -26,7 +27,7 @@ static int find_account(const char *name, bool is_asked, struct owner *out, stru
         if (!str_uint(str_from(name), 0, UINT32_MAX - 1, &uid))
             return err_set(err, ERR_INVALID,
                            "--user %s: there is no such account (systemd-sysusers makes the "
-                           "package's, weft)",
+                           "package's, weft and weft-server)",
                            name);
         *out = (struct owner){uid != 0, (uid_t)uid, (gid_t)uid};
     }
@@ -82,7 +83,7 @@ int owner_open(const char *name, const char *dir, bool is_default, struct owner 
                            "--user %s: only root can make files for another account", name);
         return file_mkdirs(dir, 0700, err);
     }
-    if ((name || is_default) && find_account(name ? name : OWNER_ACCOUNT, name != NULL, out, err))
+    if ((name || is_default) && owner_find_account(name ? name : OWNER_ACCOUNT, name != NULL, out, err))
         return -1;
     return file_exists(dir) ? take_over(dir, name != NULL, out, err) : make(dir, out, err);
 }
@@ -97,12 +98,48 @@ struct owner owner_of_folder(const char *dir)
     return o;
 }
 
+/* A link counts as the account's that made it, whatever it leads to. */
+struct owner owner_of_agent(const char *dir)
+{
+    char agent[4096];
+    struct stat st;
+
+    (void)snprintf(agent, sizeof(agent), "%s/agent", dir);
+    if (geteuid() != 0 || lstat(agent, &st))
+        return owner_of_folder(dir);
+    return st.st_uid ? (struct owner){true, st.st_uid, st.st_gid} : owner_of_folder(agent);
+}
+
 int owner_become(const struct owner *o, struct err *err)
 {
     if (!o->is_other)
         return 0;
     if (setgroups(0, NULL) || setegid(o->gid) || seteuid(o->uid))
         return err_errno(err, ERR_DENIED, "cannot act as user %u", (unsigned)o->uid);
+    return 0;
+}
+
+int owner_become_with_groups(const struct owner *o, struct err *err)
+{
+    struct account_ids groups = {0};
+    struct account user;
+    struct err unknown; /* a folder may belong to a number without an account */
+    int rc = 0;
+
+    if (!o->is_other)
+        return 0;
+    if (account_find_uid(o->uid, &user, &unknown) == 0)
+        groups = account_find_groups(&user);
+    if (setgroups(groups.count, groups.items) || setegid(o->gid) || seteuid(o->uid))
+        rc = err_errno(err, ERR_DENIED, "cannot act as user %u", (unsigned)o->uid);
+    mem_free(groups.items);
+    return rc;
+}
+
+int owner_drop_root(const struct owner *o, struct err *err)
+{
+    if (o->is_other && (setgroups(0, NULL) || setgid(o->gid) || setuid(o->uid)))
+        return err_errno(err, ERR_DENIED, "cannot become user %u", (unsigned)o->uid);
     return 0;
 }
 
@@ -118,9 +155,9 @@ int owner_return(const struct owner *o, struct err *err)
 /* Set before any thread starts. */
 static struct owner served;
 
-void owner_serve_folder(const char *dir)
+void owner_serve(struct owner o)
 {
-    served = owner_of_folder(dir);
+    served = o;
 }
 
 static bool is_in_served_folder(const char *path)

@@ -21,6 +21,7 @@
 #include "mesh/base/mem.h"
 #include "mesh/base/uninitialized.h"
 #include "mesh/os/file.h"
+#include "mesh/os/server_account.h"
 #include "mesh/os/unix_socket.h"
 #include "proxy/wire/budget.h"
 #include "proxy/wire/crypto.h"
@@ -200,7 +201,7 @@ enum io_step io_connecting(struct io *io, struct task *task, unsigned note_shift
     return IO_AGAIN;
 }
 
-/* Documents come from people who may not administer this host. Programs of our own user are the agent and the server, whose sockets
+/* Documents come from people who may not administer this host. Programs of weft's accounts are the agent and the server, whose sockets
  * obey everybody who can connect. */
 static int refuse_own(int fd)
 {
@@ -209,7 +210,7 @@ static int refuse_own(int fd)
 
     if (unix_peer(fd, &peer, &err) < 0)
         return errno;
-    return peer.uid == geteuid() ? EACCES : 0;
+    return peer.uid == geteuid() || (peer.uid != 0 && peer.uid == server_account_uid()) ? EACCES : 0;
 }
 
 static int connect_socket(const char *path, int type, mode_t mode, struct err *err)

@@ -21,6 +21,7 @@ cp -a %{stage}/. %{buildroot}
 
 %post
 systemd-sysusers /usr/lib/sysusers.d/weft.conf || :
+[ -e /var/lib/weft ] || /usr/bin/weft agent chown --state-dir /var/lib/weft || :
 systemd-tmpfiles --create /usr/lib/tmpfiles.d/weft.conf || :
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload || :

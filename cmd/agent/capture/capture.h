@@ -219,7 +219,8 @@ struct capture_plan {
     const uint16_t *loopback; /* ports of applications at 127.0.0.0/8 */
     size_t loopback_count;
     bool takes_all;                        /* every outbound TCP connection */
-    uint32_t own_user;                     /* the account of weft, whose server needs the outside, too: with takes_all left alone; 0: it has none */
+    uint32_t own_user;                     /* the agent's account, which takes_all leaves alone; 0: it has none */
+    uint32_t server_user;                  /* the same for the server's account */
     const struct capture_exclude *exclude; /* what is left alone but for the virtual ranges; NULL: nothing */
     const struct addr *servers;            /* of the mesh */
     size_t server_count;

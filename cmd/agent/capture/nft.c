@@ -351,8 +351,8 @@ static unsigned count_drop_policies(int fd, uint8_t family)
     return count;
 }
 
-/* Returns a digest of the guard's rules and policies; 0: there are none, they cannot be read, or a table is dormant. A transaction
- * on another table interrupts the listing without making it wrong. */
+/* Returns a digest of the guard's rules and policies; 0: there are none, they cannot be read, or
+ * a table is dormant. A transaction on another table interrupts the listing, which stays right. */
 static uint64_t read_guard(int fd)
 {
     struct nft_message request;

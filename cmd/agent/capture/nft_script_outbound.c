@@ -148,6 +148,8 @@ static void add_all_outbound(struct script *s, const char *chain, bool has_users
         nft_add_rule(s, chain, "%s return", nft_to_range(s, &p->local[i]));
     if (p->own_user && has_users)
         nft_add_rule(s, chain, "meta skuid %u return", p->own_user);
+    if (p->server_user && has_users)
+        nft_add_rule(s, chain, "meta skuid %u return", p->server_user);
     /* The kernel's own connections, as those of NFS and iSCSI, have no user: a program that relays
      * them could wait for its own memory. */
     nft_add_rule(s, chain, "meta l4proto tcp %s%s", has_users ? "meta skuid != 4294967295 " : "",

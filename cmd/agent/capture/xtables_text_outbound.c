@@ -391,6 +391,9 @@ void xt_add_all(struct buf *b, const struct capture_plan *p, uint8_t family, con
     if (p->own_user && has_users)
         buf_printf(b, "-A " XTABLES_PREFIX "%s -m owner --uid-owner %" PRIu32 " -j RETURN\n", chain,
                    p->own_user);
+    if (p->server_user && has_users)
+        buf_printf(b, "-A " XTABLES_PREFIX "%s -m owner --uid-owner %" PRIu32 " -j RETURN\n", chain,
+                   p->server_user);
     buf_printf(b, "-A " XTABLES_PREFIX "%s -p tcp%s -j " XTABLES_PREFIX "TAKE\n", chain,
                has_users ? " -m owner --uid-owner 0-4294967294" : "");
 }

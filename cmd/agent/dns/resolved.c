@@ -13,6 +13,7 @@
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
 #include "mesh/os/offload.h"
+#include "mesh/os/owner.h"
 #include "mesh/os/spawn.h"
 #include "mesh/os/unix_socket.h"
 
@@ -69,6 +70,15 @@ static int make_link(struct err *err)
     return 0;
 }
 
+/* It becomes an argument of a program that runs as root, where "." would mean all names. */
+static bool is_domain(const char *name)
+{
+    static const char allowed[] =
+        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.";
+
+    return name[0] && name[0] != '.' && name[strspn(name, allowed)] == 0;
+}
+
 int resolved_configure(const char *domain, struct str consul_domain, uint16_t dns_port,
                        struct err *err)
 {
@@ -77,6 +87,9 @@ int resolved_configure(const char *domain, struct str consul_domain, uint16_t dn
     char line[512];
     int rc = -1;
 
+    if (!is_domain(domain))
+        return err_set(err, ERR_INVALID,
+                       "the domain in agent.json is not a DNS name: join this host again");
     if (make_link(err))
         return -1;
     (void)snprintf(line, sizeof(line), "resolvectl dns " LINK " 127.0.0.1:%u",
@@ -193,12 +206,30 @@ void resolved_configure_async(const char *domain, struct str consul_domain, uint
 
 /* ---- the command ---- */
 
+/* `m` stays empty if the agent answers no queries. */
+static int read_as_agent(const struct args *args, struct agent_settings *s, struct agent_member *m,
+                         struct err *err)
+{
+    const char *state = args_path(args, "state-dir", "WEFT_STATE_DIR", STATE_DIR);
+    const struct owner owner = owner_of_agent(state);
+    char dir[4096];
+    int rc;
+
+    (void)snprintf(dir, sizeof(dir), "%s/agent", state);
+    if (owner_become_with_groups(&owner, err))
+        return -1;
+    rc = agent_settings_read(args_path(args, "config-dir", "WEFT_CONFIG_DIR", CONFIG_DIR), dir,
+                             SOCKET_PATH, NULL, s, err);
+    if (rc == 0 && s->dns && s->capture)
+        rc = agent_member_read(dir, m, err);
+    return owner_return(&owner, err) ? -1 : rc;
+}
+
 int resolved_run(const struct args *args)
 {
     struct agent_settings s = {0};
     struct agent_member m = {0};
     struct err err = {0};
-    char dir[4096];
     int rc = 0;
 
     if (args_has(args, "remove"))
@@ -208,13 +239,9 @@ int resolved_run(const struct args *args)
                                                                                : EXIT_DONE;
     if (!is_in_our_namespace())
         return EXIT_DONE; /* this host does not use systemd-resolved */
-    (void)snprintf(dir, sizeof(dir), "%s/agent",
-                   args_path(args, "state-dir", "WEFT_STATE_DIR", STATE_DIR));
-    rc = agent_settings_read(args_path(args, "config-dir", "WEFT_CONFIG_DIR", CONFIG_DIR), dir,
-                             SOCKET_PATH, NULL, &s, &err);
-    if (rc == 0 && s.dns && s.capture)
-        rc = agent_member_read(dir, &m, &err) ||
-             resolved_configure(m.domain, s.consul_domain, s.dns_port, &err);
+    rc = read_as_agent(args, &s, &m, &err);
+    if (rc == 0 && m.domain)
+        rc = resolved_configure(m.domain, s.consul_domain, s.dns_port, &err);
     agent_member_done(&m);
     agent_settings_done(&s);
     return rc ? command_failed(&err) : EXIT_DONE;

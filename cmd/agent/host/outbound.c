@@ -20,6 +20,7 @@
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
+#include "mesh/os/server_account.h"
 #include "proxy/rpc/fetch.h"
 
 #define POLL_MS    500 /* during a trial */
@@ -307,6 +308,7 @@ void outbound_plan(struct outbound *o, struct capture_plan *p)
 
     p->exclude = &a->excluded;
     p->own_user = agent_own_user(a);
+    p->server_user = server_account_uid();
     p->servers = o->servers;
     p->server_count =
         a->uplink ? a->uplink->servers(a->uplink, o->servers, CAPTURE_SERVERS_MAX) : 0;

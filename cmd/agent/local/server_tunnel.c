@@ -9,6 +9,7 @@
 #include "mesh/os/dial.h"
 #include "mesh/os/log.h"
 #include "mesh/os/resolver.h"
+#include "mesh/os/server_account.h"
 #include "proxy/rpc/destination.h"
 #include "proxy/rpc/fetch.h"
 #include "proxy/rpc/serve.h"
@@ -140,8 +141,10 @@ void server_tunnels_open(struct server_tunnels *all, struct serve_request *r, st
     struct agent_state *a = all->agent;
     struct server_tunnel *t;
 
-    if (r->uid != 0 && r->uid != (int64_t)agent_own_user(a)) {
-        serve_answer(r, 403, "text/plain", STR("only root and the account of weft may ask this\n"));
+    if (r->uid != 0 && r->uid != (int64_t)agent_own_user(a) &&
+        r->uid != (int64_t)server_account_uid()) {
+        serve_answer(r, 403, "text/plain",
+                     STR("only root and the accounts of weft may ask this\n"));
         return;
     }
     if (to.n == 0 || to.n >= TARGET_MAX || !str_eq(r->head->upgrade, STR(FETCH_TUNNEL_PROTOCOL))) {

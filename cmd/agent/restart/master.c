@@ -1,5 +1,7 @@
 #include "cmd/agent/restart/master.h"
 
+#include <libgen.h>
+#include <limits.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,6 +15,7 @@
 #include "mesh/os/core_dump.h"
 #include "mesh/os/log.h"
 #include "mesh/os/notify.h"
+#include "mesh/os/owner.h"
 #include "mesh/os/problems.h"
 #include "mesh/os/spawn.h"
 
@@ -20,6 +23,11 @@
 
 static pid_t master; /* 0: there is none */
 static struct problem *no_master;
+
+static const char *agent_socket(const struct args *args)
+{
+    return args_path(args, "socket", "WEFT_AGENT_SOCKET", SOCKET_PATH);
+}
 
 /* ---- the master ---- */
 
@@ -38,7 +46,15 @@ _Noreturn static void exit_like(int status)
     _exit(128 + WTERMSIG(status));
 }
 
-_Noreturn static void supervise(pid_t agent, const sigset_t *signals)
+static void request_await(const char *socket)
+{
+    struct err err;
+
+    if (handover_request_await(socket, &err))
+        log_warn("this restart closes connections: %s", err.text);
+}
+
+_Noreturn static void supervise(pid_t agent, const sigset_t *signals, const char *socket)
 {
     siginfo_t info;
     int status;
@@ -48,7 +64,9 @@ _Noreturn static void supervise(pid_t agent, const sigset_t *signals)
             continue; /* after SIGSTOP and SIGCONT */
         if (info.si_signo == SIGUSR2 && info.si_pid == agent)
             _exit(EXIT_DONE);
-        if (info.si_signo != SIGCHLD)
+        if (info.si_signo == SIGURG)
+            request_await(socket);
+        else if (info.si_signo != SIGCHLD)
             (void)kill(agent, info.si_signo); /* if it has ended, SIGCHLD follows */
         else if (waitpid(agent, &status, WNOHANG) == agent)
             exit_like(status);
@@ -64,7 +82,7 @@ static void set_number(const char *name, pid_t value)
         (void)setenv(name, text, 1); /* a failure only disables the watchdog */
 }
 
-void master_begin(void)
+void master_begin(const struct args *args)
 {
     sigset_t signals, before;
     pid_t agent;
@@ -84,7 +102,7 @@ void master_begin(void)
     master = getpid();
     agent = fork();
     if (agent > 0)
-        supervise(agent, &signals);
+        supervise(agent, &signals, agent_socket(args));
     (void)sigprocmask(SIG_SETMASK, &before, NULL);
     if (agent < 0) {
         log_warn(
@@ -145,11 +163,16 @@ static bool is_restart(const char *unit)
 
 int hand_over_run(const struct args *args)
 {
+    char path[PATH_MAX];
+    struct owner owner;
     struct err err;
 
     if (!is_restart(args->rest[0]))
         return EXIT_DONE;
-    if (handover_request_await(args_path(args, "socket", "WEFT_AGENT_SOCKET", SOCKET_PATH), &err))
+    /* The owner of the folder decides who answers, and so who is killed for not answering. */
+    str_fit(path, sizeof(path), str_from(agent_socket(args)));
+    owner = owner_of_folder(dirname(path));
+    if (owner_drop_root(&owner, &err) || handover_request_await(agent_socket(args), &err))
         return command_failed(&err);
     printf("the agent serves until the next one does\n");
     return EXIT_DONE;

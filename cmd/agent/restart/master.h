@@ -6,7 +6,8 @@
  *            ExecStop runs `weft agent hand-over UNIT`. If systemd is about to restart the unit,
  *            that command asks the agent to wait for its successor and to dismiss the master.
  * Signals:   the master forwards them. It exits as the agent does, and the agent is killed if the
- *            master dies.
+ *            master dies. At SIGURG it makes that request itself, for the case that the installed
+ *            program is broken. Earlier releases ignore this signal.
  */
 #pragma once
 
@@ -16,7 +17,7 @@
 
 /* Call this before any descriptor is opened or thread started. There is no master without
  * $WEFT_AGENT_MASTER, because an older unit does not let a child notify systemd. */
-void master_begin(void);
+void master_begin(const struct args *args);
 bool master_is_running(void);
 pid_t master_pid(void); /* 0: there is none */
 /* Let the master exit, which completes the stop for systemd. This process continues. */

@@ -48,7 +48,7 @@ static int write_as_owner(const char *state_dir, const struct ledger_audit *row,
 
 void command_audit_announce(const struct server_settings *s)
 {
-    const struct fetch_request r = {.server = {.unix_path = s->socket_path},
+    const struct fetch_request r = {.server = {.unix_path = server_socket_path(s)},
                                     .method = STR("POST"),
                                     .path = STR("/v1/audit/collect"),
                                     .host = STR("weft"),

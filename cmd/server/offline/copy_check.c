@@ -20,7 +20,7 @@ static void on_head(const struct http_head *answer)
 /* Any request waits for the barrier, and its response has a warning if that fails. */
 bool copy_make_current(const struct server_settings *s, struct arena *a)
 {
-    const struct fetch_request r = {.server = {.unix_path = s->socket_path},
+    const struct fetch_request r = {.server = {.unix_path = server_socket_path(s)},
                                     .path = STR("/v1/whoami"),
                                     .host = STR("weft"),
                                     .answer_max = LIMIT_API_BODY_BYTES,

@@ -25,6 +25,7 @@
 #include "cmd/server/hosts/enrol.h"
 #include "cmd/server/offline/init_parts.h"
 #include "cmd/server/offline/offline.h"
+#include "cmd/server/offline/ownership.h"
 #include "cmd/server/offline/passphrase.h"
 #include "cmd/server/storage/own_member.h"
 #include "mesh/base/buf.h"
@@ -34,6 +35,7 @@
 #include "mesh/base/secret.h"
 #include "mesh/os/file.h"
 #include "mesh/os/owner.h"
+#include "mesh/os/server_account.h"
 #include "mesh/os/unix_socket.h"
 #include "mesh/schema/identity.h"
 #include "pki/ca.h"
@@ -42,9 +44,6 @@
 #include "proxy/wire/http.h"
 #include "store/records/ledger.h"
 #include "store/store.h"
-
-#define STATE_DIR   "/var/lib/weft"
-#define SOCKET_PATH "/run/weft/api.sock"
 
 /* ---- what is wanted ---- */
 
@@ -205,8 +204,8 @@ int init_check_settings(const struct server_settings *s, struct arena *a, struct
 int init_read_settings(const struct args *a, struct server_settings *s, struct arena *arena,
                      struct err *err)
 {
-    const char *state = args_path(a, "state-dir", "WEFT_STATE_DIR", STATE_DIR);
-    const char *socket = args_path(a, "socket", "WEFT_SOCKET", SOCKET_PATH);
+    const char *state = args_path(a, "state-dir", "WEFT_STATE_DIR", SERVER_ACCOUNT_HOME);
+    const char *socket = args_path(a, "socket", "WEFT_SOCKET", SERVER_SHARED_SOCKET);
     const char *listen = args_text(a, "listen", listen_default());
     const char *advertise = args_text(a, "advertise", NULL);
     const char *link = args_text(a, "link-listen", NULL);
@@ -443,7 +442,7 @@ static int create(struct server_state *s, bool is_cluster, const struct own_ca *
 {
     const char *state = s->settings.state_dir;
 
-    if (owner_become(owner, err) || init_check_readable("ca-passphrase-file", s->settings.ca_passphrase_file, err) ||
+    if (owner_become_with_groups(owner, err) || init_check_readable("ca-passphrase-file", s->settings.ca_passphrase_file, err) ||
         create_state(s, own, ini, creator, join, a, err) || want_cluster(state, is_cluster, err) ||
         owner_return(owner, err) || server_settings_write(ini, &s->settings, err))
         return -1;
@@ -519,8 +518,7 @@ int server_init(const struct args *a)
         init_check_settings(&s.settings, &arena, &err) == 0 && unit_check(a, SERVER_UNIT, &err) == 0 &&
         (!args_has(a, "cluster") || check_cluster(&s.settings, &arena, &err) == 0) &&
         file_mkdirs(dir, 0755, &err) == 0 &&
-        owner_open(args_text(a, "user", NULL), s.settings.state_dir,
-                   args_path_is_default(a, "state-dir", "WEFT_STATE_DIR"), &owner, &err) == 0) {
+        ownership_open(a, &s.settings, s.settings.state_dir, &owner, &err) == 0) {
         (void)umask(077); /* what others may read says so when it is made */
         lock = init_lock_folder(s.settings.state_dir, &err);
         if (lock >= 0)

@@ -20,6 +20,7 @@
 #include "cmd/server/offline/init_parts.h"
 #include "cmd/server/offline/join_cluster.h"
 #include "cmd/server/offline/offline.h"
+#include "cmd/server/offline/ownership.h"
 #include "cmd/server/offline/passphrase.h"
 #include "cmd/server/offline/replacement.h"
 #include "cmd/server/state/mesh_settings.h"
@@ -45,6 +46,7 @@
 enum request { REQUEST_CHECK, REQUEST_TRY_PORTS, REQUEST_KEY };
 
 struct joining {
+    struct owner owner; /* of the state folder */
     const struct args *args;
     struct arena arena;
     const char *ini;
@@ -185,6 +187,11 @@ static int choose_file(struct joining *j, const char *flag, const char **path, s
 
     if (given)
         *path = init_make_absolute(given, &j->arena);
+    if (owner_return(&j->owner, err))
+        return -1;
+    ownership_give_file(j->settings.state_dir, *path);
+    if (owner_become_with_groups(&j->owner, err))
+        return -1;
     if (file_exists(*path))
         return init_check_readable(flag, *path, err);
     return err_set(err, ERR_INVALID,
@@ -307,10 +314,11 @@ static int put_away_state(struct joining *j, struct err *err)
 }
 
 /* Nothing is stopped before the token has proved valid, and nothing is moved before the checks. */
-static int put_away_server(struct joining *j, const struct owner *owner, struct err *err)
+static int put_away_server(struct joining *j, struct err *err)
 {
     if (read_offer(j, err) || (args_has(j->args, "start") && replacement_stop_units(err)) ||
-        owner_become(owner, err) || put_away_state(j, err) || owner_return(owner, err))
+        owner_become_with_groups(&j->owner, err) || put_away_state(j, err) ||
+        owner_return(&j->owner, err))
         return -1;
     if (j->kept && unlink(j->ini) && errno != ENOENT)
         return err_errno(err, ERR_IO, "%s", j->ini);
@@ -379,20 +387,18 @@ static int create(struct joining *j, struct err *err)
 {
     const struct args *a = j->args;
     const char *state = j->settings.state_dir;
-    struct owner owner;
     int lock, rc;
 
     if (file_mkdirs(args_path(a, "config-dir", "WEFT_CONFIG_DIR", SERVER_CONFIG_DIR), 0755, err) ||
-        owner_open(args_text(a, "user", NULL), state,
-                   args_path_is_default(a, "state-dir", "WEFT_STATE_DIR"), &owner, err))
+        ownership_open(a, &j->settings, state, &j->owner, err))
         return -1;
     (void)umask(077); /* what others may read says so when it is made */
     lock = init_lock_folder(state, err);
     if (lock < 0)
         return -1;
-    rc = (args_has(a, "replace") && put_away_server(j, &owner, err)) || owner_become(&owner, err) ||
-                 create_state(j, err) || owner_return(&owner, err) ||
-                 server_settings_write(j->ini, &j->settings, err)
+    rc = (args_has(a, "replace") && put_away_server(j, err)) ||
+                 owner_become_with_groups(&j->owner, err) || create_state(j, err) ||
+                 owner_return(&j->owner, err) || server_settings_write(j->ini, &j->settings, err)
              ? -1
              : 0;
     if (rc == 0)

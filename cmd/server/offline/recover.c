@@ -199,7 +199,7 @@ static int recover_state(struct recovery *r, struct err *err)
 static int as_owner(struct recovery *r, int (*fn)(struct recovery *, struct err *), struct err *err)
 {
     struct err stuck;
-    int rc = owner_become(&r->owner, err) ? -1 : fn(r, err);
+    int rc = owner_become_with_groups(&r->owner, err) ? -1 : fn(r, err);
 
     if (owner_return(&r->owner, &stuck) == 0)
         return rc;

@@ -21,6 +21,7 @@
 #include "cmd/server/offline/init_parts.h"
 #include "cmd/server/offline/offline.h"
 #include "cmd/server/offline/other_servers.h"
+#include "cmd/server/offline/ownership.h"
 #include "cmd/server/offline/passphrase.h"
 #include "cmd/server/state/settings.h"
 #include "cmd/server/storage/storage.h"
@@ -32,8 +33,6 @@
 #include "pki/ca.h"
 #include "pki/cacerts.h"
 #include "store/store.h"
-
-#define STATE_DIR "/var/lib/weft"
 
 struct restore {
     const struct args *args;
@@ -596,10 +595,9 @@ int server_restore(const struct args *args)
     (void)umask(077); /* files that others may read get their mode explicitly */
     output_progress("restore, step 1 of 3: reading %s", r.source);
     rc = (is_piped && save_input(&r, &err)) || read_source(&r, &err) || read_settings(&r, &err) ||
-         owner_open(args_text(args, "user", NULL), r.state, strcmp(r.state, STATE_DIR) == 0,
-                    &r.owner, &err) ||
-         owner_become(&r.owner, &err) || restore_state(&r, &err) || owner_return(&r.owner, &err) ||
-         write_ini(&r, &err);
+         ownership_open(args, &r.settings, r.state, &r.owner, &err) ||
+         owner_become_with_groups(&r.owner, &err) || restore_state(&r, &err) ||
+         owner_return(&r.owner, &err) || write_ini(&r, &err);
     output_progress_clear();
     if (rc == 0) {
         const struct store_file *made = backup_find_file(&r.files, MADE);

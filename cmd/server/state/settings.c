@@ -7,6 +7,7 @@
 #include "cmd/server/state/acme_settings.h"
 #include "mesh/document/settings.h"
 #include "mesh/os/file.h"
+#include "mesh/os/server_account.h"
 #include "mesh/schema/identity.h"
 #include "mesh/schema/service_name.h"
 #include "pki/service_jwt.h"
@@ -65,7 +66,8 @@ static const struct field rows[] = {
      .meaning = "Directory of the database (weft.db) and of the CA (ca/). weft server init sets "
                 "it to /var/lib/weft."},
     {"socket", FIELD_TEXT, SCHEMA_AT(server_settings, socket_path), .flags = FIELD_REQUIRED,
-     .meaning = "Unix socket of the API. weft server init sets it to /run/weft/api.sock."},
+     .meaning = "Unix socket of the API. weft server init sets it to /run/weft/api.sock. With that value, a server that has its own "
+                "account listens at /run/weft-server/api.sock, and its unit links the two."},
     {"listen", FIELD_ADDRESS, SCHEMA_AT(server_settings, listen), .flags = FIELD_REQUIRED,
      .meaning = "Address of the TLS port, for agents and the API. weft server init sets it to "
                 "[::]:15012, which includes IPv4."},
@@ -316,6 +318,11 @@ const char *server_link_address(const struct server_settings *s, struct arena *a
     return arena_printf(a, "%.*s:%u", STR_ARG(http_host_only(str_trim(first))),
                         server_link_listen(s).port)
         .p;
+}
+
+const char *server_socket_path(const struct server_settings *s)
+{
+    return is_same(s->socket_path, SERVER_SHARED_SOCKET) ? server_account_socket() : s->socket_path;
 }
 
 const char *server_path(struct arena *a, const char *dir, const char *name)

@@ -84,3 +84,5 @@ int server_settings_parse(struct str text, const char *name, struct arena *a,
 int server_settings_check(const struct server_settings *s, struct arena *a, struct err *err);
 int server_settings_write(const char *config_path, const struct server_settings *s,
                           struct err *err);
+/* Where the server listens. server.ini keeps the default that earlier releases can use. */
+const char *server_socket_path(const struct server_settings *s);

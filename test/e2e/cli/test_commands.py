@@ -328,7 +328,7 @@ def test_screens_fit_100_columns(s):
 # They print nothing but a log, or a text in a format of its own.
 WITHOUT_JSON = {"server run", "server etcd", "agent run", "agent hand-over", "agent resolved", "completion", "man"}
 WITHOUT_JSON |= {"agent containers"}  # it prints nothing else
-WITHOUT_JSON |= {"agent setup"}  # only units and package scripts run it
+WITHOUT_JSON |= {"agent setup", "agent chown", "server chown"}  # only units and package scripts run them
 
 
 def test_every_command_that_prints_has_json(table, s):

@@ -120,13 +120,13 @@ def test_account_and_folders_are_made(tree):
         passwd = (root / "etc/passwd").read_text()
         assert re.search(r"^weft:x:\d+:\d+:weft service mesh:/var/lib/weft:/usr/sbin/nologin$", passwd, re.M), passwd
         groups = {line.split(":")[0] for line in (root / "etc/group").read_text().splitlines()}
-        assert {"weft", "weft-admin", "weft-view"} <= groups
+        assert {"weft", "weft-server", "weft-admin", "weft-view"} <= groups
         done = run("systemd-tmpfiles", f"--root={root}", "--create", lib / "tmpfiles.d/weft.conf")
         assert done.returncode == 0, done.stderr
         uid = int(passwd.split("weft:x:")[1].split(":")[0])
         modes = {d: ((root / d).stat().st_mode & 0o777, (root / d).stat().st_uid)
                  for d in ("etc/weft/services.d", "var/lib/weft", "var/log/weft", "run/weft")}
-        assert modes == {"etc/weft/services.d": (0o755, 0), "var/lib/weft": (0o700, uid),
+        assert modes == {"etc/weft/services.d": (0o755, 0), "var/lib/weft": (0o755, 0),
                          "var/log/weft": (0o750, uid), "run/weft": (0o755, uid)}
     finally:
         for d in ("etc", "var", "run"):

@@ -49,6 +49,7 @@ EACH(all_outbound_connections_are_taken_but_for_what_a_host_needs)
     w.plan.servers = &server;
     w.plan.server_count = 1;
     w.plan.own_user = 3456;
+    w.plan.server_user = 3458;
     apply(&w);
     check_arrived(open, w.peer_app, NULL); /* it was there before */
     check_arrived(dial("10.9.0.2:8080"), w.outbound4, "10.9.0.2:8080");
@@ -56,6 +57,7 @@ EACH(all_outbound_connections_are_taken_but_for_what_a_host_needs)
     check_arrived(dial("10.9.0.2:15013"), w.outbound4, "10.9.0.2:15013");
     check_arrived(dial_marked("10.9.0.2:8080", CAPTURE_MARK), w.peer_app, NULL);
     check_arrived(dial_as("10.9.0.2:8080", 3456, 0), w.peer_app, NULL);
+    check_arrived(dial_as("10.9.0.2:8080", 3458, 0), w.peer_app, NULL);
     check_arrived(dial_as("10.9.0.2:8080", 3457, 0), w.outbound4, "10.9.0.2:8080");
     check_arrived(dial("127.0.0.1:7070"), w.nobody, NULL);
     check_arrived(dial("10.9.0.1:7070"), w.nobody, NULL);

@@ -1,0 +1,22 @@
+/* What the agent and commands know of the server's account, without the name service.
+ *
+ * Both answers come from the owners of folders that only root can create or give away.
+ *
+ * Threads:   any.
+ */
+#pragma once
+
+#include <stdint.h>
+
+#define SERVER_ACCOUNT        "weft-server"
+#define SERVER_ACCOUNT_HOME   "/var/lib/weft"
+#define SERVER_ACCOUNT_RUN    "/run/weft-server"
+#define SERVER_ACCOUNT_SOCKET SERVER_ACCOUNT_RUN "/api.sock"
+/* The socket of a server that has no account of its own. Otherwise it is a link for scripts, which
+ * the agent's account can replace. */
+#define SERVER_SHARED_SOCKET "/run/weft/api.sock"
+
+uint32_t server_account_uid(void); /* 0: there is none */
+
+/* The default socket of the API: the first one above once the account has the state folder. */
+const char *server_account_socket(void);

@@ -1,0 +1,236 @@
+"""What the agent's account can do to root and to the server beside it, with the package and systemd.
+
+The long cases make the same attempts on release 0.5.0, where each succeeds, then upgrade it, and go back.
+"""
+
+import json
+
+import pytest
+from machine import Site
+from mesh import APP, wait_until
+from releases import old_package
+
+SHARED_ACCOUNT = "ddb3a3a"  # 0.5.0
+STATE = "/var/lib/weft"
+AS_AGENT = "setpriv", "--reuid=weft", "--regid=weft", "--init-groups"
+POLICY = "apiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata: {name: %s, namespace: x}\nspec: {}\n"
+# A health check, and so a process of the agent's unit. On request it names a shell as the unit's main process. If root
+# runs that program with the arguments of the hand-over, the shell reads the script /agent.
+CHECK = """#!/bin/sh
+grep -E 'Cap(Prm|Eff|Amb)' /proc/self/status >/run/weft/new && mv /run/weft/new /run/weft/capabilities
+rm /run/weft/pose || exit 0
+setsid sh -c 'while sleep 0.1; do :; done' >/dev/null 2>&1 &
+echo $! >/run/weft/posing
+NOTIFY_SOCKET=/run/systemd/notify systemd-notify MAINPID=$!
+"""
+
+
+def set_up(h):
+    """A server with etcd and an agent, as the manual of 0.5.0 has it."""
+    h.must("install -d -m 700 -o weft /etc/keys")
+    for name in "passphrase", "backup.key":
+        h.must(f"echo a long secret | install -m 400 -o weft /dev/stdin /etc/keys/{name}")
+    h.must("weft server init --cluster --ca-passphrase-file /etc/keys/passphrase")
+    h.must("echo 'backup_command = cat /etc/keys/backup.key' >>/etc/weft/server.ini")
+    h.must("systemctl enable --now weft-server")
+    h.must("install -m 755 /dev/stdin /opt/check", text=CHECK)
+    h.must("systemd-run python3 -m http.server 8080")
+    h.settings(exec_checks="on").service("web", 8080, check="exec /opt/check", check_interval="1s")
+    h.must("weft join $(weft token create) --start")
+    h.must(f"mkdir -p {STATE}/backups && weft backup {STATE}/backups/own && systemctl restart weft-server")
+    return h
+
+
+def owners(h, *paths):
+    return h.must("stat", "-c", "%U", *paths).split()
+
+
+def accounts(h):
+    pids = [h.unit(f"weft-{name}").show("MainPID") for name in ("server", "etcd")]
+    return {h.must("ps", "-o", "user:20=", "-p", pid).strip() for pid in pids}
+
+
+def reach_server(h):
+    """Return for each attempt whether it succeeds."""
+    socket = h.must("ss -Hlx | grep -o '/run/weft.*/api.sock'").strip()
+    attempts = {
+        "database": f"head -c 1 {STATE}/weft.db",
+        "log of the database": f": <{STATE}/weft.db-wal",
+        "key of the store": f": <{STATE}/store.key",
+        "authority": f"ls {STATE}/ca",
+        "backups": f": <{STATE}/backups/own",
+        "data of etcd": f"ls {STATE}/etcd",
+        "passphrase": ": </etc/keys/passphrase",
+        "key for backups": ": </etc/keys/backup.key",
+        "new file": f"touch {STATE}/new && rm {STATE}/new",
+        "replace the socket": f"mv {socket} {socket}.away && mv {socket}.away {socket}",
+        "apply": f"echo '{POLICY % 'probe'}' | weft apply --socket /run/weft/api.sock -f -",
+    }
+    for name in "server", "etcd":
+        pid = h.unit(f"weft-{name}").show("MainPID")
+        attempts[f"signal to {name}"] = f"kill -0 {pid}"
+        attempts[f"/proc of {name}"] = f"ls /proc/{pid}/root/"
+    capabilities = [f"--{kind}-caps=+net_admin,+net_bind_service" for kind in ("inh", "ambient")]
+    for command in attempts.values():
+        h.must(command)  # no attempt fails for another reason
+    return {name: not h.run(*AS_AGENT, *capabilities, "sh", "-c", c).returncode for name, c in attempts.items()}
+
+
+def gain_files(h):
+    gained = {}
+    for unit, folder in ("weft-server", STATE), ("weft-agent", f"{STATE}/agent"):
+        h.must("cd /var/lib && install -m 600 /dev/null soft && install -m 600 /dev/null hard && mkdir folder")
+        h.must(f"cd {folder} && ln -s /var/lib/soft /var/lib/folder . && ln /var/lib/hard .")
+        h.must("systemctl", "restart", unit)
+        gained |= {(unit, name): owners(h, f"/var/lib/{name}") != ["root"] for name in ("soft", "hard", "folder")}
+        h.must(f"cd {folder} && rm soft hard folder && cd /var/lib && rm -r soft hard folder")
+    return gained
+
+
+def check_has_capabilities(h):
+    file = h.path("/run/weft/capabilities")
+    file.unlink(missing_ok=True)
+    wait_until("the check runs", file.exists)
+    return {int(line.split()[1], 16) for line in file.read_text().splitlines()} != {0}
+
+
+def root_runs_main_process(h):
+    master = h.unit("weft-agent").show("MainPID")
+    h.must("echo 'touch /root/ran' >/agent; rm -f /root/ran; touch /run/weft/pose")
+    wait_until("the shell is the main process", lambda: h.unit("weft-agent").show("MainPID") != master)
+    assert h.unit("weft-agent").show("MainPID") == h.must("cat /run/weft/posing").strip()
+    h.must(f"systemctl stop weft-agent && kill {master}")
+    wait_until("the agent has ended", lambda: not h.path(f"/proc/{master}").exists())
+    h.must("systemctl start weft-agent")
+    return h.path("/root/ran").exists()
+
+
+def attempt_all(h):
+    return {
+        **reach_server(h),
+        **gain_files(h),
+        "capabilities": check_has_capabilities(h),
+        "main process": root_runs_main_process(h),
+    }
+
+
+def succeeded(attempts):
+    return [name for name, has_succeeded in attempts.items() if has_succeeded]
+
+
+def change(h, name):
+    wait_until("a change is taken", lambda: not h.weft("apply", "-f", "-", text=POLICY % name).returncode, every=0.5)
+    assert json.loads(h.must("curl -fsS --unix-socket /run/weft/api.sock http://weft/v1/status"))
+
+
+@pytest.fixture(scope="module")
+def one():
+    with Site() as m:
+        h = m.host("one")
+        assert owners(h, STATE) == ["weft"]
+        yield set_up(h)
+
+
+def test_the_agents_account_does_not_reach_the_server(one):
+    assert accounts(one) == {"weft-server"}
+    assert succeeded(reach_server(one)) == []
+
+
+def test_no_link_gives_a_file_of_root_away(one):
+    assert succeeded(gain_files(one)) == []
+
+
+def test_a_health_check_has_no_capability(one):
+    assert not check_has_capabilities(one)
+
+
+def test_root_does_not_run_the_program_that_the_agent_names(one):
+    assert not root_runs_main_process(one)
+
+
+def test_files_that_root_copies_in_go_to_the_right_account(one):
+    files = f"{STATE}/copied", f"{STATE}/ca/copied", f"{STATE}/agent/copied"
+    one.must("touch", *files)
+    one.must("systemd-tmpfiles --create weft.conf && systemctl restart weft-server weft-agent")
+    assert owners(one, STATE, *files) == ["weft-server"] * 3 + ["weft"]
+    assert one.run(*AS_AGENT, "cat", files[0]).returncode != 0
+    one.must("rm", *files)
+
+
+def test_the_former_socket_serves_scripts_and_commands_do_not_depend_on_it(one):
+    change(one, "before")
+    one.must(*AS_AGENT, "ln", "-sfT", "/root", "/run/weft/api.sock")
+    one.must("weft get hosts && systemctl restart weft-server && test ! -e /root/api.sock")
+    change(one, "after")
+
+
+def test_the_server_may_ask_the_agent_for_a_tunnel(one):
+    ask = "curl -so /dev/null -w %{http_code} --unix-socket /run/weft/agent.sock http://weft/tunnel"
+    assert one.must(f"setpriv --reuid=weft-server --regid=weft-server --init-groups {ask}") == "400"
+    assert one.must(f"setpriv --reuid=nobody --regid=weft --clear-groups {ask}") == "403"
+
+
+def test_the_account_of_a_running_server_is_not_changed(one):
+    assert "stop that one first" in one.weft("server", "chown", "--user", "nobody").stderr
+    assert "needs root" in one.run(*AS_AGENT, "weft", "server", "chown").stderr
+    one.must("sed 's,^state_dir.*,state_dir = /opt,' /etc/weft/server.ini >/root/server.ini")
+    assert "/opt belongs to user 0" in one.weft("server", "chown", "--config-dir", "/root").stderr
+    assert owners(one, STATE, "/opt") == ["weft-server", "root"]
+
+
+def test_the_servers_machine_leaves_and_joins_again(one):
+    one.must(f"weft leave && test ! -e {STATE}/agent && weft join $(weft token create)")
+    assert owners(one, STATE, f"{STATE}/agent/host.key") == ["weft-server", "weft"]
+    one.must("systemctl start weft-agent")
+
+
+@pytest.mark.takes_long
+def test_every_attempt_succeeds_with_a_shared_account_and_none_after_the_upgrade():
+    with Site(installs=False) as m:
+        h = set_up(m.host("one").install(old_package(SHARED_ACCOUNT)))
+        control = attempt_all(h)
+        assert succeeded(control) == list(control)
+        assert succeeded(attempt_all(h.install(m.package))) == []
+
+
+@pytest.mark.takes_long
+@pytest.mark.parametrize("names", ["one", "one two three"], ids=["one server", "three servers"])
+def test_servers_are_upgraded_and_go_back_without_a_failed_request(names):
+    old = old_package(SHARED_ACCOUNT)
+    with Site(installs=False) as m:
+        caller, *servers = (h.install(old) for h in m.host_list("caller", *names.split()))
+        first, flags = servers[0], "--ca-passphrase-file /etc/weft/passphrase --start"
+        for h in servers:
+            h.must("echo a long secret | install -m 400 -o weft /dev/stdin /etc/weft/passphrase")
+        first.must(f"weft server init {flags} {'--cluster' if servers[1:] else ''}")
+        for h in servers[1:]:
+            h.must(f"weft server join {first.must('weft token create --server').strip()} {flags}", seconds=120)
+        first.app("web", 8080, APP, NAME="web").must("weft join $(weft token create) --service web:8080:http --start")
+        caller.must("weft", "join", first.must("weft token create").strip(), "--start")
+        m.wait_service(caller, "http://web:8080/")
+        load, made = caller.load("http://web:8080/"), []
+
+        def check(h, account):
+            made.append(f"change-{len(made)}")
+            change(h, made[-1])
+            wait_until("nothing needs attention", lambda: h.weft("status").returncode == 0, 90, every=1)
+            files = h.must(f"find {STATE} /etc/weft/passphrase -name agent -prune -o ! -type l -printf '%u '")
+            assert set(files.split()) == {account}
+            assert not servers[1:] or accounts(h) == {account}
+            listed = h.must("weft get authorizationpolicies -n x")
+            assert all(name in listed for name in made)
+
+        for package, account in (m.package, "weft-server"), (old, "weft"), (m.package, "weft-server"):
+            for h in servers:
+                h.install(package)
+                if package == old:
+                    h.must("systemctl restart weft-etcd")
+                check(h, account)
+            caller.install(package)
+            assert owners(caller, STATE) == owners(first, f"{STATE}/agent") == ["weft"]
+            load.wait_for(50)
+        seen = load.stop()
+        assert list(seen["statuses"]) == ["200"] and not seen["errors"], seen
+        first.reboot()
+        first.wait_booted()
+        check(first, "weft-server")
