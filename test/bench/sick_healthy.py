@@ -310,6 +310,8 @@ def main() -> int:
             for cells in rows:
                 measured.append([figure.measure(cells) for figure in FIGURES])
                 goals.append(print_row(cells, measured[-1]))
+                if statistics.fmean(call.has_failed for cell in cells[1:] for call in cell.calls) > 0.05:
+                    sys.exit("The controls fail too, so there is nothing to compare with. Is the machine busy?")
     verdict, is_good = judge(measured)
     print(f"\n{verdict}")
     return 0 if is_good and all(goals) else 1
