@@ -1,0 +1,62 @@
+"""A small company (test/harness/company) goes through random operations, and then also faults, under steady calls.
+
+No forbidden call arrives, and no allowed call fails without an excuse. A change is in force when its command returns.
+No command fails, and no daemon ends by itself. At the end, status is OK, and no agent's state depends on its history.
+
+WEFT_SEED repeats the order of operations and of faults, but not their timing. docs/testing.md has the other variables.
+"""
+
+import os
+import random
+
+import pytest
+from company.hosts import Company
+from company.probes import call
+from company.trial import Trial
+from company.verdict import Excuse, Result, Scope, Verdict
+from runtimes import Site
+
+pytestmark = pytest.mark.takes_long
+SEED = int(os.environ.get("WEFT_SEED", random.SystemRandom().randrange(1 << 32)))
+MINUTES = float(os.environ.get("COMPANY_MINUTES", 12))
+SERVERS = int(os.environ.get("COMPANY_SERVERS", 3))
+CALL_RATE = float(os.environ.get("COMPANY_CALL_RATE", 1))
+
+
+@pytest.fixture
+def site(monkeypatch):
+    monkeypatch.setenv("ASAN_OPTIONS", os.environ["ASAN_OPTIONS"] + ":detect_leaks=1:quarantine_size_mb=32")
+    with Site() as m:
+        yield m
+
+
+def test_operations_and_faults_cost_only_what_they_must(site, record_property):
+    print(f"WEFT_SEED={SEED}")
+    trial = Trial(Company(site, SEED, SERVERS))
+    violations = trial.run(60 * MINUTES, CALL_RATE)
+    record_property("figure", f"seed {SEED}: " + ", ".join(f"{count} {what}" for what, count in trial.counts.items()))
+    assert not violations, "\n".join([f"WEFT_SEED={SEED}: {len(violations)} violations", *violations[:20]])
+
+
+@pytest.mark.parametrize(
+    "result, scopes",
+    [
+        (Result(call("db", "tcp"), 11, 12, "reset"), {Scope.INSTANCES}),
+        (Result(call("db", "tcp"), 8, 9, "reset"), set()),
+        (Result(call("db", "tcp"), 21, 22, "reset"), set()),
+        (Result(call("db", "tcp", "long"), 11, 12, "reset", app="a1"), {Scope.INSTANCES, Scope.CONNECTIONS}),
+        (Result(call("db", "tcp", "long"), 11, 12, "reset", app="a2"), set()),
+        (Result(call("orders", "grpc", "long"), 11, 12, "reset", app="a1"), set()),
+        (Result(call("solo-added", "http1"), 11, 12, "503"), {Scope.INSTANCES, Scope.ONLY_INSTANCES}),
+        (Result(call("solo-added", "http1"), 11, 12, "another identity", is_wrong=True), set()),
+        (Result(call("stock", "http1", through=("a1",)), 11, 12, "503"), {Scope.OUTBOUND}),
+        (Result(call("db", "tcp", expect="forbidden"), 11, 12), set()),
+        (Result(call("db", "tcp", expect="guest-db"), 11, 12), set()),
+    ],
+)
+def test_an_excuse_covers_only_its_scope(result, scopes):
+    verdict = Verdict()
+    verdict.set_switch("guest-db", False, 5)
+    for scope in Scope:
+        verdict.excuses = [Excuse(scope, "a1", ["db", "solo-added", "stock"], since=10, until=20)]
+        assert (verdict.violation(result) is None) == (scope in scopes), scope

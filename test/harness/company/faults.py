@@ -1,0 +1,147 @@
+"""What breaks in the company. Each fault lasts for a `with` block, and excuses what docs/failures.md says it costs."""
+
+import os
+import signal
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from mesh import Host, ip, wait_until
+
+from . import host_operations, mesh_operations
+from .hosts import PATIENCE, Company, Fault, start_server, wait_healthy
+from .layout import BACKENDS, RESTARTED
+from .verdict import RESET_SECONDS, Scope
+
+RETRANSMISSION_SECONDS = 30  # TCP backs off during an outage, so open connections recover later than the link
+
+
+@contextmanager
+def agent_missing(c: Company, host: Host, scope: Scope, grace: float = 0) -> Iterator[None]:
+    with c.verdict.excusing(Scope.OUTBOUND, host.name, grace=grace), c.verdict.excusing(scope, host.name, grace=grace):
+        yield
+        host.wait_ready(PATIENCE)
+        c.mesh.wait_synced(PATIENCE)
+        wait_healthy(host)
+
+
+@contextmanager
+def kill_agent(c: Company) -> Iterator[Fault]:
+    host, how = c.pick(RESTARTED), c.random.choice([signal.SIGKILL, signal.SIGTERM])
+    with agent_missing(c, host, Scope.ONLY_INSTANCES):
+        with c.verdict.excusing(Scope.INSTANCES, host.name, grace=RESET_SECONDS):
+            for process in c.take_agents(host):
+                process.stop(how)
+        yield Fault(host.name, stops_agent=True)
+        host.start_agent(ready=False)
+
+
+@contextmanager
+def kill_agent_under_systemd(c: Company) -> Iterator[Fault]:
+    """systemd ends this fault by itself."""
+    unit = c.box.agent
+    former = unit.show("MainPID")
+    with agent_missing(c, c.box, Scope.ONLY_INSTANCES):
+        c.box_kills += 1
+        c.box.must("systemctl kill --signal=KILL weft-agent")
+        wait_until("systemd starts an agent", lambda: unit.show("MainPID") not in ("0", former), PATIENCE, 0.3)
+    yield Fault()
+
+
+@contextmanager
+def kill_application(c: Company) -> Iterator[Fault]:
+    """Only calls under way are lost. Later ones are refused there, and must go to another instance."""
+    host = c.pick(BACKENDS)
+    with c.verdict.excusing(Scope.ONLY_INSTANCES, host.name):
+        with c.verdict.excusing(Scope.INSTANCES, host.name):
+            c.apps[host.name].process.kill()
+        yield Fault(host.name)
+        c.apps[host.name].start()
+        wait_healthy(host)
+
+
+@contextmanager
+def pause_agent(c: Company) -> Iterator[Fault]:
+    host = c.pick(BACKENDS)
+    with agent_missing(c, host, Scope.INSTANCES):
+        host.agent.popen.send_signal(signal.SIGSTOP)
+        yield Fault(host.name, stops_agent=True)
+        host.agent.popen.send_signal(signal.SIGCONT)
+
+
+@contextmanager
+def unplug_host(c: Company) -> Iterator[Fault]:
+    host = c.pick(BACKENDS)
+    link = ("-n", c.mesh.lan.ns, "link", "set", "dev", host.name)
+    with c.verdict.excusing(Scope.CONNECTIONS, host.name, grace=RETRANSMISSION_SECONDS):
+        with agent_missing(c, host, Scope.INSTANCES):
+            ip(*link, "nomaster")
+            yield Fault(host.name, stops_agent=True)
+            ip(*link, "master", "br0")
+
+
+@contextmanager
+def full_disk(host: Host) -> Iterator[None]:
+    def resize(blocks: int) -> bool:
+        argv = ["mount", "-o", f"remount,nr_blocks={blocks}", host.state]
+        return subprocess.run(argv, capture_output=True).returncode == 0
+
+    size = os.statvfs(host.state).f_blocks
+    wait_until("the disk is full", lambda: resize(size - os.statvfs(host.state).f_bfree))  # fails if a file has grown
+    yield
+    assert resize(size)
+
+
+@contextmanager
+def fill_disk_of_agent(c: Company) -> Iterator[Fault]:
+    """The agent is also restarted after a change that it could not save."""
+    host = c.pick(RESTARTED)
+    with full_disk(host):
+        mesh_operations.allow(c)
+        host_operations.restart(c, host)
+        yield Fault(host.name, fills_disk=True)
+
+
+@contextmanager
+def fill_disk_of_server(c: Company) -> Iterator[Fault]:
+    server = c.random.choice(c.servers.all)
+    with full_disk(server.host):
+        yield Fault(server.name, is_server=True)
+
+
+@contextmanager
+def kill_server(c: Company) -> Iterator[Fault]:
+    server = c.random.choice(c.servers.all)
+    server.kill()
+    yield Fault(server.name, is_server=True)
+    start_server(server)
+
+
+@contextmanager
+def pause_server(c: Company) -> Iterator[Fault]:
+    server = c.random.choice(c.servers.all)
+    server.pause()
+    yield Fault(server.name, is_server=True)
+    server.resume()
+
+
+@contextmanager
+def unplug_server(c: Company) -> Iterator[Fault]:
+    server = c.random.choice(c.servers.all)
+    server.unplug()
+    yield Fault(server.name, is_server=True)
+    server.plug()
+
+
+WEIGHTS = {
+    kill_agent: 3,
+    kill_agent_under_systemd: 1,
+    kill_application: 5,
+    pause_agent: 2,
+    unplug_host: 2,
+    fill_disk_of_agent: 3,
+    fill_disk_of_server: 1,
+    kill_server: 3,
+    pause_server: 2,
+    unplug_server: 2,
+}
