@@ -106,6 +106,16 @@ static size_t find_untried(const struct cluster_view *v, uint64_t start,
     return found;
 }
 
+/* A retry goes to where the application is now. A deploy may have replaced its container. */
+static const struct addr *find_application(const struct worker *w, const struct cluster *c,
+                                           const struct balance_tried *tried)
+{
+    const struct cluster *now =
+        tried && tried->count ? snapshot_cluster(w->snap->root, c->name) : NULL;
+
+    return now && now->local.family ? &now->local : &c->local;
+}
+
 static bool choose(struct worker *w, const struct cluster *c, const struct addr *original,
                    const struct balance_tried *tried, const uint64_t *hash, struct picked *out)
 {
@@ -129,7 +139,7 @@ static bool choose(struct worker *w, const struct cluster *c, const struct addr 
         bool is_kept = c->keeps_destination && original && original->port == c->local.port &&
                        !addr_is_loopback(original) && !addr_is_link_local(original);
 
-        pick_address(out, is_kept ? original : &c->local,
+        pick_address(out, is_kept ? original : find_application(w, c, tried),
                      endpoint_block_ref(cluster_view_here(v, w->proxy->clusters, c)));
         return true;
     }

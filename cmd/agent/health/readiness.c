@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "cmd/agent/health/health.h"
+#include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/state.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/dial.h"
@@ -145,6 +146,8 @@ struct str readiness_lack(struct readiness *r, const struct local_service *s)
 {
     if (s->withdrawn.n)
         return s->withdrawn;
+    if (coverage_status(r->agent->coverage, s) == COVERAGE_AWAITED)
+        return STR("the server has not sent its rules yet");
     if (needs_probe(s) && !listens(r, &s->app))
         return STR("nothing listens at its port");
     return health_hurry(r->health, s);

@@ -262,17 +262,21 @@ enum coverage_status coverage_status(const struct coverage *c, const struct loca
 }
 
 /* Find the same instance among the known services, whatever its labels. An agent that has been
- * replaced follows its successor in this way, also to another instance. */
+ * replaced follows its successor in this way, also to another instance. So does a container that
+ * a deploy has put in the place of another. */
 static const struct local_service *find_relabelled(const struct coverage *c,
                                                    const struct local_service *s)
 {
+    const bool takes_any =
+        c->agent->is_replaced ||
+        map_get(&c->agent->held_ports, (struct str){(const char *)&s->port, sizeof(s->port)});
     const struct local_service *found = NULL;
 
     for (size_t i = c->known.count; i-- > 0;) {
         const struct local_service *other = &c->known.items[i];
 
         if (has_same_name(other, s) &&
-            (str_eq(other->instance, s->instance) || (!found && c->agent->is_replaced)))
+            (str_eq(other->instance, s->instance) || (!found && takes_any)))
             found = other;
     }
     return agent_is_refused(c->agent, s) ? NULL : found;

@@ -267,10 +267,10 @@ def test_no_call_to_a_container_fails(boxes, name, count):
         control = behind_nginx(m, addresses, "/cgi-bin/ok", "GET POST", lambda: recreate(m, hosts, keys, 8000))
         register(m, hosts, name, ["service_port=8080"])
     else:
-        keys = f"labels: {{weft.service: 'orders:8080'}}\n    scale: {count // len(hosts)}"
+        keys = f"labels: {{weft.service: 'orders:8080', weft.version: v1}}\n    scale: {count // len(hosts)}"
         recreate(m, hosts, keys)
     m.wait_service(m["caller"], f"http://{name}:8080/")
-    new_build(hosts, keys)
+    new_build(hosts, keys.replace("v1", "v2"))
     with calls(m["caller"], f"{name}:8080/cgi-bin/ok") as results:
         runs = deploy_all(hosts, name, COMPOSE)
     print(f"\n{name} x {count}: weft {results}; nginx {control}")
