@@ -254,15 +254,21 @@ static void do_hold_port(struct post *p)
     mem_free(o);
 }
 
+static void review_hold(struct order *o, bool is_firm)
+{
+    if (!o->worker->stopping)
+        hold_review(o->worker, o->at.port, conns_find_awaited(o->worker, o->at.port, is_firm), is_firm);
+    mem_free(o);
+}
+
 static void do_review_hold(struct post *p)
 {
-    struct order *o = CONTAINER(p, struct order, post);
-    bool with_streams;
+    review_hold(CONTAINER(p, struct order, post), false);
+}
 
-    if (!o->worker->stopping && hold_is_finishing(o->worker, o->at.port, &with_streams) &&
-        !conns_await_application(o->worker, o->at.port, with_streams))
-        hold_note_finished(o->worker, o->at.port);
-    mem_free(o);
+static void do_review_firm_hold(struct post *p)
+{
+    review_hold(CONTAINER(p, struct order, post), true);
 }
 
 static void do_release_port(struct post *p)
@@ -949,7 +955,7 @@ unsigned proxy_port_connections(const struct proxy *p, uint16_t port)
     return draining_left(p->shared.draining, port);
 }
 
-unsigned proxy_hold_port(struct proxy *p, uint16_t port)
+unsigned proxy_hold_port(struct proxy *p, uint16_t port, bool is_firm)
 {
     unsigned finishing;
 
@@ -957,7 +963,7 @@ unsigned proxy_hold_port(struct proxy *p, uint16_t port)
         give_port(p, port, do_hold_port);
     finishing = draining_finishing(p->shared.draining, port);
     if (finishing > 0)
-        give_port(p, port, do_review_hold);
+        give_port(p, port, is_firm ? do_review_firm_hold : do_review_hold);
     return finishing;
 }
 

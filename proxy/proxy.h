@@ -142,7 +142,7 @@ void proxy_undrain_port(struct proxy *p, uint16_t port);
 unsigned proxy_port_connections(const struct proxy *p, uint16_t port); /* that are left of a drain */
 /* Hold new calls to the application at this port (proxy/upstream/hold.h). Repeat the call until it returns 0: the requests that were
  * in progress have then ended. */
-unsigned proxy_hold_port(struct proxy *p, uint16_t port);
+unsigned proxy_hold_port(struct proxy *p, uint16_t port, bool is_firm);
 void proxy_release_port(struct proxy *p, uint16_t port);
 
 /* In Prometheus' text format. */

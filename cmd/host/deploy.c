@@ -2,6 +2,7 @@
 
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -18,6 +19,7 @@
 #define POLL_US      50000
 #define SLOW_POLL_US 250000 /* in the queue */
 #define NO_AGENT_MS  30000  /* for an agent that restarts */
+#define UNHEALTHY_MS 10000  /* after the command, until the wait for health is printed */
 
 struct run {
     const struct args *args;
@@ -27,6 +29,7 @@ struct run {
     pid_t child;                /* 0: it does not run */
     char failure[ERR_TEXT_MAX]; /* of the command */
     char awaited[ERR_TEXT_MAX]; /* as last printed */
+    bool has_told_lack;
     /* When each step was seen; 0: not yet. */
     int64_t turn_ms, command_ms, command_end_ms, healthy_ms;
 };
@@ -95,6 +98,27 @@ static int post(const struct run *r, bool is_first)
 
 /* ---- the command ---- */
 
+/* A mistyped command must not count as a failed deploy. */
+static bool can_run(const char *program)
+{
+    const char *path = getenv("PATH");
+    struct str folders = str_from(path ? path : "/bin:/usr/bin"), folder;
+    bool is_found = false;
+    struct arena a;
+
+    if (strchr(program, '/'))
+        return access(program, X_OK) == 0;
+    arena_init(&a);
+    while (!is_found && str_next(&folders, ':', &folder)) {
+        const struct str file =
+            arena_printf(&a, "%.*s%s%s", STR_ARG(folder), folder.n ? "/" : "", program);
+
+        is_found = access(file.p, X_OK) == 0;
+    }
+    arena_done(&a);
+    return is_found;
+}
+
 /* The failure goes to the server, so it has no word of the command, which may hold a secret. */
 static void start_command(struct run *r)
 {
@@ -146,14 +170,13 @@ static void print_rate(const char *label, const struct node *tally)
            100.0 * (double)failed / (double)node_uint(tally, "calls"));
 }
 
-static void print_watch(const struct run *r, const struct node *state, bool has_passed)
+static void print_watch(const struct node *state, bool has_passed)
 {
     const unsigned long long calls = node_uint(state, "instance.calls"),
                              failed = node_uint(state, "instance.failed");
 
-    printf("watched for %.0f s: %llu call%s",
-           seconds(has_passed ? r->watch_ms : screen_now_ms() - r->healthy_ms), calls,
-           calls == 1 ? "" : "s");
+    printf("watched for %.0f s: %llu call%s", seconds((int64_t)node_uint(state, "watchedMs")),
+           calls, calls == 1 ? "" : "s");
     if (failed > 0)
         printf(", %llu failed", failed);
     else if (calls > 0)
@@ -176,6 +199,8 @@ static void print_failure(const struct run *r, const struct node *state)
     }
     fprintf(stderr, "weft: the deploy of %s has failed: %.*s\n", name,
             STR_ARG(node_text(state, "detail")));
+    if (node_uint(state, "exitCode") == EXIT_CONFLICT)
+        return;
     fprintf(stderr, "weft: %s, and deploys on other hosts stop\n",
             node_is_true(state, "drained")
                 ? "it stays out of use"
@@ -189,7 +214,7 @@ static void print_failure(const struct run *r, const struct node *state)
 
 static void print_json(const struct run *r, const struct node *state, int code)
 {
-    static const char *const tallies[] = {"instance", "others", "before"};
+    static const char *const tallies[] = {"instance", "others", "before", "during"};
     struct output_object o;
     struct json_writer *w = output_begin(&o);
 
@@ -211,7 +236,7 @@ static int conclude(const struct run *r, const struct node *state)
         return EXIT_CONFLICT;
     }
     if (r->healthy_ms && r->watch_ms > 0)
-        print_watch(r, state, code == EXIT_DONE);
+        print_watch(state, code == EXIT_DONE);
     (void)fflush(stdout);
     if (code != EXIT_DONE)
         print_failure(r, state);
@@ -262,10 +287,18 @@ static int follow(struct run *r, const struct node *state)
             fprintf(stderr, "weft: warning: requests are still in progress at the --deadline\n");
         start_command(r);
     }
+    if (is_in(state, "starting") && !r->has_told_lack &&
+        screen_now_ms() - r->command_end_ms >= UNHEALTHY_MS) {
+        r->has_told_lack = true;
+        printf("waiting for health: %.*s\n", STR_ARG(detail));
+    }
     if (is_in(state, "watching ended") && r->command_end_ms && !r->healthy_ms && !detail.n) {
         r->healthy_ms = screen_now_ms();
         printf("drained in %.1f s; healthy %.1f s after the command\n",
                seconds(r->command_ms - r->turn_ms), seconds(r->healthy_ms - r->command_end_ms));
+        if (node_uint(state, "during.failed") > 0)
+            printf("calls that failed meanwhile, or whose callers gave up: %.*s\n",
+                   STR_ARG(node_text(state, "during.failed")));
     }
     (void)fflush(stdout);
     show_progress(r, state);
@@ -280,6 +313,12 @@ static int deploy_run(const struct args *a)
 
     if (!read_flags(&r))
         return EXIT_USAGE;
+    if (!can_run(a->rest[1])) {
+        fprintf(stderr, "weft: nothing was changed, because there is no program \"%s\"%s\n",
+                a->rest[1],
+                strchr(a->rest[1], ' ') ? "; for a line of the shell, write -- sh -c '...'" : "");
+        return EXIT_NOT_FOUND;
+    }
     random_bytes(r.id, sizeof(r.id));
     code = post(&r, true);
     if (code != EXIT_DONE)
@@ -316,7 +355,8 @@ static const struct flag flags[] = {
     {"watch", 'w', FLAG_TEXT, "DURATION",
      "How long to compare its calls with those of the other instances (default 30s)."},
     {"force", 0, FLAG_SWITCH, NULL,
-     "Do not wait for a turn, even if other instances are down or their deploy has failed."},
+     "Do not wait for a turn, even if other instances are down or their deploy has failed. It also "
+     "replaces a deploy on this host whose command has ended."},
     JSON_FLAG,
     AGENT_SOCKET_FLAG,
 };

@@ -103,10 +103,22 @@ static int poll_drain(const struct args *a)
     return code;
 }
 
+/* With `announces`, the answer takes account of drains that begin on other hosts at this moment. */
+static const struct node *read_preview(const struct args *a, struct str path, bool announces,
+                                       struct arena *arena)
+{
+    const int64_t end_ms = screen_now_ms() + PREVIEW_MS;
+    const struct node *preview;
+
+    while ((preview = agent_page_try(a, path, announces ? STR("{}") : STR_NONE, arena)) &&
+           node_is_true(preview, announces ? "telling" : "pending") && screen_now_ms() < end_ms)
+        (void)usleep(POLL_US); /* a signal only shortens it */
+    return preview;
+}
+
 /* Return EXIT_DONE if the drain may begin. An agent before release 0.6.0 has no preview. */
 static int check_last_instances(const struct args *a)
 {
-    const int64_t end_ms = screen_now_ms() + PREVIEW_MS;
     const struct node *preview;
     struct arena arena;
     struct buf path;
@@ -117,9 +129,10 @@ static int check_last_instances(const struct args *a)
     buf_adds(&path, "/drain/preview");
     if (a->rest_count)
         agent_page_add_parameter(&path, "service", a->rest[0]);
-    while ((preview = agent_page_try(a, buf_str(&path), STR_NONE, &arena)) &&
-           node_is_true(preview, "pending") && screen_now_ms() < end_ms)
-        (void)usleep(POLL_US); /* a signal only shortens it */
+    preview = read_preview(a, buf_str(&path), false, &arena);
+    if (preview && !node_first(preview, "last") && !node_is_true(preview, "pending") &&
+        !args_has(a, "force"))
+        preview = read_preview(a, buf_str(&path), true, &arena);
     for (const struct node *n = node_first(preview, "last"); n; n = n->next)
         fprintf(stderr,
                 "warning: no other host serves %.*s, so calls to it fail until weft undrain %s\n",

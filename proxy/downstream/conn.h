@@ -125,9 +125,8 @@ void conns_drain(struct worker *w);
 bool conns_move_streams(struct worker *w);
 /* Drain the connections to one local port. */
 void conns_drain_port(struct worker *w, uint16_t port, bool at_once);
-/* Is the application at this port serving a request? `with_streams`: responses of unknown length
- * and busy TCP connections count too. */
-bool conns_await_application(struct worker *w, uint16_t port, bool with_streams);
+/* Return the age of the oldest request to this port that a hold waits for, or -1 (hold.h). */
+int64_t conns_find_awaited(struct worker *w, uint16_t port, bool is_firm);
 /* Return the set of enum activity that the connections have now. */
 unsigned conns_activity(struct worker *w);
 void conns_abort_all(struct worker *w);

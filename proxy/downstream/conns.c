@@ -6,6 +6,7 @@
 #include "proxy/downstream/tunnel.h"
 #include "proxy/downstream/wasm_relay.h"
 #include "proxy/http/exchange.h"
+#include "proxy/upstream/hold.h"
 #include "proxy/worker/activity.h"
 
 void conn_abort(struct conn *c, enum outcome why)
@@ -252,46 +253,54 @@ unsigned conns_activity(struct worker *w)
 #define FIRST_MESSAGES_MS 1000
 
 /* A WebSocket has no end to wait for, and counts only during its first messages. */
-static bool exchange_awaits_application(const struct exchange *x, bool with_streams)
+static int64_t awaited_age_ms(const struct exchange *x, bool is_firm, int64_t now_ms)
 {
     const struct attempt *a = x->attempt;
+    const struct stream *up = a ? a->stream : NULL;
+    int64_t age_ms;
 
-    if (!a || a->wait.held_until_ms)
-        return false;
-    if (!a->stream || !a->stream->in_has_head)
-        return true;
-    if (a->stream->in_ended)
-        return false;
-    if (a->stream->in_head.framing == HTTP_BODY_TUNNEL)
-        return loop_now_ms(x->worker->loop) - x->info.answered_ms < FIRST_MESSAGES_MS;
-    return with_streams || a->stream->in_head.framing == HTTP_BODY_LENGTH;
+    if (!a || a->wait.held_until_ms || (up && up->in_ended))
+        return -1;
+    if (up && up->in_has_head && up->in_head.framing == HTTP_BODY_TUNNEL)
+        return now_ms - x->info.answered_ms < FIRST_MESSAGES_MS ? 0 : -1;
+    age_ms = now_ms - a->started_ms;
+    return is_firm && age_ms >= (attempt_is_safe(a) ? HOLD_READ_MS : HOLD_WRITE_MS) ? -1 : age_ms;
 }
 
-static bool awaits_application(const struct conn *c, bool with_streams)
+static int64_t find_awaited(const struct conn *c, bool is_firm, int64_t now_ms)
 {
     const struct list_node *all = &c->client.exchanges;
+    int64_t oldest_ms = -1;
 
     if (c->state == CONN_TUNNEL && c->tunnel->connecting)
-        return !c->tunnel->connecting->wait.held_until_ms;
-    if (c->state == CONN_TUNNEL)
-        return with_streams && tunnel_is_busy(c->tunnel);
-    for (struct list_node *at = all->next; at != all; at = at->next) {
-        if (exchange_awaits_application(CONTAINER(at, struct exchange, link), with_streams))
-            return true;
+        return c->tunnel->connecting->wait.held_until_ms ? -1 : 0;
+    if (c->state == CONN_TUNNEL) {
+        oldest_ms = now_ms - c->tunnel->began_ms;
+        return tunnel_is_busy(c->tunnel) && !(is_firm && oldest_ms >= HOLD_READ_MS) ? oldest_ms
+                                                                                    : -1;
     }
-    return false;
+    for (struct list_node *at = all->next; at != all; at = at->next) {
+        const int64_t age_ms =
+            awaited_age_ms(CONTAINER(at, struct exchange, link), is_firm, now_ms);
+
+        oldest_ms = MAX(oldest_ms, age_ms);
+    }
+    return oldest_ms;
 }
 
-bool conns_await_application(struct worker *w, uint16_t port, bool with_streams)
+int64_t conns_find_awaited(struct worker *w, uint16_t port, bool is_firm)
 {
+    int64_t oldest_ms = -1, age_ms;
+
     for (struct list_node *at = w->conns.next; at != &w->conns; at = at->next) {
         const struct conn *c = CONTAINER(at, struct conn, link);
 
-        if (c->client.info.kind == LISTENER_INBOUND && c->client.info.original.port == port &&
-            awaits_application(c, with_streams))
-            return true;
+        if (c->client.info.kind != LISTENER_INBOUND || c->client.info.original.port != port)
+            continue;
+        age_ms = find_awaited(c, is_firm, loop_now_ms(w->loop));
+        oldest_ms = MAX(oldest_ms, age_ms);
     }
-    return false;
+    return oldest_ms;
 }
 
 void conns_abort_all(struct worker *w)

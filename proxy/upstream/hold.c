@@ -9,6 +9,9 @@
 #define RELEASE_SPEEDUP 4
 #define SHORTEST_GAP_MS 1
 #define LONGEST_GAP_MS  25
+/* They go on no faster than they came while the application is late with so many requests. */
+#define LATE_MS    100
+#define LATE_CALLS 2u
 
 struct hold {
     struct list_node link; /* in upstream_slot.holds */
@@ -20,7 +23,8 @@ struct hold {
     size_t count;
     int64_t began_ms, gap_ms;
     uint16_t port;
-    bool is_finishing, is_released;
+    unsigned counted; /* what this worker has added to the port: DRAINING_BUSY, DRAINING_LONG */
+    bool lets_pass, is_released;
 };
 
 static struct hold *find(const struct worker *w, uint16_t port)
@@ -78,6 +82,20 @@ static void pass_on(struct hold *h, struct upstream_wait *wait)
     upstream_proceed(wait);
 }
 
+static int64_t next_gap_ms(const struct hold *h, int64_t now_ms)
+{
+    const struct list_node *all = &h->worker->upstreams;
+    unsigned late = 0;
+
+    for (struct list_node *at = all->next; at != all && late < LATE_CALLS; at = at->next) {
+        const struct upstream *u = CONTAINER(at, struct upstream, link);
+
+        late += u->pool && u->pool->inbound_port == h->port && !upstream_is_quiet(u) &&
+                now_ms - MAX(u->began_ms, u->opened_ms) >= LATE_MS;
+    }
+    return late < LATE_CALLS ? h->gap_ms : h->gap_ms * RELEASE_SPEEDUP;
+}
+
 static void run(struct task *t, unsigned notes)
 {
     struct hold *h = CONTAINER(t, struct hold, task);
@@ -85,12 +103,13 @@ static void run(struct task *t, unsigned notes)
     struct upstream_wait *wait = oldest(h);
 
     (void)notes; /* the timer's */
-    if (wait && (h->is_released || wait->held_until_ms <= now_ms))
+    if (wait && (h->lets_pass || wait->held_until_ms <= now_ms))
         pass_on(h, wait);
     wait = oldest(h);
     if (wait)
         timer_in(&h->timer,
-                 MAX(h->is_released ? h->gap_ms : wait->held_until_ms - now_ms, SHORTEST_GAP_MS));
+                 MAX(h->lets_pass ? next_gap_ms(h, now_ms) : wait->held_until_ms - now_ms,
+                     SHORTEST_GAP_MS));
     else if (h->is_released)
         close_hold(h);
 }
@@ -109,30 +128,45 @@ void hold_begin(struct worker *w, uint16_t port)
         list_push(&upstream_slot(w)->holds, &h->link);
     }
     h->began_ms = loop_now_ms(w->loop);
-    h->is_finishing = true;
-    h->is_released = false;
+    h->counted = DRAINING_BUSY; /* by draining_hold() */
+    h->lets_pass = h->is_released = false;
 }
 
-bool hold_is_finishing(struct worker *w, uint16_t port, bool *with_streams)
+/* Replace this worker's part of the port's counts. Returns whether any has a long request. */
+static bool recount(struct hold *h, unsigned counted)
 {
-    const struct hold *h = find(w, port);
+    const unsigned before = h->counted;
 
-    if (!h || !h->is_finishing)
-        return false;
-    *with_streams = loop_now_ms(w->loop) - h->began_ms < HOLD_STREAMS_MS ||
-                    !draining_has_held_call(w->proxy->draining, port);
-    return true;
+    h->counted = counted;
+    return draining_recount(h->worker->proxy->draining, h->port, before, counted);
 }
 
-void hold_note_finished(struct worker *w, uint16_t port)
+static void let_pass(struct hold *h, bool lets_pass)
 {
+    const int64_t now_ms = loop_now_ms(h->worker->loop);
+
+    if (lets_pass == h->lets_pass)
+        return;
+    h->lets_pass = lets_pass;
+    h->gap_ms =
+        MIN((now_ms - h->began_ms) / RELEASE_SPEEDUP / ((int64_t)h->count + 1), LONGEST_GAP_MS);
+    h->began_ms = now_ms;
+    task_wake(&h->task, 1);
+}
+
+/* The worker counts as busy before it lets calls pass, so the deploy cannot miss that. */
+void hold_review(struct worker *w, uint16_t port, int64_t awaited_ms, bool is_firm)
+{
+    const bool has_long = !is_firm && awaited_ms >= HOLD_LONG_MS;
     struct hold *h = find(w, port);
 
-    pools_close_port(w, port);
-    if (!h || !h->is_finishing)
+    if (!h || h->is_released)
         return;
-    h->is_finishing = false;
-    draining_note_finished(w->proxy->draining, port);
+    let_pass(h, recount(h, DRAINING_BUSY | (has_long ? DRAINING_LONG : 0)) && !is_firm);
+    if (h->lets_pass || awaited_ms >= 0)
+        return;
+    (void)recount(h, 0);
+    pools_close_port(w, port);
 }
 
 void hold_release(struct worker *w, uint16_t port)
@@ -141,9 +175,9 @@ void hold_release(struct worker *w, uint16_t port)
 
     if (!h)
         return;
-    hold_note_finished(w, port);
-    h->gap_ms = (loop_now_ms(w->loop) - h->began_ms) / RELEASE_SPEEDUP / ((int64_t)h->count + 1);
-    h->gap_ms = MIN(h->gap_ms, LONGEST_GAP_MS);
+    (void)recount(h, 0);
+    pools_close_port(w, port);
+    let_pass(h, true);
     h->is_released = true;
     task_wake(&h->task, 1);
 }
@@ -153,14 +187,13 @@ bool hold_take(struct upstream_wait *wait)
     struct worker *w = wait->worker;
     struct hold *h = find(w, wait->target.destination.port);
 
-    if (!h || wait->target.cluster->kind != CLUSTER_LOCAL || h->is_released ||
+    if (!h || wait->target.cluster->kind != CLUSTER_LOCAL || h->lets_pass ||
         h->count >= HOLD_CALLS_MAX || budget_is_tight())
         return false;
     wait->held_until_ms = loop_now_ms(w->loop) + HOLD_MS;
     list_push(&h->waits, &wait->link);
     if (h->count++ == 0)
         timer_set(&h->timer, wait->held_until_ms);
-    draining_note_held_call(w->proxy->draining, h->port);
     return true;
 }
 

@@ -4,6 +4,9 @@
  *            application. It has passed the policies by then, its timeouts keep running, and its
  *            body stays unread. After the release, calls go on in their order, one at a time, so
  *            that they do not overflow the application's listen queue.
+ * Waiting:   the deploy waits for the requests in progress. While one of them is older than
+ *            HOLD_LONG_MS, all workers let calls pass, so that a long poll does not stall them. At
+ *            its deadline the hold becomes firm: nothing passes, and old requests are left out.
  * Errors:    none. A call beyond a limit goes to the application, as it would without a hold.
  * Threads:   the worker's. proxy_hold_port() and proxy_release_port() post to each worker.
  * Limits:    HOLD_MS, HOLD_CALLS_MAX. Nothing more is held while the worker's buffers are scarce.
@@ -13,24 +16,26 @@
 #include "mesh/base/base.h"
 
 /* Limit (Proxy): Time for which `weft deploy` holds a call.
- * If exceeded: It goes to the application, and fails if that does not listen. */
+ * If exceeded: It goes to the application. If that does not listen, a request is held again, up to
+ * twice, and then fails. */
 #define HOLD_MS 60000
 /* Limit (Proxy): Calls to one port that a worker holds during `weft deploy`.
  * If exceeded: Further ones go to the application, and fail if it does not listen. */
 #define HOLD_CALLS_MAX 4096u
-/* Limit (Proxy): Wait of `weft deploy` for streams and TCP sessions while it holds other calls.
- * If exceeded: The command runs, and they end when the application stops. */
-#define HOLD_STREAMS_MS 5000
+#define HOLD_LONG_MS   2000
+/* Limit (Proxy): Age up to which `weft deploy` waits for a GET or a TCP session after its
+ * `--deadline`. For a request that writes, it is HOLD_WRITE_MS.
+ * If exceeded: The command runs, and the request ends when the application stops. */
+#define HOLD_READ_MS  5000
+#define HOLD_WRITE_MS 15000
 
 struct upstream_wait;
 struct worker;
 
 void hold_begin(struct worker *w, uint16_t port);
-/* Does this worker still count as serving requests from before the hold? If so, `with_streams` says
- * whether streams are among them. */
-bool hold_is_finishing(struct worker *w, uint16_t port, bool *with_streams);
-/* Those requests have ended. This closes the idle connections to the application. */
-void hold_note_finished(struct worker *w, uint16_t port);
+/* `awaited_ms` is the age of the oldest request that this worker waits for. If it is negative there
+ * is none, and the idle connections to the application are closed. */
+void hold_review(struct worker *w, uint16_t port, int64_t awaited_ms, bool is_firm);
 void hold_release(struct worker *w, uint16_t port);
 
 /* Hold the waiter if its port is held. upstream_proceed() is then called for it later. */

@@ -2,7 +2,6 @@
 
 #define DRAINING_PORT 0x80000000u
 #define HELD_PORT     0x80000000u
-#define HELD_CALL     0x40000000u
 
 void draining_set(struct draining *d, uint16_t port, bool is_draining)
 {
@@ -39,7 +38,6 @@ bool draining_hold(struct draining *d, uint16_t port, unsigned workers)
 {
     if (atomic_fetch_or(&d->holds[port], HELD_PORT) & HELD_PORT)
         return false;
-    atomic_fetch_and(&d->holds[port], ~HELD_CALL);
     atomic_fetch_add(&d->holds[port], workers);
     return true;
 }
@@ -49,22 +47,14 @@ void draining_release(struct draining *d, uint16_t port)
     atomic_fetch_and(&d->holds[port], ~HELD_PORT);
 }
 
-void draining_note_finished(struct draining *d, uint16_t port)
+bool draining_recount(struct draining *d, uint16_t port, unsigned before, unsigned now)
 {
-    atomic_fetch_sub(&d->holds[port], 1);
+    const unsigned change = now - before;
+
+    return ((atomic_fetch_add(&d->holds[port], change) + change) & ~HELD_PORT) >= DRAINING_LONG;
 }
 
 unsigned draining_finishing(const struct draining *d, uint16_t port)
 {
-    return atomic_load(&d->holds[port]) & ~(HELD_PORT | HELD_CALL);
-}
-
-void draining_note_held_call(struct draining *d, uint16_t port)
-{
-    atomic_fetch_or(&d->holds[port], HELD_CALL);
-}
-
-bool draining_has_held_call(const struct draining *d, uint16_t port)
-{
-    return (atomic_load(&d->holds[port]) & HELD_CALL) != 0;
+    return atomic_load(&d->holds[port]) % DRAINING_LONG;
 }

@@ -15,7 +15,7 @@
 struct draining {
     atomic_uint ports[UINT16_MAX + 1]; /* connections, and DRAINING_PORT */
     atomic_uint pending;               /* workers that have not scanned yet */
-    atomic_uint holds[UINT16_MAX + 1]; /* workers that are finishing requests, and HELD_* */
+    atomic_uint holds[UINT16_MAX + 1]; /* DRAINING_BUSY, DRAINING_LONG, and HELD_PORT */
 };
 
 void draining_set(struct draining *d, uint16_t port, bool is_draining);
@@ -27,10 +27,12 @@ unsigned draining_left(const struct draining *d, uint16_t port);
 
 /* ---- ports whose calls are held (proxy/upstream/hold.h) ---- */
 
+#define DRAINING_BUSY 1u       /* for each worker that has requests to finish */
+#define DRAINING_LONG 0x10000u /* for each that has a long one */
+
 /* Mark the port, and count all workers as finishing requests. False: it is held already. */
 bool draining_hold(struct draining *d, uint16_t port, unsigned workers);
 void draining_release(struct draining *d, uint16_t port);
-void draining_note_finished(struct draining *d, uint16_t port); /* once for each worker */
-unsigned draining_finishing(const struct draining *d, uint16_t port);
-void draining_note_held_call(struct draining *d, uint16_t port);
-bool draining_has_held_call(const struct draining *d, uint16_t port); /* since draining_hold() */
+/* Replace the counts of one worker. Returns whether any worker has a long request. */
+bool draining_recount(struct draining *d, uint16_t port, unsigned before, unsigned now);
+unsigned draining_finishing(const struct draining *d, uint16_t port); /* busy workers */

@@ -58,17 +58,21 @@ struct deploy_calls deploy_calls_take(struct deploy *d)
     return sum;
 }
 
-uint64_t deploy_calls_waiting(const struct deploy *d)
+struct deploy_waiting deploy_calls_waiting(const struct deploy *d)
 {
     const struct call_journal *j = proxy_journal(d->all->agent->proxy);
     const struct map_entry *e;
     struct call_key k;
-    uint64_t sum = 0;
+    struct deploy_waiting sum = {0};
 
     for (size_t i = 0; (e = map_each(&j->waiting->rows, &i));) {
+        const struct call_row *row = e->value;
+
         call_key_read(e->key, &k);
-        if (is_to_service(d, &k) && is_to_instance(d, &k))
-            sum += ((const struct call_row *)e->value)->counts.n[COUNTER_STUCK];
+        if (is_to_service(d, &k) && is_to_instance(d, &k)) {
+            sum.all += row->counts.n[COUNTER_WAITING];
+            sum.stuck += row->counts.n[COUNTER_STUCK];
+        }
     }
     return sum;
 }

@@ -61,8 +61,11 @@ struct deploy {
     bool has_drain;               /* the failure has drained the service */
     bool is_late;                 /* requests were still in progress at the deadline */
     int64_t judged_ms;            /* when the calls of the whole watch had passed; else 0 */
+    int64_t watched_ms;           /* the time whose calls have been counted */
     struct deploy_report report;
     struct deploy_watch watch;
+    struct deploy_tally during;  /* the calls that ended between the turn and the watch */
+    bool had_waiting;            /* the former version kept calls waiting */
     struct deploy_calls pending; /* counted when the last report was sent */
     uint64_t period;             /* the last of the journal that was counted */
 };
@@ -99,5 +102,10 @@ void deploy_report_cancel(struct deploy *d);
 
 /* deploy_calls.c. Count the calls that have ended since the last count, in the last minutes. */
 struct deploy_calls deploy_calls_take(struct deploy *d);
-/* Count the requests that have been waiting long for a response. */
-uint64_t deploy_calls_waiting(const struct deploy *d);
+
+/* The requests without a response for RECORDER_WAIT_MS, and of these for CALL_STUCK_MS. */
+struct deploy_waiting {
+    uint64_t all, stuck;
+};
+
+struct deploy_waiting deploy_calls_waiting(const struct deploy *d);

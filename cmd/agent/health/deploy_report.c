@@ -25,8 +25,11 @@ static void finish(struct deploy *d, uint64_t ahead)
 
     if (d->phase == DEPLOY_WAITING)
         pause_ms = QUEUED_MS * (int64_t)MIN(ahead + 1, SLOW_MS / QUEUED_MS);
-    if (d->phase == DEPLOY_WATCHING)
+    if (d->phase == DEPLOY_WATCHING) {
         deploy_watch_add(&d->watch, d->pending.own, d->pending.others, d->report.sent_ms);
+        d->watched_ms = d->report.sent_ms - d->since_ms;
+        pause_ms -= d->watched_ms % ACTIVE_MS; /* so that the watch ends on time */
+    }
     d->report.is_done = true;
     d->report.due_ms = d->phase == DEPLOY_ENDED ? INT64_MAX : d->report.sent_ms + pause_ms;
 }

@@ -10,12 +10,16 @@
 #include "cmd/agent/state/uplink.h"
 #include "cmd/cli/command.h"
 #include "mesh/os/log.h"
+#include "proxy/upstream/hold.h"
 
 #define SILENT_MS    15000 /* a command line that has not asked for so long is gone */
 #define ALONE_MS     1500  /* without a server, until the reserve has shown other instances */
 #define NO_SERVER_MS 30000 /* for a server that restarts, or for an election */
 #define TELLING_MS   10000 /* the calls of those who have not heard by then are held */
 #define UNHEALTHY_MS 5000  /* after the watch, for the checks of the others to fail too */
+/* A watch in which no call has succeeded is prolonged to the greater of these. */
+#define DOUBT_FACTOR 3
+#define DOUBT_MS     15000
 
 typedef enum deploy_phase step_fn(struct deploy *d);
 
@@ -80,6 +84,8 @@ static bool are_callers_told(const struct deploy *d)
 static bool hold_ports(struct deploy *d)
 {
     struct agent_state *a = d->all->agent;
+    const enum port_step step =
+        d->phase == DEPLOY_FINISHING && !d->is_late ? PORT_FINISH : PORT_HOLD;
     const struct local_service *s;
     bool is_busy = false, has_new = false;
 
@@ -88,7 +94,7 @@ static bool hold_ports(struct deploy *d)
             continue;
         has_new |=
             !map_put(&a->held_ports, (struct str){(const char *)&s->port, sizeof(s->port)}, d);
-        is_busy |= agent_step_port(a, PORT_HOLD, s->port) > 0;
+        is_busy |= agent_step_port(a, step, s->port) > 0;
     }
     if (has_new && a->snapshot) /* the kernel must not refuse calls while nothing listens */
         agent_notify(a, AGENT_CAPTURE_CHANGED);
@@ -192,9 +198,10 @@ static enum deploy_phase on_telling(struct deploy *d)
 
 static enum deploy_phase on_finishing(struct deploy *d)
 {
-    d->is_late = hold_ports(d);
-    return d->is_late && age_ms(d) < d->deadline_ms && !deploy_is_abandoned(d) ? DEPLOY_FINISHING
-                                                                               : DEPLOY_RUNNING;
+    if (!hold_ports(d) || deploy_is_abandoned(d) || age_ms(d) >= d->deadline_ms + HOLD_WRITE_MS)
+        return DEPLOY_RUNNING;
+    d->is_late = age_ms(d) >= d->deadline_ms;
+    return DEPLOY_FINISHING;
 }
 
 /* deploys_handle() ends this phase when the command has ended. */
@@ -231,26 +238,46 @@ static enum deploy_phase end_watch(struct deploy *d)
     return give_up(d, EXIT_UNHEALTHY, "it did not stay healthy (%.*s)", STR_ARG(lack));
 }
 
+static enum deploy_phase blame_calls(struct deploy *d)
+{
+    const struct deploy_tally *own = &d->watch.own;
+
+    return give_up(d, EXIT_CALLS_FAIL, "%llu of its %llu calls %s",
+                   (unsigned long long)own->failed + own->unanswered,
+                   (unsigned long long)own->calls,
+                   own->failed >= own->unanswered ? "failed" : "got no response");
+}
+
+/* Callers avoid an instance that fails or hangs, so it may never get enough calls for a comparison.
+ * If the former version kept calls waiting too, they are taken for long polls. */
+static enum deploy_phase judge_at_end(struct deploy *d)
+{
+    const struct deploy_waiting waiting =
+        d->had_waiting ? (struct deploy_waiting){0} : deploy_calls_waiting(d);
+
+    if (deploy_watch_is_doubtful(&d->watch, waiting.all) &&
+        age_ms(d) < MAX(DOUBT_FACTOR * d->watch_ms, DOUBT_MS))
+        return DEPLOY_WATCHING;
+    if (deploy_watch_is_doubtful(&d->watch, waiting.stuck)) {
+        deploy_tally_add(&d->watch.own, (struct deploy_tally){waiting.stuck, 0, waiting.stuck});
+        return blame_calls(d);
+    }
+    d->judged_ms = deploy_now_ms(d);
+    return DEPLOY_WATCHING;
+}
+
 static enum deploy_phase on_watching(struct deploy *d)
 {
     const struct deploy_report *r = &d->report;
     const bool is_final = r->is_done && !r->fetch && r->sent_ms - d->since_ms >= d->watch_ms;
-    struct deploy_tally *own = &d->watch.own;
 
+    if (d->watch_ms == 0)
+        return are_callers_told(d) ? DEPLOY_ENDED : DEPLOY_WATCHING;
     if (d->judged_ms)
         return end_watch(d);
-    if (is_final && own->calls == own->failed + own->unanswered) { /* it has answered nothing */
-        const uint64_t waiting = deploy_calls_waiting(d);
-
-        deploy_tally_add(own, (struct deploy_tally){.calls = waiting, .unanswered = waiting});
-    }
     if (deploy_watch_is_bad(&d->watch, is_final))
-        return give_up(d, EXIT_CALLS_FAIL, "%llu of its %llu calls failed",
-                       (unsigned long long)own->failed + own->unanswered,
-                       (unsigned long long)own->calls);
-    if (is_final)
-        d->judged_ms = deploy_now_ms(d);
-    return DEPLOY_WATCHING;
+        return blame_calls(d);
+    return is_final ? judge_at_end(d) : DEPLOY_WATCHING;
 }
 
 static enum deploy_phase on_over(struct deploy *d)
@@ -290,12 +317,14 @@ void deploy_enter(struct deploy *d, enum deploy_phase next)
     d->since_ms = deploy_now_ms(d);
     if (d->exit_code == EXIT_DONE)
         d->detail[0] = '\0';
-    if (next == DEPLOY_TELLING)
+    if (next == DEPLOY_TELLING) {
         d->watch.before = deploy_calls_take(d).own;
+        d->had_waiting = deploy_calls_waiting(d).stuck > 0;
+    }
     for (size_t i = 0; next == DEPLOY_STARTING && (s = deploy_each_service(d, &i));)
         readiness_reset(a->readiness, s);
     if (next == DEPLOY_WATCHING)
-        (void)deploy_calls_take(d); /* those of the former version */
+        d->during = deploy_calls_take(d).own;
     if (next == DEPLOY_FAILED)
         take_out(d);
     if (next >= DEPLOY_WATCHING) {

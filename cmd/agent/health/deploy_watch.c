@@ -9,11 +9,17 @@
 #define UNCOMPARED_RATE  0.5    /* decides if there is nothing to compare with */
 #define CHANCE_EARLY     0.0001 /* this test is repeated every second */
 #define CHANCE_FINAL     0.001
+#define CHANCE_DOUBTFUL  0.01
 #define RECOVERED_FACTOR 3u /* times the usual distance between failures, without one */
 
 static double rate_of(struct deploy_tally t)
 {
     return t.calls ? (double)(t.failed + t.unanswered) / (double)t.calls : 0;
+}
+
+static struct deploy_tally peers_of(const struct deploy_watch *w)
+{
+    return w->others.calls ? w->others : w->before;
 }
 
 static double log_choose(uint64_t n, uint64_t k)
@@ -27,7 +33,7 @@ static double log_choose(uint64_t n, uint64_t k)
 /* Are so many bad calls of the instance clearly more than its peers have? */
 static bool stands_out(const struct deploy_watch *w, uint64_t bad, double chance)
 {
-    const struct deploy_tally peers = w->others.calls ? w->others : w->before;
+    const struct deploy_tally peers = peers_of(w);
     const uint64_t calls = w->own.calls, peers_bad = peers.failed + peers.unanswered;
     const double rate = rate_of((struct deploy_tally){.calls = calls, .failed = bad});
 
@@ -80,4 +86,14 @@ bool deploy_watch_is_bad(const struct deploy_watch *w, bool is_final)
     if (rate_of(w->own) >= UNANSWERED_RATE)
         return stands_out(w, w->own.failed + w->own.unanswered, CHANCE_FINAL);
     return stands_out(w, w->own.failed, CHANCE_FINAL);
+}
+
+bool deploy_watch_is_doubtful(const struct deploy_watch *w, uint64_t waiting)
+{
+    const uint64_t calls = w->own.calls + waiting;
+    const double usual = rate_of(peers_of(w));
+
+    return calls > 0 && w->own.calls == w->own.failed + w->own.unanswered &&
+           (peers_of(w).calls > 0 || w->own.failed >= FAILURES_MIN) && FACTOR * usual < 1 &&
+           (usual == 0 || (double)calls * log(usual) <= log(CHANCE_DOUBTFUL));
 }

@@ -34,3 +34,5 @@ void deploy_watch_add(struct deploy_watch *w, struct deploy_tally own, struct de
                       int64_t now_ms);
 /* `is_final`: the time of the watch is over. */
 bool deploy_watch_is_bad(const struct deploy_watch *w, bool is_final);
+/* Has every call failed or is `waiting`, although the peers serve? There is at least one. */
+bool deploy_watch_is_doubtful(const struct deploy_watch *w, uint64_t waiting);

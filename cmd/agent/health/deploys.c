@@ -212,7 +212,7 @@ static void dismiss(struct deploy *d)
     deploy_enter(d, DEPLOY_ENDED);
 }
 
-/* End a failed or abandoned deploy. `d` takes over its turn and its held calls, without a gap. */
+/* End an earlier deploy. `d` takes over its turn and its held calls, without a gap. */
 static void supersede(struct deploy *former, struct deploy *d)
 {
     struct map_entry *e;
@@ -223,8 +223,14 @@ static void supersede(struct deploy *former, struct deploy *d)
     }
     if (former->phase != DEPLOY_WAITING && d->phase == DEPLOY_WAITING)
         deploy_enter(d, DEPLOY_TELLING);
-    if (former->phase != DEPLOY_WAITING) /* the failures of a bad version are no standard */
+    if (former->phase != DEPLOY_WAITING) { /* the failures of a bad version are no standard */
         d->watch.before = former->watch.before;
+        d->had_waiting = former->had_waiting;
+    }
+    if (former->exit_code == EXIT_DONE) {
+        former->exit_code = EXIT_CONFLICT;
+        str_fit(former->detail, sizeof(former->detail), STR("another deploy has replaced it"));
+    }
     dismiss(former);
     former->report.is_done = true;
     former->report.due_ms = INT64_MAX;
@@ -241,8 +247,11 @@ static int check_request(const struct deploys *all, const struct node *request, 
     for (const struct deploy *d = all->first; d; d = d->next) {
         if (d->phase == DEPLOY_ENDED || !overlaps(&d->name, &name))
             continue;
-        if (d->phase != DEPLOY_FAILED && !deploy_is_abandoned(d))
-            return err_set(err, ERR_CONFLICT, "%.*s is being deployed on this host already",
+        if (d->phase != DEPLOY_FAILED && !deploy_is_abandoned(d) &&
+            !(d->phase > DEPLOY_RUNNING && node_is_true(request, "force")))
+            return err_set(err, ERR_CONFLICT,
+                           "%.*s is being deployed on this host already; once its command has "
+                           "ended, --force replaces that deploy",
                            STR_ARG(d->text));
         has_former |= str_eq(d->name.instance, name.instance);
     }
@@ -289,10 +298,12 @@ static void write_progress(const struct deploy *d, struct buf *out)
     write_state(d, &w);
     json_bool(&w, "over", is_over(d));
     json_bool(&w, "late", d->is_late);
+    json_int(&w, "watchedMs", d->watched_ms);
     json_bool(&w, "drained", s && drains_has(d->all->drains, s));
     write_tally(&w, "instance", d->watch.own);
     write_tally(&w, "others", d->watch.others);
     write_tally(&w, "before", d->watch.before);
+    write_tally(&w, "during", d->during);
     json_end(&w);
 }
 

@@ -18,10 +18,11 @@
 #include "mesh/snapshot/snapshot.h"
 #include "proxy/worker/activity.h"
 
-#define ALL        "*"
-#define UNFINISHED "unfinished" /* in the file: the time that these drains have left */
-#define LOOK_MS    100
-#define LISTED_MS  3000 /* beyond the wait of a command, which must not take the end for success */
+#define ALL          "*"
+#define UNFINISHED   "unfinished" /* in the file: the time that these drains have left */
+#define LOOK_MS      100
+#define LISTED_MS    3000 /* beyond the wait of a command, which must not take the end for success */
+#define ANNOUNCED_MS 2000
 
 enum drain_state { DRAIN_TELLING, DRAIN_CLOSING, DRAIN_DONE };
 static const char *const state_names[] = {"telling callers", "closing connections", "drained"};
@@ -42,6 +43,7 @@ struct drains {
     struct agent_state *agent;
     struct list_node list;
     struct list_node returning; /* drains that have ended */
+    struct list_node announced; /* drains that are about to begin */
     struct task task;
     struct timer timer;
     bool is_shutdown; /* for the rest of this process */
@@ -292,15 +294,26 @@ static void step_returns(struct drains *d)
 }
 
 /* Returns whether there was one of this name. */
-static bool forget_return(struct drains *d, struct str name)
+static bool forget(struct list_node *list, struct str name)
 {
-    for (struct list_node *at = d->returning.next; at != &d->returning; at = at->next) {
+    for (struct list_node *at = list->next; at != list; at = at->next) {
         if (str_eq(CONTAINER(at, struct drain, link)->name, name)) {
             drop(CONTAINER(at, struct drain, link));
             return true;
         }
     }
     return false;
+}
+
+static void expire_announced(struct drains *d)
+{
+    struct drain *x =
+        list_is_empty(&d->announced) ? NULL : CONTAINER(d->announced.next, struct drain, link);
+
+    if (x && loop_now_ms(d->agent->loop) >= x->deadline_ms) {
+        drop(x);
+        agent_notify(d->agent, AGENT_OFFER_CHANGED);
+    }
 }
 
 static void run(struct task *t, unsigned notes)
@@ -313,7 +326,8 @@ static void run(struct task *t, unsigned notes)
     EACH(d, x)
     is_under_way |= step(d, x, loop_now_ms(d->agent->loop));
     step_returns(d);
-    if (is_under_way || !list_is_empty(&d->returning))
+    expire_announced(d);
+    if (is_under_way || !list_is_empty(&d->announced) || !list_is_empty(&d->returning))
         timer_in(&d->timer, LOOK_MS);
 }
 
@@ -326,6 +340,34 @@ static struct str full_name(struct str name, struct buf *b)
     else
         buf_printf(b, "%s%.*s", str_has(name, '/') ? "" : "default/", STR_ARG(name));
     return buf_str(b);
+}
+
+void drains_announce(struct drains *d, struct str service)
+{
+    struct drain *x = MEM_NEW(struct drain);
+    struct buf b;
+    bool is_new;
+
+    x->name = str_copy(full_name(service, &b));
+    buf_done(&b);
+    x->deadline_ms = loop_now_ms(d->agent->loop) + ANNOUNCED_MS;
+    is_new = !forget(&d->announced, x->name);
+    list_push(&d->announced, &x->link);
+    if (!is_new)
+        return;
+    timer_in(&d->timer, LOOK_MS);
+    agent_notify(d->agent, AGENT_OFFER_CHANGED);
+}
+
+bool drains_is_announced(const struct drains *d, const struct local_service *s)
+{
+    if (!d)
+        return false;
+    for (struct list_node *at = d->announced.next; at != &d->announced; at = at->next) {
+        if (is_named(s, CONTAINER(at, struct drain, link)->name))
+            return true;
+    }
+    return false;
 }
 
 int drains_begin(struct drains *d, struct str service, int64_t deadline_ms, struct err *err)
@@ -342,7 +384,8 @@ int drains_begin(struct drains *d, struct str service, int64_t deadline_ms, stru
                                  : "this host has no services%.*s",
                        STR_ARG(service));
     }
-    (void)forget_return(d, name);
+    (void)forget(&d->returning, name);
+    (void)forget(&d->announced, name);
     if (!x) {
         x = add(d, name, loop_wall_ms(d->agent->loop));
         log_info("draining service name=%.*s", STR_ARG(name));
@@ -407,7 +450,7 @@ static void begin_return(struct drains *d, struct str name, int64_t wait_ms)
     x->name = str_copy(name);
     x->since_ms = loop_wall_ms(d->agent->loop);
     x->deadline_ms = loop_now_ms(d->agent->loop) + wait_ms + LISTED_MS;
-    (void)forget_return(d, x->name);
+    (void)forget(&d->returning, x->name);
     list_push(&d->returning, &x->link);
     timer_in(&d->timer, 0);
 }
@@ -425,7 +468,7 @@ void drains_cancel(struct drains *d, struct str service)
 /* Returns whether there was a drain to end, or to wait for again. */
 static bool end_named(struct drains *d, struct str name, int64_t wait_ms)
 {
-    bool has_one = forget_return(d, name);
+    bool has_one = forget(&d->returning, name);
 
     if (has_one)
         begin_return(d, name, wait_ms);
@@ -581,6 +624,7 @@ struct drains *drains_new(struct agent_state *a)
     d->agent = a;
     list_init(&d->list);
     list_init(&d->returning);
+    list_init(&d->announced);
     task_init(&d->task, a->loop, run);
     timer_init(&d->timer, &d->task, 1);
     load(d);
@@ -595,6 +639,8 @@ void drains_free(struct drains *d)
         drop(CONTAINER(d->list.next, struct drain, link));
     while (!list_is_empty(&d->returning))
         drop(CONTAINER(d->returning.next, struct drain, link));
+    while (!list_is_empty(&d->announced))
+        drop(CONTAINER(d->announced.next, struct drain, link));
     timer_stop(&d->timer);
     task_forget(&d->task);
     mem_free(d);

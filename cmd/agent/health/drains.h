@@ -42,6 +42,10 @@ void drains_begin_shutdown(struct drains *d, int64_t deadline_ms);
 bool drains_is_shutdown(const struct drains *d);
 /* End a drain, or the failure of a deploy. It stays listed for a little longer than `wait_ms`. */
 int drains_end(struct drains *d, struct str service, int64_t wait_ms, struct err *err) MUST_USE;
+/* Make the service a last resort for a few seconds, or until its drain begins. Of two hosts that do
+ * so before they look for another instance, at least one sees the other. */
+void drains_announce(struct drains *d, struct str service);
+bool drains_is_announced(const struct drains *d, const struct local_service *s);
 /* End the drain of a failed deploy, if it is still there. The caller reports the change. */
 void drains_cancel(struct drains *d, struct str service);
 /* Replace the drains with the saved ones, after another process may have changed them. */

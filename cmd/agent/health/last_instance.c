@@ -3,6 +3,7 @@
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/health.h"
 #include "cmd/agent/state/state.h"
+#include "cmd/agent/state/uplink.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/schema/service_name.h"
 #include "mesh/snapshot/snapshot.h"
@@ -121,6 +122,7 @@ void last_instance_preview(struct agent_state *a, const struct health *h, struct
     }
     json_end(w);
     json_bool(w, "pending", is_pending && a->uplink);
+    json_bool(w, "telling", uplink_is_up(a->uplink) && !uplink_callers_know(a->uplink));
     json_bool(w, "needsForce", a->snapshot && a->snapshot->behaviours.drain_keeps_last_instance);
     json_end(w);
 }

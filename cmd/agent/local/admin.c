@@ -570,6 +570,8 @@ static void page_drain_preview(struct agent_parts *a, struct serve_request *r)
 
     arena_init(&arena);
     buf_init(&b, LIMIT_API_BODY_BYTES);
+    if (str_eq(r->method, STR("POST")))
+        drains_announce(a->drains, query_text(r, STR("service"), &arena));
     last_instance_preview(a->state, a->health, query_text(r, STR("service"), &arena), &w);
     answer_json(r, &b);
     buf_done(&b);
@@ -715,7 +717,8 @@ static const struct {
      "POST ?service=NAME ends a drain. /drain lists it as returning until the service is healthy, "
      "or until a few seconds after &deadline=0s."},
     {"/drain/preview", ON(SOCKET), page_drain_preview,
-     "?service=NAME lists the services that this drain would leave without an instance."},
+     "?service=NAME lists the services that this drain would leave without an instance. POST "
+     "also makes them a last resort for 2 s, so that a drain on another host does not count on them."},
     {"/deploy", ON(SOCKET), page_deploy,
      "weft deploy posts its steps here."},
     {"/heartbeat", ON(SOCKET), page_heartbeat,

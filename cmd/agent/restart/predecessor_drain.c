@@ -10,8 +10,14 @@ struct port_count {
 };
 
 static const char *const step_names[PORT_STEPS] = {
-    [PORT_DRAIN] = "begin",  [PORT_COUNT] = "count", [PORT_END] = "end",
-    [PORT_UNDRAIN] = "undo", [PORT_HOLD] = "hold",   [PORT_RELEASE] = "release"};
+    [PORT_DRAIN] = "begin",    [PORT_COUNT] = "count",   [PORT_END] = "end",
+    [PORT_UNDRAIN] = "undo",   [PORT_FINISH] = "finish", [PORT_HOLD] = "hold",
+    [PORT_RELEASE] = "release"};
+
+static bool is_hold(enum port_step step)
+{
+    return step == PORT_FINISH || step == PORT_HOLD;
+}
 
 static struct str key_of(const uint16_t *port)
 {
@@ -30,15 +36,15 @@ unsigned predecessor_drain_note(struct predecessor_drain *d, enum port_step step
 {
     struct port_count *c = map_get(&d->ports, key_of(&port));
 
-    if (step == PORT_COUNT || (step == PORT_HOLD && c))
+    if (step == PORT_COUNT || (is_hold(step) && c))
         return !c ? 0 : now_ms < c->reply_due_ms ? 1 : c->left;
     mem_free(map_del(&d->ports, key_of(&port)));
-    if (step == PORT_DRAIN || step == PORT_HOLD) {
+    if (step == PORT_DRAIN || is_hold(step)) {
         c = MEM_NEW(struct port_count);
         c->reply_due_ms = now_ms + PREDECESSOR_DRAIN_REPLY_MS;
         map_put(&d->ports, key_of(&port), c);
     }
-    return step == PORT_HOLD;
+    return is_hold(step);
 }
 
 void predecessor_drain_read(struct predecessor_drain *d, struct str text)
@@ -77,7 +83,7 @@ struct str predecessor_drain_serve(const struct agent_state *a, struct str text,
     while (step < PORT_STEPS && !str_eq(name, str_from(step_names[step])))
         step++;
     left = agent_step_own_port(a, step, (uint16_t)port); /* an unknown step does nothing */
-    if (step != PORT_COUNT && step != PORT_HOLD)
+    if (step != PORT_COUNT && !is_hold(step))
         return STR_NONE;
     (void)snprintf(out, PREDECESSOR_DRAIN_BYTES, "left %u %u", (unsigned)port, left);
     return str_from(out);

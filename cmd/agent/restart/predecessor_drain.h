@@ -1,7 +1,7 @@
 /* `weft drain` in the agents that this one has replaced, which still serve their connections.
  *
- * Flow:      handover.c sends each step as "drain STEP PORT". To "count" and "hold" a predecessor
- *            replies "left PORT NUMBER". Agents of release 0.2.0 ignore these packets.
+ * Flow:      handover.c sends each step as "drain STEP PORT". To "count", "finish" and "hold" a
+ *            predecessor replies "left PORT NUMBER". Agents of release 0.2.0 ignore these packets.
  * Ownership: handover.c has a struct for each predecessor. It starts zeroed.
  * Threads:   the control thread.
  */

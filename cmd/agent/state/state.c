@@ -36,8 +36,8 @@ unsigned agent_step_own_port(const struct agent_state *a, enum port_step step, u
         proxy_undrain_port(a->proxy, port);
     else if (step == PORT_RELEASE)
         proxy_release_port(a->proxy, port);
-    else if (step == PORT_HOLD)
-        return proxy_hold_port(a->proxy, port);
+    else if (step == PORT_FINISH || step == PORT_HOLD)
+        return proxy_hold_port(a->proxy, port, step == PORT_HOLD);
     return step == PORT_COUNT ? proxy_port_connections(a->proxy, port) : 0;
 }
 

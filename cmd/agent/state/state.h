@@ -48,7 +48,9 @@ enum port_step {
     PORT_COUNT,
     PORT_END,
     PORT_UNDRAIN,
-    PORT_HOLD, /* it is repeated, and returns 0 once the requests in progress have ended */
+    /* These two are repeated, and return 0 once the requests in progress have ended. */
+    PORT_FINISH, /* hold calls, except while a long request is in progress */
+    PORT_HOLD,   /* hold calls, and wait for no long request */
     PORT_RELEASE,
     PORT_STEPS
 };

@@ -127,7 +127,7 @@ static struct str why_down(const struct server_state *s, const struct registry_w
     if (presence_of(s->presences, w->host) != PRESENCE_IN_USE)
         return STR("its host is away");
     if (w->withdrawn.n)
-        return w->withdrawn;
+        return str_eq(w->withdrawn, STR(WITHDRAWN_DRAINED)) ? STR("drained") : w->withdrawn;
     return w->is_deploying ? STR("its deploy has not ended") : STR_NONE;
 }
 
@@ -143,6 +143,9 @@ static struct offers find_offers(struct api_call *c, struct str service)
 
         o.instances[i] = (struct turn_instance){w->host, h ? h->name : w->host, w->instance,
                                                 why_down(c->server, w)};
+        if (w->instance.n && o.instances[i].down.n)
+            o.instances[i].down = arena_printf(&c->arena, "%.*s: %.*s", STR_ARG(w->instance),
+                                               STR_ARG(o.instances[i].down));
     }
     return o;
 }

@@ -107,6 +107,25 @@ def test_an_only_instance_finishes_and_holds_its_requests(m):
     assert m["shop"].http(SOLO + "impatient").json()["seen"] == 1
 
 
+def test_a_long_request_does_not_stall_the_others(m):
+    poll = call(m, SOLO + "delay/600")
+    deploy = Deploy(m["a"], "solo", "--deadline", "10m")
+    wait_until("it waits for the request", lambda: m["a"].agent.text().rpartition("phase=")[2].startswith("finishing"))
+    assert {m["shop"].http(SOLO + "delay/0.1").status for _ in range(10)} == {200}
+    assert "command runs" not in deploy.text()
+    deploy.process.kill()
+    assert "still in progress" in Deploy(m["a"], "solo", "--deadline", "1s").end_command().exits()
+    poll.stop()
+
+
+def test_two_drains_at_once_leave_an_instance(m):
+    drains = [m[name].start("drain", binary(), "drain", "api", "--deadline", "1s") for name in "ab"]
+    assert 5 in [drain.popen.wait(PATIENCE) for drain in drains] and m["shop"].http(API).status == 200
+    for name in "ab":
+        m[name].weft("undrain", "api")
+    wait_until("both serve", lambda: m.control.weft("describe", "service", "api").stdout.count(": in use") == 2)
+
+
 def test_an_only_instance_needs_no_server_and_several_do(m):
     a = m["a"]
     m.wait_service(a, API)
@@ -152,8 +171,23 @@ def test_a_bad_build_stays_out_and_stops_the_others(m, code):
     m.wait_apps(m["shop"], API, "a", "b")
 
 
+@pytest.mark.takes_long
+def test_a_build_that_hangs_is_stopped_by_one_call(m):
+    deploy = Deploy(m["b"], "api", watch="10s").end_command().says("healthy")
+    hanging = call(m, f"http://{m['b'].ip4}:8000/delay/600")
+    other = f"http://{m['a'].ip4}:8000/"
+    wait_until("it ends", lambda: m["shop"].http(other) and not deploy.process.alive(), 2 * PATIENCE, every=0.5)
+    assert "got no response" in deploy.exits(11)
+    Deploy(m["b"], "api", "--deadline", "0s").end_command().exits()
+    hanging.stop()
+
+
 def test_a_failed_command_does_not_take_an_only_instance_away(m):
-    assert m["a"].weft("deploy", "solo", "--", "no-such-program").returncode == 9
+    assert m["a"].weft("deploy", "solo", "--", "no-such-program").returncode == 7
+    assert "deploy-failed" not in m["a"].status()["problemCodes"]
+    watched = Deploy(m["a"], "solo", watch="10m").end_command().says("healthy")
+    assert m["a"].weft("deploy", "solo", "--force", "--", "false").returncode == 9
+    assert "has replaced it" in watched.exits(5)
     assert m["shop"].http(SOLO).status == 200
     words = ("deploy", "solo", "--socket", m["a"].agent_socket, "--watch", "1s", "-o", "json", "--", "echo", "x", "")
     done = m["shop"].weft(*words)

@@ -202,11 +202,13 @@ def test_jobs_get_the_identities_of_their_recipe(m):
     echo = Mesh.host(m, "echo").service("echo", 8000, protocol="http").app("echo", 8000, APPS / "app.py").join()
     host, curl = m.control.join(), "curl -s http://echo:8000/"
     host.must("useradd export")
+    unit = f"[Service]\nType=oneshot\nExecStart={curl} -o /root/report\n"
+    host.path("/etc/systemd/system/report.service").write_text(unit)
     for name, command, _ in steps(ROOT / "docs/identities.md"):
         host.must(command if name == "data" else command.replace(" api", " echo --force"))
     m.wait_synced()
     assert "/sa/export" in host.must(f"runuser -u export -- {curl}")
-    assert "/sa/report" in host.must(f"systemd-run --wait --collect --pipe --unit report {curl}", text="")
+    assert "/sa/report" in host.must("systemctl start report.service && cat /root/report")
     assert "denied" in host.must(curl)
     echo.agent.stop()
 

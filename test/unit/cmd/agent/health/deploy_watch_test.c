@@ -72,3 +72,23 @@ TEST(bad_builds_are_stopped_and_good_ones_are_not)
         }
     }
 }
+
+TEST(a_version_that_has_served_nothing_is_doubted_only_while_its_peers_serve)
+{
+    static const struct {
+        struct deploy_tally own, others;
+        uint64_t waiting;
+        bool is_doubtful;
+    } rows[] = {
+        {{2, 2, 0}, {7, 0, 0}, 0, true},   {{0, 0, 0}, {90, 0, 0}, 1, true},
+        {{0, 0, 0}, {90, 0, 0}, 0, false}, {{2, 1, 0}, {90, 0, 0}, 1, false},
+        {{9, 9, 0}, {9, 8, 0}, 0, false},  {{1, 1, 0}, {90, 9, 0}, 0, false},
+        {{1, 1, 0}, {0, 0, 0}, 0, false},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        const struct deploy_watch w = {.own = rows[i].own, .others = rows[i].others};
+
+        CHECK_INT(deploy_watch_is_doubtful(&w, rows[i].waiting), rows[i].is_doubtful);
+    }
+}
