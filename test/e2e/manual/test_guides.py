@@ -208,7 +208,8 @@ class Reader:
             .replace("weft join weft1", f"weft join --name {name} weft1")
             .replace("weft server join", f"weft server join --name {name}")
             .replace("python3", PYTHON)
-            .replace("-o weft", "-o root")  # the daemons run as root here
+            .replace("-o weft-server", "-o root")  # the daemons run as root here
+            .replace("-o weft", "-o root")
             .replace("-g envoy", "-g root")
         )
         if command.endswith(" &"):

@@ -328,7 +328,7 @@ TEST(problems_follow_the_verdict)
         make_hosts(rows[i].rules, false);
         run("ip link add br0 up type bridge; ip address add 172.17.0.1/16 dev br0", false);
         firewall_callers_init(&c, &host, members, COUNT(members), &no_servers);
-        firewall_report_init(&r, &settings, &c, &bridges);
+        firewall_report_init(&r, ruleset_read(&(struct err){0}), &settings, &c, &bridges);
         if (rows[i].subject == LABELLED)
             firewall_report_labelled(&r, PORT, &found);
         else if (rows[i].subject == PUBLISHED)
