@@ -204,6 +204,12 @@ static unsigned answered_status(const struct attempt *a)
     return grpc < 0 ? s->in_head.status : grpc_http_status(grpc);
 }
 
+/* A call that a deploy holds says nothing about the endpoint, however late it is. */
+static bool may_be_held(const struct attempt *a)
+{
+    return a->to.endpoint && a->to.endpoint->is_deploying;
+}
+
 /* Each attempt has at most one verdict: OUTLIER_LOCAL, or OUTLIER_ANSWER with a status. */
 static void judge(struct attempt *a, enum outlier_result result, unsigned status)
 {
@@ -212,6 +218,8 @@ static void judge(struct attempt *a, enum outlier_result result, unsigned status
     struct cluster_view *v;
 
     a->is_judged = true;
+    if (may_be_held(a))
+        return;
     adaptive_end(&a->observed,
                  result == OUTLIER_ANSWER ? adaptive_result_of(status) : ADAPTIVE_FAILED, now_ms);
     if (!c->outlier.is_on || !a->exchange->info.endpoint)
@@ -279,7 +287,7 @@ static void observe_end(struct attempt *a, enum outcome why)
         why == OUTCOME_CLIENT_GONE || why == OUTCOME_REQUEST_TIMEOUT || why == OUTCOME_TRY_TIMEOUT;
     int64_t now_ms = loop_now_ms(a->worker->loop);
 
-    if (is_given_up && is_awaited(a))
+    if (is_given_up && is_awaited(a) && !may_be_held(a))
         adaptive_end(&a->observed, ADAPTIVE_ABANDONED, now_ms);
     else if (!a->stream || why == OUTCOME_CONNECT_FAILED)
         adaptive_end(&a->observed, ADAPTIVE_UNKNOWN, now_ms);

@@ -107,6 +107,19 @@ def test_an_only_instance_finishes_and_holds_its_requests(m):
     assert m["shop"].http(SOLO + "impatient").json()["seen"] == 1
 
 
+def test_held_calls_that_time_out_do_not_eject_the_instance(m):
+    ejection = {"consecutive5xxErrors": 1, "baseEjectionTime": "10m", "maxEjectionPercent": 100}
+    route = {"route": [{"destination": {"host": "solo"}}]}
+    limited = {"match": [{"uri": {"exact": "/limited"}}], "timeout": "0.1s", **route}
+    m.apply(rule("DestinationRule", "solo", host="solo", trafficPolicy={"outlierDetection": ejection}))
+    m.apply(rule("VirtualService", "solo", hosts=["solo"], http=[limited, route]))
+    deploy = Deploy(m["a"], "solo").says()
+    assert [m["shop"].http(SOLO + "limited").status for _ in range(3)] == [504] * 3
+    assert "whose callers gave up: 3" in deploy.end_command().exits()
+    assert m["shop"].http(SOLO).status == 200
+    m.clear()
+
+
 def test_a_long_request_does_not_stall_the_others(m):
     poll = call(m, SOLO + "delay/600")
     deploy = Deploy(m["a"], "solo", "--deadline", "10m")
