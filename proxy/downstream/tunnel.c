@@ -324,7 +324,7 @@ static enum tunnel_state leave_late_dial(struct tunnel *t)
 static enum tunnel_state connect_failed(struct tunnel *t)
 {
     enum outcome why = t->connecting->wait.outcome;
-    bool others = pick_has_others(t->worker, t->info.cluster);
+    bool others = pick_has_others(t->worker, t->info.cluster, &t->info.upstream_host);
 
     snprintf(t->info.failure, sizeof(t->info.failure), "%s", t->connecting->wait.failure);
     if (why != OUTCOME_OVERFLOW)

@@ -535,7 +535,7 @@ static enum exchange_state prolong_try(struct exchange *x)
 /* Nothing was sent: another endpoint may be tried, whatever the retry policy says. */
 static bool may_go_elsewhere(const struct exchange *x, enum outcome why)
 {
-    return why == OUTCOME_CONNECT_FAILED && x->info.tries < TRIES_UNSENT && pick_has_others(x->worker, x->info.cluster);
+    return why == OUTCOME_CONNECT_FAILED && x->info.tries < TRIES_UNSENT && pick_has_others(x->worker, x->info.cluster, &x->info.upstream_host);
 }
 
 /* The try is over, without an answer that we hand on: again, or tell the client. */

@@ -42,7 +42,8 @@ bool unsent_is_reported(struct exchange *x)
 
     if (!may_carry(x, h) || !x->info.endpoint || !x->info.endpoint->is_mesh ||
         !http_get(h, HEADER, &value) ||
-        !(pick_has_others(x->worker, x->info.cluster) || retry_awaits_endpoint(x)))
+        !(pick_has_others(x->worker, x->info.cluster, &x->info.upstream_host) ||
+          retry_awaits_endpoint(x)))
         return false;
     v = worker_view(x->worker, x->info.cluster);
     if (!v->shows_outliers) /* else outlierDetection decides */

@@ -268,11 +268,13 @@ void pick_forget(struct picked *kept)
     *kept = (struct picked){0};
 }
 
-bool pick_has_others(struct worker *w, const struct cluster *c)
+bool pick_has_others(struct worker *w, const struct cluster *c, const struct addr *tried)
 {
     const struct cluster_view *v = worker_view(w, c);
 
-    return v->set && v->set->count > 1 && c->balance != BALANCE_DIALLED;
+    if (!v->set || v->set->count == 0 || c->balance == BALANCE_DIALLED)
+        return false;
+    return v->set->count > 1 || (c->kind == CLUSTER_ENDPOINTS && !endpoint_set_has(v->set, tried));
 }
 
 bool pick_find_dialled(struct worker *w, const struct cluster *c, const struct addr *at,

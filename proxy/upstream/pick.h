@@ -51,8 +51,8 @@ void pick_end(struct picked *p); /* harmless if nothing is picked */
 void pick_keep(struct picked *to, const struct picked *from);
 void pick_forget(struct picked *kept);
 
-/* Does the cluster have more endpoints than one to try? */
-bool pick_has_others(struct worker *w, const struct cluster *c);
+/* Does the cluster have an endpoint besides this one, which may have left it? */
+bool pick_has_others(struct worker *w, const struct cluster *c, const struct addr *tried);
 /* BALANCE_DIALLED: is that address an endpoint now? */
 bool pick_has_dialled(struct worker *w, const struct cluster *c, const struct addr *at);
 /* The endpoint of the cluster at this address. Its texts are valid during this turn. */
