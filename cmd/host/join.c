@@ -820,6 +820,7 @@ static int start_agent(const struct args *a, const struct join *j, bool has_new_
 {
     const bool needs_restart = agent_member_is_outdated(j->state_dir, &j->before);
     const char *verb = has_new_services ? "reload-or-restart" : "start";
+    int code;
 
     if (j->was_member && !j->has_moved)
         printf("  unchanged  this host is a member already, as %s%s\n", j->before.name,
@@ -834,7 +835,11 @@ static int start_agent(const struct args *a, const struct join *j, bool has_new_
         unit_start(UNIT, needs_restart ? "restart" : verb, err))
         return -1;
     await_drain_unit();
-    if (agent_await_settled_at(SOCKET_PATH, err))
+    code = agent_await_settled_at(SOCKET_PATH, err);
+    if (code > 0)
+        return err_set(err, code == EXIT_REFUSED ? ERR_INVALID : ERR_IO,
+                       "this host has joined, but its agent does not serve yet: weft status");
+    if (code < 0)
         fprintf(stderr, "weft: warning: %s\n", err->text);
     printf("  joined.    " UNIT " is running, and starts at boot\n");
     return 0;

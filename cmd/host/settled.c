@@ -11,7 +11,7 @@
 #include "proxy/rpc/fetch.h"
 
 /* Limit (Hosts): Wait of a command on a host until its change is settled.
- * If exceeded: It warns of what is missing, and the agent completes the change later. */
+ * If exceeded: It says what is missing and fails. The agent completes the change later. */
 #define SETTLE_MS 30000
 #define QUIET_MS  2000
 #define POLL_US   20000
@@ -22,6 +22,7 @@ struct wait {
     uint64_t generation; /* 0: not known yet */
     uint64_t told;       /* the hash of what was printed last */
     bool is_over;
+    int code; /* of the exit */
 };
 
 /* `*out` stays NULL if the agent is of a release without this page. */
@@ -53,8 +54,18 @@ static void print_warnings(const struct node *page, const struct node *first)
                 node_is_true(n, "blocked") ? "" : "the agent is still waiting for ",
                 STR_ARG(node_text(n, "text")));
     if (!first && node_text(page, "lateCaller").n > 0)
-        fprintf(stderr, "weft: warning: host %.*s has not confirmed the change: weft host list\n",
+        fprintf(stderr, "weft: warning: host %.*s has not confirmed the change: weft get hosts\n",
                 STR_ARG(node_text(page, "lateCaller")));
+}
+
+static bool has_failed(const struct node *first)
+{
+    for (const struct node *n = first; n; n = n->next) {
+        if (str_eq(node_text(n, "code"), STR("not-built")) ||
+            str_eq(node_text(n, "code"), STR("capture-refused")))
+            return true;
+    }
+    return false;
 }
 
 static void take_page(struct wait *w, const struct node *page)
@@ -69,6 +80,10 @@ static void take_page(struct wait *w, const struct node *page)
         !str_uint(node_text(page, "generation"), 0, UINT64_MAX, &w->generation)) {
         w->is_over = true;
         print_warnings(page, first);
+        if (has_failed(first))
+            w->code = EXIT_REFUSED;
+        else if (awaited)
+            w->code = EXIT_TIMEOUT;
         return;
     }
     if (waited_ms >= QUIET_MS && str_hash(node_text(awaited, "code")) != w->told) {
@@ -99,14 +114,14 @@ int agent_await_settled_at(const char *socket, struct err *err)
         }
         arena_done(&a);
     }
-    return rc ? err_wrap(err, "no agent at %s", socket) : 0;
+    return rc ? err_wrap(err, "no agent at %s", socket) : w.code;
 }
 
 int agent_await_settled(const struct args *args)
 {
     struct err err;
+    int code =
+        agent_await_settled_at(args_path(args, "socket", "WEFT_AGENT_SOCKET", SOCKET_PATH), &err);
 
-    if (agent_await_settled_at(args_path(args, "socket", "WEFT_AGENT_SOCKET", SOCKET_PATH), &err))
-        return command_failed(&err);
-    return EXIT_DONE;
+    return code < 0 ? command_failed(&err) : code;
 }

@@ -1,14 +1,14 @@
 /* The wait of a command until the host is settled: each change is in force, saved, and known to the
  * callers (cmd/agent/agent_loop.c).
  *
- * After two seconds it says on stderr what it waits for. What does not end by itself, such as the
- * lack of a server, is a warning and no failure, because the agent completes the change later.
+ * After two seconds it says on stderr what it waits for. The lack of a server or of disk space is
+ * a warning and no failure, because the agent completes the change later.
  */
 #pragma once
 
 #include "cmd/cli/command.h"
 
-/* Returns an exit code, which is a failure only if the agent does not answer. */
+/* Returns an exit code, a failure if the change cannot be put in force or takes too long. */
 int agent_await_settled(const struct args *args);
-/* The same for a command without --socket. */
+/* The same for a command without --socket. Returns -1 if the agent does not answer. */
 int agent_await_settled_at(const char *socket, struct err *err) MUST_USE;
