@@ -136,6 +136,26 @@ static void warn_of_settings(const struct node *status)
     print_warnings(problems, codes, PROBLEM_WRONG_ADDRESS);
 }
 
+/* Warn of each service, or of this one, that does not pass its health check. */
+static void warn_of_health(const struct node *status, const char *service)
+{
+    const struct service_name name = service_name_read(str_from(service ? service : "any"));
+    const struct node *list = node_get(status, STR("services"));
+
+    for (const struct node *n = list ? list->first : NULL; n; n = n->next) {
+        const struct str own = node_text(n, "name"),
+                         why = node_text(n, "health.lastFailure.reason");
+
+        if (node_text(n, "health.check").n == 0 || node_is_true(n, "drained") ||
+            str_eq(node_text(n, "health.state"), STR("healthy")) ||
+            (service && !str_eq(own, name.service)))
+            continue;
+        fprintf(stderr, "weft: warning: service %.*s %s%.*s\n", STR_ARG(own),
+                why.n ? "fails its health check: " : "has not passed its health check yet",
+                STR_ARG(why));
+    }
+}
+
 int agent_await_registration(const struct args *args, const char *service)
 {
     struct node *status = NULL;
@@ -149,6 +169,7 @@ int agent_await_registration(const struct args *args, const char *service)
     if (code == EXIT_DONE && !node_is_true(status, "registering"))
         code = report_refusals(node_text(status, "refusals"), service, &a);
     warn_of_settings(status);
+    warn_of_health(status, service);
     if (!service && status && node_text(status, "needsRestart").n > 0) {
         fprintf(stderr,
                 "weft: services.d was reloaded, but a change of %.*s in agent.ini needs a restart, "

@@ -506,6 +506,8 @@ static void read_service(struct reading *r, const struct settings_section *at)
     identity_keys_check(&s, r->out->services, r->out->service_count, r->settings->standalone_dir != NULL, r->file, at, r->findings);
     check_container_names(r, at, &s, w->callers.containers);
     r->out->container_keys[r->out->service_count] = w->callers.containers;
+    if (r->file.n)
+        r->out->files[r->out->service_count] = r->file;
     r->out->services[r->out->service_count++] = s;
 }
 
@@ -700,6 +702,7 @@ int services_read_changed(const char *config_dir, const struct agent_settings *s
 
     out->services = ARENA_ARRAY(a, LIMIT_SERVICES_PER_HOST, struct local_service);
     out->container_keys = ARENA_ARRAY(a, LIMIT_SERVICES_PER_HOST, struct str);
+    out->files = ARENA_ARRAY(a, LIMIT_SERVICES_PER_HOST, struct str);
     out->listeners = ARENA_ARRAY(a, LIMIT_LISTENERS_PER_HOST, struct local_listener);
     out->groups = ARENA_ARRAY(a, LIMIT_SERVICES_PER_HOST, struct local_group);
     out->service_count = out->listener_count = out->group_count = 0;

@@ -23,6 +23,7 @@ struct local_set {
     size_t written_count;       /* the first ones, which files declare */
     size_t file_service_count;  /* the first ones, also of containers and Consul; groups follow */
     struct str *container_keys; /* for each of the first ones, the value of `containers` */
+    struct str *files;          /* for each of those that files declare, the path */
     struct local_listener *listeners;
     size_t listener_count;
     struct local_group *groups;

@@ -6,6 +6,7 @@
 #include "cmd/agent/health/readiness.h"
 #include "cmd/agent/state/state.h"
 #include "cmd/agent/state/state_file.h"
+#include "cmd/agent/state/transition.h"
 #include "cmd/agent/state/uplink.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/list.h"
@@ -62,10 +63,21 @@ static bool is_named(const struct local_service *s, struct str text)
     return str_eq(text, STR(ALL)) || service_name_is(&name, s);
 }
 
+/* Is a declared service named, by its own name or by the former one under which it still serves? */
+static bool is_meant(const struct agent_state *a, const struct local_service *s, struct str name)
+{
+    const struct local_service *former;
+    bool is = is_named(s, name);
+
+    for (size_t i = 0; !is && s->port && (former = transition_former(a->transition, i)); i++)
+        is = former->port == s->port && is_named(former, name);
+    return is;
+}
+
 static const struct local_service *find_service(const struct agent_state *a, struct str name)
 {
     for (size_t i = 0; i < a->local.service_count; i++) {
-        if (is_named(&a->local.services[i], name))
+        if (is_meant(a, &a->local.services[i], name))
             return &a->local.services[i];
     }
     return NULL;
@@ -87,12 +99,19 @@ static struct drain *find(const struct drains *d, struct str name)
 static unsigned each_port(const struct drains *d, const struct drain *x, enum port_step what)
 {
     const struct agent_state *a = d->agent;
+    const struct local_service *left;
     unsigned sum = 0;
 
+    for (size_t i = 0; (left = transition_left_port(a->transition, i)); i++) {
+        const struct listener *now = a->snapshot ? snapshot_inbound(a->snapshot, left->port) : NULL;
+
+        if (is_named(left, x->name) && (!now || str_eq(now->workload, left->name)))
+            sum += agent_step_port(a, what, left->port);
+    }
     for (size_t i = 0; i < a->local.service_count; i++) {
         const struct local_service *s = &a->local.services[i];
 
-        if (!s->is_gateway && is_named(s, x->name))
+        if (!s->is_gateway && is_meant(a, s, x->name))
             sum += agent_step_port(a, what, s->port);
         for (size_t k = 0; s->is_gateway && is_named(s, x->name) && a->snapshot &&
                            k < a->snapshot->listener_count;

@@ -411,6 +411,13 @@ static void inherit_state(struct watched *w, const struct watched *old)
     w->bad = old->bad;
     (void)snprintf(w->reason, sizeof(w->reason), "%s", old->reason);
     (void)snprintf(w->failure, sizeof(w->failure), "%s", old->failure);
+    if (old->run.state == HEALTH_GOOD && old->check.at.port != w->check.at.port &&
+        w->check.kind != CHECK_HEARTBEAT) { /* that was the health of another program */
+        w->run.state = HEALTH_STARTING;
+        w->is_in_use = true;
+        w->failed_ms = 0;
+        w->since_ms = loop_wall_ms(w->health->agent->loop);
+    }
 }
 
 static void follow_runtime(struct watched *w, struct str unready)
@@ -650,8 +657,9 @@ void health_metrics(const struct health *h, struct buf *out)
 bool health_is_deciding(const struct health *h)
 {
     for (const struct watched *w = h ? h->first : NULL; w; w = w->next) {
-        if (w->run.state == HEALTH_STARTING && w->bad == 0 && w->check.kind != CHECK_HEARTBEAT &&
-            w->check.delay_ms == 0 && loop_wall_ms(h->agent->loop) - w->since_ms < DECIDING_MS)
+        if (w->run.state == HEALTH_STARTING && w->failed_ms == 0 &&
+            w->check.kind != CHECK_HEARTBEAT && w->check.delay_ms == 0 &&
+            loop_wall_ms(h->agent->loop) - w->since_ms < DECIDING_MS)
             return true;
     }
     return false;

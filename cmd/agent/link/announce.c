@@ -94,6 +94,8 @@ static void write_services(struct link *l, bool serves, struct json_writer *w)
         l->members += s.is_member;
         if (transition_register(t, &s, &former, &labels)) {
             former.is_member = serves && is_member(l, &former);
+            if (former.withdrawn.n == 0 && drains_has(l->options.drains, &former))
+                former.withdrawn = STR(WITHDRAWN_DRAINED);
             write_service(l, former, w);
         }
         write_service(l, s, w);

@@ -22,6 +22,17 @@ static void note_socket(const struct sockdiag_socket *s, void *arg)
     }
 }
 
+/* While its port changes, an instance is listed a second time, with the former port. */
+static bool is_repeated(const struct self *self, size_t index)
+{
+    for (size_t i = 0; i < index; i++) {
+        if (str_eq(self->services[i].key, self->services[index].key) &&
+            str_eq(self->services[i].instance, self->services[index].instance))
+            return true;
+    }
+    return false;
+}
+
 static void write_sockets(const struct self *self, struct json_writer *w)
 {
     struct search search = {.self = self};
@@ -38,7 +49,7 @@ static void write_sockets(const struct self *self, struct json_writer *w)
         for (size_t i = 0; i < self->service_count; i++) {
             const struct local_service *one = &self->services[i];
 
-            if (search.inodes[i] == 0)
+            if (search.inodes[i] == 0 || is_repeated(self, i))
                 continue;
             json_key(w, arena_printf(&a, "%.*s/%.*s %.*s", STR_ARG(one->ns), STR_ARG(one->name),
                                      STR_ARG(one->instance)));

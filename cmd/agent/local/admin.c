@@ -169,6 +169,14 @@ static void page_xds(struct agent_parts *a, struct serve_request *r)
     buf_done(&b);
 }
 
+static void write_refusals(const struct agent_state *s, struct json_writer *w)
+{
+    const struct str accounts = transition_refusals(s->transition);
+
+    if (s->uplink && (accounts.n > 0 || *s->uplink->refusals))
+        json_strf(w, "refusals", "%.*s%s", STR_ARG(accounts), s->uplink->refusals);
+}
+
 static void write_services(const struct agent_parts *a, struct json_writer *w)
 {
     const size_t count = a->state->local.service_count;
@@ -183,7 +191,7 @@ static void write_services(const struct agent_parts *a, struct json_writer *w)
         json_str(w, "name", s->name);
         json_uint(w, "port", s->port);
         json_bool(w, "gateway", s->is_gateway && !model_has_callers(s) && !s->consul.n);
-        json_bool(w, "refused", agent_is_refused(a->state, s));
+        json_bool(w, "refused", agent_is_refused(a->state, s) || transition_is_account_refused(a->state->transition, s));
         if (s->instance.n)
             json_str(w, "instance", s->instance);
         if (drains_has(a->drains, s)) {
@@ -278,7 +286,7 @@ static void write_status(struct agent_parts *a, struct buf *b)
     a->write_settled(s->owner, &w);
     json_flag(&w, "registering", s->uplink && s->uplink->is_registering);
     json_flag(&w, "awaitingRules", coverage_is_pending(s->coverage));
-    json_str_if(&w, "refusals", str_from(s->uplink && *s->uplink->refusals ? s->uplink->refusals : transition_refusal(s->transition)));
+    write_refusals(s, &w);
     json_str_if(&w, "needsRestart", str_from(s->unused_settings));
     processes_json(a, &w, "processes");
     problems_write(a, &w);

@@ -1,5 +1,6 @@
 #include "cmd/agent/ports/retained_ports.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "cmd/agent/ports/inbound_decision.h"
@@ -211,6 +212,27 @@ static struct capture_inbound *find_port(struct capture_inbound *ports, size_t c
     return NULL;
 }
 
+/* Warns if a new name or port has left a program without the guard that it had. */
+static void warn_if_opened(const struct agent_state *a, const struct owned_port *p,
+                           const struct retained_facts *f, const struct capture_inbound *listed)
+{
+    const bool is_renamed = f->is_declared && !f->is_declared_for_owner;
+    const bool has_moved = !f->is_declared && f->owner_has_service;
+    char subject[32];
+
+    (void)snprintf(subject, sizeof(subject), "opened port %u", p->port);
+    if (listed && listed->access != CAPTURE_OPEN)
+        problem_clear_on(str_from(subject), PROBLEM_NOTE_SETTINGS);
+    else if (a->snapshot && f->was_declared && !f->must_stay_open && (is_renamed || has_moved) &&
+             inbound_port_listener(a, p->port).family)
+        problem_raise_on(str_from(subject), PROBLEM_NOTE_SETTINGS,
+                         "port %u had the policies of service %.*s/%.*s, and is now open to "
+                         "everybody: %s",
+                         p->port, STR_ARG(p->ns), STR_ARG(p->name),
+                         is_renamed ? "apply policies for its new service"
+                                    : "stop the program that still listens there");
+}
+
 /* Moves a port to `next` and keeps it guarded or closed, unless it is to be forgotten. */
 static void keep_former(const struct agent_state *a, struct owned_port p, struct owned_list *next,
                         struct capture_inbound *ports, size_t *count)
@@ -222,8 +244,10 @@ static void keep_former(const struct agent_state *a, struct owned_port p, struct
     f.is_listed = listed != NULL;
     f.is_list_full = *count >= CAPTURE_INBOUND_MAX;
     step = inbound_decide_retained(&f);
-    if (step == RETAINED_FORGET)
+    if (step == RETAINED_FORGET) {
+        warn_if_opened(a, &p, &f, listed);
         return;
+    }
     p.is_retained = step != RETAINED_REMEMBER;
     p.has_ended &= p.is_retained;
     owned_add(next, p);

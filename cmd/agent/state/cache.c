@@ -20,7 +20,7 @@
 
 #define STATE_BYTES     (LIMIT_APPLY_BYTES * 4u)
 #define NOT_SAVED \
-    "the state was not saved, a reboot without a server would serve an older one; trying again"
+    "the state was not saved, a reboot, or a stop and a start, would serve an older one until a server answers; trying again"
 #define SERVICES_FEW    200u /* stay in state.json */
 #define SERVICES_KEY    STR("services")
 #define SERVICES_PREFIX "services-"

@@ -292,6 +292,13 @@ void coverage_mark(const struct coverage *c, struct local_service *s, struct are
         s->labels = copy_labels(&former->labels, arena);
 }
 
+bool coverage_is_blocked(const struct coverage *c, const struct local_service *s)
+{
+    const enum coverage_status status = coverage_status(c, s);
+
+    return status == COVERAGE_UNKNOWN || (status == COVERAGE_AWAITED && c->is_server_away);
+}
+
 bool coverage_leaves_alone(const struct coverage *c, const struct local_service *s)
 {
     return s->is_tentative && coverage_status(c, s) != COVERAGE_KNOWN && !find_relabelled(c, s);
@@ -393,7 +400,11 @@ void coverage_on_shut_out(struct coverage *c)
 
 void coverage_on_failure(struct coverage *c)
 {
+    bool is_news = !c->is_server_away && c->pending == COVERAGE_AWAITED;
+
     c->is_server_away = true;
+    if (is_news)
+        agent_notify(c->agent, AGENT_REFUSALS_CHANGED);
 }
 
 void coverage_on_register(struct coverage *c)

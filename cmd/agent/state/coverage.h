@@ -48,6 +48,8 @@ enum coverage_status coverage_status(const struct coverage *c, const struct loca
 /* The same for the guard of its port. That needs no closing while a former state of the service
  * serves there, or while it is left alone. */
 enum coverage_status coverage_of_port(const struct coverage *c, const struct local_service *s);
+/* Are its rules missing, and not about to come? */
+bool coverage_is_blocked(const struct coverage *c, const struct local_service *s);
 /* Is it a tentative service whose port stays outside the mesh? */
 bool coverage_leaves_alone(const struct coverage *c, const struct local_service *s);
 

@@ -1,7 +1,5 @@
 #include "cmd/agent/state/transition.h"
 
-#include <stdio.h>
-
 #include "cmd/agent/state/served_file.h"
 #include "cmd/agent/state/uplink.h"
 #include "mesh/base/limits.h"
@@ -10,6 +8,7 @@
 
 #define IN_FLIGHT_MS 400  /* for calls that chose the former service just before their host knew */
 #define CAPTURE_MS   2000 /* that a registration waits for iptables */
+#define LEFT_PORTS   32u  /* that are remembered for drains */
 
 enum { NOTE_REGISTER = 1, NOTE_KNOWN = 2 };
 
@@ -24,12 +23,13 @@ struct transition {
     coverage_omits_fn *omits;
     transition_certificate_fn *has_certificate;
     struct served_list now, stored;
+    struct served_list left; /* former ports, the latest first; they may still have connections */
     struct task task;
     struct timer timer; /* at its end, `acknowledged_offer` becomes `known_offer` */
     uint64_t acknowledged_offer, known_offer;
     uint64_t digest, sent_digest; /* of the plan, and of the one that was registered last */
     int64_t changed_ms;
-    char refusal[ERR_TEXT_MAX];
+    struct buf refusals; /* of new accounts */
 };
 
 #define EACH_SERVED(e, t)                                                                          \
@@ -107,6 +107,8 @@ static void read_declared(const struct transition *t, struct transition_facts *f
         agent_name_service(agent, &d->service, a);
         d->callers = arena_printf(a, "%.*s %.*s %.*s", STR_ARG(s->calls.user_name),
                                   STR_ARG(s->calls.unit), STR_ARG(local->container_keys[i]));
+        d->file = arena_str(a, local->files[i]);
+        d->is_blocked = coverage_is_blocked(agent->coverage, s);
         d->has_rules = coverage_status(agent->coverage, s) == COVERAGE_KNOWN;
         d->has_certificate = t->has_certificate(agent->owner, d->service.identity);
     }
@@ -140,8 +142,10 @@ static void read_served(const struct transition *t, struct transition_facts *f, 
 
     for (size_t i = 0; i < from->count; i++) {
         const struct served_service *e = &from->items[i];
-        struct served_service copy = {
-            .kind = e->kind, .callers = arena_str(a, e->callers), .offer = e->offer};
+        struct served_service copy = {.kind = e->kind,
+                                      .callers = arena_str(a, e->callers),
+                                      .file = arena_str(a, e->file),
+                                      .offer = e->offer};
 
         copy_offer(&copy.service, &e->service, a);
         coverage_mark(t->agent->coverage, &copy.service, a);
@@ -163,10 +167,42 @@ static uint64_t digest_plan(const struct transition *t)
     return digest;
 }
 
+static void add_left(const struct transition *t, const struct served_list *from,
+                     struct served_list *to)
+{
+    for (size_t i = 0; i < from->count && to->count < LEFT_PORTS; i++) {
+        const struct served_service *e = &from->items[i];
+        bool is_left = e->kind == SERVED_FORMER_PORT;
+
+        for (size_t k = 0; is_left && k < t->agent->local.service_count; k++)
+            is_left = t->agent->local.services[k].port != e->service.port;
+        for (size_t k = 0; is_left && k < to->count; k++)
+            is_left = to->items[k].service.port != e->service.port;
+        if (!is_left)
+            continue;
+        to->items[to->count].kind = e->kind;
+        copy_offer(&to->items[to->count++].service, &e->service, &to->arena);
+    }
+}
+
+static void remember_left(struct transition *t)
+{
+    struct served_list next = {0};
+
+    if (t->left.count == 0 && !transition_former_port(t, 0))
+        return;
+    arena_init(&next.arena);
+    next.items = ARENA_ARRAY(&next.arena, LEFT_PORTS, struct served_service);
+    add_left(t, &t->now, &next);
+    add_left(t, &t->left, &next);
+    arena_done(&t->left.arena);
+    t->left = next;
+}
+
 void transition_update(struct transition *t)
 {
     struct transition_facts f = {0};
-    struct served_list next;
+    struct served_list next = {0};
     size_t used;
 
     if (!t)
@@ -182,11 +218,12 @@ void transition_update(struct transition *t)
     next.count = transition_plan(&f, next.items);
     arena_done(&t->now.arena);
     t->now = next;
+    remember_left(t);
     if (t->digest == digest_plan(t))
         return;
     t->digest = digest_plan(t);
     t->changed_ms = loop_now_ms(t->agent->loop);
-    t->refusal[0] = '\0';
+    buf_clear(&t->refusals);
     task_wake(&t->task, NOTE_REGISTER);
 }
 
@@ -246,6 +283,11 @@ const struct local_service *transition_former_port(const struct transition *t, s
     const struct served_service *e = find_nth(t, BIT(SERVED_FORMER_PORT), index);
 
     return e ? &e->service : NULL;
+}
+
+const struct local_service *transition_left_port(const struct transition *t, size_t index)
+{
+    return t && index < t->left.count ? &t->left.items[index].service : NULL;
 }
 
 const struct local_service *transition_former(const struct transition *t, size_t index)
@@ -366,7 +408,7 @@ void transition_on_sent(struct transition *t, uint64_t offer)
     if (!t)
         return;
     t->sent_digest = t->digest;
-    t->refusal[0] = '\0'; /* the certificate is asked for again */
+    buf_clear(&t->refusals); /* the certificate is asked for again */
     EACH_SERVED (e, t) {
         if (e->is_retiring && e->offer == 0)
             e->offer = offer;
@@ -388,14 +430,27 @@ void transition_on_callers_know(struct transition *t)
     }
 }
 
+bool transition_is_account_refused(const struct transition *t, const struct local_service *s)
+{
+    struct str lines = transition_refusals(t), line, ns, name;
+
+    while (str_next(&lines, '\n', &line)) {
+        if (str_cut(&line, '/', &ns) && str_cut(&line, ':', &name) && str_eq(ns, s->ns) &&
+            str_eq(name, s->name))
+            return true;
+    }
+    return false;
+}
+
 void transition_on_certificate_refused(struct transition *t, struct str name, struct str why)
 {
     const struct served_service *e;
 
     EACH_SERVED (e, t) {
-        if (e->kind == SERVED_FORMER_ACCOUNT && !e->is_retiring && str_eq(e->service.name, name))
-            (void)snprintf(t->refusal, sizeof(t->refusal), "%.*s/%.*s: %.*s\n",
-                           STR_ARG(e->service.ns), STR_ARG(name), STR_ARG(why));
+        if (e->kind == SERVED_FORMER_ACCOUNT && !e->is_retiring && str_eq(e->service.name, name) &&
+            !transition_is_account_refused(t, &e->service))
+            buf_printf(&t->refusals, "%.*s/%.*s: %.*s\n", STR_ARG(e->service.ns), STR_ARG(name),
+                       STR_ARG(why));
     }
 }
 
@@ -419,7 +474,7 @@ static void run(struct task *task, unsigned notes)
 static bool is_refused(const struct transition *t, const struct served_service *e)
 {
     return e->declared && (agent_is_refused(t->agent, &e->declared->service) ||
-                           (e->kind == SERVED_FORMER_ACCOUNT && !e->is_retiring && *t->refusal));
+                           transition_is_account_refused(t, &e->service));
 }
 
 static bool is_former(const struct served_service *e)
@@ -450,23 +505,27 @@ bool transition_is_under_way(const struct transition *t)
     return t && t->digest != t->sent_digest;
 }
 
-const char *transition_refusal(const struct transition *t)
+struct str transition_refusals(const struct transition *t)
 {
-    return t ? t->refusal : "";
+    return t ? buf_str(&t->refusals) : STR_NONE;
 }
 
 void transition_problems(const struct transition *t, struct problems *p)
 {
+    static const char *const states[] = {
+        [SERVED_AS_DECLARED] = "with its former labels, so policies for the new ones do not apply",
+        [SERVED_FORMER_ACCOUNT] = "with its former account",
+        [SERVED_FORMER_NAME] = "under this name, so policies for the new one do not apply",
+        [SERVED_FORMER_PORT] = "at its former port",
+    };
     const struct served_service *e;
 
     EACH_SERVED (e, t) {
         const struct uplink *u = t->agent->uplink;
 
         if (is_former(e) && (is_refused(t, e) || (u && *u->problem)))
-            problems_add(p, PROBLEM_NOTE_SETTINGS,
-                         "service %.*s/%.*s still serves with its former name, account, labels and "
-                         "port, because %s",
-                         STR_ARG(e->service.ns), STR_ARG(e->service.name),
+            problems_add(p, PROBLEM_NOTE_SETTINGS, "service %.*s/%.*s still serves %s; %s",
+                         STR_ARG(e->service.ns), STR_ARG(e->service.name), states[e->kind],
                          is_refused(t, e)
                              ? "the server refuses the change: weft agent reload says why"
                              : "the change needs a server: keep its program running until one "
@@ -484,8 +543,10 @@ struct transition *transition_new(struct agent_state *a, coverage_omits_fn *omit
     t->agent = a;
     t->omits = omits;
     t->has_certificate = has_certificate;
+    buf_init(&t->refusals, LIMIT_API_BODY_BYTES);
     arena_init(&t->now.arena);
     arena_init(&t->stored.arena);
+    arena_init(&t->left.arena);
     task_init(&t->task, a->loop, run);
     timer_init(&t->timer, &t->task, NOTE_KNOWN);
     return t;
@@ -499,6 +560,8 @@ void transition_free(struct transition *t)
     task_forget(&t->task);
     arena_done(&t->now.arena);
     arena_done(&t->stored.arena);
+    arena_done(&t->left.arena);
+    buf_done(&t->refusals);
     mem_free(t);
 }
 

@@ -44,6 +44,8 @@ bool transition_serves(const struct transition *t, const struct local_service *s
 void transition_apply(const struct transition *t, struct local_service *s, struct arena *a);
 /* Return the service at a port that is no longer declared, or NULL after the last. */
 const struct local_service *transition_former_port(const struct transition *t, size_t index);
+/* The same, with those that have been dropped: open connections outlive their port. */
+const struct local_service *transition_left_port(const struct transition *t, size_t index);
 /* Return a declared service whose identity is not in use yet, or NULL after the last. */
 const struct local_service *transition_successor(const struct transition *t, size_t index);
 
@@ -67,6 +69,7 @@ void transition_on_certificate_refused(struct transition *t, struct str name, st
 
 /* Is an edit under way that will end by itself, given a server? */
 bool transition_is_under_way(const struct transition *t);
-/* Return a line "NAMESPACE/NAME: why" if a new account is refused, or "". */
-const char *transition_refusal(const struct transition *t);
+/* Return a line "NAMESPACE/NAME: why" for each service whose new account is refused. */
+struct str transition_refusals(const struct transition *t);
+bool transition_is_account_refused(const struct transition *t, const struct local_service *s);
 void transition_problems(const struct transition *t, struct problems *p);

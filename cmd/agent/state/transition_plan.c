@@ -34,6 +34,9 @@ static enum likeness compare(const struct transition_facts *f, const struct decl
     const bool has_port = s->port == d->service.port;
 
     if (!transition_same_name(s, &d->service)) {
+        /* It may be another program, which must not stay under the former one's policies. */
+        if (d->is_blocked && !str_eq(former->file, d->file))
+            return UNRELATED;
         if (has_port && s->is_gateway) /* it has no port, so its callers tell which one it is */
             return str_eq(former->callers, d->callers) && !is_declared(f, s) ? SAME_PLACE
                                                                              : UNRELATED;
@@ -86,7 +89,8 @@ static struct served_service plan_declared(const struct transition_facts *f,
 {
     const struct served_service *former = find_former(f, d);
     const bool is_ready = d->has_rules && d->has_certificate;
-    struct served_service next = {.service = d->service, .callers = d->callers, .declared = d};
+    struct served_service next = {
+        .service = d->service, .callers = d->callers, .file = d->file, .declared = d};
 
     if (former && transition_same_name(&former->service, &d->service)) {
         if (!d->has_rules)
@@ -96,6 +100,7 @@ static struct served_service plan_declared(const struct transition_facts *f,
             next.service.account = former->service.account;
     } else if (former && has_room && prolong(f, former, SERVED_FORMER_NAME, is_ready, &next)) {
         next.service = former->service;
+        next.file = former->file;
     } else if (!is_ready) {
         next.kind = SERVED_NOT_YET;
     }

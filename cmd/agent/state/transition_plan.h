@@ -8,8 +8,10 @@
 struct declared_service {
     struct local_service service;
     struct str callers; /* its run_as, unit and containers, as one text */
-    bool is_in_file;    /* any other only occupies its port */
+    struct str file;
+    bool is_in_file; /* any other only occupies its port */
     bool has_rules, has_certificate;
+    bool is_blocked; /* its rules are not about to come: it is refused, or no server answers */
 };
 
 enum served_kind {
@@ -23,7 +25,8 @@ enum served_kind {
 struct served_service {
     enum served_kind kind;
     struct local_service service;
-    struct str callers;                      /* those that were given its identity */
+    struct str callers; /* those that were given its identity */
+    struct str file;    /* that declared it; empty once it has given up its port */
     const struct declared_service *declared; /* NULL for SERVED_FORMER_PORT */
     bool is_retiring; /* what follows it is ready, so callers are told to leave it */
     uint64_t offer;   /* the registration that has told them; 0: none yet */

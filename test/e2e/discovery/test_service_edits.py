@@ -9,7 +9,9 @@ import contextlib
 import dataclasses
 import errno
 import json
+import os
 import re
+import signal
 import subprocess
 
 import pytest
@@ -301,20 +303,80 @@ def test_an_edit_that_lacks_its_grant_fails_and_changes_nothing(m, keys):
     with calling(m):
         said = reload(write(m["spare"], keys), code=6)
         assert "weft host grant" in said and "still serves" in said
+        assert all(s["refused"] and f"refuses default/{s['name']}:" in said for s in m["spare"].status()["services"])
 
 
-def test_a_policy_reaches_a_connection_at_a_former_port(m):
+def test_another_service_at_a_port_does_not_stay_under_the_former_policies(m):
+    spare = m["spare"]
+    reload(write(spare, {}))
+    url = f"http://{spare.ip4}:8000/"
+    assert m.control.http(url, "POST").status == 200
+    reload(write(spare, None).service("admin", 8000), code=6)
+    status = m.control.http(url, "POST", timeout=1).status
+    (spare.config / "services.d" / "admin.ini").unlink()
+    assert status != 200
+
+
+def test_a_former_name_can_be_drained(m):
+    spare = m["spare"]
+    reload(write(spare, {}))
+    reload(write(spare, {"name": "{name}-x"}), code=6)
+    assert spare.weft("drain", "web", "--deadline", "0s").returncode == 0
+    settle(spare)
+    assert "in maintenance" in str(m.api("GET", "/v1/endpoints")[1])
+    assert spare.weft("undrain", "web").returncode == 0
+
+
+def test_a_reload_warns_of_an_opened_port_and_of_a_failing_check(m):
+    assert "apply policies for its new service" in reload(write(m["app"], {"name": "{name}-new"}))
+    reload(write(m["app"], CHECK))
+    said = reload(write(m["app"], {**CHECK, "port": "1{port}"}))
+    assert "stop the program that still listens" in said and "service web fails its health check" in said
+
+
+def test_a_call_that_is_connecting_follows_the_only_instance_to_its_new_port(m):
+    app, calls = m["app"], m.calls["shop"]
+    reload(write(app, {"port": "{next}"}))
+    rule = "chain input { type filter hook prerouting priority -400; tcp dport 8201 counter drop; }"
+    assert app.run("nft", "-f", "-", text=f"table inet slow {{\n{rule}\n}}\n").returncode == 0
+    restart(m["shop"])  # it has no connection to the port then
+    calls.tell([("tcp", "db", 8200)])
+    wait_until("the caller connects", lambda: m["shop"].run("ss -Htn state syn-sent dport = :8201").stdout)
+    reload(write(app, {}))
+    calls.go_on()
+    assert app.run("nft delete table inet slow").returncode == 0
+    assert not calls.tell([])["tcp db:8200"]["errors"]
+
+
+@pytest.mark.parametrize("end", ["policy", "drain"])
+def test_a_connection_at_a_former_port_can_be_ended(m, end):
     calls = m.calls["shop"]
     calls.tell([("pooled", "db", 8200)])
     calls.go_on()
     reload(write(m["app"], {"port": "{next}"}))
     assert not calls.go_on()["pooled db:8200"]["errors"]
-    m.apply(deny("shop", app="db"))
-    try:
-        wait_until("the connection is closed", lambda: calls.tell()["pooled db:8200"]["errors"])
-    finally:
-        calls.tell([])
+    if end == "policy":
+        m.apply(deny("shop", app="db"))
+    else:
+        assert m["app"].weft("drain", "db", "--deadline", "0s", "--force").returncode == 0
+    wait_until("the connection is closed", lambda: calls.tell()["pooled db:8200"]["errors"])
+    calls.tell([])
+    if end == "policy":
         m.delete("authorizationpolicies", "shop")
+    else:
+        reload(write(m["app"], None))
+        assert m["app"].weft("undrain", "db").returncode == 0
+
+
+def test_a_former_port_waits_for_a_slow_caller(m):
+    """The server asks for the host's sockets meanwhile, which has two for each instance."""
+    with calling(m, intruder=[]):
+        os.kill(m["intruder"].agent.pid, signal.SIGSTOP)
+        try:
+            said = reload(write(m["app"], {"port": "{next}"}))
+        finally:
+            os.kill(m["intruder"].agent.pid, signal.SIGCONT)
+    assert "host intruder has not confirmed" in said and "not a JSON object" not in m.server_process.text()
 
 
 def test_restarts_on_a_full_disk_keep_connections_and_policies(m):
