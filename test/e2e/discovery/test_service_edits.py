@@ -417,3 +417,14 @@ def test_restarts_lose_no_grpc_call_on_a_new_connection(m):
             check(number)
     for kind in ("destinationrules", "virtualservices"):
         m.delete(kind, "rpc")
+
+
+@pytest.mark.takes_long
+def test_a_reload_that_a_hung_server_does_not_confirm_fails_and_loses_no_call(m):
+    with calling(m):
+        os.kill(m.server_process.pid, signal.SIGSTOP)
+        try:
+            assert "still waiting" in reload(write(m["app"], {"port": "{next}"}), code=8)
+        finally:
+            os.kill(m.server_process.pid, signal.SIGCONT)
+        settle(m["app"])
