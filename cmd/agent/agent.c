@@ -22,6 +22,7 @@
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/health.h"
 #include "cmd/agent/health/neighbours.h"
+#include "cmd/agent/health/site_backends.h"
 #include "cmd/agent/ports/container_guard.h"
 #include "cmd/agent/containers/container_services.h"
 #include "cmd/agent/containers/containers.h"
@@ -339,6 +340,11 @@ static void open_endpoint_names(struct agent *a)
     a->endpoint_names = endpoint_names_new(&o);
 }
 
+static void report_problems(struct agent *a)
+{
+    link_send_problems(a->parts.link);
+}
+
 static int open_proxy(struct agent *a, struct err *err)
 {
     struct proxy_options o = {.control = a->state.loop,
@@ -384,6 +390,7 @@ static int open_proxy(struct agent *a, struct err *err)
     if (!a->state.proxy)
         return -1;
     handover_tickets(a->handover);
+    a->parts.site_backends = site_backends_new(&a->state, report_problems);
     a->parts.tls_files = tls_files_new(a->state.loop, a->state.proxy);
     a->issuers = issuers_new(&a->state);
     open_endpoint_names(a);
@@ -480,9 +487,26 @@ static int open_host(struct agent *a, struct err *err)
     return 0;
 }
 
+/* Tell the server which backends of published sites accept connections. */
+static void write_backends(const struct agent *a, struct json_writer *w)
+{
+    struct buf words;
+
+    buf_init(&words, LIMIT_OBJECT_BYTES);
+    site_backends_list(a->parts.site_backends, true, &words);
+    json_str_if(w, "openBackends", buf_str(&words));
+    buf_clear(&words);
+    site_backends_list(a->parts.site_backends, false, &words);
+    for (size_t i = 0; i < a->app_ports.closed_count; i++)
+        buf_printf(&words, "%u ", a->app_ports.closed[i]);
+    json_str_if(w, "closedBackends", buf_str(&words));
+    buf_done(&words);
+}
+
 static void write_problems(struct agent *a, struct json_writer *w)
 {
     problems_write(&a->parts, w);
+    write_backends(a, w);
     ports_write_taken(a->parts.ports, w);
     json_flag(w, "unsaved", a->has_save_failed);
 }
@@ -643,6 +667,7 @@ static void close_parts(struct agent *a)
     concurrency_done(&a->concurrency);
     problem_clear(&a->not_built);
     problems_done(&a->parts.warnings);
+    site_backends_free(a->parts.site_backends);
     tls_files_free(a->parts.tls_files);
     if (a->state.proxy)
         proxy_free(a->state.proxy);

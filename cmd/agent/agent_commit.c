@@ -12,6 +12,7 @@
 #include "cmd/agent/endpoints.h"
 #include "cmd/agent/firewall/firewall_level.h"
 #include "cmd/agent/health/health.h"
+#include "cmd/agent/health/site_backends.h"
 #include "cmd/agent/host/groups.h"
 #include "cmd/agent/host/host_setup.h"
 #include "cmd/agent/link/link.h"
@@ -124,6 +125,7 @@ static void adopt(struct agent *a, struct snapshot *s)
     agent_apply_host(a);
     firewall_level_follow(&a->state);
     xds_follow(a->parts.xds);
+    site_backends_follow(a->parts.site_backends);
     follow_credentials(a);
     timer_in(&a->save_timer, a->is_save_awaited ? 0 : SAVE_MS);
 }
@@ -256,6 +258,7 @@ void agent_apply_services(struct agent *a, bool is_offer_new)
 
 int agent_commit_catalog(struct agent *a, struct catalog *c, struct findings *f)
 {
+    const size_t problem_count = a->parts.warnings.problems.count;
     struct snapshot *s = build(a, c, f);
 
     if (!s)
@@ -272,6 +275,8 @@ int agent_commit_catalog(struct agent *a, struct catalog *c, struct findings *f)
     agent_note_ready(a);
     tell_warnings(a, f);
     host_problems_set_warnings(&a->parts, f);
+    if (a->parts.warnings.problems.count < problem_count) /* before the acknowledgement */
+        link_send_problems(a->parts.link);
     if (groups_expand(a->parts.groups))
         agent_apply_services(a, true);
     return 0;

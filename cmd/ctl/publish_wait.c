@@ -17,6 +17,7 @@
 #define POLL_MAX_MS   500
 #define PROBE_MS      3000 /* for the response of a gateway */
 #define STARTING_MS   3000 /* for a service to start, or a freed port to be bound */
+#define REPORT_MS     6000 /* for the next report of an agent */
 #define DATE_BYTES    10u
 
 /* oauth2-proxy answers it with 200, which is taken for consent unless the provider has a prefix. */
@@ -82,12 +83,12 @@ static void add_name(struct buf *list, struct str name)
 }
 
 /* Note a failure, and return whether it may still pass by itself. */
-static bool is_starting(struct site_wait *w)
+static bool is_within(struct site_wait *w, int64_t patience_ms)
 {
     const int64_t now_ms = screen_now_ms();
 
     w->failing_ms = w->failing_ms ? w->failing_ms : now_ms;
-    return now_ms - w->failing_ms < STARTING_MS;
+    return now_ms - w->failing_ms < patience_ms;
 }
 
 /* Close the port by which callers outside the mesh would avoid the site's restrictions, if only the
@@ -148,7 +149,7 @@ static int check_host(struct site_wait *w, const struct node *host)
         return say(w, REPEAT, "the host %.*s does not have the change yet", STR_ARG(name));
     for (const struct node *n = node_first(host, "blockedGateways"); n; n = n->next) {
         if (str_eq(node_text(n, "document"), gateway))
-            return say(w, is_starting(w) ? REPEAT : EXIT_REFUSED,
+            return say(w, is_within(w, STARTING_MS) ? REPEAT : EXIT_REFUSED,
                        "on the host %.*s, %.*s; free the port and repeat this command",
                        STR_ARG(name), STR_ARG(node_text(n, "problem")));
     }
@@ -207,6 +208,9 @@ static int explain_failed_order(struct site_wait *w, const struct node *certific
         (void)say(w, 0, "\nThe gateways keep the certificate that ends %.*s%s%.*s.",
                   STR_ARG(end_date(certificate)), lacking ? ", which is not for " : "",
                   STR_ARG(lacking ? lacking->text : STR_NONE));
+    if (lacking && !str_eq(lacking->text, site_first_host(w->site)))
+        (void)say(w, 0, "\nIf that name is a mistake, remove it with --no-host %.*s.",
+                  STR_ARG(lacking->text));
     if (next.n)
         (void)say(w, 0, "\nThe next attempt is at %.*s.", STR_ARG(next));
     return say(w, EXIT_REFUSED,
@@ -342,7 +346,9 @@ static int check_response(struct site_wait *w, const struct node *gateway, struc
                   STR_ARG(node_text(record, "requestId")));
     else
         (void)say(w, 0, "; see weft failures");
-    return is_down && is_starting(w) ? REPEAT : EXIT_FINDINGS;
+    if (node_is_true(w->site, "down"))
+        (void)say(w, 0, "\n%.*s", STR_ARG(node_text(w->site, "problem")));
+    return is_down && is_within(w, STARTING_MS) ? REPEAT : EXIT_FINDINGS;
 }
 
 static int check_responses(struct site_wait *w)
@@ -357,6 +363,19 @@ static int check_responses(struct site_wait *w)
             result = check_response(w, g, n->text);
     }
     return result;
+}
+
+/* Where no request gets through, rely on what the agents say about the backends. */
+static int check_backends(struct site_wait *w)
+{
+    const bool is_down = node_is_true(w->site, "down");
+
+    if (!w->unchecked || !(is_down || node_is_true(w->site, "checking")))
+        return NEXT_STEP;
+    if (is_within(w, REPORT_MS))
+        return say(w, REPEAT, "a backend has not accepted a connection yet");
+    return is_down ? say(w, EXIT_FINDINGS, "%.*s", STR_ARG(node_text(w->site, "problem")))
+                   : NEXT_STEP;
 }
 
 /* ---- all steps ---- */
@@ -377,7 +396,7 @@ static int report_success(struct site_wait *w)
               "oauth2-proxy, give the provider \"pathPrefix: /check\" in the MeshConfig\n",
               stderr);
     if (w->unchecked)
-        fprintf(stderr, "weft: the service behind the site was not checked, because %s\n",
+        fprintf(stderr, "weft: the response of the backend was not checked, because %s\n",
                 w->unchecked);
     if (!output_is_json(w->args))
         printf("https://%.*s/ is served by %s; the certificate ends %.*s\n",
@@ -391,7 +410,7 @@ static int run_round(struct site_wait *w)
 {
     static int (*const steps[])(struct site_wait *w) = {
         fetch_site,        close_bypass,    check_gateways, order,
-        check_certificate, check_responses, report_success};
+        check_certificate, check_responses, check_backends, report_success};
     int result = NEXT_STEP;
 
     buf_clear(&w->why);

@@ -14,6 +14,7 @@ struct agent_parts {
     struct ports *ports;
     struct groups *groups;
     struct tls_files *tls_files;
+    struct site_backends *site_backends;
     const struct handover *handover;
     const struct backstop *backstop; /* NULL: capture is off */
     struct saved_rules *saved_rules;

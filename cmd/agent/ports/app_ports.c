@@ -18,14 +18,16 @@ static void note_listener(const struct sockdiag_socket *s, void *arg)
 {
     uint8_t *listening = arg;
 
-    if (!addr_is_loopback(&s->local))
-        listening[s->local.port / 8] |= (uint8_t)BIT(s->local.port % 8);
+    if (addr_is_loopback(&s->local))
+        listening += PORTS / 8;
+    listening[s->local.port / 8] |= (uint8_t)BIT(s->local.port % 8);
 }
 
-/* A bit for each port. If the sockets cannot be listed, every port is tried. */
+/* A bit for each port, and then one for each port of loopback. If the sockets cannot be listed,
+ * every port is tried. */
 static uint8_t *list_listening(void)
 {
-    uint8_t *listening = mem_zalloc(PORTS / 8);
+    uint8_t *listening = mem_zalloc(2 * PORTS / 8);
     struct sockdiag table = {0};
     struct err ignored;
 
@@ -66,8 +68,8 @@ static const struct cluster *find_application(const struct snapshot *s, const st
     const struct cluster *c =
         l->kind == LISTENER_INBOUND && !l->is_bound ? snapshot_cluster(s, l->cluster) : NULL;
 
-    return c && c->local.port == l->at.port && !addr_is_loopback(&c->local) &&
-                   local_address_exists(&c->local)
+    return c && c->local.port == l->at.port &&
+                   (addr_is_loopback(&c->local) || local_address_exists(&c->local))
                ? c
                : NULL;
 }
@@ -77,23 +79,33 @@ bool app_ports_refresh(struct app_ports *p, const struct snapshot *s, const stru
                        const struct container_guard *containers, uint32_t mark)
 {
     struct app_ports now = {.listeners = mem_array(s->listener_count + 1, sizeof(struct addr)),
-                            .translated = mem_array(s->listener_count + 1, sizeof(uint16_t))};
+                            .translated = mem_array(s->listener_count + 1, sizeof(uint16_t)),
+                            .closed = mem_array(s->listener_count + 1, sizeof(uint16_t))};
     uint8_t *listening = NULL;
     bool has_changed;
 
     for (size_t i = 0; i < s->listener_count; i++) {
         const struct cluster *c = find_application(s, s->listeners[i]);
         uint16_t port = s->listeners[i]->at.port;
+        bool has_socket;
 
         if (!c || container_guard_is_dual_stack(containers, port))
             continue;
         listening = listening ? listening : list_listening();
-        if (!(listening[port / 8] & BIT(port % 8)) &&
-            (was_translated(p, port) || accepts(&c->local, mark)))
+        has_socket =
+            (listening[port / 8] & BIT(port % 8)) ||
+            (addr_is_loopback(&c->local) && (listening[(PORTS + port) / 8] & BIT(port % 8)));
+        if (!has_socket && (was_translated(p, port) || accepts(&c->local, mark))) {
             now.translated[now.translated_count++] = port;
-        else if (map_get(held_ports, (struct str){(const char *)&port, sizeof(port)}))
             continue;
-        else if (c->keeps_destination)
+        }
+        if (map_get(held_ports, (struct str){(const char *)&port, sizeof(port)}))
+            continue;
+        if (!has_socket)
+            now.closed[now.closed_count++] = port;
+        if (addr_is_loopback(&c->local))
+            continue;
+        if (c->keeps_destination)
             now.listeners[now.count++].port = port;
         else
             now.listeners[now.count++] = c->local;
@@ -111,4 +123,5 @@ void app_ports_done(struct app_ports *p)
 {
     mem_free(p->listeners);
     mem_free(p->translated);
+    mem_free(p->closed);
 }

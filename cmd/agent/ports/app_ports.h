@@ -21,6 +21,8 @@ struct app_ports {          /* starts zeroed */
     size_t count;
     uint16_t *translated;
     size_t translated_count;
+    uint16_t *closed; /* where nothing accepts connections now; also of loopback */
+    size_t closed_count;
 };
 
 /* Returns true if `listeners` has changed. `mark` is that of the agent's sockets. A port whose

@@ -320,6 +320,7 @@ static void write_routes(struct api_call *c, const struct object *gateway, bool 
     const struct destination *d = find_destination(routes);
     const struct virtual_service *vs = routes ? routes->spec : NULL;
     const struct http_redirect *redirect;
+    bool is_checking = false;
 
     if (!vs || vs->http_count == 0)
         return;
@@ -329,6 +330,12 @@ static void write_routes(struct api_call *c, const struct object *gateway, bool 
     else if (redirect)
         json_strf(&c->writer, "destination", "redirect to %.*s%.*s", STR_ARG(redirect->authority),
                   STR_ARG(redirect->uri));
+    for (size_t i = 0; i < vs->http_count; i++)
+        is_checking |= vs->http[i].route_count &&
+                       site_awaits_check(c->server, site_service(c->server, gateway,
+                                                                 &vs->http[i].route[0].destination,
+                                                                 &c->arena));
+    json_flag(&c->writer, "checking", is_checking);
     write_matches(&c->writer, vs);
     if (d && is_restricted) {
         write_bypass(c, "bypass", gateway, d);
@@ -372,6 +379,7 @@ static void write_site(struct api_call *c, const struct object *o, const struct 
     json_strs(w, "hosts", server->hosts, server->hosts_count);
     write_routes(c, o, write_restrictions(c, o));
     write_gaps(c, o);
+    json_flag(w, "down", site_failure(c->server, o, &(struct map){0}, &c->arena).n > 0);
     json_str_if(w, "problem", site_failure(c->server, o, failed, &c->arena));
     write_gateways(w, list, o);
     json_str(w, "credential", credential);

@@ -2,6 +2,7 @@
 
 #include "cmd/server/change/registered.h"
 #include "cmd/server/publish/publish.h"
+#include "cmd/server/session/session.h"
 #include "cmd/server/traffic/traffic.h"
 #include "mesh/analysis/sites.h"
 #include "mesh/kinds/kinds.h"
@@ -42,9 +43,41 @@ struct str site_backend_name(const struct server_state *s, const struct object *
     return port ? arena_printf(a, "%.*s:%u", STR_ARG(name), port) : name;
 }
 
+bool site_awaits_check(const struct server_state *server, const struct service *s)
+{
+    return s && str_ends(s->fqdn, STR(SITE_BACKEND_DOMAIN)) && s->workload_count > 0 &&
+           s->workloads[0]->dns_name.n == 0 && s->workloads[0]->socket.n == 0 &&
+           sessions_backend_state(server, STR_NONE, s->fqdn) == BACKEND_UNKNOWN;
+}
+
+/* Do the agents say that no instance accepts connections? */
+static bool is_closed(const struct server_state *server, const struct service *s, uint32_t port)
+{
+    char text[STR_UINT_MAX];
+    bool is = false;
+
+    if (str_ends(s->fqdn, STR(SITE_BACKEND_DOMAIN)))
+        return sessions_backend_state(server, STR_NONE, s->fqdn) == BACKEND_CLOSED;
+    for (size_t i = 0; i < s->workload_count; i++) {
+        const struct workload *w = s->workloads[i];
+
+        for (size_t k = 0; w->withdrawn.n == 0 && k < MIN(w->port_count, s->port_count); k++) {
+            if (port && s->ports[k].number != port)
+                continue;
+            is = w->host_id.n && sessions_backend_state(
+                                     server, w->host_id,
+                                     str_of_uint(w->ports[k].target_port, text)) == BACKEND_CLOSED;
+            if (!is)
+                return false;
+        }
+    }
+    return is;
+}
+
 /* Say what is wrong with a backend, or return NULL. */
-static const char *judge_backend(const struct service *s, const struct destination *d,
-                                 const struct map *failed, struct arena *a)
+static const char *judge_backend(const struct server_state *server, const struct service *s,
+                                 const struct destination *d, const struct map *failed,
+                                 struct arena *a)
 {
     bool has_port = d->port.number == 0,
          has_instance = s && (s->is_original_dst || s->is_named || s->same_name);
@@ -60,13 +93,15 @@ static const char *judge_backend(const struct service *s, const struct destinati
         return "has no instance that takes calls; see weft get services";
     if (!has_port)
         return "no longer has that port; name the service again with weft publish";
+    if (is_closed(server, s, d->port.number))
+        return "accepts no connections; start it, or correct its address";
     last = map_get(failed, model_service_key(a, s->ns, s->name));
     if (!last)
         return NULL;
-    return arena_printf(
-               a,
-               "has failed the last request with status %.*s (%.*s); start it, and visit the site",
-               STR_ARG(last->name.status), STR_ARG(last->name.cause))
+    return arena_printf(a,
+                        "has failed the last request with status %.*s (%.*s); see weft failures, "
+                        "and then visit the site",
+                        STR_ARG(last->name.status), STR_ARG(last->name.cause))
         .p;
 }
 
@@ -79,7 +114,7 @@ static struct str judge_routes(const struct server_state *s, const struct object
 
         for (size_t k = 0; k < r->route_count; k++) {
             const struct destination *d = &r->route[k].destination;
-            const char *why = judge_backend(site_service(s, gateway, d, a), d, failed, a);
+            const char *why = judge_backend(s, site_service(s, gateway, d, a), d, failed, a);
 
             if (why && (r->route_count == 1 || r->route[k].weight > 0))
                 return arena_printf(a, "its backend %.*s %s",

@@ -1,7 +1,7 @@
 /* Published sites that do not answer, or that a restriction does not cover.
  *
- * The findings about traffic need many calls. A site is judged by its documents, the instances of
- * its backends, and the last request that a gateway has sent to each.
+ * The findings about traffic need many calls. A site is judged by its documents, by what agents say
+ * about its backends, and by the last request that a gateway has sent to each.
  */
 #pragma once
 
@@ -16,6 +16,8 @@ const struct service *site_service(const struct server_state *s, const struct ob
 /* Return its name and port, or the address of a backend outside the mesh. */
 struct str site_backend_name(const struct server_state *s, const struct object *gateway,
                              const struct destination *d, struct arena *a);
+/* Will a gateway check this backend, which may be NULL, and has none done so yet? */
+bool site_awaits_check(const struct server_state *server, const struct service *s);
 /* Say why the site with this Gateway does not answer, or return nothing. `failed` is from
  * traffic_list_unanswered(). */
 struct str site_failure(struct server_state *s, const struct object *gateway,

@@ -57,3 +57,10 @@ bool session_lacks_firewall_checks(const struct session *x);
 const struct addr *session_peer(const struct session *x);
 struct viewer session_viewer(const struct session *x); /* valid until the end of the turn */
 int session_fd(const struct session *x);
+
+enum backend_state { BACKEND_UNKNOWN, BACKEND_OPEN, BACKEND_CLOSED };
+
+/* Return what the host's agent, if it is connected here, says about one of its ports. Without a
+ * host, return the worst that any says about the host name of a site's backend. */
+enum backend_state sessions_backend_state(const struct server_state *s, struct str host_id,
+                                          struct str word);

@@ -243,6 +243,10 @@ static void handle_problems(struct session *x, const struct node *msg)
     x->problem_codes = join_lines(node_get(msg, STR("problemCodes")));
     x->notes = join_lines(node_get(msg, STR("notes")));
     x->note_codes = join_lines(node_get(msg, STR("noteCodes")));
+    mem_free(x->open_backends);
+    mem_free(x->closed_backends);
+    x->open_backends = str_dup(str_sub(node_text(msg, "openBackends"), 0, LIMIT_OBJECT_BYTES));
+    x->closed_backends = str_dup(str_sub(node_text(msg, "closedBackends"), 0, LIMIT_OBJECT_BYTES));
     x->is_unsaved = node_is_true(msg, "unsaved");
     x->lacks_firewall_checks = node_is_true(msg, "lacksFirewallChecks");
     replace_text(&x->capture, node_text(msg, "capture"));

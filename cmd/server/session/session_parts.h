@@ -128,7 +128,8 @@ struct session {
     char *problem_codes;    /* a line for each problem; agents before 0.3.0 send none */
     char *note_codes;       /* a line for each note; agents up to 0.4.0 send none */
     char *capture; /* the capture back end or "off"; NULL if the agent does not report it */
-    char *certificates_end; /* the earliest expiry of its certificates, or NULL */
+    char *certificates_end;                /* the earliest expiry of its certificates, or NULL */
+    char *open_backends, *closed_backends; /* words; see sessions_backend_state() */
     bool lacks_firewall_checks;
     bool is_unsaved; /* the agent cannot write its configuration to the disk */
     struct addr peer;

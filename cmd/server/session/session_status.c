@@ -112,3 +112,19 @@ void session_json(const struct session *x, struct json_writer *w)
     if (x->nack)
         json_cstr(w, "refused", x->nack);
 }
+
+enum backend_state sessions_backend_state(const struct server_state *s, struct str host_id,
+                                          struct str word)
+{
+    const struct session *x =
+        host_id.n ? map_get(&s->sessions->by_host, host_id) : s->sessions->first;
+    enum backend_state state = BACKEND_UNKNOWN;
+
+    for (; x; x = host_id.n ? NULL : x->next) {
+        if (str_has_word(str_from(x->closed_backends), word))
+            return BACKEND_CLOSED;
+        if (str_has_word(str_from(x->open_backends), word))
+            state = BACKEND_OPEN;
+    }
+    return state;
+}

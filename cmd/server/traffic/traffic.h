@@ -38,5 +38,5 @@ void traffic_write_status(const struct traffic *t, struct json_writer *w);
 bool traffic_may_restart(const struct traffic *t, const struct registry_host *h);
 void traffic_metrics(const struct traffic *t, struct buf *out);
 /* Fill an empty map with the services whose last request from a gateway, within an hour, got 502,
- * 503 or 504: NAMESPACE/NAME -> its struct history_key. `t` may be NULL. */
+ * 503 or 504 from an agent: NAMESPACE/NAME -> its struct history_key. `t` may be NULL. */
 void traffic_list_unanswered(const struct traffic *t, struct map *out);

@@ -20,8 +20,11 @@ void unanswered_list(const struct history *h, struct map *out)
         const struct history_key *k = history_key_at(h, i), *other;
         struct str service;
 
-        if (!k || k->name.is_destination || k->name.is_tcp ||
-            k->name.edge.from.kind != PARTY_GATEWAY || k->last_ms < h->now_ms - RECENT_MS)
+        if (!k || k->name.is_tcp || k->name.edge.from.kind != PARTY_GATEWAY ||
+            k->last_ms < h->now_ms - RECENT_MS)
+            continue;
+        if (is_unanswered(k) &&
+            k->name.cause.n == 0) /* the application's, or reported by its agent too */
             continue;
         service = model_service_key(&a, k->name.edge.to.ns, k->name.edge.to.name);
         other = map_get(&last, service);
