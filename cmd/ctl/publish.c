@@ -290,7 +290,14 @@ static const char *lost_restriction(struct publication *p, const struct node *re
         if (str_eq(node_text(result, "name"), site_policy_name(&p->call.arena, p->plan.name, i)))
             flag = site_restriction_names[i];
     }
-    if (!flag || p->plan.keeps_edits || !str_eq(node_text(result, "result"), STR("deleted")))
+    if (!str_eq(node_text(result, "result"), STR("deleted")))
+        flag = NULL;
+    for (const struct node *d = p->plan.present->first; d; d = d->next) {
+        if (str_eq(node_text(result, "kind"), node_text(d, "kind")) &&
+            node_path(node_first(d, "spec.http"), "maxRequestBytes"))
+            flag = "max-body";
+    }
+    if (!flag || p->plan.keeps_edits)
         return NULL;
     return has_any(p->args, arena_printf(&p->call.arena, "%s no-%s", flag, flag).p) ? NULL : flag;
 }
@@ -384,8 +391,8 @@ static void print_warnings(struct publication *p)
         if (lost_restriction(p, n))
             fprintf(stderr,
                     "weft: warning: the site is no longer restricted by %.*s, because the command "
-                    "lacks its flag\n",
-                    STR_ARG(node_text(n, "name")));
+                    "lacks its flag --%s\n",
+                    STR_ARG(node_text(n, "name")), lost_restriction(p, n));
     }
 }
 
@@ -570,7 +577,7 @@ static const struct flag publish_flags[] = {
     {"header", 0, FLAG_REPEATED, "NAME:VALUE", "Set a response header; without a value, remove it."},
     {"request-header", 0, FLAG_REPEATED, "NAME:VALUE", "The same for requests to the backends."},
     {"compress", 0, FLAG_SWITCH, NULL, "Compress responses with zstd, Brotli or gzip."},
-    {"allow", 0, FLAG_REPEATED, "CIDR", "Refuse all other addresses; may be repeated."},
+    {"allow", 0, FLAG_REPEATED, "CIDR", "Admit only the addresses of this command."},
     {"login", 0, FLAG_TEXT, "PROVIDER", "Ask this extension provider of the MeshConfig."},
     {"password", 0, FLAG_TEXT, "CREDENTIAL", "Admit only the users of weft credential password."},
     {"max-body", 0, FLAG_TEXT, "SIZE", "Refuse larger request bodies, such as 10M."},

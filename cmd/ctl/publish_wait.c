@@ -214,7 +214,8 @@ static int explain_failed_order(struct site_wait *w, const struct node *certific
     if (next.n)
         (void)say(w, 0, "\nThe next attempt is at %.*s.", STR_ARG(next));
     return say(w, EXIT_REFUSED,
-               "\nEach name must lead to the gateway, at ports 80 and 443. When you have corrected "
+               "\nUnless DNS validates it, each name must lead to the gateway, at ports 80 and "
+               "443. When you have corrected "
                "the cause, repeat this command to try at once.");
 }
 

@@ -1,6 +1,7 @@
 #include "mesh/analysis/sites.h"
 
 #include "mesh/analysis/parts.h"
+#include "mesh/expr/url.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/rate_limit.h"
 #include "mesh/kinds/site.h"
@@ -20,16 +21,21 @@ struct search {
     const struct site_gap *gaps;
 };
 
-static void add_gap(struct search *x, enum site_gap_kind kind, const char *flag, struct str text)
+static void push_gap(struct search *x, enum site_gap_kind kind, struct str text)
 {
     struct site_gap *gap = ARENA_NEW(x->a, struct site_gap);
 
-    *gap = (struct site_gap){
-        kind,
-        arena_printf(x->a, "--%s of the site %.*s %.*s", flag,
-                     STR_ARG(labels_get(&x->gateway->meta.labels, STR(SITE_LABEL))), STR_ARG(text)),
-        x->gaps};
+    *gap = (struct site_gap){kind, text, x->gaps};
     x->gaps = gap;
+}
+
+/* `text` continues a sentence about the flag. */
+static void add_gap(struct search *x, enum site_gap_kind kind, const char *flag, struct str text)
+{
+    const struct str site = labels_get(&x->gateway->meta.labels, STR(SITE_LABEL));
+
+    push_gap(x, kind,
+             arena_printf(x->a, "--%s of the site %.*s %.*s", flag, STR_ARG(site), STR_ARG(text)));
 }
 
 static const struct mesh_config *mesh_config_of(struct world *w)
@@ -175,6 +181,59 @@ static void search_policy(struct search *x, enum site_restriction which,
         add_gap(x, GAP_FORGEABLE, flag, STR("can be bypassed: " FORGEABLE "; " LIST_PROXIES));
 }
 
+/* ---- the operator's own policies ---- */
+
+struct mention {
+    struct str host;
+    bool is_found;
+};
+
+static void note_mention(void *arg, enum attribute a, struct str value, const struct node *at)
+{
+    struct mention *m = arg;
+
+    (void)at;
+    m->is_found |= a == ATTRIBUTE_REQUEST_HOST && match_host_covers(url_host_of(value), m->host);
+}
+
+/* Return the first host of the server that the policy names, or else that it does not name. */
+static struct str find_host(const struct authorization_policy *p, const struct gateway_server *s,
+                            bool is_named)
+{
+    for (size_t i = 0; i < s->hosts_count; i++) {
+        struct mention m = {site_bare_host(s->hosts[i]), false};
+
+        authorization_each_value(p, note_mention, &m);
+        if (m.is_found == is_named)
+            return m.host;
+    }
+    return STR_NONE;
+}
+
+static void search_other_policies(struct search *x)
+{
+    const struct gateway_server *s = ((const struct gateway *)x->gateway->spec)->servers;
+    struct multimap_list all = world_of_kind(x->w, KIND_AUTHORIZATION_POLICY);
+
+    for (const struct object *o; s->hosts_count > 1 && (o = pop_last(&all));) {
+        const struct authorization_policy *p = o->spec;
+        struct str named, missed;
+
+        if (labels_get(&o->meta.labels, STR(SITE_LABEL)).n || p->action == AUTHZ_ALLOW ||
+            p->action == AUTHZ_AUDIT ||
+            !(str_eq(o->meta.ns, x->gateway->meta.ns) || str_eq(o->meta.ns, x->w->root_namespace)))
+            continue;
+        named = find_host(p, s, true);
+        missed = named.n ? find_host(p, s, false) : STR_NONE;
+        if (missed.n)
+            push_gap(x, GAP_EXCEPTION,
+                     arena_printf(
+                         x->a,
+                         "%.*s names %.*s, but not %.*s of the same site; add that to its hosts",
+                         STR_ARG(object_label(x->a, &o->meta)), STR_ARG(named), STR_ARG(missed)));
+    }
+}
+
 /* ---- limits, which belong to single rules ---- */
 
 static bool limits_rule(const struct rate_limit *r, struct str name)
@@ -214,6 +273,7 @@ static const struct site_gap *find_gaps(struct world *w, const struct object *ga
     struct search x = {w, gateway, a, NULL};
 
     search_rules(&x);
+    search_other_policies(&x);
     for (enum site_restriction i = 0; i < SITE_RESTRICTIONS; i++) {
         const struct object *policy = world_find(w, KIND_AUTHORIZATION_POLICY, gateway->meta.ns,
                                                  site_policy_name(a, gateway->meta.name, i));

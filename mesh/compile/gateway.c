@@ -382,13 +382,46 @@ static enum rank rank_of(const struct compiler *b, const struct gate_host *host,
     return compile_is_catch_all(r) ? RANK_CATCH_ALL : RANK_SPECIFIC;
 }
 
+/* Does a rule itself answer all paths of some clients, as a maintenance page does? */
+static bool answers_some_clients(const struct rules *r)
+{
+    for (size_t i = 0; i < r->http_count; i++) {
+        const struct http_rule *rule = r->http[i].rule;
+        const struct http_rule_match *m = rule->match_count ? rule->match : NULL;
+
+        if (rule->direct_response && m && m->uri.kind == MATCH_ANY && m->headers_count + m->without_headers_count > 0)
+            return true;
+    }
+    return false;
+}
+
+/* Such a document comes before the older ones of a published site, so that it covers the site's paths. */
+static bool comes_first(const struct compiler *b, const struct gate_host *host, const struct rules *r)
+{
+    if (is_for_acme(r))
+        return true;
+    if (!b->c->behaviours.site_wide_restrictions || !answers_some_clients(r))
+        return false;
+    for (size_t i = 0; i < host->count; i++) {
+        const struct object_meta *m = &host->rules[i]->object->meta;
+
+        if (labels_get(&m->labels, STR(SITE_LABEL)).n && str_eq(m->ns, r->object->meta.ns))
+            return true;
+    }
+    return false;
+}
+
 /* Routes of all VirtualServices of a host one after the other, those that take everything last. */
 static void gate_routes(struct vhost_builder *sorted, const struct gate_host *host, const struct route_scope *p)
 {
     struct vhost_builder v = *sorted;
 
-    for (size_t i = 0; i < host->count; i++)
-        compile_add_routes(&v, host->rules[i], p);
+    for (int is_first = 1; is_first >= 0; is_first--) {
+        for (size_t i = 0; i < host->count; i++) {
+            if (comes_first(v.b, host, host->rules[i]) == is_first)
+                compile_add_routes(&v, host->rules[i], p);
+        }
+    }
     for (enum rank rank = RANK_CHALLENGE; rank <= RANK_NONE; rank++) {
         for (size_t i = 0; i < v.count; i++) {
             if (rank_of(v.b, host, &v.routes[i]) != rank)

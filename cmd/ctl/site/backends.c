@@ -170,6 +170,7 @@ static int use_outside(struct planner *p, const struct site_backend *b, struct n
 {
     uint64_t port = str_starts(b->scheme, STR("https")) ? 443 : 80;
     uint8_t hash[HASH_BYTES];
+    const struct node *entry;
     struct str host;
 
     if ((b->has_port && !str_uint(b->port, 1, UINT16_MAX, &port)) ||
@@ -185,8 +186,14 @@ static int use_outside(struct planner *p, const struct site_backend *b, struct n
                 hash);
     host = arena_printf(p->a, "%s.%.*s" SITE_BACKEND_DOMAIN,
                         str_cstr(arena_hex(p->a, hash, ID_BYTES)), STR_ARG(p->plan.name));
-    if (!site_find_spec(p, "ServiceEntry", suffix_of(p, host)))
+    entry = site_find_spec(p, "ServiceEntry", suffix_of(p, host));
+    if (!entry)
         write_entry(p, b, host, port);
+    else if (site_is_edited(entry->parent))
+        site_warn(p, arena_printf(p->a,
+                                  "ServiceEntry %.*s%s was edited and may lead elsewhere; to undo "
+                                  "that, delete it and repeat this command",
+                                  STR_ARG(p->plan.name), suffix_of(p, host)));
     tree_set(p->a, to, "host", host);
     if (site_is_restricted(p) && !str_starts(b->host, STR("unix:")) &&
         !str_has_word(STR("127.0.0.1 ::1"), b->host))

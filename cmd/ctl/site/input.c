@@ -199,6 +199,10 @@ int site_read_backend(struct str text, struct arena *a, struct site_backend *out
     if (text.n == 0 || (addr_parse_ip(text, &ip) && ip.family == 6))
         return err_set(err, ERR_INVALID,
                        "a backend is written as web, 10.0.0.5:8006 or [2001:db8::5]:8006");
+    if (str_has(text, '@'))
+        return err_set(
+            err, ERR_INVALID,
+            "a backend has no login; send one with --request-header 'authorization: Basic ...'");
     b.host = b.port = text;
     if (str_starts(text, STR("[")) && str_cut(&b.port, ']', &b.host)) {
         b.host = str_sub(b.host, 1, b.host.n);

@@ -125,6 +125,13 @@ static int set_addresses(struct planner *p, struct node *spec, struct err *err)
             return err_wrap(err, "--allow");
         node_append(blocks, node_string(p->a, str_trim(block)));
     }
+    for (const struct node *n = former ? former->first : NULL; n; n = n->next) {
+        if (!tree_find_text(blocks, n->text))
+            site_warn(
+                p, arena_printf(p->a,
+                                "--allow replaces the list of addresses, which no longer has %.*s",
+                                STR_ARG(n->text)));
+    }
     for (struct node *rule = node_first(spec, "rules"); rule; rule = rule->next) {
         const struct node *own = node_path(node_first(rule, "from"), BLOCKS);
 

@@ -343,6 +343,12 @@ static int remove_rule_of_host(struct planner *p, struct str value, struct err *
     if (read_source(p, value, &s, err))
         return -1;
     tree_remove(find_rule(p, s));
+    for (const struct node *rule = first_rule(p); rule && !site_has_flag(p, "redirect");
+         rule = rule->next) {
+        if (subject_of(rule).kind == FOR_HOST && tree_has(rule, "redirect.authority", s.text))
+            return err_set(err, ERR_INVALID, "the site redirects to %.*s; add --no-redirect %.*s",
+                           STR_ARG(s.text), STR_ARG(subject_of(rule).text));
+    }
     return 0;
 }
 
@@ -367,8 +373,32 @@ static void settle_ports(struct planner *p)
     }
 }
 
+static struct str backend_of(const struct planner *p, const struct node *rule)
+{
+    return site_backend_of(p, node_path(node_first(rule, "route"), "destination"));
+}
+
+/* Name the rules that keep the backend which the site has left, or any if it now redirects. */
+static void warn_of_remaining_rules(const struct planner *p, struct str former)
+{
+    const struct node *main_rule = find_main_rule(p);
+
+    if (former.n == 0 || str_eq(former, backend_of(p, main_rule)))
+        return;
+    for (const struct node *rule = first_rule(p); rule; rule = rule->next) {
+        const struct str backend = backend_of(p, rule), what = subject_of(rule).text;
+
+        if (backend.n && (str_eq(backend, former) || node_path(main_rule, "redirect")))
+            site_warn(p,
+                      arena_printf(p->a, "%.*s still goes to %.*s",
+                                   STR_ARG(what.n ? what : STR("another rule")), STR_ARG(backend)));
+    }
+}
+
 int site_edit_routes(struct planner *p, struct err *err)
 {
+    const struct str former = backend_of(p, find_main_rule(p));
+
     if (site_has_flag(p, "to") &&
         set_backend(p, make_rule(p, (struct subject){FOR_ALL, STR_NONE}), site_flag(p, "to"), err))
         return -1;
@@ -381,6 +411,7 @@ int site_edit_routes(struct planner *p, struct err *err)
         return -1;
     if (!first_rule(p))
         return err_set(err, ERR_INVALID, "the site would have no route; give --to, or --remove it");
+    warn_of_remaining_rules(p, former);
     settle_ports(p);
     site_drop_unused_backends(p);
     return 0;
@@ -401,13 +432,11 @@ void site_show_routes(const struct planner *p)
 {
     const struct node *main_rule = find_main_rule(p);
 
-    site_show_flag(p, "to",
-                   site_backend_of(p, node_path(node_first(main_rule, "route"), "destination")));
+    site_show_flag(p, "to", backend_of(p, main_rule));
     for (const struct node *rule = first_rule(p); rule; rule = rule->next) {
         const struct subject s = subject_of(rule);
         const struct str target = target_of(p, node_path(rule, "redirect")),
-                         backend = site_backend_of(
-                             p, node_path(node_first(rule, "route"), "destination"));
+                         backend = backend_of(p, rule);
 
         if (target.n && s.kind == FOR_ALL)
             site_show_flag(p, "redirect", target);

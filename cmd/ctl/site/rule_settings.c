@@ -99,6 +99,22 @@ static void set_header(struct planner *p, const struct direction *d, struct str 
     }
 }
 
+/* Does it begin as $host of nginx or {host} of Caddy do? */
+static bool has_variable(struct str value)
+{
+    return value.n > 1 && str_has(STR("${"), value.p[0]) && value.p[1] >= 'a' && value.p[1] <= 'z';
+}
+
+static unsigned count_header(const struct planner *p, const struct direction *d, struct str name)
+{
+    const char *value;
+    unsigned count = 0;
+
+    for (size_t i = 0; (value = args_nth(p->r->flags, d->flag, i)); i++)
+        count += str_starts_nocase(str_from(value), name) && value[name.n] == ':';
+    return count;
+}
+
 static int add_header(struct planner *p, const struct direction *d, struct str text,
                       struct err *err)
 {
@@ -107,9 +123,13 @@ static int add_header(struct planner *p, const struct direction *d, struct str t
     if (!str_cut(&text, ':', &name) || common_check_token(str_trim(name), err))
         return err_set(err, ERR_INVALID, "write 'NAME: VALUE', or 'NAME:' to remove a header");
     text = replace_all(p->a, str_trim(text), STR("%"), STR("%%"));
-    if (str_starts(text, STR("$")) || (str_starts(text, STR("{")) && !str_has(text, '"')))
-        site_warn(p, STR("the value of a header is text, without variables; the gateway itself "
-                         "tells backends the client's address, host and scheme"));
+    if (has_variable(text))
+        return err_set(err, ERR_INVALID,
+                       "a value is text, without variables; the gateway itself tells backends the "
+                       "client's address, host and scheme");
+    if (count_header(p, d, str_trim(name)) > 1)
+        return err_set(err, ERR_INVALID, "%.*s is given twice; join its values with a comma",
+                       STR_ARG(name));
     if (d == &response && str_eq_nocase(str_trim(name), STR("server")) &&
         node_is_true(p->facts->sites, "writesServerHeader"))
         site_warn(p, STR("the gateway overwrites the header server, until the MeshConfig has "

@@ -268,9 +268,13 @@ static int reap_program(struct acme_dns *d, struct err *err)
         return -1;
     if (status == 0)
         return 0;
-    output = acme_problem_text(NULL, buf_str(&d->received), &d->current->arena);
+    output = str_trim(buf_str(&d->received));
+    for (struct str line; d->current->zone->lexicon && str_cut(&output, '\n', &line);)
+        continue; /* only the last line of a traceback has the reason */
+    output = acme_problem_text(NULL, output, &d->current->arena);
     return err_set(err, ERR_IO, "%s ended with %s %d%s%.*s",
-                   d->current->zone->lexicon ? "lexicon" : d->current->zone->program,
+                   d->current->zone->lexicon ? "lexicon, with the options of lexicon.yml,"
+                                             : d->current->zone->program,
                    WIFEXITED(status) ? "status" : "signal",
                    WIFEXITED(status) ? WEXITSTATUS(status) : WTERMSIG(status), output.n ? ": " : "",
                    STR_ARG(output));

@@ -13,7 +13,7 @@ import subprocess
 
 import pytest
 import yaml
-from mesh import APP, MOCKS, binary, wait_until
+from mesh import APP, MOCKS, ROOT, binary, wait_until
 from sites import Sites, must, self_signed
 
 OWN = ("--credential", "own")
@@ -49,7 +49,7 @@ def mesh():
         for name, port in ("web", 8080), ("api", 8081):
             web.app(name, port, APP, NAME=name).service(name, port, protocol="http")
         web.app("login", 4180, "-c", LOGIN).service("login", 4180, protocol="http")
-        web.service("panel", 8006, protocol="https").join()
+        web.service("late", 5003, protocol="http", address="127.0.0.1").service("panel", 8006, protocol="https").join()
         self_signed(m.control, "own", "*.own.test")
         must(m.control.weft("credential", "create", "own", "--cert", "own.pem", "--key", "own.key"))
         hashed = must(m.control.run("openssl", "passwd", "-apr1", "secret")).strip()
@@ -177,10 +177,36 @@ def test_a_rate_limit_keeps_the_names_of_rules_and_stays_with_its_site(m):
     for name in "ab":
         change(m, f"{name}.own.test", "--to", "web")
         edit(m, "virtualservice", f"{name}-own-test", lambda d: d["spec"]["http"][0].update(name="Main rule"))
-    told = change(m, "a.own.test", "--rate-limit", "1/h", "--header", "Server:", "--header", "x: $host")
-    assert "overwrites the header server" in told and "without variables" in told
+    told = change(m, "a.own.test", "--rate-limit", "1/h", "--header", "Server:")
+    assert "overwrites the header server" in told
     assert [status(m, f"https://{name}.own.test/") for name in "aabb"] == [200, 429, 200, 200]
     assert "name: Main rule" in must(m.control.weft("get", "virtualservice", "a-own-test", "-o", "yaml"))
+
+
+def test_documents_beside_a_site_cover_its_paths_or_are_named(m):
+    change(m, "a.own.test", "--to", "web", "--path", "/x=web", "--allow", "192.0.2.1")
+    told = change(m, "a.own.test", "--to", "api", "--allow", m.outside.ip4)
+    assert "/x still goes to web" in told and "no longer has 192.0.2.1" in told
+    edit(m, "authorizationpolicy", "a-own-test-allow", lambda d: d.update(metadata={"name": "own"}))
+    assert "default/own names a.own.test, but not b.own.test" in change(m, "a.own.test", "b.own.test")
+    m.delete("authorizationpolicy", "own")
+    page = (ROOT / "docs/examples/maintenance.yaml").read_text()
+    m.apply(re.sub(r"www(.)example.com", r"a\1own\1test", page))
+    assert [status(m, f"https://a.own.test/{path}") for path in ("", "x")] == [503, 503]
+    m.delete("virtualservice", "www-maintenance")
+    change(m, "a.own.test", "--redirect", "b.own.test")
+    assert "add --no-redirect a.own.test" in m.publish("a.own.test", "--no-host", "b.own.test").stderr
+
+
+@pytest.mark.parametrize("host,port,backend", [("edge", 5002, "localhost:5002"), ("web", 5003, "late")])
+def test_the_dead_backend_of_a_restricted_site_is_found_without_a_visit(m, host, port, backend):
+    words = ("a.own.test", "--to", backend, "--password", "users", *OWN)
+    dead = m.publish(*words)
+    assert dead.returncode == 1 and f":{port} accepts no connections" in dead.stderr
+    assert "accepts no connections" in problems(m)
+    m[host].app("late", port, APP, BIND="127.0.0.1")
+    wait_until("it ends", lambda: "does not answer" not in problems(m), every=0.5)
+    must(m.publish(*words))
 
 
 def test_one_failed_visit_is_a_problem(m):
@@ -189,7 +215,7 @@ def test_one_failed_visit_is_a_problem(m):
     assert "does not answer" not in problems(m)
     m["office"].apps["shop"].stop()
     assert status(m, "https://a.own.test/") == 503
-    wait_until("it is reported", lambda: f"its backend {m['office'].ip4}:5001 has failed" in problems(m), 60, 0.5)
+    wait_until("it is reported", lambda: f"its backend {m['office'].ip4}:5001" in problems(m), 60, 0.5)
     m["office"].app("shop", 5001, APP)
     wait_until("it ends", lambda: status(m, "https://a.own.test/") and "does not answer" not in problems(m), 60, 0.5)
 
@@ -224,10 +250,10 @@ def test_below_the_level_a_site_is_replaced_and_a_terminal_is_asked(m, settings)
         assert b"lacks --password" in os.read(ours, 999)
         os.close(ours)
         os.close(theirs)
-    must(m.publish(*words, "--password", "users"))
+    must(m.publish(*words, "--password", "users", "--max-body", "1M"))
     assert "does not cover b.own.test" in add_name(m, "a-own-test", "b.own.test") and "b.own.test" in problems(m)
     assert "edited by hand" in m.publish(*words).stderr
-    assert "because the command lacks its flag" in said(m.publish(*words, "--force"))
+    assert "because the command lacks its flag --max-body" in said(m.publish(*words, "--force"))
 
 
 def test_lexicon_sets_the_records_of_an_order_together(m, settings):
@@ -244,7 +270,13 @@ def test_lexicon_sets_the_records_of_an_order_together(m, settings):
     restart(
         m, f"{settings}\n[acme_dns lab.example.com]\nlexicon = powerdns\nlexicon_dir = {m.control.config}\nwait = 0s\n"
     )
+    options = m.control.config / "lexicon.yml"
+    options.write_text(options.read_text().replace("sesame", "wrong"))
+    assert "1: requests.exceptions.HTTPError: 401" in m.publish("lab.example.com", "--to", "web").stderr
+    wait_until("it has cleaned up", lambda: "cannot remove" in m.server_process.text())
+    options.write_text(options.read_text().replace("wrong", "sesame"))
     must(m.publish("lab.example.com", "*.lab.example.com", "--to", "web"))
+    assert "left out" not in m.control.weft("status").stdout
     assert m.status("https://a.lab.example.com/", "--connect-to", f"::{m.edge.ip4}:") == 200
     wait_until("the records are removed", lambda: "records: 0" in dns.apps["provider"].text(), 60)
     assert re.findall(r"records: (\d)", dns.apps["provider"].text()) == ["1", "2", "1", "0"]
@@ -338,7 +370,7 @@ class History:
 
         def add_exception(document):
             for rule in document["spec"]["rules"]:
-                rule["to"][0]["operation"].setdefault(field, []).append(value)
+                rule["to"][0]["operation"].setdefault(field, []).extend([value, f"{value}:*"])
 
         for which in self.random.sample(list(self.site["guards"]), min(len(self.site["guards"]), 1)):
             edit(self.m, "authorizationpolicy", f"{self.name}-{which}", add_exception)
