@@ -48,10 +48,10 @@ void identity_file_update(const struct args *a, bool always_tells)
     path = arena_printf(&arena, "%s/" IDENTITY_FILE,
                         args_path(a, "config-dir", "WEFT_CONFIG_DIR", CONFIG_DIR));
     is_written = str_eq(node_text(status, "defaultCaller.unwrittenTo"), path) &&
-                 file_is_absent(path.p) && write_file(path.p, calls_as, &arena);
+                 file_is_absent(str_cstr(path)) && write_file(str_cstr(path), calls_as, &arena);
     if (calls_as.n && (always_tells || is_written) && !output_is_json(a))
         identity_file_print("", calls_as);
     if (is_written && !output_is_json(a))
-        printf("they keep that identity by %s, where you can change it\n", path.p);
+        printf("they keep that identity by %s, where you can change it\n", str_cstr(path));
     arena_done(&arena);
 }
