@@ -135,12 +135,11 @@ static int refuse_other_identity(struct allow *x)
     if (identity.n == 0 || allow_has_principal(x, identity))
         return -1;
     if (str_starts(str_from(x->args->rest[0]), STR(AS_HOST))) {
-        fprintf(
-            stderr,
-            "weft: nothing was changed, because the programs of %s call as the service %.*s; give "
-            "the job an identity of its own there, with weft service add JOB run_as=USER or "
-            "unit=UNIT, and run weft allow JOB %.*s\n",
-            x->args->rest[0], STR_ARG(as), STR_ARG(x->service_name));
+        fprintf(stderr,
+                "weft: nothing was changed, because the programs of %s call as the service %.*s; "
+                "to give a job its own identity, add a service JOB with the key run_as or unit "
+                "there (weft service add), and run weft allow JOB %.*s\n",
+                x->args->rest[0], STR_ARG(as), STR_ARG(x->service_name));
         return EXIT_REFUSED;
     }
     fprintf(stderr,

@@ -67,7 +67,7 @@ static bool reaches_own_server(const struct args *a)
     bool reaches;
 
     call_init(&c, a);
-    c.socket = call_server_socket(a, "server");
+    c.socket = call_server_socket(a, CALL_NO_FLAG);
     reaches = c.socket != call_remote &&
               call_send(&c, "GET", STR("/v1/whoami"), "application/json", NULL, STR_NONE,
                         &ignored) == 0 &&
@@ -98,8 +98,13 @@ static int failures_run(const struct args *a)
         return EXIT_USAGE;
     }
     if (asks_all(a))
-        return show_queried((struct requests){.args = a, .socket = call_server_socket(a, "server")},
-                            is_json);
+        return show_queried(
+            (struct requests){
+                .args = a,
+                .socket = call_server_socket(a, args_has(a, "all") || machine_is_only_operator(a)
+                                                    ? "server"
+                                                    : CALL_NO_FLAG)},
+            is_json);
     if (args_has(a, "service"))
         return show_queried((struct requests){.args = a, .at_agent = true, .socket = socket},
                             is_json);

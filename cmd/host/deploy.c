@@ -348,7 +348,8 @@ static const struct flag flags[] = {
     {"max-unavailable", 0, FLAG_TEXT, "N",
      "Instances that may be in a deploy or down at one time (default 1)."},
     {"deadline", 'd', FLAG_TEXT, "DURATION",
-     "How long to wait for requests in progress before the command runs (default 30s)."},
+     "How long to wait for requests in progress (default 30s). The latest ones get as long again, "
+     "up to 15s."},
     {"timeout", 't', FLAG_TEXT, "DURATION",
      "How long to wait for health after the command, and for other instances that are down "
      "(default 2m)."},

@@ -17,6 +17,7 @@ ROUTES = {
     "agent": [
         "POST /v1/agent/certificates",
         "POST /v1/agent/jwts",
+        "POST /v1/agent/deploy",
         "POST /v1/agent/leave",
         "POST /v1/agent/membership",
         "GET /v1/agent/stream",

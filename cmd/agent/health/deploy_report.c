@@ -55,6 +55,7 @@ static void read_answer(struct deploy *d, const struct node *root)
     r->others = node_uint(root, "others");
     r->serving = node_uint(root, "serving");
     r->is_replaceable = node_is_true(root, "replaceable");
+    d->watch.are_others_stuck = node_uint(root, "stuck") > 0;
     deploy_tally_add(&d->pending.others,
                      (struct deploy_tally){calls, MIN(node_uint(root, "failed"), calls), 0});
     if (next) {

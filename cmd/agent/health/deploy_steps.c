@@ -17,9 +17,11 @@
 #define NO_SERVER_MS 30000 /* for a server that restarts, or for an election */
 #define TELLING_MS   10000 /* the calls of those who have not heard by then are held */
 #define UNHEALTHY_MS 5000  /* after the watch, for the checks of the others to fail too */
-/* A watch in which no call has succeeded is prolonged to the greater of these. */
+/* A watch that leaves a doubt is prolonged to the greater of these. */
 #define DOUBT_FACTOR 3
 #define DOUBT_MS     15000
+#define HANGING_MS   60000 /* in place of DOUBT_MS, if it answers some calls but not all */
+#define FIRM_MS      1000  /* at least, for the requests that were let pass until the deadline */
 
 typedef enum deploy_phase step_fn(struct deploy *d);
 
@@ -198,7 +200,9 @@ static enum deploy_phase on_telling(struct deploy *d)
 
 static enum deploy_phase on_finishing(struct deploy *d)
 {
-    if (!hold_ports(d) || deploy_is_abandoned(d) || age_ms(d) >= d->deadline_ms + HOLD_WRITE_MS)
+    const int64_t firm_ms = MIN(MAX(d->deadline_ms, FIRM_MS), HOLD_WRITE_MS);
+
+    if (!hold_ports(d) || deploy_is_abandoned(d) || age_ms(d) >= d->deadline_ms + firm_ms)
         return DEPLOY_RUNNING;
     d->is_late = age_ms(d) >= d->deadline_ms;
     return DEPLOY_FINISHING;
@@ -254,11 +258,14 @@ static enum deploy_phase judge_at_end(struct deploy *d)
 {
     const struct deploy_waiting waiting =
         d->had_waiting ? (struct deploy_waiting){0} : deploy_calls_waiting(d);
+    const bool serves_none = deploy_watch_is_doubtful(&d->watch, waiting.all);
+    const bool hangs = !serves_none && deploy_watch_hangs(&d->watch, waiting.all);
 
-    if (deploy_watch_is_doubtful(&d->watch, waiting.all) &&
-        age_ms(d) < MAX(DOUBT_FACTOR * d->watch_ms, DOUBT_MS))
+    if ((serves_none || hangs || deploy_watch_needs_more(&d->watch)) &&
+        age_ms(d) < MAX(DOUBT_FACTOR * d->watch_ms, hangs ? HANGING_MS : DOUBT_MS))
         return DEPLOY_WATCHING;
-    if (deploy_watch_is_doubtful(&d->watch, waiting.stuck)) {
+    if (deploy_watch_is_doubtful(&d->watch, waiting.stuck) ||
+        deploy_watch_hangs(&d->watch, waiting.stuck)) {
         deploy_tally_add(&d->watch.own, (struct deploy_tally){waiting.stuck, 0, waiting.stuck});
         return blame_calls(d);
     }

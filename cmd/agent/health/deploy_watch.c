@@ -10,7 +10,9 @@
 #define CHANCE_EARLY     0.0001 /* this test is repeated every second */
 #define CHANCE_FINAL     0.001
 #define CHANCE_DOUBTFUL  0.01
-#define RECOVERED_FACTOR 3u /* times the usual distance between failures, without one */
+#define CHANCE_SUSPECT   0.1
+#define STUCK_PART       10u /* of its calls */
+#define RECOVERED_FACTOR 3u  /* times the usual distance between failures, without one */
 
 static double rate_of(struct deploy_tally t)
 {
@@ -96,4 +98,15 @@ bool deploy_watch_is_doubtful(const struct deploy_watch *w, uint64_t waiting)
     return calls > 0 && w->own.calls == w->own.failed + w->own.unanswered &&
            (peers_of(w).calls > 0 || w->own.failed >= FAILURES_MIN) && FACTOR * usual < 1 &&
            (usual == 0 || (double)calls * log(usual) <= log(CHANCE_DOUBTFUL));
+}
+
+bool deploy_watch_hangs(const struct deploy_watch *w, uint64_t stuck)
+{
+    return stuck > 0 && !w->are_others_stuck && peers_of(w).calls >= DEPLOY_WATCH_CALLS_MIN &&
+           stuck * STUCK_PART >= w->own.calls + stuck;
+}
+
+bool deploy_watch_needs_more(const struct deploy_watch *w)
+{
+    return stands_out(w, w->own.failed, CHANCE_SUSPECT) && !has_recovered(w);
 }

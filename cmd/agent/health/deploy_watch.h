@@ -26,6 +26,7 @@ struct deploy_watch {
     double expected; /* the failures among its calls, at the others' rate of each period */
     int64_t first_failure_ms, last_failure_ms;
     uint64_t calls_at_last_failure;
+    bool are_others_stuck; /* they have calls that have long been without a response */
 };
 
 void deploy_tally_add(struct deploy_tally *to, struct deploy_tally more);
@@ -36,3 +37,7 @@ void deploy_watch_add(struct deploy_watch *w, struct deploy_tally own, struct de
 bool deploy_watch_is_bad(const struct deploy_watch *w, bool is_final);
 /* Has every call failed or is `waiting`, although the peers serve? There is at least one. */
 bool deploy_watch_is_doubtful(const struct deploy_watch *w, uint64_t waiting);
+/* Are its `stuck` calls a large part of all, although the others have none? */
+bool deploy_watch_hangs(const struct deploy_watch *w, uint64_t stuck);
+/* Do its failures stand out, but too few calls have been made to rule out chance? */
+bool deploy_watch_needs_more(const struct deploy_watch *w);

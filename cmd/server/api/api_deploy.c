@@ -79,6 +79,7 @@ static void on_counts(void *arg, const struct node *answer)
     json_uint(&x->writer, "calls",
               sum.n[COUNTER_CALLS] - MIN(sum.n[COUNTER_REFUSED], sum.n[COUNTER_CALLS]));
     json_uint(&x->writer, "failed", sum.n[COUNTER_FAILED]);
+    json_uint(&x->writer, "stuck", sum.n[COUNTER_STUCK]);
     json_node(&x->writer, "next", node_get(answer, STR("next")));
     respond(x);
 }

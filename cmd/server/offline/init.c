@@ -496,8 +496,8 @@ static int refuse_member(const struct args *a, const char *ini, struct arena *ar
     if (file_exists(ini) || !file_exists(server_path(arena, state, "agent/agent.json")))
         return 0;
     return err_set(err, ERR_CONFLICT,
-                   "this host is a member of a mesh already, and this would create another mesh: to add a server to its mesh, use "
-                   "weft server join; to begin anew, run weft leave first");
+                   "this host is a member of a mesh already (%s/agent), and this would create another mesh: to add a server to its mesh, use "
+                   "weft server join; to begin anew, run weft leave first", state);
 }
 
 int server_init(const struct args *a)

@@ -299,7 +299,7 @@ def test_the_identity_of_other_programs_is_told_and_stands_in_a_file(m):
         assert file.exists() == (name == "cache")
     assert "/sa/db\n" in m.control.weft("describe", "host", "data").stdout
     assert "other programs call as this service on data" in m.control.weft("describe", "service", "db").stdout
-    assert "weft service add JOB" in m.control.weft("allow", "host:data", "api", "--force").stderr
+    assert "give a job its own identity" in m.control.weft("allow", "host:data", "api", "--force").stderr
     data.agent.stop()
     (data.state / "agent/default-caller.json").unlink()
     assert data.start_agent().status()["callsAs"].endswith("/sa/db")

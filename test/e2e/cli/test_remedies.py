@@ -115,7 +115,7 @@ def test_every_remedy_in_the_sources_works_where_it_is_printed(table, machines):
         if (key := (name, *words, place)) not in codes:
             lines = lines_for(name, words, table[name])
             if name in NOT_MOCKED:
-                codes[key] = weft(*lines[0], "--help").returncode
+                codes[key] = weft(*(word for word in lines[0] if word != "--"), "--help").returncode
             else:
                 results = (machines[place](*line) for line in lines)
                 codes[key] = next((0 if sent else code for code, _, _, sent in results if code != USAGE), USAGE)

@@ -92,3 +92,16 @@ TEST(a_version_that_has_served_nothing_is_doubted_only_while_its_peers_serve)
         CHECK_INT(deploy_watch_is_doubtful(&w, rows[i].waiting), rows[i].is_doubtful);
     }
 }
+
+TEST(a_version_that_answers_only_some_calls_is_watched_further)
+{
+    struct deploy_watch w = {.own = {1, 0, 0}, .others = {270, 0, 0}};
+
+    CHECK(deploy_watch_hangs(&w, 1) && !deploy_watch_hangs(&w, 0) && !deploy_watch_needs_more(&w));
+    w.own.calls = 270;
+    CHECK(!deploy_watch_hangs(&w, 1) && deploy_watch_hangs(&w, 100));
+    w.are_others_stuck = true;
+    CHECK(!deploy_watch_hangs(&w, 100));
+    w = (struct deploy_watch){.own = {12, 5, 0}, .others = {18, 0, 0}, .calls_at_last_failure = 11};
+    CHECK(!deploy_watch_is_bad(&w, true) && deploy_watch_needs_more(&w));
+}
