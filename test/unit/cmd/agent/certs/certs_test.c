@@ -2,6 +2,7 @@
 #include "cmd/agent/certs/certs.h"
 
 #include "cmd/agent/state/state.h"
+#include "cmd/agent/state/state_file.h"
 #include "cmd/agent/state/uplink.h"
 #include "mesh/base/backoff.h"
 #include "mesh/os/log.h"
@@ -77,6 +78,7 @@ static void host_open(struct host *h, int64_t lifetime_ms)
     CHECK_INT(file_write(arena_printf(&h->arena, "%s/roots.pem", h->dir).p, ca_roots_pem(h->pki.ca),
                          0600, &err),
               0);
+    h->state.files = state_dir_new(h->dir);
     h->certs = certs_new(&h->state, &err);
     CHECK(h->certs != NULL);
 }
@@ -84,6 +86,7 @@ static void host_open(struct host *h, int64_t lifetime_ms)
 static void host_close(struct host *h)
 {
     certs_free(h->certs);
+    state_dir_free(h->state.files);
     proxy_free(h->state.proxy);
     loop_free(h->state.loop);
     pki_world_remove(h->dir);

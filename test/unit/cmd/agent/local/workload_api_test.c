@@ -4,6 +4,7 @@
 #include <sys/socket.h>
 #include <sys/un.h>
 
+#include "cmd/agent/state/state_file.h"
 #include "mesh/format/protobuf.h"
 #include "mesh/snapshot/snapshot.h"
 #include "mesh/snapshot/tls_rules.h"
@@ -75,6 +76,7 @@ static void host_open(struct host *h)
     certify(h, "svid-default.orders", ORDERS_URI);
     CHECK_INT(file_write(identity_path(&h->w, "roots.pem"), ca_roots_pem(h->pki.ca), 0600, &err),
               0);
+    s->files = state_dir_new(s->settings.state_dir);
     h->certs = certs_new(s, &err);
     CHECK(h->certs != NULL);
     h->api = workload_api_new(s, h->certs, h->w.jwts);
@@ -84,6 +86,7 @@ static void host_close(struct host *h)
 {
     workload_api_free(h->api);
     certs_free(h->certs);
+    state_dir_free(h->w.state.files);
     proxy_free(h->w.state.proxy);
     pki_world_done(&h->pki);
     identity_close(&h->w);
