@@ -334,16 +334,9 @@ static void find_user_of(const struct cluster *c, size_t endpoint, char *field, 
     snprintf(field, bytes, "X-User: %s\r\n", user);
 }
 
-TEST(a_retry_stays_with_the_key_unless_previous_hosts_are_to_be_ignored)
+TEST(a_refused_call_goes_to_the_next_on_the_ring_whatever_the_rule_says_of_previous_hosts)
 {
-    static const struct {
-        enum retry_avoid avoid;
-        int status;
-    } rows[] = {
-        {AVOID_UNLESS_HASHED, 503},
-        {AVOID_ALWAYS,        200},
-        {AVOID_NEVER,         503},
-    };
+    static const enum retry_avoid rows[] = {AVOID_UNLESS_HASHED, AVOID_ALWAYS, AVOID_NEVER};
 
     clock_thaw();
     for (size_t i = 0; i < COUNT(rows); i++) {
@@ -355,12 +348,12 @@ TEST(a_retry_stays_with_the_key_unless_previous_hosts_are_to_be_ignored)
         endpoint_set_index(c->endpoints);
         find_user_of(c, 3, field, sizeof(field));
         route->retry = (struct retry_policy){
-            .attempts = 2, .on = RETRY_CONNECT_FAILURE, .backoff_base_ms = 1, .avoid_previous = rows[i].avoid};
+            .attempts = 2, .on = RETRY_CONNECT_FAILURE, .backoff_base_ms = 1, .avoid_previous = rows[i]};
         node_apply(&n, s);
         for (int k = 0; k < 6; k++) {
             struct message m;
 
-            CHECK_INT(ask_once(field, body, sizeof(body), &m), rows[i].status);
+            CHECK_INT(ask_once(field, body, sizeof(body), &m), 200);
             message_free(&m);
             if (k == 0)
                 memcpy(first, body, sizeof(first));
