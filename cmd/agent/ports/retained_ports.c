@@ -1,6 +1,5 @@
 #include "cmd/agent/ports/retained_ports.h"
 
-#include <stdio.h>
 #include <string.h>
 
 #include "cmd/agent/ports/inbound_decision.h"
@@ -29,7 +28,14 @@ struct owned_list {
     size_t count;
 };
 
+struct opened_port {
+    uint16_t port;
+    bool is_renamed; /* else its service has another port */
+    int64_t until_ms;
+};
+
 struct retained_ports {
+    struct opened_port opened[8]; /* the latest */
     struct agent_state *agent;
     struct owned_list list;
     char *stored; /* the text of the file; NULL: not known */
@@ -212,40 +218,54 @@ static struct capture_inbound *find_port(struct capture_inbound *ports, size_t c
     return NULL;
 }
 
-/* Warns if a new name or port has left a program without the guard that it had. */
-static void warn_if_opened(const struct agent_state *a, const struct owned_port *p,
-                           const struct retained_facts *f, const struct capture_inbound *listed)
+/* Notes that a new name or port has taken the guard from a port. */
+static void note_opened(struct retained_ports *r, const struct owned_port *p,
+                        const struct retained_facts *f)
 {
     const bool is_renamed = f->is_declared && !f->is_declared_for_owner;
     const bool has_moved = !f->is_declared && f->owner_has_service;
-    char subject[32];
+    struct opened_port *o = &r->opened[0];
 
-    (void)snprintf(subject, sizeof(subject), "opened port %u", p->port);
-    if (listed && listed->access != CAPTURE_OPEN)
-        problem_clear_on(str_from(subject), PROBLEM_NOTE_SETTINGS);
-    else if (a->snapshot && f->was_declared && !f->must_stay_open && (is_renamed || has_moved) &&
-             inbound_port_listener(a, p->port).family)
-        problem_raise_on(str_from(subject), PROBLEM_NOTE_SETTINGS,
-                         "port %u had the policies of service %.*s/%.*s, and is now open to "
-                         "everybody: %s",
-                         p->port, STR_ARG(p->ns), STR_ARG(p->name),
-                         is_renamed ? "apply policies for its new service"
-                                    : "stop the program that still listens there");
+    if (!f->was_declared || f->must_stay_open || !(is_renamed || has_moved))
+        return;
+    for (size_t i = 1; i < COUNT(r->opened) && o->port != p->port; i++) {
+        if (r->opened[i].port == p->port || r->opened[i].until_ms < o->until_ms)
+            o = &r->opened[i];
+    }
+    *o = (struct opened_port){p->port, is_renamed, loop_now_ms(r->agent->loop) + PROBLEM_RECENT_MS};
+}
+
+/* Warns of those of them that are still open, and at which a program listens. */
+static void report_opened(const struct retained_ports *r, struct problems *p)
+{
+    for (size_t i = 0; r && r->agent->snapshot && i < COUNT(r->opened); i++) {
+        const struct opened_port *o = &r->opened[i];
+
+        if (loop_now_ms(r->agent->loop) >= o->until_ms ||
+            o->is_renamed != (served_at(r->agent, o->port) != NULL) ||
+            (!o->is_renamed && declared_at(r->agent, o->port)) || owned_find(&r->list, o->port) ||
+            !inbound_port_listener(r->agent, o->port).family)
+            continue;
+        problems_add(p, PROBLEM_NOTE_SETTINGS,
+                     "port %u was guarded, and is now open to everybody: %s", o->port,
+                     o->is_renamed ? "apply policies for its new service"
+                                   : "stop the program that still listens there");
+    }
 }
 
 /* Moves a port to `next` and keeps it guarded or closed, unless it is to be forgotten. */
-static void keep_former(const struct agent_state *a, struct owned_port p, struct owned_list *next,
+static void keep_former(struct retained_ports *r, struct owned_port p, struct owned_list *next,
                         struct capture_inbound *ports, size_t *count)
 {
     struct capture_inbound *listed = find_port(ports, *count, p.port);
-    struct retained_facts f = facts_of(a, &p);
+    struct retained_facts f = facts_of(r->agent, &p);
     enum retained_step step;
 
     f.is_listed = listed != NULL;
     f.is_list_full = *count >= CAPTURE_INBOUND_MAX;
     step = inbound_decide_retained(&f);
     if (step == RETAINED_FORGET) {
-        warn_if_opened(a, &p, &f, listed);
+        note_opened(r, &p, &f);
         return;
     }
     p.is_retained = step != RETAINED_REMEMBER;
@@ -271,7 +291,7 @@ struct capture_inbound *retained_ports_add(struct retained_ports *r, struct capt
     memset(ports + *count, 0, (room + 1 - *count) * sizeof(*ports));
     owned_init(&next, room);
     for (size_t i = 0; i < r->list.count; i++)
-        keep_former(a, r->list.items[i], &next, ports, count);
+        keep_former(r, r->list.items[i], &next, ports, count);
     for (size_t i = 0; i < *count; i++) {
         uint16_t port = ports[i].port;
         const struct local_service *s = served_at(a, port);
@@ -330,4 +350,5 @@ void retained_ports_problems(const struct retained_ports *r, struct problems *ou
         else if (p->is_retained)
             problems_note(out, RETAINED_TEXT, p->port, STR_ARG(p->ns), STR_ARG(p->name), p->port);
     }
+    report_opened(r, out);
 }

@@ -134,6 +134,18 @@ static bool has_lost_port(const struct transition *t, const struct local_service
            (!s->listen.family && exclude_has_inbound(&a->settings.exclude, s->port));
 }
 
+/* The removal of a service that is reachable only through the agent closes it. That restricts, so
+ * it does not wait for a server that is away. */
+static bool must_close(const struct agent_state *a, const struct local_service *s)
+{
+    bool must = a->uplink && *a->uplink->problem && (s->listen.family || addr_is_loopback(&s->app));
+
+    for (size_t i = 0; must && i < a->local.service_count; i++)
+        must =
+            a->local.services[i].port != s->port && !transition_same_name(&a->local.services[i], s);
+    return must;
+}
+
 /* Copy the services that have been served and still may be. */
 static void read_served(const struct transition *t, struct transition_facts *f, struct arena *a)
 {
@@ -150,7 +162,7 @@ static void read_served(const struct transition *t, struct transition_facts *f, 
         copy_offer(&copy.service, &e->service, a);
         coverage_mark(t->agent->coverage, &copy.service, a);
         if (e->kind != SERVED_NOT_YET && !copy.service.lacks_rules &&
-            !has_lost_port(t, &e->service))
+            !has_lost_port(t, &e->service) && !must_close(t->agent, &e->service))
             list[f->served_count++] = copy;
     }
     f->served = list;

@@ -332,6 +332,18 @@ def test_a_reload_warns_of_an_opened_port_and_of_a_failing_check(m):
     reload(write(m["app"], CHECK))
     said = reload(write(m["app"], {**CHECK, "port": "1{port}"}))
     assert "stop the program that still listens" in said and "service web fails its health check" in said
+    assert "open to everybody" not in reload(write(m["app"], {}))
+
+
+def test_a_removal_closes_a_port_of_the_agent_without_a_server(m):
+    app = m["app"]
+    reload(write(app, {"listen": "{ip}:1{port}"}))
+    assert m.control.http(f"http://{app.ip4}:18000/", "POST").status == 200
+    with without_server(m):
+        wait_until("the agent knows", lambda: app.status()["link"]["problem"])
+        reload(write(app, None))
+        wait_until("the port closes", lambda: not app.listens(18000))
+    settle(app)
 
 
 def test_a_call_that_is_connecting_follows_the_only_instance_to_its_new_port(m):
