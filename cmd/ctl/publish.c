@@ -21,7 +21,8 @@
 #include "pki/cert.h"
 
 #define SITE_FLAGS                                                                                 \
-    "to path strip-path redirect namespace gateway email credential acme-directory acme-ca hsts "  \
+    "renew to path strip-path redirect namespace gateway email credential acme-directory acme-ca " \
+    "hsts "                                                                                        \
     "header request-header compress allow login password rate-limit max-body force no-allow "      \
     "no-login no-password no-rate-limit no-max-body no-hsts no-compress no-credential no-host "    \
     "no-path no-redirect no-header"
@@ -151,7 +152,7 @@ static int read_arguments(struct publication *p)
         return command_usage_error(
             "-o yaml prints the documents of a site instead of storing them, and needs "
             "--dry-run");
-    if (args_has(a, "dry-run") && args_refuse(a, "timeout", "with --dry-run"))
+    if (args_has(a, "dry-run") && args_refuse(a, "timeout renew", "with --dry-run"))
         return EXIT_USAGE;
     if (removes)
         return args_refuse(a, SITE_FLAGS " timeout", "with --remove") ? EXIT_USAGE : -1;
@@ -573,6 +574,7 @@ static const struct flag publish_flags[] = {
     {"acme-directory", 0, FLAG_TEXT, "URL", "Order from this authority (default: Let's Encrypt)."},
     {"acme-ca", 0, FLAG_TEXT, "FILE", "Trust these certificates for the authority's URL."},
     {"credential", 0, FLAG_TEXT, "NAME", "Use this Credential of the gateway's namespace."},
+    {"renew", 0, FLAG_SWITCH, NULL, "Order a new certificate and key now."},
     {"hsts", 0, FLAG_SWITCH, NULL, "Tell browsers to use only HTTPS for a year."},
     {"header", 0, FLAG_REPEATED, "NAME:VALUE", "Set a response header; without a value, remove it."},
     {"request-header", 0, FLAG_REPEATED, "NAME:VALUE", "The same for requests to the backends."},

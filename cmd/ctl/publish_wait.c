@@ -180,16 +180,23 @@ static int check_gateways(struct site_wait *w)
 /* An editor may use a Credential with acme, and has to wait for its next attempt. */
 static int order(struct site_wait *w)
 {
+    const bool renews = args_has(w->args, "renew");
     struct err err;
-    struct str path = arena_printf(&w->call.arena, "/v1/namespaces/%.*s/credentials/%.*s/order",
-                                   STR_ARG(node_text(w->site, "namespace")),
-                                   STR_ARG(node_text(w->site, "credential")));
+    struct str path =
+        arena_printf(&w->call.arena, "/v1/namespaces/%.*s/credentials/%.*s/order%s",
+                     STR_ARG(node_text(w->site, "namespace")),
+                     STR_ARG(node_text(w->site, "credential")), renews ? "?renew" : "");
 
+    if (renews && !node_is_true(w->site, "certificate.acme"))
+        return say(w, EXIT_REFUSED,
+                   "its certificate is not from ACME; replace it with weft credential create");
     if (w->has_ordered || !node_is_true(w->site, "certificate.acme"))
         return NEXT_STEP;
     if (call_send(&w->call, "POST", path, "application/json", "application/json", STR_NONE, &err))
         return say(w, REPEAT, "%s", err.text);
     w->has_ordered = w->call.status < 500;
+    if (renews && w->has_ordered && w->call.status >= 300)
+        return call_refused(&w->call);
     return say(w, REPEAT, "its certificate has not been ordered yet");
 }
 

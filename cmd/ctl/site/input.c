@@ -168,6 +168,8 @@ int site_read_host(struct str text, struct arena *a, struct str *out, struct err
             err, ERR_INVALID,
             "%.*s cannot be converted; write the form with xn--, which the program idn2 prints",
             STR_ARG(text));
+    if (str_ends(text, STR("..")))
+        return err_set(err, ERR_INVALID, "%.*s has an empty label", STR_ARG(text));
     if (common_check_full_host(host, err))
         return -1;
     *out = host;

@@ -217,6 +217,14 @@ static void use_credential(struct planner *p, struct str name)
         site_drop(p, "Credential", "");
 }
 
+static struct str origin_of(struct str url)
+{
+    struct str rest = str_sub(url, strlen("https://"), url.n), origin = rest;
+
+    (void)str_cut(&rest, '/', &origin); /* it may have no path */
+    return origin;
+}
+
 /* The certificates that were trusted for one authority say nothing about another. */
 static void use_acme(struct planner *p)
 {
@@ -226,7 +234,7 @@ static void use_acme(struct planner *p)
 
     tree_put(spec, STR("certificate"), NULL);
     tree_put(spec, STR("privateKey"), NULL);
-    if (directory.n && !str_eq(directory, node_text(acme, "directory")))
+    if (directory.n && !str_eq(origin_of(directory), origin_of(node_text(acme, "directory"))))
         tree_put(acme, STR("caCertificates"), NULL);
     tree_set(p->a, acme, "directory", directory);
     tree_set(p->a, acme, "email", site_flag(p, "email"));

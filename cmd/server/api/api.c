@@ -198,7 +198,7 @@ const struct api_route api_routes[] = {
                 "`issuer` and `notAfter`; with ACME also `ordering`, `problem` and `nextOrder`."},
     {"POST", "/v1/namespaces/{ns}/credentials/{name}/order", ACCESS_ADMIN, api_order_certificate,
      .summary = "End the pause after a failed ACME order",
-     .details = "A certificate that is not due is not replaced."},
+     .details = "A certificate that is not due is replaced only with `renew`.", .query = api_order_query},
     {"GET", "/v1/export/istio", ACCESS_VIEW, api_export_istio,
      .summary = "Describe the services and roots for a cluster with Istio", .query = api_export_query},
     {"GET", "/v1/certificates", ACCESS_VIEW, api_list_certificates,

@@ -224,6 +224,7 @@ extern const char *const api_page_query[]; /* see api_page.h */
 void api_list_sites(struct api_call *c);
 void api_list_credential_status(struct api_call *c);
 void api_order_certificate(struct api_call *c);
+extern const char *const api_order_query[];
 
 /* api_export.c */
 void api_export_istio(struct api_call *c);

@@ -62,6 +62,7 @@ static const struct api_parameter parameters[] = {
      "A page of the agent: `status`, `config_dump`, `clusters`, `certs`, `failures` or `log`."},
     {"provider", "string", "The name of an IdentityProvider."},
     {"prune", "boolean", "Delete the owner's documents that are not listed."},
+    {"renew", "boolean", "Order a new certificate and key; the present ones serve until then."},
     {"reporter", "string",
      "Whose view to count: that of callers (`source`, the default), or that of the agents of the "
      "instances (`destination`)."},

@@ -228,6 +228,17 @@ static void run(struct task *t, unsigned notes)
     timer_in(&a->timer, next_ms + 1);
 }
 
+void acme_make_due(struct acme *a, const struct object *credential)
+{
+    struct acme_item *i = a->job.is_running ? acme_item_of(a, credential, true) : NULL;
+
+    if (!i || i->chain.n == 0)
+        return;
+    str_replace(&i->directory, STR(ACME_FORMER));
+    acme_end_pause(i);
+    acme_save(i);
+}
+
 void acme_order_now(struct acme *a, const struct object *credential)
 {
     struct acme_item *i = a->job.is_running ? acme_item_of(a, credential, true) : NULL;

@@ -39,3 +39,5 @@ struct acme_status acme_status(const struct acme *a, const struct object *creden
 /* End the pause after a failed order. The authority's Retry-After still applies, and a certificate
  * that is not due is not replaced. */
 void acme_order_now(struct acme *a, const struct object *credential);
+/* Treat the certificate as a former one, which serves only until the next order succeeds. */
+void acme_make_due(struct acme *a, const struct object *credential);

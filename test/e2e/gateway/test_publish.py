@@ -128,6 +128,8 @@ def test_one_command_serves_a_site_on_both_gateways_and_families(m):
         assert re.search(rf"(www.test,six.test|six.test,www.test) .* {end}T", must(listing))
     assert must(m.publish("www.test", "six.test", "--to", "web", "--hsts", "--email", "ops@example.com")) == said
     assert m.revision() == before + 1 and m.server_process.text().count("issued credential=default/www-test") == 1
+    must(m.publish("www.test", "--renew"))
+    assert m.revision() == before + 1 and m.server_process.text().count("issued credential=default/www-test") == 2
     assert m.publish("six.test", "--remove").returncode == 4
     assert "deleted (dry run)" in must(m.publish("www.test", "--remove", "--dry-run"))
     must(m.publish("www.test", "--remove"))

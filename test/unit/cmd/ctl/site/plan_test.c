@@ -159,6 +159,7 @@ TEST(bad_input_is_refused_with_a_remedy)
         {.flags = "--header a", .has = "NAME: VALUE"},
         {.flags = "--no-host www.test", .has = "--remove"},
         {"bu\u0308cher.test", .has = "xn--"},
+        {"www.test..", .has = "empty label"},
         {"www.test:8443", .has = "write www.test"},
         {"192.0.2.1", .has = "is an address"},
         {"2001:db8::1", .has = "is an address"},
