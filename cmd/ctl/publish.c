@@ -500,9 +500,10 @@ static int show_site(struct publication *p)
 
     if (code >= 0)
         return code;
-    if (!site)
-        return command_usage_error(
-            arena_printf(a, "there is no site %.*s yet; " NO_BACKEND, STR_ARG(p->hosts[0])).p);
+    if (!site) {
+        fprintf(stderr, "weft: there is no site %.*s yet; " NO_BACKEND "\n", STR_ARG(p->hosts[0]));
+        return EXIT_NOT_FOUND;
+    }
     for (const struct node *h = node_first(site, "hosts"); h; h = h->next) {
         if (str_eq(site_label(h->text, a), node_text(site, "site")))
             p->hosts[0] = h->text;
@@ -597,7 +598,7 @@ static const struct flag publish_flags[] = {
     {"no-redirect", 0, FLAG_REPEATED, "FROM", "Remove the redirect of a host or path."},
     {"no-header", 0, FLAG_REPEATED, "NAME", "Undo --header and --request-header."},
     {"remove", 0, FLAG_SWITCH, NULL, "Delete the documents of the site."},
-    {"force", 0, FLAG_SWITCH, NULL, "Take over others' documents; let a wildcard restrict others."},
+    {"force", 0, FLAG_SWITCH, NULL, "Go on despite other owners, sites or policies."},
     {"dry-run", 0, FLAG_SWITCH, NULL, "Print the difference, and change nothing."},
     {"message", 'm', FLAG_TEXT, "TEXT", "Message for the history."},
     {"timeout", 0, FLAG_TEXT, "DURATION", "Give up waiting after this time (default 2m)."},

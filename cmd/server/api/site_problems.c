@@ -138,7 +138,7 @@ struct str site_failure(struct server_state *s, const struct object *gateway,
     for (size_t i = 0; !has_gateway && scope.gateway_ns(scope.arg, gateway, &i, &ns);)
         has_gateway = gateway_reaches(gateway, ns);
     if (!has_gateway)
-        why = STR("no gateway serves it; name one with weft publish --gateway");
+        why = STR("no gateway serves it; publish it again with --gateway");
     else if (routes)
         why = judge_routes(s, gateway, routes->spec, failed, a);
     if (why.n == 0)

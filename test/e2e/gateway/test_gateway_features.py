@@ -121,7 +121,7 @@ def test_a_password_is_set_changed_and_removed(m):
     assert [status(m, "staff.test/", "-u", who) for who in logins] == ["200", "401", "401"]
 
     (m.control.dir / "htpasswd").write_text(f"# staff\ncarol:{stored[1]['passwordHash']}\n")
-    (m.control.dir / "md5").write_text("carol:$apr1$abcdefgh$0123456789012345678901\n")
+    (m.control.dir / "md5").write_text("carol:$1$abcdefgh$0123456789012345678901\n")
     before = m.revision()
     for flags, password, error in (
         (["--user", "alice", "--remove"], None, "last user"),

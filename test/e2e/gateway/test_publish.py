@@ -134,7 +134,7 @@ def test_one_command_serves_a_site_on_both_gateways_and_families(m):
     assert "deleted (dry run)" in must(m.publish("www.test", "--remove", "--dry-run"))
     must(m.publish("www.test", "--remove"))
     assert must(m.control.weft("get", "all", "-o", "name")) == "Credential/own\n"
-    assert m.publish("www.test", "--remove").returncode == 7
+    assert m.publish("www.test", "--remove").returncode == m.publish("www.test").returncode == 7
 
 
 def test_of_ten_sites_one_has_a_wrong_record_that_is_corrected(m, browser_modules):  # noqa: F811
@@ -313,7 +313,7 @@ def test_it_says_why_a_site_does_not_answer(m):
     "words",
     [
         "https://www.test/ --to web",
-        "www.test",
+        "www.test --hsts",
         "--to web",
         "--remove",
         "www.test --remove --hsts",

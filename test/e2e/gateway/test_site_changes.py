@@ -188,7 +188,9 @@ def test_documents_beside_a_site_cover_its_paths_or_are_named(m):
     told = change(m, "a.own.test", "--to", "api", "--allow", m.outside.ip4)
     assert "/x still goes to web" in told and "no longer has 192.0.2.1" in told
     edit(m, "authorizationpolicy", "a-own-test-allow", lambda d: d.update(metadata={"name": "own"}))
-    assert "default/own names a.own.test, but not b.own.test" in change(m, "a.own.test", "b.own.test")
+    refused = m.publish("a.own.test", "b.own.test")
+    assert refused.returncode == 5 and "would not cover b.own.test" in refused.stderr
+    assert "default/own names a.own.test, but not b.own.test" in change(m, "a.own.test", "b.own.test", "--force")
     m.delete("authorizationpolicy", "own")
     page = (ROOT / "docs/examples/maintenance.yaml").read_text()
     m.apply(re.sub(r"www(.)example.com", r"a\1own\1test", page))
