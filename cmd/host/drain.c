@@ -137,6 +137,11 @@ static int check_last_instances(const struct args *a)
         fprintf(stderr,
                 "warning: no other host serves %.*s, so calls to it fail until weft undrain %s\n",
                 STR_ARG(n->text), a->rest_count ? a->rest[0] : "--all");
+    for (const struct node *n = node_first(preview, "lastOfVersion"); n; n = n->next)
+        fprintf(stderr,
+                "warning: no other host serves this version of %.*s, so calls that a rule sends to "
+                "it fail\n",
+                STR_ARG(n->text));
     if (node_first(preview, "last"))
         code = drain_confirm_last(a, node_is_true(preview, "needsForce"));
     else if (node_is_true(preview, "pending"))

@@ -49,6 +49,11 @@ static bool stands_out(const struct deploy_watch *w, uint64_t bad, double chance
            log(chance);
 }
 
+static bool has_lasted(const struct deploy_watch *w)
+{
+    return w->last_failure_ms - w->first_failure_ms >= DEPLOY_WATCH_WARM_MS;
+}
+
 static bool has_recovered(const struct deploy_watch *w)
 {
     return (w->own.calls - w->calls_at_last_failure) * w->own.failed >=
@@ -78,11 +83,9 @@ void deploy_watch_add(struct deploy_watch *w, struct deploy_tally own, struct de
 
 bool deploy_watch_is_bad(const struct deploy_watch *w, bool is_final)
 {
-    const bool has_lasted = w->last_failure_ms - w->first_failure_ms >= DEPLOY_WATCH_WARM_MS;
-
     if (!is_final)
-        return has_lasted && stands_out(w, w->own.failed, CHANCE_EARLY);
-    if (!has_lasted && w->own.failed > 0 && has_recovered(w) &&
+        return has_lasted(w) && stands_out(w, w->own.failed, CHANCE_EARLY);
+    if (!has_lasted(w) && w->own.failed > 0 && has_recovered(w) &&
         w->own.unanswered < w->own.calls - w->calls_at_last_failure)
         return false;
     if (rate_of(w->own) >= UNANSWERED_RATE)
@@ -108,5 +111,5 @@ bool deploy_watch_hangs(const struct deploy_watch *w, uint64_t stuck)
 
 bool deploy_watch_needs_more(const struct deploy_watch *w)
 {
-    return stands_out(w, w->own.failed, CHANCE_SUSPECT) && !has_recovered(w);
+    return stands_out(w, w->own.failed, CHANCE_SUSPECT) && (has_lasted(w) || !has_recovered(w));
 }

@@ -18,13 +18,15 @@ void last_instance_ask(struct agent_state *a, const struct drains *d)
     }
 }
 
-static bool is_served_elsewhere(const struct agent_state *a, struct str key)
+/* An empty version stands for any. */
+static bool is_served_elsewhere(const struct agent_state *a, struct str key, struct str version)
 {
     for (size_t i = 0; i < a->catalog.workload_count; i++) {
         const struct workload *x = a->catalog.workloads[i];
 
         if (str_eq(x->service, key) && !str_eq(x->host_id, a->self.host_id) && !x->withdrawn.n &&
-            !x->is_last_resort)
+            !x->is_last_resort &&
+            (!version.n || str_eq(labels_get(&x->labels, STR("version")), version)))
             return true;
     }
     return false;
@@ -36,7 +38,7 @@ static bool is_served(const struct agent_state *a, const struct drains *d, struc
         if (str_eq(a->self.services[i].key, key) && !drains_has(d, &a->self.services[i]))
             return true;
     }
-    return is_served_elsewhere(a, key);
+    return is_served_elsewhere(a, key, STR_NONE);
 }
 
 /* The services of services.d have no key yet. Empty for one that is refused. */
@@ -102,25 +104,39 @@ static bool takes_all(const struct agent_state *a, const struct health *h, struc
     return first == s;
 }
 
-void last_instance_preview(struct agent_state *a, const struct health *h, struct str service,
-                           struct json_writer *w)
+/* List the services that would have no instance left, or `by_version` only none of their version.
+ * Returns true if the instances of one are not known yet. */
+static bool write_last(struct agent_state *a, const struct health *h, struct str service,
+                       bool by_version, struct json_writer *w)
 {
     bool is_pending = false;
 
-    json_object(w, NULL);
-    json_array(w, "last");
+    json_array(w, by_version ? "lastOfVersion" : "last");
     for (size_t i = 0; i < a->local.service_count; i++) {
         const struct local_service *s = &a->local.services[i];
+        const struct str version = labels_get(&s->labels, STR("version"));
         struct str key;
 
         if (s->is_gateway || agent_is_refused(a, s) || !takes_all(a, h, service, s))
             continue;
         key = look_up(a, s);
         is_pending |= key.n == 0;
-        if (key.n && !is_served_elsewhere(a, key))
+        if (key.n && !is_served_elsewhere(a, key, version) &&
+            is_served_elsewhere(a, key, STR_NONE) == by_version)
             json_strf(w, NULL, "%.*s/%.*s", STR_ARG(s->ns), STR_ARG(s->name));
     }
     json_end(w);
+    return is_pending;
+}
+
+void last_instance_preview(struct agent_state *a, const struct health *h, struct str service,
+                           struct json_writer *w)
+{
+    bool is_pending;
+
+    json_object(w, NULL);
+    is_pending = write_last(a, h, service, false, w);
+    is_pending |= write_last(a, h, service, true, w);
     json_bool(w, "pending", is_pending && a->uplink);
     json_bool(w, "telling", uplink_is_up(a->uplink) && !uplink_callers_know(a->uplink));
     json_bool(w, "needsForce", a->snapshot && a->snapshot->behaviours.drain_keeps_last_instance);

@@ -132,6 +132,16 @@ static struct str why_down(const struct server_state *s, const struct registry_w
     return w->is_deploying ? STR("its deploy has not ended") : STR_NONE;
 }
 
+static bool is_spare(const struct offers *o, const struct registry_workload *w)
+{
+    for (size_t i = 0; str_eq(w->withdrawn, STR(WITHDRAWN_DRAINED)) && i < o->count; i++) {
+        if (str_eq(o->workloads[i]->host, w->host) &&
+            !str_eq(o->workloads[i]->withdrawn, w->withdrawn))
+            return true;
+    }
+    return false;
+}
+
 static struct offers find_offers(struct api_call *c, struct str service)
 {
     struct offers o = {.name = service_name_read(service)};
@@ -143,7 +153,7 @@ static struct offers find_offers(struct api_call *c, struct str service)
         const struct registry_host *h = registry_host(c->server->registry, w->host);
 
         o.instances[i] = (struct turn_instance){w->host, h ? h->name : w->host, w->instance,
-                                                why_down(c->server, w)};
+                                                why_down(c->server, w), is_spare(&o, w)};
         if (w->instance.n && o.instances[i].down.n)
             o.instances[i].down = arena_printf(&c->arena, "%.*s: %.*s", STR_ARG(w->instance),
                                                STR_ARG(o.instances[i].down));

@@ -134,7 +134,8 @@ static void count_down(const struct deploy_turns *t, const struct turn *own,
     for (const struct turn_instance *x = instances; x < instances + count; x++) {
         if (turn_report_covers(&own->report, x))
             serves |= x->down.n == 0;
-        else if (x->down.n && !deploy_turns_cover(t, own->report.service, x) && o->down++ == 0)
+        else if (x->down.n && !x->is_spare && !deploy_turns_cover(t, own->report.service, x) &&
+                 o->down++ == 0)
             o->one_down = *x;
     }
     if (!serves)

@@ -33,6 +33,7 @@ struct turn_report {
 struct turn_instance {
     struct str host_id, host, instance;
     struct str down; /* why callers do not use it; empty: they do */
+    bool is_spare;   /* it is drained, and another on its host is not: it does not count as down */
 };
 
 enum turn_verdict { TURN_GRANTED, TURN_QUEUED, TURN_BLOCKED, TURN_STOPPED };

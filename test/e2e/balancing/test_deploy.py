@@ -240,6 +240,18 @@ def test_instances_that_are_out_count_for_deploy_and_drain(m):
     m.wait_apps(m["shop"], API, "a", "b")
 
 
+def test_a_spare_colour_is_not_down_and_the_last_of_a_version_gets_a_warning(m):
+    host = m.host("f")
+    start(host, "api")
+    for colour, port in (("blue", 8000), ("green", 8001)):
+        host.service("site", port, file=colour, instance=colour, service_port=8000, version="v1")
+    host.join().settle()
+    m.host("g").service("site", 8000, version="v2").join().settle()
+    assert host.weft("drain", "site@green").stderr == ""
+    Deploy(host, "site@blue", "--timeout", "20s").end_command().exits()
+    assert "this version of default/site" in host.weft("drain", "site@blue", "--no-wait").stderr
+
+
 def test_a_dead_instance_fails_calls_unless_a_rule_waits_for_it(m):
     a = m["a"]
     retries = {"attempts": 1000, "backoff": "20ms", "retryOn": "connect-failure"}

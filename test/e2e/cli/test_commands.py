@@ -353,7 +353,7 @@ def test_every_command_that_prints_has_json(table, s):
             get ap, describe ap/a, history, show 1, delete ap/a --confirm 1h, confirm, rollback 1, token list,
             operator list, whoami, context list, gossip enable a/b, gossip list, gossip rotate a/b,
             gossip disable a/b, host crl, server list, publish,
-            host grant web api, host revoke web api, host drain web, host undrain web, backup three.backup,
+            host grant web api, host revoke web api, host drain web --force, host undrain web, backup three.backup,
             host bundle b b.bundle --address 192.0.2.1, host rename b c, host eject c,
             host bundle d d.bundle --address 192.0.2.2,
             host remove d, ca status, ca csr, ca offline root.key, ca online root.key,
@@ -389,7 +389,8 @@ def test_every_command_that_prints_has_json(table, s):
     each(
         web,
         """service list, service check, service discover, service add job port=9 'check=heartbeat 1d',
-              heartbeat job, drain job, undrain job, drain job --no-wait, service remove job, agent reload,
+              heartbeat job, drain job --force, undrain job --no-wait, drain job --force --no-wait,
+              service remove job, agent reload,
               grpc-bootstrap""",
     )
     each(other, f"agent rules, agent guard, agent release, join --name other {s.token()}")

@@ -216,7 +216,7 @@ def test_a_previous_consul_gets_the_writes_and_adds_its_instances(fleet):
     as_other = ("setpriv", "--reuid=4002", "curl", "-qsf", "-XPUT", "-d", "of-a-user")
     assert host.run(*as_other, f"127.0.0.1:{WEFT}/v1/kv/key").returncode == 0
     assert "node_exporter" in host.apps["consul"].text() and "of-a-user" in host.apps["consul"].text()
-    for command, value in ("drain --no-wait", "true"), ("undrain", "false"):
+    for command, value in ("drain --force --no-wait", "true"), ("undrain --no-wait", "false"):
         assert host.weft(*command.split(), "--all").returncode == 0
         said = f"/maintenance/cache?enable={value}"
         wait_until(f"Consul hears of the {command}", lambda said=said: said in host.apps["consul"].text())
@@ -471,7 +471,7 @@ def check_both_catalogs(moved, other):
         put(other, "service/register", {"ID": "old", "Name": "cache", "Port": 6379}, CONSUL)
         assert waiting.result()[1] != index
     wait_until("the moved host has both", lambda: ids(moved, "cache") == ["new", "old"])
-    for command, passing in ("drain --no-wait", ["old"]), ("undrain", ["new", "old"]):
+    for command, passing in ("drain --force --no-wait", ["old"]), ("undrain --no-wait", ["new", "old"]):
         assert moved.weft(*command.split(), "cache").returncode == 0
         wait_until(command, lambda p=passing: ids(moved, "cache?passing") == p == ids(other, "cache?passing", CONSUL))
     put(moved, "service/deregister/new")

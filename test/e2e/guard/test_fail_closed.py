@@ -539,7 +539,7 @@ def revoked(t, _):
 def drained(t, _):
     t.on_targets("drain", "--all", "--force", "--no-wait", "--deadline", "0s")
     yield
-    t.on_targets("undrain", "--all")
+    t.on_targets("undrain", "--all", "--no-wait")
 
 
 @state(serves="all", is_late=True)

@@ -104,4 +104,7 @@ TEST(a_version_that_answers_only_some_calls_is_watched_further)
     CHECK(!deploy_watch_hangs(&w, 100));
     w = (struct deploy_watch){.own = {12, 5, 0}, .others = {18, 0, 0}, .calls_at_last_failure = 11};
     CHECK(!deploy_watch_is_bad(&w, true) && deploy_watch_needs_more(&w));
+    w.own.calls = 18;
+    w.last_failure_ms = 20000;
+    CHECK(deploy_watch_needs_more(&w));
 }
