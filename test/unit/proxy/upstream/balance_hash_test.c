@@ -334,6 +334,32 @@ static void find_user_of(const struct cluster *c, size_t endpoint, char *field, 
     snprintf(field, bytes, "X-User: %s\r\n", user);
 }
 
+TEST(a_retry_stays_with_the_key_unless_previous_hosts_are_to_be_ignored)
+{
+    static const enum retry_avoid rows[] = {AVOID_UNLESS_HASHED, AVOID_ALWAYS, AVOID_NEVER};
+
+    clock_thaw();
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct snapshot *s;
+        struct cluster *c = start(1, BY_HEADER, &s, 0);
+        char field[64], text[256];
+        struct message m;
+        int fd;
+
+        endpoint_set_index(c->endpoints);
+        find_user_of(c, 0, field, sizeof(field));
+        route->retry = (struct retry_policy){.attempts = 2, .on = RETRY_5XX, .backoff_base_ms = 1, .avoid_previous = rows[i]};
+        node_apply(&n, s);
+        fd = dial(n.outbound);
+        snprintf(text, sizeof(text), "GET /status/500 HTTP/1.1\r\nHost: svc.test:80\r\n%s\r\n", field);
+        CHECK_INT(ask(fd, text, &m), 500);
+        CHECK_INT(atomic_load(&origins[0].requests), rows[i] == AVOID_ALWAYS ? 1 : 3);
+        message_free(&m);
+        close(fd);
+        stop();
+    }
+}
+
 TEST(a_refused_call_goes_to_the_next_on_the_ring_whatever_the_rule_says_of_previous_hosts)
 {
     static const enum retry_avoid rows[] = {AVOID_UNLESS_HASHED, AVOID_ALWAYS, AVOID_NEVER};
