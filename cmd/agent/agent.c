@@ -72,6 +72,7 @@
 #include "mesh/snapshot/snapshot.h"
 #include "proxy/proxy.h"
 #include "proxy/rpc/web_client.h"
+#include "proxy/telemetry/call_kinds.h"
 
 #define SAVE_AGAIN_MS  5000
 #define CLOSE_PORTS_MS 2000 /* that a reload waits for iptables */
@@ -511,6 +512,15 @@ static void write_problems(struct agent *a, struct json_writer *w)
     json_flag(w, "unsaved", a->has_save_failed);
 }
 
+static bool has_earlier_calls(const struct agent *a)
+{
+    for (size_t i = 0; i < HANDOVER_PREDECESSORS; i++) {
+        if (handover_predecessor(a->handover, i))
+            return true;
+    }
+    return a->has_restarted && loop_wall_ms(a->state.loop) - a->state.started_ms < CALL_KINDS_WINDOW_MS;
+}
+
 static int open_link(struct agent *a, struct err *err)
 {
     const struct link_options o = {.certs = a->parts.certs,
@@ -521,6 +531,7 @@ static int open_link(struct agent *a, struct err *err)
                                    .ssh_ports = a->parts.ssh_ports,
                                    .commit = agent_take_commit,
                                    .is_in_force = agent_is_in_force,
+                                   .has_earlier_calls = has_earlier_calls,
                                    .write_problems = write_problems};
 
     a->parts.link = link_new(&a->state, &o, err);
@@ -563,6 +574,7 @@ static int open_member(struct agent *a, struct err *err)
     transition_load(a->state.transition);
     if (load_stored(a, err))
         return -1;
+    a->has_restarted = a->state.snapshot != NULL;
     certs_load_missing(a->parts.certs); /* of former services */
     if (!a->state.snapshot) { /* the ports of services wait for the first configuration */
         agent_rebuild_self(a);

@@ -140,7 +140,7 @@ static void print_calls(const struct node *calls)
     if (node_is_true(calls, "incomplete"))
         puts("some hosts have seen more kinds of calls than they keep");
     if (silent && silent->count)
-        print_names("hosts that did not report their calls", silent);
+        print_names("hosts that are away or have restarted, so that calls may be missing", silent);
 }
 
 void change_print_preview(const struct node *answer)

@@ -25,6 +25,8 @@ struct link_options {
                   struct findings *f);
     /* Return false while a process lacks the last commit; link_acknowledge() then follows. */
     bool (*is_in_force)(const struct agent *a);
+    /* May an earlier process have calls that a dry run should see? */
+    bool (*has_earlier_calls)(const struct agent *a);
     /* Write the problems of this host into an open object. */
     void (*write_problems)(struct agent *a, struct json_writer *w);
 };

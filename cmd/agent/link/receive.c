@@ -74,7 +74,7 @@ static void answer_requests(struct link *l, const struct node *msg)
     if (pages_is_question(msg))
         pages_answer(l->agent, msg, &b);
     else
-        requests_answer(l->agent, msg, &b);
+        requests_answer(l->agent, msg, l->options.has_earlier_calls(l->agent->owner), &b);
     link_send(l, &b);
 }
 

@@ -70,7 +70,8 @@ void requests_failures_page(struct agent_state *a, struct serve_request *r)
     buf_done(&b);
 }
 
-void requests_answer(struct agent_state *a, const struct node *msg, struct buf *out)
+void requests_answer(struct agent_state *a, const struct node *msg, bool has_earlier_calls,
+                     struct buf *out)
 {
     struct json_writer w = message_begin(out, MESSAGE_REQUESTS);
     struct record_query query;
@@ -89,6 +90,7 @@ void requests_answer(struct agent_state *a, const struct node *msg, struct buf *
         write_result(a, &query, node_is_true(msg, "paths"), &result);
         out->failed |= result.failed;
         json_raw(&w, "answer", buf_str(&result));
+        json_flag(&w, "partial", query.wants_kinds && has_earlier_calls);
         if (query.wants_edges)
             host_facts_write(&a->self, &w);
     }

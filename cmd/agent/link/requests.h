@@ -16,4 +16,5 @@ struct agent_state;
 void requests_page(struct agent_state *a, struct serve_request *r);
 void requests_failures_page(struct agent_state *a, struct serve_request *r); /* /failures */
 /* Write the response to the server's message "requests". */
-void requests_answer(struct agent_state *a, const struct node *msg, struct buf *out);
+void requests_answer(struct agent_state *a, const struct node *msg, bool has_earlier_calls,
+                     struct buf *out);

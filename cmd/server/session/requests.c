@@ -254,6 +254,8 @@ static void on_message(void *arg, struct str host_id, const struct node *msg)
         done_with(q, host_id);
         return;
     }
+    if (node_is_true(msg, "partial"))
+        node_append(q->silent, node_string(&q->arena, *host));
     ahead_ms = clock_ahead_ms(q, msg);
     if (ahead_ms)
         node_set(q->clocks, *host, node_number(&q->arena, ahead_ms));

@@ -74,8 +74,11 @@ def test_callers_of_another_authority_are_judged_by_their_identities(m, tmp_path
     assert m.control.weft("allow", "spiffe://example.org/stock", "web", "--dry-run").returncode == 0
 
 
-def test_a_host_that_is_away_makes_it_incomplete(m):
+def test_a_host_that_is_away_or_has_restarted_makes_it_incomplete(m):
     assert "incomplete" not in dry_run(m, "other", "nobody")
     m.host("away").join().agent.stop()
     said = dry_run(m, "other", "nobody")
-    assert "0 affected (incomplete" in said and "away" in said.split("did not report their calls")[1]
+    assert "0 affected (incomplete" in said and "away" in said.split("may be missing")[1]
+    m["away"].start_agent()
+    m.wait_synced()
+    assert "away" in dry_run(m, "other", "nobody").split("may be missing")[1]

@@ -43,7 +43,7 @@ export function effectSummary({ calls, ports, refused, hosts = [] }) {
     lockedOut.length > 0 && notice("bad", "Plaintext callers would be refused:", someOf(lockedOut)),
     isPartial &&
       notice("info", "This preview is not complete.",
-        silent.length > 0 && `No report from ${someOf(silent)}. `,
+        silent.length > 0 && `No complete report from ${someOf(silent)}. `,
         Boolean(calls?.skipped) && `${plural(calls?.skipped ?? 0, "kind")} of call could not be judged. `,
         Boolean(ports?.skipped) && `The ports of ${plural(ports?.skipped ?? 0, "host")} were not examined. `,
         calls?.incomplete && "Some agents have seen more kinds of calls than they keep."),
