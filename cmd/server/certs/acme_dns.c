@@ -211,7 +211,7 @@ static int start_program(struct acme_dns *d, struct err *err)
                                    "TXT",
                                    "--name",
                                    argv[2],
-                                   arena_printf(&r->arena, "--content=%s", r->text.p).p,
+                                   arena_printf(&r->arena, "--content=%.*s", STR_ARG(r->text)).p,
                                    NULL};
     struct spawn s = spawn_command(r->zone->lexicon ? lexicon : argv);
     int ends[2], rc, fd;
