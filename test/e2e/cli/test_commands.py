@@ -405,6 +405,7 @@ def test_every_command_that_prints_has_json(table, s):
     # These need a state that takes long to set up. The recorder shows that they obey -o json.
     left.remove("console")  # it does not end; test_console_api.py reads its JSON
     assert left == {
+        "deploy",
         "host approve",
         "host refuse",
         "ca next",
