@@ -184,6 +184,18 @@ def test_the_servers_machine_leaves_and_joins_again(one):
     one.must("systemctl start weft-agent")
 
 
+def test_a_folder_that_tmpfiles_has_made_serves_a_host_and_then_a_restored_server(one):
+    one.must("weft backup /root/backup && weft leave && weft token create >/root/token")
+    one.must("mkdir /root/new")
+    in_new_folder = f"mount --bind /root/new {STATE} && weft join $(cat /root/token)"
+    one.must("unshare", "--mount", "sh", "-c", in_new_folder)
+    assert owners(one, "/root/new", "/root/new/agent/host.key") == ["weft", "weft"]
+    one.must(f"systemctl stop weft-server weft-etcd && rm -r {STATE} && mv /root/new {STATE}")
+    one.must("weft restore /root/backup")
+    assert owners(one, f"{STATE}/weft.db", f"{STATE}/agent/host.key") == ["weft-server", "weft"]
+    one.must("systemctl start weft-server && weft get hosts")
+
+
 @pytest.mark.takes_long
 def test_every_attempt_succeeds_with_a_shared_account_and_none_after_the_upgrade():
     with Site(installs=False) as m:

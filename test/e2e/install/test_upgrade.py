@@ -139,9 +139,8 @@ def test_the_files_of_release_0_1_0_are_noticed_and_give_way_to_the_package(tmp_
 
         # The way back, by the archive.
         h.must("systemctl stop weft-server; cd /var/lib/weft; rm -r weft.db* ca*; tar -C / -xf /root/weft.tar")
-        shutil.copy(tmp_path / "usr/local/bin/weft", h.path("/usr/bin/weft.old"))
-        h.must("mv /usr/bin/weft.old /usr/bin/weft")
-        m.start_server()
+        shutil.copytree(tmp_path / "usr/local", h.path("/usr/local"), dirs_exist_ok=True)
+        h.must("systemctl daemon-reload && systemctl start weft-server")
         assert "before" in h.must("weft get vs web -o yaml")
 
 
