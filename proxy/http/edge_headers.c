@@ -85,14 +85,19 @@ struct addr edge_forwarded_client(const struct listener *l, struct str list, uns
     return client;
 }
 
+static bool has_other_separator(struct str name)
+{
+    return str_has(name, '_') || str_has(name, '.');
+}
+
 static bool is_refused(const struct snapshot *s, const struct listener *l, bool is_first,
                        bool is_grpc, struct str name)
 {
     if (is_first && edge_is_forwarding_header(name))
         return true;
-    if (!str_has(name, '_'))
+    if (!has_other_separator(name))
         return false;
-    if (!l->takes_underscores && !is_grpc)
+    if (!l->takes_underscores && !is_grpc && str_has(name, '_'))
         return true;
     /* A trusted proxy writes these with '-', so this one is from its client. */
     return s->behaviours.gateway_passes_underscores &&
@@ -162,7 +167,8 @@ void edge_drop_underscores(struct http_head *h)
 static bool has_with_hyphens(const struct http_head *h, struct str name)
 {
     for (size_t i = 0; i < h->count; i++) {
-        if (http_names_are_alike(h->fields[i].name, name) && !str_has(h->fields[i].name, '_'))
+        if (http_names_are_alike(h->fields[i].name, name) &&
+            !has_other_separator(h->fields[i].name))
             return true;
     }
     return false;
@@ -173,7 +179,7 @@ void edge_drop_other_spellings(struct http_head *h)
     size_t kept = 0;
 
     for (size_t i = 0; i < h->count; i++) {
-        if (!str_has(h->fields[i].name, '_') || !has_with_hyphens(h, h->fields[i].name))
+        if (!has_other_separator(h->fields[i].name) || !has_with_hyphens(h, h->fields[i].name))
             h->fields[kept++] = h->fields[i];
     }
     h->count = kept;
@@ -186,7 +192,8 @@ void edge_drop_spellings_of(struct http_head *h, struct str name)
     for (size_t i = 0; i < h->count; i++) {
         const struct str other = h->fields[i].name;
 
-        if (!http_names_are_alike(other, name) || !str_has(other, '_') || str_eq(other, name))
+        if (!http_names_are_alike(other, name) || !has_other_separator(other) ||
+            str_eq(other, name))
             h->fields[kept++] = h->fields[i];
     }
     h->count = kept;

@@ -161,12 +161,18 @@ void http_remove(struct http_head *h, struct str name)
     h->count = kept;
 }
 
+/* CGI turns '-' into '_', and PHP does the same with '.'. */
+static bool is_word_separator(char c)
+{
+    return c == '-' || c == '_' || c == '.';
+}
+
 bool http_names_are_alike(struct str field, struct str name)
 {
     if (field.n != name.n)
         return false;
     for (size_t i = 0; i < name.n; i++) {
-        if (field.p[i] != name.p[i] && (field.p[i] != '_' || name.p[i] != '-') && (field.p[i] != '-' || name.p[i] != '_'))
+        if (field.p[i] != name.p[i] && !(is_word_separator(field.p[i]) && is_word_separator(name.p[i])))
             return false;
     }
     return true;

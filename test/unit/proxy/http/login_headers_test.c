@@ -13,7 +13,7 @@
 #define ELSEWHERE  POLICY(LOGIN_AT("hosts: [other.test]"))
 #define FORGED                                                                                     \
     "X-User: forged\r\nx_user: forged\r\nx-user: forged\r\nremote_user: forged\r\nid: forged\r\n"  \
-    "Remote-User: forged\r\nx-forwarded-email: forged\r\nmy_groups: forged\r\n"
+    "Remote-User: forged\r\nx-forwarded-email: forged\r\nmy_groups: forged\r\nx.user: forged\r\n"
 
 static struct gateway_world g;
 
