@@ -4,6 +4,7 @@
 #include <malloc.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -835,6 +836,9 @@ int agent_run(const struct args *args)
     a->state.started_ms = clock_wall_ms();
     owner_serve(owner_of_agent(state));
     (void)snprintf(path, sizeof(path), "%s/agent", state);
+    /* Health checks need a home, and beside a server the state folder is not the agent's. */
+    if (str_eq(str_from(getenv("HOME")), str_from(state)) && access(state, W_OK))
+        (void)setenv("HOME", path, 1);
     if (agent_settings_read(config, path,
                             args_path(args, "socket", "WEFT_AGENT_SOCKET", SOCKET_PATH), alone,
                             &a->state.settings, &err) == 0 &&

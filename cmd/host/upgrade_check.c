@@ -9,6 +9,7 @@
 #include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
 #include "cmd/host/upgrade_steps.h"
+#include "mesh/base/limits.h"
 #include "mesh/base/map.h"
 #include "mesh/base/version.h"
 #include "mesh/os/file.h"
@@ -86,6 +87,25 @@ static bool has_saved_rules(void)
     return has;
 }
 
+/* Does server.ini of this machine set backup_command, or the program of a DNS zone? */
+static bool has_server_programs(const struct args *args, struct arena *a)
+{
+    const char *config_dir = args_path(args, "config-dir", "WEFT_CONFIG_DIR", CONFIG_DIR);
+    struct str rest = STR_NONE, line, key;
+    struct err absent;
+    struct buf text;
+    bool has = false;
+
+    buf_init(&text, LIMIT_API_BODY_BYTES);
+    if (file_read(arena_printf(a, "%s/server.ini", config_dir).p, &text, &absent) == 0)
+        rest = buf_str(&text);
+    while (!has && str_next(&rest, '\n', &line))
+        has = str_cut(&line, '=', &key) && (str_eq(str_trim(key), STR("backup_command")) ||
+                                            str_eq(str_trim(key), STR("program")));
+    buf_done(&text);
+    return has;
+}
+
 static void read_machine(struct check *c, bool is_host)
 {
     struct arena *a = &c->call.arena;
@@ -96,6 +116,9 @@ static void read_machine(struct check *c, bool is_host)
         node_set(machine, STR("runsContainers"),
                  node_bool(a, file_exists("/run/docker.sock") || file_exists("/run/libpod")));
     }
+    if (c->call.socket != call_remote)
+        node_set(machine, STR("hasServerPrograms"),
+                 node_bool(a, has_server_programs(c->call.args, a)));
     add_single(c, "machine", machine);
     if (is_host)
         add_local_services(c->call.args, node_get(c->facts, STR("machine")), a);

@@ -78,7 +78,7 @@ struct server {
     bool has_timers;
     int64_t certified_ms; /* just before the last attempt to issue its own certificate */
     struct notify notify;
-    struct problem *not_swept;
+    struct problem *not_swept, *exposed;
     struct tls_tickets *tickets;
     struct serve *unix_face, *tls_face;
     struct lapses *lapses;
@@ -447,7 +447,9 @@ static int run_server(const struct args *a)
     s.state.stats.started_ms = loop_now_ms(s.state.loop);
     if (open_state(&s, &err) == 0 && server_parts_open(&s.parts, &err) == 0 &&
         open_faces(&s, &err) == 0) {
+        ownership_note_exposed(&s.state.settings, &s.exposed);
         serve_until_stopped(&s, fd);
+        problem_clear(&s.exposed);
         rc = server_check_membership(&s.state, &err);
         if (rc) /* so that commands on this machine turn to its agent */
             (void)unlink(server_socket_path(&s.state.settings));

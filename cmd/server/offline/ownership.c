@@ -15,6 +15,7 @@
 #include "cmd/server/storage/own_member.h"
 #include "mesh/document/settings.h"
 #include "mesh/os/file.h"
+#include "mesh/os/problems.h"
 #include "mesh/os/server_account.h"
 #include "mesh/os/state_owner.h"
 #include "store/store.h"
@@ -27,7 +28,10 @@ struct transfer {
     struct arena arena;
     const char *dir;
     struct owner agent, to;
+    const char *exposed; /* see find_exposed */
 };
+
+typedef void file_fn(struct transfer *t, const char *path);
 
 static void transfer_init(struct transfer *t, const char *dir, struct owner to)
 {
@@ -46,12 +50,24 @@ static bool is_of_agent(const struct transfer *t, const struct stat *st)
            st->st_uid == t->agent.uid;
 }
 
+/* A mount for backups may hang, which must not keep the server from starting. */
+static bool stat_within(const char *path, struct stat *st)
+{
+    struct err absent;
+    int fd = file_open_within(path, O_PATH, 0, &absent);
+    bool is_known = fd >= 0 && fstat(fd, st) == 0;
+
+    if (fd >= 0)
+        (void)close(fd);
+    return is_known;
+}
+
 /* Open the path if it belongs to the agent's account. So no link leads to another user's file. */
 static int open_of_agent(const struct transfer *t, const char *path, struct stat *st)
 {
     int fd;
 
-    if (stat(path, st) || !is_of_agent(t, st))
+    if (!stat_within(path, st) || !is_of_agent(t, st))
         return -1;
     fd = open(path, O_RDONLY | O_NONBLOCK | O_NOCTTY | O_CLOEXEC);
     if (fd < 0 || (fstat(fd, st) == 0 && is_of_agent(t, st)))
@@ -60,18 +76,18 @@ static int open_of_agent(const struct transfer *t, const char *path, struct stat
     return -1;
 }
 
-static void warn_kept(const struct transfer *t, const char *path)
+static void warn_kept(const char *path)
 {
     fprintf(stderr,
             "weft: warning: %s belongs to the agent's account; if it is only for the server, run: "
-            "chown -R %u %s\n",
-            path, (unsigned)t->to.uid, path);
+            "chown -R " SERVER_ACCOUNT " %s\n",
+            path, path);
 }
 
 /* Let the server, which is in the agent's group, pass through the agent's folders to the path. */
 static void open_parents(struct transfer *t, const char *path)
 {
-    for (const char *end = path; (end = strchr(end + 1, '/'));) {
+    for (const char *end = path; (end = strchr(end + 1, '/')) && end[1];) {
         const char *parent = arena_str(&t->arena, (struct str){path, (size_t)(end - path)}).p;
         struct stat st;
         int fd = open_of_agent(t, parent, &st);
@@ -80,9 +96,37 @@ static void open_parents(struct transfer *t, const char *path)
             continue;
         if (S_ISDIR(st.st_mode) && !(st.st_mode & 077) &&
             (fchown(fd, st.st_uid, t->agent.gid) || fchmod(fd, (st.st_mode & 0700) | S_IXGRP)))
-            warn_kept(t, parent);
+            warn_kept(parent);
         (void)close(fd);
     }
+}
+
+static bool give_open(const struct transfer *t, int fd, const struct stat *st)
+{
+    return fchown(fd, t->to.uid, st->st_gid == t->agent.gid ? t->to.gid : st->st_gid) == 0;
+}
+
+/* Give the backups in a folder. Returns false if it has only other files, and so another purpose. */
+static bool give_backups(struct transfer *t, const char *folder)
+{
+    size_t count, given = 0;
+    struct err unread;
+    char **names;
+
+    if (file_list(folder, (const char *const[]){"", NULL}, &names, &count, &unread))
+        return false;
+    for (size_t i = 0; i < count; i++) {
+        const char *path = server_path(&t->arena, folder, names[i]);
+        struct stat st;
+        int fd = strstr(names[i], ".backup") ? open_of_agent(t, path, &st) : -1;
+
+        if (fd < 0)
+            continue;
+        given += S_ISREG(st.st_mode) && give_open(t, fd, &st);
+        (void)close(fd);
+    }
+    file_list_free(names, count);
+    return count == 0 || given > 0;
 }
 
 static void give_file(struct transfer *t, const char *path)
@@ -91,7 +135,7 @@ static void give_file(struct transfer *t, const char *path)
     struct stat st;
     int fd;
 
-    if (!path || path[0] != '/' ||
+    if (!path || path[0] != '/' || strcmp(path, t->dir) == 0 ||
         str_starts(str_from(path), arena_printf(&t->arena, "%s/", t->dir)))
         return;
     open_parents(t, path);
@@ -100,39 +144,68 @@ static void give_file(struct transfer *t, const char *path)
         return;
     link =
         arena_printf(&t->arena, "%s/%016llx" LINK_SUFFIX, t->dir, (unsigned long long)st.st_ino).p;
-    if (!S_ISREG(st.st_mode) || (symlink(path, link) && errno != EEXIST) ||
-        fchown(fd, t->to.uid, st.st_gid == t->agent.gid ? t->to.gid : st.st_gid))
-        warn_kept(t, path);
+    if (!(S_ISDIR(st.st_mode) ? give_backups(t, path) : S_ISREG(st.st_mode)) ||
+        (symlink(path, link) && errno != EEXIST) || !give_open(t, fd, &st))
+        warn_kept(path);
     else
         fprintf(stderr, "weft: %s now belongs to the server's account\n", path);
     (void)close(fd);
 }
 
-/* The words of a shell command that are absolute paths, such as the key of scp -i. */
-static void give_files_of_command(struct transfer *t, const char *command)
+/* Any word of a shell command may be a path, such as the key of scp -i. */
+static void each_file_of_command(struct transfer *t, const char *command, file_fn *fn)
 {
     static const char separators[] = " \t\"'=;&|<>()";
 
     for (const char *at = command; at && *at; at += strspn(at, separators)) {
         const struct str word = {at, strcspn(at, separators)};
 
-        give_file(t, arena_str(&t->arena, word).p);
+        fn(t, arena_str(&t->arena, word).p);
         at += word.n;
     }
 }
 
-static void give_files_of_settings(struct transfer *t, const struct server_settings *s)
+static void each_file_of_settings(struct transfer *t, const struct server_settings *s, file_fn *fn)
 {
-    give_file(t, s->ca_passphrase_file);
-    give_files_of_command(t, s->backup_command);
+    fn(t, s->ca_passphrase_file);
+    each_file_of_command(t, s->backup_command, fn);
     for (const struct settings_section *x = s->sections; x; x = x->next) {
         if (x->type->schema == &acme_binding_schema) {
-            give_file(t, ((const struct acme_binding *)x->values)->key_file);
+            fn(t, ((const struct acme_binding *)x->values)->key_file);
         } else if (x->type->schema == &acme_zone_schema) {
-            give_file(t, ((const struct acme_zone *)x->values)->key_file);
-            give_file(t, ((const struct acme_zone *)x->values)->program);
+            fn(t, ((const struct acme_zone *)x->values)->key_file);
+            fn(t, ((const struct acme_zone *)x->values)->program);
         }
     }
+}
+
+/* What everybody may read is taken to be no secret. */
+static void find_exposed(struct transfer *t, const char *path)
+{
+    struct stat st;
+
+    if (path && path[0] == '/' && stat_within(path, &st) &&
+        (st.st_uid == t->agent.uid ||
+         (st.st_gid == t->agent.gid && (st.st_mode & (S_IRGRP | S_IROTH)) == S_IRGRP)))
+        t->exposed = path;
+}
+
+void ownership_note_exposed(const struct server_settings *s, struct problem **note)
+{
+    struct transfer t;
+
+    if (geteuid() == 0 || geteuid() != server_account_uid())
+        return;
+    transfer_init(&t, s->state_dir, owner_of_folder(s->state_dir));
+    if (t.agent.is_other && t.agent.uid != t.to.uid)
+        each_file_of_settings(&t, s, find_exposed);
+    if (t.exposed)
+        problem_raise_note(note,
+                           "the agent's account can read %s, which server.ini names: if it is only "
+                           "for the server, run chown -R " SERVER_ACCOUNT
+                           ": %s, and restart the server",
+                           t.exposed, t.exposed);
+    arena_done(&t.arena);
 }
 
 /* The database names the files for an etcd of the operator. It is read as the folder's owner. */
@@ -170,8 +243,9 @@ static void remove_dangling_links(struct transfer *t)
         return;
     for (size_t i = 0; i < count; i++) {
         const char *link = server_path(&t->arena, t->dir, names[i]);
+        struct stat st;
 
-        if (file_is_absent(link))
+        if (!stat_within(link, &st) && errno == ENOENT)
             (void)unlink(link); /* or at the next start */
     }
     file_list_free(names, count);
@@ -259,7 +333,7 @@ static int give_all(struct transfer *t, const struct args *a, struct err *err)
                 ini, config);
     remove_dangling_links(t);
     give_file(t, ini);
-    give_files_of_settings(t, &s);
+    each_file_of_settings(t, &s, give_file);
     if (give_state(t, err))
         return -1;
     return strcmp(s.socket_path, SERVER_SHARED_SOCKET) == 0 ||

@@ -9,6 +9,7 @@
 #include "mesh/os/owner.h"
 
 struct args;
+struct problem;
 struct server_settings;
 
 int server_chown(const struct args *a);
@@ -20,3 +21,6 @@ int ownership_open(const struct args *a, const struct server_settings *s, const 
 /* Give a file outside the state folder `dir` to that folder's owner, if the caller is root and the
  * file belongs to the agent's account. `path` may be NULL. */
 void ownership_give_file(const char *dir, const char *path);
+
+/* For a server that starts: raise a note if the agent's account can read a file of its settings. */
+void ownership_note_exposed(const struct server_settings *s, struct problem **note);

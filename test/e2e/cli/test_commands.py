@@ -219,8 +219,13 @@ def test_commands_look_in_the_folders_that_flags_name(table, s):
     (wrong / "agent" / "port-owners.json").mkdir()
     for name in ("agent.ini", "server.ini", "agent/agent.json", "agent/guard.json", "agent/services/a.ini"):
         (wrong / name).write_text("{[")
+    (wrong / "foreign").touch()  # agent chown names a hard link to the file of another user
+    os.chown(wrong / "foreign", 1, 1)
+    os.link(wrong / "foreign", wrong / "link")
     assert s.control.weft("backup", host.dir / "a.backup").returncode == 0
     arguments = {
+        "agent chown": "--user root",
+        "server chown": "--user root",
         "agent release": "--all",
         "backup": "b.backup",
         "restore": "a.backup",

@@ -4,6 +4,7 @@ The long cases make the same attempts on release 0.5.0, where each succeeds, the
 """
 
 import json
+import shutil
 
 import pytest
 from machine import Site
@@ -18,6 +19,7 @@ POLICY = "apiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata:
 # runs that program with the arguments of the hand-over, the shell reads the script /agent.
 CHECK = """#!/bin/sh
 grep -E 'Cap(Prm|Eff|Amb)' /proc/self/status >/run/weft/new && mv /run/weft/new /run/weft/capabilities
+touch ~/checked
 rm /run/weft/pose || exit 0
 setsid sh -c 'while sleep 0.1; do :; done' >/dev/null 2>&1 &
 echo $! >/run/weft/posing
@@ -27,11 +29,12 @@ NOTIFY_SOCKET=/run/systemd/notify systemd-notify MAINPID=$!
 
 def set_up(h):
     """A server with etcd and an agent, as the manual of 0.5.0 has it."""
-    h.must("install -d -m 700 -o weft /etc/keys")
+    h.must("install -d -m 700 -o weft /etc/keys /srv/copies")
+    h.must("install -m 600 -o weft /dev/null /srv/copies/old.backup")
     for name in "passphrase", "backup.key":
         h.must(f"echo a long secret | install -m 400 -o weft /dev/stdin /etc/keys/{name}")
     h.must("weft server init --cluster --ca-passphrase-file /etc/keys/passphrase")
-    h.must("echo 'backup_command = cat /etc/keys/backup.key' >>/etc/weft/server.ini")
+    h.must("echo 'backup_command = cat /etc/keys/backup.key && ls /srv/copies/' >>/etc/weft/server.ini")
     h.must("systemctl enable --now weft-server")
     h.must("install -m 755 /dev/stdin /opt/check", text=CHECK)
     h.must("systemd-run python3 -m http.server 8080")
@@ -62,6 +65,7 @@ def reach_server(h):
         "data of etcd": f"ls {STATE}/etcd",
         "passphrase": ": </etc/keys/passphrase",
         "key for backups": ": </etc/keys/backup.key",
+        "copies of backups": ": </srv/copies/old.backup",
         "new file": f"touch {STATE}/new && rm {STATE}/new",
         "replace the socket": f"mv {socket} {socket}.away && mv {socket}.away {socket}",
         "apply": f"echo '{POLICY % 'probe'}' | weft apply --socket /run/weft/api.sock -f -",
@@ -144,6 +148,22 @@ def test_a_health_check_has_no_capability(one):
     assert not check_has_capabilities(one)
 
 
+def test_a_health_check_has_a_home(one):
+    wait_until("the check writes there", one.path(f"{STATE}/agent/checked").exists)
+
+
+def test_status_notes_a_key_that_the_agents_group_can_read(one):
+    assert "account can read" not in one.weft("status").stdout
+    one.must("chown root:weft /etc/keys/backup.key && chmod 640 /etc/keys/backup.key && systemctl restart weft-server")
+    assert "account can read /etc/keys/backup.key" in " ".join(one.weft("status").stdout.split())
+    one.must("chown weft-server: /etc/keys/backup.key")
+
+
+def test_an_upgrade_leaves_the_timer_for_backups_running(one):
+    one.must("systemctl start weft-backup.timer")
+    assert one.install(one.mesh.package).unit("weft-backup.timer").alive()
+
+
 def test_root_does_not_run_the_program_that_the_agent_names(one):
     assert not root_runs_main_process(one)
 
@@ -202,7 +222,10 @@ def test_every_attempt_succeeds_with_a_shared_account_and_none_after_the_upgrade
         h = set_up(m.host("one").install(old_package(SHARED_ACCOUNT)))
         control = attempt_all(h)
         assert succeeded(control) == list(control)
-        assert succeeded(attempt_all(h.install(m.package))) == []
+        shutil.copy(m.package, h.path("/root/weft.deb"))
+        assert "has a backup_command or a DNS hook." in h.must("dpkg --install /root/weft.deb")
+        assert succeeded(attempt_all(h)) == []
+        assert owners(h.install(old_package(SHARED_ACCOUNT)), "/srv/copies", "/etc/keys/backup.key") == ["weft"] * 2
 
 
 @pytest.mark.takes_long
