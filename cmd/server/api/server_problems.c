@@ -1,5 +1,7 @@
 #include "cmd/server/api/server_problems.h"
 
+#include <sys/stat.h>
+
 #include "cmd/server/api/api.h"
 #include "cmd/server/api/route_problems.h"
 #include "cmd/server/api/site_problems.h"
@@ -13,6 +15,7 @@
 #include "mesh/base/text.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/os/problems.h"
+#include "mesh/os/server_account.h"
 #include "pki/ca.h"
 #include "pki/creds.h"
 #include "pki/lifetime.h"
@@ -32,6 +35,21 @@ static void check_own_certificate(const struct server_state *s, struct problems 
                      "the server's own certificate ends in %lld minutes and was not renewed: look "
                      "at journalctl -u weft-server",
                      (long long)(MAX(left_ms, 0) / 60000));
+}
+
+/* A copy of an earlier release's unit gives the folder back to the agent's account. */
+static void note_shared_account(const struct server_state *s, struct problems *p)
+{
+    const uint32_t own = server_account_uid();
+    struct stat st;
+
+    if (own && str_eq(str_from(s->settings.state_dir), STR(SERVER_ACCOUNT_HOME)) &&
+        stat(SERVER_ACCOUNT_HOME, &st) == 0 && st.st_uid != 0 && st.st_uid != own)
+        problems_note(
+            p, SERVER_ACCOUNT_HOME
+            " does not belong to the server's account, so the agent may read the database: "
+            "replace copies of older units (systemctl cat weft-agent weft-server) with drop-ins, "
+            "and restart the server");
 }
 
 static void note_changed_settings(const struct server_state *s, struct problems *p)
@@ -129,6 +147,7 @@ void server_problems(const struct api *api, struct problems *p)
     check_own_certificate(api->server, p);
     route_problems(publish_catalog(api->server->publish), p);
     site_problems(api, p);
+    note_shared_account(api->server, p);
     note_changed_settings(api->server, p);
     note_unconfirmed(api->server, p);
     note_ambiguous_names(api->server, p);

@@ -23,6 +23,7 @@
 /* The state folder has a link with this suffix to each file outside that has changed its owner. The
  * units of release 0.5.0 follow links when they take the folder back, and so take these too. */
 #define LINK_SUFFIX ".given"
+#define AGENT_LOGS  "/var/log/weft"
 
 struct transfer {
     struct arena arena;
@@ -106,7 +107,7 @@ static bool give_open(const struct transfer *t, int fd, const struct stat *st)
     return fchown(fd, t->to.uid, st->st_gid == t->agent.gid ? t->to.gid : st->st_gid) == 0;
 }
 
-/* Give the backups in a folder. Returns false if it has only other files, and so another purpose. */
+/* Give the backups in a folder. Returns false if it has only other files. */
 static bool give_backups(struct transfer *t, const char *folder)
 {
     size_t count, given = 0;
@@ -152,16 +153,28 @@ static void give_file(struct transfer *t, const char *path)
     (void)close(fd);
 }
 
-/* Any word of a shell command may be a path, such as the key of scp -i. */
+static bool is_destination(const char *word)
+{
+    struct stat st;
+
+    return strstr(word, ".backup") ||
+           (word[0] == '/' && stat_within(word, &st) && S_ISDIR(st.st_mode));
+}
+
+/* A command's own files are its program, the values of options, such as the key of scp -i, and its
+ * destination. Other operands may be files of the agent that are copied along. */
 static void each_file_of_command(struct transfer *t, const char *command, file_fn *fn)
 {
     static const char separators[] = " \t\"'=;&|<>()";
+    bool is_operand = false;
 
     for (const char *at = command; at && *at; at += strspn(at, separators)) {
-        const struct str word = {at, strcspn(at, separators)};
+        const char *word = arena_str(&t->arena, (struct str){at, strcspn(at, separators)}).p;
 
-        fn(t, arena_str(&t->arena, word).p);
-        at += word.n;
+        if (!str_starts(str_from(word), STR(AGENT_LOGS)) && (!is_operand || is_destination(word)))
+            fn(t, word);
+        is_operand = word[0] != '-';
+        at += strlen(word);
     }
 }
 

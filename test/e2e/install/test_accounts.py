@@ -31,10 +31,11 @@ def set_up(h):
     """A server with etcd and an agent, as the manual of 0.5.0 has it."""
     h.must("install -d -m 700 -o weft /etc/keys /srv/copies")
     h.must("install -m 600 -o weft /dev/null /srv/copies/old.backup")
-    for name in "passphrase", "backup.key":
+    for name in "passphrase", "backup.key", "gateway.key":
         h.must(f"echo a long secret | install -m 400 -o weft /dev/stdin /etc/keys/{name}")
     h.must("weft server init --cluster --ca-passphrase-file /etc/keys/passphrase")
-    h.must("echo 'backup_command = cat /etc/keys/backup.key && ls /srv/copies/' >>/etc/weft/server.ini")
+    command = "test -r /etc/keys/backup.key && ls /srv/copies/ /etc/keys/gateway.key -d /var/log/weft"
+    h.must(f"echo 'backup_command = {command}' >>/etc/weft/server.ini")
     h.must("systemctl enable --now weft-server")
     h.must("install -m 755 /dev/stdin /opt/check", text=CHECK)
     h.must("systemd-run python3 -m http.server 8080")
@@ -157,6 +158,21 @@ def test_status_notes_a_key_that_the_agents_group_can_read(one):
     one.must("chown root:weft /etc/keys/backup.key && chmod 640 /etc/keys/backup.key && systemctl restart weft-server")
     assert "account can read /etc/keys/backup.key" in " ".join(one.weft("status").stdout.split())
     one.must("chown weft-server: /etc/keys/backup.key")
+
+
+def test_the_agent_keeps_the_files_that_a_backup_copies_along(one):
+    assert owners(one, "/etc/keys/gateway.key", "/var/log/weft", "/srv/copies") == ["weft", "weft", "weft-server"]
+
+
+def test_status_notes_a_state_folder_that_went_back_to_the_agent(one):
+    def is_noted():
+        return "the agent may read the database" in " ".join(one.weft("status").stdout.split())
+
+    assert not is_noted()
+    one.must("chown", "weft", STATE)
+    wait_until("status notes it", is_noted)
+    one.must("systemctl restart weft-server")
+    assert not is_noted()
 
 
 def test_an_upgrade_leaves_the_timer_for_backups_running(one):
