@@ -221,7 +221,7 @@ def test_commands_look_in_the_folders_that_flags_name(table, s):
         (wrong / name).write_text("{[")
     (wrong / "foreign").touch()  # agent chown names a hard link to the file of another user
     os.chown(wrong / "foreign", 1, 1)
-    os.link(wrong / "foreign", wrong / "link")
+    os.link(wrong / "foreign", wrong / "agent/link")
     assert s.control.weft("backup", host.dir / "a.backup").returncode == 0
     arguments = {
         "agent chown": "--user root",

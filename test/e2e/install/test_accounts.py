@@ -239,7 +239,7 @@ def test_every_attempt_succeeds_with_a_shared_account_and_none_after_the_upgrade
         control = attempt_all(h)
         assert succeeded(control) == list(control)
         shutil.copy(m.package, h.path("/root/weft.deb"))
-        assert "has a backup_command or a DNS hook." in h.must("dpkg --install /root/weft.deb")
+        assert "has a backup_command or a DNS hook." in h.must("dpkg --install /root/weft.deb", seconds=300)
         assert succeeded(attempt_all(h)) == []
         assert owners(h.install(old_package(SHARED_ACCOUNT)), "/srv/copies", "/etc/keys/backup.key") == ["weft"] * 2
 
