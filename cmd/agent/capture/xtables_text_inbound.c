@@ -116,8 +116,8 @@ void xt_add_tproxy(struct buf *b, const struct capture_plan *p, uint8_t family)
                p->inbound_port);
 }
 
-/* See bridges.h, and nft_add_bridges of nft_script_inbound.c. iptables cannot rewrite a port without connection
- * tracking, so here the firewall sees the inbound port. */
+/* See bridges.h, and nft_add_bridges of nft_script_inbound.c. iptables cannot rewrite a port
+ * without connection tracking, so here the firewall sees the inbound port. */
 static void add_bridges(struct buf *b, const struct capture_plan *p, uint8_t family)
 {
     for (size_t i = 0; i < p->filtered_count; i++)

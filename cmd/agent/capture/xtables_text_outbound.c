@@ -174,8 +174,9 @@ void xt_add_untracked(struct buf *b, const struct capture_plan *p)
                    p->bridges[i], NONE(p));
 }
 
-/* See nft_add_tracking of nft_script_outbound.c. iptables cannot undo NOTRACK, but the first CT target wins. As
- * that also keeps foreign zones and helpers from a packet, only those on lo are claimed. */
+/* See nft_add_tracking of nft_script_outbound.c. iptables cannot undo NOTRACK, but the first CT
+ * target wins. As that also keeps foreign zones and helpers from a packet, only those on lo are
+ * claimed. */
 void xt_add_tracking(struct buf *b, const struct capture_plan *p, uint8_t family)
 {
     char text[ADDR_TEXT_MAX];
@@ -398,8 +399,8 @@ void xt_add_all(struct buf *b, const struct capture_plan *p, uint8_t family, con
                has_users ? " -m owner --uid-owner 0-4294967294" : "");
 }
 
-/* See add_save and nft_add_output of nft_script_outbound.c. No chain runs after the foreign rules, so ACCEPT
- * keeps these from the marks of packets that stay on this host. */
+/* See add_save and nft_add_output of nft_script_outbound.c. No chain runs after the foreign rules,
+ * so ACCEPT keeps these from the marks of packets that stay on this host. */
 void xt_add_mark(struct buf *b, const struct capture_plan *p)
 {
     xt_add_former_connections(b, p, "MARK");
