@@ -223,6 +223,8 @@ int explain_find_port(struct explanation *e, struct str text, struct err *err)
     uint64_t port = 0;
     bool has_alias;
 
+    if (!e->to)
+        return err_set(err, ERR_MISSING, "the rules of the caller lack this service");
     if (text.n && !str_uint(text, 1, UINT16_MAX, &port))
         return err_set(err, ERR_INVALID, "\"%.*s\" is not a port", STR_ARG(text));
     for (size_t i = 0; i < e->to->port_count; i++) {

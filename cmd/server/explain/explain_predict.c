@@ -100,7 +100,7 @@ static void predict_outbound(struct explanation *e, const struct recorded_call *
             explain_add_step(e, STEP_ROUTE, STR("to the address that the client dials"));
         return;
     }
-    if (!e->to || explain_find_port(e, arena_printf(e->a, "%u", call->to.port), &err)) {
+    if (explain_find_port(e, arena_printf(e->a, "%u", call->to.port), &err)) {
         explain_refuse(e, STEP_ROUTE, STR("the service does not have this port"), STR_NONE, 0);
     } else {
         l = explain_find_listener(e);
