@@ -1,4 +1,4 @@
-/* The build zeroes every stack variable (systemd/hardening.sh). UNINITIALIZED exempts one.
+/* UNINITIALIZED exempts a stack variable from being zeroed (systemd/hardening.sh).
  *
  * It is for buffers of 512 bytes or more on the path of each request or connection, of which only
  * the part that was written is read.
