@@ -54,8 +54,10 @@ static void print_warnings(const struct node *page, const struct node *first)
                 node_is_true(n, "blocked") ? "" : "the agent is still waiting for ",
                 STR_ARG(node_text(n, "text")));
     if (!first && node_text(page, "lateCaller").n > 0)
-        fprintf(stderr, "weft: warning: host %.*s has not confirmed the change: weft get hosts\n",
-                STR_ARG(node_text(page, "lateCaller")));
+        fprintf(
+            stderr,
+            "weft: warning: host %.*s has not confirmed the change: weft get hosts on the server\n",
+            STR_ARG(node_text(page, "lateCaller")));
 }
 
 static bool has_failed(const struct node *first)
