@@ -82,7 +82,12 @@ def traffic_policy(r: Random, is_http: bool) -> dict:
     parts = {
         "loadBalancer": r.choice([*balancers, by_hash]),
         "connectionPool": pool,
-        "outlierDetection": {"consecutive5xxErrors": r.randint(3, 9), "interval": "5s", "baseEjectionTime": "10s"},
+        "outlierDetection": {
+            "consecutive5xxErrors": r.randint(3, 9),
+            "interval": "5s",
+            "baseEjectionTime": "10s",
+            "maxEjectionPercent": 50,
+        },
     }
     return {key: part for key, part in parts.items() if r.random() < 0.5} or {"connectionPool": pool}
 

@@ -32,6 +32,11 @@ def wait_served(c: Company, url: str) -> None:
     wait_until(f"shop reaches {url}", lambda: c.mesh["shop"].http(url).status == 200, PATIENCE, 0.3)
 
 
+def change(c: Company, host: Host, *argv: str) -> None:
+    """Run a command that waits for the callers. Its time may run out only while a fault delays changes."""
+    weft(host, *argv, codes=(0, 8) if c.fault.delays_changes else (0,))
+
+
 # ---- edits of services.d ----
 
 
@@ -40,7 +45,7 @@ def edit(c: Company, host: Host, file: str, **changes: object) -> str:
     if host is c.box:
         c.box.must("systemctl reload weft-agent")
     else:
-        weft(host, "agent", "reload")
+        change(c, host, "agent", "reload")
     return f"{host.name} {file} {changes}"
 
 
@@ -83,9 +88,9 @@ def add_or_remove_service(c: Company) -> str:
     is_added = name in c.extras
     if is_added:
         c.apps[host.name].open(port)
-        weft(host, "service", "add", name, f"port={port}", *c.random.choice([[], ["protocol=http"]]))
+        change(c, host, "service", "add", name, f"port={port}", *c.random.choice([[], ["protocol=http"]]))
     else:
-        weft(host, "service", "remove", name)
+        change(c, host, "service", "remove", name)
     done = f"{'add' if is_added else 'remove'} {name}"
     if shows_changes(c, host):
         answer = c.mesh["shop"].http(f"http://{name}:{port}/")
