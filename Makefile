@@ -29,7 +29,8 @@
 # make bench        weft beside HAProxy and nginx; BENCH_ONLY="rps idle" selects rows
 # make load         a server with many agents; AGENTS and CHANGES set the size, SERVERS=3 uses etcd (root)
 # make churn        an autoscaling group under calls; MACHINES, REPLACED and MINUTES set the size (root)
-# make lint         clang-tidy, clang-format, flake8, mypy, eslint, tsc; F="FILE ..." selects files
+# make lint         clang-tidy, clang-format, flake8, mypy, eslint, tsc; F="FILE ..." selects files, and NEW=1
+#                   limits clang's checks to those that have changed since the last release
 # make format       format the files that make lint checks; F="FILE ..." selects files
 # make layers       check includes against test/lint/layers.txt; V=1 prints the graph
 # make reference    write docs/reference from the tables in the sources
@@ -420,18 +421,24 @@ layers:
 # clang-tidy and the check of C strings, on each source and test that changed since it passed. The analyzer's bound on the paths that it
 # follows in a function keeps a first run short.
 TIDY := $(patsubst %.c,$(B)/%.tidy,$(if $(F),$(filter %.c,$(F)),$(SRC) $(shell find test/unit -name '*.c') $(wildcard test/world/*.c test/soak/*.c test/fuzz/*.c test/fault/*.c)))
+ifdef NEW
+# Without the history, all files are checked.
+LAST_RELEASE := $(shell grep -m1 -oE '\| [0-9a-f]{7} \|' docs/changelog.md | tr -d '| ')
+TIDY := $(filter $(patsubst %.c,$(B)/%.tidy,$(shell git diff --name-only $(LAST_RELEASE) -- '*.c' 2>/dev/null && \
+            git ls-files --others --exclude-standard '*.c' || echo %.c) cmd/main.c),$(TIDY))
+endif
 $(B)/%.tidy: $(B)/%.o .clang-tidy
 	@echo "  TIDY  $*.c"
 	$(Q)clang-tidy --quiet $*.c -- $(filter-out $(PROBED),$(CFLAGS_ALL)) -Xclang -analyzer-config -Xclang max-nodes=20000 >$@.log 2>&1 \
 	    && mv $@.log $@ || { grep -v 'warnings generated' $@.log; exit 1; }
 
 # Starting clang-query takes longer than checking a file, so one command gets all files. A selection leaves no stamp.
-$(B)/c-strings$(if $(F),-selected): $(TIDY:.tidy=.o) test/lint/c_strings.query
+$(B)/c-strings$(if $(F)$(NEW),-selected): $(TIDY:.tidy=.o) test/lint/c_strings.query
 	$(Q)/usr/bin/python3 -B test/lint/c_strings.py $(patsubst $(B)/%.o,%.c,$(filter %.o,$(if $(filter %.query,$?),$^,$?))) \
 	    -- $(filter-out -MMD -MP $(PROBED),$(CFLAGS_ALL)) -DWEFT_COMMIT='""' -DCONSOLE_FILES='""'
-	$(Q)$(if $(F),,touch $@)
+	$(Q)$(if $(F)$(NEW),,touch $@)
 
-lint: $(TIDY) $(B)/c-strings$(if $(F),-selected)
+lint: $(TIDY) $(B)/c-strings$(if $(F)$(NEW),-selected)
 	$(Q)test/lint/style.sh $(F)
 	$(Q)/usr/bin/python3 -B test/lint/json_literals.py
 	$(Q)/usr/bin/python3 -B test/lint/uninitialized.py $(F)
