@@ -227,6 +227,14 @@ static bool borrow(struct reserve *r, const struct map *keys)
     return has_found;
 }
 
+/* Is a server connected, or has no attempt to connect failed yet? */
+static bool expects_server(const struct agent_state *a)
+{
+    if (!a->uplink)
+        return !a->is_replaced;
+    return a->uplink->is_up || !a->uplink->problem[0];
+}
+
 static void borrow_overdue(struct reserve *r)
 {
     struct agent_state *a = r->agent;
@@ -239,7 +247,7 @@ static void borrow_overdue(struct reserve *r)
         int64_t due_ms = *(const int64_t *)e->value + RESERVE_WAIT_MS;
         bool is_awaited = subscriptions_is_awaited(a, e->key);
 
-        if (is_awaited && uplink_is_up(a->uplink) && due_ms > now_ms) {
+        if (is_awaited && expects_server(a) && due_ms > now_ms) {
             next_ms = MIN(next_ms, due_ms);
             continue;
         }
@@ -264,7 +272,7 @@ void reserve_need(struct reserve *r, struct str key)
     since_ms = MEM_NEW(int64_t);
     *since_ms = loop_now_ms(r->agent->loop);
     map_put(&r->needed, key, since_ms);
-    due_ms = *since_ms + (uplink_is_up(r->agent->uplink) ? RESERVE_WAIT_MS : 0);
+    due_ms = *since_ms + (expects_server(r->agent) ? RESERVE_WAIT_MS : 0);
     if (r->borrow_timer.at_ms == 0 || due_ms < r->borrow_timer.at_ms)
         timer_set(&r->borrow_timer, due_ms);
 }
