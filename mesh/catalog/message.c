@@ -58,6 +58,7 @@ static const struct {
     [MESSAGE_PROBLEMS] = {"problems",
                           {"capture:string certificateNotAfter:string problems:array notes:array "
                            "problemCodes:array noteCodes:array drains:array takenPorts:array "
+                           "openBackends:string closedBackends:string "
                            "lacksFirewallChecks:boolean unsaved:boolean",
                            NULL}},
     [MESSAGE_PLAINTEXT] = {"plaintext", {"callers:array", NULL}},
@@ -92,7 +93,7 @@ static const struct {
          {"port:number zone:string away:array",
           "zone:string label:string keys:array members:array ask:boolean alive:string"}},
     [MESSAGE_REQUESTS] = {"requests",
-                          {"number:number answer:object error:string facts:object",
+                          {"number:number answer:object error:string facts:object partial:boolean",
                            "number:number paths:boolean query:object"}},
     [MESSAGE_AUTHORITY] = {"authority",
                            {"roots:string issuer:string",
