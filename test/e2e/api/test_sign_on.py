@@ -165,7 +165,7 @@ def test_no_rule_cuts_the_server_from_its_issuer():
 
         assert "no address that may be called" in tunnel("127.0.0.1:15012")
         other = "setpriv", "--reuid=4321", "--inh-caps=+dac_override", "--ambient-caps=+dac_override"
-        assert "only root and the account of weft" in tunnel("login.test:8443", *other)
+        assert "only root and the accounts of weft" in tunnel("login.test:8443", *other)
 
 
 def test_a_join_with_the_address_of_a_former_root_gets_a_warning():
