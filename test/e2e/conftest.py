@@ -88,6 +88,7 @@ def populate(mesh):
         host.settle()
     for name, port in (("web", 8080), ("bank", 8081), ("safe", 8082)):
         assert c.http(f"http://{name}:{port}/").status == 200
+    mesh.wait_apps(c, "http://web:8080/", "web-v1", "web-v2")  # tests count on earlier calls to both
     return mesh
 
 

@@ -225,6 +225,8 @@ def test_traffic_shows_open_connections(m):
     m["vault"].weft("agent", "reload")
     assert m["client"].run("getent", "hosts", "sink").returncode == 0
     m.wait_synced()
+    # The reload has reconnected the agent, and the server may have asked for its counts just then.
+    wait_until("all hosts have reported", lambda: not m.api("GET", "/v1/traffic")[1]["silent"], every=0.3)
     holder = m["client"].start("hold", PYTHON, "-c", hold)
     wait_until("the connection is an edge", lambda: edges(m)["client", "sink", None]["open"] == 1, every=0.3)
     assert edges(m)["client", "sink", None]["tcp"]
