@@ -93,5 +93,5 @@ def test_unhealthy_instances_serve_if_the_rule_asks_for_it(mesh):
     assert "used because of minHealthPercent" in mesh.control.weft("explain", "shop", "last").stdout
     assert last.weft("drain", "last", "--force", "--deadline", "1s").returncode == 0
     mesh.wait_service(shop, url, good=lambda a: a.status == 503)
-    assert last.weft("undrain", "last").returncode == 0
+    assert last.weft("undrain", "last", "--no-wait").returncode == 0
     mesh.wait_service(shop, url)
