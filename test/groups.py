@@ -52,6 +52,7 @@ class Group:
     steps: tuple[str, ...] = ()
     files: str = ""
     workers: int = 4
+    alone: str = ""
     asan: bool = False
     files_of: tuple[str, ...] = ()
 
@@ -187,7 +188,10 @@ def run_together(table: Table, groups: list[Group]) -> dict[str, Result]:
     if jobs := [job for group in groups if not results[group.name].has_failed for job in jobs_of(table, group)]:
         print(f"end to end: {len(jobs)} files", flush=True)
         queue = e2e_queue.in_order(jobs, e2e_queue.read_durations(DURATIONS))
-        e2e_queue.run(queue, min(group.workers for group in groups), RESULTS / DURATIONS.name)
+        alone = [job for job in queue if job.log.stem in table.groups[job.group].alone.split()]
+        measured = RESULTS / DURATIONS.name
+        e2e_queue.run([job for job in queue if job not in alone], min(group.workers for group in groups), measured)
+        e2e_queue.run(alone, 1, measured)
     for job in jobs:
         results[job.group].add(job.log, job.has_passed)
     for name, result in results.items():
