@@ -122,8 +122,7 @@ static void fail_text(struct fetch *f, enum err_code code, const char *what, str
         err_set(&err, code, "%s %s: %.*s", what, f->target, STR_ARG(why));
     else
         err_set(&err, code, "%s %s", what, f->target);
-    if (f->io.tls || (f->codec && f->codec->io.tls))
-        err.cause = tls_failure_cause(f->io.tls ? f->io.tls : f->codec->io.tls);
+    err.cause = io_failure_cause(f->codec ? &f->codec->io : &f->io);
     fail(f, &err);
 }
 
@@ -326,8 +325,8 @@ static void exchange_step(struct fetch *f, unsigned notes)
         return;
     if (s->in_ended) { /* whatever became of the rest */
         succeed(f);
-    } else if (f->codec->io.tls && tls_was_refused(f->codec->io.tls)) {
-        fail_text(f, ERR_DENIED, "no secure connection to", tls_failure(f->codec->io.tls));
+    } else if (io_was_refused(&f->codec->io)) {
+        fail_text(f, ERR_DENIED, "no secure connection to", io_failure(&f->codec->io));
     } else if (s->reset == STREAM_RESET_PROTOCOL) {
         fail_text(f, ERR_IO, "no valid HTTP answer from", str_from(f->codec->failure));
     } else if (s->reset == STREAM_RESET_PEER) {

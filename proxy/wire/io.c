@@ -943,6 +943,11 @@ static void set_abortive_close(int fd, bool on)
     (void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &linger, sizeof(linger)); /* best effort */
 }
 
+static uint8_t refusal_of(const struct io *io)
+{
+    return io->tls && !io->job ? tls_refusal(io->tls) : io->refusal;
+}
+
 void io_close(struct io *io)
 {
     if (!io->pump.loop) /* never opened, or moved away */
@@ -953,6 +958,7 @@ void io_close(struct io *io)
     if (io->stream)
         mux_stream_close(io->stream);
     flush_forget(&io->flush);
+    io->refusal = refusal_of(io);
     if (io->job)
         io->job->owner = NULL; /* the session is the job's until it comes back */
     else
@@ -1024,8 +1030,20 @@ void io_reset(struct io *io)
     io_close(io);
 }
 
+bool io_was_refused(const struct io *io)
+{
+    return refusal_of(io) != 0;
+}
+
+enum err_cause io_failure_cause(const struct io *io)
+{
+    return io->tls && !io->job ? tls_failure_cause(io->tls) : tls_alert_cause(io->refusal);
+}
+
 struct str io_failure(const struct io *io)
 {
+    if (io_was_refused(io))
+        return str_from(tls_alert_text(refusal_of(io)));
     if (!io->failed)
         return STR("");
     if (io->error == 0 && io->tls && !io->job)

@@ -54,6 +54,7 @@ struct io {
     bool notes_empty; /* note IO_NOTE_ROOM once when nothing is pending any more */
     bool job_done;    /* a helper's result waits for io_handshake */
     uint8_t job_step; /* that result, enum tls_step */
+    uint8_t refusal;  /* tls_refusal of the session that io_close has freed */
     int error;        /* errno of the failure, 0 for TLS */
     int write_error;  /* output is dead; what the peer sent before may still be read, then the io
                          fails with this */
@@ -135,5 +136,8 @@ static inline bool io_is_encrypted(const struct io *io)
 bool io_is_revoked(const struct io *io);
 
 struct str io_failure(const struct io *io); /* a sentence: errno or TLS reason */
+/* These also answer after io_close, since a codec closes before its owner learns of the end. */
+bool io_was_refused(const struct io *io); /* see tls_refusal */
+enum err_cause io_failure_cause(const struct io *io);
 bool io_local_addr(const struct io *io, struct addr *out);
 bool io_peer_addr(const struct io *io, struct addr *out);

@@ -327,9 +327,9 @@ bool tls_was_greeted(const struct tls *t)
     return t->was_greeted;
 }
 
-bool tls_was_refused(const struct tls *t)
+uint8_t tls_refusal(const struct tls *t)
 {
-    return t->was_refused;
+    return t->refusal;
 }
 
 bool tls_read_pending(const struct tls *t)

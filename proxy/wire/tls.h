@@ -121,8 +121,9 @@ bool tls_is_established(const struct tls *t);
 /* The rest of the handshake needs no public-key operation. */
 bool tls_awaits_finished(const struct tls *t);
 bool tls_was_greeted(const struct tls *t); /* client: the server's first bytes were no TLS */
-/* Client: an alert came before any data. That is how TLS 1.3 refuses our certificate, after our side of the handshake is over. */
-bool tls_was_refused(const struct tls *t);
+/* Client: the alert about our certificate that came before any data, or 0. TLS 1.3 sends it after
+ * our side of the handshake is over. */
+uint8_t tls_refusal(const struct tls *t);
 bool tls_read_pending(const struct tls *t); /* tls_read has data, the end or a failure to give */
 
 struct str tls_peer_uri(const struct tls *t);         /* empty if the peer showed none */
@@ -150,3 +151,6 @@ struct tls_suite tls_suite_find(const char *cipher);
 /* Why it failed, for logs and UPSTREAM_TRANSPORT_FAILURE_REASON: one sentence. */
 struct str tls_failure(const struct tls *t);
 enum err_cause tls_failure_cause(const struct tls *t); /* CAUSE_CERTIFICATE_TIME or none */
+/* The same two for an alert of the peer. The text is static. */
+const char *tls_alert_text(unsigned alert);
+enum err_cause tls_alert_cause(unsigned alert);

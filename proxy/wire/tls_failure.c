@@ -18,7 +18,7 @@ enum alert {
     NO_APPLICATION_PROTOCOL = 120,
 };
 
-static const char *alert_text(unsigned alert)
+const char *tls_alert_text(unsigned alert)
 {
     switch (alert) {
     case HANDSHAKE_FAILURE:
@@ -62,7 +62,7 @@ static const char *fault_text(const struct tls *t, enum tls_fault fault)
     case TLS_FAULT_VERSION:
         return "the peer speaks none of our versions of TLS (before 1.2 none is supported)";
     case TLS_FAULT_ALPN:
-        return alert_text(NO_APPLICATION_PROTOCOL);
+        return tls_alert_text(NO_APPLICATION_PROTOCOL);
     case TLS_FAULT_NOTHING_COMMON:
         return "no version, cipher suite, curve or signature algorithm is common to both sides";
     case TLS_FAULT_NO_CERTIFICATE:
@@ -99,13 +99,19 @@ static bool is_about_certificate(unsigned alert)
            alert == TLS_ALERT_CERTIFICATE_REQUIRED;
 }
 
+/* TLS has no alert of its own for a certificate that is not valid yet. */
+enum err_cause tls_alert_cause(unsigned alert)
+{
+    return alert == CERTIFICATE_EXPIRED || alert == BAD_CERTIFICATE || alert == CERTIFICATE_UNKNOWN
+               ? CAUSE_CERTIFICATE_TIME
+               : CAUSE_NONE;
+}
+
 void tls_fail_alert(struct tls *t, unsigned alert)
 {
-    /* TLS has no alert of its own for a certificate that is not valid yet. */
-    t->may_be_time =
-        alert == CERTIFICATE_EXPIRED || alert == BAD_CERTIFICATE || alert == CERTIFICATE_UNKNOWN;
-    t->was_refused = !t->has_read && is_about_certificate(alert);
-    tls_fail_text(t, alert_text(alert));
+    t->may_be_time = tls_alert_cause(alert) == CAUSE_CERTIFICATE_TIME;
+    t->refusal = !t->has_read && is_about_certificate(alert) ? (uint8_t)alert : 0;
+    tls_fail_text(t, tls_alert_text(alert));
 }
 
 enum err_cause tls_failure_cause(const struct tls *t)

@@ -98,7 +98,8 @@ struct tls {
     bool started, established, failed, verified, resumed, offered;
     bool transport_eof, peer_closed, closed;
     bool has_heard, was_greeted; /* the server has sent something; its first bytes were no TLS */
-    bool has_read, was_refused; /* data has come; an alert came before any */
+    bool has_read;               /* data has come */
+    uint8_t refusal;             /* see tls_refusal */
     bool awaits_key_update; /* we asked for one */
     bool has_key_limit; /* the cipher is AES-GCM */
     uint64_t blocks_sent, blocks_received; /* with the present keys; 0 without a limit */

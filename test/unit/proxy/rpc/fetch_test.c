@@ -497,6 +497,43 @@ TEST(tls_proves_both_sides)
     finish();
 }
 
+/* TLS 1.3 refuses a client's certificate after the client has ended its handshake. */
+TEST(a_certificate_that_is_not_valid_yet_is_named_in_both_versions_of_tls)
+{
+    for (unsigned version = 12; version <= 13; version++) {
+        struct tls_options o = {
+            .peer = TLS_PEER_REQUIRED, .min_version = version, .max_version = version};
+        struct pki_world w;
+        struct creds *web, *db;
+        struct tls_context *accepting;
+        struct fetch_request r;
+        struct err err = {0};
+
+        begin();
+        pki_world_init(&w, "cluster.local");
+        web = pki_world_creds(&w, WEB_URI, w.now_ms + INT64_C(2) * 3600 * 1000);
+        db = pki_world_creds(&w, DB_URI, w.now_ms);
+        accepting = tls_server_context(db, NULL, &o, &err);
+        assert_non_null(accepting);
+        serve_set_tls(server, accepting);
+        tls_context_unref(accepting);
+        r = request("/uri");
+        r.tls = tls_client_context(web, &o, &err);
+        assert_non_null(r.tls);
+        r.expect_uris = STR(DB_URI);
+        go(&r);
+        await();
+        CHECK_INT(got.err.code, ERR_DENIED);
+        CHECK_INT(got.err.cause, CAUSE_CERTIFICATE_TIME);
+        CHECK(strstr(got.err.text, "our certificate") != NULL);
+        tls_context_unref(r.tls);
+        creds_unref(web);
+        creds_unref(db);
+        pki_world_done(&w);
+        finish();
+    }
+}
+
 TEST(the_blocking_form_says_why_it_failed)
 {
     struct fetch_request r = {.server = {.unix_path = "/tmp/weft-fetch-test-nothing"}, .path = STR("/")};

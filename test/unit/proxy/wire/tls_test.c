@@ -572,9 +572,9 @@ TEST(in_tls13_a_client_learns_of_its_refusal_when_it_reads)
     pair_init(&p, m.client, m.server, "", "");
     tls_expect(p.server, STR(DB_URI));
     CHECK(!pair_shake(&p));
-    CHECK(tls_is_established(p.client) && !tls_was_refused(p.client));
+    CHECK(tls_is_established(p.client) && !tls_refusal(p.client));
     CHECK_INT(read_all(p.client, &p.down, 1000, 100, &got), TLS_FAILED);
-    CHECK(tls_was_refused(p.client));
+    CHECK(tls_refusal(p.client));
     CHECK(str_starts(tls_failure(p.client), STR("the peer did not accept our")));
     CHECK_INT(tls_failure_cause(p.client), CAUSE_NONE);
     buf_done(&got);
