@@ -849,7 +849,9 @@ void health_metrics(const struct health *h, struct buf *out)
 bool health_is_deciding(const struct health *h)
 {
     for (const struct watched *w = h ? h->first : NULL; w; w = w->next) {
-        if (w->run.state == HEALTH_STARTING && w->failed_ms == 0 &&
+        const bool may_be_standby = w->has_role && w->answers.last == HEALTH_GOOD;
+
+        if (w->run.state == HEALTH_STARTING && (w->failed_ms == 0 || may_be_standby) &&
             w->check.kind != CHECK_HEARTBEAT && w->check.delay_ms == 0 &&
             loop_wall_ms(h->agent->loop) - w->since_ms < DECIDING_MS)
             return true;

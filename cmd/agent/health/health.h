@@ -31,7 +31,7 @@ void health_free(struct health *h); /* NULL is fine, here and below */
 void health_follow(struct health *h);
 /* Take the saved states again, after another process may have changed them. */
 void health_reload(struct health *h);
-/* Are the first probes of a new check under way, and has none failed? */
+/* Are the first probes of a new check under way, and has none failed but for lack of a role? */
 bool health_is_deciding(const struct health *h);
 /* What other checks need for their probes. It lives as long as `h`, which must not be NULL. */
 const struct probe_tools *health_tools(const struct health *h);

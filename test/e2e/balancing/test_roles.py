@@ -124,6 +124,20 @@ def test_a_standby_is_healthy(m):
     assert m["b"].metric("weft_problems") == 0
 
 
+def test_a_reload_does_not_warn_of_a_new_standby():
+    with Mesh() as m:
+        m.server()
+        host = m.host("a").join(services="default/db,default/db-replica")
+        set_role(host, "primary")
+        start_node(host)
+        for name, role, kind in (("db", "primary", "exclusive"), ("db-replica", "replica", "shared")):
+            check = rf'tcp send "check\n" expect "{role}"'
+            host.service(name, PORT, protocol="tcp", check=check, check_interval="6s", check_role=kind)
+        done = host.weft("agent", "reload")
+        assert done.returncode == 0 and "warning" not in done.stderr, done
+        assert ", as a standby" in host.weft("status").stdout
+
+
 def test_a_switchover_closes_only_what_was_made_to_the_names(m):
     named = [Session(m["app"], "db"), Session(m["app"], "db-replica"), Session(m["a"], "db")]
     direct = [Session(m[caller], m[node].ip4) for caller, node in ("ab", "ba", ("app", "a"))]
