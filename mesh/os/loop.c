@@ -537,13 +537,14 @@ int64_t loop_sleep_ms(struct loop *l)
     return sleep_ms(l, l->now_ms, INT64_MAX);
 }
 
-/* A timer that is set too early costs one empty turn. Moving it would cost every request. */
+/* A timer that is set too early costs one empty turn. Moving it would cost every request.
+ * One whose time has passed is set again, since the clock may have jumped ahead of the kernel's. */
 static void arm_wheel(struct loop *l, int64_t real_ms, int64_t sleep)
 {
     struct itimerspec in = {.it_value = {.tv_sec = sleep / 1000, .tv_nsec = sleep % 1000 * 1000000}};
     int failed;
 
-    if (sleep >= INT64_MAX / 2000 || real_ms + sleep >= l->armed_ms)
+    if (sleep >= INT64_MAX / 2000 || (l->armed_ms >= real_ms && l->armed_ms <= real_ms + sleep))
         return;
     l->armed_ms = real_ms + sleep;
     failed = timerfd_settime(l->wheel_fd, 0, &in, NULL);
