@@ -329,7 +329,8 @@ static void drop(struct http2 *c, struct http2_stream *h, int32_t id, size_t n)
     }
     (void)nghttp2_session_consume_connection(c->session, n);
     h->dropped += n;
-    if (h->dropped > LIMIT_H2_STOP_BYTES && h->s.in_head.framing != HTTP_BODY_LENGTH)
+    if (h->dropped > LIMIT_H2_STOP_BYTES && h->s.in_head.framing != HTTP_BODY_LENGTH &&
+        !h->is_too_large) /* see stop_soon */
         http2_stop(c, h);
 }
 

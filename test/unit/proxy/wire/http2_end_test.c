@@ -58,6 +58,30 @@ TEST(a_long_request_is_stopped_soon_after_its_early_answer)
     finish(&r);
 }
 
+TEST(after_413_the_client_has_time_to_read_it_whatever_it_has_sent)
+{
+    static const char *const heads[] = {H2_POST, H2_POST "|content-length: 3000000"};
+    static char much[16000];
+
+    for (size_t n = 0; n < COUNT(heads); n++) {
+        struct rig r;
+
+        serving(&r);
+        h2_head(&r.b, 1, 0, heads[n]);
+        say(&r);
+        h2_reply(asked(&r, 0), 413, true);
+        h2_let_go(&r.server, 0);
+        go(&r);
+        for (int i = 0; i < 4; i++)
+            h2_frame(&r.b, H2_DATA, 0, 1, (struct str){much, sizeof(much)});
+        say(&r);
+        CHECK(!h2_seen(&r.raw, H2_RST, 1, 0));
+        later(&r, LIMIT_H2_STOP_MS);
+        CHECK_INT(h2_seen(&r.raw, H2_RST, 1, 0)->code, NGHTTP2_NO_ERROR);
+        finish(&r);
+    }
+}
+
 TEST(a_request_with_enough_credit_is_awaited)
 {
     static char much[16000];
