@@ -434,7 +434,8 @@ static void record_role_result(struct watched *w, const char *failure, bool is_a
         w->listeners = find_listeners(w);
     if (failure && !is_answered && w->listeners == LISTENERS_UNKNOWN)
         w->listeners = 0;
-    if (!failure && is_standby(w) && w->listeners != before) {
+    /* A failure may be the last of the former process, even if the new one listens by now. */
+    if (is_standby(w) && w->listeners != before && (!failure || (before && w->listeners))) {
         w->answers = (struct health_run){.state = HEALTH_BAD};
         record_result(w, "it has restarted", false);
     } else if (failure || w->run.state != HEALTH_BAD || !is_known_as_standby(w)) {

@@ -13,12 +13,16 @@ from mesh import PATIENCE, Failed, Mesh, wait_until
 
 PORT, PLAIN_PORT, CLOSING_PORT = 7000, 7001, 7002
 NODE = """
-import os, pathlib, socketserver
+import os, pathlib, socketserver, time
 class Handler(socketserver.StreamRequestHandler):
     def handle(self):
         for line in self.rfile:
             if line == b"check\\n" and os.path.exists("mute"):
                 return
+            if line == b"check\\n" and os.path.exists(hung := f"hung-{os.getpid()}"):
+                with open(hung, "a") as checks:
+                    checks.write("+")
+                time.sleep(600)
             if line.startswith(b"GET "):
                 self.wfile.write(b"HTTP/1.0 200 OK\\r\\n\\r\\n")
             self.wfile.write(f"{os.environ['NAME']} {pathlib.Path('role').read_text()}\\n".encode())
@@ -165,14 +169,18 @@ def test_a_promotion_takes_the_role_and_a_return_does_not(m):
     assert {Session(m["app"], "db").ask() for _ in range(6)} == {"b primary"}
 
 
-@pytest.mark.parametrize("with_agent", [False, True])
-def test_a_standby_that_restarts_as_a_primary_does_not_take_the_role(m, with_agent):
+@pytest.mark.parametrize("how", ["alone", "during a check", "with its agent"])
+def test_a_standby_that_restarts_as_a_primary_does_not_take_the_role(m, how):
     b = m["b"]
     set_role(b, "primary")  # its term is the highest now
     reach(m, "db", "b primary")
     set_role(b, "replica")
     reach(m, "db-replica", "b replica")
     session, former = reach(m, "db", "a primary"), b.apps[f"node-{PORT}"]
+    with_agent = how == "with its agent"
+    if how == "during a check":
+        (hung := b.dir / f"hung-{former.pid}").touch()
+        wait_until("the checks of both names wait", lambda: hung.read_text() == "++")
     b.agent.popen.send_signal(signal.SIGSTOP)  # no check sees it down
     if with_agent:
         b.agent.kill()
