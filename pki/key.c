@@ -220,13 +220,27 @@ struct key *key_load(const char *path, struct err *err)
     return k;
 }
 
+bool key_write_pem(const struct key *k, struct secret *pem)
+{
+    struct secret der;
+    bool is_written;
+
+    secret_init(&der, KEY_TEXT_MAX);
+    is_written = library_key_write(k->native, &der);
+    if (is_written)
+        pem_write(&pem->buf, k->public.kind == KEY_RSA ? "RSA PRIVATE KEY" : "EC PRIVATE KEY",
+                  secret_str(&der));
+    secret_done(&der);
+    return is_written && !pem->buf.failed;
+}
+
 size_t key_pem(const struct key *k, char out[KEY_PEM_MAX])
 {
     struct secret pem;
     bool is_written;
 
     secret_init(&pem, KEY_PEM_MAX - 1);
-    is_written = library_key_write(k->native, true, &pem);
+    is_written = key_write_pem(k, &pem);
     assert(is_written); /* a P-256 key is 240 bytes of PEM */
     (void)is_written;   /* read only by assert */
     str_fit(out, KEY_PEM_MAX, secret_str(&pem));

@@ -33,7 +33,7 @@ static bool put_private(struct secret *der, const struct key *k)
     der_put_uint(&der->buf, 0);
     buf_add(&der->buf, algorithm);
     octets = der->buf.n;
-    if (!library_key_write(k->native, false, der))
+    if (!library_key_write(k->native, der))
         return false;
     der_wrap(&der->buf, octets, DER_OCTETS);
     der_wrap(&der->buf, start, DER_SEQUENCE);
@@ -108,8 +108,7 @@ int key_pkcs8(const struct key *k, struct secret *der, struct err *err)
 
 int key_lock(const struct key *k, struct str passphrase, struct secret *pem, struct err *err)
 {
-    if (passphrase.n == 0 ? library_key_write(k->native, true, pem)
-                          : put_locked(&pem->buf, k, passphrase))
+    if (passphrase.n == 0 ? key_write_pem(k, pem) : put_locked(&pem->buf, k, passphrase))
         return 0;
     return err_set(err, ERR_INVALID, "cannot write the private key");
 }

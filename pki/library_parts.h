@@ -65,14 +65,17 @@ struct key {
     struct public_key public;
 };
 
+/* Appends it as PKCS #1 or SEC 1. mbedTLS's own writer of PEM would leave a copy in freed memory. */
+bool key_write_pem(const struct key *k, struct secret *pem) MUST_USE;
+
 /* PEM in the strict form with a NUL after it, or DER: PKCS #1, SEC 1 or PKCS #8. */
 struct library_key *library_key_parse(struct str text, bool is_pem, struct str passphrase);
 void library_key_free(struct library_key *k); /* wipes */
 bool library_key_spki(const struct library_key *k, struct buf *out) MUST_USE;
 /* By the private numbers, because the public key in a file may be another's. */
 bool library_key_fits(const struct library_key *k, const struct x509 *x) MUST_USE;
-/* Appends it as PKCS #1 or SEC 1. */
-bool library_key_write(const struct library_key *k, bool as_pem, struct secret *out) MUST_USE;
+/* Appends it as PKCS #1 or SEC 1, in DER. */
+bool library_key_write(const struct library_key *k, struct secret *out) MUST_USE;
 /* Appends a new key with the exponent 65537, as PKCS #1 in DER. */
 bool library_key_generate_rsa(unsigned bits, struct secret *der) MUST_USE;
 /* Appends a signature of ECDSA in DER, or of PKCS #1 v1.5. */

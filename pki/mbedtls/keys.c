@@ -11,7 +11,7 @@
 #include "pki/mbedtls/native.h"
 
 #define SPKI_MAX 4096u
-#define TEXT_MAX 16384u /* PEM of RSA with 8192 bits */
+#define DER_MAX  16384u /* of a private key */
 
 struct library_key {
     mbedtls_pk_context pk;
@@ -70,21 +70,15 @@ bool library_key_spki(const struct library_key *k, struct buf *out)
     return add_der(out, der, sizeof(der), mbedtls_pk_write_pubkey_der(&k->pk, der, sizeof(der)));
 }
 
-bool library_key_write(const struct library_key *k, bool as_pem, struct secret *out)
+bool library_key_write(const struct library_key *k, struct secret *out)
 {
-    uint8_t *text = mem_zalloc(TEXT_MAX);
-    bool is_written;
+    uint8_t *der = mem_zalloc(DER_MAX);
+    const bool is_written =
+        add_der(&out->buf, der, DER_MAX, mbedtls_pk_write_key_der(&k->pk, der, DER_MAX));
 
-    if (as_pem) {
-        is_written = mbedtls_pk_write_key_pem(&k->pk, text, TEXT_MAX) == 0;
-        buf_adds(&out->buf, is_written ? (const char *)text : "");
-    } else {
-        is_written =
-            add_der(&out->buf, text, TEXT_MAX, mbedtls_pk_write_key_der(&k->pk, text, TEXT_MAX));
-    }
-    key_wipe(text, TEXT_MAX);
-    mem_free(text);
-    return is_written && !out->buf.failed;
+    key_wipe(der, DER_MAX);
+    mem_free(der);
+    return is_written;
 }
 
 bool library_key_fits(const struct library_key *k, const struct x509 *x)
@@ -97,7 +91,7 @@ bool library_key_fits(const struct library_key *k, const struct x509 *x)
 bool library_key_generate_rsa(unsigned bits, struct secret *der)
 {
     psa_key_attributes_t attributes = psa_key_attributes_init();
-    uint8_t *bytes = mem_alloc(TEXT_MAX);
+    uint8_t *bytes = mem_alloc(DER_MAX);
     psa_key_id_t id = 0;
     size_t n = 0;
     bool is_made;
@@ -106,10 +100,10 @@ bool library_key_generate_rsa(unsigned bits, struct secret *der)
     psa_set_key_bits(&attributes, bits);
     psa_set_key_usage_flags(&attributes, PSA_KEY_USAGE_EXPORT);
     is_made = psa_generate_key(&attributes, &id) == PSA_SUCCESS &&
-              psa_export_key(id, bytes, TEXT_MAX, &n) == PSA_SUCCESS;
+              psa_export_key(id, bytes, DER_MAX, &n) == PSA_SUCCESS;
     (void)psa_destroy_key(id); /* it is only in memory */
     buf_add(&der->buf, (struct str){(const char *)bytes, n});
-    key_wipe(bytes, TEXT_MAX);
+    key_wipe(bytes, DER_MAX);
     mem_free(bytes);
     return is_made && !der->buf.failed;
 }

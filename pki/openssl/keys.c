@@ -127,7 +127,7 @@ bool library_key_spki(const struct library_key *k, struct buf *out)
     return n > 0 && !out->failed;
 }
 
-bool library_key_write(const struct library_key *k, bool as_pem, struct secret *out)
+bool library_key_write(const struct library_key *k, struct secret *out)
 {
     const bool was_wiping = mem_set_wiping(true); /* the encoders make copies */
     BIO *text = BIO_new(BIO_s_mem());
@@ -137,9 +137,7 @@ bool library_key_write(const struct library_key *k, bool as_pem, struct secret *
 
     openssl_must(text);
     ERR_set_mark();
-    is_written =
-        as_pem ? PEM_write_bio_PrivateKey_traditional(text, pkey_of(k), NULL, NULL, 0, NULL, NULL)
-               : i2d_PrivateKey_bio(text, pkey_of(k));
+    is_written = i2d_PrivateKey_bio(text, pkey_of(k));
     ERR_pop_to_mark();
     n = BIO_get_mem_data(text, &p);
     if (is_written)
@@ -157,7 +155,7 @@ bool library_key_generate_rsa(unsigned bits, struct secret *der)
     ERR_set_mark();
     key = EVP_PKEY_Q_keygen(NULL, NULL, "RSA", (size_t)bits);
     ERR_pop_to_mark();
-    is_made = key && library_key_write((struct library_key *)key, false, der);
+    is_made = key && library_key_write((struct library_key *)key, der);
     EVP_PKEY_free(key);
     return is_made;
 }
