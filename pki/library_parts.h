@@ -65,7 +65,7 @@ struct key {
     struct public_key public;
 };
 
-/* Appends it as PKCS #1 or SEC 1. mbedTLS's own writer of PEM would leave a copy in freed memory. */
+/* Appends it as PKCS #1 or SEC 1. The writer of mbedTLS would leave a copy in freed memory. */
 bool key_write_pem(const struct key *k, struct secret *pem) MUST_USE;
 
 /* PEM in the strict form with a NUL after it, or DER: PKCS #1, SEC 1 or PKCS #8. */
