@@ -56,6 +56,8 @@ static const struct day healthy_days[] = {
      {CALLS("edge", "web", 2, .ms = 5), CALLS("cron", "web", 60, .ms = 20, .from_s = 100, .until_s = 300)}, 600},
     {"a job sends slow calls",
      {CALLS("ui", "web", 2, .ms = 5), CALLS("cron", "web", 10, .ms = 1500, .from_s = 100, .until_s = 400)}, 600},
+    {"a job sends slow calls from the host of the prompt ones",
+     {CALLS("ui", "web", 2, .ms = 5), CALLS("ui", "web", 10, .ms = 1500, .from_s = 100, .until_s = 400)}, 600},
     {"two services become a little slower",
      {CALLS("ui", "web", 4, .ms = 5, .until_s = 200), CALLS("web", "store", 4, .ms = 2, .until_s = 200),
       CALLS("ui", "web", 4, .ms = 305, .from_s = 200), CALLS("web", "store", 4, .ms = 302, .from_s = 200)}, 600},
