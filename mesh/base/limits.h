@@ -105,7 +105,7 @@
 #define LIMIT_H2_RESETS 400
 #define LIMIT_H2_RESETS_PER_S 40          /* and for good */
 /* Limit (HTTP): HTTP/2: time for the rest of a request after an early response. Without a length,
- * the rest may have LIMIT_H2_STOP_BYTES.
+ * the rest may have LIMIT_H2_STOP_BYTES, unless the status is 413.
  * If exceeded: RST_STREAM with NO_ERROR. */
 #define LIMIT_H2_STOP_MS 1000
 #define LIMIT_H2_STOP_BYTES   (32u << 10) /* of it, where no length was said: stopped at once */
