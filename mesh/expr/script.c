@@ -3,7 +3,6 @@
 #include <luajit-2.1/lauxlib.h>
 #include <luajit-2.1/luajit.h>
 #include <luajit-2.1/lualib.h>
-#include <stdlib.h>
 #include <time.h>
 
 #include "mesh/base/limits.h"
@@ -17,6 +16,8 @@
 
 struct script {
     lua_State *l;
+    lua_Alloc heap_allocate;
+    void *heap;
     size_t bytes;
     size_t collect_at_bytes;
     unsigned steps, steps_max, steps_extra;
@@ -43,21 +44,28 @@ static void reach_limit(struct script *s, const char *limit)
 static void *allocate(void *arg, void *p, size_t old, size_t new)
 {
     struct script *s = arg;
+    bool is_refused;
 
-    if (new == 0) {
-        free(p);
-        s->bytes -= p ? old : 0;
-        return NULL;
-    }
     if (!p)
         old = 0;
-    if (s->is_running && new > old && s->bytes + (new - old) > LIMIT_SCRIPT_BYTES) {
+    is_refused = s->is_running && new > old && s->bytes + (new - old) > LIMIT_SCRIPT_BYTES;
+    p = is_refused ? NULL : s->heap_allocate(s->heap, p, old, new);
+    if (!p && new > 0) {
         reach_limit(s, "memory");
         s->is_broken = true;
         return NULL;
     }
     s->bytes += new - old;
-    return mem_realloc(p, new);
+    return p;
+}
+
+/* The memory has to come from LuaJIT's own allocator. Its values hold addresses of 47 bits, and on
+ * arm64 those of malloc have 48. */
+static void limit_memory(struct script *s)
+{
+    s->bytes = (size_t)lua_gc(s->l, LUA_GCCOUNT, 0) * 1024 + (size_t)lua_gc(s->l, LUA_GCCOUNTB, 0);
+    s->heap_allocate = lua_getallocf(s->l, &s->heap);
+    lua_setallocf(s->l, allocate, s);
 }
 
 static struct script *script_of(lua_State *l)
@@ -491,13 +499,13 @@ struct script *script_new(struct str code, void (*prepare)(struct lua_State *l, 
     s->steps_max = LIMIT_SCRIPT_STEPS;
     s->body_bytes_max = LIMIT_EXTENSION_BODY_BYTES;
     s->collect_at_bytes = LIMIT_SCRIPT_BYTES / 4;
-    s->l = lua_newstate(allocate, s);
+    s->l = luaL_newstate();
     if (!s->l) {
         mem_free(s);
-        err_set(err, ERR_UNSUPPORTED,
-                "this LuaJIT takes no allocator of its own: it was built without GC64");
+        err_set(err, ERR_IO, "LuaJIT has no memory for another script");
         return NULL;
     }
+    limit_memory(s);
     luaJIT_setmode(s->l, 0, LUAJIT_MODE_ENGINE | LUAJIT_MODE_OFF);
     if (lua_cpcall(s->l, prepare_environment, NULL)) {
         fail(s->l, "", err);
@@ -519,6 +527,7 @@ void script_free(struct script *s)
     if (!s)
         return;
     lua_sethook(s->l, NULL, 0, 0);
+    lua_setallocf(s->l, s->heap_allocate, s->heap); /* or LuaJIT would not unmap the heap */
     lua_close(s->l);
     mem_free(s);
 }

@@ -3,7 +3,10 @@
 #include "mesh/base/buf.h"
 #include "mesh/expr/script_calls.h"
 
+#include <errno.h>
 #include <luajit-2.1/lauxlib.h>
+#include <sys/mman.h>
+#include <unistd.h>
 
 #include "mesh/base/limits.h"
 #include "test/test.h"
@@ -158,6 +161,21 @@ TEST(a_script_goes_on_after_a_message_that_took_too_much)
     }
     CHECK(script_bytes(s) < 100000);
     script_free(s);
+}
+
+/* A script's heap is not malloc's, so no sanitizer would report it as a leak. */
+TEST(a_script_leaves_no_heap_behind)
+{
+    struct err err;
+    struct script *s = script_new(STR(""), NULL, NULL, &err);
+    char *page;
+
+    CHECK(s);
+    page = (char *)script_state(s);
+    page -= (uintptr_t)page % (uintptr_t)sysconf(_SC_PAGESIZE);
+    CHECK_INT(msync(page, 1, MS_ASYNC), 0);
+    script_free(s);
+    CHECK(msync(page, 1, MS_ASYNC) && errno == ENOMEM);
 }
 
 TEST(looking_for_a_function_runs_no_code_of_the_script)
