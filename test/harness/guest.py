@@ -86,6 +86,7 @@ def run_arm64(folder, script, files):
     must("sh", "-c", 'find . ! -path "./usr/share/*" ! -path "./boot/*" | cpio -o -H newc >"$0"', initrd, cwd=root)
     try:
         machine = ["-M", "virt", "-cpu", "cortex-a72", "-initrd", initrd]
+        machine += ["-icount", "shift=0"]  # an instruction counts as 1 ns, so limits on CPU time are those of hardware
         return qemu("aarch64", root, folder, *machine, "-append", "console=ttyAMA0 quiet mitigations=off panic=-1")
     finally:
         initrd.unlink()

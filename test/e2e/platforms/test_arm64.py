@@ -19,7 +19,8 @@ def test_arm64_captures_under_its_own_kernel(tmp_path):
 
 
 # qemu-user has no NETLINK_SOCK_DIAG, by which weft learns that a local client has gone. These would wait for that.
-NEEDS_A_KERNEL = "/(limits|proxy|fetch)_test"
+# Nor has it addresses of 48 bits, which LuaJIT cannot use.
+NEEDS_A_KERNEL = "/(limits|proxy|fetch|script|lua)_test"
 PROGRAMS_IN_A_GUEST = 6  # all of them together would take longer than guest.SECONDS
 
 
@@ -29,6 +30,7 @@ def test_the_unit_tests_pass_on_arm64(tmp_path):
     dist()
     work = "build/dist-work/aarch64"
     sources = [str(p.relative_to(ROOT)) for p in sorted(ROOT.glob("test/unit/**/*_test.c"))]
+    sources = [s for s in sources if "/openssl/" not in s]  # make dist builds with mbedTLS
     sources.remove("test/unit/pki/mbedtls/constant_time_test.c")  # it needs valgrind
     programs = [f"{work}/objects/{s[:-2]}" for s in sources if re.search(os.environ.get("ARM64_UNITS", ""), s)]
     make(ROOT, "FOR=aarch64", *programs)
@@ -36,6 +38,7 @@ def test_the_unit_tests_pass_on_arm64(tmp_path):
     (tmp_path / cmocka.name).symlink_to(cmocka)
     qemu = ["timeout", "600", "qemu-aarch64-static", "-L", f"{work}/toolchain/glibc"]
     qemu += ["-E", f"LD_LIBRARY_PATH={tmp_path}"]
+    qemu += ["-cpu", "neoverse-n1"]  # the default emulates pointer authentication, which takes ten times as long
 
     def passes(program):
         env = {**os.environ, "CI": ""}
