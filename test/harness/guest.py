@@ -6,7 +6,7 @@ import tarfile
 import debian
 from mesh import ROOT, Failed
 
-SECONDS = 1800  # a run takes a few minutes
+SECONDS = 7200  # most runs take minutes; on arm64, the unit tests that call iptables can take an hour
 UNIT = """[Service]
 ExecStart=sh -c 'mkdir /test && cd /test && tar -xf /dev/vdb && ./guest.sh; echo "ended with $$?"; sleep 1; reboot -f'
 StandardOutput=tty
@@ -63,7 +63,7 @@ def run(release, folder, package, kernel_options=""):
         disk.unlink()
 
 
-def run_arm64(folder, script, files):
+def run_arm64(folder, script, files, *flags):
     """A script on Debian 12 for arm64. It runs in /test, where `files` are: {name: path}."""
     root = ROOT / "build/machines/guest-arm64"
     if not (root / "init").exists():
@@ -85,8 +85,7 @@ def run_arm64(folder, script, files):
     initrd = folder / "initrd"
     must("sh", "-c", 'find . ! -path "./usr/share/*" ! -path "./boot/*" | cpio -o -H newc >"$0"', initrd, cwd=root)
     try:
-        machine = ["-M", "virt", "-cpu", "cortex-a72", "-initrd", initrd]
-        machine += ["-icount", "shift=0"]  # an instruction counts as 1 ns, so limits on CPU time are those of hardware
+        machine = ["-M", "virt", "-cpu", "cortex-a72", "-initrd", initrd, *flags]
         return qemu("aarch64", root, folder, *machine, "-append", "console=ttyAMA0 quiet mitigations=off panic=-1")
     finally:
         initrd.unlink()

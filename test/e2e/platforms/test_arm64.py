@@ -19,8 +19,10 @@ def test_arm64_captures_under_its_own_kernel(tmp_path):
 
 
 # qemu-user has no NETLINK_SOCK_DIAG, by which weft learns that a local client has gone. These would wait for that.
-# Nor has it addresses of 48 bits, which LuaJIT cannot use.
-NEEDS_A_KERNEL = "/(limits|proxy|fetch|script|lua)_test"
+NEEDS_A_KERNEL = "/(limits|proxy|fetch)_test"
+# Only a kernel gives addresses of 48 bits, which LuaJIT cannot use. Scripts have a limit on CPU time, so their guest
+# counts an instruction as 1 ns. That makes it several times slower.
+RUNS_SCRIPTS, AS_HARDWARE = "/(script|lua)_test", ["-icount", "shift=0"]
 PROGRAMS_IN_A_GUEST = 6  # all of them together would take longer than guest.SECONDS
 
 
@@ -44,12 +46,15 @@ def test_the_unit_tests_pass_on_arm64(tmp_path):
         env = {**os.environ, "CI": ""}
         return subprocess.run([*qemu, program], cwd=ROOT, env=env, capture_output=True).returncode == 0
 
-    left = [p for p in programs if re.search(NEEDS_A_KERNEL, p) or not passes(p)]
-    print(len(programs), "programs; under a kernel:", *left)
+    scripts = [p for p in programs if re.search(RUNS_SCRIPTS, p)]
+    left = [p for p in programs if p not in scripts and (re.search(NEEDS_A_KERNEL, p) or not passes(p))]
+    print(len(programs), "programs; under a kernel:", *left, *scripts)
     common = {name: ROOT / name for name in ("test/corpus", "test/tables", "docs")} | {cmocka.name: cmocka}
-    said = ""
-    for first in range(0, len(left), PROGRAMS_IN_A_GUEST):
-        some = left[first : first + PROGRAMS_IN_A_GUEST]
+
+    def run_in_guest(some, *flags):
         script = "".join(f"LD_LIBRARY_PATH=/test {p} >log 2>&1 && echo passed {p} || tail -n 30 log\n" for p in some)
-        said += guest.run_arm64(tmp_path, script, common | {name: ROOT / name for name in some})
-    assert re.findall(r"passed (build\S+)", said) == left, said[-8000:]
+        return guest.run_arm64(tmp_path, script, common | {name: ROOT / name for name in some}, *flags)
+
+    said = "".join(run_in_guest(left[i : i + PROGRAMS_IN_A_GUEST]) for i in range(0, len(left), PROGRAMS_IN_A_GUEST))
+    said += run_in_guest(scripts, *AS_HARDWARE) if scripts else ""
+    assert re.findall(r"passed (build\S+)", said) == left + scripts, said[-8000:]
