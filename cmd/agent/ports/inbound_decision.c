@@ -141,11 +141,13 @@ bool inbound_decide_exposed(const struct inbound_facts *f, const struct inbound_
 
 /* ---- ports that have dropped out of the configuration ---- */
 
-/* Is the owner still in services.d, with rules that refuse somebody or are not known? */
+/* Is the port still the owner's, whose rules refuse somebody or are not known? */
 static bool needs_guard(const struct retained_facts *f)
 {
     if (f->must_stay_open || (f->is_declared && !f->is_declared_for_owner))
         return false;
+    if (f->owner_has_moved && !f->owner_has_service)
+        return f->has_program; /* the owner may only have another name now */
     if (f->was_declared && !f->is_declared && !(f->has_program && f->owner_has_service))
         return false;
     return f->owner_has_service ? f->owner_refuses : f->owner_has_group;

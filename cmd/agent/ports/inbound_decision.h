@@ -48,6 +48,7 @@ struct retained_facts {
     bool is_served, is_served_for_owner;     /* by the configuration in force */
     bool owner_has_service, owner_has_group; /* in services.d */
     bool owner_refuses;                      /* some callers, or its rules are not known */
+    bool owner_has_moved;                    /* to another port, even if it has gone since */
     bool has_program;                        /* now or lately, and guard_former_ports is on */
     bool is_listed, is_list_full;            /* the list of inbound_decide_ports */
 };

@@ -22,6 +22,7 @@ struct owned_port {
     uint16_t port;
     struct str ns, name;
     bool is_declared; /* a file of services.d has named the port itself */
+    bool has_moved;   /* the service has left the port, and has gone on at another */
     bool is_retained;
     bool has_ended;  /* its connections have been ended */
     int64_t used_ms; /* of a former port: when that began or a program was last seen; else 0 */
@@ -95,7 +96,8 @@ static void load(struct retained_ports *r)
             owned_add(&r->list, (struct owned_port){.port = (uint16_t)port,
                                                     .ns = node_text(n, "namespace"),
                                                     .name = node_text(n, "name"),
-                                                    .is_declared = node_is_true(n, "declared")});
+                                                    .is_declared = node_is_true(n, "declared"),
+                                                    .has_moved = node_is_true(n, "moved")});
     }
     state_json_done(&file);
 }
@@ -115,6 +117,7 @@ static void store(struct retained_ports *r)
         json_str(&w, "namespace", p->ns);
         json_str(&w, "name", p->name);
         json_bool(&w, "declared", p->is_declared);
+        json_bool(&w, "moved", p->has_moved);
         json_end(&w);
     }
     json_end(&w);
@@ -154,14 +157,22 @@ static bool is_owner(const struct owned_port *p, struct str ns, struct str name)
     return str_eq(p->ns, ns) && str_eq(p->name, name);
 }
 
-static const struct local_service *declared_at(const struct agent_state *a, uint16_t port)
+static const struct local_service *in_file_at(const struct agent_state *a, uint16_t port)
 {
-    const struct local_service *former;
-
     for (size_t i = 0; i < a->local.file_service_count; i++) {
         if (a->local.services[i].port == port)
             return &a->local.services[i];
     }
+    return NULL;
+}
+
+/* The same, or else the service that callers are still leaving at this port. */
+static const struct local_service *declared_at(const struct agent_state *a, uint16_t port)
+{
+    const struct local_service *in_file = in_file_at(a, port), *former;
+
+    if (in_file)
+        return in_file;
     for (size_t i = 0; (former = transition_former_port(a->transition, i)); i++) {
         if (former->port == port)
             return former;
@@ -218,7 +229,7 @@ static struct retained_facts facts_of(const struct agent_state *a, struct owned_
         .is_served_for_owner = served && is_owner(p, served->ns, served->name)};
 
     /* Before the first configuration, neither the level nor the agent's own sockets are known. */
-    if (is_former(a, p))
+    if (is_former(a, p) || p->has_moved)
         f.has_program =
             !a->snapshot || (a->catalog.behaviours.guard_former_ports && is_in_use(a, p));
     for (size_t i = 0; i < a->local.service_count && !f.owner_refuses; i++) {
@@ -231,6 +242,11 @@ static struct retained_facts facts_of(const struct agent_state *a, struct owned_
     }
     for (size_t i = 0; i < a->local.group_count; i++)
         f.owner_has_group |= is_owner(p, a->local.groups[i].ns, a->local.groups[i].name);
+    if (in_file_at(a, p->port))
+        p->has_moved = false;
+    else if (p->is_declared && f.owner_has_service && a->catalog.behaviours.guard_former_ports)
+        p->has_moved = true;
+    f.owner_has_moved = p->has_moved;
     return f;
 }
 
@@ -279,25 +295,25 @@ static void report_opened(const struct retained_ports *r, struct problems *p)
 }
 
 /* Moves a port to `next` and keeps it guarded or closed, unless it is to be forgotten. */
-static void keep_former(struct retained_ports *r, struct owned_port p, struct owned_list *next,
+static void keep_former(struct retained_ports *r, struct owned_port *p, struct owned_list *next,
                         struct capture_inbound *ports, size_t *count)
 {
-    struct capture_inbound *listed = find_port(ports, *count, p.port);
-    struct retained_facts f = facts_of(r->agent, &p);
+    struct capture_inbound *listed = find_port(ports, *count, p->port);
+    struct retained_facts f = facts_of(r->agent, p);
     enum retained_step step;
 
     f.is_listed = listed != NULL;
     f.is_list_full = *count >= CAPTURE_INBOUND_MAX;
     step = inbound_decide_retained(&f);
     if (step == RETAINED_FORGET) {
-        note_opened(r, &p, &f);
+        note_opened(r, p, &f);
         return;
     }
-    p.is_retained = step != RETAINED_REMEMBER;
-    p.has_ended &= p.is_retained;
-    owned_add(next, p);
+    p->is_retained = step != RETAINED_REMEMBER;
+    p->has_ended &= p->is_retained;
+    owned_add(next, *p);
     if (step == RETAINED_GUARD) {
-        ports[(*count)++] = (struct capture_inbound){p.port, CAPTURE_GUARDED};
+        ports[(*count)++] = (struct capture_inbound){p->port, CAPTURE_GUARDED};
     } else if (step == RETAINED_CLOSE) {
         assert(listed);
         listed->access = CAPTURE_CLOSED;
@@ -316,16 +332,19 @@ struct capture_inbound *retained_ports_add(struct retained_ports *r, struct capt
     memset(ports + *count, 0, (room + 1 - *count) * sizeof(*ports));
     owned_init(&next, room);
     for (size_t i = 0; i < r->list.count; i++)
-        keep_former(r, r->list.items[i], &next, ports, count);
+        keep_former(r, &r->list.items[i], &next, ports, count);
     for (size_t i = 0; i < *count; i++) {
         uint16_t port = ports[i].port;
         const struct local_service *s = served_at(a, port);
+        const struct owned_port *known = owned_find(&r->list, port);
+        const bool has_moved = s && known && known->has_moved && is_owner(known, s->ns, s->name);
 
         if (s && ports[i].access != CAPTURE_OPEN && !owned_find(&next, port))
             owned_add(&next, (struct owned_port){.port = port,
                                                  .ns = s->ns,
                                                  .name = s->name,
-                                                 .is_declared = declared_at(a, port) != NULL});
+                                                 .is_declared = has_moved || declared_at(a, port),
+                                                 .has_moved = has_moved});
     }
     arena_done(&r->list.arena);
     r->list = next;

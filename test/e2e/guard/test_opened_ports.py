@@ -157,6 +157,30 @@ def test_a_former_port_is_closed_until_its_program_stops(mesh):
     assert mesh["stranger"].http(url).status == 200
 
 
+@pytest.mark.parametrize("is_forwarded", [False, True], ids=["left", "forwarded"])
+@pytest.mark.parametrize("how", ["reload", "restart"])
+def test_a_former_port_stays_closed_when_its_service_is_renamed(how, is_forwarded):
+    with Mesh() as m:
+        m.server()
+        m.apply(mode("STRICT"))
+        host = m.host("mover").app("blue", 7000, APP).app("green", 7001, APP).service("first", 7000, "app").join()
+        url = f"http://{host.ip4}:7000/"
+        if is_forwarded:
+            m.host("crashed").join().agent.kill()
+        assert host.service("first", 7001, "app").weft("agent", "reload").returncode == 0
+        host.service("second", 7001, "app")
+        if how == "reload":
+            assert host.weft("agent", "reload").returncode == 0
+        else:
+            host.agent.stop()
+            host.start_agent()
+        m.wait_service(host, "http://second:7001/")
+        wait_until("the port is named", lambda: re.search("port 7000 .*to everybody", str(host.status()["notes"])))
+        assert m.control.http(url).is_refused
+        assert host.weft("agent", "release", "--port", "7000", "--socket", host.agent_socket).returncode == 0
+        wait_until("the port is open", lambda: m.control.http(url).status == 200)
+
+
 @pytest.mark.parametrize("level, name", [("0.7", "renamed"), ("0.6", "renamed"), ("0.6", "first")])
 def test_a_reload_names_a_former_port_that_it_opens(level, name):
     with Mesh() as m:

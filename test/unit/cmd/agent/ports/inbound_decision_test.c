@@ -104,6 +104,7 @@ TEST(the_port_of_an_application_is_closed_or_else_reported)
 }
 
 #define REFUSING .owner_has_service = true, .owner_refuses = true
+#define MOVED    .was_declared = true, .owner_has_moved = true
 
 TEST(a_port_keeps_its_guard_after_its_document_has_gone)
 {
@@ -127,6 +128,9 @@ TEST(a_port_keeps_its_guard_after_its_document_has_gone)
         {{REFUSING, .was_declared = true, .has_program = true}, RETAINED_GUARD},
         {{.owner_has_service = true, .was_declared = true, .has_program = true}, RETAINED_FORGET},
         {{.owner_has_group = true, .was_declared = true, .has_program = true}, RETAINED_FORGET},
+        {{MOVED, .has_program = true}, RETAINED_GUARD}, /* and then renamed or removed */
+        {{MOVED}, RETAINED_FORGET},
+        {{MOVED, .has_program = true, .owner_has_service = true}, RETAINED_FORGET},
         {{REFUSING, .must_stay_open = true}, RETAINED_FORGET},
         {{REFUSING, .is_list_full = true}, RETAINED_FORGET},
     };
