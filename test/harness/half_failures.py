@@ -175,11 +175,12 @@ def play(name, servers, clients, seconds=0):
                     raise Failed(f"{name}: {server.name} has {host['name']} as {host['endpoints']}")
 
     with (OF_SERVERS | OF_MEMBERS)[what](victim, clients) as word:
-        began = time.monotonic()
+        began, clients.is_timed = time.monotonic(), True
         ends = [
             wait_until(f"{name}: a change at {s.name}", lambda s=s: first_success(clients, s, began), RECOVERY, 0.2)
             for s in healthy
         ]
+        clients.is_timed = False
         for server in healthy if word else []:
             wait_until(
                 f"{name}: status at {server.name} names the machine",

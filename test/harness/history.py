@@ -125,11 +125,12 @@ class Clients:
         self.outside = servers.mesh.host("applicants")
         self.numbers, self.over = itertools.count(), threading.Event()
         self.revision = 0  # the newest that any client has seen
+        self.is_timed = False  # the time until a change succeeds is being measured
         self.is_holding, self.writing, self.gate = False, 0, threading.Condition()
         roles = [(self.write, s) for s in servers] + [(self.read, s) for s in servers]
         roles += [(self.enrol, None), (self.enrol, None), (self.watch, None)]
         roles += [(self.observe, h) for h in agents] + [(self.request, h) for h in agents]
-        self.pool = concurrent.futures.ThreadPoolExecutor(len(roles) + 4, initializer=self.outside.enter)
+        self.pool = concurrent.futures.ThreadPoolExecutor(len(roles) + 7, initializer=self.outside.enter)
         self.running = [
             self.pool.submit(self._repeat, role, random.Random(f"{seed} {n}"), subject)
             for n, (role, subject) in enumerate(roles)
@@ -234,6 +235,8 @@ class Clients:
         value, dice = f"v{next(self.numbers)}", rng.random()
         name = BATCH if dice < 0.02 else rng.choice(POLICIES)
         expected = self.revision if dice > 0.7 else None
+        # A conditional change may rightly lose to another client's, and then says nothing of liveness.
+        beside = self.pool.submit(self.write_large, server, 2) if self.is_timed and expected is not None else None
         call = self.call(
             "apply",
             server,
@@ -246,6 +249,8 @@ class Clients:
             expected=expected,
         )
         self.revision = max(self.revision, call.facts.get("revision", 0))
+        if beside:
+            beside.result()
         return 0.5
 
     def write_large(self, server, size):
