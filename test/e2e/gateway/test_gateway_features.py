@@ -5,7 +5,7 @@ import json
 import conda
 import pytest
 from conftest import APP
-from mesh import Mesh, binary, wait_until
+from mesh import ON_ENVOY, Mesh, binary, wait_until
 from releases import program_of
 
 GROUPS = {"AuthorizationPolicy": "security.istio.io/v1", "Service": "v1"}
@@ -98,8 +98,13 @@ def test_explain_predicts_dropped_headers_and_the_limit(m):
     teapot = {"match": [{"headers": {"content-length": {"exact": "3"}}}], "directResponse": {"status": 418}}
     publish(m, "length", teapot, TO_WEB)
     assert "418" in explain(m, "length.test/", "-H", "content-length: 3")
-    for version in ("--http1.1", "--http2-prior-knowledge"):
-        assert [status(m, "length.test/", version, "-d", body) for body in ("abc", "ab")] == ["418", "200"]
+    for body, want in ("abc", "418"), ("ab", "200"):
+        assert status(m, "length.test/", "--http1.1", "-d", body) == want
+        (m["outside"].dir / "body").write_text(body)
+        frames = m["outside"].run("nghttp", "-v", "-dbody", "-H:authority: length.test", f"http://{m['edge'].ip4}/")
+        assert f":status: {want}" in frames.stdout
+        if not ON_ENVOY:  # it follows an early response with RST_STREAM, which curl 7.88 takes for an error
+            assert status(m, "length.test/", "--http2-prior-knowledge", "-d", body) == want
 
 
 def test_a_password_is_set_changed_and_removed(m):
