@@ -304,8 +304,15 @@ bool reserve_complete(const struct reserve *r, const struct resources *held, str
 
 void reserve_end_fallback(struct reserve *r)
 {
+    const struct map_entry *e;
+
     if (!r)
         return;
+    /* An answered request must not time out against a later service of the same name. */
+    for (size_t i = 0; (e = map_each(&r->needed, &i));) {
+        if (!subscriptions_is_awaited(r->agent, e->key))
+            mem_free(map_del(&r->needed, e->key));
+    }
     map_done(&r->lent);
     map_init(&r->lent);
     resources_done(&r->borrowed);

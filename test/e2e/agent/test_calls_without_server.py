@@ -29,7 +29,7 @@ apiVersion: networking.istio.io/v1
 kind: ServiceEntry
 metadata: {name: partners}
 spec:
-  hosts: [a.partner.test, b.partner.test, c.partner.test, d.partner.test]
+  hosts: [a.partner.test, b.partner.test, c.partner.test, d.partner.test, e.partner.test]
   resolution: STATIC
   ports: [{number: 80, name: http, protocol: HTTP, targetPort: 8080}]
   endpoints: [{address: PARTNER}]
@@ -60,6 +60,15 @@ def assert_prompt(caller, url):
     """The first call does not wait for the server, which would take 2 s."""
     answer = caller.http(url)
     assert answer.status == 200 and answer.ms < 1000
+
+
+def test_a_service_that_is_created_again_after_its_first_call_is_not_taken_from_the_reserve(m):
+    rules = RULES.replace("PARTNER", m["partner"].ip4)
+    assert m["caller"].http("http://e.partner.test/").status == 200
+    m.apply(rules.replace(", e.partner.test", ""))
+    m.apply(rules)
+    time.sleep(2.5)  # longer than the first call would have waited for the server
+    assert m["caller"].status()["fromReserve"] == []
 
 
 def test_a_server_that_hangs(m):
