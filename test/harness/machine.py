@@ -22,6 +22,7 @@ import subprocess
 import evidence
 from mesh import NAMESERVER, PATIENCE, ROOT, Failed, Host, Mesh, Process, ask, wait_until
 
+ASAN_OPTIONS = "detect_leaks=0"  # the search for leaks needs ptrace, which units and commands without root lack
 # Packages that `make deps` has fetched for machines and not installed here: a folder for each, with what it needs.
 FETCHED = pathlib.Path(os.environ.get("DEPS") or ROOT / "build/deps") / "packages"
 WAIT_FOR_LOCK = ("-o", "DPkg::Lock::Timeout=600")  # tests that run side by side share apt's lock
@@ -256,6 +257,7 @@ class Machine(Host):
             "LANG": "C.UTF-8",
             "HOME": "/root",
             "DEBIAN_FRONTEND": "noninteractive",
+            "ASAN_OPTIONS": ASAN_OPTIONS,
         }
         return subprocess.run(
             ["nsenter", f"--target={self.leader}", "--all", "--root", "--wd", *map(str, argv)],
