@@ -495,6 +495,7 @@ TEST(deferred_and_other_commits_in_any_order_act_as_one_after_the_other)
             store_defer_begin(a->w.store);
         CHECK_INT(store_commit(a->w.store, &t, &result, &a->w.err), 0);
         CHECK_INT(result.succeeded, expected.succeeded);
+        CHECK_INT(status_of(a).unknown_commits, 0); /* the model cannot follow a timeout of etcd */
         check_same_page(&a->w, &model, &page);
         store_defer_end(a->w.store);
         store_txn_done(&t);
