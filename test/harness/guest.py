@@ -71,8 +71,8 @@ def run_arm64(folder, script, files, *flags):
         packages += ",ipset,procps,linux-image-cloud-arm64"
         must("rm", "-rf", root)
         root.parent.mkdir(parents=True, exist_ok=True)
-        flags = ["--variant=extract", "--skip=check/qemu", "--architectures=arm64", f"--include={packages}"]
-        must("mmdebstrap", *flags, "bookworm", root, debian.mirrors()[0][0])
+        options = ["--variant=extract", "--skip=check/qemu", "--architectures=arm64", f"--include={packages}"]
+        must("mmdebstrap", *options, "bookworm", root, debian.mirrors()[0][0])
         must("depmod", "-b", root, max(root.glob("boot/vmlinuz-*")).name.removeprefix("vmlinuz-"))
     (root / "init").write_text(INIT % script)
     (root / "init").chmod(0o755)
