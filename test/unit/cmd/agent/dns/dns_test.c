@@ -377,7 +377,7 @@ TEST(resolv_conf_is_read_as_the_c_library_reads_it)
 
     for (size_t i = 0; i < COUNT(rows); i++) {
         struct dns_resolv_conf c;
-        char got[256] = "", text[ADDR_TEXT_MAX];
+        char got[512] = "", text[ADDR_TEXT_MAX];
 
         dns_read_resolv_conf(str_from(rows[i].text), &c);
         for (size_t j = 0; j < c.server_count; j++) {
