@@ -300,7 +300,7 @@ TEST(requests_under_way_never_exceed_the_limit)
     CHECK(atomic_load(&o.peak) <= 3);
     CHECK(atomic_load(&c.overflow) > 0);
     CHECK(atomic_load(&c.good) >= 3); /* the others may use up their tries meanwhile */
-    CHECK(shows("\"requests\":0,"));
+    CHECK(comes_to_show("\"requests\":0,")); /* a worker counts down after it has responded */
     end();
 }
 
