@@ -57,10 +57,21 @@ static bool is_endpoint_trusted(struct tunnel *t)
                                snapshot_cluster(w->snap->root, t->info.cluster->name));
 }
 
+/* Unlike conn_drain(), this does not wait for an idle client's next request. */
+static void close_when_idle(struct conn *c)
+{
+    c->client.codec->drain_idle_ms = 0;
+    codec_drain(c->client.codec);
+}
+
+/* An HTTP/1 client learns of a drain only from a response. One that sends no request in time would
+ * keep a connection that refuses the next one. */
 static void review(struct conn *c)
 {
     if (!conn_is_trusted(c) || (c->tunnel && !is_endpoint_trusted(c->tunnel)))
         conn_abort(c, OUTCOME_UNTRUSTED);
+    else if (c->state == CONN_HTTP && trust_has_nearly_ended(c->client.worker, &c->client.trust))
+        close_when_idle(c);
     else if (c->state == CONN_HTTP && !c->client.codec->draining &&
              trust_is_ending(c->client.worker, &c->client.trust))
         conn_drain(c);
@@ -90,14 +101,12 @@ static void review_firewall(struct conn *c, const struct gate *gate)
 
     if (gate->judge(gate->arg, &call) == GATE_ADMITS)
         return;
-    if (c->state == CONN_READY) {
+    if (c->state == CONN_READY)
         conn_abort(c, OUTCOME_TUNNEL_DONE);
-    } else if (c->state == CONN_HTTP) {
-        c->client.codec->drain_idle_ms = 0;
-        codec_drain(c->client.codec);
-    } else if (!mux_is_over(conn_mux(c))) {
+    else if (c->state == CONN_HTTP)
+        close_when_idle(c);
+    else if (!mux_is_over(conn_mux(c)))
         mux_retire(conn_mux(c));
-    }
 }
 
 void conns_review_trust(struct worker *w)

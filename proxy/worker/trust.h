@@ -29,6 +29,11 @@ static inline bool trust_is_ending(const struct worker *w, const struct trust *t
     return loop_wall_ms(w->loop) >= t->ends_ms - TRUST_NOTICE_MS;
 }
 
+static inline bool trust_has_nearly_ended(const struct worker *w, const struct trust *t)
+{
+    return loop_wall_ms(w->loop) >= t->ends_ms - TRUST_NOTICE_MS / 2;
+}
+
 static inline bool trust_has_ended(const struct worker *w, const struct trust *t)
 {
     return loop_wall_ms(w->loop) > t->ends_ms;

@@ -4,8 +4,10 @@ nothing."""
 
 import concurrent.futures
 import json
+import select
 import ssl
 import subprocess
+import time
 
 import pytest
 from clocks import Clock
@@ -14,6 +16,7 @@ from mesh import Mesh, binary, wait_until
 from sockets import dial, echoes, get, read_all
 
 NETWORKING = "networking.istio.io/v1"
+TRUST_NOTICE_SECONDS = 10  # proxy/worker/trust.h
 KEY = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes".split()
 TLS_ECHO = """
 import os, socket, ssl, threading
@@ -334,6 +337,19 @@ def test_streams_outlive_a_root_that_is_replaced_but_not_one_that_is_distrusted(
     check(works, ended=())
     rotate(m, "--without-root-key")
     check(works, ended=["mesh"])
+
+
+def test_an_idle_connection_is_closed_before_it_would_refuse_a_request(m):
+    """Envoy keeps its connections when it gets a new certificate, and does not repeat a POST."""
+    context, files = m.certs.client(None, ssl.TLSVersion.TLSv1_3), m["shop"].state / "agent"
+    context.load_cert_chain(files / "callers.crt", files / "callers.key")
+    context.set_alpn_protocols(["istio-http/1.1", "istio"])
+    with context.wrap_socket(dial(m["outside"], m["web"].ip4, 8080)) as s:
+        assert get(s, "web") == 200
+        rotate(m)
+        time.sleep(TRUST_NOTICE_SECONDS + 1)
+        is_closed = bool(select.select([s], [], [], 0)[0]) and s.recv(1) == b""
+        assert is_closed, f"it is open, and a request gets {get(s, 'web') or 'no response'}"
 
 
 def test_expiry_ends_what_was_not_renewed(m):
