@@ -10,6 +10,7 @@
 #include "cmd/agent/capture/backstop.h"
 #include "cmd/agent/certs/certs.h"
 #include "cmd/agent/config/caller_keys.h"
+#include "cmd/agent/consul/consul.h"
 #include "cmd/agent/dns/dns.h"
 #include "cmd/agent/dns/names.h"
 #include "cmd/agent/firewall/firewall_gate.h"
@@ -293,6 +294,7 @@ static void settle(struct agent *a, uint64_t generation)
         agent_unsettle(a);
         if (a->has_save_failed)
             a->is_save_awaited = true; /* the disk may have room by now */
+        consul_flush(a->parts.consul);
         review_host(h);
     }
     apply_changes(a, read_stale_facts(h));

@@ -301,6 +301,12 @@ static void stop_registry(struct consul *c)
     problem_clear(&c->not_listening);
 }
 
+void consul_flush(struct consul *c)
+{
+    if (c && c->api.registry)
+        consul_registry_flush(c->api.registry);
+}
+
 void consul_note_accepted(struct consul *c)
 {
     if (c && c->api.registry)

@@ -42,5 +42,7 @@ void consul_service_json(const struct consul *c, const struct local_service *s,
 void consul_problems(const struct consul *c, struct problems *p);
 /* As consul_survey_write(); an empty object without consul_previous. */
 void consul_write_page(struct consul *c, bool with_catalog, struct buf *out);
+/* As consul_registry_flush(). */
+void consul_flush(struct consul *c);
 /* Record which registrations a server has accepted by now. */
 void consul_note_accepted(struct consul *c);

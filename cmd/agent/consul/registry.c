@@ -86,6 +86,18 @@ static void save(const struct consul_instance *x)
 
 /* ---- changes ---- */
 
+void consul_registry_flush(struct consul_registry *r)
+{
+    const int64_t began_ms = clock_monotonic_ms();
+
+    if (!consul_registry_is_busy(r))
+        return;
+    timer_stop(&r->quiet);
+    r->first_change_ms = 0;
+    agent_notify(r->agent, AGENT_CONSUL_CHANGED);
+    r->apply_ms = clock_monotonic_ms() - began_ms;
+}
+
 /* Tell the agent of the changes, unless more are coming. The quiet time begins only in the turn
  * after a change, because saving it may have taken longer than that. */
 static void on_quiet(struct task *t, unsigned notes)
@@ -93,19 +105,14 @@ static void on_quiet(struct task *t, unsigned notes)
     struct consul_registry *r = CONTAINER(t, struct consul_registry, task);
     const int64_t gather_ms = GATHER_MS + MIN(GATHER_FACTOR * r->apply_ms, GATHER_MORE_MS);
     const int64_t left_ms = r->first_change_ms + gather_ms - loop_now_ms(t->loop);
-    const int64_t began_ms = clock_monotonic_ms();
     const bool was_changed = r->has_new_change;
 
     (void)notes;
     r->has_new_change = false;
-    if (was_changed && left_ms > 0) {
+    if (was_changed && left_ms > 0)
         timer_in(&r->quiet, MIN(QUIET_MS, left_ms));
-        return;
-    }
-    timer_stop(&r->quiet);
-    r->first_change_ms = 0;
-    agent_notify(r->agent, AGENT_CONSUL_CHANGED);
-    r->apply_ms = clock_monotonic_ms() - began_ms;
+    else
+        consul_registry_flush(r);
 }
 
 static void note_change(struct consul_registry *r)

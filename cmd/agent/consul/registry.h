@@ -93,6 +93,8 @@ void consul_registry_reload(struct consul_registry *r);
 void consul_registry_free(struct consul_registry *r); /* NULL is fine */
 /* Are changes being gathered? */
 bool consul_registry_is_busy(const struct consul_registry *r);
+/* Tell the agent of those changes now. */
+void consul_registry_flush(struct consul_registry *r);
 
 /* These two find no leaving instance. */
 struct consul_instance *consul_registry_find(const struct consul_registry *r, struct str id);

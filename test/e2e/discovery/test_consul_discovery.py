@@ -164,6 +164,14 @@ def test_a_waiting_query_ends_when_its_own_answer_changes(fleet, record_property
     wait_until("it is critical again", lambda: ids(a) == ["web1", "web2"])
 
 
+def test_a_host_is_settled_only_when_others_list_its_changes(fleet):
+    a, b = fleet["a"], fleet["b"]
+    for result in ("pass", "fail") * 5:
+        put(b, f"check/{result}/service:web3")
+        b.settle()
+        assert ("web3" in ids(a)) == (result == "pass")
+
+
 def test_bad_queries_get_a_reason(fleet):
     a = fleet["a"]
     assert call(a, "health/service/web?filter=x") == (400, None, "weft does not support the parameter filter")
