@@ -275,7 +275,9 @@ int unix_send(int fd, struct str bytes, const int *fds, size_t count, int flags,
         control.header.cmsg_len = CMSG_LEN(sizeof(int) * count);
         memcpy(control.room + CMSG_LEN(0), fds, sizeof(int) * count);
     }
-    sent = sendmsg(fd, &m, flags | MSG_NOSIGNAL);
+    do
+        sent = sendmsg(fd, &m, flags | MSG_NOSIGNAL);
+    while (sent < 0 && errno == EINTR);
     if (sent == (ssize_t)bytes.n)
         return 0;
     if (sent >= 0)
@@ -304,8 +306,11 @@ ssize_t unix_receive(int fd, struct unix_message *m, int flags, struct err *err)
                        .msg_iovlen = 1,
                        .msg_control = &control,
                        .msg_controllen = sizeof(control)};
-    ssize_t n = recvmsg(fd, &h, flags | MSG_CMSG_CLOEXEC);
+    ssize_t n;
 
+    do /* with a timeout, the call also fails when a stopped process continues: signal(7) */
+        n = recvmsg(fd, &h, flags | MSG_CMSG_CLOEXEC);
+    while (n < 0 && errno == EINTR);
     m->fd_count = 0;
     if (n < 0)
         return fail("recvmsg", err);

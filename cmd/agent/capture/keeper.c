@@ -422,7 +422,7 @@ static int receive(struct inbox *in)
     ssize_t n = unix_receive(STDIN_FILENO, &m, MSG_DONTWAIT, &err);
 
     in->file_count = (unsigned)m.fd_count;
-    if (n < 0 && (errno == EAGAIN || errno == EINTR))
+    if (n < 0 && errno == EAGAIN)
         return 0;
     if (n == sizeof(in->request))
         return 1;

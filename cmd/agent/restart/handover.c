@@ -114,7 +114,7 @@ static int receive(int from, struct packet *p, int flags)
     ssize_t n = unix_receive(from, &m, flags, &err);
 
     p->n = p->fd_count = 0;
-    if (n < 0 && (errno == EAGAIN || errno == EINTR))
+    if (n < 0 && errno == EAGAIN)
         return 0;
     if (n <= 0)
         return -1;

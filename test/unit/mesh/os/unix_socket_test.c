@@ -3,10 +3,12 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include "mesh/base/mem.h"
@@ -163,6 +165,71 @@ TEST(a_timed_socket_gives_up)
     CHECK_INT(unix_connect_timed(p.name, SOCK_STREAM, 10, &err), -1);
     CHECK_INT(errno, EAGAIN);
     close(fd);
+    close(listener);
+    place_close(&p);
+}
+
+static bool is_sleeping(pid_t pid)
+{
+    char path[32], text[256] = "";
+    int fd;
+
+    (void)snprintf(path, sizeof(path), "/proc/%d/stat", pid);
+    fd = open(path, O_RDONLY | O_CLOEXEC);
+    CHECK(read(fd, text, sizeof(text) - 1) > 0);
+    close(fd);
+    CHECK(!strstr(text, ") Z "));
+    return strstr(text, ") S ") != NULL;
+}
+
+static void pause_when_it_waits(pid_t pid)
+{
+    while (!is_sleeping(pid))
+        usleep(1000);
+    CHECK_INT(kill(pid, SIGSTOP), 0);
+    CHECK_INT(waitpid(pid, NULL, WUNTRACED), pid);
+    CHECK_INT(kill(pid, SIGCONT), 0);
+}
+
+/* Receive one message, send messages until the peer's queue is full, and then send one more. */
+static bool receive_and_overfill(int fd)
+{
+    char byte;
+    struct unix_message m = {.bytes = &byte, .bytes_max = 1};
+    struct err err;
+
+    if (unix_receive(fd, &m, 0, &err) != 1)
+        return false;
+    while (unix_send(fd, STR("a"), NULL, 0, MSG_DONTWAIT, &err) == 0)
+        continue;
+    return unix_send(fd, STR("z"), NULL, 0, 0, &err) == 0;
+}
+
+TEST(a_timed_socket_goes_on_waiting_after_its_process_was_paused)
+{
+    struct place p;
+    struct err err;
+    int listener, fd, peer;
+    char byte;
+    pid_t pid;
+
+    place_open(&p);
+    listener = unix_listen(p.name, SOCK_SEQPACKET, 0600, 1, &err);
+    fd = unix_connect_timed(p.name, SOCK_SEQPACKET, 60000, &err);
+    peer = accept(listener, NULL, NULL);
+    pid = fork();
+    if (pid == 0)
+        _exit(!receive_and_overfill(fd));
+    close(fd);
+    pause_when_it_waits(pid);
+    CHECK_INT(send(peer, "?", 1, MSG_NOSIGNAL), 1);
+    CHECK_INT(recv(peer, &byte, 1, MSG_PEEK), 1);
+    pause_when_it_waits(pid);
+    while (recv(peer, &byte, 1, 0) == 1)
+        continue;
+    CHECK_INT(byte, 'z');
+    CHECK_INT(waitpid(pid, NULL, 0), pid);
+    close(peer);
     close(listener);
     place_close(&p);
 }
