@@ -783,9 +783,11 @@ bool health_offer(struct health *h, struct local_service *s, struct promotion *o
     s->withdrawn = health_withdrawn(h, s);
     if (!w || !w->is_exclusive)
         return false;
-    /* A server of release 0.6.0 takes any claim that follows a standby for a promotion. */
+    /* A server of release 0.6.0 takes any claim that follows a standby for a promotion. Callers may
+     * still try the instance, because the server can stop before it gets the claim. */
     if (w->is_offered_as_standby && !s->withdrawn.n && !w->role.promoted_ms) {
         s->withdrawn = STR(WITHDRAWN_UNCHECKED);
+        s->is_refusing = true;
         task_wake(&w->task, NOTE_OFFER);
     }
     w->is_offered_as_standby = str_eq(s->withdrawn, STR(WITHDRAWN_STANDBY));

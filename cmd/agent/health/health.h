@@ -42,8 +42,8 @@ bool health_is_deciding(const struct health *h);
 const struct probe_tools *health_tools(const struct health *h);
 /* Return why callers must not use the service, including a drain, or an empty text. */
 struct str health_withdrawn(const struct health *h, const struct local_service *s);
-/* Set `withdrawn` for a registration that is being written. Returns true, and sets `out`, if the
- * check selects an exclusive role. */
+/* Set `withdrawn` for a registration that is being written, and `is_refusing` if that only delays a
+ * claim. Returns true, and sets `out`, if the check selects an exclusive role. */
 bool health_offer(struct health *h, struct local_service *s, struct promotion *out);
 bool health_is_standby(const struct health *h, const struct local_service *s);
 /* Is its application known to be stopped, or to fail its check? A drain makes no difference. */

@@ -106,7 +106,7 @@ static void write_services(struct link *l, bool serves, struct json_writer *w)
                 former.withdrawn = STR(WITHDRAWN_DRAINED);
             write_service(l, former, NULL, w);
         }
-        s.is_refusing =
+        s.is_refusing |=
             model_is_gateway(&s) ||
             (s.withdrawn.n > 0 ? withdrawals_refuses(l->agent->withdrawals, &s) : is_exclusive);
         write_service(l, s, is_exclusive ? &promotion : NULL, w);

@@ -274,6 +274,35 @@ def test_a_restarted_node_gets_the_role_only_when_the_silent_primary_stops(m, fa
             m.start_server()
 
 
+def test_callers_keep_a_restarted_standby_if_the_server_stops_before_its_claim():
+    """The agent registers it once as not checked. Frequent changes delay the claim that follows."""
+    with Mesh() as m:
+        m.server()
+        app, a, b = m.host("app").join(), m.host("a"), m.host("b")
+        b.service("worker", 8090, check="heartbeat 1h")
+        for host, role in ((a, "primary"), (b, "replica")):
+            set_role(host, role)
+            start_node(host)
+            register(host, "db", "primary", check_role="exclusive").join(services=",".join(host.offered))
+        reach(m, "db", "a primary")
+        wait_checks(b)
+        for failure in ((), ("--failure", "busy")) * 15:
+            assert b.weft("heartbeat", "worker", *failure).returncode == 0
+        b.agent.popen.send_signal(signal.SIGSTOP)  # no check sees it down
+        b.apps[f"node-{PORT}"].kill()
+        set_role(b, "primary")
+        start_node(b)
+        b.agent.popen.send_signal(signal.SIGCONT)
+        wait_until("it is no standby", lambda: "(standby)" not in m.control.weft("get", "endpoints").stdout)
+        b.agent.popen.send_signal(signal.SIGSTOP)
+        time.sleep(0.5)  # for the push
+        m.server_process.stop()
+        b.agent.popen.send_signal(signal.SIGCONT)
+        assert Session(app, "db").ask() == "a primary"
+        a.apps[f"node-{PORT}"].kill()
+        reach(m, "db", "b primary")
+
+
 @pytest.mark.parametrize("restarts", [False, True])
 def test_a_promotion_during_the_deploy_of_a_standby_takes_the_role(m, restarts):
     session, b = reach(m, "db", "a primary"), m["b"]
