@@ -24,6 +24,7 @@ struct owned_port {
     bool is_declared; /* a file of services.d has named the port itself */
     bool has_moved;   /* the service has left the port, and has gone on at another */
     bool is_retained;
+    bool must_end;   /* no rules govern its connections, by the facts of the last plan */
     bool has_ended;  /* its connections have been ended */
     int64_t used_ms; /* of a former port: when that began or a program was last seen; else 0 */
 };
@@ -310,6 +311,7 @@ static void keep_former(struct retained_ports *r, struct owned_port *p, struct o
         return;
     }
     p->is_retained = step != RETAINED_REMEMBER;
+    p->must_end = p->is_retained && !is_former(r->agent, p);
     p->has_ended &= p->is_retained;
     owned_add(next, *p);
     if (step == RETAINED_GUARD) {
@@ -368,7 +370,7 @@ bool retained_ports_lost_program(struct retained_ports *r)
 void retained_ports_end_connections(struct retained_ports *r)
 {
     for (struct owned_port *p = r->list.items; p < r->list.items + r->list.count; p++) {
-        if (!p->is_retained || p->has_ended || !r->agent->is_ready || is_former(r->agent, p))
+        if (!p->must_end || p->has_ended || !r->agent->is_ready)
             continue;
         (void)agent_step_port(r->agent, PORT_END, p->port);
         p->has_ended = true;

@@ -13,6 +13,7 @@ import json
 import os
 import re
 import signal
+import socket
 import subprocess
 
 import pytest
@@ -407,6 +408,22 @@ def test_a_connection_at_a_former_port_can_be_ended(m, end, is_guarded):
     elif end == "drain":
         reload(write(m["app"], None))
         assert m["app"].weft("undrain", "db").returncode == 0
+
+
+def test_a_return_to_a_former_port_during_a_restart_keeps_its_connections(m):
+    """From "take" on, the agent leaves the kernel's rules to its successor. This one then fails."""
+    app = m["app"]
+    m.apply(deny("nobody", app="db"))
+    with calling(m, shop=[("pooled", "db", 8200)]) as check:
+        reload(write(app, {"port": "{next}"}))
+        with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as successor:
+            successor.connect(f"{app.agent_socket}.next")
+            for word in (b"hello replace", b"take"):
+                successor.send(word)
+                wait_until("it agrees", lambda: successor.recv(65536) == b"yes", every=0)
+            reload(write(app, {}))
+        check("during the restart")
+    m.delete("authorizationpolicies", "nobody")
 
 
 IDLE = """
