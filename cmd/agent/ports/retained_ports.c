@@ -245,7 +245,8 @@ static struct retained_facts facts_of(const struct agent_state *a, struct owned_
         f.owner_has_group |= is_owner(p, a->local.groups[i].ns, a->local.groups[i].name);
     if (in_file_at(a, p->port))
         p->has_moved = false;
-    else if (p->is_declared && f.owner_has_service && a->catalog.behaviours.guard_former_ports)
+    else if (p->is_declared && a->catalog.behaviours.guard_former_ports &&
+             (f.owner_has_service || transition_is_renamed(a->transition, p->port)))
         p->has_moved = true;
     f.owner_has_moved = p->has_moved;
     return f;

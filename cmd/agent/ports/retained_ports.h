@@ -10,7 +10,7 @@
  *
  * With guard_former_ports, so does a port that services.d no longer gives to the service, but only
  * while a program listens there, which still has the service's pages, and for some minutes more.
- * A later rename or removal of the service does not open that port.
+ * That port is not opened by a rename, in the same edit or later, nor by a later removal.
  *
  * Flow:      agent_host.c passes every list of inbound ports through retained_ports_add.
  * Storage:   RETAINED_PORTS_FILE in the state folder; a standalone agent stores nothing.

@@ -157,17 +157,19 @@ def test_a_former_port_is_closed_until_its_program_stops(mesh):
     assert mesh["stranger"].http(url).status == 200
 
 
-@pytest.mark.parametrize("is_forwarded", [False, True], ids=["left", "forwarded"])
+@pytest.mark.parametrize("port", ["left", "forwarded", "changed with the name"])
 @pytest.mark.parametrize("how", ["reload", "restart"])
-def test_a_former_port_stays_closed_when_its_service_is_renamed(how, is_forwarded):
+def test_a_former_port_stays_closed_when_its_service_is_renamed(how, port):
     with Mesh() as m:
         m.server()
         m.apply(mode("STRICT"))
         host = m.host("mover").app("blue", 7000, APP).app("green", 7001, APP).service("first", 7000, "app").join()
         url = f"http://{host.ip4}:7000/"
-        if is_forwarded:
+        if port == "forwarded":
             m.host("crashed").join().agent.kill()
-        assert host.service("first", 7001, "app").weft("agent", "reload").returncode == 0
+        if port != "changed with the name":
+            host.service("first", 7001, "app")
+        assert host.weft("agent", "reload").returncode == 0
         host.service("second", 7001, "app")
         if how == "reload":
             assert host.weft("agent", "reload").returncode == 0
@@ -181,8 +183,10 @@ def test_a_former_port_stays_closed_when_its_service_is_renamed(how, is_forwarde
         wait_until("the port is open", lambda: m.control.http(url).status == 200)
 
 
-@pytest.mark.parametrize("level, name", [("0.7", "renamed"), ("0.6", "renamed"), ("0.6", "first")])
-def test_a_reload_names_a_former_port_that_it_opens(level, name):
+@pytest.mark.parametrize(
+    "level, name, file", [("0.7", "other", "other"), ("0.6", "renamed", "first"), ("0.6", "first", "first")]
+)
+def test_a_reload_names_a_former_port_that_it_opens(level, name, file):
     with Mesh() as m:
         m.server()
         ini = m.control.config / "server.ini"
@@ -193,11 +197,25 @@ def test_a_reload_names_a_former_port_that_it_opens(level, name):
         host = m.host("mover").app("blue", 7000, APP).service("first", 7000, protocol="http").join().settle()
         url = f"http://{host.ip4}:7000/"
         assert m.control.http(url).is_refused
-        (host.config / "services.d/first.ini").write_text(f"[service {name}]\nport = 7001\nprotocol = http\n")
-        host.app("green", 7001, APP)
+        (host.config / "services.d/first.ini").unlink()
+        host.service(name, 7001, file, protocol="http").app("green", 7001, APP)
         assert host.weft("agent", "reload").returncode == 0
         wait_until("the port is open", lambda: m.control.http(url).status == 200)
         assert "port 7000 was guarded, and is now open to everybody" in str(host.status()["notes"])
+
+
+def test_a_removal_opens_its_port_although_its_file_has_another_service():
+    with Mesh() as m:
+        m.server()
+        m.apply(mode("STRICT"))
+        host = m.host("mover").app("blue", 7000, APP).service("second", 7001, "app")
+        file = host.config / "services.d/app.ini"
+        file.write_text(file.read_text() + "[service first]\nport = 7000\n")
+        host.join(services="first,second").settle()
+        url = f"http://{host.ip4}:7000/"
+        assert m.control.http(url).is_refused
+        assert host.service("second", 7001, "app").weft("agent", "reload").returncode == 0
+        wait_until("the port is open", lambda: m.control.http(url).status == 200)
 
 
 def offer_pay(m):
