@@ -158,25 +158,31 @@ $(O)/mesh/snapshot/snapshot_print.o: CFLAGS_ALL += -g -fno-eliminate-unused-debu
 WRAP  := readv recv __recv_chk send sendmsg connect accept4 clock_gettime io_read \
     crypto_has_threads crypto_submit worker_start
 
-# The profile: how often each branch is taken, and which values are usual. It is the same in every run, so that
+# The profile: how often each branch is taken, and which values are usual. It is the same in every build, so that
 # packages are reproducible. Only the addresses of objects are left to chance, unless setarch may fix them. A build
 # with FOR uses that of this machine's build.
 PROFILE  := build/profile$(VARIANT:%=-%)
-TRAINING := $(addprefix $(O)/test/world/,ordinary_test.o chaos.o training.o)
+TRAINING := $(addprefix $(O)/test/world/,ordinary_test.o chaos.o training.o $(if $(MBEDLIBS),,openssl/training.o))
 ifndef FOR
 profile: $(if $(IS_GUIDED),$(PROFILE)/stamp)
 # Each object has the absolute path of its counts, so a cached one from another folder would write them there.
 $(PROFILE)/%.o: %.c $(MBEDBUILT) $(O)/version-$(VERSION)-$(RELEASED) | has-packages
 	@echo "  CC    $< (to count)"; mkdir -p $(@D)
 	$(Q)CCACHE_DISABLE=1 $(CC) $(CFLAGS_ALL) -g0 -w -fprofile-generate -c -o $@ $<
+# Those paths change the program's size. The heap follows .bss, whose address is fixed, because caches hash pointers.
 $(PROFILE)/stories: $(TRAINING) $(HOT:%.c=$(PROFILE)/%.o) \
     $(filter-out $(HOT:%.c=$(O)/%.o) $(O)/cmd/main.o,$(OBJ)) test/world/guided.txt
 	$(Q)$(CC) $(CFLAGS_ALL) $(LINK) $(LDFLAGS) $(WRAP:%=-Wl$(comma)--wrap=%) -fprofile-generate \
-	    -o $@ $(filter %.o,$^) $(LDLIBS) -lcmocka
+	    -Wl,-Tbss=0x8000000 -o $@ $(filter %.o,$^) $(LDLIBS) -lcmocka
+# The kernel's choice of ports and its timing change a few counts in some runs, so two runs in a row must agree.
 $(PROFILE)/stamp: $(PROFILE)/stories
-	@echo "  TRAIN $<"; find $(@D) -name '*.gcda' -delete
+	@echo "  TRAIN $<"
 	$(Q)fix="setarch -R"; $$fix true 2>/dev/null || { fix=; echo "note: setarch -R is refused here, so builds may differ"; }; \
-	    env -i $$fix $< >$@.log 2>&1 || { cat $@.log; exit 1; }
+	    last=; for run in $$(seq 8); do \
+	        find $(@D) -name '*.gcda' -delete; env -i $$fix $< >$@.log 2>&1 || { cat $@.log; exit 1; }; \
+	        sum=$$(find $(@D) -name '*.gcda' | sort | xargs cat | cksum); \
+	        [ -n "$$fix" ] && [ "$$sum" != "$$last" ] || exit 0; last=$$sum; \
+	    done; echo "note: no two runs gave the same counts, so builds may differ"
 	$(Q)touch $@
 endif
 # What no story runs is optimized for size, except in mesh, which the server uses too.
