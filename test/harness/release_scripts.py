@@ -34,7 +34,7 @@ from fixtures.guides import steps
 from mesh import PATIENCE, ROOT, Failed, Host, Mesh, binary, wait_until
 from releases import program_of, tree_of
 
-RELEASES = {"0.5.0": "ddb3a3a", "0.6.0": "3844de2"}
+RELEASES = {"0.5.0": "ddb3a3a", "0.6.0": "3844de2", "0.7.0": "0313798"}
 STORIES = {
     "guides": """first-mesh services health drain balancing moving-in canary changes git gateway public-api
         external-services egress sites strict-mtls authorization troubleshooting tracing certificates own-ca
