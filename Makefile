@@ -174,7 +174,7 @@ $(PROFILE)/stories: $(TRAINING) $(HOT:%.c=$(PROFILE)/%.o) \
     $(filter-out $(HOT:%.c=$(O)/%.o) $(O)/cmd/main.o,$(OBJ)) test/world/guided.txt
 	$(Q)$(CC) $(CFLAGS_ALL) $(LINK) $(LDFLAGS) $(WRAP:%=-Wl$(comma)--wrap=%) -fprofile-generate \
 	    -Wl,-Tbss=0x8000000 -o $@ $(filter %.o,$^) $(LDLIBS) -lcmocka
-# The kernel's choice of ports and its timing change a few counts in some runs, so two runs in a row must agree.
+# The stories use real sockets, and a few counts differ in some runs. So two runs in a row must agree.
 $(PROFILE)/stamp: $(PROFILE)/stories
 	@echo "  TRAIN $<"
 	$(Q)fix="setarch -R"; $$fix true 2>/dev/null || { fix=; echo "note: setarch -R is refused here, so builds may differ"; }; \

@@ -1,5 +1,5 @@
-/* The part of ../training.c for OpenSSL. Its own generator also takes the process ID and the
- * processor's clock, and the length of a signature depends on its random numbers. */
+/* The part of ../training.c for OpenSSL. With its own generator of random numbers, the counts
+ * differ in every run, although getrandom() is replaced. */
 #define OPENSSL_SUPPRESS_DEPRECATED
 #include <openssl/rand.h>
 #include <sys/random.h>
