@@ -162,7 +162,7 @@ build() { # SUITE
         resolve "$suite" "$(run "$suite" "npm config get registry")" https://proxy.golang.org https://repo.maven.apache.org \
             https://pypi.org https://files.pythonhosted.org
         ONLINE=1 step "$suite" "make programs" "make programs" &&
-            step "$suite" "the groups of CI" "test/groups.py --ci" || return 1
+            step "$suite" "the groups of CI" "test/run/groups.py --ci" || return 1
     fi
     ONLINE=1 step "$suite" "packages for a .deb" \
         "systemd/packages.sh install package && apt-get -q=2 -y --no-install-recommends install lintian" || return 1

@@ -10,7 +10,7 @@
 # make quick        the layer check and the fast unit tests, without optimization; T=FOLDER selects a folder
 # make unit         unit tests and fuzz corpora; T="pki fuzz" selects folders; make asan and make tsan use sanitizers
 # make stories      simulation tests of connections (test/world/world.h)
-#                   For unit and stories, SLOW=no leaves out the programs of test/slow.txt, and SLOW=only the others
+#                   For unit and stories, SLOW=no leaves out the programs of test/run/slow.txt, and SLOW=only the others
 # make mutants      take each guard of test/mutants/guards.txt out of a copy; its test must fail. M=WORD selects rows
 # make e2e          the real binary in network namespaces (root); T=tcp selects a file, T=guard/ a folder
 # make repeat       run the end-to-end file T until it fails, at most TIMES (20) times (root)
@@ -103,7 +103,7 @@ $(FUZZ): $(B)/%: $(O)/%.o $(REPLAY) $(TESTLIB)
 # ---- running them ----
 
 PROBE := test/probe.py
-RUN_PROGRAMS := $(PROBE) run /usr/bin/python3 -B test/run_programs.py
+RUN_PROGRAMS := $(PROBE) run /usr/bin/python3 -B test/run/run_programs.py
 # These make network namespaces, or listen at port 53.
 ROOT_TESTS := $(filter $(B)/test/unit/cmd/agent/capture/% $(B)/test/unit/cmd/agent/ruleset/% \
     %/resolver_test %/endpoint_names_test,$(TESTS))
@@ -111,7 +111,7 @@ FOLDERS    := $(patsubst test/unit/%,%,$(T:%/=%))
 CHOSEN     := $(if $(T),$(foreach f,$(FOLDERS),$(filter $(B)/test/unit/$f/% \
     $(B)/test/unit/$f_test $(B)/test/$f/%,$(TESTS) $(FUZZ))),$(TESTS) $(FUZZ))
 $(if $(filter unit quick quick-tests,$(MAKECMDGOALS)),$(if $(CHOSEN),,$(error T=$(T): test/unit has no such folder or test)))
-SLOW_TESTS := $(addprefix $(B)/test/,$(shell grep -v '^\#' test/slow.txt))
+SLOW_TESTS := $(addprefix $(B)/test/,$(shell grep -v '^\#' test/run/slow.txt))
 $(if $(filter-out no only,$(SLOW)),$(error SLOW=$(SLOW): use SLOW=no or SLOW=only))
 by_speed    = $(if $(filter only,$(SLOW)),$(filter $(SLOW_TESTS),$1),$(filter-out $(if $(SLOW),$(SLOW_TESTS)),$1))
 UNITS      := $(call by_speed,$(CHOSEN))
@@ -155,10 +155,10 @@ $(FUZZ:%=%.run): %.run: %
 deps:
 	$(Q)DEPS=$(DEPS) $(PACKAGES) install $(BUILD) demo package check test
 
-GROUPS := $(shell sed -n 's/^\[\(check.*\)\]$$/\1/p' test/groups.toml)
+GROUPS := $(shell sed -n 's/^\[\(check.*\)\]$$/\1/p' test/run/groups.toml)
 $(GROUPS): export TLS_VARIANT := $(VARIANT)
 $(GROUPS): check-deps
-	$(Q)test/groups.py $@
+	$(Q)test/run/groups.py $@
 
 check-deps:
 	$(Q)$(PACKAGES) install $(BUILD) demo check
@@ -167,10 +167,10 @@ check-deps:
 test: check
 
 check-long: check-deps
-	$(Q)test/groups.py --long
+	$(Q)test/run/groups.py --long
 
 groups:
-	$(Q)test/groups.py --list
+	$(Q)test/run/groups.py --list
 
 E2E = $(if $(VARIANT),WEFT_BIN="$${WEFT_BIN:-$$PWD/$(B)/$(NAME)}" )$(PROBE) run /usr/bin/python3 -B -m pytest \
     -q -p no:cacheprovider --tb=short -rsfE \

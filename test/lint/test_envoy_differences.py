@@ -8,7 +8,7 @@ import pytest
 pytest.importorskip("tomllib", reason="needs Python 3.11")
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-sys.path[:0] = [str(ROOT / "test" / folder) for folder in ("", "harness", "istio")]
+sys.path[:0] = [str(ROOT / "test" / folder) for folder in ("run", "harness", "istio")]
 import envoy_differences  # noqa: E402
 import groups  # noqa: E402
 import scenario  # noqa: E402

@@ -1,4 +1,4 @@
-"""Every test is in a group of test/groups.toml, and the runner reports what its steps did."""
+"""Every test is in a group of test/run/groups.toml, and the runner reports what its steps did."""
 import contextlib
 import pathlib
 import re
@@ -9,7 +9,7 @@ import sys
 import pytest
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "test"))
+sys.path.insert(0, str(ROOT / "test/run"))
 import groups  # noqa: E402
 
 TABLE = groups.parse(groups.TABLE.read_text())
@@ -28,12 +28,12 @@ def test_every_file_of_tests_is_run_by_a_group():
     files = {str(path.relative_to(ROOT)) for path in (ROOT / "test").rglob("*")}
     tests = {file for file in files if re.search(r"/(test_\w+\.py|\w+_test\.(c|py)|fuzz_\w+\.c)$", file)}
     taken = {file for file in tests for place, need in PLACES.items() if re.fullmatch(place, file) and need <= steps}
-    assert sorted(tests - taken - named) == [], "add these to test/groups.toml"
-    assert sorted(named - tests) == [], "remove these from test/groups.toml"
+    assert sorted(tests - taken - named) == [], "add these to test/run/groups.toml"
+    assert sorted(named - tests) == [], "remove these from test/run/groups.toml"
 
 
 def test_the_slow_programs_exist():
-    names = [line for line in (ROOT / "test/slow.txt").read_text().splitlines() if not line.startswith("#")]
+    names = [line for line in (ROOT / "test/run/slow.txt").read_text().splitlines() if not line.startswith("#")]
     assert names and [name for name in names if not (ROOT / f"test/{name}.c").exists()] == []
 
 
@@ -119,7 +119,7 @@ def test_a_unit_test_that_is_skipped_without_a_reason_fails_its_group(table_of, 
     lines = ["[  SKIPPED ] a", "[==========] 1 test(s) run.", "[  SKIPPED ] 1 test(s), listed below:", "[  SKIPPED ] a"]
     (tmp_path / "program").write_text("#!/bin/sh\n" + "".join(f"echo '{line}'\n" for line in lines))
     (tmp_path / "program").chmod(0o755)
-    table = table_of(a=shlex.join([sys.executable, str(ROOT / "test/run_programs.py"), "./program"]))
+    table = table_of(a=shlex.join([sys.executable, str(ROOT / "test/run/run_programs.py"), "./program"]))
     assert groups.run_groups(table, table.groups.values()) == 1
     assert (tmp_path / "a/1.log").read_text().count("gives no reason") == 1
 
@@ -213,10 +213,10 @@ def test_the_files_run_against_the_library_that_make_was_given(monkeypatch):
 
 def test_make_test_is_make_check_and_make_help_names_the_targets():
     done = subprocess.run(["make", "-n", "test"], cwd=ROOT, capture_output=True, text=True)
-    assert "\ntest/groups.py check\n" in done.stdout
+    assert "\ntest/run/groups.py check\n" in done.stdout
     assert "\nmake demo " in subprocess.run(["make", "help"], cwd=ROOT, capture_output=True, text=True).stdout
 
 
 def test_each_group_is_a_target_of_make():
     done = subprocess.run(["make", "-n", *TABLE.groups], cwd=ROOT, capture_output=True, text=True)
-    assert re.findall(r"^test/groups.py (\S+)$", done.stdout, re.M) == list(TABLE.groups), done.stderr
+    assert re.findall(r"^test/run/groups.py (\S+)$", done.stdout, re.M) == list(TABLE.groups), done.stderr

@@ -15,7 +15,7 @@ import time
 
 NO_TESTS = 5  # pytest's exit code, also if it has skipped the whole file
 HEAD = """# The end-to-end files, with their elapsed seconds and CPU seconds. The longest start first.
-# Written by test/groups.py --record.
+# Written by test/run/groups.py --record.
 """
 
 Durations = dict[str, tuple[float, float]]

@@ -1,9 +1,9 @@
 """Run test programs side by side, and name the slowest.
 
-    test/run_programs.py PROGRAM...
+    test/run/run_programs.py PROGRAM...
 
 A fuzzer (fuzz_NAME) is given its corpus. The output of a program is printed in one piece when it has ended; with
---quiet, only if it has failed. The programs of test/slow.txt start first. Each skipped test has a
+--quiet, only if it has failed. The programs of test/run/slow.txt start first. Each skipped test has a
 line "skipped: REASON".
 """
 
@@ -18,6 +18,7 @@ import sys
 import time
 
 HERE = pathlib.Path(__file__).resolve().parent
+CORPUS = HERE.parent / "corpus"
 SLOWEST = 8
 
 
@@ -36,7 +37,7 @@ def name_of(program: str) -> str:
 
 def run(program: str) -> Result:
     file = pathlib.Path(program).name
-    corpus = sorted((HERE / "corpus" / file.removeprefix("fuzz_")).iterdir()) if file.startswith("fuzz_") else []
+    corpus = sorted((CORPUS / file.removeprefix("fuzz_")).iterdir()) if file.startswith("fuzz_") else []
     start = time.monotonic()
     with subprocess.Popen(
         [program, *map(str, corpus)], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
