@@ -126,16 +126,15 @@ static void take_trailer(struct http2_stream *h, struct str name, struct str val
     /* The trailers of a gRPC response are the application's metadata, under any name. */
     if (!http_may_be_trailer(name) && (s->in_head.is_request || !grpc_is(&s->in_head)))
         return;
-    if (!s->in_trailers)
-        s->in_trailers = arena_alloc(&s->arena, LIMIT_HEADERS * sizeof(*s->in_trailers));
-    s->in_trailers[s->in_trailer_count++] =
-        (struct http_field){arena_str(&s->arena, name), arena_str(&s->arena, value)};
+    http_add(&h->head, name, value);
+    s->in_trailers = h->head.fields;
+    s->in_trailer_count = h->head.count;
 }
 
 /* Against LIMIT_HEADERS: as HTTP/1.1 would have it, without the pseudo fields, and with one Cookie for all of its pieces. */
 static bool is_counted(struct http2_stream *h, struct str name)
 {
-    bool is_cookie = str_eq(name, STR("cookie")), again = is_cookie && h->has_cookie;
+    bool is_cookie = !h->in_trailers && str_eq(name, STR("cookie")), again = is_cookie && h->has_cookie;
 
     h->has_cookie = h->has_cookie || is_cookie;
     return !again && !(name.n > 0 && name.p[0] == ':');

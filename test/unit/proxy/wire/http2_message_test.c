@@ -376,6 +376,28 @@ TEST(trailers_have_their_limits)
     }
 }
 
+TEST(each_cookie_among_the_trailers_of_grpc_counts)
+{
+    for (size_t count = LIMIT_HEADERS; count <= LIMIT_HEADERS + 1; count++) {
+        struct buf block;
+        struct rig r;
+
+        calling(&r);
+        h2_ask(&r.client, "POST", true);
+        go(&r);
+        buf_init(&block, 1u << 16);
+        for (size_t k = 0; k < count; k++)
+            h2_field(&block, STR("cookie"), STR("a"));
+        h2_head(&r.b, 1, 0, ":status: 200|content-type: application/grpc");
+        h2_frame(&r.b, H2_HEADERS, H2_END_HEADERS | H2_END_STREAM, 1, buf_str(&block));
+        buf_done(&block);
+        say(&r);
+        CHECK_INT(answer(&r, 0)->in_trailer_count, LIMIT_HEADERS);
+        CHECK_INT(answer(&r, 0)->in_ended, count == LIMIT_HEADERS);
+        finish(&r);
+    }
+}
+
 TEST(informational_answers_come_first)
 {
     struct http_head h;
