@@ -16,7 +16,6 @@
 # make repeat       run the end-to-end file T until it fails, at most TIMES (20) times (root)
 # make moving-in    thirteen hosts with programs of Debian join a mesh under load (root; ten minutes)
 # make soak         threads under load for SOAK_SECONDS (30), under ThreadSanitizer or with SOAK_MODE=asan
-# make fuzz         run each fuzzer for FUZZ_SECONDS (20)
 # make fresh        demo and check in new Debian 12 and 13 roots (root, debootstrap); FRESH=trixie selects one,
 #                   and FRESH_AS=user or container only the row with those rights
 # make bench        weft beside other proxies; BENCH_ONLY="rps idle" selects rows
@@ -142,15 +141,6 @@ soaks: $(SOAKS)
 
 asan:  ; $(Q)$(MAKE) --no-print-directory MODE=asan unit
 tsan:  ; $(Q)$(MAKE) --no-print-directory MODE=tsan unit
-FUZZ_SECONDS ?= 20
-fuzz:    ; $(Q)$(MAKE) --no-print-directory MODE=fuzz CC=clang fuzzers
-fuzzers: $(FUZZ:%=%.run)
-# The entropic schedule would take half of the time of the fuzzers that run a server.
-$(FUZZ:%=%.run): FUZZER = $(patsubst fuzz_%,%,$(<F))
-$(FUZZ:%=%.run): %.run: %
-	@echo "fuzz $(FUZZER)"; mkdir -p build/fuzz/found/$(FUZZER)
-	$(Q)$< -max_total_time=$(FUZZ_SECONDS) -verbosity=0 -entropic=0 -artifact_prefix=build/fuzz/$(FUZZER)- \
-	    build/fuzz/found/$(FUZZER) test/corpus/$(FUZZER)
 
 deps:
 	$(Q)DEPS=$(DEPS) $(PACKAGES) install $(BUILD) demo package check test
@@ -216,7 +206,7 @@ bench: $(LOAD) build/tester.wasm
 	$(Q)$(MAKE) --no-print-directory -s -C test/bench
 	$(Q)test/bench/bench.sh
 
-.PHONY: unit quick quick-tests test-objects mutants stories soak soaks asan tsan fuzz fuzzers deps $(GROUPS)
+.PHONY: unit quick quick-tests test-objects mutants stories soak soaks asan tsan deps $(GROUPS)
 .PHONY: check-deps test check-long groups e2e repeat programs moving-in demo fresh load churn bench
 .SECONDARY: $(call object_of,$(TESTS) $(FUZZ) $(STORIES) $(SOAKS)) $(REPLAY) $(O)/test/world/chaos.o
 -include $(patsubst %.o,%.d,$(call object_of,$(TESTS) $(STORIES) $(SOAKS) $(LOAD) $(MEMBER) $(FUZZ)))

@@ -53,7 +53,7 @@ run "$new" '\.[ch]$' /usr/bin/python3 -B test/lint/comments.py || code=1
 run "$new" '\.py$' flake8 --max-line-length=120 --extend-ignore=E203,E704 || code=1
 run "$(echo "$all" | grep -xFf $old || true)" '\.py$' flake8 --max-line-length=175 || code=1
 # Tests and their fixtures need no annotations.
-run "$(echo "$new" | grep -v '/test_' || true)" '^(test/lint/|test/mutants/|test/run/|test/bench/joint|systemd/).*\.py$' \
+run "$(echo "$new" | grep -v '/test_' || true)" '^(test/lint/|test/mutants/|test/fuzz/|test/run/|test/bench/joint|systemd/).*\.py$' \
     env MYPYPATH=test mypy --strict --no-error-summary --cache-dir build/mypy || code=1
 # These call the harness, most of which has none.
 run "$new" '^test/bench/(joined|figures|turns|pairs/.*)\.py$' env MYPYPATH=test/harness:test/bench mypy --strict --no-error-summary \
