@@ -20,6 +20,7 @@ enum {
     H2_TYPES
 };
 
+#define H2_FRAME_BYTES 16384u /* the longest payload that every peer takes */
 #define H2_PREFACE STR("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
 #define BYTES_OF(array) ((struct str){(const char *)(array), sizeof(array) - 1}) /* of a literal that may hold zeros */
 
@@ -91,6 +92,14 @@ __attribute__((unused)) static void h2_fields(struct buf *b, const char *text)
             abort();
         h2_field(b, str_sub(one, 0, at), str_sub(one, at + 2, one.n));
     }
+}
+
+/* A block as HEADERS and as many CONTINUATION frames as it needs, of at most `piece` bytes each. */
+__attribute__((unused)) static void h2_block(struct buf *b, uint32_t id, unsigned flags, struct str block, size_t piece)
+{
+    for (size_t at = 0; at == 0 || at < block.n; at += piece)
+        h2_frame(b, at ? H2_CONTINUATION : H2_HEADERS, (at ? 0 : flags) | (at + piece >= block.n ? H2_END_HEADERS : 0), id,
+                 str_sub(block, at, piece));
 }
 
 /* HEADERS with all of the block. */

@@ -6,6 +6,7 @@
 #include "proxy/http/edge_headers.h"
 #include "proxy/upstream/session.h"
 #include "proxy/wire/http1.h"
+#include "test/fuzz/field_mutator.h"
 
 static void read_sessions(const struct http_head *h)
 {

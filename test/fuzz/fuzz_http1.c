@@ -10,6 +10,7 @@
 #include "mesh/base/mem.h"
 #include "mesh/os/loop.h"
 #include "proxy/wire/http1.h"
+#include "test/fuzz/field_mutator.h"
 
 static struct {
     struct loop *loop;
@@ -158,7 +159,7 @@ static void live(const char *p, size_t n, bool is_request, size_t piece)
         http1_client_init(&world.codec, world.loop, &near, &ops, NULL);
         ask();
     }
-    piece = piece ? piece : n;
+    piece = piece ? MAX(piece, n / 4096) : n;
     for (size_t at = 0; at < n; at += piece) {
         io_write_str(&world.far, (struct str){p + at, MIN(piece, n - at)});
         loop_turn(world.loop, 0);

@@ -1,6 +1,7 @@
 /* HTTP/2 by a script: the input chooses frames, their flags, streams, blocks and splits, what the owner of the codec does, and
  * how time goes. The first byte chooses: bit 0 the codec is a client, bit 1 its peer is our other codec, else frames by hand;
- * bit 2: a client by hand came by Upgrade; bits 3.. the size of the pieces in which bytes arrive (0: at once). What holds always is checked at each step.
+ * bit 2: a client by hand came by Upgrade, or a server by hand has got four requests;
+ * bits 3.. the size of the pieces in which bytes arrive (0: at once). What holds always is checked at each step.
  */
 #include <stdint.h>
 #include <string.h>
@@ -9,10 +10,14 @@
 #include "mesh/base/mem.h"
 #include "mesh/os/loop.h"
 #include "proxy/wire/http2_parts.h"
+#include "test/fuzz/mutator.h"
 #include "test/h2_frame.h"
+#include "test/special_fields.h"
 
 #define STREAMS_MAX  150u
 #define STEPS_MAX    400u
+#define BLOCK_MAX    (LIMIT_HEAD_BYTES + 8192u)
+#define SENT_MAX     (256u << 10) /* then the peer by hand is silent */
 #define WINDOW       65535u
 
 struct script {
@@ -35,7 +40,7 @@ static struct {
     struct side near, far; /* far: only with our other codec */
     struct io raw;         /* else */
     struct task raw_task;
-    size_t piece;
+    size_t piece, sent;
 } world;
 
 static void must(bool fact)
@@ -110,7 +115,7 @@ static void check_stream(const struct stream *s)
     must(s->in.n <= WINDOW);
     must(s->in_trailer_count <= LIMIT_HEADERS);
     for (size_t i = 0; i < s->in_trailer_count; i++)
-        must(http_may_be_trailer(s->in_trailers[i].name));
+        must(http_may_be_trailer(s->in_trailers[i].name) || (!s->in_head.is_request && grpc_is(&s->in_head)));
     if (s->in_ended && s->in_has_head && s->in_head.framing == HTTP_BODY_LENGTH)
         must(s->in_body_bytes == s->in_head.content_length || s->in_body_bytes == 0);
     must(!s->out_sent || s->out_ended);
@@ -320,19 +325,38 @@ static void say(struct str s)
     }
 }
 
+/* A field that the proxy knows: once or about as often as a limit allows, with its value, a long one or the input's. */
+static void put_special(struct buf *block, struct script *in)
+{
+    static char filler[BLOCK_MAX];
+    const struct special_field *f = &special_fields[next(in) % COUNT(special_fields)];
+    unsigned how = next(in);
+    size_t times = how & 1 ? fuzz_edge(next(in)) : 1;
+    struct str value = how & 2 && how & 4 ? take(in, 64) : str_from(f->value);
+
+    if (how >= 0xe0) {
+        value = (struct str){filler, fuzz_edge(next(in))};
+        memset(filler, f->value[0], value.n);
+    }
+    while (times-- > 0 && block->n < BLOCK_MAX)
+        h2_field(block, str_from(f->name), value);
+}
+
 static void put_head(struct buf *b, struct script *in, uint32_t id)
 {
     unsigned flags = next(in), choice = next(in);
     const char *const *list = world.near.codec->is_server ? requests : responses;
     struct buf block;
 
-    buf_init(&block, 1u << 16);
+    buf_init(&block, 1u << 20);
     if (choice & 0x80)
-        h2_fields(&block, "x: trailer|host: x");
+        h2_fields(&block, choice & 0x20 ? "" : "x: trailer|host: x");
     else
         h2_fields(&block, list[choice % 10]);
     if (choice & 0x40)
         h2_field(&block, STR("y"), take(in, 64));
+    for (unsigned i = flags >> 1 & 3; i > 0; i--)
+        put_special(&block, in);
     if (flags & 0x40) { /* in two parts */
         size_t cut = next(in);
 
@@ -340,7 +364,7 @@ static void put_head(struct buf *b, struct script *in, uint32_t id)
         h2_frame(b, H2_HEADERS, flags & H2_END_STREAM, id, str_sub(buf_str(&block), 0, cut));
         h2_frame(b, H2_CONTINUATION, H2_END_HEADERS, id, str_sub(buf_str(&block), cut, block.n));
     } else {
-        h2_frame(b, H2_HEADERS, (flags & H2_END_STREAM) | H2_END_HEADERS, id, buf_str(&block));
+        h2_block(b, id, flags & H2_END_STREAM, buf_str(&block), flags & 0x80 ? fuzz_edge(next(in)) : H2_FRAME_BYTES);
     }
     buf_done(&block);
 }
@@ -396,22 +420,33 @@ static void put_data(struct buf *b, struct script *in, uint32_t id)
     h2_frame(b, H2_DATA, flags & (H2_END_STREAM | H2_PADDED), id, (struct str){zeros, n * 64u % sizeof(zeros)});
 }
 
-static void hand(struct script *in, unsigned kind)
+static void put_frame(struct buf *b, struct script *in, unsigned kind, uint32_t id)
 {
-    uint32_t id = next(in) % 32u;
+    if (kind < 3)
+        put_head(b, in, id | 1);
+    else if (kind < 5)
+        put_data(b, in, id | 1);
+    else if (kind < 7)
+        put_right(b, in, id | 1);
+    else
+        put_any(b, in, id);
+}
+
+/* The same frame so many times, on one stream or on consecutive ones. */
+static void hand(struct script *in, unsigned kind, size_t times)
+{
+    unsigned which = next(in);
+    struct script frame = *in;
     struct buf b;
 
     if (world.far.codec)
         return;
     buf_init(&b, 1u << 20);
-    if (kind < 3)
-        put_head(&b, in, id | 1);
-    else if (kind < 5)
-        put_data(&b, in, id | 1);
-    else if (kind < 7)
-        put_right(&b, in, id | 1);
-    else
-        put_any(&b, in, id);
+    for (uint32_t i = 0; i < MIN(times, 2u * LIMIT_H2_FRAMES) && world.sent + b.n < SENT_MAX; i++) {
+        *in = frame;
+        put_frame(&b, in, kind, which % 32u + (which & 0x80 ? 2 * i : 0));
+    }
+    world.sent += b.n;
     say(buf_str(&b));
     buf_done(&b);
 }
@@ -470,6 +505,11 @@ static void begin(unsigned mode)
     h2_frame(&b, H2_SETTINGS, 0, 0, STR_NONE);
     say(buf_str(&b));
     buf_done(&b);
+    for (unsigned i = 0; is_client && mode & 4 && i < 4; i++) {
+        keep(&world.near, codec_open(world.near.codec, &world.near.task, 0));
+        send_head(&world.near, world.near.streams[i], 33);
+        turn(2);
+    }
 }
 
 static void side_end(struct side *side)
@@ -513,7 +553,7 @@ static void step(struct script *in)
         turn(3);
         break;
     default:
-        hand(in, op % 16 - 8);
+        hand(in, op % 16 - 8, op >= 0xf0 ? fuzz_edge(next(in)) : 1);
         break;
     }
 }
