@@ -28,7 +28,8 @@ WORK = ROOT / "build/fuzz"
 ARCHIVE = "merged.tar.gz"
 CORPUS_BYTES_MAX = 5_000_000
 # An input has room for the largest head of HTTP, and for a length of two bytes.
-LIMITS = ["-max_len=70000", "-timeout=120"]
+# Leaks are searched once, at the exit. A search after single inputs takes half of the time of a fuzzer with a server.
+FLAGS = ["-max_len=70000", "-timeout=120", "-detect_leaks=0"]
 
 
 class Finding(Exception):
@@ -88,7 +89,7 @@ class Fuzzer:
 
     def call(self, *arguments: str | pathlib.Path) -> str:
         """Run the program, and return its output."""
-        command = [str(self.program), *LIMITS, f"-artifact_prefix={WORK}/{self.name}-", *map(str, arguments)]
+        command = [str(self.program), *FLAGS, f"-artifact_prefix={WORK}/{self.name}-", *map(str, arguments)]
         with self.log.open("w") as log, subprocess.Popen(command, stdout=log, stderr=log) as child:
             _, status, usage = os.wait4(child.pid, 0)
             child.returncode = os.waitstatus_to_exitcode(status)
