@@ -2,6 +2,7 @@
 
 #include <string.h>
 
+#include "mesh/base/bounded.h"
 #include "proxy/wire/http.h"
 
 static int hex(char c)
@@ -76,6 +77,7 @@ static size_t parent(const char *p, size_t start)
 
 struct writing {
     char *p;
+    size_t cap;
     size_t n, segment; /* where the last segment begins: behind its '/' */
     size_t stray;      /* where the last '%' stands that begins no escape, or NO_STRAY */
 };
@@ -99,10 +101,11 @@ static void end_segment(struct writing *w)
 /* What was decoded must not make an escape of a stray '%': whoever decodes next would see another path than the rules did. */
 static void put(struct writing *w, char c)
 {
-    w->p[w->n++] = c;
+    NEXT_SLOT(w->p, w->n, w->cap) = c;
     if (w->stray == NO_STRAY || w->n != w->stray + 3)
         return;
     if (hex(w->p[w->stray + 1]) >= 0 && hex(c) >= 0) {
+        bounded_check(2, w->cap - w->n);
         memmove(w->p + w->stray + 3, w->p + w->stray + 1, 2);
         memcpy(w->p + w->stray, "%25", 3);
         w->n += 2;
@@ -114,9 +117,9 @@ static void put_escaped(struct writing *w, char c)
 {
     static const char digits[] = "0123456789ABCDEF";
 
-    w->p[w->n++] = '%';
-    w->p[w->n++] = digits[c >> 4];
-    w->p[w->n++] = digits[c & 15];
+    NEXT_SLOT(w->p, w->n, w->cap) = '%';
+    NEXT_SLOT(w->p, w->n, w->cap) = digits[c >> 4];
+    NEXT_SLOT(w->p, w->n, w->cap) = digits[c & 15];
 }
 
 static void slash(struct writing *w)
@@ -125,7 +128,7 @@ static void slash(struct writing *w)
 
     end_segment(w);
     if (w->n == before || w->n == 0) /* else there is the '/' of what was before */
-        w->p[w->n++] = '/';
+        NEXT_SLOT(w->p, w->n, w->cap) = '/';
     w->segment = w->n;
 }
 
@@ -147,7 +150,8 @@ static struct str normalise(enum path_mode mode, struct str path, struct arena *
 
     if (only.n == 0 || only.p[0] != '/')
         return path;
-    w.p = arena_alloc(a, only.n * 3 + path.n + 1);
+    w.cap = only.n * 3 + 1;
+    w.p = arena_alloc(a, w.cap + path.n);
     for (size_t i = 0; i < only.n; i++) {
         int c = escaped(only, i), literal = c < 0 ? only.p[i] : c;
 
@@ -161,6 +165,7 @@ static struct str normalise(enum path_mode mode, struct str path, struct arena *
             if (literal == '%')
                 w.stray = w.n - 1;
         } else {
+            bounded_check(3, w.cap - w.n);
             memcpy(w.p + w.n, only.p + i, 3);
             w.n += 3;
         }
@@ -168,7 +173,7 @@ static struct str normalise(enum path_mode mode, struct str path, struct arena *
     }
     end_segment(&w);
     if (w.n == 0)
-        w.p[w.n++] = '/';
+        NEXT_SLOT(w.p, w.n, w.cap) = '/';
     if (mode != PATH_BASE)
         merge_slashes(&w);
     memcpy(w.p + w.n, path.p + only.n, path.n - only.n);

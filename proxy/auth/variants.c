@@ -2,6 +2,7 @@
 
 #include <string.h>
 
+#include "mesh/base/bounded.h"
 #include "mesh/base/text.h"
 #include "proxy/auth/path.h"
 
@@ -135,7 +136,7 @@ static struct str without_parameters(struct arena *a, struct str path)
     for (size_t i = 0; i < path.n; i++) {
         is_parameter = path.p[i] == ';' || (is_parameter && path.p[i] != '/');
         if (!is_parameter)
-            p[n++] = path.p[i];
+            NEXT_SLOT(p, n, path.n) = path.p[i];
     }
     return (struct str){p, n};
 }

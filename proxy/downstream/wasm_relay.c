@@ -1,5 +1,6 @@
 #include "proxy/downstream/wasm_relay.h"
 
+#include "mesh/base/bounded.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "proxy/extension/wasm_attributes.h"
@@ -309,7 +310,7 @@ bool wasm_relay_is_needed(const struct listener *l)
 
 static void add_stage(struct wasm_relay *r, struct worker *w, const struct extension *e)
 {
-    struct stage *s = &r->stages[r->count++];
+    struct stage *s = &NEXT_SLOT(r->stages, r->count, r->info.listener->extension_count);
     struct wasm_link *link = wasm_link_get(w, e);
 
     *s = (struct stage){

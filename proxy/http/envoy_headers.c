@@ -2,6 +2,7 @@
 
 #include <string.h>
 
+#include "mesh/base/bounded.h"
 #include "mesh/snapshot/retry_word.h"
 #include "proxy/http/exchange.h"
 
@@ -165,7 +166,8 @@ static unsigned words_of(struct str list)
 
 static void add_codes(struct exchange *x, struct retry_policy *p, struct str list)
 {
-    uint16_t *codes = ARENA_ARRAY(&x->arena, p->code_count + list.n / 2 + 1, uint16_t);
+    const size_t cap = p->code_count + list.n / 2 + 1;
+    uint16_t *codes = ARENA_ARRAY(&x->arena, cap, uint16_t);
     struct str word;
     uint64_t code;
 
@@ -174,7 +176,7 @@ static void add_codes(struct exchange *x, struct retry_policy *p, struct str lis
     p->codes = codes;
     while (str_next(&list, ',', &word)) {
         if (str_uint(str_trim(word), 100, 599, &code))
-            codes[p->code_count++] = (uint16_t)code;
+            NEXT_SLOT(codes, p->code_count, cap) = (uint16_t)code;
     }
 }
 

@@ -1,5 +1,7 @@
 #include "proxy/http/implied_fields.h"
 
+#include "mesh/base/bounded.h"
+
 /* As in Envoy, a request has no transfer-encoding, so a head has at most five of these. */
 static const struct str names[] = {STR_INIT("content-length"), STR_INIT("transfer-encoding"),
                                    STR_INIT("expect"),         STR_INIT("te"),
@@ -52,6 +54,6 @@ void implied_fields_of(const struct http_head *h, struct implied_fields *out)
     out->count = 0;
     for (size_t i = 0; i < COUNT(names) && out->count < IMPLIED_FIELDS_MAX; i++) {
         if (implied_field_get(h, names[i], &value, out->length))
-            out->items[out->count++] = (struct http_field){names[i], value};
+            NEXT_IN(out->items, out->count) = (struct http_field){names[i], value};
     }
 }

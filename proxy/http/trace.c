@@ -3,6 +3,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "mesh/base/bounded.h"
 #include "mesh/base/text.h"
 #include "mesh/base/uninitialized.h"
 #include "mesh/snapshot/trace_rule.h"
@@ -189,14 +190,14 @@ void trace_pass_on(const struct stream_info *s, const struct http_head *request,
 
 struct tags {
     struct span_tag *items;
-    size_t count;
+    size_t count, cap;
 };
 
 /* Empty values are skipped. */
 static void add_tag(struct tags *t, struct str name, struct str value)
 {
     if (value.n > 0)
-        t->items[t->count++] = (struct span_tag){name, value};
+        NEXT_SLOT(t->items, t->count, t->cap) = (struct span_tag){name, value};
 }
 
 enum { ALWAYS, OF_ISTIO };
@@ -351,7 +352,8 @@ void trace_end(struct exchange *x)
         .start_ns = x->trace->start_ns,
         .duration_ns = clock_ns(CLOCK_MONOTONIC) - x->trace->start_mono_ns,
     };
-    tags.items = ARENA_ARRAY(&x->arena, COUNT(rows) + OTHER_TAGS + r->tag_count, struct span_tag);
+    tags.cap = COUNT(rows) + OTHER_TAGS + r->tag_count;
+    tags.items = ARENA_ARRAY(&x->arena, tags.cap, struct span_tag);
     add_tags(x, r, span.is_error, &tags);
     span.tags = tags.items;
     span.tag_count = tags.count;

@@ -2,6 +2,7 @@
 
 #include <string.h>
 
+#include "mesh/base/bounded.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/random.h"
 #include "mesh/base/text.h"
@@ -577,16 +578,17 @@ static struct str details_with(struct str details, struct str why, char *scratch
 {
     size_t n = details.n - 1;
 
+    bounded_check(n, ATTRIBUTE_TEXT_MAX);
     memcpy(scratch, details.p, n); /* but for the last brace */
-    scratch[n++] = '|';
+    NEXT_SLOT(scratch, n, ATTRIBUTE_TEXT_MAX) = '|';
     for (size_t i = 0; i < why.n && n < ATTRIBUTE_TEXT_MAX - 1; i++) {
         char c = why.p[i];
 
         if (c <= ' ' || c == 0x7f)
             c = '_';
-        scratch[n++] = c;
+        NEXT_SLOT(scratch, n, ATTRIBUTE_TEXT_MAX) = c;
     }
-    scratch[n++] = '}';
+    NEXT_SLOT(scratch, n, ATTRIBUTE_TEXT_MAX) = '}';
     return (struct str){scratch, n};
 }
 
@@ -668,8 +670,9 @@ GETTER(grpc_status_constant)
 
     for (size_t i = 0; i < name.n && n < ATTRIBUTE_TEXT_MAX - 1; i++) {
         if (i > 0 && name.n > 2 && name.p[i] >= 'A' && name.p[i] <= 'Z') /* not in OK */
-            scratch[n++] = '_';
-        scratch[n++] = (char)(name.p[i] >= 'a' ? name.p[i] - 'a' + 'A' : name.p[i]);
+            NEXT_SLOT(scratch, n, ATTRIBUTE_TEXT_MAX) = '_';
+        NEXT_SLOT(scratch, n, ATTRIBUTE_TEXT_MAX) =
+            (char)(name.p[i] >= 'a' ? name.p[i] - 'a' + 'A' : name.p[i]);
     }
     return text((struct str){scratch, n});
 }
@@ -973,7 +976,7 @@ GETTER(upstream_metadata)
         return absent;
     for (size_t i = 0; i < COUNT(parts) && n + parts[i].n + 1 < ATTRIBUTE_TEXT_MAX; i++) {
         if (i > 0)
-            scratch[n++] = ';';
+            NEXT_SLOT(scratch, n, ATTRIBUTE_TEXT_MAX) = ';';
         if (parts[i].n > 0)
             memcpy(scratch + n, parts[i].p, parts[i].n);
         n += parts[i].n;

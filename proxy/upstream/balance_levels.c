@@ -2,6 +2,7 @@
 
 #include <math.h>
 
+#include "mesh/base/bounded.h"
 #include "mesh/base/mem.h"
 #include "mesh/snapshot/snapshot.h"
 #include "proxy/upstream/cluster.h"
@@ -195,7 +196,7 @@ static void fill_level(struct balance_levels *l, const struct cluster_view *v, c
         first = at->count ? first : weight;
         at->is_weighted = at->is_weighted || weight != first;
         at->weight += weight;
-        l->order[at->first + at->count] = (uint32_t)i;
+        l->order[bounded_index(at->first + at->count, set->count)] = (uint32_t)i;
         l->upto[at->first + at->count++] = at->weight;
     }
 }

@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "mesh/base/bounded.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/log.h"
 #include "proxy/upstream/cluster.h"
@@ -57,8 +58,7 @@ static void add_host(struct cluster_table *t, const struct addr *at, int64_t now
 
     if (find_host(t, at) || all->count == UNREACHABLE_HOSTS_MAX)
         return;
-    all->items[all->count] = (struct unreachable_host){*at, now_ms};
-    all->items[all->count++].ip.port = 0;
+    NEXT_IN(all->items, all->count) = (struct unreachable_host){addr_with_port(*at, 0), now_ms};
     all->changes++;
     for (size_t i = 0; (e = map_each(&t->blocks, &i));) {
         struct endpoint_block *b = e->value;

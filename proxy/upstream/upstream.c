@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "mesh/base/bounded.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/uninitialized.h"
@@ -386,6 +387,7 @@ static enum upstream_state introduce(struct upstream *u)
 
     if ((u->offers_mux || u->is_unshared) && !(wait = find_transport(u, &transport)))
         return UPSTREAM_CLOSED;
+    bounded_check(n, sizeof(text));
     if (u->labels.n)
         memcpy(text, u->labels.p, u->labels.n);
     if (asks)

@@ -18,6 +18,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "mesh/base/bounded.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/unix_socket.h"
 #include "proxy/wasm/wasm_engine.h"
@@ -321,7 +322,7 @@ static void add_connection(struct module *m, int fd)
     }
     (void)setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &most,
                      sizeof(most)); /* without it we wait longer */
-    m->connections[m->count++] = (struct connection){.fd = fd};
+    NEXT_IN(m->connections, m->count) = (struct connection){.fd = fd};
 }
 
 /* Run until the last connection closes. */

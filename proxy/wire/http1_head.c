@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "mesh/base/ascii.h"
+#include "mesh/base/bounded.h"
 #include "mesh/base/limits.h"
 #include "proxy/wire/http1.h"
 
@@ -598,13 +599,15 @@ static char *put_status_line(char *at, struct str line)
  * a status line. */
 static struct str mend_lines(const char *p, size_t n, bool has_start, struct arena *a)
 {
-    char *from = arena_alloc(a, 2 * n + 2), *at = from;
+    const size_t cap = 2 * n + 2;
+    char *from = arena_alloc(a, cap), *at = from;
     struct str rest = {p, n};
     size_t fields = 0;
 
     for (bool is_start = has_start; rest.n > 0; is_start = false) {
         struct str line = take_line(&rest), name;
 
+        bounded_check(line.n + 2, cap - (size_t)(at - from)); /* no line grows but by its end */
         if (!is_start && line.n > 0 && ascii_is_blank(line.p[0])) {
             if (fields == 0)
                 continue; /* it continues nothing: RFC 9112 2.2 */

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "mesh/base/bounded.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "proxy/wire/budget.h"
@@ -66,11 +67,12 @@ static size_t fields_size(const struct http_field *f, size_t count)
     return n;
 }
 
-static char *put_fields(char *at, const struct http_field *f, size_t count)
+static char *put_fields(char *at, const char *end, const struct http_field *f, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
         if (is_ours(f[i].name))
             continue;
+        bounded_check(fields_size(&f[i], 1), (size_t)(end - at));
         at = str_put(at, f[i].name);
         *at++ = ':';
         *at++ = ' ';
@@ -133,7 +135,7 @@ static void write_head(struct http1 *c, const struct http_head *h, const struct 
     char *from = bytes_begin(&out, f->kind == HTTP_BODY_NONE ? max : MAX(max, (size_t)BYTES_SLICE)), *at; /* its body goes behind it */
 
     at = put_start(from, h, !c->codec.is_server);
-    at = put_fields(at, h->fields, h->count);
+    at = put_fields(at, from + max, h->fields, h->count);
     at = put_framing(at, f);
     if (h->spelling)
         http1_put_spelling(h->spelling, from, (size_t)(at - from));
@@ -321,7 +323,7 @@ static void op_send_trailers(struct stream *s, const struct http_field *fields, 
         text = mem_alloc(max);
         at = str_put(text, STR("0\r\n"));
         for (size_t i = 0; i < count; i++) /* gRPC's may have any name */
-            at = put_fields(at, &fields[i], http_may_be_trailer(fields[i].name) ? 1 : 0);
+            at = put_fields(at, text + max, &fields[i], http_may_be_trailer(fields[i].name) ? 1 : 0);
         at = str_put(at, STR("\r\n"));
         io_write_str(&c->codec.io, (struct str){text, (size_t)(at - text)});
         mem_free(text);

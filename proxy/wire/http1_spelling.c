@@ -3,6 +3,7 @@
  */
 #include <string.h>
 
+#include "mesh/base/bounded.h"
 #include "proxy/wire/http1_parts.h"
 
 static bool has_capital(struct str name)
@@ -40,7 +41,7 @@ const struct http_spelling *http1_note_spelling(struct str head, struct arena *a
         struct str name = next_field_name(&rest);
 
         if (has_capital(name))
-            s->names[s->count++] = arena_str(a, name);
+            NEXT_SLOT(s->names, s->count, count) = arena_str(a, name);
     }
     return s;
 }

@@ -4,6 +4,7 @@
 
 #include <string.h>
 
+#include "mesh/base/bounded.h"
 #include "mesh/base/hash.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -43,7 +44,7 @@ static bool is_websocket_key(struct str name)
 
 struct fields {
     nghttp2_nv *at;
-    size_t count;
+    size_t count, cap;
 };
 
 /* These differ in every request. In HPACK's table they would only evict the fields that repeat. */
@@ -66,7 +67,7 @@ static uint8_t flags_of(const struct http_field *f)
 
 static void put(struct fields *to, const struct http_field *f)
 {
-    to->at[to->count++] = (nghttp2_nv){
+    NEXT_SLOT(to->at, to->count, to->cap) = (nghttp2_nv){
         .name = (uint8_t *)(uintptr_t)f->name.p,
         .namelen = f->name.n,
         .value = (uint8_t *)(uintptr_t)(f->value.n ? f->value.p : ""),
@@ -98,7 +99,8 @@ static void put_all(struct fields *to, const struct http_field *f, size_t count,
 /* Room for so many, beside pseudo fields and a length. */
 static struct fields fields_new(struct http2_stream *h, size_t count)
 {
-    return (struct fields){.at = arena_alloc(&h->s.arena, (count + PSEUDO_FIELDS) * sizeof(nghttp2_nv))};
+    return (struct fields){.at = arena_alloc(&h->s.arena, (count + PSEUDO_FIELDS) * sizeof(nghttp2_nv)),
+                           .cap = count + PSEUDO_FIELDS};
 }
 
 static void put_length(struct fields *to, const struct http_head *h, char *text)
@@ -281,7 +283,7 @@ void http2_answer(struct http2 *c, int32_t id, unsigned status)
 {
     char text[STR_UINT_MAX], zero[STR_UINT_MAX], date[HTTP_DATE_MAX];
     nghttp2_nv room[PSEUDO_FIELDS];
-    struct fields f = {.at = room};
+    struct fields f = {.at = room, .cap = COUNT(room)};
 
     put_pair(&f, STR(":status"), str_of_uint(status, text));
     put_pair(&f, STR("date"), http_date(loop_wall_ms(c->codec.loop), date));

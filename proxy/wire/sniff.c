@@ -7,6 +7,7 @@
 #include <ctype.h>
 #include <string.h>
 
+#include "mesh/base/bounded.h"
 #include "mesh/base/limits.h"
 #include "proxy/wire/http.h"
 
@@ -141,7 +142,7 @@ static bool take_hello(struct span hello, struct sniff_result *out)
 
 /* Records joined into one message. The verdict is that of the bytes; `*whole`: the message is
  * complete. */
-static enum sniff_verdict join_records(struct span in, uint8_t *message, size_t *n, bool *whole)
+static enum sniff_verdict join_records(struct span in, uint8_t message[LIMIT_SNIFF_BYTES], size_t *n, bool *whole)
 {
     size_t want = SIZE_MAX;
 
@@ -163,6 +164,7 @@ static enum sniff_verdict join_records(struct span in, uint8_t *message, size_t 
         if (major != 3 || minor > 4 || bytes == 0 || bytes > 16384)
             return SNIFF_OPAQUE;
         record = cut(&in, bytes);
+        bounded_check(record.n, LIMIT_SNIFF_BYTES - *n);
         memcpy(message + *n, record.p, record.n);
         *n += record.n;
         if (*n >= 1 && message[0] != CLIENT_HELLO)

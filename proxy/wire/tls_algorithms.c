@@ -2,6 +2,7 @@
 
 #include <string.h>
 
+#include "mesh/base/bounded.h"
 #include "pki/library.h"
 
 #define SUITES_OF_13 3u
@@ -64,7 +65,7 @@ const struct tls_suite_row *tls_algorithms_find(const struct tls_algorithms *a, 
 static void add_suite(struct tls_algorithms *a, size_t *n, const struct tls_suite_row *s)
 {
     if (!tls_algorithms_find(a, s->id))
-        a->suites[(*n)++] = s;
+        NEXT_SLOT(a->suites, *n, TLS_SUITES_MAX) = s;
 }
 
 /* Keys of the mesh are of ECDSA, so there a suite with RSA means its twin. Those of other meshes
@@ -137,7 +138,7 @@ static void add_group(struct tls_algorithms *a, size_t *n, const struct tls_grou
         if (a->groups[i] == g)
             return;
     }
-    a->groups[(*n)++] = g;
+    NEXT_SLOT(a->groups, *n, TLS_GROUPS_MAX) = g;
 }
 
 static int refuse_hybrid_group(const struct tls_algorithms *a, struct err *err)

@@ -2,6 +2,7 @@
 
 #include <string.h>
 
+#include "mesh/base/bounded.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/news.h"
@@ -181,7 +182,7 @@ struct plaintext_caller *plaintext_read(struct plaintext *p, uint64_t since, siz
         const struct plaintext_caller *c = e->value;
 
         if (c->change > since)
-            list[(*count)++] = *c;
+            NEXT_SLOT(list, *count, p->callers.count) = *c;
     }
     pthread_mutex_unlock(&p->lock);
     return list;

@@ -1,6 +1,7 @@
 #include "proxy/xds/xds_stream.h"
 
 #include "mesh/base/arena.h"
+#include "mesh/base/bounded.h"
 #include "mesh/base/hash.h"
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
@@ -457,14 +458,16 @@ static void lookup_all(struct xds_stream *s, enum xds_type type, struct lookup *
     struct subscription *u = &s->of[type];
     const struct map_entry *e;
     struct str name;
+    size_t cap;
 
     for (size_t i = 0; s->each && u->is_wildcard && (name = s->each(s->arg, type, &i)).n;)
         add_name(u, name);
     /* the client waits for the first response, even an empty one */
     l->has_changes = u->is_wildcard && u->nonce == 0;
-    l->items = ARENA_ARRAY(&l->arena, u->names.count + 1, struct result);
+    cap = u->names.count + 1;
+    l->items = ARENA_ARRAY(&l->arena, cap, struct result);
     for (size_t i = 0; (e = map_each(&u->names, &i));)
-        l->items[l->count++] = lookup_one(s, type, e, l);
+        NEXT_SLOT(l->items, l->count, cap) = lookup_one(s, type, e, l);
 }
 
 static void lookup_next(struct xds_stream *s, enum xds_type type, struct lookup *l)

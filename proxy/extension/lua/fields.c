@@ -2,6 +2,7 @@
  * headers can be read but not changed: the codec writes them. */
 #include "proxy/extension/lua/lua_parts.h"
 
+#include "mesh/base/bounded.h"
 #include "proxy/http/implied_fields.h"
 
 #define REQUEST_PSEUDO_COUNT 4
@@ -195,12 +196,12 @@ static struct str escape_controls(struct str value, struct arena *a)
         const unsigned char c = (unsigned char)value.p[i];
 
         if (http_is_value(str_sub(value, i, 1))) {
-            text[n++] = value.p[i];
+            NEXT_SLOT(text, n, 3 * value.n) = value.p[i];
             continue;
         }
-        text[n++] = '%';
-        text[n++] = digits[c >> 4];
-        text[n++] = digits[c & 15];
+        NEXT_SLOT(text, n, 3 * value.n) = '%';
+        NEXT_SLOT(text, n, 3 * value.n) = digits[c >> 4];
+        NEXT_SLOT(text, n, 3 * value.n) = digits[c & 15];
     }
     return (struct str){text, n};
 }

@@ -2,6 +2,8 @@
 
 #include <stdlib.h>
 
+#include "mesh/base/bounded.h"
+
 /* The requests of a service, by the end that has counted them. */
 struct ends {
     uint64_t source, destination;
@@ -76,7 +78,7 @@ struct path_sum **path_sums(struct arena *a, const struct node *rows)
         const struct ends *ends = map_get(&services, s->service);
 
         if (is_of_source(s) == (ends->source >= ends->destination))
-            all[count++] = s;
+            NEXT_SLOT(all, count, sums.count) = s;
     }
     qsort(all, count, sizeof(struct path_sum *), compare);
     all[MIN(count, PATH_SUM_MAX)] = NULL;

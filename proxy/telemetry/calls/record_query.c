@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "mesh/base/arena.h"
+#include "mesh/base/array.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/clock.h"
 #include "mesh/base/map.h"
@@ -184,7 +185,7 @@ struct record_query_search {
     const struct record_query *query;
     struct arena arena;
     struct found *found;
-    size_t count;
+    size_t count, cap;
     struct map failures; /* the numbers of those of this worker that were seen */
 };
 
@@ -198,10 +199,10 @@ static void add(void *arg, const struct record *r)
         return;
     if (!record_matches(r, s->query))
         return;
-    s->found[s->count++] =
-        (struct found){.end_ms = record_end_ms(r),
-                       .number = r->number,
-                       .record = memcpy(arena_alloc(&s->arena, bytes), r, bytes)};
+    ARRAY_PUSH(s->found, s->count, s->cap,
+               (struct found){.end_ms = record_end_ms(r),
+                              .number = r->number,
+                              .record = memcpy(arena_alloc(&s->arena, bytes), r, bytes)});
 }
 
 /* The latest first. */
@@ -268,17 +269,15 @@ static void drop_ended(struct record_query_search *s)
 static size_t print_requests(const struct record_query *q, struct recorder *const *of, size_t count,
                              const uint64_t *to, bool with_paths, struct json_writer *w)
 {
-    struct record_query_search s = {
-        .query = q,
-        .found = mem_array(count * (RECORDS_KEPT + FAILURES_KEPT + RARE_KEPT + WAITING_ROOM) + 1,
-                           sizeof(*s.found))};
+    struct record_query_search s = {.query = q};
     size_t shown;
 
     arena_init(&s.arena);
     for (size_t i = 0; i < count; i++)
         search_one(&s, of[i], record_query_cursor(q, of[i], i), to[i]);
     drop_ended(&s);
-    qsort(s.found, s.count, sizeof(*s.found), compare_found);
+    if (s.count > 0)
+        qsort(s.found, s.count, sizeof(*s.found), compare_found);
     shown = MIN(s.count, q->limit);
     json_array(w, NULL);
     for (size_t i = 0; i < shown; i++)

@@ -11,6 +11,7 @@
 #include <mbedtls/library/ssl_misc.h>
 #include <mbedtls/library/ssl_tls13_keys.h>
 
+#include "mesh/base/bounded.h"
 #include "mesh/base/mem.h"
 #include "proxy/wire/mbedtls/parts.h"
 
@@ -123,6 +124,7 @@ static bool make_room(struct tls *t)
     }
     if (!m)
         m = mbed_of(t)->long_message = MEM_NEW(struct tls_long_message);
+    bounded_check(moved, sizeof(m->bytes) - m->n);
     memcpy(m->bytes + m->n, payload, moved);
     m->n += moved;
     memmove(payload, payload + moved, 1 + ssl->in_left); /* with the next record's header */

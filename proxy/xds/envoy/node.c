@@ -1,5 +1,6 @@
 #include "proxy/xds/envoy/node.h"
 
+#include "mesh/base/bounded.h"
 #include "mesh/base/limits.h"
 #include "mesh/catalog/sync.h"
 #include "mesh/format/json.h"
@@ -126,7 +127,7 @@ int envoy_node_read(struct str text, struct arena *a, struct envoy_node *out, st
     n.services = ARENA_ARRAY(a, n.registrations->count + 1, struct local_service);
     n.listeners = ARENA_ARRAY(a, listeners->count + 1, struct local_listener);
     for (const struct node *one = n.registrations->first; one; one = one->next) {
-        struct local_service *s = &n.services[n.service_count++];
+        struct local_service *s = &NEXT_SLOT(n.services, n.service_count, n.registrations->count);
 
         if (read_service(one, a, s, err))
             return -1;
@@ -137,7 +138,7 @@ int envoy_node_read(struct str text, struct arena *a, struct envoy_node *out, st
                            STR_ARG(s->name));
     }
     for (const struct node *one = listeners->first; one; one = one->next) {
-        if (read_listener(one, &n.listeners[n.listener_count++], err))
+        if (read_listener(one, &NEXT_SLOT(n.listeners, n.listener_count, listeners->count), err))
             return -1;
     }
     *out = n;
