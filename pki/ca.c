@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "mesh/base/bounded.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
@@ -194,8 +195,9 @@ int ca_load(struct ca *ca, struct str record, struct err *err)
 /* ---- signing ---- */
 
 /* `list` has room for 1 + CA_NAMES_MAX. */
-static int list_names(const struct ca_leaf *leaf, struct cert_name *list, struct err *err)
+static int list_names(const struct ca_leaf *leaf, struct cert_name list[1 + CA_NAMES_MAX], struct err *err)
 {
+    bounded_check(leaf->dns_count + leaf->ip_count, CA_NAMES_MAX);
     *list++ = (struct cert_name){X509_NAME_IS_URI, leaf->uri};
     for (size_t i = 0; i < leaf->dns_count; i++) {
         struct str name = leaf->dns[i];
@@ -308,9 +310,9 @@ static void keep_permitted_names(const struct authority *a, struct ca_leaf *leaf
         if (ca_try_leaf(a, &one, now_ms, &err))
             log_warn("an advertised name is left out of the server's certificate: %s", err.text);
         else if (is_dns)
-            dns[leaf->dns_count++] = *one.dns;
+            NEXT_SLOT(dns, leaf->dns_count, CA_NAMES_MAX) = *one.dns;
         else
-            ips[leaf->ip_count++] = *one.ips;
+            NEXT_SLOT(ips, leaf->ip_count, CA_NAMES_MAX) = *one.ips;
     }
 }
 

@@ -1,5 +1,6 @@
 #include "pki/cert_fields.h"
 
+#include "mesh/base/bounded.h"
 #include "pki/der.h"
 #include "pki/oid.h"
 #include "pki/x509.h"
@@ -14,7 +15,7 @@ struct collector {
 static void add(struct collector *to, struct str value)
 {
     if (to->count < CERT_VALUES_MAX)
-        to->items[to->count++] = arena_str(to->arena, value);
+        NEXT_IN(to->items, to->count) = arena_str(to->arena, value);
 }
 
 static void add_subject(struct collector *to, const struct cert_chain *c)

@@ -2,6 +2,7 @@
 
 #include <ctype.h>
 
+#include "mesh/base/bounded.h"
 #include "pki/crl.h"
 #include "pki/der.h"
 #include "pki/library_parts.h"
@@ -60,7 +61,7 @@ bool cert_path_append(struct cert_path *p, const struct cert_chain *chain,
         x = find_native(trust->roots, native);
     if (!x || p->count == CERT_PATH_MAX)
         return false;
-    p->certs[p->count++] = x;
+    NEXT_IN(p->certs, p->count) = x;
     return true;
 }
 

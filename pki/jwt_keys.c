@@ -2,6 +2,7 @@
 
 #include <assert.h>
 
+#include "mesh/base/bounded.h"
 #include "mesh/base/secret.h"
 #include "mesh/base/text.h"
 #include "mesh/format/json.h"
@@ -104,7 +105,7 @@ int jwt_keys_decode(struct str record, struct arena *a, struct jwt_keys *out, st
     list = node_get(root, STR("keys"));
     is_good = list && list->count <= JWT_KEYS_MAX && read_time(root, "changed", &k.changed_ms);
     for (const struct node *n = is_good ? list->first : NULL; n && is_good; n = n->next)
-        is_good = decode_key(n, &k.items[k.count++]);
+        is_good = decode_key(n, &NEXT_IN(k.items, k.count));
     if (!is_good || count_in_state(&k, JWT_KEY_SIGNING) != 1 ||
         count_in_state(&k, JWT_KEY_NEXT) > 1)
         return err_set(err, ERR_INVALID,
@@ -221,7 +222,7 @@ int jwt_keys_add(const struct jwt_keys *k, struct str passphrase, int64_t now_ms
                        "(--drop-other-keys)");
     for (size_t i = 0; i < k->count; i++) {
         if (now_ms < jwt_key_until_ms(&k->items[i]))
-            next.items[next.count++] = k->items[i];
+            NEXT_IN(next.items, next.count) = k->items[i];
     }
     if (next.count == JWT_KEYS_MAX)
         return err_set(err, ERR_CONFLICT,
@@ -233,7 +234,7 @@ int jwt_keys_add(const struct jwt_keys *k, struct str passphrase, int64_t now_ms
     rc = generate(passphrase, &a, &key, &pem, err);
     if (rc == 0) {
         key.pem = secret_str(&pem);
-        next.items[next.count++] = key;
+        NEXT_IN(next.items, next.count) = key;
         rc = encode(&next, now_ms, record, err);
     }
     secret_done(&pem);
@@ -266,7 +267,7 @@ int jwt_keys_use_next(const struct jwt_keys *k, struct str passphrase, int64_t n
             key.since_ms = now_ms;
         key.state = JWT_KEY_FORMER;
         key.pem = STR_NONE;
-        next.items[next.count++] = key;
+        NEXT_IN(next.items, next.count) = key;
     }
     return encode(&next, now_ms, record, err);
 }

@@ -2,6 +2,7 @@
 
 #include <assert.h>
 
+#include "mesh/base/bounded.h"
 #include "mesh/base/hash.h"
 #include "mesh/base/random.h"
 #include "pki/key.h"
@@ -61,9 +62,9 @@ static void apr1_digest(struct str password, struct str salt, uint8_t out[MD5_BY
 
     hash_digest(HASH_MD5, (const struct str[]){password, salt, password}, 3, out);
     for (size_t at = 0; at < password.n; at += last.n)
-        parts[n++] = str_sub(last, 0, password.n - at);
+        NEXT_IN(parts, n) = str_sub(last, 0, password.n - at);
     for (size_t bits = password.n; bits > 0; bits >>= 1)
-        parts[n++] = bits & 1 ? STR("\0") : str_sub(password, 0, 1);
+        NEXT_IN(parts, n) = bits & 1 ? STR("\0") : str_sub(password, 0, 1);
     hash_digest(HASH_MD5, parts, n, out);
     for (unsigned round = 0; round < APR1_ROUNDS; round++) {
         parts[0] = round % 2 ? password : last;

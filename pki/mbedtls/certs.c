@@ -1,5 +1,6 @@
 /* Certificates and paths by mbedTLS. A library_cert is an mbedtls_x509_crt, linked to the next one
  * of its chain. */
+#include "mesh/base/bounded.h"
 #include "mesh/base/mem.h"
 #include "pki/der.h"
 #include "pki/library_parts.h"
@@ -82,8 +83,10 @@ struct cert_chain *cert_borrow_mbedtls(const mbedtls_x509_crt *list)
     c->is_borrowed = true;
     c->is_incomplete = was_incomplete;
     for (const mbedtls_x509_crt *x = list; x; x = x->next) {
-        if (x509_read((struct str){(const char *)x->raw.p, x->raw.len}, &c->certs[c->count]))
-            c->certs[c->count++].native = (struct library_cert *)(uintptr_t)x; /* only read */
+        if (x509_read((struct str){(const char *)x->raw.p, x->raw.len},
+                      &c->certs[bounded_index(c->count, count)]))
+            NEXT_SLOT(c->certs, c->count, count).native =
+                (struct library_cert *)(uintptr_t)x; /* only read */
         else if (c->count == 0)
             break;
         else

@@ -4,6 +4,7 @@
 #include <openssl/err.h>
 #include <openssl/x509v3.h>
 
+#include "mesh/base/bounded.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/openssl/start.h"
 #include "pki/library_parts.h"
@@ -49,18 +50,19 @@ void library_cert_free(struct library_cert *c)
     X509_free((X509 *)c);
 }
 
-static bool add_reference(struct cert_chain *c, X509 *x)
+static bool add_reference(struct cert_chain *c, size_t cap, X509 *x)
 {
     uint8_t *der = NULL;
     const int n = i2d_X509(x, &der);
     const struct str copy = str_copy((struct str){(const char *)der, (size_t)MAX(n, 0)});
 
     OPENSSL_free(der);
-    if (!x509_read(copy, &c->certs[c->count]) || !has_usable_key(x) || !X509_up_ref(x)) {
+    if (!x509_read(copy, &c->certs[bounded_index(c->count, cap)]) || !has_usable_key(x) ||
+        !X509_up_ref(x)) {
         str_free(copy);
         return false;
     }
-    c->certs[c->count++].native = (struct library_cert *)x;
+    NEXT_SLOT(c->certs, c->count, cap).native = (struct library_cert *)x;
     return true;
 }
 
@@ -68,13 +70,14 @@ struct cert_chain *cert_borrow_openssl(X509 *leaf, STACK_OF(X509) * sent)
 {
     struct cert_chain *c = MEM_NEW(struct cert_chain);
     const int count = MAX(sk_X509_num(sent), 0);
+    const size_t cap = 1 + (size_t)count;
 
-    c->certs = mem_array(1 + (size_t)count, sizeof(*c->certs));
+    c->certs = mem_array(cap, sizeof(*c->certs));
     ERR_set_mark();
-    if (!add_reference(c, leaf))
+    if (!add_reference(c, cap, leaf))
         c = cert_free(c);
     for (int i = 0; c && i < count; i++) {
-        if (sk_X509_value(sent, i) != leaf && !add_reference(c, sk_X509_value(sent, i)))
+        if (sk_X509_value(sent, i) != leaf && !add_reference(c, cap, sk_X509_value(sent, i)))
             c->is_incomplete = true;
     }
     ERR_pop_to_mark();
