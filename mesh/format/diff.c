@@ -1,6 +1,7 @@
 #include "mesh/format/diff.h"
 
 #include "mesh/base/arena.h"
+#include "mesh/base/bounded.h"
 
 #define CONTEXT   ((size_t)3)
 #define CELLS_MAX (1u << 21) /* of the table of common subsequences */
@@ -34,13 +35,13 @@ static struct lines split(struct str text, struct arena *a)
         count++;
     out.items = ARENA_ARRAY(a, count + 1, struct str);
     while (str_next(&text, '\n', &line))
-        out.items[out.count++] = line;
+        NEXT_SLOT(out.items, out.count, count) = line;
     return out;
 }
 
 static void add(struct script *s, char sign)
 {
-    s->edits[s->count++] =
+    NEXT_SLOT(s->edits, s->count, s->old.count + s->new.count) =
         (struct edit){sign, sign == '+' ? s->new.items[s->new_at] : s->old.items[s->old_at],
                       s->old_at, s->new_at};
     s->old_at += sign != '+';

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "mesh/base/ascii.h"
+#include "mesh/base/bounded.h"
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
 
@@ -109,12 +110,12 @@ static void get_name(struct cursor *c, struct dns_query *q)
             break;
         }
         if (q->name_bytes > 0)
-            q->name[q->name_bytes++] = '.';
+            NEXT_SLOT(q->name, q->name_bytes, DNS_NAME_MAX) = '.';
         for (size_t i = 0; i < n; i++) {
             char ch = (char)get8(c);
 
             q->is_plain &= is_name_char(ch);
-            q->name[q->name_bytes++] = ascii_lower(ch);
+            NEXT_SLOT(q->name, q->name_bytes, DNS_NAME_MAX) = ascii_lower(ch);
         }
     }
     q->name[q->name_bytes] = '\0';

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "mesh/base/bounded.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/encoding.h"
 
@@ -168,11 +169,13 @@ static bool unescape(struct json *j, size_t from, struct str *out)
         size_t plain;
 
         j->at++;
+        bounded_check(n, bound); /* an escape gives at most 4 bytes */
         if (!take_escape(j, p, &n))
             return false;
         plain = j->at;
         if (!skip_plain(j))
             return false;
+        bounded_check(n + j->at - plain, bound);
         memcpy(p + n, j->text.p + plain, j->at - plain);
         n += j->at - plain;
     }

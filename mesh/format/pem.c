@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "mesh/base/bounded.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/text.h"
 
@@ -32,8 +33,9 @@ static bool next_boundary(struct str *rest, struct str mark, struct str *before,
     return true;
 }
 
-static char *put_line(char *out, struct str line)
+static char *put_line(char *out, const char *end, struct str line)
 {
+    bounded_check(line.n + 1, (size_t)(end - out));
     if (line.n > 0)
         memcpy(out, line.p, line.n);
     out[line.n] = '\n';
@@ -41,7 +43,7 @@ static char *put_line(char *out, struct str line)
 }
 
 /* Only keys with OpenSSL's traditional encryption have headers: Proc-Type and DEK-Info. */
-static char *put_headers(char *out, struct str *body)
+static char *put_headers(char *out, const char *end, struct str *body)
 {
     struct str line;
 
@@ -49,11 +51,11 @@ static char *put_headers(char *out, struct str *body)
     if (!str_starts(*body, STR("Proc-Type:")))
         return out;
     for (unsigned i = 0; i < 2 && str_cut(body, '\n', &line); i++)
-        out = put_line(out, str_trim(line));
-    return put_line(out, STR_NONE);
+        out = put_line(out, end, str_trim(line));
+    return put_line(out, end, STR_NONE);
 }
 
-static char *put_base64(char *out, struct str body)
+static char *put_base64(char *out, const char *end, struct str body)
 {
     size_t column = 0;
 
@@ -63,28 +65,31 @@ static char *put_base64(char *out, struct str body)
         if (c == '\\' && i + 1 < body.n && (body.p[i + 1] == 'n' || body.p[i + 1] == 'r')) {
             i++;
         } else if (c != ' ' && c != '\t' && c != '\r' && c != '\n') {
+            bounded_check(1, (size_t)(end - out));
             *out++ = c;
             column = (column + 1) % LINE_COLUMNS;
             if (column == 0)
-                *out++ = '\n';
+                out = put_line(out, end, STR_NONE);
         }
     }
-    return column > 0 ? put_line(out, STR_NONE) : out;
+    return column > 0 ? put_line(out, end, STR_NONE) : out;
 }
 
 char *pem_tidy(struct str s)
 {
     /* One line end in 64 bytes is added, and five to a block, whose boundaries have 30 bytes. */
-    char *text = mem_zalloc(s.n + s.n / 4 + 8), *out = text;
+    const size_t cap = s.n + s.n / 4 + 8;
+    char *text = mem_zalloc(cap + 1), *out = text;
+    const char *end = text + cap;
     struct str body, line;
 
     while (next_boundary(&s, STR(BEGIN), &body, &line)) {
-        out = put_line(out, line);
+        out = put_line(out, end, line);
         if (!next_boundary(&s, STR(END), &body, &line))
             break; /* the block stays open, so that its reader refuses it */
-        out = put_headers(out, &body);
-        out = put_base64(out, body);
-        out = put_line(out, line);
+        out = put_headers(out, end, &body);
+        out = put_base64(out, end, body);
+        out = put_line(out, end, line);
     }
     return text;
 }
@@ -93,8 +98,9 @@ char *pem_tidy(struct str s)
 
 static bool decode_body(struct str body, struct buf *der)
 {
-    char *lines = mem_alloc(body.n + body.n / LINE_COLUMNS + 1);
-    struct str rest = {lines, (size_t)(put_base64(lines, body) - lines)}, line;
+    const size_t cap = body.n + body.n / LINE_COLUMNS + 1;
+    char *lines = mem_alloc(cap);
+    struct str rest = {lines, (size_t)(put_base64(lines, lines + cap, body) - lines)}, line;
     bool is_good = rest.n > 0;
 
     while (is_good && str_cut(&rest, '\n', &line))

@@ -2,6 +2,8 @@
  * one code later than the encoder did, for it needs the first byte of the text that follows. */
 #include "mesh/gossip/lzw.h"
 
+#include "mesh/base/bounded.h"
+
 #define CLEAR     256u /* forget all entries */
 #define END       257u
 #define WIDTH_MIN 9u
@@ -56,8 +58,8 @@ static struct str expand(const struct lzw *z, uint32_t code, char room[ENTRIES +
         code = z->last;
     }
     for (; code > END; code = z->before[code])
-        room[--at] = (char)z->byte[code];
-    room[--at] = (char)code;
+        room[bounded_index(--at, ENTRIES + 1)] = (char)z->byte[code];
+    room[bounded_index(--at, ENTRIES + 1)] = (char)code;
     return (struct str){room + at, ENTRIES + 1 - at};
 }
 

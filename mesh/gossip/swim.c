@@ -2,6 +2,7 @@
 
 #include <math.h>
 
+#include "mesh/base/bounded.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/random.h"
 
@@ -200,7 +201,7 @@ static void rejoin_seed(struct swim *s)
     }
     for (size_t i = 0; i < s->seed_count; i++) {
         if (!has_live_member(s, &s->seeds[i].address))
-            lost[count++] = &s->seeds[i].address;
+            NEXT_IN(lost, count) = &s->seeds[i].address;
     }
     if (count > 0 && (others <= count || swim_random(s, others) < count))
         start_push_pull(s, lost[swim_random(s, count)], true);

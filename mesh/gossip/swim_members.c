@@ -5,6 +5,7 @@
 #include <math.h>
 
 #include "mesh/base/array.h"
+#include "mesh/base/bounded.h"
 #include "mesh/base/mem.h"
 #include "mesh/gossip/swim_parts.h"
 
@@ -232,7 +233,7 @@ static bool confirm(struct swim_member *m, struct str from)
         if (m->suspecters[i] == hash)
             return false;
     }
-    m->suspecters[m->suspecter_count++] = hash;
+    NEXT_IN(m->suspecters, m->suspecter_count) = hash;
     set_suspicion_deadline(m);
     return true;
 }

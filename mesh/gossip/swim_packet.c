@@ -1,5 +1,6 @@
 #include "mesh/gossip/swim_packet.h"
 
+#include "mesh/base/bounded.h"
 #include "mesh/gossip/lzw.h"
 
 #define CRC_BYTES 5u /* the type and the checksum */
@@ -44,9 +45,10 @@ bool swim_packet_add(struct swim_packet *p, struct str message)
 {
     if (message.n == 0 || message.n > swim_packet_room(p))
         return false;
+    bounded_check(message.n, sizeof(p->bytes) - p->n);
     memcpy(p->bytes + p->n, message.p, message.n);
     p->n += message.n;
-    p->sizes[p->count++] = (uint16_t)message.n;
+    NEXT_IN(p->sizes, p->count) = (uint16_t)message.n;
     return true;
 }
 

@@ -7,6 +7,8 @@
  */
 #include "mesh/gossip/swim_parts.h"
 
+#include "mesh/base/bounded.h"
+
 #define MESSAGE_BYTES 1400u
 #define INDIRECT_MAX  8u
 #define NACKS_SINCE   4 /* the first protocol version with nacks */
@@ -213,7 +215,7 @@ void swim_handle_indirect_ping(struct swim *s, const struct addr *from,
     if (target.port == 0)
         target.port = s->self->address.port;
     ping = ping_for(s, m->node, ++s->sequence);
-    s->relays[s->relay_count++] =
+    NEXT_IN(s->relays, s->relay_count) =
         (struct swim_relay){.sequence = ping.sequence,
                             .request_sequence = m->sequence,
                             .to = *reply_address(from, m),

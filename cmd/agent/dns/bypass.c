@@ -10,6 +10,7 @@
 #include "cmd/agent/dns/dns_search.h"
 #include "cmd/agent/dns/resolved.h"
 #include "cmd/agent/state/state.h"
+#include "mesh/base/bounded.h"
 #include "mesh/base/list.h"
 #include "mesh/base/mem.h"
 #include "mesh/compile/unknown.h"
@@ -300,7 +301,7 @@ static void add_port(struct capture_bypass *row, uint16_t port)
     if (row->port_count == CAPTURE_BYPASS_PORTS)
         row->keeps_tcp = true;
     else if (port != CAPTURE_SSH_PORT)
-        row->ports[row->port_count++] = port;
+        NEXT_IN(row->ports, row->port_count) = port;
 }
 
 /* The row is zeroed, so that equal plans have equal bytes. An HTTP port is also served at 80. */
@@ -367,7 +368,7 @@ void bypass_plan(struct bypass *b, struct capture_plan *p)
         for (size_t k = 0; s && k < COUNT(ways) && p->bypass_count < CAPTURE_BYPASS_MAX; k++) {
             if (!ways[k]->real.family)
                 continue;
-            b->rows[p->bypass_count].keeps_tcp = rule.refuses || rule.proxy;
+            b->rows[bounded_index(p->bypass_count, count)].keeps_tcp = rule.refuses || rule.proxy;
             fill_row(&b->rows[p->bypass_count++], s, ways[k]);
         }
         arena_done(&a);

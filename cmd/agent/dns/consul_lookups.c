@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "cmd/agent/dns/dns_search.h"
+#include "mesh/base/bounded.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/format/dns.h"
@@ -57,7 +58,7 @@ static void on_addresses(void *arg, const struct resolver_answer *answer, const 
     if (!err)
         begin_result(e, answer->count);
     for (size_t i = 0; !err && i < answer->count; i++)
-        e->found.instances[e->found.count++].at = answer->addrs[i];
+        NEXT_SLOT(e->found.instances, e->found.count, answer->count).at = answer->addrs[i];
     finish(e, err != NULL);
 }
 
@@ -78,7 +79,7 @@ static void read_row(const struct node *row, struct arena *a, struct listed_inst
     one->passing_weight = (uint32_t)MAX(node_uint(row, "Service.Weights.Passing"), (uint64_t)1);
     one->tags = ARENA_ARRAY(a, tags ? tags->parent->count : 0, struct str);
     for (; tags; tags = tags->next)
-        one->tags[one->tag_count++] = tags->text;
+        NEXT_SLOT(one->tags, one->tag_count, tags->parent->count) = tags->text;
     for (const struct node *check = node_first(row, "Checks"); check; check = check->next) {
         if (str_eq(node_text(check, "Status"), STR("critical")))
             one->status = LISTED_CRITICAL;
@@ -97,7 +98,7 @@ static void on_instances(void *arg, const struct fetch_answer *answer, const str
         json_read(arena_str(&a, answer->body), &a, &rows, &ignored) == 0) {
         begin_result(e, rows->count);
         for (const struct node *row = rows->first; row; row = row->next)
-            read_row(row, &a, &e->found.instances[e->found.count++]);
+            read_row(row, &a, &NEXT_SLOT(e->found.instances, e->found.count, rows->count));
         arena_join(&e->arena, &a);
     }
     arena_done(&a);

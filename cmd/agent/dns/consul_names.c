@@ -1,6 +1,7 @@
 #include "cmd/agent/dns/consul_names.h"
 
 #include "cmd/agent/dns/consul_lookups.h"
+#include "mesh/base/bounded.h"
 #include "mesh/base/random.h"
 #include "mesh/base/text.h"
 #include "mesh/catalog/listing.h"
@@ -128,7 +129,8 @@ static struct dns_target target_of(const struct consul_zone *zone,
 
 /* Collect the instances that serve, in random order, and return their number. */
 static size_t collect(const struct consul_zone *zone, const struct listing *l,
-                      const struct consul_name *n, struct arena *a, struct dns_target *out)
+                      const struct consul_name *n, struct arena *a, struct dns_target *out,
+                      size_t cap)
 {
     size_t count = 0;
 
@@ -138,14 +140,15 @@ static size_t collect(const struct consul_zone *zone, const struct listing *l,
         if (one->status == LISTED_CRITICAL || !str_eq_nocase(one->name, n->name) ||
             (n->tag.n && !listed_has_tag(one, n->tag)))
             continue;
-        out[count++] = out[at];
+        NEXT_SLOT(out, count, cap) = out[at];
         out[at] = target_of(zone, one, a);
     }
     return count;
 }
 
 /* Copy each address once, and return their number. */
-static size_t distinct_addresses(const struct dns_target *targets, size_t count, struct addr *out)
+static size_t distinct_addresses(const struct dns_target *targets, size_t count, struct addr *out,
+                                 size_t cap)
 {
     struct map seen;
     size_t n = 0;
@@ -156,7 +159,7 @@ static size_t distinct_addresses(const struct dns_target *targets, size_t count,
                                targets[i].addr.family == 4 ? 4 : 16};
 
         if (targets[i].addr.family && !map_put(&seen, ip, &seen))
-            out[n++] = targets[i].addr;
+            NEXT_SLOT(out, n, cap) = targets[i].addr;
     }
     map_done(&seen);
     return n;
@@ -184,7 +187,7 @@ static struct listing merge(const struct listing *ours, const struct consul_foun
                            (!one->at.family && !str_eq(l.instances[k].address, one->address))))
             k++;
         if (k == own)
-            l.instances[l.count++] = *one;
+            NEXT_SLOT(l.instances, l.count, own + theirs->count) = *one;
         if (k == own || theirs->has_failed || !str_eq(l.instances[k].id, one->id))
             continue;
         l.instances[k].tags = one->tags; /* as in the API; ours may be an outdated copy */
@@ -234,8 +237,8 @@ static size_t answer_service(const struct consul_zone *zone, const struct listin
     l = merge(ours, theirs, &a);
     targets = ARENA_ARRAY(&a, l.count + 1, struct dns_target);
     addrs = ARENA_ARRAY(&a, l.count + 1, struct addr);
-    count = collect(zone, &l, name, &a, targets);
-    distinct = distinct_addresses(targets, count, addrs);
+    count = collect(zone, &l, name, &a, targets, l.count);
+    distinct = distinct_addresses(targets, count, addrs, l.count);
     if (count > 0 && q->type == DNS_SRV)
         n = dns_format_targets(message, q, targets, count, 0, out, max);
     else if (count > 0 && distinct == 0)

@@ -7,6 +7,7 @@
 
 #include "cmd/agent/dns/dns_search.h"
 #include "mesh/base/arena.h"
+#include "mesh/base/bounded.h"
 #include "mesh/base/clock.h"
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
@@ -285,12 +286,13 @@ static void review_questions(struct dns_thread *t, bool renews_all)
 {
     const struct map_entry *e;
     struct question **due;
-    size_t count = 0;
+    size_t count = 0, cap;
     int64_t oldest_ms;
 
     (void)pthread_mutex_lock(&t->lock);
     oldest_ms = clock_monotonic_ms() - (t->questions.count > CROWDED ? FRESH_MS : DNS_KEEP_MS);
-    due = mem_array(t->questions.count, sizeof(struct question *));
+    cap = t->questions.count;
+    due = mem_array(cap, sizeof(struct question *));
     for (size_t i = 0; (e = map_each(&t->questions, &i));) {
         struct question *q = e->value;
 
@@ -299,7 +301,7 @@ static void review_questions(struct dns_thread *t, bool renews_all)
         if (!q->is_wanted && q->asked_ms < oldest_ms)
             free_question(map_del(&t->questions, e->key));
         else if (q->is_wanted || renews_all)
-            due[count++] = q;
+            NEXT_SLOT(due, count, cap) = q;
     }
     (void)pthread_mutex_unlock(&t->lock);
     for (size_t i = 0; i < count; i++) {

@@ -2,6 +2,7 @@
 
 #include "cmd/agent/dns/dns_search.h"
 #include "cmd/agent/state/subscriptions.h"
+#include "mesh/base/bounded.h"
 #include "mesh/base/mem.h"
 #include "mesh/compile/endpoints.h"
 #include "mesh/format/dns.h"
@@ -55,7 +56,7 @@ static void select_workloads(struct selection *s, const struct catalog *c, struc
             s->has_indirect |= w->withdrawn.n == 0;
             continue;
         }
-        s->direct[s->count++] = w;
+        NEXT_SLOT(s->direct, s->count, c->workload_count) = w;
         if (w->host.n)
             note_host(s, w, a);
     }
@@ -80,9 +81,9 @@ static struct str name_instance(const struct selection *s, const struct endpoint
     return arena_printf(a, "%s.%.*s", text, STR_ARG(fqdn));
 }
 
-static struct dns_target *add_targets(struct dns_targets *out, size_t more)
+static struct dns_target *grow_targets(struct dns_targets *out, size_t cap)
 {
-    struct dns_target *all = ARENA_ARRAY(out->arena, out->count + more + 1, struct dns_target);
+    struct dns_target *all = ARENA_ARRAY(out->arena, cap + 1, struct dns_target);
 
     for (size_t i = 0; i < out->count; i++)
         all[i] = out->items[i];
@@ -94,7 +95,8 @@ static struct dns_target *add_targets(struct dns_targets *out, size_t more)
 static void add_endpoints(const struct selection *s, const struct endpoint_set *set,
                           struct dns_targets *out)
 {
-    struct dns_target *all = add_targets(out, set->count);
+    const size_t cap = out->count + set->count;
+    struct dns_target *all = grow_targets(out, cap);
     uint64_t full = UINT16_MAX / WEIGHT_UNIT; /* the weight that gets the highest value */
     bool has_regular = false;
 
@@ -108,19 +110,21 @@ static void add_endpoints(const struct selection *s, const struct endpoint_set *
 
         if (e->is_last_resort && has_regular)
             continue;
-        all[out->count++] = (struct dns_target){.name = name_instance(s, e, out->arena),
-                                                .addr = e->addr,
-                                                .priority = (uint16_t)e->priority,
-                                                .weight = (uint16_t)MAX(weight, 1u)};
+        NEXT_SLOT(all, out->count, cap) =
+            (struct dns_target){.name = name_instance(s, e, out->arena),
+                                .addr = e->addr,
+                                .priority = (uint16_t)e->priority,
+                                .weight = (uint16_t)MAX(weight, 1u)};
     }
 }
 
 /* Instances that only the proxy can reach are represented by the service itself. */
 static void add_service(const struct service *s, uint16_t port, struct dns_targets *out)
 {
-    struct dns_target *all = add_targets(out, 1);
+    const size_t cap = out->count + 1;
+    struct dns_target *all = grow_targets(out, cap);
 
-    all[out->count++] = (struct dns_target){
+    NEXT_SLOT(all, out->count, cap) = (struct dns_target){
         .name = arena_str(out->arena, s->fqdn), .addr.port = port, .weight = WEIGHT_UNIT};
 }
 
