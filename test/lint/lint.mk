@@ -44,6 +44,7 @@ lint: $(TIDY) $(O)/c-strings$(if $(F)$(NEW),-selected)
 	$(Q)test/lint/style.sh $(F)
 	$(Q)/usr/bin/python3 -B test/lint/json_literals.py
 	$(Q)/usr/bin/python3 -B test/lint/uninitialized.py $(F)
+	$(Q)/usr/bin/python3 -B test/lint/bare_writes.py
 
 format:
 	$(Q)test/lint/style.sh --fix $(F)
