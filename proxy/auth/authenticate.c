@@ -293,7 +293,9 @@ void authentication_done(struct authentication *result)
 
 void authentication_drop_outputs(const struct token_rule *rules, size_t count, struct http_head *h)
 {
-    for (const struct token_rule *r = rules; r < rules + count; r++) {
+    for (size_t k = 0; k < count; k++) {
+        const struct token_rule *r = &rules[k];
+
         if (r->payload_header.n)
             http_remove_alike(h, r->payload_header);
         for (size_t i = 0; i < r->output_count; i++)
