@@ -871,10 +871,10 @@ static void serve_successor(struct handover *h, const struct packet *p)
         h->is_too_old = successor_version_is_too_old(rest, oldest_successor(h));
     } else if (is_command(p, "hello", &rest)) {
         take_hello(h, str_eq(rest, STR("replace")));
-    } else if (is_command(p, "take", &rest)) {
+    } else if (is_command(p, "take", &rest) && (h->state == ALONE || h->state == EXPECTING)) {
         if (hand_over(h))
             lose_successor(h);
-    } else if (is_command(p, "serving", &rest)) {
+    } else if (is_command(p, "serving", &rest) && h->state == LENDING) {
         h->state = MOVING;
         h->is_successor_captured = str_eq(rest, STR("captured"));
         h->moves_until_ms = loop_now_ms(h->agent->loop) + HANDOVER_MOVE_MS;
