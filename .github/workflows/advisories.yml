@@ -14,9 +14,8 @@ jobs:
     timeout-minutes: 30
     container: debian:trixie
     steps:
-      - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git make
+      - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git make python3
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: make build-deps
       - run: make advisories

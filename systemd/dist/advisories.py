@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Compares weft's libraries with the data of Debian's security tracker.
+"""Compares the libraries of weft's release with the data of Debian's security tracker.
 
 Exits with 1 if a vulnerability may concern a library and has no assessment, and with 2 if an input cannot be read.
 """
@@ -23,6 +23,8 @@ from components import LIBRARIES, source_of
 
 TRACKER = "https://security-tracker.debian.org/tracker/data/json"
 ASSESSMENTS = pathlib.Path(__file__).with_suffix(".toml")
+RELEASED = pathlib.Path(__file__).with_name("released")
+INSTALLED = "installed"  # in place of a list
 TIMEOUT_SECONDS = 60  # without a byte from the server
 STATUSES = ("not affected", "worked around", "affected")
 MBEDTLS = "mbedtls"
@@ -78,6 +80,19 @@ def read_components(path: pathlib.Path) -> set[Library]:
     except (OSError, ValueError, KeyError, TypeError) as error:
         fail(f"cannot read the list of components {path}: {error!r}")
     return found or fail(f"{path} lists no components")
+
+
+def lists_of_the_release() -> list[pathlib.Path]:
+    version = re.findall(r"^VERSION *:= (\S+)", (LIBRARIES.parents[2] / "Makefile").read_text(), re.MULTILINE)[0]
+    found = sorted(RELEASED.glob(f"weft-{version}[+-]*.cdx.json"))
+    return found or fail(f"{RELEASED} has no components of {version}; run 'make components'")
+
+
+def read_libraries(lists: list[pathlib.Path]) -> set[Library]:
+    found: set[Library] = set()
+    for path in lists or lists_of_the_release():
+        found |= libraries_of_this_machine() if str(path) == INSTALLED else read_components(path)
+    return found
 
 
 def read_assessments(path: pathlib.Path) -> Tables:
@@ -151,10 +166,12 @@ def main() -> None:
     parser.add_argument("--tracker", default=TRACKER, help="the URL or the file of the tracker's data")
     parser.add_argument("--assessments", type=pathlib.Path, default=ASSESSMENTS)
     parser.add_argument("--release", help="Debian's code name for libraries that name none; by default this machine's")
-    parser.add_argument("lists", nargs="*", type=pathlib.Path, help="*.cdx.json; by default this machine's libraries")
+    parser.add_argument(
+        "lists", nargs="*", type=pathlib.Path, help=f"*.cdx.json or '{INSTALLED}'; default: the release"
+    )
     args = parser.parse_args()
     release = args.release or platform.freedesktop_os_release().get("VERSION_CODENAME", UNSTABLE)
-    libraries = set().union(*map(read_components, args.lists)) or libraries_of_this_machine()
+    libraries = read_libraries(args.lists)
     assessments = read_assessments(args.assessments)
     data = read_tracker(args.tracker, {x.release or release for x in libraries})
     count = sum(report(x, data.get(x.source, {}), assessments.get(x.source, {}), release) for x in sorted(libraries))

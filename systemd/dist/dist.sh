@@ -76,6 +76,7 @@ pack() { # ARCH
     stage "$1" /usr/local "$work/$1/$name"
     archive "$work/$1/$name"
     cp "$work/$1/$name/share/doc/weft/components.cdx.json" "$out/$name.cdx.json"
+    [ -n "$is_trial" ] || $here/released.sh check "$out/$name.cdx.json"
     cp "$work/$1/$name/share/doc/weft/NOTICES" "$out/$name.NOTICES"
     cp "$work/$1"/toolchain/sources/* "$out/sources"
     # The names without a library are those of the default.

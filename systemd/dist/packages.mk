@@ -4,8 +4,9 @@
 # make tarball      build/weft-VERSION-ARCH.tar.gz, for Linux with a glibc as new as this machine's
 # make dist         a release in build/dist, with each TLS library, for x86-64 and arm64 with glibc 2.28
 #                   (docs/development/releasing.md); installs what it needs (root)
-# make advisories   fail on a library's vulnerability that is not assessed; TRACKER=FILE and LISTS="*.cdx.json"
-#                   set the inputs
+# make components   list the libraries of a new release in systemd/dist/released; installs what it needs (root)
+# make advisories   fail on a vulnerability of the release's libraries that is not assessed; TRACKER=FILE and
+#                   LISTS="*.cdx.json" or LISTS=installed set other inputs
 # make docs         the manual as a site with search, in build/site; needs mkdocs
 # make pictures     draw docs/pictures again, and take the screenshots of the console (root)
 
@@ -86,8 +87,12 @@ dist-files: $(SITE)
 	+$(Q)MAKE="$(MAKE)" VERSION=$(VERSION) RELEASED=$(RELEASED) ARCHES="$(ARCHES)" DIST_TLS="$(DIST_TLS)" \
 	    DEFAULT_TLS=$(DEFAULT_TLS) GUIDED=$(or $(GUIDED),1) SIGNING_KEY="$(SIGNING_KEY)" systemd/dist/dist.sh
 
+components:
+	$(Q)$(PACKAGES) install $(BUILD) dist
+	$(Q)systemd/dist/released.sh write $(VERSION)
+
 advisories:
 	$(Q)/usr/bin/python3 -B systemd/dist/advisories.py $(if $(TRACKER),--tracker "$(TRACKER)") $(LISTS)
 
 .PHONY: stage install uninstall docs pictures deb full-version deb-version deb-package tarball tarball-package
-.PHONY: dist dist-files advisories
+.PHONY: dist dist-files components advisories

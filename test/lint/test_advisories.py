@@ -138,9 +138,9 @@ def test_the_data_is_downloaded(run, tmp_path):
 
 
 def test_make_checks_the_pinned_mbedtls_and_the_installed_libraries(tmp_path):
-    def make(data, *variables):
+    def make(data, lists="LISTS=installed"):
         (tmp_path / "data").write_text(json.dumps(data))
-        command = ["make", "-sC", ROOT, "advisories", "TLS=mbedtls", f"TRACKER={tmp_path}/data", *variables]
+        command = ["make", "-sC", ROOT, "advisories", "TLS=mbedtls", f"TRACKER={tmp_path}/data", lists]
         result = subprocess.run(command, capture_output=True, text=True)
         return result.returncode == 0, re.findall(r"NOT ASSESSED +(\S+)", result.stdout)
 
@@ -151,6 +151,48 @@ def test_make_checks_the_pinned_mbedtls_and_the_installed_libraries(tmp_path):
     assert make(known | {"sqlite3": {NEW: unfixed}}) == (False, [NEW])
     (tmp_path / "list").write_text(components(PURLS))
     assert make(known | {"sqlite3": {NEW: unfixed}}, f"LISTS={tmp_path}/list") == (True, [])
+
+
+@pytest.mark.parametrize("library", ["mbedtls", "openssl"])
+def test_this_version_has_its_components(library):
+    command = ["make", "--no-print-directory", "-sC", ROOT, "full-version", f"TLS={library}"]
+    version = subprocess.check_output(command, text=True).strip()
+    for arch in ("x86_64", "aarch64"):
+        path = SCRIPT.with_name("released") / f"weft-{version}-{arch}.cdx.json"
+        assert path.exists(), "run make components"
+        listed = json.loads(path.read_text())
+        assert listed["metadata"]["component"]["version"] == version.partition("+")[0]
+        assert all("&distro=" in c["purl"] or c["name"] == "Mbed TLS" for c in listed["components"])
+
+
+@pytest.mark.parametrize("source, ours, other", [("zlib", "bookworm", "trixie"), ("openssl", "trixie", "bookworm")])
+def test_make_checks_the_release_by_default(tmp_path, source, ours, other):
+    for lacking, fixed in ((ours, other), (other, ours)):
+        (tmp_path / "data").write_text(tracker(source, **{lacking: "9:1-1", fixed: "0.1-1"}))
+        done = subprocess.run(
+            ["make", "-sC", ROOT, "advisories", f"TRACKER={tmp_path}/data"], capture_output=True, text=True
+        )
+        assert (done.returncode != 0) == (NEW in done.stdout) == (lacking == ours), done.stderr
+
+
+def test_a_release_cannot_go_without_its_components_or_change_them(tmp_path):
+    def refusal(script, *words):
+        done = subprocess.run([tmp_path / "systemd/dist" / script, *words], capture_output=True, text=True)
+        return done.stderr if done.returncode else ""
+
+    shutil.copytree(SCRIPT.parent, tmp_path / "systemd/dist")
+    (tmp_path / "Makefile").write_text("VERSION := 99.0.0\n")
+    assert "no components of 99.0.0" in refusal("advisories.py", "--tracker", "missing")
+    built = tmp_path / "weft-99.0.0+openssl-x86_64.cdx.json"
+    built.write_text(components(PURLS))
+    assert "make components" in refusal("released.sh", "check", built)
+    shutil.copy(built, tmp_path / "systemd/dist/released")
+    assert refusal("released.sh", "check", built) == ""
+    built.write_text(components(PURLS[1:]))
+    assert "make components" in refusal("released.sh", "check", built)
+    (tmp_path / "docs").mkdir()
+    (tmp_path / "docs/changelog.md").write_text("| 99.0.0 | 1234abc | 3 | 1 |\n")
+    assert "is released" in refusal("released.sh", "write", "99.0.0")
 
 
 def test_each_workaround_names_a_test():
