@@ -69,8 +69,11 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/core_dump.h"
+#include "mesh/os/crash.h"
+#include "mesh/os/crash_record.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
+#include "mesh/os/notify.h"
 #include "mesh/os/owner.h"
 #include "mesh/os/problems.h"
 #include "mesh/snapshot/snapshot.h"
@@ -840,6 +843,7 @@ int agent_run(const struct args *args)
     mem_release_large_blocks();
     log_name("weft-agent");
     core_dump_configure();
+    crash_install("weft-agent");
     if (args_has(args, "debug"))
         log_level = LOG_DEBUG;
     catalog_init(&a->state.catalog);
@@ -860,6 +864,8 @@ int agent_run(const struct args *args)
                             &a->state.settings, &err) == 0 &&
         (alone || agent_member_read(path, &a->state.member, &err) == 0) &&
         start_behaviours_start_tls(&a->state, &err) == 0 && (a->state.loop = loop_new(&err))) {
+        crash_record_open(a->state.settings.socket_path, "agent",
+                          notify_is_service() && !master_is_running());
         a->state.files = state_dir_new(a->state.settings.state_dir);
         a->handover = handover_connect(&a->state, &handover_hooks, args_has(args, "replace"), &err);
         if (a->handover)
@@ -869,5 +875,6 @@ int agent_run(const struct args *args)
     }
     agent_member_done(&a->state.member);
     agent_settings_done(&a->state.settings);
+    crash_record_close();
     return rc ? command_failed(&err) : EXIT_DONE;
 }

@@ -36,6 +36,8 @@
 #include "mesh/base/mem.h"
 #include "mesh/base/secret.h"
 #include "mesh/os/core_dump.h"
+#include "mesh/os/crash.h"
+#include "mesh/os/crash_record.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
 #include "mesh/os/notify.h"
@@ -431,6 +433,7 @@ static int run_server(const struct args *a)
     map_init(&s.state.stats.targets);
     log_name("weft-server");
     core_dump_configure();
+    crash_install("weft-server");
     if (gethostname(s.state.name, sizeof(s.state.name) - 1))
         (void)snprintf(s.state.name, sizeof(s.state.name), "server");
     if (args_has(a, "debug"))
@@ -443,6 +446,7 @@ static int run_server(const struct args *a)
     if (s.state.settings.name)
         str_fit(s.state.name, sizeof(s.state.name), str_from(s.state.settings.name));
     (void)umask(077); /* what others may read says so when it is made */
+    crash_record_open(server_socket_path(&s.state.settings), "server", notify_is_service());
     s.state.loop = loop_new(&err);
     fd = s.state.loop ? catch_signals(&err) : -1;
     if (fd < 0 || crypto_start(1, 4096, &err))
@@ -467,6 +471,7 @@ out:
     if (s.state.loop)
         loop_free(s.state.loop);
     arena_done(&arena);
+    crash_record_close();
     return rc ? command_failed(&err) : EXIT_DONE;
 }
 

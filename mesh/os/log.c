@@ -8,7 +8,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
-#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -54,20 +53,6 @@ void log_name(const char *name)
 
 /* ---- the journal ---- */
 
-/* Is standard error the journal's? It names its end in $JOURNAL_STREAM, "DEVICE:INODE", and a
- * redirection makes that untrue. */
-static bool is_journal_ours(void)
-{
-    const char *stream = getenv("JOURNAL_STREAM");
-    char mine[64];
-    struct stat st;
-
-    if (!stream || fstat(STDERR_FILENO, &st))
-        return false;
-    (void)snprintf(mine, sizeof(mine), "%llu:%llu", (unsigned long long)st.st_dev, (unsigned long long)st.st_ino);
-    return strcmp(stream, mine) == 0;
-}
-
 static struct {
     pthread_once_t once;
     bool is_ours;
@@ -78,7 +63,7 @@ static void open_journal(void)
 {
     struct err ignored; /* without the socket, lines go to standard error */
 
-    journal.is_ours = is_journal_ours();
+    journal.is_ours = log_output_is_journal();
     if (journal.is_ours)
         journal.fd = unix_connect(STR("/run/systemd/journal/socket"), SOCK_DGRAM, &ignored);
 }

@@ -4,7 +4,11 @@
 #include <poll.h>
 #include <pthread.h>
 #include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "mesh/os/problems.h"
@@ -56,4 +60,18 @@ bool log_output_write(int fd, bool is_datagram, struct str line)
 uint64_t log_output_dropped(void)
 {
     return dropped;
+}
+
+/* systemd names the stream in $JOURNAL_STREAM as DEVICE:INODE. A redirection makes that untrue. */
+bool log_output_is_journal(void)
+{
+    const char *stream = getenv("JOURNAL_STREAM");
+    char mine[64];
+    struct stat st;
+
+    if (!stream || fstat(STDERR_FILENO, &st))
+        return false;
+    (void)snprintf(mine, sizeof(mine), "%llu:%llu", (unsigned long long)st.st_dev,
+                   (unsigned long long)st.st_ino);
+    return strcmp(stream, mine) == 0;
 }

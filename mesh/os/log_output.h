@@ -16,3 +16,6 @@ bool log_output_write(int fd, bool is_datagram, struct str line);
 
 /* The number of lines that this process has dropped. */
 uint64_t log_output_dropped(void);
+
+/* Return true if standard error goes to the journal. */
+bool log_output_is_journal(void);

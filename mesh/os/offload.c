@@ -12,6 +12,7 @@
 
 #include "mesh/base/list.h"
 #include "mesh/base/mem.h"
+#include "mesh/os/crash.h"
 #include "mesh/os/loop.h"
 
 #define GRACE_MS 20
@@ -70,6 +71,7 @@ static void *run_thread(void *arg)
     struct offload *o = arg;
     bool is_abandoned;
 
+    crash_prepare_thread();
     o->has_started = true;
     o->job.work(o->job.data);
     pthread_mutex_lock(&lock);

@@ -32,6 +32,7 @@ struct str problem_code_name(enum problem_code code)
         [PROBLEM_NOTE] = "",
         [PROBLEM_NOTE_SETTINGS] = "settings",
         [PROBLEM_NOTE_CONSUL] = "consul-needed",
+        [PROBLEM_NOTE_KILLED] = "killed",
         [PROBLEM_NOTE_DRAIN] = "drain",
 #define PROBLEM(name, code, meaning) [PROBLEM_##name] = (code),
 #include "mesh/os/problem_codes.def"

@@ -28,6 +28,7 @@ enum problem_code {
     /* Notes that a client has to recognize. They are added and raised like problems. */
     PROBLEM_NOTE_SETTINGS, /* "settings": agent.ini or services.d may not say what was meant */
     PROBLEM_NOTE_CONSUL,   /* "consul-needed": a client has needed the previous Consul */
+    PROBLEM_NOTE_KILLED,   /* "killed": an earlier process has ended abruptly (crash_record.h) */
     PROBLEM_NOTE_DRAIN,    /* "drain": weft undrain ends it */
     PROBLEM_NOTE_LAST = PROBLEM_NOTE_DRAIN,
 #define PROBLEM(name, code, meaning) PROBLEM_##name,

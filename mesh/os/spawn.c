@@ -17,6 +17,7 @@
 
 #include "mesh/base/clock.h"
 #include "mesh/base/mem.h"
+#include "mesh/os/crash.h"
 #include "mesh/os/file.h"
 #include "mesh/os/offload.h"
 
@@ -193,6 +194,7 @@ static void *close_at_exit(void *arg)
     struct waiter *w = arg;
     siginfo_t how;
 
+    crash_prepare_thread();
     /* It fails if the child has been reaped meanwhile. */
     while (waitid(P_PID, (id_t)w->pid, &how, WEXITED | WNOWAIT) < 0 && errno == EINTR)
         ;

@@ -20,6 +20,7 @@
 #include "cmd/agent/state/state_file.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/os/crash_record.h"
 #include "mesh/os/inherit.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
@@ -399,6 +400,7 @@ static void forget_predecessor(struct handover *h, size_t i)
     predecessor_done(&h->about[i]);
     watch_close(&h->predecessors[i]);
     h->unconfirmed[i] = 0;
+    crash_record_report();
 }
 
 /* Keep the connection to a retired predecessor, to send it changes and the stop. */
@@ -470,6 +472,7 @@ void handover_serving(struct handover *h, struct report *report)
     struct err err;
 
     h->report = report;
+    crash_record_report(); /* a predecessor may have died since this agent started */
     if (h->former >= 0 && is_stop_pending())
         return; /* the predecessor has released nothing yet */
     if (h->former >= 0) {
@@ -596,8 +599,10 @@ const struct predecessor *handover_predecessor(const struct handover *h, size_t 
 void handover_kill_predecessors(struct handover *h)
 {
     for (size_t i = 0; i < HANDOVER_PREDECESSORS; i++) {
-        if (handover_predecessor(h, i))
-            (void)kill(h->about[i].pid, SIGKILL); /* it may have just ended */
+        if (!handover_predecessor(h, i))
+            continue;
+        crash_record_forget(h->about[i].pid);
+        (void)kill(h->about[i].pid, SIGKILL); /* it may have just ended */
     }
 }
 
@@ -753,6 +758,7 @@ static void lose_successor(struct handover *h)
         h->hooks->end_soon(a->owner);
         return;
     }
+    crash_record_report();
     watch_close(&h->successor);
     offload_cancel(h->asking);
     h->asking = NULL;

@@ -13,6 +13,7 @@
 #include "cmd/agent/config/settings.h"
 #include "cmd/agent/restart/handover.h"
 #include "mesh/os/core_dump.h"
+#include "mesh/os/crash_record.h"
 #include "mesh/os/log.h"
 #include "mesh/os/notify.h"
 #include "mesh/os/owner.h"
@@ -69,8 +70,11 @@ _Noreturn static void supervise(pid_t agent, const sigset_t *signals, const char
         else if (info.si_signo != SIGCHLD)
             (void)kill(agent, info.si_signo); /* if it has ended, SIGCHLD follows */
         else if (waitpid(agent, &status, WNOHANG) == agent)
-            exit_like(status);
+            break;
     }
+    if (WIFSIGNALED(status))
+        crash_record_killed(socket, agent);
+    exit_like(status);
 }
 
 static void set_number(const char *name, pid_t value)
