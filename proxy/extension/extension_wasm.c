@@ -3,6 +3,7 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "proxy/extension/wasm_attributes.h"
+#include "proxy/extension/wasm_call.h"
 #include "proxy/extension/wasm_link.h"
 #include "proxy/http/implied_fields.h"
 #include "proxy/telemetry/facts.h"
@@ -141,7 +142,7 @@ static bool is_settable(struct str name, struct str value)
         if (str_eq(name, own[i]))
             return false;
     }
-    return http_is_token(name) && http_is_value(value);
+    return wasm_is_field_name(name) && http_is_value(value);
 }
 
 static bool set_authority(struct http_head *h, struct str value)

@@ -179,6 +179,15 @@ static struct str host_of(struct str cluster)
     return cluster;
 }
 
+bool wasm_is_field_name(struct str name)
+{
+    for (size_t i = 0; i < name.n; i++) {
+        if (name.p[i] >= 'A' && name.p[i] <= 'Z')
+            return false;
+    }
+    return http_is_token(name);
+}
+
 /* Build a request head from headers and pseudo-headers. `host` replaces an empty authority. Returns
  * false if one is invalid. */
 static bool read_head(struct wasm_fields list, struct str host, struct http_head *h)
@@ -203,7 +212,7 @@ static bool read_head(struct wasm_fields list, struct str host, struct http_head
 
             if (http_check_authority((char *)(uintptr_t)copy.p, copy.n, &h->authority))
                 return false;
-        } else if (http_is_token(f.name) && !is_own) {
+        } else if (wasm_is_field_name(f.name) && !is_own) {
             http_add(h, f.name, f.value);
         }
     }

@@ -18,3 +18,7 @@
 void wasm_call_begin(struct wasm_link *l, const struct wasm_frame *f);
 void wasm_call_continue(struct wasm_link *l, const struct wasm_frame *f); /* to send or cancel */
 void wasm_calls_end(struct wasm_link *l); /* cancels them without an event */
+
+/* Return true for a token in lower case, which all comparisons of names rely on. The module's
+ * process converts names, but is not trusted to. */
+bool wasm_is_field_name(struct str name);
