@@ -75,7 +75,7 @@ static void send_command(struct peer_request *r, struct session *x,
     arena_done(&c.arena);
     buf_init(&b, LIMIT_API_BODY_BYTES);
     w = message_begin(&b, node_is_true(command, "end") ? MESSAGE_UNDRAIN : MESSAGE_DRAIN);
-    json_raw(&w, "deadlineMs", node_text(command, "deadlineMs"));
+    json_uint(&w, "deadlineMs", node_uint(command, "deadlineMs"));
     json_str(&w, "service", node_text(command, "service"));
     json_flag(&w, "announce", node_is_true(command, "announce"));
     if (session_has_feature(x, FEATURE_RECEIPTS)) {
