@@ -22,6 +22,7 @@
 #include "cmd/agent/local/parts.h"
 #include "mesh/catalog/resource_sum.h"
 #include "mesh/format/json.h"
+#include "mesh/os/crash.h"
 #include "mesh/os/offload.h"
 #include "mesh/os/unix_socket.h"
 #include "proxy/wire/crypto.h"
@@ -64,7 +65,7 @@ static struct host {
 static _Atomic unsigned posts;
 
 __typeof__(admin_new) __real_admin_new, __wrap_admin_new;
-void __wrap_crash_install(const char *program);
+__typeof__(crash_install) __wrap_crash_install;
 __typeof__(crypto_start) __real_crypto_start, __wrap_crypto_start;
 __typeof__(fetch_start) __real_fetch_start, __wrap_fetch_start;
 __typeof__(inherit_take) __real_inherit_take, __wrap_inherit_take;

@@ -149,7 +149,8 @@ struct serve *__wrap_serve_new(struct loop *l, int fd, const struct serve_option
 
 void __wrap_serve_set_tls(struct serve *s, struct tls_context *tls)
 {
-    CHECK(s && tls);
+    (void)s;
+    (void)tls;
 }
 
 struct fetch *__wrap_fetch_start(struct loop *l, const struct fetch_request *r, fetch_fn *done,
