@@ -91,6 +91,7 @@ FLAGS_release := $(OPTIMIZE) $(HARDEN)
 FLAGS_quick   := -O0 -g -fPIC -Wno-uninitialized
 FLAGS_asan    := -O1 -g1 -fno-omit-frame-pointer -fsanitize=address,undefined -fno-sanitize-recover=all
 FLAGS_tsan    := -O1 -g -fno-omit-frame-pointer -fsanitize=thread
+FLAGS_coverage := -O0 --coverage -Wno-uninitialized
 FLAGS_fuzz    := -O1 -g -fsanitize=fuzzer-no-link,address,undefined -fno-sanitize-recover=all -DFUZZING
 CFLAGS_ALL     = -std=gnu17 -D_GNU_SOURCE -DWEFT_VERSION='"$(VERSION)"' -DWEFT_RELEASED='"$(RELEASED)"' \
     -I. $(MBEDINC) -MMD -MP $(WARN) $(FLAGS_$(MODE)) $(CFLAGS)
@@ -130,7 +131,7 @@ $(OBJ): $(O)/version-$(VERSION)-$(RELEASED)
 $(O)/version-%:
 	$(Q)mkdir -p $(@D); rm -f $(O)/version-*; touch $@
 
-$(O)/cmd/main.o $(O)/cmd/main.tidy: CFLAGS_ALL += -DWEFT_COMMIT='"$(COMMIT)"'
+$(O)/cmd/main.o: CFLAGS_ALL += -DWEFT_COMMIT='"$(COMMIT)"'
 $(O)/cmd/main.o: $(O)/commit-$(COMMIT)
 $(O)/commit-%:
 	$(Q)mkdir -p $(@D); rm -f $(O)/commit-*; touch $@
@@ -149,7 +150,7 @@ $(O)/cmd/server/api/openapi.o $(O)/cmd/agent/local/admin.o: CFLAGS_ALL += -DSHAP
 PAGE := $(sort $(shell find cmd/console/page -type f ! -name '.*' ! -name '*.ts'))
 $(O)/cmd/console/files.o: $(PAGE) $(sort $(dir $(PAGE)))
 $(O)/cmd/console/files.o: CFLAGS_ALL += -DCONSOLE_SUM=$(firstword $(shell cat $(PAGE) | cksum))
-$(O)/cmd/console/files.o $(O)/cmd/console/files.tidy: CFLAGS_ALL += \
+$(O)/cmd/console/files.o: CFLAGS_ALL += \
     -DCONSOLE_FILES='"$(subst $() ,$(comma),$(PAGE:cmd/console/page/%=%))"'
 # snapshot_members_test reads its debug information.
 $(O)/mesh/snapshot/snapshot_print.o: CFLAGS_ALL += -g -fno-eliminate-unused-debug-types
@@ -204,12 +205,17 @@ build-deps:
 # For a make that a recipe starts.
 JOBS := $(if $(filter -j%,$(MAKEFLAGS)),,-j$(shell nproc))
 
-clean: ; rm -rf $(foreach d,release profile quick asan tsan fuzz,build/$d $(TLS_CHOICES:%=build/$d-%))
+clean: ; rm -rf $(foreach d,release profile quick asan tsan fuzz coverage,build/$d $(TLS_CHOICES:%=build/$d-%))
 
 help:
 	@for file in Makefile $(PARTS); do sed -n '/^$$/{p;q;}; s/^# \{0,1\}//p' $$file; done
 
+# Only for objects that exist, because another make may be writing the list of one that does not.
+headers_of = $(patsubst %.o,%.d,$(wildcard $1))
+# Searching the built-in rules would take most of the time of a make that has nothing to do.
+.SUFFIXES:
+
 include $(PARTS)
 
 .PHONY: all profile has-packages build-deps clean help
--include $(OBJ:.o=.d) $(HOT:%.c=$(PROFILE)/%.d) $(HOT:%.c=$(B)/guided/%.d) $(TRAINING:.o=.d)
+-include $(call headers_of,$(OBJ) $(HOT:%.c=$(PROFILE)/%.o) $(HOT:%.c=$(B)/guided/%.o) $(TRAINING))

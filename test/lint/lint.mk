@@ -17,30 +17,22 @@ layers:
 	$(Q)/usr/bin/python3 -B -m pytest -q -p no:cacheprovider -rsfE test/lint --ignore test/lint/test_c_strings.py
 	$(Q)test/behaviours.sh
 
-# clang-tidy and the check of C strings, on each source and test that changed since it passed. The analyzer's bound
-# on the paths that it follows in a function keeps a first run short.
-TIDY := $(patsubst %.c,$(O)/%.tidy,$(if $(F),$(filter %.c,$(F)),$(shell find mesh store pki proxy cmd \
+# The objects whose sources tidy.py checks. The compiler has listed their headers.
+TIDY := $(patsubst %.c,$(O)/%.o,$(if $(F),$(filter %.c,$(F)),$(shell find mesh store pki proxy cmd \
     $(addprefix test/,unit world soak fuzz fault) -name '*.c')))
 ifdef NEW
 # Without the history, all files are checked. One that has only moved, or whose includes have, counts as unchanged.
 LAST_RELEASE := $(shell grep -m1 -oE '\| [0-9a-f]{7} \|' docs/changelog.md | tr -d '| ')
-TIDY := $(filter $(patsubst %.c,$(O)/%.tidy,$(shell git cat-file -e $(LAST_RELEASE) 2>/dev/null && \
+TIDY := $(filter $(patsubst %.c,$(O)/%.o,$(shell git cat-file -e $(LAST_RELEASE) 2>/dev/null && \
             git diff -M -U0 -I'^.include' $(LAST_RELEASE) -- '*.c' | sed -n 's|^+++ b/||p' && \
             git ls-files --others --exclude-standard '*.c' || echo %.c) cmd/main.c),$(TIDY))
 endif
-$(O)/%.tidy: $(O)/%.o .clang-tidy
-	@echo "  TIDY  $*.c"
-	$(Q)clang-tidy --quiet $*.c -- $(filter-out $(PROBED),$(CFLAGS_ALL)) \
-	    -Xclang -analyzer-config -Xclang max-nodes=20000 >$@.log 2>&1 \
-	    && mv $@.log $@ || { grep -v 'warnings generated' $@.log; exit 1; }
 
-# Starting clang-query takes longer than checking a file, so one command gets all files. A selection leaves no stamp.
-$(O)/c-strings$(if $(F)$(NEW),-selected): $(TIDY:.tidy=.o) test/lint/c_strings.query
-	$(Q)/usr/bin/python3 -B test/lint/c_strings.py $(patsubst $(O)/%.o,%.c,$(filter %.o,$(if $(filter %.query,$?),$^,$?))) \
-	    -- $(filter-out -MMD -MP $(PROBED),$(CFLAGS_ALL)) -DWEFT_COMMIT='""' -DCONSOLE_FILES='""'
-	$(Q)$(if $(F)$(NEW),,touch $@)
-
-lint: $(TIDY) $(O)/c-strings$(if $(F)$(NEW),-selected)
+# The compiler reports unused parameters, in the folders that do not allow them.
+lint: $(TIDY)
+	$(Q)/usr/bin/python3 -B test/lint/tidy.py build/lint $(TIDY:.o=.d) \
+	    -- $(filter-out -MMD -MP $(PROBED),$(CFLAGS_ALL)) -Wno-unused-parameter \
+	    -DWEFT_COMMIT='"commit"' -DCONSOLE_FILES='"file"'
 	$(Q)test/lint/style.sh $(F)
 	$(Q)/usr/bin/python3 -B test/lint/json_literals.py
 	$(Q)/usr/bin/python3 -B test/lint/uninitialized.py $(F)
@@ -50,4 +42,4 @@ format:
 	$(Q)test/lint/style.sh --fix $(F)
 
 .PHONY: reference layers lint format
--include $(wildcard $(TIDY:.tidy=.d))
+-include $(call headers_of,$(filter-out $(OBJ),$(TIDY)))

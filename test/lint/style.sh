@@ -48,10 +48,20 @@ if [ -n "$fix" ]; then
     exit
 fi
 code=0
-run "$new" '\.[ch]$' $clang_format --dry-run -Werror || code=1
-run "$new" '\.[ch]$' /usr/bin/python3 -B test/lint/comments.py || code=1
-run "$new" '\.py$' flake8 --max-line-length=120 --extend-ignore=E203,E704 || code=1
-run "$(echo "$all" | grep -xFf $old || true)" '\.py$' flake8 --max-line-length=175 || code=1
+# These checks see one file at a time, so each content needs them once. The list is named after the tools and their rules.
+mkdir -p build/lint
+passed=build/lint/style-$({ $clang_format --version; flake8 --version
+    cat .clang-format test/lint/style.sh test/lint/comments.py $old; } | sha256sum | cut -c1-64)
+touch "$passed"
+sums=$(run "$all" '\.([ch]|py)$' sha256sum)
+sums=$(echo "$sums" | grep -vxFf "$passed" || true)
+changed=$(echo "$sums" | cut -c67-)
+changed_new=$(echo "$changed" | grep -vxFf $old || true)
+run "$changed_new" '\.[ch]$' $clang_format --dry-run -Werror || code=1
+run "$changed_new" '\.[ch]$' /usr/bin/python3 -B test/lint/comments.py || code=1
+run "$changed_new" '\.py$' flake8 --max-line-length=120 --extend-ignore=E203,E704 || code=1
+run "$(echo "$changed" | grep -xFf $old || true)" '\.py$' flake8 --max-line-length=175 || code=1
+[ $code != 0 ] || [ -z "$sums" ] || echo "$sums" >>"$passed"
 # Tests and their fixtures need no annotations.
 run "$(echo "$new" | grep -v '/test_' || true)" '^(test/lint/|test/mutants/|test/fuzz/|test/run/|test/bench/joint|systemd/).*\.py$' \
     env MYPYPATH=test mypy --strict --no-error-summary --cache-dir build/mypy || code=1
