@@ -3,7 +3,8 @@
 # make check        install what it needs, and test every layer and the real binary, in ten minutes; also make test
 #                   These two use sudo only to install packages. test/probe.py says what can run without root
 # make groups       list the further groups of tests, such as make check-host (root); .ci/run runs all but the long ones
-# make check-long   the long groups in turn, for hours; it continues where it stopped (root)
+# make release-proof  all groups, with fuzzers, mutants and make dist, for hours; it leaves out the jobs that have
+#                   passed with the same inputs (root). make check-long does the same for the long groups alone
 # make deps         install what all groups of CI need (root)
 # make programs     after make deps, download all else that the groups of CI need; they then run without a network
 #
@@ -11,6 +12,7 @@
 # make unit         unit tests and fuzz corpora; T="pki fuzz" selects folders; make asan and make tsan use sanitizers
 # make stories      simulation tests of connections (test/world/world.h)
 #                   For unit and stories, SLOW=no leaves out the programs of test/run/slow.txt, and SLOW=only the others
+# make coverage     lines and branches by folder, for the tests in C that need no root; it takes T, SLOW and DEPTH (2)
 # make mutants      take each guard of test/mutants/guards.txt out of a copy; its test must fail. M=WORD selects rows
 # make e2e          the real binary in network namespaces (root); T=tcp selects a file, T=guard/ a folder
 # make repeat       run the end-to-end file T until it fails, at most TIMES (20) times (root)
@@ -109,7 +111,7 @@ ROOT_TESTS := $(filter $(B)/test/unit/cmd/agent/capture/% $(B)/test/unit/cmd/age
 FOLDERS    := $(patsubst test/unit/%,%,$(T:%/=%))
 CHOSEN     := $(if $(T),$(foreach f,$(FOLDERS),$(filter $(B)/test/unit/$f/% \
     $(B)/test/unit/$f_test $(B)/test/$f/%,$(TESTS) $(FUZZ))),$(TESTS) $(FUZZ))
-$(if $(filter unit quick quick-tests,$(MAKECMDGOALS)),$(if $(CHOSEN),,$(error T=$(T): test/unit has no such folder or test)))
+$(if $(filter unit coverage quick quick-tests,$(MAKECMDGOALS)),$(if $(CHOSEN),,$(error T=$(T): test/unit has no such folder or test)))
 SLOW_TESTS := $(addprefix $(B)/test/,$(shell grep -v '^\#' test/run/slow.txt))
 $(if $(filter-out no only,$(SLOW)),$(error SLOW=$(SLOW): use SLOW=no or SLOW=only))
 by_speed    = $(if $(filter only,$(SLOW)),$(filter $(SLOW_TESTS),$1),$(filter-out $(if $(SLOW),$(SLOW_TESTS)),$1))
@@ -133,6 +135,16 @@ mutants:
 
 stories: $(call by_speed,$(STORIES))
 	@$(RUN_PROGRAMS) $^
+
+# A cached object from another folder would write its counts there.
+coverage: check-deps
+	$(Q)CCACHE_DISABLE=1 $(MAKE) --no-print-directory $(JOBS) MODE=coverage CC=gcc covered-tests
+covered-tests: $(filter-out $(ROOT_TESTS),$(UNITS)) $(if $(T),,$(call by_speed,$(STORIES))) | $(OBJ)
+	$(Q)find $(O) -name '*.gcda' -delete
+	@$(RUN_PROGRAMS) --quiet $^; code=$$?; \
+	    /usr/bin/python3 -B test/run/folder_coverage.py $(DEPTH:%=--depth %) $(OBJ) && exit $$code
+build/coverage/test/%.o: private FLAGS_coverage := -O0
+.PHONY: coverage covered-tests
 
 SOAK_MODE ?= tsan
 soak: ; $(Q)$(MAKE) --no-print-directory MODE=$(SOAK_MODE) soaks
@@ -158,6 +170,9 @@ test: check
 
 check-long: check-deps
 	$(Q)test/run/groups.py --long
+
+release-proof: check-deps
+	$(Q)test/run/groups.py --proof
 
 groups:
 	$(Q)test/run/groups.py --list
@@ -207,6 +222,6 @@ bench: $(LOAD) build/tester.wasm
 	$(Q)test/bench/bench.sh
 
 .PHONY: unit quick quick-tests test-objects mutants stories soak soaks asan tsan deps $(GROUPS)
-.PHONY: check-deps test check-long groups e2e repeat programs moving-in demo fresh load churn bench
+.PHONY: check-deps test check-long release-proof groups e2e repeat programs moving-in demo fresh load churn bench
 .SECONDARY: $(call object_of,$(TESTS) $(FUZZ) $(STORIES) $(SOAKS)) $(REPLAY) $(O)/test/world/chaos.o
--include $(patsubst %.o,%.d,$(call object_of,$(TESTS) $(STORIES) $(SOAKS) $(LOAD) $(MEMBER) $(FUZZ)))
+-include $(call headers_of,$(call object_of,$(TESTS) $(STORIES) $(SOAKS) $(LOAD) $(MEMBER) $(FUZZ)))

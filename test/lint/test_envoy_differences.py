@@ -10,7 +10,7 @@ pytest.importorskip("tomllib", reason="needs Python 3.11")
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path[:0] = [str(ROOT / "test" / folder) for folder in ("run", "harness", "istio")]
 import envoy_differences  # noqa: E402
-import groups  # noqa: E402
+import plan  # noqa: E402
 import scenario  # noqa: E402
 
 TABLE = envoy_differences.read()
@@ -22,12 +22,10 @@ def test_the_page_is_current():
 
 
 def test_each_listed_test_runs_with_envoy():
-    files = {
-        file for group in groups.parse(groups.TABLE.read_text()).groups.values() for file in group.on_envoy.split()
-    }
+    files = {file for group in plan.parse(plan.TABLE.read_text()).groups.values() for file in group.on_envoy.split()}
     for name in TABLE.by_test:
         file, test = name.partition("[")[0].split(":")
-        assert file in files and f"def test_{test}(" in (ROOT / groups.path_of(file)).read_text(), name
+        assert file in files and f"def test_{test}(" in (ROOT / plan.path_of(file)).read_text(), name
 
 
 def test_each_listed_request_exists():

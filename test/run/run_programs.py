@@ -35,9 +35,13 @@ def name_of(program: str) -> str:
     return program.rpartition("/test/")[2]
 
 
-def run(program: str) -> Result:
+def corpus_of(program: str) -> list[pathlib.Path]:
     file = pathlib.Path(program).name
-    corpus = sorted((CORPUS / file.removeprefix("fuzz_")).iterdir()) if file.startswith("fuzz_") else []
+    return sorted((CORPUS / file.removeprefix("fuzz_")).iterdir()) if file.startswith("fuzz_") else []
+
+
+def run(program: str) -> Result:
+    corpus = corpus_of(program)
     start = time.monotonic()
     with subprocess.Popen(
         [program, *map(str, corpus)], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
