@@ -18,6 +18,7 @@
 #define STEPS_MAX    400u
 #define BLOCK_MAX    (LIMIT_HEAD_BYTES + 8192u)
 #define SENT_MAX     (256u << 10) /* then the peer by hand is silent */
+#define KIND_MESSAGE 2u           /* of a step by hand */
 #define WINDOW       65535u
 
 struct script {
@@ -369,6 +370,28 @@ static void put_head(struct buf *b, struct script *in, uint32_t id)
     buf_done(&block);
 }
 
+/* A whole message, of gRPC or not: a head, a body and trailers. Either section may have special fields. */
+static void put_message(struct buf *b, struct script *in, uint32_t id)
+{
+    unsigned how = next(in);
+    struct buf block;
+
+    buf_init(&block, 1u << 20);
+    h2_fields(&block, world.near.codec->is_server ? H2_POST : ":status: 200");
+    if (how & 1)
+        h2_fields(&block, "content-type: application/grpc");
+    if (how & 2)
+        put_special(&block, in);
+    h2_block(b, id, 0, buf_str(&block), H2_FRAME_BYTES);
+    if (how & 4)
+        h2_frame(b, H2_DATA, 0, id, STR("body"));
+    buf_clear(&block);
+    for (unsigned i = how >> 3 & 3; i > 0; i--)
+        put_special(&block, in);
+    h2_block(b, id, H2_END_STREAM, buf_str(&block), H2_FRAME_BYTES);
+    buf_done(&block);
+}
+
 /* Any frame, its payload of the input's bytes. */
 static void put_any(struct buf *b, struct script *in, uint32_t id)
 {
@@ -422,7 +445,9 @@ static void put_data(struct buf *b, struct script *in, uint32_t id)
 
 static void put_frame(struct buf *b, struct script *in, unsigned kind, uint32_t id)
 {
-    if (kind < 3)
+    if (kind == KIND_MESSAGE)
+        put_message(b, in, id | 1);
+    else if (kind < 3)
         put_head(b, in, id | 1);
     else if (kind < 5)
         put_data(b, in, id | 1);
@@ -557,6 +582,23 @@ static void step(struct script *in)
         break;
     }
 }
+
+#ifdef FUZZING
+/* One mutation in eight gives a new script: a random mode with a peer by hand, and one random message. These run fast. */
+size_t LLVMFuzzerCustomMutator(uint8_t *data, size_t size, size_t max, unsigned seed)
+{
+    const size_t n = 16;
+
+    if (rand_r(&seed) % 8 > 0 || max < n)
+        return fuzz_mutate(data, size, max, seed);
+    for (size_t i = 0; i < n; i++)
+        data[i] = (uint8_t)rand_r(&seed);
+    data[0] &= 5;
+    data[1] = 8 + KIND_MESSAGE;
+    data[2] %= 8; /* its stream */
+    return n;
+}
+#endif
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
