@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/os/crash.h"
 
 #define THREADS_MAX 16u
 
@@ -53,6 +54,7 @@ static void *helper(void *arg)
 {
     uint64_t *heard = arg;
 
+    crash_prepare_thread();
     pthread_mutex_lock(&helpers.lock);
     for (;;) {
         struct crypto_job *job = helpers.first;

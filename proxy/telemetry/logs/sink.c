@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/os/crash.h"
 #include "mesh/os/file.h"
 #include "mesh/os/owner.h"
 #include "mesh/os/problems.h"
@@ -228,6 +229,7 @@ static void *writer(void *arg)
     char *room = mem_alloc(ENTRIES_BYTES);
     bool last = false;
 
+    crash_prepare_thread();
     while (!last) {
         last = atomic_load_explicit(&k->stopping, memory_order_acquire);
         if (!last)
