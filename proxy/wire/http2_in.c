@@ -269,12 +269,12 @@ static void response_done(struct http2 *c, struct http2_stream *h, bool ended)
 
 static void trailers_done(struct http2 *c, struct http2_stream *h, bool ended)
 {
-    if (!ended && c->codec.is_server)
-        reset_malformed(c, h, "trailers without an end");
-    else if (h->bad.n > 0 || !ended)
-        break_off(c, h, "malformed trailers");
-    else
+    if (ended && h->bad.n == 0)
         end_in(c, h);
+    else if (c->codec.is_server)
+        reset_malformed(c, h, ended ? "malformed trailers" : "trailers without an end");
+    else
+        break_off(c, h, "malformed trailers");
 }
 
 static void head_done(struct http2 *c, struct http2_stream *h, const nghttp2_frame *f)

@@ -15,6 +15,7 @@
 #include "test/special_fields.h"
 
 #define STREAMS_MAX  150u
+#define KEPT_MAX     (STREAMS_MAX + LIMIT_H2_STREAMS + LIMIT_H2_RESETS) /* with those that one step may reset */
 #define STEPS_MAX    400u
 #define BLOCK_MAX    (LIMIT_HEAD_BYTES + 8192u)
 #define SENT_MAX     (256u << 10) /* then the peer by hand is silent */
@@ -31,7 +32,7 @@ struct side {
     struct io io; /* until the codec takes it */
     struct codec *codec;
     struct http2 *h2;
-    struct stream *streams[STREAMS_MAX];
+    struct stream *streams[KEPT_MAX];
     size_t count;
     bool over;
 };
@@ -158,14 +159,15 @@ static void on_stream(void *owner, struct stream *s)
 
     stream_own(s, &side->task, 0);
     must(s->in_has_head && s->in_head.is_request);
-    for (size_t i = 0; i < STREAMS_MAX; i++) {
+    must(side->codec->streams <= LIMIT_H2_STREAMS);
+    for (size_t i = 0; i < KEPT_MAX; i++) {
         if (!side->streams[i]) {
             side->streams[i] = s;
             side->count = MAX(side->count, i + 1);
             return;
         }
     }
-    must(false); /* there are LIMIT_H2_STREAMS at a time, and the dead are let go (tidy) */
+    must(false); /* resets have a limit, and the dead are let go (tidy) */
 }
 
 static void on_idle(void *owner)

@@ -314,3 +314,68 @@ TEST(a_slow_drain_greets_late_and_begins_at_the_first_request)
     CHECK_INT(r.server.count, 1);
     finish(&r);
 }
+
+enum provocation {
+    TOO_MANY_TRAILERS,
+    TRAILERS_WITHOUT_END,
+    MALFORMED_TRAILER,
+    BODY_TOO_LONG,
+    BODY_TOO_SHORT,
+    DATA_AFTER_END,
+    HEADERS_AFTER_END,
+    NO_CREDIT,
+    TOO_MUCH_CREDIT,
+    PROVOCATIONS
+};
+
+/* A valid head, which starts a request, and then what makes the server reset it. */
+static void provoke_reset(struct buf *b, uint32_t id, enum provocation way)
+{
+    char trailers[LIMIT_HEADERS + 1];
+
+    h2_head(b, id, way == DATA_AFTER_END || way == HEADERS_AFTER_END ? H2_END_STREAM : 0,
+            way == BODY_TOO_LONG || way == BODY_TOO_SHORT ? H2_POST "|content-length: 2" : H2_POST);
+    switch (way) {
+    case TOO_MANY_TRAILERS:
+        memset(trailers, 0x90, sizeof(trailers)); /* accept-encoding, from HPACK's static table */
+        h2_block(b, id, H2_END_STREAM, (struct str){trailers, sizeof(trailers)}, H2_FRAME_BYTES);
+        break;
+    case TRAILERS_WITHOUT_END:
+    case HEADERS_AFTER_END:
+        h2_head(b, id, 0, "x: y");
+        break;
+    case MALFORMED_TRAILER:
+        h2_head(b, id, H2_END_STREAM, "X: y");
+        break;
+    case BODY_TOO_LONG:
+    case BODY_TOO_SHORT:
+    case DATA_AFTER_END:
+        h2_frame(b, H2_DATA, H2_END_STREAM, id, way == BODY_TOO_LONG ? STR("abc") : STR("a"));
+        break;
+    case NO_CREDIT:
+    case TOO_MUCH_CREDIT:
+        h2_frame32(b, H2_WINDOW, id, way == NO_CREDIT ? 0 : INT32_MAX);
+        break;
+    case PROVOCATIONS:
+        fail();
+    }
+}
+
+TEST(resets_that_a_client_provokes_are_a_flood_too)
+{
+    unsigned unlimited = 0;
+
+    for (enum provocation way = 0; way < PROVOCATIONS; way++) {
+        struct rig r;
+
+        serving(&r);
+        for (uint32_t i = 0; i <= LIMIT_H2_RESETS && !r.raw.peer.ended; i++) {
+            provoke_reset(&r.b, 2 * i + 1, way);
+            say(&r);
+        }
+        CHECK(r.server.count > 0);
+        unlimited |= r.raw.peer.ended ? 0 : BIT(way);
+        finish(&r);
+    }
+    CHECK_INT(unlimited, 0);
+}
