@@ -58,9 +58,9 @@ IPTABLES = """
 {0} -w -t mangle -A PREROUTING -p tcp -m socket -j TPROXY --on-port 1
 {0} -w -t nat -A OUTPUT -p tcp -m owner --uid-owner 0 -j REDIRECT --to-ports 1
 """
-# Commands that succeed, in a network namespace of their own, if the feature is there.
+# Commands that succeed, in a network namespace of their own and after HOST, if the feature is there.
 FEATURES = {
-    "ipv6": "ip -6 address add fd77::1/64 dev lo",
+    "ipv6": "ip -n probe -6 address add fd77::1/64 dev v0",
     "nftables": """nft 'table inet probe { flags owner;
         chain a { type filter hook prerouting priority 0; socket transparent 1 meta l4proto tcp tproxy to :1; }
         chain b { type filter hook input priority 0; tcp dport 1 tcp dport set 2; }

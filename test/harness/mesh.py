@@ -574,7 +574,7 @@ class Mesh:
             for name in ("iptables", "ip6tables"):
                 for part in ("", "-save", "-restore"):
                     (self.xtables / (name + part)).symlink_to(shutil.which(f"xtables-{capture.removeprefix('iptables-')}-multi"))
-        self.control = None
+        self.control = self.lan = None
         self.server_process = None
         atexit.register(self.close)
         self.lan = self.host_class(self, "lan", 254)
@@ -735,7 +735,7 @@ class Mesh:
             return
         atexit.unregister(self.close)
         evidence.unwatch(self.dir)
-        everyone = [p for h in [*self.hosts.values(), self.lan] for p in h.processes]
+        everyone = [p for h in [*self.hosts.values(), self.lan] if h for p in h.processes]
         for p in everyone:
             if p.alive():
                 p.popen.send_signal(p.end)

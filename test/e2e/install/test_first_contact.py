@@ -26,6 +26,11 @@ with Mesh(tag=kept.TAG) as m:
     on, _ = kept.write_commands(m, "root")
     subprocess.run([on, "shop", "curl", "-fsSo", "/dev/null", "http://web:8080/"], check=True)
 """
+# As after a boot with ipv6.disable_ipv6=1.
+IP_WITHOUT_IPV6 = """#!/bin/sh
+[ "$1 $2" = "netns add" ] || exec {ip} "$@"
+{ip} "$@" && {ip} netns exec "$3" sh -c 'echo 1 >/proc/sys/net/ipv6/conf/all/disable_ipv6'
+"""
 
 
 @pytest.fixture(scope="module")
@@ -60,6 +65,15 @@ def test_a_container_gets_the_smaller_demo(run):
     said = run(*AS_CONTAINER, "test/demo/demo.sh")
     assert "CAP_SYS_ADMIN" in said.splitlines()[0] and "6 of 6 shown" in said
     assert said.endswith("make demo KEEP=1\n")
+
+
+def test_the_whole_demo_runs_with_ipv6_turned_off(run, tmp_path):
+    (tmp_path / "ip").write_text(IP_WITHOUT_IPV6.format(ip=shutil.which("ip")))
+    (tmp_path / "ip").chmod(0o755)
+    without_ipv6 = ["env", f"PATH={tmp_path}:/usr/bin:/bin"]
+    assert run(*without_ipv6, "test/probe.py") == "Not available: IPv6 in the kernel.\n"
+    said = run(*without_ipv6, "test/demo/demo.sh")
+    assert "smaller demo" not in said and re.search(r" (\d+) of \1 shown, in", said)
 
 
 def test_a_kept_demo_runs_until_it_is_stopped(run):
