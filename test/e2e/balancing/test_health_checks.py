@@ -7,7 +7,7 @@ import time
 
 import pytest
 from conftest import APP, Mesh
-from mesh import PATIENCE, PYTHON, wait_until
+from mesh import PATIENCE, PYTHON, binary, wait_until
 
 URL = "http://web:8080/"
 
@@ -158,10 +158,16 @@ def test_what_is_left_at_the_deadline_is_closed(mesh):
     open_one.popen.wait(PATIENCE)
     assert a.http("http://127.0.0.1:15021/healthz/ready").status == 503  # for balancers
     assert a.weft("undrain", "web").returncode == 7  # not by itself
+    logged = len(a.agent.text())
     a.start_agent("--replace")
-    wait_until("the new agent has taken over", lambda: "took over from" in a.agent.text())
+    wait_until("the new agent has taken over", lambda: "took over from" in a.agent.text()[logged:])
     assert "all services of this host are drained" in a.weft("status").stdout
-    assert a.weft("undrain", "--all").returncode == 0
+    undrain = a.start("undrain", binary(), "undrain", "--all")
+    wait_until("the drain has ended", lambda: "in use again name=*" in a.agent.text()[logged:])
+    for service in a.status()["services"]:  # the command waits for a new heartbeat of those of earlier tests
+        if service.get("health", {}).get("check", "").startswith("heartbeat"):
+            assert a.weft("heartbeat", service["name"]).returncode == 0
+    assert undrain.popen.wait(2 * PATIENCE) == 0, undrain.text()
     mesh.wait_apps(mesh["shop"], URL, "a", "b")
 
 
