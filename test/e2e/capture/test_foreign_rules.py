@@ -11,7 +11,7 @@ from fixtures.capture import problem, seen_from, self_test
 from fixtures.documents import STRICT_TIER
 from host_setups import must, nft
 from manager import Manager
-from mesh import NAMESERVER, Mesh, binary, wait_until
+from mesh import NAMESERVER, PYTHON, Mesh, binary, wait_until
 
 # The rule of netavark and of CNI portmap.
 MASQUERADE = "iptables-nft -t nat -A POSTROUTING -m mark --mark 0x2000/0x2000 -j MASQUERADE"
@@ -38,7 +38,7 @@ def m():
 
 def with_stub(h, **settings):
     (h.dir / "resolv.conf").write_text("nameserver 127.0.0.53\n")
-    h.start("stub", "python3", "-c", STUB)
+    h.start("stub", PYTHON, "-c", STUB)
     wait_until("the stub listens", lambda: must(h, "ss -Hlun sport = :53"))
     return h.settings(resolv_conf=h.dir / "resolv.conf", **settings)
 
@@ -46,7 +46,7 @@ def with_stub(h, **settings):
 def stub_answers(h):
     query = r"b'id\1\0\0\1\0\0\0\0\0\0\1a\4test\0\0\1\0\1'"
     ask = f"import socket; s = socket.socket(type=2); s.sendto({query}, ('127.0.0.53', 53)); print(s.recv(512)[3] & 15)"
-    return h.run("python3", "-c", ask).stdout == "3\n"
+    return h.run(PYTHON, "-c", ask).stdout == "3\n"
 
 
 @pytest.mark.parametrize("capture", ["nftables", "iptables"])
@@ -280,12 +280,12 @@ def test_a_closed_connection_of_the_agent_does_not_open_the_backstop(m):
     h, stranger = m.host("flushed").service("flushed", 8080, protocol="http"), m.host("stranger")
     h.app("flushed", 8080, APP).join()
     m.wait_service(m["shop"], "http://flushed:8080/")
-    assert " 200 " in stranger.run("python3", "-c", FROM_ONE_PORT, h.ip4).stdout
+    assert " 200 " in stranger.run(PYTHON, "-c", FROM_ONE_PORT, h.ip4).stdout
     m.apply(STRICT_TIER.replace("name: safe", "name: flushed").replace("tier: safe", "app: flushed"))
     wait_until("the port is guarded", lambda: "weft-backstop" in must(h, "nft list tables"))
     h.agent.stop()
     must(h, "nft flush ruleset")
-    assert "timed out" in stranger.run("python3", "-c", FROM_ONE_PORT, h.ip4).stderr
+    assert "timed out" in stranger.run(PYTHON, "-c", FROM_ONE_PORT, h.ip4).stderr
 
 
 # It forgets its connection without a packet (TCP_REPAIR).
@@ -308,10 +308,10 @@ def test_a_tracked_connection_of_a_dead_agent_does_not_open_a_bridged_host(m, af
     assert stranger.http(f"http://{h.ip4}:8080/").status == 0
     nft(stranger, "chain a { type filter hook output priority 0; tcp flags rst drop; }")
     nft(h, "chain a { type filter hook output priority 0; tcp flags fin,rst drop; }")
-    assert stranger.run("python3", "-c", FROM_A_FORMER_PORT, h.ip4).returncode == 0
+    assert stranger.run(PYTHON, "-c", FROM_A_FORMER_PORT, h.ip4).returncode == 0
     h.agent.kill()
     must(h, after)
-    assert " 200 " not in stranger.run("python3", "-c", FROM_ONE_PORT, h.ip4).stdout
+    assert " 200 " not in stranger.run(PYTHON, "-c", FROM_ONE_PORT, h.ip4).stdout
 
 
 SEND_AND_CLOSE = """
@@ -332,19 +332,17 @@ with socket.create_server(("", 7000)) as listener:
 
 def test_a_rule_by_user_knows_a_caller_that_has_already_closed(m):
     lines = m.host("lines").service("lines", 7000, protocol="tcp")
-    collector = lines.start("collector", "python3", "-c", COLLECT)
+    collector = lines.start("collector", PYTHON, "-c", COLLECT)
     lines.join()
     h = m.host("sender")
     must(h, f"iptables-nft -A OUTPUT -d {lines.ip4} -m owner --uid-owner 65534 -j REJECT")
     h.join()
     address = wait_until("the name resolves", lambda: h.resolve("lines"))[0]
-    wait_until(
-        "root is served", lambda: h.run("python3", "-c", SEND_AND_CLOSE, "0", address) and "0" in collector.text()
-    )
+    wait_until("root is served", lambda: h.run(PYTHON, "-c", SEND_AND_CLOSE, "0", address) and "0" in collector.text())
     os.kill(h.agent.pid, signal.SIGSTOP)
     try:
         for user in "65534", "1":
-            done = h.run("python3", "-c", SEND_AND_CLOSE, user, address)
+            done = h.run(PYTHON, "-c", SEND_AND_CLOSE, user, address)
             assert done.returncode == 0, done.stderr
     finally:
         os.kill(h.agent.pid, signal.SIGCONT)
@@ -380,7 +378,7 @@ def test_an_open_connection_outlasts_a_refusal_for_a_while(m):
     h = m.host("kept").join()
     m.wait_service(h, "http://shop:8080/")
     refuse = f"iptables-nft -A OUTPUT -d {m['shop'].ip4} -m owner --uid-owner 65534 -j DROP"
-    done = h.run("python3", "-c", KEPT, refuse)
+    done = h.run(PYTHON, "-c", KEPT, refuse)
     assert (done.returncode, done.stdout.split()) == (0, ["200", "200"]), done.stderr
 
 
@@ -449,7 +447,7 @@ with socket.create_server(("", 8080)) as listener:
 def test_a_mirror_gets_no_copy_from_a_caller_that_may_not_reach_it(m):
     m.host("original").service("original", 8080, protocol="http").app("original", 8080, APP).join()
     copy = m.host("copy").service("copy", 8080, protocol="http")
-    requests = copy.start("requests", "python3", "-c", COUNT_REQUESTS)
+    requests = copy.start("requests", PYTHON, "-c", COUNT_REQUESTS)
     copy.join()
     h = m.host("mirrored").join()
     m.apply(MIRRORED)

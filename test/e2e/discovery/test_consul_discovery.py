@@ -11,7 +11,7 @@ import time
 
 import conda
 import pytest
-from mesh import NAMESERVER, ROOT, Mesh, binary, ip, wait_until
+from mesh import NAMESERVER, PYTHON, ROOT, Mesh, binary, ip, wait_until
 
 WEFT, CONSUL = 8510, 8500
 TRAEFIK = ["traefik.enable=true", "traefik.http.routers.web.rule=Host(`web.example`)"]
@@ -351,7 +351,7 @@ class Clients:
         ask = "import socket, sys; s = socket.socket(socket.AF_UNIX); s.connect(sys.argv[1]); "
         ask += "s.send(b'show servers state web\\n'); print(s.makefile().read())"
         text = subprocess.run(
-            ["python3", "-c", ask, self.host.dir / f"{self.name}.sock"], capture_output=True, text=True
+            [PYTHON, "-c", ask, self.host.dir / f"{self.name}.sock"], capture_output=True, text=True
         ).stdout
         rows = [line.split() for line in text.splitlines() if " web" in line]
         return sorted((row[4], row[18], row[7]) for row in rows if row[5] == "2")  # address, port and weight

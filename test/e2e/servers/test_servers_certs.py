@@ -15,7 +15,7 @@ from conftest import APP
 from envoy import Envoy
 from fixtures.acme import GATEWAY, RATE_LIMITED, credential, make_certificate, start_pebble
 from fixtures.envoy_hosts import SHOP, sidecar
-from mesh import PORT, Mesh, wait_until
+from mesh import PORT, PYTHON, Mesh, wait_until
 from servers import LINK_PORT, Servers
 
 ZONE = "eu/a"
@@ -414,7 +414,7 @@ def test_an_order_waits_for_the_gateway_of_another_server(s, edge, name):
 @pytest.mark.takes_long
 def test_a_new_writer_obeys_retry_after(s, edge, name):
     host = s.mesh["authority"]
-    limited = host.start("limited", "python3", "-c", RATE_LIMITED, host.dir / "tls.pem", host.dir / "tls.key")
+    limited = host.start("limited", PYTHON, "-c", RATE_LIMITED, host.dir / "tls.pem", host.dir / "tls.key")
     wait_until("it listens", lambda: host.listens(14002))
     s.mesh.apply(credential(s.mesh, name, 14002), sync=False)
     wait_until("the refusal is stored", lambda: rows(s.writer(), f"/acme/certificate/*/{name}"))

@@ -85,7 +85,7 @@ def test_a_peer_that_does_not_multiplex_resumes_sessions(t):
 
 
 def test_a_bulk_stream_moves_to_a_connection_of_its_own(t):
-    done = t["client"].run("python3", "-c", ECHO, f"{t['one'].ip4}:9002")
+    done = t["client"].run(PYTHON, "-c", ECHO, f"{t['one'].ip4}:9002")
     assert done.returncode == 0, done.stderr
     sent = sorted(int(word.split(":")[1]) for word in done.stdout.split() if word.startswith("bytes_sent:"))
     assert len(sent) == 2 and sent[1] > 12_000_000 > sent[0], done.stdout
