@@ -13,11 +13,15 @@ import pytest
 
 sys.path[:0] = [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ("harness", "apps", "mocks")]
 pytest.register_assert_rewrite("fixtures")
+# Each file has a process of its own, which would otherwise compile the harness and rewrite its assertions again.
+sys.pycache_prefix, sys.dont_write_bytecode = str(pathlib.Path(__file__).resolve().parents[2] / "build/pycache"), False
 
 import evidence  # noqa: E402
+import idle_time  # noqa: E402
 import openapi  # noqa: E402
+import plain_app  # noqa: E402
 from failures import Failures  # noqa: E402
-from mesh import APP, BACKENDS, ON_ENVOY, Mesh, binary  # noqa: E402
+from mesh import APP, BACKENDS, ON_ENVOY, Mesh, adapters, binary  # noqa: E402
 
 IS_LONG = "CHECK_LONG" in os.environ
 
@@ -30,6 +34,7 @@ def pytest_configure(config):
     config.addinivalue_line("markers", "takes_long: runs only with CHECK_LONG in the environment")
     config.addinivalue_line("markers", "with_envoy: of its file, only such tests run with WEFT_PROXY=envoy")
     config.pluginmanager.register(Failures(config))
+    adapters.append(plain_app.substitute)
     if ON_ENVOY:
         config.pluginmanager.import_plugin("as_envoy")
 
@@ -91,6 +96,12 @@ def recorded_responses(request):
             f.write("".join(f"{line}\t{request.module.__name__}\n" for line in found))
     elif found:
         pytest.fail("\n".join([f"{openapi.ADVICE}:", *found[:40]]), pytrace=False)
+
+
+@pytest.fixture(scope="module")
+def skips_idle_time():
+    with folder_for_daemons("weft-clock-") as folder, idle_time.skipping(pathlib.Path(folder)) as skipper:
+        yield skipper
 
 
 @pytest.fixture(scope="module")

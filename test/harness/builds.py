@@ -1,4 +1,4 @@
-"""Programs of test/apps that need another toolchain. Each is built when it is first needed, below build/apps."""
+"""Programs that tests need besides weft. Each is built below build/ when it is first needed."""
 
 import hashlib
 import pathlib
@@ -6,6 +6,22 @@ import shutil
 import subprocess
 
 from mesh import APPS, ROOT, Failed, making
+
+
+def compiled(source: pathlib.Path, name: str, *flags: str) -> pathlib.Path:
+    """build/NAME, from one file of C."""
+    out = ROOT / "build" / name
+
+    def is_current() -> bool:
+        return out.exists() and out.stat().st_mtime >= source.stat().st_mtime
+
+    if not is_current():
+        with making(out):
+            if not is_current():
+                fresh = out.with_name(f"{name}.new")
+                subprocess.run(["cc", "-O2", "-Wall", "-o", fresh, source, *flags], check=True)
+                fresh.replace(out)
+    return out
 
 
 def built(name: str, *commands: list) -> pathlib.Path:

@@ -7,10 +7,9 @@
 """
 
 import mmap
-import os
 import struct
-import subprocess
 
+from builds import compiled
 from mesh import ROOT
 
 SOURCE = ROOT / "test" / "fault" / "clock.c"
@@ -18,14 +17,7 @@ HOUR = 3600
 
 
 def library():
-    """Built once per run, beside the binary."""
-    out = ROOT / "build" / "clock.so"
-    if not out.exists() or out.stat().st_mtime < SOURCE.stat().st_mtime:
-        out.parent.mkdir(exist_ok=True)
-        fresh = out.with_name(f"clock-{os.getpid()}.so")
-        subprocess.run(["cc", "-O1", "-Wall", "-shared", "-fPIC", "-o", fresh, SOURCE], check=True)
-        fresh.replace(out)
-    return out
+    return compiled(SOURCE, "clock.so", "-shared", "-fPIC")
 
 
 class Clock:
@@ -41,10 +33,13 @@ class Clock:
     def _write(self):
         self.map[0:16] = struct.pack("<2q", self.wall_ms, self.run_ms)
 
-    def pass_time(self, hours):
-        self.wall_ms += int(hours * HOUR * 1000)
-        self.run_ms += int(hours * HOUR * 1000)
+    def advance(self, ms: int) -> None:
+        self.wall_ms += ms
+        self.run_ms += ms
         self._write()
+
+    def pass_time(self, hours):
+        self.advance(int(hours * HOUR * 1000))
 
     def set_wall(self, hours=0):
         """Off by so much from the true time; what only runs forwards does not notice."""

@@ -63,7 +63,7 @@ class Failures:
         report.sections += [("logs", tails(folder)), ("evidence", str(folder))]
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        """test/e2e_queue.py passes these lines on while the file still runs."""
+        """test/run/scheduler.py passes these lines on while the file still runs."""
         terminal = self.config.pluginmanager.get_plugin("terminalreporter")
         if report.failed and terminal:
             lines = [f"{report.nodeid} ({report.when})", *re.findall(r"^E( .{,300})", report.longreprtext, re.M)[:3]]

@@ -13,6 +13,7 @@ import json
 import mmap
 import os
 import pathlib
+import shutil
 import signal
 import ssl
 import struct
@@ -21,6 +22,7 @@ import tempfile
 import time
 
 import evidence
+from builds import compiled
 from mesh import PATIENCE, PR_SET_PDEATHSIG, ROOT, Failed, ask, binary, free_port, status_text, wait_until
 
 SOURCE = ROOT / "test" / "fault" / "shim.c"
@@ -31,14 +33,7 @@ FOREVER = 1 << 60
 
 
 def shim():
-    """Built once per run, beside the binary."""
-    out = ROOT / "build" / "shim.so"
-    if not out.exists() or out.stat().st_mtime < SOURCE.stat().st_mtime:
-        out.parent.mkdir(exist_ok=True)
-        fresh = out.with_name(f"shim-{os.getpid()}.so")
-        subprocess.run(["cc", "-O1", "-Wall", "-Wno-nonnull-compare", "-shared", "-fPIC", "-o", fresh, SOURCE, "-ldl"], check=True)
-        fresh.replace(out)
-    return out
+    return compiled(SOURCE, "shim.so", "-Wno-nonnull-compare", "-shared", "-fPIC", "-ldl")
 
 
 class Disk:
@@ -79,11 +74,16 @@ def die_with_us():
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
 
 
+def in_memory() -> "str | None":
+    """A parent for a Lone's folder, where fsync costs nothing. The shim's faults are the same on every file system."""
+    return "/dev/shm" if os.access("/dev/shm", os.W_OK) and shutil.disk_usage("/dev/shm").free > 1 << 30 else None
+
+
 class Lone:
     """A server without namespaces: Unix socket and TLS port on 127.0.0.1."""
 
-    def __init__(self, state=None):
-        self.dir = pathlib.Path(tempfile.mkdtemp(prefix="weft-crash-"))
+    def __init__(self, state=None, parent=None):
+        self.dir = pathlib.Path(tempfile.mkdtemp(prefix="weft-crash-", dir=parent))
         self.config, self.state = self.dir / "etc", pathlib.Path(state) if state else self.dir / "var"
         self.socket = self.dir / "api.sock"
         self.disk = Disk(self.dir / "board")

@@ -14,6 +14,7 @@ import contextlib
 import os
 import subprocess
 
+from builds import compiled
 from mesh import ROOT, Failed, ip, skip_without
 
 SOURCE = ROOT / "test" / "fault" / "link.c"
@@ -33,14 +34,7 @@ PERFECT = {
 
 
 def program():
-    """Built once per run, beside the binary."""
-    out = ROOT / "build" / "link"
-    if not out.exists() or out.stat().st_mtime < SOURCE.stat().st_mtime:
-        out.parent.mkdir(exist_ok=True)
-        fresh = out.with_name(f"link-{os.getpid()}")
-        subprocess.run(["cc", "-O2", "-Wall", "-o", fresh, SOURCE], check=True)
-        fresh.replace(out)
-    return out
+    return compiled(SOURCE, "link")
 
 
 def set_congestion(host, algorithm):

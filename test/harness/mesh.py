@@ -56,6 +56,7 @@ NETNS_ETC = pathlib.Path("/etc/netns")
 PR_SET_PDEATHSIG = 1
 CLONE_NEWNET = 0x40000000
 PATIENCE = 30  # seconds for what has to happen: a busy machine stands still for some of them, and who waits in vain fails anyway
+POLL_SECONDS = (0.02, 0.1)
 STATUS_SECONDS = 10  # after a failure, when a daemon may be stopped
 # What is saved of each host after a failure.
 NETWORK_STATE = {
@@ -108,9 +109,15 @@ def require():
         raise Failed(f"{binary()} is not there: run make first")
 
 
-def wait_until(what, probe, seconds=PATIENCE, every=0.02):
-    """Ask `probe` until it answers something true, and return that. An exception in it counts as not yet."""
-    end = time.monotonic() + seconds
+def pause(seconds: float, waited: float, limit: float) -> None:
+    """Between two probes of a wait. idle_time.py replaces this."""
+    time.sleep(seconds)
+
+
+def wait_until(what, probe, seconds=PATIENCE, every=None):
+    """Ask `probe` until it answers something true, and return that. An exception in it counts as not yet.
+    Unless `every` sets the pause between probes, that is a tenth of the time waited, within POLL_SECONDS."""
+    start, (shortest, longest) = time.monotonic(), POLL_SECONDS
     last = None
     while True:
         try:
@@ -119,9 +126,20 @@ def wait_until(what, probe, seconds=PATIENCE, every=0.02):
                 return found
         except (OSError, ValueError, KeyError, Failed) as e:
             last = e
-        if time.monotonic() > end:
+        waited = time.monotonic() - start
+        if waited > seconds:
             raise Failed(f"waited {seconds:g} s: {what}" + (f" ({last})" if last else ""))
-        time.sleep(every)
+        pause(max(shortest, min(waited / 10, longest, seconds - waited)) if every is None else every, waited, seconds)
+
+
+adapters: list = []  # functions like adapted(), which conftest.py adds
+
+
+def adapted(argv: list[str], env: dict[str, str]) -> tuple[list[str], dict[str, str]]:
+    """The command and the environment with which a process really starts."""
+    for adapter in adapters:
+        argv, env = adapter(argv, env)
+    return argv, env
 
 
 PORTS = range(20000, 65000)
@@ -216,7 +234,8 @@ class Process:
                 libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
 
         within = host.within if within is None else within
-        self.popen = subprocess.Popen([*within, *argv], env={**host.env, **(env or {})},
+        argv, env = adapted(argv, {**host.env, **(env or {})})
+        self.popen = subprocess.Popen([*within, *argv], env=env,
                                       stdin=stdin or subprocess.DEVNULL, stdout=stdout or out, stderr=out,
                                       cwd=str(host.dir), start_new_session=True, preexec_fn=before)
         out.close()
@@ -334,8 +353,9 @@ class Host:
         """A command in this host; a str runs by sh. Returns CompletedProcess with texts."""
         if len(argv) == 1 and " " in argv[0]:
             argv = ("sh", "-c", argv[0])
-        return subprocess.run([*self.within, *map(str, argv)], input=text, capture_output=True, text=True,
-                              errors="replace", timeout=seconds, env={**self.env, **(env or {})}, cwd=str(self.dir))
+        argv, env = adapted(list(map(str, argv)), {**self.env, **(env or {})})
+        return subprocess.run([*self.within, *argv], input=text, capture_output=True, text=True,
+                              errors="replace", timeout=seconds, env=env, cwd=str(self.dir))
 
     def enter(self):
         """Move the calling thread into this host's network."""
@@ -516,8 +536,11 @@ class Answer:
 class Load:
     """Requests in the background, one after another on each thread."""
 
+    running: set["Load"] = set()
+
     def __init__(self, host, number):
         self.host, self.number = host, number
+        Load.running.add(self)
 
     def seen(self):
         return self.host.hand("load_look", number=self.number)
@@ -528,6 +551,7 @@ class Load:
 
     def stop(self):
         """{"total", "statuses": {"200": n}, "errors": [text], "apps": {"web-v1": n}}; apps by their header x-app"""
+        Load.running.discard(self)
         return self.host.hand("load_stop", number=self.number)
 
 

@@ -126,7 +126,7 @@ def test_a_port_that_is_taken_leaves_one_listener_out(m):
     c.service("good", None, file="good", kind="listener", bind="127.0.0.1:9087", service="web:8080")
     c.agent.popen.send_signal(1)
     m.wait_service(c, "http://127.0.0.1:9087/")
-    holder = f"127.0.0.1:9086 is taken by python3 (process {c.apps['blocker'].pid})"
+    holder = f"127.0.0.1:9086 is taken by plain_app (process {c.apps['blocker'].pid})"
     assert [x["detail"] for x in c.status()["blocked"]] == [holder]
     assert f"{holder}: what listens there is left out" in c.agent.text()
     told = c.weft("status")

@@ -17,6 +17,8 @@ from fixtures.standalone import ENTRY, Edge, apps  # noqa: F401 (a fixture)
 from mesh import ON_ENVOY, PATIENCE, binary, free_port, wait_until
 from peers import end_listening
 
+pytestmark = pytest.mark.usefixtures("skips_idle_time")
+
 GATEWAY = """apiVersion: networking.istio.io/v1
 kind: Gateway
 metadata: {{name: tls}}

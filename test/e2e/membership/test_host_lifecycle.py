@@ -9,6 +9,8 @@ import pytest
 from conftest import APP
 from mesh import NETNS_ETC, Mesh, binary, wait_until
 
+pytestmark = pytest.mark.usefixtures("skips_idle_time")
+
 
 @pytest.fixture(scope="module")
 def mesh():

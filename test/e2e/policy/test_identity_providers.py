@@ -10,6 +10,8 @@ from fixtures.identity_providers import PROVIDER, document, mesh_config
 from jwt import Issuer
 from mesh import NETNS_ETC, Mesh, wait_until
 
+pytestmark = pytest.mark.usefixtures("skips_idle_time")
+
 # A gRPC authorizer that denies with 302 and two cookies.
 AUTHORIZER = """
 const part = (n, ...x) => {

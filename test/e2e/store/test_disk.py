@@ -10,14 +10,16 @@ import time
 
 import pytest
 from conftest import APP
-from faults import KILL_AFTER, KILL_BEFORE, KILL_TORN, Disk, Key, Lone, join_request, shim
+from faults import EVERYTHING, KILL_AFTER, KILL_BEFORE, KILL_TORN, WRITE, Disk, Key, Lone, in_memory, join_request, shim
 from fixtures.storage import apply, check, document, generation_of
 from mesh import PATIENCE, Failed, Mesh, wait_until
+
+pytestmark = pytest.mark.usefixtures("skips_idle_time")
 
 
 @pytest.fixture
 def s():
-    with Lone() as lone:
+    with Lone(parent=in_memory()) as lone:
         done = lone.init()
         assert done.returncode == 0, done.stderr
         lone.start()
@@ -310,14 +312,14 @@ def test_renewals_wait_for_a_server_with_a_full_disk():
 # ---- setting up and starting ----
 
 def test_init_killed_at_each_step_can_be_repeated():
-    with Lone() as s:
+    with Lone(parent=in_memory()) as s:
         for how in (KILL_BEFORE, KILL_AFTER, KILL_TORN):
             number, ended = 0, None
             while ended != 0:
                 shutil.rmtree(s.state, ignore_errors=True)
                 shutil.rmtree(s.config, ignore_errors=True)
                 number += 1
-                s.disk.kill_at(number, how)
+                s.disk.kill_at(number, how, WRITE if how == KILL_TORN else EVERYTHING)  # for other calls it equals KILL_BEFORE
                 done = s.init()
                 ended, was_set_up = done.returncode, (s.config / "server.ini").exists()
                 assert ended in (0, -9) and (ended == 0) <= was_set_up
@@ -333,7 +335,7 @@ def test_init_killed_at_each_step_can_be_repeated():
 
 @pytest.mark.parametrize("error", [errno.ENOSPC, errno.EIO])
 def test_init_on_a_failing_disk_says_so_and_can_be_repeated(error):
-    with Lone() as s:
+    with Lone(parent=in_memory()) as s:
         number = 0
         while True:  # SQLite survives some failures, so a success is not the end
             shutil.rmtree(s.state, ignore_errors=True)
