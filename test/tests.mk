@@ -61,7 +61,9 @@ $(B)/test/unit/proxy/wasm/wasm_host_test: | build/tester.wasm
 
 # A group, because pki/mbedtls/accel*.o have what mbedTLS calls.
 TESTLIBS = -Wl,--start-group $(MBEDLIBS) $(TESTLIB) -Wl,--end-group $(LDLIBS) $(FAST_LINKER)
-FAST_LINKER := $(if $(findstring -fuse-ld,$(LDFLAGS))$(FOR),,$(if $(shell command -v ld.lld),-fuse-ld=lld))
+# make already uses all cores, and lld's threads would add a quarter to its CPU time.
+LLD := -fuse-ld=lld -Wl,--threads=1
+FAST_LINKER := $(if $(findstring -fuse-ld,$(LDFLAGS))$(FOR),,$(if $(shell command -v ld.lld),$(LLD)))
 # lld's --wrap also redirects calls within an object, so tests that depend on wraps use the product's linker.
 $(B)/test/world/% $(if $(MBEDLIBS),$(B)/test/unit/pki/% $(B)/test/unit/proxy/wire/tls%): private FAST_LINKER :=
 
