@@ -80,12 +80,8 @@ def cases_of_program(program: str) -> list[str]:
     return [program, *(f"{program}::{name}" for name in [path.name for path in corpus_of(program)] or tests_in(source))]
 
 
-def cases_of(job: Job) -> list[str]:
-    """A line for each case, which does not depend on the job that runs it. A command counts as a case too."""
-    if job.source:
-        variant = job.name.partition(":")[2]
-        found = node_ids(job.command.replace(plan.RUN_FILE, plan.PYTEST), job.variables | {"WEFT_BIN": sys.executable})
-        return [f"{case} {variant}".rstrip() for case in found]
+def cases_of_command(job: Job) -> list[str]:
+    """The command itself counts as a case too."""
     is_make = job.command.startswith("make ")
     found = [job.command]
     for line in output_of(f"{job.command} -n MAKE=:", {}).splitlines() if is_make else [job.command]:
@@ -94,3 +90,17 @@ def cases_of(job: Job) -> list[str]:
         elif "/run_programs.py " in line:
             found += [case for word in line.split() if word.startswith("build/") for case in cases_of_program(word)]
     return found
+
+
+def cases_of(jobs: list[Job]) -> list[str]:
+    """A line for each case and variant, whichever part has it."""
+    found = [case for job in jobs if not job.source for case in cases_of_command(job)]
+    variants = collections.defaultdict(list)
+    for job in jobs:
+        if job.source:
+            variants[job.name.partition(":")[2]].append(job)
+    for variant, members in variants.items():
+        command = " ".join([plan.PYTEST, *sorted({job.source for job in members})])
+        variables = members[0].variables | {"WEFT_BIN": ""}  # the default binary will do
+        found += [f"{case} {variant}".rstrip() for case in node_ids(command, variables)]
+    return sorted(found)

@@ -38,7 +38,7 @@ ACTIONS = {
     "--proof": "the same for all groups",
     "--list": "describe the groups",
     "--jobs": "list the jobs of each group",
-    "--cases": "list every test case that CI runs",
+    "--cases": "list every test case that CI runs; run make first",
     "--verify": "check that every end-to-end case is in a group, and in one part of its file",
     "--record": "write the durations of this tree's runs to test/run/durations.txt",
 }
@@ -148,7 +148,7 @@ def main() -> int:
     elif args.jobs:
         print(*(f"{job.group:26}{job.name}" for job in Plan(table, groups).tests), sep="\n")
     else:
-        print(*sorted(case for job in Plan(table, short).tests for case in cases.cases_of(job)), sep="\n")
+        print(*cases.cases_of(Plan(table, short).tests), sep="\n")
     return 0
 
 

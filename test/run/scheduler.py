@@ -134,14 +134,17 @@ class Queue:
     is_interrupted: bool = False
 
     def share_of(self, job: Job) -> float:
-        """The cores that the job counts for. In the background it also takes whatever the tests leave."""
+        """The cores that the job counts for. In the background it also takes whatever the tests leave.
+
+        A record claims at most half of the cores, or the queue would have to run empty for it.
+        """
         if job.cores:
             return min(job.cores, self.cores)
         if job.is_background:
             return SHARE_MIN
         unknown = SHARE_UNKNOWN if job.kind == Kind.FILE else self.cores
         seconds, cpu_seconds = self.durations.get(job.name, (1, unknown))
-        return max(SHARE_MIN, min(cpu_seconds / max(seconds, 1), self.cores - 2 * SHARE_MIN))
+        return max(SHARE_MIN, min(cpu_seconds / max(seconds, 1), self.cores / 2))
 
     def in_order(self, jobs: list[Job]) -> list[Job]:
         """The most needed builds and the longest tests come first. A test without a record may be long."""
