@@ -106,6 +106,13 @@ static int send_text(int to, const char *text)
     return send_packet(to, str_from(text), NULL, 0, 0);
 }
 
+static void drop_fds(struct packet *p)
+{
+    for (size_t i = 0; i < p->fd_count; i++)
+        (void)close(p->fds[i]);
+    p->fd_count = 0;
+}
+
 /* Returns 1 for a packet, 0 if none is ready, and -1 if the peer is gone. */
 static int receive(int from, struct packet *p, int flags)
 {
@@ -114,22 +121,17 @@ static int receive(int from, struct packet *p, int flags)
     struct err err;
     ssize_t n = unix_receive(from, &m, flags, &err);
 
-    p->n = p->fd_count = 0;
+    p->n = 0;
+    p->fd_count = m.fd_count;
     if (n < 0 && errno == EAGAIN)
         return 0;
-    if (n <= 0)
+    if (n <= 0) {
+        drop_fds(p);
         return -1;
+    }
     p->n = (size_t)n;
     p->text[n] = 0;
-    p->fd_count = m.fd_count;
     return 1;
-}
-
-static void drop_fds(struct packet *p)
-{
-    for (size_t i = 0; i < p->fd_count; i++)
-        (void)close(p->fds[i]);
-    p->fd_count = 0;
 }
 
 /* Return true if the packet has this command, and store the text that follows. */
