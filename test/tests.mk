@@ -95,13 +95,13 @@ $(B)/test/world/%_test: $(O)/test/world/%_test.o $(O)/test/world/chaos.o $(TESTL
 
 # Outside MODE=fuzz a fuzzer is linked with replay.c, so that any compiler can run its corpus.
 REPLAY := $(if $(filter fuzz,$(MODE)),,$(O)/test/fuzz/replay.o)
-# The functions that a fuzzer replaces, by itself or by including test/fuzz/isolation.h.
-replaced_in = $(sort $(shell grep -ohP '__wrap_\K\w+' $1 $$(grep -o test/fuzz/isolation.h $1)))
+# The linker's options for each function that an object replaces.
+wraps_of = $$(nm --defined-only $1 | sed -n 's/.* T __wrap_/-Wl,--wrap=/p')
 $(filter %/fuzz_tls,$(FUZZ)): private FAST_LINKER :=
 $(FUZZ): $(B)/%: $(O)/%.o $(REPLAY) $(TESTLIB)
 	@mkdir -p $(@D)
 	$(Q)$(CC) $(CFLAGS_ALL) $(LDFLAGS) $(if $(filter fuzz,$(MODE)),-fsanitize=fuzzer,$(LINK)) \
-	    $(addprefix -Wl$(comma)--wrap=,$(call replaced_in,$*.c)) -o $@ $(filter %.o %.a,$^) $(TESTLIBS) -lcmocka
+	    $(call wraps_of,$<) -o $@ $(filter %.o %.a,$^) $(TESTLIBS) -lcmocka
 
 # ---- running them ----
 

@@ -2,8 +2,7 @@
  * datagram or netlink sockets, no signal is sent or caught, and the host has no interfaces. Files
  * are not synchronized, the log is silent without FUZZ_TRACE, and random.h is repeatable.
  *
- * The functions of the C library are replaced by defining them. The Makefile looks for the others
- * in the fuzzer's own file, which therefore names each __wrap_ of the headers that it includes.
+ * The functions of the C library are replaced by defining them.
  */
 #pragma once
 

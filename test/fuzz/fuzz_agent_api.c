@@ -6,11 +6,7 @@
  *
  * Only a POST on the socket that is not refused changes the services, the drains or the log level.
  * Only root stops the agent. The agent always starts again, and then has the same services.
- *
- * Its headers define __wrap_admin_new, __wrap_crash_install, __wrap_crypto_start,
- * __wrap_fetch_start, __wrap_inherit_take, __wrap_log_line, __wrap_loop_post, __wrap_loop_run,
- * __wrap_loop_stop, __wrap_offload_start, __wrap_random_bytes, __wrap_random_u64,
- * __wrap_worker_join and __wrap_worker_start. */
+ */
 #include "test/fuzz/isolation.h"
 
 #include "cmd/agent/health/drains.h"

@@ -6,11 +6,7 @@
  *
  * Within an epoch the revision never goes back. The agent always starts again, and then has the
  * resources that it had.
- *
- * Its headers define __wrap_admin_new, __wrap_crash_install, __wrap_crypto_start,
- * __wrap_fetch_start, __wrap_inherit_take, __wrap_log_line, __wrap_loop_post, __wrap_loop_run,
- * __wrap_loop_stop, __wrap_offload_start, __wrap_random_bytes, __wrap_random_u64,
- * __wrap_worker_join and __wrap_worker_start. */
+ */
 #include "test/fuzz/isolation.h"
 
 #include "test/fuzz/agent.h"

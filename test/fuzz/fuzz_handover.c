@@ -11,11 +11,7 @@
  *
  * FDS has a letter for each descriptor: l for a listening socket, c for a connection, and f for a
  * file. The agent retires only once, after it has passed on its sockets, and until then it answers.
- *
- * Its headers define __wrap_admin_new, __wrap_crash_install, __wrap_crypto_start,
- * __wrap_fetch_start, __wrap_inherit_take, __wrap_log_line, __wrap_loop_post, __wrap_loop_run,
- * __wrap_loop_stop, __wrap_offload_start, __wrap_random_bytes, __wrap_random_u64,
- * __wrap_worker_join and __wrap_worker_start. */
+ */
 #include "test/fuzz/isolation.h"
 
 #include <sys/mman.h>

@@ -16,8 +16,7 @@
  * $HOST is the ID of the host, and $NOW the time. The server sends only valid
  * messages to the other server and to the agent, answers no call twice, and changes its store only
  * as the writer.
- *
- * Its headers define __wrap_log_line, __wrap_random_bytes and __wrap_random_u64. */
+ */
 #include "test/fuzz/isolation.h"
 
 #include "cmd/server/peers/peers_parts.h"

@@ -10,10 +10,7 @@
  *
  * The scripts write only valid commands, and fail only with their own messages, not with an
  * exception of JavaScript. They have no instrumentation, so only their commands guide the fuzzer.
- *
- * Its headers define __wrap_io_connect_socket, __wrap_log_line, __wrap_random_bytes,
- * __wrap_random_u64, __wrap_wasm_store_connect, __wrap_wasm_store_open, __wrap_worker_join and
- * __wrap_worker_start. */
+ */
 #include "test/fuzz/isolation.h"
 
 #include <dlfcn.h>

@@ -8,10 +8,7 @@
  *     exit                  the process ends
  *
  * Unless the extension fails open, nothing reaches the application before the module has started.
- *
- * Its headers define __wrap_io_connect_socket, __wrap_log_line, __wrap_random_bytes,
- * __wrap_random_u64, __wrap_wasm_store_connect, __wrap_wasm_store_open, __wrap_worker_join and
- * __wrap_worker_start. */
+ */
 #include "test/fuzz/isolation.h"
 
 #include "test/fuzz/wasm_proxy.h"
