@@ -32,10 +32,12 @@ static void check_tokens(struct http_head *h)
     size_t rejected = 0;
     const struct authenticator a = {&rule, 1, 0, reject, &rejected};
     struct authentication result;
+    const enum token_status status = authenticate(&a, h, &result);
 
-    if ((authenticate(&a, h, &result) == TOKEN_VALID) != (rejected == 0))
+    /* The tokens of a preflight request are not verified, but count against the limit. */
+    if (rejected > 0 ? status == TOKEN_VALID : status != TOKEN_VALID && status != TOKEN_TOO_MANY)
         abort();
-    if (rejected == 0)
+    if (status == TOKEN_VALID)
         authentication_apply(&result, h);
     authentication_done(&result);
 }
