@@ -130,7 +130,7 @@ static void on_event(struct agent *a, enum agent_event event)
         break;
     case AGENT_OFFER_CHANGED:
         withdrawals_follow(a->state.withdrawals);
-        agent_unsettle(a);
+        host_changes_unsettle(&a->changes);
         consul_follow_drains(a->parts.consul, a->parts.drains);
         if (a->parts.link)
             link_register(a->parts.link);

@@ -22,6 +22,7 @@
 #include "cmd/agent/lookup/endpoint_names.h"
 #include "cmd/agent/lookup/issuers.h"
 #include "cmd/agent/lookup/tls_files.h"
+#include "cmd/agent/ports/container_guard.h"
 #include "cmd/agent/restart/handover.h"
 #include "cmd/agent/restart/report.h"
 #include "cmd/agent/state/cache.h"
@@ -117,7 +118,7 @@ static void follow_credentials(struct agent *a)
 
 static void adopt(struct agent *a, struct snapshot *s)
 {
-    agent_unsettle(a);
+    host_changes_unsettle(&a->changes);
     problem_clear(&a->not_built);
     concurrency_follow(&a->concurrency, &a->state.settings, s->telemetry.concurrency);
     subscribe_ahead(a, s);
@@ -192,14 +193,6 @@ void agent_read_catalog_again(struct agent *a)
     arena_done(&arena);
 }
 
-void agent_refresh_capture(struct agent *a)
-{
-    struct err err;
-
-    if (a->state.capture && !a->state.is_stopping && agent_update_capture(a, &err))
-        log_error("capture rules were not changed, will try again: %s", err.text);
-}
-
 /* Calls to the addresses of other hosts come here, or no longer do. */
 static void redirect_members(struct agent *a)
 {
@@ -258,6 +251,22 @@ void agent_apply_services(struct agent *a, bool is_offer_new)
         link_register(a->parts.link);
     if (a->parts.certs)
         certs_request_missing(a->parts.certs);
+}
+
+void agent_apply_containers(struct agent *a)
+{
+    bool has_new_ports;
+
+    if (a->state.is_stopping || a->state.is_replaced)
+        return;
+    if (agent_update_services(a))
+        agent_apply_services(a, true);
+    has_new_ports = container_guard_refresh(a->parts.container_guard);
+    /* They show the addresses of Nomad's allocations. */
+    if (has_new_ports && agent_update_services(a))
+        agent_apply_services(a, true);
+    if (has_new_ports || agent_is_capture_due(a))
+        agent_refresh_capture(a);
 }
 
 /* An application on loopback is looked for only under rules that keep it private. */

@@ -163,7 +163,7 @@ bool agent_find_applications(struct agent *a)
 
     loopback_apps_apply(&a->loopback_apps, model_local_address(&a->state.self), &a->state.local);
     if (has_changed)
-        agent_mark_stale(a, FACT_APP_ADDRESSES);
+        host_changes_mark(&a->changes, FACT_APP_ADDRESSES);
     return has_changed;
 }
 
@@ -246,31 +246,21 @@ static bool is_guard_due(const struct agent *a)
            capture_state(a->state.capture) == CAPTURE_IN_FORCE;
 }
 
-/* Bring the services that follow those of the files up to date. */
-static void update_services(struct agent *a)
+bool agent_is_capture_due(const struct agent *a)
+{
+    return may_hold_calls(a) || is_guard_due(a);
+}
+
+bool agent_update_services(struct agent *a)
 {
     const struct consul_containers containers = containers_of(a);
 
     if (container_services_update(a->parts.container_services))
         consul_add_services(a->parts.consul, &containers);
     else if (!consul_update_services(a->parts.consul, &containers))
-        return;
+        return false;
     (void)groups_expand(a->parts.groups); /* they are new anyway */
-    agent_apply_services(a, true);
-}
-
-void agent_apply_containers(struct agent *a)
-{
-    bool has_new_ports;
-
-    if (a->state.is_stopping || a->state.is_replaced)
-        return;
-    update_services(a);
-    has_new_ports = container_guard_refresh(a->parts.container_guard);
-    if (has_new_ports) /* they show the addresses of Nomad's allocations */
-        update_services(a);
-    if (has_new_ports || may_hold_calls(a) || is_guard_due(a))
-        agent_refresh_capture(a);
+    return true;
 }
 
 /* The address towards the first server to which there is a way. */
@@ -701,17 +691,17 @@ int agent_apply_capture(struct agent *a, struct err *err)
     return apply_plan(a, true, err);
 }
 
-int agent_update_capture(struct agent *a, struct err *err)
+void agent_refresh_capture(struct agent *a)
 {
-    return apply_plan(a, false, err);
+    struct err err;
+
+    if (a->state.capture && !a->state.is_stopping && apply_plan(a, false, &err))
+        log_error("capture rules were not changed, will try again: %s", err.text);
 }
 
 void agent_apply_host(struct agent *a)
 {
-    struct err err;
-
-    if (a->state.capture && !a->state.is_stopping && agent_update_capture(a, &err))
-        log_error("capture rules were not changed, will try again: %s", err.text);
+    agent_refresh_capture(a);
     if (a->parts.names)
         names_apply(a->parts.names);
     report_soon(a->report);

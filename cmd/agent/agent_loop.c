@@ -38,30 +38,21 @@
 #include "proxy/proxy.h"
 
 #define PERIOD_MS 5000 /* for what changes without an event */
-#define BURST_MS  50   /* after an event: others usually follow */
 
 enum { NOTE_PERIOD = 1, NOTE_STALE = 2, NOTE_ROUTING = 4 };
 
 struct host_loop {
     struct agent *agent;
+    struct host_changes *changes;
     struct task task;
-    struct timer period, soon;
+    struct timer period;
     struct network_changes *network;
     struct firewall_reader *firewall; /* NULL: capture is off */
     struct routing_watch routing;     /* only with `firewall` */
-    bool is_running; /* afterwards only the firewall is followed, for open connections */
-    unsigned stale;  /* enum host_fact */
-    uint64_t generation, settled;
+    uint64_t settled;                 /* a generation */
 };
 
 /* ---- events ---- */
-
-static void mark_stale(struct host_loop *h, unsigned facts)
-{
-    h->stale |= facts;
-    if (h->is_running && h->soon.at_ms == 0)
-        timer_in(&h->soon, BURST_MS);
-}
 
 static void on_firewall(void *arg, unsigned news)
 {
@@ -71,9 +62,9 @@ static void on_firewall(void *arg, unsigned news)
     if (news & FIREWALL_READ)
         self_test_note_reading(h->agent->parts.self_test);
     if (news & FIREWALL_FOREIGN)
-        mark_stale(h, FACT_FIREWALL);
+        host_changes_mark(h->changes, FACT_FIREWALL);
     if (news & FIREWALL_NEW_USERS)
-        mark_stale(h, FACT_FIREWALL_USERS);
+        host_changes_mark(h->changes, FACT_FIREWALL_USERS);
 }
 
 static void on_routing(struct host_loop *h)
@@ -82,7 +73,7 @@ static void on_routing(struct host_loop *h)
     /* Until this is done, a new routing rule may send captured packets astray. */
     if (h->agent->state.capture)
         capture_keep_routes(h->agent->state.capture);
-    mark_stale(h, FACT_ROUTING);
+    host_changes_mark(h->changes, FACT_ROUTING);
 }
 
 /* ---- facts ---- */
@@ -134,12 +125,10 @@ static unsigned read_polled_facts(struct agent *a, bool has_network_changed)
 /* Reads the facts that events have marked, and returns those that have changed. */
 static unsigned read_stale_facts(struct host_loop *h)
 {
-    unsigned changed = h->stale;
+    unsigned changed = host_changes_take(h->changes);
 
     if ((changed & FACT_ROUTING) && !routing_watch_read(&h->routing))
         changed &= ~(unsigned)FACT_ROUTING;
-    h->stale = 0;
-    timer_stop(&h->soon);
     return changed;
 }
 
@@ -181,7 +170,7 @@ static void apply_changes(struct agent *a, unsigned changed)
     struct err err;
 
     if (changed)
-        agent_unsettle(a);
+        host_changes_unsettle(&a->changes);
     if (changed & FACT_SSH_PORTS)
         tell_sshd(a);
     if (changed & FACT_USERS)
@@ -237,11 +226,11 @@ static void run(struct task *t, unsigned notes)
         on_routing(h);
     if (notes & NOTE_PERIOD) {
         timer_every(&h->period, PERIOD_MS);
-        if (h->is_running)
+        if (h->changes->is_followed)
             review_host(h);
         else
             poll_firewall(h);
-    } else if ((notes & NOTE_STALE) && h->is_running) {
+    } else if ((notes & NOTE_STALE) && h->changes->is_followed) {
         apply_changes(h->agent, read_stale_facts(h));
     }
 }
@@ -270,7 +259,7 @@ static unsigned find_waits(const struct agent *a)
                           transition_is_under_way(s->transition)),
         [WAIT_SETUP] = setup == HOST_SETUP_PENDING,
         [WAIT_FIREWALL] = firewall_reader_is_busy(a->host_loop->firewall),
-        [WAIT_SELF_TEST] = a->host_loop->stale || self_test_is_busy(a->parts.self_test),
+        [WAIT_SELF_TEST] = a->changes.stale || self_test_is_busy(a->parts.self_test),
         [WAIT_SAVE] = a->is_save_awaited || (!a->standalone && a->save_timer.at_ms != 0),
     };
     unsigned set = 0;
@@ -288,10 +277,10 @@ static void settle(struct agent *a, uint64_t generation)
 {
     struct host_loop *h = a->host_loop;
 
-    if (!h->is_running)
+    if (!h->changes->is_followed)
         return;
-    if (generation == 0 || generation > h->generation) {
-        agent_unsettle(a);
+    if (generation == 0 || generation > h->changes->generation) {
+        host_changes_unsettle(&a->changes);
         if (a->has_save_failed)
             a->is_save_awaited = true; /* the disk may have room by now */
         consul_flush(a->parts.consul);
@@ -312,10 +301,10 @@ static void write_settled(struct agent *a, struct json_writer *w)
     const unsigned waits = find_waits(a);
 
     if (waits == 0)
-        h->settled = h->generation;
-    else if (h->settled == h->generation)
-        agent_unsettle(a);
-    json_uint(w, "generation", h->generation);
+        h->settled = h->changes->generation;
+    else if (h->settled == h->changes->generation)
+        host_changes_unsettle(&a->changes);
+    json_uint(w, "generation", h->changes->generation);
     json_uint(w, "settled", h->settled);
     json_array(w, "waitingFor");
     for (unsigned i = 0; i < HOST_WAITS; i++) {
@@ -336,16 +325,6 @@ static void write_settled(struct agent *a, struct json_writer *w)
 
 /* ---- interface ---- */
 
-void agent_unsettle(struct agent *a)
-{
-    a->host_loop->generation++;
-}
-
-void agent_mark_stale(struct agent *a, unsigned facts)
-{
-    mark_stale(a->host_loop, facts);
-}
-
 const struct firewall_facts *agent_loop_watch_kernel(struct agent *a)
 {
     struct host_loop *h = a->host_loop;
@@ -364,9 +343,10 @@ void agent_loop_init(struct agent *a)
     struct host_loop *h = a->host_loop = MEM_NEW(struct host_loop);
 
     h->agent = a;
+    h->changes = &a->changes;
     task_init(&h->task, a->state.loop, run);
     timer_init(&h->period, &h->task, NOTE_PERIOD);
-    timer_init(&h->soon, &h->task, NOTE_STALE);
+    timer_init(&h->changes->soon, &h->task, NOTE_STALE);
     h->network = network_changes_new();
     a->parts.settle = settle;
     a->parts.write_settled = write_settled;
@@ -374,14 +354,14 @@ void agent_loop_init(struct agent *a)
 
 void agent_loop_start(struct agent *a)
 {
-    a->host_loop->is_running = true;
+    a->changes.is_followed = true;
     timer_in(&a->host_loop->period, PERIOD_MS);
     tell_sshd(a);
 }
 
 void agent_loop_stop(struct agent *a)
 {
-    a->host_loop->is_running = false;
+    a->changes.is_followed = false;
 }
 
 void agent_loop_done(struct agent *a)
@@ -389,7 +369,7 @@ void agent_loop_done(struct agent *a)
     struct host_loop *h = a->host_loop;
 
     timer_stop(&h->period);
-    timer_stop(&h->soon);
+    timer_stop(&h->changes->soon);
     if (h->firewall)
         routing_watch_done(&h->routing);
     firewall_reader_free(h->firewall);

@@ -1,14 +1,18 @@
-/* struct agent, and the functions that the files of this folder share.
+/* struct agent, and the functions that the files of this folder share. Each file calls only those
+ * below it:
  *
- * agent.c assembles the parts and reacts to events. agent_commit.c applies commits. agent_host.c
- * describes this host to the compiler and applies capture rules and names. agent_loop.c follows
- * changes of the host. agent_stop.c stops or retires the agent. standalone.c reads the
- * configuration from a folder instead of a server.
+ *     agent.c          assembles the parts, and reacts to events
+ *     agent_stop.c     stops or retires the agent
+ *     agent_loop.c     follows changes of the host
+ *     standalone.c     reads the configuration from a folder instead of a server
+ *     agent_commit.c   applies commits
+ *     agent_host.c     describes this host to the compiler, and applies capture rules and names
  */
 #pragma once
 
 #include "cmd/agent/access_log.h"
 #include "cmd/agent/host/host_addresses.h"
+#include "cmd/agent/host/host_changes.h"
 #include "cmd/agent/local/parts.h"
 #include "cmd/agent/ports/app_ports.h"
 #include "cmd/agent/ports/director.h"
@@ -30,6 +34,7 @@ struct agent {
     struct app_ports app_ports;
     struct loopback_apps loopback_apps;
     struct host_loop *host_loop;
+    struct host_changes changes;
     struct host_addresses addresses;
     struct director director;
     struct endpoint_names *endpoint_names;
@@ -72,7 +77,9 @@ int agent_commit_catalog(struct agent *a, struct catalog *c, struct findings *f)
 void agent_note_ready(struct agent *a);
 /* Read the catalog again if it is old, and discard the findings. */
 void agent_read_catalog_again(struct agent *a);
-void agent_refresh_capture(struct agent *a);
+/* Follow the containers of this host, the ports that are published to them, and the registrations
+ * by Consul's API. */
+void agent_apply_containers(struct agent *a);
 /* Apply a commit that changes only endpoints, without compiling. Returns -1, and does nothing, for
  * any other commit. */
 int agent_commit_endpoints(struct agent *a, struct resources *r, struct str epoch,
@@ -108,10 +115,6 @@ void agent_loop_stop(struct agent *a);
 void agent_loop_done(struct agent *a);
 /* With capture: follow routing and the firewall too. The facts live until agent_loop_done. */
 const struct firewall_facts *agent_loop_watch_kernel(struct agent *a);
-/* Begin a generation: something has changed that has yet to settle. */
-void agent_unsettle(struct agent *a);
-/* Have the loop act soon on these facts, a set of enum host_fact. */
-void agent_mark_stale(struct agent *a, unsigned facts);
 
 /* ---- agent_stop.c ---- */
 
@@ -134,9 +137,8 @@ void agent_rebuild_self(struct agent *a);
 bool agent_find_applications(struct agent *a);
 /* Read services.d into a fresh arena. After a failure the services in force stay. */
 int agent_read_services(struct agent *a, struct err *err);
-/* Follow the containers of this host, the ports that are published to them, and the registrations
- * by Consul's API. */
-void agent_apply_containers(struct agent *a);
+/* Bring the services that follow those of the files up to date. True: they have changed. */
+bool agent_update_services(struct agent *a);
 int agent_init_self(struct agent *a, struct err *err);
 /* Update the addresses that other hosts can dial. Returns true if they have changed. */
 bool agent_find_addresses(struct agent *a, bool has_network_changed);
@@ -147,8 +149,10 @@ void agent_watch_capture(struct agent *a);
 void agent_unwatch_capture(struct agent *a);
 /* Install the capture rules even if the plan is the same: another program may have changed them. */
 int agent_apply_capture(struct agent *a, struct err *err);
-/* Install the capture rules if the plan has changed. */
-int agent_update_capture(struct agent *a, struct err *err);
+/* Install the capture rules if the plan has changed. A failure is logged. */
+void agent_refresh_capture(struct agent *a);
+/* May the plan, or what is stored of it, have changed with time alone? */
+bool agent_is_capture_due(const struct agent *a);
 /* Apply a new snapshot to capture and names. A failure does not reject the commit: the proxy
  * serves, and the periodic check tries again. */
 void agent_apply_host(struct agent *a);
