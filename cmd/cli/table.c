@@ -5,7 +5,7 @@
 
 #include "cmd/cli/screen.h"
 #include "mesh/base/limits.h"
-#include "mesh/schema/role.h"
+#include "mesh/schema/instance_state.h"
 
 #define COLUMNS_MAX (12 + TABLE_WIDE_MAX)
 #define PATH_BYTES  128
@@ -133,7 +133,7 @@ static void print_element(const struct node *n, struct buf *out)
         buf_addc(out, '@');
         buf_add(out, address);
     }
-    if (str_eq(node_text(n, "withdrawn"), STR(WITHDRAWN_STANDBY)))
+    if (instance_state_of(node_text(n, "withdrawn")) == INSTANCE_STANDBY)
         buf_adds(out, " (standby)");
     else if (node_text(n, "withdrawn").n)
         buf_adds(out, " (not used)");

@@ -7,6 +7,7 @@
 #include "mesh/catalog/parts.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
+#include "mesh/schema/instance_state.h"
 
 /* ---- writing ---- */
 
@@ -18,7 +19,7 @@ bool listing_exists(const struct service *s)
 static bool is_shown(const struct workload *w)
 {
     return w->address.family && !w->socket.n && !w->export_to.n &&
-           !str_eq(w->withdrawn, STR(WITHDRAWN_DEREGISTERED));
+           instance_state_of(w->withdrawn) != INSTANCE_DEREGISTERED;
 }
 
 static bool is_regular(const struct workload *w)
@@ -70,8 +71,8 @@ static void write_instance(const struct workload *w, bool has_others, struct jso
     json_cstr(json, "address", addr_format_ip(&w->address, text));
     json_flag(json, "critical",
               w->withdrawn.n || (w->is_last_resort && (has_others || !w->is_deploying)));
-    json_flag(json, "unchecked", str_eq(w->withdrawn, STR(WITHDRAWN_UNCHECKED)));
-    json_flag(json, "drained", str_eq(w->withdrawn, STR(WITHDRAWN_DRAINED)));
+    json_flag(json, "unchecked", instance_state_of(w->withdrawn) == INSTANCE_UNCHECKED);
+    json_flag(json, "drained", instance_state_of(w->withdrawn) == INSTANCE_DRAINED);
     json_flag(json, "lost", is_host_lost(w));
     if (w->consul.n) {
         json_str(json, "consul", w->consul);

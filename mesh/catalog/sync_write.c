@@ -10,7 +10,7 @@
 #include "mesh/catalog/role_holder.h"
 #include "mesh/catalog/sync.h"
 #include "mesh/format/json_writer.h"
-#include "mesh/schema/role.h"
+#include "mesh/schema/instance_state.h"
 #include "mesh/snapshot/member_table.h"
 
 static void write_addr(struct json_writer *json, const char *name, const struct addr *a)
@@ -178,8 +178,8 @@ void catalog_write_endpoints(struct workload *const *workloads, size_t count, st
                 open = list;
             }
             w = *workloads[i];
-            if (list == ENDPOINTS_UNHEALTHY && !str_eq(w.withdrawn, STR(WITHDRAWN_STANDBY)) &&
-                !str_eq(w.withdrawn, STR(WITHDRAWN_SUPERSEDED)))
+            if (list == ENDPOINTS_UNHEALTHY && instance_state_of(w.withdrawn) != INSTANCE_STANDBY &&
+                instance_state_of(w.withdrawn) != INSTANCE_SUPERSEDED)
                 w.withdrawn = STR_NONE;
             write_workload(&w, json);
         }

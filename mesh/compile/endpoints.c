@@ -3,6 +3,7 @@
 #include "mesh/compile/parts.h"
 #include "mesh/compile/passthrough.h"
 #include "mesh/schema/identity.h"
+#include "mesh/schema/instance_state.h"
 #include "mesh/schema/locality.h"
 #include "mesh/schema/role.h"
 
@@ -123,8 +124,8 @@ static void fill_endpoint(const struct cluster *c, struct arena *a, const struct
     e->is_deploying = w->is_deploying;
     e->marked_until_ms = c->is_adaptive ? w->marked_until_ms : 0;
     e->is_unhealthy = w->withdrawn.n > 0;
-    e->is_standby = str_eq(w->withdrawn, STR(WITHDRAWN_STANDBY));
-    e->is_superseded = str_eq(w->withdrawn, STR(WITHDRAWN_SUPERSEDED));
+    e->is_standby = instance_state_of(w->withdrawn) == INSTANCE_STANDBY;
+    e->is_superseded = instance_state_of(w->withdrawn) == INSTANCE_SUPERSEDED;
     e->weight = MAX(w->weight, 1u);
     e->locality = arena_str(a, w->locality);
     e->identity = arena_str(a, w->identity);
@@ -246,7 +247,7 @@ static void find_demoted(struct endpoint_set *set, const struct endpoint_rule *r
 
         if (!workload_is_unhealthy(w) || !role_is_set(&w->labels) ||
             !is_selected(r, w, port_of(w, r->port)) ||
-            (set->count == 0 && !str_eq(w->withdrawn, STR(WITHDRAWN_STANDBY))))
+            (set->count == 0 && instance_state_of(w->withdrawn) != INSTANCE_STANDBY))
             continue;
         set->demoted = compile_room(&set->part.arena, set->demoted, set->demoted_count, &cap,
                                     sizeof(struct addr));
@@ -327,7 +328,8 @@ static void add_withdrawn(struct endpoint_set *set, const struct cluster *c,
 
         if (!workload_may_be_tried(w) || !would_refuse(c, w) ||
             (fails_open && workload_is_unhealthy(w)) ||
-            (ignores_health && (w->is_gateway || str_eq(w->withdrawn, STR(WITHDRAWN_UNCHECKED)))))
+            (ignores_health &&
+             (w->is_gateway || instance_state_of(w->withdrawn) == INSTANCE_UNCHECKED)))
             continue;
         add_endpoints(set, c, w, names);
     }

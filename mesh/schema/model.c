@@ -1,6 +1,7 @@
 #include "mesh/schema/model.h"
 
 #include "mesh/schema/container_port.h"
+#include "mesh/schema/instance_state.h"
 
 
 bool service_is_exported(const struct service *s, struct str ns)
@@ -173,14 +174,15 @@ struct caller model_caller(const struct local_service *services, size_t count, s
 bool workload_may_be_tried(const struct workload *w)
 {
     return w->withdrawn.n > 0 && w->refusing_port > 0 &&
-           !str_eq(w->withdrawn, STR(WITHDRAWN_DEREGISTERED));
+           instance_state_of(w->withdrawn) != INSTANCE_DEREGISTERED;
 }
 
 bool workload_is_unhealthy(const struct workload *w)
 {
-    return w->withdrawn.n > 0 && !str_eq(w->withdrawn, STR(WITHDRAWN_DRAINED)) &&
-           !str_eq(w->withdrawn, STR(WITHDRAWN_DEREGISTERED)) &&
-           !str_eq(w->withdrawn, STR(WITHDRAWN_UNCHECKED));
+    const enum instance_state s = instance_state_of(w->withdrawn);
+
+    return s != INSTANCE_SERVING && s != INSTANCE_DRAINED && s != INSTANCE_DEREGISTERED &&
+           s != INSTANCE_UNCHECKED;
 }
 
 bool model_is_gateway(const struct local_service *s)

@@ -4,6 +4,7 @@
 #include "mesh/base/xxh64.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
+#include "mesh/schema/instance_state.h"
 
 #define PLACES 3
 
@@ -556,7 +557,7 @@ static void merge_checks(struct node *row, const struct node *ours, struct arena
     for (const struct node *check = own->first; check; check = check->next) {
         /* An instance that has just moved in has passed its checks only at Consul. */
         if (takes_all || (takes_failures && !str_eq(node_text(check, "Status"), STR("passing")) &&
-                          !str_eq(node_text(check, "Output"), STR(WITHDRAWN_UNCHECKED))))
+                          instance_state_of(node_text(check, "Output")) != INSTANCE_UNCHECKED))
             node_append(checks, node_copy(a, check));
     }
 }

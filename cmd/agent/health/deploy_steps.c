@@ -10,6 +10,7 @@
 #include "cmd/agent/state/uplink.h"
 #include "cmd/cli/command.h"
 #include "mesh/os/log.h"
+#include "mesh/schema/instance_state.h"
 #include "proxy/proxy.h"
 
 #define SILENT_MS 15000 /* a command line that has not asked for so long is gone */
@@ -124,14 +125,14 @@ static unsigned find_health(struct deploy *d, struct str *lack)
         const struct str fault = s->withdrawn.n ? s->withdrawn : health_hurry(d->all->health, s);
         struct str found;
 
-        if (str_eq(fault, STR(WITHDRAWN_STOPPING)))
+        if (instance_state_of(fault) == INSTANCE_STOPPING)
             continue;
         has_one = true;
         found = is_watched ? fault : readiness_lack(d->all->agent->readiness, s);
         *lack = found.n ? found : *lack;
-        if (fault.n && !str_eq(fault, STR(WITHDRAWN_UNCHECKED)) &&
-            !str_eq(fault, STR(WITHDRAWN_STARTING)) && !health_is_standby(d->all->health, s) &&
-            !may_be_busy(d, s))
+        if (fault.n && instance_state_of(fault) != INSTANCE_UNCHECKED &&
+            instance_state_of(fault) != INSTANCE_STARTING &&
+            !health_is_standby(d->all->health, s) && !may_be_busy(d, s))
             return DEPLOY_DOWN;
     }
     if (!has_one)

@@ -26,6 +26,7 @@
 #include "mesh/os/resolver.h"
 #include "mesh/os/sockdiag.h"
 #include "mesh/schema/container_port.h"
+#include "mesh/schema/instance_state.h"
 #include "mesh/schema/role.h"
 #include "mesh/schema/service_name.h"
 #include "pki/creds.h"
@@ -58,6 +59,7 @@ struct watched {
     struct str ns, service, instance, name; /* `name` joins the other three */
     struct str text;                        /* the check as text, to detect a change */
     struct health_check check;
+    enum instance_state state; /* only set_state() writes it */
     struct health_run run;
     struct health_run answers; /* the same, where any answer counts as a success */
     struct role_run role;
@@ -72,16 +74,15 @@ struct watched {
     struct reap reap;
     int64_t since_ms, failed_ms; /* wall clock: of the state, and of the last failure */
     uint64_t good, bad;
-    char reason[REASON_MAX];   /* why it became unhealthy */
-    char failure[REASON_MAX];  /* the last one */
-    char output[REASON_MAX];   /* of the last probe that failed; it stays on the host */
-    struct verdict of_runtime; /* of its container; the reason is empty if there is none */
-    bool is_in_use;     /* callers had it before it had this check, so it stays until it fails */
-    bool has_role;      /* the check selects one */
-    bool was_holder;    /* of the role, before a drain or a deploy that is under way */
-    bool has_declined;  /* it has replied to the last probe that it cannot answer */
-    bool has_timed_out; /* the last probe */
-    bool hides_restart; /* its listeners may stay the same when it restarts */
+    char reason[REASON_MAX];    /* why it became unhealthy */
+    char failure[REASON_MAX];   /* the last one */
+    char output[REASON_MAX];    /* of the last probe that failed; it stays on the host */
+    struct verdict of_runtime;  /* of its container; the reason is empty if there is none */
+    bool has_role;              /* the check selects one */
+    bool was_holder;            /* of the role, before a drain or a deploy that is under way */
+    bool has_declined;          /* it has replied to the last probe that it cannot answer */
+    bool has_timed_out;         /* the last probe */
+    bool hides_restart;         /* its listeners may stay the same when it restarts */
     bool is_offered_as_standby; /* in the last registration */
     bool is_wanted, is_container, is_exclusive;
 };
@@ -94,6 +95,31 @@ struct health {
     struct sockdiag sockets;
     bool has_started; /* the services that were there at the start are followed */
 };
+
+/* ---- the state ---- */
+
+static enum health_state result_of(enum instance_state state)
+{
+    if (state == INSTANCE_UNCHECKED || state == INSTANCE_PRESUMED)
+        return HEALTH_STARTING;
+    return state == INSTANCE_SERVING ? HEALTH_GOOD : HEALTH_BAD;
+}
+
+static void set_state(struct watched *w, enum instance_state state)
+{
+    w->state = state;
+    w->run.state = result_of(state);
+}
+
+static void advance(struct watched *w, enum instance_event event)
+{
+    set_state(w, instance_state_after(w->state, event));
+}
+
+static const char *reason_text(const struct watched *w)
+{
+    return w->state == INSTANCE_STANDBY ? WITHDRAWN_STANDBY : w->reason;
+}
 
 /* ---- on disk ---- */
 
@@ -133,13 +159,12 @@ static void save(const struct health *h)
     json = json_writer(&b);
     json_object(&json, NULL);
     for (const struct watched *w = h->first; w; w = w->next) {
-        const bool is_starting = w->run.state == HEALTH_STARTING;
-
-        if (is_starting && !w->is_in_use)
+        if (w->state == INSTANCE_UNCHECKED)
             continue;
-        begin_entry(&json, w->name, w->port, is_starting ? IN_USE : state_names[w->run.state]);
+        begin_entry(&json, w->name, w->port,
+                    w->state == INSTANCE_PRESUMED ? IN_USE : state_names[w->run.state]);
         json_int(&json, "since", w->since_ms);
-        json_cstr(&json, "reason", w->reason);
+        json_cstr(&json, "reason", reason_text(w));
         json_str_if(&json, "site", str_from(w->site.passed));
         if (w->role.seen == ROLE_SEEN_HOLDER) {
             json_int(&json, "promotedAt", w->role.promoted_ms);
@@ -203,22 +228,26 @@ static void restore(const struct health *h, struct watched *w)
     all = state_file_load(h->agent->files, &file, &saved);
     was = all ? node_get(all, w->name) : NULL;
     if (was) {
-        w->is_in_use = str_eq(node_text(was, "state"), STR(IN_USE));
-        for (enum health_state s = HEALTH_GOOD; s <= HEALTH_BAD; s++) {
-            if (str_eq(node_text(was, "state"), str_from(state_names[s])))
-                w->run.state = s;
-        }
+        const struct str state = node_text(was, "state");
+        const bool was_standby = instance_state_of(node_text(was, "reason")) == INSTANCE_STANDBY;
+
+        if (str_eq(state, STR(IN_USE)))
+            advance(w, INSTANCE_REPLACES);
+        else if (str_eq(state, str_from(state_names[HEALTH_GOOD])))
+            set_state(w, INSTANCE_SERVING);
+        else if (str_eq(state, str_from(state_names[HEALTH_BAD])))
+            set_state(w, was_standby ? INSTANCE_STANDBY : INSTANCE_UNHEALTHY);
         if (!str_int(node_text(was, "since"), 0, INT64_MAX, &w->since_ms))
             w->since_ms = loop_wall_ms(h->agent->loop);
         str_fit(w->reason, sizeof(w->reason), node_text(was, "reason"));
         str_fit(w->site.passed, sizeof(w->site.passed), node_text(was, "site"));
-        w->is_offered_as_standby |= str_eq(node_text(was, "reason"), STR(WITHDRAWN_STANDBY));
+        w->is_offered_as_standby |= was_standby;
         if (str_int(node_text(was, "promotedAt"), 0, INT64_MAX, &w->role.promoted_ms)) {
             w->role.listeners = node_uint(was, "listeners");
             w->role.seen = ROLE_SEEN_HOLDER;
         }
-    } else if (!w->is_container) {
-        w->is_in_use |= replaces_used(h, w, all);
+    } else if (!w->is_container && replaces_used(h, w, all)) {
+        advance(w, INSTANCE_REPLACES);
     }
     state_json_done(&saved);
 }
@@ -246,7 +275,7 @@ static bool is_drained(const struct watched *w)
 
 static bool is_standby(const struct watched *w)
 {
-    return w->run.state == HEALTH_BAD && str_eq(str_from(w->reason), STR(WITHDRAWN_STANDBY));
+    return w->state == INSTANCE_STANDBY;
 }
 
 /* check_closes_connections gives the label of a role too, but that alone selects none. */
@@ -264,7 +293,7 @@ static struct str reason_of(const struct watched *w)
 {
     if (is_standby(w) && *w->failure)
         return str_from(w->failure);
-    return str_from(is_standby(w) && !selects_role(w) ? WITHDRAWN_UNHEALTHY : w->reason);
+    return str_from(is_standby(w) && !selects_role(w) ? WITHDRAWN_UNHEALTHY : reason_text(w));
 }
 
 static bool must_close(const struct watched *w)
@@ -372,22 +401,20 @@ static void publish(const struct watched *w)
     agent_notify(w->health->agent, AGENT_OFFER_CHANGED);
 }
 
-static void report_change(struct watched *w, bool is_now_standby)
+static void report_change(struct watched *w)
 {
     const struct agent_state *a = w->health->agent;
     bool is_bad = w->run.state == HEALTH_BAD;
 
     w->since_ms = loop_wall_ms(a->loop);
     (void)snprintf(w->reason, sizeof(w->reason), "%s", is_bad ? w->failure : "");
-    if (is_now_standby && selects_role(w))
+    if (is_standby(w) && selects_role(w))
         log_info("service is a standby name=%.*s: %s", STR_ARG(w->name), w->failure);
     else if (is_bad)
         log_warn("service is unhealthy name=%.*s: %s", STR_ARG(w->name), w->reason);
     else
         log_info("service is healthy name=%.*s", STR_ARG(w->name));
-    if (is_now_standby)
-        str_fit(w->reason, sizeof(w->reason), STR(WITHDRAWN_STANDBY));
-    if (is_now_standby && !w->check.closes_connections)
+    if (is_standby(w) && !w->check.closes_connections)
         timer_in(&w->close_timer, 0);
     else
         schedule_closing(w);
@@ -463,8 +490,10 @@ static bool record_role(struct watched *w, bool has_passed, bool is_answered)
 static void record_result(struct watched *w, const char *failure, enum probe_reply reply)
 {
     const bool kept_role = keeps_role(w), held_role = w->role.seen == ROLE_SEEN_HOLDER;
-    bool has_changed, is_now_standby;
+    const enum instance_state before = w->state;
+    bool has_changed;
 
+    assert(w->run.state == result_of(w->state));
     w->has_declined = reply == PROBE_DECLINED;
     if (failure) {
         w->bad++;
@@ -477,9 +506,12 @@ static void record_result(struct watched *w, const char *failure, enum probe_rep
         w->passed_ms = loop_now_ms(w->health->agent->loop);
     }
     has_changed = health_run_record(&w->run, &w->check, !failure);
-    is_now_standby = w->has_role && record_role(w, !failure, reply == PROBE_ANSWERED);
-    if (has_changed || is_now_standby != is_standby(w))
-        report_change(w, is_now_standby);
+    if (w->has_role && record_role(w, !failure, reply == PROBE_ANSWERED))
+        advance(w, INSTANCE_LACKS_ROLE);
+    else if (has_changed || is_standby(w))
+        advance(w, w->run.state == HEALTH_GOOD ? INSTANCE_PASSES : INSTANCE_FAILS);
+    if (w->state != before)
+        report_change(w);
     else if (kept_role != keeps_role(w) || held_role != (w->role.seen == ROLE_SEEN_HOLDER))
         publish(w);
 }
@@ -659,8 +691,7 @@ static struct watched *watch_service(struct health *h, const struct local_servic
 /* A changed check continues from the current state. */
 static void inherit_state(struct watched *w, const struct watched *old)
 {
-    w->run.state = old->run.state;
-    w->is_in_use = old->is_in_use;
+    set_state(w, old->state);
     w->was_holder = old->was_holder;
     w->is_offered_as_standby = old->is_offered_as_standby;
     w->role = old->role;
@@ -672,10 +703,9 @@ static void inherit_state(struct watched *w, const struct watched *old)
     w->bad = old->bad;
     (void)snprintf(w->reason, sizeof(w->reason), "%s", old->reason);
     (void)snprintf(w->failure, sizeof(w->failure), "%s", old->failure);
-    if (old->run.state == HEALTH_GOOD && old->check.at.port != w->check.at.port &&
-        w->check.kind != CHECK_HEARTBEAT) { /* that was the health of another program */
-        w->run.state = HEALTH_STARTING;
-        w->is_in_use = true;
+    if (old->check.at.port != w->check.at.port && w->check.kind != CHECK_HEARTBEAT)
+        advance(w, INSTANCE_MOVES);
+    if (w->state != old->state) {
         w->failed_ms = 0;
         w->since_ms = loop_wall_ms(w->health->agent->loop);
     }
@@ -687,7 +717,7 @@ static void follow_runtime(struct watched *w, struct str unready)
 
     if (str_eq(str_from(v->reason), unready))
         return;
-    v->state = str_eq(unready, STR(WITHDRAWN_STARTING)) ? HEALTH_STARTING : HEALTH_BAD;
+    v->state = instance_state_of(unready) == INSTANCE_STARTING ? HEALTH_STARTING : HEALTH_BAD;
     v->since_ms = loop_wall_ms(w->health->agent->loop);
     str_fit(v->reason, sizeof(v->reason), unready);
 }
@@ -758,7 +788,7 @@ struct str health_withdrawn(const struct health *h, const struct local_service *
 {
     const struct watched *w = h && s->check ? find(h, s) : NULL;
 
-    if (h && drains_has(h->drains, s) && !str_eq(s->withdrawn, STR(WITHDRAWN_DEREGISTERED)))
+    if (h && drains_has(h->drains, s) && instance_state_of(s->withdrawn) != INSTANCE_DEREGISTERED)
         return STR(WITHDRAWN_DRAINED);
     /* A deploy must not make a standby claim the role. */
     if (h && deploys_hold(h->agent->deploys, s) &&
@@ -766,14 +796,13 @@ struct str health_withdrawn(const struct health *h, const struct local_service *
         return STR_NONE;
     if (s->withdrawn.n) /* by the runtime of its container, or by Consul's API */
         return s->withdrawn;
-    if (!w || w->run.state == HEALTH_GOOD || keeps_role(w) ||
-        (w->run.state == HEALTH_STARTING && w->is_in_use))
+    if (!w || w->state == INSTANCE_SERVING || w->state == INSTANCE_PRESUMED || keeps_role(w))
         return STR_NONE;
-    if (is_standby(w) && !selects_role(w))
-        return reason_of(w);
-    return w->run.state == HEALTH_STARTING ? STR(WITHDRAWN_UNCHECKED)
-           : *w->reason                    ? str_from(w->reason)
-                                           : STR(WITHDRAWN_UNHEALTHY);
+    if (w->state == INSTANCE_UNCHECKED)
+        return STR(WITHDRAWN_UNCHECKED);
+    if (is_standby(w))
+        return selects_role(w) ? STR(WITHDRAWN_STANDBY) : reason_of(w);
+    return *w->reason ? str_from(w->reason) : STR(WITHDRAWN_UNHEALTHY);
 }
 
 bool health_offer(struct health *h, struct local_service *s, struct promotion *out)
@@ -790,7 +819,7 @@ bool health_offer(struct health *h, struct local_service *s, struct promotion *o
         s->is_refusing = true;
         task_wake(&w->task, NOTE_OFFER);
     }
-    w->is_offered_as_standby = str_eq(s->withdrawn, STR(WITHDRAWN_STANDBY));
+    w->is_offered_as_standby = instance_state_of(s->withdrawn) == INSTANCE_STANDBY;
     *out = role_holder_promotion(w->role.promoted_ms, loop_wall_ms(h->agent->loop));
     return true;
 }
@@ -845,7 +874,7 @@ void health_restart(struct health *h, const struct local_service *s)
     w->site.index = 0;
     if (w->hides_restart)
         w->role = (struct role_run){0};
-    w->is_in_use = false;
+    advance(w, INSTANCE_RESTARTS);
     w->since_ms = loop_wall_ms(h->agent->loop);
     w->reason[0] = '\0';
     timer_in(&w->timer, w->check.kind == CHECK_HEARTBEAT ? w->check.timeout_ms : 0);
@@ -944,7 +973,7 @@ void health_problems(const struct health *h, struct problems *p)
         const struct verdict v = verdict_of(w);
         struct buf since;
 
-        if (is_drained(w) || str_eq(str_from(v.reason), STR(WITHDRAWN_STOPPING)))
+        if (is_drained(w) || instance_state_of(str_from(v.reason)) == INSTANCE_STOPPING)
             continue;
         site_check_problems(&w->site, w->name, p);
         buf_init(&since, 64);
@@ -963,8 +992,7 @@ void health_problems(const struct health *h, struct problems *p)
                          "service %.*s is unhealthy since %.*s, and callers do not use it unless "
                          "minHealthPercent applies: %s",
                          STR_ARG(w->name), STR_ARG(buf_str(&since)), v.reason);
-        else if (w->run.state == HEALTH_STARTING && w->run.last == HEALTH_BAD && !*v.reason &&
-                 !w->is_in_use)
+        else if (w->state == INSTANCE_UNCHECKED && w->run.last == HEALTH_BAD && !*v.reason)
             problems_add(p, PROBLEM_SERVICE_UNHEALTHY,
                          "service %.*s has not been healthy yet, and callers do not use it: %s",
                          STR_ARG(w->name), w->failure);

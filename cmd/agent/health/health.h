@@ -2,10 +2,8 @@
  * registers it again with the reason, and the server removes it from the endpoints of callers.
  * The agent also refuses calls to it (withdrawals.h).
  *
- *     starting -> healthy <-> unhealthy
- *
- * Each transition needs as many consecutive results as the check specifies. A service is withdrawn
- * while it is starting, unless callers were using it when it got its check. If the check selects a
+ * mesh/schema/instance_state.h has the states and their transitions. A service is withdrawn until
+ * its first result, unless callers were using it when it got its check. If the check selects a
  * role (mesh/schema/role.h), a service that answers but fails it is a standby, which is not
  * reported as a problem. The holder of an exclusive role is not withdrawn while it runs but cannot
  * answer.

@@ -35,6 +35,7 @@
 #include "mesh/os/local_address.h"
 #include "mesh/os/port_holder.h"
 #include "mesh/os/problems.h"
+#include "mesh/schema/instance_state.h"
 #include "mesh/snapshot/refusals.h"
 #include "mesh/snapshot/snapshot.h"
 #include "pki/creds.h"
@@ -268,7 +269,7 @@ static bool is_deregistered(const struct agent_parts *a, const struct addr *app)
         const struct local_service *s = &a->state->local.services[i];
 
         if (s->app.port == app->port)
-            return str_eq(s->withdrawn, STR(WITHDRAWN_DEREGISTERED));
+            return instance_state_of(s->withdrawn) == INSTANCE_DEREGISTERED;
     }
     return false;
 }

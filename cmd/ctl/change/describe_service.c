@@ -3,6 +3,7 @@
 #include "cmd/cli/screen.h"
 #include "cmd/ctl/get.h"
 #include "cmd/operation/service_lookup.h"
+#include "mesh/schema/instance_state.h"
 #include "mesh/schema/model.h"
 
 #define LABEL_COLUMNS 12u
@@ -204,7 +205,7 @@ static void print_findings(const struct node *page)
 
 static struct str state_of(const struct node *workload)
 {
-    if (str_eq(node_text(workload, "withdrawn"), STR(WITHDRAWN_DRAINED)))
+    if (instance_state_of(node_text(workload, "withdrawn")) == INSTANCE_DRAINED)
         return STR("drained");
     if (node_text(workload, "withdrawn").n)
         return node_text(workload, "withdrawn");

@@ -9,6 +9,7 @@
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/log.h"
+#include "mesh/schema/instance_state.h"
 #include "mesh/schema/role.h"
 #include "store/records/registry.h"
 
@@ -98,7 +99,8 @@ static uint64_t find_term(const struct server_state *s, struct str host_id,
         if (str_eq(w->host, host_id) && str_eq(w->instance, svc->instance)) {
             claim.term = w->role_term;
             /* An agent of release 0.6.0 reports a restart as a failure, except in a deploy. */
-            if (!is_reported && !w->is_deploying && str_eq(w->withdrawn, STR(WITHDRAWN_STANDBY)))
+            if (!is_reported && !w->is_deploying &&
+                instance_state_of(w->withdrawn) == INSTANCE_STANDBY)
                 claim.promotion = (struct promotion){.at_ms = 1, .is_recent = true};
         } else {
             claim.highest_term = MAX(claim.highest_term, w->role_term);
@@ -106,7 +108,7 @@ static uint64_t find_term(const struct server_state *s, struct str host_id,
                 w->withdrawn.n == 0 && presence_of(s->presences, w->host) == PRESENCE_IN_USE;
         }
     }
-    if (str_eq(svc->withdrawn, STR(WITHDRAWN_STANDBY)))
+    if (instance_state_of(svc->withdrawn) == INSTANCE_STANDBY)
         return 0;
     return svc->withdrawn.n ? claim.term : role_holder_term(&claim);
 }

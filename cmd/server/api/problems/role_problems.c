@@ -1,6 +1,7 @@
 #include "cmd/server/api/problems/role_problems.h"
 
 #include "mesh/os/problems.h"
+#include "mesh/schema/instance_state.h"
 #include "mesh/schema/role.h"
 
 /* The arguments of "%.*s%s%.*s", which names an instance. */
@@ -17,7 +18,7 @@ static void check_service(const struct service *s, struct problems *p)
             continue;
         if (w->withdrawn.n == 0)
             holder = w;
-        else if (!str_eq(w->withdrawn, STR(WITHDRAWN_SUPERSEDED)))
+        else if (instance_state_of(w->withdrawn) != INSTANCE_SUPERSEDED)
             failing = workload_is_unhealthy(w) ? w : failing;
         else if (!w->is_last_resort || w->is_deploying) /* else its claim is out of date */
             rival = w;

@@ -5,7 +5,7 @@
 #include "cmd/server/session/requests.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
-#include "mesh/schema/role.h"
+#include "mesh/schema/instance_state.h"
 #include "mesh/schema/service_name.h"
 #include "proxy/telemetry/calls/call_json.h"
 #include "proxy/telemetry/calls/record_query.h"
@@ -130,15 +130,15 @@ static struct str why_down(const struct server_state *s, const struct registry_w
     if (presence_of(s->presences, w->host) != PRESENCE_IN_USE)
         return STR("its host is away");
     if (w->withdrawn.n)
-        return str_eq(w->withdrawn, STR(WITHDRAWN_DRAINED)) ? STR("drained") : w->withdrawn;
+        return instance_state_of(w->withdrawn) == INSTANCE_DRAINED ? STR("drained") : w->withdrawn;
     return w->is_deploying ? STR("its deploy has not ended") : STR_NONE;
 }
 
 static bool is_spare(const struct offers *o, const struct registry_workload *w)
 {
-    if (str_eq(w->withdrawn, STR(WITHDRAWN_STANDBY)))
+    if (instance_state_of(w->withdrawn) == INSTANCE_STANDBY)
         return true;
-    for (size_t i = 0; str_eq(w->withdrawn, STR(WITHDRAWN_DRAINED)) && i < o->count; i++) {
+    for (size_t i = 0; instance_state_of(w->withdrawn) == INSTANCE_DRAINED && i < o->count; i++) {
         if (str_eq(o->workloads[i]->host, w->host) &&
             !str_eq(o->workloads[i]->withdrawn, w->withdrawn))
             return true;

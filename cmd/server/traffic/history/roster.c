@@ -3,8 +3,8 @@
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/traffic/history/parties.h"
 #include "cmd/server/traffic/history/windows.h"
+#include "mesh/schema/instance_state.h"
 #include "mesh/schema/locality.h"
-#include "mesh/schema/role.h"
 #include "store/records/registry.h"
 
 #define JOURNAL_EPOCH_DIGITS 15u
@@ -159,14 +159,14 @@ static void add_workloads(struct roster *r, const struct server_state *s, struct
 
         if (host->zone.n == 0)
             host->zone = zone_of(w->locality, &r->arena);
-        roster_add_instance(
-            r, host,
-            (struct roster_instance){.service = parties_of_workload(w),
-                                     .name = w->instance,
-                                     .labels = labels_of(w, &r->arena),
-                                     .run = socket ? socket->text : STR_NONE,
-                                     .is_withdrawn = w->withdrawn.n > 0,
-                                     .is_standby = str_eq(w->withdrawn, STR(WITHDRAWN_STANDBY))});
+        roster_add_instance(r, host,
+                            (struct roster_instance){
+                                .service = parties_of_workload(w),
+                                .name = w->instance,
+                                .labels = labels_of(w, &r->arena),
+                                .run = socket ? socket->text : STR_NONE,
+                                .is_withdrawn = w->withdrawn.n > 0,
+                                .is_standby = instance_state_of(w->withdrawn) == INSTANCE_STANDBY});
     }
 }
 
