@@ -4,7 +4,6 @@
 #include <malloc.h>
 #include <signal.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -68,13 +67,10 @@
 #include "mesh/base/clock.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
-#include "mesh/os/core_dump.h"
-#include "mesh/os/crash.h"
 #include "mesh/os/crash_record.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
 #include "mesh/os/notify.h"
-#include "mesh/os/owner.h"
 #include "mesh/os/problems.h"
 #include "mesh/snapshot/snapshot.h"
 #include "proxy/proxy.h"
@@ -744,7 +740,16 @@ static int catch_signals(struct agent *a, struct err *err)
     return 0;
 }
 
-static int serve_until_stopped(struct agent *a, struct err *err)
+static void stop_serving(struct agent *a)
+{
+    timer_stop(&a->save_timer);
+    timer_stop(&a->drain_timer);
+    close_parts(a);
+    watch_close(&a->signals);
+    task_forget(&a->task);
+}
+
+static int start_serving(struct agent *a, struct err *err)
 {
     char at[ADDR_TEXT_MAX];
 
@@ -753,27 +758,21 @@ static int serve_until_stopped(struct agent *a, struct err *err)
     timer_init(&a->drain_timer, &a->task, NOTE_DRAIN);
     if (catch_signals(a, err)) /* before threads start: they inherit the mask */
         return -1;
-    if (open_parts(a, err) == 0) {
-        state_file_remove(a->state.files, LOCAL_ENVOY_RECORD);
-        agent_loop_start(a);
-        report_soon(a->report);
-        log_info("agent runs version=%s host=%s address=%s services=%zu capture=%s dns=%s",
-                 WEFT_VERSION, a->state.member.name, addr_format_ip(&a->state.self.address, at),
-                 a->state.local.service_count,
-                 a->state.capture ? capture_backend(a->state.capture) : "off",
-                 a->parts.names ? "on" : "off");
-        account_cache_serve(!a->standalone);
-        loop_run(a->state.loop);
-        err->code = ERR_NONE;
-    } else {
+    if (open_parts(a, err)) {
         err->code = err->code ? err->code : ERR_IO;
+        stop_serving(a);
+        return -1;
     }
-    timer_stop(&a->save_timer);
-    timer_stop(&a->drain_timer);
-    close_parts(a);
-    watch_close(&a->signals);
-    task_forget(&a->task);
-    return err->code ? -1 : 0;
+    state_file_remove(a->state.files, LOCAL_ENVOY_RECORD);
+    agent_loop_start(a);
+    report_soon(a->report);
+    log_info("agent runs version=%s host=%s address=%s services=%zu capture=%s dns=%s",
+             WEFT_VERSION, a->state.member.name, addr_format_ip(&a->state.self.address, at),
+             a->state.local.service_count,
+             a->state.capture ? capture_backend(a->state.capture) : "off",
+             a->parts.names ? "on" : "off");
+    account_cache_serve(!a->standalone);
+    return 0;
 }
 
 static unsigned step_predecessors(struct agent *a, enum port_step step, uint16_t port)
@@ -827,25 +826,25 @@ static const struct handover_hooks handover_hooks = {
     .synced = agent_acknowledge,
 };
 
-int agent_run(const struct args *args)
+static void free_agent(struct agent *a)
 {
-    struct agent agent = {.state = {.owner = &agent, .hooks = &hooks}, .parts.state = &agent.state};
-    struct agent *a = &agent;
-    const char *state = args_path(args, "state-dir", "WEFT_STATE_DIR", STATE_DIR);
-    const char *alone = args_text(args, "standalone", NULL);
-    const char *config = alone ? args_text(args, "config-dir", alone)
-                               : args_path(args, "config-dir", "WEFT_CONFIG_DIR", CONFIG_DIR);
-    char path[4096];
-    struct err err = {0};
-    int rc = -1;
+    if (a->state.loop) {
+        state_dir_free(a->state.files);
+        loop_free(a->state.loop);
+    }
+    agent_member_done(&a->state.member);
+    agent_settings_done(&a->state.settings);
+    crash_record_close();
+    mem_free(a);
+}
 
-    master_begin(args);
-    mem_release_large_blocks();
-    log_name("weft-agent");
-    core_dump_configure();
-    crash_install("weft-agent");
-    if (args_has(args, "debug"))
-        log_level = LOG_DEBUG;
+struct agent *agent_open(const struct agent_options *o, struct err *err)
+{
+    struct agent *a = MEM_NEW(struct agent);
+
+    a->state.owner = a;
+    a->state.hooks = &hooks;
+    a->parts.state = &a->state;
     catalog_init(&a->state.catalog);
     resources_init(&a->state.held);
     map_init(&a->state.subscriptions);
@@ -854,27 +853,28 @@ int agent_run(const struct args *args)
     a->access_log = (struct access_log_file){.agent = &a->state, .fd = -1};
     a->capture_watch.fd = -1;
     a->state.started_ms = clock_wall_ms();
-    owner_serve(owner_of_agent(state));
-    (void)snprintf(path, sizeof(path), "%s/agent", state);
-    /* Health checks need a home, and beside a server the state folder is not the agent's. */
-    if (str_eq(str_from(getenv("HOME")), str_from(state)) && access(state, W_OK))
-        (void)setenv("HOME", path, 1);
-    if (agent_settings_read(config, path,
-                            args_path(args, "socket", "WEFT_AGENT_SOCKET", SOCKET_PATH), alone,
-                            &a->state.settings, &err) == 0 &&
-        (alone || agent_member_read(path, &a->state.member, &err) == 0) &&
-        start_behaviours_start_tls(&a->state, &err) == 0 && (a->state.loop = loop_new(&err))) {
+    if (agent_settings_read(o->config_dir, o->state_dir, o->socket_path, o->standalone_dir,
+                            &a->state.settings, err) == 0 &&
+        (o->standalone_dir || agent_member_read(o->state_dir, &a->state.member, err) == 0) &&
+        start_behaviours_start_tls(&a->state, err) == 0 && (a->state.loop = loop_new(err))) {
         crash_record_open(a->state.settings.socket_path, "agent",
                           notify_is_service() && !master_is_running());
         a->state.files = state_dir_new(a->state.settings.state_dir);
-        a->handover = handover_connect(&a->state, &handover_hooks, args_has(args, "replace"), &err);
-        if (a->handover)
-            rc = serve_until_stopped(a, &err);
-        state_dir_free(a->state.files);
-        loop_free(a->state.loop);
+        a->handover = handover_connect(&a->state, &handover_hooks, o->replaces, err);
+        if (a->handover && start_serving(a, err) == 0)
+            return a;
     }
-    agent_member_done(&a->state.member);
-    agent_settings_done(&a->state.settings);
-    crash_record_close();
-    return rc ? command_failed(&err) : EXIT_DONE;
+    free_agent(a);
+    return NULL;
+}
+
+struct loop *agent_control_loop(const struct agent *a)
+{
+    return a->state.loop;
+}
+
+void agent_close(struct agent *a)
+{
+    stop_serving(a);
+    free_agent(a);
 }
