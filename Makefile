@@ -7,7 +7,7 @@
 
 # This file builds the program. Sources are found by wildcard, so a new file needs no entry here.
 # The other targets are in the files of PARTS, each of which begins with its lines of make help.
-PARTS := test/tests.mk test/fuzz/fuzz.mk test/lint/lint.mk systemd/dist/packages.mk
+PARTS := test/tests.mk test/fuzz/fuzz.mk test/sim/sim.mk test/lint/lint.mk systemd/dist/packages.mk
 
 NAME   := weft
 MODE   ?= release

@@ -19,7 +19,7 @@ layers:
 
 # The objects whose sources tidy.py checks. The compiler has listed their headers.
 TIDY := $(patsubst %.c,$(O)/%.o,$(if $(F),$(filter %.c,$(F)),$(shell find mesh store pki proxy cmd \
-    $(addprefix test/,unit world soak fuzz fault) -name '*.c')))
+    $(addprefix test/,unit world sim soak fuzz fault) -name '*.c')))
 ifdef NEW
 # Without the history, all files are checked. One that has only moved, or whose includes have, counts as unchanged.
 LAST_RELEASE := $(shell grep -m1 -oE '\| [0-9a-f]{7} \|' docs/changelog.md | tr -d '| ')

@@ -1,0 +1,180 @@
+#include "test/sim/callers.h"
+
+#include "test/sim/judge.h"
+#include "test/sim/mesh.h"
+#include "test/sim/system/interfaces.h"
+
+#define TICK_MS    100 /* on average, between frequent calls */
+#define RARE_TICKS 25
+#define TIMEOUT_S  10
+
+static unsigned calls_open[ROUTES], streams_open[ROUTES];
+static int64_t hurry_until_ms, rest_until_ms;
+
+/* Returns a socket that has sent the bytes, or has failed to. */
+static int send_to(int type, struct addr to, struct str bytes)
+{
+    const struct timeval timeout = {.tv_sec = TIMEOUT_S};
+    struct pollfd p = {.fd = sim_socket(AF_INET, type, 0), .events = POLLOUT};
+    struct sockaddr_storage raw;
+    const socklen_t size = addr_to_sockaddr(&to, &raw);
+
+    sim_setsockopt(p.fd, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof(timeout));
+    sim_connect(p.fd, (struct sockaddr *)&raw, size);
+    sim_poll(&p, 1, TIMEOUT_S * 1000);
+    sim_send(p.fd, bytes.p, bytes.n, 0);
+    return p.fd;
+}
+
+static struct addr parse_address(const char *address)
+{
+    struct addr a;
+
+    if (!addr_parse(str_from(address), &a))
+        abort();
+    return a;
+}
+
+/* The address is the end of an answer with one record (RFC 1035, section 4.1). */
+static bool resolve(const char *name, struct addr *out)
+{
+    uint8_t answer[512];
+    struct buf query;
+    ssize_t n;
+    int fd;
+
+    buf_init(&query, sizeof(answer));
+    buf_add(&query, STR("\0\1\1\0\0\1\0\0\0\0\0\0"));
+    buf_printf(&query, "%c%s\7default\3svc\7cluster\5local", (int)strlen(name), name);
+    buf_add(&query, STR("\0\0\1\0\1"));
+    fd = send_to(SOCK_DGRAM, parse_address(MESH_NAMESERVER ":53"), buf_str(&query));
+    n = sim_read(fd, answer, sizeof(answer));
+    sim_close(fd);
+    buf_done(&query);
+    if (n < 16 || answer[7] != 1)
+        return false;
+    memcpy(out->ip, answer + n - 4, 4);
+    return true;
+}
+
+/* Returns a socket, or -1 if the name is not known. */
+static int send_request(unsigned route, const char *kind)
+{
+    const struct route r = judge_route(route);
+    const char *name = service_names[r.service];
+    const char *path = text("/%s/%u/%lld", kind, route, (long long)system_now_ms());
+    struct addr to = host_address(hosts[r.host], model_port(r.service, r.port));
+
+    if (r.caller == CALLER_CLIENT && !resolve(name, &to))
+        return -1;
+    if (r.caller == CALLER_VISITOR) {
+        to = host_address(hosts[EDGE], 80);
+        name = text("%s.example.com", name);
+    } else if (r.caller == CALLER_CONSUL) {
+        to = parse_address(MESH_CONSUL_API);
+        path = text("/v1/health/service/%s?passing", name);
+        name = MESH_CONSUL_API;
+    }
+    return send_to(SOCK_STREAM, to,
+                   str_from(text("GET %s HTTP/1.1\r\nHost: %s\r\n\r\n", path, name)));
+}
+
+static bool read_text(int fd, char *out, size_t size)
+{
+    const ssize_t n = sim_read(fd, out, size - 1);
+
+    out[MAX(n, 0)] = '\0';
+    return n > 0;
+}
+
+static int status_of(const char *response)
+{
+    return strncmp(response, "HTTP/1.1 ", 9) == 0 ? (int)strtol(response + 9, NULL, 10) : 0;
+}
+
+static void make_call(void *arg)
+{
+    const unsigned route = (unsigned)(uintptr_t)arg;
+    const int64_t began_ms = system_now_ms();
+    const int fd = send_request(route, "call");
+    char response[8192];
+
+    read_text(fd, response, sizeof(response));
+    sim_close(fd);
+    if (judge_route(route).caller == CALLER_CONSUL && !strstr(response, "\"Node\""))
+        response[0] = '\0';
+    judge_call(route, began_ms, status_of(response));
+    calls_open[route]--;
+}
+
+static void keep_stream(void *arg)
+{
+    const unsigned route = (unsigned)(uintptr_t)arg;
+    const int64_t began_ms = system_now_ms();
+    const int fd = send_request(route, "events");
+    char data[1024];
+
+    read_text(fd, data, sizeof(data));
+    judge_call(route, began_ms, status_of(data));
+    if (status_of(data) == 200) {
+        while (read_text(fd, data, sizeof(data)) && strstr(data, "data:"))
+            judge_stream_data(route, began_ms);
+    }
+    sim_close(fd);
+    thread_sleep(2000);
+    streams_open[route]--;
+}
+
+static unsigned ticks_between_calls(unsigned route)
+{
+    if (system_now_ms() >= hurry_until_ms)
+        return RARE_TICKS;
+    return judge_route(route).caller <= CALLER_VISITOR && judge_outcome(route) != OUTCOME_REFUSED
+               ? 1
+               : 5;
+}
+
+static void use_route(unsigned route)
+{
+    if (calls_open[route] < 3 && system_random(ticks_between_calls(route)) == 0) {
+        calls_open[route]++;
+        thread_start(make_call, (void *)(uintptr_t)route);
+    }
+    if (!streams_open[route] && judge_outcome(route) == OUTCOME_SERVED &&
+        judge_route(route).caller != CALLER_CONSUL) {
+        streams_open[route]++;
+        thread_start(keep_stream, (void *)(uintptr_t)route);
+    }
+}
+
+static void run_host(void *host)
+{
+    static const enum host_id origins[] = {[CALLER_CLIENT] = CLIENT,
+                                           [CALLER_VISITOR] = OUTSIDE,
+                                           [CALLER_CONSUL] = CLIENT,
+                                           [CALLER_STRANGER] = OUTSIDE};
+
+    for (;;) {
+        thread_sleep((int64_t)system_random(2 * TICK_MS));
+        for (unsigned i = 0; i < ROUTES && system_now_ms() >= rest_until_ms; i++) {
+            if (judge_outcome(i) != OUTCOME_UNUSED && hosts[origins[judge_route(i).caller]] == host)
+                use_route(i);
+        }
+    }
+}
+
+void callers_start(void)
+{
+    process_run(hosts[CLIENT], run_host, hosts[CLIENT]);
+    process_run(hosts[OUTSIDE], run_host, hosts[OUTSIDE]);
+}
+
+void callers_hurry(int64_t ms)
+{
+    hurry_until_ms = MAX(hurry_until_ms, system_now_ms() + ms);
+}
+
+void callers_rest(int64_t ms)
+{
+    rest_until_ms = system_now_ms() + ms;
+}

@@ -1,0 +1,132 @@
+/* Operations at the server. */
+#include <string.h>
+
+#include "test/sim/operations.h"
+
+#define PUSH_MS 1000 /* after a command that cannot wait for the hosts */
+
+const char *const switch_words[] = {"off", "on", NULL};
+const char *const policy_words[] = {"all", "client", "gateway", "nobody", NULL};
+
+static bool takes_commands(void)
+{
+    return model.faults[CONTROL] == FAULT_NONE || model.faults[CONTROL] == FAULT_CUT_OFF;
+}
+
+static const char *document(const char *group, const char *kind, const char *name, const char *spec)
+{
+    return text("apiVersion: %s.istio.io/v1\nkind: %s\nmetadata: {name: %s}\nspec: {%s}\n", group,
+                kind, name, spec);
+}
+
+static const char *selector(enum service_id s)
+{
+    return text("selector: {matchLabels: {app: %s}}", service_names[s]);
+}
+
+static void change(bool is_wanted, const char *documents)
+{
+    instances_follow_guards();
+    judge_follow();
+    mesh_write(CONTROL, "change.yaml", documents);
+    if (is_wanted && judge_is_settled()) {
+        mesh_require(CONTROL, "weft apply -f change.yaml --wait");
+        return;
+    }
+    mesh_require(CONTROL, is_wanted ? "weft apply -f change.yaml" : "weft delete -f change.yaml");
+    thread_sleep(PUSH_MS);
+}
+
+static bool flip(bool *flag, const struct step *s)
+{
+    if (!takes_commands() || *flag == s->choice)
+        return false;
+    *flag = s->choice;
+    return true;
+}
+
+bool set_mesh_strict(const struct step *s)
+{
+    if (!flip(&model.is_strict, s))
+        return false;
+    change(s->choice,
+           document("security", "PeerAuthentication", "strict-mesh", "mtls: {mode: STRICT}"));
+    return true;
+}
+
+bool set_strict(const struct step *s)
+{
+    if (!flip(&model.services[s->service].is_strict, s))
+        return false;
+    change(s->choice,
+           document("security", "PeerAuthentication", text("strict-%s", service_names[s->service]),
+                    text("%s, mtls: {mode: STRICT}", selector(s->service))));
+    return true;
+}
+
+bool set_policy(const struct step *s)
+{
+    enum policy *policy = &model.services[s->service].policy;
+    const char *spec = selector(s->service);
+
+    if (!takes_commands() || *policy == s->choice)
+        return false;
+    *policy = s->choice;
+    if (*policy == ALLOW_CLIENT || *policy == ALLOW_GATEWAY)
+        spec =
+            text("%s, rules: [{from: [{source: {principals: [cluster.local/ns/default/sa/%s]}}]}]",
+                 spec, policy_words[*policy]);
+    change(*policy != ALLOW_ALL, document("security", "AuthorizationPolicy",
+                                          text("allow-%s", service_names[s->service]), spec));
+    return true;
+}
+
+bool set_site(const struct step *s)
+{
+    const char *service = service_names[s->service], *name = text("site-%s", service);
+    const char *gateway =
+        text("selector: {istio: ingressgateway}, servers: [{hosts: [%s.example.com], "
+             "port: {number: 80, name: http, protocol: HTTP}}]",
+             service);
+    const char *routes = text(
+        "hosts: [%s.example.com], gateways: [%s], http: [{route: [{destination: {host: %s}}]}]",
+        service, name, service);
+
+    if (s->service == DB || !flip(&model.services[s->service].has_site, s))
+        return false;
+    model.services[s->service].had_site = true;
+    change(s->choice, text("%s---\n%s", document("networking", "Gateway", name, gateway),
+                           document("networking", "VirtualService", name, routes)));
+    return true;
+}
+
+bool eject_host(const struct step *s)
+{
+    if (!takes_commands() || model.is_ejected[s->host])
+        return false;
+    model.is_ejected[s->host] = true;
+    judge_follow();
+    for (enum service_id a = SHOP; a < APPLICATIONS; a++)
+        judge_suspend(a); /* it closes connections with calls in progress */
+    mesh_require(CONTROL, text("weft host eject %s", host_names[s->host]));
+    thread_sleep(PUSH_MS);
+    return true;
+}
+
+static void check_listed(const char *list, const char *prefix, const char *name, bool is_wanted)
+{
+    if ((strstr(list, text("%s-%s\n", prefix, name)) != NULL) != is_wanted)
+        report_finding("server-forgets", "%s-%s is %s", prefix, name, is_wanted ? "gone" : "back");
+}
+
+void documents_check(void)
+{
+    const char *list = mesh_require(CONTROL, "weft get all -o name");
+
+    check_listed(list, "strict", "mesh", model.is_strict);
+    for (enum service_id s = SHOP; s < SERVICES; s++) {
+        check_listed(list, "strict", service_names[s], model.services[s].is_strict);
+        check_listed(list, "allow", service_names[s], model.services[s].policy != ALLOW_ALL);
+        check_listed(list, "site", service_names[s], model.services[s].has_site);
+    }
+}

@@ -1,0 +1,209 @@
+#include "test/sim/history.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "mesh/base/random.h"
+#include "test/sim/callers.h"
+
+#define DRAWN_STEPS 40
+#define HURRY_MS    3000 /* around each change */
+
+/* A history draws from some topics only, so that their operations meet often. */
+enum topic { TIME, EDITS, ACCESS, SITES, HEALTH, DEPLOYS, ROLES, FAULTS, RARE, TOPICS };
+
+struct operation {
+    const char *name;
+    operation_fn *run;
+    enum topic topic;
+    unsigned weight;
+    /* Its arguments: one of the first so many hosts and services, and one of the words. */
+    unsigned hosts, services;
+    const char *const *words;
+};
+
+/* clang-format off */
+static const struct operation operations[] = {
+    {"add",         add_instance,         EDITS,   4, WEB_HOSTS,  APPLICATIONS, NULL},
+    {"remove",      remove_instance,      EDITS,   2, WEB_HOSTS,  APPLICATIONS, NULL},
+    {"move",        move_instance,        EDITS,   4, WEB_HOSTS,  APPLICATIONS, NULL},
+    {"rename",      rename_instance,      EDITS,   4, WEB_HOSTS,  0,            rename_words},
+    {"stop-former", stop_former_programs, EDITS,   1, WEB_HOSTS,  APPLICATIONS, NULL},
+    {"strict-mesh", set_mesh_strict,      ACCESS,  4, 0,          0,            switch_words},
+    {"strict",      set_strict,           ACCESS,  3, 0,          SERVICES,     switch_words},
+    {"allow",       set_policy,           ACCESS,  3, 0,          SERVICES,     policy_words},
+    {"site",        set_site,             SITES,   5, 0,          SERVICES,     switch_words},
+    {"load-test",   test_load,            SITES,   3, 0,          0,            NULL},
+    {"drain",       drain_instance,       HEALTH,  2, WEB_HOSTS,  APPLICATIONS, NULL},
+    {"undrain",     undrain_instance,     HEALTH,  5, WEB_HOSTS,  APPLICATIONS, NULL},
+    {"run",         run_build,            HEALTH,  5, WEB_HOSTS,  APPLICATIONS, build_words},
+    {"deploy",      deploy_build,         DEPLOYS, 8, WEB_HOSTS,  APPLICATIONS, deploy_words},
+    {"promote",     promote_instance,     ROLES,   9, WEB_HOSTS,  0,            promotion_words},
+    {"break",       break_host,           FAULTS,  8, OUTSIDE,    0,            fault_words},
+    {"mend",        mend_host,            FAULTS,  3, OUTSIDE,    0,            NULL},
+    {"settle",      settle_mesh,          FAULTS,  6, 0,          0,            NULL},
+    {"restart",     restart_host,         FAULTS,  1, OUTSIDE,    0,            NULL},
+    {"eject",       eject_host,           RARE,    1, CLIENT + 1, 0,            NULL},
+    {"day",         pass_day,             RARE,    2, 0,          0,            NULL},
+    {"wait",        pass_time,            TIME,    6, 0,          0,            wait_words},
+};
+/* clang-format on */
+
+static unsigned count_words(const struct operation *o)
+{
+    unsigned n = 0;
+
+    while (o->words && o->words[n])
+        n++;
+    return n;
+}
+
+static void append(struct history *h, struct step s)
+{
+    assert(h->count < HISTORY_STEPS_MAX);
+    h->steps[h->count] = s;
+    h->count++;
+}
+
+/* ---- drawing ---- */
+
+static unsigned draw(uint64_t *state, unsigned bound)
+{
+    return bound ? (unsigned)(random_next(state) % bound) : 0;
+}
+
+static const struct operation *draw_operation(uint64_t *state, unsigned topics)
+{
+    for (;;) {
+        const struct operation *o = &operations[draw(state, COUNT(operations))];
+
+        if ((topics & BIT(o->topic)) && draw(state, 10) < o->weight)
+            return o;
+    }
+}
+
+/* Most steps concern one application. Faults hit the server and at most one other host. */
+struct history history_draw(uint64_t seed)
+{
+    struct history h = {.seed = seed};
+    uint64_t state = seed;
+    const enum service_id favourite = draw(&state, APPLICATIONS + 1) % APPLICATIONS;
+    const enum host_id frail = draw(&state, 2) ? CONTROL : draw(&state, CONTROL);
+    unsigned topics = BIT(TIME) | (favourite == DB ? BIT(ROLES) | BIT(FAULTS) : 0);
+
+    for (int i = 0; i < 4; i++)
+        topics |= BIT(EDITS + draw(&state, TOPICS - EDITS));
+    append(&h, (struct step){.operation = operations, .host = WEB1, .service = favourite});
+    if (draw(&state, 4) > 0)
+        append(&h, (struct step){.operation = operations, .host = WEB2, .service = favourite});
+    while (h.count < DRAWN_STEPS) {
+        struct step s = {.operation = draw_operation(&state, topics)};
+
+        s.host = draw(&state, s.operation->hosts);
+        s.service = draw(&state, s.operation->services);
+        s.choice = draw(&state, count_words(s.operation));
+        if (s.operation->topic == FAULTS)
+            s.host = draw(&state, 2) ? CONTROL : frail;
+        if (s.operation->services && draw(&state, 4) > 0)
+            s.service = favourite;
+        append(&h, s);
+        if (s.operation->run == break_host || s.operation->run == run_build) { /* these last */
+            s = (struct step){.operation = draw_operation(&state, BIT(TIME))};
+            s.choice = draw(&state, count_words(s.operation));
+            append(&h, s);
+        }
+    }
+    return h;
+}
+
+/* ---- text ---- */
+
+void history_print(const struct history *h)
+{
+    for (const struct step *s = h->steps; s < h->steps + h->count; s++) {
+        printf("    %s", s->operation->name);
+        if (s->operation->hosts)
+            printf(" %s", host_names[s->host]);
+        if (s->operation->services)
+            printf(" %s", service_names[s->service]);
+        if (s->operation->words)
+            printf(" %s", s->operation->words[s->choice]);
+        printf("\n");
+    }
+}
+
+/* Takes the next word of the line, unless `count` is 0. */
+static bool read_argument(const char *const *words, unsigned count, unsigned *out)
+{
+    const char *word = count ? strtok(NULL, " ") : NULL;
+
+    for (*out = 0; word && *out < count; ++*out) {
+        if (strcmp(word, words[*out]) == 0)
+            return true;
+    }
+    return count == 0;
+}
+
+static bool read_line(char *line, struct history *h)
+{
+    const char *name;
+
+    line[strcspn(line, "#\n")] = '\0';
+    name = strtok(line, " ");
+    for (const struct operation *o = operations; name && o < operations + COUNT(operations); o++) {
+        unsigned host, service, choice;
+
+        if (strcmp(name, o->name) == 0 && read_argument(host_names, o->hosts, &host) &&
+            read_argument(service_names, o->services, &service) &&
+            read_argument(o->words, count_words(o), &choice) && !strtok(NULL, " ") &&
+            h->count < HISTORY_STEPS_MAX) {
+            append(h, (struct step){o, host, service, choice});
+            return true;
+        }
+    }
+    return !name;
+}
+
+bool history_read(const char *path, struct history *out)
+{
+    FILE *f = fopen(path, "r");
+    bool is_valid = true;
+    unsigned number = 0;
+    char line[1024];
+
+    if (!f) {
+        perror(path);
+        return false;
+    }
+    *out = (struct history){.seed = 1};
+    for (; is_valid && fgets(line, sizeof(line), f); number++)
+        is_valid = read_line(line, out);
+    if (!is_valid)
+        fprintf(stderr, "%s:%u: expected one of at most %d steps; test/sim/history.c lists them\n",
+                path, number, HISTORY_STEPS_MAX);
+    (void)fclose(f);
+    return is_valid;
+}
+
+/* ---- playing ---- */
+
+void history_play(void *history)
+{
+    const struct history *h = history;
+
+    mesh_start();
+    callers_start();
+    for (size_t i = 0; i < h->count; i++) {
+        const struct step *s = &h->steps[i];
+
+        report->steps_taken |= UINT64_C(1) << i; /* it may crash */
+        callers_hurry(HURRY_MS);
+        if (!s->operation->run(s))
+            report->steps_taken ^= UINT64_C(1) << i;
+        judge_end_operation();
+        mesh_check_daemons();
+    }
+    callers_hurry(HURRY_MS);
+    faults_finish();
+    report->simulated_ms = system_now_ms() - report->skipped_ms;
+}

@@ -1,0 +1,386 @@
+/* Operations on the instances of a host. */
+#include <signal.h>
+#include <string.h>
+
+#include "test/sim/callers.h"
+#include "test/sim/operations.h"
+#include "test/sim/programs.h"
+
+#define CHECK_MS          6000 /* for a check to notice a change, and for callers to follow */
+#define FAILOVER_MS       2500
+#define DEPLOY_TIMEOUT_MS 8000
+#define STALL_MS          800
+#define LINGER_MS         30000
+#define CLEAR_ERRORS      15 /* so many failed calls without a success must fail a deploy */
+
+/* Good builds whose command does not return for long, or whose start stalls the machine. */
+enum { DEPLOY_LINGERING = BUILD_SICK + 1, DEPLOY_HEAVY };
+enum { PROMOTION_SUDDEN, PROMOTION_PLANNED };
+enum { RENAME_MOVES = 1, RENAME_FILE = 2 };
+
+const char *const build_words[] = {"good", "bad", "sick", "none", NULL};
+const char *const deploy_words[] = {"good", "bad", "sick", "lingering", "heavy", NULL};
+const char *const promotion_words[] = {"sudden", "planned", NULL};
+const char *const rename_words[] = {"alone", "with-port", "with-file", "with-both", NULL};
+
+static unsigned file_numbers[WEB_HOSTS][APPLICATIONS];
+static bool had_errors[APPLICATIONS];
+static const struct step *deploy; /* until its command runs */
+
+static struct instance *instance_of(const struct step *s)
+{
+    return &model.instances[s->host][s->service];
+}
+
+static struct instance *peer_of(const struct step *s)
+{
+    return &model.instances[s->host == WEB1 ? WEB2 : WEB1][s->service];
+}
+
+static const char *name_of(const struct step *s)
+{
+    return service_names[instance_of(s)->service];
+}
+
+static bool takes_commands(enum host_id h)
+{
+    return !model.is_ejected[h] &&
+           (model.faults[h] == FAULT_NONE || model.faults[h] == FAULT_CUT_OFF);
+}
+
+/* A file can be edited while the agent is stopped. */
+static bool can_edit(const struct step *s)
+{
+    return takes_commands(s->host) || (s->service != WIKI && model.faults[s->host] == FAULT_DOWN &&
+                                       !model.is_ejected[s->host]);
+}
+
+/* Callers may not learn of a change until the mesh has settled. */
+static void follow_change(const struct step *s)
+{
+    instances_follow_guards();
+    judge_follow();
+    if (!judge_is_settled())
+        judge_suspend(s->service);
+}
+
+static void run_command(const struct step *s, const char *command)
+{
+    if (judge_is_settled())
+        mesh_require(s->host, command);
+    else if (takes_commands(s->host))
+        mesh_run(s->host, command);
+}
+
+static void replace_program(const struct step *s, unsigned port, enum build build)
+{
+    report_typed("%s# run-build %s --port %u", host_names[s->host], build_words[build],
+                 model_port(s->service, port));
+    programs_replace(s->host, s->service, port, build);
+}
+
+/* ---- registration ---- */
+
+static const char *file_of(const struct step *s)
+{
+    return text("/etc/weft/services.d/%s-%u.ini", service_names[s->service],
+                file_numbers[s->host][s->service]);
+}
+
+static void declare(const struct step *s)
+{
+    const unsigned port = model_port(s->service, instance_of(s)->port),
+                   first = model_port(s->service, 0);
+
+    follow_change(s);
+    if (s->service == WIKI) {
+        run_command(s, text("weft service add wiki port=%u service_port=%u protocol=http "
+                            "'check=http /up' check_interval=1s",
+                            port, first));
+        return;
+    }
+    mesh_write(s->host, file_of(s),
+               text("[service %s]\nport = %u\nservice_port = %u\ncheck = http /up\n%s", name_of(s),
+                    port, first,
+                    s->service == DB
+                        ? "check_interval = 500ms\ncheck_role = exclusive\nprotocol = tcp\n"
+                        : "check_interval = 1s\nprotocol = http\n"));
+    run_command(s, "weft agent reload");
+}
+
+bool add_instance(const struct step *s)
+{
+    struct instance *x = instance_of(s);
+
+    if (x->is_registered || !can_edit(s))
+        return false;
+    *x = (struct instance){.service = s->service,
+                           .is_standby = s->service == DB && peer_of(s)->is_registered};
+    for (unsigned i = 0; i < PORTS; i++)
+        x->programs[i].build = BUILD_NONE;
+    replace_program(s, 0, BUILD_GOOD);
+    x->is_registered = true;
+    declare(s);
+    return true;
+}
+
+static bool stop_programs_except(const struct step *s, unsigned kept)
+{
+    bool has_any = false;
+
+    for (unsigned i = 0; i < PORTS; i++) {
+        if (i != kept && instance_of(s)->programs[i].build != BUILD_NONE) {
+            replace_program(s, i, BUILD_NONE);
+            has_any = true;
+        }
+    }
+    return has_any;
+}
+
+/* Drains and failed deploys belong to a name. Histories end them before they give it up. */
+static bool can_leave_name(const struct step *s)
+{
+    const struct instance *x = instance_of(s);
+
+    return x->is_registered && !x->is_drained && !x->has_failed_deploy && can_edit(s);
+}
+
+bool remove_instance(const struct step *s)
+{
+    if (!can_leave_name(s))
+        return false;
+    instance_of(s)->is_registered = false;
+    follow_change(s);
+    if (s->service != WIKI)
+        mesh_remove(s->host, file_of(s));
+    run_command(s, s->service == WIKI ? "weft service remove wiki" : "weft agent reload");
+    thread_sleep(200); /* for the calls in progress */
+    stop_programs_except(s, PORTS);
+    return true;
+}
+
+/* Starts the application at its next port. The old program goes on running. */
+static bool take_next_port(const struct step *s)
+{
+    struct instance *x = instance_of(s);
+    const unsigned next = (x->port + 1) % PORTS;
+    struct program *old = &x->programs[x->port];
+
+    if (old->build != BUILD_GOOD || x->programs[next].build != BUILD_NONE)
+        return false;
+    old->left_by = x->service;
+    old->was_unguarded = !judge_is_guarded(s->host, s->service, x->port);
+    x->port = next;
+    replace_program(s, next, BUILD_GOOD);
+    return true;
+}
+
+bool move_instance(const struct step *s)
+{
+    if (!instance_of(s)->is_registered || !can_edit(s) || !take_next_port(s))
+        return false;
+    declare(s);
+    return true;
+}
+
+bool rename_instance(const struct step *s)
+{
+    struct instance *x = instance_of(s);
+    const unsigned port = x->port;
+
+    if (!can_leave_name(s) || ((s->choice & RENAME_MOVES) && !take_next_port(s)))
+        return false;
+    for (unsigned i = 0; i < PORTS; i++)
+        x->programs[i].was_renamed |= !judge_is_settled() || (i == port && i != x->port);
+    x->service = x->service == SHOP ? STORE : SHOP;
+    if (s->choice & RENAME_FILE) {
+        mesh_remove(s->host, file_of(s));
+        file_numbers[s->host][s->service]++;
+    }
+    declare(s);
+    return true;
+}
+
+bool stop_former_programs(const struct step *s)
+{
+    if (!instance_of(s)->is_registered || !judge_is_settled() ||
+        !stop_programs_except(s, instance_of(s)->port))
+        return false;
+    judge_excuse(s->service, 0); /* the calls in progress */
+    return true;
+}
+
+void instances_follow_guards(void)
+{
+    for (enum host_id h = WEB1; h < WEB_HOSTS; h++) {
+        for (struct instance *x = model.instances[h]; x < model.instances[h] + APPLICATIONS; x++) {
+            for (struct program *p = x->programs; p < x->programs + PORTS; p++)
+                p->was_unguarded |=
+                    !model_is_guarded(&model, x->service) || !model_is_guarded(&model, p->left_by);
+        }
+    }
+}
+
+/* ---- drains, health and roles ---- */
+
+bool drain_instance(const struct step *s)
+{
+    struct instance *x = instance_of(s);
+
+    if (!x->is_registered || x->is_drained || !takes_commands(s->host))
+        return false;
+    x->is_drained = true;
+    follow_change(s);
+    run_command(s, text("weft drain %s --deadline 3s", name_of(s)));
+    return true;
+}
+
+bool undrain_instance(const struct step *s)
+{
+    struct instance *x = instance_of(s);
+
+    if (!(x->is_drained || x->has_failed_deploy) || !takes_commands(s->host) ||
+        x->programs[x->port].build >= BUILD_SICK)
+        return false;
+    x->is_drained = x->has_failed_deploy = false;
+    follow_change(s);
+    run_command(s, text("weft undrain %s", name_of(s)));
+    return true;
+}
+
+/* A database that fails its check is a standby, so it has no sick build. */
+bool run_build(const struct step *s)
+{
+    const struct instance *x = instance_of(s);
+
+    if (!x->is_registered || (s->service == DB && s->choice == BUILD_SICK))
+        return false;
+    judge_excuse(s->service, CHECK_MS);
+    had_errors[s->service] |= s->choice != BUILD_GOOD;
+    replace_program(s, x->port, s->choice);
+    follow_change(s);
+    return true;
+}
+
+/* A failover needs no server. In a planned one the callers pause, and their first call counts. */
+bool promote_instance(const struct step *s)
+{
+    struct instance *x = &model.instances[s->host][DB];
+
+    if (!x->is_registered || !x->is_standby)
+        return false;
+    report_typed("%s# promote-database", host_names[s->host]);
+    judge_excuse(DB, FAILOVER_MS);
+    for (enum host_id h = WEB1; h < WEB_HOSTS; h++)
+        model.instances[h][DB].is_standby = h != s->host;
+    if (s->choice == PROMOTION_PLANNED) {
+        report_typed("# no calls for %d ms", FAILOVER_MS);
+        callers_rest(FAILOVER_MS);
+        thread_sleep(FAILOVER_MS);
+    }
+    return true;
+}
+
+/* ---- deploys ---- */
+
+static enum build deployed_build(const struct step *s)
+{
+    return s->choice <= BUILD_SICK ? s->choice : BUILD_GOOD;
+}
+
+static void stall_agent(void *step)
+{
+    const struct step *s = step;
+
+    thread_sleep((int64_t)system_random(STALL_MS / 4));
+    mesh_signal_daemon(s->host, SIGSTOP);
+    thread_sleep(STALL_MS);
+    mesh_signal_daemon(s->host, SIGCONT);
+}
+
+static int run_deployed_build(int argc, char **argv)
+{
+    const struct step *s = deploy;
+
+    deploy = NULL;
+    instance_of(s)->has_failed_deploy = false;
+    programs_replace(s->host, s->service, instance_of(s)->port, deployed_build(s));
+    if (s->choice == DEPLOY_HEAVY)
+        process_run(hosts[s->host], stall_agent, (void *)(uintptr_t)s);
+    if (s->choice == DEPLOY_LINGERING) {
+        judge_excuse(s->service, DEPLOY_TIMEOUT_MS);
+        judge_blame(s->service, "hold-outlasts-timeout");
+        thread_sleep(LINGER_MS);
+    }
+    callers_hurry(15000);
+    return 0;
+}
+
+program_fn *instances_find_program(const char *name)
+{
+    return strcmp(name, "run-build") == 0 ? run_deployed_build : NULL;
+}
+
+static void judge_deploy(const struct step *s, struct command_result r)
+{
+    const unsigned errors = programs_errors(s->host, s->service, instance_of(s)->port);
+
+    if (r.exit_code == 0 && s->choice == BUILD_SICK)
+        report_finding("sick-build-passes", "%s", r.output);
+    else if (r.exit_code == 0 && s->choice == BUILD_BAD && errors >= CLEAR_ERRORS)
+        report_finding(had_errors[s->service] ? "bad-build-passes-after-errors"
+                                              : "bad-build-passes",
+                       "%s", r.output);
+    else if (r.exit_code != 0 && deployed_build(s) == BUILD_GOOD)
+        report_finding("good-build-fails", "%s", r.output);
+}
+
+/* The agent cannot see the errors of a TCP service, so a database gets only good builds. */
+bool deploy_build(const struct step *s)
+{
+    struct instance *x = instance_of(s);
+    struct command_result r;
+
+    if (!x->is_registered || x->is_drained || !takes_commands(s->host) ||
+        (s->service == DB && deployed_build(s) != BUILD_GOOD))
+        return false;
+    deploy = s;
+    follow_change(s);
+    r = mesh_run(s->host,
+                 text("weft deploy %s --deadline 3s --timeout %dms --watch 5s -- run-build %s",
+                      name_of(s), DEPLOY_TIMEOUT_MS, deploy_words[s->choice]));
+    if (deploy) /* it did not get its turn */
+        return true;
+    judge_deploy(s, r);
+    x->has_failed_deploy = r.exit_code != 0;
+    had_errors[s->service] |= s->choice != BUILD_GOOD && s->choice != DEPLOY_HEAVY;
+    return true;
+}
+
+/* ---- what was acknowledged ---- */
+
+static void check_listed(enum host_id h, enum service_id service, const char *list)
+{
+    const struct instance *x = &model.instances[h][model_application(service)];
+    const char *row = strstr(list, text(" %s ", service_names[service]));
+    bool is_right = !row;
+
+    if (x->is_registered && x->service == service) {
+        row = row ? text("%.*s", (int)strcspn(row, "\n"), row) : "";
+        is_right = strstr(row, text(" %u ", model_port(service, x->port))) &&
+                   str_ends(str_from(row), STR(" -")) != x->is_drained;
+    }
+    if (!is_right)
+        report_finding("agent-forgets", "%s on %s:\n%s", service_names[service], host_names[h],
+                       list);
+}
+
+void instances_check(void)
+{
+    for (enum host_id h = WEB1; h < WEB_HOSTS; h++) {
+        const char *list = mesh_require(h, "weft service list");
+
+        for (enum service_id s = SHOP; s < SERVICES; s++)
+            check_listed(h, s, list);
+    }
+}

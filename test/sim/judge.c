@@ -1,0 +1,157 @@
+#include "test/sim/judge.h"
+
+#include "test/sim/mesh.h"
+#include "test/sim/report.h"
+
+static struct {
+    struct promise promise;
+    int64_t binds_ms; /* NEVER: it waits */
+} routes[ROUTES];
+
+static struct {
+    int64_t excused_until_ms;
+    const char *blamed;
+} applications[APPLICATIONS];
+
+static int64_t settled_ms; /* NEVER while there is a fault */
+static bool has_seen_failure;
+
+struct route judge_route(unsigned index)
+{
+    if (index < CALLER_STRANGER * SERVICES)
+        return (struct route){.caller = index / SERVICES, .service = index % SERVICES};
+    index -= CALLER_STRANGER * SERVICES;
+    return (struct route){.caller = CALLER_STRANGER,
+                          .service = index / PORTS % APPLICATIONS,
+                          .host = index / PORTS / APPLICATIONS,
+                          .port = index % PORTS};
+}
+
+static enum service_id application_of(unsigned route)
+{
+    return model_application(judge_route(route).service);
+}
+
+static const char *describe(unsigned route)
+{
+    static const char *const callers[] = {"the client's call to", "a visit of", "Consul's list of"};
+    const struct route r = judge_route(route);
+
+    if (r.caller == CALLER_STRANGER)
+        return text("a stranger's call to %s:%u", host_names[r.host],
+                    model_port(r.service, r.port));
+    return text("%s %s", callers[r.caller], service_names[r.service]);
+}
+
+enum outcome judge_outcome(unsigned route)
+{
+    return routes[route].promise.outcome;
+}
+
+/* ---- when promises bind ---- */
+
+void judge_follow(void)
+{
+    if (model_has_fault(&model))
+        settled_ms = NEVER;
+    for (unsigned i = 0; i < ROUTES; i++) {
+        const struct route r = judge_route(i);
+        const struct promise p = model_promise(&model, &r);
+
+        if (p.outcome != judge_outcome(i) || routes[i].binds_ms > system_now_ms())
+            routes[i].binds_ms = NEVER;
+        routes[i].promise = p;
+    }
+}
+
+void judge_end_operation(void)
+{
+    judge_follow();
+    if (settled_ms == NEVER && !model_has_fault(&model))
+        settled_ms = system_now_ms() + JUDGE_RECOVERY_MS;
+    for (unsigned i = 0; i < ROUTES; i++) {
+        if (routes[i].binds_ms == NEVER)
+            routes[i].binds_ms = MAX(settled_ms, system_now_ms());
+    }
+    for (size_t i = 0; i < APPLICATIONS; i++)
+        applications[i].blamed = NULL;
+}
+
+bool judge_is_settled(void)
+{
+    return system_now_ms() >= settled_ms;
+}
+
+void judge_excuse(enum service_id application, int64_t ms)
+{
+    int64_t *until_ms = &applications[application].excused_until_ms;
+
+    *until_ms = MAX(*until_ms, system_now_ms() + ms);
+}
+
+void judge_suspend(enum service_id application)
+{
+    for (unsigned i = 0; i < ROUTES; i++) {
+        if (application_of(i) == application && judge_outcome(i) == OUTCOME_SERVED)
+            routes[i].binds_ms = NEVER;
+    }
+}
+
+void judge_blame(enum service_id application, const char *kind)
+{
+    applications[application].blamed = kind;
+}
+
+/* ---- calls ---- */
+
+static bool binds(unsigned route, enum outcome outcome, int64_t since_ms)
+{
+    return judge_outcome(route) == outcome && routes[route].binds_ms < since_ms;
+}
+
+bool judge_is_guarded(enum host_id h, enum service_id application, unsigned port)
+{
+    const unsigned route =
+        CALLER_STRANGER * SERVICES + (h * APPLICATIONS + application) * PORTS + port;
+
+    return binds(route, OUTCOME_REFUSED, system_now_ms() + 1);
+}
+
+void judge_call(unsigned route, int64_t began_ms, int status)
+{
+    const enum service_id a = application_of(route);
+    const bool must_work =
+        binds(route, OUTCOME_SERVED, began_ms) && began_ms > applications[a].excused_until_ms;
+
+    report->judged_calls += must_work || binds(route, OUTCOME_REFUSED, began_ms);
+    if (status == 200)
+        return;
+    has_seen_failure |= judge_route(route).caller != CALLER_CONSUL;
+    if (judge_outcome(route) != OUTCOME_REFUSED)
+        system_trace("%s gets %d", describe(route), status);
+    if (must_work)
+        report_finding(
+            applications[a].blamed ? applications[a].blamed : routes[route].promise.by_call,
+            "%s gets %s after %lld ms", describe(route), status ? text("%d", status) : "nothing",
+            (long long)(system_now_ms() - began_ms));
+}
+
+void judge_arrival(unsigned route, int64_t began_ms)
+{
+    if (binds(route, OUTCOME_REFUSED, began_ms))
+        report_finding(routes[route].promise.by_call, "%s reaches the program", describe(route));
+}
+
+void judge_stream_data(unsigned route, int64_t began_ms)
+{
+    /* A stream that began later is a call that has arrived. */
+    if (binds(route, OUTCOME_REFUSED, system_now_ms() - JUDGE_STREAM_MS) &&
+        began_ms <= routes[route].binds_ms && judge_is_settled())
+        report_finding(routes[route].promise.by_stream, "%s still receives events",
+                       describe(route));
+}
+
+bool judge_has_seen_failure(void)
+{
+    return has_seen_failure;
+}

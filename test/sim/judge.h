@@ -1,0 +1,37 @@
+/* Holds calls and streams against the promises of the model.
+ *
+ * A promise that an operation leaves unchanged binds throughout, so no call may fail during a move
+ * or a deploy. A new one binds when the operation has ended. While there is a fault, and for
+ * JUDGE_RECOVERY_MS after the last, new promises wait. A call counts if its promise has bound from
+ * its start to its end.
+ */
+#pragma once
+
+#include "test/sim/model.h"
+
+#define JUDGE_RECOVERY_MS 45000
+#define JUDGE_STREAM_MS   46000 /* that a refused stream may live, with a second for the push */
+#define ROUTES            (CALLER_STRANGER * SERVICES + WEB_HOSTS * APPLICATIONS * PORTS)
+
+struct route judge_route(unsigned index);
+enum outcome judge_outcome(unsigned route);
+
+/* Call this when the model has changed, and before the mesh does. */
+void judge_follow(void);
+void judge_end_operation(void);
+/* Is there no fault, and has the mesh had its time to recover? */
+bool judge_is_settled(void);
+/* Does a promise bind that keeps strangers from this port? */
+bool judge_is_guarded(enum host_id h, enum service_id application, unsigned port);
+/* Calls to an application may fail for this time, which a health check needs. */
+void judge_excuse(enum service_id application, int64_t ms);
+/* They may fail until the operation has ended, and the mesh is settled. */
+void judge_suspend(enum service_id application);
+/* Give failed calls this kind of finding, until the operation ends. */
+void judge_blame(enum service_id application, const char *kind);
+
+/* `status` is that of HTTP, or 0 without a response. */
+void judge_call(unsigned route, int64_t began_ms, int status);
+void judge_arrival(unsigned route, int64_t began_ms);
+void judge_stream_data(unsigned route, int64_t began_ms);
+bool judge_has_seen_failure(void);

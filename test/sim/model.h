@@ -1,0 +1,86 @@
+/* What the administrator has done so far, and what the manual promises each caller in that state.
+ * It includes nothing of the product, and knows no time; judge.h decides when a promise is due. */
+#pragma once
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+enum host_id { WEB1, WEB2, CLIENT, EDGE, CONTROL, OUTSIDE, HOSTS };
+#define WEB_HOSTS 2 /* the first ones, which run the applications */
+
+/* shop has a file in services.d, and may be renamed to store. wiki comes from `weft service add`.
+ * db is a TCP service with an exclusive role. */
+enum service_id { SHOP, WIKI, DB, STORE, SERVICES };
+#define APPLICATIONS 3 /* the first ones */
+#define PORTS        3 /* at which an application may run */
+
+enum build {
+    BUILD_GOOD,
+    BUILD_BAD,  /* passes its check, and answers all else with 500 */
+    BUILD_SICK, /* fails its check too */
+    BUILD_NONE, /* it does not run */
+};
+
+enum policy { ALLOW_ALL, ALLOW_CLIENT, ALLOW_GATEWAY, ALLOW_NOBODY };
+enum fault { FAULT_NONE, FAULT_DOWN, FAULT_PAUSED, FAULT_CUT_OFF };
+
+struct program {
+    enum build build;
+    /* At a former port: */
+    enum service_id left_by;
+    bool was_unguarded; /* at some time since the move */
+    bool was_renamed;   /* before the move had settled */
+};
+
+struct instance {
+    bool is_registered, is_drained, is_standby, has_failed_deploy;
+    enum service_id service;
+    unsigned port; /* index of `programs` */
+    struct program programs[PORTS];
+};
+
+struct model {
+    struct instance instances[WEB_HOSTS][APPLICATIONS];
+    struct {
+        bool is_strict, has_site, had_site;
+        enum policy policy;
+    } services[SERVICES];
+    bool is_strict;
+    enum fault faults[HOSTS];
+    bool is_ejected[HOSTS];
+};
+
+enum caller {
+    CALLER_CLIENT,   /* on its host, by the service's name */
+    CALLER_VISITOR,  /* from outside, through the gateway */
+    CALLER_CONSUL,   /* asks the client's agent for the passing instances */
+    CALLER_STRANGER, /* from outside, at the port of a program */
+};
+
+struct route {
+    enum caller caller;
+    enum service_id service; /* of a stranger: the application */
+    enum host_id host;       /* only of a stranger, like `port` */
+    unsigned port;
+};
+
+enum outcome { OUTCOME_UNUSED, OUTCOME_ANY, OUTCOME_SERVED, OUTCOME_REFUSED };
+
+struct promise {
+    enum outcome outcome;
+    /* The kinds of findings if a call or a stream breaks it. */
+    const char *by_call, *by_stream;
+};
+
+extern const char *const host_names[HOSTS + 1], *const service_names[SERVICES + 1];
+
+enum service_id model_application(enum service_id service);
+uint16_t model_port(enum service_id service, unsigned index);
+bool model_is_guarded(const struct model *m, enum service_id service);
+struct promise model_promise(const struct model *m, const struct route *r);
+bool model_has_fault(const struct model *m);
+/* Does every instance work, and has every service and site one that takes calls? */
+bool model_is_healthy(const struct model *m);
+/* Do all instances of some service fail their check? */
+bool model_is_unhealthy(const struct model *m);

@@ -1,0 +1,44 @@
+/* What can happen to the mesh. An operation changes the model, tells the judge, and then types the
+ * commands. It returns false, and does nothing, if it makes no sense in the present state; so any
+ * part of a history is a history. history.c has their table. */
+#pragma once
+
+#include "test/sim/judge.h"
+#include "test/sim/mesh.h"
+#include "test/sim/report.h"
+
+struct step {
+    const struct operation *operation;
+    enum host_id host;
+    enum service_id service;
+    unsigned choice; /* index of the operation's words */
+};
+
+typedef bool operation_fn(const struct step *s);
+
+/* ---- instances.c ---- */
+
+extern const char *const build_words[], *const deploy_words[], *const promotion_words[],
+                                                                   *const rename_words[];
+operation_fn add_instance, remove_instance, move_instance, rename_instance, stop_former_programs,
+    drain_instance, undrain_instance, run_build, deploy_build, promote_instance;
+/* The command that deploys run. */
+program_fn *instances_find_program(const char *name);
+/* Note which former ports are not guarded now, after a change of the documents. */
+void instances_follow_guards(void);
+/* Do the agents have the services and drains that they have acknowledged? */
+void instances_check(void);
+
+/* ---- documents.c ---- */
+
+extern const char *const switch_words[], *const policy_words[];
+operation_fn set_mesh_strict, set_strict, set_policy, set_site, eject_host;
+/* Has the server the documents that it has acknowledged, and no others? */
+void documents_check(void);
+
+/* ---- faults.c ---- */
+
+extern const char *const fault_words[], *const wait_words[];
+operation_fn break_host, mend_host, restart_host, settle_mesh, pass_day, pass_time, test_load;
+/* End all faults, wait until every promise binds, and check the mesh. */
+void faults_finish(void);
