@@ -321,7 +321,7 @@ program_fn *instances_find_program(const char *name)
     return strcmp(name, "run-build") == 0 ? run_deployed_build : NULL;
 }
 
-static void judge_deploy(const struct step *s, struct command_result r)
+static void judge_deploy(const struct step *s, struct command_result r, bool was_settled)
 {
     const unsigned errors = programs_errors(s->host, s->service, instance_of(s)->port);
 
@@ -332,13 +332,15 @@ static void judge_deploy(const struct step *s, struct command_result r)
                                               : "bad-build-passes",
                        "%s", r.output);
     else if (r.exit_code != 0 && deployed_build(s) == BUILD_GOOD)
-        report_finding("good-build-fails", "%s", r.output);
+        report_finding(was_settled ? "good-build-fails" : "good-build-fails-without-server", "%s",
+                       r.output);
 }
 
 /* The agent cannot see the errors of a TCP service, so a database gets only good builds. */
 bool deploy_build(const struct step *s)
 {
     struct instance *x = instance_of(s);
+    const bool was_settled = judge_is_settled();
     struct command_result r;
 
     if (!x->is_registered || x->is_drained || !takes_commands(s->host) ||
@@ -351,7 +353,7 @@ bool deploy_build(const struct step *s)
                       name_of(s), DEPLOY_TIMEOUT_MS, deploy_words[s->choice]));
     if (deploy) /* it did not get its turn */
         return true;
-    judge_deploy(s, r);
+    judge_deploy(s, r, was_settled);
     x->has_failed_deploy = r.exit_code != 0;
     had_errors[s->service] |= s->choice != BUILD_GOOD && s->choice != DEPLOY_HEAVY;
     return true;
