@@ -48,7 +48,10 @@ static bool resolve(const char *name, struct addr *out)
     buf_printf(&query, "%c%s\7default\3svc\7cluster\5local", (int)strlen(name), name);
     buf_add(&query, STR("\0\0\1\0\1"));
     fd = send_to(SOCK_DGRAM, parse_address(MESH_NAMESERVER ":53"), buf_str(&query));
-    n = sim_read(fd, answer, sizeof(answer));
+    for (int i = 1;
+         i < TIMEOUT_S && sim_poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, 1000) == 0; i++)
+        sim_send(fd, query.p, query.n, 0);
+    n = sim_recv(fd, answer, sizeof(answer), MSG_DONTWAIT);
     sim_close(fd);
     buf_done(&query);
     if (n < 16 || answer[7] != 1)
@@ -156,7 +159,9 @@ static void run_host(void *host)
 
     for (;;) {
         thread_sleep((int64_t)system_random(2 * TICK_MS));
-        for (unsigned i = 0; i < ROUTES && system_now_ms() >= rest_until_ms; i++) {
+        while (system_now_ms() < rest_until_ms)
+            thread_sleep(TICK_MS / 10);
+        for (unsigned i = 0; i < ROUTES; i++) {
             if (judge_outcome(i) != OUTCOME_UNUSED && hosts[origins[judge_route(i).caller]] == host)
                 use_route(i);
         }

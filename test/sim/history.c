@@ -98,7 +98,11 @@ struct history history_draw(uint64_t seed)
         append(&h, (struct step){.operation = operations, .host = WEB2, .service = favourite});
     while (h.count < DRAWN_STEPS) {
         struct step s = {.operation = draw_operation(&state, topics)};
+        const struct operation *last = h.steps[h.count - 1].operation;
 
+        if ((last->topic == ROLES || last->topic == DEPLOYS) &&
+            draw(&state, 2)) /* hosts take turns */
+            s.operation = last;
         s.host = draw(&state, s.operation->hosts);
         s.service = draw(&state, s.operation->services);
         s.choice = draw(&state, count_words(s.operation));

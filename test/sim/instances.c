@@ -1,5 +1,4 @@
 /* Operations on the instances of a host. */
-#include <signal.h>
 #include <string.h>
 
 #include "test/sim/callers.h"
@@ -9,11 +8,11 @@
 #define CHECK_MS          6000 /* for a check to notice a change, and for callers to follow */
 #define FAILOVER_MS       2500
 #define DEPLOY_TIMEOUT_MS 8000
-#define STALL_MS          800
+#define OVERLOAD_MS       1500
 #define LINGER_MS         30000
 #define CLEAR_ERRORS      15 /* so many failed calls without a success must fail a deploy */
 
-/* Good builds whose command does not return for long, or whose start stalls the machine. */
+/* Good builds whose command does not return for long, or whose start overloads the machine. */
 enum { DEPLOY_LINGERING = BUILD_SICK + 1, DEPLOY_HEAVY };
 enum { PROMOTION_SUDDEN, PROMOTION_PLANNED };
 enum { RENAME_MOVES = 1, RENAME_FILE = 2 };
@@ -62,6 +61,14 @@ static void follow_change(const struct step *s)
     judge_follow();
     if (!judge_is_settled())
         judge_suspend(s->service);
+}
+
+/* Health, drains and roles reach callers without a server, but not Consul's lists. */
+static void follow_health(enum service_id application)
+{
+    judge_follow();
+    if (!judge_is_settled())
+        judge_suspend_lists(application);
 }
 
 static void run_command(const struct step *s, const char *command)
@@ -230,7 +237,7 @@ bool drain_instance(const struct step *s)
     if (!x->is_registered || x->is_drained || !takes_commands(s->host))
         return false;
     x->is_drained = true;
-    follow_change(s);
+    follow_health(s->service);
     run_command(s, text("weft drain %s --deadline 3s", name_of(s)));
     return true;
 }
@@ -258,26 +265,52 @@ bool run_build(const struct step *s)
     judge_excuse(s->service, CHECK_MS);
     had_errors[s->service] |= s->choice != BUILD_GOOD;
     replace_program(s, x->port, s->choice);
-    follow_change(s);
+    follow_health(s->service);
     return true;
 }
 
-/* A failover needs no server. In a planned one the callers pause, and their first call counts. */
+static bool agents_know_roles(void)
+{
+    for (enum host_id h = WEB1; h < WEB_HOSTS; h++) {
+        const struct instance *x = &model.instances[h][DB];
+
+        if (!takes_commands(h) ||
+            (x->is_registered &&
+             mesh_prints(h, "weft service list -o json", "\"standby\":") != x->is_standby))
+            return false;
+    }
+    return true;
+}
+
+/* Without a server, nothing has to spread: callers ask the agents of the instances. */
+static void pause_callers_for_failover(void)
+{
+    const int64_t end_ms = system_now_ms() + FAILOVER_MS;
+
+    report_typed("# no calls until the roles have changed");
+    callers_rest(FAILOVER_MS);
+    judge_excuse(DB, 0);
+    while (system_now_ms() < end_ms &&
+           !(model.faults[CONTROL] == FAULT_DOWN && agents_know_roles()))
+        thread_sleep(20);
+    callers_rest(0);
+    thread_sleep(500); /* for the first calls */
+}
+
 bool promote_instance(const struct step *s)
 {
-    struct instance *x = &model.instances[s->host][DB];
+    const struct instance *x = &model.instances[s->host][DB];
 
     if (!x->is_registered || !x->is_standby)
         return false;
     report_typed("%s# promote-database", host_names[s->host]);
-    judge_excuse(DB, FAILOVER_MS);
     for (enum host_id h = WEB1; h < WEB_HOSTS; h++)
         model.instances[h][DB].is_standby = h != s->host;
-    if (s->choice == PROMOTION_PLANNED) {
-        report_typed("# no calls for %d ms", FAILOVER_MS);
-        callers_rest(FAILOVER_MS);
-        thread_sleep(FAILOVER_MS);
-    }
+    follow_health(DB);
+    if (s->choice == PROMOTION_PLANNED)
+        pause_callers_for_failover();
+    else
+        judge_excuse(DB, FAILOVER_MS);
     return true;
 }
 
@@ -288,16 +321,6 @@ static enum build deployed_build(const struct step *s)
     return s->choice <= BUILD_SICK ? s->choice : BUILD_GOOD;
 }
 
-static void stall_agent(void *step)
-{
-    const struct step *s = step;
-
-    thread_sleep((int64_t)system_random(STALL_MS / 4));
-    mesh_signal_daemon(s->host, SIGSTOP);
-    thread_sleep(STALL_MS);
-    mesh_signal_daemon(s->host, SIGCONT);
-}
-
 static int run_deployed_build(int argc, char **argv)
 {
     const struct step *s = deploy;
@@ -306,7 +329,7 @@ static int run_deployed_build(int argc, char **argv)
     instance_of(s)->has_failed_deploy = false;
     programs_replace(s->host, s->service, instance_of(s)->port, deployed_build(s));
     if (s->choice == DEPLOY_HEAVY)
-        process_run(hosts[s->host], stall_agent, (void *)(uintptr_t)s);
+        host_overload(hosts[s->host], OVERLOAD_MS);
     if (s->choice == DEPLOY_LINGERING) {
         judge_excuse(s->service, DEPLOY_TIMEOUT_MS);
         judge_blame(s->service, "hold-outlasts-timeout");

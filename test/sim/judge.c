@@ -97,6 +97,14 @@ void judge_suspend(enum service_id application)
     }
 }
 
+void judge_suspend_lists(enum service_id application)
+{
+    for (unsigned i = 0; i < ROUTES; i++) {
+        if (application_of(i) == application && judge_route(i).caller == CALLER_CONSUL)
+            routes[i].binds_ms = NEVER;
+    }
+}
+
 void judge_blame(enum service_id application, const char *kind)
 {
     applications[application].blamed = kind;

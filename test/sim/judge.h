@@ -27,6 +27,7 @@ bool judge_is_guarded(enum host_id h, enum service_id application, unsigned port
 void judge_excuse(enum service_id application, int64_t ms);
 /* They may fail until the operation has ended, and the mesh is settled. */
 void judge_suspend(enum service_id application);
+void judge_suspend_lists(enum service_id application); /* only those to Consul's API */
 /* Give failed calls this kind of finding, until the operation ends. */
 void judge_blame(enum service_id application, const char *kind);
 

@@ -65,6 +65,13 @@ const char *mesh_require(enum host_id h, const char *command)
     return r.output;
 }
 
+bool mesh_prints(enum host_id h, const char *command, const char *word)
+{
+    struct process *p = start(h, command);
+
+    return process_wait(p, COMMAND_MS) == 0 && strstr(process_output(p), word);
+}
+
 void mesh_write(enum host_id h, const char *path, const char *content)
 {
     report_typed("%s# cat > %s <<EOF\n%sEOF", host_names[h], path, content);

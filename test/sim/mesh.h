@@ -27,6 +27,8 @@ void mesh_check_daemons(void);
 struct command_result mesh_run(enum host_id h, const char *command);
 /* The same; a failure is a finding. Returns the output. */
 const char *mesh_require(enum host_id h, const char *command);
+/* Does its output contain the word? It is left out of the transcript. */
+bool mesh_prints(enum host_id h, const char *command, const char *word);
 void mesh_write(enum host_id h, const char *path, const char *content);
 void mesh_remove(enum host_id h, const char *path);
 

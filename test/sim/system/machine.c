@@ -49,6 +49,11 @@ void host_cut_off(struct host *h, bool is_cut_off)
     h->is_cut_off = is_cut_off;
 }
 
+void host_overload(struct host *h, int64_t ms)
+{
+    h->overloaded_until_us = now_us + ms * 1000;
+}
+
 /* ---- time and chance ---- */
 
 struct timespec clock_read(clockid_t clock)

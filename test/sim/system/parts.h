@@ -23,6 +23,7 @@ struct host {
     const char *name;
     struct addr address;
     bool is_cut_off;
+    int64_t overloaded_until_us;
     uint16_t last_port;
     struct list_node sockets;
     struct capture_plan rules; /* the last plan, with only the lists that kernel.c reads */

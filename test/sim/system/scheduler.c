@@ -62,8 +62,10 @@ void system_lacks(const char *what)
 }
 
 /* A thread usually runs soon after it could. A long delay lets several events meet in one turn. */
-static int64_t draw_delay_us(void)
+static int64_t draw_delay_us(const struct thread *t)
 {
+    if (t->process->host && now_us < t->process->host->overloaded_until_us)
+        return (int64_t)system_random(150000);
     return (int64_t)system_random(system_random(32) == 0 ? 20000 : 200);
 }
 
@@ -76,7 +78,7 @@ static void make_ready(struct thread *t)
 {
     t->is_ready = NULL;
     t->awaited = NULL;
-    thread_resume_by(t, now_us + draw_delay_us());
+    thread_resume_by(t, now_us + draw_delay_us(t));
 }
 
 static void suspend(ready_fn *is_ready, void *awaited, int64_t until_us)
@@ -86,7 +88,7 @@ static void suspend(ready_fn *is_ready, void *awaited, int64_t until_us)
     current->is_ready = is_ready;
     current->awaited = awaited;
     if (until_us != NEVER)
-        thread_resume_by(current, until_us + draw_delay_us());
+        thread_resume_by(current, until_us + draw_delay_us(current));
     swapcontext(&current->context, &scheduler);
     current->is_ready = NULL;
     current->awaited = NULL;
@@ -179,7 +181,7 @@ struct thread *thread_new(struct process *p, thread_fn *run, void *arg)
     make_context(t);
     list_push(&p->threads, &t->link);
     slots[t->slot].thread = t;
-    slots[t->slot].due_us = now_us + draw_delay_us();
+    slots[t->slot].due_us = now_us + draw_delay_us(t);
     return t;
 }
 

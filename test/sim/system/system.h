@@ -41,6 +41,8 @@ struct host *host_new(const char *name, const char *ip);
 struct addr host_address(const struct host *h, uint16_t port);
 /* While a host is cut off, all packets between it and other hosts are lost. */
 void host_cut_off(struct host *h, bool is_cut_off);
+/* For this time, the host's threads wait long for a processor. */
+void host_overload(struct host *h, int64_t ms);
 void host_write_file(const struct host *h, const char *path, const char *text);
 void host_remove_file(const struct host *h, const char *path);
 
