@@ -27,6 +27,7 @@
 #include <fcntl.h>
 #include <net/if.h>
 #include <netinet/tcp.h>
+#include <poll.h>
 #include <sched.h>
 #include <signal.h>
 #include <strings.h>
@@ -235,9 +236,11 @@ static bool app_accept(struct world *w)
     bool any = false;
 
     for (size_t i = 0; i < COUNT(w->app_fd); i++) {
+        struct pollfd waiting = {.fd = w->app_fd[i], .events = POLLIN};
         int fd;
 
-        while (w->app_fd[i] >= 0 && (fd = accept(w->app_fd[i], NULL, NULL)) >= 0) {
+        /* An accept that finds nobody still makes and frees a socket. */
+        while (poll(&waiting, 1, 0) > 0 && (fd = accept(w->app_fd[i], NULL, NULL)) >= 0) {
             end_new(w, i == 0 ? "the application" : "the other application", fd)->is_app = true;
             any = true;
         }
