@@ -67,14 +67,10 @@ def old_package(commit):
 @functools.cache
 def dist():
     """build/dist, as made for this run of the tests. With $WEFT_DIST=keep it is taken as it is."""
-    run = os.environ.get("WEFT_TEST_RUN", str(os.getpid()))
-    with open(ROOT / "build/dist.lock", "a+") as lock:
+    with open(ROOT / "build/dist.lock", "a") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        lock.seek(0)
-        if os.environ.get("WEFT_DIST") != "keep" and lock.read() != run:
+        if os.environ.get("WEFT_DIST") != "keep":
             make(ROOT, "dist-files")
-            lock.truncate(0)
-            lock.write(run)
     return ROOT / "build/dist"
 
 
