@@ -13,7 +13,7 @@ VARIABLES = {
 
 
 def substitute(argv: list[str], env: dict[str, str]) -> tuple[list[str], dict[str, str]]:
-    """A member of mesh.adapters."""
-    if argv != [PYTHON, str(APP)] or "CERT" in env:
+    """A member of mesh.adapters. The variable IN_PYTHON keeps app.py."""
+    if argv != [PYTHON, str(APP)] or "CERT" in env or "IN_PYTHON" in env:
         return argv, env
     return [str(compiled(APPS / "plain_app.c", "plain_app", "-pthread"))], {**env, **VARIABLES}

@@ -62,7 +62,8 @@ def m():
 def start(host, name, **env):
     if name in host.apps:
         host.apps[name].stop()
-    host.app(name, PORTS[name], APP, NAME=host.name, **env)
+    # The program in C can restart between two of the agent's looks at its port, which a watch does not notice.
+    host.app(name, PORTS[name], APP, NAME=host.name, IN_PYTHON="1", **env)
 
 
 def health(host, name):
