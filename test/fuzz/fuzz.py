@@ -90,11 +90,13 @@ class Fuzzer:
     def call(self, *arguments: str | pathlib.Path) -> str:
         """Run the program, and return its output."""
         command = [str(self.program), *FLAGS, f"-artifact_prefix={WORK}/{self.name}-", *map(str, arguments)]
-        with self.log.open("w") as log, subprocess.Popen(command, stdout=log, stderr=log) as child:
+        with tempfile.TemporaryFile() as log, subprocess.Popen(command, stdout=log, stderr=log) as child:
             _, status, usage = os.wait4(child.pid, 0)
             child.returncode = os.waitstatus_to_exitcode(status)
+            log.seek(0)
+            output = log.read().decode(errors="replace")
         self.cpu_seconds += usage.ru_utime + usage.ru_stime
-        output = self.log.read_text(errors="replace")
+        self.log.write_text(output)
         if child.returncode or "==ERROR: " in output or "== ERROR: " in output:  # a merge goes on after a crash
             raise Finding("\n".join(line[:200] for line in output.splitlines()[-60:] if not line.startswith("#")))
         return output
