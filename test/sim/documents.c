@@ -8,11 +8,6 @@
 const char *const switch_words[] = {"off", "on", NULL};
 const char *const policy_words[] = {"all", "client", "gateway", "nobody", NULL};
 
-static bool takes_commands(void)
-{
-    return model.faults[CONTROL] == FAULT_NONE || model.faults[CONTROL] == FAULT_CUT_OFF;
-}
-
 static const char *document(const char *group, const char *kind, const char *name, const char *spec)
 {
     return text("apiVersion: %s.istio.io/v1\nkind: %s\nmetadata: {name: %s}\nspec: {%s}\n", group,
@@ -39,7 +34,7 @@ static void change(bool is_wanted, const char *documents)
 
 static bool flip(bool *flag, const struct step *s)
 {
-    if (!takes_commands() || *flag == s->choice)
+    if (!mesh_takes_commands(CONTROL) || *flag == s->choice)
         return false;
     *flag = s->choice;
     return true;
@@ -69,7 +64,7 @@ bool set_policy(const struct step *s)
     enum policy *policy = &model.services[s->service].policy;
     const char *spec = selector(s->service);
 
-    if (!takes_commands() || *policy == s->choice)
+    if (!mesh_takes_commands(CONTROL) || *policy == s->choice)
         return false;
     *policy = s->choice;
     if (*policy == ALLOW_CLIENT || *policy == ALLOW_GATEWAY)
@@ -102,7 +97,7 @@ bool set_site(const struct step *s)
 
 bool eject_host(const struct step *s)
 {
-    if (!takes_commands() || model.is_ejected[s->host])
+    if (!mesh_takes_commands(CONTROL) || model.is_ejected[s->host])
         return false;
     model.is_ejected[s->host] = true;
     judge_follow();

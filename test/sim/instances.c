@@ -7,26 +7,17 @@
 
 #define CHECK_MS          6000 /* for a check to notice a change, and for callers to follow */
 #define FAILOVER_MS       2500
-#define DEPLOY_TIMEOUT_MS 8000
-#define OVERLOAD_MS       1500
-#define LINGER_MS         30000
-#define CLEAR_ERRORS      15 /* so many failed calls without a success must fail a deploy */
 
-/* Good builds whose command does not return for long, or whose start overloads the machine. */
-enum { DEPLOY_LINGERING = BUILD_SICK + 1, DEPLOY_HEAVY };
 enum { PROMOTION_SUDDEN, PROMOTION_PLANNED };
 enum { RENAME_MOVES = 1, RENAME_FILE = 2 };
 
 const char *const build_words[] = {"good", "bad", "sick", "none", NULL};
-const char *const deploy_words[] = {"good", "bad", "sick", "lingering", "heavy", NULL};
 const char *const promotion_words[] = {"sudden", "planned", NULL};
 const char *const rename_words[] = {"alone", "with-port", "with-file", "with-both", NULL};
 
 static unsigned file_numbers[WEB_HOSTS][APPLICATIONS];
-static bool had_errors[APPLICATIONS];
-static const struct step *deploy; /* until its command runs */
 
-static struct instance *instance_of(const struct step *s)
+struct instance *instance_of(const struct step *s)
 {
     return &model.instances[s->host][s->service];
 }
@@ -36,26 +27,19 @@ static struct instance *peer_of(const struct step *s)
     return &model.instances[s->host == WEB1 ? WEB2 : WEB1][s->service];
 }
 
-static const char *name_of(const struct step *s)
+const char *instance_name(const struct step *s)
 {
     return service_names[instance_of(s)->service];
-}
-
-static bool takes_commands(enum host_id h)
-{
-    return !model.is_ejected[h] &&
-           (model.faults[h] == FAULT_NONE || model.faults[h] == FAULT_CUT_OFF);
 }
 
 /* A file can be edited while the agent is stopped. */
 static bool can_edit(const struct step *s)
 {
-    return takes_commands(s->host) || (s->service != WIKI && model.faults[s->host] == FAULT_DOWN &&
+    return mesh_takes_commands(s->host) || (s->service != WIKI && model.faults[s->host] == FAULT_DOWN &&
                                        !model.is_ejected[s->host]);
 }
 
-/* Callers may not learn of a change until the mesh has settled. */
-static void follow_change(const struct step *s)
+void instance_follow_change(const struct step *s)
 {
     instances_follow_guards();
     judge_follow();
@@ -75,7 +59,7 @@ static void run_command(const struct step *s, const char *command)
 {
     if (judge_is_settled())
         mesh_require(s->host, command);
-    else if (takes_commands(s->host))
+    else if (mesh_takes_commands(s->host))
         mesh_run(s->host, command);
 }
 
@@ -99,7 +83,7 @@ static void declare(const struct step *s)
     const unsigned port = model_port(s->service, instance_of(s)->port),
                    first = model_port(s->service, 0);
 
-    follow_change(s);
+    instance_follow_change(s);
     if (s->service == WIKI) {
         run_command(s, text("weft service add wiki port=%u service_port=%u protocol=http "
                             "'check=http /up' check_interval=1s",
@@ -107,7 +91,7 @@ static void declare(const struct step *s)
         return;
     }
     mesh_write(s->host, file_of(s),
-               text("[service %s]\nport = %u\nservice_port = %u\ncheck = http /up\n%s", name_of(s),
+               text("[service %s]\nport = %u\nservice_port = %u\ncheck = http /up\n%s", instance_name(s),
                     port, first,
                     s->service == DB
                         ? "check_interval = 500ms\ncheck_role = exclusive\nprotocol = tcp\n"
@@ -157,7 +141,7 @@ bool remove_instance(const struct step *s)
     if (!can_leave_name(s))
         return false;
     instance_of(s)->is_registered = false;
-    follow_change(s);
+    instance_follow_change(s);
     if (s->service != WIKI)
         mesh_remove(s->host, file_of(s));
     run_command(s, s->service == WIKI ? "weft service remove wiki" : "weft agent reload");
@@ -234,11 +218,11 @@ bool drain_instance(const struct step *s)
 {
     struct instance *x = instance_of(s);
 
-    if (!x->is_registered || x->is_drained || !takes_commands(s->host))
+    if (!x->is_registered || x->is_drained || !mesh_takes_commands(s->host))
         return false;
     x->is_drained = true;
     follow_health(s->service);
-    run_command(s, text("weft drain %s --deadline 3s", name_of(s)));
+    run_command(s, text("weft drain %s --deadline 3s", instance_name(s)));
     return true;
 }
 
@@ -246,12 +230,12 @@ bool undrain_instance(const struct step *s)
 {
     struct instance *x = instance_of(s);
 
-    if (!(x->is_drained || x->has_failed_deploy) || !takes_commands(s->host) ||
+    if (!(x->is_drained || x->has_failed_deploy) || !mesh_takes_commands(s->host) ||
         x->programs[x->port].build >= BUILD_SICK)
         return false;
     x->is_drained = x->has_failed_deploy = false;
-    follow_change(s);
-    run_command(s, text("weft undrain %s", name_of(s)));
+    instance_follow_change(s);
+    run_command(s, text("weft undrain %s", instance_name(s)));
     return true;
 }
 
@@ -263,7 +247,7 @@ bool run_build(const struct step *s)
     if (!x->is_registered || (s->service == DB && s->choice == BUILD_SICK))
         return false;
     judge_excuse(s->service, CHECK_MS);
-    had_errors[s->service] |= s->choice != BUILD_GOOD;
+    model.had_errors[s->service] |= s->choice != BUILD_GOOD;
     replace_program(s, x->port, s->choice);
     follow_health(s->service);
     return true;
@@ -274,7 +258,7 @@ static bool agents_know_roles(void)
     for (enum host_id h = WEB1; h < WEB_HOSTS; h++) {
         const struct instance *x = &model.instances[h][DB];
 
-        if (!takes_commands(h) ||
+        if (!mesh_takes_commands(h) ||
             (x->is_registered &&
              mesh_prints(h, "weft service list -o json", "\"standby\":") != x->is_standby))
             return false;
@@ -311,74 +295,6 @@ bool promote_instance(const struct step *s)
         pause_callers_for_failover();
     else
         judge_excuse(DB, FAILOVER_MS);
-    return true;
-}
-
-/* ---- deploys ---- */
-
-static enum build deployed_build(const struct step *s)
-{
-    return s->choice <= BUILD_SICK ? s->choice : BUILD_GOOD;
-}
-
-static int run_deployed_build(int argc, char **argv)
-{
-    const struct step *s = deploy;
-
-    deploy = NULL;
-    instance_of(s)->has_failed_deploy = false;
-    programs_replace(s->host, s->service, instance_of(s)->port, deployed_build(s));
-    if (s->choice == DEPLOY_HEAVY)
-        host_overload(hosts[s->host], OVERLOAD_MS);
-    if (s->choice == DEPLOY_LINGERING) {
-        judge_excuse(s->service, DEPLOY_TIMEOUT_MS);
-        judge_blame(s->service, "hold-outlasts-timeout");
-        thread_sleep(LINGER_MS);
-    }
-    callers_hurry(15000);
-    return 0;
-}
-
-program_fn *instances_find_program(const char *name)
-{
-    return strcmp(name, "run-build") == 0 ? run_deployed_build : NULL;
-}
-
-static void judge_deploy(const struct step *s, struct command_result r, bool was_settled)
-{
-    const unsigned errors = programs_errors(s->host, s->service, instance_of(s)->port);
-
-    if (r.exit_code == 0 && s->choice == BUILD_SICK)
-        report_finding("sick-build-passes", "%s", r.output);
-    else if (r.exit_code == 0 && s->choice == BUILD_BAD && errors >= CLEAR_ERRORS)
-        report_finding(had_errors[s->service] ? "bad-build-passes-after-errors"
-                                              : "bad-build-passes",
-                       "%s", r.output);
-    else if (r.exit_code != 0 && deployed_build(s) == BUILD_GOOD)
-        report_finding(was_settled ? "good-build-fails" : "good-build-fails-without-server", "%s",
-                       r.output);
-}
-
-/* The agent cannot see the errors of a TCP service, so a database gets only good builds. */
-bool deploy_build(const struct step *s)
-{
-    struct instance *x = instance_of(s);
-    const bool was_settled = judge_is_settled();
-    struct command_result r;
-
-    if (!x->is_registered || x->is_drained || !takes_commands(s->host) ||
-        (s->service == DB && deployed_build(s) != BUILD_GOOD))
-        return false;
-    deploy = s;
-    follow_change(s);
-    r = mesh_run(s->host,
-                 text("weft deploy %s --deadline 3s --timeout %dms --watch 5s -- run-build %s",
-                      name_of(s), DEPLOY_TIMEOUT_MS, deploy_words[s->choice]));
-    if (deploy) /* it did not get its turn */
-        return true;
-    judge_deploy(s, r, was_settled);
-    x->has_failed_deploy = r.exit_code != 0;
-    had_errors[s->service] |= s->choice != BUILD_GOOD && s->choice != DEPLOY_HEAVY;
     return true;
 }
 

@@ -42,6 +42,12 @@ static struct process *start(enum host_id h, const char *command)
     return process_start(hosts[h], product_main, words);
 }
 
+bool mesh_takes_commands(enum host_id h)
+{
+    return !model.is_ejected[h] &&
+           (model.faults[h] == FAULT_NONE || model.faults[h] == FAULT_CUT_OFF);
+}
+
 struct command_result mesh_run(enum host_id h, const char *command)
 {
     struct process *p = start(h, command);

@@ -23,6 +23,7 @@ void mesh_signal_daemon(enum host_id h, int number);
 /* Report a daemon that has ended by itself. */
 void mesh_check_daemons(void);
 
+bool mesh_takes_commands(enum host_id h);
 /* Run a command of weft to its end. Spaces separate its words, except within single quotes. */
 struct command_result mesh_run(enum host_id h, const char *command);
 /* The same; a failure is a finding. Returns the output. */

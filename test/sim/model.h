@@ -49,6 +49,7 @@ struct model {
     bool is_strict;
     enum fault faults[HOSTS];
     bool is_ejected[HOSTS];
+    bool had_errors[APPLICATIONS];
 };
 
 enum caller {

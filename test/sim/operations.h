@@ -18,16 +18,24 @@ typedef bool operation_fn(const struct step *s);
 
 /* ---- instances.c ---- */
 
-extern const char *const build_words[], *const deploy_words[], *const promotion_words[],
-                                                                   *const rename_words[];
+extern const char *const build_words[], *const promotion_words[], *const rename_words[];
 operation_fn add_instance, remove_instance, move_instance, rename_instance, stop_former_programs,
-    drain_instance, undrain_instance, run_build, deploy_build, promote_instance;
-/* The command that deploys run. */
-program_fn *instances_find_program(const char *name);
+    drain_instance, undrain_instance, run_build, promote_instance;
+struct instance *instance_of(const struct step *s);
+const char *instance_name(const struct step *s);
+/* Tell the judge of a change that callers may not learn of until the mesh has settled. */
+void instance_follow_change(const struct step *s);
 /* Note which former ports are not guarded now, after a change of the documents. */
 void instances_follow_guards(void);
 /* Do the agents have the services and drains that they have acknowledged? */
 void instances_check(void);
+
+/* ---- deploys.c ---- */
+
+extern const char *const deploy_words[];
+operation_fn deploy_build;
+/* The command that deploys run. */
+program_fn *deploys_find_program(const char *name);
 
 /* ---- documents.c ---- */
 

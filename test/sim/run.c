@@ -69,7 +69,7 @@ void run_history(const struct history *h, bool prints_trace)
     const struct system_options o = {.seed = h->seed,
                                      .folder = folder,
                                      .prints_trace = prints_trace,
-                                     .find_program = instances_find_program};
+                                     .find_program = deploys_find_program};
     int status;
     pid_t child;
 
