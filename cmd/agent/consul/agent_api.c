@@ -1,5 +1,7 @@
 #include "cmd/agent/consul/agent_api.h"
 
+#include <assert.h>
+
 #include "cmd/agent/consul/answers.h"
 #include "cmd/agent/consul/previous.h"
 #include "cmd/agent/consul/reader.h"
@@ -19,6 +21,7 @@ struct call {
     const struct consul_agent_api *api;
     struct serve_request *request;
     struct str id; /* what follows the route in the path */
+    bool may_write;
     struct arena arena;
     struct json_writer w;
     struct err err;
@@ -172,6 +175,8 @@ static void write_checks(struct call *c, struct str node, const struct consul_in
         one.tags[one.tag_count++] = n->text;
     one.check_count = consul_list_checks(x, &c->arena, &one.checks);
     for (size_t i = 0; i < one.check_count; i++) {
+        if (!c->may_write)
+            one.checks[i].output = STR_NONE;
         json_key(&c->w, one.checks[i].id);
         answers_write_check(&c->w, node, &one, &one.checks[i]);
     }
@@ -386,19 +391,19 @@ static void refuse(struct call *c, const struct agent_route *route)
         consul_answer_text(c->request, status, "%s", c->err.text);
 }
 
-bool consul_agent_api_handle(const struct consul_agent_api *api, struct serve_request *r)
+void consul_agent_api_handle(const struct consul_agent_api *api, struct serve_request *r,
+                             bool may_write)
 {
     const struct agent_route *route = find_route(r->path);
     struct str value;
     struct buf answer;
-    struct call c = {.api = api, .request = r, .w = json_writer(&answer)};
+    struct call c = {.api = api, .request = r, .may_write = may_write, .w = json_writer(&answer)};
 
-    if (!route)
-        return false;
+    assert(route);
     if (!str_eq(r->method, str_from(route->method))) {
         serve_header(r, "allow", str_from(route->method));
         consul_answer_text(r, 405, "this route needs %s", route->method);
-        return true;
+        return;
     }
     arena_init(&c.arena);
     buf_init(&answer, LIMIT_APPLY_BYTES);
@@ -412,5 +417,4 @@ bool consul_agent_api_handle(const struct consul_agent_api *api, struct serve_re
     }
     buf_done(&answer);
     arena_done(&c.arena);
-    return true;
 }

@@ -19,9 +19,11 @@ struct consul_agent_api {
     struct consul_reader *reader; /* repeats changes at the previous Consul */
 };
 
-/* Answer the request. Returns false, and does nothing, if it has none of these routes. */
-bool consul_agent_api_handle(const struct consul_agent_api *api, struct serve_request *r);
 bool consul_agent_api_has(const struct serve_request *r); /* its route */
+/* Answer a request for one of these routes. Only a client that may write gets the output of
+ * checks, because that of a TTL check may contain a password. */
+void consul_agent_api_handle(const struct consul_agent_api *api, struct serve_request *r,
+                             bool may_write);
 /* Answer with a sentence. */
 void consul_answer_text(struct serve_request *r, unsigned status, const char *fmt, ...)
     PRINTF_LIKE(3, 4);

@@ -61,7 +61,7 @@ static void on_result(void *arg, enum consul_status result, struct str why)
 
 static void on_probe_done(void *arg, const char *failure, const char *output)
 {
-    (void)output; /* it may have a secret, and every local user can read a check */
+    (void)output; /* it is empty for the kinds that Consul's API accepts */
     on_result(arg, failure ? CONSUL_CRITICAL : CONSUL_PASSING, str_from(failure));
 }
 

@@ -78,6 +78,13 @@ static int check_writer(struct consul *c, const struct serve_request *r, struct 
     return 0;
 }
 
+static bool is_writer(struct consul *c, const struct serve_request *r)
+{
+    struct err ignored; /* the client may still read */
+
+    return check_writer(c, r, &ignored) == 0;
+}
+
 static int check_access(struct consul *c, const struct serve_request *r, struct err *err)
 {
     if (!consul_client_is_local(r) && !containers_has_address(c->networks, &r->peer))
@@ -219,8 +226,9 @@ static void handle(struct serve_request *r)
         refuse_stranger(c, r, &err);
     else if (!consul_client_reads(r) && consul_agent_api_has(r) && check_writer(c, r, &err))
         refuse_writer(c, r, &err);
-    else if (!consul_agent_api_handle(&c->api, r) && !consul_reader_handle(c->api.reader, r) &&
-             !handle_status(c, r))
+    else if (consul_agent_api_has(r))
+        consul_agent_api_handle(&c->api, r, !consul_client_reads(r) || is_writer(c, r));
+    else if (!consul_reader_handle(c->api.reader, r) && !handle_status(c, r))
         answer_unsupported(c, r);
 }
 
@@ -370,11 +378,11 @@ struct consul_reader *consul_reader(const struct consul *c)
     return c ? c->api.reader : NULL;
 }
 
-void consul_service_json(const struct consul *c, const struct local_service *s,
+void consul_service_json(const struct consul *c, const struct local_service *s, bool with_output,
                          struct json_writer *w)
 {
     if (c && c->api.registry && s->consul.n)
-        consul_offer_json(c->api.offer, c->api.registry, s, w);
+        consul_offer_json(c->api.offer, c->api.registry, s, with_output, w);
 }
 
 void consul_problems(const struct consul *c, struct problems *p)

@@ -715,8 +715,21 @@ static const char *health_of(const struct consul_instance *x)
     return c->has_passed ? "unhealthy" : "starting";
 }
 
+static void write_failed_check(const struct consul_instance *x, struct json_writer *w)
+{
+    const struct consul_check *c = consul_worst_check(x);
+
+    if (!c || c->status == CONSUL_PASSING || !*c->output)
+        return;
+    json_object(w, "lastFailure");
+    json_time(w, "at", x->changed_ms);
+    json_strf(w, "reason", "its check %.*s does not pass", STR_ARG(c->definition.id));
+    json_cstr(w, "output", c->output);
+    json_end(w);
+}
+
 void consul_offer_json(const struct consul_offer *o, const struct consul_registry *r,
-                       const struct local_service *s, struct json_writer *w)
+                       const struct local_service *s, bool with_output, struct json_writer *w)
 {
     const struct consul_instance *x;
 
@@ -731,6 +744,8 @@ void consul_offer_json(const struct consul_offer *o, const struct consul_registr
         json_cstr(w, "state", health_of(x));
         json_time(w, "since", x->changed_ms);
         json_str(w, "reason", s->withdrawn);
+        if (with_output)
+            write_failed_check(x, w);
         json_end(w);
     }
 }

@@ -53,6 +53,6 @@ void consul_offer_note_accepted(const struct consul_offer *o, struct consul_regi
 
 /* Write what /status says of a service beyond the usual, if it comes from an instance. */
 void consul_offer_json(const struct consul_offer *o, const struct consul_registry *r,
-                       const struct local_service *s, struct json_writer *w);
+                       const struct local_service *s, bool with_output, struct json_writer *w);
 void consul_offer_problems(const struct consul_offer *o, const struct consul_registry *r,
                            struct problems *p);

@@ -938,7 +938,8 @@ static struct verdict verdict_of(const struct watched *w)
     return own;
 }
 
-void health_json(const struct health *h, const struct local_service *s, struct json_writer *json)
+void health_json(const struct health *h, const struct local_service *s, bool with_output,
+                 struct json_writer *json)
 {
     const struct watched *w = s->check ? find(h, s) : NULL;
     struct verdict v;
@@ -960,7 +961,7 @@ void health_json(const struct health *h, const struct local_service *s, struct j
         json_object(json, "lastFailure");
         json_time(json, "at", w->failed_ms);
         json_cstr(json, "reason", w->failure);
-        json_str_if(json, "output", str_from(w->output));
+        json_str_if(json, "output", with_output ? str_from(w->output) : STR_NONE);
         json_end(json);
     }
     json_end(json);

@@ -58,7 +58,8 @@ struct str health_hurry(struct health *h, const struct local_service *s);
  * service of that name (service_name.h) has a heartbeat check. */
 int health_beat(struct health *h, struct str name, struct str failure, struct err *err) MUST_USE;
 
-/* Write the member "health", if the service has a check. */
-void health_json(const struct health *h, const struct local_service *s, struct json_writer *json);
+/* Write the member "health", if the service has a check. Its output may contain a password. */
+void health_json(const struct health *h, const struct local_service *s, bool with_output,
+                 struct json_writer *json);
 void health_problems(const struct health *h, struct problems *p);
 void health_metrics(const struct health *h, struct buf *out);

@@ -188,7 +188,7 @@ static void write_refusals(const struct agent_state *s, struct json_writer *w)
         json_strf(w, "refusals", "%.*s%s", STR_ARG(accounts), s->uplink->refusals);
 }
 
-static void write_services(const struct agent_parts *a, struct json_writer *w)
+static void write_services(const struct agent_parts *a, bool with_check_output, struct json_writer *w)
 {
     const size_t count = a->state->local.service_count;
 
@@ -211,8 +211,8 @@ static void write_services(const struct agent_parts *a, struct json_writer *w)
         }
         json_flag(w, "published", container_guard_is_forwarded(a->container_guard, s));
         dependents_write_sites(a->state, s, w);
-        health_json(a->health, s, w);
-        consul_service_json(a->consul, s, w);
+        health_json(a->health, s, with_check_output, w);
+        consul_service_json(a->consul, s, with_check_output, w);
         json_end(w);
     }
     json_end(w);
@@ -259,7 +259,7 @@ static void write_verdict(const struct agent_state *s, struct json_writer *w)
     arena_done(&arena);
 }
 
-static void write_status(struct agent_parts *a, struct buf *b)
+static void write_status(struct agent_parts *a, bool with_check_output, struct buf *b)
 {
     const struct agent_state *s = a->state;
     const char *hidden = admin_hides_callers(a);
@@ -292,7 +292,7 @@ static void write_status(struct agent_parts *a, struct buf *b)
     self_test_json(a->self_test, &w, "captureTest");
     neighbours_json(a->neighbours, &w, "gossip");
     ports_json(a->ports, &w, "blocked");
-    write_services(a, &w);
+    write_services(a, with_check_output, &w);
     write_member_sample(s, &w);
     write_gateway_addresses(s->snapshot, &w);
     a->write_settled(s->owner, &w);
@@ -308,6 +308,22 @@ static void write_status(struct agent_parts *a, struct buf *b)
         json_str(&w, NULL, e->key);
     json_end(&w);
     json_end(&w);
+}
+
+static void write_public_status(struct agent_parts *a, struct buf *b)
+{
+    write_status(a, false, b);
+}
+
+/* The output of a check may contain a password, so only the socket shows it. */
+static void page_status(struct agent_parts *a, struct serve_request *r)
+{
+    struct buf b;
+
+    buf_init(&b, LIMIT_APPLY_BYTES);
+    write_status(a, r->uid >= 0, &b);
+    answer_json(r, &b);
+    buf_done(&b);
 }
 
 static void write_failures(struct agent_parts *a, struct buf *b)
@@ -338,7 +354,7 @@ bool admin_write_page(struct agent_parts *a, struct str name, struct buf *out)
     static const struct {
         const char *name;
         void (*write)(struct agent_parts *a, struct buf *b);
-    } writers[] = {{"status", write_status}, {"config_dump", write_dump},  {"clusters", write_clusters},
+    } writers[] = {{"status", write_public_status}, {"config_dump", write_dump},  {"clusters", write_clusters},
                    {"certs", write_certs},   {"failures", write_failures}, {"log", write_log},
                    {"consul", write_consul}, {"consul_catalog", write_consul_catalog}};
 
@@ -831,8 +847,9 @@ static const struct {
      "Metrics, for Prometheus."},
     {"/stats/prometheus", ON(SOCKET) | ON(ADMIN) | ON(METRICS), page_merged,
      "The same, with the metrics of applications."},
-    {"/status", ON(SOCKET) | ON(ADMIN), page_report,
-     "The session with the server, revision, services and subscriptions."},
+    {"/status", ON(SOCKET) | ON(ADMIN), page_status,
+     "The session with the server, revision, services and subscriptions. The output of health checks "
+     "is shown only on the socket."},
     {"/config_dump", ON(SOCKET) | ON(ADMIN), page_report,
      "The active configuration."},
     {"/clusters", ON(SOCKET) | ON(ADMIN), page_report,

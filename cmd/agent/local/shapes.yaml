@@ -179,7 +179,7 @@ LocalService:
     lastFailure?:
       at: time
       reason: string
-      output?: string
+      output?: string. Only on the socket.
   consulId? onlyListed?: string
 
 Cluster:

@@ -226,7 +226,7 @@ static int list_run(const struct args *a)
 
 static const struct flag agent_flags[] = {JSON_FLAG, AGENT_SOCKET_FLAG};
 static const struct flag heartbeat_flags[] = {
-    {"failure", 'f', FLAG_TEXT, "TEXT", "The service is not healthy, for this reason."},
+    {"failure", 'f', FLAG_TEXT, "TEXT", "The service is not healthy, for this public reason."},
     JSON_FLAG,
     AGENT_SOCKET_FLAG,
 };

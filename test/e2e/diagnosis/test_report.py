@@ -147,6 +147,20 @@ def test_the_secrets_of_health_checks_stay_on_their_host(mesh):
     assert "answered 500" in report(mesh["web"])["agent/status.json"]
 
 
+def test_only_the_agents_socket_shows_the_output_of_a_check(mesh):
+    web = mesh["web"]
+    nobody = ("setpriv", "--reuid=65534", "--regid=65534", "--clear-groups")
+    paths = json.loads(web.page("/openapi.json")[1])["paths"]
+    urls = [f"http://127.0.0.1:{port}{path}" for port in (15000, 15020, 15021) for path in paths]
+    public = web.run(*nobody, "curl", "-qs", *urls).stdout
+    assert "ended with exit code 1" in public and "hush-check" not in public
+    sent = mesh.api("GET", "/v1/hosts/web/pages/status")[1]
+    assert "ended with exit code 1" in str(sent) and "hush-check" not in str(sent)
+    assert "wrong password hush-check" in web.page("/status")[1]
+    files = [path for path in web.state.rglob("*") if path.is_file() and path.stat().st_mode & 0o004]
+    assert [path for path in files if b"hush-check" in path.read_bytes()] == []
+
+
 def test_a_host_without_a_server_reports_itself(mesh):
     files = report(mesh["shop"])
     assert {f"agent/{page}" for page in PAGES} <= set(files)

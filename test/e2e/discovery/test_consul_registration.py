@@ -117,6 +117,24 @@ def test_only_this_host_reads_and_only_its_listed_users_write(m):
     assert any("user 4002" in note for note in node.status()["notes"])
 
 
+def test_only_writers_and_the_agents_socket_get_the_output_of_a_check(m):
+    node = m["node"]
+
+    def read_as(uid, *urls):
+        return node.run("setpriv", f"--reuid={uid}", f"--regid={uid}", "--clear-groups", "curl", "-qs", *urls).stdout
+
+    task = register_task(node, "orders", 25040, Check={"CheckID": "database", "TTL": "10m"})
+    assert put(node, "agent/check/update/database", {"Status": "critical", "Output": "wrong hush"}).status == 200
+    wait_until("the check is listed", lambda: "database" in read_as(4002, f"{ADDRESS}/v1/health/checks/orders"))
+    checks = [json.loads(read_as(uid, f"{ADDRESS}/v1/agent/checks"))["database"] for uid in (0, 4001, 4002)]
+    assert [check["Output"] for check in checks] == ["wrong hush", "wrong hush", ""]
+    assert "its check got: wrong hush" in node.weft("status").stdout
+    routes = ("health/service/orders", "health/state/any", "health/node/node", f"agent/service/{task}")
+    public = read_as(4002, *(f"{ADDRESS}/v1/{route}" for route in routes), "127.0.0.1:15000/status")
+    assert "database" in public and "hush" not in public
+    assert put(node, f"agent/service/deregister/{task}").status == 200
+
+
 @pytest.mark.parametrize(
     ("path", "body", "status", "said"),
     [
