@@ -45,8 +45,8 @@ static void note_version(struct check *c, struct str version)
         c->from = version;
 }
 
-/* Append an item for each service that this host declares. */
-static void add_local_services(const struct args *args, struct node *list, struct arena *a)
+/* Add the agent's settings to the first item, and an item for each service that it declares. */
+static void add_agent_config(const struct args *args, struct node *list, struct arena *a)
 {
     static const struct addr some_host = {.family = 4, .ip = {192, 0, 2, 1}};
     const char *config_dir = args_path(args, "config-dir", "WEFT_CONFIG_DIR", CONFIG_DIR);
@@ -59,6 +59,7 @@ static void add_local_services(const struct args *args, struct node *list, struc
 
     if (agent_settings_read(config_dir, state_dir, SOCKET_PATH, NULL, &settings, &ignored))
         return;
+    node_set(list->first, STR("servesConsul"), node_bool(a, settings.consul_api.family != 0));
     findings_init(&f, a);
     if (services_read(config_dir, &settings, &some_host, a, &set, &f) == 0) {
         for (size_t i = 0; i < set.service_count; i++) {
@@ -129,7 +130,7 @@ static void read_machine(struct check *c, bool is_host)
         node_set(machine, STR("hasSavedRules"), node_bool(a, has_saved_rules()));
         node_set(machine, STR("runsContainers"),
                  node_bool(a, file_exists("/run/docker.sock") || file_exists("/run/libpod")));
-        add_local_services(c->call.args, node_get(c->facts, STR("machine")), a);
+        add_agent_config(c->call.args, node_get(c->facts, STR("machine")), a);
     }
     if (c->call.socket != call_remote) {
         const char *config = args_path(c->call.args, "config-dir", "WEFT_CONFIG_DIR", CONFIG_DIR);
