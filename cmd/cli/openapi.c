@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "mesh/base/version.h"
+#include "mesh/document/json_schema.h"
 #include "mesh/format/yaml.h"
 #include "proxy/wire/http.h"
 
@@ -94,7 +95,7 @@ static void write_type(struct openapi *o, struct str type)
         json_cstr(w, "type", "string");
         json_cstr(w, "format", "date-time");
     } else if (!str_eq(type, STR("any"))) {
-        json_str(w, "type", type);
+        json_schema_write_openapi_type(w, type);
     }
 }
 

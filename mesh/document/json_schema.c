@@ -17,18 +17,29 @@ static bool is_accepted(enum field_status status)
     return status == FIELD_BUILT || status == FIELD_DEPRECATED;
 }
 
+void json_schema_write_openapi_type(struct json_writer *w, struct str type)
+{
+    json_str(w, "type", type);
+    if (str_eq(type, STR("integer")))
+        json_cstr(w, "format", "int64");
+    else if (str_eq(type, STR("number")))
+        json_cstr(w, "format", "double");
+}
+
 /* In a document, null is the same as an absent field. */
 static void write_type(const struct out *o, const char *type, bool may_be_null)
 {
-    if (may_be_null && o->dialect == JSON_SCHEMA_DRAFT_7) {
+    if (o->dialect == JSON_SCHEMA_OPENAPI_3_0) {
+        json_schema_write_openapi_type(o->w, str_from(type));
+        json_flag(o->w, "nullable", may_be_null);
+    } else if (may_be_null) {
         json_array(o->w, "type");
         json_cstr(o->w, NULL, type);
         json_cstr(o->w, NULL, "null");
         json_end(o->w);
-        return;
+    } else {
+        json_cstr(o->w, "type", type);
     }
-    json_cstr(o->w, "type", type);
-    json_flag(o->w, "nullable", may_be_null);
 }
 
 /* Generators of clients take an object without this for an empty one. */
@@ -229,10 +240,40 @@ static void write_exclusions(const struct out *o, const struct schema *s)
     }
 }
 
+/* Do the names differ only in case and underscores? */
+static bool is_same_identifier(const char *a, const char *b)
+{
+    for (;; a++, b++) {
+        a += strspn(a, "_");
+        b += strspn(b, "_");
+        if (tolower((unsigned char)*a) != tolower((unsigned char)*b))
+            return false;
+        if (!*a)
+            return true;
+    }
+}
+
+/* Generators of clients would give an alias such as jwks_uri the identifier of its field. So
+ * OpenAPI does not list it, and allows further members there, which a client then keeps. */
+static bool is_unlisted_alias(const struct out *o, const struct schema *s, const struct field *f)
+{
+    if (o->dialect != JSON_SCHEMA_OPENAPI_3_0 || f->status != FIELD_DEPRECATED)
+        return false;
+    for (size_t i = 0; i < s->count; i++) {
+        if (&s->fields[i] != f && is_same_identifier(s->fields[i].name, f->name))
+            return true;
+    }
+    return false;
+}
+
 static void write_message(const struct out *o, const struct schema *s, bool may_be_null)
 {
+    bool has_unlisted = false;
+
+    for (size_t i = 0; i < s->count; i++)
+        has_unlisted |= is_unlisted_alias(o, s, &s->fields[i]);
     write_type(o, "object", may_be_null);
-    json_bool(o->w, "additionalProperties", false);
+    json_bool(o->w, "additionalProperties", has_unlisted);
     write_required(o, s);
     if (o->dialect == JSON_SCHEMA_DRAFT_7) /* generators of clients cannot express these */
         write_exclusions(o, s);
@@ -240,7 +281,7 @@ static void write_message(const struct out *o, const struct schema *s, bool may_
     for (size_t i = 0; i < s->count; i++) {
         const struct field *f = &s->fields[i];
 
-        if (!is_accepted(f->status))
+        if (!is_accepted(f->status) || is_unlisted_alias(o, s, f))
             continue;
         json_object(o->w, f->name);
         json_str_if(o->w, "description", str_from(f->meaning));

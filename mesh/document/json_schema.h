@@ -6,11 +6,16 @@
  */
 #pragma once
 
+#include "mesh/base/str.h"
+
 struct json_writer;
 struct kind;
 
 enum json_schema_dialect { JSON_SCHEMA_DRAFT_7, JSON_SCHEMA_OPENAPI_3_0 };
 
+/* Write the member `type` of an OpenAPI schema, and the `format` of a number. Without that,
+ * generators of clients take it to have 32 bits. */
+void json_schema_write_openapi_type(struct json_writer *w, struct str type);
 /* Write the members of the schema of one kind into an open object. */
 void json_schema_of_kind(struct json_writer *w, const struct kind *k,
                          enum json_schema_dialect dialect);

@@ -46,6 +46,20 @@ def test_no_name_appears_twice_in_an_object(api):
     json.loads((openapi.REFERENCE / f"openapi-{api}.json").read_text(), object_pairs_hook=check)
 
 
+@pytest.mark.parametrize("api", SOURCES)
+def test_generators_find_a_width_for_each_number_and_an_identifier_for_each_member(api):
+    def check(schema):
+        if schema.get("type") in ("integer", "number"):
+            assert schema.get("format") == {"integer": "int64", "number": "double"}[schema["type"]], schema
+        parameters = [one["name"] for one in schema.get("parameters", ()) if "in" in one]
+        for names in (schema.get("properties", ()), parameters):
+            identifiers = [re.sub(r"[\W_]", "", name).lower() for name in names]
+            assert [name for name in identifiers if identifiers.count(name) > 1] == []
+        return schema
+
+    json.loads((openapi.REFERENCE / f"openapi-{api}.json").read_text(), object_hook=check)
+
+
 @pytest.mark.parametrize(
     "route,status,media_type,body,fault",
     [

@@ -15,7 +15,7 @@ OPENAPI_SOURCE(api_shapes, "cmd/server/api/shapes.yaml");
 static void write_typed(struct json_writer *w, const char *name, const char *type)
 {
     json_object(w, name);
-    json_cstr(w, "type", type);
+    json_schema_write_openapi_type(w, str_from(type));
     json_end(w);
 }
 
@@ -68,7 +68,7 @@ static void write_member(struct openapi *o, const struct request_member *m,
         json_cstr(w, "type", "boolean");
         break;
     case REQUEST_COUNT:
-        json_cstr(w, "type", "integer");
+        json_schema_write_openapi_type(w, STR("integer"));
         json_int(w, "minimum", 1);
         json_int(w, "maximum", m->max);
         break;
