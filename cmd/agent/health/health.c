@@ -51,6 +51,8 @@ struct verdict {
     char reason[REASON_MAX];
 };
 
+enum selection { SELECTS_NO_ROLE, SELECTS_SHARED_ROLE, SELECTS_EXCLUSIVE_ROLE };
+
 /* One service that has a check. */
 struct watched {
     struct health *health;
@@ -78,13 +80,14 @@ struct watched {
     char failure[REASON_MAX];   /* the last one */
     char output[REASON_MAX];    /* of the last probe that failed; it stays on the host */
     struct verdict of_runtime;  /* of its container; the reason is empty if there is none */
-    bool has_role;              /* the check selects one */
+    enum selection selection;   /* of its check */
+    enum probe_reply reply;     /* to the last probe */
     bool was_holder;            /* of the role, before a drain or a deploy that is under way */
-    bool has_declined;          /* it has replied to the last probe that it cannot answer */
     bool has_timed_out;         /* the last probe */
     bool hides_restart;         /* its listeners may stay the same when it restarts */
     bool is_offered_as_standby; /* in the last registration */
-    bool is_wanted, is_container, is_exclusive;
+    bool is_wanted;             /* only within health_follow() */
+    bool is_container;
 };
 
 struct health {
@@ -97,6 +100,16 @@ struct health {
 };
 
 /* ---- the state ---- */
+
+static bool has_role(const struct watched *w)
+{
+    return w->selection != SELECTS_NO_ROLE;
+}
+
+static bool is_exclusive(const struct watched *w)
+{
+    return w->selection == SELECTS_EXCLUSIVE_ROLE;
+}
 
 static enum health_state result_of(enum instance_state state)
 {
@@ -285,7 +298,7 @@ static bool selects_role(const struct watched *w)
 
     for (const struct watched *o = w->health->first; o; o = o->next)
         has_other_names |= o->port == w->port && !str_eq(o->name, w->name);
-    return w->has_role && (!w->check.is_role_implied || has_other_names);
+    return has_role(w) && (!w->check.is_role_implied || has_other_names);
 }
 
 /* Return why it fails its check. */
@@ -339,7 +352,7 @@ static bool fails_all_names(const struct watched *w)
 
 static bool is_idle_colour(const struct watched *w)
 {
-    for (const struct watched *o = w->health->first; w->has_role && o; o = o->next) {
+    for (const struct watched *o = w->health->first; has_role(w) && o; o = o->next) {
         if (str_eq(o->ns, w->ns) && str_eq(o->service, w->service) && o->run.state == HEALTH_GOOD)
             return w->run.state == HEALTH_BAD;
     }
@@ -370,14 +383,14 @@ static bool doubt_demotion(const struct watched *w)
 {
     bool has_others = false;
 
-    if (!w->is_exclusive || w->role.seen != ROLE_SEEN_HOLDER)
+    if (!is_exclusive(w) || w->role.seen != ROLE_SEEN_HOLDER)
         return false;
     for (struct watched *o = w->health->first; o; o = o->next) {
         if (o == w || o->port != w->port)
             continue;
         if (o->run.last == HEALTH_GOOD && o->passed_ms >= w->failing_ms)
             return false;
-        if (!o->probe && !o->is_exclusive && o->check.kind != CHECK_HEARTBEAT)
+        if (!o->probe && !is_exclusive(o) && o->check.kind != CHECK_HEARTBEAT)
             timer_in(&o->timer, 0);
         has_others = true;
     }
@@ -388,9 +401,9 @@ static bool doubt_demotion(const struct watched *w)
  * Otherwise an instance that has merely restarted, perhaps without data, would get the role. */
 static bool keeps_role(const struct watched *w)
 {
-    return w->is_exclusive && w->run.state == HEALTH_BAD && !must_close(w) &&
+    return is_exclusive(w) && w->run.state == HEALTH_BAD && !must_close(w) &&
            w->role.seen == ROLE_SEEN_HOLDER &&
-           (w->role.listeners != LISTENERS_UNKNOWN || w->has_declined);
+           (w->role.listeners != LISTENERS_UNKNOWN || w->reply == PROBE_DECLINED);
 }
 
 /* ---- registration ---- */
@@ -463,8 +476,8 @@ static bool record_role(struct watched *w, bool has_passed, bool is_answered)
     const struct health_check *c = &w->check;
     const struct local_service s = service_of(w);
     const bool is_direct = c->kind != CHECK_EXEC && c->at.port == w->app.port;
-    const bool is_alive =
-        has_passed || is_answered || (w->has_declined && w->role.seen == ROLE_SEEN_HOLDER);
+    const bool is_alive = has_passed || is_answered ||
+                          (w->reply == PROBE_DECLINED && w->role.seen == ROLE_SEEN_HOLDER);
     const bool is_current = role_run_follow(&w->role, find_listeners(w), is_alive);
     const bool lacks_role =
         !has_passed && is_answered && (is_direct || w->role.listeners != 0) && !doubt_demotion(w);
@@ -494,7 +507,7 @@ static void record_result(struct watched *w, const char *failure, enum probe_rep
     bool has_changed;
 
     assert(w->run.state == result_of(w->state));
-    w->has_declined = reply == PROBE_DECLINED;
+    w->reply = reply;
     if (failure) {
         w->bad++;
         if (w->run.last != HEALTH_BAD)
@@ -506,7 +519,7 @@ static void record_result(struct watched *w, const char *failure, enum probe_rep
         w->passed_ms = loop_now_ms(w->health->agent->loop);
     }
     has_changed = health_run_record(&w->run, &w->check, !failure);
-    if (w->has_role && record_role(w, !failure, reply == PROBE_ANSWERED))
+    if (has_role(w) && record_role(w, !failure, reply == PROBE_ANSWERED))
         advance(w, INSTANCE_LACKS_ROLE);
     else if (has_changed || is_standby(w))
         advance(w, w->run.state == HEALTH_GOOD ? INSTANCE_PASSES : INSTANCE_FAILS);
@@ -531,7 +544,7 @@ static void schedule_next(struct watched *w)
     if (health_run_is_open(&w->run) && !c->is_steady)
         ms = MIN(ms, MAX(ms / 4, FAST_INTERVAL_MIN_MS));
     ms = add_jitter(ms);
-    if (w->has_role) /* the probe of a standby may wait for its timeout, which delays a promotion */
+    if (has_role(w)) /* the probe of a standby may wait for its timeout, which delays a promotion */
         ms = MAX(ms - (loop_now_ms(w->health->agent->loop) - w->probed_ms), 0);
     timer_in(&w->timer, ms);
 }
@@ -675,8 +688,8 @@ static struct watched *watch_service(struct health *h, const struct local_servic
     w->port = s->port;
     w->service_port = s->service_port;
     w->app = s->app;
-    w->has_role = role_is_set(&s->labels);
-    w->is_exclusive = role_is_exclusive(&s->labels);
+    if (role_is_set(&s->labels))
+        w->selection = role_is_exclusive(&s->labels) ? SELECTS_EXCLUSIVE_ROLE : SELECTS_SHARED_ROLE;
     w->hides_restart = true; /* until the first result */
     w->is_container = container_port_of(&s->labels) != 0;
     copy_check(w, s->check, &s->app);
@@ -695,7 +708,7 @@ static void inherit_state(struct watched *w, const struct watched *old)
     w->was_holder = old->was_holder;
     w->is_offered_as_standby = old->is_offered_as_standby;
     w->role = old->role;
-    w->has_declined = old->has_declined;
+    w->reply = old->reply;
     str_fit(w->site.passed, sizeof(w->site.passed), str_from(old->site.passed));
     w->since_ms = old->since_ms;
     w->failed_ms = old->failed_ms;
@@ -726,12 +739,12 @@ static void follow(struct health *h, const struct local_service *s)
 {
     struct watched *old = find(h, s), *w = watch_service(h, s);
 
-    if (old && str_eq(old->text, w->text) && old->has_role == w->has_role) {
+    if (old && str_eq(old->text, w->text) && has_role(old) == has_role(w)) {
         old->is_wanted = true;
         old->port = w->port;
         old->service_port = w->service_port;
         old->app = w->app;
-        old->is_exclusive = w->is_exclusive;
+        old->selection = w->selection;
         follow_runtime(old, s->withdrawn);
         stop(w);
         return;
@@ -792,7 +805,7 @@ struct str health_withdrawn(const struct health *h, const struct local_service *
         return STR(WITHDRAWN_DRAINED);
     /* A deploy must not make a standby claim the role. */
     if (h && deploys_hold(h->agent->deploys, s) &&
-        (!w || !w->has_role || (w->was_holder && !is_standby(w))))
+        (!w || !has_role(w) || (w->was_holder && !is_standby(w))))
         return STR_NONE;
     if (s->withdrawn.n) /* by the runtime of its container, or by Consul's API */
         return s->withdrawn;
@@ -810,7 +823,7 @@ bool health_offer(struct health *h, struct local_service *s, struct promotion *o
     struct watched *w = s->check ? find(h, s) : NULL;
 
     s->withdrawn = health_withdrawn(h, s);
-    if (!w || !w->is_exclusive)
+    if (!w || !is_exclusive(w))
         return false;
     /* A server of release 0.6.0 takes any claim that follows a standby for a promotion. Callers may
      * still try the instance, because the server can stop before it gets the claim. */
@@ -859,7 +872,7 @@ int64_t health_promoted_ms(const struct health *h, const struct local_service *s
 {
     const struct watched *w = s->check ? find(h, s) : NULL;
 
-    return w && w->is_exclusive ? w->role.promoted_ms : 0;
+    return w && is_exclusive(w) ? w->role.promoted_ms : 0;
 }
 
 void health_restart(struct health *h, const struct local_service *s)
@@ -889,7 +902,7 @@ struct str health_hurry(struct health *h, const struct local_service *s)
         return STR_NONE;
     /* A holder of a shared role has to regain it. An exclusive one may have passed to another. */
     if (is_standby(w) &&
-        (has_other_role(w) || ((w->is_exclusive || !w->was_holder) && !fails_all_names(w))))
+        (has_other_role(w) || ((is_exclusive(w) || !w->was_holder) && !fails_all_names(w))))
         return STR_NONE;
     if (w->check.kind != CHECK_HEARTBEAT &&
         w->timer.at_ms > loop_now_ms(h->agent->loop) + FAST_INTERVAL_MIN_MS)
@@ -984,7 +997,7 @@ void health_problems(const struct health *h, struct problems *p)
                          "service %.*s is unhealthy since %.*s, and keeps its role until it stops "
                          "or another instance is promoted: %s",
                          STR_ARG(w->name), STR_ARG(buf_str(&since)), v.reason);
-        else if (v.state == HEALTH_BAD && w->has_role)
+        else if (v.state == HEALTH_BAD && has_role(w))
             problems_add(p, PROBLEM_SERVICE_UNHEALTHY,
                          "service %.*s is unhealthy since %.*s, and callers do not use it: %s",
                          STR_ARG(w->name), STR_ARG(buf_str(&since)), v.reason);
@@ -1035,7 +1048,7 @@ void health_metrics(const struct health *h, struct buf *out)
 bool health_is_deciding(const struct health *h)
 {
     for (const struct watched *w = h ? h->first : NULL; w; w = w->next) {
-        const bool may_be_standby = w->has_role && w->answers.last == HEALTH_GOOD;
+        const bool may_be_standby = has_role(w) && w->answers.last == HEALTH_GOOD;
 
         if (w->run.state == HEALTH_STARTING && (w->failed_ms == 0 || may_be_standby) &&
             w->check.kind != CHECK_HEARTBEAT && w->check.delay_ms == 0 &&
@@ -1047,6 +1060,7 @@ bool health_is_deciding(const struct health *h)
 
 const struct probe_tools *health_tools(const struct health *h)
 {
+    assert(h);
     return &h->tools;
 }
 
