@@ -47,6 +47,7 @@ static struct upstream_wait *oldest(const struct hold *h)
 
 static void remove_wait(struct hold *h, struct upstream_wait *wait)
 {
+    assert(h->count > 0);
     list_remove(&wait->link);
     wait->held_until_ms = 0;
     h->count--;

@@ -116,6 +116,7 @@ void pool_leave(struct upstream *u)
     list_remove(&u->view_link);
     if (!is_in(&u->idle_link))
         return;
+    assert(u->pool->idle_count > 0 && (!idle_of_kind(u) || *idle_of_kind(u) > 0));
     list_remove(&u->idle_link);
     u->pool->idle_count--;
     if (idle_of_kind(u))

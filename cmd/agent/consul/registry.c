@@ -326,6 +326,7 @@ static void free_instance(struct reap *r)
 /* Drop an instance from memory. */
 static void forget(struct consul_instance *x)
 {
+    assert(x->registry->count > 0);
     stop_leaving(x);
     drop_checks(x, NULL, 0);
     list_remove(&x->link);
