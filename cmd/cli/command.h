@@ -44,7 +44,7 @@ struct flag {
 #define JSON_FLAG {"output", 'o', FLAG_TEXT, "text|json", "Output format (default text)."}
 
 /* Limit (Documents): Flags of a command, and likewise its arguments. If exceeded: Exit code 2. */
-#define ARGS_MAX 64
+#define ARGS_MAX 2000
 
 struct args {
     const struct command *command;

@@ -15,8 +15,8 @@ static const struct command command = {
 /* Words split at blanks, parsed. */
 static int parse(const char *line, struct args *out, struct err *err)
 {
-    static char copy[4096];
-    char *argv[200];
+    static char copy[8 * ARGS_MAX];
+    char *argv[ARGS_MAX + 1];
     int argc = 0;
 
     (void)snprintf(copy, sizeof(copy), "%s", line);
@@ -163,7 +163,7 @@ TEST(help_is_answered_even_when_arguments_lack)
 
 TEST(more_flags_or_arguments_than_there_is_room_for_are_refused)
 {
-    char line[1024] = "";
+    char line[8 * ARGS_MAX] = "";
     struct args a;
     struct err err;
 
