@@ -70,10 +70,9 @@ static int token_create(const struct args *a)
     json_object(&w, NULL);
     json_cstr(&w, "uses", args_text(a, "uses", "1"));
     json_cstr(&w, "ttl", args_text(a, "ttl", "1h"));
-    json_str(&w, "services", token_services(a, &c.arena));
-    json_cstr(&w, "from", args_text(a, "from", ""));
-    if (args_has(a, "label"))
-        json_cstr(&w, "labels", args_text(a, "label", ""));
+    json_str_if(&w, "services", token_services(a, &c.arena));
+    json_str_if(&w, "from", str_from(args_text(a, "from", "")));
+    json_str_if(&w, "labels", str_from(args_text(a, "label", "")));
     if (args_has(a, "remove-after"))
         json_cstr(&w, "removeAfter", args_text(a, "remove-after", ""));
     /* Servers of release 0.1.0 refuse this member, so it is sent only if it is wanted. */

@@ -155,7 +155,7 @@ static int write_request(const struct join *j, const char *endpoint, struct buf 
         }
         json_flag(&w, "nameIsDefault", !args_has(j->args, "name"));
         json_cstr(&w, "name", j->name);
-        json_cstr(&w, "address", j->address);
+        json_str_if(&w, "address", str_from(j->address));
         if (!*j->address)
             own_address_write(endpoint, &w);
         json_cstr(&w, "version", WEFT_VERSION);

@@ -27,10 +27,15 @@ int order_read_flags(struct order *o)
 {
     static const struct {
         const char *flag, *parameter;
+        bool is_switch;
     } passed[] = {
-        {"dry-run", "dryRun"},     {"message", "message"}, {"expect-revision", "expectRevision"},
-        {"confirm", "confirm"},    {"owner", "owner"},     {"prune", "prune"},
-        {"take-over", "takeOver"},
+        {"dry-run", "dryRun", true},
+        {"message", "message", false},
+        {"expect-revision", "expectRevision", false},
+        {"confirm", "confirm", false},
+        {"owner", "owner", false},
+        {"prune", "prune", true},
+        {"take-over", "takeOver", true},
     };
     const struct args *a = o->call.args;
     int64_t ns;
@@ -48,9 +53,11 @@ int order_read_flags(struct order *o)
         return tell_error(o->call.args, EXIT_USAGE, "--timeout is a duration such as 30s");
     o->wait_ms = args_has(a, "wait") ? ns / 1000000 : 0;
     for (size_t i = 0; i < COUNT(passed); i++) {
-        if (args_has(a, passed[i].flag)) /* a switch has an empty value, which means true */
+        const char *value = args_text(a, passed[i].flag, "");
+
+        if (passed[i].is_switch ? args_has(a, passed[i].flag) : *value != '\0')
             get_add_query(&o->path, passed[i].parameter,
-                          str_from(args_text(a, passed[i].flag, "")));
+                          passed[i].is_switch ? STR("true") : str_from(value));
     }
     return -1;
 }

@@ -654,9 +654,9 @@ static int add_request(const struct svid *v, struct json_writer *w, struct err *
     if (rc == 0) {
         json_object(w, NULL);
         json_cstr(w, "kind", v->kind);
-        json_str(w, "namespace", str_from(v->ns));
-        json_str(w, "service", str_from(v->service));
-        json_str(w, "account", str_from(v->account));
+        json_str_if(w, "namespace", str_from(v->ns));
+        json_str_if(w, "service", str_from(v->service));
+        json_str_if(w, "account", str_from(v->account));
         json_str(w, "csr", buf_str(&csr));
         json_end(w);
     }

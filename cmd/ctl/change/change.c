@@ -29,7 +29,7 @@ static int order_files(struct order *o, const char *path)
     buf_adds(&o->path, path);
     if (args_has(a, "namespace"))
         get_add_query(&o->path, "namespace", str_from(args_text(a, "namespace", "")));
-    if (args_has(a, "skip-kinds"))
+    if (*args_text(a, "skip-kinds", ""))
         get_add_query(&o->path, "skipKinds", str_from(args_text(a, "skip-kinds", "")));
     code = order_read_flags(o);
     if (code < 0 && files_body(a, &o->body, &err))

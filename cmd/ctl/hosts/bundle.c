@@ -22,8 +22,11 @@ int bundle_run(const struct args *a)
     buf_init(&body, LIMIT_API_BODY_BYTES);
     json_object(&w, NULL);
     json_cstr(&w, "name", a->rest[0]);
-    json_cstr(&w, "address", args_text(a, "address", ""));
-    json_cstr(&w, "services", args_text(a, "service", ""));
+    json_str_if(&w, "address", str_from(args_text(a, "address", "")));
+    json_str_if(&w, "services", str_from(args_text(a, "service", "")));
+    if (args_has(a, "service") && !*args_text(a, "service", ""))
+        fprintf(stderr, "weft: warning: --service is empty, so the host may offer any name that no "
+                        "other host offers\n");
     if (args_has(a, "remove-after"))
         json_cstr(&w, "removeAfter", args_text(a, "remove-after", ""));
     json_end(&w);

@@ -26,6 +26,7 @@ static bool print_state(const struct args *a, const char *state)
 
 static int heartbeat_run(const struct args *a)
 {
+    const char *failure = args_text(a, "failure", "");
     struct buf path, answer;
     int code;
 
@@ -33,13 +34,15 @@ static int heartbeat_run(const struct args *a)
     buf_init(&answer, LIMIT_API_BODY_BYTES);
     buf_adds(&path, "/heartbeat");
     agent_page_add_parameter(&path, "service", a->rest[0]);
-    if (args_has(a, "failure"))
-        agent_page_add_parameter(&path, "failure", args_text(a, "failure", ""));
+    if (*failure)
+        agent_page_add_parameter(&path, "failure", failure);
+    else if (args_has(a, "failure"))
+        fprintf(stderr, "weft: warning: --failure is empty, so the service counts as healthy\n");
     code = agent_request(a, "POST", buf_str(&path), STR_NONE, &answer);
     buf_done(&answer);
     buf_done(&path);
     if (code == EXIT_DONE)
-        (void)print_state(a, args_has(a, "failure") ? "unhealthy" : "healthy");
+        (void)print_state(a, *failure ? "unhealthy" : "healthy");
     return code;
 }
 
