@@ -14,10 +14,12 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/format/json_writer.h"
+#include "mesh/format/node.h"
 #include "mesh/os/file.h"
 #include "mesh/os/port_bind.h"
 #include "mesh/os/unix_socket.h"
 #include "proxy/rpc/response_record.h"
+#include "proxy/rpc/response_warning.h"
 #include "proxy/wire/http2.h"
 #include "proxy/wire/tls.h"
 
@@ -44,6 +46,8 @@ struct request {
     struct http_head answer;
     struct buf body;
     size_t body_max;
+    const struct node *warnings; /* in the arena of `answer`; NULL: none */
+    enum warning_form warning_form;
     bool handled; /* the handler has it */
     bool begun;
     bool over; /* answered, or gone; on the reap list */
@@ -152,17 +156,33 @@ static void send_head(struct request *q, bool is_end)
     stream_send_head(q->stream, &q->answer, is_end);
 }
 
+static struct str add_warnings(struct request *q, struct str body)
+{
+    struct str type;
+    const bool is_json =
+        http_get(&q->answer, STR("content-type"), &type) && str_contains(type, "json");
+    struct buf out;
+
+    buf_init(&out, SIZE_MAX);
+    response_warning_add(body, is_json, q->warnings, q->warning_form, &out);
+    body = arena_str(q->answer.arena, buf_str(&out));
+    buf_done(&out);
+    return body;
+}
+
 static void answer(struct request *q, unsigned status, const char *content_type, struct str body)
 {
     struct bytes out;
 
     if (q->over || q->begun)
         return;
+    if (content_type)
+        http_add(&q->answer, STR("content-type"), str_from(content_type));
+    if (q->warnings && status < 300)
+        body = add_warnings(q, body);
     q->answer.status = status;
     q->answer.framing = HTTP_BODY_LENGTH;
     q->answer.content_length = body.n;
-    if (content_type)
-        http_add(&q->answer, STR("content-type"), str_from(content_type));
     response_record(&q->r, &q->answer, body);
     if (q->conn)
         send_head(q, body.n == 0);
@@ -718,6 +738,14 @@ void serve_header(struct serve_request *r, const char *name, struct str value)
 
     if (!q->over && !q->begun)
         http_add(&q->answer, str_from(name), value);
+}
+
+void serve_warn(struct serve_request *r, const struct node *warnings, enum warning_form form)
+{
+    struct request *q = request_of(r);
+
+    q->warnings = warnings && !q->over ? node_copy(q->answer.arena, warnings) : NULL;
+    q->warning_form = form;
 }
 
 void serve_begin(struct serve_request *r, unsigned status, const char *content_type)

@@ -8,6 +8,7 @@
 #include "cmd/server/api/dispatch/peer_query.h"
 #include "cmd/server/api/routes/control_metrics.h"
 #include "cmd/server/hosts/enrol.h"
+#include "cmd/server/hosts/enrol_bodies.h"
 #include "cmd/server/hosts/membership.h"
 #include "cmd/server/hosts/renewal_queue.h"
 #include "cmd/server/peers/peers.h"
@@ -56,7 +57,10 @@ static void post_join(struct api_call *c)
 
 static void post_host(struct api_call *c)
 {
-    enrol_add_host(c->server, c->r);
+    struct enrol_host host = {0};
+
+    api_read_body(c, &host);
+    enrol_add_host(c->server, c->r, &host);
 }
 
 static void post_server(struct api_call *c)
@@ -89,7 +93,7 @@ static void get_stream(struct api_call *c)
 /* The first row that fits is taken, so "/v1/{kind}" is the last. */
 const struct api_route api_routes[] = {
     {"POST", "/v1/apply", ACCESS_EDIT, api_apply, .filters = true,
-     .summary = "Apply or delete documents atomically", .query = api_apply_query,
+     .summary = "Apply or delete documents atomically", .query = api_apply_query, .has_findings = true,
      .takes_documents = true, .body_max = LIMIT_APPLY_BYTES},
     {"POST", "/v1/tokens", ACCESS_ADMIN, api_create_token,
      .summary = "Create a join token", .body = api_token_body, .defers = true,
@@ -146,7 +150,7 @@ const struct api_route api_routes[] = {
                 "`warning` says how the machine could join with a new key."},
     {"POST", "/v1/hosts/{host}/approve", ACCESS_ADMIN, api_approve_host,
      .summary = "Approve a pending host", .body = api_approve_body,
-     .details = "Without a body, it is granted the services of its token."},
+     .details = "Without `services`, it is granted the services of its token."},
     {"POST", "/v1/hosts/{host}/refuse", ACCESS_ADMIN, api_refuse_host,
      .summary = "Refuse a pending host"},
     {"POST", "/v1/hosts/{host}/rename", ACCESS_ADMIN, api_rename_host,
@@ -284,7 +288,7 @@ const struct api_route api_routes[] = {
      .summary = "Read what a revision changed", .query = api_revision_query,
      .details = "`results` has the `diff` of each document."},
     {"POST", "/v1/revisions/{revision}/rollback", ACCESS_EDIT, api_rollback, .filters = true,
-     .summary = "Restore the documents of a revision", .query = api_rollback_query,
+     .summary = "Restore the documents of a revision", .query = api_rollback_query, .has_findings = true,
      .details = "This makes a new revision. `namespace`, or `kind` and `name`, restore only a "
                 "part."},
     {"POST", "/v1/revisions/{revision}/confirm", ACCESS_EDIT, api_confirm,
@@ -316,14 +320,15 @@ const struct api_route api_routes[] = {
     {"POST", "/v1/gossip/rotate", ACCESS_ADMIN, api_rotate_gossip,
      .summary = "Rotate the gossip key of a zone", .body = api_zone_body},
     {"POST", "/v1/requests", ACCESS_VIEW, api_requests, .body_max = REQUESTS_BODY_BYTES,
-     .summary = "Query the recent requests of all agents", .place = API_ANY_SERVER, .body = api_requests_body},
+     .summary = "Query the recent requests of all agents", .place = API_ANY_SERVER, .body = api_requests_body,
+     .only_reads = true},
     {"GET", "/v1/analysis", ACCESS_VIEW, api_analysis, .filters = true,
      .summary = "List the findings of all documents", .query = api_analysis_query,
      .details = "They are in `errors`, `warnings` and `suggestions`. 404 for a namespace without "
                 "documents or workloads."},
     {"POST", "/v1/explain", ACCESS_VIEW, api_explain,
      .summary = "Predict how a call would be handled", .place = API_PREFERS_WRITER, .body = api_explain_body,
-     .peer_query = PEER_QUERY_STATES,
+     .only_reads = true, .peer_query = PEER_QUERY_STATES,
      .details = "Returns `allowed`, the caller's `host` and `identity`, the `destinations` of the "
                 "routes, and the `steps`. If a policy lacks the caller, `remedy` is the command "
                 "that adds it."},
@@ -359,19 +364,19 @@ const struct api_route api_routes[] = {
      .summary = "Stream changes of documents, hosts and endpoints", .query = api_watch_query},
     {"POST", "/v1/join", ACCESS_ANYONE, post_join,
      .summary = "Exchange a join token or a provider's token for a host certificate", .defers = true,
-     .details = "202 while the host awaits approval."},
+     .body = enrol_join_body, .details = "202 while the host awaits approval."},
     {"POST", "/v1/agent/recover", ACCESS_ANYONE, post_recover,
-     .summary = "Replace an expired host certificate", .defers = true,
+     .summary = "Replace an expired host certificate", .defers = true, .body = enrol_recover_body,
      .details = "With `offers`, it says instead which of these services the host may offer."},
     {"POST", "/v1/agent/certificates", ACCESS_AGENT, post_certificates,
-     .summary = "Issue certificates to a host", .defers = true},
+     .summary = "Issue certificates to a host", .defers = true, .body = enrol_certificates_body},
     {"POST", "/v1/agent/jwts", ACCESS_AGENT, api_issue_jwts,
      .summary = "Issue JWTs to the services of a host", .body = api_jwts_body,
      .place = API_ANY_SERVER,
      .details = "Each request has `namespace`, `service`, `account` and `audience`. Its item in "
                 "`jwts` has a `token` or a `problem`, with `refused` if the host lacks the grant."},
     {"POST", "/v1/agent/membership", ACCESS_AGENT, post_membership,
-     .summary = "Register a host again after a restore"},
+     .summary = "Register a host again after a restore", .body = membership_body},
     {"POST", "/v1/agent/deploy", ACCESS_AGENT, api_deploy,
      .summary = "Take, renew or end the turn of a deploy", .body = api_deploy_body,
      .details = "`state` is waiting, active, failed or ended. With `after`, the `next` of the last "
@@ -386,21 +391,21 @@ const struct api_route api_routes[] = {
      .summary = "Open an agent's session",
      .details = "It needs `Upgrade: weft-sync/1`."},
     {"POST", "/v1/agent/xds", ACCESS_AGENT, api_export_xds,
-     .summary = "Read an Envoy's resources as files", .place = API_ANY_SERVER},
+     .summary = "Read an Envoy's resources as files", .only_reads = true, .place = API_ANY_SERVER},
     {"POST", "/v3/discovery:listeners", ACCESS_AGENT, api_discovery,
-     .summary = "Read xDS resources", .place = API_ANY_SERVER,
+     .summary = "Read xDS resources", .only_reads = true, .place = API_ANY_SERVER,
      .details = "This and the following routes are REST-JSON xDS; 304 if `version_info` is "
                 "current. A client that offers only `h2` in ALPN gets ADS on the same port."},
     {"POST", "/v3/discovery:routes", ACCESS_AGENT, api_discovery,
-     .summary = "Read xDS resources", .place = API_ANY_SERVER},
+     .summary = "Read xDS resources", .only_reads = true, .place = API_ANY_SERVER},
     {"POST", "/v3/discovery:clusters", ACCESS_AGENT, api_discovery,
-     .summary = "Read xDS resources", .place = API_ANY_SERVER},
+     .summary = "Read xDS resources", .only_reads = true, .place = API_ANY_SERVER},
     {"POST", "/v3/discovery:endpoints", ACCESS_AGENT, api_discovery,
-     .summary = "Read xDS resources", .place = API_ANY_SERVER},
+     .summary = "Read xDS resources", .only_reads = true, .place = API_ANY_SERVER},
     {"POST", "/v3/discovery:secrets", ACCESS_AGENT, api_discovery,
-     .summary = "Read xDS resources", .place = API_ANY_SERVER},
+     .summary = "Read xDS resources", .only_reads = true, .place = API_ANY_SERVER},
     {"POST", "/v3/discovery:extension_configs", ACCESS_AGENT, api_discovery,
-     .summary = "Read xDS resources", .place = API_ANY_SERVER},
+     .summary = "Read xDS resources", .only_reads = true, .place = API_ANY_SERVER},
     {"GET", "/healthz", ACCESS_ANYONE, get_health,
      .summary = "Check that the server runs"},
     {"GET", "/readyz", ACCESS_ANYONE, get_readiness,
@@ -411,16 +416,17 @@ const struct api_route api_routes[] = {
     {"GET", "/v1/namespaces/{ns}/{kind}/{name}", ACCESS_VIEW, api_get, .filters = true,
      .summary = "Read a document"},
     {"PUT", "/v1/namespaces/{ns}/{kind}/{name}", ACCESS_EDIT, api_put, .filters = true,
-     .summary = "Create or replace a document", .query = api_put_query, .takes_documents = true,
+     .summary = "Create or replace a document", .query = api_put_query, .has_findings = true, .takes_documents = true,
      .details = "It accepts `If-Match` and `If-None-Match: *`."},
     {"DELETE", "/v1/namespaces/{ns}/{kind}/{name}", ACCESS_EDIT, api_delete, .filters = true,
-     .summary = "Delete a document", .query = api_put_query,
+     .summary = "Delete a document", .query = api_put_query, .has_findings = true,
      .details = "For the kind `service`, an admin may also delete a registered service that no "
                 "host offers."},
     {"GET", "/v1/{kind}", ACCESS_VIEW, api_list, .filters = true,
      .summary = "List the documents of a kind", .query = api_list_query,
      .details = "The kind may be `all`. Documents of the kind Service are at `/v1/svc`."},
     {"DELETE", "/v1/{kind}", ACCESS_EDIT, api_delete_selected, .filters = true,
-     .summary = "Delete the documents that have certain labels", .query = api_delete_query},
+     .summary = "Delete the documents that have certain labels", .query = api_delete_query,
+     .has_findings = true},
     {0},
 };

@@ -184,9 +184,8 @@ static int read_owner(struct api_call *c, struct change *x, struct err *err)
 {
     bool has_owner = reply_query(c->r, STR("owner"), &c->arena, &x->owner);
 
-    if (api_read_switch(c, "prune", &x->prunes, err) ||
-        api_read_switch(c, "takeOver", &x->takes_over, err))
-        return -1;
+    x->prunes = api_switch(c, "prune");
+    x->takes_over = api_switch(c, "takeOver");
     if (has_owner && common_check_name(x->owner, err))
         return err_wrap(err, "owner");
     if (!has_owner && (x->prunes || x->takes_over))
@@ -198,8 +197,7 @@ static int read_impact(struct api_call *c, struct change_request *q, struct err 
 {
     struct str hosts;
 
-    if (api_read_switch(c, "calls", &q->wants_calls, err))
-        return -1;
+    q->wants_calls = api_switch(c, "calls");
     if (q->wants_calls && !q->job.change.dry_run)
         return err_set(err, ERR_INVALID, "calls needs dryRun");
     q->impact.shows_paths = c->caller.role == ROLE_ADMIN;
@@ -216,15 +214,15 @@ static int read_query(struct api_call *c, struct change *x, struct err *err)
     struct str value;
     int64_t ns;
 
-    if (api_read_switch(c, "dryRun", &x->dry_run, err) ||
-        api_read_switch(c, "delete", &x->deleting, err) ||
-        api_read_switch(c, "diff", &x->keeps_former, err) || read_owner(c, x, err))
+    x->dry_run = api_switch(c, "dryRun");
+    x->deleting = api_switch(c, "delete");
+    x->keeps_former = api_switch(c, "diff");
+    if (read_owner(c, x, err))
         return -1;
     (void)reply_query(c->r, STR("message"), &c->arena, &x->message);
     (void)reply_query(c->r, STR("skipKinds"), &c->arena, &x->skip_kinds);
-    if (reply_query(c->r, STR("expectRevision"), &c->arena, &value) &&
-        !str_int(value, 0, INT64_MAX, &x->expect))
-        return err_set(err, ERR_INVALID, "expectRevision is a number");
+    if (reply_query(c->r, STR("expectRevision"), &c->arena, &value))
+        x->expect = (int64_t)str_uint_or_zero(value, INT64_MAX);
     if (!reply_query(c->r, STR("confirm"), &c->arena, &value))
         return 0;
     if (!duration_parse(value, &ns) || ns < 1000000000 || ns / 1000000 > CHANGE_CONFIRM_MAX_MS)
@@ -363,8 +361,8 @@ static void read_files(struct str body, struct change *x)
     };
     static const struct request_member members[] = {{"files", REQUEST_ARRAY, .offset = 0}, {0}};
     static const struct request_member file_members[] = {
-        {"name", REQUEST_TEXT, .offset = offsetof(struct file, name)},
-        {"text", REQUEST_TEXT, .offset = offsetof(struct file, text)},
+        {"name", REQUEST_TEXT, .offset = offsetof(struct file, name), .may_be_empty = true},
+        {"text", REQUEST_TEXT, .offset = offsetof(struct file, text), .may_be_empty = true},
         {0},
     };
     const struct node *files = NULL;

@@ -19,7 +19,7 @@ bool api_names_registered(const struct api_call *c)
 /* Returns the first condition of the request that applies only to documents, or NULL. */
 static const char *find_document_option(struct api_call *c)
 {
-    static const char *const names[] = {"dryRun", "diff", "expectRevision", "confirm"};
+    static const char *const names[] = {"dryRun", "diff", "expectRevision", "confirm", "calls"};
     struct str value;
 
     for (size_t i = 0; i < COUNT(names); i++) {

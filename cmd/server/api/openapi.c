@@ -4,113 +4,29 @@
 
 #include <string.h>
 
+#include "cmd/cli/openapi_request.h"
 #include "cmd/server/api/api.h"
 #include "cmd/server/api/api_reference.h"
+#include "cmd/server/api/call/api_parameter.h"
 #include "mesh/base/limits.h"
 #include "mesh/document/json_schema.h"
 #include "mesh/kinds/kinds.h"
 
 OPENAPI_SOURCE(api_shapes, "cmd/server/api/shapes.yaml");
 
-static void write_typed(struct json_writer *w, const char *name, const char *type)
-{
-    json_object(w, name);
-    json_schema_write_openapi_type(w, str_from(type));
-    json_end(w);
-}
-
 /* ---- requests ---- */
 
-static void write_parameter(struct json_writer *w, struct str name, bool is_in_path)
-{
-    const struct api_parameter *p = api_parameter_find(name);
-
-    json_object(w, NULL);
-    json_str(w, "name", name);
-    json_cstr(w, "in", is_in_path ? "path" : "query");
-    json_flag(w, "required", is_in_path);
-    if (p)
-        json_cstr(w, "description", p->description);
-    write_typed(w, "schema", p ? p->type : "string");
-    json_end(w);
-}
-
-static void write_parameters(struct json_writer *w, const struct api_route *route)
+static void write_parameters(struct openapi *o, const struct api_route *route)
 {
     struct str path = str_from(route->path), segment;
 
     while (str_next(&path, '/', &segment)) {
         if (str_starts(segment, STR("{")))
-            write_parameter(w, str_sub(segment, 1, segment.n - 2), true);
+            openapi_write_path_parameter(o, api_parameter_find(str_sub(segment, 1, segment.n - 2)));
     }
     for (const char *const *name = route->query; name && *name; name++)
-        write_parameter(w, str_from(*name), false);
-}
-
-/* `shapes` has those of the objects and arrays. */
-static void write_member(struct openapi *o, const struct request_member *m,
-                         const struct node *shapes)
-{
-    const struct node *shape = node_get(shapes, str_from(m->name));
-    struct json_writer *w = &o->writer;
-
-    json_object(w, m->name);
-    switch (m->type) {
-    case REQUEST_TEXT:
-        json_cstr(w, "type", "string");
-        break;
-    case REQUEST_LIST:
-        json_cstr(w, "type", "array");
-        json_int(w, "minItems", 1);
-        write_typed(w, "items", "string");
-        break;
-    case REQUEST_BOOL:
-        json_cstr(w, "type", "boolean");
-        break;
-    case REQUEST_COUNT:
-        json_schema_write_openapi_type(w, STR("integer"));
-        json_int(w, "minimum", 1);
-        json_int(w, "maximum", m->max);
-        break;
-    case REQUEST_DURATION:
-        json_cstr(w, "type", "string");
-        json_cstr(w, "example", "1h");
-        break;
-    case REQUEST_OBJECT:
-    case REQUEST_ARRAY:
-        if (shape)
-            openapi_write_shape(o, shape);
-        break;
-    }
-    json_end(w);
-}
-
-static void write_body(struct openapi *o, const struct request_member *members,
-                       const struct node *shapes)
-{
-    struct json_writer *w = &o->writer;
-    const unsigned depth = w->depth;
-    size_t required = 0;
-
-    json_object(w, "requestBody");
-    json_object(w, "content");
-    json_object(w, "application/json");
-    json_object(w, "schema");
-    json_cstr(w, "type", "object");
-    json_bool(w, "additionalProperties", false);
-    for (const struct request_member *m = members; m->name; m++) {
-        if (m->is_required && required++ == 0)
-            json_array(w, "required");
-        if (m->is_required)
-            json_cstr(w, NULL, m->name);
-    }
-    if (required)
-        json_end(w);
-    json_object(w, "properties");
-    for (const struct request_member *m = members; m->name; m++)
-        write_member(o, m, shapes);
-    while (w->depth > depth)
-        json_end(w);
+        openapi_write_query_parameter(o, api_parameter_find(str_from(*name)),
+                                      api_only_reads(route));
 }
 
 /* ---- operations ---- */
@@ -128,11 +44,11 @@ static void write_operation(struct openapi *o, const struct api_route *route)
         json_end(w);
     }
     json_array(w, "parameters");
-    write_parameters(w, route);
+    write_parameters(o, route);
     openapi_write_parameters(o, entry);
     json_end(w);
     if (route->body)
-        write_body(o, route->body, node_get(entry, STR("members")));
+        openapi_write_members(o, route->body, entry, route->only_reads);
     else
         openapi_write_body(o, entry);
     openapi_end_operation(o, entry);

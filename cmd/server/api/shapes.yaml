@@ -190,6 +190,7 @@ POST /v1/tokens:
     id token: string
     uses: integer
     expires: time
+    warnings?: string[]
 GET /v1/tokens:
   200:
     (with): Page
@@ -271,6 +272,7 @@ Operator:
 NewOperator:
   (with): Operator
   token: string
+  warnings?: string[]
 
 Revocation:
   revoked: integer
@@ -355,6 +357,7 @@ POST /v1/gossip/rotate:
 
 Zone:
   zone: string
+  warnings?: string[]
 
 StoredHost:
   id name address namespace: string
@@ -872,29 +875,14 @@ Storage:
 # ---- for agents and joining hosts ----
 
 POST /v1/join:
-  body:
-    csr name: string
-    token? secret?: string. The two parts of a join token.
-    provider? idToken? meshAddress?: string. They replace the join token.
-    nameIsDefault?: boolean
-    address? localAddress? version?: string
-    dialled?: string[]
-    time?: integer
+  members:
+    dialled: string[]
   200: Membership
   202: PendingHost
 POST /v1/agent/recover:
-  body:
-    host csr: string
-    offers?:
-      - namespace name account: string
   200: Membership|Offers
   202: PendingHost
 POST /v1/agent/certificates:
-  body:
-    requests:
-      - kind: (host|default|service)
-        namespace? service? account?: string
-        csr: string
   200:
     certificates:
       - (about): It has `identity` and `certificate`, or `service` and `problem`.
@@ -903,16 +891,11 @@ POST /v1/agent/certificates:
     distrustsFormerRoots: boolean
     serverTime: integer
 POST /v1/agent/jwts:
-  members:
-    requests:
-      - namespace service account audience: string
   200:
     jwts:
       - token? problem?: string
         refused?: boolean
 POST /v1/agent/membership:
-  body:
-    epoch row seal: string
   200:
     member: boolean
 POST /v1/agent/deploy:
@@ -960,10 +943,12 @@ Membership:
   joins serverTime: integer
   certificate roots: string
   key?: string. Only if the server has made the key.
+  warnings?: string[]
 
 PendingHost:
   state: (pending)
   hostId name detail: string
+  warnings?: string[]
 
 Offers:
   offers:

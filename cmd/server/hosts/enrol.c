@@ -9,13 +9,13 @@
 #include "cmd/server/auth/role.h"
 #include "cmd/server/auth/throttle.h"
 #include "cmd/server/hosts/enrol.h"
+#include "cmd/server/hosts/enrol_bodies.h"
 #include "cmd/server/hosts/host_group.h"
 #include "cmd/server/hosts/join_address.h"
 #include "cmd/server/provider/admission.h"
 #include "cmd/server/publish/label_grants.h"
 #include "cmd/server/session/removed_hosts.h"
 #include "cmd/server/state/reply.h"
-#include "cmd/server/state/request.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/secret.h"
@@ -426,40 +426,24 @@ static int spend_own_token(struct server_state *s, const struct enrol_token *lim
     return rc;
 }
 
-struct new_host {
-    struct str name, address, services;
-    int64_t remove_after_ms;
-};
-
-const struct request_member enrol_host_body[] = {
-    {"name", REQUEST_TEXT, .offset = offsetof(struct new_host, name)},
-    {"address", REQUEST_TEXT, .offset = offsetof(struct new_host, address)},
-    {"services", REQUEST_LIST, .offset = offsetof(struct new_host, services)},
-    {"removeAfter", REQUEST_DURATION, offsetof(struct new_host, remove_after_ms),
-     .may_be_empty = true},
-    {0},
-};
-
-static int read_new_host(struct str body, struct arena *a, struct enrol_token *limits,
+static int read_new_host(const struct enrol_host *host, struct enrol_token *limits,
                          struct ledger_join *want, struct err *err)
 {
-    struct new_host host = {0};
     struct addr ip;
 
-    if (request_read(body, enrol_host_body, a, &host, err))
-        return -1;
-    if (!addr_parse_ip(host.address, &ip) || addr_is_any(&ip))
+    if (!addr_parse_ip(host->address, &ip) || addr_is_any(&ip))
         return err_set(err, ERR_INVALID, "address \"%.*s\" is not an IP address others could reach",
-                       STR_ARG(host.address));
-    want->host_name = host.name;
-    want->address = host.address;
-    limits->services = host.services;
-    limits->remove_after_ms = host.remove_after_ms;
+                       STR_ARG(host->address));
+    want->host_name = host->name;
+    want->address = host->address;
+    limits->services = host->services;
+    limits->remove_after_ms = host->remove_after_ms;
     return 0;
 }
 
 /* {"name","address","services","removeAfter"}: an operator joins for the host. Its key is made here and travels with the answer. */
-static int add_host(struct server_state *s, struct serve_request *r, struct arena *a, struct err *err)
+static int add_host(struct server_state *s, struct serve_request *r, const struct enrol_host *given, struct arena *a,
+                    struct err *err)
 {
     struct enrol_token limits = {.uses = 1, .ttl_ms = 60000};
     struct ledger_join want = {.source = r->peer, .now_ms = loop_wall_ms(s->loop)};
@@ -474,7 +458,7 @@ static int add_host(struct server_state *s, struct serve_request *r, struct aren
     buf_init(&csr, LIMIT_API_BODY_BYTES);
     buf_init(&pin, 2 * HASH_BYTES + 1);
     role_audit(s, r, "host.add", a, &audit);
-    if (read_new_host(r->body, a, &limits, &want, err) == 0 && key_csr(key, &csr, err) == 0 &&
+    if (read_new_host(given, &limits, &want, err) == 0 && key_csr(key, &csr, err) == 0 &&
         read_csr(buf_str(&csr), &pub, &pin, err) == 0) {
         audit.object = want.host_name;
         want.pin = buf_str(&pin);
@@ -492,13 +476,13 @@ static int add_host(struct server_state *s, struct serve_request *r, struct aren
     return rc;
 }
 
-void enrol_add_host(struct server_state *s, struct serve_request *r)
+void enrol_add_host(struct server_state *s, struct serve_request *r, const struct enrol_host *host)
 {
     struct arena a;
     struct err err;
 
     arena_init(&a);
-    if (add_host(s, r, &a, &err))
+    if (add_host(s, r, host, &a, &err))
         reply_err(r, &err);
     arena_done(&a);
 }

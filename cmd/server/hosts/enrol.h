@@ -5,16 +5,16 @@
  */
 #pragma once
 
-#include "cmd/server/state/request.h"
 #include "cmd/server/state/state.h"
+#include "proxy/rpc/request.h"
 
+struct enrol_host;
 struct ledger_audit;
 struct serve_request;
 
 void enrol_join(struct server_state *s, struct serve_request *r);
-void enrol_add_host(struct server_state *s,
-                    struct serve_request *r); /* an operator joins for a host */
-extern const struct request_member enrol_host_body[];
+/* An operator joins for a host. */
+void enrol_add_host(struct server_state *s, struct serve_request *r, const struct enrol_host *host);
 /* Requests of members for further certificates. Those of one call share a commit. */
 struct enrol_renewal {
     struct serve_request *request;

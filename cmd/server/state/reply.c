@@ -1,12 +1,11 @@
 /* Answers of the API: JSON, problems, query parameters. */
 #include "cmd/server/state/reply.h"
 
-#include <stdio.h>
-
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
 #include "mesh/format/findings.h"
 #include "mesh/format/json_writer.h"
+#include "proxy/rpc/request.h"
 
 void reply_json(struct serve_request *r, unsigned status, struct buf *body)
 {
@@ -115,16 +114,6 @@ static struct str decode(struct arena *a, struct str s)
     return out;
 }
 
-/* As forms write it: '+' is a blank. */
-static struct str decode_query(struct arena *a, struct str s)
-{
-    char *text = arena_alloc(a, s.n + 1);
-
-    for (size_t i = 0; i < s.n; i++)
-        text[i] = s.p[i] == '+' ? ' ' : s.p[i];
-    return decode(a, (struct str){text, s.n});
-}
-
 bool reply_segment(struct arena *a, struct str segment, struct str *value)
 {
     struct str s = decode(a, segment);
@@ -139,42 +128,5 @@ bool reply_segment(struct arena *a, struct str segment, struct str *value)
 
 bool reply_query(const struct serve_request *r, struct str name, struct arena *a, struct str *value)
 {
-    struct str rest = r->query, item, key;
-
-    while (str_next(&rest, '&', &item)) {
-        struct str v = item;
-
-        if (!str_cut(&v, '=', &key)) {
-            key = item;
-            v = STR_NONE;
-        }
-        if (str_eq(key, name)) {
-            *value = decode_query(a, v);
-            return true;
-        }
-    }
-    return false;
-}
-
-bool reply_unknown_query(struct serve_request *r, const char *const *names)
-{
-    struct str rest = r->query, item, key;
-
-    while (str_next(&rest, '&', &item)) {
-        struct str v = item;
-        bool known = false;
-        char detail[256];
-
-        if (!str_cut(&v, '=', &key))
-            key = item;
-        for (size_t i = 0; names[i]; i++)
-            known = known || str_eq(key, str_from(names[i]));
-        if (known)
-            continue;
-        (void)snprintf(detail, sizeof(detail), "unknown query parameter \"%.*s\"; nothing was done",
-                       STR_ARG(key));
-        reply_problem(r, 400, "Bad Request", detail);
-        return true;
-    }
-    return false;
+    return request_parameter(r->query, name, a, value);
 }

@@ -21,6 +21,3 @@ bool reply_query(const struct serve_request *r, struct str name, struct arena *a
                  struct str *value);
 /* A segment of the path, percent-decoded; false if it has a blank or a control character. */
 bool reply_segment(struct arena *a, struct str segment, struct str *value);
-/* A parameter that none of the names (NULL-ended) is: 400 and true. A typo must not apply for real.
- */
-bool reply_unknown_query(struct serve_request *r, const char *const *names);

@@ -1,5 +1,8 @@
 #include "cmd/server/api/call/api_call.h"
 
+#include <assert.h>
+#include <string.h>
+
 #include "cmd/server/auth/audit.h"
 #include "cmd/server/auth/read_access.h"
 #include "cmd/server/state/deferred_reply.h"
@@ -8,6 +11,11 @@
 #include "store/store.h"
 
 #define SECRETS_NAMED 20u /* documents in one audit row */
+
+bool api_only_reads(const struct api_route *route)
+{
+    return route->only_reads || strcmp(route->method, "GET") == 0;
+}
 
 void api_refuse_reading(struct api_call *c)
 {
@@ -68,6 +76,23 @@ void api_end(struct api_call *c, unsigned status)
     for (unsigned open = c->writer.depth; open > 0; open--)
         json_end(&c->writer);
     reply_json(c->r, status, &c->out);
+}
+
+void api_read_body(struct api_call *c, void *out)
+{
+    struct request_reader reader = {.arena = &c->arena, .only_reads = c->route->only_reads};
+    struct err err;
+    const int rc = request_check_object(&reader, c->body, c->route->body, out, &err);
+
+    assert(rc == 0); /* the dispatcher has made the same check */
+}
+
+bool api_switch(struct api_call *c, const char *name)
+{
+    struct str value;
+
+    return reply_query(c->r, str_from(name), &c->arena, &value) &&
+           !str_has_word(STR("false 0"), value);
 }
 
 int api_read(struct api_call *c, void *out, struct err *err)

@@ -3,9 +3,9 @@
 
 #include "cmd/server/auth/role.h"
 #include "cmd/server/state/reply.h"
-#include "cmd/server/state/request.h"
 #include "cmd/server/state/state.h"
 #include "mesh/format/json_writer.h"
+#include "proxy/rpc/request.h"
 
 /* The parts that requests are passed to; the owner of serve_options. server_parts.c fills it in. */
 struct api {
@@ -54,9 +54,11 @@ struct api_route {
     void (*run)(struct api_call *c);
     const char *summary;               /* an imperative without a full stop */
     const char *details;               /* sentences in Markdown; NULL: none */
-    const char *const *query;          /* the parameters that it knows, NULL-ended; NULL: none */
-    const struct request_member *body; /* what api_read reads; NULL: no members */
+    const char *const *query;          /* names of api_parameter.c, NULL-ended; NULL: none */
+    const struct request_member *body; /* NULL: no members */
     bool takes_documents;              /* the body is documents instead */
+    bool has_findings;                 /* its `warnings` are findings, not sentences */
+    bool only_reads;                   /* it changes nothing, although it is not a GET */
     size_t body_max;                   /* if it takes larger bodies than others do */
     enum api_place place;
     /* Runs before forwarding, because a writer of an earlier release lacks the check. */
@@ -74,6 +76,7 @@ struct api_call {
     struct arena arena;   /* for the time of the call */
     struct str params[4]; /* segments of the path */
     size_t param_count;
+    const struct node *body; /* an object that fits the route's table (dispatch/input_check.h) */
     struct api_caller caller;
     struct peer_query *peer_query; /* NULL: none was needed */
     bool waited;                   /* a list request that was parked is answered now */
@@ -84,12 +87,18 @@ struct api_call {
     struct json_writer writer;
 };
 
+bool api_only_reads(const struct api_route *route);
+
 /* Start a JSON object as the response, and return its writer. */
 struct json_writer *api_begin(struct api_call *c);
 /* Start a List; the caller writes its items. */
 struct json_writer *api_begin_list(struct api_call *c);
 /* Close whatever is open, and send the response. */
 void api_end(struct api_call *c, unsigned status);
+/* Fill in the struct that the route's table describes. */
+void api_read_body(struct api_call *c, void *out);
+/* Returns whether a boolean parameter is given, and true. */
+bool api_switch(struct api_call *c, const char *name);
 /* Read the body of the request by the table of its route. */
 int api_read(struct api_call *c, void *out, struct err *err) MUST_USE;
 /* Read a parameter that is "true", "false", or the bare name for true. If absent, *out stays. */

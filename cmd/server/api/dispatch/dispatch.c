@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "cmd/server/api/dispatch/forward.h"
+#include "cmd/server/api/dispatch/input_check.h"
 #include "cmd/server/api/dispatch/peer_query.h"
 #include "cmd/server/auth/audit.h"
 #include "cmd/server/auth/local_user.h"
@@ -12,6 +13,7 @@
 #include "mesh/base/text.h"
 #include "pki/ca.h"
 #include "pki/token.h"
+#include "proxy/rpc/response_warning.h"
 #include "store/records/operator_rows.h"
 #include "store/store.h"
 
@@ -188,9 +190,17 @@ static const struct api_route *find_route(struct api_call *c, const struct serve
     return NULL;
 }
 
+/* A writer of an earlier release checks less. The warnings are left to the writer. */
+static void check_and_forward(struct api_call *c)
+{
+    if (!input_check(c))
+        return;
+    serve_warn(c->r, NULL, WARNING_SENTENCE);
+    forward_request(c);
+}
+
 void api_dispatch(struct serve_request *r)
 {
-    static const char *const none[] = {NULL};
     struct api *api = r->owner;
     struct api_call c = {
         .api = api, .server = api->server, .r = r, .caller = caller_of(api->server, r)};
@@ -210,9 +220,8 @@ void api_dispatch(struct serve_request *r)
     else if (!role_has_access(c.caller.role, c.route->access))
         refuse_role(&c);
     else if (forward_is_needed(&c))
-        forward_request(&c);
-    else if (read_limits(&c) && !reply_unknown_query(r, c.route->query ? c.route->query : none) &&
-             decode_params(&c))
+        check_and_forward(&c);
+    else if (read_limits(&c) && input_check(&c) && decode_params(&c))
         peer_query_run(&c);
     store_defer_end(c.server->store);
     buf_done(&c.out);

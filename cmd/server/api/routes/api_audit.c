@@ -143,7 +143,7 @@ void api_collect_audit(struct api_call *c)
 {
     struct err err;
 
-    if (api_read(c, NULL, &err) || activity_collect(c->server->activity, &err)) {
+    if (activity_collect(c->server->activity, &err)) {
         reply_err(c->r, &err);
         return;
     }

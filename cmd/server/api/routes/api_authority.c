@@ -274,13 +274,14 @@ static void rotate(struct pending *p, const struct rotation_survey *survey)
                   .roots = {.name = "root-cert.pem"}}};
     struct secret record;
     struct err err;
-    int rc = api_read(c, &r, &err);
+    int rc = 0;
 
-    if (rc == 0 && !survey && r.given.certificate.text.n && !suits_all_libraries(&r.given)) {
+    api_read_body(c, &r);
+    if (!survey && r.given.certificate.text.n && !suits_all_libraries(&r.given)) {
         p->call = rotation_ask(c->api->rotation, on_libraries, p);
         return;
     }
-    if (rc == 0 && survey)
+    if (survey)
         rc = rotation_survey_check_libraries(survey, &r.given, &err);
     secret_init(&record, CA_RECORD_MAX);
     if (!r.given.certificate.text.n)
@@ -306,7 +307,11 @@ static void on_libraries(void *arg, const struct peer_answer *answers, size_t co
 
 void api_rotate_authority(struct api_call *c)
 {
-    rotate(pending_new(c, "authority.rotate"), NULL);
+    struct pending *p = pending_new(c, "authority.rotate");
+
+    p->c.body = c->body;
+    arena_join(&p->c.arena, &c->arena);
+    rotate(p, NULL);
 }
 
 static void advance(struct pending *p)
@@ -344,11 +349,9 @@ void api_advance_authority(struct api_call *c)
 {
     struct pending *p = pending_new(c, "authority.next");
     bool force = false;
-    struct err err;
 
-    if (api_read(c, &force, &err))
-        fail(p, &err);
-    else if (force)
+    api_read_body(c, &force);
+    if (force)
         advance(p);
     else
         p->call = rotation_ask(c->api->rotation, on_readiness, p);
@@ -362,7 +365,7 @@ void api_retreat_authority(struct api_call *c)
     int rc;
 
     secret_init(&record, CA_RECORD_MAX);
-    rc = api_read(c, NULL, &err) || ca_retreat(s->ca, loop_wall_ms(s->loop), &record.buf, &err);
+    rc = ca_retreat(s->ca, loop_wall_ms(s->loop), &record.buf, &err);
     hand_in(pending_new(c, "authority.back"), rc, &record, &err);
 }
 
@@ -377,8 +380,7 @@ void api_request_authority(struct api_call *c)
 
     buf_init(&pem, LIMIT_API_BODY_BYTES);
     secret_init(&record, CA_RECORD_MAX);
-    rc = api_read(c, NULL, &err) ||
-         ca_request(s->ca, str_from(s->settings.trust_domain), &pem, &record.buf, &err);
+    rc = ca_request(s->ca, str_from(s->settings.trust_domain), &pem, &record.buf, &err);
     p->member = "request";
     p->text = arena_str(&p->c.arena, buf_str(&pem));
     buf_done(&pem);
@@ -427,12 +429,8 @@ void api_share_root_key(struct api_call *c)
 {
     struct pending *p = pending_new(c, "authority.online");
     struct key_request r = {0};
-    struct err err;
 
-    if (api_read(c, &r, &err)) {
-        fail(p, &err);
-        return;
-    }
+    api_read_body(c, &r);
     p->text = arena_str(&p->c.arena, r.key);
     p->passphrase = arena_str(&p->c.arena, r.passphrase);
     p->call = rotation_ask(c->api->rotation, on_releases, p);
@@ -457,8 +455,7 @@ void api_export_root_key(struct api_call *c)
 
     secret_init(&pem, KEY_LOCK_PEM_MAX);
     secret_init(&record, CA_RECORD_MAX);
-    rc = api_read(c, NULL, &err) || check_local(c, &err) ||
-         ca_export_root_key(c->server->ca, &pem, &err);
+    rc = check_local(c, &err) || ca_export_root_key(c->server->ca, &pem, &err);
     buf_add(&record.buf, ca_record(c->server->ca));
     p->member = "key";
     p->text = arena_str(&p->c.arena, secret_str(&pem));
@@ -476,8 +473,8 @@ void api_unshare_root_key(struct api_call *c)
     int rc;
 
     secret_init(&record, CA_RECORD_MAX);
-    rc = api_read(c, &r, &err) ||
-         ca_unshare_root_key(s->ca, r.key, loop_wall_ms(s->loop), &record.buf, &err);
+    api_read_body(c, &r);
+    rc = ca_unshare_root_key(s->ca, r.key, loop_wall_ms(s->loop), &record.buf, &err);
     p->removes_key_file = true;
     hand_in(p, rc, &record, &err);
 }

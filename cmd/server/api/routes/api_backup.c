@@ -66,8 +66,6 @@ static void on_made(void *owner, void *data, const struct err *failure)
 
 static int check_request(struct api_call *c, struct err *err)
 {
-    if (api_read(c, NULL, err))
-        return -1;
     if (!c->server->settings.has_remote_backup)
         return err_set(err, ERR_CONFLICT,
                        "this server gives no backups by the API, because they hold all keys of the "

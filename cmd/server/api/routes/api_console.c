@@ -12,10 +12,6 @@ void api_create_link(struct api_call *c)
     struct buf url;
     struct err err;
 
-    if (api_read(c, NULL, &err)) {
-        reply_err(c->r, &err);
-        return;
-    }
     if (c->r->uid >= 0 || !http_get(c->r->head, STR("authorization"), &authorization)) {
         reply_problem(c->r, 409, "Conflict",
                       "a link to the server's port belongs to an operator's credential: use weft "
@@ -50,12 +46,6 @@ void api_audit_sign_in(void *api, struct serve_request *r, const struct str *cre
 
 void api_note_login(struct api_call *c)
 {
-    struct err err;
-
-    if (api_read(c, NULL, &err)) {
-        reply_err(c->r, &err);
-        return;
-    }
     audit_console_login(c->server, c->r, STR("by weft console on the operator's machine"));
     (void)api_begin(c);
     api_end(c, 200);

@@ -227,10 +227,7 @@ void api_deploy(struct api_call *c)
     struct offers o;
     struct err err;
 
-    if (api_read(c, &q, &err)) {
-        reply_err(c->r, &err);
-        return;
-    }
+    api_read_body(c, &q);
     o = find_offers(c, q.service);
     if (read_report(c, &q, &o, &report, &err)) {
         reply_err(c->r, &err);

@@ -66,12 +66,8 @@ void api_deploy_result(struct api_call *c)
     struct deploy_result q = {0};
     struct activity_event event = {0};
     struct service_name name;
-    struct err err;
 
-    if (api_read(c, &q, &err)) {
-        reply_err(c->r, &err);
-        return;
-    }
+    api_read_body(c, &q);
     name = service_name_read(q.service);
     if (!h || h->state != REGISTRY_ACTIVE) {
         reply_problem(c->r, 403, "Forbidden", "this host is no member");

@@ -143,17 +143,18 @@ struct drain_request {
 };
 
 const struct request_member api_drain_body[] = {
-    {"service", REQUEST_TEXT, .offset = offsetof(struct drain_request, service)},
+    {"service", REQUEST_TEXT, offsetof(struct drain_request, service),
+     .about = "Without it, the request applies to the whole host."},
     {"deadline", REQUEST_DURATION, offsetof(struct drain_request, deadline_ms),
-     .may_be_empty = true},
+     .if_empty = "the deadline is 30s"},
     {"announce", REQUEST_BOOL, .offset = offsetof(struct drain_request, announces)},
     {.name = NULL},
 };
 
 const struct request_member api_undrain_body[] = {
-    {"service", REQUEST_TEXT, .offset = offsetof(struct drain_request, service)},
-    {"deadline", REQUEST_DURATION, offsetof(struct drain_request, deadline_ms),
-     .may_be_empty = true},
+    {"service", REQUEST_TEXT, offsetof(struct drain_request, service),
+     .about = "Without it, the request applies to the whole host."},
+    {"deadline", REQUEST_DURATION, .offset = offsetof(struct drain_request, deadline_ms)},
     {.name = NULL},
 };
 
@@ -267,17 +268,6 @@ static bool offers(const struct registry *reg, struct str host, struct str text)
     return false;
 }
 
-static int read_request(struct api_call *c, struct str id, struct drain_request *out,
-                        struct err *err)
-{
-    if (api_read(c, out, err))
-        return -1;
-    if (!offers(c->server->registry, id, out->service))
-        return err_set(err, ERR_MISSING, "the host offers no %s",
-                       out->service.n ? "such service" : "service");
-    return 0;
-}
-
 static bool has_instance_on(const struct service *s, struct str host_id)
 {
     for (size_t i = 0; i < s->workload_count; i++) {
@@ -333,19 +323,21 @@ static void change_drain(struct api_call *c, const char *action, bool is_end)
     struct str id, server;
     const struct registry_host *host;
     struct node *warnings;
-    bool is_dry = false;
     struct drain *d;
     struct err err;
 
     if (!api_begin_host_change(c, action, &id, &audit))
         return;
-    if (api_read_switch(c, "dryRun", &is_dry, &err) || read_request(c, id, &request, &err)) {
+    api_read_body(c, &request);
+    if (!offers(c->server->registry, id, request.service)) {
+        (void)err_set(&err, ERR_MISSING, "the host offers no %s",
+                      request.service.n ? "such service" : "service");
         reply_err(c->r, &err);
         return;
     }
     host = registry_host(c->server->registry, id);
     warnings = is_end ? NULL : list_warnings(c, host, request.service);
-    if (is_dry) {
+    if (api_switch(c, "dryRun")) {
         api_write_host(c, api_begin(c), host);
         json_node(&c->writer, "warnings", warnings);
         api_end(c, 200);

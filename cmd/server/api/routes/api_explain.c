@@ -23,11 +23,11 @@ static struct str find_taken_port(void *call, const struct registry_host *h, uin
 void api_explain(struct api_call *c)
 {
     struct explain_query query = {.find_taken_port = find_taken_port, .arg = c};
-    struct explanation *e = NULL;
+    struct explanation *e;
     struct err err;
 
-    if (api_read(c, &query, &err) == 0)
-        e = explain_new(c->server, &query, &c->arena, &err);
+    api_read_body(c, &query);
+    e = explain_new(c->server, &query, &c->arena, &err);
     if (!e) {
         reply_err(c->r, &err);
         return;

@@ -9,9 +9,11 @@ void api_list_gossip(struct api_call *c)
     api_end(c, 200);
 }
 
-/* The empty zone is that of hosts without a locality. */
 const struct request_member api_zone_body[] = {
-    {"zone", REQUEST_TEXT, .is_required = true, .may_be_empty = true}, {0}};
+    {"zone", REQUEST_TEXT, .is_required = true,
+     .if_empty = "the request applies to the hosts without a locality"},
+    {0},
+};
 
 typedef int change_fn(struct gossip_zones *z, struct str zone, struct ledger_audit *audit,
                       struct err *err);
@@ -23,7 +25,8 @@ static void change(struct api_call *c, const char *action, change_fn *fn)
     struct err err;
 
     role_audit(c->server, c->r, action, &c->arena, &audit);
-    if (api_read(c, &zone, &err) || fn(c->api->gossip_zones, zone, &audit, &err)) {
+    api_read_body(c, &zone);
+    if (fn(c->api->gossip_zones, zone, &audit, &err)) {
         reply_err(c->r, &err);
         return;
     }

@@ -392,8 +392,8 @@ const char *const api_leave_query[] = {"dryRun", NULL};
 void api_leave(struct api_call *c)
 {
     const struct registry_host *h = registry_host(c->server->registry, c->caller.host_id);
-    struct str ignored, id = arena_str(&c->arena, c->caller.host_id);
-    bool is_dry = reply_query(c->r, STR("dryRun"), &c->arena, &ignored);
+    struct str id = arena_str(&c->arena, c->caller.host_id);
+    const bool is_dry = api_switch(c, "dryRun");
     struct ledger_audit audit;
     struct err err;
 
@@ -415,23 +415,23 @@ void api_leave(struct api_call *c)
 
 /* ---- hosts that wait for an operator ---- */
 
-const struct request_member api_approve_body[] = {{"services", REQUEST_LIST, .is_required = true},
-                                                  {0}};
+const struct request_member api_approve_body[] = {{"services", REQUEST_LIST, .offset = 0}, {0}};
 
 /* If the request lists services, they replace the grants of the host's token. */
 static int approve(struct api_call *c, struct str id, struct ledger_audit *audit, struct err *err)
 {
     const struct registry_host *h = registry_host(c->server->registry, id);
     struct registry_grant grants[ENROL_GRANTS_MAX];
-    struct str list;
+    struct str list = STR_NONE;
     size_t count;
 
+    api_read_body(c, &list);
     if (h->state == REGISTRY_ACTIVE)
         return err_set(err, ERR_CONFLICT, "host %.*s is a member already", STR_ARG(h->name));
-    if (c->r->body.n == 0)
+    if (list.n == 0)
         return registry_host_approve(c->server->registry, id, h->unrestricted, h->grants,
                                      h->grant_count, audit, err);
-    if (api_read(c, &list, err) || enrol_read_grants(list, false, grants, &count, err))
+    if (enrol_read_grants(list, false, grants, &count, err))
         return -1;
     audit->message = list;
     return registry_host_approve(c->server->registry, id, false, grants, count, audit, err);
@@ -480,16 +480,12 @@ void api_rename_host(struct api_call *c)
     struct ledger_audit audit;
     struct str id, name;
     struct err err;
-    int rc;
 
     if (!api_begin_host_change(c, "host.rename", &id, &audit))
         return;
-    rc = api_read(c, &name, &err);
-    if (rc == 0) {
-        audit.message = arena_printf(&c->arena, "to %.*s", STR_ARG(name));
-        rc = registry_host_rename(c->server->registry, id, name, &audit, &err);
-    }
-    reply_host(c, id, rc, &err);
+    api_read_body(c, &name);
+    audit.message = arena_printf(&c->arena, "to %.*s", STR_ARG(name));
+    reply_host(c, id, registry_host_rename(c->server->registry, id, name, &audit, &err), &err);
 }
 
 /* ---- grants ---- */
@@ -520,17 +516,15 @@ static void change_grants(struct api_call *c, const char *action, change_fn *cha
 
     if (!api_begin_host_change(c, action, &id, &audit))
         return;
-    rc = api_read(c, &list, &err);
-    if (rc == 0 && label_grants_are_named(list)) {
+    api_read_body(c, &list);
+    if (label_grants_are_named(list)) {
         struct label_request r = {.list = list, .is_revocation = change == registry_host_revoke};
 
         reply_host(c, id, change_labels(c, id, &r, &audit, &err), &err);
         return;
     }
-    if (rc == 0) {
-        audit.message = list;
-        rc = enrol_read_grants(list, true, grants, &count, &err);
-    }
+    audit.message = list;
+    rc = enrol_read_grants(list, true, grants, &count, &err);
     if (rc == 0)
         rc = change(c->server->registry, id, grants, count, &audit, &err);
     if (rc == 0) /* now, so that the response shows it */

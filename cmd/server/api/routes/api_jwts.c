@@ -11,8 +11,17 @@
 
 /* ---- issuing ---- */
 
+/* An item with a wrong value gets a `problem`, and the others still get their tokens. */
+static const struct request_member item_members[] = {
+    {"namespace", REQUEST_TEXT, .may_be_empty = true},
+    {"service", REQUEST_TEXT, .may_be_empty = true},
+    {"account", REQUEST_TEXT, .may_be_empty = true},
+    {"audience", REQUEST_TEXT, .may_be_empty = true},
+    {0},
+};
+
 const struct request_member api_jwts_body[] = {
-    {"requests", REQUEST_ARRAY, .is_required = true},
+    {"requests", REQUEST_ARRAY, .is_required = true, .items = item_members},
     {0},
 };
 
@@ -75,9 +84,8 @@ static int read_requests(struct api_call *c, const struct registry_host *h,
     if (!h || h->state != REGISTRY_ACTIVE)
         return err_set(err, ERR_DENIED,
                        "this host is no member (any more); join it again with a new token");
-    if (api_read(c, list, err))
-        return -1;
-    if (!*list || (*list)->count == 0 || (*list)->count > SERVICE_JWT_REQUESTS_MAX)
+    api_read_body(c, list);
+    if ((*list)->count == 0 || (*list)->count > SERVICE_JWT_REQUESTS_MAX)
         return err_set(err, ERR_INVALID, "requests must be a list of 1 to %u",
                        SERVICE_JWT_REQUESTS_MAX);
     return jwt_signer_check(c->api->jwt_signer, err);
@@ -181,7 +189,7 @@ static void change_keys(struct api_call *c, const char *action, jwt_keys_change_
 
     p->c = (struct api_call){.api = c->api, .server = c->server, .r = c->r};
     role_audit(c->server, c->r, action, &c->arena, &audit);
-    if (api_read(c, NULL, &err) == 0 && check_issuer(c, &err) == 0)
+    if (check_issuer(c, &err) == 0)
         p->change = jwt_signer_change(c->api->jwt_signer, change, &audit, on_stored, p, &err);
     if (!p->change) {
         reply_err(c->r, &err);

@@ -31,7 +31,8 @@ struct login {
 const struct request_member api_login_body[] = {
     {"provider", REQUEST_TEXT, AT(provider), .is_required = true},
     {"idToken", REQUEST_TEXT, AT(id_token), .is_required = true},
-    {"accessToken", REQUEST_TEXT, AT(access_token), .may_be_empty = true},
+    {"accessToken", REQUEST_TEXT, AT(access_token),
+     .if_empty = "only the claims of the ID token count"},
     {0},
 };
 

@@ -210,8 +210,7 @@ static int create(struct api_call *c, struct err *err)
     struct ledger_audit audit;
     bool has_ttl;
 
-    if (api_read(c, &o, err))
-        return -1;
+    api_read_body(c, &o);
     has_ttl = o.ttl_ms != TTL_MS_UNSET;
     if (!has_ttl)
         o.ttl_ms = TTL_MS_DEFAULT;
@@ -355,15 +354,11 @@ static int revoke_named(struct api_call *c, bool with_created, struct err *err)
 
 void api_revoke_operator(struct api_call *c)
 {
-    struct str with_created = STR("false");
     struct err err;
 
     if (c->param_count > 1) /* the name of a login */
         c->params[0] = login_name(c->params[0], c->params[1], &c->arena);
-    (void)reply_query(c->r, STR("withCreated"), &c->arena, &with_created);
-    if (!str_eq(with_created, STR("true")) && !str_eq(with_created, STR("false")))
-        reply_problem(c->r, 400, "Bad Request", "withCreated: write true or false");
-    else if (revoke_named(c, str_eq(with_created, STR("true")), &err))
+    if (revoke_named(c, api_switch(c, "withCreated"), &err))
         reply_err(c->r, &err);
     else
         api_end(c, 200);

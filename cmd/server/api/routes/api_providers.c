@@ -94,13 +94,9 @@ void api_check_provider(struct api_call *c)
     struct provider_refusal refusal;
     struct json_writer *w;
     struct verified v;
-    struct err err;
     int rc;
 
-    if (api_read(c, &request, &err)) {
-        reply_err(c->r, &err);
-        return;
-    }
+    api_read_body(c, &request);
     rc = providers_verify(c->server, c->params[0], request.id_token, &c->arena, &v, &refusal);
     if (!v.token.claims) {
         const unsigned status = v.rules.provider ? 422 : 404;

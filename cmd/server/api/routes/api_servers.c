@@ -319,13 +319,12 @@ static void find_losses(struct api_call *c, const struct peer_server *x, struct 
 /* All other mistakes in the request are left to the writer. */
 int api_check_removal(struct api_call *c, struct err *err)
 {
-    struct str word, force = STR("false");
+    struct str word;
     const struct peer_server *x = NULL;
     struct removal r = {0};
     struct err unknown;
 
-    (void)reply_query(c->r, STR("force"), &c->arena, &force);
-    if (str_eq(force, STR("false")) && reply_segment(&c->arena, c->params[0], &word))
+    if (!api_switch(c, "force") && reply_segment(&c->arena, c->params[0], &word))
         x = find_server(c->server->peers, word, &unknown);
     if (x)
         find_losses(c, x, &r);
@@ -336,15 +335,11 @@ static int remove_server(struct api_call *c, struct removal *r, struct err *err)
 {
     const struct peer_server *x = find_server(c->server->peers, c->params[0], err);
     struct ledger_audit audit;
-    struct str force = STR("false");
 
-    (void)reply_query(c->r, STR("force"), &c->arena, &force);
-    if (force.n && !str_eq(force, STR("true")) && !str_eq(force, STR("false")))
-        return err_set(err, ERR_INVALID, "force is true or false");
     if (!x || check_successor(c, x, err) || storage_check_removal(c->api->storage, x->id, err))
         return -1;
     find_losses(c, x, r);
-    if (str_eq(force, STR("false")) && (check_losses(r, err) || check_hosts(c, x, err)))
+    if (!api_switch(c, "force") && (check_losses(r, err) || check_hosts(c, x, err)))
         return -1;
     r->row = (struct server_row){.id = x->id, .name = x->name, .is_removed = true};
     role_audit(c->server, c->r, "server.remove", &c->arena, &audit);

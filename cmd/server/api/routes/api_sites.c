@@ -131,14 +131,12 @@ const char *const api_order_query[] = {"renew", NULL};
 void api_order_certificate(struct api_call *c)
 {
     const struct object *o = find_document(c, KIND_CREDENTIAL, c->params[0], c->params[1]);
-    struct str renew;
 
     if (!o || !((const struct credential *)o->spec)->acme) {
         reply_problem(c->r, 404, "Not Found", "there is no such Credential with acme");
         return;
     }
-    if (reply_query(c->r, STR("renew"), &c->arena, &renew) &&
-        (renew.n == 0 || str_has_word(STR("true 1"), renew)))
+    if (api_switch(c, "renew"))
         acme_make_due(c->api->acme, o);
     acme_order_now(c->api->acme, o);
     (void)api_begin(c);

@@ -135,8 +135,7 @@ static int move_back(struct api_call *c, const struct move_body *b, struct move 
 
 static int read_move(struct api_call *c, struct move_body *b, struct err *err)
 {
-    if (api_read(c, b, err))
-        return -1;
+    api_read_body(c, b);
     if (str_eq(b->to, STR("etcd")))
         return b->force ? err_set(err, ERR_INVALID, "force is only for a move to sqlite") : 0;
     if (!str_eq(b->to, STR("sqlite")))

@@ -14,9 +14,12 @@
 const struct request_member api_token_body[] = {
     {"uses", REQUEST_COUNT, offsetof(struct enrol_token, uses), .max = 1000000},
     {"ttl", REQUEST_DURATION, .offset = offsetof(struct enrol_token, ttl_ms)},
-    {"services", REQUEST_LIST, .offset = offsetof(struct enrol_token, services)},
-    {"labels", REQUEST_LIST, .offset = offsetof(struct enrol_token, labels)},
-    {"from", REQUEST_LIST, .offset = offsetof(struct enrol_token, from)},
+    {"services", REQUEST_LIST, offsetof(struct enrol_token, services),
+     .if_empty = "a host with this token may offer any name that no other host offers"},
+    {"labels", REQUEST_LIST, offsetof(struct enrol_token, labels),
+     .if_empty = "the token grants no label"},
+    {"from", REQUEST_LIST, offsetof(struct enrol_token, from),
+     .if_empty = "the token works from every address"},
     {"removeAfter", REQUEST_DURATION, .offset = offsetof(struct enrol_token, remove_after_ms)},
     {"approval", REQUEST_BOOL, .offset = offsetof(struct enrol_token, needs_approval)},
     {"server", REQUEST_BOOL, .offset = offsetof(struct enrol_token, is_for_server)},
@@ -29,8 +32,8 @@ static int create_token(struct api_call *c, struct enrol_token *want,
 {
     struct operator_row creator;
 
-    if (api_read(c, want, err) ||
-        api_bound_by_login(c, audit->now_ms, want->ttl_ms == TTL_MS_DEFAULT, &want->ttl_ms,
+    api_read_body(c, want);
+    if (api_bound_by_login(c, audit->now_ms, want->ttl_ms == TTL_MS_DEFAULT, &want->ttl_ms,
                            &creator, err))
         return -1;
     return enrol_token_create(c->server, want, audit, join, id, err);

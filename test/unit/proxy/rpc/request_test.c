@@ -1,4 +1,4 @@
-#include "cmd/server/state/request.h"
+#include "proxy/rpc/request.h"
 
 #include "mesh/format/node.h"
 #include "test/test.h"
@@ -86,4 +86,61 @@ TEST(a_list_is_an_array_or_a_string_with_commas)
     for (size_t i = 0; i < COUNT(bad); i++)
         CHECK_INT(request_read(str_from(bad[i]), list, &a, &value, &err), -1);
     arena_done(&a);
+}
+
+struct query {
+    struct str name, note;
+    bool force, prune;
+};
+
+static const struct request_member parameters[] = {
+    {"name", REQUEST_TEXT, .offset = offsetof(struct query, name)},
+    {"note", REQUEST_TEXT, offsetof(struct query, note), .if_empty = "there is none"},
+    {"force", REQUEST_BOOL, offsetof(struct query, force), .takes_digits = true},
+    {"prune", REQUEST_BOOL, offsetof(struct query, prune), .if_empty = "it counts as true"},
+    {0},
+};
+
+TEST(a_query_is_read_by_its_table_and_its_empty_values_get_warnings)
+{
+    struct query q = {0};
+    struct arena a;
+    struct request_reader reader = {.arena = &a};
+    struct err err;
+
+    arena_init(&a);
+    CHECK_INT(request_check_query(&reader, STR("&name=a+b%2B&force&force=1&note=&prune=&prune="),
+                                  parameters, &q, &err),
+              0);
+    CHECK_STR(q.name, "a b+");
+    CHECK(q.force && q.prune && q.note.n == 0 && reader.warnings->count == 2);
+    CHECK(node_list_has(reader.warnings, STR("note is empty, so there is none")));
+    CHECK(node_list_has(reader.warnings, STR("prune is empty, so it counts as true")));
+    arena_done(&a);
+}
+
+TEST(a_change_refuses_a_mistaken_query_and_a_read_only_an_unknown_name)
+{
+    static const char *const rows[][2] = {
+        {"nmae=a", "unknown query parameter \"nmae\"; this request has name, note, force, prune"},
+        {"name=", "name must not be empty"},
+        {"note", "note must not be empty"},
+        {"force=", "force must not be empty"},
+        {"prune=1", "prune must be true or false"},
+        {"force=false&force", "force is given twice"},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct arena a;
+        struct request_reader reader = {.arena = &a};
+        struct err err;
+
+        arena_init(&a);
+        CHECK_INT(request_check_query(&reader, str_from(rows[i][0]), parameters, NULL, &err), -1);
+        CHECK_TEXT(err.text, rows[i][1]);
+        reader.only_reads = true;
+        CHECK_INT(request_check_query(&reader, str_from(rows[i][0]), parameters, NULL, &err),
+                  i == 0 ? -1 : 0);
+        arena_done(&a);
+    }
 }
