@@ -300,35 +300,12 @@ static void supersede(struct deploy *former, struct deploy *d)
     former->report.due_ms = INT64_MAX;
 }
 
-static int check_member(const struct node *n, struct err *err)
-{
-    uint64_t ignored;
-
-    if (str_has_word(STR("maxUnavailable deadlineMs timeoutMs watchMs leaseMs"), n->key))
-        return str_uint(n->text, 0, UINT64_MAX, &ignored)
-                   ? 0
-                   : err_set(err, ERR_INVALID, "%.*s must be a whole number", STR_ARG(n->key));
-    if (str_has_word(STR("force commandEnded"), n->key))
-        return n->kind == NODE_BOOL
-                   ? 0
-                   : err_set(err, ERR_INVALID, "%.*s must be true or false", STR_ARG(n->key));
-    if (str_has_word(STR("id service sudoUser commandFailure"), n->key))
-        return n->kind == NODE_STRING
-                   ? 0
-                   : err_set(err, ERR_INVALID, "%.*s must be a string", STR_ARG(n->key));
-    return err_set(err, ERR_INVALID, "%.*s is not a member of this request", STR_ARG(n->key));
-}
-
 int deploys_check_waiting(const struct deploys *all, const struct node *request, struct err *err)
 {
     const struct str id = node_text(request, "id"), text = node_text(request, "service");
     const struct deploy *d = find(all, id);
     const bool is_end = node_path(request, "commandEnded") || node_path(request, "commandFailure");
 
-    for (const struct node *n = request->first; n; n = n->next) {
-        if (check_member(n, err))
-            return -1;
-    }
     if (!id.n || id.n > ID_BYTES)
         return err_set(err, ERR_INVALID, "id must have 1 to %u bytes", ID_BYTES);
     if (d && text.n && (!str_eq(text, d->text) || (!is_end && d->state.phase > DEPLOY_RUNNING)))

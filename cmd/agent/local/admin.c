@@ -1,6 +1,6 @@
 /* The agent's pages: on its Unix socket, on loopback (15000: everything; 15020: metrics and health)
- * and for load balancers (15021: health alone). Nothing here changes state but the log level.
- * Secrets are shown as fingerprints. */
+ * and for load balancers (15021: health alone). Only the socket accepts changes, and page_input.h
+ * checks their input. Secrets are shown as fingerprints. */
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
@@ -30,6 +30,7 @@
 #include "cmd/agent/local/held_replies.h"
 #include "cmd/agent/local/host_problems.h"
 #include "cmd/agent/local/metrics_page.h"
+#include "cmd/agent/local/page_input.h"
 #include "cmd/agent/local/parts.h"
 #include "cmd/agent/local/processes.h"
 #include "cmd/agent/local/server_tunnel.h"
@@ -41,11 +42,9 @@
 #include "cmd/agent/state/transition.h"
 #include "cmd/agent/state/uplink.h"
 #include "cmd/cli/drain_warning.h"
-#include "cmd/cli/openapi.h"
-#include "mesh/base/duration.h"
+#include "cmd/cli/openapi_request.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
-#include "mesh/base/text.h"
 #include "mesh/base/version.h"
 #include "mesh/catalog/expectations.h"
 #include "mesh/format/json.h"
@@ -55,6 +54,7 @@
 #include "mesh/snapshot/snapshot.h"
 #include "proxy/proxy.h"
 #include "proxy/telemetry/calls/call_verdict.h"
+#include "proxy/rpc/response_warning.h"
 #include "proxy/rpc/serve.h"
 #include "proxy/telemetry/calls/record_query.h"
 
@@ -381,41 +381,57 @@ static void page_report(struct agent_parts *a, struct serve_request *r)
     buf_done(&b);
 }
 
-static void page_logging(struct agent_parts *a, struct serve_request *r)
+static void answer_level(struct serve_request *r)
 {
     static const char *const names[] = {"error", "warn", "info", "debug"};
-    struct str query = r->query, key;
-    enum log_level level;
     struct buf b;
 
-    (void)a; /* the level is the process's */
-    if (query.n && (!str_cut(&query, '=', &key) || !str_eq(key, STR("level")) ||
-                    !log_level_parse(query, &level))) {
-        serve_answer(r, 400, "text/plain", STR("write ?level=error, warn, info or debug\n"));
-        return;
-    }
-    if (query.n && (!str_eq(r->method, STR("POST")) || r->uid < 0)) {
-        /* A web page may POST to a loopback port, and any user of this host may. */
-        serve_answer(r, r->uid < 0 ? 403 : 405, "text/plain",
-                     STR("changing the level needs POST on the agent's socket\n"));
-        return;
-    }
-    if (query.n)
-        log_level = level;
     buf_init(&b, 64);
     buf_printf(&b, "level: %s\n", names[log_level]);
     serve_answer(r, 200, "text/plain", buf_str(&b));
     buf_done(&b);
 }
 
-static void page_reload(struct agent_parts *a, struct serve_request *r)
+/* A web page may POST to a loopback port, and any user of this host may. */
+static void refuse_level(struct serve_request *r)
+{
+    serve_answer(r, r->uid < 0 ? 403 : 405, "text/plain", STR("changing the level needs POST on the agent's socket\n"));
+}
+
+static void page_logging(struct agent_parts *a, struct serve_request *r)
+{
+    struct arena arena;
+    struct str level;
+
+    (void)a; /* the level is the process's */
+    arena_init(&arena);
+    if (request_parameter(r->query, STR("level"), &arena, &level))
+        refuse_level(r);
+    else
+        answer_level(r);
+    arena_done(&arena);
+}
+
+static void post_logging(struct agent_parts *a, struct serve_request *r, const struct page_query *q)
+{
+    enum log_level level = log_level;
+
+    (void)a; /* the level is the process's */
+    if (q->level.n && !log_level_parse(q->level, &level)) {
+        serve_answer(r, 400, "text/plain", STR("write ?level=error, warn, info or debug\n"));
+    } else if (q->level.n && r->uid < 0) {
+        refuse_level(r);
+    } else {
+        log_level = level;
+        answer_level(r);
+    }
+}
+
+static void post_reload(struct agent_parts *a, struct serve_request *r, const struct page_query *q)
 {
     struct err err;
 
-    if (!str_eq(r->method, STR("POST"))) {
-        serve_answer(r, 405, "text/plain", STR("reloading needs POST\n"));
-        return;
-    }
+    (void)q; /* it takes nothing */
     if (agent_reload(a->state, &err))
         serve_answer(r, 422, "text/plain", str_from(err.text));
     else
@@ -423,13 +439,13 @@ static void page_reload(struct agent_parts *a, struct serve_request *r)
 }
 
 /* Members of the socket's group may not: a stop closes the guarded ports. */
-static void page_stop(struct agent_parts *a, struct serve_request *r)
+static void post_stop(struct agent_parts *a, struct serve_request *r, const struct page_query *q)
 {
     char pid[STR_UINT_MAX];
 
-    if (!str_eq(r->method, STR("POST"))) {
-        serve_answer(r, 405, "text/plain", STR("stopping needs POST\n"));
-    } else if (r->uid != 0 && r->uid != (int64_t)geteuid()) {
+    (void)q; /* it takes nothing */
+    serve_warn(r, NULL, WARNING_SENTENCE); /* scripts read the body as a number */
+    if (r->uid != 0 && r->uid != (int64_t)geteuid()) {
         serve_answer(r, 403, "text/plain", STR("only root and the agent's user may stop it\n"));
     } else {
         serve_answer(r, 200, "text/plain", str_of_uint((uint64_t)getpid(), pid));
@@ -438,31 +454,25 @@ static void page_stop(struct agent_parts *a, struct serve_request *r)
     }
 }
 
-static void page_confirm(struct agent_parts *a, struct serve_request *r)
+static void post_confirm(struct agent_parts *a, struct serve_request *r, const struct page_query *q)
 {
     struct buf said;
     bool is_done;
 
-    if (!str_eq(r->method, STR("POST"))) {
-        serve_answer(r, 405, "text/plain", STR("confirming needs POST\n"));
-        return;
-    }
+    (void)q; /* it takes nothing */
     buf_init(&said, 4096);
     is_done = outbound_confirm(a->outbound, &said);
     serve_answer(r, is_done ? 200 : 409, "text/plain", buf_str(&said));
     buf_done(&said);
 }
 
-static void page_test(struct agent_parts *a, struct serve_request *r)
+static void post_test(struct agent_parts *a, struct serve_request *r, const struct page_query *q)
 {
     struct buf b;
     struct json_writer w = json_writer(&b);
     uint64_t runs;
 
-    if (!str_eq(r->method, STR("POST"))) {
-        serve_answer(r, 405, "text/plain", STR("a test needs POST\n"));
-        return;
-    }
+    (void)q; /* it takes nothing */
     runs = self_test_request(a->self_test);
     if (runs == 0) {
         serve_answer(r, 409, "text/plain", STR("no capture rules are in force\n"));
@@ -479,62 +489,33 @@ static void page_test(struct agent_parts *a, struct serve_request *r)
 /* One parameter of the query, or empty; texts in `a`. */
 static struct str query_text(const struct serve_request *r, struct str name, struct arena *a)
 {
-    struct str query = r->query, item, key;
-    struct buf b;
+    struct str value;
 
-    while (str_next(&query, '&', &item)) {
-        if (!str_cut(&item, '=', &key) || !str_eq(key, name))
-            continue;
-        buf_init(&b, LIMIT_API_BODY_BYTES);
-        percent_decode(item, &b);
-        item = arena_str(a, buf_str(&b));
-        buf_done(&b);
-        return item;
-    }
-    return STR_NONE;
+    return request_parameter(r->query, name, a, &value) ? value : STR_NONE;
 }
 
-static void page_settle(struct agent_parts *a, struct serve_request *r)
+static void post_settle(struct agent_parts *a, struct serve_request *r, const struct page_query *q)
 {
-    uint64_t generation = 0;
-    struct arena arena;
-    struct str text;
     struct buf b;
     struct json_writer w = json_writer(&b);
 
-    arena_init(&arena);
     buf_init(&b, LIMIT_API_BODY_BYTES);
-    text = query_text(r, STR("generation"), &arena);
-    if (!str_eq(r->method, STR("POST"))) {
-        serve_answer(r, 405, "text/plain", STR("settling needs POST; /status has the state\n"));
-    } else if (text.n > 0 && !str_uint(text, 0, UINT64_MAX, &generation)) {
-        serve_answer(r, 400, "text/plain", STR("generation must be a number\n"));
-    } else {
-        a->settle(a->state->owner, generation);
-        json_object(&w, NULL);
-        a->write_settled(a->state->owner, &w);
-        json_end(&w);
-        answer_json(r, &b);
-    }
+    a->settle(a->state->owner, (uint64_t)q->generation);
+    json_object(&w, NULL);
+    a->write_settled(a->state->owner, &w);
+    json_end(&w);
+    answer_json(r, &b);
     buf_done(&b);
-    arena_done(&arena);
 }
 
-static void page_heartbeat(struct agent_parts *a, struct serve_request *r)
+static void post_heartbeat(struct agent_parts *a, struct serve_request *r, const struct page_query *q)
 {
-    struct arena arena;
     struct err err;
 
-    if (!str_eq(r->method, STR("POST"))) {
-        serve_answer(r, 405, "text/plain", STR("a heartbeat needs POST\n"));
-        return;
-    }
-    arena_init(&arena);
-    if (health_beat(a->health, query_text(r, STR("service"), &arena), query_text(r, STR("failure"), &arena), &err))
+    if (health_beat(a->health, q->service, q->failure, &err))
         serve_answer(r, 404, "text/plain", str_from(err.text));
     else
         serve_answer(r, 200, "text/plain", STR("ok\n"));
-    arena_done(&arena);
 }
 
 /* The service is added whatever the server says, and stays until it is removed. */
@@ -569,28 +550,18 @@ static bool reply_to_registration(struct agent_parts *a, struct serve_request *r
 }
 
 /* POST with a JSON object adds a service, with an empty body it removes one. */
-static void page_services(struct agent_parts *a, struct serve_request *r)
+static void post_services(struct agent_parts *a, struct serve_request *r, const struct page_query *q)
 {
-    struct arena arena;
-    struct str name;
     struct buf said;
     unsigned status;
 
-    if (!str_eq(r->method, STR("POST"))) {
-        serve_answer(r, 405, "text/plain", STR("changing services needs POST; /status lists them\n"));
-        return;
-    }
-    arena_init(&arena);
     buf_init(&said, LIMIT_API_BODY_BYTES);
-    name = query_text(r, STR("service"), &arena);
-    status =
-        r->body.n ? added_put(a->state, name, r->body, &said) : added_remove(a->state, name, &said);
+    status = r->body.n ? added_put(a->state, q->service, r->body, &said) : added_remove(a->state, q->service, &said);
     if (status == 200 && r->body.n)
         held_replies_add(a->admin->held, r, SERVER_WORD_MS, reply_to_registration);
     else
         serve_answer(r, status, "text/plain", buf_str(&said));
     buf_done(&said);
-    arena_done(&arena);
 }
 
 static void page_dependents(struct agent_parts *a, struct serve_request *r)
@@ -605,20 +576,6 @@ static void page_dependents(struct agent_parts *a, struct serve_request *r)
     answer_json(r, &b);
     buf_done(&b);
     arena_done(&arena);
-}
-
-/* Without a name a drain applies to the whole host, so a mistyped request must not pass for one. */
-static bool refuse_mistyped_drain(struct serve_request *r)
-{
-    struct str query = r->query, item, key;
-    bool is_mistyped = r->body.n > 0;
-
-    while (!is_mistyped && str_next(&query, '&', &item))
-        is_mistyped = item.n > 0 && (!str_cut(&item, '=', &key) ||
-                                     !(str_eq(key, STR("service")) || str_eq(key, STR("deadline"))));
-    if (is_mistyped)
-        serve_answer(r, 400, "text/plain", STR("send no body, and only service= and deadline=\n"));
-    return is_mistyped;
 }
 
 static bool reply_to_drain(struct agent_parts *a, struct serve_request *r, bool is_last)
@@ -641,39 +598,32 @@ static bool reply_to_drain(struct agent_parts *a, struct serve_request *r, bool 
     return is_due;
 }
 
-static void page_drain(struct agent_parts *a, struct serve_request *r)
+static void page_drains(struct agent_parts *a, struct serve_request *r)
 {
-    int64_t deadline_ns = (int64_t)DRAIN_DEADLINE_MS * 1000000;
-    struct arena arena;
-    struct str deadline;
-    struct err err;
     struct buf b;
 
-    if (!str_eq(r->method, STR("POST"))) {
-        buf_init(&b, LIMIT_API_BODY_BYTES);
-        drains_json(a->drains, &b);
-        answer_json(r, &b);
-        buf_done(&b);
-        return;
-    }
-    if (refuse_mistyped_drain(r))
-        return;
-    arena_init(&arena);
-    deadline = query_text(r, STR("deadline"), &arena);
+    buf_init(&b, LIMIT_API_BODY_BYTES);
+    drains_json(a->drains, &b);
+    answer_json(r, &b);
+    buf_done(&b);
+}
+
+static void post_drain(struct agent_parts *a, struct serve_request *r, const struct page_query *q)
+{
+    const int64_t deadline_ms = q->deadline_ms < 0 ? DRAIN_DEADLINE_MS : q->deadline_ms;
+    struct err err;
+
     if (r->uid < 0)
         serve_answer(r, 403, "text/plain", STR("draining needs the agent's socket\n"));
-    else if (deadline.n && (!duration_parse(deadline, &deadline_ns) || deadline_ns < 0))
-        serve_answer(r, 400, "text/plain", STR("deadline is a time such as 30s\n"));
     else if (str_eq(r->path, STR("/drain/shutdown"))) {
-        drains_begin_shutdown(a->drains, deadline_ns / 1000000);
+        drains_begin_shutdown(a->drains, deadline_ms);
         serve_answer(r, 200, "text/plain", STR("draining\n"));
-    } else if (drains_begin(a->drains, query_text(r, STR("service"), &arena), deadline_ns / 1000000, &err))
+    } else if (drains_begin(a->drains, q->service, deadline_ms, &err))
         serve_answer(r, 404, "text/plain", str_from(err.text));
     else {
         last_instance_ask(a->state, a->drains);
         held_replies_add(a->admin->held, r, SERVER_WORD_MS, reply_to_drain);
     }
-    arena_done(&arena);
 }
 
 static void page_drain_preview(struct agent_parts *a, struct serve_request *r)
@@ -684,12 +634,16 @@ static void page_drain_preview(struct agent_parts *a, struct serve_request *r)
 
     arena_init(&arena);
     buf_init(&b, LIMIT_API_BODY_BYTES);
-    if (str_eq(r->method, STR("POST")))
-        drains_announce(a->drains, query_text(r, STR("service"), &arena));
     last_instance_preview(a->state, a->health, query_text(r, STR("service"), &arena), &w);
     answer_json(r, &b);
     buf_done(&b);
     arena_done(&arena);
+}
+
+static void post_drain_preview(struct agent_parts *a, struct serve_request *r, const struct page_query *q)
+{
+    drains_announce(a->drains, q->service);
+    page_drain_preview(a, r);
 }
 
 /* With `wait`, the status says whether the pipeline may go on. */
@@ -728,69 +682,38 @@ static bool reply_to_deploy(struct agent_parts *a, struct serve_request *r, bool
     return is_last || answer != DEPLOY_ANSWER_WAIT;
 }
 
-static void page_deploy(struct agent_parts *a, struct serve_request *r)
+static void post_deploy(struct agent_parts *a, struct serve_request *r, const struct page_query *q)
 {
-    int64_t wait_ns = 0;
     struct node *request;
     struct arena arena;
-    struct str wait;
     struct err err;
 
     arena_init(&arena);
-    wait = query_text(r, STR("wait"), &arena);
-    if (!str_eq(r->method, STR("POST")))
-        serve_answer(r, 405, "text/plain", STR("a deploy needs POST\n"));
-    else if (wait.n && (!duration_parse(wait, &wait_ns) || wait_ns < 0))
-        serve_answer(r, 400, "text/plain", STR("wait is a time such as 10m\n"));
-    else if (wait.n && (json_read(arena_str(&arena, r->body), &arena, &request, &err) ||
-                        deploys_check_waiting(a->state->deploys, request, &err)))
+    if (q->wait_ms >= 0 && (json_read(r->body, &arena, &request, &err) || deploys_check_waiting(a->state->deploys, request, &err)))
         refuse_deploy(r, &err);
     else
-        held_replies_add(a->admin->held, r, wait_ns / 1000000, reply_to_deploy);
+        held_replies_add(a->admin->held, r, MAX(q->wait_ms, 0), reply_to_deploy);
     arena_done(&arena);
 }
 
-static void page_undrain(struct agent_parts *a, struct serve_request *r)
+static void post_undrain(struct agent_parts *a, struct serve_request *r, const struct page_query *q)
 {
-    int64_t wait_ns = 0;
-    struct str deadline;
-    struct arena arena;
     struct err err;
 
-    if (!str_eq(r->method, STR("POST"))) {
-        serve_answer(r, 405, "text/plain", STR("the end of a drain needs POST\n"));
-        return;
-    }
-    if (refuse_mistyped_drain(r))
-        return;
-    arena_init(&arena);
-    deadline = query_text(r, STR("deadline"), &arena);
-    if (deadline.n && (!duration_parse(deadline, &wait_ns) || wait_ns < 0))
-        serve_answer(r, 400, "text/plain", STR("deadline is a time such as 30s\n"));
-    else if (drains_end(a->drains, query_text(r, STR("service"), &arena), wait_ns / 1000000, &err))
+    if (drains_end(a->drains, q->service, MAX(q->deadline_ms, 0), &err))
         serve_answer(r, 404, "text/plain", str_from(err.text));
     else
         serve_answer(r, 200, "text/plain", STR("in use\n"));
-    arena_done(&arena);
 }
 
-static void page_release(struct agent_parts *a, struct serve_request *r)
+static void post_release(struct agent_parts *a, struct serve_request *r, const struct page_query *q)
 {
-    struct arena arena;
-    uint64_t port;
-
-    arena_init(&arena);
-    if (!str_eq(r->method, STR("POST")))
-        serve_answer(r, 405, "text/plain", STR("releasing needs POST\n"));
-    else if (!str_uint(query_text(r, STR("port"), &arena), 1, UINT16_MAX, &port))
-        serve_answer(r, 400, "text/plain", STR("port must be a number from 1 to 65535\n"));
-    else if (!retained_ports_release(a->retained_ports, (uint16_t)port))
+    if (!retained_ports_release(a->retained_ports, (uint16_t)q->port))
         serve_answer(r, 404, "text/plain",
                      STR("this port is not retained; the guard of a port that is in use goes with "
                          "its rules, or with its service in services.d\n"));
     else
         serve_answer(r, 200, "text/plain", STR("released\n"));
-    arena_done(&arena);
 }
 
 static void page_tunnel(struct agent_parts *a, struct serve_request *r)
@@ -825,83 +748,88 @@ static void page_openapi(struct agent_parts *a, struct serve_request *r)
 
 static void page_index(struct agent_parts *a, struct serve_request *r);
 
-static const struct {
+struct page {
     const char *path;
     unsigned faces;
-    void (*run)(struct agent_parts *a, struct serve_request *r);
+    void (*read)(struct agent_parts *a, struct serve_request *r); /* NULL: it needs POST */
     const char *what;
-} pages[] = {
+    /* For a POST that fits `input`. NULL: the page changes nothing, and `read` answers a POST too. */
+    void (*change)(struct agent_parts *a, struct serve_request *r, const struct page_query *q);
+    const struct page_input *input;
+};
+
+static const struct page pages[] = {
     {"/", ON(SOCKET) | ON(ADMIN), page_index,
-     "The list of pages."},
+     .what = "The list of pages."},
     {"/openapi.json", ON(SOCKET) | ON(ADMIN), page_openapi,
-     "The description of these pages in OpenAPI."},
+     .what = "The description of these pages in OpenAPI."},
     {"/healthz", ON(SOCKET) | ON(ADMIN) | ON(METRICS) | ON(HEALTH), page_health,
-     "200 while the process runs."},
+     .what = "200 while the process runs."},
     {"/readyz", ON(SOCKET) | ON(ADMIN) | ON(METRICS) | ON(HEALTH), page_ready,
-     "200 once the agent has a configuration and, from a server that answers, its certificates; "
+     .what = "200 once the agent has a configuration and, from a server that answers, its certificates; "
      "otherwise 503. At the address health it is also 503 while the whole host is drained, and at "
      "every TCP address once the host is no member."},
     {"/healthz/ready", ON(SOCKET) | ON(ADMIN) | ON(METRICS) | ON(HEALTH), page_ready,
-     "The same as /readyz."},
+     .what = "The same as /readyz."},
     {"/metrics", ON(SOCKET) | ON(ADMIN) | ON(METRICS), page_metrics,
-     "Metrics, for Prometheus."},
+     .what = "Metrics, for Prometheus."},
     {"/stats/prometheus", ON(SOCKET) | ON(ADMIN) | ON(METRICS), page_merged,
-     "The same, with the metrics of applications."},
+     .what = "The same, with the metrics of applications."},
     {"/status", ON(SOCKET) | ON(ADMIN), page_status,
-     "The session with the server, revision, services and subscriptions. The output of health checks "
+     .what = "The session with the server, revision, services and subscriptions. The output of health checks "
      "is shown only on the socket."},
     {"/config_dump", ON(SOCKET) | ON(ADMIN), page_report,
-     "The active configuration."},
+     .what = "The active configuration."},
     {"/clusters", ON(SOCKET) | ON(ADMIN), page_report,
-     "Clusters, endpoints and their counters."},
+     .what = "Clusters, endpoints and their counters."},
     {"/failures", ON(SOCKET) | ON(ADMIN), page_failures,
-     "Recent failures, newest first. Paths are shown only on the socket, and query strings never."},
+     .what = "Recent failures, newest first. Paths are shown only on the socket, and query strings never."},
     {"/requests", ON(SOCKET) | ON(ADMIN), page_requests,
-     "Recent requests. POST takes a query as /v1/requests of the server does."},
+     .what = "Recent requests. POST takes a query as /v1/requests of the server does."},
     {"/certs", ON(SOCKET) | ON(ADMIN), page_report,
-     "Certificates by fingerprint; under supplied, those of gateways and DestinationRules."},
+     .what = "Certificates by fingerprint; under supplied, those of gateways and DestinationRules."},
     {"/xds", ON(SOCKET) | ON(ADMIN), page_xds,
-     "The services that gRPC programs resolve by xDS, and whether they connect directly."},
+     .what = "The services that gRPC programs resolve by xDS, and whether they connect directly."},
     {"/log", ON(SOCKET), page_report,
-     "The end of the log, without the level debug."},
-    {"/logging", ON(SOCKET) | ON(ADMIN), page_logging,
-     "The log level. On the socket, POST ?level=debug changes it."},
-    {"/reload", ON(SOCKET), page_reload,
-     "POST performs weft agent reload."},
-    {"/settle", ON(SOCKET), page_settle,
-     "POST makes the agent look at the host now, and returns generation, settled and waitingFor, "
+     .what = "The end of the log, without the level debug."},
+    {"/logging", ON(SOCKET) | ON(ADMIN), page_logging, .change = post_logging, .input = &page_takes_level,
+     .what = "The log level. On the socket, POST ?level=debug changes it."},
+    {"/reload", ON(SOCKET), .change = post_reload, .input = &page_takes_nothing,
+     .what = "POST performs weft agent reload."},
+    {"/settle", ON(SOCKET), .change = post_settle, .input = &page_takes_generation,
+     .what = "POST makes the agent look at the host now, and returns generation, settled and waitingFor, "
      "as in /status. Repeat it with ?generation=N until settled reaches N."},
-    {"/services", ON(SOCKET), page_services,
-     "POST ?service=[NAMESPACE/]NAME[@INSTANCE] registers a service from a JSON object with keys "
+    {"/services", ON(SOCKET), .change = post_services, .input = &page_takes_service,
+     .what = "POST ?service=[NAMESPACE/]NAME[@INSTANCE] registers a service from a JSON object with keys "
      "of services.d, and warns if the server refuses it. An empty body removes it."},
     {"/dependents", ON(SOCKET), page_dependents,
-     "?service=NAME lists who has called the service here, and its ports if another host offers it."},
-    {"/drain", ON(SOCKET) | ON(ADMIN), page_drain,
-     "The drained services. On the socket, POST ?service=NAME&deadline=30s drains one, or without "
+     .what = "?service=NAME lists who has called the service here, and its ports if another host offers it."},
+    {"/drain", ON(SOCKET) | ON(ADMIN), page_drains, .change = post_drain, .input = &page_takes_drain,
+     .what = "The drained services. On the socket, POST ?service=NAME&deadline=30s drains one, or without "
      "a name the whole host. The response warns of a last instance."},
-    {"/drain/shutdown", ON(SOCKET), page_drain,
-     "POST ?deadline=10s performs weft drain --all --shutdown."},
-    {"/undrain", ON(SOCKET), page_undrain,
-     "POST ?service=NAME ends a drain. /drain lists it as returning until the service is healthy, "
+    {"/drain/shutdown", ON(SOCKET), page_drains, .change = post_drain, .input = &page_takes_shutdown,
+     .what = "POST ?deadline=10s performs weft drain --all --shutdown."},
+    {"/undrain", ON(SOCKET), .change = post_undrain, .input = &page_takes_drain,
+     .what = "POST ?service=NAME ends a drain. /drain lists it as returning until the service is healthy, "
      "or until a few seconds after &deadline=0s."},
-    {"/drain/preview", ON(SOCKET), page_drain_preview,
-     "?service=NAME lists the services that this drain would leave without an instance. POST "
+    {"/drain/preview", ON(SOCKET), page_drain_preview, .change = post_drain_preview, .input = &page_takes_preview,
+     .what = "?service=NAME lists the services that this drain would leave without an instance. POST "
      "also makes them a last resort for 2 s, so that a drain on another host does not count on them."},
-    {"/deploy", ON(SOCKET), page_deploy,
-     "POST begins, follows or ends a [deploy](http-api.md#deploys)."},
-    {"/heartbeat", ON(SOCKET), page_heartbeat,
-     "POST ?service=NAME reports a service as healthy, or with &failure=TEXT as unhealthy."},
-    {"/stop", ON(SOCKET), page_stop,
-     "POST by root stops the agent as SIGTERM does, and returns its process ID."},
+    {"/deploy", ON(SOCKET), .change = post_deploy, .input = &page_takes_deploy,
+     .what = "POST begins, follows or ends a [deploy](http-api.md#deploys)."},
+    {"/heartbeat", ON(SOCKET), .change = post_heartbeat, .input = &page_takes_heartbeat,
+     .what = "POST ?service=NAME reports a service as healthy, or with &failure=TEXT as unhealthy."},
+    {"/stop", ON(SOCKET), .change = post_stop, .input = &page_takes_nothing,
+     .what = "POST by root stops the agent as SIGTERM does, and returns its process ID."},
     {"/tunnel", ON(SOCKET), page_tunnel,
-     "?to=HOST:PORT connects the server of this host past the rules of the mesh."},
-    {"/capture/test", ON(SOCKET), page_test,
-     "POST starts the self-test. It has ended when captureTest.runs of /status reaches runs of "
+     .what = "?to=HOST:PORT connects the server of this host past the rules of the mesh."},
+    {"/capture/test", ON(SOCKET), .change = post_test, .input = &page_takes_nothing,
+     .what = "POST starts the self-test. It has ended when captureTest.runs of /status reaches runs of "
      "the response."},
-    {"/capture/release", ON(SOCKET), page_release,
-     "POST ?port=N performs weft agent release --port N."},
-    {"/capture/confirm", ON(SOCKET), page_confirm,
-     "POST performs weft agent confirm."},
+    {"/capture/release", ON(SOCKET), .change = post_release, .input = &page_takes_port,
+     .what = "POST ?port=N performs weft agent release --port N."},
+    {"/capture/confirm", ON(SOCKET), .change = post_confirm, .input = &page_takes_nothing,
+     .what = "POST performs weft agent confirm."},
 };
 
 static void page_index(struct agent_parts *a, struct serve_request *r)
@@ -930,6 +858,20 @@ void admin_reference(struct buf *out)
     }
 }
 
+/* shapes.yaml has the input that no table describes. */
+static void write_input(struct openapi *o, const struct node *entry, const struct page_input *input)
+{
+    json_array(&o->writer, "parameters");
+    for (const struct request_member *m = input->query; m && m->name; m++)
+        openapi_write_query_parameter(o, m, false);
+    openapi_write_parameters(o, entry);
+    json_end(&o->writer);
+    if (input->body)
+        openapi_write_members(o, input->body, entry, false);
+    else
+        openapi_write_body(o, entry);
+}
+
 void admin_write_openapi(struct buf *out)
 {
     static const char *const methods[] = {"GET", "POST"};
@@ -946,10 +888,7 @@ void admin_write_openapi(struct buf *out)
             openapi_begin_operation(&o, methods[k], pages[i].path, node_text(entry, "summary"),
                                     pages[i].what);
             json_flag(&o.writer, "x-weft-socket-only", pages[i].faces == ON(SOCKET));
-            json_array(&o.writer, "parameters");
-            openapi_write_parameters(&o, entry);
-            json_end(&o.writer);
-            openapi_write_body(&o, entry);
+            write_input(&o, entry, k > 0 && pages[i].input ? pages[i].input : &page_takes_nothing);
             openapi_end_operation(&o, entry);
         }
         json_end(&o.writer);
@@ -967,6 +906,23 @@ static bool host_is_allowed(const struct agent_parts *a, const struct serve_requ
 
     return r->uid >= 0 || host.n == 0 || str_eq_nocase(host, STR("localhost")) ||
            addr_parse_ip(host, &ip) || agent_has_page_host(&a->state->settings, host);
+}
+
+static void serve_page(const struct page *page, struct agent_parts *a, struct serve_request *r)
+{
+    struct page_query query;
+    struct arena arena;
+
+    arena_init(&arena);
+    if (page->change && str_eq(r->method, STR("POST"))) {
+        if (page_input_check(page->input, r, &arena, &query))
+            page->change(a, r, &query);
+    } else if (page->read) {
+        page->read(a, r);
+    } else {
+        serve_answer(r, 405, "text/plain", arena_printf(&arena, "%s needs POST\n", page->path));
+    }
+    arena_done(&arena);
 }
 
 static void handle(struct serve_request *r)
@@ -988,7 +944,7 @@ static void handle(struct serve_request *r)
             serve_answer(r, 405, "text/plain", STR("only GET\n"));
             return;
         }
-        pages[i].run(f->agent, r);
+        serve_page(&pages[i], f->agent, r);
         return;
     }
     serve_answer(r, 404, "text/plain", STR("no such page; / lists them\n"));

@@ -1,5 +1,5 @@
 # The requests and responses of the agent's pages, in the notation of cmd/cli/shapes.yaml. The table
-# in admin.c has the paths and their descriptions.
+# in admin.c has the paths and their descriptions, and page_input.c what a change takes.
 
 (info):
   title: weft agent
@@ -48,8 +48,6 @@ GET /logging:
   200: text/plain
 POST /logging:
   summary: Change the log level
-  query:
-    level: (error|warn|info|debug)
   200: text/plain
 POST /reload:
   summary: Read the settings and services again
@@ -70,9 +68,9 @@ GET /status:
   200: Status
 POST /settle:
   summary: Make the agent look at the host now
-  query:
-    generation?: integer. That of the first response.
-  200: Settled
+  200:
+    (with): Settled
+    warnings?: string[]
 GET /config_dump:
   summary: Read the active configuration
   200:
@@ -219,8 +217,6 @@ RecentCalls:
 
 POST /services:
   summary: Add or remove a service
-  query:
-    service: string. [NAMESPACE/]NAME[@INSTANCE]
   body?: string|number|boolean{}. The keys of services.d. Without a body, the service is removed.
   200: text/plain
 GET /dependents:
@@ -233,9 +229,6 @@ GET /dependents:
     portsElsewhere?: integer[]
 POST /heartbeat:
   summary: Report the health of a service
-  query:
-    service: string
-    failure?: string. Why it is unhealthy.
   200: text/plain
 
 # ---- drains and deploys ----
@@ -245,22 +238,15 @@ GET /drain:
   200: Drain[]
 POST /drain:
   summary: Drain a service or the host
-  query:
-    service?: string
-    deadline?: string. When open connections are closed; 30s by default.
   200: text/plain
 GET /drain/shutdown:
   summary: List the drains
   200: Drain[]
 POST /drain/shutdown:
   summary: Drain the host before a shutdown
-  query:
-    deadline?: string
   200: text/plain
 POST /undrain:
   summary: End a drain
-  query:
-    service? deadline?: string
   200: text/plain
 GET /drain/preview:
   summary: List the services that a drain would leave without an instance
@@ -269,21 +255,9 @@ GET /drain/preview:
   200: DrainPreview
 POST /drain/preview:
   summary: Announce a drain
-  query:
-    service?: string
   200: DrainPreview
 POST /deploy:
   summary: Begin, continue or end a deploy
-  query:
-    wait?: string. How long to wait until the caller may go on, such as 10m.
-  body:
-    id: string. Chosen by the caller, and the same in all requests of a deploy.
-    service?: string. Required in the first request.
-    maxUnavailable? deadlineMs? timeoutMs? watchMs? leaseMs?: integer
-    sudoUser?: string
-    force?: boolean
-    commandEnded?: boolean. The new version has been started.
-    commandFailure?: string. Why it could not be started.
   200: Deploy
   409:
     application/json: Deploy. With `wait`, the deploy has failed or the program must not be restarted.
@@ -293,6 +267,7 @@ POST /deploy:
 DrainPreview:
   last lastOfVersion: string[]
   pending telling needsForce: boolean
+  warnings?: string[]
 
 Deploy:
   service: string
@@ -312,10 +287,9 @@ POST /capture/test:
   summary: Start the self-test
   202:
     runs: integer
+    warnings?: string[]
 POST /capture/release:
   summary: Release a retained port
-  query:
-    port: integer
   200: text/plain
 POST /capture/confirm:
   summary: Keep the capture of outbound traffic
