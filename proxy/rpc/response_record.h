@@ -5,6 +5,9 @@
  * if that is JSON or events. Responses that differ only in numbers, or in strings with digits,
  * share one file, so that polling adds none.
  *
+ * A request that has succeeded is copied likewise, into a file whose name begins with "request": a
+ * line "API METHOD TARGET CLIENT BYTES", where the client is "weft" or "other", and the body.
+ *
  * Errors: a response that cannot be written is left out.
  */
 #pragma once

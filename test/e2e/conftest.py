@@ -86,7 +86,7 @@ def sanitizer_reports():
 
 @pytest.fixture(scope="module", autouse=True)
 def recorded_responses(request):
-    """Fail the file if a server or an agent has given anybody a response that its OpenAPI file does not describe."""
+    """Fail the file if a server or an agent has accepted a request or given a response that OpenAPI does not describe."""
     with folder_for_daemons("weft-responses-") as folder, pytest.MonkeyPatch.context() as patch:
         patch.setenv("WEFT_RECORD_RESPONSES", folder)
         yield folder

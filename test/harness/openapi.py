@@ -1,13 +1,16 @@
-"""Compares the responses that daemons have recorded (proxy/rpc/response_record.h) with the OpenAPI files.
+"""Compares the requests and responses that daemons have recorded (proxy/rpc/response_record.h) with the OpenAPI files.
 
 The published schemas allow further members, so that clients survive a new release. Here an object may have only the
 members that its schema lists, unless the schema has additionalProperties.
+
+Only requests that a daemon has accepted are judged, so tests may send what they like. Documents have their own tests.
 """
 
 import functools
 import json
 import pathlib
 import re
+import urllib.parse
 
 REFERENCE = pathlib.Path(__file__).resolve().parents[2] / "docs" / "reference"
 TYPES = {
@@ -19,7 +22,44 @@ TYPES = {
     "object": (dict,),
 }
 TIME = re.compile(r"\d{4,}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z")
-ADVICE = "Describe the responses in shapes.yaml of cmd/server/api or cmd/agent/local, and run make reference"
+ADVICE = "Describe these in the tables or in shapes.yaml of cmd/server/api or cmd/agent/local, and run make reference"
+
+
+def check_input(schema, value, at):
+    """The daemons also take a number as a string and the reverse, and a list as a string with commas."""
+    kind = schema.get("type")
+    if not isinstance(value, str):
+        is_right = type(value) in (TYPES[kind] + TYPES["number"] * (kind in ("string", "array"))) if kind else True
+    elif kind == "boolean":
+        is_right = at.startswith("query") and value in ("", "true", "false", "1", "0")
+    elif kind == "integer":
+        is_right = bool(re.fullmatch(r"-?\d+", value))
+    else:
+        is_right = kind != "object" and len(value) >= schema.get("minLength", 0)
+    return [] if is_right else [f"{at} is {value!r}, unlike its description"]
+
+
+def check_object(schema, value, at, tolerates_unknown=False):
+    listed = schema.get("properties", {})
+    faults = [f"{at}.{name} is missing" for name in schema.get("required", ()) if name not in value]
+    for name, member in value.items():
+        if name in listed:
+            faults += check_input(listed[name], member, f"{at}.{name}")
+        elif not tolerates_unknown:
+            faults.append(f"{at}.{name} is not described")
+    return faults
+
+
+def check_body(content, text, tolerates_unknown):
+    """The members of a JSON object, unless it is a document or has a reader of its own."""
+    try:
+        value = json.loads(text)
+    except ValueError:
+        return []
+    schema = content.get("application/json", {}).get("schema", {}) if content else {"additionalProperties": False}
+    if not isinstance(value, dict) or schema.get("additionalProperties") is not False:
+        return []
+    return check_object(schema, value, "body", tolerates_unknown)
 
 
 class Description:
@@ -78,15 +118,31 @@ class Description:
         return faults
 
     def find(self, method, path):
-        """The name and the responses of an operation. The agent's pages for GET also answer POST."""
+        """The name and the description of an operation. The agent's pages for GET also answer POST."""
         for wanted in ("get" if method == "HEAD" else method.lower(), *(["get"] if method == "POST" else [])):
             for pattern, name, operations in self.paths:
                 if wanted in operations and pattern.fullmatch(path):
-                    return f"{wanted.upper()} {name}", operations[wanted]["responses"]
-        return f"{method} {path}", dict.fromkeys(("4XX", "5XX"), {"$ref": "#/components/responses/Error"})
+                    return f"{wanted.upper()} {name}", operations[wanted]
+        errors = dict.fromkeys(("4XX", "5XX"), {"$ref": "#/components/responses/Error"})
+        return f"{method} {path}", {"responses": errors}
+
+    def check_request(self, method, target, body, tolerates_unknown=False):
+        """The faults of a request that a daemon has accepted."""
+        path, _, query = target.partition("?")
+        name, operation = self.find(method, path)
+        described = {p["name"]: p for p in operation.get("parameters", ()) if p["in"] == "query"}
+        given = dict(urllib.parse.parse_qsl(query, keep_blank_values=True))
+        faults = [f"query.{n} is not described" for n in given if n not in described and not tolerates_unknown]
+        if not name.startswith("GET"):
+            faults += [f"query.{n} is missing" for n, p in described.items() if p.get("required") and n not in given]
+            for n in given.keys() & described.keys():
+                faults += check_input(described[n]["schema"], given[n], f"query.{n}")
+            faults += check_body(operation.get("requestBody", {}).get("content"), body, tolerates_unknown)
+        return [f"{name} request: {fault}" for fault in faults]
 
     def check_response(self, method, path, status, media_type, body):
-        name, responses = self.find(method, path)
+        name, operation = self.find(method, path)
+        responses = operation["responses"]
         response = responses.get(str(status)) or responses.get(f"{status // 100}XX")
         content = self.resolve(response or {}).get("content", {"": {}})
         media_type = media_type.split(";")[0]
@@ -111,7 +167,7 @@ def description(api):
 
 def recorded(folder):
     """API, method, path, status, media type and body of each response. A killed daemon may leave half a file."""
-    for file in pathlib.Path(folder).iterdir():
+    for file in pathlib.Path(folder).glob("[0-9]*"):
         line, is_whole, body = file.read_bytes().partition(b"\n")
         if is_whole:
             api, method, path, status, size, media_type = line.decode("latin-1").split(" ", 5)
@@ -119,7 +175,19 @@ def recorded(folder):
                 yield api, method, path, int(status), media_type, body
 
 
+def recorded_requests(folder):
+    """API, method, target, client and body of each request that has succeeded."""
+    for file in pathlib.Path(folder).glob("request-*"):
+        line, is_whole, body = file.read_bytes().partition(b"\n")
+        fields = line.decode("latin-1").split(" ")
+        if is_whole and len(fields) == 5 and len(body) == int(fields[4]):
+            yield *fields[:4], body
+
+
 def mismatches(folder):
-    return sorted(
-        {f"{api}: {fault}" for api, *rest in recorded(folder) for fault in description(api).check_response(*rest)}
-    )
+    """The agent ignores some unknown names, but weft's own commands must send none."""
+    found = {f"{api}: {fault}" for api, *rest in recorded(folder) for fault in description(api).check_response(*rest)}
+    for api, method, target, client, body in recorded_requests(folder):
+        faults = description(api).check_request(method, target, body, api == "agent" and client != "weft")
+        found.update(f"{api}: {fault}" for fault in faults)
+    return sorted(found)

@@ -86,3 +86,27 @@ def test_the_harness_finds_a_difference(route, status, media_type, body, fault):
     text = ("data: " if "stream" in media_type else "") + json.dumps(body)
     faults = openapi.description("server").check_response(*route.split(), status, media_type, text.encode())
     assert fault in "\n".join(faults) if fault else faults == []
+
+
+@pytest.mark.parametrize(
+    "api,request_line,body,fault",
+    [
+        ("server", "POST /v1/tokens", {"uses": "1", "services": "a,b", "from": ""}, None),
+        ("server", "POST /v1/tokens", {"use": 1}, "body.use is not described"),
+        ("server", "POST /v1/tokens", {"uses": "many"}, "body.uses is 'many'"),
+        ("server", "POST /v1/tokens", {"approval": "true"}, "body.approval is 'true'"),
+        ("server", "POST /v1/tokens?dryRun", {}, "query.dryRun is not described"),
+        ("server", "POST /v1/operators", {"name": "a"}, "body.role is missing"),
+        ("server", "POST /v1/hosts/a/eject", {"dryRun": True}, "body.dryRun is not described"),
+        ("server", "POST /v1/hosts/a/drain?dryRun=maybe", {}, "query.dryRun is 'maybe'"),
+        ("server", "POST /v1/hosts/a/drain?dryRun", {"service": ""}, "body.service is ''"),
+        ("server", "POST /v1/apply?prune=&owner=a", {"kind": "Anything"}, None),
+        ("agent", "POST /heartbeat?failure=", {}, "query.service is missing"),
+        ("agent", "GET /status?more", {}, "query.more is not described"),
+    ],
+)
+def test_the_harness_finds_a_request_that_is_not_described(tmp_path, api, request_line, body, fault):
+    text = json.dumps(body)
+    (tmp_path / "request-1").write_text(f"{api} {request_line} weft {len(text)}\n{text}")
+    faults = openapi.mismatches(tmp_path)
+    assert fault in "\n".join(faults) if fault else faults == []

@@ -1,12 +1,9 @@
 """Tests that are generated from /v1/openapi.json, and so from the table of routes; and the schemas of the kinds."""
 
-import http.client
 import json
 import pathlib
 import random
 import re
-import socket
-import ssl
 import subprocess
 import textwrap
 import urllib.parse
@@ -14,8 +11,8 @@ import urllib.parse
 import jsonschema
 import pytest
 import yaml
-from fixtures.api import connect_from
-from mesh import PATIENCE, PORT, ROOT, Mesh, UnixHTTP, binary
+from fixtures.api_client import Client, LocalClient, agent_client
+from mesh import PATIENCE, ROOT, Mesh, binary
 from roles import ROLES
 
 OPENAPI_SCHEMA = pathlib.Path("/usr/share/openapi-specification/schemas/v3.0/schema.yaml")
@@ -51,37 +48,6 @@ TEXTS = [
 TEXTS += ["web.shop.svc.cluster.local", "9" * 30, "x" * 300, "%s%n", "a\0b", "a\nb", "app=web", "vs/shop/web"]
 
 
-class Client:
-    def __init__(self, mesh, token=None, identity=None):
-        self.mesh, self.connection = mesh, None
-        self.headers = {"authorization": f"Bearer {token}"} if token else {}
-        self.tls = ssl.create_default_context(cafile=mesh.control.state / "ca" / "root.crt")
-        if identity:
-            self.tls.load_cert_chain(*identity)
-
-    def connect(self):
-        address = (self.mesh.control.ip4, PORT)
-        connection = http.client.HTTPConnection(*address)
-        connection.sock = self.tls.wrap_socket(connect_from(self.mesh["web"], address), server_hostname=address[0])
-        connection.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        return connection
-
-    def ask(self, method, target, body=None):
-        if not self.connection or not self.connection.sock:
-            self.connection = self.connect()
-        self.connection.request(method, target, body, self.headers)
-        response = self.connection.getresponse()
-        if response.getheader("content-type") == "text/event-stream":
-            self.connection.close()
-            return response, b""
-        return response, response.read()
-
-
-class LocalClient(Client):
-    def connect(self):
-        return UnixHTTP(self.mesh.control.socket)
-
-
 def token_for(mesh, name, role):
     namespaces = {"namespaces": ["shop"]} if role == "edit" else {}
     return mesh.api("POST", "/v1/operators", {"name": name, "role": role, **namespaces})[1]["token"]
@@ -102,7 +68,7 @@ def mesh():
 
 def client_for(mesh, caller):
     if caller == "agent":
-        return Client(mesh, identity=[next(mesh["web"].state.rglob(f"host.{end}")) for end in ("crt", "key")])
+        return agent_client(mesh)
     if caller == "revoked":
         token = token_for(mesh, caller, "admin")
         mesh.api("DELETE", "/v1/operators/revoked")
