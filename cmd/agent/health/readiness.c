@@ -164,7 +164,8 @@ struct str readiness_lack(struct readiness *r, const struct local_service *s)
 {
     if (s->withdrawn.n)
         return s->withdrawn;
-    if (coverage_status(r->agent->coverage, s) == COVERAGE_AWAITED)
+    if (coverage_status(r->agent->coverage, s) == COVERAGE_AWAITED &&
+        !coverage_is_blocked(r->agent->coverage, s))
         return STR("the server has not sent its rules yet");
     if (needs_probe(s) && !listens(r, &s->app))
         return STR("nothing listens at its port");
