@@ -1,9 +1,11 @@
-#include "cmd/agent/health/deploy_audit.h"
-
+/* Sends the user and the result of each deploy to the audit log. A record is opened when a deploy
+ * begins, and closed at its first result. Closed records go to a server in order, and wait in
+ * deploy-audit.json while none accepts them. One whose response is lost is sent again. A server
+ * before release 0.7.0 has no such log. */
+#include "cmd/agent/health/deploy_parts.h"
 #include "cmd/agent/state/state_file.h"
 #include "cmd/agent/state/uplink.h"
 #include "cmd/cli/command.h"
-#include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
@@ -45,11 +47,11 @@ static const struct state_file file = {
 
 /* ---- the list ---- */
 
-static struct record *find(const struct deploy_audit *all, struct str id)
+static struct record *find(const struct deploy *d)
 {
-    struct record *r = all->first;
+    struct record *r = d->all->audit->first;
 
-    while (r && !str_eq(node_text(r->row, "id"), id))
+    while (r && !str_eq(node_text(r->row, "id"), d->id))
         r = r->next;
     return r;
 }
@@ -185,9 +187,9 @@ static void run(struct task *t, unsigned notes)
 
 /* ---- interface ---- */
 
-void deploy_audit_open(struct deploy_audit *all, struct str id, struct str service,
-                       const struct deploy_user *user, struct str sudo)
+void deploy_audit_open(const struct deploy *d, const struct deploy_user *user, struct str sudo)
 {
+    struct deploy_audit *all = d->all->audit;
     struct account account;
     struct record *r;
     struct err unknown;
@@ -198,8 +200,8 @@ void deploy_audit_open(struct deploy_audit *all, struct str id, struct str servi
         str_fit(account.name, sizeof(account.name), STR("?"));
     sudo = user->uid == 0 ? str_sub(sudo, 0, SUDO_BYTES) : STR_NONE;
     r = append(all, NULL);
-    set_text(r, "id", id);
-    set_text(r, "service", service);
+    set_text(r, "id", d->id);
+    set_text(r, "service", d->text);
     set_text(r, "user",
              arena_printf(&r->arena, "uid %lld (%s) pid %lld%s%.*s", (long long)user->uid,
                           account.name, (long long)user->pid, sudo.n ? ", sudo by " : "",
@@ -207,43 +209,39 @@ void deploy_audit_open(struct deploy_audit *all, struct str id, struct str servi
     save(all);
 }
 
-static const char *result_of(const struct deploy_end *end)
+static const char *result_of(const struct deploy *d)
 {
-    const int exit_code = end->exit_code;
-
-    if (exit_code == EXIT_DONE)
-        return end->has_ended ? "ok" : "interrupted";
-    if (exit_code == EXIT_COMMAND_FAILED || exit_code == EXIT_UNHEALTHY ||
-        exit_code == EXIT_CALLS_FAIL)
+    if (d->state.exit_code == EXIT_DONE)
+        return d->has_command_ended ? "ok" : "interrupted";
+    if (d->state.exit_code >= EXIT_COMMAND_FAILED)
         return "failed";
-    return end->has_begun || end->has_ended ? "replaced" : "not run";
+    return d->command_ms || d->has_command_ended ? "replaced" : "not run";
 }
 
-void deploy_audit_close(struct deploy_audit *all, struct str id, const struct deploy_end *end)
+void deploy_audit_close(const struct deploy *d)
 {
-    struct record *r = find(all, id);
+    struct deploy_audit *all = d->all->audit;
+    struct record *r = find(d);
 
     if (!r || is_closed(r))
         return;
-    set_text(r, "result", str_from(result_of(end)));
-    if (end->exit_code != EXIT_DONE)
-        set_text(
-            r, "detail",
-            arena_printf(&r->arena, "exit code %d: %.*s", end->exit_code, STR_ARG(end->detail)));
+    set_text(r, "result", str_from(result_of(d)));
+    if (d->state.exit_code != EXIT_DONE)
+        set_text(r, "detail",
+                 arena_printf(&r->arena, "exit code %d: %s", d->state.exit_code, d->detail));
     node_set(r->row, STR("endedAtMs"), node_number(&r->arena, loop_wall_ms(all->agent->loop)));
-    log_info("deploy has ended service=%.*s result=%s: by %.*s",
-             STR_ARG(node_text(r->row, "service")), result_of(end),
+    log_info("deploy has ended service=%.*s result=%s: by %.*s", STR_ARG(d->text), result_of(d),
              STR_ARG(node_text(r->row, "user")));
     save(all);
     all->has_failed = false;
     task_wake(&all->task, NOTE_SEND);
 }
 
-bool deploy_audit_is_pending(const struct deploy_audit *all, struct str id)
+bool deploy_audit_is_pending(const struct deploy *d)
 {
-    const struct record *r = find(all, id);
+    const struct record *r = find(d);
 
-    return r && (!is_closed(r) || !all->has_failed);
+    return r && (!is_closed(r) || !d->all->audit->has_failed);
 }
 
 struct deploy_audit *deploy_audit_new(struct agent_state *a)

@@ -78,6 +78,15 @@ void deploys_save(const struct deploys *all);
 /* Iterate over the instances that a deploy is about. `*i` starts as 0. */
 const struct local_service *deploy_each_service(const struct deploy *d, size_t *i);
 
+/* deploy_audit.c */
+struct deploy_audit *deploy_audit_new(struct agent_state *a);
+void deploy_audit_free(struct deploy_audit *all);
+void deploy_audit_reload(struct deploy_audit *all); /* another process may have changed the file */
+/* `sudo` is the user who ran sudo, as the process reports it. It is trusted only from root. */
+void deploy_audit_open(const struct deploy *d, const struct deploy_user *user, struct str sudo);
+void deploy_audit_close(const struct deploy *d); /* set the result, unless the record has one */
+bool deploy_audit_is_pending(const struct deploy *d); /* it is open, or a server is taking it */
+
 /* deploy_steps.c */
 bool deploy_is_abandoned(const struct deploy *d); /* its command line is gone */
 /* Hold or release its ports, as its phase requires. Returns true while requests are in progress. */

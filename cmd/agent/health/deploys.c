@@ -1,13 +1,11 @@
 #include <stdio.h>
 
-#include "cmd/agent/health/deploy_audit.h"
 #include "cmd/agent/health/deploy_parts.h"
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/readiness.h"
 #include "cmd/agent/state/state_file.h"
 #include "cmd/agent/state/uplink.h"
 #include "cmd/cli/command.h"
-#include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/problems.h"
@@ -119,9 +117,7 @@ static void run(struct task *t, unsigned notes)
             deploy_step(d, d->state.phase == DEPLOY_FAILED && is_removed ? DEPLOY_DISMISSED : 0);
             deploy_report_step(d);
             if (d->state.phase >= DEPLOY_RECOVERING)
-                deploy_audit_close(all->audit, d->id,
-                                   &(struct deploy_end){d->state.exit_code, d->command_ms != 0,
-                                                        d->has_command_ended, str_from(d->detail)});
+                deploy_audit_close(d);
         }
         if (d->state.phase < DEPLOY_FAILED)
             pause_ms = READINESS_POLL_MS;
@@ -373,8 +369,7 @@ static bool is_over(const struct deploy *d)
     const struct uplink *u = d->all->agent->uplink;
 
     return d->state.phase >= DEPLOY_RECOVERING && d->report.is_done &&
-           (!uplink_is_up(u) ||
-            (uplink_callers_know(u) && !deploy_audit_is_pending(d->all->audit, d->id)) ||
+           (!uplink_is_up(u) || (uplink_callers_know(u) && !deploy_audit_is_pending(d)) ||
             deploy_now_ms(d) - d->state.since_ms > TOLD_MS);
 }
 
@@ -423,7 +418,7 @@ int deploys_handle(struct deploys *all, const struct node *request, const struct
         return -1;
     if (!d) {
         d = begin(all, request, is_waiting);
-        deploy_audit_open(all->audit, d->id, d->text, user, node_text(request, "sudoUser"));
+        deploy_audit_open(d, user, node_text(request, "sudoUser"));
     }
     d->pid = d->lease_ms ? 0 : user->pid;
     d->heard_ms = deploy_now_ms(d);

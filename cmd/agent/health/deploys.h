@@ -23,7 +23,6 @@
 #include "mesh/schema/model.h"
 
 struct agent_state;
-struct deploy_user;
 struct drains;
 struct health;
 struct node;
@@ -33,6 +32,11 @@ struct deploys *deploys_new(struct agent_state *a, struct health *h, struct drai
 void deploys_free(struct deploys *all);
 /* Replace the deploys with the saved ones, after another process may have changed them. */
 void deploys_reload(struct deploys *all);
+
+/* The process at the agent's socket. */
+struct deploy_user {
+    int64_t uid, pid;
+};
 
 /* What the state of a deploy means to the sender of a request. */
 enum deploy_answer {

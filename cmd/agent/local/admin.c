@@ -10,7 +10,6 @@
 #include "cmd/agent/certs/file_certs.h"
 #include "cmd/agent/dns/names.h"
 #include "cmd/agent/consul/consul.h"
-#include "cmd/agent/health/deploy_audit.h"
 #include "cmd/agent/health/deploys.h"
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/health.h"
