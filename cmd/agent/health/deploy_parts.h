@@ -53,7 +53,10 @@ struct deploy {
     uint64_t period;             /* the last of the journal that was counted */
     struct map pages; /* the hashes of the pages that the instance served before the deploy */
     uint64_t records[LIMIT_WORKERS]; /* how many of each worker's have been read */
-    uint32_t *listeners; /* owned: by port, as they were before the command or the watch; or NULL */
+    struct deploy_listeners {
+        struct sockdiag_socket *all; /* owned */
+        size_t count, cap;
+    } listeners;         /* before the command, or at the last look of the watch */
     int64_t command_ms;  /* when it began */
     struct buf warnings; /* for the command line; each ends with a newline */
 };
@@ -104,6 +107,6 @@ void deploy_calls_read_pages(struct deploy *d);
 
 /* deploy_sockets.c. `passed` is the number of recent calls that the agent has passed on. */
 void deploy_warn_of_loopback(struct deploy *d, uint64_t passed);
-/* Note the listening sockets. Before a watch, warn of what has changed since the last note. */
-void deploy_note_listeners(struct deploy *d);
-bool deploy_has_stopped_listening(const struct deploy *d); /* since the last note */
+/* Note the listening sockets. Before a watch, warn of what has changed since the last note. During
+ * it, return the facts of a program that has stopped, or 0. */
+unsigned deploy_look_at_listeners(struct deploy *d, bool is_new_phase);

@@ -3,7 +3,7 @@
  * that restarts another service too. If the sockets cannot be listed, nothing is found. */
 #include "cmd/agent/health/deploy_parts.h"
 #include "cmd/agent/health/drains.h"
-#include "mesh/base/mem.h"
+#include "mesh/base/array.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/sockdiag.h"
 #include "mesh/schema/health_check.h"
@@ -83,20 +83,24 @@ void deploy_warn_of_loopback(struct deploy *d, uint64_t passed)
 
 /* ---- listeners ---- */
 
-static void add_listener(const struct sockdiag_socket *s, void *sums)
+static void add_listener(const struct sockdiag_socket *s, void *arg)
 {
-    ((uint32_t *)sums)[s->local.port] += (uint32_t)s->inode;
+    struct deploy_listeners *l = arg;
+
+    ARRAY_PUSH(l->all, l->count, l->cap, *s);
 }
 
-/* Return the sum of the inodes of the sockets at each port, or NULL. */
-static uint32_t *list_listeners(void)
+/* Count the sockets at the port of a service that are in both lists. */
+static size_t count_shared(const struct deploy_listeners *a, const struct deploy_listeners *b,
+                           const struct local_service *s)
 {
-    uint32_t *sums = mem_array(UINT16_MAX + 1, sizeof(*sums));
+    size_t count = 0;
 
-    if (list_sockets(SOCKDIAG_STATE(LISTEN), add_listener, sums))
-        return sums;
-    mem_free(sums);
-    return NULL;
+    for (size_t i = 0; i < a->count; i++) {
+        for (size_t k = 0; a->all[i].local.port == s->app.port && k < b->count; k++)
+            count += a->all[i].inode == b->all[k].inode;
+    }
+    return count;
 }
 
 /* Was the service out of use, or in any deploy, while the command of `d` ran? */
@@ -110,14 +114,14 @@ static bool was_protected(const struct deploy *d, const struct local_service *s)
     return drains_has(d->all->drains, s);
 }
 
-static void warn_of_listeners(struct deploy *d, const uint32_t *now)
+static void warn_of_listeners(struct deploy *d, const struct deploy_listeners *now)
 {
     const struct local_set *local = &d->all->agent->local;
 
     for (size_t i = 0; i < local->service_count; i++) {
         const struct local_service *s = &local->services[i];
-        const uint32_t before = d->listeners[s->app.port];
-        const bool is_same = before == now[s->app.port];
+        const size_t before = count_shared(&d->listeners, &d->listeners, s);
+        const bool is_same = before == count_shared(&d->listeners, now, s);
 
         if (before == 0 || !runs_here(s))
             continue;
@@ -135,27 +139,31 @@ static void warn_of_listeners(struct deploy *d, const uint32_t *now)
     }
 }
 
-void deploy_note_listeners(struct deploy *d)
+/* A restart may fit between two looks, but it leaves no socket of the last one. A graceful reload
+ * keeps its socket, or opens the new one before it closes the old. */
+static unsigned find_restart(const struct deploy *d, const struct deploy_listeners *now)
 {
-    uint32_t *now = list_listeners();
+    const struct local_service *s;
 
-    d->keeps_sockets = false;
-    if (d->state.phase == DEPLOY_RUNNING)
-        d->command_ms = deploy_now_ms(d);
-    else if (now && d->listeners)
-        warn_of_listeners(d, now);
-    mem_free(d->listeners);
-    d->listeners = now;
+    for (size_t i = 0; (s = deploy_each_service(d, &i));) {
+        if (count_shared(&d->listeners, &d->listeners, s) && !count_shared(&d->listeners, now, s) &&
+            runs_here(s))
+            return (d->keeps_sockets ? DEPLOY_FORMER_ENDED : DEPLOY_DOWN) |
+                   (count_shared(now, now, s) ? 0 : DEPLOY_DOWN);
+    }
+    return 0;
 }
 
-bool deploy_has_stopped_listening(const struct deploy *d)
+unsigned deploy_look_at_listeners(struct deploy *d, bool is_new_phase)
 {
-    uint32_t *now = d->listeners ? list_listeners() : NULL;
-    const struct local_service *s;
-    bool has = false;
+    struct deploy_listeners now = {0};
+    const bool is_listed = list_sockets(SOCKDIAG_STATE(LISTEN), add_listener, &now);
+    const unsigned facts = is_listed && !is_new_phase ? find_restart(d, &now) : 0;
 
-    for (size_t i = 0; now && (s = deploy_each_service(d, &i));)
-        has |= d->listeners[s->app.port] && !now[s->app.port] && runs_here(s);
-    mem_free(now);
-    return has;
+    d->keeps_sockets &= !is_new_phase;
+    if (is_listed && is_new_phase && d->state.phase == DEPLOY_WATCHING)
+        warn_of_listeners(d, &now);
+    mem_free(facts ? now.all : d->listeners.all);
+    d->listeners = facts ? d->listeners : now;
+    return facts;
 }

@@ -114,12 +114,13 @@ static bool may_be_busy(struct deploy *d, const struct local_service *s)
 static unsigned find_health(struct deploy *d, struct str *lack)
 {
     const bool is_watched = d->state.phase == DEPLOY_WATCHING;
+    const unsigned stopped = is_watched ? deploy_look_at_listeners(d, false) : 0;
     const struct local_service *s;
     bool has_one = false;
 
-    if (is_watched && deploy_has_stopped_listening(d)) {
-        *lack = STR("it has stopped listening");
-        return DEPLOY_DOWN | (d->keeps_sockets ? DEPLOY_FORMER_ENDED : 0);
+    if (stopped) {
+        *lack = STR("it has closed its listening socket");
+        return stopped;
     }
     for (size_t i = 0; (s = deploy_each_service(d, &i));) {
         const struct str fault = s->withdrawn.n ? s->withdrawn : health_hurry(d->all->health, s);
@@ -258,8 +259,10 @@ static void enter(struct deploy *d, enum deploy_phase from)
     log_info("deploy name=%.*s phase=%s", STR_ARG(d->text), deploy_phases[phase].name);
     if (phase == DEPLOY_TELLING)
         note_former_version(d);
+    if (phase == DEPLOY_RUNNING)
+        d->command_ms = deploy_now_ms(d);
     if (phase == DEPLOY_RUNNING || phase == DEPLOY_WATCHING)
-        deploy_note_listeners(d);
+        (void)deploy_look_at_listeners(d, true);
     for (size_t i = 0; restarts && (s = deploy_each_service(d, &i));)
         readiness_reset(a->readiness, s);
     if (phase == DEPLOY_WATCHING) {

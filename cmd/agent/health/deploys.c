@@ -91,7 +91,7 @@ static void drop(struct deploy **at)
     buf_done(&d->report.cursors);
     buf_done(&d->warnings);
     map_done(&d->pages);
-    mem_free(d->listeners);
+    mem_free(d->listeners.all);
     str_free(d->id);
     str_free(d->text);
     mem_free(d);
@@ -202,7 +202,7 @@ static void load_one(struct deploys *all, const struct node *n)
     d->is_of_0_6 = node_is_true(n, "hasDrain");
     str_fit(d->detail, sizeof(d->detail), node_text(n, "detail"));
     if (phase == DEPLOY_WATCHING)
-        deploy_note_listeners(d);
+        (void)deploy_look_at_listeners(d, true);
     (void)deploy_apply_hold(d);
 }
 
