@@ -7,6 +7,7 @@
 enum {
     RESERVE_MS = 1500, /* without a server, until the reserve has shown other instances */
     LATE_MS = 5000,    /* for a restart that its command has not waited for */
+    RELEASE_MS = 1000, /* between two holds, for the calls of the first to go on */
     TELLING_MS = 10000,
     ELECTION_MS = 30000, /* for a server that restarts, or for a new writer */
     TIMEOUT = -1,
@@ -81,6 +82,11 @@ static int64_t delay_ms(const struct rule *r, const struct deploy_state *s)
     return r->after_ms == TIMEOUT ? s->timeout_ms : r->after_ms;
 }
 
+bool deploy_holds(const struct deploy_state *s, int64_t now_ms)
+{
+    return s->phase == DEPLOY_FINISHING || now_ms < s->hold_end_ms;
+}
+
 unsigned deploy_rules_apply(struct deploy_state *s, unsigned facts, int64_t now_ms)
 {
     if ((facts & DEPLOY_STANDBY) && !(facts & DEPLOY_RELIEVED)) /* nobody has taken its role */
@@ -91,6 +97,10 @@ unsigned deploy_rules_apply(struct deploy_state *s, unsigned facts, int64_t now_
         if (!(r->phases & BIT(s->phase)) || (r->facts & ~facts) ||
             now_ms - s->since_ms < delay_ms(r, s))
             continue;
+        if (!deploy_phases[r->next].holds || r->next == DEPLOY_FINISHING)
+            s->hold_end_ms = 0;
+        else if (now_ms >= s->hold_end_ms + RELEASE_MS)
+            s->hold_end_ms = now_ms + s->timeout_ms;
         s->phase = r->next;
         s->since_ms = now_ms;
         if (s->exit_code == EXIT_DONE)

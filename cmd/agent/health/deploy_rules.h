@@ -25,7 +25,7 @@ extern const struct deploy_phase_row {
     const char *name;
     const char *shown; /* to the command line */
     const char *turn;  /* reported to the server */
-    bool holds;        /* calls wait in the agent */
+    bool holds;        /* calls wait in the agent, until the timeout */
     bool is_aside;     /* the instance is a last resort */
 } deploy_phases[DEPLOY_PHASES];
 
@@ -43,8 +43,7 @@ enum deploy_fact {
     DEPLOY_DOWN = 1 << 10,     /* with neither this nor DEPLOY_HEALTHY, its health is not known */
     DEPLOY_STANDBY = 1 << 11,  /* with DEPLOY_HEALTHY: it lacks its role */
     DEPLOY_RELIEVED = 1 << 12, /* another instance serves, or this one did not before */
-    /* with DEPLOY_DOWN: the program from before the command has exited */
-    DEPLOY_FORMER_ENDED = 1 << 13,
+    DEPLOY_FORMER_ENDED = 1 << 13, /* the program from before the command has exited */
     DEPLOY_CALLS_GOOD = 1 << 14,
     DEPLOY_CALLS_BAD = 1 << 15,
     /* These are events, and are passed once. */
@@ -59,8 +58,10 @@ struct deploy_state {
     int exit_code;    /* the first that a rule has given */
     int64_t since_ms; /* of the phase, or of the server's present answer while it waits */
     int64_t deadline_ms, timeout_ms;
+    int64_t hold_end_ms; /* at the timeout, which counts from the start of the command */
 };
 
+bool deploy_holds(const struct deploy_state *s, int64_t now_ms);
 /* Apply the first rule that holds, and return its number from 1. Returns 0 if none does. */
 unsigned deploy_rules_apply(struct deploy_state *s, unsigned facts, int64_t now_ms);
 extern const unsigned deploy_rule_count;

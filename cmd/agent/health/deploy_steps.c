@@ -46,7 +46,7 @@ bool deploy_apply_hold(struct deploy *d)
 {
     const enum deploy_phase phase = d->state.phase;
     const enum port_step step = phase == DEPLOY_FINISHING && !d->is_late ? PORT_FINISH : PORT_HOLD;
-    const bool holds = deploy_phases[phase].holds;
+    const bool holds = deploy_holds(&d->state, deploy_now_ms(d));
     struct agent_state *a = d->all->agent;
     const size_t before = a->held_ports.count;
     const struct local_service *s;
@@ -66,12 +66,18 @@ bool deploy_apply_hold(struct deploy *d)
         if (e->value == d)
             release_port(d, port);
     }
-    if (a->held_ports.count < before && a->snapshot)
+    if (a->held_ports.count < before && phase == DEPLOY_RUNNING)
+        buf_printf(&d->warnings, "the command still runs at the --timeout, so calls are no longer "
+                                 "held; it must return when the restart is done\n");
+    if (a->held_ports.count == before || !a->snapshot)
+        return is_busy || a->held_ports.count != before ||
+               (a->capture && capture_state(a->capture) == CAPTURE_UNDER_WAY);
+    if (!holds)
         agent_notify(a, AGENT_CONTAINERS_CHANGED);
-    if (a->held_ports.count != before && a->snapshot) /* the kernel must not refuse held calls */
-        agent_notify(a, AGENT_CAPTURE_CHANGED);
-    return is_busy || a->held_ports.count != before ||
-           (a->capture && capture_state(a->capture) == CAPTURE_UNDER_WAY);
+    if (phase != DEPLOY_FINISHING && deploy_phases[phase].holds) /* at the timeout, or after it */
+        agent_notify(a, AGENT_OFFER_CHANGED);
+    agent_notify(a, AGENT_CAPTURE_CHANGED); /* the kernel must not refuse held calls */
+    return true;
 }
 
 /* ---- facts ---- */

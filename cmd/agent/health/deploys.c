@@ -48,14 +48,9 @@ static struct deploy *find(const struct deploys *all, struct str id)
     return d;
 }
 
-static int64_t read_number(const struct node *n, const char *name)
+static int64_t read_number(const struct node *n, const char *name, int64_t otherwise)
 {
-    return (int64_t)MIN(node_uint(n, name), INT32_MAX);
-}
-
-static int64_t read_time(const struct node *n, const char *name, int64_t otherwise_ms)
-{
-    return node_path(n, name) ? read_number(n, name) : otherwise_ms;
+    return node_path(n, name) ? (int64_t)MIN(node_uint(n, name), INT32_MAX) : otherwise;
 }
 
 /* `n` is a request or a row of the file, or NULL. */
@@ -67,11 +62,11 @@ static struct deploy *add(struct deploys *all, struct str id, struct str text, c
     d->id = str_copy(id);
     d->text = str_copy(text);
     d->name = service_name_read(d->text);
-    d->max_unavailable = MAX(read_number(n, "maxUnavailable"), 1);
-    d->state.deadline_ms = read_time(n, "deadlineMs", DEADLINE_MS);
-    d->state.timeout_ms = read_time(n, "timeoutMs", TIMEOUT_MS);
-    d->watch_ms = read_time(n, "watchMs", WATCH_MS);
-    d->lease_ms = read_number(n, "leaseMs");
+    d->max_unavailable = MAX(read_number(n, "maxUnavailable", 1), 1);
+    d->state.deadline_ms = read_number(n, "deadlineMs", DEADLINE_MS);
+    d->state.timeout_ms = read_number(n, "timeoutMs", TIMEOUT_MS);
+    d->watch_ms = read_number(n, "watchMs", WATCH_MS);
+    d->lease_ms = read_number(n, "leaseMs", 0);
     d->state.since_ms = d->heard_ms = deploy_now_ms(d);
     map_init(&d->pages);
     buf_init(&d->report.cursors, LIMIT_API_BODY_BYTES);
@@ -169,6 +164,8 @@ void deploys_save(const struct deploys *all)
         json_int(&w, "watchMs", d->watch_ms);
         json_int(&w, "leaseMs", d->lease_ms);
         json_cstr(&w, "step", deploy_phases[d->state.phase].name);
+        json_int(&w, "holdEndsAtMs",
+                 loop_wall_ms(all->agent->loop) + MAX(d->state.hold_end_ms - deploy_now_ms(d), 0));
         json_flag(&w, "repairs", d->repairs);
         json_flag(&w, "wasUnused", d->was_unused);
         json_flag(&w, "commandEnded", d->has_command_ended);
@@ -180,11 +177,14 @@ void deploys_save(const struct deploys *all)
     buf_done(&b);
 }
 
-/* A phase that a restart has interrupted gets its full time again. */
+/* A phase that a restart has interrupted gets its full time again, but its hold does not. */
 static void load_one(struct deploys *all, const struct node *n)
 {
     struct deploy *d = find(all, node_text(n, "id"));
     const struct str step = node_text(n, node_get(n, STR("step")) ? "step" : "phase");
+    const uint64_t wall_ms = (uint64_t)loop_wall_ms(all->agent->loop);
+    const uint64_t end_ms =
+        node_path(n, "holdEndsAtMs") ? node_uint(n, "holdEndsAtMs") : UINT64_MAX;
     enum deploy_phase phase = DEPLOY_WAITING;
 
     while (phase < DEPLOY_ENDED && !str_eq(step, str_from(deploy_phases[phase].name)))
@@ -195,7 +195,11 @@ static void load_one(struct deploys *all, const struct node *n)
         return;
     d->state.phase = phase;
     d->state.since_ms = deploy_now_ms(d);
-    d->state.exit_code = (int)read_number(n, "exitCode");
+    d->state.hold_end_ms = 0;
+    if (deploy_phases[phase].holds && phase != DEPLOY_FINISHING && end_ms > wall_ms)
+        d->state.hold_end_ms =
+            d->state.since_ms + (int64_t)MIN(end_ms - wall_ms, (uint64_t)d->state.timeout_ms);
+    d->state.exit_code = (int)read_number(n, "exitCode", 0);
     d->repairs = node_is_true(n, "repairs");
     d->was_unused = node_is_true(n, "wasUnused");
     d->has_command_ended = node_is_true(n, "commandEnded");
@@ -454,24 +458,16 @@ bool deploys_accept(struct deploys *all, struct str service)
     return has_one;
 }
 
-static bool is_aside(const struct deploys *all, const struct local_service *s, bool if_failed)
+enum deploy_effect deploys_effect(const struct deploys *all, const struct local_service *s)
 {
     for (const struct deploy *d = all ? all->first : NULL; d; d = d->next) {
-        if (deploy_phases[d->state.phase].is_aside &&
-            (if_failed || d->state.phase != DEPLOY_FAILED) && service_name_is(&d->name, s))
-            return true;
+        if (!deploy_phases[d->state.phase].is_aside || !service_name_is(&d->name, s))
+            continue;
+        if (d->state.phase == DEPLOY_RUNNING && !deploy_holds(&d->state, deploy_now_ms(d)))
+            return DEPLOY_RESTARTS;
+        return d->state.phase == DEPLOY_FAILED ? DEPLOY_SETS_ASIDE : DEPLOY_HIDES_HEALTH;
     }
-    return false;
-}
-
-bool deploys_hold(const struct deploys *all, const struct local_service *s)
-{
-    return is_aside(all, s, false);
-}
-
-bool deploys_set_aside(const struct deploys *all, const struct local_service *s)
-{
-    return is_aside(all, s, true);
+    return DEPLOY_NO_EFFECT;
 }
 
 void deploys_problems(const struct deploys *all, struct problems *p)

@@ -2,9 +2,9 @@
  *
  * A deploy waits for its turn (cmd/server/hosts/deploy_turns.h). The instance then becomes the last
  * resort of its callers, and the calls that still arrive are held (proxy/upstream/hold.h) until it
- * is healthy again. So a service with a single instance, and a host without a server, need no
- * special handling. The instance must then stay healthy, and serve its calls (deploy_watch.h).
- * deploy_rules.c has all transitions.
+ * is healthy again, or until the timeout. So a service with a single instance, and a host without a
+ * server, need no special handling. The instance must then stay healthy, and serve its calls
+ * (deploy_watch.h). deploy_rules.c has all transitions.
  *
  * A failed instance stays a last resort until its next deploy, `weft undrain`, or its removal.
  *
@@ -60,8 +60,13 @@ int deploys_check_waiting(const struct deploys *all, const struct node *request,
 /* End the failed deploys of a service, or of all if it is empty. False: there is none. */
 bool deploys_accept(struct deploys *all, struct str service);
 
-/* Are its calls held, so that its health does not matter to callers? */
-bool deploys_hold(const struct deploys *all, const struct local_service *s);
-/* Are callers to use it only as a last resort? */
-bool deploys_set_aside(const struct deploys *all, const struct local_service *s);
+/* What a deploy does to an instance. Each value includes those before it. */
+enum deploy_effect {
+    DEPLOY_NO_EFFECT,
+    DEPLOY_SETS_ASIDE, /* callers use it only as a last resort */
+    DEPLOY_RESTARTS,
+    DEPLOY_HIDES_HEALTH /* from callers, whose calls are held */
+};
+
+enum deploy_effect deploys_effect(const struct deploys *all, const struct local_service *s);
 void deploys_problems(const struct deploys *all, struct problems *p);

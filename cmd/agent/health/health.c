@@ -278,12 +278,13 @@ static struct local_service service_of(const struct watched *w)
                                   .app = w->app};
 }
 
-/* A service may fail its check while it is drained, or while a deploy holds its calls. */
+/* A service may fail its check while it is drained, or while a deploy restarts it. */
 static bool is_drained(const struct watched *w)
 {
     const struct local_service s = service_of(w);
 
-    return drains_has(w->health->drains, &s) || deploys_hold(w->health->agent->deploys, &s);
+    return drains_has(w->health->drains, &s) ||
+           deploys_effect(w->health->agent->deploys, &s) >= DEPLOY_RESTARTS;
 }
 
 static bool is_standby(const struct watched *w)
@@ -488,7 +489,7 @@ static bool record_role(struct watched *w, bool has_passed, bool is_answered)
     is_now_standby =
         w->run.state == HEALTH_BAD &&
         (w->answers.state == HEALTH_STARTING ? is_standby(w) : w->answers.state == HEALTH_GOOD);
-    if (w->hides_restart && deploys_hold(w->health->agent->deploys, &s) &&
+    if (w->hides_restart && deploys_effect(w->health->agent->deploys, &s) >= DEPLOY_RESTARTS &&
         w->role.seen == ROLE_SEEN_STANDBY)
         w->role.seen = ROLE_SEEN_NONE;
     if (is_current && has_passed && w->run.state == HEALTH_GOOD)
@@ -804,7 +805,7 @@ struct str health_withdrawn(const struct health *h, const struct local_service *
     if (h && drains_has(h->drains, s) && instance_state_of(s->withdrawn) != INSTANCE_DEREGISTERED)
         return STR(WITHDRAWN_DRAINED);
     /* A deploy must not make a standby claim the role. */
-    if (h && deploys_hold(h->agent->deploys, s) &&
+    if (h && deploys_effect(h->agent->deploys, s) == DEPLOY_HIDES_HEALTH &&
         (!w || !has_role(w) || (w->was_holder && !is_standby(w))))
         return STR_NONE;
     if (s->withdrawn.n) /* by the runtime of its container, or by Consul's API */

@@ -94,8 +94,8 @@ static void write_services(struct link *l, bool serves, struct json_writer *w)
             continue;
         default_caller_mark(l->agent->default_caller, &s, &labels);
         is_exclusive = health_offer(l->options.health, &s, &promotion);
-        s.is_deploying =
-            deploys_set_aside(l->agent->deploys, &s) || drains_is_announced(l->options.drains, &s);
+        s.is_deploying = deploys_effect(l->agent->deploys, &s) >= DEPLOY_SETS_ASIDE ||
+                         drains_is_announced(l->options.drains, &s);
         s.is_member = serves && is_member(l, &l->agent->local.services[i]);
         if (s.is_tentative && !s.is_member && s.withdrawn.n == 0)
             s.withdrawn = STR(WITHDRAWN_UNCHECKED);
