@@ -4,7 +4,7 @@
 #include "proxy/proxy.h"
 #include "proxy/telemetry/calls/call_journal.h"
 
-#define RECENT_MS 300000
+#define PERIODS 31u /* of the baseline: the last five minutes */
 
 enum target { TO_NONE, TO_INSTANCE, TO_OTHER };
 
@@ -17,18 +17,20 @@ static enum target find_target(const struct deploy *d, struct str service, unsig
     struct str name, ns;
     const bool is_by_name = str_cut(&service, '.', &name) && str_cut(&service, '.', &ns) &&
                             str_eq(name, d->name.service) && str_eq(ns, d->name.ns);
-    bool has_port = false;
+    bool has_port = false, has_address = false;
 
-    for (size_t i = 0; (s = deploy_each_service(d, &i));)
+    for (size_t i = 0; (s = deploy_each_service(d, &i));) {
         has_port |= s->app.port == endpoint.port;
+        has_address |= addr_eq(&s->app, &endpoint);
+    }
     if ((flags & (CALL_TCP | CALL_MUTUAL)) == CALL_TCP)
         return TO_NONE;
     if (!(flags & CALL_INBOUND))
         return has_port && !is_by_name && !(flags & CALL_MUTUAL) && addr_is_loopback(&endpoint)
                    ? TO_INSTANCE
                    : TO_NONE;
-    if (!is_by_name)
-        return TO_NONE;
+    if (!is_by_name) /* a second name, or the former one until a server has seen the new */
+        return has_address ? TO_INSTANCE : TO_NONE;
     return has_port || !d->name.instance.n ? TO_INSTANCE : TO_OTHER;
 }
 
@@ -39,39 +41,42 @@ static enum target target_of(const struct deploy *d, const struct call_key *k)
 
 static struct deploy_tally tally_of(const struct call_key *k, struct str packed)
 {
+    const bool has_given_up = k->outcome == OUTCOME_CLIENT_GONE || k->outcome == OUTCOME_DEADLINE;
     struct call_counts c = {0};
-    struct deploy_tally t = {0};
 
     call_counts_add_packed(&c, packed);
-    t.calls = c.n[COUNTER_CALLS] - c.n[COUNTER_REFUSED];
-    t.errors[DEPLOY_5XX] = c.n[COUNTER_FAILED];
-    t.errors[DEPLOY_4XX] = c.n[COUNTER_CLIENT_ERRORS];
-    if (k->outcome == OUTCOME_CLIENT_GONE || k->outcome == OUTCOME_DEADLINE)
-        t.unanswered = c.n[COUNTER_FAILED];
-    return t;
+    return (struct deploy_tally){c.n[COUNTER_CALLS] - c.n[COUNTER_REFUSED],
+                                 {c.n[COUNTER_FAILED], c.n[COUNTER_CLIENT_ERRORS]},
+                                 has_given_up ? c.n[COUNTER_FAILED] : 0};
 }
 
 struct deploy_calls deploy_calls_take(struct deploy *d)
 {
     struct call_journal *j = proxy_journal(d->all->agent->proxy);
     const struct map_entry *waiting;
+    struct deploy_tally periods[PERIODS] = {0};
     struct deploy_calls sum = {0};
     enum target target;
     struct call_key k;
 
     call_journal_collect(j, deploy_now_ms(d));
     for (const struct call_period *p = j->first; p; p = p->next) {
-        if (p->number <= d->period || p->end_ms < j->end_ms - RECENT_MS)
+        const int64_t age = (j->end_ms - p->end_ms + JOURNAL_PERIOD_MS - 1) / JOURNAL_PERIOD_MS;
+
+        if (p->number <= d->period || age >= PERIODS)
             continue;
         for (struct protobuf e = protobuf_read((struct str){p->list, p->bytes});
              protobuf_next(&e);) {
             call_key_read(count_keys_at(&j->keys, e.field)->text, &k);
             target = target_of(d, &k);
             if (target != TO_NONE)
-                deploy_tally_add(target == TO_INSTANCE ? &sum.own : &sum.others,
+                deploy_tally_add(target == TO_INSTANCE ? &periods[age] : &sum.others,
                                  tally_of(&k, e.text));
         }
     }
+    for (size_t i = 0; i < PERIODS; i++)
+        deploy_tally_add(&sum.own, periods[i]);
+    sum.baseline = deploy_baseline(periods, PERIODS, (size_t)d->watch_ms / JOURNAL_PERIOD_MS + 1);
     d->period = j->number;
     for (size_t i = 0; (waiting = map_each(&j->waiting->rows, &i));) {
         const struct call_row *row = waiting->value;
@@ -87,21 +92,16 @@ struct deploy_calls deploy_calls_take(struct deploy *d)
 
 /* ---- pages ---- */
 
-/* A page is a method and a path, whatever identifiers the path has. */
-static uint64_t hash_page(const struct record *r)
-{
-    uint64_t hash = xxh64(record_text(r, RECORD_METHOD), 0);
-    struct str rest = record_text(r, RECORD_PATH), segment;
-
-    while (str_next(&rest, '/', &segment))
-        hash = xxh64(segment.n && call_kinds_is_identifier(segment) ? STR("*") : segment, hash);
-    return hash;
-}
-
-static bool is_request_to_instance(const struct deploy *d, const struct record *r)
+/* Hash the method and the path of a request to the instance, whatever identifiers the path has.
+ * Returns false for any other record. */
+static bool hash_page(const struct deploy *d, const struct record *r, uint64_t *hash)
 {
     const unsigned flags = (r->is_inbound ? CALL_INBOUND : 0) | (r->is_mutual ? CALL_MUTUAL : 0);
+    struct str rest = record_text(r, RECORD_PATH), segment;
 
+    *hash = xxh64(record_text(r, RECORD_METHOD), 0);
+    while (str_next(&rest, '/', &segment))
+        *hash = xxh64(segment.n && call_kinds_is_identifier(segment) ? STR("*") : segment, *hash);
     return r->is_request && record_result(r) != CALL_REFUSED &&
            find_target(d, record_text(r, RECORD_SERVICE), flags, r->endpoint) == TO_INSTANCE;
 }
@@ -109,24 +109,23 @@ static bool is_request_to_instance(const struct deploy *d, const struct record *
 static void note_page(void *arg, const struct record *r)
 {
     struct deploy *d = arg;
-    const uint64_t hash = hash_page(r);
+    uint64_t hash;
 
-    if (is_request_to_instance(d, r) && record_result(r) == CALL_SERVED)
+    if (record_result(r) == CALL_SERVED && hash_page(d, r, &hash))
         (void)map_put(&d->pages, (struct str){(const char *)&hash, sizeof(hash)}, d);
 }
 
 static void count_page(void *arg, const struct record *r)
 {
     struct deploy *d = arg;
-    struct deploy_known *k =
-        d->state.phase == DEPLOY_WATCHING ? &d->watch.known : &d->watch.known_before;
-    const uint64_t hash = hash_page(r);
+    struct deploy_tally *known =
+        d->state.phase == DEPLOY_WATCHING ? &d->watch.known : &d->watch.before.known;
+    uint64_t hash;
 
-    if (!is_request_to_instance(d, r) ||
-        !map_get(&d->pages, (struct str){(const char *)&hash, sizeof(hash)}))
-        return;
-    k->calls++;
-    k->rejected += record_result(r) == CALL_CLIENT_ERROR;
+    if (hash_page(d, r, &hash) &&
+        map_get(&d->pages, (struct str){(const char *)&hash, sizeof(hash)}))
+        deploy_tally_add(known,
+                         (struct deploy_tally){1, {0, record_result(r) == CALL_CLIENT_ERROR}, 0});
 }
 
 void deploy_calls_read_pages(struct deploy *d)

@@ -25,8 +25,8 @@ struct deploy_report {
 
 /* The calls of this host to the service in some time. */
 struct deploy_calls {
-    struct deploy_tally own, others;
-    uint64_t waiting, stuck; /* of its own, at the end */
+    struct deploy_tally own, others, baseline; /* the last is a part of `own` */
+    uint64_t waiting, stuck;                   /* of its own, at the end */
 };
 
 struct deploy {
@@ -78,6 +78,7 @@ static inline int64_t deploy_now_ms(const struct deploy *d)
 
 /* deploys.c */
 void deploys_save(const struct deploys *all);
+bool deploy_names_overlap(const struct service_name *a, const struct service_name *b);
 /* Iterate over the instances that a deploy is about. `*i` starts as 0. */
 const struct local_service *deploy_each_service(const struct deploy *d, size_t *i);
 

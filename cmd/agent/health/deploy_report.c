@@ -58,7 +58,7 @@ static void read_answer(struct deploy *d, const struct node *root)
     str_fit(r->host, sizeof(r->host), node_text(root, "host"));
     r->others = node_uint(root, "others");
     r->serving = node_uint(root, "serving");
-    d->watch.do_others_wait = node_uint(root, "stuck") > 0;
+    d->watch.have_others_stuck = node_uint(root, "stuck") > 0;
     deploy_tally_add(&d->pending.others,
                      (struct deploy_tally){calls, {MIN(failed, calls), MIN(rejected, calls)}, 0});
     if (next) {

@@ -240,14 +240,30 @@ static void describe_failure(struct deploy *d, enum deploy_phase from, unsigned 
 
 /* ---- transitions ---- */
 
+/* Have the recent calls gone to a version that has not passed? They are no baseline. */
+static bool is_unproven(const struct deploy *d)
+{
+    return d->repairs || d->state.exit_code >= EXIT_COMMAND_FAILED ||
+           (d->state.phase >= DEPLOY_RUNNING && d->state.phase != DEPLOY_ENDED);
+}
+
 static void note_former_version(struct deploy *d)
 {
     const struct deploy_calls calls = deploy_calls_take(d);
+    const struct deploy *former = d->next;
     const struct local_service *s;
+    const struct map_entry *e;
 
+    while (former && !(deploy_names_overlap(&former->name, &d->name) && is_unproven(former)))
+        former = former->next;
+    d->watch.before = (struct deploy_past){calls.baseline, .had_stuck = calls.stuck > 0};
     deploy_calls_read_pages(d);
-    d->watch.before = calls.own;
-    d->watch.had_waiting = calls.stuck > 0;
+    if (former)
+        d->watch.before = former->watch.before;
+    if (former && former->state.phase == DEPLOY_ENDED && former->state.exit_code == EXIT_DONE)
+        deploy_tally_add(&d->watch.before.own, former->watch.own);
+    for (size_t i = 0; former && (e = map_each(&former->pages, &i));)
+        (void)map_put(&d->pages, e->key, d);
     d->was_unused = true;
     for (size_t i = 0; (s = deploy_each_service(d, &i));)
         d->was_unused &= health_withdrawn(d->all->health, s).n > 0;
@@ -274,9 +290,7 @@ static void enter(struct deploy *d, enum deploy_phase from)
     if (phase == DEPLOY_WATCHING) {
         deploy_tally_add(&d->during, deploy_calls_take(d).own);
         deploy_calls_read_pages(d);
-        d->watch = (struct deploy_watch){.before = d->watch.before,
-                                         .known_before = d->watch.known_before,
-                                         .had_waiting = d->watch.had_waiting};
+        d->watch = (struct deploy_watch){.before = d->watch.before};
         buf_clear(&d->report.cursors);
     }
     (void)deploy_apply_hold(d);

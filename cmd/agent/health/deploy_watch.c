@@ -9,58 +9,13 @@
 #define WAITING_MS 60000 /* if it answers some calls while others wait */
 
 /* The shares below which errors are no reason to stop. */
-#define LEAST_5XX     0.02
-#define LEAST_WAITING 0.1
-#define LEAST_4XX     0.2
-#define NEARLY_ALL    0.9 /* for errors that a cold start or the callers may have caused */
+#define LEAST_5XX   0.02
+#define LEAST_OTHER 0.1
+#define NEARLY_ALL  0.9 /* for errors that a cold start or the callers may have caused */
 
-static double share_of(double part, uint64_t whole)
+static double share_of(struct deploy_tally t, enum deploy_error e)
 {
-    return whole ? part / (double)whole : 0;
-}
-
-static bool rejects_known_pages(const struct deploy_watch *w)
-{
-    return 2 * w->known.rejected > w->known.calls;
-}
-
-/* An earlier scanner is no excuse for 4xx at pages that were served. */
-static double share_before(const struct deploy_watch *w, enum deploy_error e, uint64_t calls)
-{
-    const double share = share_of((double)w->before.errors[e],
-                                  MAX(w->before.calls, MIN(calls, DEPLOY_WATCH_CALLS_MIN)));
-
-    if (e != DEPLOY_4XX || !rejects_known_pages(w))
-        return share;
-    return fmin(share, share_of((double)w->known_before.rejected, w->known_before.calls));
-}
-
-/* The estimate is higher by its standard deviation, and a quarter if there are no calls. */
-static double usual_share(const struct deploy_watch *w, enum deploy_error e)
-{
-    const uint64_t calls = w->before.calls + w->others.calls;
-    const double before = share_before(w, e, calls);
-    const double others = fmax(share_of((double)w->others.errors[e], w->others.calls),
-                               share_of(w->errors[e].expected, w->own.calls));
-    const double errors = fmax(before, others) * (double)calls;
-
-    return (errors + sqrt(errors) + 1) / ((double)calls + 4);
-}
-
-/* Return the negative logarithm of the chance of so many errors, or 0 if they are few. */
-static double evidence(uint64_t errors, uint64_t calls, double usual, double least)
-{
-    const double share = share_of((double)errors, calls), p = fmax(usual, least / 2);
-
-    if (share < 2 * p)
-        return 0;
-    return (double)errors * log(share / p) +
-           (errors < calls ? (double)(calls - errors) * log((1 - share) / (1 - p)) : 0);
-}
-
-static uint64_t count_answered(struct deploy_tally t, enum deploy_error e)
-{
-    return t.errors[e] - (e == DEPLOY_5XX ? t.unanswered : 0);
+    return t.calls ? (double)t.errors[e] / (double)t.calls : 0;
 }
 
 void deploy_tally_add(struct deploy_tally *to, struct deploy_tally more)
@@ -71,13 +26,65 @@ void deploy_tally_add(struct deploy_tally *to, struct deploy_tally more)
         to->errors[e] += more.errors[e];
 }
 
+/* ---- the baseline ---- */
+
+/* An outage begins and ends within a period, so its neighbours belong to it. */
+static bool is_in_outage(const struct deploy_tally *all, size_t count, size_t at)
+{
+    for (size_t i = at ? at - 1 : 0; i < MIN(at + 2, count); i++) {
+        if (2 * all[i].errors[DEPLOY_5XX] > MAX(all[i].calls, DEPLOY_WATCH_CALLS_MIN))
+            return true;
+    }
+    return false;
+}
+
+/* Even its highest plausible share of errors must be lower, so that no run wins by chance. */
+static bool is_clearly_better(struct deploy_tally t, struct deploy_tally than)
+{
+    const double errors = (double)(t.errors[DEPLOY_5XX] + t.errors[DEPLOY_4XX]);
+
+    return errors + sqrt(2 * CLEAR * errors) + CLEAR <
+           (double)t.calls * (share_of(than, DEPLOY_5XX) + share_of(than, DEPLOY_4XX));
+}
+
+struct deploy_tally deploy_baseline(const struct deploy_tally *all, size_t count, size_t length)
+{
+    struct deploy_tally best = {0}, rest = {0};
+
+    for (size_t i = 0; i < count; i++)
+        deploy_tally_add(is_in_outage(all, count, i) ? &rest : &best, all[i]);
+    for (size_t from = 0; from < count; from++) {
+        struct deploy_tally run = {0};
+
+        for (size_t to = from, periods = 0; to < count; to++) {
+            if (all[to].calls == 0 || is_in_outage(all, count, to))
+                continue;
+            deploy_tally_add(&run, all[to]);
+            if (++periods >= length && is_clearly_better(run, best))
+                best = run;
+        }
+    }
+    /* If nothing else is left, what worked around an outage counts as a few calls. */
+    for (uint64_t answered = rest.calls - rest.errors[DEPLOY_5XX];
+         best.calls < MIN(answered, DEPLOY_WATCH_CALLS_MIN); best.calls++)
+        best.errors[DEPLOY_4XX] += 2 * rest.errors[DEPLOY_4XX] > answered;
+    return best;
+}
+
+/* ---- the watch ---- */
+
+static uint64_t count_answered(struct deploy_tally t, enum deploy_error e)
+{
+    return t.errors[e] - (e == DEPLOY_5XX ? t.unanswered : 0);
+}
+
 void deploy_watch_add(struct deploy_watch *w, struct deploy_tally own, struct deploy_tally others,
                       int64_t watched_ms)
 {
     for (enum deploy_error e = 0; e < DEPLOY_ERRORS; e++) {
         struct deploy_errors *x = &w->errors[e];
 
-        x->expected += (double)own.calls * share_of((double)others.errors[e], others.calls);
+        x->expected += (double)own.calls * share_of(others, e);
         if (count_answered(own, e) == 0)
             continue;
         x->first_ms = x->calls_at_last ? x->first_ms : watched_ms;
@@ -89,60 +96,97 @@ void deploy_watch_add(struct deploy_watch *w, struct deploy_tally own, struct de
     w->watched_ms = watched_ms;
 }
 
-static bool have_lasted(const struct deploy_watch *w, enum deploy_error e)
-{
-    return w->errors[e].last_ms - w->errors[e].first_ms >= DEPLOY_WATCH_BRIEF_MS;
-}
-
 static bool has_peers(const struct deploy_watch *w)
 {
     return w->others.calls >= DEPLOY_WATCH_CALLS_MIN;
 }
 
-/* Without peers that get the same calls, only their pages tell a bad version from a scanner. */
-static bool can_judge_4xx(const struct deploy_watch *w)
+/* The estimate is higher by its standard deviation, and a quarter if there are no calls. */
+static double estimate(double share, uint64_t calls)
 {
-    return has_peers(w) ||
-           (w->before.calls + w->others.calls >= DEPLOY_WATCH_CALLS_MIN && rejects_known_pages(w));
+    return (share * (double)calls + sqrt(share * (double)calls) + 1) / ((double)calls + 4);
+}
+
+static double usual_share(const struct deploy_watch *w, enum deploy_error e)
+{
+    const struct deploy_tally before = has_peers(w) ? (struct deploy_tally){0} : w->before.own;
+    const double expected = w->errors[e].expected / (double)MAX(w->own.calls, 1);
+
+    return estimate(fmax(fmax(share_of(w->others, e), expected), share_of(before, e)),
+                    w->others.calls + before.calls);
+}
+
+/* Return the negative logarithm of the chance of so many errors, or 0 if they are few. */
+static double evidence(uint64_t errors, uint64_t calls, double usual, double least)
+{
+    const double share = (double)errors / (double)MAX(calls, 1), p = fmax(usual, least / 2);
+
+    if (share < 2 * p)
+        return 0;
+    return (double)errors * log(share / p) +
+           (errors < calls ? (double)(calls - errors) * log((1 - share) / (1 - p)) : 0);
+}
+
+static bool have_lasted(const struct deploy_watch *w, enum deploy_error e)
+{
+    return w->errors[e].last_ms - w->errors[e].first_ms >= DEPLOY_WATCH_BRIEF_MS;
 }
 
 /* Brief errors are over after three times their usual distance. */
-static double evidence_of(const struct deploy_watch *w, enum deploy_error e)
+static double evidence_of(const struct deploy_watch *w, enum deploy_error e, double usual,
+                          double least)
 {
     const uint64_t errors = count_answered(w->own, e), until = w->errors[e].calls_at_last;
-    const double least_4xx = has_peers(w) ? LEAST_4XX : NEARLY_ALL;
 
-    if ((!have_lasted(w, e) && (w->own.calls - until) * errors >= 3 * until) ||
-        (e == DEPLOY_4XX && !can_judge_4xx(w)))
+    if (!have_lasted(w, e) && (w->own.calls - until) * errors >= 3 * until)
         return 0;
-    return evidence(errors, w->own.calls, usual_share(w, e),
-                    e == DEPLOY_4XX ? least_4xx : LEAST_5XX);
+    return evidence(errors, w->own.calls, usual, least);
 }
 
+/* Only their pages tell the 4xx of a bad version from those of a scanner. */
+static double evidence_of_4xx(const struct deploy_watch *w, bool by_peers)
+{
+    const double known = share_of(w->known, DEPLOY_4XX);
+    const double before =
+        fmin(share_of(w->before.own, DEPLOY_4XX), share_of(w->before.known, DEPLOY_4XX));
+
+    if (by_peers ? w->known.calls > 0 && known < LEAST_OTHER : 2 * known <= 1)
+        return 0;
+    if (by_peers)
+        return evidence_of(w, DEPLOY_4XX, usual_share(w, DEPLOY_4XX), LEAST_OTHER);
+    return evidence_of(w, DEPLOY_4XX, estimate(before, w->before.own.calls), NEARLY_ALL);
+}
+
+/* Stuck requests are taken for long polls where the baseline has some too. */
 enum deploy_verdict deploy_watch_judge(const struct deploy_watch *w, int64_t watch_ms)
 {
     const uint64_t failed = w->own.errors[DEPLOY_5XX];
-    const bool has_served = failed < w->own.calls, polls = w->had_waiting || w->do_others_wait;
+    const bool has_served = failed + w->own.errors[DEPLOY_4XX] < w->own.calls;
+    const bool polls = w->have_others_stuck || (w->before.had_stuck && !has_peers(w));
     const int64_t doubt_ms = has_served && w->waiting > 0 && !polls ? WAITING_MS : DOUBT_MS;
     const bool is_last = w->watched_ms >= MAX(3 * watch_ms, doubt_ms);
     const uint64_t waiting = polls ? 0 : is_last ? w->stuck : w->waiting;
-    const uint64_t all = w->own.calls + waiting;
     const double usual = usual_share(w, DEPLOY_5XX);
-    const double fails = evidence_of(w, DEPLOY_5XX), rejects = evidence_of(w, DEPLOY_4XX);
-    const double hangs = evidence(waiting, all, usual, LEAST_WAITING);
-    const double serves_none = has_served ? 0 : evidence(all, all, usual, LEAST_5XX);
+    const bool is_down = (!has_served && failed + waiting > 0) ||
+                         evidence(waiting, w->own.calls + waiting, usual, LEAST_OTHER) >= DOUBTFUL;
+    const double enough = w->watched_ms < watch_ms ? 2 * CLEAR : CLEAR; /* it looks every second */
+    double fails = evidence_of(w, DEPLOY_5XX, usual, LEAST_5XX);
+    double rejects = evidence_of_4xx(w, has_peers(w));
 
-    if (fails >= CLEAR && (is_last || have_lasted(w, DEPLOY_5XX)))
+    if (fails >= enough && have_lasted(w, DEPLOY_5XX))
         return DEPLOY_FAILS;
-    if (rejects >= CLEAR && (is_last || have_lasted(w, DEPLOY_4XX)))
+    if (rejects >= enough && have_lasted(w, DEPLOY_4XX))
         return DEPLOY_REJECTS;
-    if (w->watched_ms < watch_ms)
-        return DEPLOY_UNDECIDED;
-    if (evidence(w->own.unanswered, w->own.calls, usual, NEARLY_ALL) >= CLEAR ||
-        (is_last && fmax(hangs, serves_none) >= DOUBTFUL))
+    if (w->watched_ms < watch_ms || watch_ms == 0)
+        return watch_ms ? DEPLOY_UNDECIDED : DEPLOY_GOOD;
+    /* An outage of the peers delays the verdict, but is no baseline. */
+    fails = fmax(fails, evidence_of(w, DEPLOY_5XX, estimate(0, 0), LEAST_5XX));
+    rejects = fmax(rejects, has_served ? 0 : evidence_of_4xx(w, false));
+    if (evidence(w->own.unanswered, w->own.calls, usual, NEARLY_ALL) >= CLEAR)
+        return DEPLOY_HANGS;
+    if (!is_last)
+        return is_down || fmax(fails, rejects) >= DOUBTFUL ? DEPLOY_UNDECIDED : DEPLOY_GOOD;
+    if (is_down || fails >= CLEAR)
         return 2 * w->own.unanswered + waiting > failed ? DEPLOY_HANGS : DEPLOY_FAILS;
-    if (is_last || watch_ms == 0)
-        return DEPLOY_GOOD;
-    return fmax(fmax(fails, rejects), fmax(hangs, serves_none)) < DOUBTFUL ? DEPLOY_GOOD
-                                                                           : DEPLOY_UNDECIDED;
+    return rejects >= CLEAR ? DEPLOY_REJECTS : DEPLOY_GOOD;
 }

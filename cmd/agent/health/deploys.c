@@ -33,7 +33,7 @@ const struct local_service *deploy_each_service(const struct deploy *d, size_t *
     return NULL;
 }
 
-static bool overlaps(const struct service_name *a, const struct service_name *b)
+bool deploy_names_overlap(const struct service_name *a, const struct service_name *b)
 {
     return str_eq(a->ns, b->ns) && str_eq(a->service, b->service) &&
            (!a->instance.n || !b->instance.n || str_eq(a->instance, b->instance));
@@ -283,11 +283,6 @@ static void supersede(struct deploy *former, struct deploy *d)
     }
     if (former->state.phase != DEPLOY_WAITING && former->state.phase != DEPLOY_ENDED) {
         deploy_step(d, DEPLOY_GRANTED);
-        d->watch = (struct deploy_watch){.before = former->watch.before, /* not a bad version's */
-                                         .known_before = former->watch.known_before,
-                                         .had_waiting = former->watch.had_waiting};
-        for (size_t i = 0; (e = map_each(&former->pages, &i));)
-            (void)map_put(&d->pages, e->key, d);
         d->was_unused = former->was_unused;
         d->repairs |= former->state.phase >= DEPLOY_RUNNING || former->repairs;
     }
@@ -324,7 +319,7 @@ static int check_request(const struct deploys *all, const struct node *request, 
     if (!text.n || !id.n || id.n > ID_BYTES)
         return err_set(err, ERR_CONFLICT, "the agent does not know this deploy: weft status");
     for (const struct deploy *d = all->first; d; d = d->next) {
-        if (d->state.phase == DEPLOY_ENDED || !overlaps(&d->name, &name))
+        if (d->state.phase == DEPLOY_ENDED || !deploy_names_overlap(&d->name, &name))
             continue;
         if (!has_failed(d) && !deploy_is_abandoned(d) &&
             !((d->state.phase > DEPLOY_RUNNING || d->lease_ms) && node_is_true(request, "force")))
@@ -351,7 +346,7 @@ static struct deploy *begin(struct deploys *all, const struct node *request, boo
         const bool may_resume = former->state.exit_code == EXIT_DONE && !former->has_command_ended;
 
         if ((former->state.phase != DEPLOY_ENDED || may_resume) &&
-            overlaps(&former->name, &d->name))
+            deploy_names_overlap(&former->name, &d->name))
             supersede(former, d);
     }
     deploys_save(all);
@@ -393,7 +388,7 @@ static void write_progress(const struct deploy *d, struct buf *out)
     json_bool(&w, "drained", s && drains_has(d->all->drains, s));
     write_tally(&w, "instance", d->watch.own);
     write_tally(&w, "others", d->watch.others);
-    write_tally(&w, "before", d->watch.before);
+    write_tally(&w, "before", d->watch.before.own);
     write_tally(&w, "during", d->during);
     json_end(&w);
 }
@@ -448,7 +443,7 @@ bool deploys_accept(struct deploys *all, struct str service)
     bool has_one = false;
 
     for (struct deploy *d = all ? all->first : NULL; d; d = d->next) {
-        if (!has_failed(d) || (service.n && !overlaps(&d->name, &name)))
+        if (!has_failed(d) || (service.n && !deploy_names_overlap(&d->name, &name)))
             continue;
         if (service.n)
             keep_other_failures(d, &name);

@@ -138,22 +138,14 @@ static double seconds(int64_t ms)
     return (double)ms / 1000;
 }
 
-static void print_share(const struct node *tally, const char *kind)
-{
-    const uint64_t count = node_uint(tally, kind);
-
-    printf("%.*f%%", count > 0, 100.0 * (double)count / (double)node_uint(tally, "calls"));
-}
-
 static void print_rate(const char *label, const struct node *tally, bool with_4xx)
 {
-    printf(" (%s: ", label);
-    print_share(tally, "failed");
-    if (with_4xx) {
-        printf(", and ");
-        print_share(tally, "rejected");
-        printf(" got 4xx");
-    }
+    const double percent = (double)node_uint(tally, "calls") / 100;
+    const uint64_t failed = node_uint(tally, "failed"), rejected = node_uint(tally, "rejected");
+
+    printf(" (%s: %.*f%%", label, failed > 0, (double)failed / percent);
+    if (with_4xx)
+        printf(", and %.*f%% got 4xx", rejected > 0, (double)rejected / percent);
     printf(")");
 }
 
@@ -377,8 +369,8 @@ static const struct flag flags[] = {
      "How long to wait for requests in progress (default 30s). Each gets this time from its "
      "own start."},
     {"timeout", 't', FLAG_TEXT, "DURATION",
-     "How long to wait for health after the command, and for other instances that are down "
-     "(default 2m)."},
+     "How long to hold calls, to wait for health after the command, and to wait for other "
+     "instances that are down (default 2m)."},
     {"watch", 'w', FLAG_TEXT, "DURATION",
      "How long it must stay healthy and serve its calls (default 30s)."},
     {"force", 0, FLAG_SWITCH, NULL,
@@ -396,8 +388,9 @@ const struct command deploy_command = {
     "COMMAND, waits until the instance is healthy, and watches its calls. Calls that no other "
     "instance can take are held meanwhile. It can be started on all hosts at once.\n\n"
     "The exit code is 9 if COMMAND fails, and 10 if the instance does not become and stay healthy. "
-    "It is 11 if the instance's share of 5xx or of 4xx responses is clearly higher than before the "
-    "deploy, and also higher than at the other instances. Callers use a failed instance only if no "
+    "It is 11 if the instance serves no call, or if its share of 5xx or 4xx is clearly higher than "
+    "at the other instances or, without them, than before. Callers use a failed instance only if "
+    "no "
     "other is available. Until it is deployed again or undrained, deploys of other instances exit "
     "with 5.\n\n"
     "COMMAND is not run if too many instances stay down for all of --timeout (exit code 8), or if "

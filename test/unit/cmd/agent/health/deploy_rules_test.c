@@ -3,8 +3,8 @@
  * What must hold:
  *
  *     1. Exit code 0 means that the instance serves, and has been healthy for a whole watch.
- *     2. No call gets 503 while an instance is healthy, nor because a command restarts one.
- *     3. Every hold ends.
+ *     2. No call gets 503 while an instance is healthy, nor because a command restarts one in time.
+ *     3. Every hold ends, at the timeout once the command has begun.
  */
 #include "cmd/agent/health/deploy_rules.h"
 
@@ -14,13 +14,13 @@
 #include "mesh/base/random.h"
 #include "test/test.h"
 
-#define SEEDS         1500u
-#define INSTANCES     3u
-#define TICK_MS       1000
-#define DEADLINE_MS   3000
-#define TIMEOUT_MS    8000
-#define WATCH_MS      7000
-#define HOLD_BOUND_MS (2 * DEADLINE_MS + TIMEOUT_MS + 4 * TICK_MS) /* without the command */
+#define SEEDS        1500u
+#define INSTANCES    3u
+#define TICK_MS      1000
+#define DEADLINE_MS  3000
+#define TIMEOUT_MS   8000
+#define WATCH_MS     7000
+#define FINISHING_MS (2 * DEADLINE_MS + 3 * TICK_MS)
 
 enum build { GOOD, NEVER_STARTS, CRASHES, ANSWERS_500, ANSWERS_400, BUILDS };
 
@@ -59,8 +59,8 @@ struct instance {
     char id[16];
 
     /* For the checks only. */
-    int64_t hold_ms;  /* for which it has held calls, not counting a command or an outside event */
-    int64_t grace_ms; /* until when the restart by its command must not fail calls */
+    int64_t finishing_ms, hold_ms; /* for which it has held calls, before the command and since */
+    int64_t grace_ms;              /* until when the restart by its command must not fail calls */
 };
 
 struct service {
@@ -84,6 +84,11 @@ static unsigned draw(struct service *s, size_t below)
 static const struct deploy_phase_row *phase_of(const struct instance *x)
 {
     return &deploy_phases[x->has_deploy ? x->state.phase : DEPLOY_ENDED];
+}
+
+static bool holds(const struct service *s, const struct instance *x)
+{
+    return x->has_deploy && deploy_holds(&x->state, s->now_ms);
 }
 
 static bool is_up(const struct service *s, const struct instance *x)
@@ -159,7 +164,7 @@ static unsigned find_facts(const struct service *s, const struct instance *x)
 
 static void begin_watch(const struct service *s, struct instance *x)
 {
-    x->watch = (struct deploy_watch){.before = {.calls = 1000}};
+    x->watch = (struct deploy_watch){.before.own.calls = 1000};
     x->has_former_program = x->restart_ms > s->now_ms;
 }
 
@@ -176,6 +181,8 @@ static void apply(struct service *s, struct instance *x, unsigned facts)
     const unsigned rule = deploy_rules_apply(&x->state, facts, s->now_ms);
 
     was_applied[rule] = true;
+    if (rule && x->state.phase == DEPLOY_RUNNING)
+        x->grace_ms = s->now_ms + TIMEOUT_MS;
     if (rule && x->state.phase == DEPLOY_WATCHING)
         begin_watch(s, x);
     if (rule && x->state.phase == DEPLOY_ENDED && x->state.exit_code == EXIT_DONE &&
@@ -200,12 +207,13 @@ static void deploy(struct service *s, struct instance *x, bool is_forced)
     }
     x->was_standby = is_standby(s, x);
     x->next_build = s->has_bad_builds && draw(s, 2) ? draw(s, BUILDS) : GOOD;
-    x->state = (struct deploy_state){DEPLOY_WAITING, EXIT_DONE, s->now_ms, DEADLINE_MS, TIMEOUT_MS};
+    x->state =
+        (struct deploy_state){DEPLOY_WAITING, EXIT_DONE, s->now_ms, DEADLINE_MS, TIMEOUT_MS, 0};
     x->has_deploy = true;
     x->is_killed = x->is_suspended = x->has_command_failed = false;
     x->command = NOT_RUN;
     x->turn = 0;
-    x->hold_ms = x->grace_ms = 0;
+    x->finishing_ms = x->hold_ms = x->grace_ms = 0;
     (void)snprintf(x->id, sizeof(x->id), "%u", ++s->deploys);
     if (is_forced || has_turn)
         apply(s, x, DEPLOY_GRANTED);
@@ -249,8 +257,7 @@ static void step_command_line(struct service *s, struct instance *x)
         x->up_ms = draw(s, 2) ? 0 : x->up_ms; /* it stops the program first */
     } else if (x->command == HAS_ENDED) {
         x->command = IS_REPORTED;
-        x->hold_ms = 0;
-        if (x->state.exit_code == EXIT_DONE && !is_up(s, x))
+        if (x->state.exit_code == EXIT_DONE && !is_up(s, x) && x->hold_ms == 0)
             x->grace_ms = s->now_ms + TIMEOUT_MS;
         apply(s, x, x->has_command_failed ? DEPLOY_COMMAND_FAILED : DEPLOY_COMMAND_ENDED);
         CHECK(!x->has_command_failed || x->state.exit_code != EXIT_DONE);
@@ -268,7 +275,7 @@ static bool is_called(const struct service *s, const struct instance *x)
         if (serves(s, o) && !phase_of(o)->is_aside)
             return false;
     }
-    return serves(s, x) || phase_of(x)->holds;
+    return serves(s, x) || holds(s, x);
 }
 
 static void call(struct service *s, struct instance *x)
@@ -280,7 +287,7 @@ static void call(struct service *s, struct instance *x)
     if (x->state.phase != DEPLOY_WATCHING)
         return;
     x->watch.known.calls += own.calls; /* all are for pages that it has served before */
-    x->watch.known.rejected += own.errors[DEPLOY_4XX];
+    x->watch.known.errors[DEPLOY_4XX] += own.errors[DEPLOY_4XX];
     deploy_watch_add(&x->watch, own, (struct deploy_tally){0}, s->now_ms - x->state.since_ms);
 }
 
@@ -289,15 +296,16 @@ static void check_calls(struct service *s)
     bool has_healthy = false, has_called = false;
 
     for (struct instance *x = s->all; x < s->all + s->count; x++) {
-        const bool is_in_command = x->command == RUNS && x->state.phase == DEPLOY_RUNNING;
+        const bool is_finishing = x->state.phase == DEPLOY_FINISHING;
 
         has_healthy |= serves(s, x);
         has_called |= is_called(s, x);
-        x->grace_ms = is_up(s, x) ? 0 : x->grace_ms;
-        CHECK(phase_of(x)->holds || (!is_in_command && s->now_ms >= x->grace_ms));
-        CHECK(phase_of(x)->is_aside || !phase_of(x)->holds);
-        x->hold_ms = phase_of(x)->holds ? x->hold_ms + (is_in_command ? 0 : TICK_MS) : 0;
-        CHECK(x->hold_ms <= HOLD_BOUND_MS);
+        x->grace_ms = is_up(s, x) && x->state.phase != DEPLOY_RUNNING ? 0 : x->grace_ms;
+        CHECK(holds(s, x) || s->now_ms >= x->grace_ms);
+        CHECK(phase_of(x)->is_aside || !holds(s, x));
+        x->finishing_ms = is_finishing ? x->finishing_ms + TICK_MS : 0;
+        x->hold_ms = holds(s, x) && !is_finishing ? x->hold_ms + TICK_MS : 0;
+        CHECK(x->finishing_ms <= FINISHING_MS && x->hold_ms <= TIMEOUT_MS);
     }
     CHECK(has_called || !has_healthy);
 }
@@ -347,7 +355,7 @@ static void happen(struct service *s, struct instance *x, enum event e)
         break;
     case RESTART_AGENT:
         x->state.since_ms = s->now_ms;
-        x->hold_ms = 0;
+        x->finishing_ms = 0;
         begin_watch(s, x);
         break;
     case RESTART_SERVER:

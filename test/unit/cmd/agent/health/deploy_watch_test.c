@@ -6,6 +6,7 @@
 
 #define WATCH_S 30u
 #define SEEDS   200u
+#define PERIODS 30u /* of ten seconds, before the deploy */
 
 struct deploy {
     const char *name;
@@ -17,22 +18,47 @@ struct deploy {
     unsigned stopped_by_s; /* 0: never */
 };
 
+static unsigned below(uint64_t *rng, unsigned bound)
+{
+    return (unsigned)(random_next(rng) % bound);
+}
+
 static struct deploy_tally draw(uint64_t *rng, enum deploy_error e, unsigned calls,
                                 unsigned percent)
 {
     struct deploy_tally t = {.calls = calls};
 
     for (unsigned i = 0; i < calls; i++)
-        t.errors[e] += random_next(rng) % 100 < percent;
+        t.errors[e] += below(rng, 100) < percent;
     return t;
 }
 
-static unsigned stopped_at_s(const struct deploy *d, uint64_t rng)
+/* With `had_outage`, a quarter to all of the calls have failed in some part of the past. It takes
+ * two other minutes to tell a partial outage from usual errors. */
+static struct deploy_tally draw_baseline(const struct deploy *d, uint64_t *rng, bool had_outage)
 {
-    struct deploy_watch w = {.before = draw(&rng, d->error, 60 * d->calls, d->usual_percent)};
+    const unsigned percent = d->calls >= 10 && below(rng, 2) ? 25 + below(rng, 25) : 100;
+    const unsigned usual_s = percent == 100 && !d->usual_percent ? 10 : 120;
+    const unsigned length_s = had_outage ? below(rng, 10 * PERIODS - usual_s) : 0;
+    const unsigned from_s = below(rng, 10 * PERIODS - length_s);
+    struct deploy_tally periods[PERIODS] = {0};
 
-    w.known_before =
-        (struct deploy_known){w.before.calls, d->was_scanned ? 0 : w.before.errors[DEPLOY_4XX]};
+    for (unsigned s = 0; s < 10 * PERIODS; s++) {
+        const bool is_out = s >= from_s && s < from_s + length_s;
+        const unsigned lost =
+            is_out ? (unsigned)draw(rng, DEPLOY_5XX, d->calls, percent).errors[0] : 0;
+
+        deploy_tally_add(&periods[s / 10], (struct deploy_tally){lost, {lost, 0}, 0});
+        deploy_tally_add(&periods[s / 10], draw(rng, d->error, d->calls - lost, d->usual_percent));
+    }
+    return deploy_baseline(periods, PERIODS, WATCH_S / 10 + 1);
+}
+
+static unsigned stopped_at_s(const struct deploy *d, uint64_t rng, bool had_outage)
+{
+    struct deploy_watch w = {.before.own = draw_baseline(d, &rng, had_outage)};
+
+    w.before.known = d->was_scanned ? (struct deploy_tally){.calls = 100} : w.before.own;
     for (unsigned s = 1; s <= 3 * WATCH_S; s++) {
         const unsigned percent = s > d->from_s && s <= d->until_s ? d->percent : d->usual_percent;
         struct deploy_tally own = draw(&rng, d->error, d->calls, percent);
@@ -40,7 +66,7 @@ static unsigned stopped_at_s(const struct deploy *d, uint64_t rng)
 
         own.unanswered = d->is_unanswered ? own.errors[DEPLOY_5XX] : 0;
         w.known.calls += d->are_pages_new ? 0 : own.calls;
-        w.known.rejected += d->are_pages_new ? 0 : own.errors[DEPLOY_4XX];
+        w.known.errors[DEPLOY_4XX] += d->are_pages_new ? 0 : own.errors[DEPLOY_4XX];
         deploy_watch_add(
             &w, own, draw(&rng, d->error, d->other_calls, d->hits_all ? percent : d->usual_percent),
             (int64_t)s * 1000);
@@ -52,7 +78,7 @@ static unsigned stopped_at_s(const struct deploy *d, uint64_t rng)
     return 0;
 }
 
-TEST(bad_builds_are_stopped_and_good_ones_are_not)
+TEST(bad_builds_are_stopped_and_good_ones_are_not_with_or_without_an_earlier_outage)
 {
     static const struct deploy rows[] = {
         {"no calls", .calls = 0},
@@ -62,6 +88,12 @@ TEST(bad_builds_are_stopped_and_good_ones_are_not)
         {"errors of a cold start", 10, 90, .percent = 100, .until_s = 2},
         {"timeouts of a cold start", 10, 90, .percent = 100, .until_s = 20, .is_unanswered = true},
         {"an outage", 10, 90, .percent = 100, .from_s = 10, .until_s = 30, .hits_all = true},
+        {"an outage that does not end", 10, 90, .percent = 100, .until_s = 90, .hits_all = true,
+         .stopped_by_s = 90},
+        {"an outage that spares a few calls", 10, 90, .percent = 95, .until_s = 90,
+         .hits_all = true, .stopped_by_s = 90},
+        {"a fifth fails at an only instance", 10, 0, .percent = 20, .until_s = 30,
+         .stopped_by_s = 30},
         {"all calls fail", 10, 90, .percent = 100, .until_s = 30, .stopped_by_s = 4},
         {"all of few calls fail", 1, 1, .percent = 100, .until_s = 30, .stopped_by_s = 10},
         {"an only instance fails", 10, 0, .percent = 100, .until_s = 30, .stopped_by_s = 4},
@@ -83,13 +115,15 @@ TEST(bad_builds_are_stopped_and_good_ones_are_not)
          .error = DEPLOY_4XX},
         {"a scanner at all instances", 10, 90, .percent = 95, .until_s = 90, .hits_all = true,
          .error = DEPLOY_4XX},
+        {"all instances reject their pages", 10, 90, .percent = 100, .until_s = 90,
+         .hits_all = true, .error = DEPLOY_4XX, .stopped_by_s = 90},
         {"it hangs", 1, 9, .percent = 100, .until_s = 30, .is_unanswered = true,
          .stopped_by_s = 30},
     };
 
     for (const struct deploy *d = rows; d < rows + COUNT(rows); d++) {
-        for (unsigned seed = 1; seed <= SEEDS; seed++) {
-            const unsigned s = stopped_at_s(d, seed);
+        for (unsigned seed = 1; seed <= 2 * SEEDS; seed++) {
+            const unsigned s = stopped_at_s(d, seed, seed > SEEDS);
 
             if (s > d->stopped_by_s || (s == 0 && d->stopped_by_s > 0))
                 fail_msg("%s, seed %u: stopped at %u s", d->name, seed, s);
@@ -118,11 +152,17 @@ TEST(a_doubt_prolongs_the_watch)
          .do_others_wait = true,
          DEPLOY_GOOD,
          DEPLOY_GOOD},
-        {{9, {9, 0}, 0}, {9, {8, 0}, 0}, .at_end = DEPLOY_GOOD, DEPLOY_GOOD},
-        {{1, {1, 0}, 0}, {90, {9, 0}, 0}, .at_end = DEPLOY_GOOD, DEPLOY_GOOD},
-        {{1, {1, 0}, 0}, {0, {0, 0}, 0}, .at_end = DEPLOY_GOOD, DEPLOY_GOOD},
-        /* It was no better before, or nothing shows what is usual. */
-        {{90, {0, 90}, 0}, {90, {0, 0}, 0}, {90, {0, 80}, 0}, .at_end = DEPLOY_GOOD, DEPLOY_GOOD},
+        /* It serves none of its calls. */
+        {{9, {9, 0}, 0}, {9, {8, 0}, 0}, .at_last = DEPLOY_FAILS},
+        {{1, {1, 0}, 0}, {90, {9, 0}, 0}, .at_last = DEPLOY_FAILS},
+        {{1, {1, 0}, 0}, {0, {0, 0}, 0}, .at_last = DEPLOY_FAILS},
+        {{90, {9, 81}, 0}, {90, {9, 81}, 0}, .at_last = DEPLOY_FAILS},
+        {{9, {9, 0}, 9}, {9, {9, 0}, 0}, .at_last = DEPLOY_HANGS},
+        /* Its own past counts only without peers. */
+        {{90, {0, 90}, 0}, {90, {0, 0}, 0}, {90, {0, 80}, 0}, .at_last = DEPLOY_REJECTS},
+        {{90, {27, 0}, 0}, {90, {0, 0}, 0}, {900, {270, 0}, 0}, .at_last = DEPLOY_FAILS},
+        {{90, {27, 0}, 0}, .before = {900, {270, 0}, 0}, .at_end = DEPLOY_GOOD, DEPLOY_GOOD},
+        /* Nothing shows what is usual. */
         {{90, {0, 90}, 0}, .at_end = DEPLOY_GOOD, DEPLOY_GOOD},
         /* The kinds are counted apart, and one earlier call is no excuse. */
         {{90, {90, 0}, 0}, {90, {0, 90}, 0}, .at_last = DEPLOY_FAILS},
@@ -130,10 +170,10 @@ TEST(a_doubt_prolongs_the_watch)
     };
 
     for (size_t i = 0; i < COUNT(rows); i++) {
-        struct deploy_watch w = {.before = rows[i].before,
+        struct deploy_watch w = {.before.own = rows[i].before,
                                  .waiting = rows[i].stuck,
                                  .stuck = rows[i].stuck,
-                                 .do_others_wait = rows[i].do_others_wait};
+                                 .have_others_stuck = rows[i].do_others_wait};
         enum deploy_verdict at_end;
 
         deploy_watch_add(&w, rows[i].own, rows[i].others, WATCH_S * 1000);
@@ -141,5 +181,51 @@ TEST(a_doubt_prolongs_the_watch)
         w.watched_ms *= 3;
         if (at_end != rows[i].at_end || deploy_watch_judge(&w, WATCH_S * 1000) != rows[i].at_last)
             fail_msg("row %zu: %d, then %d", i, at_end, deploy_watch_judge(&w, WATCH_S * 1000));
+    }
+}
+
+TEST(a_scanner_at_one_of_several_instances_is_no_failure)
+{
+    struct deploy_watch w = {.known = {.calls = 100}};
+
+    for (int64_t s = 1; s <= WATCH_S; s++)
+        deploy_watch_add(&w, (struct deploy_tally){20, {0, 15}, 0},
+                         (struct deploy_tally){.calls = 5}, s * 1000);
+    CHECK_INT(deploy_watch_judge(&w, WATCH_S * 1000), DEPLOY_GOOD);
+    w.known.errors[DEPLOY_4XX] = 75;
+    CHECK_INT(deploy_watch_judge(&w, WATCH_S * 1000), DEPLOY_REJECTS);
+}
+
+TEST(the_baseline_has_recurring_errors_and_none_of_an_outage)
+{
+    static const struct {
+        const char *name;
+        struct deploy_tally periods[6];
+        uint64_t calls, failed;
+    } rows[] = {
+        {"no calls", .calls = 0},
+        {"a short life", {{50, {1, 0}, 0}}, 50, 1},
+        {"a job fails every half minute",
+         {{900, {90, 0}, 0},
+          {900, {0, 0}, 0},
+          {900, {0, 0}, 0},
+          {900, {90, 0}, 0},
+          {900, {0, 0}, 0},
+          {900, {0, 0}, 0}},
+         4500,
+         90},
+        {"an outage has just ended",
+         {{100, {40, 0}, 0}, {100, {100, 0}, 0}, {100, {100, 0}, 0}},
+         DEPLOY_WATCH_CALLS_MIN,
+         0},
+        {"an outage has lasted throughout", {{100, {100, 0}, 0}, {100, {100, 0}, 0}}, 0, 0},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        const struct deploy_tally t = deploy_baseline(rows[i].periods, COUNT(rows[i].periods), 4);
+
+        if (t.calls != rows[i].calls || t.errors[DEPLOY_5XX] != rows[i].failed)
+            fail_msg("%s: %u of %u", rows[i].name, (unsigned)t.errors[DEPLOY_5XX],
+                     (unsigned)t.calls);
     }
 }
