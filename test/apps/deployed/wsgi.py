@@ -1,4 +1,5 @@
-"""An application for gunicorn. It answers with $STATUS, except at /health, and slowly for its first $COLD seconds."""
+"""An application for gunicorn. It answers with $STATUS, except at /health and with 404 for PHP pages. It is slow for
+its first $COLD seconds."""
 
 import os
 import time
@@ -12,5 +13,6 @@ def app(request: dict[str, Any], start: Callable[..., object]) -> list[bytes]:
     request["wsgi.input"].read()
     is_check = request["PATH_INFO"] == "/health"
     time.sleep(0.5 if time.monotonic() < WARM_AT and not is_check else 0.01)
-    start(f"{200 if is_check else os.environ.get('STATUS', 200)} Done", [("Content-Length", "2")])
+    status = 404 if request["PATH_INFO"].endswith(".php") else os.environ.get("STATUS", 200)
+    start(f"{200 if is_check else status} Done", [("Content-Length", "2")])
     return [b"ok"]

@@ -1,5 +1,6 @@
 """weft deploy, and the parts that are safe alone: drain, undrain, retries, and the identity of other programs."""
 
+import contextlib
 import json
 import os
 import re
@@ -42,6 +43,14 @@ class Handler(http.server.BaseHTTPRequestHandler):
     do_POST = do_GET
 http.server.ThreadingHTTPServer(("", 8001), Handler).serve_forever()
 """
+# Listens beside the program that it replaces.
+SHARED_PORT = """
+import http.server
+http.server.HTTPServer.allow_reuse_port = True
+server = http.server.HTTPServer(("", 8001), http.server.BaseHTTPRequestHandler)
+print("listens")
+server.serve_forever()
+"""
 
 
 @pytest.fixture(scope="module")
@@ -62,8 +71,7 @@ def m():
 def start(host, name, **env):
     if name in host.apps:
         host.apps[name].stop()
-    # The program in C can restart between two of the agent's looks at its port, which a watch does not notice.
-    host.app(name, PORTS[name], APP, NAME=host.name, IN_PYTHON="1", **env)
+    host.app(name, PORTS[name], APP, NAME=host.name, **env)
 
 
 def health(host, name):
@@ -268,6 +276,26 @@ def test_a_hold_ends_at_the_timeout(m):
     assert m["a"].weft("undrain", "solo").returncode == 0
 
 
+def test_a_hold_ends_at_the_timeout_while_the_command_runs(m):
+    a = m["a"]
+    deploy = Deploy(a, "solo", "--timeout", "3s").says()
+    held = call(m, SOLO)
+    assert is_answered(held)
+    deploy.says("calls are no longer held")
+    a.start_agent("--replace")
+    wait_until("the new agent has taken over", lambda: "took over from" in a.agent.text())
+    assert m["shop"].curl("-f", "--max-time", "2", SOLO).returncode == 0
+    a.apps["solo"].stop()
+    m.wait_service(m["shop"], SOLO, good=lambda answer: "no healthy upstream" in answer.body)
+    deploy.end_command()
+    wait_until("it holds calls again", lambda: a.agent.text().rpartition("phase=")[2].startswith("starting"))
+    m.wait_synced()
+    held = call(m, SOLO)
+    start(a, "solo")
+    deploy.exits()
+    assert is_answered(held)
+
+
 @pytest.mark.parametrize("protocol", ["http", "tcp"])
 def test_held_calls_follow_their_service_to_another_port(m, protocol):
     name = f"moved-{protocol}"
@@ -447,6 +475,41 @@ def test_a_program_that_restarts_in_the_watch_fails_with_or_without_a_check(m, n
     assert a.weft("undrain", name).returncode == 0
 
 
+@contextlib.contextmanager
+def paused(process):
+    os.kill(process.pid, signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        os.kill(process.pid, signal.SIGCONT)
+
+
+def test_the_watch_tells_a_graceful_reload_from_a_restart_that_it_has_not_seen(m):
+    host, programs = m.host("reloads"), []
+
+    def start_next():
+        programs.append(host.start(f"program-{len(programs)}", PYTHON, "-uc", SHARED_PORT))
+        wait_until("it listens", lambda: "listens" in programs[-1].text())
+
+    def restart_unseen():
+        with paused(host.agent):
+            programs[-1].stop()
+            start_next()
+
+    start_next()
+    host.service("reloads", 8001, protocol="tcp").join()
+    deploy = Deploy(host, "reloads", watch="10m").end_command().says("healthy")
+    restart_unseen()  # this may be what the command has asked for
+    wait_until("it watches again", lambda: host.agent.text().count("phase=watching") == 2)
+    start_next()
+    time.sleep(0.5)  # both listen
+    programs[-2].stop()
+    time.sleep(0.5)
+    assert host.agent.text().rpartition("phase=")[2].startswith("watching")
+    restart_unseen()
+    assert "closed its listening socket" in deploy.exits(10)
+
+
 @pytest.mark.parametrize("code, timeout", [(0, "1m"), pytest.param(10, "5s", marks=pytest.mark.takes_long)])
 def test_a_program_that_is_too_busy_for_its_check_passes_only_if_it_recovers(m, code, timeout):
     """A server with one worker does not answer its check while it renders a slow page."""
@@ -537,10 +600,39 @@ def test_a_failed_command_does_not_take_an_only_instance_away(m):
     assert json.loads(done.stdout)["state"] == "deployed" and "too few calls to judge" in done.stderr
 
 
-def test_an_outage_of_all_instances_blames_none(m):
-    deploy = Deploy(m["a"], "api", watch="5s").end_command()
+def test_an_outage_of_all_instances_delays_the_verdict_and_blames_none(m):
+    deploy = Deploy(m["a"], "api", watch="5s").end_command().says("healthy")
+    end = time.monotonic() + 6
+    wait_until("the watch is over", lambda: m["shop"].many(API + "status/500", 8) and time.monotonic() > end, every=0.2)
+    assert deploy.process.alive()
+    wait_until("it ends", lambda: m["shop"].many(API, 40) and not deploy.process.alive(), every=0.1)
+    assert "failed (the other instances: " in deploy.exits()
+
+
+@pytest.mark.takes_long
+def test_an_instance_that_serves_no_call_does_not_pass_during_an_outage(m):
+    deploy = Deploy(m["a"], "api", watch="1s").end_command()
     wait_until("it ends", lambda: m["shop"].many(API + "status/500", 8) and not deploy.process.alive(), every=0.2)
-    assert "(the other instances: 100.0%)" in deploy.exits()
+    assert "(the other instances: 100.0%)" in deploy.exits(11)
+    assert m["a"].weft("undrain", "api").returncode == 0
+
+
+def test_an_outage_and_a_failed_deploy_are_no_baseline(m):
+    host, url = m.host("relapse"), "http://relapse:8001/"
+    start(host.service("relapse", 8001, protocol="http").join(), "solo")
+    m.wait_service(m["shop"], url)
+    m["shop"].many(url, 100)
+    m["shop"].many(url + "status/500", 200)
+
+    def fail_a_third():
+        m["shop"].many(url, 16)
+        return m["shop"].many(url + "status/500", 8)
+
+    for _ in range(2):
+        deploy = Deploy(host, "relapse", watch="5s").end_command().says("healthy")
+        wait_until("it ends", lambda d=deploy: fail_a_third() and not d.process.alive(), every=0.2)
+        assert "(before the deploy: 0%)" in deploy.exits(11)
+        Deploy(host, "relapse").end_command().exits()
 
 
 def test_the_turn_of_a_killed_deploy_ends(m):

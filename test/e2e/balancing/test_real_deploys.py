@@ -172,12 +172,18 @@ def test_a_bad_build_reaches_one_of_ten_hosts(m):
 
 
 def test_none_of_fifty_good_deploys_is_stopped(m):
-    with api_on(m, m.webs), calls(m["caller"], "api:8000/", per_second=15) as results:
-        for build in ("", "", "COLD=4", "", ""):
-            install(m.webs, build)
+    """Each has a cold start. One scanner calls the service, and another only the first instance."""
+    with (
+        api_on(m, m.webs),
+        calls(m["caller"], "api:8000/", per_second=15) as results,
+        calls(m["caller"], "api:8000/wp-login.php", "GET") as scanned,
+        calls(m["caller"], f"{m.webs[0].ip4}:8000/admin.php", "GET"),
+    ):
+        for seconds in (1, 2, 4, 2, 1):
+            install(m.webs, f"COLD={seconds}")
             assert not failures(deploy_all(m.webs, "api", "systemctl restart api", watch="5s"))
-    print(f"\nfifty deploys: {results}")
-    assert set(results) == {"ok"}
+    print(f"\nfifty deploys: {results}; the scanner: {scanned}")
+    assert set(results) == {"ok"} and set(scanned) == {"GET 404"}
 
 
 def test_the_guide_switches_between_two_colours(m):
