@@ -306,10 +306,11 @@ static void check_slow_drain(struct http2 *c, int64_t now, int64_t *next)
         due(next, c->drain_due_ms);
 }
 
-/* Clients that have been told may still have requests on their way; those are served. */
+/* Clients that have been told may still have requests on their way; those are served. A server is
+ * told only after the last stream, because some end their streams at a GOAWAY. */
 static void check_drain(struct http2 *c, int64_t now, int64_t *next)
 {
-    if (!c->codec.draining || c->told_final)
+    if (!c->codec.is_server || !c->codec.draining || c->told_final)
         return;
     if (now < c->drain_ms) {
         due(next, c->drain_ms);
