@@ -22,8 +22,8 @@
 #include "mesh/base/hash.h"
 #include "mesh/format/node.h"
 
-/* Limit (Hosts): Keys of one ejected host that agents refuse.
- * If exceeded: Further keys are not listed. */
+/* Limit (Hosts): Keys in the record of one ejection or revocation.
+ * If exceeded: The server makes further records. */
 #define EJECTION_KEYS_MAX 1024u
 
 /* How long agents keep a record after its "until". */

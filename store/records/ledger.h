@@ -204,15 +204,15 @@ struct ledger_certificate {
     int64_t issued_ms, not_after_ms;
 };
 
-/* Several at once, of any hosts, whose expired certificates are forgotten. More than a hundred hosts take several transactions; the
- * audit row is in the last. */
+/* Several at once, of any hosts, whose expired certificates are forgotten except for the last of each key. More than a hundred
+ * hosts take several transactions; the audit row is in the last. */
 int ledger_certificate_add(struct store *s, const struct ledger_certificate *certs, size_t count,
                            const struct ledger_audit *audit, struct err *err);
 /* An empty host means all. In order of host and serial; from behind `after`, which may be empty: a serial, or HOST/SERIAL for all. */
 int ledger_certificate_list(struct store *s, struct str host, struct str after, size_t limit,
                             struct arena *a, struct ledger_certificate **out, size_t *count,
                             struct err *err);
-/* Forget the rows whose certificates all expired more than keep_ms ago. */
+/* Forget the rows whose certificates all expired more than keep_ms ago, unless one is the last of a member's key. */
 int ledger_certificate_sweep(struct store *s, int64_t now_ms, int64_t keep_ms, size_t *removed,
                              struct err *err);
 
@@ -224,7 +224,7 @@ struct ledger_ejection {
     struct str pin; /* the key that must not come back */
     int64_t at_ms;
     int64_t until_ms;  /* the last of its certificates ends; 0: it had none */
-    struct str *keys;  /* pins of these certificates */
+    struct str *keys;  /* pins of all that it has had */
     size_t key_count;
 };
 

@@ -1,7 +1,9 @@
 /* Certificates that were issued: which there are, and whose.
  *
  * A host has one row, and further ones only if it holds more than ROW_CERTIFICATES. A renewal
- * rewrites its last row without the certificates that have expired. */
+ * rewrites its last row without the certificates that have expired. The last certificate of each
+ * key stays while the host is a member: a connection outlasts its certificate, and is ended by the
+ * revocation of its key. */
 #include "store/records/ledger_parts.h"
 
 #include <stdlib.h>
@@ -61,9 +63,8 @@ static struct str encode_row(const struct ledger_certificate *certs, size_t coun
     return row_end(&row, a);
 }
 
-/* Append the certificates of a row that end after `after_ms`. *number (may be NULL): the row's among those of its host. */
-static int decode_row(const struct store_kv *kv, int64_t after_ms, struct arena *a, struct certificates *out, int64_t *number,
-                      struct err *err)
+/* Append the certificates of a row. *number (may be NULL): the row's among those of its host. */
+static int decode_row(const struct store_kv *kv, struct arena *a, struct certificates *out, int64_t *number, struct err *err)
 {
     const struct node *list;
     struct node *row;
@@ -79,12 +80,21 @@ static int decode_row(const struct store_kv *kv, int64_t after_ms, struct arena 
                                              .issued_ms = row_number(m, "issued_ms"),
                                              .not_after_ms = row_number(m, "not_after_ms")};
 
-        if (c.not_after_ms > after_ms)
-            append(out, &c, a);
+        append(out, &c, a);
     }
     if (number)
         *number = row_number(row, "n");
     return 0;
+}
+
+/* Is `c` the certificate of its key that ends last? */
+static bool is_last_of_key(const struct ledger_certificate *c, const struct ledger_certificate *all, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (all[i].not_after_ms > c->not_after_ms && str_eq(all[i].pin, c->pin))
+            return false;
+    }
+    return c->pin.n > 0;
 }
 
 /* ---- adding ---- */
@@ -93,21 +103,28 @@ static int decode_row(const struct store_kv *kv, int64_t after_ms, struct arena 
 static int put_host(struct store *s, struct store_txn *t, const struct ledger_certificate *certs, size_t count, struct err *err)
 {
     struct store_range range = {.limit = 1, .descending = true};
-    struct certificates all = {0};
+    struct certificates known = {0}, all = {0};
     struct store_kv *last;
     struct arena a;
     int64_t number = 0;
-    size_t n = 0;
+    size_t n = 0, stored;
     int rc;
 
     arena_init(&a);
     range.prefix = host_prefix(&a, certs[0].host);
     rc = store_list(s, &range, &a, &last, &n, NULL, err);
     if (rc == 0 && n)
-        rc = decode_row(last, certs[0].issued_ms - EXPIRED_KEEP_MS, &a, &all, &number, err);
+        rc = decode_row(last, &a, &known, &number, err);
+    stored = known.count;
     for (size_t i = 0; i < count; i++) {
         if (str_eq(certs[i].host, certs[0].host))
-            append(&all, &certs[i], &a);
+            append(&known, &certs[i], &a);
+    }
+    for (size_t i = 0; i < known.count; i++) {
+        const struct ledger_certificate *c = &known.items[i];
+
+        if (i >= stored || c->not_after_ms > certs[0].issued_ms - EXPIRED_KEEP_MS || is_last_of_key(c, known.items, known.count))
+            append(&all, c, &a);
     }
     for (size_t i = 0; rc == 0 && i < all.count; i += ROW_CERTIFICATES, number++) {
         if (t->op_count >= STORE_TXN_OPS - 2 || t->bytes >= STORE_TXN_BYTES / 2) {
@@ -178,7 +195,7 @@ int ledger_certificate_list(struct store *s, struct str host, struct str after, 
             return -1;
         for (size_t i = 0; i < n; i++) {
             range.after = kvs[i].key;
-            if (decode_row(&kvs[i], INT64_MIN, a, &page, NULL, err))
+            if (decode_row(&kvs[i], a, &page, NULL, err))
                 return -1;
         }
         for (size_t i = 0; i < page.count; i++) {
@@ -232,7 +249,7 @@ static int copy_rows(struct store *s, struct store *from, struct str prefix, str
         arena_init(&a);
         rc = store_list(from, &range, &a, &kvs, &n, &more, err);
         for (size_t i = 0; rc == 0 && i < n; i++)
-            rc = decode_row(&kvs[i], INT64_MIN, &a, &page, NULL, err);
+            rc = decode_row(&kvs[i], &a, &page, NULL, err);
         if (rc == 0 && n) {
             range.after = arena_str(&keys, kvs[n - 1].key);
             rc = add_missing(s, &page, to, &a, &missing, err) ? -1 : ledger_certificate_add(s, missing.items, missing.count, NULL, err);
@@ -265,11 +282,32 @@ int ledger_certificate_move(struct store *s, struct str from, struct str to, str
 
 /* ---- sweeping ---- */
 
+/* The certificates of one host, for all its rows in a page. There are none unless it is a member. */
+struct member {
+    struct str host;
+    struct ledger_certificate *certificates;
+    size_t count;
+};
+
+static int read_member(struct store *s, struct str host, struct arena *a, struct member *m, struct err *err)
+{
+    struct registry_host h;
+    int64_t seq;
+
+    if (str_eq(m->host, host))
+        return 0;
+    *m = (struct member){.host = host};
+    if (ledger_get_host(s, host, a, &h, &seq, err))
+        return -1;
+    return seq && h.state != REGISTRY_EJECTED ? ledger_certificate_list(s, host, STR_NONE, 0, a, &m->certificates, &m->count, err) : 0;
+}
+
 /* One page of rows: delete those in which everything is over. */
 static int sweep_page(struct store *s, struct store_range *range, int64_t before_ms, struct arena *keys, bool *more, size_t *gone,
                       struct err *err)
 {
     struct store_txn *t = MEM_NEW(struct store_txn);
+    struct member m = {0};
     struct store_kv *kvs;
     size_t n = 0;
     int rc;
@@ -280,9 +318,13 @@ static int sweep_page(struct store *s, struct store_range *range, int64_t before
         struct certificates row = {0};
         bool is_over = true;
 
-        rc = decode_row(&kvs[i], INT64_MIN, &t->arena, &row, NULL, err);
+        rc = decode_row(&kvs[i], &t->arena, &row, NULL, err);
         for (size_t k = 0; k < row.count; k++)
             is_over = is_over && row.items[k].not_after_ms < before_ms;
+        for (size_t k = 0; rc == 0 && is_over && k < row.count; k++) {
+            rc = read_member(s, row.items[k].host, &t->arena, &m, err);
+            is_over = m.count == 0 || !is_last_of_key(&row.items[k], m.certificates, m.count);
+        }
         if (rc == 0 && is_over) {
             store_txn_delete(t, kvs[i].key);
             *gone += row.count;

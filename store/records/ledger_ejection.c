@@ -34,7 +34,7 @@ static bool has_key(const struct ledger_ejection *e, struct str pin)
     return false;
 }
 
-/* Those of its certificates that have not ended. */
+/* Those of expired certificates count too, because connections outlast them. */
 static int find_keys(struct store *s, struct ledger_ejection *e, struct arena *a, struct err *err)
 {
     struct ledger_certificate *list;
@@ -44,7 +44,7 @@ static int find_keys(struct store *s, struct ledger_ejection *e, struct arena *a
         return -1;
     e->keys = ARENA_ARRAY(a, MIN(n, LEDGER_EJECTED_KEYS), struct str);
     for (size_t i = 0; i < n; i++) {
-        if (list[i].not_after_ms <= e->at_ms || list[i].pin.n == 0)
+        if (list[i].pin.n == 0)
             continue;
         e->until_ms = MAX(e->until_ms, list[i].not_after_ms);
         if (e->key_count < LEDGER_EJECTED_KEYS && !has_key(e, list[i].pin))
@@ -94,6 +94,9 @@ int ledger_eject(struct store *s, struct str host, struct str reason,
         e.pin = h.pin;
         rc = find_keys(s, &e, &t.arena, err);
     }
+    /* Revocations have room for any number of keys. */
+    if (rc == 0 && e.key_count == LEDGER_EJECTED_KEYS)
+        rc = ledger_revoke(s, &t, &(struct ledger_loss){.host = &h, .now_ms = e.at_ms}, err);
     if (rc == 0) {
         put_out(&t, &h, seq);
         put_ejection(&t, &e);

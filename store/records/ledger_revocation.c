@@ -71,7 +71,7 @@ static int find_lost_keys(struct store *s, const struct ledger_loss *loss, struc
     for (size_t i = 0; i < n; i++) {
         struct str name = name_for(loss, &list[i], a);
 
-        if (name.n && list[i].pin.n && list[i].not_after_ms > loss->now_ms)
+        if (name.n && list[i].pin.n) /* a connection outlasts its certificate */
             (*out)[(*count)++] = (struct lost_key){name, &list[i]};
     }
     qsort(*out, *count, sizeof(**out), by_name_and_pin);

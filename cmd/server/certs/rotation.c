@@ -25,12 +25,11 @@
 #include "store/records/ledger.h"
 #include "store/records/registry.h"
 
-#define CHECK_MS         500
-#define CERTIFICATES_MAX 5000
-#define FOLLOW_MS        60000
-#define PACE_MS          10 /* between requests of two hosts */
-#define WAITING_SHOWN    50u
-#define ROUTE            "authority.progress"
+#define CHECK_MS      500
+#define FOLLOW_MS     60000
+#define PACE_MS       10 /* between requests of two hosts */
+#define WAITING_SHOWN 50u
+#define ROUTE         "authority.progress"
 
 #define DIGEST_TEXT (2 * HASH_BYTES + 1)
 
@@ -348,8 +347,7 @@ static int64_t ends_ms(const struct server_state *s, struct str host_id, int64_t
 
     arena_init(&a);
     map_init(&identities);
-    if (ledger_certificate_list(s->store, host_id, STR_NONE, CERTIFICATES_MAX, &a, &list, &count,
-                                &err)) {
+    if (ledger_certificate_list(s->store, host_id, STR_NONE, 0, &a, &list, &count, &err)) {
         log_error("the rotation of the authority waits, certificates of a host cannot be read: %s",
                   err.text);
         end = now + CHECK_MS;

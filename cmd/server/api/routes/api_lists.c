@@ -185,6 +185,8 @@ void api_list_certificates(struct api_call *c)
     }
     w = api_page_begin(c, &page);
     for (size_t i = 0; i < count; i++) {
+        if (list[i].not_after_ms < loop_wall_ms(c->server->loop) - LEDGER_CERTIFICATE_KEEP_MS)
+            continue; /* it is kept only for its key */
         json_object(w, NULL);
         json_str(w, "serial", list[i].serial);
         json_str(w, "identity", list[i].identity);

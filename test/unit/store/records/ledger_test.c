@@ -419,7 +419,7 @@ TEST(an_ejected_host_and_its_key_stay_out)
     world_close(&w);
 }
 
-TEST(an_ejection_names_the_keys_of_certificates_that_have_not_ended)
+TEST(an_ejection_names_each_key_once)
 {
     struct world w = world_open();
     struct ledger_token t = token_of("t", 5);
@@ -433,9 +433,10 @@ TEST(an_ejection_names_the_keys_of_certificates_that_have_not_ended)
     FAILS(ledger_ejection_find(w.store, h.id, &w.arena, &e, &w.err), ERR_MISSING, "not ejected");
     OK(ledger_eject(w.store, h.id, STR("stolen"), &by_alice, &w.err));
     OK(ledger_ejection_find(w.store, h.id, &w.arena, &e, &w.err));
-    CHECK_INT(e.key_count, 2);
+    CHECK_INT(e.key_count, 3);
     CHECK_STR(e.keys[0], HASH);
     CHECK_STR(e.keys[1], WRONG);
+    CHECK_STR(e.keys[2], "00"); /* its certificate has expired */
     CHECK_INT(e.until_ms, NOW + 9000);
     world_close(&w);
 }
