@@ -13,6 +13,7 @@
 #include "proxy/downstream/shares.h"
 #include "proxy/downstream/tunnel.h"
 #include "proxy/downstream/wasm_relay.h"
+#include "proxy/http/admit.h"
 #include "proxy/http/exchange.h"
 #include "proxy/upstream/predial.h"
 #include "proxy/worker/draining.h"
@@ -60,6 +61,14 @@ enum conn_state conn_end(struct conn *c, enum outcome why)
     if (c->outcome == OUTCOME_NONE)
         c->outcome = why;
     return CONN_CLOSED;
+}
+
+enum conn_state conn_refuse(struct conn *c, enum outcome why)
+{
+    if (why == OUTCOME_STRICT_PLAINTEXT)
+        stat_add(&c->client.worker->live.strict_refused, 1);
+    io_reset(c->io);
+    return conn_end(c, why);
 }
 
 /* ---- modules that see its bytes ---- */
@@ -143,7 +152,7 @@ static enum conn_state on_http(struct conn *c)
 {
     if (relay_outcome(c) != OUTCOME_NONE)
         return finish(c, relay_outcome(c));
-    if (c->is_outdated && c->timed_out)
+    if (conn_has_expired(c))
         return finish(c, OUTCOME_DRAINED);
     if (c->speaks_http2)
         conn_change_to_http2(c);
@@ -161,7 +170,7 @@ static enum conn_state on_tunnel(struct conn *c)
         c->tunnel->info.outcome = relay_outcome(c); /* the tunnel only saw the client close */
         return finish(c, relay_outcome(c));
     }
-    if (c->is_outdated && c->timed_out) {
+    if (conn_has_expired(c)) {
         c->tunnel->info.outcome = OUTCOME_DRAINED;
         return finish(c, OUTCOME_DRAINED);
     }
@@ -339,6 +348,16 @@ static void close_conn(struct conn *c)
     loop_reap(w->loop, &c->reap, free_conn);
 }
 
+/* The rules may have changed while the protocol was being detected, or during the handshake. */
+static enum conn_state admit(struct conn *c, enum conn_state next)
+{
+    if (admit_client(&c->client).result == ADMIT_PLAINTEXT)
+        return conn_refuse(c, admit_plaintext_outcome(&c->client));
+    if (!conn_is_trusted(c) || trust_has_ended(c->client.worker, &c->client.trust))
+        return conn_end(c, OUTCOME_UNTRUSTED);
+    return next;
+}
+
 static void enter(struct conn *c, enum conn_state next)
 {
     int64_t limit_ms;
@@ -348,17 +367,8 @@ static void enter(struct conn *c, enum conn_state next)
                   steps[next].name);
         next = conn_end(c, OUTCOME_INTERNAL);
     }
-    /* The port may have become STRICT while the protocol was being detected. */
-    if (next == CONN_TUNNEL && !worker_has_snap(c->client.worker, c->snap) &&
-        conn_violates_strict(c)) {
-        stat_add(&c->client.worker->live.strict_refused, 1);
-        io_reset(c->io);
-        next = conn_end(c, OUTCOME_STRICT_PLAINTEXT);
-    }
-    /* The handshake may have begun under other rules. */
-    if ((next == CONN_HTTP || next == CONN_TUNNEL || next == CONN_MUX) &&
-        (!conn_is_trusted(c) || trust_has_ended(c->client.worker, &c->client.trust)))
-        next = conn_end(c, OUTCOME_UNTRUSTED);
+    if (next == CONN_HTTP || next == CONN_TUNNEL || next == CONN_MUX)
+        next = admit(c, next);
     if (next == CONN_CLOSED) {
         close_conn(c);
         c->state = next;
@@ -394,6 +404,8 @@ static void enter(struct conn *c, enum conn_state next)
     }
     mem_free(c->io); /* it was moved */
     c->io = NULL;
+    if (next != CONN_MUX && !worker_has_snap(c->client.worker, c->snap))
+        conn_readmit(c);
 }
 
 static void run(struct task *t, unsigned notes)

@@ -61,7 +61,8 @@ struct conn {
     bool may_be_silent;      /* protocol detection may end early if no byte arrives */
     bool is_wait_brief;      /* it ends early unless the first bytes turn out to be TLS */
     bool is_guess;           /* the protocol was chosen before the client sent anything */
-    bool is_outdated;        /* it lacks a network module or its service, and ends with its timer */
+    bool is_outdated;        /* it takes no further request: see conn_admit.c */
+    bool awaits_admission;   /* by the current snapshot */
     bool may_name_service;   /* see conn_may_name_service */
     bool was_refused_silent; /* by policy; the client gets LIMIT_SNIFF_MS more to send */
     bool speaks_http2;       /* its preface has come */
@@ -86,6 +87,7 @@ struct conn {
     struct progress progress;
     uint64_t share_keys[2]; /* where it counts (shares.c); 0: nowhere */
     int64_t started_ms, started_wall_ms;
+    int64_t ends_ms; /* unless the rules admit it again; 0: they do */
 };
 
 /* Takes the descriptor; worker->load was raised for it. NULL: the worker stops. */
@@ -112,12 +114,13 @@ struct addr conn_service(const struct conn *c);
 /* Close a batch of the oldest idle connections to make room. Returns their number. */
 unsigned conn_evict(struct worker *w);
 
-/* Worker events. conns_apply evaluates open connections and requests against a new snapshot. */
-void conns_apply(struct worker *w);
+/* Worker events. */
+void conns_apply(struct worker *w);  /* conns_review_access must follow */
 void conns_revoke(struct worker *w); /* closes connections with ejected hosts */
 void conns_review(struct worker *w); /* retires multiplexed connections of an old certificate */
-/* Verify peers again where that is due, and go on with a review that was interrupted. */
-void conns_review_trust(struct worker *w);
+/* Admit connections and verify peers again where that is due, and go on with a review that was
+ * interrupted. */
+void conns_review_access(struct worker *w);
 void conns_resume_review(struct worker *w);
 void conns_check_silence(struct worker *w); /* passes the silence of other hosts on */
 void conns_drain(struct worker *w);

@@ -7,11 +7,11 @@
 #include "mesh/base/uninitialized.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/log.h"
-#include "mesh/snapshot/directory.h"
 #include "proxy/auth/authenticate.h"
 #include "proxy/downstream/origdst.h"
 #include "proxy/downstream/shares.h"
 #include "proxy/downstream/wasm_relay.h"
+#include "proxy/http/admit.h"
 #include "proxy/http/route.h"
 #include "proxy/wire/proxy_header.h"
 #include "proxy/wire/sniff.h"
@@ -33,14 +33,6 @@ static bool find_original(struct conn *c)
     return taken ||
            (c->client.info.original.family != 0 &&
             (c->client.socket == SOCKET_BOUND || c->client.worker->proxy->trust_local_addr));
-}
-
-static enum conn_state refuse(struct conn *c, enum outcome why)
-{
-    if (why == OUTCOME_STRICT_PLAINTEXT)
-        stat_add(&c->client.worker->live.strict_refused, 1);
-    io_reset(c->io);
-    return conn_end(c, why);
 }
 
 static bool knows_http(const struct conn *c)
@@ -91,7 +83,7 @@ static enum conn_state wait_for_share(struct conn *c)
 {
     if (c->has_queued || !shares_allow_waiting(c->client.worker)) {
         shares_report_refusal(c);
-        return refuse(c, OUTCOME_OVERLOAD);
+        return conn_refuse(c, OUTCOME_OVERLOAD);
     }
     c->has_queued = true;
     return queue(c);
@@ -106,7 +98,7 @@ static enum conn_state start_tls(struct conn *c);
 static enum conn_state by_alpn(struct conn *c);
 
 /* Apply the limit per source address, which is that of the PROXY header if there is one. */
-static bool admit(struct conn *c)
+static bool enter_source(struct conn *c)
 {
     c->is_admitted = c->is_admitted ||
                      admission_enter(&c->client.worker->proxy->admission, &c->client.info.remote);
@@ -140,7 +132,7 @@ enum conn_state conn_on_accept(struct conn *c)
     struct snap *rules;
 
     if (c->client.info.original.family == 0 && !find_original(c))
-        return refuse(c, OUTCOME_LOOP);
+        return conn_refuse(c, OUTCOME_LOOP);
     if (!c->client.worker->snap)
         return park(c, STR_NONE);
     /* It was accepted as inbound, so it takes no part in the placing of outbound ones. */
@@ -150,18 +142,18 @@ enum conn_state conn_on_accept(struct conn *c)
     client_resolve_alias(&c->client);
     rules = client_snap(&c->client);
     if (!rules)
-        return refuse(c, OUTCOME_NO_OWNER);
+        return conn_refuse(c, OUTCOME_NO_OWNER);
     c->snap = snap_ref(rules);
     c->client.info.listener = client_listener(&c->client, c->snap->root);
     if (!c->client.info.listener)
-        return refuse(c, OUTCOME_NO_LISTENER);
+        return conn_refuse(c, OUTCOME_NO_LISTENER);
     c->client.info.kind = c->client.info.listener->kind;
     c->client.info.has_bound_source = has_bound_source(&c->client.info);
     client_find_source(&c->client, c->snap->root);
     if (c->client.info.listener->takes_proxy_header && !c->has_header)
         return CONN_HEADER;
-    if (c->client.info.kind == LISTENER_GATEWAY && !admit(c))
-        return refuse(c, OUTCOME_SOURCE_FULL);
+    if (c->client.info.kind == LISTENER_GATEWAY && !enter_source(c))
+        return conn_refuse(c, OUTCOME_SOURCE_FULL);
     if (c->client.info.kind != LISTENER_GATEWAY && !shares_enter(c))
         return wait_for_share(c);
     if (c->client.info.listener->is_pending)
@@ -174,10 +166,8 @@ enum conn_state conn_on_accept(struct conn *c)
     if (c->is_pair) {
         if (c->client.info.listener->mtls == MTLS_DISABLE)
             forget_peer(c);
-        if (c->client.info.listener->tls ||
-            (c->client.info.listener->mtls == MTLS_STRICT && !c->client.info.is_mutual))
-            /* a pair has no TLS but the mesh's */
-            return refuse(c, OUTCOME_STRICT_PLAINTEXT);
+        if (admit_lacks_tls(&c->client, c->client.info.listener))
+            return conn_refuse(c, OUTCOME_STRICT_PLAINTEXT);
         if (c->pair_protocol == APP_HTTP)
             return CONN_HTTP;
         if (c->pair_protocol == APP_SNIFF || listener_verifies_tokens(c->client.info.listener))
@@ -207,14 +197,14 @@ enum conn_state conn_on_header(struct conn *c)
         enum io_step step = io_read(c->io, &c->first, sizeof(text) - c->first.n, &n);
 
         if (step == IO_AGAIN)
-            return c->timed_out ? refuse(c, OUTCOME_NO_HEADER) : CONN_HEADER;
+            return c->timed_out ? conn_refuse(c, OUTCOME_NO_HEADER) : CONN_HEADER;
         if (step != IO_OK)
             return conn_end(c, OUTCOME_SNIFF_EOF);
         v = proxy_header_parse(text, bytes_copy_out(&c->first, 0, text, sizeof(text)), &used,
                                &c->client.info.remote, &to);
     }
     if (v != PROXY_HEADER_WHOLE)
-        return refuse(c, OUTCOME_NO_HEADER);
+        return conn_refuse(c, OUTCOME_NO_HEADER);
     bytes_drop(&c->first, used);
     c->has_header = true;
     c->client.info.balancer = c->peer;
@@ -228,7 +218,7 @@ enum conn_state conn_on_park(struct conn *c)
     if (!c->timed_out)
         return CONN_PARK;
     worker_unpark(&c->park);
-    return refuse(c, c->client.worker->snap ? OUTCOME_PENDING_TIMEOUT : OUTCOME_NO_LISTENER);
+    return conn_refuse(c, c->client.worker->snap ? OUTCOME_PENDING_TIMEOUT : OUTCOME_NO_LISTENER);
 }
 
 /* ---- first bytes ---- */
@@ -277,7 +267,7 @@ static enum conn_state start_tls(struct conn *c)
     if (!tls) {
         if (!id)
             warn_of_no_certificate(c, creds);
-        return refuse(c, OUTCOME_HANDSHAKE_FAILED);
+        return conn_refuse(c, OUTCOME_HANDSHAKE_FAILED);
     }
     if (end) {
         tls_expect(tls, end->client_names);
@@ -339,7 +329,7 @@ static enum conn_state by_name(struct conn *c, const struct sniff_result *hello)
     const struct listener *l = hello ? find_chain(c, hello) : NULL;
 
     if (!hello)
-        return refuse(c, OUTCOME_NO_LISTENER);
+        return conn_refuse(c, OUTCOME_NO_LISTENER);
     if (!l || (l->is_for_mesh && !sniff_is_mesh(hello)))
         return refuse_name(c, OUTCOME_NO_LISTENER);
     c->client.info.listener = l;
@@ -347,22 +337,6 @@ static enum conn_state by_name(struct conn *c, const struct sniff_result *hello)
     if (l->is_pending)
         return park(c, l->service);
     return l->tls ? start_tls(c) : CONN_TUNNEL;
-}
-
-/* The service that must be subscribed to for this server name, or empty. */
-static struct str pending_by_name(const struct conn *c)
-{
-    const struct connection_info *i = &c->client.info;
-    const struct listener *l = i->listener;
-    const struct tcp_route *r;
-    struct str awaited = STR_NONE;
-
-    if (l->kind != LISTENER_OUTBOUND || i->sni.n == 0)
-        return STR_NONE;
-    if (l->http && addr_is_any(&l->at)) /* at a known address the name does not count */
-        awaited = directory_awaited_host(c->snap->root->directory, i->sni, l->http->port);
-    r = awaited.n == 0 && l->reads_sni ? route_tcp(l, &i->original, i->sni) : NULL;
-    return r ? r->pending : awaited;
 }
 
 /* Does it go to an address without an entry, unchanged? */
@@ -381,13 +355,14 @@ static bool passes_unknown(const struct conn *c)
 
 static enum conn_state sniffed_plain(struct conn *c, enum sniff_verdict v)
 {
-    struct str pending = v == SNIFF_TLS ? pending_by_name(c) : STR_NONE;
+    const struct connection_info *i = &c->client.info;
+    struct str pending =
+        v == SNIFF_TLS ? admit_awaited_service(c->snap->root, i->listener, i) : STR_NONE;
 
     if (pending.n)
         return park(c, pending);
-    if (c->client.info.kind == LISTENER_INBOUND && c->client.info.listener->mtls == MTLS_STRICT &&
-        !c->client.info.is_mutual)
-        return refuse(c, OUTCOME_STRICT_PLAINTEXT);
+    if (admit_lacks_tls(&c->client, i->listener))
+        return conn_refuse(c, admit_plaintext_outcome(&c->client));
     if (v == SNIFF_TLS && c->client.info.kind == LISTENER_INBOUND && !c->client.info.is_tls)
         return CONN_TUNNEL; /* PERMISSIVE: TLS of others is the application's */
     if (v != SNIFF_HTTP1 && v != SNIFF_HTTP2_PREFACE)
@@ -462,9 +437,8 @@ static bool relays_empty(const struct conn *c)
 {
     const struct listener *l = c->client.info.listener;
 
-    return c->may_name_service ||
-           (l->kind == LISTENER_INBOUND && l->protocol != APP_HTTP && !c->was_refused_silent &&
-            (l->mtls != MTLS_STRICT || c->client.info.is_mutual));
+    return c->may_name_service || (l->kind == LISTENER_INBOUND && l->protocol != APP_HTTP &&
+                                   !c->was_refused_silent && !admit_lacks_tls(&c->client, l));
 }
 
 enum conn_state conn_on_sniff(struct conn *c)

@@ -21,8 +21,14 @@ enum {
 struct conn *conn_new(struct worker *w, enum socket_kind socket); /* its io is still to be set */
 /* gives CONN_CLOSED; the first outcome wins */
 enum conn_state conn_end(struct conn *c, enum outcome why);
-void conn_join_drain(struct conn *c); /* if its port drains */
+enum conn_state conn_refuse(struct conn *c, enum outcome why); /* the same, with a reset */
+void conn_join_drain(struct conn *c);                          /* if its port drains */
 void conn_leave_drain(struct conn *c);
+
+/* ---- conn_admit.c: for CONN_HTTP and CONN_TUNNEL ---- */
+
+void conn_readmit(struct conn *c);     /* by the worker's current snapshot */
+bool conn_has_expired(struct conn *c); /* admits it again if its timer has fired */
 
 /* ---- conn_detect.c: steps of the table ---- */
 
@@ -83,9 +89,6 @@ bool conn_is_trusted(struct conn *c); /* its client, which is reviewed if that i
 
 void conn_abort(struct conn *c, enum outcome why); /* it closes at its next turn */
 void conn_apply(struct conn *c);                   /* the worker's current snapshot */
-
-/* Is it plaintext at a port that is STRICT in the current snapshot? */
-bool conn_violates_strict(const struct conn *c);
 
 /* ---- conn_host.c ---- */
 

@@ -2,15 +2,17 @@
  *
  * After a change of authorities every chain has to be verified again. That is done in slices,
  * between which the worker serves; a connection that brings a request is reviewed at once.
- * The same pass shows kept connections to the firewall (proxy/worker/gate.h).
+ * The same pass admits connections again (conn_admit.c), and shows kept ones to the firewall
+ * (proxy/worker/gate.h).
  */
 #include "proxy/downstream/conn_parts.h"
 
 #include "mesh/base/clock.h"
 #include "proxy/downstream/tunnel.h"
 #include "proxy/downstream/wasm_relay.h"
+#include "proxy/http/admit.h"
 
-#define SLICE_MS 10
+#define SLICE_MS 2
 
 const struct io *conn_client_io(const struct conn *c)
 {
@@ -28,19 +30,12 @@ const struct io *conn_client_io(const struct conn *c)
 static bool review_client(struct conn *c)
 {
     struct worker *w = c->client.worker;
-    const struct snapshot *s = w->snap->root;
     struct tls *tls = io_carrier(conn_client_io(c))->tls;
-    const struct listener *now;
 
     /* A stream whose connection has ended has no session any more, and gets no more bytes. */
     if (c->client.info.kind == LISTENER_OUTBOUND || (c->is_stream && !tls))
         return trust_review_client(w, &c->client.trust, NULL, NULL);
-    now = c->client.by_name ? snapshot_chain(s, &c->client.socket_at, c->client.info.sni)
-                            : client_listener(&c->client, s);
-    /* A plaintext port of a gateway has become one of TLS. */
-    if (now && now->kind == LISTENER_GATEWAY && now->reads_sni && !c->client.by_name)
-        return trust_lose(w, &c->client.trust);
-    return trust_review_client(w, &c->client.trust, tls, now);
+    return trust_review_client(w, &c->client.trust, tls, admit_client(&c->client).listener);
 }
 
 bool conn_is_trusted(struct conn *c)
@@ -109,7 +104,7 @@ static void review_firewall(struct conn *c, const struct gate *gate)
         mux_retire(conn_mux(c));
 }
 
-void conns_review_trust(struct worker *w)
+void conns_review_access(struct worker *w)
 {
     const struct gate *gate = &w->proxy->gate;
     unsigned gate_changes = atomic_load(&gate->changes);
@@ -124,6 +119,11 @@ void conns_review_trust(struct worker *w)
         if (has_advanced) {
             c->gate_changes = gate_changes;
             review_firewall(c, gate);
+        }
+        if (c->awaits_admission && !c->aborted &&
+            (c->state == CONN_HTTP || c->state == CONN_TUNNEL)) {
+            has_advanced = true;
+            conn_readmit(c);
         }
         if (is_due(c)) {
             has_advanced |= c->client.trust.changes != w->trust_changes;
@@ -140,5 +140,5 @@ void conns_review_trust(struct worker *w)
 void conns_resume_review(struct worker *w)
 {
     if (w->owes_review)
-        conns_review_trust(w);
+        conns_review_access(w);
 }

@@ -53,105 +53,18 @@ unsigned conn_evict(struct worker *w)
     return count;
 }
 
-bool conn_violates_strict(const struct conn *c)
-{
-    const struct listener *l;
-
-    if (c->client.info.kind != LISTENER_INBOUND || c->client.info.is_mutual)
-        return false;
-    l = client_listener(&c->client, c->client.worker->snap->root);
-    return l && l->mtls == MTLS_STRICT;
-}
-
-static void recheck_requests(struct conn *c)
-{
-    struct list_node *all = &c->client.exchanges;
-
-    for (struct list_node *at = all->next; at != all; at = at->next)
-        exchange_recheck(CONTAINER(at, struct exchange, link));
-}
-
-#define OUTDATED_MS 45000 /* Istio's time for draining a filter chain that has changed */
-
-/* Limit (Hosts): Time that a busy TCP connection, WebSocket or gRPC call outlasts the removal of
- * its service; other requests get 45 s. If exceeded: The connection is closed. */
-#define REMOVED_MS 5000
-
-/* Accept no further request, and close the connection after that time at the latest. */
-static void end_within(struct conn *c, int64_t ms)
-{
-    if (c->is_outdated && c->timer.at_ms <= loop_now_ms(c->client.worker->loop) + ms)
-        return;
-    c->is_outdated = true;
-    c->timed_out = false;
-    timer_in(&c->timer, ms);
-    if (c->state == CONN_HTTP)
-        conn_drain(c);
-}
-
-/* A new network module sees only new connections, so the others must end. */
-static void drain_if_outdated(struct conn *c)
-{
-    const struct snap *rules = client_snap(&c->client);
-    const struct listener *now = rules ? client_current_listener(&c->client, rules->root) : NULL;
-
-    if (now && wasm_relay_misses_module(c->client.info.listener, now))
-        end_within(c, OUTDATED_MS);
-}
-
-static bool has_lost_service(const struct conn *c)
-{
-    const struct snapshot *s = c->client.worker->snap->root;
-    const struct listener *first = c->client.info.listener;
-
-    if (!first || first->kind != LISTENER_INBOUND || client_listener(&c->client, s))
-        return false;
-    for (size_t i = 0; i < s->listener_count; i++) {
-        if (s->listeners[i]->kind == LISTENER_INBOUND &&
-            str_eq(s->listeners[i]->service, first->service))
-            return false;
-    }
-    return true;
-}
-
-static bool has_stream(const struct conn *c)
-{
-    const struct list_node *all = &c->client.exchanges;
-
-    for (struct list_node *at = all->next; at != all; at = at->next) {
-        const struct exchange *x = CONTAINER(at, struct exchange, link);
-
-        if (x->info.is_grpc || x->down->in_head.framing == HTTP_BODY_TUNNEL)
-            return true;
-    }
-    return false;
-}
-
-/* The host gets no policies for a service that it no longer has, so its connections must end. */
-static void end_if_removed(struct conn *c)
-{
-    if (!has_lost_service(c))
-        return;
-    if (c->state == CONN_TUNNEL && !tunnel_is_busy(c->tunnel))
-        conn_abort(c, OUTCOME_DRAINED);
-    else
-        end_within(c, c->state == CONN_TUNNEL || has_stream(c) ? REMOVED_MS : OUTDATED_MS);
-}
-
-static void apply(struct conn *c, bool has_modules)
+/* Let go of the previous snapshot, and take the settings of the new one. */
+static void apply(struct conn *c)
 {
     const struct worker *w = c->client.worker;
 
     c->client.rules = NULL;
     c->client.snap = NULL;
+    c->awaits_admission = true;
     if (c->client.codec)
         c->client.codec->server_name = client_server_name(&c->client);
     conn_set_http1(c);
     review_kept(c);
-    if ((c->state == CONN_HTTP || c->state == CONN_TUNNEL) && conn_violates_strict(c))
-        conn_abort(c, OUTCOME_STRICT_PLAINTEXT);
-    else
-        recheck_requests(c);
     if (c->state == CONN_HTTP && w->snap->root->telemetry.wants_client_cert &&
         c->client.info.xfcc.n > 0 && c->client.info.cert.n == 0) {
         /* A script or a log now reads the certificate, which was not kept. No further request
@@ -159,24 +72,18 @@ static void apply(struct conn *c, bool has_modules)
         c->client.codec->drain_idle_ms = 1;
         codec_drain(c->client.codec);
     }
-    if (c->state != CONN_HTTP && c->state != CONN_TUNNEL)
-        return;
-    if (has_modules)
-        drain_if_outdated(c);
-    end_if_removed(c);
 }
 
 void conn_apply(struct conn *c)
 {
-    apply(c, wasm_relay_is_used(c->client.worker->snap->root));
+    apply(c);
+    conn_readmit(c);
 }
 
 void conns_apply(struct worker *w)
 {
-    bool has_modules = wasm_relay_is_used(w->snap->root);
-
     for (struct list_node *at = w->conns.next; at != &w->conns; at = at->next)
-        apply(CONTAINER(at, struct conn, link), has_modules);
+        apply(CONTAINER(at, struct conn, link));
 }
 
 void conns_review(struct worker *w)

@@ -102,8 +102,10 @@ void tunnel_close(struct tunnel *t); /* reports, closes both sides, frees later 
  * server. */
 void tunnel_give_back(struct tunnel *t, struct io *io, struct task *task, unsigned note_shift,
                       struct bytes *first);
+/* End it if the rules of its present listener, which may be NULL, refuse it. */
+void tunnel_readmit(struct tunnel *t, const struct listener *l);
 bool tunnel_is_busy(struct tunnel *t);         /* see proxy/worker/activity.h */
-void tunnels_apply(struct worker *w);          /* applies new limits and policies */
+void tunnels_apply(struct worker *w);          /* applies new limits */
 void tunnels_review_roles(struct worker *w);   /* after a change of endpoints */
 void tunnels_report_waiting(struct worker *w); /* within a scan of the recorder */
 void tunnels_report(struct worker *w); /* the bytes of all since the last report, to the metrics */

@@ -348,17 +348,6 @@ struct wasm_relay *wasm_relay_open(struct client *client, const struct stream_in
     return r;
 }
 
-bool wasm_relay_is_used(const struct snapshot *s)
-{
-    bool is_used = false;
-
-    for (size_t i = 0; i < s->listener_count && !is_used; i++)
-        is_used = wasm_relay_is_needed(s->listeners[i]);
-    for (size_t i = 0; i < s->caller_count && !is_used; i++)
-        is_used = wasm_relay_is_used(s->callers[i].rules);
-    return is_used;
-}
-
 void wasm_relay_set_tunnel(struct wasm_relay *r, const struct stream_info *tunnel)
 {
     if (r)

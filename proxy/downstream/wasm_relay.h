@@ -30,7 +30,6 @@ bool wasm_relay_is_needed(const struct listener *l);
 /* `info`: of the connection, copied. `io` and `first` are taken; `io` becomes the inner end. */
 struct wasm_relay *wasm_relay_open(struct client *client, const struct stream_info *info,
                                    struct io *io, struct bytes *first, unsigned note);
-bool wasm_relay_is_used(const struct snapshot *s); /* by any listener */
 /* Modules learn the endpoint from it. Either may be NULL. */
 void wasm_relay_set_tunnel(struct wasm_relay *r, const struct stream_info *tunnel);
 /* Does `now` have a module that a connection of `then` does not pass? */

@@ -199,8 +199,6 @@ const struct listener *client_listener(const struct client *c, const struct snap
     case SOCKET_BOUND:
         l = c->by_name ? snapshot_chain(s, &c->socket_at, c->info.sni)
                        : snapshot_bound(s, &c->socket_at);
-        if (c->by_name && l && !str_eq(l->name, first ? first->name : l->name))
-            return NULL; /* its name belongs to another server now */
         /* The connection must not get the rules of a listener of another kind. */
         return l && (!first || l->kind == c->info.kind) ? l : NULL;
     }

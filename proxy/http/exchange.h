@@ -19,6 +19,8 @@
 #include "proxy/http/retry.h"
 #include "proxy/wire/websocket.h"
 
+struct admit_verdict;
+
 enum exchange_state {
     EXCHANGE_BEGIN,
     EXCHANGE_AUTHENTICATE, /* filters that say who calls */
@@ -96,6 +98,7 @@ struct exchange {
     struct websocket_frames frames; /* of the response, if `is_websocket` */
     bool is_websocket;  /* with an application of this host */
     int64_t closing_ms; /* when a deploy began to close the stream; 0: it has not */
+    int64_t ends_ms;    /* unless it has a route again; 0: it has one */
     int64_t relayed_ms; /* when a part of the response last went to the client */
     int64_t kind_due_ms; /* when it is next recorded for dry runs */
     struct progress progress;
@@ -106,8 +109,9 @@ struct exchange {
 void exchange_open(struct client *c, struct stream *s);
 /* How the request is sent on to a cluster. */
 enum upstream_protocol exchange_protocol(const struct exchange *x, const struct cluster *c);
-/* The worker has a new snapshot: end the request if its rules refuse it. */
-void exchange_recheck(struct exchange *x);
+/* End the request if its connection's verdict (admit.h) leads to rules that refuse it, or has long had no route for it. Returns when
+ * to call again, or 0. */
+int64_t exchange_readmit(struct exchange *x, const struct admit_verdict *v);
 /* Its connection goes away: end at once. */
 void exchange_abort(struct exchange *x, enum outcome why);
 bool exchange_is_endless(const struct exchange *x); /* a WebSocket, another tunnel, or the event stream of a GET */

@@ -4,6 +4,7 @@
 #include "mesh/base/mem.h"
 #include "proxy/auth/authenticate.h"
 #include "proxy/auth/authorize.h"
+#include "proxy/worker/worker.h"
 
 enum { N_GO = 1, N_FILTER = 2, N_DEADLINE = 4 };
 
@@ -26,22 +27,6 @@ struct recheck {
     struct filter_chain chain;
 };
 
-/* Has the service left the connection's port for `l`, which is now its only one? */
-static bool has_moved_to(const struct filter_chain *c, const struct listener *l)
-{
-    const struct snapshot *s = c->worker->snap->root;
-
-    if (l->kind != LISTENER_INBOUND || l->at.port == c->info->listener->at.port)
-        return false;
-    for (size_t i = 0; i < s->listener_count; i++) {
-        const struct listener *other = s->listeners[i];
-
-        if (other != l && other->kind == LISTENER_INBOUND && str_eq(other->service, l->service))
-            return false;
-    }
-    return true;
-}
-
 static void subject_init(struct subject *s, const struct filter_chain *c, const struct listener *l,
                          const struct http_head *head)
 {
@@ -53,7 +38,8 @@ static void subject_init(struct subject *s, const struct filter_chain *c, const 
     s->info.request = NULL;
     s->info.policy = STR_NONE;
     s->info.stream = NULL;
-    if (has_moved_to(c, l)) {
+    /* A connection at a former port counts as one at the service's present port. */
+    if (l->kind == LISTENER_INBOUND && l->at.port != c->info->listener->at.port) {
         s->client = *c->info->client;
         s->client.original.port = l->at.port;
         s->info.client = &s->client;
@@ -233,72 +219,12 @@ static void call_authorizers(struct filter_chain *c, const struct listener *l, i
     c->recheck = r;
 }
 
-/* ---- which rules apply ---- */
-
-static bool has_rules_for(const struct listener *l, const struct filter_chain *c)
-{
-    return listener_may_carry(l, !c->head);
-}
-
-/* A connection outlives a change of its service's port, and follows the rules of the new one. */
-static const struct listener *find_moved(const struct filter_chain *c, const struct snapshot *s)
-{
-    for (size_t i = 0; i < s->listener_count; i++) {
-        const struct listener *l = s->listeners[i];
-
-        if (l->kind == LISTENER_INBOUND && str_eq(l->service, c->info->listener->service) &&
-            has_rules_for(l, c))
-            return l;
-    }
-    return NULL;
-}
-
-/* A connection may outlive the server of a gateway that accepted it. It still obeys the policies of
- * the whole gateway, which every listener has. A chain also has rules that hold only for its own
- * server, so it is the last choice. */
-static const struct listener *find_of_gateway(const struct filter_chain *c,
-                                              const struct snapshot *s)
-{
-    const struct listener *old = c->info->listener, *found = NULL;
-    unsigned best = 0;
-
-    for (size_t i = 0; i < s->listener_count; i++) {
-        const struct listener *l = s->listeners[i];
-        const unsigned rank = has_rules_for(l, c) ? 3u - l->is_chain : l->filters.count > 0;
-
-        if (l->kind == LISTENER_GATEWAY && rank > best && str_eq(l->identity, old->identity) &&
-            str_eq(l->workload, old->workload)) {
-            best = rank;
-            found = l;
-        }
-    }
-    return found;
-}
-
-/* Return the listener whose rules decide. While the request has one of its own, it is that. */
-static const struct listener *find_listener(const struct filter_chain *c,
-                                            const struct client *client)
-{
-    const struct snapshot *s = c->worker->snap->root;
-    const struct listener *l = client_listener(client, s);
-
-    if (c->info->listener->kind == LISTENER_INBOUND)
-        return l ? l : find_moved(c, s);
-    if (c->info->listener->kind != LISTENER_GATEWAY || (l && has_rules_for(l, c)))
-        return l;
-    /* A server that was renamed has the same address and server name. */
-    l = client->by_name ? snapshot_chain(s, &client->socket_at, client->info.sni) : NULL;
-    return l && has_rules_for(l, c) ? l : find_of_gateway(c, s);
-}
-
-void recheck_begin(struct filter_chain *c, const struct client *client)
+void recheck_begin(struct filter_chain *c, const struct listener *l)
 {
     int64_t deadline_ms = loop_now_ms(c->worker->loop) + LIMIT_PENDING_MS;
-    const struct listener *l;
 
-    if (client->info.kind == LISTENER_OUTBOUND || c->revoked != OUTCOME_NONE)
+    if (c->info->client->kind == LISTENER_OUTBOUND || c->revoked != OUTCOME_NONE)
         return;
-    l = find_listener(c, client);
     if (c->recheck && c->recheck->subject.info.listener == l)
         return;
     if (c->recheck && c->recheck->deadline.at_ms)
@@ -307,7 +233,7 @@ void recheck_begin(struct filter_chain *c, const struct client *client)
     if (!l || l == c->info->listener || l->policy_count + l->token_count + l->authorizer_count == 0)
         return;
     /* A gateway server that has become HTTP has no rules by which to evaluate a tunnel. */
-    if (!c->head && !has_rules_for(l, c) && l->policy_count + l->authorizer_count > 0)
+    if (!c->head && !listener_may_carry(l, true) && l->policy_count + l->authorizer_count > 0)
         revoke_chain(c, OUTCOME_ACCESS_DENIED, STR("rbac_access_denied_matched_policy[none]"));
     else
         check_policies(c, l);

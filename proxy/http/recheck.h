@@ -11,10 +11,9 @@
  */
 #pragma once
 
-#include "proxy/http/client.h"
 #include "proxy/http/filter.h"
 
-/* Evaluate against the worker's current snapshot. The chain must have passed the filters that run
- * before routing. */
-void recheck_begin(struct filter_chain *c, const struct client *client);
+/* Evaluate by the rules of `l`, the listener of a current verdict (admit.h), which may be NULL. The
+ * chain must have passed the filters that run before routing. */
+void recheck_begin(struct filter_chain *c, const struct listener *l);
 void recheck_cancel(struct filter_chain *c); /* harmless if no check is waiting */

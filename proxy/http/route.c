@@ -139,6 +139,28 @@ enum match_result route_find(const struct vhost *v, const struct http_head *h,
     return r;
 }
 
+enum outcome route_request(const struct snapshot *rules, const struct listener *l, const struct http_head *h,
+                           const struct stream_info *s, const struct route **out, struct str *pending)
+{
+    const struct vhost *v = snapshot_vhost(rules, l, h->authority, pending);
+
+    if (pending->n > 0)
+        return OUTCOME_NONE;
+    if (!v)
+        return OUTCOME_NO_ROUTE;
+    switch (route_find(v, h, s, out)) {
+    case MATCH_NO:
+        return OUTCOME_NO_ROUTE;
+    case MATCH_FAILED:
+        return OUTCOME_ROUTE_FAILED;
+    case MATCH_YES:
+        break;
+    }
+    if ((*out)->action == ROUTE_PENDING)
+        *pending = v->service;
+    return OUTCOME_NONE;
+}
+
 static bool reads_authority(const struct route_match *m)
 {
     for (size_t i = 0; i < m->header_count; i++) {

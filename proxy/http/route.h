@@ -13,6 +13,10 @@
 /* First match wins. MATCH_FAILED: a regular expression reached its limit, the request must be refused. `s` has the claims of the
  * caller's token; NULL: it has none. */
 enum match_result route_find(const struct vhost *v, const struct http_head *h, const struct stream_info *s, const struct route **out);
+/* The same among the hosts of a listener that has routes for HTTP. With OUTCOME_NONE, `*pending` is a service whose rules must be
+ * asked for first, or else `*out` is set. */
+enum outcome route_request(const struct snapshot *rules, const struct listener *l, const struct http_head *h,
+                           const struct stream_info *s, const struct route **out, struct str *pending);
 /* Could the request have had another route, if a host in its `opaque_authority` had been its authority? */
 bool route_depends_on_opaque_authority(const struct snapshot *s, const struct listener *l, const struct http_head *h);
 /* The TCP route whose subnets hold the original destination and whose names the client asks for (lower case, empty:

@@ -18,11 +18,6 @@ static bool settle(struct worker *w, struct trust *t, bool is_trusted)
     return is_trusted;
 }
 
-bool trust_lose(struct worker *w, struct trust *t)
-{
-    return settle(w, t, false);
-}
-
 /* `is_unverifiable`: what verified the peer is gone. It may be back soon, as while new files are
  * read, so the peer is lost only after TRUST_NOTICE_MS. */
 static bool review(struct worker *w, struct trust *t, struct tls *tls, struct tls_demand *d,
@@ -40,7 +35,7 @@ static bool review(struct worker *w, struct trust *t, struct tls *tls, struct tl
         t->doubted_ms = d->wall_ms;
     if (verdict == TLS_UNTRUSTED || d->wall_ms > own_ms ||
         (is_unverifiable && d->wall_ms > t->doubted_ms + TRUST_NOTICE_MS))
-        return trust_lose(w, t);
+        return settle(w, t, false);
     t->changes = w->trust_changes;
     t->ends_ms = MIN(tls_trusted_until_ms(tls), own_ms);
     if (t->doubted_ms)

@@ -44,8 +44,6 @@ static inline bool trust_is_due(const struct worker *w, const struct trust *t)
     return t->changes != w->trust_changes || trust_is_ending(w, t);
 }
 
-bool trust_lose(struct worker *w, struct trust *t); /* returns false */
-
 /* These return false if the peer is lost. `tls` is NULL for plaintext. `now` is the listener or the
  * cluster that a new connection would have, or NULL. */
 bool trust_review_client(struct worker *w, struct trust *t, struct tls *tls,

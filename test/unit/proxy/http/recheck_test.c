@@ -232,6 +232,33 @@ TEST(new_rules_reach_a_connection_whose_protocol_is_still_unknown)
     check_late_connection(true);
 }
 
+static struct snapshot *moved(const struct place *p, enum mtls_mode mtls)
+{
+    struct snapshot *s = inbound_snapshot(&p->n, p->app.port, mtls, p->protocol);
+
+    s->listeners[0]->at.port ^= 1;
+    return s;
+}
+
+TEST(a_connection_at_a_former_port_obeys_the_rules_of_the_new_one)
+{
+    for (int is_strict = 0; is_strict < 2; is_strict++) {
+        struct place p;
+        int fd;
+
+        start(&p, ORIGIN_ECHO, APP_TCP);
+        fd = dial(p.n.inbound);
+        CHECK(echoes(fd));
+        node_apply(&p.n, moved(&p, MTLS_PERMISSIVE));
+        CHECK(echoes(fd));
+        node_apply(&p.n, is_strict ? moved(&p, MTLS_STRICT)
+                                   : with_deny(moved(&p, MTLS_PERMISSIVE), NULL));
+        CHECK(is_closed(fd));
+        close(fd);
+        stop(&p);
+    }
+}
+
 TEST(each_new_provider_is_asked_once_about_an_open_request)
 {
     char log[4096];
