@@ -2,7 +2,7 @@
 #pragma once
 
 #include <limits.h>
-#include <ucontext.h>
+#include <setjmp.h>
 
 #include "mesh/base/list.h"
 #include "test/sim/system/interfaces.h"
@@ -58,10 +58,10 @@ struct thread {
     struct process *process;
     thread_fn *run;
     void *arg;
-    ucontext_t context;
+    jmp_buf context; /* while it waits */
     char *locals; /* its copy of the thread-local variables; NULL in a process of the test */
     size_t slot;  /* of the scheduler */
-    bool has_ended;
+    bool has_started, has_ended;
     ready_fn *is_ready;
     void *awaited;
     const void *keys[THREAD_KEYS_MAX];

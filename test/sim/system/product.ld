@@ -1,7 +1,7 @@
 /* Gathers the product's variables, of which each simulated process has a copy. Copying takes time,
- * so the large caches of passwords, which no history uses, are left out. */
+ * so the caches of passwords and of recent log lines, which no history reads, are shared. */
 SECTIONS {
     product_variables : {
-        EXCLUDE_FILE(*/passwords.o) *(.data .data.rel .data.rel.local .bss)
+        EXCLUDE_FILE(*/passwords.o */log_recent.o) *(.data .data.rel .data.rel.local .bss)
     }
 }

@@ -1,4 +1,8 @@
-/* The clock, and the order in which threads run. */
+/* The clock, and the order in which threads run. They change by _longjmp, because swapcontext makes
+ * a system call. The fortified version would refuse to jump between stacks. */
+#undef _FORTIFY_SOURCE
+#include <ucontext.h>
+
 #include "mesh/base/random.h"
 #include "mesh/base/xxh64.h"
 #include "test/sim/system/parts.h"
@@ -18,7 +22,7 @@ static struct {
     int64_t due_us;
 } slots[THREADS_MAX];
 static size_t slot_count;
-static ucontext_t scheduler;
+static jmp_buf scheduler;
 static uint64_t random_state, digest;
 
 uint64_t system_random(uint64_t bound)
@@ -89,7 +93,8 @@ static void suspend(ready_fn *is_ready, void *awaited, int64_t until_us)
     current->awaited = awaited;
     if (until_us != NEVER)
         thread_resume_by(current, until_us + draw_delay_us(current));
-    swapcontext(&current->context, &scheduler);
+    if (!_setjmp(current->context))
+        _longjmp(scheduler, 1);
     current->is_ready = NULL;
     current->awaited = NULL;
     errno = error;
@@ -139,6 +144,7 @@ static void run_thread(void)
     current->run(current->arg);
     thread_wake(current);
     thread_end(current);
+    _longjmp(scheduler, 1);
 }
 
 static char *stack_of(size_t slot)
@@ -161,12 +167,18 @@ static size_t find_slot(void)
     return slot_count++;
 }
 
-static void make_context(struct thread *t)
+static void enter_current(void)
 {
-    getcontext(&t->context);
-    t->context.uc_stack = (stack_t){.ss_sp = stack_of(t->slot), .ss_size = STACK_BYTES};
-    t->context.uc_link = &scheduler;
-    makecontext(&t->context, run_thread, 0);
+    ucontext_t start;
+
+    if (current->has_started)
+        _longjmp(current->context, 1);
+    current->has_started = true;
+    getcontext(&start);
+    start.uc_stack = (stack_t){.ss_sp = stack_of(current->slot), .ss_size = STACK_BYTES};
+    start.uc_link = NULL;
+    makecontext(&start, run_thread, 0);
+    setcontext(&start);
 }
 
 struct thread *thread_new(struct process *p, thread_fn *run, void *arg)
@@ -178,7 +190,6 @@ struct thread *thread_new(struct process *p, thread_fn *run, void *arg)
                          .arg = arg,
                          .slot = find_slot(),
                          .locals = p->variables ? image_new_locals() : NULL};
-    make_context(t);
     list_push(&p->threads, &t->link);
     slots[t->slot].thread = t;
     slots[t->slot].due_us = now_us + draw_delay_us(t);
@@ -214,7 +225,8 @@ static void run_next(void)
     now_us = MAX(now_us + TURN_US, due_us);
     slots[current->slot].due_us = NEVER;
     image_load(current);
-    swapcontext(&scheduler, &current->context);
+    if (!_setjmp(scheduler))
+        enter_current();
 }
 
 uint64_t system_run(const struct system_options *o, thread_fn *first, void *arg)
