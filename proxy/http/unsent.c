@@ -92,11 +92,13 @@ bool unsent_is_refusal(const struct endpoint *from, const struct http_head *answ
            (str_eq(value, WITHDRAWN) || str_eq(value, RECONNECT));
 }
 
+/* Only a connection from before minHealthPercent asks an endpoint that ignores health to refuse. */
 bool unsent_needs_new_connection(const struct endpoint *from, const struct http_head *refusal)
 {
     struct str value;
 
-    return from->is_gateway || (http_get(refusal, HEADER, &value) && str_eq(value, RECONNECT));
+    return from->is_gateway || from->ignores_health ||
+           (http_get(refusal, HEADER, &value) && str_eq(value, RECONNECT));
 }
 
 bool unsent_is_reported(struct exchange *x)

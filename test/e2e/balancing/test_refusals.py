@@ -49,6 +49,12 @@ kind: DestinationRule
 metadata: {name: web}
 spec: {host: web, trafficPolicy: {connectionPool: {http: {h2UpgradePolicy: UPGRADE}}}}
 """
+OPEN_WEB = """
+apiVersion: networking.istio.io/v1
+kind: DestinationRule
+metadata: {name: web}
+spec: {host: web, trafficPolicy: {outlierDetection: {maxEjectionPercent: 50, minHealthPercent: 30}}}
+"""
 AUTHORIZER = """
 apiVersion: mesh.istio.io/v1alpha1
 kind: MeshConfig
@@ -263,6 +269,21 @@ def test_min_health_percent_still_uses_unhealthy_instances(m):
         set_health(m["b"], "open", False)
         assert posts(m["app"], OPEN) == {"b"}
     m.wait_apps(m["app"], OPEN, "a", "b")
+
+
+def test_min_health_percent_applies_to_a_connection_from_before_the_rule(m):
+    set_health(m["b"], "web", False)
+    wait_withdrawn(m, "b/web", "b/db")
+    load = m["app"].load(WEB)
+    load.wait_for(50)
+    m.apply(OPEN_WEB)
+    try:
+        set_health(m["a"], "web", False)
+        m.wait_apps(m["app"], WEB, "a", "b")
+        seen = load.stop()
+        assert set(seen["statuses"]) == {"200"}, seen
+    finally:
+        m.delete("destinationrule", "web")
 
 
 @pytest.mark.parametrize("how", ["stopped", "hung"])
