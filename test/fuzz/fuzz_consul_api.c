@@ -211,7 +211,7 @@ static void check_restart(void)
     const struct node *before = read_services();
     struct problems p = {0};
 
-    consul_problems(host.consul, &p);
+    consul_problems(host.consul, NULL, &p);
     problems_done(&p);
     consul_retire(host.consul);
     consul_free(host.consul);

@@ -385,11 +385,11 @@ void consul_service_json(const struct consul *c, const struct local_service *s, 
         consul_offer_json(c->api.offer, c->api.registry, s, with_output, w);
 }
 
-void consul_problems(const struct consul *c, struct problems *p)
+void consul_problems(const struct consul *c, const struct drains *drains, struct problems *p)
 {
     if (!c || !c->api.registry)
         return;
-    consul_offer_problems(c->api.offer, c->api.registry, p);
+    consul_offer_problems(c->api.offer, c->api.registry, drains, p);
     consul_survey_notes(c->survey, c->api.registry, p);
 }
 

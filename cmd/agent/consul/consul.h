@@ -39,7 +39,7 @@ struct consul_reader *consul_reader(const struct consul *c);
 /* As consul_offer_json(). */
 void consul_service_json(const struct consul *c, const struct local_service *s, bool with_output,
                          struct json_writer *w);
-void consul_problems(const struct consul *c, struct problems *p);
+void consul_problems(const struct consul *c, const struct drains *drains, struct problems *p);
 /* As consul_survey_write(); an empty object without consul_previous. */
 void consul_write_page(struct consul *c, bool with_catalog, struct buf *out);
 /* As consul_registry_flush(). */

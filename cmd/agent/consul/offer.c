@@ -7,6 +7,7 @@
 #include "cmd/agent/containers/container_services.h"
 #include "cmd/agent/containers/containers.h"
 #include "cmd/agent/containers/published_ports.h"
+#include "cmd/agent/health/drains.h"
 #include "cmd/agent/ports/container_guard.h"
 #include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/state.h"
@@ -768,7 +769,7 @@ static const char *why_tasks_are_unknown(void)
 }
 
 void consul_offer_problems(const struct consul_offer *o, const struct consul_registry *r,
-                           struct problems *p)
+                           const struct drains *drains, struct problems *p)
 {
     const int64_t now_ms = loop_now_ms(o->agent->loop);
     const struct consul_instance *x;
@@ -786,6 +787,7 @@ void consul_offer_problems(const struct consul_offer *o, const struct consul_reg
                          "remove some",
                          STR_ARG(x->service.name), (unsigned)LIMIT_SERVICES_PER_HOST);
         if (c && c->status == CONSUL_CRITICAL && !consul_is_in_maintenance(x) &&
+            !(row && row->service && drains_has(drains, row->service)) &&
             (c->has_passed || now_ms - c->since_ms >= STARTING_MS))
             problems_add(p, PROBLEM_SERVICE_UNHEALTHY,
                          "service %.*s@%s is unhealthy, and callers do not use it: its check %.*s "

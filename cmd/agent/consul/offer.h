@@ -20,6 +20,7 @@
 struct container_guard;
 struct container_services;
 struct containers;
+struct drains;
 struct problems;
 
 /* The parts that know which containers belong to an allocation. Each may be NULL. */
@@ -55,4 +56,4 @@ void consul_offer_note_accepted(const struct consul_offer *o, struct consul_regi
 void consul_offer_json(const struct consul_offer *o, const struct consul_registry *r,
                        const struct local_service *s, bool with_output, struct json_writer *w);
 void consul_offer_problems(const struct consul_offer *o, const struct consul_registry *r,
-                           struct problems *p);
+                           const struct drains *drains, struct problems *p);

@@ -381,7 +381,7 @@ void host_problems(const struct agent_parts *a, struct problems *p)
     groups_problems(a->groups, p);
     container_services_problems(a->container_services, p);
     container_guard_problems(a->container_guard, p);
-    consul_problems(a->consul, p);
+    consul_problems(a->consul, a->drains, p);
     note_shared_name(a, p);
     firewall_gate_problems(a->firewall_gate, p);
     start_behaviours_problems(a->state, p);

@@ -172,6 +172,19 @@ def test_a_host_is_settled_only_when_others_list_its_changes(fleet):
         assert ("web3" in ids(a)) == (result == "pass")
 
 
+def test_a_drained_instance_may_fail_its_check(fleet):
+    b = fleet["b"]
+    for result in ("pass", "fail"):
+        put(b, f"check/{result}/service:web3")
+    assert "service-unhealthy" in b.settle().status()["problemCodes"]
+    assert b.weft("drain", "web", "--force", "--no-wait").returncode == 0
+    try:
+        assert "service-unhealthy" not in b.status()["problemCodes"]
+    finally:
+        assert b.weft("undrain", "web", "--no-wait").returncode == 0
+        b.settle()
+
+
 def test_bad_queries_get_a_reason(fleet):
     a = fleet["a"]
     assert call(a, "health/service/web?filter=x") == (400, None, "weft does not support the parameter filter")
