@@ -2,14 +2,21 @@
 
 #include "test/sim/judge.h"
 #include "test/sim/mesh.h"
+#include "test/sim/report.h"
 #include "test/sim/system/interfaces.h"
 
 #define TICK_MS    100 /* on average, between frequent calls */
 #define RARE_TICKS 25
 #define TIMEOUT_S  10
+#define CALL_MS    40 /* which most calls take at most */
 
 static unsigned calls_open[ROUTES], streams_open[ROUTES];
+static const enum host_id origins[] = {[CALLER_CLIENT] = CLIENT,
+                                       [CALLER_VISITOR] = OUTSIDE,
+                                       [CALLER_CONSUL] = CLIENT,
+                                       [CALLER_STRANGER] = OUTSIDE};
 static int64_t hurry_until_ms, rest_until_ms;
+static bool are_rare;
 
 /* Returns a socket that has sent the bytes, or has failed to. */
 static int send_to(int type, struct addr to, struct str bytes)
@@ -114,14 +121,18 @@ static void keep_stream(void *arg)
 {
     const unsigned route = (unsigned)(uintptr_t)arg;
     const int64_t began_ms = system_now_ms();
+    const struct route r = judge_route(route);
     const int fd = send_request(route, "events");
     char data[1024];
 
     read_text(fd, data, sizeof(data));
     judge_call(route, began_ms, status_of(data));
     if (status_of(data) == 200) {
-        while (read_text(fd, data, sizeof(data)) && strstr(data, "data:"))
-            judge_stream_data(route, began_ms);
+        while (read_text(fd, data, sizeof(data)) && strstr(data, "data:")) {
+            /* After a rename, the rules of the new name apply. */
+            if (r.caller == CALLER_STRANGER || strstr(data, text("data: %d", r.service)))
+                judge_stream_data(route, began_ms);
+        }
     }
     sim_close(fd);
     thread_sleep(2000);
@@ -130,7 +141,7 @@ static void keep_stream(void *arg)
 
 static unsigned ticks_between_calls(unsigned route)
 {
-    if (system_now_ms() >= hurry_until_ms)
+    if (are_rare || system_now_ms() >= hurry_until_ms)
         return RARE_TICKS;
     return judge_route(route).caller <= CALLER_VISITOR && judge_outcome(route) != OUTCOME_REFUSED
                ? 1
@@ -144,7 +155,8 @@ static void use_route(unsigned route)
         thread_start(make_call, (void *)(uintptr_t)route);
     }
     if (!streams_open[route] && judge_outcome(route) == OUTCOME_SERVED &&
-        judge_route(route).caller != CALLER_CONSUL) {
+        judge_route(route).caller != CALLER_CONSUL &&
+        (!are_rare || system_random(RARE_TICKS) == 0)) {
         streams_open[route]++;
         thread_start(keep_stream, (void *)(uintptr_t)route);
     }
@@ -152,11 +164,6 @@ static void use_route(unsigned route)
 
 static void run_host(void *host)
 {
-    static const enum host_id origins[] = {[CALLER_CLIENT] = CLIENT,
-                                           [CALLER_VISITOR] = OUTSIDE,
-                                           [CALLER_CONSUL] = CLIENT,
-                                           [CALLER_STRANGER] = OUTSIDE};
-
     for (;;) {
         thread_sleep((int64_t)system_random(2 * TICK_MS));
         while (system_now_ms() < rest_until_ms)
@@ -168,8 +175,23 @@ static void run_host(void *host)
     }
 }
 
+/* An agent uses its reserve only if no server answers. */
+static void watch_reserve(void *arg)
+{
+    for (;; thread_sleep(500)) {
+        const char *page;
+
+        if (!judge_is_settled() || model.is_ejected[CLIENT] || system_now_ms() >= hurry_until_ms)
+            continue;
+        page = mesh_request(CLIENT, MESH_AGENT_API, "GET /status", "");
+        if (judge_is_settled() && !strstr(page, "\"fromReserve\":[]"))
+            report_finding("reserve-used-beside-server", "the client's /status has fromReserve");
+    }
+}
+
 void callers_start(void)
 {
+    process_run(hosts[CLIENT], watch_reserve, NULL);
     process_run(hosts[CLIENT], run_host, hosts[CLIENT]);
     process_run(hosts[OUTSIDE], run_host, hosts[OUTSIDE]);
 }
@@ -177,6 +199,33 @@ void callers_start(void)
 void callers_hurry(int64_t ms)
 {
     hurry_until_ms = MAX(hurry_until_ms, system_now_ms() + ms);
+}
+
+void callers_set_rare(bool is_rare)
+{
+    are_rare = is_rare;
+}
+
+bool callers_are_rare(void)
+{
+    return are_rare;
+}
+
+void callers_try_new(void)
+{
+    bool has_any = false;
+
+    for (unsigned i = 0; i < ROUTES && !are_rare; i++) {
+        if (!judge_is_new(i))
+            continue;
+        if (!has_any)
+            thread_sleep(1); /* a promise binds the calls that begin after it */
+        has_any = true;
+        calls_open[i]++;
+        process_run(hosts[origins[judge_route(i).caller]], make_call, (void *)(uintptr_t)i);
+    }
+    if (has_any)
+        thread_sleep(CALL_MS);
 }
 
 void callers_rest(int64_t ms)

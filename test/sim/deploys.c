@@ -53,14 +53,15 @@ static void judge_deploy(const struct step *s, struct command_result r, bool was
         report_finding("sick-build-passes", "%s", r.output);
     else if (r.exit_code == 0 && s->choice == BUILD_BAD && errors >= CLEAR_ERRORS)
         report_finding(model.had_errors[s->service] ? "bad-build-passes-after-errors"
-                                              : "bad-build-passes",
+                                                    : "bad-build-passes",
                        "%s", r.output);
     else if (r.exit_code != 0 && deployed_build(s) == BUILD_GOOD)
         report_finding(was_settled ? "good-build-fails" : "good-build-fails-without-server", "%s",
                        r.output);
 }
 
-/* The agent cannot see the errors of a TCP service, so a database gets only good builds. */
+/* The agent cannot see the errors of a TCP service, so a database gets only good builds. A deploy
+ * does not run the checks of Consul's API. */
 bool deploy_build(const struct step *s)
 {
     struct instance *x = instance_of(s);
@@ -68,7 +69,7 @@ bool deploy_build(const struct step *s)
     struct command_result r;
 
     if (!x->is_registered || x->is_drained || !mesh_takes_commands(s->host) ||
-        (s->service == DB && deployed_build(s) != BUILD_GOOD))
+        (s->service == DB && deployed_build(s) != BUILD_GOOD) || s->service == CART)
         return false;
     deploy = s;
     instance_follow_change(s);

@@ -23,6 +23,7 @@ static void change(bool is_wanted, const char *documents)
 {
     instances_follow_guards();
     judge_follow();
+    judge_await_server();
     mesh_write(CONTROL, "change.yaml", documents);
     if (is_wanted && judge_is_settled()) {
         mesh_require(CONTROL, "weft apply -f change.yaml --wait");
@@ -95,12 +96,28 @@ bool set_site(const struct step *s)
     return true;
 }
 
+/* It does not apply to roles. */
+bool set_min_health(const struct step *s)
+{
+    const char *service = service_names[s->service];
+
+    if (s->service == DB || !flip(&model.services[s->service].uses_unhealthy, s))
+        return false;
+    change(s->choice, document("networking", "DestinationRule", text("min-health-%s", service),
+                               text("host: %s, trafficPolicy: {outlierDetection: "
+                                    "{consecutive5xxErrors: 0, minHealthPercent: 30}}",
+                                    service)));
+    return true;
+}
+
 bool eject_host(const struct step *s)
 {
     if (!mesh_takes_commands(CONTROL) || model.is_ejected[s->host])
         return false;
     model.is_ejected[s->host] = true;
+    model.promoted = NULL;
     judge_follow();
+    judge_await_server();
     for (enum service_id a = SHOP; a < APPLICATIONS; a++)
         judge_suspend(a); /* it closes connections with calls in progress */
     mesh_require(CONTROL, text("weft host eject %s", host_names[s->host]));
@@ -123,5 +140,6 @@ void documents_check(void)
         check_listed(list, "strict", service_names[s], model.services[s].is_strict);
         check_listed(list, "allow", service_names[s], model.services[s].policy != ALLOW_ALL);
         check_listed(list, "site", service_names[s], model.services[s].has_site);
+        check_listed(list, "min-health", service_names[s], model.services[s].uses_unhealthy);
     }
 }

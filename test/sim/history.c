@@ -6,11 +6,11 @@
 #include "mesh/base/random.h"
 #include "test/sim/callers.h"
 
-#define DRAWN_STEPS 40
+#define DRAWN_STEPS 48
 #define HURRY_MS    3000 /* around each change */
 
 /* A history draws from some topics only, so that their operations meet often. */
-enum topic { TIME, EDITS, ACCESS, SITES, HEALTH, DEPLOYS, ROLES, FAULTS, RARE, TOPICS };
+enum topic { TIME, EDITS, ACCESS, SITES, HEALTH, DEPLOYS, ROLES, FAULTS, LOAD, RARE, TOPICS };
 
 struct operation {
     const char *name;
@@ -37,17 +37,34 @@ static const struct operation operations[] = {
     {"drain",       drain_instance,       HEALTH,  2, WEB_HOSTS,  APPLICATIONS, NULL},
     {"undrain",     undrain_instance,     HEALTH,  5, WEB_HOSTS,  APPLICATIONS, NULL},
     {"run",         run_build,            HEALTH,  5, WEB_HOSTS,  APPLICATIONS, build_words},
+    {"min-health",  set_min_health,       HEALTH,  4, 0,          SERVICES,     switch_words},
     {"deploy",      deploy_build,         DEPLOYS, 8, WEB_HOSTS,  APPLICATIONS, deploy_words},
     {"promote",     promote_instance,     ROLES,   9, WEB_HOSTS,  0,            promotion_words},
+    {"start",       start_database,       ROLES,   4, WEB_HOSTS,  0,            role_words},
     {"break",       break_host,           FAULTS,  8, OUTSIDE,    0,            fault_words},
     {"mend",        mend_host,            FAULTS,  3, OUTSIDE,    0,            NULL},
     {"settle",      settle_mesh,          FAULTS,  6, 0,          0,            NULL},
     {"restart",     restart_host,         FAULTS,  1, OUTSIDE,    0,            NULL},
+    {"overload",    overload_host,        LOAD,    5, OUTSIDE,    0,            NULL},
+    {"flap",        flap_service,         LOAD,    3, WEB_HOSTS,  0,            NULL},
+    {"traffic",     set_traffic,          LOAD,    3, 0,          0,            traffic_words},
     {"eject",       eject_host,           RARE,    1, CLIENT + 1, 0,            NULL},
     {"day",         pass_day,             RARE,    2, 0,          0,            NULL},
+    {"minutes",     pass_minutes,         RARE,    1, 0,          0,            NULL},
     {"wait",        pass_time,            TIME,    6, 0,          0,            wait_words},
 };
 /* clang-format on */
+
+/* The first is followed by the second in every other case. */
+static operation_fn *const sequels[][2] = {
+    {add_instance, pass_time},
+    {remove_instance, add_instance},
+    {rename_instance, rename_instance},
+    {drain_instance, undrain_instance},
+    {deploy_build, deploy_build},
+    {promote_instance, promote_instance},
+    {break_host, pass_time},
+};
 
 static unsigned count_words(const struct operation *o)
 {
@@ -82,40 +99,54 @@ static const struct operation *draw_operation(uint64_t *state, unsigned topics)
     }
 }
 
+static struct step draw_step(uint64_t *state, const struct operation *o)
+{
+    struct step s = {.operation = o};
+
+    s.host = draw(state, o->hosts);
+    s.service = draw(state, o->services);
+    s.choice = draw(state, count_words(o));
+    return s;
+}
+
+static const struct operation *find_sequel(const struct operation *last)
+{
+    for (size_t i = 0; i < COUNT(sequels); i++) {
+        for (size_t k = 0; sequels[i][0] == last->run && k < COUNT(operations); k++) {
+            if (operations[k].run == sequels[i][1])
+                return &operations[k];
+        }
+    }
+    return NULL;
+}
+
 /* Most steps concern one application. Faults hit the server and at most one other host. */
 struct history history_draw(uint64_t seed)
 {
+    static const enum service_id favourites[] = {SHOP, SHOP, SHOP, WIKI, CART, DB, DB, DB};
     struct history h = {.seed = seed};
     uint64_t state = seed;
-    const enum service_id favourite = draw(&state, APPLICATIONS + 1) % APPLICATIONS;
+    const enum service_id favourite = favourites[draw(&state, COUNT(favourites))];
     const enum host_id frail = draw(&state, 2) ? CONTROL : draw(&state, CONTROL);
+    const enum host_id web_hosts = favourite == DB || draw(&state, 2) ? WEB_HOSTS : 1;
     unsigned topics = BIT(TIME) | (favourite == DB ? BIT(ROLES) | BIT(FAULTS) : 0);
 
-    for (int i = 0; i < 4; i++)
+    for (int i = favourite == DB ? 2 : 4; i > 0; i--)
         topics |= BIT(EDITS + draw(&state, TOPICS - EDITS));
-    append(&h, (struct step){.operation = operations, .host = WEB1, .service = favourite});
-    if (draw(&state, 4) > 0)
-        append(&h, (struct step){.operation = operations, .host = WEB2, .service = favourite});
+    for (enum host_id host = WEB1; host < web_hosts; host++)
+        append(&h, (struct step){.operation = operations, .host = host, .service = favourite});
     while (h.count < DRAWN_STEPS) {
-        struct step s = {.operation = draw_operation(&state, topics)};
-        const struct operation *last = h.steps[h.count - 1].operation;
+        const struct step last = h.steps[h.count - 1];
+        const struct operation *sequel = draw(&state, 2) ? find_sequel(last.operation) : NULL;
+        struct step s = draw_step(&state, sequel ? sequel : draw_operation(&state, topics));
 
-        if ((last->topic == ROLES || last->topic == DEPLOYS) &&
-            draw(&state, 2)) /* hosts take turns */
-            s.operation = last;
-        s.host = draw(&state, s.operation->hosts);
-        s.service = draw(&state, s.operation->services);
-        s.choice = draw(&state, count_words(s.operation));
         if (s.operation->topic == FAULTS)
             s.host = draw(&state, 2) ? CONTROL : frail;
+        else if (s.operation->hosts == WEB_HOSTS)
+            s.host = sequel && sequel != last.operation ? last.host : s.host % web_hosts;
         if (s.operation->services && draw(&state, 4) > 0)
             s.service = favourite;
         append(&h, s);
-        if (s.operation->run == break_host || s.operation->run == run_build) { /* these last */
-            s = (struct step){.operation = draw_operation(&state, BIT(TIME))};
-            s.choice = draw(&state, count_words(s.operation));
-            append(&h, s);
-        }
     }
     return h;
 }
@@ -205,6 +236,7 @@ void history_play(void *history)
         if (!s->operation->run(s))
             report->steps_taken ^= UINT64_C(1) << i;
         judge_end_operation();
+        callers_try_new();
         mesh_check_daemons();
     }
     callers_hurry(HURRY_MS);

@@ -1,18 +1,18 @@
 /* Operations on the instances of a host. */
+#include <stdlib.h>
 #include <string.h>
 
 #include "test/sim/callers.h"
 #include "test/sim/operations.h"
 #include "test/sim/programs.h"
 
-#define CHECK_MS          6000 /* for a check to notice a change, and for callers to follow */
-#define FAILOVER_MS       2500
+#define CHECK_MS  6000 /* for a check to notice a change */
+#define SETTLE_MS 30000
+#define SPREAD_MS 2000 /* for all callers to follow after that */
 
-enum { PROMOTION_SUDDEN, PROMOTION_PLANNED };
 enum { RENAME_MOVES = 1, RENAME_FILE = 2 };
 
-const char *const build_words[] = {"good", "bad", "sick", "none", NULL};
-const char *const promotion_words[] = {"sudden", "planned", NULL};
+const char *const build_words[] = {"good", "bad", "sick", "unready", "none", NULL};
 const char *const rename_words[] = {"alone", "with-port", "with-file", "with-both", NULL};
 
 static unsigned file_numbers[WEB_HOSTS][APPLICATIONS];
@@ -32,27 +32,25 @@ const char *instance_name(const struct step *s)
     return service_names[instance_of(s)->service];
 }
 
+static bool has_file(const struct step *s)
+{
+    return s->service == SHOP || s->service == DB;
+}
+
 /* A file can be edited while the agent is stopped. */
 static bool can_edit(const struct step *s)
 {
-    return mesh_takes_commands(s->host) || (s->service != WIKI && model.faults[s->host] == FAULT_DOWN &&
-                                       !model.is_ejected[s->host]);
+    return mesh_takes_commands(s->host) ||
+           (has_file(s) && model.faults[s->host] == FAULT_DOWN && !model.is_ejected[s->host]);
 }
 
 void instance_follow_change(const struct step *s)
 {
     instances_follow_guards();
     judge_follow();
+    judge_await_server();
     if (!judge_is_settled())
         judge_suspend(s->service);
-}
-
-/* Health, drains and roles reach callers without a server, but not Consul's lists. */
-static void follow_health(enum service_id application)
-{
-    judge_follow();
-    if (!judge_is_settled())
-        judge_suspend_lists(application);
 }
 
 static void run_command(const struct step *s, const char *command)
@@ -63,7 +61,7 @@ static void run_command(const struct step *s, const char *command)
         mesh_run(s->host, command);
 }
 
-static void replace_program(const struct step *s, unsigned port, enum build build)
+void instance_replace_program(const struct step *s, unsigned port, enum build build)
 {
     report_typed("%s# run-build %s --port %u", host_names[s->host], build_words[build],
                  model_port(s->service, port));
@@ -78,12 +76,51 @@ static const char *file_of(const struct step *s)
                 file_numbers[s->host][s->service]);
 }
 
+static long read_member(const char *json, const char *name)
+{
+    const char *at = strstr(json, text("\"%s\":", name));
+
+    return at ? strtol(strchr(at, ':') + 1, NULL, 10) : -1;
+}
+
+/* Consul's API does not wait for the other hosts, so the program asks the agent as commands do. */
+static void tell_consul(const struct step *s, const char *route, const char *body)
+{
+    const char *request = text("PUT /v1/agent/service/%s", route), *response;
+    const int64_t end_ms = system_now_ms() + SETTLE_MS;
+    long generation = 0;
+
+    report_typed("%s# %s %s, and POST /settle", host_names[s->host], request, body);
+    response = mesh_request(s->host, MESH_CONSUL_API, request, body);
+    if (!strstr(response, " 200 "))
+        report_finding("registration-fails", "%s", response);
+    while (judge_is_settled()) {
+        response = mesh_request(s->host, MESH_AGENT_API,
+                                text("POST /settle?generation=%ld", generation), "");
+        generation = read_member(response, "generation");
+        if (generation > 0 && read_member(response, "settled") >= generation)
+            return;
+        if (system_now_ms() >= end_ms) {
+            report_finding("host-stays-unsettled", "%s", response);
+            return;
+        }
+        thread_sleep(20);
+    }
+}
+
 static void declare(const struct step *s)
 {
     const unsigned port = model_port(s->service, instance_of(s)->port),
                    first = model_port(s->service, 0);
 
     instance_follow_change(s);
+    if (s->service == CART) {
+        tell_consul(s, "register",
+                    text("{\"Name\": \"cart\", \"Port\": %u, \"Check\": {\"Status\": \"passing\", "
+                         "\"HTTP\": \"http://127.0.0.1:%u/up\", \"Interval\": \"1s\"}}",
+                         port, port));
+        return;
+    }
     if (s->service == WIKI) {
         run_command(s, text("weft service add wiki port=%u service_port=%u protocol=http "
                             "'check=http /up' check_interval=1s",
@@ -91,10 +128,10 @@ static void declare(const struct step *s)
         return;
     }
     mesh_write(s->host, file_of(s),
-               text("[service %s]\nport = %u\nservice_port = %u\ncheck = http /up\n%s", instance_name(s),
-                    port, first,
+               text("[service %s]\nport = %u\nservice_port = %u\ncheck = http /up\n%s",
+                    instance_name(s), port, first,
                     s->service == DB
-                        ? "check_interval = 500ms\ncheck_role = exclusive\nprotocol = tcp\n"
+                        ? "check_interval = 250ms\ncheck_role = exclusive\nprotocol = tcp\n"
                         : "check_interval = 1s\nprotocol = http\n"));
     run_command(s, "weft agent reload");
 }
@@ -109,7 +146,7 @@ bool add_instance(const struct step *s)
                            .is_standby = s->service == DB && peer_of(s)->is_registered};
     for (unsigned i = 0; i < PORTS; i++)
         x->programs[i].build = BUILD_NONE;
-    replace_program(s, 0, BUILD_GOOD);
+    instance_replace_program(s, 0, BUILD_GOOD);
     x->is_registered = true;
     declare(s);
     return true;
@@ -121,7 +158,7 @@ static bool stop_programs_except(const struct step *s, unsigned kept)
 
     for (unsigned i = 0; i < PORTS; i++) {
         if (i != kept && instance_of(s)->programs[i].build != BUILD_NONE) {
-            replace_program(s, i, BUILD_NONE);
+            instance_replace_program(s, i, BUILD_NONE);
             has_any = true;
         }
     }
@@ -141,10 +178,14 @@ bool remove_instance(const struct step *s)
     if (!can_leave_name(s))
         return false;
     instance_of(s)->is_registered = false;
+    roles_disturb(s);
     instance_follow_change(s);
-    if (s->service != WIKI)
+    if (has_file(s))
         mesh_remove(s->host, file_of(s));
-    run_command(s, s->service == WIKI ? "weft service remove wiki" : "weft agent reload");
+    if (s->service == CART)
+        tell_consul(s, "deregister/cart", "");
+    else
+        run_command(s, has_file(s) ? "weft agent reload" : "weft service remove wiki");
     thread_sleep(200); /* for the calls in progress */
     stop_programs_except(s, PORTS);
     return true;
@@ -162,13 +203,14 @@ static bool take_next_port(const struct step *s)
     old->left_by = x->service;
     old->was_unguarded = !judge_is_guarded(s->host, s->service, x->port);
     x->port = next;
-    replace_program(s, next, BUILD_GOOD);
+    instance_replace_program(s, next, BUILD_GOOD);
     return true;
 }
 
+/* With Consul's API, callers would have to use the new port too. */
 bool move_instance(const struct step *s)
 {
-    if (!instance_of(s)->is_registered || !can_edit(s) || !take_next_port(s))
+    if (!instance_of(s)->is_registered || s->service == CART || !can_edit(s) || !take_next_port(s))
         return false;
     declare(s);
     return true;
@@ -212,7 +254,7 @@ void instances_follow_guards(void)
     }
 }
 
-/* ---- drains, health and roles ---- */
+/* ---- drains and health ---- */
 
 bool drain_instance(const struct step *s)
 {
@@ -221,7 +263,8 @@ bool drain_instance(const struct step *s)
     if (!x->is_registered || x->is_drained || !mesh_takes_commands(s->host))
         return false;
     x->is_drained = true;
-    follow_health(s->service);
+    roles_disturb(s);
+    judge_follow_health(s->service);
     run_command(s, text("weft drain %s --deadline 3s", instance_name(s)));
     return true;
 }
@@ -239,62 +282,65 @@ bool undrain_instance(const struct step *s)
     return true;
 }
 
-/* A database that fails its check is a standby, so it has no sick build. */
+/* The service's line in the output of `weft service list`, or an empty text. */
+static const char *find_row(const char *list, enum service_id service)
+{
+    const char *row = list ? strstr(list, text(" %s ", service_names[service])) : NULL;
+
+    return row ? text("%.*s", (int)strcspn(row, "\n"), row) : "";
+}
+
+/* The table shows a standby as healthy. */
+static bool shows_health(enum host_id h, const struct instance *x)
+{
+    const bool passes = x->programs[x->port].build < BUILD_SICK;
+    const char *json;
+
+    if (!strstr(find_row(mesh_ask(h, "weft service list"), x->service),
+                passes ? " healthy" : " unhealthy"))
+        return false;
+    if (!passes || x->service != DB)
+        return true;
+    json = mesh_ask(h, "weft service list -o json");
+    return json && (strstr(json, "\"standby\":") != NULL) == x->is_standby;
+}
+
+bool instances_await_health(enum service_id application)
+{
+    const int64_t end_ms = system_now_ms() + CHECK_MS;
+    bool is_shown = true;
+
+    report_typed("# wait until weft service list shows that");
+    for (enum host_id h = WEB1; h < WEB_HOSTS; h++) {
+        const struct instance *x = &model.instances[h][application];
+
+        if (!x->is_registered || model.is_ejected[h])
+            continue;
+        while (system_now_ms() < end_ms && !(mesh_takes_commands(h) && shows_health(h, x)))
+            thread_sleep(20);
+        is_shown &= system_now_ms() < end_ms;
+        if (!is_shown && mesh_takes_commands(h) && judge_is_settled() && !shows_health(h, x))
+            report_finding("check-misses-change", "on %s", host_names[h]);
+    }
+    return is_shown;
+}
+
+/* A database that fails its check is a standby, so it has no such build. Only the calls in progress
+ * may fail when a good build becomes unready. */
 bool run_build(const struct step *s)
 {
     const struct instance *x = instance_of(s);
+    const bool goes_on = x->programs[x->port].build == BUILD_GOOD && s->choice == BUILD_UNREADY;
 
-    if (!x->is_registered || (s->service == DB && s->choice == BUILD_SICK))
+    if (!x->is_registered ||
+        (s->service == DB && (s->choice == BUILD_SICK || s->choice == BUILD_UNREADY)))
         return false;
-    judge_excuse(s->service, CHECK_MS);
+    judge_excuse(s->service, NEVER);
     model.had_errors[s->service] |= s->choice != BUILD_GOOD;
-    replace_program(s, x->port, s->choice);
-    follow_health(s->service);
-    return true;
-}
-
-static bool agents_know_roles(void)
-{
-    for (enum host_id h = WEB1; h < WEB_HOSTS; h++) {
-        const struct instance *x = &model.instances[h][DB];
-
-        if (!mesh_takes_commands(h) ||
-            (x->is_registered &&
-             mesh_prints(h, "weft service list -o json", "\"standby\":") != x->is_standby))
-            return false;
-    }
-    return true;
-}
-
-/* Without a server, nothing has to spread: callers ask the agents of the instances. */
-static void pause_callers_for_failover(void)
-{
-    const int64_t end_ms = system_now_ms() + FAILOVER_MS;
-
-    report_typed("# no calls until the roles have changed");
-    callers_rest(FAILOVER_MS);
-    judge_excuse(DB, 0);
-    while (system_now_ms() < end_ms &&
-           !(model.faults[CONTROL] == FAULT_DOWN && agents_know_roles()))
-        thread_sleep(20);
-    callers_rest(0);
-    thread_sleep(500); /* for the first calls */
-}
-
-bool promote_instance(const struct step *s)
-{
-    const struct instance *x = &model.instances[s->host][DB];
-
-    if (!x->is_registered || !x->is_standby)
-        return false;
-    report_typed("%s# promote-database", host_names[s->host]);
-    for (enum host_id h = WEB1; h < WEB_HOSTS; h++)
-        model.instances[h][DB].is_standby = h != s->host;
-    follow_health(DB);
-    if (s->choice == PROMOTION_PLANNED)
-        pause_callers_for_failover();
-    else
-        judge_excuse(DB, FAILOVER_MS);
+    instance_replace_program(s, x->port, s->choice);
+    judge_follow_health(s->service);
+    instances_await_health(s->service);
+    judge_excuse(s->service, goes_on ? 0 : SPREAD_MS);
     return true;
 }
 
@@ -303,14 +349,12 @@ bool promote_instance(const struct step *s)
 static void check_listed(enum host_id h, enum service_id service, const char *list)
 {
     const struct instance *x = &model.instances[h][model_application(service)];
-    const char *row = strstr(list, text(" %s ", service_names[service]));
-    bool is_right = !row;
+    const char *row = find_row(list, service);
+    bool is_right = !*row;
 
-    if (x->is_registered && x->service == service) {
-        row = row ? text("%.*s", (int)strcspn(row, "\n"), row) : "";
+    if (x->is_registered && x->service == service)
         is_right = strstr(row, text(" %u ", model_port(service, x->port))) &&
                    str_ends(str_from(row), STR(" -")) != x->is_drained;
-    }
     if (!is_right)
         report_finding("agent-forgets", "%s on %s:\n%s", service_names[service], host_names[h],
                        list);

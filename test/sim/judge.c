@@ -3,18 +3,25 @@
 #include "test/sim/mesh.h"
 #include "test/sim/report.h"
 
+#define OUTAGE_CALLS 12
+#define RECENT_MS    5000
+
 static struct {
     struct promise promise;
-    int64_t binds_ms; /* NEVER: it waits */
+    int64_t binds_ms;  /* NEVER: it waits */
+    unsigned failures; /* in a row */
+    int64_t failure_ms;
 } routes[ROUTES];
 
 static struct {
+    bool is_excused;
     int64_t excused_until_ms;
     const char *blamed;
 } applications[APPLICATIONS];
 
 static int64_t settled_ms; /* NEVER while there is a fault */
-static bool has_seen_failure;
+static int64_t ended_ms;
+static bool awaits_server;
 
 struct route judge_route(unsigned index)
 {
@@ -50,28 +57,57 @@ enum outcome judge_outcome(unsigned route)
 
 /* ---- when promises bind ---- */
 
+static bool follows_health_alone(unsigned route)
+{
+    const struct route r = judge_route(route);
+
+    return r.caller <= CALLER_VISITOR && judge_outcome(route) == OUTCOME_SERVED &&
+           !model.services[r.service].uses_unhealthy;
+}
+
+static bool is_pending(unsigned route)
+{
+    return routes[route].binds_ms > system_now_ms() ||
+           (judge_outcome(route) == OUTCOME_SERVED &&
+            applications[application_of(route)].excused_until_ms > system_now_ms());
+}
+
 void judge_follow(void)
 {
+    awaits_server &= !judge_is_settled();
     if (model_has_fault(&model))
         settled_ms = NEVER;
     for (unsigned i = 0; i < ROUTES; i++) {
         const struct route r = judge_route(i);
         const struct promise p = model_promise(&model, &r);
 
-        if (p.outcome != judge_outcome(i) || routes[i].binds_ms > system_now_ms())
+        if (p.outcome != judge_outcome(i) || is_pending(i))
             routes[i].binds_ms = NEVER;
         routes[i].promise = p;
+    }
+}
+
+void judge_follow_health(enum service_id application)
+{
+    judge_follow();
+    for (unsigned i = 0; i < ROUTES && !judge_is_settled(); i++) {
+        if (application_of(i) == application && judge_outcome(i) == OUTCOME_SERVED &&
+            judge_route(i).caller != CALLER_STRANGER && !follows_health_alone(i))
+            routes[i].binds_ms = NEVER;
     }
 }
 
 void judge_end_operation(void)
 {
     judge_follow();
+    ended_ms = system_now_ms();
     if (settled_ms == NEVER && !model_has_fault(&model))
-        settled_ms = system_now_ms() + JUDGE_RECOVERY_MS;
+        settled_ms = ended_ms + JUDGE_RECOVERY_MS;
     for (unsigned i = 0; i < ROUTES; i++) {
+        const bool waits = awaits_server || !follows_health_alone(i);
+
         if (routes[i].binds_ms == NEVER)
-            routes[i].binds_ms = MAX(settled_ms, system_now_ms());
+            routes[i].binds_ms = waits ? MAX(settled_ms, ended_ms) : ended_ms;
     }
     for (size_t i = 0; i < APPLICATIONS; i++)
         applications[i].blamed = NULL;
@@ -82,25 +118,23 @@ bool judge_is_settled(void)
     return system_now_ms() >= settled_ms;
 }
 
+void judge_await_server(void)
+{
+    awaits_server = true;
+}
+
 void judge_excuse(enum service_id application, int64_t ms)
 {
-    int64_t *until_ms = &applications[application].excused_until_ms;
-
-    *until_ms = MAX(*until_ms, system_now_ms() + ms);
+    applications[application].is_excused = ms == NEVER;
+    if (ms != NEVER)
+        applications[application].excused_until_ms =
+            MAX(applications[application].excused_until_ms, system_now_ms() + ms);
 }
 
 void judge_suspend(enum service_id application)
 {
     for (unsigned i = 0; i < ROUTES; i++) {
         if (application_of(i) == application && judge_outcome(i) == OUTCOME_SERVED)
-            routes[i].binds_ms = NEVER;
-    }
-}
-
-void judge_suspend_lists(enum service_id application)
-{
-    for (unsigned i = 0; i < ROUTES; i++) {
-        if (application_of(i) == application && judge_route(i).caller == CALLER_CONSUL)
             routes[i].binds_ms = NEVER;
     }
 }
@@ -125,16 +159,36 @@ bool judge_is_guarded(enum host_id h, enum service_id application, unsigned port
     return binds(route, OUTCOME_REFUSED, system_now_ms() + 1);
 }
 
+static bool must_be_served(unsigned route, int64_t began_ms)
+{
+    const enum service_id a = application_of(route);
+
+    return binds(route, OUTCOME_SERVED, began_ms) && !applications[a].is_excused &&
+           began_ms > applications[a].excused_until_ms;
+}
+
+bool judge_expects_service(enum service_id application)
+{
+    return must_be_served(CALLER_CLIENT * SERVICES + application, system_now_ms() + 1);
+}
+
+bool judge_is_new(unsigned route)
+{
+    return routes[route].binds_ms == ended_ms && routes[route].promise.by_call;
+}
+
 void judge_call(unsigned route, int64_t began_ms, int status)
 {
     const enum service_id a = application_of(route);
-    const bool must_work =
-        binds(route, OUTCOME_SERVED, began_ms) && began_ms > applications[a].excused_until_ms;
+    const bool must_work = must_be_served(route, began_ms);
 
     report->judged_calls += must_work || binds(route, OUTCOME_REFUSED, began_ms);
+    if (status == 200 || judge_outcome(route) == OUTCOME_REFUSED)
+        routes[route].failures = 0;
     if (status == 200)
         return;
-    has_seen_failure |= judge_route(route).caller != CALLER_CONSUL;
+    routes[route].failures++;
+    routes[route].failure_ms = system_now_ms();
     if (judge_outcome(route) != OUTCOME_REFUSED)
         system_trace("%s gets %d", describe(route), status);
     if (must_work)
@@ -159,7 +213,23 @@ void judge_stream_data(unsigned route, int64_t began_ms)
                        describe(route));
 }
 
-bool judge_has_seen_failure(void)
+int64_t judge_failure_ms(void)
 {
-    return has_seen_failure;
+    int64_t last_ms = 0;
+
+    for (unsigned i = 0; i < ROUTES; i++) {
+        if (judge_route(i).caller != CALLER_CONSUL)
+            last_ms = MAX(last_ms, routes[i].failure_ms);
+    }
+    return last_ms;
+}
+
+bool judge_sees_outage(void)
+{
+    for (unsigned i = 0; judge_route(i).caller <= CALLER_VISITOR; i++) {
+        if (routes[i].failures >= OUTAGE_CALLS &&
+            system_now_ms() - routes[i].failure_ms < RECENT_MS)
+            return true;
+    }
+    return false;
 }

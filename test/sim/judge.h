@@ -2,8 +2,8 @@
  *
  * A promise that an operation leaves unchanged binds throughout, so no call may fail during a move
  * or a deploy. A new one binds when the operation has ended. While there is a fault, and for
- * JUDGE_RECOVERY_MS after the last, new promises wait. A call counts if its promise has bound from
- * its start to its end.
+ * JUDGE_RECOVERY_MS after the last, a new promise waits unless callers can follow the change without
+ * a server. A call counts if its promise has bound from its start to its end.
  */
 #pragma once
 
@@ -23,11 +23,18 @@ void judge_end_operation(void);
 bool judge_is_settled(void);
 /* Does a promise bind that keeps strangers from this port? */
 bool judge_is_guarded(enum host_id h, enum service_id application, unsigned port);
-/* Calls to an application may fail for this time, which a health check needs. */
+/* Is the client's promise of this application that it is served, and is there no excuse? */
+bool judge_expects_service(enum service_id application);
+/* Has the last operation ended with a new promise that binds at once? */
+bool judge_is_new(unsigned route);
+/* All new promises wait until the mesh is settled, because callers may lack a change. */
+void judge_await_server(void);
+/* Calls to an application may fail for this time, or for NEVER until it is called again. */
 void judge_excuse(enum service_id application, int64_t ms);
-/* They may fail until the operation has ended, and the mesh is settled. */
+/* They may fail until the operation has ended, and then count as new promises. */
 void judge_suspend(enum service_id application);
-void judge_suspend_lists(enum service_id application); /* only those to Consul's API */
+/* judge_follow() for health, drains and roles, which most callers follow without a server. */
+void judge_follow_health(enum service_id application);
 /* Give failed calls this kind of finding, until the operation ends. */
 void judge_blame(enum service_id application, const char *kind);
 
@@ -35,4 +42,7 @@ void judge_blame(enum service_id application, const char *kind);
 void judge_call(unsigned route, int64_t began_ms, int status);
 void judge_arrival(unsigned route, int64_t began_ms);
 void judge_stream_data(unsigned route, int64_t began_ms);
-bool judge_has_seen_failure(void);
+/* When a call has last failed or been refused, or 0. */
+int64_t judge_failure_ms(void);
+/* Has a member that is allowed to call got only failures for some time, and until now? */
+bool judge_sees_outage(void);

@@ -2,8 +2,10 @@
 
 #include <signal.h>
 #include <string.h>
+#include <sys/un.h>
 
 #include "test/sim/report.h"
+#include "test/sim/system/interfaces.h"
 
 #define WORDS_MAX  24
 #define COMMAND_MS 300000
@@ -71,11 +73,54 @@ const char *mesh_require(enum host_id h, const char *command)
     return r.output;
 }
 
-bool mesh_prints(enum host_id h, const char *command, const char *word)
+const char *mesh_ask(enum host_id h, const char *command)
 {
     struct process *p = start(h, command);
 
-    return process_wait(p, COMMAND_MS) == 0 && strstr(process_output(p), word);
+    return process_wait(p, COMMAND_MS) == 0 ? process_output(p) : NULL;
+}
+
+struct request {
+    const char *to, *bytes;
+    struct buf response;
+    bool has_ended;
+};
+
+static void send_request(void *arg)
+{
+    struct request *r = arg;
+    struct sockaddr_storage to = {.ss_family = AF_UNIX};
+    socklen_t size = sizeof(struct sockaddr_un);
+    struct addr address;
+    char part[4096];
+    ssize_t n;
+    int fd;
+
+    if (addr_parse(str_from(r->to), &address))
+        size = addr_to_sockaddr(&address, &to);
+    else
+        memcpy(((struct sockaddr_un *)&to)->sun_path, r->to, strlen(r->to));
+    fd = sim_socket(to.ss_family, SOCK_STREAM, 0);
+    sim_connect(fd, (struct sockaddr *)&to, size);
+    sim_send(fd, r->bytes, strlen(r->bytes), 0);
+    while ((n = sim_read(fd, part, sizeof(part))) > 0)
+        buf_add(&r->response, (struct str){part, (size_t)n});
+    sim_close(fd);
+    r->has_ended = true;
+}
+
+const char *mesh_request(enum host_id h, const char *to, const char *request, const char *body)
+{
+    struct request r = {.to = to,
+                        .bytes = text("%s HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n"
+                                      "Content-Length: %zu\r\n\r\n%s",
+                                      request, strlen(body), body)};
+
+    buf_init(&r.response, 65536);
+    process_run(hosts[h], send_request, &r);
+    while (!r.has_ended)
+        thread_sleep(2);
+    return buf_cstr(&r.response);
 }
 
 void mesh_write(enum host_id h, const char *path, const char *content)
@@ -139,9 +184,10 @@ void mesh_start(void)
     }
     mesh_require(CONTROL, text("weft server init --advertise 10.0.0.%u:15012", CONTROL + 1));
     mesh_start_daemon(CONTROL);
-    mesh_write(CLIENT, "/etc/weft/agent.ini", "[agent]\nconsul_api = " MESH_CONSUL_API "\n");
-    join(WEB1, "shop,store,wiki,db", "");
-    join(WEB2, "shop,store,wiki,db", "");
+    for (enum host_id h = WEB1; h <= CLIENT; h++)
+        mesh_write(h, "/etc/weft/agent.ini", "[agent]\nconsul_api = " MESH_CONSUL_API "\n");
+    for (enum host_id h = WEB1; h < WEB_HOSTS; h++)
+        join(h, "shop,store,wiki,db,cart,worker", "");
     join(CLIENT, "client", "--service client:9000");
     join(EDGE, "gateway --label istio=ingressgateway", "--gateway");
     if (report->finding_count == 0) /* every history begins so */

@@ -6,6 +6,7 @@
 
 #define MESH_NAMESERVER "10.0.0.53"
 #define MESH_CONSUL_API "127.0.0.1:8500"
+#define MESH_AGENT_API  "/run/weft/agent.sock"
 
 extern struct host *hosts[HOSTS];
 extern struct model model;
@@ -28,8 +29,10 @@ bool mesh_takes_commands(enum host_id h);
 struct command_result mesh_run(enum host_id h, const char *command);
 /* The same; a failure is a finding. Returns the output. */
 const char *mesh_require(enum host_id h, const char *command);
-/* Does its output contain the word? It is left out of the transcript. */
-bool mesh_prints(enum host_id h, const char *command, const char *word);
+/* Returns the output, or NULL if it fails. It is left out of the transcript. */
+const char *mesh_ask(enum host_id h, const char *command);
+/* Send a request such as "GET /status" to an address or a socket of the host. Returns the response. */
+const char *mesh_request(enum host_id h, const char *to, const char *request, const char *body);
 void mesh_write(enum host_id h, const char *path, const char *content);
 void mesh_remove(enum host_id h, const char *path);
 

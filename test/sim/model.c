@@ -1,7 +1,7 @@
 #include "test/sim/model.h"
 
 const char *const host_names[HOSTS + 1] = {"web1", "web2", "client", "edge", "control", "outside"};
-const char *const service_names[SERVICES + 1] = {"shop", "wiki", "db", "store"};
+const char *const service_names[SERVICES + 1] = {"shop", "wiki", "db", "cart", "store"};
 
 static const struct promise unused = {.outcome = OUTCOME_UNUSED}, any = {.outcome = OUTCOME_ANY};
 
@@ -49,7 +49,25 @@ static bool takes_calls(const struct instance *x)
     return build_of(x) == BUILD_GOOD && !x->is_drained && !x->is_standby && !x->has_failed_deploy;
 }
 
-/* What a service's instances do with a call that is allowed. */
+bool model_is_stale(const struct model *m, const struct instance *x)
+{
+    return m->promoted && m->promoted != x && x->service == DB && !x->is_standby;
+}
+
+static bool is_all_unready(const struct model *m, enum service_id service)
+{
+    for (enum host_id h = WEB1; h < WEB_HOSTS; h++) {
+        const struct instance *x = find_instance(m, h, service);
+
+        if (x &&
+            (build_of(x) != BUILD_UNREADY || x->is_drained || x->has_failed_deploy || m->faults[h]))
+            return false;
+    }
+    return true;
+}
+
+/* What a service's instances do with a call that is allowed. Callers avoid a host that is down or
+ * cut off, but wait for a paused agent. */
 static enum outcome outcome_of(const struct model *m, enum service_id service)
 {
     enum outcome outcome = OUTCOME_UNUSED;
@@ -59,11 +77,14 @@ static enum outcome outcome_of(const struct model *m, enum service_id service)
 
         if (!x)
             continue;
-        if (m->faults[h] || (build_of(x) == BUILD_BAD && !x->is_drained && !x->has_failed_deploy))
+        if (m->faults[h] == FAULT_PAUSED ||
+            (build_of(x) == BUILD_BAD && !x->is_drained && !x->has_failed_deploy))
             return OUTCOME_ANY;
         if (outcome != OUTCOME_SERVED)
-            outcome = takes_calls(x) ? OUTCOME_SERVED : OUTCOME_ANY;
+            outcome = takes_calls(x) && !m->faults[h] ? OUTCOME_SERVED : OUTCOME_ANY;
     }
+    if (outcome == OUTCOME_ANY && m->services[service].uses_unhealthy && is_all_unready(m, service))
+        return OUTCOME_SERVED;
     return outcome;
 }
 
@@ -76,14 +97,16 @@ static struct promise promise_member(const struct model *m, const struct route *
     const bool works = outcome == OUTCOME_SERVED && !m->faults[from] && !m->is_ejected[from];
 
     if (outcome == OUTCOME_UNUSED)
-        return unused;
+        return r->caller == CALLER_VISITOR ? any : unused;
     if (r->caller == CALLER_CONSUL)
-        return works ? served("consul-lists-nothing") : any;
+        return works && !is_all_unready(m, r->service) ? served("consul-lists-nothing") : any;
     if (m->is_ejected[from])
         return refused("ejected-host-calls", "ejected-host-keeps-stream");
     if (policy != ALLOW_ALL && policy != (from == EDGE ? ALLOW_GATEWAY : ALLOW_CLIENT))
         return refused("refused-call-arrives", "refused-stream-lives");
-    return works ? served("allowed-call-fails") : any;
+    if (!works)
+        return any;
+    return served(r->service == DB && m->promoted ? "call-misses-primary" : "allowed-call-fails");
 }
 
 static struct promise promise_former_port(const struct model *m, const struct instance *x,
@@ -110,7 +133,9 @@ static struct promise promise_stranger(const struct model *m, const struct route
         return promise_former_port(m, x, &x->programs[r->port]);
     if (model_is_guarded(m, x->service))
         return refused("stranger-arrives", "stranger-keeps-stream");
-    return takes_calls(x) && !m->faults[r->host] ? served("plain-call-fails") : any;
+    return takes_calls(x) && !model_is_stale(m, x) && !m->faults[r->host]
+               ? served("plain-call-fails")
+               : any;
 }
 
 struct promise model_promise(const struct model *m, const struct route *r)
@@ -133,35 +158,34 @@ bool model_has_fault(const struct model *m)
     return false;
 }
 
-bool model_is_healthy(const struct model *m)
+static const char *find_service_problem(const struct model *m, enum service_id service)
 {
-    for (enum service_id s = SHOP; s < SERVICES; s++) {
-        const enum outcome outcome = outcome_of(m, s);
+    unsigned running = 0, primaries = 0;
 
-        if (outcome == OUTCOME_ANY || (outcome == OUTCOME_UNUSED && m->services[s].has_site))
-            return false;
-        for (enum host_id h = WEB1; h < WEB_HOSTS; h++) {
-            const struct instance *x = &m->instances[h][model_application(s)];
+    for (enum host_id h = WEB1; h < WEB_HOSTS; h++) {
+        const struct instance *x = find_instance(m, h, service);
 
-            if (x->is_registered && (build_of(x) != BUILD_GOOD || x->has_failed_deploy))
-                return false;
-        }
+        if (x && x->has_failed_deploy)
+            return "status-misses-failed-deploy";
+        if (!x || x->is_drained)
+            continue;
+        if (build_of(x) >= BUILD_SICK)
+            return "status-misses-failed-check";
+        running++;
+        primaries += !x->is_standby;
     }
-    return true;
+    return service == DB && running > 0 && primaries != 1 ? "status-misses-role" : NULL;
 }
 
-bool model_is_unhealthy(const struct model *m)
+const char *model_find_problem(const struct model *m)
 {
-    for (enum service_id s = SHOP; s < SERVICES; s++) {
-        bool is_down = outcome_of(m, s) != OUTCOME_UNUSED;
+    const char *problem = NULL;
 
-        for (enum host_id h = WEB1; h < WEB_HOSTS; h++) {
-            const struct instance *x = find_instance(m, h, s);
-
-            is_down &= !x || (build_of(x) >= BUILD_SICK && !x->is_drained);
-        }
-        if (is_down)
-            return true;
+    for (enum host_id h = WEB1; h < CONTROL; h++) {
+        if (m->faults[h] && !m->is_ejected[h])
+            return "status-misses-lost-host";
     }
-    return false;
+    for (enum service_id s = SHOP; s < SERVICES && !problem; s++)
+        problem = find_service_problem(m, s);
+    return problem;
 }

@@ -10,16 +10,17 @@ enum host_id { WEB1, WEB2, CLIENT, EDGE, CONTROL, OUTSIDE, HOSTS };
 #define WEB_HOSTS 2 /* the first ones, which run the applications */
 
 /* shop has a file in services.d, and may be renamed to store. wiki comes from `weft service add`.
- * db is a TCP service with an exclusive role. */
-enum service_id { SHOP, WIKI, DB, STORE, SERVICES };
-#define APPLICATIONS 3 /* the first ones */
+ * db is a TCP service with an exclusive role. cart registers itself by Consul's API. */
+enum service_id { SHOP, WIKI, DB, CART, STORE, SERVICES };
+#define APPLICATIONS 4 /* the first ones */
 #define PORTS        3 /* at which an application may run */
 
 enum build {
     BUILD_GOOD,
-    BUILD_BAD,  /* passes its check, and answers all else with 500 */
-    BUILD_SICK, /* fails its check too */
-    BUILD_NONE, /* it does not run */
+    BUILD_BAD,     /* passes its check, and answers all else with 500 */
+    BUILD_SICK,    /* fails its check too */
+    BUILD_UNREADY, /* fails only its check */
+    BUILD_NONE,    /* it does not run */
 };
 
 enum policy { ALLOW_ALL, ALLOW_CLIENT, ALLOW_GATEWAY, ALLOW_NOBODY };
@@ -43,9 +44,11 @@ struct instance {
 struct model {
     struct instance instances[WEB_HOSTS][APPLICATIONS];
     struct {
-        bool is_strict, has_site, had_site;
+        bool is_strict, has_site, had_site, uses_unhealthy;
         enum policy policy;
     } services[SERVICES];
+    /* The database that must have the role even if the other claims it, or NULL. */
+    const struct instance *promoted;
     bool is_strict;
     enum fault faults[HOSTS];
     bool is_ejected[HOSTS];
@@ -81,7 +84,7 @@ uint16_t model_port(enum service_id service, unsigned index);
 bool model_is_guarded(const struct model *m, enum service_id service);
 struct promise model_promise(const struct model *m, const struct route *r);
 bool model_has_fault(const struct model *m);
-/* Does every instance work, and has every service and site one that takes calls? */
-bool model_is_healthy(const struct model *m);
-/* Do all instances of some service fail their check? */
-bool model_is_unhealthy(const struct model *m);
+/* Is this a primary that must get no calls? */
+bool model_is_stale(const struct model *m, const struct instance *x);
+/* The kind of finding if `weft status` says OK in a quiet mesh even without calls, or NULL. */
+const char *model_find_problem(const struct model *m);

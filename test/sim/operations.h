@@ -18,17 +18,27 @@ typedef bool operation_fn(const struct step *s);
 
 /* ---- instances.c ---- */
 
-extern const char *const build_words[], *const promotion_words[], *const rename_words[];
+extern const char *const build_words[], *const rename_words[];
 operation_fn add_instance, remove_instance, move_instance, rename_instance, stop_former_programs,
-    drain_instance, undrain_instance, run_build, promote_instance;
+    drain_instance, undrain_instance, run_build;
 struct instance *instance_of(const struct step *s);
 const char *instance_name(const struct step *s);
 /* Tell the judge of a change that callers may not learn of until the mesh has settled. */
 void instance_follow_change(const struct step *s);
+void instance_replace_program(const struct step *s, unsigned port, enum build build);
+/* Wait until the agents show the health and roles of the model. False: one does not. */
+bool instances_await_health(enum service_id application);
 /* Note which former ports are not guarded now, after a change of the documents. */
 void instances_follow_guards(void);
 /* Do the agents have the services and drains that they have acknowledged? */
 void instances_check(void);
+
+/* ---- roles.c ---- */
+
+extern const char *const promotion_words[], *const role_words[];
+operation_fn promote_instance, start_database;
+/* The instance may lose its role to a former primary. */
+void roles_disturb(const struct step *s);
 
 /* ---- deploys.c ---- */
 
@@ -40,13 +50,16 @@ program_fn *deploys_find_program(const char *name);
 /* ---- documents.c ---- */
 
 extern const char *const switch_words[], *const policy_words[];
-operation_fn set_mesh_strict, set_strict, set_policy, set_site, eject_host;
+operation_fn set_mesh_strict, set_strict, set_policy, set_site, set_min_health, eject_host;
 /* Has the server the documents that it has acknowledged, and no others? */
 void documents_check(void);
 
 /* ---- faults.c ---- */
 
-extern const char *const fault_words[], *const wait_words[];
-operation_fn break_host, mend_host, restart_host, settle_mesh, pass_day, pass_time, test_load;
+extern const char *const fault_words[], *const wait_words[], *const traffic_words[];
+operation_fn break_host, mend_host, restart_host, settle_mesh, pass_day, pass_time, pass_minutes,
+    test_load, overload_host, flap_service, set_traffic;
+/* Has nothing but stops of the server happened since the mesh was settled? */
+bool faults_spare_roles(void);
 /* End all faults, wait until every promise binds, and check the mesh. */
 void faults_finish(void);

@@ -14,6 +14,7 @@ struct server {
     uint16_t port;
     int listener;
     unsigned errors;
+    int64_t started_ms;
 };
 
 static struct server servers[WEB_HOSTS][APPLICATIONS][PORTS];
@@ -38,13 +39,19 @@ static bool read_request(int fd, char *request, size_t size)
     return true;
 }
 
-static void send_events(int fd)
+static void send_events(const struct server *s, int fd)
 {
     write_text(
         fd,
         "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n");
-    while (write_text(fd, "9\r\ndata: x\n\n\r\n"))
+    while (write_text(fd, text("9\r\ndata: %d\n\n\r\n", s->instance->service)))
         thread_sleep(EVENT_MS);
+}
+
+static bool serves_calls(const struct server *s)
+{
+    return (s->build == BUILD_GOOD || s->build == BUILD_UNREADY) &&
+           !model_is_stale(&model, s->instance);
 }
 
 /* Returns false at the end of the connection. */
@@ -58,14 +65,14 @@ static bool answer(struct server *s, int fd)
     if (!read_request(fd, request, sizeof(request)))
         return false;
     is_call = sscanf(request, "GET /%7[a-z]/%u/%lld", kind, &route, &began_ms) == 3;
-    works = !s->instance->is_standby && (is_call ? s->build == BUILD_GOOD : s->build != BUILD_SICK);
+    works = !s->instance->is_standby && (is_call ? serves_calls(s) : s->build < BUILD_SICK);
     if (is_call) {
         judge_arrival(route, began_ms);
         s->errors += !works && judge_route(route).caller != CALLER_STRANGER;
         thread_sleep((int64_t)system_random(WORK_MS));
     }
     if (is_call && works && strcmp(kind, "events") == 0) {
-        send_events(fd);
+        send_events(s, fd);
         return false;
     }
     return write_text(fd, works ? "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
@@ -103,14 +110,24 @@ void programs_replace(enum host_id h, enum service_id application, unsigned port
 
     if (s->process)
         process_signal(s->process, SIGKILL);
+    if (model.promoted == x)
+        model.promoted = NULL;
     x->programs[port] = (struct program){.build = build};
     judge_follow();
-    *s = (struct server){
-        .instance = x, .build = build, .port = model_port(application, port), .listener = -1};
+    *s = (struct server){.instance = x,
+                         .build = build,
+                         .port = model_port(application, port),
+                         .listener = -1,
+                         .started_ms = system_now_ms()};
     if (build != BUILD_NONE)
         s->process = process_run(hosts[h], serve, s);
     while (s->process && s->listener < 0)
         thread_sleep(1);
+}
+
+int64_t programs_age_ms(enum host_id h, enum service_id application, unsigned port)
+{
+    return system_now_ms() - servers[h][application][port].started_ms;
 }
 
 unsigned programs_errors(enum host_id h, enum service_id application, unsigned port)

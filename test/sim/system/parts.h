@@ -59,8 +59,8 @@ struct thread {
     thread_fn *run;
     void *arg;
     jmp_buf context; /* while it waits */
-    char *locals; /* its copy of the thread-local variables; NULL in a process of the test */
-    size_t slot;  /* of the scheduler */
+    char *locals;    /* its copy of the thread-local variables; NULL in a process of the test */
+    size_t slot;     /* of the scheduler */
     bool has_started, has_ended;
     ready_fn *is_ready;
     void *awaited;
