@@ -184,7 +184,7 @@ int secure_apply(struct call *c, const char *query, struct str message, struct s
     int code;
 
     buf_init(&path, 8192);
-    buf_printf(&path, "/v1/apply?%s&message=", query);
+    buf_printf(&path, "/v1/apply?%s%s", query, message.n ? "&message=" : "");
     call_escape(&path, message);
     code = call_ask(c, "POST", buf_str(&path), "application/json", "application/json", document);
     buf_done(&path);

@@ -88,7 +88,7 @@ static bool has_item(struct str list)
     return false;
 }
 
-static int read_text(const struct request_reader *reader, const struct request_member *m,
+static int read_text(struct request_reader *reader, const struct request_member *m,
                      const struct node *n, struct str *out, struct err *err)
 {
     const bool is_list = m->type == REQUEST_LIST;
@@ -100,6 +100,8 @@ static int read_text(const struct request_reader *reader, const struct request_m
                        is_list ? " or an array" : "", node_kind_name(n->kind));
     if ((is_list ? !has_item(n->text) : n->text.n == 0) && (m->is_required || !reader->only_reads))
         return refuse_empty(m, err);
+    if (m->selects_instances && str_ends(n->text, STR("@")))
+        request_warn(reader, STR("the instance is empty, so the request applies to all instances"));
     *out = n->text;
     return 0;
 }

@@ -1,4 +1,4 @@
-/* The input of a request to weft's own APIs: its JSON body and its query, each described by a table.
+/* The input of a request to weft's own APIs. A table describes its JSON body, or its query.
  *
  *     static const struct request_member members[] = {
  *         {"name", REQUEST_TEXT, offsetof(struct rename, name), .is_required = true},
@@ -41,7 +41,8 @@ struct request_member {
     bool may_be_empty; /* "" leaves the value as it is; a switch in a query becomes true */
     /* The same, with the warning "NAME is empty, so IF_EMPTY". It is for what releases send. */
     const char *if_empty;
-    bool takes_digits; /* a switch in a query may also be 1 or 0 */
+    bool takes_digits;      /* a switch in a query may also be 1 or 0 */
+    bool selects_instances; /* a text NAME[@INSTANCE]; an empty instance gets a warning */
     int64_t max;
     const struct request_member *items; /* for those items of an array that are objects */
     const char *about;                  /* sentences in Markdown, for OpenAPI; may be NULL */

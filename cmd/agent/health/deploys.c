@@ -295,6 +295,20 @@ static void supersede(struct deploy *former, struct deploy *d)
     former->report.due_ms = INT64_MAX;
 }
 
+static int refuse_id(const struct deploy *d, struct err *err)
+{
+    return err_set(err, ERR_CONFLICT,
+                   "%.*s is the id of an earlier deploy of %.*s; give each deploy its own",
+                   STR_ARG(d->id), STR_ARG(d->text));
+}
+
+static bool names_other_service(const struct deploy *d, const struct node *request)
+{
+    const struct service_name name = service_name_read(node_text(request, "service"));
+
+    return name.service.n > 0 && !deploy_names_overlap(&d->name, &name);
+}
+
 int deploys_check_waiting(const struct deploys *all, const struct node *request, struct err *err)
 {
     const struct str id = node_text(request, "id"), text = node_text(request, "service");
@@ -304,9 +318,7 @@ int deploys_check_waiting(const struct deploys *all, const struct node *request,
     if (!id.n || id.n > ID_BYTES)
         return err_set(err, ERR_INVALID, "id must have 1 to %u bytes", ID_BYTES);
     if (d && text.n && (!str_eq(text, d->text) || (!is_end && d->state.phase > DEPLOY_RUNNING)))
-        return err_set(err, ERR_CONFLICT,
-                       "%.*s is the id of an earlier deploy of %.*s; give each deploy its own",
-                       STR_ARG(id), STR_ARG(d->text));
+        return refuse_id(d, err);
     return 0;
 }
 
@@ -413,6 +425,8 @@ int deploys_handle(struct deploys *all, const struct node *request, const struct
     const struct str failure = node_text(request, "commandFailure");
     struct deploy *d = find(all, node_text(request, "id"));
 
+    if (d && names_other_service(d, request))
+        return refuse_id(d, err);
     if (!d && check_request(all, request, err))
         return -1;
     if (!d) {

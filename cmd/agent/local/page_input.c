@@ -16,7 +16,7 @@
 #define ROWS(...)  ((const struct request_member[]){__VA_ARGS__, {0}})
 
 #define SERVICE_OR_HOST                                                                            \
-    {"service", REQUEST_TEXT, AT(service),                                                         \
+    {"service", REQUEST_TEXT, AT(service), .selects_instances = true,                              \
      .about = "Without it, the request applies to the whole host."}
 #define DEADLINE                                                                                   \
     {"deadline", REQUEST_DURATION, AT(deadline_ms), .if_empty = "the default applies",             \
@@ -51,7 +51,8 @@ const struct page_input page_takes_deploy = {
     .body = ROWS(
         {"id", REQUEST_TEXT, .is_required = true,
          .about = "Chosen by the caller, and the same in all requests of a deploy."},
-        {"service", REQUEST_TEXT, .about = "Required in the first request."},
+        {"service", REQUEST_TEXT, .selects_instances = true,
+         .about = "Required in the first request."},
         {.name = "maxUnavailable", .type = REQUEST_NUMBER},
         {.name = "deadlineMs", .type = REQUEST_NUMBER},
         {.name = "timeoutMs", .type = REQUEST_NUMBER}, {.name = "watchMs", .type = REQUEST_NUMBER},

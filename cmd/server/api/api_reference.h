@@ -1,5 +1,5 @@
-/* The routes and parameters of the API as part of the reference. openapi.c describes the same tables
- * for programs. */
+/* The routes and parameters of the API as part of the reference. openapi.c describes the same
+ * tables for programs. */
 #pragma once
 
 #include "mesh/base/buf.h"

@@ -335,7 +335,9 @@ POST /v1/hosts/{host}/drain:
     (with): Host
     warnings?: string[]. The services and versions that no other host serves.
 POST /v1/hosts/{host}/undrain:
-  200: Host
+  200:
+    (with): Host
+    warnings?: string[]
 POST /v1/hosts/{host}/grant:
   200: Host
 POST /v1/hosts/{host}/revoke:

@@ -1,5 +1,5 @@
-/* The bodies of the requests by which hosts join and get certificates. Only the first table fills in
- * a struct; the handlers of the others read the members by name. */
+/* The bodies of the requests by which hosts join and get certificates. Only the first table fills
+ * in a struct; the handlers of the others read the members by name. */
 #pragma once
 
 #include "proxy/rpc/request.h"

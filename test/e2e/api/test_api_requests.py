@@ -147,6 +147,12 @@ def test_documents_with_an_unknown_member_are_not_applied(mesh, media_type, body
     assert status == 422 and "dryRun" in str(response["errors"]) and mesh.revision() == before
 
 
+def test_a_member_that_cannot_be_honoured_is_refused(mesh):
+    reader = {"name": "team", "role": "view", "namespaces": ["shop"]}
+    assert mesh.api("POST", "/v1/operators", {**reader, "readOwn": False})[0] == 422
+    assert mesh.api("POST", "/v1/operators", reader)[1]["readOwn"]
+
+
 def test_a_form_is_not_ignored(mesh):
     before = state(mesh)
     assert mesh.api("POST", "/v1/hosts/web/eject", "dryRun=true")[0] == 422
@@ -212,6 +218,7 @@ def test_a_response_in_json_has_the_warning_too(mesh):
 
     assert post("/settle?trace=1")["warnings"] == ["trace is unknown, and was ignored"]
     assert "warning: job is unknown" in post("/deploy", '{"id":"a","service":"web","force":true,"job":7}')["warnings"]
+    assert ask(mesh["web"].agent_socket, "POST", "/deploy", '{"id":"a","service":"other"}')[0] == 409
     assert post("/deploy?wait=30s", '{"id":"a"}')["phase"] == "running"
     assert post("/deploy?wait=30s", '{"id":"a","commandFailure":"only a test"}')["over"]
 
@@ -242,6 +249,13 @@ def test_an_empty_failure_is_none(mesh):
     assert said == (200, "ok\nwarning: failure is empty, so the service counts as healthy\n")
     done = web.weft("heartbeat", "web", "--failure", "", "-o", "json")
     assert json.loads(done.stdout)["state"] == "healthy" and "--failure is empty" in done.stderr
+
+
+def test_an_empty_instance_gets_a_warning(mesh):
+    warning = "the instance is empty, so the request applies to all instances"
+    assert warning in mesh.api("POST", "/v1/hosts/web/drain?dryRun", {"service": "web@"})[1]["warnings"]
+    assert f"warning: {warning}\n" in mesh["web"].page("/drain?service=web@", "POST")[1]
+    assert mesh.api("POST", "/v1/hosts/web/undrain", {"service": "web@"})[1]["warnings"] == [warning]
 
 
 def test_an_empty_key_of_a_service_gets_a_warning(mesh):

@@ -137,6 +137,13 @@ def test_the_port_for_servers_refuses_a_host(mesh, servers):
 # ---- forwarding ----
 
 
+def test_each_server_checks_a_request_and_its_warning_comes_once(servers):
+    for server in servers:
+        assert server.api("POST", "/v1/hosts/web/eject", {"dryRun": True})[0] == 422
+        status, token = server.api("POST", "/v1/tokens", {"from": ""})
+        assert (status, token["warnings"]) == (201, ["from is empty, so the token works from every address"])
+
+
 def test_any_server_takes_a_change_and_the_audit_has_its_caller(mesh, servers):
     one, other = servers.followers()
     succeed(servers.writer().weft("apply", "-f", "-", text=POLICY % "at-the-writer"))

@@ -88,7 +88,7 @@ function drain(host) {
       field("Deadline", "deadline", { value: "30s", required: true }),
     ],
     command: ({ deadline }) => commandLine(["host", "drain", host.name], { deadline }),
-    run: ({ deadline }) => act(host, "drain", { deadline }),
+    run: ({ deadline }) => act(host, "drain", { deadline: deadline || undefined }),
   });
 }
 

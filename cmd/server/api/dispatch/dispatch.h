@@ -1,5 +1,5 @@
 /* The way of a request to its handler. barrier.c lets it wait for the store. dispatch.c finds its
- * row in the table of routes, checks the caller's role and the input, and calls the row's function. */
+ * row in the table of routes, checks the caller's role and the input, and calls its function. */
 #pragma once
 
 #include "cmd/server/api/call/api_call.h"

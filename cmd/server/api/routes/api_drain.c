@@ -143,7 +143,7 @@ struct drain_request {
 };
 
 const struct request_member api_drain_body[] = {
-    {"service", REQUEST_TEXT, offsetof(struct drain_request, service),
+    {"service", REQUEST_TEXT, offsetof(struct drain_request, service), .selects_instances = true,
      .about = "Without it, the request applies to the whole host."},
     {"deadline", REQUEST_DURATION, offsetof(struct drain_request, deadline_ms),
      .if_empty = "the deadline is 30s"},
@@ -152,7 +152,7 @@ const struct request_member api_drain_body[] = {
 };
 
 const struct request_member api_undrain_body[] = {
-    {"service", REQUEST_TEXT, offsetof(struct drain_request, service),
+    {"service", REQUEST_TEXT, offsetof(struct drain_request, service), .selects_instances = true,
      .about = "Without it, the request applies to the whole host."},
     {"deadline", REQUEST_DURATION, .offset = offsetof(struct drain_request, deadline_ms)},
     {.name = NULL},

@@ -214,7 +214,13 @@ static int create(struct api_call *c, struct err *err)
     has_ttl = o.ttl_ms != TTL_MS_UNSET;
     if (!has_ttl)
         o.ttl_ms = TTL_MS_DEFAULT;
-    row->reads_own |= role_of_operator(row->role) == ROLE_VIEW && row->namespaces.n > 0;
+    if (role_of_operator(row->role) == ROLE_VIEW && row->namespaces.n > 0) {
+        if (!row->reads_own && node_get(c->body, STR("readOwn")))
+            return err_set(err, ERR_INVALID,
+                           "readOwn cannot be false, because the role view with "
+                           "namespaces reads only these");
+        row->reads_own = true;
+    }
     if (check_request(c->server, &o, err))
         return -1;
     role_audit(c->server, c->r, "operator.create", &c->arena, &audit);

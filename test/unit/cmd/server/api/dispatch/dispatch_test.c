@@ -292,6 +292,26 @@ TEST(a_caller_without_a_role_cannot_send_a_large_body)
     server_close(&m);
 }
 
+TEST(a_request_that_does_not_fit_its_route_changes_nothing)
+{
+    struct server_world m;
+    int64_t before;
+
+    server_open(&m);
+    (void)server_add_host(&m, "one", "web");
+    before = last_change(&m);
+    CHECK_INT(server_call(&m, SENDER_ROOT, "DELETE", "/v1/hosts/one", "{\"dryRun\":true}").status,
+              422);
+    CHECK_INT(server_call(&m, SENDER_ROOT, "DELETE", "/v1/hosts/one?dryRun", NULL).status, 400);
+    CHECK_INT(server_call(&m, SENDER_ROOT, "POST", "/v1/operators",
+                          "{\"name\":\"a\",\"role\":\"view\",\"namespaces\":\"\"}")
+                  .status,
+              422);
+    CHECK_INT(last_change(&m), before);
+    CHECK_INT(server_call(&m, SENDER_ROOT, "DELETE", "/v1/hosts/one", "{}").status, 200);
+    server_close(&m);
+}
+
 TEST(a_watch_ends_when_its_credential_is_revoked)
 {
     struct client watches[2];
