@@ -467,6 +467,7 @@ static int open_capture(struct agent *a, struct err *err)
         return -1;
     log_info("capture by %s: %.*s", capture_backend(a->state.capture),
              STR_ARG(capture_why(a->state.capture)));
+    proxy_show_callers(a->state.proxy, a->state.settings.marks.caller);
     a->parts.backstop = a->backstop = backstop_new(a->state.settings.state_dir);
     a->parts.saved_rules = saved_rules_new("");
     a->parts.vrfs = vrfs_new();

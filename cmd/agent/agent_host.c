@@ -442,10 +442,14 @@ static size_t loopback_ports(const struct snapshot *s, uint16_t *out)
 
 void agent_watch_capture(struct agent *a)
 {
+    const enum capture_state state = capture_state(a->state.capture);
     int fd = capture_fd(a->state.capture);
 
-    if (capture_state(a->state.capture) == CAPTURE_IN_FORCE)
-        proxy_show_callers(a->state.proxy, a->state.settings.marks.caller);
+    /* Callers are shown from the start: the rules of a predecessor, or those of a plan under way,
+     * bring calls before the plan is reported in force. Only a failed first plan hides them. */
+    a->has_had_rules |= state == CAPTURE_IN_FORCE;
+    if (state != CAPTURE_UNDER_WAY)
+        proxy_show_callers(a->state.proxy, a->has_had_rules ? a->state.settings.marks.caller : 0);
     if (fd < 0)
         return;
     watch_init(&a->capture_watch, &a->task, fd, NOTE_CAPTURE, 0);

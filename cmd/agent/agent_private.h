@@ -63,6 +63,7 @@ struct agent {
     struct arena self_arena, former_self_arena; /* `self` and `excluded`, now and before */
     char *identity; /* of callers that belong to no service; NULL if standalone */
     bool has_save_failed;
+    bool has_had_rules;   /* a plan of this process has been in force */
     bool has_restarted;   /* it began with a stored configuration */
     bool is_save_awaited; /* by the acknowledgement of a revision, or by a command */
     bool catalog_is_old;  /* endpoints or the fallback have changed since it was read */

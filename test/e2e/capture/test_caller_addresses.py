@@ -1,8 +1,12 @@
 """Applications see the addresses of their callers, as without a mesh, and no caller from outside as one on loopback."""
 
+import collections
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 from conftest import APP
-from mesh import Mesh
+from mesh import Mesh, wait_until
 
 SERVICES = {  # name: port, where the application listens, keys in services.d
     "web": (8080, "::", {"protocol": "http"}),
@@ -68,6 +72,33 @@ def test_a_caller_on_the_host_itself_is_seen_by_the_hosts_address(m):
     for name in ("web", "raw"):  # by the pair in memory between services of one host
         assert seen(m["db"], f"http://{name}:{SERVICES[name][0]}/") == m["db"].ip4
     assert seen(m["db"], f"http://{m['db'].ip4}:8080/") == m["db"].ip4
+
+
+@pytest.mark.parametrize("how", ["replaced", "stopped"])
+def test_a_restarted_agent_shows_callers_from_its_first_call(m, how):
+    h, outsider, peers = m["db"], m["outsider"], collections.Counter()
+    done, starts = threading.Event(), h.agent.text().count("agent runs")
+
+    def call():
+        while not done.is_set():
+            answer = outsider.http(f"http://{h.ip4}:8080/")
+            assert answer.status == 200 or how == "stopped", answer
+            if answer.status == 200:
+                peers[answer.json()["peer"].removeprefix("::ffff:")] += 1
+
+    assert seen(outsider, f"http://{h.ip4}:8080/") == outsider.ip4  # a client ends with the thread that starts it
+    with ThreadPoolExecutor(1) as pool:
+        calls = pool.submit(call)
+        try:
+            if how == "stopped":
+                h.agent.stop()
+            h.start_agent("--replace")
+            wait_until("the new agent runs", lambda: h.agent.text().count("agent runs") > starts)
+            h.wait_ready()
+        finally:
+            done.set()
+        calls.result()
+    assert list(peers) == [outsider.ip4], peers
 
 
 def test_the_routes_go_with_the_redirects(m):
