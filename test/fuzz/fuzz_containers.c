@@ -40,7 +40,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     } else {
         (void)!container_api_parse_list(text, &list, &err);
     }
-    (void)container_api_judge_labels(&(struct container){0}, text);
+    container_api_judge_labels(&(struct container){0}, text);
     arena_init(&ports);
     container_api_read_ports(&(struct container){0}, text, &ports);
     arena_done(&ports);

@@ -61,6 +61,7 @@ static int parse_container(const struct node *n, struct container *c, struct err
     c->name = node_text(n, "name");
     c->unready = node_text(n, "unready");
     c->refusal = node_text(n, "refusal");
+    c->is_unjudged = node_is_true(n, "unjudged");
     c->is_internal = node_is_true(n, "internal");
     c->has_no_icc = node_is_true(n, "noIcc");
     c->labels = labels && labels->kind == NODE_MAP ? labels : NULL;
@@ -166,6 +167,7 @@ void container_write(const struct container *c, struct json_writer *w)
     json_str(w, "name", c->name);
     json_str_if(w, "unready", c->unready);
     json_str_if(w, "refusal", c->refusal);
+    json_flag(w, "unjudged", c->is_unjudged);
     json_flag(w, "internal", c->is_internal);
     json_flag(w, "noIcc", c->has_no_icc);
     json_array(w, "addresses");

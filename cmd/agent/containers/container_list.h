@@ -3,11 +3,11 @@
  * The object has "errors", a list of sentences, and "containers". Each container has "id", "name",
  * "addresses", "labels" (those that begin with "weft."), "published" (its TCP ports, each with
  * "port", "hostPort" and the host's address "at"), "unready" if its runtime finds fault with it,
- * and "refusal" if its labels must not be used. It has "internal" if all its networks
- * are, and "noIcc" if the containers of its first network may not call each other. "unlisted" has
- * the ids of containers that run while their runtime is down, if there are any. "rootless"
- * describes the containers of other users, if there are any. The agent adds
- * "hostPort" when it saves a list.
+ * and "refusal" if its labels must not be used; with "unjudged", only because those of its image
+ * cannot be read. It has "internal" if all its networks are, and "noIcc" if the containers of its
+ * first network may not call each other. "unlisted" has the ids of containers that run while their
+ * runtime is down, if there are any. "rootless" describes the containers of other users, if there
+ * are any. The agent adds "hostPort" when it saves a list.
  *
  * Ownership: everything lives in the list's arena.
  * Limits:    CONTAINER_LIST_BYTES, CONTAINER_ADDRESSES_MAX.
@@ -48,7 +48,7 @@ struct container {
     size_t binding_count;
     const struct node *labels; /* a map of strings, or NULL */
     uint16_t host_port;        /* at which the agent listens for its service; 0: none */
-    bool is_internal, has_no_icc;
+    bool is_unjudged, is_internal, has_no_icc;
 };
 
 struct container_list { /* a zeroed one is empty */

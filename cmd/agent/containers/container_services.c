@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "cmd/agent/config/caller_keys.h"
+#include "cmd/agent/containers/accepted_containers.h"
 #include "cmd/agent/containers/container_feed.h"
 #include "cmd/agent/containers/vacancies.h"
 #include "cmd/agent/state/coverage.h"
@@ -24,6 +25,7 @@
 struct container_services {
     struct agent_state *agent;
     struct container_feed *feed;
+    struct accepted_containers *accepted;
     struct container_list list; /* the latest */
     struct buf path;            /* of the saved list */
     struct buf applied;         /* the containers in `local`, as they are saved */
@@ -309,6 +311,7 @@ static void on_line(void *arg, struct str line)
         return;
     }
     container_list_keep_unlisted(&list, &c->list);
+    accepted_containers_apply(c->accepted, &list);
     keep_ports(&c->list, &list);
     vacancies_note(&c->vacancies, c->agent, &c->list, &list);
     container_list_done(&c->list);
@@ -331,6 +334,7 @@ static void load(struct container_services *c)
     if (file_read(buf_cstr(&c->path), &text, &ignored) == 0 &&
         container_list_parse(buf_str(&text), &c->list, &ignored) == 0)
         c->listed_ms = INT64_MAX;
+    accepted_containers_apply(c->accepted, &c->list); /* releases up to 0.7.0 kept only this list */
     c->is_consulted = c->list.count > 0; /* until the rules of the services are known */
     buf_done(&text);
 }
@@ -347,6 +351,7 @@ struct container_services *container_services_new(struct agent_state *a)
     buf_init(&c->applied, CONTAINER_LIST_BYTES);
     buf_init(&c->path, 4096);
     buf_printf(&c->path, "%s.containers", a->settings.socket_path);
+    c->accepted = accepted_containers_new(a->files);
     load(c);
     return c;
 }
@@ -356,6 +361,7 @@ void container_services_free(struct container_services *c)
     if (!c)
         return;
     container_feed_free(c->feed);
+    accepted_containers_free(c->accepted);
     vacancies_free(&c->vacancies);
     container_list_done(&c->list);
     mem_free(c->known);

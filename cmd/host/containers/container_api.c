@@ -295,25 +295,26 @@ static bool has_own_label(const struct container *c, const struct node *of_image
     return false;
 }
 
-struct str container_api_judge_labels(const struct container *c, struct str answer)
+void container_api_judge_labels(struct container *c, struct str answer)
 {
-    struct str refusal = STR_NONE;
     struct node *image;
     struct arena a;
     struct err err;
 
-    if (str_eq(str_sub(answer, 9, 3), STR("404")))
-        return STR("its image has been deleted, so its labels may be those of the image; start it "
-                   "anew from an image that exists");
     arena_init(&a);
-    if (read_body(answer, &a, &image, &err))
-        refusal = STR("its runtime does not tell the labels of its image; check that with docker "
-                      "image inspect or podman image inspect");
+    c->refusal = STR_NONE;
+    c->is_unjudged = read_body(answer, &a, &image, &err) != 0;
+    if (str_eq(str_sub(answer, 9, 3), STR("404")))
+        c->refusal = STR("its image has been deleted, so its labels may be those of the image; "
+                         "start it anew from an image that exists");
+    else if (c->is_unjudged)
+        c->refusal = STR("its runtime does not tell the labels of its image; check that with "
+                         "docker image inspect or podman image inspect");
     else if (!has_own_label(c, node_path(image, "Config.Labels")))
-        refusal = STR("its labels are those of its image, which may not choose an identity; to "
-                      "accept them, start it with a further label, such as weft.label.checked=yes");
+        c->refusal = STR("its labels are those of its image, which may not choose an identity; to "
+                         "accept them, start it with a further label, such as "
+                         "weft.label.checked=yes");
     arena_done(&a);
-    return refusal;
 }
 
 static void remove_container(struct container_list *list, struct str id)

@@ -144,7 +144,7 @@ static int judge_labels(const struct runtime *r, struct container_list *list, st
         (void)snprintf(path, sizeof(path), "/images/%.*s/json", STR_ARG(c->image)); /* a hash */
         if (get(r, path, answer, err))
             return -1;
-        c->refusal = container_api_judge_labels(c, buf_str(answer));
+        container_api_judge_labels(c, buf_str(answer));
     }
     return 0;
 }

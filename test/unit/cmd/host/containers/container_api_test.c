@@ -84,7 +84,8 @@ TEST(labels_count_only_if_one_is_not_that_of_the_image)
         struct container_service service;
         struct err err;
 
-        list.items[0].refusal = container_api_judge_labels(list.items, answer);
+        container_api_judge_labels(list.items, answer);
+        CHECK_INT(list.items[0].is_unjudged, rows[i].refusal && !strstr(rows[i].refusal, "which"));
         CHECK_INT(container_read_service(list.items, &service, &err), rows[i].refusal ? -1 : 0);
         CHECK(!rows[i].refusal || strstr(err.text, rows[i].refusal));
     }
