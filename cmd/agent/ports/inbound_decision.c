@@ -141,23 +141,24 @@ bool inbound_decide_exposed(const struct inbound_facts *f, const struct inbound_
 
 /* ---- ports that have dropped out of the configuration ---- */
 
-/* Is the port still the owner's, whose rules refuse somebody or are not known? */
-static bool needs_guard(const struct retained_facts *f)
+static bool is_still_owned(const struct retained_facts *f)
 {
-    if (f->must_stay_open || (f->is_declared && !f->is_declared_for_owner))
-        return false;
-    if (f->owner_has_moved && !f->owner_has_service)
-        return f->has_program; /* the owner may only have another name now */
-    if (f->was_declared && !f->is_declared && !(f->has_program && f->owner_has_service))
-        return false;
-    return f->owner_has_service ? f->owner_refuses : f->owner_has_group;
+    if (f->is_served_for_owner) /* unless its rules make an exception for a port of a document */
+        return f->was_declared || !(f->refuses && f->is_listed_open);
+    if (f->has_moved)
+        return f->has_program && (f->has_owner || f->has_heir || f->refuses);
+    return !f->was_declared && f->has_owner;
 }
 
 enum retained_step inbound_decide_retained(const struct retained_facts *f)
 {
-    if (f->is_served_for_owner || !needs_guard(f))
+    if (f->must_stay_open)
         return RETAINED_FORGET;
-    if (!f->is_listed)
-        return f->is_list_full ? RETAINED_FORGET : RETAINED_GUARD;
-    return f->is_served ? RETAINED_CLOSE : RETAINED_REMEMBER;
+    if (f->is_declared) /* it may not be captured yet */
+        return f->refuses && f->was_guarded && !f->is_listed ? RETAINED_GUARD : RETAINED_REMEMBER;
+    if (!is_still_owned(f))
+        return RETAINED_FORGET;
+    if (f->is_served && !f->is_served_for_owner)
+        return f->refuses && (f->was_declared || f->has_owner) ? RETAINED_CLOSE : RETAINED_FORGET;
+    return f->refuses && !f->is_listed ? RETAINED_GUARD : RETAINED_REMEMBER;
 }

@@ -40,23 +40,23 @@ size_t inbound_decide_ports(const struct inbound_facts *f, const struct inbound_
 bool inbound_decide_exposed(const struct inbound_facts *f, const struct inbound_service *s,
                             const struct capture_inbound *ports, size_t port_count);
 
-/* A port that was guarded for a service, its owner. */
+/* A port of port_owners.h. */
 struct retained_facts {
     bool must_stay_open;
-    bool was_declared;                       /* by a file of services.d, for the owner */
-    bool is_declared, is_declared_for_owner; /* now */
-    bool is_served, is_served_for_owner;     /* by the configuration in force */
-    bool owner_has_service, owner_has_group; /* in services.d */
-    bool owner_refuses;                      /* some callers, or its rules are not known */
-    bool owner_has_moved;                    /* to another port, even if it has gone since */
-    bool has_program;                        /* now or lately, and guard_former_ports is on */
-    bool is_listed, is_list_full;            /* the list of inbound_decide_ports */
+    bool was_declared, is_declared;      /* by services.d, for the owner */
+    bool is_served, is_served_for_owner; /* by the configuration in force */
+    bool has_owner, has_heir;            /* among the services and groups of this host */
+    bool refuses;                        /* one of these does, or the owner did when it went */
+    bool has_moved;                      /* it is a former port */
+    bool has_program;                    /* now or lately, and guard_former_ports is on */
+    bool was_guarded;                    /* by the last plan */
+    bool is_listed, is_listed_open;      /* by inbound_decide_ports */
 };
 
 enum retained_step {
     RETAINED_FORGET,
-    RETAINED_REMEMBER, /* the list has the port, for no other service */
-    RETAINED_GUARD,    /* it is added to the list */
+    RETAINED_REMEMBER, /* the list stays as it is */
+    RETAINED_GUARD,    /* the port is added to the list */
     RETAINED_CLOSE,    /* the list has it for another service */
 };
 

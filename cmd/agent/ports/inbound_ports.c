@@ -21,16 +21,26 @@ static struct inbound_facts facts_of(const struct agent_state *a)
     return f;
 }
 
+static bool has_local_application(const struct local_service *s)
+{
+    return !s->is_gateway &&
+           (addr_is_loopback(&s->app) || addr_is_any(&s->app) || local_address_exists(&s->app));
+}
+
+uint16_t inbound_port_of(const struct local_service *s)
+{
+    if (agent_captures_port(s))
+        return s->port;
+    return has_local_application(s) ? s->app.port : 0;
+}
+
 static struct inbound_service describe(const struct agent_state *a, const struct ssh_ports *ssh,
                                        const struct local_service *s)
 {
-    return (struct inbound_service){
-        .service = s,
-        .coverage = coverage_of_port(a->coverage, s),
-        .is_at_sshd = ssh_ports_conflict(ssh, s),
-        .has_local_application =
-            !s->is_gateway &&
-            (addr_is_loopback(&s->app) || addr_is_any(&s->app) || local_address_exists(&s->app))};
+    return (struct inbound_service){.service = s,
+                                    .coverage = coverage_of_port(a->coverage, s),
+                                    .is_at_sshd = ssh_ports_conflict(ssh, s),
+                                    .has_local_application = has_local_application(s)};
 }
 
 enum capture_access inbound_access_of(const struct agent_state *a, const struct local_service *s)
@@ -66,15 +76,15 @@ struct capture_inbound *inbound_ports_list(const struct agent_state *a, const st
 
 struct inbound_ports_search {
     const struct snapshot *snapshot;
-    uint16_t port;
-    struct addr found; /* family 0: none */
+    inbound_listener_fn *found;
+    void *arg;
 };
 
 static void note_listener(const struct sockdiag_socket *s, void *arg)
 {
-    struct inbound_ports_search *search = arg;
+    const struct inbound_ports_search *search = arg;
 
-    if (s->local.port != search->port || addr_is_loopback(&s->local))
+    if (addr_is_loopback(&s->local))
         return;
     for (size_t i = 0; i < search->snapshot->listener_count; i++) {
         const struct listener *l = search->snapshot->listeners[i];
@@ -83,22 +93,40 @@ static void note_listener(const struct sockdiag_socket *s, void *arg)
             (addr_eq(&l->at, &s->local) || (addr_is_any(&l->at) && addr_is_any(&s->local))))
             return;
     }
-    search->found = s->local;
+    search->found(search->arg, &s->local);
 }
 
-struct addr inbound_port_listener(const struct agent_state *a, uint16_t port)
+bool inbound_ports_find_listeners(const struct agent_state *a, inbound_listener_fn *found,
+                                  void *arg)
 {
-    struct inbound_ports_search search = {.snapshot = a->snapshot, .port = port};
+    struct inbound_ports_search search = {a->snapshot, found, arg};
     struct sockdiag table = {0};
     struct err err;
+    const int rc = sockdiag_list(&table, SOCKDIAG_STATE(LISTEN), note_listener, &search, &err);
 
-    if (sockdiag_list(&table, SOCKDIAG_STATE(LISTEN), note_listener, &search, &err))
+    if (rc)
         problem_raise_on(STR("listeners"), PROBLEM_NOTE,
                          "it is unknown whether callers can reach an application past its "
                          "policies: %s; check with ss -ltn that it listens on 127.0.0.1 only",
                          err.text);
     sockdiag_close(&table);
-    return search.found;
+    return rc == 0;
+}
+
+static void keep_if_at_port(void *arg, const struct addr *at)
+{
+    struct addr *wanted = arg;
+
+    if (at->port == wanted->port)
+        *wanted = *at;
+}
+
+struct addr inbound_port_listener(const struct agent_state *a, uint16_t port)
+{
+    struct addr found = {.port = port};
+
+    (void)inbound_ports_find_listeners(a, keep_if_at_port, &found); /* it has raised a note */
+    return found;
 }
 
 static void check_application(const struct agent_state *a, const struct local_service *s,

@@ -26,5 +26,14 @@ enum capture_access inbound_access_of(const struct agent_state *a, const struct 
 /* The guard closes a port at all addresses, so it leaves alone excluded ones and the agent's own.
  */
 bool inbound_port_must_stay_open(const struct agent_state *a, uint16_t port);
+/* The port of this host at which the application of a service is called, or 0. */
+uint16_t inbound_port_of(const struct local_service *s);
+
+typedef void inbound_listener_fn(void *arg, const struct addr *at);
+
+/* Reports each socket at which other hosts can reach an application. Returns false if the kernel
+ * does not tell. Needs a snapshot. */
+bool inbound_ports_find_listeners(const struct agent_state *a, inbound_listener_fn *found,
+                                  void *arg);
 /* Where other hosts can reach an application at this port; family 0: nowhere. Needs a snapshot. */
 struct addr inbound_port_listener(const struct agent_state *a, uint16_t port);

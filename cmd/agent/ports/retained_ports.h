@@ -1,16 +1,15 @@
-/* Ports that keep their guard after the document that named them has gone.
+/* A port stays its service's while the old program listens.
  *
- * A WorkloadGroup, a Service or a Sidecar can add a port to a service of this host. The application
- * goes on listening there when the document is deleted or changed. So the agent remembers whose
- * each guarded port is. One that drops out of the configuration stays guarded, and serves nobody,
- * until
- *   - a document names it again,
- *   - the rules of its service are known and refuse nobody, or
- *   - root removes the service from services.d, or releases the port.
+ * The agent remembers whose each port is (port_owners.h), guarded or not. A port that services.d or
+ * the documents no longer give to its service is closed whenever the present rules of that service
+ * refuse somebody or are not known. After a rename, the rules of the new name count, and the last
+ * verdict on the old one. A port is forgotten when
+ *   - no program has listened there for some minutes, unless it has been guarded ever since a
+ *     document stopped naming it;
+ *   - services.d gives it to another service, or removes the service that has it; or
+ *   - root releases it.
  *
- * With guard_former_ports, so does a port that services.d no longer gives to the service, but only
- * while a program listens there, which still has the service's pages, and for some minutes more.
- * That port is not opened by a rename, in the same edit or later, nor by a later removal.
+ * Without guard_former_ports, only the guarded ports of documents are kept.
  *
  * Flow:      agent_host.c passes every list of inbound ports through retained_ports_add.
  * Storage:   RETAINED_PORTS_FILE in the state folder; a standalone agent stores nothing.
@@ -35,8 +34,9 @@ struct capture_inbound *retained_ports_add(struct retained_ports *r, struct capt
 /* Ends the connections that the agent still relays at retained ports, since no rules govern them.
  * Those at a former port stay, because the rules of their service do. */
 void retained_ports_end_connections(struct retained_ports *r);
-/* False: the port is not retained. `r` may be NULL, here and below. */
+/* False: the port is in use, or is nobody's. `r` may be NULL, here and below. */
 bool retained_ports_release(struct retained_ports *r, uint16_t port);
-/* Has the program of a former port gone for good, so that the next plan will drop that port? */
+/* Looks for the programs at former ports. Returns true if one has gone for good, so that the next
+ * plan will drop its port. */
 bool retained_ports_lost_program(struct retained_ports *r);
 void retained_ports_problems(const struct retained_ports *r, struct problems *p);

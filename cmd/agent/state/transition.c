@@ -180,8 +180,7 @@ static void read_served(const struct transition *t, struct transition_facts *f, 
                                       .callers = arena_str(a, e->callers),
                                       .file = arena_str(a, e->file),
                                       .offer = e->offer,
-                                      .is_forwarded = e->is_forwarded,
-                                      .is_renamed = e->is_renamed};
+                                      .is_forwarded = e->is_forwarded};
 
         copy_offer(&copy.service, &e->service, a);
         coverage_mark(t->agent->coverage, &copy.service, a);
@@ -339,17 +338,6 @@ const struct local_service *transition_former_port(const struct transition *t, s
     const struct served_service *e = find_nth(t, BIT(SERVED_FORMER_PORT), index);
 
     return e ? &e->service : NULL;
-}
-
-bool transition_is_renamed(const struct transition *t, uint16_t port)
-{
-    const struct served_service *e;
-
-    EACH_SERVED (e, t) {
-        if (e->is_renamed && e->service.port == port)
-            return true;
-    }
-    return false;
 }
 
 const struct local_service *transition_left_port(const struct transition *t, size_t index)

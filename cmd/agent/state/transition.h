@@ -56,8 +56,6 @@ bool transition_follow_successor(const struct transition *t, struct local_servic
 const struct local_service *transition_former_port(const struct transition *t, size_t index);
 /* The same, with those that have been dropped: open connections outlive their port. */
 const struct local_service *transition_left_port(const struct transition *t, size_t index);
-/* True for a former port whose service may go on under a new name, at another port. */
-bool transition_is_renamed(const struct transition *t, uint16_t port);
 /* Return a declared service whose identity is not in use yet, or NULL after the last. */
 const struct local_service *transition_successor(const struct transition *t, size_t index);
 

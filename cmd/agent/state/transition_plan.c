@@ -134,15 +134,6 @@ static const struct served_service *find_moved(const struct transition_facts *f,
     return NULL;
 }
 
-static bool has_new_service(const struct transition_facts *f, struct str file)
-{
-    for (const struct declared_service *d = f->declared; d < f->declared + f->declared_count; d++) {
-        if (d->is_in_file && str_eq(d->file, file) && !find_former(f, d))
-            return true;
-    }
-    return false;
-}
-
 /* Returns false if the port is given up. */
 static bool plan_port(const struct transition_facts *f, const struct served_service *former,
                       const struct served_service *moved, struct served_service *next)
@@ -153,7 +144,6 @@ static bool plan_port(const struct transition_facts *f, const struct served_serv
                              !(s->listen.family && moved->service.app.port == s->port);
 
     *next = (struct served_service){.service = *s, .successor = moved ? moved->declared : NULL};
-    next->is_renamed = former->is_renamed || has_new_service(f, former->file);
     if (!former->is_forwarded && prolong(f, former, SERVED_FORMER_PORT, true, next))
         return true;
     if (!can_forward || (former->offer > 0 && former->offer <= f->complete_offer))

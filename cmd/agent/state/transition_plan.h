@@ -30,7 +30,6 @@ struct served_service {
     const struct declared_service *declared;  /* NULL for SERVED_FORMER_PORT */
     const struct declared_service *successor; /* of a former name or port; may be NULL */
     bool is_forwarded; /* a former port that leads to its successor, for hosts that are cut off */
-    bool is_renamed;   /* a former port whose file has got a new service in the same edit */
     bool is_retiring;  /* what follows it is ready, so callers are told to leave it */
     uint64_t offer;    /* the registration that has told them; 0: none yet */
 };

@@ -183,10 +183,8 @@ def test_a_former_port_stays_closed_when_its_service_is_renamed(how, port):
         wait_until("the port is open", lambda: m.control.http(url).status == 200)
 
 
-@pytest.mark.parametrize(
-    "level, name, file", [("0.7", "other", "other"), ("0.6", "renamed", "first"), ("0.6", "first", "first")]
-)
-def test_a_reload_names_a_former_port_that_it_opens(level, name, file):
+@pytest.mark.parametrize("level, name", [("0.7", None), ("0.6", "renamed"), ("0.6", "first")])
+def test_a_reload_names_a_former_port_that_it_opens(level, name):
     with Mesh() as m:
         m.server()
         ini = m.control.config / "server.ini"
@@ -198,7 +196,8 @@ def test_a_reload_names_a_former_port_that_it_opens(level, name, file):
         url = f"http://{host.ip4}:7000/"
         assert m.control.http(url).is_refused
         (host.config / "services.d/first.ini").unlink()
-        host.service(name, 7001, file, protocol="http").app("green", 7001, APP)
+        if name:
+            host.service(name, 7001, "first", protocol="http").app("green", 7001, APP)
         assert host.weft("agent", "reload").returncode == 0
         wait_until("the port is open", lambda: m.control.http(url).status == 200)
         assert "port 7000 was guarded, and is now open to everybody" in str(host.status()["notes"])

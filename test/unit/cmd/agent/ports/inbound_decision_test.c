@@ -103,8 +103,10 @@ TEST(the_port_of_an_application_is_closed_or_else_reported)
         check_row(&rows[i], i);
 }
 
-#define REFUSING .owner_has_service = true, .owner_refuses = true
-#define MOVED    .was_declared = true, .owner_has_moved = true
+#define REFUSING .has_owner = true, .refuses = true
+#define DECLARED .was_declared = true, .is_declared = true
+#define MOVED    .was_declared = true, .has_moved = true
+#define SERVED   .is_listed = true, .is_served = true
 
 TEST(a_port_keeps_its_guard_after_its_document_has_gone)
 {
@@ -113,26 +115,27 @@ TEST(a_port_keeps_its_guard_after_its_document_has_gone)
         enum retained_step step;
     } rows[] = {
         {{REFUSING}, RETAINED_GUARD},
-        {{.owner_has_group = true}, RETAINED_GUARD}, /* its rules went with the WorkloadGroup */
-        {{REFUSING, .was_declared = true, .is_declared = true, .is_declared_for_owner = true},
-         RETAINED_GUARD},
         {{REFUSING, .is_listed = true}, RETAINED_REMEMBER},
-        {{REFUSING, .is_listed = true, .is_served = true}, RETAINED_CLOSE},
-        {{REFUSING, .is_listed = true, .is_served = true, .is_list_full = true}, RETAINED_CLOSE},
-        {{REFUSING, .is_listed = true, .is_served = true, .is_served_for_owner = true},
-         RETAINED_FORGET},
-        {{.owner_has_service = true, .owner_has_group = true}, RETAINED_FORGET},
-        {{0}, RETAINED_FORGET},                              /* root has removed the service */
-        {{REFUSING, .was_declared = true}, RETAINED_FORGET}, /* or its port */
-        {{REFUSING, .is_declared = true}, RETAINED_FORGET},  /* or given it to another */
-        {{REFUSING, .was_declared = true, .has_program = true}, RETAINED_GUARD},
-        {{.owner_has_service = true, .was_declared = true, .has_program = true}, RETAINED_FORGET},
-        {{.owner_has_group = true, .was_declared = true, .has_program = true}, RETAINED_FORGET},
-        {{MOVED, .has_program = true}, RETAINED_GUARD}, /* and then renamed or removed */
-        {{MOVED}, RETAINED_FORGET},
-        {{MOVED, .has_program = true, .owner_has_service = true}, RETAINED_FORGET},
+        {{REFUSING, SERVED}, RETAINED_CLOSE},
+        {{REFUSING, SERVED, .is_served_for_owner = true}, RETAINED_REMEMBER},
+        {{REFUSING, SERVED, .is_served_for_owner = true, .is_listed_open = true}, RETAINED_FORGET},
+        {{.has_owner = true}, RETAINED_REMEMBER},
+        {{.has_owner = true, SERVED}, RETAINED_FORGET},
+        {{.refuses = true}, RETAINED_FORGET}, /* root has removed the service */
+        {{.refuses = true, .was_declared = true}, RETAINED_FORGET},
         {{REFUSING, .must_stay_open = true}, RETAINED_FORGET},
-        {{REFUSING, .is_list_full = true}, RETAINED_FORGET},
+        {{REFUSING, DECLARED, .was_guarded = true}, RETAINED_GUARD},
+        {{REFUSING, DECLARED, .was_guarded = true, SERVED}, RETAINED_REMEMBER},
+        {{REFUSING, DECLARED}, RETAINED_REMEMBER},
+        {{REFUSING, MOVED, .has_program = true}, RETAINED_GUARD},
+        {{REFUSING, MOVED}, RETAINED_FORGET},
+        {{MOVED, .has_program = true, .has_owner = true}, RETAINED_REMEMBER},
+        {{MOVED, .has_program = true, .has_heir = true}, RETAINED_REMEMBER},
+        {{MOVED, .has_program = true, .refuses = true}, RETAINED_GUARD}, /* renamed or removed */
+        {{MOVED, .has_program = true, .refuses = true, SERVED}, RETAINED_CLOSE},
+        {{MOVED, .has_program = true}, RETAINED_FORGET},
+        /* A document gives the port to the heir. */
+        {{.has_moved = true, .has_program = true, .refuses = true, SERVED}, RETAINED_FORGET},
     };
 
     for (size_t i = 0; i < COUNT(rows); i++) {
