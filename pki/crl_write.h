@@ -1,7 +1,7 @@
 /* Makes a list of revoked certificates (RFC 5280 section 5).
  *
- * Flow:      cmd/server/api/routes/revocations.c chooses the entries; this file signs them. crl.h
- *            reads lists.
+ * Flow:      cmd/server/hosts/revoked_certificates.c chooses the entries; this file signs them.
+ *            crl.h reads lists.
  * Errors:    for people.
  * Units:     *_ms are milliseconds since 1970; X.509 cuts them to seconds.
  */
@@ -27,7 +27,8 @@ struct crl_draft {
     int64_t now_ms, next_ms;
 };
 
-/* Limit (Hosts): Certificates in the list of `weft host crl`. If exceeded: 413. */
+/* Limit (Hosts): Certificates in the list of `weft host crl`.
+ * If exceeded: 413. Envoy gets those of ejected hosts first, and `weft status` says so. */
 #define CRL_ENTRIES_MAX 50000u
 
 int crl_write(const struct crl_draft *d, struct buf *pem, struct err *err) MUST_USE;
