@@ -10,7 +10,10 @@
 #include "proxy/wire/http.h"
 
 #define FETCH_MS 5000
-#define CACHE_MS 1200000
+/* Envoy does not fetch keys when it meets an unknown one. It fetches them in the background, 5 s
+ * before they are this old, and keeps them while the issuer does not answer. */
+#define CACHE_MS   45000
+#define REFETCH_MS 10000 /* after a failure */
 
 /* Resolvers read "127.1" and "0x7f000001" as addresses. No top-level domain begins with a digit. */
 static bool is_local_name(struct str name)
@@ -58,6 +61,8 @@ static void add_keys(struct translator *t, struct msg m, const struct token_rule
     } else if (cluster.n) {
         envoy_http_uri(msg_at(m, "remote_jwks.http_uri"), r->keys_uri, cluster, FETCH_MS);
         msg_duration(m, "remote_jwks.cache_duration", CACHE_MS);
+        msg_bool(m, "remote_jwks.async_fetch.fast_listener", true);
+        msg_duration(m, "remote_jwks.async_fetch.failed_refetch_duration", REFETCH_MS);
     } else {
         envoy_problem(t,
                       "Envoy rejects all tokens of %.*s; give the RequestAuthentication jwks, or a "
