@@ -3,12 +3,29 @@
 #include "mesh/base/secret.h"
 #include "pki/ca_parts.h"
 #include "pki/key_lock.h"
+#include "pki/x509.h"
 
 #define OWN_SUBJECT "O=weft, CN=weft ROOT " /* how every release begins the name of a root */
 
+static bool has_own_root(const struct authority *a)
+{
+    return str_starts(str_from(a->root.subject), STR(OWN_SUBJECT));
+}
+
 bool ca_is_own_root(const struct ca *ca)
 {
-    return str_starts(str_from(ca->current->root.subject), STR(OWN_SUBJECT));
+    return has_own_root(ca->current);
+}
+
+static bool is_sole_issuer(const struct authority *a)
+{
+    return has_own_root(a) && cert_count(a->roots) == 1 &&
+           cert_at(a->chain, 0)->usage & X509_SIGNS_LISTS;
+}
+
+bool ca_is_sole_issuer(const struct ca *ca)
+{
+    return is_sole_issuer(ca->current) && (!ca->next || is_sole_issuer(ca->next));
 }
 
 bool ca_has_root_key(const struct ca *ca)

@@ -16,8 +16,10 @@
 /* Beside it: why the command has failed since, if the cause does not pass by itself. */
 #define LOCAL_ENVOY_FAILURE "envoy-failure"
 /* Takes the bootstrap file. Hot restart listens at a socket that every account can reach. With
- * gradual draining, open connections would keep the filters of a replaced listener for minutes. */
-#define LOCAL_ENVOY_COMMAND "envoy --disable-hot-restart -c %s --drain-strategy immediate"
+ * gradual draining, open connections would keep the filters of a replaced listener for minutes. The
+ * drain time is how long a connection outlasts its permission. */
+#define LOCAL_ENVOY_COMMAND                                                                        \
+    "envoy --disable-hot-restart -c %s --drain-strategy immediate --drain-time-s 30"
 
 struct local_envoy_record {
     struct str api;                     /* grpc, delta, rest or files */

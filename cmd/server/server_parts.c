@@ -120,7 +120,9 @@ int server_parts_open(struct server_parts *p, struct err *err)
     api->deploy_turns = deploy_turns_new(loop_now_ms(s->loop));
     api->gate = gate_new(s->loop, true);
     gate_observe(api->gate, api_audit_sign_in, api);
-    api->envoys = envoys_new(s);
+    api->envoys = envoys_new(s, err);
+    if (!api->envoys)
+        return -1;
     api->rotation =
         rotation_new(s, &(struct rotation_options){api->envoys, p->certify, p->arg}, err);
     api->jwt_signer = api->rotation ? jwt_signer_new(s, err) : NULL;

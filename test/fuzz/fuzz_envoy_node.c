@@ -1,5 +1,5 @@
-/* An Envoy's node metadata. Whatever is accepted can be translated and encoded; listeners can
- * be written and read again. */
+/* An Envoy's node metadata. Whatever is accepted can be translated and encoded, a second time
+ * without a drain; listeners can be written and read again. */
 #include <stdlib.h>
 
 #include "proxy/xds/envoy/config.h"
@@ -36,7 +36,7 @@ static void translate(struct envoy_node *n, struct arena *a)
                              .subscriptions = &subscriptions,
                              .roots = STR("roots"),
                              .certify = certify};
-    struct envoy_config config = {0};
+    struct envoy_config config = {0}, again = {0};
     struct err err;
 
     for (struct local_service *s = n->services; s < n->services + n->service_count; s++) {
@@ -49,6 +49,10 @@ static void translate(struct envoy_node *n, struct arena *a)
     in.views = view_cache_new(&catalog, NULL);
     if (envoy_config_make(&in, &config, &err))
         abort();
+    in.record = config.record;
+    if (envoy_config_make(&in, &again, &err) || again.takes_access)
+        abort();
+    envoy_config_done(&again);
     envoy_config_done(&config);
     view_cache_free(in.views);
     catalog_done(&catalog);

@@ -43,11 +43,14 @@ static void print_stage(const struct node *root)
     } rows[] = {
         {"steady", "no rotation is under way"},
         {"trust", "1 of 2: hosts learn the new root; the old issuer signs"},
+        {"announce", "1 of 2: Envoys get the new issuer's revocation list; the old issuer signs"},
         {"issue", "2 of 2: the new issuer signs; hosts replace their certificates"},
         {"return", "going back: the old issuer signs again; hosts replace their certificates"},
     };
     struct str stage = node_text(root, "stage");
 
+    if (str_eq(stage, STR("trust")) && !node_is_true(root, "newRoot"))
+        stage = STR("announce");
     for (size_t i = 0; i < COUNT(rows); i++) {
         if (str_eq(stage, str_from(rows[i].name)))
             printf("rotation    %s%s%.*s\n", rows[i].text, i ? ", since " : "",

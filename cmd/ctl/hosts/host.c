@@ -152,6 +152,8 @@ static int change_grants(const struct args *a, const char *what)
     buf_done(&list);
     if (code < 0 && !output_response(a, &c.body))
         print_grants(&c);
+    if (code < 0)
+        print_warning(&c, "envoyWarning");
     return call_done(&c, code < 0 ? EXIT_DONE : code);
 }
 

@@ -239,7 +239,7 @@ static bool examine(struct change *x)
 
     if (!impact_step(&q->impact, q->response->call.server, x, &q->job.result))
         return false;
-    envoy_warning_add(&q->response->call, x, &q->job.result);
+    envoy_warning_add(x, &q->impact);
     return true;
 }
 
@@ -250,6 +250,7 @@ static void on_gathered(void *arg)
 
     q->state = REQUEST_QUEUED;
     q->impact.peer_query = peer_query;
+    envoy_warning_prepare(&q->response->call, &q->job.change, &q->impact);
     q->job.change.plaintext = peer_query_rows(peer_query, PEER_QUERY_PLAINTEXT);
     q->job.change.examine = examine;
     change_queue_add(q->response->call.api->changes, &q->job);
@@ -261,8 +262,6 @@ static unsigned topics_of(const struct change_request *q)
 
     if (q->job.change.findings.errors)
         return 0;
-    if (envoy_warning_may_apply(&q->job.change))
-        topics |= PEER_QUERY_CONNECTED;
     return q->impact.scope == IMPACT_ALL_HOSTS ? topics | PEER_QUERY_VIEWERS : topics;
 }
 

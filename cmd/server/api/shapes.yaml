@@ -322,7 +322,7 @@ POST /v1/hosts/{host}/eject:
     ejected: boolean
     away: integer. How many hosts are not connected, and learn of it later.
     warning?: string
-    envoyWarning?: string. Which Envoys still accept its certificates.
+    envoyWarning?: string. Which Envoys drain listeners, or still accept its certificates.
 POST /v1/hosts/{host}/approve:
   200: Host
 POST /v1/hosts/{host}/refuse:
@@ -341,7 +341,9 @@ POST /v1/hosts/{host}/undrain:
 POST /v1/hosts/{host}/grant:
   200: Host
 POST /v1/hosts/{host}/revoke:
-  200: Host
+  200:
+    (with): Host
+    envoyWarning?: string. Which Envoys drain listeners, or still accept its certificates.
 GET /v1/gossip:
   200:
     (with): Page

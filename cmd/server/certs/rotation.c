@@ -380,6 +380,8 @@ static bool is_waited_for(const struct rotation_survey *v, const struct registry
         return false;
     if (a == REPORT_OTHER)
         return true;
+    if (v->ca.stage == CA_TRUST && !v->ca.new_root && !envoy_record_exists(v->server, h->id))
+        return false;
     *until_ms = ends_ms(v->server, h->id, v->ca.since_ms);
     return *until_ms != 0;
 }
@@ -584,6 +586,17 @@ void rotation_free(struct rotation *r)
     list_remove(&r->handler.link);
     map_done(&r->reports);
     mem_free(r);
+}
+
+bool rotation_needs_announcement(const struct server_state *s)
+{
+    const struct registry_host *h;
+
+    for (size_t i = 0; (h = registry_host_each(s->registry, &i));) {
+        if (h->state == REGISTRY_ACTIVE && envoy_record_exists(s, h->id))
+            return envoy_may_have_revocation_list(s);
+    }
+    return false;
 }
 
 /* A mesh that this one trusts probably trusts our root too, even with the same trust domain. */

@@ -53,5 +53,9 @@ struct str rotation_survey_old_server(const struct rotation_survey *v);
 /* Write "waiting", "waitingCount", "waitingServers" and "rootKeyServer" into an open object. */
 void rotation_survey_write(const struct rotation_survey *v, struct json_writer *w);
 
+/* Must a new issuer wait before it signs, although the root stays? An Envoy that has a revocation
+ * list refuses its certificates until it has that issuer's list too. */
+bool rotation_needs_announcement(const struct server_state *s);
+
 /* A name for another mesh that may trust the root; empty if there is none. */
 struct str rotation_partner(const struct server_state *s);

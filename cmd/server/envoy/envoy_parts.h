@@ -8,13 +8,32 @@
 #include "proxy/xds/envoy/rollout.h"
 #include "proxy/xds/xds_server.h"
 
+/* Of envoy_record.c. The texts are on the heap. */
+struct envoy_record {
+    struct str text, node;
+    bool is_unsaved;
+    struct peer_call *call; /* to the writer */
+    struct timer timer;     /* for envoy_record_save */
+};
+
+/* Of envoy_revocations.c; all zero is fine. */
+struct envoy_revocations {
+    bool is_known;
+    struct arena arena;
+    struct str lists, serials;
+    bool is_cut;    /* at CRL_ENTRIES_MAX */
+    int64_t end_ms; /* of the wall clock: when the lists become empty; 0: they are */
+    struct envoy_revocation *events;
+    size_t event_count, root_event_count;
+};
+
 struct envoy {
     struct server_state *server;
     struct envoys *all;
     struct str host_id;
     char label[320]; /* for the log */
     struct task task;
-    struct timer check_timer, renew_timer, update_timer;
+    struct timer check_timer, renew_timer, update_timer, drain_timer;
     struct reap reap;
     struct list_node waiting; /* for a new configuration */
     struct xds_server *streams;
@@ -40,6 +59,10 @@ struct envoy {
     uint64_t publication, delivered_publication; /* the same, as struct sessions counts them */
     int64_t behind_ms; /* of the loop: when the first configuration after that one was made */
     struct envoy_rollout rollout;
+    struct envoy_record record;
+    /* of the loop: the earliest and the latest time for the drains that are due */
+    int64_t drain_from_ms, drain_by_ms;
+    bool lacks_revocations; /* its list is cut */
     bool is_changed;        /* `rollout` has not seen `config` yet */
     bool has_former_issuer; /* `config` has roots or certificates of before the CA's last change */
     struct map refused_logs, refused_routes; /* for envoy_input */
@@ -68,13 +91,18 @@ bool envoy_defer_poll(struct envoy *e, struct serve_request *r,
                       void (*again)(struct serve_request *r));
 void envoy_reconfigure_soon(struct envoy *e);
 void envoy_update_soon(struct envoy *e);
+/* With `taken`, the services that it refuses are left out: they would get certificates. */
+void envoy_fill_self(const struct server_state *s, const struct registry_host *h,
+                     const struct envoy_node *node, const struct registration *taken,
+                     struct arena *a, struct self *self);
 
 /* ---- envoy_updates.c ---- */
 
 /* Offer what may be offered now. With files, only an export may call it. */
 void envoy_update(struct envoy *e);
 struct xds_state envoy_answers(const struct envoy *e); /* by whichever API */
-bool envoy_is_delivered(const struct envoy *e);        /* has it answered all of `config`? */
+bool envoy_is_delivered(const struct envoy *e); /* has it answered all of `config`, and drained? */
+bool envoy_may_drain(const struct envoy *e);    /* the chains that are due, now */
 struct str envoy_rejection(const struct envoy *e, enum xds_type type, struct str name);
 void envoy_retry_log_files(struct envoy *e); /* after a restart of Envoy */
 
@@ -93,6 +121,23 @@ void envoy_note_poll(struct envoy *e, enum xds_type type, struct str name,
 uint16_t envoy_taken_port(struct str rejection);
 /* Does a rotation of the root wait for a renewal of the host's own certificate? */
 bool envoy_needs_renewal(const struct envoy *e);
+
+/* ---- envoy_record.c ---- */
+
+struct peer_route envoy_record_route(struct server_state *s); /* by which the writer stores */
+/* Take the stored record, unless this server has a newer one. */
+int envoy_record_load(struct envoy *e, struct err *err) MUST_USE;
+void envoy_record_set(struct envoy *e, struct str text);
+void envoy_record_save(struct envoy *e); /* if it is unsaved */
+void envoy_record_done(struct envoy_record *r);
+
+/* ---- envoy_revocations.c ---- */
+
+/* Set the members of `in` that concern revocations. They are valid until the next call. */
+int envoy_revocations_fill(struct envoy_revocations *r, const struct server_state *s,
+                           struct envoy_input *in, struct err *err) MUST_USE;
+/* After a change of the ejections or of the authority, and at the end. */
+void envoy_revocations_forget(struct envoy_revocations *r);
 
 /* ---- envoy_certs.c: keys of its services, in memory alone ---- */
 

@@ -182,6 +182,10 @@ void envoy_json(const struct envoy *e, struct json_writer *w)
         json_cstr(w, NULL,
                   "the rotation of the root waits for the hourly renewal of the host's "
                   "certificate: to go on now, run weft envoy-bootstrap there as that job does");
+    if (e->lacks_revocations)
+        json_cstr(w, NULL,
+                  "too many certificates are revoked, so Envoy accepts some of removed hosts: "
+                  "shorten leaf_lifetime in server.ini");
     write_keys(w, &e->config.problems);
     write_refused_secrets(e, w);
     json_end(w);

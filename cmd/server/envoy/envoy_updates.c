@@ -54,9 +54,22 @@ struct xds_state envoy_answers(const struct envoy *e)
     return e->source.api == ENVOY_REST ? state_of_polls(e) : xds_server_state(e->streams);
 }
 
-bool envoy_is_delivered(const struct envoy *e)
+static bool has_answered_all(const struct envoy *e)
 {
     return !envoy_answers(e).pending && envoy_rollout_is_complete(&e->rollout);
+}
+
+bool envoy_is_delivered(const struct envoy *e)
+{
+    return has_answered_all(e) && !e->config.has_due_drain;
+}
+
+bool envoy_may_drain(const struct envoy *e)
+{
+    const int64_t now_ms = loop_now_ms(e->server->loop);
+
+    return e->config.has_due_drain &&
+           (now_ms >= e->drain_by_ms || (now_ms >= e->drain_from_ms && has_answered_all(e)));
 }
 
 struct str envoy_rejection(const struct envoy *e, enum xds_type type, struct str name)
@@ -146,6 +159,12 @@ void envoy_update(struct envoy *e)
     if (e->rollout.next_ms && !answers.is_absent)
         timer_set(&e->update_timer, e->rollout.next_ms);
     offer_taken_ports(e, xds_server_rejection(e->streams, XDS_LISTENER, STR_NONE));
+    if (envoy_may_drain(e))
+        envoy_reconfigure_soon(e);
+    else if (e->config.has_due_drain)
+        timer_set(&e->drain_timer, loop_now_ms(e->server->loop) < e->drain_from_ms
+                                       ? e->drain_from_ms
+                                       : e->drain_by_ms);
 }
 
 /* ---- polls ---- */

@@ -16,17 +16,20 @@
 #include "mesh/os/log.h"
 #include "pki/ca.h"
 #include "pki/key.h"
+#include "store/records/ledger.h"
 #include "store/records/registry.h"
+#include "store/store.h"
 
 #define FORGET_MS       600000 /* without a connection; until then it gets the same keys again */
 #define RETRY_MS        10000
 #define RETRY_WRITER_MS 1000
+#define SUBSCRIBE_MS    1000 /* for an Envoy that has connected to ask for all its resources */
 #define TICKET_KEY_MS   86400000
 /* Limit (Servers): Registrations of one Envoy in a minute, each of which costs a compilation.
  * If exceeded: The stream is refused. */
 #define STARTS_MINUTE 60
 
-enum { NOTE_CHECK = 1, NOTE_RENEW = 2, NOTE_POLLS = 4, NOTE_UPDATE = 8 };
+enum { NOTE_CHECK = 1, NOTE_RENEW = 2, NOTE_POLLS = 4, NOTE_UPDATE = 8, NOTE_SAVE = 16 };
 
 struct deferred_poll {
     struct list_node link;
@@ -37,7 +40,9 @@ struct deferred_poll {
 struct envoys {
     struct server_state *server;
     struct publish_listener listener;
-    struct peer_route sign_route;
+    struct peer_route sign_route, record_route;
+    struct envoy_revocations revocations;
+    struct store_watch *ejection_watch;
     struct map by_host; /* host id -> struct envoy * */
     struct list_node waiting;
     size_t connected;
@@ -132,11 +137,11 @@ static int register_services(struct envoy *e, struct err *err)
     return changed ? publish_now(s->publish, err) : 0;
 }
 
-static const struct local_service *find_registered(const struct envoy *e,
+static const struct local_service *find_registered(const struct registration *taken,
                                                    const struct local_service *s)
 {
-    for (size_t i = 0; i < e->registration.service_count; i++) {
-        const struct local_service *o = &e->registration.services[i];
+    for (size_t i = 0; i < taken->service_count; i++) {
+        const struct local_service *o = &taken->services[i];
 
         if (str_eq(o->ns, s->ns) && str_eq(o->name, s->name) && str_eq(o->account, s->account) &&
             str_eq(o->instance, s->instance) && o->is_gateway == s->is_gateway &&
@@ -146,22 +151,22 @@ static const struct local_service *find_registered(const struct envoy *e,
     return NULL;
 }
 
-/* Without the services that were refused: their identities would get certificates. */
-static void fill_self(const struct envoy *e, struct arena *a, struct self *self)
+void envoy_fill_self(const struct server_state *s, const struct registry_host *h,
+                     const struct envoy_node *node, const struct registration *taken,
+                     struct arena *a, struct self *self)
 {
-    const struct server_state *s = e->server;
-
-    host_view_self(s, registry_host(s->registry, e->host_id), e->node.network, a, self);
-    self->locality = e->node.locality;
-    self->listeners = e->node.listeners;
-    self->listener_count = e->node.listener_count;
-    self->services = ARENA_ARRAY(a, e->node.service_count + 1, struct local_service);
-    for (size_t i = 0; i < e->node.service_count; i++) {
-        const struct local_service *registered = find_registered(e, &e->node.services[i]);
+    host_view_self(s, h, node->network, a, self);
+    self->locality = node->locality;
+    self->listeners = node->listeners;
+    self->listener_count = node->listener_count;
+    self->services = ARENA_ARRAY(a, node->service_count + 1, struct local_service);
+    for (size_t i = 0; i < node->service_count; i++) {
+        const struct local_service *registered =
+            taken ? find_registered(taken, &node->services[i]) : &node->services[i];
 
         if (!registered)
             continue;
-        self->services[self->service_count] = host_view_service(s, &e->node.services[i], a);
+        self->services[self->service_count] = host_view_service(s, &node->services[i], a);
         self->services[self->service_count].namespace_only = registered->namespace_only;
         self->services[self->service_count++].ungranted = registered->ungranted;
     }
@@ -171,18 +176,20 @@ static int make_config(struct envoy *e, struct envoy_config *out, struct err *er
 {
     const struct server_state *s = e->server;
     struct self self;
-    const struct envoy_input in = {.catalog = publish_catalog(s->publish),
-                                   .views = publish_views(s->publish),
-                                   .self = &self,
-                                   .subscriptions = &e->subscriptions,
-                                   .source = e->source,
-                                   .has_ipv6 = e->node.has_ipv6,
-                                   .roots = ca_roots_pem(s->ca),
-                                   .ticket_key = {e->ticket_key, sizeof(e->ticket_key)},
-                                   .refused_logs = &e->refused_logs,
-                                   .refused_routes = &e->refused_routes,
-                                   .certify = envoy_certify,
-                                   .arg = e};
+    struct envoy_input in = {.catalog = publish_catalog(s->publish),
+                             .views = publish_views(s->publish),
+                             .self = &self,
+                             .subscriptions = &e->subscriptions,
+                             .source = e->source,
+                             .has_ipv6 = e->node.has_ipv6,
+                             .roots = ca_roots_pem(s->ca),
+                             .ticket_key = {e->ticket_key, sizeof(e->ticket_key)},
+                             .refused_logs = &e->refused_logs,
+                             .refused_routes = &e->refused_routes,
+                             .drains_due = envoy_may_drain(e),
+                             .now_ms = loop_wall_ms(s->loop),
+                             .certify = envoy_certify,
+                             .arg = e};
     struct arena a;
     int rc;
 
@@ -190,18 +197,47 @@ static int make_config(struct envoy *e, struct envoy_config *out, struct err *er
         random_bytes(e->ticket_key, sizeof(e->ticket_key));
         e->ticket_end_ms = loop_now_ms(s->loop) + TICKET_KEY_MS;
     }
+    if ((!e->has_config && envoy_record_load(e, err)) ||
+        envoy_revocations_fill(&e->all->revocations, s, &in, err))
+        return -1;
+    in.record = e->record.text;
+    e->lacks_revocations = in.revocation_lists.n > 0 && e->all->revocations.is_cut;
     arena_init(&a);
-    fill_self(e, &a, &self);
+    envoy_fill_self(s, registry_host(s->registry, e->host_id), &e->node, &e->registration, &a,
+                    &self);
     rc = envoy_config_make(&in, out, err);
     arena_done(&a);
     return rc;
+}
+
+/* Call it before `config` replaces the present one. */
+static void schedule_drains(struct envoy *e, const struct envoy_config *config)
+{
+    const int64_t now_ms = loop_now_ms(e->server->loop);
+
+    if (!e->has_config)
+        e->drain_from_ms = now_ms + SUBSCRIBE_MS;
+    if (!e->config.has_due_drain || envoy_may_drain(e))
+        e->drain_by_ms = now_ms + ENVOY_STEP_MS;
+    envoy_record_set(e, config->record);
+}
+
+/* When a certificate, the key of tickets or the revocation list ends. */
+static int64_t next_renewal_ms(struct envoy *e)
+{
+    const struct loop *loop = e->server->loop;
+    const int64_t list_end_ms = e->all->revocations.end_ms,
+                  renew_ms = envoy_certs_sweep(e, &e->config.resources[XDS_SECRET]);
+    const int64_t next_ms = renew_ms ? MIN(renew_ms, e->ticket_end_ms) : e->ticket_end_ms;
+
+    return list_end_ms ? MIN(next_ms, loop_now_ms(loop) + list_end_ms - loop_wall_ms(loop))
+                       : next_ms;
 }
 
 /* On failure the Envoy keeps its previous configuration. */
 static void reconfigure(struct envoy *e)
 {
     struct envoy_config config = {0};
-    int64_t renew_ms;
 
     list_remove(&e->waiting);
     e->is_preparing = false;
@@ -221,6 +257,7 @@ static void reconfigure(struct envoy *e)
         e->delivered_revision = e->revision;
         e->delivered_publication = e->publication;
     }
+    schedule_drains(e, &config);
     e->is_changed |= !e->has_config || !envoy_config_same(&e->config, &config);
     e->has_config = true;
     xds_server_hold(e->streams, false);
@@ -229,8 +266,7 @@ static void reconfigure(struct envoy *e)
     e->config = config;
     e->revision = publish_catalog(e->server->publish)->revision;
     e->publication = e->server->sessions->publication;
-    renew_ms = envoy_certs_sweep(e, &config.resources[XDS_SECRET]);
-    timer_set(&e->renew_timer, renew_ms ? MIN(renew_ms, e->ticket_end_ms) : e->ticket_end_ms);
+    timer_set(&e->renew_timer, next_renewal_ms(e));
     e->has_former_issuer = !envoy_certs_are_renewed(e);
     if (e->source.api != ENVOY_FILES)
         envoy_update(e);
@@ -400,6 +436,8 @@ static void forget(struct envoy *e, const char *why)
     timer_stop(&e->check_timer);
     timer_stop(&e->renew_timer);
     timer_stop(&e->update_timer);
+    timer_stop(&e->drain_timer);
+    envoy_record_done(&e->record);
     task_forget(&e->task);
     map_del(&e->all->by_host, e->host_id);
     loop_reap(e->server->loop, &e->reap, reaped);
@@ -413,6 +451,8 @@ static void run(struct task *t, unsigned notes)
         resume_polls(e, e->failure.code && !e->is_preparing && !e->has_config ? &e->failure : NULL);
     if (notes & NOTE_UPDATE && e->source.api != ENVOY_FILES)
         envoy_update(e);
+    if (notes & NOTE_SAVE)
+        envoy_record_save(e);
     if (notes & NOTE_RENEW)
         envoy_reconfigure_soon(e);
     if (!(notes & NOTE_CHECK) || xds_server_state(e->streams).calls > 0)
@@ -494,6 +534,8 @@ static struct envoy *envoy_new(struct envoys *all, const struct registry_host *h
     timer_init(&e->check_timer, &e->task, NOTE_CHECK);
     timer_init(&e->renew_timer, &e->task, NOTE_RENEW);
     timer_init(&e->update_timer, &e->task, NOTE_UPDATE);
+    timer_init(&e->drain_timer, &e->task, NOTE_UPDATE);
+    timer_init(&e->record.timer, &e->task, NOTE_SAVE);
     timer_in(&e->check_timer, FORGET_MS);
     map_put(&all->by_host, h->id, e);
     return e;
@@ -599,6 +641,18 @@ void envoys_recertify(struct envoys *all)
 
     for (size_t i = 0; (one = map_each(&all->by_host, &i));)
         envoy_certs_expire(one->value);
+    envoy_revocations_forget(&all->revocations);
+    follow(all, NULL);
+}
+
+static void on_ejections(void *arg, const struct store_event *events, size_t count, int64_t seq)
+{
+    struct envoys *all = arg;
+
+    (void)events;
+    (void)count;
+    (void)seq;
+    envoy_revocations_forget(&all->revocations);
     follow(all, NULL);
 }
 
@@ -698,10 +752,16 @@ static bool has_readers(void *arg)
     return envoys_count(arg) > 0;
 }
 
-struct envoys *envoys_new(struct server_state *s)
+struct envoys *envoys_new(struct server_state *s, struct err *err)
 {
     struct envoys *all = MEM_NEW(struct envoys);
 
+    all->ejection_watch =
+        store_watch_open(s->store, STR(LEDGER_EJECTIONS), 0, on_ejections, all, err);
+    if (!all->ejection_watch) {
+        mem_free(all);
+        return NULL;
+    }
     list_init(&all->waiting);
     all->server = s;
     all->listener = (struct publish_listener){
@@ -709,6 +769,8 @@ struct envoys *envoys_new(struct server_state *s)
     publish_listen(s->publish, &all->listener);
     all->sign_route = envoy_certs_route(s);
     peers_add_route(s->peers, &all->sign_route);
+    all->record_route = envoy_record_route(s);
+    peers_add_route(s->peers, &all->record_route);
     s->host_hooks = (struct host_hooks){.on_evicted = on_evicted,
                                         .on_regranted = on_regranted,
                                         .on_certified = on_certified,
@@ -730,6 +792,9 @@ void envoys_free(struct envoys *all)
         forget(one->value, "the server stops");
     list_remove(&all->listener.link);
     peers_remove_route(&all->sign_route);
+    peers_remove_route(&all->record_route);
+    store_watch_close(all->ejection_watch);
+    envoy_revocations_forget(&all->revocations);
     all->server->host_hooks = (struct host_hooks){0};
     timer_stop(&all->timer);
     task_forget(&all->task);

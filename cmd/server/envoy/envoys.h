@@ -9,7 +9,8 @@
  *            enough to migrate.
  * Servers:   keys stay with the server that the Envoy is connected to. The writer stores the
  *            registration and signs; the Envoy keeps its configuration until both are done.
- * Ownership: the server's. Only registrations and the ledger of certificates are stored.
+ * Ownership: the server's. Only registrations, the ledger of certificates and a record of what each
+ *            Envoy grants are stored.
  * Threads:   the server's loop.
  */
 #pragma once
@@ -17,12 +18,15 @@
 #include "cmd/server/state/state.h"
 #include "mesh/format/json_writer.h"
 
+struct catalog;
 struct envoy;
 struct envoys;
 struct io;
+struct registry_host;
 struct serve_request;
+struct view_cache;
 
-struct envoys *envoys_new(struct server_state *s);
+struct envoys *envoys_new(struct server_state *s, struct err *err) MUST_USE;
 void envoys_free(struct envoys *all); /* NULL is fine */
 
 /* A connection of HTTP/2 to the TLS port, as for serve_options.on_http2. */
@@ -36,3 +40,15 @@ const struct envoy *envoy_of(const struct envoys *all, struct str host_id);
 /* Does it use only the present roots, and certificates of the present issuer? */
 bool envoy_follows_authority(const struct envoy *e);
 void envoy_json(const struct envoy *e, struct json_writer *w); /* as session_json */
+
+/* Has an Envoy of this host ever been configured, by whichever server? */
+bool envoy_record_exists(const struct server_state *s, struct str host_id);
+/* Would that Envoy drain a listener for lost access, if the second catalog replaced the first? */
+bool envoy_would_drain(const struct server_state *s, const struct registry_host *h,
+                       const struct catalog *const catalogs[2], struct view_cache *const views[2]);
+
+/* Why Envoys get no revocation list, as a clause; NULL: they do. With one, they would refuse every
+ * certificate of an issuer that is not the mesh's. */
+const char *envoy_revocation_obstacle(const struct server_state *s);
+bool envoy_may_have_revocation_list(
+    const struct server_state *s); /* it has none while it is empty */

@@ -98,8 +98,10 @@ static void list_hosts(struct impact *m, const struct server_state *s, struct ar
     }
 }
 
-struct local_service *impact_services(const struct server_state *s, const struct registry_host *h,
-                                      struct arena *a, size_t *count)
+/* The services of a host, as far as the registry knows them. */
+static struct local_service *services_of(const struct server_state *s,
+                                         const struct registry_host *h, struct arena *a,
+                                         size_t *count)
 {
     const struct registry_workload *w = registry_workloads_of(s->registry, h->id, count);
     struct local_service *services = ARENA_ARRAY(a, *count + 1, struct local_service);
@@ -126,7 +128,7 @@ static struct viewer guess_viewer(const struct impact *m, const struct server_st
                                   const struct registry_host *h, struct arena *a)
 {
     size_t count;
-    struct local_service *services = impact_services(s, h, a, &count);
+    struct local_service *services = services_of(s, h, a, &count);
     struct self self;
 
     host_view_self(s, h, STR_NONE, a, &self);
@@ -184,6 +186,18 @@ static void examine_host(struct impact *m, const struct server_state *s, bool is
 
     if (h && (is_late || is_concerned(m, s, h)))
         node_append(m->hosts, node_string(a, arena_str(a, h->name)));
+}
+
+static void examine_envoy(struct impact *m, const struct server_state *s, bool is_late,
+                          struct arena *a)
+{
+    const struct registry_host *h = registry_host_named(s->registry, m->next_envoy->text);
+    const struct catalog *const catalogs[] = {&m->sides[BEFORE].catalog, &m->sides[AFTER].catalog};
+    struct view_cache *const views[] = {m->sides[BEFORE].views, m->sides[AFTER].views};
+
+    if (h && (is_late || (is_concerned(m, s, h) && m->would_drain(s, h, catalogs, views))))
+        node_append(m->drained, node_string(a, m->next_envoy->text));
+    m->next_envoy = m->next_envoy->next;
 }
 
 /* ---- calls ---- */
@@ -394,6 +408,7 @@ static void begin(struct impact *m, struct server_state *s, const struct change 
 
     m->hosts = node_new(x->arena, NODE_LIST);
     m->affected = node_new(x->arena, NODE_LIST);
+    m->drained = node_new(x->arena, NODE_LIST);
     m->openings.reader = m->reader;
     m->end_ms = loop_now_ms(s->loop) + IMPACT_MS;
     for (size_t i = 0; i < r->count; i++) {
@@ -407,13 +422,15 @@ static void begin(struct impact *m, struct server_state *s, const struct change 
         return;
     }
     list_hosts(m, s, x->arena);
+    m->next_envoy = m->envoys ? m->envoys->first : NULL;
     list_calls(m, items, x->arena);
     m->sides = ARENA_ARRAY(x->arena, SIDES, struct forecast_side);
 }
 
 static bool is_done(const struct impact *m)
 {
-    return m->next_host == m->host_count && !has_host_to_open(m) && m->next_row == m->row_count;
+    return m->next_host == m->host_count && !has_host_to_open(m) && !m->next_envoy &&
+           m->next_row == m->row_count;
 }
 
 bool impact_step(struct impact *m, struct server_state *s, const struct change *x,
@@ -439,6 +456,8 @@ bool impact_step(struct impact *m, struct server_state *s, const struct change *
             examine_host(m, s, is_late, x->arena);
         else if (has_host_to_open(m))
             examine_ports(m, s, is_late, x->arena);
+        else if (m->next_envoy)
+            examine_envoy(m, s, is_late, x->arena);
         else
             examine_call(m, s, x, is_late);
     } while (!is_done(m) && (uint64_t)(clock_wall_ms() - start_ms) < STEP_MS);

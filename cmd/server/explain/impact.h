@@ -20,6 +20,8 @@
  * If exceeded: The remaining hosts count as affected, and the remaining calls as not examined. */
 #define IMPACT_MS 10000
 
+struct view_cache;
+
 enum impact_scope {
     IMPACT_NO_HOSTS,
     IMPACT_HOSTS_AWAY, /* those without an agent's session */
@@ -33,7 +35,13 @@ struct impact {
     const struct api_caller *reader;     /* only the hosts that it may read are examined */
     const struct peer_query *peer_query; /* of the hosts at other servers; may be NULL */
     const struct peer_query_host *(*find_elsewhere)(const struct peer_query *q, struct str host_id);
+    /* The names of hosts with Envoy, or NULL, and the judge of each (cmd/server/envoy/envoys.h). */
+    const struct node *envoys;
+    bool (*would_drain)(const struct server_state *s, const struct registry_host *h,
+                        const struct catalog *const catalogs[2], struct view_cache *const views[2]);
+    struct node *drained; /* the result: those of them that drain listeners */
     /* private */
+    const struct node *next_envoy;
     struct forecast_side *sides; /* before and after; NULL until they are needed */
     size_t side_count;
     struct map all_services;
@@ -54,9 +62,6 @@ struct impact {
 /* Do a bounded part of the work. Returns true when it is done. */
 bool impact_step(struct impact *m, struct server_state *s, const struct change *x,
                  const struct change_result *r);
-/* The services of a host, as far as the registry knows them. */
-struct local_service *impact_services(const struct server_state *s, const struct registry_host *h,
-                                      struct arena *a, size_t *count);
 void impact_done(struct impact *m);
 /* Write the members "hosts", "ports" and "calls", as far as they were asked for. */
 void impact_write(const struct impact *m, struct json_writer *w);

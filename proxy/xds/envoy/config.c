@@ -234,7 +234,9 @@ static void translate(struct translator *t)
     t->catalog = &catalog;
     t->rules = rules = compile_view(t, &catalog);
     if (rules) {
+        envoy_drains_begin(t);
         envoy_listeners(t);
+        envoy_drains_end(t);
         envoy_clusters(t);
         envoy_check_texts(t);
         for (size_t i = 0; (e = map_each(&t->made[XDS_CLUSTER], &i));)
@@ -323,5 +325,6 @@ void envoy_config_done(struct envoy_config *c)
     map_done(&c->problems);
     map_done(&c->notes);
     view_done(&c->view);
+    str_free(c->record);
     *c = (struct envoy_config){0};
 }

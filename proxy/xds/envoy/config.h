@@ -25,6 +25,12 @@ struct envoy_source {
     struct str directory; /* ENVOY_FILES, and the files of the bootstrap */
 };
 
+/* An event that takes access from peers with valid certificates. */
+struct envoy_revocation {
+    struct str id;
+    struct str identities; /* of those peers, space-separated; empty: any */
+};
+
 struct envoy_input {
     const struct catalog *catalog; /* of the whole mesh */
     struct view_cache *views;
@@ -37,6 +43,13 @@ struct envoy_input {
     const struct map *refused_logs;   /* files that Envoy could not open -> non-NULL; may be NULL */
     const struct map *refused_routes; /* the same for the route tables that it refuses */
     struct str ticket_key;            /* ENVOY_TICKET_KEY_BYTES, random */
+    struct str revocation_lists;      /* PEM, one of each issuer below `roots`; or empty */
+    struct str revoked_serials;       /* of those lists: lower-case hex, space-separated */
+    const struct envoy_revocation *revocations;
+    size_t revocation_count;
+    struct str record; /* of the previous configuration, or empty */
+    bool drains_due;   /* Envoy has that one, so its due chains are drained now */
+    int64_t now_ms;    /* of the wall clock */
     /* Chain and key (PEM) of an identity of `self`; they stay valid until envoy_config_make
      * returns. */
     int (*certify)(void *arg, struct str identity, struct str *chain, struct str *key,
@@ -53,6 +66,9 @@ struct envoy_config {
     struct map notes;        /* the same, of the compiler's warnings */
     struct view view;        /* its names say which changes concern the host */
     struct map unwarmed;     /* the clusters that resolve names, changed not to wait for that */
+    struct str record;       /* JSON: what each filter chain grants (drain.c) */
+    bool takes_access;       /* from a chain of the previous record */
+    bool has_due_drain;      /* make it again with `drains_due`, once Envoy has it */
 };
 
 int envoy_config_make(const struct envoy_input *in, struct envoy_config *out,

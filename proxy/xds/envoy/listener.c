@@ -63,6 +63,7 @@ static void add_tcp(struct translator *t, struct msg chain, const struct listene
     if (!r || r->cluster_count == 0)
         return; /* a chain without filters closes the connection */
     t->listener = l;
+    envoy_mark_chain(t, chain, l, true);
     envoy_authorizers(t, chain, l, true);
     envoy_extensions(t, chain, l, BIT(EXTENSION_AUTHN) | BIT(EXTENSION_AUTHZ), true);
     envoy_policies(t, chain, l, true);

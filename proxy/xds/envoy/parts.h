@@ -28,6 +28,13 @@
 #define ENVOY_PATH_MOVED    "moved"    /* resolved only if it has ".." */
 #define ENVOY_PATH_BARE     "bare"     /* before 1, 2 or 3: without parameters */
 
+/* Of drain.c. The maps lead from names and digests to members of the two records. */
+struct drains {
+    struct msg record;
+    struct map former_chains, former_grants, chains, grants;
+    struct map revoked; /* the digests of identities that were revoked since -> non-NULL */
+};
+
 struct translator {
     const struct envoy_input *in;
     const struct catalog *catalog; /* the host's view */
@@ -42,6 +49,7 @@ struct translator {
     /* bytes of a placeholder address -> struct workload *, whose name Envoy resolves */
     struct map host_names;
     struct map buckets; /* limit.bucket -> non-NULL: a chain has it */
+    struct drains drains;
     struct envoy_config *out;
     bool is_incomplete; /* a subscription was added, so all is done again */
     struct err err;     /* the first failure */
@@ -109,6 +117,27 @@ struct msg envoy_table_filter(struct msg manager, struct str name, enum msg_type
 struct msg envoy_table_entry(struct translator *t, struct str name, enum msg_type type);
 /* m: filter chain, or manager */
 void envoy_discovered_filter(struct translator *t, struct msg m, const struct discovered_filter *f);
+
+/* ---- drain.c ---- */
+
+void envoy_drains_begin(struct translator *t);
+/* Call it for each chain that serves, after its transport socket is set. */
+void envoy_mark_chain(struct translator *t, struct msg chain, const struct listener *l,
+                      bool is_tcp);
+void envoy_drains_end(struct translator *t);
+
+/* ---- grants.c ---- */
+
+struct node *envoy_granted_callers(struct translator *t, const struct listener *l, bool is_tcp,
+                                   bool ends_tls);
+struct node *envoy_granted_routes(struct translator *t, const struct listener *l, bool is_tcp);
+/* `routes_before` may be NULL. */
+bool envoy_loses_callers(const struct node *before, const struct node *after,
+                         const struct node *routes_before);
+bool envoy_loses_routes(const struct catalog *mesh, const struct node *before,
+                        const struct node *after);
+struct str envoy_digest(struct arena *a, struct str text);
+struct str envoy_digest_of_tree(struct arena *a, const struct node *n);
 
 /* ---- the others ---- */
 

@@ -1,7 +1,5 @@
-/* The RBAC filters of a chain. They are the same under all policies (filters.c).
- *
- * A new policy thus applies to the next request or connection, and ends none that is open: Envoy
- * could only close all of them. It does so if the policies refuse everybody. */
+/* The RBAC filters of a chain. They are the same under all policies (filters.c), so a new
+ * policy applies to the next request or connection. drain.c ends those that are open. */
 #include "proxy/xds/envoy/parts.h"
 
 #include "proxy/auth/authorize.h"
@@ -117,28 +115,6 @@ static void add_unasked(struct translator *t, struct msg config, bool is_tcp, bo
     }
 }
 
-static bool refuses_all(const struct policy_set *set)
-{
-    for (size_t i = 0; set->action == POLICY_DENY && i < set->rule_count; i++) {
-        if (set->rules[i].group_count == 0)
-            return true;
-    }
-    return set->action == POLICY_ALLOW && set->rule_count == 0;
-}
-
-/* A filter without rules changes the chain, so that Envoy drains it. */
-static void drain_if_closed(struct msg m, const struct listener *l, bool is_tcp)
-{
-    for (size_t i = 0; i < l->policy_count; i++) {
-        const struct policy_set *set = &l->policies[i];
-
-        if (set->is_tcp == is_tcp && !set->is_dry_run && refuses_all(set)) {
-            (void)add_inline(m, is_tcp);
-            return;
-        }
-    }
-}
-
 /* ---- TCP ---- */
 
 /* Two filters could not change at the same moment. So the one that denies also judges the ALLOW
@@ -214,15 +190,6 @@ static void add_http_policies(struct translator *t, struct msg manager, const st
              "ALLOW");
 }
 
-static bool has_enforced_policy(const struct listener *l)
-{
-    for (size_t i = 0; i < l->policy_count; i++) {
-        if (!l->policies[i].is_dry_run && l->policies[i].action != POLICY_AUDIT)
-            return true;
-    }
-    return l->authorizer_count > 0;
-}
-
 void envoy_policies(struct translator *t, struct msg m, const struct listener *l, bool is_tcp)
 {
     if (l->kind == LISTENER_OUTBOUND)
@@ -231,10 +198,6 @@ void envoy_policies(struct translator *t, struct msg m, const struct listener *l
         add_tcp_policies(t, m);
     else
         add_http_policies(t, m, l);
-    drain_if_closed(m, l, is_tcp);
-    if (has_enforced_policy(l))
-        envoy_note(t, STR("Envoy does not end the open TCP connections and WebSockets of a caller "
-                          "that a new policy refuses; restart it to end them"));
 }
 
 /* Refuse an address before an authorizer is asked, as authorize_refuses_address does. */

@@ -1,10 +1,11 @@
 /* The first HTTP filter of gateways and inbound listeners: a Lua script that does what an agent
  * does to a request before any rule sees it.
  *
- * It refuses the paths that proxy/auth/path.h refuses, and removes the headers that only proxies,
- * tokens and authorizers may set (proxy/http/edge_headers.h, login_headers.h). It also leaves the
- * other spellings of the request (proxy/auth/variants.h) in dynamic metadata, for authorization.c
- * and limits.c. Envoy passes a request on if a script fails, so this one answers with 500 then. */
+ * It refuses the paths that proxy/auth/path.h refuses, and a peer whose certificate was revoked
+ * after the handshake. It removes the headers that only proxies, tokens and authorizers may set
+ * (proxy/http/edge_headers.h, login_headers.h). It also leaves the other spellings of the request
+ * (proxy/auth/variants.h) in dynamic metadata, for authorization.c and limits.c. Envoy passes a
+ * request on if a script fails, so this one answers with 500 then. */
 #include "proxy/xds/envoy/parts.h"
 
 #include <ctype.h>
@@ -133,6 +134,12 @@ static const char main_code[] =
     "  headers:remove(name)\n"
     "  for _, value in ipairs(values) do headers:add(name, value) end\n"
     "end\n"
+    "local function is_revoked(info)\n"
+    "  local tls = info:downstreamSslConnection()\n"
+    "  if not tls or not revoked[tls:serialNumberPeerCertificate():lower()] then return end\n"
+    "  if info.drainConnectionUponCompletion then info:drainConnectionUponCompletion() end\n"
+    "  return true\n"
+    "end\n"
     "local function screen(h)\n"
     "  local headers = h:headers()\n"
     "  local path = (headers:get(':path') or ''):match('^[^?#]*')\n"
@@ -142,6 +149,7 @@ static const char main_code[] =
     "  local function note(key, value)\n"
     "    h:streamInfo():dynamicMetadata():set('" ENVOY_METADATA "', key, value)\n"
     "  end\n"
+    "  if next(revoked) and is_revoked(h:streamInfo()) then return '403' end\n"
     "  if cleans_paths and is_refused(path) then return '400' end\n"
     "  read_path(note, path)\n"
     "  read_headers(note, headers)\n"
@@ -302,6 +310,18 @@ static void add_schemes(struct buf *b, const struct listener *l)
     buf_adds(b, "}\n");
 }
 
+/* They are in one text, because a Lua function can have only so many constants. */
+static void add_revoked(const struct translator *t, struct buf *b, const struct listener *l)
+{
+    const bool has_mesh_callers =
+        l->tls ? l->tls->client == TLS_CLIENT_MESH : l->kind == LISTENER_INBOUND;
+
+    buf_printf(b,
+               "local revoked = {}\n"
+               "for serial in ('%.*s'):gmatch('%%x+') do revoked[serial] = true end\n",
+               STR_ARG(has_mesh_callers ? t->in->revoked_serials : STR_NONE));
+}
+
 /* `keys` are those of the metadata that rules read. */
 static void add_readings(struct translator *t, struct buf *b, const struct listener *l,
                          const struct node *keys)
@@ -339,6 +359,7 @@ void envoy_screen(struct translator *t, struct msg m, const struct listener *l)
     buf_init(&code, SIZE_MAX / 2); /* the size of the documents bounds it */
     add_forged_headers(t, &code, l);
     add_schemes(&code, l);
+    add_revoked(t, &code, l);
     add_readings(t, &code, l, t->readings.node);
     buf_printf(&code, "%s%s%s", paths_code, headers_code, main_code);
     msg_text(m, "source_code.inline_string", arena_str(m.arena, buf_str(&code)));

@@ -131,6 +131,16 @@ static struct str mesh_roots(struct translator *t)
     return roots;
 }
 
+/* With a list, Envoy refuses a certificate whose issuer has none. Only issuers give one. */
+static void fill_mesh_trust(struct translator *t, struct msg m)
+{
+    msg_text(m, "trusted_ca.inline_string", mesh_roots(t));
+    if (t->in->revocation_lists.n == 0)
+        return;
+    msg_text(m, "crl.inline_string", t->in->revocation_lists);
+    msg_bool(m, "only_verify_leaf_cert_crl", true);
+}
+
 static void add_mesh_secrets(struct translator *t, struct msg common, struct str identity)
 {
     struct str chain, key;
@@ -142,7 +152,7 @@ static void add_mesh_secrets(struct translator *t, struct msg common, struct str
         msg_text(secret, "tls_certificate.private_key.inline_string", key);
     }
     if (use_secret(t, msg_at(common, AUTHORITIES), MESH_ROOTS, &secret))
-        msg_text(secret, "validation_context.trusted_ca.inline_string", mesh_roots(t));
+        fill_mesh_trust(t, msg_at(secret, "validation_context"));
     add_parameters(common, rules_of(t)->mesh_min_version, 13, rules_of(t)->mesh_ciphers, STR_NONE);
 }
 

@@ -72,12 +72,12 @@ def test_an_excuse_covers_only_its_scope(result, scopes):
 @pytest.mark.parametrize(
     "kind, app, opened, ended, is_excused",
     [
-        ("tcp", "e1", 5, 611, True),
-        ("tcp", "a1", 5, 611, False),
-        ("tcp", "e1", 5, 609, False),
-        ("tcp", "e1", 13, 700, False),
-        ("websocket", "e1", 5, 411, True),
-        ("websocket", "e1", 5, 409, False),
+        ("tcp", "e1", 5, 41, True),
+        ("tcp", "a1", 5, 41, False),
+        ("tcp", "e1", 5, 39, False),
+        ("tcp", "e1", 13, 70, False),
+        ("websocket", "e1", 5, 31, True),
+        ("websocket", "e1", 5, 29, False),
     ],
 )
 def test_envoy_may_close_only_the_connections_of_a_replaced_listener(kind, app, opened, ended, is_excused):

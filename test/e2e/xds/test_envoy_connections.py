@@ -1,6 +1,6 @@
-"""Each guard comes and goes at real Envoys, by each API. It applies to the next request of a kept connection, and an
-allowed caller loses no request, TCP connection or WebSocket. The Envoys have no drain time, so that a changed filter
-chain would close its connections at once."""
+"""Each guard comes and goes at real Envoys, by each API. It applies to the next request of a kept connection, and
+open connections end exactly where a change takes access away. The Envoys have no drain time, so that a changed filter
+chain closes its connections at once."""
 
 import contextlib
 import http.client
@@ -20,6 +20,7 @@ NO_DRAIN = ("--drain-time-s", 0, "--drain-strategy", "immediate")
 SITE = "a.site.test"
 GUARDED = "/at/login/status/401"  # applications answer with 200, but the provider with 401
 ECHO = 9100
+DRAINS = "drains the listeners from which this change takes access away"
 
 
 @pytest.fixture(
@@ -44,13 +45,13 @@ def m(request):
 
 
 @contextlib.contextmanager
-def repeating(step):
+def repeating(step, pause=0.02):
     """Calls it in the background, at least once, and fails if it does."""
     done = threading.Event()
 
     def run():
         step()
-        while not done.wait(0.02):
+        while not done.wait(pause):
             step()
 
     with ThreadPoolExecutor(1) as thread:
@@ -92,13 +93,13 @@ def ask(connection, path, *fields):
     return response.status
 
 
-def websocket(connection):
-    assert ask(connection, "/echo", "connection: upgrade", "upgrade: websocket") == 101
+def websocket(connection, *fields):
+    assert ask(connection, "/echo", "connection: upgrade", "upgrade: websocket", *fields) == 101
     return connection
 
 
 def echoes(connection):
-    with contextlib.suppress(ConnectionError):
+    with contextlib.suppress(ConnectionError, ssl.SSLError):
         connection.sendall(b"a")
         return connection.recv(1) == b"a"
 
@@ -166,7 +167,7 @@ def wait_for_status(m, place, status):
 
 
 @pytest.mark.parametrize("name", GUARDS)
-def test_a_guard_reaches_kept_connections_and_spares_allowed_ones(m, name):
+def test_a_guard_applies_at_once_and_its_removal_costs_no_connection(m, name):
     guard, refusal = GUARDS[name][0](m), GUARDS[name][1]
     places = ["edge"] if isinstance(guard, tuple) else ["service", "edge"]
     token = f"authorization: bearer {m.issuer.token()}"
@@ -174,29 +175,31 @@ def test_a_guard_reaches_kept_connections_and_spares_allowed_ones(m, name):
         if name == "login":
             change(m, providers("login"), True)
             stack.callback(change, m, providers("login"), False)
-        for place in places:
-            wait_for_status(m, place, 200)
-        kept, busy = (
-            [stack.enter_context(connect(m, who, place)) for place in places] for who in ("stranger", "friend")
-        )
-        streams = [stack.enter_context(websocket(connect(m, "friend", place))) for place in places]
-        streams.append(stack.enter_context(connect(m, "friend", "service", ECHO)))
-        assert {ask(connection, GUARDED) for connection in kept} == {200}
+        for is_added, status in (True, refusal), (False, 200):
+            kept, busy = (
+                [stack.enter_context(connect(m, who, place)) for place in places] for who in ("stranger", "friend")
+            )
+            streams = [stack.enter_context(websocket(connect(m, "friend", place), token)) for place in places]
+            tcp = stack.enter_context(connect(m, "friend", "service", ECHO))
 
-        def call():
-            assert {ask(connection, "/", token) for connection in busy} == {200}
-            assert all(map(echoes, streams))
+            def call(busy=busy, streams=(*streams, tcp)):
+                assert {ask(connection, "/", token) for connection in busy} == {200}
+                assert all(map(echoes, streams))
 
-        with repeating(call):
-            for is_added, status in (True, refusal), (False, 200):
-                change(m, guard, is_added)
+            call()
+            drains = is_added and name != "limit"
+            with contextlib.nullcontext() if drains else repeating(call):
+                assert (DRAINS in change(m, guard, is_added).stderr) == drains
                 for place, connection in zip(places, kept):
                     wait_for_status(m, place, status)
-                    assert ask(connection, GUARDED) == status, place
+                    assert drains or ask(connection, GUARDED) == status, place
                 if name in ("allow", "deny"):
-                    wait_until("TCP follows", lambda: takes_tcp(m, "stranger") != is_added)
-                assert takes_tcp(m, "friend")
-        call()
+                    wait_until("TCP follows", lambda is_added=is_added: takes_tcp(m, "stranger") != is_added)
+            if drains:
+                wait_until("they have ended", lambda streams=streams: not any(map(echoes, streams)))
+            else:
+                call()
+            assert takes_tcp(m, "friend")
 
 
 def takes_tcp(m, client):
@@ -204,55 +207,127 @@ def takes_tcp(m, client):
         return bool(echoes(connection))
 
 
-def test_open_connections_end_if_all_are_refused_and_otherwise_weft_says_so(m):
-    deny, close = policy("DENY", source(m["stranger"])), policy("ALLOW", name="nobody")
-    with connect(m, "stranger", "service", ECHO) as tcp, websocket(connect(m, "stranger", "edge")) as socket_:
-        assert echoes(tcp)
-        said = change(m, deny, True).stderr
-        assert "Envoy does not end" in said and "restart Envoy on edge and 1 more" in said
-        assert "Envoy does not end" in m.control.weft("status").stdout
-        assert "Envoy" not in change(m, deny, True).stderr
-        change(m, close, True)
-        wait_until("both are closed", lambda: not echoes(tcp) and not echoes(socket_))
-    change(m, deny + close, False)
-    wait_until("it is open again", lambda: takes_tcp(m, "stranger"))
+def open_streams(m, stack):
+    """By the name of what serves them."""
+    streams = {
+        "api": websocket(connect(m, "friend", "service")),
+        "db": connect(m, "friend", "service", ECHO),
+        "edge": websocket(connect(m, "friend", "edge")),
+    }
+    assert all(echoes(stack.enter_context(one)) for one in streams.values())
+    return streams
 
 
-def test_a_policy_that_only_allows_more_causes_no_warning(m):
-    def warns(*rules, name="guard"):
-        done = m.control.weft("apply", "-f", "-", "--dry-run", text=policy("ALLOW", *rules, name=name))
-        assert done.returncode == 0, done.stderr
-        return "Envoy does not end" in done.stderr
+def assert_drains(m, expected, act):
+    with contextlib.ExitStack() as stack:
+        streams = open_streams(m, stack)
+        assert (DRAINS in act().stderr) == bool(expected)
+        wait_until(f"{expected} end", lambda: not any(echoes(streams[name]) for name in expected))
+        assert [name for name, one in streams.items() if not echoes(one)] == expected
 
-    def rule(blocks=("10.1.0.0/16",), excepted=("10.1.1.0/24",)):
-        return {"from": [{"source": {"ipBlocks": blocks, "notIpBlocks": excepted}}]}
 
-    assert warns(rule())
-    change(m, policy("ALLOW", rule()), True)
-    assert not warns(rule(["10.2.0.0/16", "10.1.0.0/16"]))
-    assert not warns(source(m["friend"]), rule())
-    assert not warns(source(m["friend"]), name="second")
-    assert warns()
-    assert warns(rule(["10.2.0.0/16"]))
-    assert warns(rule(excepted=["10.1.1.0/24", "10.1.2.0/24"]))
-    assert warns(rule() | {"to": [{"operation": {"ports": ["1"]}}]})
-    assert warns({"from": [*rule()["from"], {"source": {"requestPrincipals": ["*"]}}]})  # no longer for TCP
-    change(m, policy("ALLOW", rule()), False)
+def blocks(*values, excepted=None):
+    return {"from": [{"source": {"ipBlocks": values} | ({"notIpBlocks": excepted} if excepted else {})}]}
+
+
+def to(**operation):
+    return {"to": [{"operation": operation}]}
+
+
+def issuers(m, *keys, **more):
+    rule = {"issuer": "a", "jwks": json.dumps({"keys": [m.issuer.jwks["keys"][0] | {"kid": k} for k in keys]})}
+    return for_envoys("RequestAuthentication", "guard", {"jwtRules": [rule | more]})
+
+
+def allow(m, *rules):
+    return policy("ALLOW", source(m["friend"]), *rules)
+
+
+ALL, HTTP = ["api", "db", "edge"], ["api", "edge"]
+A, B, PART = "192.0.2.0/24", "198.51.100.0/24", "192.0.2.128/25"
+# name -> documents that allow more, and less; what is drained on the way to less. The way back drains nothing.
+NARROWINGS = {
+    "rule": lambda m: (allow(m, blocks(B), blocks(A)), allow(m, blocks(A)), ALL),
+    "value": lambda m: (allow(m, blocks(B, A)), allow(m, blocks(A)), ALL),
+    "subnet": lambda m: (allow(m, blocks(A)), allow(m, blocks(PART)), ALL),
+    "exception": lambda m: (allow(m, blocks(A)), allow(m, blocks(A, excepted=[PART])), ALL),
+    "path": lambda m: (allow(m, to(paths=["/a*"])), allow(m, to(paths=["/a/b", "/a/c*"])), HTTP),
+    "order": lambda m: (allow(m, blocks(A), blocks(B)), allow(m, blocks(B), blocks(A)), []),
+    "denial": lambda m: (policy("DENY", blocks(PART)), policy("DENY", blocks(A)), ALL),
+    "port": lambda m: (policy("DENY", to(ports=["1"])), policy("DENY", blocks(A) | to(ports=[str(ECHO)])), ["db"]),
+    "other-site": lambda m: (
+        policy("DENY", to(ports=["1"])),
+        policy("DENY", to(ports=["443"], hosts=["b.site.test", "b.site.test:*"])),
+        [],
+    ),
+    "audit": lambda m: (policy("AUDIT", blocks(PART)), policy("AUDIT", blocks(A)), []),
+    "key": lambda m: (issuers(m, "new", "old"), issuers(m, "old"), HTTP),
+    "audience": lambda m: (issuers(m, "old"), issuers(m, "old", audiences=["x"]), HTTP),
+}
+
+
+@pytest.mark.parametrize("name", NARROWINGS)
+def test_only_the_listeners_that_lose_access_are_drained_and_weft_says_so(m, name):
+    more, less, drained = NARROWINGS[name](m)
+    change(m, more, True)
+    assert (DRAINS in m.control.weft("apply", "-f", "-", "--dry-run", text=less).stderr) == bool(drained)
+    assert_drains(m, drained, lambda: change(m, less, True))
+    assert_drains(m, [], lambda: change(m, more, True))
+    assert_drains(m, [], lambda: change(m, more, False))
+
+
+def test_a_gateway_drains_the_server_that_loses_a_route_and_no_other(m):
+    def site(*hosts):
+        server = {"port": {"number": 8001, "name": "http", "protocol": "HTTP"}, "hosts": ["*"]}
+        routes = {"hosts": hosts, "gateways": ["shared"], "http": [{"route": [{"destination": {"host": "web"}}]}]}
+        text = document("Gateway", "shared", {"selector": {"istio": "ingressgateway"}, "servers": [server]})
+        return text + document("VirtualService", "shared", routes)
+
+    change(m, site(SITE), True)
+    with ThreadPoolExecutor(1, initializer=m["friend"].enter) as thread:
+        visitor = wait_until(
+            "it listens", lambda: thread.submit(socket.create_connection, (m["edge"].ip4, 8001)).result()
+        )
+    with websocket(visitor):
+        assert_drains(m, [], lambda: change(m, site("b.site.test", SITE), True))
+        assert echoes(visitor)
+        with contextlib.ExitStack() as stack:
+            others = open_streams(m, stack)
+            assert f"Envoy on edge {DRAINS}" in change(m, site("b.site.test"), True).stderr
+            wait_until("it has ended", lambda: not echoes(visitor))
+            assert all(map(echoes, others.values()))
+    change(m, site("b.site.test"), False)
+
+
+def test_a_caller_that_keeps_connecting_is_left_with_no_stream(m):
+    """A route table, which has the policy, reaches Envoy after the listener."""
+    deny, opened = policy("DENY", source(m["stranger"])), []
+    with contextlib.ExitStack() as stack:
+
+        def try_again():
+            with contextlib.suppress(ConnectionError, AssertionError):
+                opened.append(websocket(stack.enter_context(connect(m, "stranger", "service"))))
+
+        with repeating(try_again, 0.002):
+            wait_until("it has some", lambda: opened)
+            change(m, deny, True)
+        wait_until("all have ended", lambda: not any(map(echoes, opened)))
+    change(m, deny, False)
 
 
 def test_counts_survive_changes_of_policies_and_routes(m):
     limit, deny = GUARDS["limit"][0](m), policy("DENY", source(m["friend"]))
-    change(m, limit, True)
+    change(m, limit + deny, True)
     with connect(m, "stranger", "service") as service, connect(m, "stranger", "edge") as edge:
         for connection in service, edge:
             wait_until("the bucket is empty", lambda connection=connection: ask(connection, GUARDED) == 429)
-        change(m, deny, True)
+        change(m, deny, False)
         for place, connection in ("service", service), ("edge", edge):
             with connect(m, "friend", place) as other:
-                wait_until("the policy is in force", lambda other=other: ask(other, "/") == 403)
+                wait_until("the policy is gone", lambda other=other: ask(other, "/") == 200)
             assert ask(connection, GUARDED) == 429
     assert "counts requests separately" in m.control.weft("status").stdout
-    change(m, limit + deny, False)
+    change(m, limit, False)
 
 
 def test_a_policy_does_not_wait_for_a_route_that_envoy_refuses(m):

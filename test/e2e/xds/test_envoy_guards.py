@@ -462,32 +462,3 @@ def test_publish_returns_when_an_envoy_that_polls_has_the_change():
             done = control.weft("publish", "a.site.test", *flags)
             assert done.returncode == 0, done
             assert visit(m, "edge", "a.site.test") == status
-
-
-@pytest.mark.takes_long
-def test_weft_says_that_envoy_accepts_a_revoked_certificate_and_the_remedy_works():
-    with Mesh() as m:
-        control, url = m.server(), "http://web:8080/"
-        gone, thief, friend = (m.host(name).join() for name in ("gone", "thief", "friend"))
-        assert "Envoy" not in control.weft("host", "remove", "gone").stderr + control.weft("status").stdout
-        gone.agent.stop()
-        e = Envoy(behind_envoy(m.host("web"), "web").join(start=False))
-        e.wait()
-        m.wait_service(thief, url)
-        warning = "Envoy on web accepts revoked certificates"
-        assert warning in control.weft("host", "eject", "thief").stderr
-        assert warning in control.weft("status").stdout
-        chain = thief.state / "agent/callers.crt"
-        files = "-cert", chain, "-cert_chain", chain, "-key", chain.with_suffix(".key")
-
-        def enters():
-            request = "GET / HTTP/1.1\r\nhost: web\r\nconnection: close\r\n\r\n"
-            client = f"openssl s_client -connect {e.host.ip4}:8080 -alpn istio -quiet".split()
-            return "200 OK" in control.run(*client, *files, text=request).stdout
-
-        assert enters()
-        assert control.weft("ca", "rotate", "--root").returncode == 0
-        wait_until("the root is replaced", lambda: e.write() or not enters(), 120, every=1)
-        m.wait_service(friend, url)
-        m.host("last").join()
-        assert warning in control.weft("host", "remove", "last").stderr

@@ -49,14 +49,18 @@ class Fault:
         return self.is_server or self.stops_agent
 
 
-def weft(host: Host, *argv: object, codes: Collection[int] = (0,), text: str = "") -> str:
+def run_weft(host: Host, *argv: object, codes: Collection[int] = (0,), text: str = "") -> subprocess.CompletedProcess:
     done = host.weft(*argv, seconds=4 * PATIENCE, text=text)
     transcript = f"{host.name}# weft {' '.join(map(str, argv))}: exit {done.returncode}\n{done.stdout}{done.stderr}"
     with open(host.mesh.dir / "commands.txt", "a") as log:
         print(time.strftime("%T", time.gmtime()), transcript, file=log)
     if done.returncode not in codes:
         raise Failed(transcript[:3000])
-    return done.stdout
+    return done
+
+
+def weft(host: Host, *argv: object, **more: Any) -> str:
+    return run_weft(host, *argv, **more).stdout
 
 
 def mount_disk(host: Host, megabytes: int) -> Host:
@@ -253,10 +257,14 @@ class Company:
         return [server for server in self.servers if server.name != self.fault.host]
 
     def ctl(self, *argv: object, **more: Any) -> str:
+        began = time.time()
         try:
-            return weft(self.mesh.control, *argv, **more)
+            done = run_weft(self.mesh.control, *argv, **more)
         except Failed as e:
             raise ServerFailed(e) from None
+        if "drains the listeners" in done.stderr and "--dry-run" not in argv:
+            self.verdict.add_new_listeners(began, self.fault.delays_changes)
+        return done.stdout
 
     def get(self, target: str) -> dict:
         status, answer = self.mesh.api("GET", target)

@@ -18,8 +18,9 @@ from .probes import Probe
 RESTARTS_KEPT = 8  # docs/guides/upgrade.md: a replaced agent closes its connections after so many more restarts
 # Envoy closes the connections of a replaced listener after its drain time. 1.40 closes those of HTTP in the last third
 # of it. Source: Envoy's release notes, on envoy.reloadable_features.use_connection_event_drain.
-ENVOY_DRAIN_SECONDS = 600
-ENVOY_HTTP_DRAIN_SECONDS = 400
+ENVOY_DRAIN_SECONDS = 30
+ENVOY_HTTP_DRAIN_SECONDS = 20
+ENVOY_ACCESS_SECONDS = 45  # docs/guides/envoy.md: for which a stream may outlast its permission
 LISTENER_KINDS = ("TrafficExtension", "Telemetry", "MeshConfig")  # the same: a change of these replaces a listener
 ALL_SERVICES = (*HOSTS_OF, "")  # the last is for calls that need no instance
 RESET_SECONDS = 1  # for a reset to reach the caller
@@ -96,7 +97,10 @@ class Verdict:
         try:
             yield
         finally:
-            self.new_listeners.append((began, math.inf if is_delayed else time.time()))
+            self.add_new_listeners(began, is_delayed)
+
+    def add_new_listeners(self, began: float, is_delayed: bool) -> None:
+        self.new_listeners.append((began, math.inf if is_delayed else time.time() + RESET_SECONDS))
 
     def set_switch(self, name: str, state: bool | None, at: float) -> None:
         """None: it is being changed."""
@@ -127,10 +131,11 @@ class Verdict:
         return any(r.opened < ended and began + seconds <= r.ended for began, ended in self.new_listeners)
 
     def is_open_at_envoy_since_allowed(self, r: Result) -> bool:
-        """Envoy checks a stream only when it opens."""
+        """Envoy checks a stream only when it opens, and drains its listener later."""
         if r.app not in ENVOYS or r.probe.expect == "forbidden":
             return False
-        return self.must_succeed(dataclasses.replace(r, began=r.opened, ended=r.opened + RESET_SECONDS)) is not False
+        since = max(r.opened, r.began - ENVOY_ACCESS_SECONDS)
+        return r.opened <= r.began and self.must_succeed(dataclasses.replace(r, began=since)) is not False
 
     def violation(self, r: Result) -> str | None:
         if r.is_wrong:

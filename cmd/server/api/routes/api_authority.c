@@ -290,6 +290,7 @@ static void rotate(struct pending *p, const struct rotation_survey *survey)
         r.source.given = &r.given;
     else if (rc == 0 && (r.given.key.text.n || r.given.chain.text.n || r.given.roots.text.n))
         rc = err_set(&err, ERR_INVALID, "certificate is missing");
+    r.source.is_announced = rotation_needs_announcement(c->server);
     if (rc == 0)
         rc = ca_begin(c->server->ca, &r.source, loop_wall_ms(c->server->loop), &record.buf, &err);
     hand_in_or_seek(p, rc, &record, &err);

@@ -307,11 +307,6 @@ static struct str way_back(struct api_call *c, struct str host_id, struct str to
     return STR_NONE;
 }
 
-static void warn_of_envoys(struct api_call *c)
-{
-    json_str_if(&c->writer, "envoyWarning", envoy_warning_of_revocations(c, &c->arena));
-}
-
 void api_eject_host(struct api_call *c)
 {
     const struct registry_host *h = lookup_host(c);
@@ -328,7 +323,7 @@ void api_eject_host(struct api_call *c)
     json_bool(api_begin(c), "ejected", true);
     json_uint(&c->writer, "away", count_away(c->server));
     json_str_if(&c->writer, "warning", way_back(c, id, token));
-    warn_of_envoys(c);
+    json_str_if(&c->writer, "envoyWarning", envoy_warning_of_ejection(c, &c->arena));
     api_end(c, 200);
 }
 
@@ -383,7 +378,7 @@ void api_remove_host(struct api_call *c)
         return;
     }
     json_bool(api_begin(c), "removed", true);
-    warn_of_envoys(c);
+    json_str_if(&c->writer, "envoyWarning", envoy_warning_of_revocations(c, &c->arena));
     api_end(c, 200);
 }
 
@@ -505,17 +500,31 @@ static int change_labels(struct api_call *c, struct str id, struct label_request
     return label_grants_change(s, registry_host(s->registry, id), r, audit, err);
 }
 
+static size_t count_revocations(struct api_call *c, struct str id)
+{
+    const struct store_range range = {
+        .prefix = arena_printf(&c->arena, LEDGER_EJECTIONS "%.*s.", STR_ARG(id)),
+        .keys_only = true};
+    struct err ignored; /* only a warning depends on it */
+    struct store_kv *rows;
+    size_t count;
+
+    return store_list(c->server->store, &range, &c->arena, &rows, &count, NULL, &ignored) ? 0
+                                                                                          : count;
+}
+
 static void change_grants(struct api_call *c, const char *action, change_fn *change)
 {
     struct registry_grant grants[ENROL_GRANTS_MAX];
     struct ledger_audit audit;
     struct str id, list;
     struct err err;
-    size_t count;
+    size_t count, revocations;
     int rc;
 
     if (!api_begin_host_change(c, action, &id, &audit))
         return;
+    revocations = count_revocations(c, id);
     api_read_body(c, &list);
     if (label_grants_are_named(list)) {
         struct label_request r = {.list = list, .is_revocation = change == registry_host_revoke};
@@ -529,7 +538,13 @@ static void change_grants(struct api_call *c, const char *action, change_fn *cha
         rc = change(c->server->registry, id, grants, count, &audit, &err);
     if (rc == 0) /* now, so that the response shows it */
         registration_recheck(c->server, id);
-    reply_host(c, id, rc, &err);
+    if (rc || count_revocations(c, id) <= revocations) {
+        reply_host(c, id, rc, &err);
+        return;
+    }
+    api_write_host(c, api_begin(c), registry_host(c->server->registry, id));
+    json_str_if(&c->writer, "envoyWarning", envoy_warning_of_ejection(c, &c->arena));
+    api_end(c, 200);
 }
 
 void api_grant_host(struct api_call *c)

@@ -1,4 +1,4 @@
-/* Warnings about callers whom agents refuse, and an Envoy still serves.
+/* What a command says about hosts with Envoy when it takes access away.
  *
  * Threads: the server's loop.
  */
@@ -9,12 +9,13 @@
 struct api_call;
 struct arena;
 struct change;
-struct change_result;
+struct impact;
 
-/* Add a finding if the change may refuse callers whose connections an Envoy leaves open. The query
- * needs PEER_QUERY_CONNECTED if envoy_warning_may_apply. */
-void envoy_warning_add(const struct api_call *c, struct change *x, const struct change_result *r);
-bool envoy_warning_may_apply(const struct change *x);
+/* Have `m` find the Envoys that the change drains, and afterwards add a finding that names them. */
+void envoy_warning_prepare(const struct api_call *c, const struct change *x, struct impact *m);
+void envoy_warning_add(struct change *x, const struct impact *m);
 
-/* Say that Envoys accept revoked certificates. Empty if no Envoy is connected. */
+/* Say that Envoys accept revoked certificates. Empty if none does. */
 struct str envoy_warning_of_revocations(const struct api_call *c, struct arena *a);
+/* The same after an ejection or a revoked grant, or else that Envoys drain listeners for it. */
+struct str envoy_warning_of_ejection(const struct api_call *c, struct arena *a);

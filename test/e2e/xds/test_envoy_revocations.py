@@ -1,0 +1,344 @@
+"""Real Envoys refuse hosts that were ejected or removed or have lost a grant, as callee and as caller, and drain the
+listeners that may have a connection with one. Those hosts do not hear of it, like machines in other hands."""
+
+import contextlib
+import json
+import socket
+import subprocess
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import clocks
+import pytest
+from envoy import APIS, Envoy
+from fixtures.envoy_hosts import behind_envoy, document, listener, make_certificate
+from jwt import Issuer
+from mesh import APP, PATIENCE, PORT, PYTHON, Mesh, wait_until
+
+NO_DRAIN = ("--drain-time-s", 0, "--drain-strategy", "immediate")
+ECHO = 9100
+MEMBERS = ("ejected", "removed", "revoked", "friend")
+RECONNECT = "Envoy on db drains the listeners that may have a connection with the host; allowed streams there"
+ACCEPTS = "Envoy on db accepts revoked certificates until they expire, because "
+each_api = pytest.mark.parametrize(
+    "api", [a if a == "grpc" else pytest.param(a, marks=pytest.mark.takes_long) for a in APIS]
+)
+
+
+def member(m, name):
+    """It offers an echo under its own name, and calls as that service."""
+    host = m.host(name).service(name, ECHO, protocol="tcp").app(name, ECHO, APP, MODE="echo")
+    return host.join(services=name)
+
+
+def pinned(host):
+    """A name that leads to the host's agent, also once its endpoint is withdrawn."""
+    name, identity = f"{host.name}.test", f"spiffe://cluster.local/ns/default/sa/{host.name}"
+    port = {"number": ECHO, "name": "tcp", "protocol": "TCP"}
+    entry = {"hosts": [name], "ports": [port], "resolution": "STATIC", "location": "MESH_INTERNAL"}
+    entry |= {"endpoints": [{"address": host.ip4, "serviceAccount": host.name}], "subjectAltNames": [identity]}
+    rule = {"host": name, "trafficPolicy": {"tls": {"mode": "ISTIO_MUTUAL"}}}
+    return document("ServiceEntry", f"pinned-{host.name}", entry) + document("DestinationRule", host.name, rule)
+
+
+def start_envoy(m, api="grpc", flags=NO_DRAIN, callees=()):
+    """It serves db, and calls the first callee at port 9001 of loopback."""
+    host = behind_envoy(m.host("db"), "db", ECHO, "tcp", "echo")
+    for port, callee in enumerate(callees, 9001):
+        listener(host, callee.name, f"127.0.0.1:{port}", f"{callee.name}.test:{ECHO}")
+        m.apply(pinned(callee), sync=False)
+    envoy = Envoy(host.join(start=False), api, flags)
+    envoy.wait()
+    return envoy
+
+
+def cut_off(host):
+    rule = f"type filter hook output priority -300; tcp dport {PORT} drop;"
+    back = f"type filter hook input priority -300; tcp sport {PORT} drop;"
+    done = host.run("nft", "-f", "-", text=f"table inet cut {{\nchain o {{ {rule} }}\nchain i {{ {back} }}\n}}")
+    assert done.returncode == 0, done.stderr
+
+
+def connect(host, address="db", port=ECHO):
+    if address == "db":
+        address = wait_until("db resolves", lambda: host.resolve("db"))[0]
+    with ThreadPoolExecutor(1, initializer=host.enter) as thread:
+        return thread.submit(socket.create_connection, (address, port), PATIENCE).result()
+
+
+def echoes(connection):
+    with contextlib.suppress(ConnectionError):
+        connection.sendall(b"a")
+        return connection.recv(1) == b"a"
+    return False
+
+
+def reaches(*where):
+    with connect(*where) as connection:
+        return echoes(connection)
+
+
+def hold(stack, *where):
+    wait_until(f"{where[0].name} reaches {where[1:]}", lambda: reaches(*where))
+    connection = stack.enter_context(connect(*where))
+    assert echoes(connection)
+    return connection
+
+
+def run(m, *words):
+    done = m.control.weft(*words)
+    assert done.returncode == 0, done.stderr
+    return done.stdout + done.stderr
+
+
+def until(envoy, what, probe):
+    wait_until(what, lambda: envoy.settle() is None and probe())
+
+
+def lists(envoy):
+    context = envoy.wait()["secrets"]["roots"]["validation_context"]
+    return context.get("crl", {}).get("inline_string", "").count("BEGIN X509 CRL")
+
+
+@each_api
+def test_a_revoked_host_is_refused_both_ways_and_only_its_removal_drains_nothing(api):
+    with Mesh() as m, contextlib.ExitStack() as stack:
+        m.server()
+        outside, members = m.host("outside"), [member(m, name) for name in MEMBERS]
+        envoy = start_envoy(m, api, callees=members)
+        ways = {(h.name, "calls"): (h,) for h in members} | {"plaintext": (outside, envoy.host.ip4)}
+        ways |= {(h.name, "is called"): (envoy.host, "127.0.0.1", port) for port, h in enumerate(members, 9001)}
+        assert lists(envoy) == 0
+        for host, words in zip(
+            members, (["eject", "ejected"], ["remove", "removed"], ["revoke", "revoked", "revoked"])
+        ):
+            held = {way: hold(stack, *where) for way, where in ways.items()}
+            lost = [ways.pop((host.name, way)) for way in ("calls", "is called")]
+            drains = words[0] != "remove"
+            cut_off(host)
+            said = run(m, "host", *words)
+            assert (RECONNECT in said) == drains == ("Envoy" in said)
+            until(envoy, f"{host.name} is refused", lambda lost=lost: not any(reaches(*where) for where in lost))
+            ended = {way for way in held if drains and (way[1] == "calls" or way[0] == host.name)}
+            until(envoy, "they have ended", lambda held=held, ended=ended: not any(echoes(held[w]) for w in ended))
+            assert {way for way in held if not echoes(held[way])} == ended
+            assert all(reaches(*where) for where in ways.values())
+        assert "Envoy" not in m.control.weft("status").stdout
+        run(m, "host", "grant", "revoked", "revoked")
+        until(envoy, "the grant is back", lambda: reaches(m["revoked"]))
+
+
+def test_a_kept_connection_of_a_removed_host_gets_no_further_request():
+    with Mesh() as m:
+        m.server()
+        gone, friend = (m.host(name).join() for name in ("removed", "friend"))
+        envoy = Envoy(behind_envoy(m.host("api"), "api").join(start=False), flags=NO_DRAIN)
+        for host in gone, friend:
+            m.wait_service(host, "http://api:8080/")
+        cut_off(gone)
+        run(m, "host", "remove", "removed")
+        assert envoy.settle() is None
+        wait_until("it is refused", lambda: gone.http("http://api:8080/").status == 403)
+        assert gone.http("http://api:8080/").status != 200 and friend.http("http://api:8080/").status == 200
+
+
+@each_api
+def test_no_call_fails_and_nothing_is_drained_during_rotations(api):
+    with Mesh() as m, contextlib.ExitStack() as stack:
+        m.server()
+        thief, friend = member(m, "ejected"), member(m, "friend")
+        envoy = start_envoy(m, api, callees=[friend])
+        hold(stack, thief)
+        cut_off(thief)
+        run(m, "host", "eject", "ejected")
+        until(envoy, "it is refused", lambda: not reaches(thief))
+        ways = (friend,), (envoy.host, "127.0.0.1", 9001)
+        held = [hold(stack, *where) for where in ways]
+
+        def has_ended():
+            assert all(reaches(*where) for where in ways) and not reaches(thief)
+            envoy.write()
+            return "no rotation is under way" in m.control.weft("ca", "status").stdout
+
+        assert "Envoys get the new issuer's revocation list; the old issuer signs" in run(m, "ca", "rotate")
+        wait_until("the issuer is replaced", has_ended, 60)
+        run(m, "ca", "rotate", "--root")
+        wait_until("the root is replaced", has_ended, 60)
+        assert lists(envoy) == 1 and has_ended()
+        assert all(map(echoes, held))
+
+
+def test_a_new_issuer_waits_for_an_envoy_that_is_away():
+    with Mesh() as m:
+        m.server()
+        gone, friend = member(m, "removed"), member(m, "friend")
+        envoy = start_envoy(m)
+        gone.agent.stop()
+        run(m, "host", "remove", "removed")
+        until(envoy, "it has a list", lambda: lists(envoy) == 1)
+        cut_off(envoy.host)
+        m.server_process.stop()
+        m.start_server()
+        m.wait_synced()
+        run(m, "ca", "rotate")
+        wait_until(
+            "only it is awaited", lambda: [h["host"] for h in m.api("GET", "/v1/authority")[1]["waiting"]] == ["db"]
+        )
+        assert m.api("GET", "/v1/authority")[1]["stage"] == "trust" and reaches(friend)
+
+
+@each_api
+def test_a_restart_of_the_server_drains_only_what_was_taken_meanwhile(api):
+    def deny(host):
+        return document("AuthorizationPolicy", host.name, {"action": "DENY", "rules": [source(host)]})
+
+    def source(host):
+        return {"from": [{"source": {"ipBlocks": [host.ip4]}}]}
+
+    with Mesh() as m, contextlib.ExitStack() as stack:
+        m.server()
+        first, second, thief = m.host("first"), m.host("second"), member(m, "ejected")
+        envoy = start_envoy(m, api)
+        m.apply(deny(first), sync=False)
+        until(envoy, "it is refused", lambda: not reaches(first, envoy.host.ip4))
+        plain, mutual = hold(stack, second, envoy.host.ip4), hold(stack, thief)
+        cut_off(thief)
+
+        def while_away(*commands):
+            cut_off(envoy.host)
+            m.server_process.stop()
+            m.start_server()
+            said = [m.control.weft(*words, text=deny(second)).stderr for words in commands]
+            assert envoy.host.run("nft", "delete table inet cut").returncode == 0
+            assert envoy.settle(60) is None
+            return "".join(said)
+
+        assert "Envoy" not in while_away(["delete", "authorizationpolicy/first"])
+        until(envoy, "it is allowed", lambda: reaches(first, envoy.host.ip4))
+        assert echoes(plain) and echoes(mutual)
+        assert RECONNECT in while_away(["host", "eject", "ejected"])
+        wait_until("the ejected host's ends", lambda: not echoes(mutual))
+        assert echoes(plain)
+        assert "Envoy on db drains" in while_away(["apply", "-f", "-"])
+        wait_until("the denied one ends", lambda: not echoes(plain))
+
+
+def test_the_list_lasts_as_long_as_its_issuer_and_goes_with_the_last_certificate():
+    with Mesh() as m:
+        clock = clocks.Clock(m.dir)
+        m.server()
+        gone = member(m, "removed")
+        envoy = start_envoy(m)
+        gone.agent.stop()
+        run(m, "host", "remove", "removed")
+        until(envoy, "it has a list", lambda: lists(envoy) == 1)
+        text = envoy.state()["secrets"]["roots"]["validation_context"]["crl"]["inline_string"]
+
+        def dates(*words, text=None):
+            said = subprocess.run(["openssl", *words, "-noout"], input=text, text=True, capture_output=True, check=True)
+            return [line.split("=")[1] for line in said.stdout.splitlines()]
+
+        issuer = m.control.state / "ca/issuer.crt"
+        assert dates("crl", "-lastupdate", "-nextupdate", text=text) == dates("x509", "-dates", "-in", issuer)
+        m.server_process.stop()
+        m.start_server(env=clock.env)
+        assert lists(envoy) == 1
+        clock.pass_time(hours=7 * 24 + 1)
+        wait_until("it has none", lambda: "crl" not in envoy.state()["secrets"]["roots"]["validation_context"])
+
+
+def test_with_further_roots_weft_says_that_envoy_accepts_a_revoked_host():
+    with Mesh() as m, contextlib.ExitStack() as stack:
+        control = m.server()
+        thief, gone, friend = (member(m, name) for name in ("ejected", "removed", "friend"))
+        envoy = start_envoy(m)
+        make_certificate(control, "other", "other.test")
+        root = {"pem": (control.dir / "other.crt").read_text()}
+        m.apply(document("MeshConfig", "default", {"caCertificates": [root]}))
+        held = [hold(stack, host) for host in (thief, friend)]
+        cut_off(thief)
+        gone.agent.stop()
+        for words in ("host", "eject", "ejected"), ("host", "remove", "removed"):
+            assert ACCEPTS + "the MeshConfig has further roots" in run(m, *words)
+        assert ACCEPTS in control.weft("status").stdout
+        assert lists(envoy) == 0 and reaches(thief) and all(map(echoes, held))
+        m.apply(
+            document("MeshConfig", "default", {"caCertificates": [root | {"trustDomains": ["a.test"]}]}), sync=False
+        )
+        until(envoy, "it is refused", lambda: not reaches(thief) and not echoes(held[0]))
+        assert reaches(friend) and ACCEPTS not in control.weft("status").stdout
+
+
+def test_with_an_imported_root_weft_says_so_too(tmp_path):
+    words = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=corp -days 3650 -keyout ca-key.pem"
+    usage = "-addext", "keyUsage=critical,keyCertSign,cRLSign"
+    subprocess.run(["openssl", *words.split(), *usage, "-out", "ca-cert.pem"], cwd=tmp_path, check=True)
+    (tmp_path / "root-cert.pem").write_text((tmp_path / "ca-cert.pem").read_text())
+    with Mesh() as m:
+        m.server("control", "--ca", tmp_path)
+        m.host("ejected").join(start=False)
+        envoy = start_envoy(m)
+        assert ACCEPTS + "an imported root may have further issuers" in run(m, "host", "eject", "ejected")
+        assert lists(envoy) == 0
+
+
+def test_a_caller_is_drained_when_it_loses_a_service_but_not_when_the_last_host_goes():
+    with Mesh() as m, contextlib.ExitStack() as stack:
+        m.server()
+        _, gone = (m.host(n).service(n, 8080, protocol="http").app(n, 8080, APP).join() for n in ("web", "gone"))
+        envoy = Envoy(listener(m.host("shop")).join(start=False), flags=NO_DRAIN)
+        until(
+            envoy, "it calls both", lambda: {envoy.call(f"http://{n}:8080/").status for n in ("web", "gone")} == {200}
+        )
+        stream = stack.enter_context(connect(envoy.host, "127.0.0.1", 9000))
+        stream.sendall(b"GET /echo HTTP/1.1\r\nhost: web:8080\r\nconnection: upgrade\r\nupgrade: websocket\r\n\r\n")
+        assert stream.recv(4096).startswith(b"HTTP/1.1 101")
+        gone.agent.stop()
+        run(m, "host", "remove", "gone")
+        until(envoy, "it has no endpoint", lambda: envoy.call("http://gone:8080/").status != 200)
+        assert "Envoy" not in run(m, "delete", "service/gone")
+        until(envoy, "it is unknown", lambda: envoy.call("http://gone:8080/").status == 404)
+        rule = {"hosts": ["web"], "http": [{"route": [{"destination": {"host": "web"}}], "timeout": "9s"}]}
+        assert "Envoy" not in m.apply(document("VirtualService", "web", rule)).stderr
+        assert envoy.settle() is None and echoes(stream)
+        said = m.apply(document("Sidecar", "default", {"egress": [{"hosts": ["other/*"]}]})).stderr
+        assert "Envoy on shop drains" in said
+        wait_until("it has ended", lambda: not echoes(stream))
+
+
+def test_with_the_advised_flags_a_connection_ends_in_45_s_and_a_new_key_is_known_in_a_minute():
+    with Mesh() as m, contextlib.ExitStack() as stack:
+        control, outside = m.server(), m.host("outside")
+        old, new = (Issuer(m.dir, "a", kid) for kid in ("old", "new"))
+        keys = control.dir / "keys.json"
+        keys.write_text(json.dumps(old.jwks))
+        issuer = control.start("keys", PYTHON, "-m", "http.server", 7000)
+        wait_until("the keys are served", lambda: control.listens(7000))
+        rule = {"issuer": "a", "jwksUri": f"http://{control.ip4}:7000/keys.json"}
+        m.apply(
+            document("RequestAuthentication", "a", {"selector": {"matchLabels": {"app": "api"}}, "jwtRules": [rule]})
+        )
+        host = behind_envoy(behind_envoy(m.host("db"), "api"), "db", ECHO, "tcp", "echo")
+        envoy = Envoy(host.join(start=False))
+        envoy.wait()
+
+        def accepts(who):
+            return (
+                outside.http(f"http://{host.ip4}:8080/", headers={"authorization": f"Bearer {who.token()}"}).status
+                == 200
+            )
+
+        assert accepts(old) and not accepts(new)
+        connection = hold(stack, outside, host.ip4)
+        keys.write_text(json.dumps(new.jwks))
+        began = time.monotonic()
+        rules = [{"from": [{"source": {"ipBlocks": [outside.ip4]}}], "to": [{"operation": {"ports": [str(ECHO)]}}]}]
+        rules += [{"to": [{"operation": {"ports": ["8080"], "paths": ["/admin"]}}]}]
+        m.apply(document("AuthorizationPolicy", "deny", {"action": "DENY", "rules": rules}))
+        wait_until("it has ended", lambda: not echoes(connection), 45, every=0.5)
+        wait_until("the key is known", lambda: accepts(new), began + 60 - time.monotonic(), every=1)
+        assert not accepts(old)
+        issuer.stop()
+        wait_until("a fetch has failed", lambda: any(envoy.stats("jwks_fetch_failed").values()), 60, every=1)
+        time.sleep(6)  # the keys are older than their cache_duration now
+        assert accepts(new)
