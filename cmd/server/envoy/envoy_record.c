@@ -1,6 +1,6 @@
-/* The record of what an Envoy's filter chains grant (proxy/xds/envoy/drain.c). It is stored, so that
- * a restart, or a move to another server, drains only what was taken away meanwhile. The Envoy does
- * not wait for that write. */
+/* The record of what an Envoy's filter chains grant (proxy/xds/envoy/drain.c). It is stored, so
+ * that a restart, or a move to another server, drains only what was taken away meanwhile. The Envoy
+ * does not wait for that write. */
 #include "cmd/server/envoy/envoy_parts.h"
 #include "mesh/base/mem.h"
 #include "mesh/format/json.h"

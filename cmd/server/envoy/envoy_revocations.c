@@ -1,12 +1,13 @@
-/* What all Envoys are told of ejections, removals and revoked grants: a revocation list, so that they
- * refuse new connections and requests, and the events for which they drain open ones. Hosts are removed every
- * day, so a removal is no such event.
+/* What all Envoys are told of ejections, removals and revoked grants: a revocation list, so that
+ * they refuse new connections and requests, and the events for which they drain open ones. Hosts
+ * are removed every day, so a removal is no such event.
  *
  * The list is valid for as long as its issuer is. Envoy refuses all peers once a list has expired,
  * and no server may be there to renew it. */
 #include "cmd/server/envoy/envoy_parts.h"
 #include "cmd/server/hosts/revoked_certificates.h"
 #include "cmd/server/publish/publish.h"
+#include "mesh/base/bounded.h"
 #include "mesh/base/text.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/kinds/mesh_config.h"
@@ -81,15 +82,15 @@ static int list_events(const struct server_state *s, struct envoy_revocations *r
 {
     struct arena *a = &r->arena;
     struct ledger_ejection *rows;
-    struct envoy_revocation *next;
     size_t count;
 
     if (ledger_ejection_list(s->store, a, &rows, &count, err))
         return -1;
-    r->events = next = ARENA_ARRAY(a, count + 1, struct envoy_revocation);
+    r->events = ARENA_ARRAY(a, count + 1, struct envoy_revocation);
     if (!ca_is_cross_signed(s->ca))
-        *next++ = (struct envoy_revocation){.id = arena_hex(a, ca_pin(s->ca), HASH_BYTES)};
-    r->root_event_count = (size_t)(next - r->events);
+        NEXT_SLOT(r->events, r->event_count, count + 1) =
+            (struct envoy_revocation){.id = arena_hex(a, ca_pin(s->ca), HASH_BYTES)};
+    r->root_event_count = r->event_count;
     for (const struct ledger_ejection *row = rows; row < rows + count; row++) {
         const struct ledger_revoked what = ledger_revoked_of(row);
         struct str identities = STR_NONE;
@@ -103,9 +104,9 @@ static int list_events(const struct server_state *s, struct envoy_revocations *r
         } else {
             continue;
         }
-        *next++ = (struct envoy_revocation){row->host, identities};
+        NEXT_SLOT(r->events, r->event_count, count + 1) =
+            (struct envoy_revocation){row->host, identities};
     }
-    r->event_count = (size_t)(next - r->events);
     return 0;
 }
 

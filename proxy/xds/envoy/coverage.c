@@ -110,7 +110,7 @@ typedef bool relation_fn(const struct node *item, const struct node *partner);
 static const struct node *find_partner(const struct node *item, const struct node *list,
                                        const struct node *start, relation_fn *fits)
 {
-    for (size_t i = 0; list && i < list->count; i++, start = start->next) {
+    for (size_t i = 0; list && list->first && i < list->count; i++, start = start->next) {
         start = start ? start : list->first;
         if (fits(item, start))
             return start;

@@ -26,7 +26,7 @@ void coverage_add_value(struct arena *a, struct node *values, enum pattern_kind 
 struct str coverage_subject(struct arena *a, enum attribute id); /* as in the rules of policies */
 struct node *coverage_of_policy(struct arena *a, const struct authorization_rule *r);
 
-/* Does each rule of `narrow` lie within one of `wide`? `scope` is a clause with the exact host names
- * and ports that requests can have, or NULL. Rules that lie outside it do not count. */
+/* Does each rule of `narrow` lie within one of `wide`? `scope` is a clause with the exact host
+ * names and ports that requests can have, or NULL. Rules that lie outside it do not count. */
 bool coverage_is_within(const struct node *narrow, const struct node *wide,
                         const struct node *scope);

@@ -14,7 +14,7 @@ import pytest
 from conftest import APP
 from envoy import Envoy
 from fixtures.acme import GATEWAY, RATE_LIMITED, credential, make_certificate, start_pebble
-from fixtures.envoy_hosts import SHOP, sidecar
+from fixtures.envoy_hosts import SHOP, document, sidecar
 from mesh import PORT, PYTHON, Mesh, wait_until
 from servers import LINK_PORT, Servers
 
@@ -288,6 +288,35 @@ def test_an_envoy_follows_a_rotation_and_a_new_writer(s):
     wait_steady(s)
 
 
+@pytest.mark.takes_long
+def test_an_envoy_that_moves_to_another_server_is_drained_only_for_what_it_has_missed(s):
+    host = sidecar(s.mesh, "till").join(start=False)
+    first, second = s.followers()[:2]
+
+    def deny(*blocks):
+        rules = [{"from": [{"source": {"ipBlocks": blocks}}]}]
+        spec = {"selector": {"matchLabels": {"app": "till"}}, "action": "DENY", "rules": rules}
+        return second.host.weft("apply", "-f", "-", text=document("AuthorizationPolicy", "till", spec)).stderr
+
+    def listeners_at(server):
+        confine(host, server)
+        wait_until("it has moved", lambda: server.host.ip4 in host.run("ss", "-Htn", "state", "established").stdout, 60)
+        return e.wait()["listeners"]
+
+    confine(host, first)
+    with Envoy(host, "rest") as e:
+        states = [listeners_at(first)]
+        assert "Envoy on till drains" in deny("192.0.2.0/24")
+        states += [listeners_at(first), listeners_at(second)]
+        confine(host, s.writer())
+        assert "Envoy on till drains" in deny("192.0.2.0/23")
+        states += [listeners_at(s.writer()), listeners_at(first)]
+        assert states[0] != states[1] == states[2] != states[3] == states[4]
+    count = len(rows(s.writer(), "/envoy/*"))
+    weft(first, "host", "remove", "till")
+    assert len(rows(s.writer(), "/envoy/*")) == count - 1
+
+
 # ---- gossip ----
 
 
@@ -370,8 +399,8 @@ def edge(s, gateway, name):
     wait_until("the gateway has moved", lambda: s.server_of(gateway) is server, 60, every=0.2)
     s.mesh.apply(GATEWAY.replace("credentialName: shop", f"credentialName: {name}"), sync=False)
     yield gateway
-    for document in ("virtualservice", "shop"), ("gateway", "edge"), ("credential", name):
-        s.mesh.delete(*document, sync=False)
+    for one in ("virtualservice", "shop"), ("gateway", "edge"), ("credential", name):
+        s.mesh.delete(*one, sync=False)
     wait_until("the site is gone", lambda: not shown(gateway), every=0.2)
     wait_until("no challenge is left", lambda: not any(rows(x, "/acme/challenge/*") for x in s), every=0.2)
 

@@ -86,6 +86,9 @@ def without_sources(x):
 def everything(m):
     """(host, api) -> state, under all rules of envoy_rules.yaml; (host, "exported") has the files."""
     m.apply(all_rules(m))
+    Envoy(m["shop"], "files", start=False)
+    m.host("thief").join(start=False)
+    assert m.control.weft("host", "eject", "thief").returncode == 0  # for a revocation list and a drain
     found = {}
     for api in "files", "rest", "delta", "grpc":
         with Envoy(m["shop"], api) as shop, Envoy(m["door"], api) as door:

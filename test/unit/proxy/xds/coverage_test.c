@@ -1,4 +1,5 @@
-/* Whether the rules of one policy lie within those of another, against the requests that they match. */
+/* Whether the rules of one policy lie within those of another, against the requests that they
+ * match. */
 #include "proxy/xds/envoy/coverage.h"
 
 #include "test/test.h"
