@@ -30,6 +30,7 @@ void validate_index_free(struct validate_index *x)
     multimap_done(&x->policies);
     multimap_done(&x->selectors);
     multimap_done(&x->servers);
+    multimap_done(&x->related);
     str_free(x->domain);
     mem_free(x);
 }
@@ -193,6 +194,7 @@ void validate_index_set(struct validate_index *x, struct object *o, bool is_adde
     if (kind == KIND_GATEWAY)
         set_servers(x, o, is_added, &a);
     set_selector(x, o, is_added, &a);
+    relations_set(x, o, is_added, &a);
     arena_done(&a);
 }
 

@@ -6,6 +6,7 @@
 #include "mesh/kinds/check.h"
 #include "mesh/kinds/kinds.h"
 
+struct gateway;
 struct gateway_server;
 
 /* ---- index.c ---- */
@@ -23,6 +24,7 @@ struct validate_index {
     struct multimap policies;      /* FQDN: DestinationRules */
     struct multimap selectors;     /* see index_selecting() and index_in_namespace() */
     struct multimap servers;       /* see index_servers() */
+    struct multimap related;       /* see relations.h */
 };
 
 /* Servers of different families cannot share a port. */
@@ -91,6 +93,12 @@ bool world_is_bystander(const struct world *w, const struct check *c);
 /* The unchanged document of `c` depends on `target`. The error is reported at the change. */
 void world_fail_in_use(struct world *w, const struct check *c, const struct object *target,
                        struct str detail);
+
+/* ---- relations.c ---- */
+
+void relations_set(struct validate_index *x, struct object *o, bool is_added, struct arena *a);
+/* Return the policies, limits and extensions that may concern a host of the Gateway. */
+struct object_list related_policies(struct world *w, const struct gateway *g);
 
 /* ---- workloads.c ---- */
 

@@ -191,9 +191,8 @@ static bool is_candidate(const struct site_change *x, const struct object *o)
         !(str_eq(o->meta.ns, w->root_namespace) || !w->scope ||
           namespace_list_allows(w->scope->own_namespaces, o->meta.ns)))
         return false;
-    if (o->meta.kind->id != KIND_AUTHORIZATION_POLICY) /* a site's limit is for its own routes */
-        return labels_get(&o->meta.labels, STR(SITE_LABEL)).n == 0;
-    return p->action != AUTHZ_AUDIT && !authorization_is_dry_run(o) && !is_sites_own(x, o);
+    return o->meta.kind->id != KIND_AUTHORIZATION_POLICY ||
+           (p->action != AUTHZ_AUDIT && !authorization_is_dry_run(o) && !is_sites_own(x, o));
 }
 
 /* A policy that names a host may also be one of the backend, which every gateway and port reach. */
@@ -248,9 +247,8 @@ static const struct object *find_former(const struct world *w, struct str site)
 
 void site_coverage_check(struct world *w, const struct check *c, const struct object *o)
 {
-    static const enum kind_id kinds[] = {KIND_AUTHORIZATION_POLICY, KIND_REQUEST_AUTHENTICATION,
-                                         KIND_RATE_LIMIT, KIND_TRAFFIC_EXTENSION, KIND_WASM_PLUGIN};
     struct site_change x = {w, c, .after = o, .site = labels_get(&o->meta.labels, STR(SITE_LABEL))};
+    struct object_list policies;
     const struct object *mesh;
 
     x.before = x.site.n ? find_former(w, x.site) : NULL;
@@ -260,12 +258,9 @@ void site_coverage_check(struct world *w, const struct check *c, const struct ob
     x.is = o->spec;
     mesh = world_find(w, KIND_MESH_CONFIG, w->root_namespace, STR(MESH_CONFIG_NAME));
     x.trusts_proxies = mesh_config_trusts_proxies(mesh ? mesh->spec : NULL);
-    for (size_t i = 0; i < COUNT(kinds); i++) {
-        struct multimap_list all = world_of_kind(w, kinds[i]);
-
-        for (const struct object *policy; (policy = pop_last(&all));) {
-            if (is_candidate(&x, policy))
-                compare_coverage(&x, policy);
-        }
+    policies = related_policies(w, x.was);
+    for (size_t i = 0; i < policies.count; i++) {
+        if (is_candidate(&x, policies.items[i]))
+            compare_coverage(&x, policies.items[i]);
     }
 }

@@ -230,13 +230,15 @@ static bool is_for_other_gateways(struct search *x, const struct object *policy)
 static void search_other_policies(struct search *x)
 {
     const struct gateway_server *s = ((const struct gateway *)x->gateway->spec)->servers;
-    struct multimap_list all = world_of_kind(x->w, KIND_AUTHORIZATION_POLICY);
+    const struct object_list all = related_policies(x->w, x->gateway->spec);
 
-    for (const struct object *o; (o = pop_last(&all));) {
+    for (size_t i = all.count; i > 0; i--) {
+        const struct object *o = all.items[i - 1];
         const struct authorization_policy *p = o->spec;
         struct str named, missed;
 
-        if (labels_get(&o->meta.labels, STR(SITE_LABEL)).n || p->action == AUTHZ_ALLOW ||
+        if (o->meta.kind->id != KIND_AUTHORIZATION_POLICY ||
+            labels_get(&o->meta.labels, STR(SITE_LABEL)).n || p->action == AUTHZ_ALLOW ||
             p->action == AUTHZ_AUDIT ||
             !(str_eq(o->meta.ns, x->gateway->meta.ns) || str_eq(o->meta.ns, x->w->root_namespace)))
             continue;

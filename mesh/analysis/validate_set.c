@@ -1,11 +1,14 @@
 /* Which checks a document gets, and which others a change concerns. */
 #include "mesh/analysis/parts.h"
 
+#include "mesh/analysis/relations.h"
 #include "mesh/kinds/credential.h"
+#include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/identity_provider.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/service_entry.h"
 #include "mesh/kinds/shared_issuers.h"
+#include "mesh/kinds/site.h"
 #include "mesh/schema/namespace_list.h"
 
 /* The MeshConfig's CA certificates get the same checks as a Credential's. */
@@ -157,16 +160,21 @@ static void note_lost_hosts(struct world *w, const struct object *old)
         note_if_lost(w, e->hosts[i], old->meta.ns);
 }
 
-/* Check the stored documents of a kind. Those of the change, which have nodes, were checked. */
-static void recheck(struct world *w, enum kind_id kind, check_fn *check, struct findings *found)
+/* Check the documents of a kind among these, or with NULL all of that kind. Those of the change,
+ * which have nodes, were checked. */
+static void recheck(struct world *w, enum kind_id kind, struct related *some, check_fn *check,
+                    struct findings *found)
 {
-    struct multimap_list list = world_of_kind(w, kind);
+    const struct multimap_list all = world_of_kind(w, kind);
+    const struct object_list list = some ? related_sorted(some) : (struct object_list){0};
 
-    for (size_t i = 0; i < list.count; i++) {
-        const struct object *o = list.items[i];
+    for (size_t i = 0; i < (some ? list.count : all.count); i++) {
+        const struct object *o = some ? list.items[i] : all.items[i];
         struct findings own;
         const struct check c = {&o->meta, &own};
 
+        if (o->meta.kind->id != kind)
+            continue;
         findings_init(&own, found->arena);
         check(w, &c, o);
         for (struct finding *x = own.first; x; x = x->next) {
@@ -189,26 +197,71 @@ static void recheck(struct world *w, enum kind_id kind, check_fn *check, struct 
     }
 }
 
+/* The documents that refer to those of a change. */
+struct dependents {
+    struct related of_credentials, routes, sites;
+    bool has_all_routes;
+};
+
+/* Return the name without this end. */
+static struct str stem_of(struct str name, struct str end)
+{
+    return str_sub(name, 0, name.n - (str_ends(name, end) ? end.n : 0));
+}
+
+/* `old` is the stored version of the document, or NULL. */
+static void add_dependents(struct world *w, const struct object_meta *m, const struct object *old,
+                           struct dependents *d)
+{
+    const enum kind_id kind = m->kind->id;
+
+    if (kind == KIND_CREDENTIAL) {
+        related_add(&d->of_credentials, w->index, RELATED_CREDENTIAL, m->name);
+        related_add(&d->of_credentials, w->index, RELATED_CREDENTIAL,
+                    stem_of(m->name, STR("-cacert")));
+    }
+    if (kind == KIND_GATEWAY)
+        related_add(&d->routes, w->index, RELATED_GATEWAY,
+                    arena_printf(&w->scratch, "%.*s/%.*s", STR_ARG(m->ns), STR_ARG(m->name)));
+    if (kind == KIND_DESTINATION_RULE && old) {
+        const struct str fqdn =
+            world_fqdn(w, ((const struct destination_rule *)old->spec)->host, m->ns);
+
+        related_add(&d->routes, w->index, RELATED_DESTINATION, fqdn);
+        d->has_all_routes |= str_has(fqdn, '*');
+    }
+    if (kind == KIND_VIRTUAL_SERVICE || kind == KIND_RATE_LIMIT)
+        related_add_named(&d->sites, w->index, KIND_GATEWAY, m->ns, m->name);
+    for (enum site_restriction i = 0; kind == KIND_AUTHORIZATION_POLICY && i < SITE_RESTRICTIONS;
+         i++)
+        related_add_named(&d->sites, w->index, KIND_GATEWAY, m->ns,
+                          stem_of(m->name, site_policy_name(&w->scratch, STR(""), i)));
+}
+
 /* Check the references that a change may break. */
 static void check_dependents(struct world *w, struct findings *f)
 {
+    const struct related none = {.arena = &w->scratch};
+    struct dependents d = {none, none, none, false};
+    const struct map_entry *lost;
+
+    for (size_t i = 0; i < w->touched->count; i++)
+        add_dependents(w, &w->touched->items[i]->meta, w->replaced[i], &d);
+    for (size_t i = 0; (lost = map_each(&w->lost_hosts, &i));)
+        related_add(&d.routes, w->index, RELATED_DESTINATION, lost->key);
     w->wants_breaks_only = true;
     mesh_settings_check_change(w, f);
-    if (touches(w, KIND_CREDENTIAL))
-        recheck(w, KIND_GATEWAY, gateways_check_credentials, f);
-    if (touches(w, KIND_DESTINATION_RULE) || touches(w, KIND_GATEWAY) || w->lost_hosts.count)
-        recheck(w, KIND_VIRTUAL_SERVICE, routes_check_references, f);
+    recheck(w, KIND_GATEWAY, &d.of_credentials, gateways_check_credentials, f);
+    recheck(w, KIND_VIRTUAL_SERVICE, d.has_all_routes ? NULL : &d.routes, routes_check_references,
+            f);
     if (touches_mesh_mode(w))
-        recheck(w, KIND_DESTINATION_RULE, destination_rules_check_strict, f);
-    if (touches(w, KIND_CREDENTIAL))
-        recheck(w, KIND_AUTHORIZATION_POLICY, policies_check_users, f);
-    if (touches(w, KIND_AUTHORIZATION_POLICY) || touches(w, KIND_VIRTUAL_SERVICE) ||
-        touches(w, KIND_RATE_LIMIT) || touches(w, KIND_MESH_CONFIG))
-        recheck(w, KIND_GATEWAY, sites_check, f);
+        recheck(w, KIND_DESTINATION_RULE, NULL, destination_rules_check_strict, f);
+    recheck(w, KIND_AUTHORIZATION_POLICY, &d.of_credentials, policies_check_users, f);
+    recheck(w, KIND_GATEWAY, touches(w, KIND_MESH_CONFIG) ? NULL : &d.sites, sites_check, f);
     if (touches(w, KIND_MESH_CONFIG)) {
-        recheck(w, KIND_AUTHORIZATION_POLICY, sites_check_addresses, f);
-        recheck(w, KIND_AUTHORIZATION_POLICY, policies_check_providers, f);
-        recheck(w, KIND_TELEMETRY, policies_check_providers, f);
+        recheck(w, KIND_AUTHORIZATION_POLICY, NULL, sites_check_addresses, f);
+        recheck(w, KIND_AUTHORIZATION_POLICY, NULL, policies_check_providers, f);
+        recheck(w, KIND_TELEMETRY, NULL, policies_check_providers, f);
     }
 }
 

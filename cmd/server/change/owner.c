@@ -1,7 +1,6 @@
 #include "cmd/server/change/owner.h"
 
 #include "cmd/server/publish/publish.h"
-#include "mesh/analysis/validate_set.h"
 
 static struct str owner_of(const struct object *o)
 {
@@ -23,18 +22,21 @@ static void mark(struct object *o, struct str owner, struct arena *a)
 
 static void prune(struct change *x, struct publish *p)
 {
-    size_t count;
-    struct object *const *all = publish_objects(p, &count);
+    struct related related = {.arena = x->arena};
+    struct object_list owned;
     struct map listed;
 
+    related_add(&related, publish_index(p), RELATED_OWNER, x->owner);
+    owned = related_sorted(&related);
     map_init(&listed);
     for (size_t i = 0; i < x->objects.count; i++)
         map_put(&listed, object_label(x->arena, &x->objects.items[i]->meta), x);
-    for (size_t i = 0; i < count; i++) {
-        if (str_eq(owner_of(all[i]), x->owner) &&
-            (x->ns.n == 0 || str_eq(all[i]->meta.ns, x->ns)) && !change_passes_over(x, all[i]) &&
-            !map_get(&listed, object_label(x->arena, &all[i]->meta)))
-            change_add_deletion(x, &all[i]->meta);
+    for (size_t i = 0; i < owned.count; i++) {
+        const struct object *o = owned.items[i];
+
+        if (str_eq(owner_of(o), x->owner) && (x->ns.n == 0 || str_eq(o->meta.ns, x->ns)) &&
+            !change_passes_over(x, o) && !map_get(&listed, object_label(x->arena, &o->meta)))
+            change_add_deletion(x, &o->meta);
     }
     map_done(&listed);
 }

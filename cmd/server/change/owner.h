@@ -9,8 +9,7 @@
 #pragma once
 
 #include "cmd/server/change/change.h"
-
-#define OWNER_ANNOTATION "weft/owner"
+#include "mesh/analysis/relations.h"
 
 /* Mark the documents of the change, and add the deletions. */
 void owner_settle(struct change *x, struct publish *p, struct findings *conflicts);
