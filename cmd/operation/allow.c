@@ -218,14 +218,23 @@ static int preview(struct allow *x)
 
 /* ---- the result ---- */
 
-/* Return the first step about a policy that refuses the call, or else the last such step. */
-static const struct node *find_verdict(const struct node *explanation)
+/* Return the step about a policy that decides at the first endpoints where the call is not judged
+ * as was asked, or else at the last. */
+static const struct node *find_verdict(const struct allow *x, const struct node *explanation)
 {
     const struct node *verdict = NULL;
+    bool is_decided = false;
 
     for (const struct node *n = node_first(explanation, "steps"); n; n = n->next) {
-        if (str_eq(node_text(n, "name"), STR("policy")) && !node_is_true(verdict, "refuses"))
+        const bool begins_group = str_eq(node_text(n, "name"), STR("endpoints"));
+
+        if (begins_group && verdict && node_is_true(verdict, "refuses") != x->removes)
+            break;
+        is_decided &= !begins_group;
+        if (str_eq(node_text(n, "name"), STR("policy")) && !is_decided) {
             verdict = n;
+            is_decided = node_is_true(n, "refuses");
+        }
     }
     return verdict;
 }
@@ -233,8 +242,7 @@ static const struct node *find_verdict(const struct node *explanation)
 /* Say so if other rules keep the call from being judged as was asked. Returns an exit code. */
 static int check_effect(struct allow *x)
 {
-    const struct node *answer = x->caller_name.n ? allow_explain(x, x->caller_name) : NULL,
-                      *verdict = find_verdict(answer);
+    const struct node *answer = allow_explain_caller(x), *verdict = find_verdict(x, answer);
     const struct str document = node_text(verdict, "document"),
                      identity = node_text(answer, "identity");
 
@@ -246,6 +254,15 @@ static int check_effect(struct allow *x)
              STR_ARG(x->service_name), STR_ARG(x->service_name));
         return EXIT_FINDINGS;
     }
+    if (x->removes && !verdict)
+        tell(x->args, TELL_WARNING,
+             "it could not be checked whether another rule still allows %s; weft describe service "
+             "%.*s -n %.*s "
+             "lists the policies",
+             x->args->rest[0], STR_ARG(node_text(x->service, "name")),
+             STR_ARG(node_text(x->service, "namespace")));
+    else if (x->removes && node_is_true(verdict, "refuses"))
+        allow_warn_of_other_calls(x, identity);
     if (!verdict || node_is_true(verdict, "refuses") == x->removes)
         return EXIT_DONE;
     if (x->removes && !allow_has_principal(x, identity))

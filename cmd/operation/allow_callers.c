@@ -5,6 +5,7 @@
 #include "cmd/cli/tell.h"
 #include "cmd/operation/secure_policy.h"
 #include "cmd/operation/service_lookup.h"
+#include "cmd/operation/site/tree.h"
 #include "mesh/base/addr.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json_writer.h"
@@ -34,7 +35,7 @@ static void add_principal(struct allow *x, struct str id)
         node_append(x->principals, node_string(&x->call->arena, principal_of(id)));
 }
 
-const struct node *allow_explain(struct allow *x, struct str caller)
+static const struct node *explain(struct allow *x, struct str caller)
 {
     struct buf body;
     struct json_writer w = json_writer(&body);
@@ -50,6 +51,38 @@ const struct node *allow_explain(struct allow *x, struct str caller)
                    buf_str(&body), &ignored);
     buf_done(&body);
     return rc == 0 && x->call->status == 200 ? x->call->root : NULL;
+}
+
+/* After the removal of a principal, the service or host that it is named after stands for it. */
+const struct node *allow_explain_caller(struct allow *x)
+{
+    const struct node *answer;
+
+    if (x->caller_name.n || !x->removes)
+        return x->caller_name.n ? explain(x, x->caller_name) : NULL;
+    x->caller_name = service_name_identity(x->call, x->principals->first->text,
+                                           node_text(x->service, "trustDomain"));
+    if (str_starts(x->caller_name, STR(AS_HOST)))
+        x->caller_name = str_sub(x->caller_name, strlen(AS_HOST), x->caller_name.n);
+    answer = explain(x, x->caller_name);
+    return allow_has_principal(x, node_text(answer, "identity")) ? answer : NULL;
+}
+
+/* The description is from before the removal, which has left the policies of others alone. */
+void allow_warn_of_other_calls(struct allow *x, struct str identity)
+{
+    struct str rest = principal_of(identity), ns = STR_NONE;
+
+    for (int i = 0; i < 3; i++) /* DOMAIN/ns/NAMESPACE/ */
+        (void)str_cut(&rest, '/', &ns);
+    ns = arena_printf(&x->call->arena, "namespace %.*s", STR_ARG(ns));
+    for (const struct node *n = node_first(x->service, "documents"); n; n = n->next) {
+        if (str_eq(node_text(n, "action"), STR("ALLOW")) && !node_is_true(n, "dryRun") &&
+            (tree_has(n, "sources", ns) || (tree_has(n, "sources", principal_of(identity)) &&
+                                            !str_eq(node_text(n, "reach"), STR("own")))))
+            tell(x->args, TELL_WARNING, "the policy %.*s may still allow some calls of %s",
+                 STR_ARG(service_label(&x->call->arena, n)), x->args->rest[0]);
+    }
 }
 
 /* ---- the caller ---- */
@@ -145,7 +178,7 @@ static int refuse_gateway_host(struct allow *x, const struct node *host)
 /* Allowing an identity that the calls do not have would lock the caller out. */
 static int refuse_other_identity(struct allow *x)
 {
-    const struct node *answer = allow_explain(x, x->caller_name);
+    const struct node *answer = explain(x, x->caller_name);
     const struct str identity = node_text(answer, "identity"), as = node_text(answer, "caller");
 
     if (identity.n == 0 || allow_has_principal(x, identity))
