@@ -135,6 +135,14 @@ static void write_object(struct openapi *o, const struct request_member *members
     json_end(w);
 }
 
+void openapi_write_component(struct openapi *o, const char *name,
+                             const struct request_member *members)
+{
+    json_object(&o->writer, name);
+    write_object(o, members, NULL, false);
+    json_end(&o->writer);
+}
+
 void openapi_write_members(struct openapi *o, const struct request_member *members,
                            const struct node *entry, bool only_reads)
 {

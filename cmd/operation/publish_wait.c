@@ -3,6 +3,7 @@
 #include "cmd/cli/host_verdict.h"
 #include "cmd/cli/screen.h"
 #include "cmd/cli/tell.h"
+#include "cmd/operation/publish_calls.h"
 #include "cmd/operation/secure_policy.h"
 #include "cmd/operation/site/plan.h"
 #include "cmd/operation/site/tree.h"
@@ -16,7 +17,7 @@
 #define POLL_FIRST_MS 50
 #define POLL_MAX_MS   500
 #define PROBE_MS      3000  /* for the response of a gateway */
-#define STARTING_MS   3000  /* for a freed port to be bound */
+#define STARTING_MS   3000  /* for a freed port to be bound, or a revision to arrive */
 #define REPORT_MS     6000  /* for an agent to notice that a program has started, and report it */
 #define REPAIR_MS     30000 /* for the gateways to serve restored documents */
 #define DATE_BYTES    10u
@@ -29,11 +30,9 @@ enum { REPEAT = -2, NEXT_STEP = -1 };
 
 struct site_wait {
     const struct args *args;
-    struct str label;
-    int64_t revision;
+    const struct site_change *change;
+    int64_t revision;   /* that the gateways need */
     int64_t failing_ms; /* since when the site fails; 0: it has not */
-    unsigned former_status;
-    const struct node *former_site; /* of a look; or NULL */
     bool has_ordered, has_tried_closing;
     struct map told; /* the problems of Envoys that were printed */
     bool is_look;    /* there is only one round */
@@ -43,6 +42,7 @@ struct site_wait {
     unsigned status;          /* of the first page */
     struct buf why;           /* of REPEAT or of an exit code; empty if that is printed already */
     const char *unchecked;    /* why the service's response is not known; NULL: it is */
+    bool lacks_revision;      /* a connected gateway does */
     bool is_login_incomplete; /* it lets OWN_PATH_OF_LOGIN pass */
     struct buf serving, away; /* names of the gateways' hosts */
 };
@@ -61,11 +61,11 @@ static int say(struct site_wait *w, int result, const char *fmt, ...)
 }
 
 /* Call the API. A server that restarts meanwhile is waited for. */
-static int ask(struct site_wait *w, const char *method, struct str path, struct str body)
+static int ask(struct site_wait *w, const char *path, struct str filter)
 {
     struct err err;
 
-    if (call_send(&w->call, method, path, "application/json", "application/json", body, &err))
+    if (publish_get(&w->call, path, filter, &err))
         return say(w, REPEAT, "%s", err.text);
     if (w->call.status == 503)
         return say(w, REPEAT, "%.*s", STR_ARG(node_text(w->call.root, "detail")));
@@ -76,13 +76,17 @@ static int ask(struct site_wait *w, const char *method, struct str path, struct 
 
 static int fetch_site(struct site_wait *w)
 {
-    int result = ask(w, "GET", STR("/v1/sites"), STR_NONE);
+    int result = ask(w, "/v1/sites", publish_parameter(&w->call, "named", w->change->label));
 
     if (result != NEXT_STEP)
         return result;
-    w->site = site_listed(w->call.root, "site", w->label);
-    return w->site ? NEXT_STEP
-                   : say(w, EXIT_CONFLICT, "it was removed meanwhile; see weft history");
+    w->site = site_listed(w->call.root, "site", w->change->label);
+    if (!w->site)
+        return say(w, EXIT_CONFLICT, "it was removed meanwhile; see weft history");
+    if (w->revision == 0) /* a server of release 0.7 has only that of the mesh */
+        w->revision =
+            (int64_t)node_uint(node_path(w->site, "revision") ? w->site : w->call.root, "revision");
+    return NEXT_STEP;
 }
 
 static void add_name(struct buf *list, struct str name)
@@ -118,8 +122,9 @@ static int close_bypass(struct site_wait *w)
 
     for (size_t i = 0; !w->has_tried_closing && (bypass = bypass_at(w->site, i)); i++) {
         if (!node_is_true(bypass, "loopbackOnly") ||
-            !secure_if_unused(w->args, node_text(bypass, "namespace"), node_text(bypass, "service"),
-                              arena_printf(&w->call.arena, "weft publish %.*s", STR_ARG(w->label))))
+            !secure_if_unused(
+                w->args, node_text(bypass, "namespace"), node_text(bypass, "service"),
+                arena_printf(&w->call.arena, "weft publish %.*s", STR_ARG(w->change->label))))
             continue;
         has_closed = true;
         tell(w->args, TELL_FACT,
@@ -154,7 +159,6 @@ static int check_host(struct site_wait *w, const struct node *host)
     const struct str gateway =
         arena_printf(&w->call.arena, "Gateway %.*s/%.*s", STR_ARG(node_text(w->site, "namespace")),
                      STR_ARG(node_text(w->site, "name")));
-    int64_t ignored;
 
     if (!node_is_true(host, "connected")) {
         add_name(&w->away, name);
@@ -163,7 +167,8 @@ static int check_host(struct site_wait *w, const struct node *host)
     if (node_get(host, STR("refused")) && !host_refuses_only_ports(host))
         return say(w, REPEAT, "the host %.*s refuses the change: %.*s", STR_ARG(name),
                    STR_ARG(node_text(host, "refused")));
-    if (!str_int(node_text(host, "revision"), w->revision, INT64_MAX, &ignored))
+    w->lacks_revision = (int64_t)node_uint(host, "revision") < w->revision;
+    if (w->lacks_revision)
         return say(w, REPEAT, "the host %.*s does not have the change yet", STR_ARG(name));
     warn_of_envoy(w, host);
     for (const struct node *n = node_first(host, "blockedGateways"); n; n = n->next) {
@@ -182,9 +187,9 @@ static int check_gateways(struct site_wait *w)
 
     for (const struct node *g = node_first(w->site, "gateways"); g && result == NEXT_STEP;
          g = g->next) {
-        result = ask(w, "GET",
-                     arena_printf(&w->call.arena, "/v1/hosts/%.*s", STR_ARG(node_text(g, "host"))),
-                     STR_NONE);
+        result =
+            ask(w, arena_printf(&w->call.arena, "/v1/hosts/%.*s", STR_ARG(node_text(g, "host"))).p,
+                STR_NONE);
         if (result == NEXT_STEP)
             result = check_host(w, w->call.root);
     }
@@ -199,7 +204,7 @@ static int check_gateways(struct site_wait *w)
 /* An editor may use a Credential with acme, and has to wait for its next attempt. */
 static int order(struct site_wait *w)
 {
-    const bool renews = args_has(w->args, "renew");
+    const bool renews = w->change->renews;
     struct err err;
     struct str path =
         arena_printf(&w->call.arena, "/v1/namespaces/%.*s/credentials/%.*s/order%s",
@@ -275,8 +280,10 @@ static bool is_certified(const struct node *site, struct str host)
 /* A host that is new may wait for its certificate, as when its DNS records are not ready. */
 static int check_certified_hosts(struct site_wait *w)
 {
+    const struct node *former = w->change->before.site;
+
     for (const struct node *h = node_first(w->site, "hosts"); h; h = h->next) {
-        if ((w->former_site ? is_certified(w->former_site, h->text) : h == h->parent->first) &&
+        if ((former ? is_certified(former, h->text) : h == h->parent->first) &&
             !is_certified(w->site, h->text))
             return EXIT_REFUSED;
     }
@@ -426,8 +433,35 @@ static int check_backends(struct site_wait *w)
 
 /* ---- all steps ---- */
 
+void publish_confirm(struct call *call, const struct site_change *c)
+{
+    struct err ignored; /* the watch ends with its server */
+
+    if (c->is_watched &&
+        call_send(call, "POST",
+                  arena_printf(&call->arena, "/v1/revisions/%lld/confirm", (long long)c->revision),
+                  "application/json", NULL, STR_NONE, &ignored))
+        return;
+}
+
+/* What has answered may be the site after an undo. */
+static int check_in_force(struct site_wait *w)
+{
+    const struct site_change *c = w->change;
+    int result;
+
+    publish_confirm(&w->call, c);
+    result = fetch_site(w);
+    if (result != NEXT_STEP || (int64_t)node_uint(w->site, "revision") <= c->revision ||
+        !c->holds || c->holds(c->arg))
+        return result;
+    return say(w, EXIT_FINDINGS, "revision %.*s has replaced them; see weft history",
+               STR_ARG(node_text(w->site, "revision")));
+}
+
 static int report_success(struct site_wait *w)
 {
+    const unsigned former_status = w->change->before.status;
     const struct node *certificate = node_get(w->site, STR("certificate"));
 
     if (w->away.n)
@@ -444,11 +478,11 @@ static int report_success(struct site_wait *w)
     if (w->unchecked)
         tell(w->args, TELL_FACT, "the response of the backend was not checked, because %s",
              w->unchecked);
-    else if (w->former_status && w->former_status < 400 && w->status >= 400 && w->status != 429)
+    else if (former_status && former_status < 400 && w->status >= 400 && w->status != 429)
         tell(w->args, TELL_WARNING,
              "the site answered with status %u before this change, and now with "
              "%u; undo it with: weft rollback %lld",
-             w->former_status, w->status, (long long)w->revision - 1);
+             former_status, w->status, (long long)w->revision - 1);
     tell(w->args, TELL_RESULT, "https://%.*s/ is served by %s; the certificate ends %.*s",
          STR_ARG(site_first_host(w->site)), buf_cstr(&w->serving), STR_ARG(end_date(certificate)));
     return EXIT_DONE;
@@ -456,9 +490,9 @@ static int report_success(struct site_wait *w)
 
 typedef int step_fn(struct site_wait *w);
 
-static step_fn *const wait_steps[] = {fetch_site,     close_bypass,      check_gateways,
-                                      order,          check_certificate, check_responses,
-                                      check_backends, report_success,    NULL};
+static step_fn *const wait_steps[] = {
+    fetch_site,      close_bypass,   check_gateways, order,          check_certificate,
+    check_responses, check_backends, check_in_force, report_success, NULL};
 static step_fn *const look_steps[] = {fetch_site,      check_gateways, check_certified_hosts,
                                       check_responses, check_backends, NULL};
 
@@ -488,7 +522,7 @@ static int run_round(struct site_wait *w, step_fn *const *steps)
     w->site = NULL;
     w->status = 0;
     w->unchecked = NULL;
-    w->is_login_incomplete = false;
+    w->lacks_revision = w->is_login_incomplete = false;
     for (size_t i = 0; steps[i] && result == NEXT_STEP; i++)
         result = steps[i](w);
     return result;
@@ -506,8 +540,8 @@ static void report_failure(const struct site_wait *w)
         screen_text(&text, line);
     }
     if (text.n)
-        tell(w->args, TELL_ERROR, "the documents of %.*s are stored, but %s", STR_ARG(w->label),
-             buf_cstr(&text));
+        tell(w->args, TELL_ERROR, "the documents of %.*s are stored, but %s",
+             STR_ARG(w->change->label), buf_cstr(&text));
     buf_done(&text);
 }
 
@@ -524,51 +558,36 @@ void publish_warn_of_bypass(const struct args *a, const struct node *site)
              STR_ARG(node_text(bypass, "namespace")));
 }
 
-static struct site_look look(struct site_wait *w, struct arena *arena)
+struct site_look publish_look(const struct args *a, const struct site_change *c, bool awaits_repair,
+                              struct arena *arena)
 {
-    struct site_look seen = {0};
+    const int64_t end_ms = screen_now_ms() + (awaits_repair ? REPAIR_MS : STARTING_MS);
+    struct site_wait w = {.args = a, .change = c, .revision = c->revision, .is_look = true};
+    struct site_look seen;
 
-    w->is_look = true;
-    open_wait(w);
-    call_init(&w->call, w->args);
-    if (run_round(w, look_steps) == NEXT_STEP)
-        seen = (struct site_look){SITE_WORKS, w->status, node_copy(arena, w->site)};
-    else if (w->site)
-        seen.state = SITE_FAILS;
-    (void)call_done(&w->call, 0);
-    close_wait(w);
+    open_wait(&w);
+    do {
+        call_init(&w.call, a);
+        if (run_round(&w, look_steps) == NEXT_STEP)
+            seen = (struct site_look){SITE_WORKS, w.status, node_copy(arena, w.site)};
+        else
+            seen = (struct site_look){.state =
+                                          w.site && !w.lacks_revision ? SITE_FAILS : SITE_UNKNOWN};
+        (void)call_done(&w.call, 0);
+    } while ((awaits_repair ? seen.state != SITE_WORKS : w.lacks_revision) &&
+             screen_now_ms() < end_ms && call_pause(a, 2 * POLL_FIRST_MS));
+    close_wait(&w);
     return seen;
 }
 
-struct site_look publish_look(const struct args *a, struct str label,
-                              const struct site_look *before, struct arena *arena)
+int publish_wait(const struct args *a, const struct site_change *c, int64_t timeout_ms,
+                 struct arena *arena, const struct node **site)
 {
-    return look(
-        &(struct site_wait){.args = a, .label = label, .former_site = before ? before->site : NULL},
-        arena);
-}
-
-bool publish_await_repair(const struct args *a, struct str label, int64_t revision)
-{
-    const int64_t end_ms = screen_now_ms() + REPAIR_MS;
-    bool works = false;
-
-    while (!works && screen_now_ms() < end_ms && call_pause(a, 2 * POLL_FIRST_MS)) {
-        struct arena arena;
-
-        arena_init(&arena);
-        works = look(&(struct site_wait){.args = a, .label = label, .revision = revision}, &arena)
-                    .state == SITE_WORKS;
-        arena_done(&arena);
-    }
-    return works;
-}
-
-int publish_wait(const struct args *a, struct str label, int64_t revision, unsigned former_status,
-                 int64_t timeout_ms, struct arena *arena, const struct node **site)
-{
-    struct site_wait w = {
-        .args = a, .label = label, .revision = revision, .former_status = former_status};
+    struct site_wait w = {.args = a,
+                          .change = c,
+                          .revision = c->revision,
+                          .has_ordered = c->is_of_server,
+                          .has_tried_closing = c->is_of_server};
     const int64_t start_ms = screen_now_ms();
     int result = REPEAT;
 

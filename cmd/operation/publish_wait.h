@@ -10,22 +10,37 @@
 
 #include "cmd/cli/call.h"
 
-/* What a visitor finds. */
+/* What a visitor finds. It is unknown while a connected gateway lacks the site's revision. */
 struct site_look {
     enum { SITE_UNKNOWN, SITE_WORKS, SITE_FAILS } state;
     unsigned status;         /* of its first page; 0: not known */
     const struct node *site; /* its item of /v1/sites, if it works */
 };
 
-/* Look at the site once, and tell nothing. Its certificate has to be for the hosts that it was for
- * `before`, or with NULL for the first host. The result lives in `arena`. */
-struct site_look publish_look(const struct args *a, struct str label,
-                              const struct site_look *before, struct arena *arena);
-/* Wait a short time until the site works with this revision. Returns whether it does. */
-bool publish_await_repair(const struct args *a, struct str label, int64_t revision);
+/* A change of a site that is stored. */
+struct site_change {
+    struct str label;
+    int64_t revision;
+    const struct node *former, *documents; /* lists */
+    struct site_look before;
+    const char *kept; /* why it stays even if it breaks the site; or NULL */
+    bool renews;
+    bool is_watched;   /* the server undoes it if it fails, until it is confirmed */
+    bool is_of_server; /* this is that watch */
+    /* Is the request still met, after a later change of the site? NULL: not known. */
+    bool (*holds)(void *arg);
+    void *arg;
+};
+
+/* Look at the site with the change's revision, or with 0 its latest, and tell nothing. Its
+ * certificate has to be for the hosts that it was for before, or else for the first host. A short time is
+ * given for the result to be known, or with `awaits_repair` to be good. It lives in `arena`. */
+struct site_look publish_look(const struct args *a, const struct site_change *c, bool awaits_repair,
+                              struct arena *arena);
 /* Warn if the service of a restricted site accepts callers outside the mesh. NULL is fine. */
 void publish_warn_of_bypass(const struct args *a, const struct node *site);
-/* `label` names the site, and `revision` has its documents. `former_status` is that of the
- * look before the change. `*site` becomes its last item of /v1/sites, in `arena`, or NULL. */
-int publish_wait(const struct args *a, struct str label, int64_t revision, unsigned former_status,
-                 int64_t timeout_ms, struct arena *arena, const struct node **site);
+/* `*site` becomes the last item of /v1/sites, in `arena`, or NULL. */
+int publish_wait(const struct args *a, const struct site_change *c, int64_t timeout_ms,
+                 struct arena *arena, const struct node **site);
+/* Tell the server that it need not watch the change any longer. */
+void publish_confirm(struct call *call, const struct site_change *c);

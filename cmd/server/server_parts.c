@@ -3,6 +3,7 @@
 #include "cmd/console/gate.h"
 #include "cmd/server/api/dispatch/dispatch.h"
 #include "cmd/server/api/dispatch/forward.h"
+#include "cmd/server/api/dispatch/operation.h"
 #include "cmd/server/api/dispatch/peer_query.h"
 #include "cmd/server/auth/activity.h"
 #include "cmd/server/auth/throttle.h"
@@ -165,6 +166,7 @@ void server_parts_close(struct server_parts *p)
     envoys_free(api->envoys);
     api_watches_free(api->watches);
     p->close_listeners(p->arg);
+    operation_end_watches(api);
     api_cancel_backup(api);
     change_queue_free(api->changes);
     change_log_free(api->change_log);

@@ -5,6 +5,7 @@
 #include "cmd/cli/table.h"
 #include "cmd/ctl/change_print.h"
 #include "cmd/operation/publish.h"
+#include "cmd/operation/publish_calls.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/yaml.h"
 #include "mesh/kinds/site.h"
@@ -43,7 +44,8 @@ static void print_change(const struct call *change, const struct node *documents
         change_print(change->root);
 }
 
-static void print_site(const struct args *a, const struct node *site, const struct node *settings)
+static void print_site(const struct args *a, const struct node *site,
+                       const struct site_spec *settings)
 {
     if (output_is_json(a))
         output_node(site);
@@ -57,18 +59,19 @@ static void print_refused(const struct call *dry_run)
         (void)change_print_diffs(dry_run->root);
 }
 
-static int list_sites(struct call *c)
+static int list_sites(struct call *c, const struct site_spec *settings)
 {
     const struct node *sites;
     int code;
 
-    if (args_refuse(c->args, SITE_FLAGS " remove dry-run message timeout", "without a host name"))
+    if (publish_refuse_settings(c->args, settings, "without a host name") ||
+        args_refuse(c->args, "remove dry-run message timeout", "without a host name"))
         return EXIT_USAGE;
     if (publish_wants_yaml(c->args))
         return command_usage_error(
             "the sites are listed as text or json; for their documents: weft get all -A "
             "-l " SITE_LABEL " -o yaml");
-    code = publish_fetch_sites(c);
+    code = publish_fetch(c, "/v1/sites", STR_NONE);
     sites = c->root;
     if (code >= 0)
         return code;
@@ -83,6 +86,21 @@ static int list_sites(struct call *c)
     return EXIT_DONE;
 }
 
+static struct site_spec read_settings(const struct args *a, struct arena *arena)
+{
+    struct site_spec site = {0};
+
+    for (size_t i = 0; i < a->rest_count; i++)
+        site_add(&site, SET_HOSTS, str_from(a->rest[i]), arena);
+    for (size_t i = 0; i < a->given_count; i++) {
+        for (enum site_setting id = SET_HOSTS + 1; id < SITE_SETTINGS; id++) {
+            if (strcmp(a->given[i].flag->name, site_settings[id].flag) == 0)
+                site_add(&site, id, str_from(a->given[i].value), arena);
+        }
+    }
+    return site;
+}
+
 static int publish_run(const struct args *a)
 {
     static const struct publish_front front = {.show_change = print_change,
@@ -90,54 +108,29 @@ static int publish_run(const struct args *a)
                                                .show_refused = print_refused,
                                                .read_file = file_read_input,
                                                .waits = true};
+    struct site_spec site;
     struct call c;
 
-    if (a->rest_count == 0) {
-        call_init(&c, a);
-        return call_done(&c, list_sites(&c));
-    }
-    if (a->rest_count == 1 && !publish_has_any(a, SITE_FLAGS " remove dry-run"))
-        return args_refuse(a, "message timeout", "without a change") ? EXIT_USAGE
-                                                                     : publish_show(a, &front);
-    return args_has(a, "remove") ? publish_remove(a, &front) : publish_change(a, &front);
+    call_init(&c, a);
+    site = read_settings(a, &c.arena);
+    if (a->rest_count == 0)
+        return call_done(&c, list_sites(&c, &site));
+    if (args_has(a, "remove"))
+        return call_done(&c, publish_remove(a, &site, &front));
+    if (site.first != site.last || args_has(a, "dry-run"))
+        return call_done(&c, publish_change(a, &site, &front));
+    if (args_refuse(a, "message timeout", "without a change"))
+        return call_done(&c, EXIT_USAGE);
+    return call_done(&c, publish_show(a, &site, &front));
 }
 
 /* clang-format off */
 static const struct flag publish_flags[] = {
-    {"to", 0, FLAG_TEXT, "BACKEND", "The service or address that answers."},
-    {"path", 0, FLAG_REPEATED, "PATH=BACKEND", "Send this path and all below it elsewhere."},
-    {"strip-path", 0, FLAG_REPEATED, "PATH=BACKEND", "The same, but without PATH in the request."},
-    {"redirect", 0, FLAG_REPEATED, "[FROM=]URL", "Redirect the site, or one host or path of it."},
-    {"namespace", 'n', FLAG_TEXT, "NAME", "Namespace of the service (default \"default\")."},
-    {"gateway", 0, FLAG_REPEATED, "NAME", "The gateway, if there are several; may be repeated."},
-    {"email", 0, FLAG_TEXT, "ADDRESS", "Whom the ACME authority may write to."},
-    {"acme-directory", 0, FLAG_TEXT, "URL", "Order from this authority (default: Let's Encrypt)."},
-    {"acme-ca", 0, FLAG_TEXT, "FILE", "Trust these certificates for the authority's URL."},
-    {"credential", 0, FLAG_TEXT, "NAME", "Use this Credential of the gateway's namespace."},
-    {"renew", 0, FLAG_SWITCH, NULL, "Order a new certificate and key now."},
-    {"hsts", 0, FLAG_SWITCH, NULL, "Tell browsers to use only HTTPS for a year."},
-    {"header", 0, FLAG_REPEATED, "NAME:VALUE", "Set a response header; without a value, remove it."},
-    {"request-header", 0, FLAG_REPEATED, "NAME:VALUE", "The same for requests to the backends."},
-    {"compress", 0, FLAG_SWITCH, NULL, "Compress responses with zstd, Brotli or gzip."},
-    {"allow", 0, FLAG_REPEATED, "CIDR", "Admit only the addresses of this command."},
-    {"login", 0, FLAG_TEXT, "PROVIDER", "Ask this extension provider of the MeshConfig."},
-    {"password", 0, FLAG_TEXT, "CREDENTIAL", "Admit only the users of weft credential password."},
-    {"max-body", 0, FLAG_TEXT, "SIZE", "Refuse larger request bodies, such as 10M."},
-    {"rate-limit", 0, FLAG_TEXT, "RATE", "Limit the requests of each address, such as 100/m."},
-    {"no-allow", 0, FLAG_SWITCH, NULL, "Admit all addresses again."},
-    {"no-login", 0, FLAG_SWITCH, NULL, "Remove the login."},
-    {"no-password", 0, FLAG_SWITCH, NULL, "Remove the password."},
-    {"no-max-body", 0, FLAG_SWITCH, NULL, "Remove the limit on bodies."},
-    {"no-rate-limit", 0, FLAG_SWITCH, NULL, "Remove the rate limit."},
-    {"no-hsts", 0, FLAG_SWITCH, NULL, "Stop sending the header of --hsts."},
-    {"no-compress", 0, FLAG_SWITCH, NULL, "Stop compressing."},
-    {"no-credential", 0, FLAG_SWITCH, NULL, "Order the certificate by ACME instead."},
-    {"no-host", 0, FLAG_REPEATED, "HOST", "Remove a further host."},
-    {"no-path", 0, FLAG_REPEATED, "PATH", "Undo --path or --strip-path."},
-    {"no-redirect", 0, FLAG_REPEATED, "FROM", "Remove the redirect of a host or path."},
-    {"no-header", 0, FLAG_REPEATED, "NAME", "Undo --header and --request-header."},
+#define SETTING(id, member, flag, letter, kind, value, removal, separator, help) \
+    {flag, letter, FLAG_##kind, value, help},
+#include "cmd/operation/site/settings.def"
+#undef SETTING
     {"remove", 0, FLAG_SWITCH, NULL, "Delete the documents of the site."},
-    {"force", 0, FLAG_SWITCH, NULL, "Go on despite other owners, sites or policies, and undo nothing."},
     {"dry-run", 0, FLAG_SWITCH, NULL, "Print the difference, and change nothing."},
     {"message", 'm', FLAG_TEXT, "TEXT", "Message for the history."},
     {"timeout", 0, FLAG_TEXT, "DURATION", "Give up waiting after this time (default 2m)."},

@@ -31,16 +31,25 @@ static bool is_service(const struct node *s, struct str name, struct str ns)
     return tree_has(s, "name", name) && tree_has(s, "namespace", ns.n ? ns : STR("default"));
 }
 
+/* Return the first item of a list with all services that the name can mean; without one, all. */
+static const struct node *services_near(const struct planner *p, struct str name)
+{
+    struct str label = name;
+
+    (void)str_cut(&name, '.', &label); /* it may have no dot */
+    return p->facts->list(p->facts->arg, "/v1/services", STR_NONE, label);
+}
+
 /* NAME.mesh is the service of that name in the given namespace, or else the only one. */
 static const struct node *find_service(const struct planner *p, struct str name)
 {
-    struct str ns = site_flag(p, "namespace"), bare;
+    struct str ns = site_given(p, SET_NAMESPACE), bare;
     const struct node *only = NULL;
     size_t count = 0;
 
     (void)str_cut(&name, '/', &ns); /* the namespace is optional */
     bare = str_sub(name, 0, name.n - (str_ends(name, STR(".mesh")) ? strlen(".mesh") : 0));
-    for (const struct node *s = node_first(p->facts->services, "items"); s; s = s->next) {
+    for (const struct node *s = services_near(p, name); s; s = s->next) {
         if (is_offered(s) && (is_service(s, name, ns) || is_service(s, bare, ns)))
             return s;
         if (is_offered(s) && ns.n == 0 && bare.n < name.n && tree_has(s, "name", bare)) {
@@ -53,11 +62,11 @@ static const struct node *find_service(const struct planner *p, struct str name)
 
 static int refuse_service(const struct planner *p, struct str name, struct err *err)
 {
-    const struct str ns = site_flag(p, "namespace");
+    const struct str ns = site_given(p, SET_NAMESPACE);
     struct candidates names = {0};
 
     for (int is_near = 1; is_near >= 0; is_near--) {
-        for (const struct node *s = node_first(p->facts->services, "items"); s; s = s->next) {
+        for (const struct node *s = services_near(p, STR_NONE); s; s = s->next) {
             if (is_offered(s) && (str_distance(node_text(s, "name"), name, 2) <= 2) == is_near)
                 candidates_add(&names, short_name(node_text(s, "fqdn")));
         }
@@ -120,14 +129,15 @@ static int use_service(const struct planner *p, const struct site_backend *b, co
 static struct str note_of(const struct planner *p, const struct node *to, struct str former)
 {
     const struct str host = node_text(to, "host");
-    const struct node *s = node_first(p->facts->services, "items");
+    const bool needs_note = !node_path(to, "port") && !str_ends(host, STR(SITE_BACKEND_DOMAIN));
+    const struct node *s = needs_note ? services_near(p, host) : NULL;
     struct str fqdn;
     uint64_t port;
 
     while (s && !(is_offered(s) && (tree_has(s, "fqdn", host) ||
                                     (!str_has(host, '.') && is_service(s, host, p->plan.ns)))))
         s = s->next;
-    if (!s || node_path(to, "port"))
+    if (!s)
         return STR_NONE;
     fqdn = node_text(s, "fqdn");
     port = node_first(s, "ports")->next ? site_noted_port(former, fqdn)

@@ -149,7 +149,7 @@ int site_choose_gateways(struct planner *p, struct err *err)
 {
     struct node *spec = site_find_spec(p, "Gateway", ""),
                 *former = spec ? tree_make(p->a, spec, "selector", NODE_MAP) : NULL;
-    const struct str named = site_flag_list(p, "gateway");
+    const struct str named = site_given_list(p, SET_GATEWAY);
 
     p->gateways = named.n ? named : present_gateways(p);
     if (spec && named.n == 0) {
@@ -172,7 +172,7 @@ bool site_shares_gateway(const struct planner *p, const struct node *other)
     return g && tree_has(other, "namespace", p->plan.ns);
 }
 
-void site_show_gateways(const struct planner *p)
+void site_show_gateways(struct planner *p)
 {
     struct candidates all = {0}, own = {0};
 
@@ -181,5 +181,5 @@ void site_show_gateways(const struct planner *p)
     for (const struct node *g = node_first(p->listed, "gateways"); g; g = g->next)
         candidates_add(&own, gateway_name(g, p->a));
     for (size_t i = 0; all.count > 1 && i < own.count; i++)
-        site_show_flag(p, "gateway", own.items[i]);
+        site_show_value(p, SET_GATEWAY, own.items[i]);
 }

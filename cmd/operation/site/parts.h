@@ -10,7 +10,8 @@
 #define CANDIDATES_SHOWN 20u
 
 struct planner {
-    const struct site_request *r;
+    const struct site_spec *r; /* the request */
+    struct str first_host;
     const struct site_facts *facts;
     struct arena *a;
     struct site_plan plan;
@@ -18,17 +19,17 @@ struct planner {
     struct str gateways;       /* [NAMESPACE/]NAME with commas; empty: the only one */
     struct node *selector;     /* labels of the gateways */
     struct node *hosts;        /* a list of all that the site has */
-    struct node *settings;     /* those of site_show, once they are listed */
+    struct site_spec shown;    /* the settings of the documents, once they are listed */
 };
 
-static inline bool site_has_flag(const struct planner *p, const char *name)
+static inline bool site_sets(const struct planner *p, enum site_setting id)
 {
-    return args_has(p->r->flags, name);
+    return site_seek(p->r->first, id) != NULL;
 }
 
-static inline struct str site_flag(const struct planner *p, const char *name)
+static inline struct str site_given(const struct planner *p, enum site_setting id)
 {
-    return str_from(args_text(p->r->flags, name, NULL));
+    return site_text(p->r, id);
 }
 
 static inline void site_warn(const struct planner *p, struct str text)
@@ -50,14 +51,14 @@ typedef int site_value_fn(struct planner *p, struct str value, struct err *err);
 
 void candidates_add(struct candidates *c, struct str name);
 const char *candidates_format(const struct candidates *c, struct arena *a);
-/* Join the values of a repeated flag with commas. */
-struct str site_flag_list(const struct planner *p, const char *name);
-/* Call `fn` for each value of the flag. An error begins with the flag's name. */
-int site_each_value(struct planner *p, const char *flag, site_value_fn *fn,
+/* Join the values of a setting with commas. */
+struct str site_given_list(const struct planner *p, enum site_setting id);
+bool site_names_host(const struct planner *p, struct str host); /* the request does */
+/* Call `fn` for each value of the setting. An error begins with the name of its flag. */
+int site_each_value(struct planner *p, enum site_setting id, site_value_fn *fn,
                     struct err *err) MUST_USE;
-/* Add a flag to the settings, unless the value is empty. */
-void site_show_flag(const struct planner *p, const char *flag, struct str value);
-void site_show_switch(const struct planner *p, const char *flag);
+/* Add to `shown`, unless the setting takes a value and that is empty. */
+void site_show_value(struct planner *p, enum site_setting id, struct str value);
 
 /* ---- documents.c. A suffix follows the site's name ---- */
 
@@ -75,7 +76,7 @@ int site_finish_documents(struct planner *p, struct err *err) MUST_USE;
 
 int site_choose_gateways(struct planner *p, struct err *err) MUST_USE;
 bool site_shares_gateway(const struct planner *p, const struct node *other);
-void site_show_gateways(const struct planner *p);
+void site_show_gateways(struct planner *p);
 
 /* ---- servers.c: the Gateway with its hosts, and the certificate ---- */
 
@@ -84,7 +85,7 @@ void site_list_hosts(struct planner *p);
 /* Find the Credential of the gateway's namespace that has one of two members in its spec. */
 int site_find_credential(const struct planner *p, struct str name, const char *const members[2],
                          const struct node **out, struct err *err) MUST_USE;
-void site_show_servers(const struct planner *p);
+void site_show_servers(struct planner *p);
 
 /* ---- backends.c ---- */
 
@@ -98,21 +99,21 @@ void site_drop_unused_backends(struct planner *p);
 /* ---- routes.c: the rules of the VirtualService ---- */
 
 int site_edit_routes(struct planner *p, struct err *err) MUST_USE;
-void site_show_routes(const struct planner *p);
+void site_show_routes(struct planner *p);
 
 /* ---- rule_settings.c: headers and limits, which each rule has ---- */
 
 int site_edit_rule_settings(struct planner *p, struct err *err) MUST_USE;
 /* Return a rule that has only the settings of the site's other rules. */
 struct node *site_new_rule(const struct planner *p);
-void site_show_rule_settings(const struct planner *p);
+void site_show_rule_settings(struct planner *p);
 
 /* ---- policies.c ---- */
 
 int site_edit_policies(struct planner *p, struct err *err) MUST_USE;
 void site_remove_policy_host(struct planner *p, struct str host);
 bool site_is_restricted(const struct planner *p);
-void site_show_policies(const struct planner *p);
+void site_show_policies(struct planner *p);
 
 /* ---- kept.c ---- */
 

@@ -70,26 +70,31 @@ struct str site_label(struct str host, struct arena *a)
     return common_check_label_value(host, &ignored) ? name_of(host, true, a) : host;
 }
 
+struct str site_plain_name(struct str host, struct arena *a)
+{
+    return name_of(host, false, a);
+}
+
 /* A site keeps its name. a-b.test and a.b.test would have the same, so the second gets a hash. */
 static void choose_name(struct planner *p)
 {
-    struct str plain = name_of(p->r->hosts[0], false, p->a);
+    struct str plain = site_plain_name(p->first_host, p->a);
 
     if (p->listed)
         p->plan.name = node_text(p->listed, "name");
     else
-        p->plan.name = name_of(p->r->hosts[0], site_listed(p->facts->sites, "name", plain), p->a);
+        p->plan.name = name_of(p->first_host, site_listed(p->facts->sites, "name", plain), p->a);
 }
 
 /* Refuse a host that is named twice, or that another site has. */
 static int check_hosts(const struct planner *p, struct err *err)
 {
-    for (size_t i = 0; i < p->r->host_count; i++) {
-        const struct str host = p->r->hosts[i];
+    for (struct site_value *v = p->r->first; (v = site_seek(v, SET_HOSTS)); v = v->next) {
+        const struct str host = v->text;
         const struct node *other = site_listed(p->facts->sites, "hosts", host);
 
-        for (size_t k = 0; k < i; k++) {
-            if (str_eq(p->r->hosts[k], host))
+        for (struct site_value *k = v->next; (k = site_seek(k, SET_HOSTS)); k = k->next) {
+            if (str_eq(k->text, host))
                 return err_set(err, ERR_INVALID, "%.*s is named twice", STR_ARG(host));
         }
         if (other && !tree_has(other, "site", p->plan.label))
@@ -130,32 +135,42 @@ static int check_wildcards(const struct planner *p, const struct node *other, st
 static int check_other_sites(const struct planner *p, struct err *err)
 {
     for (const struct node *n = node_first(p->facts->sites, "items"); n; n = n->next) {
-        if (!site_has_flag(p, "force") && !tree_has(n, "site", p->plan.label) &&
+        if (!site_sets(p, SET_FORCE) && !tree_has(n, "site", p->plan.label) &&
             site_shares_gateway(p, n) && check_wildcards(p, n, err))
             return -1;
     }
     return 0;
 }
 
-/* ---- flags ---- */
+/* ---- settings ---- */
 
-struct str site_flag_list(const struct planner *p, const char *name)
+struct str site_given_list(const struct planner *p, enum site_setting id)
 {
-    struct str list = STR_NONE;
-    const char *value;
+    struct str text;
+    struct buf list;
 
-    for (size_t i = 0; (value = args_nth(p->r->flags, name, i)); i++)
-        list = arena_printf(p->a, "%.*s%s%s", STR_ARG(list), i ? "," : "", value);
-    return list;
+    buf_init(&list, SIZE_MAX);
+    for (struct site_value *v = p->r->first; (v = site_seek(v, id)); v = v->next)
+        buf_printf(&list, "%s%.*s", list.n ? "," : "", STR_ARG(v->text));
+    text = arena_str(p->a, buf_str(&list));
+    buf_done(&list);
+    return text;
 }
 
-int site_each_value(struct planner *p, const char *flag, site_value_fn *fn, struct err *err)
+bool site_names_host(const struct planner *p, struct str host)
 {
-    const char *value;
+    const struct site_value *v = p->r->first;
 
-    for (size_t i = 0; (value = args_nth(p->r->flags, flag, i)); i++) {
-        if (fn(p, str_from(value), err))
-            return err_wrap(err, "--%s", flag);
+    while (v && !(v->setting == SET_HOSTS && str_eq_nocase(v->text, host)))
+        v = v->next;
+    return v != NULL;
+}
+
+int site_each_value(struct planner *p, enum site_setting id, site_value_fn *fn, struct err *err)
+{
+    for (struct site_value *v = p->r->first; (v = site_seek(v, id)); v = v->next) {
+        if (fn(p, v->text, err))
+            return err_wrap(err, "--%s", site_settings[id].flag);
     }
     return 0;
 }
@@ -172,23 +187,17 @@ static bool needs_quotes(struct str word)
     return false;
 }
 
-void site_show_flag(const struct planner *p, const char *flag, struct str value)
+void site_show_value(struct planner *p, enum site_setting id, struct str value)
 {
-    if (value.n > 0)
-        node_set(p->settings, str_from(flag), node_string(p->a, value));
-}
-
-void site_show_switch(const struct planner *p, const char *flag)
-{
-    node_set(p->settings, str_from(flag), node_bool(p->a, true));
+    if (value.n > 0 || site_settings[id].kind == FLAG_SWITCH)
+        site_add(&p->shown, id, value, p->a);
 }
 
 static void list_settings(struct planner *p)
 {
-    p->settings = node_new(p->a, NODE_MAP);
     site_list_hosts(p);
     for (const struct node *h = p->hosts->first; h; h = h->next)
-        site_show_flag(p, SITE_HOSTS_KEY, h->text);
+        site_show_value(p, SET_HOSTS, h->text);
     site_show_routes(p);
     site_show_policies(p);
     site_show_rule_settings(p);
@@ -196,18 +205,15 @@ static void list_settings(struct planner *p)
     site_show_servers(p);
 }
 
-static void write_setting(const struct node *setting, struct buf *out)
+static void write_setting(const struct site_value *v, struct buf *out)
 {
-    const struct str value = setting->text;
+    const struct str value = v->text;
     const char *quote = needs_quotes(value) ? "'" : "";
 
-    buf_addc(out, ' ');
-    if (setting->kind == NODE_BOOL) {
-        buf_printf(out, "--%.*s", STR_ARG(setting->key));
-        return;
-    }
-    if (!str_eq(setting->key, STR(SITE_HOSTS_KEY)))
-        buf_printf(out, "--%.*s%c", STR_ARG(setting->key), value.p[0] == '-' ? '=' : ' ');
+    if (v->setting != SET_HOSTS)
+        buf_printf(out, " --%s", site_settings[v->setting].flag);
+    if (value.n > 0)
+        buf_addc(out, value.p[0] == '-' ? '=' : ' ');
     buf_adds(out, quote);
     for (size_t i = 0; i < value.n; i++)
         buf_add(out, value.p[i] == '\'' ? STR("'\\''") : str_sub(value, i, 1));
@@ -221,13 +227,15 @@ bool site_keeps_settings(const struct site_facts *facts)
     return node_is_true(facts->sites, "keepsSettings");
 }
 
-static struct planner begin(const struct site_request *r, const struct site_facts *facts,
+static struct planner begin(const struct site_spec *r, const struct site_facts *facts,
                             struct arena *a)
 {
+    const struct str host = site_text(r, SET_HOSTS);
     struct planner p = {.r = r,
+                        .first_host = host,
                         .facts = facts,
                         .a = a,
-                        .plan = {.label = site_label(r->hosts[0], a),
+                        .plan = {.label = site_label(host, a),
                                  .documents = node_new(a, NODE_LIST),
                                  .present = node_new(a, NODE_LIST),
                                  .notes = node_new(a, NODE_LIST),
@@ -241,7 +249,7 @@ static struct planner begin(const struct site_request *r, const struct site_fact
     return p;
 }
 
-int site_plan_make(const struct site_request *r, const struct site_facts *facts, struct arena *a,
+int site_plan_make(const struct site_spec *r, const struct site_facts *facts, struct arena *a,
                    struct site_plan *out, struct err *err)
 {
     struct planner p = begin(r, facts, a);
@@ -252,7 +260,7 @@ int site_plan_make(const struct site_request *r, const struct site_facts *facts,
         site_edit_policies(&p, err) || site_edit_routes(&p, err) ||
         site_edit_rule_settings(&p, err) || check_other_sites(&p, err))
         return -1;
-    if (p.plan.keeps_edits && p.plan.present->first && site_has_flag(&p, "to")) {
+    if (p.plan.keeps_edits && p.plan.present->first && site_sets(&p, SET_TO)) {
         list_settings(&p);
         site_note_kept(&p);
     }
@@ -262,16 +270,17 @@ int site_plan_make(const struct site_request *r, const struct site_facts *facts,
     return 0;
 }
 
-const struct node *site_show(struct str host, const struct site_facts *facts, struct arena *a,
-                             struct buf *out)
+struct site_spec site_show(struct str host, const struct site_facts *facts, struct arena *a,
+                           struct buf *out)
 {
-    const struct site_request r = {.hosts = &host, .host_count = 1};
+    struct site_value first = {SET_HOSTS, host, NULL};
+    const struct site_spec r = {&first, &first};
     struct planner p = begin(&r, facts, a);
 
     list_settings(&p);
     buf_adds(out, "weft publish");
-    for (const struct node *n = p.settings->first; n; n = n->next)
-        write_setting(n, out);
+    for (const struct site_value *v = p.shown.first; v; v = v->next)
+        write_setting(v, out);
     for (const struct node *d = p.plan.documents->first; d; d = d->next) {
         if (site_is_edited(d))
             buf_printf(
@@ -280,5 +289,5 @@ const struct node *site_show(struct str host, const struct site_facts *facts, st
                 STR_ARG(node_text(d, "kind")), STR_ARG(p.plan.ns),
                 STR_ARG(node_text(d, "metadata.name")));
     }
-    return p.settings;
+    return p.shown;
 }

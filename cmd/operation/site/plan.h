@@ -8,33 +8,24 @@
  * Ownership: everything lives in the caller's arena.
  * Errors:    ERR_INVALID or ERR_MISSING for a request that cannot be met, and ERR_CONFLICT if other
  *            documents are in the way. The text ends with the remedy.
- * Threads:   any; the functions are pure.
+ * Threads:   any.
  */
 #pragma once
 
-#include "cmd/cli/command.h"
+#include "cmd/operation/site/settings.h"
 #include "mesh/base/buf.h"
 #include "mesh/format/node.h"
 
 /* The digest of a document as it was written, by which a later edit is noticed. */
 #define SITE_DIGEST_ANNOTATION "weft/site-digest"
 
-#define SITE_HOSTS_KEY "hosts"
-
-struct site_request {
-    const struct str *hosts; /* from site_read_host; the first names the site */
-    size_t host_count;
-    const struct args *flags; /* of weft publish; the caller has checked sizes and rates */
-    struct str authority;     /* the PEM of --acme-ca */
-};
-
 /* Responses of the API. */
 struct site_facts {
-    const struct node *sites;       /* /v1/sites */
-    const struct node *services;    /* /v1/services */
-    const struct node *credentials; /* /v1/credentials */
-    const struct node *status;      /* /v1/credentials/status */
-    const struct node *stored;      /* /v1/all, or a part that has the site's documents */
+    const struct node *sites;  /* /v1/sites, or a part that has those near the site's hosts */
+    const struct node *stored; /* /v1/all, or a part that has the site's documents */
+    /* Return the first item of another list, or NULL. With a `name`, others may be left out. */
+    const struct node *(*list)(void *arg, const char *path, struct str ns, struct str name);
+    void *arg;
 };
 
 struct site_plan {
@@ -44,6 +35,7 @@ struct site_plan {
     struct node *notes;     /* a list of warnings */
     struct node *kept;      /* a list of sentences on what stays although no flag names it */
     bool keeps_edits;
+    bool restricts;       /* the present documents admit somebody whom the new ones may not */
     bool needs_ownership; /* a document is to go that the site must own first */
 };
 
@@ -51,6 +43,8 @@ struct site_plan {
 bool site_keeps_settings(const struct site_facts *facts);
 /* The value of SITE_LABEL for the site with this first host. */
 struct str site_label(struct str host, struct arena *a);
+/* The name of its documents, unless another site has that. */
+struct str site_plain_name(struct str host, struct arena *a);
 /* The owner of the documents of the site with this label. */
 struct str site_owner(struct str label, struct arena *a);
 /* Return the item of /v1/sites whose `member` has this text, or is a list with it; or NULL. */
@@ -58,14 +52,14 @@ const struct node *site_listed(const struct node *sites, const char *member, str
 /* Returns the first host of a listed site, or empty. */
 struct str site_first_host(const struct node *site);
 
-int site_plan_make(const struct site_request *r, const struct site_facts *facts, struct arena *a,
+/* The caller has checked hosts, sizes and rates, and has put the PEM into SET_ACME_CA. */
+int site_plan_make(const struct site_spec *r, const struct site_facts *facts, struct arena *a,
                    struct site_plan *out, struct err *err) MUST_USE;
 
 /* Write the command that would make the site with this first host, and a comment for each document
- * that was edited. Returns its settings: a map from each flag, or from SITE_HOSTS_KEY, to its value
- * or to true. A repeated flag is there several times. */
-const struct node *site_show(struct str host, const struct site_facts *facts, struct arena *a,
-                             struct buf *out);
+ * that was edited. Returns its settings. */
+struct site_spec site_show(struct str host, const struct site_facts *facts, struct arena *a,
+                           struct buf *out);
 
 /* Refuse a plan that conflicts with another Gateway. `dry_run` is the response to its dry run. */
 int site_check_rivals(const struct node *dry_run, struct err *err) MUST_USE;

@@ -7,11 +7,12 @@
 #define BLOCKS "source.notRemoteIpBlocks"
 
 static const struct {
-    const char *suffix, *removal, *provider;
+    enum site_setting setting;
+    const char *suffix, *provider;
 } policies[SITE_RESTRICTIONS] = {
-    [SITE_ALLOW] = {"-allow", "no-allow", NULL},
-    [SITE_LOGIN] = {"-login", "no-login", "provider.name"},
-    [SITE_PASSWORD] = {"-password", "no-password", "provider.credentialName"},
+    [SITE_ALLOW] = {SET_ALLOW, "-allow", NULL},
+    [SITE_LOGIN] = {SET_LOGIN, "-login", "provider.name"},
+    [SITE_PASSWORD] = {SET_PASSWORD, "-password", "provider.credentialName"},
 };
 
 static struct node *find_policy(const struct planner *p, enum site_restriction which)
@@ -52,10 +53,10 @@ static void add_hosts(struct planner *p, struct node *rule)
     struct node *names = server_names_of(rule);
 
     for (const struct node *h = p->hosts->first; h; h = h->next) {
-        if (names && tree_has(names, "values", p->r->hosts[0]))
+        if (names && tree_has(names, "values", p->first_host))
             tree_add_text(p->a, names, "values", h->text);
         for (struct node *to = node_first(rule, "to"); to; to = to->next) {
-            if (!tree_has(to, "operation.hosts", p->r->hosts[0]))
+            if (!tree_has(to, "operation.hosts", p->first_host))
                 continue;
             tree_add_text(p->a, to, "operation.hosts", h->text);
             tree_add_text(p->a, to, "operation.hosts", with_port(p, to, h->text));
@@ -92,7 +93,7 @@ static void add_rule(struct planner *p, struct node *spec, enum site_restriction
 {
     struct node *rule = tree_add(p->a, spec, "rules"), *to = tree_add(p->a, rule, "to");
 
-    tree_add_text(p->a, to, "operation.hosts", p->r->hosts[0]);
+    tree_add_text(p->a, to, "operation.hosts", p->first_host);
     tree_add_text(p->a, to, "operation.ports", has_tls ? STR("443") : STR("80"));
     if (which == SITE_ALLOW)
         (void)tree_make(p->a, tree_add(p->a, rule, "from"), BLOCKS, NODE_LIST);
@@ -100,7 +101,7 @@ static void add_rule(struct planner *p, struct node *spec, enum site_restriction
         struct node *names = tree_add(p->a, rule, "when");
 
         tree_set(p->a, names, "key", STR("connection.sni"));
-        tree_add_text(p->a, names, "values", p->r->hosts[0]);
+        tree_add_text(p->a, names, "values", p->first_host);
     }
 }
 
@@ -118,7 +119,8 @@ static int set_addresses(struct planner *p, struct node *spec, struct err *err)
 {
     struct node *blocks = node_new(p->a, NODE_LIST);
     const struct node *former = allowed_blocks(p);
-    struct str rest = site_flag_list(p, "allow"), block;
+    struct str rest = site_given_list(p, SET_ALLOW), block;
+    struct candidates lost = {0};
 
     while (str_next(&rest, ',', &block)) {
         if (common_check_cidr(str_trim(block), err))
@@ -127,11 +129,13 @@ static int set_addresses(struct planner *p, struct node *spec, struct err *err)
     }
     for (const struct node *n = former ? former->first : NULL; n; n = n->next) {
         if (!tree_find_text(blocks, n->text))
-            site_warn(
-                p, arena_printf(p->a,
-                                "--allow replaces the list of addresses, which no longer has %.*s",
-                                STR_ARG(n->text)));
+            candidates_add(&lost, n->text);
     }
+    if (lost.count)
+        site_warn(p, arena_printf(p->a,
+                                  "--allow replaces the list of addresses, which no longer has %s",
+                                  candidates_format(&lost, p->a)));
+    p->plan.restricts |= lost.count > 0;
     for (struct node *rule = node_first(spec, "rules"); rule; rule = rule->next) {
         const struct node *own = node_path(node_first(rule, "from"), BLOCKS);
 
@@ -144,6 +148,7 @@ static int set_addresses(struct planner *p, struct node *spec, struct err *err)
 static int set_policy(struct planner *p, enum site_restriction which, struct err *err)
 {
     struct node *spec = site_make_spec(p, KIND, policies[which].suffix);
+    const struct node *former = node_copy(p->a, spec);
 
     tree_set(p->a, spec, "action", which == SITE_ALLOW ? STR("DENY") : STR("CUSTOM"));
     if (which == SITE_ALLOW ? !allowed_blocks(p) : !node_first(spec, "rules")) {
@@ -153,21 +158,21 @@ static int set_policy(struct planner *p, enum site_restriction which, struct err
             add_rule(p, spec, which, false);
     }
     tree_put(spec, STR("provider"), NULL);
-    if (which == SITE_ALLOW)
-        return set_addresses(p, spec, err);
-    tree_set(p->a, spec, policies[which].provider, site_flag(p, site_restriction_names[which]));
-    return 0;
+    if (which != SITE_ALLOW)
+        tree_set(p->a, spec, policies[which].provider, site_given(p, policies[which].setting));
+    p->plan.restricts |= !node_eq(spec, former);
+    return which == SITE_ALLOW ? set_addresses(p, spec, err) : 0;
 }
 
 static int check_providers(const struct planner *p, struct err *err)
 {
     static const char *const members[] = {"spec.users", "spec.users"};
-    const struct str login = site_flag(p, "login"),
+    const struct str login = site_given(p, SET_LOGIN),
                      users = node_text(find_policy(p, SITE_PASSWORD), "provider.credentialName");
     struct candidates names = {0};
     const struct node *credential;
 
-    if (users.n && (site_has_flag(p, "password") || site_has_flag(p, "gateway")) &&
+    if (users.n && (site_sets(p, SET_PASSWORD) || site_sets(p, SET_GATEWAY)) &&
         site_find_credential(p, users, members, &credential, err))
         return err_wrap(err, "--password takes what weft credential password has stored");
     for (const struct node *n = node_first(p->facts->sites, "providers"); n; n = n->next) {
@@ -185,9 +190,9 @@ static int check_providers(const struct planner *p, struct err *err)
 int site_edit_policies(struct planner *p, struct err *err)
 {
     for (enum site_restriction i = 0; i < SITE_RESTRICTIONS; i++) {
-        if (site_has_flag(p, policies[i].removal))
+        if (site_sets(p, site_settings[policies[i].setting].removal))
             site_drop(p, KIND, policies[i].suffix);
-        if (site_has_flag(p, site_restriction_names[i]) && set_policy(p, i, err))
+        if (site_sets(p, policies[i].setting) && set_policy(p, i, err))
             return -1;
         for (struct node *rule = node_first(find_policy(p, i), "rules"); rule; rule = rule->next)
             add_hosts(p, rule);
@@ -195,13 +200,12 @@ int site_edit_policies(struct planner *p, struct err *err)
     return check_providers(p, err);
 }
 
-void site_show_policies(const struct planner *p)
+void site_show_policies(struct planner *p)
 {
     const struct node *blocks = allowed_blocks(p);
 
     for (const struct node *n = blocks ? blocks->first : NULL; n; n = n->next)
-        site_show_flag(p, "allow", n->text);
+        site_show_value(p, SET_ALLOW, n->text);
     for (enum site_restriction i = SITE_LOGIN; i < SITE_RESTRICTIONS; i++)
-        site_show_flag(p, site_restriction_names[i],
-                       node_text(find_policy(p, i), policies[i].provider));
+        site_show_value(p, policies[i].setting, node_text(find_policy(p, i), policies[i].provider));
 }

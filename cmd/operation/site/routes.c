@@ -313,7 +313,7 @@ static int add_redirect(struct planner *p, struct str value, struct err *err)
         read_target(p, has_source ? rest : value, to, err))
         return -1;
     own = tree_find_text(p->hosts, node_text(to, "authority"));
-    if (!has_source && !own && site_has_flag(p, "to"))
+    if (!has_source && !own && site_sets(p, SET_TO))
         return err_set(
             err, ERR_INVALID,
             "it would leave no request for --to; write FROM=TARGET with a host or a path");
@@ -343,7 +343,7 @@ static int remove_rule_of_host(struct planner *p, struct str value, struct err *
     if (read_source(p, value, &s, err))
         return -1;
     tree_remove(find_rule(p, s));
-    for (const struct node *rule = first_rule(p); rule && !site_has_flag(p, "redirect");
+    for (const struct node *rule = first_rule(p); rule && !site_sets(p, SET_REDIRECT);
          rule = rule->next) {
         if (subject_of(rule).kind == FOR_HOST && tree_has(rule, "redirect.authority", s.text))
             return err_set(err, ERR_INVALID, "the site redirects to %.*s; add --no-redirect %.*s",
@@ -399,15 +399,15 @@ int site_edit_routes(struct planner *p, struct err *err)
 {
     const struct str former = backend_of(p, find_main_rule(p));
 
-    if (site_has_flag(p, "to") &&
-        set_backend(p, make_rule(p, (struct subject){FOR_ALL, STR_NONE}), site_flag(p, "to"), err))
+    if (site_sets(p, SET_TO) && set_backend(p, make_rule(p, (struct subject){FOR_ALL, STR_NONE}),
+                                            site_given(p, SET_TO), err))
         return -1;
-    if (site_each_value(p, "path", add_path, err) ||
-        site_each_value(p, "strip-path", add_stripped_path, err) ||
-        site_each_value(p, "redirect", add_redirect, err) ||
-        site_each_value(p, "no-path", remove_path, err) ||
-        site_each_value(p, "no-redirect", remove_redirect, err) ||
-        site_each_value(p, "no-host", remove_rule_of_host, err))
+    if (site_each_value(p, SET_PATH, add_path, err) ||
+        site_each_value(p, SET_STRIP_PATH, add_stripped_path, err) ||
+        site_each_value(p, SET_REDIRECT, add_redirect, err) ||
+        site_each_value(p, SET_NO_PATH, remove_path, err) ||
+        site_each_value(p, SET_NO_REDIRECT, remove_redirect, err) ||
+        site_each_value(p, SET_NO_HOST, remove_rule_of_host, err))
         return -1;
     if (!first_rule(p))
         return err_set(err, ERR_INVALID, "the site would have no route; give --to, or --remove it");
@@ -429,23 +429,23 @@ static struct str target_of(const struct planner *p, const struct node *redirect
                         STR_ARG(path));
 }
 
-void site_show_routes(const struct planner *p)
+void site_show_routes(struct planner *p)
 {
     const struct node *main_rule = find_main_rule(p);
 
-    site_show_flag(p, "to", backend_of(p, main_rule));
+    site_show_value(p, SET_TO, backend_of(p, main_rule));
     for (const struct node *rule = first_rule(p); rule; rule = rule->next) {
         const struct subject s = subject_of(rule);
         const struct str target = target_of(p, node_path(rule, "redirect")),
                          backend = backend_of(p, rule);
 
         if (target.n && s.kind == FOR_ALL)
-            site_show_flag(p, "redirect", target);
+            site_show_value(p, SET_REDIRECT, target);
         else if (target.n && (s.kind == FOR_HOST || s.kind == FOR_PATH))
-            site_show_flag(p, "redirect",
-                           arena_printf(p->a, "%.*s=%.*s", STR_ARG(s.text), STR_ARG(target)));
+            site_show_value(p, SET_REDIRECT,
+                            arena_printf(p->a, "%.*s=%.*s", STR_ARG(s.text), STR_ARG(target)));
         else if (backend.n && s.kind == FOR_PREFIX && rule != main_rule)
-            site_show_flag(p, tree_has(rule, "rewrite.uri", STR("/")) ? "strip-path" : "path",
-                           arena_printf(p->a, "%.*s=%.*s", STR_ARG(s.text), STR_ARG(backend)));
+            site_show_value(p, tree_has(rule, "rewrite.uri", STR("/")) ? SET_STRIP_PATH : SET_PATH,
+                            arena_printf(p->a, "%.*s=%.*s", STR_ARG(s.text), STR_ARG(backend)));
     }
 }

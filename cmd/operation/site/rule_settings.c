@@ -8,13 +8,14 @@
 #define HSTS_VALUE STR("max-age=31536000")
 
 struct direction {
-    const char *flag, *set, *remove;
+    enum site_setting setting;
+    const char *set, *remove;
     bool needs_backend;
 };
 
-static const struct direction response = {"header", "headers.response.set",
+static const struct direction response = {SET_HEADER, "headers.response.set",
                                           "headers.response.remove", false};
-static const struct direction request = {"request-header", "headers.request.set",
+static const struct direction request = {SET_REQUEST_HEADER, "headers.request.set",
                                          "headers.request.remove", true};
 
 static struct node *first_rule(const struct planner *p)
@@ -107,11 +108,10 @@ static bool has_variable(struct str value)
 
 static unsigned count_header(const struct planner *p, const struct direction *d, struct str name)
 {
-    const char *value;
     unsigned count = 0;
 
-    for (size_t i = 0; (value = args_nth(p->r->flags, d->flag, i)); i++)
-        count += str_starts_nocase(str_from(value), name) && value[name.n] == ':';
+    for (struct site_value *v = p->r->first; (v = site_seek(v, d->setting)); v = v->next)
+        count += v->text.n > name.n && v->text.p[name.n] == ':' && str_starts_nocase(v->text, name);
     return count;
 }
 
@@ -155,18 +155,19 @@ static int forget_header(struct planner *p, struct str name, struct err *err)
     return common_check_token(name, err);
 }
 
-static void show_headers(const struct planner *p, const struct direction *d)
+static void show_headers(struct planner *p, const struct direction *d)
 {
     for (const struct node *n = node_first(model_rule(p), d->set); n; n = n->next) {
         if (d == &response && str_eq(n->key, HSTS_NAME) && str_eq(n->text, HSTS_VALUE))
-            site_show_switch(p, "hsts");
+            site_show_value(p, SET_HSTS, STR_NONE);
         else
-            site_show_flag(p, d->flag,
-                           arena_printf(p->a, "%.*s: %s", STR_ARG(n->key),
-                                        str_cstr(replace_all(p->a, n->text, STR("%%"), STR("%")))));
+            site_show_value(
+                p, d->setting,
+                arena_printf(p->a, "%.*s: %s", STR_ARG(n->key),
+                             str_cstr(replace_all(p->a, n->text, STR("%%"), STR("%")))));
     }
     for (const struct node *n = node_first(model_rule(p), d->remove); n; n = n->next)
-        site_show_flag(p, d->flag, arena_printf(p->a, "%.*s:", STR_ARG(n->text)));
+        site_show_value(p, d->setting, arena_printf(p->a, "%.*s:", STR_ARG(n->text)));
 }
 
 /* ---- limits ---- */
@@ -206,7 +207,7 @@ static void limit_rule(struct planner *p, struct node *rule, uint64_t requests, 
     tree_set(p->a, limit, "interval", interval);
 }
 
-static void show_limits(const struct planner *p)
+static void show_limits(struct planner *p)
 {
     static const char *const units[] = {"", "K", "M", "G"};
     const struct node *rate = node_first(site_find_spec(p, "RateLimit", ""), "limits");
@@ -217,13 +218,13 @@ static void show_limits(const struct planner *p)
     for (; size % 1024 == 0 && unit + 1 < COUNT(units); unit++)
         size /= 1024;
     if (size)
-        site_show_flag(p, "max-body", arena_printf(p->a, "%llu%s", size, units[unit]));
+        site_show_value(p, SET_MAX_BODY, arena_printf(p->a, "%llu%s", size, units[unit]));
     if (str_has_word(STR("1s 1m 1m0s 1h 1h0m0s"), interval))
         interval = str_sub(interval, 1, 1);
     if (rate)
-        site_show_flag(p, "rate-limit",
-                       arena_printf(p->a, "%.*s/%.*s", STR_ARG(node_text(rate, "requests")),
-                                    STR_ARG(interval)));
+        site_show_value(p, SET_RATE_LIMIT,
+                        arena_printf(p->a, "%.*s/%.*s", STR_ARG(node_text(rate, "requests")),
+                                     STR_ARG(interval)));
 }
 
 /* ---- all ---- */
@@ -234,26 +235,26 @@ int site_edit_rule_settings(struct planner *p, struct err *err)
     uint64_t n = 0;
 
     if (!forwards(model_rule(p)) &&
-        (site_has_flag(p, "max-body") || site_has_flag(p, "request-header")))
+        (site_sets(p, SET_MAX_BODY) || site_sets(p, SET_REQUEST_HEADER)))
         return err_set(err, ERR_INVALID,
                        "--max-body and --request-header need a backend; the site only redirects");
-    if (site_has_flag(p, "no-max-body") || site_read_size(site_flag(p, "max-body"), &n))
+    if (site_sets(p, SET_NO_MAX_BODY) || site_read_size(site_given(p, SET_MAX_BODY), &n))
         set_body_limit(p, n);
-    if (site_has_flag(p, "no-rate-limit"))
+    if (site_sets(p, SET_NO_RATE_LIMIT))
         site_drop(p, "RateLimit", "");
-    if (site_read_rate(site_flag(p, "rate-limit"), &n, &interval)) {
+    if (site_read_rate(site_given(p, SET_RATE_LIMIT), &n, &interval)) {
         for (struct node *rule = first_rule(p); rule; rule = rule->next)
             limit_rule(p, rule, n, interval);
     }
-    if (site_has_flag(p, "hsts") || site_has_flag(p, "no-hsts"))
-        set_header(p, &response, HSTS_NAME, site_has_flag(p, "hsts") ? &HSTS_VALUE : NULL);
-    if (site_each_value(p, "no-header", forget_header, err) ||
-        site_each_value(p, "header", add_response_header, err))
+    if (site_sets(p, SET_HSTS) || site_sets(p, SET_NO_HSTS))
+        set_header(p, &response, HSTS_NAME, site_sets(p, SET_HSTS) ? &HSTS_VALUE : NULL);
+    if (site_each_value(p, SET_NO_HEADER, forget_header, err) ||
+        site_each_value(p, SET_HEADER, add_response_header, err))
         return -1;
-    return site_each_value(p, "request-header", add_request_header, err);
+    return site_each_value(p, SET_REQUEST_HEADER, add_request_header, err);
 }
 
-void site_show_rule_settings(const struct planner *p)
+void site_show_rule_settings(struct planner *p)
 {
     show_limits(p);
     show_headers(p, &response);

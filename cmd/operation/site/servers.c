@@ -18,7 +18,7 @@ static void add_server(struct planner *p, bool is_https)
     tree_set_number(p->a, s, "port.number", is_https ? 443 : 80);
     tree_set(p->a, s, "port.name", is_https ? STR("https") : STR("http"));
     tree_set(p->a, s, "port.protocol", is_https ? STR("HTTPS") : STR("HTTP"));
-    tree_add_text(p->a, s, "hosts", p->r->hosts[0]);
+    tree_add_text(p->a, s, "hosts", p->first_host);
     if (is_https) {
         tree_set(p->a, s, "tls.mode", STR("SIMPLE"));
         tree_set(p->a, s, "tls.credentialName", p->plan.name);
@@ -39,7 +39,7 @@ static struct node *find_host(const struct node *server, struct str host)
 void site_list_hosts(struct planner *p)
 {
     p->hosts = node_new(p->a, NODE_LIST);
-    node_append(p->hosts, node_string(p->a, p->r->hosts[0]));
+    node_append(p->hosts, node_string(p->a, p->first_host));
     for (const struct node *s = first_server(p); s; s = s->next) {
         for (const struct node *n = node_first(s, "hosts"); n; n = n->next) {
             const struct str host = site_bare_host(n->text);
@@ -63,7 +63,7 @@ static bool port_has_host(const struct planner *p, uint64_t port, struct str hos
 static void add_host(struct planner *p, struct str host)
 {
     for (struct node *s = first_server(p); s; s = s->next) {
-        if (find_host(s, p->r->hosts[0]) && !port_has_host(p, node_uint(s, "port.number"), host))
+        if (find_host(s, p->first_host) && !port_has_host(p, node_uint(s, "port.number"), host))
             tree_add_text(p->a, s, "hosts", host);
     }
     tree_add_text(p->a, site_make_spec(p, "VirtualService", ""), "hosts", host);
@@ -75,12 +75,10 @@ static int remove_host(struct planner *p, struct str text, struct err *err)
 
     if (site_read_host(text, p->a, &host, err))
         return -1;
-    for (size_t i = 0; i < p->r->host_count; i++) {
-        if (str_eq(host, p->r->hosts[i]))
-            return err_set(err, ERR_INVALID,
-                           "%.*s is also named as a host; the first one goes only with --remove",
-                           STR_ARG(host));
-    }
+    if (site_names_host(p, host))
+        return err_set(err, ERR_INVALID,
+                       "%.*s is also named as a host; the first one goes only with --remove",
+                       STR_ARG(host));
     if (!tree_has(site_find_spec(p, "VirtualService", ""), "hosts", host) &&
         !tree_has(p->listed, "hosts", host))
         site_warn(p, arena_printf(p->a, "the site has no host %.*s", STR_ARG(host)));
@@ -121,14 +119,20 @@ int site_find_credential(const struct planner *p, struct str name, const char *c
 {
     struct candidates names = {0};
 
-    for (const struct node *n = node_first(p->facts->credentials, "items"); n; n = n->next) {
-        if (!tree_has(n, "metadata.namespace", p->plan.ns) ||
-            !(node_path(n, members[0]) || node_path(n, members[1])))
-            continue;
-        *out = n;
-        if (str_eq(node_text(n, "metadata.name"), name))
-            return 0;
-        candidates_add(&names, node_text(n, "metadata.name"));
+    /* All are listed only for the error. */
+    for (int is_all = 0; is_all <= 1; is_all++) {
+        const struct node *n =
+            p->facts->list(p->facts->arg, "/v1/credentials", p->plan.ns, is_all ? STR_NONE : name);
+
+        for (; n; n = n->next) {
+            if (!tree_has(n, "metadata.namespace", p->plan.ns) ||
+                !(node_path(n, members[0]) || node_path(n, members[1])))
+                continue;
+            *out = n;
+            if (str_eq(node_text(n, "metadata.name"), name))
+                return 0;
+            candidates_add(&names, node_text(n, "metadata.name"));
+        }
     }
     return err_set(err, ERR_MISSING,
                    "the gateway's namespace %.*s has no Credential %.*s with %s; there are: %s",
@@ -138,7 +142,8 @@ int site_find_credential(const struct planner *p, struct str name, const char *c
 
 static const struct node *status_of(const struct planner *p, struct str name)
 {
-    const struct node *n = node_first(p->facts->status, "items");
+    const struct node *n =
+        p->facts->list(p->facts->arg, "/v1/credentials/status", p->plan.ns, name);
 
     while (n && !(tree_has(n, "namespace", p->plan.ns) && tree_has(n, "name", name)))
         n = n->next;
@@ -230,26 +235,26 @@ static void use_acme(struct planner *p)
 {
     struct node *spec = site_make_spec(p, "Credential", ""),
                 *acme = tree_make(p->a, spec, "acme", NODE_MAP);
-    const struct str directory = site_flag(p, "acme-directory");
+    const struct str directory = site_given(p, SET_ACME_DIRECTORY);
 
     tree_put(spec, STR("certificate"), NULL);
     tree_put(spec, STR("privateKey"), NULL);
     if (directory.n && !str_eq(origin_of(directory), origin_of(node_text(acme, "directory"))))
         tree_put(acme, STR("caCertificates"), NULL);
     tree_set(p->a, acme, "directory", directory);
-    tree_set(p->a, acme, "email", site_flag(p, "email"));
-    tree_set(p->a, acme, "caCertificates", p->r->authority);
+    tree_set(p->a, acme, "email", site_given(p, SET_EMAIL));
+    tree_set(p->a, acme, "caCertificates", site_given(p, SET_ACME_CA));
     use_credential(p, p->plan.name);
 }
 
 static int edit_certificate(struct planner *p, bool is_new, struct err *err)
 {
     const bool wants_acme =
-        is_new || site_has_flag(p, "no-credential") || site_has_flag(p, "acme-directory");
-    const bool sets_acme = site_has_flag(p, "email") || site_has_flag(p, "acme-ca");
+        is_new || site_sets(p, SET_NO_CREDENTIAL) || site_sets(p, SET_ACME_DIRECTORY);
+    const bool sets_acme = site_sets(p, SET_EMAIL) || site_sets(p, SET_ACME_CA);
 
-    if (site_has_flag(p, "credential"))
-        use_credential(p, site_flag(p, "credential"));
+    if (site_sets(p, SET_CREDENTIAL))
+        use_credential(p, site_given(p, SET_CREDENTIAL));
     else if (wants_acme || (sets_acme && node_path(site_find_spec(p, "Credential", ""), "acme")))
         use_acme(p);
     else if (sets_acme)
@@ -258,7 +263,7 @@ static int edit_certificate(struct planner *p, bool is_new, struct err *err)
             "the site uses Credential %.*s; add --no-credential to order its certificate by ACME",
             STR_ARG(credential_name(p)));
     return check_certificate(
-        p, wants_acme || site_has_flag(p, "credential") || site_has_flag(p, "gateway"), err);
+        p, wants_acme || site_sets(p, SET_CREDENTIAL) || site_sets(p, SET_GATEWAY), err);
 }
 
 /* ---- all ---- */
@@ -276,34 +281,34 @@ int site_edit_servers(struct planner *p, struct err *err)
         add_server(p, true);
         add_server(p, false);
     }
-    for (size_t i = 0; i < p->r->host_count; i++)
-        add_host(p, p->r->hosts[i]);
-    if (site_each_value(p, "no-host", remove_host, err))
+    for (struct site_value *v = p->r->first; (v = site_seek(v, SET_HOSTS)); v = v->next)
+        add_host(p, v->text);
+    if (site_each_value(p, SET_NO_HOST, remove_host, err))
         return -1;
     site_list_hosts(p);
     for (const struct node *h = p->hosts->first; h && lacks_routes; h = h->next) {
         tree_add_text(p->a, routes, "hosts", h->text);
         tree_add_text(p->a, routes, "gateways", p->plan.name);
     }
-    if (site_has_flag(p, "no-compress"))
+    if (site_sets(p, SET_NO_COMPRESS))
         tree_put(annotations, COMPRESSION, NULL);
-    if (site_has_flag(p, "compress") && !node_get(annotations, COMPRESSION))
+    if (site_sets(p, SET_COMPRESS) && !node_get(annotations, COMPRESSION))
         tree_put(annotations, COMPRESSION, node_string(p->a, CODINGS));
     return edit_certificate(p, is_new, err);
 }
 
-void site_show_servers(const struct planner *p)
+void site_show_servers(struct planner *p)
 {
     const struct node *gateway = site_find_spec(p, "Gateway", ""),
                       *acme = node_path(site_find_spec(p, "Credential", ""), "acme");
 
     if (gateway && node_get(node_path(gateway->parent, "metadata.annotations"), COMPRESSION))
-        site_show_switch(p, "compress");
+        site_show_value(p, SET_COMPRESS, STR_NONE);
     if (!acme || !str_eq(credential_name(p), p->plan.name)) {
-        site_show_flag(p, "credential", credential_name(p));
+        site_show_value(p, SET_CREDENTIAL, credential_name(p));
         return;
     }
-    site_show_flag(p, "email", node_text(acme, "email"));
-    site_show_flag(p, "acme-directory", node_text(acme, "directory"));
-    site_show_flag(p, "acme-ca", str_trim(node_text(acme, "caCertificates")));
+    site_show_value(p, SET_EMAIL, node_text(acme, "email"));
+    site_show_value(p, SET_ACME_DIRECTORY, node_text(acme, "directory"));
+    site_show_value(p, SET_ACME_CA, str_trim(node_text(acme, "caCertificates")));
 }

@@ -185,7 +185,7 @@ const struct api_route api_routes[] = {
      .details = "409 if it has the only copy of the root's key, or if hosts or a join token in use "
                 "may know no other. `warnings` says what stops working."},
     {"GET", "/v1/services", ACCESS_VIEW, api_list_services, .filters = true,
-     .summary = "List services", .query = api_page_query},
+     .summary = "List services", .query = api_services_query},
     {"GET", "/v1/services/{ns}/{name}", ACCESS_VIEW, api_get_service, .filters = true,
      .summary = "Describe a service or a gateway",
      .details = "It has its `endpoints`, the `instances` that hosts register, and the `documents` "
@@ -200,7 +200,7 @@ const struct api_route api_routes[] = {
     {"GET", "/v1/endpoints", ACCESS_VIEW, api_list_endpoints, .filters = true,
      .summary = "List endpoints", .query = api_page_query},
     {"GET", "/v1/sites", ACCESS_VIEW, api_list_sites,
-     .summary = "List the sites of `weft publish`", .place = API_PREFERS_WRITER,
+     .summary = "List the sites of `weft publish`", .place = API_PREFERS_WRITER, .query = api_sites_query,
      .details = "Each has `hosts`, `destination`, `gateways` and `certificate`, whose state is "
                 "`incomplete` if it `lacks` a host. A site with "
                 "`restrictions` has `bypass` if its service accepts plaintext, with "
@@ -215,6 +215,7 @@ const struct api_route api_routes[] = {
      .place = API_ANY_SERVER, .query = api_site_query},
     {"GET", "/v1/credentials/status", ACCESS_VIEW, api_list_credential_status, .filters = true,
      .summary = "List the certificates of Credentials", .place = API_PREFERS_WRITER,
+     .query = api_credential_status_query,
      .details = "A `certificate` has `state` (`valid`, `expired`, `former` or `missing`), `names`, "
                 "`issuer` and `notAfter`; with ACME also `ordering`, `problem` and `nextOrder`."},
     {"POST", "/v1/namespaces/{ns}/credentials/{name}/order", ACCESS_ADMIN, api_order_certificate,

@@ -10,8 +10,10 @@
 #include "cmd/server/api/api.h"
 #include "cmd/server/api/api_model.h"
 #include "cmd/server/api/dispatch/api_slices.h"
+#include "cmd/server/api/dispatch/operation.h"
 #include "cmd/server/api/dispatch/peer_query.h"
 #include "cmd/server/api/routes/envoy_warning.h"
+#include "cmd/server/api/routes/site_watch.h"
 #include "cmd/server/auth/audit.h"
 #include "cmd/server/auth/read_access.h"
 #include "cmd/server/change/change_queue.h"
@@ -30,7 +32,7 @@
 #define CHANGE_QUERY "dryRun", "diff", "message", "expectRevision", "confirm", "hosts", "calls"
 
 const char *const api_apply_query[] = {CHANGE_QUERY, "skipKinds", "file",      "delete", "owner",
-                                       "prune",      "takeOver",  "namespace", NULL};
+                                       "prune",      "takeOver",  "namespace", "watch",  NULL};
 const char *const api_put_query[] = {CHANGE_QUERY, NULL};
 const char *const api_delete_query[] = {CHANGE_QUERY, "namespace", "labelSelector", NULL};
 const char *const api_rollback_query[] = {CHANGE_QUERY, "namespace", "kind", "name", NULL};
@@ -51,7 +53,8 @@ struct change_request {
     struct offload *reader; /* while it runs, it alone uses the arena and the change */
     struct str body, type, file;
     struct question *question;
-    bool wants_calls;
+    bool wants_calls, wants_diff;
+    struct site_watch watch;
     struct impact impact;
 };
 
@@ -92,7 +95,7 @@ static void write_result(struct api_slices *l, size_t i)
     json_str(w, "namespace", r->changes[i].ns);
     json_str(w, "name", r->changes[i].name);
     json_cstr(w, "result", revision_result_name(r->results[i]));
-    if (q->job.change.keeps_former && !str_eq(r->former[i], r->changes[i].object))
+    if (q->wants_diff && !str_eq(r->former[i], r->changes[i].object))
         api_write_diff(&l->call, r->former[i], r->changes[i].object);
     json_end(w);
 }
@@ -157,6 +160,7 @@ static void on_done(struct change_job *job, enum change_outcome outcome)
 
     impact_done(&q->impact);
     if (outcome == CHANGE_DONE) {
+        site_watch_start(c, &q->watch, &job->result);
         answer_done(q);
         return;
     }
@@ -216,7 +220,6 @@ static int read_query(struct api_call *c, struct change *x, struct err *err)
 
     x->dry_run = api_switch(c, "dryRun");
     x->deleting = api_switch(c, "delete");
-    x->keeps_former = api_switch(c, "diff");
     if (read_owner(c, x, err))
         return -1;
     (void)reply_query(c->r, STR("message"), &c->arena, &x->message);
@@ -329,7 +332,9 @@ static struct change_request *change_request_new(struct api_call *caller)
     q->response = l;
     q->job.done = on_done;
     change_init(&q->job.change, &c->arena);
-    if (read_query(c, &q->job.change, &err) || read_impact(c, q, &err)) {
+    q->job.change.keeps_former = q->wants_diff = api_switch(c, "diff");
+    if (read_query(c, &q->job.change, &err) || read_impact(c, q, &err) ||
+        site_watch_read(c, &q->job.change, &q->watch, &err)) {
         api_slices_free(l);
         reply_problem(c->r, 400, "Bad Request", err.text);
         return NULL;
@@ -671,7 +676,9 @@ void api_confirm(struct api_call *c)
         return;
     role_audit(c->server, c->r, "confirm", &c->arena, &who);
     who.object = arena_printf(&c->arena, "revision %lld", (long long)revision);
-    if (check_may_confirm(c, &err) || change_queue_confirm(c->api->changes, revision, &who, &err)) {
+    if (!operation_end_watch(c, revision) &&
+        (check_may_confirm(c, &err) ||
+         change_queue_confirm(c->api->changes, revision, &who, &err))) {
         reply_err(c->r, &err);
         return;
     }

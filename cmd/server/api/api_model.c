@@ -2,9 +2,9 @@
 #include "cmd/server/api/api_model.h"
 
 #include "cmd/server/api/call/api_page.h"
+#include "cmd/server/api/call/api_select.h"
 #include "cmd/server/api/dispatch/api_slices.h"
 #include "cmd/server/auth/read_access.h"
-#include "cmd/server/publish/publish.h"
 #include "mesh/base/duration.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
@@ -15,7 +15,7 @@
 #include "mesh/schema/namespace_list.h"
 
 const char *const api_list_query[] = {"namespace", "labelSelector", "limit", "continue",
-                                      "after",     "wait",          NULL};
+                                      "after",     "wait",          "name",  "site", NULL};
 
 const struct kind *api_find_kind(struct api_call *c, struct str name)
 {
@@ -286,10 +286,9 @@ bool api_select(struct api_call *c, struct arena *a, struct object_list *out)
     bool is_all = str_eq_nocase(c->params[0], STR("all"));
     const struct kind *k = is_all ? NULL : api_find_kind(c, c->params[0]);
     struct str ns = STR_NONE, selector = STR_NONE;
-    struct object *const *all;
+    struct object_list all;
     struct label_query query = {0};
     struct err err;
-    size_t count;
 
     if (!k && !is_all)
         return false;
@@ -303,14 +302,13 @@ bool api_select(struct api_call *c, struct arena *a, struct object_list *out)
         api_refuse_reading(c);
         return false;
     }
-    all = publish_objects(c->server->publish, &count);
-    for (size_t i = 0; i < count; i++) {
-        const struct object_meta *m = &all[i]->meta;
+    all = api_find_named(c, k, a);
+    for (size_t i = 0; i < all.count; i++) {
+        const struct object_meta *m = &all.items[i]->meta;
 
-        if ((is_all || m->kind == k) && (ns.n == 0 || str_eq(m->ns, ns)) &&
-            read_access_allows(&c->caller, object_namespace(m)) &&
+        if (read_access_allows(&c->caller, object_namespace(m)) &&
             label_query_matches(&query, &m->labels))
-            object_list_add(out, a, all[i]);
+            object_list_add(out, a, all.items[i]);
     }
     return true;
 }

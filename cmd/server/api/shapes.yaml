@@ -501,27 +501,14 @@ GET /v1/sites:
     items: Site[]
     gateways: GatewayInstance[]
     providers dnsZones: string[]
-    trustsProxies? writesServerHeader? keepsSettings? undoesFailures? callsHttpsPorts?: boolean
+    trustsProxies? writesServerHeader? keepsSettings? undoesFailures? watchesChanges? callsHttpsPorts?: boolean
 GET /v1/sites/{site}:
   200:
     (with): Site
     command: string. The command that would make it.
-    settings: SiteSettings
+    settings: SiteSettings. The body that would make it.
     warnings notes: string[]
 PUT /v1/sites/{site}:
-  members:
-    hosts: string[]. Further host names.
-    path: string[]. Each is PATH=BACKEND.
-    stripPath: string[]. Each is PATH=BACKEND.
-    redirect: string[]. Each is URL or FROM=URL.
-    gateway: string[]
-    header: string[]. Each is NAME:VALUE.
-    requestHeader: string[]. Each is NAME:VALUE.
-    allow: string[]. Blocks of addresses.
-    noHost: string[]
-    noPath: string[]
-    noRedirect: string[]
-    noHeader: string[]
   200: Outcome
   409: {application/problem+json: OutcomeProblem}
   424: {application/problem+json: OutcomeProblem}
@@ -553,6 +540,7 @@ POST /v1/namespaces/{ns}/credentials/{name}/order:
 
 Site:
   site namespace name credential: string
+  revision?: integer. The latest that has written one of its documents.
   hosts restrictions gaps: string[]
   destination? problem?: string
   paths? redirectedHosts?: string[]
@@ -561,13 +549,6 @@ Site:
   bypasses?: Bypass[]
   gateways: GatewayInstance[]
   certificate: SiteCertificate
-
-SiteSettings:
-  (about): The body that would make a site.
-  hosts: string[]
-  path? stripPath? redirect? gateway? header? requestHeader? allow?: string[]
-  to? email? acmeDirectory? acmeCa? credential? login? password? maxBody? rateLimit?: string
-  hsts? compress?: boolean
 
 Outcome:
   (about): What a request for a site or a caller has done.

@@ -242,7 +242,7 @@ void role_audit(const struct server_state *s, const struct serve_request *r, con
 
         role_of_local(r, &local);
         out->actor = arena_str(a, str_from(local.actor));
-        if (r->origin)
+        if (r->origin && r->origin->call)
             out->source = arena_printf(a, "local on %.*s", STR_ARG(r->origin->server));
         else if (store_is_shared(s->store))
             out->source = arena_printf(a, "local on %s", s->name);

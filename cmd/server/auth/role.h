@@ -39,7 +39,8 @@ struct local_caller {
     char actor[256]; /* for the audit log */
 };
 
-/* Of a request that another server has forwarded. */
+/* Of a request that another server has forwarded. One that an operation makes for its client has
+ * only `local`. */
 struct request_origin {
     struct peer_request *call;
     struct str server;         /* its name */

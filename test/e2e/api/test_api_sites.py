@@ -149,7 +149,7 @@ def test_bad_input_changes_nothing(m):
         assert m.api("PUT", SITE + query, OWN)[0] == 400, query
     for condition in {"If-Match": '"1"'}, {"If-None-Match": "*"}:
         assert m.api("PUT", SITE, OWN, headers=condition)[0] == 400
-    many = [f"x-{i}: 1" for i in range(70)]
+    many = [f"x-{i}: 1" for i in range(2000)]
     for more in {"allow": []}, {"allow": [1]}, {"allow": "10.0.0.0/8"}, {"password": ""}, {"password": None}:
         assert m.api("PUT", SITE, OWN | more)[0] == 422, more
     for more in {"to": "web\0x"}, {"header": many}, {"hosts": many}, {"renew": True}:
@@ -158,6 +158,36 @@ def test_bad_input_changes_nothing(m):
     assert status == 422 and "must be certificates in PEM" in problem["detail"]  # no file is read
     assert m.api("PUT", SITE, "[")[0] == m.api("PUT", "/v1/sites/10.0.0.1", OWN)[0] == 422
     assert m.api("PUT", "/v1/sites/a%2Fb.test", OWN)[0] == 404 and m.revision() == before
+
+
+def test_a_site_takes_a_thousand_addresses(m):
+    blocks = [f"198.18.{n // 4}.{n % 4 * 64}/26" for n in range(999)] + [m.outside.ip4]
+    good(m, "PUT", f"{SITE}?wait=2m", OWN | {"allow": blocks})
+    site, before = good(m, "GET", SITE), m.revision()
+    assert site["settings"]["allow"] == blocks and visit(m) == 200
+    good(m, "PUT", SITE, site["settings"])
+    must(m.control.weft(*site["command"].split()[1:]))
+    assert m.revision() == before
+    assert len(good(m, "PUT", f"{SITE}?wait=2m", {"allow": blocks[:1]})["warnings"]) < 5 and visit(m) == 403
+
+
+def test_a_site_is_found_without_the_others(m):
+    def named(query):
+        return [site["hosts"][0] for site in good(m, "GET", f"/v1/sites?named={query}")["items"]]
+
+    def names(path):
+        return [item.get("metadata", item)["name"] for item in good(m, "GET", path)["items"]]
+
+    self_signed(m.control, "any", "*.example.com")
+    must(m.control.weft("credential", "create", "any", "--cert", "any.pem", "--key", "any.key"))
+    good(m, "PUT", SITE, OWN | {"hosts": ["example.com"], "password": "staff"})
+    good(m, "PUT", "/v1/sites/*.example.com", {"to": "api", "credential": "any"})
+    assert named("example.com") == named("www-example-com,a.test") == ["www.example.com"] and named("a.test") == []
+    assert named("a.example.com&overlapping") == ["*.example.com"] and len(named("example.com&overlapping")) == 2
+    assert m.api("PUT", "/v1/sites/*.example.com", {"password": "staff"})[0] == 409
+    assert names("/v1/all?site=www.example.com") == ["www-example-com-password", *["www-example-com"] * 2]
+    assert names("/v1/credentials?name=www") == names("/v1/credentials/status?namespace=default&name=www") == ["www"]
+    assert names("/v1/services?name=cart") == ["cart"]
 
 
 def test_a_change_that_breaks_a_site_is_undone(m):
@@ -214,6 +244,30 @@ def test_a_caller_is_allowed_and_removed(m):
     assert web.http(url).status == 403 and good(m, "DELETE", f"{CALLERS}/web")["results"] == []
     assert m.api("PUT", f"{CALLERS}/nobody")[0] == m.api("PUT", "/v1/services/default/none/callers/web")[0] == 404
     assert m.api("DELETE", "/v1/services/default/web/callers/api")[0] == 424  # it has no policy
+
+
+def test_a_removal_says_whether_the_caller_is_still_served(m):
+    def remove(caller, who=None):
+        status, response = m.api("DELETE", f"{CALLERS}/{caller.replace('/', '%2F')}", None, who)
+        return status, [line for line in [response.get("detail", ""), *response["warnings"]] if "still" in line]
+
+    def widen(rule):
+        spec = {"rules": [{"from": [{"source": {"namespaces": ["default"]}}], **rule}]}
+        kind = {"apiVersion": "security.istio.io/v1", "kind": "AuthorizationPolicy"}
+        m.apply(json.dumps({**kind, "metadata": {"name": "team"}, "spec": spec}))
+
+    identity = good(m, "GET", "/v1/services/default/web")["instances"][0]["identity"]
+    editor = bearer(m, "reads-own", "--role", "edit", "--namespace", "default", "--read-own")
+    good(m, "PUT", f"{CALLERS}/web", {"force": True})
+    assert remove("web") == remove(identity) == (200, [])
+    widen({})
+    for caller in "web", identity:
+        status, lines = remove(caller)
+        assert status == 424 and "is still allowed by AuthorizationPolicy default/team" in lines[0]
+    for status, lines in remove("web", editor), remove("192.0.2.1"), remove("*"):
+        assert status == 200 and "could not be checked" in lines[0]
+    widen({"to": [{"operation": {"paths": ["/admin"]}}]})
+    assert remove("web") == (200, ["the policy default/team may still allow some calls of web"])
 
 
 def test_a_repeated_removal_waits_for_the_host_that_lacks_it(m):

@@ -94,22 +94,3 @@ bool api_switch(struct api_call *c, const char *name)
     return reply_query(c->r, str_from(name), &c->arena, &value) &&
            !str_has_word(STR("false 0"), value);
 }
-
-int api_read(struct api_call *c, void *out, struct err *err)
-{
-    static const struct request_member none[] = {{0}};
-
-    return request_read(c->r->body, c->route->body ? c->route->body : none, &c->arena, out, err);
-}
-
-int api_read_switch(struct api_call *c, const char *name, bool *out, struct err *err)
-{
-    struct str value;
-
-    if (!reply_query(c->r, str_from(name), &c->arena, &value))
-        return 0;
-    if (!str_eq(value, STR("true")) && !str_eq(value, STR("false")) && value.n)
-        return err_set(err, ERR_INVALID, "%s is true or false", name);
-    *out = !str_eq(value, STR("false"));
-    return 0;
-}

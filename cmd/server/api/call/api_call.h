@@ -29,6 +29,7 @@ struct api {
     struct acme *acme;
     struct traffic *traffic;
     struct deploy_turns *deploy_turns;
+    struct operation *site_watches; /* the first of them (operation.h) */
     struct gate *gate;
     struct storage *storage;
     struct offload *backup;               /* NULL unless one is being made */
@@ -99,10 +100,6 @@ void api_end(struct api_call *c, unsigned status);
 void api_read_body(struct api_call *c, void *out);
 /* Returns whether a boolean parameter is given, and true. */
 bool api_switch(struct api_call *c, const char *name);
-/* Read the body of the request by the table of its route. */
-int api_read(struct api_call *c, void *out, struct err *err) MUST_USE;
-/* Read a parameter that is "true", "false", or the bare name for true. If absent, *out stays. */
-int api_read_switch(struct api_call *c, const char *name, bool *out, struct err *err) MUST_USE;
 
 /* The response shows a secret of this document. The second function audits all of them. */
 void api_note_secret(struct api_call *c, const struct node *document);

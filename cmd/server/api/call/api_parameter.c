@@ -62,7 +62,12 @@ const struct request_member api_parameters[] = {
               "rest."},
     {"message", REQUEST_TEXT, .if_empty = "the change has no description",
      .about = "A description for the history."},
-    {"name", REQUEST_TEXT, .about = "The name of a document or a service."},
+    {"name", REQUEST_TEXT,
+     .about = "The name of a document or a service. In the list of services, it may also be the "
+              "first label of a host name."},
+    {"named", REQUEST_TEXT,
+     .about =
+         "Only the sites with one of these hosts, or with such a `site` or `name`; with commas."},
     {"namespace", REQUEST_TEXT,
      .about = "Only this namespace. In an apply, it is given to documents that name none; naming "
               "another is "
@@ -71,6 +76,9 @@ const struct request_member api_parameters[] = {
     {"object", REQUEST_TEXT,
      .about = "Only audit rows whose object or changed documents contain this text."},
     {"operator", REQUEST_TEXT, .about = "The name or ID of a credential."},
+    {"overlapping", REQUEST_BOOL,
+     .about = "With `named`, add the sites whose wildcards cover these or their hosts, and those "
+              "that their wildcards cover."},
     {"owner", REQUEST_TEXT,
      .about = "Mark the documents as this owner's; 409 if one has another owner."},
     {"page", REQUEST_TEXT,
@@ -90,7 +98,9 @@ const struct request_member api_parameters[] = {
     {"server", REQUEST_TEXT, .about = "The name or ID of a server."},
     {"service", REQUEST_TEXT, .about = "Only the calls of this service, and those to it."},
     {"since", REQUEST_TEXT, .about = "Only audit rows from this time on, in RFC 3339."},
-    {"site", REQUEST_TEXT, .about = "The first host name of a site."},
+    {"site", REQUEST_TEXT,
+     .about = "The first host name of a site. In a list, only the documents of the site whose "
+              "`site` it is."},
     {"skipKinds", REQUEST_TEXT, .if_empty = "no kind is skipped",
      .about = "Skip documents of these kinds, with commas, and warn of each. `all` skips every "
               "unsupported "
@@ -106,6 +116,9 @@ const struct request_member api_parameters[] = {
     {"until", REQUEST_TEXT, .about = "Only audit rows up to this time, in RFC 3339."},
     {"version", REQUEST_TEXT, .about = "Only the calls to this version."},
     {"wait", REQUEST_TEXT, .about = "How long to wait, such as 60s; at most 10m."},
+    {"watch", REQUEST_TEXT,
+     .about = "For `weft publish`: check for this long whether the owner's site still answers, and "
+              "else undo the change. A confirmation of the revision ends that."},
     {"withCreated", REQUEST_BOOL,
      .about = "Also revoke the credentials and join tokens that it has created."},
     {0},

@@ -111,7 +111,7 @@ void forward_request(struct api_call *c)
     struct buf text;
     struct err err;
 
-    if (r->origin) {
+    if (r->origin && r->origin->call) {
         (void)err_set(&err, ERR_NOT_WRITER, "server %s is not the writer", c->server->name);
         peer_refuse(r->origin->call, &err); /* its server tries the next one */
         serve_relayed_cancel(r);

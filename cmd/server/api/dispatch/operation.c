@@ -9,13 +9,16 @@
 #include "cmd/cli/delegate.h"
 #include "cmd/operation/site/tree.h"
 #include "cmd/server/api/dispatch/dispatch.h"
+#include "mesh/base/bounded.h"
 #include "mesh/base/duration.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/format/json.h"
+#include "mesh/os/log.h"
 #include "mesh/os/offload.h"
 #include "proxy/wire/bytes.h"
 #include "proxy/wire/crypto.h"
+#include "store/records/ledger.h"
 
 #define NS_PER_MS       1000000
 #define NS_PER_S        1000000000
@@ -34,10 +37,18 @@ struct operation {
     struct delegate delegate;
     atomic_uint refs; /* the job has one, and so has a post */
     struct loop *loop;
+    int64_t revision; /* of a watch; else 0 */
+
+    /* Who the client is. They are set at the start, with their texts in the arena. */
+    struct serve_request client;
+    struct request_origin origin;
+    struct http_field fields[2];
+    struct str actor; /* of a watch */
 
     /* The thread's while it runs, and the loop's before and after. */
     struct arena arena;
     struct args args;
+    const struct node *input;
     operation_fn *run;
     int code;
     struct err mistake;                               /* in the arguments */
@@ -46,9 +57,10 @@ struct operation {
     const struct node *refusal; /* the last error response to one of its calls */
 
     /* The loop's. */
-    struct serve_request *r;
+    struct serve_request *r;    /* NULL for a watch */
     struct serve_request *sent; /* its call, until that is answered */
-    struct offload *job;
+    struct offload *job;        /* NULL once it has ended, or is abandoned */
+    struct operation *next_watch;
 
     /* Shared. */
     struct post post;
@@ -75,8 +87,9 @@ static void unref(void *data)
     pthread_cond_destroy(&o->changed);
     pthread_mutex_destroy(&o->lock);
     arena_done(&o->arena);
+    if (o->revision == 0)
+        atomic_fetch_sub(&operation_count, 1);
     mem_free(o);
-    atomic_fetch_sub(&operation_count, 1);
 }
 
 /* ---- calls, on the loop ---- */
@@ -96,9 +109,7 @@ static void on_answer(void *arg, const struct http_head *head, struct str body)
 
 static struct http_head *make_head(const struct operation *o, struct arena *a)
 {
-    static const char *const of_client[] = {"authorization", "weft-sudo-user"};
     struct http_head *head = ARENA_NEW(a, struct http_head);
-    struct str value;
 
     http_head_init(head, a, true);
     head->method = str_from(o->pending->method);
@@ -106,16 +117,16 @@ static struct http_head *make_head(const struct operation *o, struct arena *a)
     http_add(head, STR("accept"), STR("application/json"));
     if (o->pending->type)
         http_add(head, STR("content-type"), str_from(o->pending->type));
-    for (size_t i = 0; i < COUNT(of_client); i++) {
-        if (http_get(o->r->head, str_from(of_client[i]), &value))
-            http_add(head, str_from(of_client[i]), arena_str(a, value));
+    for (size_t i = 0; i < COUNT(o->fields); i++) {
+        if (o->fields[i].name.n)
+            http_add(head, o->fields[i].name, arena_str(a, o->fields[i].value));
     }
     return head;
 }
 
 static void dispatch_call(struct operation *o)
 {
-    const struct serve_request *client = o->r;
+    const struct serve_request *client = &o->client;
     struct arena *a;
     struct serve_request *r = serve_relayed_new(o->loop, on_answer, o, &a);
 
@@ -130,7 +141,12 @@ static void dispatch_call(struct operation *o)
     r->gid = client->gid;
     r->pid = client->pid;
     r->peer_uri = arena_str(a, client->peer_uri);
-    r->local_peer = client->local_peer;
+    if (client->origin) { /* a response in slices may outlast the operation */
+        struct request_origin *origin = ARENA_NEW(a, struct request_origin);
+
+        *origin = *client->origin;
+        r->origin = origin;
+    }
     r->owner = client->owner;
     o->sent = r;
     api_handle(r);
@@ -140,7 +156,7 @@ static void on_post(struct post *p)
 {
     struct operation *o = CONTAINER(p, struct operation, post);
 
-    if (o->r)
+    if (o->job)
         dispatch_call(o);
     unref(o);
 }
@@ -247,6 +263,11 @@ static void forget(struct delegate *d)
     o->warnings = node_new(&o->arena, NODE_LIST);
     o->notes = node_new(&o->arena, NODE_LIST);
     o->refusal = NULL;
+}
+
+const struct node *operation_input(const struct args *a)
+{
+    return operation_of(a)->input;
 }
 
 void operation_show(const struct args *a, struct str name, const struct node *value)
@@ -370,7 +391,7 @@ static void on_done(void *owner, void *data, const struct err *failure)
     struct serve_request *r = o->r;
 
     (void)data; /* it is the owner */
-    o->r = NULL;
+    o->job = NULL;
     r->on_gone = NULL;
     if (failure)
         reply_problem(r, 503, http_reason(503), failure->text);
@@ -378,76 +399,61 @@ static void on_done(void *owner, void *data, const struct err *failure)
         respond(o, r);
 }
 
-static void on_gone(struct serve_request *r)
+static void abandon(struct operation *o)
 {
-    struct operation *o = r->user;
+    struct offload *job = o->job;
 
     if (o->sent)
         serve_relayed_cancel(o->sent);
-    o->r = o->sent = NULL;
+    o->sent = NULL;
+    o->job = NULL;
     pthread_mutex_lock(&o->lock);
     o->is_abandoned = true;
     pthread_cond_signal(&o->changed);
     pthread_mutex_unlock(&o->lock);
-    offload_cancel(o->job);
+    offload_cancel(job);
+}
+
+static void on_gone(struct serve_request *r)
+{
+    abandon(r->user);
 }
 
 /* ---- the arguments ---- */
 
-void operation_refuse(struct operation *o, const struct err *err)
+static const char *take_text(struct operation *o, struct str text)
 {
-    if (o->mistake.code == ERR_NONE)
-        o->mistake = *err;
-}
-
-/* Returns NULL if there is no room for it, or if no command could be given it. */
-static const char *take_text(struct operation *o, size_t count, struct str text)
-{
-    struct err err;
-
-    if (count < ARGS_MAX && !str_has(text, '\0'))
-        return arena_printf(&o->arena, "%.*s", STR_ARG(text)).p;
-    if (count == ARGS_MAX)
-        (void)err_set(&err, ERR_INVALID, "the request has too many values; send about %d at a time",
-                      ARGS_MAX / 2);
-    else
-        (void)err_set(&err, ERR_INVALID, "a value has the character NUL");
-    operation_refuse(o, &err);
-    return NULL;
+    if (str_has(text, '\0'))
+        (void)err_set(&o->mistake, ERR_INVALID, "a value has the character NUL");
+    return arena_printf(&o->arena, "%.*s", STR_ARG(text)).p;
 }
 
 void operation_add_argument(struct operation *o, struct str text)
 {
-    const char *copy = take_text(o, o->args.rest_count, text);
-
-    if (copy)
-        o->args.rest[o->args.rest_count++] = copy;
+    NEXT_IN(o->args.rest, o->args.rest_count) = take_text(o, text);
 }
 
 void operation_add_flag(struct operation *o, struct str name, struct str value)
 {
-    const char *copy = take_text(o, o->args.given_count, value);
+    const size_t i = bounded_index(o->args.given_count, COUNT(o->args.given));
     struct flag *f = ARENA_NEW(&o->arena, struct flag);
 
-    if (!copy)
-        return;
     *f = (struct flag){.name = arena_printf(&o->arena, "%.*s", STR_ARG(name)).p,
                        .kind = value.n ? FLAG_TEXT : FLAG_SWITCH};
-    o->args.given[o->args.given_count].flag = f;
-    o->args.given[o->args.given_count++].value = copy;
+    o->args.given[i].flag = f;
+    o->args.given[i].value = take_text(o, value);
+    o->args.given_count++;
 }
 
 static int read_query(struct api_call *c, struct operation *o, struct err *err)
 {
     struct str value;
-    bool is_dry = false;
+    const bool is_dry = api_switch(c, "dryRun");
     int64_t ns;
 
     if (http_get(c->r->head, STR("if-match"), &value) ||
         http_get(c->r->head, STR("if-none-match"), &value))
         return err_set(err, ERR_INVALID, "this route takes neither If-Match nor If-None-Match");
-    if (api_read_switch(c, "dryRun", &is_dry, err))
-        return -1;
     if (is_dry)
         operation_add_flag(o, STR("dry-run"), STR_NONE);
     if (!reply_query(c->r, STR("message"), &c->arena, &value))
@@ -464,19 +470,43 @@ static int read_query(struct api_call *c, struct operation *o, struct err *err)
     return 0;
 }
 
-struct operation *operation_new(struct api_call *c)
+/* ---- starting ---- */
+
+/* A local user is known only by its connection, which may close before the operation ends. */
+static void copy_client(struct operation *o, const struct serve_request *r)
+{
+    const struct str names[COUNT(o->fields)] = {STR("authorization"), STR("weft-sudo-user")};
+    struct str value;
+
+    o->client = (struct serve_request){.peer = r->peer,
+                                       .local = r->local,
+                                       .uid = r->uid,
+                                       .gid = r->gid,
+                                       .pid = r->pid,
+                                       .peer_uri = arena_str(&o->arena, r->peer_uri),
+                                       .owner = r->owner};
+    for (size_t i = 0; i < COUNT(names); i++) {
+        if (http_get(r->head, names[i], &value))
+            o->fields[i] = (struct http_field){names[i], arena_str(&o->arena, value)};
+    }
+    if (r->uid >= 0 && !role_has_token(r)) {
+        role_of_local(r, &o->origin.local);
+        o->client.origin = &o->origin;
+    }
+}
+
+static struct operation *create(struct api_call *c, const struct node *input)
 {
     struct operation *o = MEM_NEW(struct operation);
     pthread_condattr_t monotonic;
-    struct err err;
 
     *o = (struct operation){.delegate = {send_call, pause_for, note_message, note_refusal, forget},
                             .refs = 1,
                             .loop = c->server->loop,
-                            .r = c->r,
                             .post.fn = on_post};
-    atomic_fetch_add(&operation_count, 1);
     arena_init(&o->arena);
+    copy_client(o, c->r);
+    o->input = node_copy(&o->arena, input);
     pthread_mutex_init(&o->lock, NULL);
     pthread_condattr_init(&monotonic);
     pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
@@ -484,6 +514,16 @@ struct operation *operation_new(struct api_call *c)
     pthread_condattr_destroy(&monotonic);
     o->args.delegate = &o->delegate;
     forget(&o->delegate);
+    return o;
+}
+
+struct operation *operation_new(struct api_call *c)
+{
+    struct operation *o = create(c, c->body);
+    struct err err;
+
+    o->r = c->r;
+    atomic_fetch_add(&operation_count, 1);
     if (read_query(c, o, &err) == 0)
         return o;
     reply_problem(c->r, 400, http_reason(400), err.text);
@@ -494,14 +534,11 @@ struct operation *operation_new(struct api_call *c)
 void operation_start(struct operation *o, operation_fn *run)
 {
     const struct offload_job job = {STR("the operation"), o, work, unref};
-    struct err err;
 
-    if (atomic_load(&operation_count) > OPERATIONS_MAX) {
-        (void)err_set(&err, ERR_IO,
+    if (atomic_load(&operation_count) > OPERATIONS_MAX)
+        (void)err_set(&o->mistake, ERR_IO,
                       "the server works on %u requests for sites and callers already; try again",
                       OPERATIONS_MAX);
-        operation_refuse(o, &err);
-    }
     if (o->mistake.code != ERR_NONE) {
         reply_err(o->r, &o->mistake);
         unref(o);
@@ -511,4 +548,84 @@ void operation_start(struct operation *o, operation_fn *run)
     o->r->user = o;
     o->r->on_gone = on_gone;
     o->job = offload_start(o->loop, &job, 0, on_done, o);
+}
+
+/* ---- watches ---- */
+
+/* Return the link to the watch over the revision, or the last link. */
+static struct operation **find_watch(struct api *api, int64_t revision)
+{
+    struct operation **link = &api->site_watches;
+
+    while (*link && (*link)->revision != revision)
+        link = &(*link)->next_watch;
+    return link;
+}
+
+static void on_watch_done(void *owner, void *data, const struct err *failure)
+{
+    struct operation *o = owner;
+
+    (void)data; /* it is the owner */
+    o->job = NULL;
+    *find_watch(o->client.owner, o->revision) = o->next_watch;
+    if (failure)
+        log_warn("revision %lld is not watched: %s", (long long)o->revision, failure->text);
+    for (const struct node *n = o->errors->first; n; n = n->next)
+        log_warn("revision %lld: %.*s", (long long)o->revision, STR_ARG(n->text));
+}
+
+static struct str actor_of(struct api_call *c, struct arena *a)
+{
+    struct ledger_audit who;
+
+    role_audit(c->server, c->r, "watch", a, &who);
+    return who.actor;
+}
+
+void operation_start_watch(struct api_call *c, int64_t revision, const struct node *input,
+                           operation_fn *run)
+{
+    struct operation *o;
+    size_t count = 0;
+
+    for (o = c->api->site_watches; o; o = o->next_watch)
+        count++;
+    if (count >= OPERATION_WATCHES_MAX) {
+        log_warn("revision %lld is not watched, because %zu others are", (long long)revision,
+                 count);
+        return;
+    }
+    o = create(c, input);
+    o->revision = revision;
+    o->actor = actor_of(c, &o->arena);
+    o->run = run;
+    o->next_watch = c->api->site_watches;
+    c->api->site_watches = o;
+    o->job = offload_start(o->loop, &(struct offload_job){STR("the watch"), o, work, unref}, 0,
+                           on_watch_done, o);
+}
+
+static void end_watch(struct operation **link)
+{
+    struct operation *o = *link;
+
+    *link = o->next_watch;
+    abandon(o);
+}
+
+bool operation_end_watch(struct api_call *c, int64_t revision)
+{
+    struct operation **link = find_watch(c->api, revision);
+
+    if (!*link || (c->caller.namespaces.n && !str_eq((*link)->actor, actor_of(c, &c->arena))))
+        return false;
+    end_watch(link);
+    return true;
+}
+
+void operation_end_watches(struct api *api)
+{
+    while (api->site_watches)
+        end_watch(&api->site_watches);
 }

@@ -5,9 +5,10 @@
  *            client's rights, reaches the writer like any other, and names the client in the
  *            history and the audit log. Its messages and its exit code become the response.
  * Ownership: the operation ends with its response. If the client leaves, its next call or pause
- *            fails, and what it has stored stays.
- * Threads:   operation_new and operation_start on the loop; the others on the operation's thread.
- * Limits:    OPERATIONS_MAX.
+ *            fails, and what it has stored stays. A watch is an operation without a response. It
+ *            outlasts the request that has started it, and ends with its server at the latest.
+ * Threads:   functions that take `args` on the operation's thread, and the others on the loop.
+ * Limits:    OPERATIONS_MAX, OPERATION_WATCHES_MAX.
  */
 #pragma once
 
@@ -17,6 +18,10 @@
 /* Limit (Servers): Requests for sites and callers that a server works on at one time.
  * If exceeded: 503. */
 #define OPERATIONS_MAX 32u
+
+/* Limit (Servers): Changes of sites that a server watches at one time.
+ * If exceeded: A further one is undone only while its author waits. */
+#define OPERATION_WATCHES_MAX 128u
 
 /* The parameters that every operation knows; each becomes the flag of that meaning. */
 #define OPERATION_QUERY "dryRun", "message", "wait"
@@ -30,8 +35,17 @@ struct operation *operation_new(struct api_call *c);
 /* These two copy their texts. A switch has an empty value. A mistake is kept for the response. */
 void operation_add_argument(struct operation *o, struct str text);
 void operation_add_flag(struct operation *o, struct str name, struct str value);
-void operation_refuse(struct operation *o, const struct err *err);
 void operation_start(struct operation *o, operation_fn *run);
+
+/* Start a watch over the revision that the request has made. */
+void operation_start_watch(struct api_call *c, int64_t revision, const struct node *input,
+                           operation_fn *run);
+/* Returns false if there is no such watch that the caller may end. */
+bool operation_end_watch(struct api_call *c, int64_t revision);
+void operation_end_watches(struct api *api);
+
+/* Return a copy of the request's body, or of the input of a watch. */
+const struct node *operation_input(const struct args *a);
 
 /* Put the members of a response to a change into the response. Its findings become warnings. */
 void operation_show_change(const struct args *a, const struct node *change);

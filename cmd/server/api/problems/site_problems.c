@@ -4,12 +4,16 @@
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/session.h"
 #include "cmd/server/traffic/traffic.h"
+#include "mesh/analysis/relations.h"
 #include "mesh/analysis/sites.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/site.h"
 #include "mesh/kinds/virtual_service.h"
 #include "mesh/os/problems.h"
 #include "store/records/registry.h"
+#include "store/records/revision.h"
+
+#define RECENT_MS (24 * 3600 * 1000) /* an older change is not named as a cause */
 
 static const struct object *find_document(const struct server_state *s, enum kind_id kind,
                                           struct str ns, struct str name)
@@ -154,6 +158,37 @@ struct str site_failure(struct server_state *s, const struct object *gateway,
                         STR_ARG(labels_get(&gateway->meta.labels, STR(SITE_LABEL))), STR_ARG(why));
 }
 
+int64_t site_revision(const struct server_state *s, const struct object *gateway, struct arena *a)
+{
+    struct related r = {.arena = a};
+    uint64_t latest = 0;
+
+    related_add_site(&r, publish_index(s->publish),
+                     labels_get(&gateway->meta.labels, STR(SITE_LABEL)));
+    for (size_t i = 0; i < r.list.count; i++)
+        latest = MAX(latest, r.list.items[i]->meta.revision);
+    return (int64_t)latest;
+}
+
+/* Name the last change of a site that is down, which may not have been undone because the server
+ * has stopped. `last` keeps the entry for the next site, since one revision may have many. */
+static const char *name_way_back(const struct server_state *s, const struct object *gateway,
+                                 struct revision_entry *last, struct arena *a)
+{
+    const int64_t revision = site_revision(s, gateway, a);
+    struct err ignored; /* it is no longer kept */
+
+    if (last->revision != revision && revision_find(s->revisions, revision, a, last, &ignored))
+        *last = (struct revision_entry){.revision = revision};
+    if (last->changed + last->deleted == 0 || loop_wall_ms(s->loop) - last->at_ms > RECENT_MS)
+        return "";
+    return arena_printf(a,
+                        "; if its change in revision %lld is the cause, restore all documents as "
+                        "they were: weft rollback %lld",
+                        (long long)revision, (long long)revision - 1)
+        .p;
+}
+
 bool site_is_on_loopback(const struct server_state *s, const struct workload *w)
 {
     size_t count;
@@ -252,6 +287,7 @@ void site_problems(const struct api *api, struct problems *p)
     const struct validate_scope scope = registered_scope(api->server);
     size_t count;
     struct object *const *all = publish_objects(api->server->publish, &count);
+    struct revision_entry last = {0};
     struct map failed = {0};
     struct arena a;
 
@@ -264,7 +300,8 @@ void site_problems(const struct api *api, struct problems *p)
             continue;
         failure = site_failure(api->server, all[i], &failed, &a);
         if (failure.n)
-            problems_add(p, PROBLEM_SITE_DOWN, "%.*s", STR_ARG(failure));
+            problems_add(p, PROBLEM_SITE_DOWN, "%.*s%s", STR_ARG(failure),
+                         name_way_back(api->server, all[i], &last, &a));
         for (const struct site_gap *gap =
                  site_gaps(publish_index(api->server->publish), &scope, all[i], &a);
              gap; gap = gap->next) {

@@ -31,6 +31,8 @@ bool site_awaits_check(const struct server_state *server, const struct service *
  * traffic_list_unanswered(). */
 struct str site_failure(struct server_state *s, const struct object *gateway,
                         const struct map *failed, struct arena *a);
+/* Return the latest revision among the documents that the site has. */
+int64_t site_revision(const struct server_state *s, const struct object *gateway, struct arena *a);
 /* Do all programs of the workload's service listen only on loopback? */
 bool site_is_on_loopback(const struct server_state *s, const struct workload *w);
 /* Return a list with the first such port of each backend of the site, or NULL. */

@@ -129,20 +129,31 @@ static void end_services(struct api_slices *l)
     api_end(&l->call, 200);
 }
 
+const char *const api_services_query[] = {"limit", "continue", "name", NULL};
+
+static bool begins_with_label(struct str host, struct str label)
+{
+    return str_starts_nocase(host, label) && (host.n == label.n || host.p[label.n] == '.');
+}
+
 static void answer_services(struct api_call *c, api_item_fn *write)
 {
     const struct catalog *all = publish_catalog(c->server->publish);
     struct api_slices *l;
     struct api_page page;
-    struct str *keys;
+    struct str *keys, name = STR_NONE;
 
     if (!api_page_read(c, SIZE_MAX, &page))
         return;
+    (void)reply_query(c->r, STR("name"), &c->arena, &name); /* none: all */
     l = api_slices_new(c);
     keys = ARENA_ARRAY(&l->call.arena, all->service_count + 1, struct str);
     for (size_t i = 0; i < all->service_count; i++) {
-        if (read_access_allows(&c->caller, all->services[i]->ns))
-            keys[l->count++] = arena_str(&l->call.arena, all->services[i]->key);
+        const struct service *s = all->services[i];
+
+        if ((name.n == 0 || begins_with_label(s->fqdn, name) || begins_with_label(s->name, name)) &&
+            read_access_allows(&c->caller, s->ns))
+            keys[l->count++] = arena_str(&l->call.arena, s->key);
     }
     l->items = keys + api_page_cut(c, &page, keys, &l->count);
     (void)api_page_begin(&l->call, &page);

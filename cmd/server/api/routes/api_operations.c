@@ -1,164 +1,88 @@
 /* Turns a request into the arguments of weft publish or weft allow, and their results into members
- * of the response. A member of the body is the flag of that name, in camel case. */
+ * of the response. */
 #include "cmd/server/api/routes/api_operations.h"
 
-#include <ctype.h>
-
+#include "cmd/cli/tell.h"
 #include "cmd/operation/allow.h"
 #include "cmd/operation/publish.h"
-#include "cmd/operation/site/plan.h"
 #include "cmd/operation/site/tree.h"
 #include "cmd/server/api/dispatch/operation.h"
-#include "mesh/format/json.h"
 
-/* ---- members and flags ---- */
-
-static struct str flag_of(struct str member, struct arena *a)
-{
-    struct str flag = STR_NONE;
-
-    for (size_t i = 0; i < member.n; i++) {
-        const unsigned char c = (unsigned char)member.p[i];
-
-        flag = arena_printf(a, "%.*s%s%c", STR_ARG(flag), isupper(c) ? "-" : "", tolower(c));
-    }
-    return flag;
-}
-
-static bool has_member(const struct request_member *m, struct str flag, struct arena *a)
-{
-    while (m->name && !str_eq(flag_of(str_from(m->name), a), flag))
-        m++;
-    return m->name != NULL;
-}
-
-/* The first host of a site is in the path, and may be repeated. */
-static int add_value(struct api_call *c, struct operation *o, const struct node *member,
-                     const struct node *value, struct err *err)
-{
-    if (value->text.n == 0 || (value->kind != NODE_STRING && value != member))
-        return err_set(err, ERR_INVALID, "%.*s takes only strings that are not empty",
-                       STR_ARG(member->key));
-    if (!str_eq(member->key, STR(SITE_HOSTS_KEY)))
-        operation_add_flag(o, flag_of(member->key, &c->arena), value->text);
-    else if (!str_eq_nocase(value->text, c->params[0]))
-        operation_add_argument(o, value->text);
-    return 0;
-}
-
-/* False stands for the flag's opposite, if it has one. */
-static void add_switch(struct api_call *c, struct operation *o, const struct node *member)
-{
-    const struct str flag = flag_of(member->key, &c->arena),
-                     opposite = arena_printf(&c->arena, "no-%.*s", STR_ARG(flag));
-
-    if (str_eq(member->text, STR("true")))
-        operation_add_flag(o, flag, STR_NONE);
-    else if (has_member(c->route->body, opposite, &c->arena))
-        operation_add_flag(o, opposite, STR_NONE);
-}
-
-/* An empty array is refused, because it would seem to remove what the flag has set. */
-static int add_member(struct api_call *c, struct operation *o, const struct node *member,
-                      struct err *err)
-{
-    if (member->kind == NODE_BOOL) {
-        add_switch(c, o, member);
-        return 0;
-    }
-    if (member->kind != NODE_LIST)
-        return add_value(c, o, member, member, err);
-    for (const struct node *n = member->first; n; n = n->next) {
-        if (add_value(c, o, member, n, err))
-            return -1;
-    }
-    return member->first
-               ? 0
-               : err_set(err, ERR_INVALID, "%.*s must not be an empty array", STR_ARG(member->key));
-}
-
-/* The table only checks the members, so all its rows have the offset 0. */
-static void add_body(struct api_call *c, struct operation *o)
-{
-    union {
-        struct str text;
-        const struct node *array;
-        bool is_true;
-    } checked;
-    struct node *body = NULL;
-    struct err err;
-    int rc = api_read(c, &checked, &err);
-
-    if (rc == 0 && c->r->body.n > 0)
-        rc = json_read(c->r->body, &c->arena, &body, &err);
-    for (const struct node *n = body ? body->first : NULL; n && rc == 0; n = n->next)
-        rc = add_member(c, o, n, &err);
-    if (rc)
-        operation_refuse(o, &err);
-}
+/* Limit (Documents): Values in a request for a site, such as hosts and allowed addresses.
+ * If exceeded: 422. */
+#define SITE_VALUES_MAX 2000u
 
 /* ---- sites ---- */
 
 const char *const api_site_query[] = {OPERATION_QUERY, NULL};
 
-#define TEXT(name)   {name, REQUEST_TEXT, .offset = 0}
-#define ARRAY(name)  {name, REQUEST_ARRAY, .offset = 0}
-#define SWITCH(name) {name, REQUEST_BOOL, .offset = 0}
+#define TYPE_OF_SWITCH          REQUEST_BOOL
+#define TYPE_OF_TEXT            REQUEST_TEXT
+#define TYPE_OF_REPEATED        REQUEST_TEXTS
+#define FORM_OF_SWITCH(value)   ""
+#define FORM_OF_TEXT(value)     " The value is as " value " of `weft publish`."
+#define FORM_OF_REPEATED(value) " Each item is as " value " of `weft publish`."
 
 const struct request_member api_site_body[] = {
-    ARRAY(SITE_HOSTS_KEY),
-    TEXT("to"),
-    ARRAY("path"),
-    ARRAY("stripPath"),
-    ARRAY("redirect"),
-    TEXT("namespace"),
-    ARRAY("gateway"),
-    TEXT("email"),
-    TEXT("acmeDirectory"),
-    TEXT("acmeCa"),
-    TEXT("credential"),
-    SWITCH("renew"),
-    SWITCH("hsts"),
-    ARRAY("header"),
-    ARRAY("requestHeader"),
-    SWITCH("compress"),
-    ARRAY("allow"),
-    TEXT("login"),
-    TEXT("password"),
-    TEXT("maxBody"),
-    TEXT("rateLimit"),
-    SWITCH("noAllow"),
-    SWITCH("noLogin"),
-    SWITCH("noPassword"),
-    SWITCH("noMaxBody"),
-    SWITCH("noRateLimit"),
-    SWITCH("noHsts"),
-    SWITCH("noCompress"),
-    SWITCH("noCredential"),
-    ARRAY("noHost"),
-    ARRAY("noPath"),
-    ARRAY("noRedirect"),
-    ARRAY("noHeader"),
-    SWITCH("force"),
+    {"hosts", REQUEST_TEXTS, .about = "Further host names."},
+#define SETTING(id, member, flag, letter, kind, value, removal, separator, help)                   \
+    {member, TYPE_OF_##kind, .about = help FORM_OF_##kind(value)},
+#include "cmd/operation/site/settings.def"
+#undef SETTING
     {0},
 };
 
+/* The first host is in the path, and may be repeated. False stands for the switch that removes a
+ * setting, if there is one. */
+static void add_member(struct site_spec *site, const struct node *member, struct arena *a)
+{
+    enum site_setting id = SET_HOSTS;
+
+    while (!str_eq(member->key, str_from(site_settings[id].member)))
+        id++;
+    for (const struct node *n = member->first; n; n = n->next) {
+        if (id != SET_HOSTS || !str_eq_nocase(n->text, site->first->text))
+            site_add(site, id, n->text, a);
+    }
+    if (site_settings[id].kind == FLAG_TEXT)
+        site_add(site, id, member->text, a);
+    if (member->kind == NODE_BOOL && str_eq(member->text, STR("true")))
+        site_add(site, id, STR_NONE, a);
+    else if (member->kind == NODE_BOOL && site_settings[id].removal)
+        site_add(site, site_settings[id].removal, STR_NONE, a);
+}
+
+/* The dispatcher has checked the body against its table. Returns -1, or an exit code. */
+static int read_body(const struct args *a, struct arena *arena, struct site_spec *out)
+{
+    size_t count = 0;
+
+    site_add(out, SET_HOSTS, str_from(a->rest[0]), arena);
+    for (const struct node *n = operation_input(a)->first; n; n = n->next)
+        add_member(out, n, arena);
+    for (const struct site_value *v = out->first; v; v = v->next) {
+        if (str_has(v->text, '\0'))
+            return tell_error(a, EXIT_USAGE, "a value has the character NUL");
+        if (++count > SITE_VALUES_MAX)
+            return tell_error(a, EXIT_USAGE, "the request has more than %u values",
+                              SITE_VALUES_MAX);
+    }
+    return -1;
+}
+
 /* Return the body that would make the site. */
-static struct node *body_of(const struct node *settings, struct arena *a)
+static struct node *body_of(const struct site_spec *site, struct arena *a)
 {
     struct node *body = node_new(a, NODE_MAP);
 
-    for (const struct request_member *m = api_site_body; m->name; m++) {
-        const struct str flag = flag_of(str_from(m->name), a);
+    for (const struct site_value *v = site->first; v; v = v->next) {
+        const struct site_setting_row *row = &site_settings[v->setting];
 
-        for (const struct node *n = settings->first; n; n = n->next) {
-            if (!str_eq(n->key, flag))
-                continue;
-            if (m->type == REQUEST_ARRAY)
-                tree_add_text(a, body, m->name, n->text);
-            else
-                tree_put(body, str_from(m->name), node_copy(a, n));
-        }
+        if (row->kind == FLAG_REPEATED)
+            tree_add_text(a, body, row->member, v->text);
+        else
+            tree_put(body, str_from(row->member),
+                     row->kind == FLAG_SWITCH ? node_bool(a, true) : node_string(a, v->text));
     }
     return body;
 }
@@ -170,7 +94,8 @@ static void show_change(const struct call *change, const struct node *documents)
 }
 
 /* A site that is read is the response; one that was changed is a member of it. */
-static void show_site(const struct args *a, const struct node *site, const struct node *settings)
+static void show_site(const struct args *a, const struct node *site,
+                      const struct site_spec *settings)
 {
     struct arena arena;
 
@@ -204,19 +129,33 @@ static const struct publish_front site_front = {.show_change = show_change,
                                                 .show_refused = show_refused,
                                                 .show_undo = show_undo};
 
+static int run_on_site(const struct args *a, publish_fn *action)
+{
+    struct site_spec site = {0};
+    struct arena arena;
+    int code;
+
+    arena_init(&arena);
+    code = read_body(a, &arena, &site);
+    if (code < 0)
+        code = action(a, &site, &site_front);
+    arena_done(&arena);
+    return code;
+}
+
 static int read_site(const struct args *a)
 {
-    return publish_show(a, &site_front);
+    return run_on_site(a, publish_show);
 }
 
 static int change_site(const struct args *a)
 {
-    return publish_change(a, &site_front);
+    return run_on_site(a, publish_change);
 }
 
 static int remove_site(const struct args *a)
 {
-    return publish_remove(a, &site_front);
+    return run_on_site(a, publish_remove);
 }
 
 static void start_on_site(struct api_call *c, operation_fn *run)
@@ -226,9 +165,6 @@ static void start_on_site(struct api_call *c, operation_fn *run)
     if (!o)
         return;
     operation_add_argument(o, c->params[0]);
-    add_body(c, o);
-    if (run == remove_site)
-        operation_add_flag(o, STR("remove"), STR_NONE);
     operation_start(o, run);
 }
 
@@ -251,7 +187,8 @@ void api_delete_site(struct api_call *c)
 
 const char *const api_caller_query[] = {OPERATION_QUERY, "expectRevision", "confirm", NULL};
 
-const struct request_member api_allow_body[] = {SWITCH("keep"), SWITCH("force"), {0}};
+const struct request_member api_allow_body[] = {
+    {"keep", REQUEST_BOOL, .offset = 0}, {"force", REQUEST_BOOL, .offset = 0}, {0}};
 
 /* It has the calls that the change affects, which the change itself does not report. */
 static void show_preview(const struct order *o)
@@ -272,7 +209,8 @@ static int change_caller(const struct args *a)
 
 static void start_on_caller(struct api_call *c, bool removes)
 {
-    static const char *const passed[] = {"expectRevision", "confirm"};
+    static const char *const passed[][2] = {{"expectRevision", "expect-revision"},
+                                            {"confirm", "confirm"}};
     struct operation *o = operation_new(c);
     struct str value;
 
@@ -283,10 +221,13 @@ static void start_on_caller(struct api_call *c, bool removes)
         o, arena_printf(&c->arena, "%.*s/%.*s", STR_ARG(c->params[0]), STR_ARG(c->params[1])));
     operation_add_flag(o, STR("namespace"), c->params[0]);
     for (size_t i = 0; i < COUNT(passed); i++) {
-        if (reply_query(c->r, str_from(passed[i]), &c->arena, &value))
-            operation_add_flag(o, flag_of(str_from(passed[i]), &c->arena), value);
+        if (reply_query(c->r, str_from(passed[i][0]), &c->arena, &value))
+            operation_add_flag(o, str_from(passed[i][1]), value);
     }
-    add_body(c, o);
+    for (const struct node *n = c->body->first; n; n = n->next) {
+        if (str_eq(n->text, STR("true")))
+            operation_add_flag(o, n->key, STR_NONE);
+    }
     if (removes)
         operation_add_flag(o, STR("remove"), STR_NONE);
     operation_start(o, change_caller);

@@ -2,6 +2,7 @@
  *
  * A site is a Gateway with SITE_LABEL, and the documents that are named after it. An operation
  * writes them (cmd/operation/site/plan.h); this file only reads them. */
+#include "cmd/server/api/call/api_select.h"
 #include "cmd/server/api/problems/site_problems.h"
 #include "cmd/server/api/routes/routes.h"
 #include "cmd/server/auth/read_access.h"
@@ -11,9 +12,13 @@
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/state/acme_settings.h"
 #include "cmd/server/traffic/traffic.h"
+#include "mesh/analysis/relations.h"
 #include "mesh/analysis/sites.h"
+#include "mesh/base/limits.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/document/settings.h"
+#include "mesh/expr/match.h"
+#include "mesh/format/json.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/mesh_config.h"
@@ -105,16 +110,18 @@ static void write_certificate(struct api_call *c, const struct object *credentia
     cert_free(chain);
 }
 
+const char *const api_credential_status_query[] = {"namespace", "name", NULL};
+
 void api_list_credential_status(struct api_call *c)
 {
     struct json_writer *w = api_begin_list(c);
-    size_t count;
-    struct object *const *all = publish_objects(c->server->publish, &count);
+    const struct object_list found = api_find_named(c, kind_get(KIND_CREDENTIAL), &c->arena);
+    struct object *const *all = found.items;
 
-    for (size_t i = 0; i < count; i++) {
+    for (size_t i = 0; i < found.count; i++) {
         const struct credential *spec = all[i]->spec;
 
-        if (all[i]->meta.kind->id != KIND_CREDENTIAL || !(spec->acme || spec->certificate.n) ||
+        if (!(spec->acme || spec->certificate.n) ||
             !read_access_allows(&c->caller, all[i]->meta.ns))
             continue;
         json_object(w, NULL);
@@ -389,6 +396,7 @@ static void write_site(struct api_call *c, const struct object *o, const struct 
     json_str(w, "site", labels_get(&o->meta.labels, STR(SITE_LABEL)));
     json_str(w, "namespace", o->meta.ns);
     json_str(w, "name", o->meta.name);
+    json_int(w, "revision", site_revision(c->server, o, &c->arena));
     json_strs(w, "hosts", server->hosts, server->hosts_count);
     is_restricted = write_restrictions(c, o);
     write_routes(c, o, is_restricted);
@@ -423,6 +431,7 @@ static void write_mesh(struct api_call *c)
                 m->proxy->headers->server->is_disabled));
     json_flag(w, "keepsSettings", is.publish_keeps_settings);
     json_flag(w, "undoesFailures", is.publish_undoes_failures);
+    json_bool(w, "watchesChanges", true);
     json_flag(w, "callsHttpsPorts", is.tls_to_https_ports);
     json_array(w, "dnsZones");
     for (const struct settings_section *s = c->server->settings.sections; s; s = s->next) {
@@ -432,22 +441,91 @@ static void write_mesh(struct api_call *c)
     json_end(w);
 }
 
+/* Add the sites with a wildcard that covers the host, and those that it covers. */
+static void add_overlapping(struct api_call *c, struct related *r, struct str host)
+{
+    struct str rest = host, label;
+    size_t count = 0;
+    struct object *const *all =
+        str_starts(host, STR("*")) ? publish_objects(c->server->publish, &count) : NULL;
+
+    related_add(r, publish_index(c->server->publish), RELATED_SITE, STR("*"));
+    while (str_cut(&rest, '.', &label))
+        related_add(r, publish_index(c->server->publish), RELATED_SITE,
+                    arena_printf(&c->arena, "*.%.*s", STR_ARG(rest)));
+    for (size_t i = 0; i < count; i++) {
+        const struct gateway_server *s = site_is_gateway(all[i]) ? main_server(all[i]->spec) : NULL;
+
+        for (size_t k = 0; s && k < s->hosts_count; k++) {
+            if (match_host_covers(host, s->hosts[k]))
+                object_list_add(&r->list, r->arena, all[i]);
+        }
+    }
+}
+
+static struct object_list select_sites(struct api_call *c)
+{
+    struct related r = {.arena = &c->arena};
+    struct object_list named;
+    struct str names, name;
+
+    if (!reply_query(c->r, STR("named"), &c->arena, &names))
+        return api_find_named(c, kind_get(KIND_GATEWAY), &c->arena);
+    for (struct str rest = names; str_next(&rest, ',', &name);)
+        related_add(&r, publish_index(c->server->publish), RELATED_SITE, name);
+    named = related_sorted(&r);
+    if (!api_switch(c, "overlapping"))
+        return named;
+    while (str_next(&names, ',', &name))
+        add_overlapping(c, &r, name);
+    for (size_t i = 0; i < named.count; i++) {
+        const struct gateway_server *s = main_server(named.items[i]->spec);
+
+        for (size_t k = 0; k < s->hosts_count; k++)
+            add_overlapping(c, &r, s->hosts[k]);
+    }
+    return related_sorted(&r);
+}
+
+const char *const api_sites_query[] = {"named", "overlapping", NULL};
+
 void api_list_sites(struct api_call *c)
 {
+    const struct object_list found = select_sites(c);
     const struct gateway_list gateways = list_gateways(c);
     struct json_writer *w = api_begin_list(c);
-    size_t count;
-    struct object *const *all = publish_objects(c->server->publish, &count);
     struct map failed = {0};
 
     traffic_list_unanswered(c->api->traffic, &failed);
-    for (size_t i = 0; i < count; i++) {
-        if (site_is_gateway(all[i]))
-            write_site(c, all[i], &gateways, &failed);
+    for (size_t i = 0; i < found.count; i++) {
+        if (site_is_gateway(found.items[i]))
+            write_site(c, found.items[i], &gateways, &failed);
     }
     map_done(&failed);
     json_end(w);
     write_gateways(w, &gateways, NULL);
     write_mesh(c);
     api_end(c, 200);
+}
+
+const struct node *api_describe_site(struct api_call *c, struct str label)
+{
+    const struct gateway_list gateways = list_gateways(c);
+    struct related r = {.arena = &c->arena};
+    struct node *site = NULL;
+    struct err ignored;
+    struct buf text;
+
+    related_add(&r, publish_index(c->server->publish), RELATED_LABEL, label);
+    buf_init(&text, LIMIT_APPLY_BYTES);
+    c->writer = json_writer(&text);
+    for (size_t i = 0; i < r.list.count && text.n == 0; i++) {
+        if (site_is_gateway(r.list.items[i]))
+            write_site(c, r.list.items[i], &gateways, &(struct map){0});
+    }
+    if (json_read(arena_str(&c->arena, buf_str(&text)), &c->arena, &site, &ignored))
+        site = NULL;
+    c->writer = (struct json_writer){0};
+    buf_done(&text);
+    return site;
 }

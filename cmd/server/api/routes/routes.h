@@ -118,12 +118,16 @@ void api_write_endpoints(struct json_writer *w,
                          const struct service *s); /* the members of an item */
 void api_list_certificates(struct api_call *c);
 extern const char *const api_page_query[]; /* see api_page.h */
+extern const char *const api_services_query[];
 
 /* api_sites.c */
 void api_list_sites(struct api_call *c);
 void api_list_credential_status(struct api_call *c);
 void api_order_certificate(struct api_call *c);
-extern const char *const api_order_query[];
+extern const char *const api_sites_query[], *const api_credential_status_query[],
+                                                *const api_order_query[];
+/* Return the item of /v1/sites with this label, in the arena of the call; or NULL. */
+const struct node *api_describe_site(struct api_call *c, struct str label);
 
 /* api_export.c */
 void api_export_istio(struct api_call *c);

@@ -58,30 +58,47 @@ static struct node *read_yaml(struct arena *a, const char *text)
     return d->root;
 }
 
+/* A list has all items, as that of an older server does. */
+static const struct node *list(void *arena, const char *path, struct str ns, struct str name)
+{
+    const char *text = strstr(path, "services") ? SERVICES : CREDENTIALS;
+
+    (void)ns;
+    (void)name;
+    return node_first(read_yaml(arena, strstr(path, "status") ? STATUS : text), "items");
+}
+
 static struct site_facts facts_of(struct arena *a, const char *gateways, bool keeps)
 {
     return (struct site_facts){
         read_yaml(a, arena_printf(a, SITES "gateways: [%s]\nkeepsSettings: %s", gateways,
                                   keeps ? "true" : "false")
                          .p),
-        read_yaml(a, SERVICES), read_yaml(a, CREDENTIALS), read_yaml(a, STATUS), NULL};
+        NULL, list, a};
 }
 
 static int run(struct arena *a, const struct site_facts *facts, struct str line,
                struct site_plan *plan, struct err *err)
 {
-    struct str word, hosts[4];
+    struct str word, host;
     char *argv[ARGS_MAX];
     struct args args;
-    struct site_request r = {.hosts = hosts, .flags = &args};
+    struct site_spec r = {0};
     int count = 0;
 
     while (str_next(&line, ' ', &word))
         argv[count++] = (char *)(uintptr_t)arena_str(a, word).p;
     CHECK_INT(args_parse(&publish_command, count, argv, &args, err), 0);
-    for (; r.host_count < args.rest_count; r.host_count++) {
-        if (site_read_host(str_from(args.rest[r.host_count]), a, &hosts[r.host_count], err))
+    for (size_t i = 0; i < args.rest_count; i++) {
+        if (site_read_host(str_from(args.rest[i]), a, &host, err))
             return -1;
+        site_add(&r, SET_HOSTS, host, a);
+    }
+    for (size_t i = 0; i < args.given_count; i++) {
+        for (enum site_setting id = SET_HOSTS + 1; id < SITE_SETTINGS; id++) {
+            if (strcmp(args.given[i].flag->name, site_settings[id].flag) == 0)
+                site_add(&r, id, str_from(args.given[i].value), a);
+        }
     }
     return site_plan_make(&r, facts, a, plan, err);
 }
@@ -370,6 +387,38 @@ TEST(each_flag_changes_only_its_own_setting)
         (void)change(&a, &facts, flags[i][1]);
     CHECK_INT(node_path(facts.stored, "items")->count,
               node_path(read_yaml(&a, first), "items")->count);
+    arena_done(&a);
+}
+
+TEST(a_change_restricts_only_if_the_former_documents_admit_more)
+{
+    static const struct {
+        const char *flags;
+        bool restricts;
+    } steps[] = {
+        {"--to web", false},
+        {"--password users", true},
+        {"--password users --to api.shop:80 more.test", false},
+        {"--allow 10.0.0.0/8", true},
+        {"--allow 10.0.0.0/8 --password users --to web", false},
+        {"--allow ::1,10.0.0.0/8", false},
+        {"--allow ::1", true},
+        {"--login staff", true},
+        {"--login staff --no-allow --no-password", false},
+    };
+    struct site_facts facts;
+    struct site_plan plan;
+    struct arena a;
+    struct err err;
+
+    arena_init(&a);
+    facts = facts_of(&a, EDGE, true);
+    for (size_t i = 0; i < COUNT(steps); i++) {
+        CHECK_INT(run(&a, &facts, arena_printf(&a, "www.test %s", steps[i].flags), &plan, &err), 0);
+        if (plan.restricts != steps[i].restricts)
+            fail_msg("%s", steps[i].flags);
+        (void)change(&a, &facts, steps[i].flags);
+    }
     arena_done(&a);
 }
 

@@ -1,0 +1,71 @@
+#include "cmd/operation/publish_calls.h"
+
+#include "cmd/cli/tell.h"
+#include "cmd/operation/site/plan.h"
+#include "mesh/base/limits.h"
+#include "mesh/format/json_writer.h"
+
+#define FILTER_BYTES 4096u /* a longer one is not sent */
+
+struct str publish_parameter(struct call *c, const char *name, struct str value)
+{
+    struct buf text;
+
+    buf_init(&text, SIZE_MAX);
+    buf_printf(&text, "&%s=", name);
+    call_escape(&text, value);
+    value = value.n ? arena_str(&c->arena, buf_str(&text)) : STR("");
+    buf_done(&text);
+    return value;
+}
+
+int publish_get(struct call *c, const char *path, struct str filter, struct err *err)
+{
+    const bool filters = filter.n > 0 && filter.n <= FILTER_BYTES;
+    const struct str target =
+        filters ? arena_printf(&c->arena, "%s?%.*s", path, STR_ARG(str_sub(filter, 1, filter.n)))
+                : str_from(path);
+
+    if (call_send(c, "GET", target, "application/json", NULL, STR_NONE, err))
+        return -1;
+    return filters && c->status == 400 ? publish_get(c, path, STR_NONE, err) : 0;
+}
+
+int publish_fetch(struct call *c, const char *path, struct str filter)
+{
+    struct err err;
+
+    if (publish_get(c, path, filter, &err))
+        return tell_failure(c->args, &err);
+    if (c->status == 404)
+        return tell_error(c->args, EXIT_NOT_FOUND,
+                          "the server is of an older release, which knows no sites; upgrade it");
+    return c->status == 200 ? -1 : call_refused(c);
+}
+
+int publish_apply(struct call *c, struct str label, const struct node *documents,
+                  struct str parameters)
+{
+    const struct str owner = publish_parameter(c, "owner", site_owner(label, &c->arena));
+    struct buf body;
+    struct json_writer w = json_writer(&body);
+    struct err err;
+    int rc;
+
+    buf_init(&body, LIMIT_APPLY_BYTES);
+    json_object(&w, NULL);
+    json_cstr(&w, "apiVersion", "v1");
+    json_cstr(&w, "kind", "List");
+    json_node(&w, "items", documents);
+    json_end(&w);
+    rc = call_send(c, "POST",
+                   arena_printf(&c->arena, "/v1/apply?prune&takeOver%.*s%.*s", STR_ARG(owner),
+                                STR_ARG(parameters)),
+                   "application/json", "application/json", buf_str(&body), &err);
+    buf_done(&body);
+    if (rc)
+        return tell_failure(c->args, &err);
+    if (c->status == 412)
+        return CHANGED_MEANWHILE;
+    return c->status < 300 ? -1 : call_refused(c);
+}
