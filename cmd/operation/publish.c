@@ -172,7 +172,7 @@ static int fetch_sites(struct publication *p, const char *more)
         buf_printf(&names, ",%.*s", STR_ARG(v->text));
     code = publish_fetch(
         &p->call, "/v1/sites",
-        arena_printf(a, "%s%s", publish_parameter(&p->call, "named", buf_str(&names)).p, more));
+        arena_printf(a, "%s%s", publish_parameter(&p->call, "named", buf_str(&names)), more).p);
     buf_done(&names);
     /* Below its level, only the command replaces a site, for the scripts that rely on that. */
     if (code < 0 && p->args->delegate)
@@ -181,7 +181,7 @@ static int fetch_sites(struct publication *p, const char *more)
     return code;
 }
 
-static struct str select_by_label(struct publication *p, struct str label)
+static const char *select_by_label(struct publication *p, struct str label)
 {
     return publish_parameter(&p->call, "labelSelector",
                              arena_printf(&p->call.arena, SITE_LABEL "=%.*s", STR_ARG(label)));
@@ -203,10 +203,10 @@ static const struct node *fetch_list(void *arg, const char *path, struct str ns,
 {
     struct publication *p = arg;
     struct call *c = &p->call;
-    const struct str filter =
-        arena_printf(&c->arena, "%s%s", publish_parameter(c, "namespace", ns).p,
-                     publish_parameter(c, "name", name).p);
-    const struct str key = arena_printf(&c->arena, "%s%s", path, filter.p);
+    const char *filter = arena_printf(&c->arena, "%s%s", publish_parameter(c, "namespace", ns),
+                                      publish_parameter(c, "name", name))
+                             .p;
+    const struct str key = arena_printf(&c->arena, "%s%s", path, filter);
 
     if (!node_get(p->lists, key) && p->list_code < 0) {
         p->list_code = publish_fetch(c, path, filter);
@@ -216,7 +216,7 @@ static const struct node *fetch_list(void *arg, const char *path, struct str ns,
     return node_first(node_get(p->lists, key), "items");
 }
 
-static struct str message_of(struct publication *p, const char *suffix)
+static const char *message_of(struct publication *p, const char *suffix)
 {
     const struct str fallback =
         arena_printf(&p->call.arena, "weft publish %.*s%s", STR_ARG(p->host), suffix);
@@ -231,7 +231,8 @@ static int send_plan(struct publication *p, const struct node *documents, const 
     return publish_apply(&p->call, p->plan.label, documents,
                          arena_printf(&p->call.arena, "&expectRevision=%.*s%s%s",
                                       STR_ARG(node_text(p->facts.sites, "revision")),
-                                      message_of(p, "").p, more));
+                                      message_of(p, ""), more)
+                             .p);
 }
 
 /* ---- publishing ---- */
@@ -332,7 +333,7 @@ static void look_before(struct publication *p)
 /* Plan, review and apply. The response is left in the call. May return CHANGED_MEANWHILE. */
 static int try_change(struct publication *p)
 {
-    struct str watch;
+    const char *watch;
     int code;
 
     (void)call_done(&p->call, 0);
@@ -347,9 +348,10 @@ static int try_change(struct publication *p)
     if (waits(p))
         look_before(p);
     watch = arena_printf(&p->call.arena, "&watch=%lldms",
-                         (long long)MAX(p->end_ms - screen_now_ms(), WAIT_MS));
+                         (long long)MAX(p->end_ms - screen_now_ms(), WAIT_MS))
+                .p;
     code = send_plan(p, p->plan.needs_ownership ? p->plan.present : p->plan.documents,
-                     p->change.is_watched ? watch.p : "");
+                     p->change.is_watched ? watch : "");
     return code == -1 && p->plan.needs_ownership ? CHANGED_MEANWHILE : code;
 }
 
@@ -372,10 +374,9 @@ static bool holds(void *arg)
 
     call_init(&again.call, again.args);
     arena_init(&again.arena);
-    does =
-        make_plan(&again) == -1 &&
-        publish_apply(&again.call, again.plan.label, again.plan.documents, STR("&dryRun")) == -1 &&
-        change_count(again.call.root) == 0;
+    does = make_plan(&again) == -1 &&
+           publish_apply(&again.call, again.plan.label, again.plan.documents, "&dryRun") == -1 &&
+           change_count(again.call.root) == 0;
     arena_done(&again.arena);
     (void)call_done(&again.call, 0);
     return does;
@@ -493,8 +494,7 @@ static int remove_site(struct publication *p)
         code = EXIT_NOT_FOUND;
     }
     buf_init(&path, GET_PATH_BYTES);
-    buf_printf(&path, "/v1/all?%s%s", select_by_label(p, label).p + 1,
-               message_of(p, " --remove").p);
+    buf_printf(&path, "/v1/all?%s%s", select_by_label(p, label) + 1, message_of(p, " --remove"));
     add_namespace(p->facts.stored, &path);
     buf_adds(&path, args_has(p->args, "dry-run") ? "&dryRun&diff" : "");
     buf_adds(&path, args_has(p->args, "timeout") ? "&hosts=away" : "");

@@ -7,31 +7,31 @@
 
 #define FILTER_BYTES 4096u /* a longer one is not sent */
 
-struct str publish_parameter(struct call *c, const char *name, struct str value)
+const char *publish_parameter(struct call *c, const char *name, struct str value)
 {
+    const char *parameter;
     struct buf text;
 
     buf_init(&text, SIZE_MAX);
     buf_printf(&text, "&%s=", name);
     call_escape(&text, value);
-    value = value.n ? arena_str(&c->arena, buf_str(&text)) : STR("");
+    parameter = value.n ? arena_str(&c->arena, buf_str(&text)).p : "";
     buf_done(&text);
-    return value;
+    return parameter;
 }
 
-int publish_get(struct call *c, const char *path, struct str filter, struct err *err)
+int publish_get(struct call *c, const char *path, const char *filter, struct err *err)
 {
-    const bool filters = filter.n > 0 && filter.n <= FILTER_BYTES;
+    const bool filters = *filter && strlen(filter) <= FILTER_BYTES;
     const struct str target =
-        filters ? arena_printf(&c->arena, "%s?%.*s", path, STR_ARG(str_sub(filter, 1, filter.n)))
-                : str_from(path);
+        filters ? arena_printf(&c->arena, "%s?%s", path, filter + 1) : str_from(path);
 
     if (call_send(c, "GET", target, "application/json", NULL, STR_NONE, err))
         return -1;
-    return filters && c->status == 400 ? publish_get(c, path, STR_NONE, err) : 0;
+    return filters && c->status == 400 ? publish_get(c, path, "", err) : 0;
 }
 
-int publish_fetch(struct call *c, const char *path, struct str filter)
+int publish_fetch(struct call *c, const char *path, const char *filter)
 {
     struct err err;
 
@@ -44,9 +44,9 @@ int publish_fetch(struct call *c, const char *path, struct str filter)
 }
 
 int publish_apply(struct call *c, struct str label, const struct node *documents,
-                  struct str parameters)
+                  const char *parameters)
 {
-    const struct str owner = publish_parameter(c, "owner", site_owner(label, &c->arena));
+    const char *owner = publish_parameter(c, "owner", site_owner(label, &c->arena));
     struct buf body;
     struct json_writer w = json_writer(&body);
     struct err err;
@@ -59,8 +59,7 @@ int publish_apply(struct call *c, struct str label, const struct node *documents
     json_node(&w, "items", documents);
     json_end(&w);
     rc = call_send(c, "POST",
-                   arena_printf(&c->arena, "/v1/apply?prune&takeOver%.*s%.*s", STR_ARG(owner),
-                                STR_ARG(parameters)),
+                   arena_printf(&c->arena, "/v1/apply?prune&takeOver%s%s", owner, parameters),
                    "application/json", "application/json", buf_str(&body), &err);
     buf_done(&body);
     if (rc)

@@ -10,11 +10,11 @@
 #define CHANGED_MEANWHILE (-2)
 
 /* Return "&NAME=VALUE", or nothing for an empty value. */
-struct str publish_parameter(struct call *c, const char *name, struct str value);
+const char *publish_parameter(struct call *c, const char *name, struct str value);
 /* GET the part of a list that these parameters select; from a server of release 0.7, all of it. */
-int publish_get(struct call *c, const char *path, struct str filter, struct err *err) MUST_USE;
+int publish_get(struct call *c, const char *path, const char *filter, struct err *err) MUST_USE;
 int publish_fetch(struct call *c, const char *path,
-                  struct str filter); /* it needs the status 200 */
+                  const char *filter); /* it needs the status 200 */
 /* Make these the only documents of the site. */
 int publish_apply(struct call *c, struct str label, const struct node *documents,
-                  struct str parameters);
+                  const char *parameters);

@@ -9,8 +9,7 @@
 
 static bool is_stored(struct call *call, struct str label, const struct node *documents)
 {
-    return publish_apply(call, label, documents, STR("&dryRun")) == -1 &&
-           change_count(call->root) == 0;
+    return publish_apply(call, label, documents, "&dryRun") == -1 && change_count(call->root) == 0;
 }
 
 /* With `may_apply`, apply the former documents unless somebody has changed the site again. Sets
@@ -34,7 +33,8 @@ static int try_undo(struct call *call, const struct site_change *c, bool may_app
     code = publish_apply(call, c->label, c->former,
                          arena_printf(&call->arena, "&expectRevision=%.*s%s",
                                       STR_ARG(node_text(sites, "revision")),
-                                      publish_parameter(call, "message", message).p));
+                                      publish_parameter(call, "message", message))
+                             .p);
     *restored = code == -1 ? (int64_t)node_uint(call->root, "revision") : 0;
     return code;
 }

@@ -61,7 +61,7 @@ static int say(struct site_wait *w, int result, const char *fmt, ...)
 }
 
 /* Call the API. A server that restarts meanwhile is waited for. */
-static int ask(struct site_wait *w, const char *path, struct str filter)
+static int ask(struct site_wait *w, const char *path, const char *filter)
 {
     struct err err;
 
@@ -187,9 +187,8 @@ static int check_gateways(struct site_wait *w)
 
     for (const struct node *g = node_first(w->site, "gateways"); g && result == NEXT_STEP;
          g = g->next) {
-        result =
-            ask(w, arena_printf(&w->call.arena, "/v1/hosts/%.*s", STR_ARG(node_text(g, "host"))).p,
-                STR_NONE);
+        result = ask(
+            w, arena_printf(&w->call.arena, "/v1/hosts/%.*s", STR_ARG(node_text(g, "host"))).p, "");
         if (result == NEXT_STEP)
             result = check_host(w, w->call.root);
     }

@@ -71,7 +71,7 @@ static int list_sites(struct call *c, const struct site_spec *settings)
         return command_usage_error(
             "the sites are listed as text or json; for their documents: weft get all -A "
             "-l " SITE_LABEL " -o yaml");
-    code = publish_fetch(c, "/v1/sites", STR_NONE);
+    code = publish_fetch(c, "/v1/sites", "");
     sites = c->root;
     if (code >= 0)
         return code;

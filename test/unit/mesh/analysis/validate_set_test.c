@@ -506,6 +506,34 @@ TEST(a_change_is_warned_of_what_it_breaks_in_other_documents)
     CHECK_CHANGE(SUBSET("v2"), CALL("host: web, subset: s"), false, "2105 VirtualService shop/r;");
 }
 
+#define RULES(rules) NET("VirtualService", "r", "{hosts: [a.test], " rules "}")
+#define TO_WEB       "route: [{destination: {host: web}}]"
+#define TO_SUBSET    "{host: web, subset: s}"
+#define ANY_SUBSET                                                                                 \
+    NET("DestinationRule", "d", "{host: '*.local', subsets: [{name: s, labels: {version: v1}}]}")
+
+TEST(every_kind_of_reference_keeps_its_target)
+{
+    static const char *const rows[][2] = {
+        {EDGE RULES("gateways: [g], http: [{" TO_WEB "}]"), EDGE},
+        {EDGE RULES("gateways: [shop/g], http: [{" TO_WEB "}]"), EDGE},
+        {EDGE RULES("http: [{match: [{gateways: [g]}], " TO_WEB "}]"), EDGE},
+        {EDGE RULES("tcp: [{match: [{gateways: [g]}], " TO_WEB "}]"), EDGE},
+        {EDGE RULES("tls: [{match: [{sniHosts: [a.test], gateways: [g]}], " TO_WEB "}]"), EDGE},
+        {SUBSET("v1") CALL("host: web.shop.svc.cluster.local, subset: s"), SUBSET("v1")},
+        {SUBSET("v1") RULES("http: [{mirror: " TO_SUBSET ", " TO_WEB "}]"), SUBSET("v1")},
+        {SUBSET("v1") RULES("http: [{mirrors: [{destination: " TO_SUBSET "}], " TO_WEB "}]"),
+         SUBSET("v1")},
+        {SUBSET("v1") RULES("tcp: [{route: [{destination: " TO_SUBSET "}]}]"), SUBSET("v1")},
+        {ANY_SUBSET CALL("host: web, subset: s"), ANY_SUBSET},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        if (strtol(change(rows[i][0], rows[i][1], true), NULL, 10) != FIND_REFERENCE)
+            fail_msg("%s", rows[i][0]);
+    }
+}
+
 TEST(a_change_is_not_warned_of_what_was_wrong_before)
 {
     CHECK_CHANGE(POLICY(FOR("wbe")) CALL("host: wbe") API("HTTP"), API("HTTP"), true, "");
