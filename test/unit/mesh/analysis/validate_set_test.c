@@ -514,7 +514,7 @@ TEST(a_change_is_warned_of_what_it_breaks_in_other_documents)
 
 TEST(every_kind_of_reference_keeps_its_target)
 {
-    static const char *const rows[][2] = {
+    static const char *const changes[][2] = {
         {EDGE RULES("gateways: [g], http: [{" TO_WEB "}]"), EDGE},
         {EDGE RULES("gateways: [shop/g], http: [{" TO_WEB "}]"), EDGE},
         {EDGE RULES("http: [{match: [{gateways: [g]}], " TO_WEB "}]"), EDGE},
@@ -528,9 +528,9 @@ TEST(every_kind_of_reference_keeps_its_target)
         {ANY_SUBSET CALL("host: web, subset: s"), ANY_SUBSET},
     };
 
-    for (size_t i = 0; i < COUNT(rows); i++) {
-        if (strtol(change(rows[i][0], rows[i][1], true), NULL, 10) != FIND_REFERENCE)
-            fail_msg("%s", rows[i][0]);
+    for (size_t i = 0; i < COUNT(changes); i++) {
+        if (strtol(change(changes[i][0], changes[i][1], true), NULL, 10) != FIND_REFERENCE)
+            fail_msg("%s", changes[i][0]);
     }
 }
 
