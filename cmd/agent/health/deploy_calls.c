@@ -1,4 +1,5 @@
 #include "cmd/agent/health/deploy_parts.h"
+#include "cmd/agent/state/coverage.h"
 #include "mesh/base/xxh64.h"
 #include "mesh/format/protobuf.h"
 #include "proxy/proxy.h"
@@ -17,11 +18,12 @@ static enum target find_target(const struct deploy *d, struct str service, unsig
     struct str name, ns;
     const bool is_by_name = str_cut(&service, '.', &name) && str_cut(&service, '.', &ns) &&
                             str_eq(name, d->name.service) && str_eq(ns, d->name.ns);
-    bool has_port = false, has_address = false;
+    bool has_port = false, is_renamed = false;
 
     for (size_t i = 0; (s = deploy_each_service(d, &i));) {
         has_port |= s->app.port == endpoint.port;
-        has_address |= addr_eq(&s->app, &endpoint);
+        is_renamed |= addr_eq(&s->app, &endpoint) &&
+                      coverage_status(d->all->agent->coverage, s) != COVERAGE_KNOWN;
     }
     if ((flags & (CALL_TCP | CALL_MUTUAL)) == CALL_TCP)
         return TO_NONE;
@@ -29,8 +31,8 @@ static enum target find_target(const struct deploy *d, struct str service, unsig
         return has_port && !is_by_name && !(flags & CALL_MUTUAL) && addr_is_loopback(&endpoint)
                    ? TO_INSTANCE
                    : TO_NONE;
-    if (!is_by_name) /* a second name, or the former one until a server has seen the new */
-        return has_address ? TO_INSTANCE : TO_NONE;
+    if (!is_by_name) /* the former name serves until a server has seen the new one */
+        return is_renamed ? TO_INSTANCE : TO_NONE;
     return has_port || !d->name.instance.n ? TO_INSTANCE : TO_OTHER;
 }
 

@@ -41,10 +41,9 @@ struct deploy {
     bool is_untold;               /* its client has not yet been told that the command may run */
     char detail[DEPLOY_TEXT_MAX]; /* what it waits for, or why it has failed */
     bool repairs, was_unused, has_command_ended;
-    bool is_late;       /* requests were still in progress at the deadline */
-    bool was_busy;      /* its check has timed out during the watch */
-    bool keeps_sockets; /* the listening sockets are the same as before the command */
-    bool is_of_0_6;     /* release 0.6.0 has drained the service for this failure */
+    bool is_late;   /* requests were still in progress at the deadline */
+    bool was_busy;  /* its check has timed out during the watch */
+    bool is_of_0_6; /* release 0.6.0 has drained the service for this failure */
     unsigned held_ms;
     struct deploy_report report;
     struct deploy_watch watch;
@@ -56,9 +55,9 @@ struct deploy {
     struct deploy_listeners {
         struct sockdiag_socket *all; /* owned */
         size_t count, cap;
-    } listeners;         /* before the command, or at the last look of the watch */
-    int64_t command_ms;  /* when it began */
-    struct buf warnings; /* for the command line; each ends with a newline */
+    } former_listeners, listeners; /* before the command, and at the last look of the watch */
+    int64_t command_ms;            /* when it began */
+    struct buf warnings;           /* for the command line; each ends with a newline */
 };
 
 struct deploys {
@@ -108,6 +107,6 @@ void deploy_calls_read_pages(struct deploy *d);
 
 /* deploy_sockets.c. `passed` is the number of recent calls that the agent has passed on. */
 void deploy_warn_of_loopback(struct deploy *d, uint64_t passed);
-/* Note the listening sockets. Before a watch, warn of what has changed since the last note. During
- * it, return the facts of a program that has stopped, or 0. */
+/* Note the listening sockets. Before a watch, warn of what the command has changed. During it,
+ * return the facts of a program that has stopped, or 0. */
 unsigned deploy_look_at_listeners(struct deploy *d, bool is_new_phase);

@@ -120,12 +120,11 @@ static void warn_of_listeners(struct deploy *d, const struct deploy_listeners *n
 
     for (size_t i = 0; i < local->service_count; i++) {
         const struct local_service *s = &local->services[i];
-        const size_t before = count_shared(&d->listeners, &d->listeners, s);
-        const bool is_same = before == count_shared(&d->listeners, now, s);
+        const size_t before = count_shared(&d->former_listeners, &d->former_listeners, s);
+        const bool is_same = before == count_shared(&d->former_listeners, now, s);
 
         if (before == 0 || !runs_here(s))
             continue;
-        d->keeps_sockets |= is_same && service_name_is(&d->name, s);
         if (is_same && service_name_is(&d->name, s))
             buf_printf(&d->warnings,
                        "port %u has the same socket as before the command; unless that is a reload "
@@ -141,29 +140,24 @@ static void warn_of_listeners(struct deploy *d, const struct deploy_listeners *n
 
 /* A restart may fit between two looks, but it leaves no socket of the last one. A graceful reload
  * keeps its socket, or opens the new one before it closes the old. */
-static unsigned find_restart(const struct deploy *d, const struct deploy_listeners *now)
-{
-    const struct local_service *s;
-
-    for (size_t i = 0; (s = deploy_each_service(d, &i));) {
-        if (count_shared(&d->listeners, &d->listeners, s) && !count_shared(&d->listeners, now, s) &&
-            runs_here(s))
-            return (d->keeps_sockets ? DEPLOY_FORMER_ENDED : DEPLOY_DOWN) |
-                   (count_shared(now, now, s) ? 0 : DEPLOY_DOWN);
-    }
-    return 0;
-}
-
 unsigned deploy_look_at_listeners(struct deploy *d, bool is_new_phase)
 {
-    struct deploy_listeners now = {0};
+    struct deploy_listeners now = {0}, *last = &d->listeners;
     const bool is_listed = list_sockets(SOCKDIAG_STATE(LISTEN), add_listener, &now);
-    const unsigned facts = is_listed && !is_new_phase ? find_restart(d, &now) : 0;
+    const struct local_service *s;
+    unsigned facts = 0;
 
-    d->keeps_sockets &= !is_new_phase;
-    if (is_listed && is_new_phase && d->state.phase == DEPLOY_WATCHING)
+    for (size_t i = 0; is_listed && !is_new_phase && (s = deploy_each_service(d, &i));) {
+        if (!count_shared(last, last, s) || count_shared(last, &now, s) || !runs_here(s))
+            continue;
+        facts |= count_shared(last, &d->former_listeners, s) ? DEPLOY_FORMER_ENDED : DEPLOY_DOWN;
+        facts |= count_shared(&now, &now, s) ? 0 : DEPLOY_DOWN;
+    }
+    if (d->state.phase == DEPLOY_RUNNING)
+        last = &d->former_listeners;
+    else if (is_listed && is_new_phase)
         warn_of_listeners(d, &now);
-    mem_free(facts ? now.all : d->listeners.all);
-    d->listeners = facts ? d->listeners : now;
+    mem_free(last->all);
+    *last = now;
     return facts;
 }
