@@ -36,8 +36,9 @@ static enum target find_target(const struct deploy *d, struct str service, unsig
     return has_port || !d->name.instance.n ? TO_INSTANCE : TO_OTHER;
 }
 
-static enum target target_of(const struct deploy *d, const struct call_key *k)
+static enum target read_key(const struct deploy *d, struct str text, struct call_key *k)
 {
+    call_key_read(text, k);
     return find_target(d, call_key_text(k, CALL_SERVICE), k->flags, call_key_peer(k));
 }
 
@@ -69,8 +70,7 @@ struct deploy_calls deploy_calls_take(struct deploy *d)
             continue;
         for (struct protobuf e = protobuf_read((struct str){p->list, p->bytes});
              protobuf_next(&e);) {
-            call_key_read(count_keys_at(&j->keys, e.field)->text, &k);
-            target = target_of(d, &k);
+            target = read_key(d, count_keys_at(&j->keys, e.field)->text, &k);
             if (target != TO_NONE)
                 deploy_tally_add(target == TO_INSTANCE ? &periods[age] : &sum.others,
                                  tally_of(&k, e.text));
@@ -83,8 +83,7 @@ struct deploy_calls deploy_calls_take(struct deploy *d)
     for (size_t i = 0; (waiting = map_each(&j->waiting->rows, &i));) {
         const struct call_row *row = waiting->value;
 
-        call_key_read(waiting->key, &k);
-        if (target_of(d, &k) == TO_INSTANCE) {
+        if (read_key(d, waiting->key, &k) == TO_INSTANCE) {
             sum.waiting += row->counts.n[COUNTER_WAITING];
             sum.stuck += row->counts.n[COUNTER_STUCK];
         }

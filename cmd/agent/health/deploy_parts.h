@@ -8,6 +8,7 @@
 #include "cmd/agent/health/deploys.h"
 #include "cmd/agent/state/state.h"
 #include "mesh/base/limits.h"
+#include "mesh/os/sockdiag.h"
 #include "mesh/schema/service_name.h"
 
 #define DEPLOY_TEXT_MAX 512
@@ -52,6 +53,7 @@ struct deploy {
     uint64_t period;             /* the last of the journal that was counted */
     struct map pages; /* the hashes of the pages that the instance served before the deploy */
     uint64_t records[LIMIT_WORKERS]; /* how many of each worker's have been read */
+    struct sockdiag sockets;
     struct deploy_listeners {
         struct sockdiag_socket *all; /* owned */
         size_t count, cap;

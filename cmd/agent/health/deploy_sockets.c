@@ -5,21 +5,10 @@
 #include "cmd/agent/health/drains.h"
 #include "mesh/base/array.h"
 #include "mesh/os/local_address.h"
-#include "mesh/os/sockdiag.h"
 #include "mesh/schema/health_check.h"
 
 #define TIME_WAIT_MS 60000 /* for which Linux lists a closed connection */
 #define CLOSED_MIN   5u    /* fewer may be the calls of a person, or hurried checks */
-
-static bool list_sockets(uint32_t states, sockdiag_fn *each, void *arg)
-{
-    struct sockdiag table = {0};
-    struct err ignored;
-    const bool is_listed = sockdiag_list(&table, states, each, arg, &ignored) == 0;
-
-    sockdiag_close(&table);
-    return is_listed;
-}
 
 /* The sockets of a container are not listed. */
 static bool runs_here(const struct local_service *s)
@@ -63,15 +52,15 @@ static uint64_t count_own(const struct local_service *s, uint64_t passed)
 
 void deploy_warn_of_loopback(struct deploy *d, uint64_t passed)
 {
+    const uint32_t states = SOCKDIAG_STATE(ESTABLISHED) | SOCKDIAG_STATE(TIME_WAIT);
     const struct local_service *s;
+    struct err ignored;
 
     for (size_t i = 0; (s = deploy_each_service(d, &i));) {
         struct loopback_count c = {s->app.port, d->all->agent->settings.marks.own, 0, 0};
 
-        if (!runs_here(s))
+        if (!runs_here(s) || sockdiag_list(&d->sockets, states, count_loopback, &c, &ignored))
             continue;
-        (void)list_sockets(SOCKDIAG_STATE(ESTABLISHED) | SOCKDIAG_STATE(TIME_WAIT), count_loopback,
-                           &c);
         if (c.open > 0 || c.closed >= count_own(s, passed) + CLOSED_MIN)
             buf_printf(&d->warnings,
                        "a program of this host calls localhost:%u; such calls do not pass the "
@@ -143,7 +132,9 @@ static void warn_of_listeners(struct deploy *d, const struct deploy_listeners *n
 unsigned deploy_look_at_listeners(struct deploy *d, bool is_new_phase)
 {
     struct deploy_listeners now = {0}, *last = &d->listeners;
-    const bool is_listed = list_sockets(SOCKDIAG_STATE(LISTEN), add_listener, &now);
+    struct err ignored;
+    const bool is_listed =
+        !sockdiag_list(&d->sockets, SOCKDIAG_STATE(LISTEN), add_listener, &now, &ignored);
     const struct local_service *s;
     unsigned facts = 0;
 

@@ -66,12 +66,13 @@ bool deploy_apply_hold(struct deploy *d)
         if (e->value == d)
             release_port(d, port);
     }
-    if (a->held_ports.count < before && phase == DEPLOY_RUNNING)
+    if (a->held_ports.count == before)
+        return is_busy || (a->capture && capture_state(a->capture) == CAPTURE_UNDER_WAY);
+    if (!holds && phase == DEPLOY_RUNNING)
         buf_printf(&d->warnings, "the command still runs at the --timeout, so calls are no longer "
                                  "held; it must return when the restart is done\n");
-    if (a->held_ports.count == before || !a->snapshot)
-        return is_busy || a->held_ports.count != before ||
-               (a->capture && capture_state(a->capture) == CAPTURE_UNDER_WAY);
+    if (!a->snapshot)
+        return true;
     if (!holds)
         agent_notify(a, AGENT_CONTAINERS_CHANGED);
     if (phase != DEPLOY_FINISHING && deploy_phases[phase].holds) /* at the timeout, or after it */

@@ -73,20 +73,17 @@ struct deploy_tally deploy_baseline(const struct deploy_tally *all, size_t count
 
 /* ---- the watch ---- */
 
-static uint64_t count_answered(struct deploy_tally t, enum deploy_error e)
-{
-    return t.errors[e] - (e == DEPLOY_5XX ? t.unanswered : 0);
-}
-
 void deploy_watch_add(struct deploy_watch *w, struct deploy_tally own, struct deploy_tally others,
                       int64_t watched_ms)
 {
     for (enum deploy_error e = 0; e < DEPLOY_ERRORS; e++) {
+        const uint64_t answered = own.errors[e] - (e == DEPLOY_5XX ? own.unanswered : 0);
         struct deploy_errors *x = &w->errors[e];
 
         x->expected += (double)own.calls * share_of(others, e);
-        if (count_answered(own, e) == 0)
+        if (answered == 0)
             continue;
+        x->answered += answered;
         x->first_ms = x->calls_at_last ? x->first_ms : watched_ms;
         x->last_ms = watched_ms;
         x->calls_at_last = w->own.calls + own.calls;
@@ -136,7 +133,7 @@ static bool have_lasted(const struct deploy_watch *w, enum deploy_error e)
 static double evidence_of(const struct deploy_watch *w, enum deploy_error e, double usual,
                           double least)
 {
-    const uint64_t errors = count_answered(w->own, e), until = w->errors[e].calls_at_last;
+    const uint64_t errors = w->errors[e].answered, until = w->errors[e].calls_at_last;
 
     if (!have_lasted(w, e) && (w->own.calls - until) * errors >= 3 * until)
         return 0;

@@ -35,7 +35,7 @@ struct deploy_watch {
         /* the errors expected among its calls, at the other instances' error rate in each period */
         double expected;
         int64_t first_ms, last_ms;
-        uint64_t calls_at_last;
+        uint64_t answered, calls_at_last;
     } errors[DEPLOY_ERRORS];
     int64_t watched_ms;
     uint64_t waiting, stuck; /* its requests without a response, as in call_counts.h */

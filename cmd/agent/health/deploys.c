@@ -86,6 +86,7 @@ static void drop(struct deploy **at)
     buf_done(&d->report.cursors);
     buf_done(&d->warnings);
     map_done(&d->pages);
+    sockdiag_close(&d->sockets);
     mem_free(d->former_listeners.all);
     mem_free(d->listeners.all);
     str_free(d->id);

@@ -213,15 +213,13 @@ static void print_failure(const struct run *r, const struct node *state)
             STR_ARG(node_text(state, "detail")));
     if (node_uint(state, "exitCode") == EXIT_CONFLICT)
         return;
-    fprintf(stderr, "weft: %s, and deploys of other instances stop\n",
+    fprintf(stderr,
+            "weft: %s, and deploys of other instances stop\nweft: go back or forward with weft "
+            "deploy %s -- COMMAND, or accept what runs with weft undrain %s\n",
             node_is_true(state, "drained")
                 ? "it stays out of use"
-                : "it gets only the calls that no other instance can take");
-    fprintf(
-        stderr,
-        "weft: go back or forward with weft deploy %s -- COMMAND, or accept what runs with weft "
-        "undrain %s\n",
-        name, name);
+                : "it gets only the calls that no other instance can take",
+            name, name);
 }
 
 static void print_json(const struct run *r, const struct node *state, int code)
