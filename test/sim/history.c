@@ -39,6 +39,8 @@ static const struct operation operations[] = {
     {"run",         run_build,            HEALTH,  5, WEB_HOSTS,  APPLICATIONS, build_words},
     {"min-health",  set_min_health,       HEALTH,  4, 0,          SERVICES,     switch_words},
     {"deploy",      deploy_build,         DEPLOYS, 8, WEB_HOSTS,  APPLICATIONS, deploy_words},
+    {"outage",      fail_all_instances,   DEPLOYS, 1, 0,          APPLICATIONS, NULL},
+    {"relapse",     deploy_relapse,       DEPLOYS, 1, WEB_HOSTS,  APPLICATIONS, relapse_words},
     {"promote",     promote_instance,     ROLES,   9, WEB_HOSTS,  0,            promotion_words},
     {"start",       start_database,       ROLES,   4, WEB_HOSTS,  0,            role_words},
     {"break",       break_host,           FAULTS,  8, OUTSIDE,    0,            fault_words},
@@ -64,6 +66,7 @@ static operation_fn *const sequels[][2] = {
     {deploy_build, deploy_build},
     {promote_instance, promote_instance},
     {break_host, pass_time},
+    {fail_all_instances, deploy_build},
 };
 
 static unsigned count_words(const struct operation *o)

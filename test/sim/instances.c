@@ -336,7 +336,6 @@ bool run_build(const struct step *s)
         (s->service == DB && (s->choice == BUILD_SICK || s->choice == BUILD_UNREADY)))
         return false;
     judge_excuse(s->service, NEVER);
-    model.had_errors[s->service] |= s->choice != BUILD_GOOD;
     instance_replace_program(s, x->port, s->choice);
     judge_follow_health(s->service);
     instances_await_health(s->service);

@@ -52,7 +52,6 @@ struct model {
     bool is_strict;
     enum fault faults[HOSTS];
     bool is_ejected[HOSTS];
-    bool had_errors[APPLICATIONS];
 };
 
 enum caller {

@@ -42,8 +42,8 @@ void roles_disturb(const struct step *s);
 
 /* ---- deploys.c ---- */
 
-extern const char *const deploy_words[];
-operation_fn deploy_build;
+extern const char *const deploy_words[], *const relapse_words[];
+operation_fn deploy_build, fail_all_instances, deploy_relapse;
 /* The command that deploys run. */
 program_fn *deploys_find_program(const char *name);
 

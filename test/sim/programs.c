@@ -13,7 +13,8 @@ struct server {
     enum build build;
     uint16_t port;
     int listener;
-    unsigned errors;
+    unsigned errors, calls;
+    bool spares_calls;
     int64_t started_ms;
 };
 
@@ -48,8 +49,10 @@ static void send_events(const struct server *s, int fd)
         thread_sleep(EVENT_MS);
 }
 
-static bool serves_calls(const struct server *s)
+static bool serves_calls(struct server *s)
 {
+    if (s->spares_calls)
+        return s->calls++ % 5 % 2 == 0;
     return (s->build == BUILD_GOOD || s->build == BUILD_UNREADY) &&
            !model_is_stale(&model, s->instance);
 }
@@ -128,6 +131,11 @@ void programs_replace(enum host_id h, enum service_id application, unsigned port
 int64_t programs_age_ms(enum host_id h, enum service_id application, unsigned port)
 {
     return system_now_ms() - servers[h][application][port].started_ms;
+}
+
+void programs_spare_calls(enum host_id h, enum service_id application, unsigned port)
+{
+    servers[h][application][port].spares_calls = true;
 }
 
 unsigned programs_errors(enum host_id h, enum service_id application, unsigned port)

@@ -11,5 +11,7 @@
 /* End the program at this port, and start this build. It updates the model. */
 void programs_replace(enum host_id h, enum service_id application, unsigned port, enum build build);
 int64_t programs_age_ms(enum host_id h, enum service_id application, unsigned port);
+/* Let the running program, a bad one, serve three calls in five. */
+void programs_spare_calls(enum host_id h, enum service_id application, unsigned port);
 /* The calls of clients and visitors that the running program has answered with 500. */
 unsigned programs_errors(enum host_id h, enum service_id application, unsigned port);
