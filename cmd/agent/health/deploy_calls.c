@@ -21,9 +21,10 @@ static enum target find_target(const struct deploy *d, struct str service, unsig
     bool has_port = false, is_renamed = false;
 
     for (size_t i = 0; (s = deploy_each_service(d, &i));) {
-        has_port |= s->app.port == endpoint.port;
-        is_renamed |= addr_eq(&s->app, &endpoint) &&
-                      coverage_status(d->all->agent->coverage, s) != COVERAGE_KNOWN;
+        if (s->app.port != endpoint.port)
+            continue;
+        has_port = true;
+        is_renamed |= coverage_status(d->all->agent->coverage, s) != COVERAGE_KNOWN;
     }
     if ((flags & (CALL_TCP | CALL_MUTUAL)) == CALL_TCP)
         return TO_NONE;

@@ -426,6 +426,20 @@ def test_an_only_instance_needs_no_server_and_several_do(m):
     m.wait_synced()
 
 
+def test_builds_are_judged_after_a_rename_that_no_server_has_seen():
+    with Mesh() as m:
+        m.server()
+        host = m.host("a").service("solo", 8001, file="app", protocol="http")
+        start(host.join(), "solo")
+        m.wait_service(m.host("shop").join(), SOLO)
+        m.server_process.stop()
+        host.service("renamed", 8001, file="app", protocol="http").weft("agent", "reload")
+        Deploy(host, "renamed", "--timeout", "3s").end_command().exits()
+        deploy = Deploy(host, "renamed", watch="10s").says()
+        start(host, "solo", ALWAYS="/status/500")
+        watch_calls(deploy, m["shop"], SOLO).exits(11)
+
+
 @pytest.mark.parametrize("code, status", [(9, None), (10, None), (11, 500), (11, 400)])
 def test_a_bad_build_is_a_last_resort_and_stops_the_others(m, code, status):
     a, b = m["a"], m["b"]
