@@ -30,7 +30,7 @@ struct deploy_audit {
     struct agent_state *agent;
     struct record *first;
     size_t count;
-    struct record *sent; /* of `fetch` */
+    struct record *sent; /* by the last fetch */
     struct fetch *fetch;
     bool has_failed; /* the last request */
     struct task task;
@@ -66,7 +66,6 @@ static void cancel(struct deploy_audit *all)
     if (all->fetch)
         fetch_cancel(all->fetch);
     all->fetch = NULL;
-    all->sent = NULL;
 }
 
 static void drop(struct deploy_audit *all, struct record *r)
@@ -122,8 +121,6 @@ void deploy_audit_reload(struct deploy_audit *all)
     struct state_json saved;
     const struct node *list;
 
-    if (all->agent->settings.standalone_dir)
-        return;
     while (all->first)
         drop(all, all->first);
     list = state_file_load(all->agent->files, &file, &saved);
@@ -145,7 +142,6 @@ static void on_answer(void *arg, const struct fetch_answer *answer, const struct
 
     assert(r && all->fetch);
     all->fetch = NULL;
-    all->sent = NULL;
     all->has_failed = err || answer->status >= 500 || answer->status == 429;
     if (all->has_failed)
         return;
@@ -180,7 +176,7 @@ static void run(struct task *t, unsigned notes)
     if (uplink_is_up(u) && all->agent->is_ready)
         all->fetch =
             u->call(u, true, "POST", "/v1/agent/deploy/result", buf_str(&body), on_answer, all);
-    all->sent = all->fetch ? r : NULL;
+    all->sent = r;
     all->has_failed |= !all->fetch;
     buf_done(&body);
 }

@@ -1,6 +1,5 @@
 #include "cmd/agent/health/deploy_parts.h"
 #include "cmd/agent/state/uplink.h"
-#include "mesh/base/limits.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 

@@ -91,17 +91,6 @@ bool deploy_is_abandoned(const struct deploy *d)
            (d->pid > 0 && kill((pid_t)d->pid, 0) < 0 && errno == ESRCH);
 }
 
-/* Does none of its instances have its role? */
-static bool is_standby(const struct deploy *d)
-{
-    const struct local_service *s;
-    size_t i = 0;
-
-    while ((s = deploy_each_service(d, &i)) && health_is_standby(d->all->health, s))
-        ;
-    return !s && deploy_each_service(d, &(size_t){0});
-}
-
 /* A check that times out leaves the health unknown: one slow page can occupy an only worker. */
 static bool may_be_busy(struct deploy *d, const struct local_service *s)
 {
@@ -123,7 +112,7 @@ static unsigned find_health(struct deploy *d, struct str *lack)
     const bool is_watched = d->state.phase == DEPLOY_WATCHING;
     const unsigned stopped = is_watched ? deploy_look_at_listeners(d, false) : 0;
     const struct local_service *s;
-    bool has_one = false;
+    bool has_one = false, has_role = false;
 
     if (stopped) {
         *lack = STR("it has closed its listening socket");
@@ -136,6 +125,7 @@ static unsigned find_health(struct deploy *d, struct str *lack)
         if (instance_state_of(fault) == INSTANCE_STOPPING)
             continue;
         has_one = true;
+        has_role |= !health_is_standby(d->all->health, s);
         found = is_watched ? fault : readiness_lack(d->all->agent->readiness, s);
         *lack = found.n ? found : *lack;
         if (fault.n && instance_state_of(fault) != INSTANCE_UNCHECKED &&
@@ -147,8 +137,8 @@ static unsigned find_health(struct deploy *d, struct str *lack)
         *lack = STR("it does not run on this host");
     if (lack->n)
         return has_one ? 0 : DEPLOY_DOWN;
-    *lack = is_standby(d) ? STR("it is a standby, and no instance has its role") : STR_NONE;
-    return DEPLOY_HEALTHY | (lack->n ? DEPLOY_STANDBY : 0);
+    *lack = has_role ? STR_NONE : STR("it is a standby, and no instance has its role");
+    return DEPLOY_HEALTHY | (has_role ? 0 : DEPLOY_STANDBY);
 }
 
 static unsigned find_facts(struct deploy *d, struct str *lack)

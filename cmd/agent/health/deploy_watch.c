@@ -147,11 +147,11 @@ static double evidence_of_4xx(const struct deploy_watch *w, bool by_peers)
     const double before =
         fmin(share_of(w->before.own, DEPLOY_4XX), share_of(w->before.known, DEPLOY_4XX));
 
-    if (by_peers ? w->known.calls > 0 && known < LEAST_OTHER : 2 * known <= 1)
-        return 0;
-    if (by_peers)
+    if (by_peers && (w->known.calls == 0 || known >= LEAST_OTHER))
         return evidence_of(w, DEPLOY_4XX, usual_share(w, DEPLOY_4XX), LEAST_OTHER);
-    return evidence_of(w, DEPLOY_4XX, estimate(before, w->before.own.calls), NEARLY_ALL);
+    return 2 * known > 1
+               ? evidence_of(w, DEPLOY_4XX, estimate(before, w->before.own.calls), NEARLY_ALL)
+               : 0;
 }
 
 /* Stuck requests are taken for long polls where the baseline has some too. */

@@ -166,7 +166,7 @@ void deploys_save(const struct deploys *all)
         json_int(&w, "watchMs", d->watch_ms);
         json_int(&w, "leaseMs", d->lease_ms);
         json_cstr(&w, "step", deploy_phases[d->state.phase].name);
-        json_int(&w, "holdEndsAtMs",
+        json_int(&w, "holdEndsMs",
                  loop_wall_ms(all->agent->loop) + MAX(d->state.hold_end_ms - deploy_now_ms(d), 0));
         json_flag(&w, "repairs", d->repairs);
         json_flag(&w, "wasUnused", d->was_unused);
@@ -185,8 +185,7 @@ static void load_one(struct deploys *all, const struct node *n)
     struct deploy *d = find(all, node_text(n, "id"));
     const struct str step = node_text(n, node_get(n, STR("step")) ? "step" : "phase");
     const uint64_t wall_ms = (uint64_t)loop_wall_ms(all->agent->loop);
-    const uint64_t end_ms =
-        node_path(n, "holdEndsAtMs") ? node_uint(n, "holdEndsAtMs") : UINT64_MAX;
+    const uint64_t end_ms = node_path(n, "holdEndsMs") ? node_uint(n, "holdEndsMs") : UINT64_MAX;
     enum deploy_phase phase = DEPLOY_WAITING;
 
     while (phase < DEPLOY_ENDED && !str_eq(step, str_from(deploy_phases[phase].name)))

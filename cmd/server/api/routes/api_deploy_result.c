@@ -52,13 +52,6 @@ static struct str message_of(const struct deploy_result *q, int64_t now_ms, stru
     return message;
 }
 
-static bool is_valid(const struct deploy_result *q, const struct service_name *name)
-{
-    return service_name_ok(name) &&
-           (str_has_word(STR("ok failed interrupted replaced"), q->result) ||
-            str_eq(q->result, STR("not run")));
-}
-
 void api_deploy_result(struct api_call *c)
 {
     const struct registry_host *h = registry_host(c->server->registry, c->caller.host_id);
@@ -73,7 +66,9 @@ void api_deploy_result(struct api_call *c)
         reply_problem(c->r, 403, "Forbidden", "this host is no member");
         return;
     }
-    if (!is_valid(&q, &name)) {
+    if (!service_name_ok(&name) ||
+        !(str_has_word(STR("ok failed interrupted replaced"), q.result) ||
+          str_eq(q.result, STR("not run")))) {
         reply_problem(c->r, 400, "Bad Request", "the service or the result is not valid");
         return;
     }
