@@ -1,8 +1,8 @@
 """No stream outlives its permission, and no allowed one is ended: a table of ways by causes.
 
 Each cause has services and ports of its own, to which streams of every kind are opened in every way. All causes then
-take effect together, so that the test waits only once. With Envoy, a cause that ends some streams may end all of its
-row; the rows that end nothing are the controls.
+take effect together, so that the test waits only once. Envoy can end only all streams of a listener, and rows share
+listeners. So there the causes that must end nothing come first, then the other documents, and the ejections last.
 """
 
 import dataclasses
@@ -55,7 +55,7 @@ ROWS = [
     Row("policy", INBOUND, True),
     Row("gateway-policy", GATEWAY, True),
     Row("strict", {"plaintext"}, True),
-    Row("removed-service", INBOUND),
+    Row("removed-service", INBOUND, needs_agent=True),  # Envoy is restarted for that
     Row("removed-entry", {"outbound"}),
     Row("removed-route", GATEWAY),
     Row("unmatched-route", MEMBERS | GATEWAY | {"outbound"}),
@@ -69,8 +69,8 @@ ROWS = [
     Row("ejected-callee", {"shared", "unshared"} | GATEWAY, True, WAYS - {"local", "plaintext"}, callee="stolen"),
     Row("untouched", set()),
     Row("weights", set()),
-    Row("applied-again", set()),
-    Row("renamed-site", set()),
+    Row("applied-again", set(), needs_agent=True),  # Envoy cannot take a drain back
+    Row("renamed-site", set(), needs_agent=True),  # the names of its filter chains change
     Row("moved", set(), needs_agent=True),
 ]  # fmt: skip
 ROWS = [row for row in ROWS if not (ON_ENVOY and row.needs_agent)]
@@ -271,26 +271,56 @@ def edit_services(m):
             declare(m, row, shift=3)
     for protocol in PROTOCOLS:
         (m["app"].config / f"services.d/removed-service-{protocol}.ini").unlink()
-    if ON_ENVOY:
-        m["app"].envoy.write()
-    else:
-        must(m["app"].weft("agent", "reload"))
+    must(m["app"].weft("agent", "reload"))
+
+
+def eject(m):
+    for name in "thief", "stolen":
+        cut_off(m[name])
+        must(m.control.weft("host", "eject", name))
+
+
+def change_documents(m, rows):
+    applied, deleted = ("".join(texts) for texts in zip(*(changes(m, row) for row in rows)))
+    m.apply(applied, sync=False)
+    if deleted:
+        must(m.control.weft("delete", "-f", "-", text=deleted))
 
 
 def cause_all(m):
     """Returns when the last cause took effect."""
-    applied, deleted = ("".join(texts) for texts in zip(*(changes(m, row) for row in ROWS)))
     again = BY_NAME["applied-again"]
     edit_services(m)
-    for name in "thief", "stolen":
-        cut_off(m[name])
-        must(m.control.weft("host", "eject", name))
-    m.apply(applied, sync=False)
-    must(m.control.weft("delete", "-f", "-", text=deleted))
+    eject(m)
+    change_documents(m, ROWS)
     began = time.monotonic()
     wait_for_time(began + ABSENT_SECONDS)
     m.apply(changes(m, again)[1], sync=False)
     return began
+
+
+def cause_in_turns(m, open_now):
+    """Returns the streams that are open after the documents, and after the ejections. The Envoys have no drain time."""
+
+    def settled():
+        for host in m.agents():
+            if host.name not in ejected:
+                wait_until(
+                    "it has drained", lambda e=host.envoy: not e.settle() and not any(e.stats("_draining$").values())
+                )
+        return open_now()
+
+    ejected = ()
+    everything = open_now()
+    change_documents(m, [row for row in ROWS if not row.ends])
+    m.host("gone").join(start=False)
+    must(m.control.weft("host", "remove", "gone"))
+    assert settled() == everything
+    change_documents(m, [row for row in ROWS if row.ends])
+    after_documents = settled()
+    eject(m)
+    ejected = "thief", "stolen"
+    return after_documents, settled()
 
 
 @pytest.fixture(scope="module", params=["running"] if ON_ENVOY else ["running", "replaced"])
@@ -316,6 +346,9 @@ def table(request):
             replace(host)
             host.settle()
         assert open_at(0) == set(streams)
+        if ON_ENVOY:
+            yield cause_in_turns(m, lambda: open_at(0))
+            return
         began = cause_all(m)
         yield open_at(began + PROMPT_SECONDS), open_at(began + LIMIT_SECONDS)
 
@@ -327,15 +360,19 @@ def of_row(cells, row, ways):
 @pytest.mark.parametrize("row", [row for row in ROWS if row.ends], ids=lambda row: row.name)
 def test_what_has_lost_its_permission_ends(table, row):
     soon, at_limit = table
-    assert of_row(soon if row.is_prompt and not ON_ENVOY else at_limit, row, row.ends) == []
+    is_soon = not row.name.startswith("ejected") if ON_ENVOY else row.is_prompt
+    assert of_row(soon if is_soon else at_limit, row, row.ends) == []
 
 
 @pytest.mark.parametrize(
     "row", [row for row in ROWS if row.ways - row.ends and not (ON_ENVOY and row.ends)], ids=lambda row: row.name
 )
 def test_what_is_allowed_stays_open(table, row):
-    allowed = row.ways - row.ends
-    assert of_row(table[1], row, allowed) == sorted((way, kind) for way in allowed for kind in KINDS)
+    """With Envoy, members share listeners with other rows, and an ejection drains all that have mutual TLS."""
+    for cells, allowed in zip(
+        table, [GATEWAY | {"plaintext"}, {"plaintext"}] if ON_ENVOY else [row.ways - row.ends] * 2
+    ):
+        assert of_row(cells, row, allowed) == sorted((way, kind) for way in allowed for kind in KINDS)
 
 
 # ---- keys ----
