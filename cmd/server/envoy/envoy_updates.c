@@ -99,6 +99,16 @@ static void avoid_log_files(struct envoy *e, struct str rejection)
     }
 }
 
+static void avoid_log_files_of_filters(struct envoy *e)
+{
+    const struct map_entry *one;
+
+    for (size_t i = 0; (one = map_each(&e->config.resources[XDS_FILTER], &i));) {
+        if (str_ends(one->key, STR(ENVOY_PROXY_SUFFIX)))
+            avoid_log_files(e, envoy_rejection(e, XDS_FILTER, one->key));
+    }
+}
+
 /* A table has the policies of its listener, which must not wait for a correction of its routes. */
 static void note_refused_routes(struct envoy *e)
 {
@@ -150,6 +160,9 @@ void envoy_update(struct envoy *e)
     if (!e->is_changed && !(state.pending & BIT(XDS_LISTENER)) &&
         e->rollout.step != ENVOY_STEP_CLUSTERS && e->rollout.step != ENVOY_STEP_FILTERS)
         avoid_log_files(e, state.rejections[XDS_LISTENER]);
+    if (!e->is_changed && state.rejections[XDS_FILTER].n && !(state.pending & BIT(XDS_FILTER)) &&
+        e->rollout.step != ENVOY_STEP_CLUSTERS)
+        avoid_log_files_of_filters(e);
     if (state.rejections[XDS_ROUTE].n || e->refused_routes.count)
         note_refused_routes(e);
     if (envoy_rollout_step(&e->rollout, &e->config, e->is_changed, answers,

@@ -15,6 +15,7 @@
 
 #define ENVOY_SERVER_CLUSTER   "weft-server" /* of the bootstrap file */
 #define ENVOY_PROBLEMS_MAX     20u           /* of one Envoy; the same for its notes */
+#define ENVOY_PROXY_SUFFIX     ".proxy"      /* ends the name of a filter that has access logs */
 #define ENVOY_TICKET_KEY_BYTES 80u
 
 /* How resources come to the Envoy, and so how they refer to each other. */

@@ -67,12 +67,12 @@ static void add_callees(struct translator *t, const struct weighted_cluster *lis
     }
 }
 
-static void find_callees(struct translator *t, const struct listener *l, bool is_tcp,
-                         struct map *calls)
+static void find_callees(struct translator *t, const struct listener *l,
+                         const struct tcp_route *tcp, struct map *calls)
 {
-    for (size_t i = 0; is_tcp && i < l->tcp_count; i++)
-        add_callees(t, l->tcp[i].clusters, l->tcp[i].cluster_count, calls);
-    for (size_t i = 0; !is_tcp && l->http && i < l->http->vhost_count; i++) {
+    if (tcp)
+        add_callees(t, tcp->clusters, tcp->cluster_count, calls);
+    for (size_t i = 0; !tcp && l->http && i < l->http->vhost_count; i++) {
         const struct vhost *v = l->http->vhosts[i];
 
         for (size_t k = 0; k < v->route_count; k++)
@@ -92,14 +92,14 @@ static bool calls_revoked(const struct drains *d, const struct node *chain)
 
 /* A stream outlasts its route and its endpoint, so those of `former`, which may be NULL, stay. */
 static void record_callees(struct translator *t, struct msg entry, const struct node *former,
-                           const struct listener *l, bool is_tcp)
+                           const struct listener *l, const struct tcp_route *tcp)
 {
     const struct map_entry *e;
     struct map calls = {0};
 
     index_members(former, "calls", &calls);
     if (l->kind != LISTENER_INBOUND)
-        find_callees(t, l, is_tcp, &calls);
+        find_callees(t, l, tcp, &calls);
     for (size_t i = 0; (e = map_each(&calls, &i));)
         msg_text(entry, "calls[]", arena_str(&t->arena, e->key));
     map_done(&calls);
@@ -143,7 +143,8 @@ static bool grants_less(const struct translator *t, const struct node *former,
 }
 
 struct chain_kind {
-    bool is_tcp, ends_tls;
+    const struct tcp_route *tcp; /* NULL: HTTP */
+    bool ends_tls;
 };
 
 static struct node *record_chain(struct translator *t, const struct node *former,
@@ -155,8 +156,8 @@ static struct node *record_chain(struct translator *t, const struct node *former
     uint64_t mark = node_uint(former, "mark");
     bool is_due = node_is_true(former, "due"), has_lost, drains;
 
-    record_grant(t, entry, "callers", envoy_granted_callers(t, l, kind.is_tcp, kind.ends_tls));
-    record_grant(t, entry, "routes", envoy_granted_routes(t, l, kind.is_tcp));
+    record_grant(t, entry, "callers", envoy_granted_callers(t, l, kind.tcp != NULL, kind.ends_tls));
+    record_grant(t, entry, "routes", envoy_granted_routes(t, l, kind.tcp));
     has_lost = former && (grants_less(t, former, entry.node) ||
                           (has_mesh_callers && t->drains.revoked.count > 0) ||
                           calls_revoked(&t->drains, former));
@@ -164,7 +165,7 @@ static struct node *record_chain(struct translator *t, const struct node *former
     if (drains)
         mark = MAX(mark + 1, (uint64_t)t->in->now_ms);
     is_due = !is_ordered && (has_lost || (is_due && !drains));
-    record_callees(t, entry, drains && !is_due ? NULL : former, l, kind.is_tcp);
+    record_callees(t, entry, drains && !is_due ? NULL : former, l, kind.tcp);
     msg_opt_uint(entry, "mark", mark);
     if (is_due)
         msg_bool(entry, "due", true);
@@ -173,11 +174,13 @@ static struct node *record_chain(struct translator *t, const struct node *former
     return entry.node;
 }
 
-void envoy_mark_chain(struct translator *t, struct msg chain, const struct listener *l, bool is_tcp)
+void envoy_mark_chain(struct translator *t, struct msg chain, const struct listener *l,
+                      const struct tcp_route *tcp)
 {
-    const struct chain_kind kind = {is_tcp, node_get(chain.node, STR("transport_socket")) != NULL};
-    const struct str name = arena_printf(&t->arena, "%.*s %s%s", STR_ARG(l->name),
-                                         is_tcp ? "tcp" : "http", kind.ends_tls ? " tls" : "");
+    const struct chain_kind kind = {tcp, node_get(chain.node, STR("transport_socket")) != NULL};
+    const struct str own = tcp ? envoy_tcp_route_name(&t->arena, l, tcp) : l->name;
+    const struct str name = arena_printf(&t->arena, "%.*s %s%s", STR_ARG(own), tcp ? "tcp" : "http",
+                                         kind.ends_tls ? " tls" : "");
     struct drains *d = &t->drains;
     struct node *entry = map_get(&d->chains, name);
 

@@ -311,7 +311,17 @@ static void add_server_names(struct arena *a, struct node *scope, const struct l
         coverage_add_value(a, names, PATTERN_EXACT, l->server_names[i]);
 }
 
-struct node *envoy_granted_routes(struct translator *t, const struct listener *l, bool is_tcp)
+static bool has_destination(const struct translator *t, const struct tcp_route *r)
+{
+    for (size_t i = 0; i < r->cluster_count; i++) {
+        if (snapshot_cluster(t->rules, r->clusters[i].cluster))
+            return true;
+    }
+    return false;
+}
+
+struct node *envoy_granted_routes(struct translator *t, const struct listener *l,
+                                  const struct tcp_route *tcp)
 {
     struct arena *a = &t->arena;
     struct node *routes = node_new(a, NODE_MAP),
@@ -326,9 +336,11 @@ struct node *envoy_granted_routes(struct translator *t, const struct listener *l
             PATTERN_PORT, arena_printf(a, "%u", l->at.port));
     if (l->server_name_count > 0)
         add_server_names(a, scope, l);
-    if (!is_tcp && l->kind == LISTENER_GATEWAY)
+    if (tcp && has_destination(t, tcp))
+        (void)coverage_add_rule(a, add_member(a, node_path(routes, "hosts"), STR("*"), NODE_LIST));
+    else if (!tcp && l->kind == LISTENER_GATEWAY)
         add_sites(a, routes, l->http);
-    else if (!is_tcp && l->kind == LISTENER_OUTBOUND)
+    else if (!tcp && l->kind == LISTENER_OUTBOUND)
         add_destinations(t, routes, l->http);
     return routes;
 }

@@ -155,7 +155,7 @@ void envoy_http(struct translator *t, struct msg chain, const struct listener *l
     struct msg m;
 
     t->listener = l;
-    envoy_mark_chain(t, chain, l, false);
+    envoy_mark_chain(t, chain, l, NULL);
     envoy_extensions(t, chain, l, BIT(EXTENSION_PHASES) - 1, true);
     m = msg_extension(chain, "filters[]", "envoy.filters.network.http_connection_manager",
                       MSG_HTTP_CONNECTION_MANAGER);

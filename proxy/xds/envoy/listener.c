@@ -52,6 +52,32 @@ static void add_tcp_cluster_settings(struct msg proxy, const struct cluster *c)
     }
 }
 
+struct str envoy_tcp_route_name(struct arena *a, const struct listener *l,
+                                const struct tcp_route *r)
+{
+    struct str digest = STR_NONE;
+
+    for (size_t i = 0; i < r->server_name_count; i++)
+        digest = envoy_digest(
+            a, arena_printf(a, "%.*s %.*s", STR_ARG(digest), STR_ARG(r->server_names[i])));
+    return digest.n ? arena_printf(a, "%.*s.%.*s", STR_ARG(l->name), STR_ARG(digest)) : l->name;
+}
+
+/* That of a route is discovered, so that other weights or destinations do not change the chain. */
+static struct msg add_tcp_proxy(struct translator *t, struct msg chain, const struct listener *l,
+                                const struct tcp_route *r)
+{
+    struct discovered_filter f = {.type = MSG_TCP_PROXY, .is_tcp = true};
+
+    if (l->kind == LISTENER_INBOUND || l->is_for_mesh) /* no document routes these */
+        return msg_extension(chain, "filters[]", "envoy.filters.network.tcp_proxy", MSG_TCP_PROXY);
+    f.name = arena_printf(&t->arena, "%.*s" ENVOY_PROXY_SUFFIX,
+                          STR_ARG(envoy_tcp_route_name(&t->arena, l, r)));
+    f.config = msg_any(msg_new(&t->arena), MSG_TCP_PROXY);
+    envoy_discovered_filter(t, chain, &f);
+    return f.config;
+}
+
 static void add_tcp(struct translator *t, struct msg chain, const struct listener *l,
                     const struct tcp_route *r)
 {
@@ -63,12 +89,12 @@ static void add_tcp(struct translator *t, struct msg chain, const struct listene
     if (!r || r->cluster_count == 0)
         return; /* a chain without filters closes the connection */
     t->listener = l;
-    envoy_mark_chain(t, chain, l, true);
+    envoy_mark_chain(t, chain, l, r);
     envoy_authorizers(t, chain, l, true);
     envoy_extensions(t, chain, l, BIT(EXTENSION_AUTHN) | BIT(EXTENSION_AUTHZ), true);
     envoy_policies(t, chain, l, true);
     envoy_extensions(t, chain, l, BIT(EXTENSION_STATS) | BIT(EXTENSION_LAST), true);
-    proxy = msg_extension(chain, "filters[]", "envoy.filters.network.tcp_proxy", MSG_TCP_PROXY);
+    proxy = add_tcp_proxy(t, chain, l, r);
     msg_text(proxy, "stat_prefix", l->name);
     if (r->cluster_count == 1)
         msg_text(proxy, "cluster", envoy_destination(t, r->clusters[0].cluster));

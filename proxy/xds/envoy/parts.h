@@ -121,16 +121,17 @@ void envoy_discovered_filter(struct translator *t, struct msg m, const struct di
 /* ---- drain.c ---- */
 
 void envoy_drains_begin(struct translator *t);
-/* Call it for each chain that serves, after its transport socket is set. */
+/* Call it for each chain that serves, once it has its transport socket. For HTTP, `tcp` is NULL. */
 void envoy_mark_chain(struct translator *t, struct msg chain, const struct listener *l,
-                      bool is_tcp);
+                      const struct tcp_route *tcp);
 void envoy_drains_end(struct translator *t);
 
 /* ---- grants.c ---- */
 
 struct node *envoy_granted_callers(struct translator *t, const struct listener *l, bool is_tcp,
                                    bool ends_tls);
-struct node *envoy_granted_routes(struct translator *t, const struct listener *l, bool is_tcp);
+struct node *envoy_granted_routes(struct translator *t, const struct listener *l,
+                                  const struct tcp_route *tcp);
 /* `routes_before` may be NULL. */
 bool envoy_loses_callers(const struct node *before, const struct node *after,
                          const struct node *routes_before);
@@ -142,6 +143,9 @@ struct str envoy_digest_of_tree(struct arena *a, const struct node *n);
 /* ---- the others ---- */
 
 void envoy_listeners(struct translator *t);
+/* It tells apart the routes that have a chain, and does not depend on their destinations. */
+struct str envoy_tcp_route_name(struct arena *a, const struct listener *l,
+                                const struct tcp_route *r);
 /* `is_mutual`: callers of this chain have the mesh's mutual TLS. */
 void envoy_http(struct translator *t, struct msg chain, const struct listener *l, bool is_mutual);
 struct str envoy_table_name(struct arena *a, const struct listener *l);

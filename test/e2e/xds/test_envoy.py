@@ -177,7 +177,8 @@ def test_a_gateway_has_its_servers_and_rules(everything):
     passed = chain_for(tls, "db.passed.example.com", "tls")
     assert (
         "transport_socket" not in passed
-        and passed["filters"][-1]["typed_config"]["cluster"] == "outbound|82||many.test"
+        and state["extension_configs"][passed["filters"][-1]["name"]]["typed_config"]["cluster"]
+        == "outbound|82||many.test"
     )
     assert "filters" not in chain_for(tls, "other.passed.example.com", "tls") and "filters" not in chain_for(tls)
     assert chain_for(tls, "other.example.com", "tls") is None

@@ -306,6 +306,33 @@ def test_a_caller_is_drained_when_it_loses_a_service_but_not_when_the_last_host_
         wait_until("it has ended", lambda: not echoes(stream))
 
 
+@each_api
+def test_a_tcp_connection_outlasts_changes_of_its_route_but_not_its_loss(api):
+    def route(**weights):
+        to = [{"destination": {"host": name}, "weight": weight} for name, weight in weights.items()]
+        return document("VirtualService", "first", {"hosts": ["first"], "tcp": [{"route": to}]})
+
+    with Mesh() as m, contextlib.ExitStack() as stack:
+        m.server()
+        member(m, "first")
+        m.host("second").service("second", ECHO, protocol="tcp").app("second", ECHO, APP, MODE="banner").join()
+        host = listener(m.host("shop"), "first", "127.0.0.1:9001", f"first:{ECHO}")
+        envoy, where = Envoy(host.join(start=False), api, NO_DRAIN), (host, "127.0.0.1", 9001)
+        envoy.wait()
+        held = hold(stack, *where)
+        assert "Envoy" not in m.apply(route(first=0, second=100)).stderr
+        until(envoy, "new ones go to the second", lambda: not reaches(*where))
+        assert "Envoy" not in m.apply(route(first=100, second=0)).stderr
+        until(envoy, "they go to the first", lambda: reaches(*where))
+        if api != "files":  # whose refusals the server does not see
+            m.apply(document("MeshConfig", "default", {"accessLogFile": str(m.dir / "absent/access.log")}))
+            wait_until("the log is reported", lambda: "absent/access.log" in " ".join(envoy.status()["problems"]))
+            wait_until("it serves", lambda: envoy.settle() is None and reaches(*where))
+        assert echoes(held)
+        assert "Envoy on shop drains" in m.apply(route(missing=100)).stderr
+        until(envoy, "it has ended", lambda: not echoes(held))
+
+
 def test_with_the_advised_flags_a_connection_ends_in_45_s_and_a_new_key_is_known_in_a_minute():
     with Mesh() as m, contextlib.ExitStack() as stack:
         control, outside = m.server(), m.host("outside")
