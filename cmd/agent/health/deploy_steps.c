@@ -253,6 +253,7 @@ static void note_former_version(struct deploy *d)
         d->watch.before = former->watch.before;
     if (former && former->state.phase == DEPLOY_ENDED && former->state.exit_code == EXIT_DONE)
         deploy_tally_add(&d->watch.before.own, former->watch.own);
+    d->watch.before.had_failures = calls.own.errors[DEPLOY_5XX] > 0;
     for (size_t i = 0; former && (e = map_each(&former->pages, &i));)
         (void)map_put(&d->pages, e->key, d);
     d->was_unused = true;

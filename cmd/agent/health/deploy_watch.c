@@ -166,6 +166,7 @@ enum deploy_verdict deploy_watch_judge(const struct deploy_watch *w, int64_t wat
     const double usual = usual_share(w, DEPLOY_5XX);
     const bool is_down = (!has_served && failed + waiting > 0) ||
                          evidence(waiting, w->own.calls + waiting, usual, LEAST_OTHER) >= DOUBTFUL;
+    const bool is_avoided = w->before.had_failures && w->own.calls == 0 && w->others.calls > 0;
     const double enough = w->watched_ms < watch_ms ? 2 * CLEAR : CLEAR; /* it looks every second */
     double fails = evidence_of(w, DEPLOY_5XX, usual, LEAST_5XX);
     double rejects = evidence_of_4xx(w, has_peers(w));
@@ -182,7 +183,8 @@ enum deploy_verdict deploy_watch_judge(const struct deploy_watch *w, int64_t wat
     if (evidence(w->own.unanswered, w->own.calls, usual, NEARLY_ALL) >= CLEAR)
         return DEPLOY_HANGS;
     if (!is_last)
-        return is_down || fmax(fails, rejects) >= DOUBTFUL ? DEPLOY_UNDECIDED : DEPLOY_GOOD;
+        return is_down || is_avoided || fmax(fails, rejects) >= DOUBTFUL ? DEPLOY_UNDECIDED
+                                                                         : DEPLOY_GOOD;
     if (is_down || fails >= CLEAR)
         return 2 * w->own.unanswered + waiting > failed ? DEPLOY_HANGS : DEPLOY_FAILS;
     return rejects >= CLEAR ? DEPLOY_REJECTS : DEPLOY_GOOD;

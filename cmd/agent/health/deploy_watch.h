@@ -29,7 +29,7 @@ struct deploy_watch {
     struct deploy_tally own, known, others;
     struct deploy_past {
         struct deploy_tally own, known;
-        bool had_stuck;
+        bool had_stuck, had_failures; /* the second: callers may still avoid it */
     } before;
     struct deploy_errors {
         /* the errors expected among its calls, at the other instances' error rate in each period */

@@ -465,6 +465,15 @@ def test_a_bad_build_is_a_last_resort_and_stops_the_others(m, code, status):
     m.wait_apps(m["shop"], API, "a", "b")
 
 
+@pytest.mark.takes_long
+def test_a_second_bad_build_is_stopped_although_callers_avoid_the_instance(m):
+    for env, code in (({"ALWAYS": "/status/500"}, 11), ({"ALWAYS": "/status/500"}, 11), ({}, 0)):
+        deploy = Deploy(m["a"], "api", watch="5s").says()
+        start(m["a"], "api", **env)
+        assert ": 0 calls" not in watch_calls(deploy, m["shop"], API).exits(code)
+    m.wait_apps(m["shop"], API, "a", "b")
+
+
 def test_a_failed_instance_serves_when_the_others_cannot(m):
     a, b = m["a"], m["b"]
     Deploy(a, "api").says().end_command(1).exits(9)

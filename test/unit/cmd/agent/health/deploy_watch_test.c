@@ -184,6 +184,18 @@ TEST(a_doubt_prolongs_the_watch)
     }
 }
 
+TEST(the_watch_waits_for_a_call_while_callers_avoid_the_instance)
+{
+    struct deploy_watch w = {.before.had_failures = true};
+
+    deploy_watch_add(&w, (struct deploy_tally){0}, (struct deploy_tally){.calls = 9}, 5000);
+    CHECK_INT(deploy_watch_judge(&w, 5000), DEPLOY_UNDECIDED);
+    w.watched_ms = 15000;
+    CHECK_INT(deploy_watch_judge(&w, 5000), DEPLOY_GOOD);
+    deploy_watch_add(&w, (struct deploy_tally){.calls = 1}, (struct deploy_tally){0}, 6000);
+    CHECK_INT(deploy_watch_judge(&w, 5000), DEPLOY_GOOD);
+}
+
 TEST(a_scanner_at_one_of_several_instances_is_no_failure)
 {
     struct deploy_watch w = {.known = {.calls = 100}};
