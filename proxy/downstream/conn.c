@@ -404,8 +404,8 @@ static void enter(struct conn *c, enum conn_state next)
     }
     mem_free(c->io); /* it was moved */
     c->io = NULL;
-    if (next != CONN_MUX && !worker_has_snap(c->client.worker, c->snap))
-        conn_readmit(c);
+    if (!worker_has_snap(c->client.worker, c->snap))
+        conn_readmit_in(c, 0);
 }
 
 static void run(struct task *t, unsigned notes)

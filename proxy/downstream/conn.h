@@ -62,7 +62,6 @@ struct conn {
     bool is_wait_brief;      /* it ends early unless the first bytes turn out to be TLS */
     bool is_guess;           /* the protocol was chosen before the client sent anything */
     bool is_outdated;        /* it takes no further request: see conn_admit.c */
-    bool awaits_admission;   /* by the current snapshot */
     bool may_name_service;   /* see conn_may_name_service */
     bool was_refused_silent; /* by policy; the client gets LIMIT_SNIFF_MS more to send */
     bool speaks_http2;       /* its preface has come */
@@ -115,12 +114,11 @@ struct addr conn_service(const struct conn *c);
 unsigned conn_evict(struct worker *w);
 
 /* Worker events. */
-void conns_apply(struct worker *w);  /* conns_review_access must follow */
+void conns_apply(struct worker *w);  /* admits them again, within a second */
 void conns_revoke(struct worker *w); /* closes connections with ejected hosts */
 void conns_review(struct worker *w); /* retires multiplexed connections of an old certificate */
-/* Admit connections and verify peers again where that is due, and go on with a review that was
- * interrupted. */
-void conns_review_access(struct worker *w);
+/* Verify peers again where that is due, and go on with a review that was interrupted. */
+void conns_review_trust(struct worker *w);
 void conns_resume_review(struct worker *w);
 void conns_check_silence(struct worker *w); /* passes the silence of other hosts on */
 void conns_drain(struct worker *w);

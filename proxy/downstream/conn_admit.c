@@ -66,13 +66,13 @@ static int64_t earlier(int64_t a_ms, int64_t b_ms)
     return a_ms && b_ms ? MIN(a_ms, b_ms) : MAX(a_ms, b_ms);
 }
 
-void conn_readmit(struct conn *c)
+static void readmit(struct conn *c)
 {
     const struct admit_verdict v = admit_client(&c->client);
     struct list_node *all = &c->client.exchanges;
     int64_t left_ms, due_ms;
 
-    c->awaits_admission = c->timed_out = false;
+    c->timed_out = false;
     if (v.result == ADMIT_PLAINTEXT) {
         conn_abort(c, admit_plaintext_outcome(&c->client));
         return;
@@ -100,10 +100,20 @@ void conn_readmit(struct conn *c)
     }
 }
 
+void conn_readmit_in(struct conn *c, int64_t ms)
+{
+    if (c->aborted || (c->state != CONN_HTTP && c->state != CONN_TUNNEL))
+        return;
+    if (ms == 0)
+        readmit(c);
+    else
+        timer_set(&c->timer, earlier(c->timer.at_ms, loop_now_ms(c->client.worker->loop) + ms));
+}
+
 bool conn_has_expired(struct conn *c)
 {
     if (!c->timed_out)
         return false;
-    conn_readmit(c);
+    readmit(c);
     return c->ends_ms && loop_now_ms(c->client.worker->loop) >= c->ends_ms;
 }

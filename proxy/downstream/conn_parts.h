@@ -25,9 +25,11 @@ enum conn_state conn_refuse(struct conn *c, enum outcome why); /* the same, with
 void conn_join_drain(struct conn *c);                          /* if its port drains */
 void conn_leave_drain(struct conn *c);
 
-/* ---- conn_admit.c: for CONN_HTTP and CONN_TUNNEL ---- */
+/* ---- conn_admit.c ---- */
 
-void conn_readmit(struct conn *c);     /* by the worker's current snapshot */
+/* Judge it by the worker's current snapshot. Earlier states than CONN_HTTP and CONN_TUNNEL are
+ * ignored. */
+void conn_readmit_in(struct conn *c, int64_t ms);
 bool conn_has_expired(struct conn *c); /* admits it again if its timer has fired */
 
 /* ---- conn_detect.c: steps of the table ---- */

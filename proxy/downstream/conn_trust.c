@@ -2,8 +2,7 @@
  *
  * After a change of authorities every chain has to be verified again. That is done in slices,
  * between which the worker serves; a connection that brings a request is reviewed at once.
- * The same pass admits connections again (conn_admit.c), and shows kept ones to the firewall
- * (proxy/worker/gate.h).
+ * The same pass shows kept connections to the firewall (proxy/worker/gate.h).
  */
 #include "proxy/downstream/conn_parts.h"
 
@@ -12,7 +11,7 @@
 #include "proxy/downstream/wasm_relay.h"
 #include "proxy/http/admit.h"
 
-#define SLICE_MS 2
+#define SLICE_MS 10
 
 const struct io *conn_client_io(const struct conn *c)
 {
@@ -104,7 +103,7 @@ static void review_firewall(struct conn *c, const struct gate *gate)
         mux_retire(conn_mux(c));
 }
 
-void conns_review_access(struct worker *w)
+void conns_review_trust(struct worker *w)
 {
     const struct gate *gate = &w->proxy->gate;
     unsigned gate_changes = atomic_load(&gate->changes);
@@ -119,11 +118,6 @@ void conns_review_access(struct worker *w)
         if (has_advanced) {
             c->gate_changes = gate_changes;
             review_firewall(c, gate);
-        }
-        if (c->awaits_admission && !c->aborted &&
-            (c->state == CONN_HTTP || c->state == CONN_TUNNEL)) {
-            has_advanced = true;
-            conn_readmit(c);
         }
         if (is_due(c)) {
             has_advanced |= c->client.trust.changes != w->trust_changes;
@@ -140,5 +134,5 @@ void conns_review_access(struct worker *w)
 void conns_resume_review(struct worker *w)
 {
     if (w->owes_review)
-        conns_review_access(w);
+        conns_review_trust(w);
 }

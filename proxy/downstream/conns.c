@@ -54,13 +54,12 @@ unsigned conn_evict(struct worker *w)
 }
 
 /* Let go of the previous snapshot, and take the settings of the new one. */
-static void apply(struct conn *c)
+static void apply(struct conn *c, int64_t admission_ms)
 {
     const struct worker *w = c->client.worker;
 
     c->client.rules = NULL;
     c->client.snap = NULL;
-    c->awaits_admission = true;
     if (c->client.codec)
         c->client.codec->server_name = client_server_name(&c->client);
     conn_set_http1(c);
@@ -72,18 +71,22 @@ static void apply(struct conn *c)
         c->client.codec->drain_idle_ms = 1;
         codec_drain(c->client.codec);
     }
+    conn_readmit_in(c, admission_ms);
 }
 
 void conn_apply(struct conn *c)
 {
-    apply(c);
-    conn_readmit(c);
+    apply(c, 0);
 }
+
+#define ADMITTED_EACH_MS 64 /* so that calls are served in between */
 
 void conns_apply(struct worker *w)
 {
+    int64_t count = 0;
+
     for (struct list_node *at = w->conns.next; at != &w->conns; at = at->next)
-        apply(CONTAINER(at, struct conn, link));
+        apply(CONTAINER(at, struct conn, link), count++ / ADMITTED_EACH_MS);
 }
 
 void conns_review(struct worker *w)
