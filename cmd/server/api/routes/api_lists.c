@@ -8,6 +8,7 @@
 #include "cmd/server/envoy/envoys.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/session.h"
+#include "mesh/base/bounded.h"
 #include "mesh/catalog/sync.h"
 #include "store/records/ledger.h"
 #include "store/records/registry.h"
@@ -153,7 +154,7 @@ static void answer_services(struct api_call *c, api_item_fn *write)
 
         if ((name.n == 0 || begins_with_label(s->fqdn, name) || begins_with_label(s->name, name)) &&
             read_access_allows(&c->caller, s->ns))
-            keys[l->count++] = arena_str(&l->call.arena, s->key);
+            NEXT_SLOT(keys, l->count, all->service_count) = arena_str(&l->call.arena, s->key);
     }
     l->items = keys + api_page_cut(c, &page, keys, &l->count);
     (void)api_page_begin(&l->call, &page);
