@@ -99,12 +99,20 @@ static void avoid_log_files(struct envoy *e, struct str rejection)
     }
 }
 
+static bool has_logs(enum xds_type type, struct str name)
+{
+    return type == XDS_FILTER && str_ends(name, STR(ENVOY_PROXY_SUFFIX));
+}
+
 static void avoid_log_files_of_filters(struct envoy *e)
 {
     const struct map_entry *one;
 
-    for (size_t i = 0; (one = map_each(&e->config.resources[XDS_FILTER], &i));) {
-        if (str_ends(one->key, STR(ENVOY_PROXY_SUFFIX)))
+    for (size_t i = 0; (one = map_each(&e->rollout.offers[XDS_FILTER], &i));) {
+        const struct envoy_offer *o = one->value;
+
+        if (has_logs(XDS_FILTER, one->key) &&
+            (e->source.api != ENVOY_REST || o->delivery.is_answered))
             avoid_log_files(e, envoy_rejection(e, XDS_FILTER, one->key));
     }
 }
@@ -160,8 +168,7 @@ void envoy_update(struct envoy *e)
     if (!e->is_changed && !(state.pending & BIT(XDS_LISTENER)) &&
         e->rollout.step != ENVOY_STEP_CLUSTERS && e->rollout.step != ENVOY_STEP_FILTERS)
         avoid_log_files(e, state.rejections[XDS_LISTENER]);
-    if (!e->is_changed && state.rejections[XDS_FILTER].n && !(state.pending & BIT(XDS_FILTER)) &&
-        e->rollout.step != ENVOY_STEP_CLUSTERS)
+    if (!e->is_changed && state.rejections[XDS_FILTER].n && e->rollout.step != ENVOY_STEP_CLUSTERS)
         avoid_log_files_of_filters(e);
     if (state.rejections[XDS_ROUTE].n || e->refused_routes.count)
         note_refused_routes(e);
@@ -201,7 +208,7 @@ static void set_starting(struct envoy *e, bool is_starting)
 }
 
 /* Envoy's polls report no error: it just goes on naming the old version. But it accepts a secret
- * that comes a second time without loading it, so there the first failure counts. */
+ * or filter that comes a second time without loading it, so there the first failure counts. */
 void envoy_note_poll(struct envoy *e, enum xds_type type, struct str name,
                      const struct envoy_poll_report *report)
 {
@@ -226,7 +233,7 @@ void envoy_note_poll(struct envoy *e, enum xds_type type, struct str name,
         envoy_retry_log_files(e);
     if (report->error.n)
         set_answer(e, d, report->error);
-    else if (names_files && d->attempts > 0)
+    else if ((names_files || has_logs(type, name)) && d->attempts > 0)
         set_answer(e, d, STR("see Envoy's log"));
     else if (type != XDS_SECRET && d->attempts > 1 && !d->is_answered)
         set_answer(e, d, STR("it keeps asking for the new configuration; see Envoy's log"));
