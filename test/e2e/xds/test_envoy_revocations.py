@@ -365,7 +365,8 @@ def test_with_the_advised_flags_a_connection_ends_in_45_s_and_a_new_key_is_known
         wait_until("it has ended", lambda: not echoes(connection), 45, every=0.5)
         wait_until("the key is known", lambda: accepts(new), began + 60 - time.monotonic(), every=1)
         assert not accepts(old)
+        failures = envoy.stats("jwks_fetch_failed")
         issuer.stop()
-        wait_until("a fetch has failed", lambda: any(envoy.stats("jwks_fetch_failed").values()), 60, every=1)
+        wait_until("a fetch has failed", lambda: envoy.stats("jwks_fetch_failed") != failures, 60, every=1)
         time.sleep(6)  # the keys are older than their cache_duration now
         assert accepts(new)
