@@ -1,7 +1,7 @@
 /* Applies proxy/http/admit.h to an open connection, after each change and when its time is up.
  *
- * What STRICT or a policy refuses ends at once. What has only lost its listener or route gets a
- * deadline, which is withdrawn if the rule returns.
+ * What STRICT, a policy or an authority refuses ends at once. What has only lost its listener or
+ * route gets a deadline, which is withdrawn if the rule returns.
  */
 #include "proxy/downstream/conn_parts.h"
 
@@ -77,6 +77,7 @@ static void readmit(struct conn *c)
         conn_abort(c, admit_plaintext_outcome(&c->client));
         return;
     }
+    conn_review_trust(c);
     left_ms = time_left_ms(c, &v);
     if (left_ms == UNLIMITED)
         c->ends_ms = 0;

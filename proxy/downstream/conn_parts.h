@@ -85,7 +85,8 @@ void conn_end_silence(struct conn *c);
 
 /* ---- conn_trust.c ---- */
 
-bool conn_is_trusted(struct conn *c); /* its client, which is reviewed if that is due */
+bool conn_is_trusted(struct conn *c);   /* its client, which is reviewed if that is due */
+void conn_review_trust(struct conn *c); /* both peers, if that is due */
 
 /* ---- conns.c ---- */
 

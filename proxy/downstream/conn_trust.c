@@ -2,7 +2,8 @@
  *
  * After a change of authorities every chain has to be verified again. That is done in slices,
  * between which the worker serves; a connection that brings a request is reviewed at once.
- * The same pass shows kept connections to the firewall (proxy/worker/gate.h).
+ * After a new snapshot, conn_admit.c reviews each connection in its turn.
+ * The pass in slices also shows kept connections to the firewall (proxy/worker/gate.h).
  */
 #include "proxy/downstream/conn_parts.h"
 
@@ -79,6 +80,12 @@ static bool is_due(const struct conn *c)
         return false;
     return trust_is_due(w, &c->client.trust) ||
            (c->tunnel && c->tunnel->state == TUNNEL_RELAY && trust_is_due(w, &c->tunnel->trust));
+}
+
+void conn_review_trust(struct conn *c)
+{
+    if (is_due(c))
+        review(c);
 }
 
 static bool is_kept_by_agent(const struct conn *c)
