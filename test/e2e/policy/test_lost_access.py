@@ -357,6 +357,7 @@ def of_row(cells, row, ways):
     return sorted((way, kind) for name, way, kind in cells if name == row.name and way in ways)
 
 
+@pytest.mark.sequential
 @pytest.mark.parametrize("row", [row for row in ROWS if row.ends], ids=lambda row: row.name)
 def test_what_has_lost_its_permission_ends(table, row):
     soon, at_limit = table
@@ -364,6 +365,7 @@ def test_what_has_lost_its_permission_ends(table, row):
     assert of_row(soon if is_soon else at_limit, row, row.ends) == []
 
 
+@pytest.mark.sequential
 @pytest.mark.parametrize(
     "row", [row for row in ROWS if row.ways - row.ends and not (ON_ENVOY and row.ends)], ids=lambda row: row.name
 )
