@@ -179,15 +179,20 @@ void openapi_write_shape(struct openapi *o, const struct node *shape)
 
 /* ---- operations ---- */
 
-/* A NULL shape is any text. */
+/* A NULL shape is any content. Generated clients read only text/ and JSON into a string. */
 static void write_media_type(struct openapi *o, struct str media_type, const struct node *shape)
 {
     json_key(&o->writer, media_type);
     json_object(&o->writer, NULL);
-    if (shape)
+    if (shape) {
         write_inner_shape(o, STR("schema"), shape);
-    else
-        write_inner_type(o, "schema", STR("string"));
+    } else {
+        json_object(&o->writer, "schema");
+        json_cstr(&o->writer, "type", "string");
+        if (!str_starts(media_type, STR("text/")))
+            json_cstr(&o->writer, "format", "binary");
+        json_end(&o->writer);
+    }
     json_end(&o->writer);
 }
 

@@ -16,7 +16,7 @@
 #
 # An operation has a key for each status; the errors that all have in common are in (errors). It
 # may have `query`, `header`, and `body` or `body?`. A body or a response is a shape for JSON, a
-# media type for other text, `none`, or a mapping from media types to shapes.
+# media type for other content, `none`, or a mapping from media types to shapes.
 
 Problem:
   (about): An error, as in RFC 9457.
