@@ -192,6 +192,8 @@ def test_a_body_that_says_nothing_is_accepted(mesh, body, media_type):
     headers = {"content-type": media_type}
     status, token = mesh.api("POST", "/v1/tokens", '{"uses":2}', headers)
     assert (status, token["uses"]) == (201, 2) and "warnings" not in token
+    assert mesh.api("POST", "/v1/hosts/web/drain?dryRun", body, headers)[0] == 200
+    assert mesh.api("POST", "/v1/hosts/web/rename", body, headers)[1]["detail"] == "name is missing"
     assert mesh.api("DELETE", f"/v1/tokens/{token['id']}?", body, headers) == (200, {"revoked": True})
     assert ask(mesh["web"].agent_socket, "POST", "/heartbeat?service=web&", body, headers) == (200, "ok\n")
 

@@ -42,8 +42,9 @@ static int check_body(struct api_call *c, struct request_reader *reader, struct 
         return -1;
     if (!members && request_is_void(body))
         return 0;
-    c->body = body;
-    return request_check_object(reader, body, members ? members : none, NULL, err);
+    if (body->kind != NODE_NULL) /* a generated client in Go sends null for an omitted body */
+        c->body = body;
+    return request_check_object(reader, c->body, members ? members : none, NULL, err);
 }
 
 bool input_check(struct api_call *c)
