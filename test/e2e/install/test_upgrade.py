@@ -14,7 +14,14 @@ from releases import make_old, old_package, program_of
 from servers import Servers
 
 pytestmark = pytest.mark.takes_long
-RELEASES = {"0.2.0": "329fc86", "0.3.0": "6c98fc6", "0.4.0": "afa95ee", "0.5.0": "ddb3a3a", "0.6.0": "3844de2"}
+RELEASES = {
+    "0.2.0": "329fc86",
+    "0.3.0": "6c98fc6",
+    "0.4.0": "afa95ee",
+    "0.5.0": "ddb3a3a",
+    "0.6.0": "3844de2",
+    "0.7.0": "0313798",
+}
 STRICT = (ROOT / "docs/examples/strict.yaml").read_text()
 ROUTE = """apiVersion: networking.istio.io/v1
 kind: VirtualService
@@ -43,7 +50,7 @@ def upgrades_from(*releases):
 
 
 @pytest.mark.parametrize("order", ["control web shop", "shop web control"], ids=["server first", "agents first"])
-@upgrades_from("0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0")
+@upgrades_from("0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0")
 def test_a_mesh_with_one_server_is_upgraded_under_load_without_a_failed_request(release, tls, order):
     old, new = old_package(release), package(f"TLS={tls}")
     with Site(installs=False) as m:
@@ -73,7 +80,7 @@ def test_a_mesh_with_one_server_is_upgraded_under_load_without_a_failed_request(
 
 
 @pytest.mark.parametrize("order", ["s1 s2 s3 web shop", "shop s3 web s2 s1"], ids=["writer first", "mixed"])
-@upgrades_from("0.3.0", "0.4.0", "0.5.0", "0.6.0")
+@upgrades_from("0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0")
 def test_three_servers_are_upgraded_under_load_without_a_failed_request(release, tls, order, monkeypatch):
     new = str(ROOT / "build/release-openssl/weft") if tls == "openssl" else binary()
     old = program_of(release)
