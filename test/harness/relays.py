@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import pathlib
 import queue
 import socket
 import threading
@@ -27,7 +28,8 @@ def delay(source, sink, seconds):
                 sink.sendall(item[1])
             sink.shutdown(socket.SHUT_RDWR)
 
-    source.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    if source.family != socket.AF_UNIX:
+        source.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     in_thread(deliver)
     with contextlib.suppress(OSError):
         while data := source.recv(1 << 20):
@@ -35,9 +37,17 @@ def delay(source, sink, seconds):
     waiting.put(None)
 
 
+def connect(backend: tuple[str, int] | pathlib.Path) -> socket.socket:
+    if isinstance(backend, tuple):
+        return socket.create_connection(backend)
+    unix = socket.socket(socket.AF_UNIX)
+    unix.connect(str(backend))
+    return unix
+
+
 def relay(host, port, backends, round_trip_ms=0, tries=None):
-    """Pass connections to `host` on to the (address, port) of `backends` in turn, leaving out those that refuse. A
-    connection is closed after so many `tries`."""
+    """Pass connections to `host` on to `backends` in turn, leaving out those that refuse. Each is (address, port) or
+    the path of a socket. A connection is closed after so many `tries`."""
     listening, turns = threading.Event(), itertools.cycle(backends)
 
     def accept():
@@ -48,7 +58,7 @@ def relay(host, port, backends, round_trip_ms=0, tries=None):
                 client, _ = listener.accept()
                 for backend in itertools.islice(turns, tries or len(backends)):
                     with contextlib.suppress(OSError):
-                        server = socket.create_connection(backend)
+                        server = connect(backend)
                         in_thread(delay, client, server, round_trip_ms / 2000)
                         in_thread(delay, server, client, round_trip_ms / 2000)
                         break
