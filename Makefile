@@ -91,7 +91,7 @@ FLAGS_release := $(OPTIMIZE) $(HARDEN)
 FLAGS_quick   := -O0 -g -fPIC -Wno-uninitialized
 FLAGS_asan    := -O1 -g1 -fno-omit-frame-pointer -fsanitize=address,undefined -fno-sanitize-recover=all
 FLAGS_tsan    := -O1 -g -fno-omit-frame-pointer -fsanitize=thread
-FLAGS_coverage := -O0 --coverage -Wno-uninitialized
+FLAGS_coverage := -O0 --coverage -fdata-sections -Wno-uninitialized
 FLAGS_fuzz    := -O1 -g -fsanitize=fuzzer-no-link,address,undefined -fno-sanitize-recover=all -DFUZZING
 CFLAGS_ALL     = -std=gnu17 -D_GNU_SOURCE -DWEFT_VERSION='"$(VERSION)"' -DWEFT_RELEASED='"$(RELEASED)"' \
     -I. $(MBEDINC) -MMD -MP $(WARN) $(FLAGS_$(MODE)) $(CFLAGS)

@@ -12,7 +12,8 @@
 # make unit         unit tests and fuzz corpora; T="pki fuzz" selects folders; make asan and make tsan use sanitizers
 # make stories      simulation tests of connections (test/world/world.h)
 #                   For unit and stories, SLOW=no leaves out the programs of test/run/slow.txt, and SLOW=only the others
-# make coverage     lines and branches by folder, for the tests in C that need no root; it takes T, SLOW and DEPTH (2)
+# make coverage     lines and branches by folder, for the tests in C that need no root and the simulation; it takes
+#                   T, SLOW and DEPTH (2)
 # make mutants      take each guard of test/mutants/guards.txt out of a copy; its test must fail. M=WORD selects rows
 # make e2e          the real binary in network namespaces (root); T=tcp selects a file, T=guard/ a folder
 # make repeat       run the end-to-end file T until it fails, at most TIMES (20) times (root)
@@ -141,9 +142,11 @@ stories: $(call by_speed,$(STORIES))
 # A cached object from another folder would write its counts there.
 coverage: check-deps
 	$(Q)CCACHE_DISABLE=1 $(MAKE) --no-print-directory $(JOBS) MODE=coverage CC=gcc covered-tests
-covered-tests: $(filter-out $(ROOT_TESTS),$(UNITS)) $(if $(T),,$(call by_speed,$(STORIES))) | $(OBJ)
+COVERED_SIM := $(if $(T)$(VARIANT)$(filter only,$(SLOW)),,$(B)/test/sim/sim)
+covered-tests: $(filter-out $(ROOT_TESTS),$(UNITS)) $(if $(T),,$(call by_speed,$(STORIES))) | $(OBJ) $(COVERED_SIM)
 	$(Q)find $(O) -name '*.gcda' -delete
 	@$(RUN_PROGRAMS) --quiet $^; code=$$?; \
+	    $(if $(COVERED_SIM),$(COVERED_SIM) histories && $(COVERED_SIM) seeds $(SIM_SEEDS) || code=1;) \
 	    /usr/bin/python3 -B test/run/folder_coverage.py $(DEPTH:%=--depth %) $(OBJ) && exit $$code
 build/coverage/test/%.o: private FLAGS_coverage := -O0
 .PHONY: coverage covered-tests

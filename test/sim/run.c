@@ -12,8 +12,11 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#define RUN_CPU_S    20
+#define RUN_CPU_S    60
 #define SHRINK_SEEDS 2 /* that are tried for each smaller history */
+
+/* Only in a build for coverage. exit() would call it too, but would flush simulated streams. */
+__attribute__((weak)) void __gcov_dump(void); /* NOLINT(bugprone-reserved-identifier,cert-dcl*) */
 
 __attribute__((noreturn)) static void give_up(const char *what)
 {
@@ -60,6 +63,8 @@ __attribute__((noreturn)) static void run_child(struct history h, const struct s
         sigaction(SIGXCPU, &at_crash, NULL);
     }
     report->digest = system_run(o, history_play, &h);
+    if (__gcov_dump)
+        __gcov_dump();
     _exit(0);
 }
 

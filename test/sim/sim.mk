@@ -14,16 +14,18 @@ $(SIM)-product.o: $(OBJ) $(addprefix test/sim/system/,link.sh interfaces.h uncha
 # Not position-independent, so that addresses are the same in every run.
 $(SIM): $(SIM_OBJ) $(SIM)-product.o
 	@echo "  LINK  $@"
-	$(Q)$(CC) -I. -no-pie -rdynamic $(FAST_LINKER) -o $@ $^ $(SIM)-stubs.c $(LIBS) -lpthread -lm
+	$(Q)$(CC) -I. -no-pie -rdynamic $(FAST_LINKER) -o $@ $^ $(SIM)-stubs.c $(LIBS) -lpthread -lm \
+	    $(if $(filter coverage,$(MODE)),--coverage -u __gcov_dump)
 
 SIM_SECONDS ?= 1200
+SIM_SEEDS   := 1 70
 ifeq ($(MODE)-$(TLS),release-mbedtls)
 sim-program: $(SIM)
 
 sim: $(SIM)
 	$(Q)$(SIM) histories
 	$(Q)test/sim/repeatable.sh $(SIM)
-	$(Q)$(SIM) seeds 1 50
+	$(Q)$(SIM) seeds $(SIM_SEEDS)
 
 sim-search: $(SIM)
 	$(Q)$(SIM) search $(SIM_SECONDS)
