@@ -21,7 +21,6 @@ static const char *selector(enum service_id s)
 
 static void change(bool is_wanted, const char *documents)
 {
-    instances_follow_guards();
     judge_follow();
     judge_await_server();
     mesh_write(CONTROL, "change.yaml", documents);

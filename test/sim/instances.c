@@ -46,7 +46,6 @@ static bool can_edit(const struct step *s)
 
 void instance_follow_change(const struct step *s)
 {
-    instances_follow_guards();
     judge_follow();
     judge_await_server();
     if (!judge_is_settled())
@@ -201,7 +200,6 @@ static bool take_next_port(const struct step *s)
     if (old->build != BUILD_GOOD || x->programs[next].build != BUILD_NONE)
         return false;
     old->left_by = x->service;
-    old->was_unguarded = !judge_is_guarded(s->host, s->service, x->port);
     x->port = next;
     instance_replace_program(s, next, BUILD_GOOD);
     return true;
@@ -219,12 +217,9 @@ bool move_instance(const struct step *s)
 bool rename_instance(const struct step *s)
 {
     struct instance *x = instance_of(s);
-    const unsigned port = x->port;
 
     if (!can_leave_name(s) || ((s->choice & RENAME_MOVES) && !take_next_port(s)))
         return false;
-    for (unsigned i = 0; i < PORTS; i++)
-        x->programs[i].was_renamed |= !judge_is_settled() || (i == port && i != x->port);
     x->service = x->service == SHOP ? STORE : SHOP;
     if (s->choice & RENAME_FILE) {
         mesh_remove(s->host, file_of(s));
@@ -241,17 +236,6 @@ bool stop_former_programs(const struct step *s)
         return false;
     judge_excuse(s->service, 0); /* the calls in progress */
     return true;
-}
-
-void instances_follow_guards(void)
-{
-    for (enum host_id h = WEB1; h < WEB_HOSTS; h++) {
-        for (struct instance *x = model.instances[h]; x < model.instances[h] + APPLICATIONS; x++) {
-            for (struct program *p = x->programs; p < x->programs + PORTS; p++)
-                p->was_unguarded |=
-                    !model_is_guarded(&model, x->service) || !model_is_guarded(&model, p->left_by);
-        }
-    }
 }
 
 /* ---- drains and health ---- */

@@ -151,14 +151,6 @@ static bool binds(unsigned route, enum outcome outcome, int64_t since_ms)
     return judge_outcome(route) == outcome && routes[route].binds_ms < since_ms;
 }
 
-bool judge_is_guarded(enum host_id h, enum service_id application, unsigned port)
-{
-    const unsigned route =
-        CALLER_STRANGER * SERVICES + (h * APPLICATIONS + application) * PORTS + port;
-
-    return binds(route, OUTCOME_REFUSED, system_now_ms() + 1);
-}
-
 static bool must_be_served(unsigned route, int64_t began_ms)
 {
     const enum service_id a = application_of(route);

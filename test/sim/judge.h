@@ -21,8 +21,6 @@ void judge_follow(void);
 void judge_end_operation(void);
 /* Is there no fault, and has the mesh had its time to recover? */
 bool judge_is_settled(void);
-/* Does a promise bind that keeps strangers from this port? */
-bool judge_is_guarded(enum host_id h, enum service_id application, unsigned port);
 /* Is the client's promise of this application that it is served, and is there no excuse? */
 bool judge_expects_service(enum service_id application);
 /* Has the last operation ended with a new promise that binds at once? */

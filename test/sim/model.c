@@ -112,15 +112,9 @@ static struct promise promise_member(const struct model *m, const struct route *
 static struct promise promise_former_port(const struct model *m, const struct instance *x,
                                           const struct program *p)
 {
-    const char *kind = "former-port-opens";
-
     if (!model_is_guarded(m, x->service) || !model_is_guarded(m, p->left_by))
         return any;
-    if (p->was_unguarded)
-        kind = "former-port-misses-guard";
-    else if (p->was_renamed)
-        kind = "former-port-opens-by-rename";
-    return refused(kind, "former-port-keeps-stream");
+    return refused("former-port-opens", "former-port-keeps-stream");
 }
 
 static struct promise promise_stranger(const struct model *m, const struct route *r)

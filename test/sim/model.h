@@ -28,10 +28,7 @@ enum fault { FAULT_NONE, FAULT_DOWN, FAULT_PAUSED, FAULT_CUT_OFF };
 
 struct program {
     enum build build;
-    /* At a former port: */
-    enum service_id left_by;
-    bool was_unguarded; /* at some time since the move */
-    bool was_renamed;   /* before the move had settled */
+    enum service_id left_by; /* at a former port */
 };
 
 struct instance {

@@ -28,8 +28,6 @@ void instance_follow_change(const struct step *s);
 void instance_replace_program(const struct step *s, unsigned port, enum build build);
 /* Wait until the agents show the health and roles of the model. False: one does not. */
 bool instances_await_health(enum service_id application);
-/* Note which former ports are not guarded now, after a change of the documents. */
-void instances_follow_guards(void);
 /* Do the agents have the services and drains that they have acknowledged? */
 void instances_check(void);
 
