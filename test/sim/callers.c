@@ -6,7 +6,8 @@
 #include "test/sim/system/interfaces.h"
 
 #define TICK_MS    100 /* on average, between frequent calls */
-#define RARE_TICKS 25
+#define CALM_TICKS 25
+#define RARE_TICKS 100
 #define TIMEOUT_S  10
 #define CALL_MS    40 /* which most calls take at most */
 
@@ -133,6 +134,7 @@ static void keep_stream(void *arg)
             if (r.caller == CALLER_STRANGER || strstr(data, text("data: %d", r.service)))
                 judge_stream_data(route, began_ms);
         }
+        judge_stream_end(route);
     }
     sim_close(fd);
     thread_sleep(2000);
@@ -141,8 +143,10 @@ static void keep_stream(void *arg)
 
 static unsigned ticks_between_calls(unsigned route)
 {
-    if (are_rare || system_now_ms() >= hurry_until_ms)
+    if (are_rare)
         return RARE_TICKS;
+    if (system_now_ms() >= hurry_until_ms)
+        return CALM_TICKS;
     return judge_route(route).caller <= CALLER_VISITOR && judge_outcome(route) != OUTCOME_REFUSED
                ? 1
                : 5;
@@ -178,7 +182,7 @@ static void run_host(void *host)
 /* An agent uses its reserve only if no server answers. */
 static void watch_reserve(void *arg)
 {
-    for (;; thread_sleep(500)) {
+    for (;; thread_sleep(400)) {
         const char *page;
 
         if (!judge_is_settled() || model.is_ejected[CLIENT] || system_now_ms() >= hurry_until_ms)
@@ -213,19 +217,43 @@ bool callers_are_rare(void)
 
 void callers_try_new(void)
 {
-    bool has_any = false;
+    bool has_promise = false;
 
-    for (unsigned i = 0; i < ROUTES && !are_rare; i++) {
-        if (!judge_is_new(i))
+    thread_sleep(1); /* a promise binds the calls that begin after it */
+    for (unsigned i = 0; i < ROUTES; i++) {
+        if (!judge_is_new(i) || (are_rare && system_random(2) == 0))
             continue;
-        if (!has_any)
-            thread_sleep(1); /* a promise binds the calls that begin after it */
-        has_any = true;
+        has_promise |= judge_outcome(i) != OUTCOME_ANY;
         calls_open[i]++;
         process_run(hosts[origins[judge_route(i).caller]], make_call, (void *)(uintptr_t)i);
     }
-    if (has_any)
+    if (has_promise)
         thread_sleep(CALL_MS);
+}
+
+struct lookup {
+    const char *name;
+    bool has_ended, is_found;
+};
+
+static void look_up(void *arg)
+{
+    struct lookup *l = arg;
+    struct addr found;
+
+    l->is_found = resolve(l->name, &found);
+    l->has_ended = true;
+}
+
+bool callers_resolve(const char *name)
+{
+    struct lookup l = {.name = name};
+
+    report_typed("client# getent hosts %s", name);
+    process_run(hosts[CLIENT], look_up, &l);
+    while (!l.has_ended)
+        thread_sleep(2);
+    return l.is_found;
 }
 
 void callers_rest(int64_t ms)

@@ -1,4 +1,5 @@
 /* Deploys of good and bad builds, and their verdicts. */
+#include <signal.h>
 #include <string.h>
 
 #include "test/sim/callers.h"
@@ -8,6 +9,8 @@
 #define DEPLOY_TIMEOUT_MS 8000
 #define OVERLOAD_MS       1500
 #define LINGER_MS         30000
+#define STALL_MS          2000  /* at most */
+#define FINISH_MS         8000  /* in which the agent finishes the deploy of a killed command */
 #define CRASH_MS          3000  /* after the command, within the watch */
 #define STAGE_MS          20000 /* of each state that precedes a relapse */
 #define CLEAR_ERRORS      15    /* so many failed calls must fail a deploy */
@@ -16,11 +19,13 @@ enum {
     DEPLOY_LINGERING = BUILD_SICK + 1, /* a good build whose command does not return for long */
     DEPLOY_HEAVY,                      /* one whose start overloads the machine */
     DEPLOY_CRASHING,                   /* one that is restarted within a millisecond */
-    DEPLOY_FAULTY,                     /* it fails two calls in five; only a relapse deploys it */
+    DEPLOY_KILLED, /* one for which memory runs out: the host stalls, and weft deploy is killed */
+    DEPLOY_FAULTY, /* it fails two calls in five; only a relapse deploys it */
 };
 enum { AFTER_OUTAGE, AFTER_ROLLBACK };
 
-const char *const deploy_words[] = {"good", "bad", "sick", "lingering", "heavy", "crashing", NULL};
+const char *const deploy_words[] = {"good",  "bad",      "sick",   "lingering",
+                                    "heavy", "crashing", "killed", NULL};
 const char *const relapse_words[] = {"after-outage", "after-rollback", NULL};
 
 static struct step *deploy; /* until its command runs */
@@ -57,6 +62,13 @@ static int run_deployed_build(int argc, char **argv)
         process_run(hosts[s->host], crash_soon, s);
     if (s->choice == DEPLOY_HEAVY)
         host_overload(hosts[s->host], OVERLOAD_MS);
+    if (s->choice == DEPLOY_KILLED) {
+        mesh_signal_daemon(s->host, SIGSTOP);
+        mesh_kill_command();
+        thread_sleep((int64_t)system_random(STALL_MS));
+        mesh_signal_daemon(s->host, SIGCONT);
+        return 0;
+    }
     if (s->choice == DEPLOY_LINGERING) {
         judge_excuse(s->service, DEPLOY_TIMEOUT_MS);
         judge_blame(s->service, "hold-outlasts-timeout");
@@ -105,6 +117,10 @@ static bool run_deploy(struct step s, unsigned choice)
     }
     while (choice == DEPLOY_CRASHING && !has_crashed)
         thread_sleep(100);
+    if (choice == DEPLOY_KILLED) {
+        thread_sleep(STALL_MS + FINISH_MS);
+        return true;
+    }
     judge_deploy(&s, r);
     instance_of(&s)->has_failed_deploy = r.exit_code != 0;
     return true;

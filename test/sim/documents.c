@@ -1,9 +1,11 @@
 /* Operations at the server. */
 #include <string.h>
 
+#include "test/sim/callers.h"
 #include "test/sim/operations.h"
 
-#define PUSH_MS 1000 /* after a command that cannot wait for the hosts */
+#define PUSH_MS   1000 /* after a command that cannot wait for the hosts */
+#define UNUSED_MS 1500
 
 const char *const switch_words[] = {"off", "on", NULL};
 const char *const policy_words[] = {"all", "client", "gateway", "nobody", NULL};
@@ -92,6 +94,22 @@ bool set_site(const struct step *s)
     model.services[s->service].had_site = true;
     change(s->choice, text("%s---\n%s", document("networking", "Gateway", name, gateway),
                            document("networking", "VirtualService", name, routes)));
+    return true;
+}
+
+/* Unlike a registered service, that of a document is gone as soon as it is deleted. */
+bool set_alias(const struct step *s)
+{
+    if (!flip(&model.has_alias, s))
+        return false;
+    change(s->choice, "apiVersion: v1\nkind: Service\nmetadata: {name: alias}\n"
+                      "spec: {selector: {app: wiki}, ports: [{name: http, port: 80}]}\n");
+    if (!s->choice || !judge_is_settled() || model.is_ejected[CLIENT])
+        return true;
+    if (system_random(2) == 0) /* nobody needs it yet */
+        thread_sleep(UNUSED_MS);
+    else if (!callers_resolve("alias"))
+        report_finding("name-is-unknown", "alias");
     return true;
 }
 

@@ -18,7 +18,7 @@
 enum { BREAK_STOP, BREAK_KILL, BREAK_PAUSE, BREAK_CUT };
 
 const char *const fault_words[] = {"stop", "kill", "pause", "cut", NULL};
-const char *const wait_words[] = {"1", "3", "10", "50", NULL};
+const char *const wait_words[] = {"1", "1", "1", "3", "3", "3", "10", "10", "50", NULL};
 const char *const traffic_words[] = {"frequent", "rare", NULL};
 
 static bool had_load_test, has_lost_roles, is_flapping[WEB_HOSTS];
@@ -125,12 +125,12 @@ static void flap(void *arg)
 /* Frequent changes use up the host's allowance of registrations, which delays all others. */
 bool flap_service(const struct step *s)
 {
-    if (is_flapping[s->host] || !judge_is_settled() || model.is_ejected[s->host])
+    if (is_flapping[s->host] || !mesh_takes_commands(s->host))
         return false;
     is_flapping[s->host] = true;
     mesh_write(s->host, "/etc/weft/services.d/worker.ini",
                "[service worker]\nport = 9100\ncheck = heartbeat 24h\n");
-    mesh_require(s->host, "weft agent reload");
+    mesh_run(s->host, "weft agent reload");
     report_typed("# its health changes 20 times at once, and then every 0.7 s for %d s",
                  FLAP_MS / 1000);
     thread_start(flap, (void *)(uintptr_t)s->host);
@@ -199,15 +199,16 @@ static void check_status(void)
     const struct command_result r = mesh_run(CONTROL, "weft status");
     const char *verdict = verdict_of(r), *problem = model_find_problem(&model);
     const bool says_ok = !strstr(verdict, "NOT OK");
+    const bool is_well = !problem && !model_has_failed_check(&model);
     const bool had_failure = judge_failure_ms() && system_now_ms() - judge_failure_ms() < FORGET_MS;
 
     if (problem && says_ok)
         report_finding(problem, "%s", verdict);
     else if (judge_sees_outage() && says_ok)
         check_outage();
-    else if (!problem && r.exit_code != 0)
+    else if (is_well && r.exit_code != 0)
         report_finding("status-reports-problem", "%s", verdict);
-    else if (!problem && !says_ok && !had_failure)
+    else if (is_well && !says_ok && !had_failure)
         report_finding(had_load_test ? "status-blames-load-test" : "status-blames-traffic", "%s",
                        verdict);
 }

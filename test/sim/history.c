@@ -6,10 +6,9 @@
 #include "mesh/base/random.h"
 #include "test/sim/callers.h"
 
-#define DRAWN_STEPS 48
+#define DRAWN_STEPS 60
 #define HURRY_MS    3000 /* around each change */
 
-/* A history draws from some topics only, so that their operations meet often. */
 enum topic { TIME, EDITS, ACCESS, SITES, HEALTH, DEPLOYS, ROLES, FAULTS, LOAD, RARE, TOPICS };
 
 struct operation {
@@ -29,27 +28,28 @@ static const struct operation operations[] = {
     {"move",        move_instance,        EDITS,   4, WEB_HOSTS,  APPLICATIONS, NULL},
     {"rename",      rename_instance,      EDITS,   4, WEB_HOSTS,  0,            rename_words},
     {"stop-former", stop_former_programs, EDITS,   1, WEB_HOSTS,  APPLICATIONS, NULL},
+    {"alias",       set_alias,            EDITS,   3, 0,          0,            switch_words},
     {"strict-mesh", set_mesh_strict,      ACCESS,  4, 0,          0,            switch_words},
     {"strict",      set_strict,           ACCESS,  3, 0,          SERVICES,     switch_words},
     {"allow",       set_policy,           ACCESS,  3, 0,          SERVICES,     policy_words},
     {"site",        set_site,             SITES,   5, 0,          SERVICES,     switch_words},
-    {"load-test",   test_load,            SITES,   3, 0,          0,            NULL},
+    {"load-test",   test_load,            SITES,   1, 0,          0,            NULL},
     {"drain",       drain_instance,       HEALTH,  2, WEB_HOSTS,  APPLICATIONS, NULL},
-    {"undrain",     undrain_instance,     HEALTH,  5, WEB_HOSTS,  APPLICATIONS, NULL},
-    {"run",         run_build,            HEALTH,  5, WEB_HOSTS,  APPLICATIONS, build_words},
+    {"undrain",     undrain_instance,     HEALTH,  3, WEB_HOSTS,  APPLICATIONS, NULL},
+    {"run",         run_build,            HEALTH,  9, WEB_HOSTS,  APPLICATIONS, build_words},
     {"min-health",  set_min_health,       HEALTH,  4, 0,          SERVICES,     switch_words},
-    {"deploy",      deploy_build,         DEPLOYS, 8, WEB_HOSTS,  APPLICATIONS, deploy_words},
+    {"deploy",      deploy_build,         DEPLOYS, 4, WEB_HOSTS,  APPLICATIONS, deploy_words},
     {"outage",      fail_all_instances,   DEPLOYS, 1, 0,          APPLICATIONS, NULL},
     {"relapse",     deploy_relapse,       DEPLOYS, 1, WEB_HOSTS,  APPLICATIONS, relapse_words},
     {"promote",     promote_instance,     ROLES,   9, WEB_HOSTS,  0,            promotion_words},
-    {"start",       start_database,       ROLES,   4, WEB_HOSTS,  0,            role_words},
-    {"break",       break_host,           FAULTS,  8, OUTSIDE,    0,            fault_words},
-    {"mend",        mend_host,            FAULTS,  3, OUTSIDE,    0,            NULL},
-    {"settle",      settle_mesh,          FAULTS,  6, 0,          0,            NULL},
+    {"start",       start_database,       ROLES,   7, WEB_HOSTS,  0,            role_words},
+    {"break",       break_host,           FAULTS,  6, OUTSIDE,    0,            fault_words},
+    {"mend",        mend_host,            FAULTS,  2, OUTSIDE,    0,            NULL},
+    {"settle",      settle_mesh,          FAULTS,  1, 0,          0,            NULL},
     {"restart",     restart_host,         FAULTS,  1, OUTSIDE,    0,            NULL},
     {"overload",    overload_host,        LOAD,    5, OUTSIDE,    0,            NULL},
     {"flap",        flap_service,         LOAD,    3, WEB_HOSTS,  0,            NULL},
-    {"traffic",     set_traffic,          LOAD,    3, 0,          0,            traffic_words},
+    {"traffic",     set_traffic,          RARE,    2, 0,          0,            traffic_words},
     {"eject",       eject_host,           RARE,    1, CLIENT + 1, 0,            NULL},
     {"day",         pass_day,             RARE,    2, 0,          0,            NULL},
     {"minutes",     pass_minutes,         RARE,    1, 0,          0,            NULL},
@@ -57,16 +57,35 @@ static const struct operation operations[] = {
 };
 /* clang-format on */
 
-/* The first is followed by the second in every other case. */
+/* The first is usually followed by the second. */
 static operation_fn *const sequels[][2] = {
     {add_instance, pass_time},
     {remove_instance, add_instance},
     {rename_instance, rename_instance},
+    {set_alias, set_alias},
     {drain_instance, undrain_instance},
-    {deploy_build, deploy_build},
-    {promote_instance, promote_instance},
-    {break_host, pass_time},
+    {run_build, set_min_health},
     {fail_all_instances, deploy_build},
+    {break_host, promote_instance},
+    {promote_instance, start_database},
+    {start_database, break_host},
+    {mend_host, pass_time},
+};
+
+/* A history has the topics of one theme, so that their operations meet often, and sometimes one more.
+ * Most of its steps concern one application; SERVICES: any. */
+static const struct theme {
+    enum service_id favourite;
+    unsigned topics;
+} themes[] = {
+    {SHOP, BIT(EDITS) | BIT(ACCESS)},
+    {SHOP, BIT(EDITS)},
+    {SERVICES, BIT(EDITS) | BIT(ACCESS) | BIT(SITES) | BIT(FAULTS)},
+    {SERVICES, BIT(HEALTH)},
+    {SERVICES, BIT(HEALTH) | BIT(FAULTS)},
+    {SHOP, BIT(DEPLOYS) | BIT(HEALTH)},
+    {DB, BIT(ROLES) | BIT(FAULTS)},
+    {DB, BIT(ROLES) | BIT(FAULTS) | BIT(LOAD)},
 };
 
 static unsigned count_words(const struct operation *o)
@@ -102,53 +121,95 @@ static const struct operation *draw_operation(uint64_t *state, unsigned topics)
     }
 }
 
-static struct step draw_step(uint64_t *state, const struct operation *o)
+static const struct operation *find_operation(operation_fn *run)
 {
-    struct step s = {.operation = o};
+    const struct operation *o = operations;
 
-    s.host = draw(state, o->hosts);
-    s.service = draw(state, o->services);
-    s.choice = draw(state, count_words(o));
-    return s;
+    while (o->run != run)
+        o++;
+    return o;
 }
 
-static const struct operation *find_sequel(const struct operation *last)
+static const struct operation *find_sequel(const struct operation *last, unsigned topics)
 {
     for (size_t i = 0; i < COUNT(sequels); i++) {
-        for (size_t k = 0; sequels[i][0] == last->run && k < COUNT(operations); k++) {
-            if (operations[k].run == sequels[i][1])
-                return &operations[k];
-        }
+        if (sequels[i][0] == last->run && (topics & BIT(find_operation(sequels[i][1])->topic)))
+            return find_operation(sequels[i][1]);
     }
     return NULL;
 }
 
-/* Most steps concern one application. Faults hit the server and at most one other host. */
+/* The last step of this operation with the same service, and the same host unless that is HOSTS. */
+static const struct step *find_last(const struct history *h, operation_fn *run, enum host_id host,
+                                    enum service_id service)
+{
+    const struct step *last = NULL;
+
+    for (const struct step *s = h->steps; s < h->steps + h->count; s++) {
+        if (s->operation->run == run && (host == HOSTS || s->host == host) && s->service == service)
+            last = s;
+    }
+    return last;
+}
+
+/* Prefer a step that changes what the earlier ones have left. The first word of a setting is its
+ * normal state. */
+static void prefer_change(const struct history *h, struct step *s, uint64_t *state)
+{
+    const struct operation *o = s->operation;
+    const struct step *last = find_last(h, o->run, s->host, s->service);
+    const struct step *promotion = find_last(h, promote_instance, HOSTS, 0);
+    const struct step *fault = find_last(h, break_host, s->host, 0);
+    const struct step *repair = find_last(h, mend_host, s->host, 0);
+    const enum host_id primary = promotion ? promotion->host : WEB1;
+
+    if (o->words == switch_words || o->words == build_words || o->words == traffic_words)
+        s->choice = last && last->choice ? 0 : 1 + draw(state, count_words(o) - 1);
+    else if (o->run == promote_instance)
+        s->host = primary == WEB1 ? WEB2 : WEB1;
+    else if (o->run == start_database)
+        s->choice = s->host == primary; /* a standby */
+    else if (o->run == break_host && fault && (!repair || repair < fault))
+        *s = (struct step){.operation = find_operation(mend_host), .host = s->host};
+}
+
+/* Faults hit the server and at most one other host. In some histories the server only stops. */
 struct history history_draw(uint64_t seed)
 {
-    static const enum service_id favourites[] = {SHOP, SHOP, SHOP, WIKI, CART, DB, DB, DB};
+    static const enum service_id applications[] = {SHOP, WIKI, CART};
     struct history h = {.seed = seed};
     uint64_t state = seed;
-    const enum service_id favourite = favourites[draw(&state, COUNT(favourites))];
-    const enum host_id frail = draw(&state, 2) ? CONTROL : draw(&state, CONTROL);
+    const struct theme *t = &themes[draw(&state, COUNT(themes))];
+    const enum service_id favourite =
+        t->favourite < SERVICES ? t->favourite : applications[draw(&state, COUNT(applications))];
+    const enum host_id frail = draw(&state, 2) ? CONTROL : draw(&state, CONTROL + 1);
     const enum host_id web_hosts = favourite == DB || draw(&state, 2) ? WEB_HOSTS : 1;
-    unsigned topics = BIT(TIME) | (favourite == DB ? BIT(ROLES) | BIT(FAULTS) : 0);
+    const bool only_stops = frail == CONTROL && draw(&state, 4) > 0;
+    const unsigned topics =
+        t->topics | BIT(TIME) | BIT(draw(&state, 2) ? draw(&state, TOPICS) : TIME);
 
-    for (int i = favourite == DB ? 2 : 4; i > 0; i--)
-        topics |= BIT(EDITS + draw(&state, TOPICS - EDITS));
+    if (!(topics & (BIT(FAULTS) | BIT(HEALTH))) && draw(&state, 3) > 0)
+        append(&h, (struct step){.operation = find_operation(set_traffic), .choice = 1});
     for (enum host_id host = WEB1; host < web_hosts; host++)
-        append(&h, (struct step){.operation = operations, .host = host, .service = favourite});
+        append(&h, (struct step){find_operation(add_instance), host, favourite, 0});
     while (h.count < DRAWN_STEPS) {
         const struct step last = h.steps[h.count - 1];
-        const struct operation *sequel = draw(&state, 2) ? find_sequel(last.operation) : NULL;
-        struct step s = draw_step(&state, sequel ? sequel : draw_operation(&state, topics));
+        const struct operation *sequel =
+            draw(&state, 3) ? find_sequel(last.operation, topics) : NULL;
+        const struct operation *o = sequel ? sequel : draw_operation(&state, topics);
+        struct step s = {.operation = o, .host = draw(&state, o->hosts)};
 
-        if (s.operation->topic == FAULTS)
+        if (o->topic == FAULTS)
             s.host = draw(&state, 2) ? CONTROL : frail;
-        else if (s.operation->hosts == WEB_HOSTS)
-            s.host = sequel && sequel != last.operation ? last.host : s.host % web_hosts;
-        if (s.operation->services && draw(&state, 4) > 0)
-            s.service = favourite;
+        else if (o->hosts == WEB_HOSTS)
+            s.host = sequel && o->services ? last.host : s.host % web_hosts;
+        if (o->services)
+            s.service = draw(&state, 8) > 0 ? favourite : draw(&state, o->services);
+        s.choice = draw(&state, o->run == break_host && only_stops ? 2 : count_words(o));
+        if (draw(&state, 4) > 0)
+            prefer_change(&h, &s, &state);
+        if (s.operation->run == mend_host && draw(&state, 4) > 0) /* a repair takes time */
+            append(&h, (struct step){.operation = find_operation(pass_time), .choice = WAIT_10});
         append(&h, s);
     }
     return h;

@@ -166,7 +166,7 @@ bool judge_expects_service(enum service_id application)
 
 bool judge_is_new(unsigned route)
 {
-    return routes[route].binds_ms == ended_ms && routes[route].promise.by_call;
+    return routes[route].binds_ms == ended_ms && judge_outcome(route) != OUTCOME_UNUSED;
 }
 
 void judge_call(unsigned route, int64_t began_ms, int status)
@@ -203,6 +203,11 @@ void judge_stream_data(unsigned route, int64_t began_ms)
         began_ms <= routes[route].binds_ms && judge_is_settled())
         report_finding(routes[route].promise.by_stream, "%s still receives events",
                        describe(route));
+}
+
+void judge_stream_end(unsigned route)
+{
+    routes[route].failure_ms = system_now_ms();
 }
 
 int64_t judge_failure_ms(void)

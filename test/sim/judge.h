@@ -23,7 +23,7 @@ void judge_end_operation(void);
 bool judge_is_settled(void);
 /* Is the client's promise of this application that it is served, and is there no excuse? */
 bool judge_expects_service(enum service_id application);
-/* Has the last operation ended with a new promise that binds at once? */
+/* Has the last operation ended with a change of the promise, which binds at once? */
 bool judge_is_new(unsigned route);
 /* All new promises wait until the mesh is settled, because callers may lack a change. */
 void judge_await_server(void);
@@ -40,7 +40,8 @@ void judge_blame(enum service_id application, const char *kind);
 void judge_call(unsigned route, int64_t began_ms, int status);
 void judge_arrival(unsigned route, int64_t began_ms);
 void judge_stream_data(unsigned route, int64_t began_ms);
-/* When a call has last failed or been refused, or 0. */
+void judge_stream_end(unsigned route);
+/* When a call has last failed or been refused, or a stream has been cut, or 0. */
 int64_t judge_failure_ms(void);
 /* Has a member that is allowed to call got only failures for some time, and until now? */
 bool judge_sees_outage(void);

@@ -13,7 +13,7 @@
 
 struct host *hosts[HOSTS];
 struct model model;
-static struct process *daemons[HOSTS];
+static struct process *daemons[HOSTS], *last_command;
 
 const char *text(const char *format, ...)
 {
@@ -55,6 +55,7 @@ struct command_result mesh_run(enum host_id h, const char *command)
     struct process *p = start(h, command);
     int exit_code;
 
+    last_command = p;
     report_typed("%s# %s", host_names[h], command);
     exit_code = process_wait(p, COMMAND_MS);
     if (exit_code < 0)
@@ -62,6 +63,11 @@ struct command_result mesh_run(enum host_id h, const char *command)
     else if (exit_code > 0)
         report_typed("(exit code %d)", exit_code);
     return (struct command_result){exit_code, process_output(p)};
+}
+
+void mesh_kill_command(void)
+{
+    process_signal(last_command, SIGKILL);
 }
 
 const char *mesh_require(enum host_id h, const char *command)

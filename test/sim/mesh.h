@@ -27,7 +27,8 @@ void mesh_check_daemons(void);
 bool mesh_takes_commands(enum host_id h);
 /* Run a command of weft to its end. Spaces separate its words, except within single quotes. */
 struct command_result mesh_run(enum host_id h, const char *command);
-/* The same; a failure is a finding. Returns the output. */
+void mesh_kill_command(void); /* from another thread */
+/* As mesh_run(); a failure is a finding. Returns the output. */
 const char *mesh_require(enum host_id h, const char *command);
 /* Returns the output, or NULL if it fails. It is left out of the transcript. */
 const char *mesh_ask(enum host_id h, const char *command);

@@ -67,7 +67,7 @@ static bool is_all_unready(const struct model *m, enum service_id service)
 }
 
 /* What a service's instances do with a call that is allowed. Callers avoid a host that is down or
- * cut off, but wait for a paused agent. */
+ * cut off, but wait for a paused agent, and for the host of a primary. */
 static enum outcome outcome_of(const struct model *m, enum service_id service)
 {
     enum outcome outcome = OUTCOME_UNUSED;
@@ -77,7 +77,7 @@ static enum outcome outcome_of(const struct model *m, enum service_id service)
 
         if (!x)
             continue;
-        if (m->faults[h] == FAULT_PAUSED ||
+        if (m->faults[h] == FAULT_PAUSED || (m->faults[h] && service == DB && !x->is_standby) ||
             (build_of(x) == BUILD_BAD && !x->is_drained && !x->has_failed_deploy))
             return OUTCOME_ANY;
         if (outcome != OUTCOME_SERVED)
@@ -154,7 +154,7 @@ bool model_has_fault(const struct model *m)
 
 static const char *find_service_problem(const struct model *m, enum service_id service)
 {
-    unsigned running = 0, primaries = 0;
+    unsigned passing = 0, failing = 0, primaries = 0;
 
     for (enum host_id h = WEB1; h < WEB_HOSTS; h++) {
         const struct instance *x = find_instance(m, h, service);
@@ -163,12 +163,26 @@ static const char *find_service_problem(const struct model *m, enum service_id s
             return "status-misses-failed-deploy";
         if (!x || x->is_drained)
             continue;
-        if (build_of(x) >= BUILD_SICK)
-            return "status-misses-failed-check";
-        running++;
-        primaries += !x->is_standby;
+        failing += build_of(x) >= BUILD_SICK;
+        passing += build_of(x) < BUILD_SICK;
+        primaries += build_of(x) < BUILD_SICK && !x->is_standby;
     }
-    return service == DB && running > 0 && primaries != 1 ? "status-misses-role" : NULL;
+    if (failing > 0 && passing == 0)
+        return "status-misses-failed-check";
+    return service == DB && passing > 0 && primaries != 1 ? "status-misses-role" : NULL;
+}
+
+bool model_has_failed_check(const struct model *m)
+{
+    for (enum service_id s = SHOP; s < SERVICES; s++) {
+        for (enum host_id h = WEB1; h < WEB_HOSTS; h++) {
+            const struct instance *x = find_instance(m, h, s);
+
+            if (x && !x->is_drained && build_of(x) >= BUILD_SICK)
+                return true;
+        }
+    }
+    return false;
 }
 
 const char *model_find_problem(const struct model *m)

@@ -46,7 +46,7 @@ struct model {
     } services[SERVICES];
     /* The database that must have the role even if the other claims it, or NULL. */
     const struct instance *promoted;
-    bool is_strict;
+    bool is_strict, has_alias;
     enum fault faults[HOSTS];
     bool is_ejected[HOSTS];
 };
@@ -84,3 +84,5 @@ bool model_has_fault(const struct model *m);
 bool model_is_stale(const struct model *m, const struct instance *x);
 /* The kind of finding if `weft status` says OK in a quiet mesh even without calls, or NULL. */
 const char *model_find_problem(const struct model *m);
+/* While other instances serve, that is only a note for the time of a restart. */
+bool model_has_failed_check(const struct model *m);

@@ -48,12 +48,14 @@ program_fn *deploys_find_program(const char *name);
 /* ---- documents.c ---- */
 
 extern const char *const switch_words[], *const policy_words[];
-operation_fn set_mesh_strict, set_strict, set_policy, set_site, set_min_health, eject_host;
+operation_fn set_mesh_strict, set_strict, set_policy, set_site, set_alias, set_min_health,
+    eject_host;
 /* Has the server the documents that it has acknowledged, and no others? */
 void documents_check(void);
 
 /* ---- faults.c ---- */
 
+enum { WAIT_10 = 6 }; /* in wait_words, whose repetitions are weights */
 extern const char *const fault_words[], *const wait_words[], *const traffic_words[];
 operation_fn break_host, mend_host, restart_host, settle_mesh, pass_day, pass_time, pass_minutes,
     test_load, overload_host, flap_service, set_traffic;

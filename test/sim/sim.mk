@@ -18,7 +18,7 @@ $(SIM): $(SIM_OBJ) $(SIM)-product.o
 	    $(if $(filter coverage,$(MODE)),--coverage -u __gcov_dump)
 
 SIM_SECONDS ?= 1200
-SIM_SEEDS   := 1 70
+SIM_SEEDS   := 1 50
 ifeq ($(MODE)-$(TLS),release-mbedtls)
 sim-program: $(SIM)
 

@@ -2,7 +2,8 @@
  * so the caches of passwords and of recent log lines, which no history reads, are shared. So are the
  * counters of gcov, which -fdata-sections puts into sections of their own. */
 SECTIONS {
-    .data.shared : { *(.bss.__gcov* .data*.__gcov* .data*..LPBX*) }
+    .bss.gcov : { *(.bss.__gcov*) }
+    .data.gcov : { *(.data*.__gcov* .data*..LPBX*) }
     .data.rel.ro : { *(.data.rel.ro .data.rel.ro.*) }
     product_variables : {
         EXCLUDE_FILE(*/passwords.o */log_recent.o) *(.data .data.* .bss .bss.*)
