@@ -11,7 +11,7 @@
 #define DETECT_MS   5000   /* in which callers notice the loss or the return of a host */
 #define QUIET_MS    45000  /* after which weft status has to show a change */
 #define FORGET_MS   400000 /* after which it has to forget failed calls */
-#define COUNTS_MS   15000  /* until the server has judged a call */
+#define DOUBT_MS    60000  /* for which it may miss an outage */
 #define OVERLOAD_MS 4000
 #define FLAP_MS     30000
 
@@ -181,15 +181,14 @@ static const char *verdict_of(struct command_result r)
     return text("%.*s", (int)strcspn(r.output, "\n"), r.output);
 }
 
-/* Counts arrive late, so an incident may seem to be over for a moment after calls have become rare.
- */
+/* For a while after a restart or a drain, a few failed calls are put down to that. */
 static void check_outage(void)
 {
     const char *verdict;
 
-    sleep_s(COUNTS_MS / 1000);
+    sleep_s(DOUBT_MS / 1000);
     verdict = verdict_of(mesh_run(CONTROL, "weft status"));
-    if (judge_sees_outage() && !strstr(verdict, "NOT OK"))
+    if (judge_sees_outage() && strstr(verdict, "  OK"))
         report_finding("status-misses-failing-calls", "%s", verdict);
 }
 
@@ -198,7 +197,7 @@ static void check_status(void)
 {
     const struct command_result r = mesh_run(CONTROL, "weft status");
     const char *verdict = verdict_of(r), *problem = model_find_problem(&model);
-    const bool says_ok = !strstr(verdict, "NOT OK");
+    const bool says_ok = strstr(verdict, "  OK");
     const bool is_well = !problem && !model_has_failed_check(&model);
     const bool had_failure = judge_failure_ms() && system_now_ms() - judge_failure_ms() < FORGET_MS;
 
