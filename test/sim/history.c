@@ -72,8 +72,8 @@ static operation_fn *const sequels[][2] = {
     {mend_host, pass_time},
 };
 
-/* A history has the topics of one theme, so that their operations meet often, and sometimes one more.
- * Most of its steps concern one application; SERVICES: any. */
+/* A history has the topics of one theme, so that their operations meet often, and sometimes one
+ * more. Most of its steps concern one application; SERVICES: any. */
 static const struct theme {
     enum service_id favourite;
     unsigned topics;

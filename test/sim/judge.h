@@ -2,8 +2,8 @@
  *
  * A promise that an operation leaves unchanged binds throughout, so no call may fail during a move
  * or a deploy. A new one binds when the operation has ended. While there is a fault, and for
- * JUDGE_RECOVERY_MS after the last, a new promise waits unless callers can follow the change without
- * a server. A call counts if its promise has bound from its start to its end.
+ * JUDGE_RECOVERY_MS after the last, a new promise waits unless callers can follow the change
+ * without a server. A call counts if its promise has bound from its start to its end.
  */
 #pragma once
 

@@ -32,7 +32,7 @@ void mesh_kill_command(void); /* from another thread */
 const char *mesh_require(enum host_id h, const char *command);
 /* Returns the output, or NULL if it fails. It is left out of the transcript. */
 const char *mesh_ask(enum host_id h, const char *command);
-/* Send a request such as "GET /status" to an address or a socket of the host. Returns the response. */
+/* Send a request such as "GET /status" to an address or socket. Returns the response. */
 const char *mesh_request(enum host_id h, const char *to, const char *request, const char *body);
 void mesh_write(enum host_id h, const char *path, const char *content);
 void mesh_remove(enum host_id h, const char *path);
