@@ -315,6 +315,9 @@ static int read_join(struct joining *x, struct err *err)
                                    .now_ms = loop_wall_ms(x->server->loop)};
     role_audit(x->server, x->r, "host.join", &x->arena, &x->audit);
     x->audit.object = x->want.host_name;
+    if ((node_get(x->body, STR("provider")) || node_get(x->body, STR("idToken"))) &&
+        (node_get(x->body, STR("token")) || node_get(x->body, STR("secret"))))
+        return err_set(err, ERR_INVALID, "give either token and secret, or provider and idToken");
     if (node_get(x->body, STR("provider")))
         return read_host(x, err) ? -1 : read_id_token(x, err);
     return read_join_token(x, err) ? -1 : read_host(x, err);

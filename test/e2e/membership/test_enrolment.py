@@ -101,6 +101,17 @@ def test_of_64_hosts_that_want_a_token_of_one_use_one_gets_in():
         assert len(s.api("GET", "/v1/hosts")[1]["items"]) == 1
 
 
+def test_a_join_with_two_kinds_of_token_is_refused():
+    with Lone() as s:
+        assert s.init().returncode == 0
+        s.start()
+        request = join_request(s.api("POST", "/v1/tokens", {"uses": 1})[1]["token"], "web", Key(s.dir, "web").csr)
+        for other in ({"provider": "cloud", "idToken": "x"}, {"idToken": "x"}):
+            status, answer = s.tls("POST", "/v1/join", request | other)
+            assert status == 422 and "give either token and secret" in str(answer), answer
+        assert s.tls("POST", "/v1/join", request)[0] == 200
+
+
 def test_a_host_joins_by_a_bundle_without_a_connection(empty, host):
     bundle = empty.control.dir / "host.bundle"
     weft(empty, "host", "bundle", host.name, bundle, "--address", "web", code=4, says="is not an IP address")
