@@ -1,7 +1,7 @@
 /* The requests to the API that the steps of weft publish share.
  *
- * Errors:    told (tell.h), except by publish_get. -1 means success, CHANGED_MEANWHILE that the mesh
- *            is not at the expected revision, and other values are exit codes.
+ * Errors:    told (tell.h), except by publish_get. -1 means success, CHANGED_MEANWHILE that the
+ *            mesh is not at the expected revision, and other values are exit codes.
  */
 #pragma once
 

@@ -33,8 +33,9 @@ struct site_change {
 };
 
 /* Look at the site with the change's revision, or with 0 its latest, and tell nothing. Its
- * certificate has to be for the hosts that it was for before, or else for the first host. A short time is
- * given for the result to be known, or with `awaits_repair` to be good. It lives in `arena`. */
+ * certificate has to be for the hosts that it was for before, or else for the first host. A short
+ * time is given for the result to be known, or with `awaits_repair` to be good. It lives in
+ * `arena`. */
 struct site_look publish_look(const struct args *a, const struct site_change *c, bool awaits_repair,
                               struct arena *arena);
 /* Warn if the service of a restricted site accepts callers outside the mesh. NULL is fine. */
