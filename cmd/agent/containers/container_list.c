@@ -61,7 +61,7 @@ static int parse_container(const struct node *n, struct container *c, struct err
     c->name = node_text(n, "name");
     c->unready = node_text(n, "unready");
     c->refusal = node_text(n, "refusal");
-    c->is_unjudged = node_is_true(n, "unjudged");
+    c->has_image_labels = node_is_true(n, "imageLabels");
     c->is_internal = node_is_true(n, "internal");
     c->has_no_icc = node_is_true(n, "noIcc");
     c->labels = labels && labels->kind == NODE_MAP ? labels : NULL;
@@ -167,7 +167,7 @@ void container_write(const struct container *c, struct json_writer *w)
     json_str(w, "name", c->name);
     json_str_if(w, "unready", c->unready);
     json_str_if(w, "refusal", c->refusal);
-    json_flag(w, "unjudged", c->is_unjudged);
+    json_flag(w, "imageLabels", c->has_image_labels);
     json_flag(w, "internal", c->is_internal);
     json_flag(w, "noIcc", c->has_no_icc);
     json_array(w, "addresses");
@@ -200,6 +200,11 @@ struct str container_allocation(const struct container *c)
         !text_is_uuid(str_sub(c->name, at, TEXT_UUID_BYTES)))
         return STR_NONE;
     return str_sub(c->name, at, TEXT_UUID_BYTES);
+}
+
+bool container_is_unjudged(const struct container *c)
+{
+    return c->refusal.n > 0 && !c->has_image_labels;
 }
 
 int container_read_service(const struct container *c, struct container_service *out,

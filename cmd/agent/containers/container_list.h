@@ -3,8 +3,8 @@
  * The object has "errors", a list of sentences, and "containers". Each container has "id", "name",
  * "addresses", "labels" (those that begin with "weft."), "published" (its TCP ports, each with
  * "port", "hostPort" and the host's address "at"), "unready" if its runtime finds fault with it,
- * and "refusal" if its labels must not be used; with "unjudged", only because those of its image
- * cannot be read. It has "internal" if all its networks are, and "noIcc" if the containers of its
+ * and "refusal" if its labels must not be used; with "imageLabels", they are known to be those of
+ * its image. It has "internal" if all its networks are, and "noIcc" if the containers of its
  * first network may not call each other. "unlisted" has the ids of containers that run while their
  * runtime is down, if there are any. "rootless" describes the containers of other users, if there
  * are any. The agent adds "hostPort" when it saves a list.
@@ -48,7 +48,7 @@ struct container {
     size_t binding_count;
     const struct node *labels; /* a map of strings, or NULL */
     uint16_t host_port;        /* at which the agent listens for its service; 0: none */
-    bool is_unjudged, is_internal, has_no_icc;
+    bool has_image_labels, is_internal, has_no_icc;
 };
 
 struct container_list { /* a zeroed one is empty */
@@ -78,6 +78,8 @@ void container_write(const struct container *c, struct json_writer *w);
 /* The UUID with which Nomad ends the name of a task's container; else empty. */
 struct str container_allocation(const struct container *c);
 
+/* Is it refused only because its labels cannot be told from those of its image? */
+bool container_is_unjudged(const struct container *c);
 /* ERR_MISSING: it has no label weft.service. ERR_DENIED: it has a refusal. */
 int container_read_service(const struct container *c, struct container_service *out,
                            struct err *err) MUST_USE;

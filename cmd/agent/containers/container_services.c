@@ -3,8 +3,8 @@
 #include <string.h>
 
 #include "cmd/agent/config/caller_keys.h"
-#include "cmd/agent/containers/accepted_containers.h"
 #include "cmd/agent/containers/container_feed.h"
+#include "cmd/agent/containers/container_verdicts.h"
 #include "cmd/agent/containers/vacancies.h"
 #include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/state.h"
@@ -25,7 +25,7 @@
 struct container_services {
     struct agent_state *agent;
     struct container_feed *feed;
-    struct accepted_containers *accepted;
+    struct container_verdicts *verdicts;
     struct container_list list; /* the latest */
     struct buf path;            /* of the saved list */
     struct buf applied;         /* the containers in `local`, as they are saved */
@@ -246,6 +246,19 @@ static int add_labelled(struct container_services *c, struct container *x, struc
     return add_section(c, x, &wanted, err);
 }
 
+static void note_refusal(struct container_services *c, const struct container *x, const char *why)
+{
+    const uint16_t port = container_services_unjudged_place(c, x).port;
+
+    if (port && c->agent->settings.capture)
+        problems_add(&c->refusals, PROBLEM_CONTAINER_REFUSED,
+                     "container %.*s is not a service, and its port %u is closed: %s",
+                     STR_ARG(x->name), port, why);
+    else
+        problems_add(&c->refusals, PROBLEM_CONTAINER_REFUSED, "container %.*s is not a service: %s",
+                     STR_ARG(x->name), why);
+}
+
 static void save(struct container_services *c)
 {
     struct err err;
@@ -278,8 +291,7 @@ static void fill(struct container_services *c)
 
         c->has_had_application |= c->is_consulted && has_application(c, x);
         if (x->labels && is_wanted(c) && add_labelled(c, x, &err))
-            problems_add(&c->refusals, PROBLEM_CONTAINER_REFUSED,
-                         "container %.*s is not a service: %s", STR_ARG(x->name), err.text);
+            note_refusal(c, x, err.text);
     }
     vacancies_add_services(c->vacancies, c->agent, &c->arena);
     local->file_service_count = local->service_count;
@@ -311,7 +323,7 @@ static void on_line(void *arg, struct str line)
         return;
     }
     container_list_keep_unlisted(&list, &c->list);
-    accepted_containers_apply(c->accepted, &list);
+    container_verdicts_apply(c->verdicts, &list);
     keep_ports(&c->list, &list);
     vacancies_note(&c->vacancies, c->agent, &c->list, &list);
     container_list_done(&c->list);
@@ -334,8 +346,8 @@ static void load(struct container_services *c)
     if (file_read(buf_cstr(&c->path), &text, &ignored) == 0 &&
         container_list_parse(buf_str(&text), &c->list, &ignored) == 0)
         c->listed_ms = INT64_MAX;
-    accepted_containers_apply(c->accepted, &c->list); /* releases up to 0.7.0 kept only this list */
-    c->is_consulted = c->list.count > 0; /* until the rules of the services are known */
+    container_verdicts_apply(c->verdicts, &c->list); /* releases up to 0.7.0 kept only this list */
+    c->is_consulted = c->list.count > 0;             /* until the rules of the services are known */
     buf_done(&text);
 }
 
@@ -351,7 +363,7 @@ struct container_services *container_services_new(struct agent_state *a)
     buf_init(&c->applied, CONTAINER_LIST_BYTES);
     buf_init(&c->path, 4096);
     buf_printf(&c->path, "%s.containers", a->settings.socket_path);
-    c->accepted = accepted_containers_new(a->files);
+    c->verdicts = container_verdicts_new(a->files);
     load(c);
     return c;
 }
@@ -361,7 +373,7 @@ void container_services_free(struct container_services *c)
     if (!c)
         return;
     container_feed_free(c->feed);
-    accepted_containers_free(c->accepted);
+    container_verdicts_free(c->verdicts);
     vacancies_free(&c->vacancies);
     container_list_done(&c->list);
     mem_free(c->known);
@@ -529,6 +541,24 @@ struct container_place container_services_place(const struct container_services 
     for (size_t i = 0; c && i < c->list.count && !place.container; i++)
         place = place_in(&c->list.items[i], s);
     return place;
+}
+
+struct container_place container_services_unjudged_place(const struct container_services *c,
+                                                         const struct container *x)
+{
+    const struct container labelled = {.labels = x->labels};
+    struct container_service named;
+    struct err ignored; /* it would not be a service with any verdict */
+
+    if (!container_is_unjudged(x) || x->address_count == 0 ||
+        container_read_service(&labelled, &named, &ignored) || !named.port ||
+        !agent_allows_container(&c->agent->settings, named.ns, named.name))
+        return (struct container_place){0};
+    for (size_t i = 0; i < c->file_count; i++) {
+        if (place_in(x, &c->agent->local.services[i]).port == named.port)
+            return (struct container_place){0};
+    }
+    return (struct container_place){x, named.port, false};
 }
 
 struct str container_services_why_unlisted(const struct container_services *c)

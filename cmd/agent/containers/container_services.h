@@ -58,6 +58,10 @@ const struct container *container_services_find(const struct container_services 
                                                 const struct local_service *s);
 struct container_place container_services_place(const struct container_services *c,
                                                 const struct local_service *s);
+/* The port that the label of an unjudged container names, unless a service of services.d is there.
+ * The host has no rules for that name, and they may refuse callers, so the place must be closed. */
+struct container_place container_services_unjudged_place(const struct container_services *c,
+                                                         const struct container *x);
 /* Why the list lacks a container that exists; empty while it is awaited. */
 struct str container_services_why_unlisted(const struct container_services *c);
 void container_services_problems(const struct container_services *c, struct problems *p);

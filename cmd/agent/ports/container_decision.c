@@ -2,6 +2,13 @@
 
 #include "mesh/schema/model.h"
 
+struct container_facts container_closed_place(struct container_place place)
+{
+    static const struct local_service none;
+
+    return (struct container_facts){.service = &none, .place = place, .access = CAPTURE_CLOSED};
+}
+
 /* ---- the addresses of containers ---- */
 
 static bool has_address(const struct container *x, const struct addr *at)

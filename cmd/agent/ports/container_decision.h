@@ -24,6 +24,9 @@ struct container_facts {
     bool is_direct;               /* its `address` is in a network of containers */
 };
 
+/* The facts for a place that is closed although it has no service. */
+struct container_facts container_closed_place(struct container_place place);
+
 /* ---- the addresses of containers ---- */
 
 /* Returns `place`, or no place if NAT leads the port to another container: the list of the runtimes

@@ -92,11 +92,13 @@ static void save(const struct container_ports *p)
 
 /* ---- which ports are closed ---- */
 
-/* Lists the services whose applications are in containers. The caller frees the items. */
+/* Lists the services whose applications are in containers, and then the places of unjudged
+ * containers. The caller frees the items. */
 static struct service_list list_services(const struct container_ports *p)
 {
     const struct local_set *local = &p->agent->local;
-    struct service_list l = {mem_array(local->service_count + 1, sizeof(*l.items)), 0};
+    const struct container_list *all = container_services_list(p->labelled);
+    struct service_list l = {mem_array(local->service_count + all->count + 1, sizeof(*l.items)), 0};
 
     for (size_t i = 0; i < local->service_count; i++) {
         const struct local_service *s = &local->services[i];
@@ -105,6 +107,13 @@ static struct service_list list_services(const struct container_ports *p)
         if (place.container)
             l.items[l.count++] = (struct container_facts){
                 .service = s, .place = place, .access = inbound_access_of(p->agent, s)};
+    }
+    for (size_t i = 0; i < all->count; i++) {
+        const struct container_place place =
+            container_services_unjudged_place(p->labelled, &all->items[i]);
+
+        if (place.container)
+            l.items[l.count++] = container_closed_place(place);
     }
     return l;
 }

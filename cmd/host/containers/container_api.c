@@ -300,17 +300,19 @@ void container_api_judge_labels(struct container *c, struct str answer)
     struct node *image;
     struct arena a;
     struct err err;
+    bool is_read;
 
     arena_init(&a);
     c->refusal = STR_NONE;
-    c->is_unjudged = read_body(answer, &a, &image, &err) != 0;
+    is_read = read_body(answer, &a, &image, &err) == 0;
+    c->has_image_labels = is_read && !has_own_label(c, node_path(image, "Config.Labels"));
     if (str_eq(str_sub(answer, 9, 3), STR("404")))
         c->refusal = STR("its image has been deleted, so its labels may be those of the image; "
                          "start it anew from an image that exists");
-    else if (c->is_unjudged)
+    else if (!is_read)
         c->refusal = STR("its runtime does not tell the labels of its image; check that with "
                          "docker image inspect or podman image inspect");
-    else if (!has_own_label(c, node_path(image, "Config.Labels")))
+    else if (c->has_image_labels)
         c->refusal = STR("its labels are those of its image, which may not choose an identity; to "
                          "accept them, start it with a further label, such as "
                          "weft.label.checked=yes");

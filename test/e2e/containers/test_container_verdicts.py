@@ -1,4 +1,4 @@
-"""A container keeps the verdict on its labels when its image can no longer be read.
+"""A container keeps the verdict on its labels when its image can no longer be read. Without one, it is closed.
 
 The watcher and the agent are real. Docker's socket is a stand-in, in a folder that both see as /run.
 """
@@ -85,13 +85,19 @@ def is_service(m):
     return "container-refused" not in m["box"].status()["problemCodes"]
 
 
+def is_published_port_closed(m):
+    answer = m.control.http(f"http://{m['box'].ip4}:8085/", timeout=2)
+    assert answer.is_refused or answer.status == 200, answer.error
+    return answer.is_refused
+
+
 @pytest.mark.parametrize("status", [404, 500])
 def test_an_accepted_container_stays_a_guarded_service(m, status):
     box = m["box"]
 
     def check():
         m.wait_service(box, "http://orders:8080/")
-        assert is_service(m) and m.control.http(f"http://{box.ip4}:8085/", timeout=2).is_refused
+        assert is_service(m) and is_published_port_closed(m)
 
     restart(m, ["a"])
     check()
@@ -103,19 +109,38 @@ def test_an_accepted_container_stays_a_guarded_service(m, status):
 
 def test_the_list_of_an_earlier_release_counts_as_a_verdict(m):
     restart(m, ["a"])
-    (m["box"].state / "agent/accepted-containers.json").unlink()
+    (m["box"].state / "agent/container-verdicts.json").unlink()
     m.runtime.image = 404, {}
     restart(m, [])
     restart(m, ["a"])
     assert is_service(m)
 
 
-def test_a_container_that_was_refused_or_never_judged_stays_refused(m):
+def test_a_container_that_was_refused_stays_so_and_one_that_was_never_judged_is_closed(m):
+    box, direct = m["box"], f"http://{m['inside'].ip4}:8080/"
+
+    def check(is_closed):
+        assert not is_service(m) and box.status()["services"] == []
+        assert is_published_port_closed(m) == box.http(direct, timeout=2).is_refused == is_closed
+        problems = " ".join(box.status()["problems"])
+        assert ("its port 8080 is closed" in problems) == is_closed and "start it" in problems, problems
+
+    m.runtime.image = 404, {}
     restart(m, ["a"])
+    check(is_closed=True)
     m.runtime.image = 200, {"Config": {"Labels": LABELS}}
     restart(m, ["b"])
-    assert not is_service(m)
+    check(is_closed=False)
     m.runtime.image = 404, {}
     for name in "cb":
         restart(m, [name])
-        assert not is_service(m)
+        check(is_closed=name == "c")
+
+
+def test_the_port_of_an_unjudged_container_keeps_the_rules_of_a_service_of_a_file(m):
+    box = m["box"].service("orders", 8085, protocol="http")
+    m.runtime.image = 404, {}
+    restart(m, ["a"])
+    m.wait_service(box, "http://orders:8085/")
+    assert not is_service(m) and "is closed" not in " ".join(box.status()["problems"])
+    assert box.http(f"http://{m['inside'].ip4}:8080/").status == 200  # as docker-proxy calls it

@@ -85,7 +85,8 @@ TEST(labels_count_only_if_one_is_not_that_of_the_image)
         struct err err;
 
         container_api_judge_labels(list.items, answer);
-        CHECK_INT(list.items[0].is_unjudged, rows[i].refusal && !strstr(rows[i].refusal, "which"));
+        CHECK_INT(container_is_unjudged(list.items),
+                  rows[i].refusal && !strstr(rows[i].refusal, "which"));
         CHECK_INT(container_read_service(list.items, &service, &err), rows[i].refusal ? -1 : 0);
         CHECK(!rows[i].refusal || strstr(err.text, rows[i].refusal));
     }
