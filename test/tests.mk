@@ -110,7 +110,7 @@ PROBE := test/probe.py
 RUN_PROGRAMS := $(PROBE) run /usr/bin/python3 -B test/run/run_programs.py
 # These make network namespaces, or listen at port 53.
 ROOT_TESTS := $(filter $(B)/test/unit/cmd/agent/capture/% $(B)/test/unit/cmd/agent/ruleset/% \
-    %/resolver_test %/endpoint_names_test,$(TESTS))
+    %/resolver_test %/endpoint_names_test %/backlog_test,$(TESTS))
 FOLDERS    := $(patsubst test/unit/%,%,$(T:%/=%))
 CHOSEN     := $(if $(T),$(foreach f,$(FOLDERS),$(filter $(B)/test/unit/$f/% \
     $(B)/test/unit/$f_test $(B)/test/$f/%,$(TESTS) $(FUZZ))),$(TESTS) $(FUZZ))

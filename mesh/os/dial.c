@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/os/half_open.h"
 #include "mesh/os/loop.h"
 
 enum { NOTE_NEXT = BIT(DIAL_ADDRS_MAX) }; /* the bits below are of the addresses */
@@ -21,6 +22,7 @@ struct dial {
     struct watch watches[DIAL_ADDRS_MAX];
     size_t count, tried, failed;
     uint32_t mark;
+    bool is_half_open;
     int error; /* of the last that failed */
     struct addr culprit;
     dial_fn *done;
@@ -59,6 +61,8 @@ static int start_connect(const struct dial *d, const struct addr *to)
     if (fd < 0)
         return -1;
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on)); /* only a matter of speed */
+    if (d->is_half_open)
+        half_open_prepare(fd);
     if ((d->mark == 0 || setsockopt(fd, SOL_SOCKET, SO_MARK, &d->mark, sizeof(d->mark)) == 0) &&
         (connect(fd, (struct sockaddr *)&raw, size) == 0 || errno == EINPROGRESS))
         return fd;
@@ -114,14 +118,13 @@ static void finish(struct dial *d, int fd, const struct addr *to)
     if (fd < 0)
         (void)err_errno(&err, ERR_IO, "cannot connect to %s", addr_format(to, text));
     dial_cancel(d); /* the memory stays until the end of the turn */
+    errno = d->error;
     done(d->arg, fd, &at, fd < 0 ? &err : NULL);
 }
 
-static void run(struct task *t, unsigned notes)
+/* Look at the attempts that have a bit in `notes`. Returns true if the dial has finished. */
+static bool finish_if_connected(struct dial *d, unsigned notes)
 {
-    struct dial *d = CONTAINER(t, struct dial, task);
-    size_t failed = d->failed;
-
     for (size_t i = 0; i < d->tried; i++) {
         int error;
 
@@ -130,13 +133,29 @@ static void run(struct task *t, unsigned notes)
         error = connect_status(d->watches[i].fd);
         if (error == 0) {
             finish(d, watch_detach(&d->watches[i]), &d->addrs[i]);
-            return;
+            return true;
         }
         if (error != EINPROGRESS)
             note_failure(d, i, error);
     }
-    if (d->failed > failed || (notes & NOTE_NEXT))
+    return false;
+}
+
+static void run(struct task *t, unsigned notes)
+{
+    struct dial *d = CONTAINER(t, struct dial, task);
+    size_t failed = d->failed;
+
+    if (finish_if_connected(d, notes))
+        return;
+    while (d->failed > failed || (notes & NOTE_NEXT)) {
         try_next(d);
+        failed = d->failed;
+        notes = 0;
+        /* This host has answered by now, and the next turn may come after the delayed ACK. */
+        if (d->is_half_open && finish_if_connected(d, NOTE_NEXT - 1))
+            return;
+    }
     if (d->failed == d->count)
         finish(d, -1, &d->culprit);
 }
@@ -155,5 +174,14 @@ struct dial *dial_start(struct loop *l, const struct addr *addrs, size_t count, 
     task_init(&d->task, l, run);
     timer_init(&d->timer, &d->task, NOTE_NEXT);
     task_wake(&d->task, NOTE_NEXT);
+    return d;
+}
+
+struct dial *dial_half_open(struct loop *l, const struct addr *addrs, size_t count, uint32_t mark,
+                            dial_fn *done, void *arg)
+{
+    struct dial *d = dial_start(l, addrs, count, mark, done, arg);
+
+    d->is_half_open = true;
     return d;
 }

@@ -19,10 +19,15 @@
 struct dial;
 struct loop;
 
-/* err is NULL on success; `to` is the address that answered, or that failed last. */
+/* err is NULL on success, and otherwise errno has the cause too. `to` is the address that answered,
+ * or that failed last. */
 typedef void dial_fn(void *arg, int fd, const struct addr *to, const struct err *err);
 
 /* `mark`: SO_MARK, 0 for none. At most DIAL_ADDRS_MAX addresses count; there is at least one. */
 struct dial *dial_start(struct loop *l, const struct addr *addrs, size_t count, uint32_t mark,
                         dial_fn *done, void *arg);
+/* The same, only to see whether a program listens. `done` must close the descriptor at once, with
+ * a function of half_open.h. */
+struct dial *dial_half_open(struct loop *l, const struct addr *addrs, size_t count, uint32_t mark,
+                            dial_fn *done, void *arg);
 void dial_cancel(struct dial *d);

@@ -10,6 +10,7 @@
 
 #include "mesh/base/uninitialized.h"
 #include "mesh/os/netlink.h"
+#include "mesh/os/sockdiag_queue.h"
 
 #define RESPONSE_BYTES 32768u /* the most that the kernel puts into one datagram */
 #define RCV_SHUTDOWN   1u     /* the kernel's bit in INET_DIAG_SHUTDOWN */
@@ -25,6 +26,7 @@ struct request {
 struct visitor {
     sockdiag_fn *each;
     void *arg;
+    struct sockdiag_queue *queue; /* of a listener; NULL: not wanted */
 };
 
 static int fail(const char *call, struct err *err)
@@ -104,6 +106,8 @@ static int decode_socket(const struct nlmsghdr *h, void *arg)
     };
     memcpy(s.key.id, &m->id, sizeof(s.key.id));
     (void)nl_each_attribute(h, sizeof(*m), decode_attribute, &s); /* the callback never fails */
+    if (v->queue && s.state == TCP_LISTEN)
+        *v->queue = (struct sockdiag_queue){s.inode, m->idiag_rqueue, m->idiag_wqueue};
     if (v->each)
         v->each(&s, v->arg);
     return NL_MORE;
@@ -167,8 +171,8 @@ int sockdiag_list(struct sockdiag *d, uint32_t states, sockdiag_fn *each, void *
         struct request r = request_of(SOCK_DIAG_BY_FAMILY, NLM_F_DUMP, families[i]);
 
         r.body.idiag_states = states;
-        if (check_result(exchange(d, &r, (struct visitor){each, arg}, err), "SOCK_DIAG_BY_FAMILY",
-                         err))
+        if (check_result(exchange(d, &r, (struct visitor){.each = each, .arg = arg}, err),
+                         "SOCK_DIAG_BY_FAMILY", err))
             return -1;
     }
     return 0;
@@ -184,7 +188,7 @@ static int find_one(struct sockdiag *d, struct request *r, struct sockdiag_socke
                     struct err *err)
 {
     struct sockdiag_socket s = {0};
-    int result = exchange(d, r, (struct visitor){copy_socket, &s}, err);
+    int result = exchange(d, r, (struct visitor){.each = copy_socket, .arg = &s}, err);
 
     if (result != ENOENT && result != ESTALE && check_result(result, "SOCK_DIAG_BY_FAMILY", err))
         return -1;
@@ -195,8 +199,8 @@ static int find_one(struct sockdiag *d, struct request *r, struct sockdiag_socke
     return 1;
 }
 
-static int look_up(struct sockdiag *d, const struct addr *local, const struct addr *remote,
-                   uint32_t device, struct sockdiag_socket *out, struct err *err)
+static struct request lookup_of(const struct addr *local, const struct addr *remote,
+                                uint32_t device)
 {
     struct request r = request_of(SOCK_DIAG_BY_FAMILY, 0, local->family == 6 ? AF_INET6 : AF_INET);
     struct inet_diag_sockid *id = &r.body.id;
@@ -207,20 +211,34 @@ static int look_up(struct sockdiag *d, const struct addr *local, const struct ad
     memcpy(id->idiag_dst, remote->ip, sizeof(remote->ip));
     id->idiag_if = device;
     id->idiag_cookie[0] = id->idiag_cookie[1] = INET_DIAG_NOCOOKIE;
-    return find_one(d, &r, out, err);
+    return r;
 }
 
 int sockdiag_find(struct sockdiag *d, const struct addr *local, const struct addr *remote,
                   uint32_t device, struct sockdiag_socket *out, struct err *err)
 {
-    return remote->port ? look_up(d, local, remote, device, out, err) : 0;
+    struct request r = lookup_of(local, remote, device);
+
+    return remote->port ? find_one(d, &r, out, err) : 0;
+}
+
+/* No connection has the remote address 0. */
+int sockdiag_read_queue(struct sockdiag *d, const struct addr *at, uint16_t from_port,
+                        struct sockdiag_queue *out, struct err *err)
+{
+    struct request r = lookup_of(at, &(struct addr){.family = at->family, .port = from_port}, 0);
+    const int result = exchange(d, &r, (struct visitor){.queue = out}, err);
+
+    if (result == ENOENT)
+        return 0;
+    return check_result(result, "SOCK_DIAG_BY_FAMILY", err) ? -1 : 1;
 }
 
 int sockdiag_has_listener(struct sockdiag *d, const struct addr *at, struct err *err)
 {
-    struct sockdiag_socket s;
+    struct sockdiag_queue queue;
 
-    return look_up(d, at, &(struct addr){.family = at->family}, 0, &s, err);
+    return sockdiag_read_queue(d, at, 0, &queue, err);
 }
 
 int sockdiag_refresh(struct sockdiag *d, const struct sockdiag_socket *s,
@@ -276,7 +294,7 @@ struct sockdiag_features sockdiag_features(void)
 
         t.inode = s.st_ino;
         r.body.idiag_states = SOCKDIAG_STATE(LISTEN);
-        (void)exchange(&d, &r, (struct visitor){note_features, &t}, &ignored);
+        (void)exchange(&d, &r, (struct visitor){.each = note_features, .arg = &t}, &ignored);
     }
     sockdiag_close(&d);
     (void)close(fd);

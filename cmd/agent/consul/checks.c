@@ -76,7 +76,7 @@ static void run(struct task *t, unsigned notes)
     else if (c->definition.check.kind == CHECK_HTTP || c->definition.check.kind == CHECK_HTTPS)
         c->request = http_check_start(c->tools, &c->definition, on_result, c);
     else
-        c->probe = probe_start(c->tools, &c->definition.check, on_probe_done, c);
+        c->probe = probe_start(c->tools, &c->definition.check, &c->backlog, on_probe_done, c);
 }
 
 struct consul_check *consul_check_new(struct loop *l, const struct check_definition *d,

@@ -37,6 +37,7 @@ struct consul_check {
     struct task task;
     struct timer timer, expiry;
     struct probe *probe;
+    struct backlog backlog;
     struct http_check *request;
     struct reap reap;
 };

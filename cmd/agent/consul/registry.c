@@ -389,7 +389,7 @@ static void run_leaving(struct task *t, unsigned notes)
         }
         x->port_check =
             (struct health_check){.kind = CHECK_TCP, .at = x->app, .timeout_ms = PORT_TIMEOUT_MS};
-        x->probe = probe_start(x->registry->tools, &x->port_check, on_port_probed, x);
+        x->probe = probe_start(x->registry->tools, &x->port_check, &x->backlog, on_port_probed, x);
     }
 }
 

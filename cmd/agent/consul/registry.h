@@ -55,6 +55,7 @@ struct consul_instance {
     bool is_draining;
     struct health_check port_check;
     struct probe *probe;
+    struct backlog backlog;
     struct task task;
     struct timer timer;
     struct reap reap;

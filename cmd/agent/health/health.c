@@ -66,6 +66,7 @@ struct watched {
     struct health_run answers; /* the same, where any answer counts as a success */
     struct role_run role;
     struct site_check site;
+    struct backlog backlog;
     int64_t probed_ms;             /* when the last probe began */
     int64_t passed_ms, failing_ms; /* of the last pass, and of the first failure after it */
     struct task task;
@@ -593,7 +594,7 @@ static void run_watched(struct task *t, unsigned notes)
         w->probed_ms = loop_now_ms(t->loop);
         w->probe = probe_start(&w->health->tools,
                                site_check_form(&w->site, w->health->agent, &s, &w->check),
-                               on_probe_done, w);
+                               &w->backlog, on_probe_done, w);
         return;
     }
     (void)snprintf(text, sizeof(text), "no heartbeat for %lld s",

@@ -29,6 +29,7 @@ enum { NOTE_TIMEOUT = 1, NOTE_EXIT = 2, NOTE_FAILED = 4, NOTE_OUTPUT = 8, NOTE_S
 
 struct probe {
     const struct health_check *check;
+    struct backlog *backlog;
     struct loop *loop;
     struct task task;
     struct timer timer;
@@ -344,16 +345,23 @@ static void on_connected(void *arg, int fd, const struct addr *to, const struct 
 {
     struct probe *p = arg;
 
-    (void)to;
     p->dial = NULL;
-    if (!err && p->check->expect.n > 0) {
+    if (err) {
+        end(p, err->text);
+    } else if (p->check->expect.n > 0) {
         watch_init(&p->socket, &p->task, fd, NOTE_SOCKET, NOTE_SOCKET);
         task_wake(&p->task, NOTE_SOCKET);
-        return;
-    }
-    if (!err)
-        (void)close(fd);
-    end(p, err ? err->text : NULL);
+    } else if (backlog_has_room(p->backlog, fd, to)) {
+        end(p, NULL);
+    } /* or else it times out, like a connection to a full backlog */
+}
+
+static void dial(struct probe *p, const struct addr *addrs, size_t count)
+{
+    if (p->check->expect.n > 0)
+        p->dial = dial_start(p->loop, addrs, count, p->mark, on_connected, p);
+    else
+        p->dial = dial_half_open(p->loop, addrs, count, p->mark, on_connected, p);
 }
 
 static void on_resolved(void *arg, const struct resolver_answer *answer, const struct err *err)
@@ -364,7 +372,7 @@ static void on_resolved(void *arg, const struct resolver_answer *answer, const s
     if (err)
         end(p, err->text);
     else
-        p->dial = dial_start(p->loop, answer->addrs, answer->count, p->mark, on_connected, p);
+        dial(p, answer->addrs, answer->count);
 }
 
 static void connect_tcp(struct probe *p, const struct probe_tools *t)
@@ -376,7 +384,7 @@ static void connect_tcp(struct probe *p, const struct probe_tools *t)
     if (c->server.n)
         p->lookup = resolver_find(t->resolver, str_cstr(c->server), on_resolved, p);
     else
-        p->dial = dial_start(t->loop, &c->at, 1, t->mark, on_connected, p);
+        dial(p, &c->at, 1);
 }
 
 /* ---- programs ---- */
@@ -536,12 +544,13 @@ static void run(struct task *t, unsigned notes)
         send_and_expect(p);
 }
 
-struct probe *probe_start(const struct probe_tools *t, const struct health_check *c, probe_fn *done,
-                          void *arg)
+struct probe *probe_start(const struct probe_tools *t, const struct health_check *c,
+                          struct backlog *backlog, probe_fn *done, void *arg)
 {
     struct probe *p = MEM_NEW(struct probe);
 
     p->check = c;
+    p->backlog = backlog;
     p->loop = t->loop;
     p->done = done;
     p->arg = arg;

@@ -8,6 +8,7 @@
  */
 #pragma once
 
+#include "cmd/agent/health/backlog.h"
 #include "mesh/os/loop.h"
 #include "mesh/schema/health_check.h"
 
@@ -33,9 +34,10 @@ struct probe_tools {
     struct resolver *resolver;
 };
 
-/* `c` has the address and port, if its kind needs them. */
-struct probe *probe_start(const struct probe_tools *t, const struct health_check *c, probe_fn *done,
-                          void *arg);
+/* `c` has the address and port, if its kind needs them. `backlog` is the check's own, and must
+ * outlive the probe too. */
+struct probe *probe_start(const struct probe_tools *t, const struct health_check *c,
+                          struct backlog *backlog, probe_fn *done, void *arg);
 enum probe_reply probe_reply(const struct probe *p); /* only during `done` */
 /* During `done`: the status of an HTTP check's response, or 0. A redirect to itself has 508. */
 unsigned probe_status(const struct probe *p);

@@ -46,6 +46,7 @@
 #include "cmd/agent/capture/path_probe.h"
 #include "cmd/agent/capture/routes.h"
 #include "mesh/os/crash.h"
+#include "mesh/os/sockdiag_queue.h"
 #include "mesh/os/spawn.h"
 
 #define SIMULATED(name) extern __typeof__(name) sim_##name __asm__("__wrap_" #name)
@@ -227,6 +228,7 @@ SIMULATED(sockdiag_list);
 SIMULATED(sockdiag_find);
 SIMULATED(sockdiag_refresh);
 SIMULATED(sockdiag_has_listener);
+SIMULATED(sockdiag_read_queue);
 SIMULATED(sockdiag_destroy);
 #endif
 

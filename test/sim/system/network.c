@@ -27,13 +27,14 @@ struct socket *socket_new(struct host *h, int domain, int type)
     static uint32_t last_inode;
     struct socket *s = sim_malloc(sizeof(*s));
 
-    *s = (struct socket){.host = h,
-                         .inode = ++last_inode,
-                         .domain = domain,
-                         .type = type,
-                         .options = {.idle_s = 7200, .interval_s = 75, .probes_max = 9},
-                         .local.family = 4,
-                         .due_us = NEVER};
+    *s = (struct socket){
+        .host = h,
+        .inode = ++last_inode,
+        .domain = domain,
+        .type = type,
+        .options = {.acks_at_once = 1, .idle_s = 7200, .interval_s = 75, .probes_max = 9},
+        .local.family = 4,
+        .due_us = NEVER};
     buf_init(&s->input, BUFFER_MAX);
     buf_init(&s->output, BUFFER_MAX);
     list_init(&s->backlog);
@@ -135,6 +136,13 @@ void socket_establish(struct socket *s, struct socket *listener)
     process_notify(s->description.owner);
 }
 
+static void open_half(struct socket *s)
+{
+    s->state = SOCKET_CONNECTED;
+    s->is_half_open = true;
+    process_notify(s->description.owner);
+}
+
 static void fail(struct socket *s, int error)
 {
     s->state = SOCKET_RESET;
@@ -204,7 +212,9 @@ static bool send_segment(struct socket *s)
     verdict = s->is_inbound && to ? kernel_guard(to, s) : kernel_guard(s, to);
     if (verdict == PACKET_DROP)
         return false;
-    if (is_syn && to && verdict == PACKET_PASS)
+    if (is_syn && to && verdict == PACKET_PASS && !s->options.acks_at_once)
+        open_half(s);
+    else if (is_syn && to && verdict == PACKET_PASS)
         socket_establish(s, to);
     else if (is_syn)
         fail(s, ECONNREFUSED);
@@ -273,6 +283,11 @@ void socket_abort(struct socket *s, int error)
 
 void socket_close(struct socket *s)
 {
+    struct socket *listener =
+        s->is_half_open && !s->options.resets_at_close ? kernel_find_listener(s) : NULL;
+
+    if (listener)
+        socket_establish(s, listener);
     while (!list_is_empty(&s->backlog)) {
         struct socket *waiting = CONTAINER(s->backlog.next, struct socket, backlog_link);
 

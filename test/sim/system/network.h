@@ -15,7 +15,7 @@ enum socket_state {
 };
 
 struct socket_options {
-    int mark, is_transparent, reuses_port, resets_at_close;
+    int mark, is_transparent, reuses_port, resets_at_close, acks_at_once;
     int keeps_alive, idle_s, interval_s, probes_max, user_timeout_ms;
 };
 
@@ -37,6 +37,7 @@ struct socket {
     struct socket *peer;    /* NULL: it is gone */
     struct host *peer_host; /* NULL: nobody has the address */
     bool is_inbound, is_closed;
+    bool is_half_open; /* connected, but the last ACK is delayed until the close */
     bool has_eof, is_shut, owes_fin, owes_reset;
     struct buf output;           /* not acknowledged yet */
     struct list_node timer_link; /* while `due_us` is set */

@@ -77,6 +77,19 @@ int sim_sockdiag_has_listener(struct sockdiag *d, const struct addr *at, struct 
     return socket_find(current->process->host, SOCK_STREAM, at) != NULL;
 }
 
+int sim_sockdiag_read_queue(struct sockdiag *d, const struct addr *at, uint16_t from_port,
+                            struct sockdiag_queue *out, struct err *err)
+{
+    const struct socket *s = socket_find(current->process->host, SOCK_STREAM, at);
+
+    if (!s)
+        return 0;
+    *out = (struct sockdiag_queue){.inode = s->inode, .backlog = SOMAXCONN};
+    for (const struct list_node *n = s->backlog.next; n != &s->backlog; n = n->next)
+        out->waiting++;
+    return 1;
+}
+
 int sim_sockdiag_destroy(struct sockdiag *d, const struct sockdiag_socket *listed, struct err *err)
 {
     struct socket *s = find(&listed->local, &listed->remote);

@@ -282,6 +282,7 @@ static int *find_option(struct socket *s, int level, int name)
         {SOL_SOCKET, SO_LINGER, &o->resets_at_close}, /* the time is always 0 */
         {SOL_SOCKET, SO_KEEPALIVE, &o->keeps_alive},
         {SOL_IP, IP_TRANSPARENT, &o->is_transparent},
+        {IPPROTO_TCP, TCP_QUICKACK, &o->acks_at_once},
         {IPPROTO_TCP, TCP_KEEPIDLE, &o->idle_s},
         {IPPROTO_TCP, TCP_KEEPINTVL, &o->interval_s},
         {IPPROTO_TCP, TCP_KEEPCNT, &o->probes_max},
@@ -331,6 +332,7 @@ static int read_tcp_info(const struct socket *s, void *out, socklen_t *size)
         .tcpi_last_data_recv = (uint32_t)((now_us - s->received_us) / 1000),
         .tcpi_last_ack_recv = (uint32_t)((now_us - s->heard_us) / 1000),
         .tcpi_bytes_acked = s->acknowledged_bytes,
+        .tcpi_segs_out = s->is_half_open ? s->retransmits + 1 : 0,
         .tcpi_segs_in = s->segments_in,
         .tcpi_data_segs_in = s->peer ? s->peer->segments_out : 0,
         .tcpi_data_segs_out = s->segments_out,

@@ -37,10 +37,11 @@ static void done(void *arg, const char *failure, const char *output)
 static void check_probe(const struct health_check *c, const char *words)
 {
     const struct probe_tools tools = {.loop = loop, .resolver = resolver_new(loop, NULL, 0)};
+    struct backlog backlog = {0};
     size_t at;
 
     got.is_over = false;
-    got.probe = probe_start(&tools, c, done, NULL);
+    got.probe = probe_start(&tools, c, &backlog, done, NULL);
     while (!got.is_over)
         loop_turn(loop, 1000);
     loop_turn(loop, 0);
