@@ -1,10 +1,9 @@
 #include "cmd/agent/health/site_backends.h"
 
-#include <unistd.h>
-
 #include "mesh/base/mem.h"
 #include "mesh/kinds/site.h"
 #include "mesh/os/dial.h"
+#include "mesh/os/half_open.h"
 #include "mesh/os/loop.h"
 #include "mesh/snapshot/snapshot.h"
 
@@ -51,7 +50,7 @@ static void on_dialled(void *arg, int fd, const struct addr *to, const struct er
 {
     (void)to;
     if (!err)
-        close(fd);
+        half_open_abort(fd);
     end_check(arg, err == NULL);
 }
 
@@ -130,8 +129,8 @@ static void run(struct task *t, unsigned notes)
             dial_cancel(b->dial);
             end_check(b, false);
         } else if (b->due_ms <= now_ms) {
-            b->dial = dial_start(s->loop, b->addrs, b->count,
-                                 s->capture ? s->settings.marks.own : 0, on_dialled, b);
+            b->dial = dial_half_open(s->loop, b->addrs, b->count,
+                                     s->capture ? s->settings.marks.own : 0, on_dialled, b);
             b->due_ms = now_ms + CONNECT_MS;
         }
         next_ms = MIN(next_ms, b->due_ms);

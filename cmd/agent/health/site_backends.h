@@ -1,7 +1,7 @@
 /* Checks whether published sites' backends outside the mesh accept connections.
  *
- * Flow:      a gateway connects to each such address when it is new, then once a minute, and more
- *            often while that fails. It sends nothing. The result goes to the server
+ * Flow:      a gateway tests each such address (mesh/os/half_open.h) when it is new, then once a
+ *            minute, and more often while that fails. The result goes to the server
  *            (cmd/server/api/problems/site_problems.h), and does not affect balancing.
  * Limits:    backends with a DNS name or a unix socket are not checked.
  * Threads:   the control thread.

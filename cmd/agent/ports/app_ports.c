@@ -3,10 +3,10 @@
 #include <errno.h>
 #include <poll.h>
 #include <sys/socket.h>
-#include <unistd.h>
 
 #include "cmd/agent/ports/container_guard.h"
 #include "mesh/base/mem.h"
+#include "mesh/os/half_open.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/sockdiag.h"
 #include "mesh/snapshot/snapshot.h"
@@ -46,10 +46,11 @@ static bool accepts(const struct addr *at, uint32_t mark)
 
     if (p.fd < 0)
         return false;
+    half_open_prepare(p.fd);
     is_accepted = setsockopt(p.fd, SOL_SOCKET, SO_MARK, &mark, sizeof(mark)) == 0 &&
                   (connect(p.fd, (struct sockaddr *)&raw, size) == 0 || errno == EINPROGRESS) &&
                   poll(&p, 1, CONNECT_MS) == 1 && p.revents == POLLOUT;
-    (void)close(p.fd); /* it carried nothing */
+    half_open_abort(p.fd);
     return is_accepted;
 }
 

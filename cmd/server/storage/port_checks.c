@@ -1,10 +1,9 @@
 #include "cmd/server/storage/port_checks.h"
 
-#include <unistd.h>
-
 #include "mesh/base/arena.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/dial.h"
+#include "mesh/os/half_open.h"
 #include "mesh/os/loop.h"
 #include "mesh/os/resolver.h"
 
@@ -44,7 +43,7 @@ static void on_dialled(void *arg, int fd, const struct addr *to, const struct er
     (void)to; /* the error names it */
     p->dial = NULL;
     if (!err)
-        close(fd);
+        half_open_abort(fd);
     end_probe(p, err);
 }
 
@@ -57,7 +56,8 @@ static void on_found(void *arg, const struct resolver_answer *answer, const stru
     if (err || !p->checks->connects)
         end_probe(p, err);
     else
-        p->dial = dial_start(p->checks->task.loop, answer->addrs, answer->count, 0, on_dialled, p);
+        p->dial =
+            dial_half_open(p->checks->task.loop, answer->addrs, answer->count, 0, on_dialled, p);
 }
 
 static void run(struct task *t, unsigned notes)
