@@ -1,6 +1,7 @@
 """One alarm for one cause, and none on a healthy day. Each incident has a mesh of its own, so that its cause must be in
 the first line of weft status. Debian's Prometheus evaluates the alerts as they are shipped, so the long run takes
-their five minutes, for all meshes at once. The short run sees an alert become pending."""
+their five minutes, after the 25 that a silence or a surge needs, for all meshes at once.
+The short run sees an alert become pending."""
 
 import contextlib
 import dataclasses
@@ -113,10 +114,12 @@ class Incident:
     blamed: str = ""  # in the text of weft status
     is_short: bool = False
     severity: str = "critical"
+    past_s: int = 0  # of healthy calls
 
 
 STORE = {"destination_service": "store.default.svc.cluster.local"}
 FAILS = "store.default fails"
+STEADY_S = 27 * 60
 # fmt: off
 TABLE = [
     Incident(bad_release, FAILS, "WeftServiceFails", STORE, 2, "instance store was restarted", is_short=True),
@@ -126,8 +129,9 @@ TABLE = [
              severity="warning"),
     Incident(database_turns_away, "db.default seems to turn its clients away", "WeftFinding", {"service": "db"}, 1),
     Incident(silence, "gateway edge.default has lost its calls", "WeftFinding", {"kind": "silent"}, 1,
-             severity="warning"),
-    Incident(surge, "gateway edge.default gets", "WeftFinding", {"kind": "surge"}, severity="warning"),
+             severity="warning", past_s=STEADY_S),
+    Incident(surge, "gateway edge.default gets", "WeftFinding", {"kind": "surge"}, 1,
+             severity="warning", past_s=STEADY_S),
     Incident(zone, "zone eu/b is cut off or down: 3 of its 3 hosts", "WeftPlaceFails", {"at_zone": "eu/b"}, 3),
     Incident(only_host, "host store is away", "WeftPlaceFails", {"at_host": "store"}, 3),
 ]
@@ -149,6 +153,7 @@ def shops(request):
             stories[story] = s = Shop(stack.enter_context(Mesh()))
             steps = story(s)
             running.append((s, steps, next(steps)))
+        time.sleep(max(p["incident"].past_s for p in chosen))
         for s, steps, (service, count) in running:
             wait_until("it has a past", lambda s=s, x=service, n=count: s.count(x) >= n, 2 * PATIENCE, every=1)
             assert s.status().startswith("status      OK"), s.status()

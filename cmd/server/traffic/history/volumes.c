@@ -13,7 +13,6 @@
 #define DELAY_MS    3000 /* until the calls of a step are all reported */
 #define LEAST_STEPS 3    /* that a change must last */
 #define RAMP_STEPS  12   /* within which a surge builds up */
-#define START_STEPS 6    /* within which the calls of a new mesh begin */
 #define BLOCK_CALLS 50   /* enough to tell a change from chance */
 #define BLOCK_STEPS 30   /* at most */
 #define SURGE_TIMES 8
@@ -26,7 +25,6 @@ struct volume {
     int64_t first_step, last_step;      /* that had calls */
     uint32_t steps[2][STEPS];           /* by is_repeat */
     uint32_t sums[SLOTS], peaks[SLOTS]; /* the calls of a slot, and of its busiest step */
-    int64_t mesh_step;                  /* the first_step of the oldest party, during a review */
     enum volume_state state;
     /* of a change; at limit_step the new level is accepted as normal */
     int64_t since_step, limit_step;
@@ -233,27 +231,12 @@ static bool is_full(struct span s)
     return s.count > SPAN_STEPS - BLOCK_STEPS;
 }
 
-/* True if a party had hardly any calls before these steps. They then serve as its baseline, however
- * few they are. But calls to a service that began later than the mesh's first calls may be a batch
- * job, so they count only if they last. */
-static bool is_whole_life(const struct volume *v, int64_t end, struct span s, int64_t block)
-{
-    int64_t slot = end / SLOT_STEPS;
-    double others = slot_sum(v, slot - SLOTS, slot + SLOTS / 8) -
-                    sum(v, v->last_step + 1, v->last_step + 1 - (end - s.count - block));
-
-    if (v->party.kind != PARTY_GATEWAY && s.count < SLOT_STEPS &&
-        end - s.count - block > v->mesh_step + START_STEPS)
-        return false;
-    return s.count >= 2 * block && 4 * others <= s.mean * (double)s.count;
-}
-
 static void begin(struct volume *v, enum volume_state state, int64_t since, struct span s)
 {
     v->state = state;
     v->since_step = since;
     v->usual = s.mean;
-    v->limit_step = since + (is_full(s) ? DAY_SLOTS * SLOT_STEPS : 30 * s.count);
+    v->limit_step = since + DAY_SLOTS * SLOT_STEPS;
 }
 
 /* ---- silence ---- */
@@ -299,8 +282,8 @@ static bool is_usual_break(const struct volume *v, int64_t step, double usual)
 }
 
 /* Look for a loss of traffic in the steps before `end`. The step in which the calls stopped lies
- * between the quiet steps and the steady ones. `is_finest`: no shorter block has enough calls. */
-static bool find_silence(struct volume *v, int64_t end, int64_t block, bool is_finest)
+ * between the quiet steps and the steady ones. */
+static bool find_silence(struct volume *v, int64_t end, int64_t block)
 {
     int64_t quiet = MAX(block, LEAST_STEPS);
 
@@ -311,8 +294,7 @@ static bool find_silence(struct volume *v, int64_t end, int64_t block, bool is_f
             20 * mean(v, end, end - since - 1) > mean(v, since, block))
             continue;
         s = find_steady(v, since, block);
-        if (3 * mean(v, since, block) < 2 * s.mean ||
-            !(is_full(s) || (is_finest && is_whole_life(v, since, s, block))))
+        if (3 * mean(v, since, block) < 2 * s.mean || !is_full(s))
             continue;
         if (is_usual_break(v, since, s.mean))
             return false;
@@ -332,9 +314,7 @@ static void look_for_silence(struct volume *v, int64_t end)
     if (20 * mean(v, end, LEAST_STEPS) >= busiest)
         return;
     for (size_t i = 0; i < COUNT(blocks); i++) {
-        bool is_finest = i == 0 || busiest * (double)blocks[i - 1] < 2 * BLOCK_CALLS;
-
-        if (find_silence(v, end, blocks[i], is_finest))
+        if (find_silence(v, end, blocks[i]))
             return;
     }
 }
@@ -364,7 +344,7 @@ static void look_for_surge(struct volume *v, int64_t end)
         int64_t since = end - LEAST_STEPS - ramp;
         struct span s = {.count = MIN(since - v->first_step - 1, SPAN_STEPS)};
 
-        if (s.count < 2 || (v->party.kind != PARTY_GATEWAY && !is_full(s)))
+        if (!is_full(s))
             return;
         s.mean = mean(v, since, s.count);
         if (least < SURGE_TIMES * s.mean || sum(v, since, s.count) < BLOCK_CALLS / 5.0 ||
@@ -460,15 +440,11 @@ static void review(const struct volumes *all, struct volume *v, int64_t end,
 void volumes_review(struct volumes *all, int64_t now_ms, const struct volume_reviewer *r)
 {
     int64_t end = (now_ms - DELAY_MS) / STEP_MS;
-    int64_t mesh_step = end;
     const struct map_entry *e;
 
-    for (size_t i = 0; (e = map_each(&all->by_party, &i));)
-        mesh_step = MIN(mesh_step, ((const struct volume *)e->value)->first_step);
     for (size_t i = 0; (e = map_each(&all->by_party, &i));) {
         struct volume *v = e->value;
 
-        v->mesh_step = mesh_step;
         /* If the clock was set back, the counts lie in the future. */
         if (v->last_step < end - SLOTS * SLOT_STEPS || v->last_step > end + SLOT_STEPS)
             volume_free(map_del(&all->by_party, e->key));

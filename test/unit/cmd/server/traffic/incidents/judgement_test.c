@@ -107,6 +107,11 @@ static const struct day healthy_days[] = {
      {CALLS("ui", "web", 5, .ms = 5, .until_s = 400), CALLS("cron", "web", 0.01, .ms = 70000, .from_s = 400)}, 1200},
     {"a caller joins the mesh",
      {CALLS("10.0.0.9", "web", 8, .until_s = OLD_S), CALLS("ui", "web", 8, .from_s = OLD_S + 5), CALLS("cron", "web", 20, )}, OLD_S + 400},
+    {"a new site is tested for 40 s", {CALLS("edge", "web", 10, .until_s = 40)}, 300},
+    {"a new site is tested for twenty minutes", {CALLS("edge", "web", 10, .until_s = 1200)}, 1500},
+    {"a new site is visited, and then tested",
+     {CALLS("edge", "web", 0.5, ), CALLS("edge", "web", 50, .from_s = 120, .until_s = 300)}, 600},
+    {"a new service is tested from outside", {CALLS("10.0.0.9", "web", 10, .until_s = 120)}, 300},
 };
 /* clang-format on */
 
@@ -135,115 +140,118 @@ struct incident_row {
     const char *summary; /* how it begins */
     unsigned victims, within_s;
     struct flow flows[9];
-    enum { GUESS, FACT } grade; /* a guess is a warning, and a fact is critical */
+    enum { GUESS, FACT } grade;       /* a guess is a warning, and a fact is critical */
+    enum { ANY_AGE, OLD, YOUNG } age; /* of the mesh; a young one has no silence and no surge */
 };
 
 /* clang-format off */
 static const struct incident_row incidents[] = {
     {"store.a fails: the application answered with status 500", 2, 20,
      {WELL("edge", "front", 3, ), WELL("front", "middle", 3, ), WELL("middle", "store", 3, ),
-      SICK("edge", "front", 3, .status = 500), SICK("front", "middle", 3, .status = 500), SICK("middle", "store", 3, .status = 500)}, FACT},
+      SICK("edge", "front", 3, .status = 500), SICK("front", "middle", 3, .status = 500), SICK("middle", "store", 3, .status = 500)}, FACT, ANY_AGE},
     {"store.a hangs", 1, 30,
      {WELL("ui", "front", 3, ), WELL("front", "store", 3, ),
-      SICK("ui", "front", 3, .ms = NEVER_MS), SICK("front", "store", 3, .ms = NEVER_MS)}, GUESS},
+      SICK("ui", "front", 3, .ms = NEVER_MS), SICK("front", "store", 3, .ms = NEVER_MS)}, GUESS, ANY_AGE},
     {"store.a does not answer before its callers give up", 1, 30,
      {WELL("ui", "front", 3, ), WELL("front", "store", 3, ),
-      SICK("ui", "front", 3, .status = 504, .ms = 2001), SICK("front", "store", 3, .ms = 2000, LEFT)}, FACT},
+      SICK("ui", "front", 3, .status = 504, .ms = 2001), SICK("front", "store", 3, .ms = 2000, LEFT)}, FACT, ANY_AGE},
     {"store.a is slow: a call takes about 2000 ms instead of 150 ms", 1, 55,
      {WELL("ui", "front", 4, .ms = 160), WELL("front", "store", 4, .ms = 150),
-      SICK("ui", "front", 4, .ms = 2010), SICK("front", "store", 4, .ms = 2000)}, GUESS},
+      SICK("ui", "front", 4, .ms = 2010), SICK("front", "store", 4, .ms = 2000)}, GUESS, ANY_AGE},
     /* too little for a finding of its own, but each call of front makes five */
     {"store.a is slow: a call takes about 200 ms instead of 2 ms", 1, 55,
      {WELL("ui", "front", 4, .ms = 12), WELL("front", "store", 20, .ms = 2),
-      SICK("ui", "front", 4, .ms = 1002), SICK("front", "store", 20, .ms = 200)}, GUESS},
+      SICK("ui", "front", 4, .ms = 1002), SICK("front", "store", 20, .ms = 200)}, GUESS, ANY_AGE},
     {"store.a rejects the calls: an AuthorizationPolicy", 1, 75,
      {WELL("ui", "front", 3, ), WELL("front", "store", 3, ),
-      SICK("ui", "front", 3, .status = 500), SICK("front", "store", 3, .outcome = OUTCOME_ACCESS_DENIED)}, FACT},
+      SICK("ui", "front", 3, .status = 500), SICK("front", "store", 3, .outcome = OUTCOME_ACCESS_DENIED)}, FACT, ANY_AGE},
     /* One caller has lost its path. */
     {"store.a rejects the calls from cron.a", 0, 75,
-     {CALLS("ui", "store", 9, ), WELL("cron", "store", 2, ), SICK("cron", "store", 2, .status = 404)}, FACT},
+     {CALLS("ui", "store", 9, ), WELL("cron", "store", 2, ), SICK("cron", "store", 2, .status = 404)}, FACT, ANY_AGE},
     {"pay.example.com fails: connecting", 1, 30,
      {WELL("ui", "front", 3, ), WELL("front", "?pay.example.com", 3, ),
-      SICK("ui", "front", 3, .status = 500), SICK("front", "?pay.example.com", 3, .outcome = OUTCOME_CONNECT_TIMEOUT)}, FACT},
+      SICK("ui", "front", 3, .status = 500), SICK("front", "?pay.example.com", 3, .outcome = OUTCOME_CONNECT_TIMEOUT)}, FACT, ANY_AGE},
     {"db.a seems to turn its clients away", 1, 75,
      {WELL("ui", "front", 3, ), WELL("front", "db", 3, .ms = 20, .bytes = 900),
-      SICK("ui", "front", 3, .status = 500), SICK("front", "db", 3, .ms = 3, .bytes = 150)}, FACT},
+      SICK("ui", "front", 3, .status = 500), SICK("front", "db", 3, .ms = 3, .bytes = 150)}, FACT, ANY_AGE},
     /* The connections of pools seldom end. The database refuses them, or a lock holds them. */
     {"db.a seems to be at fault", 2, 25,
      {WELL("ui", "front", 3, ), WELL("ui", "bills", 3, ), WELL("front", "db", 0.01, .ms = 9000, .bytes = 900000),
       SICK("ui", "front", 3, .status = 500), SICK("front", "db", 1, .ms = 3, .bytes = 150),
-      SICK("ui", "bills", 3, .status = 500), SICK("bills", "db", 1, .ms = 5000, .bytes = 700)}, FACT},
+      SICK("ui", "bills", 3, .status = 500), SICK("bills", "db", 1, .ms = 5000, .bytes = 700)}, FACT, ANY_AGE},
     /* It connects as often as before. */
     {"front.a fails", 0, 20,
-     {WELL("ui", "front", 3, ), CALLS("front", "db", 3, .ms = 20, .bytes = 900), SICK("ui", "front", 3, .status = 500)}, FACT},
+     {WELL("ui", "front", 3, ), CALLS("front", "db", 3, .ms = 20, .bytes = 900), SICK("ui", "front", 3, .status = 500)}, FACT, ANY_AGE},
     {"front.a fails", 0, 20,
-     {SICK("ui", "front", 3, .status = 500), SICK("front", "db", 3, .ms = 20, .bytes = 900)}, FACT},
+     {SICK("ui", "front", 3, .status = 500), SICK("front", "db", 3, .ms = 20, .bytes = 900)}, FACT, ANY_AGE},
     {"store.a fails at instance store2", 1, 30,
      {CALLS("ui", "front", 6, ), CALLS("front", "store", 6, ), WELL("front", "store", 6, .instance = "store2"),
-      SICK("ui", "front", 6, .status = 500), SICK("front", "store", 6, .status = 500, .instance = "store2")}, FACT},
+      SICK("ui", "front", 6, .status = 500), SICK("front", "store", 6, .status = 500, .instance = "store2")}, FACT, ANY_AGE},
     /* all on one host, which calls as itself */
     {"store.a fails", 2, 20,
      {SICK("edge", "front", 3, .status = 500, .ms = 6, .instance = "h"), SICK("@h", "middle", 3, .status = 500, .ms = 4, .instance = "h"),
-      SICK("@h", "store", 3, .status = 500, .ms = 2, .instance = "h")}, FACT},
+      SICK("@h", "store", 3, .status = 500, .ms = 2, .instance = "h")}, FACT, ANY_AGE},
     /* they call each other */
     {"store.a fails", 1, 20,
-     {SICK("front", "store", 3, .status = 500, .ms = 2), SICK("store", "front", 3, .status = 500, .ms = 9)}, FACT},
+     {SICK("front", "store", 3, .status = 500, .ms = 2), SICK("store", "front", 3, .status = 500, .ms = 9)}, FACT, ANY_AGE},
     /* the clients leave sooner than answers used to come */
     {"web.a does not answer", 0, 30,
-     {WELL("ui", "web", 5, .ms = 900), SICK("ui", "web", 5, .ms = 400, LEFT)}, FACT},
+     {WELL("ui", "web", 5, .ms = 900), SICK("ui", "web", 5, .ms = 400, LEFT)}, FACT, ANY_AGE},
     /* a part of the calls hangs */
     {"web.a does not answer", 0, 40,
-     {CALLS("ui", "web", 8, ), WELL("ui", "web", 2, ), SICK("ui", "web", 2, .ms = 3000, LEFT)}, FACT},
+     {CALLS("ui", "web", 8, ), WELL("ui", "web", 2, ), SICK("ui", "web", 2, .ms = 3000, LEFT)}, FACT, ANY_AGE},
     {"web.a hangs", 0, 100,
-     {CALLS("ui", "web", 8, ), WELL("ui", "web", 2, ), SICK("ui", "web", 2, .ms = NEVER_MS)}, GUESS},
+     {CALLS("ui", "web", 8, ), WELL("ui", "web", 2, ), SICK("ui", "web", 2, .ms = NEVER_MS)}, GUESS, ANY_AGE},
     {"web.a hangs: calls wait for an answer of web2", 0, 30,
-     {CALLS("ui", "web", 4, ), WELL("ui", "web", 4, .instance = "web2"), SICK("ui", "web", 4, .ms = NEVER_MS, .instance = "web2")}, GUESS},
+     {CALLS("ui", "web", 4, ), WELL("ui", "web", 4, .instance = "web2"), SICK("ui", "web", 4, .ms = NEVER_MS, .instance = "web2")}, GUESS, ANY_AGE},
     /* it has never answered */
-    {"web.a does not answer", 0, 35, {SICK("ui", "web", 3, .ms = 1000, LEFT)}, FACT},
-    {"web.a hangs", 0, 55, {SICK("ui", "web", 3, .ms = NEVER_MS)}, GUESS},
+    {"web.a does not answer", 0, 35, {SICK("ui", "web", 3, .ms = 1000, LEFT)}, FACT, ANY_AGE},
+    {"web.a hangs", 0, 55, {SICK("ui", "web", 3, .ms = NEVER_MS)}, GUESS, ANY_AGE},
     /* a service of long polls */
-    {"web.a hangs", 0, 95, {WELL("ui", "web", 2, .ms = 30000), SICK("ui", "web", 2, .ms = NEVER_MS)}, GUESS},
-    {"gateway edge.a has lost its calls", 1, 55, {WELL("edge", "web", 8, )}, GUESS},
-    {"web.a has lost its calls from outside", 0, 55, {WELL("edge", "web", 8, ), CALLS("edge", "blog", 5, )}, GUESS},
+    {"web.a hangs", 0, 95, {WELL("ui", "web", 2, .ms = 30000), SICK("ui", "web", 2, .ms = NEVER_MS)}, GUESS, ANY_AGE},
+    {"gateway edge.a has lost its calls", 1, 55, {WELL("edge", "web", 8, )}, GUESS, OLD},
+    {"web.a has lost its calls from outside", 0, 55, {WELL("edge", "web", 8, ), CALLS("edge", "blog", 5, )}, GUESS, OLD},
     {"gateway edge.a has lost its calls", 1, 55,
-     {WELL("edge", "web", 8, ), CALLS("edge", "web", 3, .status = 404), CALLS("edge", NO_ROUTE, 0.2, .outcome = OUTCOME_NO_ROUTE)}, GUESS},
-    {"gateway edge.a gets ", 0, 50, {CALLS("edge", "web", 3, ), SICK("edge", "web", 40, )}, GUESS},
+     {WELL("edge", "web", 8, ), CALLS("edge", "web", 3, .status = 404), CALLS("edge", NO_ROUTE, 0.2, .outcome = OUTCOME_NO_ROUTE)}, GUESS, OLD},
+    {"gateway edge.a gets ", 1, 50, {CALLS("edge", "web", 3, ), SICK("edge", "web", 40, )}, GUESS, OLD},
     {"gateway edge.a gets ", 2, 50,
      {CALLS("edge", "web", 3, ), CALLS("web", "store", 3, ), SICK("edge", "web", 30, ),
-      CALLS("edge", "web", 10, .status = 500, .from_s = 6), CALLS("web", "store", 10, .outcome = OUTCOME_OVERFLOW, .from_s = 6)}, FACT},
+      CALLS("edge", "web", 10, .status = 500, .from_s = 6), CALLS("web", "store", 10, .outcome = OUTCOME_OVERFLOW, .from_s = 6)}, FACT, OLD},
     {"gateway edge.a serves hardly any call: no virtual host", 2, 75,
-     {WELL("edge", "web", 8, ), SICK("edge", NO_ROUTE, 8, .outcome = OUTCOME_NO_ROUTE)}, FACT},
-    {"web.a rejects the calls", 1, 75, {WELL("edge", "web", 8, ), SICK("edge", "web", 8, .status = 404)}, FACT},
+     {WELL("edge", "web", 8, ), SICK("edge", NO_ROUTE, 8, .outcome = OUTCOME_NO_ROUTE)}, FACT, OLD},
+    {"web.a rejects the calls", 1, 75, {WELL("edge", "web", 8, ), SICK("edge", "web", 8, .status = 404)}, FACT, OLD},
     /* A pool of ten, and a monitor that has always got 401. The database stops. */
     {"db.a fails: the endpoint could not be reached", 1, 40,
      {WELL("ui", "api", 3, ), CALLS("monitor", "api", 0.5, .status = 401), SICK("ui", "api", 3, .status = 500, .ms = 3000),
-      SICK("api", "db", 0.25, .bytes = 1, .outcome = OUTCOME_CONNECT_FAILED)}, FACT},
+      SICK("api", "db", 0.25, .bytes = 1, .outcome = OUTCOME_CONNECT_FAILED)}, FACT, OLD},
     /* It is cut off: the connections wait, and new ones are made only after two minutes. */
     {"db.a ", 1, 30,
      {WELL("ui", "api", 3, ), SICK("ui", "api", 3, .status = 500, .ms = 3000), POOL("api", "db", 10, .from_s = 1, .until_s = 120),
-      CALLS("api", "db", 0.2, .ms = 10000, .bytes = 1, .outcome = OUTCOME_CONNECT_TIMEOUT, .from_s = 120)}, FACT},
+      CALLS("api", "db", 0.2, .ms = 10000, .bytes = 1, .outcome = OUTCOME_CONNECT_TIMEOUT, .from_s = 120)}, FACT, OLD},
+    {"gateway edge.a serves hardly any call: no virtual host", 0, 75,
+     {WELL("edge", "web", 8, ), SICK("edge", NO_ROUTE, 8, .outcome = OUTCOME_NO_ROUTE)}, FACT, YOUNG},
     /* Its password changes, and the sessions are ended. */
     {"db.a seems to", 1, 70,
      {WELL("ui", "api", 3, ), SICK("ui", "api", 3, .status = 500, .ms = 3000), WELL("api", "db", 0.3, .ms = 30000, .bytes = 90000),
-      SICK("api", "db", 0.4, .ms = 30, .bytes = 600)}, FACT},
+      SICK("api", "db", 0.4, .ms = 30, .bytes = 600)}, FACT, ANY_AGE},
     /* A table is locked. Requests wait 30 s for the pool, and the worker has always waited. */
     {"db.a does not answer: the connections wait for it", 2, 45,
      {WELL("ui", "api", 3, ), SICK("ui", "api", 3, .status = 500, .ms = 30000), POOL("api", "db", 10, .from_s = 1),
       WELL("ui", "bills", 3, ), SICK("ui", "bills", 3, .status = 500, .ms = 3000), POOL("bills", "db", 5, .from_s = 1),
-      POOL("api", "queue", 4, )}, FACT},
-    {"api.a fails", 0, 20, {WELL("ui", "api", 3, ), SICK("ui", "api", 3, .status = 500), POOL("api", "queue", 4, )}, FACT},
+      POOL("api", "queue", 4, )}, FACT, ANY_AGE},
+    {"api.a fails", 0, 20, {WELL("ui", "api", 3, ), SICK("ui", "api", 3, .status = 500), POOL("api", "queue", 4, )}, FACT, ANY_AGE},
     /* A program that is no service calls the database on its own host, and so calls as it. */
     {"db.a fails: the endpoint could not be reached", 0, 40,
-     {WELL("db", "db", 3, .ms = 5, .bytes = 90), SICK("db", "db", 3, .bytes = 1, .outcome = OUTCOME_CONNECT_FAILED)}, FACT},
-    {"db.a hangs", 0, 75, {WELL("cron", "db", 2, .ms = 5, .bytes = 90), SICK("cron", "db", 2, .ms = NEVER_MS, UNANSWERED)}, GUESS},
+     {WELL("db", "db", 3, .ms = 5, .bytes = 90), SICK("db", "db", 3, .bytes = 1, .outcome = OUTCOME_CONNECT_FAILED)}, FACT, ANY_AGE},
+    {"db.a hangs", 0, 75, {WELL("cron", "db", 2, .ms = 5, .bytes = 90), SICK("cron", "db", 2, .ms = NEVER_MS, UNANSWERED)}, GUESS, ANY_AGE},
     {"db.a fails", 0, 45,
-     {WELL("cron", "db", 2, .ms = 5, .bytes = 90), SICK("cron", "db", 2, .ms = 2000, UNANSWERED, .outcome = OUTCOME_TUNNEL_DONE)}, FACT},
+     {WELL("cron", "db", 2, .ms = 5, .bytes = 90), SICK("cron", "db", 2, .ms = 2000, UNANSWERED, .outcome = OUTCOME_TUNNEL_DONE)}, FACT, ANY_AGE},
     /* A token has expired, beside a monitor that never had one. */
     {"web.a rejects the calls from cron.a", 0, 75,
-     {CALLS("ui", "web", 3, ), CALLS("monitor", "web", 4, .status = 401), WELL("cron", "web", 2, ), SICK("cron", "web", 2, .status = 401)}, FACT},
+     {CALLS("ui", "web", 3, ), CALLS("monitor", "web", 4, .status = 401), WELL("cron", "web", 2, ), SICK("cron", "web", 2, .status = 401)}, FACT, ANY_AGE},
     /* It has never been served. */
     {"web.a rejects the calls from cron.a", 0, 30,
-     {CALLS("ui", "web", 3, ), SICK("cron", "web", 2, .outcome = OUTCOME_ACCESS_DENIED)}, GUESS},
+     {CALLS("ui", "web", 3, ), SICK("cron", "web", 2, .outcome = OUTCOME_ACCESS_DENIED)}, GUESS, ANY_AGE},
 };
 /* clang-format on */
 
@@ -304,8 +312,7 @@ static void run_incident(const struct incident_row *row, unsigned at_s, uint64_t
     victims = node_get(world_findings(INCIDENTS_ACTIVE)->first, STR("victims"));
     count = victims ? victims->count : 0;
     check_cause(row->summary, "after three minutes");
-    /* In an old mesh, a surge is found at each service too. */
-    if (count < row->victims || (count > row->victims && at_s == YOUNG_S))
+    if (count < row->victims || (count > row->victims && (at_s == YOUNG_S || row->age == OLD)))
         fail_msg("%s has %zu victims", row->summary, count);
     page = world_alerts();
     if (count_lines(world_pages()) != (row->grade == FACT))
@@ -321,8 +328,12 @@ static void run_incident(const struct incident_row *row, unsigned at_s, uint64_t
 
 TEST(an_incident_has_one_cause_which_comes_first_and_alerts_once)
 {
-    for (unsigned i = 0; i < COUNT(incidents) * SEEDS; i++)
-        run_incident(&incidents[i / SEEDS], i % SEEDS == 0 ? OLD_S : YOUNG_S, i);
+    for (unsigned i = 0; i < COUNT(incidents) * SEEDS; i++) {
+        const struct incident_row *row = &incidents[i / SEEDS];
+        const bool is_old = row->age == ANY_AGE ? i % SEEDS == 0 : row->age == OLD;
+
+        run_incident(row, is_old ? OLD_S : YOUNG_S, i);
+    }
 }
 
 TEST(faults_that_do_not_explain_each_other_are_two_causes)
@@ -736,14 +747,14 @@ TEST(a_silence_lasts_until_calls_return_or_it_is_expected)
 
 TEST(a_gateway_that_has_not_reported_is_not_silent)
 {
-    static const struct flow flows[] = {CALLS("edge", "web", 8, .until_s = 100), {0}};
+    static const struct flow flows[] = {CALLS("edge", "web", 8, .until_s = OLD_S), {0}};
 
     world_begin(1);
-    world_run_until(flows, 100);
+    world_run_until(flows, OLD_S);
     world_host(STR("edge1"), "edge")->state = ROSTER_UNHEARD;
     world_host(STR("web1"), "web")->state = ROSTER_UNHEARD;
     (void)world_host(STR("ui1"), "ui");
-    world_run_until(flows, 200);
+    world_run_until(flows, OLD_S + 100);
     CHECK_INT(world_findings(INCIDENTS_ALL)->count, 0);
     world_host(STR("edge1"), "edge")->state = ROSTER_STOPPED;
     world_round(flows);
