@@ -300,6 +300,8 @@ static void run(struct task *t, unsigned notes)
         agent_acknowledge(a);
         malloc_trim(0); /* commits, and the text of the state, pass through many times the memory that they leave behind */
     }
+    if (notes & NOTE_LISTINGS)
+        agent_follow_listings(a);
     if (notes & NOTE_SIGNAL)
         take_signals(a);
     if (notes & NOTE_CAPTURE)
@@ -745,6 +747,7 @@ static void stop_serving(struct agent *a)
 {
     timer_stop(&a->save_timer);
     timer_stop(&a->drain_timer);
+    timer_stop(&a->listings_timer);
     close_parts(a);
     watch_close(&a->signals);
     task_forget(&a->task);
@@ -757,6 +760,7 @@ static int start_serving(struct agent *a, struct err *err)
     task_init(&a->task, a->state.loop, run);
     timer_init(&a->save_timer, &a->task, NOTE_SAVE);
     timer_init(&a->drain_timer, &a->task, NOTE_DRAIN);
+    timer_init(&a->listings_timer, &a->task, NOTE_LISTINGS);
     if (catch_signals(a, err)) /* before threads start: they inherit the mask */
         return -1;
     if (open_parts(a, err)) {

@@ -31,6 +31,7 @@
 #include "cmd/agent/state/reserve.h"
 #include "cmd/agent/state/start_behaviours.h"
 #include "cmd/agent/state/subscriptions.h"
+#include "cmd/agent/state/uplink.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -41,9 +42,10 @@
 #include "mesh/os/problems.h"
 #include "proxy/proxy.h"
 
-#define SAVE_MS       100 /* after a change, so that a burst is written once */
-#define SAVE_AGAIN_MS 5000
-#define IDLE_CHECK_MS 3600000 /* of subscriptions */
+#define SAVE_MS         100 /* after a change, so that a burst is written once */
+#define SAVE_AGAIN_MS   5000
+#define HOSTS_RETURN_MS 20000   /* see BACKOFF_OUTAGE_MS */
+#define IDLE_CHECK_MS   3600000 /* of subscriptions */
 
 void agent_note_ready(struct agent *a)
 {
@@ -133,14 +135,18 @@ static void adopt(struct agent *a, struct snapshot *s)
     timer_in(&a->save_timer, a->is_save_awaited ? 0 : SAVE_MS);
 }
 
-/* Pass the listings of `held` to the parts that answer Consul's clients. */
-static void follow_listings(struct agent *a)
+/* A server that was cut off has lost the other hosts too, and they return one by one. */
+void agent_follow_listings(struct agent *a)
 {
     const struct self *self = &a->state.self;
     const struct caller caller = model_caller(self->services, self->service_count, self->ns);
+    const int64_t back_ms = a->state.uplink ? a->state.uplink->back_ms : 0;
+    const bool awaits_hosts = back_ms && loop_now_ms(a->state.loop) < back_ms + HOSTS_RETURN_MS;
     struct listings *before = a->state.listings;
 
-    a->state.listings = listings_read(&a->state.held, caller.ns, before);
+    if (awaits_hosts)
+        timer_set(&a->listings_timer, back_ms + HOSTS_RETURN_MS);
+    a->state.listings = listings_read(&a->state.held, caller.ns, before, awaits_hosts);
     if (a->state.listings != before) {
         consul_reader_follow(consul_reader(a->parts.consul));
         if (a->parts.names)
@@ -226,7 +232,7 @@ int agent_commit_endpoints(struct agent *a, struct resources *r, struct str epoc
     a->state.revision = revision;
     a->catalog_is_old = true;
     names_follow_endpoints(a->parts.names);
-    follow_listings(a);
+    agent_follow_listings(a);
     if (members_move)
         redirect_members(a);
     if (has_roles) /* predecessors have the connections of pools, and read what is saved */
@@ -351,7 +357,7 @@ int agent_compile_commit(struct agent *a, struct resources *r, struct str epoch,
     resources_done(&a->state.held);
     a->state.held = *r;
     coverage_take_selectors(a->state.coverage, r);
-    follow_listings(a);
+    agent_follow_listings(a);
     return 0;
 }
 
@@ -400,7 +406,7 @@ void agent_compile_again(struct agent *a)
     s = build(a, &a->state.catalog, &f);
     if (s) {
         adopt(a, s);
-        follow_listings(a); /* the callers' namespace may have changed */
+        agent_follow_listings(a); /* the callers' namespace may have changed */
         host_problems_set_warnings(&a->parts, &f);
     } else if (findings_err(&f, &err)) {
         log_error("the change of own services cannot be built, keeping what runs: %s", err.text);

@@ -21,7 +21,7 @@
 #include "cmd/agent/state/state.h"
 #include "mesh/base/hash.h"
 
-enum { NOTE_SIGNAL = 1, NOTE_SAVE = 2, NOTE_DRAIN = 8, NOTE_CAPTURE = 16 };
+enum { NOTE_SIGNAL = 1, NOTE_SAVE = 2, NOTE_LISTINGS = 4, NOTE_DRAIN = 8, NOTE_CAPTURE = 16 };
 
 struct agent {
     struct agent_state state;
@@ -51,7 +51,7 @@ struct agent {
     struct access_log_file access_log;
 
     struct task task;
-    struct timer save_timer, drain_timer;
+    struct timer save_timer, drain_timer, listings_timer;
     struct watch signals;
     struct watch capture_watch;                 /* of a plan under way; fd -1: none */
     uint8_t capture_digest[HASH_BYTES];         /* of the last plan */
@@ -76,6 +76,8 @@ int agent_commit_catalog(struct agent *a, struct catalog *c, struct findings *f)
 /* Report readiness once traffic is captured. If the rules are refused, that is logged, and the
  * agent serves anyway. */
 void agent_note_ready(struct agent *a);
+/* Pass the listings of `held` to the parts that answer Consul's clients. */
+void agent_follow_listings(struct agent *a);
 /* Read the catalog again if it is old, and discard the findings. */
 void agent_read_catalog_again(struct agent *a);
 /* Follow the containers of this host, the ports that are published to them, and the registrations

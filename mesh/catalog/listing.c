@@ -264,7 +264,31 @@ static void read_checks(const struct node *n, const struct node *list, struct ar
     qsort(one->checks, one->check_count, sizeof(*one->checks), compare_checks);
 }
 
-static void read_instance(const struct node *n, struct arena *nodes, struct listing *l)
+static int compare_instances(const void *x, const void *y)
+{
+    const struct listed_instance *a = x, *b = y;
+    int order = str_cmp(a->host, b->host);
+
+    return order ? order : str_cmp(a->id, b->id);
+}
+
+/* `former` may be NULL. */
+static void await_host(struct listed_instance *one, const struct listing *former, struct listing *l)
+{
+    const struct listed_instance *was =
+        former && former->count > 0
+            ? bsearch(one, former->instances, former->count, sizeof(*one), compare_instances)
+            : NULL;
+
+    if (!was || was->is_host_lost)
+        return;
+    one->is_host_lost = false;
+    one->status = was->status;
+    l->has_awaited_host = true;
+}
+
+static void read_instance(const struct node *n, const struct listing *former, struct arena *nodes,
+                          struct listing *l)
 {
     struct arena *a = &l->part.arena;
     struct str instance = node_text(n, "instance"), text = node_text(n, "consul");
@@ -290,20 +314,14 @@ static void read_instance(const struct node *n, struct arena *nodes, struct list
         one.status = LISTED_CRITICAL;
     one.is_unchecked = node_is_true(n, "unchecked");
     one.is_host_lost = node_is_true(n, "lost");
+    if (one.is_host_lost && !node_is_true(n, "drained"))
+        await_host(&one, former, l);
     checks = consul ? node_get(consul, STR("Checks")) : NULL;
     read_checks(n, checks && checks->kind == NODE_LIST ? checks : NULL, a, &one);
     l->instances[l->count++] = one;
 }
 
-static int compare_instances(const void *x, const void *y)
-{
-    const struct listed_instance *a = x, *b = y;
-    int order = str_cmp(a->host, b->host);
-
-    return order ? order : str_cmp(a->id, b->id);
-}
-
-static struct listing *read_listing(const struct resource *r)
+static struct listing *read_listing(const struct resource *r, const struct listing *former)
 {
     struct listing *l = part_new(sizeof(*l));
     const struct node *list = NULL;
@@ -323,7 +341,7 @@ static struct listing *read_listing(const struct resource *r)
         l->is_known = true;
         l->instances = ARENA_ARRAY(&l->part.arena, list->count + 1, struct listed_instance);
         for (const struct node *one = list->first; one; one = one->next)
-            read_instance(one, &nodes, l);
+            read_instance(one, former, &nodes, l);
         qsort(l->instances, l->count, sizeof(*l->instances), compare_instances);
     }
     arena_done(&nodes);
@@ -353,20 +371,19 @@ static void release_listings(struct part *p)
     map_done(&all->by_name);
 }
 
-static struct listing *find_unchanged(const struct listings *before, const struct resource *r)
+static bool is_current(const struct listing *l, const struct resource *r, bool awaits_hosts)
 {
-    struct listing *l = before ? map_get(&before->by_key, resource_key(r)) : NULL;
-
-    return l && hash_eq(l->hash, r->hash) ? l : NULL;
+    return l && hash_eq(l->hash, r->hash) && (awaits_hosts || !l->has_awaited_host);
 }
 
-static bool is_unchanged(const struct resources *r, const struct listings *before)
+static bool is_unchanged(const struct resources *r, const struct listings *before,
+                         bool awaits_hosts)
 {
     const struct map_entry *e;
     size_t count = 0;
 
     for (size_t i = 0; (e = map_each(&r->by_key, &i));) {
-        if (is_one(e->key) && !find_unchanged(before, e->value))
+        if (is_one(e->key) && !is_current(map_get(&before->by_key, e->key), e->value, awaits_hosts))
             return false;
         count += is_one(e->key);
     }
@@ -401,14 +418,15 @@ static void give_names(struct listings *all)
     map_done(&strongest);
 }
 
-struct listings *listings_read(const struct resources *r, struct str ns, struct listings *before)
+struct listings *listings_read(const struct resources *r, struct str ns, struct listings *before,
+                               bool awaits_hosts)
 {
     struct resource **sorted;
     struct listings *all;
 
     if (!map_get(&r->by_key, STR(LISTINGS_KEY)))
         return NULL;
-    if (before && str_eq(before->ns, ns) && is_unchanged(r, before))
+    if (before && str_eq(before->ns, ns) && is_unchanged(r, before, awaits_hosts))
         return part_ref(before);
     all = part_new(sizeof(*all));
     all->part.unref_children = release_listings;
@@ -417,11 +435,13 @@ struct listings *listings_read(const struct resources *r, struct str ns, struct 
     map_init(&all->by_name);
     sorted = resources_sorted(r);
     for (size_t i = 0; i < r->by_key.count; i++) {
-        struct listing *same = find_unchanged(before, sorted[i]);
+        const struct str key = resource_key(sorted[i]);
+        struct listing *former = before ? map_get(&before->by_key, key) : NULL;
 
-        if (is_one(resource_key(sorted[i])))
-            map_put(&all->by_key, resource_key(sorted[i]),
-                    same ? part_ref(same) : read_listing(sorted[i]));
+        if (is_current(former, sorted[i], awaits_hosts))
+            map_put(&all->by_key, key, part_ref(former));
+        else if (is_one(key))
+            map_put(&all->by_key, key, read_listing(sorted[i], awaits_hosts ? former : NULL));
     }
     mem_free(sorted);
     give_names(all);

@@ -49,6 +49,7 @@ struct listing {
     uint8_t hash[HASH_BYTES]; /* of its resource */
     struct str ns, name;
     bool yields_name;
+    bool has_awaited_host;             /* a lost host is listed as it was before */
     bool is_known;                     /* false: the instances did not fit into a resource */
     struct listed_instance *instances; /* by host and ID */
     size_t count;
@@ -73,8 +74,10 @@ void listing_write(const struct service *s, struct buf *json);
 
 bool listing_is_key(struct str key);
 /* Return a reference to the listings among `r`, or NULL if the server sends none. If nothing has
- * changed, that is `before`, which may be NULL. */
-struct listings *listings_read(const struct resources *r, struct str ns, struct listings *before);
+ * changed, that is `before`, which may be NULL. With `awaits_hosts`, an instance whose host was not
+ * lost in `before` keeps its status if it is lost now. */
+struct listings *listings_read(const struct resources *r, struct str ns, struct listings *before,
+                               bool awaits_hosts);
 /* The name in the mesh of a service that Consul's clients call so: '_' and '.' become '-'. */
 struct str listing_mesh_name(struct str name, struct arena *a);
 /* Case does not matter in names and tags. The instances may have other names than `name`. */

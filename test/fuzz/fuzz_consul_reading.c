@@ -22,7 +22,7 @@ static struct listings *listings_with(struct str consul)
     resources_init(&r);
     resources_put(&r, STR(LISTINGS_KEY), STR("{}"));
     resources_put(&r, STR(LISTING_KIND "/default/web"), buf_str(&b));
-    all = listings_read(&r, STR("default"), NULL);
+    all = listings_read(&r, STR("default"), NULL, false);
     resources_done(&r);
     buf_done(&b);
     return all;

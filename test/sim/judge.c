@@ -5,6 +5,7 @@
 
 #define OUTAGE_CALLS 12
 #define RECENT_MS    5000
+#define LISTING_MS   1000 /* until Consul's API shows a change, which passes through the server */
 
 static struct {
     struct promise promise;
@@ -105,9 +106,10 @@ void judge_end_operation(void)
         settled_ms = ended_ms + JUDGE_RECOVERY_MS;
     for (unsigned i = 0; i < ROUTES; i++) {
         const bool waits = awaits_server || !follows_health_alone(i);
+        const int64_t lag_ms = judge_route(i).caller == CALLER_CONSUL ? LISTING_MS : 0;
 
         if (routes[i].binds_ms == NEVER)
-            routes[i].binds_ms = waits ? MAX(settled_ms, ended_ms) : ended_ms;
+            routes[i].binds_ms = MAX(waits ? settled_ms : 0, ended_ms + lag_ms);
     }
     for (size_t i = 0; i < APPLICATIONS; i++)
         applications[i].blamed = NULL;

@@ -140,6 +140,8 @@ void commit_on_welcome(struct link *l, const struct node *msg)
     if (node_is_true(msg, "reset"))
         reset_pending(l, msg);
     l->uplink.is_up = true;
+    if (loop_now_ms(l->agent->loop) - l->uplink.down_ms >= UPLINK_OUTAGE_MS)
+        l->uplink.back_ms = loop_now_ms(l->agent->loop);
     proxy_set_has_server(l->agent->proxy, true);
     l->uplink.keeps_consul = message_read_features(msg) & FEATURE_CONSUL;
     if (!node_is_true(msg, "reset")) /* else once we agree: not everything again and again */

@@ -7,11 +7,14 @@
 #include "mesh/base/buf.h"
 #include "proxy/rpc/fetch.h"
 
+#define UPLINK_OUTAGE_MS 5000 /* a shorter time without a session is no outage */
+
 struct uplink {
     bool is_up;           /* a server has answered the hello */
     bool is_diverged;     /* that server lacks the revision in force, and its commits are refused */
     bool keeps_consul;    /* that server has FEATURE_CONSUL */
     int64_t down_ms;      /* loop time since which there has been no session */
+    int64_t back_ms;      /* loop time at which the last outage has ended, or 0 */
     char problem[256];    /* why the session is down; "" while nothing has failed */
     char clock_skew[256]; /* a sentence about a skew that breaks certificates, or "" */
     bool is_registering;  /* no server has answered the last change of the services yet */

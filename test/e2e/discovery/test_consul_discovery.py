@@ -11,6 +11,7 @@ import time
 
 import conda
 import pytest
+from databases import cut_off, reconnect, without_server
 from mesh import NAMESERVER, PYTHON, ROOT, Mesh, binary, ip, wait_until
 
 WEFT, CONSUL = 8510, 8500
@@ -526,6 +527,31 @@ def test_the_only_instance_of_a_dead_host_is_critical_within_ten_seconds(record_
         began = time.monotonic()
         wait_until("it is critical", lambda: verdict(hosts[1], "only", WEFT) == "critical", 10)
         record_property("figure", f"a dead host's instance was critical after {time.monotonic() - began:.1f} s")
+
+
+@pytest.mark.takes_long
+def test_after_an_outage_of_the_server_only_the_host_that_has_died_becomes_critical():
+    with Mesh() as mesh:
+        mesh.server()
+        asking, late, dead = (
+            mesh.host(name).settings(consul_api=f"127.0.0.1:{WEFT}").join(services="web") for name in "abc"
+        )
+        for host in (late, dead):
+            put(host, "service/register", {"ID": host.name, "Name": "web", "Port": 8080})
+        wait_until("both are listed", lambda: ids(asking) == ["b", "c"])
+
+        def endpoints():
+            return {h["name"]: h["endpoints"] for h in mesh.api("GET", "/v1/hosts")[1]["items"]}
+
+        cut_off(mesh.control)
+        cut_off(dead)
+        wait_until("the server has lost all", lambda: {*endpoints().values()} == {"last resort"}, 60, every=1)
+        with without_server(late):
+            reconnect(mesh.control)
+            wait_until("the asking host is back", lambda: endpoints()["a"] == "in use")
+            time.sleep(1)
+            assert ids(asking) == ["b", "c"]
+        assert wait_until("the list changes", lambda: (now := ids(asking)) != ["b", "c"] and [now], 22) == [["b"]]
 
 
 @pytest.mark.takes_long

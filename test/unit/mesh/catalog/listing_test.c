@@ -17,7 +17,7 @@ TEST(only_an_agent_that_asks_gets_listings)
     build(&w);
     catalog_view(&w.c, &w.viewer, &w.seen);
     CHECK(!map_get(&w.seen.by_key, STR("listing/default/web.default.svc.cluster.local")));
-    CHECK(!listings_read(&w.seen, STR("default"), NULL));
+    CHECK(!listings_read(&w.seen, STR("default"), NULL, false));
     world_done(&w);
 }
 
@@ -53,6 +53,53 @@ TEST(a_host_that_is_gone_is_critical_even_if_no_other_serves)
         part_unref(all);
         world_done(&w);
     }
+}
+
+/* The hosts a, b, c and d, of which c fails its check. `lost` has their letters. */
+static struct listings *read_with_lost(const char *lost, struct listings *before, bool awaits_hosts)
+{
+    static const char *const hosts[] = {"a", "b", "c", "d"};
+    struct listings *all;
+    struct world w;
+
+    world_init(&w, NOTHING);
+    for (size_t i = 0; i < COUNT(hosts); i++) {
+        struct registered *r =
+            by_consul(&w, "web", hosts[i], arena_printf(&w.arena, "10.0.0.%zu", i + 1).p, "{}");
+
+        r->is_last_resort = strstr(lost, hosts[i]) != NULL;
+        r->service.withdrawn = i == 2 ? STR("connection refused") : STR_NONE;
+    }
+    part_unref(listings_of(&w));
+    all = listings_read(&w.seen, STR("default"), before, awaits_hosts);
+    part_unref(before);
+    world_done(&w);
+    return all;
+}
+
+TEST(after_an_outage_a_host_is_listed_as_before_until_the_wait_for_it_ends)
+{
+    static const struct {
+        const char *lost;
+        bool awaits_hosts;
+        const char *passing;
+    } steps[] = {
+        {"d", false, "ab"},  {"abcd", true, "ab"}, {"bcd", true, "ab"},
+        {"bcd", true, "ab"}, {"bcd", false, "a"},  {"bc", true, "ad"},
+    };
+    struct listings *all = NULL;
+
+    for (size_t i = 0; i < COUNT(steps); i++) {
+        all = read_with_lost(steps[i].lost, all, steps[i].awaits_hosts);
+        CHECK_INT(found(all, "web")->count, 4);
+        for (size_t k = 0; k < 4; k++) {
+            const struct listed_instance *one = &found(all, "web")->instances[k];
+
+            CHECK_INT(one->status == LISTED_PASSING && !one->is_host_lost,
+                      str_contains(str_from(steps[i].passing), one->host.p));
+        }
+    }
+    part_unref(all);
 }
 
 TEST(a_name_means_what_it_means_below_mesh)
@@ -107,12 +154,12 @@ TEST(a_listing_that_does_not_fit_is_unknown_and_the_others_are_kept)
     world_init(&w, NOTHING);
     add_fleet(&w);
     all = listings_of(&w);
-    same = listings_read(&w.seen, STR("default"), all);
+    same = listings_read(&w.seen, STR("default"), all, false);
     CHECK(same == all);
     buf_init(&b, 100);
     listing_write(service(&w, "default/web.default.svc.cluster.local"), &b);
     resources_put(&w.seen, STR("listing/default/web.default.svc.cluster.local"), buf_str(&b));
-    next = listings_read(&w.seen, STR("default"), all);
+    next = listings_read(&w.seen, STR("default"), all, false);
     CHECK(!found(next, "web")->is_known);
     CHECK(found(next, "db") == found(all, "db"));
     buf_done(&b);
