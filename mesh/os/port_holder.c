@@ -67,7 +67,8 @@ static bool has_socket(int process, const char *socket)
     return found;
 }
 
-/* Returns 0 if the process is hidden. */
+/* Returns 0 if the process is hidden. systemd keeps a copy of the sockets that it has passed on, so
+ * process 1 counts only if no other has the socket. */
 static int find_process(unsigned long inode)
 {
     DIR *all = opendir("/proc");
@@ -76,7 +77,7 @@ static int find_process(unsigned long inode)
     int process = 0;
 
     (void)snprintf(socket, sizeof(socket), "socket:[%lu]", inode);
-    while (all && !process && (e = readdir(all))) {
+    while (all && process <= 1 && (e = readdir(all))) {
         uint64_t id;
 
         if (str_uint(str_from(e->d_name), 1, INT32_MAX, &id) && has_socket((int)id, socket))

@@ -1,6 +1,7 @@
 #include "cmd/host/services/discover.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "cmd/agent/config/services.h"
@@ -15,6 +16,7 @@
 /* Limit (Hosts): Listening sockets that `weft service discover` reads.
  * If exceeded: Further ones are not listed. */
 #define LISTENERS_MAX 4096u
+#define LLMNR_PORT    5355
 
 const struct flag services_dir_flags[3] = {
     JSON_FLAG,
@@ -105,15 +107,46 @@ static bool is_registered(const struct files *x, const struct addr *at)
     return false;
 }
 
-/* SSH, DNS and weft's own ports are never proposed. */
-static bool is_excluded(const struct port_listener *l)
+/* SSH with its tunnels, name resolution and weft's own ports are never proposed. */
+static bool is_excluded(const struct files *x, const struct port_listener *l)
 {
-    return l->at.port == 22 || l->at.port == 53 || strcmp(l->program, "sshd") == 0 ||
-           strcmp(l->program, "weft") == 0;
+    return l->at.port == 22 || l->at.port == 53 || l->at.port == LLMNR_PORT ||
+           agent_has_port(&x->settings, l->at.port) ||
+           str_has_word(STR("ssh sshd sshd-session weft"), str_from(l->program));
+}
+
+/* Is it a port that the program will not keep? Its service would soon be unhealthy for good. An FTP
+ * server has one during each transfer, and the others here pick theirs at each start. `lower`
+ * are the sockets at lower ports. */
+static bool is_temporary(const struct port_listener *lower, size_t count,
+                         const struct port_listener *l)
+{
+    const struct str program = str_from(l->program);
+
+    if (l->at.port < 1024)
+        return false;
+    for (size_t i = 0; i < count && str_contains(program, "ftpd"); i++) {
+        if (strcmp(lower[i].program, l->program) == 0)
+            return true;
+    }
+    return str_has_word(STR("containerd rpc.mountd rpc.statd"), program);
+}
+
+/* Does the section of a port need `address`? Without it, each call goes to the address that was
+ * called. `sockets` are sorted, and begin with those of the port. */
+static bool needs_address(const struct port_listener *sockets, size_t count)
+{
+    const struct addr *first = &sockets[0].at;
+
+    for (size_t i = 1; i < count && sockets[i].at.port == first->port; i++) {
+        if (!addr_is_loopback(&sockets[i].at) && !addr_eq(&sockets[i].at, first))
+            return false;
+    }
+    return !addr_is_any(first);
 }
 
 /* Derive a name from the unit without its instance, or from the program: "web@1.service" gives
- * "web". */
+ * "web". A socket that systemd or inetd holds for another program is named after its port. */
 static void print_name(const struct port_listener *l, struct buf *out)
 {
     struct str from = str_from(*l->unit ? l->unit : l->program), rest = from;
@@ -134,22 +167,35 @@ static void print_name(const struct port_listener *l, struct buf *out)
     }
     while (n > 0 && name[n - 1] == '-')
         n--;
-    if (identity_label_ok((struct str){name, n}))
+    if (identity_label_ok((struct str){name, n}) &&
+        !str_has_word(STR("systemd inetd inetutils-inetd xinetd"), str_from(l->program)))
         buf_add(out, (struct str){name, n});
     else
         buf_printf(out, "port-%u", l->at.port);
 }
 
-/* Return the protocol of a well-known port at which detection fails or is slow. */
-static const char *protocol_at(uint16_t port)
+/* Return the protocol of a well-known program for which detection is slow or wrong, or NULL. */
+static const char *protocol_of(const struct port_listener *l)
 {
     static const struct {
-        uint16_t port;
-        const char *protocol;
-    } rows[] = {{25, "tcp"}, {3306, "mysql"}, {5432, "tcp"}, {6379, "redis"}, {27017, "mongo"}};
+        const char *protocol, *ports, *programs;
+    } rows[] = {
+        {"mysql", "3306", "mariadbd mysqld"},
+        {"redis", "6379", ""},
+        {"mongo", "27017", ""},
+        {"tcp", "5432", ""},
+        /* The server speaks first: FTP, SMTP, POP3, NNTP, IMAP, DICT, Subversion, Sieve, NATS,
+         * Munin and VNC. */
+        {"tcp", "21 25 587 110 119 143 2628 3690 4190 4222 4949 5900", ""},
+        /* They speak HTTP, but are no web servers: printers, forward proxies and audio streams. */
+        {"tcp", "631 3128 3142 8118", "icecast icecast2"},
+    };
+    char port[8];
 
+    (void)snprintf(port, sizeof(port), "%u", l->at.port);
     for (size_t i = 0; i < COUNT(rows); i++) {
-        if (rows[i].port == port)
+        if (str_has_word(str_from(rows[i].ports), str_from(port)) ||
+            str_has_word(str_from(rows[i].programs), str_from(l->program)))
             return rows[i].protocol;
     }
     return NULL;
@@ -166,39 +212,42 @@ static bool is_taken(const struct files *x, struct str names, struct str name)
     return is_known;
 }
 
-static void print_section(const struct port_listener *l, struct str name)
+static void print_section(const struct port_listener *l, struct str name, bool has_address)
 {
-    const char *protocol = protocol_at(l->at.port);
+    const char *protocol = protocol_of(l);
     char at[ADDR_TEXT_MAX];
 
-    printf("# %s%s%s%s listens at %s\n[service %.*s]\nport = %u\n",
-           *l->program ? l->program : "a hidden program", *l->unit ? " (" : "", l->unit,
-           *l->unit ? ")" : "", addr_format(&l->at, at), STR_ARG(name), l->at.port);
-    if (!addr_is_any(&l->at))
+    printf("# %s%s%s%s listens at %s\n", *l->program ? l->program : "a hidden program",
+           *l->unit ? " (" : "", l->unit, *l->unit ? ")" : "", addr_format(&l->at, at));
+    if (addr_is_loopback(&l->at))
+        printf("# Only this host can call it now. This section lets other hosts call it too.\n");
+    printf("[service %.*s]\nport = %u\n", STR_ARG(name), l->at.port);
+    if (has_address)
         printf("address = %s\n", addr_format_ip(&l->at, at));
     if (protocol)
         printf("protocol = %s\n", protocol);
     printf("check = tcp\n\n");
 }
 
-static void write_item(struct json_writer *w, const struct port_listener *l, struct str name)
+static void write_item(struct json_writer *w, const struct port_listener *l, struct str name,
+                       bool has_address)
 {
     char at[ADDR_TEXT_MAX];
 
     json_object(w, NULL);
     json_str(w, "name", name);
     json_uint(w, "port", l->at.port);
-    if (!addr_is_any(&l->at))
+    if (has_address)
         json_cstr(w, "address", addr_format_ip(&l->at, at));
-    json_str_if(w, "protocol", str_from(protocol_at(l->at.port)));
+    json_str_if(w, "protocol", str_from(protocol_of(l)));
     json_str_if(w, "program", str_from(l->program));
     json_str_if(w, "unit", str_from(l->unit));
     json_end(w);
 }
 
 /* `w` is NULL for text. */
-static void propose(const struct files *x, const struct port_listener *l, struct buf *names,
-                    struct json_writer *w)
+static void propose(const struct files *x, const struct port_listener *l, bool has_address,
+                    struct buf *names, struct json_writer *w)
 {
     struct buf name;
 
@@ -208,19 +257,23 @@ static void propose(const struct files *x, const struct port_listener *l, struct
         buf_printf(&name, "-%u", l->at.port);
     buf_printf(names, " %.*s", STR_ARG(buf_str(&name)));
     if (w)
-        write_item(w, l, buf_str(&name));
+        write_item(w, l, buf_str(&name), has_address);
     else
-        print_section(l, buf_str(&name));
+        print_section(l, buf_str(&name), has_address);
     buf_done(&name);
 }
 
-static bool is_duplicate(const struct port_listener *all, size_t which)
+/* By port; within a port, loopback comes last, so that the first socket is one that others call. */
+static int compare_listeners(const void *one, const void *other)
 {
-    for (size_t i = 0; i < which; i++) {
-        if (all[i].at.port == all[which].at.port)
-            return true;
-    }
-    return false;
+    const struct addr *a = &((const struct port_listener *)one)->at;
+    const struct addr *b = &((const struct port_listener *)other)->at;
+
+    if (a->port != b->port)
+        return a->port - b->port;
+    if (addr_is_loopback(a) != addr_is_loopback(b))
+        return addr_is_loopback(a) ? 1 : -1;
+    return addr_order(a, b);
 }
 
 int discover_run(const struct args *a)
@@ -243,14 +296,18 @@ int discover_run(const struct args *a)
     all = mem_array(LISTENERS_MAX, sizeof(*all));
     buf_init(&names, LIMIT_API_BODY_BYTES);
     count = MIN(port_listeners(all, LISTENERS_MAX), LISTENERS_MAX);
+    qsort(all, count, sizeof(*all), compare_listeners);
     if (output_is_json(a)) {
         w = output_begin(&o);
         json_array(w, "items");
     }
     for (size_t i = 0; i < count; i++) {
-        if (is_excluded(&all[i]) || is_registered(&x, &all[i].at) || is_duplicate(all, i))
+        const struct port_listener *l = &all[i];
+
+        if ((i > 0 && l->at.port == all[i - 1].at.port) || is_excluded(&x, l) ||
+            is_temporary(all, i, l) || is_registered(&x, &l->at))
             continue;
-        propose(&x, &all[i], &names, w);
+        propose(&x, l, needs_address(l, count - i), &names, w);
         proposed++;
     }
     if (w) {
