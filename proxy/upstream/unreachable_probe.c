@@ -1,12 +1,12 @@
-/* Probes of endpoints that are not reachable: a TCP connection that is closed without a byte. It
+/* Probes of endpoints that are not reachable: a half-open connection, which no program sees. It
  * counts against no limit of the cluster. Picks and the worker's periodic report start them.
  */
 #include <errno.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/os/dial.h"
+#include "mesh/os/half_open.h"
 #include "proxy/upstream/upstream_parts.h"
-
-enum { N_TIMER = 1 << IO_NOTE_BITS };
 
 #define PROBES_MAX     64u  /* at a time, in a worker */
 #define TIMEOUT_MS_MIN 1500 /* two SYNs */
@@ -23,8 +23,7 @@ struct probe {
     struct list_node link;
     struct worker *worker;
     struct endpoint_block *block; /* referenced */
-    struct io io;
-    bool is_to_agent;
+    struct dial *dial;
 };
 
 static void free_probe(struct reap *r)
@@ -32,13 +31,10 @@ static void free_probe(struct reap *r)
     mem_free(CONTAINER(r, struct probe, reap));
 }
 
-/* An agent would relay an empty connection, and record a plaintext caller. It drops a reset one. */
 static void probe_close(struct probe *p)
 {
-    if (p->is_to_agent)
-        io_reset(&p->io);
-    else
-        io_close(&p->io);
+    if (p->dial)
+        dial_cancel(p->dial);
     timer_stop(&p->timer);
     task_forget(&p->task);
     list_remove(&p->link);
@@ -47,46 +43,53 @@ static void probe_close(struct probe *p)
     loop_reap(p->worker->loop, &p->reap, free_probe);
 }
 
-/* A refusal also shows that the host is there. */
-static void run(struct task *t, unsigned notes)
+/* A refusal also shows that the host is there. A lack of descriptors or memory shows nothing. */
+static void finish(struct probe *p, int error)
 {
-    struct probe *p = CONTAINER(t, struct probe, task);
     struct cluster_table *table = p->worker->proxy->clusters;
-    enum io_step step = io_connected(&p->io);
+    const int64_t now_ms = loop_now_ms(p->worker->loop);
 
-    if (step == IO_AGAIN && !(notes & N_TIMER))
-        return;
-    if (step == IO_OK || (step == IO_FAILED && p->io.error == ECONNREFUSED))
-        unreachable_clear(table, p->block, loop_now_ms(t->loop));
-    else
-        unreachable_confirm(table, p->block, loop_now_ms(t->loop));
+    if (error == 0 || error == ECONNREFUSED)
+        unreachable_clear(table, p->block, now_ms);
+    else if (error != EMFILE && error != ENFILE && error != ENOBUFS && error != ENOMEM)
+        unreachable_confirm(table, p->block, now_ms);
     probe_close(p);
 }
 
-static void probe_open(struct worker *w, struct endpoint_block *b, bool is_to_agent,
-                       int64_t timeout_ms)
+static void on_dialled(void *arg, int fd, const struct addr *to, const struct err *err)
 {
-    int error, fd = callers_dial_agent(&b->addr, w->proxy->mark, &error);
-    struct probe *p;
+    struct probe *p = arg;
+    const int error = err ? errno : 0;
 
-    if (fd < 0) /* out of descriptors, which says nothing about the endpoint */
-        return;
-    p = MEM_NEW(struct probe);
+    (void)to; /* there is one address */
+    p->dial = NULL;
+    if (!err)
+        half_open_abort(fd);
+    finish(p, error);
+}
+
+static void on_timeout(struct task *t, unsigned notes)
+{
+    (void)notes; /* the timer's */
+    finish(CONTAINER(t, struct probe, task), ETIMEDOUT);
+}
+
+static void probe_open(struct worker *w, struct endpoint_block *b, int64_t timeout_ms)
+{
+    struct probe *p = MEM_NEW(struct probe);
+
     p->worker = w;
-    p->is_to_agent = is_to_agent;
     p->block = endpoint_block_ref(b);
     list_push(&upstream_slot(w)->probes, &p->link);
     upstream_slot(w)->probe_count++;
-    task_init(&p->task, w->loop, run);
-    timer_init(&p->timer, &p->task, N_TIMER);
+    task_init(&p->task, w->loop, on_timeout);
+    timer_init(&p->timer, &p->task, 1);
     timer_in(&p->timer, timeout_ms);
-    (void)io_connecting(&p->io, &p->task, 0, fd, error); /* asked for in run */
-    task_wake(&p->task, IO_NOTE_WRITE);
+    p->dial = dial_half_open(w->loop, &b->addr, 1, w->proxy->mark, on_dialled, p);
 }
 
 /* One worker wins the turn. */
-static void probe_if_due(struct worker *w, struct endpoint_block *b, bool is_to_agent,
-                         int64_t outage_ms)
+static void probe_if_due(struct worker *w, struct endpoint_block *b, int64_t outage_ms)
 {
     int64_t now_ms = loop_now_ms(w->loop);
     int64_t timeout_ms = MIN(TIMEOUT_MS_MIN + outage_ms / SLOWING, TIMEOUT_MS_MAX);
@@ -95,7 +98,7 @@ static void probe_if_due(struct worker *w, struct endpoint_block *b, bool is_to_
     if (due_ms <= now_ms && upstream_slot(w)->probe_count < PROBES_MAX &&
         atomic_compare_exchange_strong(&b->reach.next_probe_ms, &due_ms,
                                        now_ms + timeout_ms + PAUSE_MS))
-        probe_open(w, b, is_to_agent, timeout_ms);
+        probe_open(w, b, timeout_ms);
 }
 
 /* A host that comes back has forgotten them, and a request that is sent on one is lost. */
@@ -125,7 +128,7 @@ void probes_start(struct worker *w, struct cluster_view *v)
         unsigned state = endpoint_reported(b, CAUSES_UNREACHABLE, now_ms);
 
         if (state)
-            probe_if_due(w, b, v->set->endpoints[i].is_mesh, outage_ms);
+            probe_if_due(w, b, outage_ms);
         if (state == CAUSE_LOST && outage_ms >= STALE_IDLE_MS)
             close_idle(v, &b->addr);
     }
