@@ -214,3 +214,16 @@ def test_a_drain_for_a_shutdown_waits_for_no_server_and_ends_with_the_agent():
         web.agent.stop()
         web.start_agent()
         assert web.http("http://127.0.0.1:15021/readyz").status == 200
+
+
+def test_a_tcp_check_queues_no_connection_and_notices_a_program_that_does_not_accept(mesh):
+    h = mesh.host("hung")
+    h.start(
+        "hung", PYTHON, "-c", "import socket, time; s = socket.create_server(('', 9003), backlog=3); time.sleep(600)"
+    )
+    wait_until("it listens", lambda: h.listens(9003))
+    h.service("hung", 9003, protocol="tcp", check="tcp", check_interval="250ms").join()
+    wait_until("it passes more checks than fit", lambda: h.metric("weft_health_checks_total", result="passed") > 6)
+    assert h.run("ss", "-Htn", "sport = 9003").stdout == ""
+    assert h.run(PYTHON, "-c", "import socket; socket.create_connection(('127.0.0.1', 9003))").returncode == 0
+    wait_until("it is unhealthy", lambda: "accepted no connection" in h.weft("status").stdout)
