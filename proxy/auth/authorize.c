@@ -9,7 +9,8 @@
 struct question {
     const struct stream_info *s;
     bool is_allow;
-    bool ignores_path_case;              /* a route takes this path in any case */
+    bool ignores_path_case; /* a route takes this path in any case */
+    bool is_tunnel;         /* CONNECT to an application: any method and path may follow */
     const struct variant *path_variants; /* computed once, since most rules are about paths */
 };
 
@@ -87,6 +88,9 @@ static bool is_forbidden(const struct condition *c, const struct pattern *patter
 
     if (count == 0)
         return false;
+    if (q->is_tunnel && (c->attribute.id == ATTRIBUTE_REQUEST_URL_PATH ||
+                         c->attribute.id == ATTRIBUTE_REQUEST_METHOD))
+        return true;
     wider.ignores_case |= q->ignores_path_case && c->attribute.id == ATTRIBUTE_REQUEST_URL_PATH;
     if (has_any(&wider, patterns, count, v))
         return true;
@@ -124,7 +128,7 @@ static bool is_permitted(const struct condition *c, const struct pattern *patter
         if (!(r->traits & VARIANT_DROPS_PARAMETERS) || !names_parameters(c, patterns, count, v))
             return false;
     }
-    return true;
+    return !q->is_tunnel;
 }
 
 static bool holds(const struct condition *c, const struct question *q)
@@ -262,8 +266,11 @@ static inline struct question question_of(const struct policy_set *set, const st
                          .is_allow = set->action == POLICY_ALLOW,
                          .ignores_path_case = is_routed_without_case(s)};
 
-    if (s->stream)
-        q.path_variants = variants_of(s, &path, http_path_only(s->stream->in_head.path));
+    if (!s->stream)
+        return q;
+    q.path_variants = variants_of(s, &path, http_path_only(s->stream->in_head.path));
+    q.is_tunnel = http_is_connect(&s->stream->in_head) && s->listener &&
+                  s->listener->kind == LISTENER_INBOUND;
     return q;
 }
 
@@ -272,9 +279,9 @@ const struct authorization_rule *authorize_find(const struct policy_set *set,
 {
     struct question q = question_of(set, s);
 
-    if (q.is_allow || !q.ignores_path_case)
+    if (q.is_allow || !(q.ignores_path_case || q.is_tunnel))
         return find_indexed(set, &q);
-    /* The index has the paths in their own case. */
+    /* The index finds only the method and the path as they were sent. */
     for (size_t i = 0; i < set->rule_count; i++) {
         if (applies(&set->rules[i], &q))
             return &set->rules[i];

@@ -48,7 +48,7 @@ static const struct {
     [CONN_READY]     = {"ready",     conn_on_ready,     TO(LABELS) | TO(CLOSED),                          READY_MS},
     [CONN_LABELS]    = {"labels",    conn_on_labels,    TO(SNIFF) | TO(HTTP) | TO(TUNNEL) | TO(MUX) | TO(CLOSED), LIMIT_HANDSHAKE_MS},
     [CONN_EXTEND]    = {"extend",    on_extend,         TO(HTTP) | TO(TUNNEL) | TO(CLOSED),               EXTEND_MS},
-    [CONN_HTTP]      = {"http",      on_http,           TO(FLUSH) | TO(CLOSED),                           0},
+    [CONN_HTTP]      = {"http",      on_http,           TO(TUNNEL) | TO(FLUSH) | TO(CLOSED),              0},
     [CONN_TUNNEL]    = {"tunnel",    on_tunnel,         TO(SNIFF) | TO(FLUSH) | TO(CLOSED),               0},
     [CONN_MUX]       = {"mux",       conn_on_mux,       TO(CLOSED),                                       MUX_AGE_MS},
     [CONN_FLUSH]     = {"flush",     on_flush,          TO(CLOSED),                                       LIMIT_WRITE_STALL_MS},
@@ -83,14 +83,16 @@ static struct stream_info info_of(struct conn *c)
                                 .grpc_status = -1};
 }
 
-static bool is_authorized(struct stream_info info)
+bool conn_is_authorized(struct conn *c, const struct listener *l)
 {
+    struct stream_info info = info_of(c);
     struct arena arena;
     bool is_allowed;
 
     arena_init(&arena);
     info.arena = &arena;
-    is_allowed = authorize(info.listener->policies, info.listener->policy_count, &info, NULL, NULL);
+    info.listener = l;
+    is_allowed = authorize(l->policies, l->policy_count, &info, NULL, NULL);
     arena_done(&arena);
     return is_allowed;
 }
@@ -105,7 +107,7 @@ static enum conn_state by_modules(struct conn *c, enum conn_state next)
     if ((next != CONN_HTTP && next != CONN_TUNNEL) || c->relay || !wasm_relay_is_needed(l))
         return next;
     info = info_of(c);
-    if (next == CONN_TUNNEL && !is_authorized(info))
+    if (next == CONN_TUNNEL && !conn_is_authorized(c, l))
         return next;
     c->relay = wasm_relay_open(&c->client, &info, c->io, &c->first, N_GO);
     c->relays_http = next == CONN_HTTP;
@@ -154,6 +156,8 @@ static enum conn_state on_http(struct conn *c)
         return finish(c, relay_outcome(c));
     if (conn_has_expired(c))
         return finish(c, OUTCOME_DRAINED);
+    if (c->leaves_http)
+        return conn_leave_http(c);
     if (c->speaks_http2)
         conn_change_to_http2(c);
     if (c->moves_to && conn_move(c))
@@ -317,6 +321,8 @@ static void close_conn(struct conn *c)
     /* its requests may all have used pooled connections */
     if (c->client.info.kind == LISTENER_OUTBOUND && !addr_is_virtual(&c->client.info.original))
         predial_discard(w, &c->client.info.remote, &c->client.info.original);
+    if (c->client.has_own_pool)
+        upstream_forget_client(w, c->client.info.id);
     wasm_relay_close(c->relay);
     conn_end_mux(c);
     conn_end_move(c);

@@ -94,6 +94,15 @@ enum conn_state conn_on_queue(struct conn *c)
     return c->timed_out ? CONN_ACCEPT : CONN_QUEUE;
 }
 
+/* A caller's agent relays unusual requests as TCP. They are read here if the rules need that. */
+static enum conn_state by_callers_choice(struct conn *c)
+{
+    const struct listener *l = c->client.info.listener;
+
+    c->was_waited_for = l->protocol == APP_SNIFF && conn_must_read_requests(c, l);
+    return c->was_waited_for ? CONN_SNIFF : CONN_TUNNEL;
+}
+
 static enum conn_state start_tls(struct conn *c);
 static enum conn_state by_alpn(struct conn *c);
 
@@ -172,7 +181,7 @@ enum conn_state conn_on_accept(struct conn *c)
             return CONN_HTTP;
         if (c->pair_protocol == APP_SNIFF || listener_verifies_tokens(c->client.info.listener))
             return by_protocol(c, CONN_SNIFF);
-        return by_protocol(c, CONN_TUNNEL);
+        return by_protocol(c, by_callers_choice(c));
     }
     if (c->client.info.kind == LISTENER_INBOUND && c->client.info.listener->tls)
         return start_tls(c);
@@ -532,7 +541,7 @@ static enum conn_state by_alpn(struct conn *c)
         return CONN_HTTP;
     case ALPN_TCP:
         if (c->client.info.sni.n > 0 && !has_http_guards(c->client.info.listener))
-            return CONN_TUNNEL;
+            return by_callers_choice(c);
         /* a caller without SNI dialled an address, and does not know the protocol */
         break;
     case ALPN_ANY:

@@ -57,8 +57,7 @@ bool conn_may_name_service(const struct conn *c)
     return find_service(s, str_from(name), to->port, &ignored);
 }
 
-/* The Host header among the first bytes of a request, or empty. */
-static struct str find_host(struct str head)
+struct str conn_find_host(struct str head)
 {
     struct str line, name;
 
@@ -74,7 +73,8 @@ bool conn_take_named_service(struct conn *c, struct str head)
     struct connection_info *i = &c->client.info;
     struct addr service;
 
-    if (!find_service(c->snap->root, http_host_name(find_host(head)), i->original.port, &service))
+    if (!find_service(c->snap->root, http_host_name(conn_find_host(head)), i->original.port,
+                      &service))
         return false;
     predial_discard(c->client.worker, &i->remote, &i->original);
     c->client.dialled = i->original;
@@ -101,7 +101,7 @@ bool conn_names_no_entry(const struct conn *c, struct str head)
     /* An entry whose protocol is not declared would take the bytes. */
     if (!conn_is_at_entry_port(c) || !l->http || l->service.n > 0)
         return false;
-    host = find_host(head);
+    host = conn_find_host(head);
     if (host.n == 0)
         return false;
     if (directory_find(s->directory, http_host_name(host), &service))

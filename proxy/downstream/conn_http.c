@@ -72,6 +72,11 @@ static void on_end(void *owner)
 
 static const struct codec_owner_ops codec_ops = {
     .on_stream = on_stream, .on_idle = on_idle, .on_end = on_end, .on_http2 = on_http2};
+static const struct codec_owner_ops detected_ops = {.on_stream = on_stream,
+                                                    .on_idle = on_idle,
+                                                    .on_end = on_end,
+                                                    .on_http2 = on_http2,
+                                                    .on_unusual = conn_on_unusual};
 static const struct codec_owner_ops http1_only_ops = {
     .on_stream = on_stream, .on_idle = on_idle, .on_end = on_end};
 
@@ -114,11 +119,19 @@ static struct http2 *new_http2(struct conn *c, struct io *io)
     return http2_server_new(loop, io, &c->first, NULL, &codec_ops, c);
 }
 
+/* Neither the port nor another proxy has said that the client speaks HTTP. */
+static bool is_detected(const struct conn *c)
+{
+    return c->client.info.listener->protocol == APP_SNIFF &&
+           c->client.info.kind != LISTENER_GATEWAY && !(c->is_pair && c->pair_protocol == APP_HTTP);
+}
+
 /* Use the protocol agreed by ALPN (RFC 7301). Without one, HTTP/2 is detected by its preface. */
 void conn_start_http(struct conn *c)
 {
     enum alpn_protocol agreed = io_is_encrypted(c->io) ? (enum alpn_protocol)c->alpn : ALPN_ANY;
     bool is_http1 = agreed == ALPN_HTTP1;
+    const struct codec_owner_ops *ops = is_detected(c) ? &detected_ops : &codec_ops;
 
     if (agreed == ALPN_HTTP2) {
         c->http2 = new_http2(c, c->io);
@@ -126,7 +139,7 @@ void conn_start_http(struct conn *c)
         return;
     }
     http1_server_init(&c->http1, c->client.worker->loop, c->io, &c->first,
-                      is_http1 ? &http1_only_ops : &codec_ops, c);
+                      is_http1 ? &http1_only_ops : ops, c);
     c->http1.dialled = c->client.info.original;
     c->http1.takes_h2c = c->client.info.listener->is_http2;
     /* An agent that relays bytes would take a close without close_notify for a truncation. */

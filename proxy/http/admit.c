@@ -29,6 +29,11 @@ enum outcome admit_plaintext_outcome(const struct client *c)
     return c->info.kind == LISTENER_GATEWAY ? OUTCOME_UNTRUSTED : OUTCOME_STRICT_PLAINTEXT;
 }
 
+bool admit_takes_connect(const struct listener *l)
+{
+    return l->token_count + l->authorizer_count + l->extension_count == 0;
+}
+
 struct admit_verdict admit_client(struct client *c)
 {
     struct admit_verdict v = {.result = ADMIT_YES, .snap = client_snap(c)};

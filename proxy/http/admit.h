@@ -35,6 +35,10 @@ bool admit_lacks_tls(const struct client *c, const struct listener *l);
 /* The outcome of a connection or request with ADMIT_PLAINTEXT. */
 enum outcome admit_plaintext_outcome(const struct client *c);
 
+/* May the application at an inbound listener get CONNECT, if the policies allow that? Tokens,
+ * authorizers and extensions would not see the requests inside the tunnel. */
+bool admit_takes_connect(const struct listener *l);
+
 /* Return the service whose rules a TLS connection to `l` must wait for, or empty. */
 struct str admit_awaited_service(const struct snapshot *s, const struct listener *l,
                                  const struct connection_info *c);

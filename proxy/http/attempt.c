@@ -92,6 +92,8 @@ static void dial(struct attempt *a, bool fresh)
                                            .has_bound_source = x->client->info.has_bound_source,
                                            .is_from_host = x->client->info.is_from_host,
                                            .is_from_gateway = calls_as_its_host(x),
+                                           .client_id =
+                                               x->client->has_own_pool ? x->client->info.id : 0,
                                            .authority = x->request.authority,
                                            .protocol = exchange_protocol(x, x->info.cluster),
                                            .cannot_repeat = !attempt_is_safe(a),

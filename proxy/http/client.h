@@ -26,6 +26,8 @@ struct client {
     struct addr dialled;     /* if a Host header has replaced `info.original`; else family 0 */
     bool by_name;            /* its listener is a chain, found by the server name */
     bool is_http2;
+    bool
+        has_own_pool; /* its application may have authenticated the connection, and not a request */
     bool is_to_alias; /* `info.original` is the service's address in place of the one called */
     unsigned flags;   /* response flags for everything on this connection */
     const struct snapshot *rules; /* the snapshot for which `current` is cached; NULL: none */

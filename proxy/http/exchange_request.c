@@ -244,6 +244,8 @@ enum outcome exchange_prepare(struct exchange *x)
 
     http_head_share(&x->request, &x->down->in_head, &x->arena); /* `down` is released last */
     x->info.request = &x->request;
+    x->request.keeps_form =
+        x->info.listener->protocol == APP_SNIFF && x->client->info.kind != LISTENER_GATEWAY;
     if (!x->info.is_grpc)                        /* where it is metadata */
         http_remove(&x->request, STR("expect")); /* answered here */
     if (!exchange_is_tunnel(x))

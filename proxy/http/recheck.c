@@ -4,6 +4,7 @@
 #include "mesh/base/mem.h"
 #include "proxy/auth/authenticate.h"
 #include "proxy/auth/authorize.h"
+#include "proxy/http/admit.h"
 #include "proxy/worker/worker.h"
 
 enum { N_GO = 1, N_FILTER = 2, N_DEADLINE = 4 };
@@ -219,6 +220,16 @@ static void call_authorizers(struct filter_chain *c, const struct listener *l, i
     c->recheck = r;
 }
 
+/* Does `l` lack the means to evaluate what the chain carries? */
+static bool is_unreadable(const struct filter_chain *c, const struct listener *l)
+{
+    /* A gateway server that has become HTTP has no rules for a tunnel. */
+    if (!c->head)
+        return !listener_may_carry(l, true) && l->policy_count + l->authorizer_count > 0;
+    return http_is_connect(c->head) && l->kind == LISTENER_INBOUND && l->protocol != APP_TCP &&
+           !admit_takes_connect(l);
+}
+
 void recheck_begin(struct filter_chain *c, const struct listener *l)
 {
     int64_t deadline_ms = loop_now_ms(c->worker->loop) + LIMIT_PENDING_MS;
@@ -232,8 +243,7 @@ void recheck_begin(struct filter_chain *c, const struct listener *l)
     recheck_cancel(c);
     if (!l || l == c->info->listener || l->policy_count + l->token_count + l->authorizer_count == 0)
         return;
-    /* A gateway server that has become HTTP has no rules by which to evaluate a tunnel. */
-    if (!c->head && !listener_may_carry(l, true) && l->policy_count + l->authorizer_count > 0)
+    if (is_unreadable(c, l))
         revoke_chain(c, OUTCOME_ACCESS_DENIED, STR("rbac_access_denied_matched_policy[none]"));
     else
         check_policies(c, l);

@@ -924,7 +924,7 @@ static bool takes_renewal(struct worker *w, const struct upstream_target *t)
     const int64_t second_us = 1000000, now_us = loop_now_ms(w->loop) * 1000;
     long long due_us;
 
-    if (c->kind != CLUSTER_LOCAL || t->protocol != UPSTREAM_HTTP1 || c->keeps_clients_apart ||
+    if (c->kind != CLUSTER_LOCAL || t->protocol != UPSTREAM_HTTP1 || c->keeps_clients_apart || t->client_id ||
         !w->snap->root->behaviours.new_connections_for_writes)
         return false;
     due_us = RELAXED_GET(w->proxy->renewals_due_us);

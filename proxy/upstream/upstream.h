@@ -44,6 +44,7 @@ struct upstream_target {
     struct str identity;             /* selects the client certificate */
     struct addr source, destination; /* of the client's connection */
     struct addr container;           /* as in connection_info */
+    uint64_t client_id;              /* not 0: no other client may use its connections */
     bool has_bound_source;           /* the client has chosen the address of `source` */
     bool is_from_host;               /* as in connection_info */
     bool is_from_gateway;            /* a request whose headers name the client */
@@ -179,7 +180,8 @@ enum outcome upstream_open(struct upstream_wait *wait, struct task *task, unsign
  * Returns false if it has ended or is ending already. */
 bool upstream_retire(struct worker *w, const struct cluster *c, const struct stream *stream,
                      const struct addr *local);
-void upstream_request_end(struct breaker **counted); /* `*counted` may be NULL */
+void upstream_forget_client(struct worker *w, uint64_t client_id); /* closes its connections */
+void upstream_request_end(struct breaker **counted);               /* `*counted` may be NULL */
 /* Take the bare connection `up` of a finished wait. Its io moves to `to`, and the bytes already
  * read from it to `early`. The connection counts against the limits until the returned view is
  * passed to upstream_gone. */

@@ -168,6 +168,7 @@ struct pool {
     struct str cluster, creds; /* owned */
     uint64_t generation;       /* of the credentials; 0: plaintext */
     struct addr addr;
+    uint64_t client_id;    /* as in the target */
     uint16_t inbound_port; /* at which an application of this host is called; else 0 */
     bool has_endpoint; /* its address comes from an endpoint set */
     bool has_caller;   /* the application sees one caller on all of them */

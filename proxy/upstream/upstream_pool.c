@@ -29,7 +29,7 @@ struct pool *pool_recall(struct worker *w, const struct upstream_target *t)
                    m->identity.n == t->identity.n && addr_eq(&m->addr, &t->addr) &&
                    addr_eq(&m->shown, &t->shown);
 
-    return is_same ? m->pool : NULL;
+    return is_same && !t->client_id ? m->pool : NULL;
 }
 
 /* Does the pool depend on the client's connection, or on the host that it asked for? */
@@ -37,7 +37,7 @@ static bool is_particular(const struct upstream_target *t)
 {
     const struct cluster *c = t->cluster;
 
-    return c->keeps_clients_apart || transport_has_header(t) ||
+    return c->keeps_clients_apart || t->client_id || transport_has_header(t) ||
            (c->origination && (c->origination->sni.n == 0 || c->origination->names.n == 0));
 }
 
@@ -69,6 +69,7 @@ struct pool *pool_get(struct worker *w, const struct upstream_target *t,
     p->creds = str_copy(transport->creds);
     p->generation = transport->id ? creds_generation(transport->id->creds) : 0;
     p->addr = t->addr;
+    p->client_id = t->client_id;
     p->inbound_port = hold_port_of(t);
     p->has_endpoint = t->endpoint != NULL;
     p->has_caller = t->shown.family != 0;
@@ -293,6 +294,20 @@ void pools_close_port(struct worker *w, uint16_t inbound_port)
 
         if (p->inbound_port == inbound_port)
             close_idle(p);
+    }
+}
+
+void upstream_forget_client(struct worker *w, uint64_t client_id)
+{
+    struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(&upstream_slot(w)->pools, &i));) {
+        struct pool *p = e->value;
+
+        if (p->client_id != client_id)
+            continue;
+        p->is_gone = true;
+        close_idle(p);
     }
 }
 

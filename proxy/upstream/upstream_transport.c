@@ -101,6 +101,8 @@ static struct str key_of(const struct worker *w, const struct upstream_target *t
     /* the connection is tied to one client */
     if (transport_has_header(t) || t->cluster->keeps_clients_apart)
         at = put_addr(put_addr(at, end, &t->source), end, &t->destination);
+    if (t->client_id)
+        at = put(at, end, str_of_uint(t->client_id, number));
     if (t->shown.family)
         at = put_addr(at, end, &t->shown);
     at = put(at, end, protocol_name(t->protocol));

@@ -224,6 +224,7 @@ void http_head_copy(struct http_head *to, const struct http_head *from, struct a
     to->authority = copy(a, from->authority);
     to->opaque_authority = copy(a, from->opaque_authority);
     to->path = copy(a, from->path);
+    to->reason = copy(a, from->reason);
     to->upgrade = copy(a, from->upgrade);
     to->http2_settings = copy(a, from->http2_settings);
     if (from->spelling)

@@ -38,13 +38,24 @@ struct http_spelling {
     size_t count;
 };
 
+enum http_target { HTTP_TARGET_PATH, HTTP_TARGET_HTTP_URL, HTTP_TARGET_HTTPS_URL };
+
 struct http_head {
     bool is_request;
     uint8_t version; /* 10, 11 or 20, as received */
+    uint8_t target;  /* request: enum http_target, as received */
+    /* Of a request to a port without a declared protocol. HTTP/1 then writes a URL if it has received one, and keeps the
+     * status line of the response. */
+    bool keeps_form;
+    bool has_connection_login; /* request: NTLM or Negotiate, by which a server may authenticate the whole connection */
+    bool is_icy;               /* response: its status line begins with SHOUTcast's "ICY" in place of the version */
+    bool is_framed;            /* response that opens a tunnel: it has announced a body, or has the status 204 */
     struct str method, scheme, authority,
         path;        /* request; path holds the query; authority lower case, as sent otherwise */
     struct str opaque_authority; /* of a gRPC call by HTTP/2, if it is not host[:port]; the codec leaves `authority` empty */
     unsigned status; /* response */
+    unsigned reason_status; /* `reason` is written while the status is this one */
+    struct str reason;
     struct http_field *fields; /* end-to-end fields only: connection-level ones were taken out */
     size_t count, cap;
     struct http_hop_field *hop_fields; /* the last one first */

@@ -4,6 +4,7 @@
  *
  *   idle      head complete, open_stream ...... exchange
  *             the preface of HTTP/2 ........... upgraded
+ *             unusual request, handed over .... upgraded
  *             bad head: answered by ourselves . linger
  *             end, idle too long .............. over
  *   exchange  both messages ended, reusable ... idle

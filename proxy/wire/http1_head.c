@@ -12,7 +12,7 @@
 #include "mesh/base/ascii.h"
 #include "mesh/base/bounded.h"
 #include "mesh/base/limits.h"
-#include "proxy/wire/http1.h"
+#include "proxy/wire/http1_parts.h"
 
 #define CONNECTION_FIELDS 8u /* fields named Connection in one head */
 
@@ -97,11 +97,12 @@ static const char *parse_version(struct cursor *c, struct http_head *h, unsigned
 }
 
 /* http://authority/path: the authority replaces Host (RFC 9112 3.2.2). */
-static const char *parse_absolute(struct http_head *h, char *p, size_t n, size_t scheme)
+static const char *parse_absolute(struct http_head *h, char *p, size_t n, enum http_target form)
 {
-    char *from = p + scheme, *end = p + n, *stop = from;
+    char *from = p + http1_url_start(form).n, *end = p + n, *stop = from;
     const char *why;
 
+    h->target = (uint8_t)form;
     while (stop < end && *stop != '/' && *stop != '?')
         stop++;
     why = http_check_authority(from, (size_t)(stop - from), &h->authority);
@@ -143,9 +144,9 @@ static const char *parse_target(struct http_head *h, char *p, size_t n)
         return str_eq(h->method, STR("OPTIONS")) ? NULL : "'*' is for OPTIONS";
     }
     if (str_starts_nocase(target, STR("http://")))
-        return parse_absolute(h, p, n, 7);
+        return parse_absolute(h, p, n, HTTP_TARGET_HTTP_URL);
     if (str_starts_nocase(target, STR("https://")))
-        return parse_absolute(h, p, n, 8);
+        return parse_absolute(h, p, n, HTTP_TARGET_HTTPS_URL);
     return "malformed request target";
 }
 
@@ -218,8 +219,11 @@ static const char *parse_status_line(struct cursor *c, struct http_head *h, unsi
     if (h->status < 100)
         return "malformed status";
     if (*c->at == ' ') {
+        const char *from = ++c->at;
+
         while (is_value(*c->at))
             c->at++;
+        h->reason = since(from, c);
     }
     return take_eol(c) ? NULL : "malformed status line";
 }
@@ -289,6 +293,12 @@ static const char *once(bool *seen, struct str *slot, struct str value, const ch
     return NULL;
 }
 
+static void note_login(struct http_head *h, struct str credentials)
+{
+    if (credentials.n > 0 && token(credentials.p[0]) == 'n')
+        h->has_connection_login |= str_starts_nocase(credentials, STR("NTLM ")) || str_starts_nocase(credentials, STR("Negotiate "));
+}
+
 /* Fields about the connection and the framing go into `facts`, the others into the head. */
 static const char *sort_field(struct http_head *h, const struct http_field *f, struct facts *facts,
                               unsigned *status)
@@ -330,6 +340,10 @@ static const char *sort_field(struct http_head *h, const struct http_field *f, s
             return NULL;
         }
         break;
+    case 13:
+        if (str_eq(name, STR("authorization")))
+            note_login(h, f->value);
+        break;
     case 14:
         if (str_eq(name, STR("content-length"))) {
             if (!h->is_request && facts->has_length && str_eq(facts->length, f->value))
@@ -351,6 +365,10 @@ static const char *sort_field(struct http_head *h, const struct http_field *f, s
         if (str_eq(name, STR("transfer-encoding")))
             return once(&facts->has_coding, &facts->coding, f->value,
                         "more than one Transfer-Encoding");
+        break;
+    case 19:
+        if (str_eq(name, STR("proxy-authorization")))
+            note_login(h, f->value);
         break;
     default:
         break;

@@ -6,6 +6,7 @@
 #include "mesh/base/limits.h"
 #include "proxy/wire/budget.h"
 #include "mesh/base/mem.h"
+#include "proxy/wire/http1_unusual.h"
 #include "proxy/wire/silence.h"
 #include "proxy/wire/sniff.h"
 
@@ -85,7 +86,9 @@ static bool may_start(const struct http1 *c)
 {
     char first = bytes_front(&c->in).p[0];
 
-    return c->codec.is_server ? http_is_token((struct str){&first, 1}) : first == 'H';
+    if (c->codec.is_server)
+        return http_is_token((struct str){&first, 1});
+    return first == 'H' || (first == 'I' && http1_pair_of(c->stream)->keeps_form);
 }
 
 /* SCAN_FOUND with `*end` set, SCAN_MORE, or the failure: *why, *status. */
@@ -197,10 +200,24 @@ static const char *settle_connect(struct http1 *c, struct http_head *h, unsigned
     return NULL;
 }
 
+/* Offer the connection to the owner, from this request on. `h` is NULL if the request is malformed. */
+static bool hand_over(struct http1 *c, const struct http_head *h)
+{
+    struct str text;
+
+    if (!c->codec.to->on_unusual || (h && !http1_is_unusual(h)))
+        return false;
+    text = bytes_flat(&c->in, MIN(c->in.n, (size_t)LIMIT_HEAD_BYTES));
+    c->upgraded = (h || !http1_may_have_two_lengths(text)) && c->codec.to->on_unusual(c->codec.owner, text, h);
+    return c->upgraded;
+}
+
 static enum state refuse_request(struct http1 *c, unsigned status, const char *why)
 {
     uint8_t start[2];
 
+    if (status != 426 && hand_over(c, NULL))
+        return ST_UPGRADED;
     c->codec.has_got_tls = sniff_begins_tls(start, bytes_copy_out(&c->in, 0, start, sizeof(start)));
     return http1_refuse(c, status, why);
 }
@@ -238,6 +255,10 @@ enum state http1_take_request(struct http1 *c)
     if (why) {
         stream_free(&p->s);
         return refuse_request(c, status == 0 && c->codec.requests > 0 ? 400 : status, why);
+    }
+    if (hand_over(c, &p->s.in_head)) {
+        stream_free(&p->s);
+        return ST_UPGRADED;
     }
     if (c->keeps_spelling)
         p->s.in_head.spelling = http1_note_spelling(bytes_flat(&c->in, end), &p->s.arena);
@@ -290,6 +311,7 @@ static bool has_body(const struct pair *p, const struct http_head *h)
 static enum state open_tunnel(struct http1 *c, struct pair *p, const struct http_head *h)
 {
     p->s.in_head = *h;
+    p->s.in_head.is_framed = h->framing != HTTP_BODY_CLOSE;
     p->s.in_head.framing = HTTP_BODY_TUNNEL;
     c->close_after = true;
     head_done(c, &p->s.in_head);
@@ -317,6 +339,21 @@ static enum state take_informational(struct http1 *c, struct pair *p, const stru
     return ST_EXCHANGE;
 }
 
+static const char *parse_response(struct http1 *c, struct pair *p, struct str text, struct http_head *h)
+{
+    const bool is_icy = text.p[0] == 'I' && str_starts(text, STR("ICY "));
+    unsigned status;
+    const char *why;
+
+    if (is_icy)
+        text = arena_printf(&p->s.arena, "HTTP/1.0%.*s", STR_ARG(str_sub(text, 3, text.n)));
+    why = http1_parse_long_head(text, false, c->codec.extra_fields, &p->s.arena, h, &status);
+    h->is_icy = is_icy;
+    if (p->keeps_form)
+        h->reason_status = h->status;
+    return why;
+}
+
 /* Client: a response head, if it is whole. `*more`: something was taken, look again. */
 enum state http1_take_response(struct http1 *c, bool *more)
 {
@@ -331,8 +368,7 @@ enum state http1_take_response(struct http1 *c, bool *more)
         return http1_refuse(c, 502, why);
     if (scan != SCAN_FOUND)
         return ST_EXCHANGE;
-    why = http1_parse_long_head(bytes_flat(&c->in, end), false, c->codec.extra_fields, &p->s.arena,
-                                &h, &status);
+    why = parse_response(c, p, bytes_flat(&c->in, end), &h);
     if (why)
         return http1_refuse(c, 502, why);
     if (c->keeps_spelling)

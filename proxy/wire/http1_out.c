@@ -83,20 +83,32 @@ static char *put_fields(char *at, const char *end, const struct http_field *f, s
     return at;
 }
 
+/* A URL is written from the host and the path that the rules have seen. */
+static char *put_target(char *at, const struct http_head *h)
+{
+    if (http_is_connect(h))
+        return str_put(at, h->authority);
+    if (h->target == HTTP_TARGET_PATH || !h->keeps_form)
+        return str_put(at, h->path);
+    at = str_put(at, http1_url_start(h->target));
+    at = str_put(at, h->authority);
+    return str_eq(h->path, STR("*")) ? at : str_put(at, h->path);
+}
+
 static char *put_start(char *at, const struct http_head *h, bool is_request)
 {
     if (is_request) {
         at = str_put(at, h->method);
         *at++ = ' ';
-        at = str_put(at, http_is_connect(h) ? h->authority : h->path);
+        at = put_target(at, h);
         at = str_put(at, STR(" HTTP/1.1\r\nhost: "));
         at = str_put(at, h->authority);
         return str_put(at, STR("\r\n"));
     }
-    at = str_put(at, STR("HTTP/1.1 "));
+    at = h->is_icy ? str_put(at, STR("ICY ")) : str_put(at, STR("HTTP/1.1 "));
     at = put_uint(at, h->status, 10);
     *at++ = ' ';
-    at = str_put(at, str_from(http_reason(h->status)));
+    at = str_put(at, h->reason_status == h->status ? h->reason : str_from(http_reason(h->status)));
     return str_put(at, STR("\r\n"));
 }
 
@@ -129,7 +141,7 @@ static char *put_framing(char *at, const struct framing *f)
 /* The whole head in one run of memory. */
 static void write_head(struct http1 *c, const struct http_head *h, const struct framing *f)
 {
-    size_t max = h->method.n + h->path.n + 2 * h->authority.n + f->upgrade.n + HEAD_EXTRA +
+    size_t max = h->method.n + h->path.n + 2 * h->authority.n + h->reason.n + f->upgrade.n + HEAD_EXTRA +
                  fields_size(h->fields, h->count);
     struct bytes out;
     char *from = bytes_begin(&out, f->kind == HTTP_BODY_NONE ? max : MAX(max, (size_t)BYTES_SLICE)), *at; /* its body goes behind it */
@@ -183,7 +195,7 @@ static struct framing frame_response_out(struct http1 *c, const struct pair *p,
                                          const struct http_head *h, bool end)
 {
     struct framing f = {.kind = HTTP_BODY_NONE};
-    bool old = p->s.in_head.version < 11;
+    bool old = p->s.in_head.version < 11 || h->is_icy;
 
     if (p->is_head || h->status == 304) {
         f.show_length = h->framing == HTTP_BODY_LENGTH;
@@ -255,6 +267,7 @@ static void op_send_head(struct stream *s, const struct http_head *h, bool end)
     if (!c->codec.is_server) {
         p->is_head = str_eq(h->method, STR("HEAD"));
         p->is_connect = http_is_connect(h);
+        p->keeps_form = h->keeps_form;
         c->keeps_spelling = h->spelling != NULL;
     }
     f = c->codec.is_server ? frame_response_out(c, p, h, end) : frame_request_out(c, p, h, end);

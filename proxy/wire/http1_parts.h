@@ -43,6 +43,7 @@ struct pair {
     struct str asked;  /* client: the protocol that an upgrade was asked to; empty: none */
     bool is_head;      /* of the request's method: the answer has no body */
     bool is_connect;
+    bool keeps_form; /* client: as the request says */
 };
 
 static inline struct pair *http1_pair_of(struct stream *s)
@@ -53,6 +54,11 @@ static inline struct pair *http1_pair_of(struct stream *s)
 static inline int64_t http1_now_ms(const struct http1 *c)
 {
     return loop_now_ms(c->codec.loop);
+}
+
+static inline struct str http1_url_start(enum http_target form)
+{
+    return form == HTTP_TARGET_HTTPS_URL ? STR("https://") : STR("http://");
 }
 
 /* ---- http1.c ---- */

@@ -111,8 +111,8 @@ static void asks_late(bool by_mesh)
     mesh_start(&w, 0, ORIGIN_HTTP, APP_SNIFF, MTLS_PERMISSIVE);
     apply_http_only(&w.server, w.o.port, 0);
     fd = dial(by_mesh ? w.client.outbound : w.server.inbound);
-    /* by now it may be a client of SMTP, which nothing shows from outside */
-    nap_ms(LIMIT_SILENT_UNKNOWN_MS + 200);
+    /* by now it may be a client of SMTP, which nothing shows from outside; each agent waits */
+    nap_ms((by_mesh ? 2 : 1) * LIMIT_SILENT_UNKNOWN_MS + 200);
     CHECK_INT(get(fd, "/", &m), 200);
     message_free(&m);
     close(fd);
