@@ -82,7 +82,7 @@ void cluster_view_show(struct cluster_view *v, struct cluster_table *t, struct e
         return;
     v->listed = shown_set_new(t, v->breaker->name, set);
     if (before)
-        withdrawn_follow_server(before, v->listed);
+        withdrawn_follow_server(before, v->listed, withdrawn_is_server_informed(t, now_ms));
     else
         found_holders_recall(t, v->breaker->name, v->listed);
     next = withdrawn_correct(v->listed, NULL);

@@ -13,6 +13,7 @@
 #define FAILED_MS            5000
 
 #define INFORMED_MS 15000 /* longer than an agent pauses between its attempts to reach a server */
+#define REPORT_MS   1000  /* in which a server that works reports the loss of a role */
 
 static size_t count_all(const struct endpoint_set *set)
 {
@@ -26,6 +27,7 @@ static void forget_answers(struct withdrawn_state *s)
     RELAXED_SET(s->is_refusing, false);
     RELAXED_SET(s->has_failed, false);
     RELAXED_SET(s->found_ms, 0);
+    RELAXED_SET(s->disclaimed_ms, 0);
 }
 
 static size_t find_by_block(const struct shown_set *s, const struct endpoint_block *b)
@@ -37,28 +39,93 @@ static size_t find_by_block(const struct shown_set *s, const struct endpoint_blo
     return BALANCE_NONE;
 }
 
+static size_t find_by_address(const struct shown_set *s, const struct endpoint *e)
+{
+    for (size_t i = 0; i < count_all(s->set); i++) {
+        if (addr_eq(&s->set->endpoints[i].addr, &e->addr))
+            return i;
+    }
+    return BALANCE_NONE;
+}
+
 bool withdrawn_is_server_informed(const struct cluster_table *t, int64_t now_ms)
 {
     return RELAXED_GET(t->has_server) && now_ms - RELAXED_GET(t->server_since_ms) >= INFORMED_MS;
 }
 
+bool withdrawn_is_server_late(const struct cluster_view *v)
+{
+    const int64_t usual_ms = withdrawn_is_server_informed(v->table, v->now_ms) ? REPORT_MS : 0;
+    int64_t since_ms;
+
+    if (!v->set->has_one_holder || v->listed->set->count == 0)
+        return false;
+    since_ms = RELAXED_GET(v->listed->blocks[0]->withdrawn.disclaimed_ms);
+    return since_ms && v->now_ms - since_ms >= usual_ms;
+}
+
 /* A server may not have heard of the holder's promotion yet, as after its own start. Until it has,
  * or gives up on that host, its choice may be a former primary. */
 static bool is_unknown_holder(const struct endpoint_set *set, const struct endpoint *e,
-                              const struct withdrawn_state *s)
+                              const struct withdrawn_state *s, bool has_old_choice)
 {
-    return (e->is_standby || RELAXED_GET(s->promoted_ms) > (int64_t)set->role_term) &&
+    return (has_old_choice || e->is_standby ||
+            RELAXED_GET(s->promoted_ms) > (int64_t)set->role_term) &&
            !e->is_last_resort && RELAXED_GET(s->found_ms) && !RELAXED_GET(s->is_refusing);
+}
+
+/* Return the latest that the probes have reported. */
+static int64_t last_promotion_ms(const struct shown_set *s)
+{
+    int64_t last_ms = 0;
+
+    for (size_t i = 0; i < count_all(s->set); i++)
+        last_ms = MAX(last_ms, (int64_t)RELAXED_GET(s->blocks[i]->withdrawn.promoted_ms));
+    return last_ms;
+}
+
+/* Has the server named a holder that this agent has seen give up the role? */
+static bool names_former_holder(const struct shown_set *before, const struct endpoint_set *set)
+{
+    const size_t i = set->count > 0 ? find_by_address(before, &set->endpoints[0]) : BALANCE_NONE;
+
+    return i != BALANCE_NONE && RELAXED_GET(before->blocks[i]->withdrawn.disclaimed_ms);
+}
+
+/* The first word of a server that has been away can be older than what the probes have shown. */
+static void keep_unknown_holder(const struct shown_set *before, const struct shown_set *listed,
+                                bool has_old_choice)
+{
+    const struct endpoint_set *set = listed->set;
+    const size_t i = withdrawn_find_holder(before);
+    const size_t at =
+        i == BALANCE_NONE ? BALANCE_NONE : find_by_address(listed, &before->set->endpoints[i]);
+    const struct withdrawn_state *s;
+
+    if (at == BALANCE_NONE || at < set->count)
+        return;
+    s = &before->blocks[i]->withdrawn;
+    if (!is_unknown_holder(set, &set->endpoints[at], s, has_old_choice))
+        return;
+    RELAXED_SET(listed->blocks[at]->withdrawn.promoted_ms, RELAXED_GET(s->promoted_ms));
+    RELAXED_SET(listed->blocks[at]->withdrawn.found_ms, RELAXED_GET(s->found_ms));
 }
 
 /* A withdrawal or its end gives an endpoint another block. The former one may be used again. A
  * change of minHealthPercent changes what the endpoint's agent is asked. */
-void withdrawn_follow_server(const struct shown_set *before, const struct shown_set *listed)
+void withdrawn_follow_server(const struct shown_set *before, const struct shown_set *listed,
+                             bool is_informed)
 {
     const struct endpoint_set *set = listed->set;
     const bool has_new_holder = set->has_one_holder && set->count > 0 &&
                                 find_by_block(before, listed->blocks[0]) == BALANCE_NONE;
+    const bool may_be_behind =
+        set->has_one_holder && !is_informed &&
+        (int64_t)set->role_term <= MAX((int64_t)before->set->role_term, last_promotion_ms(before));
+    const bool has_old_choice = may_be_behind && names_former_holder(before, set);
 
+    if (may_be_behind)
+        keep_unknown_holder(before, listed, has_old_choice);
     for (size_t i = 0; i < count_all(before->set); i++) {
         struct withdrawn_state *s = &before->blocks[i]->withdrawn;
         size_t at;
@@ -68,7 +135,7 @@ void withdrawn_follow_server(const struct shown_set *before, const struct shown_
         at = find_by_block(listed, before->blocks[i]);
         if (at == BALANCE_NONE ||
             set->endpoints[at].ignores_health != before->set->endpoints[i].ignores_health ||
-            (has_new_holder && !is_unknown_holder(set, &set->endpoints[at], s)))
+            (has_new_holder && !is_unknown_holder(set, &set->endpoints[at], s, has_old_choice)))
             forget_answers(s);
     }
 }
@@ -235,7 +302,8 @@ bool withdrawn_has_serving(const struct cluster_view *v, const struct balance_tr
 
 bool withdrawn_may_try(const struct cluster_view *v, size_t i)
 {
-    return !v->set->endpoints[i].is_superseded || !RELAXED_GET(v->table->has_server);
+    return !v->set->endpoints[i].is_superseded || !RELAXED_GET(v->table->has_server) ||
+           withdrawn_is_server_late(v);
 }
 
 /* A server will probably report the return of an endpoint that it has withdrawn. That is decided
@@ -298,16 +366,18 @@ void withdrawn_forget_rejected(struct worker *w, const struct cluster_view *v)
     show_change(w);
 }
 
-/* A promotion counts only once, so that a holder that has been left does not get the role back. */
-static bool takes_role(const struct shown_set *s, size_t i, const struct acceptance *a)
+/* A promotion counts only once, so that a holder that has been left does not get the role back. The
+ * server's term is no bar to the server's own choice, from whose promotion it comes. */
+static bool takes_role(const struct shown_set *s, size_t i, const struct acceptance *a,
+                       bool has_server)
 {
-    int64_t known_ms = (int64_t)s->set->role_term;
+    const bool is_named = has_server && !s->blocks[i]->withdrawn.is_by_server;
+    const int64_t known_ms = MAX(is_named ? 0 : (int64_t)s->set->role_term, last_promotion_ms(s));
     bool is_taken = false;
 
     for (size_t k = 0; k < count_all(s->set); k++) {
         const struct withdrawn_state *o = &s->blocks[k]->withdrawn;
 
-        known_ms = MAX(known_ms, (int64_t)RELAXED_GET(o->promoted_ms));
         is_taken |=
             k != i && RELAXED_GET(o->found_ms) >= a->began_ms && !RELAXED_GET(o->is_refusing);
     }
@@ -334,8 +404,10 @@ void withdrawn_note_acceptance(struct worker *w, const struct shown_set *s, size
 
     RELAXED_SET(b->withdrawn.has_failed, false);
     RELAXED_SET(b->withdrawn.next_call_ms, 0);
+    RELAXED_SET(b->withdrawn.disclaimed_ms, 0);
     (void)pthread_mutex_lock(&t->lock);
-    is_found = s->set->has_one_holder ? takes_role(s, i, a) : a->is_sought;
+    is_found =
+        s->set->has_one_holder ? takes_role(s, i, a, RELAXED_GET(t->has_server)) : a->is_sought;
     if (a->promoted_ms > RELAXED_GET(b->withdrawn.promoted_ms))
         RELAXED_SET(b->withdrawn.promoted_ms, a->promoted_ms);
     if (is_found) {

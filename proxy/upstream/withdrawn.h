@@ -13,7 +13,8 @@
  *            Another is found if it accepts after the holder has refused, failed that very call
  *            or failed a probe. It is also found if it tells a probe of a promotion that is later
  *            than all that the server or this agent knows. So a former primary that returns gets no
- *            calls. One that the server has rejected is tried only while there is no server.
+ *            calls. One that the server has rejected is tried only while there is no server, or
+ *            while the server has missed that its own choice refuses.
  * Sites:     a gateway between networks does all this for its instances, with its callers'
  *            ClientHellos. It refuses a handshake if none serves, and is then withdrawn like one.
  * Threads:   the worker's. The state of an endpoint is shared, and atomic.
@@ -51,6 +52,8 @@ struct withdrawn_state {
     atomic_llong found_ms;   /* when it last accepted while it was withdrawn; 0: it has not */
     /* the latest promotion time that it has reported, by its own wall clock */
     atomic_llong promoted_ms;
+    /* since when its agent has refused the name to every probe; 0: it did not refuse the last */
+    atomic_llong disclaimed_ms;
     atomic_llong awaited_until_ms; /* calls wait for the probe that is under way; 0: they do not */
     atomic_llong next_call_ms, next_probe_ms;
 };
@@ -67,7 +70,8 @@ struct acceptance {
 /* ---- for views ---- */
 
 /* Discard the recorded answers of endpoints for which the server has sent an update. */
-void withdrawn_follow_server(const struct shown_set *before, const struct shown_set *listed);
+void withdrawn_follow_server(const struct shown_set *before, const struct shown_set *listed,
+                             bool is_informed);
 /* Return the index of the holder of an exclusive role that was found last, or BALANCE_NONE. */
 size_t withdrawn_find_holder(const struct shown_set *listed);
 /* Return a reference to the corrected set, or NULL if that is `shown`, which may be NULL. */
@@ -75,8 +79,11 @@ struct shown_set *withdrawn_correct(struct shown_set *listed, const struct shown
 
 /* True if a server has been connected long enough to have heard from the instances' hosts too. */
 bool withdrawn_is_server_informed(const struct cluster_table *t, int64_t now_ms);
-/* Discard a holder that this agent found and the server has rejected. Call only while
- * withdrawn_is_server_informed() is true. */
+/* True if the server's holder of an exclusive role has given it up, and the server has not said so
+ * in its usual time. A session with a server that is cut off or paused ends only much later. */
+bool withdrawn_is_server_late(const struct cluster_view *v);
+/* Discard a holder that this agent found and the server has rejected. Call only while the server is
+ * informed, and not late. */
 void withdrawn_forget_rejected(struct worker *w, const struct cluster_view *v);
 
 /* ---- for calls ---- */

@@ -1,6 +1,7 @@
 /* Probes that ask an endpoint's agent whether it serves: a TLS handshake by the service's name,
  * which the application does not see. Only calls and open connections start them. All instances of
- * an exclusive role are probed while no server would report a promotion.
+ * an exclusive role are probed while no server would report a promotion, and while the server
+ * names another holder than this agent has found.
  */
 #include <errno.h>
 
@@ -49,6 +50,13 @@ static bool is_refused(const struct agent_dial *d, const struct endpoint *e)
     return tls_is_name_refused(d->io.tls) || (e->is_withdrawn && d->io.error == ECONNREFUSED);
 }
 
+/* A closed port proves nothing, because a firewall may close it to this caller alone. */
+static void note_disclaimer(struct endpoint_block *b, bool is_name_refused, int64_t now_ms)
+{
+    if (!is_name_refused || !RELAXED_GET(b->withdrawn.disclaimed_ms))
+        RELAXED_SET(b->withdrawn.disclaimed_ms, is_name_refused ? now_ms : 0);
+}
+
 static void on_done(struct agent_dial *d)
 {
     struct probe *p = d->owner;
@@ -62,6 +70,7 @@ static void on_done(struct agent_dial *d)
         unreachable_mark(table, p->to.block, now_ms);
         unreachable_confirm(table, p->to.block, now_ms);
     }
+    note_disclaimer(p->to.block, tls_is_name_refused(d->io.tls), now_ms);
     p->acceptance.promoted_ms = d->promoted_ms;
     if (d->is_established)
         withdrawn_note_acceptance(d->worker, p->to.from, p->index, &p->acceptance);
@@ -75,9 +84,12 @@ static void on_done(struct agent_dial *d)
 
 static void ask_here(struct worker *w, struct probe *p, const struct upstream_target *t)
 {
+    const bool refuses = withdrawn_is_refused_here(w, t->cluster, t->endpoint);
+
+    note_disclaimer(p->to.block, refuses, loop_now_ms(w->loop));
     p->acceptance.promoted_ms =
         refusals_find_promotion(&w->proxy->draining->refusals, t->addr.port, t->cluster->sni);
-    if (withdrawn_is_refused_here(w, t->cluster, t->endpoint))
+    if (refuses)
         withdrawn_note(w, p->to.endpoint, p->to.block, DIAL_PROBE_REFUSED);
     else
         withdrawn_note_acceptance(w, p->to.from, p->index, &p->acceptance);
@@ -180,6 +192,13 @@ static void await_if_overdue(const struct cluster_view *v, size_t i)
     atomic_store(&v->table->awaited_until_ms, v->now_ms + AWAITED_MS);
 }
 
+/* Only a probe shows whether the server's holder was promoted later than the one that was found. */
+static bool differs_from_server(const struct cluster_view *v)
+{
+    return v->set->has_one_holder && v->set->count > 0 && v->listed->set->count > 0 &&
+           v->blocks[0] != v->listed->blocks[0];
+}
+
 bool withdrawn_probe(struct worker *w, const struct cluster *c, struct str identity,
                      const struct withdrawn_session *session)
 {
@@ -193,9 +212,11 @@ bool withdrawn_probe(struct worker *w, const struct cluster *c, struct str ident
         return false;
     /* An agent that was replaced does not learn that the server has gone. */
     watches_role = v->set->has_one_holder &&
-                   (w->draining || !withdrawn_is_server_informed(v->table, v->now_ms));
+                   (w->draining || !withdrawn_is_server_informed(v->table, v->now_ms) ||
+                    withdrawn_is_server_late(v));
     if (v->set->has_one_holder && !watches_role)
         withdrawn_forget_rejected(w, v);
+    watches_role |= differs_from_server(v);
     endpoint_uses_refresh(v, c, v->now_ms);
     is_seeking = !withdrawn_has_serving(v, NULL);
     for (size_t i = 0; i < v->set->count + v->set->withdrawn_count; i++) {

@@ -234,6 +234,62 @@ def test_a_server_that_has_not_heard_of_a_promotion_moves_no_caller_back(m):
     assert session.ask() == "b primary"
 
 
+def reach_soon(m, answer):
+    began = time.monotonic()
+    reach(m, "db", answer)
+    assert time.monotonic() - began < 5  # long before a session times out
+
+
+def test_a_later_promotion_counts_before_the_server_has_heard_of_the_earlier(m):
+    a, b = m["a"], m["b"]
+    m.server_process.stop()
+    set_role(a, "replica")
+    set_role(b, "primary")
+    with without_server(b):
+        try:
+            session = reach(m, "db", "b primary")
+        finally:
+            m.start_server()
+        wait_until("they are connected", lambda: is_connected(m, "app") and is_connected(m, "a"), every=0.1)
+        time.sleep(15.5)  # until the caller trusts the server
+        set_role(a, "primary")
+        reach_soon(m, "a primary")
+        session.wait_closed()
+
+
+def test_a_returning_server_closes_no_session_for_a_demotion_that_is_over(m):
+    cut_off(m["app"])  # it misses the push
+    try:
+        set_role(m["a"], "replica")
+        wait_until("it is vacant", lambda: "service default/db has" in m.control.weft("status").stdout, every=0.1)
+        m.server_process.kill()
+        m.control.run("ss", "--kill", "--tcp", "dst", m["app"].ip4)
+    finally:
+        reconnect(m["app"])
+    set_role(m["a"], "primary")
+    with without_server(m["a"]):
+        try:
+            session = reach(m, "db", "a primary")
+        finally:
+            m.start_server()
+        wait_until("the caller is connected", lambda: is_connected(m, "app"), every=0.1)
+        time.sleep(0.5)  # for the push
+        assert session.ask() == "a primary"
+
+
+def test_the_other_primary_takes_over_while_the_server_is_silent(m):
+    restart_as_primary(m["b"])
+    wait_problems(m, "role-conflict", "role-vacant")
+    reach(m, "db", "a primary")
+    time.sleep(0.5)  # for the push
+    m.server_process.popen.send_signal(signal.SIGSTOP)
+    try:
+        set_role(m["a"], "replica")
+        reach_soon(m, "b primary")
+    finally:
+        m.server_process.popen.send_signal(signal.SIGCONT)
+
+
 @pytest.mark.parametrize("fault", ["mute", "full"])
 def test_a_primary_that_does_not_answer_keeps_its_sessions_until_it_has_a_successor(m, fault):
     session = reach(m, "db", "a primary")
