@@ -238,6 +238,22 @@ static bool is_unproven(const struct deploy *d)
            (d->state.phase >= DEPLOY_RUNNING && d->state.phase != DEPLOY_ENDED);
 }
 
+/* A version that has passed or been accepted may have done better since than its predecessor. */
+static void inherit_baseline(struct deploy *d, const struct deploy *former)
+{
+    struct deploy_tally since;
+
+    d->watch.before = former->watch.before;
+    if (former->state.phase != DEPLOY_ENDED)
+        return;
+    if (former->state.exit_code == EXIT_DONE)
+        deploy_tally_add(&d->watch.before.own, former->watch.own);
+    d->period = former->period;
+    since = deploy_calls_take(d).baseline;
+    if (deploy_is_clearly_better(since, d->watch.before.own))
+        d->watch.before.own = since;
+}
+
 static void note_former_version(struct deploy *d)
 {
     const struct deploy_calls calls = deploy_calls_take(d);
@@ -250,9 +266,7 @@ static void note_former_version(struct deploy *d)
     d->watch.before = (struct deploy_past){calls.baseline, .had_stuck = calls.stuck > 0};
     deploy_calls_read_pages(d);
     if (former)
-        d->watch.before = former->watch.before;
-    if (former && former->state.phase == DEPLOY_ENDED && former->state.exit_code == EXIT_DONE)
-        deploy_tally_add(&d->watch.before.own, former->watch.own);
+        inherit_baseline(d, former);
     d->watch.before.had_failures = calls.own.errors[DEPLOY_5XX] > 0;
     for (size_t i = 0; former && (e = map_each(&former->pages, &i));)
         (void)map_put(&d->pages, e->key, d);

@@ -39,7 +39,7 @@ static bool is_in_outage(const struct deploy_tally *all, size_t count, size_t at
 }
 
 /* Even its highest plausible share of errors must be lower, so that no run wins by chance. */
-static bool is_clearly_better(struct deploy_tally t, struct deploy_tally than)
+bool deploy_is_clearly_better(struct deploy_tally t, struct deploy_tally than)
 {
     const double errors = (double)(t.errors[DEPLOY_5XX] + t.errors[DEPLOY_4XX]);
 
@@ -60,7 +60,7 @@ struct deploy_tally deploy_baseline(const struct deploy_tally *all, size_t count
             if (all[to].calls == 0 || is_in_outage(all, count, to))
                 continue;
             deploy_tally_add(&run, all[to]);
-            if (++periods >= length && is_clearly_better(run, best))
+            if (++periods >= length && deploy_is_clearly_better(run, best))
                 best = run;
         }
     }

@@ -45,6 +45,8 @@ struct deploy_watch {
 enum deploy_verdict { DEPLOY_UNDECIDED, DEPLOY_GOOD, DEPLOY_FAILS, DEPLOY_REJECTS, DEPLOY_HANGS };
 
 void deploy_tally_add(struct deploy_tally *to, struct deploy_tally more);
+/* Has `t` fewer errors, beyond chance? */
+bool deploy_is_clearly_better(struct deploy_tally t, struct deploy_tally than);
 /* Return the baseline in consecutive periods: all but those of an outage, in which most calls
  * failed, or the best run of at least `length` of them if it has clearly fewer errors. */
 struct deploy_tally deploy_baseline(const struct deploy_tally *all, size_t count, size_t length);

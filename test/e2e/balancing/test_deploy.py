@@ -658,6 +658,19 @@ def test_an_outage_and_a_failed_deploy_are_no_baseline(m):
         Deploy(host, "relapse").end_command().exits()
 
 
+def test_a_repair_that_has_served_well_is_the_baseline(m):
+    host, url = m.host("repair"), "http://repair:8001/"
+    start(host.service("repair", 8001, protocol="http").join(), "solo")
+    m.wait_service(m["shop"], url)
+    m["shop"].many(url, 30)
+    m["shop"].many(url + "status/500", 10)
+    Deploy(host, "repair").end_command(1).exits(9)
+    Deploy(host, "repair").end_command().exits()
+    m["shop"].many(url, 100)
+    deploy = Deploy(host, "repair", watch="1s").end_command()
+    assert "(before the deploy: 0%)" in deploy.exits()
+
+
 def test_the_turn_of_a_killed_deploy_ends(m):
     first = Deploy(m["a"], "api").says()
     second = Deploy(m["b"], "api").end_command().says("waiting for a")
