@@ -126,14 +126,13 @@ static bool run_deploy(struct step s, unsigned choice)
     return true;
 }
 
-/* The agent cannot see the errors of a TCP service, so a database gets only good builds. A deploy
- * does not run the checks of Consul's API. */
+/* The agent cannot see the errors of a TCP service, so a database gets only good builds. */
 static bool can_deploy(const struct step *s, bool is_good)
 {
     const struct instance *x = instance_of(s);
 
     return x->is_registered && !x->is_drained && mesh_takes_commands(s->host) &&
-           (s->service != DB || is_good) && s->service != CART;
+           (s->service != DB || is_good);
 }
 
 /* During a fault, the watch may begin only after the crash. */

@@ -8,6 +8,10 @@
 /* A task starts after its service is registered. For a while, it is checked at short intervals. */
 #define STARTING_MS       30000
 #define STARTING_CHECK_MS 1000
+#define HURRIED_CHECK_MS  250
+/* Limit (Hosts): TTL of a check by Consul's API, if a deploy or weft undrain is to wait for a new
+ * report. If exceeded: The last report counts. */
+#define AWAITED_TTL_MS 60000
 
 enum { NOTE_DUE = 1, NOTE_EXPIRED = 2 };
 
@@ -53,6 +57,7 @@ static void on_result(void *arg, enum consul_status result, struct str why)
 
     c->probe = NULL;
     c->request = NULL;
+    c->is_outdated &= result == CONSUL_CRITICAL;
     timer_in(&c->timer, is_starting ? STARTING_CHECK_MS : check->interval_ms);
     (void)health_run_record(&c->run, check,
                             result != CONSUL_CRITICAL); /* its state is read below */
@@ -137,5 +142,31 @@ void consul_check_free(struct consul_check *c)
 void consul_check_report(struct consul_check *c, enum consul_status status, struct str output)
 {
     timer_in(&c->timer, c->definition.check.timeout_ms);
+    c->is_outdated &= status == CONSUL_CRITICAL;
     set_status(c, status, output);
+}
+
+void consul_check_restart(struct consul_check *c)
+{
+    if (c->definition.check.kind == CHECK_HEARTBEAT) {
+        c->is_outdated = c->definition.check.timeout_ms <= AWAITED_TTL_MS;
+        return;
+    }
+    c->is_outdated = true;
+    probe_cancel(c->probe);
+    http_check_cancel(c->request);
+    c->probe = NULL;
+    c->request = NULL;
+    timer_stop(&c->timer);
+    task_wake(&c->task, NOTE_DUE);
+}
+
+struct str consul_check_hurry(struct consul_check *c)
+{
+    if (!c->is_outdated && c->status != CONSUL_CRITICAL)
+        return STR_NONE;
+    if (c->definition.check.kind != CHECK_HEARTBEAT && !c->probe && !c->request &&
+        c->timer.at_ms > loop_now_ms(c->task.loop) + HURRIED_CHECK_MS)
+        timer_in(&c->timer, HURRIED_CHECK_MS);
+    return STR("a check of its registration has not passed");
 }

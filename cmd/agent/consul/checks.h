@@ -34,6 +34,7 @@ struct consul_check {
     void *arg;
     const struct probe_tools *tools;
     struct health_run run;
+    bool is_outdated; /* it has not passed since its application was restarted */
     struct task task;
     struct timer timer, expiry;
     struct probe *probe;
@@ -48,5 +49,9 @@ struct consul_check *consul_check_new(struct loop *l, const struct check_definit
 /* Begin to check, from the status that it has. `tools` must outlive it. */
 void consul_check_start(struct consul_check *c, const struct probe_tools *tools);
 void consul_check_free(struct consul_check *c);
+/* The application has restarted. The status stays until the next result. */
+void consul_check_restart(struct consul_check *c);
+/* Return why it has not passed since the restart, and check again soon; or an empty text. */
+struct str consul_check_hurry(struct consul_check *c);
 /* Take the report for a TTL check. */
 void consul_check_report(struct consul_check *c, enum consul_status status, struct str output);

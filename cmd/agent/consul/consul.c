@@ -8,6 +8,7 @@
 #include "cmd/agent/consul/survey.h"
 #include "cmd/agent/containers/containers.h"
 #include "cmd/agent/health/drains.h"
+#include "cmd/agent/health/readiness.h"
 #include "cmd/agent/state/state.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -232,6 +233,58 @@ static void handle(struct serve_request *r)
         answer_unsupported(c, r);
 }
 
+/* ---- checks after a restart ---- */
+
+/* Return the instance that has become this service, or NULL. */
+static struct consul_instance *find_instance(const struct consul *c, const struct local_service *s)
+{
+    struct consul_instance *x;
+
+    if (!c->api.registry || !s->consul.n)
+        return NULL;
+    EACH_INSTANCE (x, c->api.registry) {
+        if (str_eq(s->instance, str_from(x->name)))
+            return x;
+    }
+    return NULL;
+}
+
+static bool has_checks(void *arg, const struct local_service *s)
+{
+    const struct consul_instance *x = find_instance(arg, s);
+
+    return x && consul_worst_check(x);
+}
+
+static void restart_checks(void *arg, const struct local_service *s)
+{
+    struct consul_instance *x = find_instance(arg, s);
+    struct consul_check *check;
+
+    if (!x)
+        return;
+    EACH_CHECK (check, x)
+        consul_check_restart(check);
+}
+
+static struct str hurry_checks(void *arg, const struct local_service *s)
+{
+    struct consul_instance *x = find_instance(arg, s);
+    struct consul_check *check;
+    struct str lack = STR_NONE;
+
+    if (!x)
+        return lack;
+    EACH_CHECK (check, x) {
+        const struct str own = consul_check_hurry(check);
+
+        lack = own.n ? own : lack;
+    }
+    return lack;
+}
+
+static const struct readiness_checks checks = {has_checks, restart_checks, hurry_checks};
+
 /* ---- life cycle ---- */
 
 static void listen_now(struct task *t, unsigned notes)
@@ -287,6 +340,7 @@ void consul_start(struct consul *c, const struct probe_tools *tools,
     c->survey = consul_survey_new(c->api.agent);
     c->serve = serve_new(c->api.agent->loop, -1, &o, &ignored);
     consul_registry_start(c->api.registry, tools);
+    readiness_set_checks(c->api.agent->readiness, &checks, c);
     listen_now(&c->task, 0);
 }
 

@@ -394,7 +394,7 @@ static void write_progress(const struct deploy *d, struct buf *out)
     write_state(d, &w);
     json_bool(&w, "over", is_over(d));
     json_bool(&w, "late", d->is_late);
-    json_bool(&w, "unchecked", s && !s->check);
+    json_bool(&w, "unchecked", s && !readiness_has_check(d->all->agent->readiness, s));
     json_str(&w, "warnings", buf_str(&d->warnings));
     json_int(&w, "watchedMs", d->watch.watched_ms);
     json_uint(&w, "heldMs", d->held_ms);

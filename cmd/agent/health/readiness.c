@@ -32,6 +32,8 @@ struct listen_probe {
 struct readiness {
     struct agent_state *agent;
     struct health *health;
+    const struct readiness_checks *checks; /* or NULL */
+    void *arg;
     struct listen_probe *first;
     struct task task;
     struct timer timer;
@@ -135,6 +137,17 @@ static bool needs_probe(const struct local_service *s)
            (c->kind != CHECK_HTTP && c->kind != CHECK_HTTPS && c->kind != CHECK_GRPC);
 }
 
+void readiness_set_checks(struct readiness *r, const struct readiness_checks *c, void *arg)
+{
+    r->checks = c;
+    r->arg = arg;
+}
+
+bool readiness_has_check(const struct readiness *r, const struct local_service *s)
+{
+    return s->check || (r && r->checks && r->checks->exist(r->arg, s));
+}
+
 bool readiness_is_port_shared(const struct readiness *r, const struct local_service *s)
 {
     for (size_t i = 0; r && i < r->agent->local.service_count; i++) {
@@ -158,10 +171,14 @@ void readiness_reset(struct readiness *r, const struct local_service *s)
     if (*at)
         drop(at);
     health_restart(r->health, s);
+    if (r->checks)
+        r->checks->restart(r->arg, s);
 }
 
 struct str readiness_lack(struct readiness *r, const struct local_service *s)
 {
+    const struct str unproven = r->checks ? r->checks->hurry(r->arg, s) : STR_NONE;
+
     if (s->withdrawn.n)
         return s->withdrawn;
     if (coverage_status(r->agent->coverage, s) == COVERAGE_AWAITED &&
@@ -169,7 +186,7 @@ struct str readiness_lack(struct readiness *r, const struct local_service *s)
         return STR("the server has not sent its rules yet");
     if (needs_probe(s) && !listens(r, &s->app))
         return STR("nothing listens at its port");
-    return health_hurry(r->health, s);
+    return unproven.n ? unproven : health_hurry(r->health, s);
 }
 
 struct readiness *readiness_new(struct agent_state *a, struct health *h)

@@ -15,9 +15,19 @@
 struct agent_state;
 struct health;
 
+/* The checks of services that have none in services.d. They set the service's `withdrawn`. */
+struct readiness_checks {
+    bool (*exist)(void *arg, const struct local_service *s);
+    /* As health_restart() and health_hurry(). */
+    void (*restart)(void *arg, const struct local_service *s);
+    struct str (*hurry)(void *arg, const struct local_service *s);
+};
+
 struct readiness *readiness_new(struct agent_state *a, struct health *h);
 void readiness_free(struct readiness *r);
+void readiness_set_checks(struct readiness *r, const struct readiness_checks *c, void *arg);
 
+bool readiness_has_check(const struct readiness *r, const struct local_service *s);
 /* Do callers use the port of this service under another name? */
 bool readiness_is_port_shared(const struct readiness *r, const struct local_service *s);
 /* Is the application known to be stopped, or to fail its check? This starts no probe. */

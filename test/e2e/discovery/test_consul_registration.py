@@ -169,6 +169,21 @@ def test_a_check_warns_before_it_is_critical(m):
     wait_until("it warns", lambda: states(m["node"], task) == ["warning"])
 
 
+def test_a_deploy_runs_the_checks_of_a_registration(m):
+    node = m["node"]
+    node.app("cart", 25040, APP, NAME="cart")
+    for path, code, said in (("", 0, "after the command\n"), ("status/500", 10, "is critical")):
+        check = {"HTTP": f"http://{node.ip4}:25040/{path}", "Interval": "1h", "Status": "passing"}
+        cart = {"Name": "cart", "Port": 25040, "Check": check}
+        assert put(node, "agent/service/register", cart).status == 200
+        node.settle()
+        done = node.weft("deploy", "apps/cart", "--watch", "0s", "--timeout", "2s", "--", "true")
+        assert done.returncode == code and said in done.stdout + done.stderr, done
+    assert put(node, "agent/service/deregister/cart").status == 200
+    node.apps["cart"].stop()
+    assert node.weft("undrain", "apps/cart").returncode == 0
+
+
 def test_status_names_what_clients_miss(m):
     assert get(m["node"], "kv/secret-name").status == 501
     assert get(m["node"], "agent/services?filter=x").status == 400
