@@ -44,6 +44,11 @@ static bool is_at_gateway(const struct match *m)
     return m->evidence.finding.caller.kind == PARTY_GATEWAY;
 }
 
+static bool is_of_some_routes(const struct match *m)
+{
+    return m->figures[FIGURE_SOME] > 0;
+}
+
 static bool is_blocked(const struct match *m)
 {
     return m->figures[FIGURE_SOME] >= VERY_FEW;
@@ -103,6 +108,9 @@ static const struct row service_rows[] = {
 };
 
 static const struct row unrouted_rows[] = {
+    {"failing", calls_lack_routes, is_of_some_routes, FACT | ERROR | LAST_MINUTE, 0,
+     "gateway {caller} fails some calls: {cause}", "{bad} calls{scope} failed: {cause}",
+     SEE_FAILURES},
     {"failing", calls_lack_routes, is_at_gateway, FACT | ERROR | LAST_MINUTE, 0,
      "gateway {caller} serves hardly any call: {cause}", FAILED, SEE_FAILURES},
     {"failing", calls_lack_routes, NULL, FACT | ERROR | LAST_MINUTE, 0,

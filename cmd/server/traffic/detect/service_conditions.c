@@ -254,7 +254,7 @@ bool calls_are_rejected(struct judge *j, const struct window_part *p, struct mat
 
 /* Scanners send every public gateway requests that match no route. These are reported only if they
  * are nearly all of the gateway's calls, and the other calls have stopped. */
-bool calls_lack_routes(struct judge *j, const struct window_part *p, struct match *out)
+static bool serves_hardly_any(struct judge *j, const struct window_part *p, struct match *out)
 {
     const struct pair pair = {.caller = p->key->texts[BY_CALLER]};
     uint64_t count = unserved(&p->counts);
@@ -268,6 +268,19 @@ bool calls_lack_routes(struct judge *j, const struct window_part *p, struct matc
         !judge_match(j, p, MEASURE(unserved), out))
         return false;
     out->is_harmless = !has_lost_service(j, p->key, count);
+    return true;
+}
+
+/* A route without a service is a mistake, however well the other routes work. */
+bool calls_lack_routes(struct judge *j, const struct window_part *p, struct match *out)
+{
+    if (serves_hardly_any(j, p, out))
+        return true;
+    if (p->key->name.edge.from.kind != PARTY_GATEWAY || count_failed(&p->counts) < CALLS_FEW ||
+        !lacks_instances(j) || !judge_match(j, p, MEASURE(count_failed), out))
+        return false;
+    out->figures[FIGURE_SOME] = count_failed(&p->counts);
+    out->is_harmless = true;
     return true;
 }
 

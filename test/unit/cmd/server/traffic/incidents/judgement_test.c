@@ -217,6 +217,8 @@ static const struct incident_row incidents[] = {
     {"gateway edge.a gets ", 2, 50,
      {CALLS("edge", "web", 3, ), CALLS("web", "store", 3, ), SICK("edge", "web", 30, ),
       CALLS("edge", "web", 10, .status = 500, .from_s = 6), CALLS("web", "store", 10, .outcome = OUTCOME_OVERFLOW, .from_s = 6)}, FACT, OLD},
+    {"gateway edge.a fails some calls: the route leads to a service", 0, 20,
+     {CALLS("edge", "web", 8, ), SICK("edge", NO_ROUTE, 1, .outcome = OUTCOME_NO_CLUSTER)}, GUESS, ANY_AGE},
     {"gateway edge.a serves hardly any call: no virtual host", 2, 75,
      {WELL("edge", "web", 8, ), SICK("edge", NO_ROUTE, 8, .outcome = OUTCOME_NO_ROUTE)}, FACT, OLD},
     {"web.a rejects the calls", 1, 75, {WELL("edge", "web", 8, ), SICK("edge", "web", 8, .status = 404)}, FACT, OLD},
