@@ -21,7 +21,7 @@ const char *const fault_words[] = {"stop", "kill", "pause", "cut", NULL};
 const char *const wait_words[] = {"1", "1", "1", "3", "3", "3", "10", "10", "50", NULL};
 const char *const traffic_words[] = {"frequent", "rare", NULL};
 
-static bool had_load_test, has_lost_roles, is_flapping[WEB_HOSTS];
+static bool had_load_test, has_lost_roles, is_flapping[WEB_HOSTS], has_worker[WEB_HOSTS];
 
 static void set_link(enum host_id h, bool is_up)
 {
@@ -127,7 +127,7 @@ bool flap_service(const struct step *s)
 {
     if (is_flapping[s->host] || !mesh_takes_commands(s->host))
         return false;
-    is_flapping[s->host] = true;
+    is_flapping[s->host] = has_worker[s->host] = true;
     mesh_write(s->host, "/etc/weft/services.d/worker.ini",
                "[service worker]\nport = 9100\ncheck = heartbeat 24h\n");
     mesh_run(s->host, "weft agent reload");
@@ -171,6 +171,10 @@ bool pass_day(const struct step *s)
     judge_await_server();
     model.promoted = NULL;
     memset(model.faults, 0, sizeof(model.faults));
+    for (enum host_id h = WEB1; h < WEB_HOSTS; h++) {
+        if (has_worker[h] && !is_flapping[h]) /* its heartbeat has expired */
+            mesh_run(h, "weft heartbeat worker");
+    }
     return true;
 }
 

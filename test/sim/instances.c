@@ -221,6 +221,7 @@ bool rename_instance(const struct step *s)
     if (!can_leave_name(s) || ((s->choice & RENAME_MOVES) && !take_next_port(s)))
         return false;
     x->service = x->service == SHOP ? STORE : SHOP;
+    judge_rename(x->service);
     if (s->choice & RENAME_FILE) {
         mesh_remove(s->host, file_of(s));
         file_numbers[s->host][s->service]++;

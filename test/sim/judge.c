@@ -24,6 +24,11 @@ static int64_t settled_ms; /* NEVER while there is a fault */
 static int64_t ended_ms;
 static bool awaits_server;
 
+static struct {
+    enum service_id name;
+    int64_t ended_ms; /* NEVER: it goes on */
+} renamed;
+
 struct route judge_route(unsigned index)
 {
     if (index < CALLER_STRANGER * SERVICES)
@@ -102,6 +107,7 @@ void judge_end_operation(void)
 {
     judge_follow();
     ended_ms = system_now_ms();
+    renamed.ended_ms = MIN(renamed.ended_ms, ended_ms);
     if (settled_ms == NEVER && !model_has_fault(&model))
         settled_ms = ended_ms + JUDGE_RECOVERY_MS;
     for (unsigned i = 0; i < ROUTES; i++) {
@@ -141,6 +147,12 @@ void judge_suspend(enum service_id application)
     }
 }
 
+void judge_rename(enum service_id name)
+{
+    renamed.name = name;
+    renamed.ended_ms = NEVER;
+}
+
 void judge_blame(enum service_id application, const char *kind)
 {
     applications[application].blamed = kind;
@@ -161,6 +173,15 @@ static bool must_be_served(unsigned route, int64_t began_ms)
            began_ms > applications[a].excused_until_ms;
 }
 
+static bool is_refused_by_new_name(unsigned route, int64_t began_ms, int status)
+{
+    const struct route r = judge_route(route);
+
+    return status == 403 && began_ms < renamed.ended_ms && r.caller <= CALLER_VISITOR &&
+           application_of(route) == model_application(renamed.name) &&
+           !model_allows(&model, r.caller, renamed.name);
+}
+
 bool judge_expects_service(enum service_id application)
 {
     return must_be_served(CALLER_CLIENT * SERVICES + application, system_now_ms() + 1);
@@ -174,7 +195,8 @@ bool judge_is_new(unsigned route)
 void judge_call(unsigned route, int64_t began_ms, int status)
 {
     const enum service_id a = application_of(route);
-    const bool must_work = must_be_served(route, began_ms);
+    const bool must_work =
+        must_be_served(route, began_ms) && !is_refused_by_new_name(route, began_ms, status);
 
     report->judged_calls += must_work || binds(route, OUTCOME_REFUSED, began_ms);
     if (status == 200 || judge_outcome(route) == OUTCOME_REFUSED)

@@ -31,6 +31,8 @@ void judge_await_server(void);
 void judge_excuse(enum service_id application, int64_t ms);
 /* They may fail until the operation has ended, and then count as new promises. */
 void judge_suspend(enum service_id application);
+/* An instance gets this name. Its policies apply to calls by the former one that still arrive. */
+void judge_rename(enum service_id name);
 /* judge_follow() for health, drains and roles, which most callers follow without a server. */
 void judge_follow_health(enum service_id application);
 /* Give failed calls this kind of finding, until the operation ends. */

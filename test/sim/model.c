@@ -88,11 +88,18 @@ static enum outcome outcome_of(const struct model *m, enum service_id service)
     return outcome;
 }
 
+bool model_allows(const struct model *m, enum caller caller, enum service_id service)
+{
+    const enum policy policy = m->services[service].policy;
+
+    return policy == ALLOW_ALL ||
+           policy == (caller == CALLER_VISITOR ? ALLOW_GATEWAY : ALLOW_CLIENT);
+}
+
 /* Calls need no server, so a fault of that one excuses nothing. */
 static struct promise promise_member(const struct model *m, const struct route *r)
 {
     const enum host_id from = r->caller == CALLER_VISITOR ? EDGE : CLIENT;
-    const enum policy policy = m->services[r->service].policy;
     const enum outcome outcome = outcome_of(m, r->service);
     const bool works = outcome == OUTCOME_SERVED && !m->faults[from] && !m->is_ejected[from];
 
@@ -102,7 +109,7 @@ static struct promise promise_member(const struct model *m, const struct route *
         return works && !is_all_unready(m, r->service) ? served("consul-lists-nothing") : any;
     if (m->is_ejected[from])
         return refused("ejected-host-calls", "ejected-host-keeps-stream");
-    if (policy != ALLOW_ALL && policy != (from == EDGE ? ALLOW_GATEWAY : ALLOW_CLIENT))
+    if (!model_allows(m, r->caller, r->service))
         return refused("refused-call-arrives", "refused-stream-lives");
     if (!works)
         return any;

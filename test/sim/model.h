@@ -78,6 +78,8 @@ extern const char *const host_names[HOSTS + 1], *const service_names[SERVICES + 
 enum service_id model_application(enum service_id service);
 uint16_t model_port(enum service_id service, unsigned index);
 bool model_is_guarded(const struct model *m, enum service_id service);
+/* Does the service's policy admit the client, or the gateway of a visitor? */
+bool model_allows(const struct model *m, enum caller caller, enum service_id service);
 struct promise model_promise(const struct model *m, const struct route *r);
 bool model_has_fault(const struct model *m);
 /* Is this a primary that must get no calls? */
