@@ -16,6 +16,9 @@
 #include "store/records/registry.h"
 
 #define WITHDRAWAL_MS 600000 /* until every Envoy has dropped a list that has become empty */
+/* An expired certificate stays listed while its connections take requests. The last one of HTTP/1
+ * may come after Envoy's idle time of an hour. */
+#define EXPIRED_MS (ENVOY_REQUESTS_MS + 5400000)
 
 const char *envoy_revocation_obstacle(const struct server_state *s)
 {
@@ -38,9 +41,9 @@ bool envoy_may_have_revocation_list(const struct server_state *s)
     if (envoy_revocation_obstacle(s))
         return false;
     arena_init(&a);
-    has_any =
-        revoked_certificates_list(s, loop_wall_ms(s->loop) - WITHDRAWAL_MS, &a, &list, &ignored) ||
-        list.count > 0;
+    has_any = revoked_certificates_list(s, loop_wall_ms(s->loop) - EXPIRED_MS - WITHDRAWAL_MS, &a,
+                                        &list, &ignored) ||
+              list.count > 0;
     arena_done(&a);
     return has_any;
 }
@@ -118,10 +121,10 @@ static int make_lists(const struct server_state *s, struct envoy_revocations *r,
     struct buf text;
     int rc;
 
-    if (revoked_certificates_list(s, loop_wall_ms(s->loop), &r->arena, &list, err))
+    if (revoked_certificates_list(s, loop_wall_ms(s->loop) - EXPIRED_MS, &r->arena, &list, err))
         return -1;
     r->is_cut = list.count > CRL_ENTRIES_MAX;
-    r->end_ms = list.last_end_ms;
+    r->end_ms = list.count > 0 ? list.last_end_ms + EXPIRED_MS : 0;
     list.count = MIN(list.count, CRL_ENTRIES_MAX);
     buf_init(&text, SIZE_MAX / 2);
     rc = list.count > 0 ? revoked_certificates_sign(s, &list, 0, &text, err) : 0;

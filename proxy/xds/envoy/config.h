@@ -17,6 +17,9 @@
 #define ENVOY_PROBLEMS_MAX     20u           /* of one Envoy; the same for its notes */
 #define ENVOY_PROXY_SUFFIX     ".proxy"      /* ends the name of a filter that has access logs */
 #define ENVOY_TICKET_KEY_BYTES 80u
+/* How long a member's connection takes requests, and so how long these can outlast the certificate.
+ * Its open streams go on. */
+#define ENVOY_REQUESTS_MS 1800000
 
 /* How resources come to the Envoy, and so how they refer to each other. */
 enum envoy_api { ENVOY_GRPC, ENVOY_DELTA, ENVOY_REST, ENVOY_FILES };

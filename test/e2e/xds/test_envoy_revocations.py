@@ -4,6 +4,7 @@ listeners that may have a connection with one. Those hosts do not hear of it, li
 import contextlib
 import json
 import socket
+import ssl
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -12,8 +13,10 @@ import clocks
 import pytest
 from envoy import APIS, Envoy
 from fixtures.envoy_hosts import behind_envoy, document, listener, make_certificate
+from fixtures.http2 import frame
+from held import END_HEADERS, GRPC_PATH, HEADERS, Held
 from jwt import Issuer
-from mesh import APP, PATIENCE, PORT, PYTHON, Mesh, wait_until
+from mesh import APP, PATIENCE, PORT, PYTHON, ROOT, Mesh, wait_until
 
 NO_DRAIN = ("--drain-time-s", 0, "--drain-strategy", "immediate")
 ECHO = 9100
@@ -142,6 +145,59 @@ def test_a_kept_connection_of_a_removed_host_gets_no_further_request():
         assert gone.http("http://api:8080/").status != 200 and friend.http("http://api:8080/").status == 200
 
 
+def hold_call(stack, host, callee):
+    """A gRPC stream with the host's key, on a connection that ignores a GOAWAY."""
+    tls = ssl._create_unverified_context()
+    tls.load_cert_chain(*(next(host.state.rglob(f"svid-default.{host.name}.{end}")) for end in ("crt", "key")))
+    call = Held(host, "gRPC", callee.ip4, 20000, "api", tls)
+    stack.enter_context(call.socket)
+    return call
+
+
+def takes_another_call(envoy, call):
+    before = envoy.stats("inbound.*upstream_rq_total")
+    fields = {":method": "POST", ":scheme": "http", ":authority": "api", ":path": GRPC_PATH}
+    block = "".join(f"\0{chr(len(key))}{key}{chr(len(value))}{value}" for key, value in fields.items())
+    call.socket.sendall(frame(HEADERS, END_HEADERS, 3, block.encode()))
+    call.carries(b"a refusal comes before this")
+    assert call.carries(b"the first stream goes on")
+    return envoy.stats("inbound.*upstream_rq_total") != before
+
+
+def test_the_expiry_of_a_certificate_gives_a_kept_connection_no_access_back():
+    with Mesh() as m, contextlib.ExitStack() as stack:
+        clock = clocks.Clock(m.dir)
+        m.host("control").env.update(clock.env)
+        m.server()
+        members = [member(m, name).settle() for name in MEMBERS]
+        for host in members:
+            host.agent.stop()
+        api = behind_envoy(m.host("api"), "api", 20000, "grpc", None)
+        api.start("streams", PYTHON, ROOT / "test/apps/stream_server.py", "127.0.0.1", "19999-20000")
+        wait_until("it listens", lambda: api.listens(20000))
+        m.apply(document("PeerAuthentication", "default", {"mtls": {"mode": "STRICT"}}), sync=False)
+        clock.pass_time(hours=7 * 24 - 0.1)
+        api.env.update(clock.env)
+        envoy = Envoy(api.join(start=False), flags=NO_DRAIN)
+        envoy.wait()
+        calls = {host.name: [hold_call(stack, host, api) for _ in range(2)] for host in members}
+
+        def served(n):
+            assert envoy.settle() is None
+            return [name for name, pair in calls.items() if takes_another_call(envoy, pair[n])]
+
+        run(m, "host", "remove", "removed")
+        clock.pass_time(hours=0.2)
+        assert served(0) == ["ejected", "revoked", "friend"]
+        clock.pass_time(hours=3)
+        wait_until("the list is gone", lambda: lists(envoy) == 0)
+        clock.advance(10_000)  # from the first GOAWAY to the second
+        assert served(1) == []
+        for words in ("revoke", "revoked", "revoked"), ("eject", "ejected"):
+            run(m, "host", *words)
+            wait_until("its stream ends", lambda name=words[1]: not calls[name][0].carries(b"still"))
+
+
 @each_api
 def test_no_call_fails_and_nothing_is_drained_during_rotations(api):
     with Mesh() as m, contextlib.ExitStack() as stack:
@@ -243,7 +299,7 @@ def test_the_list_lasts_as_long_as_its_issuer_and_goes_with_the_last_certificate
         m.server_process.stop()
         m.start_server(env=clock.env)
         assert lists(envoy) == 1
-        clock.pass_time(hours=7 * 24 + 1)
+        clock.pass_time(hours=7 * 24 + 3)
         wait_until("it has none", lambda: "crl" not in envoy.state()["secrets"]["roots"]["validation_context"])
 
 
