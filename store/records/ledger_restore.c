@@ -1,11 +1,12 @@
 /* Carry over into a restored database what must not be forgotten: the hosts that joined, were
  * removed or were ejected since the backup, the uses of join tokens, the revocations of grants and
  * labels, and the audit log. */
-#include "store/records/ledger_parts.h"
+#include "store/records/ledger_restore.h"
 
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
 #include "store/records/label_rows.h"
+#include "store/records/ledger_parts.h"
 #include "store/records/operator_rows.h"
 
 #define PAGE     120u /* rows, and operations of one transaction */
@@ -248,7 +249,6 @@ static int merge_host(struct store *s, struct store *before, struct str row,
     return rc;
 }
 
-/* Certificates are merged too, because an ejection names their keys. */
 static int merge_hosts(struct store *s, struct store *before, const struct ledger_audit *audit,
                        struct ledger_carried *out, struct err *err)
 {
@@ -271,7 +271,7 @@ static int merge_hosts(struct store *s, struct store *before, const struct ledge
         arena_done(&a);
     }
     arena_done(&keys);
-    return rc ? -1 : ledger_certificate_merge(s, before, err);
+    return rc;
 }
 
 /* ---- what hosts have lost ---- */
@@ -466,6 +466,21 @@ static int note_restore(struct store *s, int64_t backup_ms, int64_t now_ms, stru
     return rc;
 }
 
+int ledger_restored_ms(struct store *s, int64_t *out, struct err *err)
+{
+    struct node *row;
+    struct arena a;
+    int64_t seq;
+    int rc;
+
+    arena_init(&a);
+    rc = ledger_get_row(s, STR(RESTORED), "a restore", &a, &row, &seq, err);
+    if (rc == 0)
+        *out = seq ? row_number(row, "at_ms") : 0;
+    arena_done(&a);
+    return rc;
+}
+
 int ledger_readmit_host(struct store *s, struct str row, const struct ledger_audit *audit,
                         struct arena *a, struct err *err)
 {
@@ -531,6 +546,8 @@ int ledger_carry_over(struct store *s, struct store *before, const struct ledger
         rc = label_rows_carry_over(s, before, own_ms, audit, &out->revoked_labels, err);
     if (rc == 0 && before_ms > own_ms) /* else those that are missing here were removed */
         rc = merge_hosts(s, before, audit, out, err);
+    if (rc == 0 && before) /* an ejection names their keys; a renewal leaves no audit row */
+        rc = ledger_certificate_merge(s, before, err);
     if (rc == 0 && before)
         rc = ledger_machines_carry_over(s, before, err);
     map_done(&losses.revoked);

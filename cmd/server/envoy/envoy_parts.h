@@ -22,7 +22,7 @@ struct envoy_revocations {
     struct arena arena;
     struct str lists, serials;
     bool is_cut;    /* at CRL_ENTRIES_MAX */
-    int64_t end_ms; /* of the wall clock: when the lists become empty; 0: they are */
+    int64_t end_ms; /* of the wall clock: when this is outdated; 0: never */
     struct envoy_revocation *events;
     size_t event_count, root_event_count;
 };

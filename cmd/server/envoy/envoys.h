@@ -50,5 +50,6 @@ bool envoy_would_drain(const struct server_state *s, const struct registry_host 
 /* Why Envoys get no revocation list, as a clause; NULL: they do. With one, they would refuse every
  * certificate of an issuer that is not the mesh's. */
 const char *envoy_revocation_obstacle(const struct server_state *s);
-bool envoy_may_have_revocation_list(
-    const struct server_state *s); /* it has none while it is empty */
+bool envoy_may_have_revocation_list(const struct server_state *s); /* most meshes need none */
+/* Could Envoys accept a certificate that cannot be listed, because a restore has lost it? */
+bool envoy_accepts_unknown_certificates(const struct server_state *s);

@@ -23,6 +23,7 @@ ECHO = 9100
 MEMBERS = ("ejected", "removed", "revoked", "friend")
 RECONNECT = "Envoy on db drains the listeners that may have a connection with the host; allowed streams there"
 ACCEPTS = "Envoy on db accepts revoked certificates until they expire, because "
+UNKNOWN = "Envoy on db may accept revoked certificates that are newer than the restored backup"
 each_api = pytest.mark.parametrize(
     "api", [a if a == "grpc" else pytest.param(a, marks=pytest.mark.takes_long) for a in APIS]
 )
@@ -196,6 +197,35 @@ def test_the_expiry_of_a_certificate_gives_a_kept_connection_no_access_back():
         for words in ("revoke", "revoked", "revoked"), ("eject", "ejected"):
             run(m, "host", *words)
             wait_until("its stream ends", lambda name=words[1]: not calls[name][0].carries(b"still"))
+
+
+def test_after_a_restore_weft_says_how_to_refuse_the_certificates_that_it_does_not_know():
+    with Mesh() as m, contextlib.ExitStack() as stack:
+        control, friend = m.server(), member(m, "friend")
+        m.host("other").join(start=False)
+        envoy = start_envoy(m)
+        run(m, "backup", control.dir / "backup")
+        thief = member(m, "ejected")
+        hold(stack, thief)
+        cut_off(thief)
+        run(m, "host", "eject", "ejected")
+        until(envoy, "it is refused", lambda: not reaches(thief))
+        m.server_process.stop()
+        (control.state / "weft.db").unlink()
+        run(m, "restore", control.dir / "backup")
+        m.start_server()
+        wait_until("it is ejected again", lambda: "ejected again" in m.server_process.text())
+        assert envoy.settle(30) is None
+        assert reaches(thief) and UNKNOWN in control.weft("status").stdout
+        said = run(m, "host", "eject", "other")
+        assert UNKNOWN in said and "weft ca rotate" in said and RECONNECT in said
+        assert envoy.settle() is None
+        held = hold(stack, thief)
+        time.sleep(1)  # certificates have whole seconds
+        run(m, "ca", "rotate")
+        wait_until("it is over", lambda: "no rotation is under way" in control.weft("ca", "status").stdout, 60)
+        until(envoy, "it is refused", lambda: not reaches(thief) and not echoes(held))
+        assert reaches(friend) and UNKNOWN not in control.weft("status").stdout
 
 
 @each_api

@@ -73,10 +73,17 @@ void envoy_warning_add(struct change *x, const struct impact *m)
 struct str envoy_warning_of_revocations(const struct api_call *c, struct arena *a)
 {
     const char *obstacle = envoy_revocation_obstacle(c->server);
-    const struct node *hosts = obstacle ? list_hosts(c, a) : NULL;
+    const struct node *hosts =
+        obstacle || envoy_accepts_unknown_certificates(c->server) ? list_hosts(c, a) : NULL;
 
     if (!hosts || hosts->count == 0)
         return STR_NONE;
+    if (!obstacle)
+        return arena_printf(
+            a,
+            "Envoy on %.*s may accept revoked certificates that are newer than the "
+            "restored backup, until they expire; to end that now, run weft ca rotate",
+            STR_ARG(name_hosts(hosts, a)));
     return arena_printf(a,
                         "Envoy on %.*s accepts revoked certificates until they expire, because %s; "
                         "to end that sooner, replace their root by weft ca rotate --root, and then "
@@ -86,15 +93,14 @@ struct str envoy_warning_of_revocations(const struct api_call *c, struct arena *
 
 struct str envoy_warning_of_ejection(const struct api_call *c, struct arena *a)
 {
-    const struct node *hosts;
+    const struct str accepts = envoy_warning_of_revocations(c, a);
+    const struct node *hosts = envoy_revocation_obstacle(c->server) ? NULL : list_hosts(c, a);
 
-    if (envoy_revocation_obstacle(c->server))
-        return envoy_warning_of_revocations(c, a);
-    hosts = list_hosts(c, a);
-    if (hosts->count == 0)
-        return STR_NONE;
+    if (!hosts || hosts->count == 0)
+        return accepts;
     return arena_printf(
         a,
-        "Envoy on %.*s drains the listeners that may have a connection with the host; " RECONNECT,
-        STR_ARG(name_hosts(hosts, a)));
+        "Envoy on %.*s drains the listeners that may have a connection with the host; " RECONNECT
+        "%s%.*s",
+        STR_ARG(name_hosts(hosts, a)), accepts.n ? ". " : "", STR_ARG(accepts));
 }

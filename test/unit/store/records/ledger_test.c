@@ -560,6 +560,9 @@ TEST(a_restored_database_has_the_hosts_that_joined_since_and_none_that_was_remov
     OK(ledger_carry_over(w.store, before.store, &by_alice, &carried, &w.err));
     CHECK_INT(carried.hosts, 0);
     CHECK_INT(world_count(&w, "/reg/host/"), 0);
+    /* Its audit log does not show whether its certificates are older too. */
+    OK(ledger_certificate_list(w.store, h.id, STR_NONE, 0, &w.arena, &certs, &n, &w.err));
+    CHECK_INT(n, 4);
     world_close(&w);
     world_close(&before);
 }
