@@ -1,5 +1,6 @@
 #include "cmd/cli/local_envoy.h"
 
+#include <glob.h>
 #include <sys/stat.h>
 
 #include "mesh/base/clock.h"
@@ -11,6 +12,7 @@
 #include "pki/cert.h"
 #include "pki/lifetime.h"
 #include "proxy/rpc/fetch.h"
+#include "proxy/xds/envoy/bootstrap.h"
 
 #define ANSWER_MS      5000
 #define EXPORT_LATE_MS 300000 /* the server then counts the host as away */
@@ -100,6 +102,47 @@ static const struct node *parse(struct str text, struct arena *a)
 static const struct node *read_state(const struct reading *r, const char *name)
 {
     return parse(read_text(path_in(r->agent_dir, name, r->arena), r->arena), r->arena);
+}
+
+/* ---- command lines ---- */
+
+static struct str value_of_flag(struct str words, struct str flag)
+{
+    for (struct str word, previous = STR_NONE; str_next(&words, '\0', &word); previous = word) {
+        if (str_eq(previous, flag))
+            return word;
+    }
+    return STR_NONE;
+}
+
+bool local_envoy_has_short_drain(const char *bootstrap)
+{
+    size_t running = 0, short_count = 0;
+    glob_t found = {0};
+    struct stat own, its;
+    struct arena a;
+
+    if (stat(bootstrap, &own))
+        return false;
+    arena_init(&a);
+    (void)glob("/proc/[0-9]*/cmdline", 0, NULL, &found); /* there may be no /proc */
+    for (size_t i = 0; i < found.gl_pathc; i++) {
+        const struct str words = read_text(found.gl_pathv[i], &a);
+        struct str file = value_of_flag(words, STR("-c"));
+        uint64_t seconds;
+
+        if (file.n == 0)
+            file = value_of_flag(words, STR("--config-path"));
+        if (!str_ends(file, STR("/" ENVOY_BOOTSTRAP_FILE)) || stat(arena_str(&a, file).p, &its) ||
+            its.st_dev != own.st_dev || its.st_ino != own.st_ino)
+            continue;
+        running++;
+        short_count +=
+            str_uint(value_of_flag(words, STR("--drain-time-s")), 0, ENVOY_DRAIN_S, &seconds);
+    }
+    globfree(&found);
+    arena_done(&a);
+    return running > 0 && short_count == running;
 }
 
 /* ---- problems ---- */

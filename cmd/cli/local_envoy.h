@@ -11,15 +11,15 @@
 
 #include "cmd/cli/command.h"
 #include "mesh/base/arena.h"
+#include "proxy/xds/envoy/node.h"
 
 #define LOCAL_ENVOY_RECORD "envoy.json" /* in the agent's state folder */
 /* Beside it: why the command has failed since, if the cause does not pass by itself. */
 #define LOCAL_ENVOY_FAILURE "envoy-failure"
 /* Takes the bootstrap file. Hot restart listens at a socket that every account can reach. With
- * gradual draining, open connections would keep the filters of a replaced listener for minutes. The
- * drain time is how long a connection outlasts its permission. */
+ * gradual draining, open connections would keep the filters of a replaced listener for minutes. */
 #define LOCAL_ENVOY_COMMAND                                                                        \
-    "envoy --disable-hot-restart -c %s --drain-strategy immediate --drain-time-s 30"
+    "envoy --disable-hot-restart -c %s --drain-strategy immediate " ENVOY_DRAIN_FLAGS
 
 struct local_envoy_record {
     struct str api;                     /* grpc, delta, rest or files */
@@ -47,4 +47,7 @@ int local_envoy_write_record(const char *agent_dir, const struct local_envoy_rec
                              struct err *err) MUST_USE;
 /* False also for an account that may not read the state folder. */
 bool local_envoy_exists(const struct args *args);
+/* Does an Envoy run with this bootstrap file, and each such one with at most ENVOY_DRAIN_S? It
+ * needs no access to the admin socket. */
+bool local_envoy_has_short_drain(const char *bootstrap);
 struct local_envoy local_envoy_read(const struct args *args, struct arena *a);

@@ -67,7 +67,7 @@ static int read_text(struct envoy_host *h, const char *path, struct str *out, st
     return rc;
 }
 
-static int read_services(struct envoy_host *h, struct err *err)
+static int read_services(struct envoy_host *h, const char *folder, struct err *err)
 {
     struct envoy_node node = {.network = h->settings.network, .locality = h->settings.locality};
     struct local_set local;
@@ -79,6 +79,9 @@ static int read_services(struct envoy_host *h, struct err *err)
                       &f))
         return command_findings(&f, err);
     node.has_ipv6 = local_address_exists(&(struct addr){.family = 6, .ip[15] = 1}); /* ::1 */
+    node.has_short_drain =
+        h->bootstrap.source.api == ENVOY_FILES &&
+        local_envoy_has_short_drain(arena_printf(&h->arena, "%s/" ENVOY_BOOTSTRAP_FILE, folder).p);
     node.services = local.services;
     node.service_count = local.service_count;
     node.listeners = local.listeners;
@@ -106,7 +109,7 @@ static int read_host(struct envoy_host *h, const struct args *args, struct err *
                             SOCKET_PATH, NULL, &h->settings, err) ||
         agent_member_read(state, &h->member, err))
         return -1;
-    h->has_bad_services = read_services(h, err) != 0;
+    h->has_bad_services = read_services(h, args->rest[0], err) != 0;
     h->is_state_open = join_open_state(args, h->has_bad_services ? &second : err) == 0;
     if (h->has_bad_services || !h->is_state_open)
         return -1;

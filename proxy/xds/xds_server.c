@@ -130,7 +130,7 @@ static int on_message(struct grpc_call *grpc, struct str message, struct err *er
         return -1;
     log_rejection(s, rejected);
     if (count_names(c, err) ||
-        (!c->has_begun && s->o.on_call && s->o.on_call(s->o.arg, xds_stream_metadata(c->xds), err)))
+        (!c->has_begun && s->o.on_call && s->o.on_call(s->o.arg, c->xds, err)))
         return -1;
     c->has_begun = true;
     if (s->o.on_progress)

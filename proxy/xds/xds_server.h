@@ -34,7 +34,7 @@ struct xds_server_options {
     /* The next four are set only for an Envoy. No callback may free the server. */
     xds_each_fn *each;
     /* Called before the first `find` of a call. Returning -1 ends the call. */
-    int (*on_call)(void *arg, struct str metadata, struct err *err);
+    int (*on_call)(void *arg, const struct xds_stream *call, struct err *err);
     void (*on_call_end)(void *arg); /* only after on_call has succeeded */
     void (*on_progress)(void *arg); /* xds_server_state may have changed */
     void *arg;

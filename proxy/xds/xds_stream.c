@@ -66,7 +66,7 @@ struct xds_stream {
     xds_each_fn *each;
     void *arg;
     size_t scale; /* of the limits */
-    struct str node, metadata;
+    struct str node, metadata, zone;
     struct subscription of[XDS_TYPES];
 };
 
@@ -131,6 +131,7 @@ void xds_stream_free(struct xds_stream *s)
     }
     str_free(s->node);
     str_free(s->metadata);
+    str_free(s->zone);
     mem_free(s);
 }
 
@@ -142,6 +143,11 @@ struct str xds_stream_node(const struct xds_stream *s)
 struct str xds_stream_metadata(const struct xds_stream *s)
 {
     return s->metadata;
+}
+
+struct str xds_stream_zone(const struct xds_stream *s)
+{
+    return s->zone;
 }
 
 bool xds_stream_is_pending(const struct xds_stream *s, enum xds_type type)
@@ -214,10 +220,12 @@ static struct str member(struct str message, uint32_t field)
 static void read_node(struct xds_stream *s, struct str node)
 {
     struct protobuf entries = protobuf_read(member(node, 3));
-    struct str cluster = member(node, 2);
+    struct str cluster = member(node, 2), zone = member(member(node, 4), 2);
 
     if (s->node.n == 0 && cluster.n > 0 && cluster.n <= XDS_NAME_MAX)
         s->node = str_copy(cluster);
+    if (s->zone.n == 0 && zone.n > 0 && zone.n <= XDS_NAME_MAX)
+        s->zone = str_copy(zone);
     while (s->each && s->metadata.n == 0 && protobuf_next(&entries)) {
         struct str text = member(member(entries.text, 2), 3); /* Value.string_value */
 

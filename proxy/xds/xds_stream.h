@@ -72,6 +72,7 @@ bool xds_stream_has_wildcard(const struct xds_stream *s, enum xds_type type);
 struct str xds_stream_node(const struct xds_stream *s);
 /* the text under XDS_METADATA, or empty */
 struct str xds_stream_metadata(const struct xds_stream *s);
+struct str xds_stream_zone(const struct xds_stream *s); /* node.locality.zone */
 /* True if a response of the type is due, or has got neither ACK nor NACK. */
 bool xds_stream_is_pending(const struct xds_stream *s, enum xds_type type);
 /* The reason of a NACK that is still current, or empty. A whole proxy gets each route table,

@@ -17,6 +17,7 @@ struct str envoy_row_encode(const struct envoy_row *row, struct arena *a)
 
     json_str(w, "node", row->node);
     json_raw(w, "record", row->record);
+    json_flag(w, "short_drain", row->has_short_drain);
     return row_end(&r, a);
 }
 
@@ -48,7 +49,8 @@ int envoy_row_read(struct store *s, struct str host_id, struct arena *a, struct 
     buf_init(&record, SIZE_MAX / 2);
     if (node_path(row, "record"))
         json_write(node_path(row, "record"), 0, &record);
-    *out = (struct envoy_row){node_text(row, "node"), arena_str(a, buf_str(&record))};
+    *out = (struct envoy_row){node_text(row, "node"), arena_str(a, buf_str(&record)),
+                              node_is_true(row, "short_drain")};
     buf_done(&record);
     return 0;
 }

@@ -14,6 +14,7 @@ struct store;
 struct envoy_row {
     struct str node;   /* proxy/xds/envoy/node.h */
     struct str record; /* JSON, as in struct envoy_config */
+    bool has_short_drain;
 };
 
 struct str envoy_row_path(struct arena *a, struct str host_id);

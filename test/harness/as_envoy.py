@@ -17,7 +17,7 @@ import fixtures.standalone
 import mesh
 import pytest
 import real_envoy
-from envoy import Envoy
+from envoy import NO_DRAIN, Envoy
 from loopback import LoopbackMesh
 from mesh import PATIENCE, Failed, Host, Mesh, free_port, wait_until
 
@@ -27,8 +27,6 @@ AGENT_KEYS = re.compile(r"check.*|metrics|run_as|unit")
 LISTED_PATIENCE = 6  # seconds, in a test that is expected to fail
 RENEWAL_SECONDS = 3
 LISTED_TEXT = 1500  # characters of its traceback that are shown
-# Connections with former rules end at once, so that a test can go on when the configuration is in force.
-FLAGS = ("--drain-time-s", 0, "--drain-strategy", "immediate")
 running: list[Envoy] = []
 
 
@@ -143,7 +141,7 @@ class EnvoyHost(Host):
         # Envoy itself must not see the names that lead to its listeners.
         (self.dir / "hosts").write_text("127.0.0.1 localhost\n")
         within = [*self.within, "sh", "-c", 'mount --bind hosts /etc/hosts && exec "$@"', "sh"]
-        self.agent = Envoy(self, flags=FLAGS, start=False).start(env=env, within=within).process
+        self.agent = Envoy(self, flags=NO_DRAIN, start=False).start(env=env, within=within).process
         running.append(self.envoy)
         if ready:
             self.mesh.wait_synced()
@@ -191,7 +189,7 @@ class LoopbackEnvoy(Envoy):
     def __init__(self, host: Host) -> None:
         self.port = free_port()
         (host.config / "agent.ini").write_text(f"[agent]\nadmin = 127.0.0.1:{self.port}\n")
-        super().__init__(host, flags=FLAGS)
+        super().__init__(host, flags=NO_DRAIN)
         running.append(self)
 
     def admin(self, path: str) -> str:

@@ -12,6 +12,8 @@ from mesh import PATIENCE, Failed, wait_until
 
 ADMIN = "127.0.0.1:15000"
 CALLS = "127.0.0.1:9000"  # see fixtures.envoy_hosts.listener
+# Connections with former rules end at once, so that a test can go on when the configuration is in force.
+NO_DRAIN = ("--drain-time-s", 0, "--service-zone", "drain-30s", "--drain-strategy", "immediate")
 APIS = ("grpc", "delta", "rest", "files")
 # Where /config_dump has each kind: the section, its list, and the way from an item to the resource.
 DUMPED = {

@@ -242,7 +242,7 @@ static bool examine(struct change *x)
 
     if (!impact_step(&q->impact, q->response->call.server, x, &q->job.result))
         return false;
-    envoy_warning_add(x, &q->impact);
+    envoy_warning_add(&q->response->call, x, &q->impact);
     return true;
 }
 

@@ -11,7 +11,7 @@
 /* Of envoy_record.c. The texts are on the heap. */
 struct envoy_record {
     struct str text, node;
-    bool is_unsaved;
+    bool has_short_drain, is_unsaved;
     struct peer_call *call; /* to the writer */
     struct timer timer;     /* for envoy_record_save */
 };
@@ -127,6 +127,7 @@ bool envoy_needs_renewal(const struct envoy *e);
 struct peer_route envoy_record_route(struct server_state *s); /* by which the writer stores */
 /* Take the stored record, unless this server has a newer one. */
 int envoy_record_load(struct envoy *e, struct err *err) MUST_USE;
+bool envoy_has_short_drain(const struct envoy *e);
 void envoy_record_set(struct envoy *e, struct str text);
 void envoy_record_save(struct envoy *e); /* if it is unsaved */
 void envoy_record_done(struct envoy_record *r);

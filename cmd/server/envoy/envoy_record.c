@@ -58,6 +58,7 @@ int envoy_record_load(struct envoy *e, struct err *err)
     if (rc == 0) {
         set_text(&e->record.text, row.record);
         set_text(&e->record.node, row.node);
+        e->record.has_short_drain = row.has_short_drain;
     }
     arena_done(&a);
     return rc;
@@ -98,7 +99,7 @@ static void on_saved(void *arg, const struct peer_answer *answer)
 
 void envoy_record_save(struct envoy *e)
 {
-    struct envoy_row row = {e->record.node, e->record.text};
+    struct envoy_row row = {e->record.node, e->record.text, e->record.has_short_drain};
     struct peer_question q = {.route = ROUTE, .follows = true};
     struct arena a;
 
@@ -114,10 +115,17 @@ void envoy_record_save(struct envoy *e)
     arena_done(&a);
 }
 
+bool envoy_has_short_drain(const struct envoy *e)
+{
+    return e->source.has_drain_zone || e->node.has_short_drain;
+}
+
 void envoy_record_set(struct envoy *e, struct str text)
 {
-    if (str_eq(e->record.text, text) && str_eq(e->record.node, e->metadata))
+    if (str_eq(e->record.text, text) && str_eq(e->record.node, e->metadata) &&
+        e->record.has_short_drain == envoy_has_short_drain(e))
         return;
+    e->record.has_short_drain = envoy_has_short_drain(e);
     set_text(&e->record.text, text);
     set_text(&e->record.node, e->metadata);
     e->record.is_unsaved = true;
@@ -135,6 +143,19 @@ void envoy_record_done(struct envoy_record *r)
 bool envoy_record_exists(const struct server_state *s, struct str host_id)
 {
     return envoy_row_exists(s->store, host_id);
+}
+
+bool envoy_record_has_short_drain(const struct server_state *s, struct str host_id)
+{
+    struct envoy_row row = {0};
+    struct err ignored; /* it is not known to have one */
+    struct arena a;
+    int rc;
+
+    arena_init(&a);
+    rc = envoy_row_read(s->store, host_id, &a, &row, &ignored);
+    arena_done(&a);
+    return rc == 0 && row.has_short_drain;
 }
 
 /* ---- before a change ---- */

@@ -190,6 +190,8 @@ void envoy_json(const struct envoy *e, struct json_writer *w)
     write_refused_secrets(e, w);
     json_end(w);
     json_array(w, "notes");
+    if (!envoy_has_short_drain(e))
+        json_cstr(w, NULL, "Envoy " ENVOY_SLOW_DRAIN);
     write_keys(w, &e->config.notes);
     json_end(w);
     write_taken_ports(e, &answers, w);

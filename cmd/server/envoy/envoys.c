@@ -349,7 +349,8 @@ static int read_node(struct envoy *e, struct str metadata, struct envoy_source s
         return -1;
     }
     e->metadata = arena_str(&a, metadata);
-    e->source = (struct envoy_source){source.api, arena_str(&a, source.directory)};
+    e->source =
+        (struct envoy_source){source.api, arena_str(&a, source.directory), source.has_drain_zone};
     arena_done(&e->arena);
     e->arena = a;
     cancel_registration(e);
@@ -386,7 +387,8 @@ static int handle_request(struct envoy *e, struct str metadata, struct envoy_sou
     char who[64];
 
     e->seen_ms = loop_wall_ms(s->loop);
-    if (is_same_source && str_eq(metadata, e->metadata))
+    if (is_same_source && str_eq(metadata, e->metadata) &&
+        source.has_drain_zone == e->source.has_drain_zone)
         return 0;
     (void)snprintf(who, sizeof(who), "register %.*s", STR_ARG(e->host_id)); /* an id is shorter */
     if (!throttle_take(s->throttle, str_from(who), 1, STARTS_MINUTE, loop_now_ms(s->loop)))
@@ -487,11 +489,13 @@ static struct str each_resource(void *arg, enum xds_type type, size_t *i)
     return one ? one->key : STR_NONE;
 }
 
-static int on_call(void *arg, struct str metadata, struct err *err)
+static int on_call(void *arg, const struct xds_stream *call, struct err *err)
 {
+    const struct envoy_source source = {
+        .api = ENVOY_GRPC, .has_drain_zone = str_eq(xds_stream_zone(call), STR(ENVOY_DRAIN_ZONE))};
     struct envoy *e = arg;
 
-    if (handle_request(e, metadata, (struct envoy_source){.api = ENVOY_GRPC}, err))
+    if (handle_request(e, xds_stream_metadata(call), source, err))
         return -1;
     e->lease_ms = 0;
     envoy_retry_log_files(e);

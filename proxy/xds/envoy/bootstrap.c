@@ -21,7 +21,7 @@
 static struct msg add_secret_file(const struct envoy_bootstrap *b, struct msg files,
                                   struct msg reference, struct str name)
 {
-    const struct envoy_source in_files = {ENVOY_FILES, b->source.directory};
+    const struct envoy_source in_files = {.api = ENVOY_FILES, .directory = b->source.directory};
     struct msg secret = msg_any(
         msg_at(msg_entry(files, envoy_file_name(files.arena, XDS_SECRET, name)), "resources[]"),
         MSG_SECRET);

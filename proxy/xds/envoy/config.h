@@ -27,6 +27,7 @@ enum envoy_api { ENVOY_GRPC, ENVOY_DELTA, ENVOY_REST, ENVOY_FILES };
 struct envoy_source {
     enum envoy_api api;
     struct str directory; /* ENVOY_FILES, and the files of the bootstrap */
+    bool has_drain_zone;  /* its node has ENVOY_DRAIN_ZONE */
 };
 
 /* An event that takes access from peers with valid certificates. */

@@ -1,6 +1,6 @@
 /* The services.d of an Envoy's host, carried as one text in node.metadata of the bootstrap file.
  *
- * Format:    {"network":NAME,"locality":TEXT,"ipv6":true,
+ * Format:    {"network":NAME,"locality":TEXT,"ipv6":true,"shortDrain":true,
  *            "listeners":[{"name","bind","service","port"}...],
  *            "services":[REGISTRATION...]}. A registration (mesh/catalog/sync.h) also has "bind",
  *            "proxyProtocol" and "underscores".
@@ -14,9 +14,16 @@
 #include "mesh/base/err.h"
 #include "mesh/schema/model.h"
 
+/* The drain time is how long a connection outlasts its permission. Only Envoy's command line sets
+ * it, and Envoy does not tell it to a server. It does tell its zone, which thus stands for it. */
+#define ENVOY_DRAIN_S     30
+#define ENVOY_DRAIN_ZONE  "drain-30s"
+#define ENVOY_DRAIN_FLAGS "--drain-time-s 30 --service-zone " ENVOY_DRAIN_ZONE
+
 struct envoy_node {
     struct str network, locality;
-    bool has_ipv6; /* the kernel can bind [::] */
+    bool has_ipv6;        /* the kernel can bind [::] */
+    bool has_short_drain; /* an export has seen that on the command line of its Envoy */
     struct local_service *services;
     size_t service_count;
     struct local_listener *listeners;

@@ -11,7 +11,7 @@ import subprocess
 import envoy_protos
 import pytest
 from conftest import APP
-from envoy import APIS, Envoy
+from envoy import APIS, NO_DRAIN, Envoy
 from fixtures.envoy_hosts import SHOP, WEB, add_envoy_hosts, all_rules, document, sidecar
 from mesh import ROOT, Mesh, wait_until
 
@@ -37,7 +37,6 @@ GRPC_ONLY = (
     "WeightedCluster total_weight",
 )
 # The connections of a replaced listener end at once.
-NO_DRAIN = ("--drain-time-s", 0, "--drain-strategy", "immediate")
 
 
 @pytest.fixture(scope="module")

@@ -11,12 +11,11 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from envoy import APIS, Envoy
+from envoy import APIS, NO_DRAIN, Envoy
 from fixtures.envoy_hosts import behind_envoy, document, gateway, make_certificate
 from jwt import Issuer
 from mesh import APP, PATIENCE, Mesh, wait_until
 
-NO_DRAIN = ("--drain-time-s", 0, "--drain-strategy", "immediate")
 SITE = "a.site.test"
 GUARDED = "/at/login/status/401"  # applications answer with 200, but the provider with 401
 ECHO = 9100

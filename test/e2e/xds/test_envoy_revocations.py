@@ -11,19 +11,19 @@ from concurrent.futures import ThreadPoolExecutor
 
 import clocks
 import pytest
-from envoy import APIS, Envoy
+from envoy import APIS, NO_DRAIN, Envoy
 from fixtures.envoy_hosts import behind_envoy, document, listener, make_certificate
 from fixtures.http2 import frame
 from held import END_HEADERS, GRPC_PATH, HEADERS, Held
 from jwt import Issuer
 from mesh import APP, PATIENCE, PORT, PYTHON, ROOT, Mesh, wait_until
 
-NO_DRAIN = ("--drain-time-s", 0, "--drain-strategy", "immediate")
 ECHO = 9100
 MEMBERS = ("ejected", "removed", "revoked", "friend")
 RECONNECT = "Envoy on db drains the listeners that may have a connection with the host; allowed streams there"
 ACCEPTS = "Envoy on db accepts revoked certificates until they expire, because "
 UNKNOWN = "Envoy on db may accept revoked certificates that are newer than the restored backup"
+SLOW = "may keep a refused stream for ten minutes"
 each_api = pytest.mark.parametrize(
     "api", [a if a == "grpc" else pytest.param(a, marks=pytest.mark.takes_long) for a in APIS]
 )
@@ -226,6 +226,28 @@ def test_after_a_restore_weft_says_how_to_refuse_the_certificates_that_it_does_n
         wait_until("it is over", lambda: "no rotation is under way" in control.weft("ca", "status").stdout, 60)
         until(envoy, "it is refused", lambda: not reaches(thief) and not echoes(held))
         assert reaches(friend) and UNKNOWN not in control.weft("status").stdout
+
+
+@each_api
+def test_weft_names_an_envoy_whose_unit_lacks_the_drain_time(api):
+    with Mesh() as m:
+        control = m.server()
+        for name in "first", "second":
+            m.host(name).join(start=False)
+        envoy = start_envoy(m, api, ("--drain-strategy", "immediate"))
+        for is_slow, name in (True, "first"), (False, "second"):
+            rules = [{"from": [{"source": {"ipBlocks": [m[name].ip4]}}]}]
+            until(envoy, "status follows", lambda s=is_slow: (SLOW in control.weft("status").stdout) == s)
+            assert control.weft("status").stdout.count("ten minutes") == is_slow
+            deny = document("AuthorizationPolicy", name, {"action": "DENY", "rules": rules})
+            for said in m.apply(deny, sync=False).stderr, run(m, "host", "eject", name):
+                assert "Envoy on db drains" in said
+                assert (f"Envoy on db {SLOW}" in said) == is_slow != ("within 45 s" in said)
+                assert not is_slow or " ".join(envoy.advised[-4:]) in said
+            envoy.stop()
+            envoy.flags = ()
+            envoy.start()
+            wait_until("it runs", lambda: envoy.host.listens(15000))
 
 
 @each_api

@@ -96,6 +96,7 @@ static void answer_poll(struct api_call *c, struct envoy *e, enum xds_type type,
 
 void api_discovery(struct api_call *c)
 {
+    struct envoy_source source = {.api = ENVOY_REST};
     struct envoy *e = NULL;
     enum xds_type type = 0;
     struct node *request;
@@ -105,10 +106,13 @@ void api_discovery(struct api_call *c)
     /* the table has a path for each */
     while (type + 1 < XDS_TYPES && !str_find(c->r->path, xds_type_name(type), &at))
         type++;
-    if (json_read(c->r->body, &c->arena, &request, &err) == 0)
+    if (json_read(c->r->body, &c->arena, &request, &err) == 0) {
+        source.has_drain_zone =
+            str_eq(node_text(request, "node.locality.zone"), STR(ENVOY_DRAIN_ZONE));
         e = envoy_poll(c->api->envoys, c->caller.host_id, c->r,
-                       node_text(request, "node.metadata." XDS_METADATA),
-                       (struct envoy_source){.api = ENVOY_REST}, POLL_LEASE_MS, &err);
+                       node_text(request, "node.metadata." XDS_METADATA), source, POLL_LEASE_MS,
+                       &err);
+    }
     if (!e)
         reply_err(c->r, &err);
     else if (!envoy_defer_poll(e, c->r, api_dispatch))

@@ -7,8 +7,6 @@
 #include "cmd/server/explain/impact.h"
 #include "cmd/server/publish/presence.h"
 
-#define RECONNECT "allowed streams there end too, within 45 s, and must reconnect"
-
 /* One that is away follows when it returns. */
 static bool has_envoy(const struct api_call *c, const struct registry_host *h)
 {
@@ -44,6 +42,25 @@ static struct str name_hosts(const struct node *names, struct arena *a)
                             : first;
 }
 
+/* What the drains on these hosts mean. */
+static struct str describe_drains(const struct server_state *s, const struct node *names,
+                                  struct arena *a)
+{
+    struct node *slow = node_new(a, NODE_LIST);
+
+    for (const struct node *n = names->first; n; n = n->next) {
+        const struct registry_host *h = registry_host_named(s->registry, n->text);
+
+        if (h && !envoy_record_has_short_drain(s, h->id))
+            node_append(slow, node_string(a, n->text));
+    }
+    if (slow->count == 0)
+        return STR("allowed streams there end too, within 45 s, and must reconnect");
+    return arena_printf(
+        a, "allowed streams there end too, and must reconnect. Envoy on %.*s " ENVOY_SLOW_DRAIN,
+        STR_ARG(name_hosts(slow, a)));
+}
+
 static bool may_take_access(const struct change *x)
 {
     for (size_t i = 0; i < x->objects.count; i++) {
@@ -61,13 +78,13 @@ void envoy_warning_prepare(const struct api_call *c, const struct change *x, str
     m->would_drain = envoy_would_drain;
 }
 
-void envoy_warning_add(struct change *x, const struct impact *m)
+void envoy_warning_add(const struct api_call *c, struct change *x, const struct impact *m)
 {
     if (m->drained->count > 0)
         findings_add(&x->findings, FIND_WARNING, SEVERITY_WARNING,
                      "Envoy on %.*s drains the listeners from which this change takes access away",
                      STR_ARG(name_hosts(m->drained, x->arena)))
-            ->hint = STR(RECONNECT);
+            ->hint = describe_drains(c->server, m->drained, x->arena);
 }
 
 struct str envoy_warning_of_revocations(const struct api_call *c, struct arena *a)
@@ -100,7 +117,7 @@ struct str envoy_warning_of_ejection(const struct api_call *c, struct arena *a)
         return accepts;
     return arena_printf(
         a,
-        "Envoy on %.*s drains the listeners that may have a connection with the host; " RECONNECT
-        "%s%.*s",
-        STR_ARG(name_hosts(hosts, a)), accepts.n ? ". " : "", STR_ARG(accepts));
+        "Envoy on %.*s drains the listeners that may have a connection with the host; %.*s%s%.*s",
+        STR_ARG(name_hosts(hosts, a)), STR_ARG(describe_drains(c->server, hosts, a)),
+        accepts.n ? ". " : "", STR_ARG(accepts));
 }

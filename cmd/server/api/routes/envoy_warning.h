@@ -13,7 +13,7 @@ struct impact;
 
 /* Have `m` find the Envoys that the change drains, and afterwards add a finding that names them. */
 void envoy_warning_prepare(const struct api_call *c, const struct change *x, struct impact *m);
-void envoy_warning_add(struct change *x, const struct impact *m);
+void envoy_warning_add(const struct api_call *c, struct change *x, const struct impact *m);
 
 /* Say that Envoys accept revoked certificates. Empty if none does. */
 struct str envoy_warning_of_revocations(const struct api_call *c, struct arena *a);
