@@ -70,6 +70,8 @@ class Held:
             kind, flags, payload = head[3], head[4], self.file.read(int.from_bytes(head[:3], "big"))
             if kind in (SETTINGS, PING) and not flags & ACK:
                 self.socket.sendall(frame(kind, ACK, 0, payload if kind == PING else b""))
+            elif int.from_bytes(head[5:], "big") != 1:
+                continue
             elif kind == RST_STREAM or (kind in (DATA, HEADERS) and flags & END_STREAM):
                 break
             elif kind == DATA and payload.endswith(text):

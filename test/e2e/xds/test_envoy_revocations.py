@@ -160,7 +160,6 @@ def takes_another_call(envoy, call):
     fields = {":method": "POST", ":scheme": "http", ":authority": "api", ":path": GRPC_PATH}
     block = "".join(f"\0{chr(len(key))}{key}{chr(len(value))}{value}" for key, value in fields.items())
     call.socket.sendall(frame(HEADERS, END_HEADERS, 3, block.encode()))
-    call.carries(b"a refusal comes before this")
     assert call.carries(b"the first stream goes on")
     return envoy.stats("inbound.*upstream_rq_total") != before
 
