@@ -177,6 +177,8 @@ void envoy_http(struct translator *t, struct msg chain, const struct listener *l
     if (is_mutual || (l->tls && l->tls->client == TLS_CLIENT_MESH)) {
         msg_duration(m, "common_http_protocol_options.max_connection_duration", ENVOY_REQUESTS_MS);
         msg_bool(m, "http1_safe_max_connection_duration", true);
+        /* The default codec of 1.36 takes new streams even after its last GOAWAY. */
+        msg_bool(m, "http2_protocol_options.use_oghttp2_codec", false);
     }
     add_own_headers(m, &t->rules->headers, l);
     if (l->kind == LISTENER_GATEWAY)

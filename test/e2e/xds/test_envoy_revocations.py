@@ -191,7 +191,9 @@ def test_the_expiry_of_a_certificate_gives_a_kept_connection_no_access_back():
         assert served(0) == ["ejected", "revoked", "friend"]
         clock.pass_time(hours=3)
         wait_until("the list is gone", lambda: lists(envoy) == 0)
-        clock.advance(10_000)  # from the first GOAWAY to the second
+        for _ in range(3):  # Envoy's worker must wake to see the time, for each of two GOAWAYs
+            assert all(call.carries(b"awake") for pair in calls.values() for call in pair)
+            clock.advance(10_000)
         assert served(1) == []
         for words in ("revoke", "revoked", "revoked"), ("eject", "ejected"):
             run(m, "host", *words)
