@@ -170,22 +170,72 @@ static int certify_nobody(void *arg, struct str identity, struct str *chain, str
     return 0;
 }
 
+static bool has_chain(const struct node *listener, const struct node *chain)
+{
+    for (const struct node *n = node_first(listener, "filter_chains"); n; n = n->next) {
+        if (node_eq(n, chain))
+            return true;
+    }
+    return false;
+}
+
+/* Envoy drains a chain that changes, and all chains if anything else of their listener does. */
+static bool replaces_chains(struct str former_json, struct str next_json, struct arena *a)
+{
+    struct node *former, *next;
+    struct err ignored; /* it was written here */
+
+    if (str_eq(former_json, next_json))
+        return false;
+    if (json_read(former_json, a, &former, &ignored) || json_read(next_json, a, &next, &ignored) ||
+        former->count != next->count)
+        return true;
+    for (const struct node *n = former->first; n; n = n->next) {
+        const struct node *other = node_get(next, n->key);
+
+        if (!str_eq(n->key, STR("filter_chains")) && !(other && node_eq(n, other)))
+            return true;
+    }
+    for (const struct node *n = node_first(former, "filter_chains"); n; n = n->next) {
+        if (node_first(n, "filters") && !has_chain(next, n))
+            return true;
+    }
+    return false;
+}
+
+static bool replaces_listeners(const struct envoy_config *former, const struct envoy_config *next)
+{
+    const struct map_entry *e;
+    bool replaces = false;
+    struct arena a;
+
+    arena_init(&a);
+    for (size_t i = 0; !replaces && (e = map_each(&former->resources[XDS_LISTENER], &i));) {
+        const struct buf *other = map_get(&next->resources[XDS_LISTENER], e->key);
+
+        replaces = other && replaces_chains(buf_str(e->value), buf_str(other), &a);
+    }
+    arena_done(&a);
+    return replaces;
+}
+
 static bool compare_catalogs(struct envoy_input in, const struct catalog *after,
                              struct view_cache *views_after)
 {
     struct envoy_config former = {0}, next = {0};
     struct err ignored; /* the Envoy would keep its configuration */
-    bool takes_access = false;
+    bool drains = false;
 
     if (envoy_config_make(&in, &former, &ignored) == 0) {
         in.catalog = after;
         in.views = views_after;
         in.record = former.record;
-        takes_access = envoy_config_make(&in, &next, &ignored) == 0 && next.takes_access;
+        drains = envoy_config_make(&in, &next, &ignored) == 0 &&
+                 (next.takes_access || replaces_listeners(&former, &next));
     }
     envoy_config_done(&former);
     envoy_config_done(&next);
-    return takes_access;
+    return drains;
 }
 
 bool envoy_would_drain(const struct server_state *s, const struct registry_host *h,
@@ -207,6 +257,7 @@ bool envoy_would_drain(const struct server_state *s, const struct registry_host 
                                                        .views = views[0],
                                                        .self = &self,
                                                        .subscriptions = &subscriptions,
+                                                       .source.api = ENVOY_REST, /* for JSON */
                                                        .roots = STR("none"),
                                                        .ticket_key = STR("none"),
                                                        .certify = certify_nobody},

@@ -50,7 +50,7 @@ void envoy_json(const struct envoy *e, struct json_writer *w); /* as session_jso
 /* Has an Envoy of this host ever been configured, by whichever server? */
 bool envoy_record_exists(const struct server_state *s, struct str host_id);
 bool envoy_record_has_short_drain(const struct server_state *s, struct str host_id);
-/* Would that Envoy drain a listener for lost access, if the second catalog replaced the first? */
+/* Would that Envoy drain a listener, if the second catalog replaced the first? */
 bool envoy_would_drain(const struct server_state *s, const struct registry_host *h,
                        const struct catalog *const catalogs[2], struct view_cache *const views[2]);
 

@@ -275,6 +275,26 @@ def test_only_the_listeners_that_lose_access_are_drained_and_weft_says_so(m, nam
     assert_drains(m, [], lambda: change(m, more, False))
 
 
+def everywhere(kind, spec):
+    return document(kind, "default", spec, "istio-system")
+
+
+POOL = {"connectionPool": {"tcp": {"maxConnections": 50}}}
+# name -> a change that takes no access from these streams; what Envoy drains when it comes, and when it goes
+REPLACEMENTS = {
+    "log": (everywhere("Telemetry", {"accessLogging": [{"providers": [{"name": "envoy"}]}]}), ALL),
+    "script": (for_envoys("TrafficExtension", "script", {"lua": {"inlineCode": "-- nothing"}}), HTTP),
+    "pool": (document("DestinationRule", "web", {"host": "web", "trafficPolicy": POOL}), []),
+}
+
+
+@pytest.mark.parametrize("name", REPLACEMENTS)
+def test_weft_also_says_when_envoy_drains_for_other_filters(m, name):
+    text, drained = REPLACEMENTS[name]
+    for is_added in True, False:
+        assert_drains(m, drained, lambda is_added=is_added: change(m, text, is_added))
+
+
 def test_a_gateway_drains_the_server_that_loses_a_route_and_no_other(m):
     def site(*hosts):
         server = {"port": {"number": 8001, "name": "http", "protocol": "HTTP"}, "hosts": ["*"]}

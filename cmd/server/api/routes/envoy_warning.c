@@ -61,20 +61,9 @@ static struct str describe_drains(const struct server_state *s, const struct nod
         STR_ARG(name_hosts(slow, a)));
 }
 
-static bool may_take_access(const struct change *x)
-{
-    for (size_t i = 0; i < x->objects.count; i++) {
-        const enum kind_id kind = x->objects.items[i]->meta.kind->id;
-
-        if (kind != KIND_DESTINATION_RULE && kind != KIND_TELEMETRY && kind != KIND_RATE_LIMIT)
-            return true;
-    }
-    return x->prunes || x->restore >= 0;
-}
-
 void envoy_warning_prepare(const struct api_call *c, const struct change *x, struct impact *m)
 {
-    m->envoys = may_take_access(x) && !x->findings.errors ? list_hosts(c, x->arena) : NULL;
+    m->envoys = x->findings.errors ? NULL : list_hosts(c, x->arena);
     m->would_drain = envoy_would_drain;
 }
 
@@ -82,7 +71,8 @@ void envoy_warning_add(const struct api_call *c, struct change *x, const struct 
 {
     if (m->drained->count > 0)
         findings_add(&x->findings, FIND_WARNING, SEVERITY_WARNING,
-                     "Envoy on %.*s drains the listeners from which this change takes access away",
+                     "Envoy on %.*s drains the listeners from which this change takes access away, "
+                     "or whose filters it changes",
                      STR_ARG(name_hosts(m->drained, x->arena)))
             ->hint = describe_drains(c->server, m->drained, x->arena);
 }
