@@ -44,6 +44,7 @@ struct envoy_host {
     struct agent_member member;
     struct key *key;
     char key_text[KEY_PEM_MAX];
+    struct envoy_node node;
     struct envoy_bootstrap bootstrap;
     bool has_bad_services, is_state_open;
 };
@@ -67,7 +68,7 @@ static int read_text(struct envoy_host *h, const char *path, struct str *out, st
     return rc;
 }
 
-static int read_services(struct envoy_host *h, const char *folder, struct err *err)
+static int read_services(struct envoy_host *h, struct err *err)
 {
     struct envoy_node node = {.network = h->settings.network, .locality = h->settings.locality};
     struct local_set local;
@@ -79,13 +80,11 @@ static int read_services(struct envoy_host *h, const char *folder, struct err *e
                       &f))
         return command_findings(&f, err);
     node.has_ipv6 = local_address_exists(&(struct addr){.family = 6, .ip[15] = 1}); /* ::1 */
-    node.has_short_drain =
-        h->bootstrap.source.api == ENVOY_FILES &&
-        local_envoy_has_short_drain(arena_printf(&h->arena, "%s/" ENVOY_BOOTSTRAP_FILE, folder).p);
     node.services = local.services;
     node.service_count = local.service_count;
     node.listeners = local.listeners;
     node.listener_count = local.listener_count;
+    h->node = node;
     h->bootstrap.metadata = envoy_node_write(&node, &h->arena);
     h->bootstrap.cluster = local.service_count == 1 ? arena_printf(&h->arena, "%.*s.%.*s",
                                                                    STR_ARG(local.services[0].name),
@@ -109,7 +108,7 @@ static int read_host(struct envoy_host *h, const struct args *args, struct err *
                             SOCKET_PATH, NULL, &h->settings, err) ||
         agent_member_read(state, &h->member, err))
         return -1;
-    h->has_bad_services = read_services(h, args->rest[0], err) != 0;
+    h->has_bad_services = read_services(h, err) != 0;
     h->is_state_open = join_open_state(args, h->has_bad_services ? &second : err) == 0;
     if (h->has_bad_services || !h->is_state_open)
         return -1;
@@ -196,7 +195,7 @@ static int fetch_resources(struct envoy_host *h, bool can_renew, struct node **f
     w = json_writer(&body);
     json_object(&w, NULL);
     json_str(&w, "directory", h->bootstrap.source.directory);
-    json_str(&w, "metadata", h->bootstrap.metadata);
+    json_str(&w, "metadata", envoy_node_write(&h->node, &h->arena));
     json_flag(&w, "canRenew", can_renew);
     json_end(&w);
     rc = call(h, true, "/v1/agent/xds", buf_str(&body), files, err);
@@ -265,6 +264,8 @@ static int export_resources(struct envoy_host *h, struct err *err)
 {
     struct node *files;
 
+    h->node.has_short_drain =
+        local_envoy_has_short_drain(output_path(h, STR(ENVOY_BOOTSTRAP_FILE)));
     if ((is_renewal_due(&h->bootstrap) && renew(h, err)) || fetch_resources(h, true, &files, err))
         return -1;
     if (node_is_true(files, "renew") && (renew(h, err) || fetch_resources(h, false, &files, err)))

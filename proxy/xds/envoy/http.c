@@ -173,7 +173,7 @@ void envoy_http(struct translator *t, struct msg chain, const struct listener *l
      * Other proxies do not ask for it, and need the delay to read an early response. */
     if (!is_mutual)
         msg_duration(m, "delayed_close_timeout", 0);
-    /* Envoy does not close a connection when its certificate expires and leaves the revocation list. */
+    /* A connection must not take requests when its certificate has left the revocation list. */
     if (is_mutual || (l->tls && l->tls->client == TLS_CLIENT_MESH)) {
         msg_duration(m, "common_http_protocol_options.max_connection_duration", ENVOY_REQUESTS_MS);
         msg_bool(m, "http1_safe_max_connection_duration", true);
