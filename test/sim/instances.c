@@ -114,10 +114,13 @@ static void declare(const struct step *s)
 
     instance_follow_change(s);
     if (s->service == CART) {
-        tell_consul(s, "register",
-                    text("{\"Name\": \"cart\", \"Port\": %u, \"Check\": {\"Status\": \"passing\", "
-                         "\"HTTP\": \"http://127.0.0.1:%u/up\", \"Interval\": \"1s\"}}",
-                         port, port));
+        tell_consul(
+            s, "register",
+            text("{\"Name\": \"cart\", \"Port\": %u, \"Checks\": [{\"Status\": \"passing\", "
+                 "\"HTTP\": \"http://127.0.0.1:%u/up\", \"Interval\": \"1s\"}, "
+                 "{\"Status\": \"passing\", \"TCP\": \"127.0.0.1:%u\", "
+                 "\"Interval\": \"1s\"}]}",
+                 port, port, port));
         return;
     }
     if (s->service == WIKI) {
