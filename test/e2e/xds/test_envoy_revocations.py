@@ -200,10 +200,10 @@ def test_the_expiry_of_a_certificate_gives_a_kept_connection_no_access_back():
             wait_until("its stream ends", lambda name=words[1]: not calls[name][0].carries(b"still"))
 
 
-def test_after_a_restore_weft_says_how_to_refuse_the_certificates_that_it_does_not_know():
+@pytest.mark.parametrize("lists_another", [False, True])
+def test_after_a_restore_weft_says_how_to_refuse_the_certificates_that_it_does_not_know(lists_another):
     with Mesh() as m, contextlib.ExitStack() as stack:
         control, friend = m.server(), member(m, "friend")
-        m.host("other").join(start=False)
         envoy = start_envoy(m)
         run(m, "backup", control.dir / "backup")
         thief = member(m, "ejected")
@@ -218,9 +218,11 @@ def test_after_a_restore_weft_says_how_to_refuse_the_certificates_that_it_does_n
         wait_until("it is ejected again", lambda: "ejected again" in m.server_process.text())
         assert envoy.settle(30) is None
         assert reaches(thief) and UNKNOWN in control.weft("status").stdout
-        said = run(m, "host", "eject", "other")
-        assert UNKNOWN in said and "weft ca rotate" in said and RECONNECT in said
-        assert envoy.settle() is None
+        if lists_another:
+            m.host("other").join(start=False)
+            said = run(m, "host", "eject", "other")
+            assert UNKNOWN in said and "weft ca rotate" in said and RECONNECT in said
+        assert lists(envoy) == lists_another
         held = hold(stack, thief)
         time.sleep(1)  # certificates have whole seconds
         run(m, "ca", "rotate")
