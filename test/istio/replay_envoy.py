@@ -11,8 +11,8 @@ import time
 
 import caller
 import mesh
-from as_envoy import FLAGS, settle
-from envoy import Envoy
+from as_envoy import settle
+from envoy import NO_DRAIN, Envoy
 from replay import AGE_SECONDS, FAILURES, Weft, calling_agents, provokes_failures
 from rig import WORKLOADS
 from scenario import Json, Scenario
@@ -94,7 +94,7 @@ class Envoys(Weft):
             (host.config / "services.d/calls.ini").write_text(text)
 
     def start_proxy(self, name: str) -> None:
-        Envoy(self[name], flags=FLAGS)
+        Envoy(self[name], flags=NO_DRAIN)
 
     def wait_synced(self, seconds: float = mesh.PATIENCE) -> None:
         for host in self.hosts.values():
