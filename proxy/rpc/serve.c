@@ -21,6 +21,7 @@
 #include "proxy/rpc/response_record.h"
 #include "proxy/rpc/response_warning.h"
 #include "proxy/wire/http2.h"
+#include "proxy/wire/proxy_header.h"
 #include "proxy/wire/tls.h"
 
 #define ACCEPTS_PER_TURN    64
@@ -69,6 +70,7 @@ struct conn {
     struct task task;
     struct timer timer; /* handshake, then the request that is arriving */
     struct io io;       /* before http */
+    struct bytes first; /* read in search of a PROXY header */
     struct http1 http;
     struct codec *codec; /* that of `http`, or an HTTP/2 codec; NULL during the handshake */
     struct addr peer, local;
@@ -346,6 +348,7 @@ static void conn_close(struct conn *c)
     if (c->codec)
         codec_close(c->codec);
     io_close(&c->io);
+    bytes_done(&c->first);
     timer_stop(&c->timer);
     task_forget(&c->task);
     if (c->prev)
@@ -397,7 +400,7 @@ static void conn_speak(struct conn *c)
         return;
     }
     c->codec = &c->http.codec;
-    http1_server_init(&c->http, c->serve->loop, &c->io, NULL, &http_ops, c);
+    http1_server_init(&c->http, c->serve->loop, &c->io, &c->first, &http_ops, c);
     c->http.codec.server_name = c->serve->server_name;
     if (c->serve->o.idle_ms) {
         c->http.codec.idle_ms_max = c->serve->o.idle_ms;
@@ -414,6 +417,33 @@ static void conn_give_away(struct conn *c)
     conn_close(c);
 }
 
+/* What cannot be a header is left to HTTP. */
+static enum io_step skip_proxy_header(struct conn *c)
+{
+    enum proxy_header_verdict verdict = PROXY_HEADER_MORE;
+    uint8_t text[PROXY_HEADER_MAX];
+    struct addr from, to;
+    size_t n, used = 0;
+
+    while (verdict == PROXY_HEADER_MORE && c->first.n < sizeof(text)) {
+        const enum io_step step = io_read(&c->io, &c->first, sizeof(text) - c->first.n, &n);
+
+        if (step != IO_OK)
+            return step;
+        n = bytes_copy_out(&c->first, 0, text, sizeof(text));
+        verdict = proxy_header_parse(text, n, &used, &from, &to);
+    }
+    if (verdict == PROXY_HEADER_WHOLE)
+        bytes_drop(&c->first, used);
+    return IO_OK;
+}
+
+/* Reads what comes before HTTP. */
+static enum io_step conn_prepare(struct conn *c)
+{
+    return c->io.tls ? io_handshake(&c->io) : skip_proxy_header(c);
+}
+
 static void conn_run(struct task *t, unsigned notes)
 {
     struct conn *c = CONTAINER(t, struct conn, task);
@@ -422,7 +452,7 @@ static void conn_run(struct task *t, unsigned notes)
     if (c->is_held)
         return;
     if (!c->codec) {
-        enum io_step step = (notes & CONN_TIMER) ? IO_FAILED : io_handshake(&c->io);
+        enum io_step step = (notes & CONN_TIMER) ? IO_FAILED : conn_prepare(c);
 
         if (step == IO_OK && s->o.on_http2 && str_eq(tls_alpn(c->io.tls), STR("h2")))
             conn_give_away(c);
@@ -469,6 +499,7 @@ static struct conn *conn_new(struct serve *s, int fd, const struct sockaddr_stor
     struct conn *c = MEM_NEW(struct conn);
 
     c->serve = s;
+    bytes_init(&c->first);
     task_init(&c->task, s->loop, conn_run);
     timer_init(&c->timer, &c->task, CONN_TIMER);
     peer_of(c, fd, sa);
@@ -500,19 +531,20 @@ static void conn_accept(struct serve *s, int fd, const struct sockaddr_storage *
         conn_close(c);
         return;
     }
-    if (!s->tls) {
+    if (s->tls) {
+        tls = tls_new(s->tls, STR(""), STR(""), &err);
+        if (!tls) {
+            conn_close(c);
+            return;
+        }
+        io_start_tls(&c->io, tls, NULL);
+    } else if (!s->o.allows_proxy_header || !s->o.allows_proxy_header(s->o.owner)) {
         c->local_peer = (struct serve_peer){.loop = s->loop, .uid = (uint32_t)c->uid};
         c->is_held = c->uid >= 0 && s->o.identify && !s->o.identify(&c->local_peer);
         if (!c->is_held)
             conn_speak(c);
         return;
     }
-    tls = tls_new(s->tls, STR(""), STR(""), &err);
-    if (!tls) {
-        conn_close(c);
-        return;
-    }
-    io_start_tls(&c->io, tls, NULL);
     timer_in(&c->timer, LIMIT_HANDSHAKE_MS);
     task_wake(&c->task, (unsigned)IO_NOTE_READ << CONN_IO_SHIFT);
 }

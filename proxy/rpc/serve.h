@@ -63,6 +63,9 @@ struct serve_options {
     /* Called for each new connection to a Unix socket. If it returns false, nothing is read until
      * serve_peer_resume(). */
     bool (*identify)(struct serve_peer *p);
+    /* Called for each new plaintext connection. If it returns true, a header of the PROXY protocol
+     * may come first. Its addresses are not used. */
+    bool (*allows_proxy_header)(void *owner);
     int64_t idle_ms; /* a connection without a request is closed; 0: LIMIT_IDLE_MS */
     /* TLS has agreed on HTTP/2: `who` has the peer alone. It may take the connection by io_move; else that is closed. */
     void (*on_http2)(const struct serve_request *who, struct io *io);

@@ -951,12 +951,29 @@ static void handle(struct serve_request *r)
 
 /* ---- assembly ---- */
 
+/* A balancer that sends the PROXY header to a gateway may send it with its checks too. */
+static bool allows_proxy_header(void *owner)
+{
+    const struct face *f = owner;
+    const struct agent_state *a = f->agent->state;
+    bool is_expected = false;
+
+    if (f->bit != ON(HEALTH))
+        return false;
+    for (size_t i = 0; i < a->local.service_count; i++)
+        is_expected |= a->local.services[i].takes_proxy_header;
+    for (size_t i = 0; a->snapshot && i < a->snapshot->listener_count; i++)
+        is_expected |= a->snapshot->listeners[i]->takes_proxy_header; /* by the MeshConfig */
+    return is_expected;
+}
+
 static int open_face(struct admin *x, struct agent_parts *a, int which, int fd, struct err *err)
 {
     struct serve_options o = {.handle = handle,
                               .owner = &x->faces[which],
                               .body_max = LIMIT_API_BODY_BYTES,
                               .connections_max = 256,
+                              .allows_proxy_header = allows_proxy_header,
                               .server_name = "weft"};
 
     if (fd < 0)
