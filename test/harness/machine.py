@@ -86,7 +86,7 @@ while code=0; do
         done
         exec systemd-nspawn --quiet --boot --directory="$DIR/root" --machine="$SPACE" --hostname="$NAME" \\
             --register=no --keep-unit $NSPAWN_FLAGS \\
-            --capability=CAP_NET_ADMIN --network-namespace-path="/run/netns/$SPACE" --resolv-conf=off \\
+            --capability=CAP_NET_ADMIN "$NETWORK_FLAG" --resolv-conf=off \\
             --timezone=off --link-journal=no \\
             --console=pipe
     ) || code=$?
@@ -165,6 +165,7 @@ class Unit:
 
 class Machine(Host):
     nspawn_flags, nspawn_env = "", {}
+    has_own_network = False  # then it boots without eth0
 
     def __init__(self, mesh, name, number):
         super().__init__(mesh, name, number)
@@ -181,6 +182,9 @@ class Machine(Host):
             **os.environ,
             **self.nspawn_env,
             "NSPAWN_FLAGS": self.nspawn_flags,
+            "NETWORK_FLAG": (
+                "--private-network" if self.has_own_network else f"--network-namespace-path=/run/netns/{self.ns}"
+            ),
             "DIR": str(self.dir),
             "NAME": self.name,
             "SPACE": self.ns,

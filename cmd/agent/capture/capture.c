@@ -208,6 +208,30 @@ int capture_check_capability(struct err *err)
                    "AmbientCapabilities=CAP_NET_ADMIN");
 }
 
+bool capture_is_limited(const struct capture *c)
+{
+    return c->ops->is_limited && c->ops->is_limited(c->backend);
+}
+
+/* iptables can capture containers in a user namespace too. */
+static void prefer_iptables(struct capture *c)
+{
+    struct err ignored; /* nftables stays */
+    struct buf why;
+    void *backend;
+
+    buf_init(&why, WHY_MAX);
+    backend = capture_iptables.open(-1, &why, &ignored);
+    if (backend) {
+        c->ops->close(c->backend, false, false);
+        c->ops = &capture_iptables;
+        c->backend = backend;
+        buf_clear(&c->why);
+        buf_printf(&c->why, "nftables may not change packets here; %.*s", STR_ARG(buf_str(&why)));
+    }
+    buf_done(&why);
+}
+
 /* The first backend that this host can do; *err tells about all that were tried. */
 static bool open_backend(struct capture *c, enum capture_mode mode, int owner, struct err *err)
 {
@@ -217,6 +241,8 @@ static bool open_backend(struct capture *c, enum capture_mode mode, int owner, s
         c->ops = &capture_nft;
         c->backend = c->ops->open(owner, &c->why, mode == CAPTURE_AUTO ? &first : err);
     }
+    if (c->backend && mode == CAPTURE_AUTO && capture_is_limited(c))
+        prefer_iptables(c);
     if (c->backend || mode == CAPTURE_NFTABLES)
         return c->backend;
     c->ops = &capture_iptables;

@@ -219,6 +219,7 @@ struct capture_plan {
     const struct addr *known;
     size_t known_count;
     bool has_bridge_tables; /* the kernel has the family `bridge`; the backend sets it */
+    bool is_limited;        /* see capture_is_limited; likewise */
     const char (*filtered)[CAPTURE_BRIDGE_NAME]; /* see bridges.h; capture_apply finds them */
     size_t filtered_count;
     const uint16_t *loopback; /* ports of applications at 127.0.0.0/8 */
@@ -246,7 +247,8 @@ void capture_plan_init(struct capture_plan *p);
 int capture_plan_check(const struct capture_plan *p, struct err *err) MUST_USE;
 
 /* Choose the backend (not CAPTURE_OFF) and try on the kernel what it needs; changes nothing yet.
- * AUTO: nftables if the kernel takes a table with an owner, else iptables. ERR_DENIED says which
+ * AUTO: nftables if the kernel takes a table with an owner, else iptables; that also comes before a
+ * limited nftables (capture_is_limited). ERR_DENIED says which
  * capability is missing and how to get it; ERR_MISSING names the package; ERR_UNSUPPORTED says
  * what the kernel lacks. */
 struct capture *capture_open(enum capture_mode mode, struct err *err) MUST_USE;
@@ -278,6 +280,11 @@ enum capture_state capture_state(const struct capture *c);
 
 /* Does the newest plan have a port that is not CAPTURE_OPEN? */
 bool capture_has_guarded(const struct capture *c);
+
+/* Does the kernel refuse rules of nftables that change a packet's bytes, as in a user namespace?
+ * Containers are then not captured. As with iptables, a SYN does not name its user, and the
+ * firewall sees the agent's port in connections from a bridge with br_netfilter. */
+bool capture_is_limited(const struct capture *c);
 
 /* The kernel modules for want of which containers are not captured; NULL: none. */
 const char *capture_missing_for_containers(const struct capture *c);

@@ -43,7 +43,7 @@ static const struct {
 struct nft {
     int fd;
     bool has_dup; /* the kernel can do what containers need */
-    bool has_bridge_tables, has_log;
+    bool is_limited, has_bridge_tables, has_log;
     enum capture_queue queue;
     /* The plan in force, if that is known: its script without the service addresses, and these for
      * each of `families`. */
@@ -195,6 +195,9 @@ static bool run_difference(struct nft *n, const struct capture_plan *p)
     return is_enough;
 }
 
+/* The table has a name of its own, because that of a running agent cannot be checked. */
+#define PROBE "add table inet weft-probe\nadd chain inet weft-probe c\nadd rule inet weft-probe c "
+
 /* The kernel checks a whole plan, which tests the tables, the owner flag and every expression. A
  * conflict with a running agent is reported by the first apply. */
 static int probe_kernel(struct nft *n, struct err *err)
@@ -207,6 +210,7 @@ static int probe_kernel(struct nft *n, struct err *err)
     struct err why;
 
     capture_plan_init(&p);
+    p.is_limited = n->is_limited = nft_run(n->fd, STR(PROBE "tcp dport set 1"), NFT_CHECK, &why);
     p.inbound = &port;
     p.services = &service;
     p.dns = &dns;
@@ -214,7 +218,8 @@ static int probe_kernel(struct nft *n, struct err *err)
     p.filtered_count = 1;
     p.has_containers = true;
     p.inbound_count = p.service_count = p.dns_count = p.bridge_count = 1;
-    n->has_dup = run_plan(n, &p, NFT_CHECK, &why) == 0 || why.code == ERR_CONFLICT;
+    n->has_dup =
+        !n->is_limited && (run_plan(n, &p, NFT_CHECK, &why) == 0 || why.code == ERR_CONFLICT);
     p.bridge_count = 0;
     p.has_containers = false;
     if (n->has_dup || run_plan(n, &p, NFT_CHECK, &why) == 0 || why.code == ERR_CONFLICT)
@@ -222,9 +227,6 @@ static int probe_kernel(struct nft *n, struct err *err)
     *err = why;
     return -1;
 }
-
-/* The table has a name of its own, because that of a running agent cannot be checked. */
-#define PROBE "add table inet weft-probe\nadd chain inet weft-probe c\nadd rule inet weft-probe c "
 
 static enum capture_queue probe_queue(const struct nft *n)
 {
@@ -414,10 +416,11 @@ static void *nft_open(int owner, struct buf *why, struct err *err)
         nft_free(n);
         return NULL;
     }
-    buf_printf(why, "the kernel takes a table with an owner%s",
-               n->has_dup ? ""
-                          : "; it cannot copy packets (nft_dup_ipv4, nft_dup_ipv6), so containers "
-                            "on bridges do not reach the mesh");
+    buf_adds(why, "the kernel takes a table with an owner");
+    if (!n->has_dup)
+        buf_printf(why, "; it %s, so containers on bridges do not reach the mesh",
+                   n->is_limited ? "lets only iptables change packets in this namespace"
+                                 : "cannot copy packets (nft_dup_ipv4, nft_dup_ipv6)");
     n->has_bridge_tables = probe_bridge_tables(n);
     n->has_log = probe_log(n);
     n->queue = probe_queue(n);
@@ -456,6 +459,7 @@ static int nft_apply(void *b, const struct capture_plan *wanted, enum capture_st
     if (!n->has_dup)
         p.bridge_count = 0;
     p.has_containers &= n->has_dup;
+    p.is_limited = n->is_limited;
     p.has_bridge_tables = n->has_bridge_tables;
     p.has_log = n->has_log;
     if (p.queue != CAPTURE_QUEUE_NONE)
@@ -535,6 +539,13 @@ static int nft_release(bool with_guard, bool *removed, struct err *err)
     return rc;
 }
 
+static bool nft_is_limited(const void *b)
+{
+    const struct nft *n = b;
+
+    return n->is_limited;
+}
+
 static const char *nft_missing_for_containers(const void *b)
 {
     const struct nft *n = b;
@@ -565,6 +576,7 @@ const struct capture_ops capture_nft = {
     .missing_for_log = nft_missing_for_log,
     .has_bridge_tables = nft_has_bridge_tables,
     .is_whole = nft_is_whole,
+    .is_limited = nft_is_limited,
     .close = nft_close,
     .is_held = nft_is_held,
     .release = nft_release,

@@ -204,6 +204,8 @@ void nft_add_bridges(struct script *s, const char *ports)
                      " == syn dnat %s to %s daddr : %u",
                      bridges, ports, ip, ip, port);
     }
+    if (s->plan->is_limited)
+        return;
     nft_reset_chain(s, BEFORE_FIREWALL, "type filter hook input priority -1000");
     nft_reset_chain(s, AFTER_FIREWALL, "type filter hook input priority 2147483646");
     nft_add_rule(s, BEFORE_FIREWALL, "tcp dport %u %s tcp dport set ct original proto-dst", port,

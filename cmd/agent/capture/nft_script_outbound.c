@@ -300,7 +300,7 @@ void nft_add_callers(struct script *s)
     const char *users;
 
     buf_init(&items, s->out->max);
-    for (size_t i = 0; i < p->caller_count && !p->only_guard; i++)
+    for (size_t i = 0; i < p->caller_count && !p->only_guard && !p->is_limited; i++)
         buf_printf(&items, ", %u : %u", p->callers[i], p->callers[i] + 1);
     users = nft_finish_list(s, &items);
     if (!users) {

@@ -455,7 +455,14 @@ static void check_modules(const struct container_guard *g, struct problems *p)
 {
     const char *missing = capture_missing_for_containers(g->agent->capture);
 
-    if (missing && g->agent->settings.containers && containers_exist(g->networks))
+    if (!missing || !g->agent->settings.containers || !containers_exist(g->networks))
+        return;
+    if (capture_is_limited(g->agent->capture))
+        problems_add(p, PROBLEM_CONTAINER_PORT_CLOSED,
+                     "containers do not reach the mesh, because nftables may not change packets in "
+                     "a user namespace: install iptables and restart the agent with capture = "
+                     "auto, or set containers = off in agent.ini");
+    else
         problems_add(
             p, PROBLEM_CONTAINER_PORT_CLOSED,
             "containers do not reach the mesh, because the kernel cannot copy packets: load %s "
@@ -569,6 +576,8 @@ static const char *why_neighbours_are_refused(const struct container_guard *g)
 
     if (!a->settings.containers)
         return "agent.ini has containers = off: remove that setting";
+    if (capture_is_limited(a->capture))
+        return "nftables may not change packets in a user namespace: capture with iptables";
     if (capture_missing_for_containers(a->capture))
         return "the kernel cannot copy packets: load the modules that weft status names";
     if (!snapshot_members(a->snapshot))
