@@ -562,6 +562,26 @@ void routes_trim_marked(struct routes *r)
         remove_rules(r, families[i], true);
 }
 
+uint32_t routes_find_mask(void)
+{
+    struct err ignored; /* capture reports it */
+    struct routes *r = routes_open(&ignored);
+    struct rule_list list;
+    uint32_t mask = 0;
+
+    if (!r)
+        return 0;
+    list_rules(r, AF_INET, &list);
+    for (size_t i = 0; i < list.count; i++) {
+        /* Releases up to 0.2.0 compared whole marks. */
+        if (list.rules[i].table == MARKED_TABLE && __builtin_popcount(list.rules[i].mask) == 2)
+            mask = list.rules[i].mask;
+    }
+    rule_list_done(&list);
+    routes_close(r);
+    return mask;
+}
+
 /* First the rules: what they lead to is then not missed. */
 void routes_remove_marked(struct routes *r)
 {

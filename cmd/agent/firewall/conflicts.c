@@ -98,7 +98,7 @@ static void report_marks(uint32_t mask, struct str rules, struct str where, stru
     if (unused)
         problems_add(out, PROBLEM_MARK_CONFLICT,
                      "%.*s uses the agent's bits of the packet mark, %#x; set mark_mask = %#x in "
-                     "agent.ini, then stop and start the agent",
+                     "agent.ini, then restart the agent",
                      STR_ARG(where), mask, unused);
     else
         problems_add(out, PROBLEM_MARK_CONFLICT,

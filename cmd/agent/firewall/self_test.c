@@ -406,7 +406,7 @@ static void check_mask(struct self_test *t, struct buf *rule)
         problem_raise(&t->same_bit, PROBLEM_MARK_CONFLICT,
                       "the routing rule \"%.*s\" shows that another program uses the agent's bits "
                       "of the packet mark, %#x; choose two others with mark_mask in agent.ini, "
-                      "then stop and start the agent",
+                      "then restart the agent",
                       STR_ARG(buf_str(rule)), t->agent->settings.marks.mask);
     else
         problem_clear(&t->same_bit);

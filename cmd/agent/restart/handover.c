@@ -9,6 +9,7 @@
 #include <sys/time.h>
 #include <unistd.h>
 
+#include "cmd/agent/capture/routes.h"
 #include "cmd/agent/restart/master.h"
 #include "cmd/agent/restart/predecessor.h"
 #include "cmd/agent/restart/predecessor_callers.h"
@@ -273,6 +274,19 @@ static bool has_ended(int fd)
     return n == 0 || (n < 0 && errno != EAGAIN);
 }
 
+/* Its connections would hang under rules with other marks. Returns true if it was told to stop. */
+static bool stop_for_marks(const struct handover *h)
+{
+    const uint32_t mask = h->agent->settings.marks.mask, former = routes_find_mask();
+    struct ucred who;
+    struct err err;
+
+    if (!mask || !former || mask == former || unix_peer(h->former, &who, &err) || who.pid <= 1)
+        return false;
+    log_warn("mark_mask has changed from %#x to %#x, so open connections are closed", former, mask);
+    return kill(who.pid, SIGTERM) == 0;
+}
+
 /* Ask the running agent to hand over. If it ends instead, h->former becomes -1. */
 static int greet_predecessor(struct handover *h, bool replace, struct err *err)
 {
@@ -280,6 +294,8 @@ static int greet_predecessor(struct handover *h, bool replace, struct err *err)
 
     (void)send_text(h->former, "release weft " WEFT_VERSION); /* a failure shows at the next one */
     reply = request(h, h->former, replace ? "hello replace" : "hello", err);
+    if (reply == REPLY_YES && stop_for_marks(h))
+        reply = REPLY_WAIT;
     if (reply == REPLY_YES)
         return 0;
     if (reply == REPLY_WAIT ? await_exit(h->former, err) : err->code != ERR_IO)
