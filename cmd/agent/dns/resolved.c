@@ -22,6 +22,8 @@
 #define OTHER_END       "weft0-end"    /* the veth peer, if the kernel has no dummy links */
 #define ADDRESS         "192.0.0.8/32" /* the dummy address of RFC 7600; a link needs an address */
 #define SOCKET          "/run/systemd/resolve/io.systemd.Resolve"
+#define MANAGER_DIR     "/run/NetworkManager"
+#define MANAGER_CONF    MANAGER_DIR "/conf.d/weft.conf"
 #define WORDS_MAX       12
 #define TRIES           20 /* until systemd-resolved has noticed the new link */
 #define TRY_MS          100
@@ -58,8 +60,41 @@ static int run_line(const char *line, bool is_quiet)
 
 /* ---- the link ---- */
 
+/* The unit's umask would hide NetworkManager's resolv.conf. */
+static int make_folder(const char *path, struct err *err)
+{
+    if (file_exists(path) || (mkdir(path, 0755) == 0 && chmod(path, 0755) == 0))
+        return 0;
+    return err_errno(err, ERR_IO, "cannot make %s", path);
+}
+
+/* `nmcli networking off` would take the link down, and `on` does not bring it back. NetworkManager
+ * may start later, so the setting is a file. */
+static void exclude_from_network_manager(void)
+{
+    static const char conf[] = "[device-weft]\n"
+                               "match-device=interface-name:" LINK ",interface-name:" OTHER_END "\n"
+                               "managed=0\n";
+    const bool has_started = file_exists(MANAGER_DIR);
+    struct err err;
+
+    if (file_exists(MANAGER_CONF) || !(has_started || file_exists("/etc/NetworkManager")))
+        return;
+    if (make_folder(MANAGER_DIR, &err) || make_folder(MANAGER_DIR "/conf.d", &err) ||
+        file_write(MANAGER_CONF, str_from(conf), 0644, &err)) {
+        log_warn("NetworkManager may take down the link " LINK ": %s", err.text);
+        return;
+    }
+    /* The setting does not apply to a link that it has found already. */
+    if (has_started && run_line("nmcli general reload conf", true) == 0 && if_nametoindex(LINK)) {
+        (void)run_line("nmcli device set " LINK " managed no", false);     /* it prints a failure */
+        (void)run_line("nmcli device set " OTHER_END " managed no", true); /* usually absent */
+    }
+}
+
 static int make_link(struct err *err)
 {
+    exclude_from_network_manager();
     if (if_nametoindex(LINK) == 0 && run_line("ip link add " LINK " type dummy", true) &&
         (run_line("ip link add " LINK " type veth peer name " OTHER_END, false) ||
          run_line("ip link set " OTHER_END " up", false)))
@@ -68,6 +103,14 @@ static int make_link(struct err *err)
         run_line("ip link set " LINK " up", false))
         return err_set(err, ERR_IO, "cannot set up the link " LINK);
     return 0;
+}
+
+static int remove_link(void)
+{
+    if (if_nametoindex(LINK) == 0)
+        return 0;
+    (void)unlink(MANAGER_CONF); /* most hosts have none */
+    return run_line("ip link delete " LINK, false);
 }
 
 /* It becomes an argument of a program that runs as root, where "." would mean all names. */
@@ -232,11 +275,10 @@ int resolved_run(const struct args *args)
     struct err err = {0};
     int rc = 0;
 
-    if (args_has(args, "remove"))
+    if (args_has(args, "remove")) {
         args_warn(args, "config-dir state-dir", "with --remove");
-    if (args_has(args, "remove"))
-        return if_nametoindex(LINK) && run_line("ip link delete " LINK, false) ? EXIT_DENIED
-                                                                               : EXIT_DONE;
+        return remove_link() ? EXIT_DENIED : EXIT_DONE;
+    }
     if (!is_in_our_namespace())
         return EXIT_DONE; /* this host does not use systemd-resolved */
     rc = read_as_agent(args, &s, &m, &err);

@@ -4,6 +4,7 @@
  * claims them. The link weft0 therefore has the agent as its nameserver, and the mesh's domains.
  * All other names reach the agent through the intercepted nameservers (names.c). The link stays
  * until the next boot or `weft agent resolved --remove`, and is harmless without an agent.
+ * NetworkManager is told to leave it alone.
  *
  * Access:    root, either through `weft agent resolved` in the unit or as the agent's user.
  * Threads:   any. The calls run ip and resolvectl, and wait up to RESOLVED_RUN_MS for each.
