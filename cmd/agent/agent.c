@@ -704,6 +704,7 @@ static void close_parts(struct agent *a)
     default_caller_free(a->state.default_caller);
     reserve_free(a->state.reserve);
     problem_clear(&a->pairs_problem);
+    problem_clear(&a->lost_address);
     access_log_close(&a->access_log);
     ssh_ports_free(a->parts.ssh_ports);
     retained_ports_free(a->parts.retained_ports);

@@ -31,11 +31,13 @@
 #include "cmd/agent/ports/retained_ports.h"
 #include "cmd/agent/firewall/self_test.h"
 #include "cmd/agent/ports/ssh_ports.h"
+#include "cmd/agent/link/link.h"
 #include "cmd/agent/restart/handover.h"
 #include "cmd/agent/restart/report.h"
 #include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/default_caller.h"
 #include "cmd/agent/state/transition.h"
+#include "cmd/agent/state/uplink.h"
 #include "cmd/cli/command.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -309,21 +311,84 @@ int agent_init_self(struct agent *a, struct err *err)
     a->state.self.network = a->state.settings.network;
     if (find_address(a, err))
         return -1;
-    if (!local_address_exists(&a->state.self.address) &&
-        address_to_servers(a, &a->state.self.private_address))
+    if (local_address_exists(&a->state.self.address))
+        a->main_address.was_held = true;
+    else if (address_to_servers(a, &a->state.self.private_address))
         a->state.self.private_address = (struct addr){0};
     return 0;
 }
 
-bool agent_find_addresses(struct agent *a, bool has_network_changed)
+/* The source of a connection to a server, in the family of the main address; family 0: none. */
+static struct addr find_source(const struct agent *a)
+{
+    struct addr servers[AGENT_SERVERS_MAX], source;
+    struct uplink *u = a->state.uplink;
+    const size_t count = u->servers(u, servers, COUNT(servers));
+
+    for (size_t i = 0; i < count; i++) {
+        if (servers[i].family == model_local_address(&a->state.self)->family &&
+            local_address_towards(&servers[i], &source))
+            return source;
+    }
+    return (struct addr){0};
+}
+
+/* `before` are the host's addresses at the last look. */
+static struct address_facts read_address_facts(const struct agent *a,
+                                               const struct host_addresses *before)
+{
+    struct address_facts f = {.now_ms = loop_now_ms(a->state.loop),
+                              .current = *model_local_address(&a->state.self),
+                              .source = find_source(a)};
+
+    f.has_current = local_address_exists(&f.current);
+    if (!host_addresses_has(&a->addresses, &f.source))
+        f.source = (struct addr){0};
+    f.is_source_new = !host_addresses_has(before, &f.source);
+    if (!a->state.settings.address.family &&
+        addr_parse_ip(str_from(a->state.member.address), &f.joined))
+        f.has_joined = local_address_exists(&f.joined);
+    return f;
+}
+
+/* Returns true if the host has another main address now. Of one that is set, only the private
+ * address behind NAT can change. */
+static bool follow_main_address(struct agent *a, const struct host_addresses *before)
+{
+    struct self *self = &a->state.self;
+    const bool is_set = a->state.settings.address.family;
+    char was[ADDR_TEXT_MAX], now[ADDR_TEXT_MAX];
+    struct address_facts f;
+    struct addr next;
+
+    if (!a->state.uplink || (is_set && !self->private_address.family))
+        return false;
+    f = read_address_facts(a, before);
+    next = main_address_next(&a->main_address, &f);
+    addr_format_ip(&f.current, was);
+    if (a->main_address.is_lost && a->main_address.is_chosen)
+        problem_raise(&a->lost_address, PROBLEM_RESTART_NEEDED,
+                      "this host no longer has the address %s, at which others call it: restore "
+                      "it, or set address in agent.ini and restart the agent",
+                      was);
+    else
+        problem_clear(&a->lost_address);
+    if (addr_same_ip(&next, &f.current))
+        return false;
+    log_info("this host has another address was=%s now=%s", was, addr_format_ip(&next, now));
+    *(is_set ? &self->private_address : &self->address) = next;
+    container_services_renew(a->parts.container_services);
+    link_change_address(a->parts.link, addr_same_ip(&next, &f.joined));
+    return true;
+}
+
+static bool list_addresses(struct agent *a)
 {
     struct self *self = &a->state.self;
     struct addr *now;
     size_t n = 0;
     bool changed;
 
-    if (has_network_changed || !host_addresses_confirm(&a->addresses, loop_now_ms(a->state.loop)))
-        host_addresses_refresh(&a->addresses, a->containers, loop_now_ms(a->state.loop));
     if (director_refresh(&a->director, &a->state, &a->addresses) && a->state.snapshot)
         agent_notify(&a->state, AGENT_CAPTURE_CHANGED);
     now = mem_array(a->addresses.count + 1, sizeof(*now));
@@ -342,6 +407,18 @@ bool agent_find_addresses(struct agent *a, bool has_network_changed)
     self->addresses = now;
     self->address_count = n;
     return true;
+}
+
+bool agent_find_addresses(struct agent *a, bool has_network_changed)
+{
+    const struct host_addresses before = a->addresses;
+    bool has_moved = false;
+
+    if (has_network_changed || !host_addresses_confirm(&a->addresses, loop_now_ms(a->state.loop)))
+        host_addresses_refresh(&a->addresses, a->containers, loop_now_ms(a->state.loop));
+    if (has_network_changed || a->main_address.is_lost)
+        has_moved = follow_main_address(a, &before);
+    return list_addresses(a) || has_moved;
 }
 
 void agent_name_callers(struct agent *a)

@@ -13,6 +13,7 @@
 #include "cmd/agent/access_log.h"
 #include "cmd/agent/host/host_addresses.h"
 #include "cmd/agent/host/host_changes.h"
+#include "cmd/agent/host/main_address.h"
 #include "cmd/agent/local/parts.h"
 #include "cmd/agent/ports/app_ports.h"
 #include "cmd/agent/ports/director.h"
@@ -36,6 +37,8 @@ struct agent {
     struct host_loop *host_loop;
     struct host_changes changes;
     struct host_addresses addresses;
+    struct main_address main_address;
+    struct problem *lost_address;
     struct director director;
     struct endpoint_names *endpoint_names;
     struct standalone *standalone; /* NULL: a member of a mesh */
@@ -143,7 +146,7 @@ int agent_read_services(struct agent *a, struct err *err);
 /* Bring the services that follow those of the files up to date. True: they have changed. */
 bool agent_update_services(struct agent *a);
 int agent_init_self(struct agent *a, struct err *err);
-/* Update the addresses that other hosts can dial. Returns true if they have changed. */
+/* Update the addresses that other hosts can dial, also the main one. Returns true if they have changed. */
 bool agent_find_addresses(struct agent *a, bool has_network_changed);
 /* Set the namespace and identity of callers that belong to no service. */
 void agent_name_callers(struct agent *a);

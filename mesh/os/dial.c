@@ -9,6 +9,7 @@
 
 #include "mesh/base/mem.h"
 #include "mesh/os/half_open.h"
+#include "mesh/os/local_address.h"
 #include "mesh/os/loop.h"
 
 enum { NOTE_NEXT = BIT(DIAL_ADDRS_MAX) }; /* the bits below are of the addresses */
@@ -63,6 +64,7 @@ static int start_connect(const struct dial *d, const struct addr *to)
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on)); /* only a matter of speed */
     if (d->is_half_open)
         half_open_prepare(fd);
+    local_address_prefer_stable(fd, to); /* a server takes the source for the host's address */
     if ((d->mark == 0 || setsockopt(fd, SOL_SOCKET, SO_MARK, &d->mark, sizeof(d->mark)) == 0) &&
         (connect(fd, (struct sockaddr *)&raw, size) == 0 || errno == EINPROGRESS))
         return fd;

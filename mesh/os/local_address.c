@@ -1,5 +1,8 @@
 #include "mesh/os/local_address.h"
 
+#include <netinet/in.h>
+
+#include <linux/in6.h> /* after glibc's */
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -15,6 +18,14 @@ static bool bind_to(int fd, struct addr at)
     return bind(fd, (struct sockaddr *)&raw, size) == 0;
 }
 
+void local_address_prefer_stable(int fd, const struct addr *to)
+{
+    const int stable = IPV6_PREFER_SRC_PUBLIC;
+
+    if (to->family == 6) /* after a failure the host's setting decides */
+        (void)setsockopt(fd, IPPROTO_IPV6, IPV6_ADDR_PREFERENCES, &stable, sizeof(stable));
+}
+
 /* Connects a UDP socket, from `from` unless that is NULL, and stores its address. */
 static bool find_source(const struct addr *from, struct addr to, struct addr *out)
 {
@@ -25,6 +36,7 @@ static bool find_source(const struct addr *from, struct addr to, struct addr *ou
 
     if (fd < 0)
         return false;
+    local_address_prefer_stable(fd, &to);
     to.port = to.port ? to.port : ANY_PORT;
     size = addr_to_sockaddr(&to, &raw);
     is_found = (!from || bind_to(fd, *from)) && connect(fd, (struct sockaddr *)&raw, size) == 0 &&

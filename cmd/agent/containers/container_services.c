@@ -447,6 +447,14 @@ void container_services_add(struct container_services *c)
     fill(c);
 }
 
+void container_services_renew(struct container_services *c)
+{
+    if (!c)
+        return;
+    buf_clear(&c->applied);
+    c->is_new = true;
+}
+
 bool container_services_update(struct container_services *c)
 {
     struct buf now;

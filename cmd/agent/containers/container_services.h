@@ -41,6 +41,8 @@ void container_services_follow_allocations(struct container_services *c, bool is
 /* While nothing needs the watcher, has the containers listed for a few seconds after `links` has
  * changed, and now and then. That finds labels without effect, and the aliases of open services. */
 void container_services_review(struct container_services *c, bool has_runtime, uint64_t links);
+/* The host has another address, so the next update makes the services anew. */
+void container_services_renew(struct container_services *c);
 /* Returns true if it has changed `local`, and dropped the services of groups from it. */
 bool container_services_update(struct container_services *c);
 /* Completes `starting` of a plan with the known addresses, or clears it if no container can become

@@ -24,13 +24,18 @@ static bool is_wanted(const struct containers *c, const struct ifaddrs *i, struc
     return addr_is_reachable(out) && !containers_has_bridge(c, i->ifa_name);
 }
 
-static void add(struct host_addresses *h, struct host_address one)
+bool host_addresses_has(const struct host_addresses *h, const struct addr *at)
 {
     for (size_t i = 0; i < h->count; i++) {
-        if (addr_eq(&h->list[i].at, &one.at))
-            return;
+        if (addr_eq(&h->list[i].at, at))
+            return true;
     }
-    if (h->count < COUNT(h->list))
+    return false;
+}
+
+static void add(struct host_addresses *h, struct host_address one)
+{
+    if (!host_addresses_has(h, &one.at) && h->count < COUNT(h->list))
         h->list[h->count++] = one;
 }
 

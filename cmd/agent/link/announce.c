@@ -150,7 +150,8 @@ static void send_hello(struct link *l)
     json_bool(&w, "hybridGroup", tls_has_hybrid_group());
     if (!addr_is_loopback(&a->self.address)) {
         json_cstr(&w, "address", addr_format_ip(&a->self.address, at));
-        json_bool(&w, "addressIsSet", a->settings.address.family || a->settings.network.n);
+        json_bool(&w, "addressIsSet",
+                  a->settings.address.family || a->settings.network.n || l->is_back);
     }
     json_str_if(&w, "network", a->settings.network);
     json_uint(&w, "metricsPort",

@@ -98,6 +98,19 @@ void link_move(struct link *l, struct str to)
     link_connect(l);
 }
 
+void link_change_address(struct link *l, bool is_joined)
+{
+    l->is_back = is_joined;
+    if (l->withdrawn)
+        return;
+    if (l->fetch)
+        fetch_cancel(l->fetch);
+    l->fetch = NULL;
+    close_session(l);
+    backoff_reset(&l->backoff);
+    timer_in(&l->retry, 1);
+}
+
 /* See coverage.h. */
 static void renew_session(struct link *l)
 {

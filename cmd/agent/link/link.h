@@ -49,6 +49,9 @@ void link_send_neighbours(struct link *l);
 void link_withdraw(struct link *l);
 /* Send the acknowledgement that was held back, if any. `l` may be NULL. */
 void link_acknowledge(struct link *l);
+/* Begin a new session, whose hello has the host's new address. `is_joined`: it is that of the join,
+ * which the server must take even if the agent connects from another. */
+void link_change_address(struct link *l, bool is_joined);
 /* Use a new host certificate for the next connections. */
 void link_restart(struct link *l);
 void link_json(const struct link *l, struct json_writer *w, const char *name);

@@ -61,6 +61,7 @@ struct link {
     struct bytes in;
     bool up;          /* the connection is upgraded */
     bool needs_whole; /* a commit did not add up, so the next hello has no sketch */
+    bool is_back;     /* at the address of the join, after another */
     bool withdrawn;   /* this agent stops: nothing new is taken */
     struct resolver *resolver;
     struct clock *clock; /* a comparison under way */

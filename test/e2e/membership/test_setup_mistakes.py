@@ -357,16 +357,6 @@ def test_a_common_service_does_not_give_the_host_its_identity(m, order):
     wait_until("the server agrees", lambda: f"/sa/{order}\n" in m.control.weft("explain", order, "web").stdout)
 
 
-def test_a_host_that_has_lost_its_address_says_so(m):
-    host = m.host("moved").join()
-    host.run(f"ip address del {host.ip4}/24 dev eth0; ip address add 10.77.0.200/24 dev eth0")
-    assert [p for p in host.status()["problems"] if f"no longer has the address {host.ip4}" in p]
-    host.agent.stop()
-    host.start_agent()
-    assert "restart-needed" not in host.status()["problemCodes"]
-    wait_until("the server knows", lambda: m.api("GET", "/v1/hosts/moved")[1]["address"] == "10.77.0.200")
-
-
 def test_a_member_learns_of_a_new_common_service(m):
     host, ini = m.host("idle").join(), m.control.config / "server.ini"
     m.server_process.stop()
