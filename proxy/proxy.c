@@ -401,7 +401,7 @@ static size_t bind_all(struct proxy *p, const struct addr *at, bool is_public, i
         return 0;
     }
     for (; n < p->shared.worker_count; n++) {
-        fds[n] = listener_bind(at, err);
+        fds[n] = listener_bind(at, is_public, err);
         if (fds[n] >= 0)
             continue;
         while (n > 0)

@@ -27,7 +27,7 @@ struct handoff {
     struct addr at;
 };
 
-int listener_bind(const struct addr *at, struct err *err)
+int listener_bind(const struct addr *at, bool may_float, struct err *err)
 {
     int one = 1;
     int fd = socket(at->family == 6 ? AF_INET6 : AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
@@ -40,6 +40,7 @@ int listener_bind(const struct addr *at, struct err *err)
     if (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one)) < 0 ||
         setsockopt(fd, SOL_SOCKET, SO_REUSEPORT, &one, sizeof(one)) < 0 ||
         (at->family == 6 && setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &one, sizeof(one)) < 0) ||
+        (may_float && setsockopt(fd, SOL_IP, IP_FREEBIND, &one, sizeof(one)) < 0) ||
         port_bind(fd, at) < 0 || listen(fd, BACKLOG) < 0) {
         err_errno(err, errno == EADDRINUSE ? ERR_CONFLICT : ERR_IO, "listen on %s", text);
         close(fd);

@@ -162,20 +162,6 @@ static void check_reload(const struct agent_parts *a, struct problems *p)
                      a->state->unused_settings);
 }
 
-/* The address is chosen at the start. Behind NAT, the host does not have it anyway. */
-static void check_address(const struct agent_parts *a, struct problems *p)
-{
-    const struct agent_state *s = a->state;
-    char text[ADDR_TEXT_MAX];
-
-    if (s->self.address.family && !s->settings.address.family && !s->self.private_address.family &&
-        !local_address_exists(&s->self.address))
-        problems_add(p, PROBLEM_RESTART_NEEDED,
-                     "this host no longer has the address %s, at which others call it: systemctl "
-                     "restart weft-agent",
-                     addr_format_ip(&s->self.address, text));
-}
-
 /* Such an address may be right: that of NAT, a floating one, or that of another machine. */
 static void note_foreign_addresses(const struct agent_parts *a, struct problems *p)
 {
@@ -199,6 +185,25 @@ static void note_foreign_addresses(const struct agent_parts *a, struct problems 
                      "service %.*s/%.*s: correct the service's address, unless its program is "
                      "reached there",
                      addr_format_ip(&x->app, text), STR_ARG(x->ns), STR_ARG(x->name));
+    }
+}
+
+/* A gateway listens there all the same, so a mistake would not show otherwise. */
+static void note_absent_binds(const struct agent_parts *a, struct problems *p)
+{
+    const struct snapshot *s = a->state->snapshot;
+    char text[ADDR_TEXT_MAX];
+
+    for (size_t i = 0; s && i < s->listener_count; i++) {
+        const struct listener *l = s->listeners[i];
+
+        if (l->kind != LISTENER_GATEWAY || l->socket.n || addr_is_any(&l->at) ||
+            addr_is_loopback(&l->at) || local_address_exists(&l->at))
+            continue;
+        problems_add(p, PROBLEM_NOTE_SETTINGS,
+                     "this host does not have the address %s, at which its gateway listens on port "
+                     "%u: correct bind in the Gateway, unless it is a floating address",
+                     addr_format_ip(&l->at, text), l->at.port);
     }
 }
 
@@ -372,8 +377,8 @@ void host_problems(const struct agent_parts *a, struct problems *p)
     check_certificates(a, p);
     supplied_certs_problems(a, p);
     check_reload(a, p);
-    check_address(a, p);
     note_foreign_addresses(a, p);
+    note_absent_binds(a, p);
     note_misnamed(a, p);
     check_standalone(a, p);
     check_membership(a, p);
