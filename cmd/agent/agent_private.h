@@ -146,7 +146,7 @@ int agent_read_services(struct agent *a, struct err *err);
 /* Bring the services that follow those of the files up to date. True: they have changed. */
 bool agent_update_services(struct agent *a);
 int agent_init_self(struct agent *a, struct err *err);
-/* Update the addresses that other hosts can dial, also the main one. Returns true if they have changed. */
+/* Update the addresses that other hosts can dial, also the main one. True: they have changed. */
 bool agent_find_addresses(struct agent *a, bool has_network_changed);
 /* Set the namespace and identity of callers that belong to no service. */
 void agent_name_callers(struct agent *a);

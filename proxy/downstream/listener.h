@@ -27,8 +27,8 @@ struct listener_socket {
 };
 
 /* Control thread: a bound, listening, non-blocking socket, or -1. ERR_CONFLICT: another program has
- * the address. ERR_UNSUPPORTED: the kernel lacks its family. With `may_float`, the host need not have
- * the address yet. */
+ * the address. ERR_UNSUPPORTED: the kernel lacks its family. With `may_float`, the host need not
+ * have the address yet. */
 int listener_bind(const struct addr *at, bool may_float, struct err *err) MUST_USE;
 /* Let the socket accept connections to any address (TPROXY); accepted sockets inherit that. */
 void listener_set_transparent(int fd);
