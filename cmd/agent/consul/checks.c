@@ -74,6 +74,7 @@ static void run(struct task *t, unsigned notes)
 {
     struct consul_check *c = CONTAINER(t, struct consul_check, task);
 
+    assert(!(notes & NOTE_DUE) || (!c->probe && !c->request));
     if (notes & NOTE_EXPIRED)
         c->hooks->expired(c->arg);
     else if (c->definition.check.kind == CHECK_HEARTBEAT)
@@ -141,6 +142,7 @@ void consul_check_free(struct consul_check *c)
 
 void consul_check_report(struct consul_check *c, enum consul_status status, struct str output)
 {
+    assert(c->definition.check.kind == CHECK_HEARTBEAT);
     timer_in(&c->timer, c->definition.check.timeout_ms);
     c->is_outdated &= status == CONSUL_CRITICAL;
     set_status(c, status, output);

@@ -105,6 +105,7 @@ unsigned deploy_rules_apply(struct deploy_state *s, unsigned facts, int64_t now_
         s->since_ms = now_ms;
         if (s->exit_code == EXIT_DONE)
             s->exit_code = r->exit_code;
+        assert(deploy_phases[s->phase].holds || !deploy_holds(s, now_ms));
         return (unsigned)(r - rules) + 1;
     }
     return 0;

@@ -94,6 +94,16 @@ static void drop(struct deploy **at)
     mem_free(d);
 }
 
+static bool holds_port(const struct deploy *d)
+{
+    const struct map_entry *e;
+    size_t i = 0;
+
+    while ((e = map_each(&d->all->agent->held_ports, &i)) && e->value != d)
+        continue;
+    return e != NULL;
+}
+
 static bool may_be_container(const struct agent_state *a, const struct service_name *name)
 {
     return !name->instance.n && agent_allows_container(&a->settings, name->ns, name->service);
@@ -119,6 +129,7 @@ static void run(struct task *t, unsigned notes)
         if (d->state.phase < DEPLOY_FAILED)
             pause_ms = READINESS_POLL_MS;
         if (d->state.phase == DEPLOY_ENDED && deploy_now_ms(d) - d->state.since_ms > LINGER_MS) {
+            assert(!all->agent->is_ready || !holds_port(d));
             drop(at);
             deploys_save(all);
         } else {
