@@ -203,7 +203,8 @@ void judge_call(unsigned route, int64_t began_ms, int status)
         routes[route].failures = 0;
     if (status == 200)
         return;
-    routes[route].failures++;
+    /* No agent reads the errors that a database sends over TCP. */
+    routes[route].failures = a == DB && status ? 0 : routes[route].failures + 1;
     routes[route].failure_ms = system_now_ms();
     if (judge_outcome(route) != OUTCOME_REFUSED)
         system_trace("%s gets %d", describe(route), status);
