@@ -1,6 +1,7 @@
 /* HTTP/1 from bytes to streams. The first byte chooses: bit 0 response or request, bit 1 the pure
  * parsers only, bits 2.. the size of the pieces in which the rest arrives (0: at once). What a
- * codec accepts is drained, answered and checked for what must hold.
+ * codec accepts is drained, answered and checked for what must hold. With an odd size, the codec is
+ * that of a port without a declared protocol.
  */
 #include <stdint.h>
 #include <stdlib.h>
@@ -10,6 +11,7 @@
 #include "mesh/base/mem.h"
 #include "mesh/os/loop.h"
 #include "proxy/wire/http1.h"
+#include "proxy/wire/http1_unusual.h"
 #include "test/fuzz/field_mutator.h"
 
 static struct {
@@ -18,7 +20,7 @@ static struct {
     struct io far;
     struct task near_task, far_task;
     struct stream *s;
-    bool over;
+    bool over, is_detected;
     size_t body;
 } world;
 
@@ -32,6 +34,7 @@ static void check_head(const struct http_head *h)
 {
     must(h->count <= LIMIT_HEADERS);
     must(h->version == 10 || h->version == 11);
+    must(http_is_value(h->reason));
     for (size_t i = 0; i < h->count; i++) {
         const struct http_field *f = &h->fields[i];
 
@@ -57,10 +60,15 @@ static void parse(const char *p, size_t n, bool is_request)
     struct arena a;
     unsigned status;
     size_t count = 0;
+    const char *why;
 
     arena_init(&a);
-    if (!http1_parse_head(p, n, is_request, &a, &h, &status))
+    why = http1_parse_head(p, n, is_request, &a, &h, &status);
+    if (!why)
         check_head(&h);
+    /* What the parser refuses for its length is never relayed. */
+    if (!http1_may_have_two_lengths((struct str){p, n}) && why && is_request)
+        must(!strstr(why, "Content-Length") && !strstr(why, "ransfer"));
     if (!http1_parse_trailers(p, n, is_request, &a, &fields, &count)) {
         for (size_t i = 0; i < count; i++)
             must(!str_eq(fields[i].name, STR("content-length")) &&
@@ -131,6 +139,18 @@ static void on_end(void *owner)
 static const struct codec_owner_ops ops = {
     .on_stream = on_stream, .on_idle = on_idle, .on_end = on_end};
 
+static bool on_unusual(void *owner, struct str text, const struct http_head *h)
+{
+    (void)owner; /* one world */
+    must(world.s == NULL && text.n > 0 && text.n <= world.codec.in.n);
+    if (h)
+        check_head(h);
+    return text.n % 2 == 1;
+}
+
+static const struct codec_owner_ops detected_ops = {
+    .on_stream = on_stream, .on_idle = on_idle, .on_end = on_end, .on_unusual = on_unusual};
+
 static void ask(void)
 {
     struct http_head h;
@@ -140,6 +160,7 @@ static void ask(void)
     h.method = STR("GET");
     h.path = STR("/");
     h.authority = STR("a");
+    h.keeps_form = world.is_detected;
     stream_send_head(world.s, &h, true);
 }
 
@@ -149,12 +170,14 @@ static void live(const char *p, size_t n, bool is_request, size_t piece)
     struct io near;
 
     memset(&world, 0, sizeof(world));
+    world.is_detected = piece % 2 == 1;
     world.loop = loop_new(&err);
     task_init(&world.near_task, world.loop, drain);
     task_init(&world.far_task, world.loop, swallow);
     io_pair(&near, &world.near_task, 0, &world.far, &world.far_task, 0);
     if (is_request) {
-        http1_server_init(&world.codec, world.loop, &near, NULL, &ops, NULL);
+        http1_server_init(&world.codec, world.loop, &near, NULL,
+                          world.is_detected ? &detected_ops : &ops, NULL);
     } else {
         http1_client_init(&world.codec, world.loop, &near, &ops, NULL);
         ask();

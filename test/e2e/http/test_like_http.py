@@ -1,6 +1,6 @@
 """Programs that speak something like HTTP, at a port without a declared protocol.
 
-Each dialogue of a table is held by each kind of caller, under each kind of rule, and is compared with a control without weft.
+Each kind of caller holds each dialogue of a table, under each kind of rule. The control is a port without weft.
 """
 
 import collections
@@ -371,6 +371,23 @@ def test_tokens_are_verified_in_every_dialogue(site):
                 caller, steps_of(name), then=ask("GET", "/", "Authorization: Bearer forged").format(host="far.test")
             )
             assert "forged" not in site.everything, (caller, name)
+
+
+def test_a_rate_limit_counts_unusual_requests(site):
+    limit = for_service("RateLimit", limits=[{"name": "all", "requests": 1, "interval": "1h"}])
+    site.m.apply(limit.replace("security.istio.io", "weft"))
+    assert site.hold("outside", steps_of("a URL"))[0].heard
+    for caller in CALLERS:
+        for name in ("a URL", "CONNECT", "NTLM"):
+            assert " 429 " in site.hold(caller, steps_of(name))[0].answered
+
+
+def test_a_relayed_request_forges_no_identity(site):
+    forged = ask("GET", "http://far.test/", "X-Forwarded-Client-Cert: forged").format(host="far.test")
+    for caller in CALLERS:
+        site.hold(caller, [(forged, OK)])
+        site.hold(caller, [*steps_of("a URL"), (forged, OK)])
+    assert "forged" not in site.everything
 
 
 def test_ordinary_requests_are_counted_and_others_as_connections(site):

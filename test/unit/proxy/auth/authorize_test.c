@@ -46,6 +46,7 @@ static void set(struct asked *a, struct str name, struct str value)
 
 static void asked_init(struct asked *a, const char *text)
 {
+    static const struct listener inbound = {.kind = LISTENER_INBOUND};
     struct str list = str_from(text), word, name;
 
     memset(a, 0, sizeof(*a));
@@ -60,6 +61,8 @@ static void asked_init(struct asked *a, const char *text)
     while (str_next(&list, ' ', &word)) {
         if (str_eq(word, STR("tcp")))
             a->info.stream = NULL;
+        else if (str_eq(word, STR("inbound")))
+            a->info.listener = &inbound;
         else if (str_cut(&word, '=', &name))
             set(a, name, word);
     }
@@ -219,6 +222,30 @@ TEST(deny_rules_ignore_http_conditions_on_tcp)
     };
 
     DENY(rows);
+}
+
+#define CONNECT "inbound method=CONNECT host=a.test:443"
+
+TEST(connect_to_an_application_may_carry_any_method_and_path)
+{
+    static const struct row allow[] = {
+        {"rules: [{to: [{operation: {hosts: ['a.test:443']}}]}]", {"+" CONNECT}},
+        {"rules: [{to: [{operation: {methods: [CONNECT]}}]}]", {"+" CONNECT}},
+        {"rules: [{to: [{operation: {notMethods: [PUT]}}]}]", {"-" CONNECT, "+inbound"}},
+        {"rules: [{to: [{operation: {paths: [/]}}]}]", {"-" CONNECT, "+method=CONNECT"}},
+        {"rules: [{to: [{operation: {notPaths: [/x]}}]}]", {"-" CONNECT}},
+    };
+    static const struct row deny[] = {
+        {"rules: [{to: [{operation: {hosts: [a.test]}}]}]", {"-" CONNECT}},
+        {"rules: [{to: [{operation: {hosts: [b.test], paths: [/x]}}]}]", {"+" CONNECT}},
+        {"rules: [{to: [{operation: {methods: [PUT]}}]}]", {"-" CONNECT}},
+        {"rules: [{to: [{operation: {notMethods: [GET, CONNECT]}}]}]", {"+" CONNECT}},
+        {"rules: [{to: [{operation: {paths: [/x]}}]}]", {"-" CONNECT, "+method=CONNECT"}},
+        {"rules: [{to: [{operation: {notPaths: [/]}}]}]", {"-" CONNECT}},
+    };
+
+    ALLOW(allow);
+    DENY(deny);
 }
 
 /* Applications may read a path further than the mesh does. */
