@@ -1,14 +1,14 @@
 #include "proxy/wire/http1_unusual.h"
 
-/* Does the client depend on an upgrade that a proxy would remove? Some libraries offer HTTP/2 or
- * TLS with every request, and do without. CUPS demands TLS with OPTIONS (RFC 2817 section 3.2). */
+/* Does the client depend on an upgrade other than WebSocket? Some libraries offer HTTP/2 or TLS
+ * with every request, and do without. CUPS demands TLS with OPTIONS (RFC 2817 section 3.2). */
 static bool needs_upgrade(const struct http_head *h)
 {
     if (h->upgrade.n == 0 || h->http2_settings.n > 0)
         return false;
     if (str_starts_nocase(h->upgrade, STR("tls/")))
         return str_eq(h->path, STR("*"));
-    return http_has_body(h) || !http_may_change_to(h->upgrade);
+    return http_has_body(h) || !str_eq_nocase(h->upgrade, STR("websocket"));
 }
 
 /* An Icecast source sends its stream behind a head that declares no length. */

@@ -72,11 +72,17 @@ DIALOGUES = {
         (ask("GET", "{path}", "Connection: Upgrade, HTTP2-Settings", "Upgrade: h2c", "HTTP2-Settings: AAMAAABk"), OK),
     ),
     "SHOUTcast": (ORDINARY, (ask("GET", "{path}", "Icy-MetaData: 1"), head("ICY 200 OK", "icy-br:128") + "music")),
-    "Docker's attach": (
+    "WebSocket": (
         ORDINARY,
-        (ask("POST", "{path}", "Connection: Upgrade", "Upgrade: tcp"), switched("tcp")),
+        (ask("GET", "{path}", "Connection: Upgrade", "Upgrade: websocket"), switched("websocket")),
         PING,
     ),
+    "Docker's attach, answered with 200": (
+        UNREADABLE,
+        (ask("POST", "{path}", "Connection: Upgrade", "Upgrade: tcp"), OPENED),
+        PING,
+    ),
+    "Docker's attach": (JUDGED, (ask("POST", "{path}", "Connection: Upgrade", "Upgrade: tcp"), switched("tcp")), PING),
     "a URL": (JUDGED, (ask("GET", "http://{host}{path}?q", "Proxy-Connection: Keep-Alive"), OK)),
     "a URL of HTTPS": (JUDGED, (ask("POST", "https://{host}{path}", body="form"), OK)),
     "a URL in HTTP/1.0": (JUDGED, (head("GET http://{host}{path} HTTP/1.0"), OK)),
@@ -351,7 +357,7 @@ def test_what_a_rule_can_judge_passes_and_nothing_gets_past_it(site, rule):
             if kind in passing and differs(site, caller, name, False):
                 wrong.append((caller, name, "differs"))
             # A tunnel that the rule has allowed may carry anything.
-            if not (kind == TUNNEL and takes_connect) and name != "Docker's attach":
+            if not (kind == TUNNEL and takes_connect) and name not in ("WebSocket", "Docker's attach"):
                 site.hold(caller, steps_of(name), then=SECRET)
             if forbidden:
                 site.hold(caller, steps_of(name, **forbidden))
@@ -366,7 +372,7 @@ def test_tokens_are_verified_in_every_dialogue(site):
     for caller in CALLERS:
         assert not differs(site, caller, "a URL", False)
         # After a first line that no HTTP server accepts, the bytes belong to another protocol.
-        for name in DIALOGUES.keys() - {"Docker's attach", "RTSP", "RTSP after HTTP", "SIP", "ICAP"}:
+        for name in DIALOGUES.keys() - {"WebSocket", "Docker's attach", "RTSP", "RTSP after HTTP", "SIP", "ICAP"}:
             site.hold(
                 caller, steps_of(name), then=ask("GET", "/", "Authorization: Bearer forged").format(host="far.test")
             )
