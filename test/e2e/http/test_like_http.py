@@ -451,9 +451,12 @@ def test_a_login_is_not_shared_with_another_connection(site, has_policy):
     if has_policy:
         site.m.apply(RULES["DENY paths"][0])
     for caller in CALLERS:
-        with site.connect(caller) as user, site.connect(caller) as other:
+        with contextlib.ExitStack() as stack:
+            # Each worker has pools of its own.
+            user, *others = [stack.enter_context(site.connect(caller)) for _ in range(5)]
             logged_in = site.step(user, *steps_of("NTLM")[0]).connection
-            assert site.step(other, *steps_of("GET")[0]).connection not in (None, logged_in)
+            for other in others:
+                assert site.step(other, *steps_of("GET")[0]).connection not in (None, logged_in)
             assert site.step(user, *steps_of("GET")[0]).connection == logged_in
         logged_in.settimeout(PATIENCE)
         assert receive(logged_in) == ""
