@@ -562,7 +562,7 @@ void routes_trim_marked(struct routes *r)
         remove_rules(r, families[i], true);
 }
 
-uint32_t routes_find_mask(void)
+uint32_t routes_find_other_mask(uint32_t own)
 {
     struct err ignored; /* capture reports it */
     struct routes *r = routes_open(&ignored);
@@ -573,9 +573,11 @@ uint32_t routes_find_mask(void)
         return 0;
     list_rules(r, AF_INET, &list);
     for (size_t i = 0; i < list.count; i++) {
-        /* Releases up to 0.2.0 compared whole marks. */
-        if (list.rules[i].table == MARKED_TABLE && __builtin_popcount(list.rules[i].mask) == 2)
-            mask = list.rules[i].mask;
+        const struct listed_rule *rule = &list.rules[i];
+
+        /* Releases up to 0.2.0 compared whole marks, which the present rules keep working. */
+        if (rule->table == MARKED_TABLE && rule->mask != own && __builtin_popcount(rule->mask) == 2)
+            mask = rule->mask;
     }
     rule_list_done(&list);
     routes_close(r);

@@ -40,8 +40,8 @@ int routes_put_back_marked(struct routes *r, struct err *err);
 void routes_remove_marked(struct routes *r); /* none there is fine */
 /* Removes the rules for the marks of a predecessor, once the firewall rules set ours. */
 void routes_trim_marked(struct routes *r);
-/* Returns the mask of marks by which a running agent routes; 0: none does. */
-uint32_t routes_find_mask(void);
+/* Returns a mask other than `own` by which an agent routes, or 0. */
+uint32_t routes_find_other_mask(uint32_t own);
 
 /* Appends the routes and rules of a plan as commands of ip(8), each in a comment. */
 void routes_describe(const struct capture_plan *p, struct buf *out);

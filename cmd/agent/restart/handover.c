@@ -277,11 +277,11 @@ static bool has_ended(int fd)
 /* Its connections would hang under rules with other marks. Returns true if it was told to stop. */
 static bool stop_for_marks(const struct handover *h)
 {
-    const uint32_t mask = h->agent->settings.marks.mask, former = routes_find_mask();
+    const uint32_t mask = h->agent->settings.marks.mask, former = routes_find_other_mask(mask);
     struct ucred who;
     struct err err;
 
-    if (!mask || !former || mask == former || unix_peer(h->former, &who, &err) || who.pid <= 1)
+    if (!mask || !former || unix_peer(h->former, &who, &err) || who.pid <= 1)
         return false;
     log_warn("mark_mask has changed from %#x to %#x, so open connections are closed", former, mask);
     return kill(who.pid, SIGTERM) == 0;

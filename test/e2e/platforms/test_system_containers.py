@@ -45,7 +45,7 @@ def m():
 
 def test_calls_pass_in_both_directions_and_a_guarded_port_stays_closed(m):
     box, url = m["box"], f"http://{m['box'].ip4}:8080/"
-    assert not box.must("cat /proc/self/uid_map").split()[1] == "0"
+    assert box.must("cat /proc/self/uid_map").split()[1] != "0"
     m.wait_service(m["shop"], "http://box:8080/")
     m.wait_service(m["shop"], url)
     call = "import urllib.request; print(urllib.request.urlopen('http://shop:8080/').read().decode())"
@@ -57,6 +57,20 @@ def test_calls_pass_in_both_directions_and_a_guarded_port_stays_closed(m):
         assert m["stranger"].http(url, timeout=1).status == 0
     box.start_agent()
     m.wait_service(m["shop"], "http://box:8080/")
+
+
+def test_the_unit_restarts_with_other_marks(m):
+    box = m["box"]
+    load = m["shop"].load("http://box:8080/")
+    load.wait_for(10)
+    box.path("/etc/weft/agent.ini").write_text("[agent]\nmark_mask = 0x00100020\n")
+    box.must("systemctl restart weft-agent")
+    assert "fwmark 0x20/0x100020" in box.must("ip rule")
+    assert "mark_mask has changed" in box.agent.journal() and box.agent.show("NRestarts") == "0"
+    load.wait_for(10)
+    load.stop()
+    m.wait_service(m["shop"], "http://box:8080/")
+    assert not box.settle().status()["problems"]
 
 
 def test_containers_inside_it_are_reported(m):
