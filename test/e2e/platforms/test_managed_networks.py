@@ -39,7 +39,7 @@ def test_short_names_survive_networking_off_and_on(m, resolver):
     m.number += 1
     h = m.hosts[resolver] = machine.Machine(m, resolver, 9 + m.number)
     h.wait_booted()
-    h.install("network-manager", *["systemd-resolved"] * (resolver == "resolved"))
+    h.install("network-manager", *["libnss-resolve"] * (resolver == "resolved"))
     h.must("ip address flush dev eth0; systemctl restart dbus NetworkManager; systemctl try-restart '*-resolved*'")
     h.must(
         f"nmcli connection add type ethernet ifname eth0 con-name lan ip4 {h.ip4}/24 gw4 {NAMESERVER} "
