@@ -379,6 +379,8 @@ static bool follow_main_address(struct agent *a, const struct host_addresses *be
     *(is_set ? &self->private_address : &self->address) = next;
     container_services_renew(a->parts.container_services);
     link_change_address(a->parts.link, addr_same_ip(&next, &f.joined));
+    if (!f.has_current)
+        host_addresses_reset_connections(&f.current, a->state.settings.marks.own);
     return true;
 }
 

@@ -3,9 +3,11 @@
 #include <ifaddrs.h>
 #include <net/if.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "cmd/agent/containers/containers.h"
 #include "mesh/os/local_address.h"
+#include "mesh/os/sockdiag.h"
 
 static int by_address(const void *a, const void *b)
 {
@@ -74,4 +76,32 @@ void host_addresses_refresh(struct host_addresses *h, const struct containers *c
     }
     qsort(now.list, now.count, sizeof(*now.list), by_address);
     *h = now;
+}
+
+struct lost_search {
+    const struct addr *lost;
+    uint32_t mark;
+    struct sockdiag remover; /* the table that lists cannot be used meanwhile */
+};
+
+static void reset_connection(const struct sockdiag_socket *s, void *arg)
+{
+    struct lost_search *search = arg;
+    const bool is_own = search->mark ? s->mark == search->mark : s->uid != 0 && s->uid == geteuid();
+    struct err ignored; /* it ends by a timeout */
+
+    if (is_own && addr_same_ip(&s->local, search->lost))
+        (void)!sockdiag_destroy(&search->remover, s, &ignored);
+}
+
+void host_addresses_reset_connections(const struct addr *lost, uint32_t mark)
+{
+    const uint32_t states = SOCKDIAG_STATE(SYN_SENT) | SOCKDIAG_STATE(ESTABLISHED);
+    struct lost_search search = {.lost = lost, .mark = mark};
+    struct sockdiag table = {0};
+    struct err ignored; /* they end by a timeout */
+
+    (void)!sockdiag_list(&table, states, reset_connection, &search, &ignored);
+    sockdiag_close(&table);
+    sockdiag_close(&search.remover);
 }

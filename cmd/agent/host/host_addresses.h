@@ -29,6 +29,9 @@ struct host_addresses {                             /* starts zeroed */
 /* Addresses of container bridges are left out. Those on lo count, for anycast and IPVS. */
 void host_addresses_refresh(struct host_addresses *h, const struct containers *c, int64_t now_ms);
 bool host_addresses_has(const struct host_addresses *h, const struct addr *at);
+/* Reset the agent's connections from an address that the host has lost, on which calls would hang.
+ * `mark` is that of its sockets, or 0 without capture. */
+void host_addresses_reset_connections(const struct addr *lost, uint32_t mark);
 /* In its place, if the network has not changed: notes that the addresses are still there. Returns
  * false if they have to be refreshed all the same. */
 bool host_addresses_confirm(struct host_addresses *h, int64_t now_ms) MUST_USE;

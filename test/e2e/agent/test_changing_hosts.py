@@ -81,11 +81,13 @@ def gateway(m, name, binds, **keys):
 def test_a_new_lease_is_advertised_and_guarded_also_if_the_server_was_away(m):
     h = guarded(m, "leased", check="http /").join()
     m.wait_service(m["shop"], "http://leased:8080/")
+    assert {answer.status for answer in h.many("http://shop:8080/", 40)} == {200}  # fills its pool
     for address, is_away in (("10.77.0.201", False), ("10.77.0.202", True), (h.ip4, False)):
         if is_away:
             m.server_process.stop()
         lease(h, address)
         assert m["stranger"].http(f"http://{address}:8080/").is_refused
+        assert {answer.status for answer in h.many("http://shop:8080/", 40, timeout=5)} == {200}
         m.wait_service(h, "http://leased:8080/")
         if is_away:
             m.start_server()
