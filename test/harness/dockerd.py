@@ -8,6 +8,7 @@
 The daemon shares only the host's network. The agent does not see its socket, so labels need a guest.
 """
 
+import json
 import pathlib
 import signal
 import subprocess
@@ -48,7 +49,9 @@ class Docker:
             f"--bind-ro={NETNS_ETC / host.ns}/resolv.conf:/etc/resolv.conf",
             f"--setenv=PATH={self.env['PATH']}",
         ]
-        dockerd = ["dockerd", "--storage-driver=vfs", "--ipv6", "--fixed-cidr-v6=fd17::/64", *flags]
+        settings = host.dir / "daemon.json"
+        settings.write_text(json.dumps(runtimes.DOCKER_STORE))
+        dockerd = ["dockerd", f"--config-file={settings}", "--ipv6", "--fixed-cidr-v6=fd17::/64", *flags]
         unshare = "unshare --mount --pid --fork --kill-child --mount-proc".split()
         env = {
             **runtimes.Guest.nspawn_env,

@@ -8,20 +8,35 @@
         shop.http("http://web:8080/")                 # a Host in the network of the container
 
 A container runs busybox's httpd at port 8080, which answers with its name. `runtimes.py` builds the guests' files.
+
+The programs are those of this machine's Debian. With WEFT_RUNTIMES=trixie they are those of Debian 13, and Docker uses
+containerd's image store. WEFT_RUNTIMES=docker-28 is the same with the daemon of DOCKER_28.
 """
 
+import json
 import os
 import pathlib
 import re
 import shlex
 import shutil
+import subprocess
 
 import debian
 import machine
-from mesh import NAMESERVER, NETNS_ETC, PATIENCE, ROOT, Failed, Host, Mesh, binary, ip, wait_until
+from mesh import NAMESERVER, NETNS_ETC, PATIENCE, ROOT, Failed, Host, Mesh, binary, ip, making, wait_until
 
 PACKAGES = """docker.io podman netavark aardvark-dns crun busybox-static iptables ufw firewalld systemd-resolved
 curl""".split()
+VARIANT = os.environ.get("WEFT_RUNTIMES", "")
+assert VARIANT in ("", "trixie", "docker-28"), f"WEFT_RUNTIMES={VARIANT} is unknown"
+# Of Debian 14, which is not released yet. Take the next version when the mirrors no longer have this one.
+DOCKER_28 = "docker.io_28.5.2+dfsg4-5_amd64.deb"
+DOCKER_28_HASH = "SHA256:69a59cc77a1fb8ee9ad6859abc2e6de5d76b70887405595c2b1307818fecf682"
+DOCKER_28_FOLDER = ROOT / "build/machines" / DOCKER_28.replace(".", "-")
+# The guests' files are an overlay, on which no other can be mounted.
+DOCKER_STORE = (
+    {"storage-driver": "native", "features": {"containerd-snapshotter": True}} if VARIANT else {"storage-driver": "vfs"}
+)
 
 IMAGE = r"""set -e; mkdir -p /srv/image/bin /srv/image/www /srv/image/etc; cd /srv/image
 cp /bin/busybox bin/; for p in sh httpd wget sleep timeout hostname test; do ln -sf busybox bin/$p; done
@@ -30,7 +45,23 @@ echo 'hosts: files dns' >etc/nsswitch.conf
 tar -cf /srv/image.tar ."""
 
 
+def fetch_docker_28() -> None:
+    with making(DOCKER_28_FOLDER):
+        if (DOCKER_28_FOLDER / "complete").exists():
+            return
+        url, deb = f"{debian.mirrors()[0][0]}pool/main/d/docker.io/{DOCKER_28}", DOCKER_28_FOLDER / "docker.deb"
+        DOCKER_28_FOLDER.mkdir(exist_ok=True)
+        subprocess.run(["/usr/lib/apt/apt-helper", "download-file", url, str(deb), DOCKER_28_HASH], check=True)
+        subprocess.run(["dpkg-deb", "--extract", deb, DOCKER_28_FOLDER], check=True)
+        (DOCKER_28_FOLDER / "complete").touch()
+
+
 def files(name="runtimes", *more):
+    if VARIANT == "docker-28":
+        fetch_docker_28()
+    if VARIANT:
+        clients = ("docker-cli", "docker-buildx", "docker-compose")
+        return debian.install("runtimes-trixie", {*PACKAGES, *clients, *more, *debian.libraries(binary())}, "trixie")
     client = [] if debian.mirrors()[0][1] == "bookworm" else ["docker-cli"]
     return debian.install(name, {*PACKAGES, *client, *more, *debian.libraries(binary())})
 
@@ -74,6 +105,10 @@ class Container(Host):
 class Guest(machine.Machine):
     # A runtime makes keyrings and device filters, and sets the sysctls of its network.
     nspawn_flags = "--system-call-filter=add_key --system-call-filter=keyctl --system-call-filter=bpf"
+    if VARIANT == "docker-28":
+        nspawn_flags += "".join(
+            f" --bind-ro={DOCKER_28_FOLDER}{p}:{p}" for p in ("/usr/sbin/dockerd", "/usr/sbin/docker-proxy")
+        )
     nspawn_env = {"SYSTEMD_NSPAWN_UNIFIED_HIERARCHY": "1", "SYSTEMD_NSPAWN_API_VFS_WRITABLE": "network"}
 
     def use_legacy_iptables(self):
@@ -90,7 +125,7 @@ class Guest(machine.Machine):
     def start_docker(self):
         self.must(IMAGE)
         self.path("/etc/docker").mkdir(exist_ok=True)
-        self.path("/etc/docker/daemon.json").write_text('{"storage-driver": "vfs"}')
+        self.path("/etc/docker/daemon.json").write_text(json.dumps(DOCKER_STORE))
         self.must("systemctl start docker && docker import /srv/image.tar box", seconds=6 * PATIENCE)
 
     def start_podman(self):

@@ -46,6 +46,8 @@ class Group:
     files_of: tuple[str, ...] = ()
     on_envoy: str = ""
     on_oldest_envoy: str = ""
+    on_trixie: str = ""
+    on_docker_28: str = ""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -96,7 +98,7 @@ def path_of(file: str) -> str:
 
 def environment() -> dict[str, str]:
     """What all jobs get. Nothing of the caller's changes which tests run, or on which binary."""
-    own = ("CHECK_LONG", "WEFT_BIN", "WEFT_PROXY", "MAKELEVEL")
+    own = ("CHECK_LONG", "WEFT_BIN", "WEFT_PROXY", "WEFT_RUNTIMES", "MAKELEVEL")
     env = {name: value for name, value in os.environ.items() if name not in own}
     variables = re.search(r"(^| )-- .*", env.get("MAKEFLAGS", ""))  # those of make's command line
     env["MAKEFLAGS"] = f"s -j{len(os.sched_getaffinity(0))} {variables[0] if variables else ''}"
@@ -162,6 +164,8 @@ class Plan:
         runs += [(file, ":envoy", variables | {"WEFT_PROXY": "envoy"}) for file in group.on_envoy.split()]
         oldest = variables | {"ENVOY_VERSION": OLDEST_ENVOY}
         runs += [(file, f":{OLDEST_ENVOY}", oldest) for file in group.on_oldest_envoy.split()]
+        for name, files in (("trixie", group.on_trixie), ("docker-28", group.on_docker_28)):
+            runs += [(file, f":{name}", variables | {"WEFT_RUNTIMES": name}) for file in files.split()]
         for file, proxy, own in runs:
             cores = math.inf if file in group.alone.split() else group.cores
             for part, choice in self.table.parts_of(file).items():
