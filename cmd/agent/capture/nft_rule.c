@@ -63,6 +63,8 @@ static const struct selector {
     {"ct direction",          CT,          NFT_CT_DIRECTION,       NFT_TYPE_CT_DIRECTION, 0, 0},
     {"ct zone",               CT,          NFT_CT_ZONE,            NFT_TYPE_ZONE,         0, 0},
     {"ct original zone",      CT_ORIGINAL, NFT_CT_ZONE,            NFT_TYPE_ZONE,         0, 0},
+    {"ct original ip saddr",  CT_ORIGINAL, NFT_CT_SRC_IP,          NFT_TYPE_IPV4,         0, 0},
+    {"ct original ip6 saddr", CT_ORIGINAL, NFT_CT_SRC_IP6,         NFT_TYPE_IPV6,         0, 0},
     {"ct original ip daddr",  CT_ORIGINAL, NFT_CT_DST_IP,          NFT_TYPE_IPV4,         0, 0},
     {"ct original ip6 daddr", CT_ORIGINAL, NFT_CT_DST_IP6,         NFT_TYPE_IPV6,         0, 0},
     {"ct original proto-dst", CT_ORIGINAL, NFT_CT_PROTO_DST,       NFT_TYPE_PORT,         0, 0},

@@ -103,32 +103,64 @@ static void copy_filtered(struct script *s, uint8_t family, const char *chain)
     }
 }
 
+/* The two chains around the priority raw, for one family. */
+struct hiding {
+    uint8_t family;
+    const char *hide, *show;
+    uint16_t count; /* of the unused addresses that have been given out */
+};
+
+/* `real` is the destination of the packets on lo that `match` finds. */
+static void hide_destination(struct script *s, struct hiding *h, const char *match,
+                             const char *real)
+{
+    const uint8_t high = (uint8_t)(h->count >> 8), low = (uint8_t)h->count;
+    const struct addr in4 = {.family = 4, .ip = {0, 255, high, low}};
+    const struct addr in6 = {.family = 6, .ip = {1, [13] = 255, high, low}};
+    const char *ip = nft_ip_header(h->family);
+    char unused[ADDR_TEXT_MAX];
+
+    h->count++;
+    addr_format_ip(h->family == 4 ? &in4 : &in6, unused);
+    nft_add_rule(s, h->hide, "iifname \"lo\" %s %s daddr set %s", match, ip, unused);
+    nft_add_rule(s, h->show, "iifname \"lo\" %s daddr %s %s daddr set %s", ip, unused, ip, real);
+}
+
+static void hide_container(struct script *s, struct hiding *h, const struct addr *at)
+{
+    const struct capture_container c = {.at = *at};
+    char real[ADDR_TEXT_MAX];
+
+    if (at->family == h->family)
+        hide_destination(s, h, nft_to_container(s, &c), addr_format_ip(at, real));
+}
+
 /* From release 28 on, Docker drops a packet to a container at the priority raw, unless it comes
- * from the container's bridge. So captured packets on lo have an unused address while they pass
- * there. */
+ * from the container's bridge. So these packets on lo have an unused address while they pass there:
+ * what an application answers to a container's address, and the captured calls to a container.
+ * Those stay with the agent when the container is no longer guarded, but only watched. */
 static void hide_from_raw_rules(struct script *s, uint8_t family)
 {
-    const char *hide =
-        container_chain(s, family, "hide", "type filter hook prerouting priority -301");
-    const char *show =
-        container_chain(s, family, "show", "type filter hook prerouting priority -299");
-    char real[ADDR_TEXT_MAX], unused[ADDR_TEXT_MAX];
+    const struct capture_plan *p = s->plan;
+    const char *caller = family == 4 ? "ct original ip saddr" : "ct original ip6 saddr";
+    struct hiding h = {.family = family};
 
-    for (size_t i = 0; i < s->plan->guarded_count; i++) {
-        const struct capture_container *c = &s->plan->guarded[i];
-        const uint8_t high = (uint8_t)(i >> 8), low = (uint8_t)i;
-        const struct addr in4 = {.family = 4, .ip = {0, 255, high, low}};
-        const struct addr in6 = {.family = 6, .ip = {1, [13] = 255, high, low}};
-        const char *ip = nft_ip_header(family);
-
-        if (c->at.family != family || !(c->takes_containers || c->takes_host))
-            continue;
-        addr_format_ip(family == 4 ? &in4 : &in6, unused);
-        nft_add_rule(s, hide, "iifname \"lo\" %s %s daddr set %s", nft_to_container(s, c), ip,
-                     unused);
-        nft_add_rule(s, show, "iifname \"lo\" %s daddr %s %s daddr set %s", ip, unused, ip,
-                     addr_format_ip(&c->at, real));
+    h.hide = container_chain(s, family, "hide", "type filter hook prerouting priority -301");
+    h.show = container_chain(s, family, "show", "type filter hook prerouting priority -299");
+    for (size_t i = 0; i < p->local_count; i++) {
+        if (p->local[i].base.family == family)
+            hide_destination(s, &h,
+                             arena_printf(&s->arena, "%s %s ct direction reply",
+                                          nft_to_range(s, &p->local[i]), s->caller.ct_is)
+                                 .p,
+                             caller);
     }
+    for (size_t i = 0; i < p->guarded_count; i++) {
+        if (p->guarded[i].takes_containers || p->guarded[i].takes_host)
+            hide_container(s, &h, &p->guarded[i].at);
+    }
+    for (size_t i = 0; i < p->watched_count; i++)
+        hide_container(s, &h, &p->watched[i]);
 }
 
 /* `side` and `end` are "iifname" and "saddr", or "oifname" and "daddr". */
@@ -247,6 +279,10 @@ static void add_container_tables(struct script *s, const char *bridges)
         buf_printf(s->out, "add table %s " NFT_CAPTURE_NAME " { flags owner; }\n", ip);
         if (!bridges && !nft_judges_published_ports(s->plan)) {
             buf_printf(s->out, "delete table %s " NFT_CAPTURE_NAME "\n", ip);
+            if (s->plan->local_count > 0) { /* the agent is stopping, and finishes its calls */
+                buf_printf(s->out, "add table %s " NFT_CAPTURE_NAME " { flags owner; }\n", ip);
+                hide_from_raw_rules(s, families[i]);
+            }
             continue;
         }
         add_first_packets(s, families[i], container_chain(s, families[i], "captured", NULL));

@@ -213,13 +213,20 @@ void nft_add_bridges(struct script *s, const char *ports)
     nft_add_rule(s, AFTER_FIREWALL, "tcp dport != %u %s tcp dport set %u", port, translated, port);
 }
 
-/* A container would answer a caller of its own network directly, past the agent. So it sees the
- * address of the bridge instead, as it does behind docker-proxy. */
-void nft_add_same_network(struct script *s)
+/* A container would answer a caller of its own network directly, past the agent, and Docker drops
+ * its answer to one of another network. So it sees the address of its bridge instead, as it does
+ * without the agent. */
+void nft_masquerade_containers(struct script *s)
 {
-    for (size_t i = 0; i < s->plan->local_count; i++)
-        nft_add_rule(s, NAT_POSTROUTING, "%s oifname != \"lo\" %s masquerade", s->caller.ct_is,
-                     nft_within_network(s, &s->plan->local[i]));
+    char text[ADDR_TEXT_MAX];
+
+    for (size_t i = 0; i < s->plan->local_count; i++) {
+        const struct cidr *c = &s->plan->local[i];
+
+        nft_add_rule(s, NAT_POSTROUTING, "%s oifname != \"lo\" %s saddr %s/%u masquerade",
+                     s->caller.ct_is, nft_ip_header(c->base.family), addr_format_ip(&c->base, text),
+                     c->bits);
+    }
 }
 
 /* Connections are translated to what they already are, so that no later chain sends them elsewhere

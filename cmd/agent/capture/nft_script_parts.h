@@ -111,7 +111,7 @@ void nft_add_prerouting(struct script *s, const char *bridges, const char *ports
 const char *nft_translated_to_agent(struct script *s);
 void nft_refuse_untranslated(struct script *s, const char *table, const char *verdict);
 void nft_add_bridges(struct script *s, const char *ports);
-void nft_add_same_network(struct script *s);
+void nft_masquerade_containers(struct script *s);
 void nft_add_null_translations(struct script *s, const char *ports);
 void nft_add_detours(struct script *s);
 void nft_add_own_calls(struct script *s, const char *ports, const char *open);

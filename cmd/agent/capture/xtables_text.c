@@ -3,22 +3,24 @@
 
 const char *const xtables_table_names[] = {"raw", "mangle", "nat", "filter"};
 
-/* See hide_from_raw_rules of nft_script_containers.c. */
+/* See hide_from_raw_rules of nft_script_containers.c. Only capture brings such packets to lo. */
 static void skip_raw_rules(struct buf *b, const struct capture_plan *p, uint8_t family)
 {
     char text[ADDR_TEXT_MAX];
     bool has_chain = false;
 
-    for (size_t i = 0; i < p->guarded_count && !p->only_guard; i++) {
-        const struct capture_container *c = &p->guarded[i];
+    for (size_t i = 0; i < p->local_count; i++) {
+        const struct cidr *c = &p->local[i];
 
-        if (c->at.family != family || !(c->takes_containers || c->takes_host))
+        if (c->base.family != family)
             continue;
         if (!has_chain)
             buf_adds(b, ":" XTABLES_CAPTURED " - [0:0]\n");
         has_chain = true;
-        buf_printf(b, "-A " XTABLES_CAPTURED " -d %s/%u -i lo -p tcp -m tcp --dport %u -j ACCEPT\n",
-                   addr_format_ip(&c->at, text), xt_host_bits(family), c->at.port);
+        buf_printf(b,
+                   "-A " XTABLES_CAPTURED
+                   " -d %s/%u -i lo -p tcp -m addrtype ! --dst-type LOCAL -j ACCEPT\n",
+                   addr_format_ip(&c->base, text), c->bits);
     }
 }
 

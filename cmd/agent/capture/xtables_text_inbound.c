@@ -155,8 +155,8 @@ static void add_own_calls(struct buf *b, const struct capture_plan *p, uint8_t f
     xt_add_ports(b, p, CAPTURE_PROTECTED, match, " -j ACCEPT\n");
 }
 
-/* See nft_add_same_network of nft_script_inbound.c. */
-static void add_same_network(struct buf *b, const struct capture_plan *p, uint8_t family)
+/* See nft_masquerade_containers of nft_script_inbound.c. */
+static void masquerade_containers(struct buf *b, const struct capture_plan *p, uint8_t family)
 {
     char text[ADDR_TEXT_MAX];
 
@@ -165,11 +165,10 @@ static void add_same_network(struct buf *b, const struct capture_plan *p, uint8_
 
         if (c->base.family != family)
             continue;
-        addr_format_ip(&c->base, text);
         buf_printf(b,
                    "-A " XTABLES_PREFIX
-                   "POSTROUTING -s %s/%u -d %s/%u ! -o lo -m connmark --mark %s -j MASQUERADE\n",
-                   text, c->bits, text, c->bits, CALLER(p));
+                   "POSTROUTING -s %s/%u ! -o lo -m connmark --mark %s -j MASQUERADE\n",
+                   addr_format_ip(&c->base, text), c->bits, CALLER(p));
     }
 }
 
@@ -209,7 +208,7 @@ void xt_add_nat(struct buf *b, const struct capture_plan *p, uint8_t family)
                      " -j ACCEPT\n");
     }
     add_own_calls(b, p, family);
-    add_same_network(b, p, family);
+    masquerade_containers(b, p, family);
     buf_printf(b, "-A " XTABLES_PREFIX "POSTROUTING -m connmark --mark %s -j ACCEPT\n", CALLER(p));
     buf_printf(b, "-A " XTABLES_PREFIX "POSTROUTING -o lo -m connmark --mark %s -j ACCEPT\n",
                OWN(p));
