@@ -70,3 +70,39 @@ def test_the_replicas_of_a_labelled_service_are_guarded_instances_until_the_proj
     compose("down")
     wait_until("the service is gone", lambda: "orders" not in json.dumps(box.status()["services"]))
     assert box.container_problems() == {}
+
+
+def test_a_container_stays_closed_to_strangers_when_its_image_is_built_again(m):
+    """containerd's store then forgets the former image. The agent has seen one container before that, and not the other."""
+    box = m["box"]
+
+    def build(name):
+        box.must(f"cd /srv/image && touch www/{name} && docker build -t orders .", seconds=120)
+
+    def run(name, port):
+        box.must(
+            f"docker run -d --name {name} --hostname {name} -l weft.service=orders:8080 -p {port}:8080 orders serve"
+        )
+
+    def open_ports():
+        return {port for port in (8085, 8086) if m.control.http(f"http://{box.ip4}:{port}/", timeout=2).status}
+
+    box.path("/srv/image/Dockerfile").write_text("FROM scratch\nCOPY bin /bin\nCOPY www /www\n")
+    build("first")
+    run("seen", 8085)
+    wait_answers(m, URL, "seen")
+    box.must("systemctl stop weft-agent")
+    run("unseen", 8086)
+    build("second")
+    is_forgotten = box.run("docker image inspect $(docker inspect --format {{.Image}} unseen)").returncode != 0
+    assert is_forgotten == bool(runtimes.VARIANT)
+    wait_until("the new container serves", lambda: open_ports() == {8086})
+    box.must("systemctl start weft-agent")
+    wait_until("both are closed", lambda: not open_ports())
+    if is_forgotten:
+        wait_answers(m, URL, "seen")
+        assert "unseen is not a service, and its port 8080 is closed" in box.container_problems()["container-refused"]
+        box.must("docker rm -f unseen")
+        run("unseen", 8086)
+    wait_answers(m, URL, "seen", "unseen")
+    assert box.container_problems() == {} and not open_ports()
