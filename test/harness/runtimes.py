@@ -122,10 +122,10 @@ class Guest(machine.Machine):
             self.path(f"/etc/systemd/system/{unit}.service.d/legacy.conf").write_text(drop_in)
         self.must("systemd-tmpfiles --create xtables.conf && systemctl daemon-reload")
 
-    def start_docker(self):
+    def start_docker(self, settings=None):
         self.must(IMAGE)
         self.path("/etc/docker").mkdir(exist_ok=True)
-        self.path("/etc/docker/daemon.json").write_text(json.dumps(DOCKER_STORE))
+        self.path("/etc/docker/daemon.json").write_text(json.dumps(DOCKER_STORE | (settings or {})))
         self.must("systemctl start docker && docker import /srv/image.tar box", seconds=6 * PATIENCE)
 
     def start_podman(self):

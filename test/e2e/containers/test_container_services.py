@@ -30,7 +30,7 @@ def m(request):
         box.start_docker()
         box.start_podman()
         # Docker's policy stops the containers of Podman 5, whose rules are in a table of their own.
-        for match in "-i podman0", "-o podman0 -m conntrack --ctstate ESTABLISHED":
+        for match in "-i podman+", "-o podman+ -m conntrack --ctstate ESTABLISHED":
             box.must(f"iptables -w -A FORWARD {match} -j ACCEPT")
         box.settings(capture=request.param, container_services="orders, job, shop/*, lax/*")
         box.service("billing", None, containers="bills").join()
@@ -214,7 +214,8 @@ def test_a_network_with_its_own_routes_keeps_them_for_names_and_calls_its_host(m
     box.must("ip rule add from 172.29.0.0/24 table 100")
     box.launch("docker", "near", "--label weft.service=lax/near:8080")
     wait_answers(m, "http://near.lax:8080/", "near")
-    caller = box.container("docker", "routed", "--network routed")
+    # Without --dns, Docker 28 asks the host's nameservers from the host's own network.
+    caller = box.container("docker", "routed", f"--network routed --dns {NAMESERVER}")
     assert m.wait_service(caller, "http://near.lax:8080/").body == "near\n"
 
     def forwarded():

@@ -143,9 +143,7 @@ def test_an_address_that_cannot_be_guarded_is_reported(m):
 
 def test_a_container_stays_guarded_while_docker_is_down_and_podman_is_not_started(m):
     box = m.guest("live")
-    box.start_docker()
-    box.path("/etc/docker/daemon.json").write_text('{"storage-driver": "vfs", "live-restore": true}')
-    box.must("systemctl restart docker")
+    box.start_docker({"live-restore": True})
     box.launch("docker", "kept", "-p 127.0.0.1:8087:8080 -p 8088:8080")
     box.launch("docker", "twin", f"-p {box.ip4}:8087:8080")
     url = f"http://[{box.ip6}]:8088/"
