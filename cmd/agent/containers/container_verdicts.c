@@ -32,13 +32,14 @@ static void add(struct container_verdicts *v, struct str id, bool is_accepted)
     ARRAY_PUSH(v->items, v->count, v->room, entry);
 }
 
-static const struct verdict *find(const struct container_verdicts *v, struct str id)
+/* Returns the index of its verdict, or `count`. */
+static size_t find(const struct container_verdicts *v, struct str id)
 {
-    for (size_t i = 0; i < v->count; i++) {
-        if (str_eq(str_from(v->items[i].id), id))
-            return &v->items[i];
-    }
-    return NULL;
+    size_t i = 0;
+
+    while (i < v->count && !str_eq(str_from(v->items[i].id), id))
+        i++;
+    return i;
 }
 
 struct container_verdicts *container_verdicts_new(struct state_dir *files)
@@ -90,15 +91,15 @@ void container_verdicts_apply(struct container_verdicts *v, struct container_lis
 
     for (size_t i = 0; i < list->count; i++) {
         struct container *c = &list->items[i];
-        const struct verdict *last = find(v, c->id);
+        const size_t last = find(v, c->id);
 
-        if (!container_is_unjudged(c)) {
-            if (!last && c->labels && c->id.n <= CONTAINER_ID_BYTES)
+        if (last == v->count) {
+            if (c->labels && !container_is_unjudged(c) && c->id.n <= CONTAINER_ID_BYTES)
                 add(v, c->id, !c->has_image_labels);
-        } else if (last && last->is_accepted) {
-            c->refusal = STR_NONE;
-        } else if (last) {
-            c->has_image_labels = true;
+        } else if (container_is_unjudged(c)) {
+            c->has_image_labels = !v->items[last].is_accepted;
+            if (!c->has_image_labels)
+                c->refusal = STR_NONE;
         }
     }
     if (v->count == known)
