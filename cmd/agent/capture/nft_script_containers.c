@@ -279,7 +279,8 @@ static void add_container_tables(struct script *s, const char *bridges)
         buf_printf(s->out, "add table %s " NFT_CAPTURE_NAME " { flags owner; }\n", ip);
         if (!bridges && !nft_judges_published_ports(s->plan)) {
             buf_printf(s->out, "delete table %s " NFT_CAPTURE_NAME "\n", ip);
-            if (s->plan->local_count > 0) { /* the agent is stopping, and finishes its calls */
+            /* Containers still call registered ports, also while the agent stops. */
+            if (s->plan->local_count > 0 && !s->plan->is_limited) {
                 buf_printf(s->out, "add table %s " NFT_CAPTURE_NAME " { flags owner; }\n", ip);
                 hide_from_raw_rules(s, families[i]);
             }

@@ -15,7 +15,7 @@
 #include "cmd/agent/containers/container_list.h"
 
 /* Limit (Capture): Containers for which the agent remembers whether their labels are their own.
- * If exceeded: One that does not run is forgotten, and is refused and closed if its image has gone. */
+ * If exceeded: One that does not run is forgotten, and is closed if its image has gone. */
 #define CONTAINER_VERDICTS_MAX 4096u
 
 struct state_dir;

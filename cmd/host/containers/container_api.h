@@ -9,8 +9,8 @@ int container_api_parse_list(struct str answer, struct container_list *out,
                              struct err *err) MUST_USE;
 
 /* `answer` is the whole HTTP response to GET /images/ID/json for the container's image. A runtime
- * adds the labels of an image to those of the command. Sets `refusal` and `has_image_labels`; the labels
- * may be used if the command has set one. */
+ * adds the labels of an image to those of the command. Sets `refusal` and `has_image_labels`; the
+ * labels may be used if the command has set one. */
 void container_api_judge_labels(struct container *c, struct str answer);
 
 /* `answer` is the whole HTTP response to GET /containers/ID/json. It replaces the published ports

@@ -73,7 +73,7 @@ def test_the_replicas_of_a_labelled_service_are_guarded_instances_until_the_proj
 
 
 def test_a_container_stays_closed_to_strangers_when_its_image_is_built_again(m):
-    """containerd's store then forgets the former image. The agent has seen one container before that, and not the other."""
+    """containerd's store then forgets the former image. The agent has seen only one of the containers before."""
     box = m["box"]
 
     def build(name):
