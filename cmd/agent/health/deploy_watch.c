@@ -28,9 +28,11 @@ void deploy_tally_add(struct deploy_tally *to, struct deploy_tally more)
 
 /* ---- the baseline ---- */
 
-/* An outage begins and ends within a period, so its neighbours belong to it. */
+/* An outage begins and ends within a period, so its neighbours belong to it if they have errors. */
 static bool is_in_outage(const struct deploy_tally *all, size_t count, size_t at)
 {
+    if (all[at].errors[DEPLOY_5XX] == 0)
+        return false;
     for (size_t i = at ? at - 1 : 0; i < MIN(at + 2, count); i++) {
         if (2 * all[i].errors[DEPLOY_5XX] > MAX(all[i].calls, DEPLOY_WATCH_CALLS_MIN))
             return true;

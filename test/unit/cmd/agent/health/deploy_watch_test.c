@@ -230,6 +230,7 @@ TEST(the_baseline_has_recurring_errors_and_none_of_an_outage)
          {{100, {40, 0}, 0}, {100, {100, 0}, 0}, {100, {100, 0}, 0}},
          DEPLOY_WATCH_CALLS_MIN,
          0},
+        {"all went well just before an outage", {{100, {100, 0}, 0}, {100, {0, 0}, 0}}, 100, 0},
         {"an outage has lasted throughout", {{100, {100, 0}, 0}, {100, {100, 0}, 0}}, 0, 0},
     };
 
