@@ -103,9 +103,9 @@ static int parse(struct creds *c, const struct creds_texts *t, struct err *err)
         return 0;
     hex(c->fingerprint, c->leaf.fingerprint, sizeof(c->leaf.fingerprint));
     c->chain_pem = str_dup(t->shown[0].chain);
-    /* An operator's own certificate at a gateway (no URI name) has roots of other people's clients.
+    /* An operator's own certificate at a gateway (no SPIFFE name) has roots of other people's clients.
      * Time is left out: a host that slept for weeks renews with the certificate it has. */
-    if (c->roots && c->leaf.uri_count > 0)
+    if (c->roots && creds_uri(c).n > 0)
         return cert_verify(c->shown[0].chain, c->roots, CERT_ANY_TIME, CERT_EITHER, NULL, err);
     return 0;
 }
@@ -157,7 +157,7 @@ struct creds *creds_unref(struct creds *c)
 
 struct str creds_uri(const struct creds *c)
 {
-    return str_from(c->leaf.uri);
+    return str_starts(str_from(c->leaf.uri), STR("spiffe://")) ? str_from(c->leaf.uri) : STR_NONE;
 }
 
 struct str creds_fingerprint(const struct creds *c)
