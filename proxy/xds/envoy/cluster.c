@@ -261,12 +261,28 @@ static bool is_translated(const struct cluster *c)
     return c->kind == CLUSTER_ENDPOINTS || c->kind == CLUSTER_LOCAL;
 }
 
+/* A cluster cannot choose its version of HTTP by the request, so a gateway gets a second one. */
+static struct str http1_cluster(struct translator *t, const struct cluster *c)
+{
+    struct cluster copy = *c;
+    struct msg m;
+
+    copy.name = arena_printf(&t->arena, "%.*s|http1", STR_ARG(c->name));
+    copy.http = CLUSTER_HTTP1;
+    if (envoy_resource(t, XDS_CLUSTER, copy.name, &m)) {
+        msg_text(m, "alt_stat_name", c->name);
+        fill_cluster(t, m, &copy);
+    }
+    return copy.name;
+}
+
 struct str envoy_destination(struct translator *t, struct str cluster)
 {
     const struct cluster *c = snapshot_cluster(t->rules, cluster);
 
-    return c && is_translated(c) ? cluster
-                                 : arena_printf(&t->arena, "missing|%.*s", STR_ARG(cluster));
+    if (!c || !is_translated(c))
+        return arena_printf(&t->arena, "missing|%.*s", STR_ARG(cluster));
+    return t->prefers_http1 && c->is_http1_at_gateways ? http1_cluster(t, c) : cluster;
 }
 
 void envoy_clusters(struct translator *t)

@@ -44,6 +44,7 @@ struct translator {
      * the filters, and those of them that may refuse a request. */
     struct msg readings, table_filters, refusing;
     bool has_refused_table;
+    bool prefers_http1; /* the route that is being translated is a gateway's, and not for gRPC */
     struct arena arena;
     struct map made[XDS_TYPES]; /* name -> struct node * */
     /* bytes of a placeholder address -> struct workload *, whose name Envoy resolves */

@@ -376,6 +376,39 @@ static void fill_route(struct translator *t, struct msg m, const struct vhost *v
         fill_cors(per_filter(m, STR("envoy.filters.http.cors"), MSG_CORS_POLICY), r->cors);
 }
 
+static bool is_http1_at_gateways(const struct translator *t, struct str cluster)
+{
+    const struct cluster *c = snapshot_cluster(t->rules, cluster);
+
+    return c && c->is_http1_at_gateways;
+}
+
+/* A gateway calls a port without a protocol by HTTP/1.1, except for gRPC, which thus has a route of
+ * its own. */
+static void add_route(struct translator *t, struct msg vhost, const struct vhost *v,
+                      const struct route *r)
+{
+    const struct match_string grpc = {.kind = MATCH_REGEX,
+                                      .text = t->listener->is_grpc_web
+                                                  ? STR("(?i)application/grpc.*")
+                                                  : STR("(?i)application/grpc([+;].*)?")};
+    bool has_two = false;
+
+    for (size_t i = 0; i < r->cluster_count; i++)
+        has_two |= is_http1_at_gateways(t, r->clusters[i].cluster);
+    for (size_t i = 0; i < r->mirror_count; i++)
+        has_two |= is_http1_at_gateways(t, r->mirrors[i].cluster);
+    if (has_two && t->listener->kind == LISTENER_GATEWAY) {
+        const struct msg first = msg_at(vhost, "routes[]");
+
+        fill_route(t, first, v, r);
+        add_header_match(msg_at(first, "match"), STR("content-type"), &grpc, false);
+        t->prefers_http1 = true;
+    }
+    fill_route(t, msg_at(vhost, "routes[]"), v, r);
+    t->prefers_http1 = false;
+}
+
 /* Envoy rejects a table that has a domain twice. `taken` has the domains of earlier virtual hosts.
  */
 static void add_vhost(struct translator *t, struct msg table, const struct vhost *v, bool has_ports,
@@ -400,7 +433,7 @@ static void add_vhost(struct translator *t, struct msg table, const struct vhost
     if (t->listener->kind != LISTENER_GATEWAY)
         msg_uint(m, "request_body_buffer_limit", LIMIT_REPLAY_BYTES);
     for (size_t i = 0; i < v->route_count; i++)
-        fill_route(t, msg_at(m, "routes[]"), v, &v->routes[i]);
+        add_route(t, m, v, &v->routes[i]);
     msg_put(table, "virtual_hosts[]", m.node);
 }
 

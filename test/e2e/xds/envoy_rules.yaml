@@ -131,6 +131,11 @@ spec:
 ---
 apiVersion: networking.istio.io/v1
 kind: VirtualService
+metadata: {name: undeclared}
+spec: {hosts: [zone.example.org], gateways: [door], http: [{route: [{destination: {host: many.test, port: {number: 83}}}]}]}
+---
+apiVersion: networking.istio.io/v1
+kind: VirtualService
 metadata: {name: www}
 spec:
   hosts: [www.example.com]

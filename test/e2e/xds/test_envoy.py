@@ -36,7 +36,6 @@ GRPC_ONLY = (
     "RouteAction max_stream_duration",
     "WeightedCluster total_weight",
 )
-# The connections of a replaced listener end at once.
 
 
 @pytest.fixture(scope="module")

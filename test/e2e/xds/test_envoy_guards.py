@@ -415,6 +415,29 @@ def test_a_plain_client_is_greeted_long_before_the_detection_timeout(m, clean):
         assert connection.recv(100)
 
 
+def test_a_certificate_of_a_site_may_have_a_uri_that_is_not_spiffes(m, clean):
+    new = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 30 -subj /CN=urn"
+    m.control.run(f"{new} -addext subjectAltName=DNS:urn.test,URI:urn:example:7 -keyout urn.key -out urn.crt")
+    done = m.control.weft("credential", "create", "urn", "--cert", "urn.crt", "--key", "urn.key", "--ca", "own.crt")
+    assert done.returncode == 0, done.stderr
+    m.control.weft("publish", "urn.test", "--to", "agent", "--credential", "urn")
+    m.wait_synced()
+    assert visits(m, "urn.test") == [200, 200]
+
+
+def test_a_gateway_speaks_http2_to_an_undeclared_port_only_for_grpc(m, clean):
+    host = m.host("undeclared").service("one", 8081).app("one", 8081, APP).service("two", 8082).join()
+    (host.dir / "index.html").write_text("by HTTP/2")
+    host.start("nghttpd", "nghttpd", "--no-tls", "-d", host.dir, 8082)
+    wait_until("it listens", lambda: host.listens(8082))
+    for to, fields in ("one", ()), ("two", ("-H", "content-type: application/grpc+proto")):
+        m.apply(plain_gateway(to))
+        for edge in GATEWAYS:
+            words = "--http2-prior-knowledge", *fields, f"http://{m[edge].ip4}/"
+            wanted = "by HTTP/2" if fields else '"app"'
+            wait_until(f"{edge} reaches {to}", lambda w=words, text=wanted: text in m["visitor"].curl(*w).stdout)
+
+
 def test_no_deprecated_field_is_used(m, clean):
     entry = {"hosts": [m["agent"].lan_name], "resolution": "DNS", "ports": [{"number": 80, "name": "http"}]}
     rule = {"from": [{"source": {"requestPrincipals": ["*"]}}]}
