@@ -851,7 +851,7 @@ static struct upstream *upstream_new(struct upstream_wait *wait, struct pool *po
     u->began_ms = now(u);
     u->protocol = wait->target.protocol;
     u->addr = wait->target.addr;
-    u->limits = limits_of(c, wait->target.shown.family != 0);
+    u->limits = limits_of(c, wait->target.shown.family != 0 && !wait->target.client_id); /* else it ends with its client */
     u->view = wait->view;
     if (u->protocol == UPSTREAM_TCP)
         u->asks = str_copy(c->forward_to);

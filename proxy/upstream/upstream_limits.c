@@ -56,7 +56,8 @@ static void wake_codec(struct upstream *u)
 
 void limits_renew(struct upstream *u, const struct cluster *c)
 {
-    struct connection_limits now = limits_of(c, u->pool && u->pool->has_caller);
+    struct connection_limits now =
+        limits_of(c, u->pool && u->pool->has_caller && !u->pool->client_id);
 
     if (memcmp(&now, &u->limits, sizeof(now)) == 0)
         return;

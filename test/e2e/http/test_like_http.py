@@ -462,6 +462,16 @@ def test_a_login_is_not_shared_with_another_connection(site, has_policy):
         assert receive(logged_in) == ""
 
 
+def test_a_login_outlasts_the_idle_connections_of_the_pool(site):
+    site.m.apply(RULES["DENY paths"][0])
+    with site.connect("outside") as user:
+        logged_in = site.step(user, *steps_of("NTLM")[0]).connection
+        pooled = site.hold("outside", steps_of("GET"))[0].connection
+        pooled.settimeout(PATIENCE)
+        assert receive(pooled) == ""
+        assert site.step(user, *steps_of("GET")[0]).connection == logged_in
+
+
 def test_a_route_applies_to_urls_too(site):
     rules = (
         "- match: [{uri: {prefix: /secret}}]\n  directResponse: {status: 418}\n- route: [{destination: {host: like}}]"
