@@ -6,6 +6,7 @@
 #include "cmd/agent/ports/inbound_ports.h"
 #include "cmd/agent/state/state.h"
 #include "cmd/agent/state/state_file.h"
+#include "mesh/base/bounded.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/format/json_writer.h"
@@ -98,7 +99,8 @@ static struct service_list list_services(const struct container_ports *p)
 {
     const struct local_set *local = &p->agent->local;
     const struct container_list *all = container_services_list(p->labelled);
-    struct service_list l = {mem_array(local->service_count + all->count + 1, sizeof(*l.items)), 0};
+    const size_t room = local->service_count + all->count + 1;
+    struct service_list l = {mem_array(room, sizeof(*l.items)), 0};
 
     for (size_t i = 0; i < local->service_count; i++) {
         const struct local_service *s = &local->services[i];
@@ -113,7 +115,7 @@ static struct service_list list_services(const struct container_ports *p)
             container_services_unjudged_place(p->labelled, &all->items[i]);
 
         if (place.container)
-            l.items[l.count++] = container_closed_place(place);
+            NEXT_SLOT(l.items, l.count, room) = container_closed_place(place);
     }
     return l;
 }
