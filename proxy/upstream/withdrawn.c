@@ -384,14 +384,20 @@ static bool takes_role(const struct shown_set *s, size_t i, const struct accepta
     return a->promoted_ms > known_ms || (a->is_sought && !is_taken);
 }
 
-/* Two answers in one millisecond keep their order. */
-static int64_t next_found_ms(const struct shown_set *s, int64_t now_ms)
+/* Two answers in one millisecond keep their order. Former holders are forgotten, so that none gets
+ * the role back when the server replaces the block of this one. */
+static void note_found(const struct shown_set *s, size_t i, int64_t now_ms)
 {
     const size_t last = withdrawn_find_holder(s);
+    const int64_t last_ms =
+        last == BALANCE_NONE ? 0 : RELAXED_GET(s->blocks[last]->withdrawn.found_ms);
 
-    return MAX(now_ms, last == BALANCE_NONE
-                           ? 1
-                           : (int64_t)RELAXED_GET(s->blocks[last]->withdrawn.found_ms) + 1);
+    RELAXED_SET(s->blocks[i]->withdrawn.is_refusing, false);
+    RELAXED_SET(s->blocks[i]->withdrawn.found_ms, MAX(now_ms, last_ms + 1));
+    for (size_t k = 0; s->set->has_one_holder && k < count_all(s->set); k++) {
+        if (k != i)
+            RELAXED_SET(s->blocks[k]->withdrawn.found_ms, 0);
+    }
 }
 
 void withdrawn_note_acceptance(struct worker *w, const struct shown_set *s, size_t i,
@@ -410,10 +416,8 @@ void withdrawn_note_acceptance(struct worker *w, const struct shown_set *s, size
         s->set->has_one_holder ? takes_role(s, i, a, RELAXED_GET(t->has_server)) : a->is_sought;
     if (a->promoted_ms > RELAXED_GET(b->withdrawn.promoted_ms))
         RELAXED_SET(b->withdrawn.promoted_ms, a->promoted_ms);
-    if (is_found) {
-        RELAXED_SET(b->withdrawn.is_refusing, false);
-        RELAXED_SET(b->withdrawn.found_ms, next_found_ms(s, loop_now_ms(w->loop)));
-    }
+    if (is_found)
+        note_found(s, i, loop_now_ms(w->loop));
     (void)pthread_mutex_unlock(&t->lock);
     if (!is_found)
         return;

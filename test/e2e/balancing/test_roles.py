@@ -257,6 +257,23 @@ def test_a_later_promotion_counts_before_the_server_has_heard_of_the_earlier(m):
         session.wait_closed()
 
 
+def test_a_server_that_confirms_the_last_promotion_brings_no_earlier_primary_back(m):
+    set_role(m["a"], "replica")
+    wait_until("it is vacant", lambda: "service default/db has" in m.control.weft("status").stdout, every=0.1)
+    time.sleep(0.5)  # for the push
+    m.server_process.stop()
+    with without_server(m["b"]):
+        try:
+            for name in "ba":
+                set_role(m[name], "primary")
+                session = reach(m, "db", f"{name} primary")
+        finally:
+            m.start_server()
+        wait_until("they are connected", lambda: is_connected(m, "app") and is_connected(m, "a"), every=0.1)
+        time.sleep(0.5)  # for the push
+        assert session.ask() == Session(m["app"], "db").ask() == "a primary"
+
+
 def test_a_returning_server_closes_no_session_for_a_demotion_that_is_over(m):
     cut_off(m["app"])  # it misses the push
     try:
