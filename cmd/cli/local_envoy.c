@@ -12,7 +12,6 @@
 #include "pki/cert.h"
 #include "pki/lifetime.h"
 #include "proxy/rpc/fetch.h"
-#include "proxy/xds/envoy/bootstrap.h"
 
 #define ANSWER_MS      5000
 #define EXPORT_LATE_MS 300000 /* the server then counts the host as away */
@@ -133,7 +132,7 @@ bool local_envoy_has_short_drain(const char *bootstrap)
 
         if (file.n == 0)
             file = value_of_flag(words, STR("--config-path"));
-        if (!str_ends(file, STR("/" ENVOY_BOOTSTRAP_FILE)) || stat(arena_str(&a, file).p, &its) ||
+        if (!str_ends(file, STR(".json")) || stat(arena_str(&a, file).p, &its) ||
             its.st_dev != own.st_dev || its.st_ino != own.st_ino)
             continue;
         running++;

@@ -11,7 +11,7 @@
 
 #include "cmd/cli/command.h"
 #include "mesh/base/arena.h"
-#include "proxy/xds/envoy/node.h"
+#include "mesh/schema/envoy_drain.h"
 
 #define LOCAL_ENVOY_RECORD "envoy.json" /* in the agent's state folder */
 /* Beside it: why the command has failed since, if the cause does not pass by itself. */

@@ -17,7 +17,7 @@
 
 #include "cmd/server/state/state.h"
 #include "mesh/format/json_writer.h"
-#include "proxy/xds/envoy/node.h"
+#include "mesh/schema/envoy_drain.h"
 
 /* What is said of an Envoy that is not known to have a short drain time. */
 #define ENVOY_SLOW_DRAIN                                                                           \

@@ -14,12 +14,6 @@
 #include "mesh/base/err.h"
 #include "mesh/schema/model.h"
 
-/* The drain time is how long a connection outlasts its permission. Only Envoy's command line sets
- * it, and Envoy does not tell it to a server. It does tell its zone, which thus stands for it. */
-#define ENVOY_DRAIN_S     30
-#define ENVOY_DRAIN_ZONE  "drain-30s"
-#define ENVOY_DRAIN_FLAGS "--drain-time-s 30 --service-zone " ENVOY_DRAIN_ZONE
-
 struct envoy_node {
     struct str network, locality;
     bool has_ipv6;        /* the kernel can bind [::] */
