@@ -160,7 +160,9 @@ static int64_t now(const struct upstream *u)
 /* The endpoint is withdrawn, as its agent says or as was known. Those who wait go elsewhere. */
 static enum upstream_state refused(struct upstream *u, bool has_answered)
 {
-    withdrawn_note_dial(u->worker, u->view, &u->addr, has_answered ? DIAL_REFUSED : DIAL_FAILED);
+    /* If it has returned to the set during the dial, that is the later news. */
+    if (!u->is_withdrawn || !u->view->set || !endpoint_set_has(u->view->set, &u->addr))
+        withdrawn_note_dial(u->worker, u->view, &u->addr, has_answered ? DIAL_REFUSED : DIAL_FAILED);
     tell_failed(u, OUTCOME_NO_ENDPOINT, STR_NONE);
     return UPSTREAM_CLOSED;
 }
