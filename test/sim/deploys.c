@@ -175,10 +175,12 @@ bool fail_all_instances(const struct step *s)
     return run_everywhere(s, BUILD_GOOD);
 }
 
-/* A service that has worked gets a faulty build just after a bad time, and is rolled back. */
+/* A service that has worked gets a faulty build just after a bad time, and is rolled back.
+ * The calls during a failed deploy are no baseline, so they do not show that it has worked. */
 bool deploy_relapse(const struct step *s)
 {
-    if (!can_deploy(s, false) || !judge_is_settled() || callers_are_rare())
+    if (!can_deploy(s, false) || !judge_is_settled() || callers_are_rare() ||
+        instance_of(s)->has_failed_deploy)
         return false;
     run_everywhere(s, BUILD_GOOD);
     pass_stage();

@@ -182,6 +182,14 @@ static bool is_refused_by_new_name(unsigned route, int64_t began_ms, int status)
            !model_allows(&model, r.caller, renamed.name);
 }
 
+/* When a rival's host returns to the server, the role may move, which closes a call in progress. */
+static bool is_cut_by_rival(unsigned route, int status)
+{
+    return status == 0 && judge_route(route).caller == CALLER_CLIENT &&
+           application_of(route) == DB && model_has_rivals(&model) && !judge_is_settled() &&
+           routes[route].failures == 0;
+}
+
 bool judge_expects_service(enum service_id application)
 {
     return must_be_served(CALLER_CLIENT * SERVICES + application, system_now_ms() + 1);
@@ -195,8 +203,9 @@ bool judge_is_new(unsigned route)
 void judge_call(unsigned route, int64_t began_ms, int status)
 {
     const enum service_id a = application_of(route);
-    const bool must_work =
-        must_be_served(route, began_ms) && !is_refused_by_new_name(route, began_ms, status);
+    const bool must_work = must_be_served(route, began_ms) &&
+                           !is_refused_by_new_name(route, began_ms, status) &&
+                           !is_cut_by_rival(route, status);
 
     report->judged_calls += must_work || binds(route, OUTCOME_REFUSED, began_ms);
     if (status == 200 || judge_outcome(route) == OUTCOME_REFUSED)

@@ -54,6 +54,17 @@ bool model_is_stale(const struct model *m, const struct instance *x)
     return m->promoted && m->promoted != x && x->service == DB && !x->is_standby;
 }
 
+bool model_has_rivals(const struct model *m)
+{
+    for (enum host_id h = WEB1; h < WEB_HOSTS; h++) {
+        const struct instance *x = find_instance(m, h, DB);
+
+        if (!x || !takes_calls(x))
+            return false;
+    }
+    return !m->promoted;
+}
+
 static bool is_all_unready(const struct model *m, enum service_id service)
 {
     for (enum host_id h = WEB1; h < WEB_HOSTS; h++) {

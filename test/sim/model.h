@@ -82,6 +82,8 @@ bool model_is_guarded(const struct model *m, enum service_id service);
 bool model_allows(const struct model *m, enum caller caller, enum service_id service);
 struct promise model_promise(const struct model *m, const struct route *r);
 bool model_has_fault(const struct model *m);
+/* Do two databases run as primaries, of which either may have the role? */
+bool model_has_rivals(const struct model *m);
 /* Is this a primary that must get no calls? */
 bool model_is_stale(const struct model *m, const struct instance *x);
 /* The kind of finding if `weft status` says OK in a quiet mesh even without calls, or NULL. */
