@@ -145,6 +145,7 @@ static void list_services(struct agent *a, const struct local_set *local, struct
 void agent_build_self(struct agent *a, const struct local_set *local, struct arena *arena)
 {
     coverage_update(a->state.coverage);
+    retained_ports_follow_server(a->parts.retained_ports);
     added_follow_server(&a->state);
     transition_update(a->state.transition);
     list_services(a, local, arena);

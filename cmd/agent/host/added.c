@@ -77,8 +77,24 @@ void added_mark_tentative(struct agent_state *a)
     for (size_t i = 0; i < a->local.written_count; i++) {
         struct local_service *s = &a->local.services[i];
 
-        s->is_tentative = added_has(dir, s) && (has_file(dir, s, NEW) || has_file(dir, s, REFUSED));
+        s->is_tentative = (added_has(dir, s) && has_file(dir, s, NEW)) || has_file(dir, s, REFUSED);
     }
+}
+
+bool added_make_tentative(const struct agent_state *a, struct local_service *s)
+{
+    const char *dir = a->settings.state_dir;
+    struct arena arena;
+    struct err err;
+
+    arena_init(&arena);
+    if (file_mkdirs(arena_printf(&arena, "%s/" SERVICES_ADDED, dir).p, 0700, &err) ||
+        file_write(path_of(dir, file_of_service(s, &arena), REFUSED, &arena), STR_NONE, 0600, &err))
+        log_error("the port of a refused service stays closed: %s", err.text);
+    else
+        s->is_tentative = true;
+    arena_done(&arena);
+    return s->is_tentative;
 }
 
 void added_follow_server(struct agent_state *a)

@@ -127,6 +127,7 @@ void port_owners_follow(struct port_owners *o, const struct written_service *now
     for (size_t i = 0; i < count; i++)
         next.written[i] = (struct written_service){copy_owner(&next, now[i].name), now[i].port};
     next.written_count = count;
+    next.is_complete = o->is_complete;
     port_owners_done(o);
     *o = next;
 }
@@ -166,6 +167,7 @@ void port_owners_read(struct port_owners *o, const struct node *root)
 
     init(o, room, room);
     for (const struct node *n = root ? root->first : NULL; n; n = n->next) {
+        o->is_complete |= node_is_true(n, "complete");
         if (str_uint(node_text(n, "port"), 1, UINT16_MAX, &port)) {
             if (!port_owners_find(o, (uint16_t)port))
                 (void)add(o, read_port(n, (uint16_t)port));
@@ -209,5 +211,8 @@ void port_owners_write(const struct port_owners *o, struct buf *out)
         json_uint(&w, "at", s->port);
         json_end(&w);
     }
+    json_object(&w, NULL);
+    json_flag(&w, "complete", o->is_complete);
+    json_end(&w);
     json_end(&w);
 }

@@ -36,6 +36,7 @@ struct owned_port {
     bool is_guarded;        /* by the last plan */
 
     /* These are not stored. */
+    bool is_new; /* this process has first seen it and its service, and has not served it yet */
     bool is_retained; /* only this list closes it */
     bool has_ended;   /* its connections have been ended */
     bool is_idle;     /* its program has gone for good */
@@ -54,6 +55,7 @@ struct port_owners {
     size_t count, room;
     struct written_service *written;
     size_t written_count;
+    bool is_complete; /* it lacks no port that services.d has named */
 };
 
 /* `root` is what port_owners_write has written, in this release or an earlier one, or NULL. */

@@ -2,6 +2,7 @@
 
 #include <string.h>
 
+#include "cmd/agent/host/added.h"
 #include "cmd/agent/ports/inbound_decision.h"
 #include "cmd/agent/ports/inbound_ports.h"
 #include "cmd/agent/ports/port_owners.h"
@@ -306,18 +307,47 @@ static struct capture_inbound *find_port(const struct plan *plan, uint16_t port)
     return NULL;
 }
 
+static bool has_rules_for(const struct agent_state *a, uint16_t port)
+{
+    for (size_t i = 0; i < a->local.service_count; i++) {
+        const struct local_service *s = &a->local.services[i];
+
+        if (inbound_port_of(s) == port && coverage_status(a->coverage, s) == COVERAGE_KNOWN)
+            return true;
+    }
+    return false;
+}
+
+static bool had_port(const struct port_owners *o, struct port_owner name)
+{
+    for (size_t i = 0; i < o->count; i++) {
+        if (!o->items[i].is_new && port_owner_eq(o->items[i].owner, name))
+            return true;
+    }
+    return false;
+}
+
 /* A port that services.d names is that service's, whose it may have been before. */
 static void assign_declared(struct retained_ports *r, const struct plan *plan)
 {
+    /* A host without a configuration has served nothing. */
+    const bool knows_past = r->list.is_complete || !r->agent->snapshot;
+
+    r->list.is_complete = true;
     for (size_t i = 0; i < plan->declared_count; i++) {
         const struct written_service *s = &plan->declared[i];
         struct owned_port *p = port_owners_find(&r->list, s->port);
         const bool is_same = p && declares(plan, p);
+        const bool is_new = (p ? p->is_new : knows_past) && !had_port(&r->list, s->name) &&
+                            !has_rules_for(r->agent, s->port);
 
         if (p && !is_same)
             note_opened(r, p, true);
-        if (s->port)
-            port_owners_assign(&r->list, s->port, is_same ? p->owner : s->name)->is_declared = true;
+        if (!s->port)
+            continue;
+        p = port_owners_assign(&r->list, s->port, is_same ? p->owner : s->name);
+        p->is_declared = true;
+        p->is_new = is_new;
     }
 }
 
@@ -425,6 +455,32 @@ struct capture_inbound *retained_ports_add(struct retained_ports *r, struct capt
     mem_free(plan.declared);
     *count = plan.count;
     return plan.ports;
+}
+
+void retained_ports_follow_server(struct retained_ports *r)
+{
+    struct agent_state *a = r ? r->agent : NULL;
+
+    if (!a || a->is_shut_out || a->is_replaced)
+        return;
+    for (size_t i = r->list.count; i-- > 0;) {
+        struct owned_port *p = &r->list.items[i];
+        bool is_claimed = false, is_refused = false;
+
+        p->is_new = p->is_new && !has_rules_for(a, p->port);
+        for (size_t k = 0; p->is_new && k < a->local.written_count; k++) {
+            struct local_service *s = &a->local.services[k];
+
+            if (inbound_port_of(s) != p->port)
+                continue;
+            if (agent_is_refused(a, s) && added_make_tentative(a, s))
+                is_refused = true;
+            else
+                is_claimed = true;
+        }
+        if (is_refused && !is_claimed)
+            *p = r->list.items[--r->list.count];
+    }
 }
 
 /* ---- the programs at former ports ---- */

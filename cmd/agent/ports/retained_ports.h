@@ -31,6 +31,9 @@ void retained_ports_free(struct retained_ports *r); /* NULL is fine */
 /* Takes the result of inbound_ports_list, and returns it with the retained ports. */
 struct capture_inbound *retained_ports_add(struct retained_ports *r, struct capture_inbound *ports,
                                            size_t *count);
+/* Gives up each port that the mesh has never served and whose new service the server refuses, and
+ * makes that service tentative (added.h). `r` may be NULL. */
+void retained_ports_follow_server(struct retained_ports *r);
 /* Ends the connections that the agent still relays at retained ports, since no rules govern them.
  * Those at a former port stay, because the rules of their service do. */
 void retained_ports_end_connections(struct retained_ports *r);

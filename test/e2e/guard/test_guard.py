@@ -415,6 +415,40 @@ def test_the_port_of_a_refused_service_is_closed_until_it_is_granted_or_removed(
     assert answers(m, 8080) == 200
 
 
+@pytest.mark.parametrize("when", ["join", "reload", "restart"])
+def test_a_missing_grant_closes_only_a_port_that_the_mesh_has_served(when):
+    with Mesh() as m:
+        m.server()
+        h = m.host("web").service("web", 8080).app("web", 8080, APP).app("echo", 9000, APP, MODE="echo")
+        m.host("outsider")
+        kept = Connection(m, 9000)
+
+        def restart():
+            assert h.agent.stop() == 0
+            h.start_agent()
+
+        if when != "join":
+            h.join(services="web")
+        h.service("echo", 9000, protocol="tcp")
+        {"join": lambda: h.join(services="web"), "reload": lambda: h.weft("agent", "reload"), "restart": restart}[when]()
+        wait_until("the agent says so", lambda: "port 9000 stays as it was" in problems(h))
+        h.settle()
+        assert kept.works() and Connection(m, 9000).works() and "closed" not in problems(h)
+        m.server_process.stop()
+        restart()
+        assert kept.works() and Connection(m, 9000).works()
+        m.start_server()
+
+        m.control.weft("host", "grant", "web", "echo").check_returncode()
+        wait_until("the agent has its rules", lambda: not list(h.state.glob("**/*.refused")))
+        m.control.weft("host", "revoke", "web", "echo").check_returncode()
+        # Release 0.6.0 has not stored the ports of services.d.
+        for step in (lambda: h.weft("agent", "reload"), restart, (h.state / "agent/port-owners.json").unlink, restart):
+            step()
+            wait_until("it stays closed", lambda: "port 9000 is closed" in problems(h))
+            assert not is_served(m, 9000) and "as it was" not in problems(h)
+
+
 def test_a_new_service_waits_for_its_rules_and_so_does_one_whose_labels_add_a_policy(plain):
     m, h = plain, plain["web"]
     h.app("till", 8085, APP).join()
