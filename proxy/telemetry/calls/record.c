@@ -162,7 +162,7 @@ static void put_numbers(struct record *r, const struct stream_info *s)
     r->has_failed = has_failed(s);
     r->was_mtls_disabled = is_inbound && c->listener && c->listener->mtls == MTLS_DISABLE;
     r->is_direct = c->is_direct;
-    r->is_gateway = false;
+    r->is_gateway = c->kind == LISTENER_GATEWAY;
 }
 
 size_t record_fill(struct record *r, size_t room, const struct stream_info *s)
@@ -217,7 +217,6 @@ size_t record_fill_kind(struct record *r, size_t room, const struct stream_info 
 
     put_numbers(r, s);
     r->endpoint = s->client->original;
-    r->is_gateway = s->client->kind == LISTENER_GATEWAY;
     texts[RECORD_METHOD] = head ? head->method : STR_NONE;
     texts[RECORD_CALLER] = find(&w, ATTRIBUTE_SOURCE_WORKLOAD);
     if (r->is_inbound && r->is_mutual) /* a part of an identity would be judged wrongly */
@@ -271,6 +270,7 @@ static void print_reason(struct json_writer *w, const struct record *r)
 {
     struct str failure = record_text(r, RECORD_FAILURE), grpc = grpc_status_name(r),
                more = failure.n ? failure : grpc;
+    char ip[ADDR_TEXT_MAX];
     struct buf text;
 
     buf_init(&text, RECORD_TEXT_MAX);
@@ -280,6 +280,9 @@ static void print_reason(struct json_writer *w, const struct record *r)
         buf_adds(&text, NO_RETRY_TEXT);
     if (more.n > 0 && (failure.n || r->grpc_status > 0))
         buf_printf(&text, ": %.*s", STR_ARG(more));
+    /* The caller of such a record is the gateway itself. */
+    if (r->is_gateway && r->caller.family && record_was_refused(r))
+        buf_printf(&text, " (client %s)", addr_format_ip(&r->caller, ip));
     print_text(w, "reason", buf_str(&text));
     buf_done(&text);
 }

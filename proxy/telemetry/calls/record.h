@@ -46,9 +46,9 @@ struct record {
     bool is_mutual;  /* identities were proven between the two agents */
     bool is_timed;   /* its duration is a latency: it is a request, and no stream */
     bool has_failed;
-    bool was_mtls_disabled;      /* at the inbound port, when the connection began */
-    bool is_direct;              /* as in struct connection_info */
-    bool is_gateway;             /* set only in a kind of call */
+    bool was_mtls_disabled; /* at the inbound port, when the connection began */
+    bool is_direct;         /* as in struct connection_info */
+    bool is_gateway;
     uint16_t ends[RECORD_TEXTS]; /* where each text ends; it begins where the one before it does */
     char text[RECORD_TEXT_MAX];
 };

@@ -229,6 +229,8 @@ def test_restrictions_concern_only_their_site(m):
     must(m.publish("office.own.test", *own, "--allow", "192.0.2.0/24"))
     assert m.status("http://office.own.test/", *by_proxy, "x-forwarded-for: 198.51.100.1") == 403
     assert m.status("http://office.own.test/", *by_proxy, "x-forwarded-for: 192.0.2.1") == 200
+    refusal = re.search(r"refuses it \(client 198\.51\.100\.1\) +(\S+)", must(m.control.weft("failures", "--all")))
+    assert "(client 198.51.100.1)" in m.control.weft("explain", refusal[1]).stdout.splitlines()[0]
     m.apply(MESH_CONFIG)
 
     before = m.revision()
