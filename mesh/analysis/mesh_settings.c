@@ -26,7 +26,7 @@ static void check_replacement(struct world *w, const struct check *c, const stru
                             STR_ARG(n->key));
     }
     WARN(c, NULL, "this replaces the stored document, and so removes %.*s", STR_ARG(lost))->hint =
-        STR("to keep both, put them into one document");
+        STR("to keep both, use weft apply --partial; weft rollback undoes a change");
 }
 
 /* ---- whom policies mean ---- */

@@ -31,6 +31,8 @@ static int order_files(struct order *o, const char *path)
         get_add_query(&o->path, "namespace", str_from(args_text(a, "namespace", "")));
     if (*args_text(a, "skip-kinds", ""))
         get_add_query(&o->path, "skipKinds", str_from(args_text(a, "skip-kinds", "")));
+    if (args_has(a, "partial"))
+        get_add_query(&o->path, "partial", STR("true"));
     code = order_read_flags(o);
     if (code < 0 && files_body(a, &o->body, &err))
         return command_failed(&err);
@@ -136,6 +138,8 @@ static int delete_run(const struct args *a)
         return delete_files(a);
     if (args_has(a, "recursive"))
         return command_usage_error("-R needs -f FILE; nothing was deleted");
+    if (args_has(a, "partial"))
+        return command_usage_error("--partial needs -f FILE; nothing was deleted");
     if (args_has(a, "all-namespaces") && args_has(a, "namespace"))
         return command_usage_error(
             "--namespace and --all-namespaces exclude each other; nothing was deleted");
@@ -221,8 +225,9 @@ static int order_revisions(struct order *o)
         return command_usage_error(
             "what shall be compared? weft diff -f FILE, or weft diff REVISION [REVISION]");
     if (args_has(a, "owner") || args_has(a, "recursive") || args_has(a, "skip-kinds") ||
-        args_has(a, "namespace"))
-        return command_usage_error("--namespace, --owner, --skip-kinds and -R need -f FILE");
+        args_has(a, "namespace") || args_has(a, "partial"))
+        return command_usage_error(
+            "--namespace, --owner, --partial, --skip-kinds and -R need -f FILE");
     code = order_read_flags(o);
     if (code < 0 && to.n == 0) {
         code = get_pages(&o->call, STR("/v1/revisions"), 1);
@@ -380,14 +385,21 @@ static int edit_run(const struct args *a)
     {"owner", 0, FLAG_TEXT, "OWNER", "Mark the documents as this owner's, such as a repository."}, \
     {"prune", 0, FLAG_SWITCH, NULL, "Delete the owner's documents that are not in the files."},    \
     {"take-over", 0, FLAG_SWITCH, NULL, "Accept documents that have another owner."}
+#define PARTIAL_FLAG(verb, place) \
+    {"partial", 0, FLAG_SWITCH, NULL, verb " the fields of a MeshConfig or MeshNetworks " place " the stored one."}
 /* clang-format on */
 
-static const struct flag apply_flags[] = {FILES_FLAGS, FILES_NAMESPACE_FLAG, OWNER_FLAGS,
-                                          FILES_SKIP_FLAG, CHANGE_FLAGS};
-static const struct flag diff_flags[] = {
-    FILES_FLAGS, FILES_NAMESPACE_FLAG, OWNER_FLAGS, FILES_SKIP_FLAG, JSON_FLAG, CALL_SOCKET_FLAG};
-static const struct flag delete_flags[] = {GET_NAMESPACE_FLAG, GET_SELECTOR_FLAGS, FILES_FLAGS,
-                                           FILES_SKIP_FLAG, CHANGE_FLAGS};
+static const struct flag apply_flags[] = {FILES_FLAGS,     FILES_NAMESPACE_FLAG,      OWNER_FLAGS,
+                                          FILES_SKIP_FLAG, PARTIAL_FLAG("Add", "to"), CHANGE_FLAGS};
+static const struct flag diff_flags[] = {FILES_FLAGS,     FILES_NAMESPACE_FLAG,      OWNER_FLAGS,
+                                         FILES_SKIP_FLAG, PARTIAL_FLAG("Add", "to"), JSON_FLAG,
+                                         CALL_SOCKET_FLAG};
+static const struct flag delete_flags[] = {GET_NAMESPACE_FLAG,
+                                           GET_SELECTOR_FLAGS,
+                                           FILES_FLAGS,
+                                           FILES_SKIP_FLAG,
+                                           PARTIAL_FLAG("Remove", "from"),
+                                           CHANGE_FLAGS};
 static const struct flag edit_flags[] = {GET_NAMESPACE_FLAG, CHANGE_FLAGS};
 static const struct flag credential_flags[] = {CREDENTIAL_FILES_FLAGS, GET_NAMESPACE_FLAG,
                                                CHANGE_FLAGS};

@@ -31,8 +31,9 @@
 
 #define CHANGE_QUERY "dryRun", "diff", "message", "expectRevision", "confirm", "hosts", "calls"
 
-const char *const api_apply_query[] = {CHANGE_QUERY, "skipKinds", "file",      "delete", "owner",
-                                       "prune",      "takeOver",  "namespace", "watch",  NULL};
+const char *const api_apply_query[] = {CHANGE_QUERY, "skipKinds", "file",     "delete",
+                                       "owner",      "prune",     "takeOver", "namespace",
+                                       "watch",      "partial",   NULL};
 const char *const api_put_query[] = {CHANGE_QUERY, NULL};
 const char *const api_delete_query[] = {CHANGE_QUERY, "namespace", "labelSelector", NULL};
 const char *const api_rollback_query[] = {CHANGE_QUERY, "namespace", "kind", "name", NULL};
@@ -220,6 +221,7 @@ static int read_query(struct api_call *c, struct change *x, struct err *err)
 
     x->dry_run = api_switch(c, "dryRun");
     x->deleting = api_switch(c, "delete");
+    x->is_partial = api_switch(c, "partial");
     if (read_owner(c, x, err))
         return -1;
     (void)reply_query(c->r, STR("message"), &c->arena, &x->message);
@@ -393,7 +395,8 @@ static void read_body(struct change_request *q)
     else
         change_read(x, q->body, q->file,
                     str_starts(q->type, STR("application/json")) ? SYNTAX_JSON : SYNTAX_AUTO);
-    if (x->findings.errors == 0 && x->objects.count == 0)
+    /* An empty List gives no warning, unlike the empty output of a command that has failed. */
+    if (x->findings.errors == 0 && x->objects.count == 0 && (!x->deleting || x->findings.first))
         findings_add(&x->findings, FIND_ENVELOPE, SEVERITY_ERROR,
                      "there is no document in what was sent");
 }

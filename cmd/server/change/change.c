@@ -4,6 +4,7 @@
 #include "cmd/server/change/former_certificate.h"
 #include "cmd/server/change/old_agents.h"
 #include "cmd/server/change/owner.h"
+#include "cmd/server/change/partial.h"
 #include "cmd/server/change/registered.h"
 #include "cmd/server/change/renewal.h"
 #include "cmd/server/change/restored.h"
@@ -179,6 +180,8 @@ static enum change_outcome complete(struct change *x)
 
     if (x->findings.errors == 0)
         validate_duplicates(&x->objects, &x->findings);
+    if (x->findings.errors == 0 && x->is_partial)
+        partial_complete(x);
     if (x->findings.errors == 0 && !x->is_undo)
         message_text_check(&x->objects, x->objects.count - x->deletion_count, &x->findings);
     if (x->findings.errors == 0 && !x->is_undo)

@@ -36,7 +36,8 @@ struct change {
     size_t deletion_count;
     struct findings findings;
     /* Options, to be set before documents are read. */
-    bool deleting; /* the documents that are read are to be deleted */
+    bool deleting;   /* the documents that are read are to be deleted */
+    bool is_partial; /* see partial.h */
     bool dry_run;
     bool keeps_former;       /* fill in change_result.former */
     int64_t expect;          /* the revision that the head must have; -1: any */

@@ -280,13 +280,66 @@ def test_several_kinds_are_shown_one_after_the_other(empty):
     empty.clear()
 
 
-@pytest.mark.parametrize("words", [["-R"], ["-A"], ["ap/other"], ["-f", "-"]])
+@pytest.mark.parametrize("words", [["-R"], ["-A"], ["--partial"], ["ap/other"], ["-f", "-"]])
 def test_delete_by_name_refuses_what_it_would_not_obey(empty, words):
     empty.apply("apiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata: {name: kept}\nspec: {}\n")
     try:
         done = empty.control.weft("delete", "ap/kept", *words)
         assert done.returncode == 2 and "nothing was deleted" in done.stderr, done.stderr
         assert empty.api("GET", "/v1/namespaces/default/ap/kept")[0] == 200
+    finally:
+        empty.clear()
+
+
+@pytest.mark.parametrize("form", ["yaml", "json"])
+def test_an_empty_list_can_be_deleted_but_not_applied_and_an_empty_text_is_an_error(empty, form):
+    listed = empty.control.weft("get", "ap", "-A", "-o", form).stdout
+    done = empty.control.weft("delete", "-f", "-", text=listed)
+    assert done.returncode == 0 and done.stdout.startswith("nothing changed"), done
+    for command, text in ("apply", listed), ("delete", ""):
+        assert empty.control.weft(command, "-f", "-", text=text).returncode == 4
+
+
+def test_a_partial_document_changes_only_its_own_fields(empty):
+    def send(command, kind, spec, *flags):
+        meta = {"name": "default", "namespace": "istio-system"}
+        text = json.dumps({"apiVersion": "mesh.istio.io/v1alpha1", "kind": kind, "metadata": meta, "spec": spec})
+        done = empty.control.weft(command, "-f", "-", "--partial", *flags, text=text)
+        assert done.returncode == 0, done
+        return json.loads(empty.control.weft("get", kind, "default", "-n", "istio-system", "-o", "json").stdout or "{}")
+
+    def provider(name, port):
+        return {"name": name, "zipkin": {"service": "collector.example.com", "port": port}}
+
+    def config(command, *flags, **spec):
+        return send(command, "MeshConfig", spec, *flags).get("spec")
+
+    closed = {"outboundTrafficPolicy": {}}  # REGISTRY_ONLY, as it is stored
+    first = {**closed, "extensionProviders": [provider("a", 1)], "defaultConfig": {"tracing": {"sampling": 5}}}
+    topology = {"gatewayTopology": {"trustedProxies": ["192.0.2.0/24"]}}
+    second = {"extensionProviders": [provider("b", 2)], "defaultConfig": topology}
+    try:
+        assert config("apply", **first) == first == config("apply", "--dry-run", **second)
+        both = config("apply", **second)
+        assert both == config("apply", **second)
+        assert both == {
+            **closed,
+            "extensionProviders": [provider("a", 1), provider("b", 2)],
+            "defaultConfig": {**first["defaultConfig"], **topology},
+        }
+        changed = config("apply", extensionProviders=[provider("b", 3)])
+        assert changed == {**both, "extensionProviders": [provider("a", 1), provider("b", 3)]}
+        assert config("delete", **second) == first
+        opened = {"outboundTrafficPolicy": {"mode": "ALLOW_ANY"}}
+        assert config("apply", **opened) == first | opened
+        assert config("apply", outboundTrafficPolicy={"mode": "REGISTRY_ONLY"}) == first
+        assert config("delete", **first) is None
+
+        networks = {name: {"gateways": [{"address": f"192.0.2.{n}", "port": 15443}]} for n, name in ((1, "x"), (2, "y"))}
+        for name, network in networks.items():
+            stored = send("apply", "MeshNetworks", {"networks": {name: network}})
+        assert stored["spec"] == {"networks": networks}
+        assert empty.control.weft("apply", "-f", "-", "--partial", text=GOOD).returncode == 4
     finally:
         empty.clear()
 

@@ -64,11 +64,9 @@ def trust_cluster(k):
     """Add the guide's settings to a MeshConfig that exists, as the guide says."""
     printed = textwrap.dedent(GUIDE[GUIDE.index("    apiVersion") : GUIDE.index("In policies")])
     printed = re.sub(r" +-----BEGIN.*\n +…\n", textwrap.indent(k.root(), " " * 6), printed)
-    config, networks = printed.replace("198.51.100.9", k.pod(EAST_WEST).ip4).split("---\napiVersion")
-    (k.m.control.dir / "lines").write_text(config.split("spec:\n")[1])
+    (k.m.control.dir / "cluster.yaml").write_text(printed.replace("198.51.100.9", k.pod(EAST_WEST).ip4))
     k.m.apply(text_of(document("MeshConfig", "default", "istio-system", connectTimeout="9s")))
-    must(k.sh(re.search(r"`(weft edit meshconfig.*?)`", GUIDE)[1], EDITOR="sed -i '/^spec:/r lines'"))
-    k.m.apply("apiVersion" + networks)
+    must(k.sh(re.search(r"`(weft apply .*? --partial)`", GUIDE)[1]))
     assert "connectTimeout" in must(k.sh("weft get meshconfig default -n istio-system -o yaml"))
 
 

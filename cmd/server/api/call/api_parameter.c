@@ -84,6 +84,8 @@ const struct request_member api_parameters[] = {
     {"page", REQUEST_TEXT,
      .about =
          "A page of the agent: `status`, `config_dump`, `clusters`, `certs`, `failures` or `log`."},
+    {"partial", REQUEST_BOOL,
+     .about = "Add the fields of a MeshConfig or MeshNetworks to the stored one, or remove them."},
     {"provider", REQUEST_TEXT, .about = "The name of an IdentityProvider."},
     {"prune", REQUEST_BOOL, .if_empty = "it counts as true",
      .about = "Delete the owner's documents that are not listed."},
