@@ -119,14 +119,16 @@ static int explain_lost_response(struct err *err)
 
 static int explain_absent_server(const struct call *c, struct err *err)
 {
+    if (machine_has_no_mesh(c->args))
+        return machine_explain_no_mesh(false, err);
     if (strcmp(c->socket, call_server_socket(c->args, CALL_NO_FLAG)) == 0 &&
         machine_is_only_host(c->args))
         return err_set(err, ERR_IO,
                        "no server runs on this host: run this command on the server, or use weft "
                        "login to call one from here");
-    (void)err_wrap(
-        err, "no server at %s (is it running here? weft server run, --socket PATH, or weft login)",
-        c->socket);
+    (void)err_wrap(err,
+                   "no server at %s (systemctl start weft-server, --socket PATH, or weft login)",
+                   c->socket);
     err->code = ERR_IO;
     return -1;
 }

@@ -1,5 +1,7 @@
 #include "cmd/cli/machine.h"
 
+#include <stdlib.h>
+
 #include "cmd/cli/call.h"
 #include "mesh/os/file.h"
 
@@ -38,4 +40,36 @@ bool machine_is_only_host(const struct args *a)
 bool machine_is_only_operator(const struct args *a)
 {
     return has_server(a) && !machine_has_agent(a);
+}
+
+bool machine_has_no_mesh(const struct args *a)
+{
+    const char *config_dir = args_path(a, "config-dir", "WEFT_CONFIG_DIR", "/etc/weft"),
+               *state_dir = args_path(a, "state-dir", "WEFT_STATE_DIR", "/var/lib/weft"),
+               *socket = call_server_socket(a, CALL_NO_FLAG);
+    struct arena arena;
+    bool has_none;
+
+    if (socket == call_remote || args_has(a, "socket") || args_has(a, "server") ||
+        args_has(a, "agent"))
+        return false;
+    arena_init(&arena);
+    has_none = file_is_absent(socket) &&
+               file_is_absent(args_path(a, "agent", "WEFT_AGENT_SOCKET", CALL_AGENT_SOCKET)) &&
+               file_is_absent(arena_printf(&arena, "%s/server.ini", config_dir).p) &&
+               file_is_absent(arena_printf(&arena, "%s/agent/agent.json", state_dir).p);
+    arena_done(&arena);
+    return has_none;
+}
+
+int machine_explain_no_mesh(bool needs_agent, struct err *err)
+{
+    const char *variable = needs_agent ? "WEFT_AGENT_SOCKET" : "WEFT_SOCKET";
+    const char *socket = getenv(variable);
+
+    (void)err_set(err, ERR_IO,
+                  "no mesh exists on this machine: run weft server init --start to create one, %s",
+                  needs_agent ? "and weft join TOKEN --start to add this host"
+                              : "weft join to add this host to one, or weft login to manage one");
+    return socket && *socket ? err_wrap(err, "%s names %s, which is absent", variable, socket) : -1;
 }

@@ -46,6 +46,8 @@ static int show_local(const struct args *a, const char *socket, bool is_json)
     c.socket = socket;
     if (call_send(&c, "GET", STR("/failures"), "application/json", "application/json", STR_NONE,
                   &err)) {
+        if (machine_has_no_mesh(a))
+            return call_done(&c, command_failed(&err));
         fprintf(stderr, "weft: no agent answers at %s\n", socket);
         return call_done(&c, EXIT_UNREACHABLE);
     }

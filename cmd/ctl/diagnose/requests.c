@@ -93,7 +93,7 @@ static void report_silent_hosts(struct requests *r, const struct call *c)
 
 int requests_unreachable(const struct requests *r, const struct err *err)
 {
-    if (!r->at_agent)
+    if (!r->at_agent || machine_has_no_mesh(r->args))
         return command_failed(err);
     if (access(r->socket, W_OK) && errno == EACCES) {
         fprintf(stderr, "weft: permission denied: %s is for root and the group weft; use sudo\n",

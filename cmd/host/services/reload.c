@@ -59,6 +59,8 @@ int agent_request(const struct args *args, const char *method, struct str path, 
             (void)err_set(&err, ERR_IO,
                           "no agent runs on this machine: run this command on the host%s",
                           other_way(args->command));
+        } else if (machine_has_no_mesh(args)) {
+            (void)machine_explain_no_mesh(true, &err);
         } else {
             (void)err_wrap(&err, "no agent at %s", socket);
             err.code = ERR_IO;

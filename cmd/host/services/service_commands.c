@@ -5,6 +5,7 @@
 
 #include "cmd/agent/config/services.h"
 #include "cmd/agent/config/settings.h"
+#include "cmd/cli/machine.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/table.h"
 #include "cmd/host/services/agent_page.h"
@@ -179,7 +180,7 @@ static int remove_run(const struct args *a)
     former = identity_file_current(a, &arena);
     before = dependents_take(a, &arena);
     code = change_service(a, STR_NONE);
-    if (code == EXIT_UNREACHABLE)
+    if (code == EXIT_UNREACHABLE && !machine_has_no_mesh(a))
         fprintf(stderr,
                 "weft: while the agent is stopped, delete the service's file instead: "
                 "%s/agent/" SERVICES_ADDED "/%.*s.%.*s%s%.*s.ini\n",

@@ -249,6 +249,39 @@ def test_commands_look_in_the_folders_that_flags_name(table, s):
     assert not ignored, "\n".join(ignored)
 
 
+# They make a mesh or change the machine, or first need a token, a file or an earlier release.
+NEED_NO_MESH = {"install", "uninstall", "server init", "server join", "join", "login", "logout", "restore"}
+NEED_NO_MESH |= {"leave", "agent release", "upgrade check", "credential create", "provider check"}
+
+
+def test_on_a_machine_without_a_mesh_each_command_works_or_says_how_to_get_one(tmp_path):
+    (tmp_path / "docs").write_text(POLICY % "a")
+    (tmp_path / "root.key").touch()
+    more = {"allow": "a web", "deploy": "web -- true", "backup": "b", "export xds": ".", "envoy-bootstrap": "."}
+    more["credential password"] = "a --user b --remove"
+    env = {k: v for k, v in os.environ.items() if k == "PATH" or k.endswith("SAN_OPTIONS")}
+    env |= {name: str(tmp_path / name) for name in ("HOME", "WEFT_CONFIG_DIR", "WEFT_STATE_DIR")}
+    alone = ["unshare", "--mount", "--net", "sh", "-c", 'mount -t tmpfs none /run && exec "$0" "$@"', binary()]
+    unhelpful, failed = [], 0
+    for name in sorted(set(listed_commands()) - NEED_NO_MESH):
+        words = [*name.split(), *more.get(name, FORMS.get(name, [""])[0]).split()]
+        done = subprocess.run(
+            [*alone, *words],
+            cwd=tmp_path,
+            env=env,
+            capture_output=True,
+            text=True,
+            stdin=subprocess.DEVNULL,
+            timeout=60,
+        )
+        failed += done.returncode != 0
+        if done.returncode and (
+            not re.fullmatch(r"weft: .*weft (server init|join).*\n", done.stderr) or ".sock" in done.stderr
+        ):
+            unhelpful.append(f"{name}: {done.stderr}")
+    assert not unhelpful and failed > 70, "".join(unhelpful)
+
+
 def test_doctor_and_hand_over_ask_the_agent_that_a_flag_names(s, tmp_path):
     absent = tmp_path / "absent.sock"
     assert "no agent runs" not in s["web"].weft("doctor").stdout
