@@ -41,6 +41,7 @@ struct leave {
     struct agent_member member;
     struct member_caller caller;
     enum membership membership; /* at the server */
+    const struct node *counts;  /* the agent's; or NULL */
     struct node *answer;        /* of the server to the last request to leave; or NULL */
 };
 
@@ -77,9 +78,9 @@ out:
     return rc;
 }
 
-static int call_leave(struct leave *l, const char *path, struct err *err)
+static int call_leave(struct leave *l, const char *path, struct str body, struct err *err)
 {
-    if (member_call(&l->caller, path, STR_NONE, &l->arena, &l->answer, err) == 0)
+    if (member_call(&l->caller, path, body, &l->arena, &l->answer, err) == 0)
         return 0;
     if (l->caller.status == 404 || l->caller.status == 405)
         return err_set(err, ERR_UNSUPPORTED,
@@ -88,10 +89,20 @@ static int call_leave(struct leave *l, const char *path, struct err *err)
     return -1;
 }
 
+/* A server up to 0.7.0 may refuse the body. */
+static int preview(struct leave *l, struct err *err)
+{
+    static const char path[] = "/v1/agent/leave?dryRun";
+
+    l->counts = leave_question_counts(l->args, &l->arena);
+    if (call_leave(l, path, leave_question_body(l->counts, &l->arena), err) == 0)
+        return 0;
+    return l->caller.status / 100 == 4 ? call_leave(l, path, STR_NONE, err) : -1;
+}
+
 static int check_server(struct leave *l, struct err *err)
 {
-    if (ask_membership(l, err) == 0 &&
-        (l->membership == MEMBER_NONE || call_leave(l, "/v1/agent/leave?dryRun", err) == 0))
+    if (ask_membership(l, err) == 0 && (l->membership == MEMBER_NONE || preview(l, err) == 0))
         return 0;
     l->membership = MEMBER_UNKNOWN;
     return args_has(l->args, "force")
@@ -269,12 +280,13 @@ static int leave(struct leave *l, struct err *err)
             return 0;
         if (err->code != ERR_MISSING && (err->code == ERR_DENIED || !args_has(l->args, "force")))
             return -1;
-    } else if (check_server(l, err) || leave_question_ask(l->args, l->answer, &l->arena, err)) {
+    } else if (check_server(l, err) ||
+               leave_question_ask(l->args, l->answer, l->counts, &l->arena, err)) {
         return -1;
     }
     if (stop_agent(l, err))
         return -1;
-    if (l->membership == MEMBER_ACTIVE && call_leave(l, "/v1/agent/leave", err))
+    if (l->membership == MEMBER_ACTIVE && call_leave(l, "/v1/agent/leave", STR_NONE, err))
         return err_wrap(err, "the agent has stopped, but the host is still a member; repeat");
     return remove_rules(l, err) ? -1 : delete_state(l, err);
 }

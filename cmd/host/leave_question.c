@@ -15,9 +15,7 @@
 #define AGENT_MS      5000
 #define CALLERS_SHOWN 3u
 
-/* Return the agent's counts of the last hour, or NULL. Unlike the server, it also knows calls in
- * plaintext, open connections and the calls of the last seconds. */
-static const struct node *fetch_counts(const struct args *a, struct arena *arena)
+const struct node *leave_question_counts(const struct args *a, struct arena *arena)
 {
     struct fetch_request r = {
         .server = {.unix_path = args_path(a, "socket", "WEFT_AGENT_SOCKET", SOCKET_PATH)},
@@ -45,6 +43,45 @@ static const struct node *fetch_counts(const struct args *a, struct arena *arena
     buf_done(&answer);
     buf_done(&query);
     return root;
+}
+
+/* Return the full name of a service, or the address and port that a program has dialled. */
+static struct str destination_of(const struct node *row, struct arena *a)
+{
+    char text[ADDR_TEXT_MAX];
+    struct addr at;
+
+    if (str_contains(node_text(row, "service"), ".svc."))
+        return node_text(row, "service");
+    if (!addr_parse_ip(node_text(row, "endpoint"), &at))
+        return STR_NONE;
+    at.port = (uint16_t)node_uint(row, "port");
+    return arena_str(a, str_from(addr_format(&at, text)));
+}
+
+struct str leave_question_body(const struct node *counts, struct arena *arena)
+{
+    struct buf text;
+    struct json_writer w = json_writer(&text);
+    struct map called = {0};
+    struct str body;
+
+    buf_init(&text, LIMIT_API_BODY_BYTES);
+    json_object(&w, NULL);
+    json_array(&w, "calls");
+    for (const struct node *n = node_first(counts, "services"); n; n = n->next) {
+        const struct str service = destination_of(n, arena);
+
+        if (str_eq(node_text(n, "reporter"), STR("source")) && service.n > 0 &&
+            !map_put(&called, service, &called))
+            json_str(&w, NULL, service);
+    }
+    json_end(&w);
+    json_end(&w);
+    body = called.count > 0 && !text.failed ? arena_str(arena, buf_str(&text)) : STR_NONE;
+    map_done(&called);
+    buf_done(&text);
+    return body;
 }
 
 /* Return who has used the service by this row of counts, or nothing if the row is about another. A
@@ -101,14 +138,18 @@ static bool is_attended(const struct args *a)
            isatty(STDIN_FILENO);
 }
 
-int leave_question_ask(const struct args *a, const struct node *preview, struct arena *arena,
-                       struct err *err)
+int leave_question_ask(const struct args *a, const struct node *preview, const struct node *counts,
+                       struct arena *arena, struct err *err)
 {
-    const struct node *first = node_first(preview, "lastInstances");
-    const struct node *counts = first ? fetch_counts(a, arena) : NULL;
     bool is_in_use = false;
 
-    for (const struct node *n = first; n; n = n->next)
+    for (const struct node *n = node_first(preview, "refusingServices"); n; n = n->next)
+        fprintf(stderr,
+                "weft: warning: %.*s/%.*s will refuse this host's calls, which then come from %.*s "
+                "without an identity: %.*s\n",
+                STR_ARG(node_text(n, "namespace")), STR_ARG(node_text(n, "name")),
+                STR_ARG(node_text(n, "address")), STR_ARG(node_text(n, "reason")));
+    for (const struct node *n = node_first(preview, "lastInstances"); n; n = n->next)
         is_in_use |= warn_if_in_use(n, counts, arena);
     if (!is_in_use || !is_attended(a) || terminal_confirm(QUESTION))
         return 0;

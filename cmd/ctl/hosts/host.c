@@ -45,6 +45,14 @@ static void print_warning(const struct call *c, const char *member)
     fprintf(stderr, "weft: warning: %.*s\n", STR_ARG(node_text(c->root, member)));
 }
 
+static void warn_of_unserved(const struct call *c)
+{
+    (void)fflush(stdout);
+    for (const struct node *n = node_first(c->root, "unserved"); n; n = n->next)
+        fprintf(stderr, "weft: warning: no other host serves %.*s, so calls to it fail\n",
+                STR_ARG(n->text));
+}
+
 static int eject_run(const struct args *a)
 {
     struct call c;
@@ -59,6 +67,7 @@ static int eject_run(const struct args *a)
                    STR_ARG(node_text(c.root, "away")));
     }
     if (code < 0) {
+        warn_of_unserved(&c);
         print_warning(&c, "warning");
         print_warning(&c, "envoyWarning");
     }
@@ -105,8 +114,10 @@ static int remove_run(const struct args *a)
         output_text("host %s removed: its name and its services are free, and its certificates are "
                     "revoked; to be a member again it joins with a new token\n",
                     a->rest[0]);
-    if (code < 0)
+    if (code < 0) {
+        warn_of_unserved(&c);
         print_warning(&c, "envoyWarning");
+    }
     return call_done(&c, code < 0 ? EXIT_DONE : code);
 }
 
@@ -152,8 +163,10 @@ static int change_grants(const struct args *a, const char *what)
     buf_done(&list);
     if (code < 0 && !output_response(a, &c.body))
         print_grants(&c);
-    if (code < 0)
+    if (code < 0) {
+        warn_of_unserved(&c);
         print_warning(&c, "envoyWarning");
+    }
     return call_done(&c, code < 0 ? EXIT_DONE : code);
 }
 

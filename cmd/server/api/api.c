@@ -386,8 +386,9 @@ const struct api_route api_routes[] = {
      .summary = "Record a deploy in the audit log", .body = api_deploy_result_body,
      .details = "`result` is ok, failed, not run, replaced or interrupted."},
     {"POST", "/v1/agent/leave", ACCESS_AGENT, api_leave,
-     .summary = "Remove the calling host", .query = api_leave_query,
-     .details = "A dry run lists the `lastInstances`, the services that no other host serves."},
+     .summary = "Remove the calling host", .query = api_leave_query, .body = api_leave_body,
+     .details = "A dry run lists the `lastInstances`, the services that no other host serves, and "
+                "the `refusingServices`, which the host calls and which will refuse it."},
     {"GET", "/v1/agent/stream", ACCESS_AGENT, get_stream,
      .summary = "Open an agent's session",
      .details = "It needs `Upgrade: weft-sync/1`."},

@@ -316,11 +316,13 @@ GET /v1/hosts/{host}/pages/{page}:
 DELETE /v1/hosts/{host}:
   200:
     removed: boolean
+    unserved: string[]. The services that have lost their last instance.
     envoyWarning?: string. Which Envoys still accept its certificates.
 POST /v1/hosts/{host}/eject:
   200:
     ejected: boolean
     away: integer. How many hosts are not connected, and learn of it later.
+    unserved: string[]. The services that have lost their last instance.
     warning?: string
     envoyWarning?: string. Which Envoys drain listeners, or still accept its certificates.
 POST /v1/hosts/{host}/approve:
@@ -343,6 +345,7 @@ POST /v1/hosts/{host}/grant:
 POST /v1/hosts/{host}/revoke:
   200:
     (with): Host
+    unserved?: string[]. The services that have lost their last instance.
     envoyWarning?: string. Which Envoys drain listeners, or still accept its certificates.
 GET /v1/gossip:
   200:
@@ -901,6 +904,8 @@ POST /v1/agent/leave:
       - namespace name: string
         gateway?: boolean
         callers: string[]
+    refusingServices?:
+      - namespace name address reason: string
 GET /v1/agent/stream:
   101: none
 POST /v1/agent/xds:

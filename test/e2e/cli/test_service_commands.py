@@ -250,7 +250,7 @@ def test_status_notes_an_open_service_only_beside_one_with_a_policy(m):
     weft(m.control, "allow '*' orders --keep --wait")
     assert sorted(note()[0].split(", ")) == ["default/shop", "money/billing"] and len(admitted(m)) == 3
     weft(m.control, "allow '*' shop")
-    weft(m.control, "allow shop money/billing")
+    weft(m.control, "secure billing -n money")
     assert note() == []
 
 
@@ -265,6 +265,40 @@ def leave_at_terminal(host, answer, *flags):
     os.close(ours)
     os.close(theirs)
     return code, text
+
+
+@pytest.mark.parametrize(
+    "name, command, refuses",
+    [
+        ("named", "allow host:named orders --force", True),
+        ("direct", "allow host:direct orders --force", True),
+        ("strict", "secure orders", True),
+        ("listed", "allow {address} orders --force", False),
+    ],
+)
+def test_leave_names_the_services_that_will_refuse_the_host(m, name, command, refuses):
+    host = m.host(name).join()
+    url = f"http://{m['orders'].ip4}:8080/"
+    weft(m.control, "secure billing -n money")  # the host does not call it
+    weft(m.control, command.format(address=host.ip4))
+    m.wait_synced()
+    assert host.http(url if name == "direct" else ORDERS).status == 200
+    said = weft(host, "leave")
+    assert (f"default/orders will refuse this host's calls, which then come from {host.ip4} " in said) == refuses, said
+    assert (host.http(url).status != 200) == refuses and "billing" not in said
+
+
+@pytest.mark.parametrize("command", ["remove {0}", "eject {0}", "revoke {0} {1}"])
+def test_taking_the_last_instance_away_from_a_host_is_told(m, command):
+    name = command.split()[0]
+    hosts = [m.host(f"{name}{n}").service(name, 8080).join(services=name) for n in (1, 2)]
+    for host in hosts:
+        host.settle()
+    said = [weft(m.control, "host " + command.format(host.name, name)) for host in hosts]
+    assert "no other host" not in said[0] and f"no other host serves default/{name}, so calls to it fail" in said[1]
+    for host in hosts:
+        host.agent.stop()
+        m.control.weft("host", "remove", host.name)
 
 
 def test_leave_asks_only_before_the_last_instance_in_use_goes(m):

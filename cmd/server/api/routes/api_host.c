@@ -311,6 +311,7 @@ void api_eject_host(struct api_call *c)
 {
     const struct registry_host *h = lookup_host(c);
     const struct str token = h ? arena_str(&c->arena, h->token) : STR_NONE;
+    const struct node *last = api_find_last_instances(c, h ? h->id : STR_NONE);
     struct ledger_audit audit;
     struct str id = STR_NONE;
     struct err err;
@@ -322,6 +323,7 @@ void api_eject_host(struct api_call *c)
     }
     json_bool(api_begin(c), "ejected", true);
     json_uint(&c->writer, "away", count_away(c->server));
+    api_write_unserved(c, STR_NONE, last);
     json_str_if(&c->writer, "warning", way_back(c, id, token));
     json_str_if(&c->writer, "envoyWarning", envoy_warning_of_ejection(c, &c->arena));
     api_end(c, 200);
@@ -371,6 +373,8 @@ static int remove_host(struct api_call *c, struct err *err)
 
 void api_remove_host(struct api_call *c)
 {
+    const struct registry_host *h = lookup_host(c);
+    const struct node *last = api_find_last_instances(c, h ? h->id : STR_NONE);
     struct err err;
 
     if (remove_host(c, &err)) {
@@ -378,11 +382,17 @@ void api_remove_host(struct api_call *c)
         return;
     }
     json_bool(api_begin(c), "removed", true);
+    api_write_unserved(c, STR_NONE, last);
     json_str_if(&c->writer, "envoyWarning", envoy_warning_of_revocations(c, &c->arena));
     api_end(c, 200);
 }
 
 const char *const api_leave_query[] = {"dryRun", NULL};
+const struct request_member api_leave_body[] = {
+    {"calls", REQUEST_LIST, .offset = 0,
+     .about =
+         "For a dry run: the full names, or IP:PORT, of the services that the host has called."},
+    {0}};
 
 void api_leave(struct api_call *c)
 {
@@ -403,8 +413,13 @@ void api_leave(struct api_call *c)
         return;
     }
     json_bool(api_begin(c), "removed", !is_dry);
-    if (is_dry)
+    if (is_dry) {
+        struct str calls = STR_NONE;
+
+        api_read_body(c, &calls);
         api_write_last_instances(c, id, &c->writer);
+        api_write_refusing_services(c, h, calls);
+    }
     api_end(c, 200);
 }
 
@@ -517,6 +532,7 @@ static void change_grants(struct api_call *c, const char *action, change_fn *cha
 {
     struct registry_grant grants[ENROL_GRANTS_MAX];
     struct ledger_audit audit;
+    const struct node *last;
     struct str id, list;
     struct err err;
     size_t count, revocations;
@@ -533,6 +549,7 @@ static void change_grants(struct api_call *c, const char *action, change_fn *cha
         return;
     }
     audit.message = list;
+    last = api_find_last_instances(c, id);
     rc = enrol_read_grants(list, true, grants, &count, &err);
     if (rc == 0)
         rc = change(c->server->registry, id, grants, count, &audit, &err);
@@ -543,6 +560,7 @@ static void change_grants(struct api_call *c, const char *action, change_fn *cha
         return;
     }
     api_write_host(c, api_begin(c), registry_host(c->server->registry, id));
+    api_write_unserved(c, id, last);
     json_str_if(&c->writer, "envoyWarning", envoy_warning_of_ejection(c, &c->arena));
     api_end(c, 200);
 }

@@ -1,7 +1,9 @@
 /* What the API says about single services: their description, those that every member may call, and
- * those that a host takes with it when it leaves. */
+ * those that a host takes with it or loses when it leaves. */
 #include "cmd/server/api/routes/routes.h"
 #include "cmd/server/auth/read_access.h"
+#include "cmd/server/explain/compiled_views.h"
+#include "cmd/server/explain/explain.h"
 #include "cmd/server/publish/host_view.h"
 #include "cmd/server/publish/publish.h"
 #include "mesh/analysis/service_access.h"
@@ -22,6 +24,9 @@
 
 #define OPEN_NAMES_SHOWN 3u
 #define IN_USE_MS        (8 * CALLER_DAY_MS) /* since the last call; a weekly job still counts */
+/* Limit (Hosts): Services that a host calls and that `weft leave` examines.
+ * If exceeded: It does not say whether the others will refuse the host. */
+#define CALLED_SERVICES_MAX 200u
 
 static struct access_mesh mesh_of(const struct server_state *s, struct arena *a)
 {
@@ -310,6 +315,11 @@ static bool is_same_service(const struct registered *a, const struct registered 
     return str_eq(a->service.ns, b->service.ns) && str_eq(a->service.name, b->service.name);
 }
 
+static struct str name_of_service(struct api_call *c, const struct local_service *s)
+{
+    return arena_printf(&c->arena, "%.*s/%.*s", STR_ARG(s->ns), STR_ARG(s->name));
+}
+
 /* Is it the first serving instance on its host of a service that no other host serves? */
 static bool is_last_instance(const struct access_mesh *m, const struct registered *own)
 {
@@ -378,4 +388,147 @@ void api_write_last_instances(struct api_call *c, struct str host_id, struct jso
         json_end(w);
     }
     json_end(w);
+}
+
+const struct node *api_find_last_instances(struct api_call *c, struct str host_id)
+{
+    const struct access_mesh m = mesh_of(c->server, &c->arena);
+    struct node *list = node_new(&c->arena, NODE_LIST);
+
+    for (const struct registered *r = m.registered; r < m.registered + m.registered_count; r++) {
+        if (str_eq(r->host_id, host_id) && is_last_instance(&m, r))
+            node_append(list, node_string(&c->arena, name_of_service(c, &r->service)));
+    }
+    return list;
+}
+
+void api_write_unserved(struct api_call *c, struct str host_id, const struct node *last)
+{
+    struct registered *left;
+    const size_t count = publish_offered(c->server->publish, host_id, &c->arena, &left);
+
+    json_array(&c->writer, "unserved");
+    for (const struct node *n = last->first; n; n = n->next) {
+        bool is_offered = false;
+
+        for (size_t i = 0; i < count; i++)
+            is_offered |= str_eq(name_of_service(c, &left[i].service), n->text);
+        if (!is_offered)
+            json_str(&c->writer, NULL, n->text);
+    }
+    json_end(&c->writer);
+}
+
+/* ---- the services that refuse a host which has left ---- */
+
+static bool is_identity_of(struct api_call *c, const struct registry_host *h, struct str uri)
+{
+    size_t count;
+    const struct registry_workload *own = registry_workloads_of(c->server->registry, h->id, &count);
+    struct identity id;
+    struct err ignored;
+
+    if (identity_parse(uri, &id, &ignored))
+        return false;
+    for (size_t i = 0; i < count; i++) {
+        if (str_eq(own[i].ns, id.ns) && str_eq(own[i].account, id.account))
+            return true;
+    }
+    return str_starts(id.account, STR("host-")) &&
+           str_eq_nocase(h->id, str_sub(id.account, strlen("host-"), id.account.n));
+}
+
+/* Put NAMESPACE/NAME of the services that the host calls into a set. The agent knows the last hour,
+ * and the store the days before. */
+static void find_called(struct api_call *c, const struct access_mesh *m,
+                        const struct registry_host *h, struct str calls, struct map *called)
+{
+    const int64_t since_ms = loop_wall_ms(c->server->loop) - IN_USE_MS;
+    struct caller_row *rows;
+    struct err ignored;
+    struct str name, ns;
+    size_t count;
+
+    for (struct str host; str_next(&calls, ',', &host);) {
+        if (str_has(host, ':'))
+            map_put(called, host, c);
+        else if (str_cut(&host, '.', &name) && str_cut(&host, '.', &ns))
+            map_put(called, arena_printf(&c->arena, "%.*s/%.*s", STR_ARG(ns), STR_ARG(name)), c);
+    }
+    for (const struct registered *r = m->registered; r < m->registered + m->registered_count; r++) {
+        struct addr at = r->address;
+        char text[ADDR_TEXT_MAX];
+
+        at.port = r->service.port;
+        if (map_get(called, str_from(addr_format(&at, text))))
+            map_put(called, name_of_service(c, &r->service), c);
+    }
+    if (caller_rows_list(c->server->store, STR(""), &c->arena, &rows, &count, &ignored))
+        count = 0;
+    for (size_t i = 0; i < count; i++) {
+        struct str uri = rows[i].pair;
+
+        if (rows[i].last_ms >= since_ms && str_cut(&uri, ' ', &name) && is_identity_of(c, h, uri))
+            map_put(called, name, c);
+    }
+}
+
+/* Returns why an instance refuses plaintext from this address, or nothing. */
+static struct str find_refusal(struct api_call *c, struct compiled_views *views,
+                               const struct registered *r, const struct addr *from)
+{
+    const bool is_http = str_starts(r->service.protocol, STR("http")) ||
+                         str_starts(r->service.protocol, STR("grpc"));
+    struct recorded_call call = {.host = registry_host(c->server->registry, r->host_id),
+                                 .side = LISTENER_INBOUND,
+                                 .from = *from,
+                                 .to = r->address,
+                                 .method = is_http ? STR("GET") : STR_NONE,
+                                 .path = STR("/")};
+    struct prediction p;
+    struct err ignored;
+
+    call.to.port = r->service.port;
+    if (addr_is_loopback(&r->service.app))
+        return STR("its program listens only on loopback");
+    if (explain_predict(views, &call, &c->arena, &p, &ignored) || !p.is_refused)
+        return STR_NONE;
+    return p.document.n
+               ? arena_printf(&c->arena, "%.*s (%.*s)", STR_ARG(p.result), STR_ARG(p.document))
+               : p.result;
+}
+
+/* One instance stands for its service. */
+void api_write_refusing_services(struct api_call *c, const struct registry_host *h,
+                                 struct str calls)
+{
+    const struct access_mesh m = mesh_of(c->server, &c->arena);
+    struct compiled_views views = {.server = c->server, .all = m.catalog};
+    struct json_writer *w = &c->writer;
+    struct map called = {0};
+    size_t examined = 0;
+    struct addr from;
+
+    if (addr_parse_ip(h->address, &from))
+        find_called(c, &m, h, calls, &called);
+    json_array(w, "refusingServices");
+    for (const struct registered *r = m.registered; r < m.registered + m.registered_count; r++) {
+        struct str reason;
+
+        if (str_eq(r->host_id, h->id) || r->service.is_gateway ||
+            !map_del(&called, name_of_service(c, &r->service)) || ++examined > CALLED_SERVICES_MAX)
+            continue;
+        reason = find_refusal(c, &views, r, &from);
+        if (reason.n == 0)
+            continue;
+        json_object(w, NULL);
+        json_str(w, "namespace", r->service.ns);
+        json_str(w, "name", r->service.name);
+        json_str(w, "address", h->address);
+        json_str(w, "reason", reason);
+        json_end(w);
+    }
+    json_end(w);
+    compiled_views_done(&views);
+    map_done(&called);
 }

@@ -75,7 +75,8 @@ void api_refuse_host(struct api_call *c);
 void api_rename_host(struct api_call *c);
 void api_grant_host(struct api_call *c);
 void api_revoke_host(struct api_call *c);
-extern const struct request_member api_approve_body[], api_rename_body[], api_grant_body[];
+extern const struct request_member api_approve_body[], api_leave_body[], api_rename_body[],
+    api_grant_body[];
 
 /* api_host_page.c */
 void api_get_host_page(struct api_call *c);
@@ -99,6 +100,14 @@ void api_get_service(struct api_call *c);
 void api_note_open_services(const struct server_state *s, struct problems *p);
 /* Write the member lastInstances: the services that only this host serves, with their callers. */
 void api_write_last_instances(struct api_call *c, struct str host_id, struct json_writer *w);
+/* Return these services as a list of NAMESPACE/NAME, before a change of the host. */
+const struct node *api_find_last_instances(struct api_call *c, struct str host_id);
+/* Write the member unserved: those of that list which the host no longer offers. */
+void api_write_unserved(struct api_call *c, struct str host_id, const struct node *last);
+/* Write the member refusingServices: those that the host calls, and that refuse its address without
+ * an identity. `calls` lists the destinations that its agent has seen, by commas. */
+void api_write_refusing_services(struct api_call *c, const struct registry_host *h,
+                                 struct str calls);
 
 /* api_lists.c */
 struct host_totals {
