@@ -345,6 +345,7 @@ static int take_grants(struct store *s, const struct registry_host *later,
         h.grants = later->grants;
         h.grant_count = later->grant_count;
         h.unrestricted = later->unrestricted;
+        h.had_revocation = true;
         h.is_of_team = h.is_of_team || later->is_of_team;
         one.action = STR("host.revoke");
         one.object = h.id;

@@ -53,6 +53,7 @@ struct registry_host {
     enum registry_state state;
     bool unrestricted; /* may claim names and accounts that nobody has, besides its grants */
     bool is_of_team;   /* it has or had the grant of a whole namespace */
+    bool had_revocation; /* a grant of it has been revoked */
     struct registry_grant *grants;
     size_t grant_count;
     struct registry_label *labels;

@@ -199,6 +199,7 @@ int registry_host_revoke(struct registry *r, struct str id, const struct registr
     store_txn_init(&t);
     h.grants = ARENA_ARRAY(&t.arena, old->seen.grant_count, struct registry_grant);
     h.grant_count = registry_join_grants(h.grants, 0, old->seen.grants, old->seen.grant_count);
+    h.had_revocation = true;
     for (size_t i = 0; rc == 0 && i < count; i++)
         rc = remove_grant(&h, &grants[i], err);
     if (rc == 0)

@@ -110,6 +110,7 @@ struct str registry_encode_host(struct arena *a, const struct registry_host *h)
     json_str(w, "state", str_from(state_names[h->state]));
     json_flag(w, "unrestricted", h->unrestricted);
     json_flag(w, "of_team", h->is_of_team);
+    json_flag(w, "had_revocation", h->had_revocation);
     registry_encode_grants(w, h->grants, h->grant_count);
     registry_encode_labels(w, h->labels, h->label_count);
     json_int(w, "joins", h->joins);
@@ -244,6 +245,7 @@ int registry_decode_host(struct str json, struct arena *a, struct registry_host 
                                               : REGISTRY_EJECTED;
     h.unrestricted = node_is_true(m, "unrestricted");
     registry_decode_grants(m, a, &h.grants, &h.grant_count);
+    h.had_revocation = node_is_true(m, "had_revocation");
     h.is_of_team = node_is_true(m, "of_team");
     for (size_t i = 0; i < h.grant_count; i++)
         h.is_of_team |= str_eq(h.grants[i].service, STR("*"));

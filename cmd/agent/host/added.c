@@ -1,5 +1,6 @@
 #include "cmd/agent/host/added.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -70,10 +71,41 @@ static void remove_marks(const char *state_dir, struct str file, struct arena *a
     }
 }
 
+/* Does the agent have the service of this file already, as from a file that it replaces? */
+static bool is_declared(const struct agent_state *a, struct str file, struct arena *arena)
+{
+    for (size_t i = 0; i < a->local.written_count; i++) {
+        if (str_eq(file_of_service(&a->local.services[i], arena), file))
+            return true;
+    }
+    return false;
+}
+
+/* A service may leave services.d while it is refused. */
+static void remove_stale_marks(const struct agent_state *a)
+{
+    struct arena arena;
+    DIR *folder;
+
+    arena_init(&arena);
+    folder = opendir(path_of(a->settings.state_dir, STR(""), "", &arena));
+    for (const struct dirent *e; folder && (e = readdir(folder));) {
+        const struct str name = str_from(e->d_name);
+        const struct str file = str_sub(name, 0, name.n - MIN(name.n, strlen(REFUSED)));
+
+        if (str_ends(name, STR(REFUSED)) && !is_declared(a, file, &arena))
+            remove_marks(a->settings.state_dir, file, &arena);
+    }
+    if (folder)
+        (void)closedir(folder);
+    arena_done(&arena);
+}
+
 void added_mark_tentative(struct agent_state *a)
 {
     const char *dir = a->settings.state_dir;
 
+    remove_stale_marks(a);
     for (size_t i = 0; i < a->local.written_count; i++) {
         struct local_service *s = &a->local.services[i];
 
@@ -173,16 +205,6 @@ static bool is_valid(const struct agent_state *a, const struct services_change *
         else
             finding_print(x, report);
         buf_addc(report, '\n');
-    }
-    return false;
-}
-
-/* Does the agent have the service of this file already, as from a file that it replaces? */
-static bool is_declared(const struct agent_state *a, struct str file, struct arena *arena)
-{
-    for (size_t i = 0; i < a->local.written_count; i++) {
-        if (str_eq(file_of_service(&a->local.services[i], arena), file))
-            return true;
     }
     return false;
 }

@@ -209,6 +209,7 @@ static void dispatch(struct link *l, enum message_type type, const struct node *
         commit_on_commit(l, msg);
         break;
     case MESSAGE_REFUSED:
+        l->uplink.never_revoked = node_is_true(msg, "neverRevoked");
         add_refusal(l, node_text(msg, "namespace"), node_text(msg, "service"),
                     node_text(msg, "detail"));
         break;

@@ -8,6 +8,7 @@
 #include "cmd/agent/ports/port_owners.h"
 #include "cmd/agent/state/state_file.h"
 #include "cmd/agent/state/transition.h"
+#include "cmd/agent/state/uplink.h"
 #include "mesh/base/bounded.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -473,7 +474,8 @@ void retained_ports_follow_server(struct retained_ports *r)
 
             if (inbound_port_of(s) != p->port)
                 continue;
-            if (agent_is_refused(a, s) && added_make_tentative(a, s))
+            if (agent_is_refused(a, s) && a->uplink && a->uplink->never_revoked &&
+                added_make_tentative(a, s))
                 is_refused = true;
             else
                 is_claimed = true;

@@ -19,6 +19,7 @@ struct uplink {
     char clock_skew[256]; /* a sentence about a skew that breaks certificates, or "" */
     bool is_registering;  /* no server has answered the last change of the services yet */
     char refusals[2048];  /* of its last answer: a line "NAMESPACE/NAME: why" for each */
+    bool never_revoked;   /* with a refusal, the server has said that the host has lost no grant */
     uint64_t offers_sent; /* hellos and registrations */
     uint64_t offers_answered; /* offers_sent at the last answer */
     uint64_t offers_known;    /* offers_sent of the last one that the callers have */

@@ -23,6 +23,7 @@
 
 static void send_refusal(struct session *x, const struct refusal *one)
 {
+    const struct registry_host *h = registry_host(x->server->registry, str_from(x->host_id));
     struct json_writer w;
     struct buf b;
 
@@ -33,6 +34,7 @@ static void send_refusal(struct session *x, const struct refusal *one)
     json_str(&w, "namespace", one->ns);
     json_str(&w, "service", one->service);
     json_str(&w, "detail", one->detail);
+    json_flag(&w, "neverRevoked", h && !h->had_revocation);
     json_end(&w);
     session_send(x, &b);
 }

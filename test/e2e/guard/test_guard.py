@@ -438,6 +438,9 @@ def test_a_missing_grant_closes_only_a_port_that_the_mesh_has_served(when):
         restart()
         assert kept.works() and Connection(m, 9000).works()
         m.start_server()
+        assert h.service("gone", 8085).weft("agent", "reload").returncode == 6
+        (h.config / "services.d/gone.ini").unlink()
+        h.weft("agent", "reload")
 
         m.control.weft("host", "grant", "web", "echo").check_returncode()
         wait_until("the agent has its rules", lambda: not list(h.state.glob("**/*.refused")))
@@ -447,6 +450,9 @@ def test_a_missing_grant_closes_only_a_port_that_the_mesh_has_served(when):
             step()
             wait_until("it stays closed", lambda: "port 9000 is closed" in problems(h))
             assert not is_served(m, 9000) and "as it was" not in problems(h)
+        for command in ("grant", "revoke"):
+            m.control.weft("host", command, "web", "gone").check_returncode()
+        assert "port 8085 is closed" in h.service("gone", 8085).weft("agent", "reload").stderr
 
 
 def test_a_new_service_waits_for_its_rules_and_so_does_one_whose_labels_add_a_policy(plain):
