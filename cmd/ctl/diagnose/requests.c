@@ -93,7 +93,9 @@ static void report_silent_hosts(struct requests *r, const struct call *c)
 
 int requests_unreachable(const struct requests *r, const struct err *err)
 {
-    if (!r->at_agent || machine_has_no_mesh(r->args))
+    const bool has_no_mesh = machine_has_no_mesh(r->args);
+
+    if (!r->at_agent)
         return command_failed(err);
     if (access(r->socket, W_OK) && errno == EACCES) {
         fprintf(stderr, "weft: permission denied: %s is for root and the group weft; use sudo\n",
@@ -105,11 +107,12 @@ int requests_unreachable(const struct requests *r, const struct err *err)
                         "command; see its access log\n");
         return EXIT_UNREACHABLE;
     }
-    fprintf(stderr, "weft: neither a server nor an agent answers on this host\n");
+    fprintf(stderr, "weft: %s\n",
+            has_no_mesh ? err->text : "neither a server nor an agent answers on this host");
     if (machine_has_agent(r->args))
         fprintf(stderr, "weft: start the agent with systemctl start weft-agent; journalctl -u "
                         "weft-agent says why it has stopped\n");
-    else
+    else if (!has_no_mesh)
         fprintf(stderr, "weft: weft doctor says what is missing\n");
     left_running_print(args_path(r->args, "state-dir", "WEFT_STATE_DIR", "/var/lib/weft"));
     return EXIT_UNREACHABLE;
