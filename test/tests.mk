@@ -17,7 +17,8 @@
 # make mutants      take each guard of test/mutants/guards.txt out of a copy; its test must fail. M=WORD selects rows
 # make e2e          the real binary in network namespaces (root); T=tcp selects a file, T=guard/ a folder
 # make repeat       run the end-to-end file T until it fails, at most TIMES (20) times (root)
-# make moving-in    thirteen hosts with programs of Debian join a mesh under load (root; ten minutes)
+# make moving-in    programs of Debian, registered as weft service discover proposes, beside a control without weft
+#                   (root; twelve minutes, of which WATCH_SECONDS sets ten)
 # make soak         threads under load for SOAK_SECONDS (30), under ThreadSanitizer or with SOAK_MODE=asan
 # make fresh        demo and check in new Debian 12 and 13 roots (root, debootstrap); FRESH=trixie selects one,
 #                   and FRESH_AS=user or container only the row with those rights
@@ -201,8 +202,9 @@ programs: all
 	$(Q)/usr/bin/python3 test/harness/grpc_peers.py
 	$(Q)test/lint/style.sh --install
 
-moving-in: all
-	$(Q)CHECK_LONG=1 /usr/bin/python3 -m pytest -q -p no:cacheprovider test/e2e/install/test_migration.py
+moving-in:
+	$(Q)$(PACKAGES) install $(BUILD) demo package check test
+	$(Q)CHECK_LONG=1 $(MAKE) --no-print-directory e2e T=proposals
 
 demo:
 	$(Q)$(PACKAGES) install $(BUILD) demo $(if $(filter-out 1,$(SERVERS)),etcd)

@@ -1,6 +1,6 @@
 """Programs that work together move into the mesh, host by host and unchanged, and their callers notice nothing.
 
-A few of them here; `make moving-in` (CHECK_LONG) takes everything of programs.py, on thirteen hosts.
+A few of them here; with CHECK_LONG, everything of programs.py, on thirteen hosts.
 """
 
 import json
