@@ -174,28 +174,21 @@ static void print_name(const struct port_listener *l, struct buf *out)
         buf_printf(out, "port-%u", l->at.port);
 }
 
-/* Return the protocol of a well-known program for which detection is slow or wrong, or NULL. */
-static const char *protocol_of(const struct port_listener *l)
+/* Return the protocol of a well-known port at which detection fails or is slow. */
+static const char *protocol_at(uint16_t port)
 {
+    /* The server speaks first in FTP, SMTP, POP3, NNTP, IMAP, DICT, Subversion, Sieve, NATS, Munin
+     * and VNC. */
     static const struct {
-        const char *protocol, *ports, *programs;
-    } rows[] = {
-        {"mysql", "3306", "mariadbd mysqld"},
-        {"redis", "6379", ""},
-        {"mongo", "27017", ""},
-        {"tcp", "5432", ""},
-        /* The server speaks first: FTP, SMTP, POP3, NNTP, IMAP, DICT, Subversion, Sieve, NATS,
-         * Munin and VNC. */
-        {"tcp", "21 25 587 110 119 143 2628 3690 4190 4222 4949 5900", ""},
-        /* They speak HTTP, but are no web servers: printers, forward proxies and audio streams. */
-        {"tcp", "631 3128 3142 8118", "icecast icecast2"},
-    };
-    char port[8];
+        uint16_t port;
+        const char *protocol;
+    } rows[] = {{21, "tcp"},   {25, "tcp"},   {110, "tcp"},    {119, "tcp"},
+                {143, "tcp"},  {587, "tcp"},  {2628, "tcp"},   {3306, "mysql"},
+                {3690, "tcp"}, {4190, "tcp"}, {4222, "tcp"},   {4949, "tcp"},
+                {5432, "tcp"}, {5900, "tcp"}, {6379, "redis"}, {27017, "mongo"}};
 
-    (void)snprintf(port, sizeof(port), "%u", l->at.port);
     for (size_t i = 0; i < COUNT(rows); i++) {
-        if (str_has_word(str_from(rows[i].ports), str_from(port)) ||
-            str_has_word(str_from(rows[i].programs), str_from(l->program)))
+        if (rows[i].port == port)
             return rows[i].protocol;
     }
     return NULL;
@@ -214,7 +207,7 @@ static bool is_taken(const struct files *x, struct str names, struct str name)
 
 static void print_section(const struct port_listener *l, struct str name, bool has_address)
 {
-    const char *protocol = protocol_of(l);
+    const char *protocol = protocol_at(l->at.port);
     char at[ADDR_TEXT_MAX];
 
     printf("# %s%s%s%s listens at %s\n", *l->program ? l->program : "a hidden program",
@@ -239,7 +232,7 @@ static void write_item(struct json_writer *w, const struct port_listener *l, str
     json_uint(w, "port", l->at.port);
     if (has_address)
         json_cstr(w, "address", addr_format_ip(&l->at, at));
-    json_str_if(w, "protocol", str_from(protocol_of(l)));
+    json_str_if(w, "protocol", str_from(protocol_at(l->at.port)));
     json_str_if(w, "program", str_from(l->program));
     json_str_if(w, "unit", str_from(l->unit));
     json_end(w);
