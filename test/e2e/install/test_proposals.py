@@ -171,11 +171,11 @@ def test_programs_and_their_clients_notice_nothing(record_property):
             call_all(both)
         with contextlib.suppress(Failed):  # some programs buffer their logs
             wait_until("the logs are written", lambda: not surprises(*both), every=3)
-        check_control(plain)
         if found := surprises(*both):
             pytest.fail("\n".join(found), pytrace=False)
+        check_control(plain)
         status = meshed.control.must("weft", "status")
-        assert status.split()[:2] == ["status", "OK"], status
+        assert status.split()[:2] == ["status", "OK:"], status
         lines = sum((now - plain.earlier[name]).total() for name, now in plain.read_logs().items())
         record_property(
             "figure", f"{len(PROGRAMS)} programs at {len(ports)} ports, {lines} lines logged in {SECONDS} s"
