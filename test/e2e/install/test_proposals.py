@@ -175,7 +175,8 @@ def test_programs_and_their_clients_notice_nothing(record_property):
             pytest.fail("\n".join(found), pytrace=False)
         check_control(plain)
         status = meshed.control.must("weft", "status")
-        assert status.split()[:2] == ["status", "OK:"], status
+        notes = re.findall(r"^note: .*", status, re.M)
+        assert re.match(r"status +OK", status) and len(notes) == 1 and "data connections of FTP" in notes[0], status
         lines = sum((now - plain.earlier[name]).total() for name, now in plain.read_logs().items())
         record_property(
             "figure", f"{len(PROGRAMS)} programs at {len(ports)} ports, {lines} lines logged in {SECONDS} s"
