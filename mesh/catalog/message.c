@@ -70,7 +70,9 @@ static const struct {
                          {NULL, "epoch:string server:string reset:boolean diverged:boolean "
                                 "stamp:string storeSeq:number drop:string features:array"}},
     [MESSAGE_NAME] = {"name", {NULL, "name:string namespace:string commonServices:string"}},
-    [MESSAGE_REFUSED] = {"refused", {NULL, "namespace:string service:string detail:string"}},
+    [MESSAGE_REFUSED] = {"refused",
+                         {NULL,
+                          "namespace:string service:string detail:string neverRevoked:boolean"}},
     [MESSAGE_REGISTERED] = {"registered", {NULL, ""}},
     [MESSAGE_WITHHELD] = {"withheld", {NULL, "items:array"}},
     [MESSAGE_CHANGES] = {"changes", {NULL, "items:array zstd:string"}},
