@@ -9,6 +9,7 @@
 #include "test/fuzz/isolation.h"
 
 #include "cmd/agent/consul/consul.h"
+#include "cmd/agent/health/readiness.h"
 #include "cmd/agent/state/state.h"
 #include "cmd/agent/state/state_file.h"
 #include "cmd/agent/state/uplink.h"
@@ -120,6 +121,7 @@ static void host_open(bool has_previous)
                               .self.address = {.family = 4, .ip = {192, 0, 2, 5}},
                               .listings = listings};
     map_init(&a->refused);
+    a->readiness = readiness_new(a, NULL);
     CHECK_INT(agent_settings_read(host.dir, host.dir, "s", NULL, &a->settings, &err), 0);
     a->settings.marks.own = 0; /* a mark needs a capability */
     a->settings.consul_api = api_address;
@@ -137,6 +139,7 @@ static void host_close(void)
     struct err err;
 
     consul_free(host.consul);
+    readiness_free(a->readiness);
     serve_free(host.mock);
     resolver_free(host.tools.resolver);
     loop_turn(a->loop, 0);
