@@ -397,7 +397,7 @@ static bool has_moved(const struct volumes *all, const struct volume *v, int64_t
 {
     int64_t count = end - v->since_step - 1, latest_count = MIN(count, LEAST_STEPS),
             before = v->since_step - count / 2 - 1; /* the beginning is vague */
-    double own = latest(v, end) - v->usual;
+    double own = latest(v, end) - v->usual, earlier, later, missing;
     const struct map_entry *e;
 
     for (size_t i = 0; (e = map_each(&all->by_party, &i));) {
@@ -407,9 +407,15 @@ static bool has_moved(const struct volumes *all, const struct volume *v, int64_t
             makes_up_for(own, mean(other, before, count), mean(other, end, latest_count)))
             return true;
     }
-    /* Members may make far more calls than the one that has joined. */
-    return r->rate_inside && v->state == VOLUME_SILENT &&
-           mean_inside(v, end, count, r) - mean_inside(v, before, count, r) >= -own / 2;
+    if (!r->rate_inside || v->state != VOLUME_SILENT)
+        return false;
+    earlier = mean_inside(v, before, count, r);
+    later = mean_inside(v, end, count, r);
+    missing = -own / 2 - (later - earlier);
+    /* Members may make far more calls than the one that has joined, and their number varies by
+     * chance. While the shortfall is within three standard deviations, wait for more steps. */
+    return missing <= 0 ||
+           (count < BLOCK_STEPS && missing * missing < 9 * (earlier + later) / (double)count);
 }
 
 static void look_for_change(const struct volumes *all, struct volume *v, int64_t end,

@@ -115,19 +115,33 @@ static const struct day healthy_days[] = {
 };
 /* clang-format on */
 
+static void check_healthy(const struct day *d, unsigned seed)
+{
+    const struct node *found;
+
+    world_begin(seed);
+    world_run_until(d->flows, d->seconds);
+    found = world_findings(INCIDENTS_ALL)->first;
+    if (found)
+        fail_msg("%s, seed %u: %.*s", d->name, seed, STR_ARG(node_text(found, "text")));
+    world_end();
+}
+
 TEST(a_healthy_day_raises_nothing)
 {
-    for (unsigned i = 0; i < COUNT(healthy_days) * SEEDS; i++) {
-        const struct day *d = &healthy_days[i / SEEDS];
-        const struct node *found;
+    for (unsigned i = 0; i < COUNT(healthy_days) * SEEDS; i++)
+        check_healthy(&healthy_days[i / SEEDS], i);
+}
 
-        world_begin(i);
-        world_run_until(d->flows, d->seconds);
-        found = world_findings(INCIDENTS_ALL)->first;
-        if (found)
-            fail_msg("%s, seed %u: %.*s", d->name, i, STR_ARG(node_text(found, "text")));
-        world_end();
-    }
+/* With some seeds, the other members make fewer calls by chance just when one joins. */
+TEST(a_caller_that_joins_is_not_silent_by_chance)
+{
+    const struct day *d = healthy_days;
+
+    while (strcmp(d->name, "a caller joins the mesh") != 0)
+        d++;
+    for (unsigned seed = 140; seed < 180; seed++)
+        check_healthy(d, seed);
 }
 
 /* ---- incidents ---- */
