@@ -178,10 +178,11 @@ static bool has_lost_service(const struct judge *j, const struct history_key *k,
     c = history_sum(h, last->start_ms - BASELINE_MS, served_ms + 1, is_of_pair, &pair);
     if (calls_served(&c) < MISSED_CALLS)
         return false;
-    c = history_sum(h, j->calls.longer->from_ms, j->at_ms + 1, is_of_pair, &pair);
-    if (calls_served(&c) > 0 &&
+    /* Wait for ten of the intervals at which it used to be served. */
+    c = history_sum(h, served_ms - FINDINGS_LONGER_MS, served_ms + 1, is_of_pair, &pair);
+    if (served_ms >= j->calls.longer->from_ms &&
         j->at_ms - served_ms <=
-            10 * FINDINGS_LONGER_MS / (int64_t)calls_served(&c) + HISTORY_STEP_MS)
+            10 * FINDINGS_LONGER_MS / (int64_t)MAX(calls_served(&c), 1) + HISTORY_STEP_MS)
         return false;
     c = history_sum(h, last->start_ms - length_ms, last->start_ms, is_of_pair, &pair);
     return is_entrance(&k->name.edge.from) ||
