@@ -133,6 +133,7 @@ bool flap_service(const struct step *s)
     mesh_run(s->host, "weft agent reload");
     report_typed("# its health changes 20 times at once, and then every 0.7 s for %d s",
                  FLAP_MS / 1000);
+    judge_note_pacing(system_now_ms() + FLAP_MS);
     thread_start(flap, (void *)(uintptr_t)s->host);
     thread_sleep(500);
     return true;

@@ -6,6 +6,7 @@
 #define OUTAGE_CALLS 12
 #define RECENT_MS    5000
 #define LISTING_MS   1000 /* until Consul's API shows a change, which passes through the server */
+#define PACED_MS     1400 /* between the registrations of a host that has used up its allowance */
 
 static struct {
     struct promise promise;
@@ -20,6 +21,7 @@ static struct {
     const char *blamed;
 } applications[APPLICATIONS];
 
+static int64_t paced_until_ms;
 static int64_t settled_ms; /* NEVER while there is a fault */
 static int64_t ended_ms;
 static bool awaits_server;
@@ -103,8 +105,15 @@ void judge_follow_health(enum service_id application)
     }
 }
 
+void judge_note_pacing(int64_t until_ms)
+{
+    paced_until_ms = until_ms;
+}
+
 void judge_end_operation(void)
 {
+    const int64_t listing_ms = LISTING_MS + (system_now_ms() < paced_until_ms ? PACED_MS : 0);
+
     judge_follow();
     ended_ms = system_now_ms();
     renamed.ended_ms = MIN(renamed.ended_ms, ended_ms);
@@ -112,7 +121,7 @@ void judge_end_operation(void)
         settled_ms = ended_ms + JUDGE_RECOVERY_MS;
     for (unsigned i = 0; i < ROUTES; i++) {
         const bool waits = awaits_server || !follows_health_alone(i);
-        const int64_t lag_ms = judge_route(i).caller == CALLER_CONSUL ? LISTING_MS : 0;
+        const int64_t lag_ms = judge_route(i).caller == CALLER_CONSUL ? listing_ms : 0;
 
         if (routes[i].binds_ms == NEVER)
             routes[i].binds_ms = MAX(waits ? settled_ms : 0, ended_ms + lag_ms);

@@ -27,6 +27,8 @@ bool judge_expects_service(enum service_id application);
 bool judge_is_new(unsigned route);
 /* All new promises wait until the mesh is settled, because callers may lack a change. */
 void judge_await_server(void);
+/* Until then, registrations may wait for their allowance. Only Consul's lists depend on them. */
+void judge_note_pacing(int64_t until_ms);
 /* Calls to an application may fail for this time, or for NEVER until it is called again. */
 void judge_excuse(enum service_id application, int64_t ms);
 /* They may fail until the operation has ended, and then count as new promises. */
