@@ -53,15 +53,30 @@ bool withdrawn_is_server_informed(const struct cluster_table *t, int64_t now_ms)
     return RELAXED_GET(t->has_server) && now_ms - RELAXED_GET(t->server_since_ms) >= INFORMED_MS;
 }
 
+/* Return the latest that the probes have reported. */
+static int64_t last_promotion_ms(const struct shown_set *s)
+{
+    int64_t last_ms = 0;
+
+    for (size_t i = 0; i < count_all(s->set); i++)
+        last_ms = MAX(last_ms, (int64_t)RELAXED_GET(s->blocks[i]->withdrawn.promoted_ms));
+    return last_ms;
+}
+
 bool withdrawn_is_server_late(const struct cluster_view *v)
 {
     const int64_t usual_ms = withdrawn_is_server_informed(v->table, v->now_ms) ? REPORT_MS : 0;
+    const struct withdrawn_state *s;
     int64_t since_ms;
 
     if (!v->set->has_one_holder || v->listed->set->count == 0)
         return false;
-    since_ms = RELAXED_GET(v->listed->blocks[0]->withdrawn.disclaimed_ms);
-    return since_ms && v->now_ms - since_ms >= usual_ms;
+    s = &v->listed->blocks[0]->withdrawn;
+    since_ms = RELAXED_GET(s->disclaimed_ms);
+    if (since_ms && v->now_ms - since_ms >= usual_ms)
+        return true;
+    return (RELAXED_GET(s->is_refusing) || RELAXED_GET(s->has_failed)) &&
+           last_promotion_ms(v->listed) > (int64_t)v->set->role_term;
 }
 
 /* A server may not have heard of the holder's promotion yet, as after its own start. Until it has,
@@ -72,16 +87,6 @@ static bool is_unknown_holder(const struct endpoint_set *set, const struct endpo
     return (has_old_choice || e->is_standby ||
             RELAXED_GET(s->promoted_ms) > (int64_t)set->role_term) &&
            !e->is_last_resort && RELAXED_GET(s->found_ms) && !RELAXED_GET(s->is_refusing);
-}
-
-/* Return the latest that the probes have reported. */
-static int64_t last_promotion_ms(const struct shown_set *s)
-{
-    int64_t last_ms = 0;
-
-    for (size_t i = 0; i < count_all(s->set); i++)
-        last_ms = MAX(last_ms, (int64_t)RELAXED_GET(s->blocks[i]->withdrawn.promoted_ms));
-    return last_ms;
 }
 
 /* Has the server named a holder that this agent has seen give up the role? */

@@ -80,7 +80,8 @@ struct shown_set *withdrawn_correct(struct shown_set *listed, const struct shown
 /* True if a server has been connected long enough to have heard from the instances' hosts too. */
 bool withdrawn_is_server_informed(const struct cluster_table *t, int64_t now_ms);
 /* True if the server's holder of an exclusive role has given it up, and the server has not said so
- * in its usual time. A session with a server that is cut off or paused ends only much later. */
+ * in its usual time; or if that holder is down, and the server does not know of the last promotion.
+ * A session with a server that is cut off or paused ends only much later. */
 bool withdrawn_is_server_late(const struct cluster_view *v);
 /* Discard a holder that this agent found and the server has rejected. Call only while the server is
  * informed, and not late. */

@@ -1,7 +1,7 @@
 /* Probes that ask an endpoint's agent whether it serves: a TLS handshake by the service's name,
  * which the application does not see. Only calls and open connections start them. All instances of
- * an exclusive role are probed while no server would report a promotion, and while the server
- * names another holder than this agent has found.
+ * an exclusive role are probed while no server would report a promotion, while none serves, and
+ * while the server names another holder than this agent has found.
  */
 #include <errno.h>
 
@@ -216,9 +216,9 @@ bool withdrawn_probe(struct worker *w, const struct cluster *c, struct str ident
                     withdrawn_is_server_late(v));
     if (v->set->has_one_holder && !watches_role)
         withdrawn_forget_rejected(w, v);
-    watches_role |= differs_from_server(v);
     endpoint_uses_refresh(v, c, v->now_ms);
     is_seeking = !withdrawn_has_serving(v, NULL);
+    watches_role |= differs_from_server(v) || (v->set->has_one_holder && is_seeking);
     for (size_t i = 0; i < v->set->count + v->set->withdrawn_count; i++) {
         const struct endpoint *e = &v->set->endpoints[i];
         const bool is_watched = watches_role && e->is_mesh && !e->ignores_health;

@@ -307,6 +307,25 @@ def test_the_other_primary_takes_over_while_the_server_is_silent(m):
         m.server_process.popen.send_signal(signal.SIGCONT)
 
 
+def test_a_rejected_node_that_is_promoted_takes_over_while_the_server_is_silent(m):
+    a, b = m["a"], m["b"]
+    restart_as_primary(b)
+    wait_problems(m, "role-conflict", "role-vacant")
+    reach(m, "db", "a primary")
+    time.sleep(15)  # until the caller relies on the server alone
+    m.server_process.popen.send_signal(signal.SIGSTOP)
+    try:
+        set_role(b, "replica")
+        wait_checks(b)
+        a.apps[f"node-{PORT}"].kill()
+        set_role(b, "primary")
+        reach_soon(m, "b primary")
+    finally:
+        m.server_process.popen.send_signal(signal.SIGCONT)
+        a.apps[f"node-{PORT}"].kill()
+        start_node(a)
+
+
 @pytest.mark.parametrize("fault", ["mute", "full"])
 def test_a_primary_that_does_not_answer_keeps_its_sessions_until_it_has_a_successor(m, fault):
     session = reach(m, "db", "a primary")
