@@ -46,6 +46,7 @@ NEEDS = {
     "packets": "packet sockets (CAP_NET_RAW, CONFIG_PACKET)",
 }
 ONLY_FOR_ROOT = {"root", "user_ids", "priorities"}
+FIREWALLS = {"nftables", "iptables_nft", "iptables_legacy", "capture"}
 
 # What the harness does for each host.
 HOST = """

@@ -9,9 +9,11 @@ others need root with all its rights. With those rights and CI=true, a test that
 """
 
 import argparse
+import dataclasses
 import fcntl
 import fnmatch
 import os
+import shutil
 import subprocess
 import sys
 import time
@@ -98,6 +100,9 @@ def record_durations(table: Table) -> int:
 def prepare_machine(is_only_check: bool) -> None:
     """Say what is lacking before anything is built, and end if the groups cannot do without it."""
     machine = probe.examine()
+    # Their absence says nothing about the kernel. The first job installs them, and each test looks again.
+    if not (shutil.which("nft") and shutil.which("iptables")):
+        machine = dataclasses.replace(machine, lacks=machine.lacks - probe.FIREWALLS)
     for line in machine.describe():
         print(line)
     if not is_only_check and (machine.way != "root" or machine.lacks & {"root", "ipv6_loopback"}):
