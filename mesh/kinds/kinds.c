@@ -4,6 +4,7 @@
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/gateway.h"
+#include "mesh/kinds/gateway_api.h"
 #include "mesh/kinds/identity_provider.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/mesh_networks.h"
@@ -49,6 +50,11 @@
     "mesh.istio.io",                                                                               \
     {                                                                                              \
         "v1alpha1"                                                                                 \
+    }
+#define GATEWAY_API                                                                                \
+    GWAPI_GROUP,                                                                                   \
+    {                                                                                              \
+        "v1", "v1beta1", "v1alpha3", "v1alpha2"                                                    \
     }
 /* Kinds of our own. */
 #define WEFT                                                                                       \
@@ -132,6 +138,24 @@ static const struct kind kinds[KIND_COUNT] = {
     [KIND_SERVICE_ACCOUNT] = {KIND_SERVICE_ACCOUNT, "ServiceAccount", "serviceaccount", "serviceaccounts", {"sa"}, CORE, true, NULL, FIELD_BUILT,
         NULL,
         "An account: the last part of an identity."},
+    [KIND_KUBERNETES_GATEWAY] = {KIND_KUBERNETES_GATEWAY, "KubernetesGateway", "kubernetesgateway", "kubernetesgateways", {"gtw"}, GATEWAY_API, true, NULL, FIELD_NOT_YET,
+        NULL,
+        "A kind of the Kubernetes Gateway API."},
+    [KIND_HTTP_ROUTE] = {KIND_HTTP_ROUTE, "HTTPRoute", "httproute", "httproutes", {NULL}, GATEWAY_API, true, NULL, FIELD_NOT_YET,
+        NULL,
+        "A kind of the Kubernetes Gateway API."},
+    [KIND_GRPC_ROUTE] = {KIND_GRPC_ROUTE, "GRPCRoute", "grpcroute", "grpcroutes", {NULL}, GATEWAY_API, true, NULL, FIELD_NOT_YET,
+        NULL,
+        "A kind of the Kubernetes Gateway API."},
+    [KIND_TLS_ROUTE] = {KIND_TLS_ROUTE, "TLSRoute", "tlsroute", "tlsroutes", {NULL}, GATEWAY_API, true, NULL, FIELD_NOT_YET,
+        NULL,
+        "A kind of the Kubernetes Gateway API."},
+    [KIND_TCP_ROUTE] = {KIND_TCP_ROUTE, "TCPRoute", "tcproute", "tcproutes", {NULL}, GATEWAY_API, true, NULL, FIELD_NOT_YET,
+        NULL,
+        "A kind of the Kubernetes Gateway API."},
+    [KIND_REFERENCE_GRANT] = {KIND_REFERENCE_GRANT, "ReferenceGrant", "referencegrant", "referencegrants", {"refgrant"}, GATEWAY_API, true, NULL, FIELD_NOT_YET,
+        NULL,
+        "A kind of the Kubernetes Gateway API."},
 };
 
 /* clang-format on */

@@ -31,8 +31,25 @@ enum kind_id {
     KIND_IDENTITY_PROVIDER,
     KIND_NAMESPACE,
     KIND_SERVICE_ACCOUNT,
+    /* The Kubernetes Gateway API: gateway_api.h */
+    KIND_KUBERNETES_GATEWAY, /* struct gwapi_gateway */
+    KIND_HTTP_ROUTE,         /* these four: struct gwapi_route */
+    KIND_GRPC_ROUTE,
+    KIND_TLS_ROUTE,
+    KIND_TCP_ROUTE,
+    KIND_REFERENCE_GRANT, /* struct gwapi_grant */
     KIND_COUNT,
 };
+
+static inline bool kind_is_gateway_api(enum kind_id id)
+{
+    return id >= KIND_KUBERNETES_GATEWAY && id <= KIND_REFERENCE_GRANT;
+}
+
+static inline bool kind_is_route(enum kind_id id)
+{
+    return id >= KIND_HTTP_ROUTE && id <= KIND_TCP_ROUTE;
+}
 
 struct kind {
     enum kind_id id;
@@ -41,7 +58,7 @@ struct kind {
     const char *plural;      /* "virtualservices" */
     const char *shorts[3];   /* "vs"; NULL-ended */
     const char *group;       /* "networking.istio.io"; "" is core */
-    const char *versions[4]; /* newest first, NULL-ended; encode writes the first */
+    const char *versions[5]; /* newest first, NULL-ended; encode writes the first */
     bool is_namespaced;
     const struct schema *spec; /* NULL: the kind has no spec */
     enum field_status status;  /* NOT_YET: read and checked in full, and refused with WEFT1601 */

@@ -600,6 +600,12 @@ static void check_document(struct confine_review *r)
     case KIND_MESH_NETWORKS:
     case KIND_IDENTITY_PROVIDER:
     case KIND_PROXY_CONFIG:
+    case KIND_KUBERNETES_GATEWAY:
+    case KIND_HTTP_ROUTE:
+    case KIND_GRPC_ROUTE:
+    case KIND_TLS_ROUTE:
+    case KIND_TCP_ROUTE:
+    case KIND_REFERENCE_GRANT:
     case KIND_COUNT:
         review_refuse(r, STR("this kind"), "configures the mesh or its agents");
         return;
