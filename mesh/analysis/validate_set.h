@@ -14,6 +14,7 @@
 
 struct check;
 struct credential;
+struct derivation;
 
 enum workload_role { ROLE_OF_SERVICE = 1, ROLE_OF_GATEWAY = 2, ROLE_OF_ENTRY = 4 };
 
@@ -60,6 +61,9 @@ struct validate_index;
 struct validate_index *validate_index_new(struct str domain);
 void validate_index_free(struct validate_index *x);
 void validate_index_set(struct validate_index *x, struct object *o, bool is_added);
+/* Replace the derived documents in the index by those of `d`, which is of the index's documents.
+ * The index borrows it; the previous one must still be alive. */
+void validate_index_set_derivation(struct validate_index *x, const struct derivation *d);
 /* Return the document of that kind and name, or NULL. */
 struct object *validate_index_find(const struct validate_index *x, const struct object_meta *m);
 
