@@ -184,7 +184,7 @@ void reference_index(struct buf *out)
                   "| Kind | Field | Reason, or what to use instead |\n|---|---|---|\n");
     put_messages_of_kinds(out, put_unsupported_fields);
     buf_adds(out, "\nThe same code refuses `metadata.generateName`, the fields of a ServiceAccount, a "
-                  "`targetRef` to a kind of\nthe Kubernetes Gateway API, `HTTP_PROXY` in a Sidecar's "
+                  "`targetRef` to a\nGatewayClass, `HTTP_PROXY` in a Sidecar's "
                   "`ingress`, and the `environmentVariables` that\nconfigure Istio or Envoy. In a "
                   "MeshConfig it refuses `verifyCertificateAtClient: false`, and `chain` in\nthe "
                   "details of a client's certificate.\n");

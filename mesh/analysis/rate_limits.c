@@ -50,11 +50,11 @@ static bool has_route(const struct world *w, struct str name)
 
 static bool selects_gateway(struct world *w, const struct object *o)
 {
+    const struct policy_target *t = &((const struct rate_limit *)o->spec)->target;
     struct workload_query q = selectors_query(w, o);
 
     q.roles = ROLE_OF_GATEWAY;
-    return !policy_target_at(&((const struct rate_limit *)o->spec)->target, 0) &&
-           workloads_first(w, q);
+    return policy_target_at(t, 0) ? policy_target_has_gateway(t) : workloads_first(w, q) != NULL;
 }
 
 static bool verifies_tokens(const struct world *w, struct str ns)

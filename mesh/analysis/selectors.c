@@ -22,12 +22,25 @@ static bool has_targets(const struct object *o)
     return t && policy_target_at(t, 0);
 }
 
+static bool has_only_gateways(const struct policy_target *target)
+{
+    const struct target_ref *t;
+
+    for (size_t i = 0; (t = policy_target_at(target, i)); i++) {
+        if (!target_ref_is_gateway(t))
+            return false;
+    }
+    return true;
+}
+
 struct workload_query selectors_query(const struct world *w, const struct object *o)
 {
     struct workload_query q = {.roles = ROLES_OF_AGENTS, .ns = o->meta.ns, .labels = labels_of(o)};
     enum kind_id kind = o->meta.kind->id;
 
-    if (catalog_policy_target(o) && str_eq(q.ns, w->root_namespace))
+    if (has_targets(o) && has_only_gateways(catalog_policy_target(o)))
+        q.roles = ROLE_OF_GATEWAY;
+    else if (catalog_policy_target(o) && str_eq(q.ns, w->root_namespace))
         q.ns = STR_NONE;
     if (kind == KIND_SERVICE || kind == KIND_SERVICE_ENTRY)
         q.roles = ROLES_ALL;
@@ -94,6 +107,16 @@ static void check_selected(struct world *w, const struct check *c, const struct 
         ->hint = workloads_hint(w, q, c->f->arena);
 }
 
+static void check_gateway_target(struct world *w, const struct check *c, const struct target_ref *t)
+{
+    if (world_is_partial(w) || world_find(w, KIND_KUBERNETES_GATEWAY, c->m->ns, t->name))
+        return;
+    WARN_AS(c, FIND_NO_TARGET, check_member(t->node, "name"),
+            "there is no KubernetesGateway %.*s/%.*s", STR_ARG(c->m->ns), STR_ARG(t->name))
+        ->hint = STR("a policy must be in the namespace of its Gateway; for one of Istio's "
+                     "Gateways, use selector with the labels of the gateway");
+}
+
 static void check_targets(struct world *w, const struct check *c,
                           const struct policy_target *target)
 {
@@ -104,7 +127,9 @@ static void check_targets(struct world *w, const struct check *c,
             .roles = ROLE_OF_GATEWAY, .ns = c->m->ns, .name = t->name};
         bool is_service = str_eq(t->kind, STR("Service"));
 
-        if (is_service && workloads_first(w, named))
+        if (target_ref_is_gateway(t))
+            check_gateway_target(w, c, t);
+        else if (is_service && workloads_first(w, named))
             WARN_AS(c, FIND_NO_TARGET, check_member(t->node, "name"),
                     "%.*s is a gateway, to which nothing can be attached", STR_ARG(t->name))
                 ->hint = STR("use selector with its labels");

@@ -64,6 +64,7 @@ struct viewer {
     bool lacks_extensions; /* an agent of the first release: it would refuse everything for one TrafficExtension */
     bool lacks_guards;     /* an agent before release 0.5: mesh/view/without_guards.h */
     bool lacks_apr1;       /* one before release 0.6; likewise */
+    bool lacks_gateway_targets; /* one before release 0.8; likewise */
 };
 
 /* What a subscription to `s` would add for the host's callers, without Credentials. Returns false if
@@ -93,7 +94,7 @@ struct gateway_server;
 bool catalog_passes(const struct object *gateway, const struct gateway_server *server, const struct service *s);
 
 /* Is a policy in `ns` for this workload? One with targets: for those who offer such a service, by its name or because the
- * Service or ServiceEntry of `ns` takes them and the port; a gateway offers none. Else by the selector, where no labels take all
+ * Service or ServiceEntry of `ns` takes them and the port; a gateway offers none, and is attached by its Gateway. Else by the selector, where no labels take all
  * of the namespace, and the root namespace reaches all namespaces. Source: Istio, traffic management reference.
  * PeerAuthentication differs. */
 bool catalog_is_for(const struct catalog *c, struct str ns, const struct policy_target *t, const struct local_service *s);

@@ -1,6 +1,7 @@
 #include "mesh/catalog/entitlement.h"
 
 #include "mesh/catalog/parts.h"
+#include "mesh/kinds/gateway_api.h"
 #include "mesh/kinds/kinds.h"
 
 bool entitlement_is_common(struct str key)
@@ -71,11 +72,13 @@ bool entitlement_has_policy(const struct catalog *c, struct str ns, const struct
         return false;
     if (!policy_target_at(t, 0))
         return is_granted(s, ns, &t->selector.labels);
+    if (s->is_gateway)
+        return is_granted(s, ns, &(struct labels){&(struct label){.key = STR(GWAPI_GATEWAY_LABEL)}, 1});
     for (size_t i = 0; (ref = policy_target_at(t, i)); i++) {
         const struct object *o = catalog_target(c, ns, ref);
         const struct labels *selector = o ? catalog_service_selector(o) : NULL;
 
-        if ((!str_eq(ref->kind, STR("ServiceEntry")) && str_eq(ref->name, s->name)) ||
+        if ((str_eq(ref->kind, STR("Service")) && str_eq(ref->name, s->name)) ||
             (selector && entitlement_selects(s, ns, selector)))
             return true;
     }

@@ -134,6 +134,7 @@ static const struct {
     {"propagation", FEATURE_PROPAGATION},
     {"drain-notice", FEATURE_DRAIN_NOTICE},
     {"selectors", FEATURE_SELECTORS},
+    {"gateway-targets", FEATURE_GATEWAY_TARGETS},
 };
 
 static const char *const json_types[] = {

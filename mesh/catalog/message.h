@@ -78,6 +78,7 @@ enum message_feature {
     FEATURE_PROPAGATION = 1 << 13,
     FEATURE_DRAIN_NOTICE = 1 << 14, /* the member `announce` of a drain */
     FEATURE_SELECTORS = 1 << 15,
+    FEATURE_GATEWAY_TARGETS = 1 << 16, /* a Gateway in the targetRefs of a policy */
 };
 
 struct message {

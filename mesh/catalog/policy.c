@@ -2,6 +2,7 @@
 #include "mesh/catalog/parts.h"
 #include "mesh/document/decode.h"
 #include "mesh/kinds/authorization_policy.h"
+#include "mesh/kinds/gateway_api.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/peer_authentication.h"
 #include "mesh/kinds/proxy_config.h"
@@ -41,6 +42,8 @@ static bool is_entry(const struct target_ref *t)
 const struct object *catalog_target(const struct catalog *c, struct str ns,
                                     const struct target_ref *t)
 {
+    if (target_ref_is_gateway(t))
+        return NULL;
     return catalog_object(c, is_entry(t) ? KIND_SERVICE_ENTRY : KIND_SERVICE, ns, t->name);
 }
 
@@ -105,8 +108,10 @@ static bool is_attached(const struct catalog *c, struct str ns, const struct tar
 {
     const struct object *o = catalog_target(c, ns, t);
 
-    if (s->is_gateway || !str_eq(ns, s->ns))
+    if (s->is_gateway != target_ref_is_gateway(t) || !str_eq(ns, s->ns))
         return false;
+    if (s->is_gateway)
+        return str_eq(labels_get(&s->labels, STR(GWAPI_GATEWAY_LABEL)), t->name);
     return (!is_entry(t) && str_eq(t->name, s->name)) || offers_workload(o, s);
 }
 

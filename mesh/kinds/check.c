@@ -66,7 +66,7 @@ void check_selector(const struct check *c, const struct label_selector *s)
         WARN(c, s->node, "an empty selector takes every workload of the namespace");
 }
 
-/* What Istio lets a policy be attached to. The Kubernetes Gateway API is not read here. */
+/* What Istio lets a policy be attached to. */
 static const struct {
     const char *group, *kind;
     bool is_cluster_only;
@@ -74,7 +74,7 @@ static const struct {
     {"",                          "Service",      false},
     {"core",                      "Service",      false},
     {"networking.istio.io",       "ServiceEntry", false},
-    {"gateway.networking.k8s.io", "Gateway",      true },
+    {"gateway.networking.k8s.io", "Gateway",      false},
     {"gateway.networking.k8s.io", "GatewayClass", true },
 };
 
@@ -91,14 +91,14 @@ static void check_target_ref(const struct check *c, const struct target_ref *t)
             continue;
         if (target_kinds[i].is_cluster_only)
             FAIL(c, check_member(t->node, "kind"), FIND_UNSUPPORTED,
-                 "a %s of the Kubernetes Gateway API does not exist outside a cluster: use selector "
-                 "with the labels of the gateway",
+                 "a %s of the Kubernetes Gateway API does not exist outside a cluster: name each "
+                 "Gateway, or use selector with the labels of the gateways",
                  target_kinds[i].kind);
         return;
     }
     FAIL(c, check_member(t->node, "kind"), FIND_VALUE,
-         "a policy cannot be attached to \"%.*s\" of group \"%.*s\": use a Service of group \"\" or a "
-         "ServiceEntry of networking.istio.io",
+         "a policy cannot be attached to \"%.*s\" of group \"%.*s\": use a Service of group \"\", a "
+         "ServiceEntry of networking.istio.io or a Gateway of gateway.networking.k8s.io",
          STR_ARG(t->kind), STR_ARG(t->group));
 }
 

@@ -83,6 +83,9 @@ struct policy_target {
 
 /* The services that it is attached to, one by one; NULL: that was all, or it goes by the selector. */
 const struct target_ref *policy_target_at(const struct policy_target *t, size_t i);
+/* Such a target is the gateways that serve a Gateway of the Kubernetes Gateway API. */
+bool target_ref_is_gateway(const struct target_ref *t);
+bool policy_target_has_gateway(const struct policy_target *t); /* NULL is fine */
 
 #define POLICY_SELECTOR_ROW(s, rule)                                                               \
     {"selector", FIELD_EMBED, SCHEMA_AT(s, target.selector), .message = &match_labels_schema,      \
@@ -91,7 +94,7 @@ const struct target_ref *policy_target_at(const struct policy_target *t, size_t 
 #define POLICY_TARGETS_ROW(s, rule)                                                                \
     {"targetRefs", FIELD_MESSAGES, SCHEMA_LIST(s, target.target_refs),                             \
      .message = &target_ref_schema, .most = 16, .oneof = "target", .editor = (rule),               \
-     .meaning = "Services that it is for, in place of a selector."}
+     .meaning = "Services or Gateways that it is for, in place of a selector."}
 #define POLICY_TARGET_ROWS(s, rule)                                                                \
     POLICY_SELECTOR_ROW(s, rule),                                                                  \
     {"targetRef", FIELD_MESSAGE, SCHEMA_AT(s, target.target_ref), .message = &target_ref_schema,   \

@@ -32,7 +32,7 @@ static const struct field target_ref_fields[] = {
      .editor = EDITOR_FREE, .meaning = "API group of the target; empty for a Service."},
     {"kind", FIELD_STRING, SCHEMA_AT(target_ref, kind), .flags = FIELD_REQUIRED,
      .editor = EDITOR_FREE,
-     .meaning = "Service or ServiceEntry; the kinds of the Kubernetes Gateway API are refused."},
+     .meaning = "Service, ServiceEntry, or Gateway of the Kubernetes Gateway API."},
     {"name", FIELD_STRING, SCHEMA_AT(target_ref, name), SCHEMA_BOUNDS(1, 253),
      .flags = FIELD_REQUIRED | FIELD_BOUNDED, .editor = EDITOR_FREE,
      .meaning = "Name of the target, in the policy's own namespace."},
@@ -40,6 +40,22 @@ static const struct field target_ref_fields[] = {
      .editor = EDITOR_FREE, .meaning = "Must be left out: a policy stays within its namespace."},
 };
 SCHEMA(target_ref_schema, "PolicyTargetReference", target_ref, target_ref_fields);
+
+bool target_ref_is_gateway(const struct target_ref *t)
+{
+    return str_eq(t->kind, STR("Gateway"));
+}
+
+bool policy_target_has_gateway(const struct policy_target *t)
+{
+    const struct target_ref *ref;
+
+    for (size_t i = 0; t && (ref = policy_target_at(t, i)); i++) {
+        if (target_ref_is_gateway(ref))
+            return true;
+    }
+    return false;
+}
 
 const struct target_ref *policy_target_at(const struct policy_target *t, size_t i)
 {

@@ -74,26 +74,35 @@ static void write_document(struct view_out *x, struct node *root)
     json_write(root, 0, &x->text);
 }
 
-/* Output a document. `variant` tells a changed copy from the original, for which it is NULL. */
-static void put_variant(struct view_out *x, const struct object *o, const char *variant)
+static struct arena *arena_of_copies(struct view_out *x)
 {
+    return x->picked ? &x->picked->arena : x->arena;
+}
+
+/* Output a document. `variant` tells a changed copy from the original, for which it is NULL. A
+ * change drops only the text of the original, so that of a copy is kept under its revision. */
+static void put_variant(struct view_out *x, const struct object *from, const char *variant)
+{
+    const struct object *o = x->viewer && x->viewer->lacks_gateway_targets
+                                 ? without_gateway_targets(from, arena_of_copies(x))
+                                 : from;
     struct str key, id;
 
+    if (!o)
+        return;
     if (x->picked) {
         pick_object(x, o);
         return;
     }
     key = object_key(x, o);
-    id = variant ? arena_printf(x->arena, "%.*s %s", STR_ARG(key), variant) : key;
+    id = key;
+    if (variant || o != from)
+        id = arena_printf(x->arena, "%.*s %llu %s%s", STR_ARG(key), (unsigned long long)o->meta.revision,
+                          variant ? variant : "", o != from ? " without Gateways" : "");
     if (put_cached(x, id, key, o->meta.revision))
         return;
     write_document(x, encode_object(o, x->arena));
     put_text(x, id, key, o->meta.revision);
-}
-
-static struct arena *arena_of_copies(struct view_out *x)
-{
-    return x->picked ? &x->picked->arena : x->arena;
 }
 
 void view_put_object(struct view_out *x, const struct object *o)

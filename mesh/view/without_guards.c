@@ -1,5 +1,6 @@
 #include "mesh/view/without_guards.h"
 
+#include "mesh/catalog/parts.h"
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/kinds.h"
@@ -84,4 +85,23 @@ const struct object *without_apr1(const struct object *o, struct arena *a)
     copy = ARENA_NEW(a, struct object);
     *copy = (struct object){.meta = o->meta, .spec = to};
     return to->users_count ? copy : NULL;
+}
+
+const struct object *without_gateway_targets(const struct object *o, struct arena *a)
+{
+    const struct policy_target *from = catalog_policy_target(o);
+    struct policy_target *to;
+    struct object *copy;
+
+    if (!policy_target_has_gateway(from))
+        return o;
+    copy = ARENA_NEW(a, struct object);
+    *copy = (struct object){.meta = o->meta, .spec = arena_copy(a, o->spec, o->meta.kind->spec->size)};
+    to = (struct policy_target *)(uintptr_t)catalog_policy_target(copy);
+    *to = (struct policy_target){.target_refs = ARENA_ARRAY(a, from->target_refs_count + 1, struct target_ref)};
+    for (size_t i = 0; i < from->target_refs_count; i++) {
+        if (!target_ref_is_gateway(&from->target_refs[i]))
+            to->target_refs[to->target_refs_count++] = from->target_refs[i];
+    }
+    return to->target_refs_count ? copy : NULL;
 }

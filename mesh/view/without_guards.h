@@ -15,3 +15,6 @@
 const struct object *without_guards(const struct object *o, struct arena *a);
 /* The same for an agent that knows only bcrypt: users with another hash are left out. */
 const struct object *without_apr1(const struct object *o, struct arena *a);
+/* The same for an agent that refuses a Gateway in targetRefs: a policy keeps its other targets. A
+ * gateway of such an agent is not sent the Gateway that a policy names (view.c). */
+const struct object *without_gateway_targets(const struct object *o, struct arena *a);

@@ -6,6 +6,7 @@
 #include "mesh/format/json_writer.h"
 #include "mesh/kinds/common.h"
 #include "mesh/kinds/gateway.h"
+#include "mesh/kinds/gateway_api.h"
 #include "mesh/kinds/workload_group.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
@@ -25,9 +26,10 @@ static struct str text_of(const struct label *l, struct arena *a)
     return arena_printf(a, "%.*s=%.*s", STR_ARG(l->key), STR_ARG(l->value));
 }
 
+/* Is the value the name of a service? The label of a Gateway's name is granted like `app`. */
 static bool is_app(const struct label *l)
 {
-    return str_eq(l->key, STR("app"));
+    return str_eq(l->key, STR("app")) || str_eq(l->key, STR(GWAPI_GATEWAY_LABEL));
 }
 
 static struct label_list *list_for(struct label_row *row, const struct local_service *svc)

@@ -5,7 +5,7 @@
  *   - by an administrator, with `weft host grant HOST SERVICE:KEY=VALUE`;
  *   - by a WorkloadGroup, unless a token has carried the label;
  *   - by a token, for the hosts that were granted the service by name;
- *   - with the name, if it is `app=NAME`;
+ *   - with the name, if it is `app=NAME` or a Gateway's label with that name, which is like `app`;
  *   - when a host that may take free names registers it, or a gateway of the root namespace does,
  *     unless it is the `app` of a service that the host may not offer, or a gateway registers the
  *     label of another gateway of its namespace, or a token has carried the label;

@@ -45,6 +45,7 @@ struct viewer session_viewer(const struct session *x)
                        .wants_listings = x->wants_listings,
                        .wants_selectors = x->features & FEATURE_SELECTORS,
                        .lacks_extensions = !(x->features & FEATURE_EXTENSIONS),
+                       .lacks_gateway_targets = !(x->features & FEATURE_GATEWAY_TARGETS),
                        .lacks_apr1 = !(x->features & FEATURE_APR1),
                        .lacks_guards = !(x->features & FEATURE_REQUEST_GUARDS)};
 

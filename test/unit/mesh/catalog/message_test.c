@@ -127,7 +127,7 @@ TEST(the_features_of_each_release_are_recognized)
     CHECK_INT(features_of(buf_str(&b)),
               all | FEATURE_RECEIPTS | FEATURE_WITHHELD | FEATURE_SERVERS | FEATURE_ZSTD |
                   FEATURE_REQUEST_GUARDS | FEATURE_CONSUL | FEATURE_APR1 | FEATURE_PROPAGATION |
-                  FEATURE_DRAIN_NOTICE | FEATURE_SELECTORS);
+                  FEATURE_DRAIN_NOTICE | FEATURE_SELECTORS | FEATURE_GATEWAY_TARGETS);
     buf_done(&b);
 }
 

@@ -90,6 +90,46 @@ TEST(an_old_agent_gets_a_rule_that_refuses)
     }
 }
 
+#define NAME_LABEL "gateway.networking.k8s.io/gateway-name"
+#define ATTACHED                                                                                   \
+    RULE("Gateway", "edge", "shop",                                                                \
+         "{selector: {" NAME_LABEL ": edge}, servers: [{port: {number: 80, name: http, protocol: HTTP}, hosts: ['*']}]}") \
+    "---\napiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\n"                           \
+    "metadata: {name: staff, namespace: shop}\nspec: {targetRefs: [{kind: Service, name: reviews}, " \
+    "{group: gateway.networking.k8s.io, kind: Gateway, name: edge}]}\n"
+
+TEST(a_gateway_is_never_served_without_the_policy_that_names_it)
+{
+    static const struct {
+        const char *name, *labels;
+        bool is_gateway, is_old, gets_gateway, gets_policy;
+    } rows[] = {
+        {"front", NAME_LABEL "=edge", true, false, true, true},
+        {"front", NAME_LABEL "=edge", true, true, false, true}, /* for the Service alone */
+        {"edge", NAME_LABEL "=other", true, false, false, false},
+        {"reviews", "app=reviews", true, false, false, false},
+        {"edge", NAME_LABEL "=edge", false, false, false, false},
+        {"reviews", "app=reviews", false, false, false, true},
+        {"reviews", "app=reviews", false, true, false, true},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct world w;
+        const char *keys;
+
+        start(&w, ATTACHED, rows[i].labels, false);
+        w.own[0].name = str_from(rows[i].name);
+        w.own[0].is_gateway = rows[i].is_gateway;
+        w.viewer.lacks_gateway_targets = rows[i].is_old;
+        keys = seen(&w);
+        CHECK_INT(strstr(keys, "object/Gateway/shop/edge") != NULL, rows[i].gets_gateway);
+        CHECK_INT(strstr(keys, POLICY_KEY) != NULL, rows[i].gets_policy);
+        if (rows[i].gets_policy)
+            CHECK_INT(has_text(&w, POLICY_KEY, "\"Gateway\""), !rows[i].is_old);
+        world_done(&w);
+    }
+}
+
 TEST(the_label_of_a_document_replaces_that_of_a_registration)
 {
     struct world w;

@@ -242,6 +242,7 @@ TEST(a_gateway_needs_no_port)
     CHECK_INT(x.count, 1);
     CHECK(x.services[0].is_gateway);
     CHECK_STR(labels_get(&x.services[0].labels, STR("istio")), "ingressgateway");
+    CHECK_STR(labels_get(&x.services[0].labels, STR("gateway.networking.k8s.io/gateway-name")), "edge");
     reading_done(&x);
 }
 

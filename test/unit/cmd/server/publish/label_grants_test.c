@@ -197,6 +197,59 @@ TEST(a_network_gateway_needs_the_grant)
     server_close(&m);
 }
 
+#define NAME_LABEL "gateway.networking.k8s.io/gateway-name"
+
+TEST(the_label_of_a_gateway_comes_with_its_name)
+{
+    struct server_world m;
+    struct str edge, blog, free_host;
+
+    server_open(&m);
+    edge = server_add_host(&m, "edge", "edge");
+    blog = server_add_host(&m, "blog", "blog");
+    free_host = server_add_host(&m, "other", "");
+    server_apply(&m, NETWORKING("Gateway", "public", "{selector: {" NAME_LABEL ": edge}, " SERVERS "}"));
+    offer(&m, edge, "edge", true, "\"" NAME_LABEL "\":\"edge\"");
+    offer(&m, blog, "blog", true, "\"" NAME_LABEL "\":\"edge\"");
+    offer(&m, free_host, "other", true, "\"" NAME_LABEL "\":\"edge\"");
+    CHECK(is_sent(&m, edge, "gift.test"));
+    CHECK(!is_sent(&m, blog, "gift.test"));
+    CHECK(!is_sent(&m, free_host, "gift.test"));
+    server_close(&m);
+}
+
+/* The text for a host without the grant is a copy, which a change must replace too. */
+TEST(a_policy_without_its_secrets_follows_a_change)
+{
+#define TOKENS(issuer)                                                                             \
+    DOCUMENT("security.istio.io/v1", "RequestAuthentication", "tokens",                            \
+             "{selector: {matchLabels: {role: front}}, jwtRules: [{issuer: " issuer ", jwks: "     \
+             "'{\"keys\":[{\"kty\":\"oct\",\"k\":\"YWJj\"}]}'}]}")
+    static const char *const versions[] = {TOKENS("first.test"), TOKENS("second.test")};
+    struct server_world m;
+    struct str blog;
+
+    server_open(&m);
+    blog = server_add_host(&m, "blog", "blog");
+    offer(&m, blog, "blog", false, "\"role\":\"front\"");
+    for (size_t i = 0; i < COUNT(versions); i++) {
+        struct label labels[] = {{STR("role"), STR("front")}};
+        const struct local_service s = {.ns = STR("default"), .name = STR("blog"), .labels = {labels, 1}, .ungranted = {labels, 1}};
+        const struct viewer v = {.ns = s.ns, .services = &s, .service_count = 1, .subscriptions = &(struct map){0}};
+        const struct resource *sent;
+        struct view all = {0};
+
+        server_apply(&m, versions[i]);
+        publish(&m, blog);
+        catalog_share_view(publish_catalog(m.state.publish), &v, publish_views(m.state.publish), &all);
+        sent = map_get(&all.own.by_key, STR("object/RequestAuthentication/default/tokens"));
+        CHECK(sent && !text_has(str_from(sent->json), "YWJj"));
+        CHECK(text_has(str_from(sent->json), i ? "second.test" : "first.test"));
+        view_done(&all);
+    }
+    server_close(&m);
+}
+
 TEST(an_unrestricted_host_takes_only_free_labels)
 {
     struct server_world m;
