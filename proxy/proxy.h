@@ -19,7 +19,7 @@
 #include "mesh/os/loop.h"
 #include "proxy/blocked.h"
 #include "proxy/telemetry/metrics/metrics.h"
-#include "proxy/upstream/cluster_health.h"
+#include "proxy/upstream/health/cluster_health.h"
 
 struct creds;
 struct call_journal;
@@ -139,7 +139,7 @@ void proxy_share_again(struct proxy *p); /* if it does not retire after all */
 void proxy_drain_port(struct proxy *p, uint16_t port);
 void proxy_end_port(struct proxy *p, uint16_t port); /* close them, with or without a drain */
 void proxy_set_listening(struct proxy *p, const struct addr *listeners, size_t count); /* worker/listening.h */
-/* Without a server, the endpoints may be out of date (upstream/withdrawn.h). */
+/* Without a server, the endpoints may be out of date (upstream/health/withdrawn.h). */
 void proxy_set_has_server(struct proxy *p, bool has_server);
 /* The entries and keys are those of worker/refusals.h. */
 void proxy_set_refusals(struct proxy *p, const uint64_t *entries, size_t count);

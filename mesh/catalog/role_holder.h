@@ -9,7 +9,7 @@
  * The term of a promotion is its time, so reporting it again changes nothing, and those that happen
  * while no server is up are ordered by the hosts' clocks. A recent one is the last whatever the
  * clocks say. Callers get the terms, and compare them with the promotions that they learn of
- * without a server (proxy/upstream/withdrawn.h). */
+ * without a server (proxy/upstream/health/withdrawn.h). */
 #pragma once
 
 #include "mesh/schema/model.h"

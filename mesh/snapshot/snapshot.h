@@ -69,7 +69,7 @@ struct hash_rule {
     struct str cookie_tail; /* of a cookie that is made: "; Max-Age=60; Path=/; HttpOnly" */
 };
 
-/* How a client names the endpoint of its session: proxy/upstream/session.h. */
+/* How a client names the endpoint of its session: proxy/upstream/balance/session.h. */
 struct session_rule {
     bool is_on;
     bool is_in_hash_cookie;    /* `cookie` is the one that the hash rule makes */
@@ -158,7 +158,7 @@ struct endpoint_set {
     struct str cluster; /* name */
     struct endpoint *endpoints;
     size_t count;
-    /* Those that do not serve, and whose agents refuse calls until they do (proxy/upstream/withdrawn.h). They follow the
+    /* Those that do not serve, and whose agents refuse calls until they do (proxy/upstream/health/withdrawn.h). They follow the
      * others in the array `endpoints`. */
     struct endpoint *withdrawn;
     size_t withdrawn_count;

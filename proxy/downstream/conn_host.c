@@ -14,7 +14,7 @@
 
 #include "mesh/schema/identity.h"
 #include "mesh/snapshot/directory.h"
-#include "proxy/upstream/pick.h"
+#include "proxy/upstream/balance/pick.h"
 #include "proxy/upstream/predial.h"
 
 /* Find the virtual address of the mesh service `name`, if it may speak HTTP at `port`. */

@@ -21,7 +21,7 @@
 #include "proxy/auth/tunnel_screen.h"
 #include "proxy/downstream/conn.h"
 #include "proxy/http/filter.h"
-#include "proxy/upstream/dial_watch.h"
+#include "proxy/upstream/health/dial_watch.h"
 
 enum tunnel_state {
     TUNNEL_FILTER,

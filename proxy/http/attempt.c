@@ -2,8 +2,8 @@
 
 #include "proxy/http/exchange_parts.h"
 #include "proxy/http/pinned.h"
+#include "proxy/upstream/balance/session.h"
 #include "proxy/upstream/balance_hash.h"
-#include "proxy/upstream/session.h"
 #include "proxy/wire/path.h"
 #include "proxy/wire/silence.h"
 #include "proxy/worker/names.h"

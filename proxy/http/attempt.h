@@ -8,7 +8,7 @@
 #pragma once
 
 #include "proxy/http/lost_flow.h"
-#include "proxy/upstream/dial_watch.h"
+#include "proxy/upstream/health/dial_watch.h"
 
 struct exchange;
 

@@ -4,7 +4,7 @@
 #include "mesh/base/mem.h"
 #include "proxy/http/client.h"
 #include "proxy/http/unsent.h"
-#include "proxy/upstream/withdrawn.h"
+#include "proxy/upstream/health/withdrawn.h"
 
 enum { N_TIMER = 1 << STREAM_NOTE_BITS, N_UPSTREAM = 2 << STREAM_NOTE_BITS };
 

@@ -12,7 +12,7 @@
  */
 #pragma once
 
-#include "proxy/upstream/dial_watch.h"
+#include "proxy/upstream/health/dial_watch.h"
 
 struct client;
 

@@ -6,8 +6,8 @@
 #include "mesh/os/local_address.h"
 #include "mesh/os/tcp_info.h"
 #include "proxy/auth/partner.h"
-#include "proxy/upstream/pick.h"
-#include "proxy/upstream/withdrawn.h"
+#include "proxy/upstream/balance/pick.h"
+#include "proxy/upstream/health/withdrawn.h"
 #include "proxy/worker/draining.h"
 
 void client_set_identity(struct client *c, struct str uri)

@@ -5,7 +5,7 @@
 #include "proxy/http/filter.h"
 #include "proxy/upstream/balance_hash.h"
 #include "proxy/upstream/hold.h"
-#include "proxy/upstream/session.h"
+#include "proxy/upstream/balance/session.h"
 #include "proxy/wire/http2.h"
 
 /* ---- answers of our own ---- */

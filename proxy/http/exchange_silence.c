@@ -2,7 +2,7 @@
  * exchange.c repeats them if their retry policy allows it; all others keep waiting.
  */
 #include "proxy/http/exchange_parts.h"
-#include "proxy/upstream/gone.h"
+#include "proxy/upstream/health/gone.h"
 #include "proxy/wire/silence.h"
 
 #define WAITED_MS 1000

@@ -4,7 +4,7 @@
 
 #include "mesh/base/xxh64.h"
 #include "mesh/snapshot/snapshot.h"
-#include "proxy/upstream/session.h"
+#include "proxy/upstream/balance/session.h"
 #include "proxy/wire/http.h"
 
 #define STEPS_PER_ENDPOINT 64 /* along the ring, before all endpoints are looked at in order */

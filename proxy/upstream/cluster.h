@@ -23,14 +23,14 @@
 #include "mesh/base/buf.h"
 #include "mesh/base/list.h"
 #include "mesh/base/map.h"
-#include "proxy/upstream/adaptive.h"
+#include "proxy/upstream/balance/adaptive.h"
 #include "proxy/upstream/balance_levels.h"
 #include "proxy/upstream/breaker.h"
-#include "proxy/upstream/endpoint_health.h"
-#include "proxy/upstream/found_holders.h"
+#include "proxy/upstream/health/endpoint_health.h"
+#include "proxy/upstream/health/found_holders.h"
+#include "proxy/upstream/health/unreachable.h"
+#include "proxy/upstream/health/withdrawn.h"
 #include "proxy/upstream/outlier.h"
-#include "proxy/upstream/unreachable.h"
-#include "proxy/upstream/withdrawn.h"
 
 struct cluster;
 struct endpoint_set;

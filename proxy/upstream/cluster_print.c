@@ -3,7 +3,7 @@
 
 #include "mesh/format/json_writer.h"
 #include "mesh/snapshot/member_table.h"
-#include "proxy/upstream/cluster_health.h"
+#include "proxy/upstream/health/cluster_health.h"
 
 #define IGNORED __attribute__((unused))
 

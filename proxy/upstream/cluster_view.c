@@ -4,7 +4,7 @@
 #include "mesh/snapshot/member_table.h"
 #include "mesh/snapshot/snapshot.h"
 #include "proxy/upstream/cluster.h"
-#include "proxy/upstream/role_loss.h"
+#include "proxy/upstream/health/role_loss.h"
 
 /* ---- what is shown ---- */
 

@@ -10,8 +10,8 @@
 #include "mesh/os/local_address.h"
 #include "mesh/os/log.h"
 #include "mesh/os/syn_queue.h"
+#include "proxy/upstream/balance/pick.h"
 #include "proxy/upstream/entry_port.h"
-#include "proxy/upstream/pick.h"
 
 #define OPEN_AGAIN_MS  100   /* while another process has the queue */
 #define CONNECT_MS     10000 /* after the caller's last SYN */

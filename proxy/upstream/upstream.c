@@ -14,7 +14,7 @@
 #include "pki/creds.h"
 #include "mesh/snapshot/member_table.h"
 #include "proxy/upstream/hold.h"
-#include "proxy/upstream/pick.h"
+#include "proxy/upstream/balance/pick.h"
 #include "proxy/upstream/predial.h"
 #include "proxy/wire/path.h"
 #include "proxy/wire/tls.h"

@@ -7,7 +7,7 @@
 #pragma once
 
 #include "mesh/schema/cert_parts.h"
-#include "proxy/upstream/sharing.h"
+#include "proxy/upstream/pool/sharing.h"
 #include "proxy/upstream/upstream.h"
 
 /* The worker's SLOT_UPSTREAM. */

@@ -2,7 +2,7 @@
  *
  * Flow:      cmd/agent/health/withdrawals.c fills the table. A new connection is refused in answer
  *            to its ClientHello, so no byte of a call has been sent. Kept HTTP connections end
- *            after their requests. The caller's side is proxy/upstream/withdrawn.h.
+ *            after their requests. The caller's side is proxy/upstream/health/withdrawn.h.
  * Callers:   a call by name has the name in its SNI. A caller that offers ALPN_REFUSE_WITHDRAWN
  *            asks to be refused, and goes on to another instance without a loss. Others may be
  *            unable to, or may want an unhealthy instance because of minHealthPercent.

@@ -102,7 +102,7 @@ struct live {
         strict_refused, refused, connects, reused;
     atomic_ullong handshakes[2][2][TLS_GROUP_KINDS]; /* in the mesh?, of TLS 1.3?, tls_group */
     atomic_ullong guard_refused;                     /* see proxy/downstream/guard_log.h */
-    atomic_ullong sharing_pauses;                    /* see proxy/upstream/sharing.h */
+    atomic_ullong sharing_pauses;                    /* see proxy/upstream/pool/sharing.h */
     atomic_ullong script_failures;                   /* see proxy/extension/lua/lua.c */
     atomic_ullong exported, export_dropped; /* spans and log records: see proxy/http/export.h */
 };

@@ -4,7 +4,7 @@
 
 #include "mesh/kinds/credential.h"
 #include "proxy/http/edge_headers.h"
-#include "proxy/upstream/session.h"
+#include "proxy/upstream/balance/session.h"
 #include "proxy/wire/http1.h"
 #include "test/fuzz/field_mutator.h"
 

@@ -29,10 +29,15 @@ class Layers:
     libraries: dict[str, list[str]]  # by pattern of a header: patterns of the files that may include it
     calls: dict[str, list[str]]  # by pattern of a function: patterns of the files that may call it
     purposes: dict[str, str]  # by folder: a sentence
+    parents: dict[str, str]  # by folder: its parent, if it counts as that
+
+    def layer_of(self, file: str) -> str:
+        folder = posixpath.dirname(file)
+        return self.parents.get(folder, folder)
 
 
 def parse(text: str) -> Layers:
-    layers = Layers({}, {}, {}, {})
+    layers = Layers({}, {}, {}, {}, {})
     for row in re.sub(r"\n[ \t]+", " ", re.sub(r"#.*", "", text)).split("\n"):
         if not row.strip():
             continue
@@ -43,11 +48,14 @@ def parse(text: str) -> Layers:
         if name.endswith("()"):
             layers.calls[name.removesuffix("()")] = words.split()
             continue
-        if name in layers.allowed:
+        if name in layers.allowed or name in layers.parents:
             raise ValueError(f"{name} has two rows")
         words, _, purpose = words.partition('"')
         if purpose:
             layers.purposes[name] = purpose.rstrip('" ')
+        if words.split() == [".."]:
+            layers.parents[name] = posixpath.dirname(name)
+            continue
         folders: set[str] = set()
         for word in words.split():
             if word not in layers.allowed:
@@ -59,7 +67,7 @@ def parse(text: str) -> Layers:
 
 def violation(layers: Layers, file: str, header: str) -> str | None:
     """Return why the file may not include the header, or None if it may."""
-    source, target = posixpath.dirname(file), posixpath.dirname(header)
+    source, target = layers.layer_of(file), layers.layer_of(header)
     if source not in layers.allowed:
         return f"{source} has no row in layers.txt"
     if header.startswith(".") or posixpath.normpath(header) != header:

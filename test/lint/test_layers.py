@@ -23,6 +23,8 @@ def errors(root, file, line):
         ("proxy/http/route.c", '"store/store.h"'),
         ("proxy/wire/io.c", '"mesh/compile/compile.h"'),
         ("proxy/wire/io.c", '"proxy/proxy.h"'),
+        ("proxy/upstream/pool/sharing.c", '"proxy/http/exchange.h"'),
+        ("proxy/worker/worker.c", '"proxy/upstream/pool/sharing.h"'),
         ("pki/key.c", '"mesh/compile/compile.h"'),
         ("mesh/base/str.c", '"pki/ca.h"'),
         ("mesh/base/str.c", "<pki/ca.h>"),

@@ -23,9 +23,9 @@ LONGER = {
     "cmd/server/upkeep/daily_backup.c RETRY_MS": "no call needs a backup",
     "store/records/provider_rows.c ADDRESS_AGAIN_MS": "it only records a time",
     "pki/lifetime.h LIFETIME_RETRY_MAX_MS": "only while the certificates are valid (certs_test.c)",
-    "proxy/upstream/adaptive_review.c LOG_PAUSE_MS": "it only logs",
-    "proxy/upstream/sharing.h SHARING_PAUSE_MAX_MS": "calls use connections of their own",
-    "proxy/upstream/upstream_mux.c MOVE_RETRY_MAX_MS": "calls use the present connection",
+    "proxy/upstream/balance/adaptive_review.c LOG_PAUSE_MS": "it only logs",
+    "proxy/upstream/pool/sharing.h SHARING_PAUSE_MAX_MS": "calls use connections of their own",
+    "proxy/upstream/pool/upstream_mux.c MOVE_RETRY_MAX_MS": "calls use the present connection",
 }
 
 

@@ -17,7 +17,7 @@
 #include "mesh/os/problems.h"
 #include "mesh/schema/service_name.h"
 #include "mesh/snapshot/snapshot.h"
-#include "proxy/upstream/withdrawn.h"
+#include "proxy/upstream/health/withdrawn.h"
 #include "proxy/worker/activity.h"
 
 #define ALL          "*"

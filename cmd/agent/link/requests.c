@@ -7,7 +7,7 @@
 #include "mesh/format/json.h"
 #include "proxy/proxy.h"
 #include "proxy/telemetry/calls/call_summary.h"
-#include "proxy/upstream/avoided.h"
+#include "proxy/upstream/health/avoided.h"
 
 static void respond_json(struct serve_request *r, struct buf *b)
 {

@@ -41,7 +41,7 @@
 #include "pki/creds.h"
 #include "pki/lifetime.h"
 #include "proxy/proxy.h"
-#include "proxy/upstream/cluster_health.h"
+#include "proxy/upstream/health/cluster_health.h"
 #include "proxy/worker/owner.h"
 
 struct cluster_check {

@@ -4,8 +4,8 @@
 #include "cmd/agent/state/state_file.h"
 #include "mesh/format/json_writer.h"
 #include "proxy/proxy.h"
-#include "proxy/upstream/found_holders.h"
-#include "proxy/upstream/unreachable.h"
+#include "proxy/upstream/health/found_holders.h"
+#include "proxy/upstream/health/unreachable.h"
 
 #define HOLDER_BYTES 1024
 

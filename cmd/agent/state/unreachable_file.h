@@ -1,6 +1,6 @@
 /* The hosts that the proxy has found unreachable, saved so that a restarted agent does not try them
  * with real calls. An entry that is out of date costs one probe. The file also has the holders of
- * roles that the proxy has found without a server (proxy/upstream/found_holders.h).
+ * roles that the proxy has found without a server (proxy/upstream/health/found_holders.h).
  *
  * Threads:   the control thread.
  */

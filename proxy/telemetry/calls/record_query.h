@@ -14,7 +14,7 @@
  *   edges           true, with summary: totals for each caller and service
  *   paths           true, with summary and service alone: totals for each path (path_counts.h)
  *   kinds           true: the kinds of calls of the last hour (call_kinds.h) instead of requests
- *   avoided         true: the endpoints that are avoided (proxy/upstream/avoided.h) instead
+ *   avoided         true: the endpoints that are avoided (proxy/upstream/health/avoided.h) instead
  *
  * The response is {"items":[...], "next":"...", "missed":N}, where "missed" counts the records that
  * were overwritten since "after". A summary has {"services":[{"service", "reporter", "requests",

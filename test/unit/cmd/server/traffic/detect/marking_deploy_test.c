@@ -7,7 +7,7 @@
 #include "mesh/base/clock.h"
 #include "mesh/base/random.h"
 #include "mesh/os/log.h"
-#include "proxy/upstream/adaptive.h"
+#include "proxy/upstream/balance/adaptive.h"
 #include "test/unit/fixtures/call_history.h"
 #include "test/unit/fixtures/proxy_world.h"
 

@@ -1,7 +1,7 @@
 /* When calls may share a connection. */
 #include "test/test.h"
 
-#include "proxy/upstream/sharing.h"
+#include "proxy/upstream/pool/sharing.h"
 
 /* Pauses, and returns the time at which sharing resumes. */
 static int64_t pause_at(struct sharing *s, int64_t now_ms)

@@ -5,7 +5,7 @@
  * was kept ready. A kept connection of either kind may have been lost unnoticed, so a call whose
  * answer is overdue also dials a second connection, and takes whichever is first.
  */
-#include "proxy/upstream/upstream_peer.h"
+#include "proxy/upstream/pool/upstream_peer.h"
 
 #include "mesh/base/mem.h"
 #include "mesh/os/log.h"

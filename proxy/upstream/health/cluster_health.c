@@ -1,5 +1,5 @@
 /* Only existing counters are visited: a host may know thousands of services and call a few. */
-#include "proxy/upstream/cluster_health.h"
+#include "proxy/upstream/health/cluster_health.h"
 
 #include "mesh/base/arena.h"
 #include "mesh/snapshot/snapshot.h"

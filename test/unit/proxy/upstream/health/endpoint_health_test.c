@@ -1,9 +1,9 @@
 /* Picks, /clusters, `weft explain` and the status of a host agree about each cause. */
-#include "proxy/upstream/endpoint_health.h"
+#include "proxy/upstream/health/endpoint_health.h"
 
 #include "proxy/telemetry/calls/record_query.h"
-#include "proxy/upstream/avoided.h"
-#include "proxy/upstream/cluster_health.h"
+#include "proxy/upstream/health/avoided.h"
+#include "proxy/upstream/health/cluster_health.h"
 #include "test/unit/fixtures/proxy_world.h"
 
 #define NOW_MS   100000

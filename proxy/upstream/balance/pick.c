@@ -1,9 +1,9 @@
-#include "proxy/upstream/pick.h"
+#include "proxy/upstream/balance/pick.h"
 
 #include "mesh/base/random.h"
 #include "mesh/os/local_address.h"
 #include "mesh/snapshot/member_table.h"
-#include "proxy/upstream/session.h"
+#include "proxy/upstream/balance/session.h"
 #include "proxy/upstream/upstream.h"
 
 /* Pick an address that has no endpoint. The pick holds its own reference to the block. */

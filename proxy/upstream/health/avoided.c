@@ -1,4 +1,4 @@
-#include "proxy/upstream/avoided.h"
+#include "proxy/upstream/health/avoided.h"
 
 #include "mesh/base/arena.h"
 #include "mesh/format/json_writer.h"

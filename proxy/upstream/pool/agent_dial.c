@@ -1,4 +1,4 @@
-#include "proxy/upstream/agent_dial.h"
+#include "proxy/upstream/pool/agent_dial.h"
 
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"

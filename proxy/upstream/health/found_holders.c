@@ -1,4 +1,4 @@
-#include "proxy/upstream/found_holders.h"
+#include "proxy/upstream/health/found_holders.h"
 
 #include "mesh/base/mem.h"
 #include "mesh/snapshot/snapshot.h"

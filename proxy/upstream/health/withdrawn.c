@@ -1,4 +1,4 @@
-#include "proxy/upstream/withdrawn.h"
+#include "proxy/upstream/health/withdrawn.h"
 
 #include "mesh/base/mem.h"
 #include "mesh/os/log.h"

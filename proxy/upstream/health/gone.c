@@ -1,4 +1,4 @@
-#include "proxy/upstream/gone.h"
+#include "proxy/upstream/health/gone.h"
 
 #include "mesh/base/limits.h"
 #include "mesh/snapshot/snapshot.h"

@@ -1,4 +1,4 @@
-#include "proxy/upstream/unreachable.h"
+#include "proxy/upstream/health/unreachable.h"
 
 #include <stdlib.h>
 

@@ -1,4 +1,4 @@
-#include "proxy/upstream/adaptive.h"
+#include "proxy/upstream/balance/adaptive.h"
 
 #include "mesh/base/random.h"
 #include "mesh/snapshot/snapshot.h"

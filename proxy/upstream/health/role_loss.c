@@ -1,7 +1,7 @@
-#include "proxy/upstream/role_loss.h"
+#include "proxy/upstream/health/role_loss.h"
 
 #include "mesh/snapshot/snapshot.h"
-#include "proxy/upstream/gone.h"
+#include "proxy/upstream/health/gone.h"
 #include "proxy/wire/silence.h"
 
 void role_loss_suspect(struct cluster_view *v, struct cluster_table *t,

@@ -8,7 +8,7 @@
  * client sends ALPN_READY_BYTE. The server returns it, or closes if its rules have changed or the
  * application has stopped. The client's labels and the bytes of the call follow.
  */
-#include "proxy/upstream/upstream_peer.h"
+#include "proxy/upstream/pool/upstream_peer.h"
 #include "proxy/wire/tls.h"
 #include "proxy/worker/alpn.h"
 

@@ -1,4 +1,4 @@
-#include "proxy/upstream/dial_watch.h"
+#include "proxy/upstream/health/dial_watch.h"
 
 #include "proxy/wire/unacknowledged.h"
 

@@ -1,4 +1,4 @@
-#include "proxy/upstream/endpoint_health.h"
+#include "proxy/upstream/health/endpoint_health.h"
 
 #include "mesh/base/clock.h"
 #include "mesh/base/random.h"

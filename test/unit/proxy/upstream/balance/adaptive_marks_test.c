@@ -1,7 +1,7 @@
 /* A caller that makes few calls: with a mark of the servers, and on its own. */
 #include "mesh/base/clock.h"
 #include "mesh/os/log.h"
-#include "proxy/upstream/adaptive.h"
+#include "proxy/upstream/balance/adaptive.h"
 #include "test/unit/fixtures/proxy_world.h"
 
 #define LEASE_MS 180000

@@ -11,7 +11,7 @@
  */
 #pragma once
 
-#include "proxy/upstream/pick.h"
+#include "proxy/upstream/balance/pick.h"
 #include "proxy/upstream/upstream.h"
 
 #define DIAL_MOVES_MAX 4u

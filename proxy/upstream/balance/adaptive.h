@@ -22,7 +22,7 @@
 
 #include "mesh/base/base.h"
 #include "mesh/base/list.h"
-#include "proxy/upstream/endpoint_health.h"
+#include "proxy/upstream/health/endpoint_health.h"
 
 struct balance_tried;
 struct cluster;

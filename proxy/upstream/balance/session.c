@@ -1,11 +1,11 @@
-#include "proxy/upstream/session.h"
+#include "proxy/upstream/balance/session.h"
 
 #include <inttypes.h>
 
 #include "mesh/base/xxh64.h"
 #include "mesh/snapshot/snapshot.h"
 #include "proxy/upstream/balance_hash.h"
-#include "proxy/upstream/endpoint_health.h"
+#include "proxy/upstream/health/endpoint_health.h"
 #include "proxy/wire/http.h"
 
 #define DIGITS 16u /* of a name, and of a key */

@@ -1,4 +1,4 @@
-#include "proxy/upstream/sharing.h"
+#include "proxy/upstream/pool/sharing.h"
 
 #include "proxy/wire/path.h"
 

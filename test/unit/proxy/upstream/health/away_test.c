@@ -1,4 +1,4 @@
-#include "proxy/upstream/unreachable.h"
+#include "proxy/upstream/health/unreachable.h"
 
 #include "proxy/upstream/balance.h"
 #include "test/unit/fixtures/proxy_world.h"

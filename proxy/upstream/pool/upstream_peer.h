@@ -8,8 +8,8 @@
  */
 #pragma once
 
-#include "proxy/upstream/agent_dial.h"
-#include "proxy/upstream/sharing.h"
+#include "proxy/upstream/pool/agent_dial.h"
+#include "proxy/upstream/pool/sharing.h"
 #include "proxy/upstream/upstream_parts.h"
 #include "proxy/wire/path.h"
 

@@ -7,8 +7,8 @@
 
 #include "mesh/base/mem.h"
 #include "mesh/base/uninitialized.h"
-#include "proxy/upstream/agent_dial.h"
-#include "proxy/upstream/pick.h"
+#include "proxy/upstream/balance/pick.h"
+#include "proxy/upstream/pool/agent_dial.h"
 #include "proxy/upstream/upstream_parts.h"
 #include "proxy/wire/silence.h"
 #include "proxy/wire/tls.h"

@@ -1,4 +1,4 @@
-#include "proxy/upstream/role_loss.h"
+#include "proxy/upstream/health/role_loss.h"
 
 #include "proxy/wire/io.h"
 #include "test/unit/fixtures/proxy_world.h"

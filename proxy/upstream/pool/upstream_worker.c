@@ -2,7 +2,7 @@
  * shutdown.
  */
 #include "mesh/base/mem.h"
-#include "proxy/upstream/gone.h"
+#include "proxy/upstream/health/gone.h"
 #include "proxy/upstream/hold.h"
 #include "proxy/upstream/upstream_parts.h"
 #include "proxy/wire/silence.h"

@@ -9,7 +9,7 @@
  */
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
-#include "proxy/upstream/upstream_peer.h"
+#include "proxy/upstream/pool/upstream_peer.h"
 #include "proxy/wire/mux.h"
 #include "proxy/wire/silence.h"
 #include "proxy/wire/tls.h"
