@@ -1,5 +1,6 @@
 #include "mesh/view/without_guards.h"
 
+#include "mesh/base/bounded.h"
 #include "mesh/catalog/parts.h"
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/credential.h"
@@ -101,7 +102,8 @@ const struct object *without_gateway_targets(const struct object *o, struct aren
     *to = (struct policy_target){.target_refs = ARENA_ARRAY(a, from->target_refs_count + 1, struct target_ref)};
     for (size_t i = 0; i < from->target_refs_count; i++) {
         if (!target_ref_is_gateway(&from->target_refs[i]))
-            to->target_refs[to->target_refs_count++] = from->target_refs[i];
+            NEXT_SLOT(to->target_refs, to->target_refs_count, from->target_refs_count) =
+                from->target_refs[i];
     }
     return to->target_refs_count ? copy : NULL;
 }
