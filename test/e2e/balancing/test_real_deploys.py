@@ -187,7 +187,10 @@ def test_none_of_fifty_good_deploys_is_stopped(m):
 
 
 def test_the_guide_switches_between_two_colours(m):
-    host, commands = m["web1"], [command for _, command, _ in steps(GUIDE) if "shop@" in command]
+    """test_one_machine.py has the links to versions, and the deploy that fails."""
+    succeeding = [command for _, command, output in steps(GUIDE) if not output]
+    host, commands = m["web1"], [command for command in succeeding if re.search(r"weft [a-z ]+ shop@", command)]
+    assert len(commands) == 6
     for colour, port in (("blue", 8001), ("green", 8002)):
         host.path(f"/etc/systemd/system/shop@{colour}.service").write_text(UNIT % (GUNICORN % port))
     host.must(" && ".join(["systemctl start shop@blue shop@green", *commands[:2]]))

@@ -186,7 +186,7 @@ class OwnerOfOneMachine(Reader):
 
 
 def test_the_guide_to_one_machine_deploys_within_six_commands_and_survives_a_bad_build():
-    todo = steps(GUIDES / "one-machine.md")
+    todo = one_machine.STEPS
     first_deploy = next(n for n, (_, command, _) in enumerate(todo, 1) if command.startswith("weft deploy "))
     assert first_deploy <= 6 and all(re.match(r"(apt|weft) [^<>]*$", step[1]) for step in todo[:first_deploy])
     with Mesh() as m:

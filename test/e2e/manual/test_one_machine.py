@@ -6,7 +6,7 @@ import threading
 
 import pytest
 from fixtures import one_machine
-from fixtures.guides import GUIDES, matches, steps
+from fixtures.guides import matches
 from machine import Site
 from mesh import Mesh, binary, wait_until
 
@@ -59,7 +59,7 @@ def test_a_visitor_of_django_sees_no_error_and_no_bad_version():
         flags = one_machine.start_authority(site, box, authority, laptop)
         shutil.copy(authority.dir / "tls.pem", box.path("/root/authority.pem"))
         token, visitor = "", None
-        for name, command, expected in steps(GUIDES / "one-machine.md"):
+        for name, command, expected in one_machine.STEPS:
             command = command.replace("apt install ./weft_*.deb", "/root/weft install --prefix /usr")
             command = re.sub("^curl ", "curl -sS ", command)  # no progress meter, as at a terminal
             command = command.replace("weft1.…", token).replace("--to shop", f"--to shop {flags} /root/authority.pem")
