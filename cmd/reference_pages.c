@@ -251,7 +251,7 @@ static void api_page(struct buf *out)
 
 static void problems_page(struct buf *out)
 {
-    buf_adds(out, "# Codes of problems\n\n[Problems](../explanations/reported-problems.md) says "
+    buf_adds(out, "# Codes of problems\n\n[Problems](../guides/troubleshooting.md#problems) says "
                   "where these codes appear.\n\n"
                   "| Code | Meaning |\n|---|---|\n");
 #define PROBLEM(name, code, meaning) buf_printf(out, "| `%s` | %s |\n", code, meaning);

@@ -1,5 +1,5 @@
 # https://demo.example.com: /shop leads to the service web of the mesh, /partner to a server outside that wants a client certificate.
-# The gateway's certificate is a Credential named demo-example-com. Guide: docs/guides/public-api.md
+# The gateway's certificate is a Credential named demo-example-com. Guide: docs/guides/external-services.md
 apiVersion: networking.istio.io/v1
 kind: Gateway
 metadata:

@@ -1,4 +1,4 @@
-"""The table of docs/explanations/without-a-server.md: each row works for as long as it says, and not for ever.
+"""The first table of docs/explanations/failures.md: each row works for as long as it says, and not for ever.
 
 The server is cut off at the worst moment, just before certificates and tokens are renewed.
 """
@@ -18,7 +18,7 @@ from databases import cut_off, reconnect
 from fixtures.documents import STRICT
 from mesh import PYTHON, ROOT, Mesh, wait_until
 
-PAGE = ROOT / "docs/explanations/without-a-server.md"
+PAGE = ROOT / "docs/explanations/failures.md"
 HOURS = {"minutes": 1 / 60, "days": 24}
 LIFETIME_HOURS = 7 * 24
 RULES = """

@@ -16,12 +16,12 @@ from mesh import PYTHON, ROOT, Mesh, wait_until
 pytestmark = pytest.mark.sequential
 # In the order in which an operator reads them: each builds on those before.
 PAGES = (
-    "first-mesh services health drain balancing moving-in canary changes git gateway public-api external-services "
+    "first-mesh services health drain balancing moving-in canary changes git gateway external-services "
     "egress sites strict-mtls authorization troubleshooting tracing certificates own-ca ca-passphrase hosts "
     "removing-hosts grants operators teams console backup upgrade lua wasm grpc"
 ).split()
 # Guides of alternatives, which are not read from top to bottom. The tests of their subjects take recipes from them.
-RECIPES = ("install", "fleet", "providers", "sign-on", "acme")
+RECIPES = ("install", "fleet", "providers", "sign-on", "acme", "containers", "site-options")
 # Commands that stand without a prompt, and why the test cannot run them.
 NOT_RUN = {
     "systemd-ask-password": "it asks at a terminal, and systemd-creds would use this machine's key",
@@ -199,7 +199,7 @@ def test_the_guide_to_one_machine_deploys_within_six_commands_and_survives_a_bad
 
 
 def test_every_guide_with_commands_is_read():
-    guides = {p.stem: p for p in GUIDES.glob("*.md") if p.stem not in RECIPES}
+    guides = {p.stem: p for p in GUIDES.glob("*.md") if p.stem not in (*RECIPES, "public-api")}  # which has moved
     assert set(guides) == {
         *PAGES,
         "servers",
