@@ -229,13 +229,18 @@ static void settings_page(struct buf *out)
 
 /* ---- kinds ---- */
 
-static void kind_page(const struct kind *k, const char *dir, struct buf *out)
+static void kind_page(const struct kind *k, const char *dir, const char *path, struct buf *out)
 {
-    struct buf example;
+    struct buf example, former;
+    struct err err;
 
     buf_init(&example, PAGE_BYTES);
+    buf_init(&former, PAGE_BYTES);
     reference_example(k, dir, &example);
-    reference_page(k, buf_str(&example), out);
+    if (file_read(path, &former, &err))
+        buf_clear(&former); /* a new page */
+    reference_page(k, buf_str(&example), buf_str(&former), out);
+    buf_done(&former);
     buf_done(&example);
 }
 
@@ -301,8 +306,10 @@ const char *reference_pages_at(const char *dir, size_t i, struct arena *a, struc
     }
     for (size_t n = 0; (k = kind_at(n)); n++) {
         if (k->spec && place++ == i) {
-            kind_page(k, dir, out);
-            return arena_printf(a, "%s/%s.md", dir, k->singular).p;
+            const char *path = arena_printf(a, "%s/%s.md", dir, k->singular).p;
+
+            kind_page(k, dir, path, out);
+            return path;
         }
     }
     return NULL;

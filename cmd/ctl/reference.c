@@ -84,8 +84,20 @@ static void put_names(struct buf *b, const struct kind *k)
     buf_adds(b, ".\n");
 }
 
-void reference_page(const struct kind *k, struct str example, struct buf *out)
+/* That part begins with a comment, and ends at the first table of fields. */
+static struct str written_by_hand(struct str page)
 {
+    size_t at;
+
+    if (!str_find(page, STR("\n<!-- Written by hand"), &at))
+        return STR("");
+    page = str_sub(page, at, page.n - at);
+    return str_find(page, STR("\n## spec\n"), &at) ? str_sub(page, 0, at) : page;
+}
+
+void reference_page(const struct kind *k, struct str example, struct str former, struct buf *out)
+{
+    struct str notes = written_by_hand(former);
     struct messages m = {0};
     struct arena a;
 
@@ -95,6 +107,7 @@ void reference_page(const struct kind *k, struct str example, struct buf *out)
     if (k->status == FIELD_NOT_YET)
         buf_adds(out,
                  "\nDocuments of this kind are read and checked in full, and not supported yet.\n");
+    buf_printf(out, "%.*s", STR_ARG(notes));
     gather(&m, k->spec);
     for (size_t i = 0; i < m.count; i++)
         put_message(out, m.list[i], i == 0, &a);

@@ -41,10 +41,10 @@ void reference_variables(struct buf *out)
 {
     buf_adds(out, "# Variables\n\n"
                   "The values of a request or connection, by their names in log formats and header "
-                  "values, in\n[expressions](../istio/telemetry.md#expressions), and in the `when` "
+                  "values, in\n[expressions](telemetry.md#expressions), and in the `when` "
                   "of an AuthorizationPolicy.\nThey mean the same as in Envoy and Istio. Envoy's "
                   "alternative names, such as\n`%REQUEST_HEADER(NAME)%`, and "
-                  "[a few further forms](../istio/telemetry.md#variables) also work.\n\n"
+                  "[a few further forms](telemetry.md#variables) also work.\n\n"
                   "| Format | Expression | Condition | Known for |\n|---|---|---|---|\n");
     for (enum attribute a = ATTRIBUTE_NONE + 1; a < ATTRIBUTES; a++) {
         if (!has_name(a))

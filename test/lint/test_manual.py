@@ -8,7 +8,9 @@ DOCS = ROOT / "docs"
 INDEX, CHANGELOG = DOCS / "README.md", DOCS / "changelog.md"
 # Released programs and files name these pages. Each has one line, which leads to the page of today.
 FORMER_NAMES = """api capture fleet istio outcomes problems providers releasing guides/public-api
-    explanations/containers explanations/reported-problems explanations/without-a-server istio/virtualservice"""
+    explanations/containers explanations/reported-problems explanations/without-a-server istio/virtualservice
+    istio/authorizationpolicy istio/gateway istio/ratelimit istio/requestauthentication istio/sidecar
+    istio/telemetry"""
 MOVED = [DOCS / f"{page}.md" for page in FORMER_NAMES.split()]
 PAGES = sorted(set(DOCS.rglob("*.md")) - set(MOVED))
 INDEX_LINES = 50

@@ -47,7 +47,7 @@ SEARCHES = {
     "session affinity": "guides/balancing",
     "basic auth": "guides/site-options",
     "PROXY protocol": "guides/gateway",
-    "JWT validation": "istio/requestauthentication",
+    "JWT validation": "reference/requestauthentication",
     "graceful shutdown": "guides/drain",
     "performance overhead": "explanations/performance",
     "istio comparison": "istio/differences",

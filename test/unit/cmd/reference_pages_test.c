@@ -1,7 +1,9 @@
 /* docs/reference is what the tables say. */
 #include "cmd/reference_pages.h"
 
+#include "cmd/ctl/reference.h"
 #include "mesh/base/arena.h"
+#include "mesh/kinds/kinds.h"
 #include "mesh/os/file.h"
 #include "test/test.h"
 
@@ -28,4 +30,16 @@ TEST(the_reference_is_what_the_tables_say)
     buf_done(&have);
     buf_done(&want);
     arena_done(&arena);
+}
+
+TEST(a_page_keeps_only_the_part_that_is_written_by_hand)
+{
+    struct str former = STR("# Stale\n\n<!-- Written by hand -->\n\nA note.\n\n## spec\n\nStale\n");
+    struct buf page;
+
+    buf_init(&page, 1u << 20);
+    reference_page(kind_find(STR("Sidecar")), STR(""), former, &page);
+    CHECK(str_contains(buf_str(&page), "\n\n<!-- Written by hand -->\n\nA note.\n\n## spec\n"));
+    CHECK(!str_contains(buf_str(&page), "Stale"));
+    buf_done(&page);
 }
