@@ -52,6 +52,10 @@ void check_locality(const struct check *c, const struct locality_lb *l);
 
 void check_weights(const struct check *c, const struct node *rule,
                    const struct rule_destination *route, size_t count);
+/* The name and the value of a header that is edited. */
+void check_edit_name(const struct check *c, const struct node *at, struct str name,
+                     bool may_be_authority);
+void check_edit_value(const struct check *c, const struct node *at, struct str value);
 /* One HTTP rule: what goes together, values that no single field can tell. */
 void check_http_rule(const struct check *c, const struct http_rule *r);
 

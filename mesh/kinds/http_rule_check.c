@@ -175,8 +175,8 @@ static bool is_framing(struct str name)
     return false;
 }
 
-static void check_edit_name(const struct check *c, const struct node *at, struct str name,
-                            bool may_be_authority)
+void check_edit_name(const struct check *c, const struct node *at, struct str name,
+                     bool may_be_authority)
 {
     struct err err;
 
@@ -198,6 +198,18 @@ static void check_edit_name(const struct check *c, const struct node *at, struct
              STR_ARG(name));
 }
 
+void check_edit_value(const struct check *c, const struct node *at, struct str value)
+{
+    struct err err;
+
+    if (header_format_check(value, &err) == 0)
+        return;
+    if (err.code == ERR_UNSUPPORTED)
+        FAIL(c, at, FIND_NOT_YET, "%s is not supported yet", err.text);
+    else
+        FAIL(c, at, err.code == ERR_DENIED ? FIND_UNSUPPORTED : FIND_VALUE, "%s", err.text);
+}
+
 static void check_edit_values(const struct check *c, const struct node *message, const char *name,
                               const struct labels *list, bool is_request)
 {
@@ -206,12 +218,9 @@ static void check_edit_values(const struct check *c, const struct node *message,
     for (size_t i = 0; i < list->count; i++) {
         const struct node *n = map ? node_get(map, list->items[i].key) : NULL;
         const struct node *at = n ? n : map;
-        struct err err;
 
         check_edit_name(c, at, list->items[i].key, is_request);
-        if (header_format_check(list->items[i].value, &err))
-            FAIL(c, at, err.code == ERR_UNSUPPORTED ? FIND_NOT_YET : err.code == ERR_DENIED ? FIND_UNSUPPORTED : FIND_VALUE,
-                 err.code == ERR_UNSUPPORTED ? "%s is not supported yet" : "%s", err.text);
+        check_edit_value(c, at, list->items[i].value);
     }
 }
 

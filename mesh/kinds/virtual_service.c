@@ -2,17 +2,15 @@
 
 /* ---- checks ---- */
 
-/* Statuses that have a name; Istio takes no other one. */
-static bool is_known_status(struct str word)
+bool virtual_service_knows_status(uint64_t status)
 {
     static const struct {
         uint64_t from, to;
     } ranges[] = {{100, 103}, {200, 208}, {226, 226}, {300, 305}, {307, 308}, {400, 418}, {421, 426},
                   {428, 429}, {431, 431}, {451, 451}, {500, 508}, {510, 511}};
-    uint64_t status;
 
     for (size_t i = 0; i < COUNT(ranges); i++) {
-        if (str_uint(word, ranges[i].from, ranges[i].to, &status))
+        if (status >= ranges[i].from && status <= ranges[i].to)
             return true;
     }
     return false;
@@ -37,6 +35,7 @@ static int check_retry_word(struct str word, struct err *err)
         STR_INIT("deadline-exceeded"),
         STR_INIT("resource-exhausted"),
     };
+    uint64_t status;
 
     for (size_t i = 0; i < COUNT(built); i++) {
         if (str_eq(word, built[i]))
@@ -44,7 +43,7 @@ static int check_retry_word(struct str word, struct err *err)
     }
     if (str_eq(word, STR("http3-post-connect-failure")))
         return err_set(err, ERR_UNSUPPORTED, "the retry condition \"%.*s\"", STR_ARG(word));
-    if (is_known_status(word))
+    if (str_uint(word, 0, UINT64_MAX, &status) && virtual_service_knows_status(status))
         return 0;
     return err_set(err, ERR_INVALID,
                    "\"%.*s\" is neither a retry condition (such as 5xx, gateway-error, reset, "

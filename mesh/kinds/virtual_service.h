@@ -192,5 +192,8 @@ struct virtual_service {
 extern const struct schema virtual_service_schema, http_retry_schema;
 void virtual_service_validate(const struct check *c, const void *spec);
 
+/* Has the status a name? Istio accepts no other in retryOn. */
+bool virtual_service_knows_status(uint64_t status);
+
 /* Is it for callers that are no gateways? */
 bool virtual_service_is_for_mesh(const struct virtual_service *vs);
