@@ -1,4 +1,5 @@
 /* One value that is neither list nor map, by its row: its type, its bounds, its words. */
+#include "mesh/base/ascii.h"
 #include "mesh/base/duration.h"
 #include "mesh/base/text.h"
 #include "mesh/document/decode_parts.h"
@@ -110,6 +111,25 @@ static void hint_duration(const struct decoder *d, const struct node *n, struct 
         x->hint = hint;
 }
 
+/* The Kubernetes Gateway API has up to four parts, each of up to five digits and h, m, s or ms. */
+static bool has_whole_units(struct str s, int64_t ns)
+{
+    const int64_t hour = 3600 * (int64_t)1000000000;
+    size_t parts = 0;
+
+    for (; s.n > 0; parts++) {
+        size_t digits = 0;
+
+        while (digits < s.n && ascii_is_digit(s.p[digits]))
+            digits++;
+        if (digits == 0 || digits > 5 || digits == s.n || !str_has(STR("hms"), s.p[digits]))
+            return false;
+        s = str_sub(s, digits, s.n);
+        s = str_sub(s, str_starts(s, STR("ms")) ? 2 : 1, s.n);
+    }
+    return parts <= 4 && ns / hour <= 99999;
+}
+
 void decode_duration(const struct decoder *d, const struct field *f, const struct node *n,
                             int64_t *out)
 {
@@ -124,6 +144,13 @@ void decode_duration(const struct decoder *d, const struct field *f, const struc
         hint_duration(d, n,
                       decode_fail(d, n, FIND_VALUE, "%s: \"%.*s\" is not a duration such as \"10s\" or \"1m30s\"", f->name,
                                   STR_ARG(n->text)));
+        return;
+    }
+    if ((f->flags & FIELD_WHOLE_UNITS) && !has_whole_units(n->text, ns)) {
+        decode_fail(d, n, FIND_VALUE,
+                    "%s must be whole numbers of up to five digits with h, m, s or ms, such as "
+                    "\"1s500ms\"",
+                    f->name);
         return;
     }
     if (ns == 0 && !(f->flags & FIELD_ZERO)) {

@@ -76,13 +76,17 @@ static struct node *encode_match(const struct match_string *m, struct arena *a)
     return map;
 }
 
-static struct node *encode_duration(int64_t ns, struct arena *a)
+static struct node *encode_duration(const struct field *f, int64_t ns, struct arena *a)
 {
+    const int64_t ms = 1000000, second = 1000 * ms;
+    int64_t fraction = (f->flags & FIELD_WHOLE_UNITS) && ns > second ? ns % second : 0;
     struct node *n;
     struct buf b;
 
     buf_init(&b, DURATION_TEXT_MAX);
-    buf_duration(&b, ns);
+    buf_duration(&b, ns - fraction);
+    if (fraction > 0)
+        buf_duration(&b, fraction);
     n = node_string(a, arena_str(a, buf_str(&b)));
     buf_done(&b);
     return n;
@@ -174,11 +178,12 @@ static struct node *encode_map(const struct field *f, const char *items, size_t 
     return map;
 }
 
-/* The number that is left out. */
+/* The number that is left out. A required one is written even if it is the default, and 0 only if
+ * its bounds make 0 a value. */
 static int64_t default_of(const struct field *f, const char *message)
 {
     if (f->flags & FIELD_REQUIRED)
-        return 0; /* written even if it is the default; 0 is never a value of a required number */
+        return (f->flags & FIELD_BOUNDED) && f->min == 0 ? -1 : 0;
     return f->default_offset ? *(const uint32_t *)(const void *)(message + f->default_offset)
                              : f->def;
 }
@@ -202,7 +207,7 @@ static struct node *encode_scalar(const struct field *f, const char *message, bo
     case FIELD_STRING:
     case FIELD_WORD:
         text = *(const struct str *)(const void *)at;
-        return text.n || given ? node_string(a, text) : NULL;
+        return text.n || given || (f->flags & FIELD_KEEPS_EMPTY) ? node_string(a, text) : NULL;
     case FIELD_BYTES:
         text = *(const struct str *)(const void *)at;
         return text.n || given ? encode_bytes(text, a) : NULL;
@@ -226,14 +231,14 @@ static struct node *encode_scalar(const struct field *f, const char *message, bo
         return given || number != f->def ? node_bool(a, number != 0) : NULL;
     case FIELD_DURATION:
         number = *(const int64_t *)(const void *)at;
-        return number != (f->def ? f->def : DURATION_UNSET) ? encode_duration(number, a) : NULL;
+        return number != (f->def ? f->def : DURATION_UNSET) ? encode_duration(f, number, a) : NULL;
     case FIELD_DOUBLE:
         real = *(const double *)(const void *)at;
         return given || real < (double)f->def || real > (double)f->def ? encode_double(real, a)
                                                                        : NULL;
     case FIELD_ENUM:
         number = *(const int *)(const void *)at;
-        return given || number != f->def
+        return given || number != f->def || (f->flags & FIELD_REQUIRED)
                    ? node_string(a, str_from(schema_value_of(f->values, (int)number)->name))
                    : NULL;
     case FIELD_INT32:

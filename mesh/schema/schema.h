@@ -75,6 +75,8 @@ enum field_flag {
     FIELD_FINE = 32768,         /* a duration may be finer than a millisecond, not shorter */
     FIELD_SENSITIVE = 65536,    /* shown only to the admin role */
     FIELD_KEY_SET = 131072,     /* a JSON Web Key Set: sensitive if it has a secret key */
+    FIELD_KEEPS_EMPTY = 262144, /* a string is written also when it is empty */
+    FIELD_WHOLE_UNITS = 524288, /* a duration has no fractions: "1s500ms", not "1.5s" */
 };
 
 #define SCHEMA_REDACTED "(redacted)" /* what stands in the place of a secret that is shown */
