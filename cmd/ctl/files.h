@@ -14,8 +14,8 @@
      "Namespace of the documents that name none; a document that names another is an error."}
 #define FILES_SKIP_FLAG                                                                            \
     {"skip-kinds", 0, FLAG_TEXT, "KIND[,...]|all",                                                 \
-     "Skip documents of these kinds, which have no effect here, with a warning for each. weft's own " \
-     "kinds are never skipped."}
+     "Skip documents of these kinds, with a warning for each. Of the kinds that weft supports, " \
+     "only those of the Kubernetes Gateway API are skipped."}
 
 struct args;
 

@@ -1,5 +1,7 @@
 #include "cmd/ctl/reference.h"
 
+#include <string.h>
+
 #include "mesh/document/field_doc.h"
 #include "mesh/format/markdown.h"
 
@@ -74,6 +76,8 @@ static void put_message(struct buf *b, const struct schema *s, bool is_spec, str
 
 static void put_names(struct buf *b, const struct kind *k)
 {
+    if (strcmp(kind_word(k), k->name) != 0)
+        buf_printf(b, "In YAML and JSON it is written `kind: %s`, with ", kind_word(k));
     buf_adds(b, "apiVersion ");
     for (size_t i = 0; i < COUNT(k->versions) && k->versions[i]; i++)
         buf_printf(b, "%s`%s%s%s`", i ? ", " : "", k->group, k->group[0] ? "/" : "",

@@ -15,8 +15,6 @@
 #include "mesh/kinds/request_authentication.h"
 #include "mesh/kinds/service.h"
 
-#define GATEWAY_API "gateway.networking.k8s.io/"
-
 bool decode_is_protobuf(const struct decoder *d)
 {
     return d->m->kind && (d->m->kind->id == KIND_MESH_CONFIG || d->m->kind->id == KIND_MESH_NETWORKS);
@@ -46,12 +44,15 @@ static bool has_version(const struct kind *k, struct str api)
     return false;
 }
 
-static void fail_kind(const struct decoder *d, const struct node *n)
+static void fail_kind(const struct decoder *d, const struct node *n, struct str api)
 {
     const char *why = kind_refused(n->text);
     const struct kind *meant;
     struct finding *x;
+    size_t at;
 
+    if (!why && str_find(api, STR(".x-k8s.io/"), &at))
+        why = "the experimental kinds of x-k8s.io are not read; leave it out";
     if (why) {
         decode_fail(d, n, FIND_UNSUPPORTED, "kind %.*s is not supported: %s", STR_ARG(n->text), why)
             ->hint =
@@ -63,7 +64,7 @@ static void fail_kind(const struct decoder *d, const struct node *n)
     if (!meant)
         meant = kind_closest(n->text);
     if (meant)
-        x->hint = arena_printf(d->f->arena, "did you mean \"%s\"?", meant->name);
+        x->hint = arena_printf(d->f->arena, "did you mean \"%s\"?", kind_word(meant));
 }
 
 /* NULL with findings if the document is not of a kind that is taken. */
@@ -81,23 +82,16 @@ static const struct kind *decode_kind(const struct decoder *d, const struct node
     }
     if (!decode_is(d, api, NODE_STRING, "a string") || !decode_is(d, kind, NODE_STRING, "a string"))
         return NULL;
-    k = kind_find(kind->text);
+    k = kind_of_document(root);
     if (!k) {
-        fail_kind(d, kind);
+        fail_kind(d, kind, api->text);
         return NULL;
     }
     if (!has_version(k, api->text)) {
-        if (str_starts(api->text, STR(GATEWAY_API)))
-            decode_fail(
-                d, api, FIND_UNSUPPORTED,
-                "the Kubernetes Gateway API is not read; use a Gateway of networking.istio.io and "
-                "a VirtualService")
-                ->hint = arena_printf(d->f->arena, "pass it by with --skip-kinds %s", k->name);
-        else
-            decode_fail(d, api, FIND_ENVELOPE, "kind %s is not in \"%.*s\"", k->name,
-                        STR_ARG(api->text))
-                ->hint = arena_printf(d->f->arena, "write apiVersion: %.*s",
-                                      STR_ARG(kind_api_version(k, d->a)));
+        decode_fail(d, api, FIND_ENVELOPE, "kind %.*s is not in \"%.*s\"", STR_ARG(kind->text),
+                    STR_ARG(api->text))
+            ->hint = arena_printf(d->f->arena, "write apiVersion: %.*s",
+                                  STR_ARG(kind_api_version(k, d->a)));
         return NULL;
     }
     decode_status(d, kind, k->status, arena_printf(d->f->arena, "kind %s", k->name), NULL);
@@ -189,8 +183,10 @@ static void check_name(const struct decoder *d, const struct node *n, struct str
 {
     struct err err;
 
-    if (d->m->kind->id == KIND_GATEWAY || d->m->kind->id == KIND_NAMESPACE ||
-        d->m->kind->id == KIND_SERVICE) {
+    if (d->m->kind->id == KIND_KUBERNETES_GATEWAY && common_check_label_value(name, &err)) {
+        decode_fail(d, n, FIND_ENVELOPE, "the name of a Gateway is also a label: %s", err.text);
+    } else if (d->m->kind->id == KIND_GATEWAY || d->m->kind->id == KIND_NAMESPACE ||
+               d->m->kind->id == KIND_SERVICE) {
         if (common_check_label(name, &err))
             decode_fail(d, n, FIND_ENVELOPE, "%s", err.text);
     } else if (common_check_name(name, &err)) {
@@ -440,27 +436,39 @@ static bool names_kind(struct str list, struct str kind)
     return false;
 }
 
-/* A Gateway of the Kubernetes Gateway API has the name of one of ours. */
+bool documents_skips_kind(struct str skip_kinds, const struct kind *k)
+{
+    return kind_is_gateway_api(k->id) &&
+           (names_kind(skip_kinds, str_from(k->name)) || names_kind(skip_kinds, str_from(kind_word(k))));
+}
+
 static bool is_passed_by(const struct intake *in, const struct node *root)
 {
+    const struct kind *k = kind_of_document(root);
     struct str kind = node_text(root, "kind");
-    bool is_ours = kind_find(kind) && !str_starts(node_text(root, "apiVersion"), STR(GATEWAY_API));
 
-    return in->how->skip_kinds.n && kind.n && !is_ours && names_kind(in->how->skip_kinds, kind);
+    if (k)
+        return documents_skips_kind(in->how->skip_kinds, k);
+    return kind.n && names_kind(in->how->skip_kinds, kind);
 }
 
 static void pass_by(const struct intake *in, const struct node *root,
                     const struct node_document *doc)
 {
     const struct node *meta = node_get(root, STR("metadata"));
+    const struct kind *k = kind_of_document(root);
+    struct finding *x;
     struct object_meta m = {.file = doc->file,
                             .document = doc->number,
                             .line = root->line,
                             .column = root->column,
                             .name = meta ? node_text(meta, "name") : STR_NONE};
 
-    object_report(in->f, &m, node_get(root, STR("kind")), FIND_WARNING, SEVERITY_WARNING,
-                  "%.*s %.*s is skipped", STR_ARG(node_text(root, "kind")), STR_ARG(m.name));
+    x = object_report(in->f, &m, node_get(root, STR("kind")), FIND_WARNING, SEVERITY_WARNING,
+                      "%.*s %.*s is skipped", STR_ARG(node_text(root, "kind")), STR_ARG(m.name));
+    if (k && has_version(k, node_text(root, "apiVersion")))
+        x->hint = STR("weft now supports this kind: to use it, name only the other kinds in "
+                      "--skip-kinds");
 }
 
 static void take_object(const struct intake *in, const struct node *root,

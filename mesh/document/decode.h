@@ -33,7 +33,8 @@ struct documents_how {
      * too; -1 if there was any other error. */
     bool takes_not_yet;
     /* Kinds to skip, by comma, or "all": those that we do not know or cannot mean anything by.
-     * A kind of ours is never skipped. Each skipped document is a warning. */
+     * Of our kinds, only those of the Kubernetes Gateway API are skipped, as they were before they
+     * were supported. Each skipped document is a warning. */
     struct str skip_kinds;
     /* The namespace of documents that name none, instead of "default". A document that names
      * another is then an error. */
@@ -53,6 +54,9 @@ int documents_load(struct str text, struct str file, enum syntax syntax, struct 
                    struct node_document **out, struct findings *f) MUST_USE;
 void documents_decode(const struct node_document *docs, const struct documents_how *how,
                       struct arena *a, struct object_list *out, struct findings *f);
+
+/* Whether `skip_kinds` names this kind of ours, and it is one that can be skipped. */
+bool documents_skips_kind(struct str skip_kinds, const struct kind *k);
 
 /* A section of a settings file, as a message of the schema: `out` is cleared and gets its defaults.
  * -1 with findings at file and line. */

@@ -342,7 +342,7 @@ struct node *encode_object(const struct object *o, struct arena *a)
     struct node *root = node_new(a, NODE_MAP);
 
     node_set(root, STR("apiVersion"), node_string(a, kind_api_version(k, a)));
-    node_set(root, STR("kind"), node_string(a, str_from(k->name)));
+    node_set(root, STR("kind"), node_string(a, str_from(kind_word(k))));
     node_set(root, STR("metadata"), encode_metadata(&o->meta, a));
     if (k->spec)
         node_set(root, STR("spec"), encode_spec(o, a));

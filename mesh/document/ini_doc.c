@@ -88,6 +88,15 @@ static void close_document(struct reading *r, size_t end)
     r->last = d;
 }
 
+static const struct kind *kind_of_section(const struct ini_section *s)
+{
+    const struct ini_entry *e = s->first;
+
+    while (e && !str_eq(e->key, STR("apiVersion")))
+        e = e->next;
+    return kind_find_in(e ? e->text : STR_NONE, s->type);
+}
+
 static void open_document(struct reading *r, const struct ini_section *s)
 {
     struct arena *a = r->tree.arena;
@@ -98,7 +107,7 @@ static void open_document(struct reading *r, const struct ini_section *s)
     d->offset = s->offset;
     d->root = ini_tree_map(&r->tree, s->line, s->column);
     r->open = d;
-    r->kind = kind_find(s->type);
+    r->kind = kind_of_section(s);
     r->errors_before = r->tree.findings->errors;
     set_envelope(r, "kind", s->type, s->line, s->column);
     if (!r->kind) /* of no version: decode has to get as far as the kind */

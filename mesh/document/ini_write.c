@@ -469,7 +469,7 @@ static void put_envelope(struct writing *w, const struct node *root, const struc
 
 bool ini_write_document(const struct node *root, struct buf *out)
 {
-    const struct kind *k = kind_find(node_text(root, "kind"));
+    const struct kind *k = kind_of_document(root);
     const struct node *spec = node_get(root, STR("spec"));
     struct writing w = {.out = out};
     struct arena a;

@@ -334,6 +334,15 @@ static void write_metadata(const struct out *o)
     json_end(o->w);
 }
 
+static void write_versions(struct json_writer *w, const struct kind *k)
+{
+    json_cstr(w, "type", "string");
+    json_array(w, "enum");
+    for (size_t i = 0; i < COUNT(k->versions) && k->versions[i]; i++)
+        json_strf(w, NULL, "%s%s%s", k->group, *k->group ? "/" : "", k->versions[i]);
+    json_end(w);
+}
+
 void json_schema_of_kind(struct json_writer *w, const struct kind *k,
                          enum json_schema_dialect dialect)
 {
@@ -346,13 +355,9 @@ void json_schema_of_kind(struct json_writer *w, const struct kind *k,
     write_names(&o, "required", (const char *const[]){"apiVersion", "kind", "metadata", NULL});
     json_object(w, "properties");
     json_object(w, "apiVersion");
-    json_cstr(w, "type", "string");
-    json_array(w, "enum");
-    for (size_t i = 0; i < COUNT(k->versions) && k->versions[i]; i++)
-        json_strf(w, NULL, "%s%s%s", k->group, *k->group ? "/" : "", k->versions[i]);
+    write_versions(w, k);
     json_end(w);
-    json_end(w);
-    write_constant(&o, "kind", k->name);
+    write_constant(&o, "kind", kind_word(k));
     write_metadata(&o);
     json_object(w, "spec");
     if (k->spec)
@@ -363,14 +368,29 @@ void json_schema_of_kind(struct json_writer *w, const struct kind *k,
     json_end(w);
 }
 
+/* Istio's Gateway takes every apiVersion but those of the other one, so that a wrong one is
+ * reported. */
+static void write_gateway_versions(struct json_writer *w, const struct kind *k)
+{
+    json_object(w, "apiVersion");
+    if (k->id == KIND_GATEWAY)
+        json_object(w, "not");
+    write_versions(w, kind_get(KIND_KUBERNETES_GATEWAY));
+    if (k->id == KIND_GATEWAY)
+        json_end(w);
+    json_end(w);
+}
+
 /* With if and then, a validator reports the errors of the document's kind alone. */
-static void begin_case(const struct out *o, const char *kind)
+static void begin_case(const struct out *o, const struct kind *k) /* NULL: a List */
 {
     json_object(o->w, NULL);
     json_object(o->w, "if");
     write_names(o, "required", (const char *const[]){"kind", NULL});
     json_object(o->w, "properties");
-    write_constant(o, "kind", kind);
+    write_constant(o, "kind", k ? kind_word(k) : "List");
+    if (k && (k->id == KIND_GATEWAY || k->id == KIND_KUBERNETES_GATEWAY))
+        write_gateway_versions(o->w, k);
     json_end(o->w);
     json_end(o->w);
     json_object(o->w, "then");
@@ -388,7 +408,7 @@ static void write_any_document(struct json_writer *w)
     json_object(w, "kind");
     json_array(w, "enum");
     for (size_t i = 0; (k = kind_at(i)); i++) {
-        if (is_accepted(k->status))
+        if (is_accepted(k->status) && k->id != KIND_KUBERNETES_GATEWAY)
             json_cstr(w, NULL, k->name);
     }
     json_cstr(w, NULL, "List");
@@ -399,12 +419,12 @@ static void write_any_document(struct json_writer *w)
     for (size_t i = 0; (k = kind_at(i)); i++) {
         if (!is_accepted(k->status))
             continue;
-        begin_case(&o, k->name);
+        begin_case(&o, k);
         json_schema_of_kind(w, k, JSON_SCHEMA_DRAFT_7);
         json_end(w);
         json_end(w);
     }
-    begin_case(&o, "List");
+    begin_case(&o, NULL);
     json_object(w, "properties");
     json_object(w, "items");
     write_type(&o, "array", true);

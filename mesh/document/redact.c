@@ -17,7 +17,8 @@ static const struct str naming_fields = STR_INIT(
     "name namespace kind group host hosts sniHosts gateways exportTo subset service address "
     "addresses bind protocol appProtocol network locality serviceAccount credentialName "
     "labels matchLabels selector sourceLabels sourceNamespace principals notPrincipals namespaces "
-    "notNamespaces serviceAccounts notServiceAccounts ports notPorts methods notMethods key");
+    "notNamespaces serviceAccounts notServiceAccounts ports notPorts methods notMethods key "
+    "hostname hostnames sectionName gatewayClassName");
 static const struct str naming_annotations = STR_INIT(
     "weft/owner weft/locked weft/gateway-scope weft/floor weft/floor-except weft/shared-providers "
     "weft/expected networking.istio.io/exportTo");
@@ -189,7 +190,7 @@ static bool redact_spec(const struct kind *k, struct node *spec, enum redact_rea
 
 bool redact_document(struct node *root, enum redact_reader reader)
 {
-    const struct kind *k = kind_find(node_text(root, "kind"));
+    const struct kind *k = kind_of_document(root);
     struct node *annotations = node_path(root, "metadata.annotations");
     struct node *spec = node_get(root, STR("spec"));
     bool found = annotations && redact_annotations(k, annotations, reader);

@@ -129,8 +129,9 @@ static void check_annotations(const struct check *c, const struct object *o)
         if (str_eq(n->key, STR(EXPECTED_ANNOTATION)))
             check_expected(c, o, n);
         if (o->meta.kind->id != KIND_GATEWAY && gateway_is_response_annotation(n->key))
-            WARN_AS(c, FIND_ANNOTATION, n, "the annotation %.*s has an effect only on a Gateway",
-                    STR_ARG(n->key));
+            WARN_AS(c, FIND_ANNOTATION, n, "the annotation %.*s has an effect only on a Gateway%s",
+                    STR_ARG(n->key),
+                    kind_is_gateway_api(o->meta.kind->id) ? " of networking.istio.io" : "");
         for (size_t i = 0; i < COUNT(annotations); i++) {
             size_t distance = str_distance(n->key, str_from(annotations[i]), 2);
 

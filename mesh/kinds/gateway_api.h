@@ -90,7 +90,7 @@ struct gwapi_listener {
 struct gwapi_address {
     const struct node *node;
     struct str type;  /* "IPAddress" */
-    struct str value; /* an IP address */
+    struct str value; /* an IP address; empty: all */
 };
 
 struct gwapi_infrastructure {
@@ -325,6 +325,20 @@ struct gwapi_grant {
     struct gwapi_ref *to; /* group, kind and name; an empty name: all of that kind */
     size_t to_count;
 };
+
+extern const struct schema gwapi_gateway_schema, gwapi_http_route_schema, gwapi_grpc_route_schema,
+    gwapi_tls_route_schema, gwapi_tcp_route_schema, gwapi_grant_schema;
+void gwapi_gateway_validate(const struct check *c, const void *spec);
+void gwapi_route_validate(const struct check *c, const void *spec);
+void gwapi_grant_validate(const struct check *c, const void *spec);
+
+/* `labels` are those of the Namespace document of `ns`; NULL if there is none. */
+bool gwapi_selector_matches(const struct gwapi_selector *s, struct str ns,
+                            const struct labels *labels);
+bool gwapi_selector_uses(const struct gwapi_selector *s, struct str key);
+
+/* What the HTTPS listeners of a port demand of clients; NULL: no certificate. */
+const struct gwapi_validation *gwapi_client_validation(const struct gwapi_gateway *g, uint32_t port);
 
 static inline bool gwapi_parent_is_service(const struct gwapi_parent *p)
 {

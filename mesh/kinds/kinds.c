@@ -138,24 +138,24 @@ static const struct kind kinds[KIND_COUNT] = {
     [KIND_SERVICE_ACCOUNT] = {KIND_SERVICE_ACCOUNT, "ServiceAccount", "serviceaccount", "serviceaccounts", {"sa"}, CORE, true, NULL, FIELD_BUILT,
         NULL,
         "An account: the last part of an identity."},
-    [KIND_KUBERNETES_GATEWAY] = {KIND_KUBERNETES_GATEWAY, "KubernetesGateway", "kubernetesgateway", "kubernetesgateways", {"gtw"}, GATEWAY_API, true, NULL, FIELD_NOT_YET,
-        NULL,
-        "A kind of the Kubernetes Gateway API."},
-    [KIND_HTTP_ROUTE] = {KIND_HTTP_ROUTE, "HTTPRoute", "httproute", "httproutes", {NULL}, GATEWAY_API, true, NULL, FIELD_NOT_YET,
-        NULL,
-        "A kind of the Kubernetes Gateway API."},
-    [KIND_GRPC_ROUTE] = {KIND_GRPC_ROUTE, "GRPCRoute", "grpcroute", "grpcroutes", {NULL}, GATEWAY_API, true, NULL, FIELD_NOT_YET,
-        NULL,
-        "A kind of the Kubernetes Gateway API."},
-    [KIND_TLS_ROUTE] = {KIND_TLS_ROUTE, "TLSRoute", "tlsroute", "tlsroutes", {NULL}, GATEWAY_API, true, NULL, FIELD_NOT_YET,
-        NULL,
-        "A kind of the Kubernetes Gateway API."},
-    [KIND_TCP_ROUTE] = {KIND_TCP_ROUTE, "TCPRoute", "tcproute", "tcproutes", {NULL}, GATEWAY_API, true, NULL, FIELD_NOT_YET,
-        NULL,
-        "A kind of the Kubernetes Gateway API."},
-    [KIND_REFERENCE_GRANT] = {KIND_REFERENCE_GRANT, "ReferenceGrant", "referencegrant", "referencegrants", {"refgrant"}, GATEWAY_API, true, NULL, FIELD_NOT_YET,
-        NULL,
-        "A kind of the Kubernetes Gateway API."},
+    [KIND_KUBERNETES_GATEWAY] = {KIND_KUBERNETES_GATEWAY, "KubernetesGateway", "kubernetesgateway", "kubernetesgateways", {"gtw"}, GATEWAY_API, true, &gwapi_gateway_schema, FIELD_BUILT,
+        gwapi_gateway_validate,
+        "The Gateway of the Kubernetes Gateway API: ports of gateways, and the routes that may attach."},
+    [KIND_HTTP_ROUTE] = {KIND_HTTP_ROUTE, "HTTPRoute", "httproute", "httproutes", {NULL}, GATEWAY_API, true, &gwapi_http_route_schema, FIELD_BUILT,
+        gwapi_route_validate,
+        "Rules that send HTTP requests for a Gateway or a service to backends."},
+    [KIND_GRPC_ROUTE] = {KIND_GRPC_ROUTE, "GRPCRoute", "grpcroute", "grpcroutes", {NULL}, GATEWAY_API, true, &gwapi_grpc_route_schema, FIELD_BUILT,
+        gwapi_route_validate,
+        "Rules that send gRPC calls for a Gateway or a service to backends."},
+    [KIND_TLS_ROUTE] = {KIND_TLS_ROUTE, "TLSRoute", "tlsroute", "tlsroutes", {NULL}, GATEWAY_API, true, &gwapi_tls_route_schema, FIELD_BUILT,
+        gwapi_route_validate,
+        "Sends TLS connections to backends by their server name."},
+    [KIND_TCP_ROUTE] = {KIND_TCP_ROUTE, "TCPRoute", "tcproute", "tcproutes", {NULL}, GATEWAY_API, true, &gwapi_tcp_route_schema, FIELD_BUILT,
+        gwapi_route_validate,
+        "Sends the connections of a port to backends."},
+    [KIND_REFERENCE_GRANT] = {KIND_REFERENCE_GRANT, "ReferenceGrant", "referencegrant", "referencegrants", {"refgrant"}, GATEWAY_API, true, &gwapi_grant_schema, FIELD_BUILT,
+        gwapi_grant_validate,
+        "Permits routes of other namespaces to use services of this one as backends."},
 };
 
 /* clang-format on */
@@ -183,6 +183,23 @@ const struct kind *kind_find(struct str name)
             return &kinds[i];
     }
     return NULL;
+}
+
+const struct kind *kind_find_in(struct str api_version, struct str word)
+{
+    if (str_eq(word, STR("Gateway")) && str_starts(api_version, STR(GWAPI_GROUP "/")))
+        return &kinds[KIND_KUBERNETES_GATEWAY];
+    return kind_find(word);
+}
+
+const struct kind *kind_of_document(const struct node *root)
+{
+    return kind_find_in(node_text(root, "apiVersion"), node_text(root, "kind"));
+}
+
+const char *kind_word(const struct kind *k)
+{
+    return k->id == KIND_KUBERNETES_GATEWAY ? "Gateway" : k->name;
 }
 
 static bool is_called(const struct kind *k, struct str name)
@@ -245,13 +262,10 @@ const char *kind_refused(struct str name)
         {"ConfigMap", NO_CLUSTER "; files on the hosts do this. What Istio's own has under mesh and meshNetworks is the spec of a MeshConfig and of MeshNetworks"},
         {"Ingress", NO_CLUSTER "; use a Gateway and a VirtualService"},
         {"IngressClass", NO_CLUSTER "; use a Gateway and a VirtualService"},
-        {"BackendTLSPolicy", "the Kubernetes Gateway API is not read; use tls in a DestinationRule"},
-        {"HTTPRoute", "the Kubernetes Gateway API is not read; use a Gateway and a VirtualService"},
-        {"TCPRoute", "the Kubernetes Gateway API is not read; use a Gateway and a VirtualService"},
-        {"TLSRoute", "the Kubernetes Gateway API is not read; use a Gateway and a VirtualService"},
-        {"GRPCRoute", "the Kubernetes Gateway API is not read; use a Gateway and a VirtualService"},
-        {"ReferenceGrant", "the Kubernetes Gateway API is not read; leave it out"},
-        {"GatewayClass", "the Kubernetes Gateway API is not read; use a Gateway"},
+        {"BackendTLSPolicy", "use tls in a DestinationRule"},
+        {"GatewayClass", "gatewayClassName chooses nothing here; leave it out"},
+        {"ListenerSet", "write its listeners into the Gateway"},
+        {"UDPRoute", "the mesh carries TCP only; leave it out"},
         {"Endpoints", NO_CLUSTER "; use WorkloadEntry documents"},
         {"EndpointSlice", NO_CLUSTER "; use WorkloadEntry documents"},
         {"Deployment", NO_CLUSTER "; start it on a host, and run weft service add"},

@@ -73,6 +73,12 @@ const struct kind *
 kind_find_any(struct str name);       /* kind, singular, plural or short, any case; NULL if none */
 const struct kind *kind_at(size_t i); /* NULL past the end */
 
+/* Two kinds are written `kind: Gateway`. That of the Kubernetes Gateway API has the name
+ * KubernetesGateway everywhere else, so the kind of a document is found with its apiVersion. */
+const struct kind *kind_find_in(struct str api_version, struct str word);
+const struct kind *kind_of_document(const struct node *root); /* NULL if none */
+const char *kind_word(const struct kind *k);                  /* what follows `kind:` */
+
 /* What was probably meant by an unknown name; NULL if nothing is near. */
 const struct kind *kind_closest(struct str name);
 

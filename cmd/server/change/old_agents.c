@@ -108,8 +108,8 @@ static struct effect effect_of(const struct object *o, const char *agent, struct
     const struct kind *k = o->meta.kind;
     const struct field *f;
 
-    if (!k->spec || k->id == KIND_IDENTITY_PROVIDER) /* no agent receives it */
-        return (struct effect){0};
+    if (!k->spec || k->id == KIND_IDENTITY_PROVIDER || kind_is_gateway_api(k->id))
+        return (struct effect){0}; /* no agent receives it */
     if (is_before(agent, SITES_RELEASE)) {
         const struct object *sent = without_guards(o, a);
 

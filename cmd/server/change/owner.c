@@ -35,7 +35,8 @@ static void prune(struct change *x, struct publish *p)
         const struct object *o = owned.items[i];
 
         if (str_eq(owner_of(o), x->owner) && (x->ns.n == 0 || str_eq(o->meta.ns, x->ns)) &&
-            !change_passes_over(x, o) && !map_get(&listed, object_label(x->arena, &o->meta)))
+            !documents_skips_kind(x->skip_kinds, o->meta.kind) && !change_passes_over(x, o) &&
+            !map_get(&listed, object_label(x->arena, &o->meta)))
             change_add_deletion(x, &o->meta);
     }
     map_done(&listed);

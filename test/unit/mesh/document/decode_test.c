@@ -310,8 +310,8 @@ TEST(envelopes_are_checked)
                   2, "not a cluster");
     CHECK_REFUSED("apiVersion: networking.istio.io/v1alpha3\nkind: EnvoyFilter\n", FIND_UNSUPPORTED,
                   2, "EnvoyFilter");
-    CHECK_REFUSED("apiVersion: gateway.networking.k8s.io/v1\nkind: Gateway\nmetadata: {name: a}\n",
-                  FIND_UNSUPPORTED, 1, "Gateway API");
+    CHECK_REFUSED("apiVersion: gateway.networking.k8s.io/v1\nkind: UDPRoute\nmetadata: {name: a}\n",
+                  FIND_UNSUPPORTED, 2, "TCP only");
     CHECK_REFUSED("apiVersion: v1\nkind: Service\nspec: {ports: [{port: 1}]}\n", FIND_REQUIRED, 1,
                   "metadata");
     CHECK_REFUSED("apiVersion: v1\nkind: Service\nmetadata: {generateName: a, name: b}\nspec: "
@@ -429,7 +429,7 @@ TEST(kinds_that_mean_nothing_here_can_be_passed_by)
 {
     static const char text[] = "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: web}\n---\n"
                                "apiVersion: v1\nkind: Namespace\nmetadata: {name: shop}\n---\n"
-                               "apiVersion: gateway.networking.k8s.io/v1\nkind: Gateway\n"
+                               "apiVersion: gateway.networking.k8s.io/v1\nkind: UDPRoute\n"
                                "metadata: {name: g}\n---\n"
                                "apiVersion: v1\nkind: List\nitems:\n"
                                "- {apiVersion: v1, kind: Secret, metadata: {name: key}}\n";
@@ -440,7 +440,7 @@ TEST(kinds_that_mean_nothing_here_can_be_passed_by)
     CHECK_INT(d.findings.errors, 3);
     docs_done(&d);
     docs_skip(&d, text, "deployment, Secret");
-    CHECK_INT(d.result, -1); /* the Gateway API's Gateway is left */
+    CHECK_INT(d.result, -1); /* the UDPRoute is left */
     CHECK_INT(d.findings.errors, 1);
     CHECK_STR(d.findings.first->detail, "Deployment web is skipped");
     CHECK_INT(d.findings.first->line, 2);

@@ -1,0 +1,24 @@
+/* What the files that read the Kubernetes Gateway API share. */
+#pragma once
+
+#include "mesh/kinds/check.h"
+#include "mesh/kinds/gateway_api.h"
+
+/* Parts of rows. */
+#define GWAPI_EDITOR(rule) .editor = (rule), .since = "0.8.0"
+#define GWAPI_FREE         GWAPI_EDITOR(EDITOR_FREE)
+#define GWAPI_BY_KIND      GWAPI_EDITOR(EDITOR_BY_KIND)
+
+#define GWAPI_NOT_READ (-1) /* the number of a value that is refused */
+
+#define GWAPI_REFUSED_VALUE(text, why)                                                             \
+    {                                                                                              \
+        (text), GWAPI_NOT_READ, FIELD_UNSUPPORTED, (why), 0                                        \
+    }
+
+/* Is it the group of Service, Secret and ConfigMap? */
+bool gwapi_is_core_group(struct str group);
+bool gwapi_is_route_kind(const struct gwapi_ref *r);
+
+/* A field_check: a host name with a dot, which may begin with "*.". */
+int gwapi_check_hostname(struct str s, struct err *err);
