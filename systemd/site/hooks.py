@@ -23,6 +23,17 @@ def linked_pages(text: str, folder: str = "") -> list[str]:
     return [target for target in targets if target.endswith(".md")]
 
 
+def subpages(page: str) -> set[str]:
+    """NAME.md brings the pages NAME-*.md, and a README.md brings the rest of its folder."""
+    path = DOCS / page
+    parts = [other for other in path.parent.glob("*-*.md") if other.with_stem(other.stem.split("-")[0]).exists()]
+    if path.name == "README.md":
+        found = set(path.parent.glob("*.md")) - set(parts)
+    else:
+        found = {other for other in parts if other.stem.split("-")[0] == path.stem}
+    return {str(other.relative_to(DOCS)) for other in found} - moved_pages()
+
+
 def navigation() -> list[Any]:
     """A section for each heading of the index, and a group for each row of its tables."""
     index = (DOCS / "README.md").read_text(encoding="utf-8")
@@ -32,10 +43,7 @@ def navigation() -> list[Any]:
         found = []
         for page in linked_pages(text):
             found.append(page)
-            if page.endswith("README.md"):  # it brings the rest of its folder
-                folder = (DOCS / page).parent.glob("*.md")
-                others = {str(other.relative_to(DOCS)) for other in folder} - listed - moved_pages()
-                found += sorted(others, key=os.path.splitext)
+            found += sorted(subpages(page) - listed, key=os.path.splitext)
         return found
 
     sections: list[Any] = [{"Contents": "README.md"}]

@@ -101,6 +101,32 @@ def test_the_guide_to_three_servers_does_what_it_says():
             reader.do(*step)
 
 
+def start_web(reader):
+    """The program of the first mesh, which other pages expect their reader to have."""
+    for host, command, expected in steps(GUIDES / "first-mesh.md"):
+        if host == "web" and not command.startswith("weft "):
+            reader.do(host, command, expected)
+
+
+def test_the_commands_on_the_first_page_make_a_call():
+    with Mesh() as m:
+        reader = Reader(m)
+        start_web(reader)
+        for step in steps(ROOT / "docs/README.md"):
+            reader.do(*step)
+        assert m["shop"].curl("http://web:8080/").stdout == "hello from web\n"
+
+
+def test_the_guide_to_production_leaves_a_mesh_that_admits_only_the_allowed_callers():
+    with Mesh() as m:
+        reader = Reader(m)
+        start_web(reader)
+        for step in steps(GUIDES / "production.md"):
+            reader.do(*step)
+        m["desk"].join()
+        wait_until("another member is refused", lambda: m["desk"].http("http://web:8080/").status == 403)
+
+
 def test_the_guide_to_taking_a_mesh_down_leaves_the_programs_working():
     """In a mesh of its own, which is STRICT and admits only shop."""
     with Mesh() as m:
@@ -203,6 +229,7 @@ def test_every_guide_with_commands_is_read():
     assert set(guides) == {
         *PAGES,
         "servers",
+        "production",
         "retries",
         "routing",
         "taking-down",

@@ -13,6 +13,7 @@ SITE = ROOT / "build/site"
 # What people type, and the page that the search must put first.
 SEARCHES = {
     "getting started": "guides/first-mesh",
+    "production": "guides/production",
     "circuit breaking": "guides/routing",
     "rate limiting": "guides/routing",
     "fault injection": "guides/routing",
@@ -79,6 +80,16 @@ def test_every_link_leads_to_a_file_and_a_heading(pages):
 def test_the_navigation_has_every_page_once(pages):
     navigation = pages[SITE / "index.html"].split('<nav id="pages"')[1].split("</nav>")[0]
     assert sorted(SITE / target for target in re.findall(r'href="(.*?)"', navigation)) == sorted(pages)
+
+
+def test_the_navigation_keeps_kinds_commands_and_limits_apart(pages):
+    groups = pages[SITE / "index.html"].split("<summary>")
+
+    def groups_of(*names):
+        return {next(n for n, text in enumerate(groups) if n and f'"reference/{name}.html"' in text) for name in names}
+
+    found = [groups_of("gateway", "sidecar"), groups_of("commands", "commands-ca"), groups_of("limits", "team-limits")]
+    assert [len(one) for one in found] == [1, 1, 1] and len(set().union(*found)) == 3
 
 
 def test_the_search_leads_to_a_guide(pages, browser_modules):  # noqa: F811
