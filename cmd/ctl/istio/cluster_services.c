@@ -1,6 +1,6 @@
 #include "cmd/ctl/istio/cluster_services.h"
 
-#include "cmd/ctl/istio/derived.h"
+#include "mesh/derive/nodes.h"
 #include "mesh/kinds/object.h"
 #include "mesh/kinds/service.h"
 #include "mesh/kinds/service_entry.h"
@@ -297,7 +297,7 @@ static struct node *entry_of(const struct source *s, const struct backends *b)
 {
     struct str name =
         arena_printf(s->a, "%.*s-%.*s", STR_ARG(s->name), STR_ARG(s->cluster->network));
-    struct node *root = derived_entry(s->a, s->root, s->ns, name);
+    struct node *root = derived_document(s->a, s->root, "ServiceEntry", s->ns, name);
     struct node *spec = node_get(root, STR("spec"));
 
     derived_text(s->a, derived_map(s->a, node_get(root, STR("metadata")), "annotations"),

@@ -1,6 +1,6 @@
 #include "cmd/ctl/istio/envoy_filter.h"
 
-#include "cmd/ctl/istio/derived.h"
+#include "mesh/derive/nodes.h"
 #include "mesh/expr/script_calls.h"
 #include "mesh/kinds/object.h"
 #include "mesh/kinds/wasm.h"
@@ -410,7 +410,7 @@ static struct str host_of(const struct node *address)
 static struct node *entry_of(struct source *s, const struct node *item, struct str name,
                              struct str host, const struct node *address)
 {
-    struct node *root = derived_entry(s->a, item, s->self.ns, name);
+    struct node *root = derived_document(s->a, item, "ServiceEntry", s->self.ns, name);
     struct node *spec = node_get(root, STR("spec")), *port;
     bool is_static = !str_eq(host, text_at(address, "address"));
 

@@ -3,8 +3,8 @@
 
 #include "cmd/cli/call.h"
 #include "cmd/cli/output.h"
-#include "cmd/ctl/istio/derived.h"
 #include "mesh/base/limits.h"
+#include "mesh/derive/nodes.h"
 #include "mesh/format/yaml.h"
 
 static void print_yaml(const struct node *first)

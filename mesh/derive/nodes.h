@@ -1,5 +1,5 @@
-/* Builds the documents that weft convert derives from others. A new node has the position of its
- * parent, so that findings point into the input. */
+/* Build a document that is derived from others. A new node has the position of its parent, so that
+ * findings point into the input. */
 #pragma once
 
 #include "mesh/format/node.h"
@@ -35,16 +35,22 @@ static inline struct node *derived_list(struct arena *a, struct node *to, const 
     return derived_add(to, key, node_new(a, NODE_LIST));
 }
 
-/* A ServiceEntry at the position of `origin`, with metadata and an empty spec. */
-static inline struct node *derived_entry(struct arena *a, const struct node *origin, struct str ns,
-                                         struct str name)
+static inline void derived_number(struct arena *a, struct node *to, const char *key, int64_t value)
+{
+    derived_add(to, key, node_number(a, value));
+}
+
+/* A document of networking.istio.io, with metadata and an empty spec. It has the position of
+ * `origin`, which may be NULL. */
+static inline struct node *derived_document(struct arena *a, const struct node *origin,
+                                            const char *kind, struct str ns, struct str name)
 {
     struct node *root = node_new(a, NODE_MAP), *meta;
 
-    root->line = origin->line;
-    root->column = origin->column;
+    root->line = origin ? origin->line : 0;
+    root->column = origin ? origin->column : 0;
     derived_text(a, root, "apiVersion", STR("networking.istio.io/v1"));
-    derived_text(a, root, "kind", STR("ServiceEntry"));
+    derived_text(a, root, "kind", str_from(kind));
     meta = derived_map(a, root, "metadata");
     derived_text(a, meta, "name", name);
     derived_text(a, meta, "namespace", ns);
