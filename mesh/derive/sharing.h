@@ -24,3 +24,9 @@ struct sharing_conflict {
  * route can be edited. Returns true, and fills `out`, if there is a conflict. */
 bool sharing_find_conflict(const struct derivation *stored, const struct object *route,
                            struct str namespaces, struct sharing_conflict *out);
+
+/* Does a change admit a stored route to a host that a third namespace serves? Such a route may have
+ * passed the check above while it had no effect, or before a listener narrowed its wildcard. */
+bool sharing_find_intrusion(const struct derivation *before, const struct derivation *after,
+                            const struct object *route, struct arena *a,
+                            struct sharing_conflict *out);

@@ -1,0 +1,143 @@
+/* What the files of the derivation share. */
+#pragma once
+
+#include "mesh/base/hash.h"
+#include "mesh/base/multimap.h"
+#include "mesh/derive/verdicts.h"
+
+#define DERIVED_PREFIX "derived-"
+#define DERIVED_DIGITS 12u
+
+/* A route or document that was decoded, and is shared between derivations. */
+struct decoded {
+    unsigned refs;
+    struct arena arena;
+    struct object *object; /* NULL if it was refused */
+    struct str problem;    /* the first error */
+
+    /* Of a route, whose object is a VirtualService with its rules alone */
+    struct rule_rank *ranks; /* of each HTTP rule */
+    size_t bytes;            /* of the rules as JSON */
+    uint8_t digest[HASH_BYTES];
+
+    /* Of a host's VirtualService, whose rules point into those of its routes */
+    struct decoded **routes;
+    size_t route_count;
+    struct rule_origin *origins[DERIVED_LISTS];
+    size_t origin_counts[DERIVED_LISTS];
+};
+
+/* A regular expression would never be reached behind the prefix "/". */
+enum path_class { PATH_IS_EXACT, PATH_IS_PREFIX, PATH_IS_REGEX, PATH_IS_ANY };
+
+struct rule_rank {
+    enum path_class path;
+    size_t path_bytes;
+    size_t rule; /* index in the route's `rules` */
+};
+
+struct rule_origin {
+    size_t member, rule;
+};
+
+/* A route at one host. */
+struct member {
+    struct source *route;
+    struct decoded *rules;
+    uint32_t port; /* of a Service; 0: all */
+    struct member *next;
+};
+
+/* A host of a listener, or a Service as seen from one namespace. */
+struct host {
+    struct str name, ns;          /* `ns` is that of the derived documents */
+    const struct source *gateway; /* NULL: in the mesh */
+    size_t listener;
+    bool is_private;             /* in the mesh: the Service is of another namespace */
+    struct member *first, *last; /* oldest first */
+    size_t member_count, bytes;
+};
+
+struct output {
+    const struct decoded *document;
+    const struct host *host;
+};
+
+struct derivation {
+    struct arena arena;
+    struct str domain;
+    struct source **sources; /* the six kinds oldest first, then the Namespaces */
+    size_t source_count, translated_count;
+    struct map by_name;
+    struct multimap grants; /* by namespace */
+    /* A key has all that its struct decoded depends on. Each entry holds a reference. */
+    struct map decoded;
+    struct output *outputs; /* in the order of `documents` */
+    size_t output_count, output_cap;
+    struct object_list documents;
+};
+
+/* One run of derive(). */
+struct deriving {
+    struct derivation *d;
+    const struct derivation *previous; /* may be NULL */
+    struct map hosts;                  /* struct host, by listener or Service, and name */
+    struct buf key;                    /* under construction */
+};
+
+/* ---- decoded.c ---- */
+
+void key_begin(struct deriving *x, const char *what);
+void key_text(struct deriving *x, struct str text);
+void key_number(struct deriving *x, int64_t number);
+/* Return what this or the previous derivation has for the key, or NULL. */
+struct decoded *decoded_find(struct deriving *x);
+/* Decode a document, and keep it under the key, which must be new. */
+struct decoded *decoded_add(struct deriving *x, struct node *root, int64_t created_ms,
+                            struct arena *scratch);
+void decoded_unref(struct decoded *c);
+
+/* ---- verdicts.c ---- */
+
+const struct gwapi_listener *listener_at(const struct source *gateway, size_t i); /* or NULL */
+struct str listener_host(const struct gwapi_listener *l);                         /* "*": any */
+bool listener_admits(const struct derivation *d, const struct object *gateway,
+                     const struct gwapi_listener *l, struct str ns);
+enum parent_verdict listener_verdict(const struct derivation *d, const struct object *gateway,
+                                     const struct gwapi_listener *l, const struct object *route,
+                                     const struct gwapi_parent *p);
+/* Iterate over the hosts that a route has in common with a listener. `*i` starts at 0. */
+bool listener_next_host(const struct gwapi_listener *l, const struct object *route, size_t *i,
+                        struct str *host);
+const struct source *parent_gateway(const struct derivation *d, const struct object *route,
+                                    const struct gwapi_parent *p); /* or NULL */
+
+static inline bool route_is_http(const struct object *route)
+{
+    return route->meta.kind->id == KIND_HTTP_ROUTE || route->meta.kind->id == KIND_GRPC_ROUTE;
+}
+
+/* ---- the steps, in their order ---- */
+
+/* hosts.c: open the listeners, and collect the routes of each host. */
+void hosts_collect(struct deriving *x);
+/* translate.c: the rules of one route, for Gateways or for the mesh. */
+struct decoded *translate_route(struct deriving *x, const struct object *route, bool in_mesh);
+/* actions.c: add to a rule what it does with a request. `is_exact` tells how its path is matched. */
+struct translating {
+    const struct derivation *d;
+    const struct object *route;
+    bool in_mesh;
+    struct arena *a;
+};
+void actions_add_http(const struct translating *t, const struct gwapi_rule *r, bool is_exact,
+                      struct node *to);
+void actions_add_tcp(const struct translating *t, const struct gwapi_rule *r, struct node *to);
+/* Put `escape` before each character of `special`. */
+struct str actions_escape(struct arena *a, struct str text, const char *special, char escape);
+#define REGEX_SPECIAL "\\.+*?()|[]{}^$"
+/* Without the slashes at its end. */
+struct str actions_stem(struct str path);
+/* output.c: the Gateway and the VirtualService of a host. */
+struct decoded *output_gateway(struct deriving *x, const struct host *h);
+struct decoded *output_virtual_service(struct deriving *x, const struct host *h);

@@ -1,0 +1,81 @@
+#include "mesh/derive/sharing.h"
+
+#include "test/unit/fixtures/derive_world.h"
+
+#define SECURE       LISTENER("https", "443", "HTTPS", WITH_CERT ", " FOR_ALL)
+#define SHOP(host)   ROUTE("shop", "site", AT_EDGE HOST(host))
+#define BLOG(host)   ROUTE("blog", "new", AT_EDGE HOST(host))
+#define OLD(host)    ROUTE("blog", "old", AT_EDGE HOST(host))
+#define NEEDS_A_HOST "a host"
+
+TEST(a_team_cannot_take_the_host_of_another)
+{
+    /* The team has the namespaces blog and wiki. `holder` is the name of the route in its way. */
+    static const struct {
+        const char *stored, *route, *holder;
+    } rows[] = {
+        {EDGE(OPEN_HTTP) SHOP("a.test"), BLOG("b.test"), ""},
+        {EDGE(OPEN_HTTP) SHOP("a.test"), BLOG("a.test"), "site"},
+        {EDGE(OPEN_HTTP) SHOP("*.test"), BLOG("a.test"), "site"},
+        {EDGE(OPEN_HTTP) ROUTE("infra", "all", AT_EDGE), BLOG("a.test"), "all"},
+        {EDGE(OPEN_HTTP) ROUTE("wiki", "site", AT_EDGE HOST("a.test")), BLOG("a.test"), ""},
+        {EDGE(OPEN_HTTP), ROUTE("blog", "new", AT_EDGE), NEEDS_A_HOST},
+        {EDGE(OPEN_HTTP), ROUTE("blog", "new", "parentRefs: [{name: own}], "), ""},
+        /* A wildcard takes no host that has routes, unless a listener narrows it to that host. */
+        {EDGE(OPEN_HTTP) SHOP("a.test"), BLOG("*.test"), ""},
+        {EDGE(LISTENER("a", "80", "HTTP", "hostname: a.test, " FOR_ALL)) SHOP("a.test"),
+         BLOG("*.test"), "site"},
+        {EDGE(OPEN_HTTP) OLD("*.test") SHOP("a.test"), BLOG("a.test"), "site"},
+        /* An old route gains nothing by its age, and loses nothing to a later wildcard. */
+        {EDGE(OPEN_HTTP) OLD("b.test") SHOP("a.test"), OLD("a.test"), "site"},
+        {EDGE(OPEN_HTTP) OLD("b.test") SHOP("*.test"), OLD("b.test"), ""},
+        /* The HTTP side of a site is held too, but not by the owner's redirect of all hosts. */
+        {EDGE(OPEN_HTTP SECURE) ROUTE("shop", "site", AT_SECTION("https") HOST("a.test")),
+         ROUTE("blog", "new", AT_SECTION("http") HOST("a.test")), "site"},
+        {EDGE(OPEN_HTTP SECURE) ROUTE("infra", "all", AT_SECTION("http")),
+         ROUTE("blog", "new", AT_SECTION("https") HOST("a.test")), ""},
+        /* The route would wait for a label, or for the Gateway. */
+        {EDGE(LISTENER("h", "80", "HTTP", FOR_LABELLED)) NAMESPACE("shop", "edge: open")
+             SHOP("a.test"),
+         BLOG("a.test"), "site"},
+        {SHOP("a.test"), BLOG("a.test"), "site"},
+        {SHOP("a.test"), BLOG("b.test"), ""},
+        {EDGE(OPEN_HTTP OPEN_TCP) SHOP("a.test"), TCP_ROUTE("blog", "new", AT_EDGE), ""},
+        {EDGE(OPEN_TCP) TCP_ROUTE("shop", "db", AT_EDGE), TCP_ROUTE("blog", "new", AT_EDGE), "db"},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct sharing_conflict conflict;
+        struct str holder = STR("");
+        struct derived x;
+        struct docs new;
+
+        derived_init(&x, rows[i].stored);
+        derived_parse(&new, rows[i].route);
+        if (sharing_find_conflict(x.d, new.objects.items[0], STR("blog,wiki"), &conflict))
+            holder = conflict.holder ? conflict.holder->meta.name : STR(NEEDS_A_HOST);
+        if (!str_eq(holder, str_from(rows[i].holder)))
+            fail_msg("row %zu: %.*s", i, STR_ARG(holder));
+        docs_done(&new);
+        derived_done(&x);
+    }
+}
+
+TEST(a_selector_has_its_labels_and_namespaces)
+{
+    const struct object *gateway;
+    struct str *names;
+    struct derived x;
+    size_t count;
+
+    derived_init(&x, EDGE(LISTENER("h", "80", "HTTP", FOR_LABELLED)) NAMESPACE("shop", "edge: open")
+                         NAMESPACE("bank", "edge: shut") NAMESPACE("blog", "edge: open")
+                             SHOP("a.test"));
+    gateway = x.docs.objects.items[0];
+    CHECK(sharing_selector_of(x.d, STR("edge")) == gateway);
+    CHECK(sharing_selector_of(x.d, STR("team")) == NULL);
+    CHECK(sharing_admitted(x.d, gateway, &x.docs.arena, &names, &count));
+    CHECK_INT(count, 2);
+    CHECK(str_eq(names[0], STR("blog")) && str_eq(names[1], STR("shop")));
+    derived_done(&x);
+}
