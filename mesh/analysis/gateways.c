@@ -22,7 +22,7 @@ static const struct credential *find_credential(struct world *w, struct str ns, 
     return o ? o->spec : NULL;
 }
 
-static bool has_certificate(struct world *w, struct str ns, struct str name)
+bool gateways_has_certificate(struct world *w, struct str ns, struct str name)
 {
     const struct credential *k = find_credential(w, ns, name);
 
@@ -30,7 +30,7 @@ static bool has_certificate(struct world *w, struct str ns, struct str name)
 }
 
 /* The CA certificates may be in a separate Credential. */
-static bool has_authorities(struct world *w, struct str ns, struct str name)
+bool gateways_has_authorities(struct world *w, struct str ns, struct str name)
 {
     const struct credential *k = find_credential(w, ns, name);
     const struct credential *own =
@@ -49,13 +49,14 @@ static struct str missing_credential(struct world *w, const struct server_tls *t
          found = count == 0;
 
     for (size_t i = 0; i < count; i++) {
-        if (!has_certificate(w, ns, names[i]))
+        if (!gateways_has_certificate(w, ns, names[i]))
             return names[i];
-        found = found || has_authorities(w, ns, names[i]);
+        found = found || gateways_has_authorities(w, ns, names[i]);
     }
     if (believes && t->ca_cert_credential_name.n > 0)
-        return has_authorities(w, ns, t->ca_cert_credential_name) ? STR_NONE
-                                                                  : t->ca_cert_credential_name;
+        return gateways_has_authorities(w, ns, t->ca_cert_credential_name)
+                   ? STR_NONE
+                   : t->ca_cert_credential_name;
     return !believes || found ? STR_NONE : names[0];
 }
 
@@ -208,12 +209,20 @@ static void check_rivals(struct world *w, const struct check *c, const struct su
     }
 }
 
+void gateways_check_rivals(struct world *w, const struct check *c, const struct object *o)
+{
+    const struct gateway *g = o->spec;
+    const struct subject s = subject_of(w, o);
+
+    for (size_t i = 0; i < g->servers_count; i++)
+        check_rivals(w, c, &s, &g->servers[i]);
+}
+
 void gateways_check(struct world *w, const struct check *c, const struct object *o)
 {
     const struct gateway *g = o->spec;
-    struct subject s = subject_of(w, o);
 
-    if (workloads_are_known(w) && s.count == 0) {
+    if (workloads_are_known(w) && !workloads_first(w, query_of(o))) {
         struct str hint = workloads_hint(w, query_of(o), c->f->arena);
 
         WARN_AS(c, FIND_NO_WORKLOAD, check_member(g->node, "selector"),
@@ -222,8 +231,7 @@ void gateways_check(struct world *w, const struct check *c, const struct object 
                             : STR("a gateway is a section [gateway NAME] in a host's "
                                   "services.d, with label.KEY = VALUE for each label");
     }
-    for (size_t i = 0; i < g->servers_count; i++)
-        check_rivals(w, c, &s, &g->servers[i]);
+    gateways_check_rivals(w, c, o);
     gateways_check_credentials(w, c, o);
 }
 

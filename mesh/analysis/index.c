@@ -3,6 +3,7 @@
 
 #include "mesh/base/mem.h"
 #include "mesh/catalog/catalog.h"
+#include "mesh/derive/derive.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/peer_authentication.h"
@@ -196,6 +197,23 @@ void validate_index_set(struct validate_index *x, struct object *o, bool is_adde
     set_selector(x, o, is_added, &a);
     relations_set(x, o, is_added, &a);
     arena_done(&a);
+}
+
+void validate_index_set_derivation(struct validate_index *x, const struct derivation *d)
+{
+    const struct object_list none = {0};
+    const struct object_list old = x->derivation ? derivation_documents(x->derivation) : none;
+    const struct object_list new = d ? derivation_documents(d) : none;
+
+    for (size_t i = 0, k = 0; i < old.count || k < new.count;) {
+        if (i < old.count && k < new.count &&old.items[i] == new.items[k])
+            i++, k++;
+        else if (i < old.count && (!d || derivation_find(d, &old.items[i]->meta) != old.items[i]))
+            validate_index_set(x, old.items[i++], false);
+        else
+            validate_index_set(x, new.items[k++], true);
+    }
+    x->derivation = d;
 }
 
 /* If several objects have the label, which is a separate error, the last is returned. */

@@ -25,6 +25,8 @@ struct validate_index {
     struct multimap selectors;     /* see index_selecting() and index_in_namespace() */
     struct multimap servers;       /* see index_servers() */
     struct multimap related;       /* see relations.h */
+    /* Its documents are in the lists above. NULL before it is first set. */
+    const struct derivation *derivation;
 };
 
 /* Servers of different families cannot share a port. */
@@ -83,6 +85,7 @@ struct multimap_list world_of_kind(const struct world *w, enum kind_id kind);
 const struct object *world_find(struct world *w, enum kind_id kind, struct str ns, struct str name);
 struct str world_fqdn(struct world *w, struct str host, struct str ns);
 bool world_is_partial(const struct world *w);
+bool world_is_derived(const struct world *w, const struct object *o);
 /* Is `o` the document under examination? That may be a copy of the one in the index. */
 bool world_is_same(const struct check *c, const struct object *o);
 /* Return the document of that kind and name that the change brings or deletes, or NULL. */
@@ -180,6 +183,11 @@ void route_effects_check(struct world *w, const struct check *c, const struct ob
 void uncaptured_check(struct world *w, const struct check *c, const struct object *o);
 void routes_check(struct world *w, const struct check *c, const struct object *o);
 void routes_check_references(struct world *w, const struct check *c, const struct object *o);
+/* Check a destination of `vs`, of which only `gateways` and `exportTo` are read if it has a port. */
+void routes_check_destination(struct world *w, const struct check *c,
+                              const struct virtual_service *vs, const struct destination *d);
+/* Return another VirtualService that some callers of the host see beside `o`, or NULL. */
+const struct object *routes_find_twin(struct world *w, const struct object *o, struct str fqdn);
 void merged_routes_check(struct world *w, const struct check *c, const struct object *o);
 void sites_check(struct world *w, const struct check *c, const struct object *o);
 /* site_coverage.c: warn of each policy that a change of a site's Gateway lets requests avoid. */
@@ -188,6 +196,10 @@ void site_coverage_check(struct world *w, const struct check *c, const struct ob
 void sites_check_addresses(struct world *w, const struct check *c, const struct object *policy);
 void gateways_check(struct world *w, const struct check *c, const struct object *o);
 void gateways_check_credentials(struct world *w, const struct check *c, const struct object *o);
+/* Warn of the other Gateways that have the ports and hosts of this one. */
+void gateways_check_rivals(struct world *w, const struct check *c, const struct object *o);
+bool gateways_has_certificate(struct world *w, struct str ns, struct str name);
+bool gateways_has_authorities(struct world *w, struct str ns, struct str name);
 /* Check what a VirtualService expects of the Gateway that it names at `at`. */
 void gateways_check_binding(struct world *w, const struct check *c,
                             const struct virtual_service *vs, const struct object *gateway,
@@ -210,3 +222,15 @@ void policies_check_users(struct world *w, const struct check *c, const struct o
 void mesh_settings_check_change(struct world *w, struct findings *f);
 void rate_limits_check(struct world *w, const struct check *c, const struct object *o);
 void extensions_check(struct world *w, const struct check *c, const struct object *o);
+
+/* ---- gateway_api.c ---- */
+
+void gateway_api_check_gateway(struct world *w, const struct check *c, const struct object *o);
+void gateway_api_check_route(struct world *w, const struct check *c, const struct object *o);
+void gateway_api_check_backends(struct world *w, const struct check *c, const struct object *o);
+/* Refuse a Gateway or VirtualService that has the name of a derived one. */
+void gateway_api_check_name(struct world *w, const struct check *c, const struct object *o);
+/* Check what a change does to the routes that it does not touch. The index has the state after. */
+void gateway_api_check_change(struct world *w, const struct derivation *before, struct findings *f);
+/* Replace the names of derived documents in the findings that follow `last`, which may be NULL. */
+void gateway_api_reword(const struct world *w, struct findings *f, struct finding *last);

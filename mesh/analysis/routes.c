@@ -267,7 +267,7 @@ static void warn_of_unknown(struct world *w, const struct check *c, const struct
         x->hint = STR("an egress gateway needs a Service that selects it; see weft help WEFT2106");
 }
 
-static void check_destination(struct world *w, const struct check *c,
+void routes_check_destination(struct world *w, const struct check *c,
                               const struct virtual_service *vs, const struct destination *d)
 {
     const struct object *rule;
@@ -305,7 +305,7 @@ static void check_destinations(struct world *w, const struct check *c,
                                const struct rule_destination *route, size_t count)
 {
     for (size_t i = 0; i < count; i++)
-        check_destination(w, c, vs, &route[i].destination);
+        routes_check_destination(w, c, vs, &route[i].destination);
 }
 
 static void check_l4_references(struct world *w, const struct check *c,
@@ -330,9 +330,9 @@ void routes_check_references(struct world *w, const struct check *c, const struc
 
         check_destinations(w, c, vs, r->route, r->route_count);
         if (r->mirror)
-            check_destination(w, c, vs, r->mirror);
+            routes_check_destination(w, c, vs, r->mirror);
         for (size_t j = 0; j < r->mirrors_count; j++)
-            check_destination(w, c, vs, &r->mirrors[j].destination);
+            routes_check_destination(w, c, vs, &r->mirrors[j].destination);
         for (size_t j = 0; j < r->match_count; j++)
             check_gateways(w, c, r->match[j].node, r->match[j].gateways,
                            r->match[j].gateways_count);
@@ -390,17 +390,27 @@ static void check_short_hosts(struct world *w, const struct check *c,
     }
 }
 
+/* Two derived ones differ on purpose: a namespace's own routes precede those of the service. */
+const struct object *routes_find_twin(struct world *w, const struct object *o, struct str fqdn)
+{
+    struct multimap_list list = multimap_get(&w->index->mesh_hosts, fqdn);
+    const struct check self = {.m = &o->meta};
+    const struct object *twin = pop_last(&list);
+
+    while (twin && (world_is_same(&self, twin) || !are_seen_together(o, twin) ||
+                    (world_is_derived(w, o) && world_is_derived(w, twin))))
+        twin = pop_last(&list);
+    return twin;
+}
+
 static void check_twin_hosts(struct world *w, const struct check *c, const struct object *o)
 {
     const struct virtual_service *vs = o->spec;
 
     for (size_t i = 0; virtual_service_is_for_mesh(vs) && i < vs->hosts_count; i++) {
         struct str fqdn = model_fqdn(&w->scratch, vs->hosts[i], o->meta.ns, w->index->domain);
-        struct multimap_list list = multimap_get(&w->index->mesh_hosts, fqdn);
-        const struct object *twin = pop_last(&list);
+        const struct object *twin = routes_find_twin(w, o, fqdn);
 
-        while (twin && (world_is_same(c, twin) || !are_seen_together(o, twin)))
-            twin = pop_last(&list);
         if (!twin)
             continue;
         WARN_AS(c, FIND_ROUTE_CONFLICT, check_element(vs->node, "hosts", i),

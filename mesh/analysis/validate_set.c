@@ -2,6 +2,7 @@
 #include "mesh/analysis/parts.h"
 
 #include "mesh/analysis/relations.h"
+#include "mesh/derive/derive.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/identity_provider.h"
@@ -59,12 +60,17 @@ static void check_provider(struct world *w, const struct check *c, const struct 
         w->scope->check_credential(c, &k);
 }
 
-#define CHECKS_MAX 4
+#define CHECKS_MAX 5
 
 static check_fn *const checks[KIND_COUNT][CHECKS_MAX] = {
-    [KIND_GATEWAY] = {gateways_check, sites_check, site_coverage_check},
+    [KIND_GATEWAY] = {gateways_check, sites_check, site_coverage_check, gateway_api_check_name},
     [KIND_VIRTUAL_SERVICE] = {routes_check, route_effects_check, merged_routes_check,
-                              uncaptured_check},
+                              uncaptured_check, gateway_api_check_name},
+    [KIND_KUBERNETES_GATEWAY] = {gateway_api_check_gateway},
+    [KIND_HTTP_ROUTE] = {gateway_api_check_route},
+    [KIND_GRPC_ROUTE] = {gateway_api_check_route},
+    [KIND_TLS_ROUTE] = {gateway_api_check_route},
+    [KIND_TCP_ROUTE] = {gateway_api_check_route},
     [KIND_DESTINATION_RULE] = {destination_rules_check, selectors_check, policy_effects_check,
                                uncaptured_check},
     [KIND_SERVICE_ENTRY] = {services_check_entry, selectors_check, destination_rules_check_entry,
@@ -99,10 +105,12 @@ static void check_all(struct world *w, const struct object_list *about, struct f
 void validate_stored(const struct validate_index *index, const struct object_list *some,
                      const struct validate_scope *scope, struct findings *f)
 {
+    struct finding *last = f->last;
     struct world w;
 
     world_init(&w, index, scope);
     check_all(&w, some, f);
+    gateway_api_reword(&w, f, last);
     world_done(&w);
 }
 
@@ -111,11 +119,14 @@ void validate_set(const struct object_list *all, const struct validate_scope *sc
 {
     struct validate_index *index =
         validate_index_new(scope && scope->domain ? str_from(scope->domain) : STR("cluster.local"));
+    struct derivation *derived = derive(all->items, all->count, index->domain, NULL);
 
     for (size_t i = 0; i < all->count; i++)
         validate_index_set(index, all->items[i], true);
+    validate_index_set_derivation(index, derived);
     validate_stored(index, all, scope, f);
     validate_index_free(index);
+    derivation_free(derived);
 }
 
 /* ---- what a change takes away from others ---- */
@@ -173,7 +184,8 @@ static void recheck(struct world *w, enum kind_id kind, struct related *some, ch
         struct findings own;
         const struct check c = {&o->meta, &own};
 
-        if (o->meta.kind->id != kind)
+        /* The routes of a derived VirtualService are checked themselves. */
+        if (o->meta.kind->id != kind || (kind == KIND_VIRTUAL_SERVICE && world_is_derived(w, o)))
             continue;
         findings_init(&own, found->arena);
         check(w, &c, o);
@@ -254,6 +266,10 @@ static void check_dependents(struct world *w, struct findings *f)
     recheck(w, KIND_GATEWAY, &d.of_credentials, gateways_check_credentials, f);
     recheck(w, KIND_VIRTUAL_SERVICE, d.has_all_routes ? NULL : &d.routes, routes_check_references,
             f);
+    for (enum kind_id kind = 0; w->lost_hosts.count > 0 && kind < KIND_COUNT; kind++) {
+        if (kind_is_route(kind))
+            recheck(w, kind, NULL, gateway_api_check_backends, f);
+    }
     if (touches_mesh_mode(w))
         recheck(w, KIND_DESTINATION_RULE, NULL, destination_rules_check_strict, f);
     recheck(w, KIND_AUTHORIZATION_POLICY, &d.of_credentials, policies_check_users, f);
@@ -265,10 +281,24 @@ static void check_dependents(struct world *w, struct findings *f)
     }
 }
 
+/* Return the derivation after the change, or NULL if the change does not alter it. */
+static struct derivation *derive_after(const struct validate_index *index,
+                                       const struct object_list *touched, size_t deletion_count)
+{
+    for (size_t i = 0; index->derivation && i < touched->count; i++) {
+        if (derive_reads(touched->items[i]->meta.kind))
+            return derive_change(index->derivation, touched, deletion_count);
+    }
+    return NULL;
+}
+
 void validate_change(struct validate_index *index, const struct object_list *touched,
                      size_t deletion_count, const struct validate_scope *scope, struct findings *f)
 {
     const struct object_list written = {touched->items, touched->count - deletion_count, 0};
+    const struct derivation *before = index->derivation;
+    struct derivation *after = derive_after(index, touched, deletion_count);
+    struct finding *last = f->last;
     struct object **replaced;
     size_t errors = f->errors;
     struct world w;
@@ -278,11 +308,15 @@ void validate_change(struct validate_index *index, const struct object_list *tou
     w.replaced = replaced = ARENA_ARRAY(&w.scratch, touched->count + 1, struct object *);
     for (size_t i = 0; i < touched->count; i++) {
         replaced[i] = validate_index_find(index, &touched->items[i]->meta);
+        if (replaced[i] && world_is_derived(&w, replaced[i]))
+            replaced[i] = NULL;
         if (replaced[i])
             validate_index_set(index, replaced[i], false);
         if (i < written.count)
             validate_index_set(index, touched->items[i], true);
     }
+    if (after)
+        validate_index_set_derivation(index, after);
     check_all(&w, &written, f);
     for (size_t i = 0; i < touched->count; i++) {
         if (replaced[i])
@@ -290,6 +324,12 @@ void validate_change(struct validate_index *index, const struct object_list *tou
     }
     if (f->errors == errors)
         check_dependents(&w, f);
+    if (after && f->errors == errors)
+        gateway_api_check_change(&w, before, f);
+    gateway_api_reword(&w, f, last);
+    if (after)
+        validate_index_set_derivation(index, before);
+    derivation_free(after);
     for (size_t i = 0; i < touched->count; i++) {
         if (i < written.count)
             validate_index_set(index, touched->items[i], false);

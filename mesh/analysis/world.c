@@ -2,6 +2,7 @@
 #include "mesh/analysis/parts.h"
 
 #include "mesh/base/map.h"
+#include "mesh/derive/derive.h"
 
 void world_init(struct world *w, const struct validate_index *x, const struct validate_scope *scope)
 {
@@ -38,6 +39,11 @@ struct str world_fqdn(struct world *w, struct str host, struct str ns)
 bool world_is_partial(const struct world *w)
 {
     return w->scope && w->scope->is_partial;
+}
+
+bool world_is_derived(const struct world *w, const struct object *o)
+{
+    return w->index->derivation && derivation_find(w->index->derivation, &o->meta) == o;
 }
 
 bool world_is_same(const struct check *c, const struct object *o)

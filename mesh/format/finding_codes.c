@@ -222,6 +222,16 @@ static const struct finding_help codes[] = {
      "The change gives the site a gateway, a port or a server name to which the policy does not "
      "apply. Extend the policy, or apply a copy for the new gateway. `--dry-run` gives this "
      "warning before the site changes."},
+    {FIND_NOT_ACCEPTED, "",
+     "A parent does not accept a route of the Gateway API",
+     "The Gateway or its listener does not exist, its `allowedRoutes` exclude the route's kind or "
+     "namespace, or the two have no host name in common. The route has no effect there, and its "
+     "status says `Accepted: False`."},
+    {FIND_NOT_PERMITTED, "",
+     "A route of the Gateway API may not use a backend of another namespace",
+     "The backend's namespace must consent with a ReferenceGrant from the route's kind and "
+     "namespace to the Service. Until then, the backend's share of requests gets status 500 "
+     "(UNAVAILABLE for a GRPCRoute), and its share of connections is closed."},
     {FIND_ROUTE_CONFLICT, "IST0109",
      "Several VirtualServices have rules for one host",
      "Inside the mesh, the HTTP rules of several VirtualServices are not merged. For each port and "
