@@ -8,7 +8,9 @@
 #include "cmd/ctl/istio/cluster_services.h"
 #include "cmd/ctl/istio/envoy_filter.h"
 #include "cmd/ctl/files.h"
+#include "mesh/analysis/validate_set.h"
 #include "mesh/base/limits.h"
+#include "mesh/derive/derive.h"
 #include "mesh/document/decode.h"
 #include "mesh/document/encode.h"
 #include "mesh/document/ini_write.h"
@@ -34,6 +36,7 @@ struct conversion {
     struct envoy_filters filters;
     struct cluster_services cluster;
     struct documents_how survey, translation;
+    struct derivation *derived;
 };
 
 static int survey_file(void *arg, struct str name, struct str text, struct err *err)
@@ -59,6 +62,30 @@ static void read_inputs(struct conversion *c)
 {
     for (const struct input *in = c->inputs; in; in = in->next)
         documents_decode(in->documents, &c->translation, &c->arena, &c->objects, &c->findings);
+}
+
+/* Replace the documents by those that are derived from them. */
+static void derive_inputs(struct conversion *c, const char *domain)
+{
+    const struct validate_scope scope = {.domain = domain, .is_partial = true};
+    struct object_list read = {0};
+
+    for (size_t i = 0; i < c->objects.count; i++) {
+        if (derive_reads(c->objects.items[i]->meta.kind))
+            object_list_add(&read, &c->arena, c->objects.items[i]);
+    }
+    validate_duplicates(&read, &c->findings);
+    if (findings_errors_besides(&c->findings, FIND_NOT_YET) == 0)
+        validate_set(&read, &scope, &c->findings);
+    c->derived = derive(read.items, read.count, str_from(domain), NULL);
+    c->objects = derivation_documents(c->derived);
+}
+
+static const char *wanted_input(const struct args *a)
+{
+    if (args_has(a, "cluster"))
+        return "Service that can be converted";
+    return args_has(a, "derived") ? "Gateway or attached route of the Gateway API" : "document";
 }
 
 /* ---- writers: of a List ---- */
@@ -222,7 +249,9 @@ int convert_run(const struct args *a)
                 "weft: weft convert -f FILE (a file, a folder, or -), -o yaml, json or ini\n");
         return EXIT_USAGE;
     }
-    if (!args_has(a, "cluster") && args_refuse(a, "domain trust-domain", "without --cluster"))
+    if (args_has(a, "derived") ? args_refuse(a, "cluster trust-domain", "with --derived")
+                               : !args_has(a, "cluster") &&
+                                     args_refuse(a, "domain trust-domain", "without --cluster"))
         return EXIT_USAGE;
     if (!identity_trust_domain_ok(str_from(args_text(a, "trust-domain", "cluster.local")))) {
         fprintf(stderr, "weft: --trust-domain is a name such as cluster.local, without spiffe://\n");
@@ -235,14 +264,16 @@ int convert_run(const struct args *a)
         code = command_failed(&err);
     } else {
         read_inputs(&c);
+        if (args_has(a, "derived"))
+            derive_inputs(&c, args_text(a, "domain", "cluster.local"));
         print_findings(&c);
         if (c.findings.errors == 0 && c.objects.count == 0)
-            fprintf(stderr, "weft: there is no %s in what was given\n",
-                    args_has(a, "cluster") ? "Service that can be converted" : "document");
+            fprintf(stderr, "weft: there is no %s in what was given\n", wanted_input(a));
         code = findings_errors_besides(&c.findings, FIND_NOT_YET) || c.objects.count == 0
                    ? EXIT_REFUSED
                    : print_converted(&c, output);
     }
+    derivation_free(c.derived);
     multimap_done(&c.cluster.pods);
     multimap_done(&c.cluster.templates);
     map_done(&c.cluster.ambient);
