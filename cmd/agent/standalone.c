@@ -29,6 +29,7 @@
 #include "mesh/base/text.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/catalog/vip.h"
+#include "mesh/derive/derive.h"
 #include "mesh/document/copy.h"
 #include "mesh/document/decode.h"
 #include "mesh/format/encoding.h"
@@ -162,10 +163,14 @@ static void check_documents(struct load *l)
 /* Checks have the nodes to point at; nobody else needs them, nor the text, which take several times the room. */
 static void keep_documents(struct load *l)
 {
+    struct derivation *derived = derive(l->objects.items, l->objects.count, STR(DOMAIN), NULL);
+    const struct object_list rules =
+        derivation_rules(derived, l->objects.items, l->objects.count, &l->text);
     struct object_list kept = {0};
 
-    for (size_t i = 0; i < l->objects.count; i++)
-        object_list_add(&kept, &l->kept, object_copy(l->objects.items[i], &l->kept));
+    for (size_t i = 0; i < rules.count; i++)
+        object_list_add(&kept, &l->kept, object_copy(rules.items[i], &l->kept));
+    derivation_free(derived);
     l->objects = kept;
     if (!l->findings.first) /* else they may quote it */
         arena_done(&l->text);
