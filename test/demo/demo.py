@@ -11,6 +11,9 @@ from stage import EXAMPLES, SHOP, quote
 
 SERVERS = os.environ.get("SERVERS") or "1"
 MARKER = "my-secret-marker-4711"
+# The host whose agent is stopped and killed. If the server is killed too, the counts of that host's last calls are lost.
+# So these steps come before version 3 gets its traffic, and the console's totals agree.
+RESTARTED = "reviews3"
 
 
 class ShopMesh(Mesh):
@@ -61,6 +64,7 @@ class Bookshop:
                 h.join(token)
         for name in ("details", "reviews", "ratings"):
             m.wait_service(first, f"http://{name}:9080/health", seconds=15)
+        m.wait_service(m[RESTARTED], "http://ratings:9080/health", seconds=15)
         wait_until("the last registrations are pushed", lambda: m.control.weft("status").returncode == 0)
         print()
         status = s.run(m.control, "weft status", lines=20)
@@ -219,7 +223,7 @@ class Bookshop:
         load = m["front"].load("http://reviews:9080/reviews/0", threads=4)
         load.wait_for(300)
         print()
-        for name in ("reviews-v3.yaml", "reviews-90-10.yaml", "reviews-v1.yaml", "reviews-v3.yaml"):
+        for name in ("reviews-v3.yaml", "reviews-90-10.yaml", "reviews-v3.yaml", "reviews-v1.yaml"):
             self.apply(name)
             load.wait_for(300)
         seen = load.stop()
@@ -232,8 +236,36 @@ class Bookshop:
         s.check("rules change live without a failed request", failed == 0 and "v1" in versions and "v3" in versions,
                 f"4 changes, {seen['total']:,} requests, {failed} failed")
 
-    def alone(self):
+    def canary(self):
         s, m = self.s, self.m
+        s.step("The canary runs again, and the mesh has counted the calls")
+        self.apply("reviews-90-10.yaml")
+        url = f"http://{m['edge'].ip4}/productpage"
+        s.command("outsider", f"150 times: curl {url}")
+        pages = m["outsider"].many(url, 150)
+        by = {v: sum(f"Reviews ({v})" in page.body for page in pages) for v in ("v1", "v2")}
+        s.output(f"{by['v1']} pages with reviews of version 1, {by['v2']} of version 2")
+        s.check("visitors see the canary", by["v1"] > by["v2"] > 0 and sum(by.values()) == len(pages), f"{by['v1']} to {by['v2']}")
+
+        def agree():
+            totals = map(self.counts, ("front", "details", "reviews", "ratings"))
+            return all(by_path > 0 and abs(kept - by_path) <= 5 + by_path // 100 for kept, by_path in totals)
+        with contextlib.suppress(Failed):
+            wait_until("the server has the last counts", agree, 20, every=1)
+        print()
+        s.run(m.control, "weft top --service reviews --paths")
+        kept, by_path = self.counts("reviews")
+        s.check("the server's history agrees with the counts by path", agree(), f"reviews: {kept:,} and {by_path:,} calls")
+
+    def counts(self, service):
+        """The calls to a service in the server's history, and in the agents' counts by path."""
+        rows = self.m.api("GET", "/v1/traffic/counts?last=1h&by=service")[1]["rows"]
+        paths = self.m.control.weft("top", "--service", service, "--paths").stdout
+        return (sum(row["calls"] for row in rows if row["service"]["name"] == service),
+                sum(map(int, re.findall(r"^GET \S+ +(\d+)", paths, re.M))))
+
+    def alone(self):
+        s, m, host = self.s, self.m, self.m[RESTARTED]
         s.step("The server is killed, and traffic continues")
         load = m["front"].load("http://reviews:9080/reviews/0", threads=2)
         load.wait_for(100)
@@ -246,15 +278,15 @@ class Bookshop:
         page = m["outsider"].http(f"http://{m['edge'].ip4}/productpage")
         s.say(f"\n   {seen['total']:,} requests before and after, {failed} failed. The gateway answers {page.status}.")
         s.check("traffic goes on without the server", failed == 0 and page.status == 200, f"{seen['total']:,} requests, {failed} failed")
-        s.say("\n   Now the agent of front is restarted too, while there is no server: it serves from its disk.\n")
-        s.run(m["front"], f"kill -9 {m['front'].agent.pid}")
-        m["front"].agent.kill()
-        s.command("front", "weft agent run")
+        s.say(f"\n   Now the agent of {host.name} is restarted too, while there is no server: it serves from its disk.\n")
+        s.run(host, f"kill -9 {host.agent.pid}")
+        host.agent.kill()
+        s.command(host.name, "weft agent run")
         begin = time.monotonic()
-        m["front"].start_agent()
-        answer = m.wait_service(m["front"], "http://details:9080/details/0")
+        host.start_agent()
+        answer = m.wait_service(host, "http://ratings:9080/ratings/0")
         took = time.monotonic() - begin
-        s.run(m["front"], "curl -s http://details:9080/details/0", shown="curl http://details:9080/details/0", lines=2)
+        s.run(host, "curl -s http://ratings:9080/ratings/0", shown="curl http://ratings:9080/ratings/0", lines=2)
         s.check("an agent restarted meanwhile serves from disk", answer.status == 200 and took < 3,
                 f"first answer {took:.2f} s after its start")
         print()
@@ -266,8 +298,8 @@ class Bookshop:
             return all(h.get("connected") for h in hosts)
         s.say("The server is back, and its agents reconnect:")
         wait_until("all agents are connected again", back, 30)
-        self.apply("reviews-v1.yaml")
-        s.check("when it is back, changes apply again", m["front"].http("http://reviews:9080/reviews/0").json()["version"] == "v1",
+        self.apply("reviews-v3.yaml")
+        s.check("when it is back, changes apply again", m["front"].http("http://reviews:9080/reviews/0").json()["version"] == "v3",
                 "all hosts connected, a new rule in force")
 
     def grow(self):
@@ -316,13 +348,13 @@ class Bookshop:
         m.control = next(host for host in self.servers if host is not writer)
         wait_until("another server writes", lambda: any(
             x["writer"] and x["name"] != writer.name for x in m.api("GET", "/v1/servers")[1]["items"]), every=0.1)
-        self.apply("reviews-v1.yaml")
+        self.apply("reviews-v3.yaml")
         took = time.monotonic() - begin
         s.run(m.control, "weft server list")
         version = m["front"].http("http://reviews:9080/reviews/0").json()["version"]
         seen = load.stop()
         failed = seen["total"] - seen["statuses"].get("200", 0)
-        s.check("another server takes over from the writer", version == "v1" and failed == 0,
+        s.check("another server takes over from the writer", version == "v3" and failed == 0,
                 f"a new rule on all hosts after {took:.1f} s; {seen['total']:,} requests, {failed} failed")
         print()
         s.command(writer.name, "etcd & weft server run")
@@ -334,14 +366,14 @@ class Bookshop:
         s.check("when it is back, it has the change", m.revision() == revision, f"revision {revision}")
 
     def stopped_agent(self):
-        s, host = self.s, self.m["details"]
+        s, host = self.s, self.m[RESTARTED]
         s.step("A stopped agent redirects nothing, and opens nothing")
         by_nft = "nftables" in host.status()["captureBackend"]
         s.run(host, f"kill {host.agent.pid}")
         host.agent.stop()
         rules = s.run(host, "nft list ruleset" if by_nft else "iptables-save")
         try:
-            is_closed = self.m["outsider"].http(f"http://{host.ip4}:9080/details/0").is_refused
+            is_closed = self.m["outsider"].http(f"http://{host.ip4}:9080/reviews/0").is_refused
         finally:
             host.start_agent()
         redirects = re.search(r"type nat|redirect|tproxy|-j (REDIRECT|TPROXY|DNAT)", rules.stdout)
@@ -364,11 +396,13 @@ class Bookshop:
         self.build()
         outage = (self.alone,) if SERVERS == "1" else (self.grow, self.failover)
         self.s.play(self.names, self.gateway, self.encryption, self.identity, self.split, self.header, self.retries, self.timeout, self.follow, self.till,
-                    self.strict, self.live, *outage, self.stopped_agent)
+                    self.strict, self.stopped_agent, *outage, self.live, self.canary)
 
     def hints(self, on, weft):
         """Starts steady traffic, and returns commands to try. `on` runs a command on a host."""
         page = f"http://{self.m['edge'].ip4}/productpage"
         self.m["outsider"].start("visitors", PYTHON, SHOP / "visitors.py", 0.5, page)
+        self.m["front"].start("visitors", PYTHON, SHOP / "visitors.py", 1, "http://ratings:9080/ratings/0")
+        self.m["front"].start("customers", "sh", "-c", 'while sleep 3; do "$@"; done', "sh", PYTHON, SHOP / "customer.py", "till", 9000, "12.50")
         return [f"{on} front curl http://details:9080/details/0", f"{on} outsider curl {page}",
-                f"{weft} apply -f {quote(EXAMPLES / 'reviews-90-10.yaml')}"]
+                f"{weft} top --service reviews", f"{weft} apply -f {quote(EXAMPLES / 'reviews-v1.yaml')}    # ends the canary"]
