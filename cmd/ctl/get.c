@@ -8,6 +8,7 @@
 #include "mesh/format/json.h"
 #include "mesh/format/yaml.h"
 #include "mesh/schema/identity.h"
+#include "mesh/schema/missing_service.h"
 
 #define KIND_BYTES 64u /* longer than any name of a kind */
 #define LOG_ROWS   500u
@@ -298,13 +299,19 @@ struct item_filter {
     struct str service; /* empty: any */
 };
 
-/* Is the item of services or endpoints about the service with this short or full name? */
+/* The host name of the service that an item of services or endpoints is about. */
+static struct str fqdn_of(const struct node *item)
+{
+    struct str key = node_text(item, "service"), ns;
+
+    return str_cut(&key, '/', &ns) ? key : node_text(item, "fqdn");
+}
+
+/* `name` is a short or a full one. */
 static bool is_of_service(const struct node *item, struct str name)
 {
-    struct str fqdn = node_text(item, "service"), ns;
+    const struct str fqdn = fqdn_of(item);
 
-    if (!str_cut(&fqdn, '/', &ns))
-        fqdn = node_text(item, "fqdn");
     return str_starts(fqdn, name) && (fqdn.n == name.n || fqdn.p[name.n] == '.');
 }
 
@@ -331,6 +338,23 @@ static size_t keep_items(struct call *c, const struct item_filter *f)
     return items->count;
 }
 
+/* Returns -1, or an exit code if the filter names a service that the list lacks. */
+static int filter_items(struct call *c, const struct item_filter *f)
+{
+    struct missing_service missing = {.arena = &c->arena, .name = f->service};
+    struct str text;
+
+    for (const struct node *n = node_first(c->root, "items"); n && f->service.n; n = n->next) {
+        if (!f->namespace_of || str_eq(f->namespace_of(n), f->ns))
+            missing_service_compare(&missing, fqdn_of(n), STR_NONE);
+    }
+    if (keep_items(c, f) > 0 || f->service.n == 0)
+        return -1;
+    text = missing_service_text(&missing, STR_NONE);
+    fprintf(stderr, "weft: %.*s\n", STR_ARG(text));
+    return EXIT_NOT_FOUND;
+}
+
 /* `filter` may be NULL. */
 static int show_list(const struct args *a, struct str path, const struct table_column *columns,
                      const struct item_filter *filter)
@@ -349,11 +373,8 @@ static int show_list(const struct args *a, struct str path, const struct table_c
     }
     call_init(&c, a);
     code = get_pages(&c, path, columns == table_audit || columns == table_revisions ? LOG_ROWS : 0);
-    if (code < 0 && filter && keep_items(&c, filter) == 0 && filter->service.n) {
-        fprintf(stderr, "weft: there is no service %.*s; weft get services lists them\n",
-                STR_ARG(filter->service));
-        code = EXIT_NOT_FOUND;
-    }
+    if (code < 0 && filter)
+        code = filter_items(&c, filter);
     if (code < 0 && (output == OUTPUT_TABLE || output == OUTPUT_WIDE) && add_certificates(&c))
         columns = table_credentials;
     if (code < 0) {

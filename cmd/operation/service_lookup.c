@@ -5,6 +5,7 @@
 #include "cmd/cli/get_pages.h"
 #include "cmd/cli/tell.h"
 #include "mesh/schema/identity.h"
+#include "mesh/schema/missing_service.h"
 
 struct str service_label(struct arena *a, const struct node *service)
 {
@@ -62,8 +63,9 @@ static bool abbreviates(struct arena *a, struct str name, const struct node *ser
                       arena_printf(a, "%.*s.%.*s.svc.", STR_ARG(name), STR_ARG(ns)));
 }
 
-/* Return the items of /v1/services that have this name, as a list. */
-static const struct node *find_namesakes(struct call *c, struct str name)
+/* Return the items of /v1/services that have the missing name, as a list, and compare the others
+ * with it. */
+static const struct node *find_namesakes(struct call *c, struct missing_service *m)
 {
     struct node *found = node_new(&c->arena, NODE_LIST);
     struct err ignored;
@@ -71,14 +73,17 @@ static const struct node *find_namesakes(struct call *c, struct str name)
     if (call_send(c, "GET", STR("/v1/services"), "application/json", NULL, STR_NONE, &ignored))
         return found;
     for (const struct node *n = node_first(c->root, "items"); n; n = n->next) {
-        if (str_eq(node_text(n, "name"), name) || abbreviates(&c->arena, name, n))
+        if (str_eq(node_text(n, "name"), m->name) || abbreviates(&c->arena, m->name, n))
             node_append(found, node_copy(&c->arena, n));
+        else
+            missing_service_compare(m, node_text(n, "name"), service_label(&c->arena, n));
     }
     return found;
 }
 
 int service_require(struct call *c, struct str name, bool may_guess, const struct node **out)
 {
+    struct missing_service missing = {.arena = &c->arena, .name = name};
     const struct node *others;
     struct str advice = STR_NONE;
     int code = service_lookup(c, name, out);
@@ -90,18 +95,21 @@ int service_require(struct call *c, struct str name, bool may_guess, const struc
              "the server is of an older release than this command: upgrade it");
         return EXIT_NOT_FOUND;
     }
-    others = find_namesakes(c, name);
+    others = find_namesakes(c, &missing);
     if (others->count == 1 && may_guess && !args_has(c->args, "namespace"))
         code =
             fetch(c, node_text(others->first, "namespace"), node_text(others->first, "name"), out);
     if (code >= 0 || *out)
         return code;
     for (const struct node *n = others->first; n; n = n->next)
-        advice = arena_printf(&c->arena, "%.*s%s%.*s", STR_ARG(advice),
-                              advice.n ? " or " : " in this namespace; write ",
+        advice = arena_printf(&c->arena, "%.*s%s%.*s", STR_ARG(advice), advice.n ? " or " : "",
                               STR_ARG(service_label(&c->arena, n)));
-    return tell_error(c->args, EXIT_NOT_FOUND, "there is no service %.*s%.*s", STR_ARG(name),
-                      STR_ARG(advice.n ? advice : STR("; weft get services lists them")));
+    if (advice.n > 0)
+        return tell_error(c->args, EXIT_NOT_FOUND,
+                          "there is no service %.*s in this namespace; write %.*s", STR_ARG(name),
+                          STR_ARG(advice));
+    advice = missing_service_text(&missing, STR_NONE);
+    return tell_error(c->args, EXIT_NOT_FOUND, "%.*s", STR_ARG(advice));
 }
 
 struct str service_name_identity(struct call *c, struct str identity, struct str trust_domain)

@@ -10,7 +10,7 @@
  * default. Returns -1, with *out NULL if there is no such service, or an exit code after printing
  * an error. */
 int service_lookup(struct call *c, struct str name, const struct node **out);
-/* The same, but an absent service is an error, which names those of other namespaces. With
+/* The same, but an absent service is an error, which suggests others. With
  * `may_guess`, a name without a namespace stands for the only such service of the mesh. */
 int service_require(struct call *c, struct str name, bool may_guess, const struct node **out);
 /* NAMESPACE/NAME of a description. */

@@ -4,6 +4,7 @@
 
 #include "mesh/base/hash.h"
 #include "mesh/base/text.h"
+#include "mesh/schema/missing_service.h"
 
 #define ID_BYTES   4u /* of the hash that names a backend */
 #define PORTS_PATH "metadata.annotations." SITE_PORTS_ANNOTATION
@@ -63,21 +64,23 @@ static const struct node *find_service(const struct planner *p, struct str name)
 static int refuse_service(const struct planner *p, struct str name, struct err *err)
 {
     const struct str ns = site_given(p, SET_NAMESPACE);
-    struct candidates names = {0};
+    struct missing_service missing = {.arena = p->a, .name = name};
+    struct str text;
+    bool has_any = false;
 
-    for (int is_near = 1; is_near >= 0; is_near--) {
-        for (const struct node *s = services_near(p, STR_NONE); s; s = s->next) {
-            if (is_offered(s) && (str_distance(node_text(s, "name"), name, 2) <= 2) == is_near)
-                candidates_add(&names, short_name(node_text(s, "fqdn")));
-        }
+    for (const struct node *s = services_near(p, STR_NONE); s; s = s->next) {
+        if (!is_offered(s))
+            continue;
+        missing_service_compare(&missing, node_text(s, "name"), short_name(node_text(s, "fqdn")));
+        has_any = true;
     }
-    return err_set(
-        err, ERR_MISSING,
-        "there is no service %.*s%s%.*s; the services are: %s%s. A backend outside the mesh is "
-        "written as 10.0.0.5:8006, localhost:3000 or http://nas.example.com:5000",
-        STR_ARG(name), ns.n ? " in the namespace " : "", STR_ARG(ns),
-        candidates_format(&names, p->a),
-        names.count ? "" : "; register one on its host with weft service add");
+    text = missing_service_text(
+        &missing, ns.n ? arena_printf(p->a, " in the namespace %.*s", STR_ARG(ns)) : STR_NONE);
+    return err_set(err, ERR_MISSING,
+                   "%.*s (%sa backend outside the mesh is written as 10.0.0.5:8006, localhost:3000 "
+                   "or http://nas.example.com:5000)",
+                   STR_ARG(text),
+                   has_any ? "" : "register one on its host with weft service add; ");
 }
 
 /* The port's own protocol decides how a service is called, so a scheme must agree with it. */

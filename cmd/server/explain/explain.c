@@ -15,6 +15,7 @@
 #include "mesh/document/decode.h"
 #include "mesh/kinds/common.h"
 #include "mesh/kinds/kinds.h"
+#include "mesh/schema/missing_service.h"
 #include "mesh/schema/namespace_list.h"
 #include "proxy/http/edit.h"
 #include "proxy/http/received_path.h"
@@ -163,6 +164,7 @@ static void explain_caller(struct explanation *e, struct str identity)
 
 struct wanted {
     struct str name, key;
+    struct missing_service missing;
 };
 
 static void compare_name(void *arg, const struct compile_name *n)
@@ -171,6 +173,7 @@ static void compare_name(void *arg, const struct compile_name *n)
 
     if (w->key.n == 0 && str_eq(n->name, w->name))
         w->key = n->service_key;
+    missing_service_compare(&w->missing, n->name, n->name);
 }
 
 /* What becomes of calls to destinations without an entry, as the end of a sentence. */
@@ -194,7 +197,8 @@ int explain_find_service(struct explanation *e, struct str name, struct err *err
     struct str slash = name, ns;
     struct wanted w = {.name = str_cut(&slash, '/', &ns)
                                    ? arena_printf(e->a, "%.*s.%.*s", STR_ARG(slash), STR_ARG(ns))
-                                   : name};
+                                   : name,
+                       .missing = {.arena = e->a, .name = name}};
     struct str key, unknown;
 
     if (explain_load_view(e, STR_NONE, err))
@@ -207,9 +211,13 @@ int explain_find_service(struct explanation *e, struct str name, struct err *err
         unknown = arena_printf(
             e->a, " (NAME.mesh means no service if several namespaces have one of that name)%.*s",
             STR_ARG(unknown));
-    if (key.n == 0)
-        return err_set(err, ERR_MISSING, "%.*s sees no service \"%.*s\"%.*s",
-                       STR_ARG(e->host->name), STR_ARG(name), STR_ARG(unknown));
+    if (key.n == 0) {
+        const struct str text = missing_service_text(
+            &w.missing,
+            arena_printf(e->a, " that %.*s sees%.*s", STR_ARG(e->host->name), STR_ARG(unknown)));
+
+        return err_set(err, ERR_MISSING, "%.*s", STR_ARG(text));
+    }
     if (explain_load_view(e, key, err))
         return -1;
     explain_find_rules(e);

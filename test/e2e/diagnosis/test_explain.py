@@ -1,6 +1,7 @@
 """weft explain: what it says of a call is what becomes of the call."""
 
 import json
+import re
 
 import pytest
 from conftest import APP
@@ -121,12 +122,22 @@ def test_it_is_readable(m):
 def test_what_is_not_there_is_said(m):
     for argv, said in (
         (("nobody", "web"), 'there is no host "nobody"'),
-        (("shop", "gone"), 'shop sees no service "gone"'),
+        (("shop", "gone"), "there is no service gone that shop sees; weft get services lists them"),
         (("shop", "web:99"), "has no port 99"),
         (("shop", "web", "--path", "x"), "is no request"),
     ):
         done = m.control.weft("explain", *argv)
         assert done.returncode not in (0, 1) and said in done.stderr, done.stderr
+
+
+@pytest.mark.parametrize(
+    "command", ["explain shop wbe", "describe service wbe", "get services wbe", "get endpoints wbe", "allow shop wbe"]
+)
+def test_a_misspelt_service_gets_a_suggestion(m, command):
+    done = m.control.weft(*command.split())
+    said = re.search(r"there is no service wbe.*; did you mean (\S+)\?", done.stderr)
+    assert done.returncode not in (0, 1) and said, done.stderr
+    assert said[1] in ("web", "default/web")
 
 
 def test_a_policy_is_suggested_that_keeps_what_works(m):

@@ -17,6 +17,7 @@
 #include "mesh/kinds/virtual_service.h"
 #include "mesh/os/problems.h"
 #include "mesh/schema/identity.h"
+#include "mesh/schema/missing_service.h"
 #include "mesh/snapshot/snapshot.h"
 #include "store/records/caller_rows.h"
 #include "store/records/registry.h"
@@ -269,10 +270,12 @@ void api_get_service(struct api_call *c)
     }
     d.mesh = mesh_of(c->server, &c->arena);
     if (!access_find_service(&d.mesh, c->params[0], c->params[1], &c->arena, &d.of)) {
-        reply_problem(c->r, 404, "No Such Service",
-                      arena_printf(&c->arena, "there is no service %.*s/%.*s (weft get services)",
-                                   STR_ARG(c->params[0]), STR_ARG(c->params[1]))
-                          .p);
+        const struct missing_service missing = {
+            .arena = &c->arena,
+            .name =
+                arena_printf(&c->arena, "%.*s/%.*s", STR_ARG(c->params[0]), STR_ARG(c->params[1]))};
+
+        reply_problem(c->r, 404, "No Such Service", missing_service_text(&missing, STR_NONE).p);
         return;
     }
     write_description(&d, api_begin(c));

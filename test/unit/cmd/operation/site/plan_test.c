@@ -146,7 +146,7 @@ TEST(bad_input_is_refused_with_a_remedy)
         {.all = EDGE "," TEAM, .flags = "--gateway edge", .has = "NAME: edge, shop/edge"},
         {.all = EDGE "," TWIN, .flags = "--gateway edge", .has = "not also twin"},
         {.all = EDGE "," EDGE2 "," INNER, .flags = "--gateway edge,edge2", .has = "also inner"},
-        {.flags = "--to apy", .has = "the services are: api.shop, web.default"},
+        {.flags = "--to apy", .has = "no service apy; did you mean api.shop?"},
         {.flags = "--to api", .has = "no service api;"},
         {.flags = "--namespace shop", .has = "no service web in the namespace shop"},
         {.flags = "--to api.shop", .has = "several ports; give one of: api.shop:80, api"},
