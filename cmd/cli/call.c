@@ -126,9 +126,10 @@ static int explain_absent_server(const struct call *c, struct err *err)
         return err_set(err, ERR_IO,
                        "no server runs on this host: run this command on the server, or use weft "
                        "login to call one from here");
-    (void)err_wrap(
-        err, "no server at %s (is it running here? weft server run, --socket PATH, or weft login)",
-        c->socket);
+    (void)err_wrap(err,
+                   "no server answers at %s (start the server, or choose another with --socket "
+                   "PATH or weft login)",
+                   c->socket);
     err->code = ERR_IO;
     return -1;
 }

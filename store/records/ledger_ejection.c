@@ -84,7 +84,7 @@ int ledger_eject(struct store *s, struct str host, struct str reason,
     store_txn_init(&t);
     rc = ledger_get_host(s, host, &t.arena, &h, &seq, err);
     if (rc == 0 && !seq)
-        rc = err_set(err, ERR_MISSING, "host %.*s is not known: see the list of hosts",
+        rc = err_set(err, ERR_MISSING, "there is no host %.*s; weft get hosts lists them",
                      STR_ARG(host));
     if (rc == 0 && h.state == REGISTRY_EJECTED)
         rc = err_set(err, ERR_CONFLICT, "host %.*s is ejected already", STR_ARG(h.name));

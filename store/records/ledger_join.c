@@ -4,7 +4,7 @@
 #include "mesh/base/text.h"
 
 #define TRIES       4u     /* when another server was faster */
-/* Limit (Hosts): Highest number that a joining host gets behind a name that is taken.
+/* Limit (Hosts): Numeric suffix of a joining host whose name is taken.
  * If exceeded: The join is refused. */
 #define SUFFIX_MAX 20000u
 #define LABEL_BYTES 63u    /* of a part of a name */

@@ -27,7 +27,7 @@ bool registry_host_name_ok(struct str name)
 
 int registry_no_host(struct str id, struct err *err)
 {
-    return err_set(err, ERR_MISSING, "host %.*s is not known: see the list of hosts", STR_ARG(id));
+    return err_set(err, ERR_MISSING, "there is no host %.*s; weft get hosts lists them", STR_ARG(id));
 }
 
 int registry_write_txn(struct registry *r, struct store_txn *t, const struct ledger_audit *audit,

@@ -194,8 +194,7 @@ int revision_read_manifest(struct store *s, int64_t revision, struct arena *a, s
     if (store_get(s, row_number_key(a, "/rev/", revision), a, &kv, err))
         return -1;
     if (!kv.mod_seq)
-        return err_set(err, ERR_MISSING,
-                       "revision %lld is not there: see the history for those that are",
+        return err_set(err, ERR_MISSING, "there is no revision %lld; weft history lists them",
                        (long long)revision);
     return row_parse(kv.value, "a revision", a, out, err);
 }

@@ -263,7 +263,7 @@ static void print_certificates(const struct node *root)
             first = n;
     }
     if (first)
-        printf("\n            of hosts the first ends %.*s (%.*s)",
+        printf("\n            the first host certificate expires %.*s (%.*s)",
                STR_ARG(node_text(first, "certificateNotAfter")), STR_ARG(node_text(first, "name")));
     putchar('\n');
 }
@@ -959,9 +959,9 @@ static int status_run(const struct args *a)
 static const struct flag flags[] = {
     {"watch", 'w', FLAG_SWITCH, NULL, "Show it again every 2 s, until interrupted."},
     {"check-traffic", 0, FLAG_SWITCH, NULL,
-     "Exit with 1 also if something stands out in the traffic, or if it is not judged."},
+     "Exit with 1 also if there is an incident in the traffic, or if that is unknown."},
     {"since", 0, FLAG_TEXT, "TIME",
-     "List all findings that have ended since then, at most eight days: 12h, 3d or 2026-01-31."},
+     "List all incidents that have ended since then, at most eight days: 12h, 3d or 2026-01-31."},
     {"output", 'o', FLAG_TEXT, "text|json", "Output format (default text)."},
     CALL_AGENT_FLAG,
     CALL_SOCKET_FLAG,

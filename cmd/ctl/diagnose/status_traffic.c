@@ -161,15 +161,23 @@ void status_print_traffic(const struct node *status)
 {
     const struct node *active = node_get(status, STR("traffic")),
                       *ended = node_get(status, STR("trafficEnded"));
+    size_t now, past;
 
-    if (!active || !ended)
-        printf("traffic     not judged: the server is older, or has keep_traffic = false\n");
-    else if (active->count + ended->count == 0)
-        printf("traffic     nothing stands out since %.*s\n",
-               STR_ARG(node_text(status, "trafficSince")));
+    if (!active || !ended) {
+        printf("incidents   unknown: the server is older, or has keep_traffic = false\n");
+        return;
+    }
+    now = count_causes(active);
+    past = count_causes(ended);
+    if (now > 0)
+        printf("incidents   %zu now; ", now);
     else
-        printf("traffic     findings: %zu now, and %zu ended since %.*s\n", count_causes(active),
-               count_causes(ended), STR_ARG(node_text(status, "trafficSince")));
+        printf("incidents   none now; ");
+    if (past > 0)
+        printf("%zu %s ended", past, past == 1 ? "has" : "have");
+    else
+        printf("none has ended");
+    printf(" since %.*s\n", STR_ARG(node_text(status, "trafficSince")));
 }
 
 /* ---- what the failing service calls ---- */

@@ -252,7 +252,8 @@ static void check_unnamed_port(const struct firewall_check *c)
         report_undecided(c->doctor, "firewall", STR("a new service"), a.cause);
     else
         report_admitted(
-            c, STR("it lets in the ports that it does not name; no service has a port yet"));
+            c,
+            STR("the firewall lets in the ports that it does not name; no service has a port yet"));
 }
 
 static void check_services(struct firewall_check *c)
@@ -271,7 +272,7 @@ static void check_services(struct firewall_check *c)
     else if (c->admitted_count == c->port_count)
         report_admitted(
             c,
-            arena_printf(&c->doctor->arena, "it lets in port%s %.*s%s from %s%s",
+            arena_printf(&c->doctor->arena, "the firewall lets in port%s %.*s%s from %s%s",
                          c->port_count > 1 ? "s" : "", STR_ARG(c->admitted),
                          c->port_count > NAMED_PORTS_MAX ? " and those of the other services" : "",
                          addr_format_ip(&c->callers.packets[0].from, caller),

@@ -83,7 +83,7 @@ void doctor_installation(struct doctor *d)
     const char *hiding = installation_hiding_file(&d->arena);
 
     if (!hiding) {
-        doctor_report(d, DOCTOR_FINE, "installation", "none hides another");
+        doctor_report(d, DOCTOR_FINE, "installation", "no second installation hides this one");
         return;
     }
     doctor_report(d, DOCTOR_ERROR, "installation", "%s hides the installation below /usr", hiding);
@@ -118,7 +118,7 @@ static void list_replaced(FILE *maps, struct buf *out)
 
         if (!strstr(text, " r-xp ") || !str_ends(name, mark) || !str_contains(name, ".so"))
             continue;
-        name = str_sub(name, 1, name.n - mark.n);
+        name = str_sub(name, 1, name.n - mark.n - 1);
         buf_printf(out, "%s%.*s", out->n ? ", " : "", STR_ARG(name));
     }
 }
@@ -142,7 +142,8 @@ static void check_libraries(struct doctor *d, const char *daemon, pid_t pid)
 
     if (!maps) {
         if (pid) {
-            doctor_report(d, DOCTOR_SKIPPED, "libraries", "this user cannot see the %s's", daemon);
+            doctor_report(d, DOCTOR_SKIPPED, "libraries",
+                          "this user cannot see the libraries of the %s", daemon);
             doctor_remedy(d, "run weft doctor as root");
         }
         return;
@@ -156,7 +157,8 @@ static void check_libraries(struct doctor *d, const char *daemon, pid_t pid)
                       STR_ARG(buf_str(&replaced)));
         doctor_remedy(d, "their fixes apply after a restart: systemctl restart weft-%s", daemon);
     } else {
-        doctor_report(d, DOCTOR_FINE, "libraries", "the %s has the installed ones", daemon);
+        doctor_report(d, DOCTOR_FINE, "libraries", "the %s runs with the installed libraries",
+                      daemon);
     }
     buf_done(&replaced);
 }
@@ -182,11 +184,11 @@ void doctor_clock(struct doctor *d)
         doctor_remedy(d, "%s chrony, or timedatectl set-time", doctor_installer());
     } else if (adjtimex(&t) == TIME_ERROR || (t.status & STA_UNSYNC)) {
         doctor_report(d, DOCTOR_WARNING, "clock",
-                      "nothing keeps the clock right: certificates begin and end by it");
+                      "no time server synchronizes the clock, on which certificates depend");
         doctor_remedy(d, "%s chrony, or start the time service that this host has",
                       doctor_installer());
     } else {
-        doctor_report(d, DOCTOR_FINE, "clock", "it is kept right by a time server");
+        doctor_report(d, DOCTOR_FINE, "clock", "a time server synchronizes the clock");
     }
 }
 
@@ -229,7 +231,7 @@ void doctor_names(struct doctor *d)
                       resolv_conf);
         doctor_remedy(d, "add one: nameserver 10.0.0.2");
     } else {
-        doctor_report(d, DOCTOR_FINE, "nameserver", "%s names one", resolv_conf);
+        doctor_report(d, DOCTOR_FINE, "nameserver", "%s names a nameserver", resolv_conf);
     }
 }
 
@@ -293,7 +295,8 @@ static void check_descriptors(struct doctor *d)
         !str_cut(&text, '\t', &field) || !str_uint(str_trim(text), 1, UINT64_MAX, &max))
         return; /* an unknown format */
     doctor_report(d, used / (max / 100 + 1) >= FILES_HIGH ? DOCTOR_WARNING : DOCTOR_FINE,
-                  "open-files", "all programs together have %llu", (unsigned long long)used);
+                  "open-files", "all programs together have %llu open files",
+                  (unsigned long long)used);
     if (d->last->severity != DOCTOR_FINE)
         doctor_remedy(d,
                       "more than %llu may not be opened: find who has them (lsof), or sysctl -w "
@@ -343,7 +346,7 @@ void doctor_mtu(struct doctor *d)
     if (all)
         (void)closedir(all);
     if (is_fine)
-        doctor_report(d, DOCTOR_FINE, "mtu", "no interface has a small one");
+        doctor_report(d, DOCTOR_FINE, "mtu", "no interface has a small MTU");
 }
 
 /* ---- other meshes ---- */

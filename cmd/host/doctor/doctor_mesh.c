@@ -46,8 +46,8 @@ void doctor_capture(struct doctor *d)
     }
     c = capture_open(d->settings.capture, &err);
     if (c) {
-        doctor_report(d, DOCTOR_FINE, "capture", "possible by %s: %.*s", capture_backend(c),
-                      STR_ARG(capture_why(c)));
+        doctor_report(d, DOCTOR_FINE, "capture", "capture is possible by %s: %.*s",
+                      capture_backend(c), STR_ARG(capture_why(c)));
         capture_close(c, false);
         return;
     }
@@ -101,7 +101,7 @@ void doctor_ports(struct doctor *d)
     is_fine = check_port(d, &s->metrics, "metrics") && is_fine;
     is_fine = check_port(d, &s->health, "health") && is_fine;
     if (is_fine)
-        doctor_report(d, DOCTOR_FINE, "port", "those of the agent are free");
+        doctor_report(d, DOCTOR_FINE, "port", "the agent's ports are free");
 }
 
 /* ---- the server ---- */
@@ -335,8 +335,8 @@ void doctor_envoy(struct doctor *d)
     if (e->version.n > 0)
         doctor_report(d, DOCTOR_FINE, "envoy", "Envoy %.*s runs", STR_ARG(e->version));
     if (e->is_certificate_valid)
-        doctor_report(d, DOCTOR_FINE, "envoy-certificate", "the host's is valid until %s",
-                      str_cstr(e->certificate_end));
+        doctor_report(d, DOCTOR_FINE, "envoy-certificate",
+                      "the host's certificate is valid until %s", str_cstr(e->certificate_end));
     for (const struct local_envoy_problem *p = e->problems; p; p = p->next) {
         doctor_report(d, DOCTOR_ERROR, "envoy-problem", "%.*s", STR_ARG(p->text));
         doctor_remedy(d, "%.*s", STR_ARG(p->remedy));

@@ -304,7 +304,7 @@ const struct api_route api_routes[] = {
     {"GET", "/v1/traffic/counts", ACCESS_VIEW, api_traffic_counts,
      .summary = "Count the calls of a time within the last eight days", .query = api_counts_query},
     {"GET", "/v1/traffic/findings", ACCESS_VIEW, api_traffic_findings,
-     .summary = "List what stands out in the traffic", .query = api_findings_query},
+     .summary = "List the incidents in the traffic", .query = api_findings_query},
     {"POST", "/v1/console/links", ACCESS_VIEW, api_create_link,
      .summary = "Create a link to the console of this server",
      .place = API_ANY_SERVER,

@@ -163,7 +163,7 @@ def test_doctor_checks_the_ports_of_services_d_before_an_agent_runs(bare, tmp_pa
     h, env = bare
     (tmp_path / "etc" / "services.d").mkdir(parents=True)
     (tmp_path / "etc" / "services.d" / "web.ini").write_text("[service web]\nport = 8080\n")
-    assert "it lets in port 8080 from" in doctor(h, 0, **env)["firewall"]["text"]
+    assert "the firewall lets in port 8080 from" in doctor(h, 0, **env)["firewall"]["text"]
     close(h, 22)
     try:
         assert "port 8080 of service web is not let in" in doctor(h, 0, **env)["firewall"]["text"]
@@ -214,7 +214,7 @@ def test_doctor_checks_the_ports_of_a_gateway_and_a_server():
             found = finding(host)
             assert found["severity"] == "warning" and f"port {port} of {owner} is not let in" in found["text"]
             assert host.run(found["remedy"].split(",")[0]).returncode == 0
-            assert f"it lets in port {port} from" in finding(host)["text"]
+            assert f"the firewall lets in port {port} from" in finding(host)["text"]
 
 
 def test_a_member_that_has_lost_its_server():

@@ -265,7 +265,7 @@ def test_a_healthy_mesh_raises_nothing(calm):
     wait_until("calls are counted", is_counted, every=0.5)
     wait_until("Prometheus has them", lambda: calm.prometheus.ask("weft_calls_total"), every=0.5)
     done = calm.m.control.weft("status", "--check-traffic")
-    assert done.returncode == 0 and "traffic     nothing stands out since" in done.stdout, done.stdout
+    assert done.returncode == 0 and "incidents   none now; none has ended since" in done.stdout, done.stdout
     assert done.stdout.startswith("status      OK")
 
 

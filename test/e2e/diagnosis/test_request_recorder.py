@@ -193,7 +193,7 @@ def test_status_has_notes_that_do_not_turn_it_red(m):
         assert "Last failed requests" in done.stdout
         reported = m.control.weft("status", "-o", "json")
         assert reported.returncode == 0 and json.loads(reported.stdout)["hostCount"] == 4
-        assert "capture     nftables on 4\n" in done.stdout and "of hosts the first ends 20" in done.stdout
+        assert "capture     nftables on 4\n" in done.stdout and "the first host certificate expires 20" in done.stdout
         assert "start the application" in m["vault"].weft("status").stdout
         mark = call(m, "http://bank:8081/once")
         assert {x["host"] for x in explain(m, mark, 1)} == {"client", "vault"}

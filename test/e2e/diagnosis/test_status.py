@@ -327,7 +327,7 @@ def test_the_cause_comes_first_with_its_victims_in_one_line(m):
         "next        weft failures --all --service store.default",
     ]
     assert "\naffects     front0.default, front1.default," in out and "front5.default and 3 more\n" in out
-    assert out.count("front0") == 1 and "findings: 2 now" in out
+    assert out.count("front0") == 1 and "\nincidents   2 now; " in out
     assert out.index("one: something") < out.index("mail.default: 9 of 9") < out.index("\nrevision  ")
 
 
@@ -352,7 +352,7 @@ def test_since_lists_all_findings_that_have_ended(m):
     socket, now = status_of(m, "weekend", [], traffic=[], trafficEnded=[], **past)
     out = m.control.weft("status", "--socket", str(socket), "--since", "3d").stdout
     assert "old" not in now and out.count("note: from 2026-01-01T00:00:00Z to ") == 9
-    assert "0 now, and 9 ended since 2025-12-30T00:00:00Z" in out
+    assert "none now; 9 have ended since 2025-12-30T00:00:00Z" in out
 
 
 def test_a_host_that_is_away_is_named_with_a_remedy_unless_its_zone_is(m):

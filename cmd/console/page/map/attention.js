@@ -1,4 +1,4 @@
-// The top of the first screen: what stands out, and the calls that fail.
+// The top of the first screen: the incidents, and the calls that fail.
 import { h } from "../lib/dom.js";
 import { judge, nameOf, requestFilter } from "../lib/flow.js";
 import { count, cut, moment } from "../lib/format.js";
@@ -49,7 +49,7 @@ function findingsCard(traffic, findings, problems) {
   const ended = findings.filter((f) => !f.active).length;
   const isOpen = parameters().findings === "all";
   const toggle = () => setParameters({ findings: isOpen ? "" : "all" });
-  return rows.length > 0 && card("What stands out", [
+  return rows.length > 0 && card(problems.length > 0 ? "Incidents and problems" : "Incidents", [
     h("ul", { class: "list" }, isOpen ? rows : rows.slice(0, FIRST_FINDINGS)),
     rows.length > FIRST_FINDINGS && h("div", { class: "more" }, button(isOpen ? "Show fewer" : `Show all ${count(rows.length)}${ended ? ` (${count(ended)} ended)` : ""}`, toggle, "quiet")),
   ], periodLabel(traffic.findings));
@@ -72,6 +72,6 @@ export function attention(traffic, troubled, problems, scope) {
   if (cards.some(Boolean)) return h("div", { class: "attention", "data-key": "attention" }, cards);
   if (!traffic.range.isLive && isUnknown(traffic.period)) return notice("info", "Nothing was recorded in this range.", "The server keeps at most the last 8 days.");
   const isWhole = traffic.silent.length === 0 && !traffic.silentServers?.length && traffic.findings.gaps.length === 0;
-  return traffic.calls.length > 0 && notice(isWhole ? "good" : "info", isWhole ? "Nothing stands out" : "Nothing stands out in the calls that were reported",
+  return traffic.calls.length > 0 && notice(isWhole ? "good" : "info", isWhole ? "No incidents" : "No incidents in the calls that were reported",
     `from ${moment(traffic.findings.from)} to ${moment(traffic.findings.to)}.`);
 }

@@ -1,4 +1,4 @@
-// What stands out in the traffic (/v1/traffic/findings), each with a link to its numbers.
+// The incidents in the traffic (/v1/traffic/findings), each with a link to its numbers.
 import { h } from "../lib/dom.js";
 import { FINDING_WORDS, nameOf } from "../lib/flow.js";
 import { moment, plural, someOf, span } from "../lib/format.js";

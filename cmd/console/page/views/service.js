@@ -1,4 +1,4 @@
-// One service or gateway: what stands out, its calls in detail, its callers and its documents.
+// One service or gateway: its incidents, its calls in detail, its callers and its documents.
 import { ApiError, getRecent, getYaml } from "../lib/api.js";
 import { documentsOf, isStrict, nameOfDocument } from "../lib/documents.js";
 import { h } from "../lib/dom.js";
@@ -121,7 +121,7 @@ export function serviceView(namespace, name) {
     return [
       header([name, " ", stateBadge(serviceFlow((isGateway ? outgoing : callers).map((call) => call.flow))), " ", badge(...healthOf(service))], [row?.fqdn ?? `Gateway in ${namespace}`, ports, row?.vip4].filter(Boolean).join(" · "),
         rangeChoice(range), linkButton(to.map({ namespace, focus: name }), "Show on the map"), linkButton(to.requests(requests), "Requests")),
-      findings.length > 0 && card("What stands out", h("ul", { class: "list" }, findings.slice(0, MOST_FINDINGS).map((finding) => findingRow(finding, traffic.findings.items, true))),
+      findings.length > 0 && card("Incidents", h("ul", { class: "list" }, findings.slice(0, MOST_FINDINGS).map((finding) => findingRow(finding, traffic.findings.items, true))),
         [findings.length > MOST_FINDINGS && [link(to.map({ namespace, focus: name, findings: "all" }), `All ${findings.length}`), " · "], periodLabel(traffic.findings)]),
       narrowedNotice(narrowed),
       card(isGateway ? "Calls that it forwards" : "Calls that it gets", h("div", { class: "figures joined" }, figures(breakdown.total.rows[0] ?? NO_TOTALS)), coverage(range, breakdown.total)),

@@ -429,7 +429,7 @@ TEST(bad_registrations_say_what_is_wrong)
     FAILS(registry_register(r, host, pair, 2, NOW, NULL, NULL, &w.err), ERR_INVALID,
           "join the two");
     FAILS(registry_register(r, STR("nobody"), pair, 1, NOW, NULL, NULL, &w.err), ERR_MISSING,
-          "host nobody is not known");
+          "there is no host nobody;");
     CHECK_INT(world_count(&w, "/reg/service/"), 0);
     registry_close(r);
     world_close(&w);
@@ -707,7 +707,7 @@ TEST(hosts_are_renamed_described_approved_and_deleted)
     CHECK(!registry_host_by_pin(r, STR(PIN_B)));
     CHECK(!registry_workload(r, two, STR("shop"), STR("web")));
     CHECK_INT(registry_host_count(r), 1);
-    FAILS(registry_host_delete(r, two, NULL, &w.err), ERR_MISSING, "not known");
+    FAILS(registry_host_delete(r, two, NULL, &w.err), ERR_MISSING, "there is no host");
     registry_close(r);
     world_close(&w);
 }

@@ -232,7 +232,7 @@ TEST(history_tells_who_and_why_and_an_old_revision_comes_back)
     CHECK_INT(compare(&w, r, 4, 3).count, 1);
     CHECK_INT(compare(&w, r, 4, 4).count, 0);
     CHECK_INT(compare(&w, r, 4, 0).pairs[0].after.object.n, 0);
-    FAILS(revision_compare_begin(r, 4, 9, &w.arena, &then, &w.err), ERR_MISSING, "revision 9 is not there");
+    FAILS(revision_compare_begin(r, 4, 9, &w.arena, &then, &w.err), ERR_MISSING, "there is no revision 9;");
     OK(revision_find(r, 4, &w.arena, &entry, &w.err));
     CHECK_STR(node_text(entry.documents->first, "name"), "api");
     CHECK_STR(node_text(entry.documents->first, "result"), "deleted");
