@@ -338,7 +338,8 @@ bool gwapi_selector_matches(const struct gwapi_selector *s, struct str ns,
 bool gwapi_selector_uses(const struct gwapi_selector *s, struct str key);
 
 /* What the HTTPS listeners of a port demand of clients; NULL: no certificate. */
-const struct gwapi_validation *gwapi_client_validation(const struct gwapi_gateway *g, uint32_t port);
+const struct gwapi_validation *gwapi_client_validation(const struct gwapi_gateway *g,
+                                                       uint32_t port);
 
 static inline bool gwapi_parent_is_service(const struct gwapi_parent *p)
 {

@@ -342,8 +342,9 @@ static void check_validation(const struct check *c, const struct gwapi_client_ch
     const struct gwapi_validation *v = t ? t->validation : NULL;
 
     if (v && v->authorities_count > 1)
-        FAIL(c, v->authorities[1].node, FIND_UNSUPPORTED,
-             "several caCertificateRefs are not supported: put all authorities into one Credential");
+        FAIL(
+            c, v->authorities[1].node, FIND_UNSUPPORTED,
+            "several caCertificateRefs are not supported: put all authorities into one Credential");
     if (v && v->authorities_count > 0)
         check_credential(c, v->authorities, STR("ConfigMap Secret"));
 }

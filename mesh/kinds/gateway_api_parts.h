@@ -11,10 +11,7 @@
 
 #define GWAPI_NOT_READ (-1) /* the number of a value that is refused */
 
-#define GWAPI_REFUSED_VALUE(text, why)                                                             \
-    {                                                                                              \
-        (text), GWAPI_NOT_READ, FIELD_UNSUPPORTED, (why), 0                                        \
-    }
+#define GWAPI_REFUSED_VALUE(text, why) {(text), GWAPI_NOT_READ, FIELD_UNSUPPORTED, (why), 0}
 
 /* Is it the group of Service, Secret and ConfigMap? */
 bool gwapi_is_core_group(struct str group);

@@ -159,6 +159,7 @@ static void check_edits(const struct check *c, const struct gwapi_header_edits *
         check_edit_name(c, check_element(e->node, "remove", i), e->remove[i], false);
     check_unique(c, e->node, "set", true);
     check_unique(c, e->node, "add", true);
+    check_unique(c, e->node, "remove", true);
 }
 
 static void check_mirror(const struct check *c, const struct gwapi_mirror *m)
@@ -317,8 +318,8 @@ static void check_parent(const struct check *c, const struct gwapi_parent *p)
         return;
     if (!gwapi_parent_is_service(p))
         FAIL(c, check_member(p->node, "kind"), FIND_UNSUPPORTED,
-             "a parent of kind \"%.*s\" in the group \"%.*s\" is not supported: use a Gateway of "
-             GWAPI_GROUP " or a Service; for a ServiceEntry, write a VirtualService",
+             "a parent of kind \"%.*s\" in the group \"%.*s\" is not supported: use a Gateway "
+             "of " GWAPI_GROUP " or a Service; for a ServiceEntry, write a VirtualService",
              STR_ARG(p->kind), STR_ARG(p->group));
     else if (!gwapi_is_core_group(p->group))
         FAIL(c, check_member(p->node, "group"), FIND_VALUE, "a Service needs group: \"\"");
