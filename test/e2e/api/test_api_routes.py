@@ -225,6 +225,19 @@ def test_the_schema_accepts_the_examples_of_the_manual(validator):
     validator.validate({"apiVersion": "v1", "kind": "List", "items": documents})
 
 
+def test_the_schema_tells_the_two_gateways_apart(validator):
+    text = (ROOT / "test" / "corpus" / "decode" / "gateway-api.yaml").read_text()
+    documents = list(yaml.safe_load_all(text))
+    for document in documents:
+        validator.validate(document)
+    gateway = documents[0]
+    istios = {"servers": [{"hosts": ["*"], "port": {"name": "a", "number": 80, "protocol": "HTTP"}}]}
+    assert not validator.is_valid({**gateway, "spec": istios})
+    assert not validator.is_valid({**gateway, "apiVersion": "networking.istio.io/v1"})
+    assert not validator.is_valid({**gateway, "apiVersion": "gateway.networking.k8s.io/v9"})
+    validator.validate({**gateway, "apiVersion": "networking.istio.io/v1", "spec": istios})
+
+
 @pytest.mark.parametrize(
     "kind,spec",
     [
