@@ -198,6 +198,8 @@ const struct command ctl_commands[] = {
      "sidecars, peerauthentications (pa), requestauthentications (ra), authorizationpolicies (ap),\n"
      "telemetries, wasmplugins, trafficextensions, meshconfigs, meshnetworks, credentials (cred),\n"
      "ratelimits (rl), identityproviders (idp), namespaces (ns), serviceaccounts (sa), and proxyconfigs.\n"
+     "Those of the Kubernetes Gateway API: kubernetesgateways (gtw), httproutes, grpcroutes, tlsroutes,\n"
+     "tcproutes and referencegrants (refgrant).\n"
      "services and endpoints are those of the mesh; svc/NAME is a Service document, if there is one.\n"
      "all stands for the documents of every kind. Without -n, services, endpoints and certificates are\n"
      "those of all namespaces.\n\n"
