@@ -205,7 +205,7 @@ static void run(struct task *t, unsigned notes)
 
     if (!notes || !a->job.is_running)
         return;
-    objects = publish_objects(a->server->publish, &count);
+    objects = publish_rules(a->server->publish, &count);
     arena_init(&arena);
     for (size_t i = 0; i < count; i++) {
         if (objects[i]->meta.kind->id == KIND_GATEWAY)

@@ -103,7 +103,7 @@ static int publish_response(struct acme_item *i, const struct acme_challenge *c,
     struct buf text;
     int rc;
 
-    scope.objects = publish_objects(s->publish, &scope.count);
+    scope.objects = publish_rules(s->publish, &scope.count);
     for (size_t k = 0; k < scope.count && !scope.credential; k++)
         scope.credential = is_credential_of(scope.objects[k], i) ? scope.objects[k] : NULL;
     if (!scope.credential)

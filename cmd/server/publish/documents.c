@@ -6,6 +6,7 @@
 #include "mesh/base/array.h"
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
+#include "mesh/derive/derive.h"
 #include "mesh/document/copy.h"
 #include "mesh/document/decode.h"
 #include "mesh/kinds/kinds.h"
@@ -27,6 +28,13 @@ struct documents {
     size_t count, cap;
     struct validate_index *index;
     int64_t revision; /* -1: none yet */
+    struct str domain;
+    struct derivation *derivation;
+    bool needs_deriving;
+    struct derivation **former; /* replaced since the last sweep */
+    size_t former_count, former_cap;
+    struct object_list rules;
+    struct arena rules_arena;
 };
 
 static void free_document(struct document *d)
@@ -134,6 +142,7 @@ static void retire(struct documents *d, struct document *old)
     d->replaced = old;
     if (!old->object)
         return;
+    d->needs_deriving |= derive_reads(old->object->meta.kind);
     at = position_of(d, old->object);
     d->count--;
     memmove(&d->all[at], &d->all[at + 1], (d->count - at) * sizeof(struct object *));
@@ -149,6 +158,7 @@ static void insert(struct documents *d, struct document *new)
         retire(d, old);
     if (!new->object)
         return;
+    d->needs_deriving |= derive_reads(new->object->meta.kind);
     ARRAY_RESERVE(d->all, d->count, d->cap);
     at = position_of(d, new->object);
     memmove(&d->all[at + 1], &d->all[at], (d->count - at) * sizeof(struct object *));
@@ -192,6 +202,20 @@ static int decode_new(struct documents *d, const struct revision_head *head, str
     return 0;
 }
 
+static void update_rules(struct documents *d)
+{
+    struct derivation *before = d->derivation;
+
+    if (d->needs_deriving || !before) {
+        d->derivation = derive(d->all, d->count, d->domain, before);
+        validate_index_set_derivation(d->index, d->derivation);
+        ARRAY_PUSH(d->former, d->former_count, d->former_cap, before);
+        d->needs_deriving = false;
+    }
+    arena_done(&d->rules_arena);
+    d->rules = derivation_rules(d->derivation, d->all, d->count, &d->rules_arena);
+}
+
 int documents_follow(struct documents *d, const struct revisions *r, struct err *err)
 {
     const struct revision_head *head = revision_head(r);
@@ -208,12 +232,15 @@ int documents_follow(struct documents *d, const struct revisions *r, struct err 
         if (!map_get(&head->objects, e->key))
             retire(d, map_del(&d->by_key, e->key));
     }
+    update_rules(d);
     d->revision = head->revision;
     return 0;
 }
 
 void documents_sweep(struct documents *d)
 {
+    while (d->former_count > 0)
+        derivation_free(d->former[--d->former_count]);
     free_list(d->replaced);
     d->replaced = NULL;
 }
@@ -222,6 +249,17 @@ struct object *const *documents_all(const struct documents *d, size_t *count)
 {
     *count = d->count;
     return d->all;
+}
+
+struct object *const *documents_rules(const struct documents *d, size_t *count)
+{
+    *count = d->rules.count;
+    return d->rules.items;
+}
+
+const struct derivation *documents_derivation(const struct documents *d)
+{
+    return d->derivation;
 }
 
 struct validate_index *documents_index(const struct documents *d)
@@ -237,6 +275,9 @@ struct documents *documents_new(struct str domain)
     map_init(&d->prepared);
     d->index = validate_index_new(domain);
     d->revision = -1;
+    d->domain = str_copy(domain);
+    arena_init(&d->rules_arena);
+    update_rules(d);
     return d;
 }
 
@@ -250,6 +291,10 @@ void documents_free(struct documents *d)
         free_document(e->value);
     map_done(&d->by_key);
     validate_index_free(d->index);
+    derivation_free(d->derivation);
+    arena_done(&d->rules_arena);
+    str_free(d->domain);
+    mem_free(d->former);
     mem_free(d->all);
     mem_free(d);
 }

@@ -8,6 +8,7 @@
 #include "mesh/base/err.h"
 #include "mesh/kinds/object.h"
 
+struct derivation;
 struct documents;
 struct revision_object;
 struct revisions;
@@ -26,4 +27,7 @@ int documents_prepare(struct documents *d, struct str key, const struct revision
 void documents_drop_prepared(struct documents *d);
 /* Sorted by kind, namespace and name. */
 struct object *const *documents_all(const struct documents *d, size_t *count);
+/* The same, with derived documents in place of those of the Kubernetes Gateway API. */
+struct object *const *documents_rules(const struct documents *d, size_t *count);
+const struct derivation *documents_derivation(const struct documents *d);
 struct validate_index *documents_index(const struct documents *d);

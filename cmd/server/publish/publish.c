@@ -452,7 +452,7 @@ int publish_now(struct publish *p, struct err *err)
     in = input_of(p);
     problem_clear(&p->problem);
     p->is_building = true;
-    in.objects = documents_all(p->documents, &in.object_count);
+    in.objects = documents_rules(p->documents, &in.object_count);
     arena_init(&made);
     if (p->complete) {
         in.object_count =
@@ -563,6 +563,18 @@ struct object *const *publish_objects(struct publish *p, size_t *count)
 {
     follow_documents(p);
     return documents_all(p->documents, count);
+}
+
+struct object *const *publish_rules(struct publish *p, size_t *count)
+{
+    follow_documents(p);
+    return documents_rules(p->documents, count);
+}
+
+const struct derivation *publish_derivation(struct publish *p)
+{
+    follow_documents(p);
+    return documents_derivation(p->documents);
 }
 
 struct validate_index *publish_index(struct publish *p)

@@ -10,6 +10,7 @@
 #include "cmd/server/state/state.h"
 
 struct catalog;
+struct derivation;
 struct marks;
 struct object;
 struct object_list;
@@ -69,7 +70,11 @@ bool publish_lacks_addresses(const struct publish *p);
 size_t publish_registered(struct publish *p, struct arena *a, struct registered **out);
 size_t publish_offered(struct publish *p, struct str host_id, struct arena *a,
                        struct registered **out);
-/* The decoded documents of the head, published or not, and their index. */
+/* The decoded documents of the head, published or not, as they were applied. */
 struct object *const *publish_objects(struct publish *p, size_t *count);
+/* The same as hosts get them: those of the Kubernetes Gateway API are replaced by derived ones. */
+struct object *const *publish_rules(struct publish *p, size_t *count);
+const struct derivation *publish_derivation(struct publish *p);
+/* It has the documents of both lists. */
 struct validate_index *publish_index(struct publish *p);
 struct documents *publish_documents(struct publish *p);

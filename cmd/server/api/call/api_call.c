@@ -5,8 +5,10 @@
 
 #include "cmd/server/auth/audit.h"
 #include "cmd/server/auth/read_access.h"
+#include "cmd/server/publish/publish.h"
 #include "cmd/server/state/deferred_reply.h"
 #include "mesh/base/limits.h"
+#include "mesh/derive/derive.h"
 #include "store/records/revision.h"
 #include "store/store.h"
 
@@ -76,6 +78,18 @@ void api_end(struct api_call *c, unsigned status)
     for (unsigned open = c->writer.depth; open > 0; open--)
         json_end(&c->writer);
     reply_json(c->r, status, &c->out);
+}
+
+void api_name_origins(struct api_call *c)
+{
+    const struct derivation *d = publish_derivation(c->server->publish);
+    struct str text;
+
+    if (c->out.failed || derivation_documents(d).count == 0)
+        return;
+    text = arena_str(&c->arena, derivation_reword(d, buf_str(&c->out), &c->arena));
+    buf_clear(&c->out);
+    buf_add(&c->out, text);
 }
 
 void api_read_body(struct api_call *c, void *out)

@@ -2,6 +2,7 @@
 
 #include "cmd/server/publish/publish.h"
 #include "mesh/analysis/relations.h"
+#include "mesh/derive/derive.h"
 #include "mesh/kinds/gateway.h"
 
 /* Return the site that `site` names, or a selector with only that label; or nothing. */
@@ -21,6 +22,7 @@ static struct str site_of(struct api_call *c, struct arena *a)
 struct object_list api_find_named(struct api_call *c, const struct kind *kind, struct arena *a)
 {
     const struct validate_index *index = publish_index(c->server->publish);
+    const struct derivation *derived = publish_derivation(c->server->publish);
     const struct str site = site_of(c, a);
     struct str ns = STR_NONE, name = STR_NONE;
     struct related r = {.arena = a};
@@ -44,7 +46,7 @@ struct object_list api_find_named(struct api_call *c, const struct kind *kind, s
         const struct object_meta *m = &all[i]->meta;
 
         if ((!kind || m->kind == kind) && (ns.n == 0 || str_eq(m->ns, ns)) &&
-            (name.n == 0 || str_eq(m->name, name)))
+            (name.n == 0 || str_eq(m->name, name)) && !derivation_find(derived, m))
             object_list_add(&found, a, all[i]);
     }
     return found;

@@ -235,6 +235,7 @@ void api_get_host(struct api_call *c)
         return;
     api_write_host(c, api_begin(c), h);
     json_str(&c->writer, "callsAs", host_view_calls_as(c->server, h, &c->arena));
+    api_name_origins(c);
     api_end(c, 200);
 }
 

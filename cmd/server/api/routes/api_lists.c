@@ -48,6 +48,7 @@ static void end_hosts(struct api_slices *l)
     peer_query_write_silent(l->call.peer_query, &l->call.writer);
     if (hosts->end)
         hosts->end(&l->call, &hosts->totals, &l->call.writer);
+    api_name_origins(&l->call);
     api_end(&l->call, 200);
 }
 

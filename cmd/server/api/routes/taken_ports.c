@@ -123,7 +123,7 @@ void taken_ports_write(struct api_call *c, const struct registry_host *h, struct
 {
     const struct node *state = state_of(c, h);
     size_t count, written = 0;
-    struct object *const *all = publish_objects(c->server->publish, &count);
+    struct object *const *all = publish_rules(c->server->publish, &count);
 
     if (!has_taken_port(state))
         return;
