@@ -217,6 +217,8 @@ int registry_service_delete(struct registry *r, struct str ns, struct str name,
 const struct registry_workload *registry_workload(const struct registry *r, struct str host,
                                                   struct str ns, struct str service);
 const struct registry_workload *registry_workload_each(const struct registry *r, size_t *i);
+struct labels;
+bool registry_workload_has(const struct registry_workload *w, const struct labels *wanted);
 /* All of one host; NULL: it has none. */
 const struct registry_workload *registry_workloads_of(const struct registry *r, struct str host, size_t *count);
 

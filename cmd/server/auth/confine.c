@@ -14,6 +14,7 @@
 #include "mesh/expr/match.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/gateway.h"
+#include "mesh/kinds/gateway_api.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/peer_authentication.h"
@@ -65,7 +66,7 @@ static void require_selector(const struct confine_review *r)
 /* ---- what the root namespace trusts ---- */
 
 /* Under a floor, agents keep the rules for a wildcard off such a host. */
-static void check_trusted_hosts(const struct confine_review *r, const struct str *hosts,
+void review_check_trusted_hosts(const struct confine_review *r, const struct str *hosts,
                                 size_t count)
 {
     struct editor *e = r->editor;
@@ -106,7 +107,7 @@ static void check_issuers(const struct confine_review *r)
 
 /* ---- gateways ---- */
 
-static const struct object *find_gateway(struct editor *e, struct str name)
+const struct object *editor_find_gateway(struct editor *e, struct str name)
 {
     struct object_meta meta = {.kind = kind_get(KIND_GATEWAY), .name = name};
     const struct object *written = map_get(&e->gateways, name);
@@ -242,7 +243,7 @@ static void check_binding(struct confine_review *r, struct str ref)
     const struct virtual_service *vs = r->object->spec;
     struct editor *e = r->editor;
     struct str name = model_gateway_ref(&e->arena, ref, r->object->meta.ns);
-    const struct object *gateway = find_gateway(e, name);
+    const struct object *gateway = editor_find_gateway(e, name);
 
     if (!str_eq(ref, STR("mesh"))) {
         if (gateway && editor_owns(e, gateway->meta.ns) && gateway_is_scoped(gateway))
@@ -282,7 +283,7 @@ static void check_virtual_service(struct confine_review *r)
 
     r->is_private = vs->hosts_count > 0;
     if (virtual_service_is_for_mesh(vs))
-        check_trusted_hosts(r, vs->hosts, vs->hosts_count);
+        review_check_trusted_hosts(r, vs->hosts, vs->hosts_count);
     if (vs->gateways_count == 0)
         check_binding(r, STR("mesh"));
     check_bindings(r, vs->gateways, vs->gateways_count);
@@ -434,25 +435,28 @@ static void check_port(const struct confine_review *r, const struct labels *sele
     }
 }
 
-static void check_gateway(const struct confine_review *r)
+static void check_gateway_hosts(const struct confine_review *r, const struct labels *selector)
 {
-    const struct gateway *g = r->object->spec;
     struct editor *e = r->editor;
 
-    if (!gateway_is_scoped(r->object))
-        review_refuse(r, STR("the selector"),
-                      "applies to the gateways of all namespaces, unless the document has the "
-                      "annotation " GATEWAY_SCOPE_ANNOTATION ": " GATEWAY_SCOPE_NAMESPACE);
     editor_survey_hosts(e);
     for (size_t i = 0; i < e->neighbour_count; i++) {
         const struct registry_workload *w = e->neighbours[i];
 
-        if (w->port_count == 0 && str_eq(w->ns, r->object->meta.ns) &&
-            is_selected(w, &g->selector)) {
+        if (w->port_count == 0 && str_eq(w->ns, r->object->meta.ns) && is_selected(w, selector)) {
             review_refuse(r, STR("its ports"), SHARED_HOST);
             return;
         }
     }
+}
+
+static void check_gateway(const struct confine_review *r)
+{
+    if (!gateway_is_scoped(r->object))
+        review_refuse(r, STR("the selector"),
+                      "applies to the gateways of all namespaces, unless the document has the "
+                      "annotation " GATEWAY_SCOPE_ANNOTATION ": " GATEWAY_SCOPE_NAMESPACE);
+    check_gateway_hosts(r, &((const struct gateway *)r->object->spec)->selector);
 }
 
 static void check_service(const struct confine_review *r)
@@ -489,7 +493,7 @@ static void check_service_entry(struct confine_review *r)
     const struct service_entry *s = r->object->spec;
 
     r->is_private = is_exported_within(r);
-    check_trusted_hosts(r, s->hosts, s->hosts_count);
+    review_check_trusted_hosts(r, s->hosts, s->hosts_count);
     if (!r->is_private && s->resolution != RESOLUTION_STATIC)
         review_refuse(r, STR("spec.resolution"), "must be STATIC " OTHERS_OBEY);
     if (!r->is_private && s->location != LOCATION_MESH_INTERNAL && r->floor)
@@ -560,9 +564,23 @@ static void check_document(struct confine_review *r)
     case KIND_VIRTUAL_SERVICE:
         check_virtual_service(r);
         break;
+    case KIND_KUBERNETES_GATEWAY:
+        check_gateway_hosts(
+            r,
+            &(struct labels){&(struct label){STR(GWAPI_GATEWAY_LABEL), r->object->meta.name}, 1});
+        break;
+    case KIND_HTTP_ROUTE:
+    case KIND_GRPC_ROUTE:
+    case KIND_TLS_ROUTE:
+    case KIND_TCP_ROUTE:
+        review_check_route(r);
+        break;
+    case KIND_NAMESPACE:
+        review_check_namespace(r, false);
+        break;
     case KIND_DESTINATION_RULE:
         r->is_private = has_members(r, "workloadSelector.matchLabels") || is_exported_within(r);
-        check_trusted_hosts(r, &((const struct destination_rule *)r->object->spec)->host, 1);
+        review_check_trusted_hosts(r, &((const struct destination_rule *)r->object->spec)->host, 1);
         break;
     case KIND_SERVICE_ENTRY:
         check_service_entry(r);
@@ -593,19 +611,13 @@ static void check_document(struct confine_review *r)
     case KIND_CREDENTIAL:
     case KIND_AUTHORIZATION_POLICY: /* these two apply only to the namespace's workloads */
     case KIND_RATE_LIMIT:
-    case KIND_NAMESPACE: /* these two have no effect */
-    case KIND_SERVICE_ACCOUNT:
+    case KIND_REFERENCE_GRANT: /* it gives away only what is the namespace's */
+    case KIND_SERVICE_ACCOUNT: /* it has no effect */
         break;
     case KIND_MESH_CONFIG:
     case KIND_MESH_NETWORKS:
     case KIND_IDENTITY_PROVIDER:
     case KIND_PROXY_CONFIG:
-    case KIND_KUBERNETES_GATEWAY:
-    case KIND_HTTP_ROUTE:
-    case KIND_GRPC_ROUTE:
-    case KIND_TLS_ROUTE:
-    case KIND_TCP_ROUTE:
-    case KIND_REFERENCE_GRANT:
     case KIND_COUNT:
         review_refuse(r, STR("this kind"), "configures the mesh or its agents");
         return;
@@ -655,6 +667,8 @@ static void check_object(struct editor *e, const struct object *o, bool is_delet
         r.floor = validate_index_floor(e->limits->stored,
                                        str_from(e->limits->server->settings.root_namespace), ns);
         check_document(&r);
+    } else if (o->meta.kind->id == KIND_NAMESPACE) {
+        review_check_namespace(&r, true);
     }
 }
 

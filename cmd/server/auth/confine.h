@@ -15,6 +15,7 @@
 
 #include "cmd/server/state/state.h"
 
+struct derivation;
 struct findings;
 struct object;
 struct object_list;
@@ -23,9 +24,10 @@ struct validate_index;
 struct confinement {
     const struct server_state *server;
     const struct validate_index *stored;
-    struct object *const *objects; /* the same documents, as a list */
+    struct object *const *objects; /* the same documents, without derived ones */
     size_t object_count;
-    struct str namespaces; /* with commas */
+    const struct derivation *derivation; /* of these */
+    struct str namespaces;               /* with commas */
 };
 
 /* Has an administrator taken the stored document out of the editors' hands? NULL is fine. */

@@ -40,6 +40,17 @@ struct confine_review {
     struct findings *findings;
 };
 
+/* ---- confine.c ---- */
+
+const struct object *editor_find_gateway(struct editor *e, struct str name); /* "NAMESPACE/NAME" */
+void review_check_trusted_hosts(const struct confine_review *r, const struct str *hosts,
+                                size_t count);
+
+/* ---- confine_routes.c ---- */
+
+void review_check_route(struct confine_review *r);
+void review_check_namespace(const struct confine_review *r, bool is_deleted);
+
 /* ---- confine_fields.c ---- */
 
 bool editor_owns(const struct editor *e, struct str ns);

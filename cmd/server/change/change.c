@@ -209,6 +209,7 @@ static enum change_outcome check(struct change *x)
         struct confinement limits = {
             .server = s, .stored = publish_index(s->publish), .namespaces = x->namespaces};
 
+        limits.derivation = publish_derivation(s->publish);
         limits.objects = publish_objects(s->publish, &limits.object_count);
         confine_change(&limits, &x->objects, x->deletion_count, &x->findings);
     } else if (x->is_of_editor) {

@@ -77,26 +77,12 @@ static size_t workloads(void *arg, struct arena *a, struct known_workload **out)
     return count;
 }
 
-static bool has_labels(const struct registry_workload *w, const struct labels *wanted)
-{
-    for (size_t i = 0; i < wanted->count; i++) {
-        size_t k = 0;
-
-        while (k < w->label_count && !(str_eq(w->labels[k].name, wanted->items[i].key) &&
-                                       str_eq(w->labels[k].value, wanted->items[i].value)))
-            k++;
-        if (k == w->label_count)
-            return false;
-    }
-    return true;
-}
-
 /* A gateway has no port of its own. */
 static bool is_selected(const struct server_state *s, const struct registry_workload *w,
                         const struct object *gateway)
 {
     return w->port_count == 0 && w->consul.n == 0 &&
-           has_labels(w, &((const struct gateway *)gateway->spec)->selector) &&
+           registry_workload_has(w, &((const struct gateway *)gateway->spec)->selector) &&
            (str_eq(w->ns, gateway->meta.ns) || label_grants_select_gateway(s, w, gateway));
 }
 

@@ -4,6 +4,7 @@ import json
 
 import pytest
 from conftest import APP
+from fixtures import gateway_routes as gw
 from mesh import Mesh, ask, wait_until
 
 GROUPS = {
@@ -81,6 +82,12 @@ FILES = {"serverCertificate": "/a", "privateKey": "/b", "caCertificates": "/c"}
 CLIENT_FILES = {"mode": "MUTUAL", "clientCertificate": "/a", "privateKey": "/b", "caCertificates": "/c", "caCrl": "/d"}
 HOST_VARIABLE = {"url": WASM, "vmConfig": {"env": [{"name": "A", "valueFrom": "HOST"}]}}
 SUBNET = {"destinationSubnets": ["10.0.0.0/8"]}
+TO_HOSTNAME = {"backendRefs": [{"group": "networking.istio.io", "kind": "Hostname", "name": VAULT, "port": 8080}]}
+MIRROR = {"type": "RequestMirror", "requestMirror": {"backendRef": gw.reference("bank/vault", port=8080)}}
+GRANT = {
+    "from": [{"group": gw.GROUP, "kind": "HTTPRoute", "namespace": "bank"}],
+    "to": [{"group": "", "kind": "Service"}],
+}
 # A document that an administrator may apply, and the parts of what an editor is told.
 REFUSED = [
     (doc("AuthorizationPolicy", {}, "bank"), "the namespace bank"),
@@ -171,6 +178,12 @@ REFUSED = [
     (doc("TrafficExtension", {"wasm": HOST_VARIABLE}), "valueFrom"),
     (doc("TrafficExtension", {"lua": LUA}), "spec.lua"),
     (doc("Credential", {"acme": {"directory": "https://acme.test/", "hosts": ["bank.test"]}}), "spec.acme"),
+    (gw.gateway("shop/side", gw.listener()), "its ports"),
+    (gw.route("shop/x", SHARED, ""), "spec.hostnames"),
+    (gw.route("shop/x", SHARED, "shop.test", TO_HOSTNAME), f"backendRef: {VAULT}"),
+    (gw.route("shop/x", gw.service("web"), "", gw.rule("bank/vault")), f"backendRef: {VAULT}"),
+    (gw.route("shop/x", gw.service("web"), "", gw.rule(filters=[MIRROR])), f"backendRef: {VAULT}"),
+    (gw.route("default/x", gw.service("bank/vault"), ""), f"parentRef: {VAULT}"),
 ]
 ALLOWED = [
     *[doc(kind, {}) for kind in ("AuthorizationPolicy", "PeerAuthentication", "RequestAuthentication")],
@@ -197,6 +210,12 @@ ALLOWED = [
     doc("Sidecar", {"workloadSelector": {"labels": {"app": "a"}}, "egress": [{"hosts": ["./*"]}]}, "default"),
     tags({"literal": {"value": "a"}}),
     doc("WasmPlugin", {"url": WASM}),
+    gw.gateway("shop/door", gw.listener()),
+    gw.route("shop/x", "door", "", TO_HOSTNAME),
+    gw.route("shop/x", gw.service("bank/vault"), "", gw.rule("bank/vault")),
+    *[gw.route("shop/x", SHARED, "shop.test", kind=kind) for kind in ("HTTPRoute", "GRPCRoute", "TLSRoute")],
+    gw.route("shop/x", gw.service("web"), "", kind="TCPRoute"),
+    gw.document("ReferenceGrant", "shop/x", GRANT),
 ]
 
 
@@ -237,7 +256,8 @@ def call(mesh, method, target, *documents, who="shop"):
 def test_the_tables_have_every_kind(mesh):
     schemas = mesh.api("GET", "/v1/openapi.json")[1]["components"]["schemas"]
     kinds = {choice["$ref"].rpartition("/")[2] for choice in schemas["Document"]["oneOf"]}
-    assert {d["kind"] for d in ALLOWED} | {row[0]["kind"] for row in REFUSED} == kinds
+    tested = {(d["apiVersion"], d["kind"]) for d in ALLOWED + [row[0] for row in REFUSED]}
+    assert {"KubernetesGateway" if k == (f"{gw.GROUP}/v1", "Gateway") else k[1] for k in tested} == kinds
 
 
 def test_what_reaches_beyond_the_namespace_is_refused(mesh):

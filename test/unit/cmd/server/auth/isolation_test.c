@@ -48,6 +48,8 @@ static const char *const documents[] = {
                SERVER("8080", "TLS", BOTH, ", tls: {mode: SIMPLE, serverCertificate: /a, privateKey: /b}") ", "
                SERVER("9000", "TCP", "bank/bank.test", "") ", "
                SERVER("9001", "TCP", "bank/bank.test, shop/db.example", "") "]}"),
+    DOCUMENT("gateway.networking.k8s.io/v1", "Gateway", IN("istio-system", "edge"), "{gatewayClassName: a, "
+             "listeners: [{name: a, port: 80, protocol: HTTP, allowedRoutes: {namespaces: {from: All}}}]}"),
     DOCUMENT("weft/v1", "Credential", IN("bank", "key"), "{registry: {username: a, password: SECRET}}"),
     SERVICE(IN("bank", "books"), "{selector: {app: ledger}, ports: [{name: http, port: 8080}]}"),
     SECURITY("AuthorizationPolicy", IN("bank", "callers"), "{rules: [{from: [{source: {namespaces: [hr]}}]}]}"),
@@ -87,6 +89,18 @@ static const struct field_words words[] = {
     {"match egress probe httpGet workloadSelector metadata action provider providers registry wasm", 35, NULL},
     {0},
 };
+
+/* For the Gateway API. Two blanks stand for an empty word. */
+static const struct field_words route_words[] = {
+    {"hostnames hostname", 60, "shop.test shop.test *.test bank.test idle.test"},
+    {"name",        10, "edge edge edge door web ledger " LEDGER},
+    {"namespace",   50, "istio-system istio-system shop bank"},
+    {"group",       25, "gateway.networking.k8s.io   networking.istio.io"},
+    {"kind",        25, "Service Service HTTPRoute Hostname"},
+    {"port",        70, "80 8080 9000"},
+    {"parentRefs rules backendRefs", 95, NULL},
+    {0},
+};
 /* clang-format on */
 
 #define NAMES       "a b web new ledger books vault cart key"
@@ -124,8 +138,9 @@ static void open_teams(struct teams *t)
                   arena_printf(a, "%s,%s", team_service(m, "bank", "vault", 9000, ""),
                                team_service(m, "shop", "cart", 9001, ""))
                       .p);
-    t->hosts[EDGE] =
-        team_host(m, "edge", "istio-system/edge", team_service(m, "istio-system", "edge", 0, ""));
+    t->hosts[EDGE] = team_host(m, "edge", "istio-system/edge",
+                               team_service(m, "istio-system", "edge", 0,
+                                            "\"gateway.networking.k8s.io/gateway-name\":\"edge\""));
     t->hosts[SHOP] = team_host(m, "shop", "shop/web", team_service(m, "shop", "web", 8080, ""));
     t->hosts[DOOR] = team_host(m, "door", "shop/*", team_service(m, "shop", "door", 0, ""));
     for (size_t i = 0; i < COUNT(documents); i++)
@@ -398,6 +413,7 @@ static bool apply_one(struct teams *t, const struct kind *k, struct buf *text)
 {
     struct random_documents *g = &t->random;
 
+    g->table = kind_is_gateway_api(k->id) ? route_words : words;
     for (unsigned i = 0; i < (is_for_admins(k) ? ATTEMPTS / 20 : ATTEMPTS); i++) {
         struct str ns = random_word(g, "shop shop shop shop shop shop default bank istio-system"),
                    name = random_word(g, k->id == KIND_WORKLOAD_GROUP ? "web web cart" : NAMES);
@@ -434,18 +450,16 @@ static void compare(struct str before, struct str after, unsigned seed, struct s
 /* Kinds that affect other hosts come several times in a round. */
 static unsigned turns_of(const struct kind *k)
 {
-    static const unsigned turns[KIND_COUNT] = {[KIND_VIRTUAL_SERVICE] = 8,
-                                               [KIND_DESTINATION_RULE] = 3,
-                                               [KIND_SERVICE_ENTRY] = 3,
-                                               [KIND_SERVICE] = 3,
-                                               [KIND_WORKLOAD_GROUP] = 3};
+    static const unsigned turns[KIND_COUNT] = {
+        [KIND_VIRTUAL_SERVICE] = 8, [KIND_HTTP_ROUTE] = 8, [KIND_DESTINATION_RULE] = 3,
+        [KIND_SERVICE_ENTRY] = 3,   [KIND_SERVICE] = 3,    [KIND_WORKLOAD_GROUP] = 3};
 
     return MAX(turns[k->id], 1);
 }
 
 static void run_seed(unsigned seed, unsigned accepted[KIND_COUNT])
 {
-    struct teams t = {.random = {.state = seed, .table = words}};
+    struct teams t = {.random = {.state = seed}};
     struct buf before, after, text;
     const struct kind *k;
 

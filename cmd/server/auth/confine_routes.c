@@ -1,0 +1,243 @@
+/* What an editor may do with the documents of the Kubernetes Gateway API.
+ *
+ * A Gateway's allowedRoutes say who may attach, and a ReferenceGrant who may be called. What they
+ * leave open is checked here: that a route takes no host from another team, that it leads nowhere
+ * with the identity of others, and that a team cannot give its namespace an admitting label. */
+#include "cmd/server/auth/confine_parts.h"
+#include "mesh/analysis/validate_set.h"
+#include "mesh/catalog/host_grants.h"
+#include "mesh/derive/sharing.h"
+#include "mesh/expr/match.h"
+#include "mesh/kinds/gateway.h"
+#include "mesh/kinds/gateway_api.h"
+#include "mesh/kinds/virtual_service.h"
+#include "store/records/registry.h"
+
+static struct str namespace_of(const struct confine_review *r, struct str written)
+{
+    return written.n ? written : r->object->meta.ns;
+}
+
+static struct str service_host(const struct confine_review *r, struct str name, struct str ns)
+{
+    return arena_printf(&r->editor->arena, "%.*s.%.*s.svc.%.*s", STR_ARG(name),
+                        STR_ARG(namespace_of(r, ns)), STR_ARG(r->editor->domain));
+}
+
+static void require_own_service(const struct confine_review *r, const char *field, struct str host)
+{
+    if (review_own_service(r, host))
+        review_refuse(r, arena_printf(&r->editor->arena, "%s: %.*s", field, STR_ARG(host)),
+                      "is no service of your namespaces, in a route that other namespaces obey");
+}
+
+/* ---- hosts ---- */
+
+static void refuse_host(const struct confine_review *r, const struct gwapi_parent *p,
+                        struct str host)
+{
+    struct arena *a = &r->editor->arena;
+
+    review_refuse(r,
+                  str_eq(host, STR("*")) ? STR("the listener")
+                                         : arena_printf(a, "the host %.*s", STR_ARG(host)),
+                  arena_printf(a, "is in use by another namespace at the Gateway %.*s/%.*s",
+                               STR_ARG(namespace_of(r, p->ns)), STR_ARG(p->name))
+                      .p);
+}
+
+/* Does one gateway serve both the parent and this Gateway of Istio? */
+static bool shares_gateway(const struct confine_review *r, const struct gwapi_parent *p,
+                           const struct object *gateway)
+{
+    const struct labels named = {&(struct label){STR(GWAPI_GATEWAY_LABEL), p->name}, 1};
+    const struct registry_workload *w;
+
+    for (size_t i = 0; (w = registry_workload_each(r->editor->limits->server->registry, &i));) {
+        if (w->port_count == 0 && str_eq(w->ns, namespace_of(r, p->ns)) &&
+            gateway_reaches(gateway, w->ns) && registry_workload_has(w, &named) &&
+            registry_workload_has(w, &((const struct gateway *)gateway->spec)->selector))
+            return true;
+    }
+    return false;
+}
+
+static bool overlaps(struct str a, struct str b)
+{
+    return a.n > 0 && (match_host_covers(a, b) || match_host_covers(b, a));
+}
+
+/* Does the VirtualService serve a name at the Gateway that overlaps with `host`? Without one: does
+ * the Gateway give such a name to another namespace? "*" is nobody's own. */
+static bool holds(const struct editor *e, const struct object *rules, const struct object *gateway,
+                  struct str host)
+{
+    const struct virtual_service *vs = rules ? rules->spec : NULL;
+    const struct gateway *g = gateway->spec;
+    bool is_held = false;
+
+    for (const struct gateway_server *s = g->servers; s < g->servers + g->servers_count; s++) {
+        for (size_t i = 0; i < s->hosts_count; i++) {
+            const struct host_grant grant = host_grant_read(gateway, s->hosts[i]);
+
+            is_held |= !vs && grant.ns.n && !editor_owns(e, grant.ns) &&
+                       !str_eq(grant.host, STR("*")) && overlaps(grant.host, host);
+            for (size_t k = 0; vs && k < vs->hosts_count; k++)
+                is_held |= overlaps(host_grant_meet(&grant, rules->meta.ns, vs->hosts[k]), host);
+        }
+    }
+    return is_held;
+}
+
+/* A gateway merges the rules of both APIs, so a site that Istio's kinds describe holds its host. */
+static bool is_host_of_istio(const struct confine_review *r, const struct gwapi_parent *p,
+                             struct str host)
+{
+    struct editor *e = r->editor;
+
+    for (size_t i = 0; i < e->limits->object_count; i++) {
+        const struct object *o = e->limits->objects[i];
+        const struct virtual_service *vs = o->spec;
+
+        if (o->meta.kind->id == KIND_GATEWAY && holds(e, NULL, o, host) && shares_gateway(r, p, o))
+            return true;
+        if (o->meta.kind->id != KIND_VIRTUAL_SERVICE || editor_owns(e, o->meta.ns))
+            continue;
+        for (size_t k = 0; k < vs->gateways_count; k++) {
+            const struct object *gateway =
+                editor_find_gateway(e, model_gateway_ref(&e->arena, vs->gateways[k], o->meta.ns));
+
+            if (gateway && holds(e, o, gateway, host) && shares_gateway(r, p, gateway))
+                return true;
+        }
+    }
+    return false;
+}
+
+/* What an administrator has given to the stored route stays. */
+static bool had_host(const struct confine_review *r, const struct gwapi_parent *p, struct str host)
+{
+    const struct object *stored = validate_index_find(r->editor->limits->stored, &r->object->meta);
+    const struct gwapi_route *old = stored ? stored->spec : NULL;
+
+    for (size_t i = 0; old && i < old->parents_count; i++) {
+        const struct gwapi_parent *q = &old->parents[i];
+
+        if (str_eq(q->kind, p->kind) && str_eq(q->name, p->name) && str_eq(q->ns, p->ns) &&
+            str_eq(q->section_name, p->section_name) && q->port == p->port)
+            return str_is_listed(old->hostnames, old->hostnames_count, host);
+    }
+    return false;
+}
+
+static void check_hosts(const struct confine_review *r)
+{
+    const struct confinement *limits = r->editor->limits;
+    const struct gwapi_route *route = r->object->spec;
+    const struct gwapi_parent *p;
+    struct sharing_conflict c;
+
+    if (sharing_find_conflict(limits->derivation, r->object, limits->namespaces, &c)) {
+        if (c.holder)
+            refuse_host(r, &route->parents[c.parent], c.host);
+        else
+            review_refuse(r, STR("spec.hostnames"),
+                          "must be given for a Gateway of another namespace");
+        return;
+    }
+    for (p = route->parents; p && p < route->parents + route->parents_count; p++) {
+        if (gwapi_parent_is_service(p) || editor_owns(r->editor, namespace_of(r, p->ns)))
+            continue;
+        for (size_t i = 0; i < route->hostnames_count; i++) {
+            if (!had_host(r, p, route->hostnames[i]) && is_host_of_istio(r, p, route->hostnames[i]))
+                refuse_host(r, p, route->hostnames[i]);
+        }
+    }
+}
+
+/* ---- routes ---- */
+
+/* Do callers of other namespaces obey it for this parent? A route for a Service of another
+ * namespace applies only to the callers of its own. */
+static bool is_public(const struct confine_review *r, const struct gwapi_parent *p)
+{
+    const struct str own = r->object->meta.ns, ns = namespace_of(r, p->ns);
+
+    if (!gwapi_parent_is_service(p))
+        return !editor_owns(r->editor, ns);
+    return str_eq(ns, own) || !editor_owns_callers(r->editor, own);
+}
+
+/* At a gateway, a Service of another namespace needs its owner's ReferenceGrant anyway. */
+static void check_backend(const struct confine_review *r, const struct gwapi_backend *b,
+                          bool is_for_callers)
+{
+    if (gwapi_backend_is_hostname(b))
+        require_own_service(r, "backendRef", b->name);
+    else if (is_for_callers)
+        require_own_service(r, "backendRef", service_host(r, b->name, b->ns));
+}
+
+void review_check_route(struct confine_review *r)
+{
+    const struct gwapi_route *route = r->object->spec;
+    bool is_for_callers = false;
+
+    r->is_private = true;
+    for (size_t i = 0; i < route->parents_count; i++) {
+        const struct gwapi_parent *p = &route->parents[i];
+        const struct str host = service_host(r, p->name, p->ns);
+
+        r->is_private &= !is_public(r, p);
+        if (!gwapi_parent_is_service(p))
+            continue;
+        review_check_trusted_hosts(r, &host, 1);
+        is_for_callers |= is_public(r, p);
+        if (is_public(r, p))
+            require_own_service(r, "parentRef", host);
+    }
+    for (size_t i = 0; i < route->rules_count; i++) {
+        const struct gwapi_rule *rule = &route->rules[i];
+
+        for (size_t k = 0; k < rule->backends_count; k++)
+            check_backend(r, &rule->backends[k], is_for_callers);
+        for (size_t k = 0; k < rule->filters_count; k++) {
+            if (rule->filters[k].mirror)
+                check_backend(r, &rule->filters[k].mirror->backend, is_for_callers);
+        }
+    }
+    check_hosts(r);
+}
+
+/* ---- the labels of a Namespace ---- */
+
+/* Check the labels of `some` that `others` lacks, or with `is_any_change` has with another value. */
+static void check_labels(const struct confine_review *r, const struct labels *some,
+                         const struct labels *others, bool is_any_change)
+{
+    struct editor *e = r->editor;
+
+    for (size_t i = 0; i < some->count; i++) {
+        const struct label *l = &some->items[i];
+        const struct object *gateway = sharing_selector_of(e->limits->derivation, l->key);
+
+        if (gateway && (!labels_have_key(others, l->key) ||
+                        (is_any_change && !str_eq(labels_get(others, l->key), l->value))))
+            review_refuse(r, arena_printf(&e->arena, "the label %.*s", STR_ARG(l->key)),
+                          arena_printf(&e->arena,
+                                       "decides which routes the Gateway %.*s/%.*s admits",
+                                       STR_ARG(gateway->meta.ns), STR_ARG(gateway->meta.name))
+                              .p);
+    }
+}
+
+void review_check_namespace(const struct confine_review *r, bool is_deleted)
+{
+    static const struct labels none;
+    const struct object *stored = validate_index_find(r->editor->limits->stored, &r->object->meta);
+    const struct labels *before = stored ? &stored->meta.labels : &none,
+                        *after = is_deleted ? &none : &r->object->meta.labels;
+
+    check_labels(r, after, before, true);
+    check_labels(r, before, after, false);
+}
