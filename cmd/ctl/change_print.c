@@ -145,10 +145,13 @@ void change_print(const struct node *answer)
     bool is_dry = node_is_true(answer, "dryRun");
 
     call_print_findings(node_get(answer, STR("warnings")));
-    for (const struct node *n = node_first(answer, "results"); n; n = n->next)
+    for (const struct node *n = node_first(answer, "results"); n; n = n->next) {
         printf("%.*s/%.*s %.*s%s (namespace %.*s)\n", STR_ARG(node_text(n, "kind")),
                STR_ARG(node_text(n, "name")), STR_ARG(node_text(n, "result")),
                is_dry ? " (dry run)" : "", STR_ARG(node_text(n, "namespace")));
+        if (node_get(n, STR("admits")))
+            print_names("  namespaces that its selectors admit", node_get(n, STR("admits")));
+    }
     change_print_preview(answer);
     if (is_dry)
         printf("dry run: nothing was changed\n");

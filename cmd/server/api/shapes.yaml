@@ -81,6 +81,7 @@ DocumentResult:
   result: (created|changed|unchanged|deleted|absent)
   diff?: string. A unified diff of the YAML.
   secretChanged?: boolean
+  admits?: string[]. The namespaces that the selectors of a KubernetesGateway admit.
 
 Change:
   revision: integer

@@ -2,6 +2,7 @@
 
 #include "cmd/server/auth/confine.h"
 #include "cmd/server/change/former_certificate.h"
+#include "cmd/server/change/gateway_api.h"
 #include "cmd/server/change/old_agents.h"
 #include "cmd/server/change/owner.h"
 #include "cmd/server/change/partial.h"
@@ -186,6 +187,8 @@ static enum change_outcome complete(struct change *x)
         message_text_check(&x->objects, x->objects.count - x->deletion_count, &x->findings);
     if (x->findings.errors == 0 && !x->is_undo)
         old_agents_check_curves(x);
+    if (x->findings.errors == 0 && !x->is_undo)
+        gateway_api_check_servers(x);
     if (x->findings.errors)
         return CHANGE_INVALID;
     if (x->restore < 0)
@@ -326,7 +329,8 @@ static struct str source_of(const struct change *x, size_t i)
     struct sent_text *t = x->texts;
     struct str text, rest;
 
-    if (m->kind->id != KIND_VIRTUAL_SERVICE && m->kind->id != KIND_AUTHORIZATION_POLICY)
+    if (m->kind->id != KIND_VIRTUAL_SERVICE && m->kind->id != KIND_AUTHORIZATION_POLICY &&
+        !kind_is_route(m->kind->id))
         return STR_NONE;
     while (t && !str_eq(t->file, m->file))
         t = t->next;
@@ -540,6 +544,7 @@ static enum change_outcome judge(struct change *x)
     if (check_expected(x))
         return CHANGE_FAILED;
     out->refused = find_refused(x->to, x);
+    gateway_api_list_admitted(x);
     return next_stage(x);
 }
 

@@ -84,6 +84,8 @@ struct change_result {
     enum revision_result *results;
     struct str *former; /* the stored JSON before the change; empty if there was none */
     size_t count;
+    /* For each object too: the namespaces that a Gateway's selectors admit; NULL if it has none. */
+    struct node **admitted;
     /* JSON of plain_callers_refused; empty unless a PeerAuthentication is changed. */
     struct str refused;
     bool is_not_copied; /* etcd has the revision, but this server's copy does not */

@@ -1,8 +1,10 @@
 #include "cmd/server/change/former_certificate.h"
 
+#include "cmd/server/change/gateway_api.h"
 #include "cmd/server/change/registered.h"
 #include "cmd/server/publish/publish.h"
 #include "mesh/catalog/host_grants.h"
+#include "mesh/derive/derive.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/gateway.h"
 #include "pki/cert.h"
@@ -148,15 +150,32 @@ static int keep_for_gateway(const struct change *x, const struct object *o, stru
     return 0;
 }
 
+static int keep_for_derived(const struct change *x, struct err *err)
+{
+    struct derivation *after = gateway_api_derive(x);
+    const struct object_list all = after ? derivation_documents(after) : (struct object_list){0};
+    int rc = 0;
+
+    for (size_t i = 0; rc == 0 && i < all.count; i++) {
+        if (all.items[i]->meta.kind->id == KIND_GATEWAY)
+            rc = keep_for_gateway(x, all.items[i], err);
+    }
+    derivation_free(after);
+    return rc;
+}
+
 int former_certificates_keep(const struct change *x, struct err *err)
 {
-    for (size_t i = 0; i + x->deletion_count < x->objects.count; i++) {
+    int rc = keep_for_derived(x, err);
+
+    for (size_t i = 0; rc == 0 && i + x->deletion_count < x->objects.count; i++) {
         const struct object *o = x->objects.items[i];
         enum kind_id kind = o->meta.kind->id;
 
-        if ((kind == KIND_CREDENTIAL && pass_on(x, find_stored(x, &o->meta), o, err)) ||
-            (kind == KIND_GATEWAY && keep_for_gateway(x, o, err)))
-            return err_wrap(err, "the certificate in use cannot be kept; nothing was changed");
+        if (kind == KIND_CREDENTIAL)
+            rc = pass_on(x, find_stored(x, &o->meta), o, err);
+        else if (kind == KIND_GATEWAY)
+            rc = keep_for_gateway(x, o, err);
     }
-    return 0;
+    return rc ? err_wrap(err, "the certificate in use cannot be kept; nothing was changed") : 0;
 }

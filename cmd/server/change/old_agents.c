@@ -5,7 +5,7 @@
 #include "cmd/server/peers/peers.h"
 #include "cmd/server/session/session.h"
 #include "mesh/base/version.h"
-#include "mesh/catalog/catalog.h"
+#include "mesh/catalog/parts.h"
 #include "mesh/document/encode.h"
 #include "mesh/expr/script_calls.h"
 #include "mesh/kinds/curves.h"
@@ -17,6 +17,7 @@
 
 #define EXTENSIONS_RELEASE "0.4.0" /* added the annotations and functions below */
 #define SITES_RELEASE      "0.5.0" /* added passwords, limits on bodies and persistent sessions */
+#define TARGETS_RELEASE    "0.8.0" /* added Gateways to targetRefs */
 #define HYBRID_RELEASE     "0.6.0" /* earlier ones allow all curves in place of that group */
 
 /* Say whether an agent lacks what a release has added. Between releases, the server's own version
@@ -110,6 +111,8 @@ static struct effect effect_of(const struct object *o, const char *agent, struct
 
     if (!k->spec || k->id == KIND_IDENTITY_PROVIDER || kind_is_gateway_api(k->id))
         return (struct effect){0}; /* no agent receives it */
+    if (is_before(agent, TARGETS_RELEASE) && policy_target_has_gateway(catalog_policy_target(o)))
+        return (struct effect){TARGETS_RELEASE, "does not serve the Gateways in targetRefs"};
     if (is_before(agent, SITES_RELEASE)) {
         const struct object *sent = without_guards(o, a);
 

@@ -9,6 +9,7 @@ import pytest
 from conftest import APP
 from fixtures.hand_over import Everybody, populate, replace
 from machine import Site, package
+from fixtures.gateway_routes import gateway, listener
 from mesh import ROOT, Mesh, binary, wait_until
 from releases import make_old, old_package, program_of
 from servers import Servers
@@ -120,6 +121,28 @@ def test_three_servers_are_upgraded_under_load_without_a_failed_request(release,
             wait_until(f"{server.name} reports nothing", lambda s=server: s.weft("status").returncode == 0, every=0.5)
         version = json.loads(web.weft("version", "-o", "json").stdout)["version"]
         assert [h["version"].split()[0] for h in m.api("GET", "/v1/status")[1]["hosts"]] == [version] * 2
+
+
+def test_the_gateway_api_is_refused_while_a_server_cannot_read_it(monkeypatch):
+    new, text = binary(), json.dumps(gateway("default/edge", listener()))
+    monkeypatch.setenv("WEFT_BIN", program_of(RELEASES["0.7.0"]))
+    with Mesh() as m:
+        servers = Servers(m, 2)
+        first, second = servers
+        monkeypatch.setenv("WEFT_BIN", new)
+        first.stop()
+        second.stop()
+        first.start()  # it becomes the writer
+        servers.wait_linked()
+        second.program = program_of(RELEASES["0.7.0"])
+        second.start()
+        servers.wait_linked()
+        done = first.weft("apply", "-f", "-", text=text)
+        assert done.returncode == 1 and f"the server {second.name} has version" in done.stderr
+        second.stop()
+        second.program = None
+        second.start()
+        wait_until("it is accepted", lambda: first.weft("apply", "-f", "-", text=text).returncode == 0, every=0.5)
 
 
 def test_the_packages_with_the_two_tls_libraries_replace_each_other_under_load():
