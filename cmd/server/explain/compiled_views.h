@@ -8,10 +8,13 @@
 
 #include "cmd/server/publish/host_view.h"
 
+struct derivation;
+
 struct compiled_views {
     struct server_state *server;
     const struct catalog *all;
-    struct map by_key; /* "HOST SERVICE" -> struct host_view; it starts zeroed */
+    const struct derivation *derivation; /* of the documents that `all` was built from */
+    struct map by_key;                   /* "HOST SERVICE" -> struct host_view; it starts zeroed */
 };
 
 /* The view of a host that calls the service with this key, which may be empty. */

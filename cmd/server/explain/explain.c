@@ -12,6 +12,7 @@
 #include "mesh/catalog/catalog.h"
 #include "mesh/compile/compile.h"
 #include "mesh/compile/unknown.h"
+#include "mesh/derive/derive.h"
 #include "mesh/document/decode.h"
 #include "mesh/kinds/common.h"
 #include "mesh/kinds/kinds.h"
@@ -362,6 +363,23 @@ static struct str print_destinations(struct arena *a, const struct weighted_clus
     return out;
 }
 
+/* Name the rule that a route was compiled from, as the user wrote it. */
+static void name_origin(struct explanation *e, const struct route *r, struct step *s)
+{
+    struct object_meta m = {.kind = kind_get(KIND_VIRTUAL_SERVICE), .name = r->document};
+    struct derived_origin from = {0};
+    struct str kind;
+
+    if (r->document_rule > 0 && str_cut(&m.name, ' ', &kind) && str_cut(&m.name, '/', &m.ns))
+        from = derivation_rule_origin(e->views->derivation, &m, DERIVED_HTTP, r->document_rule - 1);
+    /* The step outlives the snapshot. */
+    s->document =
+        from.document ? object_label(e->a, &from.document->meta) : arena_str(e->a, r->document);
+    s->rule = r->document_rule;
+    if (from.document)
+        s->rule = kind_is_route(from.document->meta.kind->id) ? (unsigned)from.index + 1 : 0;
+}
+
 /* Returns false if every request is aborted. */
 static bool explain_abort(struct explanation *e, const struct route *r)
 {
@@ -375,8 +393,7 @@ static bool explain_abort(struct explanation *e, const struct route *r)
         arena_printf(e->a, "%.4g%% of the requests are aborted with %s%u", f->abort_ppm / 1e4,
                      f->grpc_status < 0 ? "" : "gRPC status ",
                      f->grpc_status < 0 ? f->abort_status : (unsigned)f->grpc_status));
-    s->document = arena_str(e->a, r->document);
-    s->rule = r->document_rule;
+    name_origin(e, r, s);
     s->refuses = f->abort_ppm >= 1000000;
     e->is_refused = e->is_refused || s->refuses;
     return !s->refuses;
@@ -401,8 +418,7 @@ static const struct route *find_route(struct explanation *e, const struct listen
         : r->action == ROUTE_DIRECT_RESPONSE
             ? arena_printf(e->a, "the rule answers %u by itself", r->answer.status)
             : print_destinations(e->a, r->clusters, r->cluster_count, r->weight_total));
-    s->document = arena_str(e->a, r->document); /* the step outlives the snapshot */
-    s->rule = r->document_rule;
+    name_origin(e, r, s);
     info->rule = r->rule;
     if (!r->is_early_redirect)
         explain_limits(e, l, info);
@@ -978,7 +994,8 @@ struct explanation *explain_new(struct server_state *s, const struct explain_que
     *e = (struct explanation){
         .server = s, .all = publish_catalog(s->publish), .a = a, .query = *query, .end = &e->first};
     e->views = ARENA_NEW(a, struct compiled_views);
-    *e->views = (struct compiled_views){.server = s, .all = e->all};
+    *e->views = (struct compiled_views){
+        .server = s, .all = e->all, .derivation = publish_derivation(s->publish)};
     if (explain(e, err) == 0)
         return e;
     explain_free(e);

@@ -10,6 +10,7 @@
 #include "cmd/server/session/plain_callers.h"
 #include "cmd/server/session/session.h"
 #include "mesh/base/clock.h"
+#include "mesh/derive/derive.h"
 #include "mesh/view/view_cache.h"
 #include "store/records/registry.h"
 
@@ -21,6 +22,7 @@ struct forecast_side {
     struct catalog catalog;
     struct view_cache *views;
     struct compiled_views compiled;
+    struct derivation *derivation;
 };
 
 /* ---- the two catalogs ---- */
@@ -68,9 +70,13 @@ static void add_side(struct impact *m, struct server_state *s, const struct chan
     struct object_list documents = {0};
 
     list_documents(s, x, m->side_count == AFTER ? r : NULL, &documents);
+    side->derivation = derive(documents.items, documents.count, str_from(s->settings.domain),
+                              publish_derivation(s->publish));
+    documents = derivation_rules(side->derivation, documents.items, documents.count, x->arena);
     catalog_init(&side->catalog);
     publish_forecast(s->publish, &documents, &side->catalog);
-    side->compiled = (struct compiled_views){.server = s, .all = &side->catalog};
+    side->compiled =
+        (struct compiled_views){.server = s, .all = &side->catalog, .derivation = side->derivation};
     side->views = view_cache_new(&side->catalog, NULL);
     for (size_t i = 0; i < side->catalog.service_count; i++)
         map_put(&m->all_services, side->catalog.services[i]->key, m);
@@ -474,6 +480,7 @@ void impact_done(struct impact *m)
         compiled_views_done(&side->compiled);
         view_cache_free(side->views);
         catalog_done(&side->catalog);
+        derivation_free(side->derivation);
     }
     map_done(&m->all_services);
     openings_done(&m->openings);

@@ -34,7 +34,7 @@ struct comparison {
 bool openings_depend_on(enum kind_id kind)
 {
     return kind != KIND_VIRTUAL_SERVICE && kind != KIND_DESTINATION_RULE &&
-           kind != KIND_TELEMETRY && kind != KIND_RATE_LIMIT;
+           kind != KIND_TELEMETRY && kind != KIND_RATE_LIMIT && !kind_is_route(kind);
 }
 
 static void report(struct comparison *c, const char *effect, struct str reason)
