@@ -97,7 +97,10 @@ class Description:
 
     def check_choices(self, choices, value, at):
         """If no choice fits, the faults are those of the nearest. A document names its own."""
-        own = {"$ref": f"#/components/schemas/{value.get('kind')}"} if isinstance(value, dict) else None
+        kind = value.get("kind") if isinstance(value, dict) else None
+        if kind == "Gateway" and str(value.get("apiVersion")).startswith("gateway.networking.k8s.io/"):
+            kind = "KubernetesGateway"
+        own = {"$ref": f"#/components/schemas/{kind}"}
         results = []
         for choice in [own] if own in choices else choices:
             results.append(self.check(choice, value, at))

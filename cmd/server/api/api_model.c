@@ -4,6 +4,7 @@
 #include "cmd/server/api/call/api_page.h"
 #include "cmd/server/api/call/api_select.h"
 #include "cmd/server/api/dispatch/api_slices.h"
+#include "cmd/server/api/document_status.h"
 #include "cmd/server/auth/read_access.h"
 #include "mesh/base/duration.h"
 #include "mesh/base/limits.h"
@@ -105,6 +106,20 @@ void api_write_diff(struct api_call *c, struct str before, struct str after)
     arena_done(&a);
 }
 
+/* Its messages quote the document, which the editors of other namespaces may not read. */
+static void add_status(struct api_call *c, struct arena *a, struct str kind, struct node *root)
+{
+    const struct object_meta m = {.kind = kind_find(kind),
+                                  .ns = node_text(root, "metadata.namespace"),
+                                  .name = node_text(root, "metadata.name")};
+    struct node *status = m.kind && namespace_list_allows(c->caller.namespaces, m.ns)
+                              ? document_status(c->server, &m, a)
+                              : NULL;
+
+    if (status)
+        node_set(root, STR("status"), status);
+}
+
 /* The stored document with what the store knows of it, as the caller may see it. */
 static struct node *stored_node(struct api_call *c, struct arena *a, const struct revision_object *o)
 {
@@ -121,6 +136,7 @@ static struct node *stored_node(struct api_call *c, struct arena *a, const struc
         node_set(meta, STR("resourceVersion"),
                  node_string(a, arena_printf(a, "%lld", (long long)o->revision)));
         buf_done(&time);
+        add_status(c, a, o->kind, root);
     }
     return root;
 }
@@ -348,7 +364,8 @@ void api_list(struct api_call *c)
             revision_get(c->server->revisions, str_from(m->kind->name), m->ns, m->name);
 
         if (o)
-            copies[i] = (struct revision_object){.object = arena_str(&l->call.arena, o->object),
+            copies[i] = (struct revision_object){.kind = str_from(m->kind->name),
+                                                 .object = arena_str(&l->call.arena, o->object),
                                                  .created_ms = o->created_ms,
                                                  .revision = o->revision};
     }

@@ -85,6 +85,8 @@ static void write_documents(struct json_writer *w)
     const struct kind *k;
 
     json_object(w, "Document");
+    json_cstr(w, "description",
+              "A KubernetesGateway has the kind Gateway too, and differs in its apiVersion.");
     json_array(w, "oneOf");
     for (size_t i = 0; (k = kind_at(i)); i++) {
         if (k->status != FIELD_BUILT)

@@ -11,6 +11,7 @@
 #include "mesh/catalog/parts.h"
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/gateway.h"
+#include "mesh/kinds/gateway_api.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/service_entry.h"
 #include "mesh/kinds/trust_domains.h"
@@ -131,10 +132,50 @@ static void add_named(struct description *d, const struct object *o)
     map_put(&d->named, object_label(&d->call->arena, &o->meta), d);
 }
 
+/* Is this the reference of a route to the service, or to a Gateway that it serves? */
+static bool is_reference(const struct description *d, const struct object *route, struct str kind,
+                         struct str ns, struct str name)
+{
+    if (str_eq(kind, STR("Hostname")))
+        return d->of.service && is_destination(d, route, &(struct destination){.host = name});
+    if (!str_eq(ns.n ? ns : route->meta.ns, d->of.ns))
+        return false;
+    if (str_eq(kind, STR("Service")))
+        return d->of.service && str_eq(name, d->of.name);
+    for (size_t i = 0; i < d->of.instance_count; i++) {
+        const struct labels selector = {&(struct label){STR(GWAPI_GATEWAY_LABEL), name}, 1};
+
+        if (entitlement_selects_gateway(&d->of.instances[i]->service, d->of.ns, &selector))
+            return true;
+    }
+    return false;
+}
+
+static bool refers_to(const struct description *d, const struct object *o)
+{
+    const struct gwapi_route *r = o->spec;
+    bool refers = false;
+
+    for (size_t i = 0; i < r->parents_count; i++)
+        refers |= is_reference(d, o, r->parents[i].kind, r->parents[i].ns, r->parents[i].name);
+    for (size_t i = 0; i < r->rules_count; i++) {
+        for (size_t k = 0; k < r->rules[i].backends_count; k++) {
+            const struct gwapi_backend *b = &r->rules[i].backends[k];
+
+            refers |= is_reference(d, o, b->kind, b->ns, b->name);
+        }
+    }
+    return refers;
+}
+
 static bool is_about(const struct description *d, const struct object *o)
 {
     if (map_get(&d->named, object_label(&d->call->arena, &o->meta)))
         return true;
+    if (o->meta.kind->id == KIND_KUBERNETES_GATEWAY)
+        return is_reference(d, o, STR("Gateway"), STR_NONE, o->meta.name);
+    if (kind_is_route(o->meta.kind->id))
+        return refers_to(d, o);
     if (!d->of.service)
         return selects(d, o) || is_bound(d, o);
     return o->meta.kind->id == KIND_VIRTUAL_SERVICE ? routes_to(d, o) : declares(d, o);
@@ -179,11 +220,12 @@ static void write_policy(const struct object *o, enum access_reach reach, struct
 
 static void write_documents(const struct description *d, struct json_writer *w)
 {
-    const struct catalog *c = d->mesh.catalog;
+    size_t count;
+    struct object *const *all = publish_objects(d->call->server->publish, &count);
 
     json_array(w, "documents");
-    for (size_t i = 0; i < c->object_count; i++) {
-        const struct object *o = c->objects[i];
+    for (size_t i = 0; i < count; i++) {
+        const struct object *o = all[i];
         const enum access_reach reach = access_reach(&d->mesh, &d->of, o);
 
         if ((reach == ACCESS_REACHES_NONE && !is_about(d, o)) ||
@@ -198,6 +240,9 @@ static void write_documents(const struct description *d, struct json_writer *w)
         if (o->meta.kind->id == KIND_VIRTUAL_SERVICE)
             json_strs(w, "hosts", ((const struct virtual_service *)o->spec)->hosts,
                       ((const struct virtual_service *)o->spec)->hosts_count);
+        if (kind_is_route(o->meta.kind->id))
+            json_strs(w, "hosts", ((const struct gwapi_route *)o->spec)->hostnames,
+                      ((const struct gwapi_route *)o->spec)->hostnames_count);
         json_end(w);
     }
     json_end(w);
