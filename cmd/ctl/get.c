@@ -4,6 +4,7 @@
 
 #include "cmd/ctl/audit.h"
 #include "cmd/ctl/convert.h"
+#include "cmd/ctl/gateway_tables.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json.h"
 #include "mesh/format/yaml.h"
@@ -188,7 +189,7 @@ static void print_name(const struct node *n)
 {
     static const char *const names[] = {"metadata.name", "name",     "service", "id",
                                         "serial",        "revision", "n"};
-    struct str kind = node_text(n, "kind"), name = STR_NONE;
+    struct str kind = gateway_tables_kind(n), name = STR_NONE;
 
     for (size_t i = 0; i < COUNT(names) && name.n == 0; i++)
         name = node_text(n, names[i]);
@@ -355,6 +356,43 @@ static int filter_items(struct call *c, const struct item_filter *f)
     return EXIT_NOT_FOUND;
 }
 
+/* Some kinds have columns of their own. */
+static const struct table_column *choose_columns(struct call *c, const struct table_column *usual)
+{
+    const struct table_column *own =
+        usual == table_objects && c->root ? gateway_tables_prepare(c->root, &c->arena) : NULL;
+
+    if (own)
+        return own;
+    return add_certificates(c) ? table_credentials : usual;
+}
+
+/* The command has found no document. If it has asked for Istio's Gateways, it may mean the others. */
+static void note_other_gateways(const struct args *a)
+{
+    struct str rest = str_from(a->rest_count > 0 ? a->rest[0] : ""), word = rest;
+    struct err ignored;
+    struct buf path;
+    struct call c;
+
+    (void)str_cut(&rest, '/', &word);
+    if (kind_find_any(word) != kind_get(KIND_GATEWAY))
+        return;
+    call_init(&c, a);
+    buf_init(&path, GET_PATH_BYTES);
+    buf_adds(&path, "/v1/gtw?limit=1");
+    if (!args_has(a, "all-namespaces"))
+        get_add_query(&path, "namespace", str_from(args_text(a, "namespace", "default")));
+    if (call_send(&c, "GET", buf_str(&path), "application/json", NULL, STR_NONE, &ignored) == 0 &&
+        node_first(c.root, "items"))
+        fprintf(stderr,
+                "weft: %.*s means Istio's kind; for the Gateways of the Gateway API, try: weft get "
+                "gtw\n",
+                STR_ARG(word));
+    buf_done(&path);
+    (void)call_done(&c, 0);
+}
+
 /* `filter` may be NULL. */
 static int show_list(const struct args *a, struct str path, const struct table_column *columns,
                      const struct item_filter *filter)
@@ -375,14 +413,17 @@ static int show_list(const struct args *a, struct str path, const struct table_c
     code = get_pages(&c, path, columns == table_audit || columns == table_revisions ? LOG_ROWS : 0);
     if (code < 0 && filter)
         code = filter_items(&c, filter);
-    if (code < 0 && (output == OUTPUT_TABLE || output == OUTPUT_WIDE) && add_certificates(&c))
-        columns = table_credentials;
+    if (code < 0 && (output == OUTPUT_TABLE || output == OUTPUT_WIDE))
+        columns = choose_columns(&c, columns);
     if (code < 0) {
         print_answer(&c, output, columns);
         get_print_more(&c);
         audit_note_no_match(&c);
         code = EXIT_DONE;
     }
+    if (code == EXIT_NOT_FOUND || (code == EXIT_DONE && c.root && node_get(c.root, STR("items")) &&
+                                   !node_first(c.root, "items")))
+        note_other_gateways(a);
     return call_done(&c, code);
 }
 

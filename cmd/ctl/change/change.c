@@ -10,6 +10,7 @@
 #include "cmd/ctl/change/credential_users.h"
 #include "cmd/ctl/change_print.h"
 #include "cmd/ctl/files.h"
+#include "cmd/ctl/gateway_tables.h"
 #include "cmd/ctl/get.h"
 #include "cmd/operation/change_order.h"
 #include "cmd/operation/change_wait.h"
@@ -291,7 +292,7 @@ static int check_edited(struct order *o, const struct node *stored)
         return EXIT_REFUSED;
     }
     m = &list.items[0]->meta;
-    if (list.count == 1 && str_eq(str_from(m->kind->name), node_text(stored, "kind")) &&
+    if (list.count == 1 && str_eq(str_from(m->kind->name), gateway_tables_kind(stored)) &&
         str_eq(m->ns, node_text(stored, "metadata.namespace")) &&
         str_eq(m->name, node_text(stored, "metadata.name")))
         return -1;

@@ -4,6 +4,7 @@
 #include "cmd/cli/screen.h"
 #include "cmd/ctl/change/describe_service.h"
 #include "cmd/ctl/change_print.h"
+#include "cmd/ctl/gateway_tables.h"
 #include "cmd/ctl/get.h"
 #include "cmd/operation/service_lookup.h"
 #include "mesh/base/limits.h"
@@ -233,6 +234,7 @@ static void print_description(const struct node *document, const struct node *hi
         {"Labels:", "metadata.labels"},
         {"Annotations:", "metadata.annotations"},
         {"Spec:", "spec"},
+        {"Status:", "status"},
     };
 
     for (size_t i = 0; i < COUNT(rows); i++) {
@@ -268,7 +270,7 @@ static int describe_documents(struct call *c, const struct node *first, struct n
 
     for (const struct node *n = first; n; n = n->next) {
         struct node *item = node_new(&c->arena, NODE_MAP);
-        int code = get_history_of(c, node_text(n, "kind"), node_text(n, "metadata.namespace"),
+        int code = get_history_of(c, gateway_tables_kind(n), node_text(n, "metadata.namespace"),
                                   node_text(n, "metadata.name"), DESCRIBE_SHOWN);
 
         if (code >= 0)

@@ -1,0 +1,73 @@
+#include "cmd/ctl/gateway_tables.h"
+
+#include "mesh/kinds/kinds.h"
+
+static const struct table_column table_gateways[] = {{"NAMESPACE", "metadata.namespace"},
+                                                     {"KIND", "kind"},
+                                                     {"NAME", "metadata.name"},
+                                                     {"PORTS", "spec.listeners[].port"},
+                                                     {"ADDRESSES", "status.addresses[].value"},
+                                                     {"STATUS", "summary"},
+                                                     {"REVISION", "metadata.resourceVersion"},
+                                                     {NULL, NULL}};
+static const struct table_column table_routes[] = {{"NAMESPACE", "metadata.namespace"},
+                                                   {"KIND", "kind"},
+                                                   {"NAME", "metadata.name"},
+                                                   {"HOSTNAMES", "spec.hostnames"},
+                                                   {"PARENTS", "spec.parentRefs[].name"},
+                                                   {"STATUS", "summary"},
+                                                   {"REVISION", "metadata.resourceVersion"},
+                                                   {NULL, NULL}};
+
+struct str gateway_tables_kind(const struct node *document)
+{
+    const struct kind *k = kind_of_document(document);
+
+    return k ? str_from(k->name) : node_text(document, "kind");
+}
+
+/* Return the reason of the first condition below `n` that does not hold, or nothing. "Invalid" only
+ * repeats another condition. */
+static struct str find_failure(const struct node *n)
+{
+    struct str reason = STR_NONE;
+
+    if (str_eq(node_text(n, "status"), STR("False")) &&
+        !str_eq(node_text(n, "reason"), STR("Invalid")))
+        return node_text(n, "reason");
+    for (const struct node *child = n->first; child && !reason.n; child = child->next)
+        reason = find_failure(child);
+    return reason;
+}
+
+static void summarize(struct node *document, bool is_route, struct arena *a)
+{
+    const struct node *status = node_get(document, STR("status"));
+    struct str word = status ? find_failure(status) : STR_NONE;
+
+    if (status && !word.n && !is_route)
+        word = STR("Programmed");
+    else if (!word.n && node_first(status, "parents"))
+        word = STR("Accepted");
+    node_set(document, STR("summary"), node_string(a, word));
+}
+
+const struct table_column *gateway_tables_prepare(struct node *root, struct arena *a)
+{
+    const struct node *items = node_get(root, STR("items"));
+    size_t count = 0, routes = 0, gateways = 0;
+
+    for (struct node *n = items ? items->first : root; n; n = n->next, count++) {
+        const struct kind *k = kind_of_document(n);
+
+        if (!k || !kind_is_gateway_api(k->id))
+            continue;
+        node_set(n, STR("kind"), node_string(a, str_from(k->name)));
+        summarize(n, kind_is_route(k->id), a);
+        routes += kind_is_route(k->id);
+        gateways += k->id == KIND_KUBERNETES_GATEWAY;
+    }
+    if (count > 0 && routes == count)
+        return table_routes;
+    return count > 0 && gateways == count ? table_gateways : NULL;
+}
