@@ -4,6 +4,7 @@
 #include "mesh/document/decode.h"
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/gateway.h"
+#include "mesh/kinds/gateway_api.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/peer_authentication.h"
 #include "mesh/kinds/service_entry.h"
@@ -271,6 +272,48 @@ static bool concerns_rule(const struct relevance *c, const struct object *o)
             selects(c, o->meta.ns, &rule->workload_selector->labels, SERVES | CALLS | FRONTS));
 }
 
+static bool is_fronted_by(const struct relevance *c, struct str ns, struct str name)
+{
+    return selects(c, ns, &(struct labels){&(struct label){STR(GWAPI_GATEWAY_LABEL), name}, 1},
+                   FRONTS);
+}
+
+static bool has_backend(const struct relevance *c, const struct object *o)
+{
+    const struct gwapi_route *r = o->spec;
+
+    for (size_t i = 0; i < r->rules_count; i++) {
+        for (size_t k = 0; k < r->rules[i].backends_count; k++) {
+            const struct gwapi_backend *b = &r->rules[i].backends[k];
+
+            if (routes_to(c, &(struct rule_destination){.destination.host = b->name}, 1,
+                          b->ns.n ? b->ns : o->meta.ns))
+                return true;
+        }
+    }
+    return false;
+}
+
+/* As concerns_routes(), for a route of the Kubernetes Gateway API. */
+static bool concerns_parents(const struct relevance *c, const struct object *o)
+{
+    const struct gwapi_route *r = o->spec;
+
+    for (size_t i = 0; i < r->parents_count; i++) {
+        const struct gwapi_parent *p = &r->parents[i];
+        const struct str ns = p->ns.n ? p->ns : o->meta.ns;
+
+        if (!gwapi_parent_is_service(p)) {
+            if (is_fronted_by(c, ns, p->name) && (is_about_gateway(c) || has_backend(c, o)))
+                return true;
+        } else if (!is_about_gateway(c) &&
+                   (find_host(c, p->name, ns) || (has_role(c, CALLS) && has_backend(c, o)))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static bool concerns(const struct relevance *c, const struct object *o)
 {
     const struct peer_authentication *peer = o->spec;
@@ -281,6 +324,10 @@ static bool concerns(const struct relevance *c, const struct object *o)
         return false;
     if (kind == KIND_VIRTUAL_SERVICE)
         return concerns_routes(c, o);
+    if (kind_is_route(kind))
+        return concerns_parents(c, o);
+    if (kind == KIND_KUBERNETES_GATEWAY)
+        return is_fronted_by(c, o->meta.ns, o->meta.name);
     if (kind == KIND_DESTINATION_RULE)
         return concerns_rule(c, o);
     if (kind == KIND_GATEWAY)
@@ -363,7 +410,7 @@ static bool names_credential(const struct node *n, bool is_reference, struct str
     size_t at;
 
     is_reference = is_reference || str_find(n->key, STR("redential"), &at) ||
-                   str_find(n->key, STR("ecret"), &at);
+                   str_find(n->key, STR("ecret"), &at) || str_ends(n->key, STR("ertificateRefs"));
     (void)str_cut(&text, '/', &ns); /* without one, the text stays whole */
     if (is_reference && str_eq(text, name))
         return true;
@@ -377,7 +424,9 @@ static bool names_credential(const struct node *n, bool is_reference, struct str
 bool relevance_uses_credential(const struct relevance *c, struct str json, struct str name)
 {
     const struct object *o = parse(c, json);
+    const bool is_gateway =
+        o && (o->meta.kind->id == KIND_GATEWAY || o->meta.kind->id == KIND_KUBERNETES_GATEWAY);
 
     return o && o->node && names_credential(o->node, false, name) &&
-           (o->meta.kind->id != KIND_GATEWAY || is_about_gateway(c)) && concerns(c, o);
+           (!is_gateway || is_about_gateway(c)) && concerns(c, o);
 }

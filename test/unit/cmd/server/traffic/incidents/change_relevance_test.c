@@ -3,8 +3,9 @@
 
 #include "cmd/server/traffic/incidents/change_relevance.h"
 
-#define NETWORKING "networking.istio.io/v1"
-#define SECURITY   "security.istio.io/v1"
+#define NETWORKING  "networking.istio.io/v1"
+#define GATEWAY_API "gateway.networking.k8s.io/v1"
+#define SECURITY    "security.istio.io/v1"
 
 #define DOCUMENT(api, kind, ns, more, spec)                                                        \
     "{'apiVersion':'" api "','kind':'" kind "','metadata':{'name':'x','namespace':'" ns "'" more   \
@@ -20,6 +21,14 @@
     DOCUMENT(NETWORKING, "Gateway", "a", "",                                                       \
              "'selector':{'app':'edge'},'servers':[{'port':{'number':443,'name':'s','protocol':"   \
              "'HTTPS'},'hosts':['*'],'tls':{'mode':'SIMPLE','credentialName':'www'}}]")
+#define ROUTE(parent, to)                                                                          \
+    DOCUMENT(GATEWAY_API, "HTTPRoute", "a", "",                                                    \
+             "'parentRefs':[{" parent "}],'rules':[{'backendRefs':[{'name':'" to                   \
+             "','port':80}]}]")
+#define LISTENER(ns)                                                                               \
+    DOCUMENT(GATEWAY_API, "Gateway", ns, "",                                                       \
+             "'gatewayClassName':'a','listeners':[{'name':'s','port':443,'protocol':'HTTPS','tls'" \
+             ":{'certificateRefs':[{'name':'www'}]}}]")
 
 /* Whose calls a finding is about. */
 enum { FROM_SHOP = 1, FROM_GATEWAY = 2, OF_GATEWAY = 4, OF_WEB = FROM_SHOP | FROM_GATEWAY };
@@ -37,13 +46,15 @@ static struct str json_of(const char *text)
 
 static struct local_service workload(const char *name)
 {
-    struct label *app = ARENA_NEW(&arena, struct label);
+    struct label *app = ARENA_ARRAY(&arena, 2, struct label);
+    const bool is_gateway = strcmp(name, "edge") == 0;
 
     *app = (struct label){STR("app"), str_from(name)};
+    app[1] = (struct label){STR("gateway.networking.k8s.io/gateway-name"), STR("x")};
     return (struct local_service){.ns = STR("a"),
                                   .name = app->value,
-                                  .labels = {app, 1},
-                                  .is_gateway = str_eq(app->value, STR("edge"))};
+                                  .labels = {app, is_gateway ? 2 : 1},
+                                  .is_gateway = is_gateway};
 }
 
 /* web calls db. */
@@ -98,6 +109,13 @@ TEST(a_document_is_blamed_only_where_it_has_an_effect)
          0},
         {DOCUMENT("telemetry.istio.io/v1", "Telemetry", "a", "", "'metrics':[{}]"), 0},
         {GATEWAY, OF_GATEWAY},
+        {ROUTE("'name':'x'", "web"), FROM_GATEWAY | OF_GATEWAY},
+        {ROUTE("'name':'x'", "blog"), OF_GATEWAY},
+        {ROUTE("'name':'other'", "web"), 0},
+        {ROUTE("'group':'','kind':'Service','name':'db'", "db"), OF_WEB},
+        {ROUTE("'group':'','kind':'Service','name':'blog'", "blog"), 0},
+        {LISTENER("a"), FROM_GATEWAY | OF_GATEWAY},
+        {LISTENER("b"), 0},
     };
 
     arena_init(&arena);
@@ -150,6 +168,8 @@ TEST(a_certificate_is_blamed_only_for_the_connections_that_use_it)
         const struct relevance c = relevance_of(finding);
 
         CHECK_INT(relevance_uses_credential(&c, json_of(GATEWAY), STR("www")),
+                  finding == OF_GATEWAY);
+        CHECK_INT(relevance_uses_credential(&c, json_of(LISTENER("a")), STR("www")),
                   finding == OF_GATEWAY);
         CHECK_INT(relevance_uses_credential(&c, json_of(rule), STR("client")),
                   finding != OF_GATEWAY);
