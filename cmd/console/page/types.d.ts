@@ -122,7 +122,7 @@ interface IssuedCertificate { serial: string; identity: string; host: string; no
 // ---- documents ----
 
 interface DocumentName { kind: string; namespace: string; name: string }
-interface MeshDocument { kind: string; metadata: { name: string; namespace: string; resourceVersion: string; creationTimestamp: string }; spec?: any }
+interface MeshDocument { apiVersion?: string; kind: string; metadata: { name: string; namespace: string; resourceVersion: string; creationTimestamp: string }; spec?: any }
 interface Finding { code: string; severity: string; line?: number; column?: number; object?: string; detail: string; hint?: string }
 interface Result extends DocumentName { result: string; diff?: string; secretChanged?: boolean }
 interface Revision { revision: number; at: string; who: string; action?: string; message: string; confirmBy?: string; documents?: Result[]; results?: Result[]; file?: string; line?: number }

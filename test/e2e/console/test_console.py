@@ -9,6 +9,7 @@ import sys
 import pytest
 from browser import Browser, Console
 from conftest import APP
+from fixtures import gateway_routes as gw
 from fixtures.api import credential
 from fixtures.console import inspect
 from mesh import PYTHON, ROOT, Mesh, binary, wait_until
@@ -213,6 +214,25 @@ spec: {selector: {matchLabels: {app: details}}, mtls: {mode: STRICT}}
         admin.sees("PeerAuthentication default/strict", "main")
         admin.sees("Mutual TLS is required", "main")
         inspect(admin, "strict")
+    finally:
+        assert shop.control.weft("rollback", before).returncode == 0
+        shop.wait_synced()
+
+
+def test_documents_of_the_gateway_api_are_shown_with_their_services(shop, admin):
+    before = shop.revision()
+    documents = gw.gateway("default/edge", gw.listener(8000)), gw.route(
+        "default/api", "edge", "", gw.rule("ratings", port=9080)
+    )
+    shop.apply("\n---\n".join(map(json.dumps, documents)))
+    try:
+        admin.show("#/services/default/ratings")
+        admin.sees("HTTPRoute default/api", "main")
+        admin.show("#/services/default/edge")
+        admin.sees("KubernetesGateway default/edge", "main")
+        admin.show("#/documents")
+        admin.click("tr:has-text('KubernetesGateway') a")
+        admin.sees("attachedRoutes: 1", "main")
     finally:
         assert shop.control.weft("rollback", before).returncode == 0
         shop.wait_synced()

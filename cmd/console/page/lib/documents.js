@@ -7,14 +7,21 @@ const BY_SELECTOR = [
 /** Of these kinds only the most specific document applies. */
 const EXCLUSIVE = ["PeerAuthentication", "Sidecar"];
 const SCOPES = ["selects it", "whole namespace", "whole mesh"];
+const GATEWAY_API = "gateway.networking.k8s.io";
+const ROUTE_KINDS = ["HTTPRoute", "GRPCRoute", "TLSRoute", "TCPRoute"];
 export const ROUTES_ITS_CALLS = "routes its calls";
 
 /** @typedef {{namespace: string, name: string, fqdn: string, isGateway: boolean, labels: Record<string, string>[]}} Subject */
 /** @typedef {{document: MeshDocument, why: string}} Concern */
 
+/** Two APIs have a kind Gateway, and weft knows one of them by another name. @param {MeshDocument} d */
+export function kindOf(d) {
+  return d.kind === "Gateway" && d.apiVersion?.startsWith(`${GATEWAY_API}/`) ? "KubernetesGateway" : d.kind;
+}
+
 /** @param {MeshDocument} d @returns {DocumentName} */
 export function nameOfDocument(d) {
-  return { kind: d.kind, namespace: d.metadata.namespace, name: d.metadata.name };
+  return { kind: kindOf(d), namespace: d.metadata.namespace, name: d.metadata.name };
 }
 
 /** "KIND NAMESPACE/NAME", as findings and steps have it. @param {string} label @returns {DocumentName | undefined} */
@@ -46,13 +53,31 @@ function selects(wanted, s) {
   return s.labels.some((labels) => Object.entries(wanted).every(([name, value]) => labels[name] === value));
 }
 
+/**
+ * Does a reference name the service, or a Gateway of the Gateway API that it serves?
+ * @param {{kind?: string, name: string, namespace?: string}} ref @param {MeshDocument} d @param {Subject} s
+ */
+function refersTo({ kind, name, namespace }, d, s) {
+  if (kind === "Hostname") return namesService(name, d, s);
+  if ((namespace ?? d.metadata.namespace) !== s.namespace || (kind === "Gateway") !== s.isGateway) return false;
+  return s.isGateway ? selects({ [`${GATEWAY_API}/gateway-name`]: name }, s) : name === s.name;
+}
+
+/** @param {MeshDocument} d @param {Subject} s */
+function attachmentOf(d, s) {
+  const { parentRefs = [], rules = [] } = d.spec ?? {};
+  if (parentRefs.some((/** @type {Party} */ p) => refersTo({ ...p, kind: p.kind ?? "Gateway" }, d, s))) return s.isGateway ? "routes at it" : ROUTES_ITS_CALLS;
+  const backends = [...rules].flatMap((rule) => rule.backendRefs ?? []);
+  return backends.some((backend) => refersTo(backend, d, s)) ? "leads to it" : "";
+}
+
 /** @param {MeshDocument} d @param {Subject} s @param {string} rootNamespace */
 function scopeOf(d, s, rootNamespace) {
   const isLocal = d.metadata.namespace === s.namespace;
   const wanted = d.spec?.selector?.matchLabels ?? d.spec?.workloadSelector?.labels ?? {};
   const targets = d.spec?.targetRefs ?? (d.spec?.targetRef ? [d.spec.targetRef] : []);
   if (!isLocal && d.metadata.namespace !== rootNamespace) return "";
-  if (targets.length > 0) return isLocal && targets.some((/** @type {Party} */ t) => t.name === s.name) ? SCOPES[0] : "";
+  if (targets.length > 0) return isLocal && targets.some((/** @type {Party} */ t) => refersTo(t, d, s)) ? SCOPES[0] : "";
   if (Object.keys(wanted).length > 0) return selects(wanted, s) ? SCOPES[0] : "";
   return isLocal ? SCOPES[1] : SCOPES[2];
 }
@@ -69,11 +94,13 @@ function routeOf(d, s, gateways) {
 
 /** @param {MeshDocument[]} all @param {Subject} s @param {string} rootNamespace @returns {Concern[]} */
 export function documentsOf(all, s, rootNamespace) {
-  const gateways = all.filter((d) => s.isGateway && d.kind === "Gateway" && selects(d.spec?.selector ?? {}, s));
+  const gateways = all.filter((d) => s.isGateway && kindOf(d) === "Gateway" && selects(d.spec?.selector ?? {}, s));
   const gatewayNames = gateways.map((d) => `${d.metadata.namespace}/${d.metadata.name}`);
   /** @param {MeshDocument} d */
   const why = (d) => {
     if (gateways.includes(d)) return "opens its ports";
+    if (kindOf(d) === "KubernetesGateway") return refersTo({ kind: "Gateway", name: d.metadata.name }, d, s) ? "opens its ports" : "";
+    if (ROUTE_KINDS.includes(d.kind)) return attachmentOf(d, s);
     if (d.kind === "VirtualService") return routeOf(d, s, gatewayNames);
     if (d.kind === "DestinationRule") return namesService(d.spec?.host ?? "", d, s) ? "sets how it is called" : "";
     if (d.kind === "ServiceEntry") return d.spec?.hosts?.includes(s.fqdn) ? "defines it" : "";

@@ -1,6 +1,6 @@
 // The documents of the mesh, and one of them with its history.
 import { get, getYaml } from "../lib/api.js";
-import { nameOfDocument } from "../lib/documents.js";
+import { kindOf, nameOfDocument } from "../lib/documents.js";
 import { h } from "../lib/dom.js";
 import { byText, commandLine, plural } from "../lib/format.js";
 import { parameters, to } from "../lib/route.js";
@@ -14,14 +14,14 @@ import { REVISION_COLUMNS } from "./history.js";
 /** @type {Column<MeshDocument>[]} */
 const COLUMNS = [
   { title: "Name", cell: (d) => link(to.document(nameOfDocument(d)), d.metadata.name) },
-  { title: "Kind", cell: (d) => d.kind },
+  { title: "Kind", cell: kindOf },
   { title: "Namespace", cell: (d) => d.metadata.namespace },
   { title: "Last change", cell: (d) => link(to.revision(Number(d.metadata.resourceVersion)), `Revision ${d.metadata.resourceVersion}`) },
   { title: "Created", cell: (d) => time(d.metadata.creationTimestamp) },
 ];
 
 /** @param {MeshDocument} d */
-const keyOf = (d) => `${d.metadata.namespace} ${d.kind} ${d.metadata.name}`;
+const keyOf = (d) => `${d.metadata.namespace} ${kindOf(d)} ${d.metadata.name}`;
 
 /** @returns {View} */
 export function documentsView() {

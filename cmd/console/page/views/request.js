@@ -1,6 +1,6 @@
 // One request across all hosts, like `weft explain ID`: a waterfall, and the rule behind each verdict.
 import { ask, getRecent } from "../lib/api.js";
-import { documentsOf, parsePolicy, ROUTES_ITS_CALLS } from "../lib/documents.js";
+import { documentsOf, nameOfDocument, parsePolicy, ROUTES_ITS_CALLS } from "../lib/documents.js";
 import { h, svg } from "../lib/dom.js";
 import { byText, clock, commandLine, duration, plural, sentence, shortName } from "../lib/format.js";
 import { to } from "../lib/route.js";
@@ -33,8 +33,8 @@ async function findUnrouted(hop) {
   const fitting = services.items.filter((s) => s.vip4 === written || `${s.fqdn}.`.startsWith(`${written}.`));
   if (fitting.length !== 1) return { hop };
   const routers = documentsOf(documents.items, { ...fitting[0], isGateway: false, labels: [] }, "").filter(({ why }) => why === ROUTES_ITS_CALLS);
-  const only = routers.length === 1 ? routers[0].document.metadata : undefined;
-  return { hop: { ...hop, service: fitting[0].fqdn }, decision: only && (await loadDecision({ document: `VirtualService ${only.namespace}/${only.name}` })) };
+  const only = routers.length === 1 ? nameOfDocument(routers[0].document) : undefined;
+  return { hop: { ...hop, service: fitting[0].fqdn }, decision: only && (await loadDecision({ document: `${only.kind} ${only.namespace}/${only.name}` })) };
 }
 
 /**
