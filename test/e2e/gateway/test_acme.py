@@ -9,10 +9,11 @@ import sys
 
 import pytest
 from conftest import APP
+from fixtures import gateway_routes as gw
 from fixtures.acme import GATEWAY, RATE_LIMITED, credential, make_certificate, start_pebble
 from mesh import Mesh, wait_until
 
-NAMES = ("shop.test", "www.shop.test", "bank.test", "admin.test", "bound.test", "forwarded.test")
+NAMES = ("shop.test", "www.shop.test", "bank.test", "admin.test", "bound.test", "forwarded.test", "api.test")
 SECRET = base64.b64encode(b"\xfb\xff" * 16).decode()
 
 TLS_ONLY = """apiVersion: networking.istio.io/v1
@@ -118,6 +119,16 @@ def test_a_gateway_gets_its_certificate(m):
     m.start_server()
     m.wait_synced()
     assert shown(m) == first  # it was kept
+
+
+def test_a_listener_of_the_gateway_api_gets_its_certificate(m):
+    secure = gw.listener(443, "HTTPS", hostname="api.test", tls={"certificateRefs": [{"name": "api"}]})
+    documents = gw.gateway("default/edge", secure), gw.route("default/api", "edge", "")
+    m.apply("\n---\n".join([*map(json.dumps, documents), credential(m, "api")]))
+    assert b"Pebble" in wait_until("there is a certificate", lambda: shown(m, "api.test"), 60)
+    assert '"app": "web"' in m["app"].curl("-k", "https://api.test/").stdout
+    for kind, name in (("httproute", "api"), ("gtw", "edge"), ("credential", "api")):
+        m.delete(kind, name)
 
 
 def test_a_host_without_port_80_is_validated_by_tls(m):

@@ -1,0 +1,232 @@
+"""Documents of the Kubernetes Gateway API in a server: what is served, what is shown, and what a team may do."""
+
+import json
+
+import pytest
+from conftest import APP
+from fixtures.gateway_routes import GROUP, document, gateway, listener, route, rule, service
+from mesh import Mesh, wait_until
+
+DENIED = 6
+SHARED = "infra/shared"
+BY_LABEL = {"namespaces": {"from": "Selector", "selector": {"matchLabels": {"public": "yes"}}}}
+FOR_ALL = {"namespaces": {"from": "All"}}
+OPEN = gateway(SHARED, listener(allowedRoutes=FOR_ALL))
+SHOP = route("shop/site", SHARED, "shop.test")
+TWO_RULES = f"""# the shop
+apiVersion: {GROUP}/v1
+kind: HTTPRoute
+metadata: {{name: site, namespace: shop}}
+spec:
+  parentRefs: [{{name: shared, namespace: infra}}]
+  hostnames: [shop.test]
+  rules:
+  - backendRefs: [{{name: web, port: 8080}}]
+  - matches: [{{path: {{value: /old}}}}]
+    filters: [{{type: RequestRedirect, requestRedirect: {{hostname: old.test}}}}]
+"""
+
+
+@pytest.fixture(scope="module")
+def mesh():
+    with Mesh() as m:
+        m.server()
+        for team in ("shop", "bank"):
+            m.host(team).service("web", 8080, protocol="http", namespace=team).app("web", 8080, APP, NAME=team).join()
+        m.host("edge").service("shared", 0, kind="gateway", namespace="infra").join(services=SHARED)
+        m.editors = {
+            team: m.api("POST", "/v1/operators", {"name": team, "role": "edit", "namespaces": [team]})[1]["token"]
+            for team in ("shop", "bank")
+        }
+        yield m
+
+
+@pytest.fixture
+def m(mesh):
+    before = mesh.revision()
+    yield mesh
+    weft(mesh, "rollback", before)
+    mesh.wait_synced()
+
+
+def weft(m, *words, code=0, team=None, **more):
+    """All that the command prints, which never names a derived document."""
+    done = m.control.weft(*words, env={"WEFT_TOKEN": m.editors[team]} if team else None, **more)
+    said = done.stdout + done.stderr
+    assert done.returncode == code and "derived-" not in said, said
+    return said
+
+
+def apply(m, *documents, flags=(), **more):
+    said = weft(m, "apply", "-f", "-", *flags, text="\n---\n".join(map(json.dumps, documents)), **more)
+    m.wait_synced()
+    return said
+
+
+def refusal(m, team, *documents):
+    said = apply(m, *documents, team=team, code=DENIED)
+    assert "WEFT1701" in said
+    return said
+
+
+def namespace(name, **labels):
+    return {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": labels}}
+
+
+def expect(m, host, path, wanted):
+    """`wanted` is the program that answers, or else the status."""
+
+    def is_so():
+        answer = m.control.http(f"http://{m['edge'].ip4}{path}", headers={"host": host})
+        return (answer.json()["app"] if answer.status == 200 else answer.status) == wanted
+
+    wait_until(f"{host}{path} gives {wanted}", is_so)
+
+
+def conditions(part):
+    return {c["type"]: c["reason"] for c in part["conditions"]}
+
+
+def status(m, kind, name):
+    ns, name = name.split("/")
+    return m.api("GET", f"/v1/namespaces/{ns}/{kind}/{name}")[1]["status"]
+
+
+@pytest.mark.with_envoy
+def test_a_route_is_served_as_far_as_policies_and_grants_allow(m):
+    spec = {
+        "targetRefs": [{"group": GROUP, "kind": "Gateway", "name": "shared"}],
+        "action": "DENY",
+        "rules": [{"to": [{"operation": {"paths": ["/admin"]}}]}],
+    }
+    policy = {**document("AuthorizationPolicy", "infra/admin", spec), "apiVersion": "security.istio.io/v1"}
+    spec = {
+        "from": [{"group": GROUP, "kind": "HTTPRoute", "namespace": "shop"}],
+        "to": [{"group": "", "kind": "Service"}],
+    }
+    grant = document("ReferenceGrant", "bank/shop", spec)
+    apply(m, OPEN, policy, grant, route("shop/site", SHARED, "shop.test", rule(), rule("bank/web", "/pay")))
+    for path, wanted in (("/", "shop"), ("/pay/7", "bank"), ("/payday", "shop"), ("/admin", 403)):
+        expect(m, "shop.test", path, wanted)
+    expect(m, "other.test", "/", 404)
+    assert "RefNotPermitted" in weft(m, "delete", "referencegrant/shop", "-n", "bank")
+    expect(m, "shop.test", "/pay/7", 500)
+
+
+def test_a_route_for_a_service_applies_to_the_callers_of_the_team_that_wrote_it(m):
+    apply(m, route("shop/detour", service("bank/web"), ""), team="shop")
+    m.wait_apps(m["shop"], "http://web.bank:8080/", "shop")
+    m.wait_apps(m["bank"], "http://web.bank:8080/", "bank")
+
+
+def test_only_what_was_applied_is_listed_and_a_restarted_server_derives_the_rest(m):
+    apply(m, OPEN, SHOP)
+    assert weft(m, "get", "all", "-A", "-o", "name").split() == ["HTTPRoute/site", "KubernetesGateway/shared"]
+    assert "weft get gtw" in weft(m, "get", "gateways", "-n", "infra")
+    assert "weft get gtw" not in weft(m, "get", "gateways", "-n", "shop")
+    assert "HTTPRoute shop/site" in weft(m, "describe", "service", "web", "-n", "shop")
+    assert "KubernetesGateway infra/shared" in weft(m, "describe", "service", "shared", "-n", "infra")
+    assert "Programmed" in weft(m, "describe", "gtw/shared", "-n", "infra")
+    revision = m.revision()
+    weft(m, "apply", "-f", "-", text=weft(m, "get", "all", "-A", "-o", "yaml"))
+    assert m.revision() == revision
+    m.server_process.stop()
+    m.start_server()
+    apply(m, route("bank/site", SHARED, "bank.test"))
+    expect(m, "bank.test", "/", "bank")
+    expect(m, "shop.test", "/", "shop")
+    weft(m, "analyze")
+
+
+def test_the_status_follows_the_mesh(m):
+    secure = listener(443, "HTTPS", tls={"certificateRefs": [{"name": "absent"}]})
+    lost = route("shop/lost", SHARED, "lost.test", rule("nobody"))
+    apply(m, SHOP, lost, gateway("infra/idle", listener()))
+    assert conditions(status(m, "httproute", "shop/site")["parents"][0])["Accepted"] == "NoMatchingParent"
+    apply(m, gateway(SHARED, listener(allowedRoutes=FOR_ALL), secure))
+    shared = status(m, "gtw", SHARED)
+    assert shared["addresses"] == [{"type": "IPAddress", "value": m["edge"].ip4}]
+    assert [(x["attachedRoutes"], conditions(x)["ResolvedRefs"]) for x in shared["listeners"]] == [
+        (2, "ResolvedRefs"),
+        (0, "InvalidCertificateRef"),
+    ]
+    rows = [line.split() for kind in ("gtw", "httproutes") for line in weft(m, "get", kind, "-A").splitlines()[1:]]
+    assert {row[2]: row[-2] for row in rows} == {
+        "idle": "AddressNotAssigned",
+        "shared": "InvalidCertificateRef",
+        "lost": "BackendNotFound",
+        "site": "Accepted",
+    }
+
+
+def test_explain_and_dry_runs_name_the_route_and_its_line(m):
+    apply(m, OPEN)
+    assert m.apply_raw(TWO_RULES, "shop.yaml").returncode == 0
+    expect(m, "shop.test", "/", "shop")
+    for path, place in (("/", "rule 1 (shop.yaml:9)"), ("/old/a", "rule 2 (shop.yaml:10)")):
+        assert f"HTTPRoute shop/site, {place}" in weft(m, "explain", "edge", f"http://shop.test{path}")
+    revision = m.revision()
+    changed = route("shop/site", SHARED, "shop.test", rule("bank/web"))
+    said = wait_until(
+        "the call is counted", lambda: (text := apply(m, changed, flags=["--dry-run"])).count("500") and text
+    )
+    assert "edge" in said and "HTTPRoute shop/site" in said and m.revision() == revision
+
+
+def test_history_rollback_and_pruning(m):
+    apply(m, OPEN, SHOP, flags=["--owner", "git"])
+    first = m.revision()
+    assert "deleted" not in apply(m, OPEN, flags=["--owner", "git", "--prune", "--skip-kinds", "HTTPRoute"])
+    assert "HTTPRoute/site deleted" in apply(m, OPEN, flags=["--owner", "git", "--prune"])
+    expect(m, "shop.test", "/", 404)
+    weft(m, "delete", "gtw/shared", "-n", "infra")
+    expect(m, "shop.test", "/", 0)
+    assert weft(m, "history", "gtw/shared", "-n", "infra").count("revision ") >= 2
+    weft(m, "rollback", first)
+    expect(m, "shop.test", "/", "shop")
+
+
+def test_a_team_cannot_admit_itself(m):
+    selective = gateway(SHARED, listener(allowedRoutes=BY_LABEL))
+    said = apply(m, namespace("shop", public="yes"), namespace("bank"), selective)
+    assert "namespaces that its selectors admit (1): shop\n" in said
+    apply(m, SHOP, team="shop")
+    expect(m, "shop.test", "/", "shop")
+    assert "WEFT2119" in apply(m, route("bank/site", SHARED, "bank.test"), team="bank")
+    assert "the label public" in refusal(m, "bank", namespace("bank", public="yes"))
+    assert "the label public" in refusal(m, "shop", namespace("shop", public="no"))
+    assert "the label public" in refusal(m, "shop", namespace("shop"))
+    assert "the label public" in weft(m, "delete", "namespace/shop", team="shop", code=DENIED)
+    apply(m, namespace("shop", public="yes", colour="red"), team="shop")
+    expect(m, "bank.test", "/", 404)
+
+
+def test_a_team_cannot_take_the_host_or_path_of_another(m):
+    apply(m, OPEN)
+    apply(m, route("bank/site", SHARED, "bank.test *.bank.test"), team="bank")
+    apply(m, SHOP, team="shop")
+    for name in ("shop/site", "shop/other"):
+        for host in ("bank.test", "www.bank.test"):
+            assert f"the host {host}" in refusal(m, "shop", route(name, SHARED, host, rule(path="/login")))
+    assert "spec.hostnames" in refusal(m, "shop", route("shop/other", SHARED, ""))
+    apply(m, route("shop/other", SHARED, "*.test", rule(path="/login")), team="shop")
+    expect(m, "bank.test", "/login", "bank")
+
+
+def test_a_team_cannot_take_a_host_that_documents_of_istio_serve_at_the_same_gateway(m):
+    servers = [{"port": {"number": 80, "name": "http", "protocol": "HTTP"}, "hosts": ["bank.test", "bank/idle.test"]}]
+    routes = {
+        "hosts": ["bank.test"],
+        "gateways": ["infra/old"],
+        "http": [{"route": [{"destination": {"host": "web"}}]}],
+    }
+    old = document("Gateway", "infra/old", {"selector": {"app": "shared"}, "servers": servers})
+    apply(
+        m,
+        OPEN,
+        *({**d, "apiVersion": "networking.istio.io/v1"} for d in (old, document("VirtualService", "bank/old", routes))),
+    )
+    for host in ("bank.test", "idle.test", "*.test"):
+        assert f"the host {host}" in refusal(m, "shop", route("shop/site", SHARED, host))
+    apply(m, SHOP, team="shop")
+    expect(m, "bank.test", "/", "bank")
