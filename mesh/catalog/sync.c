@@ -10,6 +10,7 @@
 #include "mesh/catalog/parts.h"
 #include "mesh/catalog/role_holder.h"
 #include "mesh/catalog/service_table.h"
+#include "mesh/derive/derive.h"
 #include "mesh/document/copy.h"
 #include "mesh/document/decode.h"
 #include "mesh/format/json.h"
@@ -377,12 +378,19 @@ void catalog_add_members(struct catalog *c, struct str json)
  * that they are reported each time. */
 static bool read_object(struct sync_reading *r, struct str key, struct findings *f)
 {
-    const struct finding *last = f->last;
+    const struct findings before = *f;
+    struct finding *last = f->last;
     struct object_list list = {0};
     bool good =
         documents_parse(r->text, arena_str(f->arena, key), SYNTAX_JSON, &r->nodes, &list, f) == 0 &&
         list.count == 1;
 
+    /* Nobody has written a derived document, and its routes may well hide each other's rules. */
+    if (good && derive_is_reserved(list.items[0]->meta.name)) {
+        *f = before;
+        if (last)
+            last->next = NULL;
+    }
     if (good && f->last == last && !f->full) {
         r->from->read = MEM_NEW(struct read_resource);
         r->into = &r->from->read->arena;

@@ -447,6 +447,33 @@ TEST(a_malformed_resource_is_a_finding_that_names_it)
                     "\"surprise\":1}}");
 }
 
+static size_t warnings_of_hidden_rule(const char *name)
+{
+    char key[64], json[320];
+    struct reading x;
+    size_t count;
+
+    snprintf(key, sizeof(key), "object/VirtualService/a/%s", name);
+    snprintf(json, sizeof(json),
+             "{\"apiVersion\":\"networking.istio.io/v1\",\"kind\":\"VirtualService\","
+             "\"metadata\":{\"name\":\"%s\",\"namespace\":\"a\"},\"spec\":{\"hosts\":[\"h\"],\"http\":["
+             "{\"directResponse\":{\"status\":200}},{\"directResponse\":{\"status\":404}}]}}",
+             name);
+    reading_init(&x);
+    resources_put(&x.r, str_from(key), str_from(json));
+    CHECK_INT(catalog_read(&x.r, &x.c, &x.f), 0);
+    count = x.f.warnings;
+    CHECK_INT(x.f.first != NULL, count);
+    reading_done(&x);
+    return count;
+}
+
+TEST(a_derived_document_causes_no_warning)
+{
+    CHECK_INT(warnings_of_hidden_rule("written"), 1);
+    CHECK_INT(warnings_of_hidden_rule("derived-0123456789ab"), 0);
+}
+
 TEST(a_set_without_the_mesh_is_refused)
 {
     struct reading x;
