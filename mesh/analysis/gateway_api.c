@@ -111,7 +111,7 @@ void gateway_api_check_gateway(struct world *w, const struct check *c, const str
                 "no host serves this Gateway: no port is opened until there is one")
             ->hint = arena_printf(c->f->arena,
                                   "run weft join --gateway --gateway-name %.*s/%.*s on a host, or "
-                                  "give a gateway of this namespace the label %s=%.*s",
+                                  "add label.%s = %.*s to any gateway of this namespace",
                                   STR_ARG(o->meta.ns), STR_ARG(o->meta.name), GWAPI_GATEWAY_LABEL,
                                   STR_ARG(o->meta.name));
     for (size_t i = 0; known && i < MIN(g->listeners_count, known->listeners_count); i++) {

@@ -7,6 +7,13 @@ static bool knows_host(void *arg, struct str fqdn, struct str ns)
     return str_starts(fqdn, STR("web.")) || str_starts(fqdn, STR("pay."));
 }
 
+static bool gateway_ns(void *arg, const struct object *gateway, size_t *i, struct str *ns)
+{
+    (void)arg;
+    *ns = gateway->meta.ns;
+    return (*i)++ == 0;
+}
+
 struct row {
     const char *stored, *change;
     const char *pieces; /* of the findings; NULL: there are none */
@@ -15,7 +22,7 @@ struct row {
 
 static void check_row(size_t i, const struct row *row)
 {
-    const struct validate_scope scope = {.knows_host = knows_host};
+    const struct validate_scope scope = {.knows_host = knows_host, .gateway_ns = gateway_ns};
     struct validate_index *index = validate_index_new(STR("cluster.local"));
     struct derived x;
     struct docs change;

@@ -10,7 +10,9 @@
 static struct label web_labels[] = {{STR_INIT("app"), STR_INIT("web")},
                                     {STR_INIT("version"), STR_INIT("v1")}},
                     db_labels[] = {{STR_INIT("app"), STR_INIT("db")}},
-                    edge_labels[] = {{STR_INIT("istio"), STR_INIT("edge")}};
+                    edge_labels[] = {{STR_INIT("istio"), STR_INIT("edge")},
+                                     {STR_INIT("gateway.networking.k8s.io/gateway-name"),
+                                      STR_INIT("edge")}};
 static struct service_port web_ports[] = {{.number = 80,
                                            .target_port = 8080,
                                            .protocol = STR_INIT("http")}},
@@ -35,7 +37,7 @@ static struct known_workload mesh[] = {
      STR_INIT("shop"),
      STR_INIT("edge"),
      STR_INIT("edge"),
-     {edge_labels, 1},
+     {edge_labels, 2},
      NULL,
      0},
     {ROLE_OF_SERVICE,
@@ -172,6 +174,19 @@ static const struct validate_scope online = {.knows_host = knows_host,
         "5432}], route: [{destination: {host: db}}]}]}")
 #define CLAIM                                                                                      \
     MATCH("hosts: [a.test], gateways: [g]", "headers: {'@request.auth.claims.sub': {exact: a}}")
+
+#define K8S(kind, meta, spec) IN("gateway.networking.k8s.io/v1", kind, meta, "{" spec "}")
+#define SHARED(from, ns)                                                                           \
+    K8S("Gateway", SHOP("edge"),                                                                   \
+        "gatewayClassName: c, listeners: [{name: h, port: 80, protocol: HTTP, "                    \
+        "allowedRoutes: {namespaces: {from: " from "}}}]")                                         \
+    K8S("HTTPRoute", "name: r, namespace: " ns,                                                    \
+        "parentRefs: [{name: edge, namespace: shop}], "                                            \
+        "rules: [{backendRefs: [{name: web, namespace: shop, port: 80}]}]")
+#define GRANTED                                                                                    \
+    K8S("ReferenceGrant", SHOP("g"),                                                               \
+        "from: [{group: gateway.networking.k8s.io, kind: HTTPRoute, namespace: blog}], "           \
+        "to: [{group: '', kind: Service}]")
 
 static const struct row {
     enum finding_code code;
@@ -337,6 +352,8 @@ static const struct row {
      EDGE SUBSET("v1") CALL("host: web, subset: s") AT_EDGE("a.test", "host: web"),
      EDGE SUBSET("v1") CALL("host: web, subset: s") AT_EDGE("a.test", "host: web, subset: s"),
      "shop/r"},
+    {FIND_NOT_ACCEPTED, true, SHARED("Same", "blog") GRANTED, SHARED("Same", "shop"), "admit"},
+    {FIND_NOT_PERMITTED, true, SHARED("All", "blog"), SHARED("All", "blog") GRANTED, "shop/web"},
     {FIND_ROUTE_CONFLICT, true, CALL("host: web") ROUTE("r2", "hosts: [web]", "host: web"),
      CALL("host: web") ROUTE("r2", "hosts: [db]", "host: web"), "shop/r2"},
     {FIND_SELECTOR_CONFLICT, true, PEER("a", "") PEER("b", ""), PEER("a", "") PEER("b", FOR("web")),
