@@ -69,7 +69,7 @@ static struct node *gateway_node(struct arena *a, const struct host *h)
     derived_number(a, port, "number", l->port);
     derived_text(a, port, "name", l->name);
     derived_text(a, port, "protocol", str_from(protocols[l->protocol]));
-    /* "./" keeps out the VirtualServices of other namespaces, which allowedRoutes does not judge. */
+    /* "./" keeps out VirtualServices of other namespaces, which allowedRoutes does not judge. */
     derived_text(a, derived_list(a, server, "hosts"), NULL,
                  arena_printf(a, "./%.*s", STR_ARG(h->name)));
     if (g->addresses_count > 0 && g->addresses[0].value.n > 0)
@@ -111,7 +111,7 @@ static int more_first(size_t a, size_t b)
     return (a < b) - (a > b);
 }
 
-/* Source: the Gateway API's reference, HTTPRouteRule.matches. `position` follows the routes' age. */
+/* Source: the Gateway API's reference, HTTPRouteRule.matches. `position` follows the age. */
 static int compare_ranked(const void *x, const void *y)
 {
     const struct ranked *a = x, *b = y;

@@ -99,8 +99,7 @@ void decoded_unref(struct decoded *c);
 
 /* ---- verdicts.c ---- */
 
-const struct gwapi_listener *listener_at(const struct source *gateway, size_t i); /* or NULL */
-struct str listener_host(const struct gwapi_listener *l);                         /* "*": any */
+struct str listener_host(const struct gwapi_listener *l); /* "*": any */
 bool listener_admits(const struct derivation *d, const struct object *gateway,
                      const struct gwapi_listener *l, struct str ns);
 enum parent_verdict listener_verdict(const struct derivation *d, const struct object *gateway,
@@ -111,6 +110,14 @@ bool listener_next_host(const struct gwapi_listener *l, const struct object *rou
                         struct str *host);
 const struct source *parent_gateway(const struct derivation *d, const struct object *route,
                                     const struct gwapi_parent *p); /* or NULL */
+
+/* Return NULL past the end, and if `gateway` is NULL. */
+static inline const struct gwapi_listener *listener_at(const struct source *gateway, size_t i)
+{
+    const struct gwapi_gateway *g = gateway ? gateway->object->spec : NULL;
+
+    return g && i < g->listeners_count ? &g->listeners[i] : NULL;
+}
 
 static inline bool route_is_http(const struct object *route)
 {
@@ -123,13 +130,15 @@ static inline bool route_is_http(const struct object *route)
 void hosts_collect(struct deriving *x);
 /* translate.c: the rules of one route, for Gateways or for the mesh. */
 struct decoded *translate_route(struct deriving *x, const struct object *route, bool in_mesh);
-/* actions.c: add to a rule what it does with a request. `is_exact` tells how its path is matched. */
+
 struct translating {
     const struct derivation *d;
     const struct object *route;
     bool in_mesh;
     struct arena *a;
 };
+
+/* actions.c: add what a rule does with a request. `is_exact` tells how its path is matched. */
 void actions_add_http(const struct translating *t, const struct gwapi_rule *r, bool is_exact,
                       struct node *to);
 void actions_add_tcp(const struct translating *t, const struct gwapi_rule *r, struct node *to);

@@ -3,13 +3,6 @@
 
 /* ---- listeners ---- */
 
-const struct gwapi_listener *listener_at(const struct source *gateway, size_t i)
-{
-    const struct gwapi_gateway *g = gateway ? gateway->object->spec : NULL;
-
-    return g && i < g->listeners_count ? &g->listeners[i] : NULL;
-}
-
 struct str listener_host(const struct gwapi_listener *l)
 {
     return l->hostname.n ? l->hostname : STR("*");
