@@ -110,6 +110,33 @@ def test_the_gateway_serves_https_and_redirects_to_it(m):
     wait_until("the site answers", lambda: m["legacy"].curl(*flags).stdout == "200 https://www.example.com/")
 
 
+def test_the_gateway_inner_serves_each_kind_of_route(m):
+    inner = m.host("inner").service("inner", 0, kind="gateway").join()
+    m.host("stock").app("stock", 8080, APP, NAME="stock").service("stock", 8080, namespace="depot").join()
+    vault = m.host("vault").service("vault", 8200, protocol="tcp")
+    key, cert = vault.dir / "vault.key", vault.dir / "vault.crt"
+    vault.run(f"openssl req -x509 -newkey ed25519 -nodes -subj /CN=vault.example.com -keyout {key} -out {cert}")
+    vault.start("vault", "openssl", "s_server", "-www", "-accept", 8200, "-key", key, "-cert", cert)
+    vault.join()
+
+    def answers(url, port, text):
+        flags = ["-k", "-w", " %{http_code}", "--connect-to", f"::{inner.ip4}:{port}", url]
+        wait_until(f"{url} answers {text}", lambda: re.search(text, m["legacy"].curl(*flags).stdout, re.S))
+
+    files = [file.name for file in EXAMPLES.glob("inner-*.yaml")]
+    apply(m, *files)
+    answers("http://inner.example.com/web", 80, '"web2?".* 200$')
+    answers("http://till.example.com/shop.Till/Pay", 80, '"web2?".* 200$')
+    answers("http://till.example.com/shop.Till/Refund", 80, " 404$")
+    answers("https://vault.example.com/", 443, "s_server.* 200$")
+    answers("https://any.example.com/", 9000, "s_server.* 200$")
+    answers("http://inner.example.com/stock", 80, " 500$")
+    apply(m, "stock-grant.yaml")
+    answers("http://inner.example.com/stock", 80, '"stock".* 200$')
+    for name in (*files, "stock-grant.yaml"):
+        assert m.control.weft("delete", "-f", str(EXAMPLES / name)).returncode == 0
+
+
 def test_the_page_of_each_kind_begins_with_an_example_that_the_server_accepts(m):
     kinds = re.findall(r"^\| \[(\w+)\]\((\w+\.md)\)", (ROOT / "docs/reference/README.md").read_text(), re.M)
     assert len(kinds) >= 20
@@ -117,6 +144,8 @@ def test_the_page_of_each_kind_begins_with_an_example_that_the_server_accepts(m)
     for kind, page in kinds:
         opening = (ROOT / "docs/reference" / page).read_text().split("\n## ")[0]
         file = EXAMPLES / re.search(r"```yaml\n# (\S+)", opening)[1]
-        assert kind in [document["kind"] for document in yaml.safe_load_all(file.read_text())]
+        assert kind.removeprefix("Kubernetes") in [
+            document["kind"] for document in yaml.safe_load_all(file.read_text())
+        ]
         done = m.control.weft("apply", "--dry-run", "-f", str(file))
         assert done.returncode == 0, f"{file.name}: {done.stdout}{done.stderr}"
