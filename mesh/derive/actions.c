@@ -1,4 +1,5 @@
 /* The backends and filters of a route's rule, as the fields of a VirtualService's rule. */
+#include "mesh/base/bounded.h"
 #include "mesh/derive/nodes.h"
 #include "mesh/derive/parts.h"
 
@@ -15,8 +16,8 @@ struct str actions_escape(struct arena *a, struct str text, const char *special,
 
     for (size_t i = 0; i < text.n; i++) {
         if (str_has(str_from(special), text.p[i]))
-            out[n++] = escape;
-        out[n++] = text.p[i];
+            NEXT_SLOT(out, n, 2 * text.n) = escape;
+        NEXT_SLOT(out, n, 2 * text.n) = text.p[i];
     }
     return (struct str){out, n};
 }

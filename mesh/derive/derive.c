@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "mesh/base/bounded.h"
 #include "mesh/base/mem.h"
 #include "mesh/derive/parts.h"
 
@@ -31,11 +32,10 @@ bool derive_is_reserved(struct str name)
 static struct str name_key(enum kind_id kind, struct str ns, struct str name,
                            char room[NAME_KEY_BYTES])
 {
-    char *at = room;
+    char *at = str_put(room + 1, str_sub(ns, 0, NAME_KEY_BYTES / 4));
 
-    *at++ = (char)kind;
-    at = str_put(at, str_sub(ns, 0, NAME_KEY_BYTES / 4));
-    *at++ = '/';
+    room[0] = (char)kind;
+    at = str_put(at, STR("/"));
     at = str_put(at, str_sub(name, 0, NAME_KEY_BYTES / 2));
     return (struct str){room, (size_t)(at - room)};
 }
@@ -91,7 +91,7 @@ static void list_sources(struct derivation *d)
     for (size_t i = 0; (e = map_each(&d->by_name, &i));) {
         struct source *s = e->value;
 
-        d->sources[d->source_count++] = s;
+        NEXT_SLOT(d->sources, d->source_count, d->by_name.count) = s;
         d->translated_count += derive_translates(s->object->meta.kind);
         if (s->object->meta.kind->id == KIND_REFERENCE_GRANT)
             multimap_add(&d->grants, s->object->meta.ns, s);
@@ -224,11 +224,11 @@ struct object_list derivation_rules(const struct derivation *d, struct object *c
         if (derive_translates(m->kind) || (derive_is_reserved(m->name) && derivation_find(d, m)))
             continue;
         while (next < derived->count && compare_names(&derived->items[next]->meta, m) < 0)
-            out.items[out.count++] = derived->items[next++];
-        out.items[out.count++] = objects[i];
+            object_list_add(&out, a, derived->items[next++]);
+        object_list_add(&out, a, objects[i]);
     }
     while (next < derived->count)
-        out.items[out.count++] = derived->items[next++];
+        object_list_add(&out, a, derived->items[next++]);
     return out;
 }
 

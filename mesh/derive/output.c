@@ -1,6 +1,7 @@
 /* The Gateway of a listener, and the VirtualService that merges the routes of one host. */
 #include <stdlib.h>
 
+#include "mesh/base/bounded.h"
 #include "mesh/derive/nodes.h"
 #include "mesh/derive/parts.h"
 #include "mesh/format/json.h"
@@ -205,7 +206,7 @@ static struct l4_rule *merge_l4(struct decoded *c, const struct host *h, enum de
             rules[*count].match = arena_copy(&c->arena, &match, sizeof(match));
             rules[*count].match_count = 1;
         }
-        c->origins[list][(*count)++].member = index;
+        NEXT_SLOT(c->origins[list], *count, h->member_count).member = index;
     }
     return rules;
 }
@@ -234,7 +235,7 @@ static void merge(struct decoded *c, const struct host *h, struct arena *scratch
 
     c->routes = ARENA_ARRAY(&c->arena, h->member_count, struct decoded *);
     for (const struct member *m = h->first; m; m = m->next) {
-        c->routes[c->route_count++] = m->rules;
+        NEXT_SLOT(c->routes, c->route_count, h->member_count) = m->rules;
         m->rules->refs++;
     }
     merge_http(c, h, scratch);

@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "mesh/base/bounded.h"
 #include "mesh/derive/parts.h"
 #include "mesh/schema/namespace_list.h"
 
@@ -50,7 +51,7 @@ bool sharing_admitted(const struct derivation *d, const struct object *gateway, 
             const struct str ns = object_namespace(&d->sources[i]->object->meta);
 
             if (listener_admits(d, gateway, &g->listeners[k], ns) && !map_put(&seen, ns, a))
-                (*out)[(*count)++] = ns;
+                NEXT_SLOT(*out, *count, d->source_count) = ns;
         }
     }
     map_done(&seen);
