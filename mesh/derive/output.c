@@ -26,9 +26,9 @@ static struct str name_of(const struct host *h, struct str host, struct arena *a
 /* Rules for connections take a whole server, so a TLS listener has a Gateway for each host. */
 static struct str gateway_name(const struct host *h, struct arena *a)
 {
-    const bool is_tls = listener_at(h->gateway, h->listener)->protocol == GWAPI_TLS;
+    const struct gwapi_gateway *g = h->gateway->object->spec;
 
-    return name_of(h, is_tls ? h->name : STR(""), a);
+    return name_of(h, g->listeners[h->listener].protocol == GWAPI_TLS ? h->name : STR(""), a);
 }
 
 /* ---- Gateways ---- */
