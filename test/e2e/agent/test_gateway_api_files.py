@@ -56,7 +56,10 @@ def test_a_standalone_agent_serves_the_routes(tmp_path, apps, is_converted):
 
 
 def test_lint_warns_at_the_line_of_the_route():
-    done = weft("lint", text=ROUTES.replace("door", "door, port: 81", 1) + GATEWAY.format(port=80))
+    text = ROUTES.replace("door", "door, port: 81", 1) + GATEWAY.format(port=80)
+    for name in "ab":
+        text += ENTRY.format(name=name, location="MESH_EXTERNAL", port=80, more="")
+    done = weft("lint", text=text)
     (warning,) = [line for line in (done.stdout + done.stderr).splitlines() if "WEFT" in line]
     assert ":5:" in warning
     assert "WEFT2119" in warning
