@@ -320,7 +320,8 @@ void api_get_service(struct api_call *c)
             .name =
                 arena_printf(&c->arena, "%.*s/%.*s", STR_ARG(c->params[0]), STR_ARG(c->params[1]))};
 
-        reply_problem(c->r, 404, "No Such Service", missing_service_text(&missing, STR_NONE).p);
+        reply_problem(c->r, 404, "No Such Service",
+                      str_cstr(missing_service_text(&missing, STR_NONE)));
         return;
     }
     write_description(&d, api_begin(c));
