@@ -138,7 +138,7 @@ def test_the_gateway_api_is_refused_while_a_server_cannot_read_it(monkeypatch):
         second.start()
         servers.wait_linked()
         done = first.weft("apply", "-f", "-", text=text)
-        assert done.returncode == 1 and f"the server {second.name} has version" in done.stderr
+        assert done.returncode == 4 and f"the server {second.name} has version" in done.stderr
         second.stop()
         second.program = None
         second.start()
