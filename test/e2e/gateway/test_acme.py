@@ -125,9 +125,12 @@ def test_a_listener_of_the_gateway_api_gets_its_certificate(m):
     secure = gw.listener(443, "HTTPS", hostname="api.test", tls={"certificateRefs": [{"name": "api"}]})
     documents = gw.gateway("default/edge", secure), gw.route("default/api", "edge", "")
     m.apply("\n---\n".join([*map(json.dumps, documents), credential(m, "api")]))
-    assert b"Pebble" in wait_until("there is a certificate", lambda: shown(m, "api.test"), 60)
-    assert '"app": "web"' in m["app"].curl("-k", "https://api.test/").stdout
-    for kind, name in (("httproute", "api"), ("gtw", "edge"), ("credential", "api")):
+    first = wait_until("there is a certificate", lambda: shown(m, "api.test"), 60)
+    assert b"Pebble" in first and '"app": "web"' in m["app"].curl("-k", "https://api.test/").stdout
+    secure["tls"] = {"certificateRefs": [{"name": "next"}]}
+    m.apply(json.dumps(documents[0]) + "\n---\n" + credential(m, "next", port=14999))
+    assert shown(m, "api.test") == first  # until the other authority answers
+    for kind, name in (("httproute", "api"), ("gtw", "edge"), ("credential", "api"), ("credential", "next")):
         m.delete(kind, name)
 
 
