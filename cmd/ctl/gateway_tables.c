@@ -62,12 +62,20 @@ const struct table_column *gateway_tables_prepare(struct node *root, struct aren
 
         if (!k || !kind_is_gateway_api(k->id))
             continue;
-        node_set(n, STR("kind"), node_string(a, str_from(k->name)));
         summarize(n, kind_is_route(k->id), a);
         routes += kind_is_route(k->id);
         gateways += k->id == KIND_KUBERNETES_GATEWAY;
     }
     if (count > 0 && routes == count)
         return table_routes;
-    return count > 0 && gateways == count ? table_gateways : NULL;
+    if (count > 0 && gateways == count)
+        return table_gateways;
+    /* Among other kinds, it could be taken for Istio's Gateway. */
+    for (struct node *n = items ? items->first : NULL; n && gateways > 0; n = n->next) {
+        struct node *kind = node_get(n, STR("kind"));
+
+        if (kind)
+            kind->text = gateway_tables_kind(n);
+    }
+    return NULL;
 }
