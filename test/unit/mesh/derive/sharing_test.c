@@ -74,7 +74,7 @@ TEST(a_selector_has_its_labels_and_namespaces)
     gateway = x.docs.objects.items[0];
     CHECK(sharing_selector_of(x.d, STR("edge")) == gateway);
     CHECK(sharing_selector_of(x.d, STR("team")) == NULL);
-    CHECK(sharing_admitted(x.d, gateway, &x.docs.arena, &names, &count));
+    CHECK(sharing_admitted(x.d, gateway, NULL, 0, &x.docs.arena, &names, &count));
     CHECK_INT(count, 2);
     CHECK(str_eq(names[0], STR("blog")) && str_eq(names[1], STR("shop")));
     derived_done(&x);
