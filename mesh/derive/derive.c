@@ -279,13 +279,14 @@ struct derived_origin derivation_rule_origin(const struct derivation *d,
     return (struct derived_origin){member->route->object, o->document->origins[list][rule].rule};
 }
 
-/* The last word of a text, which is removed from it together with the blank before it. */
+/* The last word of a text, which is removed from it together with the character before it.
+ * The text may be JSON. */
 static struct str cut_last_word(struct str *text)
 {
     size_t start = text->n;
     struct str word;
 
-    while (start > 0 && text->p[start - 1] != ' ')
+    while (start > 0 && !str_has(STR(" \"("), text->p[start - 1]))
         start--;
     word = str_sub(*text, start, text->n);
     text->n = start ? start - 1 : 0;

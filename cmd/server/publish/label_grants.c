@@ -3,6 +3,7 @@
 #include "cmd/server/publish/publish.h"
 #include "mesh/catalog/entitlement.h"
 #include "mesh/catalog/parts.h"
+#include "mesh/derive/derive.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/kinds/common.h"
 #include "mesh/kinds/gateway.h"
@@ -569,6 +570,7 @@ static void find_withheld(const struct server_state *s, const struct registry_ho
                         x.document->meta.kind->name, STR_ARG(x.document->meta.ns),
                         STR_ARG(x.document->meta.name), STR_ARG(svc->ns), STR_ARG(svc->name),
                         STR_ARG(h->name));
+    text = derivation_reword(publish_derivation(s->publish), text, a);
     for (size_t i = 0; i < x.labels.count; i++) {
         struct str grant = print_grant(svc, text_of(&x.labels.items[i], a), a);
 

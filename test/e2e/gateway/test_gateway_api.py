@@ -5,7 +5,7 @@ import json
 import pytest
 from conftest import APP
 from fixtures.gateway_routes import GROUP, document, gateway, listener, route, rule, service
-from mesh import Mesh, wait_until
+from mesh import PYTHON, Mesh, wait_until
 
 DENIED = 6
 SHARED = "infra/shared"
@@ -122,6 +122,7 @@ def test_a_route_for_a_service_applies_to_the_callers_of_the_team_that_wrote_it(
 def test_only_what_was_applied_is_listed_and_a_restarted_server_derives_the_rest(m):
     apply(m, OPEN, SHOP)
     assert weft(m, "get", "all", "-A", "-o", "name").split() == ["HTTPRoute/site", "KubernetesGateway/shared"]
+    assert "KubernetesGateway" in weft(m, "get", "all", "-A")
     assert "weft get gtw" in weft(m, "get", "gateways", "-n", "infra")
     assert "weft get gtw" not in weft(m, "get", "gateways", "-n", "shop")
     assert "HTTPRoute shop/site" in weft(m, "describe", "service", "web", "-n", "shop")
@@ -199,6 +200,21 @@ def test_a_team_cannot_admit_itself(m):
     assert "the label public" in weft(m, "delete", "namespace/shop", team="shop", code=DENIED)
     apply(m, namespace("shop", public="yes", colour="red"), team="shop")
     expect(m, "bank.test", "/", 404)
+
+
+def test_a_selector_by_name_admits_a_namespace_without_documents_and_no_other(m):
+    name = {"kubernetes.io/metadata.name": "shop"}
+    apply(m, namespace("bank", **name), team="bank")
+    allowed = {"namespaces": {"from": "Selector", "selector": {"matchLabels": name}}}
+    assert "admit (1): shop\n" in apply(m, gateway(SHARED, listener(allowedRoutes=allowed)))
+
+
+def test_the_problems_of_hosts_name_the_gateway_that_was_applied(m):
+    squatter = m["edge"].start("squatter", PYTHON, "-m", "http.server", 8081)
+    wait_until("the port is taken", lambda: m["edge"].listens(8081))
+    apply(m, gateway(SHARED, listener(8081)))
+    wait_until("it is named", lambda: f'"KubernetesGateway {SHARED}"' in json.dumps(m.api("GET", "/v1/status")[1]))
+    squatter.stop()
 
 
 def test_a_team_cannot_take_the_host_or_path_of_another(m):
