@@ -5,11 +5,9 @@ import base64
 import json
 import re
 import secrets
-import subprocess
 
-import conda
 import pytest
-from builds import built
+from builds import built, go
 from fixtures.documents import mesh_config
 from mesh import APP, MOCKS, Mesh, wait_until
 from npm import node, npm_modules  # noqa: F401
@@ -19,10 +17,7 @@ ENCODINGS = {"grpc": None, "http": {}, "json": {"headers": JSON}}
 
 
 def receiver():
-    """Debian's Go is too old for it."""
-    minor = re.search(r"go1\.(\d+)", subprocess.getoutput("go version"))
-    go = "go" if minor and int(minor[1]) >= 26 else conda.program("go", "go-nocgo>=1.24")
-    return built("otlp_receiver", [go, "build", "-buildvcs=false"]) / "receiver"
+    return built("otlp_receiver", [go(), "build", "-buildvcs=false"]) / "receiver"
 
 
 @pytest.fixture(scope="module", params=["mock", pytest.param("real", marks=pytest.mark.takes_long)])
