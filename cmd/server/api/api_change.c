@@ -404,9 +404,15 @@ static void read_body(struct change_request *q)
         change_read(x, q->body, q->file,
                     str_starts(q->type, STR("application/json")) ? SYNTAX_JSON : SYNTAX_AUTO);
     /* An empty List gives no warning, unlike the empty output of a command that has failed. */
-    if (x->findings.errors == 0 && x->objects.count == 0 && (!x->deleting || x->findings.first))
-        findings_add(&x->findings, FIND_ENVELOPE, SEVERITY_ERROR,
-                     "there is no document in what was sent");
+    if (x->findings.errors == 0 && x->objects.count == 0 && (!x->deleting || x->findings.first)) {
+        /* A refusal is printed without warnings, so repeat the advice for what was skipped. */
+        const struct str hint = x->findings.first ? x->findings.first->hint : STR_NONE;
+        struct finding *f = findings_add(&x->findings, FIND_ENVELOPE, SEVERITY_ERROR,
+                                         "there is no document in what was sent%s",
+                                         x->skip_kinds.n ? ", apart from skipped kinds" : "");
+
+        f->hint = hint;
+    }
 }
 
 /* The thread has the request until it has ended in time. */

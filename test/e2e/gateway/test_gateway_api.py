@@ -174,6 +174,11 @@ def test_explain_and_dry_runs_name_the_route_and_its_line(m):
     assert "edge" in said and "HTTPRoute shop/site" in said and m.revision() == revision
 
 
+@pytest.mark.parametrize("kinds", ["all", "HTTPRoute"])
+def test_a_file_of_skipped_routes_is_refused_with_advice(m, kinds):
+    assert "weft now supports this kind" in apply(m, SHOP, flags=["--skip-kinds", kinds], code=4)
+
+
 def test_history_rollback_and_pruning(m):
     apply(m, OPEN, SHOP, flags=["--owner", "git"])
     first = m.revision()
