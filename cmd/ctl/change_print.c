@@ -146,9 +146,13 @@ void change_print(const struct node *answer)
 
     call_print_findings(node_get(answer, STR("warnings")));
     for (const struct node *n = node_first(answer, "results"); n; n = n->next) {
-        printf("%.*s/%.*s %.*s%s (namespace %.*s)\n", STR_ARG(node_text(n, "kind")),
-               STR_ARG(node_text(n, "name")), STR_ARG(node_text(n, "result")),
-               is_dry ? " (dry run)" : "", STR_ARG(node_text(n, "namespace")));
+        const struct str ns = node_text(n, "namespace");
+
+        printf("%.*s/%.*s %.*s%s", STR_ARG(node_text(n, "kind")), STR_ARG(node_text(n, "name")),
+               STR_ARG(node_text(n, "result")), is_dry ? " (dry run)" : "");
+        if (ns.n)
+            printf(" (namespace %.*s)", STR_ARG(ns));
+        putchar('\n');
         if (node_get(n, STR("admits")))
             print_names("  namespaces that its selectors admit", node_get(n, STR("admits")));
     }
