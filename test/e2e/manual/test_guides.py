@@ -9,6 +9,7 @@ import re
 import pytest
 from conftest import APP
 from fixtures import one_machine
+from fixtures.gateway_api_results import results
 from fixtures.guide_reader import Reader, require, start_outsiders
 from fixtures.guides import GUIDES, steps
 from mesh import PYTHON, ROOT, Mesh, wait_until
@@ -172,6 +173,21 @@ def test_the_routing_recipes_do_what_they_say():
                     reader.do(host, command, expected)
 
 
+def test_the_guide_to_the_gateway_api_does_what_it_says():
+    """In a mesh of its own, since the gateway of the other guides has the same ports."""
+    with Mesh() as m:
+        reader = Reader(m)
+        for page in ("first-mesh", "services", "gateway-api"):
+            for host, command, expected in steps(GUIDES / f"{page}.md"):
+                if "printer" not in command:
+                    reader.do(host, command, expected)
+
+
+def test_the_guide_to_the_gateway_api_counts_the_tests_of_the_suite():
+    passes, fails, _ = results()
+    assert f"passes {len(passes)} of the {len(passes) + len(fails)} tests" in (GUIDES / "gateway-api.md").read_text()
+
+
 class OwnerOfOneMachine(Reader):
     """The test stands in for systemd and sudo. test_one_machine.py has the real ones."""
 
@@ -232,6 +248,7 @@ def test_every_guide_with_commands_is_read():
         "production",
         "retries",
         "routing",
+        "gateway-api",
         "taking-down",
         "one-machine",
         "kubernetes",
