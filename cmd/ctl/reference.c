@@ -88,12 +88,12 @@ static void put_names(struct buf *b, const struct kind *k)
     buf_adds(b, ".\n");
 }
 
-/* That part begins with a comment, and ends at the first table of fields. */
-static struct str written_by_hand(struct str page)
+/* The notes are not generated. They begin with a mark, and end at the first table of fields. */
+static struct str find_notes(struct str page)
 {
     size_t at;
 
-    if (!str_find(page, STR("\n<!-- Written by hand"), &at))
+    if (!str_find(page, STR("\n<!-- NOTES:"), &at))
         return STR("");
     page = str_sub(page, at, page.n - at);
     return str_find(page, STR("\n## spec\n"), &at) ? str_sub(page, 0, at) : page;
@@ -101,7 +101,7 @@ static struct str written_by_hand(struct str page)
 
 void reference_page(const struct kind *k, struct str example, struct str former, struct buf *out)
 {
-    struct str notes = written_by_hand(former);
+    struct str notes = find_notes(former);
     struct messages m = {0};
     struct arena a;
 

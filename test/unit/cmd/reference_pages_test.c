@@ -34,12 +34,12 @@ TEST(the_reference_is_what_the_tables_say)
 
 TEST(a_page_keeps_only_the_part_that_is_written_by_hand)
 {
-    struct str former = STR("# Stale\n\n<!-- Written by hand -->\n\nA note.\n\n## spec\n\nStale\n");
+    struct str former = STR("# Stale\n\n<!-- NOTES: -->\n\nA note.\n\n## spec\n\nStale\n");
     struct buf page;
 
     buf_init(&page, 1u << 20);
     reference_page(kind_find(STR("Sidecar")), STR(""), former, &page);
-    CHECK(str_contains(buf_str(&page), "\n\n<!-- Written by hand -->\n\nA note.\n\n## spec\n"));
+    CHECK(str_contains(buf_str(&page), "\n\n<!-- NOTES: -->\n\nA note.\n\n## spec\n"));
     CHECK(!str_contains(buf_str(&page), "Stale"));
     buf_done(&page);
 }
