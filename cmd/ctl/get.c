@@ -367,7 +367,7 @@ static const struct table_column *choose_columns(struct call *c, const struct ta
     return add_certificates(c) ? table_credentials : usual;
 }
 
-/* The command has found no document. If it has asked for Istio's Gateways, it may mean the others. */
+/* The command has found nothing. If it has asked for Istio's Gateways, it may mean the others. */
 static void note_other_gateways(const struct args *a)
 {
     struct str rest = str_from(a->rest_count > 0 ? a->rest[0] : ""), word = rest;

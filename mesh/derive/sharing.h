@@ -6,8 +6,8 @@
 /* Return a Gateway whose `allowedRoutes` select namespaces by this label, or NULL. */
 const struct object *sharing_selector_of(const struct derivation *d, struct str label_key);
 
-/* The namespaces that the selectors of a Gateway admit, sorted, among `others` and those that have a
- * Namespace or a route in `d`. Returns false if no listener of the Gateway has a selector. */
+/* The namespaces that the selectors of a Gateway admit, sorted, among `others` and those that have
+ * a Namespace or a route in `d`. Returns false if no listener of the Gateway has a selector. */
 bool sharing_admitted(const struct derivation *d, const struct object *gateway,
                       const struct str *others, size_t other_count, struct arena *a,
                       struct str **out, size_t *count);

@@ -211,7 +211,8 @@ void review_check_route(struct confine_review *r)
 
 /* ---- the labels of a Namespace ---- */
 
-/* Check the labels of `some` that `others` lacks, or with `is_any_change` has with another value. */
+/* Check the labels of `some` that `others` lacks, or with `is_any_change` has with another
+ * value. */
 static void check_labels(const struct confine_review *r, const struct labels *some,
                          const struct labels *others, bool is_any_change)
 {

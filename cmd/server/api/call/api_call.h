@@ -96,8 +96,8 @@ struct json_writer *api_begin(struct api_call *c);
 struct json_writer *api_begin_list(struct api_call *c);
 /* Close whatever is open, and send the response. */
 void api_end(struct api_call *c, unsigned status);
-/* In what is written so far, replace the names of derived documents by those of their origins. Hosts
- * know only the former. */
+/* In what is written so far, replace the names of derived documents by those of their origins.
+ * Hosts know only the former. */
 void api_name_origins(struct api_call *c);
 /* Fill in the struct that the route's table describes. */
 void api_read_body(struct api_call *c, void *out);
