@@ -342,7 +342,10 @@ POST /v1/hosts/{host}/undrain:
     (with): Host
     warnings?: string[]
 POST /v1/hosts/{host}/grant:
-  200: Host
+  200:
+    (with): Host
+    unserved?: string[]. The services that have lost their last instance.
+    envoyWarning?: string. Which Envoys drain listeners, or still accept its certificates.
 POST /v1/hosts/{host}/revoke:
   200:
     (with): Host
