@@ -127,8 +127,8 @@ static int explain_absent_server(const struct call *c, struct err *err)
                        "no server runs on this host: run this command on the server, or use weft "
                        "login to call one from here");
     (void)err_wrap(err,
-                   "no server answers at %s (start the server, or choose another with --socket "
-                   "PATH or weft login)",
+                   "no server answers at %s (start it with weft server run, or choose another with "
+                   "--socket PATH or weft login)",
                    c->socket);
     err->code = ERR_IO;
     return -1;
