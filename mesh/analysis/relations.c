@@ -21,6 +21,7 @@ struct filing {
     bool is_added;
     struct arena *a;
     bool names_hosts;
+    struct str last_destination;
 };
 
 static void file(const struct filing *f, enum relation relation, struct str key)
@@ -57,14 +58,16 @@ static void file_bindings(const struct filing *f, const struct str *gateways, si
     }
 }
 
-static void file_destination(const struct filing *f, const struct destination *d)
+/* A derived document may have thousands of rules, and neighbours often have one destination. */
+static void file_destination(struct filing *f, const struct destination *d)
 {
-    if (d)
-        file(f, RELATED_DESTINATION,
-             model_fqdn(f->a, d->host, f->object->meta.ns, f->index->domain));
+    if (!d || str_eq(d->host, f->last_destination))
+        return;
+    f->last_destination = d->host;
+    file(f, RELATED_DESTINATION, model_fqdn(f->a, d->host, f->object->meta.ns, f->index->domain));
 }
 
-static void file_l4_rules(const struct filing *f, const struct l4_rule *rules, size_t count)
+static void file_l4_rules(struct filing *f, const struct l4_rule *rules, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
         for (size_t k = 0; k < rules[i].route_count; k++)
@@ -75,7 +78,7 @@ static void file_l4_rules(const struct filing *f, const struct l4_rule *rules, s
 }
 
 /* These are the references that routes_check_references() checks. */
-static void file_routes(const struct filing *f)
+static void file_routes(struct filing *f)
 {
     const struct virtual_service *vs = f->object->spec;
 
@@ -124,7 +127,7 @@ void relations_set(struct validate_index *x, struct object *o, bool is_added, st
 {
     const struct str site = labels_get(&o->meta.labels, STR(SITE_LABEL));
     const enum kind_id kind = o->meta.kind->id;
-    struct filing f = {x, o, is_added, a, false};
+    struct filing f = {.index = x, .object = o, .is_added = is_added, .a = a};
 
     file(&f, RELATED_OWNER, labels_get(&o->meta.annotations, STR(OWNER_ANNOTATION)));
     file(&f, RELATED_LABEL, site);
