@@ -3,8 +3,10 @@
 
 #include "mesh/catalog/catalog.h"
 #include "mesh/catalog/host_grants.h"
+#include "mesh/expr/match.h"
 #include "mesh/kinds/credential.h"
 #include "mesh/kinds/gateway.h"
+#include "mesh/kinds/site.h"
 #include "mesh/kinds/virtual_service.h"
 
 /* ---- Credentials ---- */
@@ -218,6 +220,110 @@ void gateways_check_rivals(struct world *w, const struct check *c, const struct 
         check_rivals(w, c, &s, &g->servers[i]);
 }
 
+/* ---- hosts that a site takes from a wider server ---- */
+
+/* Return the index of the first server that has the host, or the number of servers. */
+static size_t first_server_of(const struct gateway *g, struct str host)
+{
+    size_t i = 0;
+
+    while (i < g->servers_count && !has_host(&g->servers[i], host))
+        i++;
+    return i;
+}
+
+/* Does a server of `other` give `name` to the rules, and is the site's `host` more specific? */
+static bool is_wider(const struct gateway *site, struct str host, const struct object *other,
+                     const struct object *rules, struct str name)
+{
+    const struct gateway *g = other->spec;
+    bool is = false;
+
+    for (const struct gateway_server *s = g->servers; s < g->servers + g->servers_count; s++) {
+        bool meets = false;
+
+        for (size_t i = 0; i < site->servers_count; i++)
+            meets |= site->servers[i].port.number == s->port.number &&
+                     str_eq(site->servers[i].bind, s->bind) && has_host(&site->servers[i], host);
+        for (size_t i = 0; meets && i < s->hosts_count; i++) {
+            const struct host_grant grant = host_grant_read(other, s->hosts[i]);
+
+            is |= host_grant_meet(&grant, rules->meta.ns, name).n > 0 &&
+                  !match_host_covers(host, grant.host);
+        }
+    }
+    return is;
+}
+
+/* Return the Gateway at which the rules lose a name to the site's `host`, or NULL. */
+static const struct object *find_loser(struct world *w, const struct subject *site, struct str host,
+                                       const struct object *rules)
+{
+    const struct virtual_service *vs = rules->spec;
+
+    for (size_t i = 0; i < vs->hosts_count * vs->gateways_count; i++) {
+        const struct str name = vs->hosts[i % vs->hosts_count];
+        struct str ref, ns;
+        const struct object *g;
+
+        if (!match_host_covers(host, name))
+            continue;
+        ref = model_gateway_ref(&w->scratch, vs->gateways[i / vs->hosts_count], rules->meta.ns);
+        g = str_cut(&ref, '/', &ns) ? world_find(w, KIND_GATEWAY, ns, ref) : NULL;
+        if (g && !site_is_gateway(g) && shares_gateway(site, g) &&
+            is_wider(site->object->spec, host, g, rules, name))
+            return g;
+    }
+    return NULL;
+}
+
+static bool adds_host(const struct world *w, const struct check *c, struct str host)
+{
+    for (size_t i = 0; w->touched && i < w->touched->count; i++) {
+        const struct gateway *old = w->replaced[i] ? w->replaced[i]->spec : NULL;
+
+        if (old && world_is_same(c, w->replaced[i]))
+            return first_server_of(old, host) == old->servers_count;
+    }
+    return w->touched != NULL;
+}
+
+/* weft publish refuses a conflict, so a host that the site already has is none. Release 0.7 let a
+ * site take a VirtualService's host: a change warns of that, and weft analyze still passes. */
+static void check_taken_host(struct world *w, const struct check *c, const struct subject *site,
+                             struct str host)
+{
+    struct multimap_list list = str_has(host, '*') ? world_of_kind(w, KIND_VIRTUAL_SERVICE)
+                                                   : multimap_get(&w->index->gateway_hosts, host);
+
+    for (const struct object *rules; (rules = pop_last(&list));) {
+        const struct object *g = find_loser(w, site, host, rules);
+        const bool is_route = world_is_derived(w, rules);
+
+        if (g && (is_route || w->touched))
+            WARN_AS(c, is_route && adds_host(w, c, host) ? FIND_GATEWAY_CONFLICT : FIND_WARNING,
+                    NULL, "the site %.*s takes the requests of %.*s at %.*s", STR_ARG(host),
+                    STR_ARG(object_label(&w->scratch, &rules->meta)),
+                    STR_ARG(object_label(&w->scratch, &g->meta)))
+                ->hint = STR("remove the host from those rules, or use another for the site");
+    }
+}
+
+static void check_taken_hosts(struct world *w, const struct check *c, const struct object *o)
+{
+    const struct gateway *g = o->spec;
+    const struct subject site = subject_of(w, o);
+
+    for (size_t i = 0; i < g->servers_count; i++) {
+        for (size_t k = 0; k < g->servers[i].hosts_count; k++) {
+            const struct str host = index_server_host(g->servers[i].hosts[k]);
+
+            if (first_server_of(g, host) == i)
+                check_taken_host(w, c, &site, host);
+        }
+    }
+}
+
 void gateways_check(struct world *w, const struct check *c, const struct object *o)
 {
     const struct gateway *g = o->spec;
@@ -232,6 +338,8 @@ void gateways_check(struct world *w, const struct check *c, const struct object 
                                   "services.d, with label.KEY = VALUE for each label");
     }
     gateways_check_rivals(w, c, o);
+    if (site_is_gateway(o))
+        check_taken_hosts(w, c, o);
     gateways_check_credentials(w, c, o);
 }
 

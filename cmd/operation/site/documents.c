@@ -210,9 +210,11 @@ int site_finish_documents(struct planner *p, struct err *err)
 int site_check_rivals(const struct node *dry_run, struct err *err)
 {
     for (const struct node *n = node_first(dry_run, "warnings"); n; n = n->next) {
+        const struct str hint = node_text(n, "hint");
+
         if (finding_code_is_listed(FIND_GATEWAY_CONFLICT, node_text(n, "code")))
-            return err_set(err, ERR_CONFLICT, "%.*s; change or delete that Gateway first",
-                           STR_ARG(node_text(n, "detail")));
+            return err_set(err, ERR_CONFLICT, "%.*s; %.*s", STR_ARG(node_text(n, "detail")),
+                           STR_ARG(hint.n ? hint : STR("change or delete that Gateway first")));
     }
     return 0;
 }

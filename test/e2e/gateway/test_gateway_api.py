@@ -6,7 +6,9 @@ import pytest
 from conftest import APP
 from fixtures.gateway_routes import GROUP, document, gateway, listener, route, rule, service
 from mesh import PYTHON, Mesh, wait_until
+from sites import self_signed
 
+CONFLICT = 5
 DENIED = 6
 SHARED = "infra/shared"
 BY_LABEL = {"namespaces": {"from": "Selector", "selector": {"matchLabels": {"public": "yes"}}}}
@@ -251,3 +253,42 @@ def test_a_team_cannot_take_a_host_that_documents_of_istio_serve_at_the_same_gat
         assert f"the host {host}" in refusal(m, "shop", route("shop/site", SHARED, host))
     apply(m, SHOP, team="shop")
     expect(m, "bank.test", "/", "bank")
+
+
+def publishing(m, host):
+    """The words that publish a site for the bank."""
+    self_signed(m.control, "own", host)
+    weft(m, "credential", "create", "own", "-n", "infra", "--cert", "own.pem", "--key", "own.key")
+    return "publish", host, "--to", "bank/web", "--credential", "own"
+
+
+@pytest.mark.parametrize("host", ["shop.test", "*.shop.test"])
+def test_a_site_cannot_take_the_host_of_a_route(m, host):
+    name = host.replace("*", "www")
+    apply(m, OPEN, route("shop/site", SHARED, name))
+    said = weft(m, *publishing(m, host), code=CONFLICT)
+    assert f"takes the requests of HTTPRoute shop/site at KubernetesGateway {SHARED}; remove the host" in said
+    body = {"to": "bank/web", "credential": "own"}
+    assert m.api("PUT", f"/v1/sites/{host}", body)[0] == 409
+    expect(m, name, "/", "shop")
+
+
+def test_a_route_cannot_take_the_host_of_a_site(m):
+    apply(m, OPEN, route("shop/rest", SHARED, "*.test other.test"))
+    words = publishing(m, "shop.test")
+    assert "takes the requests" not in weft(m, *words)
+    assert "the host shop.test" in refusal(m, "shop", SHOP)
+    apply(m, SHOP)
+    assert "takes the requests of HTTPRoute shop/site" in weft(m, *words, "--hsts")
+    assert "takes the requests of HTTPRoute shop/site" in weft(m, "analyze", code=1)
+    expect(m, "shop.test", "/", 301)
+
+
+def test_a_site_that_takes_the_host_of_a_virtual_service_says_so(m):
+    servers = [{"port": {"number": 80, "name": "http", "protocol": "HTTP"}, "hosts": ["*"]}]
+    routes = {"hosts": ["shop.test"], "gateways": ["infra/old"], "http": [{"directResponse": {"status": 204}}]}
+    old = document("Gateway", "infra/old", {"selector": {"app": "shared"}, "servers": servers})
+    rules = document("VirtualService", "shop/old", routes)
+    apply(m, *({**d, "apiVersion": "networking.istio.io/v1"} for d in (old, rules)))
+    assert "takes the requests of VirtualService shop/old at Gateway infra/old" in weft(m, *publishing(m, "shop.test"))
+    weft(m, "analyze")
