@@ -6,6 +6,9 @@
 #include "mesh/derive/sharing.h"
 #include "mesh/derive/verdicts.h"
 #include "mesh/kinds/virtual_service.h"
+#include "mesh/schema/identity.h"
+
+#define GATEWAY_NAME_BYTES 41u /* what "gateway " leaves of the name of an INI section */
 
 static const struct source *source_of(const struct derivation *d, const struct object *o)
 {
@@ -98,6 +101,18 @@ static void check_rivals(struct world *w, const struct check *c, const struct gw
     }
 }
 
+/* A Gateway may have a name that a section [gateway NAME] cannot have. */
+static struct str serving_hint(const struct object_meta *m, struct arena *a)
+{
+    const struct str label = arena_printf(a, "add label.%s = %.*s to any gateway of this namespace",
+                                          GWAPI_GATEWAY_LABEL, STR_ARG(m->name));
+
+    if (m->name.n > GATEWAY_NAME_BYTES || !identity_label_ok(m->name))
+        return label;
+    return arena_printf(a, "run weft join --gateway --gateway-name %.*s/%.*s on a host, or %.*s",
+                        STR_ARG(m->ns), STR_ARG(m->name), STR_ARG(label));
+}
+
 void gateway_api_check_gateway(struct world *w, const struct check *c, const struct object *o)
 {
     const struct source *s = source_of(w->index->derivation, o);
@@ -109,11 +124,7 @@ void gateway_api_check_gateway(struct world *w, const struct check *c, const str
     if (workloads_are_known(w) && !workloads_first(w, q))
         WARN_AS(c, FIND_NO_WORKLOAD, NULL,
                 "no host serves this Gateway: no port is opened until there is one")
-            ->hint = arena_printf(c->f->arena,
-                                  "run weft join --gateway --gateway-name %.*s/%.*s on a host, or "
-                                  "add label.%s = %.*s to any gateway of this namespace",
-                                  STR_ARG(o->meta.ns), STR_ARG(o->meta.name), GWAPI_GATEWAY_LABEL,
-                                  STR_ARG(o->meta.name));
+            ->hint = serving_hint(&o->meta, c->f->arena);
     for (size_t i = 0; known && i < MIN(g->listeners_count, known->listeners_count); i++) {
         const struct gwapi_listener *l = &g->listeners[i];
         const struct gwapi_ref *kind = verdict_unsuitable_kind(l);

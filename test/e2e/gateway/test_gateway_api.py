@@ -292,3 +292,10 @@ def test_a_site_that_takes_the_host_of_a_virtual_service_says_so(m):
     apply(m, *({**d, "apiVersion": "networking.istio.io/v1"} for d in (old, rules)))
     assert "takes the requests of VirtualService shop/old at Gateway infra/old" in weft(m, *publishing(m, "shop.test"))
     weft(m, "analyze")
+
+
+@pytest.mark.parametrize(("name", "fits"), [("a" * 41, True), ("a" * 42, False), ("idle.test", False)])
+def test_only_a_name_that_a_gateway_can_have_is_offered_for_joining(m, name, fits):
+    said = apply(m, gateway(f"infra/{name}", listener()))
+    assert f"add label.{GROUP}/gateway-name = {name} " in said
+    assert (f"--gateway-name infra/{name} " in said) == fits
