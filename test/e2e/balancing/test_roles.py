@@ -36,14 +36,14 @@ def wait_problems(m, *codes):
     wait_until(f"the problems are {codes}", agree, every=0.1)
 
 
-def wait_checks(host):
-    """Until enough checks have failed to show a standby."""
+def wait_checks(host, result="failed", times=8):
+    """By default, until enough checks have failed to show a standby."""
 
     def count():
-        return host.metric("weft_health_checks_total", service="db", result="failed")
+        return host.metric("weft_health_checks_total", service="db", result=result)
 
     before = count()
-    wait_until("it has been checked", lambda: count() >= before + 8, every=0.1)
+    wait_until("it has been checked", lambda: count() >= before + times, every=0.1)
 
 
 @contextlib.contextmanager
@@ -86,6 +86,7 @@ def m(cluster):
     reach(cluster, "db", "a primary")
     reach(cluster, "db-replica", "b replica")
     wait_problems(cluster)
+    wait_checks(cluster["a"], "passed", 2)  # the first check after a restart does not show the role
     return cluster
 
 
