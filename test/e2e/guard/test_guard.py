@@ -438,6 +438,7 @@ def test_a_missing_grant_closes_only_a_port_that_the_mesh_has_served(when):
         restart()
         assert kept.works() and Connection(m, 9000).works()
         m.start_server()
+        m.wait_synced()
         assert h.service("gone", 8085).weft("agent", "reload").returncode == 6
         (h.config / "services.d/gone.ini").unlink()
         h.weft("agent", "reload")
