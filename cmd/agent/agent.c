@@ -15,6 +15,7 @@
 #include "cmd/agent/certs/jwts.h"
 #include "cmd/agent/certs/revoked_hosts.h"
 #include "cmd/agent/config/account_cache.h"
+#include "cmd/agent/confinement.h"
 #include "cmd/agent/consul/consul.h"
 #include "cmd/agent/dns/dns.h"
 #include "cmd/agent/dns/names.h"
@@ -859,8 +860,10 @@ struct agent *agent_open(const struct agent_options *o, struct err *err)
     a->access_log = (struct access_log_file){.agent = &a->state, .fd = -1};
     a->capture_watch.fd = -1;
     a->state.started_ms = clock_wall_ms();
-    if (agent_settings_read(o->config_dir, o->state_dir, o->socket_path, o->standalone_dir,
-                            &a->state.settings, err) == 0 &&
+    if (agent_settings_parse(o->config_dir, o->state_dir, o->socket_path, o->standalone_dir,
+                             &a->state.settings, err) == 0 &&
+        confinement_apply(&a->state.settings, &a->state.confinement, err) == 0 &&
+        agent_settings_complete(&a->state.settings, err) == 0 &&
         (o->standalone_dir || agent_member_read(o->state_dir, &a->state.member, err) == 0) &&
         start_behaviours_start_tls(&a->state, err) == 0 && (a->state.loop = loop_new(err))) {
         crash_record_open(a->state.settings.socket_path, "agent",

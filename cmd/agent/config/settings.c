@@ -151,6 +151,8 @@ static const struct field rows[] = {
      .meaning = "With --standalone: overrides the level, like the key of server.ini."},
     {"exec_checks", FIELD_SWITCH, SCHEMA_AT(agent_settings, exec_checks),
      .meaning = "Health checks may run programs on this host, as the agent's user."},
+    {"confine", FIELD_SWITCH, SCHEMA_AT(agent_settings, confine), .def = 1,
+     .meaning = "The agent filters its system calls, and gives up the capabilities that it can do without."},
     {"capture", FIELD_ENUM, SCHEMA_HAS(agent_settings, capture), .values = capture_modes,
      .def = CAPTURE_AUTO,
      .meaning = "How connections are redirected. auto is nftables if the kernel supports it, else iptables."},
@@ -274,7 +276,7 @@ static int look_for(const char *path, bool *there, struct err *err)
 }
 
 /* A missing file is an empty one: every key has a default. */
-static int read_ini(const char *path, struct arena *a, struct agent_settings *out, struct err *err)
+static int read_ini(const char *path, bool prints, struct arena *a, struct agent_settings *out, struct err *err)
 {
     struct settings_section *sections = NULL;
     struct findings f;
@@ -292,7 +294,7 @@ static int read_ini(const char *path, struct arena *a, struct agent_settings *ou
     if (file_read(path, &text, err) == 0) {
         rc = settings_parse(buf_str(&text), arena_str(a, str_from(path)), &agent_type, 1, a,
                             &sections, &f);
-        if (f.first) /* warnings too */
+        if (f.first && prints) /* warnings too */
             (void)command_findings(&f, rc ? err : &(struct err){0});
     }
     if (rc == 0 && sections)
@@ -408,8 +410,8 @@ static void choose_firewall_checks(struct agent_settings *s, const char *state_d
     }
 }
 
-int agent_settings_read(const char *config_dir, const char *state_dir, const char *socket,
-                        const char *standalone_dir, struct agent_settings *out, struct err *err)
+int agent_settings_parse(const char *config_dir, const char *state_dir, const char *socket,
+                         const char *standalone_dir, struct agent_settings *out, struct err *err)
 {
     struct agent_settings s = {0};
     const char *path;
@@ -418,8 +420,7 @@ int agent_settings_read(const char *config_dir, const char *state_dir, const cha
 
     arena_init(&a);
     path = arena_printf(&a, "%s/agent.ini", config_dir).p;
-    account_cache_open(state_dir);
-    rc = read_ini(path, &a, &s, err);
+    rc = read_ini(path, true, &a, &s, err);
     if (rc == 0)
         rc = check_page_hosts(&s, path, err);
     if (rc == 0 && s.xds.family && !addr_is_loopback(&s.xds))
@@ -428,14 +429,8 @@ int agent_settings_read(const char *config_dir, const char *state_dir, const cha
         rc = settle_consul(&s, standalone_dir != NULL, path, err);
     if (rc == 0 && !standalone_dir)
         rc = check_member_compatibility(&s.compatibility, path, err);
-    if (rc == 0 && exclude_read(&s.exclude_texts, account_cache_user, account_cache_group, &a, &s.exclude, err))
-        rc = err_wrap(err, "%s", path);
-    if (rc == 0 && strcmp(s.mark_mask, "auto") == 0)
-        s.marks = capture_marks(standalone_dir ? CAPTURE_MARK_MASK_OLD : guard_default_mask(state_dir));
-    else if (rc == 0 && capture_marks_parse(str_from(s.mark_mask), &s.marks, err))
+    if (rc == 0 && strcmp(s.mark_mask, "auto") != 0 && capture_marks_parse(str_from(s.mark_mask), &s.marks, err))
         rc = err_wrap(err, "%s: mark_mask", path);
-    if (rc == 0 && !s.has_firewall_checks)
-        choose_firewall_checks(&s, state_dir, standalone_dir != NULL);
     s.node = NULL;
     if (rc == 0)
         s.as_read = node_copy(&a, encode_message(&schema, &s, &a));
@@ -448,8 +443,6 @@ int agent_settings_read(const char *config_dir, const char *state_dir, const cha
         s.dns = s.has_dns && s.dns;
         compatibility_force_key(&s.compatibility, COMPATIBILITY_DIRECT_GRPC, false); /* needs a server */
     }
-    if (s.capture == CAPTURE_OFF)
-        s.marks = (struct capture_marks){0};
     s.config_dir = arena_str(&a, str_from(config_dir)).p;
     s.state_dir = arena_str(&a, str_from(state_dir)).p;
     s.socket_path = arena_str(&a, str_from(socket)).p;
@@ -459,6 +452,48 @@ int agent_settings_read(const char *config_dir, const char *state_dir, const cha
     else
         *out = s;
     return rc;
+}
+
+int agent_settings_complete(struct agent_settings *s, struct err *err)
+{
+    account_cache_open(s->state_dir);
+    if (exclude_read(&s->exclude_texts, account_cache_user, account_cache_group, &s->arena, &s->exclude, err))
+        return err_wrap(err, "%s/agent.ini", s->config_dir);
+    if (s->capture == CAPTURE_OFF)
+        s->marks = (struct capture_marks){0};
+    else if (strcmp(s->mark_mask, "auto") == 0)
+        s->marks = capture_marks(s->standalone_dir ? CAPTURE_MARK_MASK_OLD : guard_default_mask(s->state_dir));
+    if (!s->has_firewall_checks)
+        choose_firewall_checks(s, s->state_dir, s->standalone_dir != NULL);
+    return 0;
+}
+
+int agent_settings_read(const char *config_dir, const char *state_dir, const char *socket,
+                        const char *standalone_dir, struct agent_settings *out, struct err *err)
+{
+    struct agent_settings s;
+
+    if (agent_settings_parse(config_dir, state_dir, socket, standalone_dir, &s, err))
+        return -1;
+    if (agent_settings_complete(&s, err)) {
+        agent_settings_done(&s);
+        return -1;
+    }
+    *out = s;
+    return 0;
+}
+
+bool agent_settings_confines(const char *config_dir)
+{
+    struct agent_settings s = {0};
+    struct err ignored; /* the agent reports it */
+    struct arena a;
+
+    arena_init(&a);
+    if (read_ini(arena_printf(&a, "%s/agent.ini", config_dir).p, false, &a, &s, &ignored))
+        s.confine = true;
+    arena_done(&a);
+    return s.confine;
 }
 
 void agent_settings_compare(const struct agent_settings *running, const struct agent_settings *read,

@@ -50,6 +50,7 @@ struct agent_settings {
     bool shed_load;
     struct compatibility compatibility; /* of a standalone agent; a member has that of server.ini */
     bool exec_checks;                   /* health checks may run programs */
+    bool confine;
     enum capture_mode capture;
     const char *mark_mask;
     struct capture_marks marks; /* parsed from mark_mask; all 0 if capture is off */
@@ -85,6 +86,14 @@ extern const struct settings_file agent_ini;
  * `standalone_dir`, capture is off unless the file turns it on. */
 int agent_settings_read(const char *config_dir, const char *state_dir, const char *socket,
                         const char *standalone_dir, struct agent_settings *out, struct err *err);
+/* The two steps of agent_settings_read(). The first reads only agent.ini, and starts no thread.
+ * The second looks up accounts and reads the state folder: it sets `exclude`, the default of
+ * `firewall_checks`, and `marks` for mark_mask = auto, which are 0 until then. */
+int agent_settings_parse(const char *config_dir, const char *state_dir, const char *socket,
+                         const char *standalone_dir, struct agent_settings *out, struct err *err);
+int agent_settings_complete(struct agent_settings *s, struct err *err);
+/* Return the key `confine`, and print nothing. It is on if the file cannot be read. */
+bool agent_settings_confines(const char *config_dir);
 void agent_settings_done(struct agent_settings *s);
 /* List the keys in which two readings of agent.ini differ, except those that a reload applies. */
 void agent_settings_compare(const struct agent_settings *running, const struct agent_settings *read,

@@ -68,6 +68,13 @@ struct agent_hooks {
     bool (*write_page)(struct agent *a, struct str name, struct buf *out); /* false: no such page */
 };
 
+/* What the agent has given up (cmd/agent/confinement.h). A reason has ERR_NONE if it does not apply. */
+struct agent_confinement {
+    bool has_deputy;
+    struct err keeps_admin; /* why it has not dropped CAP_NET_ADMIN */
+    struct err no_filter;   /* why its system calls are not filtered */
+};
+
 struct agent_state {
     struct agent *owner;
     const struct agent_hooks *hooks;
@@ -76,6 +83,7 @@ struct agent_state {
 
     /* This host. */
     struct agent_settings settings;
+    struct agent_confinement confinement;
     struct agent_member member;   /* link.c writes a new name */
     struct local_set local;       /* groups.c appends the services of groups */
     struct local_service *listed; /* registered, but without rules; consul/offer.c writes it */

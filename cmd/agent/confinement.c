@@ -1,0 +1,50 @@
+#include "cmd/agent/confinement.h"
+
+#include "mesh/os/confine.h"
+#include "mesh/os/log.h"
+
+/* Start the deputy, and try it while this process can still do without. A failure leaves no deputy,
+ * and `why` completes "the agent keeps CAP_NET_ADMIN, because". */
+static int start_deputy(const struct agent_settings *s, struct err *why)
+{
+    (void)s;
+    return err_set(why, ERR_UNSUPPORTED, "it has no deputy");
+}
+
+/* Returns the capabilities that the agent can do without. If none, `why` has the reason. */
+static uint64_t spare_capabilities(const struct agent_settings *s, struct err *why)
+{
+    if (s->capture == CAPTURE_OFF)
+        return CONFINE_NETWORK;
+    if (s->capture == CAPTURE_IPTABLES)
+        (void)err_set(why, ERR_UNSUPPORTED, "it captures with iptables");
+    else if (confine_check_marks(why) == 0 && start_deputy(s, why) == 0)
+        return BIT(CAP_NET_ADMIN);
+    return 0;
+}
+
+int confinement_apply(const struct agent_settings *s, struct agent_confinement *out,
+                      struct err *err)
+{
+    struct agent_confinement c = {0};
+    uint64_t spare;
+
+    if (!s->confine) {
+        (void)err_set(&c.no_filter, ERR_DENIED, "agent.ini has confine = off");
+        c.keeps_admin = c.no_filter;
+        *out = c;
+        return 0;
+    }
+    spare = spare_capabilities(s, &c.keeps_admin);
+    c.has_deputy = spare == BIT(CAP_NET_ADMIN);
+    if (confine_drop(spare, &c.keeps_admin) && c.has_deputy) {
+        *err = c.keeps_admin;
+        return -1;
+    }
+    if (c.keeps_admin.code)
+        log_info("the agent keeps CAP_NET_ADMIN, because %s", c.keeps_admin.text);
+    if (confine_filter(spare ? CONFINE_OWN_CALLS : CONFINE_IPTABLES_CALLS, &c.no_filter))
+        log_warn("system calls are not filtered, because %s", c.no_filter.text);
+    *out = c;
+    return 0;
+}
