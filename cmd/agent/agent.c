@@ -19,6 +19,7 @@
 #include "cmd/agent/consul/consul.h"
 #include "cmd/agent/dns/dns.h"
 #include "cmd/agent/dns/names.h"
+#include "cmd/agent/dns/resolved.h"
 #include "cmd/agent/health/deploys.h"
 #include "cmd/agent/health/drains.h"
 #include "cmd/agent/health/health.h"
@@ -845,6 +846,18 @@ static void free_agent(struct agent *a)
     mem_free(a);
 }
 
+static int read_settings_and_confine(struct agent_state *s, const struct agent_options *o,
+                                     struct err *err)
+{
+    if (agent_settings_parse(o->config_dir, o->state_dir, o->socket_path, o->standalone_dir,
+                             &s->settings, err))
+        return -1;
+    resolved_configure_async(&s->settings);
+    if (confinement_apply(&s->settings, &s->confinement, err))
+        return -1;
+    return agent_settings_complete(&s->settings, err);
+}
+
 struct agent *agent_open(const struct agent_options *o, struct err *err)
 {
     struct agent *a = MEM_NEW(struct agent);
@@ -860,10 +873,7 @@ struct agent *agent_open(const struct agent_options *o, struct err *err)
     a->access_log = (struct access_log_file){.agent = &a->state, .fd = -1};
     a->capture_watch.fd = -1;
     a->state.started_ms = clock_wall_ms();
-    if (agent_settings_parse(o->config_dir, o->state_dir, o->socket_path, o->standalone_dir,
-                             &a->state.settings, err) == 0 &&
-        confinement_apply(&a->state.settings, &a->state.confinement, err) == 0 &&
-        agent_settings_complete(&a->state.settings, err) == 0 &&
+    if (read_settings_and_confine(&a->state, o, err) == 0 &&
         (o->standalone_dir || agent_member_read(o->state_dir, &a->state.member, err) == 0) &&
         start_behaviours_start_tls(&a->state, err) == 0 && (a->state.loop = loop_new(err))) {
         crash_record_open(a->state.settings.socket_path, "agent",

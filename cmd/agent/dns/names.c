@@ -439,9 +439,6 @@ struct names *names_new(struct agent_state *a, struct err *err)
     }
     dns_thread_call(n->thread, set_conf, &first); /* it has these nameservers already */
     names_follow_listings(n);
-    if (a->capture && resolved_is_used(&n->conf))
-        resolved_configure_async(a->member.domain ? a->member.domain : "cluster.local",
-                                 a->settings.consul_domain, a->settings.dns_port);
     if (n->changes.fd >= 0)
         watch_want(&n->changes, true, false);
     watch_conf(n);

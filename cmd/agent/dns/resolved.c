@@ -5,14 +5,13 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "cmd/agent/config/settings.h"
-#include "mesh/base/mem.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
-#include "mesh/os/offload.h"
 #include "mesh/os/owner.h"
 #include "mesh/os/spawn.h"
 #include "mesh/os/unix_socket.h"
@@ -209,42 +208,36 @@ bool resolved_is_too_old(void)
     return is_asked;
 }
 
-struct order {
-    char *domain;
-    struct str consul_domain;
-    uint16_t dns_port;
-};
-
-static void run_order(void *data)
+static void configure_for(const struct agent_settings *s)
 {
-    const struct order *o = data;
+    struct agent_member m = {0};
     struct err err;
 
-    if (is_in_our_namespace() && resolved_configure(o->domain, o->consul_domain, o->dns_port, &err))
+    if (!s->standalone_dir && agent_member_read(s->state_dir, &m, &err))
+        return; /* the agent reports it */
+    if (resolved_configure(m.domain ? m.domain : "cluster.local", s->consul_domain, s->dns_port, &err))
         log_warn(NOT_CONFIGURED, err.text);
+    agent_member_done(&m);
 }
 
-static void order_free(void *data)
+/* A grandchild does the work, so that the agent need not reap it. */
+void resolved_configure_async(const struct agent_settings *s)
 {
-    struct order *o = data;
+    int status = 0;
+    pid_t child;
 
-    mem_free(o->domain);
-    str_free(o->consul_domain);
-    mem_free(o);
-}
-
-void resolved_configure_async(const char *domain, struct str consul_domain, uint16_t dns_port)
-{
-    struct order *o;
-    struct err err;
-
-    if (geteuid() != 0)
+    if (geteuid() != 0 || !s->capture || !s->dns || !resolved_is_in_front(s->resolv_conf) ||
+        !is_in_our_namespace())
         return;
-    o = MEM_NEW(struct order);
-    *o = (struct order){str_dup(str_from(domain)), str_copy(consul_domain), dns_port};
-    if (offload_detached(&(struct offload_job){STR("systemd-resolved"), o, run_order, order_free},
-                         &err))
-        log_warn(NOT_CONFIGURED, err.text);
+    child = fork();
+    if (child == 0) {
+        child = fork();
+        if (child == 0)
+            configure_for(s);
+        _exit(child < 0);
+    }
+    if (child < 0 || (waitpid(child, &status, 0) == child && status != 0))
+        log_warn(NOT_CONFIGURED, "no process can be made");
 }
 
 /* ---- the command ---- */

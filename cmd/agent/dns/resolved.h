@@ -15,6 +15,8 @@
 #include "mesh/base/err.h"
 #include "mesh/format/dns.h"
 
+struct agent_settings;
+
 #define RESOLVED_CONF   "/run/systemd/resolve/resolv.conf" /* its upstream nameservers */
 #define RESOLVED_DOMAIN "weft" /* the search domain: `web` is looked up as web.weft */
 #define RESOLVED_SLOT   (DNS_SERVERS_MAX - 1u) /* the agent's port that receives its queries */
@@ -41,7 +43,8 @@ bool resolved_is_too_old(void);
 int resolved_configure(const char *domain, struct str consul_domain, uint16_t dns_port,
                        struct err *err) MUST_USE;
 
-/* Do the same in a new thread, if the process runs as root. A failure is logged. */
-void resolved_configure_async(const char *domain, struct str consul_domain, uint16_t dns_port);
+/* Do the same in a new process, for an agent that runs as root and needs it. A failure is logged.
+ * Call this before the agent confines itself or starts a thread. */
+void resolved_configure_async(const struct agent_settings *s);
 
 int resolved_run(const struct args *args); /* weft agent resolved */
