@@ -1,7 +1,10 @@
 #include "cmd/agent/host/host_addresses.h"
 
+#include <dirent.h>
+#include <fcntl.h>
 #include <ifaddrs.h>
 #include <net/if.h>
+#include <netinet/tcp.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -87,11 +90,43 @@ struct lost_search {
 static void reset_connection(const struct sockdiag_socket *s, void *arg)
 {
     struct lost_search *search = arg;
-    const bool is_own = search->mark ? s->mark == search->mark : s->uid != 0 && s->uid == geteuid();
     struct err ignored; /* it ends by a timeout */
 
-    if (is_own && addr_same_ip(&s->local, search->lost))
+    if (s->mark == search->mark && addr_same_ip(&s->local, search->lost))
         (void)!sockdiag_destroy(&search->remover, s, &ignored);
+}
+
+static bool is_connection_from(int fd, const struct addr *from)
+{
+    struct sockaddr_storage name;
+    struct tcp_info tcp;
+    struct addr local;
+
+    return getsockname(fd, (struct sockaddr *)&name, &(socklen_t){sizeof(name)}) == 0 &&
+           addr_from_sockaddr((struct sockaddr *)&name, &local) && addr_same_ip(&local, from) &&
+           getsockopt(fd, SOL_TCP, TCP_INFO, &tcp, &(socklen_t){sizeof(tcp)}) == 0 &&
+           (tcp.tcpi_state == TCP_SYN_SENT || tcp.tcpi_state == TCP_ESTABLISHED);
+}
+
+/* This needs no capability. It works on a copy, because a worker may reuse the number meanwhile. */
+static void reset_own_descriptors(const struct addr *lost)
+{
+    DIR *all = opendir("/proc/self/fd");
+    uint64_t fd;
+
+    for (const struct dirent *e; all && (e = readdir(all));) {
+        const bool is_lost =
+            str_uint(str_from(e->d_name), 0, INT32_MAX, &fd) && is_connection_from((int)fd, lost);
+        const int copy = is_lost ? fcntl((int)fd, F_DUPFD_CLOEXEC, 0) : -1;
+
+        if (copy < 0)
+            continue;
+        if (is_connection_from(copy, lost)) /* if this fails, it ends by a timeout */
+            (void)connect(copy, &(struct sockaddr){.sa_family = AF_UNSPEC}, sizeof(struct sockaddr));
+        (void)close(copy);
+    }
+    if (all)
+        (void)closedir(all);
 }
 
 void host_addresses_reset_connections(const struct addr *lost, uint32_t mark)
@@ -101,7 +136,10 @@ void host_addresses_reset_connections(const struct addr *lost, uint32_t mark)
     struct sockdiag table = {0};
     struct err ignored; /* they end by a timeout */
 
-    (void)!sockdiag_list(&table, states, reset_connection, &search, &ignored);
+    if (mark)
+        (void)!sockdiag_list(&table, states, reset_connection, &search, &ignored);
+    else
+        reset_own_descriptors(lost);
     sockdiag_close(&table);
     sockdiag_close(&search.remover);
 }
