@@ -29,7 +29,7 @@ int agent_run(const struct args *args)
     struct err err = {0};
     struct agent *a;
 
-    master_begin(args);
+    master_begin(args, o.config_dir);
     mem_release_large_blocks();
     log_name("weft-agent");
     core_dump_configure();

@@ -13,6 +13,7 @@
 #include "mesh/base/err.h"
 
 #define CONFINE_NETWORK (BIT(CAP_NET_ADMIN) | BIT(CAP_NET_RAW))
+#define CONFINE_OF_UNIT (CONFINE_NETWORK | BIT(CAP_NET_BIND_SERVICE)) /* of the agent */
 #define CONFINE_ALL     UINT64_MAX
 
 /* A set of capabilities has BIT(CAP_...) for each. This returns the permitted ones. */

@@ -12,6 +12,7 @@
 
 #include "cmd/agent/config/settings.h"
 #include "cmd/agent/restart/handover.h"
+#include "mesh/os/confine.h"
 #include "mesh/os/core_dump.h"
 #include "mesh/os/crash_record.h"
 #include "mesh/os/log.h"
@@ -86,7 +87,18 @@ static void set_number(const char *name, pid_t value)
         (void)setenv(name, text, 1); /* a failure only disables the watchdog */
 }
 
-void master_begin(const struct args *args)
+/* It reads the agent's replies, and the agent may write to its memory. */
+static void confine(const char *config_dir)
+{
+    struct err ignored; /* the agent reports the same */
+
+    if (!agent_settings_confines(config_dir))
+        return;
+    (void)!confine_drop(CONFINE_OF_UNIT, &ignored);
+    (void)!confine_filter(CONFINE_OWN_CALLS, &ignored);
+}
+
+void master_begin(const struct args *args, const char *config_dir)
 {
     sigset_t signals, before;
     pid_t agent;
@@ -105,8 +117,10 @@ void master_begin(const struct args *args)
     (void)sigprocmask(SIG_BLOCK, &signals, &before);
     master = getpid();
     agent = fork();
-    if (agent > 0)
+    if (agent > 0) {
+        confine(config_dir);
         supervise(agent, &signals, agent_socket(args));
+    }
     (void)sigprocmask(SIG_SETMASK, &before, NULL);
     if (agent < 0) {
         log_warn(

@@ -17,7 +17,7 @@
 
 /* Call this before any descriptor is opened or thread started. There is no master without
  * $WEFT_AGENT_MASTER, because an older unit does not let a child notify systemd. */
-void master_begin(const struct args *args);
+void master_begin(const struct args *args, const char *config_dir);
 bool master_is_running(void);
 pid_t master_pid(void); /* 0: there is none */
 /* Let the master exit, which completes the stop for systemd. This process continues. */

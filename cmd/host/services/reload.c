@@ -3,6 +3,7 @@
 #include "cmd/host/services/reload.h"
 
 #include <stdio.h>
+#include <sys/prctl.h>
 
 #include "cmd/agent/config/settings.h"
 #include "cmd/cli/machine.h"
@@ -14,6 +15,7 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/old_messages.h"
 #include "mesh/format/json.h"
+#include "mesh/os/confine.h"
 #include "mesh/os/problems.h"
 #include "mesh/schema/service_name.h"
 #include "proxy/rpc/fetch.h"
@@ -183,6 +185,16 @@ int agent_await_registration(const struct args *args, const char *service)
     return code;
 }
 
+/* As ExecReload this has the capabilities of the unit, which no reply of the agent may reach.
+ * Without them, only PR_SET_DUMPABLE keeps the agent out of its memory. */
+static void drop_capabilities(void)
+{
+    struct err ignored; /* under an older unit, where the agent keeps them too */
+
+    (void)prctl(PR_SET_DUMPABLE, 0UL, 0UL, 0UL, 0UL);
+    (void)!confine_drop(CONFINE_OF_UNIT, &ignored);
+}
+
 int reload_run(const struct args *args)
 {
     const struct node *before;
@@ -191,6 +203,7 @@ int reload_run(const struct args *args)
     struct str former;
     int code;
 
+    drop_capabilities();
     arena_init(&a);
     former = identity_file_current(args, &a);
     before = dependents_take(args, &a);
