@@ -17,6 +17,7 @@
 #include "test/fuzz/daemon.h"
 
 #include "cmd/agent/agent.h"
+#include "cmd/agent/confinement.h"
 #include "cmd/agent/link/session.h"
 #include "cmd/agent/local/admin.h"
 #include "cmd/agent/local/parts.h"
@@ -65,6 +66,7 @@ static struct host {
 static _Atomic unsigned posts;
 
 __typeof__(admin_new) __real_admin_new, __wrap_admin_new;
+__typeof__(confinement_apply) __wrap_confinement_apply;
 __typeof__(crash_install) __wrap_crash_install;
 __typeof__(crypto_start) __real_crypto_start, __wrap_crypto_start;
 __typeof__(fetch_start) __real_fetch_start, __wrap_fetch_start;
@@ -265,6 +267,16 @@ static void check_page(struct str name)
     CHECK(admin_write_page(host.parts, name, &text));
     check_json(buf_str(&text));
     buf_done(&text);
+}
+
+/* One process starts many agents, and a filter cannot be removed. */
+int __wrap_confinement_apply(const struct agent_settings *s, struct agent_confinement *out,
+                             struct err *err)
+{
+    (void)s;
+    (void)out;
+    (void)err;
+    return 0;
 }
 
 /* The handlers of libFuzzer and of the sanitizers stay. */
