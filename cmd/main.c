@@ -15,6 +15,7 @@
 #include "cmd/suggest.h"
 #include "mesh/base/clock.h"
 #include "mesh/base/version.h"
+#include "mesh/os/launcher.h"
 #include "mesh/os/notify.h"
 
 static int usage(FILE *to, int code)
@@ -158,6 +159,8 @@ int main(int argc, char **argv)
         return capture_keeper_run();
     if (argc > 0 && strcmp(argv[0], BACKSTOP_HOLDER_NAME) == 0) /* likewise */
         return backstop_hold(argc, argv);
+    if (argc > 0 && strcmp(argv[0], LAUNCHER_NAME) == 0) /* by either daemon */
+        return launcher_main();
     version_commit = WEFT_COMMIT;
     terminal_guard();
     (void)signal(SIGPIPE, SIG_IGN); /* a peer's absence is a return value, never a death */

@@ -1,7 +1,13 @@
 #include "cmd/agent/confinement.h"
 
+#include <unistd.h>
+
 #include "mesh/os/confine.h"
+#include "mesh/os/launcher.h"
 #include "mesh/os/log.h"
+
+/* The unit grants only the first. An operator may have added the others, for files of TLS. */
+#define KEPT_WITHOUT_CAPTURE (BIT(CAP_NET_BIND_SERVICE) | BIT(CAP_DAC_OVERRIDE) | BIT(CAP_DAC_READ_SEARCH))
 
 /* Start the deputy, and try it while this process can still do without. A failure leaves no deputy,
  * and `why` completes "the agent keeps CAP_NET_ADMIN, because". */
@@ -14,8 +20,8 @@ static int start_deputy(const struct agent_settings *s, struct err *why)
 /* Returns the capabilities that the agent can do without. If none, `why` has the reason. */
 static uint64_t spare_capabilities(const struct agent_settings *s, struct err *why)
 {
-    if (s->capture == CAPTURE_OFF)
-        return CONFINE_NETWORK;
+    if (s->capture == CAPTURE_OFF) /* root needs others for files and children, and remains root */
+        return geteuid() == 0 ? CONFINE_NETWORK : ~(uint64_t)KEPT_WITHOUT_CAPTURE;
     if (s->capture == CAPTURE_IPTABLES)
         (void)err_set(why, ERR_UNSUPPORTED, "it captures with iptables");
     else if (confine_check_marks(why) == 0 && start_deputy(s, why) == 0)
@@ -31,10 +37,13 @@ int confinement_apply(const struct agent_settings *s, struct agent_confinement *
 
     if (!s->confine) {
         (void)err_set(&c.no_filter, ERR_DENIED, "agent.ini has confine = off");
-        c.keeps_admin = c.no_filter;
+        if (confine_capabilities() & BIT(CAP_NET_ADMIN))
+            c.keeps_admin = c.no_filter;
         *out = c;
         return 0;
     }
+    if (s->exec_checks) /* first, because checks of root keep its capabilities */
+        launcher_start();
     spare = spare_capabilities(s, &c.keeps_admin);
     c.has_deputy = spare == BIT(CAP_NET_ADMIN);
     if (confine_drop(spare, &c.keeps_admin) && c.has_deputy) {
@@ -44,7 +53,7 @@ int confinement_apply(const struct agent_settings *s, struct agent_confinement *
     if (c.keeps_admin.code)
         log_info("the agent keeps CAP_NET_ADMIN, because %s", c.keeps_admin.text);
     if (confine_filter(spare ? CONFINE_OWN_CALLS : CONFINE_IPTABLES_CALLS, &c.no_filter))
-        log_warn("system calls are not filtered, because %s", c.no_filter.text);
+        log_warn("system calls are not filtered: %s", c.no_filter.text);
     *out = c;
     return 0;
 }

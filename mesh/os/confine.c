@@ -10,6 +10,7 @@
 #include <pthread.h>
 #include <sched.h>
 #include <signal.h>
+#include <string.h>
 #include <sys/ioctl.h>
 #include <sys/prctl.h>
 #include <sys/syscall.h>
@@ -201,8 +202,11 @@ static long install(enum confine_calls calls, unsigned long flags)
 {
     const uint32_t refusal = flags ? SECCOMP_RET_USER_NOTIF : SECCOMP_RET_ERRNO | ENOSYS;
     struct sock_filter copy[COUNT(rules)];
-    const struct sock_fprog program = {COUNT(copy), copy};
+    struct sock_fprog program;
 
+    memset(&program, 0, sizeof(program)); /* valgrind checks its padding */
+    program.len = COUNT(copy);
+    program.filter = copy;
     for (size_t i = 0; i < COUNT(rules); i++) {
         copy[i] = rules[i];
         if (rules[i].k == RESULT_REFUSE)
@@ -220,8 +224,9 @@ static long install(enum confine_calls calls, unsigned long flags)
  * and all later ones fail with ENOSYS. SIGSYS would report every call, but it kills a child that
  * has no handler, and a thread that blocks it. */
 
+/* Without SPEC_ALLOW, Linux before 5.16 turns on mitigations that slow every request. */
 #define LISTENER_FLAGS                                                                             \
-    (SECCOMP_FILTER_FLAG_NEW_LISTENER | SECCOMP_FILTER_FLAG_TSYNC | SECCOMP_FILTER_FLAG_TSYNC_ESRCH)
+    (SECCOMP_FILTER_FLAG_NEW_LISTENER | SECCOMP_FILTER_FLAG_TSYNC | SECCOMP_FILTER_FLAG_TSYNC_ESRCH | SECCOMP_FILTER_FLAG_SPEC_ALLOW)
 #define REFUSAL_TEXT                                                                               \
     "the filter has refused system call %d (first argument %#llx) of thread %u, and does not "     \
     "report further ones; if something fails, set confine = off and report this message"

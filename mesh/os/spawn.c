@@ -19,6 +19,7 @@
 #include "mesh/base/mem.h"
 #include "mesh/os/crash.h"
 #include "mesh/os/file.h"
+#include "mesh/os/launcher.h"
 #include "mesh/os/offload.h"
 
 #define STREAMS 3
@@ -158,16 +159,14 @@ static void raise_ambient(uint64_t set)
     }
 }
 
-int spawn_start(const struct spawn *s, pid_t *pid, struct err *err)
+/* Returns an error number. */
+static int start_directly(const struct spawn *s, const char *program, pid_t *pid)
 {
     posix_spawn_file_actions_t actions;
     posix_spawnattr_t attributes;
-    const char *program = s->path ? s->path : s->argv[0];
     int copies[STREAMS] = {-1, -1, -1}, error;
     uint64_t lowered = 0;
 
-    if (s->checks_mount && strchr(program, '/') && check_mount(program, err))
-        return -1;
     posix_spawn_file_actions_init(&actions);
     posix_spawnattr_init(&attributes);
     set_attributes(s, &attributes);
@@ -181,6 +180,19 @@ int spawn_start(const struct spawn *s, pid_t *pid, struct err *err)
     posix_spawnattr_destroy(&attributes);
     posix_spawn_file_actions_destroy(&actions);
     close_all(copies, STREAMS);
+    return error;
+}
+
+int spawn_start(const struct spawn *s, pid_t *pid, struct err *err)
+{
+    const char *program = s->path ? s->path : s->argv[0];
+    int error;
+
+    if (s->checks_mount && strchr(program, '/') && check_mount(program, err))
+        return -1;
+    error = s->is_users ? launcher_spawn(s, pid) : LAUNCHER_ABSENT;
+    if (error == LAUNCHER_ABSENT)
+        error = start_directly(s, program, pid);
     return error ? fail(error, "cannot start", s->argv[0], err) : 0;
 }
 

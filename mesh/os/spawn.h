@@ -32,6 +32,7 @@ struct spawn {
     bool keeps_signals;      /* the child inherits blocked and ignored signals; else it has none */
     bool keeps_capabilities; /* else the child has none, unless it runs as root */
     bool checks_mount; /* fail unless the path can be opened within FILE_OPEN_MS; for a loop */
+    bool is_users;     /* a check or hook, which gets no filter (launcher.h); needs has_own_group */
 };
 
 /* Return the defaults: the child inherits the standard streams and the process group. */

@@ -410,7 +410,7 @@ static void run_program(struct probe *p, const char *const *argv)
     (void)fcntl(out[0], F_SETFL, O_NONBLOCK);
     s.in = SPAWN_NULL;
     s.out = s.errors = out[1];
-    s.has_own_group = true;
+    s.has_own_group = s.is_users = true;
     s.checks_mount = true;
     rc = spawn_start(&s, &p->pid, &err);
     fd = rc == 0 ? spawn_watch(p->pid, &err) : -1;

@@ -7,6 +7,7 @@
 #include "cmd/agent/restart/handover.h"
 #include "cmd/agent/restart/master.h"
 #include "cmd/agent/restart/predecessor.h"
+#include "mesh/os/launcher.h"
 
 #define PREDECESSOR_REASON "serves the connections that were open when the agent was restarted"
 
@@ -38,6 +39,8 @@ void processes_json(const struct agent_parts *a, struct json_writer *w, const ch
                   WEFT_VERSION, "maintains the rules of iptables");
     write_process(w, a->backstop ? backstop_holder(a->backstop) : 0, BACKSTOP_HOLDER_NAME,
                   WEFT_VERSION, "keeps the guarded ports closed, also after the agent has stopped");
+    write_process(w, launcher_pid(), LAUNCHER_NAME, WEFT_VERSION,
+                  "starts health checks outside the filter of system calls");
     for (size_t i = 0; a->handover && i < HANDOVER_PREDECESSORS; i++) {
         const struct predecessor *x = handover_predecessor(a->handover, i);
 

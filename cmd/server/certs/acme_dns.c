@@ -221,7 +221,7 @@ static int start_program(struct acme_dns *d, struct err *err)
         return err_errno(err, ERR_IO, "a pipe cannot be made");
     s.in = SPAWN_NULL;
     s.out = s.errors = ends[1];
-    s.has_own_group = true;
+    s.has_own_group = s.is_users = true;
     s.checks_mount = !r->zone->lexicon;
     rc = fcntl(ends[0], F_SETFL, O_NONBLOCK) ? err_errno(err, ERR_IO, "a pipe cannot be made")
                                              : spawn_start(&s, &pid, err);

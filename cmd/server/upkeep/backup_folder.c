@@ -171,6 +171,7 @@ static int run(const char *const *argv, int in, int64_t timeout_ms, struct err *
     s.in = in;
     s.out = SPAWN_NULL;
     s.has_own_group = true;
+    s.is_users = strcmp(argv[0], SPAWN_SELF) != 0;
     buf_init(&errors, ERRORS_BYTES);
     rc = spawn_run(&s, timeout_ms, NULL, &errors, &status, err);
     said = str_trim(buf_str(&errors));
