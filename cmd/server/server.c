@@ -28,6 +28,7 @@
 #include "cmd/server/server_parts.h"
 #include "cmd/server/session/session.h"
 #include "cmd/server/session/steering.h"
+#include "cmd/server/state/acme_settings.h"
 #include "cmd/server/storage/storage.h"
 #include "cmd/server/storage/storage_commands.h"
 #include "mesh/base/backoff.h"
@@ -35,10 +36,13 @@
 #include "mesh/base/clock.h"
 #include "mesh/base/mem.h"
 #include "mesh/base/secret.h"
+#include "mesh/document/settings.h"
+#include "mesh/os/confine.h"
 #include "mesh/os/core_dump.h"
 #include "mesh/os/crash.h"
 #include "mesh/os/crash_record.h"
 #include "mesh/os/file.h"
+#include "mesh/os/launcher.h"
 #include "mesh/os/log.h"
 #include "mesh/os/notify.h"
 #include "mesh/os/owner.h"
@@ -421,6 +425,29 @@ static void serve_until_stopped(struct server *s, int signal_fd)
     task_forget(&s->task);
 }
 
+static bool runs_hooks(const struct server_settings *s)
+{
+    for (const struct settings_section *x = s->sections; x; x = x->next) {
+        const struct acme_zone *zone = x->type->schema == &acme_zone_schema ? x->values : NULL;
+
+        if (zone && (zone->program || zone->lexicon))
+            return true;
+    }
+    return s->backup_command != NULL;
+}
+
+static void confine(const struct server_settings *s)
+{
+    struct err why;
+
+    if (s->confine == SERVER_CONFINE_OFF)
+        return;
+    if (runs_hooks(s))
+        launcher_start();
+    if (confine_filter(CONFINE_OWN_CALLS, &why))
+        log_warn("system calls are not filtered: %s", why.text);
+}
+
 static int run_server(const struct args *a)
 {
     struct server s = {
@@ -446,6 +473,7 @@ static int run_server(const struct args *a)
     if (s.state.settings.name)
         str_fit(s.state.name, sizeof(s.state.name), str_from(s.state.settings.name));
     (void)umask(077); /* what others may read says so when it is made */
+    confine(&s.state.settings);
     crash_record_open(server_socket_path(&s.state.settings), "server", notify_is_service());
     s.state.loop = loop_new(&err);
     fd = s.state.loop ? catch_signals(&err) : -1;

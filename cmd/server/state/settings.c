@@ -59,6 +59,9 @@ static int check_link_advertise(struct str s, struct err *err)
     return err_set(err, ERR_INVALID, "link_advertise \"%.*s\": write HOST:PORT", STR_ARG(s));
 }
 
+static const struct field_value confine_values[] = {
+    {.name = "on", .value = SERVER_CONFINE_ON}, {.name = "off", .value = SERVER_CONFINE_OFF}, {.name = NULL}};
+
 /* Rows of designated initialisers, which clang-format 14 cannot lay out (it even crashes). */
 /* clang-format off */
 static const struct field rows[] = {
@@ -135,6 +138,8 @@ static const struct field rows[] = {
                 "as the server's user."},
     {"remote_backup", FIELD_BOOL, SCHEMA_AT(server_settings, has_remote_backup),
      .meaning = "The admin role may fetch a backup, and so all keys of the mesh, by the API."},
+    {"confine", FIELD_ENUM, SCHEMA_AT(server_settings, confine), .values = confine_values,
+     .meaning = "The server filters its system calls."},
     {"ca_passphrase_file", FIELD_TEXT, SCHEMA_AT(server_settings, ca_passphrase_file),
      .meaning = "File whose first line is the passphrase that encrypts the keys of the CA. Keys "
                 "that are not encrypted yet are encrypted at the next start."},

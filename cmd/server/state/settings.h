@@ -11,6 +11,9 @@ struct node;
 struct settings_file;
 struct settings_section;
 
+/* On is 0, so that no command writes a key that earlier releases refuse. */
+enum server_confine { SERVER_CONFINE_ON, SERVER_CONFINE_OFF };
+
 /* server.ini; the table in settings.c says what each key means. */
 struct server_settings {
     const struct node *node;    /* NULL after reading */
@@ -30,6 +33,7 @@ struct server_settings {
     struct compatibility compatibility;
     bool keeps_traffic; /* also while nobody reads it: traffic.h */
     bool has_remote_backup;
+    enum server_confine confine;
     bool logs_audit;                         /* audit_stream.h */
     uint32_t keep_revisions;                 /* 0: all, as in meshes that release 0.1.0 set up */
     uint32_t keep_audit_rows;                /* 0: all, as in meshes that earlier releases set up */
