@@ -47,6 +47,7 @@
 #include "mesh/base/version.h"
 #include "mesh/catalog/expectations.h"
 #include "mesh/format/json.h"
+#include "mesh/os/launcher.h"
 #include "mesh/os/log.h"
 #include "mesh/os/log_recent.h"
 #include "mesh/schema/service_name.h"
@@ -258,6 +259,24 @@ static void write_verdict(const struct agent_state *s, struct json_writer *w)
     arena_done(&arena);
 }
 
+static void write_confinement(const struct agent_confinement *c, struct json_writer *w)
+{
+    const char *without = c->has_deputy ? "deputy" : "dropped";
+
+    json_object(w, "confinement");
+    json_object(w, "netAdmin");
+    json_cstr(w, "state", c->keeps_admin.code ? "kept" : without);
+    json_str_if(w, "because", str_from(c->keeps_admin.text));
+    json_end(w);
+    json_object(w, "filter");
+    json_cstr(w, "state", c->no_filter.code ? "off" : "on");
+    json_str_if(w, "because", str_from(c->no_filter.text));
+    json_end(w);
+    json_bool(w, "launcher", launcher_pid() != 0);
+    json_bool(w, "root", geteuid() == 0);
+    json_end(w);
+}
+
 static void write_status(struct agent_parts *a, bool with_check_output, struct buf *b)
 {
     const struct agent_state *s = a->state;
@@ -281,6 +300,7 @@ static void write_status(struct agent_parts *a, bool with_check_output, struct b
     json_bool(&w, "capture", s->capture != NULL);
     json_cstr(&w, "captureBackend", s->capture ? capture_backend(s->capture) : "off");
     json_strf(&w, "callerAddresses", "%s%s", hidden ? "hidden: " : "shown", hidden ? hidden : "");
+    write_confinement(&s->confinement, &w);
     json_bool(&w, "dns", a->names != NULL);
     if (s->settings.standalone_dir)
         a->standalone_json(s->owner, &w, "standalone");

@@ -119,6 +119,15 @@ Status:
   ready awaitsCertificates capture dns: boolean
   revision: integer
   captureBackend callerAddresses: string
+  confinement:
+    netAdmin:
+      state: (deputy|dropped|kept)
+      because?: string
+    filter:
+      state: (on|off)
+      because?: string
+    launcher: boolean. Health checks are started outside the filter.
+    root: boolean. The agent runs as root.
   standalone?:
     folder digest problem: string
     loaded: time

@@ -32,7 +32,7 @@ static const struct {
     {doctor_conntrack, ALWAYS},     {doctor_ports, WITH_AGENT},    {doctor_files, ALWAYS},
     {doctor_mtu, ALWAYS},           {doctor_meshes, WITH_AGENT},   {doctor_server, ALWAYS},
     {doctor_paths, WITH_AGENT},     {doctor_agent, WITH_AGENT},    {doctor_envoy, WITH_ENVOY},
-    {doctor_control_plane, ALWAYS}, {doctor_libraries, ALWAYS},
+    {doctor_control_plane, ALWAYS}, {doctor_libraries, ALWAYS},    {doctor_confinement, WITH_AGENT},
 };
 
 /* ---- findings ---- */

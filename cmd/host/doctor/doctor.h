@@ -65,6 +65,7 @@ void doctor_print_closed_ports(const struct agent_settings *s);
 
 /* doctor_mesh.c: the agent, its requirements and its server. */
 void doctor_capture(struct doctor *d);
+void doctor_confinement(struct doctor *d);
 void doctor_ports(struct doctor *d);
 void doctor_server(struct doctor *d);
 void doctor_control_plane(struct doctor *d); /* if the server runs on this machine */
