@@ -20,6 +20,7 @@ import evidence  # noqa: E402
 import idle_time  # noqa: E402
 import openapi  # noqa: E402
 import plain_app  # noqa: E402
+import refusals  # noqa: E402
 from failures import Failures  # noqa: E402
 from mesh import APP, BACKENDS, ON_ENVOY, Mesh, adapters, binary  # noqa: E402
 
@@ -82,6 +83,14 @@ def sanitizer_reports():
         reports = [path.read_text(errors="replace") for path in sorted(pathlib.Path(folder).iterdir())]
     if reports:
         pytest.fail(f"{len(reports)} reports of sanitizers; the first:\n{reports[0][:8000]}", pytrace=False)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def nothing_refused():
+    """Fail the file if the filter has refused a system call, or the deputy an order."""
+    yield
+    if found := refusals.take():
+        pytest.fail("\n".join(found[:40]), pytrace=False)
 
 
 @pytest.fixture(scope="module", autouse=True)

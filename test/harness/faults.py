@@ -22,6 +22,7 @@ import tempfile
 import time
 
 import evidence
+import refusals
 from builds import compiled
 from mesh import PATIENCE, PR_SET_PDEATHSIG, ROOT, Failed, ask, binary, free_port, status_text, wait_until
 
@@ -102,6 +103,7 @@ class Lone:
         self.kill()
         if kind:
             print(self.log()[-3000:])
+        refusals.read_logs(self.dir.glob("*.log"))
         evidence.remove(self.dir)
 
     def log(self):

@@ -361,6 +361,9 @@ class Site(Mesh):
         return [self.hosts[name] for name in names]
 
     def close(self, force=False):
+        for h in self.hosts.values():
+            if isinstance(h, Machine) and h.leader and h.system.alive():
+                h._save_journal()  # for refusals.py
         super().close(force)
         remove_groups(self.tag)
 

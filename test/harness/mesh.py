@@ -35,6 +35,7 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 
 import evidence
+import refusals
 from sock_diag import listening_ports
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
@@ -777,6 +778,7 @@ class Mesh:
         self.namespaces = []
         while self.cleanups:
             self.cleanups.pop()()
+        refusals.read_logs(self.dir.glob("*/*.log"))
         evidence.remove(self.dir)
         try:
             NETNS_ETC.rmdir()  # only when nobody else uses it
