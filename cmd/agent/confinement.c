@@ -7,7 +7,8 @@
 #include "mesh/os/log.h"
 
 /* The unit grants only the first. An operator may have added the others, for files of TLS. */
-#define KEPT_WITHOUT_CAPTURE (BIT(CAP_NET_BIND_SERVICE) | BIT(CAP_DAC_OVERRIDE) | BIT(CAP_DAC_READ_SEARCH))
+#define KEPT_WITHOUT_CAPTURE                                                                       \
+    (BIT(CAP_NET_BIND_SERVICE) | BIT(CAP_DAC_OVERRIDE) | BIT(CAP_DAC_READ_SEARCH))
 
 /* Start the deputy, and try it while this process can still do without. A failure leaves no deputy,
  * and `why` completes "the agent keeps CAP_NET_ADMIN, because". */

@@ -226,7 +226,8 @@ static long install(enum confine_calls calls, unsigned long flags)
 
 /* Without SPEC_ALLOW, Linux before 5.16 turns on mitigations that slow every request. */
 #define LISTENER_FLAGS                                                                             \
-    (SECCOMP_FILTER_FLAG_NEW_LISTENER | SECCOMP_FILTER_FLAG_TSYNC | SECCOMP_FILTER_FLAG_TSYNC_ESRCH | SECCOMP_FILTER_FLAG_SPEC_ALLOW)
+    (SECCOMP_FILTER_FLAG_NEW_LISTENER | SECCOMP_FILTER_FLAG_TSYNC |                                \
+     SECCOMP_FILTER_FLAG_TSYNC_ESRCH | SECCOMP_FILTER_FLAG_SPEC_ALLOW)
 #define REFUSAL_TEXT                                                                               \
     "the filter has refused system call %d (first argument %#llx) of thread %u, and does not "     \
     "report further ones; if something fails, set confine = off and report this message"

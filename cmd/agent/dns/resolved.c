@@ -215,7 +215,8 @@ static void configure_for(const struct agent_settings *s)
 
     if (!s->standalone_dir && agent_member_read(s->state_dir, &m, &err))
         return; /* the agent reports it */
-    if (resolved_configure(m.domain ? m.domain : "cluster.local", s->consul_domain, s->dns_port, &err))
+    if (resolved_configure(m.domain ? m.domain : "cluster.local", s->consul_domain, s->dns_port,
+                           &err))
         log_warn(NOT_CONFIGURED, err.text);
     agent_member_done(&m);
 }

@@ -122,7 +122,8 @@ static void reset_own_descriptors(const struct addr *lost)
         if (copy < 0)
             continue;
         if (is_connection_from(copy, lost)) /* if this fails, it ends by a timeout */
-            (void)connect(copy, &(struct sockaddr){.sa_family = AF_UNSPEC}, sizeof(struct sockaddr));
+            (void)connect(copy, &(struct sockaddr){.sa_family = AF_UNSPEC},
+                          sizeof(struct sockaddr));
         (void)close(copy);
     }
     if (all)

@@ -81,18 +81,20 @@ void doctor_confinement(struct doctor *d)
         return;
     }
     if (str_eq(state, STR("kept")))
-        doctor_report(d, DOCTOR_WARNING, "confinement", "the agent keeps CAP_NET_ADMIN, because %.*s",
+        doctor_report(d, DOCTOR_WARNING, "confinement",
+                      "the agent keeps CAP_NET_ADMIN, because %.*s",
                       STR_ARG(node_text(admin, "because")));
     else
         doctor_report(d, DOCTOR_FINE, "confinement", "the agent has no CAP_NET_ADMIN%s; %s",
- node_is_true(all, "root") ? ", but runs as root" : "",
+                      node_is_true(all, "root") ? ", but runs as root" : "",
                       str_eq(state, STR("deputy")) ? "its deputy changes the rules"
                                                    : "it needs none with capture = off");
     if (str_eq(node_text(filter, "state"), STR("on")))
         doctor_report(d, DOCTOR_FINE, "system-calls", "the agent filters its system calls%s",
                       node_is_true(all, "launcher") ? ", but not those of its exec checks" : "");
     else
-        doctor_report(d, DOCTOR_WARNING, "system-calls", "the agent does not filter its system calls: %.*s",
+        doctor_report(d, DOCTOR_WARNING, "system-calls",
+                      "the agent does not filter its system calls: %.*s",
                       STR_ARG(node_text(filter, "because")));
 }
 
