@@ -37,6 +37,7 @@ lint: $(TIDY)
 	$(Q)/usr/bin/python3 -B test/lint/json_literals.py
 	$(Q)/usr/bin/python3 -B test/lint/uninitialized.py $(F)
 	$(Q)/usr/bin/python3 -B test/lint/bare_writes.py
+	$(Q)/usr/bin/python3 -B test/lint/system_calls.py $(filter-out $(O)/test/%,$(TIDY)) $(MBEDLIBS)
 
 format:
 	$(Q)test/lint/style.sh --fix $(F)
