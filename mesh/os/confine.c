@@ -260,14 +260,10 @@ static void *report_refusal(void *unused)
     return NULL;
 }
 
-/* It needs Linux 5.7, and a unit that allows seccomp(2). Valgrind does not know that call. */
+/* It needs Linux 5.7, and a unit that allows seccomp(2). */
 static bool can_listen(void)
 {
-#ifdef FOR_VALGRIND
-    return false;
-#else
     return syscall(SYS_seccomp, SECCOMP_SET_MODE_FILTER, LISTENER_FLAGS, NULL) && errno == EFAULT;
-#endif
 }
 
 /* The thread has started before the filter is in force, because nobody would release a call that

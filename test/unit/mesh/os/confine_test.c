@@ -8,6 +8,7 @@
 #include <netinet/tcp.h>
 #include <sched.h>
 #include <sys/ioctl.h>
+#include <sys/prctl.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -46,9 +47,13 @@ static int error_of(enum confine_calls calls, const struct call *c)
 
 static void check_calls(enum confine_calls calls, const struct call *rows, size_t count)
 {
+    const bool is_in_container = prctl(PR_GET_SECCOMP) > 0;
+
     for (size_t i = 0; i < count; i++) {
         const int error = error_of(calls, &rows[i]);
 
+        if (is_in_container && error == EPERM)
+            continue; /* that filter has precedence */
         if (rows[i].error == PASSES ? error == ENOSYS : error != rows[i].error)
             fail_msg("row %zu: error %d", i, error);
     }
@@ -103,7 +108,8 @@ TEST(the_rest_of_the_kernel_is_refused)
 TEST(only_iptables_gets_its_raw_socket)
 {
     const struct call raw = {SYS_socket, {AF_INET, SOCK_RAW, IPPROTO_RAW}, PASSES};
+    const struct call refused = {SYS_socket, {AF_INET, SOCK_RAW, IPPROTO_RAW}, ENOSYS};
 
-    CHECK_INT(error_of(CONFINE_OWN_CALLS, &raw), ENOSYS);
+    check_calls(CONFINE_OWN_CALLS, &refused, 1);
     check_calls(CONFINE_IPTABLES_CALLS, &raw, 1);
 }
