@@ -68,7 +68,7 @@ struct agent_hooks {
     bool (*write_page)(struct agent *a, struct str name, struct buf *out); /* false: no such page */
 };
 
-/* What the agent has given up (cmd/agent/confinement.h). A reason has ERR_NONE if it does not apply. */
+/* What the agent has given up (confinement.h). A reason has ERR_NONE if it does not apply. */
 struct agent_confinement {
     bool has_deputy;
     struct err keeps_admin; /* why it has not dropped CAP_NET_ADMIN */
