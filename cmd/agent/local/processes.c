@@ -13,7 +13,7 @@
 
 static const char *release_of(const struct predecessor *x)
 {
-    return *x->release ? x->release : "unknown";
+    return *x->release ? x->release : "0.7.0 or earlier";
 }
 
 static void write_process(struct json_writer *w, pid_t pid, const char *name, const char *release,

@@ -38,7 +38,6 @@
 #define MOVE_POLL_MS 10
 #define PAUSED_MS    1000  /* a timer that is so late shows that this process has stood still */
 #define STOPPING_MS  60000 /* for an agent that is stopping; less than the unit has for a start */
-#define VERSION_MS   2000  /* for the successor's program to print its release */
 
 enum {
     NOTE_LISTENER = 1,
@@ -82,8 +81,7 @@ struct handover {
     enum state state;
     bool is_stopping; /* this agent, from the request on */
     bool is_unit_over, is_successor_captured;
-    bool asks_to_replace, knows_release, is_too_old; /* of the successor */
-    struct offload *asking;                          /* for its release */
+    bool asks_to_replace, is_too_old; /* of the successor */
 };
 
 struct packet {
@@ -415,7 +413,7 @@ static void forget_predecessor(struct handover *h, size_t i)
         predecessor_callers_forget(&h->predecessor_callers[i], proxy_plaintext(h->agent->proxy),
                                    loop_wall_ms(h->agent->loop));
     predecessor_drain_done(&h->drains[i]);
-    predecessor_done(&h->about[i]);
+    h->about[i] = (struct predecessor){0};
     watch_close(&h->predecessors[i]);
     h->unconfirmed[i] = 0;
     crash_record_report();
@@ -517,8 +515,9 @@ void handover_serving(struct handover *h, struct report *report)
         if (h->predecessors[i].fd < 0)
             continue;
         watch_want(&h->predecessors[i], true, false);
-        predecessor_init(&h->about[i], a->loop, h->predecessors[i].fd);
+        predecessor_init(&h->about[i], h->predecessors[i].fd);
     }
+    send_to_predecessors(h, STR("version"));
     send_to_predecessors(h, STR("callers"));
 }
 
@@ -778,8 +777,6 @@ static void lose_successor(struct handover *h)
     }
     crash_record_report();
     watch_close(&h->successor);
-    offload_cancel(h->asking);
-    h->asking = NULL;
     if (h->is_unit_over && !h->is_stopping) { /* a second request would cut the drain short */
         h->hooks->stop(a->owner);
         return;
@@ -822,25 +819,6 @@ static void greet_successor(struct handover *h)
     send_reply(h, h->successor.fd, expects_successor(h),
                master_is_running() ? "restart its unit instead"
                                    : "stop it first, or take over from it by --replace");
-}
-
-static void on_release_known(void *owner, void *data, const struct err *failure)
-{
-    struct handover *h = owner;
-
-    h->asking = NULL;
-    h->is_too_old = !failure && successor_version_is_too_old(str_from(data), oldest_successor(h));
-    greet_successor(h);
-}
-
-static void take_hello(struct handover *h, bool asks_to_replace)
-{
-    h->asks_to_replace = asks_to_replace;
-    if (h->knows_release || !expects_successor(h))
-        greet_successor(h);
-    else if (!h->asking)
-        h->asking =
-            successor_ask_version(h->agent->loop, h->successor.fd, VERSION_MS, on_release_known, h);
 }
 
 static void retire(struct handover *h)
@@ -891,10 +869,10 @@ static void serve_successor(struct handover *h, const struct packet *p)
     if (is_command(p, "await", &rest)) {
         send_reply(h, h->successor.fd, await(h), "it has no successor to wait for");
     } else if (is_command(p, "release", &rest)) {
-        h->knows_release = true;
         h->is_too_old = successor_version_is_too_old(rest, oldest_successor(h));
     } else if (is_command(p, "hello", &rest)) {
-        take_hello(h, str_eq(rest, STR("replace")));
+        h->asks_to_replace = str_eq(rest, STR("replace"));
+        greet_successor(h);
     } else if (is_command(p, "take", &rest) && (h->state == ALONE || h->state == EXPECTING)) {
         if (hand_over(h))
             lose_successor(h);
@@ -922,6 +900,8 @@ static void serve_successor(struct handover *h, const struct packet *p)
         predecessor_end_serve(h->agent, rest);
     } else if (is_command(p, "activity", &rest) && h->state == REPLACED) {
         send_activity(h);
+    } else if (is_command(p, "version", &rest)) {
+        (void)send_packet(h->successor.fd, STR("version " WEFT_VERSION), NULL, 0, MSG_DONTWAIT);
     } else if (is_command(p, "callers", &rest)) {
         h->callers_sent = 0;
     }
@@ -949,7 +929,7 @@ static void accept_successor(struct handover *h)
     }
     (void)setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &wait,
                      sizeof(wait)); /* do not block on a hung successor */
-    h->knows_release = h->is_too_old = false;
+    h->is_too_old = successor_version_is_too_old(STR(SUCCESSOR_SILENT), oldest_successor(h));
     watch_init(&h->successor, &h->task, fd, NOTE_SUCCESSOR, 0);
     watch_want(&h->successor, true, false);
 }
@@ -1011,6 +991,8 @@ static void read_predecessors(struct handover *h)
                 predecessor_drain_read(&h->drains[i], rest);
             else if (is_command(p, "activity", &rest))
                 predecessor_read_activity(&h->about[i], rest);
+            else if (is_command(p, "version", &rest))
+                predecessor_read_release(&h->about[i], rest);
             else if (h->unconfirmed[i] > 0)
                 h->unconfirmed[i]--;
         }
@@ -1089,7 +1071,6 @@ void handover_free(struct handover *h)
     timer_stop(&h->sync_timer);
     timer_stop(&h->overdue_timer);
     timer_stop(&h->move_timer);
-    offload_cancel(h->asking);
     problem_clear(&h->overdue);
     task_forget(&h->task);
     buf_done(&h->tickets);

@@ -18,7 +18,8 @@
  *     callers   ->   sends all "callers" again (predecessor_callers.h)
  *     drain     ->   takes this step of `weft drain` at a port (predecessor_drain.h)
  *     end       ->   closes the connections to a name whose role is lost (likewise)
- *     activity  ->   replies whether it has requests in progress (predecessor.h)
+ *     version   ->   replies with its release (predecessor.h)
+ *     activity  ->   replies whether it has requests in progress (likewise)
  *     (end)     ->   drains and ends, since no stop or new rule could reach it any more
  *
  * Each "yes", "state" and "unsaved" carries the files that the disk has not taken (unsaved.h).

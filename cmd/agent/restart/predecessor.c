@@ -2,38 +2,22 @@
 
 #include <sys/socket.h>
 
-#include "cmd/agent/restart/successor.h"
 #include "mesh/os/unix_socket.h"
 #include "proxy/worker/activity.h"
 
-#define VERSION_MS 30000
-
-static void on_version(void *owner, void *data, const struct err *failure)
-{
-    struct predecessor *p = owner;
-    struct str text = failure ? STR_NONE : str_from(data), name, release;
-
-    p->asking = NULL;
-    if (str_cut(&text, ' ', &name) && str_next(&text, ' ', &release))
-        str_fit(p->release, sizeof(p->release), str_trim(release));
-}
-
-void predecessor_init(struct predecessor *p, struct loop *l, int fd)
+void predecessor_init(struct predecessor *p, int fd)
 {
     struct ucred who;
     struct err ignored;
 
-    predecessor_done(p);
-    if (unix_peer(fd, &who, &ignored) || who.pid <= 1)
-        return;
-    p->pid = who.pid;
-    p->asking = successor_ask_version(l, fd, VERSION_MS, on_version, p);
+    *p = (struct predecessor){0};
+    if (unix_peer(fd, &who, &ignored) == 0 && who.pid > 1)
+        p->pid = who.pid;
 }
 
-void predecessor_done(struct predecessor *p)
+void predecessor_read_release(struct predecessor *p, struct str text)
 {
-    offload_cancel(p->asking);
-    *p = (struct predecessor){0};
+    str_fit(p->release, sizeof(p->release), text);
 }
 
 unsigned predecessor_activity(struct predecessor *p, int64_t now_ms)

@@ -20,6 +20,7 @@ SUCCESSOR = r"""
 import socket, sys
 s = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)  # takes all over, and dies
 s.connect(sys.argv[1])
+s.send(b"release weft 0.7.0")
 for word in (b"hello replace", b"take"):
     s.send(word)
     while (socket.recv_fds(s, 65536, 64)[0]) != b"yes":
