@@ -1,9 +1,12 @@
 #include "mesh/os/netlink.h"
 
 #include <errno.h>
+#include <linux/rtnetlink.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
+
+#include "mesh/os/deputy.h"
 
 #define DATAGRAM_BYTES 32768u /* the most that the kernel puts into one */
 
@@ -203,6 +206,27 @@ int nl_open(int protocol, bool blocks, uint32_t groups)
     return fail(error);
 }
 
+/* Without an address, the kernel would also check the capabilities of the socket's creator. */
+int nl_send_to_kernel(int fd, const void *bytes, size_t size)
+{
+    const struct sockaddr_nl to = {.nl_family = AF_NETLINK};
+
+    return sendto(fd, bytes, size, 0, (const struct sockaddr *)&to, sizeof(to)) < 0 ? -1 : 0;
+}
+
+/* rtnetlink numbers its types in groups of four. Those of netfilter begin at 256. */
+static bool is_route_query(uint16_t type)
+{
+    return type <= UINT8_MAX && type % 4 == RTM_GETLINK % 4;
+}
+
+int nl_send(int fd, const struct nlmsghdr *h)
+{
+    if (deputy_pid() && !is_route_query(h->nlmsg_type))
+        return deputy_call(DEPUTY_SEND, fd, 0, (struct str){(const char *)h, h->nlmsg_len}, NULL);
+    return send(fd, h, h->nlmsg_len, 0) < 0 ? -1 : 0;
+}
+
 int nl_request(int fd, const struct nlmsghdr *h, nl_message_fn *each, void *arg)
 {
     bool has_end = (h->nlmsg_flags & NLM_F_ACK) || (h->nlmsg_flags & NLM_F_DUMP) == NLM_F_DUMP;
@@ -211,7 +235,7 @@ int nl_request(int fd, const struct nlmsghdr *h, nl_message_fn *each, void *arg)
         char bytes[DATAGRAM_BYTES];
     } reply;
 
-    if (send(fd, h, h->nlmsg_len, 0) < 0)
+    if (nl_send(fd, h))
         return -1;
     for (;;) {
         ssize_t n = recv(fd, &reply, sizeof(reply), MSG_TRUNC);

@@ -56,6 +56,12 @@ int nl_each_message(const void *datagram, size_t size, nl_message_fn *each, void
 /* Return a socket that is closed on exec, or -1. `groups` are the events that it receives. */
 int nl_open(int protocol, bool blocks, uint32_t groups) MUST_USE;
 
+/* Send one message about routes or netfilter, by the deputy if there is one and the message needs
+ * CAP_NET_ADMIN (deputy.h). Returns 0 or -1. */
+int nl_send(int fd, const struct nlmsghdr *h);
+/* Send with this process's capabilities, whoever has opened the socket. Returns 0 or -1. */
+int nl_send_to_kernel(int fd, const void *bytes, size_t size);
+
 /* Send a request and pass its replies to `each`. Replies with another sequence number are skipped.
  * Returns 0 or -1. */
 int nl_request(int fd, const struct nlmsghdr *h, nl_message_fn *each, void *arg);

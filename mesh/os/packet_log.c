@@ -8,6 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "mesh/os/deputy.h"
 #include "mesh/os/netlink.h"
 #include "mesh/os/syn_queue.h"
 
@@ -46,12 +47,12 @@ static int configure(int fd, uint16_t group)
 
 int packet_log_open(uint16_t group, struct err *err)
 {
-    int fd = nl_open(NETLINK_NETFILTER, false, 0), bytes = BUFFER_BYTES, on = 1;
+    int fd = nl_open(NETLINK_NETFILTER, false, 0), on = 1;
 
     if (fd < 0)
         return err_errno(err, ERR_UNSUPPORTED, "socket NETLINK_NETFILTER");
     /* Without these, more of a burst is lost. */
-    (void)setsockopt(fd, SOL_SOCKET, SO_RCVBUFFORCE, &bytes, sizeof(bytes));
+    (void)deputy_force_buffer(fd, BUFFER_BYTES);
     (void)setsockopt(fd, SOL_NETLINK, NETLINK_NO_ENOBUFS, &on, sizeof(on));
     if (configure(fd, group) == 0)
         return fd;

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "mesh/base/uninitialized.h"
+#include "mesh/os/deputy.h"
 #include "mesh/os/netlink.h"
 #include "mesh/os/sockdiag_queue.h"
 
@@ -25,8 +26,14 @@ struct request {
 
 struct visitor {
     sockdiag_fn *each;
+    sockdiag_marked_fn *each_marked;
     void *arg;
     struct sockdiag_queue *queue; /* of a listener; NULL: not wanted */
+};
+
+struct marked_socket {
+    struct sockdiag_socket socket;
+    uint32_t mark;
 };
 
 static int fail(const char *call, struct err *err)
@@ -70,14 +77,15 @@ static struct addr decode_address(uint8_t family, const uint32_t *ip, uint16_t p
 
 static int decode_attribute(const struct nlattr *attr, void *arg)
 {
-    struct sockdiag_socket *s = arg;
+    struct marked_socket *found = arg;
+    struct sockdiag_socket *s = &found->socket;
     uint16_t type = nl_type(attr), size = nl_size(attr);
     struct inet_diag_sockopt options;
 
     if (type == INET_DIAG_CGROUP_ID && size == sizeof(uint64_t)) {
         s->cgroup_id = nl_u64(attr);
     } else if (type == INET_DIAG_MARK && size == sizeof(uint32_t)) {
-        s->mark = nl_u32(attr);
+        found->mark = nl_u32(attr);
     } else if (type == INET_DIAG_SHUTDOWN && size > 0) {
         s->read_shutdown = nl_u8(attr) & RCV_SHUTDOWN ? SOCKDIAG_YES : SOCKDIAG_NO;
     } else if (type == INET_DIAG_SOCKOPT && size >= sizeof(options)) {
@@ -91,11 +99,12 @@ static int decode_socket(const struct nlmsghdr *h, void *arg)
 {
     const struct inet_diag_msg *m = nl_body(h);
     const struct visitor *v = arg;
-    struct sockdiag_socket s;
+    struct marked_socket found = {0};
+    struct sockdiag_socket *s = &found.socket;
 
     if (h->nlmsg_type != SOCK_DIAG_BY_FAMILY || nl_body_size(h) < sizeof(*m))
         return NL_MORE;
-    s = (struct sockdiag_socket){
+    *s = (struct sockdiag_socket){
         .local = decode_address(m->idiag_family, m->id.idiag_src, m->id.idiag_sport),
         .remote = decode_address(m->idiag_family, m->id.idiag_dst, m->id.idiag_dport),
         .state = m->idiag_state,
@@ -104,12 +113,14 @@ static int decode_socket(const struct nlmsghdr *h, void *arg)
         .inode = m->idiag_inode,
         .key.family = m->idiag_family,
     };
-    memcpy(s.key.id, &m->id, sizeof(s.key.id));
-    (void)nl_each_attribute(h, sizeof(*m), decode_attribute, &s); /* the callback never fails */
-    if (v->queue && s.state == TCP_LISTEN)
-        *v->queue = (struct sockdiag_queue){s.inode, m->idiag_rqueue, m->idiag_wqueue};
+    memcpy(s->key.id, &m->id, sizeof(s->key.id));
+    (void)nl_each_attribute(h, sizeof(*m), decode_attribute, &found); /* the callback never fails */
+    if (v->queue && s->state == TCP_LISTEN)
+        *v->queue = (struct sockdiag_queue){s->inode, m->idiag_rqueue, m->idiag_wqueue};
     if (v->each)
-        v->each(&s, v->arg);
+        v->each(s, v->arg);
+    if (v->each_marked)
+        v->each_marked(s, found.mark, v->arg);
     return NL_MORE;
 }
 
@@ -125,6 +136,32 @@ static struct request request_of(uint16_t type, uint16_t flags, uint8_t family)
     };
 }
 
+static ssize_t write_request(int fd, const struct request *r, bool needs_capability)
+{
+    if (needs_capability && deputy_pid())
+        return deputy_call(DEPUTY_SEND, fd, 0, (struct str){(const char *)r, sizeof(*r)}, NULL);
+    return write(fd, r, sizeof(*r));
+}
+
+/* The kernel writes the next part of a dump while one is read, with the reader's capabilities. */
+static ssize_t read_response(int fd, char out[RESPONSE_BYTES], bool has_marks)
+{
+    struct buf reply;
+    int rc, error;
+
+    if (!has_marks || !deputy_pid())
+        return read(fd, out, RESPONSE_BYTES);
+    buf_init(&reply, RESPONSE_BYTES);
+    rc = deputy_call(DEPUTY_RECEIVE, fd, 0, STR_NONE, &reply);
+    error = errno;
+    if (reply.n > 0)
+        memcpy(out, reply.p, reply.n);
+    rc = rc < 0 ? -1 : (int)reply.n;
+    buf_done(&reply);
+    errno = error;
+    return rc;
+}
+
 /* Send a request and pass on the sockets of its response. Returns 0, the error number with which
  * the kernel refuses, or -1. The socket is closed whenever part of a response may be left in it. */
 static int exchange(struct sockdiag *d, struct request *r, struct visitor v, struct err *err)
@@ -136,10 +173,10 @@ static int exchange(struct sockdiag *d, struct request *r, struct visitor v, str
     if (sockdiag_open(d, err))
         return -1;
     r->head.nlmsg_seq = ++d->sequence;
-    if (write(d->fd, r, sizeof(*r)) < 0)
+    if (write_request(d->fd, r, v.each_marked || r->head.nlmsg_type == SOCK_DESTROY) < 0)
         return fail("write to NETLINK_SOCK_DIAG", err);
     do {
-        ssize_t n = read(d->fd, response, sizeof(response));
+        ssize_t n = read_response(d->fd, response, v.each_marked);
 
         if (n < 0) {
             sockdiag_close(d);
@@ -162,8 +199,7 @@ static int check_result(int result, const char *request, struct err *err)
     return fail(request, err);
 }
 
-int sockdiag_list(struct sockdiag *d, uint32_t states, sockdiag_fn *each, void *arg,
-                  struct err *err)
+static int list_all(struct sockdiag *d, uint32_t states, struct visitor v, struct err *err)
 {
     static const uint8_t families[] = {AF_INET, AF_INET6};
 
@@ -171,31 +207,51 @@ int sockdiag_list(struct sockdiag *d, uint32_t states, sockdiag_fn *each, void *
         struct request r = request_of(SOCK_DIAG_BY_FAMILY, NLM_F_DUMP, families[i]);
 
         r.body.idiag_states = states;
-        if (check_result(exchange(d, &r, (struct visitor){.each = each, .arg = arg}, err),
-                         "SOCK_DIAG_BY_FAMILY", err))
+        if (check_result(exchange(d, &r, v, err), "SOCK_DIAG_BY_FAMILY", err))
             return -1;
     }
     return 0;
 }
 
-static void copy_socket(const struct sockdiag_socket *s, void *out)
+int sockdiag_list(struct sockdiag *d, uint32_t states, sockdiag_fn *each, void *arg,
+                  struct err *err)
 {
-    *(struct sockdiag_socket *)out = *s;
+    return list_all(d, states, (struct visitor){.each = each, .arg = arg}, err);
 }
 
-/* ESTALE means that another socket has the addresses now. */
-static int find_one(struct sockdiag *d, struct request *r, struct sockdiag_socket *out,
-                    struct err *err)
+int sockdiag_list_marked(struct sockdiag *d, uint32_t states, sockdiag_marked_fn *each, void *arg,
+                         struct err *err)
 {
-    struct sockdiag_socket s = {0};
-    int result = exchange(d, r, (struct visitor){.each = copy_socket, .arg = &s}, err);
+    return list_all(d, states, (struct visitor){.each_marked = each, .arg = arg}, err);
+}
+
+static void copy_socket(const struct sockdiag_socket *s, void *out)
+{
+    *(struct marked_socket *)out = (struct marked_socket){*s, 0};
+}
+
+static void copy_marked(const struct sockdiag_socket *s, uint32_t mark, void *out)
+{
+    *(struct marked_socket *)out = (struct marked_socket){*s, mark};
+}
+
+/* `mark` may be NULL. ESTALE means that another socket has the addresses now. */
+static int find_one(struct sockdiag *d, struct request *r, struct sockdiag_socket *out,
+                    uint32_t *mark, struct err *err)
+{
+    struct marked_socket found = {0};
+    const struct visitor plain = {.each = copy_socket, .arg = &found};
+    const struct visitor marked = {.each_marked = copy_marked, .arg = &found};
+    int result = exchange(d, r, mark ? marked : plain, err);
 
     if (result != ENOENT && result != ESTALE && check_result(result, "SOCK_DIAG_BY_FAMILY", err))
         return -1;
     /* Where no connection matches, the kernel falls back to the listener of the local port. */
-    if (!s.key.family || s.remote.port != ntohs(r->body.id.idiag_dport))
+    if (!found.socket.key.family || found.socket.remote.port != ntohs(r->body.id.idiag_dport))
         return 0;
-    *out = s;
+    *out = found.socket;
+    if (mark)
+        *mark = found.mark;
     return 1;
 }
 
@@ -219,7 +275,15 @@ int sockdiag_find(struct sockdiag *d, const struct addr *local, const struct add
 {
     struct request r = lookup_of(local, remote, device);
 
-    return remote->port ? find_one(d, &r, out, err) : 0;
+    return remote->port ? find_one(d, &r, out, NULL, err) : 0;
+}
+
+int sockdiag_find_marked(struct sockdiag *d, const struct addr *local, const struct addr *remote,
+                         struct sockdiag_socket *out, uint32_t *mark, struct err *err)
+{
+    struct request r = lookup_of(local, remote, 0);
+
+    return remote->port ? find_one(d, &r, out, mark, err) : 0;
 }
 
 /* No connection has the remote address 0. */
@@ -247,7 +311,7 @@ int sockdiag_refresh(struct sockdiag *d, const struct sockdiag_socket *s,
     struct request r = request_of(SOCK_DIAG_BY_FAMILY, 0, s->key.family);
 
     memcpy(&r.body.id, s->key.id, sizeof(r.body.id));
-    return find_one(d, &r, out, err);
+    return find_one(d, &r, out, NULL, err);
 }
 
 int sockdiag_destroy(struct sockdiag *d, const struct sockdiag_socket *s, struct err *err)

@@ -32,7 +32,6 @@ struct sockdiag_socket {
     uint8_t state;             /* TCP_ESTABLISHED, TCP_LISTEN, ... */
     uint32_t uid;
     uint32_t device;                  /* index of the interface that it is bound to, or 0 */
-    uint32_t mark;                    /* SO_MARK; always 0 without CAP_NET_ADMIN */
     uint32_t inode;                   /* 0: no process has the socket open */
     uint64_t cgroup_id;               /* 0: unknown */
     enum sockdiag_flag transparent;   /* IP_TRANSPARENT is set */
@@ -46,6 +45,9 @@ struct sockdiag_socket {
 /* Called once for each socket. It must not use the struct sockdiag that lists. */
 typedef void sockdiag_fn(const struct sockdiag_socket *s, void *arg);
 
+/* The same with its SO_MARK. */
+typedef void sockdiag_marked_fn(const struct sockdiag_socket *s, uint32_t mark, void *arg);
+
 /* Open the netlink socket now, to learn early whether that is possible. */
 int sockdiag_open(struct sockdiag *d, struct err *err) MUST_USE;
 void sockdiag_close(struct sockdiag *d);
@@ -58,6 +60,13 @@ int sockdiag_list(struct sockdiag *d, uint32_t states, sockdiag_fn *each, void *
  * that the socket is bound to, or 0. Returns 1 if it is found, 0 if there is none, or -1. */
 int sockdiag_find(struct sockdiag *d, const struct addr *local, const struct addr *remote,
                   uint32_t device, struct sockdiag_socket *out, struct err *err) MUST_USE;
+
+/* The same two with marks. The kernel shows these only to CAP_NET_ADMIN, so the deputy reads if there
+ * is one (deputy.h). Without both, all marks are 0. */
+int sockdiag_list_marked(struct sockdiag *d, uint32_t states, sockdiag_marked_fn *each, void *arg,
+                         struct err *err) MUST_USE;
+int sockdiag_find_marked(struct sockdiag *d, const struct addr *local, const struct addr *remote,
+                         struct sockdiag_socket *out, uint32_t *mark, struct err *err) MUST_USE;
 
 /* Would a connection to `at` find a listening socket? Returns 1, 0 or -1. */
 int sockdiag_has_listener(struct sockdiag *d, const struct addr *at, struct err *err) MUST_USE;

@@ -8,6 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "mesh/os/deputy.h"
 #include "mesh/os/netlink.h"
 
 #define COPY_BYTES    64u /* the longest IPv4 header, and two ports */
@@ -53,7 +54,7 @@ static int configure(int fd, uint16_t number)
     nl_add_u32(&r.head, NFQA_CFG_QUEUE_MAXLEN, htonl(QUEUE_PACKETS));
     nl_add_u32(&r.head, NFQA_CFG_FLAGS, htonl(NFQA_CFG_F_FAIL_OPEN));
     nl_add_u32(&r.head, NFQA_CFG_MASK, htonl(NFQA_CFG_F_FAIL_OPEN));
-    if (send(fd, &r, r.head.nlmsg_len, 0) < 0)
+    if (nl_send(fd, &r.head))
         return errno;
     if (recv(fd, &m, sizeof(m), MSG_PEEK) < (ssize_t)NLMSG_LENGTH(sizeof(struct nlmsgerr)) ||
         m.head.nlmsg_type != NLMSG_ERROR)
@@ -64,12 +65,12 @@ static int configure(int fd, uint16_t number)
 int syn_queue_open(struct syn_queue *q, uint16_t number, struct err *err)
 {
     int fd = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC | SOCK_NONBLOCK, NETLINK_NETFILTER);
-    int bytes = BUFFER_BYTES, on = 1, error;
+    int on = 1, error;
 
     if (fd < 0)
         return err_errno(err, ERR_UNSUPPORTED, "socket NETLINK_NETFILTER");
     /* Without these, a burst passes the queue sooner. */
-    (void)setsockopt(fd, SOL_SOCKET, SO_RCVBUFFORCE, &bytes, sizeof(bytes));
+    (void)deputy_force_buffer(fd, BUFFER_BYTES);
     (void)setsockopt(fd, SOL_NETLINK, NETLINK_NO_ENOBUFS, &on, sizeof(on));
     error = configure(fd, number);
     if (error) {
@@ -142,5 +143,5 @@ void syn_queue_answer(const struct syn_queue *q, uint32_t id, enum syn_verdict v
     nl_add(&r.head, NFQA_VERDICT_HDR, sizeof(verdict), &verdict);
     if (v == SYN_MARK)
         nl_add_u32(&r.head, NFQA_MARK, htonl(mark));
-    (void)send(q->fd, &r, r.head.nlmsg_len, 0); /* if it fails, the client retransmits */
+    (void)nl_send(q->fd, &r.head); /* if it fails, the client retransmits */
 }

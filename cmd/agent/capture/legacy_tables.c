@@ -13,6 +13,7 @@
 #include <linux/netfilter_ipv6/ip6_tables.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/os/deputy.h"
 #include "mesh/os/file.h"
 
 #define NAMES_BYTES 4096u
@@ -104,10 +105,10 @@ static int read_table(int fd, uint8_t family, const char *table, const struct ta
     struct ipt_getinfo summary = {0};
     struct legacy_table t = {.name = table, .family = family};
     struct ipt_get_entries *request;
-    socklen_t size = sizeof(summary);
+    size_t size;
 
     str_fit(summary.name, sizeof(summary.name), str_from(own_name(table)));
-    if (getsockopt(fd, level, IPT_SO_GET_INFO, &summary, &size) < 0)
+    if (deputy_getsockopt(fd, level, IPT_SO_GET_INFO, &summary, sizeof(summary)) < 0)
         return errno == ENOENT || errno == ENOPROTOOPT ? 0 : errno;
     t.hooks = summary.valid_hooks;
     t.bytes = summary.size;
@@ -117,12 +118,12 @@ static int read_table(int fd, uint8_t family, const char *table, const struct ta
         r->each(&t, r->arg);
         return 0;
     }
-    size = (socklen_t)(sizeof(*request) + summary.size);
+    size = sizeof(*request) + summary.size;
     request = mem_zalloc(size);
     memcpy(request->name, summary.name, sizeof(request->name));
     request->size = summary.size;
     t.entries = (struct str){(const char *)request->entrytable, summary.size};
-    if (getsockopt(fd, level, IPT_SO_GET_ENTRIES, request, &size) == 0) {
+    if (deputy_getsockopt(fd, level, IPT_SO_GET_ENTRIES, request, size) == 0) {
         clear_counters(family, (char *)request->entrytable, summary.size);
         r->each(&t, r->arg);
     } else {

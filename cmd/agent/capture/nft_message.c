@@ -7,6 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "mesh/os/deputy.h"
 #include "mesh/os/netlink.h"
 
 #define DATAGRAM_BYTES (64u << 10) /* the kernel fills at most 32 KiB of a dump at a time */
@@ -146,13 +147,21 @@ void nft_socket_keep(void)
     keeps_socket = true;
 }
 
-int nft_socket_subscribe(unsigned group)
+int nft_socket_join(int fd, unsigned group)
 {
     const struct sockaddr_nl groups = {.nl_family = AF_NETLINK, .nl_groups = BIT(group - 1)};
+
+    if (deputy_pid())
+        return deputy_call(DEPUTY_SUBSCRIBE, fd, (int)group, STR_NONE, NULL);
+    return bind(fd, (const struct sockaddr *)&groups, sizeof(groups));
+}
+
+int nft_socket_subscribe(unsigned group)
+{
     struct err ignored;
     int fd = nft_socket_open(&ignored);
 
-    if (fd < 0 || bind(fd, (const struct sockaddr *)&groups, sizeof(groups)) == 0)
+    if (fd < 0 || nft_socket_join(fd, group) == 0)
         return fd;
     (void)close(fd); /* nothing was sent */
     return -1;
@@ -215,7 +224,7 @@ int nft_send_batch(int fd, struct str batch, uint32_t *refused)
     (void)read_acknowledgements(fd, refused);
     *refused = 0;
     grow_send_buffer(fd, batch.n);
-    if (send(fd, batch.p, batch.n, 0) < 0)
+    if (nl_send_to_kernel(fd, batch.p, batch.n))
         return errno;
     return read_acknowledgements(fd, refused);
 }
@@ -236,7 +245,7 @@ int nft_query(int fd, const struct nft_message *request, struct buf *out)
     bool is_dump = request->header.nlmsg_flags & NLM_F_DUMP;
     int interrupted = 0;
 
-    if (send(fd, request->room, request->header.nlmsg_len, 0) < 0)
+    if (nl_send(fd, &request->header))
         return errno;
     do {
         ssize_t n = recv(fd, room, sizeof(room), MSG_DONTWAIT);

@@ -54,6 +54,7 @@ void nft_socket_return(int fd);
 void nft_socket_keep(void);
 /* A descriptor that receives the events of a group, an NFNLGRP_*; or -1. */
 int nft_socket_subscribe(unsigned group) MUST_USE;
+int nft_socket_join(int fd, unsigned group) MUST_USE; /* its second step; 0 or -1 */
 
 /* Sends a batch whose first message asks for an acknowledgement. Returns 0, or the errno of the
  * first refusal with the sequence number of its message in *refused (0: the batch as a whole). */

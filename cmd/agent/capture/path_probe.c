@@ -1,7 +1,6 @@
 #include "cmd/agent/capture/path_probe.h"
 
 #include <errno.h>
-#include <linux/filter.h>
 #include <linux/sock_diag.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -9,13 +8,13 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "mesh/os/tcp_filter.h"
+
 /* Source ports for the address of another host. A probe must not have the addresses and ports of a
  * real connection, and neither kernels nor rresvport() hand these out. */
 #define FOREIGN_PORT_FIRST 128u
 #define FOREIGN_PORT_COUNT 384u
 #define FOREIGN_PORT_TRIES 16u
-
-#define TCP_FLAGS_OFFSET 13
 
 static int new_socket(uint8_t family, int type)
 {
@@ -54,24 +53,11 @@ static bool bind_foreign(int fd, struct addr from)
     return false;
 }
 
-static bool keep_only_resets(int fd)
-{
-    struct sock_filter code[] = {
-        BPF_STMT(BPF_LD | BPF_B | BPF_ABS, TCP_FLAGS_OFFSET),
-        BPF_JUMP(BPF_JMP | BPF_JSET | BPF_K, TH_RST, 0, 1),
-        BPF_STMT(BPF_RET | BPF_K, UINT32_MAX),
-        BPF_STMT(BPF_RET | BPF_K, 0),
-    };
-    const struct sock_fprog filter = {COUNT(code), code};
-
-    return setsockopt(fd, SOL_SOCKET, SO_ATTACH_FILTER, &filter, sizeof(filter)) == 0;
-}
-
 static bool prepare(int fd, const struct path *path)
 {
     if (path->mark && setsockopt(fd, SOL_SOCKET, SO_MARK, &path->mark, sizeof(path->mark)) < 0)
         return false;
-    if (path->datagram.n == 0 && !keep_only_resets(fd))
+    if (path->datagram.n == 0 && tcp_filter_attach(fd, TCP_FILTER_ALL))
         return false;
     if (path->is_from_host)
         return bind_to(fd, &path->from);

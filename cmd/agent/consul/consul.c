@@ -64,12 +64,13 @@ static int check_writer(struct consul *c, const struct serve_request *r, struct 
 {
     const struct agent_settings *s = &c->api.agent->settings;
     struct sockdiag_socket client;
-    const int found = sockdiag_find(&c->sockets, &r->peer, &r->local, 0, &client, err);
+    uint32_t mark = 0;
+    const int found = sockdiag_find_marked(&c->sockets, &r->peer, &r->local, &client, &mark, err);
 
     if (found < 0)
         return err_wrap(err, "the client's user is not known, which needs the module tcp_diag");
     /* A closed socket has the user 0, and one with the agent's mark relays somebody else. */
-    if (!found || client.inode == 0 || (client.mark & s->marks.own))
+    if (!found || client.inode == 0 || (mark & s->marks.own))
         return err_set(err, ERR_DENIED, "only programs in the network of this host may write");
     if (!may_write(s, client.uid))
         return err_set(err, ERR_DENIED,

@@ -26,11 +26,11 @@ struct loopback_count {
 };
 
 /* Only the caller's end of an open connection shows whose it is. Either end may close first. */
-static void count_loopback(const struct sockdiag_socket *s, void *arg)
+static void count_loopback(const struct sockdiag_socket *s, uint32_t mark, void *arg)
 {
     struct loopback_count *c = arg;
 
-    if (!addr_is_loopback(&s->local) || !addr_is_loopback(&s->remote) || (s->mark & c->own_mark))
+    if (!addr_is_loopback(&s->local) || !addr_is_loopback(&s->remote) || (mark & c->own_mark))
         return;
     if (s->state == TCP_ESTABLISHED)
         c->open += s->remote.port == c->port;
@@ -59,7 +59,8 @@ void deploy_warn_of_loopback(struct deploy *d, uint64_t passed)
     for (size_t i = 0; (s = deploy_each_service(d, &i));) {
         struct loopback_count c = {s->app.port, d->all->agent->settings.marks.own, 0, 0};
 
-        if (!runs_here(s) || sockdiag_list(&d->sockets, states, count_loopback, &c, &ignored))
+        if (!runs_here(s) ||
+            sockdiag_list_marked(&d->sockets, states, count_loopback, &c, &ignored))
             continue;
         if (c.open > 0 || c.closed >= count_own(s, passed) + CLOSED_MIN)
             buf_printf(&d->warnings,

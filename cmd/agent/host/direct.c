@@ -41,6 +41,20 @@ static void add_socket(const struct sockdiag_socket *s, void *arg)
     ARRAY_PUSH(all->list, all->count, all->room, *s);
 }
 
+struct established {
+    uint32_t own_mark;
+    struct tcp_sockets all, marked;
+};
+
+static void add_established(const struct sockdiag_socket *s, uint32_t mark, void *arg)
+{
+    struct established *e = arg;
+
+    add_socket(s, &e->all);
+    if (mark & e->own_mark)
+        add_socket(s, &e->marked);
+}
+
 /* Only the agent's sockets are transparent. Linux before 5.10 does not report that, and there the
  * user decides; a socket that no process has accepted yet has none, and is left alone. */
 static bool is_agents(const struct sockdiag_socket *s)
@@ -157,8 +171,8 @@ static bool is_local_bypass(const struct direct *d, const struct tcp_sockets *al
     const struct capture_inbound *port = port_of(d, s->remote.port);
     const struct sockdiag_socket *peer;
 
-    if (!port || !must_close(port) || is_agents(s) || (s->mark & d->mark) ||
-        addr_is_loopback(&s->remote) || is_listening(listeners, s->local.port))
+    if (!port || !must_close(port) || is_agents(s) || addr_is_loopback(&s->remote) ||
+        is_listening(listeners, s->local.port))
         return false;
     peer = find(all, &s->remote, &s->local);
     return peer ? !is_agents(peer) : local_address_exists(&s->remote);
@@ -166,23 +180,26 @@ static bool is_local_bypass(const struct direct *d, const struct tcp_sockets *al
 
 static void scan(struct direct *d, int64_t wall_ms)
 {
-    struct tcp_sockets open = {0}, all = {0}, listeners = {0}, found = {0};
+    struct established open = {.own_mark = d->mark};
+    struct tcp_sockets all = {0}, listeners = {0}, found = {0};
     struct err err;
 
     if (sockdiag_list(&d->table, SOCKDIAG_STATE(LISTEN), add_socket, &listeners, &err) ||
-        sockdiag_list(&d->table, SOCKDIAG_STATE(ESTABLISHED), add_socket, &open, &err) ||
+        sockdiag_list_marked(&d->table, SOCKDIAG_STATE(ESTABLISHED), add_established, &open,
+                             &err) ||
         sockdiag_list(&d->table, ~SOCKDIAG_STATE(LISTEN), add_socket, &all, &err)) {
         log_warn("connections from before the capture of their port are not known: %s", err.text);
-        open.count = 0;
+        open.all.count = 0;
     }
     sort(&all);
-    found.list = mem_array(open.count + d->open.count + 1, sizeof(*found.list));
+    sort(&open.marked);
+    found.list = mem_array(open.all.count + d->open.count + 1, sizeof(*found.list));
     for (size_t i = 0; i < d->open.count; i++)
         found.list[found.count++] = d->open.list[i];
-    for (size_t i = 0; i < open.count; i++) {
-        const struct sockdiag_socket *s = &open.list[i];
+    for (size_t i = 0; i < open.all.count; i++) {
+        const struct sockdiag_socket *s = &open.all.list[i];
 
-        if (is_local_bypass(d, &all, &listeners, s))
+        if (is_local_bypass(d, &all, &listeners, s) && !find(&open.marked, &s->local, &s->remote))
             (void)reset(d, s, s->remote.port);
         if (is_agents(s) || !port_of(d, s->local.port) ||
             !is_listening(&listeners, s->local.port) || is_from_here(&all, s) ||
@@ -193,7 +210,8 @@ static void scan(struct direct *d, int64_t wall_ms)
     }
     sort(&found);
     mem_free(listeners.list);
-    mem_free(open.list);
+    mem_free(open.all.list);
+    mem_free(open.marked.list);
     mem_free(all.list);
     mem_free(d->open.list);
     d->open = found;

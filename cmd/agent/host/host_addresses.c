@@ -87,12 +87,12 @@ struct lost_search {
     struct sockdiag remover; /* the table that lists cannot be used meanwhile */
 };
 
-static void reset_connection(const struct sockdiag_socket *s, void *arg)
+static void reset_connection(const struct sockdiag_socket *s, uint32_t mark, void *arg)
 {
     struct lost_search *search = arg;
     struct err ignored; /* it ends by a timeout */
 
-    if (s->mark == search->mark && addr_same_ip(&s->local, search->lost))
+    if (mark == search->mark && addr_same_ip(&s->local, search->lost))
         (void)!sockdiag_destroy(&search->remover, s, &ignored);
 }
 
@@ -138,7 +138,7 @@ void host_addresses_reset_connections(const struct addr *lost, uint32_t mark)
     struct err ignored; /* they end by a timeout */
 
     if (mark)
-        (void)!sockdiag_list(&table, states, reset_connection, &search, &ignored);
+        (void)!sockdiag_list_marked(&table, states, reset_connection, &search, &ignored);
     else
         reset_own_descriptors(lost);
     sockdiag_close(&table);

@@ -12,6 +12,7 @@
 #include <linux/netfilter/nfnetlink.h>
 
 #include "cmd/agent/capture/nft_message.h"
+#include "mesh/os/deputy.h"
 #include "mesh/os/file.h"
 
 #define PROTOCOL_VERSION 6u /* every kernel accepts it */
@@ -32,12 +33,11 @@ static const struct set_type {
 static bool find_name(struct ip_set_req_get_set *request)
 {
     int fd = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-    socklen_t size = sizeof(*request);
     bool is_found;
 
     if (fd < 0)
         return false;
-    is_found = getsockopt(fd, IPPROTO_IP, SO_IP_SET, request, &size) == 0;
+    is_found = deputy_getsockopt(fd, IPPROTO_IP, SO_IP_SET, request, sizeof(*request)) == 0;
     (void)close(fd); /* nothing was sent */
     return is_found;
 }

@@ -225,7 +225,9 @@ SIMULATED(generation_follow);
 #ifdef SOCKDIAG_STATE
 SIMULATED(sockdiag_features);
 SIMULATED(sockdiag_list);
+SIMULATED(sockdiag_list_marked);
 SIMULATED(sockdiag_find);
+SIMULATED(sockdiag_find_marked);
 SIMULATED(sockdiag_refresh);
 SIMULATED(sockdiag_has_listener);
 SIMULATED(sockdiag_read_queue);

@@ -22,7 +22,6 @@ static struct sockdiag_socket describe(const struct socket *s)
         .local = s->local,
         .remote = s->remote,
         .state = socket_tcp_state(s),
-        .mark = (uint32_t)s->options.mark,
         .inode = s->description.owner ? s->inode : 0,
         .transparent = s->options.is_transparent ? SOCKDIAG_YES : SOCKDIAG_NO,
         .read_shutdown = s->has_eof || s->is_closed ? SOCKDIAG_YES : SOCKDIAG_NO};
@@ -43,14 +42,32 @@ struct sockdiag_features sim_sockdiag_features(void)
     return (struct sockdiag_features){true, true, true};
 }
 
+static bool is_listed(const struct socket *s, uint32_t states)
+{
+    return s->domain == AF_INET && s->type == SOCK_STREAM && (states & BIT(socket_tcp_state(s)));
+}
+
 int sim_sockdiag_list(struct sockdiag *d, uint32_t states, sockdiag_fn *each, void *arg,
                       struct err *err)
 {
     EACH_LINKED (struct socket, s, &current->process->host->sockets) {
-        if (s->domain == AF_INET && s->type == SOCK_STREAM && (states & BIT(socket_tcp_state(s)))) {
+        if (is_listed(s, states)) {
             const struct sockdiag_socket found = describe(s);
 
             each(&found, arg);
+        }
+    }
+    return 0;
+}
+
+int sim_sockdiag_list_marked(struct sockdiag *d, uint32_t states, sockdiag_marked_fn *each,
+                             void *arg, struct err *err)
+{
+    EACH_LINKED (struct socket, s, &current->process->host->sockets) {
+        if (is_listed(s, states)) {
+            const struct sockdiag_socket found = describe(s);
+
+            each(&found, (uint32_t)s->options.mark, arg);
         }
     }
     return 0;
@@ -64,6 +81,17 @@ int sim_sockdiag_find(struct sockdiag *d, const struct addr *local, const struct
     if (s)
         *out = describe(s);
     return s != NULL;
+}
+
+int sim_sockdiag_find_marked(struct sockdiag *d, const struct addr *local,
+                             const struct addr *remote, struct sockdiag_socket *out, uint32_t *mark,
+                             struct err *err)
+{
+    const struct socket *s = find(local, remote);
+
+    if (s)
+        *mark = (uint32_t)s->options.mark;
+    return sim_sockdiag_find(d, local, remote, 0, out, err);
 }
 
 int sim_sockdiag_refresh(struct sockdiag *d, const struct sockdiag_socket *s,
