@@ -4,40 +4,40 @@
 #include <fcntl.h>
 #include <linux/netfilter/nfnetlink.h>
 #include <poll.h>
-#include <stdio.h>
+#include <sched.h>
+#include <signal.h>
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "cmd/agent/capture/keeper.h"
 #include "cmd/agent/capture/nft.h"
+#include "cmd/agent/capture/nft_change.h"
 #include "cmd/agent/capture/nft_message.h"
 #include "cmd/agent/capture/nft_script.h"
 #include "cmd/agent/capture/xtables.h"
 #include "mesh/base/hash.h"
 #include "mesh/base/mem.h"
+#include "mesh/os/deputy.h"
 #include "mesh/os/file.h"
 #include "mesh/os/spawn.h"
 
-#define NAME_BYTES    32
 #define FOLDER_MS     5000 /* between two looks of the holder at the state folder */
 #define ABANDONED_S   4
 #define RELEASE_TRIES 100
 #define RELEASE_MS    50 /* for each */
-
-/* The tables of successive agents exist side by side for a moment. */
-static const char *const names[] = {"weft-backstop-0", "weft-backstop-1", "weft-backstop-2",
-                                    "weft-backstop-3"};
+#define NO_TABLE      NFT_BACKSTOPS
 
 struct backstop {
     const char *state_dir;
-    int lock;         /* on the state folder; -1: none */
-    int fd;           /* -1: not opened yet */
-    const char *name; /* of our table; NULL: there is none */
+    int lock;       /* on the state folder; -1: none */
+    int fd;         /* -1: not opened yet */
+    unsigned index; /* of our table, or NO_TABLE */
     bool is_owned;
     bool awaits_name;           /* all were taken at the last attempt */
     pid_t holder;               /* 0: none */
@@ -46,49 +46,38 @@ struct backstop {
 
 /* ---- tables ---- */
 
-static int run(int fd, struct err *err, const char *format, ...) PRINTF_LIKE(3, 4);
-
-static int run(int fd, struct err *err, const char *format, ...)
+static const char *name_of(unsigned index)
 {
-    char script[256];
-    va_list args;
-
-    va_start(args, format);
-    (void)vsnprintf(script, sizeof(script), format, args);
-    va_end(args);
-    return nft_run(fd, str_from(script), NFT_COMMIT, err);
+    return own_table_name(OWN_BACKSTOP + index);
 }
 
 /* False: there is none, or it has another owner. */
-static bool remove_table(int fd, const char *name, const char *suffix)
+static bool remove_table(int fd, unsigned table)
 {
     struct err ignored;
 
-    return run(fd, &ignored, "delete table inet %s%s", name, suffix) == 0;
+    return nft_change_table(fd, NFT_CHANGE_DELETE, table, &ignored) == 0;
 }
 
-static bool is_dismissed(const char *name)
+static bool is_dismissed(unsigned index)
 {
-    char marker[NAME_BYTES];
-
-    (void)snprintf(marker, sizeof(marker), "%s-end", name);
-    return nft_has_table(marker);
+    return nft_has_table(own_table_name(OWN_DISMISSAL + index));
 }
 
 /* Returns true if a table other than `own` was there. */
-static bool dismiss_others(int fd, const char *own)
+static bool dismiss_others(int fd, unsigned own)
 {
     struct err ignored; /* the next call tries again */
     bool any = false;
 
-    for (size_t i = 0; i < COUNT(names); i++) {
-        bool exists = names[i] != own && nft_has_table(names[i]);
+    for (unsigned i = 0; i < NFT_BACKSTOPS; i++) {
+        bool exists = i != own && nft_has_table(name_of(i));
 
         any |= exists;
         if (exists)
-            (void)!run(fd, &ignored, "add table inet %s-end", names[i]);
-        if (exists ? remove_table(fd, names[i], "") : is_dismissed(names[i]))
-            (void)remove_table(fd, names[i], "-end");
+            (void)!nft_change_table(fd, NFT_CHANGE_ADD, OWN_DISMISSAL + i, &ignored);
+        if (exists ? remove_table(fd, OWN_BACKSTOP + i) : is_dismissed(i))
+            (void)remove_table(fd, OWN_DISMISSAL + i);
     }
     return any;
 }
@@ -96,15 +85,15 @@ static bool dismiss_others(int fd, const char *own)
 /* ---- the holder ---- */
 
 /* Returns after an event of nftables, or after that time. True: the event is about the table that
- * dismisses the holder of `name`, which may be gone again by now. */
-static bool await_dismissal(int events, const char *name, int timeout_ms)
+ * dismisses the holder, which may be gone again by now. */
+static bool await_dismissal(int events, unsigned index, int timeout_ms)
 {
     struct pollfd p = {.fd = events, .events = POLLIN};
-    char marker[NAME_BYTES], event[256];
+    const char *marker = own_table_name(OWN_DISMISSAL + index);
+    char event[256];
     bool is_named = false;
     ssize_t n;
 
-    (void)snprintf(marker, sizeof(marker), "%s-end", name);
     (void)poll(&p, 1, timeout_ms);
     while ((n = recv(events, event, sizeof(event), MSG_DONTWAIT)) >= 0 || errno == ENOBUFS)
         is_named |= n > 0 && memmem(event, (size_t)n, marker, strlen(marker));
@@ -161,9 +150,12 @@ int backstop_hold(int argc, char **argv)
     struct err ignored; /* the next event, or the agent, tries again */
     struct buf rules;
     bool has_folder;
+    unsigned index = 0;
     int fd;
 
-    if (argc != 3)
+    while (argc == 3 && index < NFT_BACKSTOPS && strcmp(argv[2], name_of(index)) != 0)
+        index++;
+    if (argc != 3 || index == NFT_BACKSTOPS)
         return 1;
     (void)prctl(PR_SET_NAME, BACKSTOP_HOLDER_NAME); /* for ps */
     has_folder = argv[1][0] == '/' && file_exists(argv[1]);
@@ -174,17 +166,55 @@ int backstop_hold(int argc, char **argv)
     do {
         if (rules.n > 0 && !nft_has_table(argv[2]))
             (void)!nft_run(fd, buf_str(&rules), NFT_COMMIT, &ignored);
-    } while (!is_dismissed(argv[2]) && !(has_folder && is_unwanted(argv[1], &since_s)) &&
-             !await_dismissal(STDIN_FILENO, argv[2], FOLDER_MS));
-    (void)remove_table(fd, argv[2], "-end");
-    (void)remove_table(fd, argv[2], ""); /* its agent may still have the socket */
+    } while (!is_dismissed(index) && !(has_folder && is_unwanted(argv[1], &since_s)) &&
+             !await_dismissal(STDIN_FILENO, index, FOLDER_MS));
+    (void)remove_table(fd, OWN_DISMISSAL + index);
+    (void)remove_table(fd, OWN_BACKSTOP + index); /* its agent may still have the socket */
     buf_done(&rules);
+    return 0;
+}
+
+/* The copy of a process with threads may only make system calls. */
+_Noreturn static void become_holder(const char *const *argv, int events, int owner)
+{
+    sigset_t none;
+
+    sigemptyset(&none);
+    if (dup2(events, STDIN_FILENO) >= 0 && dup2(owner, STDOUT_FILENO) >= 0 &&
+        dup2(open("/dev/null", O_WRONLY | O_CLOEXEC), STDERR_FILENO) >= 0 && setpgid(0, 0) == 0 &&
+        sigprocmask(SIG_SETMASK, &none, NULL) == 0)
+        (void)execv(SPAWN_SELF, (char *const *)(uintptr_t)argv);
+    _exit(1); /* backstop_is_whole notices it */
+}
+
+pid_t backstop_start_sibling(const char *state_dir, unsigned index, int owner)
+{
+    const char *const argv[] = {BACKSTOP_HOLDER_NAME, state_dir, name_of(index), NULL};
+    const int events = nft_socket_subscribe(NFNLGRP_NFTABLES);
+    long pid;
+
+    if (events < 0)
+        return -1;
+    pid = syscall(SYS_clone, CLONE_PARENT | CLONE_VFORK | SIGCHLD, 0, 0, 0, 0);
+    if (pid == 0)
+        become_holder(argv, events, owner);
+    (void)close(events); /* the holder has its own */
+    return (pid_t)pid;
+}
+
+static int order_holder(struct backstop *b, struct err *err)
+{
+    const pid_t pid = deputy_call(DEPUTY_HOLDER, b->fd, (int)b->index, STR_NONE, NULL);
+
+    if (pid < 0)
+        return err_errno(err, ERR_IO, "cannot start " BACKSTOP_HOLDER_NAME);
+    b->holder = pid;
     return 0;
 }
 
 static int spawn_holder(struct backstop *b, int out, struct err *err)
 {
-    const char *const argv[] = {BACKSTOP_HOLDER_NAME, b->state_dir, b->name, NULL};
+    const char *const argv[] = {BACKSTOP_HOLDER_NAME, b->state_dir, name_of(b->index), NULL};
     struct spawn holder = spawn_command(argv);
     int rc;
 
@@ -209,10 +239,10 @@ static int start_holder(struct backstop *b, const struct capture_plan *p, struct
     int file, rc;
 
     if (b->is_owned)
-        return spawn_holder(b, b->fd, err);
+        return deputy_pid() ? order_holder(b, err) : spawn_holder(b, b->fd, err);
     buf_init(&script, NFT_SCRIPT_BYTES);
-    buf_printf(&script, "add table inet %s\n", b->name);
-    nft_script_backstop(p, b->name, &script);
+    buf_printf(&script, "add table inet %s\n", name_of(b->index));
+    nft_script_backstop(p, name_of(b->index), &script);
     file = xtables_file(buf_str(&script), err);
     buf_done(&script);
     if (file < 0)
@@ -237,6 +267,7 @@ struct backstop *backstop_new(const char *state_dir)
 
     b->state_dir = state_dir;
     b->fd = -1;
+    b->index = NO_TABLE;
     b->lock = open(state_dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (b->lock >= 0) /* where this fails, so does the holder's probe */
         (void)fcntl(b->lock, F_OFD_SETLK, &(struct flock){.l_type = F_RDLCK});
@@ -254,55 +285,62 @@ void backstop_free(struct backstop *b)
 
 static int create_table(struct backstop *b, struct err *err)
 {
-    size_t i = 0;
+    unsigned i = 0;
 
-    while (i < COUNT(names) && nft_has_table(names[i]))
+    while (i < NFT_BACKSTOPS && nft_has_table(name_of(i)))
         i++;
-    b->awaits_name = i == COUNT(names);
+    b->awaits_name = i == NFT_BACKSTOPS;
     if (b->awaits_name)
         return err_set(err, ERR_CONFLICT, "former processes " BACKSTOP_HOLDER_NAME " do not end");
-    (void)remove_table(b->fd, names[i], "-end");
-    b->is_owned = run(b->fd, err, "add table inet %s { flags owner; }", names[i]) == 0;
-    if (!b->is_owned &&
-        (err->code != ERR_UNSUPPORTED || run(b->fd, err, "add table inet %s", names[i]) != 0))
+    (void)remove_table(b->fd, OWN_DISMISSAL + i);
+    b->is_owned = nft_change_table(b->fd, NFT_CHANGE_ADD_OWNED, OWN_BACKSTOP + i, err) == 0;
+    if (!b->is_owned && (err->code != ERR_UNSUPPORTED ||
+                         nft_change_table(b->fd, NFT_CHANGE_ADD, OWN_BACKSTOP + i, err)))
         return -1;
-    b->name = names[i];
+    b->index = i;
     memset(b->digest, 0, sizeof(b->digest));
     return 0;
 }
 
 static int fill_table(struct backstop *b, const struct capture_plan *p, struct err *err)
 {
+    const struct nft_change c = {
+        .kind = NFT_CHANGE_BACKSTOP, .table = OWN_BACKSTOP + b->index, .plan = *p};
     uint8_t digest[HASH_BYTES];
     struct buf script;
     int rc = 0;
 
     buf_init(&script, NFT_SCRIPT_BYTES);
-    nft_script_backstop(p, b->name, &script);
+    nft_change_write(&c, &script);
     hash_sha256(buf_str(&script), digest);
     if (!hash_eq(digest, b->digest) && !b->is_owned)
         end_holder(b); /* it has the former rules */
     if (!hash_eq(digest, b->digest))
-        rc = nft_run(b->fd, buf_str(&script), NFT_COMMIT, err);
+        rc = nft_change_run(b->fd, &c, err);
     if (rc == 0)
         memcpy(b->digest, digest, sizeof(digest));
     buf_done(&script);
     return rc;
 }
 
+static bool has_table(const struct backstop *b)
+{
+    return b->index != NO_TABLE;
+}
+
 static void drop_table(struct backstop *b)
 {
     end_holder(b);
-    if (b->name)
-        (void)remove_table(b->fd, b->name, "");
-    b->name = NULL;
+    if (has_table(b))
+        (void)remove_table(b->fd, OWN_BACKSTOP + b->index);
+    b->index = NO_TABLE;
 }
 
 bool backstop_is_whole(struct backstop *b)
 {
     if (b->holder && waitpid(b->holder, NULL, WNOHANG) != 0)
         b->holder = 0;
-    return b->name ? nft_has_table(b->name) && b->holder : !b->awaits_name;
+    return has_table(b) ? nft_has_table(name_of(b->index)) && b->holder : !b->awaits_name;
 }
 
 pid_t backstop_holder(const struct backstop *b)
@@ -312,7 +350,7 @@ pid_t backstop_holder(const struct backstop *b)
 
 bool backstop_can_be_flushed(const struct backstop *b)
 {
-    return b->name && !b->is_owned;
+    return has_table(b) && !b->is_owned;
 }
 
 static bool has_guarded(const struct capture_plan *p)
@@ -330,15 +368,15 @@ int backstop_apply(struct backstop *b, const struct capture_plan *p, struct err 
         return has_guarded(p) ? -1 : 0;
     b->awaits_name = false;
     /* A successor that has failed may have dismissed our holder. */
-    if (!has_guarded(p) || !backstop_is_whole(b) || (b->name && is_dismissed(b->name)))
+    if (!has_guarded(p) || !backstop_is_whole(b) || (has_table(b) && is_dismissed(b->index)))
         drop_table(b);
-    if (has_guarded(p) && ((!b->name && create_table(b, err)) || fill_table(b, p, err) ||
+    if (has_guarded(p) && ((!has_table(b) && create_table(b, err)) || fill_table(b, p, err) ||
                            (!b->holder && start_holder(b, p, err)))) {
         drop_table(b);
-        (void)dismiss_others(b->fd, NULL); /* their ports may be out of date */
+        (void)dismiss_others(b->fd, NO_TABLE); /* their ports may be out of date */
         return -1;
     }
-    (void)dismiss_others(b->fd, b->name);
+    (void)dismiss_others(b->fd, b->index);
     return 0;
 }
 
@@ -347,7 +385,7 @@ int backstop_release(bool *removed, struct err *err)
     int fd = nft_socket_open(err);
     unsigned tries = 0;
 
-    while (fd >= 0 && tries < RELEASE_TRIES && dismiss_others(fd, NULL)) {
+    while (fd >= 0 && tries < RELEASE_TRIES && dismiss_others(fd, NO_TABLE)) {
         *removed = true;
         tries++;
         (void)poll(NULL, 0, RELEASE_MS);

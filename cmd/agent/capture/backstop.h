@@ -41,6 +41,10 @@ bool backstop_can_be_flushed(const struct backstop *b);
  * something. */
 int backstop_release(bool *removed, struct err *err) MUST_USE;
 
+/* For the deputy: starts the holder of that backstop as a child of the agent. `owner` is the socket
+ * that owns the table. Returns its process ID, or -1 with errno. */
+pid_t backstop_start_sibling(const char *state_dir, unsigned index, int owner);
+
 /* The holder. Its standard input has the events of nftables, and its standard output owns the
  * table, or is a file with its rules. Returns the exit code. */
 int backstop_hold(int argc, char **argv);

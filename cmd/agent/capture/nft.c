@@ -14,17 +14,18 @@
 #include <linux/netfilter.h>
 #include <linux/netfilter/nf_tables.h>
 #include <linux/netfilter/nfnetlink.h>
-#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "cmd/agent/capture/backend.h"
 #include "cmd/agent/capture/generation.h"
+#include "cmd/agent/capture/nft_change.h"
 #include "cmd/agent/capture/nft_encode.h"
 #include "cmd/agent/capture/nft_message.h"
 #include "cmd/agent/capture/nft_script.h"
 #include "mesh/base/hash.h"
 #include "mesh/base/mem.h"
+#include "mesh/os/deputy.h"
 #include "mesh/os/log.h"
 #include "mesh/os/netlink.h"
 
@@ -34,10 +35,10 @@ static const uint8_t families[] = {4, 6};
 
 static const struct {
     uint8_t family;
-    const char *wake; /* clears the flag dormant */
+    enum own_table table;
 } guards[] = {
-    {NFPROTO_INET, "add table " NFT_GUARD_TABLE},
-    {NFPROTO_BRIDGE, "add table " NFT_BRIDGE_TABLE},
+    {NFPROTO_INET, OWN_GUARD},
+    {NFPROTO_BRIDGE, OWN_BRIDGE_GUARD},
 };
 
 struct nft {
@@ -140,35 +141,25 @@ static int wake_guard(struct nft *n, struct err *err)
         if (!is_guard_dormant(n->fd, guards[i].family))
             continue;
         n->needs_repair = true;
-        if (nft_run(n->fd, str_from(guards[i].wake), NFT_COMMIT, err))
+        if (nft_change_table(n->fd, NFT_CHANGE_ADD, guards[i].table, err))
             return -1;
     }
     return 0;
 }
 
-static int run_plan(struct nft *n, const struct capture_plan *p, enum nft_action action,
+static int run_plan(struct nft *n, const struct capture_plan *p, enum nft_change_kind kind,
                     struct err *err)
 {
-    struct buf script;
-    int rc;
-
     if (wake_guard(n, err))
         return -1;
-    buf_init(&script, NFT_SCRIPT_BYTES);
-    nft_script_plan(p, &script);
-    if (script.failed)
-        rc =
-            err_set(err, ERR_LIMIT, "the capture rules are longer than %u bytes", NFT_SCRIPT_BYTES);
-    else
-        rc = nft_run(n->fd, buf_str(&script), action, err);
-    buf_done(&script);
-    return rc;
+    return nft_change_run(n->fd, &(struct nft_change){.kind = kind, .plan = *p}, err);
 }
 
 /* Remembers the plan. True: it differs from the last in service addresses alone, and is in force
  * now. The same plan again is a repair. */
 static bool run_difference(struct nft *n, const struct capture_plan *p)
 {
+    struct nft_change c = {.kind = NFT_CHANGE_SERVICES};
     uint8_t digest[HASH_BYTES];
     struct err ignored; /* the whole plan follows */
     struct buf script;
@@ -181,22 +172,25 @@ static bool run_difference(struct nft *n, const struct capture_plan *p)
     memcpy(n->rules_digest, digest, sizeof(digest));
     buf_clear(&script);
     for (size_t i = 0; i < COUNT(families); i++) {
-        struct nft_services now = {0};
-
-        now.items = capture_services(p, families[i], &now.count);
-        if (is_enough)
-            nft_script_services(&n->sets[i], &now, &script);
-        mem_free(n->sets[i].items);
-        n->sets[i] = now;
+        c.from[i] = n->sets[i];
+        n->sets[i].items = capture_services(p, families[i], &n->sets[i].count);
+        c.to[i] = n->sets[i];
     }
-    is_enough = script.n > 0 && !script.failed &&
-                nft_run(n->fd, buf_str(&script), NFT_COMMIT, &ignored) == 0;
+    if (is_enough)
+        nft_change_write(&c, &script);
+    is_enough = script.n > 0 && nft_change_run(n->fd, &c, &ignored) == 0;
+    for (size_t i = 0; i < COUNT(families); i++)
+        mem_free(c.from[i].items);
     buf_done(&script);
     return is_enough;
 }
 
-/* The table has a name of its own, because that of a running agent cannot be checked. */
-#define PROBE "add table inet weft-probe\nadd chain inet weft-probe c\nadd rule inet weft-probe c "
+static bool passes(const struct nft *n, enum nft_change_kind probe)
+{
+    struct err ignored; /* the kernel lacks it */
+
+    return nft_change_run(n->fd, &(struct nft_change){.kind = probe}, &ignored) == 0;
+}
 
 /* The kernel checks a whole plan, which tests the tables, the owner flag and every expression. A
  * conflict with a running agent is reported by the first apply. */
@@ -210,7 +204,7 @@ static int probe_kernel(struct nft *n, struct err *err)
     struct err why;
 
     capture_plan_init(&p);
-    p.is_limited = n->is_limited = nft_run(n->fd, STR(PROBE "tcp dport set 1"), NFT_CHECK, &why);
+    p.is_limited = n->is_limited = !passes(n, NFT_PROBE_PAYLOAD);
     p.inbound = &port;
     p.services = &service;
     p.dns = &dns;
@@ -219,10 +213,10 @@ static int probe_kernel(struct nft *n, struct err *err)
     p.has_containers = true;
     p.inbound_count = p.service_count = p.dns_count = p.bridge_count = 1;
     n->has_dup =
-        !n->is_limited && (run_plan(n, &p, NFT_CHECK, &why) == 0 || why.code == ERR_CONFLICT);
+        !n->is_limited && (run_plan(n, &p, NFT_PROBE_PLAN, &why) == 0 || why.code == ERR_CONFLICT);
     p.bridge_count = 0;
     p.has_containers = false;
-    if (n->has_dup || run_plan(n, &p, NFT_CHECK, &why) == 0 || why.code == ERR_CONFLICT)
+    if (n->has_dup || run_plan(n, &p, NFT_PROBE_PLAN, &why) == 0 || why.code == ERR_CONFLICT)
         return 0;
     *err = why;
     return -1;
@@ -230,31 +224,9 @@ static int probe_kernel(struct nft *n, struct err *err)
 
 static enum capture_queue probe_queue(const struct nft *n)
 {
-    struct err ignored;
-
-    if (nft_run(n->fd, STR(PROBE "queue num 1 bypass"), NFT_CHECK, &ignored) == 0)
+    if (passes(n, NFT_PROBE_QUEUE))
         return CAPTURE_QUEUE_NATIVE;
-    if (nft_run(n->fd, STR(PROBE "xt-queue num 1 bypass"), NFT_CHECK, &ignored) == 0)
-        return CAPTURE_QUEUE_COMPAT;
-    return CAPTURE_QUEUE_NONE;
-}
-
-static bool probe_log(const struct nft *n)
-{
-    struct err ignored;
-
-    return nft_run(n->fd, STR(PROBE "limit rate 1/second burst 1 packets log group 1"), NFT_CHECK,
-                   &ignored) == 0;
-}
-
-static bool probe_bridge_tables(const struct nft *n)
-{
-    struct err ignored;
-
-    return nft_run(n->fd,
-                   STR("add table bridge weft-probe\nadd chain bridge weft-probe c "
-                       "{ type filter hook forward priority 0; policy accept; }"),
-                   NFT_CHECK, &ignored) == 0;
+    return passes(n, NFT_PROBE_XT_QUEUE) ? CAPTURE_QUEUE_COMPAT : CAPTURE_QUEUE_NONE;
 }
 
 bool nft_has_table(const char *name)
@@ -382,12 +354,9 @@ static uint64_t read_guard(int fd)
     return has_failed ? 0 : digest;
 }
 
-static int delete_table(int fd, const char *table, struct err *err)
+static int delete_table(int fd, enum own_table table, struct err *err)
 {
-    char command[64];
-
-    (void)snprintf(command, sizeof(command), "delete table %s", table);
-    return nft_run(fd, str_from(command), NFT_COMMIT, err);
+    return nft_change_table(fd, NFT_CHANGE_DELETE, table, err);
 }
 
 /* ---- the backend ---- */
@@ -401,6 +370,17 @@ static void nft_free(struct nft *n)
     mem_free(n);
 }
 
+/* A successor may send by this socket without a deputy, as releases up to 0.7.0 do. The kernel then
+ * requires that its creator had CAP_NET_ADMIN too. */
+static int open_owner(struct err *err)
+{
+    const int fd = deputy_pid() ? deputy_open_socket() : nft_socket_open(err);
+
+    if (fd < 0 && deputy_pid())
+        return err_errno(err, ERR_IO, "cannot open a socket for nftables");
+    return fd;
+}
+
 /* The kernel knows the table's owner by the socket. With the socket of the process before this one
  * we can change its table, and the table stays when that process is gone. */
 static void *nft_open(int owner, struct buf *why, struct err *err)
@@ -408,7 +388,7 @@ static void *nft_open(int owner, struct buf *why, struct err *err)
     struct nft *n = MEM_NEW(struct nft);
     int rc;
 
-    n->fd = nft_socket_open(err);
+    n->fd = open_owner(err);
     rc = n->fd < 0 ? -1 : probe_kernel(n, err);
     if (rc == 0 && owner >= 0 && dup3(owner, n->fd, O_CLOEXEC) < 0)
         rc = err_errno(err, ERR_IO, "cannot take over the nftables table " NFT_CAPTURE_TABLE);
@@ -421,8 +401,8 @@ static void *nft_open(int owner, struct buf *why, struct err *err)
         buf_printf(why, "; it %s, so containers on bridges do not reach the mesh",
                    n->is_limited ? "lets only iptables change packets in this namespace"
                                  : "cannot copy packets (nft_dup_ipv4, nft_dup_ipv6)");
-    n->has_bridge_tables = probe_bridge_tables(n);
-    n->has_log = probe_log(n);
+    n->has_bridge_tables = passes(n, NFT_PROBE_BRIDGE);
+    n->has_log = passes(n, NFT_PROBE_LOG);
     n->queue = probe_queue(n);
     if (n->queue == CAPTURE_QUEUE_NONE)
         buf_adds(why, "; it cannot queue packets (nft_queue), so calls by address to a stopped "
@@ -440,7 +420,7 @@ static int nft_lend(void *b)
 
 static bool run_whole_plan(struct nft *n, const struct capture_plan *p, struct err *err)
 {
-    if (run_plan(n, p, NFT_COMMIT, err) < 0)
+    if (run_plan(n, p, NFT_CHANGE_PLAN, err) < 0)
         return false;
     n->guard_digest = read_guard(n->fd);
     n->checked_at = -1;
@@ -471,13 +451,14 @@ static int nft_apply(void *b, const struct capture_plan *wanted, enum capture_st
     return 0;
 }
 
-static bool has_same_guard(struct nft *n)
+/* Only a transaction can remove a table or change it. */
+static bool has_same_tables(struct nft *n)
 {
     int64_t transactions = firewall_count_transactions();
 
     if (transactions >= 0 && transactions == n->checked_at)
         return true;
-    if (n->guard_digest == 0 || read_guard(n->fd) != n->guard_digest)
+    if (!nft_has_table(NFT_CAPTURE_NAME) || n->guard_digest == 0 || read_guard(n->fd) != n->guard_digest)
         return false;
     n->checked_at = transactions;
     return true;
@@ -486,7 +467,7 @@ static bool has_same_guard(struct nft *n)
 static bool nft_is_whole(void *b)
 {
     struct nft *n = b;
-    bool is_whole = nft_has_table(NFT_CAPTURE_NAME) && has_same_guard(n);
+    bool is_whole = has_same_tables(n);
 
     if (!is_whole)
         log_warn("another program has removed or changed weft's rules in nftables: restoring them");
@@ -499,8 +480,8 @@ static int delete_guard(int fd, struct err *err)
 {
     struct err ignored; /* the kernel may lack that family */
 
-    (void)delete_table(fd, NFT_BRIDGE_TABLE, &ignored);
-    return delete_table(fd, NFT_GUARD_TABLE, err);
+    (void)delete_table(fd, OWN_BRIDGE_GUARD, &ignored);
+    return delete_table(fd, OWN_GUARD, err);
 }
 
 /* Closing the socket removes the redirects, too, but not before this returns if the socket has
@@ -511,7 +492,7 @@ static void nft_close(void *b, bool had_applied, bool remove_guard)
     struct err ignored; /* nothing can be done on the way out */
 
     if (had_applied)
-        (void)delete_table(n->fd, NFT_CAPTURE_TABLE, &ignored);
+        (void)delete_table(n->fd, OWN_CAPTURE, &ignored);
     if (had_applied && remove_guard)
         (void)delete_guard(n->fd, &ignored);
     nft_free(n);

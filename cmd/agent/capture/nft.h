@@ -18,7 +18,8 @@ enum nft_action {
     NFT_CHECK, /* the kernel checks the commands, and drops them */
 };
 
-/* `fd` comes from nft_socket_open, and owns the tables that the script creates with an owner. */
+/* `fd` comes from nft_socket_open, and owns the tables that the script creates with an owner. It
+ * needs CAP_NET_ADMIN, so an agent uses nft_change.h. */
 int nft_run(int fd, struct str script, enum nft_action action, struct err *err) MUST_USE;
 /* Looks for a table of the family inet. */
 bool nft_has_table(const char *name);

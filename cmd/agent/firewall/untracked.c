@@ -8,14 +8,14 @@
 
 #include "cmd/agent/capture/backend.h"
 #include "cmd/agent/capture/generation.h"
-#include "cmd/agent/capture/nft.h"
+#include "cmd/agent/capture/nft_change.h"
 #include "cmd/agent/capture/nft_message.h"
-#include "cmd/agent/capture/nft_script.h"
 #include "cmd/agent/host/conntrack.h"
 #include "cmd/agent/host/reversed_flows.h"
 #include "cmd/agent/ruleset/legacy_dump.h"
 #include "cmd/agent/ruleset/nft_dump.h"
 #include "cmd/agent/ruleset/ruleset.h"
+#include "mesh/base/bounded.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
@@ -23,9 +23,6 @@
 #include "mesh/os/sockdiag.h"
 #include "mesh/snapshot/snapshot.h"
 
-#define TABLE        "inet " NFT_CAPTURE_NAME "-untracked"
-#define OUTPUT       TABLE " output"
-#define PREROUTING   TABLE " prerouting"
 #define SCRIPT_BYTES (256u << 10)
 
 struct port_set {
@@ -41,8 +38,8 @@ struct untracked {
     bool is_wanted;      /* the table of connections has been filling */
     bool has_plan, needs_all, needs_udp;
     struct port_set *mesh_ports;
-    struct port_set exempt; /* by `script` */
-    uint16_t dns_ports[CAPTURE_DNS_MAX];
+    struct port_set exempt;                  /* by `script` */
+    uint16_t dns_ports[1 + CAPTURE_DNS_MAX]; /* 53, and those of the agent */
     size_t dns_port_count;
     int64_t generation; /* of the rules that were read last; -1: none */
     bool has_foreign_rules;
@@ -50,8 +47,8 @@ struct untracked {
 
 struct listening {
     struct port_set seen; /* begins with the ports of the mesh */
-    struct port_set *listed;
-    struct buf list; /* ", 80, 443" */
+    struct port_set exempt;
+    uint16_t ports[UNTRACKED_PORTS_MAX]; /* the same */
     size_t count;
 };
 
@@ -110,73 +107,26 @@ static void note_listener(const struct sockdiag_socket *s, void *arg)
     struct listening *l = arg;
 
     if (l->count < UNTRACKED_PORTS_MAX && add_port(&l->seen, s->local.port)) {
-        buf_printf(&l->list, ", %u", s->local.port);
-        (void)add_port(l->listed, s->local.port);
-        l->count++;
+        (void)add_port(&l->exempt, s->local.port);
+        NEXT_IN(l->ports, l->count) = s->local.port;
     }
 }
 
-/* Captured connections pass lo with other addresses than those of loopback. */
-static void write_tcp_rules(struct str ports, struct buf *out)
+/* The change borrows from `l`, which starts zeroed. */
+static struct nft_change plan_change(const struct untracked *u, struct listening *l)
 {
-    static const char *const rules[][2] = {
-        {PREROUTING " iifname != \"lo\" tcp dport", "fib daddr type local "},
-        {OUTPUT " oifname != \"lo\" tcp sport", "fib saddr type local "},
-        {OUTPUT " ip daddr 127.0.0.0/8 ip saddr 127.0.0.0/8 tcp dport", ""},
-        {OUTPUT " ip daddr 127.0.0.0/8 ip saddr 127.0.0.0/8 tcp sport", ""},
-        {OUTPUT " ip6 daddr ::1 ip6 saddr ::1 tcp dport", ""},
-        {OUTPUT " ip6 daddr ::1 ip6 saddr ::1 tcp sport", ""},
-    };
-
-    for (size_t i = 0; i < COUNT(rules); i++)
-        buf_printf(out, "add rule %s { %.*s } %snotrack\n", rules[i][0], STR_ARG(ports),
-                   rules[i][1]);
-}
-
-static void write_tcp(const struct untracked *u, struct port_set *listed, struct buf *out)
-{
-    struct listening *l = MEM_NEW(struct listening);
     struct sockdiag sockets = {0};
     struct err ignored; /* TCP then stays tracked */
 
     l->seen = *u->mesh_ports;
-    l->listed = listed;
-    buf_init(&l->list, SCRIPT_BYTES);
-    if (sockdiag_list(&sockets, SOCKDIAG_STATE(LISTEN), note_listener, l, &ignored) == 0 &&
-        l->count > 0)
-        write_tcp_rules(str_sub(buf_str(&l->list), 2, l->list.n), out);
+    if (sockdiag_list(&sockets, SOCKDIAG_STATE(LISTEN), note_listener, l, &ignored))
+        *l = (struct listening){0};
     sockdiag_close(&sockets);
-    buf_done(&l->list);
-    mem_free(l);
-}
-
-static void write_udp(const struct untracked *u, const char *chain, struct buf *out)
-{
-    static const char *const sides[] = {"udp dport", "th sport"};
-
-    buf_printf(out, "add rule %s", chain);
-    for (size_t i = 0; i < COUNT(sides); i++) {
-        buf_printf(out, " %s != { %u", sides[i], CAPTURE_DNS_PORT);
-        for (size_t k = 0; k < u->dns_port_count; k++)
-            buf_printf(out, ", %u", u->dns_ports[k]);
-        buf_adds(out, " }");
-    }
-    buf_adds(out, " notrack\n");
-}
-
-/* `listed` gets the TCP ports that the script exempts. */
-static void write_script(const struct untracked *u, struct port_set *listed, struct buf *out)
-{
-    buf_adds(out, "add table " TABLE " { flags owner; }\n"
-                  "add chain " OUTPUT " { type filter hook output priority -299; policy accept; }\n"
-                  "add chain " PREROUTING
-                  " { type filter hook prerouting priority -299; policy accept; }\n"
-                  "flush chain " OUTPUT "\nflush chain " PREROUTING "\n");
-    write_tcp(u, listed, out);
-    if (u->needs_udp)
-        return;
-    write_udp(u, OUTPUT, out);
-    write_udp(u, PREROUTING, out);
+    return (struct nft_change){.kind = NFT_CHANGE_UNTRACKED,
+                               .untracked_tcp = l->ports,
+                               .untracked_tcp_count = l->count,
+                               .tracked_udp = u->dns_ports,
+                               .tracked_udp_count = u->needs_udp ? 0 : u->dns_port_count};
 }
 
 /* ---- the table ---- */
@@ -189,7 +139,7 @@ static void remove_table(struct untracked *u)
         return;
     if (u->script.n > 0)
         log_info("all connections are tracked again");
-    (void)!nft_run(u->owner, STR("delete table " TABLE), NFT_COMMIT, &ignored);
+    (void)!nft_change_table(u->owner, NFT_CHANGE_DELETE, OWN_UNTRACKED, &ignored);
     (void)close(u->owner);
     u->owner = -1;
     watch_close(&u->events);
@@ -231,7 +181,8 @@ static void forget_entries(struct untracked *u, const struct port_set *exempt)
 /* Making the table is an event too, so a foreign rule that came just before it is noticed. */
 static void update(struct untracked *u)
 {
-    struct port_set exempt = {0};
+    struct listening listening = {0};
+    struct nft_change change;
     struct buf script;
     struct err err;
 
@@ -240,13 +191,13 @@ static void update(struct untracked *u)
         return;
     }
     buf_init(&script, SCRIPT_BYTES);
-    write_script(u, &exempt, &script);
+    change = plan_change(u, &listening);
+    nft_change_write(&change, &script);
     if (str_eq(buf_str(&script), buf_str(&u->script))) {
         buf_done(&script);
         return;
     }
-    if ((u->owner < 0 && open_sockets(u, &err)) ||
-        nft_run(u->owner, buf_str(&script), NFT_COMMIT, &err)) {
+    if ((u->owner < 0 && open_sockets(u, &err)) || nft_change_run(u->owner, &change, &err)) {
         log_debug("connections outside the mesh stay tracked: %s", err.text);
         remove_table(u);
         buf_done(&script);
@@ -257,7 +208,7 @@ static void update(struct untracked *u)
                  "ports outside the mesh");
     buf_done(&u->script);
     u->script = script;
-    forget_entries(u, &exempt);
+    forget_entries(u, &listening.exempt);
 }
 
 static void on_rules_changed(struct task *t, unsigned notes)
@@ -290,9 +241,10 @@ void untracked_set_plan(struct untracked *u, const struct capture_plan *p, const
         if (s->clusters[i]->kind == CLUSTER_LOCAL)
             is_narrower |= add_port(u->mesh_ports, s->clusters[i]->local.port);
     }
-    u->dns_port_count = p->dns_count;
+    u->dns_ports[0] = CAPTURE_DNS_PORT;
+    u->dns_port_count = 1 + p->dns_count;
     for (size_t i = 0; i < p->dns_count; i++) {
-        u->dns_ports[i] = p->dns[i].port;
+        u->dns_ports[1 + i] = p->dns[i].port;
         is_narrower |= add_port(u->mesh_ports, p->dns[i].port);
     }
     /* A bypass translates UDP. An untracked source port would evade capture at any address. */

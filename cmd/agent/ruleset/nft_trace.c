@@ -11,15 +11,13 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "cmd/agent/capture/nft.h"
+#include "cmd/agent/capture/nft_change.h"
 #include "cmd/agent/capture/nft_message.h"
-#include "cmd/agent/capture/nft_script.h"
 #include "mesh/base/arena.h"
 #include "mesh/base/mem.h"
+#include "mesh/os/deputy.h"
 #include "mesh/os/netlink.h"
 
-#define TABLE_NAME   NFT_CAPTURE_NAME "-trace"
-#define TABLE        "inet " TABLE_NAME
 #define QUEUE_BYTES  (4 << 20) /* a long chain reports every rule that matches */
 #define EVENT_BYTES  8192u
 #define ANSWER_BYTES 65536u
@@ -192,7 +190,7 @@ static size_t find_flow(struct nft_trace *t, const struct attributes *event)
 static bool is_ours(const struct suspect *s)
 {
     return str_eq(s->table, STR(NFT_CAPTURE_NAME)) || str_eq(s->table, STR(NFT_GUARD_NAME)) ||
-           str_eq(s->table, STR(TABLE_NAME)) || str_starts(s->chain, STR("WEFT_"));
+           str_eq(s->table, STR(NFT_TRACE_NAME)) || str_starts(s->chain, STR("WEFT_"));
 }
 
 static void take_event(struct nft_trace *t, const struct nlmsghdr *m)
@@ -241,37 +239,23 @@ static void take_events(struct nft_trace *t)
 
 /* ---- interface ---- */
 
-static bool add_table(const struct nft_trace *t)
+static bool add_table(struct nft_trace *t)
 {
-    static const char *const hooks[] = {"output", "prerouting"};
+    struct nft_port_pair *pairs = ARENA_ARRAY(&t->arena, 2 * t->flow_count, struct nft_port_pair);
+    const struct nft_change c = {
+        .kind = NFT_CHANGE_TRACE, .traced = pairs, .traced_count = 2 * t->flow_count};
     struct err ignored; /* the problem goes without the name of a rule */
-    struct buf script;
-    bool is_added;
 
-    buf_init(&script, NFT_SCRIPT_BYTES);
-    buf_adds(&script, "add table " TABLE " { flags owner; }\n");
-    for (size_t h = 0; h < COUNT(hooks); h++) {
-        buf_printf(&script,
-                   "add chain " TABLE
-                   " %s { type filter hook %s priority -1000; policy accept; }\n",
-                   hooks[h], hooks[h]);
-        for (size_t i = 0; i < 2 * t->flow_count; i++) {
-            const struct nft_trace_flow *f = &t->flows[i / 2];
-
-            buf_printf(
-                &script, "add rule " TABLE " %s th sport %u th dport %u meta nftrace set 1\n",
-                hooks[h], i % 2 ? f->source : f->destination, i % 2 ? f->destination : f->source);
-        }
+    for (size_t i = 0; i < t->flow_count; i++) {
+        pairs[2 * i] = (struct nft_port_pair){t->flows[i].destination, t->flows[i].source};
+        pairs[2 * i + 1] = (struct nft_port_pair){t->flows[i].source, t->flows[i].destination};
     }
-    is_added = nft_run(t->owner, buf_str(&script), NFT_COMMIT, &ignored) == 0;
-    buf_done(&script);
-    return is_added;
+    return nft_change_run(t->owner, &c, &ignored) == 0;
 }
 
 struct nft_trace *nft_trace_open(const struct nft_trace_flow *flows, size_t count)
 {
     struct nft_trace *t = MEM_NEW(struct nft_trace);
-    int size = QUEUE_BYTES;
     struct err ignored;
 
     arena_init(&t->arena);
@@ -286,7 +270,7 @@ struct nft_trace *nft_trace_open(const struct nft_trace_flow *flows, size_t coun
         return NULL;
     }
     /* With the default size, events of a long chain may be lost. */
-    (void)setsockopt(t->events, SOL_SOCKET, SO_RCVBUFFORCE, &size, sizeof(size));
+    (void)deputy_force_buffer(t->events, QUEUE_BYTES);
     return t;
 }
 
