@@ -6,6 +6,7 @@
 #include <time.h>
 
 #include "cmd/agent/capture/backstop.h"
+#include "cmd/agent/capture/deputy_process.h"
 #include "cmd/agent/capture/keeper.h"
 #include "cmd/cli/code_help.h"
 #include "cmd/cli/command.h"
@@ -159,6 +160,8 @@ int main(int argc, char **argv)
         return capture_keeper_run();
     if (argc > 0 && strcmp(argv[0], BACKSTOP_HOLDER_NAME) == 0) /* likewise */
         return backstop_hold(argc, argv);
+    if (argc > 0 && strcmp(argv[0], DEPUTY_NAME) == 0) /* likewise */
+        return deputy_main(argc, argv);
     if (argc > 0 && strcmp(argv[0], LAUNCHER_NAME) == 0) /* by either daemon */
         return launcher_main();
     version_commit = WEFT_COMMIT;

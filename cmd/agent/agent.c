@@ -70,6 +70,7 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/crash_record.h"
+#include "mesh/os/deputy.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
 #include "mesh/os/notify.h"
@@ -842,6 +843,7 @@ static void free_agent(struct agent *a)
     }
     agent_member_done(&a->state.member);
     agent_settings_done(&a->state.settings);
+    deputy_stop();
     crash_record_close();
     mem_free(a);
 }

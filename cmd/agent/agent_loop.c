@@ -34,18 +34,20 @@
 #include "cmd/agent/state/unreachable_file.h"
 #include "cmd/agent/state/uplink.h"
 #include "mesh/base/mem.h"
+#include "mesh/os/deputy.h"
 #include "mesh/os/log.h"
 #include "proxy/proxy.h"
 
 #define PERIOD_MS 5000 /* for what changes without an event */
 
-enum { NOTE_PERIOD = 1, NOTE_STALE = 2, NOTE_ROUTING = 4 };
+enum { NOTE_PERIOD = 1, NOTE_STALE = 2, NOTE_ROUTING = 4, NOTE_DEPUTY = 8 };
 
 struct host_loop {
     struct agent *agent;
     struct host_changes *changes;
     struct task task;
     struct timer period;
+    struct watch deputy; /* for its end */
     struct network_changes *network;
     struct firewall_reader *firewall; /* NULL: capture is off */
     struct routing_watch routing;     /* only with `firewall` */
@@ -222,6 +224,8 @@ static void run(struct task *t, unsigned notes)
 {
     struct host_loop *h = CONTAINER(t, struct host_loop, task);
 
+    if (notes & NOTE_DEPUTY)
+        deputy_exit_without();
     if (notes & NOTE_ROUTING)
         on_routing(h);
     if (notes & NOTE_PERIOD) {
@@ -347,6 +351,9 @@ void agent_loop_init(struct agent *a)
     task_init(&h->task, a->state.loop, run);
     timer_init(&h->period, &h->task, NOTE_PERIOD);
     timer_init(&h->changes->soon, &h->task, NOTE_STALE);
+    watch_init(&h->deputy, &h->task, deputy_end_fd(), NOTE_DEPUTY, 0);
+    if (deputy_pid())
+        watch_want(&h->deputy, true, false);
     h->network = network_changes_new();
     a->parts.settle = settle;
     a->parts.write_settled = write_settled;
@@ -368,6 +375,7 @@ void agent_loop_done(struct agent *a)
 {
     struct host_loop *h = a->host_loop;
 
+    (void)watch_detach(&h->deputy); /* it is borrowed */
     timer_stop(&h->period);
     timer_stop(&h->changes->soon);
     if (h->firewall)

@@ -2,6 +2,7 @@
 
 #include <unistd.h>
 
+#include "cmd/agent/capture/deputy_process.h"
 #include "mesh/os/confine.h"
 #include "mesh/os/launcher.h"
 #include "mesh/os/log.h"
@@ -14,8 +15,10 @@
  * and `why` completes "the agent keeps CAP_NET_ADMIN, because". */
 static int start_deputy(const struct agent_settings *s, struct err *why)
 {
-    (void)s;
-    return err_set(why, ERR_UNSUPPORTED, "it has no deputy");
+    const struct deputy_settings d = {s->capture, s->state_dir, s->marks.mask, s->outbound.port,
+                                      s->inbound.port};
+
+    return deputy_start(&d, why);
 }
 
 /* Returns the capabilities that the agent can do without. If none, `why` has the reason. */

@@ -11,6 +11,7 @@
 #include "cmd/agent/capture/bridges.h"
 #include "cmd/agent/capture/routes.h"
 #include "mesh/base/mem.h"
+#include "mesh/os/deputy.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 
@@ -201,7 +202,7 @@ int capture_check_capability(struct err *err)
 
     if (syscall(SYS_capget, &header, sets) < 0)
         return err_errno(err, ERR_IO, "cannot read this process's capabilities");
-    if (sets[0].effective & BIT(CAP_NET_ADMIN))
+    if ((sets[0].effective & BIT(CAP_NET_ADMIN)) || deputy_pid())
         return 0;
     return err_set(err, ERR_DENIED,
                    "capture needs the capability CAP_NET_ADMIN: run as root, or give the unit "
@@ -261,6 +262,8 @@ static struct capture *open_with(enum capture_mode mode, int owner, struct err *
     assert(mode != CAPTURE_OFF);
     if (capture_check_capability(err) < 0)
         return NULL;
+    if (deputy_pid()) /* the choice was made before its start */
+        mode = CAPTURE_NFTABLES;
     c = MEM_NEW(struct capture);
     buf_init(&c->why, WHY_MAX);
     c->routes = routes_open(err);

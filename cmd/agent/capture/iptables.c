@@ -12,6 +12,7 @@
 #include "cmd/agent/capture/backend.h"
 #include "cmd/agent/capture/keeper.h"
 #include "mesh/base/mem.h"
+#include "mesh/os/deputy.h"
 #include "mesh/os/spawn.h"
 #include "mesh/os/unix_socket.h"
 
@@ -271,6 +272,12 @@ static int iptables_release(bool with_guard, bool *removed, struct err *err)
     struct xtables x;
     struct err missing;
 
+    if (deputy_pid()) { /* the agent removes only what one before it has left, with its guard */
+        const int rc = deputy_call(DEPUTY_RELEASE, -1, 0, STR_NONE, NULL);
+
+        *removed |= rc > 0;
+        return rc < 0 ? err_errno(err, ERR_IO, "cannot remove the rules of iptables") : 0;
+    }
     if (xtables_find(&x, &missing) < 0) /* then nothing of ours can be there */
         return 0;
     return keeper_release(&x, with_guard, removed, err);

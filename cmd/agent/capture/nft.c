@@ -198,7 +198,7 @@ static int probe_kernel(struct nft *n, struct err *err)
 {
     static const struct capture_inbound port = {1, CAPTURE_GUARDED};
     static const struct addr service = {.family = 4, .port = 1, .ip = {240}};
-    static const struct capture_dns dns = {.server = {.family = 4, .ip = {240}}, .port = 1};
+    static const struct capture_dns dns = {.server = {.family = 4, .ip = {240}}, .port = 2};
     static const char bridge[CAPTURE_BRIDGE_NAME] = "docker0";
     struct capture_plan p;
     struct err why;
@@ -458,7 +458,8 @@ static bool has_same_tables(struct nft *n)
 
     if (transactions >= 0 && transactions == n->checked_at)
         return true;
-    if (!nft_has_table(NFT_CAPTURE_NAME) || n->guard_digest == 0 || read_guard(n->fd) != n->guard_digest)
+    if (!nft_has_table(NFT_CAPTURE_NAME) || n->guard_digest == 0 ||
+        read_guard(n->fd) != n->guard_digest)
         return false;
     n->checked_at = transactions;
     return true;

@@ -16,9 +16,7 @@
 #include "mesh/base/mem.h"
 #include "mesh/os/netlink.h"
 
-#define LO_INDEX     1u /* in every network namespace; asking for it would take a descriptor */
 #define ROUTES_MAX   (64u + 2 * CAPTURE_BYPASS_MAX)
-#define MARKED_TABLE 30566u /* of packets with the mark `here` */
 #define MAIN_ORDER   32766u /* the priority of the kernel's rule for the main table */
 #define CARD_METRIC  2000u  /* plus the index of the interface; the route of lo comes first */
 
@@ -99,7 +97,7 @@ static int route_change(struct routes *r, const struct route_key *key, bool add)
     body->rtm_scope = is_v4 ? RT_SCOPE_LINK : RT_SCOPE_UNIVERSE;
     body->rtm_type = RTN_UNICAST;
     nl_add(h, RTA_DST, is_v4 ? 4 : 16, key->ip);
-    nl_add_u32(h, RTA_OIF, LO_INDEX);
+    nl_add_u32(h, RTA_OIF, ROUTE_LO_INDEX);
     /* A source that always exists: a host without an address to choose would refuse the connection.
      */
     if (add)
@@ -128,7 +126,7 @@ static void add_bypass(struct routes *r, const struct capture_bypass *x, struct 
     body->rtm_scope = is_v4 ? RT_SCOPE_LINK : RT_SCOPE_UNIVERSE;
     body->rtm_type = RTN_UNICAST;
     nl_add(h, RTA_DST, bytes, key->ip);
-    nl_add_u32(h, RTA_OIF, LO_INDEX);
+    nl_add_u32(h, RTA_OIF, ROUTE_LO_INDEX);
     nl_add(h, RTA_PREFSRC, bytes, x->source.ip);
     metrics = nl_nest_begin(h, RTA_METRICS);
     nl_add_u32(h, RTAX_MTU, x->mtu);
@@ -280,8 +278,8 @@ static int change_marked_route(struct routes *r, uint8_t family, bool add)
     body->rtm_protocol = ROUTE_TAG;
     body->rtm_scope = RT_SCOPE_HOST;
     body->rtm_type = RTN_LOCAL;
-    nl_add_u32(h, RTA_TABLE, MARKED_TABLE);
-    nl_add_u32(h, RTA_OIF, LO_INDEX);
+    nl_add_u32(h, RTA_TABLE, ROUTE_MARKED_TABLE);
+    nl_add_u32(h, RTA_OIF, ROUTE_LO_INDEX);
     return nl_request(r->socket, h, NULL, NULL);
 }
 
@@ -297,7 +295,7 @@ static int change_card_route(struct routes *r, uint8_t family, unsigned index)
     body->rtm_protocol = RTPROT_KERNEL; /* systemd-networkd removes others from its links */
     body->rtm_scope = RT_SCOPE_HOST;
     body->rtm_type = RTN_LOCAL;
-    nl_add_u32(h, RTA_TABLE, MARKED_TABLE);
+    nl_add_u32(h, RTA_TABLE, ROUTE_MARKED_TABLE);
     if (index) {
         nl_add_u32(h, RTA_OIF, index);
         nl_add_u32(h, RTA_PRIORITY, CARD_METRIC + index);
@@ -365,7 +363,7 @@ static int add_rule(struct routes *r, uint8_t family, uint32_t order, enum rule_
         break;
     }
     nl_add_u32(h, FRA_PRIORITY, order);
-    nl_add_u32(h, FRA_TABLE, MARKED_TABLE);
+    nl_add_u32(h, FRA_TABLE, ROUTE_MARKED_TABLE);
     nl_add_u8(h, FRA_PROTOCOL, RTPROT_KERNEL); /* systemd-networkd removes others when it configures a link anew */
     return nl_request(r->socket, h, NULL, NULL) == 0 || errno == EEXIST ? 0 : -1;
 }
@@ -463,7 +461,7 @@ static void delete_rule(struct routes *r, const struct listed_rule *rule)
 /* Our rules need not go before the kernel's first, which delivers to this host as well. */
 static bool is_foreign(const struct listed_rule *rule)
 {
-    return rule->table != MARKED_TABLE && !(rule->order == 0 && rule->table == RT_TABLE_LOCAL);
+    return rule->table != ROUTE_MARKED_TABLE && !(rule->order == 0 && rule->table == RT_TABLE_LOCAL);
 }
 
 static uint32_t wanted_order(const struct rule_list *list)
@@ -478,7 +476,7 @@ static uint32_t wanted_order(const struct rule_list *list)
 /* Is it ours, but for the marks of an earlier release or of another mask? */
 static bool is_former(const struct routes *r, const struct listed_rule *rule)
 {
-    return rule->table == MARKED_TABLE && rule->mask != 0 &&
+    return rule->table == ROUTE_MARKED_TABLE && rule->mask != 0 &&
            (rule->mark != r->marks.here || rule->mask != r->marks.mask);
 }
 
@@ -511,7 +509,7 @@ static int put_rules(struct routes *r, uint8_t family, struct err *err)
     for (size_t i = 0; i < list.count && rc == 0; i++) {
         const struct listed_rule *rule = &list.rules[i];
 
-        if (rule->table == MARKED_TABLE && rule->order != order && !is_former(r, rule))
+        if (rule->table == ROUTE_MARKED_TABLE && rule->order != order && !is_former(r, rule))
             delete_rule(r, rule);
     }
     rule_list_done(&list);
@@ -550,7 +548,7 @@ static void remove_rules(struct routes *r, uint8_t family, bool only_former)
 
     list_rules(r, family, &list);
     for (size_t i = 0; i < list.count; i++) {
-        if (only_former ? is_former(r, &list.rules[i]) : list.rules[i].table == MARKED_TABLE)
+        if (only_former ? is_former(r, &list.rules[i]) : list.rules[i].table == ROUTE_MARKED_TABLE)
             delete_rule(r, &list.rules[i]);
     }
     rule_list_done(&list);
@@ -576,7 +574,7 @@ uint32_t routes_find_other_mask(uint32_t own)
         const struct listed_rule *rule = &list.rules[i];
 
         /* Releases up to 0.2.0 compared whole marks, which the present rules keep working. */
-        if (rule->table == MARKED_TABLE && rule->mask != own && __builtin_popcount(rule->mask) == 2)
+        if (rule->table == ROUTE_MARKED_TABLE && rule->mask != own && __builtin_popcount(rule->mask) == 2)
             mask = rule->mask;
     }
     rule_list_done(&list);
@@ -607,11 +605,11 @@ void routes_describe(const struct capture_plan *p, struct buf *out)
         buf_printf(out, "#   ip -%u route add %s/%u dev lo proto %u\n", family,
                    addr_format_ip(&ranges[i]->base, text), ranges[i]->bits, ROUTE_TAG);
         buf_printf(out, "#   ip -%u route add local default dev lo table %u (and for each card)\n",
-                   family, MARKED_TABLE);
+                   family, ROUTE_MARKED_TABLE);
         buf_printf(out, "#   ip -%u rule add fwmark %#x/%#x table %u\n", family, p->marks.here,
-                   p->marks.mask, MARKED_TABLE);
+                   p->marks.mask, ROUTE_MARKED_TABLE);
         buf_printf(out, "#   ip -%u rule add to %s table %u\n", family,
-                   family == 4 ? "192.0.0.8" : "100::/64", MARKED_TABLE);
+                   family == 4 ? "192.0.0.8" : "100::/64", ROUTE_MARKED_TABLE);
     }
 }
 
@@ -666,7 +664,7 @@ bool routes_find_conflict(struct routes *r, enum capture_conflict kind, struct b
         for (size_t i = 0; i < list.count && !is_found; i++) {
             const struct listed_rule *rule = &list.rules[i];
 
-            if (kind == CAPTURE_RULE_AHEAD && rule->table == MARKED_TABLE)
+            if (kind == CAPTURE_RULE_AHEAD && rule->table == ROUTE_MARKED_TABLE)
                 break;
             is_found = is_foreign(rule) && is_conflict(r, rule, kind);
             if (is_found)

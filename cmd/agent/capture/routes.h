@@ -12,7 +12,9 @@
 
 #include "cmd/agent/capture/capture.h"
 
-#define ROUTE_TAG 119
+#define ROUTE_TAG          119
+#define ROUTE_MARKED_TABLE 30566u /* of packets with the mark `here` */
+#define ROUTE_LO_INDEX     1u /* in every network namespace; asking for it would take a descriptor */
 
 struct routes;
 

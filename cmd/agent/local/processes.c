@@ -7,6 +7,7 @@
 #include "cmd/agent/restart/handover.h"
 #include "cmd/agent/restart/master.h"
 #include "cmd/agent/restart/predecessor.h"
+#include "mesh/os/deputy.h"
 #include "mesh/os/launcher.h"
 
 #define PREDECESSOR_REASON "serves the connections that were open when the agent was restarted"
@@ -35,6 +36,8 @@ void processes_json(const struct agent_parts *a, struct json_writer *w, const ch
     write_process(w, getpid(), "agent", WEFT_VERSION, "serves new connections");
     write_process(w, master_pid(), "master", WEFT_VERSION,
                   "lets systemd restart the agent without closing connections");
+    write_process(w, deputy_pid(), DEPUTY_NAME, WEFT_VERSION,
+                  "changes rules and routes for the agent, which has no right to");
     write_process(w, a->state->capture ? capture_keeper(a->state->capture) : 0, KEEPER_NAME,
                   WEFT_VERSION, "maintains the rules of iptables");
     write_process(w, a->backstop ? backstop_holder(a->backstop) : 0, BACKSTOP_HOLDER_NAME,
