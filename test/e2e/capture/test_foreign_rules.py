@@ -108,7 +108,7 @@ def test_an_element_that_comes_and_expires_after_routing_applies_to_calls_by_nam
 
 
 def test_a_firewall_that_admits_users_but_not_the_agent_is_named_with_its_remedy(m):
-    h = m.host("listed").account(61234, "net_admin", "net_bind_service")
+    h = m.host("listed").account(61234, "net_admin", "net_bind_service", "net_raw")
     for admitted in "-o lo", f"-d {m.control.ip4}", "-m state --state ESTABLISHED", "-m owner --uid-owner 0":
         must(h, f"iptables-nft -A OUTPUT {admitted} -j ACCEPT")
     must(h, "iptables-nft -P OUTPUT DROP")

@@ -90,7 +90,7 @@ def m():
         for version in ("v1", "v2"):
             host = mesh.host(f"web-{version}").service("web", 8080, protocol="http", label_version=version)
             if version == "v2":
-                host.account(ACCOUNT, "net_admin", "net_bind_service")
+                host.account(ACCOUNT, "net_admin", "net_bind_service", "net_raw")
             host.app("web", 8080, APP, NAME=version).join()
         mesh.wait_apps(mesh["edge"], "http://web:8080/", "v1", "v2")
         yield mesh

@@ -81,7 +81,7 @@ spec:
 def populate(m):
     """web with a permissive service on 8080 and a strict one on 8081; outsider is no member."""
     m.server()
-    h = m.host("web").account(ACCOUNT, "net_admin", "net_bind_service")
+    h = m.host("web").account(ACCOUNT, "net_admin", "net_bind_service", "net_raw")
     for name, port in (("web", 8080), ("safe", 8081)):
         h.service(name, port, protocol="http").app(name, port, APP, NAME=name)
     m.host("outsider")

@@ -79,7 +79,7 @@ def reach_server(h):
         pid = h.unit(f"weft-{name}").show("MainPID")
         attempts[f"signal to {name}"] = f"kill -0 {pid}"
         attempts[f"/proc of {name}"] = f"ls /proc/{pid}/root/"
-    capabilities = [f"--{kind}-caps=+net_admin,+net_bind_service" for kind in ("inh", "ambient")]
+    capabilities = [f"--{kind}-caps=+net_admin,+net_bind_service,+net_raw" for kind in ("inh", "ambient")]
     for command in attempts.values():
         h.must(command)  # no attempt fails for another reason
     return {name: not h.run(*AS_AGENT, *capabilities, "sh", "-c", c).returncode for name, c in attempts.items()}

@@ -16,7 +16,7 @@ from stopped import Stopped
 ACCOUNT = 64321
 SERVER_SERVES = r"^STATUS=serving revision \d+, \d agents connected$"
 AGENT_SERVES = r"^STATUS=serving revision \d+, services here: 1$"
-AGENT_CAPABILITIES = ("net_admin", "net_bind_service")  # as in systemd/weft-agent.service
+AGENT_CAPABILITIES = ("net_admin", "net_bind_service", "net_raw")  # as in systemd/weft-agent.service
 
 GATEWAY = """apiVersion: networking.istio.io/v1
 kind: Gateway

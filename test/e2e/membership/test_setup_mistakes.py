@@ -294,7 +294,7 @@ def test_a_join_warns_of_a_service_that_stops_the_agent(m):
 
 
 def test_a_run_as_root_leaves_nothing_that_belongs_to_root(m):
-    host = m.host("byhand").account(4321, "net_admin", "net_bind_service").service("byhand", 8080)
+    host = m.host("byhand").account(4321, "net_admin", "net_bind_service", "net_raw").service("byhand", 8080)
     host.join(start=False).settings(access_log=host.access_log)
     host.agent = host.start("agent", binary(), "agent", "run")
     host.wait_ready()

@@ -46,7 +46,7 @@ def restart_server(m, **keys):
 
 def add_shop(m, name="shop"):
     """A host whose agent has only the rights that its unit gives it."""
-    shop = m.host(name).account(AGENT, "net_admin", "net_bind_service")
+    shop = m.host(name).account(AGENT, "net_admin", "net_bind_service", "net_raw")
     shop.dir.chmod(0o711)
     return shop
 

@@ -78,7 +78,7 @@ def m():
         shop.service("basket", 8004, containers=docker.container("basket").ip4).app("basket", 8004, APP, NAME="basket")
         shop.service("near", None, kind="listener", bind="127.0.0.1:7001", service="vault:8080")
         docker.container("other")
-        shop.account(AGENT, "net_admin", "net_bind_service")
+        shop.account(AGENT, "net_admin", "net_bind_service", "net_raw")
         shop.as_service = [
             "sh",
             "-c",

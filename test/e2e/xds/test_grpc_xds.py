@@ -79,7 +79,7 @@ def m():
             h.join()
         shop = mesh.host("shop").service("orders", None, run_as=ORDERS, direct_grpc="true")
         shop.settings(access_log=shop.access_log, xds=XDS)
-        shop.account(AGENT, "net_admin", "net_bind_service")  # the rights that the agent's unit gives it, and no others
+        shop.account(AGENT, "net_admin", "net_bind_service", "net_raw")  # only the rights that its unit gives it
         os.chmod(shop.dir, 0o711)
         shop.join()
         yield mesh
