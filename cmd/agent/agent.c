@@ -775,6 +775,8 @@ static int start_serving(struct agent *a, struct err *err)
     state_file_remove(a->state.files, LOCAL_ENVOY_RECORD);
     agent_loop_start(a);
     report_soon(a->report);
+    if (a->state.confinement.keeps_admin.code)
+        log_info("the agent keeps CAP_NET_ADMIN, because %s", a->state.confinement.keeps_admin.text);
     log_info("agent runs version=%s host=%s address=%s services=%zu capture=%s dns=%s",
              WEFT_VERSION, a->state.member.name, addr_format_ip(&a->state.self.address, at),
              a->state.local.service_count,

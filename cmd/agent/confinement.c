@@ -36,12 +36,13 @@ static uint64_t spare_capabilities(const struct agent_settings *s, struct err *w
 int confinement_apply(const struct agent_settings *s, struct agent_confinement *out,
                       struct err *err)
 {
+    const bool has_admin = confine_capabilities() & BIT(CAP_NET_ADMIN);
     struct agent_confinement c = {0};
     uint64_t spare;
 
     if (!s->confine) {
         (void)err_set(&c.no_filter, ERR_DENIED, "agent.ini has confine = off");
-        if (confine_capabilities() & BIT(CAP_NET_ADMIN))
+        if (has_admin)
             c.keeps_admin = c.no_filter;
         *out = c;
         return 0;
@@ -54,8 +55,8 @@ int confinement_apply(const struct agent_settings *s, struct agent_confinement *
         *err = c.keeps_admin;
         return -1;
     }
-    if (c.keeps_admin.code)
-        log_info("the agent keeps CAP_NET_ADMIN, because %s", c.keeps_admin.text);
+    if (!has_admin)
+        c.keeps_admin = (struct err){0};
     if (confine_filter(spare ? CONFINE_OWN_CALLS : CONFINE_IPTABLES_CALLS, &c.no_filter))
         log_warn("system calls are not filtered: %s", c.no_filter.text);
     *out = c;

@@ -86,7 +86,10 @@ def m():
 def test_every_thread_of_both_daemons_has_the_filter(m):
     for process in (m.server_process, m["web"].agent):
         assert filters(process.pid) == {1} and of_threads(process.pid, "NoNewPrivs") == {"1"}
-    assert doctor(m["web"])[1] == "ok: the agent filters its system calls"
+    assert doctor(m["web"]) == [
+        "ok: the agent has no CAP_NET_ADMIN, but runs as root; its deputy changes the rules",
+        "ok: the agent filters its system calls",
+    ]
     assert not launchers(m["web"]) and usage.family(m.server_process.pid) == [m.server_process.pid]
 
 
