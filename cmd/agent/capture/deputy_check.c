@@ -35,7 +35,7 @@ static int note_attribute(const struct nlattr *a, void *arg)
     if (nl_type(a) >= COUNT(all->of) || all->of[nl_type(a)])
         return NL_FAILED; /* of two, the kernel would take the last */
     all->of[nl_type(a)] = a;
-    all->seen |= BIT(nl_type(a));
+    all->seen |= UINT64_C(1) << nl_type(a);
     return NL_MORE;
 }
 

@@ -108,6 +108,9 @@ TEST(routes_lead_from_the_virtual_range_to_lo)
     begin_route(240);
     nl_add_u32(message, RTA_GATEWAY, 1);
     CHECK(!passes(NETLINK_ROUTE));
+    begin_route(240);
+    nl_add_u32(message, 32 + RTA_DST, 1);
+    CHECK(!passes(NETLINK_ROUTE));
     begin(RTM_NEWADDR, sizeof(struct ifaddrmsg));
     CHECK(!passes(NETLINK_ROUTE));
 }
