@@ -61,8 +61,8 @@ int sockdiag_list(struct sockdiag *d, uint32_t states, sockdiag_fn *each, void *
 int sockdiag_find(struct sockdiag *d, const struct addr *local, const struct addr *remote,
                   uint32_t device, struct sockdiag_socket *out, struct err *err) MUST_USE;
 
-/* The same two with marks. The kernel shows these only to CAP_NET_ADMIN, so the deputy reads if there
- * is one (deputy.h). Without both, all marks are 0. */
+/* The same two with marks. The kernel shows these only to CAP_NET_ADMIN, so the deputy reads if
+ * there is one (deputy.h). Without both, all marks are 0. */
 int sockdiag_list_marked(struct sockdiag *d, uint32_t states, sockdiag_marked_fn *each, void *arg,
                          struct err *err) MUST_USE;
 int sockdiag_find_marked(struct sockdiag *d, const struct addr *local, const struct addr *remote,

@@ -1,7 +1,7 @@
 /* The deputy has CAP_NET_ADMIN, so that the agent, which parses traffic, need not
  * (mesh/os/deputy.h).
  *
- * Flow:      the agent starts it before it reads from the network, and then gives up the capability.
+ * Flow:      the agent starts it before it reads from the network, and then drops the capability.
  *            The deputy trusts nothing but its arguments, and ends with the agent.
  * Errors:    it logs each order that it refuses, since an agent without a fault sends none.
  * Threads:   the deputy has one for each thread of the agent that gives orders.
@@ -19,8 +19,8 @@ struct deputy_settings {
 };
 
 /* Starts the deputy, and waits until it is ready. If this fails, as it does where capture uses
- * iptables, the agent needs the capability itself, and *why completes "because". Call it on the main thread,
- * before others start. */
+ * iptables, the agent needs the capability itself, and *why completes "because". Call it on the
+ * main thread, before others start. */
 int deputy_start(const struct deputy_settings *s, struct err *why) MUST_USE;
 
 /* The deputy. Returns the exit code. */

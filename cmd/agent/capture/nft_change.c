@@ -7,7 +7,7 @@
 #include "mesh/os/deputy.h"
 
 #define TRACE          "inet " NFT_TRACE_NAME
-#define UNTRACKED_NAME NFT_CAPTURE_NAME "-untracked"
+#define UNTRACKED_NAME "weft-untracked"
 #define UNTRACKED      "inet " UNTRACKED_NAME
 #define OUTPUT         UNTRACKED " output"
 #define PREROUTING     UNTRACKED " prerouting"

@@ -16,7 +16,7 @@ struct nft_whole_change {
 };
 
 void nft_change_encode(const struct nft_change *c, struct buf *out);
-/* Trusts nothing, and returns false for what no agent sends. The agent's ports do not travel: they are
- * those of `own`. The marks must be those of `own`, and so must the virtual ranges, if any. */
+/* Trusts nothing, and returns false for what no agent sends. The agent's ports do not travel:
+ * they are those of `own`. The marks must be those of `own`, and so must any virtual ranges. */
 bool nft_change_decode(struct str bytes, const struct capture_plan *own,
                        struct nft_whole_change *out) MUST_USE;
