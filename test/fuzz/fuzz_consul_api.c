@@ -46,7 +46,7 @@ static struct host {
     char dir[32];
 } host;
 
-__typeof__(sockdiag_find) __wrap_sockdiag_find;
+__typeof__(sockdiag_find_marked) __wrap_sockdiag_find_marked;
 __typeof__(agent_step_port) __wrap_agent_step_port;
 
 /* There is no proxy, so no port has connections. */
@@ -58,14 +58,15 @@ unsigned __wrap_agent_step_port(const struct agent_state *a, enum port_step step
     return 0;
 }
 
-int __wrap_sockdiag_find(struct sockdiag *d, const struct addr *local, const struct addr *remote,
-                         uint32_t device, struct sockdiag_socket *out, struct err *err)
+int __wrap_sockdiag_find_marked(struct sockdiag *d, const struct addr *local,
+                                const struct addr *remote, struct sockdiag_socket *out,
+                                uint32_t *mark, struct err *err)
 {
     (void)d;
-    (void)device;
     (void)err;
     CHECK(addr_is_loopback(local) && addr_eq(remote, &api_address));
     *out = (struct sockdiag_socket){.inode = 1, .uid = host.client_uid};
+    *mark = 0;
     return 1;
 }
 
