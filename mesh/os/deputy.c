@@ -63,15 +63,15 @@ static ssize_t receive_packet(int socket, unsigned timeouts, struct unix_message
 int deputy_write(int socket, unsigned timeouts, struct deputy_head head, struct str body, int fd)
 {
     const size_t first = MIN(body.n, PACKET_BYTES);
-    UNINITIALIZED struct first_packet p;
+    UNINITIALIZED char packet[sizeof(struct first_packet)];
 
     if (body.n > DEPUTY_BODY_BYTES)
         return fail(EMSGSIZE);
     head.size = (uint32_t)body.n;
-    memcpy(&p.head, &head, sizeof(head));
+    memcpy(packet, &head, sizeof(head));
     if (first > 0)
-        memcpy(p.body, body.p, first);
-    if (send_packet(socket, timeouts, (struct str){(const char *)&p, sizeof(head) + first}, fd))
+        memcpy(packet + sizeof(head), body.p, first);
+    if (send_packet(socket, timeouts, (struct str){packet, sizeof(head) + first}, fd))
         return -1;
     for (size_t at = first; at < body.n; at += PACKET_BYTES) {
         if (send_packet(socket, timeouts, str_sub(body, at, at + PACKET_BYTES), -1))
