@@ -171,17 +171,17 @@ def test_a_check_warns_before_it_is_critical(m):
 
 def test_a_deploy_runs_the_checks_of_a_registration(m):
     node = m["node"]
-    node.app("cart", 25040, APP, NAME="cart")
+    node.app("till", 25040, APP, NAME="till")
     for path, code, said in (("", 0, "after the command\n"), ("status/500", 10, "is critical")):
         check = {"HTTP": f"http://{node.ip4}:25040/{path}", "Interval": "1h", "Status": "passing"}
-        cart = {"Name": "cart", "Port": 25040, "Check": check}
-        assert put(node, "agent/service/register", cart).status == 200
+        till = {"Name": "till", "Port": 25040, "Check": check}
+        assert put(node, "agent/service/register", till).status == 200
         node.settle()
-        done = node.weft("deploy", "apps/cart", "--watch", "0s", "--timeout", "2s", "--", "true")
+        done = node.weft("deploy", "apps/till", "--watch", "0s", "--timeout", "2s", "--", "true")
         assert done.returncode == code and said in done.stdout + done.stderr, done
-    assert put(node, "agent/service/deregister/cart").status == 200
-    node.apps["cart"].stop()
-    assert node.weft("undrain", "apps/cart").returncode == 0
+    assert put(node, "agent/service/deregister/till").status == 200
+    node.apps["till"].stop()
+    assert node.weft("undrain", "apps/till").returncode == 0
 
 
 def test_status_names_what_clients_miss(m):
