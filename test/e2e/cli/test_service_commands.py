@@ -93,8 +93,9 @@ def test_a_listed_service_is_found_by_each_of_its_names(m):
     assert "write money/billing" in weft(c, "describe service billing -n default", 7)
     for line in ("get services orders", "get svc orders", "get service/orders", "get endpoints orders"):
         assert len(rows := weft(c, line).splitlines()) == 2 and "orders" in rows[1]
-    for line in ("describe service order", "get services order"):
-        assert "weft get services" in weft(c, line, 7)
+    for command in ("describe service", "get services"):
+        assert "did you mean default/orders?" in weft(c, f"{command} order", 7)
+        assert "weft get services" in weft(c, f"{command} warehouse", 7)
     assert "try: weft get services orders" in weft(c, "get svc orders -o yaml", 7)
     m.apply(
         "{apiVersion: v1, kind: Service, metadata: {name: all}, spec: {selector: {app: orders}, ports: [{port: 8080}]}}"
