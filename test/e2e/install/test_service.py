@@ -77,8 +77,9 @@ def test_the_processes_are_unprivileged(s):
         status = pathlib.Path(f"/proc/{p.pid}/status").read_text()
         assert re.search(rf"^Uid:(\s+{ACCOUNT}){{4}}$", status, re.M), status
         capabilities = {k: int(v, 16) for k, v in re.findall(r"^Cap(\w+):\s+([0-9a-f]+)$", status, re.M)}
-        want = 0 if p is s.server_process else 1 << 12 | 1 << 10
-        assert capabilities["Eff"] == capabilities["Bnd"] == want, status
+        low_ports, admin, raw = 1 << 10, 1 << 12, 1 << 13
+        want = (0, 0) if p is s.server_process else (low_ports | raw, low_ports | raw | admin)
+        assert (capabilities["Eff"], capabilities["Bnd"]) == want, status
         assert "NoNewPrivs:\t1" in status
 
 
