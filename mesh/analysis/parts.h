@@ -183,7 +183,7 @@ void route_effects_check(struct world *w, const struct check *c, const struct ob
 void uncaptured_check(struct world *w, const struct check *c, const struct object *o);
 void routes_check(struct world *w, const struct check *c, const struct object *o);
 void routes_check_references(struct world *w, const struct check *c, const struct object *o);
-/* Check a destination of `vs`, of which only `gateways` and `exportTo` are read if it has a port. */
+/* Check a destination. If it has a port, only `gateways` and `exportTo` of `vs` are read. */
 void routes_check_destination(struct world *w, const struct check *c,
                               const struct virtual_service *vs, const struct destination *d);
 /* Return another VirtualService that some callers of the host see beside `o`, or NULL. */

@@ -73,7 +73,8 @@ bool entitlement_has_policy(const struct catalog *c, struct str ns, const struct
     if (!policy_target_at(t, 0))
         return is_granted(s, ns, &t->selector.labels);
     if (s->is_gateway)
-        return is_granted(s, ns, &(struct labels){&(struct label){.key = STR(GWAPI_GATEWAY_LABEL)}, 1});
+        return is_granted(s, ns,
+                          &(struct labels){&(struct label){.key = STR(GWAPI_GATEWAY_LABEL)}, 1});
     for (size_t i = 0; (ref = policy_target_at(t, i)); i++) {
         const struct object *o = catalog_target(c, ns, ref);
         const struct labels *selector = o ? catalog_service_selector(o) : NULL;

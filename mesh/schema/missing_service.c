@@ -2,7 +2,7 @@
 
 #define SHORT_BYTES 4u /* in longer names, any two letters may differ */
 
-/* NAME of NAMESPACE/NAME, NAME.NAMESPACE and NAME.NAMESPACE.svc.DOMAIN. Other host names stay whole. */
+/* NAME of NAMESPACE/NAME, NAME.NAMESPACE and NAME.NAMESPACE.svc.DOMAIN. Other names stay whole. */
 static struct str bare_name(struct str name)
 {
     struct str rest, first, ns, third;

@@ -16,8 +16,8 @@ struct missing_service {
     size_t distance;
 };
 
-/* Compare the typed name with that of a service, apart from their namespaces. `spelling` is what the
- * reader would have to type for that service; if it is empty, the name without the namespace. */
+/* Compare the typed name with that of a service, apart from their namespaces. `spelling` is what
+ * the reader must type for that service; if it is empty, the name without the namespace. */
 void missing_service_compare(struct missing_service *m, struct str name, struct str spelling);
 /* `where` follows the name, and is empty or begins with a space. */
 struct str missing_service_text(const struct missing_service *m, struct str where);

@@ -3,7 +3,7 @@
  * Flow:      services.d gives such a service ROLE_LABEL. Its agent registers an instance that
  *            answers, but fails the check, as WITHDRAWN_STANDBY. The servers choose among the
  *            instances that claim an exclusive role (mesh/catalog/role_holder.h). Callers close
- *            their connections to an instance that has lost the role (proxy/upstream/health/role_loss.h).
+ *            connections to an instance that has lost the role (proxy/upstream/health/role_loss.h).
  * Ports:     several such services can be names of one port. They have one identity and one
  *            listener, to which the policies of all names apply.
  */

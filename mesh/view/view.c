@@ -291,8 +291,9 @@ static void want_passed(struct view_builder *x, const struct object *gateway,
 /* Does a policy name the gateway in a way that its agent cannot read? */
 static bool would_lack_policy(const struct view_builder *x, const struct local_service *svc)
 {
-    const struct multimap_list list = view_cache_documents(
-        x->cache, LIST_TARGET, svc->ns, labels_get(&svc->labels, STR(GWAPI_GATEWAY_LABEL)), STR_NONE);
+    const struct multimap_list list =
+        view_cache_documents(x->cache, LIST_TARGET, svc->ns,
+                             labels_get(&svc->labels, STR(GWAPI_GATEWAY_LABEL)), STR_NONE);
 
     for (size_t i = 0; x->v->lacks_gateway_targets && i < list.count; i++) {
         if (catalog_is_for(x->all, svc->ns, catalog_policy_target(list.items[i]), svc))
@@ -319,7 +320,8 @@ static void put_gateways(struct view_builder *x, const struct local_service *svc
         const struct labels *selector = &((const struct gateway *)gw->spec)->selector;
         struct str name;
 
-        if (!gateway_reaches(gw, svc->ns) || !entitlement_selects_gateway(svc, gw->meta.ns, selector) ||
+        if (!gateway_reaches(gw, svc->ns) ||
+            !entitlement_selects_gateway(svc, gw->meta.ns, selector) ||
             (lacks_policy && labels_have_key(selector, STR(GWAPI_GATEWAY_LABEL))))
             continue;
         name = arena_printf(&x->arena, "%.*s/%.*s", STR_ARG(gw->meta.ns), STR_ARG(gw->meta.name));
@@ -538,7 +540,8 @@ static void put_policies(struct view_builder *x)
     for (size_t i = 0; i < x->v->service_count; i++) {
         const struct local_service *s = &x->v->services[i];
 
-        put_attached(x, s->ns, s->is_gateway ? labels_get(&s->labels, STR(GWAPI_GATEWAY_LABEL)) : s->name);
+        put_attached(x, s->ns,
+                     s->is_gateway ? labels_get(&s->labels, STR(GWAPI_GATEWAY_LABEL)) : s->name);
         for (size_t k = 0; k < s->labels.count; k++) {
             const struct label *l = &s->labels.items[k];
 

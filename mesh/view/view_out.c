@@ -97,8 +97,9 @@ static void put_variant(struct view_out *x, const struct object *from, const cha
     key = object_key(x, o);
     id = key;
     if (variant || o != from)
-        id = arena_printf(x->arena, "%.*s %llu %s%s", STR_ARG(key), (unsigned long long)o->meta.revision,
-                          variant ? variant : "", o != from ? " without Gateways" : "");
+        id = arena_printf(x->arena, "%.*s %llu %s%s", STR_ARG(key),
+                          (unsigned long long)o->meta.revision, variant ? variant : "",
+                          o != from ? " without Gateways" : "");
     if (put_cached(x, id, key, o->meta.revision))
         return;
     write_document(x, encode_object(o, x->arena));

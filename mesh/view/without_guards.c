@@ -97,9 +97,11 @@ const struct object *without_gateway_targets(const struct object *o, struct aren
     if (!policy_target_has_gateway(from))
         return o;
     copy = ARENA_NEW(a, struct object);
-    *copy = (struct object){.meta = o->meta, .spec = arena_copy(a, o->spec, o->meta.kind->spec->size)};
+    *copy =
+        (struct object){.meta = o->meta, .spec = arena_copy(a, o->spec, o->meta.kind->spec->size)};
     to = (struct policy_target *)(uintptr_t)catalog_policy_target(copy);
-    *to = (struct policy_target){.target_refs = ARENA_ARRAY(a, from->target_refs_count + 1, struct target_ref)};
+    *to = (struct policy_target){
+        .target_refs = ARENA_ARRAY(a, from->target_refs_count + 1, struct target_ref)};
     for (size_t i = 0; i < from->target_refs_count; i++) {
         if (!target_ref_is_gateway(&from->target_refs[i]))
             NEXT_SLOT(to->target_refs, to->target_refs_count, from->target_refs_count) =

@@ -1,4 +1,4 @@
-/* A connection that another agent keeps ready for a later call (proxy/upstream/pool/upstream_ready.c).
+/* A connection that another agent keeps ready for a call (proxy/upstream/pool/upstream_ready.c).
  *
  * It is confirmed only if a new connection would fare the same. Otherwise it is closed, and the
  * caller connects anew.

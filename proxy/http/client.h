@@ -78,8 +78,8 @@ bool client_is_misdirected(const struct client *c, const struct listener *l,
 const struct site *client_site(struct client *c, struct str host);
 /* The original destination. NULL on a bound listener, where dialling it would loop. */
 const struct addr *client_destination(const struct client *c);
-/* Begin a pick (proxy/upstream/balance/pick.h) among the endpoints that the host's firewall lets this
- * client call. Returns OUTCOME_NONE, OUTCOME_NO_ENDPOINT or OUTCOME_FIREWALL_REFUSED. */
+/* Begin a pick (proxy/upstream/balance/pick.h) among the endpoints that the host's firewall lets
+ * this client call. Returns OUTCOME_NONE, OUTCOME_NO_ENDPOINT or OUTCOME_FIREWALL_REFUSED. */
 enum outcome client_pick(struct client *c, const struct cluster *cluster,
                          const struct addr *original, const struct balance_tried *tried,
                          const uint64_t *hash, struct picked *out);

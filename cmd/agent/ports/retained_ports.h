@@ -32,7 +32,7 @@ void retained_ports_free(struct retained_ports *r); /* NULL is fine */
 struct capture_inbound *retained_ports_add(struct retained_ports *r, struct capture_inbound *ports,
                                            size_t *count);
 /* Gives up each port that the mesh has never served and whose new service the server refuses, and
- * makes that service tentative (added.h). A host that has lost a grant gives up none. `r` may be NULL. */
+ * makes that service tentative (added.h). After a lost grant it gives up none. `r` may be NULL. */
 void retained_ports_follow_server(struct retained_ports *r);
 /* Ends the connections that the agent still relays at retained ports, since no rules govern them.
  * Those at a former port stay, because the rules of their service do. */

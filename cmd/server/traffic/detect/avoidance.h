@@ -3,8 +3,8 @@
  * Avoidance hides a broken instance from the other findings, which need a share of failed calls. So
  * every instance that the servers have marked as failing (marking.h) is reported. For other
  * instances, the server asks the agents whose attempts failed there which endpoints they avoid
- * (proxy/upstream/health/avoided.h). Their answer counts only while the counts of all callers agree with
- * it.
+ * (proxy/upstream/health/avoided.h). Their answer counts only while the counts of all callers
+ * agree with it.
  *
  * Ownership: a finding is valid during the callback.
  * Threads:   pure, any.

@@ -10,9 +10,9 @@
 static struct label web_labels[] = {{STR_INIT("app"), STR_INIT("web")},
                                     {STR_INIT("version"), STR_INIT("v1")}},
                     db_labels[] = {{STR_INIT("app"), STR_INIT("db")}},
-                    edge_labels[] = {{STR_INIT("istio"), STR_INIT("edge")},
-                                     {STR_INIT("gateway.networking.k8s.io/gateway-name"),
-                                      STR_INIT("edge")}};
+                    edge_labels[] = {
+                        {STR_INIT("istio"), STR_INIT("edge")},
+                        {STR_INIT("gateway.networking.k8s.io/gateway-name"), STR_INIT("edge")}};
 static struct service_port web_ports[] = {{.number = 80,
                                            .target_port = 8080,
                                            .protocol = STR_INIT("http")}},

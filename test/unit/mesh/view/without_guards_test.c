@@ -93,9 +93,11 @@ TEST(an_old_agent_gets_a_rule_that_refuses)
 #define NAME_LABEL "gateway.networking.k8s.io/gateway-name"
 #define ATTACHED                                                                                   \
     RULE("Gateway", "edge", "shop",                                                                \
-         "{selector: {" NAME_LABEL ": edge}, servers: [{port: {number: 80, name: http, protocol: HTTP}, hosts: ['*']}]}") \
+         "{selector: {" NAME_LABEL                                                                 \
+         ": edge}, servers: [{port: {number: 80, name: http, protocol: HTTP}, hosts: ['*']}]}")    \
     "---\napiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\n"                           \
-    "metadata: {name: staff, namespace: shop}\nspec: {targetRefs: [{kind: Service, name: reviews}, " \
+    "metadata: {name: staff, namespace: shop}\nspec: {targetRefs: [{kind: Service, name: "         \
+    "reviews}, "                                                                                   \
     "{group: gateway.networking.k8s.io, kind: Gateway, name: edge}]}\n"
 
 TEST(a_gateway_is_never_served_without_the_policy_that_names_it)

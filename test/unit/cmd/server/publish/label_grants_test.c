@@ -208,7 +208,8 @@ TEST(the_label_of_a_gateway_comes_with_its_name)
     edge = server_add_host(&m, "edge", "edge");
     blog = server_add_host(&m, "blog", "blog");
     free_host = server_add_host(&m, "other", "");
-    server_apply(&m, NETWORKING("Gateway", "public", "{selector: {" NAME_LABEL ": edge}, " SERVERS "}"));
+    server_apply(
+        &m, NETWORKING("Gateway", "public", "{selector: {" NAME_LABEL ": edge}, " SERVERS "}"));
     offer(&m, edge, "edge", true, "\"" NAME_LABEL "\":\"edge\"");
     offer(&m, blog, "blog", true, "\"" NAME_LABEL "\":\"edge\"");
     offer(&m, free_host, "other", true, "\"" NAME_LABEL "\":\"edge\"");
@@ -234,14 +235,19 @@ TEST(a_policy_without_its_secrets_follows_a_change)
     offer(&m, blog, "blog", false, "\"role\":\"front\"");
     for (size_t i = 0; i < COUNT(versions); i++) {
         struct label labels[] = {{STR("role"), STR("front")}};
-        const struct local_service s = {.ns = STR("default"), .name = STR("blog"), .labels = {labels, 1}, .ungranted = {labels, 1}};
-        const struct viewer v = {.ns = s.ns, .services = &s, .service_count = 1, .subscriptions = &(struct map){0}};
+        const struct local_service s = {.ns = STR("default"),
+                                        .name = STR("blog"),
+                                        .labels = {labels, 1},
+                                        .ungranted = {labels, 1}};
+        const struct viewer v = {
+            .ns = s.ns, .services = &s, .service_count = 1, .subscriptions = &(struct map){0}};
         const struct resource *sent;
         struct view all = {0};
 
         server_apply(&m, versions[i]);
         publish(&m, blog);
-        catalog_share_view(publish_catalog(m.state.publish), &v, publish_views(m.state.publish), &all);
+        catalog_share_view(publish_catalog(m.state.publish), &v, publish_views(m.state.publish),
+                           &all);
         sent = map_get(&all.own.by_key, STR("object/RequestAuthentication/default/tokens"));
         CHECK(sent && !text_has(str_from(sent->json), "YWJj"));
         CHECK(text_has(str_from(sent->json), i ? "second.test" : "first.test"));
