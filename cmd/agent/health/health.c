@@ -836,6 +836,8 @@ bool health_offer(struct health *h, struct local_service *s, struct promotion *o
     }
     w->is_offered_as_standby = instance_state_of(s->withdrawn) == INSTANCE_STANDBY;
     *out = role_holder_promotion(w->role.promoted_ms, loop_wall_ms(h->agent->loop));
+    /* Agents return to a server in any order, so a hello may come after a later promotion. */
+    out->is_recent = out->is_recent && uplink_is_up(h->agent->uplink);
     return true;
 }
 

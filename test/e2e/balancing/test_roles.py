@@ -204,7 +204,6 @@ def test_the_later_of_two_promotions_without_a_server_counts(m, first, last):
             set_role(m[name], "primary")
             wait_claim(m[name])
         m[first].agent.popen.send_signal(signal.SIGSTOP)  # the server hears of the earlier promotion last
-        time.sleep(2.1)  # neither is recent
     finally:
         m.start_server()
     try:
