@@ -78,8 +78,10 @@ def echoes(connection):
 
 
 def reaches(*where):
-    with connect(*where) as connection:
+    # The reset of a refusal can arrive before connect() has returned.
+    with contextlib.suppress(ConnectionResetError), connect(*where) as connection:
         return echoes(connection)
+    return False
 
 
 def hold(stack, *where):
