@@ -128,9 +128,10 @@ def test_a_temporary_address_of_ipv6_is_not_advertised():
         mesh.control = control
         mesh.start_server()
         must(h, "sysctl -qw net.ipv6.conf.eth0.use_tempaddr=2 net.ipv6.conf.eth0.accept_dad=0")
+        route = f"ip route get {control.ip6}"
         for address in ("fd77::a1", "fd77::a2"):
             must(h, f"ip -6 address flush dev eth0 scope global; ip address add {address}/64 dev eth0 mngtmpaddr nodad")
-            wait_until("a temporary address", lambda: " src fd77::a" not in must(h, f"ip route get {control.ip6}"))
+            wait_until("a temporary address", lambda a=address: f" src {a} " not in must(h, route))
             if not h.agent:
                 h.join().settle()
             h.page("/settle", "POST")
