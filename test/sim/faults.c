@@ -80,6 +80,11 @@ bool mend_host(const struct step *s)
         return false;
     case FAULT_DOWN:
         mesh_start_daemon(s->host);
+        for (size_t i = 0; s->host < WEB_HOSTS && i < APPLICATIONS; i++) {
+            struct instance *x = &model.instances[s->host][i];
+
+            x->programs[x->port].is_unread = false;
+        }
         break;
     case FAULT_PAUSED:
         mesh_signal_daemon(s->host, SIGCONT);

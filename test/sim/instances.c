@@ -138,6 +138,13 @@ static void declare(const struct step *s)
     run_command(s, "weft agent reload");
 }
 
+static void start_at_port(const struct step *s, unsigned port)
+{
+    instance_of(s)->port = port;
+    instance_replace_program(s, port, BUILD_GOOD);
+    instance_of(s)->programs[port].is_unread = model.faults[s->host] == FAULT_DOWN;
+}
+
 bool add_instance(const struct step *s)
 {
     struct instance *x = instance_of(s);
@@ -148,7 +155,7 @@ bool add_instance(const struct step *s)
                            .is_standby = s->service == DB && peer_of(s)->is_registered};
     for (unsigned i = 0; i < PORTS; i++)
         x->programs[i].build = BUILD_NONE;
-    instance_replace_program(s, 0, BUILD_GOOD);
+    start_at_port(s, 0);
     x->is_registered = true;
     declare(s);
     return true;
@@ -203,8 +210,7 @@ static bool take_next_port(const struct step *s)
     if (old->build != BUILD_GOOD || x->programs[next].build != BUILD_NONE)
         return false;
     old->left_by = x->service;
-    x->port = next;
-    instance_replace_program(s, next, BUILD_GOOD);
+    start_at_port(s, next);
     return true;
 }
 

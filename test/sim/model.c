@@ -130,7 +130,7 @@ static struct promise promise_member(const struct model *m, const struct route *
 static struct promise promise_former_port(const struct model *m, const struct instance *x,
                                           const struct program *p)
 {
-    if (!model_is_guarded(m, x->service) || !model_is_guarded(m, p->left_by))
+    if (p->is_unread || !model_is_guarded(m, x->service) || !model_is_guarded(m, p->left_by))
         return any;
     return refused("former-port-opens", "former-port-keeps-stream");
 }

@@ -29,6 +29,7 @@ enum fault { FAULT_NONE, FAULT_DOWN, FAULT_PAUSED, FAULT_CUT_OFF };
 struct program {
     enum build build;
     enum service_id left_by; /* at a former port */
+    bool is_unread;          /* its port has been in services.d only while the agent was down */
 };
 
 struct instance {
