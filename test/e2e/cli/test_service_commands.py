@@ -93,8 +93,8 @@ def test_a_listed_service_is_found_by_each_of_its_names(m):
     assert "write money/billing" in weft(c, "describe service billing -n default", 7)
     for line in ("get services orders", "get svc orders", "get service/orders", "get endpoints orders"):
         assert len(rows := weft(c, line).splitlines()) == 2 and "orders" in rows[1]
-    for command in ("describe service", "get services"):
-        assert "did you mean default/orders?" in weft(c, f"{command} order", 7)
+    for command, meant in (("describe service", "default/orders"), ("get services", "orders")):
+        assert f"did you mean {meant}?" in weft(c, f"{command} order", 7)
         assert "weft get services" in weft(c, f"{command} warehouse", 7)
     assert "try: weft get services orders" in weft(c, "get svc orders -o yaml", 7)
     m.apply(
