@@ -251,7 +251,7 @@ def test_status_notes_an_open_service_only_beside_one_with_a_policy(m):
     weft(m.control, "allow '*' orders --keep --wait")
     assert sorted(note()[0].split(", ")) == ["default/shop", "money/billing"] and len(admitted(m)) == 3
     weft(m.control, "allow '*' shop")
-    weft(m.control, "secure billing -n money")
+    weft(m.control, "allow shop money/billing")
     assert note() == []
 
 
