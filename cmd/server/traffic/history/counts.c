@@ -115,7 +115,7 @@ struct time_range time_range_covered(struct time_range wanted, const struct hist
     from_ms = MIN(MAX(from_ms, MAX(h->since_ms, h->now_ms - HISTORY_MS)), h->now_ms);
     t = (struct time_range){.from_ms = from_ms,
                             .to_ms = MAX(MIN(wanted.to_ms, h->now_ms), from_ms)};
-    if (wanted.to_ms < from_ms) /* nothing is known of that time */
+    if (wanted.to_ms < from_ms || wanted.from_ms > h->now_ms) /* nothing is known of that time */
         return t;
     for (size_t i = 0; i < h->step_count; i++) {
         const struct history_step *s = &h->steps[i];

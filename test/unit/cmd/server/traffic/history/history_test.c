@@ -495,6 +495,23 @@ TEST(without_room_steps_get_longer_and_then_the_history_says_that_it_is_shorter)
     end();
 }
 
+TEST(a_time_that_has_not_come_has_no_calls)
+{
+    begin();
+    for (int64_t ms = 0; ms < 2 * HISTORY_STEP_MS; ms += 1000) {
+        struct counts_query q = {.range = {.to_ms = INT64_MAX}};
+
+        history_begin(history, history->now_ms + 1000);
+        add(&healthy[0], history->now_ms);
+        history_age(history);
+        q.range.from_ms = history->now_ms - 1000;
+        CHECK(node_first(count(q), "rows"));
+        q.range.from_ms = history->now_ms + 1000;
+        CHECK(!node_first(count(q), "rows"));
+    }
+    end();
+}
+
 TEST(earlier_days_lose_their_details_before_the_present_does)
 {
     const unsigned hosts = HISTORY_KEYS_MAX / 5;
