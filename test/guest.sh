@@ -72,6 +72,7 @@ wait $caller
 weft doctor || true
 curl -sS --unix-socket /run/weft/agent.sock http://weft/status >status.json
 handed=$(journalctl -u weft-agent | grep -c 'serves until the next one does' || true)
+refusals=$({ journalctl -u weft-agent -u weft-server; cat other.log; } | grep -c 'has refused system call\|refused an order' || true)
 systemctl stop weft-agent
 if other curl -s --max-time 5 http://10.78.0.1:8080/; then exit 1; fi
 dpkg --purge weft
@@ -82,5 +83,6 @@ python3 - <<END
 import json
 status, calls = json.load(open("status.json")), open("calls.log").read().split()
 print("facts:", json.dumps({"capture": status["captureBackend"], "problems": status["problemCodes"], "handed over": $handed,
-                            "statuses": sorted(set(calls)), "rules left": $rules}))
+                            "statuses": sorted(set(calls)), "rules left": $rules, "refusals": $refusals,
+                            "confinement": [status["confinement"][part]["state"] for part in ("netAdmin", "filter")]}))
 END

@@ -138,6 +138,7 @@ fact "served after a flush without an agent" "$(flush_under_calls)"
 fact "a stranger after that" "$(get stranger 10.78.0.1:8080 3)"
 weft agent release --all
 fact released "$(get stranger 10.78.0.1:8080)" "$({ nft list ruleset; iptables-save; } | grep -ci weft)"
+fact refusals "$({ journalctl -u weft-agent -u weft-server; cat member/log real/log; } | grep -c 'has refused system call\|refused an order')"
 fact SELinux "$(getenforce)"
 journalctl --no-pager -o short-monotonic -p warning -t weft-agent -t weft-server | tail -n 20
 journalctl --no-pager -o cat --grep 'avc: .*weft' | cut -c -250 | tail -n 20

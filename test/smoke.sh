@@ -90,4 +90,6 @@ END
 on a weft apply -f "$work/strict.yaml" >>"$log"
 until_it_works refused
 on a curl -sSf --max-time 5 http://web:8080/index.html | grep -q "hello from b"
+if grep 'has refused system call\|refused an order' "$log"; then exit 1; fi
+on b weft doctor | grep 'CAP_NET_ADMIN\|system calls'
 echo "smoke: ok: $(weft version) on $(. /etc/os-release && echo "$PRETTY_NAME")"

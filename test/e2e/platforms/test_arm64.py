@@ -17,6 +17,7 @@ def test_arm64_captures_under_its_own_kernel(library, tmp_path):
     files = {"weft": dist_file("*-aarch64", library), "smoke.sh": ROOT / "test/smoke.sh"}
     said = guest.run_arm64(tmp_path, "./smoke.sh", files)
     assert "aarch64" in said and "smoke: ok" in said, said[-8000:]
+    assert "its deputy changes the rules" in said and "the agent filters its system calls" in said, said[-8000:]
 
 
 # Cryptography, Lua, WebAssembly, threads, and the parsers, for which a char has no sign here.

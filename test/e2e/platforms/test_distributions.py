@@ -17,6 +17,7 @@ CGROUP_V1 = "systemd.unified_cgroup_hierarchy=0 systemd.legacy_systemd_cgroup_co
 def check_facts(said, capture, problems):
     facts = json.loads(re.search("facts: (.*)", said)[1])
     wanted = {"capture": capture, "problems": problems, "handed over": 3, "statuses": ["200"], "rules left": 0}
+    wanted |= {"confinement": ["deputy" if capture == "nftables" else "kept", "on"], "refusals": 0}
     assert facts == wanted, said[-8000:]
 
 

@@ -38,6 +38,7 @@ def test_a_kernel_captures_guards_and_restarts(release, version, selinux, tmp_pa
         "a stranger without an agent": REFUSED,
         "a stranger after that": TIMED_OUT,
         "released": "guest 0",
+        "refusals": "0",
         "SELinux": "Enforcing" if selinux else "Disabled",
     }
 
