@@ -4,7 +4,7 @@ import json
 import uuid
 
 from conftest import APP
-from mesh import binary, wait_until
+from mesh import Mesh, binary, wait_until
 
 POLICY = """apiVersion: security.istio.io/v1
 kind: AuthorizationPolicy
@@ -202,3 +202,24 @@ def test_status_has_notes_that_do_not_turn_it_red(m):
     finally:
         m["vault"].app("bank", 8081, APP, NAME="bank")
     m.wait_service(m["client"], "http://bank:8081/")
+
+
+def test_counts_that_were_lost_with_a_killed_server_and_a_restarted_agent_leave_a_gap():
+    with Mesh() as m:
+
+        def counts():
+            return m.api("GET", "/v1/traffic/counts")[1]
+
+        m.server()
+        web = m.host("web").service("web", 8080, protocol="http").app("web", 8080, APP, NAME="web").join()
+        m.wait_service(web, "http://web:8080/")
+        wait_until("a call is counted", lambda: counts()["rows"])
+        m.server_process.stop()  # it saves its counts
+        m.start_server()
+        m.wait_synced()
+        assert counts()["gaps"] == []
+        m.server_process.kill()
+        web.agent.stop()
+        web.start_agent()
+        m.start_server()
+        assert [gap["host"] for gap in wait_until("there is a gap", lambda: counts()["gaps"])] == ["web"]
