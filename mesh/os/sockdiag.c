@@ -111,6 +111,7 @@ static int decode_socket(const struct nlmsghdr *h, void *arg)
         .uid = m->idiag_uid,
         .device = m->id.idiag_if,
         .inode = m->idiag_inode,
+        .unacknowledged = m->idiag_wqueue,
         .key.family = m->idiag_family,
     };
     memcpy(s->key.id, &m->id, sizeof(s->key.id));

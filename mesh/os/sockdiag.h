@@ -33,6 +33,7 @@ struct sockdiag_socket {
     uint32_t uid;
     uint32_t device;                  /* index of the interface that it is bound to, or 0 */
     uint32_t inode;                   /* 0: no process has the socket open */
+    uint32_t unacknowledged;          /* of a connection: written bytes, and one for a FIN */
     uint64_t cgroup_id;               /* 0: unknown */
     enum sockdiag_flag transparent;   /* IP_TRANSPARENT is set */
     enum sockdiag_flag read_shutdown; /* it receives no more; shutdown(SHUT_WR) does not set this */

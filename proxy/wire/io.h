@@ -48,6 +48,7 @@ struct io {
     bool connecting, eof_in, eof_sent, shutdown_wanted, failed, above_high, want_read;
     bool resets_at_crash;
     uint8_t mute;     /* enum mute_level (mute.h) */
+    uint8_t mute_way; /* enum mute_way */
     bool was_probing; /* before it was muted */
     bool paired;      /* one end of a pair, also after the peer has closed */
     bool more;        /* the last io_read stopped at `max`: ask again without waiting for a note */

@@ -112,9 +112,9 @@ def play(s: socket.socket, me: Side, other: Side, resume: threading.Event) -> tu
         return seen
 
 
-def socket_in(host) -> socket.socket:
+def socket_in(host, family: int = socket.AF_INET) -> socket.socket:
     with concurrent.futures.ThreadPoolExecutor(1, initializer=host.enter) as pool:
-        s = pool.submit(socket.socket).result()
+        s = pool.submit(socket.socket, family).result()
     s.settimeout(PATIENCE)
     return s
 
@@ -127,9 +127,11 @@ class Route:
         self.listener.bind(("", port))
         self.listener.listen(128)
 
-    def open(self) -> tuple[socket.socket, socket.socket]:
+    def open(self, from_port: int = 0) -> tuple[socket.socket, socket.socket]:
         """Both ends of a new connection. Those of the agent's self-test send nothing, and are skipped."""
-        near = socket_in(self.client)
+        near = socket_in(self.client, socket.AF_INET6 if ":" in self.to[0] else socket.AF_INET)
+        if from_port:
+            near.bind(("", from_port))
         near.connect(self.to)
         near.sendall(b"!")
         while True:

@@ -4,6 +4,7 @@
 import concurrent.futures
 import copy
 import socket
+import struct
 import time
 
 import pytest
@@ -13,14 +14,15 @@ from link import Link
 from mesh import wait_until
 from streams import Route
 
-TCP, HTTP = 7000, 7001
+TCP, HTTP, LISTENED = 7000, 7001, 7002
 TIMEOUT_S = 4
 NOTICE_S = 17 + 5  # the longest that the agent takes, and some more for a busy machine
 REQUEST = b"POST / HTTP/1.1\r\nHost: web\r\nContent-Length: 0\r\n\r\n"
 
 
 class World:
-    """shop calls db through the mesh, and far calls near without one. Each caller is behind a link."""
+    """shop calls db through the mesh, and far calls near without one. bare calls store, and their agents have no
+    capture and so no capability. Each caller is behind a link."""
 
     def __init__(self, mesh):
         mesh.server()
@@ -37,6 +39,21 @@ class World:
         by_name.to = (shop.run("getent", "ahostsv4", "db").stdout.split()[0], TCP)
         self.web.to = (shop.run("getent", "ahostsv4", "web").stdout.split()[0], HTTP)
         self.routes = {"control": Route(far, near, TCP), "by name": by_name, "by address": by_address}
+        self.add_hosts_without_capture(mesh)
+
+    def add_hosts_without_capture(self, mesh):
+        bare, store = (mesh.host(name).settings(capture="off", dns="off") for name in ("bare", "store"))
+        self.hosts += bare, store
+        self.links.append(Link(bare))
+        store.service("store", TCP, protocol="tcp", listen=f"{store.ip4}:{LISTENED}").join()
+        for name, at in ("four", "127.0.0.1"), ("six", "[::1]"):
+            bare.service(name, None, kind="listener", bind=f"{at}:{TCP}", service="store")
+        bare.offered = []
+        bare.join().settle()
+        mesh.wait_synced()
+        four = self.routes["without capture"] = Route(bare, store, TCP)
+        six = self.routes["without capture, IPv6"] = copy.copy(four)
+        four.to, six.to = ("127.0.0.1", TCP), ("::1", TCP)
 
     def open_request(self):
         """Both ends of a request that waits for its response."""
@@ -145,6 +162,33 @@ def test_timeouts_expire_at_both_ends_and_sessions_without_one_stay(w):
     for near, far in (*patient, *pairs.values()):
         near.close()
         far.close()
+
+
+def test_data_an_end_and_a_reset_from_the_outage_arrive_afterwards(w):
+    cases = [[route.open() for _ in range(4)] for name, route in w.routes.items() if name != "control"]
+    wait_until("the sessions are idle", w.is_acknowledged)
+    w.set_down(True)
+    probing = [pairs[0][0] for pairs in cases]
+    for s in probing:
+        keep_alive(s)
+    for s in probing:
+        assert time_to_fail(lambda s: s.recv(1), s) is not None  # so its agent has stopped answering
+    for _, (writes, _), (ends, _), (resets, _) in cases:
+        writes.sendall(b"x")
+        ends.shutdown(socket.SHUT_WR)
+        resets.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        resets.close()
+        for s in writes, ends:
+            wait_until("the agent has taken it", lambda s=s: streams.unacknowledged(s) == 0)
+    w.set_down(False)
+    for pairs in cases:
+        _, written, ended, reset = (far for _, far in pairs)
+        assert written.recv(1) == b"x" and ended.recv(1) == b""
+        with pytest.raises(ConnectionResetError):
+            reset.recv(1)
+        for near, far in pairs:
+            near.close()
+            far.close()
 
 
 @pytest.mark.takes_long

@@ -1,7 +1,6 @@
 /* What a muted socket still takes, on loopback. */
 #include "proxy/wire/mute.h"
 
-#include <errno.h>
 #include <netinet/in.h>
 #include <poll.h>
 #include <sys/socket.h>
@@ -45,7 +44,7 @@ static void begin(enum mute_level level)
     io_init(&io, &owner, 0, accept4(listener, NULL, NULL, SOCK_NONBLOCK));
     close(listener);
     error = io_mute(&io, level);
-    if (error == EPERM) {
+    if (io.mute_way != MUTE_BY_FILTER) {
         finish();
         print_message("skipped: needs CAP_NET_ADMIN, to filter a TCP socket\n");
         skip();
