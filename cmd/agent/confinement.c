@@ -6,6 +6,7 @@
 #include "mesh/os/confine.h"
 #include "mesh/os/launcher.h"
 #include "mesh/os/log.h"
+#include "mesh/os/port_bind.h"
 
 /* The unit grants only the first. An operator may have added the others, for files of TLS. */
 #define KEPT_WITHOUT_CAPTURE                                                                       \
@@ -33,6 +34,15 @@ static uint64_t spare_capabilities(const struct agent_settings *s, struct err *w
     return 0;
 }
 
+/* The agent does not start while an ended connection of another program has one of these ports. */
+static void clear_ports(const struct agent_settings *s)
+{
+    const struct addr *const all[] = {&s->admin, &s->metrics, &s->health, &s->xds, &s->consul_api};
+
+    for (size_t i = 0; i < COUNT(all); i++)
+        port_clear(all[i]);
+}
+
 int confinement_apply(const struct agent_settings *s, struct agent_confinement *out,
                       struct err *err)
 {
@@ -49,6 +59,8 @@ int confinement_apply(const struct agent_settings *s, struct agent_confinement *
     }
     if (s->exec_checks) /* first, because checks of root keep its capabilities */
         launcher_start();
+    if (s->capture == CAPTURE_OFF && has_admin)
+        clear_ports(s);
     spare = spare_capabilities(s, &c.keeps_admin);
     c.has_deputy = spare == BIT(CAP_NET_ADMIN);
     if (confine_drop(spare, &c.keeps_admin) && c.has_deputy) {

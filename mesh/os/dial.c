@@ -11,6 +11,7 @@
 #include "mesh/os/half_open.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/loop.h"
+#include "mesh/os/port_bind.h"
 
 enum { NOTE_NEXT = BIT(DIAL_ADDRS_MAX) }; /* the bits below are of the addresses */
 
@@ -57,7 +58,7 @@ static int start_connect(const struct dial *d, const struct addr *to)
 {
     struct sockaddr_storage raw;
     socklen_t size = addr_to_sockaddr(to, &raw);
-    int fd = socket(raw.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0), on = 1, saved;
+    int fd = port_open_outgoing(to->family, d->mark), on = 1, saved;
 
     if (fd < 0)
         return -1;
@@ -65,8 +66,7 @@ static int start_connect(const struct dial *d, const struct addr *to)
     if (d->is_half_open)
         half_open_prepare(fd);
     local_address_prefer_stable(fd, to); /* a server takes the source for the host's address */
-    if ((d->mark == 0 || setsockopt(fd, SOL_SOCKET, SO_MARK, &d->mark, sizeof(d->mark)) == 0) &&
-        (connect(fd, (struct sockaddr *)&raw, size) == 0 || errno == EINPROGRESS))
+    if (connect(fd, (struct sockaddr *)&raw, size) == 0 || errno == EINPROGRESS)
         return fd;
     saved = errno;
     (void)close(fd);

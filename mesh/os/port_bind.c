@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <sys/socket.h>
+#include <unistd.h>
 
 #include "mesh/os/sockdiag.h"
 
@@ -45,4 +46,30 @@ int port_bind(int fd, const struct addr *at)
     sockdiag_close(&table);
     sockdiag_close(&search.remover);
     return bind(fd, (struct sockaddr *)&raw, size);
+}
+
+void port_clear(const struct addr *at)
+{
+    const int fd = at->family ? port_open_outgoing(at->family, 0) : -1;
+
+    if (fd < 0)
+        return;
+    (void)!port_bind(fd, at); /* the listener reports a failure */
+    (void)close(fd);
+}
+
+int port_open_outgoing(uint8_t family, uint32_t mark)
+{
+    const uint32_t value = mark ? mark : 1;
+    const int fd =
+        socket(family == 6 ? AF_INET6 : AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    int error;
+
+    if (fd < 0 ||
+        setsockopt(fd, SOL_SOCKET, mark ? SO_MARK : SO_REUSEADDR, &value, sizeof(value)) == 0)
+        return fd;
+    error = errno;
+    (void)close(fd);
+    errno = error;
+    return -1;
 }

@@ -12,6 +12,7 @@
 #include "mesh/base/mem.h"
 #include "mesh/os/file.h"
 #include "mesh/os/local_address.h"
+#include "mesh/os/port_bind.h"
 #include "proxy/wire/path.h"
 
 #define PORT_TRIES 64u
@@ -169,20 +170,6 @@ struct addr callers_routable(const struct addr *source)
 
 /* ---- dialling ---- */
 
-static int new_socket(uint8_t family, uint32_t mark)
-{
-    int fd =
-        socket(family == 6 ? AF_INET6 : AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    int saved;
-
-    if (fd < 0 || !mark || setsockopt(fd, SOL_SOCKET, SO_MARK, &mark, sizeof(mark)) == 0)
-        return fd;
-    saved = errno;
-    (void)close(fd);
-    errno = saved;
-    return -1;
-}
-
 static int bind_to(int fd, const struct addr *a)
 {
     struct sockaddr_storage sa;
@@ -202,13 +189,12 @@ static int connect_to(int fd, const struct addr *a)
 /* Is a socket listening at this address? */
 static bool has_listener(const struct addr *a)
 {
-    int fd = new_socket(a->family, 0), one = 1;
+    int fd = port_open_outgoing(a->family, 0), one = 1;
     bool taken;
 
     if (fd < 0)
         return false;
-    taken = setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one)) == 0 &&
-            (a->family == 4 || setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &one, sizeof(one)) == 0) &&
+    taken = (a->family == 4 || setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &one, sizeof(one)) == 0) &&
             bind_to(fd, a) < 0 && errno == EADDRINUSE;
     (void)close(fd);
     return taken;
@@ -217,7 +203,7 @@ static bool has_listener(const struct addr *a)
 /* Connect from `source`, an address of this host with port 0; family 0: from any. */
 static int dial_own(const struct addr *source, const struct addr *app, uint32_t mark, int *error)
 {
-    int fd = new_socket(app->family, mark), one = 1;
+    int fd = port_open_outgoing(app->family, mark), one = 1;
 
     if (fd < 0) {
         *error = errno;
@@ -235,15 +221,17 @@ static int dial_own(const struct addr *source, const struct addr *app, uint32_t 
 
 static int dial_from_port(struct addr source, const struct addr *app, uint32_t mark, int *error)
 {
-    int fd = new_socket(app->family, mark), one = 1;
+    int fd = port_open_outgoing(app->family, mark), one = 1;
 
     if (fd < 0) {
         *error = errno;
         return -1;
     }
+    /* Without capture the source is an address of this host, and the capability is missing. */
     if (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one)) < 0 ||
-        (app->family == 4 ? setsockopt(fd, SOL_IP, IP_TRANSPARENT, &one, sizeof(one))
-                          : setsockopt(fd, SOL_IPV6, IPV6_TRANSPARENT, &one, sizeof(one))) < 0 ||
+        (mark &&
+         setsockopt(fd, app->family == 4 ? SOL_IP : SOL_IPV6,
+                    app->family == 4 ? IP_TRANSPARENT : IPV6_TRANSPARENT, &one, sizeof(one)) < 0) ||
         bind_to(fd, &source) < 0)
         *error = errno;
     else
@@ -352,7 +340,7 @@ int callers_dial(struct callers *c, const struct addr *source, const struct addr
 int callers_dial_agent(const struct addr *to, uint32_t mark, int *error)
 {
     const int segment_bytes = PATH_SAFE_SEGMENT_BYTES;
-    int fd = new_socket(to->family, mark);
+    int fd = port_open_outgoing(to->family, mark);
 
     if (fd < 0) {
         *error = errno;

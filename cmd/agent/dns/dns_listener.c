@@ -10,6 +10,7 @@
 
 #include "cmd/agent/dns/client_route.h"
 #include "mesh/os/inherit.h"
+#include "mesh/os/port_bind.h"
 #include "mesh/os/problems.h"
 
 #define CONSUL_AGAIN_MS 10
@@ -30,10 +31,13 @@ int dns_connect(const struct dns_server *d, const struct addr *server, int type,
 {
     struct sockaddr_storage to;
     socklen_t size = addr_to_sockaddr(server, &to);
-    int fd = server->family ? dns_socket(server->family, type, d->options.mark) : -1;
     struct addr from;
-    int on = 1;
+    int fd, on = 1;
 
+    if (!server->family)
+        return -1;
+    fd = type == SOCK_STREAM ? port_open_outgoing(server->family, d->options.mark)
+                             : dns_socket(server->family, type, d->options.mark);
     if (fd < 0)
         return -1;
     if (type == SOCK_STREAM)

@@ -5,9 +5,11 @@ import os
 import pathlib
 import re
 import signal
+import socket
 
 import pytest
 import refusals
+import streams
 import usage
 from host_setups import must
 from mesh import APP, PYTHON, Mesh, wait_until
@@ -114,6 +116,51 @@ def test_a_gateway_that_turns_capture_off_keeps_only_low_ports(m):
     wait_until("it has noticed", lambda: "another address" in h.agent.text())
     wait_until("it has reset them", lambda: not must(h, f"ss -Htn state established src {h.ip4}"))
     assert m["visitor"].http("http://10.77.0.201/").status == 200
+
+
+def without_capture(m, name):
+    """A host that offers a TCP service at port 9001, and the way to it."""
+    h = m.host(name).account(ACCOUNT, *UNIT).settings(capture="off", dns="off")
+    route = streams.Route(m["visitor"], h, 9000)
+    route.to = h.ip4, 9001
+    return h.service(name, 9000, protocol="tcp", listen=f"{h.ip4}:9001"), route
+
+
+def end_connection(h, first, second, port):
+    """Leaves that port of the host in TIME_WAIT."""
+    first.close()
+    assert second.recv(1) == b""
+    second.close()
+    wait_until("the port waits", lambda: must(h, f"ss -Htn state time-wait sport = :{port}"))
+
+
+def test_without_capture_the_agent_starts_where_other_programs_had_its_ports(m):
+    h, _ = without_capture(m, "tuned")
+    local = streams.Route(h, h, 9100)
+    for port in 15000, 15021:
+        end_connection(h, *local.open(from_port=port), port)
+    h.join()
+    assert capabilities(h.agent.pid) == {LOW_PORTS}
+
+
+def test_without_capture_a_listener_takes_a_port_that_the_agent_has_called_from(m):
+    h, route = without_capture(m, "reusing")
+    h.join().settle()
+    near, far = route.open()
+    port = far.getpeername()[1]
+    end_connection(h, near, far, port)
+    h.service("late", 9000, protocol="tcp", listen=f"{h.ip4}:{port}")
+    assert h.weft("agent", "reload").returncode == 0
+    wait_until("it listens", lambda: must(h, f"ss -Hltn sport = :{port}"))
+    assert must(h, f"ss -Htn state time-wait sport = :{port}")
+
+
+def test_without_capture_a_caller_from_a_reserved_port_is_shown_with_one(m):
+    h, route = without_capture(m, "exporting")
+    h.join().settle()
+    near, far = route.open(from_port=700)
+    with near, far:
+        assert far.getpeername()[1] < socket.IPPORT_RESERVED
 
 
 @pytest.mark.parametrize(
