@@ -194,10 +194,12 @@ int ca_load(struct ca *ca, struct str record, struct err *err)
 
 /* ---- signing ---- */
 
-/* `list` has room for 1 + CA_NAMES_MAX. */
-static int list_names(const struct ca_leaf *leaf, struct cert_name list[1 + CA_NAMES_MAX], struct err *err)
+/* `list` has room for 2 + CA_NAMES_MAX. */
+static int list_names(const struct ca_leaf *leaf, struct cert_name list[2 + CA_NAMES_MAX], struct err *err)
 {
     bounded_check(leaf->dns_count + leaf->ip_count, CA_NAMES_MAX);
+    if (leaf->holder.n > 0) /* it becomes the last, so programs that read only the first name get the URI */
+        *list++ = (struct cert_name){X509_NAME_IS_DIRECTORY, leaf->holder};
     *list++ = (struct cert_name){X509_NAME_IS_URI, leaf->uri};
     for (size_t i = 0; i < leaf->dns_count; i++) {
         struct str name = leaf->dns[i];
@@ -236,7 +238,7 @@ static bool is_valid(const struct authority *a, int64_t now_ms)
 static int sign(const struct authority *signer, const struct ca_leaf *leaf, int64_t now_ms, struct buf *chain_pem, struct cert_info *info,
                 struct err *err)
 {
-    struct cert_name names[1 + CA_NAMES_MAX];
+    struct cert_name names[2 + CA_NAMES_MAX];
     int64_t life = leaf->lifetime_ms ? leaf->lifetime_ms : CA_LEAF_MS;
     int64_t until_ms = is_valid(signer, now_ms) ? MIN(now_ms + life, signer->not_after_ms) : now_ms + life;
     int64_t from_ms = MIN(now_ms, signer->not_after_ms); /* servers verify each other at an expired issuer's last moment */
@@ -247,7 +249,7 @@ static int sign(const struct authority *signer, const struct ca_leaf *leaf, int6
                            .not_before_ms = MAX(from_ms - lifetime_backdate_ms(until_ms - now_ms), signer->issuer.not_before_ms),
                            .not_after_ms = until_ms,
                            .names = names,
-                           .name_count = 1 + leaf->dns_count + leaf->ip_count};
+                           .name_count = (leaf->holder.n > 0 ? 2 : 1) + leaf->dns_count + leaf->ip_count};
     struct cert_chain *made = NULL;
     struct buf pem;
     int rc = -1;

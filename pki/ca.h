@@ -100,6 +100,7 @@ int ca_import_finish(const char *dir, const char *kept, struct err *err) MUST_US
 struct ca_leaf {
     struct key_pub key;
     struct str uri;        /* spiffe://..., required */
+    struct str holder;     /* of holder_name, or empty */
     const struct str *dns; /* DNS names of a server's leaf, or NULL */
     size_t dns_count;
     const struct addr *ips;

@@ -7,6 +7,7 @@
 #include "mesh/format/pem.h"
 #include "pki/cert_path.h"
 #include "pki/der.h"
+#include "pki/holder.h"
 #include "pki/library.h"
 #include "pki/library_parts.h"
 #include "pki/oid.h"
@@ -403,6 +404,7 @@ int cert_describe_x509(const struct x509 *x, struct cert_info *out, struct err *
         info.subject[0] = 0; /* too long for us; it is only shown */
     hash_sha256(x->der, info.fingerprint);
     hash_sha256(x->key, info.pin);
+    holder_read_pin(x, info.holder_pin);
     info.not_before_ms = x->not_before_ms;
     info.not_after_ms = x->not_after_ms;
     info.is_ca = x->is_ca;

@@ -12,7 +12,12 @@
 struct library_cert;
 
 /* The tags of GeneralName. */
-enum x509_name_tag { X509_NAME_IS_DNS = 0x82, X509_NAME_IS_URI = 0x86, X509_NAME_IS_IP = 0x87 };
+enum x509_name_tag {
+    X509_NAME_IS_DNS = 0x82,
+    X509_NAME_IS_URI = 0x86,
+    X509_NAME_IS_IP = 0x87,
+    X509_NAME_IS_DIRECTORY = 0xa4
+};
 
 /* The first byte of KeyUsage. */
 #define X509_SIGNS       0x80u

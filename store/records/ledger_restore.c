@@ -1,12 +1,11 @@
 /* Carry over into a restored database what must not be forgotten: the hosts that joined, were
  * removed or were ejected since the backup, the uses of join tokens, the revocations of grants and
  * labels, and the audit log. */
-#include "store/records/ledger_restore.h"
+#include "store/records/ledger_parts.h"
 
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
 #include "store/records/label_rows.h"
-#include "store/records/ledger_parts.h"
 #include "store/records/operator_rows.h"
 
 #define PAGE     120u /* rows, and operations of one transaction */
@@ -464,21 +463,6 @@ static int note_restore(struct store *s, int64_t backup_ms, int64_t now_ms, stru
     store_txn_put(&t, STR(RESTORED), row_end(&row, &t.arena));
     rc = ledger_write_txn(s, &t, NULL, err);
     store_txn_done(&t);
-    return rc;
-}
-
-int ledger_restored_ms(struct store *s, int64_t *out, struct err *err)
-{
-    struct node *row;
-    struct arena a;
-    int64_t seq;
-    int rc;
-
-    arena_init(&a);
-    rc = ledger_get_row(s, STR(RESTORED), "a restore", &a, &row, &seq, err);
-    if (rc == 0)
-        *out = seq ? row_number(row, "at_ms") : 0;
-    arena_done(&a);
     return rc;
 }
 

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "pki/cert.h"
+#include "pki/holder.h"
 
 static void try_chain(struct str s)
 {
@@ -50,6 +51,15 @@ static void try_roots(struct str s)
     cert_free(c);
 }
 
+static void try_exclusion(struct str s)
+{
+    struct buf pem;
+
+    buf_init(&pem, 4 * CERT_TEXT_MAX);
+    holder_exclude(s, &STR("\x30\x00"), 1, &pem);
+    buf_done(&pem);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
@@ -59,6 +69,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
     try_chain(s);
     try_roots(s);
+    try_exclusion(s);
     (void)cert_csr_key(s, &pub, &err); /* either answer is fine */
     return 0;
 }

@@ -24,7 +24,9 @@ struct envoy_revocations {
     bool is_cut;    /* at CRL_ENTRIES_MAX */
     int64_t end_ms; /* of the wall clock: when this is outdated; 0: never */
     struct envoy_revocation *events;
-    size_t event_count, root_event_count;
+    size_t event_count;
+    struct str *holders;
+    size_t holder_count;
 };
 
 struct envoy {

@@ -1,12 +1,13 @@
-/* What all Envoys are told of ejections, removals and revoked grants: a revocation list, so that
- * they refuse new connections and requests, and the events for which they drain open ones. Hosts
- * are removed every day, so a removal is no such event.
+/* What all Envoys are told of ejections, removals and revoked grants: whom to refuse, and the
+ * events for which they drain open connections. Hosts are removed every day, so a removal is no
+ * such event.
+ *
+ * Envoy refuses a handshake by the name of the certificate's holder (pki/holder.h), which needs no
+ * record of the certificate. The serial numbers in the ledger serve for the rest: requests on a
+ * kept connection, and, as a revocation list, certificates of releases that did not name a holder.
  *
  * The list is valid for as long as its issuer is. Envoy refuses all peers once a list has expired,
- * and no server may be there to renew it.
- *
- * A restore may lose the serial numbers of the certificates that are newer than its backup. Only a
- * new issuer ends those early: with any list, Envoy refuses the issuers that have none. */
+ * and no server may be there to renew it. */
 #include "cmd/server/envoy/envoy_parts.h"
 #include "cmd/server/hosts/revoked_certificates.h"
 #include "cmd/server/publish/publish.h"
@@ -15,9 +16,8 @@
 #include "mesh/catalog/catalog.h"
 #include "mesh/kinds/mesh_config.h"
 #include "pki/ca.h"
-#include "pki/lifetime.h"
+#include "pki/holder.h"
 #include "store/records/ledger.h"
-#include "store/records/ledger_restore.h"
 #include "store/records/registry.h"
 
 #define WITHDRAWAL_MS 600000 /* until every Envoy has dropped a list that has become empty */
@@ -25,7 +25,8 @@
  * may come after Envoy's idle time of an hour. */
 #define EXPIRED_MS (ENVOY_REQUESTS_MS + 5400000)
 
-const char *envoy_revocation_obstacle(const struct server_state *s)
+/* With a list, Envoy would refuse every certificate of an issuer that is not the mesh's. */
+static const char *obstacle_to_lists(const struct server_state *s)
 {
     const struct mesh_config *m = catalog_mesh_config(publish_catalog(s->publish));
 
@@ -36,69 +37,79 @@ const char *envoy_revocation_obstacle(const struct server_state *s)
     return ca_is_sole_issuer(s->ca) ? NULL : "an imported root may have further issuers";
 }
 
-/* The certificates from before the last restore are valid between these times, or both are 0. */
-struct restore {
-    int64_t from_ms, end_ms;
-    bool has_new_issuer;
-};
-
-static int find_restore(const struct server_state *s, struct restore *out, struct err *err)
+const char *envoy_revocation_obstacle(const struct server_state *s)
 {
-    const int64_t life_ms = s->settings.leaf_ns / 1000000;
-    struct ca_view v;
-    int64_t at_ms;
+    const char *obstacle = obstacle_to_lists(s);
+    struct revoked_certificates list;
+    struct err ignored; /* there may be one then */
+    struct arena a;
 
-    *out = (struct restore){0};
-    if (ledger_restored_ms(s->store, &at_ms, err))
-        return -1;
-    ca_view(s->ca, &v);
-    if (at_ms)
-        *out = (struct restore){at_ms - life_ms, at_ms + life_ms,
-                                v.current->issuer.not_before_ms + LIFETIME_BACKDATE_MS > at_ms};
-    return 0;
-}
-
-static bool accepts_unknown(const struct restore *r, int64_t now_ms)
-{
-    return now_ms < r->end_ms && !r->has_new_issuer;
-}
-
-bool envoy_accepts_unknown_certificates(const struct server_state *s)
-{
-    struct restore restore;
-    struct err ignored; /* it may then */
-
-    return find_restore(s, &restore, &ignored) || accepts_unknown(&restore, loop_wall_ms(s->loop));
-}
-
-/* The list may have no entry. *end_ms is when it is no longer needed, which may be past. */
-static int find_list(const struct server_state *s, int64_t now_ms, const struct restore *restore,
-                     struct arena *a, struct revoked_certificates *list, int64_t *end_ms,
-                     struct err *err)
-{
-    if (revoked_certificates_list(s, now_ms - EXPIRED_MS, a, list, err))
-        return -1;
-    *end_ms = MAX(list->last_end_ms + EXPIRED_MS, restore->has_new_issuer ? restore->end_ms : 0);
-    return 0;
+    arena_init(&a);
+    if (obstacle && revoked_certificates_list(s, loop_wall_ms(s->loop), &a, &list, &ignored) == 0 &&
+        !list.has_unnamed)
+        obstacle = NULL;
+    arena_done(&a);
+    return obstacle;
 }
 
 bool envoy_may_have_revocation_list(const struct server_state *s)
 {
-    const int64_t then_ms = loop_wall_ms(s->loop) - WITHDRAWAL_MS;
+    const int64_t after_ms = loop_wall_ms(s->loop) - WITHDRAWAL_MS - EXPIRED_MS;
     struct revoked_certificates list;
-    struct restore restore;
     struct err ignored; /* it may then */
     struct arena a;
-    int64_t end_ms;
     bool has_any;
 
-    if (envoy_revocation_obstacle(s))
+    if (obstacle_to_lists(s))
         return false;
     arena_init(&a);
-    has_any = find_restore(s, &restore, &ignored) ||
-              find_list(s, then_ms, &restore, &a, &list, &end_ms, &ignored) || end_ms > then_ms;
+    has_any = revoked_certificates_list(s, after_ms, &a, &list, &ignored) || list.count > 0;
     arena_done(&a);
     return has_any;
+}
+
+/* ---- holders ---- */
+
+/* An ejection is for ever. Anything else counts until it is lifted, or until every certificate has
+ * expired that the host may have got before. */
+static bool is_in_force(const struct server_state *s, const struct ledger_ejection *row)
+{
+    const int64_t end_ms = MAX(row->until_ms, row->at_ms + s->settings.leaf_ns / 1000000);
+
+    return !ledger_is_revocation(row) || (row->key_count > 0 && end_ms > loop_wall_ms(s->loop));
+}
+
+/* In this order, so that a limit cuts off no ejection. */
+enum loss { LOSS_EJECTION, LOSS_REMOVAL, LOSS_GRANT, LOSS_KINDS };
+
+static enum loss loss_of(const struct ledger_ejection *row)
+{
+    if (!ledger_is_revocation(row))
+        return LOSS_EJECTION;
+    return ledger_revoked_of(row).is_removal ? LOSS_REMOVAL : LOSS_GRANT;
+}
+
+static void list_holders(const struct server_state *s, const struct ledger_ejection *rows,
+                         size_t count, struct envoy_revocations *r)
+{
+    struct map refused = {0}; /* the pins of hosts that are refused as a whole */
+
+    r->holders = ARENA_ARRAY(&r->arena, count + 1, struct str);
+    for (enum loss loss = 0; loss < LOSS_KINDS; loss++) {
+        for (const struct ledger_ejection *row = rows; row < rows + count; row++) {
+            struct ledger_revoked what = {0};
+
+            if (loss_of(row) != loss || !is_in_force(s, row) || map_get(&refused, row->pin))
+                continue;
+            if (loss == LOSS_GRANT)
+                what = ledger_revoked_of(row);
+            else
+                map_put(&refused, row->pin, r);
+            NEXT_SLOT(r->holders, r->holder_count, count) =
+                holder_name(&r->arena, row->pin, what.ns, what.account);
+        }
+    }
+    map_done(&refused);
 }
 
 /* ---- events ---- */
@@ -133,23 +144,16 @@ static bool is_revoked_grant(const struct server_state *s, const struct ledger_e
 }
 
 /* The first event is a root that its predecessor has not certified, and that thus ends all trust in
- * that one. The last is the end of the certificates that a restore may have lost: a host that was
- * ejected could connect again with one of those. */
-static int list_events(const struct server_state *s, const struct restore *restore,
-                       struct envoy_revocations *r, struct err *err)
+ * that one. */
+static int list_events(const struct server_state *s, const struct ledger_ejection *rows,
+                       size_t count, struct envoy_revocations *r, struct err *err)
 {
     struct arena *a = &r->arena;
-    struct ledger_ejection *rows;
-    bool is_restore_involved = false;
-    size_t count;
 
-    if (ledger_ejection_list(s->store, a, &rows, &count, err))
-        return -1;
-    r->events = ARENA_ARRAY(a, count + 2, struct envoy_revocation);
+    r->events = ARENA_ARRAY(a, count + 1, struct envoy_revocation);
     if (!ca_is_cross_signed(s->ca))
-        NEXT_SLOT(r->events, r->event_count, count + 2) =
+        NEXT_SLOT(r->events, r->event_count, count + 1) =
             (struct envoy_revocation){.id = arena_hex(a, ca_pin(s->ca), HASH_BYTES)};
-    r->root_event_count = r->event_count;
     for (const struct ledger_ejection *row = rows; row < rows + count; row++) {
         const struct ledger_revoked what = ledger_revoked_of(row);
         struct str identities = STR_NONE;
@@ -163,36 +167,27 @@ static int list_events(const struct server_state *s, const struct restore *resto
         } else {
             continue;
         }
-        NEXT_SLOT(r->events, r->event_count, count + 2) =
+        NEXT_SLOT(r->events, r->event_count, count + 1) =
             (struct envoy_revocation){row->host, identities};
-        is_restore_involved |= row->at_ms > restore->from_ms && row->at_ms < restore->end_ms;
     }
-    if (is_restore_involved && !accepts_unknown(restore, loop_wall_ms(s->loop)))
-        NEXT_SLOT(r->events, r->event_count, count + 2) = (struct envoy_revocation){
-            .id = arena_printf(a, "restore %lld", (long long)restore->end_ms)};
     return 0;
 }
 
 /* ---- the list ---- */
 
-static int make_lists(const struct server_state *s, const struct restore *restore,
-                      struct envoy_revocations *r, struct err *err)
+static int make_lists(const struct server_state *s, struct envoy_revocations *r, struct err *err)
 {
-    const int64_t now_ms = loop_wall_ms(s->loop);
     struct revoked_certificates list;
     struct buf text;
-    int64_t end_ms;
     int rc;
 
-    if (find_list(s, now_ms, restore, &r->arena, &list, &end_ms, err))
+    if (revoked_certificates_list(s, loop_wall_ms(s->loop) - EXPIRED_MS, &r->arena, &list, err))
         return -1;
-    r->is_cut = list.count > CRL_ENTRIES_MAX;
-    r->end_ms = end_ms > now_ms ? end_ms : 0;
-    if (accepts_unknown(restore, now_ms))
-        r->end_ms = r->end_ms ? MIN(r->end_ms, restore->end_ms) : restore->end_ms;
+    r->is_cut = MAX(list.count, r->holder_count) > CRL_ENTRIES_MAX;
+    r->end_ms = list.count > 0 ? list.last_end_ms + EXPIRED_MS : 0;
     list.count = MIN(list.count, CRL_ENTRIES_MAX);
     buf_init(&text, SIZE_MAX / 2);
-    rc = end_ms > now_ms ? revoked_certificates_sign(s, &list, 0, &text, err) : 0;
+    rc = list.count > 0 ? revoked_certificates_sign(s, &list, 0, &text, err) : 0;
     r->lists = arena_str(&r->arena, buf_str(&text));
     buf_clear(&text);
     for (size_t i = 0; i < list.count; i++)
@@ -209,26 +204,34 @@ void envoy_revocations_forget(struct envoy_revocations *r)
     *r = (struct envoy_revocations){0};
 }
 
+static int find_all(const struct server_state *s, struct envoy_revocations *r, struct err *err)
+{
+    struct ledger_ejection *rows;
+    size_t count;
+
+    if (ledger_ejection_list(s->store, &r->arena, &rows, &count, err))
+        return -1;
+    list_holders(s, rows, count, r);
+    return list_events(s, rows, count, r, err) ? -1 : make_lists(s, r, err);
+}
+
 int envoy_revocations_fill(struct envoy_revocations *r, const struct server_state *s,
                            struct envoy_input *in, struct err *err)
 {
-    const bool has_obstacle = envoy_revocation_obstacle(s) != NULL;
-    struct restore restore;
-
     if (!r->is_known || (r->end_ms && r->end_ms <= loop_wall_ms(s->loop))) {
         envoy_revocations_forget(r);
         arena_init(&r->arena);
         r->is_known = true;
-        if (find_restore(s, &restore, err) || list_events(s, &restore, r, err) ||
-            make_lists(s, &restore, r, err)) {
+        if (find_all(s, r, err)) {
             envoy_revocations_forget(r);
             return err_wrap(err, "cannot list the revoked certificates");
         }
     }
-    in->revocation_lists = has_obstacle ? STR_NONE : r->lists;
-    in->revoked_serials = has_obstacle ? STR_NONE : r->serials;
+    in->revoked_holders = r->holders;
+    in->revoked_holder_count = MIN(r->holder_count, CRL_ENTRIES_MAX);
+    in->revocation_lists = obstacle_to_lists(s) ? STR_NONE : r->lists;
+    in->revoked_serials = r->serials;
     in->revocations = r->events;
-    /* Without a list, a host whose connections are drained would only connect again. */
-    in->revocation_count = has_obstacle ? r->root_event_count : r->event_count;
+    in->revocation_count = r->event_count;
     return 0;
 }

@@ -201,7 +201,7 @@ static int make_config(struct envoy *e, struct envoy_config *out, struct err *er
         envoy_revocations_fill(&e->all->revocations, s, &in, err))
         return -1;
     in.record = e->record.text;
-    e->lacks_revocations = in.revocation_lists.n > 0 && e->all->revocations.is_cut;
+    e->lacks_revocations = e->all->revocations.is_cut;
     arena_init(&a);
     envoy_fill_self(s, registry_host(s->registry, e->host_id), &e->node, &e->registration, &a,
                     &self);

@@ -54,9 +54,7 @@ bool envoy_record_has_short_drain(const struct server_state *s, struct str host_
 bool envoy_would_drain(const struct server_state *s, const struct registry_host *h,
                        const struct catalog *const catalogs[2], struct view_cache *const views[2]);
 
-/* Why Envoys get no revocation list, as a clause; NULL: they do. With one, they would refuse every
- * certificate of an issuer that is not the mesh's. */
+/* Why Envoys accept a revoked certificate, as a clause; NULL: they accept none. That is one which
+ * does not name its holder, while they can get no revocation list. */
 const char *envoy_revocation_obstacle(const struct server_state *s);
 bool envoy_may_have_revocation_list(const struct server_state *s); /* most meshes need none */
-/* Could Envoys accept a certificate that cannot be listed, because a restore has lost it? */
-bool envoy_accepts_unknown_certificates(const struct server_state *s);

@@ -155,6 +155,8 @@ static const struct item *add_item(struct ejections *e, const struct ledger_ejec
     i->valid_ms = row->until_ms;
     i->delete_ms = one.until_ms + EJECTION_KEEP_MS +
                    (str_eq(row->reason, STR(LEDGER_MACHINE_REMOVED)) ? 0 : EARLIER_MS);
+    /* The ledger may have lost a later certificate. */
+    i->delete_ms = MAX(i->delete_ms, row->at_ms + e->server->settings.leaf_ns / 1000000);
     i->json = str_copy(buf_str(&json));
     hash_sha256(i->json, i->hash);
     item_free(map_put(&e->items, row->host, i));

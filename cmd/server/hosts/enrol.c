@@ -27,6 +27,7 @@
 #include "mesh/schema/identity.h"
 #include "pki/ca.h"
 #include "pki/cert.h"
+#include "pki/holder.h"
 #include "pki/key.h"
 #include "pki/token.h"
 #include "store/records/ledger.h"
@@ -68,14 +69,18 @@ bool enrol_signs_too_often(struct server_state *s, struct serve_request *r, stru
 }
 
 /* Sign for `uri`, note it in `row`, append the chain to `pem`. */
-static int sign_key(struct server_state *s, const struct key_pub *key, struct str uri, struct str host_id,
+static int sign_key(struct server_state *s, const struct key_pub *key, struct str uri, const struct registry_host *h,
                     struct buf *pem, struct arena *a, struct ledger_certificate *row, struct err *err)
 {
     struct ca_leaf leaf = {.key = *key, .uri = uri, .lifetime_ms = s->settings.leaf_ns / 1000000};
     struct cert_info *info = ARENA_NEW(a, struct cert_info);
+    struct identity id;
     struct buf pin;
     uint8_t hash[HASH_BYTES];
 
+    if (identity_parse(uri, &id, err))
+        return -1;
+    leaf.holder = holder_name(a, h->pin, id.ns, id.account);
     if (ca_sign(s->ca, &leaf, loop_wall_ms(s->loop), pem, info, err))
         return -1;
     buf_init(&pin, 2 * HASH_BYTES + 1);
@@ -83,7 +88,8 @@ static int sign_key(struct server_state *s, const struct key_pub *key, struct st
     hex_encode(&pin, hash, sizeof(hash));
     *row = (struct ledger_certificate){.serial = str_from(info->serial),
                                        .identity = uri,
-                                       .host = host_id,
+                                       .host = arena_str(a, h->id),
+                                       .names_holder = true,
                                        .pin = arena_str(a, buf_str(&pin)),
                                        .issued_ms = loop_wall_ms(s->loop),
                                        .not_after_ms = info->not_after_ms};
@@ -91,12 +97,12 @@ static int sign_key(struct server_state *s, const struct key_pub *key, struct st
     return 0;
 }
 
-static int sign(struct server_state *s, struct str csr, struct str uri, struct str host_id,
+static int sign(struct server_state *s, struct str csr, struct str uri, const struct registry_host *h,
                 struct buf *pem, struct arena *a, struct ledger_certificate *row, struct err *err)
 {
     struct key_pub key;
 
-    return cert_csr_key(csr, &key, err) ? -1 : sign_key(s, &key, uri, host_id, pem, a, row, err);
+    return cert_csr_key(csr, &key, err) ? -1 : sign_key(s, &key, uri, h, pem, a, row, err);
 }
 
 /* What was signed is issued when the ledger has it; before, nobody gets to see it. */
@@ -172,7 +178,7 @@ static int answer_host(struct server_state *s, struct serve_request *r, const st
     buf_init(&pem, LIMIT_API_BODY_BYTES);
     secret_init(&body, LIMIT_API_BODY_BYTES);
     identity_host(&uri, str_from(s->settings.trust_domain), h->id);
-    if (sign_key(s, key, buf_str(&uri), h->id, &pem, a, &row, err) == 0 &&
+    if (sign_key(s, key, buf_str(&uri), h, &pem, a, &row, err) == 0 &&
         remember(s, &row, 1, err) == 0) {
         if (s->host_hooks.on_certified)
             s->host_hooks.on_certified(s->host_hooks.arg, h->id, row.not_after_ms);
@@ -553,7 +559,7 @@ int enrol_issue(struct server_state *s, struct str host_id, const struct node *w
         return err_set(err, ERR_LIMIT, "too many certificates for this host; try again in a minute");
     arena_init(&a);
     buf_init(&uri, 4096);
-    if (identity_for(s, want, host_id, &uri, err) || sign_key(s, key, buf_str(&uri), host_id, chain, &a, &row, err) ||
+    if (identity_for(s, want, host_id, &uri, err) || sign_key(s, key, buf_str(&uri), h, chain, &a, &row, err) ||
         remember(s, &row, 1, err))
         rc = -1;
     buf_done(&uri);
@@ -563,7 +569,7 @@ int enrol_issue(struct server_state *s, struct str host_id, const struct node *w
 
 /* One item of the answer: a certificate, or why there is none. One that may not be must not cost
  * the host the others. */
-static bool answer_request(struct server_state *s, const struct node *want, struct str host_id,
+static bool answer_request(struct server_state *s, const struct node *want, const struct registry_host *h,
                            struct json_writer *w, struct arena *a, struct ledger_certificate *row)
 {
     struct buf uri, pem;
@@ -572,8 +578,8 @@ static bool answer_request(struct server_state *s, const struct node *want, stru
 
     buf_init(&uri, 4096);
     buf_init(&pem, LIMIT_API_BODY_BYTES);
-    good = identity_for(s, want, host_id, &uri, &err) == 0 &&
-           sign(s, node_text(want, "csr"), arena_str(a, buf_str(&uri)), host_id, &pem, a, row,
+    good = identity_for(s, want, h->id, &uri, &err) == 0 &&
+           sign(s, node_text(want, "csr"), arena_str(a, buf_str(&uri)), h, &pem, a, row,
                 &err) == 0;
     json_object(w, NULL);
     if (good) {
@@ -618,7 +624,7 @@ static bool prepare_renewal(struct server_state *s, const struct enrol_renewal *
     json_object(&w, NULL);
     json_array(&w, "certificates");
     for (const struct node *n = list->first; n; n = n->next)
-        *count += answer_request(s, n, renewal->host_id, &w, a, &rows[*count]);
+        *count += answer_request(s, n, h, &w, a, &rows[*count]);
     json_end(&w);
     json_str(&w, "roots", ca_roots_pem(s->ca));
     json_bool(&w, "distrustsFormerRoots", !ca_is_cross_signed(s->ca));

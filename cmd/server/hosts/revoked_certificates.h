@@ -14,6 +14,7 @@ struct revoked_certificates {
     struct crl_entry *entries; /* those of ejections first */
     size_t count;
     int64_t last_end_ms; /* when the last of them expires */
+    bool has_unnamed;    /* one of them does not name its holder */
 };
 
 /* List those that expire after `after_ms`. */

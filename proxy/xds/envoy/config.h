@@ -49,7 +49,9 @@ struct envoy_input {
     const struct map *refused_routes; /* the same for the route tables that it refuses */
     struct str ticket_key;            /* ENVOY_TICKET_KEY_BYTES, random */
     struct str revocation_lists;      /* PEM, one of each issuer below `roots`; or empty */
-    struct str revoked_serials;       /* of those lists: lower-case hex, space-separated */
+    struct str revoked_serials;       /* lower-case hex, space-separated */
+    const struct str *revoked_holders; /* each of holder_name */
+    size_t revoked_holder_count;
     const struct envoy_revocation *revocations;
     size_t revocation_count;
     struct str record; /* of the previous configuration, or empty */

@@ -5,6 +5,7 @@
 #include "mesh/base/xxh64.h"
 #include "mesh/format/pem.h"
 #include "pki/cert.h"
+#include "pki/holder.h"
 #include "pki/key.h"
 #include "proxy/xds/envoy/parts.h"
 
@@ -131,10 +132,24 @@ static struct str mesh_roots(struct translator *t)
     return roots;
 }
 
+/* All roots exclude the revoked holders, since a peer chooses the path to its root. */
+static struct str constrain_roots(struct translator *t, struct str roots)
+{
+    struct buf pem;
+
+    if (t->in->revoked_holder_count == 0)
+        return roots;
+    buf_init(&pem, SIZE_MAX / 2);
+    holder_exclude(roots, t->in->revoked_holders, t->in->revoked_holder_count, &pem);
+    roots = arena_str(&t->arena, buf_str(&pem));
+    buf_done(&pem);
+    return roots;
+}
+
 /* With a list, Envoy refuses a certificate whose issuer has none. Only issuers give one. */
 static void fill_mesh_trust(struct translator *t, struct msg m)
 {
-    msg_text(m, "trusted_ca.inline_string", mesh_roots(t));
+    msg_text(m, "trusted_ca.inline_string", constrain_roots(t, mesh_roots(t)));
     if (t->in->revocation_lists.n == 0)
         return;
     msg_text(m, "crl.inline_string", t->in->revocation_lists);

@@ -3,7 +3,10 @@ listeners that may have a connection with one. Those hosts do not hear of it, li
 
 import contextlib
 import json
+import re
+import shutil
 import socket
+import sqlite3
 import ssl
 import subprocess
 import time
@@ -21,18 +24,17 @@ from mesh import APP, PATIENCE, PORT, PYTHON, ROOT, Mesh, wait_until
 ECHO = 9100
 MEMBERS = ("ejected", "removed", "revoked", "friend")
 RECONNECT = "Envoy on db drains the listeners that may have a connection with the host; allowed streams there"
-ACCEPTS = "Envoy on db accepts revoked certificates until they expire, because "
-UNKNOWN = "Envoy on db may accept revoked certificates that are newer than the restored backup"
+ACCEPTS = "Envoy on db accepts revoked certificates that were issued before release 0.8.0 until they expire, because "
 SLOW = "may keep a refused stream for ten minutes"
 each_api = pytest.mark.parametrize(
     "api", [a if a == "grpc" else pytest.param(a, marks=pytest.mark.takes_long) for a in APIS]
 )
 
 
-def member(m, name):
+def member(m, name, **more):
     """It offers an echo under its own name, and calls as that service."""
     host = m.host(name).service(name, ECHO, protocol="tcp").app(name, ECHO, APP, MODE="echo")
-    return host.join(services=name)
+    return host.join(services=name, **more)
 
 
 def pinned(host):
@@ -64,8 +66,8 @@ def cut_off(host):
 
 
 def connect(host, address="db", port=ECHO):
-    if address == "db":
-        address = wait_until("db resolves", lambda: host.resolve("db"))[0]
+    if address.isalpha():
+        address = wait_until(f"{address} resolves", lambda: host.resolve(address))[0]
     with ThreadPoolExecutor(1, initializer=host.enter) as thread:
         return thread.submit(socket.create_connection, (address, port), PATIENCE).result()
 
@@ -202,35 +204,55 @@ def test_the_expiry_of_a_certificate_gives_a_kept_connection_no_access_back():
             wait_until("its stream ends", lambda name=words[1]: not calls[name][0].carries(b"still"))
 
 
-@pytest.mark.parametrize("lists_another", [False, True])
-def test_after_a_restore_weft_says_how_to_refuse_the_certificates_that_it_does_not_know(lists_another):
-    with Mesh() as m, contextlib.ExitStack() as stack:
+def reaches_with_root(host, callee):
+    """With a chain that ends in the root as it was signed, which excludes nobody."""
+    chain, key = (next(host.state.rglob(f"svid-default.{host.name}.{end}")) for end in ("crt", "key"))
+    (host.dir / "chain.crt").write_text(chain.read_text() + (host.mesh.control.state / "ca/root.crt").read_text())
+    tls = ssl._create_unverified_context()
+    tls.load_cert_chain(host.dir / "chain.crt", key)
+    tls.set_alpn_protocols(["istio"])
+    with contextlib.suppress(ssl.SSLError, ConnectionError), tls.wrap_socket(connect(callee, callee.ip4)) as connection:
+        return echoes(connection)
+    return False
+
+
+@pytest.mark.parametrize("how", ["restore", "snapshot"])
+def test_certificates_that_the_server_has_forgotten_are_refused_too(how):
+    with Mesh() as m:
         control, friend = m.server(), member(m, "friend")
-        envoy = start_envoy(m)
-        run(m, "backup", control.dir / "backup")
-        thief = member(m, "ejected")
-        hold(stack, thief)
-        cut_off(thief)
-        run(m, "host", "eject", "ejected")
-        until(envoy, "it is refused", lambda: not reaches(thief))
+        thief = member(m, "ejected", start=False)
+        envoy = start_envoy(m, callees=[thief, friend])
+        saved = control.dir / "saved"
+        if how == "restore":
+            run(m, "backup", saved)
+        else:
+            m.server_process.stop()
+            shutil.copytree(control.state, saved)
+            m.start_server()
+        thief.start_agent()
+        revoked = member(m, "revoked")
+        lost = [(revoked,), (thief,), (thief, "friend"), (envoy.host, "127.0.0.1", 9001)]
+        until(envoy, "all are served", lambda: all(reaches(*where) for where in lost))
+        for host in thief, revoked:
+            cut_off(host)
+        run(m, "host", "revoke", "revoked", "revoked")
+        wait_until("an agent knows it", lambda: "revoked certificates changed" in friend.agent.text())
         m.server_process.stop()
-        (control.state / "weft.db").unlink()
-        run(m, "restore", control.dir / "backup")
+        if how == "restore":
+            (control.state / "weft.db").unlink()
+            run(m, "restore", saved)
+        else:
+            shutil.rmtree(control.state)
+            saved.rename(control.state)
         m.start_server()
-        wait_until("it is ejected again", lambda: "ejected again" in m.server_process.text())
-        assert envoy.settle(30) is None
-        assert reaches(thief) and UNKNOWN in control.weft("status").stdout
-        if lists_another:
-            m.host("other").join(start=False)
-            said = run(m, "host", "eject", "other")
-            assert UNKNOWN in said and "weft ca rotate" in said and RECONNECT in said
-        assert lists(envoy) == lists_another
-        held = hold(stack, thief)
-        time.sleep(1)  # certificates have whole seconds
-        run(m, "ca", "rotate")
-        wait_until("it is over", lambda: "no rotation is under way" in control.weft("ca", "status").stdout, 60)
-        until(envoy, "it is refused", lambda: not reaches(thief) and not echoes(held))
-        assert reaches(friend) and UNKNOWN not in control.weft("status").stdout
+        wait_until("the agent has returned it", lambda: "was repeated" in m.server_process.text())
+        assert envoy.settle(60) is None
+        assert all(reaches(*where) for where in lost[1:]) and reaches_with_root(thief, envoy.host)
+        assert "accept" not in run(m, "host", "eject", "ejected")
+        for where in lost:
+            until(envoy, f"{where[0].name} is refused at {where[1:]}", lambda where=where: not reaches(*where))
+        assert not reaches_with_root(thief, envoy.host)
+        assert reaches(friend) and reaches(envoy.host, "127.0.0.1", 9002)
 
 
 @each_api
@@ -360,39 +382,52 @@ def test_the_list_lasts_as_long_as_its_issuer_and_goes_with_the_last_certificate
         wait_until("it has none", lambda: "crl" not in envoy.state()["secrets"]["roots"]["validation_context"])
 
 
-def test_with_further_roots_weft_says_that_envoy_accepts_a_revoked_host():
+def test_with_further_roots_weft_warns_only_of_the_certificates_of_earlier_releases():
     with Mesh() as m, contextlib.ExitStack() as stack:
         control = m.server()
         thief, gone, friend = (member(m, name) for name in ("ejected", "removed", "friend"))
         envoy = start_envoy(m)
         make_certificate(control, "other", "other.test")
-        root = {"pem": (control.dir / "other.crt").read_text()}
-        m.apply(document("MeshConfig", "default", {"caCertificates": [root]}))
-        held = [hold(stack, host) for host in (thief, friend)]
+        roots = [{"pem": file.read_text()} for file in (control.dir / "other.crt", control.state / "ca/root.crt")]
+        m.apply(document("MeshConfig", "default", {"caCertificates": roots}))
+        held = hold(stack, thief)
         cut_off(thief)
+        said = run(m, "host", "eject", "ejected")
+        assert RECONNECT in said and ACCEPTS not in said + control.weft("status").stdout
+        until(envoy, "it is refused", lambda: not reaches(thief) and not echoes(held))
+        assert lists(envoy) == 0 and reaches(friend)
         gone.agent.stop()
-        for words in ("host", "eject", "ejected"), ("host", "remove", "removed"):
-            assert ACCEPTS + "the MeshConfig has further roots" in run(m, *words)
+        m.server_process.stop()
+        with contextlib.closing(sqlite3.connect(control.state / "weft.db")) as db, db:  # as 0.7.0 wrote the rows
+            db.execute("UPDATE kv SET value = replace(value, ?, '')", [',"names_holder":true'])
+        m.start_server()
+        assert ACCEPTS + "the MeshConfig has further roots" in run(m, "host", "remove", "removed")
         assert ACCEPTS in control.weft("status").stdout
-        assert lists(envoy) == 0 and reaches(thief) and all(map(echoes, held))
         m.apply(
-            document("MeshConfig", "default", {"caCertificates": [root | {"trustDomains": ["a.test"]}]}), sync=False
+            document("MeshConfig", "default", {"caCertificates": [roots[0] | {"trustDomains": ["a.test"]}]}), sync=False
         )
-        until(envoy, "it is refused", lambda: not reaches(thief) and not echoes(held[0]))
+        until(envoy, "it has a list", lambda: lists(envoy) == 1)
         assert reaches(friend) and ACCEPTS not in control.weft("status").stdout
 
 
-def test_with_an_imported_root_weft_says_so_too(tmp_path):
+def test_an_imported_root_excludes_an_ejected_host_and_keeps_its_own_constraints(tmp_path):
     words = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=corp -days 3650 -keyout ca-key.pem"
-    usage = "-addext", "keyUsage=critical,keyCertSign,cRLSign"
-    subprocess.run(["openssl", *words.split(), *usage, "-out", "ca-cert.pem"], cwd=tmp_path, check=True)
+    words += " -addext keyUsage=critical,keyCertSign,cRLSign -out ca-cert.pem"
+    words += " -addext nameConstraints=critical,permitted;URI:cluster.local,excluded;DNS:secret.test"
+    subprocess.run(["openssl", *words.split()], cwd=tmp_path, check=True)
     (tmp_path / "root-cert.pem").write_text((tmp_path / "ca-cert.pem").read_text())
     with Mesh() as m:
         m.server("control", "--ca", tmp_path)
-        m.host("ejected").join(start=False)
+        thief, friend = member(m, "ejected"), member(m, "friend")
         envoy = start_envoy(m)
-        assert ACCEPTS + "an imported root may have further issuers" in run(m, "host", "eject", "ejected")
-        assert lists(envoy) == 0
+        until(envoy, "both are served", lambda: reaches(thief) and reaches(friend))
+        cut_off(thief)
+        assert ACCEPTS not in run(m, "host", "eject", "ejected")
+        until(envoy, "it is refused", lambda: not reaches(thief))
+        assert lists(envoy) == 0 and reaches(friend)
+        root = envoy.state()["secrets"]["roots"]["validation_context"]["trusted_ca"]["inline_string"]
+        shown = subprocess.check_output(["openssl", "x509", "-noout", "-ext", "nameConstraints"], input=root, text=True)
+        assert re.search(r"Permitted:\s+URI:cluster.local\s+Excluded:\s+DNS:secret.test\s+DirName:", shown)
 
 
 def test_a_caller_is_drained_when_it_loses_a_service_but_not_when_the_last_host_goes():

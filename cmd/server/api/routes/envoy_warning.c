@@ -80,31 +80,26 @@ void envoy_warning_add(const struct api_call *c, struct change *x, const struct 
 struct str envoy_warning_of_revocations(const struct api_call *c, struct arena *a)
 {
     const char *obstacle = envoy_revocation_obstacle(c->server);
-    const struct node *hosts =
-        obstacle || envoy_accepts_unknown_certificates(c->server) ? list_hosts(c, a) : NULL;
+    const struct node *hosts = obstacle ? list_hosts(c, a) : NULL;
 
     if (!hosts || hosts->count == 0)
         return STR_NONE;
-    if (!obstacle)
-        return arena_printf(
-            a,
-            "Envoy on %.*s may accept revoked certificates that are newer than the "
-            "restored backup, until they expire; to end that now, run weft ca rotate",
-            STR_ARG(name_hosts(hosts, a)));
-    return arena_printf(a,
-                        "Envoy on %.*s accepts revoked certificates until they expire, because %s; "
-                        "to end that sooner, replace their root by weft ca rotate --root, and then "
-                        "restart Envoy",
-                        STR_ARG(name_hosts(hosts, a)), obstacle);
+    return arena_printf(
+        a,
+        "Envoy on %.*s accepts revoked certificates that were issued before release 0.8.0 "
+        "until they expire, because %s; "
+        "to end that sooner, replace their root by weft ca rotate --root, and then "
+        "restart Envoy",
+        STR_ARG(name_hosts(hosts, a)), obstacle);
 }
 
 struct str envoy_warning_of_ejection(const struct api_call *c, struct arena *a)
 {
     const struct str accepts = envoy_warning_of_revocations(c, a);
-    const struct node *hosts = envoy_revocation_obstacle(c->server) ? NULL : list_hosts(c, a);
+    const struct node *hosts = list_hosts(c, a);
 
-    if (!hosts || hosts->count == 0)
-        return accepts;
+    if (hosts->count == 0)
+        return STR_NONE;
     return arena_printf(
         a,
         "Envoy on %.*s drains the listeners that may have a connection with the host; %.*s%s%.*s",

@@ -17,5 +17,5 @@ void envoy_warning_add(const struct api_call *c, struct change *x, const struct 
 
 /* Say that Envoys accept revoked certificates. Empty if none does. */
 struct str envoy_warning_of_revocations(const struct api_call *c, struct arena *a);
-/* The same after an ejection or a revoked grant, or else that Envoys drain listeners for it. */
+/* The same after an ejection or a revoked grant, and that Envoys drain listeners for it. */
 struct str envoy_warning_of_ejection(const struct api_call *c, struct arena *a);

@@ -178,8 +178,12 @@ static void issue(struct fleet *f, struct str host, struct str own_identity, str
     for (unsigned i = 0; i < COUNT(rows); i++) {
         const struct str key = key_of(f->machines, i, a);
 
-        rows[i] = (struct ledger_certificate){str_sub(key, 0, 32), identities[i], host, key, now_ms,
-                                              now_ms + 3 * DAY_MS};
+        rows[i] = (struct ledger_certificate){.serial = str_sub(key, 0, 32),
+                                              .identity = identities[i],
+                                              .host = host,
+                                              .pin = key,
+                                              .issued_ms = now_ms,
+                                              .not_after_ms = now_ms + 3 * DAY_MS};
     }
     WORLD_OK(&f->m.w, ledger_certificate_add(f->m.w.store, rows, COUNT(rows), NULL, &f->m.w.err));
 }
