@@ -162,14 +162,17 @@ static uint64_t get64(const char *p)
     return v;
 }
 
-/* Up to 8 bytes, zero-extended; the length is mixed in elsewhere. */
+/* Up to 8 bytes, some of them twice; the length is mixed in elsewhere. A memcpy of n bytes would be a loop. */
 static uint64_t get_tail(const char *p, size_t n)
 {
-    uint64_t v = 0;
+    const uint8_t *u = (const uint8_t *)p;
+    uint32_t first, last;
 
-    if (n)
-        memcpy(&v, p, n);
-    return v;
+    if (n < sizeof(first))
+        return n ? (uint64_t)u[0] << 16 | (uint64_t)u[n / 2] << 8 | u[n - 1] : 0;
+    memcpy(&first, p, sizeof(first));
+    memcpy(&last, p + n - sizeof(last), sizeof(last));
+    return (uint64_t)first << 32 | last;
 }
 
 uint64_t str_hash(struct str s)

@@ -207,3 +207,17 @@ TEST(hashes_differ_for_different_texts_and_lengths)
     CHECK(str_hash(STR("reviews")) == str_hash(STR("reviews")));
     CHECK(str_hash(STR("reviews")) != str_hash(STR("Reviews")));
 }
+
+TEST(a_hash_depends_on_each_byte_of_its_text_and_on_no_other)
+{
+    static const char zeros[40];
+
+    for (size_t n = 0; n < sizeof(zeros); n++) {
+        for (size_t at = 0; at < sizeof(zeros); at++) {
+            char text[sizeof(zeros)] = {0};
+
+            text[at] = 1;
+            CHECK((str_hash((struct str){text, n}) != str_hash((struct str){zeros, n})) == (at < n));
+        }
+    }
+}
