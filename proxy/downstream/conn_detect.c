@@ -27,9 +27,15 @@
 /* A direct connection to a capture port is not relayed, because it would loop. */
 static bool find_original(struct conn *c)
 {
-    bool taken = origdst_get(c->io->watch.fd, &c->client.socket_at,
-                             c->client.socket == SOCKET_INBOUND, &c->client.info.original);
+    bool taken;
 
+    /* Such a socket accepts connections only at its own address. */
+    if (c->client.socket == SOCKET_BOUND && !addr_is_any(&c->client.socket_at)) {
+        c->client.info.original = c->client.socket_at;
+        return true;
+    }
+    taken = origdst_get(c->io->watch.fd, &c->client.socket_at, c->client.socket == SOCKET_INBOUND,
+                        &c->client.info.original);
     return taken ||
            (c->client.info.original.family != 0 &&
             (c->client.socket == SOCKET_BOUND || c->client.worker->proxy->trust_local_addr));
