@@ -4,4 +4,5 @@
 
 #define ENVOY_DRAIN_S     30
 #define ENVOY_DRAIN_ZONE  "drain-30s"
-#define ENVOY_DRAIN_FLAGS "--drain-time-s 30 --service-zone " ENVOY_DRAIN_ZONE
+#define ENVOY_DRAIN_TIME  "--drain-time-s 30"
+#define ENVOY_DRAIN_FLAGS ENVOY_DRAIN_TIME " --service-zone " ENVOY_DRAIN_ZONE

@@ -32,6 +32,7 @@ if [ -d /run/systemd/system ]; then
     [ "$1" = 1 ] || timeout 20 /usr/bin/weft upgrade check 2>/dev/null || :
     [ "$1" = 1 ] || systemctl try-restart weft-server.service weft-agent.service || :
 fi
+/usr/bin/weft agent setup --envoy || :
 for file in /usr/local/bin/weft /usr/local/lib/systemd/system/weft-*; do
     if [ -e "$file" ] && [ "$(readlink -f "$file")" != /usr/bin/weft ]; then
         echo "weft: $file hides this package; remove it and the files beside it: /usr/bin/weft uninstall" >&2

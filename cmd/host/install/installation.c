@@ -263,6 +263,7 @@ static int set_up_host(struct job *j, struct err *err)
 {
     const char *hiding = installation_hiding_file(&j->arena);
     const bool is_new = file_is_absent(STATE_DIR);
+    struct err ignored;
 
     j->changes += !getpwnam(OWNER_ACCOUNT) || !getpwnam(SERVER_ACCOUNT);
     if (create_accounts(j, j->prefix, err))
@@ -278,7 +279,11 @@ static int set_up_host(struct job *j, struct err *err)
     if (hiding)
         return err_set(err, ERR_CONFLICT,
                        "the files are in place, but %s hides them; " INSTALLATION_REMEDY, hiding);
-    return hand_over_units(j, j->prefix, err);
+    if (hand_over_units(j, j->prefix, err))
+        return -1;
+    /* It reports a failure itself, which does not affect the installation. */
+    (void)!run(ARGV(SPAWN_SELF, "agent", "setup", "--envoy"), &ignored);
+    return 0;
 }
 
 /* Before another program is replaced, show what the upgrade needs. Nothing is shown if no daemon

@@ -116,6 +116,58 @@ def test_the_renewal_runs_in_its_sandbox(m):
     wait_until("Envoy has read it", lambda: serials(api.must("curl -s 127.0.0.1:15000/certs")) - serials(loaded))
 
 
+def test_an_upgrade_adds_the_drain_time_to_an_older_unit(m):
+    api, flags = m["api"], " --drain-time-s 30 --service-zone drain-30s"
+    envoy, file = api.unit("weft-envoy"), api.path("/etc/systemd/system/weft-envoy.service")
+    older = file.read_text().replace(flags, "")
+
+    def upgrade():
+        done = api.weft("install")
+        assert done.returncode == 0, done.stderr
+        return done.stderr
+
+    def is_named():
+        return "ten minutes" in m.control.weft("status").stdout
+
+    file.write_text(older)
+    api.must("systemctl daemon-reload && systemctl restart weft-envoy")
+    wait_until("the server names it", is_named)
+    status_says(api, "OK: nothing", 0)
+    pid = envoy.show("MainPID")
+    api.must("ln -s /bin/false /usr/sbin/policy-rc.d")
+    assert "Envoy was not restarted" in upgrade() and envoy.show("MainPID") == pid
+    api.must("rm /usr/sbin/policy-rc.d")
+    file.write_text(older)
+    assert "restarting weft-envoy" in upgrade()
+    assert file.read_text() == older.replace("ExecStart=envoy", f"ExecStart=envoy{flags}")
+    status_says(api, "OK: nothing", 0)
+    assert '"drain_time": "30s"' in api.must("curl -s 127.0.0.1:15000/server_info")
+    wait_until("the server no longer names it", lambda: not is_named())
+    pid = envoy.show("MainPID")
+    assert upgrade() == "" and envoy.show("MainPID") == pid
+
+
+@pytest.mark.parametrize(
+    "command, added",
+    [
+        ("/opt/envoy{} \\\n  -c a.json", " --drain-time-s 30 --service-zone drain-30s"),
+        ("envoy{} -c a.json --service-zone eu", " --drain-time-s 30"),
+        ("envoy{} -c a.json --drain-time-s 5", ""),
+        ("envoy{} -c a.json $FLAGS", ""),
+        ("docker{} run envoy -c a.json", ""),
+    ],
+)
+def test_a_drop_in_gets_only_the_flags_that_envoy_can_take(m, command, added):
+    file = m["api"].path("/etc/systemd/system/weft-envoy.service.d/own.conf")
+    file.parent.mkdir(exist_ok=True)
+    text = f"[Service]\nExecStart=\nExecStart={command}\n"
+    file.write_text(text.format(""))
+    m["api"].must("ln -s /bin/false /usr/sbin/policy-rc.d && weft agent setup --envoy && rm /usr/sbin/policy-rc.d")
+    assert file.read_text() == text.format(added)
+    file.unlink()
+    m["api"].must("systemctl daemon-reload")
+
+
 def test_a_gateway_opens_port_443(m):
     machine(m, "edge")
     follow(m, between("weft token create --service", "cp /usr/share"))
