@@ -340,7 +340,7 @@ static const struct flag chown_flags[] = {
 
 static const struct flag setup_flags[] = {
     {"remove", 0, FLAG_SWITCH, NULL, "Remove the drop-in, and weft's rules from saved firewalls. The limit stays until the next boot."},
-    {"envoy", 0, FLAG_SWITCH, NULL, "Only add the drain time to a weft-envoy.service that lacks it, and restart Envoy. An upgrade does this."},
+    {"envoy", 0, FLAG_SWITCH, NULL, "Only add the drain time to a weft-envoy.service that lacks it. An upgrade does this."},
 };
 
 static const struct flag release_flags[] = {

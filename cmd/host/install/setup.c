@@ -8,7 +8,6 @@
 #include "cmd/agent/host/conntrack.h"
 #include "cmd/agent/host/host_setup.h"
 #include "cmd/agent/host/saved_rules.h"
-#include "cmd/cli/local_envoy.h"
 #include "cmd/host/install/envoy_unit.h"
 #include "mesh/os/file.h"
 #include "mesh/os/spawn.h"
@@ -23,8 +22,6 @@
                  "Before=weft-drain.service\n"
 #define TEXT_BYTES   (64u << 10)
 #define SYSTEMCTL_MS 120000
-#define POLICY       "/usr/sbin/policy-rc.d" /* by which Debian's administrators forbid restarts */
-#define ENVOY_TRIES  10u /* seconds; a server on this host has just been restarted */
 
 /* ---- the drop-in ---- */
 
@@ -79,40 +76,19 @@ static int remove_drop_in(struct err *err)
 
 /* ---- Envoy ---- */
 
-/* An Envoy with a problem might not serve again, such as one that has no server. */
-static bool may_restart_envoy(const struct args *a)
+/* A restart of Envoy cuts its calls, so the administrator chooses the moment. Until then, weft
+ * status names the host. */
+static int upgrade_envoy(struct err *err)
 {
-    struct err forbidden;
-    struct arena arena;
-    unsigned tries = 0;
-
-    if (file_exists(POLICY) &&
-        run_systemctl((const char *const[]){POLICY, ENVOY_UNIT, "restart", NULL}, &forbidden))
-        return false;
-    arena_init(&arena);
-    while (local_envoy_read(a, &arena).problems && ++tries < ENVOY_TRIES)
-        (void)sleep(1);
-    arena_done(&arena);
-    return tries < ENVOY_TRIES;
-}
-
-static int upgrade_envoy(const struct args *a, struct err *err)
-{
-    static const char *const is_active[] = {"systemctl", "is-active", ENVOY_UNIT, NULL};
     bool is_changed = false;
-    struct err inactive;
 
-    if (envoy_unit_add_flags(&is_changed, err) || (is_changed && reload_units(err)))
+    if (envoy_unit_add_flags(&is_changed, err))
         return -1;
-    if (!is_changed || !file_exists("/run/systemd/system") || run_systemctl(is_active, &inactive))
+    if (!is_changed)
         return 0;
-    if (!may_restart_envoy(a)) {
-        fprintf(stderr, "weft: Envoy was not restarted; when weft status reports no problem, run "
-                        "systemctl restart " ENVOY_UNIT "\n");
-        return 0;
-    }
-    fprintf(stderr, "weft: restarting " ENVOY_UNIT ", which closes its connections\n");
-    return run_systemctl((const char *const[]){"systemctl", "restart", ENVOY_UNIT, NULL}, err);
+    fprintf(stderr, "weft: that takes effect with systemctl restart " ENVOY_UNIT
+                    ", which closes Envoy's connections\n");
+    return reload_units(err);
 }
 
 /* ---- the command ---- */
@@ -200,7 +176,7 @@ int setup_run(const struct args *a)
     }
     (void)umask(022); /* for the folder of the drop-in */
     if (args_has(a, "envoy"))
-        rc = upgrade_envoy(a, &err);
+        rc = upgrade_envoy(&err);
     else
         rc = args_has(a, "remove") ? undo(&err) : serve_request(&err);
     return rc ? command_failed(&err) : EXIT_DONE;

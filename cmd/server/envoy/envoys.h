@@ -21,8 +21,8 @@
 
 /* What is said of an Envoy that is not known to have a short drain time. */
 #define ENVOY_SLOW_DRAIN                                                                           \
-    "may keep a refused stream for ten minutes: add " ENVOY_DRAIN_FLAGS                            \
-    " to its unit, and restart it"
+    "may keep a refused stream for ten minutes: check that its unit has " ENVOY_DRAIN_FLAGS        \
+    ", and restart it"
 
 struct catalog;
 struct envoy;

@@ -134,17 +134,14 @@ def test_an_upgrade_adds_the_drain_time_to_an_older_unit(m):
     wait_until("the server names it", is_named)
     status_says(api, "OK: nothing", 0)
     pid = envoy.show("MainPID")
-    api.must("ln -s /bin/false /usr/sbin/policy-rc.d")
-    assert "Envoy was not restarted" in upgrade() and envoy.show("MainPID") == pid
-    api.must("rm /usr/sbin/policy-rc.d")
-    file.write_text(older)
-    assert "restarting weft-envoy" in upgrade()
+    assert "takes effect with systemctl restart weft-envoy" in upgrade() and envoy.show("MainPID") == pid
+    assert is_named()
+    api.must("systemctl restart weft-envoy")
     assert file.read_text() == older.replace("ExecStart=envoy", f"ExecStart=envoy{flags}")
     status_says(api, "OK: nothing", 0)
     assert '"drain_time": "30s"' in api.must("curl -s 127.0.0.1:15000/server_info")
     wait_until("the server no longer names it", lambda: not is_named())
-    pid = envoy.show("MainPID")
-    assert upgrade() == "" and envoy.show("MainPID") == pid
+    assert upgrade() == ""
 
 
 @pytest.mark.parametrize(
@@ -162,7 +159,7 @@ def test_a_drop_in_gets_only_the_flags_that_envoy_can_take(m, command, added):
     file.parent.mkdir(exist_ok=True)
     text = f"[Service]\nExecStart=\nExecStart={command}\n"
     file.write_text(text.format(""))
-    m["api"].must("ln -s /bin/false /usr/sbin/policy-rc.d && weft agent setup --envoy && rm /usr/sbin/policy-rc.d")
+    m["api"].must("weft agent setup --envoy")
     assert file.read_text() == text.format(added)
     file.unlink()
     m["api"].must("systemctl daemon-reload")
