@@ -74,7 +74,7 @@ int deputy_write(int socket, unsigned timeouts, struct deputy_head head, struct 
     if (send_packet(socket, timeouts, (struct str){packet, sizeof(head) + first}, fd))
         return -1;
     for (size_t at = first; at < body.n; at += PACKET_BYTES) {
-        if (send_packet(socket, timeouts, str_sub(body, at, at + PACKET_BYTES), -1))
+        if (send_packet(socket, timeouts, str_sub(body, at, PACKET_BYTES), -1))
             return fail(errno == EAGAIN ? EAGAIN : EPIPE);
     }
     return 0;
