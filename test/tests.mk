@@ -22,7 +22,7 @@
 # make soak         threads under load for SOAK_SECONDS (30), under ThreadSanitizer or with SOAK_MODE=asan
 # make fresh        demo and check in new Debian 12 and 13 roots (root, debootstrap); FRESH=trixie selects one,
 #                   and FRESH_AS=user or container only the row with those rights
-# make bench        weft beside other proxies; BENCH_ONLY="rps idle" selects rows
+# make bench        weft beside other proxies; BENCH_ONLY="rps idle" selects rows, and manual those of the manual
 # make load         a server with many agents; AGENTS and CHANGES set the size, SERVERS=3 uses etcd (root)
 # make churn        an autoscaling group under calls; MACHINES, REPLACED and MINUTES set the size (root)
 
@@ -222,11 +222,14 @@ load: all $(LOAD)
 churn: all
 	$(Q)/usr/bin/python3 test/load/churn.py
 
+# The commit of the newest release in the changelog.
+LAST_RELEASE = $(shell grep -m1 -oE '\| [0-9a-f]{7} \|' docs/changelog.md | tr -d '| ')
+
 bench: $(LOAD) build/tester.wasm
 	$(Q)set -e; for tls in $(TLS_CHOICES); do TLS=$$tls $(PACKAGES) install $(BUILD) profile; \
 	    $(MAKE) --no-print-directory $(JOBS) TLS=$$tls GUIDED=$(or $(GUIDED),1) all; done
 	$(Q)$(MAKE) --no-print-directory -s -C test/bench
-	$(Q)test/bench/bench.sh
+	$(Q)LAST_RELEASE=$(LAST_RELEASE) test/bench/bench.sh
 
 .PHONY: unit quick quick-tests test-objects mutants stories soak soaks asan tsan deps $(GROUPS)
 .PHONY: check-deps test check-long release-proof groups e2e repeat programs moving-in demo fresh load churn bench

@@ -2,9 +2,19 @@
 # make bench: weft beside other proxies on the same work, in one run; about two hours. Installs what it compares with.
 # BENCH_ROUNDS, BENCH_SECONDS, BENCH_ONLY="rps idle ..." choose; BENCH_NICE=-10 goes ahead of other work (for latency). Tables and raw results go to build/bench; rows that are
 # not run again keep theirs, and the summary at the end is of all of them.
+# BENCH_ONLY=manual runs what figures.py needs, in half an hour. Its results replace those in build/bench/manual.
 set -u
 cd "$(dirname "$0")" || exit 1
 rounds=${BENCH_ROUNDS:-9} seconds=${BENCH_SECONDS:-1} out=../../build/bench
+joined=(--rounds $((100 * rounds * seconds / 9))) quiet=()
+if [ "${BENCH_ONLY:-}" = manual ]; then
+    BENCH_ONLY="joined quiet edge edge-rsa openssl-edge scale wasm lua load" rounds=${BENCH_ROUNDS:-5} out=$out/manual
+    joined=(manual --rounds $((12 * rounds)) --seconds 1240
+        --only copy,no-capture,envoy-istio,envoy-tuned,haproxy-tuned,haproxy-headers,haproxy-firewall)
+    quiet=(--seconds $((12 * rounds)) nftables)
+    export CHANGES=${CHANGES:-$rounds} # of the row load
+    rm -rf "$out"
+fi
 few=$(((rounds + 2) / 3)) # for rows with long rounds
 peers="conntrack curl haproxy nginx libnginx-mod-stream nghttp2-client wrk mmdebstrap nftables python3-grpcio python3-h2 python3-pip libjavascriptcoregtk-4.1-0 default-jdk-headless"
 missing=$(dpkg-query -W -f '${Package} ${db:Status-Status}\n' $peers 2>/dev/null | awk '$2 == "installed" {print $1}' |
@@ -31,7 +41,7 @@ row() { # row NAME SCENARIO ARGUMENT...
 }
 if [ -z "${BENCH_ONLY:-}" ] || [[ " $BENCH_ONLY " == *" joined "* ]]; then
     echo "== joined"
-    ./joined.py --rounds $((100 * rounds * seconds / 9)) --release trixie \
+    ./joined.py "${joined[@]}" --release trixie --before-commit "${LAST_RELEASE:?make bench sets it}" \
         --openssl "$(realpath ../../build/release-openssl/weft)" | tee "$out/joined.txt"
     [ "${PIPESTATUS[0]}" -eq 0 ] || failed=1
 fi
@@ -50,7 +60,8 @@ fi
 for name in quiet housekeeping consul; do
     [ -z "${BENCH_ONLY:-}" ] || [[ " $BENCH_ONLY " == *" $name "* ]] || continue
     echo "== $name"
-    "./$name.py" | tee "$out/$name.md"
+    [ "$name" = quiet ] || quiet=()
+    "./$name.py" "${quiet[@]}" | tee "$out/$name.md"
     [ "${PIPESTATUS[0]}" -eq 0 ] || failed=1
 done
 tls13="haproxy nginx weft"

@@ -30,10 +30,11 @@ from pairs.contenders import PEERS, RELAYS, Contenders, enlist  # noqa: E402
 from pairs.loads import ROWS, Row  # noqa: E402
 from pairs.measure import measure  # noqa: E402
 from pairs.pair import PORTS, Pair, new_mesh  # noqa: E402
-from pairs.results import Result, show  # noqa: E402
+from pairs.results import NO_CAPTURE, Result, show  # noqa: E402
+from releases import guided_program_of  # noqa: E402
 
 TIMED = ROWS | outside.TRACKED | outside.UNTRACKED
-PEER_ROWS = "http h2 tcp call http-new tcp-new tcp-bulk memory".split()
+MANUAL_ROWS = [*ROWS, "outside", "outside-new", "outside-udp", "memory"]
 CLEANUP_S = 15  # what --seconds leaves for removing the namespaces
 
 
@@ -108,22 +109,27 @@ class Run:
 def parse_options() -> argparse.Namespace:
     rows = [*TIMED, "memory"]
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("rows", nargs="*", metavar="ROW", help=f"{' '.join(rows)}; peers is {' '.join(PEER_ROWS)}")
+    parser.add_argument("rows", nargs="*", metavar="ROW", help=f"{' '.join(rows)}; manual is those of figures.py")
     parser.add_argument("--rounds", type=int, default=100, help="of each row (default: 100)")
     parser.add_argument("--seconds", type=float, default=math.inf, help="of the whole run; the rows get fewer rounds")
     parser.add_argument("--release", help="also tune the HAProxy of this release of Debian, such as trixie")
-    parser.add_argument("--before", metavar="WEFT", help="also another build of weft")
+    before = parser.add_mutually_exclusive_group()
+    before.add_argument("--before", metavar="WEFT", help="also another build of weft")
+    before.add_argument("--before-commit", metavar="COMMIT", help="the same with a guided build of this commit")
     parser.add_argument("--openssl", metavar="WEFT", help="also the build with OpenSSL")
     only = parser.add_mutually_exclusive_group()
     only.add_argument("--only-weft", action="store_true", help="only the builds of weft, and its copy")
-    only.add_argument("--only", metavar="NAME,...", help=f"beside the builds, only: copy {' '.join(PEERS + RELAYS)}")
+    others = [NO_CAPTURE, *PEERS, *RELAYS]
+    only.add_argument("--only", metavar="NAME,...", help=f"beside the builds, only: copy {' '.join(others)}")
     options = parser.parse_args()
-    options.rows = [row for word in options.rows or rows for row in (PEER_ROWS if word == "peers" else [word])]
+    options.rows = [row for word in options.rows or rows for row in (MANUAL_ROWS if word == "manual" else [word])]
     if set(options.rows) - set(rows) or options.rounds < 1:
-        parser.error(f"the rows are {' '.join(rows)} and peers, and there is at least one round")
+        parser.error(f"the rows are {' '.join(rows)} and manual, and there is at least one round")
+    if options.before_commit:
+        options.before = guided_program_of(options.before_commit)
     builds = {"weft": binary(), "copy": binary(), "before": options.before, "OpenSSL": options.openssl}
     options.builds = {name: os.path.abspath(program) for name, program in builds.items() if program}
-    peers = [name for name in PEERS + RELAYS if os.environ.get("ZTUNNEL_BIN") or not name.startswith("ztunnel")]
+    peers = [name for name in others if os.environ.get("ZTUNNEL_BIN") or not name.startswith("ztunnel")]
     chosen = options.only.split(",") if options.only else ["copy", *([] if options.only_weft else peers)]
     if unknown := set(chosen) - {*options.builds, *peers}:
         parser.error(f"no contender is named {' '.join(unknown)}; ztunnel needs ZTUNNEL_BIN, and before needs --before")
@@ -143,6 +149,11 @@ def busy_cores() -> float:
     before, began = idle_seconds(), time.monotonic()
     time.sleep(2)
     return round(max((os.cpu_count() or 1) - (idle_seconds() - before) / (time.monotonic() - began), 0), 2)
+
+
+def version_of(program: str) -> str:
+    """Such as "weft 0.7.0 (0313798...)"."""
+    return subprocess.run([program, "version"], capture_output=True, text=True, check=True).stdout.splitlines()[0]
 
 
 def main() -> int:
@@ -167,9 +178,9 @@ def main() -> int:
             run.measure_outside()
     print("", *(f"ERROR {error}" for error in run.errors), sep="\n")
     models = re.findall(r"^model name\s*: (.*)", pathlib.Path("/proc/cpuinfo").read_text(), re.M)
-    version = subprocess.run([binary(), "version"], capture_output=True, text=True, check=True).stdout
+    versions = {name: version_of(program) for name, program in options.builds.items()}
     machine = {"cores": os.cpu_count(), "processor": (models or [os.uname().machine])[0], "busy_cores": busy}
-    about = {"weft": re.findall(r"\d+\.\d+\.\d+", version)[0], **machine, "checked": list(run.pairs)}
+    about = {"builds": versions, **machine, "checked": list(run.pairs)}
     print(json.dumps({**about, "errors": run.errors, "rows": run.results}))
     return 1 if run.errors else 0
 

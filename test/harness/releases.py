@@ -39,15 +39,29 @@ def program_of(commit):
     return str(tree_of(commit) / "build/release/weft")
 
 
-def build(commit, tree):
+def guided_program_of(commit):
+    """For the benchmark: optimized with its profile and built with its own mbedTLS, as its packages were."""
+    tree = ROOT / "build/releases" / f"{commit}-guided"
     program = tree / "build/release/weft"
-    program.parent.mkdir(parents=True, exist_ok=True)
+    with making(tree):
+        if not program.exists():
+            unpack(commit, tree)
+            make(tree, "GUIDED=1", "TLS=mbedtls", "DEPS=build/deps")
+    return str(program)
+
+
+def unpack(commit, tree):
+    (tree / "build/release").mkdir(parents=True, exist_ok=True)
     source = subprocess.run(["git", "-C", ROOT, "archive", commit], capture_output=True)
     if source.returncode:
         raise Failed(f"release {commit} needs a clone with the whole history: {source.stderr.decode()}")
     subprocess.run(["tar", "-x", "-C", tree], input=source.stdout, check=True)
+
+
+def build(commit, tree):
+    unpack(commit, tree)
     if given := os.environ.get(f"WEFT_{commit.upper()}"):
-        shutil.copy(given, program)
+        shutil.copy(given, tree / "build/release/weft")
     else:
         # With the pinned mbedTLS: the release's own script would look for one in Debian, and replace ours.
         make(ROOT, "ACCEL=0", f"DEPS={DEPS}", stamp := f"{DEPS}/mbedtls/stamp")

@@ -22,7 +22,6 @@ TIDY := $(patsubst %.c,$(O)/%.o,$(if $(F),$(filter %.c,$(F)),$(shell find mesh s
     $(addprefix test/,unit world sim soak fuzz fault) -name '*.c')))
 ifdef NEW
 # Without the history, all files are checked. One that has only moved, or whose includes have, counts as unchanged.
-LAST_RELEASE := $(shell grep -m1 -oE '\| [0-9a-f]{7} \|' docs/changelog.md | tr -d '| ')
 TIDY := $(filter $(patsubst %.c,$(O)/%.o,$(shell git cat-file -e $(LAST_RELEASE) 2>/dev/null && \
             git diff -M -U0 -I'^.include' $(LAST_RELEASE) -- '*.c' | sed -n 's|^+++ b/||p' && \
             git ls-files --others --exclude-standard '*.c' || echo %.c) cmd/main.c),$(TIDY))

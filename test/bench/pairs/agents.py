@@ -1,4 +1,6 @@
-"""weft as users run it: two joined hosts with capture, default settings, STRICT and one policy."""
+"""weft as users run it: two joined hosts with default settings, STRICT and one policy.
+
+Without capture, the client calls a listener on loopback, and the far agent has a port of its own for each service."""
 
 import contextlib
 import os
@@ -7,7 +9,7 @@ from collections.abc import Iterator, Sequence
 
 from mesh import Host, Mesh, binary, wait_until
 
-from .pair import PORTS, Address, Pair, is_served, start_origin
+from .pair import OWN_PORT, PORTS, Address, Pair, is_served, start_origin
 
 LONGEST_PAUSE_S = 0.75  # an agent closes connections to an application after one idle second
 RULES = """apiVersion: security.istio.io/v1
@@ -46,24 +48,40 @@ def addresses(host: Host, protocols: Sequence[str]) -> dict[str, Address]:
     return {protocol: (find(protocol), PORTS[protocol]) for protocol in protocols}
 
 
-def start(program: str, mesh: Mesh, protocols: Sequence[str]) -> Pair:
+def start(program: str, mesh: Mesh, protocols: Sequence[str], captures: bool = True) -> Pair:
+    settings, offset = ({}, 0) if captures else ({"capture": "off", "dns": "off"}, OWN_PORT)
+
+    def join_caller(name: str, namespace: str) -> Host:
+        host: Host = mesh.host(name)
+        host.service(name, 9000, protocol="http", namespace=namespace).settings(**settings)
+        for protocol in () if captures else protocols:
+            port = PORTS[protocol]
+            service = f"{protocol}.default.svc.cluster.local:{port + offset}"
+            host.service(f"to-{protocol}", None, kind="listener", bind=f"127.0.0.1:{port}", service=service)
+        host.join(services=f"{namespace}/{name}")
+        return host
+
+    def targets(host: Host) -> dict[str, Address]:
+        return addresses(host, protocols) if captures else {name: ("127.0.0.1", PORTS[name]) for name in protocols}
+
     def stranger() -> Pair:
         with build_of(mesh):
-            host = mesh.host("stranger").service("stranger", 9000, namespace="other").settings()
-            host.join(services="other/stranger")
-        return Pair(host, addresses(host, protocols), [host.agent], origins)
+            host = join_caller("stranger", "other")
+        return Pair(host, targets(host), [], origins)
 
     shutil.copy(program, mesh.dir / "weft")
     with build_of(mesh):
         mesh.server()
-        web, shop = mesh.host("web"), mesh.host("shop")
+        web = mesh.host("web")
         origins = [start_origin(web, protocol) for protocol in protocols]
         for protocol in protocols:
-            web.service(protocol, PORTS[protocol], protocol="http" if protocol == "h2" else protocol)
-        web.settings().join()
-        shop.service("shop", 9000, protocol="http").settings().join()
+            listen = {} if captures else {"listen": f"{web.ip4}:{PORTS[protocol] + offset}"}
+            web.service(protocol, PORTS[protocol], protocol="http" if protocol == "h2" else protocol, **listen)
+        web.settings(**settings).join()
+        shop = join_caller("shop", "default")
         mesh.apply(RULES)
-    at = addresses(shop, protocols)
+    assert shop.agent
+    at = targets(shop)
     for protocol in protocols:
         wait_until(f"a call of {protocol} passes", lambda: is_served(shop, at[protocol], protocol))
-    return Pair(shop, at, [web.agent, shop.agent], origins, stranger, longest_pause_s=LONGEST_PAUSE_S)
+    return Pair(shop, at, [web.agent, shop.agent], origins, stranger, offset, LONGEST_PAUSE_S)

@@ -58,7 +58,8 @@ def header_names(pair: Pair, protocol: str) -> dict[str, list[str]]:
 
 
 def check_headers(pair: Pair, weft: Pair) -> None:
-    for protocol in pair.at:
+    """The origin of gRPC speaks HTTP/2, whose headers the tap cannot read."""
+    for protocol in pair.at.keys() - {"grpc"}:
         theirs, ours = header_names(pair, protocol), header_names(weft, protocol)
         if theirs != ours:
             raise Failed(f"{protocol}: its headers are {theirs}, but weft's are {ours}")

@@ -11,8 +11,9 @@ from mesh import Mesh
 
 from . import agents, envoy, haproxy, pair, ztunnel
 from .pair import AS_BYTES, PORTS, Pair
+from .results import NO_CAPTURE
 
-PEERS = "envoy-istio envoy-tuned ztunnel ztunnel-tuned haproxy haproxy-tuned haproxy-headers".split()
+PEERS = "envoy-istio envoy-tuned ztunnel ztunnel-tuned haproxy haproxy-tuned haproxy-headers haproxy-firewall".split()
 RELAYS = ["relay", "floor"]
 THREADS = {1: "1 thread", 2: "2 threads"}
 TUNINGS = [(n, shares, THREADS[n] + ", shared" * shares) for n in THREADS for shares in (True, False)]
@@ -55,6 +56,11 @@ def haproxy_setting(text: str, proxy: haproxy.HAProxy, protocols: Sequence[str])
     return Setting(name, start, protocols, bool(proxy.keys), proxy.sets_headers)
 
 
+def behind_firewall(setting: Setting) -> Setting:
+    start = partial(setting.start, rules=pair.FIREWALL)
+    return dataclasses.replace(setting, name=f"{setting.name}, firewall", start=start)
+
+
 def haproxy_tunings(commands: list[list[str]], keys: pathlib.Path, sets_headers: bool) -> Iterator[Setting]:
     unshared = ("http", "h2") if sets_headers else tuple(PORTS)
     for command in commands:
@@ -70,10 +76,12 @@ def of_haproxy(keys: pathlib.Path, release: str | None) -> Contenders:
         haproxy_setting("1 thread, large buffers", haproxy.HAProxy(commands[-1], keys, 1, buffer=262144), ["tcp"])
     )
     for_tcp = [dataclasses.replace(setting, protocols=["tcp"]) for setting in tuned if "tcp" in setting.protocols]
+    with_headers = [*haproxy_tunings(commands, keys, True), *for_tcp]
     return {
         "haproxy": [haproxy_setting(THREADS[2], haproxy.HAProxy(commands[0], keys, 2), tuple(PORTS))],
         "haproxy-tuned": tuned,
-        "haproxy-headers": [*haproxy_tunings(commands, keys, True), *for_tcp],
+        "haproxy-headers": with_headers,
+        "haproxy-firewall": [behind_firewall(setting) for setting in with_headers],
         "relay": [haproxy_setting("relay", haproxy.HAProxy(commands[0], None, 2), AS_BYTES)],
     }
 
@@ -81,6 +89,8 @@ def of_haproxy(keys: pathlib.Path, release: str | None) -> Contenders:
 def enlist(names: Collection[str], builds: dict[str, str], keys: pathlib.Path, release: str | None) -> Contenders:
     """Those named, and the direct path. Nothing is installed for the others."""
     found = {name: [Setting(name, partial(agents.start, program))] for name, program in builds.items()}
+    start = partial(agents.start, builds["weft"], captures=False)
+    found[NO_CAPTURE] = [Setting(NO_CAPTURE, start, has_weft_headers=True)]
     if any(name.startswith("envoy") for name in names):
         found |= of_envoy(keys)
     if any(name.startswith("ztunnel") for name in names):

@@ -16,7 +16,7 @@ from .results import Result, compare
 CONNECTIONS = 5000
 AT_ONCE = 16  # a larger burst would leave buffers behind
 FIELDS = {"rss_MB": "Rss", "anon_MB": "Anonymous"}
-LEFT_OUT = "copy", "ztunnel-tuned", "haproxy-tuned", "haproxy-headers", "relay", "floor", "direct"
+LEFT_OUT = "copy", "ztunnel-tuned", "haproxy-tuned", "haproxy-headers", "haproxy-firewall", "relay", "floor", "direct"
 TCP_ESTABLISHED = b"\1"
 
 

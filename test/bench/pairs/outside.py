@@ -3,7 +3,7 @@
 from mesh import PYTHON, Host, Mesh, wait_until
 
 from .loads import BULK, BUSY, NEW, Row
-from .pair import TOOLS, Pair
+from .pair import FIREWALL, TOOLS, Pair, add_rules
 
 PORT = 8092
 TRACKED = {
@@ -14,11 +14,8 @@ TRACKED = {
 }
 # The same, after the agents have stopped tracking such traffic.
 UNTRACKED = {"untracked": TRACKED["outside"], "untracked-udp": TRACKED["outside-udp"]}
-# The rules of the hosts that have not joined. The firewall is the least that a stateful one has.
-CONTROLS = {
-    "no rules": "",
-    "firewall": "table inet f { chain input { type filter hook input priority 0; ct state established accept; }; }",
-}
+# The rules of the hosts that have not joined.
+CONTROLS = {"no rules": "", "firewall": FIREWALL}
 # Fills a third of the table of tracked connections.
 FLOWS = """import socket
 s = socket.socket(type=socket.SOCK_DGRAM)
@@ -37,8 +34,7 @@ def start(shop: Host, web: Host) -> Pair:
 
 def start_control(mesh: Mesh, rules: str) -> Pair:
     shop, web = mesh.host("shop"), mesh.host("web")
-    for host in (shop, web) if rules else ():
-        host.run("nft", rules).check_returncode()
+    add_rules(rules, shop, web)
     return start(shop, web)
 
 

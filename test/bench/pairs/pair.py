@@ -20,6 +20,8 @@ OWN_PORT = 10000  # added to a service's port, where a proxy has a listener for 
 SERVICE = "10.77.0.250"  # in the hosts' own subnet; only the capture makes it answer
 PROXY_GROUP = 1337
 MARK = "b" * 40  # the origin's bodies consist of this, and gRPC's origin echoes it
+# The least that a stateful firewall has.
+FIREWALL = "table inet f { chain input { type filter hook input priority 0; ct state established accept; }; }"
 
 Address = tuple[str, int]
 # Starts the proxy of a host named "web", "shop" or "stranger". Returns its processes, and the port that it opens last.
@@ -91,6 +93,11 @@ def capture(host: Host, target: int | str) -> list[str]:
     return ["setpriv", f"--regid={PROXY_GROUP}", "--clear-groups"]
 
 
+def add_rules(rules: str, *hosts: Host) -> None:
+    for host in hosts if rules else ():
+        host.run("nft", rules).check_returncode()
+
+
 def start_proxies(proxy: Proxy | None, *hosts: Host) -> list[Process]:
     started = [proxy(host) for host in hosts if proxy]
     for host, (processes, port) in zip(hosts, started):
@@ -100,9 +107,10 @@ def start_proxies(proxy: Proxy | None, *hosts: Host) -> list[Process]:
     return [process for processes, _ in started for process in processes]
 
 
-def start(proxy: Proxy | None, mesh: Mesh, protocols: Sequence[str], captures: bool = True) -> Pair:
+def start(proxy: Proxy | None, mesh: Mesh, protocols: Sequence[str], captures: bool = True, rules: str = "") -> Pair:
     """Without capture, the client calls its proxy on loopback. Without a proxy, it calls the origin."""
     web, shop, stranger = (mesh.host(name) for name in ("web", "shop", "stranger"))
+    add_rules(rules, web, shop, stranger)
     origins = [start_origin(web, protocol) for protocol in protocols]
     to = web.ip4 if not proxy else SERVICE if captures else "127.0.0.1"
     at = {protocol: (to, PORTS[protocol]) for protocol in protocols}
