@@ -119,7 +119,7 @@ Status:
   ready awaitsCertificates capture dns: boolean
   revision: integer
   captureBackend callerAddresses: string
-  confinement:
+  confinement?:
     netAdmin:
       state: (deputy|dropped|kept)
       because?: string
