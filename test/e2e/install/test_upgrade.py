@@ -123,6 +123,31 @@ def test_three_servers_are_upgraded_under_load_without_a_failed_request(release,
         assert [h["version"].split()[0] for h in m.api("GET", "/v1/status")[1]["hosts"]] == [version] * 2
 
 
+def test_the_package_of_the_last_release_and_this_one_replace_each_other_under_load():
+    """Each agent takes over from one that is confined in another way, and under another unit."""
+    old, new = old_package(RELEASES["0.7.0"]), package("TLS=mbedtls")
+    with Site(installs=False) as m:
+        control, web, shop = (h.install(old) for h in m.host_list("control", "web", "shop"))
+        m.server()
+        for h in (web, shop):
+            h.service(h.name, 8080, protocol="http").app(h.name, 8080, APP, NAME=h.name).join()
+        m.apply(STRICT)
+        route(m, shop, "before")
+        m.wait_service(web, "http://shop:8080/")
+        loads = [shop.load("http://web:8080/"), web.load("http://shop:8080/")]
+        for step, file in (("up", new), ("back", old), ("again", new)):
+            for host in (web, shop, control) if file == old else (control, web, shop):
+                host.install(file)
+                route(m, shop, f"{host.name} {step}")
+                for load in loads:
+                    load.wait_for(100)
+                assert control.http(f"http://{web.ip4}:8080/").status == 0  # STRICT holds
+            assert ("its deputy changes the rules" in web.weft("doctor").stdout) == (file == new)
+            wait_until("nothing needs attention", lambda: control.weft("status").returncode == 0)
+        for seen in [load.stop() for load in loads]:
+            assert list(seen["statuses"]) == ["200"] and not seen["errors"], seen
+
+
 def test_the_gateway_api_is_refused_while_a_server_cannot_read_it(monkeypatch):
     new, text = binary(), json.dumps(gateway("default/edge", listener()))
     monkeypatch.setenv("WEFT_BIN", program_of(RELEASES["0.7.0"]))
