@@ -10,7 +10,7 @@ joined=(--rounds $((100 * rounds * seconds / 9))) quiet=()
 if [ "${BENCH_ONLY:-}" = manual ]; then
     BENCH_ONLY="joined quiet edge edge-rsa openssl-edge scale wasm lua load" rounds=${BENCH_ROUNDS:-5} out=$out/manual
     joined=(manual --rounds $((12 * rounds)) --seconds 1240
-        --only copy,no-capture,envoy-istio,envoy-tuned,haproxy-tuned,haproxy-headers,haproxy-firewall)
+        --only copy,no-capture,envoy-istio,envoy-tuned,haproxy,haproxy-tuned,haproxy-headers,haproxy-firewall)
     quiet=(--seconds $((12 * rounds)) nftables)
     export CHANGES=${CHANGES:-$rounds} # of the row load
     rm -rf "$out"
