@@ -1,6 +1,6 @@
-# Prometheus for a mesh. control.example.com is the host of `weft server`, with `metrics = 0.0.0.0:15014` in server.ini.
-# Copy from there to /etc/prometheus, readable by Prometheus: /var/lib/weft/ca/root.crt as weft-ca.crt, /var/lib/weft/metrics.token as
-# weft.token. Each host needs `metrics = 0.0.0.0:15020` in agent.ini.
+# Prometheus for a mesh whose server is control.example.com. For each further server, add a target and an entry of http_sd_configs.
+# Copy from a server to /etc/prometheus, readable by Prometheus: /var/lib/weft/ca/root.crt as weft-ca.crt, and
+# /var/lib/weft/metrics.token as weft.token.
 global:
   scrape_interval: 15s
 rule_files:
