@@ -70,19 +70,42 @@ static int claim(struct inherit *in, size_t i)
     return fd;
 }
 
+static bool find_address(int fd, int type, struct addr *out)
+{
+    struct sockaddr_storage own;
+    socklen_t n = sizeof(own);
+
+    return fd >= 0 && option(fd, SO_TYPE) == type &&
+           getsockname(fd, (struct sockaddr *)&own, &n) == 0 &&
+           addr_from_sockaddr((struct sockaddr *)&own, out);
+}
+
 int inherit_take(struct inherit *in, int type, const struct addr *at)
 {
     for (size_t i = 0; in && i < in->count; i++) {
-        struct sockaddr_storage own;
-        socklen_t n = sizeof(own);
         struct addr found;
 
-        if (in->fds[i] >= 0 && option(in->fds[i], SO_TYPE) == type &&
-            getsockname(in->fds[i], (struct sockaddr *)&own, &n) == 0 &&
-            addr_from_sockaddr((struct sockaddr *)&own, &found) && addr_eq(&found, at))
+        if (find_address(in->fds[i], type, &found) && addr_eq(&found, at))
             return claim(in, i);
     }
     return -1;
+}
+
+bool inherit_release_overlapping(struct inherit *in, const struct addr *at)
+{
+    const int one = 1;
+    bool has_released = false;
+
+    for (size_t i = 0; in && i < in->count; i++) {
+        struct addr found;
+
+        if (!find_address(in->fds[i], SOCK_STREAM, &found) || found.port != at->port ||
+            !(addr_is_any(&found) || addr_is_any(at)))
+            continue;
+        has_released |= setsockopt(in->fds[i], SOL_SOCKET, SO_REUSEPORT, &one, sizeof(one)) == 0;
+        (void)close(claim(in, i));
+    }
+    return has_released;
 }
 
 int inherit_take_path(struct inherit *in, const char *path)

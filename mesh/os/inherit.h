@@ -27,4 +27,9 @@ void inherit_add(struct inherit *in, int fd); /* takes the descriptor */
 int inherit_take(struct inherit *in, int type, const struct addr *at);
 int inherit_take_path(struct inherit *in, const char *path);
 
+/* Drop the TCP listeners that would keep `at` from being bound: those at its port, if either
+ * address is the wildcard. The old process still has them, so they get SO_REUSEPORT. If this
+ * returns true, the socket for `at` needs that option too. */
+bool inherit_release_overlapping(struct inherit *in, const struct addr *at);
+
 void inherit_done(struct inherit *in); /* closes the remaining descriptors */

@@ -16,6 +16,7 @@
 #include "mesh/format/json_writer.h"
 #include "mesh/format/node.h"
 #include "mesh/os/file.h"
+#include "mesh/os/inherit.h"
 #include "mesh/os/port_bind.h"
 #include "mesh/os/unix_socket.h"
 #include "proxy/rpc/response_record.h"
@@ -684,7 +685,7 @@ void serve_free(struct serve *s)
 
 /* Listening sockets */
 
-int serve_listen_tcp(const struct addr *at, struct err *err)
+static int listen_tcp(const struct addr *at, bool shares_port, struct err *err)
 {
     char text[ADDR_TEXT_MAX];
     int one = 1, zero = 0;
@@ -695,9 +696,14 @@ int serve_listen_tcp(const struct addr *at, struct err *err)
         return err_errno(err, ERR_IO, "cannot listen on %s", text);
     if (at->family == 6 && addr_is_any(at)) /* IPv4 too, whatever net.ipv6.bindv6only says */
         (void)setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &zero, sizeof(zero));
+    if (shares_port)
+        (void)setsockopt(fd, SOL_SOCKET, SO_REUSEPORT, &one, sizeof(one));
     if (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one)) == 0 &&
-        port_bind(fd, at) == 0 && listen(fd, BACKLOG) == 0)
+        port_bind(fd, at) == 0 && listen(fd, BACKLOG) == 0) {
+        if (shares_port) /* but not with sockets that come later */
+            (void)setsockopt(fd, SOL_SOCKET, SO_REUSEPORT, &zero, sizeof(zero));
         return fd;
+    }
     if (errno == EADDRINUSE)
         err_set(err, ERR_CONFLICT,
                 "port %u is in use on this host (wanted %s): stop the program that has it (ss "
@@ -708,6 +714,18 @@ int serve_listen_tcp(const struct addr *at, struct err *err)
         err_errno(err, errno == EACCES ? ERR_DENIED : ERR_IO, "cannot listen on %s", text);
     close(fd);
     return -1;
+}
+
+int serve_listen_tcp(const struct addr *at, struct err *err)
+{
+    return listen_tcp(at, false, err);
+}
+
+int serve_inherit_tcp(struct inherit *in, const struct addr *at, struct err *err)
+{
+    const int fd = inherit_take(in, SOCK_STREAM, at);
+
+    return fd >= 0 ? fd : listen_tcp(at, inherit_release_overlapping(in, at), err);
 }
 
 /* /run is empty after a boot, so the socket's folder is made when it is not there. Whatever the

@@ -14,6 +14,7 @@
 #include "proxy/wire/http1.h"
 
 struct account_ids;
+struct inherit;
 struct request_origin;
 struct serve;
 struct tls_context;
@@ -96,6 +97,8 @@ void serve_free(struct serve *s); /* closes the socket and every connection */
  * ERR_CONFLICT that names the port and what to do. */
 int serve_listen_tcp(const struct addr *at, struct err *err);
 int serve_listen_unix(const char *path, unsigned mode, struct err *err);
+/* Take the previous process's socket at `at`, or listen beside those that it has at this port. */
+int serve_inherit_tcp(struct inherit *in, const struct addr *at, struct err *err);
 
 /* For `identify`: the groups that the process had when it connected. */
 int serve_peer_groups(struct serve_peer *p, struct account_ids *out, struct err *err) MUST_USE;

@@ -292,12 +292,10 @@ static void listen_now(struct task *t, unsigned notes)
 {
     struct consul *c = CONTAINER(t, struct consul, task);
     struct agent_state *a = c->api.agent;
-    int fd = inherit_take(&a->inherited, SOCK_STREAM, &a->settings.consul_api);
     struct err err;
+    const int fd = serve_inherit_tcp(&a->inherited, &a->settings.consul_api, &err);
 
     (void)notes;
-    if (fd < 0)
-        fd = serve_listen_tcp(&a->settings.consul_api, &err);
     if (fd >= 0) {
         serve_set_listener(c->serve, fd);
         problem_clear(&c->not_listening);

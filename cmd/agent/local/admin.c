@@ -1008,9 +1008,9 @@ static int open_face(struct admin *x, struct agent_parts *a, int which, int fd, 
 static int open_port(struct admin *x, struct agent_parts *a, int which, const struct addr *at,
                      struct err *err)
 {
-    int fd = inherit_take(&a->state->inherited, SOCK_STREAM, at);
-
-    return at->family ? open_face(x, a, which, fd >= 0 ? fd : serve_listen_tcp(at, err), err) : 0;
+    if (!at->family)
+        return 0;
+    return open_face(x, a, which, serve_inherit_tcp(&a->state->inherited, at, err), err);
 }
 
 struct admin *admin_new(struct agent_parts *a, struct err *err)

@@ -243,9 +243,7 @@ static int open_address(struct xds *x, const struct xds_server_options *o, struc
 
     if (!at->family)
         return 0;
-    fd = inherit_take(&a->inherited, SOCK_STREAM, at);
-    if (fd < 0)
-        fd = serve_listen_tcp(at, err);
+    fd = serve_inherit_tcp(&a->inherited, at, err);
     if (fd < 0)
         return -1;
     x->servers[1] = xds_server_new(a->loop, fd, o);

@@ -210,6 +210,28 @@ def test_an_agent_that_cannot_start_leaves_the_other_one_serving(m):
     everybody.verify()
 
 
+def test_a_restart_moves_a_page_between_loopback_and_all_addresses(m):
+    """The listener of the old agent is in the way of the new one, and the old agent stays for its connection."""
+    h, settings = m["web"], m["web"].config / "agent.ini"
+    talk, good = Talk(m["outsider"], h), settings.read_text()
+    assert talk.say("one") == "one"
+
+    def answers():
+        return [host.http(f"http://{ip}:15020/metrics").status for host, ip in ((h, "127.0.0.1"), (m["shop"], h.ip4))]
+
+    try:
+        settings.write_text(good + "admin = 0.0.0.0:15020\n")  # would not start after a reboot
+        done = h.weft("agent", "run", "--replace")
+        assert done.returncode == 5 and "port 15020 is in use" in done.stderr, done
+        settings.write_text(good + "metrics = 0.0.0.0:15020\n")
+        replace(h)
+        assert answers() == [200, 200]
+    finally:
+        settings.write_text(good)
+    replace(h)
+    assert answers() == [200, 0] and talk.say("two") == "two"
+
+
 def test_a_successor_that_ends_halfway_leaves_the_other_one_serving(m):
     h = m["web"]
     everybody = Everybody(m)
