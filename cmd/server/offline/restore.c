@@ -553,6 +553,8 @@ static void report(const struct restore *r)
     if (r->carried.ledger.revoked_operators)
         printf("  revoked   %zu operator credential(s), whose state is unknown: make new ones\n",
                r->carried.ledger.revoked_operators);
+    puts("  rules     STRICT mode, policies, routes and sites are those of the backup. Apply\n"
+         "            later ones again: until then, their services may be open or unreachable");
     report_documents(&r->carried.documents);
     if (r->has_another_root)
         printf(
