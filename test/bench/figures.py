@@ -1,10 +1,10 @@
 #!/usr/bin/python3
-"""Draws the chart, and fills the tables of README.md and performance.md, from a run of joined.py.
+"""Draws the chart, and fills the tables of README.md and performance.md, from one run of the benchmark.
 
-    figures.py OUTPUT     keeps the last line of that output as runs/peers.json, and uses it
-    figures.py            uses runs/peers.json
+    figures.py FOLDER     reads the results of `make bench BENCH_ONLY=manual`, and keeps them as runs/manual.json
+    figures.py            uses runs/manual.json
 
-It also prints the tables. If the run has no ztunnel, that column is from runs/ztunnel.json.
+It also prints the tables.
 """
 
 import argparse
@@ -13,10 +13,15 @@ import json
 import pathlib
 import re
 import sys
-from typing import Any, NamedTuple
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+sys.dont_write_bytecode = True
+import outputs  # noqa: E402
+from outputs import Json  # noqa: E402
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-RUN, ZTUNNEL_RUN = ROOT / "test/bench/runs/peers.json", ROOT / "test/bench/runs/ztunnel.json"
+RUN = ROOT / "test/bench/runs/manual.json"
 CHART = ROOT / "docs/pictures/cpu.svg"
 PAGES = ROOT / "README.md", ROOT / "docs/explanations/performance.md"
 BLOCK = re.compile(r"^(<!-- test/bench/figures.py: ([\w-]+) -->\n).*?^(<!-- end -->)$", re.M | re.S)
@@ -27,11 +32,14 @@ CHANCE = 1.05  # two builds of the same code can differ by this factor
 PEERS = {
     "Envoy as Istio's sidecar": ("envoy-istio",),
     "Envoy, tuned": ("envoy-tuned", "envoy-istio"),
-    "ztunnel": ("ztunnel-tuned", "ztunnel"),
     "HAProxy, tuned": ("haproxy-tuned", "haproxy"),
     "HAProxy with weft's headers": ("haproxy-headers",),
+    "The same with a firewall": ("haproxy-firewall",),
 }
-COLOURS = {"weft": "#1f5fd1", "Envoy, tuned": "#b0559c", "ztunnel": "#d9952b", "HAProxy, tuned": "#7d8798"}
+UNCAPTURED = "weft without capture"
+COLUMNS = PEERS | {UNCAPTURED: ("no-capture",)}
+SUMMARY_COLUMNS = UNCAPTURED, "Envoy as Istio's sidecar", "Envoy, tuned", "HAProxy, tuned"
+COLOURS = {"weft": "#1f5fd1", UNCAPTURED: "#8fb4f0", "Envoy, tuned": "#b0559c", "HAProxy, tuned": "#7d8798"}
 LOADS = {
     "http": "HTTP/1.1 request",
     "h2": "HTTP/2 request",
@@ -40,6 +48,30 @@ LOADS = {
     "http-new": "New HTTP connection",
     "tcp-new": "New TCP connection",
     "tcp-bulk": "Megabyte over TCP",
+}
+OUTSIDE_LOADS = {"outside": "HTTP request", "outside-new": "New HTTP connection", "outside-udp": "UDP round trip"}
+CPU = "cpu_hops_ms/1k"
+# The row, the case and the metric of each line.
+GATEWAY = {
+    "CPU time of an HTTP/1.1 request, µs": ("edge", "h1 c64", CPU),
+    "CPU time of an HTTP/2 request, µs": ("edge", "h2 c8m16", CPU),
+    "CPU time of a new connection, µs": ("edge", "new", CPU),
+    "The same with an RSA key of 2,048 bits, µs": ("edge-rsa", "new", CPU),
+    "Memory with 10,000 routes, MB": ("scale", "routes=10000", "rss_MB"),
+    "Time to change 10,000 routes, s": ("scale", "routes=10000", "reload_s"),
+}
+OPENSSL_GATEWAY = {
+    "h1 c64": "HTTP/1.1 request at a gateway",
+    "new": "New connection to a gateway",
+    "resumed": "Resumed session at a gateway",
+}
+EXTENSIONS = {"lua": "A script in Lua", "wasm": "A WebAssembly module in C"}
+CHANGES = {
+    "a policy of one host": "A policy of one host",
+    "a rule of one service that 20 others call": "A rule of a service that 20 others call",
+    "an endpoint of that service": "An endpoint of that service",
+    "a new service": "A new service",
+    "a rule that every agent sees": "A rule that every agent sees",
 }
 
 
@@ -72,56 +104,114 @@ TABLES = {
 
 @dataclasses.dataclass
 class Figures:
-    run: dict[str, Any]
-    ztunnel: dict[str, Any]  # the run that has ztunnel; it may be the same
+    run: Json
 
-    def multiple(self, line: Line, peer: str) -> float | None:
-        """The peer's figure as a multiple of weft's in the same run."""
-        rows = (self.ztunnel if peer == "ztunnel" else self.run)["rows"]
-        ratios = rows[line.row]["measures"].get(line.measure, {}).get("ratios", {})
-        found = [1 / ratios[name][0] for name in PEERS[peer] if name in ratios]
+    def measure(self, row: str, name: str) -> Json:
+        found: Json = self.run["joined"]["rows"][row]["measures"].get(name, {})
+        return found
+
+    def multiple(self, line: Line, column: str) -> float | None:
+        """The column's figure as a multiple of weft's."""
+        ratios = self.measure(line.row, line.measure).get("ratios", {})
+        found = [1 / ratios[name][0] for name in COLUMNS[column] if name in ratios]
         return (max if line.measure == "per_s" else min)(found, default=None)
 
-    def cell(self, line: Line, peer: str) -> str:
-        multiple = self.multiple(line, peer)
+    def cell(self, line: Line, column: str) -> str:
+        multiple = self.multiple(line, column)
         if multiple is None:
             return ""
         is_better = multiple > CHANCE if line.measure == "per_s" else multiple < 1 / CHANCE
-        return f"**{times(multiple)}**" if is_better else times(multiple)
+        return f"**{times(multiple)}**" if is_better and column in PEERS else times(multiple)
 
-    def table(self, lines: list[Line]) -> str:
-        peers = [peer for peer in PEERS if any(self.multiple(line, peer) for line in lines)]
-        rows = [["", "weft", *peers]]
+    def beside(self, lines: list[Line], columns: Iterable[str]) -> str:
+        shown = [column for column in columns if any(self.multiple(line, column) for line in lines)]
+        rows = []
         for line in lines:
-            own = self.run["rows"][line.row]["measures"][line.measure]["values"]["weft"]
+            own = self.measure(line.row, line.measure)["values"]["weft"]
             unit = {"us": "µs", "s": "a second", "MB": "MB"}[line.measure.rpartition("_")[2]]
-            rows.append([line.title, f"{own:,.0f} {unit}", *(self.cell(line, peer) for peer in peers)])
-        head, *body = (f"| {' | '.join(row)} |\n".replace("|  ", "| ").replace("|  ", "| ") for row in rows)
-        return head + "|---|" + "--:|" * (len(peers) + 1) + "\n" + "".join(body)
+            rows.append([line.title, f"{own:,.0f} {unit}", *(self.cell(line, column) for column in shown)])
+        return table(["", "weft", *shown], rows)
+
+    def capture(self) -> str:
+        rows = []
+        for row, title in LOADS.items():
+            proxies, machine = self.measure(row, "cpu_us"), self.measure(row, "machine_us")
+            multiples = [measure["ratios"]["no-capture"][0] for measure in (proxies, machine)]
+            haproxy = 1 / proxies["ratios_without_capture"]["haproxy-headers"][0]
+            rows.append([title, *map(times, [*multiples, haproxy])])
+        return table(["", "With capture: proxies", "With capture: whole machine", "HAProxy with weft's headers"], rows)
+
+    def outside(self) -> str:
+        rows = []
+        for row, title in OUTSIDE_LOADS.items():
+            ratios = self.measure(row, "chain_us")["ratios"]
+            weft = ratios["no rules"][0]
+            rows.append([title, times(weft / ratios["firewall"][0]), times(weft)])
+        return table(["Load", "Firewall", "weft"], rows)
+
+    def quiet(self) -> str:
+        rows = [["No rules" if host == "bare" else host, *figures] for host, figures in self.run["quiet"].items()]
+        return table(["Host", "Wakeups a second", "CPU time, ms a minute", "Memory, MB"], rows)
+
+    def gateway(self) -> str:
+        rows = []
+        for title, (row, case, metric) in GATEWAY.items():
+            figures = [self.run[row][case][name][metric] for name in ("weft", "haproxy", "nginx")]
+            rows.append([title, *(f"{figure:,.{2 if metric == 'reload_s' else 0}f}" for figure in figures)])
+        return table(["Case", "weft", "HAProxy", "nginx"], rows)
+
+    def openssl(self) -> str:
+        rows = [[title, times(1 / self.measure(row, "cpu_us")["ratios"]["OpenSSL"][0])] for row, title in LOADS.items()]
+        for case, title in OPENSSL_GATEWAY.items():
+            builds = self.run["openssl-edge"][case]
+            rows.append([title, times(builds["weft@openssl"][CPU] / builds["weft"][CPU])])
+        return table(["Load", "CPU time"], rows)
+
+    def extensions(self) -> str:
+        rows = []
+        for row, title in EXTENSIONS.items():
+            extended, plain = (self.run[row]["c64"][name][CPU] for name in (f"weft@{row}", "weft"))
+            rows.append([title, f"{extended:.0f}", times(extended / plain)])
+        return table(["Extension", "CPU time of a request, µs", "Multiple of that without it"], rows)
+
+    def server(self) -> str:
+        load = self.run["load"]
+        head = ["Change", "Agents notified", "CPU time of the server, ms", "Until the last agent has it, ms"]
+        rows = [[title, *(f"{figure:.0f}" for figure in load["changes"][name])] for name, title in CHANGES.items()]
+        return (
+            f"{table(head, rows)}\nThe agents join in {load['join_s']} s, and all have reconnected {load['back_s']} s "
+            f"after the server stops for a restart.\nThe server then uses {load['memory_MB']} MB of memory.\n"
+        )
 
     def caveats(self) -> str:
-        text = ""
-        if self.run["busy_cores"] >= IDLE_CORES:
-            text += "The machine was busy with other work, so these figures are provisional.\n"
-        if self.ztunnel is not self.run:
-            text += f"ztunnel was measured on another machine, and its multiples are of weft {self.ztunnel['weft']}.\n"
-        return text
+        is_busy: bool = self.run["joined"]["busy_cores"] >= IDLE_CORES
+        return "The machine was busy with other work, so these figures are provisional.\n" * is_busy
+
+    def version(self) -> str:
+        """Until the next release, a build reports the version of the last one."""
+        builds = self.run["joined"]["builds"]
+        own, last = (re.findall(r"weft (\S+) \(commit (\w+)", builds[name])[0] for name in ("weft", "before"))
+        is_between_releases = own[0] == last[0] and own[1] != last[1]
+        return f"the development version after {own[0]} (commit {own[1]})" if is_between_releases else f"weft {own[0]}"
 
     def method(self) -> str:
-        run, other = self.run, self.ztunnel
+        run = self.run["joined"]
         peers = dict.fromkeys(re.findall(r"^(?:Envoy|HAProxy) [\d.]+", "\n".join(run["checked"]), re.M))
         rounds = min(run["rows"][row]["rounds"] for row in LOADS)
-        text = (
-            f"The figures are of weft {run['weft']}, beside {', '.join(peers)}. A row had at least {rounds} rounds.\n"
+        return (
+            f"All figures on this page are from one run of {self.version()}.\n"
+            f"The peers were {', '.join(peers)}, and a load of `joined` had at least {rounds} rounds.\n"
+            f"The machine had {run['cores']} cores of this processor: {run['processor']}.\n{self.caveats()}"
         )
-        text += f"The machine had {run['cores']} cores of this processor: {run['processor']}.\n{self.caveats()}"
-        if other is not run:
-            text += f"That run had ztunnel {other['ztunnel']}, and {other['cores']} cores of an {other['processor']}.\n"
-        return text
 
     def blocks(self) -> dict[str, str]:
-        tables = {name: self.table(lines) for name, lines in TABLES.items()}
-        return tables | {"summary": f"{tables['summary']}\n{self.caveats()}".rstrip() + "\n", "method": self.method()}
+        summary = self.beside(TABLES["summary"], SUMMARY_COLUMNS)
+        others = self.capture, self.outside, self.quiet, self.gateway, self.openssl, self.extensions, self.server
+        return {
+            **{name: self.beside(lines, PEERS) for name, lines in TABLES.items()},
+            "summary": f"{summary}\nThese figures are of {self.version()}.\n{self.caveats()}",
+            **{block.__name__: block() for block in (*others, self.method)},
+        }
 
     def chart(self) -> str:
         """It has a white ground of its own, like the manual's diagrams, so it also reads on a dark page."""
@@ -160,30 +250,33 @@ def times(multiple: float) -> str:
     return f"{multiple:.{2 if multiple < 2 else 1}f}×"
 
 
-def figures_of(run: dict[str, Any]) -> Figures:
-    """Raises ValueError unless the run is complete."""
-    if run["errors"]:
-        raise ValueError(f"the run had errors: {'; '.join(run['errors'])}")
-    if missing := {line.row for lines in TABLES.values() for line in lines} - set(run["rows"]):
+def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    first, *body = (f"| {' | '.join(row)} |\n".replace("|  ", "| ").replace("|  ", "| ") for row in (head, *rows))
+    return first + "|---|" + "--:|" * (len(head) - 1) + "\n" + "".join(body)
+
+
+def figures_of(run: Json) -> Figures:
+    """Raises ValueError unless the row joined is complete."""
+    joined = run["joined"]
+    if joined["errors"]:
+        raise ValueError(f"the run had errors: {'; '.join(joined['errors'])}")
+    if missing := {*OUTSIDE_LOADS, *(line.row for lines in TABLES.values() for line in lines)} - set(joined["rows"]):
         raise ValueError(f"the run lacks these rows: {' '.join(sorted(missing))}")
-    measured = run["rows"]["http"]["measures"]["cpu_us"]["ratios"]
-    if missing := {names[0] for peer, names in PEERS.items() if peer != "ztunnel"} - set(measured):
+    measured = joined["rows"]["http"]["measures"]["cpu_us"]["ratios"]
+    if missing := {"before", "OpenSSL", *(names[0] for names in COLUMNS.values())} - set(measured):
         raise ValueError(f"the run lacks these contenders: {' '.join(sorted(missing))}")
-    return Figures(run, run if set(PEERS["ztunnel"]) & set(measured) else json.loads(ZTUNNEL_RUN.read_text()))
+    return Figures(run)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("output", nargs="?", type=pathlib.Path, default=RUN)
-    output = parser.parse_args().output
+    parser.add_argument("folder", nargs="?", type=pathlib.Path)
+    folder = parser.parse_args().folder
     try:
-        last = output.read_text().strip().rpartition("\n")[2]
-        if not last.startswith("{"):
-            raise ValueError("its last line is not the JSON of joined.py")
-        figures = figures_of(json.loads(last))
+        figures = figures_of(outputs.read(folder) if folder else json.loads(RUN.read_text()))
     except (OSError, ValueError) as error:
-        sys.exit(f"{output}: {error}")
-    for path, text in {**figures.files(), RUN: last + "\n"}.items():
+        sys.exit(f"{folder or RUN}: {error}")
+    for path, text in {**figures.files(), RUN: json.dumps(figures.run) + "\n"}.items():
         path.write_text(text)
     print(*(f"{name}\n\n{text}" for name, text in figures.blocks().items()), sep="\n")
 
