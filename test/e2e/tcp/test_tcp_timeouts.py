@@ -134,10 +134,17 @@ def test_a_short_outage_costs_neither_sessions_nor_time(w):
     w.set_down(True)
     time.sleep(19)
     assert w.is_acknowledged()  # the agents have added nothing that the sessions would have to wait for
+    is_bare = [name.startswith("without capture") for name in w.routes for _ in range(2)]
     w.set_down(False)
     began = time.monotonic()
     with concurrent.futures.ThreadPoolExecutor(len(pairs)) as pool:
-        list(pool.map(lambda pair: talk(*pair), pairs))
+        # Without capture, each may wait for one retransmission. The others share the limit.
+        waiting = [pool.submit(talk, *pair) for pair, bare in zip(pairs, is_bare, strict=True) if bare]
+        for pair, bare in zip(pairs, is_bare, strict=True):
+            if not bare:
+                talk(*pair)
+        for future in waiting:
+            future.result()
     assert time.monotonic() - began < 2
     for near, far in pairs:
         near.close()
