@@ -107,7 +107,13 @@ def test_a_changed_policy_applies_to_the_next_stream_and_certificates_are_hidden
     finally:
         t.clear()
     call(t, "echo", 1)
-    assert handshakes(t["client"])["full"] > before["full"]
+    # Only OpenSSL resumes mutual TLS 1.3.
+    how = "resumed" if "OpenSSL" in t["client"].weft("version").stdout else "full"
+    assert handshakes(t["client"])[how] > before[how]
+    # A resumed handshake has no certificates, but that of a new caller does.
+    before = handshakes(t["two"])
+    assert t["two"].tcp("echo:9002", send="hello", shut=True)["got"] == "hello"
+    assert handshakes(t["two"])["full"] > before["full"]
     assert b"spiffe://" not in wire.stop()
 
 
