@@ -5,6 +5,8 @@
 #include "store/records/absence.h"
 #include "store/records/registry.h"
 
+#define RECONNECT_MS 13000 /* after a server has started or vanished; see BACKOFF_OUTAGE_MS */
+
 enum presence presence_classify(const struct absence *a, int64_t withdraw_ms, int64_t remove_ms)
 {
     if (a->away_ms - a->held_ms >= remove_ms)
@@ -81,6 +83,15 @@ bool presence_is_awaited(const struct presences *p, struct str host_id)
                now_ms - p->upset_ms < PRESENCE_GRACE_MS;
     return m && m->is_unseen && m->state < PRESENCE_WITHDRAWN &&
            (now_ms < m->grace_ms || now_ms - p->judge.started_ms < PRESENCE_AWAITED_MS);
+}
+
+/* The host's absence is no measure, because a single server begins to count it only later. */
+bool presence_is_reconnecting(const struct presences *p, struct str host_id)
+{
+    const struct presence_member *m = map_get(&p->judge.members, host_id);
+
+    return m && m->is_unseen && presence_of(p, host_id) == PRESENCE_IN_USE &&
+           loop_now_ms(p->server->loop) - m->unseen_ms < RECONNECT_MS;
 }
 
 static const struct attendance *proxy_of(const struct presences *p, struct str host_id)

@@ -128,7 +128,7 @@ static void drop_claims(struct presences *p, const struct source *source)
         if (!remove_claim(m, source))
             continue;
         m->is_unseen = !m->claims;
-        m->since_ms = source->heard_ms;
+        m->unseen_ms = m->since_ms = source->heard_ms;
         m->grace_ms = m->claims ? 0 : loop_now_ms(p->server->loop) + PRESENCE_GRACE_MS;
         settle(p, e->key, m, m->has_left);
     }

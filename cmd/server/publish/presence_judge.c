@@ -341,6 +341,7 @@ static void adopt(struct presences *p, struct str host_id)
     struct presence_member *m = judge_member(p, host_id);
 
     m->is_unseen = true;
+    m->unseen_ms = p->judge.started_ms;
     m->is_new = false;
     m->is_missing = !v || v->is_missing;
     if (v) {

@@ -57,6 +57,7 @@ struct presence_member {
     bool has_left;
     enum departure how;
     bool is_unseen;    /* it has not connected since its server or the writer was lost */
+    int64_t unseen_ms; /* loop time of that loss */
     int64_t since_ms;  /* loop time at which the last session ended */
     int64_t before_ms; /* its absence from before this server became the writer */
     int64_t grace_ms;  /* loop time until which `state` stays */

@@ -12,10 +12,9 @@
 #define ROUTE "session.propagation"
 /* Limit (Hosts): Wait for a caller's agent to acknowledge a change of another host's services.
  * If exceeded: The change goes ahead, and the command that made it names that host. */
-#define ACK_MS       5000
-#define RECONNECT_MS 13000 /* after a server has started or vanished; see BACKOFF_OUTAGE_MS */
-#define BARRIER_MS   15000
-#define POLL_MS      10
+#define ACK_MS     5000
+#define BARRIER_MS 15000
+#define POLL_MS    10
 
 struct barrier {
     struct list_node link;
@@ -33,9 +32,7 @@ static const struct registry_host *find_reconnecting(const struct server_state *
     const struct registry_host *h;
 
     for (size_t i = 0; store_is_writer(s->store) && (h = registry_host_each(s->registry, &i));) {
-        if (presence_is_awaited(s->presences, h->id) &&
-            presence_of(s->presences, h->id) == PRESENCE_IN_USE &&
-            presence_away_ms(s->presences, h->id) < RECONNECT_MS)
+        if (h->state == REGISTRY_ACTIVE && presence_is_reconnecting(s->presences, h->id))
             return h;
     }
     return NULL;

@@ -309,6 +309,51 @@ TEST(a_restarted_agent_replaces_its_session_and_a_silent_one_loses_it)
     server_close(&m);
 }
 
+/* Restart the writer's jobs, and return how long the agent of `host` then waits to hear that the
+ * other hosts have its registration. */
+static int64_t propagation_ms_after_start(struct server_world *m, struct client *c, struct str host)
+{
+    int64_t started_ms;
+
+    server_pass(m, QUIET_MS);
+    started_ms = loop_now_ms(m->state.loop);
+    jobs_set_writer(&m->state.jobs, false);
+    jobs_set_writer(&m->state.jobs, true);
+    greet(m, c, host, HELLO(SERVICE("web")));
+    acknowledge(m, c, 1);
+    say(c, "{\"type\":\"propagation\",\"number\":1}");
+    PASS_UNTIL(m, has(c, "\"type\":\"propagation\""));
+    return loop_now_ms(m->state.loop) - started_ms;
+}
+
+TEST(after_a_start_an_absent_host_is_awaited_only_as_long_as_agents_need_to_reconnect)
+{
+    struct server_world m;
+    struct client c;
+
+    server_open(&m);
+    server_add_host(&m, "absent", "db");
+    CHECK_INT(propagation_ms_after_start(&m, &c, server_add_host(&m, "one", "web")) / 1000, 13);
+    CHECK(has(&c, "\"away\":\"absent\""));
+    CHECK(!sessions_await_host(&m.state));
+    client_close(&c);
+    server_close(&m);
+}
+
+TEST(after_a_start_an_ejected_host_is_not_awaited)
+{
+    struct server_world m;
+    struct client c;
+
+    server_open(&m);
+    WORLD_OK(&m.w, ledger_eject(m.state.store, server_add_host(&m, "stolen", "db"), STR("stolen"),
+                                &m.alice, &m.w.err));
+    CHECK(propagation_ms_after_start(&m, &c, server_add_host(&m, "one", "web")) < QUIET_MS);
+    CHECK(!has(&c, "\"late\"") && !has(&c, "\"away\""));
+    client_close(&c);
+    server_close(&m);
+}
+
 static void on_hello(void *arg, struct session *x, const struct node *hello)
 {
     (void)hello;
