@@ -404,7 +404,7 @@ int cert_describe_x509(const struct x509 *x, struct cert_info *out, struct err *
         info.subject[0] = 0; /* too long for us; it is only shown */
     hash_sha256(x->der, info.fingerprint);
     hash_sha256(x->key, info.pin);
-    holder_read_pin(x, info.holder_pin);
+    info.holder = holder_read(x);
     info.not_before_ms = x->not_before_ms;
     info.not_after_ms = x->not_after_ms;
     info.is_ca = x->is_ca;

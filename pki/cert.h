@@ -14,6 +14,7 @@
 #include "mesh/base/buf.h"
 #include "mesh/base/err.h"
 #include "mesh/base/hash.h"
+#include "pki/holder.h"
 #include "pki/key.h"
 
 struct cert_chain;
@@ -50,7 +51,7 @@ struct cert_info {
     char serial[CERT_SERIAL_MAX];    /* lower-case hex */
     uint8_t fingerprint[HASH_BYTES]; /* SHA-256 of the DER */
     uint8_t pin[HASH_BYTES];         /* SHA-256 of the SPKI */
-    uint8_t holder_pin[HASH_BYTES];  /* that of the key of its host (holder.h), or zeros */
+    struct holder_pins holder;
     int64_t not_before_ms;
     int64_t not_after_ms;
     bool is_ca;

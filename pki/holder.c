@@ -1,10 +1,9 @@
 #include "pki/holder.h"
 
-#include <string.h>
-
 #include "mesh/base/arena.h"
 #include "mesh/base/text.h"
 #include "mesh/format/pem.h"
+#include "mesh/schema/identity.h"
 #include "pki/cert_write.h"
 #include "pki/der.h"
 #include "pki/oid.h"
@@ -29,17 +28,21 @@ struct str holder_name(struct arena *a, struct str pin, struct str ns, struct st
     return text;
 }
 
-void holder_read_pin(const struct x509 *x, uint8_t pin[HASH_BYTES])
+struct holder_pins holder_read(const struct x509 *x)
 {
     struct str names = x->names, name = STR_NONE;
-    struct x509_attribute first, second;
+    struct x509_attribute organization, host, identity;
+    struct holder_pins pins = {0};
     struct x509_attributes rest;
 
     (void)x509_next_name(&names, X509_NAME_IS_DIRECTORY, &name); /* else it has no attributes */
     rest = x509_attributes(name);
-    if (!x509_next_attribute(&rest, &first) || !x509_next_attribute(&rest, &second) ||
-        !hex_decode(second.value, pin, HASH_BYTES))
-        memset(pin, 0, HASH_BYTES);
+    if (!x509_next_attribute(&rest, &organization) || !x509_next_attribute(&rest, &host) ||
+        !hex_decode(host.value, pins.host, HASH_BYTES))
+        return (struct holder_pins){0};
+    if (x509_next_attribute(&rest, &identity))
+        identity_holding_pin(host.value, identity.value, pins.holding);
+    return pins;
 }
 
 /* ---- roots ---- */

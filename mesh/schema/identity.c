@@ -150,3 +150,8 @@ void identity_server(struct buf *out, struct str trust_domain)
 {
     buf_printf(out, "spiffe://%.*s/weft/server", STR_ARG(trust_domain));
 }
+
+void identity_holding_pin(struct str host_pin, struct str name, uint8_t out[HASH_BYTES])
+{
+    hash_sha256_2(host_pin, name, out);
+}

@@ -12,6 +12,7 @@
 
 #include "mesh/base/buf.h"
 #include "mesh/base/err.h"
+#include "mesh/base/hash.h"
 #include "mesh/base/str.h"
 
 enum identity_kind { IDENTITY_OTHER, IDENTITY_SERVICE, IDENTITY_HOST, IDENTITY_SERVER };
@@ -29,6 +30,9 @@ int identity_parse(struct str uri, struct identity *out, struct err *err) MUST_U
 void identity_service(struct buf *out, struct str trust_domain, struct str ns, struct str account);
 void identity_host(struct buf *out, struct str trust_domain, struct str host_id);
 void identity_server(struct buf *out, struct str trust_domain);
+/* The pin that stands for all keys with which one host holds one identity. `host_pin` is in hex, and
+ * `name` is "NAMESPACE/ACCOUNT". */
+void identity_holding_pin(struct str host_pin, struct str name, uint8_t out[HASH_BYTES]);
 bool identity_trust_domain_ok(struct str trust_domain);
 /* A DNS-1123 label, as namespaces, accounts and service names are. */
 bool identity_label_ok(struct str label);

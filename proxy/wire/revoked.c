@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "mesh/base/mem.h"
+#include "pki/holder.h"
 
 struct revoked {
     atomic_uint refs;
@@ -71,4 +72,10 @@ bool revoked_has(struct revoked *r, const uint8_t pin[HASH_BYTES])
                                HASH_BYTES, compare);
     pthread_mutex_unlock(&r->lock);
     return found;
+}
+
+bool revoked_covers(struct revoked *r, const uint8_t pin[HASH_BYTES],
+                    const struct holder_pins *holder)
+{
+    return revoked_has(r, pin) || revoked_has(r, holder->host) || revoked_has(r, holder->holding);
 }

@@ -10,6 +10,7 @@
 
 #include "mesh/base/hash.h"
 
+struct holder_pins;
 struct revoked;
 
 struct revoked *revoked_new(void);
@@ -18,3 +19,6 @@ void revoked_unref(struct revoked *r);          /* NULL is fine */
 /* Replace the set with a copy of the pins, in any order. */
 void revoked_set(struct revoked *r, const uint8_t (*pins)[HASH_BYTES], size_t count);
 bool revoked_has(struct revoked *r, const uint8_t pin[HASH_BYTES]); /* `r` may be NULL */
+/* Is a certificate refused, for its key or for its holder (pki/holder.h)? */
+bool revoked_covers(struct revoked *r, const uint8_t pin[HASH_BYTES],
+                    const struct holder_pins *holder);

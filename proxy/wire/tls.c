@@ -175,7 +175,7 @@ static void note_peer(struct tls *t, const struct cert_chain *x, const struct ce
     t->peer_not_before_ms = info->not_before_ms;
     t->peer_not_after_ms = info->not_after_ms;
     memcpy(t->peer_pin, info->pin, sizeof(t->peer_pin));
-    memcpy(t->holder_pin, info->holder_pin, sizeof(t->holder_pin));
+    t->holder = info->holder;
     if (info->uri_count == 1)
         t->peer_uri = str_dup(str_from(info->uri));
 }
@@ -404,8 +404,7 @@ int64_t tls_peer_not_after_ms(const struct tls *t)
 
 bool tls_peer_is_revoked(struct tls *t)
 {
-    if (!t->established ||
-        !(revoked_has(t->context->revoked, t->peer_pin) || revoked_has(t->context->revoked, t->holder_pin)))
+    if (!t->established || !revoked_covers(t->context->revoked, t->peer_pin, &t->holder))
         return false;
     tls_fail_text(t, TLS_REVOKED);
     return true;

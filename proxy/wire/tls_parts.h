@@ -12,6 +12,7 @@
 
 #include "mesh/base/hash.h"
 #include "mesh/base/map.h"
+#include "pki/holder.h"
 #include "proxy/wire/tls.h"
 #include "proxy/wire/tls_algorithms.h"
 #include "proxy/wire/tls_library.h"
@@ -117,7 +118,7 @@ struct tls {
     char peer_fingerprint[TLS_FINGERPRINT_MAX];
     int64_t peer_not_before_ms, peer_not_after_ms;
     uint8_t peer_pin[HASH_BYTES]; /* of its key; zeros: it showed none */
-    uint8_t holder_pin[HASH_BYTES]; /* as in struct cert_info */
+    struct holder_pins holder;
     bool tells; /* of the peer's certificate: */
     unsigned told_parts;
     struct str told; /* owned */

@@ -227,6 +227,9 @@ struct ledger_ejection {
     int64_t until_ms;  /* the last of its certificates ends; 0: it had none */
     struct str *keys;  /* pins of all that it has had */
     size_t key_count;
+    /* Of an ejection or a removal: the identities of the host's services at that time, as words
+     * "NAMESPACE/ACCOUNT". Agents do not get them. */
+    struct str offered;
 };
 
 #define LEDGER_EJECTIONS    "/eject/" /* the prefix of ejections and revocations in the store */
@@ -264,7 +267,8 @@ int ledger_secret_make(struct store *s, struct err *err); /* unless there is one
  *     name   the name of a removed host, for the certificates of the host itself; or
  *            "NAMESPACE/ACCOUNT" of a service, and ",*" if the host may not claim free names
  *     pin    the key of the host, which may join again
- *     keys   none once it is lifted
+ *     keys   none once it is lifted. For a service, one is the identity_holding_pin, which covers
+ *            the keys that the ledger has lost in a restore.
  *
  * Agents keep their keys, so a revocation is lifted when the host regains what it had lost. */
 struct ledger_revoked {
@@ -282,7 +286,8 @@ bool ledger_is_revocation(const struct ledger_ejection *e);
 struct ledger_revoked ledger_revoked_of(const struct ledger_ejection *e);
 
 struct ledger_loss {
-    const struct registry_host *host; /* as it is after the change */
+    const struct registry_host *host;   /* as it is after the change */
+    const struct registry_host *former; /* as it was, if its grants change; else NULL */
     /* Does the host keep this identity? NULL: the host is removed. */
     bool (*keeps)(const struct ledger_loss *loss, struct str ns, struct str account);
     const void *arg;
@@ -324,6 +329,8 @@ struct ledger_carried {
  * written for each ejection and host. */
 int ledger_carry_over(struct store *s, struct store *before, const struct ledger_audit *audit, struct ledger_carried *out,
                       struct err *err);
+/* When this database was last restored; 0: never. */
+int ledger_restored_at(struct store *s, int64_t *at_ms, struct err *err);
 /* A host of which only its own row is left (registry_encode_host), which the caller has found to be genuine: it joined after the
  * backup was made and before that was restored. ERR_DENIED: it did not. ERR_CONFLICT: another host has its name. */
 int ledger_readmit_host(struct store *s, struct str row, const struct ledger_audit *audit, struct arena *a, struct err *err);

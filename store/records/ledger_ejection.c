@@ -22,7 +22,26 @@ struct str ledger_encode_ejection(const struct ledger_ejection *e, struct arena 
     json_int(w, "at_ms", e->at_ms);
     json_int(w, "until_ms", e->until_ms);
     json_strs(w, "keys", e->keys, e->key_count);
+    json_str_if(w, "offered", e->offered);
     return row_end(&row, a);
+}
+
+int ledger_find_offered(struct store *s, struct str host, struct arena *a, struct str *out,
+                        struct err *err)
+{
+    struct node *row;
+    struct buf words;
+    int64_t seq;
+
+    if (ledger_get_row(s, registry_workloads_path(a, host), "workloads", a, &row, &seq, err))
+        return -1;
+    buf_init(&words, ROW_BYTES);
+    for (const struct node *n = node_first(row, "workloads"); n; n = n->next)
+        buf_printf(&words, "%s%.*s/%.*s", words.n ? " " : "", STR_ARG(node_text(n, "ns")),
+                   STR_ARG(node_text(n, "account")));
+    *out = arena_str(a, buf_str(&words));
+    buf_done(&words);
+    return 0;
 }
 
 static bool has_key(const struct ledger_ejection *e, struct str pin)
@@ -94,6 +113,8 @@ int ledger_eject(struct store *s, struct str host, struct str reason,
         e.pin = h.pin;
         rc = find_keys(s, &e, &t.arena, err);
     }
+    if (rc == 0)
+        rc = ledger_find_offered(s, h.id, &t.arena, &e.offered, err);
     /* Revocations have room for any number of keys. */
     if (rc == 0 && e.key_count == LEDGER_EJECTED_KEYS)
         rc = ledger_revoke(s, &t, &(struct ledger_loss){.host = &h, .now_ms = e.at_ms}, err);
@@ -113,7 +134,8 @@ int ledger_eject_removed(struct store *s, const struct ledger_ejection *removal,
                                 .name = removal->name,
                                 .reason = reason,
                                 .pin = removal->pin,
-                                .at_ms = audit->now_ms};
+                                .at_ms = audit->now_ms,
+                                .offered = removal->offered};
     struct arena a;
     int rc;
 
@@ -161,7 +183,8 @@ static int decode_ejection(struct store *s, struct str text, struct arena *a, st
                                     .reason = node_text(m, "reason"),
                                     .pin = node_text(m, "pin"),
                                     .at_ms = row_number(m, "at_ms"),
-                                    .until_ms = row_number(m, "until_ms")};
+                                    .until_ms = row_number(m, "until_ms"),
+                                    .offered = node_text(m, "offered")};
     keys = node_get(m, STR("keys"));
     if (!keys) /* the first release did not write them */
         return find_keys(s, out, a, err);

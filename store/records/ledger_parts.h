@@ -55,6 +55,9 @@ int ledger_certificate_move(struct store *s, struct str from, struct str to, str
 
 struct str ledger_ejection_path(struct arena *a, struct str host);
 struct str ledger_encode_ejection(const struct ledger_ejection *e, struct arena *a);
+/* Find the field `offered` of an ejection or a removal that is made now. */
+int ledger_find_offered(struct store *s, struct str host, struct arena *a, struct str *out,
+                        struct err *err);
 int ledger_ejections_under(struct store *s, struct str prefix, struct arena *a,
                            struct ledger_ejection **out, size_t *count, struct err *err);
 

@@ -381,7 +381,7 @@ static int list_lost_grants(struct store *s, const struct registry_host *later, 
     return 0;
 }
 
-/* A grant without a certificate leaves no revocation behind, so the rows are compared. The audit
+/* A grant that was not used may leave no revocation behind, so the rows are compared. The audit
  * log tells a revoked grant from one that `before` never had, as when a restore is undone. */
 static int merge_grants(struct store *s, struct store *before, const struct losses *losses,
                         const struct ledger_audit *audit, struct arena *a,
@@ -463,6 +463,20 @@ static int note_restore(struct store *s, int64_t backup_ms, int64_t now_ms, stru
     store_txn_put(&t, STR(RESTORED), row_end(&row, &t.arena));
     rc = ledger_write_txn(s, &t, NULL, err);
     store_txn_done(&t);
+    return rc;
+}
+
+int ledger_restored_at(struct store *s, int64_t *at_ms, struct err *err)
+{
+    struct node *restored;
+    struct arena a;
+    int64_t seq;
+    int rc;
+
+    arena_init(&a);
+    rc = ledger_get_row(s, STR(RESTORED), "a restore", &a, &restored, &seq, err);
+    *at_ms = rc == 0 && seq ? row_number(restored, "at_ms") : 0;
+    arena_done(&a);
     return rc;
 }
 

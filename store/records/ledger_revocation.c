@@ -1,6 +1,7 @@
 /* Revocations: the keys of certificates whose host was removed, or has lost the identity. */
 #include <stdlib.h>
 
+#include "mesh/base/bounded.h"
 #include "mesh/base/text.h"
 #include "mesh/schema/identity.h"
 #include "store/records/ledger_parts.h"
@@ -31,7 +32,15 @@ struct ledger_revoked ledger_revoked_of(const struct ledger_ejection *e)
 
 struct lost_key {
     struct str name; /* of its revocation */
-    const struct ledger_certificate *certificate;
+    struct str pin;
+    int64_t not_after_ms;
+};
+
+struct lost_keys {
+    const struct ledger_loss *loss;
+    struct arena *arena;
+    struct lost_key *list;
+    size_t count, capacity;
 };
 
 static int by_name_and_pin(const void *a, const void *b)
@@ -39,42 +48,82 @@ static int by_name_and_pin(const void *a, const void *b)
     const struct lost_key *x = a, *y = b;
     int order = str_cmp(x->name, y->name);
 
-    return order ? order : str_cmp(x->certificate->pin, y->certificate->pin);
+    return order ? order : str_cmp(x->pin, y->pin);
 }
 
-/* The name of the revocation that covers a certificate. It is empty if the host keeps it. */
-static struct str name_for(const struct ledger_loss *loss, const struct ledger_certificate *c,
-                           struct arena *a)
+/* The name of the revocation that covers an identity. It is empty if the host keeps it. */
+static struct str name_for(const struct lost_keys *k, struct str ns, struct str account)
 {
-    struct identity id;
-    struct err ignored;
+    const struct ledger_loss *loss = k->loss;
 
-    if (identity_parse(c->identity, &id, &ignored) || id.kind != IDENTITY_SERVICE ||
-        (!loss->keeps && str_starts(id.account, STR("host-"))))
+    if (account.n == 0 || (!loss->keeps && str_starts(account, STR("host-"))))
         return loss->keeps ? STR_NONE : loss->host->name;
-    if (loss->keeps && loss->keeps(loss, id.ns, id.account))
+    if (loss->keeps && loss->keeps(loss, ns, account))
         return STR_NONE;
-    return arena_printf(a, "%.*s/%.*s%s", STR_ARG(id.ns), STR_ARG(id.account),
+    return arena_printf(k->arena, "%.*s/%.*s%s", STR_ARG(ns), STR_ARG(account),
                         loss->host->unrestricted ? "" : ANY_NAME);
 }
 
-static int find_lost_keys(struct store *s, const struct ledger_loss *loss, struct arena *a,
-                          struct lost_key **out, size_t *count, struct err *err)
+/* Add the pin that covers all keys of an identity, unless the host keeps that. */
+static void add_holding(struct lost_keys *k, struct str ns, struct str account)
 {
+    const struct str name = name_for(k, ns, account);
+    uint8_t pin[HASH_BYTES];
+
+    if (!str_has(name, '/'))
+        return;
+    identity_holding_pin(k->loss->host->pin,
+                         arena_printf(k->arena, "%.*s/%.*s", STR_ARG(ns), STR_ARG(account)), pin);
+    NEXT_SLOT(k->list, k->count, k->capacity) =
+        (struct lost_key){name, arena_hex(k->arena, pin, sizeof(pin)), 0};
+}
+
+/* An expired certificate counts too, because a connection outlasts it. */
+static void add_certificate(struct lost_keys *k, const struct ledger_certificate *c)
+{
+    struct identity id;
+    struct err ignored;
+    struct str name;
+
+    if (identity_parse(c->identity, &id, &ignored) || id.kind != IDENTITY_SERVICE)
+        id = (struct identity){0};
+    name = name_for(k, id.ns, id.account);
+    if (name.n && c->pin.n)
+        NEXT_SLOT(k->list, k->count, k->capacity) =
+            (struct lost_key){name, c->pin, c->not_after_ms};
+    add_holding(k, id.ns, id.account);
+}
+
+static void add_grants(struct lost_keys *k, const struct registry_host *h)
+{
+    add_holding(k, registry_host_namespace(h),
+                arena_lower(k->arena, arena_printf(k->arena, "host-%.*s", STR_ARG(h->id))));
+    for (const struct registry_grant *g = h->grants; g < h->grants + h->grant_count; g++) {
+        if (registry_grant_is_named(g))
+            add_holding(k, g->ns, g->account.n ? g->account : g->service);
+    }
+}
+
+/* After a restore the ledger may lack whole identities, so what the host offers and what it was
+ * granted count besides its certificates. */
+static int find_lost_keys(struct store *s, struct str offered, struct lost_keys *k, struct err *err)
+{
+    const struct registry_host *former = k->loss->former;
     struct ledger_certificate *list;
+    struct str word, ns;
     size_t n;
 
-    if (ledger_certificate_list(s, loss->host->id, STR_NONE, 0, a, &list, &n, err))
+    if (ledger_certificate_list(s, k->loss->host->id, STR_NONE, 0, k->arena, &list, &n, err))
         return -1;
-    *out = ARENA_ARRAY(a, n + 1, struct lost_key);
-    *count = 0;
-    for (size_t i = 0; i < n; i++) {
-        struct str name = name_for(loss, &list[i], a);
-
-        if (name.n && list[i].pin.n) /* a connection outlasts its certificate */
-            (*out)[(*count)++] = (struct lost_key){name, &list[i]};
-    }
-    qsort(*out, *count, sizeof(**out), by_name_and_pin);
+    k->capacity = 2 * n + offered.n + (former ? former->grant_count : 0) + 1;
+    k->list = ARENA_ARRAY(k->arena, k->capacity, struct lost_key);
+    for (size_t i = 0; i < n; i++)
+        add_certificate(k, &list[i]);
+    while (str_next(&offered, ' ', &word) && str_cut(&word, '/', &ns))
+        add_holding(k, ns, word);
+    if (former)
+        add_grants(k, former);
+    qsort(k->list, k->count, sizeof(*k->list), by_name_and_pin);
     return 0;
 }
 
@@ -101,11 +150,9 @@ static size_t add_keys(struct ledger_ejection *e, const struct lost_key *keys, s
 
     e->keys = ARENA_ARRAY(a, MIN(count, LEDGER_EJECTED_KEYS), struct str);
     for (; n < count && str_eq(keys[n].name, e->name) && e->key_count < LEDGER_EJECTED_KEYS; n++) {
-        const struct ledger_certificate *c = keys[n].certificate;
-
-        e->until_ms = MAX(e->until_ms, c->not_after_ms);
-        if (e->key_count == 0 || !str_eq(e->keys[e->key_count - 1], c->pin))
-            e->keys[e->key_count++] = c->pin;
+        e->until_ms = MAX(e->until_ms, keys[n].not_after_ms);
+        if (e->key_count == 0 || !str_eq(e->keys[e->key_count - 1], keys[n].pin))
+            NEXT_SLOT(e->keys, e->key_count, MIN(count, LEDGER_EJECTED_KEYS)) = keys[n].pin;
     }
     return n;
 }
@@ -133,15 +180,17 @@ int ledger_revoke(struct store *s, struct store_txn *t, const struct ledger_loss
                   struct err *err)
 {
     struct ledger_ejection removal = new_revocation(loss, loss->host->name, &t->arena);
-    struct lost_key *keys;
-    size_t count, rows = 0;
+    struct lost_keys keys = {.loss = loss, .arena = &t->arena};
+    struct str offered;
+    size_t rows = 0;
 
-    if (find_lost_keys(s, loss, &t->arena, &keys, &count, err))
+    if (ledger_find_offered(s, loss->host->id, &t->arena, &offered, err) ||
+        find_lost_keys(s, offered, &keys, err))
         return -1;
-    for (size_t i = 0; i < count;) {
-        struct ledger_ejection e = new_revocation(loss, keys[i].name, &t->arena);
+    for (size_t i = 0; i < keys.count;) {
+        struct ledger_ejection e = new_revocation(loss, keys.list[i].name, &t->arena);
 
-        i += add_keys(&e, keys + i, count - i, &t->arena);
+        i += add_keys(&e, keys.list + i, keys.count - i, &t->arena);
         if (removal.key_count == 0 && str_eq(e.name, removal.name))
             removal = e;
         else if (++rows < BATCH_ROWS)
@@ -149,6 +198,7 @@ int ledger_revoke(struct store *s, struct store_txn *t, const struct ledger_loss
         else if (write_revocation(s, &e, NULL, err))
             return -1;
     }
+    removal.offered = offered;
     if (!loss->keeps) /* also without keys, so that the host can still be ejected */
         put_revocation(t, &removal);
     return 0;

@@ -280,5 +280,6 @@ bool registry_host_name_ok(struct str name);
 bool registry_granted(bool unrestricted, const struct registry_grant *grants, size_t count,
                       struct str ns, struct str service, struct str account);
 bool registry_grant_has_identity(const struct registry_grant *g, struct str ns, struct str account);
+bool registry_grant_is_named(const struct registry_grant *g); /* it covers only one identity */
 void registry_delete_host_rows(struct store_txn *t, const struct registry_host *h);
 const char *registry_state_name(enum registry_state state);

@@ -116,6 +116,7 @@ static int revoke_certificates(struct registry *r, const struct registry_host *h
                                struct err *err)
 {
     const struct ledger_loss loss = {.host = h,
+                                     .former = is_removed ? NULL : registry_host(r, h->id),
                                      .keeps = is_removed ? NULL : keeps_identity,
                                      .arg = r,
                                      .now_ms = audit ? audit->now_ms : clock_wall_ms()};
@@ -310,6 +311,11 @@ static bool grant_field(struct str granted, struct str asked)
 bool registry_grant_has_identity(const struct registry_grant *g, struct str ns, struct str account)
 {
     return grant_field(g->ns, ns) && grant_field(g->account.n ? g->account : g->service, account);
+}
+
+bool registry_grant_is_named(const struct registry_grant *g)
+{
+    return !str_eq(g->ns, STR("*")) && !str_eq(g->account.n ? g->account : g->service, STR("*"));
 }
 
 bool registry_granted(bool unrestricted, const struct registry_grant *grants, size_t count,

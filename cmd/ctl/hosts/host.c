@@ -165,6 +165,7 @@ static int change_grants(const struct args *a, const char *what)
         print_grants(&c);
     if (code < 0) {
         warn_of_unserved(&c);
+        print_warning(&c, "warning");
         print_warning(&c, "envoyWarning");
     }
     return call_done(&c, code < 0 ? EXIT_DONE : code);

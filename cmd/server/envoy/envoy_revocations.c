@@ -9,6 +9,7 @@
  * The list is valid for as long as its issuer is. Envoy refuses all peers once a list has expired,
  * and no server may be there to renew it. */
 #include "cmd/server/envoy/envoy_parts.h"
+#include "cmd/server/hosts/ejections.h"
 #include "cmd/server/hosts/revoked_certificates.h"
 #include "cmd/server/publish/publish.h"
 #include "mesh/base/bounded.h"
@@ -74,9 +75,8 @@ bool envoy_may_have_revocation_list(const struct server_state *s)
  * expired that the host may have got before. */
 static bool is_in_force(const struct server_state *s, const struct ledger_ejection *row)
 {
-    const int64_t end_ms = MAX(row->until_ms, row->at_ms + s->settings.leaf_ns / 1000000);
-
-    return !ledger_is_revocation(row) || (row->key_count > 0 && end_ms > loop_wall_ms(s->loop));
+    return !ledger_is_revocation(row) ||
+           (row->key_count > 0 && ejections_end_of(s, row) > loop_wall_ms(s->loop));
 }
 
 /* In this order, so that a limit cuts off no ejection. */
@@ -114,20 +114,41 @@ static void list_holders(const struct server_state *s, const struct ledger_eject
 
 /* ---- events ---- */
 
-static int find_identities(const struct server_state *s, struct str host_id, struct arena *a,
-                           struct str *out, struct err *err)
+static struct str identity_of(const struct server_state *s, struct str ns, struct str account,
+                              struct arena *a)
 {
+    return arena_printf(a, "spiffe://%s/ns/%.*s/sa/%.*s", s->settings.trust_domain, STR_ARG(ns),
+                        STR_ARG(account));
+}
+
+static void add_word(struct buf *words, struct str word)
+{
+    if (!str_has_word(buf_str(words), word))
+        buf_printf(words, "%s%.*s", words->n ? " " : "", STR_ARG(word));
+}
+
+/* Those of an ejected host. *out stays empty, for any, if a restore may have lost some. */
+static int find_identities(const struct server_state *s, const struct ledger_ejection *row,
+                           struct arena *a, struct str *out, struct err *err)
+{
+    const struct registry_host *h = registry_host(s->registry, row->host);
+    struct str offered = row->offered, name, ns;
     struct ledger_certificate *list;
+    int64_t restored_ms;
     struct buf words;
     size_t count;
 
-    if (ledger_certificate_list(s->store, host_id, STR_NONE, 0, a, &list, &count, err))
+    if (ledger_restored_at(s->store, &restored_ms, err))
+        return -1;
+    if (restored_ms > (h ? h->created_ms : 0))
+        return 0;
+    if (ledger_certificate_list(s->store, row->host, STR_NONE, 0, a, &list, &count, err))
         return -1;
     buf_init(&words, SIZE_MAX / 2);
-    for (size_t i = 0; i < count; i++) {
-        if (!str_has_word(buf_str(&words), list[i].identity))
-            buf_printf(&words, "%s%.*s", words.n ? " " : "", STR_ARG(list[i].identity));
-    }
+    for (size_t i = 0; i < count; i++)
+        add_word(&words, list[i].identity);
+    while (str_next(&offered, ' ', &name) && str_cut(&name, '/', &ns))
+        add_word(&words, identity_of(s, ns, name, a));
     *out = arena_str(a, buf_str(&words));
     buf_done(&words);
     return 0;
@@ -159,11 +180,10 @@ static int list_events(const struct server_state *s, const struct ledger_ejectio
         struct str identities = STR_NONE;
 
         if (!ledger_is_revocation(row)) {
-            if (find_identities(s, row->host, a, &identities, err))
+            if (find_identities(s, row, a, &identities, err))
                 return -1;
         } else if (is_revoked_grant(s, row)) {
-            identities = arena_printf(a, "spiffe://%s/ns/%.*s/sa/%.*s", s->settings.trust_domain,
-                                      STR_ARG(what.ns), STR_ARG(what.account));
+            identities = identity_of(s, what.ns, what.account, a);
         } else {
             continue;
         }

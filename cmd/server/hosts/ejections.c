@@ -128,6 +128,11 @@ static bool has_valid_seal(const struct ejections *e, const struct ejection *one
 
 /* ---- the list ---- */
 
+int64_t ejections_end_of(const struct server_state *s, const struct ledger_ejection *row)
+{
+    return MAX(row->until_ms, row->at_ms + s->settings.leaf_ns / 1000000);
+}
+
 static const struct item *add_item(struct ejections *e, const struct ledger_ejection *row)
 {
     struct ejection one = {.host = row->host,
@@ -144,7 +149,7 @@ static const struct item *add_item(struct ejections *e, const struct ledger_ejec
     buf_init(&json, LIMIT_API_BODY_BYTES);
     i->is_revocation = ledger_is_revocation(row);
     if (i->is_revocation)
-        one.until_ms = MAX(one.until_ms - EARLIER_MS, 0);
+        one.until_ms = MAX(ejections_end_of(e->server, row) - EARLIER_MS, 0);
     i->has_keys = row->key_count > 0;
     i->name = str_copy(row->name);
     i->pin = str_copy(row->pin);
@@ -155,8 +160,6 @@ static const struct item *add_item(struct ejections *e, const struct ledger_ejec
     i->valid_ms = row->until_ms;
     i->delete_ms = one.until_ms + EJECTION_KEEP_MS +
                    (str_eq(row->reason, STR(LEDGER_MACHINE_REMOVED)) ? 0 : EARLIER_MS);
-    /* The ledger may have lost a later certificate. */
-    i->delete_ms = MAX(i->delete_ms, row->at_ms + e->server->settings.leaf_ns / 1000000);
     i->json = str_copy(buf_str(&json));
     hash_sha256(i->json, i->hash);
     item_free(map_put(&e->items, row->host, i));

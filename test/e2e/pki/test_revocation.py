@@ -125,3 +125,41 @@ def test_a_restore_gives_no_right_back(m, database):
     assert is_refused(removed) and is_refused(revoked)
     host(m, "grant", revoked.name, revoked.name)
     m.wait_service(revoked, "http://web:8080/")
+
+
+def test_a_revoked_grant_covers_certificates_that_the_server_has_forgotten():
+    with Mesh() as m:
+        control = m.server()
+        web = m.host("web").service("web", 8080, protocol="http")
+        web.app("web", 8080, APP, NAME="web")
+        web.join()
+        m.apply(STRICT)
+        named = m.host("named").service("named", 8080, protocol="http").join(services="named", start=False)
+        free, hiding = (m.host(name).service(name, 8080, protocol="http") for name in ("free", "hiding"))
+        for h in free, hiding:
+            h.join(start=False)
+        backup = control.dir / "backup"
+        assert control.weft("backup", backup).returncode == 0
+        for h in named, free, hiding:
+            h.start_agent()
+            m.wait_service(h, "http://web:8080/")
+        cut_off(named)
+        cut_off(hiding)
+        m.server_process.stop()
+        (control.state / "weft.db").unlink()
+        assert control.weft("restore", backup).returncode == 0
+        m.start_server()
+        wait_until("both are back", lambda: hosts(m)["free"]["services"] and hosts(m)["web"]["connected"])
+        cut_off(free)
+        assert not any(map(is_refused, (named, free, hiding)))
+
+        assert "restore" not in host(m, "revoke", "named", "named")
+        for h in free, hiding:
+            assert f"weft host eject {h.name}" in host(m, "revoke", h.name, "*")
+        wait_until("both are refused", lambda: is_refused(named) and is_refused(free))
+        assert "grant it by name and revoke it" in host(m, "revoke", "hiding", "hiding", code=7)
+        for verb in "grant", "revoke":
+            host(m, verb, "hiding", "hiding")
+        wait_until("that works", lambda: is_refused(hiding))
+        host(m, "grant", "named", "named")
+        m.wait_service(named, "http://web:8080/")

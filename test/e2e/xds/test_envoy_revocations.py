@@ -216,19 +216,36 @@ def reaches_with_root(host, callee):
     return False
 
 
+def save(m, how):
+    saved = m.control.dir / "saved"
+    if how == "restore":
+        run(m, "backup", saved)
+    else:
+        m.server_process.stop()
+        shutil.copytree(m.control.state, saved)
+        m.start_server()
+    return saved
+
+
+def go_back(m, how, saved):
+    m.server_process.stop()
+    if how == "restore":
+        (m.control.state / "weft.db").unlink()
+        run(m, "restore", saved)
+    else:
+        shutil.rmtree(m.control.state)
+        saved.rename(m.control.state)
+    m.start_server()
+
+
 @pytest.mark.parametrize("how", ["restore", "snapshot"])
 def test_certificates_that_the_server_has_forgotten_are_refused_too(how):
     with Mesh() as m:
-        control, friend = m.server(), member(m, "friend")
+        m.server()
+        friend = member(m, "friend")
         thief = member(m, "ejected", start=False)
         envoy = start_envoy(m, callees=[thief, friend])
-        saved = control.dir / "saved"
-        if how == "restore":
-            run(m, "backup", saved)
-        else:
-            m.server_process.stop()
-            shutil.copytree(control.state, saved)
-            m.start_server()
+        saved = save(m, how)
         thief.start_agent()
         revoked = member(m, "revoked")
         lost = [(revoked,), (thief,), (thief, "friend"), (envoy.host, "127.0.0.1", 9001)]
@@ -237,14 +254,7 @@ def test_certificates_that_the_server_has_forgotten_are_refused_too(how):
             cut_off(host)
         run(m, "host", "revoke", "revoked", "revoked")
         wait_until("an agent knows it", lambda: "revoked certificates changed" in friend.agent.text())
-        m.server_process.stop()
-        if how == "restore":
-            (control.state / "weft.db").unlink()
-            run(m, "restore", saved)
-        else:
-            shutil.rmtree(control.state)
-            saved.rename(control.state)
-        m.start_server()
+        go_back(m, how, saved)
         wait_until("the agent has returned it", lambda: "was repeated" in m.server_process.text())
         assert envoy.settle(60) is None
         assert all(reaches(*where) for where in lost[1:]) and reaches_with_root(thief, envoy.host)
@@ -253,6 +263,33 @@ def test_certificates_that_the_server_has_forgotten_are_refused_too(how):
             until(envoy, f"{where[0].name} is refused at {where[1:]}", lambda where=where: not reaches(*where))
         assert not reaches_with_root(thief, envoy.host)
         assert reaches(friend) and reaches(envoy.host, "127.0.0.1", 9002)
+
+
+@pytest.mark.parametrize("how", ["restore", "snapshot"])
+def test_streams_with_an_identity_that_the_server_has_forgotten_end(how):
+    with Mesh() as m, contextlib.ExitStack() as stack:
+        m.server()
+        hosts = [member(m, name, start=False) for name in ("revoked", "ejected")]
+        envoy = start_envoy(m, callees=hosts)
+        saved = save(m, how)
+        for host in hosts:
+            host.start_agent()
+            until(envoy, "it is served", lambda host=host: reaches(host))
+            if how == "restore":
+                cut_off(host)
+        go_back(m, how, saved)
+        if how == "snapshot":  # the server cannot know of that, but the hosts register again
+            wait_until("they are back", lambda: all(h["services"] for h in m.api("GET", "/v1/hosts")[1]["items"]))
+            for host in hosts:
+                cut_off(host)
+        assert envoy.settle(60) is None
+        changes = ("revoke", "revoked", "revoked"), ("eject", "ejected")
+        for port, (host, words) in enumerate(zip(hosts, changes), 9001):
+            ways = (host,), (envoy.host, "127.0.0.1", port)
+            held = [hold(stack, *where) for where in ways]
+            run(m, "host", *words)
+            until(envoy, "it is refused", lambda ways=ways: not any(reaches(*where) for where in ways))
+            until(envoy, "its streams have ended", lambda held=held: not any(map(echoes, held)))
 
 
 @each_api

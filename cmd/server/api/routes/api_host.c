@@ -529,12 +529,43 @@ static size_t count_revocations(struct api_call *c, struct str id)
                                                                                           : count;
 }
 
+/* Say that a revocation may miss identities because of a restore; empty if it cannot. */
+static struct str doubt_after_restore(struct api_call *c, const struct registry_host *h)
+{
+    const struct server_state *s = c->server;
+    int64_t restored_ms;
+    struct err err;
+
+    if (ledger_restored_at(s->store, &restored_ms, &err))
+        return arena_printf(&c->arena, "whether all its certificates are known is unclear: %s",
+                            err.text);
+    if (restored_ms <= h->created_ms ||
+        restored_ms + s->settings.leaf_ns / 1000000 <= loop_wall_ms(s->loop))
+        return STR_NONE;
+    return arena_printf(&c->arena,
+                        "since the restore, the server may not know a service that this host had "
+                        "and does not offer now. To refuse its certificates, grant it by name and "
+                        "revoke it; to refuse all: weft host eject %.*s",
+                        STR_ARG(h->name));
+}
+
+static bool are_named(const struct registry_grant *grants, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (!registry_grant_is_named(&grants[i]))
+            return false;
+    }
+    return true;
+}
+
 static void change_grants(struct api_call *c, const char *action, change_fn *change)
 {
+    const bool is_revocation = change == registry_host_revoke;
     struct registry_grant grants[ENROL_GRANTS_MAX];
+    const struct registry_host *h;
     struct ledger_audit audit;
     const struct node *last;
-    struct str id, list;
+    struct str id, list, doubt = STR_NONE;
     struct err err;
     size_t count, revocations;
     int rc;
@@ -544,7 +575,7 @@ static void change_grants(struct api_call *c, const char *action, change_fn *cha
     revocations = count_revocations(c, id);
     api_read_body(c, &list);
     if (label_grants_are_named(list)) {
-        struct label_request r = {.list = list, .is_revocation = change == registry_host_revoke};
+        struct label_request r = {.list = list, .is_revocation = is_revocation};
 
         reply_host(c, id, change_labels(c, id, &r, &audit, &err), &err);
         return;
@@ -556,13 +587,22 @@ static void change_grants(struct api_call *c, const char *action, change_fn *cha
         rc = change(c->server->registry, id, grants, count, &audit, &err);
     if (rc == 0) /* now, so that the response shows it */
         registration_recheck(c->server, id);
-    if (rc || count_revocations(c, id) <= revocations) {
-        reply_host(c, id, rc, &err);
+    h = registry_host(c->server->registry, id);
+    if (h && is_revocation && (rc ? err.code == ERR_MISSING : !are_named(grants, count)))
+        doubt = doubt_after_restore(c, h);
+    if (rc || !h) {
+        if (doubt.n > 0)
+            (void)err_set(&err, ERR_MISSING, "%s; %.*s", arena_printf(&c->arena, "%s", err.text).p,
+                          STR_ARG(doubt));
+        reply_err(c->r, &err);
         return;
     }
-    api_write_host(c, api_begin(c), registry_host(c->server->registry, id));
-    api_write_unserved(c, id, last);
-    json_str_if(&c->writer, "envoyWarning", envoy_warning_of_ejection(c, &c->arena));
+    api_write_host(c, api_begin(c), h);
+    json_str_if(&c->writer, "warning", doubt);
+    if (count_revocations(c, id) > revocations) {
+        api_write_unserved(c, id, last);
+        json_str_if(&c->writer, "envoyWarning", envoy_warning_of_ejection(c, &c->arena));
+    }
     api_end(c, 200);
 }
 

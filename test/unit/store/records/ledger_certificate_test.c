@@ -2,6 +2,8 @@
 #include "store/records/ledger.h"
 
 #include "mesh/base/map.h"
+#include "mesh/base/text.h"
+#include "mesh/schema/identity.h"
 #include "test/unit/fixtures/store_world.h"
 
 #define SECRET "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"
@@ -46,10 +48,11 @@ static void renew(struct world *w, struct str host, int64_t day, size_t first_ke
     CHECK(ledger_certificate_sweep(w->store, now_ms, DAY_MS, NULL, &w->err) == 0);
 }
 
-/* The distinct keys in all ejections and revocations. */
+/* The distinct keys in all ejections and revocations, besides the pin of the identity. */
 static size_t count_refused(struct world *w)
 {
     struct ledger_ejection *list;
+    uint8_t holding[HASH_BYTES];
     struct map keys;
     size_t n, count;
 
@@ -60,6 +63,8 @@ static size_t count_refused(struct world *w)
         for (size_t k = 0; k < list[i].key_count; k++)
             map_put(&keys, list[i].keys[k], w);
     }
+    identity_holding_pin(STR(SECRET), STR("shop/web"), holding);
+    map_del(&keys, arena_hex(&w->arena, holding, sizeof(holding)));
     count = keys.count;
     map_done(&keys);
     return count;

@@ -674,6 +674,17 @@ TEST(a_restore_keeps_a_later_host_that_has_the_name_of_an_earlier_one)
     }
 }
 
+/* Releases up to 0.7.0 wrote none for a grant without a certificate. */
+static void forget_revocations(struct world *w)
+{
+    struct ledger_ejection *list;
+    size_t n;
+
+    CHECK(ledger_ejection_list(w->store, &w->arena, &list, &n, &w->err) == 0);
+    for (size_t i = 0; i < n; i++)
+        CHECK(ledger_revocation_delete(w->store, &list[i].host, 1, &w->err) == 0);
+}
+
 TEST(a_restore_does_not_bring_back_a_grant_that_had_no_certificate)
 {
     enum { BY_NAME, ANY_NAME, AUDIT_TRIMMED, NOT_REVOKED, WAYS };
@@ -700,6 +711,7 @@ TEST(a_restore_does_not_bring_back_a_grant_that_had_no_certificate)
         at.object = arena_printf(&w.arena, "host host-1 (%.*s)", STR_ARG(h.id));
         /* Without the audit row, it is a database that never had the grant. */
         OK(registry_host_revoke(r, h.id, lost, 1, way == NOT_REVOKED ? NULL : &at, &w.err));
+        forget_revocations(&w);
         at.action = STR("host.grant");
         OK(registry_host_grant(r, h.id, &api, 1, &at, &w.err));
         registry_close(r);

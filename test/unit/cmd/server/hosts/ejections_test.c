@@ -1,7 +1,9 @@
 /* Revocations, from the change of a host to the rows that agents are sent. */
 #include "cmd/server/hosts/ejections.h"
 
+#include "mesh/base/text.h"
 #include "mesh/catalog/ejection.h"
+#include "mesh/schema/identity.h"
 #include "test/unit/fixtures/server_world.h"
 
 #define DAY_MS (24ll * 3600 * 1000)
@@ -29,6 +31,18 @@ static void issue(struct server_world *m, struct str host, const char *account, 
     WORLD_OK(&m->w, ledger_certificate_add(m->w.store, rows, count, NULL, &m->w.err));
 }
 
+static bool has_holding_pin(struct server_world *m, const struct ledger_ejection *e)
+{
+    const struct ledger_revoked what = ledger_revoked_of(e);
+    struct arena *a = &m->w.arena;
+    uint8_t pin[HASH_BYTES];
+
+    identity_holding_pin(
+        e->pin, arena_printf(a, "%.*s/%.*s", STR_ARG(what.ns), STR_ARG(what.account)), pin);
+    return str_is_listed(e->keys, e->key_count, arena_hex(a, pin, sizeof(pin)));
+}
+
+/* Those of certificates, without the pin that each revoked identity has. */
 static size_t refused_keys(struct server_world *m)
 {
     struct ledger_ejection *list;
@@ -37,7 +51,7 @@ static size_t refused_keys(struct server_world *m)
     server_pass(m, 0);
     WORLD_OK(&m->w, ledger_ejection_list(m->w.store, &m->w.arena, &list, &n, &m->w.err));
     for (size_t i = 0; i < n; i++)
-        keys += list[i].key_count;
+        keys += list[i].key_count - has_holding_pin(m, &list[i]);
     return keys;
 }
 
@@ -55,6 +69,27 @@ TEST(only_the_keys_of_the_revoked_grant_are_refused_until_it_is_granted_again)
     CHECK_INT(refused_keys(&m), LEDGER_EJECTED_KEYS + 1);
     WORLD_OK(&m.w, registry_host_grant(m.state.registry, host, &web, 1, &m.alice, &m.w.err));
     CHECK_INT(refused_keys(&m), 0);
+    server_close(&m);
+}
+
+TEST(a_grant_of_which_the_ledger_has_no_certificate_is_refused_until_it_is_granted_again)
+{
+    struct ledger_ejection *list;
+    struct server_world m;
+    struct str host;
+    size_t n;
+
+    server_open(&m);
+    host = server_add_host(&m, "one", "web,db");
+    for (int is_granted = 0; is_granted < 2; is_granted++) {
+        WORLD_OK(&m.w, (is_granted ? registry_host_grant : registry_host_revoke)(
+                           m.state.registry, host, &web, 1, &m.alice, &m.w.err));
+        CHECK_INT(refused_keys(&m), 0);
+        WORLD_OK(&m.w, ledger_ejection_list(m.w.store, &m.w.arena, &list, &n, &m.w.err));
+        CHECK_INT(n, 1);
+        CHECK_STR(ledger_revoked_of(list).account, "web");
+        CHECK_INT(has_holding_pin(&m, list), !is_granted);
+    }
     server_close(&m);
 }
 
