@@ -39,8 +39,8 @@ endif
 B      := $(O)$(VARIANT:%=-%)
 Q      := $(if $(filter 0,$(V)),@,)
 
-VERSION := 0.7.0
-RELEASED := 2027-01-03
+VERSION := 0.8.0
+RELEASED := 2027-01-04
 # git archive writes the commit into .commit. Other copies without git can say: make COMMIT=...
 COMMIT  := $(shell { grep -E '^[0-9a-f]{40}' .commit || { test -e .git && git rev-parse HEAD; } \
     || echo unknown; } 2>/dev/null | cut -c1-12)

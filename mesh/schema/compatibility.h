@@ -26,6 +26,7 @@ enum compatibility_level {
     LEVEL_0_5,
     LEVEL_0_6,
     LEVEL_0_7,
+    LEVEL_0_8,
     LEVEL_COUNT,
 };
 #define LEVEL_HIGHEST ((enum compatibility_level)(LEVEL_COUNT - 1))

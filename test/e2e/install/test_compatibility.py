@@ -55,6 +55,8 @@ def test_a_mesh_keeps_its_behaviour_until_the_level_is_raised():
         wait_behaviours(web, ["adaptive_balancing", "direct_grpc"])
         assert status(m)["compatibilityLevel"] == highest and "higherLevel" not in status(m)
         assert "compatibility" not in m.control.weft("status").stdout
+        restart(m, compatibility_level="0.7")  # 0.8 changes no default
+        assert "compatibility" not in m.control.weft("status").stdout
 
         # The files of an earlier release: no level, one key, and a host whose marks are those of 0.3.0.
         old.settings(mark_mask="0x3000").start_agent()

@@ -156,7 +156,7 @@ void level_status_write(const struct api_call *c, struct json_writer *w)
 
     json_cstr(w, "compatibilityLevel", compatibility_level_name(level));
     write_overrides(&c->server->settings.compatibility, w);
-    if (level == LEVEL_HIGHEST)
+    if (level >= behaviour_table[BEHAVIOUR_COUNT - 1].level) /* no later level changes anything */
         return;
     arena_init(&a);
     write_higher_level(c, w, &a);
