@@ -93,6 +93,8 @@ void firewall_callers_init(struct firewall_callers *c, const struct addr *host,
         if (addr_parse(str_from(membership->servers[i]), &at))
             add_caller(c, &at);
     }
+    c->is_alone = c->count == 0 && membership->server_count == 1 &&
+                  addr_parse(str_from(membership->servers[0]), &at) && local_address_exists(&at);
     if (c->count == 0 && c->host.family) {
         at = neighbour_of(c->host);
         add_caller(c, &at);

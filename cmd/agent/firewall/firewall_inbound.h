@@ -21,6 +21,7 @@ struct firewall_callers {
     struct rule_packet packets[FIREWALL_CALLERS_MAX];
     size_t count;
     bool are_members; /* false: they only stand in for members */
+    bool is_alone;    /* no member is known, and the only server is on this host */
 };
 
 /* Picks addresses from all over the agent's list of members. Returns how many. */

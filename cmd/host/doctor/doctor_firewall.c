@@ -90,7 +90,7 @@ static void report_undecided(struct doctor *d, const char *id, struct str what, 
 
 /* Reports a port that is refused or undecided, and counts one that is admitted. */
 static void judge_port(struct firewall_check *c, const struct firewall_callers *callers,
-                       struct str what, const struct firewall_call *call)
+                       struct str what, const struct firewall_call *call, bool needs_callers)
 {
     const struct firewall_answer a = firewall_judge_inbound(c->rules, callers, call);
     struct doctor *d = c->doctor;
@@ -105,6 +105,12 @@ static void judge_port(struct firewall_check *c, const struct firewall_callers *
         report_undecided(d, "firewall", what, a.cause);
         break;
     case RULESET_REFUSES:
+        if (!needs_callers) {
+            doctor_report(d, DOCTOR_FINE, "firewall",
+                          "%.*s is closed to other hosts, and none is known in this mesh",
+                          STR_ARG(what));
+            break;
+        }
         if (a.is_closed)
             doctor_report(d, DOCTOR_WARNING, "firewall", "%.*s is not let in from %s by %s",
                           STR_ARG(what), a.caller, a.cause);
@@ -133,7 +139,7 @@ static void check_port(struct firewall_check *c, struct str name, uint16_t port,
         report_undecided(d, "firewall", what, "the address of its container was not found");
         return;
     }
-    judge_port(c, &c->callers, what, &call);
+    judge_port(c, &c->callers, what, &call, !c->callers.is_alone);
 }
 
 /* Checks the IP:PORT at which a gateway or the server listens, unless it is on loopback. */
@@ -147,7 +153,7 @@ static void check_listener(struct firewall_check *c, const char *owner, struct s
     c->port_count++;
     find_callers(c->doctor, addr_is_reachable(&at) ? at : (struct addr){0}, &callers);
     judge_port(c, &callers, arena_printf(&c->doctor->arena, "port %u of %s", at.port, owner),
-               &(struct firewall_call){.port = at.port});
+               &(struct firewall_call){.port = at.port}, true);
 }
 
 static void check_gateways(struct firewall_check *c)

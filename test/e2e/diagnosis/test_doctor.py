@@ -196,6 +196,21 @@ def test_join_warns_of_a_closed_port():
             assert (f"warning    port 8080 of service {name} is not let in" in done.stdout) == (name == "closed")
 
 
+def test_the_only_machine_of_a_mesh_is_not_told_to_open_the_port_of_a_service():
+    def warns(done):
+        return "port 8080 of service shop is not let in" in done.stdout
+
+    with Mesh() as m:
+        box = m.server()
+        close(box, 15012)
+        done = box.weft("join", "--name", "box", "--service", "shop:8080", m.token())
+        assert done.returncode == 0 and not warns(done)
+        box.start_agent()
+        assert "port 8080 of service shop is closed to other hosts" in box.weft("doctor").stdout
+        m.host("second").service("web", 8080).join()
+        wait_until("the port matters", lambda: warns(box.weft("doctor")))
+
+
 def test_doctor_checks_the_ports_of_a_gateway_and_a_server():
     def finding(host):
         return next(
