@@ -94,7 +94,10 @@ class Network(Site):
             texts = [str(entry["MESSAGE"]) for entry in journal if entry.get("SYSLOG_IDENTIFIER") in sources]
             files = [file for source in sources if source[0] == "/" for file in host.path("/").glob(source[1:])]
             texts += [file.read_text(errors="replace") for file in files]
-            logs[name] = collections.Counter(steady(name, "\n".join(texts)).splitlines())
+            lines, by_chance = steady(name, "\n".join(texts)).splitlines(), program.get("by_chance")
+            logs[name] = collections.Counter(
+                line for line in lines if not (by_chance and re.fullmatch(by_chance, line))
+            )
         return logs
 
 
