@@ -222,6 +222,9 @@ static bool is_enough_for(const struct linker *l, const struct traffic_finding *
     /* The connections now carry unusually little data, or are still waiting. */
     if (has_kind(cause, "connections") ? cause->is_error : is_known)
         return true;
+    /* A pool reconnects before its requests fail, and the window has lost the time before that. */
+    if (is_known && l->window->from_ms + STEADY_MS > victim->since_ms - LATER_MS)
+        return true;
     rise = compare_connections(l, cause, victim);
     return rise > 0 || (rise == 0 && (cause->goes_on || is_known));
 }

@@ -250,6 +250,10 @@ static const struct incident_row incidents[] = {
     {"db.a seems to", 1, 70,
      {WELL("ui", "api", 3, ), SICK("ui", "api", 3, .status = 500, .ms = 3000), WELL("api", "db", 0.3, .ms = 30000, .bytes = 90000),
       SICK("api", "db", 0.4, .ms = 30, .bytes = 600)}, FACT, ANY_AGE},
+    /* The pool tries less and less often, and its requests fail only after 30 s. */
+    {"db.a seems to", 1, 70,
+     {WELL("ui", "api", 3, ), SICK("ui", "api", 3, .status = 500, .ms = 30000),
+      SICK("api", "db", 1, .ms = 30, .bytes = 500, .until_s = 20), SICK("api", "db", 0.4, .ms = 30, .bytes = 500)}, FACT, ANY_AGE},
     /* A table is locked. Requests wait 30 s for the pool, and the worker has always waited. */
     {"db.a does not answer: the connections wait for it", 2, 45,
      {WELL("ui", "api", 3, ), SICK("ui", "api", 3, .status = 500, .ms = 30000), POOL("api", "db", 10, .from_s = 1),
