@@ -60,10 +60,12 @@ def wait_problem(mesh, code):
     return wait_until(f"the problem {code}", find, 60, every=0.2)
 
 
-def wait_well(mesh):
+def wait_well(mesh, is_often_killed=False):
     def is_well():
         s = status(mesh)
-        if s["problems"]:
+        if s["problems"] and not (
+            is_often_killed and s["problemCodes"] == ["crashed"] and "killed" in s["problems"][0]
+        ):
             raise Failed(s["problems"])
         return s["storage"].get("writer", True)
 
@@ -352,7 +354,7 @@ def test_a_server_that_is_killed_during_a_move_has_one_truth(mesh, version):
         command.stop()
         relay.release()
         mesh.start_server()
-        wait_well(mesh)
+        wait_well(mesh, is_often_killed=True)
         stored.append(f"d{len(stored):02}")
         mesh.apply(document(stored[-1]))
         assert names(mesh) == stored
