@@ -15,7 +15,7 @@ from conftest import APP
 from envoy import Envoy
 from fixtures.acme import GATEWAY, RATE_LIMITED, credential, make_certificate, start_pebble
 from fixtures.envoy_hosts import SHOP, document, sidecar
-from mesh import PORT, PYTHON, Mesh, wait_until
+from mesh import PATIENCE, PORT, PYTHON, Mesh, wait_until
 from servers import LINK_PORT, Servers
 
 ZONE = "eu/a"
@@ -301,7 +301,8 @@ def test_an_envoy_that_moves_to_another_server_is_drained_only_for_what_it_has_m
     def listeners_at(server):
         confine(host, server)
         wait_until("it has moved", lambda: server.host.ip4 in host.run("ss", "-Htn", "state", "established").stdout, 60)
-        return e.wait()["listeners"]
+        # The status is that of the former server, until that has missed the polls for 30 s.
+        return e.wait(seconds=30 + PATIENCE)["listeners"]
 
     confine(host, first)
     with Envoy(host, "rest") as e:
