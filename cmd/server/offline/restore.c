@@ -556,6 +556,10 @@ static void report(const struct restore *r)
     puts("  rules     STRICT mode, policies, routes and sites are those of the backup. Apply\n"
          "            later ones again: until then, their services may be open or unreachable");
     report_documents(&r->carried.documents);
+    if (r->carried.may_miss_certificates)
+        puts("  warning   the backup is from before release 0.8.0, so an ejection can miss\n"
+             "            certificates that were issued after it. To end them, run: weft ca rotate "
+             "--root");
     if (r->has_another_root)
         printf(
             "  warning   the backup has another root than the state that it replaces. On each\n"

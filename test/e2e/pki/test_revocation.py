@@ -1,10 +1,15 @@
 """The certificates of a removed host, and those of a revoked grant, are refused until the right is given back."""
 
+import contextlib
+import sqlite3
+
 import pytest
 from conftest import APP
 from fixtures.documents import STRICT
 from fixtures.echo import ECHO, TALK
 from mesh import PYTHON, Mesh, wait_until
+
+MAY_MISS = "an ejection can miss"
 
 
 @pytest.fixture(scope="module")
@@ -147,7 +152,8 @@ def test_a_revoked_grant_covers_certificates_that_the_server_has_forgotten():
         cut_off(hiding)
         m.server_process.stop()
         (control.state / "weft.db").unlink()
-        assert control.weft("restore", backup).returncode == 0
+        done = control.weft("restore", backup)
+        assert done.returncode == 0 and MAY_MISS not in done.stdout
         m.start_server()
         wait_until("both are back", lambda: hosts(m)["free"]["services"] and hosts(m)["web"]["connected"])
         cut_off(free)
@@ -163,3 +169,17 @@ def test_a_revoked_grant_covers_certificates_that_the_server_has_forgotten():
         wait_until("that works", lambda: is_refused(hiding))
         host(m, "grant", "named", "named")
         m.wait_service(named, "http://web:8080/")
+
+
+def test_a_restore_warns_if_it_may_have_lost_certificates_that_name_no_host():
+    with Mesh() as m:
+        control = m.server()
+        m.host("web").join()
+        m.server_process.stop()
+        with contextlib.closing(sqlite3.connect(control.state / "weft.db")) as db, db:  # as 0.7.0 wrote the rows
+            db.execute("UPDATE kv SET value = replace(value, ?, '')", [',"names_holder":true'])
+        backup = control.dir / "backup"
+        assert control.weft("backup", backup).returncode == 0
+        assert MAY_MISS not in control.weft("restore", backup).stdout
+        (control.state / "weft.db").unlink()
+        assert MAY_MISS in control.weft("restore", backup).stdout
