@@ -13,7 +13,6 @@
 
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
-#include "mesh/format/json_writer.h"
 #include "mesh/format/node.h"
 #include "mesh/os/file.h"
 #include "mesh/os/inherit.h"
@@ -22,6 +21,7 @@
 #include "proxy/rpc/response_record.h"
 #include "proxy/rpc/response_warning.h"
 #include "proxy/wire/http2.h"
+#include "proxy/wire/http_problem.h"
 #include "proxy/wire/proxy_header.h"
 #include "proxy/wire/tls.h"
 
@@ -199,29 +199,13 @@ static void answer(struct request *q, unsigned status, const char *content_type,
     request_drop(q);
 }
 
-static void write_problem(unsigned status, struct buf *out)
-{
-    struct json_writer w = json_writer(out);
-
-    json_object(&w, NULL);
-    json_cstr(&w, "type", "about:blank");
-    json_cstr(&w, "title", http_reason(status));
-    json_uint(&w, "status", status);
-    json_end(&w);
-    buf_addc(out, '\n');
-}
-
 static void answer_error(struct request *q, unsigned status)
 {
-    struct serve *s = q->conn->serve;
     struct buf text;
 
     buf_init(&text, 4096);
-    if (s->o.error_body)
-        s->o.error_body(status, &text);
-    else
-        write_problem(status, &text);
-    answer(q, status, "application/problem+json", buf_str(&text));
+    http_problem_write(status, &text);
+    answer(q, status, HTTP_PROBLEM_TYPE, buf_str(&text));
     buf_done(&text);
 }
 
@@ -403,6 +387,7 @@ static void conn_speak(struct conn *c)
     c->codec = &c->http.codec;
     http1_server_init(&c->http, c->serve->loop, &c->io, &c->first, &http_ops, c);
     c->http.codec.server_name = c->serve->server_name;
+    c->http.sends_problems = true;
     if (c->serve->o.idle_ms) {
         c->http.codec.idle_ms_max = c->serve->o.idle_ms;
         timer_in(&c->http.timer, c->http.codec.idle_ms_max); /* its first idling has begun with another */

@@ -53,9 +53,6 @@ struct serve_options {
     serve_fn *handle;
     void *owner;
     size_t body_max; /* bytes; larger: 413 as problem+json */
-    struct str (*error_body)(
-        unsigned status,
-        struct buf *out); /* body of errors made here; NULL: problem+json default */
     size_t connections_max;
     size_t connections_per_user; /* on a Unix socket; further ones are closed. 0: no limit */
     const char *server_name;

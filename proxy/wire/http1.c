@@ -25,6 +25,7 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/os/log.h"
+#include "proxy/wire/http_problem.h"
 #include "proxy/wire/silence.h"
 
 enum { N_TIMER = 1 << IO_NOTE_BITS, N_KICK = 2 << IO_NOTE_BITS };
@@ -139,25 +140,32 @@ void http1_end_now(struct http1 *c, enum stream_reset why)
 
 /* Protocol failures */
 
-/* As Envoy's codec has it: the reason in words, but for a timeout. */
+/* The plain form is that of Envoy's codec: the reason in words, but for a timeout. */
 static void answer_self(struct http1 *c, unsigned status)
 {
-    const char *reason = http_reason(status), *body = status == 408 ? "" : reason;
+    const char *reason = http_reason(status);
     char at[HTTP_DATE_MAX];
     struct str date = http_date(loop_wall_ms(c->codec.loop), at);
-    struct buf text;
+    struct buf text, body;
 
+    buf_init(&body, 256);
+    if (c->sends_problems)
+        http_problem_write(status, &body);
+    else if (status != 408)
+        buf_adds(&body, reason);
     buf_init(&text, 1024);
     buf_printf(&text, "HTTP/1.1 %u %s\r\n", status, reason);
-    if (*body)
-        buf_adds(&text, "content-type: text/plain\r\n");
+    if (body.n > 0)
+        buf_printf(&text, "content-type: %s\r\n", c->sends_problems ? HTTP_PROBLEM_TYPE : "text/plain");
     buf_printf(&text, "date: %.*s\r\n", STR_ARG(date));
     if (c->codec.server_name.n > 0)
         buf_printf(&text, "server: %.*s\r\n", STR_ARG(c->codec.server_name));
     if (status == 426) /* RFC 9110 15.5.22 */
         buf_adds(&text, "upgrade: HTTP/1.1\r\n");
-    buf_printf(&text, "content-length: %zu\r\nconnection: %sclose\r\n\r\n%s", strlen(body), status == 426 ? "upgrade, " : "", body);
+    buf_printf(&text, "content-length: %zu\r\nconnection: %sclose\r\n\r\n", body.n, status == 426 ? "upgrade, " : "");
+    buf_add(&text, buf_str(&body));
     io_write_str(&c->codec.io, buf_str(&text)); /* a dead io drops it */
+    buf_done(&body);
     buf_done(&text);
 }
 

@@ -36,6 +36,7 @@ struct http1 {
     bool takes_h2c;        /* server, settable: a client may change to HTTP/2 by Upgrade (RFC 7540 3.2), see h2c_request */
     bool keeps_spelling;   /* server, settable: names of fields go on as the client writes them. Client: so does the answer of this pair */
     bool refuses_http10;   /* server, settable: 426 for HTTP/1.0 */
+    bool sends_problems;   /* server, settable: the codec's own errors are application/problem+json */
     bool upgraded;         /* both sides: 101 is through, the owner calls http1_take_io */
     bool request_close;    /* client: "connection: close" was sent */
     uint8_t informational; /* 1xx answers of this pair */

@@ -8,7 +8,7 @@ import urllib.parse
 import openapi
 import pytest
 from fixtures.api_client import LocalClient, agent_client
-from mesh import Mesh, ask, wait_until
+from mesh import Mesh, UnixHTTP, ask, wait_until
 
 POLICY = {"apiVersion": "security.istio.io/v1", "kind": "AuthorizationPolicy", "metadata": {"name": "web"}, "spec": {}}
 LABELLED = {**POLICY, "metadata": {"name": "web", "labels": {"app": "web"}}}
@@ -280,3 +280,18 @@ def test_commands_send_no_empty_value(mesh):
 def test_false_is_no_dry_run(mesh):
     """This comes last, because the host leaves."""
     assert json.loads(agent_client(mesh).ask("POST", "/v1/agent/leave?dryRun=false")[1]) == {"removed": True}
+
+
+@pytest.mark.parametrize("api, path", [("server", "/v1/status"), ("agent", "/status")])
+@pytest.mark.parametrize(
+    "headers, status", [({"content-length": "many"}, 400), ({"x-long": "a" * 100_000}, 431)], ids=["length", "size"]
+)
+def test_a_request_that_is_not_valid_http_gets_a_problem(mesh, api, path, headers, status):
+    socket = mesh.control.socket if api == "server" else mesh["web"].agent_socket
+    connection = UnixHTTP(socket)
+    connection.request("GET", path, headers=headers)
+    response = connection.getresponse()
+    media_type, body = response.getheader("content-type"), response.read()
+    assert (response.status, media_type) == (status, "application/problem+json")
+    assert json.loads(body)["status"] == status
+    assert openapi.description(api).check_response("GET", path, status, media_type, body) == []

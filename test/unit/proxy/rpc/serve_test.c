@@ -385,8 +385,9 @@ TEST(bad_requests_are_answered_by_the_codec)
     begin(0);
     dial(&p);
     peer_say(&p, STR("GET / HTTP/1.1\r\n\r\n"));
-    check_peer(&p, "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nserver: weft\r\n"
-                   "content-length: 11\r\nconnection: close\r\n\r\nBad Request");
+    check_peer(&p, "HTTP/1.1 400 Bad Request\r\ncontent-type: application/problem+json\r\n"
+                   "server: weft\r\ncontent-length: 58\r\nconnection: close\r\n\r\n"
+                   "{\"type\":\"about:blank\",\"title\":\"Bad Request\",\"status\":400}\n");
     CHECK(p.ended);
     CHECK_INT(handled, 0);
     peer_done(&p);
