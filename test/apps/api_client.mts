@@ -48,6 +48,14 @@ export async function run(baseUrl: string, token: string): Promise<string> {
             spec: { hosts: ["web"], http: [{ route: [{ destination: { host: "web" } }], timeout: "5s" }] },
         },
     ];
+    const gateway: Document = {
+        apiVersion: "gateway.networking.k8s.io/v1",
+        kind: "Gateway",
+        metadata: { name: "door" },
+        spec: { gatewayClassName: "istio", listeners: [{ name: "http", port: 8081, protocol: "HTTP" }] },
+    };
+    const tried = await must(api.POST("/v1/apply", { params: { query: { dryRun: true } }, body: gateway }));
+    check(tried.results[0]?.kind === "KubernetesGateway", "a Gateway of the Kubernetes Gateway API");
     const applied = await must(api.POST("/v1/apply", { body: { apiVersion: "v1", kind: "List", items } }));
     check(applied.results.map((r) => r.result).join() === "created,created", "two new documents");
 

@@ -62,6 +62,14 @@ def check_body(content, text, tolerates_unknown):
     return check_object(schema, value, "body", tolerates_unknown)
 
 
+def kind_of(document):
+    """The name of a document's schema."""
+    kind = document.get("kind")
+    if kind == "Gateway" and str(document.get("apiVersion")).startswith("gateway.networking.k8s.io/"):
+        return "KubernetesGateway"
+    return kind
+
+
 class Description:
     def __init__(self, spec):
         self.spec = spec
@@ -76,6 +84,13 @@ class Description:
         _, _, section, name = schema["$ref"].split("/")
         return self.spec["components"][section][name]
 
+    def kinds(self, name="Document"):
+        """The names of the schemas of all kinds of documents."""
+        choices = self.spec["components"]["schemas"][name].get("oneOf")
+        if not choices:
+            return {name}
+        return {kind for choice in choices for kind in self.kinds(choice["$ref"].rpartition("/")[2])}
+
     def check(self, schema, value, at):
         """The faults of a value, as a list of sentences."""
         schema = self.resolve(schema)
@@ -89,20 +104,29 @@ class Description:
             return [f"{at} is {value!r}, not a time"]
         if "pattern" in schema and not re.search(schema["pattern"], value):
             return [f"{at} is {value!r}, unlike {schema['pattern']}"]
+        if "discriminator" in schema:
+            return self.check_discriminated(schema, value, at)
         if choices := schema.get("anyOf") or schema.get("oneOf") or schema.get("allOf"):
             return self.check_choices(choices, value, at)
         if "items" in schema:
             return [fault for item in value for fault in self.check(schema["items"], item, f"{at}[]")]
         return self.check_members(schema, value, at) if schema.get("type") == "object" else []
 
+    def check_discriminated(self, schema, value, at):
+        """Choose the schema by one member, as generated clients do."""
+        name, mapping = schema["discriminator"]["propertyName"], schema["discriminator"]["mapping"]
+        word = value.get(name) if isinstance(value, dict) else None
+        if not isinstance(word, str) or word not in mapping:
+            return [
+                f"{at}.{name} is {word!r}, which selects no schema",
+                *self.check_choices(schema["oneOf"], value, at),
+            ]
+        return self.check({"$ref": mapping[word]}, value, at)
+
     def check_choices(self, choices, value, at):
-        """If no choice fits, the faults are those of the nearest. A document names its own."""
-        kind = value.get("kind") if isinstance(value, dict) else None
-        if kind == "Gateway" and str(value.get("apiVersion")).startswith("gateway.networking.k8s.io/"):
-            kind = "KubernetesGateway"
-        own = {"$ref": f"#/components/schemas/{kind}"}
+        """If no choice fits, the faults are those of the nearest."""
         results = []
-        for choice in [own] if own in choices else choices:
+        for choice in choices:
             results.append(self.check(choice, value, at))
             if not results[-1]:
                 break

@@ -16,6 +16,7 @@ import openapi  # noqa: E402
 SOURCES = {"server": "cmd/server/api/shapes.yaml", "agent": "cmd/agent/local/shapes.yaml"}
 TOKEN = {"id": "a", "token": "b", "uses": 1, "expires": "2027-01-01T00:00:00Z"}
 RULE = {"apiVersion": "networking.istio.io/v1", "kind": "DestinationRule", "metadata": {"name": "a", "uid": "b"}}
+GATEWAY = {"apiVersion": "gateway.networking.k8s.io/v1", "kind": "Gateway", "metadata": {"name": "a"}}
 JSON, PROBLEM = "application/json", "application/problem+json"
 
 
@@ -76,6 +77,15 @@ def test_generators_find_a_width_for_each_number_and_an_identifier_for_each_memb
         ("GET /v2", 200, JSON, {}, "this response is not described"),
         ("GET /v1/namespaces/a/dr/a", 200, JSON, {**RULE, "spec": {"host": "a"}}, None),
         ("GET /v1/namespaces/a/dr/a", 200, JSON, {**RULE, "spec": {"host": "a", "b": 1}}, "spec.b is not described"),
+        (
+            "GET /v1/namespaces/a/gtw/a",
+            200,
+            JSON,
+            {**GATEWAY, "spec": {"gatewayClassName": "a", "listeners": []}},
+            None,
+        ),
+        ("GET /v1/namespaces/a/gtw/a", 200, JSON, {**GATEWAY, "spec": {"servers": []}}, "servers is not described"),
+        ("GET /v1/namespaces/a/gtw/a", 200, JSON, {**GATEWAY, "apiVersion": "v1"}, "'v1', which selects no schema"),
         ("GET /v1/dr", 200, JSON, {"apiVersion": "v1", "kind": "Set", "items": []}, "not one of ['List']"),
         ("POST /v1/requests", 200, JSON, {"next": {"a": 1}, "missed": 0, "silent": []}, "body.next.* is int"),
         ("GET /v1/watch", 200, "text/event-stream", {"kind": "Host", "id": "a"}, None),

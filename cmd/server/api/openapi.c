@@ -80,26 +80,93 @@ static void write_paths(struct openapi *o, const struct api_route *routes)
 
 /* ---- documents ---- */
 
-static void write_documents(struct json_writer *w)
+#define SCHEMAS "#/components/schemas/"
+
+/* A discriminator reads one member. So `kind: Gateway` selects this schema, which then chooses
+ * between the two kinds of that name by apiVersion. */
+#define ANY_GATEWAY "AnyGateway"
+
+static void write_choice(struct json_writer *w, const char *schema)
+{
+    json_object(w, NULL);
+    json_strf(w, "$ref", SCHEMAS "%s", schema);
+    json_end(w);
+}
+
+static void begin_mapping(struct json_writer *w, const char *member)
+{
+    json_object(w, "discriminator");
+    json_cstr(w, "propertyName", member);
+    json_object(w, "mapping");
+}
+
+static void end_mapping(struct json_writer *w)
+{
+    json_end(w);
+    json_end(w);
+}
+
+/* The schema that `kind: NAME` selects; NULL if no document has that line. */
+static const char *selected_schema(const struct kind *k)
+{
+    if (k->status != FIELD_BUILT || k->id == KIND_KUBERNETES_GATEWAY)
+        return NULL;
+    return k->id == KIND_GATEWAY ? ANY_GATEWAY : k->name;
+}
+
+static void write_any_document(struct json_writer *w)
 {
     const struct kind *k;
 
     json_object(w, "Document");
-    json_cstr(w, "description",
-              "A KubernetesGateway has the kind Gateway too, and differs in its apiVersion.");
     json_array(w, "oneOf");
     for (size_t i = 0; (k = kind_at(i)); i++) {
-        if (k->status != FIELD_BUILT)
-            continue;
-        json_object(w, NULL);
-        json_strf(w, "$ref", "#/components/schemas/%s", k->name);
-        json_end(w);
+        if (selected_schema(k))
+            write_choice(w, selected_schema(k));
     }
     json_end(w);
-    json_object(w, "discriminator");
-    json_cstr(w, "propertyName", "kind");
+    begin_mapping(w, "kind");
+    for (size_t i = 0; (k = kind_at(i)); i++) {
+        if (selected_schema(k))
+            json_strf(w, k->name, SCHEMAS "%s", selected_schema(k));
+    }
+    end_mapping(w);
     json_end(w);
+}
+
+static void map_versions(struct json_writer *w, const struct kind *k, struct arena *a)
+{
+    for (size_t i = 0; i < COUNT(k->versions) && k->versions[i]; i++) {
+        const struct str version = arena_printf(a, "%s/%s", k->group, k->versions[i]);
+
+        json_strf(w, version.p, SCHEMAS "%s", k->name);
+    }
+}
+
+static void write_any_gateway(struct json_writer *w, struct arena *a)
+{
+    const struct kind *gateways[] = {kind_get(KIND_GATEWAY), kind_get(KIND_KUBERNETES_GATEWAY)};
+
+    json_object(w, ANY_GATEWAY);
+    json_cstr(w, "description", "The Gateway of Istio, or that of the Kubernetes Gateway API.");
+    json_cstr(w, "type", "object");
+    json_array(w, "oneOf");
+    for (size_t i = 0; i < COUNT(gateways); i++)
+        write_choice(w, gateways[i]->name);
     json_end(w);
+    begin_mapping(w, "apiVersion");
+    for (size_t i = 0; i < COUNT(gateways); i++)
+        map_versions(w, gateways[i], a);
+    end_mapping(w);
+    json_end(w);
+}
+
+static void write_documents(struct json_writer *w, struct arena *a)
+{
+    const struct kind *k;
+
+    write_any_document(w);
+    write_any_gateway(w, a);
     for (size_t i = 0; (k = kind_at(i)); i++) {
         if (k->status != FIELD_BUILT)
             continue;
@@ -117,7 +184,7 @@ void api_write_openapi(const struct api_route *routes, struct buf *out)
     write_paths(&o, routes);
     openapi_begin_components(&o);
     openapi_write_component(&o, "SiteSettings", api_site_body);
-    write_documents(&o.writer);
+    write_documents(&o.writer, &o.arena);
     openapi_end(&o);
 }
 

@@ -75,7 +75,10 @@ def manage_sites(api: weft_server.DefaultApi) -> None:
 
 def write_all_back(api: weft_server.DefaultApi) -> int:
     documents = api.get_v1_kind("all")
-    documents.items = [one for one in documents.items if one.actual_instance.kind != "Credential"]  # its key is hidden
+    gateways = [one.actual_instance for one in documents.items if isinstance(one.actual_instance, models.AnyGateway)]
+    assert {type(one.actual_instance) for one in gateways} == {models.Gateway, models.KubernetesGateway}
+    # The key of a Credential is hidden.
+    documents.items = [one for one in documents.items if not isinstance(one.actual_instance, models.Credential)]
     results = api.post_v1_apply(models.PostV1ApplyRequest(documents), diff=True).results
     assert [r.diff for r in results if r.result != "unchanged"] == []
     return len(results)

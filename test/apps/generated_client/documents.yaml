@@ -137,3 +137,60 @@ apiVersion: mesh.istio.io/v1alpha1
 kind: MeshNetworks
 metadata: {name: default, namespace: istio-system}
 spec: {networks: {south: {endpoints: [{fromCidr: 10.77.0.224/28}], gateways: [{address: 10.77.0.202, port: 15443}]}}}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: Gateway
+metadata: {name: door, namespace: store}
+spec:
+  gatewayClassName: istio
+  infrastructure: {labels: {team: store}}
+  listeners:
+  - name: http
+    port: 8081
+    protocol: HTTP
+    hostname: "*.store.example.test"
+    allowedRoutes: {namespaces: {from: Selector, selector: {}}}
+  - {name: tls, port: 8443, protocol: TLS, tls: {mode: Passthrough}}
+  - {name: tcp, port: 9000, protocol: TCP, allowedRoutes: {kinds: [{kind: TCPRoute}]}}
+---
+apiVersion: gateway.networking.k8s.io/v1beta1
+kind: HTTPRoute
+metadata: {name: books, namespace: store}
+spec:
+  parentRefs: [{name: door, sectionName: http}]
+  hostnames: [books.store.example.test]
+  rules:
+  - matches: [{path: {type: PathPrefix, value: /}, method: GET}]
+    filters:
+    - {type: RequestMirror, requestMirror: {backendRef: {name: books, port: 80}, percent: 0}}
+    - {type: CORS, cors: {allowOrigins: ["https://books.example.test"], allowCredentials: false}}
+    backendRefs: [{group: "", name: books, port: 80, weight: 0}, {name: books, port: 80}]
+    timeouts: {request: 0s}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: GRPCRoute
+metadata: {name: books, namespace: store}
+spec:
+  parentRefs: [{name: door, port: 8081}]
+  hostnames: [grpc.store.example.test]
+  rules: [{matches: [{method: {service: store.Books}}], backendRefs: [{name: books, port: 80}]}]
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: TLSRoute
+metadata: {name: books, namespace: store}
+spec:
+  parentRefs: [{name: door, sectionName: tls}]
+  hostnames: [tls.store.example.test]
+  rules: [{backendRefs: [{name: books, port: 80}]}]
+---
+apiVersion: gateway.networking.k8s.io/v1alpha2
+kind: TCPRoute
+metadata: {name: books, namespace: store}
+spec: {parentRefs: [{name: door, sectionName: tcp}], rules: [{backendRefs: [{name: books, port: 80}]}]}
+---
+apiVersion: gateway.networking.k8s.io/v1beta1
+kind: ReferenceGrant
+metadata: {name: books, namespace: store}
+spec:
+  from: [{group: gateway.networking.k8s.io, kind: HTTPRoute, namespace: default}]
+  to: [{group: "", kind: Service}]

@@ -27,8 +27,7 @@ def test_a_generated_client_runs_a_life_cycle_and_loses_nothing_of_a_document(pr
         m.wait_service(edge, "http://web:8080/")
         assert edge.http("http://web:8080/status/500").status == 500
         documents = m.api("GET", "/v1/all")[1]["items"]
-        kinds = openapi.description("server").spec["components"]["schemas"]["Document"]["oneOf"]
-        assert {one["kind"] for one in documents} == {one["$ref"].split("/")[-1] for one in kinds}
+        assert {openapi.kind_of(one) for one in documents} == openapi.description("server").kinds()
 
         url, root = f"https://{control.ip4}:{PORT}", control.state / "ca/root.crt"
         done = web.run(*argv, url, root, credential(m, "client", "admin"), env={"TMPDIR": str(web.dir)}, seconds=300)

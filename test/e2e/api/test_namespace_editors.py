@@ -2,6 +2,7 @@
 
 import json
 
+import openapi
 import pytest
 from conftest import APP
 from fixtures import gateway_routes as gw
@@ -254,10 +255,8 @@ def call(mesh, method, target, *documents, who="shop"):
 
 
 def test_the_tables_have_every_kind(mesh):
-    schemas = mesh.api("GET", "/v1/openapi.json")[1]["components"]["schemas"]
-    kinds = {choice["$ref"].rpartition("/")[2] for choice in schemas["Document"]["oneOf"]}
-    tested = {(d["apiVersion"], d["kind"]) for d in ALLOWED + [row[0] for row in REFUSED]}
-    assert {"KubernetesGateway" if k == (f"{gw.GROUP}/v1", "Gateway") else k[1] for k in tested} == kinds
+    kinds = openapi.Description(mesh.api("GET", "/v1/openapi.json")[1]).kinds()
+    assert {openapi.kind_of(d) for d in ALLOWED + [row[0] for row in REFUSED]} == kinds
 
 
 def test_what_reaches_beyond_the_namespace_is_refused(mesh):
