@@ -15,8 +15,7 @@ static const struct {
 } levels[LEVEL_COUNT] = {
     [LEVEL_0_1] = {"0.1", 0, 1}, [LEVEL_0_2] = {"0.2", 0, 2}, [LEVEL_0_3] = {"0.3", 0, 3},
     [LEVEL_0_4] = {"0.4", 0, 4}, [LEVEL_0_5] = {"0.5", 0, 5}, [LEVEL_0_6] = {"0.6", 0, 6},
-    [LEVEL_0_7] = {"0.7", 0, 7},
-    [LEVEL_0_8] = {"0.8", 0, 8},
+    [LEVEL_0_7] = {"0.7", 0, 7}, [LEVEL_0_8] = {"0.8", 0, 8},
 };
 
 static const struct {
