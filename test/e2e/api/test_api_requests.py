@@ -277,11 +277,6 @@ def test_commands_send_no_empty_value(mesh):
     assert "warnings" not in json.loads((control.dir / "quiet.json").read_text())
 
 
-def test_false_is_no_dry_run(mesh):
-    """This comes last, because the host leaves."""
-    assert json.loads(agent_client(mesh).ask("POST", "/v1/agent/leave?dryRun=false")[1]) == {"removed": True}
-
-
 @pytest.mark.parametrize("api, path", [("server", "/v1/status"), ("agent", "/status")])
 @pytest.mark.parametrize(
     "headers, status", [({"content-length": "many"}, 400), ({"x-long": "a" * 100_000}, 431)], ids=["length", "size"]
@@ -295,3 +290,8 @@ def test_a_request_that_is_not_valid_http_gets_a_problem(mesh, api, path, header
     assert (response.status, media_type) == (status, "application/problem+json")
     assert json.loads(body)["status"] == status
     assert openapi.description(api).check_response("GET", path, status, media_type, body) == []
+
+
+def test_false_is_no_dry_run(mesh):
+    """This comes last, because the host leaves."""
+    assert json.loads(agent_client(mesh).ask("POST", "/v1/agent/leave?dryRun=false")[1]) == {"removed": True}
