@@ -12,7 +12,7 @@ from mesh import Host, ip, wait_until
 
 from . import host_operations, mesh_operations
 from .hosts import PATIENCE, Company, Fault, start_server, wait_checks, wait_healthy, weft
-from .layout import BACKENDS, CHECKED, ENVOYS, RESTARTED
+from .layout import BACKENDS, CHECKED, ENVOYS, PLAIN_AGENTS, RESTARTED
 from .verdict import RESET_SECONDS, Scope
 
 RETRANSMISSION_SECONDS = 30  # TCP backs off during an outage, so open connections recover later than the link
@@ -82,6 +82,12 @@ def pause_agent(c: Company) -> Iterator[Fault]:
         host.agent.popen.send_signal(signal.SIGCONT)
 
 
+def is_reported_away(c: Company, host: Host) -> bool:
+    """Callers do not wait for such a host after a failed connection, even if it has the only instance."""
+    reports = [c.mesh[name].status()["gossip"] or {} for name in PLAIN_AGENTS]
+    return any(one["host"] == host.name for report in reports for one in report.get("away", []))
+
+
 @contextmanager
 def unplug_host(c: Company) -> Iterator[Fault]:
     host = c.pick(BACKENDS)
@@ -91,6 +97,7 @@ def unplug_host(c: Company) -> Iterator[Fault]:
             ip(*link, "nomaster")
             yield Fault(host.name, stops_agent=True)
             ip(*link, "master", "br0")
+            wait_until("its neighbours have heard of it", lambda: not is_reported_away(c, host), PATIENCE)
 
 
 @contextmanager
