@@ -88,7 +88,7 @@ while code=0; do
             --register=no --keep-unit $NSPAWN_FLAGS \\
             --capability=CAP_NET_ADMIN "$NETWORK_FLAG" --resolv-conf=off \\
             --timezone=off --link-journal=no \\
-            --console=pipe
+            --console=pipe "systemd.setenv=ASAN_OPTIONS=$ASAN_OPTIONS"
     ) || code=$?
     [ "$code" = 133 ] || exit "$code"
     ip netns exec "$SPACE" nft flush ruleset
@@ -181,6 +181,7 @@ class Machine(Host):
         env = {
             **os.environ,
             **self.nspawn_env,
+            "ASAN_OPTIONS": ASAN_OPTIONS,
             "NSPAWN_FLAGS": self.nspawn_flags,
             "NETWORK_FLAG": (
                 "--private-network" if self.has_own_network else f"--network-namespace-path=/run/netns/{self.ns}"

@@ -165,9 +165,6 @@ class Site(Mesh):
         self.number += 1
         g = self.hosts[name] = Guest(self, name, 9 + self.number)
         g.wait_booted()
-        with g.path("/etc/systemd/system.conf").open("a") as settings:  # for later boots
-            settings.write(f"DefaultEnvironment=ASAN_OPTIONS={machine.ASAN_OPTIONS}\n")
-        g.must(f"systemctl set-environment ASAN_OPTIONS={machine.ASAN_OPTIONS}")
         shutil.copy(binary(), g.path("/root/weft"))
         g.must(f"/root/weft install && rm /root/weft && ip route add default via {NAMESERVER}")
         return g
