@@ -145,6 +145,7 @@ def test_a_standby_that_restarts_as_a_primary_does_not_take_the_role(m, how):
     reach(m, "db", "b primary")
     set_role(b, "replica")
     reach(m, "db-replica", "b replica")
+    wait_problems(m)  # callers can find the standby before the server has heard of it
     session, former = reach(m, "db", "a primary"), b.apps[f"node-{PORT}"]
     with_agent = how == "with its agent"
     if how == "during a check":
