@@ -157,14 +157,18 @@ def test_the_gateway_api_is_refused_while_a_server_cannot_read_it(monkeypatch):
         monkeypatch.setenv("WEFT_BIN", new)
         first.stop()
         second.stop()
-        first.start()  # it becomes the writer
+        first.start()
         servers.wait_linked()
         second.program = program_of(RELEASES["0.7.0"])
         second.start()
         servers.wait_linked()
+        wait_until("the oldest server is the writer", lambda: servers.writer() is second)
         done = first.weft("apply", "-f", "-", text=text)
-        assert done.returncode == 4 and f"the server {second.name} has version" in done.stderr
+        assert done.returncode == 4 and "the Kubernetes Gateway API is not read" in done.stderr
         second.stop()
+        assert servers.writer() is first
+        done = first.weft("apply", "-f", "-", text=text)
+        assert done.returncode == 4 and f"the server {second.name} has version 0.7.0" in done.stderr
         second.program = None
         second.start()
         wait_until("it is accepted", lambda: first.weft("apply", "-f", "-", text=text).returncode == 0, every=0.5)
