@@ -155,3 +155,14 @@ void identity_holding_pin(struct str host_pin, struct str name, uint8_t out[HASH
 {
     hash_sha256_2(host_pin, name, out);
 }
+
+void identity_allowed_pin(struct str host_pin, struct str ns, struct str account,
+                          uint8_t out[HASH_BYTES])
+{
+    struct buf name;
+
+    buf_init(&name, ns.n + account.n + sizeof("+/"));
+    buf_printf(&name, "+%.*s/%.*s", STR_ARG(ns), STR_ARG(account));
+    identity_holding_pin(host_pin, buf_str(&name), out);
+    buf_done(&name);
+}

@@ -33,6 +33,11 @@ void identity_server(struct buf *out, struct str trust_domain);
 /* The pin that stands for all keys with which one host holds one identity. `host_pin` is in hex, and
  * `name` is "NAMESPACE/ACCOUNT". */
 void identity_holding_pin(struct str host_pin, struct str name, uint8_t out[HASH_BYTES]);
+/* As that name, it says that the host has an allow list: it may hold only the identities for which
+ * there is an identity_allowed_pin. There, `ns` or `account` may be "*". */
+#define IDENTITY_ALLOW_LIST "*/*"
+void identity_allowed_pin(struct str host_pin, struct str ns, struct str account,
+                          uint8_t out[HASH_BYTES]);
 bool identity_trust_domain_ok(struct str trust_domain);
 /* A DNS-1123 label, as namespaces, accounts and service names are. */
 bool identity_label_ok(struct str label);

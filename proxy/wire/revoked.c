@@ -6,6 +6,8 @@
 #include <string.h>
 
 #include "mesh/base/mem.h"
+#include "mesh/base/text.h"
+#include "mesh/schema/identity.h"
 #include "pki/holder.h"
 
 struct revoked {
@@ -61,21 +63,54 @@ void revoked_set(struct revoked *r, const uint8_t (*pins)[HASH_BYTES], size_t co
     mem_free(old);
 }
 
-bool revoked_has(struct revoked *r, const uint8_t pin[HASH_BYTES])
+static bool is_empty(struct revoked *r)
 {
-    bool found;
+    return !r || atomic_load_explicit(&r->count, memory_order_acquire) == 0;
+}
 
-    if (!r || atomic_load_explicit(&r->count, memory_order_acquire) == 0)
+/* The caller has the lock. */
+static bool has(struct revoked *r, const uint8_t pin[HASH_BYTES])
+{
+    return r->pins && bsearch(pin, r->pins, atomic_load_explicit(&r->count, memory_order_relaxed),
+                              HASH_BYTES, compare);
+}
+
+static bool is_allowed(struct revoked *r, struct str host_pin, struct str ns, struct str account)
+{
+    uint8_t pin[HASH_BYTES];
+
+    identity_allowed_pin(host_pin, ns, account, pin);
+    return has(r, pin);
+}
+
+static bool is_outside_allow_list(struct revoked *r, struct str host_pin, struct str uri)
+{
+    uint8_t pin[HASH_BYTES];
+    struct identity id;
+    struct err ignored; /* the handshake refuses such a name */
+
+    identity_holding_pin(host_pin, STR(IDENTITY_ALLOW_LIST), pin);
+    if (!has(r, pin) || identity_parse(uri, &id, &ignored) || id.kind != IDENTITY_SERVICE)
         return false;
-    pthread_mutex_lock(&r->lock);
-    found = r->pins && bsearch(pin, r->pins, atomic_load_explicit(&r->count, memory_order_relaxed),
-                               HASH_BYTES, compare);
-    pthread_mutex_unlock(&r->lock);
-    return found;
+    return !is_allowed(r, host_pin, id.ns, id.account) &&
+           !is_allowed(r, host_pin, id.ns, STR("*")) &&
+           !is_allowed(r, host_pin, STR("*"), id.account);
 }
 
 bool revoked_covers(struct revoked *r, const uint8_t pin[HASH_BYTES],
-                    const struct holder_pins *holder)
+                    const struct holder_pins *holder, struct str uri)
 {
-    return revoked_has(r, pin) || revoked_has(r, holder->host) || revoked_has(r, holder->holding);
+    struct buf host_pin;
+    bool is_refused;
+
+    if (is_empty(r))
+        return false;
+    buf_init(&host_pin, 2 * HASH_BYTES + 1);
+    hex_encode(&host_pin, holder->host, HASH_BYTES);
+    pthread_mutex_lock(&r->lock); /* once, so that a list and its entries are of the same set */
+    is_refused = has(r, pin) || has(r, holder->host) || has(r, holder->holding) ||
+                 is_outside_allow_list(r, buf_str(&host_pin), uri);
+    pthread_mutex_unlock(&r->lock);
+    buf_done(&host_pin);
+    return is_refused;
 }

@@ -160,7 +160,7 @@ static int judge_leaf(const struct tls *t, const struct cert_chain *x, bool chec
     if (cert_describe(x, 0, info, err) != 0 || (checks_time && cert_check_time(info, verify_ms(c), err) != 0) ||
         judge_revocation(c, cert_at(x, 0), err) != 0 || judge_pins(t, info, err) != 0)
         return -1;
-    if (revoked_covers(c->revoked, info->pin, &info->holder))
+    if (revoked_covers(c->revoked, info->pin, &info->holder, str_from(info->uri)))
         return err_set(err, ERR_DENIED, "%s", TLS_REVOKED);
     if (c->peer == TLS_PEER_WEB || tls_is_foreign_client(c->peer))
         return judge_names(t, x, err);

@@ -228,7 +228,7 @@ struct ledger_ejection {
     struct str *keys;  /* pins of all that it has had */
     size_t key_count;
     /* Of an ejection or a removal: the identities of the host's services at that time, as words
-     * "NAMESPACE/ACCOUNT". Agents do not get them. */
+     * "NAMESPACE/ACCOUNT". Of an allow list: what it covers. Agents do not get them. */
     struct str offered;
 };
 
@@ -270,12 +270,16 @@ int ledger_secret_make(struct store *s, struct err *err); /* unless there is one
  *     keys   none once it is lifted. For a service, one is the identity_holding_pin, which covers
  *            the keys that the ledger has lost in a restore.
  *
- * Agents keep their keys, so a revocation is lifted when the host regains what it had lost. */
+ * Agents keep their keys, so a revocation is lifted when the host regains what it had lost.
+ *
+ * After a restore, the ledger may not know what a host has taken under a grant with "*". So the loss
+ * of one also makes a revocation named IDENTITY_ALLOW_LIST. Its keys are registry_allow_list(), and
+ * follow the host's grants. Envoy cannot apply it. */
 struct ledger_revoked {
     struct str host; /* id */
     bool is_removal; /* else the following is set */
     struct str ns, account;
-    bool is_restricted;
+    bool is_restricted, is_allow_list;
 };
 
 /* The reason in the revocations of a removed host that an IdentityProvider had admitted, or that
@@ -291,6 +295,8 @@ struct ledger_loss {
     /* Does the host keep this identity? NULL: the host is removed. */
     bool (*keeps)(const struct ledger_loss *loss, struct str ns, struct str account);
     const void *arg;
+    struct str covered, *allow_list; /* as in registry_allow_list() */
+    size_t allow_list_count;
     int64_t now_ms;
 };
 
@@ -305,8 +311,11 @@ int ledger_revoke_again(struct store *s, const struct ledger_ejection *e,
  * over the certificates, so that its next loss covers them. */
 int ledger_revocation_lift(struct store *s, const struct ledger_ejection *e, struct str holder,
                            struct err *err);
+int ledger_revocation_put(struct store *s, const struct ledger_ejection *e, struct err *err);
 int ledger_revocation_delete(struct store *s, const struct str *ids, size_t count,
                              struct err *err); /* in one transaction */
+/* How many revocations name a host or an identity of it; 0 if they cannot be read. */
+size_t ledger_revocation_count(struct store *s, struct str host_id);
 /* The last removal of a host with this name or id; ERR_MISSING if there is none. */
 int ledger_removal_find(struct store *s, struct str host, struct arena *a,
                         struct ledger_ejection *out, struct err *err);

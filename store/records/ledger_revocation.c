@@ -20,6 +20,7 @@ struct ledger_revoked ledger_revoked_of(const struct ledger_ejection *e)
     struct str id = e->host, name = e->name;
 
     (void)str_next(&id, '.', &out.host);
+    out.is_allow_list = str_eq(name, STR(IDENTITY_ALLOW_LIST));
     out.is_removal = !str_cut(&name, '/', &out.ns);
     if (!out.is_removal) {
         out.is_restricted = str_has(name, ',');
@@ -198,13 +199,26 @@ int ledger_revoke(struct store *s, struct store_txn *t, const struct ledger_loss
         else if (write_revocation(s, &e, NULL, err))
             return -1;
     }
+    if (loss->allow_list_count > 0) {
+        struct ledger_ejection e = new_revocation(loss, STR(IDENTITY_ALLOW_LIST), &t->arena);
+
+        e.offered = loss->covered;
+        e.keys = loss->allow_list;
+        e.key_count = loss->allow_list_count;
+        put_revocation(t, &e);
+    }
     removal.offered = offered;
     if (!loss->keeps) /* also without keys, so that the host can still be ejected */
         put_revocation(t, &removal);
     return 0;
 }
 
-/* ---- the end of a revocation ---- */
+/* ---- later changes of a revocation ---- */
+
+int ledger_revocation_put(struct store *s, const struct ledger_ejection *e, struct err *err)
+{
+    return write_revocation(s, e, NULL, err);
+}
 
 int ledger_revocation_lift(struct store *s, const struct ledger_ejection *e, struct str holder,
                            struct err *err)
@@ -229,6 +243,23 @@ int ledger_revocation_delete(struct store *s, const struct str *ids, size_t coun
     rc = ledger_write_txn(s, &t, NULL, err);
     store_txn_done(&t);
     return rc;
+}
+
+size_t ledger_revocation_count(struct store *s, struct str host_id)
+{
+    struct ledger_ejection *list;
+    size_t n, count = 0;
+    struct err ignored;
+    struct arena a;
+
+    arena_init(&a);
+    if (ledger_ejections_under(s, arena_printf(&a, "%.*s.", STR_ARG(host_id)), &a, &list, &n,
+                               &ignored))
+        n = 0;
+    for (size_t i = 0; i < n; i++)
+        count += !ledger_revoked_of(&list[i]).is_allow_list;
+    arena_done(&a);
+    return count;
 }
 
 static int find_removal(struct store *s, struct str prefix, struct str host, struct arena *a,

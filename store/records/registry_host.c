@@ -3,8 +3,10 @@
 
 #include <string.h>
 
+#include "mesh/base/bounded.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/clock.h"
+#include "mesh/base/text.h"
 #include "mesh/schema/identity.h"
 #include "store/records/envoy_rows.h"
 
@@ -110,18 +112,58 @@ static bool keeps_identity(const struct ledger_loss *loss, struct str ns, struct
     return registry_may_be(loss->arg, loss->host, ns, account);
 }
 
+static bool has_lost_wildcard(const struct registry_host *former, const struct registry_host *h)
+{
+    for (size_t i = 0; i < former->grant_count; i++) {
+        size_t k = 0;
+
+        while (k < h->grant_count && !same_grant(&former->grants[i], &h->grants[k]))
+            k++;
+        if (k == h->grant_count && !registry_grant_is_named(&former->grants[i]))
+            return true;
+    }
+    return former->unrestricted && !h->unrestricted;
+}
+
+/* The identities of all services that the grants of a host cover. */
+static struct str granted_identities(const struct registry *r, const struct registry_host *h,
+                                     struct arena *a)
+{
+    const struct map_entry *entry;
+    struct buf words;
+    struct str text;
+
+    buf_init(&words, SIZE_MAX / 2);
+    for (size_t i = 0; (entry = map_each(&r->services, &i));) {
+        const struct registry_service *s = &((const struct service *)entry->value)->seen;
+
+        if (registry_granted(false, h->grants, h->grant_count, s->ns, s->name, s->account))
+            buf_printf(&words, "%.*s/%.*s ", STR_ARG(s->ns), STR_ARG(s->account));
+    }
+    text = arena_str(a, buf_str(&words));
+    buf_done(&words);
+    return text;
+}
+
 /* Revoke the certificates that `h` may no longer have. Only an active host has valid ones. */
 static int revoke_certificates(struct registry *r, const struct registry_host *h, bool is_removed,
                                struct store_txn *t, const struct ledger_audit *audit,
                                struct err *err)
 {
-    const struct ledger_loss loss = {.host = h,
-                                     .former = is_removed ? NULL : registry_host(r, h->id),
-                                     .keeps = is_removed ? NULL : keeps_identity,
-                                     .arg = r,
-                                     .now_ms = audit ? audit->now_ms : clock_wall_ms()};
+    struct ledger_loss loss = {.host = h,
+                               .former = is_removed ? NULL : registry_host(r, h->id),
+                               .keeps = is_removed ? NULL : keeps_identity,
+                               .arg = r,
+                               .now_ms = audit ? audit->now_ms : clock_wall_ms()};
 
-    return h->state == REGISTRY_ACTIVE ? ledger_revoke(r->store, t, &loss, err) : 0;
+    if (h->state != REGISTRY_ACTIVE)
+        return 0;
+    if (loss.former && has_lost_wildcard(loss.former, h)) {
+        loss.covered = granted_identities(r, loss.former, &t->arena);
+        loss.allow_list_count =
+            registry_allow_list(r, h, loss.covered, &t->arena, &loss.allow_list);
+    }
+    return ledger_revoke(r->store, t, &loss, err);
 }
 
 int registry_host_grant(struct registry *r, struct str id, const struct registry_grant *grants,
@@ -343,16 +385,23 @@ void registry_set_reservations(struct registry *r, registry_reservation_fn *find
 }
 
 /* The account of a common service is its name. */
+static bool next_common(struct str *list, struct str *ns, struct str *name)
+{
+    if (!str_next(list, ',', name))
+        return false;
+    *name = str_trim(*name);
+    *ns = STR("default");
+    if (str_has(*name, '/'))
+        (void)str_cut(name, '/', ns); /* there is one */
+    return true;
+}
+
 static bool is_common(const struct registry *r, struct str ns, struct str service,
                       struct str account)
 {
-    struct str list = r->common, one;
+    struct str list = r->common, of, name;
 
-    while (str_eq(service, account) && str_next(&list, ',', &one)) {
-        struct str name = str_trim(one), of = STR("default");
-
-        if (str_has(name, '/'))
-            (void)str_cut(&name, '/', &of); /* there is one */
+    while (str_eq(service, account) && next_common(&list, &of, &name)) {
         if (str_eq(of, ns) && str_eq(name, service))
             return true;
     }
@@ -486,6 +535,58 @@ bool registry_may_be(const struct registry *r, const struct registry_host *h, st
     }
     return is_common(r, ns, account, account) ||
            (h->unrestricted && registry_claimed(r, h, ns, STR(""), account, &ignored) == 0);
+}
+
+static struct str allowed_pin(const struct registry_host *h, struct str ns, struct str account,
+                              struct arena *a)
+{
+    uint8_t pin[HASH_BYTES];
+
+    identity_allowed_pin(h->pin, ns, account, pin);
+    return arena_hex(a, pin, sizeof(pin));
+}
+
+static struct str holding_pin(const struct registry_host *h, struct str name, struct arena *a)
+{
+    uint8_t pin[HASH_BYTES];
+
+    identity_holding_pin(h->pin, name, pin);
+    return arena_hex(a, pin, sizeof(pin));
+}
+
+static size_t list_refused(const struct registry *r, const struct registry_host *h,
+                           struct str covered, struct arena *a, struct str *pins)
+{
+    struct str name, ns;
+    size_t n = 0;
+
+    while (n < LEDGER_EJECTED_KEYS && str_next(&covered, ' ', &name)) {
+        struct str account = name;
+
+        if (str_cut(&account, '/', &ns) && !registry_may_be(r, h, ns, account))
+            NEXT_SLOT(pins, n, LEDGER_EJECTED_KEYS) = holding_pin(h, name, a);
+    }
+    return n;
+}
+
+size_t registry_allow_list(const struct registry *r, const struct registry_host *h,
+                           struct str covered, struct arena *a, struct str **out)
+{
+    const size_t capacity = LEDGER_EJECTED_KEYS + h->grant_count + r->common.n;
+    struct str list = r->common, ns, name;
+    size_t n = 0;
+
+    *out = ARENA_ARRAY(a, capacity, struct str);
+    NEXT_SLOT(*out, n, capacity) = holding_pin(h, STR(IDENTITY_ALLOW_LIST), a);
+    name = arena_lower(a, arena_printf(a, "host-%.*s", STR_ARG(h->id)));
+    NEXT_SLOT(*out, n, capacity) = allowed_pin(h, registry_host_namespace(h), name, a);
+    for (const struct registry_grant *g = h->grants; g < h->grants + h->grant_count; g++)
+        NEXT_SLOT(*out, n, capacity) = allowed_pin(h, g->ns, g->account.n ? g->account : g->service, a);
+    while (next_common(&list, &ns, &name))
+        NEXT_SLOT(*out, n, capacity) = allowed_pin(h, ns, name, a);
+    if (n > LEDGER_EJECTED_KEYS || registry_may_be(r, h, STR("*"), STR("*")))
+        return list_refused(r, h, covered, a, *out);
+    return n;
 }
 
 static bool owns_account(const struct registry *r, const struct registry_host *h, struct str ns,

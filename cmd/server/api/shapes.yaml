@@ -349,7 +349,7 @@ POST /v1/hosts/{host}/grant:
 POST /v1/hosts/{host}/revoke:
   200:
     (with): Host
-    warning?: string. After a restore, which certificates of the host may stay valid.
+    warning?: string. After a restore, which certificates of the host Envoy may still accept.
     unserved?: string[]. The services that have lost their last instance.
     envoyWarning?: string. Which Envoys drain listeners, or still accept its certificates.
 GET /v1/gossip:

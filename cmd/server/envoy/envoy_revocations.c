@@ -72,11 +72,12 @@ bool envoy_may_have_revocation_list(const struct server_state *s)
 /* ---- holders ---- */
 
 /* An ejection is for ever. Anything else counts until it is lifted, or until every certificate has
- * expired that the host may have got before. */
+ * expired that the host may have got before. Name constraints cannot express an allow list. */
 static bool is_in_force(const struct server_state *s, const struct ledger_ejection *row)
 {
     return !ledger_is_revocation(row) ||
-           (row->key_count > 0 && ejections_end_of(s, row) > loop_wall_ms(s->loop));
+           (row->key_count > 0 && !ledger_revoked_of(row).is_allow_list &&
+            ejections_end_of(s, row) > loop_wall_ms(s->loop));
 }
 
 /* In this order, so that a limit cuts off no ejection. */
@@ -160,7 +161,7 @@ static bool is_revoked_grant(const struct server_state *s, const struct ledger_e
     const struct ledger_revoked what = ledger_revoked_of(row);
     const struct registry_host *h = registry_host(s->registry, what.host);
 
-    return h && !what.is_removal && row->key_count > 0 &&
+    return h && !what.is_removal && !what.is_allow_list && row->key_count > 0 &&
            !registry_may_be(s->registry, h, what.ns, what.account);
 }
 

@@ -38,10 +38,11 @@ struct item {
     int64_t until_ms;  /* as sent */
     int64_t delete_ms; /* of the row of a revocation */
     int64_t valid_ms;  /* the end of its last certificate */
-    bool is_revocation, has_keys;
-    struct str name, pin;     /* owned */
-    struct str json;          /* owned */
-    uint8_t hash[HASH_BYTES]; /* of `json` */
+    size_t key_count;
+    bool is_revocation;
+    struct str name, pin, offered; /* owned */
+    struct str json;               /* owned */
+    uint8_t hash[HASH_BYTES];      /* of `json` */
 };
 
 struct returned {
@@ -78,6 +79,7 @@ static void item_free(struct item *i)
         return;
     str_free(i->name);
     str_free(i->pin);
+    str_free(i->offered);
     str_free(i->json);
     mem_free(i);
 }
@@ -150,9 +152,10 @@ static const struct item *add_item(struct ejections *e, const struct ledger_ejec
     i->is_revocation = ledger_is_revocation(row);
     if (i->is_revocation)
         one.until_ms = MAX(ejections_end_of(e->server, row) - EARLIER_MS, 0);
-    i->has_keys = row->key_count > 0;
+    i->key_count = row->key_count;
     i->name = str_copy(row->name);
     i->pin = str_copy(row->pin);
+    i->offered = str_copy(row->offered);
     seal(e, &one, &hex);
     one.seal = buf_str(&hex);
     ejection_write(&one, &json);
@@ -346,6 +349,31 @@ static bool read_news(struct ejections *e, struct str id, struct buf *records)
 
 /* ---- revocations ---- */
 
+/* Keep an allow list equal to what its host may be. */
+static int review_allow_list(struct ejections *e, struct str id, const struct item *one,
+                             const struct registry_host *h, struct err *err)
+{
+    struct ledger_ejection row;
+    struct str *keys = NULL;
+    size_t count, at, same = 0;
+    struct arena a;
+    int rc = 0;
+
+    arena_init(&a);
+    count = registry_allow_list(e->server->registry, h, one->offered, &a, &keys);
+    while (same < count && str_find(one->json, keys[same], &at))
+        same++;
+    if (same < count || count != one->key_count) {
+        rc = ledger_ejection_find(e->server->store, id, &a, &row, err);
+        row.keys = keys;
+        row.key_count = count;
+        if (rc == 0)
+            rc = ledger_revocation_put(e->server->store, &row, err);
+    }
+    arena_done(&a);
+    return rc;
+}
+
 /* Lift a revocation if its host has regained what it lost. Otherwise withdraw the services that a
  * restored database may still list for it. */
 static int review(struct ejections *e, struct str id, const struct item *one, struct err *err)
@@ -359,6 +387,8 @@ static int review(struct ejections *e, struct str id, const struct item *one, st
 
     if (!h || h->state != REGISTRY_ACTIVE)
         return 0;
+    if (what.is_allow_list)
+        return review_allow_list(e, id, one, h, err);
     if (!what.is_removal && !registry_may_be(s->registry, h, what.ns, what.account)) {
         if (!e->is_reviewed)
             registration_recheck(s, h->id);
@@ -379,7 +409,7 @@ static int review_all(struct ejections *e, struct err *err)
     for (size_t i = 0; (entry = map_each(&e->items, &i));) {
         const struct item *one = entry->value;
 
-        if (one->is_revocation && one->has_keys && review(e, entry->key, one, err))
+        if (one->is_revocation && one->key_count > 0 && review(e, entry->key, one, err))
             return -1;
     }
     e->is_reviewed = true;

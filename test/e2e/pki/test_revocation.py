@@ -159,16 +159,12 @@ def test_a_revoked_grant_covers_certificates_that_the_server_has_forgotten():
         cut_off(free)
         assert not any(map(is_refused, (named, free, hiding)))
 
-        assert "restore" not in host(m, "revoke", "named", "named")
-        for h in free, hiding:
-            assert f"weft host eject {h.name}" in host(m, "revoke", h.name, "*")
-        wait_until("both are refused", lambda: is_refused(named) and is_refused(free))
-        assert "grant it by name and revoke it" in host(m, "revoke", "hiding", "hiding", code=7)
-        for verb in "grant", "revoke":
-            host(m, verb, "hiding", "hiding")
-        wait_until("that works", lambda: is_refused(hiding))
-        host(m, "grant", "named", "named")
-        m.wait_service(named, "http://web:8080/")
+        for name, grant in ("named", "named"), ("free", "*"), ("hiding", "*"):
+            assert "restore" not in host(m, "revoke", name, grant)
+        wait_until("all are refused", lambda: all(map(is_refused, (named, free, hiding))))
+        for h in named, hiding:
+            host(m, "grant", h.name, h.name)
+            m.wait_service(h, "http://web:8080/")
 
 
 def test_a_restore_warns_if_it_may_have_lost_certificates_that_name_no_host():

@@ -265,6 +265,24 @@ def test_certificates_that_the_server_has_forgotten_are_refused_too(how):
         assert reaches(friend) and reaches(envoy.host, "127.0.0.1", 9002)
 
 
+def test_after_a_restore_weft_says_what_envoy_may_miss_of_a_revoked_wildcard():
+    with Mesh() as m:
+        m.server()
+        hiding = m.host("hiding").service("hiding", ECHO, protocol="tcp").app("hiding", ECHO, APP, MODE="echo")
+        hiding.join(start=False)
+        envoy = start_envoy(m, callees=[member(m, "friend")])
+        saved = save(m, "restore")
+        hiding.start_agent()
+        until(envoy, "it is served", lambda: reaches(hiding))
+        cut_off(hiding)
+        go_back(m, "restore", saved)
+        assert envoy.settle(60) is None
+        assert "grant the service by name and revoke it" in run(m, "host", "revoke", "hiding", "*")
+        for verb in "grant", "revoke":
+            assert "restore" not in run(m, "host", verb, "hiding", "hiding")
+        until(envoy, "that works", lambda: not reaches(hiding))
+
+
 @pytest.mark.parametrize("how", ["restore", "snapshot"])
 def test_streams_with_an_identity_that_the_server_has_forgotten_end(how):
     with Mesh() as m, contextlib.ExitStack() as stack:

@@ -516,39 +516,6 @@ static int change_labels(struct api_call *c, struct str id, struct label_request
     return label_grants_change(s, registry_host(s->registry, id), r, audit, err);
 }
 
-static size_t count_revocations(struct api_call *c, struct str id)
-{
-    const struct store_range range = {
-        .prefix = arena_printf(&c->arena, LEDGER_EJECTIONS "%.*s.", STR_ARG(id)),
-        .keys_only = true};
-    struct err ignored; /* only a warning depends on it */
-    struct store_kv *rows;
-    size_t count;
-
-    return store_list(c->server->store, &range, &c->arena, &rows, &count, NULL, &ignored) ? 0
-                                                                                          : count;
-}
-
-/* Say that a revocation may miss identities because of a restore; empty if it cannot. */
-static struct str doubt_after_restore(struct api_call *c, const struct registry_host *h)
-{
-    const struct server_state *s = c->server;
-    int64_t restored_ms;
-    struct err err;
-
-    if (ledger_restored_at(s->store, &restored_ms, &err))
-        return arena_printf(&c->arena, "whether all its certificates are known is unclear: %s",
-                            err.text);
-    if (restored_ms <= h->created_ms ||
-        restored_ms + s->settings.leaf_ns / 1000000 <= loop_wall_ms(s->loop))
-        return STR_NONE;
-    return arena_printf(&c->arena,
-                        "since the restore, the server may not know a service that this host had "
-                        "and does not offer now. To refuse its certificates, grant it by name and "
-                        "revoke it; to refuse all: weft host eject %.*s",
-                        STR_ARG(h->name));
-}
-
 static bool are_named(const struct registry_grant *grants, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
@@ -572,7 +539,7 @@ static void change_grants(struct api_call *c, const char *action, change_fn *cha
 
     if (!api_begin_host_change(c, action, &id, &audit))
         return;
-    revocations = count_revocations(c, id);
+    revocations = ledger_revocation_count(c->server->store, id);
     api_read_body(c, &list);
     if (label_grants_are_named(list)) {
         struct label_request r = {.list = list, .is_revocation = is_revocation};
@@ -589,7 +556,7 @@ static void change_grants(struct api_call *c, const char *action, change_fn *cha
         registration_recheck(c->server, id);
     h = registry_host(c->server->registry, id);
     if (h && is_revocation && (rc ? err.code == ERR_MISSING : !are_named(grants, count)))
-        doubt = doubt_after_restore(c, h);
+        doubt = envoy_warning_after_restore(c, h, &c->arena);
     if (rc || !h) {
         if (doubt.n > 0)
             (void)err_set(&err, ERR_MISSING, "%s; %.*s", arena_printf(&c->arena, "%s", err.text).p,
@@ -599,7 +566,7 @@ static void change_grants(struct api_call *c, const char *action, change_fn *cha
     }
     api_write_host(c, api_begin(c), h);
     json_str_if(&c->writer, "warning", doubt);
-    if (count_revocations(c, id) > revocations) {
+    if (ledger_revocation_count(c->server->store, id) > revocations) {
         api_write_unserved(c, id, last);
         json_str_if(&c->writer, "envoyWarning", envoy_warning_of_ejection(c, &c->arena));
     }

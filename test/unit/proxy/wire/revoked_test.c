@@ -45,8 +45,8 @@ static void revoke_key(struct revoked_pair *m, const struct creds *whose)
     key_public(creds_key(whose, 0), &pub);
     key_pin(&pub, pins[1]);
     revoked_set(m->revoked, (const uint8_t(*)[HASH_BYTES])pins, COUNT(pins));
-    CHECK(revoked_has(m->revoked, pins[0]) && revoked_has(m->revoked, pins[1]) &&
-          revoked_has(m->revoked, pins[2]));
+    for (size_t i = 0; i < COUNT(pins); i++)
+        CHECK(revoked_covers(m->revoked, pins[i], &(struct holder_pins){0}, STR_NONE));
 }
 
 static bool shakes(struct revoked_pair *m, const char *key, const char *says)

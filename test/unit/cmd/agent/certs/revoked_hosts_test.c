@@ -12,6 +12,7 @@
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
+#include "pki/holder.h"
 #include "proxy/wire/revoked.h"
 #include "proxy/worker/worker.h"
 
@@ -114,7 +115,7 @@ static bool is_refused(struct world *w, unsigned number)
 
     key[HASH_BYTES - 2] = (uint8_t)(number >> 8);
     key[HASH_BYTES - 1] = (uint8_t)number;
-    return revoked_has(shared->revoked, key);
+    return revoked_covers(shared->revoked, key, &(struct holder_pins){{255}, {255}}, STR_NONE);
 }
 
 static bool is_reported(void)

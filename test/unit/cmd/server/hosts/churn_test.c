@@ -11,6 +11,7 @@
 #include "mesh/base/limits.h"
 #include "mesh/catalog/ejection.h"
 #include "mesh/os/file.h"
+#include "pki/holder.h"
 #include "proxy/proxy.h"
 #include "proxy/wire/revoked.h"
 #include "proxy/worker/worker.h"
@@ -162,7 +163,7 @@ static bool is_refused(struct fleet *f, unsigned machine)
     uint8_t key[HASH_BYTES];
 
     CHECK(hex_decode(key_of(machine, 2, &f->m.w.arena), key, sizeof(key)));
-    return revoked_has(shared->revoked, key);
+    return revoked_covers(shared->revoked, key, &(struct holder_pins){{255}, {255}}, STR_NONE);
 }
 
 /* ---- the machines ---- */

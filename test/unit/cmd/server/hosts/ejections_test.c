@@ -4,6 +4,8 @@
 #include "mesh/base/text.h"
 #include "mesh/catalog/ejection.h"
 #include "mesh/schema/identity.h"
+#include "pki/holder.h"
+#include "proxy/wire/revoked.h"
 #include "test/unit/fixtures/server_world.h"
 
 #define DAY_MS (24ll * 3600 * 1000)
@@ -42,7 +44,7 @@ static bool has_holding_pin(struct server_world *m, const struct ledger_ejection
     return str_is_listed(e->keys, e->key_count, arena_hex(a, pin, sizeof(pin)));
 }
 
-/* Those of certificates, without the pin that each revoked identity has. */
+/* Those of certificates, without allow lists and the pin that each revoked identity has. */
 static size_t refused_keys(struct server_world *m)
 {
     struct ledger_ejection *list;
@@ -50,8 +52,10 @@ static size_t refused_keys(struct server_world *m)
 
     server_pass(m, 0);
     WORLD_OK(&m->w, ledger_ejection_list(m->w.store, &m->w.arena, &list, &n, &m->w.err));
-    for (size_t i = 0; i < n; i++)
-        keys += list[i].key_count - has_holding_pin(m, &list[i]);
+    for (size_t i = 0; i < n; i++) {
+        if (!ledger_revoked_of(&list[i]).is_allow_list)
+            keys += list[i].key_count - has_holding_pin(m, &list[i]);
+    }
     return keys;
 }
 
@@ -91,6 +95,110 @@ TEST(a_grant_of_which_the_ledger_has_no_certificate_is_refused_until_it_is_grant
         CHECK_INT(has_holding_pin(&m, list), !is_granted);
     }
     server_close(&m);
+}
+
+/* The keys of all rows, as an agent has them. */
+static struct revoked *agents_set(struct server_world *m)
+{
+    struct revoked *set = revoked_new();
+    uint8_t pins[1000][HASH_BYTES];
+    struct ledger_ejection *list;
+    size_t n, count = 0;
+
+    server_pass(m, 0);
+    WORLD_OK(&m->w, ledger_ejection_list(m->w.store, &m->w.arena, &list, &n, &m->w.err));
+    for (size_t i = 0; i < n; i++) {
+        for (size_t k = 0; k < list[i].key_count; k++)
+            CHECK(count < COUNT(pins) && hex_decode(list[i].keys[k], pins[count++], HASH_BYTES));
+    }
+    revoked_set(set, (const uint8_t(*)[HASH_BYTES])pins, count);
+    return set;
+}
+
+/* For a certificate of which the ledger has no record. */
+static bool refuses(struct revoked *set, const struct registry_host *h, struct str ns,
+                    struct str account, struct arena *a)
+{
+    const uint8_t key[HASH_BYTES] = {1};
+    struct holder_pins holder;
+
+    CHECK(hex_decode(h->pin, holder.host, HASH_BYTES));
+    identity_holding_pin(h->pin, arena_printf(a, "%.*s/%.*s", STR_ARG(ns), STR_ARG(account)),
+                         holder.holding);
+    return revoked_covers(
+        set, key, &holder,
+        arena_printf(a, "spiffe://cluster.local/ns/%.*s/sa/%.*s", STR_ARG(ns), STR_ARG(account)));
+}
+
+/* Agents refuse what the host was once allowed and is not now, and nothing that it is allowed.
+ * `had` has a bit for each identity that it was allowed. */
+static void check_identities(struct server_world *m, struct str host, unsigned *had)
+{
+    static const char *const namespaces[] = {"default", "shop", "bank"};
+    struct revoked *set = agents_set(m);
+    const struct registry_host *h = registry_host(m->state.registry, host);
+    struct arena *a = &m->w.arena;
+    const struct str accounts[] = {STR("web"), STR("db"), STR("metrics"), STR("other"),
+                                   arena_lower(a, arena_printf(a, "host-%.*s", STR_ARG(host)))};
+
+    for (size_t i = 0; i < COUNT(namespaces) * COUNT(accounts); i++) {
+        const struct str ns = str_from(namespaces[i / COUNT(accounts)]),
+                         account = accounts[i % COUNT(accounts)];
+        const bool may_be = registry_may_be(m->state.registry, h, ns, account);
+
+        *had |= (unsigned)may_be << i;
+        if (*had & 1u << i)
+            CHECK_INT(refuses(set, h, ns, account, a), !may_be);
+    }
+    revoked_unref(set);
+}
+
+/* A name that another host has is not free. */
+static void offer_other(struct server_world *m, struct str host)
+{
+    struct registry_port port = {
+        .name = STR("http"), .protocol = STR("http"), .port = 80, .service_port = 80};
+    struct str address = STR("10.0.0.2");
+    const struct registry_workload other = {.ns = STR("shop"),
+                                            .service = STR("other"),
+                                            .addresses = &address,
+                                            .address_count = 1,
+                                            .ports = &port,
+                                            .port_count = 1};
+
+    WORLD_OK(&m->w, registry_register(m->state.registry, host, &other, 1, m->alice.now_ms, NULL,
+                                      NULL, &m->w.err));
+}
+
+TEST(agents_refuse_every_lost_identity_without_a_record_of_its_certificate)
+{
+    static const struct registry_grant grants[] = {
+        {STR_INIT("*"), STR_INIT("*"), STR_INIT("")},
+        {STR_INIT("shop"), STR_INIT("*"), STR_INIT("")},
+        {STR_INIT("*"), STR_INIT("web"), STR_INIT("")},
+        {STR_INIT("shop"), STR_INIT("db"), STR_INIT("")},
+    };
+    const unsigned steps = 4, orders = 256; /* every sequence of so many grants and revocations */
+    struct server_world m;
+
+    for (unsigned order = 0; order < orders; order++) {
+        unsigned granted = 0, had = 0;
+        struct str host;
+
+        server_open(&m);
+        registry_set_common(m.state.registry, STR("bank/metrics"));
+        offer_other(&m, server_add_host(&m, "two", "shop/other"));
+        host = server_add_host(&m, "one", "db");
+        for (unsigned step = 0, rest = order; step < steps; step++, rest /= COUNT(grants)) {
+            const unsigned which = rest % COUNT(grants);
+
+            granted ^= 1u << which;
+            WORLD_OK(&m.w, (granted & 1u << which ? registry_host_grant : registry_host_revoke)(
+                               m.state.registry, host, &grants[which], 1, &m.alice, &m.w.err));
+            check_identities(&m, host, &had);
+        }
+        server_close(&m);
+    }
 }
 
 TEST(revoking_free_names_covers_more_identities_than_a_transaction_holds)
