@@ -66,6 +66,16 @@ def dead(host, name, port, mode):
         host.app(name, port, APP, NAME=host.name, BIND="127.0.0.1", MODE=mode)
 
 
+@contextlib.contextmanager
+def refusing(host):
+    chain = "add table ip refuse; add chain ip refuse in { type filter hook input priority 0; }"
+    host.run("nft", f"{chain}; add rule ip refuse in tcp dport 9100 reject with tcp reset")
+    try:
+        yield
+    finally:
+        host.run("nft", "delete table ip refuse")
+
+
 def lost_connections(host, count):
     def is_lost():
         with dial(host, "127.0.0.1", 9001) as s:
@@ -114,16 +124,12 @@ def test_a_tcp_instance_whose_program_is_dead_is_ejected(m, caller):
 
 @pytest.mark.takes_long
 def test_no_connection_is_lost_to_a_host_that_refuses(m, caller):
-    chain = "add table ip refuse; add chain ip refuse in { type filter hook input priority 0; }"
-    m["two"].run("nft", f"{chain}; add rule ip refuse in tcp dport 9100 reject with tcp reset")
-    try:
+    with refusing(m["two"]):
         delayed = caller.stats("cluster_updated_via_merge")
         for _ in range(2):  # the second ejection comes right after the end of the first
             assert lost_connections(caller.host, 40) == 0
             wait_until("its ejection ends", lambda: 2 in caller.stats("9100.*membership_healthy").values())
         assert delayed and caller.stats("cluster_updated_via_merge") == delayed
-    finally:
-        m["two"].run("nft", "delete table ip refuse")
 
 
 def test_no_large_request_is_lost_to_a_dead_program(m, caller):
@@ -161,14 +167,18 @@ def test_an_undelivered_request_goes_to_another_instance_under_any_rule(m, calle
 @pytest.mark.takes_long
 @pytest.mark.parametrize("outlier", [None, {"consecutive5xxErrors": 9, "maxEjectionPercent": 50}])
 @pytest.mark.parametrize("name", ["one", "two"])
-def test_a_hashed_connection_leaves_a_dead_program(m, caller, name, outlier):
+@pytest.mark.parametrize("fault", ["refusing host", "dead program"])
+def test_a_hashed_connection_leaves_a_failed_instance(m, caller, fault, name, outlier):
     """The caller's address belongs to one of the two. A new timeout makes a new cluster, without ejections."""
-    pool = {"connectionPool": {"tcp": {"connectTimeout": "11s" if name == "one" else "12s"}}}
+    seconds = 11 + (name == "two") + 2 * (fault == "dead program")
+    pool = {"connectionPool": {"tcp": {"connectTimeout": f"{seconds}s"}}}
     policy = {"loadBalancer": {"consistentHash": {"useSourceIp": True}}} | pool
     policy |= {"outlierDetection": outlier} if outlier else {}
     m.apply(document("DestinationRule", "db", {"host": "db", "trafficPolicy": policy}))
     caller.wait()
-    with dead(m[name], "db", 9100, "echo"):
+    with refusing(m[name]) if fault == "refusing host" else dead(m[name], "db", 9100, "echo"):
+        if fault == "dead program":  # its Envoy may answer the handshake before it has tried the program
+            wait_until("a connection reaches the other", lambda: lost_connections(caller.host, 1) == 0)
         assert lost_connections(caller.host, 5) == 0
 
 
