@@ -381,6 +381,11 @@ class Host:
         wait_until(f"{name} on {self.name} listens on {port}", lambda: p.alive() and self.listens(ready or port))
         return self
 
+    def wait_addresses(self):
+        """Until duplicate address detection has ended, which Docker 26 leaves on for its bridges."""
+        tentative = "ip address show up tentative scope global"
+        wait_until(f"{self.name} can use its addresses", lambda: not self.run(tentative).stdout)
+
     def listens(self, port):
         with ThreadPoolExecutor(1) as thread:
             thread.submit(self.enter).result()

@@ -53,6 +53,7 @@ def test_registered_ports_are_reached_from_the_same_networks_as_before(capture):
         )
         for c in (till, near, other):
             c.ip6 = c.run("ip -6 -br address show eth0 scope global").stdout.split()[2].split("/")[0]
+        box.wait_addresses()
         add_raw_rules(docker, {till: "docker0", near: "docker0", other: "br-other"})
         other.app("unpublished", 8080, APP)
         for network in (till.ip4, other.ip4):

@@ -214,8 +214,7 @@ def test_an_internal_network_works_in_both_families(m, runtime, filtered):
         db = box.container(runtime, names[0], f"{network} --ip6 fd00:93::55 --label weft.service=api:8080")
         worker = box.container(runtime, names[1], f"{network} --label weft.service=job")
         other = box.container(runtime, names[2], network)
-        # Docker 26 leaves duplicate address detection on for its bridge. Until that ends, the host cannot call there.
-        wait_until("the bridge has its address", lambda: not box.run("ip address show tentative to fd00:93::1").stdout)
+        box.wait_addresses()
         for address in db.ip4, "[fd00:93::55]":
             assert m.wait_service(worker, f"http://{address}:8080/").body == f"{db.name}\n"
             assert status_of(other, address) == 403
