@@ -7,7 +7,7 @@ import pytest
 from conftest import APP
 from fixtures.containers import answers, has_note, identity, wait_answers
 from fixtures.documents import STRICT_NAMESPACE
-from mesh import NAMESERVER, wait_until
+from mesh import NAMESERVER, PATIENCE, wait_until
 from runtimes import Site, way_to
 
 LONG = pytest.mark.takes_long
@@ -631,9 +631,12 @@ def test_an_image_does_not_choose_its_identity(m, runtime):
 @LONG
 def test_a_network_whose_ipv6_is_dropped_is_noted(m):
     box = m["box"]
-    box.must("ip6tables -w -P FORWARD DROP && docker network create --ipv6 --subnet 2001:db8:1::/64 dual")
+    flags = "--ipv6 --subnet 2001:db8:1::/64 -o com.docker.network.bridge.name=br-dual"
+    box.must(f"ip6tables -w -P FORWARD DROP && docker network create {flags} dual")
     try:
-        wait_until("status says so", lambda: "ip6 filter FORWARD" in json.dumps(box.status()["notes"]))
+        # Docker 28 admits its networks itself. The agent reads the rules again within 30 s.
+        box.must("ip6tables-save -t filter | grep -v br-dual | ip6tables-restore -w")
+        wait_until("status says so", lambda: "ip6 filter FORWARD" in json.dumps(box.status()["notes"]), 30 + PATIENCE)
     finally:
         box.must("ip6tables -w -P FORWARD ACCEPT && docker network rm dual")
     wait_until("the note ends", lambda: "ip6 filter FORWARD" not in json.dumps(box.status()["notes"]))
