@@ -18,7 +18,7 @@ struct revoked *revoked_ref(struct revoked *r); /* NULL is fine; returns r */
 void revoked_unref(struct revoked *r);          /* NULL is fine */
 /* Replace the set with a copy of the pins, in any order. */
 void revoked_set(struct revoked *r, const uint8_t (*pins)[HASH_BYTES], size_t count);
-/* Is a certificate refused: for its key, for its holder (pki/holder.h), or because the holder has an
- * allow list without the identity `uri`? `r` may be NULL. */
+/* Is a certificate refused: for its key, for its holder (pki/holder.h), or because the holder has
+ * an allow list without the identity `uri`? `r` may be NULL. */
 bool revoked_covers(struct revoked *r, const uint8_t pin[HASH_BYTES],
                     const struct holder_pins *holder, struct str uri);

@@ -20,7 +20,7 @@ void envoy_warning_add(const struct api_call *c, struct change *x, const struct 
 struct str envoy_warning_of_revocations(const struct api_call *c, struct arena *a);
 /* The same after an ejection or a revoked grant, and that Envoys drain listeners for it. */
 struct str envoy_warning_of_ejection(const struct api_call *c, struct arena *a);
-/* Say that, because of a restore, Envoys may accept identities that the host has lost. Empty if they
- * cannot. */
+/* Say that, because of a restore, Envoys may accept identities that the host has lost. Empty if
+ * they cannot. */
 struct str envoy_warning_after_restore(const struct api_call *c, const struct registry_host *h,
                                        struct arena *a);
