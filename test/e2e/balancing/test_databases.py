@@ -211,6 +211,7 @@ def test_planned_failovers_without_a_server_lose_no_more_writes_than_haproxy(rec
         writers = [w for pair in pairs.values() for w in pair]
         witnesses = {node: Writer(node, database, "127.0.0.1", "--stay") for node in database.nodes}
         m.server_process.stop()
+        time.sleep(1)  # a caller counts as idle only 0.75 s after its last call
         lost = []
         for _ in range(3):
             began = time.time()
