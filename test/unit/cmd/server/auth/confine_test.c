@@ -597,10 +597,10 @@ TEST(a_host_calls_only_in_the_namespace_of_its_grants)
     team_call(&t.m, SENDER_ROOT, "POST", "/v1/hosts/team/grant", "{\"services\":\"hr/a\"}", 200);
     CHECK_INT(count_revocations(&t), 0);
     team_call(&t.m, SENDER_ROOT, "POST", "/v1/hosts/team/revoke", "{\"services\":\"shop/*\"}", 200);
-    CHECK_INT(count_revocations(&t), 1);
+    CHECK_INT(count_revocations(&t), 2); /* its own identity, and its allow list */
     CHECK(may_call_in(&t, host, REGISTRY_NO_NAMESPACE) && !may_call_in(&t, host, "default"));
     team_call(&t.m, SENDER_ROOT, "POST", "/v1/hosts/hr/grant", "{\"services\":\"hr/*\"}", 200);
-    CHECK_INT(count_revocations(&t), 2);
+    CHECK_INT(count_revocations(&t), 3);
     close_teams(&t);
 }
 
