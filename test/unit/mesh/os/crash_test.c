@@ -163,6 +163,7 @@ TEST(the_stack_begins_at_the_fault_and_has_no_bad_address)
     check_first_frame(call_badly);
 }
 
+#ifndef __SANITIZE_THREAD__ /* it blocks all signals in a handler, so the second fault is fatal */
 __attribute__((no_sanitize("address", "undefined"))) static void smash_stack(void)
 {
     ((volatile uintptr_t *)__builtin_frame_address(0))[1] = 0xabc; /* the return address */
@@ -175,6 +176,7 @@ TEST(a_fault_of_the_unwinder_keeps_the_line_and_the_signal)
     CHECK_INT(run(smash_stack), SIGABRT);
     CHECK_HAS(said, " 0x");
 }
+#endif
 
 static void recurse(void)
 {
