@@ -25,6 +25,12 @@ __attribute__((constructor)) static void act_as_worker(void)
     mem_set_caching(true);
 }
 
+/* The numbers of descriptors size libevent's tables, and so move every later address. */
+__attribute__((constructor)) static void close_inherited(void)
+{
+    closefrom(STDERR_FILENO + 1);
+}
+
 // NOLINTBEGIN(readability-inconsistent-declaration-parameter-name): glibc's are reserved
 ssize_t getrandom(void *out, size_t n, unsigned flags)
 {
