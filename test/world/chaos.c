@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <stdatomic.h>
 #include <string.h>
 #include <sys/ioctl.h>
@@ -135,6 +136,15 @@ static ssize_t moved(ssize_t n)
     return n;
 }
 
+ssize_t chaos_acknowledge(int fd, ssize_t n)
+{
+    const int on = 1;
+
+    if (n > 0)
+        (void)setsockopt(fd, IPPROTO_TCP, TCP_QUICKACK, &on, sizeof(on)); /* if it is TCP */
+    return n;
+}
+
 /* ---- traffic ---- */
 
 /* How many of at most `max` bytes this read gets; 0: none now. */
@@ -184,7 +194,7 @@ ssize_t __wrap_readv(int fd, const struct iovec *iov, int count)
             cut[n].iov_len = left;
         left -= cut[n].iov_len;
     }
-    return moved(__real_readv(fd, cut, n));
+    return moved(chaos_acknowledge(fd, __real_readv(fd, cut, n)));
 }
 
 ssize_t __wrap_recv(int fd, void *to, size_t n, int flags)
@@ -196,7 +206,7 @@ ssize_t __wrap_recv(int fd, void *to, size_t n, int flags)
     share = read_share(fd, n);
     if (share == 0)
         return refuse(EAGAIN);
-    return moved(__real_recv(fd, to, share, flags));
+    return moved(chaos_acknowledge(fd, __real_recv(fd, to, share, flags)));
 }
 
 ssize_t __wrap___recv_chk(int fd, void *to, size_t n, size_t room, int flags)

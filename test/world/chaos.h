@@ -12,6 +12,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <sys/types.h>
 
 enum chaos_mode {
     CHAOS_NONE,
@@ -36,3 +37,7 @@ struct worker *chaos_last_worker(void); /* that would have been started */
 void chaos_hold_handshakes(bool on);
 size_t chaos_held_handshakes(void);
 void chaos_release_handshakes(void);
+
+/* Acknowledge the `n` bytes that a read has returned, and return `n`. The kernel would wait 40 ms
+ * of real time, in which a story's patience can end. */
+ssize_t chaos_acknowledge(int fd, ssize_t n);

@@ -206,7 +206,7 @@ static bool end_read(struct end *e)
         e->in_cap = e->in_cap * 2 + 131072;
         e->in = mem_realloc(e->in, e->in_cap);
     }
-    n = read(e->fd, e->in + e->in_n, e->in_cap - e->in_n);
+    n = chaos_acknowledge(e->fd, read(e->fd, e->in + e->in_n, e->in_cap - e->in_n));
     if (n == 0)
         e->ended = true;
     else if (n < 0 && errno != EAGAIN)
