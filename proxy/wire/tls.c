@@ -404,7 +404,8 @@ int64_t tls_peer_not_after_ms(const struct tls *t)
 
 bool tls_peer_is_revoked(struct tls *t)
 {
-    if (!t->established || !revoked_covers(t->context->revoked, t->peer_pin, &t->holder, tls_peer_uri(t)))
+    if (!t->established ||
+        !revoked_covers(t->context->revoked, t->peer_pin, &t->holder, tls_peer_uri(t)))
         return false;
     tls_fail_text(t, TLS_REVOKED);
     return true;

@@ -272,9 +272,9 @@ int ledger_secret_make(struct store *s, struct err *err); /* unless there is one
  *
  * Agents keep their keys, so a revocation is lifted when the host regains what it had lost.
  *
- * After a restore, the ledger may not know what a host has taken under a grant with "*". So the loss
- * of one also makes a revocation named IDENTITY_ALLOW_LIST. Its keys are registry_allow_list(), and
- * follow the host's grants. Envoy cannot apply it. */
+ * After a restore, the ledger may not know what a host has taken under a grant with "*". So the
+ * loss of one also makes a revocation named IDENTITY_ALLOW_LIST. Its keys are those of
+ * registry_allow_list(), and follow the host's grants. Envoy cannot apply it. */
 struct ledger_revoked {
     struct str host; /* id */
     bool is_removal; /* else the following is set */

@@ -197,9 +197,10 @@ struct str registry_host_namespace(const struct registry_host *h);
 /* May the host have this identity, for whichever service or for itself? */
 bool registry_may_be(const struct registry *r, const struct registry_host *h, struct str ns,
                      struct str account);
-/* The same for agents, as pins in hex (IDENTITY_ALLOW_LIST); returns their number. What a host with
- * free names or very many grants may be cannot be listed. The pins then refuse what it may not be of
- * `covered`, the words "NAMESPACE/ACCOUNT" of the services that its former grants covered. */
+/* The same for agents, as pins in hex (IDENTITY_ALLOW_LIST); returns their number. A host that may
+ * claim free names, or has very many grants, gets no such list. Its pins instead refuse those
+ * identities in `covered` that it may not have. `covered` has the words "NAMESPACE/ACCOUNT" of the
+ * services that its former grants covered. */
 size_t registry_allow_list(const struct registry *r, const struct registry_host *h,
                            struct str covered, struct arena *a, struct str **out);
 

@@ -581,7 +581,8 @@ size_t registry_allow_list(const struct registry *r, const struct registry_host 
     name = arena_lower(a, arena_printf(a, "host-%.*s", STR_ARG(h->id)));
     NEXT_SLOT(*out, n, capacity) = allowed_pin(h, registry_host_namespace(h), name, a);
     for (const struct registry_grant *g = h->grants; g < h->grants + h->grant_count; g++)
-        NEXT_SLOT(*out, n, capacity) = allowed_pin(h, g->ns, g->account.n ? g->account : g->service, a);
+        NEXT_SLOT(*out, n, capacity) =
+            allowed_pin(h, g->ns, g->account.n ? g->account : g->service, a);
     while (next_common(&list, &ns, &name))
         NEXT_SLOT(*out, n, capacity) = allowed_pin(h, ns, name, a);
     if (n > LEDGER_EJECTED_KEYS || registry_may_be(r, h, STR("*"), STR("*")))
