@@ -85,12 +85,10 @@ static bool is_allowed(struct revoked *r, struct str host_pin, struct str ns, st
 
 static bool is_outside_allow_list(struct revoked *r, struct str host_pin, struct str uri)
 {
-    uint8_t pin[HASH_BYTES];
     struct identity id;
     struct err ignored; /* the handshake refuses such a name */
 
-    identity_holding_pin(host_pin, STR(IDENTITY_ALLOW_LIST), pin);
-    if (!has(r, pin) || identity_parse(uri, &id, &ignored) || id.kind != IDENTITY_SERVICE)
+    if (identity_parse(uri, &id, &ignored) || id.kind != IDENTITY_SERVICE)
         return false;
     return !is_allowed(r, host_pin, id.ns, id.account) &&
            !is_allowed(r, host_pin, id.ns, STR("*")) &&
@@ -100,6 +98,7 @@ static bool is_outside_allow_list(struct revoked *r, struct str host_pin, struct
 bool revoked_covers(struct revoked *r, const uint8_t pin[HASH_BYTES],
                     const struct holder_pins *holder, struct str uri)
 {
+    uint8_t allow_list[HASH_BYTES];
     struct buf host_pin;
     bool is_refused;
 
@@ -107,9 +106,10 @@ bool revoked_covers(struct revoked *r, const uint8_t pin[HASH_BYTES],
         return false;
     buf_init(&host_pin, 2 * HASH_BYTES + 1);
     hex_encode(&host_pin, holder->host, HASH_BYTES);
+    identity_holding_pin(buf_str(&host_pin), STR(IDENTITY_ALLOW_LIST), allow_list);
     pthread_mutex_lock(&r->lock); /* once, so that a list and its entries are of the same set */
     is_refused = has(r, pin) || has(r, holder->host) || has(r, holder->holding) ||
-                 is_outside_allow_list(r, buf_str(&host_pin), uri);
+                 (has(r, allow_list) && is_outside_allow_list(r, buf_str(&host_pin), uri));
     pthread_mutex_unlock(&r->lock);
     buf_done(&host_pin);
     return is_refused;
