@@ -277,7 +277,9 @@ def test_after_a_restore_weft_says_what_envoy_may_miss_of_a_revoked_wildcard():
         cut_off(hiding)
         go_back(m, "restore", saved)
         assert envoy.settle(60) is None
-        assert "grant the service by name and revoke it" in run(m, "host", "revoke", "hiding", "*")
+        assert "weft host eject hiding" in run(m, "host", "revoke", "hiding", "*")
+        done = m.control.weft("host", "revoke", "hiding", "hiding")
+        assert done.returncode == 7 and "grant the service by name and revoke it" in done.stderr
         for verb in "grant", "revoke":
             assert "restore" not in run(m, "host", verb, "hiding", "hiding")
         until(envoy, "that works", lambda: not reaches(hiding))
