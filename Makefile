@@ -39,8 +39,8 @@ endif
 B      := $(O)$(VARIANT:%=-%)
 Q      := $(if $(filter 0,$(V)),@,)
 
-VERSION := 0.8.0
-RELEASED := 2027-01-04
+VERSION := 0.9.0
+RELEASED := 2027-01-05
 # git archive writes the commit into .commit. Other copies without git can say: make COMMIT=...
 COMMIT  := $(shell { grep -E '^[0-9a-f]{40}' .commit || { test -e .git && git rev-parse HEAD; } \
     || echo unknown; } 2>/dev/null | cut -c1-12)
@@ -136,9 +136,10 @@ $(O)/cmd/main.o: $(O)/commit-$(COMMIT)
 $(O)/commit-%:
 	$(Q)mkdir -p $(@D); rm -f $(O)/commit-*; touch $@
 
-INSTALLED := $(wildcard systemd/weft-* systemd/*.conf systemd/debian/*.conf)
-$(O)/cmd/host/install/installation_files.o: $(INSTALLED)
-$(O)/cmd/host/install/installation_files.o: CFLAGS_ALL += -DINSTALLED_SUM=$(firstword $(shell cat $(INSTALLED) | cksum))
+INSTALLED := $(wildcard systemd/weft-* systemd/*.conf systemd/debian/*.conf systemd/debian/*.sh)
+EMBEDDING := $(O)/cmd/host/install/installation_files.o $(O)/cmd/host/install/before_upgrade.o
+$(EMBEDDING): $(INSTALLED)
+$(EMBEDDING): CFLAGS_ALL += -DINSTALLED_SUM=$(firstword $(shell cat $(INSTALLED) | cksum))
 # A text in its object file.
 $(O)/proxy/wasm/wasm_engine.o: $(wildcard proxy/wasm/*.js)
 SHAPES := cmd/cli/shapes.yaml cmd/server/api/shapes.yaml cmd/agent/local/shapes.yaml

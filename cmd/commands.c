@@ -89,7 +89,7 @@ static const struct flag uninstall_flags[] = {
 static const struct command own_commands[] = {
     {"install", "[flags]", "Install this file, with its account, units and manual pages.",
      "It enables no unit. In an upgrade it prints what weft upgrade check does, and restarts the server and the agent if they run. A second "
-     "run changes nothing. It refuses a host that has the package.\n\n  sudo ./weft install",
+     "run changes nothing. It refuses a host that has the package, or an upgrade that is not prepared.\n\n  sudo ./weft install",
      install_flags, COUNT(install_flags), 0, 0, install_run},
     {"uninstall", "[flags]", "Remove what weft install, make install or a tarball put in place.",
      "It stops the units, removes the agent's rules and opens the guarded ports. The account is "

@@ -85,22 +85,6 @@ static int unknown(int argc, char **argv, bool wants_help)
     return wants_help ? EXIT_DONE : EXIT_USAGE;
 }
 
-/* "weft agent --standalone DIR": a group with flags alone is its `run`. NULL: there is none. */
-static const struct command *run_of_group(int argc, char **argv)
-{
-    const struct command *c;
-
-    if (argc < 2 || argv[1][0] != '-' || is_help(argv[1]))
-        return NULL;
-    for (size_t i = 0; (c = command_at(i)); i++) {
-        size_t n = strlen(argv[0]);
-
-        if (strncmp(c->name, argv[0], n) == 0 && strcmp(c->name + n, " run") == 0)
-            return c;
-    }
-    return NULL;
-}
-
 /* The service manager starts a service anew at once, as it has to after a crash. One that cannot start would fill the log: so
  * starts that fail take this long. */
 #define FAILED_START_MS 5000
@@ -202,10 +186,6 @@ int main(int argc, char **argv)
             words = n;
             best = c;
         }
-    }
-    if (!best) {
-        best = run_of_group(argc, argv);
-        words = 1;
     }
     if (!best)
         return unknown(argc, argv, argc > 1 && is_help(argv[1]));

@@ -185,28 +185,6 @@ static void put_section(struct buf *out, const struct settings_type *t, struct a
         put_key(out, &t->schema->fields[i], a);
 }
 
-static void put_levels(struct buf *out)
-{
-    buf_printf(
-        out,
-        "\n## Compatibility levels\n\nA [level](settings-files.md#compatibility-level) turns "
-        "on its own behaviours and those of all lower levels.\nA key that is set overrides "
-        "it. The highest level is %s.\n\nThe manual describes a mesh at the highest level. An "
-        "older mesh lacks the behaviours of the levels above\nits own.\n\n"
-        "| Level | Behaviour | Key | Effect |\n|---|---|---|---|\n",
-        compatibility_level_name(LEVEL_HIGHEST));
-    for (size_t i = 0; i < BEHAVIOUR_COUNT; i++) {
-        const struct behaviour *b = &behaviour_table[i];
-
-        buf_printf(out, "| %s | `%s` | ", compatibility_level_name(b->level), b->name);
-        if (b->key != COMPATIBILITY_NONE)
-            buf_printf(out, "`%s`", compatibility_key_name(b->key));
-        buf_adds(out, " | ");
-        markdown_text(out, str_from(b->sentence));
-        buf_adds(out, " |\n");
-    }
-}
-
 static void settings_page(struct buf *out)
 {
     const struct settings_file *f;
@@ -222,7 +200,6 @@ static void settings_page(struct buf *out)
         for (size_t t = 0; t < f->type_count; t++)
             put_section(out, &f->types[t], &a);
     }
-    put_levels(out);
     buf_adds(out, "\nWritten by `make reference` from the tables that settings are read by.\n");
     arena_done(&a);
 }
@@ -261,7 +238,6 @@ static void problems_page(struct buf *out)
                   "| Code | Meaning |\n|---|---|\n");
 #define PROBLEM(name, code, meaning) buf_printf(out, "| `%s` | %s |\n", code, meaning);
 #include "mesh/os/problem_codes.def"
-#include "mesh/schema/compatibility.h"
 #undef PROBLEM
     buf_adds(out, "\nWritten by `make reference` from the table of problems.\n");
 }

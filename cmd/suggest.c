@@ -177,6 +177,8 @@ const char *suggest_command(int argc, char *const *argv, struct arena *a)
     if (t.words[0].n == 0)
         return NULL;
     meant = by_habit(&t);
+    if (!meant && argc > 1 && t.words[1].n == 0 && is_one_of("agent server", t.words[0]))
+        meant = arena_printf(a, "weft %s run, with the same flags", argv[0]).p;
     if (!meant && !is_one_of(LISTING, t.words[0]) && !is_one_of(LISTING, t.words[1]))
         meant = by_table(&t, has_same_words);
     if (!meant)

@@ -62,7 +62,6 @@ struct ca_source {
      * the end: hosts that are away then have to join again. */
     bool without_cross;
     bool by_hand;       /* the stages wait for somebody */
-    bool is_announced;  /* of a rotation: it begins with CA_TRUST also if the root stays */
     /* Of a rotation: the name of another mesh that relies on the present root, or empty. A change of the root then needs
      * `by_hand`, so that it can learn the new one in time. */
     struct str partner;
@@ -115,9 +114,6 @@ int ca_sign(const struct ca *ca, const struct ca_leaf *leaf, int64_t now_ms, str
  * that their token names. */
 int ca_sign_server(const struct ca *ca, const struct ca_leaf *leaf, int64_t now_ms, struct buf *chain_pem, struct err *err);
 
-/* Does no other issuer sign below the roots that hosts trust? That is known only of roots that weft has made. */
-bool ca_is_sole_issuer(const struct ca *ca);
-
 /* Has the former root certified the present one, as in an orderly rotation? */
 bool ca_is_cross_signed(const struct ca *ca);
 bool ca_describe_cross(const struct ca *ca, struct cert_info *out); /* that certificate; false: none */
@@ -160,7 +156,7 @@ int ca_remove_root_key_file(const struct ca *ca, struct err *err) MUST_USE;
 
 enum ca_stage {
     CA_STEADY, /* nothing is exchanged */
-    CA_TRUST,  /* hosts learn the new root, or the new issuer's revocation list; the old issuer signs */
+    CA_TRUST,  /* hosts learn the new root; the old issuer signs. Release 0.8.0 also stores it without a new root. */
     CA_ISSUE,  /* the new issuer signs; hosts get new certificates */
     CA_RETURN, /* the old one signs again; then the new one is forgotten */
 };

@@ -17,17 +17,6 @@ bool ca_is_own_root(const struct ca *ca)
     return has_own_root(ca->current);
 }
 
-static bool is_sole_issuer(const struct authority *a)
-{
-    return has_own_root(a) && cert_count(a->roots) == 1 &&
-           cert_at(a->chain, 0)->usage & X509_SIGNS_LISTS;
-}
-
-bool ca_is_sole_issuer(const struct ca *ca)
-{
-    return is_sole_issuer(ca->current) && (!ca->next || is_sole_issuer(ca->next));
-}
-
 bool ca_has_root_key(const struct ca *ca)
 {
     return ca->state.texts[CA_SHARED_KEY].n > 0 || ca_has_file(ca->dir, CA_ROOT_KEY);

@@ -126,7 +126,7 @@ int ca_begin(const struct ca *ca, const struct ca_source *s, int64_t now_ms, str
     buf_init(&cross, CA_PEM_MAX);
     state.by_hand = s->by_hand;
     state.new_root = !str_eq(buf_str(&m.roots), str_from(ca->current->roots_pem));
-    state.stage = state.new_root || s->is_announced ? CA_TRUST : CA_ISSUE;
+    state.stage = state.new_root ? CA_TRUST : CA_ISSUE;
     rc = check_partner(ca, s, &m, err);
     /* An expired root can certify nothing, so its key is not needed. */
     if (s->keeps_root_key)

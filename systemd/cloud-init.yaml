@@ -35,7 +35,7 @@ runcmd:
   - |
     set -e
     cd "$(mktemp -d -p /root)"
-    curl -fsS --retry 10 --retry-connrefused -o weft "RELEASE_URL/weft-0.8.0-$(uname -m)"
+    curl -fsS --retry 10 --retry-connrefused -o weft "RELEASE_URL/weft-0.9.0-$(uname -m)"
     echo "FILE_SHA256  weft" | sha256sum --check
     chmod +x weft
     ./weft install

@@ -223,7 +223,7 @@ churn: all
 	$(Q)/usr/bin/python3 test/load/churn.py
 
 # The commit of the newest release in the changelog.
-LAST_RELEASE = $(shell grep -m1 -oE '\| [0-9a-f]{7} \|' docs/changelog.md | tr -d '| ')
+LAST_RELEASE = $(shell grep -m1 -oE '\| [0-9a-f]{7,} \|' docs/changelog.md | tr -d '| ')
 
 bench: $(LOAD) build/tester.wasm
 	$(Q)set -e; for tls in $(TLS_CHOICES); do TLS=$$tls $(PACKAGES) install $(BUILD) profile; \

@@ -57,7 +57,6 @@
 #include "cmd/agent/state/cache.h"
 #include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/default_caller.h"
-#include "cmd/agent/state/start_behaviours.h"
 #include "cmd/agent/state/reserve.h"
 #include "cmd/agent/state/state_file.h"
 #include "cmd/agent/state/subscriptions.h"
@@ -75,10 +74,12 @@
 #include "mesh/os/log.h"
 #include "mesh/os/notify.h"
 #include "mesh/os/problems.h"
+#include "mesh/schema/level.h"
 #include "mesh/snapshot/snapshot.h"
 #include "proxy/proxy.h"
 #include "proxy/rpc/web_client.h"
 #include "proxy/telemetry/calls/call_kinds.h"
+#include "proxy/wire/tls.h"
 
 #define SAVE_AGAIN_MS  5000
 #define CLOSE_PORTS_MS 2000 /* that a reload waits for iptables */
@@ -856,6 +857,9 @@ static int read_settings_and_confine(struct agent_state *s, const struct agent_o
     if (agent_settings_parse(o->config_dir, o->state_dir, o->socket_path, o->standalone_dir,
                              &s->settings, err))
         return -1;
+    if (s->settings.ignored)
+        LOG_AT(level_differs(s->settings.ignored) ? LOG_WARN : LOG_INFO, "agent.ini: %s",
+               str_cstr(level_describe(s->settings.ignored, &s->settings.arena)));
     resolved_configure_async(&s->settings);
     if (confinement_apply(&s->settings, &s->confinement, err))
         return -1;
@@ -879,7 +883,8 @@ struct agent *agent_open(const struct agent_options *o, struct err *err)
     a->state.started_ms = clock_wall_ms();
     if (read_settings_and_confine(&a->state, o, err) == 0 &&
         (o->standalone_dir || agent_member_read(o->state_dir, &a->state.member, err) == 0) &&
-        start_behaviours_start_tls(&a->state, err) == 0 && (a->state.loop = loop_new(err))) {
+        tls_start(a->state.settings.mesh_tls == MESH_TLS_13 ? 13 : 12, err) == 0 &&
+        (a->state.loop = loop_new(err))) {
         crash_record_open(a->state.settings.socket_path, "agent",
                           notify_is_service() && !master_is_running());
         a->state.files = state_dir_new(a->state.settings.state_dir);

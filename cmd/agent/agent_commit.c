@@ -29,7 +29,6 @@
 #include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/default_caller.h"
 #include "cmd/agent/state/reserve.h"
-#include "cmd/agent/state/start_behaviours.h"
 #include "cmd/agent/state/subscriptions.h"
 #include "cmd/agent/state/uplink.h"
 #include "mesh/base/buf.h"
@@ -128,7 +127,6 @@ static void adopt(struct agent *a, struct snapshot *s)
     snapshot_unref(a->state.snapshot);
     a->state.snapshot = s;
     agent_apply_host(a);
-    start_behaviours_follow(&a->state);
     xds_follow(a->parts.xds);
     site_backends_follow(a->parts.site_backends);
     follow_credentials(a);
@@ -275,14 +273,12 @@ void agent_apply_containers(struct agent *a)
         agent_refresh_capture(a);
 }
 
-/* An application on loopback is looked for only under rules that keep it private. */
-static void follow_loopback_level(struct agent *a, const struct catalog *c)
+/* An application on loopback is looked for only once there are rules, which keep it private. */
+static void enable_loopback_apps(struct agent *a)
 {
-    const bool is_enabled = c->behaviours.private_loopback && a->state.capture && !a->standalone;
-
-    if (is_enabled == a->loopback_apps.is_enabled)
+    if (a->loopback_apps.is_enabled || !a->state.capture || a->standalone)
         return;
-    a->loopback_apps.is_enabled = is_enabled;
+    a->loopback_apps.is_enabled = true;
     if (agent_find_applications(a))
         agent_rebuild_self(a);
 }
@@ -292,7 +288,7 @@ static void subscribe_to_entries(struct agent_state *a)
 {
     const struct catalog *c = &a->catalog;
 
-    if (!a->capture || !c->behaviours.entries_at_any_address)
+    if (!a->capture)
         return;
     for (size_t i = 0; i < c->service_count; i++) {
         const struct service *s = c->services[i];
@@ -308,12 +304,10 @@ int agent_commit_catalog(struct agent *a, struct catalog *c, struct findings *f)
     const size_t problem_count = a->parts.warnings.problems.count;
     struct snapshot *s;
 
-    follow_loopback_level(a, c);
+    enable_loopback_apps(a);
     s = build(a, c, f);
-    if (!s) {
-        follow_loopback_level(a, &a->state.catalog);
+    if (!s)
         return -1;
-    }
     mem_free(a->state.epoch);
     a->state.epoch = str_dup(c->epoch);
     a->state.revision = c->revision;

@@ -153,6 +153,7 @@ void agent_build_self(struct agent *a, const struct local_set *local, struct are
     a->state.self.listeners = local->listeners;
     a->state.self.listener_count = local->listener_count;
     a->state.self.is_uncaptured = !a->state.settings.capture;
+    a->state.self.is_standalone = a->state.settings.standalone_dir != NULL;
     a->state.self.takes_all =
         a->state.settings.capture && a->state.settings.outbound_capture == OUTBOUND_CAPTURE_ALL;
     excluded_ports(a, &a->state.self, arena);

@@ -71,6 +71,7 @@ struct load {
     struct arena text; /* what is read, with all its nodes */
     struct arena kept; /* the documents alone */
     struct findings findings;
+    struct read_budget budget; /* for all files */
     struct object_list objects;
     struct file_certs certs;
     struct local_set local;
@@ -96,8 +97,8 @@ static void read_document(struct load *l, const char *name)
     buf_init(&text, LIMIT_APPLY_BYTES);
     if (file_read_within(path.p, &text, &err))
         problem(l, path.p, err.text);
-    else if (documents_parse(arena_str(&l->text, buf_str(&text)), path, SYNTAX_AUTO, &l->text, &l->objects,
-                             &l->findings))
+    else if (documents_read(arena_str(&l->text, buf_str(&text)), path, &(struct documents_how){.budget = &l->budget},
+                            &l->text, &l->objects, &l->findings))
         log_debug("%s has errors", path.p);
     buf_done(&text);
 }
@@ -117,7 +118,7 @@ static void read_documents(struct load *l)
     if (!file_is_absent(ignore_path) && file_read_within(ignore_path, &ignore, &err))
         problem(l, ignore_path, err.text);
     encoding_convert(&ignore);
-    for (size_t i = 0; i < n; i++) {
+    for (size_t i = 0; i < n && !read_budget_is_spent(&l->budget); i++) {
         if (strcmp(names[i], "agent.ini") != 0 && /* its settings */
             ignore_match(buf_str(&ignore), str_from(names[i]), false) != IGNORE_EXCLUDED)
             read_document(l, names[i]);
@@ -268,7 +269,6 @@ static void build_catalog(struct load *l)
                                      .trust_domain = str_from(a->state.member.trust_domain),
                                      .domain = str_from(a->state.member.domain),
                                      .root_namespace = str_from(a->state.member.root_namespace),
-                                     .behaviours = compatibility_behaviours(&a->state.settings.compatibility),
                                      .vip = vip_of,
                                      .vip_arg = l};
     struct viewer viewer;

@@ -11,7 +11,6 @@
 #include "cmd/cli/remote.h"
 #include "cmd/cli/screen.h"
 #include "mesh/base/limits.h"
-#include "mesh/base/old_messages.h"
 #include "mesh/format/findings.h"
 #include "mesh/format/json.h"
 #include "mesh/os/file.h"
@@ -256,8 +255,6 @@ enum err_cause call_cause(const struct call *c)
 {
     struct str code = node_text(c->root, "code");
 
-    if (code.n == 0)
-        code = old_message_code(OLD_REFUSAL, node_text(c->root, "detail"));
     return err_cause_named(code.p, code.n);
 }
 

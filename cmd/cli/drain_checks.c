@@ -1,11 +1,9 @@
 #include "cmd/cli/drain_checks.h"
 
 #include <stdio.h>
-#include <unistd.h>
 
 #include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
-#include "cmd/cli/terminal.h"
 #include "mesh/base/duration.h"
 
 #define DAY_MS 86400000
@@ -15,18 +13,12 @@ bool drain_check_last_flags(const struct args *a)
     return !(args_has(a, "keep-last") && args_refuse(a, "force", "with --keep-last"));
 }
 
-int drain_confirm_last(const struct args *a, bool needs_force)
+int drain_check_last(const struct args *a)
 {
-    const bool keeps = args_has(a, "keep-last");
-    const bool can_ask = !output_is_json(a) && isatty(STDIN_FILENO);
-
-    if (!keeps && (!needs_force || args_has(a, "force") ||
-                   (can_ask && terminal_confirm("Drain the last instance?"))))
+    if (!args_has(a, "keep-last"))
         return EXIT_DONE;
-    fprintf(stderr,
-            "weft: nothing was drained; %s the last instance, and weft deploy restarts it without "
-            "failing a call\n",
-            keeps ? "--keep-last keeps" : "--force drains");
+    fprintf(stderr, "weft: nothing was drained; --keep-last keeps the last instance, and weft "
+                    "deploy restarts it without failing a call\n");
     return EXIT_CONFLICT;
 }
 

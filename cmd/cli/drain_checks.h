@@ -7,7 +7,7 @@
 /* clang-format off */
 #define DRAIN_LAST_FLAGS \
     {"keep-last", 0, FLAG_SWITCH, NULL, "Fail instead of draining the last instance of a service."}, \
-    {"force", 0, FLAG_SWITCH, NULL, "Drain a last instance at compatibility level 0.6 too."}
+    {"force", 0, FLAG_SWITCH, NULL, "Do not wait to learn of other drains that begin now."}
 #define UNDRAIN_FLAGS \
     {"timeout", 't', FLAG_TEXT, "DURATION", "How long to wait for health (default 2m)."}, \
     {"no-wait", 0, FLAG_SWITCH, NULL, "Return at once."}
@@ -16,7 +16,7 @@
 /* Returns false after printing an error if DRAIN_LAST_FLAGS contradict each other. */
 bool drain_check_last_flags(const struct args *a);
 /* The drain would take the last instance of a service. Returns EXIT_DONE if it may. */
-int drain_confirm_last(const struct args *a, bool needs_force);
+int drain_check_last(const struct args *a);
 
 /* Read a duration of up to a day. These two return false after printing an error. */
 bool drain_read_duration(const struct args *a, const char *flag, const char *otherwise,

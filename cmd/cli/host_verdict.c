@@ -61,7 +61,7 @@ static struct str condition_of(unsigned reasons)
     return reasons ? STR("problem") : STR("ok");
 }
 
-struct host_verdict host_verdict_judge(const struct node *host, int64_t now_ms)
+static struct host_verdict judge(const struct node *host, int64_t now_ms)
 {
     const struct str state = node_text(host, "state");
     unsigned reasons;
@@ -76,15 +76,12 @@ struct host_verdict host_verdict_judge(const struct node *host, int64_t now_ms)
     return (struct host_verdict){condition_of(reasons), reasons == 0, reasons};
 }
 
-struct host_verdict host_verdict_of(const struct node *host, int64_t now_ms)
+struct host_verdict host_verdict_of(const struct node *host)
 {
-    const struct node *sent = node_get(host, STR("verdict")),
-                      *names = node_get(sent, STR("reasons"));
+    const struct node *sent = node_get(host, STR("verdict"));
     unsigned reasons = 0;
 
-    if (!names)
-        return host_verdict_judge(host, now_ms);
-    for (const struct node *n = names->first; n; n = n->next) {
+    for (const struct node *n = node_first(sent, "reasons"); n; n = n->next) {
         for (size_t i = 0; i < HOST_REASONS; i++)
             reasons |= str_eq(n->text, str_from(reason_names[i])) ? BIT(i) : 0;
     }
@@ -107,23 +104,9 @@ static struct node *encode(const struct host_verdict *v, struct arena *a)
 
 void host_verdict_add(struct node *host, int64_t now_ms, struct arena *a)
 {
-    const struct host_verdict v = host_verdict_judge(host, now_ms);
+    const struct host_verdict v = judge(host, now_ms);
 
     node_set(host, STR("verdict"), encode(&v, a));
-}
-
-bool host_verdicts_complete(struct node *status, int64_t now_ms, struct arena *a)
-{
-    const struct node *hosts = node_get(status, STR("hosts"));
-    bool has_added = false;
-
-    for (struct node *n = hosts ? hosts->first : NULL; n; n = n->next) {
-        if (n->kind != NODE_MAP || node_get(n, STR("verdict")))
-            continue;
-        host_verdict_add(n, now_ms, a);
-        has_added = true;
-    }
-    return has_added;
 }
 
 bool host_refuses_only_ports(const struct node *host)

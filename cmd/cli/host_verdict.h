@@ -1,8 +1,7 @@
 /* Whether a host is well, and why not.
  *
  * Flow:      the server judges each host from the other members of its object in the API, and adds
- *            the member `verdict`. The command line and the console show it. Servers up to release
- *            0.4.0 send none, so their clients call the same function.
+ *            the member `verdict`. The command line and the console show it.
  * Ownership: a condition is constant, or points into the host's object.
  * Threads:   any; the functions are pure.
  */
@@ -34,13 +33,9 @@ struct host_verdict {
     unsigned reasons; /* BIT(enum host_reason) */
 };
 
-/* Judge a host by its object in the API. */
-struct host_verdict host_verdict_judge(const struct node *host, int64_t now_ms);
-/* Return the verdict that the server has sent with a host, or judge it if there is none. */
-struct host_verdict host_verdict_of(const struct node *host, int64_t now_ms);
+/* Return the verdict that the server has sent with a host. */
+struct host_verdict host_verdict_of(const struct node *host);
 /* Judge a host, and give its object the member "verdict": {"well", "condition", "reasons"}. */
 void host_verdict_add(struct node *host, int64_t now_ms, struct arena *a);
-/* Add the missing verdicts to a response of /v1/status. Returns false if none was missing. */
-bool host_verdicts_complete(struct node *status, int64_t now_ms, struct arena *a);
 /* Is it an Envoy that has all of its revision but the listeners of "takenPorts"? */
 bool host_refuses_only_ports(const struct node *host);

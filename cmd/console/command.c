@@ -102,7 +102,7 @@ static void print_hints(const struct console *c, const struct node *who, bool ha
                 c->at.port, c->at.port);
 }
 
-/* For the audit log. A server before release 0.4.0 does not know the route. */
+/* For the audit log. */
 static void announce(const struct console *c, struct context *context)
 {
     struct call call;

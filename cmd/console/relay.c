@@ -1,10 +1,7 @@
 #include "cmd/console/relay.h"
 
-#include "cmd/cli/host_verdict.h"
 #include "cmd/console/gate.h"
-#include "mesh/base/clock.h"
 #include "mesh/base/mem.h"
-#include "mesh/format/json.h"
 #include "mesh/os/offload.h"
 
 /* The thread uses all but `r`. */
@@ -35,19 +32,6 @@ static int load_context(struct relayed *x)
                    first->name);
 }
 
-/* Add the verdicts of hosts, which the page shows and servers up to release 0.4.0 do not send. */
-static void complete_status(struct call *c)
-{
-    struct buf text;
-
-    if (!host_verdicts_complete(c->root, clock_wall_ms(), &c->arena))
-        return;
-    buf_init(&text, SIZE_MAX);
-    json_write(c->root, 0, &text);
-    buf_done(&c->body);
-    c->body = text;
-}
-
 static void send_call(void *data)
 {
     struct relayed *x = data;
@@ -57,8 +41,6 @@ static void send_call(void *data)
     else if (call_send(&x->call, str_cstr(x->method), x->target, str_cstr(x->accept),
                        str_cstr(x->type), x->body, &x->err))
         x->failure = 502;
-    else if (str_eq(x->target, STR("/v1/status")))
-        complete_status(&x->call);
 }
 
 static void relayed_free(void *data)

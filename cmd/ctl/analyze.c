@@ -62,21 +62,12 @@ static void print_text(const struct node *root)
            errors, plural(errors), warnings, plural(warnings), documents, plural(documents));
 }
 
-static void print_suggestions(const struct node *list)
-{
-    for (const struct node *n = list ? list->first : NULL; n; n = n->next)
-        printf("suggestion: %.*s: %.*s\n", STR_ARG(node_text(n, "detail")),
-               STR_ARG(node_text(n, "hint")));
-}
-
 static int report(const struct call *c, const struct analyze_options *o)
 {
-    if (o->is_json) {
+    if (o->is_json)
         printf("%.*s\n", STR_ARG(buf_str(&c->body)));
-    } else {
-        print_suggestions(node_get(c->root, STR("suggestions")));
+    else
         print_text(c->root);
-    }
     if (node_uint(c->root, "errorCount") > 0)
         return EXIT_REFUSED;
     return o->fails_on_warning && node_uint(c->root, "warningCount") > 0 ? EXIT_FINDINGS

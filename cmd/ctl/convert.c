@@ -35,7 +35,8 @@ struct conversion {
     struct input *inputs, **inputs_end;
     struct envoy_filters filters;
     struct cluster_services cluster;
-    struct documents_how survey, translation;
+    struct read_budget budget;
+    struct documents_how loading, survey, translation;
     struct derivation *derived;
 };
 
@@ -47,7 +48,7 @@ static int survey_file(void *arg, struct str name, struct str text, struct err *
     struct findings ignored;
     int rc;
 
-    rc = documents_load(arena_str(&c->arena, text), arena_str(&c->arena, name), SYNTAX_AUTO, &c->arena,
+    rc = documents_load(arena_str(&c->arena, text), arena_str(&c->arena, name), &c->loading, &c->arena,
                         &in->documents, &c->findings);
     (void)err;
     (void)rc; /* the findings say it, of all files */
@@ -225,8 +226,10 @@ static int survey_inputs(const struct args *a, struct conversion *c, struct err 
 {
     int rc;
 
-    if (!args_has(a, "cluster"))
+    if (!args_has(a, "cluster")) {
+        c->loading.budget = &c->budget;
         return files_each(a, survey_file, c, err);
+    }
     rc = args_has(a, "file") || a->rest_count > 0 ? files_each_within(a, CLUSTER_BYTES, survey_file, c, err)
                                                   : survey_standard_input(c, err);
     if (rc && err->code == ERR_LIMIT)

@@ -75,9 +75,7 @@ static int token_create(const struct args *a)
     json_str_if(&w, "labels", str_from(args_text(a, "label", "")));
     if (args_has(a, "remove-after"))
         json_cstr(&w, "removeAfter", args_text(a, "remove-after", ""));
-    /* Servers of release 0.1.0 refuse this member, so it is sent only if it is wanted. */
-    if (args_has(a, "approval"))
-        json_bool(&w, "approval", true);
+    json_flag(&w, "approval", args_has(a, "approval"));
     json_flag(&w, "server", args_has(a, "server"));
     json_end(&w);
     code =

@@ -343,8 +343,6 @@ static int add_file(void *arg, struct str name, struct str text, struct err *err
     arena_init(&a);
     findings_init(&f, &a);
     rc = encoding_read(text, name, &a, &text, &f) || encoding_check(text, name, &f) ? findings_err(&f, err) : 0;
-    if (rc == 0 && f.first) /* the server gets the converted text, and cannot warn */
-        (void)command_findings(&f, &(struct err){0});
     if (rc == 0) {
         json_object(w, NULL);
         json_str(w, "name", name);

@@ -142,8 +142,7 @@ static void add_certificate(struct arena *a, struct node *document, const struct
     }
 }
 
-/* If the response has only Credentials, add their certificates and return true. A server of an
- * earlier release does not tell them. */
+/* If the response has only Credentials, add their certificates and return true. */
 static bool add_certificates(struct call *c)
 {
     const struct node *items = node_get(c->root, STR("items")), *all = NULL;

@@ -18,15 +18,19 @@ struct lint {
     struct arena arena;
     struct findings findings;
     struct object_list objects;
+    struct read_budget budget;
     struct documents_how how;
 };
 
 static int lint_file(void *arg, struct str name, struct str text, struct err *err)
 {
     struct lint *l = arg;
-    int rc = documents_read(arena_str(&l->arena, text), arena_str(&l->arena, name), &l->how,
-                            &l->arena, &l->objects, &l->findings);
+    int rc;
 
+    if (read_budget_is_spent(&l->budget))
+        return 0;
+    rc = documents_read(arena_str(&l->arena, text), arena_str(&l->arena, name), &l->how, &l->arena,
+                        &l->objects, &l->findings);
     (void)err;
     (void)rc; /* the findings say it, of all files */
     return 0;
@@ -100,6 +104,7 @@ int lint_run(const struct args *a)
         return EXIT_USAGE;
     }
     arena_init(&l.arena);
+    l.how.budget = &l.budget;
     l.how.skip_kinds = str_from(args_text(a, "skip-kinds", ""));
     findings_init(&l.findings, &l.arena);
     if (analyze_read_options(a, "error", &l.arena, &o) == 0) {

@@ -66,7 +66,7 @@ static void print_unknown(const struct node *refused)
     printf("callers are not known for");
     for (const struct node *n = list->first; n; n = n->next)
         printf("%s%.*s", n == list->first ? " " : ", ", STR_ARG(n->text));
-    printf(": no report since the server started (the agent is away, or of an older release)\n");
+    printf(": no report since the server started (the agent is away)\n");
 }
 
 /* Their callers are not refused, but a connection cannot be moved to the agent. */
@@ -122,10 +122,6 @@ static int print_check(const struct node *answer, const struct secure_target *t)
 {
     const struct node *refused = node_get(answer, STR("refused"));
 
-    if (!refused) {
-        printf("this server is of an older release, and does not know who calls\n");
-        return EXIT_FINDINGS;
-    }
     if (node_uint(refused, "ports") == 0 && t->exceptions) {
         printf("nothing would change, and other policies would still allow plaintext\n");
     } else if (node_uint(refused, "ports") == 0) {

@@ -28,7 +28,6 @@
 #include "mesh/base/duration.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
-#include "mesh/base/old_messages.h"
 #include "mesh/base/secret.h"
 #include "mesh/base/text.h"
 #include "mesh/format/encoding.h"
@@ -227,8 +226,6 @@ int join_refused(unsigned status, struct str answer, struct arena *a, struct err
         detail = node_text(root, "detail");
         cause = node_text(root, "code");
     }
-    if (cause.n == 0)
-        cause = old_message_code(OLD_REFUSAL, detail);
     (void)err_set(err, code, "the server refused (%u): %.*s", status,
                   STR_ARG(detail.n ? detail : answer));
     return err_because(err, err_cause_named(cause.p, cause.n));
@@ -254,8 +251,7 @@ static int keep(struct join *j, const struct node *root, struct str servers, str
                              .trust_domain = str_dup(node_text(root, "trustDomain")),
                              .domain = str_dup(node_text(root, "domain")),
                              .root_namespace = str_dup(node_text(root, "rootNamespace")),
-                             .common_services = str_dup(node_text(root, "commonServices")),
-                             .openssl_policy = node_is_true(root, "opensslPolicy")};
+                             .common_services = str_dup(node_text(root, "commonServices"))};
     struct str one;
     char path[4096];
     int rc = -1;

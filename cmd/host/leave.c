@@ -80,24 +80,13 @@ out:
 
 static int call_leave(struct leave *l, const char *path, struct str body, struct err *err)
 {
-    if (member_call(&l->caller, path, body, &l->arena, &l->answer, err) == 0)
-        return 0;
-    if (l->caller.status == 404 || l->caller.status == 405)
-        return err_set(err, ERR_UNSUPPORTED,
-                       "the server is of a release before 0.4.0: run weft host remove %s there",
-                       l->member.name);
-    return -1;
+    return member_call(&l->caller, path, body, &l->arena, &l->answer, err);
 }
 
-/* A server up to 0.7.0 may refuse the body. */
 static int preview(struct leave *l, struct err *err)
 {
-    static const char path[] = "/v1/agent/leave?dryRun";
-
     l->counts = leave_question_counts(l->args, &l->arena);
-    if (call_leave(l, path, leave_question_body(l->counts, &l->arena), err) == 0)
-        return 0;
-    return l->caller.status / 100 == 4 ? call_leave(l, path, STR_NONE, err) : -1;
+    return call_leave(l, "/v1/agent/leave?dryRun", leave_question_body(l->counts, &l->arena), err);
 }
 
 static int check_server(struct leave *l, struct err *err)

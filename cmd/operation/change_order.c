@@ -69,20 +69,9 @@ int order_ask(struct order *o)
                     buf_str(&o->body));
 }
 
-/* A server before 0.3.0 refuses the details, and is then asked without them. */
 int order_ask_dry_run(struct order *o)
 {
-    size_t plain = o->path.n;
-    struct err err;
-
     buf_adds(&o->path, "&diff&hosts=all&calls");
-    buf_clear(&o->call.body);
-    if (call_send(&o->call, o->method, buf_str(&o->path), "application/json", o->type,
-                  buf_str(&o->body), &err))
-        return tell_failure(o->call.args, &err);
-    if (o->call.status != 400)
-        return o->call.status < 300 ? -1 : call_refused(&o->call);
-    buf_truncate(&o->path, plain);
     return order_ask(o);
 }
 

@@ -174,9 +174,6 @@ static int fetch_sites(struct publication *p, const char *more)
         &p->call, "/v1/sites",
         arena_printf(a, "%s%s", publish_parameter(&p->call, "named", buf_str(&names)), more).p);
     buf_done(&names);
-    /* Below its level, only the command replaces a site, for the scripts that rely on that. */
-    if (code < 0 && p->args->delegate)
-        tree_put(p->call.root, STR("keepsSettings"), node_bool(a, true));
     p->facts.sites = code < 0 ? p->call.root : NULL;
     return code;
 }
@@ -242,17 +239,12 @@ static int make_plan(struct publication *p)
     struct site_facts *facts = &p->facts;
     struct err err;
     int code = fetch_sites(p, "&overlapping");
-    const bool keeps = site_keeps_settings(facts);
 
     if (code < 0 && !names_backend(p) && !sets(p, SET_REDIRECT) &&
-        !(keeps && site_listed(facts->sites, "hosts", p->host)))
-        return tell_error(p->args, EXIT_USAGE, NO_BACKEND "%s",
-                          keeps
-                              ? ""
-                              : "\nBelow compatibility_level 0.6 the command replaces a site, and "
-                                "so needs all flags; weft publish HOST shows them.");
+        !site_listed(facts->sites, "hosts", p->host))
+        return tell_error(p->args, EXIT_USAGE, NO_BACKEND);
     if (code < 0)
-        code = fetch_documents(p, site_label(p->host, &p->call.arena), !keeps);
+        code = fetch_documents(p, site_label(p->host, &p->call.arena), false);
     if (code >= 0)
         return code;
     facts->list = fetch_list;
@@ -264,27 +256,6 @@ static int make_plan(struct publication *p)
     return p->list_code;
 }
 
-/* Return the setting of a restriction that this result deletes, though no flag asks for that. */
-static enum site_setting lost_restriction(struct publication *p, const struct node *result)
-{
-    static const enum site_setting policies[SITE_RESTRICTIONS] = {SET_ALLOW, SET_LOGIN,
-                                                                  SET_PASSWORD};
-    enum site_setting id = tree_has(result, "kind", STR("RateLimit")) ? SET_RATE_LIMIT : SET_NONE;
-
-    for (enum site_restriction i = 0; i < SITE_RESTRICTIONS; i++) {
-        if (str_eq(node_text(result, "name"), site_policy_name(&p->call.arena, p->plan.name, i)))
-            id = policies[i];
-    }
-    if (!str_eq(node_text(result, "result"), STR("deleted")))
-        id = SET_NONE;
-    for (const struct node *d = p->plan.present->first; d; d = d->next) {
-        if (str_eq(node_text(result, "kind"), node_text(d, "kind")) &&
-            node_path(node_first(d, "spec.http"), "maxRequestBytes"))
-            id = SET_MAX_BODY;
-    }
-    return p->plan.keeps_edits || sets(p, id) || sets(p, site_settings[id].removal) ? SET_NONE : id;
-}
-
 /* Judge the response to the dry run. The documents for a repository may replace any others. */
 static int review(struct publication *p)
 {
@@ -292,7 +263,7 @@ static int review(struct publication *p)
     struct err err;
 
     if (site_check_rivals(dry_run, &err) ||
-        (p->plan.keeps_edits && !sets(p, SET_FORCE) && site_check_coverage(dry_run, &err)))
+        (!sets(p, SET_FORCE) && site_check_coverage(dry_run, &err)))
         return tell_failure(p->args, &err);
     if (sets(p, SET_FORCE) || publish_wants_yaml(p->args) ||
         site_check_authorship(dry_run, &p->plan, &p->call.arena, &err) == 0)
@@ -307,9 +278,7 @@ static const char *reason_to_keep(const struct publication *p)
 {
     if (sets(p, SET_FORCE))
         return "because of --force";
-    if (p->plan.restricts)
-        return "because it restricts the site";
-    return node_is_true(p->facts.sites, "undoesFailures") ? NULL : "below compatibility_level 0.7";
+    return p->plan.restricts ? "because it restricts the site" : NULL;
 }
 
 /* Find out whether the site works before it is changed. That time is not part of --timeout. A plan
@@ -325,8 +294,7 @@ static void look_before(struct publication *p)
     else if (c->before.state == SITE_UNKNOWN)
         c->before = publish_look(p->args, c, false, &p->arena);
     c->kept = reason_to_keep(p);
-    c->is_watched = c->before.state == SITE_WORKS && !c->kept && !p->plan.needs_ownership &&
-                    node_is_true(p->facts.sites, "watchesChanges");
+    c->is_watched = c->before.state == SITE_WORKS && !c->kept && !p->plan.needs_ownership;
     p->end_ms += screen_now_ms() - start_ms;
 }
 
@@ -353,17 +321,6 @@ static int try_change(struct publication *p)
     code = send_plan(p, p->plan.needs_ownership ? p->plan.present : p->plan.documents,
                      p->change.is_watched ? watch : "");
     return code == -1 && p->plan.needs_ownership ? CHANGED_MEANWHILE : code;
-}
-
-static void warn_of_losses(struct publication *p)
-{
-    for (const struct node *n = node_first(p->call.root, "results"); n; n = n->next) {
-        if (lost_restriction(p, n))
-            tell(
-                p->args, TELL_WARNING,
-                "the site is no longer restricted by %.*s, because the command lacks its flag --%s",
-                STR_ARG(node_text(n, "name")), site_settings[lost_restriction(p, n)].flag);
-    }
 }
 
 /* Would a repetition of the request change nothing? */
@@ -432,7 +389,6 @@ static int change_site(struct publication *p)
     p->front->show_change(&p->call, p->plan.documents);
     if (args_has(p->args, "dry-run"))
         return EXIT_DONE;
-    warn_of_losses(p);
     if (!str_int(node_text(p->call.root, "revision"), 0, INT64_MAX, &p->change.revision))
         return EXIT_UNREACHABLE;
     if (waits(p))

@@ -37,9 +37,6 @@ int publish_fetch(struct call *c, const char *path, const char *filter)
 
     if (publish_get(c, path, filter, &err))
         return tell_failure(c->args, &err);
-    if (c->status == 404)
-        return tell_error(c->args, EXIT_NOT_FOUND,
-                          "the server is of an older release, which knows no sites; upgrade it");
     return c->status == 200 ? -1 : call_refused(c);
 }
 

@@ -11,7 +11,7 @@
 
 /* Return "&NAME=VALUE", or nothing for an empty value. */
 const char *publish_parameter(struct call *c, const char *name, struct str value);
-/* GET the part of a list that these parameters select; from a server of release 0.7, all of it. */
+/* GET the part of a list that these parameters select; all if they are too long or invalid. */
 int publish_get(struct call *c, const char *path, const char *filter, struct err *err) MUST_USE;
 int publish_fetch(struct call *c, const char *path,
                   const char *filter); /* it needs the status 200 */

@@ -83,9 +83,8 @@ static int fetch_site(struct site_wait *w)
     w->site = site_listed(w->call.root, "site", w->change->label);
     if (!w->site)
         return say(w, EXIT_CONFLICT, "it was removed meanwhile; see weft history");
-    if (w->revision == 0) /* a server of release 0.7 has only that of the mesh */
-        w->revision =
-            (int64_t)node_uint(node_path(w->site, "revision") ? w->site : w->call.root, "revision");
+    if (w->revision == 0)
+        w->revision = (int64_t)node_uint(w->site, "revision");
     return NEXT_STEP;
 }
 
@@ -103,24 +102,14 @@ static bool is_within(struct site_wait *w, int64_t patience_ms)
     return !w->is_look && now_ms - w->failing_ms < patience_ms;
 }
 
-/* Servers before release 0.6 report only one. */
-static const struct node *bypass_at(const struct node *site, size_t i)
-{
-    const struct node *all = node_path(site, "bypasses");
-
-    if (all)
-        return node_at(all, i);
-    return i == 0 ? node_path(site, "bypass") : NULL;
-}
-
-/* A program on loopback is open to callers outside the mesh only below compatibility level 0.7, or
- * behind an older agent. There weft publish has always closed it, if nobody has called. */
+/* A program on loopback is open to callers outside the mesh only if a policy selects it. Close it,
+ * if nobody has called. */
 static int close_bypass(struct site_wait *w)
 {
-    const struct node *bypass;
+    const struct node *bypass = w->has_tried_closing ? NULL : node_first(w->site, "bypasses");
     bool has_closed = false;
 
-    for (size_t i = 0; !w->has_tried_closing && (bypass = bypass_at(w->site, i)); i++) {
+    for (; bypass; bypass = bypass->next) {
         if (!node_is_true(bypass, "loopbackOnly") ||
             !secure_if_unused(
                 w->args, node_text(bypass, "namespace"), node_text(bypass, "service"),
@@ -546,9 +535,7 @@ static void report_failure(const struct site_wait *w)
 
 void publish_warn_of_bypass(const struct args *a, const struct node *site)
 {
-    const struct node *bypass;
-
-    for (size_t i = 0; (bypass = bypass_at(site, i)); i++)
+    for (const struct node *bypass = node_first(site, "bypasses"); bypass; bypass = bypass->next)
         tell(a, TELL_WARNING,
              "whoever reaches port %.*s of the host %.*s bypasses the restrictions "
              "of %.*s; close that port to callers outside the mesh with: weft secure %.*s -n %.*s",

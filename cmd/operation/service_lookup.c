@@ -90,11 +90,6 @@ int service_require(struct call *c, struct str name, bool may_guess, const struc
 
     if (code >= 0 || *out)
         return code;
-    if (c->status == 404 && !str_eq(node_text(c->root, "title"), STR("No Such Service"))) {
-        tell(c->args, TELL_ERROR,
-             "the server is of an older release than this command: upgrade it");
-        return EXIT_NOT_FOUND;
-    }
     others = find_namesakes(c, &missing);
     if (others->count == 1 && may_guess && !args_has(c->args, "namespace"))
         code =

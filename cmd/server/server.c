@@ -47,6 +47,7 @@
 #include "mesh/os/notify.h"
 #include "mesh/os/owner.h"
 #include "mesh/os/problems.h"
+#include "mesh/schema/level.h"
 #include "pki/ca.h"
 #include "pki/creds.h"
 #include "proxy/wire/crypto.h"
@@ -466,8 +467,11 @@ static int run_server(const struct args *a)
     if (args_has(a, "debug"))
         log_level = LOG_DEBUG;
     if (server_settings_read(server_config_path(a, &arena), &arena, &s.state.settings, &err) ||
-        tls_start(compatibility_behaviours(&s.state.settings.compatibility).openssl_policy, 12, &err))
+        tls_start(12, &err))
         goto out;
+    if (s.state.settings.ignored)
+        LOG_AT(level_differs(s.state.settings.ignored) ? LOG_WARN : LOG_INFO, "server.ini: %s",
+               str_cstr(level_describe(s.state.settings.ignored, &arena)));
     s.state.config_dir = args_path(a, "config-dir", "WEFT_CONFIG_DIR", SERVER_CONFIG_DIR);
     owner_serve(owner_of_folder(s.state.settings.state_dir));
     if (s.state.settings.name)
@@ -640,7 +644,7 @@ const struct command server_commands[] = {
      list_flags, COUNT(list_flags), 0, 0, server_list},
     {"server remove", "SERVER [flags]", "Remove one of several servers from the mesh.",
      "SERVER is a name or an ID. The server stops if it runs, and its agents go to the others. The command is refused if a host\n"
-     "may know no other server: one that is away, an Envoy, or an agent of an earlier release, that joined before the others did.\n"
+     "may know no other server: one that is away or an Envoy, that joined before the others did.\n"
      "It is also refused if a join token in use names no other server, or if this one has the only copy of the root's key.\n\n"
      "  weft server remove control-3",
      remove_flags, COUNT(remove_flags), 1, 1, server_remove},

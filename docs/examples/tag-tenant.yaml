@@ -7,7 +7,6 @@ spec:
   match: [{mode: SERVER}]
   lua:
     inlineCode: |
-      weft_fail_strategy = "FAIL_CLOSE"
       function envoy_on_request(handle)
         local tenant = handle:headers():get(":path"):match("^/t/(%w+)/")
         if not tenant then

@@ -28,8 +28,8 @@ groups:
             {{- else }}{{ $labels.kind }} {{ $labels.at_zone }}{{ $labels.at_host }} is away or fails its calls{{ end }}
           action: "On the server: weft status names the hosts, and the services that suffer."
       - alert: WeftServiceFails
-        # Without a server: weft_calls_total has the definition of weft status. Istio's metrics stand in for agents of release 0.3.0 and
-        # older, and the destination for callers without an agent. Two minutes of calls without a failure end the alert.
+        # Without a server: weft_calls_total has the definition of weft status. Istio's metrics stand in for Envoys, and the destination
+        # for callers without an agent. Two minutes of calls without a failure end the alert.
         expr: |
           max by (destination_service) (max_over_time(weft_causes{kind=~"failing|instance|path|limit", level="error", critical="true", protocol="http", service!="no service"}[1m]))
           or

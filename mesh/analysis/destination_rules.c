@@ -58,7 +58,8 @@ static bool gives_member(struct world *w, const struct object *o, const struct l
             w, (struct workload_query){.roles = ROLES_ALL, .ns = o->meta.ns, .labels = selector},
             subset);
     for (size_t i = 0; o->meta.kind->id == KIND_SERVICE_ENTRY && i < e->endpoints_count; i++) {
-        if (labels_match(&e->endpoints[i].labels, subset))
+        if (!world_may_search(w, 1 + e->endpoints[i].labels.count * subset->count) ||
+            labels_match(&e->endpoints[i].labels, subset))
             return true;
     }
     return false;
@@ -90,7 +91,7 @@ bool destination_rules_is_empty(struct world *w, const struct object *rule, stru
     return found && is_empty(w, found, s);
 }
 
-/* ---- TLS origination ---- */
+/* ---- mutual TLS ---- */
 
 /* Return the settings for a port, or `otherwise` if the policy has none. */
 static const struct client_tls *tls_at(const struct traffic_policy *p, uint16_t port,
@@ -102,75 +103,6 @@ static const struct client_tls *tls_at(const struct traffic_policy *p, uint16_t 
     }
     return p && p->tls ? p->tls : otherwise;
 }
-
-/* Without subjectAltNames, the certificate must have the host of the HTTP request, unless sni is
- * set. As in Istio, sni is sent but not checked. */
-static bool checks_no_name(const struct client_tls *t, bool is_http)
-{
-    return t && (t->mode == CLIENT_TLS_SIMPLE || t->mode == CLIENT_TLS_MUTUAL) &&
-           !t->insecure_skip_verify && t->subject_alt_names_count == 0 && (t->sni.n || !is_http);
-}
-
-static bool has_alt_names(const struct known_service *s)
-{
-    for (size_t i = 0; i < s->documents.count; i++) {
-        const struct object *o = s->documents.items[i];
-
-        if (o->meta.kind->id == KIND_SERVICE_ENTRY &&
-            ((const struct service_entry *)o->spec)->subject_alt_names_count > 0)
-            return true;
-    }
-    return false;
-}
-
-/* Return settings of the rule or of a subset under which any name is accepted, or NULL. */
-static const struct client_tls *find_unnamed(const struct destination_rule *r,
-                                             const struct service_port *port)
-{
-    const struct client_tls *common = tls_at(r->traffic_policy, port->number, NULL), *t = common;
-    bool is_http = app_protocol_of(port->protocol) == APP_HTTP;
-
-    for (size_t i = 0; i < r->subsets_count && !checks_no_name(t, is_http); i++)
-        t = tls_at(r->subsets[i].traffic_policy, port->number, common);
-    return checks_no_name(t, is_http) ? t : NULL;
-}
-
-static void check_server_name(struct world *w, const struct check *c, const struct object *rule,
-                              const struct known_service *s, const struct node *elsewhere)
-{
-    for (size_t i = 0; i < s->port_count && !has_alt_names(s); i++) {
-        const struct client_tls *t = find_unnamed(rule->spec, &s->ports[i]);
-
-        if (!t)
-            continue;
-        WARN_AS(c, FIND_ANY_SERVER_NAME, elsewhere ? elsewhere : t->node,
-                "TLS to port %u of %.*s %s", s->ports[i].number, STR_ARG(s->fqdn),
-                t->sni.n ? "accepts a certificate for any name, since sni is not checked"
-                         : "may accept a certificate for any name, since the port is not HTTP")
-            ->hint = arena_printf(c->f->arena, "set tls.subjectAltNames in %.*s",
-                                  STR_ARG(object_label(&w->scratch, &rule->meta)));
-        return;
-    }
-}
-
-void destination_rules_check_entry(struct world *w, const struct check *c, const struct object *o)
-{
-    const struct service_entry *e = o->spec;
-
-    for (size_t i = 0; w->touched && i < e->hosts_count; i++) {
-        struct str fqdn = world_fqdn(w, e->hosts[i], o->meta.ns);
-        struct multimap_list rules = multimap_get(&w->index->policies, fqdn);
-
-        for (const struct object *rule; (rule = pop_last(&rules));) {
-            struct known_service s = services_find(w, fqdn, o->meta.ns);
-
-            if (!rule->node) /* a rule of the same change has the warning itself */
-                check_server_name(w, c, rule, &s, check_element(e->node, "hosts", i));
-        }
-    }
-}
-
-/* ---- mutual TLS ---- */
 
 static bool avoids_mesh_tls(const struct client_tls *t)
 {
@@ -278,6 +210,5 @@ void destination_rules_check(struct world *w, const struct check *c, const struc
                     "are refused",
                     STR_ARG(fqdn), STR_ARG(r->subsets[i].name));
     }
-    check_server_name(w, c, o, &s, NULL);
     check_strict(w, c, r, fqdn);
 }

@@ -269,6 +269,13 @@ void gateway_api_check_route(struct world *w, const struct check *c, const struc
         FAIL(c, r->node, FIND_VALUE, "the route cannot be served: %.*s", STR_ARG(s->problem));
         return;
     }
+    if (s->is_left_out) {
+        const char *reason = LEFT_OUT_REASON;
+
+        FAIL(c, r->node, FIND_LIMIT, "the route is not served: %s", reason)->hint =
+            STR("name one listener by sectionName, or use fewer hostnames");
+        return;
+    }
     if (s->full_host.n)
         fail_size(c, s, &w->scratch);
     if (s->rival)

@@ -116,17 +116,26 @@ static struct workload_query query_of(const struct object *o)
                                    .labels = &((const struct gateway *)o->spec)->selector};
 }
 
+static size_t count_hosts(const struct gateway *g)
+{
+    size_t count = 0;
+
+    for (size_t i = 0; i < g->servers_count; i++)
+        count += g->servers[i].hosts_count;
+    return count;
+}
+
 /* A Gateway, with the gateways that it selects. */
 struct subject {
     const struct object *object;
     const struct known_workload **selected;
-    size_t count;
+    size_t count, host_count;
 };
 
 static struct subject subject_of(struct world *w, const struct object *o)
 {
     struct selection s = workloads_select(w, query_of(o)), counting = s;
-    struct subject out = {.object = o};
+    struct subject out = {.object = o, .host_count = count_hosts(o->spec)};
     size_t room = 1;
 
     while (selection_next(&counting))
@@ -172,11 +181,16 @@ static const struct object *find_rival(struct world *w, const struct check *c,
     for (const struct object *o; (o = pop_last(&list));) {
         const struct gateway *g = o->spec;
 
+        if (!world_may_search(w, 1 + s->count))
+            return NULL;
         if (world_is_same(c, o) || !shares_gateway(s, o))
             continue;
         for (size_t i = 0; i < g->servers_count; i++) {
             const struct gateway_server *other = &g->servers[i];
 
+            if (!world_may_search(w,
+                                  other->port.number == own->port.number ? other->hosts_count : 1))
+                return NULL;
             if (other->port.number == own->port.number && str_eq(other->bind, own->bind) &&
                 index_family_of(other) == family && (host.n == 0 || has_host(other, host)))
                 return o;
@@ -218,6 +232,68 @@ void gateways_check_rivals(struct world *w, const struct check *c, const struct 
 
     for (size_t i = 0; i < g->servers_count; i++)
         check_rivals(w, c, &s, &g->servers[i]);
+}
+
+/* ---- the number of ports ---- */
+
+/* Limit (Documents): Ports of all Gateways that select one gateway.
+ * If exceeded: WEFT1002 for a change that adds a port. */
+#define GATEWAY_PORTS_MAX 1024u
+
+static struct str place_of(struct world *w, const struct gateway_server *s)
+{
+    return arena_printf(&w->scratch, "%u %.*s", s->port.number, STR_ARG(s->bind));
+}
+
+static void add_ports(struct world *w, const struct object *o, struct map *ports)
+{
+    const struct gateway *g = o ? o->spec : NULL;
+
+    for (size_t i = 0; g && i < g->servers_count; i++) {
+        const struct gateway_server *s = &g->servers[i];
+
+        map_put(ports,
+                s->bind.n ? place_of(w, s)
+                          : (struct str){(const char *)&s->port.number, sizeof(s->port.number)},
+                w);
+    }
+}
+
+/* Sites use the ports of many others, and are not counted one by one. */
+static bool may_add_port(struct world *w, const struct gateway *g)
+{
+    for (const struct gateway_server *s = g->servers; s < g->servers + g->servers_count; s++) {
+        if (index_servers(w->index, s->port.number, index_family_of(s), STR(""), &w->scratch)
+                .count < 2)
+            return true;
+    }
+    return false;
+}
+
+static void check_port_count(struct world *w, const struct check *c, const struct object *o)
+{
+    struct multimap_list all = world_of_kind(w, KIND_GATEWAY);
+    const struct subject s = subject_of(w, o);
+    struct map ports = {0}, own = {0};
+    size_t before;
+
+    add_ports(w, world_replaced(w, c->m), &own);
+    before = own.count;
+    add_ports(w, o, &own);
+    add_ports(w, o, &ports);
+    if (own.count > before && (own.count > 2 || may_add_port(w, o->spec))) {
+        for (const struct object *other;
+             ports.count <= GATEWAY_PORTS_MAX && (other = pop_last(&all));) {
+            if (shares_gateway(&s, other))
+                add_ports(w, other, &ports);
+        }
+        if (ports.count > GATEWAY_PORTS_MAX)
+            FAIL(c, NULL, FIND_LIMIT, "the Gateways of one gateway may have at most %u ports",
+                 GATEWAY_PORTS_MAX)
+                ->hint = STR("tell the sites apart by their hosts, or use several gateways");
+    }
+    map_done(&ports);
+    map_done(&own);
 }
 
 /* ---- hosts that a site takes from a wider server ---- */
@@ -266,26 +342,26 @@ static const struct object *find_loser(struct world *w, const struct subject *si
         struct str ref, ns;
         const struct object *g;
 
+        if (!world_may_search(w, 1))
+            return NULL;
         if (!match_host_covers(host, name))
             continue;
         ref = model_gateway_ref(&w->scratch, vs->gateways[i / vs->hosts_count], rules->meta.ns);
         g = str_cut(&ref, '/', &ns) ? world_find(w, KIND_GATEWAY, ns, ref) : NULL;
         if (g && !site_is_gateway(g) && shares_gateway(site, g) &&
+            world_may_search(w, count_hosts(g->spec) * site->host_count) &&
             is_wider(site->object->spec, host, g, rules, name))
             return g;
     }
     return NULL;
 }
 
-static bool adds_host(const struct world *w, const struct check *c, struct str host)
+static bool adds_host(struct world *w, const struct check *c, struct str host)
 {
-    for (size_t i = 0; w->touched && i < w->touched->count; i++) {
-        const struct gateway *old = w->replaced[i] ? w->replaced[i]->spec : NULL;
+    const struct object *stored = world_replaced(w, c->m);
+    const struct gateway *old = stored ? stored->spec : NULL;
 
-        if (old && world_is_same(c, w->replaced[i]))
-            return first_server_of(old, host) == old->servers_count;
-    }
-    return w->touched != NULL;
+    return old ? first_server_of(old, host) == old->servers_count : w->touched != NULL;
 }
 
 /* weft publish refuses a conflict, so a host that the site already has is none. Release 0.7 let a
@@ -318,7 +394,7 @@ static void check_taken_hosts(struct world *w, const struct check *c, const stru
         for (size_t k = 0; k < g->servers[i].hosts_count; k++) {
             const struct str host = index_server_host(g->servers[i].hosts[k]);
 
-            if (first_server_of(g, host) == i)
+            if (world_may_search(w, site.host_count) && first_server_of(g, host) == i)
                 check_taken_host(w, c, &site, host);
         }
     }
@@ -337,6 +413,7 @@ void gateways_check(struct world *w, const struct check *c, const struct object 
                             : STR("a gateway is a section [gateway NAME] in a host's "
                                   "services.d, with label.KEY = VALUE for each label");
     }
+    check_port_count(w, c, o);
     gateways_check_rivals(w, c, o);
     if (site_is_gateway(o))
         check_taken_hosts(w, c, o);
@@ -358,8 +435,19 @@ static bool admits(const struct object *gateway, const struct gateway_server *se
     return false;
 }
 
-static bool serves(const struct world *w, const struct object *gateway, struct str ns,
-                   struct str host)
+static bool names_namespaces(const struct gateway *g)
+{
+    for (size_t i = 0; i < g->servers_count; i++) {
+        for (size_t k = 0; k < g->servers[i].hosts_count; k++) {
+            if (str_has(g->servers[i].hosts[k], '/'))
+                return true;
+        }
+    }
+    return false;
+}
+
+/* What is not examined counts as served. */
+static bool serves(struct world *w, const struct object *gateway, struct str ns, struct str host)
 {
     const struct gateway *g = gateway->spec;
     const struct host_grants none = {0};
@@ -368,8 +456,12 @@ static bool serves(const struct world *w, const struct object *gateway, struct s
     for (size_t i = 0; i < g->servers_count && !does; i++) {
         struct host_grants grants = {0};
 
+        if (!world_may_search(w, g->servers[i].hosts_count))
+            return true;
         if (!admits(gateway, &g->servers[i], &none, ns, host))
             continue;
+        if (!world_may_search(w, count_hosts(g)) || !names_namespaces(g))
+            return true;
         for (size_t k = 0; k < g->servers_count && !str_eq(ns, w->root_namespace); k++) {
             if (g->servers[k].port.number == g->servers[i].port.number)
                 host_grants_add(&grants, gateway, &g->servers[k]);

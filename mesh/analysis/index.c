@@ -36,6 +36,14 @@ void validate_index_free(struct validate_index *x)
     mem_free(x);
 }
 
+void index_file(struct multimap *m, struct str key, struct object *o, bool is_added)
+{
+    const struct multimap_list list = multimap_get(m, key);
+
+    if (!is_added || list.count == 0 || list.items[list.count - 1] != o)
+        multimap_set(m, key, o, is_added);
+}
+
 static struct str host_key(const struct validate_index *x, const struct object *o, struct str host,
                            struct arena *a)
 {
@@ -146,11 +154,11 @@ static void set_servers(struct validate_index *x, struct object *o, bool is_adde
         const struct gateway_server *s = &g->servers[i];
         enum server_family family = index_family_of(s);
 
-        multimap_set(&x->servers, server_key(s->port.number, family, STR(""), a), o, is_added);
+        index_file(&x->servers, server_key(s->port.number, family, STR(""), a), o, is_added);
         for (size_t k = 0; k < s->hosts_count; k++)
-            multimap_set(&x->servers,
-                         server_key(s->port.number, family, index_server_host(s->hosts[k]), a), o,
-                         is_added);
+            index_file(&x->servers,
+                       server_key(s->port.number, family, index_server_host(s->hosts[k]), a), o,
+                       is_added);
     }
 }
 
@@ -181,7 +189,7 @@ void validate_index_set(struct validate_index *x, struct object *o, bool is_adde
                      is_added);
     for (size_t i = 0; kind == KIND_SERVICE_ENTRY && i < se->hosts_count; i++) {
         multimap_set(&x->entries, model_service_key(&a, o->meta.ns, se->hosts[i]), o, is_added);
-        multimap_set(&x->documented, host_key(x, o, se->hosts[i], &a), o, is_added);
+        index_file(&x->documented, host_key(x, o, se->hosts[i], &a), o, is_added);
     }
     for (size_t i = 0;
          kind == KIND_VIRTUAL_SERVICE && virtual_service_is_for_mesh(vs) && i < vs->hosts_count;

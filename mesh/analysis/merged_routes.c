@@ -18,12 +18,15 @@ static bool is_catch_all(const struct http_rule_match *m)
 }
 
 /* A restricted site may have its rule only for port 443, since port 80 redirects. */
-static bool hides_match(const struct virtual_service *older, struct http_rule_match m)
+static bool hides_match(struct world *w, const struct virtual_service *older,
+                        struct http_rule_match m)
 {
     m.port = m.port ? m.port : 443;
     for (size_t i = 0; i < older->http_count; i++) {
         const struct http_rule *r = &older->http[i];
 
+        if (!world_may_search(w, 4 * MAX(r->match_count, 1) * (1 + m.headers_count)))
+            return false;
         for (size_t k = 0; !r->delegate && k < MAX(r->match_count, 1); k++) {
             if (http_match_covers(match_at(r, k), &m) &&
                 (is_catch_all(&m) || !is_catch_all(match_at(r, k))))
@@ -33,10 +36,11 @@ static bool hides_match(const struct virtual_service *older, struct http_rule_ma
     return false;
 }
 
-static bool hides_rule(const struct virtual_service *older, const struct http_rule *r)
+static bool hides_rule(struct world *w, const struct virtual_service *older,
+                       const struct http_rule *r)
 {
     for (size_t i = 0; i < MAX(r->match_count, 1); i++) {
-        if (!hides_match(older, *match_at(r, i)))
+        if (!hides_match(w, older, *match_at(r, i)))
             return false;
     }
     return !r->delegate;
@@ -46,6 +50,8 @@ static bool share_gateway(struct world *w, const struct object *x, const struct 
 {
     const struct virtual_service *a = x->spec, *b = y->spec;
 
+    if (!world_may_search(w, 16 * a->gateways_count * b->gateways_count)) /* each makes a name */
+        return false;
     for (size_t i = 0; i < a->gateways_count; i++) {
         const struct str ref = model_gateway_ref(&w->scratch, a->gateways[i], x->meta.ns);
 
@@ -58,14 +64,13 @@ static bool share_gateway(struct world *w, const struct object *x, const struct 
 }
 
 /* Return the document with the creation time that it has after the change. */
-static struct object as_stored(const struct world *w, const struct object *o)
+static struct object as_stored(struct world *w, const struct object *o)
 {
+    const struct object *old = world_replaced(w, &o->meta);
     struct object copy = {.meta = o->meta};
 
-    for (size_t i = 0; w->touched && i < w->touched->count; i++) {
-        if (w->touched->items[i] == o)
-            copy.meta.created_ms = w->replaced[i] ? w->replaced[i]->meta.created_ms : INT64_MAX;
-    }
+    if (world_touched(w, KIND_VIRTUAL_SERVICE, o->meta.ns, o->meta.name) == o)
+        copy.meta.created_ms = old ? old->meta.created_ms : INT64_MAX;
     return copy;
 }
 
@@ -77,7 +82,7 @@ static bool check_pair(struct world *w, const struct check *c, const struct obje
     struct object own, rival;
     size_t i = 0;
 
-    while (i < vs->http_count && !hides_rule(other->spec, &vs->http[i]))
+    while (i < vs->http_count && !hides_rule(w, other->spec, &vs->http[i]))
         i++;
     if (i == vs->http_count || !share_gateway(w, o, other))
         return false;
@@ -102,6 +107,8 @@ void merged_routes_check(struct world *w, const struct check *c, const struct ob
             multimap_get(&w->index->gateway_hosts, world_fqdn(w, vs->hosts[i], o->meta.ns));
 
         for (const struct object *other; (other = pop_last(&list));) {
+            if (!world_may_search(w, vs->http_count))
+                return;
             if (!world_is_same(c, other) && check_pair(w, c, o, other, vs->hosts[i]))
                 return;
         }

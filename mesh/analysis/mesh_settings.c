@@ -35,7 +35,6 @@ static void check_replacement(struct world *w, const struct check *c, const stru
 struct comparison {
     const struct mesh_config *before, *after; /* may be NULL */
     struct str own;
-    bool separates;
     struct str value, domain; /* the first that was found */
     bool is_lost;
 };
@@ -56,7 +55,7 @@ static bool can_match(const struct comparison *x, const struct mesh_config *m, s
     const bool is_named = str_eq(pattern, STR("*")) || trust_domain_matches(pattern, domain);
 
     if (str_eq(domain, x->own) || is_alias(m, domain))
-        return is_named || trust_domain_is_own(m, x->own, x->separates, pattern);
+        return is_named || trust_domain_is_own(m, x->own, pattern);
     return is_named && m && mesh_config_trusts(m, domain);
 }
 
@@ -126,8 +125,7 @@ static void compare_policies(struct world *w, const struct object *stored, struc
     const struct multimap_list policies = world_of_kind(w, KIND_AUTHORIZATION_POLICY);
     const struct comparison x = {.before = stored ? stored->spec : NULL,
                                  .after = now ? now->spec : NULL,
-                                 .own = str_from(w->scope->trust_domain),
-                                 .separates = w->scope->has_separate_cluster_local};
+                                 .own = str_from(w->scope->trust_domain)};
 
     for (size_t i = 0; i < policies.count; i++)
         compare_policy(x, policies.items[i], f);

@@ -32,6 +32,8 @@ struct validate_index {
 /* Servers of different families cannot share a port. */
 enum server_family { SERVER_HTTP, SERVER_TLS, SERVER_TCP, SERVER_FAMILIES };
 
+/* Add a document to a list, or remove it. It is listed once, however often it has the key. */
+void index_file(struct multimap *m, struct str key, struct object *o, bool is_added);
 struct object *index_labelled(const struct validate_index *x, struct str label);
 /* Return the selector for workloads, or NULL if the document has none. */
 const struct label_selector *index_selector_of(const struct object *o);
@@ -75,12 +77,19 @@ struct world {
     bool wants_breaks_only;   /* documents that the change does not touch are being checked */
     struct map lost_hosts;    /* FQDNs that lose a Service or ServiceEntry by the change */
     struct workload_table workloads;
+    struct map places;       /* in `touched`, by kind, namespace and name; filled on first use */
+    struct map former_sites; /* the Gateways in `replaced`, by their sites; likewise */
+    struct map services;     /* what services_find() has returned */
+    size_t steps;            /* see world_may_search() */
     struct arena scratch;
 };
 
 void world_init(struct world *w, const struct validate_index *x,
                 const struct validate_scope *scope);
 void world_done(struct world *w);
+/* Pay for the comparisons of a search whose only result is a warning, and return whether it may be
+ * made. Every such search that compares two lists asks first. */
+bool world_may_search(struct world *w, size_t comparisons);
 struct multimap_list world_of_kind(const struct world *w, enum kind_id kind);
 const struct object *world_find(struct world *w, enum kind_id kind, struct str ns, struct str name);
 struct str world_fqdn(struct world *w, struct str host, struct str ns);
@@ -89,10 +98,14 @@ bool world_is_derived(const struct world *w, const struct object *o);
 /* Is `o` the document under examination? That may be a copy of the one in the index. */
 bool world_is_same(const struct check *c, const struct object *o);
 /* Return the document of that kind and name that the change brings or deletes, or NULL. */
-const struct object *world_touched(const struct world *w, enum kind_id kind, struct str ns,
+const struct object *world_touched(struct world *w, enum kind_id kind, struct str ns,
                                    struct str name);
+/* Return the stored version of a document that the change touches, or NULL. */
+const struct object *world_replaced(struct world *w, const struct object_meta *m);
+/* Return the stored Gateway of a site, if the change touches it; or NULL. */
+const struct object *world_former_site(struct world *w, struct str site);
 /* Is there a change, which does not touch the document of `c`? */
-bool world_is_bystander(const struct world *w, const struct check *c);
+bool world_is_bystander(struct world *w, const struct check *c);
 /* The unchanged document of `c` depends on `target`. The error is reported at the change. */
 void world_fail_in_use(struct world *w, const struct check *c, const struct object *target,
                        struct str detail);
@@ -100,8 +113,27 @@ void world_fail_in_use(struct world *w, const struct check *c, const struct obje
 /* ---- relations.c ---- */
 
 void relations_set(struct validate_index *x, struct object *o, bool is_added, struct arena *a);
-/* Return the policies, limits and extensions that may concern a host of the Gateway. */
-struct object_list related_policies(struct world *w, const struct gateway *g);
+/* Return the policies, limits and extensions that may concern a host of the Gateway. Without
+ * `wants_unnamed`, only those that name hosts. */
+struct object_list related_policies(struct world *w, const struct gateway *g, bool wants_unnamed);
+
+/* ---- repetition.c ---- */
+
+struct repetition {
+    double bytes;
+    const struct object *most; /* of those that the author of the change may read; or NULL */
+    double most_bytes;
+};
+
+struct repetition repetition_of_mesh(struct world *w);
+/* The index has the state after the change, and `before` is the derivation before it. */
+bool repetition_may_grow(struct world *w, const struct object_list *written,
+                         const struct derivation *before);
+bool repetition_is_over(const struct repetition *r);
+/* The error is at the largest document if that has a file, and else at `cause`. That may be NULL
+ * if `most` is not. */
+void repetition_fail(struct world *w, const struct repetition *r, const struct object *cause,
+                     struct findings *f);
 
 /* ---- workloads.c ---- */
 
@@ -143,6 +175,7 @@ bool services_is_registered(const struct world *w, struct str fqdn, struct str n
 bool services_know(struct world *w, struct str fqdn, struct str ns);
 /* Is it certain that nothing defines the name? */
 bool services_lack(struct world *w, struct str fqdn, struct str ns);
+/* The result is shared by all callers, so its lists must not be changed. */
 struct known_service services_find(struct world *w, struct str fqdn, struct str ns);
 /* Does the caller choose the address, as with resolution NONE? */
 bool services_is_unresolved(const struct known_service *s);
@@ -164,8 +197,6 @@ bool destination_rules_is_empty(struct world *w, const struct object *rule, stru
 void destination_rules_check(struct world *w, const struct check *c, const struct object *o);
 /* Check only whether STRICT refuses the calls that the rule makes. */
 void destination_rules_check_strict(struct world *w, const struct check *c, const struct object *o);
-/* Check the stored DestinationRules for the hosts of a ServiceEntry that is being applied. */
-void destination_rules_check_entry(struct world *w, const struct check *c, const struct object *o);
 
 /* ---- effects.c ---- */
 
@@ -179,7 +210,7 @@ void effects_warn(const struct check *c, const struct node *setting, const char 
 
 void policy_effects_check(struct world *w, const struct check *c, const struct object *o);
 void route_effects_check(struct world *w, const struct check *c, const struct object *o);
-/* uncaptured.c: warn of rules and ServiceEntries for calls that no agent sees. */
+/* uncaptured.c: warn of rules for calls that no agent sees. */
 void uncaptured_check(struct world *w, const struct check *c, const struct object *o);
 void routes_check(struct world *w, const struct check *c, const struct object *o);
 void routes_check_references(struct world *w, const struct check *c, const struct object *o);

@@ -8,6 +8,8 @@
 #include "mesh/kinds/site.h"
 #include "mesh/kinds/virtual_service.h"
 
+#define UNNAMED_HOST "any host" /* the key of what also concerns hosts that it does not name */
+
 static struct str key_of(enum relation relation, struct str text, struct arena *a)
 {
     return arena_lower(a, arena_printf(a, "%d %.*s", (int)relation, STR_ARG(text)));
@@ -27,7 +29,7 @@ struct filing {
 static void file(const struct filing *f, enum relation relation, struct str key)
 {
     if (key.n > 0)
-        multimap_set(&f->index->related, key_of(relation, key, f->a), f->object, f->is_added);
+        index_file(&f->index->related, key_of(relation, key, f->a), f->object, f->is_added);
 }
 
 static void file_gateway(const struct filing *f, struct str site)
@@ -120,7 +122,7 @@ static void file_policy(struct filing *f)
     if (p->action != AUTHZ_ALLOW)
         authorization_each_value(p, file_host, f);
     if (!f->names_hosts)
-        file(f, RELATED_HOST, STR("*"));
+        file(f, RELATED_HOST, STR(UNNAMED_HOST));
 }
 
 void relations_set(struct validate_index *x, struct object *o, bool is_added, struct arena *a)
@@ -140,7 +142,7 @@ void relations_set(struct validate_index *x, struct object *o, bool is_added, st
     /* A site's own limit is only for its routes. */
     if (site.n == 0 && (kind == KIND_REQUEST_AUTHENTICATION || kind == KIND_RATE_LIMIT ||
                         kind == KIND_TRAFFIC_EXTENSION || kind == KIND_WASM_PLUGIN))
-        file(&f, RELATED_HOST, STR("*"));
+        file(&f, RELATED_HOST, STR(UNNAMED_HOST));
 }
 
 /* ---- finding documents ---- */
@@ -177,11 +179,13 @@ void related_add_site(struct related *r, const struct validate_index *x, struct 
     related_add(r, x, RELATED_OWNER, arena_printf(r->arena, SITE_OWNER "%.*s", STR_ARG(label)));
 }
 
-struct object_list related_policies(struct world *w, const struct gateway *g)
+struct object_list related_policies(struct world *w, const struct gateway *g, bool wants_unnamed)
 {
     struct related r = {.arena = &w->scratch};
 
     related_add(&r, w->index, RELATED_HOST, STR("*"));
+    if (wants_unnamed)
+        related_add(&r, w->index, RELATED_HOST, STR(UNNAMED_HOST));
     for (size_t i = 0; i < g->servers_count; i++) {
         for (size_t k = 0; k < g->servers[i].hosts_count; k++)
             related_add(&r, w->index, RELATED_HOST, site_bare_host(g->servers[i].hosts[k]));

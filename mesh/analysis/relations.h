@@ -19,7 +19,7 @@ enum relation {
     RELATED_CREDENTIAL,  /* Gateways and AuthorizationPolicies, by the names of their Credentials */
     RELATED_GATEWAY,     /* VirtualServices, by NAMESPACE/NAME of their Gateways */
     RELATED_DESTINATION, /* VirtualServices, by the FQDNs of their destinations */
-    RELATED_HOST, /* policies, by the hosts that they name; at "*" if they may concern others */
+    RELATED_HOST,        /* policies, by the hosts that they name; wildcards are at "*" */
 };
 
 /* It starts as all zero, except for the arena. */

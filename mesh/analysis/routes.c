@@ -8,6 +8,7 @@
 #include "mesh/kinds/virtual_service.h"
 
 #define PORTS_LISTED_MAX 8u
+#define SUBSETS_LISTED   16u
 
 static enum severity missing_severity(const struct world *w)
 {
@@ -72,13 +73,14 @@ static struct str subsets_of(const struct world *w, struct str fqdn, struct aren
     struct multimap_list list = multimap_get(&w->index->policies, fqdn);
     struct str out = STR_NONE;
     const struct object *o;
+    size_t count = 0;
 
-    while ((o = pop_last(&list))) {
+    while (count <= SUBSETS_LISTED && (o = pop_last(&list))) {
         const struct destination_rule *r = o->spec;
 
-        for (size_t i = 0; i < r->subsets_count; i++)
+        for (size_t i = 0; i < r->subsets_count && count <= SUBSETS_LISTED; i++, count++)
             out = arena_printf(a, "%.*s%s%.*s", STR_ARG(out), out.n ? ", " : "",
-                               STR_ARG(r->subsets[i].name));
+                               STR_ARG(count < SUBSETS_LISTED ? r->subsets[i].name : STR("...")));
     }
     return out;
 }
@@ -165,10 +167,21 @@ static bool is_hidden(const struct known_service *s, struct str ns)
 }
 
 /* Public rules are meant for their own namespace at least; others for each that they name. */
-static void check_exported(const struct check *c, const struct virtual_service *vs,
+static void check_exported(struct world *w, const struct check *c, const struct virtual_service *vs,
                            const struct destination *d, const struct known_service *s)
 {
-    for (size_t i = 0; virtual_service_is_for_mesh(vs) && i < MAX(vs->export_to_count, 1); i++) {
+    size_t exports = 1;
+
+    for (size_t i = 0; i < s->documents.count; i++) {
+        const struct object *o = s->documents.items[i];
+
+        exports += o->meta.kind->id == KIND_SERVICE_ENTRY
+                       ? ((const struct service_entry *)o->spec)->export_to_count
+                       : labels_get(&o->meta.annotations, STR(EXPORT_TO_ANNOTATION)).n / 2;
+    }
+    if (!virtual_service_is_for_mesh(vs) || !world_may_search(w, exports * vs->export_to_count))
+        return;
+    for (size_t i = 0; i < MAX(vs->export_to_count, 1); i++) {
         struct str ns = vs->export_to_count ? vs->export_to[i] : STR(".");
 
         if (str_eq(ns, STR(".")) || str_eq(ns, STR("*")))
@@ -225,7 +238,8 @@ static bool sends_to_subset(struct world *w, const struct object *o, struct str 
 {
     const struct virtual_service *vs = o->spec;
 
-    for (size_t i = 0; i < vs->http_count; i++) {
+    for (size_t i = 0; i < vs->http_count && world_may_search(w, 1 + vs->http[i].route_count);
+         i++) {
         for (size_t k = 0; k < vs->http[i].route_count; k++) {
             const struct destination *d = &vs->http[i].route[k].destination;
 
@@ -290,7 +304,7 @@ void routes_check_destination(struct world *w, const struct check *c,
         return;
     }
     check_port(w, c, vs, d, &s);
-    check_exported(c, vs, d, &s);
+    check_exported(w, c, vs, d, &s);
     /* A rule of the same change, or of a whole set, has the warning itself. */
     if (rule && w->touched && !rule->node && destination_rules_is_empty(w, rule, d->subset, &s))
         WARN_AS(c, FIND_EMPTY_SUBSET, check_member(d->node, "subset"),
@@ -359,13 +373,13 @@ static void check_delegates(struct world *w, const struct check *c,
 /* ---- VirtualServices of one host ---- */
 
 /* Is there a namespace that sees both? */
-static bool are_seen_together(const struct object *x, const struct object *y)
+static bool are_seen_together(struct world *w, const struct object *x, const struct object *y)
 {
     const struct virtual_service *a = x->spec, *b = y->spec;
 
     if (a->export_to_count == 0 || str_eq(a->export_to[0], STR("*")))
         return true;
-    for (size_t i = 0; i < a->export_to_count; i++) {
+    for (size_t i = 0; i < a->export_to_count && world_may_search(w, 1 + b->export_to_count); i++) {
         if (is_seen_from(b, y->meta.ns,
                          str_eq(a->export_to[i], STR(".")) ? x->meta.ns : a->export_to[i]))
             return true;
@@ -377,7 +391,9 @@ static bool are_seen_together(const struct object *x, const struct object *y)
 static void check_short_hosts(struct world *w, const struct check *c,
                               const struct virtual_service *vs)
 {
-    for (size_t i = 0; virtual_service_is_for_mesh(vs) && i < vs->hosts_count; i++) {
+    const bool in_mesh = virtual_service_is_for_mesh(vs);
+
+    for (size_t i = 0; in_mesh && i < vs->hosts_count; i++) {
         struct str host = vs->hosts[i],
                    fqdn = model_fqdn(&w->scratch, host, c->m->ns, w->index->domain);
 
@@ -397,7 +413,7 @@ const struct object *routes_find_twin(struct world *w, const struct object *o, s
     const struct check self = {.m = &o->meta};
     const struct object *twin = pop_last(&list);
 
-    while (twin && (world_is_same(&self, twin) || !are_seen_together(o, twin) ||
+    while (twin && (world_is_same(&self, twin) || !are_seen_together(w, o, twin) ||
                     (world_is_derived(w, o) && world_is_derived(w, twin))))
         twin = pop_last(&list);
     return twin;
@@ -406,8 +422,9 @@ const struct object *routes_find_twin(struct world *w, const struct object *o, s
 static void check_twin_hosts(struct world *w, const struct check *c, const struct object *o)
 {
     const struct virtual_service *vs = o->spec;
+    const bool in_mesh = virtual_service_is_for_mesh(vs);
 
-    for (size_t i = 0; virtual_service_is_for_mesh(vs) && i < vs->hosts_count; i++) {
+    for (size_t i = 0; in_mesh && i < vs->hosts_count; i++) {
         struct str fqdn = model_fqdn(&w->scratch, vs->hosts[i], o->meta.ns, w->index->domain);
         const struct object *twin = routes_find_twin(w, o, fqdn);
 

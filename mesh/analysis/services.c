@@ -55,20 +55,18 @@ bool services_lack(struct world *w, struct str fqdn, struct str ns)
     return !services_know(w, fqdn, ns);
 }
 
-static void add_port(struct known_service *s, const struct service_port *p)
+static void add_port(struct known_service *s, struct map *seen, const struct service_port *p)
 {
-    for (size_t i = 0; i < s->port_count; i++) {
-        if (s->ports[i].number == p->number)
-            return;
-    }
-    s->ports[s->port_count++] = *p;
+    if (!map_put(seen, (struct str){(const char *)&p->number, sizeof(p->number)}, s))
+        s->ports[s->port_count++] = *p;
 }
 
-struct known_service services_find(struct world *w, struct str fqdn, struct str ns)
+static struct known_service collect(struct world *w, struct str fqdn, struct str ns)
 {
     struct known_service s = {.fqdn = fqdn, .is_registered = services_is_registered(w, fqdn, ns)};
     struct service_port *own = NULL, p;
     size_t own_count = 0, room = 1;
+    struct map seen = {0};
 
     s.documents = documents_of(w, fqdn);
     if (s.is_registered && !w->scope->service_ports)
@@ -81,12 +79,26 @@ struct known_service services_find(struct world *w, struct str fqdn, struct str 
     }
     s.ports = ARENA_ARRAY(&w->scratch, room + own_count, struct service_port);
     for (size_t i = 0; i < own_count; i++)
-        add_port(&s, &own[i]);
+        add_port(&s, &seen, &own[i]);
     for (size_t i = 0; i < s.documents.count; i++) {
         for (size_t k = 0; catalog_offered_port(s.documents.items[i], k, &p); k++)
-            add_port(&s, &p);
+            add_port(&s, &seen, &p);
     }
+    map_done(&seen);
     return s;
+}
+
+struct known_service services_find(struct world *w, struct str fqdn, struct str ns)
+{
+    const struct str key = model_service_key(&w->scratch, ns, fqdn);
+    struct known_service *s = map_get(&w->services, key);
+
+    if (!s) {
+        s = ARENA_NEW(&w->scratch, struct known_service);
+        *s = collect(w, fqdn, ns);
+        map_put(&w->services, key, s);
+    }
+    return *s;
 }
 
 static const struct service_entry *entry_of(const struct object *o)
@@ -215,6 +227,8 @@ static void check_protocols(struct world *w, const struct check *c, const struct
             multimap_get(&w->index->entries, model_service_key(&w->scratch, c->m->ns, host));
         const struct object *other = pop_last(&list);
 
+        if (!world_may_search(w, (list.count + 1) * e->ports_count))
+            return;
         while (other && !has_other_protocol(other->spec, &e->ports[i]))
             other = pop_last(&list);
         if (other)

@@ -6,6 +6,7 @@
  * follow its Gateway (sites.c). */
 #include "mesh/analysis/parts.h"
 #include "mesh/catalog/catalog.h"
+#include "mesh/document/encode.h"
 #include "mesh/expr/url.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/site.h"
@@ -185,7 +186,7 @@ static bool is_sites_own(const struct site_change *x, const struct object *polic
 static bool is_candidate(const struct site_change *x, const struct object *o)
 {
     const struct authorization_policy *p = o->spec;
-    const struct world *w = x->w;
+    struct world *w = x->w;
 
     if (world_touched(w, o->meta.kind->id, o->meta.ns, o->meta.name) ||
         !(str_eq(o->meta.ns, w->root_namespace) || !w->scope ||
@@ -233,16 +234,14 @@ static void compare_coverage(const struct site_change *x, const struct object *p
             ->hint = STR("apply a copy that selects that gateway");
 }
 
-/* A site that moves to another namespace gets a new Gateway. */
-static const struct object *find_former(const struct world *w, struct str site)
+/* Can the change have added a gateway, a port or a host? */
+static bool is_edited(const struct site_change *x)
 {
-    for (size_t i = 0; w->touched && i < w->touched->count; i++) {
-        const struct object *o = w->replaced[i];
+    struct arena *a = &x->w->scratch;
 
-        if (o && site_is_gateway(o) && str_eq(labels_get(&o->meta.labels, STR(SITE_LABEL)), site))
-            return o;
-    }
-    return NULL;
+    return !str_eq(x->before->meta.ns, x->after->meta.ns) ||
+           gateway_is_scoped(x->before) != gateway_is_scoped(x->after) ||
+           !node_eq(encode_spec(x->before, a), encode_spec(x->after, a));
 }
 
 void site_coverage_check(struct world *w, const struct check *c, const struct object *o)
@@ -251,14 +250,15 @@ void site_coverage_check(struct world *w, const struct check *c, const struct ob
     struct object_list policies;
     const struct object *mesh;
 
-    x.before = x.site.n ? find_former(w, x.site) : NULL;
-    if (!x.before)
+    /* A site that moves to another namespace gets a new Gateway. */
+    x.before = x.site.n ? world_former_site(w, x.site) : NULL;
+    if (!x.before || !is_edited(&x))
         return;
     x.was = x.before->spec;
     x.is = o->spec;
     mesh = world_find(w, KIND_MESH_CONFIG, w->root_namespace, STR(MESH_CONFIG_NAME));
     x.trusts_proxies = mesh_config_trusts_proxies(mesh ? mesh->spec : NULL);
-    policies = related_policies(w, x.was);
+    policies = related_policies(w, x.was, true);
     for (size_t i = 0; i < policies.count; i++) {
         if (is_candidate(&x, policies.items[i]))
             compare_coverage(&x, policies.items[i]);

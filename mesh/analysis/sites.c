@@ -63,37 +63,6 @@ static const void *spec_of(const struct search *x, enum kind_id kind)
 
 /* ---- policies ---- */
 
-static bool routes_port(const struct virtual_service *vs, uint32_t port)
-{
-    for (size_t i = 0; vs && i < vs->http_count; i++) {
-        const struct http_rule *r = &vs->http[i];
-
-        for (size_t k = 0; k < MAX(r->match_count, 1); k++) {
-            if (r->match_count == 0 || r->match[k].port == 0 || r->match[k].port == port)
-                return true;
-        }
-    }
-    return false;
-}
-
-static void find_missed_hosts(struct search *x, const char *flag, const struct object *policy)
-{
-    const struct gateway *g = x->gateway->spec;
-
-    for (const struct gateway_server *s = g->servers; s < g->servers + g->servers_count; s++) {
-        const struct str host = site_missed_host(policy->spec, s);
-
-        if (host.n && site_server_routes(s, mesh_config_trusts_proxies(mesh_config_of(x->w))) &&
-            routes_port(spec_of(x, KIND_VIRTUAL_SERVICE), s->port.number))
-            add_gap(x, GAP_OPEN, flag,
-                    arena_printf(x->a,
-                                 "does not cover %.*s at port %u; add that to %.*s, or raise "
-                                 "compatibility_level to 0.6",
-                                 STR_ARG(host), s->port.number,
-                                 STR_ARG(object_label(x->a, &policy->meta))));
-    }
-}
-
 static void find_other_gateways(struct search *x, const char *flag)
 {
     const struct virtual_service *vs = spec_of(x, KIND_VIRTUAL_SERVICE);
@@ -172,8 +141,6 @@ static void search_policy(struct search *x, enum site_restriction which,
         add_gap(x, GAP_OPEN, flag,
                 arena_printf(x->a, "is not enforced, because %.*s %s; correct it with weft edit",
                              STR_ARG(object_label(x->a, &policy->meta)), flaw));
-    else if (!x->w->scope || !x->w->scope->has_site_wide_restrictions)
-        find_missed_hosts(x, flag, policy);
     find_other_gateways(x, flag);
     if (p->rules_count > 0 && p->rules[0].to_count > 0)
         find_exceptions(x, flag, policy, &p->rules[0].to[0].operation);
@@ -230,7 +197,7 @@ static bool is_for_other_gateways(struct search *x, const struct object *policy)
 static void search_other_policies(struct search *x)
 {
     const struct gateway_server *s = ((const struct gateway *)x->gateway->spec)->servers;
-    const struct object_list all = related_policies(x->w, x->gateway->spec);
+    const struct object_list all = related_policies(x->w, x->gateway->spec, false);
 
     for (size_t i = all.count; i > 0; i--) {
         const struct object *o = all.items[i - 1];
@@ -342,7 +309,7 @@ static bool check_touched_policies(struct world *w, const struct check *c)
     return is_touched;
 }
 
-static bool touches_routes(const struct world *w, const struct object_meta *m)
+static bool touches_routes(struct world *w, const struct object_meta *m)
 {
     return world_touched(w, KIND_VIRTUAL_SERVICE, m->ns, m->name) ||
            world_touched(w, KIND_RATE_LIMIT, m->ns, m->name) ||

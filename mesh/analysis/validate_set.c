@@ -73,8 +73,7 @@ static check_fn *const checks[KIND_COUNT][CHECKS_MAX] = {
     [KIND_TCP_ROUTE] = {gateway_api_check_route},
     [KIND_DESTINATION_RULE] = {destination_rules_check, selectors_check, policy_effects_check,
                                uncaptured_check},
-    [KIND_SERVICE_ENTRY] = {services_check_entry, selectors_check, destination_rules_check_entry,
-                            uncaptured_check},
+    [KIND_SERVICE_ENTRY] = {services_check_entry, selectors_check},
     [KIND_WORKLOAD_ENTRY] = {services_check_workload},
     [KIND_SERVICE] = {selectors_check},
     [KIND_SIDECAR] = {selectors_check},
@@ -114,6 +113,20 @@ void validate_stored(const struct validate_index *index, const struct object_lis
     world_done(&w);
 }
 
+bool validate_repetition(const struct validate_index *index, const struct validate_scope *scope,
+                         struct findings *f)
+{
+    struct repetition sum;
+    struct world w;
+
+    world_init(&w, index, scope);
+    sum = repetition_of_mesh(&w);
+    if (f && sum.most && repetition_is_over(&sum))
+        repetition_fail(&w, &sum, NULL, f);
+    world_done(&w);
+    return !repetition_is_over(&sum);
+}
+
 void validate_set(const struct object_list *all, const struct validate_scope *scope,
                   struct findings *f)
 {
@@ -124,7 +137,8 @@ void validate_set(const struct object_list *all, const struct validate_scope *sc
     for (size_t i = 0; i < all->count; i++)
         validate_index_set(index, all->items[i], true);
     validate_index_set_derivation(index, derived);
-    validate_stored(index, all, scope, f);
+    if (validate_repetition(index, scope, f))
+        validate_stored(index, all, scope, f);
     validate_index_free(index);
     derivation_free(derived);
 }
@@ -292,49 +306,82 @@ static struct derivation *derive_after(const struct validate_index *index,
     return NULL;
 }
 
+/* A change, which can be put into the index and taken out again. */
+struct trial {
+    struct validate_index *index;
+    const struct object_list *touched;
+    size_t written_count;
+    struct object **replaced;
+    const struct derivation *before, *after; /* NULL after: the same */
+};
+
+static void trial_set(const struct trial *t, bool is_made)
+{
+    if (t->after && !is_made)
+        validate_index_set_derivation(t->index, t->before);
+    for (size_t i = 0; i < t->touched->count; i++) {
+        if (t->replaced[i])
+            validate_index_set(t->index, t->replaced[i], !is_made);
+        if (i < t->written_count)
+            validate_index_set(t->index, t->touched->items[i], is_made);
+    }
+    if (t->after && is_made)
+        validate_index_set_derivation(t->index, t->after);
+}
+
+/* A mesh that an earlier release has taken over the limit accepts what does not add to that. */
+static void check_repetition(struct world *w, const struct trial *t, struct findings *f)
+{
+    const struct object_list written = {t->touched->items, t->written_count, 0};
+    struct repetition before, after;
+    struct world earlier;
+
+    if (!repetition_may_grow(w, &written, t->before))
+        return;
+    after = repetition_of_mesh(w);
+    if (!repetition_is_over(&after))
+        return;
+    trial_set(t, false);
+    world_init(&earlier, t->index, w->scope);
+    before = repetition_of_mesh(&earlier);
+    world_done(&earlier);
+    trial_set(t, true);
+    if (after.bytes > before.bytes + 1) /* the order of a sum changes its rounding */
+        repetition_fail(w, &after, t->touched->items[0], f);
+}
+
 void validate_change(struct validate_index *index, const struct object_list *touched,
                      size_t deletion_count, const struct validate_scope *scope, struct findings *f)
 {
     const struct object_list written = {touched->items, touched->count - deletion_count, 0};
-    const struct derivation *before = index->derivation;
     struct derivation *after = derive_after(index, touched, deletion_count);
+    struct trial t = {index, touched, written.count, NULL, index->derivation, after};
     struct finding *last = f->last;
-    struct object **replaced;
     size_t errors = f->errors;
     struct world w;
 
     world_init(&w, index, scope);
     w.touched = touched;
-    w.replaced = replaced = ARENA_ARRAY(&w.scratch, touched->count + 1, struct object *);
+    w.replaced = t.replaced = ARENA_ARRAY(&w.scratch, touched->count + 1, struct object *);
     for (size_t i = 0; i < touched->count; i++) {
-        replaced[i] = validate_index_find(index, &touched->items[i]->meta);
-        if (replaced[i] && world_is_derived(&w, replaced[i]))
-            replaced[i] = NULL;
-        if (replaced[i])
-            validate_index_set(index, replaced[i], false);
-        if (i < written.count)
-            validate_index_set(index, touched->items[i], true);
+        t.replaced[i] = validate_index_find(index, &touched->items[i]->meta);
+        if (t.replaced[i] && world_is_derived(&w, t.replaced[i]))
+            t.replaced[i] = NULL;
     }
-    if (after)
-        validate_index_set_derivation(index, after);
-    check_all(&w, &written, f);
+    trial_set(&t, true);
+    check_repetition(&w, &t, f);
+    if (f->errors == errors)
+        check_all(&w, &written, f);
     for (size_t i = 0; i < touched->count; i++) {
-        if (replaced[i])
-            note_lost_hosts(&w, replaced[i]);
+        if (t.replaced[i])
+            note_lost_hosts(&w, t.replaced[i]);
     }
     if (f->errors == errors)
         check_dependents(&w, f);
     if (after && f->errors == errors)
-        gateway_api_check_change(&w, before, f);
+        gateway_api_check_change(&w, t.before, f);
     gateway_api_reword(&w, f, last);
-    if (after)
-        validate_index_set_derivation(index, before);
+    trial_set(&t, false);
     derivation_free(after);
-    for (size_t i = 0; i < touched->count; i++) {
-        if (i < written.count)
-            validate_index_set(index, touched->items[i], false);
-        if (replaced[i])
-            validate_index_set(index, replaced[i], true);
-    }
     world_done(&w);
 }

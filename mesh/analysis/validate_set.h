@@ -36,8 +36,6 @@ struct validate_scope {
     /* The documents may be a part of a mesh: a missing one is only a warning, and any service may
      * be registered. */
     bool is_partial;
-    bool has_site_wide_restrictions, has_separate_cluster_local; /* the behaviours */
-    bool lacks_entries_at_any_address; /* the mesh is known not to have that behaviour */
     /* Of an editor, with commas: what its change breaks in other namespaces is only a warning, so
      * that they cannot hold it up. Empty: all are its own. */
     struct str own_namespaces;
@@ -76,6 +74,11 @@ const struct object *validate_index_floor(const struct validate_index *x, struct
  * deleted. The index is unchanged afterwards. */
 void validate_change(struct validate_index *index, const struct object_list *touched,
                      size_t deletion_count, const struct validate_scope *scope, struct findings *f);
+
+/* Return whether the documents keep the limit of what they repeat (mesh/document/weight.h). Those
+ * that an earlier release has stored may not. It takes time for all of them. `f` may be NULL. */
+bool validate_repetition(const struct validate_index *index, const struct validate_scope *scope,
+                         struct findings *f);
 
 /* Report what validate_set() would for some documents of the index, or for copies of them. */
 void validate_stored(const struct validate_index *index, const struct object_list *some,

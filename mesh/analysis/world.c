@@ -3,6 +3,7 @@
 
 #include "mesh/base/map.h"
 #include "mesh/derive/derive.h"
+#include "mesh/kinds/site.h"
 
 void world_init(struct world *w, const struct validate_index *x, const struct validate_scope *scope)
 {
@@ -14,6 +15,9 @@ void world_init(struct world *w, const struct validate_index *x, const struct va
 void world_done(struct world *w)
 {
     map_done(&w->lost_hosts);
+    map_done(&w->places);
+    map_done(&w->former_sites);
+    map_done(&w->services);
     map_done(&w->workloads.namespaces);
     multimap_done(&w->workloads.by_key);
     arena_done(&w->scratch);
@@ -52,21 +56,58 @@ bool world_is_same(const struct check *c, const struct object *o)
            str_eq(o->meta.ns, c->m->ns);
 }
 
-const struct object *world_touched(const struct world *w, enum kind_id kind, struct str ns,
-                                   struct str name)
+static void index_change(struct world *w)
 {
-    const struct object_list *touched = w->touched;
+    if (!w->touched || w->places.count > 0)
+        return;
+    for (size_t i = w->touched->count; i-- > 0;) {
+        const struct object *old = w->replaced[i];
 
-    for (size_t i = 0; touched && i < touched->count; i++) {
-        const struct object_meta *m = &touched->items[i]->meta;
-
-        if (m->kind->id == kind && str_eq(m->ns, ns) && str_eq(m->name, name))
-            return touched->items[i];
+        map_put(&w->places, object_label(&w->scratch, &w->touched->items[i]->meta),
+                &w->touched->items[i]);
+        if (old && site_is_gateway(old))
+            map_put(&w->former_sites, labels_get(&old->meta.labels, STR(SITE_LABEL)),
+                    w->replaced[i]);
     }
-    return NULL;
 }
 
-bool world_is_bystander(const struct world *w, const struct check *c)
+const struct object *world_former_site(struct world *w, struct str site)
+{
+    index_change(w);
+    return map_get(&w->former_sites, site);
+}
+
+/* Return the place of that document in `touched`, or NULL. */
+static struct object **find_place(struct world *w, const struct object_meta *m)
+{
+    _Alignas(max_align_t) char room[512];
+    struct object **place;
+    struct arena a;
+
+    index_change(w);
+    arena_init_with(&a, room, sizeof(room));
+    place = map_get(&w->places, object_label(&a, m));
+    arena_done(&a);
+    return place;
+}
+
+const struct object *world_touched(struct world *w, enum kind_id kind, struct str ns,
+                                   struct str name)
+{
+    struct object **place =
+        find_place(w, &(struct object_meta){.kind = kind_get(kind), .ns = ns, .name = name});
+
+    return place ? *place : NULL;
+}
+
+const struct object *world_replaced(struct world *w, const struct object_meta *m)
+{
+    struct object **place = find_place(w, m);
+
+    return place ? w->replaced[place - w->touched->items] : NULL;
+}
+
+bool world_is_bystander(struct world *w, const struct check *c)
 {
     return w->touched && !world_touched(w, c->m->kind->id, c->m->ns, c->m->name);
 }
@@ -82,4 +123,17 @@ void world_fail_in_use(struct world *w, const struct check *c, const struct obje
     x->object = STR_NONE; /* the text names both */
     x->hint = arena_printf(c->f->arena, "change or delete %.*s first, or together with this",
                            STR_ARG(user));
+}
+
+/* Limit (Documents): Comparisons that one change or analysis makes in search of warnings, such as
+ * for hosts that two Gateways have.
+ * If exceeded: The documents apply, but get no more such warnings. */
+#define SEARCH_STEPS_MAX 50000000u
+
+bool world_may_search(struct world *w, size_t comparisons)
+{
+    if (comparisons > SEARCH_STEPS_MAX - w->steps)
+        return false;
+    w->steps += comparisons;
+    return true;
 }

@@ -257,7 +257,7 @@ static void add_registered(struct catalog_builder *b, const struct service *s, c
     for (size_t i = 0; i < s->port_count; i++) {
         uint16_t own = lacks_port(b, s, svc, &s->ports[i]) ? 0 : port_at(b, r, &s->ports[i]);
         uint16_t target = own ? own : model_target(svc, s->ports[i].number, s->ports[i].target_port);
-        int mode = catalog_service_mtls(b->peer_policies, b->peer_policy_count, b->in->root_namespace, &b->in->behaviours, svc, target).mode;
+        int mode = catalog_service_mtls(b->peer_policies, b->peer_policy_count, b->in->root_namespace, svc, target).mode;
 
         w->ports[w->port_count++] = (struct service_port){.name = s->ports[i].name,
                                                           .target_port = target,
@@ -666,7 +666,6 @@ void catalog_build(const struct catalog_input *in, struct catalog *c)
     c->trust_domain = arena_str(a, in->trust_domain);
     c->domain = arena_str(a, in->domain);
     c->root_namespace = arena_str(a, in->root_namespace);
-    c->behaviours = in->behaviours;
     catalog_set_objects(c, in->objects, in->object_count);
     map_init(&b.first_entries);
     map_init(&b.places);

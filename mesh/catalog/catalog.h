@@ -40,7 +40,6 @@ struct catalog_input {
     size_t known_count;
     uint64_t revision;
     struct str epoch, trust_domain, domain, root_namespace;
-    struct behaviours behaviours;
     /* The stable virtual addresses of a service; family 0 where there is none. */
     void (*vip)(void *arg, struct str ns, struct str fqdn, struct addr *vip4, struct addr *vip6);
     void *vip_arg;
@@ -61,10 +60,6 @@ struct viewer {
     const struct map *subscriptions; /* service keys -> non-NULL */
     bool wants_listings;   /* of all services that it sees (listing.h) */
     bool wants_selectors;  /* selectors.h */
-    bool lacks_extensions; /* an agent of the first release: it would refuse everything for one TrafficExtension */
-    bool lacks_guards;     /* an agent before release 0.5: mesh/view/without_guards.h */
-    bool lacks_apr1;       /* one before release 0.6; likewise */
-    bool lacks_gateway_targets; /* one before release 0.8; likewise */
 };
 
 /* What a subscription to `s` would add for the host's callers, without Credentials. Returns false if
@@ -130,10 +125,10 @@ struct mtls_choice {
 };
 struct mtls_choice catalog_mtls_choice(struct object *const *objects, size_t count, struct str root_namespace, struct str ns,
                                        const struct labels *labels, uint16_t port);
-/* The same for a service of a host. With private_loopback, one that is on loopback is STRICT, unless a policy with a
+/* The same for a service of a host. One that is on loopback is STRICT, unless a policy with a
  * selector says otherwise. */
 struct mtls_choice catalog_service_mtls(struct object *const *objects, size_t count, struct str root_namespace,
-                                        const struct behaviours *is, const struct local_service *s, uint16_t port);
+                                        const struct local_service *s, uint16_t port);
 /* Does only the agent's capture let other hosts reach the application? */
 bool catalog_is_on_loopback(const struct local_service *s);
 int catalog_mtls_mode(struct object *const *objects, size_t count, struct str root_namespace,

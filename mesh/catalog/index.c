@@ -4,6 +4,7 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "mesh/document/decode.h"
 #include "mesh/kinds/destination_rule.h"
@@ -146,11 +147,18 @@ struct concerned catalog_rules_of(const struct catalog *all, struct str fqdn)
 
 const struct object *catalog_next_rule(struct concerned *c)
 {
-    const struct map_entry *e;
+    const size_t length = c->fqdn.n;
+    char key[KEY_MAX];
 
-    while (c->rest.count == 0 && (e = map_each(&c->all->wild_rules.lists, &c->next_wild))) {
-        if (match_host(e->key, c->fqdn))
-            c->rest = multimap_get(&c->all->wild_rules, e->key);
+    /* "*.b.c" of "a.b.c", "*b.c", "*.c", "*c" and "*" */
+    while (c->rest.count == 0 && c->all->wild_rules.lists.count > 0 && c->next_wild < length) {
+        const struct str suffix = str_sub(c->fqdn, ++c->next_wild, length);
+
+        if (suffix.n >= sizeof(key))
+            continue;
+        key[0] = '*';
+        memcpy(key + 1, suffix.p, suffix.n);
+        c->rest = multimap_get(&c->all->wild_rules, (struct str){key, suffix.n + 1});
     }
     return c->rest.count ? c->rest.items[--c->rest.count] : NULL;
 }

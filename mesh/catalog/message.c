@@ -47,7 +47,7 @@ static const struct {
          {"version:string features:array host:string address:string addressIsSet:boolean "
           "network:string metricsPort:number epoch:string revision:number stamp:string "
           "hybridGroup:boolean "
-          "storeSeq:number digest:string sum:string ejections:string subscriptions:array "
+          "storeSeq:number sum:string ejections:string subscriptions:array "
           "services:array sketch:string ejectionSketch:string listings:boolean tlsLibrary:string",
           NULL}},
     [MESSAGE_REGISTER] = {"register", {"services:array", NULL}},
@@ -76,10 +76,9 @@ static const struct {
     [MESSAGE_REGISTERED] = {"registered", {NULL, ""}},
     [MESSAGE_WITHHELD] = {"withheld", {NULL, "items:array"}},
     [MESSAGE_CHANGES] = {"changes", {NULL, "items:array zstd:string"}},
-    [MESSAGE_COMMIT] =
-        {"commit",
-         {NULL,
-          "seq:number revision:number stamp:string storeSeq:number sum:string digest:string"}},
+    [MESSAGE_COMMIT] = {"commit",
+                        {NULL,
+                         "seq:number revision:number stamp:string storeSeq:number sum:string"}},
     [MESSAGE_DRAIN] = {"drain",
                        {NULL, "service:string deadlineMs:number announce:boolean number:number"}},
     [MESSAGE_UNDRAIN] = {"undrain", {NULL, "service:string deadlineMs:number number:number"}},
@@ -110,31 +109,11 @@ static const struct {
                               "number:number late:string away:string partial:boolean"}},
 };
 
-/* Most features are named after the messages that the agent handles. With "revisions" it reads the
- * revision in a pong; other agents get an empty commit. Without "leaving", a stopping agent
- * registers an empty list. With "extensions" it runs Lua and WebAssembly. With "request-guards" it
- * checks passwords and limits bodies. */
-static const struct {
-    const char *name;
-    enum message_feature bit;
-} features[] = {
-    {"requests", FEATURE_REQUESTS},
-    {"revisions", FEATURE_REVISIONS},
-    {"drain", FEATURE_DRAIN},
-    {"sum", FEATURE_SUM},
-    {"leaving", FEATURE_LEAVING},
-    {"extensions", FEATURE_EXTENSIONS},
-    {"receipts", FEATURE_RECEIPTS},
-    {"withheld", FEATURE_WITHHELD},
-    {"servers", FEATURE_SERVERS},
-    {"zstd", FEATURE_ZSTD},
-    {"request-guards", FEATURE_REQUEST_GUARDS},
-    {"consul", FEATURE_CONSUL},
-    {"apr1", FEATURE_APR1},
-    {"propagation", FEATURE_PROPAGATION},
-    {"drain-notice", FEATURE_DRAIN_NOTICE},
-    {"selectors", FEATURE_SELECTORS},
-    {"gateway-targets", FEATURE_GATEWAY_TARGETS},
+/* A peer of release 0.8.0 uses only what is announced here, and weakens documents without it. */
+static const char *const features[] = {
+    "requests", "revisions",   "drain",        "sum",       "leaving",         "extensions",
+    "receipts", "withheld",    "servers",      "zstd",      "request-guards",  "consul",
+    "apr1",     "propagation", "drain-notice", "selectors", "gateway-targets",
 };
 
 static const char *const json_types[] = {
@@ -256,23 +235,6 @@ void message_write_features(struct json_writer *w)
     json_array(w, "features");
     json_cstr(w, NULL, PROTOCOL);
     for (size_t i = 0; i < COUNT(features); i++)
-        json_cstr(w, NULL, features[i].name);
+        json_cstr(w, NULL, features[i]);
     json_end(w);
-}
-
-unsigned message_read_features(const struct node *hello)
-{
-    const struct node *list = node_get(hello, STR("features"));
-    unsigned set = 0;
-
-    for (const struct node *n = list ? list->first : NULL; n; n = n->next) {
-        for (size_t i = 0; i < COUNT(features); i++) {
-            if (str_eq(n->text, str_from(features[i].name)))
-                set |= features[i].bit;
-        }
-    }
-    /* Release 0.2.0 has these three features too, but does not announce them. */
-    if (set & FEATURE_REVISIONS)
-        set |= FEATURE_SUM | FEATURE_LEAVING | FEATURE_EXTENSIONS;
-    return set;
 }

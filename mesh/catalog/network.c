@@ -97,8 +97,8 @@ void catalog_find_gateways(struct catalog *c, const struct catalog_input *in)
 
 /* ---- what a gateway leads to ---- */
 
-/* A declared address may lead to any gateway of its network. Istio's, and agents up to 0.6.0, pass
- * the refusal of a single instance on. */
+/* A declared address may lead to any gateway of its network. Istio's pass the refusal of
+ * a single instance on. */
 static bool do_all_refuse(const struct catalog_input *in, struct str network)
 {
     bool has_any = false;

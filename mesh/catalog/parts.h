@@ -49,7 +49,7 @@ struct workload **catalog_reach(const struct catalog *all, const struct service 
 
 /* ---- sync_write.c ---- */
 
-/* The lists of a resource of endpoints, in their order. Older agents ignore those that they lack.
+/* The lists of a resource of endpoints, in their order. An agent ignores those that it lacks.
  */
 enum endpoint_list {
     ENDPOINTS_ADDRESSED,

@@ -236,15 +236,14 @@ bool catalog_is_on_loopback(const struct local_service *s)
 
 /* A policy for a whole namespace is not about a program that no other host could reach. */
 struct mtls_choice catalog_service_mtls(struct object *const *objects, size_t count,
-                                        struct str root_namespace, const struct behaviours *is,
-                                        const struct local_service *s, uint16_t port)
+                                        struct str root_namespace, const struct local_service *s,
+                                        uint16_t port)
 {
     const struct mtls_choice c =
         catalog_mtls_choice(objects, count, root_namespace, s->ns, &s->labels, port);
     const struct peer_authentication *p = c.by ? c.by->spec : NULL;
 
-    if (!is->private_loopback || !catalog_is_on_loopback(s) || c.mode == MTLS_STRICT ||
-        (p && p->selector.labels.count > 0))
+    if (!catalog_is_on_loopback(s) || c.mode == MTLS_STRICT || (p && p->selector.labels.count > 0))
         return c;
     return (struct mtls_choice){MTLS_STRICT, NULL};
 }

@@ -1,7 +1,6 @@
 /* A checksum that shows whether an agent and its server hold the same resources. It is the sum of
  * their hashes, so it does not depend on order, and a set that agents share is summed once
- * (view_cache.h). Older agents know only resources_digest(), which hashes all resources in order.
- * The sum detects faults; TLS protects against attackers.
+ * (view_cache.h). The sum detects faults; TLS protects against attackers.
  *
  * Source:    M. Bellare, D. Micciancio, "A New Paradigm for Collision-Free Hashing".
  */

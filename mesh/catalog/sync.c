@@ -408,7 +408,7 @@ static bool read_object(struct sync_reading *r, struct str key, struct findings 
     return good;
 }
 
-/* Gateways with a host name have a list of their own, which older agents ignore. */
+/* Gateways with a host name have a list of their own. */
 static void write_named_gateways(const struct catalog *c, struct str network, struct json_writer *w)
 {
     size_t count = 0;
@@ -482,7 +482,6 @@ static bool read_mesh(struct sync_reading *r, const struct node *n)
     c->trust_domain = retain_text(r, n, "trustDomain");
     c->domain = retain_text(r, n, "domain");
     c->root_namespace = retain_text(r, n, "rootNamespace");
-    c->behaviours = behaviours_decode(n);
     return c->trust_domain.n && c->domain.n && c->root_namespace.n;
 }
 
@@ -613,14 +612,12 @@ static struct str clean_text(struct str s, struct arena *a)
     return (struct str){copy, text.n};
 }
 
-bool sync_read_promotion(const struct node *n, struct promotion *out)
+void sync_read_promotion(const struct node *n, struct promotion *out)
 {
     int64_t at_ms;
 
-    if (!str_int(node_text(n, "promotedAtMs"), 0, INT64_MAX / 2, &at_ms)) /* terms count on */
-        return false;
-    *out = (struct promotion){.at_ms = at_ms, .is_recent = node_is_true(n, "justPromoted")};
-    return true;
+    if (str_int(node_text(n, "promotedAtMs"), 0, INT64_MAX / 2, &at_ms)) /* terms count on */
+        *out = (struct promotion){.at_ms = at_ms, .is_recent = node_is_true(n, "justPromoted")};
 }
 
 int sync_read_registration(const struct node *n, struct arena *a, struct local_service *out,

@@ -79,7 +79,7 @@ void sync_write_registration(const struct local_service *s, struct buf *json);
 /* The same with the promotion to an exclusive role (role_holder.h), unless that is NULL. */
 struct promotion;
 void sync_write_claim(const struct local_service *s, const struct promotion *p, struct buf *json);
-/* Read it from a registration. False if there is none, as from an agent of release 0.6.0. */
-bool sync_read_promotion(const struct node *n, struct promotion *out);
+/* Read it from a registration. Without one, `out` stays as it is. */
+void sync_read_promotion(const struct node *n, struct promotion *out);
 int sync_read_registration(const struct node *n, struct arena *a, struct local_service *out,
                            struct err *err) MUST_USE;

@@ -272,7 +272,7 @@ void catalog_write_members(const struct service *s, struct buf *b)
         write_member_ports(s, identity, false, json);
         json_end(json);
     }
-    if (write_floating(s, NULL) > 0) { /* in the form of an identity, for older agents */
+    if (write_floating(s, NULL) > 0) { /* in the form of an identity */
         json_object(json, MEMBER_FLOATING);
         json_array(json, "strict");
         json_end(json);

@@ -371,7 +371,7 @@ void compile_action(struct vhost_builder *v, const struct object *o, const struc
     r->weight_total = to.total;
     if (rule->rewrite)
         fill_rewrite(v, o, rule->rewrite, r);
-    fill_rule_headers(a, v->b->c->behaviours.sites_forward_prefix ? compile_site_prefix(a, o, rule) : NULL, rule, r);
+    fill_rule_headers(a, compile_site_prefix(a, o, rule), rule, r);
     if (rule->redirect)
         fill_redirect(a, rule->redirect, port, r);
     if (rule->direct_response)

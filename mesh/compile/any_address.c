@@ -21,11 +21,6 @@ struct port_entries {
     struct entry_port *first, **end;
 };
 
-bool compile_is_at_any_address(const struct compiler *b, const struct service *s)
-{
-    return b->c->behaviours.entries_at_any_address && service_has_no_address(s);
-}
-
 static struct port_entries *entries_of(struct compiler *b, uint16_t number)
 {
     const struct str key = {(const char *)&number, sizeof(number)};
@@ -131,7 +126,7 @@ static void add_ports_of_others(struct compiler *b)
     for (size_t i = 0; i < b->c->service_count; i++) {
         const struct service *s = b->c->services[i];
 
-        for (size_t k = 0; k < s->port_count && compile_is_at_any_address(b, s); k++)
+        for (size_t k = 0; k < s->port_count && service_has_no_address(s); k++)
             (void)entries_of(b, s->ports[k].number); /* made if absent */
     }
 }

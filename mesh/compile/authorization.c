@@ -123,8 +123,7 @@ static bool next_alias(const struct set_builder *f, enum attribute a, struct str
     if (a == ATTRIBUTE_PEER_PRINCIPAL && !str_cut(&rest, '/', &domain))
         return false;
     if ((a != ATTRIBUTE_PEER_PRINCIPAL && a != ATTRIBUTE_PEER_TRUST_DOMAIN) ||
-        !trust_domain_is_own(b->mesh, b->c->trust_domain, b->c->behaviours.separate_cluster_local,
-                             domain) ||
+        !trust_domain_is_own(b->mesh, b->c->trust_domain, domain) ||
         i > (b->mesh ? b->mesh->trust_domain_aliases_count : 0))
         return false;
     name = i == 0 ? b->c->trust_domain : b->mesh->trust_domain_aliases[i - 1];

@@ -6,6 +6,8 @@
 
 #include <stdlib.h>
 
+#include "mesh/base/bounded.h"
+#include "mesh/base/multimap.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/compile/compile.h"
 #include "mesh/kinds/authorization_policy.h"
@@ -81,11 +83,9 @@ static void fill_provider(struct compiler *b, struct arena *a,
 
 /* ---- its policies ---- */
 
-/* Collect the distinct providers that the policies of the workload and of its successor name. */
-static size_t find_names(struct compiler *b, const struct local_service *s, struct str *names)
+/* Index the policies of the workload and of its successor by the providers that they name. */
+static void find_policies(struct compiler *b, const struct local_service *s, struct multimap *out)
 {
-    size_t count = 0, kept = 0;
-
     for (size_t i = 0; i < b->authorization_count; i++) {
         const struct authorization_policy *p = b->authorizations[i]->spec;
         const struct str ns = b->authorizations[i]->meta.ns;
@@ -93,30 +93,42 @@ static size_t find_names(struct compiler *b, const struct local_service *s, stru
         if (p->action == AUTHZ_CUSTOM && p->provider &&
             (shared_port_is_target(b, ns, &p->target, s) ||
              (s->successor && shared_port_is_target(b, ns, &p->target, s->successor))))
-            names[count++] = compile_authorizer_name(b, b->authorizations[i]);
+            multimap_add(out, compile_authorizer_name(b, b->authorizations[i]),
+                         b->authorizations[i]);
     }
-    qsort(names, count, sizeof(*names), str_compare);
-    for (size_t i = 0; i < count; i++) {
-        if (kept == 0 || !str_eq(names[kept - 1], names[i]))
-            names[kept++] = names[i];
-    }
-    return kept;
+}
+
+static struct str *sorted_names(struct compiler *b, const struct map *providers)
+{
+    struct str *names = ARENA_ARRAY(&b->tmp, providers->count, struct str);
+    const struct map_entry *e;
+
+    for (size_t i = 0, count = 0; (e = map_each(providers, &i));)
+        NEXT_SLOT(names, count, providers->count) = e->key;
+    qsort(names, providers->count, sizeof(*names), str_compare);
+    return names;
 }
 
 /* An authorizer that can judge only requests refuses every TCP connection that its rules match. At
  * a gateway, a rule for some hosts must not close what belongs to others. */
-static bool is_only_for_its_hosts(const struct compiler *b, const struct listener *l,
-                                  const struct extension_provider *from,
+static bool is_only_for_its_hosts(const struct listener *l, const struct extension_provider *from,
                                   const struct authorizer *to)
 {
     return l->kind == LISTENER_GATEWAY &&
-           (to->protocol == AUTHORIZER_PASSWORD ||
-            (b->c->behaviours.gateway_logins_by_host && from && from->authz_http));
+           (to->protocol == AUTHORIZER_PASSWORD || (from && from->authz_http));
 }
 
+/* `own` are the policies that name the authorizer. */
 static void fill_rules(struct compiler *b, const struct local_service *s, struct listener *l,
-                       bool by_server_name, struct authorizer *to)
+                       struct multimap_list own, bool by_server_name, struct authorizer *to)
 {
+    struct object **const all = b->authorizations;
+    const size_t count = b->authorization_count;
+
+    b->authorizations = ARENA_ARRAY(&b->tmp, own.count, struct object *);
+    b->authorization_count = own.count;
+    for (size_t i = 0; i < own.count; i++)
+        b->authorizations[i] = own.items[i];
     for (unsigned i = 0; i < 4; i++) {
         struct policy_set set = {.action = POLICY_CUSTOM, .is_dry_run = i & 1, .is_tcp = i & 2};
 
@@ -124,27 +136,34 @@ static void fill_rules(struct compiler *b, const struct local_service *s, struct
             compile_policy_set(b, s, &l->part.arena, to->name, by_server_name, &set))
             to->rules[to->rule_count++] = set;
     }
+    b->authorizations = all;
+    b->authorization_count = count;
 }
 
 void compile_authorizers(struct compiler *b, const struct local_service *s, struct listener *l)
 {
-    struct str *names = ARENA_ARRAY(&b->tmp, b->authorization_count, struct str);
-    size_t count = find_names(b, s, names);
+    struct multimap policies = {0};
+    struct str *names;
+    size_t count;
 
+    find_policies(b, s, &policies);
+    count = policies.lists.count;
     if (count == 0)
         return;
+    names = sorted_names(b, &policies.lists);
     l->authorizers = ARENA_ARRAY(&l->part.arena, count, struct authorizer);
     for (size_t i = 0; i < count; i++) {
         struct authorizer *to = &l->authorizers[l->authorizer_count++];
         const struct extension_provider *from = compile_provider(b, names[i]);
+        const struct multimap_list own = multimap_get(&policies, names[i]);
 
         to->name = arena_str(&l->part.arena, names[i]);
         if (!compile_password(b, &l->part.arena, to) && from)
             fill_provider(b, &l->part.arena, from, to);
         to->rules = ARENA_ARRAY(&l->part.arena, s->successor ? 8 : 4, struct policy_set);
-        fill_rules(b, s, l, is_only_for_its_hosts(b, l, from, to), to);
+        fill_rules(b, s, l, own, is_only_for_its_hosts(l, from, to), to);
         if (s->successor)
-            fill_rules(b, s->successor, l, false, to);
+            fill_rules(b, s->successor, l, own, false, to);
         if (to->protocol == AUTHORIZER_UNKNOWN)
             findings_add(b->f, FIND_REFERENCE, SEVERITY_WARNING,
                          "AuthorizationPolicies ask the provider \"%.*s\", but %s: what they match "
@@ -154,4 +173,5 @@ void compile_authorizers(struct compiler *b, const struct local_service *s, stru
                          : from->authz_http || from->authz_grpc ? "there is no such service"
                                                                 : "it does not authorize");
     }
+    multimap_done(&policies);
 }

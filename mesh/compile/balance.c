@@ -124,8 +124,7 @@ void compile_warmup(struct endpoint_rule *rule, const struct load_balancer *lb)
 
 void compile_balance(struct cluster *c, const struct load_balancer *lb)
 {
-    c->is_adaptive = c->behaviours.adaptive_balancing &&
-                     (!lb || (!lb->consistent_hash && lb->simple == LOAD_BALANCER_UNSPECIFIED));
+    c->is_adaptive = !lb || (!lb->consistent_hash && lb->simple == LOAD_BALANCER_UNSPECIFIED);
     if (!lb)
         return;
     c->balance = lb->consistent_hash ? BALANCE_HASH : simple_kind(lb->simple);
@@ -141,6 +140,6 @@ void compile_sessions(struct cluster *c, const struct service *s)
 
     if (s->session_cookie.n || s->session_header.n)
         c->session = (struct session_rule){.is_on = true, .cookie = arena_str(a, s->session_cookie), .header = arena_lower(a, s->session_header)};
-    else if (c->hash.makes_cookie && c->behaviours.hash_cookie_sessions)
+    else if (c->hash.makes_cookie)
         c->session = (struct session_rule){.is_on = true, .is_in_hash_cookie = true, .cookie = c->hash.name};
 }

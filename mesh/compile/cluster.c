@@ -124,7 +124,7 @@ static void originate(struct compiler *b, struct cluster *c, const struct client
     o->sni = arena_str(a, t->sni);
     o->names = compile_words(a, t->subject_alt_names, t->subject_alt_names_count);
     if (o->names.n == 0)
-        o->names = c->sans.n ? c->sans : t->sni.n ? STR("*") : STR_NONE;
+        o->names = c->sans.n ? c->sans : o->sni;
     fill_material(b, c, t);
 }
 
@@ -236,7 +236,6 @@ struct cluster *compile_new_cluster(struct compiler *b, struct str name, enum cl
     c->part.unref_children = unref_cluster;
     c->name = arena_str(&c->part.arena, name);
     c->kind = kind;
-    c->behaviours = b->c->behaviours;
     c->connect_timeout_ms = connect_timeout_ms(b);
     if (b->mesh)
         compile_probes(b->mesh->tcp_keepalive, &c->probes);
@@ -316,12 +315,12 @@ static void fill_cluster(struct compiler *b, struct cluster *c, const struct mem
     apply_blocks(b, c, blocks);
     if (is_upgraded(b, c, blocks->pool))
         c->http = CLUSTER_HTTP2;
-    c->is_http1_at_gateways = c->behaviours.gateway_http1 && c->http == CLUSTER_HTTP_SAME &&
+    c->is_http1_at_gateways = c->http == CLUSTER_HTTP_SAME &&
                               !(blocks->pool && blocks->pool->http && blocks->pool->http->use_client_protocol);
     compile_name_service(c, fqdn, s->name, s->ns);
     if (s->is_named)
         c->named_port = port->target_port ? port->target_port : port->number;
-    else if (s->is_original_dst && c->behaviours.entries_at_any_address && port->target_port != port->number)
+    else if (s->is_original_dst && port->target_port != port->number)
         c->target_port = port->target_port;
     if (c->kind == CLUSTER_ENDPOINTS) {
         make_rule(b, c, s, port, subset ? &subset->labels : NULL, blocks);
@@ -367,7 +366,7 @@ static void passed_cluster(struct compiler *b, const struct member *m, const str
     c->tls = CLUSTER_TLS_PASSED;
     compile_balance(c, blocks.balance);
     /* Callers leave an instance that fails (proxy/http/pinned.h), so it has the fewest connections. */
-    if (c->behaviours.renewed_site_connections && c->balance == BALANCE_LEAST_REQUEST &&
+    if (c->balance == BALANCE_LEAST_REQUEST &&
         app_protocol_of(port->protocol) != APP_TCP) {
         c->balance = BALANCE_ROUND_ROBIN;
         c->is_adaptive = false;
@@ -453,7 +452,7 @@ void compile_inbound_cluster(struct compiler *b, const struct inbound *in, struc
     struct cluster *c = compile_new_cluster(b, name, CLUSTER_LOCAL);
 
     /* Only requests use this TLS; connections bring their own. The application is on this host, so it is not verified. */
-    if (c->behaviours.tls_to_https_ports && str_eq_nocase(in->protocol, STR("HTTPS")))
+    if (str_eq_nocase(in->protocol, STR("HTTPS")))
         originate(b, c, &(struct client_tls){.mode = CLIENT_TLS_SIMPLE, .insecure_skip_verify = true});
     c->tls = CLUSTER_TLS_OFF;
     c->protocol = app_protocol_of(in->protocol);

@@ -170,7 +170,7 @@ static void index_host(struct compiler *b, const struct rules *r, struct str hos
         last = last->next;
     if (!last)
         map_put(m, host, new_host_rules(b, r));
-    else if (m == &b->exact_rules && last->rules != r && b->c->behaviours.later_virtual_services)
+    else if (m == &b->exact_rules && last->rules != r)
         last->next = new_host_rules(b, r);
 }
 
@@ -286,17 +286,11 @@ bool compile_is_trusted_host(const struct compiler *b, struct str fqdn, struct s
 static const struct host_rules *best_rules(const struct compiler *b, struct str fqdn)
 {
     const struct host_rules *best = map_get(&b->exact_rules, fqdn);
-    const struct map_entry *e;
-    size_t best_n = 0;
+    struct host_wildcards above = {.host = fqdn};
+    struct str wildcard;
 
-    if (best)
-        return best;
-    for (size_t i = 0; (e = map_each(&b->wild_rules, &i));) {
-        if (e->key.n > best_n && match_host(e->key, fqdn)) {
-            best = e->value;
-            best_n = e->key.n;
-        }
-    }
+    while (!best && b->wild_rules.count > 0 && host_wildcards_next(&above, &wildcard))
+        best = map_get(&b->wild_rules, wildcard);
     return best;
 }
 
@@ -417,6 +411,9 @@ static enum path_mode path_mode_of(const struct mesh_config *m, enum path_mode o
 void compile_end(struct compiler *b)
 {
     compile_drop_extensions(b);
+    compile_drop_common_rules(b);
+    host_index_done(&b->unserved);
+    host_index_done(&b->seen_hosts);
     map_done(&b->by_fqdn);
     map_done(&b->mesh_names);
     map_done(&b->contested);
@@ -446,9 +443,9 @@ static void fill_root(struct compiler *b)
     s->address = b->self->address;
     s->default_identity = arena_str(&s->arena, b->identity);
     s->path_mode = path_mode_of(b->mesh, PATH_BASE);
-    s->gateway_path_mode = path_mode_of(b->mesh, b->c->behaviours.gateway_merges_slashes ? PATH_MERGE : PATH_BASE);
-    s->keeps_received_paths = b->c->behaviours.paths_as_received && mesh_config_has_default_paths(b->mesh);
-    s->behaviours = b->c->behaviours;
+    s->gateway_path_mode = path_mode_of(b->mesh, PATH_MERGE);
+    s->keeps_received_paths = mesh_config_has_default_paths(b->mesh);
+    s->takes_direct_grpc = !b->self->is_standalone;
     if (b->mesh) {
         s->detection_ms = to_ms(b->mesh->protocol_detection_timeout_ns);
         compile_probes(b->mesh->tcp_keepalive, &s->probes);
@@ -468,8 +465,6 @@ static void find_common_inputs(struct compiler *b)
 
     for (size_t i = 0; i < COUNT(texts); i++)
         inputs_text(in, texts[i]);
-    for (size_t i = 0; i < BEHAVIOUR_COUNT; i++)
-        inputs_number(in, behaviour_is_on(&b->c->behaviours, &behaviour_table[i]));
     inputs_labels(in, b->labels);
     if (mesh)
         inputs_digest(in, mesh->digest);

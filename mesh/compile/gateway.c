@@ -8,6 +8,7 @@
 
 #include <stdlib.h>
 
+#include "mesh/base/array.h"
 #include "mesh/catalog/host_grants.h"
 #include "mesh/catalog/root_trust.h"
 #include "mesh/document/decode.h"
@@ -24,12 +25,23 @@ struct binding {
     const struct binding *next;
 };
 
+/* The VirtualServices that are bound to one Gateway. */
+struct bindings {
+    const struct binding *first;
+    struct host_index by_host; /* -> struct bound_host */
+};
+
+struct bound_host {
+    const struct binding *binding;
+    size_t index; /* in its hosts */
+};
+
 /* One server block of one Gateway on a gate. */
 struct gate_server {
     const struct object *gateway;
     const struct gateway_server *server;
     struct str ref; /* "ns/name" of the Gateway */
-    const struct binding *bound;
+    struct bindings *bound; /* may be NULL */
 };
 
 /* What clients of a port begin with. */
@@ -93,22 +105,22 @@ static void gate_conflict(struct compiler *b, const struct gate_server *g, const
     f->pointer = STR("/spec/servers");
 }
 
-static void gate_add(struct compiler *b, struct gate *gates, size_t *count,
+/* `by_address` is an index of `gates`. */
+static void gate_add(struct compiler *b, struct gate *gates, size_t *count, struct map *by_address,
                      const struct gate_server *g)
 {
     enum gate_kind kind = kind_of(g);
-    struct gate *gate = NULL;
-    struct str socket;
+    struct gate *gate;
+    struct str socket, key;
+    char text[ADDR_TEXT_MAX];
     struct addr at;
 
     if (!gate_address(g->server, &at, &socket)) {
         gate_conflict(b, g, "its bind is not an IP address");
         return;
     }
-    for (size_t i = 0; i < *count; i++) {
-        if (addr_eq(&gates[i].at, &at))
-            gate = &gates[i];
-    }
+    key = socket.n ? socket : str_from(addr_format(&at, text));
+    gate = map_get(by_address, key);
     if (gate && gate->kind != kind) {
         gate_conflict(b, g, "an older Gateway uses this port with another protocol");
         return;
@@ -116,6 +128,7 @@ static void gate_add(struct compiler *b, struct gate *gates, size_t *count,
     if (!gate) {
         gate = &gates[(*count)++];
         *gate = (struct gate){.at = at, .socket = socket, .kind = kind};
+        map_put(by_address, key, gate);
     }
     gate->servers =
         compile_room(&b->tmp, gate->servers, gate->count, &gate->cap, sizeof(struct gate_server));
@@ -206,20 +219,6 @@ static void add_gate_host(struct compiler *b, struct gate_hosts *h, struct str d
     host->rules[host->count++] = r;
 }
 
-static void match_gate_hosts(struct compiler *b, const struct gate *gate,
-                             const struct gate_server *g, const struct rules *r,
-                             struct gate_hosts *h)
-{
-    for (size_t i = 0; i < g->server->hosts_count; i++) {
-        for (size_t k = 0; k < r->spec->hosts_count; k++) {
-            struct str domain = served_host(b, gate, g, i, r, k);
-
-            if (domain.n)
-                add_gate_host(b, h, domain, r);
-        }
-    }
-}
-
 /* A host that was given to a namespace gets a virtual host without routes, if the wildcard of another
  * namespace would serve it otherwise. */
 static void reserve_hosts(struct compiler *b, const struct gate *gate, struct gate_hosts *h)
@@ -279,7 +278,7 @@ static const struct rules **rules_by_age(struct compiler *b, struct str ns, size
     return list;
 }
 
-/* Fill a map from "ns/name" of a Gateway to its first struct binding. */
+/* Fill a map from "ns/name" of a Gateway to its struct bindings. */
 static void index_bindings(struct compiler *b, struct str ns, struct map *bindings)
 {
     size_t count;
@@ -290,11 +289,24 @@ static void index_bindings(struct compiler *b, struct str ns, struct map *bindin
 
         for (size_t i = 0; i < r->spec->gateways_count; i++) {
             struct str ref = model_gateway_ref(&b->tmp, r->spec->gateways[i], r->object->meta.ns);
+            struct bindings *all = map_get(bindings, ref);
             struct binding *one = ARENA_NEW(&b->tmp, struct binding);
 
-            *one = (struct binding){.rules = r, .age = age, .next = map_get(bindings, ref)};
-            map_put(bindings, ref, one);
+            if (!all)
+                map_put(bindings, ref, all = ARENA_NEW(&b->tmp, struct bindings));
+            *one = (struct binding){.rules = r, .age = age, .next = all->first};
+            all->first = one;
         }
+    }
+}
+
+/* Only the Gateways of this host need the index. */
+static void index_bound_hosts(struct compiler *b, struct bindings *all)
+{
+    for (const struct binding *one = all ? all->first : NULL; one; one = one->next) {
+        for (size_t k = 0; k < one->rules->spec->hosts_count; k++)
+            host_index_add(&all->by_host, one->rules->hosts[k],
+                           arena_copy(&b->tmp, &(struct bound_host){one, k}, sizeof(struct bound_host)));
     }
 }
 
@@ -302,6 +314,7 @@ static void index_bindings(struct compiler *b, struct str ns, struct map *bindin
 struct pair {
     const struct binding *binding;
     const struct gate_server *server;
+    size_t server_host, rule_host; /* of meeting_pairs(): the two hosts that meet */
 };
 
 static int compare_pairs(const void *x, const void *y)
@@ -310,27 +323,72 @@ static int compare_pairs(const void *x, const void *y)
 
     if (a->binding->age != b->binding->age)
         return a->binding->age < b->binding->age ? -1 : 1;
-    return (a->server > b->server) - (a->server < b->server);
+    if (a->server != b->server)
+        return a->server < b->server ? -1 : 1;
+    if (a->server_host != b->server_host)
+        return a->server_host < b->server_host ? -1 : 1;
+    return (a->rule_host > b->rule_host) - (a->rule_host < b->rule_host);
 }
 
-/* All pairs of a gate, by the age of the VirtualService and then in the order of the servers. */
-static struct pair *pairs_of(struct compiler *b, const struct gate *gate, size_t *count)
-{
-    struct pair *list;
-    size_t n = 0;
+/* The pairs of a gate, by the age of the VirtualService and then in the order of the servers. */
+struct pairs {
+    struct pair *list; /* on the heap */
+    size_t count, cap;
+};
 
-    for (size_t i = 0; i < gate->count; i++) {
-        for (const struct binding *one = gate->servers[i].bound; one; one = one->next)
-            n++;
+static struct pairs sorted_pairs(struct pairs all)
+{
+    if (all.count > 1)
+        qsort(all.list, all.count, sizeof(struct pair), compare_pairs);
+    return all;
+}
+
+static struct pairs all_pairs(const struct gate *gate)
+{
+    struct pairs all = {0};
+
+    for (const struct gate_server *g = gate->servers; g < gate->servers + gate->count; g++) {
+        for (const struct binding *one = g->bound ? g->bound->first : NULL; one; one = one->next)
+            ARRAY_PUSH(all.list, all.count, all.cap, (struct pair){.binding = one, .server = g});
     }
-    list = ARENA_ARRAY(&b->tmp, n + 1, struct pair);
-    *count = 0;
-    for (size_t i = 0; i < gate->count; i++) {
-        for (const struct binding *one = gate->servers[i].bound; one; one = one->next)
-            list[(*count)++] = (struct pair){one, &gate->servers[i]};
+    return sorted_pairs(all);
+}
+
+struct meeting {
+    struct pairs found;
+    struct pair next;
+    struct host_grant grant;
+};
+
+static void add_meeting(void *arg, void *value)
+{
+    struct meeting *m = arg;
+    const struct bound_host *h = value;
+
+    m->next.binding = h->binding;
+    m->next.rule_host = h->index;
+    if (m->grant.ns.n == 0 || str_eq(m->grant.ns, h->binding->rules->object->meta.ns))
+        ARRAY_PUSH(m->found.list, m->found.count, m->found.cap, m->next);
+}
+
+/* A pair for each host of a server and each host of a VirtualService that have names in common. */
+static struct pairs meeting_pairs(struct compiler *b, const struct gate *gate)
+{
+    struct meeting m = {0};
+
+    for (const struct gate_server *g = gate->servers; g < gate->servers + gate->count; g++) {
+        for (size_t i = 0; g->bound && i < g->server->hosts_count; i++) {
+            m.next = (struct pair){.server = g, .server_host = i};
+            m.grant = host_grant_read(g->gateway, g->server->hosts[i]);
+            host_index_each(&g->bound->by_host, arena_lower(&b->tmp, m.grant.host), add_meeting, &m);
+        }
     }
-    qsort(list, n, sizeof(*list), compare_pairs);
-    return list;
+    return sorted_pairs(m.found);
+}
+
+static struct str host_of_pair(struct compiler *b, const struct gate *gate, const struct pair *p)
+{
+    return served_host(b, gate, p->server, p->server_host, p->binding->rules, p->rule_host);
 }
 
 /* The route of an ACME challenge: it must work before there is a certificate. Source: RFC 8555, 8.3. */
@@ -347,7 +405,7 @@ static void add_https_redirect(const struct compiler *b, struct vhost_builder *v
 
     r->name = STR("default");
     r->action = ROUTE_REDIRECT;
-    r->is_early_redirect = b->c->behaviours.gateway_redirects_first;
+    r->is_early_redirect = true;
     r->redirect = (struct route_redirect){.status = status, .scheme = STR("https")};
     if (method.n)
         r->match.method = (struct match_string){.kind = MATCH_EXACT, .text = method};
@@ -361,10 +419,6 @@ static void add_https_redirect(const struct compiler *b, struct vhost_builder *v
 /* Add the routes of httpsRedirect. After 301, clients repeat a POST as a GET. */
 static void redirect_to_https(const struct compiler *b, struct vhost_builder *v)
 {
-    if (!b->c->behaviours.gateway_redirects_first) {
-        add_https_redirect(b, v, STR_NONE, 301);
-        return;
-    }
     add_https_redirect(b, v, STR("GET"), 301);
     add_https_redirect(b, v, STR("HEAD"), 301);
     add_https_redirect(b, v, STR_NONE, 308);
@@ -396,11 +450,11 @@ static bool answers_some_clients(const struct rules *r)
 }
 
 /* Such a document comes before the older ones of a published site, so that it covers the site's paths. */
-static bool comes_first(const struct compiler *b, const struct gate_host *host, const struct rules *r)
+static bool comes_first(const struct gate_host *host, const struct rules *r)
 {
     if (is_for_acme(r))
         return true;
-    if (!b->c->behaviours.site_wide_restrictions || !answers_some_clients(r))
+    if (!answers_some_clients(r))
         return false;
     for (size_t i = 0; i < host->count; i++) {
         const struct object_meta *m = &host->rules[i]->object->meta;
@@ -418,7 +472,7 @@ static void gate_routes(struct vhost_builder *sorted, const struct gate_host *ho
 
     for (int is_first = 1; is_first >= 0; is_first--) {
         for (size_t i = 0; i < host->count; i++) {
-            if (comes_first(v.b, host, host->rules[i]) == is_first)
+            if (comes_first(host, host->rules[i]) == is_first)
                 compile_add_routes(&v, host->rules[i], p);
         }
     }
@@ -557,15 +611,19 @@ static void gate_http(struct compiler *b, struct listener *l, struct str name, c
                       const struct route_scope *p)
 {
     struct gate_hosts hosts = {0};
-    size_t count;
-    const struct pair *pairs = pairs_of(b, gate, &count);
+    const struct pairs pairs = meeting_pairs(b, gate);
     struct table *t = compile_table_for(b, name);
     struct map of_port;
 
     map_init(&hosts.by_domain);
     map_init(&of_port);
-    for (size_t i = 0; i < count; i++)
-        match_gate_hosts(b, gate, pairs[i].server, pairs[i].binding->rules, &hosts);
+    for (size_t i = 0; i < pairs.count; i++) {
+        const struct str domain = host_of_pair(b, gate, &pairs.list[i]);
+
+        if (domain.n)
+            add_gate_host(b, &hosts, domain, pairs.list[i].binding->rules);
+    }
+    mem_free(pairs.list);
     for (size_t i = 0; i < hosts.count; i++)
         drop_weak_claims(b, gate, hosts.list[i]);
     reserve_hosts(b, gate, &hosts);
@@ -580,7 +638,7 @@ static void gate_http(struct compiler *b, struct listener *l, struct str name, c
             inherit_wildcard(b, gate, &hosts, hosts.list[i]);
         scope = scope_of_host(b, hosts.list[i], *p, &of_port);
         gate_vhost(b, t, hosts.list[i], &scope);
-        l->has_early_redirects |= hosts.list[i]->to_https && b->c->behaviours.gateway_redirects_first;
+        l->has_early_redirects |= hosts.list[i]->to_https;
     }
     map_done(&of_port);
     map_done(&hosts.by_domain);
@@ -597,21 +655,14 @@ static bool comes_here(const struct gate *gate, const struct gate_server *g, siz
     return gate->kind != GATE_TLS || (best && str_eq_nocase(best->host, own));
 }
 
-/* Where no host is given to a namespace, rules for connections take the server whatever their hosts
- * are. */
 static bool is_admitted(struct compiler *b, const struct gate *gate, const struct pair *pair)
 {
-    const struct rules *r = pair->binding->rules;
-    bool is = !gate->grants->names_namespaces;
+    struct str domain;
 
-    for (size_t i = 0; !is && i < pair->server->server->hosts_count; i++) {
-        for (size_t k = 0; !is && k < r->spec->hosts_count; k++) {
-            struct str domain = served_host(b, gate, pair->server, i, r, k);
-
-            is = domain.n && comes_here(gate, pair->server, i, domain);
-        }
-    }
-    return is;
+    if (!gate->grants->names_namespaces)
+        return true;
+    domain = host_of_pair(b, gate, pair);
+    return domain.n && comes_here(gate, pair->server, pair->server_host, domain);
 }
 
 /* Keep one pair of each VirtualService that the gate admits. */
@@ -658,10 +709,11 @@ static void gate_tcp(struct compiler *b, struct listener *l, const struct gate *
                      const struct route_scope *p, bool passes_tls)
 {
     struct tcp_filling t = {.b = b, .listener = l};
-    size_t count;
-    struct pair *pairs = pairs_of(b, gate, &count);
+    /* Where no host is given to a namespace, tcp rules take the server whatever their hosts are. */
+    const struct pairs all = passes_tls || gate->grants->names_namespaces ? meeting_pairs(b, gate) : all_pairs(gate);
+    struct pair *pairs = all.list;
+    size_t count = keep_admitted(b, gate, pairs, all.count);
 
-    count = keep_admitted(b, gate, pairs, count);
     if (!passes_tls && is_ambiguous(b, l, gate, p, pairs, count))
         count = 0;
     for (size_t i = 0; i < count && !t.is_closed; i++) {
@@ -673,6 +725,7 @@ static void gate_tcp(struct compiler *b, struct listener *l, const struct gate *
             compile_add_tcp_routes(&t, rules, p);
     }
     compile_tcp_end(&t);
+    mem_free(all.list);
     if (t.pending.n) {
         l->is_pending = true;
         l->service = t.pending;
@@ -711,29 +764,30 @@ static void fill_topology(const struct compiler *b, struct listener *l)
 }
 
 /* Decide whether headers with '_' pass. An extension that removes x-user would not remove x_user. */
-static void fill_underscores(const struct compiler *b, const struct local_service *s, struct listener *l)
+static void fill_underscores(const struct local_service *s, struct listener *l)
 {
-    const struct behaviours *is = &b->c->behaviours;
-
     if (s->underscores != UNDERSCORES_UNSET)
         l->takes_underscores = s->underscores == UNDERSCORES_PASSED;
-    else if (!is->gateway_drops_underscores)
-        l->takes_underscores = true;
     else
-        l->takes_underscores = l->underscores_by_default = is->gateway_passes_underscores && l->extension_count == 0;
+        l->takes_underscores = l->underscores_by_default = l->extension_count == 0;
 }
 
 static struct listener_scope scope_of_chain(struct compiler *b, const struct gate_server *g)
 {
+    const struct gate one = {.servers = (struct gate_server *)(uintptr_t)g, .count = b->limit_count > 0};
+    const struct pairs pairs = meeting_pairs(b, &one);
     struct str *names = NULL;
     size_t count = 0, cap = 0;
 
-    for (const struct binding *one = g->bound; b->limit_count > 0 && one; one = one->next) {
-        for (size_t i = 0; i < one->rules->http_count; i++) {
+    for (size_t k = 0; k < pairs.count; k++) {
+        const struct rules *r = pairs.list[k].binding->rules;
+
+        for (size_t i = 0; (k == 0 || r != pairs.list[k - 1].binding->rules) && i < r->http_count; i++) {
             names = compile_room(&b->tmp, names, count, &cap, sizeof(*names));
-            names[count++] = one->rules->http[i].rule->name;
+            names[count++] = r->http[i].rule->name;
         }
     }
+    mem_free(pairs.list);
     return (struct listener_scope){g->server, g->gateway, names, count};
 }
 
@@ -753,10 +807,9 @@ static struct listener *gate_listener(struct compiler *b, const struct local_ser
     l->identity = arena_str(&l->part.arena, s->identity);
     compile_who_is(&b->tmp, &s->labels, s->name, s->ns, &who);
     compile_listener_who(l, &who);
-    compile_tokens(b, s, l);
     gateway_policies_compile(gate->policies, &scope, l);
     compile_extensions(b, s, l);
-    fill_underscores(b, s, l);
+    fill_underscores(s, l);
     return l;
 }
 
@@ -918,13 +971,13 @@ static void open_chains(struct compiler *b, const struct local_service *s, const
 }
 
 /* Does the port listen on IPv6 too? Not if one of its servers is bound to 0.0.0.0. */
-static bool takes_ipv6(const struct compiler *b, const struct gate *gate)
+static bool takes_ipv6(const struct gate *gate)
 {
     for (size_t i = 0; i < gate->count; i++) {
         if (gate->servers[i].server->bind.n)
             return false;
     }
-    return b->c->behaviours.gateway_ipv6;
+    return true;
 }
 
 static void open_gate(struct compiler *b, const struct local_service *s, struct gate *gate)
@@ -939,7 +992,7 @@ static void open_gate(struct compiler *b, const struct local_service *s, struct 
         return;
     }
     l = gate_listener(b, s, name, gate->kind == GATE_HTTP ? APP_HTTP : APP_TCP, gate, NULL);
-    l->takes_ipv6 = takes_ipv6(b, gate);
+    l->takes_ipv6 = takes_ipv6(gate);
     switch (gate->kind) {
     case GATE_HTTP:
         for (size_t i = 0; i < gate->count; i++)
@@ -983,15 +1036,16 @@ static void open_gates(struct compiler *b, const struct local_service *s, struct
         host_grants_done(&grants);
     }
     host_grants_done(&all);
+    gateway_policies_done(policies);
 }
 
 void compile_gateway(struct compiler *b, const struct local_service *s)
 {
     struct gate *gates;
     size_t count = 0, servers = 0;
-    struct map bindings;
+    struct map bindings = {0}, by_address = {0};
+    const struct map_entry *e;
 
-    map_init(&bindings);
     index_bindings(b, s->ns, &bindings);
     for (size_t i = 0; i < b->gateway_count; i++)
         servers += ((const struct gateway *)b->gateways[i]->spec)->servers_count;
@@ -999,16 +1053,20 @@ void compile_gateway(struct compiler *b, const struct local_service *s)
     for (size_t i = 0; i < b->gateway_count; i++) {
         const struct object *o = b->gateways[i];
         const struct gateway *g = o->spec;
+        const struct str ref = compile_join(&b->tmp, o->meta.ns, o->meta.name);
 
         if (!gateway_reaches(o, s->ns) || !labels_match(&s->labels, &g->selector))
             continue;
+        index_bound_hosts(b, map_get(&bindings, ref));
         for (size_t k = 0; k < g->servers_count; k++) {
-            struct str ref = compile_join(&b->tmp, o->meta.ns, o->meta.name);
             struct gate_server one = {o, &g->servers[k], ref, map_get(&bindings, ref)};
 
-            gate_add(b, gates, &count, &one);
+            gate_add(b, gates, &count, &by_address, &one);
         }
     }
-    map_done(&bindings);
+    map_done(&by_address);
     open_gates(b, s, gates, count);
+    for (size_t i = 0; (e = map_each(&bindings, &i));)
+        host_index_done(&((struct bindings *)e->value)->by_host);
+    map_done(&bindings);
 }

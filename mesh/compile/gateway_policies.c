@@ -1,31 +1,59 @@
 #include "mesh/compile/gateway_policies.h"
 
+#include <stdlib.h>
+
+#include "mesh/base/array.h"
+#include "mesh/base/bounded.h"
+#include "mesh/base/multimap.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/rate_limit.h"
 #include "mesh/kinds/site.h"
+
+/* A server with DENY rules of its own gets a copy of the port's, if those have few values. */
+#define FEW_VALUES 64u
+#define SET_KINDS  (2 * (AUTHZ_CUSTOM + 1)) /* each action, enforced and as a dry run */
 
 /* Listeners at which a policy can match: those that fit one of the members. */
 struct use {
     struct object *policy;
     const struct gateway_server *server;
     struct str name; /* a server name */
-    uint64_t name_hash;
     uint16_t port;
-    bool is_wildcard, is_everywhere;
+    bool is_everywhere;
+};
+
+/* Uses of different policies, or of the same. */
+struct use_list {
+    const struct use **items;
+    size_t count, cap;
+};
+
+/* What holds for all listeners of one port. */
+struct port_rules {
+    struct addr at;
+    struct map policies; /* the set of their addresses */
+    struct use_list by_kind[SET_KINDS];
+    struct listener *common[2]; /* for HTTP and for TCP; NULL until it is needed */
+    bool is_large[2];           /* its DENY rules are not to be copied */
 };
 
 struct gateway_policies {
     struct compiler *b;
     const struct local_service *service;
-    struct use *uses; /* those of one policy are adjacent */
+    struct use *uses; /* by the age of their policies */
     size_t count, cap;
+    struct multimap by_server; /* the address of a server -> struct use */
+    struct multimap by_port;   /* likewise; port 0 has those for all ports */
+    struct host_index by_name;
+    struct multimap limits; /* the name of a route, or none -> the place of a RateLimit */
+    struct port_rules port; /* of the last listener */
+    struct use_list found;
     struct object **chosen; /* room for the documents of one listener */
 };
 
 static void add_use(struct gateway_policies *all, struct use u)
 {
-    u.name_hash = str_hash(u.name);
     all->uses = compile_room(&all->b->tmp, all->uses, all->count, &all->cap, sizeof(u));
     all->uses[all->count++] = u;
 }
@@ -47,10 +75,9 @@ static void add_rule(struct gateway_policies *all, struct object *o, const struc
 
     for (size_t i = 0; names && i < names->values_count; i++) {
         const struct str name = arena_lower(&all->b->tmp, names->values[i]);
-        const bool is_wildcard = str_starts(name, STR("*."));
+        const bool is_pattern = !str_starts(name, STR("*.")) && str_has(name, '*');
 
-        add_use(all, (struct use){o, .name = name, .is_wildcard = is_wildcard,
-                                  .is_everywhere = !is_wildcard && str_has(name, '*')});
+        add_use(all, (struct use){o, .name = name, .is_everywhere = is_pattern});
     }
     for (size_t i = 0; !names && i < r->to_count; i++)
         add_ports(all, o, &r->to[i].operation);
@@ -149,13 +176,38 @@ static const struct object *site_of(const struct object *policy, const struct ma
     return NULL;
 }
 
+static struct str key_of(const uintptr_t *address)
+{
+    return (struct str){(const char *)address, sizeof(*address)};
+}
+
+static void index_use(struct gateway_policies *all, struct use *u)
+{
+    if (u->server)
+        multimap_add(&all->by_server, key_of(&(uintptr_t){(uintptr_t)u->server}), u);
+    if (u->is_everywhere || u->port)
+        multimap_add(&all->by_port, key_of(&(uintptr_t){u->is_everywhere ? 0 : u->port}), u);
+    else if (u->name.n)
+        host_index_add(&all->by_name, u->name, u);
+}
+
+static void index_limits(struct gateway_policies *all)
+{
+    for (size_t i = 0; i < all->b->limit_count; i++) {
+        const struct rate_limit *r = all->b->limits[i]->spec;
+
+        for (size_t k = 0; k < r->limits_count; k++)
+            multimap_add(&all->limits, r->limits[k].route, &all->b->limits[i]);
+    }
+}
+
 struct gateway_policies *gateway_policies_list(struct compiler *b, const struct local_service *s)
 {
     struct gateway_policies *all = ARENA_NEW(&b->tmp, struct gateway_policies);
     struct map providers = {0}, sites = {0};
 
     *all = (struct gateway_policies){.b = b, .service = s};
-    for (size_t i = 0; b->c->behaviours.site_wide_restrictions && i < b->gateway_count; i++) {
+    for (size_t i = 0; i < b->gateway_count; i++) {
         if (str_eq(b->gateways[i]->meta.ns, s->ns))
             map_put(&sites, b->gateways[i]->meta.name, b->gateways[i]);
     }
@@ -171,52 +223,218 @@ struct gateway_policies *gateway_policies_list(struct compiler *b, const struct 
     }
     map_done(&providers);
     map_done(&sites);
+    for (size_t i = 0; i < all->count; i++)
+        index_use(all, &all->uses[i]);
+    index_limits(all);
     all->chosen = ARENA_ARRAY(&b->tmp, all->count + b->limit_count + 1, struct object *);
     return all;
 }
 
-/* ---- one listener ---- */
-
-/* Describe each host of a chain's server as a use. */
-static struct use *hosts_of(struct arena *a, const struct gateway_server *s)
+static void forget_port(struct port_rules *p)
 {
-    struct use *hosts = ARENA_ARRAY(a, s->hosts_count, struct use);
-
-    for (size_t i = 0; i < s->hosts_count; i++) {
-        hosts[i].name = arena_lower(a, site_bare_host(s->hosts[i]));
-        hosts[i].name_hash = str_hash(hosts[i].name);
-        hosts[i].is_wildcard = str_starts(hosts[i].name, STR("*"));
-    }
-    return hosts;
+    map_done(&p->policies);
+    for (size_t i = 0; i < COUNT(p->by_kind); i++)
+        mem_free(p->by_kind[i].items);
+    *p = (struct port_rules){0};
 }
 
-static bool shares_name(const struct use *u, const struct use *hosts, size_t count)
+void gateway_policies_done(struct gateway_policies *all)
 {
-    for (const struct use *h = hosts; h < hosts + count; h++) {
-        if (h->name_hash == u->name_hash ||
-            (h->is_wildcard && str_ends(u->name, str_sub(h->name, 1, h->name.n))) ||
-            (u->is_wildcard && str_ends(h->name, str_sub(u->name, 1, u->name.n))))
-            return true;
-    }
-    return false;
+    forget_port(&all->port);
+    multimap_done(&all->by_server);
+    multimap_done(&all->by_port);
+    host_index_done(&all->by_name);
+    multimap_done(&all->limits);
+    mem_free(all->found.items);
 }
 
-static size_t choose_policies(const struct gateway_policies *all, const struct gateway_server *s,
-                              const struct listener *l)
+/* ---- choosing ---- */
+
+static unsigned kind_of(const struct object *policy)
 {
-    const struct use *hosts = s ? hosts_of(&all->b->tmp, s) : NULL;
-    size_t count = 0;
+    const struct authorization_policy *p = policy->spec;
 
-    for (size_t i = 0; i < all->count; i++) {
-        const struct use *u = &all->uses[i];
-        const bool fits =
-            u->is_everywhere || (u->port && (u->port == l->at.port || l->socket.n)) ||
-            (s && (u->server == s || (u->name.n && shares_name(u, hosts, s->hosts_count))));
+    return 2 * (unsigned)p->action + authorization_is_dry_run(policy);
+}
 
-        if (fits && (count == 0 || all->chosen[count - 1] != u->policy))
-            all->chosen[count++] = u->policy;
+static void list_add(struct use_list *l, const struct use *u)
+{
+    ARRAY_PUSH(l->items, l->count, l->cap, u);
+}
+
+static void choose_kind(struct gateway_policies *all, unsigned kind)
+{
+    for (size_t i = 0; i < all->port.by_kind[kind].count; i++)
+        list_add(&all->found, all->port.by_kind[kind].items[i]);
+}
+
+static int by_age(const void *x, const void *y)
+{
+    const struct use *const *a = x, *const *b = y;
+
+    return (*a > *b) - (*a < *b);
+}
+
+/* Make the policies of the uses that were found those that the compiler sees. */
+static void take_found(struct gateway_policies *all)
+{
+    struct compiler *b = all->b;
+
+    if (all->found.count > 1)
+        qsort(all->found.items, all->found.count, sizeof(const struct use *), by_age);
+    b->authorizations = all->chosen;
+    b->authorization_count = 0;
+    for (size_t i = 0; i < all->found.count; i++) {
+        if (i == 0 || all->found.items[i]->policy != all->found.items[i - 1]->policy)
+            NEXT_SLOT(all->chosen, b->authorization_count, all->count) =
+                all->found.items[i]->policy;
+    }
+    all->found.count = 0;
+}
+
+/* ---- one port ---- */
+
+static void add_port_uses(struct gateway_policies *all, struct str key)
+{
+    const struct multimap_list uses = multimap_get(&all->by_port, key);
+    struct port_rules *p = &all->port;
+
+    for (size_t i = 0; i < uses.count; i++) {
+        const struct use *u = uses.items[i];
+
+        if (!map_put(&p->policies, key_of(&(uintptr_t){(uintptr_t)u->policy}), p))
+            list_add(&p->by_kind[kind_of(u->policy)], u);
+    }
+}
+
+/* A Unix socket has no port, and gets the policies of all. */
+static void begin_port(struct gateway_policies *all, const struct listener *l)
+{
+    const struct map_entry *e;
+
+    forget_port(&all->port);
+    all->port.at = l->at;
+    add_port_uses(all, key_of(&(uintptr_t){0}));
+    add_port_uses(all, key_of(&(uintptr_t){l->at.port}));
+    for (size_t i = 0; l->socket.n && (e = map_each(&all->by_port.lists, &i));)
+        add_port_uses(all, e->key);
+}
+
+static bool is_denial(const struct policy_set *set)
+{
+    return set->action == POLICY_DENY && !set->is_dry_run;
+}
+
+static size_t count_values(const struct authorization_rule *r)
+{
+    size_t count = 1;
+
+    for (const struct clause_group *g = r->groups; g < r->groups + r->group_count; g++) {
+        for (const struct clause *c = g->clauses; c < g->clauses + g->count; c++) {
+            for (size_t i = 0; i < c->count; i++)
+                count += c->conditions[i].one_of_count + c->conditions[i].none_of_count;
+        }
     }
     return count;
+}
+
+static bool has_large_denials(const struct listener *l)
+{
+    size_t count = 0;
+
+    for (size_t i = 0; i < l->policy_count; i++) {
+        const struct policy_set *set = &l->policies[i];
+
+        for (size_t k = 0; is_denial(set) && k < set->rule_count && count <= FEW_VALUES; k++)
+            count += count_values(&set->rules[k]);
+    }
+    return count > FEW_VALUES;
+}
+
+static struct listener *common_of(struct gateway_policies *all, const struct listener *l)
+{
+    const bool is_tcp = l->protocol == APP_TCP;
+    struct port_rules *p = &all->port;
+
+    if (!addr_eq(&p->at, &l->at))
+        begin_port(all, l);
+    if (p->common[is_tcp])
+        return p->common[is_tcp];
+    for (unsigned kind = 0; kind < SET_KINDS; kind++)
+        choose_kind(all, kind);
+    take_found(all);
+    p->common[is_tcp] = compile_common_rules(all->b, all->service, l);
+    p->is_large[is_tcp] = has_large_denials(p->common[is_tcp]);
+    return p->common[is_tcp];
+}
+
+/* ---- one listener ---- */
+
+static void choose_own(void *arg, void *use)
+{
+    struct gateway_policies *all = arg;
+    const struct use *u = use;
+
+    if (!map_get(&all->port.policies, key_of(&(uintptr_t){(uintptr_t)u->policy})))
+        list_add(&all->found, u);
+}
+
+/* The rules of one kind are one set, so a server with rules of its own needs the port's among them.
+ * Only DENY rules mean the same in two sets. Returns true if they are left in two. */
+static bool choose_policies(struct gateway_policies *all, const struct gateway_server *s,
+                            const struct listener *l)
+{
+    const bool is_split = all->port.is_large[l->protocol == APP_TCP];
+    const struct multimap_list own =
+        multimap_get(&all->by_server, key_of(&(uintptr_t){(uintptr_t)s}));
+    unsigned kinds = BIT(2 * AUTHZ_CUSTOM) | BIT(2 * AUTHZ_CUSTOM + 1);
+
+    for (size_t i = 0; i < own.count; i++)
+        choose_own(all, own.items[i]);
+    for (size_t i = 0; s && i < s->hosts_count; i++)
+        host_index_each(&all->by_name, arena_lower(&all->b->tmp, site_bare_host(s->hosts[i])),
+                        choose_own, all);
+    for (size_t i = 0; i < all->found.count; i++)
+        kinds |= BIT(kind_of(all->found.items[i]->policy));
+    for (unsigned kind = 0; kind < SET_KINDS; kind++) {
+        if ((kinds & BIT(kind)) && !(is_split && kind == 2 * AUTHZ_DENY))
+            choose_kind(all, kind);
+    }
+    take_found(all);
+    return is_split;
+}
+
+/* The order of compile_authorization(). */
+static unsigned rank_of(const struct policy_set *set)
+{
+    return 4 * (unsigned)set->action + 2 * (unsigned)set->is_tcp + set->is_dry_run;
+}
+
+/* Add the sets of the port that the listener's own do not include. */
+static void add_common_sets(struct listener *l, bool is_split)
+{
+    const struct listener *common = l->common;
+    const struct policy_set *own = l->policies;
+    const size_t own_count = l->policy_count, room = own_count + common->policy_count;
+    size_t next = 0;
+
+    if (common->policy_count == 0)
+        return;
+    l->policies = ARENA_ARRAY(&l->part.arena, room, struct policy_set);
+    l->policy_count = 0;
+    for (size_t i = 0; i < common->policy_count; i++) {
+        const struct policy_set *set = &common->policies[i];
+        bool is_included = false;
+
+        for (; next < own_count && rank_of(&own[next]) <= rank_of(set); next++) {
+            is_included |= rank_of(&own[next]) == rank_of(set);
+            NEXT_SLOT(l->policies, l->policy_count, room) = own[next];
+        }
+        if (!is_included || (is_split && is_denial(set)))
+            NEXT_SLOT(l->policies, l->policy_count, room) = *set;
+    }
+    while (next < own_count)
+        NEXT_SLOT(l->policies, l->policy_count, room) = own[next++];
 }
 
 /* The limit of a site leaves alone the rules of another that have the same name. */
@@ -228,20 +446,45 @@ static bool is_of_other_site(const struct object *o, const struct object *gatewa
            !str_eq(site, labels_get(&gateway->meta.labels, STR(SITE_LABEL)));
 }
 
-static bool limits_listener(const struct object *o, const struct listener_scope *scope)
+static int by_place(const void *x, const void *y)
 {
-    const struct rate_limit *r = o->spec;
+    struct object *const *const *a = x, *const *const *b = y;
 
-    for (size_t i = 0; scope->server && i < r->limits_count; i++) {
-        if (r->limits[i].route.n == 0)
-            return true;
-        for (size_t k = 0; k < scope->route_count; k++) {
-            if (str_eq(r->limits[i].route, scope->routes[k]) &&
-                !is_of_other_site(o, scope->gateway))
-                return true;
+    return (*a > *b) - (*a < *b);
+}
+
+/* Make the limits that can count requests of a chain those that the compiler sees. */
+static void choose_limits(struct gateway_policies *all, const struct listener_scope *scope)
+{
+    struct compiler *b = all->b;
+    const size_t room = b->limit_count;
+    struct object ***places = NULL;
+    size_t count = 0, cap = 0;
+    struct map routes = {0};
+
+    for (size_t i = 0; i <= scope->route_count; i++) {
+        const struct str route = i < scope->route_count ? scope->routes[i] : STR("");
+        const struct multimap_list list = multimap_get(&all->limits, route);
+
+        if (map_put(&routes, route, all))
+            continue;
+        for (size_t k = 0; k < list.count; k++) {
+            struct object **place = list.items[k];
+
+            if (route.n == 0 || !is_of_other_site(*place, scope->gateway))
+                ARRAY_PUSH(places, count, cap, place);
         }
     }
-    return !scope->server;
+    if (count > 1)
+        qsort(places, count, sizeof(*places), by_place);
+    b->limits = all->chosen + b->authorization_count;
+    b->limit_count = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (i == 0 || places[i] != places[i - 1])
+            NEXT_SLOT(b->limits, b->limit_count, room) = *places[i];
+    }
+    map_done(&routes);
+    mem_free(places);
 }
 
 void gateway_policies_compile(struct gateway_policies *all, const struct listener_scope *scope,
@@ -250,18 +493,17 @@ void gateway_policies_compile(struct gateway_policies *all, const struct listene
     struct compiler *b = all->b;
     struct object **const policies = b->authorizations, **const limits = b->limits;
     const size_t policy_count = b->authorization_count, limit_count = b->limit_count;
+    bool is_split;
 
-    b->authorizations = all->chosen;
-    b->authorization_count = choose_policies(all, scope->server, l);
-    b->limits = all->chosen + b->authorization_count;
-    b->limit_count = 0;
-    for (size_t i = 0; i < limit_count; i++) {
-        if (limits_listener(limits[i], scope))
-            b->limits[b->limit_count++] = limits[i];
-    }
+    compile_take_common_rules(l, common_of(all, l));
+    is_split = choose_policies(all, scope->server, l);
+    if (scope->server && limit_count > 0)
+        choose_limits(all, scope);
     compile_limits(b, all->service, l);
     compile_authorizers(b, all->service, l);
+    l->policy_count = 0;
     compile_authorization(b, all->service, l);
+    add_common_sets(l, is_split);
     b->authorizations = policies;
     b->authorization_count = policy_count;
     b->limits = limits;

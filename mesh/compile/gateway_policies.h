@@ -1,9 +1,10 @@
-/* The AuthorizationPolicies and RateLimits of each listener of a gateway.
+/* The AuthorizationPolicies, JWT rules and RateLimits of each listener of a gateway.
  *
  * A gateway has a listener for each TLS server. Each gets only the documents that can match there,
- * so that N sites with a policy each cost N rules, and not N * N.
+ * and all share what holds for their whole port. So N sites with a policy each cost N rules, and
+ * not N * N.
  *
- * Ownership: the compiler's temporary arena.
+ * Ownership: the compiler's temporary arena, and what gateway_policies_done releases.
  */
 #pragma once
 
@@ -21,6 +22,8 @@ struct listener_scope {
 };
 
 struct gateway_policies *gateway_policies_list(struct compiler *b, const struct local_service *s);
-/* Give the listener its rate limits, authorizers and policies. */
+void gateway_policies_done(struct gateway_policies *all);
+/* Give the listener its rate limits, authorizers, JWT rules and policies. The listeners of one port
+ * should follow each other. */
 void gateway_policies_compile(struct gateway_policies *all, const struct listener_scope *scope,
                               struct listener *l);

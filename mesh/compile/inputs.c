@@ -38,6 +38,8 @@ void inputs_index(struct inputs *in, const struct snapshot *previous)
     for (size_t i = 0; i < previous->listener_count; i++) {
         struct route_table *t = previous->listeners[i]->http;
 
+        if (previous->listeners[i]->common)
+            index_part(in, &previous->listeners[i]->common->part);
         if (!t || map_put(&tables, t->name, t))
             continue;
         for (size_t k = 0; k < t->vhost_count; k++)

@@ -14,6 +14,7 @@ static void unref_listener(struct part *p)
     for (size_t i = 0; i < l->extension_count; i++)
         part_unref(l->extensions[i]);
     part_unref(l->http);
+    part_unref(l->common);
 }
 
 struct listener *compile_new_listener(struct str name, enum listener_kind kind,
@@ -148,7 +149,7 @@ static void outbound_port(struct compiler *b, const struct service *s, const str
         outbound_listener(b, s, port, addresses[i], 0, number, t);
     for (size_t i = 0; i < s->block_count; i++)
         outbound_listener(b, s, port, s->blocks[i].base, s->blocks[i].bits, number, t);
-    if (compile_is_at_any_address(b, s))
+    if (service_has_no_address(s))
         compile_add_any_address(b, s, port);
     else if (n + s->block_count == 0) /* wildcard hosts, resolution NONE: any address with that port, where capture brings
                                     it here */
@@ -233,7 +234,7 @@ static enum mtls_mode inbound_mode(const struct compiler *b, const struct inboun
     if (in->tls)
         return MTLS_DISABLE;
     mode = shared_port_mtls_mode(b, s, in->port);
-    if (s->successor && catalog_service_mtls(b->c->objects, b->c->object_count, b->c->root_namespace, &b->c->behaviours,
+    if (s->successor && catalog_service_mtls(b->c->objects, b->c->object_count, b->c->root_namespace,
                                              s->successor, s->successor->port).mode == MTLS_STRICT)
         return MTLS_STRICT;
     return mode == MTLS_PERMISSIVE && container_port_is_chosen(&s->labels, in->port) ? MTLS_STRICT : mode;
@@ -284,11 +285,8 @@ const char *compile_inbound_port(struct compiler *b, const struct inbound *in)
     l->mtls = inbound_mode(b, in);
     inbound_who(b, l, in);
     compile_limits(b, in->service, l);
-    compile_tokens(b, in->service, l);
+    compile_take_common_rules(l, compile_common_rules(b, in->service, l));
     compile_authorizers(b, in->service, l);
-    if (in->service->successor && l->token_count == 0)
-        compile_tokens(b, in->service->successor, l);
-    compile_authorization(b, in->service, l);
     compile_extensions(b, in->service, l);
     if (l->protocol != APP_TCP)
         inbound_table(b, l, name, name, in->port);

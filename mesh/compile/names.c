@@ -178,7 +178,7 @@ static void emit_service(const struct compiler *b, const struct service *s, comp
             emit_address(fn, arg, &s->addresses[k], s->ports[p].number);
         for (size_t k = 0; k < s->block_count; k++)
             fn(arg, &s->blocks[k], s->ports[p].number);
-        if (compile_is_at_any_address(b, s))
+        if (service_has_no_address(s))
             fn(arg, NULL, s->ports[p].number);
     }
 }
@@ -194,8 +194,7 @@ void compile_addresses(const struct catalog *c, const struct self *self, compile
     do {
         for (size_t i = 0; i < l.b.seen_count; i++) {
             /* Callers may see different ports of it, and the agent lists each port once. */
-            if (is_new(&l, l.b.services[i]->key) ||
-                compile_is_at_any_address(&l.b, l.b.services[i]))
+            if (is_new(&l, l.b.services[i]->key) || service_has_no_address(l.b.services[i]))
                 emit_service(&l.b, l.b.services[i], fn, arg);
         }
     } while (callers_next(&l));

@@ -12,6 +12,7 @@
 #pragma once
 
 #include "mesh/catalog/scope.h"
+#include "mesh/compile/host_index.h"
 #include "mesh/compile/inputs.h"
 #include "mesh/format/findings.h"
 #include "mesh/schema/model.h"
@@ -120,11 +121,15 @@ struct compiler {
     const struct service_table *packed;
     struct map
         unpacked; /* set of the first labels of packed services that are also in `services` */
+    struct host_index seen_hosts; /* of all that callers see; made on first use */
+    bool has_seen_hosts;
     /* rules, best first */
     struct rules *rules;
     size_t rules_count;
-    struct map exact_rules; /* host -> struct host_rules * */
-    struct map wild_rules;  /* the same for wildcards, with one VirtualService each */
+    struct map exact_rules;     /* host -> struct host_rules * */
+    struct map wild_rules;      /* the same for wildcards, with one VirtualService each */
+    struct host_index unserved; /* -> the struct rules for the mesh whose host is no service */
+    bool has_unserved;          /* that index is made on first use */
     struct policy_rule *policies;
     size_t policy_count;
     bool has_wild_policies;
@@ -141,6 +146,7 @@ struct compiler {
     size_t authorization_count;
     struct object **authentications; /* RequestAuthentications, oldest first */
     size_t authentication_count;
+    struct map common_rules;    /* what they depend on -> struct listener *, a reference */
     struct route *spare_routes; /* in tmp: reusable memory for the next virtual host */
     size_t spare_route_cap;
     struct map tables;    /* name -> struct table * */
@@ -197,7 +203,7 @@ void compile_unpack_services(struct compiler *b); /* moves all into compiler.ser
 const struct service *compile_service_at(struct compiler *b, struct str fqdn);
 /* Find a service by namespace and host name, even if the caller does not see it. */
 const struct service *compile_service_in(struct compiler *b, struct str ns, struct str fqdn);
-bool compile_sees_below(const struct compiler *b, struct str wildcard); /* does any match? */
+bool compile_sees_below(struct compiler *b, struct str wildcard); /* does any match? */
 
 /* ---- directory.c: services that need no more than their names and virtual addresses ---- */
 
@@ -431,7 +437,6 @@ void compile_add_pending_name(struct tcp_filling *t, const struct service *s);
 
 /* ---- any_address.c: ServiceEntries without an address ---- */
 
-bool compile_is_at_any_address(const struct compiler *b, const struct service *s);
 void compile_add_any_address(struct compiler *b, const struct service *s,
                              const struct service_port *port);
 /* Serve the ports that were added. Call it after compile_unknown(), whose listeners it shares. */
@@ -506,6 +511,15 @@ struct pattern compile_text_pattern(struct str s); /* "a", "a*", "*a" or "*"; sh
  * by its server name, and not always. */
 bool compile_policy_set(struct compiler *b, const struct local_service *s, struct arena *a,
                         struct str provider, bool by_server_name, struct policy_set *set);
+
+/* ---- common_rules.c: what listeners with the same documents share ---- */
+
+/* Return the JWT rules and the policies, without authorizers, for such a listener of the service.
+ * The compiler keeps the reference. */
+struct listener *compile_common_rules(struct compiler *b, const struct local_service *s,
+                                      const struct listener *l);
+void compile_take_common_rules(struct listener *l, struct listener *common);
+void compile_drop_common_rules(struct compiler *b);
 
 /* ---- authorizers.c: external authorization ---- */
 

@@ -38,13 +38,6 @@ bool passthrough_has(const struct compiler *b, const struct service *s)
     return false;
 }
 
-/* Older agents put an extra part before the subset. */
-static struct str former_name(struct arena *a, uint16_t port, struct str subset, struct str fqdn)
-{
-    return passthrough_name(a, port,
-                            arena_printf(a, "_.%.*s", STR_ARG(subset.n ? subset : STR(""))), fqdn);
-}
-
 struct str passthrough_relayed(struct arena *a, struct str name, struct str network)
 {
     return arena_lower(a, arena_printf(a, "%.*s.%.*s.network", STR_ARG(name), STR_ARG(network)));
@@ -63,9 +56,8 @@ static void add_route(struct tcp_filling *t, const struct service *s,
 
     compile_add_plain_tcp_route(t, STR("passthrough"), name);
     r = &t->routes[t->count - 1];
-    r->server_names = ARENA_ARRAY(a, 3, struct str);
+    r->server_names = ARENA_ARRAY(a, 2, struct str);
     r->server_names[r->server_name_count++] = name;
-    r->server_names[r->server_name_count++] = former_name(a, port->number, subset, fqdn);
     if (own.n)
         r->server_names[r->server_name_count++] = passthrough_relayed(a, name, own);
 }

@@ -2,6 +2,7 @@
  * that configuration alone decides against (port, source, gateway) leave no route behind. */
 #include "mesh/compile/parts.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "mesh/compile/compile.h"
@@ -12,9 +13,9 @@
 
 #define RETRY_ATTEMPTS   2 /* as in Istio */
 #define RETRY_BACKOFF_MS 25
-#define RETRY_DEFAULT_ON                                                                           \
-    (RETRY_CONNECT_FAILURE | RETRY_REFUSED_STREAM | RETRY_GRPC_UNAVAILABLE |                       \
-     RETRY_GRPC_CANCELLED | RETRY_STATUS_CODES)
+/* Without a policy, only a call that no application has seen is repeated. */
+#define RETRY_UNSEEN     (RETRY_CONNECT_FAILURE | RETRY_REFUSED_STREAM | RETRY_STATUS_CODES)
+#define RETRY_DEFAULT_ON (RETRY_UNSEEN | RETRY_GRPC_UNAVAILABLE | RETRY_GRPC_CANCELLED) /* Istio's */
 
 /* ---- where rules hold ---- */
 
@@ -181,19 +182,20 @@ static void fill_retry_on(struct arena *a, struct str list, struct retry_policy 
     }
 }
 
-/* Without one of its own a rule has the mesh's, without that Istio's. */
+/* Without one of its own a rule has the mesh's. */
 static void fill_retry(const struct compiler *b, struct arena *a, const struct http_retry *from, struct retry_policy *out)
 {
     *out = (struct retry_policy){.attempts = RETRY_ATTEMPTS,
-                                 .on = RETRY_DEFAULT_ON,
+                                 .on = RETRY_UNSEEN,
                                  .backoff_base_ms = RETRY_BACKOFF_MS,
                                  .avoid_previous = AVOID_UNLESS_HASHED};
     if (!from && b->mesh)
         from = b->mesh->retry_policy;
     if (!from)
         return;
+    out->on = RETRY_DEFAULT_ON;
     out->attempts = from->attempts > 0 ? (uint32_t)from->attempts : 0;
-    out->is_off = out->attempts == 0 && b->c->behaviours.no_retries_means_once;
+    out->is_off = out->attempts == 0;
     out->per_try_timeout_ms = compile_ms_or(from->per_try_timeout_ns, 0);
     out->backoff_base_ms = compile_ms_or(from->backoff_ns, RETRY_BACKOFF_MS);
     out->goes_remote = from->retry_remote_localities;
@@ -353,16 +355,21 @@ static void fill_subnets(struct arena *a, const struct l4_match *m, struct tcp_r
     }
 }
 
+static struct tcp_route *new_tcp_route(struct tcp_filling *t)
+{
+    t->routes = compile_room(&t->b->tmp, t->routes, t->count, &t->cap, sizeof(struct tcp_route));
+    t->routes[t->count] = (struct tcp_route){0};
+    return &t->routes[t->count++];
+}
+
 static void add_tcp_route(struct tcp_filling *t, const struct rules *rules,
                           const struct l4_rule *rule, const struct l4_match *m,
                           const struct route_scope *p)
 {
     struct arena *a = &t->listener->part.arena;
-    struct tcp_route *r;
+    struct tcp_route *r = new_tcp_route(t);
     struct targets to;
 
-    t->routes = compile_room(&t->b->tmp, t->routes, t->count, &t->cap, sizeof(struct tcp_route));
-    r = &t->routes[t->count++];
     compile_targets(t->b, a, rule->route, rule->route_count, &rules->object->meta, p->port, &to);
     r->name = arena_str(a, rules->object->meta.name);
     r->clusters = to.clusters;
@@ -423,10 +430,8 @@ void compile_add_tcp_routes(struct tcp_filling *t, const struct rules *rules, co
 void compile_add_plain_tcp_route(struct tcp_filling *t, struct str name, struct str cluster)
 {
     struct arena *a = &t->listener->part.arena;
-    struct tcp_route *r;
+    struct tcp_route *r = new_tcp_route(t);
 
-    t->routes = compile_room(&t->b->tmp, t->routes, t->count, &t->cap, sizeof(struct tcp_route));
-    r = &t->routes[t->count++];
     r->name = arena_str(a, name);
     r->clusters = ARENA_NEW(a, struct weighted_cluster);
     r->clusters[0].cluster = arena_str(a, cluster);
@@ -436,13 +441,25 @@ void compile_add_plain_tcp_route(struct tcp_filling *t, struct str name, struct 
     t->is_closed = true;
 }
 
+/* A listener has room for so many routes, so that the next service can add its own in place. */
+static size_t tcp_room(size_t count)
+{
+    size_t room = 1;
+
+    while (room < count)
+        room *= 2;
+    return room;
+}
+
 void compile_tcp_end(struct tcp_filling *t)
 {
     struct listener *l = t->listener;
 
-    l->tcp = ARENA_ARRAY(&l->part.arena, t->count + 1, struct tcp_route);
-    if (t->count)
-        memcpy(l->tcp, t->routes, t->count * sizeof(struct tcp_route));
+    if (!l->tcp || t->routes != l->tcp) {
+        l->tcp = ARENA_ARRAY(&l->part.arena, tcp_room(t->count), struct tcp_route);
+        if (t->count)
+            memcpy(l->tcp, t->routes, t->count * sizeof(struct tcp_route));
+    }
     l->tcp_count = t->count;
 }
 
@@ -455,10 +472,11 @@ void compile_keep_tcp_routes(struct tcp_filling *t)
 {
     const struct listener *l = t->listener;
 
-    for (size_t i = 0; i + 1 < l->tcp_count; i++) {
-        t->routes = compile_room(&t->b->tmp, t->routes, t->count, &t->cap, sizeof(struct tcp_route));
-        t->routes[t->count++] = l->tcp[i];
-    }
+    if (l->tcp_count == 0)
+        return;
+    t->routes = l->tcp;
+    t->count = l->tcp_count - 1;
+    t->cap = tcp_room(l->tcp_count);
 }
 
 /* This name goes to the service; all others are unknown. */
@@ -487,14 +505,66 @@ static bool add_l4_routes(struct tcp_filling *t, const struct rules *rules, cons
     return false;
 }
 
-/* As in Istio, a wildcard's connections also follow the rules for names below it that are no services themselves. */
-static bool is_for_name_below(struct compiler *b, const struct rules *rules, struct str wildcard)
+/* One host of a VirtualService that is no service. */
+struct unserved {
+    const struct rules *rules;
+    struct str host;
+};
+
+struct rules_below {
+    struct compiler *b;
+    struct str wildcard;
+    const struct rules **list;
+    size_t count, cap;
+};
+
+static void index_unserved(struct compiler *b)
 {
-    for (size_t i = 0; rules->is_for_mesh && i < rules->spec->hosts_count; i++) {
-        if (match_host_covers(wildcard, rules->hosts[i]) && !compile_has_service(b, rules->hosts[i]))
-            return true;
+    for (const struct rules *r = b->rules; r < b->rules + b->rules_count; r++) {
+        for (size_t i = 0; r->is_for_mesh && i < r->spec->hosts_count; i++) {
+            const struct unserved one = {r, r->hosts[i]};
+
+            if (!compile_has_service(b, one.host))
+                host_index_add(&b->unserved, one.host, arena_copy(&b->tmp, &one, sizeof(one)));
+        }
     }
-    return false;
+    b->has_unserved = true;
+}
+
+static void add_if_below(void *arg, void *value)
+{
+    struct rules_below *x = arg;
+    const struct unserved *one = value;
+
+    if (!match_host_covers(x->wildcard, one->host))
+        return;
+    x->list = compile_room(&x->b->tmp, x->list, x->count, &x->cap, sizeof(const struct rules *));
+    x->list[x->count++] = one->rules;
+}
+
+static int by_precedence(const void *x, const void *y)
+{
+    const struct rules *const *a = x, *const *b = y;
+
+    return (*a > *b) - (*a < *b);
+}
+
+/* As in Istio, a wildcard's connections also follow the rules for names below it that are no services themselves. */
+static bool add_routes_below(struct tcp_filling *t, struct str wildcard, const struct service_port *port, const struct route_scope *p)
+{
+    struct rules_below x = {.b = t->b, .wildcard = wildcard};
+    bool has_names = false;
+
+    if (!t->b->has_unserved)
+        index_unserved(t->b);
+    host_index_each(&t->b->unserved, wildcard, add_if_below, &x);
+    if (x.count > 1)
+        qsort(x.list, x.count, sizeof(const struct rules *), by_precedence);
+    for (size_t i = 0; i < x.count; i++) {
+        if (i == 0 || x.list[i] != x.list[i - 1])
+            has_names |= add_l4_routes(t, x.list[i], port, p);
+    }
+    return has_names;
 }
 
 /* Rules for TLS are for ports of TLS, those for TCP for all others; with the former, a name that none wants is refused. */
@@ -509,10 +579,8 @@ void compile_service_tcp(struct compiler *b, struct listener *l, const struct se
     compile_keep_tcp_routes(&t);
     for (const struct host_rules *h = compile_rules_for(b, fqdn); h; h = h->next)
         has_names |= add_l4_routes(&t, h->rules, port, &place);
-    for (size_t i = 0; b->c->behaviours.entries_at_any_address && str_starts(fqdn, STR("*")) && i < b->rules_count; i++) {
-        if (is_for_name_below(b, &b->rules[i], fqdn))
-            has_names |= add_l4_routes(&t, &b->rules[i], port, &place);
-    }
+    if (str_starts(fqdn, STR("*")))
+        has_names |= add_routes_below(&t, fqdn, port, &place);
     t.is_closed |= has_names;
     if (s->is_named || compile_shares_by_name(l, port))
         close_by_name(&t, fqdn, cluster);

@@ -335,18 +335,37 @@ const struct service *compile_service_in(struct compiler *b, struct str ns, stru
     return s ? s : service_table_find(b->c->known, ns, fqdn, &b->tmp);
 }
 
-bool compile_sees_below(const struct compiler *b, struct str wildcard)
+static void index_seen_hosts(struct compiler *b)
 {
-    bool sees = false;
-    struct arena a;
+    for (size_t i = 0; i < b->seen_count; i++)
+        host_index_add(&b->seen_hosts, arena_lower(&b->tmp, b->services[i]->fqdn), b->services[i]);
+    for (size_t i = 0; i < service_table_count(b->packed); i++) {
+        struct service *s = is_unpacked(b, i) ? NULL : service_table_service(b->packed, i, &b->tmp);
 
-    for (size_t i = 0; i < b->seen_count && !sees; i++)
-        sees = match_host(wildcard, b->services[i]->fqdn);
-    arena_init(&a);
-    for (size_t i = 0; i < service_table_count(b->packed) && !sees; i++) {
-        sees = !is_unpacked(b, i) &&
-               match_host(wildcard, service_table_service(b->packed, i, &a)->fqdn);
-        arena_done(&a);
+        if (s)
+            host_index_add(&b->seen_hosts, arena_lower(&b->tmp, s->fqdn), s);
     }
-    return sees;
+    b->has_seen_hosts = true;
+}
+
+struct search_below {
+    struct str wildcard;
+    bool is_found;
+};
+
+static void compare_seen(void *arg, void *service)
+{
+    struct search_below *x = arg;
+
+    x->is_found = x->is_found || match_host(x->wildcard, ((const struct service *)service)->fqdn);
+}
+
+bool compile_sees_below(struct compiler *b, struct str wildcard)
+{
+    struct search_below x = {wildcard, false};
+
+    if (!b->has_seen_hosts)
+        index_seen_hosts(b);
+    host_index_each(&b->seen_hosts, wildcard, compare_seen, &x);
+    return x.is_found;
 }

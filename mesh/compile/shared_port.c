@@ -45,9 +45,8 @@ enum mtls_mode shared_port_mtls_mode(const struct compiler *b, const struct loca
 
     for (const struct local_service *name = s; name;
          name = port == s->port ? next_name(b, s, &at) : NULL)
-        modes |= BIT(catalog_service_mtls(c->objects, c->object_count, c->root_namespace,
-                                          &c->behaviours, name, port)
-                         .mode);
+        modes |= BIT(
+            catalog_service_mtls(c->objects, c->object_count, c->root_namespace, name, port).mode);
     if (modes & BIT(MTLS_STRICT))
         return MTLS_STRICT;
     return modes & BIT(MTLS_PERMISSIVE) ? MTLS_PERMISSIVE : MTLS_DISABLE;

@@ -299,8 +299,7 @@ const char *compile_tls_end(struct compiler *b, struct arena *a, const struct se
         return "TLS 1.0 and 1.1 are not spoken here, and its maxProtocolVersion allows no more";
     end->client_names = compile_words(a, t->subject_alt_names, t->subject_alt_names_count);
     end->client_pins = pins_of(a, t);
-    if (end->client == TLS_CLIENT_OPTIONAL && (end->client_names.n > 0 || end->client_pins.n > 0) &&
-        b->c->behaviours.names_require_certificate)
+    if (end->client == TLS_CLIENT_OPTIONAL && (end->client_names.n > 0 || end->client_pins.n > 0))
         end->client = TLS_CLIENT_REQUIRED; /* as in Envoy */
     end->ciphers = compile_words(a, t->cipher_suites, t->cipher_suites_count);
     end->curves = compile_words(a, t->ecdh_curves, t->ecdh_curves_count);

@@ -159,7 +159,6 @@ void compile_tokens(struct compiler *b, const struct local_service *s, struct li
         for (size_t k = 0; p && k < p->rules_count; k++) {
             struct token_rule *r = &l->tokens[l->token_count++];
 
-            r->checks_types = b->c->behaviours.claims_have_types;
             r->issuer = arena_str(a, p->rules[k].issuer);
             r->audiences = copy_list(a, p->rules[k].audiences, p->rules[k].audiences_count,
                                      &r->audience_count);

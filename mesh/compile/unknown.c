@@ -239,7 +239,7 @@ static void add_pending_names(struct compiler *b)
     map_init(&fillings);
     for (size_t i = 0; i < b->seen_count; i++) {
         const struct service *s = b->services[i];
-        bool is_wanted = !s->is_original_dst && !compile_is_at_any_address(b, s) &&
+        bool is_wanted = !s->is_original_dst && !service_has_no_address(s) &&
                          !compile_is_subscribed(b, s) && !compile_is_unused(b, s);
 
         for (size_t k = 0; k < s->port_count && is_wanted; k++) {

@@ -152,6 +152,7 @@ static struct derivation *complete(struct derivation *d, const struct derivation
 
     buf_init(&x.key, SIZE_MAX / 2); /* a key is smaller than the rules that it stands for */
     list_sources(d);
+    repetition_count(d);
     hosts_collect(&x);
     list_documents(d);
     map_done(&x.hosts);

@@ -199,7 +199,7 @@ void hosts_collect(struct deriving *x)
         const struct object *o = d->sources[i]->object;
         const struct gwapi_route *route = kind_is_route(o->meta.kind->id) ? o->spec : NULL;
 
-        for (size_t k = 0; route && k < route->parents_count; k++)
+        for (size_t k = 0; route && !d->sources[i]->is_left_out && k < route->parents_count; k++)
             attach(x, d->sources[i], &route->parents[k]);
     }
     for (size_t i = 0; (e = map_each(&x->hosts, &i));)

@@ -75,6 +75,7 @@ struct derivation {
     struct output *outputs; /* in the order of `documents` */
     size_t output_count, output_cap;
     struct object_list documents;
+    double excess; /* of all routes, also of those that are left out */
 };
 
 /* One run of derive(). */
@@ -126,6 +127,8 @@ static inline bool route_is_http(const struct object *route)
 
 /* ---- the steps, in their order ---- */
 
+/* repetition.c: weigh the routes, and mark those that are left out. */
+void repetition_count(struct derivation *d);
 /* hosts.c: open the listeners, and collect the routes of each host. */
 void hosts_collect(struct deriving *x);
 /* translate.c: the rules of one route, for Gateways or for the mesh. */

@@ -39,22 +39,23 @@ bool sharing_admitted(const struct derivation *d, const struct object *gateway,
                       struct str **out, size_t *count)
 {
     const struct gwapi_gateway *g = gateway->spec;
+    const size_t candidates = other_count + d->source_count;
     bool has_selector = false;
     struct map seen = {0};
 
-    *out = ARENA_ARRAY(a, other_count + d->source_count + 1, struct str);
+    *out = ARENA_ARRAY(a, candidates + 1, struct str);
     *count = 0;
     for (size_t k = 0; k < g->listeners_count; k++) {
         if (!selector_of(&g->listeners[k]))
             continue;
         has_selector = true;
-        for (size_t i = 0; i < other_count + d->source_count; i++) {
+        for (size_t i = 0; i < candidates; i++) {
             const struct str ns =
                 i < other_count ? others[i]
                                 : object_namespace(&d->sources[i - other_count]->object->meta);
 
             if (listener_admits(d, gateway, &g->listeners[k], ns) && !map_put(&seen, ns, a))
-                NEXT_SLOT(*out, *count, d->source_count) = ns;
+                NEXT_SLOT(*out, *count, candidates) = ns;
         }
     }
     map_done(&seen);

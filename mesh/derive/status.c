@@ -136,6 +136,8 @@ static struct flaw parent_flaw(const struct reporting *r, const struct gwapi_par
 
     if (r->source->problem.n)
         return (struct flaw){"UnsupportedValue", r->source->problem};
+    if (r->source->is_left_out)
+        return (struct flaw){"UnsupportedValue", STR(LEFT_OUT_REASON)};
     if (r->source->full_host.n)
         return (struct flaw){"UnsupportedValue", STR("the rules of its host would be too large")};
     if (gwapi_parent_is_service(p) &&

@@ -41,7 +41,13 @@ struct source {
     struct str problem;         /* why it cannot be translated; empty: it can */
     struct str full_host;       /* at which it is left out, because the rules would be too large */
     const struct source *rival; /* an older route that takes its connections, or NULL */
+    double excess;              /* what it repeats, see mesh/document/weight.h */
+    bool is_left_out;           /* everywhere, because the routes of the mesh repeat too much */
 };
+
+#define LEFT_OUT_REASON "its listeners, hostnames and matches multiply to more than agents can hold"
+
+double derivation_excess(const struct derivation *d); /* the sum of its routes; NULL has none */
 
 /* These return NULL if there is none. */
 const struct source *derivation_source(const struct derivation *d, enum kind_id kind, struct str ns,

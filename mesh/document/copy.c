@@ -33,7 +33,7 @@ static void copy_labels(struct labels *l, struct arena *a)
     }
 }
 
-static size_t element_size(const struct field *f)
+size_t field_entry_size(const struct field *f)
 {
     switch (f->type) {
     case FIELD_STRINGS:
@@ -85,7 +85,7 @@ static void copy_element(const struct field *f, char *at, struct arena *a)
 
 static void copy_list(const struct field *f, char **items, size_t count, struct arena *a)
 {
-    size_t size = element_size(f);
+    size_t size = field_entry_size(f);
 
     *items = copy_bytes(*items, count * size, a);
     for (size_t i = 0; i < count; i++)

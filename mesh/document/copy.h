@@ -7,5 +7,9 @@
 #pragma once
 
 #include "mesh/kinds/object.h"
+#include "mesh/schema/schema.h"
+
+/* Of an entry of a list or map, in the array of its message. */
+size_t field_entry_size(const struct field *f);
 
 struct object *object_copy(const struct object *o, struct arena *a);

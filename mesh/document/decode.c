@@ -166,6 +166,8 @@ static void decode_annotations(const struct decoder *d, const struct node *n)
     static const struct field row = {
         .name = "annotations", .type = FIELD_LABELS, .flags = FIELD_FREE_KEYS};
 
+    if (!decode_fits(d, &row, n))
+        return;
     decode_labels(d, &row, n, &d->m->annotations);
     for (const struct node *c = n->kind == NODE_MAP ? n->first : NULL; c; c = c->next)
         check_annotation(d, c);
@@ -227,7 +229,8 @@ static void decode_metadata_member(const struct decoder *d, const struct node *n
             common_check_label(n->text, &err))
             decode_fail(d, n, FIND_ENVELOPE, "%s", err.text);
     } else if (str_eq(n->key, STR("labels"))) {
-        decode_labels(d, &labels_row, n, &d->m->labels);
+        if (decode_fits(d, &labels_row, n))
+            decode_labels(d, &labels_row, n, &d->m->labels);
     } else if (str_eq(n->key, STR("annotations"))) {
         decode_annotations(d, n);
     } else if (str_eq(n->key, STR("creationTimestamp"))) {
@@ -365,16 +368,18 @@ static bool lacks_spec_line(const struct kind *k, const struct node *root)
 }
 
 /* The object as far as it could be read, so that the checks of validate.h can add to the findings;
- * NULL if its kind is not taken. */
-static struct object *decode_partly(const struct node *root, struct str file, unsigned document,
-                                    struct str ns, struct arena *a, struct findings *f)
+ * NULL if its kind is not taken. It has only its metadata if a list is over its bound. */
+static struct object *decode_partly(const struct node *root, const struct node_document *doc,
+                                    const struct documents_how *how, struct arena *a,
+                                    struct findings *f)
 {
     struct object *o = ARENA_NEW(a, struct object);
-    struct decoder d = {a, f, &o->meta, false};
+    bool is_cut = false;
+    struct decoder d = {.a = a, .f = f, .m = &o->meta, .how = how, .is_cut = &is_cut};
 
     o->node = root;
-    o->meta.file = file;
-    o->meta.document = document;
+    o->meta.file = doc->file;
+    o->meta.document = doc->number;
     o->meta.line = root->line;
     o->meta.column = root->column;
     if (!decode_is(&d, root, NODE_MAP, "a map with apiVersion, kind, metadata and spec"))
@@ -382,11 +387,13 @@ static struct object *decode_partly(const struct node *root, struct str file, un
     o->meta.kind = decode_kind(&d, root);
     if (!o->meta.kind)
         return NULL;
-    decode_metadata(&d, root, ns);
+    decode_metadata(&d, root, how->ns);
     check_top_level(&d, root);
     if (lacks_spec_line(o->meta.kind, root))
         return NULL; /* each was told that it belongs there */
     o->spec = decode_spec(&d, root);
+    if (is_cut)
+        *o = (struct object){.meta = o->meta};
     return o;
 }
 
@@ -394,7 +401,7 @@ int decode_settings(const struct schema *s, const struct node *n, struct str fil
                     void *out, struct findings *f)
 {
     struct object_meta m = {.file = file, .line = n->line, .column = n->column};
-    struct decoder d = {a, f, &m, true};
+    struct decoder d = {.a = a, .f = f, .m = &m, .is_settings = true};
     size_t before = f->errors;
 
     memset(out, 0, s->size);
@@ -478,12 +485,14 @@ static void take_object(const struct intake *in, const struct node *root,
     const struct finding *last = in->f->last;
     struct object *o;
 
+    if (read_budget_is_spent(in->how->budget))
+        return;
     if (root->kind == NODE_MAP && is_passed_by(in, root)) {
         pass_by(in, root, doc);
         return;
     }
-    o = decode_partly(root, doc->file, doc->number, in->how->ns, in->a, in->f);
-    if (o)
+    o = decode_partly(root, doc, in->how, in->a, in->f);
+    if (o && o->node)
         validate_object(o, last ? last->next : in->f->first, in->f);
     if (o && errors_that_count(in) == before)
         object_list_add(in->out, in->a, o);
@@ -508,7 +517,7 @@ static void take_list(const struct intake *in, const struct node_document *doc)
                             .document = doc->number,
                             .line = doc->root->line,
                             .column = doc->root->column};
-    struct decoder d = {in->a, in->f, &m, false};
+    struct decoder d = {.a = in->a, .f = in->f, .m = &m};
     const struct node *items = node_get(doc->root, STR("items"));
 
     if (!str_eq(node_text(doc->root, "apiVersion"), STR("v1")))
@@ -550,7 +559,7 @@ static enum syntax syntax_of(struct str text, struct str file)
 
 /* Is a text that is not JSON meant as YAML, which may begin alike? One that is neither gets JSON's
  * errors, unless its first key is not quoted. */
-static bool is_flow_yaml(struct str text, struct str file)
+static bool is_flow_yaml(struct str text, struct str file, struct read_budget *budget)
 {
     const bool is_map = str_starts(str_trim(text), STR("{"));
     const bool has_quoted_key = str_starts(str_trim(str_sub(str_trim(text), 1, text.n)), STR("\""));
@@ -561,50 +570,68 @@ static bool is_flow_yaml(struct str text, struct str file)
 
     arena_init(&a);
     findings_init(&ignored, &a);
-    is = (is_map && !has_quoted_key) || yaml_parse(text, file, &a, &documents, &ignored) == 0;
+    is = (is_map && !has_quoted_key) ||
+         yaml_parse_within(text, file, budget, &a, &documents, &ignored) == 0 ||
+         read_budget_is_spent(budget);
     arena_done(&a);
     return is;
 }
 
-static int read_json(struct str text, struct str file, bool may_be_yaml, struct arena *a,
+static int read_json(struct str text, struct str file, struct read_budget *budget, struct arena *a,
                      struct node_document **out, struct findings *f)
 {
     struct node_document single = {.file = file, .number = 1, .length = text.n};
-    struct findings ignored;
 
-    findings_init(&ignored, a);
-    if (json_parse(text, file, a, &single.root, may_be_yaml ? &ignored : f) == 0) {
-        *out = ARENA_NEW(a, struct node_document);
-        **out = single;
-        return 0;
-    }
-    if (!may_be_yaml)
+    (void)read_budget_add_document(budget); /* if it is too many, the first value is refused */
+    if (json_parse_within(text, file, budget, a, &single.root, f))
         return -1;
-    if (is_flow_yaml(text, file))
-        return yaml_parse(text, file, a, out, f);
-    return json_parse(text, file, a, &single.root, f); /* again, for its finding */
+    *out = arena_copy(a, &single, sizeof(single));
+    return 0;
 }
 
-static int read_documents(struct str text, struct str file, enum syntax syntax, struct arena *a,
-                          struct node_document **out, struct findings *f)
+/* Each attempt begins with the same budget. */
+static int read_json_or_yaml(struct str text, struct str file, struct read_budget *budget,
+                             struct arena *a, struct node_document **out, struct findings *f)
 {
-    switch (syntax == SYNTAX_AUTO ? syntax_of(text, file) : syntax) {
+    const struct read_budget before = budget ? *budget : (struct read_budget){0};
+    struct read_budget trial = before;
+    struct findings own;
+
+    findings_init(&own, f->arena);
+    if (read_json(text, file, budget, a, out, &own) == 0)
+        return 0;
+    if (read_budget_is_spent(budget) || !is_flow_yaml(text, file, budget ? &trial : NULL)) {
+        findings_take(f, own.first);
+        return -1;
+    }
+    if (budget)
+        *budget = before;
+    return yaml_parse_within(text, file, budget, a, out, f);
+}
+
+static int read_documents(struct str text, struct str file, const struct documents_how *how,
+                          struct arena *a, struct node_document **out, struct findings *f)
+{
+    switch (how->syntax == SYNTAX_AUTO ? syntax_of(text, file) : how->syntax) {
     case SYNTAX_JSON:
-        return read_json(text, file, syntax == SYNTAX_AUTO && !has_ending(file, STR(".json")), a, out, f);
+        if (how->syntax == SYNTAX_AUTO && !has_ending(file, STR(".json")))
+            return read_json_or_yaml(text, file, how->budget, a, out, f);
+        return read_json(text, file, how->budget, a, out, f);
     case SYNTAX_INI:
-        return ini_doc_parse(text, file, a, out, f);
+        return ini_doc_parse(text, file, how->budget, a, out, f);
     case SYNTAX_AUTO:
     case SYNTAX_YAML:
         break;
     }
-    return yaml_parse(text, file, a, out, f);
+    return yaml_parse_within(text, file, how->budget, a, out, f);
 }
 
-int documents_load(struct str text, struct str file, enum syntax syntax, struct arena *a,
-                   struct node_document **out, struct findings *f)
+int documents_load(struct str text, struct str file, const struct documents_how *how,
+                   struct arena *a, struct node_document **out, struct findings *f)
 {
     *out = NULL;
-    if (encoding_read(text, file, a, &text, f) || read_documents(text, file, syntax, a, out, f))
+    if (read_budget_is_spent(how->budget) || encoding_read(text, file, a, &text, f) ||
+        read_documents(text, file, how, a, out, f))
         return -1;
     if (!*out)
         findings_add(f, FIND_WARNING, SEVERITY_WARNING, "there is no document in it")->file = file;
@@ -630,7 +657,7 @@ int documents_read(struct str text, struct str file, const struct documents_how 
     const struct intake in = {a, out, f, how};
     size_t before = errors_that_count(&in);
     struct node_document *docs;
-    int rc = documents_load(text, file, how->syntax, a, &docs, f);
+    int rc = documents_load(text, file, how, a, &docs, f);
 
     documents_decode(docs, how, a, out, f);
     return rc == 0 && errors_that_count(&in) == before ? 0 : -1;

@@ -7,10 +7,14 @@
  * Errors:    every problem is a finding with file, line, column, document and JSON pointer. Nothing
  *            is ignored: a field without a row is WEFT1203, one not built yet WEFT1601, one without
  *            meaning outside a cluster WEFT1501.
+ * Limits:    new input is read with a budget. It is then held to the bounds of its lists
+ *            (field_bound) too, and nothing is read after the first that is exceeded. Stored
+ *            documents are read without one, because an earlier release may have had no such bound.
  */
 #pragma once
 
 #include "mesh/format/findings.h"
+#include "mesh/format/read_budget.h"
 #include "mesh/kinds/common.h"
 #include "mesh/kinds/kinds.h"
 
@@ -22,13 +26,17 @@ enum syntax { SYNTAX_AUTO, SYNTAX_YAML, SYNTAX_JSON, SYNTAX_INI };
 extern const char *const document_endings[];
 
 /* Reader, decode and validate_object for each document and each item of a List. Objects with errors
- * are not appended. -1 if there was any error. */
+ * are not appended. -1 if there was any error. It has no budget. */
 int documents_parse(struct str text, struct str file, enum syntax syntax, struct arena *a,
                     struct object_list *out, struct findings *f) MUST_USE;
 
 /* Options for documents_read(). */
 struct documents_how {
     enum syntax syntax;
+    struct read_budget *budget; /* for all files of the input; NULL: the text was stored */
+    /* Only the names count, so a document with a list over its bound is appended, without a node or
+     * a spec. It may have been stored before there was such a bound. */
+    bool is_for_deletion;
     /* Documents whose only errors are that something is not supported yet (WEFT1601) are appended,
      * too; -1 if there was any other error. */
     bool takes_not_yet;
@@ -50,8 +58,8 @@ int documents_read(struct str text, struct str file, const struct documents_how 
                    struct arena *a, struct object_list *out, struct findings *f) MUST_USE;
 /* The two halves of documents_read(), for a caller that decodes the same text twice. After an
  * error, `out` has the documents that could be read. */
-int documents_load(struct str text, struct str file, enum syntax syntax, struct arena *a,
-                   struct node_document **out, struct findings *f) MUST_USE;
+int documents_load(struct str text, struct str file, const struct documents_how *how,
+                   struct arena *a, struct node_document **out, struct findings *f) MUST_USE;
 void documents_decode(const struct node_document *docs, const struct documents_how *how,
                       struct arena *a, struct object_list *out, struct findings *f);
 

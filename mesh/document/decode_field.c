@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "mesh/base/limits.h"
+#include "mesh/document/copy.h"
 #include "mesh/document/redact.h"
 #include "mesh/document/decode_parts.h"
 #include "mesh/kinds/service.h"
@@ -10,6 +11,13 @@
 /* Limit (Documents): Characters of a label's value in a selector.
  * If exceeded: The document is refused. */
 #define LABEL_VALUE_MAX 63u
+
+#define SHORT_LIST_ENTRIES 16u
+
+static bool has_stopped(const struct decoder *d)
+{
+    return d->is_cut && *d->is_cut;
+}
 
 /* ---- StringMatch ---- */
 
@@ -219,28 +227,23 @@ static void decode_named_messages(const struct decoder *d, const struct field *f
     }
 }
 
-static void check_count(const struct decoder *d, const struct field *f, const struct node *n)
+bool decode_fits(const struct decoder *d, const struct field *f, const struct node *n)
 {
-    if (f->most && n->count > f->most)
-        decode_fail(d, n, FIND_VALUE, "%s has at most %zu elements, not %zu", f->name, f->most,
-                    n->count);
+    const size_t bound = d->how && d->how->budget ? field_bound(f) : f->most;
+
+    if (bound == 0 || n->count <= bound)
+        return true;
+    if (f->most || !d->how->is_for_deletion) {
+        decode_fail(d, n, f->most ? FIND_VALUE : FIND_LIMIT, "%s has at most %zu elements, not %zu",
+                    f->name, bound, n->count);
+        read_budget_stop(d->how ? d->how->budget : NULL);
+    }
+    if (d->is_cut)
+        *d->is_cut = true;
+    return false;
 }
 
 /* ---- lists ---- */
-
-static size_t element_size(const struct field *f)
-{
-    switch (f->type) {
-    case FIELD_STRINGS:
-        return sizeof(struct str);
-    case FIELD_UINT32S:
-        return sizeof(uint32_t);
-    case FIELD_MATCHES:
-        return sizeof(struct match_string);
-    default:
-        return f->message->size;
-    }
-}
 
 /* False: a message that was not read; checks would take it for an empty one. */
 static bool decode_element(const struct decoder *d, const struct field *f, const struct node *n,
@@ -275,7 +278,7 @@ static bool decode_element(const struct decoder *d, const struct field *f, const
 static void decode_list(const struct decoder *d, const struct field *f, const struct node *n,
                         char **out, size_t *count)
 {
-    size_t size = element_size(f);
+    size_t size = field_entry_size(f);
 
     if (n->kind != NODE_LIST) {
         decode_fail_type(d, n, field_type_name(f->type))->hint = decode_hint_list(d, f, n);
@@ -284,7 +287,9 @@ static void decode_list(const struct decoder *d, const struct field *f, const st
     if (n->count == 0)
         return;
     *out = arena_array(d->a, n->count, size);
-    for (const struct node *c = n->first; c; c = c->next)
+    if (n->count > SHORT_LIST_ENTRIES) /* checks point at the elements by their index */
+        node_index(d->a, n->first->parent);
+    for (const struct node *c = n->first; c && !has_stopped(d); c = c->next)
         *count += decode_element(d, f, c, *out + *count * size);
 }
 
@@ -329,7 +334,8 @@ static void decode_field(const struct decoder *d, const struct field *f, const s
 
     if (f->has_offset)
         *(bool *)(void *)(out + f->has_offset) = true;
-    check_count(d, f, n);
+    if (!decode_fits(d, f, n))
+        return;
     if (refuse_placeholder(d, f, n)) {
         if (f->type == FIELD_STRING) /* or it would be reported as missing, too */
             *(struct str *)(void *)at = n->text;
@@ -566,15 +572,21 @@ static void rename_protobuf_members(const struct schema *s, const struct node *n
 bool decode_message(const struct decoder *d, const struct schema *s, const struct node *n,
                     void *out)
 {
+    static const struct field members = {.name = "a map", .type = FIELD_LABELS, .flags = FIELD_FREE_KEYS};
+
     if (n->kind != NODE_MAP) {
         decode_fail_type(d, n, "a map")->hint = decode_hint_message(d, s, n);
         return false;
     }
     *(const struct node **)out = n;
+    if (!decode_fits(d, &members, n))
+        return true;
     if (decode_is_protobuf(d))
         rename_protobuf_members(s, n);
-    for (const struct node *c = n->first; c; c = c->next)
+    for (const struct node *c = n->first; c && !has_stopped(d); c = c->next)
         decode_member(d, s, c, out);
+    if (has_stopped(d))
+        return true;
     check_required(d, s, n);
     check_oneof(d, s, n);
     fill_dependent_defaults(s, out);

@@ -12,6 +12,9 @@ struct decoder {
     struct findings *f;
     struct object_meta *m;
     bool is_settings; /* a settings file, not a document */
+    /* Of a document */
+    const struct documents_how *how;
+    bool *is_cut; /* set if a list is over its bound, and so was not decoded */
 };
 
 /* Does Istio read this kind as protobuf's JSON, in which a number may stand in quotes and a name
@@ -69,6 +72,8 @@ const struct field_value *decode_closest_value(const struct field_value *values,
 
 /* null, "", [] or {}: as if it were not given, for most fields. */
 bool decode_is_empty(const struct node *n);
+/* Whether a list or map keeps the bound of its field; a finding if not. */
+bool decode_fits(const struct decoder *d, const struct field *f, const struct node *n);
 void decode_labels(const struct decoder *d, const struct field *f, const struct node *n,
                    struct labels *out);
 /* `out` has its defaults. False: it is no map, and nothing of it was read. */

@@ -1,6 +1,7 @@
 #include "mesh/document/field_doc.h"
 
 #include "mesh/base/buf.h"
+#include "mesh/base/version.h"
 #include "mesh/kinds/common.h"
 
 #define TEXT_BYTES 8192
@@ -158,9 +159,9 @@ struct str field_rules(const struct schema *s, const struct field *f, struct are
         buf_adds(&b, "Required.");
     add_bounds(f, &b);
     add_duration(f, &b);
-    if (f->most) {
+    if (f->most || f->limit) {
         sentence(&b);
-        buf_printf(&b, "At most %zu.", f->most);
+        buf_printf(&b, "At most %zu.", field_bound(f));
     }
     if (f->flags & FIELD_NOT_EMPTY) {
         sentence(&b);
@@ -173,7 +174,7 @@ struct str field_rules(const struct schema *s, const struct field *f, struct are
     }
     add_values(f, &b);
     add_group(s, f, &b);
-    if (f->since) {
+    if (f->since && version_compare(str_from(f->since), STR(VERSION_OLDEST_PEER)) > 0) {
         sentence(&b);
         buf_printf(&b, "Since %s.", f->since);
     }

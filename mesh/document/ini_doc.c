@@ -29,6 +29,11 @@ static struct finding *fail(struct reading *r, enum finding_code code, unsigned 
     return x;
 }
 
+static bool goes_on(const struct reading *r)
+{
+    return !read_budget_is_spent(r->tree.budget);
+}
+
 /* ---- the envelope ---- */
 
 /* What the section's name says, as if it were an entry: the same key again is then told as twice.
@@ -102,6 +107,7 @@ static void open_document(struct reading *r, const struct ini_section *s)
     struct arena *a = r->tree.arena;
     struct node_document *d = ARENA_NEW(a, struct node_document);
 
+    (void)read_budget_add_document(r->tree.budget); /* the lines have paid for as many */
     r->tree.document = d->number = ++r->count;
     d->file = r->tree.file;
     d->offset = s->offset;
@@ -176,7 +182,7 @@ static void read_element(struct reading *r, const struct ini_section *s, struct 
     }
     n = ini_tree_element(&r->tree, r->spec, r->kind->spec, path, s->line,
                          &message);
-    for (const struct ini_entry *e = n ? s->first : NULL; e; e = e->next)
+    for (const struct ini_entry *e = n ? s->first : NULL; e && goes_on(r); e = e->next)
         ini_tree_set(&r->tree, n, message, e);
 }
 
@@ -217,23 +223,31 @@ static void read_section(struct reading *r, const struct ini_section *s)
     }
     close_document(r, s->offset);
     open_document(r, s);
-    for (const struct ini_entry *e = r->kind ? s->first : NULL; e; e = e->next)
+    for (const struct ini_entry *e = r->kind ? s->first : NULL; e && goes_on(r); e = e->next)
         set_in_document(r, e);
 }
 
-int ini_doc_parse(struct str text, struct str file, struct arena *a, struct node_document **out,
-                  struct findings *f)
+int ini_doc_parse(struct str text, struct str file, struct read_budget *budget, struct arena *a,
+                  struct node_document **out, struct findings *f)
 {
+    struct read_budget for_lines = budget ? *budget : (struct read_budget){0};
     struct reading r = {.count = 0};
     struct ini_section *sections = NULL;
     size_t before = f->errors;
 
     *out = NULL;
-    if (ini_read(text, file, a, &sections, f))
+    if (ini_read_within(text, file, budget ? &for_lines : NULL, a, &sections, f)) {
+        if (budget)
+            *budget = for_lines;
         return -1;
+    }
     ini_tree_init(&r.tree, a, f, file);
-    for (const struct ini_section *s = sections; s; s = s->next)
+    r.tree.budget = budget;
+    for (const struct ini_section *s = sections; s && goes_on(&r); s = s->next) {
         read_section(&r, s);
+        if (!goes_on(&r) && (!f->last || f->last->code != FIND_LIMIT))
+            fail(&r, FIND_LIMIT, s->line, s->column, str_from(r.tree.budget->problem));
+    }
     close_document(&r, text.n);
     ini_tree_done(&r.tree);
     *out = r.first;

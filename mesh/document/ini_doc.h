@@ -17,11 +17,12 @@
 #pragma once
 
 #include "mesh/format/node.h"
+#include "mesh/format/read_budget.h"
 
 /* Every document of the text, but for those with a finding: what is missing in these would only be
- * reported again by decode. -1 if there was any. */
-int ini_doc_parse(struct str text, struct str file, struct arena *a, struct node_document **out,
-                  struct findings *f) MUST_USE;
+ * reported again by decode. -1 if there was any. `budget` may be NULL. */
+int ini_doc_parse(struct str text, struct str file, struct read_budget *budget, struct arena *a,
+                  struct node_document **out, struct findings *f) MUST_USE;
 
 /* Whether a text that has no name of its own is INI: it begins, behind comments, with '[' and a
  * letter, which is neither a document of YAML nor of JSON. */

@@ -4,6 +4,7 @@
 
 #include "mesh/document/ini_shape.h"
 #include "mesh/format/json.h"
+#include "mesh/format/read_budget.h"
 
 /* ---- findings ---- */
 
@@ -84,6 +85,7 @@ static struct node *value_node(struct ini_tree *t, enum node_kind kind, const st
 {
     struct node *n = node_new(t->arena, kind);
 
+    (void)read_budget_add_values(t->budget, 1, 0); /* the caller stops after this entry */
     n->line = e->line;
     n->column = e->column;
     n->key_line = e->key_line;
@@ -95,6 +97,7 @@ struct node *ini_tree_map(struct ini_tree *t, unsigned line, unsigned column)
 {
     struct node *n = node_new(t->arena, NODE_MAP);
 
+    (void)read_budget_add_values(t->budget, 1, 0); /* likewise */
     n->line = n->key_line = line;
     n->column = n->key_column = column;
     return n;
@@ -214,7 +217,8 @@ static struct node *read_json(struct ini_tree *t, const struct ini_entry *e)
         join_piece(&j, p);
     near = j.first;
     findings_init(&own, t->arena);
-    if (json_parse(arena_str(t->arena, buf_str(&j.text)), t->file, t->arena, &n, &own) == 0) {
+    if (json_parse_within(arena_str(t->arena, buf_str(&j.text)), t->file, t->budget, t->arena, &n,
+                          &own) == 0) {
         place_nodes(n, &near);
         n->key_line = e->key_line;
         n->key_column = e->key_column;

@@ -31,6 +31,7 @@ struct ini_tree {
     struct str file;
     unsigned document;  /* of findings; 0: none */
     bool is_settings;   /* else a document */
+    struct read_budget *budget; /* pays for the nodes, and may be NULL; the caller looks at it */
     struct map members; /* parent and key -> node */
 };
 

@@ -171,8 +171,7 @@ static void write_field(const struct out *o, const struct field *f)
     case FIELD_MATCHES:
     case FIELD_MESSAGES:
         write_type(o, "array", true);
-        if (f->most)
-            json_uint(o->w, "maxItems", f->most);
+        json_uint(o->w, "maxItems", field_bound(f));
         write_element(o, "items", f);
         break;
     case FIELD_LABELS:
@@ -181,6 +180,7 @@ static void write_field(const struct out *o, const struct field *f)
     case FIELD_MESSAGE_MAP:
     case FIELD_NAMED_MESSAGES:
         write_type(o, "object", true);
+        json_uint(o->w, "maxProperties", field_bound(f));
         write_element(o, "additionalProperties", f);
         break;
     case FIELD_OBJECT:
@@ -313,8 +313,10 @@ static void write_constant(const struct out *o, const char *name, const char *va
 /* Other members are allowed, because exports from Kubernetes have more. */
 static void write_metadata(const struct out *o)
 {
-    static const struct field labels = {.type = FIELD_LABELS};
-    static const char *const maps[] = {"labels", "annotations"};
+    static const struct field maps[] = {
+        {.name = "labels", .type = FIELD_LABELS},
+        {.name = "annotations", .type = FIELD_LABELS, .flags = FIELD_FREE_KEYS},
+    };
 
     json_object(o->w, "metadata");
     write_type(o, "object", false);
@@ -326,8 +328,8 @@ static void write_metadata(const struct out *o)
     write_plain(o, "resourceVersion", "string");
     write_plain(o, "creationTimestamp", "string");
     for (size_t i = 0; i < COUNT(maps); i++) {
-        json_object(o->w, maps[i]);
-        write_field(o, &labels);
+        json_object(o->w, maps[i].name);
+        write_field(o, &maps[i]);
         json_end(o->w);
     }
     json_end(o->w);

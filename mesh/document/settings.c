@@ -7,6 +7,7 @@
 #include "mesh/document/ini_node.h"
 #include "mesh/document/ini_write.h"
 #include "mesh/format/encoding.h"
+#include "mesh/schema/level.h"
 
 #define WORDS_BYTES 1024u
 
@@ -109,8 +110,15 @@ static void read_section(struct reading *r, const struct ini_section *s)
                                            : "a section [%s] has no name",
                             type->name));
     section = section_of(r, type, s);
-    for (const struct ini_entry *e = s->first; e; e = e->next)
-        ini_tree_set(t, section->values, type->schema, e);
+    for (const struct ini_entry *e = s->first; e; e = e->next) {
+        if (type->is_named || !level_is_key(e->key)) {
+            ini_tree_set(t, section->values, type->schema, e);
+            continue;
+        }
+        if (!section->ignored)
+            section->ignored = node_new(t->arena, NODE_MAP);
+        node_set(section->ignored, arena_str(t->arena, e->key), node_string(t->arena, arena_str(t->arena, e->text)));
+    }
 }
 
 static bool takes_word(const struct field *f, struct str word)
@@ -148,7 +156,8 @@ int settings_parse(struct str text, struct str file, const struct settings_type 
     size_t before = f->errors;
 
     *out = NULL;
-    if (encoding_read(text, file, a, &text, f) || ini_read(text, file, a, &sections, f))
+    if (encoding_read(text, file, a, &text, f) ||
+        ini_read(ini_mask_comments(text, a), file, a, &sections, f))
         return -1;
     ini_tree_init(&r.tree, a, f, file);
     r.tree.is_settings = true;

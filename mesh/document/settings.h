@@ -37,6 +37,7 @@ struct settings_section {
     struct str name; /* empty if the type has none */
     unsigned line;
     void *values; /* the struct of type->schema */
+    struct node *ignored; /* the keys of mesh/schema/level.h that it has; NULL: none */
     bool is_misread; /* some of its keys were refused, and have their defaults */
     struct settings_section *next;
 };

@@ -397,9 +397,9 @@ static enum strategy fail_strategy(struct script *s)
 
     script_push(s->l, SCRIPT_FAIL_STRATEGY);
     value = lua_type(s->l, -1) == LUA_TSTRING ? lua_tostring(s->l, -1) : "";
-    if (lua_isnil(s->l, -1) || strcmp(value, "FAIL_OPEN") == 0)
+    if (strcmp(value, "FAIL_OPEN") == 0)
         found = STRATEGY_OPEN;
-    else if (strcmp(value, "FAIL_CLOSE") == 0)
+    else if (lua_isnil(s->l, -1) || strcmp(value, "FAIL_CLOSE") == 0)
         found = STRATEGY_CLOSE;
     lua_pop(s->l, 1);
     return found;

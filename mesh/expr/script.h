@@ -36,7 +36,7 @@ bool script_has(struct script *s, const char *function);
 bool script_defines(struct script *s, const char *global);
 /* Does the global exist, and has it this member, if `member` is not empty and it is a table? */
 bool script_knows(struct script *s, struct str global, struct str member);
-/* True if SCRIPT_FAIL_STRATEGY now has a value other than nil and "FAIL_OPEN". */
+/* True unless SCRIPT_FAIL_STRATEGY is now "FAIL_OPEN". */
 bool script_fails_closed(struct script *s);
 size_t script_body_bytes_max(const struct script *s);
 /* Push a global of the script. The look-up is raw, because an __index function would run without

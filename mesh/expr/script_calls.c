@@ -46,7 +46,6 @@ static const struct str ignored = STR_INIT("setUpstreamOverrideHost setHttp1Reas
 static const struct str absent =
     STR_INIT("envoy.filters.http.rbac envoy.filters.network.rbac envoy.filters.http.ext_authz "
              "istio_authn io.istio.peer_principal io.istio.local_principal");
-static const struct str guarding = STR_INIT("respond remove");
 static const struct str entries = STR_INIT("envoy_on_request envoy_on_response");
 static const struct str keywords =
     STR_INIT("and break do else elseif end false for function goto if in local nil not or repeat "
@@ -174,16 +173,6 @@ static struct str literal_argument(struct cursor c)
                                                                                 : STR_NONE;
 }
 
-bool script_mentions(struct str code, struct str names)
-{
-    for (struct cursor c = cursor_of(code); advance(&c);) {
-        if ((str_eq(c.before, STR(":")) || str_eq(c.before, STR("."))) &&
-            str_has_word(names, c.token))
-            return true;
-    }
-    return false;
-}
-
 /* ---- constants ---- */
 
 static bool is_assigned(const struct cursor *c)
@@ -284,8 +273,6 @@ static void review_method(struct review *r, const struct cursor *c)
 {
     if (str_has_word(ignored, c->token))
         report_once(r, SCRIPT_CALL_IGNORED, c->token);
-    else if (str_has_word(guarding, c->token))
-        report_once(r, SCRIPT_CALL_GUARD, c->token);
     else if (!map_get(&r->defined, c->token) && !str_has_word(script_methods, c->token) &&
              !script_knows(r->script, STR("string"), c->token))
         report_once(r, SCRIPT_CALL_UNKNOWN, c->token);

@@ -15,7 +15,6 @@ enum script_call {
     SCRIPT_CALL_CLUSTER, /* httpCall() with this constant name, which the caller must judge */
     SCRIPT_CALL_DOTTED,  /* a method that is called with a dot */
     SCRIPT_CALL_IDLE,    /* a function that is named like envoy_on_request, but never called */
-    SCRIPT_CALL_GUARD,   /* a method with which scripts protect an application */
     SCRIPT_CALL_ABSENT,  /* get() of a value that only Istio's filters set */
     SCRIPT_CALL_OPTION,  /* an option of httpCall() that has no effect */
 };
@@ -35,5 +34,3 @@ typedef void script_call_fn(void *arg, enum script_call kind, struct str name);
 void script_review_calls(struct script *s, struct str code, script_call_fn *report, void *arg);
 /* Report only SCRIPT_CALL_CLUSTER. */
 void script_review_clusters(struct str code, script_call_fn *report, void *arg);
-/* Does the code call a method, or take a member, with one of these blank-separated names? */
-bool script_mentions(struct str code, struct str names);

@@ -188,13 +188,6 @@ static const struct finding_help codes[] = {
      "listens, not those of its service. A rule for another port has no effect.\n\n"
      "The same holds for `match.ports` of a TrafficExtension or WasmPlugin in mode SERVER. An "
      "extension for HTTP also gets this warning if its workloads have only TCP ports."},
-    {FIND_ANY_SERVER_NAME, "IST0128 IST0129",
-     "The name in a server's certificate is not checked",
-     "With TLS mode SIMPLE or MUTUAL, the certificate must have one of `subjectAltNames`. Without "
-     "them, it must have the host of the HTTP request. But if `sni` is set, or the connection is "
-     "relayed as TCP, no name is checked, as in Istio. Any certificate from a trusted authority "
-     "is then accepted, and by default all of the system's authorities are trusted.\n\n"
-     "Set `subjectAltNames` in the DestinationRule or in the ServiceEntry."},
     {FIND_SUBSETS_BYPASSED, "IST0140",
      "Requests from a gateway bypass a service's subsets",
      "A request is routed once. A gateway's VirtualService that names no subset sends requests "
@@ -204,7 +197,7 @@ static const struct finding_help codes[] = {
      "Tokens are verified at a port without a declared protocol",
      "Tokens can be verified only in HTTP that the agent reads. So the agent closes a connection "
      "that it would relay as TCP if it begins with TLS, a PROXY header or a line that a server "
-     "could take for a request. Other protocols pass. An Envoy, or an agent before 0.4.0, relays "
+     "could take for a request. Other protocols pass. An Envoy relays "
      "all of them, with unverified tokens and forged headers of claims.\n\n"
      "Set `protocol` in the service's file in services.d, on every host."},
     {FIND_TLS_REFUSED, "",
@@ -236,8 +229,7 @@ static const struct finding_help codes[] = {
      "Several VirtualServices have rules for one host",
      "Inside the mesh, the HTTP rules of several VirtualServices are not merged. For each port and "
      "caller, the first that has a rule applies: the one with the narrowest `exportTo`, then the "
-     "oldest. Below compatibility level 0.7, only the first applies at all. Put all rules into one "
-     "document, or use delegates."},
+     "oldest. Put all rules into one document, or use delegates."},
     {FIND_SELECTOR_CONFLICT, "IST0110 IST0111 IST0159 IST0160",
      "Several documents select one workload, and only one applies",
      "Sidecars, PeerAuthentications and Telemetry documents on the same level are not merged. "

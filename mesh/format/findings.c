@@ -195,7 +195,7 @@ size_t findings_errors_besides(const struct findings *f, enum finding_code code)
 {
     size_t n = f->errors;
 
-    for (const struct finding *x = f->first; x; x = x->next)
+    for (const struct finding *x = f->first; x && n > 0; x = x->next)
         n -= x->code == code && x->severity == SEVERITY_ERROR;
     return n;
 }

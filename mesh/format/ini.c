@@ -16,6 +16,7 @@
 #include "mesh/base/mem.h"
 #include "mesh/format/encoding.h"
 #include "mesh/format/json.h"
+#include "mesh/format/read_budget.h"
 
 /* Limit (Documents): Size of the name of a section in an INI file.
  * If exceeded: The file is refused. */
@@ -39,6 +40,7 @@ struct reading {
     struct str file;
     struct arena *arena;
     struct findings *findings;
+    struct read_budget *budget;
     struct ini_section *first, *last;
     struct ini_entry *open;       /* what an indented line would continue */
     struct ini_piece *last_piece; /* of it */
@@ -80,6 +82,42 @@ struct str ini_cut_comment(struct str s)
     return s;
 }
 
+/* The offset of the comment of a line, or its length. */
+static size_t find_comment(struct str line)
+{
+    const bool is_section = str_starts(str_trim(line), STR("["));
+    bool is_quoted = false, may_begin = true;
+
+    for (size_t i = 0; i < line.n; i++) {
+        const char c = line.p[i];
+
+        if (is_quoted && c == '\\')
+            i++;
+        else if (c == '"')
+            is_quoted = !is_quoted;
+        else if (!is_quoted && may_begin && (c == ';' || c == '#'))
+            return i;
+        may_begin = ascii_is_blank(c) || (is_section && c == ']');
+    }
+    return line.n;
+}
+
+struct str ini_mask_comments(struct str text, struct arena *a)
+{
+    char *copy = arena_zalloc(a, text.n + 1);
+
+    if (text.n > 0)
+        memcpy(copy, text.p, text.n);
+    for (struct str rest = text, line; str_next(&rest, '\n', &line);) {
+        for (size_t i = find_comment(line), n; i < line.n; i += MAX(n, (size_t)1)) {
+            n = str_utf8(str_sub(line, i, 4));
+            if (n == 0)
+                copy[line.p + i - text.p] = '?';
+        }
+    }
+    return (struct str){copy, text.n};
+}
+
 /* Columns count characters, as those of the other readers do. */
 static unsigned column_at(struct str line, size_t at)
 {
@@ -101,6 +139,9 @@ static void start_section(struct reading *r, struct str line)
         name = inside;
         inside = STR_NONE;
     }
+    if ((!str_starts(str_trim(name), STR(".")) && !read_budget_add_document(r->budget)) ||
+        !read_budget_add_values(r->budget, 1, 0))
+        fail(r, FIND_LIMIT, 1, r->budget->problem, STR_NONE);
     if (name.n > NAME_MAX_BYTES)
         fail(r, FIND_LIMIT, 1, "a section's name may have at most 49 bytes", name);
     if (!is_comment(str_trim(inside)))
@@ -300,7 +341,9 @@ static struct str look_at(struct reading *r, char *out, size_t n)
     struct str line = r->line, trimmed = str_trim(line), least = STR_NONE;
     const size_t indent = trimmed.n ? (size_t)(trimmed.p - line.p) : 0;
 
-    if (has_control(line))
+    if (str_has(line, '\r'))
+        fail(r, FIND_PARSE, 1, "a line must end with LF or CR LF, and not with CR alone", STR_NONE);
+    else if (has_control(line))
         fail(r, FIND_PARSE, 1, "control characters are written as JSON escapes in quotes",
              STR_NONE);
     if (is_comment(trimmed))
@@ -340,7 +383,7 @@ static char *next_line(char *out, int room, void *stream)
     size_t n;
     char *copy;
 
-    if (!str_next(&r->rest, '\n', &r->line) || room < 2)
+    if (read_budget_is_spent(r->budget) || !str_next(&r->rest, '\n', &r->line) || room < 2)
         return NULL;
     r->number++;
     if (str_ends(r->line, STR("\r")))
@@ -401,6 +444,8 @@ static void add_piece(struct reading *r, struct str text)
         fail(r, FIND_LIMIT, p->column, "a value may have at most 65536 bytes in one line", e->key);
     if (is_first)
         e->text = p->said;
+    if (!read_budget_add_values(r->budget, 1, p->said.n))
+        fail(r, FIND_LIMIT, p->column, r->budget->problem, STR_NONE);
 }
 
 static void add_entry(struct reading *r, struct str key, struct str text)
@@ -446,7 +491,13 @@ static int on_value(void *user, const char *section, const char *name, const cha
 int ini_read(struct str text, struct str file, struct arena *a, struct ini_section **out,
              struct findings *f)
 {
-    struct reading r = {.file = file, .arena = a, .findings = f};
+    return ini_read_within(text, file, NULL, a, out, f);
+}
+
+int ini_read_within(struct str text, struct str file, struct read_budget *budget, struct arena *a,
+                    struct ini_section **out, struct findings *f)
+{
+    struct reading r = {.file = file, .arena = a, .findings = f, .budget = budget};
     int bad_line;
 
     if (encoding_check(text, file, f))

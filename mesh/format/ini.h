@@ -21,6 +21,8 @@
 #include "mesh/base/arena.h"
 #include "mesh/format/findings.h"
 
+struct read_budget;
+
 /* What one line gives to a value. */
 struct ini_piece {
     struct str text; /* without blanks at its ends and comment, quotes kept */
@@ -52,6 +54,13 @@ struct ini_section {
 /* The text before the first '#' that follows a blank and is not in quotes. */
 struct str ini_cut_comment(struct str s);
 
+/* A copy in which '?' replaces the bytes of comments that are not UTF-8. */
+struct str ini_mask_comments(struct str text, struct arena *a);
+
 /* -1 with findings if there was any error. */
 int ini_read(struct str text, struct str file, struct arena *a, struct ini_section **out,
              struct findings *f) MUST_USE;
+/* The same for a user's documents: it stops where the budget ends (read_budget.h). Each line of a
+ * value is a value, and each section whose name does not begin with a dot is a document. */
+int ini_read_within(struct str text, struct str file, struct read_budget *budget, struct arena *a,
+                    struct ini_section **out, struct findings *f) MUST_USE;

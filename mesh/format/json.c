@@ -6,12 +6,15 @@
 #include "mesh/base/bounded.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/encoding.h"
+#include "mesh/format/read_budget.h"
 
 /* A cursor over the text. Lines and columns are counted as nodes are made, never twice over the
  * same bytes. Columns count characters. */
 struct json {
     struct str text;
     struct arena *arena;
+    struct read_budget *budget;
+    bool is_in_items; /* of a List */
     size_t at;
     size_t counted; /* line and column are those of this offset */
     unsigned line, column;
@@ -205,6 +208,11 @@ static void *fail_token(struct json *j, const char *problem)
     return fail(j, FIND_PARSE, peek(j) == '/' || peek(j) == '#' ? "JSON has no comments" : problem);
 }
 
+static struct node *fail_budget(struct json *j)
+{
+    return fail(j, FIND_LIMIT, j->budget->problem);
+}
+
 static struct node *take_list(struct json *j)
 {
     struct node *list = new_node(j, NODE_LIST);
@@ -216,8 +224,11 @@ static struct node *take_list(struct json *j)
         return list;
     }
     for (;;) {
-        struct node *child = take_value(j);
+        struct node *child;
 
+        if (j->depth == 2 && j->is_in_items && !read_budget_add_item(j->budget, list->count))
+            return fail_budget(j);
+        child = take_value(j);
         if (!child)
             return NULL;
         node_append(list, child);
@@ -253,6 +264,10 @@ static struct node *take_member(struct json *j)
     if (peek(j) != ':')
         return fail_token(j, "':' is missing here");
     j->at++;
+    if (j->depth == 1)
+        j->is_in_items = str_eq(key, STR("items"));
+    if (!read_budget_add_values(j->budget, 0, key.n))
+        return fail_budget(j);
     child = take_value(j);
     if (!child)
         return NULL;
@@ -354,12 +369,10 @@ static struct node *take_nested(struct json *j)
     return n;
 }
 
-static struct node *take_value(struct json *j)
+static struct node *take_any(struct json *j)
 {
-    int c;
+    const int c = peek(j);
 
-    skip_blanks(j);
-    c = peek(j);
     if (c == '[' || c == '{')
         return take_nested(j);
     if (c == '-' || (c >= '0' && c <= '9'))
@@ -372,11 +385,21 @@ static struct node *take_value(struct json *j)
     return take_word(j);
 }
 
-static struct node *parse(struct json *j, struct str text, struct arena *a)
+static struct node *take_value(struct json *j)
+{
+    struct node *n;
+
+    skip_blanks(j);
+    n = take_any(j);
+    return !n || read_budget_add_values(j->budget, 1, n->text.n) ? n : fail_budget(j);
+}
+
+static struct node *parse(struct json *j, struct str text, struct read_budget *budget,
+                          struct arena *a)
 {
     struct node *root;
 
-    *j = (struct json){.text = text, .arena = a, .line = 1, .column = 1};
+    *j = (struct json){.text = text, .arena = a, .budget = budget, .line = 1, .column = 1};
     root = take_value(j);
     if (!root)
         return NULL;
@@ -397,6 +420,12 @@ static const char *quote_of(const struct json *j, char *out, size_t room)
 int json_parse(struct str text, struct str file, struct arena *a, struct node **out,
                struct findings *f)
 {
+    return json_parse_within(text, file, NULL, a, out, f);
+}
+
+int json_parse_within(struct str text, struct str file, struct read_budget *budget, struct arena *a,
+                      struct node **out, struct findings *f)
+{
     char quote[80];
     struct json j;
     struct node *root;
@@ -404,7 +433,7 @@ int json_parse(struct str text, struct str file, struct arena *a, struct node **
 
     if (encoding_check(text, file, f))
         return -1;
-    root = parse(&j, text, a);
+    root = parse(&j, text, budget, a);
     if (root) {
         *out = root;
         return 0;
@@ -422,7 +451,7 @@ int json_read(struct str text, struct arena *a, struct node **out, struct err *e
 {
     char quote[80];
     struct json j;
-    struct node *root = parse(&j, text, a);
+    struct node *root = parse(&j, text, NULL, a);
 
     if (root) {
         *out = root;

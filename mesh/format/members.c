@@ -232,6 +232,8 @@ static bool lists_equal(const struct member *m, const void *a, const void *b)
 
     if (count != count_of(m, b))
         return false;
+    if (x == y) /* a list that both share */
+        return true;
     for (size_t i = 0; i < count; i++, x += m->bytes, y += m->bytes) {
         if (m->place == PLACE_POINTERS ? !members_equal(m->of, pointer_at(x), pointer_at(y)) : !values_equal(m, x, y))
             return false;

@@ -46,6 +46,7 @@ void node_append(struct node *list, struct node *child)
         list->first = child;
     list->last = child;
     list->count++;
+    list->elements = NULL;
 }
 
 void node_set(struct node *map, struct str key, struct node *child)
@@ -65,10 +66,21 @@ struct node *node_get(const struct node *map, struct str key)
     return NULL;
 }
 
+void node_index(struct arena *a, struct node *list)
+{
+    size_t i = 0;
+
+    list->elements = ARENA_ARRAY(a, list->count, struct node *);
+    for (struct node *n = list->first; n; n = n->next, i++)
+        list->elements[i] = n;
+}
+
 struct node *node_at(const struct node *list, size_t i)
 {
     struct node *n = list ? list->first : NULL;
 
+    if (n && list->elements)
+        return i < list->count ? list->elements[i] : NULL;
     while (n && i--)
         n = n->next;
     return n;

@@ -20,6 +20,7 @@ struct node {
     struct node *parent;
     struct node *first, *last, *next; /* children in source order */
     size_t count;                     /* of children */
+    struct node **elements;           /* the children by their index, after node_index(); or NULL */
 };
 
 struct node_document {
@@ -38,6 +39,8 @@ void node_append(struct node *list, struct node *child);
 void node_set(struct node *map, struct str key, struct node *child); /* appends; no check for twins */
 
 struct node *node_get(const struct node *map, struct str key); /* NULL if absent or not a map */
+/* Make node_at() take constant time, until the list is changed. */
+void node_index(struct arena *a, struct node *list);
 struct node *node_at(const struct node *list, size_t i);
 bool node_list_has(const struct node *list, struct str text);
 /* Follow "metadata.labels" style paths through maps; NULL if any part is missing. */

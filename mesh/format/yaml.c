@@ -15,6 +15,7 @@
 #include "mesh/base/limits.h"
 #include "mesh/base/map.h"
 #include "mesh/format/encoding.h"
+#include "mesh/format/read_budget.h"
 
 struct frame {
     struct node *node;
@@ -32,6 +33,8 @@ struct reader {
     unsigned repairs; /* how many */
     struct arena *arena;
     struct findings *findings;
+    struct read_budget *budget;
+    struct node *spare; /* the node of a key, which the next one may use */
     struct map anchors; /* of this document: name -> node */
     struct frame frames[LIMIT_NODE_DEPTH];
     size_t depth;
@@ -145,10 +148,11 @@ static struct str text_of(enum node_kind kind, struct str text)
 
 static struct node *new_node(struct reader *r, enum node_kind kind, const yaml_mark_t *mark)
 {
-    struct node *n = node_new(r->arena, kind);
+    struct node *n = r->spare ? r->spare : node_new(r->arena, kind);
 
-    n->line = (unsigned)mark->line + 1;
-    n->column = (unsigned)mark->column + 1;
+    r->spare = NULL;
+    *n = (struct node){
+        .kind = kind, .line = (unsigned)mark->line + 1, .column = (unsigned)mark->column + 1};
     return n;
 }
 
@@ -181,6 +185,25 @@ static int define_anchor(struct reader *r, struct str anchor, struct node *n)
 static struct frame *top(struct reader *r)
 {
     return r->depth ? &r->frames[r->depth - 1] : NULL;
+}
+
+static bool expects_key(const struct frame *f)
+{
+    return f && f->node->kind == NODE_MAP && !f->has_key;
+}
+
+/* Pay for the node that begins at `mark`. A key counts only by its text. */
+static int pay(struct reader *r, size_t text_bytes, const yaml_mark_t *mark)
+{
+    const struct frame *f = top(r);
+    const bool is_item =
+        r->depth == 2 && f->node->kind == NODE_LIST && str_eq(r->frames[0].key, STR("items"));
+
+    if ((f || read_budget_add_document(r->budget)) &&
+        (!is_item || read_budget_add_item(r->budget, f->node->count)) &&
+        read_budget_add_values(r->budget, !expects_key(f), text_bytes))
+        return 0;
+    return fail(r, FIND_LIMIT, mark, r->budget->problem, STR_NONE);
 }
 
 /* The value of "<<": a map, or a list of maps. */
@@ -251,13 +274,15 @@ static int open_frame(struct reader *r, enum node_kind kind, const yaml_event_t 
     if (name.n && !str_eq(name, STR("!")) && !str_eq(name, str_from(core)))
         return fail(r, FIND_PARSE, &e->start_mark, "the tag is unknown, or does not fit its value",
                     name);
-    if (f && f->node->kind == NODE_MAP && !f->has_key) {
+    if (expects_key(f)) {
         (void)fail(r, FIND_PARSE, &e->start_mark, "a key must be a string, not a list or map", STR_NONE); /* -1 */
         r->findings->last->hint = STR("fill in templates such as {{ .Values.x }} first; a value that begins with '{' is quoted");
         return -1;
     }
     if (r->depth >= COUNT(r->frames))
         return fail(r, FIND_LIMIT, &e->start_mark, "lists and maps are nested too deep", STR_NONE);
+    if (pay(r, 0, &e->start_mark))
+        return -1;
     f = &r->frames[r->depth++];
     *f = (struct frame){.node = new_node(r, kind, &e->start_mark), .anchor = take_name(r, anchor)};
     return 0;
@@ -313,6 +338,8 @@ static struct node *copy(struct reader *r, const struct node *n, size_t depth)
 
     if (r->alias_nodes >= LIMIT_YAML_ALIAS_NODES || (is_nested(n) && depth >= LIMIT_NODE_DEPTH))
         return NULL;
+    if (!read_budget_add_values(r->budget, depth > r->depth, n->key.n + n->text.n))
+        return NULL;
     r->alias_nodes++;
     c = ARENA_NEW(r->arena, struct node);
     *c = (struct node){.kind = n->kind,
@@ -348,10 +375,15 @@ static int take_alias(struct reader *r, const yaml_event_t *e)
         r->findings->last->hint = STR("quote a value that begins with '*'");
         return -1;
     }
+    if (pay(r, 0, &e->start_mark))
+        return -1;
     c = copy(r, n, r->depth);
     if (!c)
         return fail(r, FIND_LIMIT, &e->start_mark,
-                    "aliases make the document too large or too deep", name);
+                    read_budget_is_spent(r->budget)
+                        ? r->budget->problem
+                        : "aliases make the document too large or too deep",
+                    name);
     return place(r, c, &e->start_mark, false);
 }
 
@@ -395,13 +427,18 @@ static void end_document(struct reader *r, const yaml_event_t *e)
 
 static int on_scalar(struct reader *r, const yaml_event_t *e)
 {
-    struct node *n = take_scalar(r, e);
     bool plain = e->data.scalar.style == YAML_PLAIN_SCALAR_STYLE && !e->data.scalar.tag;
+    struct node *n;
 
-    if (!n)
-        return -1;
     if (r->depth == 0)
         r->root_empty = plain && e->data.scalar.length == 0 && !e->data.scalar.anchor;
+    if (r->root_empty)
+        return 0;
+    n = pay(r, e->data.scalar.length, &e->start_mark) ? NULL : take_scalar(r, e);
+    if (!n)
+        return -1;
+    if (expects_key(top(r)) && !e->data.scalar.anchor)
+        r->spare = n;
     define_anchor(r, take_name(r, e->data.scalar.anchor), n);
     return place(r, n, &e->start_mark, plain && str_eq(n->text, STR("<<")));
 }
@@ -583,7 +620,14 @@ static int read_stream(struct reader *r)
 int yaml_parse(struct str text, struct str file, struct arena *a, struct node_document **out,
                struct findings *f)
 {
-    struct reader first = {.text = text, .file = file, .arena = a, .findings = f};
+    return yaml_parse_within(text, file, NULL, a, out, f);
+}
+
+int yaml_parse_within(struct str text, struct str file, struct read_budget *budget, struct arena *a,
+                      struct node_document **out, struct findings *f)
+{
+    const struct read_budget before = budget ? *budget : (struct read_budget){0};
+    struct reader first = {.text = text, .file = file, .arena = a, .findings = f, .budget = budget};
     struct reader r = first;
     int result;
 
@@ -594,6 +638,8 @@ int yaml_parse(struct str text, struct str file, struct arena *a, struct node_do
         first.given = r.given;
         first.repairs = r.repairs;
         r = first;
+        if (budget)
+            *budget = before;
         result = read_stream(&r);
     } while (result > 0);
     if (result == 0)

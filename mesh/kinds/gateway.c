@@ -1,5 +1,6 @@
 #include "mesh/kinds/gateway.h"
 
+#include "mesh/base/map.h"
 #include "mesh/kinds/check.h"
 #include "mesh/kinds/common.h"
 #include "mesh/kinds/gateway_responses.h"
@@ -58,10 +59,11 @@ static const struct field server_fields[] = {
      .flags = FIELD_REQUIRED, .editor = EDITOR_FREE, .meaning = "Where it listens."},
     {"bind", FIELD_STRING, SCHEMA_AT(gateway_server, bind), .check = common_check_bind,
      .editor = EDITOR_NO_SOCKET,
-     .meaning = "Address to listen on; all addresses when not given, from level 0.5 also of IPv6. With port 0 it may be "
+     .meaning = "Address to listen on; all addresses when not given, also of IPv6. With port 0 it may be "
                 "unix://@name or unix:///path, in a directory that the user weft can write, "
                 "such as /run/weft."},
     {"hosts", FIELD_STRINGS, SCHEMA_LIST(gateway_server, hosts), .flags = FIELD_REQUIRED,
+     .limit = LIMIT_LONG_LIST_ENTRIES,
      .check = check_gateway_host, .editor = EDITOR_FREE,
      .meaning = "Hosts served here, perhaps behind \"namespace/\"; VirtualServices attach where "
                 "their hosts meet these."},
@@ -77,6 +79,7 @@ static SCHEMA(server_schema, "Server", gateway_server, server_fields);
 
 static const struct field gateway_fields[] = {
     {"servers", FIELD_MESSAGES, SCHEMA_LIST(gateway, servers), .message = &server_schema,
+     .limit = LIMIT_LONG_LIST_ENTRIES,
      .flags = FIELD_REQUIRED, .editor = EDITOR_BY_KIND,
      .meaning = "One entry per port and set of hosts."},
     {"selector", FIELD_LABELS, SCHEMA_AT(gateway, selector), .flags = FIELD_SELECTOR,
@@ -165,6 +168,7 @@ bool gateway_has_auto_passthrough(const struct gateway *g)
 void gateway_validate(const struct check *c, const void *spec)
 {
     const struct gateway *g = spec;
+    struct map port_names = {0}, names = {0};
 
     if (scope_of(c->m).n && !str_eq(scope_of(c->m), STR(GATEWAY_SCOPE_NAMESPACE)))
         FAIL(c, g->node, FIND_VALUE,
@@ -174,21 +178,14 @@ void gateway_validate(const struct check *c, const void *spec)
         const struct gateway_server *s = &g->servers[i];
 
         check_gateway_port(c, s);
-        for (size_t j = 0; j < i; j++) {
-            if (s->port.name.n && str_eq(s->port.name, g->servers[j].port.name)) {
-                FAIL(c, check_member(s->port.node, "name"), FIND_VALUE,
-                     "another server of this Gateway has a port named \"%.*s\"",
-                     STR_ARG(s->port.name));
-                break;
-            }
-        }
-        for (size_t j = 0; j < i; j++) {
-            if (s->name.n && str_eq(s->name, g->servers[j].name)) {
-                WARN(c, check_member(s->node, "name"), "another server of this Gateway is named \"%.*s\"",
-                     STR_ARG(s->name));
-                break;
-            }
-        }
+        if (s->port.name.n && map_put(&port_names, s->port.name, &port_names))
+            FAIL(c, check_member(s->port.node, "name"), FIND_VALUE,
+                 "another server of this Gateway has a port named \"%.*s\"", STR_ARG(s->port.name));
+        if (s->name.n && map_put(&names, s->name, &names))
+            WARN(c, check_member(s->node, "name"), "another server of this Gateway is named \"%.*s\"",
+                 STR_ARG(s->name));
         check_gateway_tls(c, s);
     }
+    map_done(&port_names);
+    map_done(&names);
 }

@@ -218,8 +218,7 @@ static const struct field provider_fields[] = {
      .most = 256, .since = "0.4.0", .meaning = "Rules for weft join; the first that fits counts."},
     {"operators", FIELD_MESSAGES, SCHEMA_LIST(identity_provider, operators),
      .message = &operator_schema, .most = 256,
-     .since = "0.4.0", .meaning = "Rules for weft login. All that fit are combined; below compatibility level 0.5, only the "
-     "first counts."},
+     .since = "0.4.0", .meaning = "Rules for weft login. All that fit are combined."},
 };
 SCHEMA(identity_provider_schema, "IdentityProvider", identity_provider, provider_fields);
 

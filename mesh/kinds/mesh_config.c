@@ -85,7 +85,7 @@ static const struct field_value normalization_values[] = {
 static const struct field normalization_fields[] = {
     {"normalization", FIELD_ENUM, SCHEMA_AT(mesh_path_normalization, mode),
      .values = normalization_values,
-     .meaning = "How paths are normalized before rules and endpoints see them; DEFAULT is BASE, at gateways MERGE_SLASHES from compatibility level 0.2. From level 0.5, DEFAULT leaves endpoints the client's spelling where the rules accept it."},
+     .meaning = "How paths are normalized before rules and endpoints see them; DEFAULT is BASE, at gateways MERGE_SLASHES, and leaves endpoints the client's spelling where the rules accept it."},
 };
 static SCHEMA(normalization_schema, "ProxyPathNormalization", mesh_path_normalization,
               normalization_fields);
@@ -172,7 +172,7 @@ static const struct field topology_fields[] = {
                 "its certificate are set. A certificate of the gateway's own authorities gets no "
                 "By of the mesh, even if it has a SPIFFE name."},
     {"proxyProtocol", FIELD_MESSAGE, SCHEMA_AT(gateway_topology, proxy_protocol), .message = &empty_schema,
-     .meaning = "Connections to gateways begin with a header of the PROXY protocol."},
+     .meaning = "Connections to gateways begin with a header of the PROXY protocol. With trustedProxies, other peers are refused."},
 };
 static SCHEMA(topology_schema, "Topology", gateway_topology, topology_fields);
 

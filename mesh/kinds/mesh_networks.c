@@ -1,6 +1,11 @@
 #include "mesh/kinds/mesh_networks.h"
 
+#include <stdlib.h>
+
 #include "mesh/base/addr.h"
+#include "mesh/base/array.h"
+#include "mesh/base/bounded.h"
+#include "mesh/base/mem.h"
 #include "mesh/kinds/check.h"
 
 static int check_address(struct str s, struct err *err)
@@ -53,34 +58,68 @@ SCHEMA(mesh_networks_schema, "MeshNetworks", mesh_networks, fields);
 
 /* clang-format on */
 
-static bool overlap(const struct cidr *a, const struct cidr *b)
+struct range {
+    struct cidr block;
+    const struct network_endpoints *written;
+    struct str network;
+    size_t position; /* in the document */
+};
+
+/* A range comes right before those that it contains. */
+static int compare_ranges(const void *x, const void *y)
 {
-    return cidr_has(a, &b->base) || cidr_has(b, &a->base);
+    const struct range *a = x, *b = y;
+    int order = addr_order(&a->block.base, &b->block.base);
+
+    if (order == 0)
+        order = a->block.bits - b->block.bits;
+    return order ? order : (a->position > b->position) - (a->position < b->position);
+}
+
+static void report_overlap(const struct check *c, const struct range *x, const struct range *y)
+{
+    const struct range *first = x->position < y->position ? x : y, *later = first == x ? y : x;
+
+    if (str_eq(x->network, y->network))
+        return;
+    if (x->block.bits == y->block.bits)
+        FAIL(c, later->written->node, FIND_DUPLICATE, "%.*s belongs to the network %.*s already",
+             STR_ARG(later->written->range), STR_ARG(first->network));
+    else
+        WARN(c, later->written->node,
+             "%.*s overlaps with %.*s of the network %.*s: the narrower one counts",
+             STR_ARG(later->written->range), STR_ARG(first->written->range),
+             STR_ARG(first->network));
 }
 
 /* Ranges of different networks should not overlap; where they do, the narrowest one counts. */
-static void check_range(const struct check *c, const struct mesh_networks *m, size_t network,
-                        const struct network_endpoints *e)
+static void check_ranges(const struct check *c, const struct mesh_networks *m)
 {
-    struct cidr own, other;
+    const struct range *around[129]; /* one for each length of a prefix, the widest first */
+    size_t count = 0, cap = 0, depth = 0;
+    struct range *all = NULL;
 
-    if (!cidr_parse(e->range, &own)) /* already reported, or not a range */
-        return;
-    for (size_t i = 0; i < network; i++) {
+    for (size_t i = 0; i < m->networks_count; i++) {
         for (size_t k = 0; k < m->networks[i].value.endpoints_count; k++) {
-            struct str range = m->networks[i].value.endpoints[k].range;
+            struct range r = {.written = &m->networks[i].value.endpoints[k],
+                              .network = m->networks[i].key,
+                              .position = count};
 
-            if (!cidr_parse(range, &other) || !overlap(&own, &other))
-                continue;
-            if (own.bits == other.bits)
-                FAIL(c, e->node, FIND_DUPLICATE, "%.*s belongs to the network %.*s already",
-                     STR_ARG(e->range), STR_ARG(m->networks[i].key));
-            else
-                WARN(c, e->node,
-                     "%.*s overlaps with %.*s of the network %.*s: the narrower one counts",
-                     STR_ARG(e->range), STR_ARG(range), STR_ARG(m->networks[i].key));
+            if (cidr_parse(r.written->range, &r.block)) /* else reported, or not a range */
+                ARRAY_PUSH(all, count, cap, r);
         }
     }
+    if (count > 0)
+        qsort(all, count, sizeof(*all), compare_ranges);
+    for (size_t i = 0; i < count; i++) {
+        while (depth > 0 && !cidr_has(&around[depth - 1]->block, &all[i].block.base))
+            depth--;
+        for (size_t k = 0; k < depth; k++)
+            report_overlap(c, around[k], &all[i]);
+        if (depth == 0 || around[depth - 1]->block.bits < all[i].block.bits)
+            NEXT_SLOT(around, depth, COUNT(around)) = &all[i];
+    }
+    mem_free(all);
 }
 
 static void check_network(const struct check *c, const struct mesh_networks *m, size_t i)
@@ -91,8 +130,6 @@ static void check_network(const struct check *c, const struct mesh_networks *m, 
         return;
     if (n->endpoints_count + n->gateways_count == 0)
         WARN(c, n->node, "a network without endpoints and gateways changes nothing");
-    for (size_t k = 0; k < n->endpoints_count; k++)
-        check_range(c, m, i, &n->endpoints[k]);
     for (size_t k = 0; k < n->gateways_count; k++) {
         if (check_absent(n->gateways[k].node, "address") &&
             check_absent(n->gateways[k].node, "registryServiceName"))
@@ -111,4 +148,5 @@ void mesh_networks_validate(const struct check *c, const void *spec)
              STR_ARG(c->m->name));
     for (size_t i = 0; i < m->networks_count; i++)
         check_network(c, m, i);
+    check_ranges(c, m);
 }

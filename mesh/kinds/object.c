@@ -89,6 +89,8 @@ struct finding *object_report_v(struct findings *f, const struct object_meta *m,
     buf_vprintf(&text, fmt, ap);
     x = findings_add(f, code, severity, "%.*s", STR_ARG(buf_str(&text)));
     buf_done(&text);
+    if (x == f->scratch)
+        return x;
     x->file = m->file;
     x->document = m->document;
     x->object = object_label(f->arena, m);

@@ -328,9 +328,9 @@ bool service_entries_agree(const struct object *x, const struct object *y)
 {
     const struct service_entry *a = x->spec, *b = y->spec;
 
-    return a->resolution == b->resolution && same_labels(&x->meta.labels, &y->meta.labels) &&
+    return x == y || (a->resolution == b->resolution && same_labels(&x->meta.labels, &y->meta.labels) &&
            same_selector(a->workload_selector, b->workload_selector) && exports_within(a, b) &&
-           exports_within(b, a);
+           exports_within(b, a));
 }
 
 bool service_entry_asks_dns(const struct service_entry *e)

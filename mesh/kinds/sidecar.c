@@ -120,6 +120,7 @@ static const struct field egress_fields[] = {
      .editor = EDITOR_NO_LISTENER,
      .meaning = "Whether traffic is redirected to it, or clients address it themselves (NONE); without port, at each port of its services."},
     {"hosts", FIELD_STRINGS, SCHEMA_LIST(sidecar_egress, hosts), .flags = FIELD_REQUIRED,
+     .limit = LIMIT_LONG_LIST_ENTRIES,
      .check = check_egress_host, .editor = EDITOR_FREE,
      .meaning = "Visible services, as NAMESPACE/HOST. The namespace may be * or ., the host * "
                 "or *.SUFFIX, and a leading ~ excludes. A VirtualService applies if an entry "
@@ -292,6 +293,8 @@ static void check_egress_listener(const struct check *c, const struct sidecar *s
 static void check_egress_overlap(const struct check *c, const struct sidecar_egress *e)
 {
     bool all = false, others = false;
+    struct arena keys = {0};
+    struct map seen = {0};
 
     for (size_t i = 0; i < e->hosts_count; i++) {
         struct str host = e->hosts[i], ns = STR_NONE;
@@ -304,19 +307,16 @@ static void check_egress_overlap(const struct check *c, const struct sidecar_egr
             all = true;
         else if (!str_eq(ns, STR("*")))
             others = true;
-        for (size_t j = 0; j < i && !covered; j++) {
-            struct str h = e->hosts[j], n = STR_NONE;
-
-            if (!str_cut(&h, '/', &n))
-                continue;
-            n = str_eq(n, STR(".")) ? c->m->ns : n;
-            covered = str_eq(n, ns) &&
-                      (str_eq(h, host) || str_eq(h, STR("*")) || str_eq(host, STR("*")));
-        }
+        /* The namespace alone stands for any host of it. */
+        covered = map_get(&seen, arena_printf(&keys, "%.*s/*", STR_ARG(ns))) != NULL;
+        covered |= map_put(&seen, arena_printf(&keys, "%.*s/%.*s", STR_ARG(ns), STR_ARG(host)), &seen) != NULL;
+        covered |= map_put(&seen, ns, &seen) && str_eq(host, STR("*"));
         if (covered)
             WARN(c, check_element(e->node, "hosts", i), "\"%.*s\" is covered by another host",
                  STR_ARG(e->hosts[i]));
     }
+    map_done(&seen);
+    arena_done(&keys);
     if (all && others)
         WARN(c, check_member(e->node, "hosts"),
              "\"*/*\" takes everything, so the other hosts do nothing");

@@ -162,8 +162,8 @@ static SCHEMA(warmup_schema, "WarmupConfiguration", warmup, warmup_fields);
 static const struct field load_balancer_fields[] = {
     {"simple", FIELD_ENUM, SCHEMA_AT(load_balancer, simple), .values = simple_values,
      .oneof = "lb_policy", .editor = EDITOR_FREE,
-     .meaning = "How an endpoint is chosen; LEAST_REQUEST when not given. From "
-                "compatibility level 0.4, callers also avoid slow and failing endpoints, but only "
+     .meaning = "How an endpoint is chosen; LEAST_REQUEST when not given. "
+                "Callers also avoid slow and failing endpoints, but only "
                 "if this field is not set. PASSTHROUGH keeps the address that the caller has dialled, which "
                 "must be an instance's and not the service's virtual address."},
     {"consistentHash", FIELD_MESSAGE, SCHEMA_AT(load_balancer, consistent_hash),
@@ -340,11 +340,10 @@ static const struct field client_tls_fields[] = {
      .meaning = "Name of a Credential of the caller's namespace, in place of files; given to gateways, and to the workloads that the rule's workloadSelector selects."},
     {"subjectAltNames", FIELD_STRINGS, SCHEMA_LIST(client_tls, subject_alt_names), .check = check_san,
      .editor = EDITOR_OWN_IDENTITY,
-     .meaning = "Names that the server's certificate may have. Without them, it must have the "
-                "host of the HTTP request; but if sni is set, or the connection is relayed as "
-                "TCP, any name is accepted (WEFT2113)."},
+     .meaning = "Names that the server's certificate may have. Without them, it must have "
+                "sni, or else the host of the HTTP request or of the service."},
     {"sni", FIELD_STRING, SCHEMA_AT(client_tls, sni), .editor = EDITOR_NO_MESH_SNI,
-     .meaning = "Server name to ask for; the host of the request when not given."},
+     .meaning = "Server name to ask for; the host of the request or of the service when not given."},
     {"insecureSkipVerify", FIELD_BOOL, SCHEMA_HAS(client_tls, insecure_skip_verify),
      .editor = EDITOR_ONLY_PRIVATE, .meaning = "Do not check the server's certificate."},
     {"caCrl", FIELD_STRING, SCHEMA_AT(client_tls, ca_crl), .editor = EDITOR_NO_FILE,

@@ -13,11 +13,10 @@ bool trust_domain_matches(struct str pattern, struct str domain)
 
 /* For Istio, cluster.local always stands for the own trust domain too. Then no rule could tell a
  * cluster of that name from the mesh. */
-bool trust_domain_is_own(const struct mesh_config *m, struct str own, bool separates,
-                         struct str pattern)
+bool trust_domain_is_own(const struct mesh_config *m, struct str own, struct str pattern)
 {
-    if (trust_domain_matches(pattern, own) || (str_eq(pattern, STR("cluster.local")) &&
-                                               !(separates && m && mesh_config_trusts(m, pattern))))
+    if (trust_domain_matches(pattern, own) ||
+        (str_eq(pattern, STR("cluster.local")) && !(m && mesh_config_trusts(m, pattern))))
         return true;
     for (size_t i = 0; m && i < m->trust_domain_aliases_count; i++) {
         if (trust_domain_matches(pattern, m->trust_domain_aliases[i]))

@@ -12,6 +12,5 @@ struct mesh_config;
 /* The domain of a policy may begin or end with a '*'. */
 bool trust_domain_matches(struct str pattern, struct str domain);
 /* Does the pattern stand for the mesh's trust domain `own`, and so for all its aliases? `m` may be
- * NULL. `separates` is the behaviour separate_cluster_local. */
-bool trust_domain_is_own(const struct mesh_config *m, struct str own, bool separates,
-                         struct str pattern);
+ * NULL. */
+bool trust_domain_is_own(const struct mesh_config *m, struct str own, struct str pattern);

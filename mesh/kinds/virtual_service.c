@@ -156,6 +156,7 @@ static SCHEMA(http_match_schema, "HTTPMatchRequest", http_rule_match, http_match
 
 #define L4_MATCH_ROWS                                                                              \
     {"destinationSubnets", FIELD_STRINGS, SCHEMA_LIST(l4_match, destination_subnets),              \
+     .limit = LIMIT_LONG_LIST_ENTRIES,                                                             \
      .check = common_check_cidr, .editor = EDITOR_ONLY_PRIVATE,                                    \
      .meaning = "Addresses or blocks that the client addressed."},                                 \
         {"port",                                                                                   \
@@ -186,6 +187,7 @@ static SCHEMA(tcp_match_schema, "L4MatchAttributes", l4_match, tcp_match_fields)
 
 static const struct field tls_match_fields[] = {
     {"sniHosts", FIELD_STRINGS, SCHEMA_LIST(l4_match, sni_hosts), .flags = FIELD_REQUIRED,
+     .limit = LIMIT_LONG_LIST_ENTRIES,
      .check = check_rule_host, .editor = EDITOR_FREE,
      .meaning = "Server names that clients ask for."},
     L4_MATCH_ROWS,
@@ -364,6 +366,7 @@ static const struct field http_fields[] = {
     {"name", FIELD_STRING, SCHEMA_AT(http_rule, name), .editor = EDITOR_FREE,
      .meaning = "Name of the route in logs."},
     {"match", FIELD_MESSAGES, SCHEMA_LIST(http_rule, match), .message = &http_match_schema,
+     .limit = LIMIT_LONG_LIST_ENTRIES,
      .editor = EDITOR_FREE,
      .meaning = "Alternatives; in each, everything must hold. None: always. Hosts are "
                 "compared without regard to case."},
@@ -388,8 +391,8 @@ static const struct field http_fields[] = {
                 "grpc-timeout."},
     {"retries", FIELD_MESSAGE, SCHEMA_AT(http_rule, retries), .message = &http_retry_schema,
      .editor = EDITOR_FREE,
-     .meaning = "Retries; by default two, on connect-failure, refused-stream, unavailable and "
-                "cancelled. Programs of the calling host may override them with "
+     .meaning = "Retries; by default two, on connect-failure and refused-stream. Without retryOn, also on "
+                "unavailable and cancelled. Programs of the calling host may override them with "
                 "x-envoy-max-retries, x-envoy-retry-on, x-envoy-retry-grpc-on, "
                 "x-envoy-retriable-status-codes, x-envoy-retriable-header-names and "
                 "x-envoy-upstream-rq-per-try-timeout-ms."},
@@ -397,7 +400,7 @@ static const struct field http_fields[] = {
      .editor = EDITOR_FREE, .meaning = "Delays and failures to try things out."},
     {"mirror", FIELD_MESSAGE, SCHEMA_AT(http_rule, mirror), .message = &destination_schema,
      .oneof = "mirror", .editor = EDITOR_FREE,
-     .meaning = "Send a copy. Below compatibility level 0.7, and by Envoy, -shadow is appended to its host name. It never delays the "
+     .meaning = "Send a copy. It never delays the "
                 "request: it is dropped if more than 64 KiB of its body is pending."},
     {"mirrors", FIELD_MESSAGES, SCHEMA_LIST(http_rule, mirrors), .message = &mirror_schema,
      .oneof = "mirror",
@@ -424,6 +427,7 @@ static SCHEMA(http_schema, "HTTPRoute", http_rule, http_fields);
 
 static const struct field tls_fields[] = {
     {"match", FIELD_MESSAGES, SCHEMA_LIST(l4_rule, match), .message = &tls_match_schema,
+     .limit = LIMIT_LONG_LIST_ENTRIES,
      .flags = FIELD_REQUIRED, .editor = EDITOR_FREE, .meaning = "Alternatives."},
     {"route", FIELD_MESSAGES, SCHEMA_LIST(l4_rule, route), .message = &tcp_destination_schema,
      .flags = FIELD_REQUIRED, .editor = EDITOR_FREE, .meaning = "Where connections go."},
@@ -432,6 +436,7 @@ static SCHEMA(tls_schema, "TLSRoute", l4_rule, tls_fields);
 
 static const struct field tcp_fields[] = {
     {"match", FIELD_MESSAGES, SCHEMA_LIST(l4_rule, match), .message = &tcp_match_schema,
+     .limit = LIMIT_LONG_LIST_ENTRIES,
      .editor = EDITOR_FREE, .meaning = "Alternatives. None: always."},
     {"route", FIELD_MESSAGES, SCHEMA_LIST(l4_rule, route), .message = &tcp_destination_schema,
      .flags = FIELD_REQUIRED, .editor = EDITOR_FREE, .meaning = "Where connections go."},
@@ -440,19 +445,23 @@ static SCHEMA(tcp_schema, "TCPRoute", l4_rule, tcp_fields);
 
 static const struct field virtual_service_fields[] = {
     {"hosts", FIELD_STRINGS, SCHEMA_LIST(virtual_service, hosts), .check = check_rule_host,
+     .limit = LIMIT_LONG_LIST_ENTRIES,
      .editor = EDITOR_BY_KIND,
      .meaning = "Hosts that the rules are for; none at all makes it a delegate."},
     {"gateways", FIELD_STRINGS, SCHEMA_LIST(virtual_service, gateways),
      .check = common_check_gateway_name, .editor = EDITOR_BY_KIND,
      .meaning = "Gateways that it applies to; \"mesh\" is every other proxy, and the default."},
     {"http", FIELD_MESSAGES, SCHEMA_LIST(virtual_service, http), .message = &http_schema,
+     .limit = LIMIT_LONG_LIST_ENTRIES,
      .editor = EDITOR_FREE, .meaning = "Rules for HTTP; the first that matches is used."},
     {"tls", FIELD_MESSAGES, SCHEMA_LIST(virtual_service, tls), .message = &tls_schema,
+     .limit = LIMIT_LONG_LIST_ENTRIES,
      .editor = EDITOR_FREE,
      .meaning = "Rules for TLS that is passed through, at TLS and HTTPS ports and PASSTHROUGH "
                 "servers. The most specific server name is matched first. If there are rules "
                 "and none matches, the connection is refused."},
     {"tcp", FIELD_MESSAGES, SCHEMA_LIST(virtual_service, tcp), .message = &tcp_schema,
+     .limit = LIMIT_LONG_LIST_ENTRIES,
      .editor = EDITOR_FREE,
      .meaning = "Rules for other connections; the first that matches is used."},
     {"exportTo", FIELD_STRINGS, SCHEMA_LIST(virtual_service, export_to),

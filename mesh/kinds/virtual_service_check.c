@@ -1,6 +1,9 @@
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/check.h"
+#include "mesh/kinds/host_tally.h"
 #include "mesh/kinds/virtual_service.h"
+
+#define OVERLAPS_LISTED 100u /* each takes a search */
 
 static bool is_mesh(struct str gateway)
 {
@@ -37,10 +40,46 @@ static bool may_have_sni_names(const struct virtual_service *vs)
     return vs->gateways_count && !names_mesh(vs->gateways, vs->gateways_count) && vs->tls_count;
 }
 
+/* Mark the later one of each pair of which one covers the other. The direction decides whether the
+ * wider hosts are looked for before or behind the narrower ones. */
+static void mark_overlaps(const struct virtual_service *vs, bool is_forward, bool *marks)
+{
+    struct host_tally seen = {0};
+
+    for (size_t step = 0, found = 0; step < vs->hosts_count && found < OVERLAPS_LISTED; step++) {
+        const size_t i = is_forward ? step : vs->hosts_count - 1 - step;
+        size_t later = i + !is_forward;
+
+        if (host_tally_covering(&seen, vs->hosts[i]) > 0) {
+            while (!is_forward && later + 1 < vs->hosts_count && !host_lies_in(vs->hosts[i], vs->hosts[later]))
+                later++;
+            found++;
+            marks[later] = true;
+        }
+        host_tally_add(&seen, vs->hosts[i], 1);
+    }
+    host_tally_done(&seen);
+}
+
+static void fail_overlap(const struct check *c, const struct virtual_service *vs, size_t i)
+{
+    size_t k = 0;
+
+    while (k < i && !hosts_overlap(vs->hosts[i], vs->hosts[k]))
+        k++;
+    FAIL(c, check_element(vs->node, "hosts", i), FIND_VALUE, "host \"%.*s\" overlaps with \"%.*s\"",
+         STR_ARG(vs->hosts[i]), STR_ARG(vs->hosts[k]));
+}
+
 static void check_hosts(const struct check *c, const struct virtual_service *vs)
 {
     bool in_mesh = names_mesh(vs->gateways, vs->gateways_count), sni_names = may_have_sni_names(vs);
+    bool *overlaps = ARENA_ARRAY(c->f->arena, vs->hosts_count + 1, bool);
 
+    if (vs->hosts_count > 1) {
+        mark_overlaps(vs, true, overlaps);
+        mark_overlaps(vs, false, overlaps);
+    }
     for (size_t i = 0; i < vs->hosts_count; i++) {
         const struct node *at = check_element(vs->node, "hosts", i);
 
@@ -49,13 +88,8 @@ static void check_hosts(const struct check *c, const struct virtual_service *vs)
                  "host \"*\" is for gateways only: name them in `gateways`, without \"mesh\"");
         if (common_is_sni_name(vs->hosts[i]) && !sni_names)
             FAIL(c, at, FIND_VALUE, "\"%.*s\" is for tls rules of gateways only", STR_ARG(vs->hosts[i]));
-        for (size_t j = 0; j < i; j++) {
-            if (hosts_overlap(vs->hosts[i], vs->hosts[j])) {
-                FAIL(c, at, FIND_VALUE, "host \"%.*s\" overlaps with \"%.*s\"",
-                     STR_ARG(vs->hosts[i]), STR_ARG(vs->hosts[j]));
-                break;
-            }
-        }
+        if (overlaps[i])
+            fail_overlap(c, vs, i);
     }
 }
 
@@ -71,9 +105,9 @@ static void check_claims(const struct check *c, const struct http_rule_match *m,
     }
 }
 
-static void check_all_claims(const struct check *c, const struct virtual_service *vs, const struct http_rule *r)
+static void check_all_claims(const struct check *c, const struct http_rule *r)
 {
-    for (size_t i = 0; names_mesh(vs->gateways, vs->gateways_count) && i < r->match_count; i++) {
+    for (size_t i = 0; i < r->match_count; i++) {
         const struct http_rule_match *m = &r->match[i];
 
         check_claims(c, m, "headers", m->headers, m->headers_count);
@@ -104,11 +138,14 @@ static void check_literals(const struct check *c, const struct http_rule_match *
 
 static void check_http(const struct check *c, const struct virtual_service *vs)
 {
+    const bool in_mesh = names_mesh(vs->gateways, vs->gateways_count);
+
     for (size_t i = 0; i < vs->http_count; i++) {
         const struct http_rule *r = &vs->http[i];
 
         check_http_rule(c, r);
-        check_all_claims(c, vs, r);
+        if (in_mesh)
+            check_all_claims(c, r);
         for (size_t k = 0; k < r->match_count; k++)
             check_literals(c, &r->match[k]);
         if (r->delegate && check_absent(vs->node, "hosts"))
@@ -118,7 +155,7 @@ static void check_http(const struct check *c, const struct virtual_service *vs)
 }
 
 static void check_sni(const struct check *c, const struct virtual_service *vs,
-                      const struct l4_match *m)
+                      const struct host_tally *hosts, const struct l4_match *m)
 {
     for (size_t i = 0; i < m->sni_hosts_count; i++) {
         struct addr ip;
@@ -127,13 +164,26 @@ static void check_sni(const struct check *c, const struct virtual_service *vs,
         if (found)
             WARN(c, check_element(m->node, "sniHosts", i), "clients do not send an IP as server name");
 
-        for (size_t j = 0; j < vs->hosts_count; j++)
-            found = found || host_lies_in(m->sni_hosts[i], vs->hosts[j]);
+        found = found || host_tally_covering(hosts, m->sni_hosts[i]) > 0;
         if (!found && vs->hosts_count) /* without any, that is the mistake */
             FAIL(c, check_element(m->node, "sniHosts", i), FIND_VALUE,
                  "\"%.*s\" is not inside any of the hosts of this VirtualService",
                  STR_ARG(m->sni_hosts[i]));
     }
+}
+
+static void check_tls(const struct check *c, const struct virtual_service *vs)
+{
+    struct host_tally hosts = {0};
+
+    for (size_t i = 0; vs->tls_count > 0 && i < vs->hosts_count; i++)
+        host_tally_add(&hosts, vs->hosts[i], 1);
+    for (size_t i = 0; i < vs->tls_count; i++) {
+        check_weights(c, vs->tls[i].node, vs->tls[i].route, vs->tls[i].route_count);
+        for (size_t j = 0; j < vs->tls[i].match_count; j++)
+            check_sni(c, vs, &hosts, &vs->tls[i].match[j]);
+    }
+    host_tally_done(&hosts);
 }
 
 static void warn_gateway_names(const struct check *c, const struct virtual_service *vs)
@@ -163,11 +213,7 @@ void virtual_service_validate(const struct check *c, const void *spec)
     check_http(c, vs);
     for (size_t i = 0; i < vs->tcp_count; i++)
         check_weights(c, vs->tcp[i].node, vs->tcp[i].route, vs->tcp[i].route_count);
-    for (size_t i = 0; i < vs->tls_count; i++) {
-        check_weights(c, vs->tls[i].node, vs->tls[i].route, vs->tls[i].route_count);
-        for (size_t j = 0; j < vs->tls[i].match_count; j++)
-            check_sni(c, vs, &vs->tls[i].match[j]);
-    }
+    check_tls(c, vs);
     check_export_to(c, vs->node, vs->export_to, vs->export_to_count);
 }
 

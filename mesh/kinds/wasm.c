@@ -343,7 +343,6 @@ struct call_review {
     const struct check *check;
     const struct node *code;
     bool fails_closed;
-    bool knows_strategy; /* the script has chosen one, or its user was told */
 };
 
 static void warn_of_call(void *arg, enum script_call kind, struct str name)
@@ -370,13 +369,6 @@ static void warn_of_call(void *arg, enum script_call kind, struct str name)
     case SCRIPT_CALL_OPTION:
         WARN(r->check, r->code, "%.*s has no effect: httpCall() sends x-forwarded-for only if it is among its headers",
              STR_ARG(name));
-        break;
-    case SCRIPT_CALL_GUARD:
-        if (!r->knows_strategy)
-            WARN(r->check, r->code, "the script calls %.*s(), but after any error in it the message passes unchecked",
-                 STR_ARG(name))
-                ->hint = STR("begin it with " SCRIPT_FAIL_STRATEGY " = \"FAIL_CLOSE\", or with \"FAIL_OPEN\" if it guards nothing");
-        r->knows_strategy = true;
         break;
     case SCRIPT_CALL_UNKNOWN:
         WARN(r->check, r->code,
@@ -412,7 +404,6 @@ static void check_script(const struct check *c, const struct lua_code *lua)
         WARN(c, review.code, "the code has neither envoy_on_request nor envoy_on_response, and so does nothing");
     check_script_settings(c, lua, s);
     review.fails_closed = script_fails_closed(s);
-    review.knows_strategy = script_defines(s, SCRIPT_FAIL_STRATEGY);
     script_review_calls(s, lua->code, warn_of_call, &review);
     script_free(s);
 }

@@ -12,7 +12,6 @@
 #include "mesh/base/multimap.h"
 #include "mesh/format/node.h"
 #include "mesh/schema/caller_key.h"
-#include "mesh/schema/compatibility.h"
 
 struct object; /* mesh/document/decode.h: a decoded document */
 struct health_check;
@@ -219,6 +218,7 @@ struct self {
     struct local_service *services;
     size_t service_count;
     bool is_uncaptured; /* nothing is redirected: callers reach only what is bound */
+    bool is_standalone; /* it has no server */
     bool takes_all;     /* connections to any destination are, whatever the policy is */
     const struct local_listener *listeners;
     size_t listener_count;
@@ -253,7 +253,6 @@ struct catalog {
     uint64_t revision;
     struct str epoch;
     struct str trust_domain, domain, root_namespace;
-    struct behaviours behaviours;
     struct service **services;
     size_t service_count;
     struct workload **workloads;

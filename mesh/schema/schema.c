@@ -232,3 +232,17 @@ const char *field_type_name(enum field_type type)
 
     return names[type];
 }
+
+/* Limit (Documents): Labels of a document, a subset or a selector.
+ * If exceeded: WEFT1002, and reading stops. */
+#define LABELS_MAX 256u
+
+size_t field_bound(const struct field *f)
+{
+    if (f->count_offset == 0 && f->type != FIELD_LABELS)
+        return 0;
+    if (f->most || f->limit)
+        return f->most ? f->most : f->limit;
+    return f->type == FIELD_LABELS && !(f->flags & FIELD_FREE_KEYS) ? LABELS_MAX
+                                                                    : LIMIT_LIST_ENTRIES;
+}

@@ -17,6 +17,17 @@
 
 #define DURATION_UNSET (-1) /* a FIELD_DURATION that was not given */
 
+/* Limit (Documents): Entries of a list or map in a document, unless its field has another bound.
+ * If exceeded: WEFT1002, and reading stops. */
+#define LIMIT_LIST_ENTRIES 1024u
+/* Limit (Documents): Entries of a long list: the hosts, rules, matches and subnets of a
+ * VirtualService, the servers of a Gateway and their hosts, and the hosts of a Sidecar.
+ * If exceeded: WEFT1002, and reading stops. */
+#define LIMIT_LONG_LIST_ENTRIES 20000u
+/* Limit (Documents): Entries of a list of addresses, identities, hosts, paths or values in an
+ * AuthorizationPolicy. If exceeded: WEFT1002, and reading stops. */
+#define LIMIT_POLICY_LIST_ENTRIES 50000u
+
 enum field_type {
     FIELD_STRING,      /* struct str */
     FIELD_WORD,        /* struct str, one of `values` in any case, stored as the table writes it */
@@ -104,7 +115,9 @@ struct field {
     enum field_status status;
     unsigned flags;
     int64_t def, min, max; /* of strings with FIELD_BOUNDED: bytes */
-    size_t most;           /* lists and maps: elements at most; 0: no limit but the document's */
+    /* Lists and maps: see field_bound(). `most` also holds for stored documents, so it can never
+     * be added to a field or lowered. `limit` holds only for new input. */
+    size_t most, limit;
     const char *def_text;  /* the default of texts and addresses; NULL: empty. Of a bool, "": none is shown */
     const struct field_value *values;
     const struct schema *message;
@@ -159,5 +172,9 @@ void schema_defaults(const struct schema *s, void *message);
 
 /* The default of a scalar as a settings file writes it; empty if there is none. */
 struct str schema_default(const struct field *f, struct arena *a);
+
+/* The entries that a list or map of a new document may have: `most`, else `limit`, else
+ * LIMIT_LIST_ENTRIES. 0 for other fields. */
+size_t field_bound(const struct field *f);
 
 const char *field_type_name(enum field_type type); /* "a string", "a list of strings", ... */

@@ -155,8 +155,11 @@ static bool probe_of(const struct condition *c, const struct pattern *p, struct 
 {
     const char *star;
 
-    *out = (struct policy_probe){
-        .attribute = c->attribute, .ignores_case = c->ignores_case, .kind = p->kind};
+    /* A path that refuses matches in any case, so the index must find it in any case. */
+    *out = (struct policy_probe){.attribute = c->attribute,
+                                 .ignores_case = c->ignores_case ||
+                                                 c->attribute.id == ATTRIBUTE_REQUEST_URL_PATH,
+                                 .kind = p->kind};
     *text = p->text;
     switch (p->kind) {
     case PATTERN_PRESENT:
@@ -326,6 +329,8 @@ void policy_set_index(struct policy_set *set, struct arena *a)
     struct filing f = {.index = &set->index, .a = a};
     struct policy_index *x = &set->index;
 
+    if (x->others)
+        return;
     *x = (struct policy_index){.others = ARENA_ARRAY(a, set->rule_count + 1, uint32_t)};
     for (size_t i = 0; i < set->rule_count; i++) {
         if (!file_rule(&f, &set->rules[i], (uint32_t)i))

@@ -7,7 +7,7 @@
  *
  * Flow:      mesh/compile/authorization.c makes the sets and snapshot_seal() their indexes;
  *            proxy/auth/authorize.c evaluates them.
- * Ownership: the listener's arena.
+ * Ownership: the arena of the listener, or of its part `common`.
  * Threads:   any may read sealed values.
  */
 #pragma once
@@ -100,6 +100,7 @@ struct policy_set {
     struct policy_index index; /* made by policy_set_index, and so neither printed nor compared */
 };
 
+/* A set that has an index already, as one that listeners share, is left alone. */
 void policy_set_index(struct policy_set *set, struct arena *a);
 
 /* Compute the index key of a value. Returns false if the value has no such part. */

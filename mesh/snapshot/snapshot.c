@@ -88,8 +88,6 @@ static void index_table(struct route_table *t)
     for (size_t i = 0; i < t->vhost_count; i++) {
         struct vhost *v = t->vhosts[i];
 
-        for (size_t k = 0; k < v->route_count; k++)
-            t->has_nocase_paths |= v->routes[k].match.path_nocase;
         for (size_t k = 0; k < v->domain_count; k++) {
             struct str domain = domain_key(v->domains[k]);
 
@@ -588,7 +586,7 @@ struct str snapshot_caller_identity(const struct snapshot *s, const struct liste
 
 bool cluster_uses_mesh_tls(const struct cluster *c, const struct endpoint *e)
 {
-    if (c->kind == CLUSTER_ORIGINAL_DST && c->tls == CLUSTER_TLS_MUTUAL && c->behaviours.entries_at_any_address)
+    if (c->kind == CLUSTER_ORIGINAL_DST && c->tls == CLUSTER_TLS_MUTUAL)
         return true;
     return (c->kind == CLUSTER_ENDPOINTS || (c->balance == BALANCE_PASSTHROUGH && e)) &&
            (c->tls == CLUSTER_TLS_MUTUAL || (c->tls == CLUSTER_TLS_AUTO && e && e->is_mesh));

@@ -19,7 +19,6 @@
 #include "mesh/expr/header_format.h"
 #include "mesh/expr/match.h"
 #include "mesh/schema/caller_key.h"
-#include "mesh/schema/compatibility.h"
 #include "mesh/snapshot/app_protocol.h"
 #include "mesh/snapshot/authorizer.h"
 #include "mesh/snapshot/endpoint_rule.h"
@@ -109,8 +108,8 @@ struct tls_material {
 /* TLS as anybody's client. Source: ClientTLSSettings, modes SIMPLE and MUTUAL. */
 struct origination {
     struct tls_material material;
-    struct str sni;                 /* empty: the host of the request */
-    struct str names;               /* of the server, space-separated; empty: the host of the request, "*": any */
+    struct str sni;                 /* empty: the host of the request, or else of the service */
+    struct str names;               /* of the server, space-separated; empty: that host, "*": any */
     bool skip_verify;
 };
 
@@ -217,7 +216,6 @@ struct cluster {
     enum cluster_kind kind;
     enum cluster_tls tls;
     enum balance_kind balance;
-    struct behaviours behaviours; /* of the mesh */
     bool is_adaptive; /* no balancer is named: answers adjust the weights of least request */
     struct hash_rule hash; /* BALANCE_HASH */
     struct session_rule session;
@@ -435,7 +433,6 @@ struct route_table {
     uint16_t port;      /* of services: their names lead here, known ones without rules too; 0: of none */
     bool has_ports;     /* some domains are "name:port", tried before the name alone */
     bool has_suffixes;  /* some are ".example.com" */
-    bool has_nocase_paths; /* some route has ignoreUriCase */
     struct map by_host; /* exact domain -> struct vhost *; suffixes as ".example.com"; "*" */
 };
 
@@ -531,7 +528,7 @@ struct listener {
     bool takes_unknown;       /* outbound: for destinations that no other listener has */
     bool takes_proxy_header;  /* connections begin with a header of the PROXY protocol */
     bool takes_underscores;   /* of a gateway: headers with '_' in their name are passed on */
-    bool underscores_by_default; /* that follows from the compatibility level, and from no setting */
+    bool underscores_by_default; /* no setting asks for that */
     bool has_early_redirects; /* of a gateway: some of its routes are */
     bool is_for_mesh;         /* of a chain: takes nothing but the mesh's mutual TLS, which it passes on */
     bool is_for_acme;         /* of a chain: shows the certificate of a TLS-ALPN-01 challenge, and closes */
@@ -557,6 +554,7 @@ struct listener {
     size_t token_count;
     struct policy_set *policies; /* inbound and gateway: who may do what */
     size_t policy_count;
+    struct listener *common;     /* a part that other listeners share: it has `tokens`, and the rules of all or some `policies` */
     struct extension **extensions; /* parts (mesh/snapshot/extension.h) that requests pass, in their order */
     size_t extension_count;
     struct filter_list filters; /* for them; made by snapshot_seal, and so neither printed nor compared */
@@ -597,7 +595,7 @@ struct snapshot {
     atomic_uint refs;
     enum path_mode path_mode, gateway_path_mode;
     bool keeps_received_paths; /* these modes are for rules only: proxy/http/received_path.h */
-    struct behaviours behaviours; /* of the mesh */
+    bool takes_direct_grpc; /* at a port declared as HTTP/2, TLS with the ALPN h2 is that of the mesh */
     struct tcp_probes probes; /* towards the clients of gateways (MeshConfig.tcpKeepalive) */
     int64_t detection_ms; /* for the first bytes on ports of agents, but for gateways' (MeshConfig.protocolDetectionTimeout); 0: no end */
     uint64_t revision; /* config revision it was built from */

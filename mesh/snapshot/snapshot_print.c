@@ -10,30 +10,6 @@
 
 static const char *const protocols[] = {[APP_SNIFF] = "sniff", [APP_HTTP] = "http", [APP_TCP] = "tcp"};
 
-/* ---- behaviours ---- */
-
-static void print_behaviours(struct json_writer *w, const void *value)
-{
-    behaviours_write_names(value, w, NULL);
-}
-
-static bool has_no_behaviours(const void *value)
-{
-    return behaviours_equal(value, &(struct behaviours){0});
-}
-
-static bool are_same_behaviours(const void *a, const void *b)
-{
-    return behaviours_equal(a, b);
-}
-
-static const struct custom behaviour_names = {print_behaviours, has_no_behaviours,
-                                              are_same_behaviours};
-
-#define BEHAVIOURS(type)                                                                           \
-    MEMBER_AS("behaviours", type, behaviours, AS_CUSTOM, .custom = &behaviour_names,               \
-              .is_optional = true)
-
 /* ---- edits and weighted clusters ---- */
 
 static const struct member edit_rows[] = {
@@ -437,8 +413,6 @@ static const struct member cluster_rows[] = {
     NAMED("kind", struct cluster, kind, cluster_kinds),
     NAMED("tls", struct cluster, tls, cluster_tls),
     NAMED("balance", struct cluster, balance, balances),
-    MEMBER("resilientDefaults", struct cluster, behaviours.adaptive_balancing, .is_optional = true),
-    BEHAVIOURS(struct cluster),
     MEMBER("adaptive", struct cluster, is_adaptive, .is_optional = true),
     OBJECT("hash", struct cluster, hash, hash_shape, .is_optional = true),
     MEMBER("sessions", struct cluster, session.is_on, .is_optional = true),
@@ -556,7 +530,6 @@ static const struct member token_rule_rows[] = {
     LIST("fromHeaders", struct token_rule, headers, header_count, AS_OBJECT, .of = &token_header_shape, .is_optional = true),
     LIST("fromParams", struct token_rule, params, param_count, AS_TEXT, .is_optional = true),
     LIST("fromCookies", struct token_rule, cookies, cookie_count, AS_TEXT, .is_optional = true),
-    MEMBER("checksTypes", struct token_rule, checks_types, .is_optional = true),
     MEMBER("forwarded", struct token_rule, is_forwarded),
     MEMBER("payloadHeader", struct token_rule, payload_header, .is_optional = true),
     LIST("claimHeaders", struct token_rule, outputs, output_count, AS_OBJECT, .of = &token_output_shape, .is_optional = true),
@@ -873,8 +846,7 @@ static const struct member snapshot_rows[] = {
     NAMED("paths", struct snapshot, path_mode, path_modes),
     NAMED("gatewayPaths", struct snapshot, gateway_path_mode, path_modes),
     MEMBER("keepsReceivedPaths", struct snapshot, keeps_received_paths, .is_optional = true),
-    MEMBER("directGrpc", struct snapshot, behaviours.direct_grpc),
-    BEHAVIOURS(struct snapshot),
+    MEMBER("directGrpc", struct snapshot, takes_direct_grpc),
     MEMBER("protocolDetectionMs", struct snapshot, detection_ms),
     OBJECT("headers", struct snapshot, headers, own_headers_shape),
     OBJECT("tls", struct snapshot, tls, tls_rules_shape, .place = PLACE_POINTER, .is_optional = true),

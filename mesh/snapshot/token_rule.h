@@ -40,7 +40,6 @@ struct token_rule {
     size_t header_count;
     struct str *params, *cookies;
     size_t param_count, cookie_count;
-    bool checks_types; /* of the registered claims */
     bool is_forwarded; /* the token goes on to the application */
     struct str payload_header;
     struct token_output *outputs;

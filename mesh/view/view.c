@@ -288,27 +288,12 @@ static void want_passed(struct view_builder *x, const struct object *gateway,
     }
 }
 
-/* Does a policy name the gateway in a way that its agent cannot read? */
-static bool would_lack_policy(const struct view_builder *x, const struct local_service *svc)
-{
-    const struct multimap_list list =
-        view_cache_documents(x->cache, LIST_TARGET, svc->ns,
-                             labels_get(&svc->labels, STR(GWAPI_GATEWAY_LABEL)), STR_NONE);
-
-    for (size_t i = 0; x->v->lacks_gateway_targets && i < list.count; i++) {
-        if (catalog_is_for(x->all, svc->ns, catalog_policy_target(list.items[i]), svc))
-            return true;
-    }
-    return false;
-}
-
 static void put_gateways(struct view_builder *x, const struct local_service *svc)
 {
     struct multimap_list gateways =
         view_cache_documents(x->cache, LIST_GATEWAYS, STR_NONE, STR_NONE, STR_NONE);
     struct multimap_list rules =
         view_cache_documents(x->cache, LIST_VIRTUAL_SERVICES, STR_NONE, STR_NONE, STR_NONE);
-    const bool lacks_policy = would_lack_policy(x, svc);
     struct map bindings; /* "ns/name" of a Gateway -> struct binding * */
 
     record_name(x, VIEW_GATEWAYS, STR_NONE, STR_NONE);
@@ -321,8 +306,7 @@ static void put_gateways(struct view_builder *x, const struct local_service *svc
         struct str name;
 
         if (!gateway_reaches(gw, svc->ns) ||
-            !entitlement_selects_gateway(svc, gw->meta.ns, selector) ||
-            (lacks_policy && labels_have_key(selector, STR(GWAPI_GATEWAY_LABEL))))
+            !entitlement_selects_gateway(svc, gw->meta.ns, selector))
             continue;
         name = arena_printf(&x->arena, "%.*s/%.*s", STR_ARG(gw->meta.ns), STR_ARG(gw->meta.name));
         view_put_object(&x->to, gw);
@@ -337,19 +321,6 @@ static void put_gateways(struct view_builder *x, const struct local_service *svc
         }
     }
     map_done(&bindings);
-}
-
-/* Agents before 0.4.0 know no floor, so they are not sent the policies that it overrides. */
-static bool is_below_floor(const struct view_builder *x, const struct object *o)
-{
-    struct str root = x->all->root_namespace;
-    struct multimap_list list =
-        view_cache_documents(x->cache, LIST_NAMESPACE, root, STR_NONE, STR_NONE);
-    bool is = false;
-
-    for (size_t i = 0; i < list.count && !is && !str_eq(o->meta.ns, root); i++)
-        is = peer_authentication_is_floor_of(list.items[i], root, o->meta.ns);
-    return is;
 }
 
 static bool authenticates(const struct view_builder *x, const struct object *o)
@@ -512,10 +483,9 @@ static void put_policies_of(struct view_builder *x, struct multimap_list list)
         const struct policy_target *target = catalog_policy_target(o);
         enum kind_id kind = o->meta.kind->id;
 
-        if (kind == KIND_PEER_AUTHENTICATION && authenticates(x, o) && !is_below_floor(x, o))
+        if (kind == KIND_PEER_AUTHENTICATION && authenticates(x, o))
             view_put_object(&x->to, o);
-        if (!target || (x->v->lacks_extensions &&
-                        (kind == KIND_TRAFFIC_EXTENSION || kind == KIND_WASM_PLUGIN)))
+        if (!target)
             continue;
         if (is_for_own(x, o, target) || is_for_callers(x, o, target))
             put_policy(x, o, target);

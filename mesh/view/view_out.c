@@ -13,7 +13,7 @@
 #include "mesh/format/json_writer.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/kinds/mesh_config.h"
-#include "mesh/view/without_guards.h"
+#include "mesh/schema/level.h"
 #include "mesh/view/without_secrets.h"
 
 static void pick_object(struct view_out *x, const struct object *o)
@@ -81,25 +81,19 @@ static struct arena *arena_of_copies(struct view_out *x)
 
 /* Output a document. `variant` tells a changed copy from the original, for which it is NULL. A
  * change drops only the text of the original, so that of a copy is kept under its revision. */
-static void put_variant(struct view_out *x, const struct object *from, const char *variant)
+static void put_variant(struct view_out *x, const struct object *o, const char *variant)
 {
-    const struct object *o = x->viewer && x->viewer->lacks_gateway_targets
-                                 ? without_gateway_targets(from, arena_of_copies(x))
-                                 : from;
     struct str key, id;
 
-    if (!o)
-        return;
     if (x->picked) {
         pick_object(x, o);
         return;
     }
     key = object_key(x, o);
     id = key;
-    if (variant || o != from)
-        id = arena_printf(x->arena, "%.*s %llu %s%s", STR_ARG(key),
-                          (unsigned long long)o->meta.revision, variant ? variant : "",
-                          o != from ? " without Gateways" : "");
+    if (variant)
+        id = arena_printf(x->arena, "%.*s %llu %s", STR_ARG(key),
+                          (unsigned long long)o->meta.revision, variant);
     if (put_cached(x, id, key, o->meta.revision))
         return;
     write_document(x, encode_object(o, x->arena));
@@ -108,13 +102,7 @@ static void put_variant(struct view_out *x, const struct object *from, const cha
 
 void view_put_object(struct view_out *x, const struct object *o)
 {
-    const struct object *shown =
-        x->viewer && x->viewer->lacks_guards ? without_guards(o, arena_of_copies(x)) : o;
-
-    if (shown && x->viewer && x->viewer->lacks_apr1)
-        shown = without_apr1(shown, arena_of_copies(x));
-    if (shown)
-        put_variant(x, shown, shown == o ? NULL : "without guards");
+    put_variant(x, o, NULL);
 }
 
 void view_put_without_secrets(struct view_out *x, const struct object *o)
@@ -348,7 +336,6 @@ void view_put_mesh(struct view_out *x)
         x->picked->trust_domain = x->all->trust_domain;
         x->picked->domain = x->all->domain;
         x->picked->root_namespace = x->all->root_namespace;
-        x->picked->behaviours = x->all->behaviours;
         return;
     }
     if (put_cached(x, STR("mesh"), STR("mesh"), 0))
@@ -358,7 +345,7 @@ void view_put_mesh(struct view_out *x)
     json_str(&w, "trustDomain", x->all->trust_domain);
     json_str(&w, "domain", x->all->domain);
     json_str(&w, "rootNamespace", x->all->root_namespace);
-    behaviours_encode(&x->all->behaviours, &w);
+    level_write_behaviours(&w);
     json_end(&w);
     put_text(x, STR("mesh"), STR("mesh"), 0);
 }

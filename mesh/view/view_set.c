@@ -185,22 +185,6 @@ void view_sum(const struct view *v, struct resource_sum *out)
     resource_sum_add_all(out, &v->own);
 }
 
-void view_digest(const struct view *v, struct buf *hex)
-{
-    struct resource **own = resources_sorted(&v->own);
-    uint8_t hash[HASH_BYTES] = {0};
-    size_t i = 0, k = 0;
-
-    while (i < shared_count(v) || k < v->own.by_key.count) {
-        bool is_own = i == shared_count(v) ||
-                      (k < v->own.by_key.count && compare(own[k], v->shared->items[i]) < 0);
-
-        resource_digest(is_own ? own[k++] : v->shared->items[i++], hash);
-    }
-    hex_encode(hex, hash, sizeof(hash));
-    mem_free(own);
-}
-
 /* ---- differences ---- */
 
 struct changes {
@@ -254,12 +238,12 @@ static void add_change(struct changes *c, const struct resource *one, bool is_go
 }
 
 static void write_step(const struct shared_view *from, const struct shared_view *to,
-                       bool compresses, struct buf *frames)
+                       struct buf *frames)
 {
     struct changes c;
     size_t i = 0, k = 0;
 
-    changes_begin(&c, compresses, frames);
+    changes_begin(&c, true, frames);
     while (i < from->count || k < to->count) {
         int order = i == from->count                 ? 1
                     : k == to->count                 ? -1
@@ -276,8 +260,7 @@ static void write_step(const struct shared_view *from, const struct shared_view 
     changes_end(&c);
 }
 
-static struct str step_frames(const struct shared_view *from, struct shared_view *to,
-                              bool compresses)
+static struct str step_frames(const struct shared_view *from, struct shared_view *to)
 {
     static const struct shared_view nothing;
     struct shared_step *step;
@@ -285,14 +268,12 @@ static struct str step_frames(const struct shared_view *from, struct shared_view
     if (!from)
         from = &nothing;
     for (size_t i = 0; i < SHARED_STEPS; i++) {
-        if (to->steps[i].is_known && to->steps[i].is_compressed == compresses &&
-            resource_sum_equal(&to->steps[i].from, &from->sum))
+        if (to->steps[i].is_known && resource_sum_equal(&to->steps[i].from, &from->sum))
             return buf_str(&to->steps[i].frames);
     }
     step = &to->steps[to->next_step++ % SHARED_STEPS];
     buf_done(&step->frames);
-    write_step(from, to, compresses, &step->frames);
-    step->is_compressed = compresses;
+    write_step(from, to, &step->frames);
     step->from = from->sum;
     step->is_known = true;
     return buf_str(&step->frames);
@@ -316,11 +297,11 @@ static void write_own(const struct view *from, const struct view *to, struct buf
     changes_end(&c);
 }
 
-bool view_send_changes(const struct view *from, const struct view *to, bool compresses,
-                       view_send_fn *send, void *arg)
+bool view_send_changes(const struct view *from, const struct view *to, view_send_fn *send,
+                       void *arg)
 {
     struct str shared =
-        from->shared == to->shared ? STR_NONE : step_frames(from->shared, to->shared, compresses);
+        from->shared == to->shared ? STR_NONE : step_frames(from->shared, to->shared);
     struct buf own;
     bool differs;
 
@@ -347,8 +328,8 @@ static const struct shared_ids *ids_of(struct shared_view *s)
     return s->ids;
 }
 
-bool view_reconcile(const struct view *to, struct sketch *theirs, bool compresses,
-                    struct sketch_difference *out, struct buf *frames)
+bool view_reconcile(const struct view *to, struct sketch *theirs, struct sketch_difference *out,
+                    struct buf *frames)
 {
     const struct shared_ids *shared = to->shared ? ids_of(to->shared) : NULL;
     const struct map_entry *e;
@@ -360,7 +341,7 @@ bool view_reconcile(const struct view *to, struct sketch *theirs, bool compresse
         sketch_add(theirs, resource_id(e->value));
     if (!sketch_solve(theirs, out))
         return false;
-    changes_begin(&c, compresses, frames);
+    changes_begin(&c, true, frames);
     for (size_t i = 0; shared && i < to->shared->count; i++) {
         if (sketch_difference_take(out, shared->items[i]))
             add_change(&c, to->shared->items[i], false);

@@ -18,7 +18,7 @@ struct sketch_difference;
 
 /* The messages for agents that hold another shared view, or none. */
 struct shared_step {
-    bool is_known, is_compressed;
+    bool is_known;
     struct resource_sum from;
     struct buf frames;
 };
@@ -61,16 +61,15 @@ void view_init(struct view *v);
 void view_done(struct view *v);
 void view_list(const struct view *v, struct resources *out); /* adds all to `out` */
 void view_sum(const struct view *v, struct resource_sum *out);
-void view_digest(const struct view *v, struct buf *hex); /* resources_digest of all */
 
 /* Call `send` with the framed "changes" messages that turn `from` into `to`. Returns false if the
- * views are equal. With `compresses`, large changes of the shared list are compressed. */
+ * views are equal. Large changes of the shared list are compressed. */
 typedef void view_send_fn(void *arg, struct str frames);
-bool view_send_changes(const struct view *from, const struct view *to, bool compresses,
-                       view_send_fn *send, void *arg);
+bool view_send_changes(const struct view *from, const struct view *to, view_send_fn *send,
+                       void *arg);
 
 /* The same for an agent of which only a sketch is known. `theirs` is used up. `frames` gets the
  * resources that the agent lacks, and in `out` remain those that it must drop first. Returns false,
  * with nothing to release, if the two differ too much. */
-bool view_reconcile(const struct view *to, struct sketch *theirs, bool compresses,
-                    struct sketch_difference *out, struct buf *frames) MUST_USE;
+bool view_reconcile(const struct view *to, struct sketch *theirs, struct sketch_difference *out,
+                    struct buf *frames) MUST_USE;

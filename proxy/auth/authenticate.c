@@ -68,7 +68,7 @@ static enum token_status check_claims(const struct token_rule *r, const struct v
 {
     if (r->issuer.n && !str_eq(r->issuer, t->issuer))
         return TOKEN_UNKNOWN_ISSUER;
-    if (r->checks_types && !has_right_types(&t->jwt))
+    if (!has_right_types(&t->jwt))
         return TOKEN_MALFORMED;
     if (t->not_before_s > (double)(now_s + CLOCK_SKEW_S))
         return TOKEN_NOT_YET_VALID;

@@ -9,8 +9,7 @@
 struct question {
     const struct stream_info *s;
     bool is_allow;
-    bool ignores_path_case; /* a route takes this path in any case */
-    bool is_tunnel;         /* CONNECT to an application: any method and path may follow */
+    bool is_tunnel; /* CONNECT to an application: any method and path may follow */
     const struct variant *path_variants; /* computed once, since most rules are about paths */
 };
 
@@ -91,7 +90,7 @@ static bool is_forbidden(const struct condition *c, const struct pattern *patter
     if (q->is_tunnel && (c->attribute.id == ATTRIBUTE_REQUEST_URL_PATH ||
                          c->attribute.id == ATTRIBUTE_REQUEST_METHOD))
         return true;
-    wider.ignores_case |= q->ignores_path_case && c->attribute.id == ATTRIBUTE_REQUEST_URL_PATH;
+    wider.ignores_case |= c->attribute.id == ATTRIBUTE_REQUEST_URL_PATH;
     if (has_any(&wider, patterns, count, v))
         return true;
     for (const struct variant *r = other_variants(q, &c->attribute, v); r; r = r->next) {
@@ -214,25 +213,6 @@ find_by(const struct policy_set *set, const struct question *q, const struct pol
     return r;
 }
 
-/* Does a route with ignoreUriCase match the path? Then routing reads it without case. */
-static bool is_routed_without_case(const struct stream_info *s)
-{
-    const struct listener *l = s->listener;
-    const struct vhost *v;
-
-    if (!s->stream || !l || !l->http || !l->http->has_nocase_paths)
-        return false;
-    v = listener_vhost(l, s->stream->in_head.authority);
-    for (size_t i = 0; v && i < v->route_count; i++) {
-        const struct route_match *m = &v->routes[i].match;
-
-        if (m->path_nocase &&
-            match_string(&m->path, http_path_only(s->stream->in_head.path), true) != MATCH_NO)
-            return true;
-    }
-    return false;
-}
-
 static const struct authorization_rule *find_indexed(const struct policy_set *set,
                                                      const struct question *q)
 {
@@ -262,9 +242,7 @@ static const struct authorization_rule *find_indexed(const struct policy_set *se
 static inline struct question question_of(const struct policy_set *set, const struct stream_info *s)
 {
     static const struct attribute_ref path = {.id = ATTRIBUTE_REQUEST_URL_PATH};
-    struct question q = {.s = s,
-                         .is_allow = set->action == POLICY_ALLOW,
-                         .ignores_path_case = is_routed_without_case(s)};
+    struct question q = {.s = s, .is_allow = set->action == POLICY_ALLOW};
 
     if (!s->stream)
         return q;
@@ -279,7 +257,7 @@ const struct authorization_rule *authorize_find(const struct policy_set *set,
 {
     struct question q = question_of(set, s);
 
-    if (q.is_allow || !(q.ignores_path_case || q.is_tunnel))
+    if (q.is_allow || !q.is_tunnel)
         return find_indexed(set, &q);
     /* The index finds only the method and the path as they were sent. */
     for (size_t i = 0; i < set->rule_count; i++) {
@@ -387,11 +365,11 @@ bool authorize_are_address_rules(const struct authorization_rule *rules, size_t 
     return reads_address;
 }
 
-bool authorize_refuses_address(const struct snapshot *rules, const struct stream_info *s)
+bool authorize_refuses_address(const struct stream_info *s)
 {
     const struct listener *l = s->listener;
 
-    if (l->kind != LISTENER_GATEWAY || !rules->behaviours.gateway_addresses_first || !s->stream)
+    if (l->kind != LISTENER_GATEWAY || !s->stream)
         return false;
     for (size_t i = 0; i < l->policy_count; i++) {
         const struct policy_set *set = &l->policies[i];

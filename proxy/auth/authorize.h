@@ -28,4 +28,4 @@ bool authorize(const struct policy_set *sets, size_t count, struct stream_info *
 bool authorize_are_address_rules(const struct authorization_rule *rules, size_t count);
 /* Is it certain that a gateway's policies refuse the client for its address, whatever a password or
  * a login says? An authorizer then need not be asked. */
-bool authorize_refuses_address(const struct snapshot *rules, const struct stream_info *s);
+bool authorize_refuses_address(const struct stream_info *s);

@@ -40,7 +40,7 @@ bool partner_may_pass_by(const struct stream_info *s, enum attribute a)
 
     if (partner == PARTNER_NONE || attribute_scope(a) != SCOPE_PEER)
         return true;
-    if (partner == PARTNER_POSES_AS_MEMBER || !s->rules || !s->rules->behaviours.partner_principals)
+    if (partner == PARTNER_POSES_AS_MEMBER)
         return false;
     return partner == PARTNER_DISTINCT ||
            (a != ATTRIBUTE_PEER_NAMESPACE && a != ATTRIBUTE_PEER_ACCOUNT);

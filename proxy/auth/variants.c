@@ -192,12 +192,10 @@ static void add_paths(struct variants *list)
 /* The literal value joins all fields of the name; an application may use any one of them. */
 static void add_fields(struct variants *list, const struct stream_info *s, struct str name)
 {
-    const bool is_by_any_spelling = s->rules && s->rules->behaviours.gateway_passes_underscores;
     const struct http_head *h = &s->stream->in_head;
 
     for (size_t i = 0; i < h->count; i++) {
-        if (is_by_any_spelling ? http_names_are_alike(h->fields[i].name, name)
-                               : str_eq(h->fields[i].name, name))
+        if (http_names_are_alike(h->fields[i].name, name))
             add(list, h->fields[i].value, 0);
     }
 }

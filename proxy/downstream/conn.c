@@ -14,6 +14,7 @@
 #include "proxy/downstream/tunnel.h"
 #include "proxy/downstream/wasm_relay.h"
 #include "proxy/http/admit.h"
+#include "proxy/http/connection_login.h"
 #include "proxy/http/exchange.h"
 #include "proxy/upstream/predial.h"
 #include "proxy/worker/draining.h"
@@ -49,7 +50,7 @@ static const struct {
     [CONN_LABELS]    = {"labels",    conn_on_labels,    TO(SNIFF) | TO(HTTP) | TO(TUNNEL) | TO(MUX) | TO(CLOSED), LIMIT_HANDSHAKE_MS},
     [CONN_EXTEND]    = {"extend",    on_extend,         TO(HTTP) | TO(TUNNEL) | TO(CLOSED),               EXTEND_MS},
     [CONN_HTTP]      = {"http",      on_http,           TO(TUNNEL) | TO(FLUSH) | TO(CLOSED),              0},
-    [CONN_TUNNEL]    = {"tunnel",    on_tunnel,         TO(SNIFF) | TO(FLUSH) | TO(CLOSED),               0},
+    [CONN_TUNNEL]    = {"tunnel",    on_tunnel,         TO(SNIFF) | TO(HTTP) | TO(FLUSH) | TO(CLOSED),    0},
     [CONN_MUX]       = {"mux",       conn_on_mux,       TO(CLOSED),                                       MUX_AGE_MS},
     [CONN_FLUSH]     = {"flush",     on_flush,          TO(CLOSED),                                       LIMIT_WRITE_STALL_MS},
     [CONN_CLOSED]    = {"closed",    on_closed,         0,                                                0},
@@ -185,6 +186,10 @@ static enum conn_state on_tunnel(struct conn *c)
     c->child_done = false;
     c->io = MEM_NEW(struct io);
     tunnel_give_back(c->tunnel, c->io, &c->task, 0, &c->first);
+    if (c->leaves_http) {
+        c->leaves_http = false;
+        return CONN_HTTP;
+    }
     c->was_refused_silent = c->first.n == 0;
     return CONN_SNIFF;
 }
@@ -321,8 +326,7 @@ static void close_conn(struct conn *c)
     /* its requests may all have used pooled connections */
     if (c->client.info.kind == LISTENER_OUTBOUND && !addr_is_virtual(&c->client.info.original))
         predial_discard(w, &c->client.info.remote, &c->client.info.original);
-    if (c->client.has_own_pool)
-        upstream_forget_client(w, c->client.info.id);
+    connection_login_end(&c->client);
     wasm_relay_close(c->relay);
     conn_end_mux(c);
     conn_end_move(c);

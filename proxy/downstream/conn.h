@@ -65,7 +65,7 @@ struct conn {
     bool may_name_service;   /* see conn_may_name_service */
     bool was_refused_silent; /* by policy; the client gets LIMIT_SNIFF_MS more to send */
     bool speaks_http2;       /* its preface has come */
-    bool leaves_http;        /* it becomes a tunnel: conn_unusual.c */
+    bool leaves_http;        /* it is a tunnel for one request: conn_unusual.c */
     bool was_waited_for;     /* the caller's agent has already waited for its first bytes */
     bool relays_http;        /* what follows CONN_EXTEND */
     bool aborted;

@@ -12,6 +12,7 @@
 #include "proxy/downstream/shares.h"
 #include "proxy/downstream/wasm_relay.h"
 #include "proxy/http/admit.h"
+#include "proxy/http/edge_headers.h"
 #include "proxy/http/route.h"
 #include "proxy/wire/proxy_header.h"
 #include "proxy/wire/sniff.h"
@@ -166,7 +167,9 @@ enum conn_state conn_on_accept(struct conn *c)
     c->client.info.has_bound_source = has_bound_source(&c->client.info);
     client_find_source(&c->client, c->snap->root);
     if (c->client.info.listener->takes_proxy_header && !c->has_header)
-        return CONN_HEADER;
+        return edge_takes_header_from(c->client.info.listener, &c->peer)
+                   ? CONN_HEADER
+                   : conn_refuse(c, OUTCOME_NO_HEADER);
     if (c->client.info.kind == LISTENER_GATEWAY && !enter_source(c))
         return conn_refuse(c, OUTCOME_SOURCE_FULL);
     if (c->client.info.kind != LISTENER_GATEWAY && !shares_enter(c))
@@ -365,7 +368,7 @@ static bool passes_unknown(const struct conn *c)
         (l->takes_unknown || addr_is_any(&l->at)))
         r = route_tcp(l, &c->client.info.original, STR_NONE);
     to = r ? snapshot_cluster(c->snap->root, r->clusters[0].cluster) : NULL;
-    return to && to->kind == CLUSTER_ORIGINAL_DST;
+    return to && to->kind == CLUSTER_ORIGINAL_DST && !to->origination;
 }
 
 static enum conn_state sniffed_plain(struct conn *c, enum sniff_verdict v)
@@ -437,7 +440,7 @@ static bool is_mesh_hello(const struct conn *c, const struct sniff_result *r)
     const struct listener *l = c->client.info.listener;
 
     return l->mtls == MTLS_STRICT || sniff_is_mesh(r) ||
-           (l->is_http2 && c->snap->root->behaviours.direct_grpc && sniff_has_alpn(r, STR("h2")));
+           (l->is_http2 && c->snap->root->takes_direct_grpc && sniff_has_alpn(r, STR("h2")));
 }
 
 static enum conn_state answer_mesh_hello(struct conn *c, const struct sniff_result *r)
@@ -499,7 +502,7 @@ enum conn_state conn_on_sniff(struct conn *c)
     if (c->client.info.kind == LISTENER_GATEWAY && c->client.info.listener->reads_sni &&
         !c->client.info.is_tls)
         return by_name(c, v == SNIFF_TLS ? &r : NULL);
-    /* a forward proxy wants the whole URL, which is not sent on */
+    /* a forward proxy that the mesh does not know */
     if (r.is_to_proxy && passes_unknown(c))
         return CONN_TUNNEL;
     if (v == SNIFF_HTTP1 && conn_names_no_entry(c, (struct str){(const char *)text, have}))

@@ -16,6 +16,7 @@
 #include "mesh/snapshot/directory.h"
 #include "proxy/upstream/balance/pick.h"
 #include "proxy/upstream/predial.h"
+#include "proxy/wire/http1_unusual.h"
 
 /* Find the virtual address of the mesh service `name`, if it may speak HTTP at `port`. */
 static bool find_service(const struct snapshot *s, struct str name, uint16_t port, struct addr *out)
@@ -49,23 +50,11 @@ bool conn_may_name_service(const struct conn *c)
         c->client.is_to_alias)
         return false;
     members = snapshot_cluster(s, l->tcp[0].clusters[0].cluster);
-    if (!members->behaviours.route_by_host ||
-        !pick_find_dialled(c->client.worker, members, to, &member) ||
+    if (!pick_find_dialled(c->client.worker, members, to, &member) ||
         identity_parse(member.identity, &id, &err))
         return false;
     (void)snprintf(name, sizeof(name), "%.*s.%.*s", STR_ARG(id.account), STR_ARG(id.ns));
     return find_service(s, str_from(name), to->port, &ignored);
-}
-
-struct str conn_find_host(struct str head)
-{
-    struct str line, name;
-
-    while (str_cut(&head, '\n', &line) && str_trim(line).n > 0) {
-        if (str_cut(&line, ':', &name) && str_eq_nocase(name, STR("host")))
-            return str_trim(line);
-    }
-    return STR_NONE;
 }
 
 bool conn_take_named_service(struct conn *c, struct str head)
@@ -73,7 +62,7 @@ bool conn_take_named_service(struct conn *c, struct str head)
     struct connection_info *i = &c->client.info;
     struct addr service;
 
-    if (!find_service(c->snap->root, http_host_name(conn_find_host(head)), i->original.port,
+    if (!find_service(c->snap->root, http_host_name(http1_find_host(head)), i->original.port,
                       &service))
         return false;
     predial_discard(c->client.worker, &i->remote, &i->original);
@@ -87,8 +76,8 @@ bool conn_is_at_entry_port(const struct conn *c)
     const struct snapshot *s = c->snap->root;
     const struct listener *l = c->client.info.listener;
 
-    return l->kind == LISTENER_OUTBOUND && s->behaviours.entries_at_any_address && !s->unknown &&
-           !l->is_bound && !l->block_bits && l->at.family && addr_is_any(&l->at);
+    return l->kind == LISTENER_OUTBOUND && !s->unknown && !l->is_bound && !l->block_bits &&
+           l->at.family && addr_is_any(&l->at);
 }
 
 bool conn_names_no_entry(const struct conn *c, struct str head)
@@ -101,7 +90,7 @@ bool conn_names_no_entry(const struct conn *c, struct str head)
     /* An entry whose protocol is not declared would take the bytes. */
     if (!conn_is_at_entry_port(c) || !l->http || l->service.n > 0)
         return false;
-    host = conn_find_host(head);
+    host = http1_find_host(head);
     if (host.n == 0)
         return false;
     if (directory_find(s->directory, http_host_name(host), &service))

@@ -84,6 +84,7 @@ static void codec_begin(struct conn *c, struct codec *codec)
 {
     c->client.codec = codec;
     c->client.is_http2 = c->http2 != NULL;
+    c->client.is_relayed = c->is_pair ? c->pair_protocol != APP_HTTP : c->alpn == ALPN_TCP;
     codec->tunnels = codec->connects = true;
     codec->extra_fields = c->client.info.is_mutual ? LIMIT_HEADERS_ADDED : 0;
     codec->refuses_slow = c->client.info.kind == LISTENER_GATEWAY;

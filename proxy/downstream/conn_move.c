@@ -35,7 +35,8 @@ static bool is_movable(const struct conn *c)
     const struct io *io = &c->http1.codec.io;
 
     return c->client.info.kind == LISTENER_OUTBOUND && c->client.worker->proxy->worker_count > 1 &&
-           !c->http2 && !c->relay && !c->client.info.is_tls && io->watch.fd >= 0;
+           !c->http2 && !c->relay && !c->client.logins && !c->client.info.is_tls &&
+           io->watch.fd >= 0;
 }
 
 static bool has_room(const struct worker *first)

@@ -94,8 +94,8 @@ void conn_review_trust(struct conn *c); /* both peers, if that is due */
 
 /* Would a rule of `l` miss or refuse the client's requests if they were relayed as bytes? */
 bool conn_must_read_requests(struct conn *c, const struct listener *l);
-bool conn_on_unusual(void *owner, struct str text, const struct http_head *h); /* for the codec */
-enum conn_state conn_leave_http(struct conn *c); /* when that has set `leaves_http` */
+bool conn_on_unusual(void *owner, struct str text); /* for the codec */
+enum conn_state conn_leave_http(struct conn *c);    /* when that has set `leaves_http` */
 
 /* ---- conns.c ---- */
 
@@ -106,7 +106,6 @@ void conn_apply(struct conn *c);                   /* the worker's current snaps
 
 /* Does the client dial a host's own address, at the port of a service that may speak HTTP? */
 bool conn_may_name_service(const struct conn *c);
-struct str conn_find_host(struct str head); /* among the first bytes of a request; or empty */
 /* If the request that begins with `head` names a service, make that the original destination. */
 bool conn_take_named_service(struct conn *c, struct str head);
 /* Was the connection captured only because a ServiceEntry without an address has its port? */

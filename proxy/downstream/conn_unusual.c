@@ -1,47 +1,23 @@
 /* Unusual requests (proxy/wire/http1_unusual.h) at a port without a declared protocol.
  *
- * Detection only shows that a connection begins like HTTP. From its first unusual request on, it is
- * therefore relayed as TCP, unless a rule has to see its requests. Then it stays HTTP, and what
- * cannot be judged is refused. The tunnel is admitted like any other, also after a change.
+ * Detection only shows that a connection begins like HTTP. A request that cannot be served as HTTP
+ * is therefore relayed as TCP to the service that was dialled, unless a rule has to see it or its
+ * Host names another service. Then it stays HTTP, and what cannot be judged is refused. The tunnel
+ * is admitted like any other, also after a change. It returns the connection if another request
+ * follows (proxy/wire/http1_relay.h).
  */
 #include "proxy/downstream/conn_parts.h"
 
 #include "mesh/base/mem.h"
 #include "proxy/http/admit.h"
+#include "proxy/http/route.h"
+#include "proxy/wire/http1_unusual.h"
 
 /* A policy with conditions on requests refuses a TCP connection unless it allows all of them. */
 bool conn_must_read_requests(struct conn *c, const struct listener *l)
 {
     return l->token_count + l->authorizer_count + l->extension_count + l->limit_count > 0 ||
            (l->policy_count > 0 && !conn_is_authorized(c, l));
-}
-
-static bool has_rules(const struct vhost *v)
-{
-    for (size_t i = 0; i < v->route_count; i++) {
-        if (v->routes[i].document.n > 0 || v->routes[i].action != ROUTE_FORWARD)
-            return true;
-    }
-    return false;
-}
-
-/* Does a document route the request that begins with `text`? Other sites may share the address of a
- * ServiceEntry, so REGISTRY_ONLY and an egress proxy count as such documents there. */
-static bool is_routed(const struct snapshot *s, const struct listener *l, struct str text)
-{
-    const struct vhost *v = route_table_find(l->http, l->default_host), *named;
-    const struct cluster *to;
-    struct str awaited;
-
-    if (!v || has_rules(v))
-        return true;
-    if (l->default_host.n > 0)
-        return false;
-    to = snapshot_cluster(s, v->routes[0].clusters[0].cluster);
-    if (!to || to->kind != CLUSTER_ORIGINAL_DST)
-        return true;
-    named = snapshot_vhost(s, l, conn_find_host(text), &awaited);
-    return named != v && (!named || has_rules(named) || l->service.n == 0 || addr_is_any(&l->at));
 }
 
 static bool may_relay(struct conn *c, struct str text)
@@ -52,19 +28,20 @@ static bool may_relay(struct conn *c, struct str text)
     if (v.result != ADMIT_YES || l->protocol == APP_HTTP || l->is_pending || c->relay ||
         conn_must_read_requests(c, l))
         return false;
-    return l->kind == LISTENER_INBOUND ||
-           (l->tcp_count > 0 && !(l->http && is_routed(v.snap->root, l, text)));
+    if (l->kind == LISTENER_INBOUND)
+        return true;
+    return l->tcp_count > 0 &&
+           (!l->http ||
+            route_is_to_dialled(v.snap->root, l, http1_find_host(text), http1_is_for_proxy(text)));
 }
 
-bool conn_on_unusual(void *owner, struct str text, const struct http_head *h)
+bool conn_on_unusual(void *owner, struct str text)
 {
     struct conn *c = owner;
 
     c->leaves_http = may_relay(c, text);
     if (c->leaves_http)
         task_wake(&c->task, N_GO);
-    else if (h && h->has_connection_login && c->client.info.kind == LISTENER_INBOUND)
-        c->client.has_own_pool = true;
     return c->leaves_http;
 }
 

@@ -5,6 +5,7 @@
 #include "mesh/os/log.h"
 #include "proxy/downstream/tunnel.h"
 #include "proxy/downstream/wasm_relay.h"
+#include "proxy/http/connection_login.h"
 #include "proxy/http/exchange.h"
 #include "proxy/upstream/hold.h"
 #include "proxy/worker/activity.h"
@@ -175,8 +176,7 @@ void conns_begin_hold(struct worker *w, uint16_t port)
         struct conn *c = CONTAINER(at, struct conn, link);
 
         if (c->state == CONN_HTTP && c->client.pinned.ready_ms &&
-            c->client.info.original.port == port &&
-            w->snap->root->behaviours.renewed_site_connections)
+            c->client.info.original.port == port)
             conn_drain(c);
     }
 }
@@ -244,7 +244,7 @@ static bool is_busy(const struct conn *c, int64_t now_ms)
     if (io && io_pending(io) > 0)
         return true;
     if (c->state == CONN_HTTP)
-        return has_request(c, now_ms);
+        return has_request(c, now_ms) || connection_login_is_awaited(&c->client, now_ms);
     if (c->state == CONN_QUEUE || c->state == CONN_PARK || c->state == CONN_EXTEND)
         return true;
     return now_ms - c->started_ms < ACTIVITY_PAUSE_MS; /* its first request may be on its way */
@@ -270,27 +270,32 @@ unsigned conns_activity(struct worker *w)
 
 enum review { REVIEW_PATIENT, REVIEW_FIRM, REVIEW_LAST };
 
-/* A stream has no end to wait for, and counts only during its first messages. An event stream that
- * will not be closed counts as a read. */
+/* A stream has no end to wait for, and counts only during its first messages. */
 static int64_t review_request(struct exchange *x, uint16_t port, enum review review)
 {
     const struct attempt *a = x->attempt;
     const int64_t now_ms = loop_now_ms(x->worker->loop);
     int64_t limit_ms;
-    bool is_endless;
 
     if (!a || hold_port_of(&a->wait.target) != port || a->wait.held_until_ms ||
         (a->stream && a->stream->in_ended))
         return -1;
     if (review == REVIEW_LAST)
         return exchange_leave_application(x) ? 0 : -1;
-    is_endless = exchange_is_endless(x);
-    if (is_endless && (x->response.framing == HTTP_BODY_TUNNEL ||
-                       x->worker->snap->root->behaviours.deploy_closes_streams))
+    if (exchange_is_endless(x))
         return now_ms - x->info.answered_ms < FIRST_MESSAGES_MS ? 0 : -1;
-    limit_ms = hold_limit_ms(x->worker, port, !is_endless && !exchange_can_repeat_read(x));
+    limit_ms = hold_limit_ms(x->worker, port, !exchange_can_repeat_read(x));
     return review == REVIEW_FIRM && now_ms - a->started_ms >= limit_ms ? -1
                                                                        : now_ms - a->started_ms;
+}
+
+/* The last step of a login must reach the program that has sent the challenge. */
+static int64_t review_login(const struct conn *c, uint16_t port, enum review review)
+{
+    return review != REVIEW_LAST && c->client.info.original.port == port &&
+                   connection_login_is_awaited(&c->client, loop_now_ms(c->client.worker->loop))
+               ? 0
+               : -1;
 }
 
 static int64_t review_tunnel(struct tunnel *t, uint16_t port, enum review review)
@@ -316,7 +321,8 @@ static int64_t review_calls(struct worker *w, uint16_t port, enum review review)
         struct conn *c = CONTAINER(at, struct conn, link);
         struct list_node *all = &c->client.exchanges;
 
-        age_ms = c->state == CONN_TUNNEL ? review_tunnel(c->tunnel, port, review) : -1;
+        age_ms = c->state == CONN_TUNNEL ? review_tunnel(c->tunnel, port, review)
+                                         : review_login(c, port, review);
         oldest_ms = MAX(oldest_ms, age_ms);
         for (struct list_node *x = all->next; x != all; x = x->next) {
             age_ms = review_request(CONTAINER(x, struct exchange, link), port, review);

@@ -13,6 +13,8 @@
  *            bytes come first, conn.c gets the connection back to see what they are, and the server
  *            has had a connection without a byte. It gets it back as well, once, where policy
  *            refuses the silent client, here or at the agent of the service.
+ * Requests:  a tunnel for an unusual request also gives the connection back, if another request
+ *            follows (proxy/wire/http1_relay.h).
  * Limits:    connect deadlines of the cluster; idle time of the cluster, else of the listener.
  */
 #pragma once
@@ -45,6 +47,8 @@ struct tunnel_connecting {
     bool is_moving;   /* the dial is late, and another endpoint is to be tried */
 };
 
+struct http1_relay;
+
 struct tunnel {
     struct task task;
     struct timer timer;
@@ -63,6 +67,8 @@ struct tunnel {
     unsigned done_note;
     struct io down, up;
     struct bytes first; /* read while sniffing */
+    struct http1_relay
+        *request; /* the unusual one that it carries; NULL: none, or HTTP has ended */
     bool up_ended, down_ended, down_eof, timed_out;
     bool up_empty, down_empty; /* nothing to read until the next event */
     bool is_woken;             /* the addresses that it waited for may be there */
@@ -98,8 +104,7 @@ struct tunnel {
 struct tunnel *tunnel_open(struct conn *c, struct io *io, struct bytes *first, bool first_eof,
                            unsigned done_note);
 void tunnel_close(struct tunnel *t); /* reports, closes both sides, frees later */
-/* Return the client's io and first bytes to protocol detection, after the client spoke before the
- * server. */
+/* Return the client's io and first bytes to the connection, after `is_returned`. */
 void tunnel_give_back(struct tunnel *t, struct io *io, struct task *task, unsigned note_shift,
                       struct bytes *first);
 /* End it if the rules of its present listener, which may be NULL, refuse it. */

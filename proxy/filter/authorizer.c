@@ -133,8 +133,7 @@ static bool edit_request(struct filter_run *r, const struct ext_authz_answer *sa
     bool is_valid = true;
 
     for (const struct field_edit *e = said->request; e && is_valid; e = e->next) {
-        if (r->chain->snap->root->behaviours.gateway_passes_underscores)
-            edge_drop_spellings_of(h, e->name);
+        edge_drop_spellings_of(h, e->name);
         if (!str_starts(e->name, STR(":")) && !str_eq(e->name, STR("host")))
             edit_head(h, e);
         else if (e->change != FIELD_REMOVED && str_eq(e->name, STR(":path")))
@@ -361,7 +360,7 @@ static enum filter_verdict begin(struct filter_run *r, struct filter_answer *ans
 
     if (!find_rule(r))
         return FILTER_CONTINUE;
-    if (authorize_refuses_address(r->chain->snap->root, r->chain->info) &&
+    if (authorize_refuses_address(r->chain->info) &&
         authorization_judge(r, l->policies, l->policy_count, answer) == FILTER_REPLY)
         return FILTER_REPLY;
     if (a->protocol == AUTHORIZER_PASSWORD)

@@ -1,7 +1,9 @@
 #include "proxy/http/attempt.h"
 
+#include "proxy/http/connection_login.h"
 #include "proxy/http/exchange_parts.h"
 #include "proxy/http/pinned.h"
+#include "proxy/http/route.h"
 #include "proxy/upstream/balance/session.h"
 #include "proxy/upstream/balance_hash.h"
 #include "proxy/wire/path.h"
@@ -55,11 +57,28 @@ static bool pick_session(struct exchange *x, struct picked *out)
            client_pick_session(x->client, x->info.cluster, id, out);
 }
 
+/* Pick the endpoint at which the client has logged in. A key that the request has brought decides
+ * by itself, since the connection of a proxy carries the requests of many users. */
+static bool pick_login(struct exchange *x, struct picked *out)
+{
+    const struct cluster *c = x->info.cluster;
+    const struct connection_login *l = connection_login_find(x->client, c->name);
+
+    if (!l || c->kind != CLUSTER_ENDPOINTS || x->tried.count > 0)
+        return false;
+    if (connection_login_continues(l, x))
+        return client_pick_again(x->client, c, &l->endpoint, out);
+    return connection_login_binds(l, x) && (!key_hash(x) || x->new_key.n > 0) &&
+           client_pick_session(x->client, c, session_id(&l->endpoint), out);
+}
+
 static enum outcome pick(struct exchange *x, struct picked *out)
 {
     struct addr named;
 
     if (x->info.cluster->session.is_on && pick_session(x, out))
+        return OUTCOME_NONE;
+    if (x->client->logins && pick_login(x, out))
         return OUTCOME_NONE;
     x->tried.was_refused = x->leaves_session;
     x->tried.may_repeat = !x->tried.was_refused && !avoids_previous(x);
@@ -73,8 +92,21 @@ static dial_move_fn move;
 /* Applications believe x-forwarded-for only from the address of a proxy, often only 127.0.0.1. */
 static bool calls_as_its_host(const struct exchange *x)
 {
-    return x->client->info.is_from_gateway || (x->info.listener->kind == LISTENER_GATEWAY &&
-                                               x->snap->root->behaviours.gateway_calls_as_its_host);
+    return x->client->info.is_from_gateway || x->info.listener->kind == LISTENER_GATEWAY;
+}
+
+static bool is_for_proxy(const struct exchange *x)
+{
+    return x->request.target != HTTP_TARGET_PATH && x->route->document.n == 0 &&
+           route_may_be_for_proxy(x->info.listener, &x->request);
+}
+
+/* Envoy and an agent of release 0.8.0 would share the connection of a login, and Envoy would cut a
+ * URL down to its path. They get TCP instead, unless a document has asked for HTTP. */
+static bool falls_back_to_tcp(const struct exchange *x)
+{
+    return x->info.listener->kind == LISTENER_OUTBOUND && x->info.listener->protocol == APP_SNIFF &&
+           x->info.cluster->protocol == APP_SNIFF && x->route->document.n == 0;
 }
 
 /* Ask for a connection to a->to. The state CONNECT checks the result. */
@@ -82,23 +114,30 @@ static void dial(struct attempt *a, bool fresh)
 {
     struct exchange *x = a->exchange;
     const struct listener *l = x->info.listener;
-    const struct upstream_target target = {.cluster = x->info.cluster,
-                                           .endpoint = a->to.endpoint,
-                                           .addr = a->to.addr,
-                                           .identity = snapshot_caller_identity(x->snap->root, l),
-                                           .source = x->client->info.remote,
-                                           .destination = x->client->info.original,
-                                           .container = x->client->info.container,
-                                           .has_bound_source = x->client->info.has_bound_source,
-                                           .is_from_host = x->client->info.is_from_host,
-                                           .is_from_gateway = calls_as_its_host(x),
-                                           .client_id =
-                                               x->client->has_own_pool ? x->client->info.id : 0,
-                                           .authority = x->request.authority,
-                                           .protocol = exchange_protocol(x, x->info.cluster),
-                                           .cannot_repeat = !attempt_is_safe(a),
-                                           .fresh = fresh};
+    struct upstream_target target = {.cluster = x->info.cluster,
+                                     .endpoint = a->to.endpoint,
+                                     .addr = a->to.addr,
+                                     .identity = snapshot_caller_identity(x->snap->root, l),
+                                     .source = x->client->info.remote,
+                                     .destination = x->client->info.original,
+                                     .container = x->client->info.container,
+                                     .has_bound_source = x->client->info.has_bound_source,
+                                     .is_from_host = x->client->info.is_from_host,
+                                     .is_from_gateway = calls_as_its_host(x),
+                                     .authority = x->request.authority,
+                                     .protocol = exchange_protocol(x, x->info.cluster),
+                                     .cannot_repeat = !attempt_is_safe(a),
+                                     .fresh = fresh};
 
+    if (connection_login_note_request(x, &target.addr)) {
+        target.client_id = x->client->info.id;
+        target.continues_login =
+            connection_login_continues(connection_login_find(x->client, target.cluster->name), x);
+    }
+    if (is_for_proxy(x))
+        target.authority = upstream_service_host(target.cluster, target.authority);
+    if (target.client_id || is_for_proxy(x))
+        target.may_be_tcp = target.protocol == UPSTREAM_HTTP1 && falls_back_to_tcp(x);
     pick_observe(&a->to, &a->observed);
     x->info.endpoint = a->to.endpoint;
     x->info.upstream_host = a->to.addr;
@@ -177,7 +216,7 @@ enum outcome attempt_connect(struct attempt *a)
     x->info.upstream = a->stream;
     if (why == OUTCOME_NONE && a->reused)
         lost_flow_watch(a);
-    if (why == OUTCOME_NONE && attempt_is_pinned(a))
+    if (why == OUTCOME_NONE && attempt_is_pinned(a) && !a->wait.target.client_id)
         pinned_note_request(a, times);
     return why;
 }
@@ -263,6 +302,8 @@ void attempt_answered(struct attempt *a)
     const struct stream *s = a->stream;
 
     note_reached(a);
+    if (a->wait.target.client_id)
+        connection_login_note_response(a->exchange, s->in_head.status);
     if (attempt_is_pinned(a))
         pinned_note_response(a, answered_status(a));
     a->is_answered = a->observed.has_head = true;

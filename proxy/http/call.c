@@ -45,6 +45,8 @@ void call_close(struct proxy_call *c)
     release_endpoint(c);
     if (c->stream)
         stream_release(c->stream);
+    if (c->wait.target.client_id)
+        upstream_forget_client(w, c->wait.target.client_id);
     bytes_done(&c->body);
     bytes_done(&c->sent);
     bytes_done(&c->answer);
@@ -202,6 +204,14 @@ static void run(struct task *t, unsigned notes)
         task_wake(c->owner, c->note);
 }
 
+/* A call that passes on a client's login is a client by itself. Those of connections count up. */
+static uint64_t new_client_id(void)
+{
+    static _Thread_local uint64_t calls;
+
+    return UINT64_MAX - calls++;
+}
+
 static void begin(struct proxy_call *c, const struct call_options *o)
 {
     struct upstream_target target = {
@@ -212,6 +222,7 @@ static void begin(struct proxy_call *c, const struct call_options *o)
         .authority = o->host,
         .tunnel_request = o->tunnel_request.n ? arena_str(&c->arena, o->tunnel_request) : STR_NONE,
         .protocol = o->protocol,
+        .client_id = c->head.has_connection_login ? new_client_id() : 0,
     };
 
     stat_add(&c->worker->live.attempts, 1);

@@ -346,3 +346,10 @@ bool client_pick_session(struct client *c, const struct cluster *cluster, uint64
     return pick_begin_session(c->worker, cluster, id, out) &&
            pick_restrict(c->worker, cluster, NULL, &id, passes_gate, c, out);
 }
+
+bool client_pick_again(struct client *c, const struct cluster *cluster, const struct addr *at,
+                       struct picked *out)
+{
+    return pick_begin_again(c->worker, cluster, at, out) &&
+           pick_restrict(c->worker, cluster, NULL, NULL, passes_gate, c, out);
+}

@@ -26,8 +26,7 @@ struct client {
     struct addr dialled;     /* if a Host header has replaced `info.original`; else family 0 */
     bool by_name;            /* its listener is a chain, found by the server name */
     bool is_http2;
-    bool
-        has_own_pool; /* its application may have authenticated the connection, and not a request */
+    bool is_relayed;  /* the caller's proxy has passed its requests on as bytes, unread */
     bool is_to_alias; /* `info.original` is the service's address in place of the one called */
     unsigned flags;   /* response flags for everything on this connection */
     const struct snapshot *rules; /* the snapshot for which `current` is cached; NULL: none */
@@ -42,6 +41,7 @@ struct client {
     bool asks_refusal;          /* proxy/worker/refusals.h */
     struct pinned_times pinned; /* all zero unless pinned_is_client() */
     struct list_node exchanges; /* under way */
+    struct map *logins;         /* connection_login.h; NULL: it has none */
 };
 
 /* Set the client's authenticated identity to a copy of `uri`, which may be empty. */
@@ -86,6 +86,9 @@ enum outcome client_pick(struct client *c, const struct cluster *cluster,
 /* The same for the endpoint of a session. Returns false if it cannot be used. */
 bool client_pick_session(struct client *c, const struct cluster *cluster, uint64_t id,
                          struct picked *out) MUST_USE;
+/* The same for an endpoint to which the client has a connection, whatever its health. */
+bool client_pick_again(struct client *c, const struct cluster *cluster, const struct addr *at,
+                       struct picked *out) MUST_USE;
 /* The value of the Server header, or empty. Valid until the next snapshot. */
 struct str client_server_name(const struct client *c);
 /* The outcome for a protocol error in the client's HTTP version. */

@@ -90,8 +90,7 @@ static bool has_other_separator(struct str name)
     return str_has(name, '_') || str_has(name, '.');
 }
 
-static bool is_refused(const struct snapshot *s, const struct listener *l, bool is_first,
-                       bool is_grpc, struct str name)
+static bool is_refused(const struct listener *l, bool is_first, bool is_grpc, struct str name)
 {
     if (is_first && edge_is_forwarding_header(name))
         return true;
@@ -100,18 +99,17 @@ static bool is_refused(const struct snapshot *s, const struct listener *l, bool 
     if (!l->takes_underscores && !is_grpc && str_has(name, '_'))
         return true;
     /* A trusted proxy writes these with '-', so this one is from its client. */
-    return s->behaviours.gateway_passes_underscores &&
-           (edge_is_forwarding_header(name) || starts_alike(name, STR("x-envoy-")));
+    return edge_is_forwarding_header(name) || starts_alike(name, STR("x-envoy-"));
 }
 
-void edge_drop_headers(const struct snapshot *s, const struct listener *l, const struct addr *peer,
-                       bool is_grpc, struct http_head *h)
+void edge_drop_headers(const struct listener *l, const struct addr *peer, bool is_grpc,
+                       struct http_head *h)
 {
-    const bool is_first = edge_is_first_proxy(s, l, peer);
+    const bool is_first = !edge_trusts_peer(l, peer);
     size_t kept = 0;
 
     for (size_t i = 0; i < h->count; i++) {
-        if (!is_refused(s, l, is_first, is_grpc, h->fields[i].name))
+        if (!is_refused(l, is_first, is_grpc, h->fields[i].name))
             h->fields[kept++] = h->fields[i];
     }
     h->count = kept;

@@ -20,12 +20,15 @@ static inline bool edge_trusts_peer(const struct listener *l, const struct addr 
     return l->trusted_proxy_count > 0 ? edge_lists_proxy(l, peer) : l->trusted_hops > 0;
 }
 
-/* Is the gateway the first proxy for this peer, and so alone says who the client is? */
-static inline bool edge_is_first_proxy(const struct snapshot *s, const struct listener *l,
-                                       const struct addr *peer)
+/* Does the list of proxies decide who may send the header of the PROXY protocol? */
+static inline bool edge_limits_balancers(const struct listener *l)
 {
-    return (s->behaviours.gateway_writes_forwarded || l->trusted_proxy_count > 0) &&
-           !edge_trusts_peer(l, peer);
+    return l->takes_proxy_header && l->trusted_proxy_count > 0 && l->socket.n == 0;
+}
+
+static inline bool edge_takes_header_from(const struct listener *l, const struct addr *peer)
+{
+    return !edge_limits_balancers(l) || edge_lists_proxy(l, peer);
 }
 
 /* Return the client in a value of x-forwarded-for, or an address without family. It is the
@@ -38,8 +41,8 @@ extern const struct str edge_forwarding_headers[];
 /* Is it a header in which proxies name the client, or the host and scheme that it asked for? */
 bool edge_is_forwarding_header(struct str name);
 /* Remove the headers that the gateway's clients may not send. A gRPC call keeps those with '_'. */
-void edge_drop_headers(const struct snapshot *s, const struct listener *l, const struct addr *peer,
-                       bool is_grpc, struct http_head *h);
+void edge_drop_headers(const struct listener *l, const struct addr *peer, bool is_grpc,
+                       struct http_head *h);
 /* Add x-real-ip, x-forwarded-host and forwarded. `ip` is the client's address. */
 void edge_add_forwarded(struct http_head *h, struct str ip, bool is_https);
 /* Remove the field `name` that edge_add_forwarded has put into `written`, from a head that shares

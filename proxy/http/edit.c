@@ -47,14 +47,13 @@ static void edit(const struct stream_info *s, const struct header_edits *e,
 static void edit_request_headers(const struct stream_info *s, const struct header_edits *e,
                                  struct http_head *h)
 {
-    const bool is_by_any_spelling = s->rules->behaviours.gateway_passes_underscores;
     const bool has_written = e->add_count > 0 && s->client->kind == LISTENER_GATEWAY &&
-                             edge_is_first_proxy(s->rules, s->listener, &s->client->remote);
+                             !edge_trusts_peer(s->listener, &s->client->remote);
 
-    for (size_t i = 0; is_by_any_spelling && i < e->remove_count; i++)
+    for (size_t i = 0; i < e->remove_count; i++)
         edge_drop_spellings_of(h, e->remove[i]);
     edit(s, e, has_written ? &s->stream->in_head : NULL, h);
-    for (size_t i = 0; is_by_any_spelling && i < e->set_count; i++)
+    for (size_t i = 0; i < e->set_count; i++)
         edge_drop_spellings_of(h, e->set[i].name);
 }
 

@@ -36,8 +36,7 @@ static bool needs_request_id(const struct exchange *x, const struct http_head *h
 
     if (x->snap->root->headers.no_request_id)
         return false;
-    if (c->kind == LISTENER_GATEWAY && !c->is_mutual &&
-        x->snap->root->behaviours.gateway_writes_request_id)
+    if (c->kind == LISTENER_GATEWAY && !c->is_mutual)
         return true;
     return !http_get(h, STR("x-request-id"), &value) || value.n == 0;
 }
@@ -57,7 +56,7 @@ static enum client_cert_rule rule_of_client_cert(const struct exchange *x)
     return CLIENT_CERT_DROP; /* what an application writes about its callers proves nothing */
 }
 
-/* Is the client's own header trusted? An inbound listener trusts mesh peers, whose proxy has
+/* Is the client's own header trusted? An inbound listener trusts mesh peers whose proxy has
  * sanitized it. A gateway trusts clients with a certificate. */
 static bool keeps_client_cert(const struct exchange *x, enum client_cert_rule rule)
 {
@@ -68,7 +67,7 @@ static bool keeps_client_cert(const struct exchange *x, enum client_cert_rule ru
         return true;
     case CLIENT_CERT_FORWARD:
     case CLIENT_CERT_APPEND:
-        return c->kind == LISTENER_GATEWAY ? c->xfcc.n > 0 : c->is_mutual;
+        return c->kind == LISTENER_GATEWAY ? c->xfcc.n > 0 : c->is_mutual && !x->client->is_relayed;
     case CLIENT_CERT_SET:
     case CLIENT_CERT_DROP:
         break;
@@ -139,7 +138,7 @@ static void set_forwarded(struct exchange *x, struct http_head *h)
     value = http_list(h, STR("x-forwarded-for"), false, &x->arena);
     value = value.n > 0 ? arena_printf(&x->arena, "%.*s,%s", STR_ARG(value), ip) : str_from(ip);
     http_set(h, STR("x-forwarded-for"), value);
-    if (edge_is_first_proxy(x->snap->root, x->info.listener, &c->remote))
+    if (!edge_trusts_peer(x->info.listener, &c->remote))
         edge_add_forwarded(h, str_from(ip), is_https);
     if (x->info.remote.family)
         addr_format_ip(&x->info.remote, ip);
@@ -160,8 +159,7 @@ static void drop_fields_of_proxies(struct exchange *x, struct http_head *h)
 {
     x->is_sent_once |= envoy_headers_drop(x->client->info.kind, h);
     if (x->client->info.kind == LISTENER_GATEWAY)
-        edge_drop_headers(x->snap->root, x->info.listener, &x->client->info.remote, x->info.is_grpc,
-                          h);
+        edge_drop_headers(x->info.listener, &x->client->info.remote, x->info.is_grpc, h);
 }
 
 /* Likewise for those in which a token's claims or an authorizer name the client. Returns the login
@@ -171,7 +169,7 @@ static const struct http_head *drop_fields_of_rules(const struct exchange *x, st
     const struct listener *l = x->info.listener;
 
     authentication_drop_outputs(l->tokens, l->token_count, h);
-    return login_take_headers(x->snap->root, l, h, x->info.withheld);
+    return login_take_headers(l, h, x->info.withheld);
 }
 
 void exchange_sanitize_head(struct exchange *x)
@@ -253,7 +251,7 @@ enum outcome exchange_prepare(struct exchange *x)
     if (x->info.is_grpc && refuses_underscores(x) &&
         exchange_protocol(x, x->info.cluster) != UPSTREAM_HTTP2)
         edge_drop_underscores(&x->request);
-    if (x->filters.extensions && x->snap->root->behaviours.gateway_passes_underscores)
+    if (x->filters.extensions)
         edge_drop_other_spellings(&x->request); /* of headers that an extension may have set */
     if (x->received_path.n > 0)
         x->request.path = received_path_choose(&x->info, x->route, x->received_path);
@@ -336,8 +334,7 @@ static void drop_forged_trailers(struct exchange *x)
     const struct listener *l = x->info.listener;
     struct stream *s = x->down;
     struct http_head kept;
-    const bool is_at_edge =
-        l->kind == LISTENER_GATEWAY && x->snap->root->behaviours.gateway_writes_forwarded;
+    const bool is_at_edge = l->kind == LISTENER_GATEWAY;
 
     if (s->in_trailer_count == 0)
         return;

@@ -31,10 +31,9 @@ bool login_keeps(struct str name)
     return is_listed(login_kept_headers, name) || is_listed(edge_forwarding_headers, name);
 }
 
-bool login_is_guarded(const struct snapshot *s, const struct listener *l)
+bool login_is_guarded(const struct listener *l)
 {
-    return l->authorizer_count > 0 && l->kind == LISTENER_GATEWAY &&
-           s->behaviours.gateway_drops_login_headers;
+    return l->authorizer_count > 0 && l->kind == LISTENER_GATEWAY;
 }
 
 bool login_pattern_is_specific(const struct pattern *p)
@@ -53,13 +52,13 @@ static bool matches_alike(const struct pattern *p, struct str name)
     return http_names_are_alike(name, p->text);
 }
 
-bool login_is_header(const struct snapshot *s, const struct listener *l, struct str name)
+bool login_is_header(const struct listener *l, struct str name)
 {
     for (size_t i = 0; i < l->authorizer_count; i++) {
         const struct authorizer *a = &l->authorizers[i];
 
         for (size_t k = 0; k < a->upstream_headers.count; k++) {
-            if (matches_alike(&a->upstream_headers.items[k], name) && login_is_guarded(s, l))
+            if (matches_alike(&a->upstream_headers.items[k], name) && login_is_guarded(l))
                 return !login_keeps(name);
         }
     }
@@ -77,18 +76,18 @@ static struct http_head *new_head(const struct http_head *earlier, struct arena 
     return h;
 }
 
-const struct http_head *login_take_headers(const struct snapshot *s, const struct listener *l,
-                                           struct http_head *h, const struct http_head *earlier)
+const struct http_head *login_take_headers(const struct listener *l, struct http_head *h,
+                                           const struct http_head *earlier)
 {
     struct http_head *taken = NULL;
     size_t kept = 0;
 
-    if (!login_is_guarded(s, l))
+    if (!login_is_guarded(l))
         return earlier;
     for (size_t i = 0; i < h->count; i++) {
         const struct http_field f = h->fields[i];
 
-        if (!login_is_header(s, l, f.name)) {
+        if (!login_is_header(l, f.name)) {
             h->fields[kept++] = f;
             continue;
         }

@@ -20,12 +20,12 @@ extern const struct str login_kept_headers[];
 bool login_keeps(struct str name); /* it is in either list */
 
 /* Does the listener remove login headers? */
-bool login_is_guarded(const struct snapshot *s, const struct listener *l);
+bool login_is_guarded(const struct listener *l);
 /* Does the pattern name particular headers? "*" and "x-*" do not. */
 bool login_pattern_is_specific(const struct pattern *p);
-bool login_is_header(const struct snapshot *s, const struct listener *l, struct str name);
+bool login_is_header(const struct listener *l, struct str name);
 
 /* Remove the login headers. Returns them, after those of `earlier`, in the arena of `h`.
  * NULL stands for none. */
-const struct http_head *login_take_headers(const struct snapshot *s, const struct listener *l,
-                                           struct http_head *h, const struct http_head *earlier);
+const struct http_head *login_take_headers(const struct listener *l, struct http_head *h,
+                                           const struct http_head *earlier);

@@ -27,8 +27,6 @@ static void start(struct exchange *x, const struct cluster *cluster)
 
     if (mirrors_of(x->worker)->count >= LIMIT_MIRRORS)
         return;
-    if (!x->snap->root->behaviours.mirrors_keep_host)
-        head.authority = http_host_extend(&x->arena, head.authority, STR("-shadow"));
     c = call_open(x->worker, &o);
     if (c)
         list_push(&x->mirrors, &c->feed);

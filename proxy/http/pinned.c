@@ -14,11 +14,6 @@ bool pinned_is_old(struct pinned_times t, uint64_t requests, int64_t now_ms)
                                          age_ms >= AGE_PER_HANDSHAKE * (t.ready_ms - t.began_ms));
 }
 
-static bool renews(const struct exchange *x)
-{
-    return x->snap && x->snap->root->behaviours.renewed_site_connections;
-}
-
 /* May a connection be ended for this status, within PINNED_ENDS_PER_S? */
 static bool may_end(const struct exchange *x, unsigned status)
 {
@@ -38,13 +33,13 @@ void pinned_note_request(struct attempt *a, struct pinned_times t)
 {
     const struct exchange *x = a->exchange;
 
-    if (renews(x) && pinned_is_old(t, a->stream->codec->requests, exchange_now(x)))
+    if (pinned_is_old(t, a->stream->codec->requests, exchange_now(x)))
         attempt_retire_connection(a);
 }
 
 void pinned_note_response(struct attempt *a, unsigned status)
 {
-    if (renews(a->exchange) && may_end(a->exchange, status) && attempt_retire_connection(a))
+    if (may_end(a->exchange, status) && attempt_retire_connection(a))
         count_end(a->exchange);
 }
 
@@ -77,7 +72,7 @@ bool pinned_is_client(const struct client *c)
  * that status from any response. */
 void pinned_ask_repeat(const struct exchange *x, struct http_head *answer)
 {
-    if (x->client->pinned.ready_ms && !x->client->info.labels && !x->info.is_grpc && renews(x))
+    if (x->client->pinned.ready_ms && !x->client->info.labels && !x->info.is_grpc)
         http_add(answer, STR("grpc-status"), grpc_status_text(GRPC_UNAVAILABLE));
 }
 
@@ -89,7 +84,7 @@ static bool must_end(const struct exchange *x)
     if (s->outcome == OUTCOME_CONNECT_FAILED || s->outcome == OUTCOME_CONNECT_TIMEOUT ||
         s->outcome == OUTCOME_SERVICE_GONE)
         return true;
-    if (c->info.labels || !renews(x) || exchange_is_tunnel(x))
+    if (c->info.labels || c->logins || exchange_is_tunnel(x))
         return false;
     if (pinned_is_old(c->pinned, c->codec->requests, exchange_now(x)))
         return true;

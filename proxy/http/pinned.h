@@ -3,9 +3,8 @@
  * only way to balance again is to end the connection, after the requests in progress.
  *
  * Flow:      the caller's agent ends it if a request was not delivered (unsent.h), and repeats that
- *            on a new connection. With the behaviour renewed_site_connections it also ends it after
- *            a server error, and when it is old. The instance's agent does the same for callers
- *            that do not, such as Istio's sidecars.
+ *            on a new connection. It also ends it after a server error, and when it is old. The
+ *            instance's agent does the same for callers that do not, such as Istio's sidecars.
  * Threads:   the worker's.
  */
 #pragma once

@@ -104,8 +104,7 @@ static struct str with_slashes(const struct stream_info *s, const struct route *
     struct str kept;
     size_t at;
 
-    if (route->rewrite.kind != PATH_PREFIX || !s->rules->behaviours.rewrites_keep_slashes ||
-        !path_normalise(PATH_BASE, path, s->arena, &kept) ||
+    if (route->rewrite.kind != PATH_PREFIX || !path_normalise(PATH_BASE, path, s->arena, &kept) ||
         str_find(str_sub(kept, 0, end + 2), STR("//"), &at))
         return normal;
     kept = with_query_of(s, kept);

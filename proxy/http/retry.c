@@ -114,7 +114,7 @@ void retry_give_up(const struct exchange *x)
 {
     atomic_llong *latest = &x->worker->proxy->given_up_call_ms;
 
-    if (x->client->info.kind == LISTENER_OUTBOUND && x->info.cluster->behaviours.retry_budget &&
+    if (x->client->info.kind == LISTENER_OUTBOUND &&
         x->info.started_ms > atomic_load_explicit(latest, memory_order_relaxed))
         atomic_store_explicit(latest, x->info.started_ms, memory_order_relaxed);
 }

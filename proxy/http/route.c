@@ -139,10 +139,61 @@ enum match_result route_find(const struct vhost *v, const struct http_head *h,
     return r;
 }
 
+static bool has_rules(const struct vhost *v)
+{
+    for (size_t i = 0; i < v->route_count; i++) {
+        if (v->routes[i].document.n > 0 || v->routes[i].action != ROUTE_FORWARD)
+            return true;
+    }
+    return false;
+}
+
+/* The virtual host of the service to which the listener's address belongs, or else that for unknown hosts. */
+static const struct vhost *dialled_vhost(const struct listener *l)
+{
+    struct str fqdn = l->service, ns;
+
+    (void)str_cut(&fqdn, '/', &ns); /* it may have none */
+    return route_table_find(l->http, l->default_host.n > 0 ? l->default_host : fqdn);
+}
+
+/* Other sites may share the address of a ServiceEntry, so REGISTRY_ONLY and an egress proxy count as documents there. */
+bool route_is_to_dialled(const struct snapshot *s, const struct listener *l, struct str host, bool is_for_proxy)
+{
+    struct str awaited;
+    const struct vhost *v = route_table_find(l->http, l->default_host), *named = snapshot_vhost(s, l, host, &awaited);
+    const struct cluster *to;
+
+    if (!v || has_rules(v))
+        return false;
+    if (l->default_host.n > 0)
+        return is_for_proxy || named == v;
+    to = snapshot_cluster(s, v->routes[0].clusters[0].cluster);
+    if (!to || to->kind != CLUSTER_ORIGINAL_DST)
+        return false;
+    return named == v || (named && !has_rules(named) && l->service.n > 0 && !addr_is_any(&l->at) &&
+                          (is_for_proxy || named == dialled_vhost(l)));
+}
+
+bool route_may_be_for_proxy(const struct listener *l, const struct http_head *h)
+{
+    return h->target != HTTP_TARGET_PATH && l->kind == LISTENER_OUTBOUND && l->protocol == APP_SNIFF;
+}
+
+/* A forward proxy gets the requests for all sites, also for other services of the mesh. */
+static const struct vhost *find_vhost(const struct snapshot *s, const struct listener *l, const struct http_head *h,
+                                      struct str *pending)
+{
+    if (!route_may_be_for_proxy(l, h) || (l->default_host.n == 0 && !route_is_to_dialled(s, l, h->authority, true)))
+        return snapshot_vhost(s, l, h->authority, pending);
+    *pending = STR_NONE;
+    return dialled_vhost(l);
+}
+
 enum outcome route_request(const struct snapshot *rules, const struct listener *l, const struct http_head *h,
                            const struct stream_info *s, const struct route **out, struct str *pending)
 {
-    const struct vhost *v = snapshot_vhost(rules, l, h->authority, pending);
+    const struct vhost *v = find_vhost(rules, l, h, pending);
 
     if (pending->n > 0)
         return OUTCOME_NONE;

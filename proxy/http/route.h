@@ -17,6 +17,11 @@ enum match_result route_find(const struct vhost *v, const struct http_head *h, c
  * asked for first, or else `*out` is set. */
 enum outcome route_request(const struct snapshot *rules, const struct listener *l, const struct http_head *h,
                            const struct stream_info *s, const struct route **out, struct str *pending);
+/* Is a request for `host` meant for what the client has dialled, with no document to route it? The host of a request for a
+ * forward proxy may name any service. `l` has routes. */
+bool route_is_to_dialled(const struct snapshot *s, const struct listener *l, struct str host, bool is_for_proxy);
+/* Has a local program sent a whole URL to a port without a declared protocol? */
+bool route_may_be_for_proxy(const struct listener *l, const struct http_head *h);
 /* Could the request have had another route, if a host in its `opaque_authority` had been its authority? */
 bool route_depends_on_opaque_authority(const struct snapshot *s, const struct listener *l, const struct http_head *h);
 /* The TCP route whose subnets hold the original destination and whose names the client asks for (lower case, empty:

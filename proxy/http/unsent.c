@@ -1,6 +1,7 @@
 #include "proxy/http/unsent.h"
 
 #include "mesh/base/limits.h"
+#include "proxy/http/connection_login.h"
 #include "proxy/http/exchange.h"
 #include "proxy/http/pinned.h"
 #include "proxy/upstream/hold.h"
@@ -47,8 +48,7 @@ bool unsent_resets(const struct exchange *x, enum outcome why)
 {
     if (x->client->is_http2 || !is_call_by_address(x))
         return false;
-    return why == OUTCOME_CONNECT_FAILED ||
-           (why == OUTCOME_UPSTREAM_CLOSED && x->info.cluster->behaviours.reset_unanswered);
+    return why == OUTCOME_CONNECT_FAILED || why == OUTCOME_UPSTREAM_CLOSED;
 }
 
 /* Agents that call by name get the header instead. */
@@ -80,6 +80,8 @@ bool unsent_refuses(const struct exchange *x)
 
     return x->client->asks_refusal && !x->client->is_http2 &&
            (client_is_refused(x->client) || leaves_deploy(x)) && !x->info.is_grpc &&
+           !connection_login_continues(connection_login_find(x->client, x->info.listener->cluster),
+                                       x) &&
            (h->framing == HTTP_BODY_NONE || h->framing == HTTP_BODY_TUNNEL ||
             (h->framing == HTTP_BODY_LENGTH && h->content_length <= LIMIT_REPLAY_LEAST_BYTES));
 }

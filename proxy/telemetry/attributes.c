@@ -799,11 +799,12 @@ GETTER(upstream_protocol)
 GETTER(upstream_server_name)
 {
     const struct cluster *c = s->cluster;
-    struct str host = s->request ? http_host_name(s->request->authority) : STR_NONE;
+    struct str host;
     struct addr ip;
 
     if (!c || !s->upstream_tls_version)
         return absent;
+    host = s->request ? http_host_name(s->request->authority) : c->service_fqdn;
     if (c->origination)
         return text(c->origination->sni.n || addr_parse_ip(host, &ip) ? c->origination->sni : host);
     return text(s->endpoint && s->endpoint->sni.n ? s->endpoint->sni : c->sni);

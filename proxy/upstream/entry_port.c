@@ -59,7 +59,7 @@ static bool rules_keep(const struct snapshot *s, const struct addr *to)
 
 bool entry_port_keeps_destination(const struct snapshot *s, const struct addr *to)
 {
-    if (!s->behaviours.entries_at_any_address || addr_is_virtual(to) || !rules_keep(s, to))
+    if (addr_is_virtual(to) || !rules_keep(s, to))
         return false;
     for (size_t i = 0; i < s->caller_count; i++) {
         if (!rules_keep(s->callers[i].rules, to))

@@ -27,8 +27,7 @@ static bool is_default(const struct cluster *c)
 
 bool retry_window_applies(const struct cluster *c)
 {
-    return is_default(c) ? c->behaviours.retry_budget && c->kind != CLUSTER_LOCAL
-                         : c->limits.retry_window_ms > 0;
+    return is_default(c) ? c->kind != CLUSTER_LOCAL : c->limits.retry_window_ms > 0;
 }
 
 static struct retry_slot *slot_at(struct retry_window *w, int64_t number)

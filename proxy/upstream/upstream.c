@@ -242,7 +242,7 @@ static void on_idle(void *owner)
         pool_settle(u);
         return;
     }
-    if (u->worker->draining || u->pool->is_gone || !pool_is_current(u->worker, u->pool) || pool_is_full(u)) {
+    if ((u->worker->draining && !u->pool->client_id) || u->pool->is_gone || !pool_is_current(u->worker, u->pool) || pool_is_full(u)) {
         retire(u);
         return;
     }
@@ -853,7 +853,7 @@ static struct upstream *upstream_new(struct upstream_wait *wait, struct pool *po
     u->began_ms = now(u);
     u->protocol = wait->target.protocol;
     u->addr = wait->target.addr;
-    u->limits = limits_of(c, wait->target.shown.family != 0 && !wait->target.client_id); /* else it ends with its client */
+    u->limits = limits_of(c, pool);
     u->view = wait->view;
     if (u->protocol == UPSTREAM_TCP)
         u->asks = str_copy(c->forward_to);
@@ -926,8 +926,7 @@ static bool takes_renewal(struct worker *w, const struct upstream_target *t)
     const int64_t second_us = 1000000, now_us = loop_now_ms(w->loop) * 1000;
     long long due_us;
 
-    if (c->kind != CLUSTER_LOCAL || t->protocol != UPSTREAM_HTTP1 || c->keeps_clients_apart || t->client_id ||
-        !w->snap->root->behaviours.new_connections_for_writes)
+    if (c->kind != CLUSTER_LOCAL || t->protocol != UPSTREAM_HTTP1 || c->keeps_clients_apart)
         return false;
     due_us = RELAXED_GET(w->proxy->renewals_due_us);
     while (due_us < now_us + second_us) {
@@ -952,7 +951,7 @@ void upstream_proceed(struct upstream_wait *wait)
     if (!find_pool(wait))
         return;
     u = wait->pool && !t->fresh ? apart_take(wait->pool, t, true) : NULL;
-    if (u && t->cannot_repeat && (peer_doubts(u) || takes_renewal(w, t))) {
+    if (u && t->cannot_repeat && !t->client_id && (peer_doubts(u) || takes_renewal(w, t))) {
         upstream_close(u); /* a new stream costs a short round trip, which tests the connection */
         u = NULL;
     }
@@ -962,11 +961,28 @@ void upstream_proceed(struct upstream_wait *wait)
         queue_start(wait);
 }
 
+/* True: the waiter was answered. */
+static bool continue_login(struct upstream_wait *wait)
+{
+    struct upstream *u;
+
+    wait->target.shown = who_is_shown(wait->worker, &wait->target);
+    if (!find_pool(wait))
+        return true;
+    u = pool_take(wait->pool, true);
+    if (u)
+        upstream_give(u, wait);
+    else
+        wait->pool = NULL;
+    return u != NULL;
+}
+
 bool upstream_ask(struct worker *w, struct upstream_wait *wait, struct task *task, unsigned note, const struct upstream_target *t)
 {
     *wait = (struct upstream_wait){.task = task, .note = note, .worker = w, .target = *t, .pending = true, .is_asking = true};
     list_init(&wait->link);
-    if (!withdrawn_delay(wait) && (list_is_empty(&upstream_slot(w)->holds) || !hold_take(wait)))
+    if (!(t->continues_login && !t->fresh && continue_login(wait)) && !withdrawn_delay(wait) &&
+        (list_is_empty(&upstream_slot(w)->holds) || !hold_take(wait)))
         upstream_proceed(wait);
     wait->is_asking = false;
     return wait->done;

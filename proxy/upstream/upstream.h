@@ -9,7 +9,8 @@
  * Ownership: the worker's; closed ones free themselves through loop_reap. A waiter is embedded in
  *            its owner, who cancels it before it goes away.
  * Keys:      a pool is (cluster, own identity and generation, expected peers, endpoint, SNI,
- *            protocol, TLS or not), which is also the name of the TLS resumption slot.
+ *            protocol, TLS or not), which is also the name of the TLS resumption slot. A client
+ *            with a login has pools of its own, whose connections stay open as long as it does.
  * Limits:    the cluster's connect timeout covers TCP and TLS; LIMIT_POOL_IDLE idle connections per
  *            pool.
  */
@@ -58,8 +59,10 @@ struct upstream_target {
      * connection is ready only when the endpoint answers. Until then another one can be tried. */
     const struct bytes *hello;
     enum upstream_protocol protocol;
-    bool fresh;         /* not from the pool */
-    bool cannot_repeat; /* the request would fail if a pooled connection turned out to be lost */
+    bool may_be_tcp;      /* HTTP/1 is offered to the mesh as UPSTREAM_EITHER */
+    bool continues_login; /* the client's idle connection is taken despite a withdrawal or a hold */
+    bool fresh;           /* not from the pool */
+    bool cannot_repeat;   /* the request would fail if a pooled connection turned out to be lost */
 };
 
 struct agent_dial;
@@ -164,6 +167,10 @@ struct upstream {
     struct bytes early;        /* what followed a forward proxy's response, or answered a hello */
 };
 
+/* The `authority` of a target whose Host need not name its server: the host of the cluster's
+ * service, or `host` if that is a wildcard. */
+struct str upstream_service_host(const struct cluster *c, struct str host);
+
 void upstream_get(struct worker *w, struct upstream_wait *wait, struct task *task, unsigned note,
                   const struct upstream_target *target);
 /* Like upstream_get, but returns true without waking the task if the wait is over at once, as with
@@ -216,7 +223,7 @@ void upstream_review_trust(struct worker *w);
 /* Give free connections to queued requests. */
 void upstream_serve(struct worker *w);
 void upstream_report(struct worker *w);
-void upstream_drain(struct worker *w); /* close all idle ones */
+void upstream_drain(struct worker *w); /* close the idle ones, except those of logins */
 void upstream_close_all(struct worker *w);
 void upstream_init(struct worker *w);
 void upstream_done(struct worker *w);

@@ -13,6 +13,7 @@
 /* The worker's SLOT_UPSTREAM. */
 struct upstream_slot {
     struct map pools; /* transport key -> struct pool * */
+    struct map own_pools; /* the bytes of a client_id -> the head of its list of pools */
     struct pool_memo *pool_memos;
     size_t dials;        /* waiters whose new connection is not ready yet */
     size_t caller_idle;  /* idle connections in pools that belong to one caller */
@@ -75,8 +76,8 @@ bool upstream_is_trusted(struct upstream *u); /* reviews its endpoint */
 
 /* ---- upstream_limits.c ---- */
 
-/* `has_caller`: the application sees one caller on it, so that few others can use it. */
-struct connection_limits limits_of(const struct cluster *c, bool has_caller);
+/* `p` is NULL for a bare connection. */
+struct connection_limits limits_of(const struct cluster *c, const struct pool *p);
 void limits_start(struct upstream *u); /* its codec is there */
 void limits_renew(struct upstream *u, const struct cluster *c); /* as they are now */
 /* The kernel's probes of a silent connection. */
@@ -102,6 +103,7 @@ struct transport {
 
 /* False: the waiter was answered. */
 bool transport_find(struct upstream_wait *wait, struct transport *transport);
+enum upstream_protocol transport_offer(const struct upstream_target *t); /* to the mesh, by ALPN */
 bool transport_wants_tls(const struct upstream_target *t);
 bool transport_has_header(const struct upstream_target *t); /* of the PROXY protocol */
 bool transport_is_local(const struct upstream_target *t); /* on this very host: an in-memory pair */
@@ -169,6 +171,7 @@ struct pool {
     uint64_t generation;       /* of the credentials; 0: plaintext */
     struct addr addr;
     uint64_t client_id;    /* as in the target */
+    struct list_node own_link; /* among the pools of that client */
     uint16_t inbound_port; /* at which an application of this host is called; else 0 */
     bool has_endpoint; /* its address comes from an endpoint set */
     bool has_caller;   /* the application sees one caller on all of them */
@@ -204,7 +207,7 @@ struct upstream *pool_take(struct pool *p, bool ready);
 bool pool_is_full(const struct upstream *u);
 void pool_settle(struct upstream *u); /* into the list or out of it, by whether it has room */
 void pool_leave(struct upstream *u);  /* nobody may have it; harmless if it was not there */
-void pools_sweep(struct worker *w); /* forget callers, and addresses that were dialled, with which there is no connection any more */
+void pools_sweep(struct worker *w); /* forget clients, callers, and addresses that were dialled, with which there is no connection any more */
 void pools_trim(struct worker *w, struct str cluster); /* as upstream_trim, of that cluster alone; empty: of all */
 void pools_close_port(struct worker *w, uint16_t inbound_port); /* the idle connections to its application */
 void pools_done(struct worker *w);    /* all, after the thread */

@@ -95,8 +95,7 @@ enum wasm_command {
     WASM_ENQUEUE,       /* text: a queue of another module; body: an item */
 };
 
-/* The processes of release 0.3.0 send the totals of counters. */
-enum wasm_metric { WASM_METRIC_TOTAL, WASM_METRIC_GAUGE, WASM_METRIC_INCREASE };
+enum wasm_metric { WASM_METRIC_GAUGE = 1, WASM_METRIC_INCREASE };
 
 #define WASM_NO_ENGINE 1u /* the host lacks the library, and the module is not at fault */
 #define WASM_NO_GRPC   UINT32_MAX

@@ -121,10 +121,22 @@ static void grow(struct http_head *h)
     h->cap = cap;
 }
 
+void http_note_login(struct http_head *h, struct str credentials)
+{
+    static const struct str schemes[] = {STR_INIT("ntlm"), STR_INIT("negotiate"), STR_INIT("kerberos")};
+
+    for (size_t i = 0; i < COUNT(schemes); i++) {
+        if (credentials.n > schemes[i].n && (uint8_t)credentials.p[schemes[i].n] <= ' ')
+            h->has_connection_login |= str_starts_nocase(credentials, schemes[i]);
+    }
+}
+
 void http_add(struct http_head *h, struct str name, struct str value)
 {
     char *text, *at;
 
+    if (str_eq(name, STR("authorization")) || str_eq(name, STR("proxy-authorization")))
+        http_note_login(h, value);
     if (h->count == h->cap)
         grow(h);
     text = arena_alloc(h->arena, name.n + value.n + 2); /* both with a NUL behind, as arena_str has it */
@@ -378,15 +390,6 @@ struct str http_host_name(struct str authority)
 struct str http_host_port(struct str authority)
 {
     return str_sub(authority, http_host_only(authority).n, authority.n);
-}
-
-struct str http_host_extend(struct arena *a, struct str authority, struct str more)
-{
-    struct str host = http_host_only(authority), port = http_host_port(authority);
-
-    if (str_has(host, ':'))
-        return arena_str(a, authority);
-    return arena_printf(a, "%.*s%.*s%.*s", STR_ARG(host), STR_ARG(more), STR_ARG(port));
 }
 
 static const char *check_port(struct str port)

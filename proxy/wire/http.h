@@ -47,7 +47,7 @@ struct http_head {
     /* Of a request to a port without a declared protocol. HTTP/1 then writes a URL if it has received one, and keeps the
      * status line of the response. */
     bool keeps_form;
-    bool has_connection_login; /* request: NTLM or Negotiate, by which a server may authenticate the whole connection */
+    bool has_connection_login; /* request: NTLM, Negotiate or Kerberos, by which a server may authenticate the whole connection */
     bool is_icy;               /* response: its status line begins with SHOUTcast's "ICY" in place of the version */
     bool is_framed;            /* response that opens a tunnel: it has announced a body, or has the status 204 */
     struct str method, scheme, authority,
@@ -80,6 +80,8 @@ bool http_field_get(const struct http_head *h, struct str name, struct str *valu
 struct str http_list(const struct http_head *h, struct str name, bool with_empty, struct arena *a);
 size_t http_count(const struct http_head *h, struct str name); /* of the fields of that name */
 void http_add(struct http_head *h, struct str name, struct str value); /* copies both */
+/* Set has_connection_login by a value of Authorization or Proxy-Authorization, as http_add does. */
+void http_note_login(struct http_head *h, struct str credentials);
 void http_add_hop(struct http_head *h, struct str name, struct str value); /* copies neither */
 void http_set(struct http_head *h, struct str name,
               struct str value); /* replaces all of that name */
@@ -101,8 +103,6 @@ bool http_cookie_get(const struct http_head *h, struct str name, struct str *val
 struct str http_host_only(struct str authority); /* without the port; brackets of IPv6 stay */
 struct str http_host_name(struct str authority); /* without these, too */
 struct str http_host_port(struct str authority); /* with its colon: ":80"; empty: none */
-/* With `more` behind the name: "svc:80" becomes "svc-shadow:80". An IPv6 address is no name, and stays. */
-struct str http_host_extend(struct arena *a, struct str authority, struct str more);
 /* host[:port], made lower case in place; a colon without digits is cut. Of RFC 3986's reg-name only what a DNS name or a
  * service may hold: letters, digits, '-', '.', '_', '~'. `*out` lies in `p`. NULL, or what is wrong with it. */
 const char *http_check_authority(char *p, size_t n, struct str *out);
@@ -129,6 +129,10 @@ static inline bool http_has_body(const struct http_head *h)
 static inline bool http_is_connect(const struct http_head *h)
 {
     return str_eq(h->method, STR("CONNECT"));
+}
+static inline bool http_asks_for_login(unsigned status)
+{
+    return status == 401 || status == 407;
 }
 #define HTTP_H2C_SETTINGS_MAX 192u
 /* The value of HTTP2-Settings (RFC 7540 3.2.1) as the payload of a SETTINGS frame. Bytes of `out`; 0 if it is none, or more than

@@ -293,12 +293,6 @@ static const char *once(bool *seen, struct str *slot, struct str value, const ch
     return NULL;
 }
 
-static void note_login(struct http_head *h, struct str credentials)
-{
-    if (credentials.n > 0 && token(credentials.p[0]) == 'n')
-        h->has_connection_login |= str_starts_nocase(credentials, STR("NTLM ")) || str_starts_nocase(credentials, STR("Negotiate "));
-}
-
 /* Fields about the connection and the framing go into `facts`, the others into the head. */
 static const char *sort_field(struct http_head *h, const struct http_field *f, struct facts *facts,
                               unsigned *status)
@@ -342,7 +336,7 @@ static const char *sort_field(struct http_head *h, const struct http_field *f, s
         break;
     case 13:
         if (str_eq(name, STR("authorization")))
-            note_login(h, f->value);
+            http_note_login(h, f->value);
         break;
     case 14:
         if (str_eq(name, STR("content-length"))) {
@@ -368,7 +362,7 @@ static const char *sort_field(struct http_head *h, const struct http_field *f, s
         break;
     case 19:
         if (str_eq(name, STR("proxy-authorization")))
-            note_login(h, f->value);
+            http_note_login(h, f->value);
         break;
     default:
         break;

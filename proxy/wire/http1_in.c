@@ -147,11 +147,14 @@ static enum parse parse_of(struct http1 *c, const struct http_head *h)
 }
 
 /* Client: may the server have ended its response without reading the whole request? A large body
- * can wait in its kernel, so a refusal is taken to mean that it was not read. */
+ * can wait in its kernel, so a refusal is taken to mean that it was not read. A server that continues a login
+ * has to read it. */
 static bool may_be_unread(struct http1 *c)
 {
     const struct stream *s = c->stream;
 
+    if (http1_pair_of(c->stream)->has_connection_login && http_asks_for_login(s->in_head.status))
+        return false;
     if (!s->out_ended)
         return true;
     return s->out_body_bytes > LIMIT_STREAM_HIGH &&
@@ -208,7 +211,7 @@ static bool hand_over(struct http1 *c, const struct http_head *h)
     if (!c->codec.to->on_unusual || (h && !http1_is_unusual(h)))
         return false;
     text = bytes_flat(&c->in, MIN(c->in.n, (size_t)LIMIT_HEAD_BYTES));
-    c->upgraded = (h || !http1_may_have_two_lengths(text)) && c->codec.to->on_unusual(c->codec.owner, text, h);
+    c->upgraded = (h || !http1_may_have_two_lengths(text)) && c->codec.to->on_unusual(c->codec.owner, text);
     return c->upgraded;
 }
 

@@ -196,6 +196,8 @@ static struct framing frame_response_out(struct http1 *c, const struct pair *p,
 {
     struct framing f = {.kind = HTTP_BODY_NONE};
     bool old = p->s.in_head.version < 11 || h->is_icy;
+    /* The next step of the login needs this connection. */
+    bool is_challenge = p->s.in_head.has_connection_login && http_asks_for_login(h->status);
 
     if (p->is_head || h->status == 304) {
         f.show_length = h->framing == HTTP_BODY_LENGTH;
@@ -215,8 +217,8 @@ static struct framing frame_response_out(struct http1 *c, const struct pair *p,
         f.kind = HTTP_BODY_CHUNKED;
         f.show_chunked = true;
     }
-    f.close = c->close_after || c->codec.draining || !p->s.in_head.keep_alive || !h->keep_alive ||
-              !can_finish_request(c, &p->s) ||
+    f.close = c->close_after || !p->s.in_head.keep_alive || !h->keep_alive ||
+              (!is_challenge && (c->codec.draining || !can_finish_request(c, &p->s))) ||
               (c->codec.io.eof_in && c->in.n == 0); /* the client has no more to ask */
     return f;
 }
@@ -268,6 +270,7 @@ static void op_send_head(struct stream *s, const struct http_head *h, bool end)
         p->is_head = str_eq(h->method, STR("HEAD"));
         p->is_connect = http_is_connect(h);
         p->keeps_form = h->keeps_form;
+        p->has_connection_login = h->has_connection_login;
         c->keeps_spelling = h->spelling != NULL;
     }
     f = c->codec.is_server ? frame_response_out(c, p, h, end) : frame_request_out(c, p, h, end);

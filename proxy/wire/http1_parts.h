@@ -43,7 +43,7 @@ struct pair {
     struct str asked;  /* client: the protocol that an upgrade was asked to; empty: none */
     bool is_head;      /* of the request's method: the answer has no body */
     bool is_connect;
-    bool keeps_form; /* client: as the request says */
+    bool keeps_form, has_connection_login; /* client: as the request says */
 };
 
 static inline struct pair *http1_pair_of(struct stream *s)

@@ -139,8 +139,8 @@ void mux_send(struct mux *m, enum mux_frame type, uint32_t id, const void *paylo
     loop_flush(m->task.loop, &m->flush);
 }
 
-/* The greeting is credit for stream 0, which 0.3.0 ignores. A server only answers one: the
- * connection of a MUX_JOIN must carry no frame. */
+/* The greeting is credit for stream 0. A server only answers one: the connection of a MUX_JOIN must
+ * carry no frame. */
 static void greet(struct mux *m)
 {
     uint8_t greeting[sizeof(uint32_t)] = {MUX_VERSION, m->workers};

@@ -12,8 +12,7 @@
  * Greeting:  the client's first frame is a MUX_CREDIT for stream 0 with MUX_VERSION, the number of
  *            the server's workers and two zeros, and the server answers likewise. A peer that has
  *            greeted accepts credit up to MUX_WINDOW_MAX. A later MUX_CREDIT for stream 0 limits
- *            the uncredited bytes of each stream, or with 0 lifts that limit. Release 0.3.0 ignores
- *            these frames, and the id of a MUX_RETIRE.
+ *            the uncredited bytes of each stream, or with 0 lifts that limit.
  */
 #pragma once
 
@@ -23,7 +22,7 @@
 
 #define MUX_HEADER_BYTES 8u /* type, zero, length in two bytes, id in four */
 #define MUX_DATA_MAX     16384u
-#define MUX_VERSION      1u /* in the greeting; 0.3.0 sends none */
+#define MUX_VERSION      1u /* in the greeting */
 
 enum mux_frame {
     MUX_DATA,

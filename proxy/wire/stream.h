@@ -79,9 +79,9 @@ struct codec_owner_ops {
     /* HTTP/1.1 server: the client speaks HTTP/2, or asks for it (http1.h2c_request), and the io may be taken for that. NULL:
      * refused. */
     void (*on_http2)(void *owner);
-    /* HTTP/1.1 server: the next request is unusual (http1_unusual.h), and begins with `text`. `h` is NULL if it is malformed.
+    /* HTTP/1.1 server: the next request is unusual (http1_unusual.h) or malformed, and begins with `text`.
      * True: the owner takes the io, with that request. False, or NULL: it is served or refused as usual. */
-    bool (*on_unusual)(void *owner, struct str text, const struct http_head *h);
+    bool (*on_unusual)(void *owner, struct str text);
 };
 
 /* One connection: what HTTP/1.1 and HTTP/2 have in common. */

@@ -65,11 +65,10 @@ struct tls_options {
 bool tls_has_hybrid_group(void); /* does the library have X25519MLKEM768? */
 bool tls_resumes_mutual_13(void); /* can it resume TLS 1.3 with a client certificate? */
 
-/* The host's policy, openssl.cnf. A daemon calls tls_start once, before any use of cryptography. With `follows_policy`, that
+/* The host's policy, openssl.cnf. A daemon calls tls_start once, before any use of cryptography. That
  * fails unless the policy allows mutual TLS of `min_version` or later. mbedTLS has no policy, and ignores it. */
-int tls_start(bool follows_policy, unsigned min_version, struct err *err) MUST_USE;
-bool tls_start_would_differ(bool follows_policy); /* from the call that was made */
-unsigned tls_lowest_version(void);                /* that the policy allows: 12 or 13 */
+int tls_start(unsigned min_version, struct err *err) MUST_USE;
+unsigned tls_lowest_version(void); /* that the policy allows: 12 or 13 */
 
 /* Ticket keys of one server identity, rotated by age (hours); a ticket is refused under another name. */
 struct tls_tickets *tls_tickets_new(void);

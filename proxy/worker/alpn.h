@@ -2,7 +2,7 @@
  * client sends its labels first (mesh/snapshot/peer_labels.h).
  *
  * Names:     those without labels are Istio's; "istio" leaves the protocol open. Those with labels
- *            are weft's own, and older agents do not offer them.
+ *            are weft's own.
  * Threads:   any; constant tables.
  */
 #pragma once
@@ -20,7 +20,7 @@ struct alpn {
 };
 
 #define ALPN_READY_BYTE "R"
-/* Istio's sidecars and agents up to 0.3.0 offer it for TCP. It is never agreed on, because a
+/* Istio's sidecars offer it for TCP. It is never agreed on, because a
  * sidecar would then send its metadata before the application's first byte. */
 #define ALPN_ISTIO_TCP "istio-peer-exchange"
 /* The client asks to be refused while the service is withdrawn (refusals.h). It is never agreed on.
@@ -36,4 +36,5 @@ struct alpn alpn_find(struct str name); /* unknown or empty: ALPN_ANY */
 extern const char *const alpn_server[], *const alpn_server_mux[];
 extern const char *const alpn_client_tcp[], *const alpn_client_http1[], *const alpn_client_http2[];
 extern const char *const alpn_client_tcp_mux[], *const alpn_client_http1_mux[];
+extern const char *const alpn_client_either[], *const alpn_client_either_mux[];
 extern const char *const alpn_client_tcp_ready[], *const alpn_client_probe[];

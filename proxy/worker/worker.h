@@ -72,7 +72,14 @@ struct park {
 };
 
 /* The protocol spoken to an endpoint. Each has its own ALPN list. */
-enum upstream_protocol { UPSTREAM_TCP, UPSTREAM_HTTP1, UPSTREAM_HTTP2, UPSTREAM_PROTOCOLS };
+enum upstream_protocol {
+    UPSTREAM_TCP,
+    UPSTREAM_HTTP1,
+    UPSTREAM_HTTP2,
+    /* Only an ALPN list: HTTP/1 that Envoy and an agent of release 0.8.0 take for TCP. */
+    UPSTREAM_EITHER,
+    UPSTREAM_PROTOCOLS
+};
 
 /* What a client offers to another agent besides an ordinary connection (proxy/worker/alpn.h). */
 enum client_offer {

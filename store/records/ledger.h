@@ -202,7 +202,6 @@ struct ledger_certificate {
     struct str host;     /* id */
     struct str pin;      /* of its key, hex; may be empty */
     int64_t issued_ms, not_after_ms;
-    bool names_holder; /* pki/holder.h; those of releases before 0.8.0 do not */
 };
 
 /* Several at once, of any hosts, whose expired certificates are forgotten except for the last of each key. More than a hundred

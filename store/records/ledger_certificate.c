@@ -57,7 +57,7 @@ static struct str encode_row(const struct ledger_certificate *certs, size_t coun
         json_str_if(w, "pin", c->pin);
         json_int(w, "issued_ms", c->issued_ms);
         json_int(w, "not_after_ms", c->not_after_ms);
-        json_flag(w, "names_holder", c->names_holder);
+        json_bool(w, "names_holder", true); /* without it, release 0.8.0 gives false warnings */
         json_end(w);
     }
     json_end(w);
@@ -79,8 +79,7 @@ static int decode_row(const struct store_kv *kv, struct arena *a, struct certifi
                                              .host = node_text(row, "host"),
                                              .pin = node_text(m, "pin"),
                                              .issued_ms = row_number(m, "issued_ms"),
-                                             .not_after_ms = row_number(m, "not_after_ms"),
-                                             .names_holder = node_is_true(m, "names_holder")};
+                                             .not_after_ms = row_number(m, "not_after_ms")};
 
         append(out, &c, a);
     }

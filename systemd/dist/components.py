@@ -34,6 +34,7 @@ CPE = {
     "zlib": "zlib:zlib",
     "Zstandard": "facebook:zstandard",
     "Brotli": "google:brotli",
+    "libunistring": None,
     "LuaJIT": "luajit:luajit",
 }
 

@@ -18,6 +18,7 @@ license=$({ echo Apache-2.0; "$here/../build/libraries.sh" "$2" | awk '{ print $
 # RHEL 8 reads xz, but not the zstd of later defaults.
 rpmbuild -bb --quiet --target "$2-linux" -D "weft_version $3" -D "weft_release $4" -D "weft_license $license" \
     -D "weft_tls ${TLS:-mbedtls}" -D "weft_default_tls ${DEFAULT_TLS:-mbedtls}" \
+    -D "before_upgrade $here/../debian/before-upgrade.sh" \
     -D "stage $work/stage" -D "_topdir $work" -D "_dbpath $work/db" -D "_rpmdir $(realpath "$5")" \
     -D '_build_name_fmt %%{NAME}-%%{VERSION}-%%{RELEASE}.%%{ARCH}.rpm' -D '_binary_payload w6.xzdio' \
     -D '_build_id_links none' -D '__os_install_post %{nil}' -D '_buildhost weft.invalid' \

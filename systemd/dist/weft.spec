@@ -1,4 +1,4 @@
-# Used by rpm.sh, which defines weft_* and stage. The scriptlets do what those of
+# Used by rpm.sh, which defines weft_*, stage and before_upgrade. The scriptlets do what those of
 # the Debian package do. They use no macros of a distribution, because Debian's rpm builds them.
 Name: weft
 %if "%{weft_tls}" == "openssl"
@@ -22,6 +22,11 @@ One program is the control plane (weft-server.service), the agent of a host
 
 %install
 cp -a %{stage}/. %{buildroot}
+
+%pre
+set --
+exec >&2
+%include %{before_upgrade}
 
 %post
 systemd-sysusers /usr/lib/sysusers.d/weft.conf || :

@@ -31,7 +31,7 @@ def subpages(page: str) -> set[str]:
         found = set(path.parent.glob("*.md")) - set(parts)
     else:
         found = {other for other in parts if other.stem.split("-")[0] == path.stem}
-    return {str(other.relative_to(DOCS)) for other in found} - moved_pages()
+    return {str(other.relative_to(DOCS)) for other in found}
 
 
 def navigation() -> list[Any]:
@@ -54,11 +54,6 @@ def navigation() -> list[Any]:
     return sections
 
 
-def moved_pages() -> set[str]:
-    pages = DOCS.rglob("*.md")
-    return {str(page.relative_to(DOCS)) for page in pages if page.read_bytes().startswith(b"This page has moved")}
-
-
 def anchor(heading: str, separator: str) -> str:
     """As GitHub makes it, so that a link works in both places."""
     return re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", separator)
@@ -67,11 +62,6 @@ def anchor(heading: str, separator: str) -> str:
 def on_config(config: Any) -> None:
     config["nav"] = navigation()
     config["mdx_configs"]["toc"] = {"slugify": anchor, "permalink": "#"}
-
-
-def on_files(files: Any, **_: Any) -> None:
-    for page in moved_pages():
-        files.remove(files.get_file_from_path(page))
 
 
 def on_page_markdown(markdown: str, page: Any, **_: Any) -> str:

@@ -57,7 +57,7 @@ if [ -z "${BENCH_ONLY:-}" ] || [[ " $BENCH_ONLY " == *" sick "* ]]; then
         [ "${PIPESTATUS[0]}" -eq 0 ] || failed=1
     done
 fi
-for name in quiet housekeeping consul; do
+for name in quiet housekeeping consul growth; do
     [ -z "${BENCH_ONLY:-}" ] || [[ " $BENCH_ONLY " == *" $name "* ]] || continue
     echo "== $name"
     [ "$name" = quiet ] || quiet=()

@@ -35,7 +35,7 @@ def pytest_configure(config):
     config.addinivalue_line("markers", "takes_long: runs only with CHECK_LONG in the environment")
     config.addinivalue_line("markers", "with_envoy: of its file, only such tests run with WEFT_PROXY=envoy")
     config.pluginmanager.register(Failures(config))
-    adapters.append(plain_app.substitute)
+    adapters.extend([plain_app.substitute, unrecorded_release])
     if ON_ENVOY:
         config.pluginmanager.import_plugin("as_envoy")
 
@@ -91,6 +91,13 @@ def nothing_refused():
     yield
     if found := refusals.take():
         pytest.fail("\n".join(found[:40]), pytrace=False)
+
+
+def unrecorded_release(argv, env):
+    """The OpenAPI files do not describe the daemons of earlier releases."""
+    if any("/releases/" in str(word) for word in argv):
+        env = {name: value for name, value in env.items() if name != "WEFT_RECORD_RESPONSES"}
+    return argv, env
 
 
 @pytest.fixture(scope="module", autouse=True)

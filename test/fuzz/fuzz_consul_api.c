@@ -110,7 +110,7 @@ static void host_open(bool has_previous)
     struct agent_state *a = &host.state;
     struct err err;
 
-    host = (struct host){.dir = "/tmp/weft-consul-XXXXXX", .uplink.keeps_consul = true};
+    host = (struct host){.dir = "/tmp/weft-consul-XXXXXX"};
     CHECK(mkdtemp(host.dir));
     isolation_folder = host.dir;
     arena_init(&host.arena);

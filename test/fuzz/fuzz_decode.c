@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "mesh/analysis/validate_set.h"
+#include "mesh/base/limits.h"
 #include "mesh/document/decode.h"
 #include "mesh/document/encode.h"
 #include "mesh/format/json.h"
@@ -24,6 +25,22 @@ static void check_round_trip(struct object *o, struct arena *a)
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+/* The budget is nearly spent, so that reading stops at any place of a small input. */
+static void read_within_budget(struct str text, struct arena *a)
+{
+    struct read_budget budget = {.documents = LIMIT_APPLY_DOCUMENTS - 2,
+                                 .values = LIMIT_APPLY_VALUES - text.n % 64};
+    struct object_list list = {0};
+    struct findings f;
+    int result;
+
+    findings_init(&f, a);
+    result =
+        documents_read(text, STR("fuzz"), &(struct documents_how){.budget = &budget}, a, &list, &f);
+    if ((result != 0) != (f.errors != 0) || (read_budget_is_spent(&budget) && result == 0))
+        abort();
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct validate_scope scope = {.domain = "cluster.local"};
@@ -42,6 +59,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         check_round_trip(list.items[i], &a);
     validate_set(&list, &scope, &f);
     validate_duplicates(&list, &f);
+    read_within_budget((struct str){(const char *)data, size}, &a);
     arena_done(&a);
     return 0;
 }

@@ -28,7 +28,6 @@ static void read_sessions(const struct http_head *h)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    static const struct snapshot rules = {.behaviours.gateway_writes_forwarded = true};
     static const struct listener gateway = {.takes_underscores = true};
     struct http_head h;
     struct str value;
@@ -48,7 +47,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     arena_init(&a);
     if (!http1_parse_head((const char *)data, size, true, &a, &h, &status)) {
         read_sessions(&h);
-        edge_drop_headers(&rules, &gateway, &(struct addr){0}, false, &h);
+        edge_drop_headers(&gateway, &(struct addr){0}, false, &h);
         for (size_t i = 0; i < h.count; i++) {
             if (http_names_are_alike(h.fields[i].name, STR("x-forwarded-for")))
                 abort();

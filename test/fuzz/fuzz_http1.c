@@ -139,12 +139,10 @@ static void on_end(void *owner)
 static const struct codec_owner_ops ops = {
     .on_stream = on_stream, .on_idle = on_idle, .on_end = on_end};
 
-static bool on_unusual(void *owner, struct str text, const struct http_head *h)
+static bool on_unusual(void *owner, struct str text)
 {
     (void)owner; /* one world */
     must(world.s == NULL && text.n > 0 && text.n <= world.codec.in.n);
-    if (h)
-        check_head(h);
     return text.n % 2 == 1;
 }
 

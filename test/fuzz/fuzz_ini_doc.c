@@ -23,7 +23,7 @@ static void check_documents(struct str text, struct arena *a)
     size_t end = 0;
 
     findings_init(&f, a);
-    if (ini_doc_parse(text, STR("fuzz"), a, &d, &f) != 0)
+    if (ini_doc_parse(text, STR("fuzz"), NULL, a, &d, &f) != 0)
         must(f.errors > 0);
     for (; d; d = d->next) {
         must(d->offset >= end && d->length <= text.n - d->offset && d->number > 0);

@@ -31,7 +31,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         if (message_decode((struct str){(const char *)data, size}, from, &a, &m, &err) == 0) {
             if (m.type != MESSAGE_UNKNOWN && !message_members(m.type, from))
                 abort();
-            (void)message_read_features(m.root);
             read_sketches(m.root);
         }
         arena_done(&a);

@@ -34,7 +34,6 @@ static const struct snapshot *gateway_rules(void)
     if (w.s)
         return w.s;
     world_init(&w);
-    w.c.behaviours = compatibility_behaviours(&(struct compatibility){.level = "0.5"});
     world_local(&w, "default", "edge", 0, "", "gw=edge");
     world_service(&w, "default", "web", "10.1.0.1", "http:HTTP:80");
     for (size_t i = 0; i < COUNT(documents); i++)

@@ -344,7 +344,7 @@ class Clients:
         connection = host.connection(server)
         facts = {"host": host.id, "service": service, "account": account}
         offer = {"namespace": "claims", "name": service, "account": account, "port": 80, "servicePort": 80}
-        hello = json.dumps({"type": "hello", "version": "0", "services": [offer]}).encode()
+        hello = json.dumps({"type": "hello", "version": "1", "services": [offer]}).encode()
         upgrade = {"connection": "upgrade", "upgrade": "weft-sync/1"}
         with self._writing(), self._noted("claim", server, connection, facts) as call:
             self._send(call, connection, "GET", "/v1/agent/stream", headers=upgrade)

@@ -206,7 +206,7 @@ class Machine(Host):
         self.leader = wait_until(f"{self.name} boots", self._leader)
         root = pathlib.Path(f"/proc/{self.leader}/root")
         self.config, self.state = root / "etc/weft", root / "var/lib/weft"
-        self.socket, self.agent_socket = root / "run/weft/api.sock", root / "run/weft/agent.sock"
+        self.socket, self.agent_socket = root / "run/weft-server/api.sock", root / "run/weft/agent.sock"
         wait_until(
             f"{self.name} has booted",
             lambda: self.run("systemctl", "is-system-running").stdout.strip() in ("running", "degraded"),

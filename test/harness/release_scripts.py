@@ -32,14 +32,13 @@ from typing import Any
 from fixtures.guide_reader import REPEATED, Reader, start_outsiders
 from fixtures.guides import steps
 from mesh import PATIENCE, ROOT, Failed, Host, Mesh, binary, wait_until
-from releases import program_of, tree_of
+from releases import RELEASES, program_of, tree_of
 
-RELEASES = {"0.5.0": "ddb3a3a", "0.6.0": "3844de2", "0.7.0": "0313798"}
 STORIES = {
-    "guides": """first-mesh services health drain balancing moving-in canary changes git gateway public-api
+    "guides": """first-mesh services health drain balancing moving-in canary changes git gateway
         external-services egress sites strict-mtls authorization troubleshooting tracing certificates own-ca
         ca-passphrase hosts removing-hosts grants operators teams console backup upgrade lua wasm grpc""",
-    "last-instance": "first-mesh drain",  # which 0.6.0 refuses
+    "last-instance": "first-mesh drain",
 }
 RECORDINGS = ROOT / "test/scripts"
 EXAMPLES = re.compile(r"/usr/share/doc/weft/docs/examples/([\w.-]+)")
@@ -167,11 +166,6 @@ class Script(Reader):
             host.agent.stop()
             host.start_agent()
         self.mesh.wait_synced()
-
-    def matches(self, expected: str, text: str) -> bool:
-        """In the guides of 0.5.0, `…` also stands for line breaks."""
-        pattern = ".*".join(map(re.escape, expected.split("…")))
-        return bool(re.fullmatch(pattern, text, re.S)) or super().matches(expected, text)
 
     def run(self, host: Host, command: str, expected: list[str]) -> None:
         if RUNS_WEFT.search(self.step["command"]):

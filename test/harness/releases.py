@@ -1,13 +1,14 @@
 """Earlier releases, built from this repository's history without optimization, and the files of make dist.
 
-    releases.py COMMIT...    builds these releases ahead of the tests
+    releases.py [COMMIT...]    builds these releases, or the last one, ahead of the tests
 
-$WEFT_329FC86 or $WEFT_8EF624F may name a program of that release, which is then not built.
+A variable such as $WEFT_E71A6972 may name a program of that release, which is then not built.
 """
 
 import fcntl
 import functools
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -15,6 +16,10 @@ import sys
 from mesh import ROOT, Failed, making
 
 DEPS = (ROOT / os.environ.get("DEPS", "build/deps")).resolve()
+# The commit of each version, from the table of the changelog. The newest is the first.
+RELEASES = dict(re.findall(r"(?m)^\| (\d+\.\d+\.\d+)[^|]*\| ([0-9a-f]+) \|", (ROOT / "docs/changelog.md").read_text()))
+LAST_VERSION, LAST = next(iter(RELEASES.items()))
+VERSION = re.findall(r"(?m)^VERSION := (.*)", (ROOT / "Makefile").read_text())[0]  # of this tree
 
 
 def make(tree, *words):
@@ -29,7 +34,7 @@ def make(tree, *words):
 def tree_of(commit):
     """The source of a release, with build/release/weft."""
     tree = ROOT / "build/releases" / commit
-    with making(tree.parent):  # releases share a build of mbedTLS
+    with making(tree):
         if not (tree / "build/release/weft").exists():
             build(commit, tree)
     return tree
@@ -64,7 +69,8 @@ def build(commit, tree):
         shutil.copy(given, tree / "build/release/weft")
     else:
         # With the pinned mbedTLS: the release's own script would look for one in Debian, and replace ours.
-        make(ROOT, "ACCEL=0", f"DEPS={DEPS}", stamp := f"{DEPS}/mbedtls/stamp")
+        with making(tree.parent):
+            make(ROOT, "ACCEL=0", f"DEPS={DEPS}", stamp := f"{DEPS}/mbedtls/stamp")
         make(tree, "ACCEL=0", f"DEPS={DEPS}", "-o", stamp, "B=build/release", "FLAGS_release=-O0 -fPIE -w")
 
 
@@ -95,5 +101,5 @@ def dist_file(pattern, library="mbedtls"):
 
 
 if __name__ == "__main__":
-    for release in sys.argv[1:]:
+    for release in sys.argv[1:] or [LAST]:
         print(program_of(release))

@@ -45,7 +45,7 @@ def find_new(old: list[Line], present: list[Line]) -> list[Line]:
 
 
 def main() -> int:
-    release = re.findall(r"\| ([0-9a-f]{7}) \|", pathlib.Path("docs/changelog.md").read_text())[0]
+    release = re.findall(r"\| ([0-9a-f]{7,}) \|", pathlib.Path("docs/changelog.md").read_text())[0]
     if subprocess.run(["git", "cat-file", "-e", release], capture_output=True).returncode:
         print(f"note: without the commit {release}, new writes to arrays are not checked")
         return 0

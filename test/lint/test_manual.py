@@ -6,13 +6,7 @@ import runpy
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
 INDEX, CHANGELOG = DOCS / "README.md", DOCS / "changelog.md"
-# Released programs and files name these pages. Each has one line, which leads to the page of today.
-FORMER_NAMES = """api capture fleet istio outcomes problems providers releasing guides/public-api
-    explanations/containers explanations/reported-problems explanations/without-a-server istio/virtualservice
-    istio/authorizationpolicy istio/gateway istio/ratelimit istio/requestauthentication istio/sidecar
-    istio/telemetry"""
-MOVED = [DOCS / f"{page}.md" for page in FORMER_NAMES.split()]
-PAGES = sorted(set(DOCS.rglob("*.md")) - set(MOVED))
+PAGES = sorted(DOCS.rglob("*.md"))
 INDEX_LINES = 50
 READING = runpy.run_path(str(ROOT / "test/harness/fixtures/guides.py"))
 
@@ -50,16 +44,6 @@ def test_only_the_changelog_names_the_commit_of_a_release():
     assert commits
     others = [ROOT / "README.md", *(page for page in PAGES if page != CHANGELOG)]
     assert [(name(page), commit) for page in others for commit in commits if commit in page.read_text()] == []
-
-
-def test_addresses_that_releases_print_lead_to_a_page():
-    assert [name(page) for page in MOVED if len(linked_pages(page)) != 1] == []
-
-
-def test_no_page_links_to_one_that_has_moved():
-    """The site leaves those out."""
-    links = [(page, target) for page in PAGES for target in re.findall(r"\]\(([^)#:\s]+)", page.read_text())]
-    assert [(name(page), target) for page, target in links if (page.parent / target).resolve() in MOVED] == []
 
 
 def test_every_other_page_is_in_a_folder():

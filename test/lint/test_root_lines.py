@@ -47,10 +47,7 @@ REASONS = {
     "weft-server.service": {
         "ExecStartPre=+-@BIN@/weft server chown --user ${USER}": (
             "It changes owners. It follows no link in the state folder, and elsewhere takes only files of weft."
-        ),
-        "ExecStartPost=+-/bin/ln -fPT /run/weft-server/api.sock /run/weft/api.sock": (
-            "It writes in the agent's folder, and follows a link at neither path."
-        ),
+        )
     },
 }
 

@@ -1,15 +1,16 @@
-"""No code compares a text with words of a message. It uses a code, or mesh/base/old_messages.h."""
+"""No code compares a text with words of a message. It uses a code."""
 import pathlib
 import re
 
 import pytest
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-# These files read the output or the language of other programs.
+# These files read the output or the language of other programs, or what a release has stored.
 READERS = {
     "cmd/agent/capture/nft.c",
     "cmd/server/envoy/envoy_status.c",
     "cmd/server/storage/member_output.c",
+    "cmd/server/traffic/history/history.c",
     "mesh/format/yaml.c",
     "store/etcd/client.c",
 }

@@ -12,16 +12,13 @@ WEIGHTS = {
     "ACTION": "**Before or during the upgrade.** ",
     "AFTER": "**After the upgrade.** ",
     "CHANGE": "",
-    "LEVEL": "**With the level.** ",
 }
 STRING = r'"(?:\\.|[^"\\])*"'
 HEAD = """\
 # Steps of upgrades
 
-These are the changes of each release that can concern an existing mesh. `weft upgrade check` of the
-new program prints those that apply to yours. A step that is marked "With the level" applies only when
-you raise the [compatibility level](settings-files.md#compatibility-level). The
-[changelog](../changelog.md) has the releases, and the ways back.
+These are the changes that can concern a mesh of the previous release. `weft upgrade check` of the new
+program prints those that apply to yours. The manual of each earlier release has the steps to that release.
 """
 FOOT = "\nWritten by `make reference` from the table of steps.\n"
 

@@ -177,6 +177,7 @@ STORY(a_filter_asks_somebody_else_first, EVERYWHERE)
 {
     struct end *caller, *judge, *app;
 
+    use_up_renewals(w);
     apply_filter(w, &asking, NULL);
     caller = call(w);
     ask_with(caller, "POST", "/", "body", 4);

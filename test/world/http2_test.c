@@ -9,6 +9,7 @@ static void requests_follow_each_other(struct world *w, bool caller2, bool app2)
     size_t n = strlen(big);
     struct party *caller, *app;
 
+    use_up_renewals(w);
     app_speaks(w, app2);
     caller = party_call(w, caller2);
     party_ask(caller, "GET", "/one", "", 0);

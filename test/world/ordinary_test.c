@@ -61,6 +61,7 @@ static void calls_share_a_connection(struct world *w, bool caller2, bool app2)
     struct party *caller, *app = NULL;
 
     app_speaks(w, app2);
+    use_up_renewals(w);
     caller = party_call(w, caller2);
     for (unsigned i = 0; i < 96; i++) {
         const char *method = i % 4 == 1 ? "POST" : "GET";

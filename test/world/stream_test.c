@@ -9,6 +9,7 @@ STORY(a_connection_carries_one_request_after_the_other, EVERYWHERE)
 {
     struct end *caller = call(w), *app = reach(caller, "/one");
 
+    use_up_renewals(w);
     answer_text(app, 200, "first");
     hear_answer(caller, 200, "first");
     ask_with(caller, "POST", "/two", "body", 4);
@@ -57,6 +58,7 @@ STORY(pipelined_requests_are_answered_in_their_order, EVERYWHERE)
 {
     struct end *caller = call(w), *app;
 
+    use_up_renewals(w);
     say(caller, "GET /1 HTTP/1.1\r\nHost: svc.test\r\n\r\n"
                 "POST /2 HTTP/1.1\r\nHost: svc.test\r\nTransfer-Encoding: chunked\r\n\r\n3\r\ntwo\r\n0\r\n\r\n"
                 "GET /3 HTTP/1.1\r\nHost: svc.test\r\n\r\n");
@@ -580,6 +582,7 @@ STORY(a_drain_answers_what_is_under_way_and_then_closes, EVERYWHERE)
 {
     struct end *caller = call(w), *idle = call(w), *app;
 
+    use_up_renewals(w);
     ask(idle, "GET", "/");
     app = meet(w);
     hear_request(app, "GET / ", "", 0);

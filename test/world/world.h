@@ -155,6 +155,14 @@ static void print_state(struct world *w)
                     (unsigned long long)(w->has_host ? proxy_live(w->host.proxy, live_names[i]) : 0));
 }
 
+/* As on a busy host, requests that write get no new connection to the application. */
+UNUSED static void use_up_renewals(struct world *w)
+{
+    atomic_store(&w->caller.worker->proxy->renewals_due_us, INT64_MAX);
+    if (w->has_host)
+        atomic_store(&w->host.worker->proxy->renewals_due_us, INT64_MAX);
+}
+
 /* A broken expectation. In a torn story the connection it was about may be gone. */
 __attribute__((noreturn)) static void broken(struct world *w, const char *what)
 {

@@ -12,10 +12,8 @@
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
-#include <time.h>
 #include <unistd.h>
 
-#include "cmd/agent/capture/keeper.h"
 #include "cmd/agent/capture/nft.h"
 #include "cmd/agent/capture/nft_change.h"
 #include "cmd/agent/capture/nft_message.h"
@@ -28,7 +26,6 @@
 #include "mesh/os/spawn.h"
 
 #define FOLDER_MS     5000 /* between two looks of the holder at the state folder */
-#define ABANDONED_S   4
 #define RELEASE_TRIES 100
 #define RELEASE_MS    50 /* for each */
 #define NO_TABLE      NFT_BACKSTOPS
@@ -113,40 +110,13 @@ static void read_rules(int fd, struct buf *out)
         buf_add(out, (struct str){room, (size_t)n});
 }
 
-/* In doubt it counts as locked. */
-static bool is_locked(const char *state_dir)
+static bool is_deleted(const char *state_dir)
 {
-    struct flock probe = {.l_type = F_WRLCK};
-    int fd = open(state_dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    bool is = fd < 0 || fcntl(fd, F_OFD_GETLK, &probe) < 0 || probe.l_type != F_UNLCK;
-
-    if (fd >= 0)
-        (void)close(fd);
-    return is;
-}
-
-/* Has an agent without the lock been redirecting for a while? *since_s is 0 until one is seen. */
-static bool is_abandoned(const char *state_dir, time_t *since_s)
-{
-    struct timespec now = {0};
-
-    (void)clock_gettime(CLOCK_MONOTONIC, &now); /* it cannot fail for this clock */
-    if (is_locked(state_dir) ||
-        !(nft_has_table(NFT_CAPTURE_NAME) || keeper_is_of_earlier_release()))
-        *since_s = 0;
-    else if (*since_s == 0)
-        *since_s = now.tv_sec;
-    return *since_s && now.tv_sec - *since_s >= ABANDONED_S;
-}
-
-static bool is_unwanted(const char *state_dir, time_t *since_s)
-{
-    return (access(state_dir, F_OK) < 0 && errno == ENOENT) || is_abandoned(state_dir, since_s);
+    return access(state_dir, F_OK) < 0 && errno == ENOENT;
 }
 
 int backstop_hold(int argc, char **argv)
 {
-    time_t since_s = 0;
     struct err ignored; /* the next event, or the agent, tries again */
     struct buf rules;
     bool has_folder;
@@ -166,7 +136,7 @@ int backstop_hold(int argc, char **argv)
     do {
         if (rules.n > 0 && !nft_has_table(argv[2]))
             (void)!nft_run(fd, buf_str(&rules), NFT_COMMIT, &ignored);
-    } while (!is_dismissed(index) && !(has_folder && is_unwanted(argv[1], &since_s)) &&
+    } while (!is_dismissed(index) && !(has_folder && is_deleted(argv[1])) &&
              !await_dismissal(STDIN_FILENO, index, FOLDER_MS));
     (void)remove_table(fd, OWN_DISMISSAL + index);
     (void)remove_table(fd, OWN_BACKSTOP + index); /* its agent may still have the socket */
@@ -269,7 +239,7 @@ struct backstop *backstop_new(const char *state_dir)
     b->fd = -1;
     b->index = NO_TABLE;
     b->lock = open(state_dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (b->lock >= 0) /* where this fails, so does the holder's probe */
+    if (b->lock >= 0) /* without it, a holder of release 0.8.0 takes this agent for an old one */
         (void)fcntl(b->lock, F_OFD_SETLK, &(struct flock){.l_type = F_RDLCK});
     return b;
 }

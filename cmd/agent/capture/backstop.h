@@ -8,9 +8,7 @@
  *            one and outlives the agent. The next agent makes a table of its own, and then
  *            dismisses the former holder by creating an empty table with an agreed name. That takes
  *            CAP_NET_ADMIN, so no local user can do it. The holder also ends when the state folder
- *            is deleted, as when weft is purged, and when an agent of 0.3.0 or earlier redirects.
- *            It knows such an agent by the missing lock on the state folder, and its keeper by the
- *            missing sign (keeper.h).
+ *            is deleted, as when weft is purged.
  * Old kernels: before 5.12 a table has no owner, so `nft flush ruleset` removes it. There the
  *            holder has its rules, and restores it as soon as the kernel reports that.
  * Errors:    struct err.

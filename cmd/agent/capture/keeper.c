@@ -140,18 +140,6 @@ bool keeper_is_held(void)
     return wait_for_holder(&pid);
 }
 
-/* Any local user can take the sign's name, which only keeps a backstop for longer. */
-bool keeper_is_of_earlier_release(void)
-{
-    struct err err;
-    int sign = unix_connect(STR("@" SIGN_NAME), SOCK_SEQPACKET | SOCK_NONBLOCK, &err);
-    pid_t pid;
-
-    if (sign >= 0)
-        (void)close(sign); /* nothing was sent */
-    return sign < 0 && err.code == ERR_MISSING && meet_holder(&pid);
-}
-
 /* The sign goes first, so that the next holder of the lock finds its name free. */
 static void drop_lock(const struct keeper *k)
 {

@@ -14,8 +14,8 @@
  *            apply until the clean-up is done: two agents never mix, and a new one waits for the
  *            clean-up of the dead. Any local user can take the name; a holder that has not got
  *            CAP_NET_ADMIN is no keeper, and is passed over.
- * Sign:      a second abstract socket, which goes with the lock since 0.4.0. A keeper can outlive
- *            its agent for long, and the backstop must not take it for one of an earlier release.
+ * Sign:      a second abstract socket, which goes with the lock. Without it, the backstop of
+ *            release 0.8.0 ends.
  */
 #pragma once
 
@@ -48,8 +48,6 @@ int capture_keeper_run(void);
 
 /* Does a keeper hold the lock? Waits for one whose agent is dead, KEEPER_LOCK_MS at most. */
 bool keeper_is_held(void);
-/* Is the lock held without the sign? It does not wait. */
-bool keeper_is_of_earlier_release(void);
 
 /* Remove what is left of a dead agent whose keeper is dead too; *removed as in backend.h.
  * Holds the lock meanwhile: an agent that starts at this moment puts its rules in afterwards. */

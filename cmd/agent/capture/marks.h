@@ -18,12 +18,6 @@
 /* The default of 0.3.0. Hosts that have used it keep it, because their firewall may name it. */
 #define CAPTURE_MARK_MASK_OLD 0x3000u
 
-/* Releases up to 0.2.0 wrote whole marks. After an upgrade, the sockets and the open connections
- * of the predecessor still have them. */
-#define CAPTURE_FORMER_OWN    0x77656674u
-#define CAPTURE_FORMER_CALLER 0x77656675u
-#define CAPTURE_FORMER_HERE   0x77656676u
-
 struct capture_marks {
     uint32_t mask;
     uint32_t here;   /* the lower bit: deliver to this host, whatever the destination */

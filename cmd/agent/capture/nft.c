@@ -370,8 +370,8 @@ static void nft_free(struct nft *n)
     mem_free(n);
 }
 
-/* A successor may send by this socket without a deputy, as releases up to 0.7.0 do. The kernel then
- * requires that its creator had CAP_NET_ADMIN too. */
+/* A successor may send by this socket without a deputy. The kernel then requires that its
+ * creator had CAP_NET_ADMIN too. */
 static int open_owner(struct err *err)
 {
     const int fd = deputy_pid() ? deputy_open_socket() : nft_socket_open(err);

@@ -11,7 +11,7 @@ static void add_tproxy(struct script *s, const char *chain, const char *match)
 
 /* Reverse path filters, such as that of firewalld, let packets on lo pass. Recent kernels do so
  * only while a packet has no socket, so it gets one after the filters. Port 53 is left out of that
- * chain, which would otherwise depend on the nameservers and do harm beside an earlier release. */
+ * chain, which would otherwise depend on the nameservers. */
 static void add_outbound_tproxy(struct script *s, const char *match)
 {
     add_tproxy(s, DELIVER, match);

@@ -5,11 +5,9 @@
 #include "cmd/agent/capture/nft_script.h"
 #include "mesh/base/arena.h"
 
-#define NAMES           NFT_CAPTURE_TABLE " names" /* of releases up to 0.4.0 */
 #define TRACKING        NFT_CAPTURE_TABLE " tracking"
 #define SAVE            NFT_CAPTURE_TABLE " save"
 #define RESTORE_OUT     NFT_CAPTURE_TABLE " restore-out"
-#define RESTORE_IN      NFT_CAPTURE_TABLE " restore-in" /* likewise */
 #define OUTPUT          NFT_CAPTURE_TABLE " output"
 #define BALANCED        NFT_CAPTURE_TABLE " balanced"
 #define CALLERS         NFT_CAPTURE_TABLE " callers"

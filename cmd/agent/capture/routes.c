@@ -473,7 +473,7 @@ static uint32_t wanted_order(const struct rule_list *list)
     return MAIN_ORDER - 1;
 }
 
-/* Is it ours, but for the marks of an earlier release or of another mask? */
+/* Is it ours, but for the marks of another mask? */
 static bool is_former(const struct routes *r, const struct listed_rule *rule)
 {
     return rule->table == ROUTE_MARKED_TABLE && rule->mask != 0 &&
@@ -573,7 +573,6 @@ uint32_t routes_find_other_mask(uint32_t own)
     for (size_t i = 0; i < list.count; i++) {
         const struct listed_rule *rule = &list.rules[i];
 
-        /* Releases up to 0.2.0 compared whole marks, which the present rules keep working. */
         if (rule->table == ROUTE_MARKED_TABLE && rule->mask != own && __builtin_popcount(rule->mask) == 2)
             mask = rule->mask;
     }

@@ -46,7 +46,6 @@ void xtables_format(const struct capture_plan *p, uint8_t family, struct buf *ou
     buf_init(&rules, out->max);
     begin_table(out, XTABLES_RAW, raw);
     skip_raw_rules(out, p, family);
-    xt_add_former_sockets(out, p);
     if (!p->only_guard) {
         xt_add_heartbeat(out, p, family);
         xt_add_zone(out, p, family);

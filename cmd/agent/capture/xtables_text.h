@@ -19,10 +19,9 @@
                               */
 #define XTABLES_PREFIX "WEFT_" /* of our chains */
 #define XTABLES_JUMPS 11u
-/* Releases up to 0.3.0 do not know the jump to this chain, and would fail to delete a chain with
- * the prefix. */
+/* These lack the prefix, and keep their names because releases hand the rules to each other. */
 #define XTABLES_FORWARDED "WEFT-FORWARDED"
-#define XTABLES_CAPTURED  "WEFT-CAPTURED" /* likewise, up to 0.4.0 */
+#define XTABLES_CAPTURED  "WEFT-CAPTURED"
 
 enum xtables_table { XTABLES_RAW, XTABLES_MANGLE, XTABLES_NAT, XTABLES_FILTER, XTABLES_OTHER };
 

@@ -77,7 +77,6 @@ void xt_add_tproxy(struct buf *b, const struct capture_plan *p, uint8_t family)
 {
     const char *loopback = family == 4 ? "127.0.0.1" : "::1";
 
-    xt_add_former_connections(b, p, "TPROXY");
     xt_add_answers(b, p, "TPROXY");
     buf_printf(b,
                "-A " XTABLES_PREFIX "TPROXY -i lo -m mark --mark %#x/%#x -j ACCEPT\n"

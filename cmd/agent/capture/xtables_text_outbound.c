@@ -202,30 +202,6 @@ void xt_add_tracking(struct buf *b, const struct capture_plan *p, uint8_t family
     }
 }
 
-void xt_add_former_sockets(struct buf *b, const struct capture_plan *p)
-{
-    buf_printf(b,
-               "-A " XTABLES_PREFIX "NAMES -m mark --mark %#x -j MARK --set-mark %#x\n"
-               "-A " XTABLES_PREFIX "NAMES -m mark --mark %#x -j MARK --set-mark %#x\n",
-               CAPTURE_FORMER_OWN, p->marks.own, CAPTURE_FORMER_CALLER, p->marks.caller);
-}
-
-/* See add_former_connections of nft_script.c. */
-void xt_add_former_connections(struct buf *b, const struct capture_plan *p, const char *chain)
-{
-    static const struct {
-        uint32_t mark;
-        const char *direction;
-    } rows[] = {{CAPTURE_FORMER_CALLER, "REPLY"}, {CAPTURE_FORMER_HERE, "ORIGINAL"}};
-
-    for (size_t i = 0; i < COUNT(rows); i++)
-        buf_printf(b,
-                   "-A " XTABLES_PREFIX "%s -m connmark --mark %#x -m conntrack --ctdir %s -j MARK "
-                   "--set-mark %#x\n"
-                   "-A " XTABLES_PREFIX "%s -m connmark --mark %#x -j RETURN\n",
-                   chain, rows[i].mark, rows[i].direction, p->marks.here, chain, rows[i].mark);
-}
-
 /* See nft_add_answers of nft_script_parts.c. */
 void xt_add_answers(struct buf *b, const struct capture_plan *p, const char *chain)
 {
@@ -410,7 +386,6 @@ void xt_add_all(struct buf *b, const struct capture_plan *p, uint8_t family, con
  * so ACCEPT keeps these from the marks of packets that stay on this host. */
 void xt_add_mark(struct buf *b, const struct capture_plan *p)
 {
-    xt_add_former_connections(b, p, "MARK");
     buf_printf(b,
                "-A " XTABLES_PREFIX
                "MARK -m mark --mark %s -m conntrack --ctdir ORIGINAL -j CONNMARK "

@@ -29,8 +29,6 @@ void xt_add_heartbeat(struct buf *b, const struct capture_plan *p, uint8_t famil
 void xt_add_zone(struct buf *b, const struct capture_plan *p, uint8_t family);
 void xt_add_untracked(struct buf *b, const struct capture_plan *p);
 void xt_add_tracking(struct buf *b, const struct capture_plan *p, uint8_t family);
-void xt_add_former_sockets(struct buf *b, const struct capture_plan *p);
-void xt_add_former_connections(struct buf *b, const struct capture_plan *p, const char *chain);
 void xt_add_answers(struct buf *b, const struct capture_plan *p, const char *chain);
 void xt_add_names(struct buf *b, const struct capture_plan *p, uint8_t family);
 void xt_add_queries(struct buf *b, const struct capture_plan *p, uint8_t family, const char *chain,

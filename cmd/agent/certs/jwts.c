@@ -396,10 +396,6 @@ static void take_answer(struct jwts *j, const struct fetch_answer *answer, struc
         take_items(j, list);
     if (answer->status == 401 || answer->status == 403)
         fail_all(j, DISCARD, why);
-    else if (answer->status == 404)
-        fail_all(j, KEEP_WHILE_VALID,
-                 STR("the server's release signs no JWTs: upgrade it, and set service_jwt_issuer "
-                     "in its server.ini"));
     else
         fail_all(j, answer->status == 409 ? KEEP_WHILE_VALID : KEEP, why);
 }

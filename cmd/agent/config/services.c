@@ -196,8 +196,7 @@ static const struct field gateway_rows[] = {
                 "connections are refused, so that clients cannot forge their address."},
     {"underscores_in_headers", FIELD_BOOL, SCHEMA_AT(service_settings, underscores_in_headers),
      .meaning = "Forwards headers with '_' in their names, which many applications confuse with "
-                "'-'. If it is not set, they are dropped at compatibility levels 0.2 to 0.4, and "
-                "from 0.5 only by a gateway with extensions."},
+                "'-'. If it is not set, they are dropped only by a gateway with extensions."},
 };
 
 static const struct field group_rows[] = {

@@ -140,15 +140,6 @@ static const struct field rows[] = {
                 "half of the agent's capacity."},
     {"shed_load", FIELD_SWITCH, SCHEMA_AT(agent_settings, shed_load), .def = 1,
      .meaning = "Refuse requests before memory or CPU runs out."},
-    {"compatibility_level", FIELD_TEXT, SCHEMA_AT(agent_settings, compatibility.level), .flags = FIELD_NOT_EMPTY, .check = compatibility_check_level,
-     .meaning = "With --standalone: the release whose defaults for traffic apply, such as 0.4. If it is not set, those of 0.1 apply. "
-                "A mesh has this setting in server.ini."},
-    {"harden_gateways", FIELD_SWITCH, COMPATIBILITY_KEY_AT(agent_settings, HARDEN_GATEWAYS),
-     .meaning = "With --standalone: overrides the level, like the key of server.ini."},
-    {"resilient_defaults", FIELD_SWITCH, COMPATIBILITY_KEY_AT(agent_settings, RESILIENT_DEFAULTS),
-     .meaning = "With --standalone: overrides the level, like the key of server.ini."},
-    {"separate_cluster_local", FIELD_SWITCH, COMPATIBILITY_KEY_AT(agent_settings, SEPARATE_CLUSTER_LOCAL),
-     .meaning = "With --standalone: overrides the level, like the key of server.ini."},
     {"exec_checks", FIELD_SWITCH, SCHEMA_AT(agent_settings, exec_checks),
      .meaning = "Health checks may run programs on this host, as the agent's user."},
     {"confine", FIELD_SWITCH, SCHEMA_AT(agent_settings, confine), .def = 1,
@@ -158,16 +149,16 @@ static const struct field rows[] = {
      .meaning = "How connections are redirected. auto is nftables if the kernel supports it, else iptables."},
     {"mark_mask", FIELD_TEXT, SCHEMA_AT(agent_settings, mark_mask), SCHEMA_DEFAULT("auto"),
      .meaning = "The two bits of packet and connection marks that capture uses. auto is "
-                "0x30000000, or 0x3000 for a standalone agent and on a host that has run 0.3.0."},
+                "0x30000000, or 0x3000 on a host that has run 0.3.0."},
     {"conntrack_max", FIELD_STRING, SCHEMA_AT(agent_settings, conntrack_max), SCHEMA_DEFAULT("auto"), .check = check_conntrack_max,
      .meaning = "The number of entries to which the agent raises the kernel's limit for connection tracking. It never lowers "
                 "the limit. auto is one entry for every 8 KiB of memory, and at most 262144. off leaves the limit alone."},
     {"drain_at_shutdown", FIELD_SWITCH, SCHEMA_AT(agent_settings, drain_at_shutdown), .def = 1,
      .meaning = "At a shutdown, services stop only after their callers have left. For this, a host with services gets a "
                 "drop-in for all systemd services."},
-    {"firewall_checks", FIELD_SWITCH, SCHEMA_HAS(agent_settings, firewall_checks), .def = 1,
+    {"firewall_checks", FIELD_SWITCH, SCHEMA_AT(agent_settings, firewall_checks), .def = 1,
      .meaning = "Apply the host's firewall to the real addresses of calls by name and of calls to "
-                "containers. Where mark_mask = auto means 0x3000, it is off by default below compatibility level 0.4."},
+                "containers."},
     {"dns", FIELD_SWITCH, SCHEMA_HAS(agent_settings, dns), .def = 1,
      .meaning = "Answer queries for names of the mesh."},
     {"containers", FIELD_SWITCH, SCHEMA_AT(agent_settings, containers), .def = 1,
@@ -297,8 +288,10 @@ static int read_ini(const char *path, bool prints, struct arena *a, struct agent
         if (f.first && prints) /* warnings too */
             (void)command_findings(&f, rc ? err : &(struct err){0});
     }
-    if (rc == 0 && sections)
+    if (rc == 0 && sections) {
         *out = *(const struct agent_settings *)sections->values;
+        out->ignored = sections->ignored;
+    }
     out->locality = arena_str(a, out->locality);
     out->network = arena_str(a, out->network);
     buf_done(&text);
@@ -372,44 +365,6 @@ static int settle_consul(struct agent_settings *s, bool is_standalone, const cha
     return 0;
 }
 
-/* Refuse the level and the keys that a member takes from its server. Release 0.4.0 accepted
- * resilient_defaults = off, so that line is still allowed. */
-static int check_member_compatibility(const struct compatibility *c, const char *path,
-                                      struct err *err)
-{
-    const char *name = c->level ? "compatibility_level" : NULL;
-
-    for (enum compatibility_key k = 0; !name && k < COMPATIBILITY_KEYS; k++) {
-        if (c->keys[k].is_set && (c->keys[k].is_on || k != COMPATIBILITY_RESILIENT_DEFAULTS))
-            name = compatibility_key_name(k);
-    }
-    if (!name)
-        return 0;
-    return err_set(err, ERR_INVALID,
-                   "%s: %s is only for standalone agents: a mesh has this setting in server.ini",
-                   path, name);
-}
-
-/* Set firewall_checks where agent.ini does not. They are on for a host that joined with 0.4.0 or
- * later, and the compatibility level decides for all others. */
-static void choose_firewall_checks(struct agent_settings *s, const char *state_dir,
-                                   bool is_standalone)
-{
-    struct agent_member member;
-    struct err ignored; /* the start reports a damaged file */
-
-    if (is_standalone) {
-        s->firewall_checks = compatibility_behaviours(&s->compatibility).firewall_checks;
-        return;
-    }
-    s->takes_firewall_checks = guard_default_mask(state_dir) == CAPTURE_MARK_MASK_OLD;
-    s->firewall_checks = !s->takes_firewall_checks;
-    if (s->takes_firewall_checks && agent_member_read(state_dir, &member, &ignored) == 0) {
-        s->firewall_checks = member.firewall_checks;
-        agent_member_done(&member);
-    }
-}
-
 int agent_settings_parse(const char *config_dir, const char *state_dir, const char *socket,
                          const char *standalone_dir, struct agent_settings *out, struct err *err)
 {
@@ -427,8 +382,6 @@ int agent_settings_parse(const char *config_dir, const char *state_dir, const ch
         rc = err_set(err, ERR_INVALID, "%s: xds: programs of this host alone may use it, so it is a loopback address, such as 127.0.0.1:15010", path);
     if (rc == 0)
         rc = settle_consul(&s, standalone_dir != NULL, path, err);
-    if (rc == 0 && !standalone_dir)
-        rc = check_member_compatibility(&s.compatibility, path, err);
     if (rc == 0 && strcmp(s.mark_mask, "auto") != 0 && capture_marks_parse(str_from(s.mark_mask), &s.marks, err))
         rc = err_wrap(err, "%s: mark_mask", path);
     s.node = NULL;
@@ -441,7 +394,6 @@ int agent_settings_parse(const char *config_dir, const char *state_dir, const ch
         s.standalone_dir = arena_str(&a, str_from(standalone_dir)).p;
         s.capture = s.has_capture ? s.capture : CAPTURE_OFF;
         s.dns = s.has_dns && s.dns;
-        compatibility_force_key(&s.compatibility, COMPATIBILITY_DIRECT_GRPC, false); /* needs a server */
     }
     s.config_dir = arena_str(&a, str_from(config_dir)).p;
     s.state_dir = arena_str(&a, str_from(state_dir)).p;
@@ -462,9 +414,7 @@ int agent_settings_complete(struct agent_settings *s, struct err *err)
     if (s->capture == CAPTURE_OFF)
         s->marks = (struct capture_marks){0};
     else if (strcmp(s->mark_mask, "auto") == 0)
-        s->marks = capture_marks(s->standalone_dir ? CAPTURE_MARK_MASK_OLD : guard_default_mask(s->state_dir));
-    if (!s->has_firewall_checks)
-        choose_firewall_checks(s, s->state_dir, s->standalone_dir != NULL);
+        s->marks = capture_marks(guard_default_mask(s->state_dir));
     return 0;
 }
 
@@ -559,8 +509,6 @@ int agent_member_read(const char *state_dir, struct agent_member *out, struct er
     out->domain = str_dup(node_text(root, "domain"));
     out->root_namespace = str_dup(node_text(root, "rootNamespace"));
     out->common_services = str_dup(node_text(root, "commonServices"));
-    out->firewall_checks = node_is_true(root, "firewallChecks");
-    out->openssl_policy = node_is_true(root, "opensslPolicy");
     servers = node_get(root, STR("servers"));
     for (const struct node *n = servers ? servers->first : NULL;
          n && out->server_count < AGENT_SERVERS_MAX; n = n->next)
@@ -602,9 +550,6 @@ int agent_member_write(const char *state_dir, const struct agent_member *m, stru
     for (size_t i = 0; i < COUNT(members); i++)
         json_str(&w, members[i].name, str_from(members[i].value));
     json_str_if(&w, "commonServices", str_from(m->common_services));
-    if (m->firewall_checks)
-        json_bool(&w, "firewallChecks", true);
-    json_flag(&w, "opensslPolicy", m->openssl_policy);
     json_array(&w, "servers");
     for (size_t i = 0; i < m->server_count; i++)
         json_cstr(&w, NULL, m->servers[i]);

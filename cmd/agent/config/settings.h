@@ -6,7 +6,6 @@
 #include "mesh/base/addr.h"
 #include "mesh/base/err.h"
 #include "mesh/document/settings.h"
-#include "mesh/schema/compatibility.h"
 
 #define CONFIG_DIR  "/etc/weft"
 #define STATE_DIR   "/var/lib/weft"
@@ -23,8 +22,6 @@ struct agent_member {
     char *host_id, *name, *address, *trust_domain, *domain, *root_namespace;
     char *ns;                         /* of callers that belong to no service */
     char *common_services;            /* the server's setting, as it last said */
-    bool firewall_checks;             /* by the level of the mesh: start_behaviours.h */
-    bool openssl_policy;              /* likewise */
     char *servers[AGENT_SERVERS_MAX]; /* HOST:PORT */
     size_t server_count;
 };
@@ -48,8 +45,8 @@ struct agent_settings {
     bool has_workers;  /* else a ProxyConfig may set them */
     bool is_for_envoy; /* services.d is read for an Envoy, so keys that need an agent are errors */
     bool shed_load;
-    struct compatibility compatibility; /* of a standalone agent; a member has that of server.ini */
-    bool exec_checks;                   /* health checks may run programs */
+    const struct node *ignored; /* keys of mesh/schema/level.h; NULL: none */
+    bool exec_checks;           /* health checks may run programs */
     bool confine;
     enum capture_mode capture;
     const char *mark_mask;
@@ -61,8 +58,7 @@ struct agent_settings {
     struct capture_exclude exclude; /* parsed from exclude_texts */
     int64_t confirm_within_ns;
     bool dns, has_capture, has_dns, containers;
-    bool firewall_checks, has_firewall_checks;
-    bool takes_firewall_checks;    /* from the level of the mesh: start_behaviours.h */
+    bool firewall_checks;
     struct str container_services; /* the names that labels may claim; empty: none */
     int mesh_tls;                  /* enum mesh_tls_choice */
     bool multiplex;
@@ -87,8 +83,8 @@ extern const struct settings_file agent_ini;
 int agent_settings_read(const char *config_dir, const char *state_dir, const char *socket,
                         const char *standalone_dir, struct agent_settings *out, struct err *err);
 /* The two steps of agent_settings_read(). The first reads only agent.ini, and starts no thread.
- * The second looks up accounts and reads the state folder: it sets `exclude`, the default of
- * `firewall_checks`, and `marks` for mark_mask = auto, which are 0 until then. */
+ * The second looks up accounts and reads the state folder: it sets `exclude`, and `marks` for
+ * mark_mask = auto, which are 0 until then. */
 int agent_settings_parse(const char *config_dir, const char *state_dir, const char *socket,
                          const char *standalone_dir, struct agent_settings *out, struct err *err);
 int agent_settings_complete(struct agent_settings *s, struct err *err);

@@ -689,7 +689,7 @@ void consul_offer_note_accepted(const struct consul_offer *o, struct consul_regi
     const struct agent_state *a = o->agent;
     struct consul_instance *x;
 
-    if (!a->uplink || !a->uplink->keeps_consul)
+    if (!a->uplink)
         return;
     EACH_INSTANCE (x, r) {
         const struct row *row = x->is_accepted || !x->awaited_offer ? NULL : find_row(o, x);

@@ -41,13 +41,12 @@ static void fail(struct deploy *d, struct str why)
     finish(d, 0);
 }
 
-/* A server of release 0.6.0 does not count the 4xx of the others, so they may have any share. */
 static void read_answer(struct deploy *d, const struct node *root)
 {
     static const char *const turns[] = {"granted", "blocked", "stopped"}; /* as enum deploy_fact */
     const struct node *next = node_get(root, STR("next"));
     const uint64_t calls = node_uint(root, "calls"), failed = node_uint(root, "failed");
-    const uint64_t rejected = node_get(root, STR("rejected")) ? node_uint(root, "rejected") : calls;
+    const uint64_t rejected = node_uint(root, "rejected");
     struct deploy_report *r = &d->report;
     unsigned turn = 0;
 
@@ -79,8 +78,6 @@ static void on_answer(void *arg, const struct fetch_answer *answer, const struct
     arena_init(&a);
     if (err)
         fail(d, str_from(err->text));
-    else if (answer->status == 404)
-        fail(d, STR("the server is older than release 0.6.0"));
     else if (json_read(arena_str(&a, answer->body), &a, &root, &unreadable))
         fail(d, str_from(unreadable.text));
     else if (answer->status != 200)

@@ -43,7 +43,7 @@
 
 static const char *const state_names[] = {"starting", "healthy", "unhealthy"};
 
-enum { NOTE_DUE = 1, NOTE_CLOSE = 2, NOTE_OFFER = 4 };
+enum { NOTE_DUE = 1, NOTE_CLOSE = 2 };
 
 struct verdict {
     enum health_state state;
@@ -77,17 +77,16 @@ struct watched {
     struct reap reap;
     int64_t since_ms, failed_ms; /* wall clock: of the state, and of the last failure */
     uint64_t good, bad;
-    char reason[REASON_MAX];    /* why it became unhealthy */
-    char failure[REASON_MAX];   /* the last one */
-    char output[REASON_MAX];    /* of the last probe that failed; it stays on the host */
-    struct verdict of_runtime;  /* of its container; the reason is empty if there is none */
-    enum selection selection;   /* of its check */
-    enum probe_reply reply;     /* to the last probe */
-    bool was_holder;            /* of the role, before a drain or a deploy that is under way */
-    bool has_timed_out;         /* the last probe */
-    bool hides_restart;         /* its listeners may stay the same when it restarts */
-    bool is_offered_as_standby; /* in the last registration */
-    bool is_wanted;             /* only within health_follow() */
+    char reason[REASON_MAX];   /* why it became unhealthy */
+    char failure[REASON_MAX];  /* the last one */
+    char output[REASON_MAX];   /* of the last probe that failed; it stays on the host */
+    struct verdict of_runtime; /* of its container; the reason is empty if there is none */
+    enum selection selection;  /* of its check */
+    enum probe_reply reply;    /* to the last probe */
+    bool was_holder;           /* of the role, before a drain or a deploy that is under way */
+    bool has_timed_out;        /* the last probe */
+    bool hides_restart;        /* its listeners may stay the same when it restarts */
+    bool is_wanted;            /* only within health_follow() */
     bool is_container;
 };
 
@@ -255,7 +254,6 @@ static void restore(const struct health *h, struct watched *w)
             w->since_ms = loop_wall_ms(h->agent->loop);
         str_fit(w->reason, sizeof(w->reason), node_text(was, "reason"));
         str_fit(w->site.passed, sizeof(w->site.passed), node_text(was, "site"));
-        w->is_offered_as_standby |= was_standby;
         if (str_int(node_text(was, "promotedAt"), 0, INT64_MAX, &w->role.promoted_ms)) {
             w->role.listeners = node_uint(was, "listeners");
             w->role.seen = ROLE_SEEN_HOLDER;
@@ -322,7 +320,7 @@ static void schedule_closing(struct watched *w)
         timer_in(&w->close_timer, CLOSE_GAP_MS);
 }
 
-/* Callers close their own connections, but not if they lack a server or are of an earlier release.
+/* Callers close their own connections, but not if they lack a server.
  * A drain has its own deadline, and an agent that was replaced no longer follows the health. */
 static void close_connections(struct watched *w)
 {
@@ -582,8 +580,6 @@ static void run_watched(struct task *t, unsigned notes)
 
     if (notes & NOTE_CLOSE)
         close_connections(w);
-    if (notes & NOTE_OFFER)
-        agent_notify(w->health->agent, AGENT_OFFER_CHANGED);
     /* A restart or a heartbeat may have set the timer again since it fired. */
     if (!(notes & NOTE_DUE) || w->timer.at_ms)
         return;
@@ -708,7 +704,6 @@ static void inherit_state(struct watched *w, const struct watched *old)
 {
     set_state(w, old->state);
     w->was_holder = old->was_holder;
-    w->is_offered_as_standby = old->is_offered_as_standby;
     w->role = old->role;
     w->reply = old->reply;
     str_fit(w->site.passed, sizeof(w->site.passed), str_from(old->site.passed));
@@ -827,14 +822,6 @@ bool health_offer(struct health *h, struct local_service *s, struct promotion *o
     s->withdrawn = health_withdrawn(h, s);
     if (!w || !is_exclusive(w))
         return false;
-    /* A server of release 0.6.0 takes any claim that follows a standby for a promotion. Callers may
-     * still try the instance, because the server can stop before it gets the claim. */
-    if (w->is_offered_as_standby && !s->withdrawn.n && !w->role.promoted_ms) {
-        s->withdrawn = STR(WITHDRAWN_UNCHECKED);
-        s->is_refusing = true;
-        task_wake(&w->task, NOTE_OFFER);
-    }
-    w->is_offered_as_standby = instance_state_of(s->withdrawn) == INSTANCE_STANDBY;
     *out = role_holder_promotion(w->role.promoted_ms, loop_wall_ms(h->agent->loop));
     /* Agents return to a server in any order, so a hello may come after a later promotion. */
     out->is_recent = out->is_recent && uplink_is_up(h->agent->uplink);

@@ -141,7 +141,7 @@ void last_instance_preview(struct agent_state *a, const struct health *h, struct
     is_pending |= write_last(a, h, service, true, w);
     json_bool(w, "pending", is_pending && a->uplink);
     json_bool(w, "telling", uplink_is_up(a->uplink) && !uplink_callers_know(a->uplink));
-    json_bool(w, "needsForce", a->snapshot && a->snapshot->behaviours.drain_keeps_last_instance);
+    json_bool(w, "needsForce", false);
     json_end(w);
 }
 

@@ -48,11 +48,9 @@ static struct forms list_forms(const struct site_routes *routes, struct str own_
 }
 
 /* A page at another port or address is not one that visitors get. */
-static bool is_for_visitors(const struct agent_state *a, const struct local_service *s,
-                            const struct health_check *c)
+static bool is_for_visitors(const struct local_service *s, const struct health_check *c)
 {
-    return (c->kind == CHECK_HTTP || c->kind == CHECK_HTTPS) && addr_eq(&c->at, &s->app) &&
-           (!a->snapshot || a->catalog.behaviours.checks_as_visitor);
+    return (c->kind == CHECK_HTTP || c->kind == CHECK_HTTPS) && addr_eq(&c->at, &s->app);
 }
 
 const struct health_check *site_check_form(struct site_check *x, const struct agent_state *a,
@@ -64,7 +62,7 @@ const struct health_check *site_check_form(struct site_check *x, const struct ag
     struct arena arena;
 
     arena_init(&arena);
-    if (is_for_visitors(a, s, c)) {
+    if (is_for_visitors(s, c)) {
         site_routes_read(&a->held, s, &arena, &routes);
         f = list_forms(&routes, c->host, str_from(x->passed));
     }

@@ -178,9 +178,6 @@ void link_send_problems(struct link *l)
     l->problem_changes = problems_changes();
     w = link_begin_message(&b, MESSAGE_PROBLEMS);
     json_cstr(&w, "capture", l->agent->capture ? capture_backend(l->agent->capture) : "off");
-    if (l->agent->capture && l->agent->settings.takes_firewall_checks &&
-        !l->agent->settings.firewall_checks)
-        json_bool(&w, "lacksFirewallChecks", true);
     expiry_ms = certs_earliest_ms(l->options.certs);
     if (expiry_ms < INT64_MAX)
         json_time(&w, "certificateNotAfter", expiry_ms);
@@ -355,12 +352,6 @@ void link_report_soon(struct link *l)
 
 void link_withdraw(struct link *l)
 {
-    struct json_writer w;
-    struct buf b;
-
     l->withdrawn = true;
     send_leaving(l);
-    w = link_begin_message(&b, MESSAGE_REGISTER); /* for servers that do not know "leaving" */
-    json_strs(&w, "services", NULL, 0);
-    link_end_message(l, &w);
 }

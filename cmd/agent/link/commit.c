@@ -45,21 +45,16 @@ void commit_write_state(const struct link *l, struct json_writer *w)
 {
     const struct agent_state *a = l->agent;
     char sum[RESOURCE_SUM_HEX];
-    struct buf hex;
 
     json_cstr(w, "epoch", a->epoch ? a->epoch : "");
     json_uint(w, "revision", a->revision);
     json_str_if(w, "stamp", l->stamp.text);
     json_uint(w, "storeSeq", stamp_store_seq(&l->stamp, str_from(a->epoch)));
-    buf_init(&hex, RESOURCE_SUM_HEX);
-    resources_digest(&a->held, &hex); /* for servers of release 0.1.0 */
-    json_str(w, "digest", buf_str(&hex));
     find_sum(&a->held, sum);
     json_cstr(w, "sum", sum);
     if (!l->needs_whole)
         write_sketch(&a->held, w);
     revoked_hosts_write_hello(l->revoked_hosts, w);
-    buf_done(&hex);
 }
 
 static bool is_same_epoch(const struct link *l)
@@ -143,7 +138,6 @@ void commit_on_welcome(struct link *l, const struct node *msg)
     if (loop_now_ms(l->agent->loop) - l->uplink.down_ms >= UPLINK_OUTAGE_MS)
         l->uplink.back_ms = loop_now_ms(l->agent->loop);
     proxy_set_has_server(l->agent->proxy, true);
-    l->uplink.keeps_consul = message_read_features(msg) & FEATURE_CONSUL;
     if (!node_is_true(msg, "reset")) /* else once we agree: not everything again and again */
         backoff_reset(&l->backoff);
     l->uplink.problem[0] = 0;
@@ -209,21 +203,12 @@ void link_acknowledge(struct link *l)
 static bool is_complete(const struct link *l, const struct node *commit)
 {
     char sum[RESOURCE_SUM_HEX];
-    struct buf digest;
-    bool is_same;
 
-    if (node_get(commit, STR("sum"))) {
-        find_sum(&l->pending, sum);
-        return str_eq(node_text(commit, "sum"), str_from(sum));
-    }
-    buf_init(&digest, RESOURCE_SUM_HEX);
-    resources_digest(&l->pending, &digest);
-    is_same = str_eq(node_text(commit, "digest"), buf_str(&digest));
-    buf_done(&digest);
-    return is_same;
+    find_sum(&l->pending, sum);
+    return str_eq(node_text(commit, "sum"), str_from(sum));
 }
 
-/* Servers of release 0.2.0 and before do not send "diverged", so the numbers are compared too. */
+/* A server that has deleted the revision sends no "diverged", so the numbers are compared too. */
 static bool is_rollback(const struct link *l, uint64_t revision)
 {
     return is_same_epoch(l) && (l->uplink.is_diverged || revision < l->agent->revision);

@@ -15,12 +15,6 @@ void link_confirm_propagation(struct link *l)
     agent_notify(l->agent, AGENT_CALLERS_KNOW);
 }
 
-/* Where a server cannot tell, the callers get a fixed time. */
-static void confirm_later(struct link *l)
-{
-    timer_in(&l->propagation.timer, DRAIN_PROPAGATION_MS);
-}
-
 static bool has_question(const struct link *l)
 {
     const struct uplink *u = &l->uplink;
@@ -39,11 +33,6 @@ void link_ask_propagation(struct link *l)
     if (!u->is_up || l->withdrawn || l->propagation.number > 0 || !has_question(l))
         return;
     l->propagation.number = u->offers_answered;
-    if (!l->propagation.is_supported) {
-        l->uplink.late_caller[0] = l->uplink.away_caller[0] = '\0';
-        confirm_later(l);
-        return;
-    }
     w = link_begin_message(&b, MESSAGE_PROPAGATION);
     json_uint(&w, "number", l->propagation.number);
     link_end_message(l, &w);
@@ -60,8 +49,8 @@ void link_take_propagation(struct link *l, const struct node *msg)
     str_fit(l->uplink.late_caller, sizeof(l->uplink.late_caller), late);
     str_fit(l->uplink.away_caller, sizeof(l->uplink.away_caller),
             late.n ? late : node_text(msg, "away"));
-    if (node_is_true(msg, "partial"))
-        confirm_later(l);
+    if (node_is_true(msg, "partial")) /* a server cannot tell, so its callers get a fixed time */
+        timer_in(&l->propagation.timer, DRAIN_PROPAGATION_MS);
     else
         link_confirm_propagation(l);
 }

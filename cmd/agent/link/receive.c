@@ -49,7 +49,6 @@ static void take_namespace(struct link *l, struct str ns)
     mem_free(former);
 }
 
-/* `list` is NULL if the server is of a release before 0.4.0. */
 static void take_common_services(struct link *l, const struct node *list)
 {
     struct agent_state *a = l->agent;
@@ -187,7 +186,6 @@ static void dispatch(struct link *l, enum message_type type, const struct node *
         commit_on_welcome(l, msg);
         if (!l->up)
             break;
-        l->propagation.is_supported = message_read_features(msg) & FEATURE_PROPAGATION;
         take_withheld(l, NULL);
         reserve_request(l->agent->reserve);
         break;

@@ -93,9 +93,8 @@ struct link {
     struct problem *withheld[PROBLEMS_MAX]; /* the labels that the server has not granted */
     char server_name[256];
     struct {
-        bool is_supported; /* by the server */
-        uint64_t number;   /* the offer of the open question; 0: there is none */
-        int64_t again_ms;  /* from when a host that is cut off is asked about again */
+        uint64_t number;  /* the offer of the open question; 0: there is none */
+        int64_t again_ms; /* from when a host that is cut off is asked about again */
         struct timer timer;
     } propagation;
 };

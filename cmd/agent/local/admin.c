@@ -46,6 +46,7 @@
 #include "mesh/base/mem.h"
 #include "mesh/base/version.h"
 #include "mesh/catalog/expectations.h"
+#include "mesh/document/redact_dump.h"
 #include "mesh/format/json.h"
 #include "mesh/os/launcher.h"
 #include "mesh/os/log.h"
@@ -398,6 +399,33 @@ static void page_report(struct agent_parts *a, struct serve_request *r)
     else
         answer_json(r, &b);
     buf_done(&b);
+}
+
+/* Any account of the host can connect by TCP, and rules may contain keys. */
+static void page_dump(struct agent_parts *a, struct serve_request *r)
+{
+    struct node *root;
+    struct arena arena;
+    struct buf b;
+    struct err err;
+
+    if (r->uid >= 0) {
+        page_report(a, r);
+        return;
+    }
+    arena_init(&arena);
+    buf_init(&b, LIMIT_APPLY_BYTES);
+    write_dump(a, &b);
+    if (json_read(arena_str(&arena, buf_str(&b)), &arena, &root, &err)) {
+        serve_answer(r, 500, "text/plain", STR("the configuration is too large for this page\n"));
+    } else {
+        redact_config_dump(root);
+        buf_clear(&b);
+        json_write(root, 0, &b);
+        answer_json(r, &b);
+    }
+    buf_done(&b);
+    arena_done(&arena);
 }
 
 static void answer_level(struct serve_request *r)
@@ -797,8 +825,8 @@ static const struct page pages[] = {
     {"/status", ON(SOCKET) | ON(ADMIN), page_status,
      .what = "The session with the server, revision, services and subscriptions. The output of health checks "
      "is shown only on the socket."},
-    {"/config_dump", ON(SOCKET) | ON(ADMIN), page_report,
-     .what = "The active configuration."},
+    {"/config_dump", ON(SOCKET) | ON(ADMIN), page_dump,
+     .what = "The active configuration. Over TCP, paths, header values and other free texts are hidden."},
     {"/clusters", ON(SOCKET) | ON(ADMIN), page_report,
      .what = "Clusters, endpoints and their counters."},
     {"/failures", ON(SOCKET) | ON(ADMIN), page_failures,

@@ -26,7 +26,6 @@
 #include "cmd/agent/ports/ssh_ports.h"
 #include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/default_caller.h"
-#include "cmd/agent/state/start_behaviours.h"
 #include "cmd/agent/state/state_file.h"
 #include "cmd/agent/state/transition.h"
 #include "cmd/agent/state/uplink.h"
@@ -42,6 +41,7 @@
 #include "pki/lifetime.h"
 #include "proxy/proxy.h"
 #include "proxy/upstream/health/cluster_health.h"
+#include "proxy/wire/tls.h"
 #include "proxy/worker/owner.h"
 
 struct cluster_check {
@@ -242,13 +242,6 @@ static void check_membership(const struct agent_parts *a, struct problems *p)
 
 static void check_server(const struct agent_parts *a, struct problems *p)
 {
-    const struct agent_settings *s = &a->state->settings;
-
-    if ((s->consul_api.family || s->consul_domain.n) && uplink_is_up(a->state->uplink) &&
-        !a->state->uplink->keeps_consul)
-        problems_add(p, PROBLEM_CONSUL_CATALOG,
-                     "the server's release cannot serve Consul's clients, so their queries fail "
-                     "and their services get no checks: upgrade the servers");
     if (a->state->uplink && a->state->uplink->is_diverged)
         problems_add(p, PROBLEM_SERVER_DIVERGED,
                      "the server's database is older than this host's state, so the host keeps "
@@ -389,7 +382,9 @@ void host_problems(const struct agent_parts *a, struct problems *p)
     consul_problems(a->consul, a->drains, p);
     note_shared_name(a, p);
     firewall_gate_problems(a->firewall_gate, p);
-    start_behaviours_problems(a->state, p);
+    if (tls_lowest_version() == 13)
+        problems_note(p, "openssl.cnf requires TLS 1.3; callers that lack its groups fail, or call "
+                         "by address in plaintext unless the service is STRICT");
     coverage_problems(a->state->coverage, p);
     transition_problems(a->state->transition, p);
     inbound_ports_problems(a->state, a->ssh_ports, p);

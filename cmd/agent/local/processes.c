@@ -14,7 +14,7 @@
 
 static const char *release_of(const struct predecessor *x)
 {
-    return *x->release ? x->release : "0.7.0 or earlier";
+    return *x->release ? x->release : "unknown";
 }
 
 static void write_process(struct json_writer *w, pid_t pid, const char *name, const char *release,

@@ -275,7 +275,8 @@ POST /deploy:
 
 DrainPreview:
   last lastOfVersion: string[]
-  pending telling needsForce: boolean
+  pending telling: boolean
+  needsForce: boolean. Always false.
   warnings?: string[]
 
 Deploy:

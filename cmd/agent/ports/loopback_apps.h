@@ -36,7 +36,7 @@ struct loopback_app {
 struct loopback_apps { /* starts zeroed */
     struct loopback_app *items;
     size_t count;
-    bool is_enabled; /* by private_loopback */
+    bool is_enabled; /* in a member with capture, from its first rules on */
 };
 
 /* The decision for one port; it is pure. */

@@ -134,8 +134,7 @@ void port_owners_follow(struct port_owners *o, const struct written_service *now
 
 /* ---- as JSON ----
  *
- * One list has both the ports and the written services. Releases up to 0.7.0 skip the services,
- * which have no member "port". They stored only guarded ports. */
+ * One list has both the ports and the written services, which have no member "port". */
 
 static struct port_owner read_owner(const struct node *n, const char *ns, const char *name)
 {

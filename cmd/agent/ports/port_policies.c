@@ -37,10 +37,10 @@ static bool names_port(const struct authorization_policy *policy, uint16_t port)
 static const struct object *find_policy(const struct catalog *c, const struct local_service *s,
                                         uint16_t other)
 {
-    const struct mtls_choice there = catalog_service_mtls(
-        c->objects, c->object_count, c->root_namespace, &c->behaviours, s, other);
-    const struct mtls_choice here = catalog_service_mtls(
-        c->objects, c->object_count, c->root_namespace, &c->behaviours, s, s->port);
+    const struct mtls_choice there =
+        catalog_service_mtls(c->objects, c->object_count, c->root_namespace, s, other);
+    const struct mtls_choice here =
+        catalog_service_mtls(c->objects, c->object_count, c->root_namespace, s, s->port);
 
     if (there.mode == MTLS_STRICT && here.mode != MTLS_STRICT)
         return there.by;

@@ -174,8 +174,8 @@ static enum owner_guard guard_of(const struct agent_state *a, const struct local
                                  uint16_t port)
 {
     const struct catalog *c = &a->catalog;
-    const struct mtls_choice mtls = catalog_service_mtls(
-        c->objects, c->object_count, c->root_namespace, &c->behaviours, s, port);
+    const struct mtls_choice mtls =
+        catalog_service_mtls(c->objects, c->object_count, c->root_namespace, s, port);
 
     if (mtls.mode != MTLS_STRICT && inbound_access_of(a, s) == CAPTURE_OPEN)
         return OWNER_OPEN;
@@ -380,8 +380,7 @@ static struct retained_facts facts_of(const struct agent_state *a, const struct 
         p->is_idle = false;
     }
     f.has_moved = p->has_moved;
-    /* Before the first configuration, the level is not known. */
-    f.has_program = !a->snapshot || (a->catalog.behaviours.guard_former_ports && !p->is_idle);
+    f.has_program = !a->snapshot || !p->is_idle;
     return f;
 }
 

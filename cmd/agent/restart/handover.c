@@ -15,12 +15,12 @@
 #include "cmd/agent/restart/predecessor_callers.h"
 #include "cmd/agent/restart/predecessor_drain.h"
 #include "cmd/agent/restart/report.h"
-#include "cmd/agent/restart/successor.h"
 #include "cmd/agent/state/cache.h"
 #include "cmd/agent/state/state.h"
 #include "cmd/agent/state/state_file.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/version.h"
 #include "mesh/os/crash_record.h"
 #include "mesh/os/inherit.h"
 #include "mesh/os/log.h"
@@ -521,8 +521,7 @@ void handover_serving(struct handover *h, struct report *report)
     send_to_predecessors(h, STR("callers"));
 }
 
-/* Have the predecessors load the state, and confirm it if `wants_reply`. Releases before 0.6.0 read
- * only the disk. If that is behind, they get commands that they ignore, and so do not confirm. */
+/* Have the predecessors load the state, and confirm it if `wants_reply`. */
 static void send_state(struct handover *h, bool wants_reply)
 {
     for (size_t i = 0; i < HANDOVER_PREDECESSORS; i++) {
@@ -532,11 +531,9 @@ static void send_state(struct handover *h, bool wants_reply)
         if (fd < 0)
             continue;
         h->unconfirmed[i] += wants_reply;
-        /* "hello" is the one packet to which every release replies. */
         if (send_with_files(h, fd, is_in_memory ? "unsaved" : "state", MSG_DONTWAIT) == 0 &&
             wants_reply)
-            (void)send_packet(fd, is_in_memory ? STR("confirm") : STR("hello"), NULL, 0,
-                              MSG_DONTWAIT);
+            (void)send_packet(fd, STR("confirm"), NULL, 0, MSG_DONTWAIT);
     }
 }
 
@@ -796,22 +793,22 @@ static bool expects_successor(const struct handover *h)
            (h->state == EXPECTING || (h->asks_to_replace && !master_is_running()));
 }
 
-static const char *oldest_successor(const struct handover *h)
+/* `release` is text such as "weft 0.8.0". */
+static bool is_too_old(struct str release)
 {
-    if (cache_is_in_memory(h->agent)) /* earlier releases would read the older one on the disk */
-        return "0.6.0";
-    return successor_oldest(h->agent->settings.marks.mask);
+    struct str name;
+
+    return !str_cut(&release, ' ', &name) || version_compare(release, STR(VERSION_OLDEST_PEER)) < 0;
 }
 
 static void greet_successor(struct handover *h)
 {
     if (h->is_stopping && h->state != REPLACED) {
-        /* Releases before 0.7.0 print the packet as their error. */
         (void)send_text(h->successor.fd, "wait until the agent on this host has stopped");
         return;
     }
     if (expects_successor(h) && h->is_too_old) {
-        log_warn("not handing over to a release before %s", oldest_successor(h));
+        log_warn("not handing over to a release before " VERSION_OLDEST_PEER);
         send_reply(h, h->successor.fd, false,
                    "this older release would cut its connections: stop it first");
         return;
@@ -869,7 +866,7 @@ static void serve_successor(struct handover *h, const struct packet *p)
     if (is_command(p, "await", &rest)) {
         send_reply(h, h->successor.fd, await(h), "it has no successor to wait for");
     } else if (is_command(p, "release", &rest)) {
-        h->is_too_old = successor_version_is_too_old(rest, oldest_successor(h));
+        h->is_too_old = is_too_old(rest);
     } else if (is_command(p, "hello", &rest)) {
         h->asks_to_replace = str_eq(rest, STR("replace"));
         greet_successor(h);
@@ -929,7 +926,7 @@ static void accept_successor(struct handover *h)
     }
     (void)setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &wait,
                      sizeof(wait)); /* do not block on a hung successor */
-    h->is_too_old = successor_version_is_too_old(STR(SUCCESSOR_SILENT), oldest_successor(h));
+    h->is_too_old = true;           /* until it names its release */
     watch_init(&h->successor, &h->task, fd, NOTE_SUCCESSOR, 0);
     watch_want(&h->successor, true, false);
 }

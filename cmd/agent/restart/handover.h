@@ -2,7 +2,7 @@
  * an upgrade, and with `weft agent run --replace`.
  *
  *     new agent      old agent
- *     release   ->   notes it, and will refuse one that is too old (successor.h)
+ *     release   ->   notes it, and will refuse one before VERSION_OLDEST_PEER
  *     hello     ->   agrees after a stop that is a restart (master.h), or with --replace. If it is
  *                    stopping, it replies "wait", and the new agent starts when it has ended.
  *     take      ->   saves its state, then passes its listening sockets, the owner of the capture
@@ -12,9 +12,8 @@
  *                    server, stops accepting, and serves its open connections. If it has
  *                    a newer revision than at "take", it saves that and replies "yes changed".
  *     state     ->   loads the saved state, and evaluates its connections against it
- *     hello     ->   refuses. Packets are handled in order, so that confirms the "state" before.
  *     unsaved   ->   the same as "state", if the disk lacks the configuration
- *     confirm   ->   replies, which confirms the "unsaved" before
+ *     confirm   ->   replies. Packets are handled in order, so that confirms the one before.
  *     callers   ->   sends all "callers" again (predecessor_callers.h)
  *     drain     ->   takes this step of `weft drain` at a port (predecessor_drain.h)
  *     end       ->   closes the connections to a name whose role is lost (likewise)
@@ -32,7 +31,7 @@
  *
  * Flow:      the agents use a Unix socket beside that of the pages. A packet has a command,
  *            optional text, and descriptors. Unknown commands are ignored, so that versions may
- *            differ. An agent that is too old to have the socket does not hand over.
+ *            differ.
  * Access:    the agent's own user, and root.
  * Ownership: struct agent has one.
  * Threads:   the control thread. The new agent blocks up to HANDOVER_WAIT_MS for each reply.

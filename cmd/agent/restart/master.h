@@ -7,7 +7,7 @@
  *            that command asks the agent to wait for its successor and to dismiss the master.
  * Signals:   the master forwards them. It exits as the agent does, and the agent is killed if the
  *            master dies. At SIGURG it makes that request itself, for the case that the installed
- *            program is broken. Earlier releases ignore this signal.
+ *            program is broken.
  */
 #pragma once
 

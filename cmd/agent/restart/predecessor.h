@@ -1,7 +1,6 @@
 /* What an agent knows of an agent that it has replaced, and that still serves its connections.
  *
- * Flow:      the release and the activity come by the packets "version" and "activity", which
- *            earlier releases ignore.
+ * Flow:      the release and the activity come by the packets "version" and "activity".
  * Ownership: handover.c has a struct for each predecessor. It starts zeroed.
  * Threads:   the control thread.
  */

@@ -1,8 +1,8 @@
 /* `weft drain` in the agents that this one has replaced, which still serve their connections.
  *
  * Flow:      handover.c sends each step as "drain STEP PORT". To "count", "finish" and "hold" a
- *            predecessor replies "left PORT NUMBER". Agents of release 0.2.0 ignore these packets.
- *            "end KEY HTTP" has the arguments of proxy_end_named(). Those up to 0.6.0 ignore it.
+ *            predecessor replies "left PORT NUMBER".
+ *            "end KEY HTTP" has the arguments of proxy_end_named().
  * Ownership: handover.c has a struct for each predecessor. It starts zeroed.
  * Threads:   the control thread.
  */

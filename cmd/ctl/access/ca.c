@@ -249,15 +249,9 @@ static void announce_root(const struct node *state)
             node_is_true(state, "byHand") ? "before weft ca next" : "now");
 }
 
-/* Like call_ask(). A 404 about the root's key has a cause, and one about the route has none. */
 static int post(struct call *c, const char *path, struct str body)
 {
-    int code = call_ask(c, "POST", str_from(path), "application/json", "application/json", body);
-
-    if (c->status == 404 && call_cause(c) == CAUSE_NONE &&
-        strcmp(path, "/v1/authority/rotate") != 0)
-        fprintf(stderr, "weft: this server's release may lack the command: upgrade it first\n");
-    return code;
+    return call_ask(c, "POST", str_from(path), "application/json", "application/json", body);
 }
 
 /* `wait_ms` is 0 to return at once. */

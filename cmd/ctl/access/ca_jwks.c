@@ -119,11 +119,8 @@ static void print_state(const struct node *state, const char *dir, const struct 
 static int ask(struct call *c, const struct change *change)
 {
     struct str path = change ? arena_printf(&c->arena, PATH "/%s", change->flag) : STR(PATH);
-    int code = call_ask(c, change ? "POST" : "GET", path, "application/json", NULL, STR_NONE);
 
-    if (c->status == 404)
-        fprintf(stderr, "weft: this server's release lacks the command: upgrade it first\n");
-    return code;
+    return call_ask(c, change ? "POST" : "GET", path, "application/json", NULL, STR_NONE);
 }
 
 /* A server that has just got the setting is still making its first key. */

@@ -322,8 +322,8 @@ static const struct node *fetch_service_document(struct call *c, struct str ns, 
     return rc == 0 && c->status == 200 ? c->root : NULL;
 }
 
-/* Print the page of a service, and then its Service document, if it has one. An older server has
- * only the document. */
+/* Print the page of a service, and then its Service document, if it has one. A Service may also
+ * have only its document. */
 static int describe_service(struct call *c, struct str name, bool is_json)
 {
     const struct node *service, *document = NULL;

@@ -22,7 +22,6 @@ static struct str principal_of(struct str id)
 
 /* ---- comments ---- */
 
-/* Servers before release 0.4.0 do not store callers. */
 static void print_period(const struct node *service)
 {
     struct str since = node_text(service, "since");
@@ -54,8 +53,7 @@ static void print_comments(const struct node *service)
     for (const struct node *n = unknown; n; n = n->next)
         printf("%s%.*s", n == unknown ? "# Not known for " : ", ", STR_ARG(n->text));
     if (unknown)
-        printf(": no report since the server started (the agent is away, or of an older "
-               "release).\n");
+        printf(": no report since the server started (the agent is away).\n");
 }
 
 /* ---- documents ---- */

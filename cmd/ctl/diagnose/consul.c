@@ -49,7 +49,7 @@ static void ask_host(struct inquiry *x, struct str name)
     struct node *page = fetch_page(x, name, "consul");
 
     if (!page)
-        add_item(x, STR("unknown"), name, STR("its agent does not answer, or is older than 0.6.0"));
+        add_item(x, STR("unknown"), name, STR("its agent does not answer"));
     if (!page || page->count == 0)
         return;
     node_set(x->pages, name, page);

@@ -1,6 +1,6 @@
 /* The part of `weft explain` that only the caller's agent knows: the endpoints that it avoids.
  *
- * Errors:    none are reported. An agent or server of an earlier release has no such list.
+ * Errors:    none are reported.
  */
 #pragma once
 

@@ -1,29 +1,18 @@
 #include "cmd/ctl/diagnose/report_redact.h"
 
 #include "mesh/document/redact.h"
+#include "mesh/document/redact_dump.h"
 
-/* Each list names members whose texts stay, so that a new member is hidden until somebody has
- * considered it. These are the names, addresses and choices of /config_dump. */
-static const struct str config_names = STR_INIT(
-    "action address aliases app at attribute authority avoidPrevious awaitedServices balance "
-    "bucket by caFile canonicalRevision canonicalService certFile certFile2 ciphers client "
-    "clientCert clientNames cluster containers creds crlFile curves defaultHost defaultIdentity "
-    "digest document domains epoch gatewayPaths header host hosts http identity issuer key "
-    "keyFile keyFile2 keysState kind locality localSocket mesh meshCiphers methods mtls name names "
-    "namespace network node object on ownAddresses paths protocol provider proxyHeader relayedTo "
-    "remove ring routeTable rule sans scheme serverNames service serviceFqdn serviceName "
-    "serviceNamespace services sni socket subnet subnets tls trustDomain unit user version "
-    "workload workloadNamespace");
-
-/* Those of all other pages, with their times and versions. */
+/* Members of pages whose texts stay, so that a new member is hidden until somebody has considered
+ * it. These are names, addresses, choices, times and versions. */
 static const struct str page_names = STR_INIT(
     "account action actor address addresses admittedBy advertise advertised at away balance "
-    "behaviour blockedGateways caller callerAddress callers callsAs capture captureBackend "
+    "blockedGateways caller callerAddress callers callsAs capture captureBackend "
     "certificateNotAfter cluster code commit commonServices compatibilityLevel condition "
     "confirmBy containers created currentAt digest domain endpoint endpointHost endpoints engine "
     "epoch etcdVersion expires failedEndpoints file fingerprint flags from gatewayAddresses "
-    "gateways grants highestLevel holder host hostId hosts id identity instance issuer joined "
-    "kind labelGrants lacks lastBackup lastSeen level levelOverrides link listen locality members "
+    "gateways grants holder host hostId hosts id identity instance issuer joined "
+    "kind labelGrants lacks lastBackup lastSeen level link listen locality members "
     "memberSample method mode name names namespace namespaces network notAfter notBefore "
     "noteCodes object oldestAgent oldestAgentHost outbound outcome owner pointer problemCodes "
     "protocol provider refusedLabels release reporter requestId result rival role rootKeyPlace "
@@ -46,26 +35,6 @@ static void hide_text(struct node *n)
 {
     if (n->kind == NODE_STRING && n->text.n > 0)
         n->text = STR(SCHEMA_REDACTED);
-}
-
-/* Does this condition of a policy compare a caller, an address or a method? */
-static bool compares_names(const struct node *n)
-{
-    struct str attribute = node_text(n, "attribute");
-
-    return str_starts(attribute, STR("source.")) || str_starts(attribute, STR("destination.")) ||
-           str_starts(attribute, STR("connection.")) || str_eq(attribute, STR("request.method"));
-}
-
-/* An element of a list has the key of the list. */
-static void keep_config_names(struct node *n, struct str key)
-{
-    if (compares_names(n) || str_eq(key, STR("method")))
-        return;
-    if (!is_listed(config_names, key))
-        hide_text(n);
-    for (struct node *c = n->first; c; c = c->next)
-        keep_config_names(c, n->kind == NODE_MAP ? c->key : key);
 }
 
 static void redact_sentence(struct node *n, struct arena *a)
@@ -103,7 +72,7 @@ void report_redact_json(enum report_form form, struct node *root, struct arena *
     if (form == REPORT_DOCUMENTS)
         keep_document_names(root);
     else if (form == REPORT_CONFIG)
-        keep_config_names(root, STR_NONE);
+        redact_config_dump(root);
     else
         keep_page_names(root, STR_NONE, a);
 }

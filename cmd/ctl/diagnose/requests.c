@@ -88,7 +88,7 @@ static void report_silent_hosts(struct requests *r, const struct call *c)
     fprintf(stderr, "weft: no answer from");
     for (const struct node *n = silent->first; n; n = n->next)
         fprintf(stderr, "%s %.*s", n == silent->first ? "" : ",", STR_ARG(n->text));
-    fprintf(stderr, " (not connected, an older release, or overloaded)\n");
+    fprintf(stderr, " (not connected, or overloaded)\n");
 }
 
 int requests_unreachable(const struct requests *r, const struct err *err)
@@ -135,13 +135,6 @@ int requests_send(struct requests *r, struct call *c, struct requests_query q)
         return code ? EXIT_UNREACHABLE : c->status >= 300 ? EXIT_REFUSED : -1;
     if (code)
         return requests_unreachable(r, &err);
-    if (c->status == 404 && !str_eq(node_text(c->root, "title"), STR("No Such Host"))) {
-        fprintf(stderr,
-                "weft: %s is of an older release than this command and does not know about "
-                "requests: restart it\n",
-                r->at_agent ? "the agent that runs here" : "the server");
-        return EXIT_NOT_FOUND;
-    }
     if (c->status >= 300)
         return call_refused(c);
     report_silent_hosts(r, c);

@@ -10,7 +10,6 @@
 #include "cmd/ctl/diagnose/left_running.h"
 #include "cmd/ctl/diagnose/requests.h"
 #include "cmd/ctl/diagnose/status_envoy.h"
-#include "cmd/ctl/diagnose/status_level.h"
 #include "cmd/ctl/diagnose/status_problems.h"
 #include "cmd/ctl/diagnose/status_traffic.h"
 #include "cmd/ctl/time_flag.h"
@@ -50,7 +49,7 @@ static void print_lines(const char *before, struct str who, const struct node *l
 
 static bool host_has_problem(const struct node *host)
 {
-    return !status_host_verdict(host).is_well;
+    return !host_verdict_of(host).is_well;
 }
 
 /* ---- the table of hosts ---- */
@@ -89,7 +88,7 @@ static struct node *choose_hosts(struct arena *a, const struct node *hosts, bool
 
             if (!row)
                 continue;
-            node_set(row, STR("condition"), node_string(a, status_host_verdict(n).condition));
+            node_set(row, STR("condition"), node_string(a, host_verdict_of(n).condition));
             node_append(some, row);
         }
     }
@@ -219,7 +218,7 @@ static bool has_several_libraries(const struct node *hosts)
 
 static bool is_off(const struct node *host)
 {
-    return str_eq(status_host_verdict(host).condition, STR("off"));
+    return str_eq(host_verdict_of(host).condition, STR("off"));
 }
 
 /* Notes and hosts that wait to be let in leave the exit code at 0, but may need an operator. */
@@ -240,7 +239,7 @@ static const char *good_verdict(const struct node *root)
     return has_notes(root) ? "OK, but see the notes below" : "OK: nothing needs attention";
 }
 
-/* Print the release and, unless the program is too old to say, its commit. */
+/* Print the release and its commit. */
 static void print_version(const struct node *root)
 {
     struct str commit = node_text(root, "commit");
@@ -311,7 +310,7 @@ static void print_notes(const struct node *hosts)
     for (const struct node *h = hosts ? hosts->first : NULL; h; h = h->next) {
         const struct node *notes = node_get(h, STR("notes"));
 
-        if (node_is_true(h, "restarting") && status_host_verdict(h).is_well)
+        if (node_is_true(h, "restarting") && host_verdict_of(h).is_well)
             print_lines("note: ", node_text(h, "name"), node_get(h, STR("problems")));
         for (const struct node *n = notes ? notes->first : NULL; n; n = n->next)
             count_text(&counts, n->text);
@@ -361,8 +360,8 @@ static void print_hosts_with_one_server(const struct node *hosts)
     if (count > HOST_ROWS_MIN)
         printf(" and %zu more hosts", count - HOST_ROWS_MIN);
     if (count > 0)
-        printf(": no second server is known there: upgrade the agent; give an Envoy a name that "
-               "leads to all servers\n");
+        printf(": no second server is known there: give the Envoy a name that leads to all "
+               "servers\n");
 }
 
 static void print_etcd(const struct node *storage)
@@ -548,7 +547,7 @@ static void print_verdict(const struct status_server *s, const struct troubles *
         return;
     }
     printf("NOT OK: ");
-    screen_print(status_finding_summary(lead.finding));
+    screen_print(node_text(lead.finding, "summary"));
     print_next(node_text(lead.finding, "remedy"));
     status_print_lead(lead.finding);
     status_print_destinations(s, "it calls", lead.finding);
@@ -588,7 +587,6 @@ static void print_unwell(struct view *v, struct call *c, const struct troubles *
     putchar('\n');
     print_inventory(c->root);
     print_hosts(&c->arena, node_get(c->root, STR("hosts")), false);
-    status_print_level(c->root);
     screen_page_end(&page, 2);
 }
 
@@ -601,7 +599,6 @@ static void print_well(struct view *v, struct call *c)
     print_inventory(c->root);
     print_hosts(&c->arena, node_get(c->root, STR("hosts")), true);
     print_all_notes(v, c->root);
-    status_print_level(c->root);
     screen_page_end(&page, 2);
     print_failures(v, STR_NONE);
 }
@@ -673,8 +670,7 @@ static void print_source(const struct node *root)
     }
 }
 
-/* Print the problems, except those about ports, which print_blocked() has shown. Agents before
- * release 0.3.0 send no codes, and theirs appear twice. */
+/* Print the problems, except those about ports, which print_blocked() has shown. */
 static void print_other_problems(const struct node *root)
 {
     const struct node *problems = node_get(root, STR("problems")),

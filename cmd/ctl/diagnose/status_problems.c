@@ -4,18 +4,12 @@
 #include <stdio.h>
 
 #include "cmd/cli/screen.h"
-#include "mesh/base/clock.h"
 
 struct finder {
     struct arena *a;
     const struct node *status;
     struct trouble **end;
 };
-
-struct host_verdict status_host_verdict(const struct node *host)
-{
-    return host_verdict_of(host, clock_wall_ms());
-}
 
 static bool contains(const struct node *n, const char *list, struct str text)
 {
@@ -211,12 +205,12 @@ static struct troubles count_hosts(const struct node *status)
             node_is_true(n, "shutDown"))
             continue;
         t.active++;
-        if (status_host_verdict(n).is_well)
+        if (host_verdict_of(n).is_well)
             continue;
         t.troubled++;
         t.away += status_host_has_reason(n, HOST_AWAY);
         t.awaited += status_host_has_reason(n, HOST_AWAITED);
-        t.only_behind += status_host_verdict(n).reasons == BIT(HOST_BEHIND);
+        t.only_behind += host_verdict_of(n).reasons == BIT(HOST_BEHIND);
     }
     return t;
 }
@@ -262,7 +256,7 @@ struct troubles status_troubles(struct arena *a, const struct node *status, size
     for (const struct node *n = node_first(status, "hosts"); n; n = n->next) {
         struct trouble **before = f.end;
 
-        if (status_host_verdict(n).is_well)
+        if (host_verdict_of(n).is_well)
             continue;
         if (status_host_has_reason(n, HOST_AWAITED) || are_all_away(&t)) {
             add_refused_labels(&f, n); /* the server knows nothing else of a host that is away */
@@ -300,5 +294,5 @@ void status_print_troubles(const struct troubles *t, const struct trouble *shown
 
 bool status_host_has_reason(const struct node *host, enum host_reason reason)
 {
-    return status_host_verdict(host).reasons & BIT(reason);
+    return host_verdict_of(host).reasons & BIT(reason);
 }

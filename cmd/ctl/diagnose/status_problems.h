@@ -20,7 +20,6 @@ struct troubles {
     size_t hosts_left_out;
 };
 
-struct host_verdict status_host_verdict(const struct node *host);
 bool status_host_has_reason(const struct node *host, enum host_reason reason);
 /* Find the troubles in a response of /v1/status, with those of at most `room` hosts. */
 struct troubles status_troubles(struct arena *a, const struct node *status, size_t room);

@@ -14,13 +14,6 @@
 #define USUAL_S      3600 /* what is usual was seen in so long before a finding began */
 #define STEP_S       10   /* of the server's history, to which it widens a range */
 
-struct str status_finding_summary(const struct node *finding)
-{
-    struct str summary = node_text(finding, "summary");
-
-    return summary.n ? summary : node_text(finding, "text");
-}
-
 static bool is_cause(const struct node *finding)
 {
     return !node_get(finding, STR("causedBy"));
@@ -101,7 +94,7 @@ static void print_beginning(const char *label, const struct node *finding)
 
 void status_print_lead(const struct node *finding)
 {
-    if (!str_eq(status_finding_summary(finding), node_text(finding, "text"))) {
+    if (!str_eq(node_text(finding, "summary"), node_text(finding, "text"))) {
         printf("seen        ");
         screen_print(node_text(finding, "text"));
         putchar('\n');

@@ -14,8 +14,6 @@ struct status_server {
 /* Replace the ended findings of a status by all since a time of the wall clock. Returns -1, or an
  * exit code after it has printed an error. */
 int status_add_earlier(struct call *status, int64_t since_ms);
-/* Return the sentence that names service and cause. Older servers have only the longer text. */
-struct str status_finding_summary(const struct node *finding);
 /* Print the labelled lines that follow the verdict and its remedy: figures, beginning, victims. */
 void status_print_lead(const struct node *finding);
 /* Ask the server what the finding's service calls, and print how these calls fare. If the server

@@ -114,10 +114,8 @@ static int remove_run(const struct args *a)
         output_text("host %s removed: its name and its services are free, and its certificates are "
                     "revoked; to be a member again it joins with a new token\n",
                     a->rest[0]);
-    if (code < 0) {
+    if (code < 0)
         warn_of_unserved(&c);
-        print_warning(&c, "envoyWarning");
-    }
     return call_done(&c, code < 0 ? EXIT_DONE : code);
 }
 

@@ -10,11 +10,9 @@
 #include "cmd/cli/screen.h"
 #include "mesh/base/duration.h"
 #include "mesh/base/limits.h"
-#include "mesh/schema/compatibility.h"
 
 #define DEADLINE    "30s"
 #define POLL_US     200000
-#define TELLING_MS  2000  /* an agent starts to count the deadline when callers have been told */
 #define RETURN_MS   1000  /* for the end of a drain to reach callers */
 #define NOTICE_MS   3000  /* for the server to list an announced drain */
 #define PATIENCE_MS 60000 /* beyond the deadline, for an agent that is away */
@@ -70,8 +68,7 @@ static const struct node *find_drain(struct call *c)
                       c->args->rest_count > 1 ? c->args->rest[1] : NULL);
 }
 
-/* Returns -1 once the host is drained, or an exit code. Agents and servers before release 0.4.0 do
- * not report drains, so the whole deadline has to pass with them. */
+/* Returns -1 once the host is drained, or an exit code. */
 static int wait_for_drain(struct call *c, int64_t deadline_ms)
 {
     const int64_t start_ms = screen_now_ms();
@@ -87,8 +84,7 @@ static int wait_for_drain(struct call *c, int64_t deadline_ms)
             fprintf(stderr, "weft: it was brought back into use meanwhile\n");
             return EXIT_CONFLICT;
         }
-        if (is_reported ? str_eq(node_text(drain, "state"), STR("drained"))
-                        : node_is_true(c->root, "connected") && ms >= deadline_ms + TELLING_MS)
+        if (str_eq(node_text(drain, "state"), STR("drained")))
             return -1;
         if (ms >= deadline_ms + PATIENCE_MS) {
             fprintf(stderr, "weft: the agent has not reported the end of the drain: weft status\n");
@@ -116,17 +112,6 @@ static bool warn_if_last(struct call *c, const struct node *item)
     if (warning.n)
         fprintf(stderr, "warning: %.*s\n", STR_ARG(warning));
     return warning.n && !drain_leaves_instance(&t, item);
-}
-
-/* A level that this release does not know is a later one, and needs no --force. */
-static bool needs_force(const struct node *status, struct arena *a)
-{
-    const struct str level = arena_str(a, node_text(status, "compatibilityLevel"));
-    struct err unknown;
-
-    return compatibility_check_level(level, &unknown) == 0 &&
-           compatibility_behaviours(&(struct compatibility){.level = level.p})
-               .drain_keeps_last_instance;
 }
 
 static int list_instances(struct call *c)
@@ -166,11 +151,9 @@ static int check_last_instances(struct call *c)
     }
     for (const struct node *n = code < 0 ? node_first(c->root, "items") : NULL; n; n = n->next)
         has_last |= warn_if_last(c, n);
-    if (has_last)
-        code = call_ask(c, "GET", STR("/v1/status"), "application/json", NULL, STR_NONE);
     if (!has_last || code >= 0)
         return code;
-    code = drain_confirm_last(c->args, needs_force(c->root, &c->arena));
+    code = drain_check_last(c->args);
     return code == EXIT_DONE ? -1 : code;
 }
 

@@ -460,7 +460,7 @@ void doctor_paths(struct doctor *d)
     uint64_t runs, paths, failed;
 
     if (!d->running || !node_get(d->running, STR("captureTest")))
-        return; /* capture is off, or the agent is of an earlier release */
+        return; /* capture is off */
     runs = count_of(ask_agent(d, "POST", "/capture/test", 202, &d->arena), "runs");
     status = runs && wait_for_test(d, runs) ? ask_agent(d, "GET", "/status", 200, &d->arena) : NULL;
     if (!status) {

@@ -9,6 +9,7 @@
 
 #include "cmd/agent/config/settings.h"
 #include "cmd/cli/output.h"
+#include "cmd/host/install/before_upgrade.h"
 #include "cmd/host/install/installation_files.h"
 #include "mesh/os/file.h"
 #include "mesh/os/owner.h"
@@ -259,6 +260,17 @@ static int check_host(struct job *j, struct err *err)
     return 0;
 }
 
+static int check_upgrade(struct job *j, struct err *err)
+{
+    const struct before_upgrade installed = {0};
+    struct str refusal;
+
+    if (before_upgrade_check(&installed, &j->arena, &refusal, err))
+        return -1;
+    fprintf(stderr, "%.*s", STR_ARG(refusal));
+    return refusal.n ? err_set(err, ERR_CONFLICT, "nothing was installed") : 0;
+}
+
 static int set_up_host(struct job *j, struct err *err)
 {
     const char *hiding = installation_hiding_file(&j->arena);
@@ -308,7 +320,7 @@ static void print_upgrade_steps(struct job *j)
 static int install(struct job *j, const struct args *a, struct err *err)
 {
     (void)a;
-    if (j->is_live && check_host(j, err))
+    if (j->is_live && (check_host(j, err) || check_upgrade(j, err)))
         return -1;
     if (j->is_live)
         print_upgrade_steps(j);

@@ -1,29 +1,23 @@
 /* weft upgrade check: the steps of an upgrade that apply to this mesh. It reads only what servers
- * and agents of earlier releases tell, and changes nothing. */
+ * and agents of the previous release tell, and changes nothing. */
 #include <stdio.h>
+#include <unistd.h>
 
-#include "cmd/agent/config/services.h"
-#include "cmd/agent/host/saved_rules.h"
 #include "cmd/cli/call.h"
-#include "cmd/cli/machine.h"
 #include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
-#include "cmd/host/install/upgrade_files.h"
+#include "cmd/host/install/before_upgrade.h"
 #include "cmd/host/install/upgrade_steps.h"
-#include "mesh/base/limits.h"
-#include "mesh/base/map.h"
 #include "mesh/base/version.h"
-#include "mesh/os/file.h"
-#include "mesh/os/owner.h"
-#include "mesh/os/problems.h"
 
-#define NAMES_SHOWN  3u      /* but every file, since each needs a command */
-#define OLDEST_KNOWN "0.2.0" /* the table has the steps of all later releases */
+#define NAMES_SHOWN 3u
 
 struct check {
     struct call call;
     struct node *facts; /* in the arena of the call */
     struct str from;    /* the oldest release that runs */
+    struct str local;   /* the release of the daemon that was asked */
+    struct str refusal; /* why the packages refuse the upgrade of this machine */
     bool is_standalone;
 };
 
@@ -45,114 +39,22 @@ static void note_version(struct check *c, struct str version)
         c->from = version;
 }
 
-/* Add the agent's settings to the first item, and an item for each service that it declares. */
-static void add_agent_config(const struct args *args, struct node *list, struct arena *a)
-{
-    static const struct addr some_host = {.family = 4, .ip = {192, 0, 2, 1}};
-    const char *config_dir = args_path(args, "config-dir", "WEFT_CONFIG_DIR", CONFIG_DIR);
-    const char *state_dir =
-        arena_printf(a, "%s/agent", args_path(args, "state-dir", "WEFT_STATE_DIR", STATE_DIR)).p;
-    struct agent_settings settings;
-    struct local_set set;
-    struct findings f;
-    struct err ignored;
-
-    if (agent_settings_read(config_dir, state_dir, SOCKET_PATH, NULL, &settings, &ignored))
-        return;
-    node_set(list->first, STR("servesConsul"), node_bool(a, settings.consul_api.family != 0));
-    findings_init(&f, a);
-    if (services_read(config_dir, &settings, &some_host, a, &set, &f) == 0) {
-        for (size_t i = 0; i < set.service_count; i++) {
-            const struct local_service *s = &set.services[i];
-            struct node *item = node_new(a, NODE_MAP);
-
-            node_set(item, STR("namespace"), node_string(a, s->ns));
-            node_set(item, STR("name"), node_string(a, s->name));
-            node_set(item, STR("protocol"), node_string(a, s->protocol));
-            node_set(item, STR("user"), node_string(a, s->calls.user_name));
-            node_set(item, STR("unit"), node_string(a, s->calls.unit));
-            node_append(list, node_copy(a, item));
-        }
-    }
-    agent_settings_done(&settings);
-}
-
-static bool has_saved_rules(void)
-{
-    struct saved_rules *files = saved_rules_new("");
-    struct problems found = {0};
-    bool has;
-
-    saved_rules_problems(files, &found);
-    has = found.problems.count > 0;
-    problems_done(&found);
-    saved_rules_free(files);
-    return has;
-}
-
-/* Return the sections of this machine's server.ini, or NULL if it cannot be read. */
-static const struct ini_section *read_server_ini(const char *config_dir, struct arena *a)
-{
-    const struct str path = arena_printf(a, "%s/server.ini", config_dir);
-    struct ini_section *ini = NULL;
-    struct findings f;
-    struct err absent;
-    struct buf text;
-
-    findings_init(&f, a);
-    buf_init(&text, LIMIT_API_BODY_BYTES);
-    if (file_read(path.p, &text, &absent) ||
-        ini_read(arena_str(a, buf_str(&text)), path, a, &ini, &f))
-        ini = NULL;
-    buf_done(&text);
-    return ini;
-}
-
-/* Does it set backup_command, or the program of a DNS zone? */
-static bool has_server_programs(const struct ini_section *ini)
-{
-    for (const struct ini_section *x = ini; x; x = x->next) {
-        for (const struct ini_entry *e = x->first; e; e = e->next) {
-            if (str_eq(e->key, STR("backup_command")) || str_eq(e->key, STR("program")))
-                return true;
-        }
-    }
-    return false;
-}
-
-static void read_machine(struct check *c, bool is_host)
+/* Returns -1, or an exit code. */
+static int read_machine(struct check *c)
 {
     struct arena *a = &c->call.arena;
+    const struct before_upgrade running = {.program =
+                                               arena_printf(a, "/proc/%d/exe", (int)getpid()).p,
+                                           .release = arena_str(a, c->local).p,
+                                           .socket = c->call.socket};
     struct node *machine = node_new(a, NODE_MAP);
+    struct err err;
 
+    node_set(machine, STR("isStandalone"), node_bool(a, c->is_standalone));
     add_single(c, "machine", machine);
-    if (is_host) {
-        node_set(machine, STR("hasSavedRules"), node_bool(a, has_saved_rules()));
-        node_set(machine, STR("runsContainers"),
-                 node_bool(a, file_exists("/run/docker.sock") || file_exists("/run/libpod")));
-        add_agent_config(c->call.args, node_get(c->facts, STR("machine")), a);
-    }
-    if (c->call.socket != call_remote) {
-        const char *config = args_path(c->call.args, "config-dir", "WEFT_CONFIG_DIR", CONFIG_DIR);
-        const struct ini_section *ini = read_server_ini(config, a);
-        struct owner agent = {0};
-        struct err absent;
-
-        node_set(machine, STR("hasServerPrograms"), node_bool(a, has_server_programs(ini)));
-        if (owner_find_account(OWNER_ACCOUNT, true, &agent, &absent) == 0)
-            upgrade_files_add(ini, config, agent.uid, node_get(c->facts, STR("machine")), a);
-    }
-}
-
-static void mark_namesakes(struct check *c)
-{
-    struct map first = {0};
-
-    for (struct node *n = node_first(c->facts, "services"); n; n = n->next) {
-        if (map_put(&first, node_text(n, "name"), n) && !str_has(node_text(n, "name"), '.'))
-            node_set(n, STR("hasNamesake"), node_bool(&c->call.arena, true));
-    }
-    map_done(&first);
+    if (c->call.socket != call_remote && before_upgrade_check(&running, a, &c->refusal, &err))
+        return command_failed(&err);
+    return -1;
 }
 
 /* A list that the server does not give stays absent, and its steps may apply. Returns -1, or an
@@ -168,7 +70,8 @@ static int read_mesh(struct check *c)
 
     if (code >= 0 || !call->root)
         return code;
-    note_version(c, node_text(call->root, "version"));
+    c->local = node_text(call->root, "version");
+    note_version(c, c->local);
     for (const struct node *n = node_first(call->root, "servers"); n; n = n->next)
         note_version(c, node_text(n, "version"));
     for (const struct node *n = node_first(call->root, "hosts"); n; n = n->next)
@@ -180,7 +83,6 @@ static int read_mesh(struct check *c)
             node_get(call->root, STR("items")))
             node_set(c->facts, str_from(lists[i][0]), node_get(call->root, STR("items")));
     }
-    mark_namesakes(c);
     return -1;
 }
 
@@ -195,7 +97,8 @@ static int read_agent(struct check *c)
                 "that it has run is unknown; the manual lists all steps\n");
         return EXIT_UNREACHABLE;
     }
-    note_version(c, node_text(c->call.root, "version"));
+    c->local = node_text(c->call.root, "version");
+    note_version(c, c->local);
     c->is_standalone = str_eq(node_text(c->call.root, "mode"), STR("standalone"));
     return -1;
 }
@@ -229,8 +132,7 @@ static struct node *find_steps(struct check *c)
     static const char *const effects[] = {[UPGRADE_OUTAGE] = "outage",
                                           [UPGRADE_ACTION] = "action",
                                           [UPGRADE_AFTER] = "after",
-                                          [UPGRADE_CHANGE] = "change",
-                                          [UPGRADE_LEVEL] = "level"};
+                                          [UPGRADE_CHANGE] = "change"};
     struct arena *a = &c->call.arena;
     struct node *items = node_new(a, NODE_LIST);
     const struct upgrade_step *s;
@@ -270,7 +172,7 @@ static void print_step(const struct node *item)
         printf("%.*s", STR_ARG(node_text(item, "condition")));
         for (const struct node *n = node_is_true(item, "certain") ? node_first(item, "names")
                                                                   : NULL;
-             n && (shown < NAMES_SHOWN || str_starts(n->text, STR("/"))); n = n->next)
+             n && shown < NAMES_SHOWN; n = n->next)
             printf("%s%.*s", shown++ ? ", " : " (", STR_ARG(n->text));
         if (shown > 0 && names && names->count > shown)
             printf(" and %zu more", names->count - shown);
@@ -279,15 +181,15 @@ static void print_step(const struct node *item)
     printf("%.*s\n", STR_ARG(node_text(item, "text")));
 }
 
-/* Print the steps that have one of the effects, under a heading. Returns their number. */
+/* Print the steps that have this effect, under a heading. Returns their number. */
 static size_t print_group(const struct node *items, const char *heading, bool is_certain,
-                          const char *effects)
+                          const char *effect)
 {
     size_t count = 0;
 
     for (const struct node *n = items->first; n; n = n->next) {
         if (node_is_true(n, "certain") != is_certain ||
-            !str_has_word(str_from(effects), node_text(n, "effect")))
+            !str_eq(str_from(effect), node_text(n, "effect")))
             continue;
         if (count++ == 0)
             printf("\n%s:\n", heading);
@@ -302,12 +204,11 @@ static void print_text(const struct check *c, const struct node *items)
     struct screen_page page;
     size_t shown;
 
+    if (c->refusal.n)
+        printf("%.*s\n", STR_ARG(c->refusal));
     screen_page_begin(&page, true);
     printf("%s runs release %.*s. %s\n", has_mesh ? "The oldest part of this mesh" : "This host",
            STR_ARG(c->from), items->first ? "These steps concern it." : "No step concerns it.");
-    if (version_compare(c->from, STR(OLDEST_KNOWN)) < 0)
-        printf("Release 0.2.0 reports this version too. For 0.1.0, also read the section 0.2.0 of "
-               "the changelog.\n");
     if (c->is_standalone)
         printf(
             "The documents of a standalone agent are not examined; the manual lists all steps.\n");
@@ -319,12 +220,11 @@ static void print_text(const struct check *c, const struct node *items)
     shown += print_group(items, "After the upgrade; the running release does not know these", true,
                          "after");
     shown += print_group(items, "Changes", true, "change");
-    shown += print_group(items, "Later, when you raise the compatibility level", true, "level");
     if (args_has(c->call.args, "all")) {
         shown += print_group(items, "Before or during the upgrade, if the answer is yes", false,
                              "action");
         shown += print_group(items, "After the upgrade, if the answer is yes", false, "after");
-        shown += print_group(items, "Changes, if the answer is yes", false, "change level");
+        shown += print_group(items, "Changes, if the answer is yes", false, "change");
     }
     if (shown < items->count)
         printf(
@@ -343,6 +243,8 @@ static int report(struct check *c)
     if (output_is_json(c->call.args)) {
         w = output_begin(&o);
         json_str(w, "from", c->from);
+        if (c->refusal.n)
+            json_str(w, "refusal", c->refusal);
         json_node(w, "items", items);
         output_end(&o);
     } else {
@@ -350,7 +252,7 @@ static int report(struct check *c)
     }
     while (n && !(node_is_true(n, "certain") && str_eq(node_text(n, "effect"), STR("outage"))))
         n = n->next;
-    return n ? EXIT_FINDINGS : EXIT_DONE;
+    return n || c->refusal.n ? EXIT_FINDINGS : EXIT_DONE;
 }
 
 static int check_run(const struct args *a)
@@ -367,8 +269,8 @@ static int check_run(const struct args *a)
         fprintf(stderr, "weft: the answer of %s names no release\n", c.call.socket);
         return call_done(&c.call, EXIT_UNREACHABLE);
     }
-    read_machine(&c, c.call.socket != call_remote && machine_has_agent(a));
-    return call_done(&c.call, report(&c));
+    code = read_machine(&c);
+    return call_done(&c.call, code >= 0 ? code : report(&c));
 }
 
 static const struct flag flags[] = {
@@ -384,7 +286,8 @@ const struct command upgrade_check_command = {
     "List the steps of an upgrade to this release that concern this mesh.",
     "Run the new program before you install it. It asks the running server for its release, "
     "documents, services and hosts, and changes nothing. On a host without a server, it lists only "
-    "what concerns that host. The exit code is 1 if a step applies by which calls can fail.\n\n"
+    "what concerns that host. The exit code is 1 if a step applies by which calls can fail, or if "
+    "the package and weft install would refuse to upgrade this machine.\n\n"
     "  ./weft upgrade check",
     flags,
     COUNT(flags),

@@ -6,13 +6,7 @@
 
 #include "mesh/format/node.h"
 
-enum upgrade_weight {
-    UPGRADE_OUTAGE,
-    UPGRADE_ACTION,
-    UPGRADE_AFTER,
-    UPGRADE_CHANGE,
-    UPGRADE_LEVEL
-};
+enum upgrade_weight { UPGRADE_OUTAGE, UPGRADE_ACTION, UPGRADE_AFTER, UPGRADE_CHANGE };
 
 struct upgrade_condition {
     bool is_known; /* its query decides it, and can not only rule it out */

@@ -2,7 +2,7 @@
  *
  * Flow:      a command takes the agent's list of services before its change, and has it compared
  *            afterwards. The agent supplies the facts (cmd/agent/local/dependents.h).
- * Errors:    none. An agent that does not answer, or is of an older release, yields no warning.
+ * Errors:    none. An agent that does not answer yields no warning.
  */
 #pragma once
 

@@ -102,7 +102,7 @@ static const struct node *read_preview(const struct args *a, struct str path, bo
     return preview;
 }
 
-/* Return EXIT_DONE if the drain may begin. An agent before release 0.6.0 has no preview. */
+/* Return EXIT_DONE if the drain may begin. */
 static int check_last_instances(const struct args *a)
 {
     const struct node *preview;
@@ -127,14 +127,13 @@ static int check_last_instances(const struct args *a)
                         n->text, of_version, str_from(a->rest_count ? a->rest[0] : ""), &arena)));
     }
     if (node_first(preview, "last"))
-        code = drain_confirm_last(a, node_is_true(preview, "needsForce"));
+        code = drain_check_last(a);
     else if (node_is_true(preview, "pending"))
         fprintf(stderr, "warning: " DRAIN_UNKNOWN_WARNING "\n");
     if (code == EXIT_DONE && args_has(a, "keep-last") &&
         (!preview || node_is_true(preview, "pending"))) {
         fprintf(stderr, "weft: nothing was drained; --keep-last needs %s\n",
-                preview ? "a server that names the other instances"
-                        : "a running agent of release 0.6.0 or later");
+                preview ? "a server that names the other instances" : "a running agent");
         code = EXIT_UNREACHABLE;
     }
     buf_done(&path);

@@ -255,7 +255,6 @@ int join_services_ask(const struct join_services *s, struct buf *request, struct
     return rc;
 }
 
-/* The answer of a server before release 0.4.0 has no "offers". */
 int join_services_judge(struct str answer, bool must_pass, struct arena *a, struct err *err)
 {
     const struct node *offers;
@@ -319,7 +318,7 @@ void join_services_warn(const struct join_services *s, const char *state_dir)
         own.port = service.app.port;
         if (addr_same_ip(&service.app, &some_host))
             service.app = own;
-        /* A program on loopback is treated according to the level, which only the agent knows. */
+        /* The agent finds a program on loopback by itself. */
         if (!addr_is_loopback(&service.app) &&
             !(service.finds_address && app_address_is_loopback(&service)))
             app_address_check(&service, state_dir,

@@ -13,7 +13,6 @@
 #include "cmd/host/services/settled.h"
 #include "mesh/base/buf.h"
 #include "mesh/base/limits.h"
-#include "mesh/base/old_messages.h"
 #include "mesh/format/json.h"
 #include "mesh/os/confine.h"
 #include "mesh/os/problems.h"
@@ -119,8 +118,7 @@ static void print_warnings(const struct node *texts, const struct node *codes,
     for (const struct node *n = texts ? texts->first : NULL; n; n = n->next, i++) {
         const struct node *sent = codes ? node_at(codes, i) : NULL;
 
-        if (str_eq(sent ? sent->text : old_message_code(OLD_NOTE, n->text),
-                   problem_code_name(wanted)))
+        if (sent && str_eq(sent->text, problem_code_name(wanted)))
             fprintf(stderr, "weft: warning: %.*s\n", STR_ARG(n->text));
     }
 }

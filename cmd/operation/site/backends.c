@@ -90,10 +90,6 @@ static int check_scheme(const struct planner *p, const struct site_backend *b,
     const struct str protocol = arena_lower(p->a, node_text(port, "protocol"));
     const bool wants_tls = str_starts(b->scheme, STR("https"));
 
-    if (wants_tls && !node_is_true(p->facts->sites, "callsHttpsPorts"))
-        return err_set(
-            err, ERR_INVALID,
-            "HTTPS to a service needs compatibility_level 0.6, or else a DestinationRule");
     if ((wants_tls && !str_eq(protocol, STR("https"))) ||
         (str_eq(b->scheme, STR("h2c")) && !str_eq(protocol, STR("http2")) &&
          !str_starts(protocol, STR("grpc"))))

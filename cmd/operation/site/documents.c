@@ -250,9 +250,7 @@ static const char *find_objection(const struct site_plan *plan, const struct nod
         return "exists without the site's label " SITE_LABEL;
     if (owner.n && !str_eq(owner, site_owner(plan->label, a)))
         return arena_printf(a, "belongs to the owner %.*s", STR_ARG(owner)).p;
-    return plan->keeps_edits || tree_has(document, DIGEST_PATH, digest_of(document, a))
-               ? NULL
-               : "was edited by hand";
+    return NULL;
 }
 
 struct str site_owner(struct str label, struct arena *a)

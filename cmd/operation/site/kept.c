@@ -1,7 +1,4 @@
-/* What a site keeps although a command does not name it.
- *
- * Before compatibility level 0.6, a command with --to replaced the site, so a script may leave out
- * a flag in order to remove its setting. */
+/* What a site keeps although a command does not name it. */
 #include "cmd/operation/site/parts.h"
 
 /* Return the path, host or header that a value is for, in the form that is stored. */

@@ -222,11 +222,6 @@ static void write_setting(const struct site_value *v, struct buf *out)
 
 /* ---- all ---- */
 
-bool site_keeps_settings(const struct site_facts *facts)
-{
-    return node_is_true(facts->sites, "keepsSettings");
-}
-
 static struct planner begin(const struct site_spec *r, const struct site_facts *facts,
                             struct arena *a)
 {
@@ -239,8 +234,7 @@ static struct planner begin(const struct site_spec *r, const struct site_facts *
                                  .documents = node_new(a, NODE_LIST),
                                  .present = node_new(a, NODE_LIST),
                                  .notes = node_new(a, NODE_LIST),
-                                 .kept = node_new(a, NODE_LIST),
-                                 .keeps_edits = site_keeps_settings(facts)}};
+                                 .kept = node_new(a, NODE_LIST)}};
 
     p.listed = site_listed(facts->sites, "site", p.plan.label);
     p.plan.ns = node_text(p.listed, "namespace");
@@ -254,13 +248,11 @@ int site_plan_make(const struct site_spec *r, const struct site_facts *facts, st
 {
     struct planner p = begin(r, facts, a);
 
-    if (!p.plan.keeps_edits)
-        p.plan.documents = node_new(a, NODE_LIST);
     if (site_choose_gateways(&p, err) || check_hosts(&p, err) || site_edit_servers(&p, err) ||
         site_edit_policies(&p, err) || site_edit_routes(&p, err) ||
         site_edit_rule_settings(&p, err) || check_other_sites(&p, err))
         return -1;
-    if (p.plan.keeps_edits && p.plan.present->first && site_sets(&p, SET_TO)) {
+    if (p.plan.present->first && site_sets(&p, SET_TO)) {
         list_settings(&p);
         site_note_kept(&p);
     }

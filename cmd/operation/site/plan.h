@@ -34,13 +34,10 @@ struct site_plan {
     struct node *present;   /* a list of those that the site has now */
     struct node *notes;     /* a list of warnings */
     struct node *kept;      /* a list of sentences on what stays although no flag names it */
-    bool keeps_edits;
-    bool restricts;       /* the present documents admit somebody whom the new ones may not */
-    bool needs_ownership; /* a document is to go that the site must own first */
+    bool restricts;         /* the present documents admit somebody whom the new ones may not */
+    bool needs_ownership;   /* a document is to go that the site must own first */
 };
 
-/* Does a flag change only what it names? Otherwise the command replaces the site. */
-bool site_keeps_settings(const struct site_facts *facts);
 /* The value of SITE_LABEL for the site with this first host. */
 struct str site_label(struct str host, struct arena *a);
 /* The name of its documents, unless another site has that. */

@@ -354,22 +354,16 @@ static int remove_rule_of_host(struct planner *p, struct str value, struct err *
 
 /* ---- all ---- */
 
-/* Port 80 serves once a proxy is trusted. Where policies do not follow by themselves, a restricted
- * site has routes only for the ports that they name. */
+/* Port 80 serves once a proxy is trusted, so a rule is then no longer limited to port 443. */
 static void settle_ports(struct planner *p)
 {
-    const bool serves_80 = node_is_true(p->facts->sites, "trustsProxies");
-    const bool keeps = site_keeps_settings(p->facts);
-
+    if (!node_is_true(p->facts->sites, "trustsProxies"))
+        return;
     for (struct node *rule = first_rule(p); rule; rule = rule->next) {
         struct node *m = node_first(rule, "match");
 
-        if (serves_80 && m && !m->next && m->count == 1 && node_uint(m, "port") == 443)
+        if (m && !m->next && m->count == 1 && node_uint(m, "port") == 443)
             tree_prune(m, rule);
-        if (serves_80 || keeps || !site_is_restricted(p))
-            continue;
-        for (m = m ? m : tree_add(p->a, rule, "match"); m; m = m->next)
-            tree_set_number(p->a, m, "port", 443);
     }
 }
 

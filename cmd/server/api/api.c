@@ -325,7 +325,7 @@ const struct api_route api_routes[] = {
      .only_reads = true},
     {"GET", "/v1/analysis", ACCESS_VIEW, api_analysis, .filters = true,
      .summary = "List the findings of all documents", .query = api_analysis_query,
-     .details = "They are in `errors`, `warnings` and `suggestions`. 404 for a namespace without "
+     .details = "They are in `errors` and `warnings`. 404 for a namespace without "
                 "documents or workloads."},
     {"POST", "/v1/explain", ACCESS_VIEW, api_explain,
      .summary = "Predict how a call would be handled", .place = API_PREFERS_WRITER, .body = api_explain_body,
@@ -344,10 +344,7 @@ const struct api_route api_routes[] = {
                 "A host's `verdict` has "
                 "`well`, the `condition` that `weft status` shows, and `reasons`: `away` (perhaps "
                 "with `unknown`, `awaited` or `new`), `behind`, `refuses-revision`, "
-                "`refused-services`, `refused-labels`, `problems` and `rival`. Below the "
-                "highest `compatibilityLevel`, `higherLevel` has the `changes` that raising it "
-                "would make. `levelOverrides` has each `key` of server.ini whose `value` "
-                "contradicts the level."},
+                "`refused-services`, `refused-labels`, `problems` and `rival`."},
     {"POST", "/v1/storage/move", ACCESS_ADMIN, api_move_storage,
      .summary = "Move the state to etcd or back", .body = api_move_body, .place = API_ANY_SERVER,
      .peer_query = PEER_QUERY_CONNECTED,

@@ -74,30 +74,6 @@ static void check_batch(struct api_slices *l, size_t last)
     arena_done(&a);
 }
 
-/* Settings that a new mesh has and this one lacks. They are not findings: the mesh works as it did,
- * and a pipeline that runs weft analyze must not fail because of an upgrade. */
-static void write_suggestions(struct json_writer *w, const struct server_settings *s)
-{
-    bool has_key = s->compatibility.keys[COMPATIBILITY_RESILIENT_DEFAULTS].is_set;
-
-    json_array(w, "suggestions");
-    if (!compatibility_behaviours(&s->compatibility).adaptive_balancing) {
-        json_object(w, NULL);
-        json_cstr(w, "setting", has_key ? "resilient_defaults" : "compatibility_level");
-        json_cstr(w, "detail",
-                  "callers do not avoid slow, failing or unreachable instances, and retries have "
-                  "no budget, unless documents say so; an HTTP/1.1 program whose service declares "
-                  "no protocol gives HTTP/2 clients 502");
-        json_cstr(
-            w, "hint",
-            has_key
-                ? "set resilient_defaults = true in server.ini and restart the server"
-                : "raise compatibility_level in server.ini; weft status says what that changes");
-        json_end(w);
-    }
-    json_end(w);
-}
-
 static void reply_analysis(struct api_slices *l)
 {
     const struct analysis *x = l->items;
@@ -109,7 +85,8 @@ static void reply_analysis(struct api_slices *l)
     json_uint(w, "warningCount", x->findings.warnings);
     findings_json(&x->findings, SEVERITY_ERROR, json_slot(w, "errors"));
     findings_json(&x->findings, SEVERITY_WARNING, json_slot(w, "warnings"));
-    write_suggestions(w, &l->call.server->settings);
+    json_array(w, "suggestions");
+    json_end(w);
     api_end(&l->call, 200);
 }
 
@@ -161,6 +138,11 @@ void api_analysis(struct api_call *c)
     x->ignored = arena_str(a, ignored);
     x->revision = revision_current(c->server->revisions);
     findings_init(&x->findings, a);
+    if (ns.n == 0 && c->caller.namespaces.n == 0) {
+        const struct validate_scope scope = registered_scope(c->server);
+
+        (void)validate_repetition(publish_index(c->server->publish), &scope, &x->findings);
+    }
     for (size_t i = 0; i < count; i++) {
         const struct object_meta *m = &all[i]->meta;
 

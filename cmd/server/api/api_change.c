@@ -17,10 +17,13 @@
 #include "cmd/server/auth/audit.h"
 #include "cmd/server/auth/read_access.h"
 #include "cmd/server/change/change_queue.h"
+#include "cmd/server/change/registered.h"
 #include "cmd/server/explain/impact.h"
+#include "cmd/server/publish/publish.h"
 #include "cmd/server/session/requests.h"
 #include "mesh/base/duration.h"
 #include "mesh/base/mem.h"
+#include "mesh/format/json.h"
 #include "mesh/os/offload.h"
 #include "mesh/schema/identity.h"
 #include "mesh/schema/namespace_list.h"
@@ -246,10 +249,28 @@ static int read_query(struct api_call *c, struct change *x, struct err *err)
 
 /* ---- the request ---- */
 
+/* A preview compiles the stored documents, for which the server may not have the memory. */
+static void omit_preview_if_too_large(struct change_request *q)
+{
+    struct server_state *s = q->response->call.server;
+    const struct validate_scope scope = registered_scope(s);
+
+    if (validate_repetition(publish_index(s->publish), &scope, NULL))
+        return;
+    q->impact.scope = IMPACT_NO_HOSTS;
+    q->impact.calls = NULL;
+    findings_add(&q->job.change.findings, FIND_WARNING, SEVERITY_WARNING,
+                 "the hosts and calls that this would affect are not shown, because the stored "
+                 "documents repeat too much")
+        ->hint = STR("weft analyze names the largest");
+}
+
 static bool examine(struct change *x)
 {
     struct change_request *q = CONTAINER(x, struct change_request, job.change);
 
+    if (!q->impact.hosts && (q->impact.scope == IMPACT_ALL_HOSTS || q->impact.calls))
+        omit_preview_if_too_large(q);
     if (!impact_step(&q->impact, q->response->call.server, x, &q->job.result))
         return false;
     envoy_warning_add(&q->response->call, x, &q->impact);
@@ -379,10 +400,15 @@ static void read_files(struct str body, struct change *x)
         {"text", REQUEST_TEXT, .offset = offsetof(struct file, text), .may_be_empty = true},
         {0},
     };
+    struct read_budget envelope = {.is_envelope = true};
     const struct node *files = NULL;
+    struct node *root;
     struct err err;
-    int rc = request_read(body, members, x->arena, &files, &err);
+    int rc;
 
+    if (json_parse_within(body, STR("(request)"), &envelope, x->arena, &root, &x->findings))
+        return;
+    rc = request_read_object(root, members, x->arena, &files, &err);
     for (const struct node *n = files ? files->first : NULL; n && rc == 0; n = n->next) {
         struct file file = {0};
 
@@ -527,11 +553,12 @@ static bool if_match(struct api_call *c, const struct revision_object *o, int64_
 /* What is wrong with the body is reported when it is read for the change. */
 static bool names_namespace(struct str body, struct arena *a)
 {
+    const struct documents_how how = {.budget = &(struct read_budget){0}};
     struct object_list list = {0};
     struct findings ignored;
 
     findings_init(&ignored, a);
-    return documents_parse(body, STR("(request)"), SYNTAX_AUTO, a, &list, &ignored) == 0 &&
+    return documents_read(body, STR("(request)"), &how, a, &list, &ignored) == 0 &&
            list.count == 1 && node_text(list.items[0]->node, "metadata.namespace").n > 0;
 }
 

@@ -67,8 +67,7 @@ GET /v1/analysis:
   200:
     revision documents errorCount warningCount: integer
     errors warnings: Finding[]
-    suggestions:
-      - setting detail hint: string
+    suggestions: string[]. Always empty.
 
 DocumentList:
   apiVersion: (v1)
@@ -318,14 +317,13 @@ DELETE /v1/hosts/{host}:
   200:
     removed: boolean
     unserved: string[]. The services that have lost their last instance.
-    envoyWarning?: string. Which Envoys still accept its certificates.
 POST /v1/hosts/{host}/eject:
   200:
     ejected: boolean
     away: integer. How many hosts are not connected, and learn of it later.
     unserved: string[]. The services that have lost their last instance.
     warning?: string
-    envoyWarning?: string. Which Envoys drain listeners, or still accept its certificates.
+    envoyWarning?: string. Which Envoys drain listeners.
 POST /v1/hosts/{host}/approve:
   200: Host
 POST /v1/hosts/{host}/refuse:
@@ -345,13 +343,13 @@ POST /v1/hosts/{host}/grant:
   200:
     (with): Host
     unserved?: string[]. The services that have lost their last instance.
-    envoyWarning?: string. Which Envoys drain listeners, or still accept its certificates.
+    envoyWarning?: string. Which Envoys drain listeners.
 POST /v1/hosts/{host}/revoke:
   200:
     (with): Host
     warning?: string. After a restore, which certificates of the host Envoy may still accept.
     unserved?: string[]. The services that have lost their last instance.
-    envoyWarning?: string. Which Envoys drain listeners, or still accept its certificates.
+    envoyWarning?: string. Which Envoys drain listeners.
 GET /v1/gossip:
   200:
     (with): Page
@@ -399,7 +397,7 @@ Host:
   rival?: string. Another address that uses the same key.
   since?: time
   revision? wanted? subscriptions?: integer
-  inSync? syncUnknown? knowsOneServer? unsaved? lacksFirewallChecks?: boolean
+  inSync? syncUnknown? knowsOneServer? unsaved?: boolean
   refused?: string. Why the host refuses its configuration.
   certificateNotAfter?: string. A time, or empty if it has no certificates.
   refusedServices?:
@@ -831,16 +829,7 @@ Status:
   silentServers?: string[]
   hosts: Host[]
   problems problemCodes notes: string[]
-  compatibilityLevel: string
-  levelOverrides?:
-    - key: string
-      value: boolean
-  higherLevel?:
-    level remedy: string
-    changes:
-      - behaviour level text: string
-        names: string[]
-        count: integer
+  compatibilityLevel: string. Always `0.8`.
   trafficSince?: time. It and the next two are absent until the server has first asked the agents.
   traffic? trafficEnded?: TrafficFinding[]
 
@@ -898,7 +887,6 @@ POST /v1/agent/deploy:
     turn?: (granted|queued|blocked|stopped)
     host? why?: string
     ahead? others? serving? calls? failed? rejected? stuck?: integer
-    replaceable?: boolean
     next?: string{}
 POST /v1/agent/deploy/result:
   200: Empty

@@ -19,9 +19,8 @@
 #define PROBLEM_MS        60000
 #define ROWS_PER_TURN     8
 
-/* A writer before release 0.4.0 has only the first route, and takes all its rows for refusals. */
-#define ROUTE_REFUSAL "audit.refusal"
-#define ROUTE_OTHER   "audit.activity"
+#define ROUTE         "audit.activity"
+#define ROUTE_REFUSAL "audit.refusal" /* servers of release 0.8.0 send refusals by this one */
 /* Not a row of the audit log: `object` is the ID of a credential whose last use is stored. */
 #define ACTION_USE "use"
 
@@ -286,10 +285,6 @@ static void on_row(struct peer_request *r)
 
     arena_init(&a);
     rc = ledger_audit_parse(r->body, &a, &row, &err);
-    if (rc == 0 && row.action.n == 0) { /* from a server before release 0.4.0 */
-        row.action = STR("refused");
-        row.now_ms = loop_wall_ms(s->loop);
-    }
     if (rc || store_row(s, &row, &a, &err))
         peer_refuse(r, &err);
     else
@@ -315,7 +310,7 @@ static void note_failure(struct activity *all, struct series *x, const struct er
         problem_raise(&all->problem, PROBLEM_AUDIT_NOT_WRITTEN,
                       "refusals, sign-ins, backups or reads of secrets are waiting for the audit "
                       "log: %s; check the server's disk and, with several servers, that the writer "
-                      "can be reached and is not of an earlier release",
+                      "can be reached",
                       err->text);
 }
 
@@ -353,9 +348,7 @@ static void on_answer(void *arg, const struct peer_answer *answer)
 static void send_row(struct activity *all, struct series *x, const struct ledger_audit *row,
                      struct arena *a)
 {
-    const struct peer_question q = {.route = str_eq(row->action, STR("refused")) ? ROUTE_REFUSAL
-                                                                                 : ROUTE_OTHER,
-                                    .body = ledger_audit_format(row, a)};
+    const struct peer_question q = {.route = ROUTE, .body = ledger_audit_format(row, a)};
 
     all->sent = x;
     all->sent_count = row->count;
@@ -424,7 +417,7 @@ static void run(struct task *t, unsigned notes)
 
 struct activity *activity_new(struct server_state *s)
 {
-    static const char *const routes[] = {ROUTE_REFUSAL, ROUTE_OTHER};
+    static const char *const routes[] = {ROUTE_REFUSAL, ROUTE};
     struct activity *all = MEM_NEW(struct activity);
     struct err ignored;
 

@@ -9,6 +9,7 @@
 
 #include "cmd/server/auth/confine_parts.h"
 #include "mesh/analysis/validate_set.h"
+#include "mesh/base/limits.h"
 #include "mesh/catalog/host_grants.h"
 #include "mesh/document/encode.h"
 #include "mesh/expr/match.h"
@@ -27,6 +28,11 @@
 #include "store/records/registry.h"
 
 #define LOCKED_ANNOTATION "weft/locked"
+
+/* Limit (Documents): In a change by an editor of some namespaces, the hosts of its VirtualServices
+ * times the hosts of the Gateways that they name. A server also counts for each `tcp` and `tls`
+ * match. If exceeded: WEFT1002. */
+#define COMPARISONS_MAX 25000000u
 
 /* ---- who obeys a document ---- */
 
@@ -70,14 +76,17 @@ void review_check_trusted_hosts(const struct confine_review *r, const struct str
                                 size_t count)
 {
     struct editor *e = r->editor;
+    struct str *names = ARENA_ARRAY(&e->arena, count + 1, struct str);
     const struct map_entry *entry;
 
     for (size_t i = 0; (entry = map_each(&e->trusted_hosts, &i));) {
         const struct trusted_host *h = entry->value;
 
         for (size_t k = 0; k < count && !editor_owns(e, h->ns); k++) {
-            struct str host = arena_lower(&e->arena, review_fqdn(r, hosts[k]));
+            const struct str host =
+                names[k].n ? names[k] : arena_lower(&e->arena, review_fqdn(r, hosts[k]));
 
+            names[k] = host;
             if (r->floor ? str_eq(host, entry->key) : match_host_covers(host, entry->key))
                 review_refuse(r, arena_printf(&e->arena, "the host %.*s", STR_ARG(hosts[k])),
                               arena_printf(&e->arena,
@@ -219,6 +228,35 @@ static const char *judge_host(const struct confine_review *r, const struct objec
     return NULL;
 }
 
+static size_t count_matches(const struct l4_rule *rules, size_t count)
+{
+    size_t matches = 0;
+
+    for (size_t i = 0; i < count; i++)
+        matches += MAX(rules[i].match_count, 1);
+    return matches;
+}
+
+/* A document that is too large to be judged is refused. */
+static bool may_judge(const struct confine_review *r, const struct gateway *g, struct str name)
+{
+    const struct virtual_service *vs = r->object->spec;
+    const size_t matches =
+        count_matches(vs->tcp, vs->tcp_count) + count_matches(vs->tls, vs->tls_count);
+    struct editor *e = r->editor;
+
+    if (e->comparisons > COMPARISONS_MAX)
+        return false;
+    for (size_t i = 0; g && i < g->servers_count; i++)
+        e->comparisons += vs->hosts_count * (g->servers[i].hosts_count + matches);
+    if (e->comparisons > COMPARISONS_MAX)
+        object_report(r->findings, &r->object->meta, NULL, FIND_LIMIT, SEVERITY_ERROR,
+                      "the hosts of this change times those of the Gateway %.*s are more than %u",
+                      STR_ARG(name), COMPARISONS_MAX)
+            ->hint = STR("apply fewer hosts at a time");
+    return e->comparisons <= COMPARISONS_MAX;
+}
+
 static void check_hosts_at(const struct confine_review *r, const struct object *gateway,
                            struct str name)
 {
@@ -226,9 +264,11 @@ static void check_hosts_at(const struct confine_review *r, const struct object *
     const struct gateway *g = gateway ? gateway->spec : NULL;
     struct host_grants grants = {0};
 
+    if (!may_judge(r, g, name))
+        return;
     for (size_t i = 0; g && i < g->servers_count; i++)
         host_grants_add(&grants, gateway, &g->servers[i]);
-    for (size_t i = 0; i < vs->hosts_count; i++) {
+    for (size_t i = 0; i < vs->hosts_count && r->findings->errors <= LIMIT_FINDINGS; i++) {
         const char *why = judge_host(r, gateway, name, &grants, vs->hosts[i]);
 
         if (why)
@@ -264,8 +304,10 @@ static void check_binding(struct confine_review *r, struct str ref)
 
 static void check_bindings(struct confine_review *r, const struct str *refs, size_t count)
 {
-    for (size_t i = 0; i < count; i++)
-        check_binding(r, refs[i]);
+    for (size_t i = 0; i < count; i++) {
+        if (!map_put(&r->bindings, refs[i], r))
+            check_binding(r, refs[i]);
+    }
 }
 
 static void check_l4_bindings(struct confine_review *r, const struct l4_rule *rules, size_t count)
@@ -293,6 +335,7 @@ static void check_virtual_service(struct confine_review *r)
     }
     check_l4_bindings(r, vs->tls, vs->tls_count);
     check_l4_bindings(r, vs->tcp, vs->tcp_count);
+    map_done(&r->bindings);
 }
 
 /* ---- short names ---- */

@@ -29,6 +29,7 @@ struct editor {
     const struct object *mesh; /* the MeshConfig, or NULL */
     struct root_documents root;
     struct map trusted_hosts; /* root_trust_list_hosts() */
+    size_t comparisons;       /* of hosts with those of Gateways, so far */
 };
 
 struct confine_review {
@@ -38,6 +39,7 @@ struct confine_review {
     bool is_private;
     const struct object *floor; /* of its namespace, or NULL */
     struct findings *findings;
+    struct map bindings; /* a set of the gateways of a VirtualService that have been checked */
 };
 
 /* ---- confine.c ---- */

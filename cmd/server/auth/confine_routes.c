@@ -74,8 +74,12 @@ static bool holds(const struct editor *e, const struct object *rules, const stru
 {
     const struct virtual_service *vs = rules ? rules->spec : NULL;
     const struct gateway *g = gateway->spec;
-    bool is_held = false;
+    bool is_held = false, may_hold = !vs;
 
+    for (size_t k = 0; vs && k < vs->hosts_count && !may_hold; k++)
+        may_hold = overlaps(vs->hosts[k], host);
+    if (!may_hold)
+        return false;
     for (const struct gateway_server *s = g->servers; s < g->servers + g->servers_count; s++) {
         for (size_t i = 0; i < s->hosts_count; i++) {
             const struct host_grant grant = host_grant_read(gateway, s->hosts[i]);

@@ -73,7 +73,6 @@ struct rotation_survey {
     struct str behind[PEERS_MAX]; /* live servers that have not confirmed the stage */
     size_t behind_count;
     struct str root_key_server;
-    struct str old_server;                /* one that would drop a shared key */
     struct str users[PORTABLE_LIBRARIES]; /* "host web" or "server a"; empty: none has it */
 };
 
@@ -192,7 +191,7 @@ static void answer_progress(struct peer_request *request)
     json_uint(&w, "change", r->change);
     json_bool(&w, "certified", r->is_certified);
     json_bool(&w, "rootKey", v.has_root_key);
-    json_bool(&w, "keepsSharedKeys", true);
+    json_bool(&w, "keepsSharedKeys", true); /* for servers of release 0.8.0 */
     write_libraries(r->server, &w);
     for (unsigned a = REPORT_NONE; v.stage != CA_STEADY && a < REPORTS; a++) {
         json_array(&w, report_names[a]);
@@ -232,8 +231,6 @@ static bool add_answer(struct rotation_survey *v, const struct peer_answer *answ
         str_uint(node_text(root, "change"), 0, UINT64_MAX, &change) && change == v->ca.change;
     if (node_is_true(root, "rootKey") && (answer->is_self || !v->root_key_server.n))
         v->root_key_server = answer->name;
-    if (!node_is_true(root, "keepsSharedKeys"))
-        v->old_server = answer->name;
     for (enum portable_library l = 0; l < PORTABLE_LIBRARIES; l++) {
         const struct node *libraries = node_get(root, STR("libraries"));
 
@@ -297,11 +294,6 @@ int rotation_survey_check_libraries(const struct rotation_survey *v,
 struct str rotation_survey_root_key(const struct rotation_survey *v)
 {
     return v->root_key_server;
-}
-
-struct str rotation_survey_old_server(const struct rotation_survey *v)
-{
-    return v->old_server;
 }
 
 /* ---- hosts that the stage waits for ---- */
@@ -586,17 +578,6 @@ void rotation_free(struct rotation *r)
     list_remove(&r->handler.link);
     map_done(&r->reports);
     mem_free(r);
-}
-
-bool rotation_needs_announcement(const struct server_state *s)
-{
-    const struct registry_host *h;
-
-    for (size_t i = 0; (h = registry_host_each(s->registry, &i));) {
-        if (h->state == REGISTRY_ACTIVE && envoy_record_exists(s, h->id))
-            return envoy_may_have_revocation_list(s);
-    }
-    return false;
 }
 
 /* A mesh that this one trusts probably trusts our root too, even with the same trust domain. */

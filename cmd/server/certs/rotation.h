@@ -48,14 +48,8 @@ int rotation_survey_check_libraries(const struct rotation_survey *v,
                                     const struct authority_texts *given, struct err *err) MUST_USE;
 /* The name of a server that has root.key; empty if none that answered has. */
 struct str rotation_survey_root_key(const struct rotation_survey *v);
-/* The name of a server of release 0.4.0 or older; empty if none that answered is. */
-struct str rotation_survey_old_server(const struct rotation_survey *v);
 /* Write "waiting", "waitingCount", "waitingServers" and "rootKeyServer" into an open object. */
 void rotation_survey_write(const struct rotation_survey *v, struct json_writer *w);
-
-/* Must a new issuer wait before it signs, although the root stays? An Envoy that has a revocation
- * list refuses its certificates until it has that issuer's list too. */
-bool rotation_needs_announcement(const struct server_state *s);
 
 /* A name for another mesh that may trust the root; empty if there is none. */
 struct str rotation_partner(const struct server_state *s);

@@ -45,7 +45,11 @@ void change_init(struct change *x, struct arena *a)
 void change_read(struct change *x, struct str text, struct str file, enum syntax syntax)
 {
     struct findings *f = &x->findings;
-    const struct documents_how how = {.syntax = syntax, .skip_kinds = x->skip_kinds, .ns = x->ns};
+    const struct documents_how how = {.syntax = syntax,
+                                      .budget = &x->budget,
+                                      .is_for_deletion = x->deleting && !x->is_partial,
+                                      .skip_kinds = x->skip_kinds,
+                                      .ns = x->ns};
     struct sent_text *sent = ARENA_NEW(x->arena, struct sent_text);
     size_t before = x->objects.count;
 
@@ -61,9 +65,6 @@ void change_read(struct change *x, struct str text, struct str file, enum syntax
             ->file = file;
     if (x->deleting)
         x->deletion_count = x->objects.count;
-    if (x->objects.count > LIMIT_APPLY_DOCUMENTS)
-        findings_add(f, FIND_LIMIT, SEVERITY_ERROR, "more than %u documents in one apply",
-                     LIMIT_APPLY_DOCUMENTS);
 }
 
 void change_add_deletion(struct change *x, const struct object_meta *m)
@@ -187,8 +188,6 @@ static enum change_outcome complete(struct change *x)
         message_text_check(&x->objects, x->objects.count - x->deletion_count, &x->findings);
     if (x->findings.errors == 0 && !x->is_undo)
         old_agents_check_curves(x);
-    if (x->findings.errors == 0 && !x->is_undo)
-        gateway_api_check_servers(x);
     if (x->findings.errors)
         return CHANGE_INVALID;
     if (x->restore < 0)

@@ -35,6 +35,7 @@ struct change {
     struct object_list objects; /* those to be written, and then those to be deleted */
     size_t deletion_count;
     struct findings findings;
+    struct read_budget budget;
     /* Options, to be set before documents are read. */
     bool deleting;   /* the documents that are read are to be deleted */
     bool is_partial; /* see partial.h */

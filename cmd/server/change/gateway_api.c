@@ -1,42 +1,8 @@
 #include "cmd/server/change/gateway_api.h"
 
-#include "cmd/server/peers/peers.h"
 #include "cmd/server/publish/publish.h"
-#include "mesh/base/version.h"
-#include "mesh/catalog/parts.h"
+#include "mesh/catalog/catalog.h"
 #include "mesh/derive/sharing.h"
-
-#define FIRST_RELEASE "0.8.0"
-
-/* Of a server that is away, only the version is known. Between releases, this server's own version
- * already has these kinds. */
-static bool is_old(const struct peer_server *s)
-{
-    if (s->is_reachable)
-        return !s->status.reads_gateway_api;
-    return version_compare(s->version, STR(FIRST_RELEASE)) < 0 &&
-           version_compare(s->version, STR(WEFT_VERSION)) < 0;
-}
-
-void gateway_api_check_servers(struct change *x)
-{
-    const struct peers *peers = x->to->server->peers;
-    const struct peer_server *old = NULL;
-
-    for (size_t i = 1; peers && i < peers_count(peers); i++)
-        old = is_old(peers_at(peers, i)) ? peers_at(peers, i) : old;
-    for (size_t i = 0; old && i + x->deletion_count < x->objects.count; i++) {
-        const struct object *o = x->objects.items[i];
-
-        if (derive_translates(o->meta.kind) || policy_target_has_gateway(catalog_policy_target(o)))
-            object_report(
-                &x->findings, &o->meta, NULL, FIND_UNSUPPORTED, SEVERITY_ERROR,
-                "the server %.*s has version %.*s, which cannot read the Kubernetes Gateway API",
-                STR_ARG(old->name), STR_ARG(old->version))
-                ->hint =
-                STR("upgrade all servers first, or remove that one with weft server remove");
-    }
-}
 
 static bool writes_gateway(const struct change *x, size_t i)
 {

@@ -6,8 +6,6 @@
 
 #include "cmd/server/change/change.h"
 
-/* Refuse what one of the servers cannot decode, because it would stop publishing at it. */
-void gateway_api_check_servers(struct change *x);
 /* Return the derivation after a change that writes a Gateway, or NULL. The caller frees it. */
 struct derivation *gateway_api_derive(const struct change *x);
 /* Fill in `admitted` of the result. */

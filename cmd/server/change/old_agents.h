@@ -1,6 +1,5 @@
-/* An agent refuses a revision with a field that is newer than itself (`since` in the field's row).
- * Agents before release 0.4.0 also ignore the annotations of an extension. Those before 0.5.0 get
- * passwords and limits on bodies in another form (mesh/view/without_guards.h). */
+/* Documents that an agent cannot use. It refuses a revision with a field that is newer than itself
+ * (`since` in the field's row). */
 #pragma once
 
 #include "cmd/server/change/change.h"

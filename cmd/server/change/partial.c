@@ -100,10 +100,12 @@ static void complete_one(struct change *x, size_t i)
     const struct object *stored = validate_index_find(publish_index(x->to->server->publish), m);
     struct node_document whole = {.file = m->file, .number = m->document};
     struct object_list decoded = {0};
+    /* A part may be taken out of a document that is over a bound. */
+    const struct documents_how how = {.budget = x->deleting ? NULL : &x->budget};
 
     whole.root = stored ? combine(x, stored, items[i]) : NULL;
     if (whole.root)
-        documents_decode(&whole, &(struct documents_how){0}, x->arena, &decoded, &x->findings);
+        documents_decode(&whole, &how, x->arena, &decoded, &x->findings);
     if (decoded.count == 0)
         return;
     if (x->deleting) {

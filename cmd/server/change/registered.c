@@ -115,19 +115,12 @@ bool registered_host_serves(const struct server_state *s, struct str host_id,
 
 struct validate_scope registered_scope(struct server_state *s)
 {
-    return (struct validate_scope){
-        .trust_domain = s->settings.trust_domain,
-        .root_namespace = s->settings.root_namespace,
-        .has_site_wide_restrictions =
-            compatibility_behaviours(&s->settings.compatibility).site_wide_restrictions,
-        .has_separate_cluster_local =
-            compatibility_behaviours(&s->settings.compatibility).separate_cluster_local,
-        .lacks_entries_at_any_address =
-            !compatibility_behaviours(&s->settings.compatibility).entries_at_any_address,
-        .knows_host = knows_host,
-        .service_ports = service_ports,
-        .workloads = workloads,
-        .gateway_ns = gateway_ns,
-        .check_credential = credential_check,
-        .arg = s};
+    return (struct validate_scope){.trust_domain = s->settings.trust_domain,
+                                   .root_namespace = s->settings.root_namespace,
+                                   .knows_host = knows_host,
+                                   .service_ports = service_ports,
+                                   .workloads = workloads,
+                                   .gateway_ns = gateway_ns,
+                                   .check_credential = credential_check,
+                                   .arg = s};
 }

@@ -20,7 +20,7 @@ struct envoy_record {
 struct envoy_revocations {
     bool is_known;
     struct arena arena;
-    struct str lists, serials;
+    struct str serials;
     bool is_cut;    /* at CRL_ENTRIES_MAX */
     int64_t end_ms; /* of the wall clock: when this is outdated; 0: never */
     struct envoy_revocation *events;

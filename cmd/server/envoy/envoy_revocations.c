@@ -3,71 +3,21 @@
  * such event.
  *
  * Envoy refuses a handshake by the name of the certificate's holder (pki/holder.h), which needs no
- * record of the certificate. The serial numbers in the ledger serve for the rest: requests on a
- * kept connection, and, as a revocation list, certificates of releases that did not name a holder.
- *
- * The list is valid for as long as its issuer is. Envoy refuses all peers once a list has expired,
- * and no server may be there to renew it. */
+ * record of the certificate. The serial numbers in the ledger serve for requests on a kept
+ * connection. */
 #include "cmd/server/envoy/envoy_parts.h"
 #include "cmd/server/hosts/ejections.h"
 #include "cmd/server/hosts/revoked_certificates.h"
-#include "cmd/server/publish/publish.h"
 #include "mesh/base/bounded.h"
 #include "mesh/base/text.h"
-#include "mesh/catalog/catalog.h"
-#include "mesh/kinds/mesh_config.h"
 #include "pki/ca.h"
 #include "pki/holder.h"
 #include "store/records/ledger.h"
 #include "store/records/registry.h"
 
-#define WITHDRAWAL_MS 600000 /* until every Envoy has dropped a list that has become empty */
 /* An expired certificate stays listed while its connections take requests. The last one of HTTP/1
  * may come after Envoy's idle time of an hour. */
 #define EXPIRED_MS (ENVOY_REQUESTS_MS + 5400000)
-
-/* With a list, Envoy would refuse every certificate of an issuer that is not the mesh's. */
-static const char *obstacle_to_lists(const struct server_state *s)
-{
-    const struct mesh_config *m = catalog_mesh_config(publish_catalog(s->publish));
-
-    for (size_t i = 0; m && i < m->authorities_count; i++) {
-        if (m->authorities[i].trust_domains_count == 0)
-            return "the MeshConfig has further roots in caCertificates";
-    }
-    return ca_is_sole_issuer(s->ca) ? NULL : "an imported root may have further issuers";
-}
-
-const char *envoy_revocation_obstacle(const struct server_state *s)
-{
-    const char *obstacle = obstacle_to_lists(s);
-    struct revoked_certificates list;
-    struct err ignored; /* there may be one then */
-    struct arena a;
-
-    arena_init(&a);
-    if (obstacle && revoked_certificates_list(s, loop_wall_ms(s->loop), &a, &list, &ignored) == 0 &&
-        !list.has_unnamed)
-        obstacle = NULL;
-    arena_done(&a);
-    return obstacle;
-}
-
-bool envoy_may_have_revocation_list(const struct server_state *s)
-{
-    const int64_t after_ms = loop_wall_ms(s->loop) - WITHDRAWAL_MS - EXPIRED_MS;
-    struct revoked_certificates list;
-    struct err ignored; /* it may then */
-    struct arena a;
-    bool has_any;
-
-    if (obstacle_to_lists(s))
-        return false;
-    arena_init(&a);
-    has_any = revoked_certificates_list(s, after_ms, &a, &list, &ignored) || list.count > 0;
-    arena_done(&a);
-    return has_any;
-}
 
 /* ---- holders ---- */
 
@@ -194,13 +144,12 @@ static int list_events(const struct server_state *s, const struct ledger_ejectio
     return 0;
 }
 
-/* ---- the list ---- */
+/* ---- serial numbers ---- */
 
-static int make_lists(const struct server_state *s, struct envoy_revocations *r, struct err *err)
+static int list_serials(const struct server_state *s, struct envoy_revocations *r, struct err *err)
 {
     struct revoked_certificates list;
     struct buf text;
-    int rc;
 
     if (revoked_certificates_list(s, loop_wall_ms(s->loop) - EXPIRED_MS, &r->arena, &list, err))
         return -1;
@@ -208,14 +157,11 @@ static int make_lists(const struct server_state *s, struct envoy_revocations *r,
     r->end_ms = list.count > 0 ? list.last_end_ms + EXPIRED_MS : 0;
     list.count = MIN(list.count, CRL_ENTRIES_MAX);
     buf_init(&text, SIZE_MAX / 2);
-    rc = list.count > 0 ? revoked_certificates_sign(s, &list, 0, &text, err) : 0;
-    r->lists = arena_str(&r->arena, buf_str(&text));
-    buf_clear(&text);
     for (size_t i = 0; i < list.count; i++)
         buf_printf(&text, "%.*s ", STR_ARG(list.entries[i].serial));
     r->serials = arena_lower(&r->arena, buf_str(&text));
     buf_done(&text);
-    return rc;
+    return 0;
 }
 
 void envoy_revocations_forget(struct envoy_revocations *r)
@@ -233,7 +179,7 @@ static int find_all(const struct server_state *s, struct envoy_revocations *r, s
     if (ledger_ejection_list(s->store, &r->arena, &rows, &count, err))
         return -1;
     list_holders(s, rows, count, r);
-    return list_events(s, rows, count, r, err) ? -1 : make_lists(s, r, err);
+    return list_events(s, rows, count, r, err) ? -1 : list_serials(s, r, err);
 }
 
 int envoy_revocations_fill(struct envoy_revocations *r, const struct server_state *s,
@@ -250,7 +196,6 @@ int envoy_revocations_fill(struct envoy_revocations *r, const struct server_stat
     }
     in->revoked_holders = r->holders;
     in->revoked_holder_count = MIN(r->holder_count, CRL_ENTRIES_MAX);
-    in->revocation_lists = obstacle_to_lists(s) ? STR_NONE : r->lists;
     in->revoked_serials = r->serials;
     in->revocations = r->events;
     in->revocation_count = r->event_count;

@@ -222,7 +222,7 @@ static void schedule_drains(struct envoy *e, const struct envoy_config *config)
     envoy_record_set(e, config->record);
 }
 
-/* When a certificate, the key of tickets or the revocation list ends. */
+/* When a certificate, the key of tickets or the list of revoked serial numbers ends. */
 static int64_t next_renewal_ms(struct envoy *e)
 {
     const struct loop *loop = e->server->loop;

@@ -53,8 +53,3 @@ bool envoy_record_has_short_drain(const struct server_state *s, struct str host_
 /* Would that Envoy drain a listener, if the second catalog replaced the first? */
 bool envoy_would_drain(const struct server_state *s, const struct registry_host *h,
                        const struct catalog *const catalogs[2], struct view_cache *const views[2]);
-
-/* Why Envoys accept a revoked certificate, as a clause; NULL: they accept none. That is one which
- * does not name its holder, while they can get no revocation list. */
-const char *envoy_revocation_obstacle(const struct server_state *s);
-bool envoy_may_have_revocation_list(const struct server_state *s); /* most meshes need none */

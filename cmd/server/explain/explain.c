@@ -163,18 +163,9 @@ static void explain_caller(struct explanation *e, struct str identity)
 
 /* ---- the called service ---- */
 
-struct wanted {
-    struct str name, key;
-    struct missing_service missing;
-};
-
 static void compare_name(void *arg, const struct compile_name *n)
 {
-    struct wanted *w = arg;
-
-    if (w->key.n == 0 && str_eq(n->name, w->name))
-        w->key = n->service_key;
-    missing_service_compare(&w->missing, n->name, n->name);
+    missing_service_compare(arg, n->name, n->name);
 }
 
 /* What becomes of calls to destinations without an entry, as the end of a sentence. */
@@ -193,39 +184,46 @@ static struct str unknown_text(struct explanation *e)
                : STR_NONE;
 }
 
-int explain_find_service(struct explanation *e, struct str name, struct err *err)
+struct str explain_resolve(struct explanation *e, struct str name)
 {
-    struct str slash = name, ns;
-    struct wanted w = {.name = str_cut(&slash, '/', &ns)
-                                   ? arena_printf(e->a, "%.*s.%.*s", STR_ARG(slash), STR_ARG(ns))
-                                   : name,
-                       .missing = {.arena = e->a, .name = name}};
-    struct str key, unknown;
+    struct str rest = name, ns;
 
-    if (explain_load_view(e, STR_NONE, err))
-        return -1;
-    compile_names(&e->view->catalog, &e->view->self, compare_name, &w);
-    key = w.key.n ? arena_str(e->a, w.key)
-                  : compile_entry_for(&e->view->catalog, &e->view->self, name, e->a);
-    unknown = unknown_text(e);
+    if (str_cut(&rest, '/', &ns))
+        name = arena_printf(e->a, "%.*s.%.*s", STR_ARG(rest), STR_ARG(ns));
+    return arena_str(e->a, compiled_views_resolve(e->view, name));
+}
+
+static int refuse_name(struct explanation *e, struct str name, struct str unknown, struct err *err)
+{
+    struct missing_service missing = {.arena = e->a, .name = name};
+    struct str text;
+
+    compile_names(&e->view->catalog, &e->view->self, compare_name, &missing);
     if (str_ends(name, STR(".mesh")))
         unknown = arena_printf(
             e->a, " (NAME.mesh means no service if several namespaces have one of that name)%.*s",
             STR_ARG(unknown));
-    if (key.n == 0) {
-        const struct str text = missing_service_text(
-            &w.missing,
-            arena_printf(e->a, " that %.*s sees%.*s", STR_ARG(e->host->name), STR_ARG(unknown)));
+    text = missing_service_text(&missing, arena_printf(e->a, " that %.*s sees%.*s",
+                                                       STR_ARG(e->host->name), STR_ARG(unknown)));
+    return err_set(err, ERR_MISSING, "%.*s", STR_ARG(text));
+}
 
-        return err_set(err, ERR_MISSING, "%.*s", STR_ARG(text));
-    }
+int explain_find_service(struct explanation *e, struct str name, struct err *err)
+{
+    struct str key, unknown;
+
+    if (explain_load_view(e, STR_NONE, err))
+        return -1;
+    key = explain_resolve(e, name);
+    unknown = unknown_text(e);
+    if (key.n == 0 && e->may_be_unknown && !e->refuses_unknown)
+        return err_set(err, ERR_MISSING, "no service has this name");
+    if (key.n == 0)
+        return refuse_name(e, name, unknown, err);
     if (explain_load_view(e, key, err))
         return -1;
     explain_find_rules(e);
-    for (size_t i = 0; i < e->view->catalog.service_count; i++) {
-        if (str_eq(e->view->catalog.services[i]->key, key))
-            e->to = e->view->catalog.services[i];
-    }
+    e->to = map_get(&e->view->catalog.by_service, key);
     return 0;
 }
 
@@ -272,13 +270,6 @@ const struct listener *explain_find_listener(struct explanation *e)
     const struct listener *l;
     enum app_protocol protocol;
 
-    if (service_has_no_address(e->to) && !e->rules->unknown &&
-        !e->rules->behaviours.entries_at_any_address) {
-        explain_add_step(e, STEP_ADDRESS,
-                         STR("not captured, since its ServiceEntry has no address, so no rule "
-                             "applies; raise compatibility_level to 0.7"));
-        return NULL;
-    }
     e->address = e->to->vip4.family     ? e->to->vip4
                  : e->to->vip6.family   ? e->to->vip6
                  : e->to->address_count ? e->to->addresses[0]
@@ -585,11 +576,11 @@ static void explain_weaker_defaults(struct explanation *e, const struct cluster 
 {
     if (c->kind != CLUSTER_ENDPOINTS)
         return;
-    if (c->behaviours.adaptive_balancing && !c->is_adaptive && c->balance == BALANCE_LEAST_REQUEST)
+    if (!c->is_adaptive && c->balance == BALANCE_LEAST_REQUEST)
         explain_add_step(e, STEP_BALANCER,
                          STR("loadBalancer.simple is LEAST_REQUEST; remove it to let callers "
                              "avoid instances that fail or are slow"));
-    if (c->behaviours.retry_budget && c->limits.has_retry_budget && c->limits.retry_window_ms == 0)
+    if (c->limits.has_retry_budget && c->limits.retry_window_ms == 0)
         explain_add_step(e, STEP_RETRIES,
                          STR("retryBudget replaces the default budget; without budgetInterval it "
                              "does not limit the retries of quick failures"));

@@ -34,7 +34,7 @@ struct recorded_call {
     struct str caller;                /* outbound: the name of the calling service, or empty */
     struct str service;               /* outbound: the name of the service at `to`, or empty */
     bool is_bound;          /* through a listener of services.d; `to` has the service's port */
-    bool was_mtls_disabled; /* inbound: at the time of the call; older agents do not say */
+    bool was_mtls_disabled; /* inbound: at the time of the call */
     bool is_direct;         /* inbound: it has reached the application past the agent */
     struct addr from, to;
     struct str authority, method, path; /* a connection has no method */
@@ -63,5 +63,8 @@ struct prediction {
 /* A record does not say how its client has connected, but the rules that served it do. Make `after`
  * a refusal if such a client can no longer connect. */
 void explain_compare_handshakes(const struct prediction *before, struct prediction *after);
+/* Announce a call that will be predicted, so that the calls of one host share their rules. */
+void explain_expect(struct compiled_views *views, const struct recorded_call *call,
+                    struct arena *a);
 int explain_predict(struct compiled_views *views, const struct recorded_call *call, struct arena *a,
                     struct prediction *out, struct err *err) MUST_USE;

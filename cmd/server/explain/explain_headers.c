@@ -45,10 +45,9 @@ int explain_read_headers(struct explanation *e, const struct node *headers, stru
     return 0;
 }
 
-static const char *reason_of_drop(const struct snapshot *s, const struct listener *l,
-                                  struct str name)
+static const char *reason_of_drop(const struct listener *l, struct str name)
 {
-    if (login_is_header(s, l, name))
+    if (login_is_header(l, name))
         return "only an authorizer may set it";
     if (edge_is_forwarding_header(name))
         return "only a trusted proxy may send it";
@@ -65,18 +64,18 @@ void explain_edge_headers(struct explanation *e, const struct listener *l, const
 
     http_head_share(&sent, h, e->a);
     envoy_headers_drop(LISTENER_GATEWAY, h);
-    edge_drop_headers(e->rules, l, from, grpc_is(h), h);
+    edge_drop_headers(l, from, grpc_is(h), h);
     if (!e->is_recorded) /* there they are the authorizer's */
-        (void)login_take_headers(e->rules, l, h, NULL);
+        (void)login_take_headers(l, h, NULL);
     for (const struct http_field *f = sent.fields; f < sent.fields + sent.count; f++) {
         /* A recorded call has the headers that the gateway wrote itself. */
         if (!e->is_recorded && !http_get(h, f->name, &value))
             explain_add_step(e, STEP_HEADERS,
                              arena_printf(e->a, "the client's %.*s is dropped: %s",
-                                          STR_ARG(f->name), reason_of_drop(e->rules, l, f->name)));
+                                          STR_ARG(f->name), reason_of_drop(l, f->name)));
     }
     explain_set_scheme(e, h->scheme, edge_trusts_peer(l, from));
-    if (!edge_is_first_proxy(e->rules, l, from))
+    if (edge_trusts_peer(l, from))
         return;
     value = from->family ? str_from(addr_format_ip(from, ip)) : STR("unknown");
     http_add(h, STR("x-forwarded-for"), value);

@@ -134,8 +134,7 @@ static void explain_authorizers(struct explanation *e, const struct listener *l,
 {
     bool is_tcp = j->info.stream == NULL;
 
-    if (l->kind == LISTENER_GATEWAY && !e->is_client_unknown &&
-        authorize_refuses_address(e->rules, &j->info))
+    if (l->kind == LISTENER_GATEWAY && !e->is_client_unknown && authorize_refuses_address(&j->info))
         return;
     for (size_t i = 0; i < l->authorizer_count && !e->is_refused; i++) {
         const struct authorizer *a = &l->authorizers[i];
@@ -280,9 +279,8 @@ static struct str label_of(struct explanation *e, const struct object *o)
 static bool explain_tls(struct explanation *e, const struct host_view *v,
                         const struct local_service *s, const struct listener *l, bool is_mutual)
 {
-    struct mtls_choice c =
-        catalog_service_mtls(v->catalog.objects, v->catalog.object_count, v->catalog.root_namespace,
-                             &v->catalog.behaviours, s, s->port);
+    struct mtls_choice c = catalog_service_mtls(v->catalog.objects, v->catalog.object_count,
+                                                v->catalog.root_namespace, s, s->port);
     struct step *step;
 
     if (l->mtls == MTLS_STRICT && !is_mutual) {

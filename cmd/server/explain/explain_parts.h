@@ -51,6 +51,7 @@ struct explanation {
     struct step *first, **end;
     bool is_refused;
     bool refuses_unknown; /* the caller may not call destinations without an entry */
+    bool may_be_unknown;  /* if it may, a name that no service has needs no explanation */
     bool is_connection;   /* the call is known not to be HTTP */
     bool is_by_address;   /* only the called agent sees whether it is HTTP */
     bool is_tls_disabled; /* at the port that is called */
@@ -93,6 +94,8 @@ struct step *explain_refuse(struct explanation *e, enum step_kind kind, struct s
                             struct str document, unsigned rule);
 /* A service that has callers of its own has rules of its own for them, too. */
 void explain_find_rules(struct explanation *e);
+/* Return the key of the service that has this name in the loaded view, or an empty text. */
+struct str explain_resolve(struct explanation *e, struct str name);
 /* Find the service by any name that the caller may use. The rules are compiled twice, first to
  * resolve the name. */
 int explain_find_service(struct explanation *e, struct str name, struct err *err);

@@ -78,6 +78,11 @@ static bool predict_by_address(struct explanation *e, const struct recorded_call
     return true;
 }
 
+static struct str called_name(struct arena *a, const struct recorded_call *call)
+{
+    return call->service.n ? call->service : url_host_of(arena_lower(a, call->authority));
+}
+
 static void predict_outbound(struct explanation *e, const struct recorded_call *call)
 {
     struct registered *rows;
@@ -91,10 +96,9 @@ static void predict_outbound(struct explanation *e, const struct recorded_call *
     }
     if (call->service.n == 0 && predict_by_address(e, call))
         return;
-    if (explain_find_service(
-            e, call->service.n ? call->service : url_host_of(e->stream.in_head.authority), &err)) {
-        if (err.code != ERR_MISSING || e->refuses_unknown || call->is_bound ||
-            addr_is_virtual(&call->to))
+    e->may_be_unknown = !call->is_bound && !addr_is_virtual(&call->to);
+    if (explain_find_service(e, called_name(e->a, call), &err)) {
+        if (err.code != ERR_MISSING || e->refuses_unknown || !e->may_be_unknown)
             explain_refuse(e, STEP_ROUTE, arena_str(e->a, str_from(err.text)), STR_NONE, 0);
         else
             explain_add_step(e, STEP_ROUTE, STR("to the address that the client dials"));
@@ -102,7 +106,7 @@ static void predict_outbound(struct explanation *e, const struct recorded_call *
     }
     if (explain_find_port(e, arena_printf(e->a, "%u", call->to.port), &err)) {
         if (e->to && e->to->since_s && !e->to->vip4.family && !e->refuses_unknown &&
-            !call->is_bound && !addr_is_virtual(&call->to))
+            e->may_be_unknown)
             explain_add_step(e, STEP_ROUTE, STR("to the address that the client dials"));
         else
             explain_refuse(e, STEP_ROUTE, STR("the service does not have this port"), STR_NONE, 0);
@@ -184,6 +188,15 @@ static bool is_host_address(const struct server_state *s, const struct addr *ip)
     return false;
 }
 
+void explain_expect(struct compiled_views *views, const struct recorded_call *call, struct arena *a)
+{
+    struct explanation e = {.views = views, .a = a, .host = call->host};
+    struct err ignored; /* the prediction fails in the same way */
+
+    if (call->side == LISTENER_OUTBOUND && explain_load_view(&e, STR_NONE, &ignored) == 0)
+        compiled_views_expect(views, explain_resolve(&e, called_name(a, call)));
+}
+
 int explain_predict(struct compiled_views *views, const struct recorded_call *call, struct arena *a,
                     struct prediction *out, struct err *err)
 {
@@ -195,7 +208,7 @@ int explain_predict(struct compiled_views *views, const struct recorded_call *ca
                             .is_recorded = true};
 
     e.end = &e.first;
-    compiled_views_trim(views);
+    compiled_views_trim(views, call->host);
     if (make_recorded(&e, call, err))
         return -1;
     if (call->side == LISTENER_OUTBOUND) {

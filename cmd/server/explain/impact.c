@@ -153,7 +153,6 @@ static void refine_viewer(const struct peer_query_host *there, struct map *subsc
         map_put(subscriptions, n->text, subscriptions);
     v->subscriptions = subscriptions;
     v->network = there->network;
-    v->lacks_extensions = there->lacks_extensions;
 }
 
 static bool is_concerned(const struct impact *m, const struct server_state *s,
@@ -355,6 +354,30 @@ static bool is_outdated(const struct change *x, const struct recorded_call *call
            plain_callers_is_mutual(x->to->plain_callers, &x->plaintext, call->host->id, &at);
 }
 
+static bool has_call_to_announce(const struct impact *m)
+{
+    return m->announced < m->row_count && str_eq(node_text(m->rows[m->announced], "host"),
+                                                 node_text(m->rows[m->next_row], "host"));
+}
+
+/* All calls of a host are announced before the first is examined. */
+static void announce_call(struct impact *m, const struct server_state *s)
+{
+    struct recorded_call call;
+    struct arena scratch;
+    const bool is_read = read_call(m, s, m->rows[m->announced], &call);
+
+    arena_init(&scratch);
+    for (size_t side = 0; side < SIDES; side++) {
+        if (m->announced == m->next_row)
+            compiled_views_forget_calls(&m->sides[side].compiled);
+        if (is_read)
+            explain_expect(&m->sides[side].compiled, &call, &scratch);
+    }
+    arena_done(&scratch);
+    m->announced++;
+}
+
 /* A call that was served, but that the current rules seem to refuse, has depended on something that
  * is not recorded, or on earlier rules. */
 static void examine_call(struct impact *m, struct server_state *s, const struct change *x,
@@ -464,6 +487,8 @@ bool impact_step(struct impact *m, struct server_state *s, const struct change *
             examine_ports(m, s, is_late, x->arena);
         else if (m->next_envoy)
             examine_envoy(m, s, is_late, x->arena);
+        else if (!is_late && has_call_to_announce(m))
+            announce_call(m, s);
         else
             examine_call(m, s, x, is_late);
     } while (!is_done(m) && (uint64_t)(clock_wall_ms() - start_ms) < STEP_MS);

@@ -48,7 +48,7 @@ struct impact {
     struct str *host_ids;
     size_t host_count, next_host;
     const struct node **rows; /* of `calls` */
-    size_t row_count, next_row;
+    size_t row_count, next_row, announced;
     struct node *hosts, *affected;
     struct openings openings;
     bool finds_openings;

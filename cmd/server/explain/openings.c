@@ -1,13 +1,13 @@
 #include "cmd/server/explain/openings.h"
 
 #include "cmd/server/auth/read_access.h"
+#include "cmd/server/explain/policy_changes.h"
 #include "cmd/server/publish/host_view.h"
 #include "cmd/server/publish/publish.h"
 #include "mesh/base/limits.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/compile/guarded.h"
 #include "mesh/document/encode.h"
-#include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/workload_group.h"
 #include "mesh/snapshot/refusals.h"
 #include "store/records/registry.h"
@@ -20,6 +20,11 @@ struct host_list {
     struct node *hosts;
 };
 
+struct service_changes {
+    bool is_known;
+    const struct policy_change *first;
+};
+
 /* The comparison of one host. */
 struct comparison {
     struct openings *openings;
@@ -28,6 +33,9 @@ struct comparison {
     struct host_view views[SIDES];
     const struct local_service *service; /* whose port is being compared */
     uint16_t port;
+    struct service_changes *changes; /* for each service of the host */
+    struct map made;                 /* the set of the comparisons that need no repetition */
+    struct map reported;             /* the set of the texts of `found` */
     struct host_list *found;
 };
 
@@ -42,16 +50,19 @@ static void report(struct comparison *c, const char *effect, struct str reason)
     struct openings *o = c->openings;
     struct arena *a = c->arena;
     struct str service =
-        arena_printf(a, "%.*s/%.*s", STR_ARG(c->service->ns), STR_ARG(c->service->name));
-    struct str text = arena_printf(a, "%.*s %u %.*s", STR_ARG(service), c->port, STR_ARG(reason));
+        arena_printf(&c->scratch, "%.*s/%.*s", STR_ARG(c->service->ns), STR_ARG(c->service->name));
+    struct str text =
+        arena_printf(&c->scratch, "%.*s %u %.*s", STR_ARG(service), c->port, STR_ARG(reason));
     struct node *hosts = map_get(&o->by_text, text), *item;
     struct host_list *entry;
 
+    if (map_put(&c->reported, text, c))
+        return;
     if (!hosts) {
         item = node_new(a, NODE_MAP);
         hosts = node_new(a, NODE_LIST);
         node_set(item, STR("effect"), node_string(a, str_from(effect)));
-        node_set(item, STR("service"), node_string(a, service));
+        node_set(item, STR("service"), node_string(a, arena_str(a, service)));
         node_set(item, STR("port"), node_number(a, c->port));
         node_set(item, STR("reason"), node_string(a, arena_str(a, reason)));
         node_set(item, STR("hosts"), hosts);
@@ -59,169 +70,63 @@ static void report(struct comparison *c, const char *effect, struct str reason)
         node_append(o->items, item);
         map_put(&o->by_text, text, hosts);
     }
-    for (entry = c->found; entry; entry = entry->next) {
-        if (entry->hosts == hosts)
-            return;
-    }
     entry = ARENA_NEW(a, struct host_list);
     *entry = (struct host_list){c->found, hosts};
     c->found = entry;
 }
 
-static void report_document(struct comparison *c, const struct object *o, const char *what)
+/* Is this the first time that the comparison of that name is made for the service and port? */
+static bool is_first(struct comparison *c, const char *name)
 {
-    report(c, "opened",
-           arena_printf(&c->scratch, "%s %.*s/%.*s %s", o->meta.kind->name, STR_ARG(o->meta.ns),
-                        STR_ARG(o->meta.name), what));
+    const size_t instance = (size_t)(c->service - c->views[BEFORE].self.services);
+
+    return !map_put(&c->made, arena_printf(&c->scratch, "%s %zu %u", name, instance, c->port), c);
 }
 
-/* ---- rules of policies ---- */
-
-static bool covers(const struct node *wide, const struct node *narrow);
-
-/* Does each item of `narrow` lie within an item of `wide`? */
-static bool covers_each(const struct node *wide,
-                        const struct node *narrow) /* NOLINT(misc-no-recursion) */
-{
-    for (const struct node *n = narrow->first; n; n = n->next) {
-        const struct node *w = wide->first;
-
-        while (w && !covers(w, n))
-            w = w->next;
-        if (!w)
-            return false;
-    }
-    return true;
-}
-
-/* All conditions of a rule must hold, so each of `wide` must follow from one of `narrow`. */
-static bool covers_conditions(const struct node *wide,
-                              const struct node *narrow) /* NOLINT(misc-no-recursion) */
-{
-    for (const struct node *w = wide->first; w; w = w->next) {
-        const struct node *n = narrow->first;
-
-        while (n && !covers(w, n))
-            n = n->next;
-        if (!n)
-            return false;
-    }
-    return true;
-}
-
-/* Does a part of a rule match all that another matches? Patterns are compared as texts, so the
- * answer may be a false no. The depth is that of the schema. */
-static bool covers(const struct node *wide,
-                   const struct node *narrow) /* NOLINT(misc-no-recursion) */
-{
-    if (wide->kind == NODE_LIST && narrow->kind == NODE_LIST)
-        return covers_each(wide, narrow);
-    if (wide->kind != NODE_MAP || narrow->kind != NODE_MAP)
-        return node_eq(wide, narrow);
-    for (const struct node *w = wide->first; w; w = w->next) {
-        const struct node *n = node_get(narrow, w->key);
-
-        if (!n || !(str_eq(w->key, STR("when"))      ? covers_conditions(w, n)
-                    : str_starts(w->key, STR("not")) ? covers(n, w)
-                                                     : covers(w, n)))
-            return false;
-    }
-    return true;
-}
-
-/* The document at position `i` of that side, if it is a policy in force for the service. */
-static const struct object *policy_at(const struct comparison *c, size_t side, size_t i)
-{
-    const struct catalog *catalog = &c->views[side].catalog;
-    const struct object *o = catalog->objects[i];
-    const struct authorization_policy *p = o->spec;
-
-    return o->meta.kind->id == KIND_AUTHORIZATION_POLICY && !authorization_is_dry_run(o) &&
-                   catalog_is_for(catalog, o->meta.ns, &p->target, c->service)
-               ? o
-               : NULL;
-}
-
-static bool has_same_effect(const struct authorization_policy *a,
-                            const struct authorization_policy *b)
-{
-    return a->action == b->action &&
-           (!a->provider || !b->provider ||
-            (str_eq(a->provider->name, b->provider->name) &&
-             str_eq(a->provider->credential_name, b->provider->credential_name)));
-}
-
-/* The rules of that side's policies that have the effect of `like`. NULL: it has no such policy. */
-static struct node *rules_like(struct comparison *c, size_t side, const struct object *like)
-{
-    struct node *all = NULL;
-
-    for (size_t i = 0; i < c->views[side].catalog.object_count; i++) {
-        const struct object *o = policy_at(c, side, i);
-        const struct node *rules;
-
-        if (!o || !has_same_effect(o->spec, like->spec))
-            continue;
-        all = all ? all : node_new(&c->scratch, NODE_LIST);
-        rules = node_get(encode_spec(o, &c->scratch), STR("rules"));
-        for (const struct node *r = rules ? rules->first : NULL; r; r = r->next)
-            node_append(all, node_copy(&c->scratch, r));
-    }
-    return all;
-}
-
-static bool is_covered(struct comparison *c, const struct object *o, const struct node *by)
-{
-    const struct node *rules = node_get(encode_spec(o, &c->scratch), STR("rules"));
-
-    return !rules || (by && covers_each(by, rules));
-}
-
+/* The policies of a service are compared once, and reported once for all servers of a port. */
 static void compare_policies(struct comparison *c)
 {
-    for (size_t side = 0; side < SIDES; side++) {
-        for (size_t i = 0; i < c->views[side].catalog.object_count; i++) {
-            const struct object *o = policy_at(c, side, i);
-            const struct authorization_policy *p = o ? o->spec : NULL;
-            const struct node *other;
+    struct service_changes *own = &c->changes[c->service - c->views[BEFORE].self.services];
 
-            if (!p || p->action == AUTHZ_AUDIT || (side == AFTER && p->action != AUTHZ_ALLOW))
-                continue;
-            other = rules_like(c, side == BEFORE ? AFTER : BEFORE, o);
-            if (side == AFTER && other && !is_covered(c, o, other))
-                report_document(c, o, "allows more");
-            else if (side == BEFORE && p->action == AUTHZ_ALLOW && !other)
-                report_document(c, o, "no longer applies, and no other ALLOW policy does");
-            else if (side == BEFORE && p->action != AUTHZ_ALLOW && !is_covered(c, o, other))
-                report_document(c, o, other ? "refuses less" : "no longer applies");
-        }
+    if (!is_first(c, "policies"))
+        return;
+    if (!own->is_known)
+        *own = (struct service_changes){true, policy_changes_find(&c->views[BEFORE].catalog,
+                                                                  &c->views[AFTER].catalog,
+                                                                  c->service, &c->scratch)};
+    for (const struct policy_change *x = own->first; x; x = x->next) {
+        const struct object_meta *m = &x->policy->meta;
+
+        report(c, "opened",
+               arena_printf(&c->scratch, "%s %.*s/%.*s %s", m->kind->name, STR_ARG(m->ns),
+                            STR_ARG(m->name), x->what));
     }
 }
 
 /* ---- listeners ---- */
 
-static bool accepts_issuer(const struct listener *l, struct str issuer)
-{
-    for (size_t i = 0; i < l->token_count; i++) {
-        if (str_eq(l->tokens[i].issuer, issuer))
-            return true;
-    }
-    return false;
-}
-
 static void compare_tokens(struct comparison *c, const struct listener *was,
                            const struct listener *now)
 {
+    struct map issuers = {0};
+
     if (was->token_count == 0 || was->protocol == APP_TCP)
         return;
     if (now->token_count == 0 || now->protocol == APP_TCP)
         report(c, "opened", STR("tokens are no longer verified"));
+    /* The servers of a gateway's port share their rules. */
+    if (!is_first(c,
+                  arena_printf(&c->scratch, "%p %p", (void *)was->tokens, (void *)now->tokens).p))
+        return;
+    for (size_t i = 0; i < was->token_count; i++)
+        map_put(&issuers, was->tokens[i].issuer, c);
     for (size_t i = 0; i < now->token_count; i++) {
-        if (!accepts_issuer(was, now->tokens[i].issuer))
+        if (!map_get(&issuers, now->tokens[i].issuer))
             report(c, "opened",
                    arena_printf(&c->scratch, "tokens of %.*s are accepted",
                                 STR_ARG(now->tokens[i].issuer)));
     }
+    map_done(&issuers);
 }
 
 static bool needs_certificate(const struct listener *l)
@@ -231,25 +136,18 @@ static bool needs_certificate(const struct listener *l)
     return l->kind == LISTENER_INBOUND && l->mtls == MTLS_STRICT;
 }
 
-static bool has_word(struct str words, struct str wanted)
-{
-    struct str word;
-
-    while (str_next(&words, ' ', &word)) {
-        if (str_eq(word, wanted))
-            return true;
-    }
-    return false;
-}
-
 /* An empty list admits all. */
 static bool admits_more(struct str was, struct str now)
 {
-    struct str word;
+    struct map words = {0};
+    struct str word, rest = was;
     bool more = now.n == 0;
 
+    while (str_next(&rest, ' ', &word))
+        map_put(&words, word, &words);
     while (!more && str_next(&now, ' ', &word))
-        more = !has_word(was, word);
+        more = !map_get(&words, word);
+    map_done(&words);
     return was.n > 0 && more;
 }
 
@@ -299,8 +197,8 @@ static void report_dropped(struct comparison *c)
     const struct catalog *all = c->all[AFTER];
 
     if (snapshot_refuses_callers(c->views[AFTER].rules, c->service->key) ||
-        catalog_service_mtls(all->objects, all->object_count, all->root_namespace, &all->behaviours,
-                             c->service, c->port)
+        catalog_service_mtls(all->objects, all->object_count, all->root_namespace, c->service,
+                             c->port)
                 .mode == MTLS_STRICT)
         report(c, "closed", STR("no document names the port any more; it stays guarded"));
     else
@@ -394,7 +292,7 @@ static void compare_views(struct comparison *c)
             compare_listeners(c, was, now);
         else if (!was->is_bound)
             report_dropped(c);
-        if (now && listener_refuses_callers(now))
+        if (now && listener_refuses_callers(now) && is_first(c, "group"))
             compare_group(c);
     }
     for (size_t i = 0; i < after->listener_count; i++) {
@@ -444,6 +342,8 @@ static struct host_list *compare_host(struct comparison *c, struct server_state 
            host_view_make(s, c->all[made], h, STR_NONE, STR_NONE, &c->views[made], &ignored) == 0)
         made++;
     if (made == SIDES) {
+        c->changes = ARENA_ARRAY(&c->scratch, c->views[BEFORE].self.service_count + 1,
+                                 struct service_changes);
         compare_views(c);
         head = ARENA_NEW(c->arena, struct host_list);
         *head = (struct host_list){.next = c->found};
@@ -468,6 +368,8 @@ void openings_examine(struct openings *o, struct server_state *s, const struct c
     o->skipped += !head;
     for (struct host_list *l = head ? head->next : NULL; l; l = l->next)
         node_append(l->hosts, node_string(a, arena_str(a, h->name)));
+    map_done(&c.made);
+    map_done(&c.reported);
     arena_done(&c.scratch);
 }
 

@@ -220,16 +220,6 @@ static bool load(struct ejections *e)
     return e->is_loaded;
 }
 
-int64_t ejections_last_expiry_ms(const struct ejections *e)
-{
-    const struct map_entry *entry;
-    int64_t last_ms = 0;
-
-    for (size_t i = 0; (entry = map_each(&e->items, &i));)
-        last_ms = MAX(last_ms, ((const struct item *)entry->value)->valid_ms);
-    return last_ms;
-}
-
 /* ---- to agents ---- */
 
 static struct json_writer begin_message(const struct ejections *e, struct buf *b)

@@ -32,5 +32,3 @@ void ejections_free(struct ejections *e); /* NULL is fine */
 
 /* When every certificate has expired that a record may cover, also one that the ledger has lost. */
 int64_t ejections_end_of(const struct server_state *s, const struct ledger_ejection *row);
-/* When the last of the ejected and revoked certificates expires, on the wall clock; 0: none. */
-int64_t ejections_last_expiry_ms(const struct ejections *e);

@@ -89,7 +89,6 @@ static int sign_key(struct server_state *s, const struct key_pub *key, struct st
     *row = (struct ledger_certificate){.serial = str_from(info->serial),
                                        .identity = uri,
                                        .host = arena_str(a, h->id),
-                                       .names_holder = true,
                                        .pin = arena_str(a, buf_str(&pin)),
                                        .issued_ms = loop_wall_ms(s->loop),
                                        .not_after_ms = info->not_after_ms};
@@ -153,7 +152,7 @@ static void write_host(const struct server_state *s, const struct registry_host 
     json_cstr(&w, "domain", s->settings.domain);
     json_cstr(&w, "rootNamespace", s->settings.root_namespace);
     json_str_if(&w, "commonServices", str_from(s->settings.common_services));
-    json_flag(&w, "opensslPolicy", compatibility_behaviours(&s->settings.compatibility).openssl_policy);
+    json_flag(&w, "opensslPolicy", true); /* mesh/schema/level.h */
     json_cstr(&w, "server", s->name);
     write_servers(s, &w);
     json_int(&w, "joins", h->joins);
@@ -508,8 +507,7 @@ static int callers_identity(const struct server_state *s, struct str host_id, st
 
     if (!str_eq(ns, own))
         return err_set(err, ERR_DENIED,
-                       "this host calls in the namespace %.*s, not in %.*s; an agent before 0.4.0 "
-                       "needs an upgrade for that",
+                       "this host calls in the namespace %.*s, not in %.*s",
                        STR_ARG(own), STR_ARG(ns));
     arena_init(&a);
     identity_service(uri, str_from(s->settings.trust_domain), ns,

@@ -203,7 +203,7 @@ void enrol_note_address(struct server_state *s, struct str provider, struct str 
     struct arena a;
     struct err err;
 
-    if (token_parse_address(address, &token, &err)) /* earlier releases send none */
+    if (token_parse_address(address, &token, &err)) /* the member is optional */
         return;
     arena_init(&a);
     if (provider_address_put(

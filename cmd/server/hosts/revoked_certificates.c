@@ -9,7 +9,6 @@ struct listing {
     const struct server_state *server;
     struct arena *arena;
     int64_t after_ms, last_end_ms;
-    bool has_unnamed;
     struct map serials; /* -> struct ledger_ejection *; two records may cover one certificate */
 };
 
@@ -36,7 +35,6 @@ static int add_certificates(struct listing *l, struct ledger_ejection *e, struct
             continue;
         map_put(&l->serials, list[i].serial, e);
         l->last_end_ms = MAX(l->last_end_ms, list[i].not_after_ms);
-        l->has_unnamed |= !list[i].names_holder;
     }
     return 0;
 }
@@ -56,7 +54,7 @@ int revoked_certificates_list(const struct server_state *s, int64_t after_ms, st
     for (size_t i = 0; rc == 0 && i < n; i++)
         rc = ledger_is_revocation(&rows[i]) ? add_certificates(&l, &rows[i], err) : 0;
     next = ARENA_ARRAY(a, l.serials.count + 1, struct crl_entry);
-    *out = (struct revoked_certificates){next, l.serials.count, l.last_end_ms, l.has_unnamed};
+    *out = (struct revoked_certificates){next, l.serials.count, l.last_end_ms};
     for (size_t i = 0; (one = map_each(&l.serials, &i)); next++)
         *next = (struct crl_entry){arena_str(a, one->key),
                                    ((const struct ledger_ejection *)one->value)->at_ms};
@@ -82,8 +80,8 @@ int revoked_certificates_sign(const struct server_state *s, const struct revoked
             continue;
         draft.issuer = by->chain;
         draft.issuer_key = by->key;
-        draft.now_ms = valid_ms ? now_ms : by->issuer.not_before_ms;
-        draft.next_ms = valid_ms ? now_ms + valid_ms : by->issuer.not_after_ms;
+        draft.now_ms = now_ms;
+        draft.next_ms = now_ms + valid_ms;
         if (crl_write(&draft, pem, err))
             return -1;
     }

@@ -97,22 +97,6 @@ static int keep_jwt_keys(struct store *s, struct store *old, struct arena *a, st
     return jwt_keys_carry_over(s, old, is_same, err);
 }
 
-/* Has this store only certificates that name no holder? */
-static bool is_before_holders(struct store *s, struct arena *a)
-{
-    struct ledger_certificate *list;
-    struct err unreadable; /* it may be then */
-    size_t count;
-
-    if (ledger_certificate_list(s, STR_NONE, STR_NONE, 0, a, &list, &count, &unreadable))
-        return true;
-    for (size_t i = 0; i < count; i++) {
-        if (list[i].names_holder)
-            return false;
-    }
-    return count > 0;
-}
-
 int carry_over(const struct carry_over_paths *paths, bool has_authority, struct arena *a,
                struct carried *out, struct err *err)
 {
@@ -139,7 +123,6 @@ int carry_over(const struct carry_over_paths *paths, bool has_authority, struct 
         rc = keep_authority(s, old, paths->ca_dir, &out->keeps_authority, err);
     if (rc == 0 && is_same_mesh(s, old))
         rc = keep_jwt_keys(s, old, a, err);
-    out->may_miss_certificates = !is_same_mesh(s, old) && is_before_holders(s, a);
     store_close(old);
     store_close(s);
     for (size_t i = 0; i < COUNT(left); i++) {

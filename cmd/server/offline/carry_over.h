@@ -21,9 +21,6 @@ struct carried {
     struct ledger_carried ledger;
     struct later_documents documents;
     bool keeps_authority;
-    /* An earlier release may have issued certificates that neither the ledger nor an ejection
-     * knows (pki/holder.h). */
-    bool may_miss_certificates;
     /* The root of the replaced database, if that is of the same mesh; else all zero. */
     struct cert_info root;
 };

@@ -172,25 +172,15 @@ void init_link_directly(struct server_settings *s, struct arena *a)
     s->link_advertise = arena_str(a, str_from(addr_format(&own, text))).p;
 }
 
-static bool is_domain(struct str name)
-{
-    bool is = name.n > 0 && !str_ends(name, STR("."));
-
-    for (struct str label; is && str_next(&name, '.', &label);)
-        is = identity_label_ok(label);
-    return is;
-}
-
-/* Refuse what a start would refuse, and names that no document or call could use. */
+/* Refuse what a start would refuse. */
 int init_check_settings(const struct server_settings *s, struct arena *a, struct err *err)
 {
     char at[ADDR_TEXT_MAX];
 
-    if (!is_domain(str_from(s->domain)))
-        return err_set(err, ERR_INVALID, "--domain \"%s\": write a DNS name in lower case", s->domain);
-    if (!identity_label_ok(str_from(s->root_namespace)))
-        return err_set(err, ERR_INVALID, "--root-namespace \"%s\": lower case letters, digits and '-' only",
-                       s->root_namespace);
+    if (server_check_domain(str_from(s->domain), err))
+        return err_wrap(err, "--domain");
+    if (server_check_namespace(str_from(s->root_namespace), err))
+        return err_wrap(err, "--root-namespace");
     if (str_from(s->socket_path).n >= UNIX_NAME_MAX)
         return err_set(err, ERR_INVALID, "--socket: the path of a socket has at most %d bytes", UNIX_NAME_MAX - 1);
     if (is_foreign(s->listen))
@@ -222,7 +212,6 @@ int init_read_settings(const struct args *a, struct server_settings *s, struct a
     s->trust_domain = args_text(a, "trust-domain", "cluster.local");
     s->domain = args_text(a, "domain", "cluster.local");
     s->root_namespace = args_text(a, "root-namespace", "istio-system");
-    s->compatibility.level = compatibility_level_name(LEVEL_HIGHEST);
     s->keeps_traffic = true;
     s->keep_revisions = 1000;
     s->keep_audit_rows = 60000;

@@ -145,26 +145,6 @@ static int same_mesh(const struct restore *r, const struct server_settings *thei
     return 0;
 }
 
-/* Warn if this machine's server.ini gives the restored mesh other behaviours than it had. */
-static void warn_of_level(const struct restore *r, const struct server_settings *theirs)
-{
-    const struct behaviours here = compatibility_behaviours(&r->settings.compatibility);
-    const struct behaviours there = compatibility_behaviours(&theirs->compatibility);
-
-    if (behaviours_equal(&here, &there))
-        return;
-    fprintf(stderr,
-            "warning: %s stays, and handles traffic differently from the backup's:", r->ini);
-    for (size_t i = 0; i < BEHAVIOUR_COUNT; i++) {
-        const struct behaviour *b = &behaviour_table[i];
-
-        if (behaviour_is_on(&here, b) != behaviour_is_on(&there, b))
-            fprintf(stderr, " %s is %s;", b->name, behaviour_is_on(&here, b) ? "on" : "off");
-    }
-    fprintf(stderr, " the backup has compatibility_level = %s\n",
-            compatibility_level_name(compatibility_level_of(&theirs->compatibility)));
-}
-
 /* Settings of this machine, or those that the backup brings. */
 static int read_settings(struct restore *r, struct err *err)
 {
@@ -193,8 +173,6 @@ static int read_settings(struct restore *r, struct err *err)
     if (wanted && strcmp(wanted, r->state) != 0)
         return err_set(err, ERR_CONFLICT, "%s has state_dir = %s: change it there", r->ini,
                        r->state);
-    if (ini)
-        warn_of_level(r, &theirs);
     return 0;
 }
 
@@ -556,10 +534,6 @@ static void report(const struct restore *r)
     puts("  rules     STRICT mode, policies, routes and sites are those of the backup. Apply\n"
          "            later ones again: until then, their services may be open or unreachable");
     report_documents(&r->carried.documents);
-    if (r->carried.may_miss_certificates)
-        puts("  warning   the backup is from before release 0.8.0, so an ejection can miss\n"
-             "            certificates that were issued after it. To end them, run: weft ca rotate "
-             "--root");
     if (r->has_another_root)
         printf(
             "  warning   the backup has another root than the state that it replaces. On each\n"

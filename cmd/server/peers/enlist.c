@@ -78,15 +78,6 @@ static void forget_all(struct peers *p)
         log_warn("the former servers stay listed until the next start: %s", err.text);
 }
 
-/* An earlier release does not store it. */
-static bool lacks_first_link(const struct peers *p, const struct server_row *row)
-{
-    const struct peer *writer = peer_writer(p);
-
-    return row->first_link.n == 0 && writer &&
-           version_compare(writer->server.version, STR("0.4.0")) >= 0;
-}
-
 void enlist_step(struct peers *p)
 {
     const struct peer_server *self = &p->all[0]->server;
@@ -99,7 +90,7 @@ void enlist_step(struct peers *p)
         return;
     }
     if (p->enlisting || p->is_twin || store_is_stale(p->server->store) ||
-        (row && (row->is_removed || (is_same(row, self) && !lacks_first_link(p, row)))))
+        (row && (row->is_removed || (is_same(row, self) && row->first_link.n > 0))))
         return;
     buf_init(&body, ROW_BYTES_MAX);
     json_object(&w, NULL);

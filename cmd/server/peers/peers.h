@@ -54,8 +54,7 @@ struct peer_status {
     int64_t seq;                                  /* of its copy; not set for this server */
     bool is_stale;                                /* its copy of the store is */
     bool is_cut_off;                              /* from etcd, or for long from the writer */
-    bool is_well;           /* it is current, reaches the writer, and accepts agents */
-    bool reads_gateway_api; /* not set for this server */
+    bool is_well; /* it is current, reaches the writer, and accepts agents */
 };
 
 struct peer_server {

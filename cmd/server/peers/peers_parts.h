@@ -16,8 +16,8 @@
  *   beat    `sessions`, `seq`, `stale`, `cutOff`, `well`; `callers`, the live servers whose calls
  *           reach the sender; `links`, those of them that it can call too; and `oldestAgent`, the
  *           version of `oldestAgentHost`. Its body fills a packet, so that a link that loses large
- *           packets is silent. `deaf` tells the other end of that silence. `gatewayApi` says
- *           that the sender can decode the documents of the Kubernetes Gateway API.
+ *           packets is silent. `deaf` tells the other end of that silence. `gatewayApi` is
+ *           always true.
  *   renew   The sender has a new certificate. The other server dials again once no call is open.
  */
 #pragma once

@@ -3,20 +3,24 @@
 #include "cmd/server/peers/peers.h"
 #include "cmd/server/state/mesh_settings.h"
 #include "mesh/base/mem.h"
+#include "mesh/base/version.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
+#include "mesh/schema/level.h"
 #include "store/records/ledger.h"
 #include "store/store.h"
 
 #define ROUTE    "settings.store"
 #define RETRY_MS 2000
 
+enum { NOTE_PROPOSE = 1, NOTE_LEVEL = 2 };
+
 struct settings_follower {
     struct server_state *server;
     struct store_watch *watch;
     struct peer_route route;
     struct task task;
-    struct timer timer;
+    struct timer timer, level_timer;
     char *proposal; /* NULL: there is none, or the writer has answered it */
     struct peer_call *call;
     struct problem *problem;
@@ -87,13 +91,51 @@ static void on_proposed(void *arg, const struct peer_answer *answer)
                  f->server->settings.serial);
 }
 
-static void propose(struct task *t, unsigned notes)
+static void propose(struct settings_follower *f)
 {
-    struct settings_follower *f = CONTAINER(t, struct settings_follower, task);
     const struct peer_question q = {.route = ROUTE, .body = str_from(f->proposal), .follows = true};
 
-    (void)notes;
     f->call = peers_call_writer(f->server->peers, &q, on_proposed, f);
+}
+
+/* Such a server compares the stored level with its server.ini. */
+static bool has_server_with_levels(const struct peers *p)
+{
+    for (size_t i = 0; i < peers_count(p); i++) {
+        if (version_compare(peers_at(p, i)->version, STR("0.9.0")) < 0)
+            return true;
+    }
+    return false;
+}
+
+/* Record that the behaviour of a mesh with a lower level has changed. */
+static void raise_level(struct settings_follower *f)
+{
+    struct server_state *s = f->server;
+    struct arena a;
+    struct err err;
+
+    arena_init(&a);
+    if (mesh_settings_has_other_level(s->store, &a)) {
+        if (!store_is_writer(s->store) || has_server_with_levels(s->peers) ||
+            mesh_settings_raise_level(s->store, loop_wall_ms(s->loop), &a, &err))
+            timer_in(&f->level_timer, RETRY_MS);
+        else
+            log_warn("this mesh had a lower compatibility level, and now behaves as level "
+                     "%s did, so traffic may change",
+                     LEVEL_NAME);
+    }
+    arena_done(&a);
+}
+
+static void run(struct task *t, unsigned notes)
+{
+    struct settings_follower *f = CONTAINER(t, struct settings_follower, task);
+
+    if (notes & NOTE_PROPOSE)
+        propose(f);
+    if (notes & NOTE_LEVEL)
+        raise_level(f);
 }
 
 struct settings_follower *settings_follower_new(struct server_state *s, struct str proposal,
@@ -105,8 +147,10 @@ struct settings_follower *settings_follower_new(struct server_state *s, struct s
     f->route =
         (struct peer_route){.name = ROUTE, .run = store_proposal, .owner = f, .needs_writer = true};
     peers_add_route(s->peers, &f->route);
-    task_init(&f->task, s->loop, propose);
-    timer_init(&f->timer, &f->task, 1);
+    task_init(&f->task, s->loop, run);
+    timer_init(&f->timer, &f->task, NOTE_PROPOSE);
+    timer_init(&f->level_timer, &f->task, NOTE_LEVEL);
+    timer_in(&f->level_timer, 0);
     if (proposal.n) {
         f->proposal = str_dup(proposal);
         timer_in(&f->timer, 0);
@@ -126,6 +170,7 @@ void settings_follower_free(struct settings_follower *f)
     peers_cancel(f->call);
     peers_remove_route(&f->route);
     timer_stop(&f->timer);
+    timer_stop(&f->level_timer);
     task_forget(&f->task);
     problem_clear(&f->problem);
     mem_free(f->proposal);

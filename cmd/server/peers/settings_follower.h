@@ -2,7 +2,8 @@
  *
  * Flow:      a server that started with a higher settings_serial has the writer store its values.
  *            When the row changes, every server takes the metrics token from it. Other settings are
- *            read at the start only, so a server whose values differ raises a problem.
+ *            read at the start only, so a server whose values differ raises a problem. The writer
+ *            replaces a lower level of an earlier release, once no such server is left.
  * Ownership: server.c owns it.
  * Threads:   the server's loop.
  */

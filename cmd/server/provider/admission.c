@@ -58,7 +58,7 @@ int admission_of(const struct verified *v, const struct addr *source, struct are
                  struct ledger_admission *out, struct provider_refusal *refusal)
 {
     const struct node *claims = v->token.claims;
-    const struct identity_provider *p = v->rules.provider;
+    const struct identity_provider *p = v->provider;
     const struct host_rule *r = claims_host_rule(p, claims);
     const struct str subject = str_sub(node_text(claims, "sub"), 0, SHOWN_BYTES);
     char address[ADDR_TEXT_MAX];

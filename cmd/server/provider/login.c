@@ -39,19 +39,18 @@ int login_add_claims(struct verified *v, struct str userinfo, struct arena *a,
  * stands for any. */
 static bool needs(const struct verified *v, struct str name, struct arena *a)
 {
-    const struct operator_rule *r = rights_grant(&v->rules, v->token.claims, a).first;
+    const struct operator_rule *r = rights_grant(v->provider, v->token.claims, a).first;
 
-    return rights_depend_on(&v->rules, v->token.claims, name, a) ||
+    return rights_depend_on(v->provider, v->token.claims, name, a) ||
            (r && r->name_claim_count > 0 && claims_lack(v->token.claims, r->name_claim[0], name));
 }
 
-/* Combined rules only add rights, so a ready token gets what its own claims give. */
+/* Rules only add rights, so a ready token gets what its own claims give. */
 bool login_needs_userinfo(const struct verified *v, bool has_access_token, struct arena *a)
 {
-    if (!has_access_token && v->rules.are_combined &&
-        rights_grant(&v->rules, v->token.claims, a).first)
+    if (!has_access_token && rights_grant(v->provider, v->token.claims, a).first)
         return false;
-    return v->rules.provider->login && needs(v, STR_NONE, a);
+    return v->provider->login && needs(v, STR_NONE, a);
 }
 
 /* Entra sends a reference in place of a long list of groups (OpenID Connect Core 1.0, 5.6.2). */
@@ -93,14 +92,14 @@ static struct str shown_claim(const struct node *claims, const char *name, struc
 static int refuse_unfit(const struct verified *v, struct arena *a, struct provider_refusal *refusal)
 {
     const struct node *claims = v->token.claims;
-    const struct operator_rule *r = claims_operator_rule(v->rules.provider, claims);
+    const struct operator_rule *r = claims_operator_rule(v->provider, claims);
     const struct str subject = shown_claim(claims, "sub", a),
                      email = shown_claim(claims, "email", a),
                      groups = shown_claim(claims,
                                           node_get(claims, STR("roles")) ? "roles" : "groups", a);
 
-    if (r && shared_issuer_admits_strangers(v->rules.provider->issuer, r->when, r->when_count))
-        return providers_refuse_open_rule(v, (size_t)(r - v->rules.provider->operators), refusal);
+    if (r && shared_issuer_admits_strangers(v->provider->issuer, r->when, r->when_count))
+        return providers_refuse_open_rule(v, (size_t)(r - v->provider->operators), refusal);
     return providers_refuse(refusal, 403, false,
                             "no rule of the provider %.*s gives a role to this token%.*s%.*s%s%.*s",
                             STR_ARG(v->name), STR_ARG(subject), STR_ARG(email),
@@ -147,9 +146,9 @@ int login_credential(const struct verified *v, int64_t now_ms, struct arena *a,
                      struct operator_row *out, struct provider_refusal *refusal)
 {
     static const struct str subject_claim = STR_INIT("sub");
-    const struct identity_provider *p = v->rules.provider;
+    const struct identity_provider *p = v->provider;
     const struct node *claims = v->token.claims;
-    const struct grant g = rights_grant(&v->rules, claims, a);
+    const struct grant g = rights_grant(v->provider, claims, a);
     const struct str *path;
     struct str value;
     size_t depth;

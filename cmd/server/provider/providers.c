@@ -538,8 +538,8 @@ int providers_verify(struct server_state *s, struct str name, struct str text, s
     struct provider *p;
     struct err why;
 
-    *out = (struct verified){.name = name, .rules = review_rules(s, providers_find(s, name))};
-    if (!out->rules.provider)
+    *out = (struct verified){.name = name, .provider = providers_find(s, name)};
+    if (!out->provider)
         return providers_refuse(refusal, 404, false, "there is no IdentityProvider \"%.*s\"",
                                 STR_ARG(str_sub(name, 0, NAME_SHOWN)));
     if (!jwt_read(text, a, &out->token) || !out->token.claims)
@@ -553,7 +553,7 @@ int providers_verify(struct server_state *s, struct str name, struct str text, s
     if (!has_keys(p))
         return refuse_for_now(p, "the provider has no keys yet", refusal);
     jwk_set_advance(p->keys, loop_now_ms(s->loop));
-    verdict = claims_verify(out->rules.provider, p->keys, &out->token, loop_wall_ms(s->loop), &why);
+    verdict = claims_verify(out->provider, p->keys, &out->token, loop_wall_ms(s->loop), &why);
     if ((verdict == CLAIMS_UNKNOWN_KEY && p->fetch.uri.n > 0) ||
         (verdict == CLAIMS_BAD_SIGNATURE && may_be_outdated(p)))
         return refuse_for_now(p, why.text, refusal);

@@ -42,7 +42,7 @@ struct provider_refusal {
 
 struct verified {
     struct str name;
-    struct provider_rules rules;
+    const struct identity_provider *provider;
     struct jwt token;
     struct str job; /* see claims_job(); empty until the token is verified */
 };

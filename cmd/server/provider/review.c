@@ -9,15 +9,9 @@
 #include "store/records/operator_rows.h"
 
 struct reviewed {
-    struct provider_rules rules;
+    const struct identity_provider *provider;
     struct str *digests;
 };
-
-struct provider_rules review_rules(const struct server_state *s, const struct identity_provider *p)
-{
-    return (struct provider_rules){
-        p, compatibility_behaviours(&s->settings.compatibility).combined_logins};
-}
 
 struct str *review_rule_digests(const struct identity_provider *p, struct arena *a)
 {
@@ -59,7 +53,7 @@ struct str review_add_provider(struct review *r, struct str name, const struct i
 {
     struct reviewed *x = ARENA_NEW(r->arena, struct reviewed);
 
-    *x = (struct reviewed){review_rules(r->server, p), review_rule_digests(p, r->arena)};
+    *x = (struct reviewed){p, review_rule_digests(p, r->arena)};
     map_put(&r->providers, name, x);
     return arena_printf(r->arena, "%.*s %.*s",
                         STR_ARG(p->operators_count ? x->digests[p->operators_count - 1] : STR("")),
@@ -71,7 +65,7 @@ struct str review_add_provider(struct review *r, struct str name, const struct i
 /* Does the provider have the rule with this digest, and may that rule give anything? */
 static bool has_rule(const struct reviewed *x, struct str digest)
 {
-    const struct identity_provider *p = x->rules.provider;
+    const struct identity_provider *p = x->provider;
 
     for (size_t i = 0; i < p->operators_count; i++) {
         if (str_eq(x->digests[i], digest))
@@ -112,9 +106,7 @@ static bool is_outdated(void *arg, const struct operator_row *row)
         return true;
     arena_init(&a);
     claims = find_login(r->server->store, row, &a, &login);
-    holds = has_rule(x, row->rules);
-    if (claims)
-        holds = rights_still_hold(&x->rules, claims, &login, holds, &a);
+    holds = claims ? rights_still_hold(x->provider, claims, &login, &a) : has_rule(x, row->rules);
     arena_done(&a);
     return !holds;
 }

@@ -19,8 +19,6 @@ struct review {
     struct map providers; /* by name */
 };
 
-/* The rules of a provider as this mesh reads them. */
-struct provider_rules review_rules(const struct server_state *s, const struct identity_provider *p);
 /* For each rule in `operators`, a digest of it and of those before it. */
 struct str *review_rule_digests(const struct identity_provider *p, struct arena *a);
 

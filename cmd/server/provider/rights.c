@@ -115,13 +115,11 @@ static void add(struct rights *r, const struct rights *more, struct arena *a)
 /* ---- rules ---- */
 
 /* Does the rule fit, and may it give anything? */
-static bool counts(const struct provider_rules *rules, const struct operator_rule *r,
+static bool counts(const struct identity_provider *p, const struct operator_rule *r,
                    const struct node *claims)
 {
-    if (shared_issuer_admits_strangers(rules->provider->issuer, r->when, r->when_count))
+    if (shared_issuer_admits_strangers(p->issuer, r->when, r->when_count))
         return false;
-    if (!rules->are_combined)
-        return r == claims_operator_rule(rules->provider, claims);
     return !claims_failing(claims, r->when, r->when_count);
 }
 
@@ -143,11 +141,10 @@ static void add_rule(const struct identity_provider *p, const struct operator_ru
 
 /* Combine the rules whose ttl is at least `ttl_ms`. The higher roles come first, so that a rule
  * which adds nothing to them does not shorten the login. */
-static struct grant combine(const struct provider_rules *rules, const struct node *claims,
+static struct grant combine(const struct identity_provider *p, const struct node *claims,
                             int64_t ttl_ms, struct arena *a)
 {
     static const char *const roles[] = {"admin", "edit", "view"};
-    const struct identity_provider *p = rules->provider;
     struct grant g = {.numbers = STR(""), .ttl_ms = INT64_MAX, .is_token_reusable = true};
 
     for (size_t k = 0; k < COUNT(roles); k++) {
@@ -155,55 +152,42 @@ static struct grant combine(const struct provider_rules *rules, const struct nod
             const struct operator_rule *r = &p->operators[i];
 
             if (str_eq(r->role, str_from(roles[k])) && identity_provider_ttl_ms(p, r) >= ttl_ms &&
-                counts(rules, r, claims))
+                counts(p, r, claims))
                 add_rule(p, r, &g, a);
         }
     }
     return g;
 }
 
-struct grant rights_grant(const struct provider_rules *rules, const struct node *claims,
+struct grant rights_grant(const struct identity_provider *p, const struct node *claims,
                           struct arena *a)
 {
-    return combine(rules, claims, 0, a);
+    return combine(p, claims, 0, a);
 }
 
-bool rights_depend_on(const struct provider_rules *rules, const struct node *claims,
-                      struct str name, struct arena *a)
+bool rights_depend_on(const struct identity_provider *p, const struct node *claims, struct str name,
+                      struct arena *a)
 {
-    const struct identity_provider *p = rules->provider;
-    const struct operator_rule *end = rules->are_combined ? NULL : claims_operator_rule(p, claims);
-    const struct grant g = rights_grant(rules, claims, a);
+    const struct grant g = rights_grant(p, claims, a);
 
-    for (size_t i = 0; i < p->operators_count && &p->operators[i] != end; i++) {
+    for (size_t i = 0; i < p->operators_count; i++) {
         struct rights more;
 
         if (!claims_is_undecided(&p->operators[i], claims, name))
             continue;
         more = of_rule(&p->operators[i], a);
-        if (!rules->are_combined || !covers(&g.rights, &more))
+        if (!covers(&g.rights, &more))
             return true;
     }
     return false;
 }
 
-/* The server may not have asked UserInfo for a claim that a new rule names. If only the first rule
- * counts, such a rule could restrict the login. */
-static bool may_be_restricted(const struct provider_rules *rules, const struct node *claims,
-                              struct arena *a)
+bool rights_still_hold(const struct identity_provider *p, const struct node *claims,
+                       const struct operator_row *login, struct arena *a)
 {
-    const bool is_whole = !rules->provider->login && !node_get(claims, STR("_claim_names"));
-
-    return !rules->are_combined && !is_whole && rights_depend_on(rules, claims, STR_NONE, a);
-}
-
-bool rights_still_hold(const struct provider_rules *rules, const struct node *claims,
-                       const struct operator_row *login, bool is_unchanged, struct arena *a)
-{
-    const struct grant g = combine(rules, claims, login->expires_ms - login->created_ms, a);
+    const struct grant g = combine(p, claims, login->expires_ms - login->created_ms, a);
     const struct rights held = of_row(login, a);
     struct err why;
 
-    return claims_check_parties(rules->provider, claims, &why) == 0 && covers(&g.rights, &held) &&
-           (is_unchanged || !may_be_restricted(rules, claims, a));
+    return claims_check_parties(p, claims, &why) == 0 && covers(&g.rights, &held);
 }

@@ -1,8 +1,6 @@
 /* What the rules in `operators` give to the holder of some claims.
  *
- * If rules are combined, the holder gets the rights of all rules that fit, for the shortest ttl of
- * those that add a right. Below compatibility level 0.5, only the first rule that fits counts, and
- * may thus restrict those after it.
+ * The holder gets the rights of all rules that fit, for the shortest ttl of those that add a right.
  *
  * Ownership: results live in the arena and the document.
  * Threads:   pure.
@@ -27,20 +25,13 @@ struct grant {
     bool is_token_reusable;
 };
 
-/* A provider with the way in which its rules are read. */
-struct provider_rules {
-    const struct identity_provider *provider;
-    bool are_combined;
-};
-
-struct grant rights_grant(const struct provider_rules *rules, const struct node *claims,
+struct grant rights_grant(const struct identity_provider *p, const struct node *claims,
                           struct arena *a);
 /* Could the claim `name`, which is absent, change the rights? An empty name stands for any. */
-bool rights_depend_on(const struct provider_rules *rules, const struct node *claims,
-                      struct str name, struct arena *a);
+bool rights_depend_on(const struct identity_provider *p, const struct node *claims, struct str name,
+                      struct arena *a);
 /* Set the role and the limits of a credential. */
 void rights_to_row(const struct rights *r, struct operator_row *row);
-/* Would the rules still give all that this login has, and for as long, to the claims that it had?
- * `is_unchanged` says that its rule and those before it are as they were. */
-bool rights_still_hold(const struct provider_rules *rules, const struct node *claims,
-                       const struct operator_row *login, bool is_unchanged, struct arena *a);
+/* Would the rules still give all that this login has, and for as long, to its claims? */
+bool rights_still_hold(const struct identity_provider *p, const struct node *claims,
+                       const struct operator_row *login, struct arena *a);

@@ -14,14 +14,14 @@ struct viewer;
 
 struct held {
     struct view view;
-    char digest[RESOURCE_SUM_HEX]; /* empty until held_digest */
+    char sum[RESOURCE_SUM_HEX]; /* empty until held_sum */
 };
 
 void held_init(struct held *h);
 void held_done(struct held *h);
 void held_make(struct held *h, struct publish *p, const struct viewer *v); /* `h` is empty */
-/* The checksum by which both ends compare their views. `by_sum`: the agent knows resource_sum.h. */
-const char *held_digest(struct held *h, bool by_sum);
+/* The checksum by which both ends compare their views. */
+const char *held_sum(struct held *h);
 
 /* Send the changes that turn `from` into `to`. Returns true if there were any. */
-bool held_send(const struct held *from, const struct held *to, bool compresses, struct io *io);
+bool held_send(const struct held *from, const struct held *to, struct io *io);

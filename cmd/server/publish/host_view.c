@@ -110,29 +110,24 @@ struct str host_view_calls_as(struct server_state *s, const struct registry_host
     return identity;
 }
 
-int host_view_make(struct server_state *s, const struct catalog *all, const struct registry_host *h,
-                   struct str network, struct str service, struct host_view *out, struct err *err)
+int host_view_make_calling(struct server_state *s, const struct catalog *all,
+                           const struct registry_host *h, struct str network,
+                           const struct map *services, struct host_view *out, struct err *err)
 {
-    struct viewer viewer = {.ns = registry_host_namespace(h)};
-    struct map subscriptions;
+    struct viewer viewer = {.ns = registry_host_namespace(h), .subscriptions = services};
     struct findings f;
 
     *out = (struct host_view){0};
     arena_init(&out->arena);
     resources_init(&out->resources);
     catalog_init(&out->catalog);
-    map_init(&subscriptions);
     findings_init(&f, &out->arena);
     fill_self(s, h, network, out);
-    if (service.n > 0)
-        map_put(&subscriptions, service, out);
     viewer.network = out->self.network;
     viewer.address = out->self.address;
     viewer.services = out->self.services;
     viewer.service_count = out->self.service_count;
-    viewer.subscriptions = &subscriptions;
     catalog_view(all, &viewer, &out->resources);
-    map_done(&subscriptions);
     if (catalog_read(&out->resources, &out->catalog, &f) == 0)
         out->rules = compile(&out->catalog, &out->self, NULL, &f);
     if (out->rules)
@@ -140,6 +135,19 @@ int host_view_make(struct server_state *s, const struct catalog *all, const stru
     (void)findings_err(&f, err);
     host_view_done(out);
     return -1;
+}
+
+int host_view_make(struct server_state *s, const struct catalog *all, const struct registry_host *h,
+                   struct str network, struct str service, struct host_view *out, struct err *err)
+{
+    struct map services = {0};
+    int result;
+
+    if (service.n > 0)
+        map_put(&services, service, out);
+    result = host_view_make_calling(s, all, h, network, &services, out, err);
+    map_done(&services);
+    return result;
 }
 
 void host_view_done(struct host_view *v)

@@ -25,6 +25,11 @@ struct host_view {
 int host_view_make(struct server_state *s, const struct catalog *all, const struct registry_host *h,
                    struct str network, struct str service, struct host_view *out,
                    struct err *err) MUST_USE;
+/* The same for a host that calls all services whose keys are in this set. */
+int host_view_make_calling(struct server_state *s, const struct catalog *all,
+                           const struct registry_host *h, struct str network,
+                           const struct map *services, struct host_view *out,
+                           struct err *err) MUST_USE;
 void host_view_done(struct host_view *v);
 
 /* The compiler's input: a host without its services, and a service with its names and identity. */

@@ -349,7 +349,6 @@ static struct catalog_input input_of(struct publish *p)
                                .trust_domain = str_from(s->settings.trust_domain),
                                .domain = str_from(s->settings.domain),
                                .root_namespace = str_from(s->settings.root_namespace),
-                               .behaviours = compatibility_behaviours(&s->settings.compatibility),
                                .vip = vip_of,
                                .vip_arg = p};
 

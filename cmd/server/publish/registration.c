@@ -91,17 +91,13 @@ static uint64_t find_term(const struct server_state *s, struct str host_id,
     const struct registry_workload *const *all =
         registry_offers(s->registry, svc->ns, svc->name, &count);
     struct role_claim claim = {0};
-    const bool is_reported = sync_read_promotion(registration, &claim.promotion);
 
+    sync_read_promotion(registration, &claim.promotion);
     for (size_t i = 0; i < count; i++) {
         const struct registry_workload *w = all[i];
 
         if (str_eq(w->host, host_id) && str_eq(w->instance, svc->instance)) {
             claim.term = w->role_term;
-            /* An agent of release 0.6.0 reports a restart as a failure, except in a deploy. */
-            if (!is_reported && !w->is_deploying &&
-                instance_state_of(w->withdrawn) == INSTANCE_STANDBY)
-                claim.promotion = (struct promotion){.at_ms = 1, .is_recent = true};
         } else {
             claim.highest_term = MAX(claim.highest_term, w->role_term);
             claim.has_rival |=

@@ -22,7 +22,6 @@ struct peer_query_host {
     struct str network;
     int64_t since_ms;
     bool is_envoy;
-    bool learns_servers, lacks_extensions;
     const struct node *state;         /* PEER_QUERY_STATES */
     const struct node *subscriptions; /* PEER_QUERY_VIEWERS */
 };

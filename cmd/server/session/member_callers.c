@@ -108,7 +108,6 @@ static void forget_departed(const struct member_callers *m, struct map *callers)
     }
 }
 
-/* Agents before release 0.4.0 send no agoMs. */
 static void on_message(void *arg, struct str host_id, const struct node *msg)
 {
     struct member_callers *m = arg;

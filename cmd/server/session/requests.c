@@ -249,7 +249,7 @@ static void on_message(void *arg, struct str host_id, const struct node *msg)
     host = q ? map_get(&q->waiting, host_id) : NULL;
     if (!host) /* late or unsolicited */
         return;
-    if (!answer) { /* an older agent does not support this query */
+    if (!answer) { /* the agent has refused the query */
         node_append(q->silent, node_string(&q->arena, *host));
         done_with(q, host_id);
         return;
@@ -338,10 +338,6 @@ static void send_to_all(struct question *q, const struct node *body, bool with_p
             continue;
         kept = ARENA_NEW(&q->arena, struct str);
         *kept = arena_str(&q->arena, name);
-        if (!session_has_feature(x, FEATURE_REQUESTS)) {
-            node_append(q->silent, node_string(&q->arena, *kept));
-            continue;
-        }
         (void)map_put(&q->waiting, id, kept);
         send_to(q, x, common, begin ? begin->text : STR_NONE, MIN(q->limit, share), with_paths);
     }

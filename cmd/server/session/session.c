@@ -379,11 +379,6 @@ struct session *session_each(const struct server_state *s, const struct session 
     return x;
 }
 
-bool session_has_feature(const struct session *x, enum message_feature feature)
-{
-    return x->features & feature;
-}
-
 const char *session_host_id(const struct session *x)
 {
     return x->host_id;

@@ -49,16 +49,13 @@ struct str session_problem_codes(const struct session *x);
  * end. */
 struct session *session_each(const struct server_state *s, const struct session *before);
 void session_send(struct session *x, struct buf *body); /* send a message and free the buffer */
-bool session_has_feature(const struct session *x, enum message_feature feature);
-int64_t session_since_ms(const struct session *x); /* on the wall clock */
+int64_t session_since_ms(const struct session *x);      /* on the wall clock */
 const char *session_host_id(const struct session *x);
 const char *session_host_name(const struct session *x);
 const char *session_version(const struct session *x);   /* as the agent has reported it */
 bool session_has_hybrid_group(const struct session *x); /* X25519MLKEM768 */
-/* With its version; empty if the agent is older than 0.6.0. */
+/* With its version. */
 struct str session_tls_library(const struct session *x);
-/* Are the host's firewall_checks off because of the compatibility level? */
-bool session_lacks_firewall_checks(const struct session *x);
 const struct addr *session_peer(const struct session *x);
 struct viewer session_viewer(const struct session *x); /* valid until the end of the turn */
 int session_fd(const struct session *x);

@@ -147,7 +147,6 @@ static void handle_hello(struct session *x, const struct node *msg)
     x->network = str_dup(str_sub(node_text(msg, "network"), 0, TEXT_BYTES_MAX));
     if (str_uint(node_text(msg, "metricsPort"), 0, UINT16_MAX, &metrics_port))
         stats_set_target(&s->stats, str_from(x->host_id), (uint16_t)metrics_port);
-    x->features = message_read_features(msg);
     x->wants_listings = node_is_true(msg, "listings");
     x->has_hybrid_group = node_is_true(msg, "hybridGroup");
     session_subscribe(x, node_get(msg, STR("subscriptions")));
@@ -251,7 +250,6 @@ static void handle_problems(struct session *x, const struct node *msg)
     x->open_backends = str_dup(str_sub(node_text(msg, "openBackends"), 0, LIMIT_OBJECT_BYTES));
     x->closed_backends = str_dup(str_sub(node_text(msg, "closedBackends"), 0, LIMIT_OBJECT_BYTES));
     x->is_unsaved = node_is_true(msg, "unsaved");
-    x->lacks_firewall_checks = node_is_true(msg, "lacksFirewallChecks");
     replace_text(&x->capture, node_text(msg, "capture"));
     replace_text(&x->certificates_end, node_text(msg, "certificateNotAfter"));
 }

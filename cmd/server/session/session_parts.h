@@ -121,18 +121,17 @@ struct session {
     struct reap reap;
     struct bytes in;
     char *host_id, *host_name, *version, *nack;
-    char *tls_library;      /* NULL before the hello; empty if the agent is older than 0.6.0 */
+    char *tls_library;      /* NULL before the hello */
     char *ns;               /* of callers that belong to no service */
     char *network;          /* of the host, or empty */
-    char *taken_ports;      /* a JSON array; NULL if there are none, and up to release 0.4.0 */
-    char *drains;           /* a JSON array; NULL from agents before release 0.4.0 */
+    char *taken_ports;      /* a JSON array; NULL if there are none */
+    char *drains;           /* a JSON array; NULL before the first report */
     char *problems, *notes; /* as the agent reports them, a line each; NULL if there are none */
-    char *problem_codes;    /* a line for each problem; agents before 0.3.0 send none */
-    char *note_codes;       /* a line for each note; agents up to 0.4.0 send none */
+    char *problem_codes;    /* a line for each problem */
+    char *note_codes;       /* a line for each note */
     char *capture; /* the capture back end or "off"; NULL if the agent does not report it */
     char *certificates_end;                /* the earliest expiry of its certificates, or NULL */
     char *open_backends, *closed_backends; /* words; see sessions_backend_state() */
-    bool lacks_firewall_checks;
     bool is_unsaved; /* the agent cannot write its configuration to the disk */
     struct addr peer;
     struct str address; /* of the host, by its hello; owned, and empty if it is not believed */
@@ -165,7 +164,6 @@ struct session {
         int64_t store_seq; /* 0: the agent does not say */
         bool is_diverged;  /* the database lacks that revision */
     } hello;               /* the state that the agent reported */
-    unsigned features;     /* enum message_feature */
     bool wants_listings;
     bool has_hybrid_group;
     bool is_present; /* presence.h has been told */
@@ -175,7 +173,6 @@ struct session {
     bool is_leaving;              /* the agent is stopping; its endpoints stay, and are used last */
     bool is_checked;              /* no change affects the view; it is compared to verify that */
     size_t checked_subscriptions; /* subscription_changes when that check was queued */
-    int64_t emptied_ms; /* when an agent without FEATURE_LEAVING registered nothing, or 0 */
 };
 
 /* ---- session.c ---- */

@@ -43,11 +43,7 @@ struct viewer session_viewer(const struct session *x)
                        .service_count = x->registration.service_count,
                        .subscriptions = &x->subscriptions,
                        .wants_listings = x->wants_listings,
-                       .wants_selectors = x->features & FEATURE_SELECTORS,
-                       .lacks_extensions = !(x->features & FEATURE_EXTENSIONS),
-                       .lacks_gateway_targets = !(x->features & FEATURE_GATEWAY_TARGETS),
-                       .lacks_apr1 = !(x->features & FEATURE_APR1),
-                       .lacks_guards = !(x->features & FEATURE_REQUEST_GUARDS)};
+                       .wants_selectors = true};
 
     if (!h || !addr_parse_ip(h->address, &v.address))
         v.address = (struct addr){0};
@@ -64,7 +60,6 @@ static void make_view(struct session *x, struct held *out)
 
 static void send_commit(struct session *x, uint64_t revision)
 {
-    bool has_sum = x->features & FEATURE_SUM;
     struct json_writer w;
     struct buf b;
 
@@ -74,7 +69,7 @@ static void send_commit(struct session *x, uint64_t revision)
     json_uint(&w, "revision", revision);
     session_write_stamp(x, revision, &w);
     session_write_store_seq(x, &w);
-    json_cstr(&w, has_sum ? "sum" : "digest", held_digest(&x->held, has_sum));
+    json_cstr(&w, "sum", held_sum(&x->held));
     json_end(&w);
     session_send(x, &b);
     x->revision_sent = revision;
@@ -117,7 +112,7 @@ static bool reconcile(const struct session *x, struct json_writer *welcome, stru
     struct sketch theirs;
 
     if (!sketch_read(str_from(x->hello.sketch), &theirs) ||
-        !view_reconcile(&x->held.view, &theirs, x->features & FEATURE_ZSTD, &difference, frames))
+        !view_reconcile(&x->held.view, &theirs, &difference, frames))
         return false;
     sketch_difference_write(&difference, welcome, "drop");
     return true;
@@ -136,7 +131,7 @@ static void welcome(struct session *x)
     if (store_is_stale(s->store)) /* what it lacks says nothing of the mesh */
         x->hello.is_diverged = false;
     same = !x->hello.is_diverged && str_eq(str_from(x->hello.epoch), epoch) &&
-           strcmp(x->hello.sum, held_digest(&x->held, x->features & FEATURE_SUM)) == 0;
+           strcmp(x->hello.sum, held_sum(&x->held)) == 0;
     if (!same && session_may_be_behind(x)) {
         session_close(x, "this server may have older state than the agent");
         return;
@@ -201,7 +196,7 @@ void session_push(struct session *x)
     session_send_withheld(x);
     before = x->held;
     make_view(x, &x->held);
-    differs = held_send(&before, &x->held, x->features & FEATURE_ZSTD, &x->io);
+    differs = held_send(&before, &x->held, &x->io);
     held_done(&before);
     if (differs)
         report_missed_change(x);
@@ -228,19 +223,14 @@ uint64_t session_revision(const struct session *x)
                                 : x->revision_acked;
 }
 
-/* An agent without FEATURE_REVISIONS learns a new revision only from a commit, which makes it
- * compile everything, so it gets at most one for each ping. */
 void session_pong(struct session *x)
 {
     uint64_t revision = session_revision(x);
-    bool is_newer = session_is_synced(x) && revision != x->revision_acked;
     struct json_writer w;
     struct buf b;
 
-    if (!is_newer || !(x->features & FEATURE_REVISIONS)) {
+    if (!session_is_synced(x) || revision == x->revision_acked) {
         session_send_empty(x, MESSAGE_PONG);
-        if (is_newer)
-            send_commit(x, revision);
         return;
     }
     buf_init(&b, 100);
@@ -257,7 +247,7 @@ void session_welcome(struct session *x, const struct node *hello)
     struct err err;
 
     x->hello.epoch = str_dup(node_text(hello, "epoch"));
-    x->hello.sum = str_dup(node_text(hello, x->features & FEATURE_SUM ? "sum" : "digest"));
+    x->hello.sum = str_dup(node_text(hello, "sum"));
     x->hello.sketch = str_dup(node_text(hello, "sketch"));
     if (!str_uint(node_text(hello, "revision"), 0, UINT64_MAX, &x->hello.revision))
         x->hello.revision = NEVER;

@@ -16,7 +16,6 @@
 
 /* Limit (Hosts): Registrations by one host in a minute. If exceeded: Its session is closed. */
 #define REGISTERS_MINUTE 60
-#define LEAVE_MS         30000 /* a stop takes less */
 #define RETRY_MIN_MS     100
 #define RETRY_MAX_MS     2000
 #define QUIET_MS         15000 /* of failures, until they are a problem; an election takes less */
@@ -57,8 +56,7 @@ void session_send_withheld(struct session *x)
     struct buf b;
     uint64_t sum;
 
-    if (!h || !(x->features & FEATURE_WITHHELD) || x->hello.epoch ||
-        (x->withheld_sum == 0 && !lacks_grants(&x->registration)))
+    if (!h || x->hello.epoch || (x->withheld_sum == 0 && !lacks_grants(&x->registration)))
         return;
     arena_init(&a);
     list = label_grants_refusals(x->server, h, &a);
@@ -276,25 +274,6 @@ void session_leaving(struct session *x, bool is_shutdown)
                   is_shutdown ? DEPARTURE_SHUTDOWN : DEPARTURE_STOP);
 }
 
-/* An agent without FEATURE_LEAVING registers an empty list both when it stops and when its last
- * service is removed. It is assumed to be stopping until LEAVE_MS have passed. */
-static bool may_be_stopping(struct session *x, const struct node *list)
-{
-    if ((x->features & FEATURE_LEAVING) || (list && list->count) ||
-        x->registration.service_count == 0)
-        return false;
-    x->emptied_ms = loop_now_ms(x->server->loop);
-    session_leaving(x, false);
-    return true;
-}
-
-static void end_leave(struct session *x)
-{
-    x->is_leaving = false;
-    x->emptied_ms = 0;
-    presence_gained(x->server->presences, str_from(x->host_id));
-}
-
 void session_handle_register(struct session *x, const struct node *msg)
 {
     const struct node *list = node_get(msg, STR("services"));
@@ -306,10 +285,7 @@ void session_handle_register(struct session *x, const struct node *msg)
         session_close(x, "it registers too often");
         return;
     }
-    if (x->emptied_ms && list && list->count)
-        end_leave(x);
-    /* A stopping agent also registers an empty list, for servers of release 0.1.0. */
-    if (x->is_leaving || may_be_stopping(x, list)) {
+    if (x->is_leaving) { /* an agent of release 0.8.0 registers an empty list when it stops */
         session_send_empty(x, MESSAGE_REGISTERED);
         return;
     }
@@ -322,8 +298,4 @@ void session_handle_ping(struct session *x)
 {
     session_pong(x);
     session_send_withheld(x); /* a document may select a service without changing its view */
-    if (!x->emptied_ms || loop_now_ms(x->server->loop) - x->emptied_ms < LEAVE_MS)
-        return;
-    end_leave(x); /* the agent still runs, so its last service was removed */
-    session_register_services(x, NULL, false);
 }

@@ -1,7 +1,6 @@
 /* The state of a session, for the status and the list of hosts. */
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/session_parts.h"
-#include "mesh/base/old_messages.h"
 #include "mesh/base/text.h"
 #include "mesh/catalog/declared_networks.h"
 #include "mesh/format/json_writer.h"
@@ -53,7 +52,7 @@ static void write_note_codes(const struct session *x, struct json_writer *w)
     json_array(w, "noteCodes");
     while (str_cut(&notes, '\n', &note)) {
         if (!str_cut(&codes, '\n', &code))
-            code = old_message_code(OLD_NOTE, note);
+            code = STR("");
         if (note.n)
             json_str(w, NULL, code);
     }
@@ -74,11 +73,6 @@ static struct str network_of(const struct session *x)
 struct str session_tls_library(const struct session *x)
 {
     return str_from(x->tls_library);
-}
-
-bool session_lacks_firewall_checks(const struct session *x)
-{
-    return x->lacks_firewall_checks;
 }
 
 void session_json(const struct session *x, struct json_writer *w)
@@ -111,8 +105,6 @@ void session_json(const struct session *x, struct json_writer *w)
         json_cstr(w, "capture", x->capture);
         json_cstr(w, "certificateNotAfter", x->certificates_end);
     }
-    if (x->lacks_firewall_checks)
-        json_bool(w, "lacksFirewallChecks", true);
     json_cstr(w, "source", addr_format_ip(&x->peer, at));
     if (has_rival(x))
         json_cstr(w, "rival", addr_format_ip(&x->rival, at));

@@ -7,20 +7,6 @@
 
 #define KEY_BYTES_MAX 512 /* of a subscription: NAMESPACE/FQDN */
 
-/* Agents of release 0.2.0 and older never unsubscribe. Returns false if there is still no room.
- */
-static bool drop_missing(struct session *x)
-{
-    const struct catalog *all = publish_catalog(x->server->publish);
-    const struct map_entry *e;
-
-    for (size_t i = 0; (e = map_each(&x->subscriptions, &i));) {
-        if (!map_get(&all->by_service, e->key) && !str_starts(e->key, STR(GROUP_KEY_PREFIX)))
-            (void)map_del(&x->subscriptions, e->key);
-    }
-    return x->subscriptions.count < LIMIT_SUBSCRIPTIONS;
-}
-
 static void report_limit(struct session *x)
 {
     if (!x->subscription_problem)
@@ -39,7 +25,7 @@ void session_subscribe(struct session *x, const struct node *list)
         if (one->text.n == 0 || one->text.n > KEY_BYTES_MAX ||
             map_get(&x->subscriptions, one->text))
             continue;
-        if (x->subscriptions.count >= LIMIT_SUBSCRIPTIONS && !drop_missing(x)) {
+        if (x->subscriptions.count >= LIMIT_SUBSCRIPTIONS) {
             report_limit(x);
             return;
         }

@@ -41,8 +41,6 @@ static void send_servers(void *arg, struct session *x)
     struct json_writer w;
     struct buf b;
 
-    if (!session_has_feature(x, FEATURE_SERVERS))
-        return;
     buf_init(&b, MESSAGE_BYTES + 2 * s->store_addresses.n);
     w = message_begin(&b, MESSAGE_SERVERS);
     json_strs(&w, "addresses", addresses,
@@ -81,14 +79,14 @@ static void tell_addresses(struct steering *g)
 
 /* ---- moving sessions ---- */
 
-/* Returns false if the agent cannot be asked, or was asked before. */
+/* Returns false if the agent was asked before. */
 static bool ask_to_move(struct steering *g, struct session *x, const struct peer_server *to)
 {
     struct str rest = to ? to->advertise : STR_NONE, address = STR_NONE;
     struct json_writer w;
     struct buf b;
 
-    if (!session_has_feature(x, FEATURE_SERVERS) || map_put(&g->asked, str_from(x->host_id), g))
+    if (map_put(&g->asked, str_from(x->host_id), g))
         return false;
     (void)str_next(&rest, ',', &address);
     buf_init(&b, MESSAGE_BYTES);

@@ -6,6 +6,7 @@
 #include "mesh/base/text.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
+#include "mesh/schema/level.h"
 #include "store/records/ledger.h"
 #include "store/records/row.h"
 
@@ -13,33 +14,23 @@
 #define TOKEN_TEXT  256u /* of the file, with blanks around it */
 #define TOKEN       "metrics_token"
 #define SERIAL      "settings_serial"
-#define LEVEL       "compatibility_level"
 #define ROW_BYTES   (256u << 10)
 #define SECOND_NS   1000000000ll
 
-enum shared_type { SHARED_TEXT, SHARED_LEVEL, SHARED_OVERRIDE, SHARED_COUNT, SHARED_DURATION };
+enum shared_type { SHARED_TEXT, SHARED_COUNT, SHARED_DURATION };
 
 struct shared {
     const char *key; /* in server.ini and in the row */
     size_t offset;
     enum shared_type type;
     bool is_fixed; /* for the life of the mesh */
-    enum compatibility_key override;
 };
 
-/* The row has the effect of each key that overrides the level, whether it is set or not, because a
- * server of 0.4.0 reads those and not the level. A key comes after what gives its default. */
-#define AT(member)    .offset = offsetof(struct server_settings, member)
-#define OVERRIDE(key) .type = SHARED_OVERRIDE, .override = COMPATIBILITY_##key
+#define AT(member) .offset = offsetof(struct server_settings, member)
 static const struct shared shared[] = {
     {"trust_domain", AT(trust_domain), .type = SHARED_TEXT, .is_fixed = true},
     {"domain", AT(domain), .type = SHARED_TEXT, .is_fixed = true},
     {"root_namespace", AT(root_namespace), .type = SHARED_TEXT},
-    {LEVEL, .type = SHARED_LEVEL},
-    {"harden_gateways", OVERRIDE(HARDEN_GATEWAYS)},
-    {"direct_grpc", OVERRIDE(DIRECT_GRPC)},
-    {"resilient_defaults", OVERRIDE(RESILIENT_DEFAULTS)},
-    {"separate_cluster_local", OVERRIDE(SEPARATE_CLUSTER_LOCAL)},
     {"common_services", AT(common_services), .type = SHARED_TEXT},
     {"keep_revisions", AT(keep_revisions), .type = SHARED_COUNT},
     {"keep_audit_rows", AT(keep_audit_rows), .type = SHARED_COUNT},
@@ -50,23 +41,17 @@ static const struct shared shared[] = {
     {"forget_after", AT(forget_ns), .type = SHARED_DURATION},
 };
 #undef AT
-#undef OVERRIDE
 
 /* ---- values ---- */
 
 /* As the row has it: a duration in nanoseconds. */
 static struct str value_of(const struct shared *k, const struct server_settings *s, struct arena *a)
 {
-    const struct behaviours behaviours = compatibility_behaviours(&s->compatibility);
     const void *at = (const char *)s + k->offset;
 
     switch (k->type) {
     case SHARED_TEXT:
         return str_from(*(const char *const *)at);
-    case SHARED_LEVEL:
-        return str_from(compatibility_level_name(compatibility_level_of(&s->compatibility)));
-    case SHARED_OVERRIDE:
-        return behaviours_have_key(&behaviours, k->override) ? STR("true") : STR("false");
     case SHARED_COUNT:
         return arena_printf(a, "%u", *(const uint32_t *)at);
     case SHARED_DURATION:
@@ -85,16 +70,6 @@ static void take_value(const struct shared *k, const struct node *row, struct se
         *(const char **)at =
             node_text(row, k->key).n ? arena_str(a, node_text(row, k->key)).p : NULL;
         break;
-    case SHARED_LEVEL:
-        s->compatibility = (struct compatibility){0};
-        if (node_text(row, k->key).n)
-            s->compatibility.level = arena_str(a, node_text(row, k->key)).p;
-        break;
-    case SHARED_OVERRIDE:
-        if (node_text(row, k->key).n)
-            compatibility_force_key(&s->compatibility, k->override,
-                                    str_eq(node_text(row, k->key), STR("true")));
-        break;
     case SHARED_COUNT:
         *(uint32_t *)at = (uint32_t)row_number(row, k->key);
         break;
@@ -105,18 +80,12 @@ static void take_value(const struct shared *k, const struct node *row, struct se
 }
 
 /* Replace the shared settings by those of the row. What a row of an earlier release lacks has its
- * default. Fails, and changes nothing, if the mesh has a level that this release does not know. */
-static int take_values(const struct node *row, struct server_settings *s, struct arena *a,
-                       struct err *err)
+ * default. */
+static void take_values(const struct node *row, struct server_settings *s, struct arena *a)
 {
-    struct str level = node_text(row, LEVEL);
-
-    if (level.n && compatibility_check_level(level, err))
-        return err_wrap(err, "the " LEVEL " of the mesh");
     for (size_t i = 0; i < COUNT(shared); i++)
         take_value(&shared[i], row, s, a);
     s->serial = (uint32_t)row_number(row, SERIAL);
-    return 0;
 }
 
 /* As server.ini would have it. */
@@ -139,7 +108,9 @@ static struct str shown(const struct shared *k, struct str value, struct arena *
 
 /* ---- the row ---- */
 
-static struct str encode(const struct server_settings *s, struct str token, struct arena *a)
+/* `former` is as for level_write_row. */
+static struct str encode(const struct server_settings *s, const struct node *former,
+                         struct str token, struct arena *a)
 {
     struct row_writer row;
     struct json_writer *w = row_begin(&row, ROW_BYTES);
@@ -147,6 +118,7 @@ static struct str encode(const struct server_settings *s, struct str token, stru
     json_uint(w, SERIAL, s->serial);
     for (size_t i = 0; i < COUNT(shared); i++)
         json_str(w, shared[i].key, value_of(&shared[i], s, a));
+    level_write_row(w, former);
     json_str(w, TOKEN, token);
     return row_end(&row, a);
 }
@@ -193,8 +165,7 @@ static int compare(const struct node *row, const struct server_settings *s, bool
 {
     struct server_settings mesh = {0};
 
-    if (take_values(row, &mesh, a, err))
-        return -1;
+    take_values(row, &mesh, a);
     for (size_t i = 0; i < COUNT(shared); i++) {
         const struct shared *k = &shared[i];
         struct str here = shown(k, value_of(k, s, a), a);
@@ -227,16 +198,10 @@ int mesh_settings_take(struct store *s, struct server_settings *settings, struct
 {
     const struct node *row = need_row(s, a, err);
 
-    return row ? take_values(row, settings, a, err) : -1;
-}
-
-uint32_t mesh_settings_serial(struct store *s, const struct server_settings *settings,
-                              struct arena *a)
-{
-    struct err unreadable;
-    const struct node *row = need_row(s, a, &unreadable);
-
-    return row ? (uint32_t)row_number(row, SERIAL) : settings->serial;
+    if (!row)
+        return -1;
+    take_values(row, settings, a);
+    return 0;
 }
 
 int mesh_settings_store(struct store *s, struct str proposal, const struct ledger_audit *audit,
@@ -254,6 +219,33 @@ int mesh_settings_store(struct store *s, struct str proposal, const struct ledge
                  : 0;
     arena_done(&a);
     return rc;
+}
+
+/* ---- the level of an earlier release ---- */
+
+bool mesh_settings_has_other_level(struct store *s, struct arena *a)
+{
+    struct err unreadable; /* mesh_settings_open reports that */
+    const struct node *row = need_row(s, a, &unreadable);
+
+    return row && level_row_differs(row);
+}
+
+int mesh_settings_raise_level(struct store *s, int64_t now_ms, struct arena *a, struct err *err)
+{
+    const struct ledger_audit audit = {.now_ms = now_ms,
+                                       .actor = STR("server"),
+                                       .action = STR("settings.change"),
+                                       .object = STR("compatibility_level"),
+                                       .message =
+                                           STR("the mesh now behaves as level " LEVEL_NAME " did")};
+    const struct node *row = need_row(s, a, err);
+    struct server_settings mesh = {0};
+
+    if (!row)
+        return -1;
+    take_values(row, &mesh, a);
+    return write_row(s, encode(&mesh, NULL, node_text(row, TOKEN), a), &audit, err);
 }
 
 /* ---- the metrics token ---- */
@@ -330,7 +322,7 @@ static int open_alone(struct store *s, const struct server_settings *settings, s
         return -1;
     if (!token.n && row && !settings->metrics.family)
         token = node_text(row, TOKEN);
-    text = encode(settings, token.n ? token : new_token(a), a);
+    text = encode(settings, row, token.n ? token : new_token(a), a);
     if (row && str_eq(text, kv.value))
         return 0;
     return write_row(s, text, NULL, err) ? -1 : mesh_settings_write_token(s, settings, a, err);
@@ -352,7 +344,7 @@ int mesh_settings_open(struct store *s, const struct server_settings *settings, 
     if (!row)
         return -1;
     if (settings->serial > row_number(row, SERIAL)) {
-        *proposal = encode(settings, token.n ? token : node_text(row, TOKEN), a);
+        *proposal = encode(settings, row, token.n ? token : node_text(row, TOKEN), a);
         return compare(row, settings, true, a, err);
     }
     if (token.n && !str_eq(token, node_text(row, TOKEN)))

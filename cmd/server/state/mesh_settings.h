@@ -26,13 +26,15 @@ int mesh_settings_take(struct store *s, struct server_settings *settings, struct
 /* ERR_CONFLICT if the row has other values. */
 int mesh_settings_compare(struct store *s, const struct server_settings *settings, struct arena *a,
                           struct err *err) MUST_USE;
-/* The serial of the row, which may be higher than that of `settings`; the latter if the row cannot
- * be read. */
-uint32_t mesh_settings_serial(struct store *s, const struct server_settings *settings,
-                              struct arena *a);
 /* On the writer. Nothing changes unless the proposal has a higher serial than the row. */
 int mesh_settings_store(struct store *s, struct str proposal, const struct ledger_audit *audit,
                         struct err *err) MUST_USE;
+
+/* Did an earlier release run this mesh with another behaviour? See mesh/schema/level.h. */
+bool mesh_settings_has_other_level(struct store *s, struct arena *a);
+/* On the writer: store level 0.8, with an audit row. */
+int mesh_settings_raise_level(struct store *s, int64_t now_ms, struct arena *a,
+                              struct err *err) MUST_USE;
 
 int mesh_settings_token(struct store *s, struct arena *a, struct str *token,
                         struct err *err) MUST_USE;

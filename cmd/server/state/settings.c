@@ -33,6 +33,22 @@ static int check_common_services(struct str list, struct err *err)
     return 0;
 }
 
+int server_check_domain(struct str s, struct err *err)
+{
+    bool is_name = s.n > 0 && !str_ends(s, STR("."));
+
+    for (struct str rest = s, label; is_name && str_next(&rest, '.', &label);)
+        is_name = identity_label_ok(label);
+    return is_name ? 0 : err_set(err, ERR_INVALID, "\"%.*s\" is not a DNS name in lower case", STR_ARG(s));
+}
+
+int server_check_namespace(struct str s, struct err *err)
+{
+    if (identity_label_ok(s))
+        return 0;
+    return err_set(err, ERR_INVALID, "\"%.*s\" is not a namespace: lower case letters, digits and '-' only", STR_ARG(s));
+}
+
 static int check_trust_domain(struct str s, struct err *err)
 {
     return identity_trust_domain_ok(s)
@@ -70,7 +86,7 @@ static const struct field rows[] = {
                 "it to /var/lib/weft."},
     {"socket", FIELD_TEXT, SCHEMA_AT(server_settings, socket_path), .flags = FIELD_REQUIRED,
      .meaning = "Unix socket of the API. weft server init sets it to /run/weft/api.sock. With that value, a server that has its own "
-                "account listens at /run/weft-server/api.sock, and its unit links the two."},
+                "account listens at /run/weft-server/api.sock."},
     {"listen", FIELD_ADDRESS, SCHEMA_AT(server_settings, listen), .flags = FIELD_REQUIRED,
      .meaning = "Address of the TLS port, for agents and the API. weft server init sets it to "
                 "[::]:15012, which includes IPv4."},
@@ -89,26 +105,11 @@ static const struct field rows[] = {
     {"trust_domain", FIELD_TEXT, SCHEMA_AT(server_settings, trust_domain), .flags = FIELD_REQUIRED,
      .check = check_trust_domain, .meaning = "Trust domain of SPIFFE identities, usually cluster.local. It cannot be changed "
                 "later."},
-    {"domain", FIELD_TEXT, SCHEMA_AT(server_settings, domain), .flags = FIELD_REQUIRED,
+    {"domain", FIELD_TEXT, SCHEMA_AT(server_settings, domain), .flags = FIELD_REQUIRED, .check = server_check_domain,
      .meaning = "DNS suffix of service names, usually cluster.local, as in "
                 "NAME.NAMESPACE.svc.DOMAIN. It cannot be changed later."},
-    {"root_namespace", FIELD_TEXT, SCHEMA_AT(server_settings, root_namespace),
+    {"root_namespace", FIELD_TEXT, SCHEMA_AT(server_settings, root_namespace), .check = server_check_namespace,
      .flags = FIELD_REQUIRED, .meaning = "Namespace whose policies apply to the whole mesh, usually istio-system."},
-    {"compatibility_level", FIELD_TEXT, SCHEMA_AT(server_settings, compatibility.level), .flags = FIELD_NOT_EMPTY, .check = compatibility_check_level,
-     .meaning = "The release whose defaults for traffic apply, such as 0.4. If it is not set, those of 0.1 apply. "
-                "weft server init sets the highest level, and weft status says what raising it would change."},
-    {"harden_gateways", FIELD_BOOL, COMPATIBILITY_KEY_AT(server_settings, HARDEN_GATEWAYS),
-     .meaning = "Unless configured otherwise, gateways merge '//' in paths and drop headers with '_' in their "
-                "names. If it is not set, it is true from level 0.2."},
-    {"direct_grpc", FIELD_BOOL, COMPATIBILITY_KEY_AT(server_settings, DIRECT_GRPC),
-     .meaning = "Proxyless gRPC programs may connect to services. TLS at ports declared grpc or "
-                "http2 is then taken for mesh TLS, and ends at the agent. If it is not set, it is true from level 0.2."},
-    {"resilient_defaults", FIELD_BOOL, COMPATIBILITY_KEY_AT(server_settings, RESILIENT_DEFAULTS),
-     .meaning = "Where no document says otherwise, callers avoid slow, failing and unreachable instances, and retries have a budget. "
-                "If it is not set, it is true from level 0.4."},
-    {"separate_cluster_local", FIELD_BOOL, COMPATIBILITY_KEY_AT(server_settings, SEPARATE_CLUSTER_LOCAL),
-     .meaning = "If the mesh trusts another domain named cluster.local, that name in an AuthorizationPolicy does not match "
-                "the mesh's own workloads. If it is not set, it follows resilient_defaults."},
     {"common_services", FIELD_TEXT, SCHEMA_AT(server_settings, common_services), .check = check_common_services,
      .meaning = "Services that every host may offer without a grant, such as an exporter of metrics: [NAMESPACE/]NAME, separated by commas."},
     {"keep_revisions", FIELD_UINT32, SCHEMA_AT(server_settings, keep_revisions), .flags = FIELD_BOUNDED, SCHEMA_BOUNDS(0, 100000000),
@@ -237,6 +238,7 @@ int server_settings_parse(struct str text, const char *name, struct arena *a,
         return err_set(err, ERR_INVALID, "%s has no section [server]", name);
     *out = *(const struct server_settings *)server->values;
     out->sections = sections;
+    out->ignored = server->ignored;
     out->node = NULL;
     out->text_sum = sum_text(text);
     if (out->backup_command && out->keep_backups == 0)
@@ -327,7 +329,7 @@ const char *server_link_address(const struct server_settings *s, struct arena *a
 
 const char *server_socket_path(const struct server_settings *s)
 {
-    return is_same(s->socket_path, SERVER_SHARED_SOCKET) ? server_account_socket() : s->socket_path;
+    return is_same(s->socket_path, SERVER_SHARED_SOCKET) ? server_account_listen_path() : s->socket_path;
 }
 
 const char *server_path(struct arena *a, const char *dir, const char *name)

@@ -4,14 +4,13 @@
 #include "mesh/base/addr.h"
 #include "mesh/base/arena.h"
 #include "mesh/base/err.h"
-#include "mesh/schema/compatibility.h"
 
 struct args;
 struct node;
 struct settings_file;
 struct settings_section;
 
-/* On is 0, so that no command writes a key that earlier releases refuse. */
+/* On is 0, so that it is the default. */
 enum server_confine { SERVER_CONFINE_ON, SERVER_CONFINE_OFF };
 
 /* server.ini; the table in settings.c says what each key means. */
@@ -30,8 +29,8 @@ struct server_settings {
     const char *service_jwt_issuer; /* NULL: no JWTs are signed */
     const char *ca_passphrase_file; /* NULL: none */
     const char *backup_command;     /* NULL: none */
-    struct compatibility compatibility;
-    bool keeps_traffic; /* also while nobody reads it: traffic.h */
+    const struct node *ignored;     /* keys of mesh/schema/level.h; NULL: none */
+    bool keeps_traffic;             /* also while nobody reads it: traffic.h */
     bool has_remote_backup;
     enum server_confine confine;
     bool logs_audit;                         /* audit_stream.h */
@@ -84,9 +83,11 @@ bool server_settings_has_changed(const char *config_path, const struct server_se
 /* Like server_settings_read(), of a text; `name` stands for its file in errors. */
 int server_settings_parse(struct str text, const char *name, struct arena *a,
                           struct server_settings *out, struct err *err);
+int server_check_domain(struct str s, struct err *err) MUST_USE;
+int server_check_namespace(struct str s, struct err *err) MUST_USE;
 /* Fail if a start would not read these settings back. */
 int server_settings_check(const struct server_settings *s, struct arena *a, struct err *err);
 int server_settings_write(const char *config_path, const struct server_settings *s,
                           struct err *err);
-/* Where the server listens. server.ini keeps the default that earlier releases can use. */
+/* Where the server listens. The value /run/weft/api.sock in server.ini stands for the default. */
 const char *server_socket_path(const struct server_settings *s);

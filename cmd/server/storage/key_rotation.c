@@ -13,7 +13,6 @@
 #include "mesh/base/random.h"
 #include "mesh/base/secret.h"
 #include "mesh/base/text.h"
-#include "mesh/base/version.h"
 #include "mesh/format/json.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/log.h"
@@ -21,8 +20,6 @@
 #include "pki/key.h"
 #include "store/etcd/etcd_reseal.h"
 #include "store/records/ledger.h"
-
-#define FIRST_VERSION "0.4.0" /* that has these calls, and reads a store.key with several keys */
 
 #define CALL_MS    10000
 #define STEP_MS    30000 /* for one server's part of a step, with all its tries */
@@ -291,11 +288,6 @@ static int check_servers(struct key_rotation *r, struct err *err)
                            "server %.*s cannot be reached, so it would not get the new key: see "
                            "weft status",
                            STR_ARG(x->name));
-        if (version_compare(x->version, STR(FIRST_VERSION)) < 0)
-            return err_set(err, ERR_CONFLICT,
-                           "server %.*s has version %.*s, which cannot take a new key: upgrade all "
-                           "servers first",
-                           STR_ARG(x->name), STR_ARG(x->version));
         r->servers[i] = arena_str(&r->arena, x->id);
     }
     return 0;

@@ -26,7 +26,6 @@ static int begin(struct server_state *s, enum ca_end due, struct err *err)
     const struct ca_source source = {.trust_domain = str_from(s->settings.trust_domain),
                                      .new_root = due == CA_END_ROOT,
                                      .keeps_root_key = due == CA_END_ROOT,
-                                     .is_announced = rotation_needs_announcement(s),
                                      .is_automatic = true};
     const struct ledger_audit audit = {.now_ms = loop_wall_ms(s->loop),
                                        .actor = STR("server"),

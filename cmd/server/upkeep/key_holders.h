@@ -1,8 +1,7 @@
 /* Which servers have the file root.key, in a mesh whose root key is not shared.
  *
- * Flow:      each server asks all others every few seconds, because a writer of release 0.4.0 does
- *            not. The writer stores changes in the row /root-key-holders, so that the answer is
- *            known for a server that is down, too.
+ * Flow:      each server asks all others every few seconds. The writer stores changes in the row
+ *            /root-key-holders, so that the answer is known for a server that is down, too.
  * Ownership: server_parts.c owns it. Texts live in the caller's arena.
  * Threads:   the server's loop.
  */

@@ -285,8 +285,8 @@ static enum extension_verdict fail_closed(struct lua_side *x, const char *why)
     return EXTENSION_FAIL;
 }
 
-/* An error of the script's own lets the message pass, as in Envoy, unless the script has chosen
- * otherwise, was about to refuse the request, or has left the head incomplete or unedited. */
+/* An error lets the message pass only if the script has chosen that. Even then it does not if the
+ * script was about to refuse the request, or has left the head incomplete or unedited. */
 static enum extension_verdict on_error(struct lua_side *x, const char *why)
 {
     if (x->has_responded || x->missing || x->has_failed_edit ||
@@ -296,7 +296,7 @@ static enum extension_verdict on_error(struct lua_side *x, const char *why)
     /* A success does not end the problem: a guard may fail for some requests only. */
     problem_raise_on(x->script->name, PROBLEM_LUA_FAIL_OPEN,
                      "the script of %.*s fails, and messages pass without it (%.*s): correct the "
-                     "script, or set " SCRIPT_FAIL_STRATEGY " = \"FAIL_CLOSE\" to refuse them",
+                     "script, or remove its " SCRIPT_FAIL_STRATEGY " to refuse them",
                      STR_ARG(x->script->name), STR_ARG(extension_printable(str_from(why))));
     if (!x->script->bypass_note)
         problem_raise_note(&x->script->bypass_note,

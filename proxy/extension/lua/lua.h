@@ -5,9 +5,9 @@
  *            last from request to request, and no two workers share them. envoy_on_request and
  *            envoy_on_response run as coroutines, which leave when they wait for a body or a call
  *            (proxy/extension/extension.h).
- * Errors:    an error of the script is logged, and the message passes with the flag FO, unless the
- *            script sets SCRIPT_FAIL_STRATEGY. A limit always refuses the message: otherwise a
- *            caller could bypass the script with large input.
+ * Errors:    an error of the script is logged, and refuses the message. With "FAIL_OPEN" in
+ *            SCRIPT_FAIL_STRATEGY it passes with the flag FO. A limit always refuses it: otherwise
+ *            a caller could bypass the script with large input.
  * Threads:   the worker's.
  * Source:    Envoy, "Lua filter", stream handle API.
  */

@@ -40,7 +40,7 @@ enum counter {
     COUNTER_STUCK,   /* of these, for CALL_STUCK_MS: complete requests, unanswered connections */
     COUNTER_LAST_MS, /* when the last one was counted, by the agent's monotonic clock */
     COUNTER_LATENCY, /* the first bucket */
-    /* TCP connections that have ended, and their sums. Agents up to release 0.4.0 have none. */
+    /* TCP connections that have ended, and their sums. */
     COUNTER_CONNECTIONS = COUNTER_LATENCY + LATENCY_BUCKETS,
     COUNTER_CONNECTION_MS,
     COUNTER_BYTES_RECEIVED, /* from the client */

@@ -4,11 +4,11 @@
  * With "edges", the response is {"services":[ROW, ...], "next", "missed"}. A row has:
  *
  *   reporter, caller, service, version, route, status   as in a record
- *   foreign            the caller's identity, if it is of another trust domain; from release 0.7.0
+ *   foreign            the caller's identity, if it is of another trust domain
  *   address, port      of the caller if the reporter is the destination, else see `endpoint`
  *   endpoint           its address, if the reporter is the source
  *   grpcStatus, cause  a number; a sentence, unless the call simply ran its course
- *   outcome            outcome_code(), if the cause is an outcome; not from release 0.4.0
+ *   outcome            outcome_code(), if the cause is an outcome
  *   limit              true: the cause is a limit
  *   tcp                true: it counts connections, and has no latency
  *   ageMs, lengthMs    when its period ended, and how long that was
@@ -22,7 +22,6 @@
  *   estimated          true: it is from records, some of which were overwritten
  *
  * A row {"gapFromMs", "gapToMs"} has the ages between which calls are missing since the cursor.
- * Agents of release 0.3.0 scale their records, and have only `age`, and no details of a call.
  *
  * Without "edges", a row sums a version of a service, and `endpoints` has its parts.
  *
@@ -34,9 +33,7 @@
 #include "proxy/telemetry/calls/call_counts.h"
 #include "proxy/telemetry/calls/record_query.h"
 
-#define EDGE_RECENT_S 20 /* from this `age` on, agents of release 0.3.0 use steps of */
-#define EDGE_STEP_S   30
-#define EDGE_SPAN_S   3600
+#define EDGE_SPAN_S 3600
 
 struct call_journal;
 struct metrics;

@@ -87,12 +87,10 @@ static bool choose_member(struct worker *w, const struct cluster *c, const struc
     return true;
 }
 
-static bool is_watched(const struct cluster *c, const struct cluster_view *v,
-                       const struct endpoint *e)
+static bool is_watched(const struct cluster_view *v, const struct endpoint *e)
 {
     /* Another instance may gain a role while the dial waits. */
-    return (v->set->has_roles || (c->behaviours.connect_failover && v->set->count > 1)) &&
-           !e->is_local && !e->socket.n;
+    return (v->set->has_roles || v->set->count > 1) && !e->is_local && !e->socket.n;
 }
 
 static void refresh(struct worker *w, const struct cluster *c, struct cluster_view *v)
@@ -189,7 +187,7 @@ static bool choose(struct worker *w, const struct cluster *c, const struct addr 
     pick_endpoint(out, v, i);
     out->adaptive_view = is_adaptive ? v : NULL;
     out->is_trial = is_trial;
-    out->is_watched = is_watched(c, v, out->endpoint);
+    out->is_watched = is_watched(v, out->endpoint);
     return true;
 }
 
@@ -212,7 +210,7 @@ bool pick_begin_session(struct worker *w, const struct cluster *c, uint64_t id, 
     if (i == BALANCE_NONE)
         return false;
     pick_endpoint(out, v, i);
-    out->is_watched = is_watched(c, v, out->endpoint);
+    out->is_watched = is_watched(v, out->endpoint);
     endpoint_block_begin(out->block);
     return true;
 }
@@ -220,6 +218,21 @@ bool pick_begin_session(struct worker *w, const struct cluster *c, uint64_t id, 
 bool pick_has_session(struct worker *w, const struct cluster *c, uint64_t id)
 {
     return session_find(worker_view(w, c), id, loop_now_ms(w->loop)) != BALANCE_NONE;
+}
+
+bool pick_begin_again(struct worker *w, const struct cluster *c, const struct addr *at,
+                      struct picked *out)
+{
+    const struct cluster_view *v = worker_view(w, c);
+
+    for (size_t i = 0; v->set && i < v->set->count + v->set->withdrawn_count; i++) {
+        if (!addr_eq(&v->set->endpoints[i].addr, at))
+            continue;
+        pick_endpoint(out, v, i);
+        endpoint_block_begin(out->block);
+        return true;
+    }
+    return false;
 }
 
 /* An endpoint that the balancer would avoid is the last resort. */

@@ -31,6 +31,9 @@ bool pick_begin(struct worker *w, const struct cluster *c, const struct addr *or
 bool pick_begin_session(struct worker *w, const struct cluster *c, uint64_t id,
                         struct picked *out) MUST_USE;
 bool pick_has_session(struct worker *w, const struct cluster *c, uint64_t id);
+/* Like pick_begin, for the endpoint at this address, even if it is down or withdrawn. */
+bool pick_begin_again(struct worker *w, const struct cluster *c, const struct addr *at,
+                      struct picked *out) MUST_USE;
 
 typedef bool pick_test_fn(void *arg, const struct addr *endpoint);
 

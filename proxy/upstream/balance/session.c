@@ -13,10 +13,9 @@
 /* A host that has only lost the server, or is suspect at another port, keeps its sessions. */
 #define CAUSES_DOWN (CAUSE_EJECTED | (CAUSES_LAST & ~CAUSE_SUSPECT))
 
-static uint64_t id_of(const struct endpoint *e)
+uint64_t session_id(const struct addr *a)
 {
-    return xxh64((struct str){(const char *)e->addr.ip, e->addr.family == 4 ? 4 : 16},
-                 e->addr.port);
+    return xxh64((struct str){(const char *)a->ip, a->family == 4 ? 4 : 16}, a->port);
 }
 
 static bool read_id(struct str text, uint64_t *id)
@@ -54,7 +53,7 @@ bool session_of_request(const struct cluster *c, const struct http_head *h, uint
 size_t session_find(const struct cluster_view *v, uint64_t id, int64_t now_ms)
 {
     for (size_t i = 0; v->set && i < v->set->count; i++) {
-        if (id_of(&v->set->endpoints[i]) == id && !v->set->endpoints[i].is_deploying)
+        if (session_id(&v->set->endpoints[i].addr) == id && !v->set->endpoints[i].is_deploying)
             return endpoint_causes_in(v, i, CAUSES_DOWN, now_ms) ? BALANCE_NONE : i;
     }
     return BALANCE_NONE;
@@ -81,9 +80,9 @@ void session_tell(const struct cluster *c, const struct http_head *request,
     struct str name;
     uint64_t id;
 
-    if (session_of_request(c, request, &id) && id == id_of(e))
+    if (session_of_request(c, request, &id) && id == session_id(&e->addr))
         return;
-    name = arena_printf(response->arena, "%016" PRIx64, id_of(e));
+    name = arena_printf(response->arena, "%016" PRIx64, session_id(&e->addr));
     if (r->is_in_hash_cookie)
         tell_hash_cookie(c, request, name, new_key, response);
     else if (r->cookie.n > 0)

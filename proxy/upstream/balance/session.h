@@ -18,6 +18,7 @@ struct cluster;
 struct endpoint;
 struct http_head;
 
+uint64_t session_id(const struct addr *a); /* the name of the endpoint at this address */
 /* Read the name of an endpoint from a request. Returns false if it has none. */
 bool session_of_request(const struct cluster *c, const struct http_head *h, uint64_t *id) MUST_USE;
 /* Find the endpoint of this name. Returns BALANCE_NONE if there is none, or if it is down. */

@@ -96,7 +96,6 @@ static void ask_here(struct worker *w, struct probe *p, const struct upstream_ta
     end_turn(w, p);
 }
 
-/* An older agent takes the connection for one that is kept ready, and closes it in silence. */
 static struct tls *new_tls(struct worker *w, const struct upstream_target *t)
 {
     struct upstream_wait wait = {.worker = w, .target = *t, .is_asking = true};

@@ -11,8 +11,10 @@ static const struct tcp_probes default_probes = {.is_on = true,
                                                  .every_s = LIMIT_PROBE_EVERY_S,
                                                  .count = LIMIT_PROBES};
 
-struct connection_limits limits_of(const struct cluster *c, bool has_caller)
+/* Few others can use a connection that shows one caller. That of a login ends with its client. */
+struct connection_limits limits_of(const struct cluster *c, const struct pool *p)
 {
+    const bool has_login = p && p->client_id, has_caller = p && p->has_caller && !has_login;
     int64_t idle_ms = c->http_idle_ms > 0 ? c->http_idle_ms : LIMIT_IDLE_MS;
 
     return (struct connection_limits){
@@ -21,7 +23,7 @@ struct connection_limits limits_of(const struct cluster *c, bool has_caller)
         .probe_every_ms = c->http2_probe_every_ms,
         .probe_within_ms = c->http2_probe_within_ms,
         .connections_max = c->limits.connections,
-        .requests_max = c->requests_per_connection,
+        .requests_max = has_login ? 0 : c->requests_per_connection,
         .streams_max = c->streams_per_connection};
 }
 
@@ -56,8 +58,7 @@ static void wake_codec(struct upstream *u)
 
 void limits_renew(struct upstream *u, const struct cluster *c)
 {
-    struct connection_limits now =
-        limits_of(c, u->pool && u->pool->has_caller && !u->pool->client_id);
+    struct connection_limits now = limits_of(c, u->pool);
 
     if (memcmp(&now, &u->limits, sizeof(now)) == 0)
         return;

@@ -182,7 +182,8 @@ static bool has_same_probes(const struct tcp_probes *a, const struct tcp_probes 
 static bool is_current(struct carrier *c, const struct upstream *u, const struct upstream_target *t,
                        const struct transport *transport)
 {
-    return c->context == transport->id->client[t->protocol][OFFER_MUX][transport->asks_refusal] &&
+    return c->context ==
+               transport->id->client[transport_offer(t)][OFFER_MUX][transport->asks_refusal] &&
            str_eq(c->labels, u->labels) && has_same_probes(&c->probes, &t->cluster->probes) &&
            (c->peer_cert.n > 0) == upstream_shows_cert(u->worker) &&
            !tls_is_near_key_limit(mux_io(c->mux)->tls) &&

@@ -1,6 +1,8 @@
+#include <inttypes.h>
 #include <stddef.h>
 #include <string.h>
 
+#include "mesh/base/buf.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "pki/creds.h"
@@ -29,7 +31,7 @@ struct pool *pool_recall(struct worker *w, const struct upstream_target *t)
                    m->identity.n == t->identity.n && addr_eq(&m->addr, &t->addr) &&
                    addr_eq(&m->shown, &t->shown);
 
-    return is_same && !t->client_id ? m->pool : NULL;
+    return is_same && !t->client_id && !t->may_be_tcp ? m->pool : NULL;
 }
 
 /* Does the pool depend on the client's connection, or on the host that it asked for? */
@@ -37,7 +39,7 @@ static bool is_particular(const struct upstream_target *t)
 {
     const struct cluster *c = t->cluster;
 
-    return c->keeps_clients_apart || t->client_id || transport_has_header(t) ||
+    return c->keeps_clients_apart || t->client_id || t->may_be_tcp || transport_has_header(t) ||
            (c->origination && (c->origination->sni.n == 0 || c->origination->names.n == 0));
 }
 
@@ -56,15 +58,32 @@ void pools_forget(struct worker *w)
 
 /* ---- pools ---- */
 
-struct pool *pool_get(struct worker *w, const struct upstream_target *t,
-                      const struct transport *transport)
+static struct str client_key(const uint64_t *client_id)
 {
-    struct pool *p = map_get(&upstream_slot(w)->pools, transport->key);
+    return (struct str){(const char *)client_id, sizeof(*client_id)};
+}
+
+static void add_own_pool(struct worker *w, struct pool *p)
+{
+    struct list_node *all = map_get(&upstream_slot(w)->own_pools, client_key(&p->client_id));
+
+    if (!all) {
+        all = MEM_NEW(struct list_node);
+        list_init(all);
+        map_put(&upstream_slot(w)->own_pools, client_key(&p->client_id), all);
+    }
+    list_push(all, &p->own_link);
+}
+
+static struct pool *pool_of_key(struct worker *w, const struct upstream_target *t,
+                                const struct transport *transport, struct str key)
+{
+    struct pool *p = map_get(&upstream_slot(w)->pools, key);
 
     if (p)
         return p;
     p = MEM_NEW(struct pool);
-    p->key = str_copy(transport->key);
+    p->key = str_copy(key);
     p->cluster = str_copy(t->cluster->name);
     p->creds = str_copy(transport->creds);
     p->generation = transport->id ? creds_generation(transport->id->creds) : 0;
@@ -74,12 +93,39 @@ struct pool *pool_get(struct worker *w, const struct upstream_target *t,
     p->has_endpoint = t->endpoint != NULL;
     p->has_caller = t->shown.family != 0;
     list_init(&p->idle);
-    map_put(&upstream_slot(w)->pools, transport->key, p);
+    map_put(&upstream_slot(w)->pools, key, p);
+    if (p->client_id)
+        add_own_pool(w, p);
     return p;
 }
 
-static void pool_free(struct pool *p)
+/* A client's own pool has the transport of the shared one, so its connections resume the same TLS
+ * sessions, or are streams of the same connection to the other agent. */
+struct pool *pool_get(struct worker *w, const struct upstream_target *t,
+                      const struct transport *transport)
 {
+    struct pool *p;
+    struct buf key;
+
+    if (!t->client_id)
+        return pool_of_key(w, t, transport, transport->key);
+    buf_init(&key, TRANSPORT_KEY_MAX + STR_UINT_MAX);
+    buf_printf(&key, "%.*s%" PRIu64, STR_ARG(transport->key), t->client_id);
+    p = pool_of_key(w, t, transport, buf_str(&key));
+    buf_done(&key);
+    return p;
+}
+
+static void pool_free(struct worker *w, struct pool *p)
+{
+    struct map *own = &upstream_slot(w)->own_pools;
+
+    map_del(&upstream_slot(w)->pools, p->key);
+    if (p->client_id) {
+        list_remove(&p->own_link);
+        if (list_is_empty(map_get(own, client_key(&p->client_id))))
+            mem_free(map_del(own, client_key(&p->client_id)));
+    }
     str_free(p->key);
     str_free(p->cluster);
     str_free(p->creds);
@@ -102,6 +148,8 @@ static bool is_dialled(const struct pool *p)
 /* The worker's count of idle connections in pools of this kind; NULL if they share no limit. */
 static size_t *idle_of_kind(const struct upstream *u)
 {
+    if (u->pool->client_id)
+        return NULL;
     if (u->pool->has_caller)
         return &upstream_slot(u->worker)->caller_idle;
     return is_dialled(u->pool) ? &upstream_slot(u->worker)->dialled_idle : NULL;
@@ -129,8 +177,8 @@ bool pool_is_full(const struct upstream *u)
     if (is_in(&u->idle_link))
         return false;
     return u->pool->idle_count >= LIMIT_POOL_IDLE ||
-           (u->pool->has_caller && upstream_slot(u->worker)->caller_idle >= LIMIT_CALLER_IDLE) ||
-           (is_dialled(u->pool) && upstream_slot(u->worker)->dialled_idle >= LIMIT_DIALLED_IDLE);
+           (idle_of_kind(u) &&
+            *idle_of_kind(u) >= (u->pool->has_caller ? LIMIT_CALLER_IDLE : LIMIT_DIALLED_IDLE));
 }
 
 void pool_settle(struct upstream *u)
@@ -241,11 +289,10 @@ void pools_sweep(struct worker *w)
     for (size_t i = 0; (e = map_each(&upstream_slot(w)->pools, &i));) {
         struct pool *p = e->value;
 
-        if ((!p->has_caller && !is_dialled(p)) || p->count > 0 || p->waiters > 0)
+        if ((!p->client_id && !p->has_caller && !is_dialled(p)) || p->count > 0 || p->waiters > 0)
             continue;
         pools_forget(w);
-        map_del(&upstream_slot(w)->pools, p->key);
-        pool_free(p);
+        pool_free(w, p);
     }
 }
 
@@ -260,14 +307,14 @@ void pools_trim(struct worker *w, struct str cluster)
 
         if (cluster.n && !str_eq(p->cluster, cluster))
             continue;
-        p->is_gone = !has_address(w, p) || !pool_is_current(w, p);
+        /* A login may be half done at an endpoint that is withdrawn. */
+        p->is_gone = (p->client_id ? p->is_gone : !has_address(w, p)) || !pool_is_current(w, p);
         if (!p->is_gone)
             continue;
         close_idle(p);
         if (p->count > 0 || p->waiters > 0)
             continue;
-        map_del(&upstream_slot(w)->pools, p->key);
-        pool_free(p);
+        pool_free(w, p);
     }
 }
 
@@ -280,8 +327,12 @@ void upstream_drain(struct worker *w)
 {
     struct map_entry *e;
 
-    for (size_t i = 0; (e = map_each(&upstream_slot(w)->pools, &i));)
-        close_idle(e->value);
+    for (size_t i = 0; (e = map_each(&upstream_slot(w)->pools, &i));) {
+        struct pool *p = e->value;
+
+        if (!p->client_id)
+            close_idle(p);
+    }
     peers_drain(w);
 }
 
@@ -299,13 +350,13 @@ void pools_close_port(struct worker *w, uint16_t inbound_port)
 
 void upstream_forget_client(struct worker *w, uint64_t client_id)
 {
-    struct map_entry *e;
+    struct list_node *all = map_get(&upstream_slot(w)->own_pools, client_key(&client_id));
 
-    for (size_t i = 0; (e = map_each(&upstream_slot(w)->pools, &i));) {
-        struct pool *p = e->value;
+    if (!all)
+        return;
+    for (struct list_node *at = all->next; at != all; at = at->next) {
+        struct pool *p = CONTAINER(at, struct pool, own_link);
 
-        if (p->client_id != client_id)
-            continue;
         p->is_gone = true;
         close_idle(p);
     }
@@ -316,7 +367,8 @@ void pools_done(struct worker *w)
     struct map_entry *e;
 
     for (size_t i = 0; (e = map_each(&upstream_slot(w)->pools, &i));)
-        pool_free(e->value);
+        pool_free(w, e->value);
     map_done(&upstream_slot(w)->pools);
+    map_done(&upstream_slot(w)->own_pools);
     mem_free(upstream_slot(w)->pool_memos);
 }

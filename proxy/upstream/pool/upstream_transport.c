@@ -12,6 +12,11 @@ static bool originates_tls(const struct upstream_target *t)
            (t->cluster->kind != CLUSTER_LOCAL || t->protocol != UPSTREAM_TCP);
 }
 
+enum upstream_protocol transport_offer(const struct upstream_target *t)
+{
+    return t->may_be_tcp ? UPSTREAM_EITHER : t->protocol;
+}
+
 bool transport_wants_tls(const struct upstream_target *t)
 {
     return originates_tls(t) || cluster_uses_mesh_tls(t->cluster, t->endpoint);
@@ -69,7 +74,8 @@ static struct str protocol_name(enum upstream_protocol p)
 {
     static const struct str names[UPSTREAM_PROTOCOLS] = {[UPSTREAM_TCP] = STR_INIT("tcp"),
                                                          [UPSTREAM_HTTP1] = STR_INIT("http"),
-                                                         [UPSTREAM_HTTP2] = STR_INIT("h2")};
+                                                         [UPSTREAM_HTTP2] = STR_INIT("h2"),
+                                                         [UPSTREAM_EITHER] = STR_INIT("either")};
 
     return names[p];
 }
@@ -81,7 +87,7 @@ static struct str kind_of(const struct upstream_target *t, const struct transpor
     return transport->is_tls ? STR("tls") : STR("plain");
 }
 
-/* The pool key: everything that determines the peer and the local identity. Empty if it is too
+/* The key: everything that determines the peer and the local identity. Empty if it is too
  * long. */
 static struct str key_of(const struct worker *w, const struct upstream_target *t,
                          struct transport *transport)
@@ -101,11 +107,9 @@ static struct str key_of(const struct worker *w, const struct upstream_target *t
     /* the connection is tied to one client */
     if (transport_has_header(t) || t->cluster->keeps_clients_apart)
         at = put_addr(put_addr(at, end, &t->source), end, &t->destination);
-    if (t->client_id)
-        at = put(at, end, str_of_uint(t->client_id, number));
     if (t->shown.family)
         at = put_addr(at, end, &t->shown);
-    at = put(at, end, protocol_name(t->protocol));
+    at = put(at, end, protocol_name(transport_offer(t)));
     at = put(at, end, kind_of(t, transport));
     if (!at) /* truncated keys could collide */
         return STR_NONE;
@@ -125,18 +129,29 @@ static void into_mesh(const struct upstream_target *t, struct transport *transpo
             t->endpoint->identities.n ? t->endpoint->identities : t->endpoint->identity;
 }
 
+struct str upstream_service_host(const struct cluster *c, struct str host)
+{
+    const bool is_named = c->service_fqdn.n > 0 && c->service_fqdn.p[0] != '*';
+
+    return is_named || host.n == 0 ? c->service_fqdn : host;
+}
+
+#define NO_NAME "invalid." /* RFC 6761 section 6.4: no certificate has it */
+
 /* An address is no server name (RFC 6066 section 3), but a certificate may be for one. */
 static void out_of_mesh(const struct upstream_target *t, struct transport *transport)
 {
     const struct origination *o = t->cluster->origination;
-    struct str host = http_host_name(t->authority);
+    struct str host = t->authority.n ? http_host_name(t->authority) : t->cluster->service_fqdn;
     struct addr literal;
 
     transport->creds = o->material.creds;
     transport->sni = o->sni;
-    if (o->sni.n == 0 && !addr_parse_ip(host, &literal))
+    if (o->sni.n == 0 && !addr_parse_ip(host, &literal) && !str_has(host, '*'))
         transport->sni = host;
-    transport->expect = o->names.n ? o->names : host.n ? host : STR("*");
+    transport->expect = o->names.n                          ? o->names
+                        : host.n && !str_eq(host, STR("*")) ? host
+                                                            : STR(NO_NAME);
 }
 
 bool transport_find(struct upstream_wait *wait, struct transport *transport)
@@ -174,9 +189,9 @@ struct tls *transport_new_tls(struct worker *w, const struct upstream_target *t,
 {
     const struct origination *o = t->cluster->origination;
     struct tls_context *context =
-        originates_tls(t)
-            ? worker_web_context(w, transport->id, t->protocol, o->skip_verify)
-            : worker_client_context(w, transport->id, t->protocol, offer, transport->asks_refusal);
+        originates_tls(t) ? worker_web_context(w, transport->id, t->protocol, o->skip_verify)
+                          : worker_client_context(w, transport->id, transport_offer(t), offer,
+                                                  transport->asks_refusal);
     struct err err;
     struct tls *tls = context ? tls_new(context, transport->sni, transport->key, &err) : NULL;
 

@@ -14,6 +14,7 @@ void upstream_init(struct worker *w)
     struct upstream_slot *slot = MEM_NEW(struct upstream_slot);
 
     map_init(&slot->pools);
+    map_init(&slot->own_pools);
     map_init(&slot->agent_peers);
     map_init(&slot->views);
     list_init(&slot->waiting_clusters);

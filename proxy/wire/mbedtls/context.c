@@ -13,16 +13,10 @@ bool tls_resumes_mutual_13(void)
     return false;
 }
 
-int tls_start(bool follows_policy, unsigned min_version, struct err *err)
+int tls_start(unsigned min_version, struct err *err)
 {
-    (void)follows_policy, (void)min_version, (void)err;
+    (void)min_version, (void)err;
     return 0;
-}
-
-bool tls_start_would_differ(bool follows_policy)
-{
-    (void)follows_policy;
-    return false;
 }
 
 unsigned tls_lowest_version(void)

@@ -16,8 +16,7 @@
 
 /* Each list has IANA's numbers, of two bytes. Only tls_start writes this. */
 static struct {
-    bool is_wanted, is_followed;
-    bool allows_legacy_servers;
+    bool is_followed;
     struct str suites, groups, signatures;
     unsigned min_version;
 } policy = {.min_version = 12};
@@ -101,8 +100,6 @@ bool openssl_apply_policy(SSL_CTX *ctx)
     /* Without a policy, weft's lists and pki say what is strong enough. */
     if (!policy.is_followed)
         SSL_CTX_set_security_level(ctx, 0);
-    if (policy.allows_legacy_servers)
-        SSL_CTX_set_options(ctx, SSL_OP_LEGACY_SERVER_CONNECT);
     buf_init(&list, LIST_BYTES);
     for (size_t i = 0; i < COUNT(signatures); i++) {
         if (allows(policy.signatures, signatures[i].id))
@@ -219,13 +216,11 @@ static int check_mutual_tls(unsigned min_version, struct err *err)
     return 0;
 }
 
-int tls_start(bool follows_policy, unsigned min_version, struct err *err)
+int tls_start(unsigned min_version, struct err *err)
 {
     char *path;
 
-    policy.is_wanted = follows_policy;
-    policy.allows_legacy_servers = !follows_policy;
-    policy.is_followed = follows_policy && openssl_is_of_system();
+    policy.is_followed = openssl_is_of_system();
     if (!policy.is_followed || (openssl_load_settings(err) == 0 && read_lists(err) == 0 &&
                                 check_mutual_tls(min_version, err) == 0))
         return 0;
@@ -235,9 +230,4 @@ int tls_start(bool follows_policy, unsigned min_version, struct err *err)
                    path ? path : "openssl.cnf");
     OPENSSL_free(path);
     return -1;
-}
-
-bool tls_start_would_differ(bool follows_policy)
-{
-    return follows_policy != policy.is_wanted;
 }

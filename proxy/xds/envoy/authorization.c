@@ -24,7 +24,7 @@ static const struct side sides[] = {
 
 /* ---- one value ---- */
 
-static void fill_subnet(struct msg m, const struct cidr *subnet)
+void envoy_subnet(struct msg m, const struct cidr *subnet)
 {
     char text[ADDR_TEXT_MAX];
 
@@ -139,11 +139,11 @@ static bool fill_value(struct msg m, const struct listener *l, const struct cond
                                                     : c->attribute.name,
                    p->kind, p->text);
     else if (a == ATTRIBUTE_DOWNSTREAM_REMOTE_IP)
-        fill_subnet(msg_at(m, "remote_ip"), &p->subnet);
+        envoy_subnet(msg_at(m, "remote_ip"), &p->subnet);
     else if (a == ATTRIBUTE_DOWNSTREAM_DIRECT_REMOTE_IP)
-        fill_subnet(msg_at(m, "direct_remote_ip"), &p->subnet);
+        envoy_subnet(msg_at(m, "direct_remote_ip"), &p->subnet);
     else if (a == ATTRIBUTE_DOWNSTREAM_LOCAL_IP)
-        fill_subnet(msg_at(m, "destination_ip"), &p->subnet);
+        envoy_subnet(msg_at(m, "destination_ip"), &p->subnet);
     else if (a == ATTRIBUTE_DOWNSTREAM_LOCAL_PORT)
         msg_uint(m, "destination_port", p->port);
     else if (a == ATTRIBUTE_REQUESTED_SERVER_NAME)
@@ -206,7 +206,7 @@ static struct str spellings_key(struct arena *a, const struct attribute_ref *att
 static void fill_proxies(struct msg m, const struct listener *l)
 {
     for (size_t i = 0; i < l->trusted_proxy_count; i++)
-        fill_subnet(msg_at(m, "or_ids.ids[].remote_ip"), &l->trusted_proxies[i].subnet);
+        envoy_subnet(msg_at(m, "or_ids.ids[].remote_ip"), &l->trusted_proxies[i].subnet);
 }
 
 static bool is_behind_proxies(const struct listener *l, const struct condition *c)
@@ -266,7 +266,7 @@ static bool fill_forbidden(struct translator *t, struct msg m, const struct side
     const struct listener *l = t->listener;
     const struct str key = spellings_key(m.arena, &c.attribute);
 
-    if (c.attribute.id == ATTRIBUTE_REQUEST_URL_PATH && l->http && l->http->has_nocase_paths)
+    if (c.attribute.id == ATTRIBUTE_REQUEST_URL_PATH)
         c.ignores_case = v.ignores_case = true;
     if (key.n > 0)
         fill_patterns(msg_at(match_reading(t, msg_at(m, s->one_of), key), "list_match.one_of"), &v);
@@ -356,11 +356,27 @@ static bool fill_side(struct translator *t, struct msg m, const struct side *s,
 }
 
 /* A rule that cannot be translated allows nothing, and denies everything. */
+/* Different rules can have one name, such as a site's restriction and its copy for another host. */
+static void add_policy(struct msg m, struct map *names, struct str name, struct node *policy)
+{
+    const struct node *twin = map_get(names, name);
+
+    if (twin && node_eq(twin, policy))
+        return;
+    if (twin)
+        name = arena_printf(m.arena, "%.*s-%zu", STR_ARG(name), names->count);
+    map_put(names, name, policy);
+    node_set(msg_at(m, "policies").node, name, policy);
+}
+
 void envoy_rules(struct translator *t, struct msg m, const struct policy_set *set)
 {
-    const bool is_allow = set->action == POLICY_ALLOW, is_merged = m.node->count > 0;
+    const bool is_allow = set->action == POLICY_ALLOW;
+    struct map names = {0};
 
-    if (!is_merged)
+    for (struct node *n = node_first(m.node, "policies"); n; n = n->next)
+        map_put(&names, n->key, n);
+    if (m.node->count == 0)
         msg_word(m, "action", is_allow ? "ALLOW" : set->action == POLICY_AUDIT ? "LOG" : "DENY");
     for (size_t i = 0; i < set->rule_count; i++) {
         const struct authorization_rule *r = &set->rules[i];
@@ -378,7 +394,7 @@ void envoy_rules(struct translator *t, struct msg m, const struct policy_set *se
             msg_bool(policy, "permissions[].any", true);
             msg_bool(policy, "principals[].any", true);
         }
-        if (!is_merged || !node_get(msg_at(m, "policies").node, r->name))
-            node_set(msg_at(m, "policies").node, r->name, policy.node);
+        add_policy(m, &names, r->name, policy.node);
     }
+    map_done(&names);
 }

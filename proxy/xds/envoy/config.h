@@ -48,7 +48,6 @@ struct envoy_input {
     const struct map *refused_logs;   /* files that Envoy could not open -> non-NULL; may be NULL */
     const struct map *refused_routes; /* the same for the route tables that it refuses */
     struct str ticket_key;            /* ENVOY_TICKET_KEY_BYTES, random */
-    struct str revocation_lists;      /* PEM, one of each issuer below `roots`; or empty */
     struct str revoked_serials;       /* lower-case hex, space-separated */
     const struct str *revoked_holders; /* each of holder_name */
     size_t revoked_holder_count;

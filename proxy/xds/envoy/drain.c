@@ -10,7 +10,7 @@
  *      "revoked": [ID...],
  *      "grants": {DIGEST: TREE}}
  *
- * Policies and revocation lists reach Envoy apart from its listeners, and may do so later. A chain
+ * Policies and revocations reach Envoy apart from its listeners, and may do so later. A chain
  * is therefore only due at first, and gets its new mark once Envoy refuses the new connections. */
 #include "mesh/format/json.h"
 #include "proxy/xds/envoy/parts.h"

@@ -63,33 +63,65 @@ static void add_wasm(struct translator *t, struct msg m, const struct extension 
     msg_put(m, "config.vm_config.code", code.node);
 }
 
+/* Envoy lets a message pass if its script fails. So the script becomes the body of a function, and
+ * its handlers run in a protected call. The first part has no line break, so that errors name the
+ * script's own lines. */
+#define BEFORE_SCRIPT                                                                              \
+    "local pcall, pairs, type, rawget = pcall, pairs, type, rawget; (function(...) "
+#define AFTER_SCRIPT                                                                               \
+    "\nend)()\n"                                                                                   \
+    "local function protect(handler, refuse)\n"                                                    \
+    "  return handler and function(h)\n"                                                           \
+    "    local is_done, why = pcall(handler, h)\n"                                                 \
+    "    if is_done then return end\n"                                                             \
+    "    h:logErr(type(why) == 'string' and why or 'the script has failed')\n"                     \
+    "    if rawget(_G, '" SCRIPT_FAIL_STRATEGY "') ~= 'FAIL_OPEN' then refuse(h) end\n"            \
+    "  end\n"                                                                                      \
+    "end\n"                                                                                        \
+    "envoy_on_request = protect(rawget(_G, 'envoy_on_request'), function(h)\n"                     \
+    "  h:respond({[':status'] = '503'})\n"                                                         \
+    "end)\n"                                                                                       \
+    "envoy_on_response = protect(rawget(_G, 'envoy_on_response'), function(h)\n"                   \
+    "  local names = {}\n"                                                                         \
+    "  for name in pairs(h:headers()) do names[name] = true end\n"                                 \
+    "  for name in pairs(names) do h:headers():remove(name) end\n"                                 \
+    "  h:headers():replace(':status', '500')\n"                                                    \
+    "  local body = h:body()\n"                                                                    \
+    "  if body then body:setBytes('') end\n"                                                       \
+    "end)\n"
+
 static bool fails_closed(struct str code)
 {
-    struct script *s;
     struct err err;
-    bool is_closed;
-    size_t at;
+    struct script *s = script_new(code, NULL, NULL, &err);
+    const bool is_closed = !s || script_fails_closed(s);
 
-    if (!str_find(code, STR(SCRIPT_FAIL_STRATEGY), &at))
-        return false;
-    s = script_new(code, NULL, NULL, &err);
-    is_closed = !s || script_fails_closed(s);
     script_free(s);
     return is_closed;
 }
 
+/* These calls make Envoy send the head on while the script still runs. */
+static bool streams(struct str code)
+{
+    size_t at;
+
+    return str_find(code, STR(":bodyChunks"), &at) || str_find(code, STR(":trailers"), &at);
+}
+
 static void add_lua(struct translator *t, struct msg m, const struct extension *e)
 {
-    if (fails_closed(e->code)) {
+    if (streams(e->code) && fails_closed(e->code)) {
         envoy_problem(t,
-                      "%.*s: Envoy cannot make a script fail closed, so it refuses all requests; "
-                      "remove %s, or select only hosts with an agent",
+                      "%.*s: Envoy cannot refuse a message if a script with bodyChunks() or "
+                      "trailers() fails, so it refuses all requests; set %s = \"FAIL_OPEN\", or "
+                      "select only hosts with an agent",
                       STR_ARG(e->name), SCRIPT_FAIL_STRATEGY);
         envoy_deny_all(m, false);
         return;
     }
     msg_text(msg_extension(m, "http_filters[]", "envoy.filters.http.lua", MSG_LUA),
-             "default_source_code.inline_string", e->code);
+             "default_source_code.inline_string",
+             arena_printf(m.arena, BEFORE_SCRIPT "%.*s" AFTER_SCRIPT, STR_ARG(e->code)));
 }
 
 /* Subscribe to the services that the text names, since the code may call them. */

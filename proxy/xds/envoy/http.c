@@ -156,6 +156,7 @@ void envoy_http(struct translator *t, struct msg chain, const struct listener *l
 
     t->listener = l;
     envoy_mark_chain(t, chain, l, NULL);
+    envoy_admit_balancers(chain, l);
     envoy_extensions(t, chain, l, BIT(EXTENSION_PHASES) - 1, true);
     m = msg_extension(chain, "filters[]", "envoy.filters.network.http_connection_manager",
                       MSG_HTTP_CONNECTION_MANAGER);
@@ -173,7 +174,7 @@ void envoy_http(struct translator *t, struct msg chain, const struct listener *l
      * Other proxies do not ask for it, and need the delay to read an early response. */
     if (!is_mutual)
         msg_duration(m, "delayed_close_timeout", 0);
-    /* A connection must not take requests when its certificate has left the revocation list. */
+    /* A connection must not take requests when its certificate has left the revoked serials. */
     if (is_mutual || (l->tls && l->tls->client == TLS_CLIENT_MESH)) {
         msg_duration(m, "common_http_protocol_options.max_connection_duration", ENVOY_REQUESTS_MS);
         msg_bool(m, "http1_safe_max_connection_duration", true);

@@ -38,7 +38,7 @@ static void add_tcp_cluster_settings(struct msg proxy, const struct cluster *c)
 {
     msg_duration(proxy, "idle_timeout", c->tcp_idle_ms);
     msg_opt_duration(proxy, "max_downstream_connection_duration", c->age_ms_max);
-    if (c->kind == CLUSTER_ENDPOINTS && c->behaviours.connect_failover) {
+    if (c->kind == CLUSTER_ENDPOINTS) {
         const uint32_t failures = MIN(envoy_failures_to_eject(c), AWAITED_FAILURES);
 
         msg_uint(proxy, "max_connect_attempts", MAX(failures + SPARE_ATTEMPTS, FEWEST_ATTEMPTS));
@@ -90,6 +90,7 @@ static void add_tcp(struct translator *t, struct msg chain, const struct listene
         return; /* a chain without filters closes the connection */
     t->listener = l;
     envoy_mark_chain(t, chain, l, r);
+    envoy_admit_balancers(chain, l);
     envoy_authorizers(t, chain, l, true);
     envoy_extensions(t, chain, l, BIT(EXTENSION_AUTHN) | BIT(EXTENSION_AUTHZ), true);
     envoy_policies(t, chain, l, true);
@@ -135,9 +136,8 @@ static void fill_inbound(struct translator *t, struct msg chain, const struct li
 
 static void add_mesh_chains(struct translator *t, struct msg m, const struct listener *l)
 {
-    const char *alpn = l->is_http2 && t->rules->behaviours.direct_grpc
-                           ? MESH_HTTP_ALPN " " MESH_TCP_ALPN " h2"
-                           : MESH_HTTP_ALPN " " MESH_TCP_ALPN;
+    const char *alpn =
+        l->is_http2 ? MESH_HTTP_ALPN " " MESH_TCP_ALPN " h2" : MESH_HTTP_ALPN " " MESH_TCP_ALPN;
 
     if (l->protocol == APP_SNIFF) {
         fill_inbound(t, add_chain(m, "tls", MESH_HTTP_ALPN), l, true, true);

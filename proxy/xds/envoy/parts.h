@@ -158,6 +158,7 @@ void envoy_screen(struct translator *t, struct msg m, const struct listener *l);
 void envoy_trailers(struct translator *t, struct msg manager, const struct listener *l);
 void envoy_limits(struct translator *t, struct msg manager, const struct listener *l);
 void envoy_tokens(struct translator *t, struct msg manager, const struct listener *l);
+void envoy_subnet(struct msg m, const struct cidr *subnet);
 /* Add a set to the rules of an RBAC filter, which may have others with the same effect. */
 void envoy_rules(struct translator *t, struct msg m, const struct policy_set *set);
 /* m: filter chain, or manager */
@@ -173,6 +174,8 @@ void envoy_rbac_filter(struct translator *t, struct msg m, struct str name, stru
 bool envoy_can_ask(const struct authorizer *a, bool is_tcp);
 struct msg envoy_rbac(struct arena *a, bool is_tcp); /* an Any, without rules */
 void envoy_deny_all(struct msg m, bool is_tcp);
+/* Close the connections of peers that may not send the header of the PROXY protocol. */
+void envoy_admit_balancers(struct msg chain, const struct listener *l);
 /* `phases` has a bit for each enum extension_phase. */
 void envoy_extensions(struct translator *t, struct msg m, const struct listener *l, unsigned phases,
                       bool is_tcp);
@@ -193,7 +196,7 @@ struct str envoy_url_cluster(struct translator *t, struct str url, struct str au
 static inline bool envoy_avoids_by_default(const struct cluster *c)
 {
     /* Only an ejection keeps the next attempt of a TCP connection from the same endpoint. */
-    const bool has_tcp_failover = c->protocol != APP_HTTP && c->behaviours.connect_failover;
+    const bool has_tcp_failover = c->protocol != APP_HTTP;
 
     return c->kind == CLUSTER_ENDPOINTS && (c->is_adaptive || has_tcp_failover) &&
            !c->outlier.is_on;

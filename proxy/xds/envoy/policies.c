@@ -3,6 +3,7 @@
 #include "proxy/xds/envoy/parts.h"
 
 #include "proxy/auth/authorize.h"
+#include "proxy/http/edge_headers.h"
 
 #define ALLOW_FILTER "weft.allow"
 #define ALLOW_PREFIX "allow_" /* of a network filter's metadata */
@@ -30,6 +31,21 @@ static struct msg add_inline(struct msg m, bool is_tcp)
 void envoy_deny_all(struct msg m, bool is_tcp)
 {
     msg_word(add_inline(m, is_tcp), "rules.action", "ALLOW");
+}
+
+void envoy_admit_balancers(struct msg chain, const struct listener *l)
+{
+    struct msg rules, policy;
+
+    if (!edge_limits_balancers(l))
+        return;
+    rules = msg_at(add_inline(chain, true), "rules");
+    msg_word(rules, "action", "ALLOW");
+    policy = msg_at(rules, "policies.balancers");
+    msg_bool(policy, "permissions[].any", true);
+    for (size_t i = 0; i < l->trusted_proxy_count; i++)
+        envoy_subnet(msg_at(policy, "principals[].direct_remote_ip"),
+                     &l->trusted_proxies[i].subnet);
 }
 
 static void copy_fields(struct msg to, struct msg config)
@@ -220,13 +236,11 @@ static void add_address_rules(struct translator *t, struct msg deny, struct msg 
 
 void envoy_address_policies(struct translator *t, struct msg manager, const struct listener *l)
 {
-    const bool has_addresses_first = l->kind == LISTENER_GATEWAY && l->authorizer_count > 0 &&
-                                     t->rules->behaviours.gateway_addresses_first;
     struct msg deny = envoy_rbac(manager.arena, false), allow = envoy_rbac(manager.arena, false);
 
     if (l->kind != LISTENER_GATEWAY)
         return;
-    for (size_t i = 0; has_addresses_first && i < l->policy_count; i++) {
+    for (size_t i = 0; l->authorizer_count > 0 && i < l->policy_count; i++) {
         if (!l->policies[i].is_tcp && !l->policies[i].is_dry_run)
             add_address_rules(t, deny, allow, &l->policies[i]);
     }

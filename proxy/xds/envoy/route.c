@@ -253,8 +253,7 @@ static void fill_forward(struct translator *t, struct msg m, const struct route 
         struct msg mirror = msg_at(m, "request_mirror_policies[]");
 
         msg_text(mirror, "cluster", envoy_destination(t, r->mirrors[i].cluster));
-        msg_bool(mirror, "disable_shadow_host_suffix_append",
-                 t->rules->behaviours.mirrors_keep_host);
+        msg_bool(mirror, "disable_shadow_host_suffix_append", true);
         envoy_fraction(msg_at(mirror, "runtime_fraction.default_value"), r->mirrors[i].share);
     }
 }

@@ -90,10 +90,8 @@ static const char headers_code[] =
     "      forged[#forged + 1] = name\n"
     "    else\n"
     "      for _, judged in ipairs(fields[plain] or {}) do\n"
-    "        if name == judged or reads_alike then\n"
-    "          values[judged] = values[judged] or {}\n"
-    "          table.insert(values[judged], value)\n"
-    "        end\n"
+    "        values[judged] = values[judged] or {}\n"
+    "        table.insert(values[judged], value)\n"
     "      end\n"
     "    end\n"
     "  end\n"
@@ -249,12 +247,10 @@ static void add_edited(struct buf *b, const struct header_edits *e)
 }
 
 /* The script runs before the route is known, so it gets the headers that any route replaces. */
-static void add_all_edited(const struct translator *t, struct buf *b, const struct listener *l)
+static void add_all_edited(struct buf *b, const struct listener *l)
 {
-    const bool applies = l->http && t->rules->behaviours.gateway_passes_underscores;
-
     buf_adds(b, "local edited = {");
-    for (size_t i = 0; applies && i < l->http->vhost_count; i++) {
+    for (size_t i = 0; l->http && i < l->http->vhost_count; i++) {
         const struct vhost *v = l->http->vhosts[i];
 
         for (const struct route *r = v->routes; r < v->routes + v->route_count; r++) {
@@ -272,9 +268,9 @@ static void add_forged_headers(struct translator *t, struct buf *b, const struct
 
     add_flag(b, "is_gateway", is_gateway);
     add_flag(b, "is_tls", l->tls);
-    add_flag(b, "is_first", is_gateway && edge_is_first_proxy(t->rules, l, &(struct addr){0}));
+    add_flag(b, "is_first", is_gateway && !edge_trusts_peer(l, &(struct addr){0}));
     add_flag(b, "drops_dots", is_gateway && l->underscores_by_default && l->authorizer_count > 0);
-    add_all_edited(t, b, l);
+    add_all_edited(b, l);
     add_set(b, "forwarding", edge_forwarding_headers);
     add_set(b, "kept", login_kept_headers);
     buf_printf(b, "local written = {['x-forwarded-proto'] = true, ['x-forwarded-port'] = %s}\n",
@@ -288,7 +284,7 @@ static void add_forged_headers(struct translator *t, struct buf *b, const struct
             add_member(b, l->tokens[i].outputs[k].header);
     }
     buf_adds(b, "}\nlocal logins = {");
-    for (size_t i = 0; login_is_guarded(t->rules, l) && i < l->authorizer_count; i++)
+    for (size_t i = 0; login_is_guarded(l) && i < l->authorizer_count; i++)
         add_login_patterns(t, &l->authorizers[i], b);
     buf_adds(b, "}\n");
 }
@@ -327,7 +323,6 @@ static void add_readings(struct translator *t, struct buf *b, const struct liste
                          const struct node *keys)
 {
     add_flag(b, "cleans_paths", snapshot_path_mode(t->rules, l->kind) != PATH_AS_IS);
-    add_flag(b, "reads_alike", t->rules->behaviours.gateway_passes_underscores);
     add_flag(b, "reads_host", node_get(keys, STR(":authority")));
     add_flag(b, "reads_peer", node_get(keys, STR(ENVOY_PEER)));
     buf_printf(b, "local own_port = ':%u'\nlocal prefixes = {", l->at.port);

@@ -146,14 +146,9 @@ static struct str constrain_roots(struct translator *t, struct str roots)
     return roots;
 }
 
-/* With a list, Envoy refuses a certificate whose issuer has none. Only issuers give one. */
 static void fill_mesh_trust(struct translator *t, struct msg m)
 {
     msg_text(m, "trusted_ca.inline_string", constrain_roots(t, mesh_roots(t)));
-    if (t->in->revocation_lists.n == 0)
-        return;
-    msg_text(m, "crl.inline_string", t->in->revocation_lists);
-    msg_bool(m, "only_verify_leaf_cert_crl", true);
 }
 
 static void add_mesh_secrets(struct translator *t, struct msg common, struct str identity)
@@ -225,8 +220,7 @@ static struct str caller_identity(const struct translator *t)
  * 4.1.4). The hybrid group cannot be offered, because its key would always be sent. */
 static void await_application(struct msg common, const struct cluster *c)
 {
-    if (c->protocol != APP_HTTP && c->behaviours.connect_failover && c->endpoints &&
-        c->endpoints->count > 1)
+    if (c->protocol != APP_HTTP && c->endpoints && c->endpoints->count > 1)
         add_words(common, "tls_params.ecdh_curves[]", STR("P-256 X25519"));
 }
 

@@ -45,8 +45,7 @@ static bool may_fetch(const struct translator *t, struct str text)
         addr_fold(&literal);
         return destination_is_allowed(&literal);
     }
-    return !is_local_name(host) && (!t->rules->behaviours.envoy_keys_need_https ||
-                                    str_eq_nocase(url.scheme, STR("https")) ||
+    return !is_local_name(host) && (str_eq_nocase(url.scheme, STR("https")) ||
                                     directory_find(t->rules->directory, host, &service));
 }
 

@@ -63,14 +63,13 @@ void envoy_trailers(struct translator *t, struct msg manager, const struct liste
         return;
     (void)envoy_table_filter(manager, STR(TRAILERS_FILTER), MSG_HEADER_MUTATION_FILTER, false);
     m = envoy_table_entry(t, STR(TRAILERS_FILTER), MSG_HEADER_MUTATION_PER_ROUTE);
-    remove_those_of_proxies(m, l->kind == LISTENER_GATEWAY &&
-                                   t->rules->behaviours.gateway_writes_forwarded);
+    remove_those_of_proxies(m, l->kind == LISTENER_GATEWAY);
     for (size_t i = 0; i < l->token_count; i++) {
         remove_named(m, l->tokens[i].payload_header, PATTERN_EXACT);
         for (size_t k = 0; k < l->tokens[i].output_count; k++)
             remove_named(m, l->tokens[i].outputs[k].header, PATTERN_EXACT);
     }
-    for (size_t i = 0; login_is_guarded(t->rules, l) && i < l->authorizer_count; i++) {
+    for (size_t i = 0; login_is_guarded(l) && i < l->authorizer_count; i++) {
         for (size_t k = 0; k < l->authorizers[i].upstream_headers.count; k++) {
             const struct pattern *p = &l->authorizers[i].upstream_headers.items[k];
 

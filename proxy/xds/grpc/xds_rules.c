@@ -218,8 +218,6 @@ const char *xds_refuse_routes(const struct xds_view *v, const struct vhost *host
 
     if (!v->connects)
         return "the program has no certificate";
-    if (!v->rules->behaviours.direct_grpc)
-        return "direct_grpc is off in server.ini, or its compatibility_level is below 0.2";
     if (!host || !host->route_count)
         return "no route for HTTP";
     for (size_t i = 0; i < host->route_count && !why; i++) {

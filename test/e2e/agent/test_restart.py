@@ -20,7 +20,7 @@ SUCCESSOR = r"""
 import socket, sys
 s = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)  # takes all over, and dies
 s.connect(sys.argv[1])
-s.send(b"release weft 0.7.0")
+s.send(b"release weft 0.8.0")
 for word in (b"hello replace", b"take"):
     s.send(word)
     while (socket.recv_fds(s, 65536, 64)[0]) != b"yes":
@@ -245,6 +245,16 @@ def test_a_successor_that_ends_halfway_leaves_the_other_one_serving(m):
     replace(h)
     everybody.wait_for(20)
     everybody.verify()
+
+
+def test_a_successor_before_release_0_8_0_is_refused(m):
+    h = m["web"]
+    for release in ("", "release weft 0.7.0"):
+        script = "import socket, sys\ns = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)\n"
+        script += "s.connect(sys.argv[1])\n"
+        script += "for word in filter(None, sys.argv[2:]): s.send(word.encode())\nprint(s.recv(999))"
+        said = h.run(PYTHON, "-c", script, f"{h.agent_socket}.next", release, "hello replace").stdout
+        assert "this older release would cut its connections" in said
 
 
 def test_a_crash_after_a_handover_leaves_nothing_in_the_way(m):

@@ -69,6 +69,7 @@ def test_documents_of_several_files_are_one_set(edge, apps):
     ("bad.ini", "[VirtualService x]\nhosst = a\n", ["bad.ini:2:", "WEFT1203", "hosts"]),
     ("app2.yaml", ENTRY.format(name="app", location="MESH_EXTERNAL", port=1, more=""), ["app2.yaml:1", "given twice", "app.yaml:1"]),
     ("cut.yaml", "kind: [\n", ["cut.yaml:"]),
+    pytest.param("data.yaml", "- 0\n" * 300_001, ["data.yaml:", "more than 300000 values"], id="data.yaml"),
     ("services.d/x.ini", "[listener x]\nbind = nowhere\n", ["x.ini:2", "IP:PORT"]),
     ("vs.yaml", "apiVersion: networking.istio.io/v1\nkind: VirtualService\nmetadata: {name: x}\nspec:\n  hosts: [a.test]\n  http:\n"
      "  - route: [{destination: {host: app.test, subset: v9}}]\n", ["vs.yaml:7:", "v9"]),
@@ -253,24 +254,14 @@ def test_loads_cost_running_requests_nothing(edge, apps):
     c.close()
 
 
-@pytest.mark.parametrize(
-    ("settings", "avoids"),
-    [
-        ("", False),
-        ("resilient_defaults = on\n", True),
-        ("compatibility_level = 0.4\n", True),
-        ("compatibility_level = 0.4\nresilient_defaults = off\n", False),
-    ],
-    ids=["neither", "key", "level", "key over level"],
-)
-def test_resilient_defaults_avoid_an_instance_that_fails(tmp_path, apps, settings, avoids):
-    e, port = Edge(tmp_path, settings), free_port()
+def test_an_instance_that_fails_is_avoided(tmp_path, apps):
+    e, port = Edge(tmp_path), free_port()
     second = f"}}, {{address: 127.0.0.1, ports: {{http: {apps['b']}}}"
     e.write("services.d/main.ini", f"[listener main]\nbind = 127.0.0.1:{port}\nservice = app.test\n")
     e.write("app.yaml", ENTRY.format(name="app", location="MESH_EXTERNAL", port=apps["a"], more=second))
     try:
         e.start()
         failures = [get(port, path="/at/a/status/500")[0] for _ in range(150)].count(500)
-        assert (failures < 30) == avoids, failures
+        assert failures < 30, failures
     finally:
         e.stop()

@@ -51,7 +51,7 @@ def say(**message):
     text = json.dumps(message).encode()
     s.sendall(struct.pack(">I", len(text)) + text)
 
-say(type="hello", version="0", features=["requests"], services=[])
+say(type="hello", version="1", services=[])
 while head := stream.read(4):
     asked = json.loads(stream.read(struct.unpack(">I", head)[0]))
     if asked["type"] == "requests":

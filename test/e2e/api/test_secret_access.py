@@ -315,3 +315,30 @@ def test_an_agent_forgets_a_key_that_was_taken_from_it(s):
     s.m.delete("gateway", "brief")
     wait_until("no copy of it is left", lambda: not is_in_memory(agent, marker))
     s.m.delete("credential", "brief")
+
+
+def test_a_local_user_reads_no_value_of_a_route_or_a_policy():
+    with Mesh() as m:
+        m.server()
+        h = m.host("web").app("web", 8080, APP).service("web", 8080, protocol="http").join()
+        route = {
+            "match": [{"uri": {"prefix": "/hidden-1"}, "queryParams": {"key": {"exact": "hidden-2"}}}],
+            "headers": {"request": {"set": {"authorization": "hidden-3"}}},
+            "route": [{"destination": {"host": "web"}}],
+        }
+        rule = {"when": [{"key": "request.headers[x-key]", "values": ["hidden-4"]}]}
+        routes = {"hosts": ["web"], "http": [route]}
+        for group, kind, spec in ("networking", "VirtualService", routes), (
+            "security",
+            "AuthorizationPolicy",
+            {"rules": [rule]},
+        ):
+            m.apply(
+                json.dumps(
+                    {"apiVersion": f"{group}.istio.io/v1", "kind": kind, "metadata": {"name": "a"}, "spec": spec}
+                )
+            )
+        assert h.http("http://web:8080/hidden-1?key=hidden-2", headers={"x-key": "hidden-4"}).status == 200
+        assert len(set(re.findall(r"hidden-\d", h.page("/config_dump")[1]))) == 4
+        public = h.curl("http://127.0.0.1:15000/config_dump").stdout
+        assert "web.default.svc.cluster.local" in public and "hidden-" not in public

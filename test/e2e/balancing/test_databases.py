@@ -8,18 +8,15 @@ that node was promoted. pytest -s prints each failover.
 import dataclasses
 import itertools
 import json
-import os
 import statistics
 import subprocess
 import time
-from unittest import mock
 
 import pytest
 from databases import START_SECONDS, Patroni, Sentinel, cut_off, reconnect, without_server
 from fixtures.guides import GUIDES, matches, steps
 from fixtures.role_nodes import wait_claim
 from mesh import APPS, PYTHON, Failed, Mesh, binary, wait_until
-from releases import program_of
 
 pytestmark = pytest.mark.takes_long
 FAILOVERS = list(itertools.islice(itertools.cycle(["power loss", "switchover", "crash"]), 10))
@@ -27,10 +24,8 @@ RESUME_SECONDS = 2
 # Either side may check just after the promotion or just before it. This is the interval of the guide's check with its
 # jitter, the 50 ms for which a server collects changes, and the pause of a writer.
 CHANCE_SECONDS = 0.4
-RELEASE_0_6 = "3844de2"
 POWER_LOSSES = 5
 AWAY_SECONDS = 5  # that the server stays away after HAProxy has found the successor
-RECONNECT_SECONDS = 10  # the longest pause of an agent between its attempts to reach a server
 LATE_SECONDS = 4  # by which the successor's agent is made to reach the returning server after the others
 RESTART_AS_EMPTY_PRIMARY = """sed -i /^replicaof/d redis.conf; rm -f dump.rdb; redis-cli debug crash-and-recover
 until redis-cli ping; do :; done"""
@@ -262,7 +257,6 @@ class Outage:
     """What one writer saw of a power loss. Times are in seconds."""
 
     caller: str
-    is_all_current: bool  # neither its agent nor that of the successor is of release 0.6.0
     after_control: float  # from HAProxy's first write at the successor to its own
     after_return: float  # from the return of the machine until its writes stay at the successor
     at_standby: int
@@ -278,20 +272,18 @@ class Outage:
 
 
 class Site:
-    """Three nodes, of which `home` also has the server, and two callers. `older` gives the hosts of release 0.6.0."""
+    """Three nodes, of which `home` also has the server, and two callers."""
 
-    def __init__(self, mesh, kind, older):
+    def __init__(self, mesh, kind):
         self.mesh, self.database = mesh, kind(mesh)
         database = self.database
         self.home = mesh.server(database.primary().name)
         database.prefer(self.home)
         apps = [mesh.host("app1"), mesh.host("app2")]
         self.standbys = [node for node in database.nodes if node is not self.home]
-        self.older = older(self.standbys, apps)
         for host in *database.nodes, *apps:
             grant = {} if host in apps else {"services": f"default/{database.name},default/{database.name}-replica"}
-            with running(program_of(RELEASE_0_6) if host in self.older else binary()):
-                host.join(**grant)
+            host.join(**grant)
         follow_guide(database, apps[0])
         self.writers = {app: Writer(app, database, database.name) for app in apps}
         self.control = start_control(mesh, database)
@@ -339,7 +331,6 @@ class Site:
         return [
             Outage(
                 caller=app.name,
-                is_all_current=not {app, new} & set(self.older),
                 after_control=writer.first_write(new, died) - resumed,
                 after_return=max(writer.steady_since(new) - returned, 0),
                 at_standby=sum(to == "standby" for _, to in writer.results(died)),
@@ -350,14 +341,10 @@ class Site:
         ]
 
 
-def running(program):
-    return mock.patch.dict(os.environ, WEFT_BIN=program)
-
-
-def suffer_outages(kind, older=lambda standbys, apps: []):
+def suffer_outages(kind):
     outages = []
     with Mesh() as m:
-        site = Site(m, kind, older)
+        site = Site(m, kind)
         for n in range(POWER_LOSSES):
             successor = site.standbys[n // 2 % 2]
             seen = site.lose_power(successor, is_database_first=n % 2 == 1)
@@ -384,16 +371,3 @@ def test_writes_resume_when_the_server_dies_with_the_primary(kind, record_proper
     outages = suffer_outages(kind)
     record_property("figure", describe(outages))
     assert not [str(o) for o in outages if misses_the_goal(o)]
-
-
-@pytest.mark.parametrize("kind", [Sentinel, Patroni])
-def test_agents_of_0_6_among_them_fare_no_worse_than_alone(kind, record_property):
-    """Where one of 0.6.0 takes part, writes wait until the agents reach the server, which is a matter of chance."""
-    with running(program_of(RELEASE_0_6)):
-        alone = suffer_outages(kind)
-    mixed = suffer_outages(kind, lambda standbys, apps: [standbys[0], apps[0]])
-    record_property("figure", f"0.6.0 alone: {describe(alone)}; mixed: {describe(mixed)}")
-    assert not [str(o) for o in mixed if o.is_all_current and misses_the_goal(o)]
-    assert max(o.after_return for o in mixed) <= max(o.after_return for o in alone) + RECONNECT_SECONDS
-    assert sum(o.at_standby for o in mixed) <= sum(o.at_standby for o in alone)
-    assert any(o.at_former for o in mixed) <= any(o.at_former for o in alone)

@@ -3,7 +3,6 @@
 import contextlib
 import json
 import os
-import re
 import signal
 import subprocess
 import time
@@ -220,22 +219,6 @@ def test_an_event_stream_is_ended_before_the_command_and_that_of_a_post_is_finis
     wait_until("the program has lost its client", lambda: "ended /events/99999" in program.text())
     start(m["a"], "solo")
     deploy.end_command().exits()
-
-
-def test_an_existing_mesh_keeps_its_event_streams_through_a_reload():
-    with Mesh() as m:
-        ini = m.server().config / "server.ini"
-        m.server_process.stop()
-        ini.write_text(re.sub(r"(?m)^compatibility_level = .*", "compatibility_level = 0.6", ini.read_text()))
-        m.start_server()
-        start(m.host("a").service("solo", 8001, protocol="http", check="http /").join(), "solo")
-        m.host("shop").join()
-        program = start_lines(m)
-        endless, finite = read(m, program, "events/99999"), read(m, program, "events/20")
-        Deploy(m["a"], "solo", "--deadline", "2s").end_command().exits()
-        assert finite.popen.wait(PATIENCE) == 0 and "data: 19" in finite.text()
-        lines = endless.text().count("data")
-        wait_until("the stream goes on", lambda: endless.text().count("data") > lines)
 
 
 @pytest.mark.takes_long

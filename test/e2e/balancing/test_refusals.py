@@ -23,7 +23,6 @@ from fixtures.role_nodes import (
     wait_claim,
 )
 from mesh import Mesh, wait_until
-from releases import program_of
 
 WEB, OPEN, ALIAS, ECHO = "http://web:8080/", "http://open:8081/", "http://alias:8080/", "echo:9000"
 SERVICES = (("web", 8080, "http"), ("open", 8081, "http"), ("echo", 9000, "tcp"))
@@ -444,52 +443,3 @@ def test_a_demotion_closes_the_sessions_of_a_former_agent_and_of_local_callers(m
     set_role(m["b"], "primary")
     reach(m, "db", "b primary")
     wait_until("its own callers follow", lambda: Session(a, "db").ask() == "b primary")
-
-
-@pytest.mark.takes_long
-@pytest.mark.parametrize("older", ["control", "app", "a b"])
-def test_nothing_is_worse_with_release_0_6_0(older, monkeypatch):
-    @contextlib.contextmanager
-    def release_of(name):
-        with monkeypatch.context() as patch:
-            if name in older.split():
-                patch.setenv("WEFT_BIN", str(program_of("3844de2")))
-            yield
-
-    with Mesh() as m:
-        with release_of("control"):
-            m.server()
-        for name in ("app", "a", "b"):
-            host = m.host(name)
-            for service, port, protocol in SERVICES[:2] if name != "app" else ():
-                host.app(service, port, APP, NAME=name).service(service, port, protocol=protocol, check="heartbeat 1h")
-            with release_of(name):
-                host.join(**({"services": "web,open"} if host.offered else {}))
-        m.apply(RULES)
-        a, b, app = m["a"], m["b"], m["app"]
-        for host in (a, b):
-            set_health(host, "open", True)
-            set_health(host, "web", True)
-        m.wait_apps(app, WEB, "a", "b")
-        load = app.load(WEB, threads=4)
-        for is_healthy, apps in ((False, "b"), (True, "ab")):
-            set_health(a, "web", is_healthy)
-            m.wait_apps(app, WEB, *apps)
-        assert a.weft("drain", "web").returncode == a.weft("undrain", "web", "--no-wait").returncode == 0
-        set_health(a, "web", True)
-        m.wait_apps(app, WEB, "a", "b")
-        assert set(load.stop()["statuses"]) == {"200"}
-        for host, service in itertools.product((a, b), ("web", "open")):
-            set_health(host, service, False)
-        wait_withdrawn(m, "a/web", "b/web", "a/open", "b/open")
-        m.wait_apps(app, OPEN, "a", "b")
-        assert {app.http(WEB).body for _ in range(10)} == {"no healthy upstream"}
-        for host in (a, b):
-            set_health(host, "web", True)
-        m.wait_apps(app, WEB, "a", "b")
-        m.server_process.stop()
-        set_health(a, "web", False)
-        assert posts(app) == ({"b"} if older == "control" else {"a", "b"})
-        if older != "a b":
-            assert a.weft("drain", "open", "--force").returncode == 0
-            assert posts(app, OPEN) == {"b"}

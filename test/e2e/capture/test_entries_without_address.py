@@ -2,7 +2,6 @@
 the calls that they name, and of all others."""
 
 import json
-import re
 
 import pytest
 from conftest import APP
@@ -182,24 +181,3 @@ def test_a_host_header_does_not_turn_a_virtual_address_into_a_port_of_the_host(m
     f.app("private", 9191, APP, NAME="private")
     use(m, entry(target=9191))
     assert call(m, to=f.resolve("front.mesh")[0]).status == 503
-
-
-def restart_server(m, settings):
-    m.server_process.stop()
-    (m.control.config / "server.ini").write_text(settings)
-    m.start_server()
-    m.wait_synced()
-
-
-def test_a_mesh_of_a_lower_level_is_warned_and_not_changed(m):
-    settings = (m.control.config / "server.ini").read_text()
-    restart_server(m, re.sub("compatibility_level = .*", "compatibility_level = 0.6", settings))
-    try:
-        assert use(m, origination(m)).count("raise compatibility_level to 0.7") == 2
-        assert call(m).json()["app"] == "http"
-        explained = m.control.weft("explain", "front", "a.known.test:8080")
-        assert explained.returncode == 0 and "raise compatibility_level" in explained.stdout
-        assert "are not captured" in m.control.weft("analyze").stdout
-    finally:
-        restart_server(m, settings)
-    wait_until("the rule applies", lambda: call(m).json()["app"] == "tls")

@@ -1,4 +1,4 @@
-"""Files as people and their editors save them mean the same as the plain ones, and what 0.3.0 read is read the same."""
+"""Files as people and their editors save them mean the same as the plain ones."""
 
 import itertools
 import json
@@ -32,19 +32,20 @@ namespace = shop
 """
 AGENT = "[agent]\nworkers = 3\nmark_mask = 0x3000\nexclude_outbound_ports = 25, 26\nmetrics = off\ndns = on\n"
 YAML = "apiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata: {name: %s}\nspec: {}\n"
-ENCODINGS = ["utf-8", "cp1252", "utf-8-sig", "utf-16", "utf-16-be", "utf-32", "cp1252"]
+ENCODINGS = ["utf-8", "utf-8-sig", "utf-16"]
+CODE_PAGES = ["cp1252", "cp1250", "cp1251", "shift_jis"]
 
 
 def weft(*argv, **more):
     return subprocess.run([binary(), *map(str, argv)], capture_output=True, text=True, timeout=60, **more)
 
 
-def variants(text):
+def variants(text, encodings):
     """Every combination of indentation and comment, with the encodings in turn."""
-    styles = itertools.product([("", ""), ("", "  "), ("", "\t"), ("  ", "    ")], ["", "  # für’s Büro", "\t; why"])
-    for ((section, key), comment), encoding in zip(styles, itertools.cycle(ENCODINGS)):
+    styles = itertools.product([("", ""), ("", "  "), ("", "\t"), ("  ", "    ")], ["", "  # für’s Büro", "\t; почему"])
+    for ((section, key), comment), encoding in zip(styles, itertools.cycle(encodings)):
         lines = [(section if line[0] == "[" else key) + line + comment for line in text.splitlines()]
-        yield "\r\n".join(lines).encode(encoding)
+        yield "\r\n".join(lines).encode(encoding, "replace")
 
 
 def convert(path, data):
@@ -56,13 +57,14 @@ def convert(path, data):
 
 def test_a_document_means_the_same_in_every_style(tmp_path):
     plain = convert(tmp_path / "a.ini", ROUTE.encode())[0]
-    for data in variants(ROUTE):
+    for data in variants(ROUTE, [*ENCODINGS, "utf-16"]):
         assert convert(tmp_path / "a.ini", data)[0] == plain, data
 
 
 def test_settings_are_read_in_every_style(tmp_path):
     (tmp_path / "services.d").mkdir()
-    for services, agent in zip(variants(SERVICES), variants(AGENT)):
+    encodings = ENCODINGS + CODE_PAGES
+    for services, agent in zip(variants(SERVICES, encodings), variants(AGENT, encodings)):
         (tmp_path / "services.d/a.ini").write_bytes(services)
         (tmp_path / "agent.ini").write_bytes(agent)
         done = weft("service", "check", "--config-dir", tmp_path, "--state-dir", tmp_path)
@@ -88,12 +90,29 @@ def test_a_service_file_with_another_suffix_gets_a_warning(tmp_path):
     assert done.returncode == 0 and re.findall(r"/(\w)[.\w]+ is not read", done.stderr) == ["a", "b", "c"], done
 
 
-def test_windows_1252_is_read_with_a_warning_and_damaged_utf_8_is_not(tmp_path):
-    text = YAML % "a, annotations: {note: Jürgen’s €}"
-    document, said = convert(tmp_path / "a.yaml", text.encode("cp1252"))
-    assert document["metadata"]["annotations"]["note"] == "Jürgen’s €" and "Windows-1252" in said
-    (tmp_path / "a.yaml").write_bytes(text.encode() + b"# \xfc\n")
-    assert weft("convert", "-f", tmp_path / "a.yaml").returncode == 4
+def test_another_encoding_is_refused_with_its_cause_and_line(tmp_path):
+    text = YAML % "a, annotations: {note: Сайт}"
+    causes = {
+        "cp1251": "a.yaml:3:.*not UTF-8",
+        "utf-16-le": "a.yaml:1:.*byte-order mark",
+        "utf-32": "a.yaml:1:.*UTF-32",
+    }
+    for encoding, cause in causes.items():
+        (tmp_path / "a.yaml").write_bytes(text.encode(encoding))
+        done = weft("convert", "-f", tmp_path / "a.yaml")
+        assert done.returncode == 4 and re.search(cause, done.stderr), done
+
+
+def test_settings_may_have_other_bytes_only_in_comments(tmp_path):
+    def check(data):
+        (tmp_path / "agent.ini").write_bytes(data)
+        return weft("service", "check", "--config-dir", tmp_path, "--state-dir", tmp_path)
+
+    assert check(b'# \xfc\n[agent];\xfc\n  ; "\xfc\naccess_log = "/a" ; \xfc\n').returncode == 0
+    for value in (b"/\xfc", b"/a;\xfc", b'"/a ; \xfc"', b'"/a\\" ; \xfc"'):
+        done = check(b"[agent]\naccess_log = " + value + b"\n")
+        assert done.returncode and re.search("agent.ini:2:.*not UTF-8", done.stderr), done
+    assert "CR alone" in check(b"; ours\r[agent]\rworkers = 3\r").stderr
 
 
 def test_yaml_may_begin_with_a_brace(tmp_path):

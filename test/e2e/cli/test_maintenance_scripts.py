@@ -3,23 +3,12 @@ report of a broken instance."""
 
 import os
 import pty
-import re
 
 import pytest
 from mesh import APP, PATIENCE, Mesh, binary, wait_until
 
 REFUSED, TIMED_OUT = 5, 8
 DRAINS = (("web", "drain web"), ("control", "host drain web web"))
-
-
-def set_level(m, level):
-    m.server_process.stop()
-    ini = m.control.config / "server.ini"
-    ini.write_text(re.sub(r"(?m)^compatibility_level = .*", f"compatibility_level = {level}", ini.read_text()))
-    m.start_server()
-    wanted = '"needsForce":true' if level == "0.6" else '"needsForce":false'
-    wait_until("the agent follows", lambda: wanted in m["web"].page("/drain/preview")[1].replace(" ", ""))
-    m.wait_synced()
 
 
 @pytest.fixture(scope="module")
@@ -87,10 +76,4 @@ def test_a_last_instance_is_drained_with_a_warning_unless_it_is_to_be_kept(m, wh
     code, said = drain(m, where, line + " --keep-last", typed=b"y\n")
     assert code == REFUSED and "--keep-last keeps the last instance" in said
     assert drain(m, where, line + " --keep-last --force")[0] == 2
-
-
-def test_level_0_6_keeps_its_refusal(m):
-    set_level(m, "0.6")
-    for where, line in DRAINS:
-        assert [drain(m, where, line, typed)[0] for typed in (None, b"\n", b"y\n")] == [REFUSED, REFUSED, 0]
-    assert drain(m, "web", "drain web --force")[0] == 0
+    assert drain(m, where, line + " --force")[0] == 0

@@ -27,13 +27,12 @@ ON_HOSTS = (
     "cmd/ctl/diagnose/explain_flag.c",
     "cmd/ctl/diagnose/left_running.c",
 )
-# These have pages of the manual, messages of earlier releases, and advice that names its place in other words.
+# These have pages of the manual and advice that names its place in other words.
 NO_REMEDIES = (
     "cmd/help.c",
     "cmd/manual.c",
     "cmd/suggest.c",
     "cmd/host/install/upgrade_steps.def",
-    "mesh/base/old_messages.c",
     "mesh/format/finding_codes.c",
 )
 NAMES_THE_PLACE = {

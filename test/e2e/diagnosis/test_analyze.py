@@ -69,26 +69,6 @@ def test_analyze_fails_for_a_warning_in_either_format_until_it_is_fixed(m):
     assert weft("analyze").returncode == 0
 
 
-def test_a_mesh_without_the_resilient_defaults_gets_a_suggestion_and_no_failure(m):
-    ini = m.control.config / "server.ini"
-    new = ini.read_text()
-
-    def restart(text):
-        ini.write_text(text)
-        m.server_process.stop()
-        m.start_server()
-
-    assert "\ncompatibility_level = " in new and "suggestion" not in m.control.weft("analyze").stdout
-    restart(new.replace("\ncompatibility_level = ", "\n; compatibility_level = "))
-    try:
-        done = m.control.weft("analyze")
-        assert done.returncode == 0 and "raise compatibility_level in server.ini" in done.stdout
-        [suggestion] = json.loads(m.control.weft("analyze", "-o", "json").stdout)["suggestions"]
-        assert suggestion["setting"] == "compatibility_level"
-    finally:
-        restart(new)
-
-
 def test_findings_beyond_the_limit_are_counted_and_hide_no_error(m):
     many = "".join(policy(f"p{i}", f"none{i}") for i in range(1100))
     route = document("VirtualService", "r", "{hosts: [web], http: [{route: [{destination: {host: web, subset: v9}}]}]}")

@@ -272,6 +272,11 @@ def test_after_a_start_of_the_server_hosts_are_awaited(m):
     wait_until("it is away", lambda: "weft host remove web-v1" in m.control.weft("status").stdout)
 
 
+def judged(condition, *reasons):
+    """The member that a server adds to each host."""
+    return {"verdict": {"well": not reasons, "condition": condition, "reasons": reasons}}
+
+
 def status_of(m, name, hosts, **members):
     """Starts a stand-in for a server with these hosts. Returns its socket, and what weft status prints."""
     socket = m.control.dir / f"{name}.sock"
@@ -289,16 +294,16 @@ socketserver.UnixStreamServer(sys.argv[1], Page).serve_forever()"""
 @pytest.mark.parametrize(
     "name,other,verdict",
     [
-        ("synced", {"inSync": True, "awaited": True}, "STARTING: waiting for 1 of 2"),
-        ("greeting", {"awaited": True}, "STARTING: waiting for 2 of 2"),
-        ("behind", {}, "STARTING: waiting for 1 of 2"),
-        ("refusing", {"refused": "something"}, "NOT OK: 2 of 2"),
-        ("troubled", {"problems": ["something"]}, "NOT OK: 2 of 2"),
+        ("synced", {"inSync": True, "awaited": True} | judged("ok"), "STARTING: waiting for 1 of 2"),
+        ("greeting", {"awaited": True} | judged("behind", "behind", "awaited"), "STARTING: waiting for 2 of 2"),
+        ("behind", judged("behind", "behind"), "STARTING: waiting for 1 of 2"),
+        ("refusing", {"refused": "something"} | judged("problem", "refuses-revision"), "NOT OK: 2 of 2"),
+        ("troubled", {"problems": ["something"]} | judged("problem", "behind", "problems"), "NOT OK: 2 of 2"),
     ],
 )
 def test_a_host_that_is_connecting_again_needs_no_attention(m, name, other, verdict):
     hosts = [
-        {"name": "a", "state": "active", "awaited": True},
+        {"name": "a", "state": "active", "awaited": True} | judged("awaited", "away", "awaited"),
         {"name": "b", "state": "active", "connected": True} | other,
     ]
     assert status_of(m, name, hosts)[1].startswith(f"status      {verdict} hosts")
@@ -321,7 +326,7 @@ def test_the_cause_comes_first_with_its_victims_in_one_line(m):
     victims = [finding(f"front{n}", causedBy=1) for n in range(9)]
     traffic = [finding("store", id=1, victims=[f["service"] for f in victims]), finding("mail"), *victims]
     host = {"name": "one", "state": "active", "connected": True, "inSync": True, "problems": ["something"]}
-    out = status_of(m, "cascade", [host], traffic=traffic, trafficEnded=[])[1]
+    out = status_of(m, "cascade", [host | judged("problem", "problems")], traffic=traffic, trafficEnded=[])[1]
     assert out.splitlines()[:2] == [
         "status      NOT OK: store.default fails",
         "next        weft failures --all --service store.default",
@@ -357,7 +362,10 @@ def test_since_lists_all_findings_that_have_ended(m):
 
 def test_a_host_that_is_away_is_named_with_a_remedy_unless_its_zone_is(m):
     away = {"name": "one", "state": "active", "services": ["default/store"], "endpoints": "last resort"}
-    hosts = [away, {"name": "two", "state": "active", "connected": True, "inSync": True}]
+    hosts = [
+        away | judged("away", "away"),
+        {"name": "two", "state": "active", "connected": True, "inSync": True} | judged("ok"),
+    ]
     first, second = status_of(m, "away", hosts)[1].splitlines()[:2]
     assert "attention: one is away" in first and "last resort" not in first and "weft host remove one" in second
     out = status_of(m, "zone", hosts, traffic=[finding("store", kind="zone", hosts=["one"])])[1]
@@ -366,13 +374,13 @@ def test_a_host_that_is_away_is_named_with_a_remedy_unless_its_zone_is(m):
 
 def test_of_many_hosts_only_those_that_need_attention_are_listed(m):
     """A stand-in for the server answers, because 21 agents would take too long."""
-    host = {"state": "active", "connected": True, "inSync": True, "version": "0.3.0", "revision": 7}
+    host = {"state": "active", "connected": True, "inSync": True, "version": "0.9.0", "revision": 7}
     host |= {"address": "2001:db8:aaaa:bbbb:cccc:dddd:eeee:ffff", "services": [f"shop/part-{n}" for n in range(30)]}
-    host |= {"notes": ["the same"]}
+    host |= {"notes": ["the same"]} | judged("ok")
     hosts = [host | {"name": f"{'h' * 55}-{n}"} for n in range(21)]
-    hosts[13] |= {"problems": ["something"], "version": "0.2.0"}
+    hosts[13] |= {"problems": ["something"], "version": "0.8.0"} | judged("problem", "problems")
     socket, out = status_of(m, "many", hosts)
-    assert out.startswith("status      NOT OK: 1 of 21 hosts needs attention: hhh") and "0.3.0 on 20, 0.2.0 on 1" in out
+    assert out.startswith("status      NOT OK: 1 of 21 hosts needs attention: hhh") and "0.9.0 on 20, 0.8.0 on 1" in out
     assert out.splitlines()[1] == f"next        {'h' * 55}-13: something" and out.count("something") == 1
     assert out.count("the same") == 1 and "-0 and 20 more hosts: the same" in out
     assert out.count("h" * 55) == 4 and "and 20 more:" in out, out

@@ -418,7 +418,7 @@ def test_a_return_to_a_former_port_during_a_restart_keeps_its_connections(m):
         reload(write(app, {"port": "{next}"}))
         with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as successor:
             successor.connect(f"{app.agent_socket}.next")
-            successor.send(b"release weft 0.7.0")
+            successor.send(b"release weft 0.8.0")
             for word in (b"hello replace", b"take"):
                 successor.send(word)
                 wait_until("it agrees", lambda: successor.recv(65536) == b"yes", every=0)

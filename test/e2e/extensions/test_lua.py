@@ -137,7 +137,7 @@ def test_a_call_that_cannot_work_gets_a_warning(m, clean, body, warning):
 @pytest.mark.parametrize(
     "strategy, status, said",
     [
-        (None, 200, "messages pass without it"),
+        (None, 503, "those messages are refused"),
         ("FAIL_OPEN", 200, "messages pass without it"),
         ("FAIL_CLOSE", 503, "those messages are refused"),
     ],
@@ -145,7 +145,7 @@ def test_a_call_that_cannot_work_gets_a_warning(m, clean, body, warning):
 def test_a_guard_never_fails_in_silence(m, clean, strategy, status, said):
     code = "function envoy_on_request(h) if #h:headers():get('key') < 9 then h:respond({[':status'] = '403'}) end end"
     done = m.apply(extension((f"weft_fail_strategy = '{strategy}' " if strategy else "") + code))
-    assert ("the message passes unchecked" in done.stderr) == (strategy is None), done
+    assert done.stderr == "", done
     assert (ask(m, BANK, key="short").status, ask(m, BANK).status) == (403, status)
     wait_until("the status tells", lambda: said in " ".join(m.control.weft("status").stdout.split()))
 

@@ -5,8 +5,7 @@ import json
 import conda
 import pytest
 from conftest import APP
-from mesh import ON_ENVOY, Mesh, binary, wait_until
-from releases import program_of
+from mesh import ON_ENVOY, Mesh, wait_until
 
 GROUPS = {"AuthorizationPolicy": "security.istio.io/v1", "Service": "v1"}
 SELECTOR = {"istio": "ingressgateway"}
@@ -200,22 +199,3 @@ def test_rclone_stores_signed_objects_in_seaweedfs(m):
     sign = ["--aws-sigv4", "aws:amz:us-east-1:s3", "-u", "key:secret", "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]
     assert status(m, "s3.test/bucket/a//b", *sign, "-T", "object") == "200"
     assert curl(m, "s3.test/bucket/a//b", *sign) == "content"
-
-
-@pytest.mark.takes_long
-def test_an_agent_of_0_4_refuses_what_it_cannot_guard(monkeypatch):
-    with Mesh() as m:
-        edge, new = start(m), binary()
-        monkeypatch.setenv("WEFT_BIN", program_of("afa95ee"))
-        edge.join()
-        monkeypatch.setenv("WEFT_BIN", new)
-        for name in ("www", "staff", "small"):
-            publish(m, name, TO_WEB)
-        set_password(m, "staff", "--user", "alice", password="one")
-        m.apply(password_policy("staff") + site("small", {"maxRequestBytes": 5, **TO_WEB}))
-        urls = ("www.test/", "staff.test/", "small.test/")
-        assert [status(m, url, "-u", "alice:one") for url in urls] == ["200", "403", "503"]
-        edge.agent.stop()
-        edge.start_agent()
-        wait_until("the new agent serves", lambda: {status(m, url, "-u", "alice:one") for url in urls} == {"200"})
-        assert status(m, "staff.test/") == "401"

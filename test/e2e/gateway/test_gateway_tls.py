@@ -244,7 +244,7 @@ def test_both_versions_of_tls(edge, flag):
 def test_the_request_is_told_as_https_from_that_client(edge):
     sent = json.loads(call(edge, "a.test", "-H", "x-forwarded-proto: gopher", "-H", "x-forwarded-for: 1.2.3.4", path="/headers")[3])["headers"]
     assert [v for k, v in sent if k == "x-forwarded-proto"] == ["https"]
-    assert [v for k, v in sent if k == "x-forwarded-for"] == ["1.2.3.4,127.0.0.1"]
+    assert [v for k, v in sent if k == "x-forwarded-for"] == ["127.0.0.1"]
 
 
 def test_the_application_is_told_the_address_of_the_client(edge):
@@ -382,7 +382,7 @@ def test_a_client_may_be_known_by_the_hash_of_its_certificate_or_key(edge):
         for version in ("--tlsv1.3", "--tlsv1.2"):
             assert call(edge, name, "-k", version, "--tls-max", version[-3:], *client(edge, "stranger"))[0] != 0
     assert call(edge, "hash.test", "-k")[0] != 0
-    assert call(edge, "key.test", "-k")[:2] == (0, 200)  # without one there is nothing to compare
+    assert call(edge, "key.test", "-k")[0] != 0  # a pin requires a certificate, also with OPTIONAL_MUTUAL
 
 
 def kind_of(edge, name, *more):

@@ -4,17 +4,14 @@ import collections
 import copy
 import itertools
 import json
-import os
-import pty
 import random
 import re
 import shlex
-import subprocess
 import threading
 
 import pytest
 import yaml
-from mesh import APP, MOCKS, ROOT, binary, wait_until
+from mesh import APP, MOCKS, ROOT, wait_until
 from sites import Sites, must, self_signed
 
 OWN = ("--credential", "own")
@@ -254,26 +251,6 @@ def settings(m):
     restart(m, text)
 
 
-def test_below_the_level_a_site_is_replaced_with_a_warning_and_without_a_question(m, settings):
-    restart(m, re.sub("compatibility_level = .*", "compatibility_level = 0.5", settings))
-    words = ("a.own.test", "--to", "web", *OWN)
-    must(m.publish(*words, "--password", "users"))
-    assert m.api("PUT", "/v1/sites/a.own.test?wait=1m", {"to": "web", "credential": "own", "hsts": True})[0] == 200
-    assert status(m, "https://a.own.test/") == 401  # the API keeps the rest at every level
-    ours, theirs = pty.openpty()
-    os.write(ours, b"n\n")
-    argv = ["ip", "netns", "exec", m.control.ns, binary(), "publish", *words]
-    done = subprocess.run(argv, stdin=theirs, env=m.control.env, capture_output=True, text=True)
-    os.close(ours)
-    os.close(theirs)
-    assert (done.returncode, status(m, "https://a.own.test/")) == (0, 200)
-    assert "because the command lacks its flag --password" in done.stderr
-    must(m.publish(*words, "--password", "users", "--max-body", "1M"))
-    assert "does not cover b.own.test" in add_name(m, "a-own-test", "b.own.test") and "b.own.test" in problems(m)
-    assert "edited by hand" in m.publish(*words).stderr
-    assert "because the command lacks its flag --max-body" in said(m.publish(*words, "--force"))
-
-
 def test_a_service_that_is_closed_only_at_its_present_port_is_named(m):
     """Release 0.6 wrote such a policy for a restricted site."""
     m.apply(
@@ -290,28 +267,25 @@ def test_a_service_that_is_closed_only_at_its_present_port_is_named(m):
     m.delete("peerauthentication", "api")
 
 
-def test_below_the_level_plaintext_reaches_loopback_until_a_site_closes_the_service(m, settings):
-    restart(m, re.sub("compatibility_level = .*", "compatibility_level = 0.6", settings))
-    host = m.host("older")
+def test_a_restricted_site_closes_a_program_on_loopback_that_nobody_else_calls(m):
+    host = m.host("opened")
     for name, port in ("unused", 9000), ("scraped", 9001):
         host.app(name, port, APP, BIND="127.0.0.1").service(name, port, protocol="http", address="127.0.0.1")
-    host.app("hidden", 9002, APP, BIND="127.0.0.1").service("hidden", 9002).app("next", 9003, APP, BIND="127.0.0.1")
-    assert "loopback-only" in host.join().settle().status()["problemCodes"]
-    assert "but the agent offers its port 9001" in host.weft("agent", "reload").stderr
+        m.apply(
+            f"apiVersion: security.istio.io/v1\nkind: PeerAuthentication\nmetadata: {{name: {name}}}\n"
+            f"spec: {{selector: {{matchLabels: {{app: {name}}}}}, mtls: {{mode: PERMISSIVE}}}}\n"
+        )
+    host.join().settle()
 
     def answers(port):
         return m.outside.http(f"http://{host.ip4}:{port}/").status == 200
 
-    assert answers(9001) and not answers(9002)
+    assert answers(9001)
     assert "unused now requires mutual TLS" in change(m, "a.own.test", "--to", "unused", "--password", "users")
-    must(host.service("unused", 9003, protocol="http", address="127.0.0.1").weft("agent", "reload"))
-    assert not answers(9003)
+    assert not answers(9000)
     wait_until("the caller is known", lambda: m.outside.ip4 in m.control.weft("secure", "scraped", "--check").stdout)
     assert "weft secure scraped" in change(m, "b.own.test", "--to", "scraped", "--password", "users")
     assert answers(9001)
-    restart(m, settings)
-    m.wait_service(m["web"], "http://hidden:9002/")
-    assert not answers(9001) and not answers(9002) and "warning" not in m.publish().stderr
 
 
 def test_a_request_is_judged_again_only_by_its_own_site(m):

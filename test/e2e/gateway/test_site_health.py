@@ -1,7 +1,6 @@
 """What keeps a published site working: its health check, a failed weft publish, a rename, and its error page."""
 
 import json
-import re
 import shlex
 import signal
 
@@ -312,20 +311,3 @@ def test_the_error_page_appears_when_the_program_gives_no_response(m, name):
         assert visit(m) == (503, "back soon")
     finally:
         start(host)
-
-
-def test_an_existing_mesh_keeps_its_behaviour_and_is_told():
-    with Mesh() as m:
-        build(m)
-        box, ini = m["box"], m["box"].config / "server.ini"
-        m.server_process.stop()
-        ini.write_text(re.sub(r"(?m)^compatibility_level = .*", "compatibility_level = 0.6", ini.read_text()))
-        m.start_server()
-        m.wait_synced()
-        start(box)
-        weft(box, f"service add old port=8000 address=127.0.0.1 {CHECK}")
-        publish(m, "--to old --strip-path /v1=old")
-        stays_healthy(box)
-        assert "site" not in health(box) and json.loads(visit(m, "/v1")[1])["prefix"] is None
-        assert "stays below compatibility_level 0.7" in publish(m, "--path /v2=localhost:8009", 1)
-        assert f"the site {SITE} does not answer" in weft(box, "service remove old")

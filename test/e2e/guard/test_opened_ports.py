@@ -6,7 +6,6 @@ import subprocess
 import time
 
 import pytest
-import releases
 from clocks import Clock
 from conftest import APP
 from mesh import Mesh, wait_until
@@ -183,21 +182,14 @@ def test_a_former_port_stays_closed_when_its_service_is_renamed(how, port):
         wait_until("the port is open", lambda: m.control.http(url).status == 200)
 
 
-@pytest.mark.parametrize("level, name", [("0.7", None), ("0.6", "renamed"), ("0.6", "first")])
-def test_a_reload_names_a_former_port_that_it_opens(level, name):
+def test_a_reload_names_a_former_port_that_it_opens():
     with Mesh() as m:
         m.server()
-        ini = m.control.config / "server.ini"
-        ini.write_text(re.sub("compatibility_level = .*", f"compatibility_level = {level}", ini.read_text()))
-        m.server_process.stop()
-        m.start_server()
         m.apply(mode("STRICT"))
         host = m.host("mover").app("blue", 7000, APP).service("first", 7000, protocol="http").join().settle()
         url = f"http://{host.ip4}:7000/"
         assert m.control.http(url).is_refused
         (host.config / "services.d/first.ini").unlink()
-        if name:
-            host.service(name, 7001, "first", protocol="http").app("green", 7001, APP)
         assert host.weft("agent", "reload").returncode == 0
         wait_until("the port is open", lambda: m.control.http(url).status == 200)
         assert "port 7000 was guarded, and is now open to everybody" in str(host.status()["notes"])
@@ -295,32 +287,9 @@ def test_the_backstop_outlasts_a_keeper_that_is_slow_to_clean_up(tmp_path):
         hold.touch()
         try:
             web.agent.kill()
-            for seconds in (6, 3):  # each event wakes the holder, which yields to an earlier release after 4 s
+            for seconds in (6, 3):  # each event wakes the holder
                 assert web.run("nft", "add table inet other; flush ruleset").returncode == 0
                 time.sleep(seconds)
             assert "weft-backstop" in web.run("nft", "list", "tables").stdout
         finally:
             hold.unlink()
-
-
-@pytest.mark.takes_long
-@pytest.mark.parametrize("back_end", ["nftables", "iptables-nft"])
-def test_the_backstop_ends_after_a_return_to_the_previous_release(back_end):
-    def has_backstop():
-        return "weft-backstop" in web.run("nft", "list", "tables").stdout
-
-    old = releases.tree_of("6c98fc6") / "build/release/weft"
-    with Mesh(capture=back_end) as m:
-        m.server()
-        web = m.host("web").service("web", 8080, protocol="http").app("web", 8080, APP).join()
-        m.host("stranger")
-        m.apply(mode("STRICT"))
-        wait_until("there is a backstop", has_backstop)
-        assert "stop it first" in web.run(old, "agent", "run", "--replace").stderr
-        web.agent.stop()
-        web.agent = web.start("old", old, "agent", "run")
-        wait_until("the backstop ends", lambda: not has_backstop(), 40)
-        assert not is_open(m, 8080)
-        web.agent.stop()
-        assert web.run(old, "agent", "release", "--all").returncode == 0
-        wait_until("the port is open", lambda: is_open(m, 8080))

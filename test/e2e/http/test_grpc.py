@@ -104,8 +104,11 @@ def test_a_caller_that_leaves_ends_the_call(m):
     assert call(m, "Unary")["code"] == 0
 
 
-def test_unavailable_is_tried_again_by_default(m):
-    told = call(m, "Unary", metadata={"x-fail": "2", "x-key": f"default{time.monotonic_ns()}"})
+def test_unavailable_is_tried_again_only_with_retries(m, clean):
+    key = f"default{time.monotonic_ns()}"
+    assert call(m, "Unary", metadata={"x-fail": "3", "x-key": key})["code"] == 14
+    m.apply(virtual_service("- retries: {attempts: 2}\n  route: [{destination: {host: web}}]"))
+    told = call(m, "Unary", metadata={"x-fail": "3", "x-key": key})
     assert told["code"] == 0 and told["end"]["x-attempt"] == "3"
 
 

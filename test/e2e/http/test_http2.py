@@ -197,7 +197,7 @@ def test_a_mirror_gets_the_same(pair):
     path = f"/mirror/{pair.name}"
     assert pair.ask("POST", path, body=b"copied").status == 200
     copy, = wait_until("the copy is there", lambda: [q for q in pair.door.mirror.seen if q.path == path])
-    assert (copy.version, copy.authority, copy.body) == ("2", pair.host + "-shadow", b"copied")
+    assert (copy.version, copy.authority, copy.body) == ("2", pair.host, b"copied")
 
 
 def test_our_own_answers(pair):
@@ -340,7 +340,7 @@ def test_a_grpc_status_speaks_against_its_endpoint(elsewhere):
                   "  trafficPolicy:\n"
                   "    outlierDetection: {consecutive5xxErrors: 3, baseEjectionTime: 60s, maxEjectionPercent: 100}\n")
     kind = [("content-type", "application/grpc")]
-    for status in ("5", "5", "5", "5", "14"):  # NOT_FOUND is no fault of the endpoint's; UNAVAILABLE, in three tries, is
+    for status in ("5", "5", "5", "5", "14", "14", "14"):  # NOT_FOUND is no fault of the endpoint's; UNAVAILABLE is
         assert ask("h2", e.to, "POST", f"/grpc/{status}", "app.test", headers=kind).headers["grpc-status"] == status
     assert ask("h2", e.to, "POST", "/grpc/5", "app.test", headers=kind).headers["grpc-message"] == "no healthy upstream"
     origin.close()

@@ -6,6 +6,7 @@ Each kind of caller holds each dialogue of a table, under each kind of rule. The
 import collections
 import contextlib
 import functools
+import itertools
 import json
 import select
 import socket
@@ -83,17 +84,19 @@ DIALOGUES = {
         PING,
     ),
     "Docker's attach": (JUDGED, (ask("POST", "{path}", "Connection: Upgrade", "Upgrade: tcp"), switched("tcp")), PING),
-    "a URL": (JUDGED, (ask("GET", "http://{host}{path}?q", "Proxy-Connection: Keep-Alive"), OK)),
-    "a URL of HTTPS": (JUDGED, (ask("POST", "https://{host}{path}", body="form"), OK)),
-    "a URL in HTTP/1.0": (JUDGED, (head("GET http://{host}{path} HTTP/1.0"), OK)),
+    "a URL": (ORDINARY, (ask("GET", "http://{host}{path}?q", "Proxy-Connection: Keep-Alive"), OK)),
+    "a URL of HTTPS": (ORDINARY, (ask("POST", "https://{host}{path}", body="form"), OK)),
+    "a URL in HTTP/1.0": (ORDINARY, (head("GET http://{host}{path} HTTP/1.0"), OK)),
     "a URL with a login": (
-        JUDGED,
+        ORDINARY,
         (ask("GET", "http://{host}{path}"), LOGIN),
         (ask("GET", "http://{host}{path}", BASIC), OK),
     ),
-    "a URL after a path": (JUDGED, (ask("GET"), OK), (ask("GET", "http://{host}{path}"), OK)),
-    "NTLM": (JUDGED, *ntlm("{path}", 401, "WWW-Authenticate", "Authorization", "NTLM")),
-    "Negotiate": (JUDGED, *ntlm("{path}", 407, "Proxy-Authenticate", "Proxy-Authorization", "Negotiate")),
+    "a URL after a path": (ORDINARY, (ask("GET"), OK), (ask("GET", "http://{host}{path}"), OK)),
+    "NTLM": (ORDINARY, *ntlm("{path}", 401, "WWW-Authenticate", "Authorization", "NTLM")),
+    "Negotiate": (ORDINARY, *ntlm("{path}", 407, "Proxy-Authenticate", "Proxy-Authorization", "Negotiate")),
+    "an empty PUT": (ORDINARY, (ask("PUT", "{path}", "Content-Type: application/json"), OK), (ask("GET"), OK)),
+    "SPDY": (ORDINARY, (ask("POST", "{path}", "Connection: Upgrade", "Upgrade: SPDY/3.1"), switched("SPDY/3.1")), PING),
     "CONNECT": (TUNNEL, (CONNECT, OPENED), PING),
     "CONNECT in HTTP/1.0": (TUNNEL, (head("CONNECT {host}:443 HTTP/1.0", BASIC), OPENED), PING),
     "CONNECT that is refused": (TUNNEL, (CONNECT, head("HTTP/1.1 403 Access violation", body="not there"))),
@@ -145,6 +148,7 @@ DIALOGUES = {
         (head("REQMOD icap://{host}/scan ICAP/1.0", body=ask("GET"), length=False), head("ICAP/1.0 204 No")),
     ),
 }
+UPGRADES = ("WebSocket", "SPDY", "Docker's attach")
 HOP_BY_HOP = {"connection", "upgrade", "http2-settings", "proxy-connection"}
 SECRET = head("DELETE /secret HTTP/1.1", "Host: secret.test")
 
@@ -179,8 +183,12 @@ class Site:
             self.host, lambda: [socket.create_server(("", port)) for port in (PORT, DECLARED, CONTROL)]
         )
         self.host.join()
+        self.twin = m.host("second").service("twin", PORT)
+        self.listeners.append(self.inside(self.twin, lambda: socket.create_server(("", PORT))))
+        self.twin.join()
         member, outside = m.host("member").join(), m.host("outside")
-        wait_until("the names resolve", lambda: member.resolve("like") and member.resolve("declared"))
+        edge = m.host("edge").service("edge", 0, kind="gateway", label_istio="ingressgateway").join()
+        wait_until("the names resolve", lambda: all(map(member.resolve, ("like", "declared", "twin"))))
         address = member.resolve("like")[0]
         self.callers = {
             "by name": (member, address, PORT),
@@ -189,6 +197,8 @@ class Site:
             "outside": (outside, self.host.ip4, PORT),
             "control": (outside, self.host.ip4, CONTROL),
             "declared": (outside, self.host.ip4, DECLARED),
+            "declared by name": (member, member.resolve("declared")[0], DECLARED),
+            "gateway": (outside, edge.ip4, 8000),
         }
 
     def inside(self, host, make):
@@ -276,7 +286,7 @@ def differs(site, caller, name, is_exact):
     if name in ("NTLM", "Negotiate") and len({step.connection for step in done}) > 1:
         return True
     # The ordinary requests before the first unusual one are served as HTTP.
-    first = 1 if name in ("a URL after a path", "CUPS demands TLS", "RTSP after HTTP") else 0
+    first = 1 if name in ("CONNECT after a URL", "CUPS demands TLS", "RTSP after HTTP") else 0
     if is_exact and [step[:2] for step in done[first:]] != steps[first:]:
         return True
     kept = [[list(map(essence, step[:2], sent)) for step, sent in zip(held, steps)] for held in (control, done)]
@@ -332,6 +342,21 @@ RULES = {
         {"path": "/secret"},
     ),
 }
+GATEWAY = f"""apiVersion: networking.istio.io/v1
+kind: Gateway
+metadata: {{name: door}}
+spec:
+  selector: {{istio: ingressgateway}}
+  servers: [{{port: {{number: 8000, name: http, protocol: HTTP}}, hosts: ["*"]}}]
+---
+apiVersion: networking.istio.io/v1
+kind: VirtualService
+metadata: {{name: door}}
+spec:
+  hosts: ["*"]
+  gateways: [door]
+  http: [{{route: [{{destination: {{host: like, port: {{number: {PORT}}}}}}}]}}]
+"""
 TOKENS = for_service("RequestAuthentication", jwtRules=[{"issuer": "a", "jwks": KEYS}])
 
 
@@ -357,7 +382,7 @@ def test_what_a_rule_can_judge_passes_and_nothing_gets_past_it(site, rule):
             if kind in passing and differs(site, caller, name, False):
                 wrong.append((caller, name, "differs"))
             # A tunnel that the rule has allowed may carry anything.
-            if not (kind == TUNNEL and takes_connect) and name not in ("WebSocket", "Docker's attach"):
+            if not (kind == TUNNEL and takes_connect) and name not in UPGRADES:
                 site.hold(caller, steps_of(name), then=SECRET)
             if forbidden:
                 site.hold(caller, steps_of(name, **forbidden))
@@ -372,7 +397,7 @@ def test_tokens_are_verified_in_every_dialogue(site):
     for caller in CALLERS:
         assert not differs(site, caller, "a URL", False)
         # After a first line that no HTTP server accepts, the bytes belong to another protocol.
-        for name in DIALOGUES.keys() - {"WebSocket", "Docker's attach", "RTSP", "RTSP after HTTP", "SIP", "ICAP"}:
+        for name in DIALOGUES.keys() - {*UPGRADES, "RTSP", "RTSP after HTTP", "SIP", "ICAP"}:
             site.hold(
                 caller, steps_of(name), then=ask("GET", "/", "Authorization: Bearer forged").format(host="far.test")
             )
@@ -389,10 +414,10 @@ def test_a_rate_limit_counts_unusual_requests(site):
 
 
 def test_a_relayed_request_forges_no_identity(site):
-    forged = ask("GET", "http://far.test/", "X-Forwarded-Client-Cert: forged").format(host="far.test")
-    for caller in CALLERS:
+    for caller, scheme in itertools.product(CALLERS, ("http", "ftp")):
+        forged = ask("GET", scheme + "://far.test/", "X-Forwarded-Client-Cert: forged").format(host="far.test")
         site.hold(caller, [(forged, OK)])
-        site.hold(caller, [*steps_of("a URL"), (forged, OK)])
+        site.hold(caller, [*steps_of("a URL of FTP"), (forged, OK)])
     assert "forged" not in site.everything
 
 
@@ -403,7 +428,7 @@ def test_ordinary_requests_are_counted_and_others_as_connections(site):
 
     ordinary = [name for name, (kind, *_) in DIALOGUES.items() if kind == ORDINARY]
     requests, connections = counted()
-    for name in [*ordinary, "a URL"]:
+    for name in [*ordinary, "a URL of FTP"]:
         site.hold("by name", steps_of(name))
     requests += sum(step != PING for name in ordinary for step in steps_of(name))
     wait_until("they are counted", lambda: counted()[0] >= requests and counted()[1] > connections)
@@ -446,11 +471,46 @@ def test_an_open_tunnel_is_admitted_again(site, before, after):
         assert [receive(client) for client in clients] == [""] * len(CALLERS)
 
 
+def test_the_application_learns_its_caller_from_each_ordinary_request(site):
+    for name in (name for name, (kind, *_) in DIALOGUES.items() if kind == ORDINARY):
+        for caller in ("by name", "by address", "on its host"):
+            assert "x-forwarded-client-cert: " in site.hold(caller, steps_of(name))[0].heard, (caller, name)
+
+
+@pytest.mark.parametrize(
+    "first", ["NTLM", "an empty PUT", "a URL", "a URL of FTP", "a raw path", "many fields", "CONNECT that is refused"]
+)
+def test_a_pooled_connection_goes_on_to_the_service_that_each_request_names(site, first):
+    for caller in CALLERS:
+        with site.connect(caller) as client:
+            assert site.step(client, *steps_of(first)[0]).connection.getsockname()[0] == site.host.ip4
+            after = site.step(client, *steps_of("GET", host=f"twin:{PORT}")[0])
+            assert "x-request-id: " in after.heard
+            assert (after.connection.getsockname()[0] == site.twin.ip4) == (caller in ("by name", "on its host"))
+
+
+def test_a_request_for_another_service_is_not_relayed_unless_it_is_for_a_proxy(site):
+    assert " 400 " in site.hold("by name", steps_of("a raw path", host=f"twin:{PORT}"))[0].answered
+    for name in ("a URL", "a URL of FTP", "CONNECT"):
+        assert site.hold("by name", steps_of(name, host="twin"))[0].connection.getsockname()[0] == site.host.ip4
+
+
+def test_a_login_stays_at_one_destination_of_a_route(site):
+    routes = "- route: [{destination: {host: like}, weight: 50}, {destination: {host: twin}, weight: 50}]"
+    site.m.apply(virtual_service(routes, "like", "like"))
+    reached = set()
+    for _ in range(30):
+        (connection,) = {step.connection for step in site.hold("by name", steps_of("NTLM"))}
+        reached.add(connection.getsockname()[0])
+    assert reached == {site.host.ip4, site.twin.ip4}
+
+
 @pytest.mark.parametrize("has_policy", [False, True])
 def test_a_login_is_not_shared_with_another_connection(site, has_policy):
     if has_policy:
         site.m.apply(RULES["DENY paths"][0])
-    for caller in CALLERS:
+    site.m.apply(GATEWAY)
+    for caller in (*CALLERS, "declared", "declared by name", "gateway"):
         with contextlib.ExitStack() as stack:
             # Each worker has pools of its own.
             user, *others = [stack.enter_context(site.connect(caller)) for _ in range(5)]

@@ -1,18 +1,12 @@
-"""What the agent's account can do to root and to the server beside it, with the package and systemd.
-
-The long cases make the same attempts on release 0.5.0, where each succeeds, then upgrade it, and go back.
-"""
+"""What the agent's account can do to root and to the server beside it, with the package and systemd."""
 
 import json
 import re
-import shutil
 
 import pytest
 from machine import Site
-from mesh import APP, wait_until
-from releases import old_package
+from mesh import wait_until
 
-SHARED_ACCOUNT = "ddb3a3a"  # 0.5.0
 STATE = "/var/lib/weft"
 AS_AGENT = "setpriv", "--reuid=weft", "--regid=weft", "--init-groups"
 GIVE = "cd /etc/keys && chown -R weft-server: passphrase backup.key /srv/copies && chgrp weft . && chmod g+x ."
@@ -29,8 +23,8 @@ NOTIFY_SOCKET=/run/systemd/notify systemd-notify MAINPID=$!
 """
 
 
-def set_up(h, has_own_account=True):
-    """A server with etcd and an agent, as the manual of 0.5.0 has it."""
+def set_up(h):
+    """A server with etcd and an agent."""
     h.must("install -d -m 700 -o weft /etc/keys /srv/copies")
     h.must("install -m 600 -o weft /dev/null /srv/copies/old.backup")
     for name in "passphrase", "backup.key", "gateway.key":
@@ -38,8 +32,7 @@ def set_up(h, has_own_account=True):
     h.must("weft server init --cluster --ca-passphrase-file /etc/keys/passphrase")
     command = "test -r /etc/keys/backup.key && ls /srv/copies/ /etc/keys/gateway.key -d /var/log/weft"
     h.must(f"echo 'backup_command = {command}' >>/etc/weft/server.ini")
-    if has_own_account:
-        h.must(GIVE)
+    h.must(GIVE)
     h.must("systemctl enable --now weft-server")
     h.must("install -m 755 /dev/stdin /opt/check", text=CHECK)
     h.must("systemd-run python3 -m http.server 8080")
@@ -73,7 +66,7 @@ def reach_server(h):
         "copies of backups": ": </srv/copies/old.backup",
         "new file": f"touch {STATE}/new && rm {STATE}/new",
         "replace the socket": f"mv {socket} {socket}.away && mv {socket}.away {socket}",
-        "apply": f"echo '{POLICY % 'probe'}' | weft apply --socket /run/weft/api.sock -f -",
+        "apply": f"echo '{POLICY % 'probe'}' | weft apply --socket /run/weft-server/api.sock -f -",
     }
     for name in "server", "etcd":
         pid = h.unit(f"weft-{name}").show("MainPID")
@@ -114,22 +107,13 @@ def root_runs_main_process(h):
     return h.path("/root/ran").exists()
 
 
-def attempt_all(h):
-    return {
-        **reach_server(h),
-        **gain_files(h),
-        "capabilities": check_has_capabilities(h),
-        "main process": root_runs_main_process(h),
-    }
-
-
 def succeeded(attempts):
     return [name for name, has_succeeded in attempts.items() if has_succeeded]
 
 
 def change(h, name):
     wait_until("a change is taken", lambda: not h.weft("apply", "-f", "-", text=POLICY % name).returncode, every=0.5)
-    assert json.loads(h.must("curl -fsS --unix-socket /run/weft/api.sock http://weft/v1/status"))
+    assert json.loads(h.must("curl -fsS --unix-socket /run/weft-server/api.sock http://weft/v1/status"))
 
 
 @pytest.fixture(scope="module")
@@ -226,11 +210,20 @@ def test_files_that_root_copies_in_go_to_the_right_account(one):
     one.must("rm", *files)
 
 
-def test_the_former_socket_serves_scripts_and_commands_do_not_depend_on_it(one):
+def test_neither_the_unit_nor_commands_use_a_socket_in_the_agents_folder(one):
+    one.must("test ! -e /run/weft/api.sock")
     change(one, "before")
     one.must(*AS_AGENT, "ln", "-sfT", "/root", "/run/weft/api.sock")
     one.must("weft get hosts && systemctl restart weft-server && test ! -e /root/api.sock")
     change(one, "after")
+    one.must("rm /run/weft/api.sock")
+
+
+def test_the_state_of_a_release_with_one_account_goes_to_the_server(one):
+    one.must(f"systemctl stop weft-server weft-etcd && chown -R weft: {STATE} && systemctl start weft-server")
+    change(one, "shared")
+    files = one.must(f"find {STATE} -name agent -prune -o ! -type l -printf '%u '")
+    assert set(files.split()) == accounts(one) == {"weft-server"} and owners(one, f"{STATE}/agent") == ["weft"]
 
 
 def test_the_server_may_ask_the_agent_for_a_tunnel(one):
@@ -263,67 +256,3 @@ def test_a_folder_that_tmpfiles_has_made_serves_a_host_and_then_a_restored_serve
     one.must("weft restore /root/backup")
     assert owners(one, f"{STATE}/weft.db", f"{STATE}/agent/host.key") == ["weft-server", "weft"]
     one.must("systemctl start weft-server && weft get hosts")
-
-
-@pytest.mark.takes_long
-def test_every_attempt_succeeds_with_a_shared_account_and_none_after_the_upgrade():
-    with Site(installs=False) as m:
-        h = set_up(m.host("one").install(old_package(SHARED_ACCOUNT)), has_own_account=False)
-        control = attempt_all(h)
-        assert succeeded(control) == list(control)
-        shutil.copy(m.package, h.path("/root/weft.deb"))
-        h.must("dpkg --extract /root/weft.deb /root/new")
-        steps = json.loads(h.run("/root/new/usr/bin/weft upgrade check -o json").stdout)["items"]
-        (named,) = (step["names"] for step in steps if "belong to the account weft" in step["condition"])
-        keys = [f"/etc/keys/{name}" for name in ("passphrase", "backup.key", "gateway.key")]
-        assert sorted(named) == sorted(["/etc/keys", "/srv/copies", *keys])
-        printed = h.must("dpkg --install /root/weft.deb", seconds=300)
-        assert all(text in printed for text in ["has a backup_command or a DNS hook.", *named])
-        h.must(f"{GIVE}; systemctl restart weft-server")
-        assert succeeded(attempt_all(h)) == []
-        assert owners(h, "/etc/keys/gateway.key", "/var/log/weft") == ["weft"] * 2
-
-
-@pytest.mark.takes_long
-@pytest.mark.parametrize("names", ["one", "one two three"], ids=["one server", "three servers"])
-def test_servers_are_upgraded_and_go_back_without_a_failed_request(names):
-    old = old_package(SHARED_ACCOUNT)
-    with Site(installs=False) as m:
-        caller, *servers = (h.install(old) for h in m.host_list("caller", *names.split()))
-        first, flags = servers[0], "--ca-passphrase-file /etc/weft/passphrase --start"
-        for h in servers:
-            h.must("echo a long secret | install -m 400 -o weft /dev/stdin /etc/weft/passphrase")
-        first.must(f"weft server init {flags} {'--cluster' if servers[1:] else ''}")
-        for h in servers[1:]:
-            h.must(f"weft server join {first.must('weft token create --server').strip()} {flags}", seconds=120)
-        first.app("web", 8080, APP, NAME="web").must("weft join $(weft token create) --service web:8080:http --start")
-        caller.must("weft", "join", first.must("weft token create").strip(), "--start")
-        m.wait_service(caller, "http://web:8080/")
-        load, made = caller.load("http://web:8080/"), []
-
-        def check(h, account):
-            made.append(f"change-{len(made)}")
-            change(h, made[-1])
-            wait_until("nothing needs attention", lambda: h.weft("status").returncode == 0, 90, every=1)
-            files = h.must(f"find {STATE} /etc/weft/passphrase -name agent -prune -o ! -type l -printf '%u '")
-            assert set(files.split()) == {account}
-            assert not servers[1:] or accounts(h) == {account}
-            listed = h.must("weft get authorizationpolicies -n x")
-            assert all(name in listed for name in made)
-
-        for package, account in (m.package, "weft-server"), (old, "weft"), (m.package, "weft-server"):
-            for h in servers:
-                if package == old:
-                    h.must("chown weft /etc/weft/passphrase")
-                h.install(package)
-                if package == old:
-                    h.must("systemctl restart weft-etcd")
-                check(h, account)
-            caller.install(package)
-            assert owners(caller, STATE) == owners(first, f"{STATE}/agent") == ["weft"]
-            load.wait_for(50)
-        seen = load.stop()
-        assert list(seen["statuses"]) == ["200"] and not seen["errors"], seen
-        first.reboot()
-        first.wait_booted()
-        check(first, "weft-server")

@@ -2,12 +2,10 @@
 members of JSON, and ask no new question. harness/release_scripts.py has recorded them with each release's own program.
 """
 
-import re
-
 import pytest
-from mesh import ROOT, Mesh, binary
-from release_scripts import RECORDINGS, RELEASES, Script, differences, load, recording
-from releases import program_of
+from mesh import Mesh, binary
+from release_scripts import RECORDINGS, Script, differences, load, recording
+from releases import LAST, LAST_VERSION, RELEASES, program_of
 
 LONG = pytest.mark.takes_long
 RECORDED = [tuple(path.stem.split("-", 1)) for path in sorted(RECORDINGS.glob("*.jsonl"))]
@@ -15,6 +13,7 @@ CASES = [
     pytest.param(release, story, mesh, marks=() if (story, mesh) == ("last-instance", "new") else LONG)
     for release, story in RECORDED
     for mesh in ("new", "upgraded")
+    if mesh == "new" or release == LAST_VERSION
 ]
 
 
@@ -29,19 +28,19 @@ def test_a_script_of_a_release_works(release, story, mesh, how, monkeypatch):
         script.upgrade()
 
     if mesh == "upgraded":
-        monkeypatch.setenv("WEFT_BIN", program_of(RELEASES[release]))
+        monkeypatch.setenv("WEFT_BIN", program_of(LAST))
     with Mesh() as m:
         broken = Script(m, how == "terminal").play(load(release, story), upgrade if mesh == "upgraded" else None)
         assert binary() == new
         assert not broken, "\n".join(broken)
 
 
-@LONG
-def test_the_question_and_the_refusal_of_0_6_0_are_found(monkeypatch):
-    monkeypatch.setenv("WEFT_BIN", program_of(RELEASES["0.6.0"]))
-    for at_terminal, fault in ((False, "weft drain web: exit code 5 instead of 0"), (True, "a new question")):
-        with Mesh() as m:
-            assert fault in "".join(Script(m, at_terminal).play(load("0.5.0", "last-instance")))
+def test_another_exit_code_and_a_new_question_are_found():
+    story = [step for step in load(LAST_VERSION, "last-instance") if step["page"] == "first-mesh"]
+    leave = {"page": "first-mesh", "host": "web", "command": "weft leave", "terminalCode": 99, "asks": False}
+    with Mesh() as m:
+        (broken,) = Script(m, at_terminal=True).play([*story, leave])
+        assert "instead of 99; a new question" in broken
 
 
 def test_a_member_may_be_added_but_not_removed_or_given_another_type():
@@ -50,7 +49,6 @@ def test_a_member_may_be_added_but_not_removed_or_given_another_type():
     assert differences(recorded, {"code": 0, "members": [".a:string"]}) == ["no .a:number"]
 
 
-def test_every_release_from_0_5_0_on_is_recorded():
-    table = re.findall(r"(?m)^\| (\d+)\.(\d+)\.(\d+) \| (\w+) \|", (ROOT / "docs/changelog.md").read_text())
-    assert RELEASES == {".".join(row[:3]): row[3] for row in table if (int(row[0]), int(row[1])) >= (0, 5)}
-    assert all(recording(release, "guides").exists() for release in RELEASES)
+def test_every_release_from_0_8_0_on_is_recorded():
+    versions = list(RELEASES)
+    assert all(recording(version, "guides").exists() for version in versions[: versions.index("0.8.0") + 1])

@@ -8,7 +8,7 @@ import pytest
 from conftest import APP
 from machine import Site
 from mesh import ROOT, binary, wait_until
-from releases import program_of
+from releases import LAST, LAST_VERSION, program_of
 
 
 def weft(*argv):
@@ -139,9 +139,9 @@ def test_purging_removes_only_what_is_ours_and_never_under_a_running_daemon():
 def test_an_upgrade_lists_its_steps_before_it_restarts_the_server():
     with Site(installs=False) as m:
         h = m.host("single")
-        shutil.copy(program_of("afa95ee"), h.path("/root/old"))
+        shutil.copy(program_of(LAST), h.path("/root/old"))
         shutil.copy(binary(), h.path("/root/weft"))
         h.must("/root/old install && weft server init --start")
         said = h.must("/root/weft install")
-        assert said.index("this mesh runs release 0.4.0") < said.index("Restarted weft-server")
+        assert said.index(f"this mesh runs release {LAST_VERSION}") < said.index("Restarted weft-server")
         assert "this mesh runs" not in h.must("/root/weft install")

@@ -1,179 +1,160 @@
-"""docs/guides/upgrade.md, from each earlier release, on hosts with systemd."""
+"""docs/guides/upgrade.md: a mesh goes from the last release to this one and back, host by host and under load."""
 
-import json
 import os
-import re
 import shutil
 
 import pytest
-from conftest import APP
+from fixtures.documents import STRICT
 from fixtures.hand_over import Everybody, populate, replace
+from fixtures.upgrades import Loaded, route, set_keys, succeed
 from machine import Site, package
-from fixtures.gateway_routes import gateway, listener
-from mesh import ROOT, Mesh, binary, wait_until
-from releases import make_old, old_package, program_of
+from mesh import APP, ROOT, Mesh, binary, wait_until
+from releases import LAST, LAST_VERSION, VERSION, old_package, program_of
 from servers import Servers
 
-pytestmark = pytest.mark.takes_long
-RELEASES = {
-    "0.2.0": "329fc86",
-    "0.3.0": "6c98fc6",
-    "0.4.0": "afa95ee",
-    "0.5.0": "ddb3a3a",
-    "0.6.0": "3844de2",
-    "0.7.0": "0313798",
-}
-STRICT = (ROOT / "docs/examples/strict.yaml").read_text()
-ROUTE = """apiVersion: networking.istio.io/v1
-kind: VirtualService
-metadata: {name: web}
-spec:
-  hosts: [web]
-  http:
-  - headers: {response: {set: {x-step: "%s"}}}
-    retries: {attempts: 0}
-    route: [{destination: {host: web}}]
-"""
+long = pytest.mark.takes_long
+WITH_OPENSSL = str(ROOT / "build/release-openssl/weft")
 
 
-def route(m, client, step):
-    """A change still reaches the hosts. Retries are off, so that they hide no failure."""
-    done = m.apply_raw(ROUTE % step)
-    assert done.returncode == 0, done.stderr
-    m.wait_service(client, "http://web:8080/", good=lambda a: a.headers.get("x-step") == step)
-
-
-def upgrades_from(*releases):
-    """Each release to the default build, and the last also to the build with OpenSSL."""
-    rows = [pytest.param(RELEASES[r], "mbedtls", id=r) for r in releases]
-    last = pytest.param(RELEASES[releases[-1]], "openssl", id=f"{releases[-1]} to OpenSSL")
-    return pytest.mark.parametrize("release, tls", [*rows, last])
-
-
-@pytest.mark.parametrize("order", ["control web shop", "shop web control"], ids=["server first", "agents first"])
-@upgrades_from("0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0")
-def test_a_mesh_with_one_server_is_upgraded_under_load_without_a_failed_request(release, tls, order):
-    old, new = old_package(release), package(f"TLS={tls}")
-    with Site(installs=False) as m:
-        control, web, shop = (h.install(old) for h in m.host_list("control", "web", "shop"))
-        m.server()
-        for h in (web, shop):
-            h.service(h.name, 8080, protocol="http").app(h.name, 8080, APP, NAME=h.name).join()
-        m.apply(STRICT)
-        route(m, shop, "before")
-        m.wait_service(web, "http://shop:8080/")
-        control.must("weft", "backup", "/root/weft.backup")
-        loads = [shop.load("http://web:8080/"), web.load("http://shop:8080/")]
-        for name in order.split():
-            unit = m[name].unit("weft-server" if name == "control" else "weft-agent")
-            before = unit.show("MainPID")
-            m[name].install(new)
-            assert unit.show("MainPID") not in (before, "0")
-            route(m, shop, name)
-            for load in loads:
-                load.wait_for(200)
-            assert control.http(f"http://{web.ip4}:8080/").status == 0  # STRICT holds
-        for seen in [load.stop() for load in loads]:
-            assert list(seen["statuses"]) == ["200"] and not seen["errors"], seen
-        wait_until("nothing needs attention", lambda: control.weft("status").returncode == 0)
-        version = json.loads(control.must("weft", "version", "-o", "json"))["version"]
-        assert [h["version"].split()[0] for h in m.api("GET", "/v1/status")[1]["hosts"]] == [version] * 2
-
-
-@pytest.mark.parametrize("order", ["s1 s2 s3 web shop", "shop s3 web s2 s1"], ids=["writer first", "mixed"])
-@upgrades_from("0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0")
-def test_three_servers_are_upgraded_under_load_without_a_failed_request(release, tls, order, monkeypatch):
-    new = str(ROOT / "build/release-openssl/weft") if tls == "openssl" else binary()
-    old = program_of(release)
+@pytest.mark.parametrize(
+    "order, program",
+    [
+        pytest.param("control web edge shop", None, id="server first"),
+        pytest.param("shop edge web control", None, id="agents first"),
+        pytest.param("web control shop edge", WITH_OPENSSL, id="to OpenSSL", marks=long),
+    ],
+)
+def test_a_mesh_with_one_server_is_upgraded(order, program, monkeypatch):
+    old, new = program_of(LAST), program or binary()
     monkeypatch.setenv("WEFT_BIN", old)
     with Mesh() as m:
+        m.server()
+        mesh = Loaded(m, old)
+        monkeypatch.setenv("WEFT_BIN", new)
+        for name in order.split():
+            if m[name].agent:
+                replace(m[name])
+            else:
+                m.server_process.stop()
+                m.start_server()
+                m.wait_synced()
+            mesh.check()
+        mesh.verify(VERSION)
+
+
+def test_a_new_mesh_takes_hosts_of_the_last_release_and_goes_back_to_it(monkeypatch):
+    old = program_of(LAST)
+    with Mesh() as m:
+        control = m.server()
+        monkeypatch.setenv("WEFT_BIN", old)
+        mesh = Loaded(m, old)
+        assert not [note for h in m.agents() for note in h.status()["notes"] if "compatibility level" in note]
+        m.server_process.stop()
+        set_keys(control, "server.ini", compatibility_level="0.8")
+        m.start_server()
+        m.wait_synced()
+        mesh.check()
+        mesh.verify(LAST_VERSION)
+
+
+@pytest.mark.parametrize(
+    "order",
+    [
+        pytest.param("shop s3 web s2 edge s1", id="mixed"),
+        pytest.param("s1 s2 s3 web edge shop", id="servers first", marks=long),
+    ],
+)
+def test_three_servers_on_etcd_are_upgraded(order, monkeypatch):
+    old, new = program_of(LAST), binary()
+    monkeypatch.setenv("WEFT_BIN", old)
+
+    def restart(server, program):
+        server.stop()
+        server.program = program
+        server.start()
+        servers.wait_linked()
+
+    with Mesh() as m:
         servers = Servers(m, members=3)
-        web, shop = (
-            m.host(name).service(name, 8080, protocol="http").app(name, 8080, APP, NAME=name).join()
-            for name in ("web", "shop")
-        )
-        m.apply(STRICT)
-        route(m, shop, "before")
-        m.wait_service(web, "http://shop:8080/")
-        loads = [shop.load("http://web:8080/"), web.load("http://shop:8080/")]
+        mesh = Loaded(m, old)
         for name in order.split():
             monkeypatch.setenv("WEFT_BIN", new)
             if m[name].agent:
-                former = m[name].agent
-                m[name].start_agent("--replace", ready=False)
-                wait_until(f"the former agent of {name} has ended", lambda p=former: not p.alive(), 90)
+                replace(m[name])
             else:
-                servers[name].stop()
-                servers[name].start()
-                servers.wait_linked()
+                restart(servers[name], new)
+                for waiting in [s for s in servers if s.program != new][-1:]:
+                    restart(waiting, old)  # it still accepts the stored settings
             for server in servers:  # each takes a change, whatever its release and the writer's
                 monkeypatch.setenv("WEFT_BIN", os.readlink(f"/proc/{server.process.pid}/exe"))
                 server.use()
-                route(m, shop, f"{name} {server.name}")
-            for load in loads:
-                load.wait_for(200)
-            assert servers[0].host.http(f"http://{web.ip4}:8080/").status == 0  # STRICT holds
-        for seen in [load.stop() for load in loads]:
-            assert list(seen["statuses"]) == ["200"] and not seen["errors"], seen
-        done = servers[0].weft("server", "upgrade")
-        assert done.returncode == 0, done.stderr
+                route(m, m["shop"], f"{name} {server.name}")
+            servers[0 if m[name].agent else name].use()
+            mesh.check()
+        succeed(servers[0].weft("server", "upgrade"))
+        mesh.verify(VERSION)
         for server in servers:
             wait_until(f"{server.name} reports nothing", lambda s=server: s.weft("status").returncode == 0, every=0.5)
-        version = json.loads(web.weft("version", "-o", "json").stdout)["version"]
-        assert [h["version"].split()[0] for h in m.api("GET", "/v1/status")[1]["hosts"]] == [version] * 2
 
 
-def test_the_package_of_the_last_release_and_this_one_replace_each_other_under_load():
-    """Each agent takes over from one that is confined in another way, and under another unit."""
-    old, new = old_package(RELEASES["0.7.0"]), package("TLS=mbedtls")
-    with Site(installs=False) as m:
-        control, web, shop = (h.install(old) for h in m.host_list("control", "web", "shop"))
-        m.server()
-        for h in (web, shop):
-            h.service(h.name, 8080, protocol="http").app(h.name, 8080, APP, NAME=h.name).join()
-        m.apply(STRICT)
-        route(m, shop, "before")
-        m.wait_service(web, "http://shop:8080/")
-        loads = [shop.load("http://web:8080/"), web.load("http://shop:8080/")]
-        for step, file in (("up", new), ("back", old), ("again", new)):
-            for host in (web, shop, control) if file == old else (control, web, shop):
-                host.install(file)
-                route(m, shop, f"{host.name} {step}")
-                for load in loads:
-                    load.wait_for(100)
-                assert control.http(f"http://{web.ip4}:8080/").status == 0  # STRICT holds
-            assert ("its deputy changes the rules" in web.weft("doctor").stdout) == (file == new)
-            wait_until("nothing needs attention", lambda: control.weft("status").returncode == 0)
-        for seen in [load.stop() for load in loads]:
-            assert list(seen["statuses"]) == ["200"] and not seen["errors"], seen
-
-
-def test_the_gateway_api_is_refused_while_a_server_cannot_read_it(monkeypatch):
-    new, text = binary(), json.dumps(gateway("default/edge", listener()))
-    monkeypatch.setenv("WEFT_BIN", program_of(RELEASES["0.7.0"]))
+@long
+def test_new_servers_on_etcd_go_back_to_the_last_release():
+    old = program_of(LAST)
     with Mesh() as m:
         servers = Servers(m, 2)
-        first, second = servers
-        monkeypatch.setenv("WEFT_BIN", new)
-        first.stop()
-        second.stop()
-        first.start()
-        servers.wait_linked()
-        second.program = program_of(RELEASES["0.7.0"])
-        second.start()
-        servers.wait_linked()
-        wait_until("the oldest server is the writer", lambda: servers.writer() is second)
-        done = first.weft("apply", "-f", "-", text=text)
-        assert done.returncode == 4 and "the Kubernetes Gateway API is not read" in done.stderr
-        second.stop()
-        assert servers.writer() is first
-        done = first.weft("apply", "-f", "-", text=text)
-        assert done.returncode == 4 and f"the server {second.name} has version 0.7.0" in done.stderr
-        second.program = None
-        second.start()
-        wait_until("it is accepted", lambda: first.weft("apply", "-f", "-", text=text).returncode == 0, every=0.5)
+        web = m.host("web").service("web", 8080, protocol="http").app("web", 8080, APP, NAME="web").join()
+        for server in servers:
+            server.stop()
+            set_keys(server.host, "server.ini", compatibility_level="0.8")
+            server.program = old
+            server.start().use()
+            servers.wait_linked()
+            route(m, web, server.name)
+            status = server.get("/v1/status")
+            assert status["compatibilityLevel"] == "0.8" and "settings-differ" not in status["problemCodes"]
 
 
+@long
+@pytest.mark.parametrize(
+    "order", ["control web edge shop", "shop edge web control"], ids=["server first", "agents first"]
+)
+def test_the_packages_of_the_last_release_and_this_one_replace_each_other(order):
+    old, new = old_package(LAST), package()
+    with Site(installs=False) as m:
+        *members, _ = m.host_list("control", "web", "shop", "edge", "outside")
+        control, *_ = [h.install(old) for h in members]
+        shutil.copy(program_of(LAST), control.path("/root/old-weft"))
+        m.server()
+        mesh = Loaded(m, "/root/old-weft")
+        for file, names in (new, order), (old, "web shop edge control"), (new, order):
+            for name in names.split():
+                unit = m[name].unit("weft-server" if name == "control" else "weft-agent")
+                before = unit.show("MainPID")
+                m[name].install(file)
+                assert unit.show("MainPID") not in (before, "0")
+                m.wait_synced()
+                mesh.check()
+        mesh.verify(VERSION)
+
+
+@long
+@pytest.mark.parametrize("capture", ["nftables", "iptables-nft"])
+def test_agents_of_the_two_releases_replace_each_other_under_every_kind_of_traffic(capture, monkeypatch):
+    old, new = program_of(LAST), binary()
+    monkeypatch.setenv("WEFT_BIN", old)
+    with Mesh(capture=capture) as m:
+        m.server()
+        web = populate(m, m.host("web"))["web"]
+        everybody = Everybody(m)
+        for program in new, old, new:
+            monkeypatch.setenv("WEFT_BIN", program)
+            former = replace(web)
+            everybody.wait_for(20)
+            wait_until("the former agent ends", lambda p=former: not p.alive())
+        everybody.verify()
+
+
+@long
 def test_the_packages_with_the_two_tls_libraries_replace_each_other_under_load():
     def libraries():
         return [h.get("tlsLibrary", "").split(" ")[0] for h in m.api("GET", "/v1/status")[1]["hosts"]]
@@ -214,63 +195,3 @@ def test_the_packages_with_the_two_tls_libraries_replace_each_other_under_load()
         assert apt_would_upgrade()
         for seen in [load.stop() for load in loads]:
             assert list(seen["statuses"]) == ["200"] and not seen["errors"], seen
-
-
-def test_the_files_of_release_0_1_0_are_noticed_and_give_way_to_the_package(tmp_path):
-    make_old("8ef624f", "install", f"DESTDIR={tmp_path}")
-    with Site(installs=False) as m:
-        h = m.host("web")
-        shutil.copytree(tmp_path / "usr/local", h.path("/usr/local"), dirs_exist_ok=True)
-        h.must("systemd-sysusers && systemd-tmpfiles --create /usr/local/lib/tmpfiles.d/weft.conf")
-        m.server("web")
-        h.service("web", 8080, protocol="http").app("web", 8080, APP, NAME="web").join()
-        route(m, h, "before")
-        h.must("systemctl stop weft-server")
-        h.must("umask 077; tar -C / -cf /root/weft.tar --exclude var/lib/weft/agent etc/weft var/lib/weft")
-        m.start_server()
-
-        shutil.copy(m.package, h.path("/root/weft.deb"))
-        assert "/usr/local/bin/weft hides this package" in h.run("dpkg", "--install", "/root/weft.deb").stderr
-
-        def finding():
-            found = json.loads(h.run("/usr/bin/weft", "doctor", "-o", "json").stdout)["findings"]
-            return next(f for f in found if f["id"] == "installation")
-
-        assert finding()["severity"] == "error" and finding()["remedy"].endswith("/usr/bin/weft uninstall")
-        assert h.run("/usr/bin/weft", "uninstall", "--purge").returncode == 5
-        h.must("/usr/bin/weft", "uninstall")
-        assert finding()["severity"] == "ok" and not h.must("find /usr/local -name '*weft*'")
-        for name in ("weft-server", "weft-agent"):
-            assert h.must(f"readlink /proc/{h.unit(name).show('MainPID')}/exe") == "/usr/bin/weft\n"
-            assert h.run("test", "-e", f"/etc/systemd/system/multi-user.target.wants/{name}.service").returncode == 0
-        route(m, h, "after")
-
-        # The way back, by the archive.
-        h.must("systemctl stop weft-server; cd /var/lib/weft; rm -r weft.db* ca*; tar -C / -xf /root/weft.tar")
-        shutil.copytree(tmp_path / "usr/local", h.path("/usr/local"), dirs_exist_ok=True)
-        h.must("systemctl daemon-reload && systemctl start weft-server")
-        assert "before" in h.must("weft get vs web -o yaml")
-
-
-def test_agents_of_0_4_0_and_of_this_release_leave_each_other_no_chain_and_no_open_port(monkeypatch):
-    def chains():
-        listed = web.run("nft", "list", "table", "inet", "weft").stdout
-        found = re.findall(r"\tchain (\S+) \{(.*?)\n\t\}", listed, re.S)
-        return {name: rules.count("\n") for name, rules in found}
-
-    def hand_over(program):
-        monkeypatch.setenv("WEFT_BIN", program)
-        before = replace(web)
-        everybody.wait_for(20)
-        wait_until("the former agent ends", lambda: not before.alive())
-        return chains()
-
-    old, new = program_of("afa95ee"), binary()
-    monkeypatch.setenv("WEFT_BIN", old)
-    with Mesh(capture="nftables") as m:
-        m.server()
-        web = populate(m, m.host("web"))["web"]
-        everybody, theirs = Everybody(m), chains()
-        assert set(theirs) - set(hand_over(new)) == {"names", "restore-in", "callers"}
-        assert hand_over(old) == theirs
-        everybody.verify()

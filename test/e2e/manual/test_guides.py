@@ -241,7 +241,7 @@ def test_the_guide_to_one_machine_deploys_within_six_commands_and_survives_a_bad
 
 
 def test_every_guide_with_commands_is_read():
-    guides = {p.stem: p for p in GUIDES.glob("*.md") if p.stem not in (*RECIPES, "public-api")}  # which has moved
+    guides = {p.stem: p for p in GUIDES.glob("*.md") if p.stem not in RECIPES}
     assert set(guides) == {
         *PAGES,
         "servers",

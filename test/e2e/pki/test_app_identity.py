@@ -12,7 +12,6 @@ import struct
 
 import conda
 import pytest
-import releases
 from cluster import Cluster, must
 from conftest import APP
 from fixtures.guides import matches, steps
@@ -269,36 +268,6 @@ def test_a_stream_follows_the_root_and_everything_ends_with_the_grant(m):
 
 
 # ---- other releases, and several servers ----
-
-
-@pytest.mark.takes_long
-def test_release_0_4_leaves_the_key_alone_and_its_host_is_told_why_it_has_no_token():
-    old = releases.program_of("afa95ee")
-    with Mesh() as m:
-        control = m.server()
-        for name, passphrase in (("old", "correct horse"), ("new", "battery staple")):
-            (control.dir / name).write_text(passphrase)
-        restart_server(m, service_jwt_issuer=ISSUER, ca_passphrase_file=control.dir / "old")
-        keys = wait_until("there is a key", lambda: listed_keys(m))
-        shop = add_shop(m).service("orders", None, **KEYS).join(start=False)
-        m.server_process.stop()
-        ini = (control.config / "server.ini").read_text()
-        set_keys(control, service_jwt_issuer=None, compatibility_level=None, keep_backups=None)
-        must(control.run(old, "ca", "passphrase", "--new-file", "new"))
-        set_keys(control, ca_passphrase_file=control.dir / "new")
-        server = control.start("server", old, "server", "run")
-        shop.start_agent()
-        wait_until("the problem names the setting", lambda: "service_jwt_issuer" in shop.weft("status").stdout)
-        assert not token_file(shop).exists()
-        server.stop()
-        (control.config / "server.ini").write_text(ini)
-        set_keys(control, ca_passphrase_file=control.dir / "new")
-        m.start_server()
-        assert listed_keys(m) == keys and "jwt-key-unusable" in json.dumps(m.api("GET", "/v1/status")[1])
-        m.server_process.stop()
-        must(control.weft("ca", "passphrase", "--ca-passphrase-file", "old", "--new-file", "new"))
-        m.start_server()
-        wait_for_key(shop, keys[0])
 
 
 @pytest.mark.takes_long

@@ -12,8 +12,6 @@ from cluster import Cluster, must
 from conftest import APP
 from fixtures.documents import STRICT
 from mesh import Mesh, ask, wait_until
-from releases import program_of
-from servers import Servers
 
 URL = "http://web:8080/"
 STEP_DAYS = 73  # certificates last 90 days here
@@ -226,36 +224,6 @@ def test_the_last_server_that_a_token_in_use_names_is_removed_only_by_force():
         assert done.returncode == 5 and "names no other server than s1" in done.stderr, done
         assert "warning: the join token" in must(c[1].weft("server", "remove", first.name, "--force"))
         wait_until("it is a problem", lambda: "names no present server" in said(c[1].host, "problems"))
-
-
-@pytest.mark.takes_long
-def test_the_key_of_an_upgraded_mesh_is_shared_only_by_the_command(monkeypatch):
-    with Mesh() as m:
-        with monkeypatch.context() as old:
-            old.setenv("WEFT_BIN", program_of("afa95ee"))
-            s = Servers(m, 3)
-        key = m.dir / "root.key"
-        key.write_text((s[0].host.state / "ca/root.key").read_text())
-        for server in s[0], s[1]:
-            server.stop()
-            server.start()
-            s.wait_linked()
-        assert s.writer() is s[2]  # which knows no such check
-        wait_until("a new one knows", lambda: "only on s1" in "".join(s[1].get("/v1/authority")["notes"]))
-        done = s[1].weft("server", "remove", "s1")
-        assert done.returncode == 5 and "the only copy of the root's key" in done.stderr, done
-        assert "upgrade it first" in s[2].weft("ca", "online").stderr
-        done = s[0].weft("ca", "online")
-        assert done.returncode == 5 and "s3 has a release that cannot keep" in done.stderr, done
-        must(s[0].weft("ca", "rotate", "--wait"))
-        s[2].stop()
-        s[2].start()
-        s.wait_linked()
-        wait_until("all know", lambda: "the root's key is only on s1" in said(s[2].host, "notes"))
-        assert [len(files_with(x.host, key)) for x in s] == [1, 0, 0]
-        assert not status(s[1].host)["dailyBackups"]
-        must(s[0].weft("ca", "online"))
-        must(s[2].weft("ca", "rotate", "--wait"))
 
 
 # ---- three weeks ----

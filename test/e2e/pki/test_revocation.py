@@ -1,15 +1,11 @@
 """The certificates of a removed host, and those of a revoked grant, are refused until the right is given back."""
 
-import contextlib
-import sqlite3
 
 import pytest
 from conftest import APP
 from fixtures.documents import STRICT
 from fixtures.echo import ECHO, TALK
 from mesh import PYTHON, Mesh, wait_until
-
-MAY_MISS = "an ejection can miss"
 
 
 @pytest.fixture(scope="module")
@@ -153,7 +149,7 @@ def test_a_revoked_grant_covers_certificates_that_the_server_has_forgotten():
         m.server_process.stop()
         (control.state / "weft.db").unlink()
         done = control.weft("restore", backup)
-        assert done.returncode == 0 and MAY_MISS not in done.stdout
+        assert done.returncode == 0
         m.start_server()
         wait_until("both are back", lambda: hosts(m)["free"]["services"] and hosts(m)["web"]["connected"])
         cut_off(free)
@@ -165,17 +161,3 @@ def test_a_revoked_grant_covers_certificates_that_the_server_has_forgotten():
         for h in named, hiding:
             host(m, "grant", h.name, h.name)
             m.wait_service(h, "http://web:8080/")
-
-
-def test_a_restore_warns_if_it_may_have_lost_certificates_that_name_no_host():
-    with Mesh() as m:
-        control = m.server()
-        m.host("web").join()
-        m.server_process.stop()
-        with contextlib.closing(sqlite3.connect(control.state / "weft.db")) as db, db:  # as 0.7.0 wrote the rows
-            db.execute("UPDATE kv SET value = replace(value, ?, '')", [',"names_holder":true'])
-        backup = control.dir / "backup"
-        assert control.weft("backup", backup).returncode == 0
-        assert MAY_MISS not in control.weft("restore", backup).stdout
-        (control.state / "weft.db").unlink()
-        assert MAY_MISS in control.weft("restore", backup).stdout

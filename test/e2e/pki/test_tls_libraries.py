@@ -148,12 +148,6 @@ def use_policy(h, text):
     h.env["OPENSSL_CONF"] = str(h.dir / "openssl.cnf")
 
 
-def set_level(m, level):
-    ini = m.control.config / "server.ini"
-    ini.write_text(re.sub(r"(?m)^compatibility_level = .*", f"compatibility_level = {level}", ini.read_text()))
-    change(m.control, "OpenSSL")
-
-
 @pytest.fixture
 def policies(m):
     yield
@@ -387,24 +381,3 @@ def test_a_policy_that_cannot_work_is_refused_at_the_start(m, policies, policy, 
         assert done.returncode and f"cannot work under {h.dir}/openssl.cnf" in done.stderr, done
         assert says in done.stderr
     assert m["web"].agent.alive()
-
-
-def test_the_policy_has_no_effect_at_a_lower_level(m, policies):
-    web, note = m["web"], "turns openssl_policy %s"
-    m.apply(SITE % "")
-    change(web, "OpenSSL")
-    use_policy(m.control, NO_PROVIDER)
-    set_level(m, "0.6")
-    wait_until("the agent knows", lambda: note % "off" in m.control.weft("status").stdout)
-    changes = m.api("GET", "/v1/status")[1]["higherLevel"]["changes"]
-    assert "web" in next(c["names"] for c in changes if c["behaviour"] == "openssl_policy")
-    use_policy(web, POLICY % HARDENED)
-    change(web, "OpenSSL")
-    for to in f"{m.control.ip4}:{PORT}", f"{web.ip4}:443":
-        assert "CONNECTION ESTABLISHED" in connect(m, "openssl", to, "-tls1_2")
-
-    del m.control.env["OPENSSL_CONF"]
-    set_level(m, "0.7")
-    wait_until("the agent knows", lambda: note % "on" in m.control.weft("status").stdout)
-    change(web, "OpenSSL")
-    assert "CONNECTION ESTABLISHED" not in connect(m, "openssl", f"{web.ip4}:443", "-tls1_2")

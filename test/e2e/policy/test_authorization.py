@@ -165,6 +165,9 @@ def test_the_annotation_for_paths_without_case_is_checked_and_applied(clean):
     done = clean.control.weft("apply", "-f", clean.control.dir / "wrong.yaml")
     assert done.returncode != 0 and "is true or false" in done.stdout + done.stderr
     clean.apply(policy(rule))
-    assert statuses(clean, "/ADMIN") == [200, 200]
-    clean.apply(policy(rule, notes="{weft/ignore-path-case: 'true'}"))
     assert statuses(clean, "/ADMIN") == [403, 403]
+    rule = rule.replace("DENY", "ALLOW")
+    clean.apply(policy(rule))
+    assert statuses(clean, "/ADMIN") == [403, 403]
+    clean.apply(policy(rule, notes="{weft/ignore-path-case: 'true'}"))
+    assert statuses(clean, "/ADMIN") == [200, 200]

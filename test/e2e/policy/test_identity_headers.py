@@ -262,25 +262,3 @@ def test_a_gateway_keeps_slashes_unless_the_mesh_merges_them(m):
         assert seen() == "/a/b%2fc"
     finally:
         m.delete("meshconfig", "default", ns="istio-system")
-
-
-def test_gateways_of_a_mesh_of_an_earlier_release_go_on_as_before(m):
-    ini = m.control.config / "server.ini"
-    new = ini.read_text()
-
-    def restart(text):
-        ini.write_text(text)
-        m.server_process.stop()
-        m.start_server()
-
-    def seen():
-        got = m["outsider"].http(url(m) + "a//b", headers={"x_user": "me"}).json()
-        return got["path"], "x_user" in dict(got["headers"]), "x-real-ip" in dict(got["headers"])
-
-    assert "\ncompatibility_level = " in new and seen() == ("/a//b", True, True)
-    restart(new.replace("\ncompatibility_level = ", "\ncompatibility_level = 0.4\n; "))
-    wait_until("neither is passed on", lambda: seen() == ("/a/b", False, False))
-    restart(new.replace("\ncompatibility_level = ", "\n; compatibility_level = "))
-    wait_until("both are passed on", lambda: seen() == ("/a//b", True, False))
-    restart(new)
-    wait_until("the gateway names the client", lambda: seen() == ("/a//b", True, True))

@@ -316,7 +316,7 @@ def test_a_token_counts_while_the_name_of_the_destination_is_looked_up(t):
 
 
 def test_a_script_reads_the_verified_claims(t):
-    code = """weft_fail_strategy = "FAIL_CLOSE"
+    code = """
         function envoy_on_request(h)
           local c = h:streamInfo():dynamicMetadata():get("envoy.filters.http.jwt_authn").payload
           h:headers():replace("x-user", table.concat({c.sub, c.scope[2], c.a.b[1] + 1, tostring(c.a.b[2])}, " "))

@@ -102,7 +102,8 @@ def test_an_authority_that_cannot_be_read_leaves_the_others(m, clean, folder):
 
 
 @pytest.mark.parametrize("more,sni,status", [
-    ("sni: other.test", "other.test", 200),  # an explicit name: the chain alone is checked
+    ("sni: a.alt.test", "a.alt.test", 200),
+    ("sni: other.test", "other.test", 503),
     ("sni: other.test, subjectAltNames: [b.alt.test]", "other.test", 200),
     ("subjectAltNames: ['spiffe://elsewhere/api']", HOST, 200),
     ("subjectAltNames: [no.test, a.b.alt.test]", HOST, 503),
@@ -115,6 +116,26 @@ def test_names_asked_for_and_accepted(m, clean, folder, more, sni, status):
 def test_without_names_the_server_must_be_the_host_that_was_asked_for(m, clean, folder):
     ask(m, f"{{mode: SIMPLE, caCertificates: {folder}/good.pem}}", host="wrong.example.com", status=503)
     assert ask(m, f"{{mode: SIMPLE, caCertificates: {folder}/good.pem}}", host="x.alt.test").json()["sni"] == "x.alt.test"
+
+
+@pytest.mark.parametrize(
+    "start",
+    [
+        "GET / HTTP/1.1\r\nAuthorization: Negotiate dGlja2V0",
+        "PUT / HTTP/1.1\r\nContent-Type: application/json",
+        "GET http://far.test/ HTTP/1.1",
+        "GET / HTTP/1.1\r\nExpect: what-is-relayed",
+    ],
+    ids=["login", "empty PUT", "URL", "relayed"],
+)
+def test_the_name_is_checked_for_any_request_at_a_port_without_a_protocol(m, clean, folder, start):
+    for host, is_right in ((HOST, True), ("wrong.example.com", False)):
+        rules = documents(m, f"{{mode: SIMPLE, caCertificates: {folder}/good.pem}}", host=host)
+        m.apply(rules.replace("protocol: HTTP, ", ""))
+        m.wait_service(m["client"], f"http://{host}/", good=lambda a: a.status == (200 if is_right else 503))
+        request = f"{start}\r\nHost: {host}\r\nConnection: close\r\n\r\n"
+        got = m["client"].tcp(f"{host}:80", send=request, until="}", timeout=5).get("got", "")
+        assert (f'"sni": "{host}"' in got, " 200 " in got) == (is_right, is_right)
 
 
 def test_mutual_shows_a_certificate(m, clean, folder):
@@ -141,8 +162,23 @@ def test_a_credential_takes_the_place_of_files(m, clean, folder):
 
 def test_bare_bytes_leave_as_tls_too(m, clean, folder):
     request = "GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
-    m.apply(documents(m, f"{{mode: SIMPLE, caCertificates: {folder}/good.pem, sni: bare.test}}", protocol="TCP"))
-    wait_until("the tunnel is open", lambda: '"sni": "bare.test"' in m["client"].tcp(f"{HOST}:80", send=request, until="}", timeout=5)["got"])
+    m.apply(documents(m, f"{{mode: SIMPLE, caCertificates: {folder}/good.pem, sni: bare.alt.test}}", protocol="TCP"))
+    wait_until("the tunnel is open", lambda: '"sni": "bare.alt.test"' in m["client"].tcp(f"{HOST}:80", send=request, until="}", timeout=5)["got"])
+
+
+def test_the_server_of_bare_bytes_must_be_the_host_of_the_service(m, clean, folder):
+    def got(host):
+        return m["client"].tcp(f"{host}:80", send="GET / HTTP/1.1\r\nHost: x\r\n\r\n", until="}", timeout=5)["got"]
+
+    tls = f"{{mode: SIMPLE, caCertificates: {folder}/good.pem}}"
+    m.apply(documents(m, tls, protocol="TCP"))
+    wait_until("the tunnel is open", lambda: f'"sni": "{HOST}"' in got(HOST))
+
+    wrong = "wrong.example.com"
+    m.apply(documents(m, tls.replace("}", f", sni: {HOST}}}"), host=wrong, protocol="TCP"))
+    wait_until("the other name leads to the server", lambda: f'"sni": "{HOST}"' in got(wrong))
+    m.apply(documents(m, tls, host=wrong, protocol="TCP"))
+    assert got(wrong) == ""
 
 
 def test_a_missing_file_is_told_and_taken_once_it_is_there(m, clean, folder):

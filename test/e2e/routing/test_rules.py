@@ -22,8 +22,9 @@ ROWS = [
     ("proto-said", if_("{headers: {x-forwarded-proto: {exact: https}}}"), ("GET", "/", [("X-Forwarded-Proto", "https")]),
      (200, "x-app", "b")),
     ("from", if_("{headers: {x-forwarded-for: {regex: '.*127[.]0[.]0[.]1'}}}"), ("GET", "/", []), (200, "x-app", "a")),
-    ("from-several", if_("{headers: {x-forwarded-for: {exact: '1.1.1.1,2.2.2.2,127.0.0.1'}}}"),
+    ("from-several", if_("{headers: {x-forwarded-for: {exact: '127.0.0.1'}}}"),
      ("GET", "/", [("X-Forwarded-For", "1.1.1.1"), ("X-Forwarded-For", "2.2.2.2")]), (200, "x-app", "a")),
+    ("joined", if_("{headers: {x-via: {exact: 'a,b'}}}"), ("GET", "/", [("X-Via", "a"), ("X-Via", "b")]), (200, "x-app", "a")),
     ("id", if_("{headers: {x-request-id: {}}}"), ("GET", "/", []), (200, "x-app", "a")),
     ("orders", if_("{headers: {x-envoy-retry-on: {}}}"), ("GET", "/", [("X-Envoy-Retry-On", "5xx")]), (200, "x-app", "b")),
     ("cert", if_("{headers: {x-forwarded-client-cert: {}}}"), ("GET", "/", [("X-Forwarded-Client-Cert", "URI=me")]),
@@ -33,8 +34,8 @@ ROWS = [
     # Answers of the proxy itself.
     ("dead", "  - route: [{destination: {host: dead.test}}]\n    headers: {response: {set: {x-rule: '%RESPONSE_CODE%'}}}\n",
      ("GET", "/", []), (503, "x-rule", "503")),
-    ("id-told", "  - directResponse: {status: 200}\n    headers: {response: {set: {x-rule: 'id %REQ(x-request-id)%'}}}\n",
-     ("GET", "/", [("X-Request-Id", "seven")]), (200, "x-rule", "id seven")),
+    ("id-told", "  - directResponse: {status: 200}\n    headers: {response: {set: {x-rule: 'id %REQ(x-order-id)%'}}}\n",
+     ("GET", "/", [("X-Order-Id", "seven")]), (200, "x-rule", "id seven")),
     ("way", "  - match: [{uri: {prefix: /old}}]\n    rewrite: {uri: /new}\n" + A +
      "    headers: {response: {set: {x-rule: '%REQ(:path)% %REQ(x-envoy-original-path?:path)%'}}}\n", ("GET", "/old/x?q=1", []),
      (200, "x-rule", "/new/x?q=1 /old/x?q=1")),

@@ -2,12 +2,10 @@
 
 import json
 import os
-import re
 import shutil
 import signal
 
 import pytest
-import releases
 from clocks import Clock
 from etcd import Etcd, Member
 from fixtures.managed_etcd import apply, problem
@@ -150,22 +148,6 @@ def test_a_clock_that_is_too_wrong_for_a_link_is_named(mesh, hours):
     odd.start(ready=False)
     assert f"no link to server {odd.name}" in problem(first, "server-clock")
     assert "server-unreachable" not in first.get("/v1/status")["problemCodes"]
-
-
-@long
-def test_no_rotation_begins_beside_a_server_of_release_0_3_0(mesh):
-    servers = Servers(mesh, 2)
-    first, old = servers
-    old.stop()
-    ini = old.host.config / "server.ini"
-    ini.write_text(re.sub(r"(?m)^keep_backups.*", "", ini.read_text()))
-    ini.write_text(re.sub(r"(?m)^compatibility_level.*", "harden_gateways = true\ndirect_grpc = true", ini.read_text()))
-    old.program = releases.tree_of("6c98fc6") / "build/release/weft"
-    old.start()
-    servers.wait_linked()
-    key = (first.host.state / "store.key").read_text()
-    assert f"server {old.name} has version 0.3.0" in first.weft("server", "rotate-key").stderr
-    assert (first.host.state / "store.key").read_text() == key
 
 
 @long

@@ -202,7 +202,7 @@ def test_a_history_obeys_the_rules(mesh, record_property):
 
 @long
 def test_a_history_with_a_server_and_an_agent_of_the_last_release_obeys_the_rules(mesh, record_property):
-    trial = Trial(mesh, old=releases.program_of("afa95ee"))
+    trial = Trial(mesh, old=releases.program_of(releases.LAST))
     check(trial, trial.run(plan(SEED), 60), record_property)
 
 

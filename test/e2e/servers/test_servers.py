@@ -5,7 +5,6 @@ import re
 import signal
 
 import pytest
-import releases
 from conftest import APP
 from etcd import CLIENT_PORT, Authority
 from fixtures.documents import STRICT_NAMESPACE
@@ -447,37 +446,6 @@ def test_a_server_with_more_than_its_share_passes_sessions_on():
             return [x["sessions"] for x in servers[0].get("/v1/servers")["items"]]
 
         wait_until("both have half", lambda: sessions() == [11, 11], 60)
-
-
-@pytest.mark.takes_long
-def test_an_agent_of_an_earlier_release_fails_over_among_the_servers_of_its_join():
-    old = releases.program_of("329fc86")
-
-    def join_old(name):
-        host = m.host(name).service(name, 8080, protocol="http").app(name, 8080, APP, NAME=name)
-        succeed(host.run(old, "join", "--name", name, m.token()))
-        host.agent = host.start("agent", old, "agent", "run")
-        host.wait_ready()
-        return host
-
-    with Mesh() as m:
-        servers = Servers(m, count=1)
-        early = join_old("early")
-        servers.add(wait=False)
-        servers.add().use()
-        late = join_old("late")
-        m.wait_service(late, "http://early:8080/")
-        assert [name for name, h in hosts_at(servers[1]).items() if h.get("knowsOneServer")] == ["early"]
-        assert "note: early: no second server" in servers[2].weft("status").stdout
-        assert "weft_hosts_with_one_server 1" in servers[0].get("/metrics")
-        assert "(early)" in servers[1].weft("server", "remove", "s1").stderr
-        lost = servers.server_of(late)
-        lost.kill()
-        wait_until("it is at another server", lambda: servers.server_of(late) not in (None, lost))
-        lost.start()
-        servers.writer().use()
-        m.apply(ROUTE.replace("web", "early"))
-        assert early.http("http://late:8080/").status == 200
 
 
 @long

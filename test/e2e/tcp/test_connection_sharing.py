@@ -380,8 +380,8 @@ def test_an_http2_connection_that_a_firewall_has_forgotten_is_replaced(t, method
 
 @pytest.mark.takes_long
 @pytest.mark.parametrize("older", ["caller", "one"])
-def test_an_agent_of_release_0_3_0_works_beside_this_one(t, older):
-    restart(t[older], releases.tree_of("6c98fc6") / "build/release/weft")
+def test_an_agent_of_the_last_release_works_beside_this_one(t, older):
+    restart(t[older], releases.program_of(releases.LAST))
     try:
         wait_until("a call passes", lambda: t["caller"].tcp(f"echo:{PORT}", send="a", shut=True)["got"] == "a")
         sessions = [session(t) for _ in range(3)]
@@ -390,7 +390,7 @@ def test_an_agent_of_release_0_3_0_works_beside_this_one(t, older):
         for _ in range(10):
             for s in (sessions[0], session(t)):
                 echo(s, 50_000)
-        assert len(connections(t)) > 1 or older == "caller"
+        assert len(connections(t)) > 1
         assert not replace(t)
         for s in sessions:
             echo(s)

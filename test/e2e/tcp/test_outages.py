@@ -263,7 +263,7 @@ def test_a_rule_shortens_the_wait(w):
 
 @long
 def test_the_previous_release_takes_over_without_loss_on_hosts_that_have_run_it(monkeypatch):
-    new, old = binary(), releases.tree_of("6c98fc6") / "build/release/weft"
+    new, old = binary(), releases.program_of(releases.LAST)
     monkeypatch.setenv("WEFT_BIN", str(old))
     with Mesh() as mesh:
         w = World(mesh)
@@ -276,17 +276,6 @@ def test_the_previous_release_takes_over_without_loss_on_hosts_that_have_run_it(
                     mesh.wait_synced()
                     talk(*w.meshed.open())
                     assert " ERROR " not in host.agent.text()
-
-
-@long
-@pytest.mark.parametrize("release", ["329fc86", "6c98fc6"], ids=["0.2.0", "0.3.0"])
-def test_a_release_that_does_not_know_the_marks_is_refused(w, release):
-    near, far = w.meshed.open()
-    with near, far:
-        old = w.db.run(releases.tree_of(release) / "build/release/weft", "agent", "run", "--replace")
-        assert old.returncode != 0 and "would cut its connections: stop it first" in old.stderr
-        talk(near, far)
-        talk(*w.meshed.open())
 
 
 @long

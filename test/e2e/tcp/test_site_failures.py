@@ -13,11 +13,9 @@ import time
 from concurrent import futures
 
 import pytest
-import releases
 from fixtures.replica_callers import PROTOCOLS, Caller, by_name, dial
 from mesh import APPS, PATIENCE, ROOT, Failed, Mesh, binary, wait_until
 
-RELEASE_0_6_0 = "3844de2"
 PORTS = {protocol: 8000 + i for i, protocol in enumerate(PROTOCOLS)}
 ROLE_PORTS = {protocol: port + 100 for protocol, port in PORTS.items()}
 CHECKS = 9000
@@ -317,26 +315,3 @@ def restart(host, program):
     host.agent.kill()
     host.agent = host.start("agent", program, "agent", "run")
     host.wait_ready()
-
-
-@pytest.mark.takes_long
-@pytest.mark.parametrize("older", ["far", "gate", "one two"])
-def test_agents_of_release_0_6_0_take_part(m, older):
-    """An older caller loses a request on each connection to a crashed instance."""
-    hosts = [m[name] for name in older.split()]
-    for host in hosts:
-        restart(host, releases.program_of(RELEASE_0_6_0))
-    m.wait_synced()
-    with callers_of(m, "api", PORTS, ["far"]) as far:
-        wait_served(far, "one", "two")
-        for out, other in (("one", "two"), ("two", "one")):
-            with crashed(m[out]):
-                first, later = strays(far, other, 2), strays(far, other)
-            assert later == {} and (first == {} or older == "far")
-        with server_is(m, "away"), unhealthy(m["two"]):
-            assert {answer for caller in far for answer in caller.calls(4)} <= {"one", "two"}
-        with drained(m["one"]):
-            assert strays(far, "two") == {}
-    for host in hosts:
-        host.agent.kill()
-        host.start_agent()

@@ -388,8 +388,8 @@ def test_an_export_replaces_its_own_files_alone(m, clean):
         ("WasmPlugin", {"url": "oci://images.test/a:1"}, "Envoy cannot load the module"),
         (
             "TrafficExtension",
-            {"lua": {"inlineCode": "weft_fail_strategy = 'FAIL_CLOSE' function envoy_on_request() end"}},
-            "Envoy cannot make a script fail closed",
+            {"lua": {"inlineCode": "function envoy_on_request(h) h:trailers() end"}},
+            "Envoy cannot refuse a message",
         ),
         (
             "AuthorizationPolicy",

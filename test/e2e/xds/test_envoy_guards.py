@@ -5,7 +5,6 @@ import http.client
 import itertools
 import json
 import random
-import re
 import socket
 from concurrent.futures import ThreadPoolExecutor
 
@@ -13,7 +12,7 @@ import pytest
 from envoy import Envoy
 from fixtures.envoy_hosts import behind_envoy, document, gateway, listener
 from jwt import Issuer
-from mesh import APP, PATIENCE, PYTHON, Mesh, wait_until
+from mesh import APP, PATIENCE, Mesh, wait_until
 from peers import H2Caller, Origin
 
 SERVICES = ("agent", "envoy")
@@ -185,6 +184,21 @@ def test_clients_of_trusted_proxies_are_refused_where_their_address_counts(m, cl
     assert "Envoy does not get trustedProxies" in m.control.weft("status").stdout
 
 
+@pytest.mark.parametrize("is_listed", [True, False])
+def test_only_a_listed_proxy_may_send_the_proxy_header(m, clean, is_listed):
+    proxies = [m["visitor"].ip4 if is_listed else "198.51.100.1"]
+    topology = {"defaultConfig": {"gatewayTopology": {"trustedProxies": proxies, "proxyProtocol": {}}}}
+    m.apply(plain_gateway() + document("MeshConfig", "default", topology))
+    for edge in GATEWAYS:
+        try:
+            with connect(m["visitor"], (m[edge].ip4, 80)) as connection:
+                connection.sendall(f"PROXY TCP4 {proxies[0]} {m[edge].ip4} 4711 80\r\n".encode())
+                status = exchange(connection)[0]
+        except ConnectionError:
+            status = None
+        assert status == (200 if is_listed else None), edge
+
+
 @pytest.mark.parametrize(
     "kind, spec",
     [
@@ -235,6 +249,19 @@ def test_no_route_reaches_a_service_that_is_no_longer_exported(m, clean):
             wait_until(f"{edge} listens", lambda edge=edge: all(m[edge].listens(port["number"]) for port in ports))
             assert [status(edge, *to) for to in ((80, "/"), (80, "/split"), (81, "/"), (82, "/"))] == want, edge
     assert '"outbound|80||out.test"' not in json.dumps(m["envoy-edge"].envoy.state()["routes"])  # nor a mirror
+
+
+@pytest.mark.parametrize("strategy, statuses", [("", [503, 500]), ("weft_fail_strategy = 'FAIL_OPEN'", [200, 200])])
+def test_a_script_that_fails_refuses_its_message(m, clean, strategy, statuses):
+    code = f"""{strategy}
+        function envoy_on_request(h) h:headers():get("key"):len() end
+        function envoy_on_response(h) if h:headers():get("x-app") then error("no") end end
+        return -- without a line break"""
+    m.apply(document("TrafficExtension", "guard", {"match": [{"mode": "SERVER"}], "lua": {"inlineCode": code}}))
+    for name in SERVICES:
+        answers = [ask(m, name, fields=fields) for fields in ([], ["key: 1"])]
+        assert [status for status, _ in answers] == statuses, name
+        assert all((b"headers" in body) == (status == 200) for status, body in answers), name
 
 
 def test_forged_headers_go_in_all_spellings(m, clean):
@@ -321,25 +348,6 @@ def test_a_scheme_counts_in_any_spelling(m, clean):
     for name, scheme in itertools.product(SERVICES, ("Bearer ", "bearer ", "BEARER\t")):
         statuses = [ask(m, name, fields=[f"authorization: {scheme}{token}"])[0] for token in (issuer.token(), "a.b.c")]
         assert statuses == [200, 401], (name, scheme)
-
-
-@pytest.mark.takes_long
-def test_an_existing_mesh_goes_on_fetching_keys_by_http():
-    with Mesh() as m:
-        control = m.server()
-        ini = control.config / "server.ini"
-        m.server_process.stop()
-        ini.write_text(re.sub(r"(?m)^compatibility_level = .*", "compatibility_level = 0.6", ini.read_text()))
-        m.start_server()
-        issuer = Issuer(m.dir, "a")
-        (control.dir / "keys.json").write_text(json.dumps(issuer.jwks))
-        control.start("keys", PYTHON, "-m", "http.server", 7000)
-        wait_until("the keys are served", lambda: control.listens(7000))
-        rule = {"issuer": "a", "jwksUri": f"http://{control.lan_name}:7000/keys.json"}
-        m.apply(document("RequestAuthentication", "jwt", {"jwtRules": [rule]}))
-        Envoy(behind_envoy(m.host("envoy"), "envoy").join(start=False)).wait()
-        m.host("visitor")
-        assert ask(m, "envoy", fields=[f"authorization: Bearer {issuer.token()}"])[0] == 200
 
 
 def test_rate_limits_have_their_keys_and_paths(m, clean):

@@ -6,7 +6,6 @@ import json
 import re
 import shutil
 import socket
-import sqlite3
 import ssl
 import subprocess
 import time
@@ -24,7 +23,6 @@ from mesh import APP, PATIENCE, PORT, PYTHON, ROOT, Mesh, wait_until
 ECHO = 9100
 MEMBERS = ("ejected", "removed", "revoked", "friend")
 RECONNECT = "Envoy on db drains the listeners that may have a connection with the host; allowed streams there"
-ACCEPTS = "Envoy on db accepts revoked certificates that were issued before release 0.8.0 until they expire, because "
 SLOW = "may keep a refused stream for ten minutes"
 each_api = pytest.mark.parametrize(
     "api", [a if a == "grpc" else pytest.param(a, marks=pytest.mark.takes_long) for a in APIS]
@@ -103,11 +101,6 @@ def until(envoy, what, probe):
     wait_until(what, lambda: envoy.settle() is None and probe())
 
 
-def lists(envoy):
-    context = envoy.wait()["secrets"]["roots"]["validation_context"]
-    return context.get("crl", {}).get("inline_string", "").count("BEGIN X509 CRL")
-
-
 @each_api
 def test_a_revoked_host_is_refused_both_ways_and_only_its_removal_drains_nothing(api):
     with Mesh() as m, contextlib.ExitStack() as stack:
@@ -116,7 +109,6 @@ def test_a_revoked_host_is_refused_both_ways_and_only_its_removal_drains_nothing
         envoy = start_envoy(m, api, callees=members)
         ways = {(h.name, "calls"): (h,) for h in members} | {"plaintext": (outside, envoy.host.ip4)}
         ways |= {(h.name, "is called"): (envoy.host, "127.0.0.1", port) for port, h in enumerate(members, 9001)}
-        assert lists(envoy) == 0
         for host, words in zip(
             members, (["eject", "ejected"], ["remove", "removed"], ["revoke", "revoked", "revoked"])
         ):
@@ -193,8 +185,12 @@ def test_the_expiry_of_a_certificate_gives_a_kept_connection_no_access_back():
         run(m, "host", "remove", "removed")
         clock.pass_time(hours=0.2)
         assert served(0) == ["ejected", "revoked", "friend"]
+        certificate = next(m["removed"].state.rglob("svid-default.removed.crt"))
+        serial = subprocess.check_output(["openssl", "x509", "-noout", "-serial", "-in", certificate], text=True)
+        serial = serial.strip().removeprefix("serial=").lower().lstrip("0")
+        assert serial in json.dumps(envoy.wait())
         clock.pass_time(hours=3)
-        wait_until("the list is gone", lambda: lists(envoy) == 0)
+        wait_until("its serial number is gone", lambda: serial not in json.dumps(envoy.wait()))
         for _ in range(3):  # Envoy's worker must wake to see the time, for each of two GOAWAYs
             assert all(call.carries(b"awake") for pair in calls.values() for call in pair)
             clock.advance(10_000)
@@ -352,31 +348,12 @@ def test_no_call_fails_and_nothing_is_drained_during_rotations(api):
             envoy.write()
             return "no rotation is under way" in m.control.weft("ca", "status").stdout
 
-        assert "Envoys get the new issuer's revocation list; the old issuer signs" in run(m, "ca", "rotate")
+        run(m, "ca", "rotate")
         wait_until("the issuer is replaced", has_ended, 60)
         run(m, "ca", "rotate", "--root")
         wait_until("the root is replaced", has_ended, 60)
-        assert lists(envoy) == 1 and has_ended()
+        assert has_ended()
         assert all(map(echoes, held))
-
-
-def test_a_new_issuer_waits_for_an_envoy_that_is_away():
-    with Mesh() as m:
-        m.server()
-        gone, friend = member(m, "removed"), member(m, "friend")
-        envoy = start_envoy(m)
-        gone.agent.stop()
-        run(m, "host", "remove", "removed")
-        until(envoy, "it has a list", lambda: lists(envoy) == 1)
-        cut_off(envoy.host)
-        m.server_process.stop()
-        m.start_server()
-        m.wait_synced()
-        run(m, "ca", "rotate")
-        wait_until(
-            "only it is awaited", lambda: [h["host"] for h in m.api("GET", "/v1/authority")[1]["waiting"]] == ["db"]
-        )
-        assert m.api("GET", "/v1/authority")[1]["stage"] == "trust" and reaches(friend)
 
 
 @each_api
@@ -415,34 +392,10 @@ def test_a_restart_of_the_server_drains_only_what_was_taken_meanwhile(api):
         wait_until("the denied one ends", lambda: not echoes(plain))
 
 
-def test_the_list_lasts_as_long_as_its_issuer_and_goes_with_the_last_certificate():
-    with Mesh() as m:
-        clock = clocks.Clock(m.dir)
-        m.server()
-        gone = member(m, "removed")
-        envoy = start_envoy(m)
-        gone.agent.stop()
-        run(m, "host", "remove", "removed")
-        until(envoy, "it has a list", lambda: lists(envoy) == 1)
-        text = envoy.state()["secrets"]["roots"]["validation_context"]["crl"]["inline_string"]
-
-        def dates(*words, text=None):
-            said = subprocess.run(["openssl", *words, "-noout"], input=text, text=True, capture_output=True, check=True)
-            return [line.split("=")[1] for line in said.stdout.splitlines()]
-
-        issuer = m.control.state / "ca/issuer.crt"
-        assert dates("crl", "-lastupdate", "-nextupdate", text=text) == dates("x509", "-dates", "-in", issuer)
-        m.server_process.stop()
-        m.start_server(env=clock.env)
-        assert lists(envoy) == 1
-        clock.pass_time(hours=7 * 24 + 3)
-        wait_until("it has none", lambda: "crl" not in envoy.state()["secrets"]["roots"]["validation_context"])
-
-
-def test_with_further_roots_weft_warns_only_of_the_certificates_of_earlier_releases():
+def test_with_further_roots_an_ejected_host_is_refused_too():
     with Mesh() as m, contextlib.ExitStack() as stack:
         control = m.server()
-        thief, gone, friend = (member(m, name) for name in ("ejected", "removed", "friend"))
+        thief, friend = member(m, "ejected"), member(m, "friend")
         envoy = start_envoy(m)
         make_certificate(control, "other", "other.test")
         roots = [{"pem": file.read_text()} for file in (control.dir / "other.crt", control.state / "ca/root.crt")]
@@ -450,21 +403,9 @@ def test_with_further_roots_weft_warns_only_of_the_certificates_of_earlier_relea
         held = hold(stack, thief)
         cut_off(thief)
         said = run(m, "host", "eject", "ejected")
-        assert RECONNECT in said and ACCEPTS not in said + control.weft("status").stdout
+        assert RECONNECT in said
         until(envoy, "it is refused", lambda: not reaches(thief) and not echoes(held))
-        assert lists(envoy) == 0 and reaches(friend)
-        gone.agent.stop()
-        m.server_process.stop()
-        with contextlib.closing(sqlite3.connect(control.state / "weft.db")) as db, db:  # as 0.7.0 wrote the rows
-            db.execute("UPDATE kv SET value = replace(value, ?, '')", [',"names_holder":true'])
-        m.start_server()
-        assert ACCEPTS + "the MeshConfig has further roots" in run(m, "host", "remove", "removed")
-        assert ACCEPTS in control.weft("status").stdout
-        m.apply(
-            document("MeshConfig", "default", {"caCertificates": [roots[0] | {"trustDomains": ["a.test"]}]}), sync=False
-        )
-        until(envoy, "it has a list", lambda: lists(envoy) == 1)
-        assert reaches(friend) and ACCEPTS not in control.weft("status").stdout
+        assert reaches(friend)
 
 
 def test_an_imported_root_excludes_an_ejected_host_and_keeps_its_own_constraints(tmp_path):
@@ -479,9 +420,9 @@ def test_an_imported_root_excludes_an_ejected_host_and_keeps_its_own_constraints
         envoy = start_envoy(m)
         until(envoy, "both are served", lambda: reaches(thief) and reaches(friend))
         cut_off(thief)
-        assert ACCEPTS not in run(m, "host", "eject", "ejected")
+        run(m, "host", "eject", "ejected")
         until(envoy, "it is refused", lambda: not reaches(thief))
-        assert lists(envoy) == 0 and reaches(friend)
+        assert reaches(friend)
         root = envoy.state()["secrets"]["roots"]["validation_context"]["trusted_ca"]["inline_string"]
         shown = subprocess.check_output(["openssl", "x509", "-noout", "-ext", "nameConstraints"], input=root, text=True)
         assert re.search(r"Permitted:\s+URI:cluster.local\s+Excluded:\s+DNS:secret.test\s+DirName:", shown)

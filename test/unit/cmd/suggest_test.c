@@ -34,6 +34,8 @@ TEST(a_plausible_command_leads_to_the_right_one)
         {"stauts", "weft status"},
         {"token craete", "weft token create"},
         {"sever init", "weft server init"},
+        {"agent --standalone dir", "weft agent run, with the same flags"},
+        {"server --config-dir dir", "weft server run, with the same flags"},
         /* A group lists its own commands. */
         {"service", NULL},
         {"gossip status", NULL},

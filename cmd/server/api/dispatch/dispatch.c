@@ -190,7 +190,7 @@ static const struct api_route *find_route(struct api_call *c, const struct serve
     return NULL;
 }
 
-/* A writer of an earlier release checks less. The warnings are left to the writer. */
+/* During an upgrade, the writer may check less. The warnings are left to the writer. */
 static void check_and_forward(struct api_call *c)
 {
     if (!input_check(c))

@@ -11,7 +11,7 @@
 #include "mesh/catalog/catalog.h"
 #include "mesh/format/json.h"
 #include "mesh/os/problems.h"
-#include "mesh/schema/compatibility.h"
+#include "mesh/schema/level.h"
 #include "store/records/registry.h"
 #include "store/store.h"
 
@@ -43,8 +43,7 @@ static void write_session(const struct session *x, unsigned topics, struct json_
 
     json_str_if(w, "network", viewer.network);
     json_int(w, "sinceMs", session_since_ms(x));
-    json_flag(w, "learnsServers", session_has_feature(x, FEATURE_SERVERS));
-    json_flag(w, "lacksExtensions", viewer.lacks_extensions);
+    json_bool(w, "learnsServers", true); /* for servers of release 0.8.0 */
     if (!(topics & PEER_QUERY_VIEWERS))
         return;
     json_array(w, "subscriptions");
@@ -129,7 +128,7 @@ static void write_answer(const struct api *api, const struct node *question, str
         topics |= node_is_true(question, topic_names[i].name) ? topic_names[i].topic : 0;
     json_object(w, NULL);
     json_flag(w, "stale", store_is_stale(api->server->store));
-    json_cstr(w, "highestLevel", compatibility_level_name(LEVEL_HIGHEST));
+    json_cstr(w, "highestLevel", LEVEL_NAME);
     if (topics & HOST_TOPICS)
         write_hosts(api, node_text(question, "only"), topics, w);
     if (topics & PEER_QUERY_PROBLEMS)
@@ -215,8 +214,6 @@ static void take_host(struct peer_query *c, const struct peer_query_answer *from
                                   .is_server_stale = node_is_true(from->root, "stale"),
                                   .network = node_text(row, "network"),
                                   .is_envoy = node_is_true(row, "envoy"),
-                                  .learns_servers = node_is_true(row, "learnsServers"),
-                                  .lacks_extensions = node_is_true(row, "lacksExtensions"),
                                   .state = node_get(row, STR("state")),
                                   .subscriptions = node_get(row, STR("subscriptions"))};
     if (!str_int(node_text(row, "sinceMs"), 0, INT64_MAX, &h->since_ms))
@@ -432,15 +429,6 @@ void peer_query_write_silent(const struct peer_query *c, struct json_writer *w)
             json_str(w, NULL, c->answers[i].name);
     }
     json_end(w);
-}
-
-struct str peer_query_highest_level(const struct peer_query *c, struct str server_id)
-{
-    for (size_t i = 0; c && i < c->count; i++) {
-        if (c->answers[i].root && str_eq(c->answers[i].id, server_id))
-            return node_text(c->answers[i].root, "highestLevel");
-    }
-    return STR_NONE;
 }
 
 const char *peer_query_silence(const struct peer_query *c, struct str server_id)

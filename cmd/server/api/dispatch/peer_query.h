@@ -52,7 +52,5 @@ struct elsewhere peer_query_rows(struct peer_query *c, enum peer_query_topic top
 void peer_query_add_problems(struct peer_query *c, struct problems *p);
 /* The member "silentServers", if there are any. */
 void peer_query_write_silent(const struct peer_query *c, struct json_writer *w);
-/* The highest compatibility level that a server knows; empty if it is silent or knows none. */
-struct str peer_query_highest_level(const struct peer_query *c, struct str server_id);
 /* Why a server is silent, or NULL. */
 const char *peer_query_silence(const struct peer_query *c, struct str server_id);

@@ -12,10 +12,12 @@
 #include "cmd/server/publish/presence.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/removed_hosts.h"
+#include "cmd/server/session/session.h"
 #include "cmd/server/storage/storage.h"
 #include "cmd/server/upkeep/daily_backup.h"
 #include "cmd/server/upkeep/expiries.h"
 #include "mesh/base/text.h"
+#include "mesh/base/version.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/os/problems.h"
 #include "mesh/os/server_account.h"
@@ -38,6 +40,32 @@ static void check_own_certificate(const struct server_state *s, struct problems 
                      "the server's own certificate ends in %lld minutes and was not renewed: look "
                      "at journalctl -u weft-server",
                      (long long)(MAX(left_ms, 0) / 60000));
+}
+
+static void check_release(const char *role, struct str name, struct str version, struct problems *p)
+{
+    if (version.n > 0 && version_compare(version, STR(VERSION_OLDEST_PEER)) < 0)
+        problems_add(p, PROBLEM_OLD_RELEASE,
+                     "the %s %.*s has version %.*s, so it may refuse or ignore rules: upgrade it, "
+                     "and any other of that age, to " VERSION_OLDEST_PEER " or later",
+                     role, STR_ARG(name), STR_ARG(version));
+}
+
+/* Such an agent keeps its session, because its endpoints would otherwise be withdrawn. Each server
+ * knows the oldest of its agents. */
+static void check_releases(const struct server_state *s, struct problems *p)
+{
+    for (size_t i = 0; i < peers_count(s->peers); i++) {
+        const struct peer_server *server = peers_at(s->peers, i);
+        struct peer_status status = {0};
+
+        if (server->is_self)
+            sessions_note_oldest(s, &status);
+        else if (server->is_reachable)
+            status = server->status;
+        check_release("server", server->name, server->version, p);
+        check_release("host", str_from(status.oldest_agent_host), str_from(status.oldest_agent), p);
+    }
 }
 
 /* A copy of an earlier release's unit gives the folder back to the agent's account. */
@@ -148,7 +176,9 @@ void server_problems(const struct api *api, struct problems *p)
     acme_problems(api->acme, p);
     providers_problems(api->server, p);
     check_own_certificate(api->server, p);
+    check_releases(api->server, p);
     route_problems(publish_catalog(api->server->publish), p);
+    route_problems_of_size(publish_derivation(api->server->publish), p);
     role_problems(publish_catalog(api->server->publish), p);
     site_problems(api, p);
     presence_add_notes(api->server->presences, p);

@@ -290,7 +290,6 @@ static void rotate(struct pending *p, const struct rotation_survey *survey)
         r.source.given = &r.given;
     else if (rc == 0 && (r.given.key.text.n || r.given.chain.text.n || r.given.roots.text.n))
         rc = err_set(&err, ERR_INVALID, "certificate is missing");
-    r.source.is_announced = rotation_needs_announcement(c->server);
     if (rc == 0)
         rc = ca_begin(c->server->ca, &r.source, loop_wall_ms(c->server->loop), &record.buf, &err);
     hand_in_or_seek(p, rc, &record, &err);
@@ -405,36 +404,20 @@ const struct request_member api_offline_body[] = {
     {0},
 };
 
-static void on_releases(void *arg, const struct peer_answer *answers, size_t count)
-{
-    struct pending *p = arg;
-    struct rotation_survey *survey = rotation_survey_new(p->c.api->rotation, answers, count);
-    struct str old = rotation_survey_old_server(survey);
-    struct secret record;
-    struct err err;
-    int rc;
-
-    p->call = NULL;
-    secret_init(&record, CA_RECORD_MAX);
-    if (old.n)
-        rc = err_set(&err, ERR_CONFLICT,
-                     "the server %.*s has a release that cannot keep the root's key: upgrade it",
-                     STR_ARG(old));
-    else
-        rc = ca_share_root_key(p->c.server->ca, p->text, p->passphrase, &record.buf, &err);
-    rotation_survey_free(survey);
-    hand_in_or_seek(p, rc, &record, &err);
-}
-
 void api_share_root_key(struct api_call *c)
 {
     struct pending *p = pending_new(c, "authority.online");
     struct key_request r = {0};
+    struct secret record;
+    struct err err;
+    int rc;
 
     api_read_body(c, &r);
     p->text = arena_str(&p->c.arena, r.key);
     p->passphrase = arena_str(&p->c.arena, r.passphrase);
-    p->call = rotation_ask(c->api->rotation, on_releases, p);
+    secret_init(&record, CA_RECORD_MAX);
+    rc = ca_share_root_key(p->c.server->ca, p->text, p->passphrase, &record.buf, &err);
+    hand_in_or_seek(p, rc, &record, &err);
 }
 
 static int check_local(const struct api_call *c, struct err *err)

@@ -214,8 +214,6 @@ static void write_others(const struct turn_report *r, const struct offers *o, st
     }
     json_uint(w, "others", others);
     json_uint(w, "serving", serving);
-    json_bool(w, "replaceable",
-              false); /* else an agent of release 0.6.0 drains a failed instance */
 }
 
 void api_deploy(struct api_call *c)

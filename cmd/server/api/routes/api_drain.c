@@ -78,13 +78,9 @@ static void send_command(struct peer_request *r, struct session *x,
     json_uint(&w, "deadlineMs", node_uint(command, "deadlineMs"));
     json_str(&w, "service", node_text(command, "service"));
     json_flag(&w, "announce", node_is_true(command, "announce"));
-    if (session_has_feature(x, FEATURE_RECEIPTS)) {
-        h->receipt = receipt_request(api->server, x, &w, on_receipt, h);
-        r->user = h;
-        r->on_gone = on_writer_gone;
-    } else {
-        on_receipt(h, true);
-    }
+    h->receipt = receipt_request(api->server, x, &w, on_receipt, h);
+    r->user = h;
+    r->on_gone = on_writer_gone;
     json_end(&w);
     session_send(x, &b);
 }
@@ -103,13 +99,8 @@ static int take_command(struct peer_request *r, struct arena *a, struct err *err
     x = h ? session_of(api->server, h->id) : NULL;
     if (h && envoy_of(api->envoys, h->id))
         return err_set(err, ERR_CONFLICT, "this host has an Envoy, and only agents can be drained");
-    if (!x || !session_has_feature(x, FEATURE_DRAIN))
-        return err_set(err, ERR_CONFLICT,
-                       x ? "the agent of this host is too old to be drained from here: upgrade it"
-                         : "the host is not connected: run weft drain there");
-    if (node_is_true(command, "announce") && !session_has_feature(x, FEATURE_DRAIN_NOTICE))
-        return err_set(err, ERR_UNSUPPORTED,
-                       "the agent of this host is too old to announce a drain");
+    if (!x)
+        return err_set(err, ERR_CONFLICT, "the host is not connected: run weft drain there");
     if (node_is_true(command, "trial"))
         peer_answer(r, STR_NONE);
     else

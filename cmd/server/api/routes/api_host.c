@@ -79,12 +79,12 @@ static void write_state_elsewhere(const struct peer_query_host *there, struct js
 }
 
 static void write_server(const struct api_call *c, const struct registry_host *h,
-                         const struct peer_server *at, bool learns_servers, struct json_writer *w)
+                         const struct peer_server *at, bool is_agent, struct json_writer *w)
 {
     if (!at || peers_count(c->server->peers) == 1)
         return;
     json_str(w, "server", at->name);
-    json_flag(w, "knowsOneServer", host_has_one_server(c->api, h, at->id, learns_servers));
+    json_flag(w, "knowsOneServer", host_has_one_server(c->api, h, at->id, is_agent));
 }
 
 void api_write_stored_host(const struct server_state *s, struct json_writer *w,
@@ -161,9 +161,9 @@ static void write_facts(struct api_call *c, struct json_writer *w, const struct 
     json_flag(w, "awaited",
               h->state == REGISTRY_ACTIVE && !there && presence_is_awaited(s->presences, h->id));
     if (there)
-        write_server(c, h, peers_find(s->peers, there->server_id), there->learns_servers, w);
+        write_server(c, h, peers_find(s->peers, there->server_id), !there->is_envoy, w);
     else if (x || envoy)
-        write_server(c, h, peers_at(s->peers, 0), x && session_has_feature(x, FEATURE_SERVERS), w);
+        write_server(c, h, peers_at(s->peers, 0), x != NULL, w);
     if (there)
         write_state_elsewhere(there, w);
     else if (x)
@@ -384,7 +384,6 @@ void api_remove_host(struct api_call *c)
     }
     json_bool(api_begin(c), "removed", true);
     api_write_unserved(c, STR_NONE, last);
-    json_str_if(&c->writer, "envoyWarning", envoy_warning_of_revocations(c, &c->arena));
     api_end(c, 200);
 }
 

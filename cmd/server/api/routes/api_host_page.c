@@ -19,8 +19,7 @@ static void on_answer(void *arg, const struct node *answer)
     r->on_gone = NULL;
     if (!item)
         reply_problem(r, 503, "Service Unavailable",
-                      "the agent does not answer: it is away, or older than release 0.4.0; run "
-                      "weft report on the host");
+                      "the agent does not answer: it may be away; run weft report on the host");
     else if (node_get(item, STR("text")))
         serve_answer(r, 200, "text/plain", node_text(item, "text"));
     else if (str_eq(node_text(item, "status"), STR("404")))

@@ -49,7 +49,7 @@ static void write_rule(struct json_writer *w, const struct node *claims, size_t 
 
 static void write_join(struct api_call *c, const struct verified *v)
 {
-    const struct identity_provider *p = v->rules.provider;
+    const struct identity_provider *p = v->provider;
     struct json_writer *w = &c->writer;
     struct provider_refusal refusal;
     struct ledger_admission admission;
@@ -67,7 +67,7 @@ static void write_join(struct api_call *c, const struct verified *v)
 
 static void write_login(struct api_call *c, const struct verified *v)
 {
-    const struct identity_provider *p = v->rules.provider;
+    const struct identity_provider *p = v->provider;
     struct json_writer *w = &c->writer;
     struct provider_refusal refusal;
     struct operator_row row;
@@ -99,7 +99,7 @@ void api_check_provider(struct api_call *c)
     api_read_body(c, &request);
     rc = providers_verify(c->server, c->params[0], request.id_token, &c->arena, &v, &refusal);
     if (!v.token.claims) {
-        const unsigned status = v.rules.provider ? 422 : 404;
+        const unsigned status = v.provider ? 422 : 404;
 
         reply_problem(c->r, status, http_reason(status), refusal.why.text);
         return;
@@ -111,9 +111,9 @@ void api_check_provider(struct api_call *c)
     json_flag(w, "awaitsKeys",
               providers_refresh(c->server, c->params[0]) || (rc && refusal.status == 503));
     json_node(w, "claims", v.token.claims);
-    if (v.rules.provider->hosts_count > 0)
+    if (v.provider->hosts_count > 0)
         write_join(c, &v);
-    if (v.rules.provider->operators_count > 0)
+    if (v.provider->operators_count > 0)
         write_login(c, &v);
     api_end(c, 200);
 }

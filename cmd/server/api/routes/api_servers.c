@@ -105,11 +105,11 @@ static bool joined_with_other(const struct peers *peers, const struct registry_h
 }
 
 bool host_has_one_server(const struct api *api, const struct registry_host *h, struct str at,
-                         bool learns_servers)
+                         bool is_agent)
 {
     const struct peers *peers = api->server->peers;
 
-    return peers_count(peers) > 1 && !learns_servers && !joined_with_other(peers, h, at);
+    return peers_count(peers) > 1 && !is_agent && !joined_with_other(peers, h, at);
 }
 
 size_t hosts_with_one_server(const struct api *api)
@@ -119,11 +119,8 @@ size_t hosts_with_one_server(const struct api *api)
     size_t count = 0;
 
     for (size_t i = 0; peers_count(s->peers) > 1 && (h = registry_host_each(s->registry, &i));) {
-        const struct session *x = session_of(s, h->id);
-
-        count += (x || envoy_of(api->envoys, h->id)) &&
-                 host_has_one_server(api, h, peers_at(s->peers, 0)->id,
-                                     x && session_has_feature(x, FEATURE_SERVERS));
+        count += envoy_of(api->envoys, h->id) &&
+                 host_has_one_server(api, h, peers_at(s->peers, 0)->id, session_of(s, h->id));
     }
     return count;
 }
@@ -222,9 +219,7 @@ static bool is_stranded(const struct api_call *c, const struct registry_host *h,
     if (!there && (x || envoy_of(c->api->envoys, h->id)))
         at = peers_at(s->peers, 0)->id;
     return h->state == REGISTRY_ACTIVE && str_eq(at, leaving) &&
-           host_has_one_server(c->api, h, leaving,
-                               there ? there->learns_servers
-                                     : x && session_has_feature(x, FEATURE_SERVERS));
+           host_has_one_server(c->api, h, leaving, there ? !there->is_envoy : x != NULL);
 }
 
 /* A host that joined before any server was listed knows the first one. */
@@ -242,8 +237,7 @@ static bool misses_self(const struct api_call *c, const struct registry_host *h)
 {
     const struct peer_query_host *there = peer_query_host(c->peer_query, h->id);
 
-    if (there ? there->learns_servers
-              : session_of(c->server, h->id) || envoy_of(c->api->envoys, h->id))
+    if (there ? !there->is_envoy : session_of(c->server, h->id) || envoy_of(c->api->envoys, h->id))
         return false;
     return h->state == REGISTRY_ACTIVE && !joined_with_self(c->server->peers, h);
 }
@@ -263,9 +257,8 @@ static int check_hosts(struct api_call *c, const struct peer_server *leaving, st
     if (count == 0)
         return 0;
     return err_set(err, ERR_CONFLICT,
-                   "%zu %s %s %.*s (%.*s%s), as far as their joins show: connect them, upgrade "
-                   "their agents or join them "
-                   "again; or, if a name of theirs leads to %s server, add --force",
+                   "%zu %s %s %.*s (%.*s%s), as far as their joins show: connect them or join "
+                   "them again; or, if a name of theirs leads to %s server, add --force",
                    count, count == 1 ? "host may" : "hosts may",
                    leaving ? "know no other server than" : "not know server",
                    STR_ARG(leaving ? leaving->name : str_from(c->server->name)), STR_ARG(names),

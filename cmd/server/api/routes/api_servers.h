@@ -29,8 +29,8 @@ void api_servers_problems(const struct api *api, const struct peer_query *peer_q
  */
 int api_check_going_alone(struct api_call *c, struct err *err);
 
-/* An agent of an earlier release and an Envoy have only the addresses of their join. Is this host
- * one of them, connected to the server `at`, with no other server among those addresses? */
+/* An Envoy has only the addresses of its join. Is this host one, connected to the server `at`, with
+ * no other server among those addresses? */
 bool host_has_one_server(const struct api *api, const struct registry_host *h, struct str at,
-                         bool learns_servers);
+                         bool is_agent);
 size_t hosts_with_one_server(const struct api *api); /* of those that are connected here */

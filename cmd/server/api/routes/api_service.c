@@ -255,8 +255,8 @@ static void write_instance(struct description *d, const struct registered *r, st
     const struct catalog *c = d->mesh.catalog;
     const struct local_service s = host_view_service(d->call->server, &r->service, &d->call->arena);
     const struct registry_host *h = registry_host(d->call->server->registry, r->host_id);
-    const struct mtls_choice mtls = catalog_service_mtls(
-        c->objects, c->object_count, c->root_namespace, &c->behaviours, &s, s.port);
+    const struct mtls_choice mtls =
+        catalog_service_mtls(c->objects, c->object_count, c->root_namespace, &s, s.port);
 
     json_object(w, NULL);
     json_str(w, "host", r->host);
@@ -282,8 +282,7 @@ static void write_description(struct description *d, struct json_writer *w)
     json_int(w, "revision", revision_current(d->call->server->revisions));
     json_cstr(w, "trustDomain", d->call->server->settings.trust_domain);
     json_flag(w, "separateClusterLocal",
-              !trust_domain_is_own(catalog_mesh_config(c), c->trust_domain,
-                                   c->behaviours.separate_cluster_local, STR("cluster.local")));
+              !trust_domain_is_own(catalog_mesh_config(c), c->trust_domain, STR("cluster.local")));
     if (s) {
         struct concerned rules = catalog_rules_of(d->mesh.catalog, s->fqdn);
 

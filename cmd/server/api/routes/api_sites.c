@@ -24,6 +24,7 @@
 #include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/site.h"
 #include "mesh/kinds/virtual_service.h"
+#include "mesh/schema/level.h"
 #include "mesh/snapshot/snapshot.h"
 #include "pki/cert.h"
 #include "store/records/registry.h"
@@ -332,7 +333,7 @@ static void write_port_gap(struct api_call *c, const struct object *gateway,
     for (size_t i = 0; s && i < s->workload_count; i++) {
         const struct workload *w = s->workloads[i];
 
-        if (!w->host.n || (all->behaviours.private_loopback && site_is_on_loopback(c->server, w)) ||
+        if (!w->host.n || site_is_on_loopback(c->server, w) ||
             catalog_mtls_mode(all->objects, all->object_count, all->root_namespace, w->ns,
                               &w->labels, 0) == MTLS_STRICT)
             continue;
@@ -416,7 +417,6 @@ static void write_mesh(struct api_call *c)
     const struct object *o = find_document(
         c, KIND_MESH_CONFIG, str_from(c->server->settings.root_namespace), STR(MESH_CONFIG_NAME));
     const struct mesh_config *m = o ? o->spec : &(struct mesh_config){0};
-    const struct behaviours is = compatibility_behaviours(&c->server->settings.compatibility);
     struct json_writer *w = &c->writer;
 
     json_array(w, "providers");
@@ -429,10 +429,7 @@ static void write_mesh(struct api_call *c)
     json_flag(w, "writesServerHeader",
               !(m->proxy && m->proxy->headers && m->proxy->headers->server &&
                 m->proxy->headers->server->is_disabled));
-    json_flag(w, "keepsSettings", is.publish_keeps_settings);
-    json_flag(w, "undoesFailures", is.publish_undoes_failures);
-    json_bool(w, "watchesChanges", true);
-    json_flag(w, "callsHttpsPorts", is.tls_to_https_ports);
+    level_write_site_flags(w);
     json_array(w, "dnsZones");
     for (const struct settings_section *s = c->server->settings.sections; s; s = s->next) {
         if (s->type->schema == &acme_zone_schema)

@@ -2,8 +2,6 @@
 #include "cmd/server/api/dispatch/peer_query.h"
 #include "cmd/server/api/problems/server_problems.h"
 #include "cmd/server/api/routes/api_servers.h"
-#include "cmd/server/api/routes/envoy_warning.h"
-#include "cmd/server/api/routes/level_status.h"
 #include "cmd/server/api/routes/routes.h"
 #include "cmd/server/envoy/envoys.h"
 #include "cmd/server/hosts/ejections.h"
@@ -18,23 +16,10 @@
 #include "mesh/catalog/catalog.h"
 #include "mesh/format/json_writer.h"
 #include "mesh/os/problems.h"
+#include "mesh/schema/level.h"
 #include "pki/creds.h"
 #include "store/records/revision.h"
 #include "store/store.h"
-
-static void note_revocations(const struct api_call *c, struct problems *p)
-{
-    struct arena a;
-    struct str text;
-
-    if (ejections_last_expiry_ms(c->api->ejections) <= loop_wall_ms(c->server->loop))
-        return;
-    arena_init(&a);
-    text = envoy_warning_of_revocations(c, &a);
-    if (text.n > 0)
-        problems_note(p, "%.*s", STR_ARG(text));
-    arena_done(&a);
-}
 
 static void write_problems(const struct api_call *c, struct json_writer *w)
 {
@@ -42,8 +27,6 @@ static void write_problems(const struct api_call *c, struct json_writer *w)
 
     server_problems(c->api, &p);
     api_note_open_services(c->server, &p);
-    level_status_note_outdated(c->server, &p);
-    note_revocations(c, &p);
     api_servers_problems(c->api, c->peer_query, &p);
     peer_query_add_problems(c->peer_query, &p);
     json_strs(w, "problems", p.problems.items, p.problems.count);
@@ -92,7 +75,7 @@ static void end_status(const struct api_call *c, const struct host_totals *total
     json_uint(w, "hostCount", totals->hosts);
     json_uint(w, "hostsAway", totals->away);
     write_problems(c, w);
-    level_status_write(c, w);
+    json_cstr(w, "compatibilityLevel", LEVEL_NAME);
     traffic_write_status(c->api->traffic, w);
 }
 

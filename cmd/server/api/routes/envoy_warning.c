@@ -77,34 +77,15 @@ void envoy_warning_add(const struct api_call *c, struct change *x, const struct 
             ->hint = describe_drains(c->server, m->drained, x->arena);
 }
 
-struct str envoy_warning_of_revocations(const struct api_call *c, struct arena *a)
-{
-    const char *obstacle = envoy_revocation_obstacle(c->server);
-    const struct node *hosts = obstacle ? list_hosts(c, a) : NULL;
-
-    if (!hosts || hosts->count == 0)
-        return STR_NONE;
-    return arena_printf(
-        a,
-        "Envoy on %.*s accepts revoked certificates that were issued before release 0.8.0 "
-        "until they expire, because %s; "
-        "to end that sooner, replace their root by weft ca rotate --root, and then "
-        "restart Envoy",
-        STR_ARG(name_hosts(hosts, a)), obstacle);
-}
-
 struct str envoy_warning_of_ejection(const struct api_call *c, struct arena *a)
 {
-    const struct str accepts = envoy_warning_of_revocations(c, a);
     const struct node *hosts = list_hosts(c, a);
 
     if (hosts->count == 0)
         return STR_NONE;
     return arena_printf(
-        a,
-        "Envoy on %.*s drains the listeners that may have a connection with the host; %.*s%s%.*s",
-        STR_ARG(name_hosts(hosts, a)), STR_ARG(describe_drains(c->server, hosts, a)),
-        accepts.n ? ". " : "", STR_ARG(accepts));
+        a, "Envoy on %.*s drains the listeners that may have a connection with the host; %.*s",
+        STR_ARG(name_hosts(hosts, a)), STR_ARG(describe_drains(c->server, hosts, a)));
 }
 
 struct str envoy_warning_after_restore(const struct api_call *c, const struct registry_host *h,

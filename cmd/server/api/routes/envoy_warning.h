@@ -16,9 +16,7 @@ struct registry_host;
 void envoy_warning_prepare(const struct api_call *c, const struct change *x, struct impact *m);
 void envoy_warning_add(const struct api_call *c, struct change *x, const struct impact *m);
 
-/* Say that Envoys accept revoked certificates. Empty if none does. */
-struct str envoy_warning_of_revocations(const struct api_call *c, struct arena *a);
-/* The same after an ejection or a revoked grant, and that Envoys drain listeners for it. */
+/* Say that Envoys drain listeners for an ejection or a revoked grant. Empty if there is none. */
 struct str envoy_warning_of_ejection(const struct api_call *c, struct arena *a);
 /* Say that, because of a restore, Envoys may accept identities that the host has lost. Empty if
  * they cannot. */

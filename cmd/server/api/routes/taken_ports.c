@@ -44,55 +44,11 @@ static const struct node *state_of(struct api_call *c, const struct registry_hos
     return state;
 }
 
-static bool is_port_taken(const struct node *code)
-{
-    return str_eq(code->text, problem_code_name(PROBLEM_PORT_TAKEN));
-}
-
-static bool has_taken_port(const struct node *state)
-{
-    const struct node *code = node_first(state, "problemCodes");
-
-    while (code && !is_port_taken(code))
-        code = code->next;
-    return code || node_first(state, "takenPorts");
-}
-
-/* Is the first address in the sentence at this port? */
-static bool sentence_names_port(struct str text, uint16_t port)
-{
-    struct str word;
-    struct addr at;
-
-    while (str_next(&text, ' ', &word)) {
-        if (addr_parse(str_ends(word, STR(":")) ? str_sub(word, 0, word.n - 1) : word, &at))
-            return at.port == port;
-    }
-    return false;
-}
-
-/* Finds the problem by its sentence. Agents up to release 0.4.0 do not report "takenPorts", and
- * servers of those releases do not pass it on. */
-static struct str fall_back_on_old_sentence(const struct node *state, uint16_t port)
-{
-    const struct node *text = node_first(state, "problems"),
-                      *code = node_first(state, "problemCodes");
-
-    for (; text && code; text = text->next, code = code->next) {
-        if (is_port_taken(code) && sentence_names_port(text->text, port))
-            return text->text;
-    }
-    return STR_NONE;
-}
-
 struct str taken_ports_in_state(const struct node *state, uint16_t port)
 {
-    const struct node *taken = node_first(state, "takenPorts");
     uint64_t number;
 
-    if (!taken)
-        return fall_back_on_old_sentence(state, port);
-    for (; taken; taken = taken->next) {
+    for (const struct node *taken = node_first(state, "takenPorts"); taken; taken = taken->next) {
         if (str_uint(node_text(taken, "port"), port, port, &number))
             return node_text(taken, "problem");
     }
@@ -125,7 +81,7 @@ void taken_ports_write(struct api_call *c, const struct registry_host *h, struct
     size_t count, written = 0;
     struct object *const *all = publish_rules(c->server->publish, &count);
 
-    if (!has_taken_port(state))
+    if (!node_first(state, "takenPorts"))
         return;
     for (size_t i = 0; i < count; i++) {
         const struct str problem = find_for_gateway(c, h, state, all[i]);

@@ -246,7 +246,6 @@ static void store_changes(struct failing *f, const struct review *r)
 static void review_marks(struct failing *f, const struct tries *t, int64_t pause_ms)
 {
     const struct server_state *s = f->server;
-    const struct behaviours *on = &publish_catalog(s->publish)->behaviours;
     struct review r = {
         .server = s, .tries = t, .lease_ms = MAX(FAILING_LEASE_MS, ROUNDS_PER_LEASE * pause_ms)};
     const struct mark_row *rows = marks_rows(publish_marks(s->publish), &r.row_count);
@@ -256,7 +255,7 @@ static void review_marks(struct failing *f, const struct tries *t, int64_t pause
     r.changes = ARENA_ARRAY(&r.arena, STORE_TXN_OPS, struct mark_row);
     for (size_t i = 0; i < r.row_count; i++)
         map_put(&r.unseen, rows[i].key, (void *)(uintptr_t)&rows[i]);
-    if (on->failure_marks && on->adaptive_balancing && s->settings.keeps_traffic)
+    if (s->settings.keeps_traffic)
         judge_services(&r, rows, r.row_count);
     sweep(&r);
     store_changes(f, &r);

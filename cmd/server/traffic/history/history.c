@@ -1,7 +1,6 @@
 #include "cmd/server/traffic/history/history.h"
 
 #include "mesh/base/mem.h"
-#include "mesh/base/old_messages.h"
 #include "mesh/format/protobuf.h"
 
 #define MINUTE_MS 60000ll
@@ -110,6 +109,16 @@ static bool read_party(struct str text, struct party *out)
     return str_cut(&out->name, '/', &out->ns);
 }
 
+/* Releases up to 0.4.0 stored a cause without its outcome. These are their sentences. */
+static struct str outcome_of_cause(struct str cause)
+{
+    if (str_starts(cause, STR("the endpoint answered")))
+        return STR("ANSWERED");
+    if (str_starts(cause, STR("the client left before the answer was complete")))
+        return STR("CLIENT_GONE");
+    return STR("");
+}
+
 static bool read_key(struct history_key *k)
 {
     struct str rest = str_sub(k->key.text, 1, k->key.text.n), *texts = k->texts;
@@ -132,7 +141,7 @@ static bool read_key(struct history_key *k)
                                  .is_tcp = flags & FLAG_TCP,
                                  .is_limit = flags & FLAG_LIMIT};
     if (!str_cut(&rest, '\n', &k->name.outcome))
-        k->name.outcome = old_message_code(OLD_CALL_CAUSE, k->name.cause);
+        k->name.outcome = outcome_of_cause(k->name.cause);
     return read_party(texts[BY_CALLER], &k->name.edge.from) &&
            read_party(texts[BY_SERVICE], &k->name.edge.to);
 }

@@ -110,7 +110,7 @@ static enum roster_state state_of(const struct server_state *s, const struct reg
     return h->remove_after_ms > 0 ? ROSTER_RETIRED : ROSTER_STOPPED;
 }
 
-/* A cursor begins with the epoch of the agent's journal, except in release 0.3.0 and before. */
+/* A cursor begins with the epoch of the agent's journal. */
 static struct str agent_run_of(const struct node *cursor)
 {
     struct str rest = cursor ? cursor->text : STR_NONE, epoch;

@@ -57,16 +57,15 @@ TEST(each_state_of_a_host_has_its_verdict_whichever_side_judges)
     struct arena a;
 
     arena_init(&a);
-    for (size_t i = 0; i < 2 * COUNT(rows); i++) {
-        struct node *host = parse(rows[i / 2].host, &a);
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct node *host = parse(rows[i].host, &a);
         struct host_verdict v;
 
-        if (i % 2)
-            host_verdict_add(host, NOW_MS, &a);
-        v = host_verdict_of(host, NOW_MS);
-        if (!str_eq(v.condition, str_from(rows[i / 2].condition)) ||
-            v.reasons != rows[i / 2].reasons || v.is_well != (rows[i / 2].reasons == 0))
-            fail_msg("row %zu: %.*s, %#x", i / 2, STR_ARG(v.condition), v.reasons);
+        host_verdict_add(host, NOW_MS, &a);
+        v = host_verdict_of(host);
+        if (!str_eq(v.condition, str_from(rows[i].condition)) || v.reasons != rows[i].reasons ||
+            v.is_well != (rows[i].reasons == 0))
+            fail_msg("row %zu: %.*s, %#x", i, STR_ARG(v.condition), v.reasons);
     }
     arena_done(&a);
 }
@@ -78,24 +77,8 @@ TEST(the_verdict_of_a_later_server_holds_even_for_an_unknown_reason)
 
     arena_init(&a);
     v = host_verdict_of(
-        parse(IN_SYNC(",'verdict':{'well':false,'condition':'hot','reasons':['heat']}"), &a),
-        NOW_MS);
+        parse(IN_SYNC(",'verdict':{'well':false,'condition':'hot','reasons':['heat']}"), &a));
     CHECK(!v.is_well && v.reasons == 0);
     CHECK_STR(v.condition, "hot");
-    arena_done(&a);
-}
-
-TEST(the_status_of_an_older_server_gets_its_verdicts_once)
-{
-    struct node *status;
-    struct arena a;
-
-    arena_init(&a);
-    status = parse("{'hosts':[" ACTIVE("") ",1]}", &a);
-    CHECK(host_verdicts_complete(status, NOW_MS, &a));
-    CHECK(node_eq(node_path(node_path(status, "hosts")->first, "verdict"),
-                  parse("{'well':false,'condition':'away','reasons':['away']}", &a)));
-    CHECK(!host_verdicts_complete(status, NOW_MS, &a));
-    CHECK(!host_verdicts_complete(NULL, NOW_MS, &a));
     arena_done(&a);
 }

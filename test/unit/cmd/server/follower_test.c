@@ -89,7 +89,7 @@ static struct str sum_of(struct server_state *s, struct arena *a)
         map_put(&all, c->services[i]->key, &all);
     held_init(&held);
     held_make(&held, s->publish, &v);
-    sum = arena_str(a, str_from(held_digest(&held, true)));
+    sum = arena_str(a, str_from(held_sum(&held)));
     held_done(&held);
     map_done(&all);
     return sum;

@@ -3,33 +3,64 @@
 #include "store/records/row.h"
 #include "test/unit/fixtures/store_world.h"
 
-/* On etcd, a server does not start if its settings contradict the row. */
-TEST(a_row_of_an_earlier_release_has_the_resilient_defaults_off)
+#define LEVEL_0_8                                                                                  \
+    "\"compatibility_level\":\"0.8\",\"harden_gateways\":\"true\",\"direct_grpc\":\"true\","       \
+    "\"resilient_defaults\":\"true\",\"separate_cluster_local\":\"true\","
+
+static struct str stored(struct world *w)
 {
-    struct world w = world_open();
-    struct server_settings s = {.state_dir = w.dir,
-                                .trust_domain = "cluster.local",
-                                .domain = "cluster.local",
-                                .root_namespace = "istio-system"};
-    struct str proposal;
-    struct store_txn t;
     struct store_kv kv;
-    struct str older;
+
+    CHECK_INT(store_get(w->store, STR(MESH_SETTINGS_ROW), &w->arena, &kv, &w->err), 0);
+    return kv.value;
+}
+
+static void replace_level(struct world *w, const char *members)
+{
+    const struct str row = stored(w);
+    struct store_txn t;
     size_t at;
 
-    CHECK_INT(mesh_settings_open(w.store, &s, &w.arena, &proposal, &w.err), 0);
-    CHECK_INT(store_get(w.store, STR(MESH_SETTINGS_ROW), &w.arena, &kv, &w.err), 0);
-    CHECK(str_find(kv.value, STR("resilient_defaults"), &at));
-    older = arena_printf(&w.arena, "%.*sx%.*s", (int)at, kv.value.p,
-                         STR_ARG(str_sub(kv.value, at, kv.value.n)));
+    CHECK(str_find(row, STR(LEVEL_0_8), &at));
     store_txn_init(&t);
-    store_txn_put(&t, STR(MESH_SETTINGS_ROW), older);
-    CHECK_INT(row_commit(w.store, &t, "changed", &w.err), 0);
+    store_txn_put(&t, STR(MESH_SETTINGS_ROW),
+                  arena_printf(&w->arena, "%.*s%s%.*s", (int)at, row.p, members,
+                               STR_ARG(str_sub(row, at + strlen(LEVEL_0_8), row.n))));
+    CHECK_INT(row_commit(w->store, &t, "changed", &w->err), 0);
     store_txn_done(&t);
+}
 
-    CHECK_INT(mesh_settings_compare(w.store, &s, &w.arena, &w.err), 0);
-    compatibility_force_key(&s.compatibility, COMPATIBILITY_RESILIENT_DEFAULTS, true);
-    CHECK_INT(mesh_settings_compare(w.store, &s, &w.arena, &w.err), -1);
-    CHECK(strstr(w.err.text, "resilient_defaults = true, but the mesh has false"));
-    world_close(&w);
+TEST(a_stored_level_stops_no_server_and_stays_until_it_is_raised)
+{
+    static const struct {
+        const char *members;
+        bool is_other;
+    } rows[] = {
+        {LEVEL_0_8, false},
+        {"\"compatibility_level\":\"0.7\",", false},
+        {"\"compatibility_level\":\"0.6\",", true},
+        {"\"compatibility_level\":\"0.8\",\"direct_grpc\":\"false\",", true},
+        {"", true},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        struct world w = world_open();
+        const struct server_settings s = {.state_dir = w.dir,
+                                          .trust_domain = "cluster.local",
+                                          .domain = "cluster.local",
+                                          .root_namespace = "istio-system"};
+        struct str proposal, first, older;
+
+        CHECK_INT(mesh_settings_open(w.store, &s, &w.arena, &proposal, &w.err), 0);
+        first = stored(&w);
+        replace_level(&w, rows[i].members);
+        older = stored(&w);
+        CHECK_INT(mesh_settings_compare(w.store, &s, &w.arena, &w.err), 0);
+        CHECK_INT(mesh_settings_open(w.store, &s, &w.arena, &proposal, &w.err), 0);
+        CHECK(str_eq(stored(&w), older));
+        CHECK_INT(mesh_settings_has_other_level(w.store, &w.arena), rows[i].is_other);
+        CHECK_INT(mesh_settings_raise_level(w.store, 1, &w.arena, &w.err), 0);
+        CHECK(str_eq(stored(&w), first));
+        world_close(&w);
+    }
 }

@@ -326,12 +326,6 @@ static const struct row {
      "only TCP"},
     {FIND_UNDECLARED_PROTOCOL, false, TOKENS(FOR("db")), TOKENS(FOR("web")),
      "port 5432 of shop/db"},
-    {FIND_ANY_SERVER_NAME, true, API("HTTPS") ORIGINATE(""), API("HTTP") ORIGINATE(""), "any name"},
-    {FIND_ANY_SERVER_NAME, true, API("TCP") ORIGINATE(""),
-     API("TCP") ORIGINATE(", subjectAltNames: [a]"), "tls.subjectAltNames"},
-    {FIND_ANY_SERVER_NAME, true, API("HTTP") ORIGINATE(", sni: a"),
-     ENTRY("api", "HTTP", "resolution: DNS, subjectAltNames: [a]") ORIGINATE(", sni: a"),
-     "sni is not checked"},
     {FIND_TLS_REFUSED, false, STRICT("web") TLS_TO("web", "DISABLE"),
      STRICT("db") TLS_TO("web", "DISABLE"), "PeerAuthentication shop/p requires"},
     {FIND_TLS_REFUSED, false, STRICT("web") TLS_TO("web", "SIMPLE"),
@@ -438,43 +432,6 @@ TEST(every_code_of_the_analysis_has_a_row_and_every_row_has_help)
     CHECK_INT(covered, COUNT(rows));
 }
 
-#define AT_ADDRESS(port)                                                                           \
-    NET("ServiceEntry", "e",                                                                       \
-        "{hosts: [api.test], addresses: [192.0.2.1], ports: [{number: 80, name: p, protocol: "     \
-        "HTTP" port "}]}")
-#define REGISTRY_ONLY                                                                              \
-    IN("mesh.istio.io/v1alpha1", "MeshConfig", "name: default, namespace: istio-system",           \
-       "{outboundTrafficPolicy: {mode: REGISTRY_ONLY}}")
-
-TEST(what_needs_level_0_7_gets_a_warning_below_it)
-{
-    static const struct {
-        const char *documents, *words;
-        size_t count;
-    } cases[] = {
-        {WILD, "*.test has no address", 1},
-        {WILD TLS_TO("*.test", "SIMPLE") ROUTE("r", "hosts: ['*.test']", "host: web"), "raise", 3},
-        {ENTRY("e", "HTTP", "resolution: NONE") ORIGINATE(""), "raise", 2},
-        {AT_ADDRESS(", targetPort: 443"), "targetPort has no effect", 1},
-        {AT_ADDRESS("") TLS_TO("api.test", "ISTIO_MUTUAL"), "in plaintext", 1},
-        {AT_ADDRESS("") ORIGINATE(""), NULL, 0},
-        {WILD TLS_TO("*.test", "SIMPLE") REGISTRY_ONLY, NULL, 0},
-        {API("HTTP") ORIGINATE(""), NULL, 0},
-    };
-    struct validate_scope below = online;
-
-    below.lacks_entries_at_any_address = true;
-    for (size_t i = 0; i < COUNT(cases); i++) {
-        struct docs d;
-
-        CHECK(gives(cases[i].documents, &online, FIND_NO_EFFECT, NULL));
-        CHECK(gives(cases[i].documents, &below, FIND_NO_EFFECT, cases[i].words));
-        analyze(&d, cases[i].documents, &below);
-        CHECK_INT(d.findings.warnings, cases[i].count);
-        docs_done(&d);
-    }
-}
-
 TEST(offline_a_missing_document_is_only_a_warning)
 {
     CHECK(gives(CALL("host: web, subset: s"), &offline, FIND_REFERENCE, "subset"));
@@ -519,7 +476,6 @@ TEST(a_change_is_warned_of_what_it_breaks_in_other_documents)
                  "2106 VirtualService shop/r;");
     CHECK_CHANGE(CUSTOM PROVIDER("opa"), PROVIDER("other"), false,
                  "2108 AuthorizationPolicy shop/p;");
-    CHECK_CHANGE(API("HTTP") ORIGINATE(""), API("HTTPS"), false, "2113 ServiceEntry shop/api;");
     CHECK_CHANGE(SUBSET("v2"), CALL("host: web, subset: s"), false, "2105 VirtualService shop/r;");
 }
 

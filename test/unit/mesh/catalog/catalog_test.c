@@ -806,13 +806,6 @@ TEST(extensions_come_to_those_whose_requests_pass_them)
     w.own[w.viewer.service_count++] = (struct local_service){.ns = STR("shop"), .labels = labels_of(&w, "app=reviews")};
     CHECK_TEXT(seen(&w), "object/TrafficExtension/istio-system/mesh object/TrafficExtension/shop/app");
     world_done(&w);
-
-    world_init(&w, docs);
-    w.viewer.ns = STR("shop");
-    w.own[w.viewer.service_count++] = (struct local_service){.ns = STR("shop"), .labels = labels_of(&w, "app=reviews")};
-    w.viewer.lacks_extensions = true;
-    CHECK_TEXT(seen(&w), "");
-    world_done(&w);
 }
 
 TEST(what_a_rate_limit_is_attached_to_comes_with_it)

@@ -97,37 +97,21 @@ TEST(compressed_data_that_is_not_changes_is_refused)
               -1);
 }
 
-static unsigned features_of(struct str hello)
+/* That release would weaken the documents for an agent that lacks one. */
+TEST(all_features_of_release_0_8_0_are_announced)
 {
-    struct node *root;
-    struct arena a;
-    struct err err;
-    unsigned set;
-
-    arena_init(&a);
-    CHECK_INT(json_read(hello, &a, &root, &err), 0);
-    set = message_read_features(root);
-    arena_done(&a);
-    return set;
-}
-
-TEST(the_features_of_each_release_are_recognized)
-{
-    const unsigned all = FEATURE_EXTENSIONS * 2 - 1;
     struct json_writer w;
     struct buf b;
 
-    CHECK_INT(features_of(STR("{\"features\":[\"weft-sync/1\"]}")), 0);
-    CHECK_INT(features_of(STR("{\"features\":[\"later\",\"sum\"]}")), FEATURE_SUM);
-    CHECK_INT(features_of(STR("{\"features\":[\"requests\",\"revisions\",\"drain\"]}")), all);
     buf_init(&b, 1000);
     w = message_begin(&b, MESSAGE_HELLO);
     message_write_features(&w);
     json_end(&w);
-    CHECK_INT(features_of(buf_str(&b)),
-              all | FEATURE_RECEIPTS | FEATURE_WITHHELD | FEATURE_SERVERS | FEATURE_ZSTD |
-                  FEATURE_REQUEST_GUARDS | FEATURE_CONSUL | FEATURE_APR1 | FEATURE_PROPAGATION |
-                  FEATURE_DRAIN_NOTICE | FEATURE_SELECTORS | FEATURE_GATEWAY_TARGETS);
+    CHECK_STR(buf_str(&b),
+              "{\"type\":\"hello\",\"features\":[\"weft-sync/1\",\"requests\",\"revisions\","
+              "\"drain\",\"sum\",\"leaving\",\"extensions\",\"receipts\",\"withheld\",\"servers\","
+              "\"zstd\",\"request-guards\",\"consul\",\"apr1\",\"propagation\",\"drain-notice\","
+              "\"selectors\",\"gateway-targets\"]}");
     buf_done(&b);
 }
 

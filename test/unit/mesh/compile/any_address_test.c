@@ -29,7 +29,6 @@ static void add_entry(struct mesh *m, size_t i, size_t age, const char *ns, bool
 
 static const struct listener *start(struct mesh *m)
 {
-    m->behaviours.entries_at_any_address = true;
     world_local(&m->w, "shop", "web", 8080, "http", "app=web");
     mesh_run(m);
     CHECK(world_listener(&m->w, "192.0.2.1:3306") == world_listener(&m->w, "[2001:db8::1]:3306"));
@@ -104,5 +103,33 @@ TEST(a_caller_that_does_not_see_the_entry_is_relayed)
     l = start(&m);
     CHECK(!l->is_pending);
     CHECK_TEXT(route_of(l, ""), "PassthroughCluster");
+    mesh_done(&m);
+}
+
+TEST(the_memory_of_a_listener_grows_as_its_hosts_do)
+{
+    const size_t count = 250;
+    const struct listener *l;
+    struct mesh m;
+
+    mesh_init(&m);
+    for (size_t i = 0; i < count; i++) {
+        const struct str host = arena_printf(&m.w.arena, "h%zu.test", i);
+
+        buf_printf(&m.w.text, "%s%.*s", i ? ", " : "", STR_ARG(host));
+        map_put(&m.subscriptions, model_service_key(&m.w.arena, STR("shop"), host), &m);
+    }
+    mesh_apply(&m,
+               arena_printf(&m.w.arena,
+                            "{apiVersion: networking.istio.io/v1, kind: ServiceEntry, metadata: "
+                            "{name: e, namespace: shop}, spec: {hosts: [%.*s], ports: [{number: "
+                            "3306, name: p, protocol: TLS}]}}",
+                            STR_ARG(buf_str(&m.w.text)))
+                   .p);
+    l = start(&m);
+    CHECK_INT(l->tcp_count, count + 1);
+    CHECK_STR(str_from(route_of(l, "h249.test")), "outbound|3306||h249.test");
+    CHECK_STR(str_from(route_of(l, "other.test")), "PassthroughCluster");
+    CHECK(l->part.arena.bytes < 1000 * count);
     mesh_done(&m);
 }

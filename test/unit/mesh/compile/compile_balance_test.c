@@ -141,7 +141,7 @@ TEST(warmup_reaches_the_endpoints_of_balancers_that_have_one)
     }
 }
 
-TEST(the_resilient_defaults_adapt_only_where_no_balancer_is_named)
+TEST(callers_adapt_only_where_no_balancer_is_named)
 {
     static const struct {
         const char *policy;
@@ -158,11 +158,6 @@ TEST(the_resilient_defaults_adapt_only_where_no_balancer_is_named)
         struct world w;
         const struct cluster *c = compiled(&w, rows[i].policy);
 
-        CHECK(!c->behaviours.adaptive_balancing && !c->is_adaptive);
-        w.c.behaviours.adaptive_balancing = true; /* the previous snapshot must not be reused */
-        world_compile(&w);
-        c = world_cluster(&w, "80||b.default");
-        CHECK(c->behaviours.adaptive_balancing);
         CHECK_INT(c->is_adaptive, rows[i].is_adaptive);
         world_done(&w);
     }

@@ -10,6 +10,7 @@ TEST(a_local_service_has_an_inbound_listener_that_repeats_only_what_never_began)
 
     start(&w);
     world_local(&w, "default", "x", 9000, "http", "app=x,version=v3");
+    world_leave_loopback(&w);
     world_compile(&w);
     l = snapshot_inbound(w.s, 9000);
     CHECK(l != NULL);
@@ -138,6 +139,7 @@ TEST(peer_authentication_port_beats_workload_beats_namespace_beats_mesh)
     world_local(&w, "default", "x", 9000, "http", "app=x");
     world_local(&w, "default", "y", 9001, "http", "app=y");
     world_local(&w, "default", "z", 9002, "http", "app=x");
+    world_leave_loopback(&w);
     peer_authentication(&w, "istio-system", "mesh", "{mtls: {mode: STRICT}}");
     world_compile(&w);
     CHECK_INT(snapshot_inbound(w.s, 9001)->mtls, MTLS_STRICT); /* F02 */
@@ -160,6 +162,7 @@ TEST(an_unset_mode_inherits)
 
     start(&w); /* F06 */
     world_local(&w, "default", "x", 9000, "http", "app=x");
+    world_leave_loopback(&w);
     peer_authentication(&w, "default", "ns", "{mtls: {mode: STRICT}}");
     peer_authentication(&w, "default", "x",
                         "{selector: {matchLabels: {app: x}}, mtls: {mode: UNSET}}");

@@ -253,7 +253,7 @@ TEST(tls_with_a_server_outside_of_the_mesh)
     CHECK_STR(o->material.creds, "files:web ca=/a%20cert=/c%25"); /* one file, not two */
     o = world_cluster(&w, "80|v2|b.default")->origination;
     CHECK_STR(o->material.creds, "files:any");
-    CHECK_STR(o->names, "*"); /* the chain alone is checked */
+    CHECK_STR(o->names, "x.test");
     CHECK(o->skip_verify);
     world_done(&w);
 }

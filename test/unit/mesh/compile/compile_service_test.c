@@ -15,8 +15,7 @@ TEST(a_service_without_rules_has_one_default_route_with_the_default_retries)
     CHECK_STR(r->name, "default");
     CHECK_INT(r->timeout_ms, 0); /* B24 */
     CHECK_INT(r->retry.attempts, 2);
-    CHECK_INT(r->retry.on, RETRY_CONNECT_FAILURE | RETRY_REFUSED_STREAM | RETRY_GRPC_UNAVAILABLE |
-                               RETRY_GRPC_CANCELLED | RETRY_STATUS_CODES);
+    CHECK_INT(r->retry.on, RETRY_CONNECT_FAILURE | RETRY_REFUSED_STREAM | RETRY_STATUS_CODES);
     CHECK_INT(r->retry.code_count, 0); /* B26: so a 503 is not retried */
     CHECK_INT(r->retry.backoff_base_ms, 25);
     CHECK_INT(r->retry.per_try_timeout_ms, 0);

@@ -79,13 +79,11 @@ TEST(a_port_without_bind_is_at_ipv6_too)
 {
     static const struct {
         const char *servers;
-        bool is_on;
         const char *served; /* the host that [::]:443 serves; NULL: nothing listens there */
     } rows[] = {
-        {"[" HTTPS("a", "") "]", true, "a.test"},
-        {"[" HTTPS("a", "") "]", false, NULL},
-        {"[" HTTPS("a", "") ", " HTTPS("b", "bind: 0.0.0.0, ") "]", true, NULL},
-        {"[" HTTPS("a", "") ", " HTTPS("b", "bind: '::', ") "]", true, "b.test"},
+        {"[" HTTPS("a", "") "]", "a.test"},
+        {"[" HTTPS("a", "") ", " HTTPS("b", "bind: 0.0.0.0, ") "]", NULL},
+        {"[" HTTPS("a", "") ", " HTTPS("b", "bind: '::', ") "]", "b.test"},
     };
     const struct addr any = {.family = 6, .port = 443}, loopback = {.family = 6, .port = 443, .ip[15] = 1};
 
@@ -93,7 +91,6 @@ TEST(a_port_without_bind_is_at_ipv6_too)
         struct world w;
 
         start(&w);
-        w.c.behaviours.gateway_ipv6 = rows[i].is_on;
         gateway(&w, "gw", 1, rows[i].servers);
         world_compile(&w);
         CHECK(chain(&w, "a.test") && !snapshot_bound(w.s, &loopback));
@@ -244,7 +241,8 @@ TEST(plain_text_is_sent_to_https)
     world_compile(&w);
     t = world_gate(&w, "gateway_0.0.0.0:80")->http;
     v = route_table_find(t, STR("x.test"));
-    CHECK(v && v->route_count == 1);
+    CHECK(v && v->route_count == 3);
+    CHECK_INT(v->routes[2].redirect.status, 308);
     CHECK_INT(v->routes[0].action, ROUTE_REDIRECT);
     CHECK_INT(v->routes[0].redirect.status, 301);
     CHECK_STR(v->routes[0].redirect.scheme, "https");
@@ -345,18 +343,17 @@ TEST(a_login_for_one_host_closes_only_the_connections_for_that_host)
 {
     static const struct {
         const char *provider, *operation;
-        bool is_on, closes_others;
+        bool closes_others;
     } rows[] = {
-        {"http", "hosts: ['X.test:443']", true, false}, {"http", "hosts: [x.test]", false, true},
-        {"grpc", "hosts: [x.test]", true, true},        {"unknown", "hosts: [x.test]", true, true},
-        {"http", "notHosts: [z.test]", true, true},     {"http", "paths: [/a]", true, true},
+        {"http", "hosts: ['X.test:443']", false}, {"grpc", "hosts: [x.test]", true},
+        {"unknown", "hosts: [x.test]", true},     {"http", "notHosts: [z.test]", true},
+        {"http", "paths: [/a]", true},
     };
 
     for (size_t i = 0; i < COUNT(rows); i++) {
         struct world w;
 
         start(&w);
-        w.c.behaviours.gateway_logins_by_host = rows[i].is_on;
         gateway(&w, "gw", 1,
                 "[{port: {number: 443, name: tls, protocol: TLS}, hosts: ['*.test'], tls: {mode: PASSTHROUGH}}, "
                 "{port: {number: 5432, name: db, protocol: TCP}, hosts: ['*']}]");

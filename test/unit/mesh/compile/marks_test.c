@@ -30,7 +30,6 @@ TEST(marks_count_for_the_default_balancer_and_for_at_most_half_of_a_cluster)
         size_t marked = 0;
 
         world_init(&w);
-        w.c.behaviours.adaptive_balancing = true;
         s = world_service(&w, "default", "b", "10.1.0.1", "http:HTTP:80:8080");
         for (size_t k = 0; k < 4; k++) {
             struct workload *x =

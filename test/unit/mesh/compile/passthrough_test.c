@@ -65,9 +65,6 @@ TEST(a_server_name_leads_to_the_endpoints_of_a_port_and_subset)
     world_compile(&w);
     CHECK_TEXT(passed_to(&w, "outbound_.80_._." B_HOST), "192.0.2.1:8080 192.0.2.2:8080");
     CHECK_TEXT(passed_to(&w, "outbound_.80_.v2_." B_HOST), "192.0.2.2:8080");
-    /* as release 0.1.0 had them */
-    CHECK_TEXT(passed_to(&w, "outbound_.80_._._." B_HOST), "192.0.2.1:8080 192.0.2.2:8080");
-    CHECK_TEXT(passed_to(&w, "outbound_.80_._.v2_." B_HOST), "192.0.2.2:8080");
     CHECK_TEXT(passed_to(&w, "outbound_.81_._." B_HOST), "none");
     CHECK_TEXT(passed_to(&w, B_HOST), "none");
     CHECK(chain_for(&w, "outbound_.80_._." B_HOST)->protocol == APP_TCP &&

@@ -16,7 +16,7 @@ TEST(a_program_on_loopback_takes_plaintext_only_if_its_own_policy_says_so)
 {
     static const struct {
         const char *document;
-        bool is_below_level, is_public, has_listen;
+        bool is_public, has_listen;
         enum mtls_mode mode;
     } rows[] = {
         {NULL, .mode = MTLS_STRICT},
@@ -24,7 +24,6 @@ TEST(a_program_on_loopback_takes_plaintext_only_if_its_own_policy_says_so)
         {MODE("", "DISABLE"), .mode = MTLS_STRICT},
         {MODE(FOR_X, "UNSET"), .mode = MTLS_STRICT},
         {MODE(FOR_X, "PERMISSIVE"), .mode = MTLS_PERMISSIVE},
-        {NULL, .is_below_level = true, .mode = MTLS_PERMISSIVE},
         {NULL, .is_public = true, .mode = MTLS_PERMISSIVE},
         {NULL, .has_listen = true, .mode = MTLS_PERMISSIVE},
     };
@@ -35,7 +34,6 @@ TEST(a_program_on_loopback_takes_plaintext_only_if_its_own_policy_says_so)
         struct world w;
 
         start(&w);
-        w.c.behaviours.private_loopback = !rows[i].is_below_level;
         s = world_local(&w, "default", "x", 9000, "http", "app=x");
         if (rows[i].is_public)
             CHECK(addr_parse(STR("10.0.0.1:9000"), &s->app));

@@ -760,6 +760,7 @@ TEST(tls_of_ingress_ends_here_whatever_peer_authentication_says)
     const struct listener *l;
 
     start(&m);
+    world_leave_loopback(&m.w);
     mesh_apply(&m, "apiVersion: security.istio.io/v1\nkind: PeerAuthentication\nmetadata: {name: p, namespace: shop}\n"
                    "spec: {mtls: {mode: STRICT}}\n");
     mesh_sidecar(&m, "shop", "ns",

@@ -79,3 +79,19 @@ TEST(a_selector_has_its_labels_and_namespaces)
     CHECK(str_eq(names[0], STR("blog")) && str_eq(names[1], STR("shop")));
     derived_done(&x);
 }
+
+TEST(a_selector_admits_more_namespaces_than_there_are_documents)
+{
+    static const struct str teams[] = {STR_INIT("wiki"), STR_INIT("blog"), STR_INIT("shop")};
+    struct str *names;
+    struct derived x;
+    size_t count;
+
+    derived_init(&x, EDGE(LISTENER("h", "80", "HTTP",
+                                   "allowedRoutes: {namespaces: {from: Selector, selector: {}}}")));
+    CHECK(sharing_admitted(x.d, x.docs.objects.items[0], teams, COUNT(teams), &x.docs.arena, &names,
+                           &count));
+    CHECK_INT(count, COUNT(teams) + 1); /* with the Gateway's own */
+    CHECK(str_eq(names[0], STR("blog")) && str_eq(names[count - 1], STR("wiki")));
+    derived_done(&x);
+}

@@ -118,7 +118,7 @@ TEST(a_boolean_has_any_case_but_a_free_value_keeps_it)
     arena_init(&a);
     findings_init(&f, &a);
     buf_init(&b, 4096);
-    CHECK_INT(ini_doc_parse(str_from(text), STR("t.ini"), &a, &docs, &f), 0);
+    CHECK_INT(ini_doc_parse(str_from(text), STR("t.ini"), NULL, &a, &docs, &f), 0);
     json_write(node_get(docs->root, STR("spec")), 0, &b);
     json_write(node_get(docs->next->root, STR("spec")), 0, &b);
     CHECK_STR(buf_str(&b), "{\"hosts\":[\"TRUE\"],\"http\":[{\"match\":[{\"ignoreUriCase\":true}],"
@@ -309,7 +309,7 @@ TEST(a_document_knows_which_bytes_it_came_from)
 
     arena_init(&a);
     findings_init(&f, &a);
-    CHECK_INT(ini_doc_parse(text, STR("t.ini"), &a, &docs, &f), 0);
+    CHECK_INT(ini_doc_parse(text, STR("t.ini"), NULL, &a, &docs, &f), 0);
     CHECK_STR(str_sub(text, docs->offset, docs->length), "[Namespace a]\nmetadata.labels.a = b\n");
     CHECK_STR(str_sub(text, docs->next->offset, docs->next->length), "[Namespace b]\n");
     CHECK_INT(docs->next->number, 2);

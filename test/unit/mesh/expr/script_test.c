@@ -199,7 +199,7 @@ TEST(looking_for_a_function_runs_no_code_of_the_script)
 
 static void list_call(void *arg, enum script_call kind, struct str name)
 {
-    buf_printf(arg, "%c:%.*s ", "u?c.igao"[kind], STR_ARG(name));
+    buf_printf(arg, "%c:%.*s ", "u?c.iao"[kind], STR_ARG(name));
 }
 
 TEST(calls_that_will_fail_are_found_outside_of_comments_and_strings)
@@ -223,7 +223,7 @@ TEST(calls_that_will_fail_are_found_outside_of_comments_and_strings)
          "i:envoy_on_Request i:envoy_on_respons "},
         {"local function envoy_on_request() end", "i:envoy_on_request "},
         {"function envoy_on_error() end pcall(envoy_on_error)", ""},
-        {"h:headers():remove('a') h:respond({}) table.remove(h)", "g:remove g:respond "},
+        {"h:headers():remove('a') h:respond({}) table.remove(h)", ""},
         {"h:get('istio_authn') h:get('envoy.filters.http.jwt_authn') h:get(h)", "a:istio_authn "},
         {"x = {send_xff = false}", ""},
         {"x = {send_xff = true}", "o:send_xff "},

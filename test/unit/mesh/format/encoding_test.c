@@ -4,7 +4,7 @@
 
 #define BYTES(literal) literal, sizeof(literal) - 1
 
-TEST(text_in_any_encoding_of_unicode_becomes_utf8)
+TEST(utf8_and_marked_utf16_become_utf8)
 {
     static const struct {
         const char *bytes;
@@ -24,18 +24,7 @@ TEST(text_in_any_encoding_of_unicode_becomes_utf8)
         {BYTES("\xFE\xFF"
                "\0a\0\xE4\x20\xAC\xD8\x3D\xDE\x00"),
          "a\xC3\xA4\xE2\x82\xAC\xF0\x9F\x98\x80"},
-        {BYTES("a\0\xE4\0"), "a\xC3\xA4"}, /* without a mark */
-        {BYTES("\0a\0\xE4"), "a\xC3\xA4"},
-        {BYTES("\xFF\xFE\0\0"
-               "a\0\0\0\x00\xF6\x01\0"),
-         "a\xF0\x9F\x98\x80"},
-        {BYTES("\0\0\xFE\xFF"
-               "\0\0\0a"),
-         "a"},
-        {BYTES("a\0\0\0b\0\0\0"), "ab"},
-        {BYTES("\0\0\0a\0\0\0b"), "ab"},
-        {BYTES("a\rb\r"), "a\nb\n"},
-        {BYTES("a\rb\n"), "a\rb\n"},
+        {BYTES("\xFF\xFE"), ""},
     };
 
     for (size_t i = 0; i < COUNT(rows); i++) {
@@ -73,9 +62,14 @@ TEST(broken_text_is_refused_with_its_place)
         {BYTES("\xFF\xFE"
                "\x3D\xDE"),
          1, 1, "the text is UTF-16 and has half of a character here"},
+        {BYTES("a\nJ\xFCrgen"), 2, 2, "the text is not UTF-8"},
+        {BYTES("a\0b\0"), 1, 2, "there is a NUL here"}, /* UTF-16 without a mark */
         {BYTES("\xFF\xFE\0\0"
-               "\0\0\x11\0"),
-         1, 1, "the text is UTF-32 and has half of a character here"},
+               "a\0\0\0"),
+         1, 1, "there is a NUL here"}, /* UTF-32 */
+        {BYTES("\xFE\xFF"
+               "\0a\xD8\x3D"),
+         1, 2, "the text is UTF-16 and has half of a character here"},
     };
 
     for (size_t i = 0; i < COUNT(rows); i++) {

@@ -20,6 +20,7 @@ static const struct {
     {"vhost", "has_filters"}, /* says that it is sealed */
     {"listener", "part"},
     {"listener", "filters"}, /* made of `limits`, `tokens`, `policies` and `extensions` */
+    {"listener", "common"},  /* holds what `tokens` and `policies` point to */
     {"extension", "part"},
     {"extension", "kind"}, /* `digest` is of this and all that follow */
     {"extension", "phase"},

@@ -348,15 +348,11 @@ static void fill(struct run *r, struct world *w, struct object **objects)
 
 static void check_same(const struct resources *want, const struct view *has)
 {
-    struct buf wanted, held;
+    struct resource_sum wanted = {0}, held;
 
-    buf_init(&wanted, 100);
-    buf_init(&held, 100);
-    resources_digest(want, &wanted);
-    view_digest(has, &held);
-    CHECK(str_eq(buf_str(&held), buf_str(&wanted)));
-    buf_done(&wanted);
-    buf_done(&held);
+    resource_sum_add_all(&wanted, want);
+    view_sum(has, &held);
+    CHECK(resource_sum_equal(&held, &wanted));
 }
 
 /* Views find policies by an index; this asks each of them. */

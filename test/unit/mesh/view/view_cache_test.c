@@ -3,6 +3,7 @@
 #include "mesh/view/view_cache.h"
 
 #include "mesh/base/random.h"
+#include "mesh/catalog/message.h"
 #include "mesh/format/json.h"
 #include "test/unit/fixtures/catalog_world.h"
 
@@ -131,15 +132,15 @@ static void register_some(struct run *r, struct world *w)
 static void take_message(struct agent *a, struct str body)
 {
     struct arena arena;
-    struct node *msg;
+    struct message m;
     struct buf text;
     struct err err;
 
     arena_init(&arena);
     buf_init(&text, SIZE_MAX);
-    CHECK_INT(json_read(body, &arena, &msg, &err), 0);
-    CHECK(str_eq(node_text(msg, "type"), STR("changes")));
-    for (const struct node *n = node_get(msg, STR("items"))->first; n; n = n->next) {
+    CHECK_INT(message_decode(body, MESSAGE_FROM_SERVER, &arena, &m, &err), 0);
+    CHECK_INT(m.type, MESSAGE_CHANGES);
+    for (const struct node *n = node_first(m.root, "items"); n; n = n->next) {
         buf_clear(&text);
         json_write(node_get(n, STR("value")), 0, &text);
         if (str_eq(buf_str(&text), STR("null")))
@@ -164,22 +165,18 @@ static void take(void *arg, struct str frames)
 static void check_digest(const struct resources *want, const struct agent *a)
 {
     struct resource_sum sum = {0}, meant_sum;
-    struct buf wanted, sent, meant;
+    struct buf wanted, sent;
 
     buf_init(&wanted, 100);
     buf_init(&sent, 100);
-    buf_init(&meant, 100);
     resources_digest(want, &wanted);
     resources_digest(&a->has, &sent);
-    view_digest(&a->view, &meant);
     CHECK(str_eq(buf_str(&sent), buf_str(&wanted)));
-    CHECK(str_eq(buf_str(&meant), buf_str(&wanted)));
     resource_sum_add_all(&sum, &a->has);
     view_sum(&a->view, &meant_sum);
     CHECK(memcmp(&sum, &meant_sum, sizeof(sum)) == 0);
     buf_done(&wanted);
     buf_done(&sent);
-    buf_done(&meant);
 }
 
 static void push(struct world *w, struct view_cache *cache, struct agent *a)
@@ -189,7 +186,7 @@ static void push(struct world *w, struct view_cache *cache, struct agent *a)
 
     view_init(&next);
     catalog_share_view(&w->c, &a->viewer, cache, &next);
-    (void)view_send_changes(&a->view, &next, false, take, a); /* the digest tells */
+    (void)view_send_changes(&a->view, &next, take, a); /* the digest tells */
     view_done(&a->view);
     a->view = next;
     resources_init(&want);

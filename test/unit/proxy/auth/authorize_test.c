@@ -311,7 +311,7 @@ TEST(forbidden_paths_match_without_parameters_and_decoded)
                     SPELLINGS("-path=/admin;x", "-path=/;x/admin", "-path=/.;/admin",
                               "-path=/x/..;/admin", "-path=/x%2F..;/admin", "-path=/x/..%3B/admin",
                               "-path=/x/../admin", "-path=/x\\..\\admin", "-path=/%61dmin",
-                              "-path=/%00/../admin", "+path=/x;/admin", "+path=/ADMIN"));
+                              "-path=/%00/../admin", "+path=/x;/admin", "-path=/ADMIN"));
     check_spellings("paths", "notPaths", "/v1/a:delete", SPELLINGS("-path=/v1/a%3adelete"));
     check_spellings("paths", "notPaths", "/caf%C3%A9", SPELLINGS("-path=/caf%c3%a9"));
 }
@@ -416,14 +416,14 @@ TEST(an_annotation_makes_the_paths_of_one_policy_match_without_case)
     world_init(&w);
     world_local(&w, "default", "web", 9000, "http", "app=web");
     policy(&w, "default", "a", "",
-           "{action: DENY, rules: [{to: [{operation: {paths: [/abc*]}}]}]}");
+           "{action: ALLOW, rules: [{to: [{operation: {paths: [/abc*]}}]}]}");
     policy(
         &w, "default", "b", ", annotations: {weft/ignore-path-case: 'true'}",
-        "{action: DENY, rules: [{to: [{operation: {paths: [/Adm*, '/x/{*}/y', '/z/{**}/e']}}]}]}");
+        "{action: ALLOW, rules: [{to: [{operation: {paths: [/Adm*, '/x/{*}/y', '/z/{**}/e']}}]}]}");
     world_compile(&w);
-    CHECK_TEXT(refusal(&w, "path=/ABC"), "");
-    CHECK(*refusal(&w, "path=/aDMIN") && *refusal(&w, "path=//ADMIN"));
-    CHECK(*refusal(&w, "path=/X/1/Y") && *refusal(&w, "path=/Z/1/2/E"));
+    CHECK(*refusal(&w, "path=/ABC") && !*refusal(&w, "path=/abc"));
+    CHECK_TEXT(refusal(&w, "path=/aDMIN"), "");
+    CHECK(!*refusal(&w, "path=/X/1/Y") && !*refusal(&w, "path=/Z/1/2/E"));
     world_done(&w);
 }
 
@@ -440,35 +440,36 @@ TEST(an_http_port_has_rules_for_connections_too)
     world_done(&w);
 }
 
-TEST(a_route_that_ignores_case_makes_denials_ignore_it)
+TEST(a_path_that_refuses_ignores_case_and_one_that_admits_does_not)
 {
-    struct route route = {
-        .match = {.path = {.kind = MATCH_PREFIX, .text = STR("/admin")}, .path_nocase = true}};
-    struct listener gateway = {0};
-    struct route_table table = {.has_nocase_paths = true};
-    struct vhost host = {.routes = &route, .route_count = 1};
-    const struct listener *l;
-    struct world w;
+    static const char *const paths[] = {"/admin/x", "'/admin/*'", "'*n/x'", "'/admin/{*}'"};
+    static const struct {
+        const char *action, *field;
+    } rows[] = {
+        {"DENY", "paths"},
+        {"DENY", "notPaths"},
+        {"ALLOW", "paths"},
+        {"ALLOW", "notPaths"},
+    };
 
-    world_init(&w);
-    world_local(&w, "default", "web", 9000, "http", "app=web");
-    policy(&w, "default", "a", "",
-           "{action: DENY, rules: [{to: [{operation: {paths: [/admin/x, /other]}}]}]}");
-    world_compile(&w);
-    l = snapshot_inbound(w.s, 9000);
-    map_init(&table.by_host);
-    map_put(&table.by_host, STR("*"), &host);
-    gateway.http = &table;
-    for (size_t i = 0; i < 2; i++) {
-        struct asked a;
+    for (size_t i = 0; i < COUNT(rows) * COUNT(paths); i++) {
+        const bool is_deny = rows[i % COUNT(rows)].action[0] == 'D';
+        const bool is_negated = rows[i % COUNT(rows)].field[0] == 'n';
+        struct world w;
 
-        asked_init(&a, i == 0 ? "path=/ADMIN/x" : "path=/OTHER");
-        a.info.listener = &gateway;
-        CHECK_INT(authorize(l->policies, l->policy_count, &a.info, NULL, NULL), i == 1);
-        arena_done(&a.arena);
+        world_init(&w);
+        world_local(&w, "default", "web", 9000, "http", "app=web");
+        policy(&w, "default", "a", "",
+               arena_printf(&w.arena, "{action: %s, rules: [{to: [{operation: {%s: [%s]}}]}]}",
+                            rows[i % COUNT(rows)].action, rows[i % COUNT(rows)].field,
+                            paths[i / COUNT(rows)])
+                   .p);
+        world_compile(&w);
+        CHECK(*refusal(&w, "path=/Admin/X"));
+        CHECK_INT(*refusal(&w, "path=/admin/x") == 0, is_deny == is_negated);
+        CHECK_INT(*refusal(&w, "path=/other") == 0, is_deny != is_negated);
+        world_done(&w);
     }
-    map_done(&table.by_host);
-    world_done(&w);
 }
 
 TEST(trust_domain_aliases_match)
@@ -492,21 +493,19 @@ TEST(trust_domain_aliases_match)
     world_done(&w);
 }
 
-TEST(a_trusted_cluster_local_is_not_the_mesh_if_it_is_separate)
+TEST(a_trusted_cluster_local_is_not_the_mesh)
 {
-    for (int is_separate = 0; is_separate <= 1; is_separate++) {
-        struct compatibility c = {.level = "0.4"};
+    for (int is_trusted = 0; is_trusted <= 1; is_trusted++) {
         struct world w;
 
         world_init(&w);
-        compatibility_force_key(&c, COMPATIBILITY_SEPARATE_CLUSTER_LOCAL, is_separate);
-        w.c.behaviours = compatibility_behaviours(&c);
         w.c.trust_domain = STR("new.test");
         world_local(&w, "default", "web", 9000, "http", "app=web");
-        world_apply(&w, "apiVersion: mesh.istio.io/v1alpha1\nkind: MeshConfig\n"
-                        "metadata: {name: default, namespace: istio-system}\n"
-                        "spec: {caCertificates: [{trustDomains: [cluster.local], pem: "
-                        "\"-----BEGIN CERTIFICATE-----\\nA\\n-----END CERTIFICATE-----\"}]}\n");
+        if (is_trusted)
+            world_apply(&w, "apiVersion: mesh.istio.io/v1alpha1\nkind: MeshConfig\n"
+                            "metadata: {name: default, namespace: istio-system}\n"
+                            "spec: {caCertificates: [{trustDomains: [cluster.local], pem: "
+                            "\"-----BEGIN CERTIFICATE-----\\nA\\n-----END CERTIFICATE-----\"}]}\n");
         policy(&w, "default", "a", "",
                "{rules: [{from: [{source: {principals: [cluster.local/ns/a/sa/b]}}]}]}");
         world_compile(&w);
@@ -517,7 +516,7 @@ TEST(a_trusted_cluster_local_is_not_the_mesh_if_it_is_separate)
                       .clauses[0]
                       .conditions[0]
                       .one_of_count,
-                  is_separate ? 1 : 2);
+                  is_trusted ? 1 : 2);
         world_done(&w);
     }
 }

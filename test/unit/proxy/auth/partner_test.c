@@ -33,13 +33,10 @@ TEST(a_name_of_the_mesh_lets_no_partner_pass)
             .partner = partner_classify(&rules, uri, identity_parse(uri, &id, &err) ? NULL : &id)};
         const struct stream_info s = {.client = &client, .rules = &rules};
 
-        rules.behaviours.partner_principals = true;
         CHECK_INT(partner_may_pass_by(&s, ATTRIBUTE_PEER_PRINCIPAL), rows[i].by_principal);
         CHECK_INT(partner_may_pass_by(&s, ATTRIBUTE_PEER_TRUST_DOMAIN), rows[i].by_principal);
         CHECK_INT(partner_may_pass_by(&s, ATTRIBUTE_PEER_NAMESPACE), rows[i].by_namespace);
         CHECK_INT(partner_may_pass_by(&s, ATTRIBUTE_PEER_ACCOUNT), rows[i].by_namespace);
-        rules.behaviours.partner_principals = false;
-        CHECK(!partner_may_pass_by(&s, ATTRIBUTE_PEER_PRINCIPAL));
         CHECK(partner_may_pass_by(&s, ATTRIBUTE_REQUEST_METHOD));
     }
 }

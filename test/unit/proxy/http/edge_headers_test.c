@@ -78,18 +78,6 @@ TEST(only_listed_proxies_are_believed)
     gateway_stop(&g);
 }
 
-TEST(an_earlier_level_forwards_as_before)
-{
-    gateway_start(&g, ORIGIN_HTTP);
-    g.level = "0.4";
-    gateway_apply(&g, ALL_TO_WEB);
-    CHECK_INT(gateway_get(&g, "/", "X-Forwarded-For: 192.0.2.66\r\nx_a: 1\r\n"), 200);
-    CHECK_TEXT(gateway_forwarded(&g, "x-forwarded-for"), "192.0.2.66,127.0.0.1");
-    CHECK_TEXT(gateway_forwarded(&g, "forwarded"), "-");
-    CHECK_TEXT(gateway_forwarded(&g, "x_a"), "-");
-    gateway_stop(&g);
-}
-
 TEST(forwarded_quotes_values_with_colons)
 {
     struct http_head h;
@@ -195,10 +183,5 @@ TEST(the_redirect_to_https_comes_before_policies)
     CHECK_INT(gateway_send(&g, g.redirect_port,
                            "GET / HTTP/1.1\r\nHost: a\r\nX-Forwarded-Proto: https\r\n\r\n"),
               403);
-    g.level = "0.4";
-    gateway_apply(&g, ALL_TO_WEB POLICY("{}"));
-    CHECK_INT(gateway_send(&g, g.redirect_port, get), 403);
-    gateway_apply(&g, ALL_TO_WEB);
-    CHECK_INT(gateway_send(&g, g.redirect_port, post), 301);
     gateway_stop(&g);
 }

@@ -517,7 +517,7 @@ static void end_mirrored(void)
     origin_stop(&shadow);
 }
 
-TEST(a_mirror_gets_a_copy_under_a_shadows_name)
+TEST(a_mirror_gets_a_copy_with_the_same_host)
 {
     struct snapshot *s = begin_mirrored(ORIGIN_HTTP);
     struct message m;
@@ -534,7 +534,7 @@ TEST(a_mirror_gets_a_copy_under_a_shadows_name)
     message_free(&m);
     CHECK(node_is_quiet(&n));
     CHECK_INT(atomic_load(&shadow.requests), 2);
-    CHECK(has(shadow.last, "\r\nhost: svc.test-shadow:80\r\n"));
+    CHECK(has(shadow.last, "\r\nhost: svc.test:80\r\n"));
     CHECK(has(shadow.last, "content-length: 5\r\n"));
     buf_init(&text, 1 << 20);
     proxy_metrics(n.proxy, &text); /* the copy is no request of the client's */

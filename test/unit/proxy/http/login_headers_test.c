@@ -61,16 +61,6 @@ TEST(an_authorizer_gets_those_that_it_asks_for)
     gateway_stop(&g);
 }
 
-TEST(an_earlier_level_removes_nothing)
-{
-    gateway_start(&g, ORIGIN_HTTP);
-    g.level = "0.4";
-    gateway_apply(&g, ALL_TO_WEB STAFF ELSEWHERE);
-    CHECK_INT(gateway_get(&g, "/", "id: 2\r\n"), 200);
-    CHECK_TEXT(gateway_forwarded(&g, "id"), "2");
-    gateway_stop(&g);
-}
-
 TEST(trailers_lose_what_a_head_loses)
 {
     gateway_start(&g, ORIGIN_HTTP);

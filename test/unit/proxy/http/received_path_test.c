@@ -112,12 +112,10 @@ TEST(an_application_gets_the_path_that_its_authorizer_saw)
     gateway_stop(&g);
 }
 
-TEST(a_setting_or_an_earlier_level_forwards_normalized_paths)
+TEST(a_setting_forwards_normalized_paths)
 {
     gateway_start(&g, ORIGIN_HTTP);
     CHECK_ROWS(ALL_TO_WEB MESH_CONFIG("{pathNormalization: {normalization: MERGE_SLASHES}}"),
                {"/a//%62", "/a/b"});
-    g.level = "0.4";
-    CHECK_ROWS(ALL_TO_WEB, {"/a//%62", "/a/b"});
     gateway_stop(&g);
 }

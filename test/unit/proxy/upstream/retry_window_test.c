@@ -11,7 +11,7 @@ static int64_t now;
 static void begin(struct cluster_limits limits)
 {
     retry_window_init(&window);
-    cluster = (struct cluster){.behaviours.retry_budget = true, .limits = limits};
+    cluster = (struct cluster){.limits = limits};
     now = 123456;
 }
 
@@ -40,11 +40,10 @@ static const struct cluster_limits fifth = {
 
 TEST(a_rule_without_an_interval_replaces_the_default)
 {
-    CHECK(!retry_window_applies(&(struct cluster){0}));
-    CHECK(retry_window_applies(&(struct cluster){.behaviours.retry_budget = true}));
+    CHECK(!retry_window_applies(&(struct cluster){.kind = CLUSTER_LOCAL}));
+    CHECK(retry_window_applies(&(struct cluster){0}));
     CHECK(retry_window_applies(&(struct cluster){.limits = fifth}));
-    CHECK(!retry_window_applies(
-        &(struct cluster){.behaviours.retry_budget = true, .limits.has_retry_budget = true}));
+    CHECK(!retry_window_applies(&(struct cluster){.limits.has_retry_budget = true}));
 }
 
 TEST(retries_are_a_share_of_the_requests_or_the_minimum)

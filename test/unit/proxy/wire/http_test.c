@@ -122,20 +122,3 @@ TEST(settings_of_an_upgrade_are_a_frame_s_payload)
     CHECK_INT(http_h2c_settings((struct str){many, 256}, out), HTTP_H2C_SETTINGS_MAX);
     CHECK_INT(http_h2c_settings((struct str){many, 264}, out), 0);
 }
-
-TEST(a_name_is_extended_and_an_address_of_ipv6_is_not)
-{
-    static const char *const rows[][2] = {
-        {"svc", "svc-shadow"},
-        {"svc:80", "svc-shadow:80"},
-        {"10.0.0.1:80", "10.0.0.1-shadow:80"}, /* as Envoy has it, and a name that a server may have */
-        {"[::1]", "[::1]"},
-        {"[::1]:80", "[::1]:80"},
-    };
-    struct arena a;
-
-    arena_init(&a);
-    for (size_t i = 0; i < COUNT(rows); i++)
-        CHECK_STR(http_host_extend(&a, str_from(rows[i][0]), STR("-shadow")), rows[i][1]);
-    arena_done(&a);
-}

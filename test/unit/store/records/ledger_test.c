@@ -157,10 +157,10 @@ TEST(each_refusal_has_its_own_words_and_changes_nothing)
 static void add_certificates(struct world *w, struct str host)
 {
     struct ledger_certificate certs[] = {
-        {STR("01"), STR("spiffe://x/a"), host, STR(HASH),  NOW, NOW + 5000, true},
-        {STR("02"), STR("spiffe://x/a"), host, STR(HASH),  NOW, NOW + 9000, true},
-        {STR("03"), STR("spiffe://x/b"), host, STR(WRONG), NOW, NOW + 7000, true},
-        {STR("04"), STR("spiffe://x/c"), host, STR("00"),  NOW, NOW, true},
+        {STR("01"), STR("spiffe://x/a"), host, STR(HASH),  NOW, NOW + 5000},
+        {STR("02"), STR("spiffe://x/a"), host, STR(HASH),  NOW, NOW + 9000},
+        {STR("03"), STR("spiffe://x/b"), host, STR(WRONG), NOW, NOW + 7000},
+        {STR("04"), STR("spiffe://x/c"), host, STR("00"),  NOW, NOW},
     };
 
     test_ok(ledger_certificate_add(w->store, certs, COUNT(certs), NULL, &w->err), &w->err, __FILE__, __LINE__);

@@ -408,12 +408,6 @@ static void check_ports_kept_apart(const struct world *w, struct callers *c)
     close(agent[0]);
 }
 
-static void mark_socket(int fd, uint32_t mark)
-{
-    CHECK_INT(setsockopt(fd, SOL_SOCKET, SO_MARK, &mark, sizeof(mark)), 0);
-}
-
-/* Two open connections get the marks that a predecessor of 0.2.0 leaves behind. */
 /* As CONNMARK --save-mark does, right after the chain that marks packets. */
 TEST(nftables_connections_go_on_if_another_program_saves_the_marks_of_packets)
 {
@@ -432,38 +426,6 @@ TEST(nftables_connections_go_on_if_another_program_saves_the_marks_of_packets)
     in[1] = accepted_from(w.app, in[0]);
     shell("nft 'table ip other { chain a { type filter hook output priority -149; ct mark set meta mark; }; }'");
     CHECK(still_talk(out[0], out[1]) && still_talk(in[0], in[1]));
-    for (size_t i = 0; i < 2; i++) {
-        close(out[i]);
-        close(in[i]);
-    }
-    callers_done(&c);
-    world_done(&w);
-}
-
-EACH(connections_with_the_marks_of_earlier_releases_go_on)
-{
-    struct addr service = address("10.9.0.2:8080"), caller = address("10.9.0.2:0");
-    struct addr app = address("10.9.0.1:8080");
-    struct callers c = {.mark = CAPTURE_MARK_CALLER};
-    int error, out[2], in[2];
-    struct world w;
-
-    world_init(&w);
-    callers_init(&c);
-    w.plan.services = &service;
-    w.plan.service_count = 1;
-    apply(&w);
-    out[0] = dial("10.9.0.2:8080");
-    out[1] = accepted_from(w.outbound4, out[0]);
-    in[0] = callers_dial(&c, &caller, &app, &app, CAPTURE_MARK, &error);
-    in[1] = accepted_from(w.app, in[0]);
-    mark_socket(in[0], CAPTURE_FORMER_CALLER);
-    shell("nft 'table ip former { chain a { type filter hook postrouting priority 0;"
-          " ct mark 0x10000000 ct mark set 0x77656676; ct mark 0x30000000 ct mark set 0x77656675; }; }'");
-    CHECK(still_talk(out[0], out[1]) && still_talk(in[0], in[1]));
-    shell("nft delete table ip former");
-    CHECK(still_talk(out[0], out[1]) && still_talk(in[0], in[1]));
-    check_arrived(dial_marked("10.9.0.2:8080", CAPTURE_FORMER_OWN), w.peer_app, NULL);
     for (size_t i = 0; i < 2; i++) {
         close(out[i]);
         close(in[i]);

@@ -16,13 +16,3 @@ TEST(a_mask_has_exactly_two_bits)
     CHECK_INT(m.own, 0x80000000u);
     CHECK_INT(m.caller, 0x80000001u);
 }
-
-/* The chains that an agent of 0.2.0 leaves in place after a rollback rely on that. */
-TEST(the_former_marks_count_as_the_agents_own_under_the_mask_of_upgraded_hosts)
-{
-    struct capture_marks m = capture_marks(CAPTURE_MARK_MASK_OLD);
-
-    CHECK_INT(CAPTURE_FORMER_OWN & m.mask, m.own);
-    CHECK_INT(CAPTURE_FORMER_CALLER & m.mask, m.own);
-    CHECK_INT(CAPTURE_FORMER_HERE & m.mask, m.own);
-}

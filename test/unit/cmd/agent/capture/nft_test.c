@@ -308,48 +308,6 @@ TEST(a_refusal_names_the_command_and_changes_nothing)
     close(other);
 }
 
-/* What earlier releases leave: the guard of 0.1.0, and the sets that 0.2.0 hands over. Their
- * tables are made without an owner here, and so the script goes without its first line. */
-TEST(the_tables_of_earlier_releases_are_replaced)
-{
-    static const char earlier[] =
-        "nft 'table inet weft-guard {"
-        " chain input { type filter hook input priority 0; policy accept;"
-        "  iifname != lo tcp dport { 7001, 7002 } ct state new reject with tcp reset; };"
-        " chain forward { type filter hook forward priority 0; policy accept; tcp dport 7001 drop; "
-        "};"
-        " chain output { type filter hook output priority 0; policy accept; tcp dport 7001 drop; "
-        "}; };"
-        "table inet weft {"
-        " set services4 { type ipv4_addr . inet_service; elements = { 10.0.0.1 . 7001 } };"
-        " set services6 { type ipv6_addr . inet_service; };"
-        " set alive { typeof th dport; flags dynamic, timeout; timeout 4s; };"
-        " chain names { type filter hook output priority raw; update @alive { th dport }; };"
-        " chain output { type route hook output priority mangle;"
-        "  ip daddr . tcp dport @services4 return; }; }'";
-    const struct capture_dns dns = {.server = address("10.2.0.1:53"), .port = 15053};
-    int fd = enter_namespace();
-    struct capture_plan p;
-    struct str rest, first;
-    struct buf script;
-    char *listing;
-
-    CHECK_INT(system(earlier), 0);
-    capture_plan_init(&p);
-    p.dns = &dns;
-    p.dns_count = 1;
-    buf_init(&script, NFT_SCRIPT_BYTES);
-    nft_script_plan(&p, &script);
-    rest = buf_str(&script);
-    CHECK(str_cut(&rest, '\n', &first));
-    commit(fd, rest);
-    listing = output_of(LIST);
-    CHECK(strstr(listing, "240.240.0.0/16") != NULL && strstr(listing, "7001") == NULL);
-    mem_free(listing);
-    buf_done(&script);
-    close(fd);
-}
-
 #define HOOKED                                                                                     \
     "nft list ruleset | sed -n '/^\\tchain/h; / hook /{g;p}' | cut -d' ' -f2 | tr '\\n' ' '"
 
@@ -377,12 +335,7 @@ TEST(only_the_chains_that_a_plan_needs_have_a_hook)
     struct capture_plan p;
     char *found;
 
-    commit(fd, STR("add table inet weft { flags owner; }\n" /* as 0.4.0 hands it over */
-                   "add chain inet weft names "
-                   "{ type filter hook output priority -300; policy accept; }\n"
-                   "add chain inet weft restore-in "
-                   "{ type filter hook prerouting priority -110; policy accept; }\n"
-                   "add rule inet weft restore-in ct direction reply return\n"
+    commit(fd, STR("add table inet weft { flags owner; }\n"
                    "add chain inet weft callers "
                    "{ type filter hook output priority -149; policy accept; }\n"));
     capture_plan_init(&p);

@@ -265,11 +265,6 @@ static struct packet draw_packet(const struct capture_marks *m, uint64_t *random
     p.mark = PICK(random, marks);
     p.ct_mark = PICK(random, marks);
     p.is_translated = random_next(random) % 4 == 0;
-    if (random_next(random) % 16 == 0)
-        p.ct_mark = random_next(random) % 2 ? CAPTURE_FORMER_CALLER : CAPTURE_FORMER_HERE;
-    /* The chain `save` has marked the connections of such sockets. */
-    if (random_next(random) % 16 == 0 && p.ct_mark != 0)
-        p.mark = random_next(random) % 2 ? CAPTURE_FORMER_CALLER : CAPTURE_FORMER_OWN;
     return p;
 }
 

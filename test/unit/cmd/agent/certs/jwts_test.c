@@ -261,14 +261,12 @@ TEST(a_refusal_deletes_the_token_and_other_failures_do_not)
 
 TEST(a_server_that_signs_nothing_leaves_no_file_and_a_problem_with_the_setting)
 {
-    for (unsigned status = 404; status <= 409; status += 5) {
-        struct identity_world w;
+    struct identity_world w;
 
-        open_with_tokens(&w);
-        fail_for(&w, 61 * MINUTE_MS, status, "{\"detail\":\"set service_jwt_issuer\"}");
-        CHECK(!exists(&w, VAULT) && has_problem("service_jwt_issuer"));
-        identity_close(&w);
-    }
+    open_with_tokens(&w);
+    fail_for(&w, 61 * MINUTE_MS, 409, "{\"detail\":\"set service_jwt_issuer\"}");
+    CHECK(!exists(&w, VAULT) && has_problem("service_jwt_issuer"));
+    identity_close(&w);
 }
 
 TEST(what_is_no_longer_wanted_is_deleted)

@@ -1,6 +1,7 @@
 /* agent.ini: the names and addresses at which the agent can be reached. */
 #include "cmd/agent/config/settings.h"
 #include "mesh/os/file.h"
+#include "mesh/schema/level.h"
 #include "test/test.h"
 
 #include <unistd.h>
@@ -20,19 +21,29 @@ static int read_settings(const char *text, struct agent_settings *out, struct er
     return rc;
 }
 
-TEST(a_member_of_a_mesh_cannot_set_the_level_or_its_keys)
+TEST(the_level_and_its_keys_are_ignored)
 {
-    static const char *const refused[] = {
-        "[agent]\nresilient_defaults = on\n", "[agent]\ncompatibility_level = 0.1\n",
-        "[agent]\nharden_gateways = off\n", "[agent]\nseparate_cluster_local = off\n"};
+    static const struct {
+        const char *text;
+        bool differs;
+    } rows[] = {
+        {"[agent]\ncompatibility_level = 0.8\nharden_gateways = On\n", false},
+        {"[agent]\ncompatibility_level = 0.7\n", false},
+        {"[agent]\ncompatibility_level = 0.6\n", true},
+        {"[agent]\ncompatibility_level = nonsense\n", true},
+        {"[agent]\nresilient_defaults = off\n", true},
+        {"[agent]\nseparate_cluster_local = false\n", true},
+    };
     struct agent_settings s;
     struct err err;
 
-    for (size_t i = 0; i < COUNT(refused); i++) {
-        CHECK_INT(read_settings(refused[i], &s, &err), -1);
-        CHECK(strstr(err.text, "server.ini"));
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        CHECK_INT(read_settings(rows[i].text, &s, &err), 0);
+        CHECK_INT(level_differs(s.ignored), rows[i].differs);
+        agent_settings_done(&s);
     }
-    CHECK_INT(read_settings("[agent]\nresilient_defaults = off\n", &s, &err), 0);
+    CHECK_INT(read_settings("[agent]\nworkers = 1\n", &s, &err), 0);
+    CHECK(!s.ignored);
     agent_settings_done(&s);
 }
 
@@ -46,27 +57,17 @@ static void put_file(const char *dir, const char *name, const char *text)
         CHECK_INT(file_write(path, str_from(text), 0600, &err), 0);
 }
 
-#define MEMBER(more) "{\"hostId\":\"a\",\"trustDomain\":\"t\",\"servers\":[\"s:1\"]" more "}"
-#define RAISED       MEMBER(",\"firewallChecks\":true")
-
-TEST(firewall_checks_follow_the_key_then_the_age_of_the_host_then_the_level)
+TEST(the_age_of_a_host_decides_its_marks_but_not_its_firewall_checks)
 {
     static const struct {
-        const char *ini, *guard, *member; /* a guard without a mask is one of 0.3.0 */
-        bool is_on;
+        const char *ini, *guard; /* a guard without a mask is one of 0.3.0 */
+        bool is_standalone, is_on;
+        uint32_t mask;
     } rows[] = {
-        {"", NULL, MEMBER(""), true},
-        {"", "{}", MEMBER(""), false},
-        {"", "{}", RAISED, true},
-        {"", "{}", "damaged", false},
-        {"[agent]\nfirewall_checks = off\n", "{}", RAISED, false},
-        {"[agent]\nfirewall_checks = on\n", "{}", MEMBER(""), true},
-        /* standalone */
-        {"", NULL, NULL, false},
-        {"[agent]\nresilient_defaults = on\n", NULL, NULL, false},
-        {"[agent]\ncompatibility_level = 0.3\n", NULL, NULL, false},
-        {"[agent]\ncompatibility_level = 0.4\n", NULL, NULL, true},
-        {"[agent]\ncompatibility_level = 0.4\nfirewall_checks = off\n", NULL, NULL, false},
+        {"", NULL, false, true, CAPTURE_MARK_MASK},
+        {"", "{}", false, true, CAPTURE_MARK_MASK_OLD},
+        {"[agent]\nfirewall_checks = off\n", NULL, false, false, CAPTURE_MARK_MASK},
+        {"[agent]\ncapture = nftables\n", NULL, true, true, CAPTURE_MARK_MASK},
     };
 
     for (size_t i = 0; i < COUNT(rows); i++) {
@@ -77,12 +78,11 @@ TEST(firewall_checks_follow_the_key_then_the_age_of_the_host_then_the_level)
         CHECK(mkdtemp(dir));
         put_file(dir, "agent.ini", rows[i].ini);
         put_file(dir, "guard.json", rows[i].guard);
-        put_file(dir, "agent.json", rows[i].member);
-        CHECK_INT(agent_settings_read(dir, dir, "s", rows[i].member ? NULL : dir, &s, &err), 0);
+        CHECK_INT(agent_settings_read(dir, dir, "s", rows[i].is_standalone ? dir : NULL, &s, &err),
+                  0);
         CHECK_INT(file_remove_tree(dir, &err), 0);
-        if (s.firewall_checks != rows[i].is_on)
+        if (s.firewall_checks != rows[i].is_on || s.marks.mask != rows[i].mask)
             fail_msg("row %zu", i);
-        CHECK(!compatibility_behaviours(&s.compatibility).direct_grpc);
         agent_settings_done(&s);
     }
 }

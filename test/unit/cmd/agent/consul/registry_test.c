@@ -60,7 +60,7 @@ static void host_init(struct host *h)
     static const struct agent_hooks hooks = {.notify = on_event};
     static char ns[] = "apps", name[] = "node1";
 
-    *h = (struct host){.dir = "/tmp/weft-consul-XXXXXX", .uplink.keeps_consul = true};
+    *h = (struct host){.dir = "/tmp/weft-consul-XXXXXX"};
     CHECK(mkdtemp(h->dir) != NULL);
     arena_init(&h->arena);
     h->state.owner = (struct agent *)h;
@@ -447,10 +447,6 @@ TEST(an_instance_is_accepted_only_by_an_answer_to_its_offer)
     consul_offer_note_accepted(h.offer, h.registry);
     CHECK(!instance(&h, "web")->is_accepted);
     map_done(&h.state.refused);
-    h.uplink.keeps_consul = false;
-    consul_offer_note_accepted(h.offer, h.registry);
-    CHECK(!instance(&h, "web")->is_accepted);
-    h.uplink.keeps_consul = true;
     consul_offer_note_accepted(h.offer, h.registry);
     stop_registry(&h);
     start_registry(&h);

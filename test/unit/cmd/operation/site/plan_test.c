@@ -58,7 +58,7 @@ static struct node *read_yaml(struct arena *a, const char *text)
     return d->root;
 }
 
-/* A list has all items, as that of an older server does. */
+/* A list has all items. */
 static const struct node *list(void *arena, const char *path, struct str ns, struct str name)
 {
     const char *text = strstr(path, "services") ? SERVICES : CREDENTIALS;
@@ -68,13 +68,10 @@ static const struct node *list(void *arena, const char *path, struct str ns, str
     return node_first(read_yaml(arena, strstr(path, "status") ? STATUS : text), "items");
 }
 
-static struct site_facts facts_of(struct arena *a, const char *gateways, bool keeps)
+static struct site_facts facts_of(struct arena *a, const char *gateways)
 {
-    return (struct site_facts){
-        read_yaml(a, arena_printf(a, SITES "gateways: [%s]\nkeepsSettings: %s", gateways,
-                                  keeps ? "true" : "false")
-                         .p),
-        NULL, list, a};
+    return (struct site_facts){read_yaml(a, arena_printf(a, SITES "gateways: [%s]", gateways).p),
+                               NULL, list, a};
 }
 
 static int run(struct arena *a, const struct site_facts *facts, struct str line,
@@ -105,7 +102,7 @@ static int run(struct arena *a, const struct site_facts *facts, struct str line,
 
 static int make(struct arena *a, const struct row *row, struct site_plan *plan, struct err *err)
 {
-    const struct site_facts facts = facts_of(a, row->all ? row->all : EDGE, false);
+    const struct site_facts facts = facts_of(a, row->all ? row->all : EDGE);
     const char *flags = row->flags ? row->flags : "";
 
     return run(a, &facts,
@@ -236,7 +233,6 @@ TEST(the_documents_have_what_was_asked_for)
         {"*.own.test", .flags = "--credential own", .has = "\"credentialName\":\"own\""},
         {.flags = "--allow 10.0.0.0/8,::1",
          .has = "\"notRemoteIpBlocks\":[\"10.0.0.0/8\",\"::1\"]"},
-        {.flags = "--allow ::1", .has = "\"match\":[{\"port\":443}]"},
         {.flags = "--login staff",
          .has = "{\"hosts\":[\"www.test\",\"www.test:*\"],\"ports\":[\"443\"]}"},
     };
@@ -287,17 +283,12 @@ static const char *review(struct arena *a, const char *from, const char *to)
     return arena_str(a, str_from(err.text)).p;
 }
 
-TEST(only_what_the_command_wrote_is_replaced)
+TEST(only_the_documents_of_the_site_are_changed)
 {
     static const char *const rows[][3] = {
         {"\"annotations\":{", "\"annotations\":{\"weft/owner\":\"site.www.test\",", "accepted"},
-        {"\"number\":443,\"protocol\":\"HTTPS\"", "\"protocol\":\"HTTPS\",\"number\":443",
-         "accepted"},
         {"\"annotations\":{", "\"annotations\":{\"weft/owner\":\"git\",", "to the owner git"},
-        {"\"annotations\":{", "\"annotations\":{\"weft/compression\":\"br\",", "edited by hand"},
-        {"\"labels\":{", "\"labels\":{\"team\":\"a\",", "edited by hand"},
-        {"443", "8443", "edited by hand"},
-        {"weft/site-digest", "other", "edited by hand"},
+        {"443", "8443", "accepted"},
         {"\"name\":\"www-test\"", "\"name\":\"other\"", "default/www-test exists without"},
     };
     struct arena a;
@@ -370,7 +361,7 @@ TEST(each_flag_changes_only_its_own_setting)
     struct arena a;
 
     arena_init(&a);
-    facts = facts_of(&a, EDGE, true);
+    facts = facts_of(&a, EDGE);
     first = change(&a, &facts, "--to web");
     for (int step = 0; step < 120; step++) {
         const size_t i = ((seed = seed * 1664525u + 1013904223u) >> 16) % COUNT(flags);
@@ -412,7 +403,7 @@ TEST(a_change_restricts_only_if_the_former_documents_admit_more)
     struct err err;
 
     arena_init(&a);
-    facts = facts_of(&a, EDGE, true);
+    facts = facts_of(&a, EDGE);
     for (size_t i = 0; i < COUNT(steps); i++) {
         CHECK_INT(run(&a, &facts, arena_printf(&a, "www.test %s", steps[i].flags), &plan, &err), 0);
         if (plan.restricts != steps[i].restricts)
@@ -437,7 +428,7 @@ TEST(edits_of_the_routes_are_kept)
 
     arena_init(&a);
     for (size_t i = 0; i < COUNT(rows); i++) {
-        struct site_facts facts = facts_of(&a, EDGE, true);
+        struct site_facts facts = facts_of(&a, EDGE);
 
         facts.stored =
             read_yaml(&a, arena_printf(&a,

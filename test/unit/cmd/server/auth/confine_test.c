@@ -386,7 +386,6 @@ TEST(no_policy_lowers_the_floor)
     CHECK_INT(snapshot_inbound(rules_of(&t, t.shop), 8080)->mtls, MTLS_PERMISSIVE);
     server_apply(&t.m, FLOOR(""));
     CHECK_INT(snapshot_inbound(rules_of(&t, t.shop), 8080)->mtls, MTLS_STRICT);
-    CHECK(!team_is_sent(&t.m, t.shop, "", "PERMISSIVE")); /* for agents that know no floor */
     CHECK(team_is_sent(&t.m, t.hr, "", "\"strict\":[\"10.0.0.1:8080\"]"));
     CHECK(text_has(team_apply(&t.m, SENDER_ROOT, PERMISSIVE, 200).text, "the mode stays STRICT"));
     team_apply(&t.m, SENDER_ROOT, FLOOR(", weft/floor-except: 'a b'"), 422);

@@ -780,13 +780,16 @@ TEST(a_login_is_not_judged_on_half_the_claims)
     struct response r;
     struct site s;
 
-    site_ready(&s, "login: {}, " PEOPLE);
-    CHECK_INT(log_in(&s, person(&s, bare), "").status, 401);
+    site_ready(&s, "login: {}, operators: [{when: [{claim: [groups], values: [interns]}], role: "
+                   "admin}, {when: [{claim: [sub], values: ['staff-*']}], nameClaim: [email], "
+                   "role: view}]");
+    CHECK_STR(node_text(log_in(&s, person(&s, bare), "").body, "role"), "view");
+    CHECK_INT(log_in(&s, person(&s, "\"sub\":\"guest\""), "").status, 401);
     CHECK_INT(log_in(&s, person(&s, bare), "x").status, 502);
     s.userinfo = "{\"sub\":\"staff-2\",\"groups\":[]}";
     CHECK_INT(log_in(&s, person(&s, bare), "x").status, 401);
     s.userinfo = "{\"sub\":\"staff-1\",\"groups\":[\"interns\"]}";
-    CHECK_STR(node_text(log_in(&s, person(&s, bare), "x").body, "role"), "view");
+    CHECK_STR(node_text(log_in(&s, person(&s, bare), "x").body, "role"), "admin");
     s.userinfo = "{\"sub\":\"staff-1\",\"email\":\"other@example.com\"}";
     CHECK_STR(node_text(log_in(&s, person(&s, bare), "x").body, "name"), "corp/a@example.com");
     r = log_in(&s, person(&s, text(&s, "%s,\"_claim_names\":{\"groups\":\"a\"}", bare)), "x");
@@ -854,7 +857,6 @@ TEST(a_token_logs_in_again_only_if_all_its_rules_allow_that)
     site_ready(&s,
                "operators: [{when: [{claim: [groups], values: [a]}], role: edit, namespaces: "
                "[a], reusableToken: true}, {when: [{claim: [groups], values: [b]}], role: view}]");
-    s.m.state.settings.compatibility.level = "0.5";
     const char *one = person(&s, "\"sub\":\"x\",\"groups\":[\"a\"]");
     const char *both = person(&s, "\"sub\":\"x\",\"groups\":[\"a\",\"b\"]");
     for (int i = 0; i < 2; i++) {
@@ -954,16 +956,14 @@ TEST(a_person_gets_the_rights_of_all_rules_that_fit_and_no_more)
 {
     static const char *const all[] = {"store", "bank", "own", "audit", "other"};
     static const struct {
-        const char *level, *groups, *edited, *viewed;
+        const char *groups, *edited, *viewed;
         int64_t minutes;
     } rows[] = {
-        {"0.5", "\"store\",\"bank\"", "store bank", "store bank", 60},
-        {"0.5", "\"bank\",\"all\"", "bank", "store bank own audit other", 30},
-        {"0.5", "\"own\",\"audit\"", "own", "own audit", 60},
-        {"0.5", "\"audit\"", "", "audit", 60},
-        {"0.5", "\"all\",\"sre\"", "store bank own audit other", "store bank own audit other", 60},
-        {"0.4", "\"store\",\"bank\"", "store", "store", 60},
-        {"0.4", "\"all\",\"sre\"", "", "store bank own audit other", 30},
+        {"\"store\",\"bank\"", "store bank", "store bank", 60},
+        {"\"bank\",\"all\"", "bank", "store bank own audit other", 30},
+        {"\"own\",\"audit\"", "own", "own audit", 60},
+        {"\"audit\"", "", "audit", 60},
+        {"\"all\",\"sre\"", "store bank own audit other", "store bank own audit other", 60},
     };
     struct site s;
 
@@ -973,7 +973,6 @@ TEST(a_person_gets_the_rights_of_all_rules_that_fit_and_no_more)
     for (size_t i = 0; i < COUNT(rows); i++) {
         struct sender ann;
 
-        s.m.state.settings.compatibility.level = rows[i].level;
         ann = holder(log_in_with(&s, rows[i].groups));
         for (size_t k = 0; k < COUNT(all); k++) {
             if (may_edit(&s, ann, all[k]) !=
@@ -987,7 +986,6 @@ TEST(a_person_gets_the_rights_of_all_rules_that_fit_and_no_more)
         server_pass(&s.m, 1000);
         CHECK_INT(whoami(&s, ann), 401);
     }
-    s.m.state.settings.compatibility.level = "0.5";
     CHECK(node_is_true(log_in_with(&s, "\"own\",\"audit\"").body, "readOwn"));
     CHECK(!node_is_true(log_in_with(&s, "\"own\",\"bank\"").body, "readOwn"));
     site_close(&s);
@@ -1000,7 +998,6 @@ TEST(userinfo_is_asked_for_a_claim_that_could_add_a_right)
 
     site_ready(&s, "login: {}, operators: [" EDIT("store") ", {when: [{claim: [roles], values: "
                                                            "[sre]}], role: admin}]");
-    s.m.state.settings.compatibility.level = "0.5";
     CHECK_STR(node_text(log_in(&s, person(&s, member), "").body, "role"), "edit");
     CHECK_STR(
         node_text(log_in(&s, person(&s, "\"sub\":\"a\",\"roles\":\"sre\""), "x").body, "role"),
@@ -1017,40 +1014,39 @@ TEST(a_change_of_rules_revokes_only_the_logins_that_lose_a_right)
 {
     static const struct {
         const char *before, *after;
-        bool stays_combined, stays_by_first_rule;
+        bool stays;
     } rows[] = {
-        {STORE, RULE("store, oncall", "role: edit, namespaces: [store]"), true, true},
-        {STORE, RULE("store", "role: edit, namespaces: [bank, store], ttl: 9h"), true, true},
-        {STORE, RULE("store", "role: edit, namespaces: ['*']"), true, true},
-        {STORE, RULE("sre", "role: admin") ", " STORE, true, true},
-        {STORE, ADMIN, true, true},
-        {RULE("store, oncall", "role: view"), RULE("store", "role: view"), true, true},
-        {STORE, RULE("store", "role: view, ttl: 1m") ", " STORE, true, false},
-        {STORE, "{when: [{claim: [kind], values: [guest]}], role: view}, " STORE, true, false},
-        {STORE, RULE("bank", "role: edit, namespaces: [store]"), false, false},
+        {STORE, RULE("store, oncall", "role: edit, namespaces: [store]"), true},
+        {STORE, RULE("store", "role: edit, namespaces: [bank, store], ttl: 9h"), true},
+        {STORE, RULE("store", "role: edit, namespaces: ['*']"), true},
+        {STORE, RULE("sre", "role: admin") ", " STORE, true},
+        {STORE, ADMIN, true},
+        {RULE("store, oncall", "role: view"), RULE("store", "role: view"), true},
+        {STORE, RULE("store", "role: view, ttl: 1m") ", " STORE, true},
+        {STORE, "{when: [{claim: [kind], values: [guest]}], role: view}, " STORE, true},
+        {STORE, RULE("bank", "role: edit, namespaces: [store]"), false},
         {STORE, RULE("store", "role: edit, namespaces: [bank]") ", " RULE("store", "role: view"),
-         false, false},
-        {STORE, RULE("store", "role: edit, namespaces: [store], readOwn: true"), false, false},
-        {STORE, RULE("store", "role: edit, namespaces: [store], ttl: 7h"), false, false},
-        {RULE("store", "role: view"), STORE, false, false},
-        {STORE ", " RULE("store", "role: view"), STORE, false, true},
-        {ADMIN, RULE("store", "role: edit, namespaces: ['*']"), false, false},
-        {RULE("store", "role: admin, mayCreateCredentials: true"), ADMIN, false, false},
+         false},
+        {STORE, RULE("store", "role: edit, namespaces: [store], readOwn: true"), false},
+        {STORE, RULE("store", "role: edit, namespaces: [store], ttl: 7h"), false},
+        {RULE("store", "role: view"), STORE, false},
+        {STORE ", " RULE("store", "role: view"), STORE, false},
+        {ADMIN, RULE("store", "role: edit, namespaces: ['*']"), false},
+        {RULE("store", "role: admin, mayCreateCredentials: true"), ADMIN, false},
     };
     struct site s;
 
     site_ready(&s, HOSTS);
-    for (size_t i = 0; i < 2 * COUNT(rows); i++) {
-        const bool stays = i % 2 ? rows[i / 2].stays_combined : rows[i / 2].stays_by_first_rule;
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        const bool stays = rows[i].stays;
         struct sender ann;
 
-        s.m.state.settings.compatibility.level = i % 2 ? "0.5" : "0.4";
         apply(&s, HOSTS);
-        apply(&s, text(&s, "login: {}, operators: [%s]", rows[i / 2].before));
+        apply(&s, text(&s, "login: {}, operators: [%s]", rows[i].before));
         ann = holder(log_in_with(&s, "\"store\""));
-        apply(&s, text(&s, "login: {}, operators: [%s]", rows[i / 2].after));
+        apply(&s, text(&s, "login: {}, operators: [%s]", rows[i].after));
         if ((whoami(&s, ann) == 200) != stays || (s.m.change.findings.first == NULL) != stays)
-            fail_msg("row %zu, %s", i / 2, i % 2 ? "combined" : "by the first rule");
+            fail_msg("row %zu", i);
     }
     site_close(&s);
 }
@@ -1147,11 +1143,8 @@ TEST(a_stored_rule_that_strangers_can_meet_admits_nobody)
     jobs_set_writer(&s.m.state.jobs, true);
     server_pass(&s.m, 0);
     CHECK(!is_revoked(&s, "own") && is_revoked(&s, "open"));
-    for (int is_combined = 0; is_combined <= 1; is_combined++) {
-        s.m.state.settings.compatibility.level = is_combined ? "0.5" : "0.4";
-        CHECK_INT(log_in(&s, person(&s, stranger), "").status, 403);
-        CHECK_INT(log_in(&s, person(&s, "\"sub\":\"x\",\"repository_id\":\"7\""), "").status, 201);
-    }
+    CHECK_INT(log_in(&s, person(&s, stranger), "").status, 403);
+    CHECK_INT(log_in(&s, person(&s, "\"sub\":\"x\",\"repository_id\":\"7\""), "").status, 201);
     CHECK_INT(join(&s, person(&s, stranger)).status, 403);
     providers_problems(&s.m.state, &problems);
     CHECK_INT(problems.problems.count, 2);

@@ -11,7 +11,7 @@
     "{\"namespace\":\"default\",\"name\":\"" name "\",\"account\":\"" name                         \
     "\",\"protocol\":\"http\",\"port\":8080,\"servicePort\":80}"
 #define HELLO(services)                                                                            \
-    "{\"type\":\"hello\",\"version\":\"1\",\"features\":[\"revisions\"],\"sum\":\"\","             \
+    "{\"type\":\"hello\",\"version\":\"1\",\"sum\":\"\","                                          \
     "\"addressIsSet\":false,\"subscriptions\":[\"default/"                                         \
     "web.default.svc.cluster.local\"],\"services\":[" services "]}"
 
@@ -193,17 +193,15 @@ static void subscribe_to_many(struct server_world *m, struct client *c, const ch
     }
 }
 
-/* Agents of earlier releases never unsubscribe. */
-TEST(subscriptions_to_missing_services_make_room_and_the_limit_is_a_problem)
+TEST(the_limit_of_subscriptions_is_a_problem)
 {
     struct server_world m;
     struct client c;
 
     server_open(&m);
     greet(&m, &c, server_add_host(&m, "one", "web"), HELLO(SERVICE("web")));
-    subscribe_to_many(&m, &c, "default/gone");
     CHECK(!has_problem("subscription-limit"));
-    subscribe_to_many(&m, &c, "WorkloadGroup/default/g"); /* these are never dropped */
+    subscribe_to_many(&m, &c, "default/gone");
     CHECK(has_problem("subscription-limit"));
     client_close(&c);
     server_close(&m);
@@ -419,33 +417,28 @@ static bool warns_of_old_agent(struct server_world *m, const char *yaml)
 #define BUDGET_WITH(more)                                                                          \
     "apiVersion: networking.istio.io/v1\nkind: DestinationRule\nmetadata: {name: d}\n"             \
     "spec: {host: web, trafficPolicy: {retryBudget: {percent: 30" more "}}}\n"
-#define SCRIPT_THAT(more, body)                                                                    \
-    "apiVersion: extensions.istio.io/v1alpha1\nkind: TrafficExtension\nmetadata: {name: s" more    \
-    "}\n"                                                                                          \
-    "spec: {lua: {inlineCode: 'function envoy_on_request(h) " body " end'}}\n"
-#define SCRIPT_WITH(more) SCRIPT_THAT(more, "h:headers()")
 
 static bool status_has(struct server_world *m, const char *text)
 {
     return text_has(server_get(m, SENDER_ROOT, "/v1/status").text, text);
 }
 
-TEST(an_agent_that_is_older_than_the_level_gets_a_note)
+TEST(an_agent_before_release_0_8_0_keeps_its_session_and_is_a_problem)
 {
     struct server_world m;
     struct client current, old;
 
     server_open(&m);
-    m.state.settings.compatibility.level = "0.4";
-    greet(&m, &current, server_add_host(&m, "current", "web"), HELLO(""));
-    CHECK(!status_has(&m, "does not apply all of"));
+    greet(&m, &current, server_add_host(&m, "current", "web"),
+          "{\"type\":\"hello\",\"version\":\"0.8.0\",\"addressIsSet\":false,\"services\":[]}");
+    CHECK(!status_has(&m, "old-release"));
     greet(&m, &old, server_add_host(&m, "old", "web"),
-          "{\"type\":\"hello\",\"version\":\"0.3.0\",\"addressIsSet\":false,\"services\":[]}");
-    CHECK(status_has(&m, "the host old has version 0.3.0, which does not apply all of"));
-    m.state.settings.compatibility.level = "0.3";
-    CHECK(!status_has(&m, "does not apply all of"));
-    client_close(&current);
+          "{\"type\":\"hello\",\"version\":\"0.7.0\",\"addressIsSet\":false,\"services\":[]}");
+    CHECK(status_has(&m, "old-release") && status_has(&m, "the host old has version 0.7.0"));
+    CHECK_INT(sessions_count(&m.state), 2);
     client_close(&old);
+    PASS_UNTIL(&m, !status_has(&m, "old-release"));
+    client_close(&current);
     server_close(&m);
 }
 
@@ -461,13 +454,11 @@ TEST(a_document_that_an_old_agent_cannot_follow_gets_a_warning)
           "{\"type\":\"hello\",\"version\":\"0.3.0\",\"addressIsSet\":false,\"services\":[]}");
     CHECK(warns_of_old_agent(&m, LIMIT_WITH(", scope: service")));
     CHECK(warns_of_old_agent(&m, LIMIT_WITH(", key: {claim: sub}")));
-    CHECK(warns_of_old_agent(&m, SCRIPT_WITH(", annotations: {weft/clusters: 'a=web:80'}")));
     CHECK(warns_of_old_agent(&m, LIMIT_WITH(", pathPrefix: /a")));
-    CHECK(warns_of_old_agent(&m, SCRIPT_THAT("", "h:stats()")));
     CHECK(warns_of_old_agent(&m, BUDGET_WITH(", budgetInterval: 5s")));
     CHECK(!warns_of_old_agent(&m, BUDGET_WITH("")));
     CHECK(!warns_of_old_agent(&m, LIMIT_WITH(", scope: workload"))); /* a default is not sent */
-    CHECK(!warns_of_old_agent(&m, LIMIT_WITH("")) && !warns_of_old_agent(&m, SCRIPT_WITH("")));
+    CHECK(!warns_of_old_agent(&m, LIMIT_WITH("")));
     client_close(&current);
     client_close(&old);
     server_close(&m);

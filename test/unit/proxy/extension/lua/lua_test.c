@@ -225,6 +225,7 @@ TEST(a_request_keeps_content_length_unless_a_script_removes_it)
     struct message m;
 
     start(&p,
+          "weft_fail_strategy = 'FAIL_OPEN'\n"
           "function envoy_on_request(h)\n"
           "  if h:headers():get(':path') == '/echo?longer' then "
           "h:headers():remove('content-length') end\n"
@@ -421,17 +422,18 @@ TEST(a_call_to_a_cluster_that_does_not_exist_gets_503)
 
 TEST(a_script_that_fails_open_is_a_problem_until_it_is_replaced)
 {
-    check_problem("function envoy_on_request(h) error('x') end", 200, PROBLEM_LUA_FAIL_OPEN);
+    check_problem("weft_fail_strategy = 'FAIL_OPEN' function envoy_on_request(h) error('x') end",
+                  200, PROBLEM_LUA_FAIL_OPEN);
 }
 
-TEST(a_script_error_lets_the_message_pass)
+TEST(with_fail_open_a_script_error_lets_the_message_pass)
 {
     struct place p;
     struct message m;
     struct buf text;
 
     start(&p,
-          "kept = nil\n"
+          "weft_fail_strategy = 'FAIL_OPEN'\n"
           "function envoy_on_request(h)\n"
           "  if kept then kept:headers() end\n"
           "  kept = h\n"
@@ -556,7 +558,7 @@ static void check_failure(struct place *p, size_t row, const char *catcher, bool
 
     (void)snprintf(code, sizeof(code),
                    "%s function envoy_on_%s(h) local function f() %s end %s end",
-                   is_closed ? "weft_fail_strategy = 'FAIL_CLOSE'" : "",
+                   is_closed ? "" : "weft_fail_strategy = 'FAIL_OPEN'",
                    is_response ? "response" : "request", failures[row].code, catcher);
     node_apply(&p->n, rules_of(p, code, NULL));
     status = request(p, "GET /", NULL, &m);

@@ -33,11 +33,7 @@ static bool is_refused(void)
     return has_failed;
 }
 
-TEST(only_a_daemon_of_a_lower_level_accepts_them)
+TEST(they_are_refused)
 {
-    struct err err;
-
     CHECK(is_refused());
-    CHECK_INT(tls_start(false, 12, &err), 0);
-    CHECK(!is_refused());
 }

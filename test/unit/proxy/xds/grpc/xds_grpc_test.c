@@ -41,7 +41,6 @@ static struct snapshot *begin(size_t route_count, size_t endpoint_count)
     struct listener *l = part_new(sizeof(struct listener));
     struct vhost *host = part_new(sizeof(struct vhost));
 
-    s->behaviours.direct_grpc = true;
     s->directory = directory_new(STR("cluster.local"), STR("default"));
     directory_add(s->directory, &web, false, true);
     directory_seal(s->directory);

@@ -3,13 +3,12 @@
 #include "mesh/format/json.h"
 #include "test/test.h"
 
-#define CODES     "\"problemCodes\": [\"wrong-address\", \"port-taken\"]"
-#define OLD(text) "{\"problems\": [\"10.0.0.1:80 is wrong\", \"" text "\"], " CODES "}"
+#define CODES "\"problemCodes\": [\"wrong-address\", \"port-taken\"]"
 #define NEW(text, port)                                                                            \
     "{\"problems\": [\"x\", \"" text "\"], " CODES ", \"takenPorts\": [{\"port\": " #port          \
     ", \"problem\": \"" text "\"}]}"
 
-TEST(a_taken_port_is_found_by_its_number_or_in_the_sentence_of_an_old_agent)
+TEST(a_taken_port_is_found_by_its_number)
 {
     static const struct {
         const char *state;
@@ -19,9 +18,6 @@ TEST(a_taken_port_is_found_by_its_number_or_in_the_sentence_of_an_old_agent)
         {NEW("nginx has it", 443), 443, "nginx has it"},
         {NEW("nginx has it", 443), 80, ""},
         {NEW("[::]:80 is its neighbour", 443), 80, ""},
-        {OLD("0.0.0.0:443 is taken by nginx"), 443, "0.0.0.0:443 is taken by nginx"},
-        {OLD("cannot listen on [::]:443: denied"), 443, "cannot listen on [::]:443: denied"},
-        {OLD("0.0.0.0:443 is taken by 1.2.3.4:80"), 80, ""},
         {"{}", 443, ""},
     };
 

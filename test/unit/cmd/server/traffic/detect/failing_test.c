@@ -44,10 +44,9 @@ static void publish(struct mesh *x)
     WORLD_OK(&x->m.w, publish_now(x->m.state.publish, &x->m.w.err));
 }
 
-static void begin(struct mesh *x, const char *level)
+static void begin(struct mesh *x)
 {
     server_open(&x->m);
-    x->m.state.settings.compatibility.level = level;
     x->m.state.settings.keeps_traffic = true;
     for (unsigned i = 0; i < INSTANCES; i++) {
         x->hosts[i] = server_add_host(&x->m, arena_printf(&x->m.w.arena, "w%u", i).p, "a/web");
@@ -114,7 +113,7 @@ TEST(a_mark_is_stored_published_renewed_ended_and_deleted)
     struct mesh x;
     int64_t seq;
 
-    begin(&x, "0.5");
+    begin(&x);
     seq = store_seq(x.m.state.store);
     run(&x, END_SERVED, 60000);
     CHECK_INT(store_seq(x.m.state.store), seq);
@@ -132,22 +131,12 @@ TEST(a_mark_is_stored_published_renewed_ended_and_deleted)
     end(&x);
 }
 
-TEST(a_mesh_of_an_earlier_level_has_no_marks)
-{
-    struct mesh x;
-
-    begin(&x, "0.4");
-    run(&x, END_FAILED, 60000);
-    CHECK_INT(world_count(&x.m.w, MARK_PREFIX), 0);
-    end(&x);
-}
-
 TEST(only_the_writer_changes_marks_and_a_new_one_goes_on)
 {
     struct mesh x;
     int64_t seq;
 
-    begin(&x, "0.5");
+    begin(&x);
     run(&x, END_FAILED, 30000);
     seq = store_seq(x.m.state.store);
     store_set_role(x.m.state.store, false, false);
@@ -167,7 +156,7 @@ TEST(a_mark_ends_with_a_drain_and_with_a_new_version)
     for (int is_drain = 0; is_drain < 2; is_drain++) {
         struct mesh x;
 
-        begin(&x, "0.5");
+        begin(&x);
         run(&x, END_FAILED, 30000);
         CHECK(marked_ms(&x) > 0);
         offer(&x, 0, is_drain ? "v2" : "v3", is_drain ? WITHDRAWN_DRAINED : NULL);
@@ -197,7 +186,7 @@ TEST(rules_that_give_an_instance_other_calls_prevent_and_end_its_mark)
     for (size_t i = 0; i < COUNT(rows); i++) {
         struct mesh x;
 
-        begin(&x, "0.5");
+        begin(&x);
         run(&x, END_FAILED, 30000);
         server_apply(&x.m,
                      arena_printf(&x.m.w.arena,
@@ -218,7 +207,7 @@ TEST(a_row_that_cannot_be_read_marks_nothing_and_is_deleted)
     struct store_result result;
     struct mesh x;
 
-    begin(&x, "0.5");
+    begin(&x);
     store_txn_init(t);
     store_txn_put(t, STR(MARK_PREFIX "odd"), STR("[1]"));
     WORLD_OK(&x.m.w, store_commit(x.m.state.store, t, &result, &x.m.w.err));

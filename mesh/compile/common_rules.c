@@ -1,0 +1,110 @@
+/* The JWT rules and AuthorizationPolicies of a listener are a part of their own, which all
+ * listeners with the same documents share: the ports of a service, the services of a namespace, and
+ * the servers of a gateway. The part is a listener that has nothing else.
+ */
+#include "mesh/compile/parts.h"
+#include "mesh/compile/shared_port.h"
+
+#include "mesh/catalog/catalog.h"
+#include "mesh/schema/container_port.h"
+#include "mesh/snapshot/snapshot_print.h"
+
+static void add_address(struct buf *key, const void *p)
+{
+    buf_add(key, (struct str){(const char *)&p, sizeof(p)});
+}
+
+static void add_selecting(struct compiler *b, struct object *const *list, size_t count,
+                          const struct local_service *s, struct buf *key)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (shared_port_is_target(b, list[i]->meta.ns, catalog_policy_target(list[i]), s))
+            add_address(key, list[i]);
+    }
+}
+
+/* Are its rules more than those of its documents? */
+static bool is_special(const struct local_service *s)
+{
+    return s->lacks_rules || s->successor || s->former_port ||
+           container_port_named(&s->labels, s->port) != s->port;
+}
+
+/* Write all that the rules depend on. */
+static void describe(struct compiler *b, const struct local_service *s, const struct listener *l,
+                     struct buf *key)
+{
+    buf_printf(key, "%d%d", listener_may_carry(l, false), listener_may_carry(l, true));
+    add_address(key, is_special(s) ? s : NULL);
+    add_selecting(b, b->authentications, b->authentication_count, s, key);
+    add_selecting(b, b->authorizations, b->authorization_count, s, key);
+    if (s->successor)
+        add_selecting(b, b->authorizations, b->authorization_count, s->successor, key);
+}
+
+/* An equal part of the previous snapshot is taken instead, so that listeners compare quickly. */
+static struct listener *settle(struct compiler *b, struct listener *made)
+{
+    struct listener *former;
+
+    inputs_begin(&b->inputs, "common rules", made->name);
+    made->part.inputs = inputs_end(&b->inputs);
+    former = inputs_find(&b->inputs, made->part.inputs);
+    if (former && members_equal(&snapshot_listener_shape, former, made)) {
+        part_unref(made);
+        return former;
+    }
+    part_unref(former);
+    for (size_t i = 0; i < made->policy_count; i++)
+        policy_set_index(&made->policies[i], &made->part.arena);
+    return made;
+}
+
+static struct listener *make(struct compiler *b, const struct local_service *s,
+                             const struct listener *l)
+{
+    struct listener *made = compile_new_listener(
+        arena_printf(&b->tmp, "%.*s %u %d", STR_ARG(s->key), l->at.port, (int)l->protocol), l->kind,
+        l->protocol, &l->at);
+
+    compile_tokens(b, s, made);
+    if (s->successor && made->token_count == 0)
+        compile_tokens(b, s->successor, made);
+    compile_authorization(b, s, made);
+    return settle(b, made);
+}
+
+struct listener *compile_common_rules(struct compiler *b, const struct local_service *s,
+                                      const struct listener *l)
+{
+    struct listener *common;
+    struct buf key;
+
+    buf_init(&key, SIZE_MAX / 2);
+    describe(b, s, l, &key);
+    common = map_get(&b->common_rules, buf_str(&key));
+    if (!common) {
+        common = make(b, s, l);
+        map_put(&b->common_rules, buf_str(&key), common);
+    }
+    buf_done(&key);
+    return common;
+}
+
+void compile_take_common_rules(struct listener *l, struct listener *common)
+{
+    l->common = part_ref(common);
+    l->tokens = common->tokens;
+    l->token_count = common->token_count;
+    l->policies = common->policies;
+    l->policy_count = common->policy_count;
+}
+
+void compile_drop_common_rules(struct compiler *b)
+{
+    const struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(&b->common_rules, &i));)
+        part_unref(e->value);
+    map_done(&b->common_rules);
+}
