@@ -208,44 +208,49 @@ static int change_context(const struct args *a, context_fn *change, const char *
     return code;
 }
 
-/* Returns true if the context is of a login by a provider, and its credential has ended. */
-static bool revoke_login(const struct args *a, const char *name, struct arena *arena)
+/* Revoke the credential of a login by a provider. */
+static int revoke_login(const struct args *a, struct context *x, struct err *err)
 {
-    struct context x;
     struct call c;
-    struct err err;
-    bool has_ended;
+    int result;
 
-    if (context_load(name, arena, &x, &err) || x.provider.n == 0)
-        return false;
     call_init(&c, a);
     c.socket = call_remote;
-    c.context = &x;
-    if (call_send(&c, "DELETE", STR("/v1/login"), JSON, NULL, STR_NONE, &err) == 0)
-        (void)err_set(&err, ERR_IO, "the server answered %u", c.status);
-    has_ended = c.status == 200 || c.status == 401;
-    if (!has_ended)
-        fprintf(stderr, "weft: warning: the credential %s was not revoked: %s\n", x.token.id,
-                err.text);
+    c.context = x;
+    result = call_send(&c, "DELETE", STR("/v1/login"), JSON, NULL, STR_NONE, err);
+    if (result == 0 && c.status != 200 && c.status != 401)
+        result = err_set(err, ERR_IO, "the server answered %u", c.status);
     (void)call_done(&c, EXIT_DONE);
-    return has_ended;
+    return result;
 }
 
+/* The token leaves this machine even if it cannot be revoked. */
 static int log_out(const struct args *a, struct arena *arena, const char **name, const char **after,
                    struct err *err)
 {
     const char *current;
+    struct context x;
+    struct err failure;
+    bool is_login, is_left;
 
     if (context_current(arena, &current, err))
         return -1;
     *name = a->rest_count ? a->rest[0] : current;
     if (strcmp(*name, CONTEXT_LOCAL) == 0)
         return err_set(err, ERR_MISSING, "the context " CONTEXT_LOCAL " has no token to remove");
-    *after = revoke_login(a, *name, arena) ? ", and revoked its credential"
-                                           : "; its token is valid until it expires or is revoked";
-    if (context_delete(*name, err))
+    is_login = context_load(*name, arena, &x, &failure) == 0 && x.provider.n > 0;
+    is_left = is_login && revoke_login(a, &x, &failure) != 0;
+    *after = is_login ? ", and revoked its credential"
+                      : "; its token is valid until it expires or is revoked";
+    if (context_delete(*name, err) ||
+        (strcmp(*name, current) == 0 && context_set_current(CONTEXT_LOCAL, err)))
         return -1;
-    return strcmp(*name, current) == 0 ? context_set_current(CONTEXT_LOCAL, err) : 0;
+    if (is_left)
+        return err_set(err, failure.code,
+                       "removed the context %s, but its credential is still valid; have an "
+                       "administrator run weft operator revoke %s: %s",
+                       *name, x.token.id, failure.text);
+    return 0;
 }
 
 /* Revoke the token of the environment. Returns an exit code, or -1 if the server says that it is

@@ -192,6 +192,17 @@ def test_a_job_that_saves_its_login_is_warned_and_no_other_job_ends_it(s):
     assert "removed the context" in must(s.laptop.weft("logout", env=env))
 
 
+def test_a_logout_that_cannot_revoke_fails_and_names_the_command_that_can(s):
+    env = s.env("gitlab")
+    flags = "--provider", "gitlab", "--id-token-command", 'curl -fsS "$MOCK/?aud=weft-prod&project=123456"'
+    must(s.laptop.weft("login", s.address, *flags, env=env))
+    s.m.server_process.stop()
+    done = s.laptop.weft("logout", env=env)
+    s.m.start_server()
+    assert done.returncode == 3 and "removed the context" in done.stderr
+    must(s.control.weft(*re.search(r"weft (operator revoke \w+)", done.stderr)[1].split()))
+
+
 def test_the_replacement_of_a_stopped_machine_joins_a_full_group(s):
     text = s.document("azure").replace("name: azure", "name: small").replace("maxHosts: 50", "maxHosts: 1")
     s.m.apply(text)
