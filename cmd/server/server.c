@@ -581,6 +581,7 @@ static const struct flag remove_flags[] = {
 
 static const struct flag backup_flags[] = {
     {"keep", 0, FLAG_TEXT, "N", "With a folder: then delete all but the newest N backups that this command has put there."},
+    {"child", 0, FLAG_SWITCH, NULL, "For the server itself: end when the parent process does, and add no row to the audit log."},
     CALL_CONTEXT_FLAG,
     JSON_FLAG,
     {"config-dir", 0, FLAG_TEXT, "DIR", "Settings (default /etc/weft, or $WEFT_CONFIG_DIR)."},
@@ -694,7 +695,7 @@ const struct command server_commands[] = {
      "FILE must not exist; if it is a folder, the file in it is named after the machine and the time; - is standard output.\n"
      "Only the owner can read the file (0600), because anyone who has it can impersonate any host of the mesh.\n\n"
      "With --context, or on a machine without server.ini that is logged in, the backup comes from that server, which must\n"
-     "have remote_backup = on. A server with keep_backups in server.ini makes one each day.\n\n"
+     "have remote_backup = on. A server with keep_backups in server.ini makes one each day, and latest.backup after each change.\n\n"
      "  weft backup /root/weft.backup\n  weft backup /var/backups --keep 14\n  weft backup - | gzip > weft.backup.gz",
      backup_flags, COUNT(backup_flags), 1, 1, server_backup},
     {"restore", "FILE [flags]", "Restore a server from a backup, on this machine or a new one.",

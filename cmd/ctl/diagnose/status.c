@@ -377,7 +377,10 @@ static void print_etcd(const struct node *storage)
 /* A server that makes no daily backups, and has recorded none, says so in a note. */
 static void print_backup(const struct node *root)
 {
-    if (node_get(root, STR("lastBackup")))
+    if (node_get(root, STR("backupRevision")))
+        printf("backup      last at %.*s; latest.backup has revision %.*s\n",
+               STR_ARG(node_text(root, "lastBackup")), STR_ARG(node_text(root, "backupRevision")));
+    else if (node_get(root, STR("lastBackup")))
         printf("backup      last at %.*s\n", STR_ARG(node_text(root, "lastBackup")));
     else if (node_is_true(root, "dailyBackups"))
         printf("backup      none yet\n");

@@ -2,7 +2,9 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <fnmatch.h>
+#include <signal.h>
 #include <stdio.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -31,12 +33,13 @@ struct backup {
     const char *prefix; /* of the names in that folder */
     const char *path;   /* for a pipe, a scratch file */
     uint64_t keep;      /* 0: all */
+    int64_t revision;
     bool is_piped, is_remote, is_current, has_root_key;
     struct server_settings settings; /* unless it is remote */
     struct backup_files files;
 };
 
-static struct str made_text(struct arena *a)
+static struct str made_text(int64_t revision, struct arena *a)
 {
     char host[256] = "?";
     struct str text;
@@ -45,7 +48,7 @@ static struct str made_text(struct arena *a)
     (void)gethostname(host, sizeof(host) - 1);
     buf_init(&b, 1024);
     time_format(&b, clock_wall_ms(), false);
-    buf_printf(&b, " on %s by weft %s", host, WEFT_VERSION);
+    buf_printf(&b, " on %s by weft %s, revision %lld", host, WEFT_VERSION, (long long)revision);
     text = arena_str(a, buf_str(&b));
     buf_done(&b);
     return text;
@@ -105,6 +108,8 @@ static bool read_flags(struct backup *b)
         mistake = "there is no such folder: create it first";
     else if (b->is_remote && args_has(a, "config-dir"))
         mistake = "--config-dir is for this machine's server, and --context for another";
+    else if (b->is_remote && args_has(a, "child"))
+        mistake = "--child is for this machine's server";
     if (mistake)
         fprintf(stderr, "weft: %s\n", mistake);
     return !mistake;
@@ -134,13 +139,14 @@ static int save_local(struct backup *b, struct err *err)
     if (!image)
         return -1;
     b->has_root_key = has_root_key(b, image);
-    f->list[f->count++] = (struct store_file){STR(MADE), made_text(&b->arena)};
+    b->revision = backup_revision(image, &b->arena);
+    f->list[f->count++] = (struct store_file){STR(MADE), made_text(b->revision, &b->arena)};
     output_progress("backup, step 2 of 2: writing %s", b->path);
     rc = store_image_backup(image, f->list, f->count, b->path, err);
     store_image_close(image);
     output_progress_clear();
-    if (rc)
-        return -1;
+    if (rc || args_has(b->args, "child"))
+        return rc;
     command_audit(&b->settings, b->settings.state_dir, BACKUP_MADE,
                   str_from(b->is_piped ? STANDARD_OUTPUT : init_make_absolute(b->path, &b->arena)),
                   b->has_root_key ? STR("with root.key") : STR("without root.key"));
@@ -159,6 +165,7 @@ static int check_fetched(struct backup *b, struct err *err)
     for (size_t i = 0; rc == 0 && i < MIN(count, COUNT(b->files.list)); i++)
         b->files.list[b->files.count++] = list[i];
     b->has_root_key = rc == 0 && has_root_key(b, image);
+    b->revision = rc == 0 ? backup_revision(image, &b->arena) : 0;
     store_image_close(image);
     if (rc)
         (void)unlink(b->path); /* report the first error */
@@ -234,6 +241,7 @@ static void report(const struct backup *b)
         struct json_writer *w = output_begin(&o);
 
         json_cstr(w, "file", b->path);
+        json_int(w, "revision", b->revision);
         json_bool(w, "rootKey", b->has_root_key);
         json_bool(w, "current", b->is_current);
         output_end(&o);
@@ -242,6 +250,8 @@ static void report(const struct backup *b)
     if (!b->is_piped)
         printf("  saved     %s: database, certificate authority, server.ini%s\n", b->path,
                backup_find_file(&b->files, STORAGE_KEY_FILE) ? ", " STORAGE_KEY_FILE : "");
+    if (!b->is_piped)
+        printf("  revision  %lld\n", (long long)b->revision);
     if (!b->has_root_key)
         fprintf(to, "  without   root.key, which is not in %s/%s\n",
                 b->is_remote ? "the server's state folder" : b->settings.state_dir, SERVER_CA);
@@ -291,6 +301,8 @@ int server_backup(const struct args *args)
         if (isatty(STDIN_FILENO))
             return EXIT_USAGE;
     }
+    if (args_has(args, "child"))
+        (void)prctl(PR_SET_PDEATHSIG, SIGKILL); /* else it only runs to its end */
     arena_init(&b.arena);
     (void)umask(077);
     code = run(&b);

@@ -13,6 +13,8 @@
 #include "mesh/os/file.h"
 #include "mesh/os/owner.h"
 #include "pki/key.h"
+#include "store/records/revision.h"
+#include "store/records/row.h"
 
 #define FILE_BYTES  (1u << 20)
 #define CHUNK_BYTES (64u << 10)
@@ -44,6 +46,16 @@ const struct store_file *backup_find_file(const struct backup_files *f, const ch
             return &f->list[i];
     }
     return NULL;
+}
+
+int64_t backup_revision(struct store_image *image, struct arena *a)
+{
+    struct err absent; /* before the first revision */
+    struct node *head;
+
+    if (row_parse(store_image_get(image, STR(REVISION_HEAD_KEY), a), "the head", a, &head, &absent))
+        return 0;
+    return row_number(head, "revision");
 }
 
 int backup_add_file(struct backup_files *f, const char *path, struct str name, struct arena *a,

@@ -24,6 +24,7 @@ struct str backup_time_name(struct arena *a);
 const struct store_file *backup_find_file(const struct backup_files *f, const char *name);
 int backup_add_file(struct backup_files *f, const char *path, struct str name, struct arena *a,
                     struct err *err) MUST_USE;
+int64_t backup_revision(struct store_image *image, struct arena *a); /* of its documents */
 /* Database, authority and store.key of a state folder. */
 struct store_image *backup_read_state(const char *dir, bool shared, struct backup_files *f,
                                       struct arena *a, struct err *err);

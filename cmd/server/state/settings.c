@@ -132,10 +132,10 @@ static const struct field rows[] = {
      .meaning = "Issuer of the JWTs that services get with jwt.NAME: an https URL, at which you can publish the files of weft ca jwks. "
                 "If it is not set, none are signed."},
     {"keep_backups", FIELD_UINT32, SCHEMA_AT(server_settings, keep_backups), .flags = FIELD_BOUNDED, SCHEMA_BOUNDS(0, 1000),
-     .meaning = "Number of daily backups to keep in state_dir/backups. With 0 the server makes none, or keeps 7 if backup_command is set. "
+     .meaning = "Number of daily backups to keep in state_dir/backups, beside latest.backup. With 0 the server makes neither, or keeps 7 if backup_command is set. "
                 "weft server init and weft server join set it to 7."},
     {"backup_command", FIELD_TEXT, SCHEMA_AT(server_settings, backup_command), .flags = FIELD_NOT_EMPTY,
-     .meaning = "Shell command that copies each daily backup off this machine. It gets the file as $1 and as standard input, and runs "
+     .meaning = "Shell command that copies each daily backup off this machine, and latest.backup after each change. It gets the file as $1 and as standard input, and runs "
                 "as the server's user."},
     {"remote_backup", FIELD_BOOL, SCHEMA_AT(server_settings, has_remote_backup),
      .meaning = "The admin role may fetch a backup, and so all keys of the mesh, by the API."},

@@ -50,9 +50,10 @@ struct server_settings {
 #define SERVER_REMOVE_NS   (2160 * SERVER_HOUR_NS) /* 90 days */
 #define SERVER_FORGET_NS   (168 * SERVER_HOUR_NS)  /* a week */
 
-#define SERVER_KEEP_BACKUPS 7u
-#define BACKUP_REMOTE_BYTES (1u << 30) /* of a backup that passes through the API */
-#define BACKUP_REMOTE_MS    600000
+#define SERVER_KEEP_BACKUPS  7u
+#define SERVER_LATEST_BACKUP "latest.backup" /* in SERVER_BACKUPS */
+#define BACKUP_REMOTE_BYTES  (1u << 30)      /* of a backup that passes through the API */
+#define BACKUP_REMOTE_MS     600000
 
 #define SERVER_LINK_PORT  15013
 #define SERVER_CONFIG_DIR "/etc/weft" /* by default */

@@ -19,22 +19,32 @@
 #include "mesh/os/spawn.h"
 #include "store/records/row.h"
 
-#define STATE_FILE    SERVER_BACKUPS "/state.json"
 #define STATE_BYTES   4096u
 #define NAME_PATTERN  "weft-*-[0-9]???????T??????Z.backup"
 #define TIME_BYTES    (sizeof("20260101T000000Z.backup") - 1)
 #define ERRORS_BYTES  (64u << 10)
 #define QUOTED_BYTES  300u
 #define CLOCK_BACK_MS 3600000 /* a backup further in the future was made by a wrong clock */
-/* Limit (Servers): Size of the free space that a daily backup leaves, beside that of the database.
- * If exceeded: Older backups are deleted, except the newest; then the backup fails. */
+/* Limit (Servers): Size of the free space that a backup leaves, beside that of the database.
+ * If exceeded: The backup fails. A daily one first deletes the older ones, except the newest. */
 #define RESERVE_BYTES (256u << 20)
-/* Limit (Servers): Time for `backup_command`. If exceeded: It is killed, and tried again. */
+/* Limit (Servers): Time for `backup_command` with a daily backup.
+ * If exceeded: It is killed, and tried again. */
 #define COMMAND_MS 3600000
+/* Limit (Servers): Time for `backup_command` with `latest.backup`.
+ * If exceeded: It is killed, and tried again. */
+#define LATEST_COMMAND_MS 600000
 
 /* ---- the state ---- */
 
-void backup_folder_read(const char *state_dir, struct backup_state *out)
+static const char *state_path(struct arena *a, const char *state_dir, enum backup_kind kind)
+{
+    return server_path(a, state_dir,
+                       kind == BACKUP_DAILY ? SERVER_BACKUPS "/state.json"
+                                            : SERVER_BACKUPS "/latest.json");
+}
+
+void backup_folder_read(const char *state_dir, enum backup_kind kind, struct backup_state *out)
 {
     struct node *root;
     struct err absent;
@@ -44,12 +54,16 @@ void backup_folder_read(const char *state_dir, struct backup_state *out)
     *out = (struct backup_state){0};
     arena_init(&a);
     buf_init(&text, STATE_BYTES);
-    if (file_read(server_path(&a, state_dir, STATE_FILE), &text, &absent) == 0 &&
+    if (file_read(state_path(&a, state_dir, kind), &text, &absent) == 0 &&
         json_read(buf_str(&text), &a, &root, &absent) == 0 &&
         hex_decode(node_text(root, "authority"), out->mark.authority, HASH_BYTES)) {
         str_fit(out->file, sizeof(out->file), node_text(root, "file"));
         out->made_ms = MAX(row_number(root, "made"), 0);
         out->mark.offline_ms = row_number(root, "offline");
+        str_fit(out->point.epoch, sizeof(out->point.epoch), node_text(root, "epoch"));
+        out->point.seq = row_number(root, "seq");
+        out->point.revision = row_number(root, "revision");
+        out->point.daily_ms = row_number(root, "daily");
         out->copied_by = (uint64_t)row_number(root, "copiedBy");
     }
     buf_done(&text);
@@ -66,13 +80,22 @@ static int write_state(const struct backup_work *work, struct arena *a, struct e
     json_int(w, "made", s->made_ms);
     json_hex(w, "authority", s->mark.authority, HASH_BYTES);
     json_int(w, "offline", s->mark.offline_ms);
+    json_cstr(w, "epoch", s->point.epoch);
+    json_int(w, "seq", s->point.seq);
+    json_int(w, "revision", s->point.revision);
+    json_int(w, "daily", s->point.daily_ms);
     json_uint(w, "copiedBy", s->copied_by);
-    return file_write(server_path(a, work->state_dir, STATE_FILE), row_end(&text, a), 0600, err);
+    return file_write(state_path(a, work->state_dir, work->kind), row_end(&text, a), 0600, err);
 }
 
 uint64_t backup_command_sum(const char *command)
 {
     return xxh64(str_from(command), 0) >> 16 | 1;
+}
+
+bool backup_needs_copy(const struct backup_state *s, const char *command)
+{
+    return command && s->copied_by != backup_command_sum(command);
 }
 
 enum backup_step backup_folder_due(const struct backup_state *s, const struct backup_mark *mark,
@@ -82,7 +105,7 @@ enum backup_step backup_folder_due(const struct backup_state *s, const struct ba
         s->made_ms - now_ms > CLOCK_BACK_MS || !hash_eq(s->mark.authority, mark->authority) ||
         s->mark.offline_ms != mark->offline_ms)
         return BACKUP_MAKE;
-    return command && s->copied_by != backup_command_sum(command) ? BACKUP_COPY : BACKUP_NOTHING;
+    return backup_needs_copy(s, command) ? BACKUP_COPY : BACKUP_NOTHING;
 }
 
 /* ---- files ---- */
@@ -94,8 +117,8 @@ static int by_time(const void *a, const void *b)
     return strcmp(x + strlen(x) - TIME_BYTES, y + strlen(y) - TIME_BYTES);
 }
 
-/* List the paths of the backups but `except`, the oldest first. What an interrupted backup has left
- * is deleted. */
+/* List the paths of the daily backups but `except`, the oldest first. What an interrupted backup
+ * has left is deleted. */
 static int list_backups(const char *dir, const char *except, struct arena *a, const char ***paths,
                         size_t *count, struct err *err)
 {
@@ -135,7 +158,7 @@ static int make_room(const struct backup_work *w, const char *dir, struct arena 
 
     if (file_mkdirs(dir, 0700, err) || list_backups(dir, "", a, &paths, &count, err))
         return -1;
-    for (size_t i = 0; i + 1 < count && !has_room(dir, database); i++)
+    for (size_t i = 0; w->kind == BACKUP_DAILY && i + 1 < count && !has_room(dir, database); i++)
         (void)unlink(paths[i]); /* the check below reports the result */
     if (has_room(dir, database))
         return 0;
@@ -190,9 +213,10 @@ static int run(const char *const *argv, int in, int64_t timeout_ms, struct err *
 }
 
 /* A name that no file has: a new root can follow a backup within its second. */
-static void name_backup(const struct backup_work *w, const char *dir, struct arena *a, char *out)
+static void name_backup(const struct backup_work *w, const char *dir, int64_t at_ms,
+                        struct arena *a, char *out)
 {
-    time_t at = (time_t)(w->now_ms / 1000);
+    time_t at = (time_t)(at_ms / 1000);
     char text[32];
     struct tm tm;
 
@@ -204,20 +228,66 @@ static void name_backup(const struct backup_work *w, const char *dir, struct are
 }
 
 /* A child process makes it: a second opening of the database would release the server's locks. */
-static int make(struct backup_work *w, const char *dir, struct arena *a, struct err *err)
+static int make_file(const struct backup_work *w, const char *path, struct err *err)
 {
-    const bool went_offline = w->mark.offline_ms && w->mark.offline_ms != w->state.mark.offline_ms;
-    struct backup_state made = {.made_ms = w->now_ms, .mark = w->mark};
-    const char *argv[] = {SPAWN_SELF,    "backup",    NULL,    "--config-dir",
-                          w->config_dir, "--context", "local", NULL};
+    const char *const argv[] = {
+        SPAWN_SELF,    "backup",    path,    "--config-dir",
+        w->config_dir, "--context", "local", w->kind == BACKUP_LATEST ? "--child" : NULL,
+        NULL};
 
-    name_backup(w, dir, a, made.file);
-    argv[2] = server_path(a, dir, made.file);
-    if (make_room(w, dir, a, err) || run(argv, SPAWN_NULL, SPAWN_NO_TIMEOUT, err) ||
-        delete_old(dir, made.file, went_offline ? 1 : w->keep, a, err))
+    return run(argv, SPAWN_NULL, SPAWN_NO_TIMEOUT, err);
+}
+
+/* Has the root's key left the server since the previous backup? */
+static bool went_offline(const struct backup_work *w)
+{
+    return w->mark.offline_ms && w->mark.offline_ms != w->state.mark.offline_ms;
+}
+
+static int make_daily(struct backup_work *w, const char *dir, struct arena *a, struct err *err)
+{
+    struct backup_state made = {.made_ms = w->now_ms, .mark = w->mark, .point = w->point};
+
+    name_backup(w, dir, w->now_ms, a, made.file);
+    if (make_room(w, dir, a, err) || make_file(w, server_path(a, dir, made.file), err) ||
+        delete_old(dir, made.file, went_offline(w) ? 1 : w->keep, a, err))
         return -1;
     w->state = made;
     return write_state(w, a, err);
+}
+
+/* After the restore of an older backup, the previous file may be the only one with the later
+ * changes. It then stays among the daily ones, unless it has a root's key that is offline now. */
+static int keep_if_newer(const struct backup_work *w, const char *dir, struct arena *a,
+                         struct err *err)
+{
+    const char *path = server_path(a, dir, SERVER_LATEST_BACKUP);
+    char name[BACKUP_NAME_BYTES];
+
+    if (!w->state.made_ms || strcmp(w->state.point.epoch, w->point.epoch) == 0 || went_offline(w) ||
+        !file_exists(path))
+        return 0;
+    name_backup(w, dir, w->state.made_ms, a, name);
+    if (rename(path, server_path(a, dir, name)))
+        return err_errno(err, ERR_IO, "cannot rename %s", path);
+    return 0;
+}
+
+/* The new file is complete before it gets the name. */
+static int make_latest(struct backup_work *w, const char *dir, struct arena *a, struct err *err)
+{
+    const char *path = server_path(a, dir, SERVER_LATEST_BACKUP), *next;
+    char name[BACKUP_NAME_BYTES];
+
+    name_backup(w, dir, w->now_ms, a, name);
+    next = arena_printf(a, "%s/%s.partial-latest", dir, name).p;
+    if (make_room(w, dir, a, err) || make_file(w, next, err) || keep_if_newer(w, dir, a, err))
+        return -1;
+    if (rename(next, path))
+        return err_errno(err, ERR_IO, "cannot replace %s", path);
+    w->state = (struct backup_state){
+        .file = SERVER_LATEST_BACKUP, .made_ms = w->now_ms, .mark = w->mark, .point = w->point};
+    return write_state(w, a, err); /* which syncs the folder */
 }
 
 /* Without pipefail, a pipe whose first program is missing would store an empty file and succeed. */
@@ -231,7 +301,8 @@ static int copy(struct backup_work *w, const char *dir, struct arena *a, struct 
 
     if (fd < 0)
         return err_errno(err, ERR_IO, "cannot open %s", path);
-    rc = run(file_exists(bash[0]) ? bash : sh, fd, COMMAND_MS, err);
+    rc = run(file_exists(bash[0]) ? bash : sh, fd,
+             w->kind == BACKUP_DAILY ? COMMAND_MS : LATEST_COMMAND_MS, err);
     (void)close(fd); /* it was only read */
     w->state.copied_by = rc == 0 ? backup_command_sum(w->command) : 0;
     return rc ? -1 : write_state(w, a, err);
@@ -245,7 +316,7 @@ void backup_folder_work(struct backup_work *w)
     arena_init(&a);
     dir = server_path(&a, w->state_dir, SERVER_BACKUPS);
     if ((w->step == BACKUP_MAKE || file_is_absent(server_path(&a, dir, w->state.file))) &&
-        make(w, dir, &a, &w->err))
+        (w->kind == BACKUP_DAILY ? make_daily : make_latest)(w, dir, &a, &w->err))
         w->failed = BACKUP_MAKE;
     else if (w->command && copy(w, dir, &a, &w->err))
         w->failed = BACKUP_COPY;

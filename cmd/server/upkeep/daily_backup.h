@@ -1,10 +1,12 @@
-/* This server's daily backup, and the age of the mesh's last one.
+/* This server's daily backups and its latest.backup, and the age of the mesh's last one.
  *
  * Flow:      each server with keep_backups makes its own, once a day and after a change of the
- *            authority (backup_folder.h). The audit rows of all backups, also those of
- *            `weft backup`, give the mesh's last one (store/records/backup_rows.h).
+ *            authority (backup_folder.h), and replaces latest.backup after each change
+ *            (latest_backup.h). One job runs at a time, so no file changes while it is copied.
+ *            The audit rows of daily backups and of `weft backup` give the mesh's last one
+ *            (store/records/backup_rows.h). latest.backup writes nothing to the store.
  * Errors:    a failure raises a problem, and is tried again.
- * Ownership: server_parts.c owns it. Work that is under way when the server stops runs on.
+ * Ownership: server_parts.c owns it. When the server stops, a daily backup or a copy runs on.
  * Threads:   the server's loop.
  */
 #pragma once
@@ -12,12 +14,13 @@
 #include "mesh/base/buf.h"
 #include "mesh/base/err.h"
 
+struct json_writer;
 struct problems;
 struct server_state;
 
 struct daily_backup *daily_backup_new(struct server_state *s, struct err *err) MUST_USE;
 void daily_backup_free(struct daily_backup *b); /* NULL is fine */
 
-int64_t daily_backup_last_ms(const struct daily_backup *b); /* of any server; 0: none */
+void daily_backup_write_status(const struct daily_backup *b, struct json_writer *w);
 void daily_backup_problems(const struct daily_backup *b, struct problems *p);
 void daily_backup_metrics(const struct daily_backup *b, struct buf *out);

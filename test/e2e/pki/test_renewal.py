@@ -3,6 +3,7 @@
 import contextlib
 import json
 import re
+import shutil
 import sqlite3
 import time
 
@@ -11,7 +12,7 @@ from clocks import Clock
 from cluster import Cluster, must
 from conftest import APP
 from fixtures.documents import STRICT
-from mesh import Mesh, ask, wait_until
+from mesh import Failed, Mesh, ask, wait_until
 
 URL = "http://web:8080/"
 STEP_DAYS = 73  # certificates last 90 days here
@@ -36,7 +37,11 @@ def set_keys(host, **keys):
 
 
 def backups(host):
-    return sorted(host.state.glob("backups/*.backup"))
+    return sorted(host.state.glob("backups/weft-*.backup"))
+
+
+def latest(host):
+    return host.state / "backups/latest.backup"
 
 
 def files_with(host, key):
@@ -133,9 +138,10 @@ def test_the_copy_of_a_backup_fails_aloud_and_is_tried_again(single):
     far.mkdir()
     m.clock.pass_time(hours=0.2)
     wait_until("it is recorded", lambda: metric(control, "weft_backup_copy_timestamp_seconds"))
-    assert not status(control)["problems"]
-    (made,) = backups(control)
-    assert made.read_bytes() == (far / "by-name").read_bytes() == (far / "by-input").read_bytes()
+    wait_until("it is no problem", lambda: not status(control)["problems"])
+    assert len(backups(control)) == 1
+    files = latest(control), far / "by-name", far / "by-input"
+    wait_until("the newest is copied last", lambda: len({file.read_bytes() for file in files}) == 1)
 
     restart(m, backup_command=f"no-such-program | cat > {far}/empty")
     wait_until("a new command is tried at once", lambda: "no-such-program" in said(control, "problems"))
@@ -148,6 +154,126 @@ def test_the_copy_of_a_backup_fails_aloud_and_is_tried_again(single):
     (control.state / "backups").write_text("")
     m.clock.pass_time(hours=25)
     wait_until("a backup fails", lambda: status(control)["problemCodes"] == ["backup-failed"])
+
+
+def entry(name):
+    spec = {"hosts": [f"{name}.example"], "ports": [{"number": 80, "name": "http", "protocol": "HTTP"}]}
+    head = {"apiVersion": "networking.istio.io/v1", "kind": "ServiceEntry", "metadata": {"name": name}}
+    return json.dumps({**head, "spec": spec})
+
+
+def rows(backup):
+    """Without the rows that a mesh writes by itself."""
+    with contextlib.closing(sqlite3.connect(f"file:{backup}?immutable=1", uri=True)) as db:
+        found = [(bytes(key).decode(), value) for key, value in db.execute("SELECT CAST(key AS BLOB), value FROM kv")]
+    return {key: value for key, value in found if not re.match("/(audit|backup/|away/|certs/|running)", key)}
+
+
+def hurry(m, what, probe):
+    """Let time pass in steps, for less than a minute."""
+    for _ in range(5):
+        m.clock.advance(10_000)
+        with contextlib.suppress(Failed):
+            return wait_until(what, probe, 0.5)
+    return wait_until(what, probe)
+
+
+def copy_to(m, far, command='cp "$1" {far}/.new && mv {far}/.new {far}/"${{1##*/}}" && echo >>{far}/runs'):
+    far.mkdir()
+    restart(m, backup_command=command.format(far=far))
+    wait_until("the first is copied", lambda: "the latest backup is done" in m.server_process.text())
+
+
+def test_each_change_is_backed_up_and_copied_and_an_idle_mesh_makes_no_backup(single):
+    m, control, far = single, single.control, single.dir / "far"
+    copy_to(m, far)
+    copy, daily = far / "latest.backup", backups(control)
+    changes = [
+        lambda: m.apply(entry("first"), sync=False),
+        m.token,
+        lambda: m.host("web").join(start=False),
+        lambda: must(control.weft("host", "grant", "web", "db")),
+        lambda: must(control.weft("host", "revoke", "web", "db")),
+        lambda: must(control.weft("operator", "create", "ann", "--role", "view")),
+        lambda: must(control.weft("operator", "revoke", "ann")),
+        lambda: must(control.weft("host", "eject", "web")),
+        lambda: [m.apply(entry(f"burst{n}"), sync=False) for n in range(20)],
+        lambda: (m.apply(entry("last"), sync=False), m.server_process.kill(), m.start_server()),
+    ]
+    for n, change in enumerate(changes):
+        runs = len((far / "runs").read_text())
+        change()
+        assert f"revision  {m.revision()}\n" in must(control.weft("backup", m.dir / f"{n}.backup"))
+        hurry(m, f"change {n} is copied", lambda n=n: rows(copy) == rows(m.dir / f"{n}.backup"))
+        assert len((far / "runs").read_text()) <= runs + 3
+    revision = m.revision()
+    wait_until("status follows", lambda: f"latest.backup has revision {revision}\n" in control.weft("status").stdout)
+    assert backups(control) == daily and sorted(far.glob("*.backup")) == [copy, far / daily[0].name]
+
+    made = latest(control).stat().st_mtime_ns
+    restart(m, keep_backups=7)
+    must(control.weft("backup", m.dir / "idle.backup"))
+    must(control.weft("backup", m.dir / "own.backup", "--child"))
+    assert re.findall("idle.backup|own.backup|partial-latest", must(control.weft("get", "audit"))) == ["idle.backup"]
+    for _ in range(10):
+        m.clock.advance(60_000)
+        assert not status(control)["problems"]
+    assert latest(control).stat().st_mtime_ns == made
+
+    m.server_process.stop()
+    (control.state / "weft.db").unlink()
+    assert ", revision 0\n" in must(control.weft("restore", daily[0]))
+    m.start_server()
+    hurry(m, "it is replaced", lambda: status(control)["backupRevision"] < revision)
+    assert rows(backups(control)[-1]) == rows(m.dir / f"{len(changes) - 1}.backup"), "the newer one stays"
+
+
+def test_the_latest_backup_stays_whole_while_its_copy_hangs_and_when_the_next_fails(single):
+    m, control, far = single, single.control, single.dir / "far"
+    copy_to(m, far, 'touch {far}/began && while [ -e {far}/hang ]; do sleep 0.1; done && cp "$1" {far}/')
+    (far / "began").unlink()
+    (far / "hang").touch()
+    m.apply(entry("first"), sync=False)
+    hurry(m, "the copy begins", (far / "began").exists)
+    before = latest(control).read_bytes()
+    m.apply(entry("second"), sync=False)
+    m.clock.advance(61_000)
+    assert status(control)["problemCodes"] == ["backup-not-copied"] and "hangs" in said(control, "problems")
+    assert latest(control).read_bytes() == before
+    (far / "hang").unlink()
+    hurry(m, "the next follows", lambda: status(control)["backupRevision"] == m.revision())
+    assert not status(control)["problems"]
+
+    before, ini = latest(control).read_bytes(), control.config / "server.ini"
+    shutil.move(ini, m.dir / "aside")
+    m.apply(entry("third"), sync=False)
+    hurry(m, "it fails", lambda: "backup-failed" in status(control)["problemCodes"])
+    assert latest(control).read_bytes() == before
+    shutil.move(m.dir / "aside", ini)
+    hurry(m, "it is tried again", lambda: status(control)["backupRevision"] == m.revision())
+    assert not status(control)["problems"]
+
+
+@pytest.mark.takes_long
+def test_three_servers_copy_each_change_in_turn():
+    with Mesh() as m:
+        c, far = Cluster(m, 3), m.dir / "far"
+        far.mkdir()
+        for s in c:
+            s.stop()
+            alone = f"mkdir {far}/lock || touch {far}/overlap"
+            copy = f'({alone}) && sleep 1 && cp "$1" {far}/{s.name} && rmdir {far}/lock'
+            set_keys(s.host, backup_command=f'[ "${{1##*/}}" != latest.backup ] || ({copy})')
+            s.start()
+            c.wait_well()
+        wait_until("all have begun", lambda: all((far / s.name).exists() for s in c), 60, every=0.5)
+        (far / "overlap").unlink(missing_ok=True)  # the turns have moved with each restart
+        must(c.followers()[0].weft("apply", "-f", "-", text=entry("first")))
+        revision = c.writer().get("/v1/status")["revision"]
+        for s in c:
+            wait_until("it follows", lambda s=s: s.get("/v1/status")["backupRevision"] == revision, 60, every=0.5)
+            assert json.loads(rows(far / s.name)["/head"])["revision"] == revision
+        assert not (far / "overlap").exists()
 
 
 # ---- the root's key on three servers ----

@@ -38,7 +38,6 @@ static void write_problems(const struct api_call *c, struct json_writer *w)
 static struct json_writer *begin_status(struct api_call *c)
 {
     const struct server_state *s = c->server;
-    const int64_t backup_ms = daily_backup_last_ms(c->api->daily_backup);
     struct json_writer *w = api_begin(c);
 
     json_cstr(w, "server", s->name);
@@ -57,9 +56,7 @@ static struct json_writer *begin_status(struct api_call *c)
               sessions_count(s) + envoys_count(c->api->envoys) +
                   peer_query_host_count(c->peer_query));
     json_time(w, "certificateNotAfter", creds_not_after_ms(s->creds));
-    json_bool(w, "dailyBackups", s->settings.keep_backups > 0);
-    if (backup_ms)
-        json_time(w, "lastBackup", backup_ms);
+    daily_backup_write_status(c->api->daily_backup, w);
     if (store_is_shared(s->store)) {
         json_array(w, "servers");
         api_write_servers(c, w);
