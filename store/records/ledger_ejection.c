@@ -61,7 +61,9 @@ static int find_keys(struct store *s, struct ledger_ejection *e, struct arena *a
 
     if (ledger_certificate_list(s, e->host, STR_NONE, 0, a, &list, &n, err))
         return -1;
-    e->keys = ARENA_ARRAY(a, MIN(n, LEDGER_EJECTED_KEYS), struct str);
+    e->keys = ARENA_ARRAY(a, MIN(n + 1, LEDGER_EJECTED_KEYS), struct str);
+    e->keys[0] = e->pin; /* it covers the certificates that the ledger has lost */
+    e->key_count = 1;
     for (size_t i = 0; i < n; i++) {
         if (list[i].pin.n == 0)
             continue;

@@ -200,7 +200,8 @@ static int take_name(struct store *s, const struct ledger_join *j, struct arena 
 }
 
 /* What the host has, and what the token adds. */
-static void add_grants(struct registry_host *h, const struct ledger_token *token, struct arena *a)
+static int add_grants(struct registry_host *h, const struct ledger_token *token, struct arena *a,
+                      struct err *err)
 {
     struct registry_grant *all =
         ARENA_ARRAY(a, h->grant_count + token->grant_count, struct registry_grant);
@@ -209,6 +210,7 @@ static void add_grants(struct registry_host *h, const struct ledger_token *token
     h->grant_count = registry_join_grants(all, n, token->grants, token->grant_count);
     h->grants = all;
     h->unrestricted = h->unrestricted || token->unrestricted;
+    return registry_check_grant_count(h, n, err);
 }
 
 /* The row of the host after this join: a new one, or the one that has this key. */
@@ -236,7 +238,8 @@ static int make_host(struct store *s, const struct ledger_join *j, struct arena 
         h->state = REGISTRY_ACTIVE; /* who is in stays in */
     if (j->address.n)
         h->address = j->address;
-    add_grants(h, &x->token, a);
+    if (add_grants(h, &x->token, a, err))
+        return -1;
     if (x->token.label_count) {
         h->labels = x->token.labels;
         h->label_count = x->token.label_count;

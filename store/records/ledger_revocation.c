@@ -116,7 +116,7 @@ static int find_lost_keys(struct store *s, struct str offered, struct lost_keys 
 
     if (ledger_certificate_list(s, k->loss->host->id, STR_NONE, 0, k->arena, &list, &n, err))
         return -1;
-    k->capacity = 2 * n + offered.n + (former ? former->grant_count : 0) + 1;
+    k->capacity = 2 * n + offered.n + (former ? former->grant_count : 0) + 2;
     k->list = ARENA_ARRAY(k->arena, k->capacity, struct lost_key);
     for (size_t i = 0; i < n; i++)
         add_certificate(k, &list[i]);
@@ -124,6 +124,9 @@ static int find_lost_keys(struct store *s, struct str offered, struct lost_keys 
         add_holding(k, ns, word);
     if (former)
         add_grants(k, former);
+    if (!k->loss->keeps) /* the host's own key covers every certificate that names it */
+        NEXT_SLOT(k->list, k->count, k->capacity) =
+            (struct lost_key){k->loss->host->name, k->loss->host->pin, 0};
     qsort(k->list, k->count, sizeof(*k->list), by_name_and_pin);
     return 0;
 }
@@ -208,7 +211,7 @@ int ledger_revoke(struct store *s, struct store_txn *t, const struct ledger_loss
         put_revocation(t, &e);
     }
     removal.offered = offered;
-    if (!loss->keeps) /* also without keys, so that the host can still be ejected */
+    if (!loss->keeps)
         put_revocation(t, &removal);
     return 0;
 }

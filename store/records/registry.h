@@ -43,6 +43,9 @@ struct registry_grant {
     struct str ns, service, account;
 };
 
+/* Limit (Hosts): Grants of one host. If exceeded: 413. */
+#define REGISTRY_GRANTS_MAX 900u /* with the common services, they fit into an allow list */
+
 enum registry_state { REGISTRY_PENDING, REGISTRY_ACTIVE, REGISTRY_EJECTED };
 
 struct registry_host {
@@ -203,6 +206,9 @@ bool registry_may_be(const struct registry *r, const struct registry_host *h, st
  * services that its former grants covered. */
 size_t registry_allow_list(const struct registry *r, const struct registry_host *h,
                            struct str covered, struct arena *a, struct str **out);
+/* Do these pins refuse every identity that the host has just lost with the grants `revoked`? */
+bool registry_allow_list_is_whole(const struct registry *r, const struct registry_host *h,
+                                  const struct registry_grant *revoked, size_t count);
 
 const struct registry_service *registry_service(const struct registry *r, struct str ns,
                                                 struct str name);
@@ -271,6 +277,8 @@ struct str registry_workloads_path(struct arena *a, struct str host);
  * are then. */
 size_t registry_join_grants(struct registry_grant *out, size_t n, const struct registry_grant *more,
                             size_t count);
+/* Fail if the grants of `h` have grown from `former_count` to more than REGISTRY_GRANTS_MAX. */
+int registry_check_grant_count(const struct registry_host *h, size_t former_count, struct err *err);
 void registry_encode_grants(struct json_writer *w, const struct registry_grant *grants,
                             size_t count);
 void registry_decode_grants(const struct node *map, struct arena *a, struct registry_grant **out,

@@ -107,6 +107,16 @@ size_t registry_join_grants(struct registry_grant *out, size_t n, const struct r
     return n;
 }
 
+int registry_check_grant_count(const struct registry_host *h, size_t former_count, struct err *err)
+{
+    if (h->grant_count <= MAX(former_count, REGISTRY_GRANTS_MAX))
+        return 0;
+    return err_set(err, ERR_LIMIT,
+                   "host %.*s would have more than %u grants: revoke some, or grant it a whole "
+                   "namespace, as in shop/*",
+                   STR_ARG(h->name), REGISTRY_GRANTS_MAX);
+}
+
 static bool keeps_identity(const struct ledger_loss *loss, struct str ns, struct str account)
 {
     return registry_may_be(loss->arg, loss->host, ns, account);
@@ -145,7 +155,8 @@ static struct str granted_identities(const struct registry *r, const struct regi
     return text;
 }
 
-/* Revoke the certificates that `h` may no longer have. Only an active host has valid ones. */
+/* Revoke the certificates that `h` may no longer have. A host that waits for approval may have
+ * some too, if the store has returned to an older state. */
 static int revoke_certificates(struct registry *r, const struct registry_host *h, bool is_removed,
                                struct store_txn *t, const struct ledger_audit *audit,
                                struct err *err)
@@ -156,7 +167,7 @@ static int revoke_certificates(struct registry *r, const struct registry_host *h
                                .arg = r,
                                .now_ms = audit ? audit->now_ms : clock_wall_ms()};
 
-    if (h->state != REGISTRY_ACTIVE)
+    if (h->state == REGISTRY_EJECTED)
         return 0;
     if (loss.former && has_lost_wildcard(loss.former, h)) {
         loss.covered = granted_identities(r, loss.former, &t->arena);
@@ -189,9 +200,9 @@ int registry_host_grant(struct registry *r, struct str id, const struct registry
         else
             h.grant_count = registry_join_grants(h.grants, h.grant_count, &grants[i], 1);
     }
-    rc = str_eq(registry_host_namespace(&h), registry_host_namespace(&old->seen))
-             ? 0
-             : revoke_certificates(r, &h, false, &t, audit, err);
+    rc = registry_check_grant_count(&h, old->seen.grant_count, err);
+    if (rc == 0 && !str_eq(registry_host_namespace(&h), registry_host_namespace(&old->seen)))
+        rc = revoke_certificates(r, &h, false, &t, audit, err);
     if (rc == 0)
         rc = put_host(r, old, &h, &t, audit, err);
     store_txn_done(&t);
@@ -569,14 +580,40 @@ static size_t list_refused(const struct registry *r, const struct registry_host 
     return n;
 }
 
+/* Besides the grants and the common services, it has its own mark and the host's identity. */
+static size_t allow_list_length(const struct registry *r, const struct registry_host *h)
+{
+    struct str list = r->common, ns, name;
+    size_t n = 2 + h->grant_count;
+
+    while (next_common(&list, &ns, &name))
+        n++;
+    return n;
+}
+
+bool registry_allow_list_is_whole(const struct registry *r, const struct registry_host *h,
+                                  const struct registry_grant *revoked, size_t count)
+{
+    const struct registry_service *s;
+    size_t covered = 0;
+
+    if (!registry_may_be(r, h, STR("*"), STR("*")))
+        return allow_list_length(r, h) <= LEDGER_EJECTED_KEYS;
+    for (size_t i = 0; (s = registry_service_each(r, &i));)
+        covered += registry_granted(false, revoked, count, s->ns, s->name, s->account);
+    return covered <= LEDGER_EJECTED_KEYS;
+}
+
 size_t registry_allow_list(const struct registry *r, const struct registry_host *h,
                            struct str covered, struct arena *a, struct str **out)
 {
-    const size_t capacity = LEDGER_EJECTED_KEYS + h->grant_count + r->common.n;
+    const size_t capacity = LEDGER_EJECTED_KEYS;
     struct str list = r->common, ns, name;
     size_t n = 0;
 
     *out = ARENA_ARRAY(a, capacity, struct str);
+    if (allow_list_length(r, h) > capacity || registry_may_be(r, h, STR("*"), STR("*")))
+        return list_refused(r, h, covered, a, *out);
     NEXT_SLOT(*out, n, capacity) = holding_pin(h, STR(IDENTITY_ALLOW_LIST), a);
     name = arena_lower(a, arena_printf(a, "host-%.*s", STR_ARG(h->id)));
     NEXT_SLOT(*out, n, capacity) = allowed_pin(h, registry_host_namespace(h), name, a);
@@ -585,8 +622,6 @@ size_t registry_allow_list(const struct registry *r, const struct registry_host 
             allowed_pin(h, g->ns, g->account.n ? g->account : g->service, a);
     while (next_common(&list, &ns, &name))
         NEXT_SLOT(*out, n, capacity) = allowed_pin(h, ns, name, a);
-    if (n > LEDGER_EJECTED_KEYS || registry_may_be(r, h, STR("*"), STR("*")))
-        return list_refused(r, h, covered, a, *out);
     return n;
 }
 

@@ -111,11 +111,14 @@ static int remove_run(const struct args *a)
     int code = change(a, &c, "DELETE", "", NULL, STR_NONE);
 
     if (code < 0 && !output_response(a, &c.body))
-        output_text("host %s removed: its name and its services are free, and its certificates are "
-                    "revoked; to be a member again it joins with a new token\n",
-                    a->rest[0]);
-    if (code < 0)
+        output_text(
+            "host %s removed: its name and its services are free, and all agents refuse its "
+            "certificates; to be a member again it joins with a new token\n",
+            a->rest[0]);
+    if (code < 0) {
         warn_of_unserved(&c);
+        print_warning(&c, "envoyWarning");
+    }
     return call_done(&c, code < 0 ? EXIT_DONE : code);
 }
 
@@ -163,7 +166,6 @@ static int change_grants(const struct args *a, const char *what)
         print_grants(&c);
     if (code < 0) {
         warn_of_unserved(&c);
-        print_warning(&c, "warning");
         print_warning(&c, "envoyWarning");
     }
     return call_done(&c, code < 0 ? EXIT_DONE : code);
@@ -286,6 +288,9 @@ const struct command host_commands[] = {
      "their connections,\n"
      "unless another grant of the host has the same account. Its other services are not "
      "affected.\n\n"
+     "If a name that the host took under a grant with * may still be accepted, the grant is "
+     "revoked,\n"
+     "but the exit code is 5. Then eject the host.\n\n"
      "SERVICE:KEY=VALUE revokes a label from a service, on all of its hosts.\n\n"
      "  weft host revoke web-3 shop/api\n  weft host revoke web-3 '*'",
      flags, COUNT(flags), 2, ARGS_MAX, revoke_run},

@@ -20,6 +20,7 @@
 #define MESSAGE_BYTES (1u << 20) /* a message is sent when it is longer */
 #define RETRY_MS      5000
 #define SWEEP_MS      3600000
+#define JUMP_MS       2000                 /* of the wall clock against the loop's */
 #define DELETE_MS     50                   /* between two transactions that delete */
 #define DELETE_ROWS   100u                 /* in one of them */
 #define MARGIN_MS     (24ll * 3600 * 1000) /* for wrong clocks, after a revoked certificate expires */
@@ -59,14 +60,16 @@ struct ejections {
     struct peer_call *call; /* hands `returned` to the writer */
     uint8_t secret[HASH_BYTES];
     bool is_loaded;
-    bool is_reviewed;    /* once since this server became the writer */
-    bool has_warned;     /* about an invalid seal */
-    bool has_forgotten;  /* an item since the last sweep */
-    struct map items;    /* id of the host -> struct item * */
-    struct map news;     /* ids of the rows that were written and not yet sent */
-    struct map returned; /* id -> struct returned *: what agents have and the store lacks */
-    struct map ended;    /* ids of the revocations that the writer is about to delete */
-    int64_t swept_ms;    /* on the wall clock */
+    bool is_reviewed;        /* once since this server became the writer */
+    bool has_warned;         /* about an invalid seal */
+    bool has_forgotten;      /* an item since the last sweep */
+    struct map items;        /* id of the host -> struct item * */
+    struct map news;         /* ids of the rows that were written and not yet sent */
+    struct map returned;     /* id -> struct returned *: what agents have and the store lacks */
+    struct map ended;        /* ids of the revocations that the writer is about to delete */
+    int64_t swept_ms;        /* on the wall clock */
+    int64_t continuous_ms;   /* on the wall clock: since then the server has run without a break */
+    int64_t clock_offset_ms; /* of the wall clock against the loop's */
     struct problem *problem;
     struct store_watch *row_watch, *registry_watch;
     struct task task;
@@ -406,6 +409,27 @@ static int review_all(struct ejections *e, struct err *err)
     return 0;
 }
 
+/* ---- what the store may have lost ---- */
+
+static void note_clock(struct ejections *e)
+{
+    const int64_t wall_ms = loop_wall_ms(e->server->loop);
+    const int64_t offset_ms = wall_ms - loop_now_ms(e->server->loop);
+
+    if (!e->continuous_ms || llabs(offset_ms - e->clock_offset_ms) > JUMP_MS)
+        e->continuous_ms = wall_ms;
+    e->clock_offset_ms = offset_ms;
+}
+
+bool ejections_may_lack_certificates(struct ejections *e, const struct registry_host *h)
+{
+    const struct server_state *s = e->server;
+
+    note_clock(e);
+    return e->continuous_ms > h->created_ms &&
+           e->continuous_ms + s->settings.leaf_ns / 1000000 > loop_wall_ms(s->loop);
+}
+
 /* ---- records that have ended ---- */
 
 struct kept {
@@ -484,6 +508,7 @@ static void sweep(struct ejections *e)
 {
     int64_t now_ms = loop_wall_ms(e->server->loop);
 
+    note_clock(e);
     if (e->has_forgotten || has_expired_since(e, e->swept_ms))
         send_to_all(e, STR_NONE);
     e->has_forgotten = false;
@@ -789,6 +814,7 @@ struct ejections *ejections_new(struct server_state *s, struct gossip_zones *zon
 
     e->server = s;
     e->gossip_zones = zones;
+    note_clock(e);
     map_init(&e->items);
     e->handler = (struct session_handler){
         .type = MESSAGE_EJECTIONS, .on_message = on_message, .on_hello = on_hello, .arg = e};

@@ -24,11 +24,16 @@
 struct ejections;
 struct gossip_zones;
 struct ledger_ejection;
+struct registry_host;
 struct server_state;
 
 struct ejections *ejections_new(struct server_state *s, struct gossip_zones *zones,
                                 struct err *err);
 void ejections_free(struct ejections *e); /* NULL is fine */
+
+/* May the host have a valid certificate that the store has lost? A return to a snapshot looks like
+ * a restart or a jump of the clock, so each of these counts, like a restore. */
+bool ejections_may_lack_certificates(struct ejections *e, const struct registry_host *h);
 
 /* When every certificate has expired that a record may cover, also one that the ledger has lost. */
 int64_t ejections_end_of(const struct server_state *s, const struct ledger_ejection *row);

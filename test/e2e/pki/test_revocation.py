@@ -2,6 +2,7 @@
 
 
 import pytest
+from clocks import Clock
 from conftest import APP
 from fixtures.documents import STRICT
 from fixtures.echo import ECHO, TALK
@@ -161,3 +162,18 @@ def test_a_revoked_grant_covers_certificates_that_the_server_has_forgotten():
         for h in named, hiding:
             host(m, "grant", h.name, h.name)
             m.wait_service(h, "http://web:8080/")
+
+
+def test_a_jump_of_the_clock_counts_as_a_snapshot_where_no_allow_list_fits():
+    with Mesh() as m:
+        clock = Clock(m.dir)
+        m.host("control").env.update(clock.env)
+        ini = m.server().config / "server.ini"
+        m.server_process.stop()
+        ini.write_text(f"{ini.read_text()}[server]\ncommon_services = {','.join(f'{n:x}' for n in range(1024))}\n")
+        m.start_server()
+        for name in "before", "after":
+            m.host(name).join(start=False)
+        host(m, "revoke", "before", "*")
+        clock.set_wall(hours=1)
+        assert "weft host eject after" in host(m, "revoke", "after", "*", code=5)

@@ -117,7 +117,7 @@ def test_a_revoked_host_is_refused_both_ways_and_only_its_removal_drains_nothing
             drains = words[0] != "remove"
             cut_off(host)
             said = run(m, "host", *words)
-            assert (RECONNECT in said) == drains == ("Envoy" in said)
+            assert (RECONNECT in said) == drains != ("to end them: weft host eject removed" in said)
             until(envoy, f"{host.name} is refused", lambda lost=lost: not any(reaches(*where) for where in lost))
             ended = {way for way in held if drains and (way[1] == "calls" or way[0] == host.name)}
             until(envoy, "they have ended", lambda held=held, ended=ended: not any(echoes(held[w]) for w in ended))
@@ -261,24 +261,33 @@ def test_certificates_that_the_server_has_forgotten_are_refused_too(how):
         assert reaches(friend) and reaches(envoy.host, "127.0.0.1", 9002)
 
 
-def test_after_a_restore_weft_says_what_envoy_may_miss_of_a_revoked_wildcard():
+@pytest.mark.parametrize("how", ["restore", "snapshot"])
+def test_the_revocation_of_a_wildcard_fails_if_envoy_may_accept_a_forgotten_name(how):
     with Mesh() as m:
         m.server()
         hiding = m.host("hiding").service("hiding", ECHO, protocol="tcp").app("hiding", ECHO, APP, MODE="echo")
         hiding.join(start=False)
         envoy = start_envoy(m, callees=[member(m, "friend")])
-        saved = save(m, "restore")
+        m.host("plain").join(start=False)
+        run(m, "host", "revoke", "plain", "*")
+        saved = save(m, how)
         hiding.start_agent()
         until(envoy, "it is served", lambda: reaches(hiding))
         cut_off(hiding)
-        go_back(m, "restore", saved)
+        go_back(m, how, saved)
         assert envoy.settle(60) is None
-        assert "weft host eject hiding" in run(m, "host", "revoke", "hiding", "*")
+        done = m.control.weft("host", "revoke", "hiding", "*")
+        assert done.returncode == 5 and "weft host eject hiding" in done.stderr
+        assert envoy.settle() is None and reaches(hiding)
         done = m.control.weft("host", "revoke", "hiding", "hiding")
         assert done.returncode == 7 and "grant the service by name and revoke it" in done.stderr
         for verb in "grant", "revoke":
             assert "restore" not in run(m, "host", verb, "hiding", "hiding")
         until(envoy, "that works", lambda: not reaches(hiding))
+        run(m, "host", "grant", "hiding", "hiding")
+        until(envoy, "it is served again", lambda: reaches(hiding))
+        run(m, "host", "eject", "hiding")
+        until(envoy, "that works too", lambda: not reaches(hiding))
 
 
 @pytest.mark.parametrize("how", ["restore", "snapshot"])

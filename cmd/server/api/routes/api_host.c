@@ -7,6 +7,7 @@
 #include "cmd/server/api/routes/taken_ports.h"
 #include "cmd/server/auth/read_access.h"
 #include "cmd/server/envoy/envoys.h"
+#include "cmd/server/hosts/ejections.h"
 #include "cmd/server/hosts/enrol.h"
 #include "cmd/server/peers/peers.h"
 #include "cmd/server/provider/providers.h"
@@ -256,6 +257,21 @@ static size_t count_away(const struct server_state *s)
     return n;
 }
 
+/* After a restore, an unknown host may have joined since the backup and have valid certificates. */
+static void reply_not_removed(struct api_call *c, struct err *err)
+{
+    const struct server_state *s = c->server;
+    int64_t restored_ms = 0;
+    struct err unread;
+
+    if (err->code == ERR_MISSING && ledger_restored_at(s->store, &restored_ms, &unread) == 0 &&
+        restored_ms + s->settings.leaf_ns / 1000000 > loop_wall_ms(s->loop))
+        (void)err_set(err, ERR_MISSING,
+                      "%s; to refuse a host that the restore has lost: weft ca rotate --root",
+                      arena_printf(&c->arena, "%s", err->text).p);
+    reply_err(c->r, err);
+}
+
 /* Eject the host of the path, which is a member or was removed, and set *id. */
 static int eject(struct api_call *c, struct ledger_audit *audit, struct str *id, struct err *err)
 {
@@ -319,7 +335,7 @@ void api_eject_host(struct api_call *c)
 
     role_audit(c->server, c->r, "host.eject", &c->arena, &audit);
     if (eject(c, &audit, &id, &err)) {
-        reply_err(c->r, &err);
+        reply_not_removed(c, &err);
         return;
     }
     json_bool(api_begin(c), "ejected", true);
@@ -376,14 +392,18 @@ void api_remove_host(struct api_call *c)
 {
     const struct registry_host *h = lookup_host(c);
     const struct node *last = api_find_last_instances(c, h ? h->id : STR_NONE);
+    const struct str member =
+        h && h->state == REGISTRY_ACTIVE ? arena_str(&c->arena, h->name) : STR_NONE;
     struct err err;
 
     if (remove_host(c, &err)) {
-        reply_err(c->r, &err);
+        reply_not_removed(c, &err);
         return;
     }
     json_bool(api_begin(c), "removed", true);
     api_write_unserved(c, STR_NONE, last);
+    if (member.n > 0)
+        json_str_if(&c->writer, "envoyWarning", envoy_warning_of_removal(c, member, &c->arena));
     api_end(c, 200);
 }
 
@@ -524,6 +544,38 @@ static bool are_named(const struct registry_grant *grants, size_t count)
     return true;
 }
 
+/* Fail if the host may still be served under a name that it took by one of these revoked grants.
+ * The store may have lost that name, which only an allow list refuses then. */
+static int check_revoked(struct api_call *c, const struct registry_host *h,
+                         const struct registry_grant *grants, size_t count, struct err *err)
+{
+    struct str who;
+
+    if (are_named(grants, count) || !ejections_may_lack_certificates(c->api->ejections, h))
+        return 0;
+    if (!registry_allow_list_is_whole(c->server->registry, h, grants, count))
+        who = STR("because of the number of its grants and names, every service");
+    else if ((who = envoy_warning_name_hosts(c, &c->arena)).n > 0)
+        who = arena_printf(&c->arena, "Envoy on %.*s", STR_ARG(who));
+    else
+        return 0;
+    return err_set(err, ERR_CONFLICT,
+                   "the grant is revoked, but the host may have taken names that the server has "
+                   "forgotten, and %.*s still accepts those. To refuse them: weft host eject %.*s. "
+                   "That is not needed if the server was neither restored nor reset to a snapshot",
+                   STR_ARG(who), STR_ARG(h->name));
+}
+
+/* The store may have lost the grant that was to be revoked. */
+static void advise_on_missing(struct api_call *c, const struct registry_host *h, struct err *err)
+{
+    if (err->code == ERR_MISSING && ejections_may_lack_certificates(c->api->ejections, h))
+        (void)err_set(err, ERR_MISSING,
+                      "%s; if the server has forgotten it in a restore or a snapshot, grant the "
+                      "service by name and revoke it, or run: weft host eject %.*s",
+                      arena_printf(&c->arena, "%s", err->text).p, STR_ARG(h->name));
+}
+
 static void change_grants(struct api_call *c, const char *action, change_fn *change)
 {
     const bool is_revocation = change == registry_host_revoke;
@@ -531,7 +583,7 @@ static void change_grants(struct api_call *c, const char *action, change_fn *cha
     const struct registry_host *h;
     struct ledger_audit audit;
     const struct node *last;
-    struct str id, list, doubt = STR_NONE;
+    struct str id, list;
     struct err err;
     size_t count, revocations;
     int rc;
@@ -554,17 +606,15 @@ static void change_grants(struct api_call *c, const char *action, change_fn *cha
     if (rc == 0) /* now, so that the response shows it */
         registration_recheck(c->server, id);
     h = registry_host(c->server->registry, id);
-    if (h && is_revocation && (rc ? err.code == ERR_MISSING : !are_named(grants, count)))
-        doubt = envoy_warning_after_restore(c, h, &c->arena);
+    if (h && is_revocation && rc)
+        advise_on_missing(c, h, &err);
+    else if (h && is_revocation)
+        rc = check_revoked(c, h, grants, count, &err);
     if (rc || !h) {
-        if (doubt.n > 0)
-            (void)err_set(&err, ERR_MISSING, "%s; %.*s", arena_printf(&c->arena, "%s", err.text).p,
-                          STR_ARG(doubt));
         reply_err(c->r, &err);
         return;
     }
     api_write_host(c, api_begin(c), h);
-    json_str_if(&c->writer, "warning", doubt);
     if (ledger_revocation_count(c->server->store, id) > revocations) {
         api_write_unserved(c, id, last);
         json_str_if(&c->writer, "envoyWarning", envoy_warning_of_ejection(c, &c->arena));

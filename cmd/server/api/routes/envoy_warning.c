@@ -88,26 +88,21 @@ struct str envoy_warning_of_ejection(const struct api_call *c, struct arena *a)
         STR_ARG(name_hosts(hosts, a)), STR_ARG(describe_drains(c->server, hosts, a)));
 }
 
-struct str envoy_warning_after_restore(const struct api_call *c, const struct registry_host *h,
-                                       struct arena *a)
+struct str envoy_warning_name_hosts(const struct api_call *c, struct arena *a)
 {
-    const struct server_state *s = c->server;
     const struct node *hosts = list_hosts(c, a);
-    int64_t restored_ms;
-    struct err err;
 
-    if (hosts->count == 0)
-        return STR_NONE;
-    if (ledger_restored_at(s->store, &restored_ms, &err))
-        return arena_printf(a, "whether Envoy refuses all its certificates is unclear: %s",
-                            err.text);
-    if (restored_ms <= h->created_ms ||
-        restored_ms + s->settings.leaf_ns / 1000000 <= loop_wall_ms(s->loop))
+    return hosts->count > 0 ? name_hosts(hosts, a) : STR_NONE;
+}
+
+struct str envoy_warning_of_removal(const struct api_call *c, struct str name, struct arena *a)
+{
+    const struct str hosts = envoy_warning_name_hosts(c, a);
+
+    if (hosts.n == 0)
         return STR_NONE;
     return arena_printf(a,
-                        "since the restore, the server may not know a service that this host had "
-                        "and does not offer now, so Envoy on %.*s may accept its certificate. To "
-                        "refuse it, grant the service by name and revoke it; to refuse all: weft "
-                        "host eject %.*s",
-                        STR_ARG(name_hosts(hosts, a)), STR_ARG(h->name));
+                        "Envoy on %.*s keeps the streams and TCP connections that the host has "
+                        "open; to end them: weft host eject %.*s",
+                        STR_ARG(hosts), STR_ARG(name));
 }

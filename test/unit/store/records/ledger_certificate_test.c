@@ -48,7 +48,8 @@ static void renew(struct world *w, struct str host, int64_t day, size_t first_ke
     CHECK(ledger_certificate_sweep(w->store, now_ms, DAY_MS, NULL, &w->err) == 0);
 }
 
-/* The distinct keys in all ejections and revocations, besides the pin of the identity. */
+/* The distinct keys in all ejections and revocations, besides the pins of the identity and of the
+ * host, which must be among them. */
 static size_t count_refused(struct world *w)
 {
     struct ledger_ejection *list;
@@ -65,6 +66,7 @@ static size_t count_refused(struct world *w)
     }
     identity_holding_pin(STR(SECRET), STR("shop/web"), holding);
     map_del(&keys, arena_hex(&w->arena, holding, sizeof(holding)));
+    CHECK(map_del(&keys, STR(SECRET)));
     count = keys.count;
     map_done(&keys);
     return count;

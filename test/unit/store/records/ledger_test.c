@@ -433,10 +433,11 @@ TEST(an_ejection_names_each_key_once)
     FAILS(ledger_ejection_find(w.store, h.id, &w.arena, &e, &w.err), ERR_MISSING, "not ejected");
     OK(ledger_eject(w.store, h.id, STR("stolen"), &by_alice, &w.err));
     OK(ledger_ejection_find(w.store, h.id, &w.arena, &e, &w.err));
-    CHECK_INT(e.key_count, 3);
-    CHECK_STR(e.keys[0], HASH);
-    CHECK_STR(e.keys[1], WRONG);
-    CHECK_STR(e.keys[2], "00"); /* its certificate has expired */
+    CHECK_INT(e.key_count, 4);
+    CHECK(str_eq(e.keys[0], h.pin)); /* although no certificate of it is recorded */
+    CHECK_STR(e.keys[1], HASH);
+    CHECK_STR(e.keys[2], WRONG);
+    CHECK_STR(e.keys[3], "00"); /* its certificate has expired */
     CHECK_INT(e.until_ms, NOW + 9000);
     world_close(&w);
 }

@@ -6,6 +6,7 @@
 #include "mesh/schema/identity.h"
 #include "pki/holder.h"
 #include "proxy/wire/revoked.h"
+#include "store/records/envoy_rows.h"
 #include "test/unit/fixtures/server_world.h"
 
 #define DAY_MS (24ll * 3600 * 1000)
@@ -197,6 +198,116 @@ TEST(agents_refuse_every_lost_identity_without_a_record_of_its_certificate)
                                m.state.registry, host, &grants[which], 1, &m.alice, &m.w.err));
             check_identities(&m, host, &had);
         }
+        server_close(&m);
+    }
+}
+
+/* The server starts again, after a restore or a snapshot for all that it knows. */
+static void restart(struct server_world *m)
+{
+    struct api *api = &m->parts.api;
+
+    server_pass(m, 1000);
+    ejections_free(api->ejections);
+    WORLD_OK(&m->w, !(api->ejections = ejections_new(&m->state, api->gossip_zones, &m->w.err)));
+}
+
+static struct str many_names(struct server_world *m, unsigned first, unsigned count)
+{
+    struct str list = arena_printf(&m->w.arena, "s%u", first);
+
+    for (unsigned i = 1; i < count; i++)
+        list = arena_printf(&m->w.arena, "%s,s%u", list.p, first + i);
+    return list;
+}
+
+static struct response change_grants(struct server_world *m, const char *verb, struct str list)
+{
+    struct arena *a = &m->w.arena;
+
+    return server_call(m, SENDER_ROOT, "POST", arena_printf(a, "/v1/hosts/one/%s", verb).p,
+                       arena_printf(a, "{\"services\":\"%.*s\"}", STR_ARG(list)).p);
+}
+
+TEST(a_revocation_fails_only_where_a_forgotten_name_may_still_be_accepted)
+{
+    static const char *const grants[] = {"*", "shop/*", "shop/web"};
+    enum { HAS_ENVOY = 1, IS_TOO_LONG = 2, HAS_RESTARTED = 4, IS_LONG_AGO = 8, CASES = 16 };
+
+    for (unsigned i = 0; i < CASES * COUNT(grants); i++) {
+        const struct str grant = str_from(grants[i / CASES]);
+        const bool fails = str_has(grant, '*') && (i & (HAS_ENVOY | IS_TOO_LONG)) &&
+                           (i & HAS_RESTARTED) && !(i & IS_LONG_AGO);
+        struct server_world m;
+        struct response r;
+        struct str host;
+
+        server_open(&m);
+        host = server_add_host(&m, "one", "db");
+        if (i & HAS_ENVOY)
+            WORLD_OK(&m.w, envoy_row_write(m.w.store, server_add_host(&m, "edge", "edge"),
+                                           STR("{}"), &m.w.err));
+        if (i & IS_TOO_LONG)
+            registry_set_common(m.state.registry, many_names(&m, 0, LEDGER_EJECTED_KEYS));
+        CHECK_INT(change_grants(&m, "grant", grant).status, 200);
+        if (i & HAS_RESTARTED)
+            restart(&m);
+        if (i & IS_LONG_AGO)
+            server_pass(&m, 3 * DAY_MS + 1);
+        r = change_grants(&m, "revoke", grant);
+        CHECK_INT(r.status, fails ? 409 : 200);
+        CHECK_INT(text_has(node_text(r.body, "detail"), "weft host eject one"), fails);
+        CHECK(!registry_may_be(m.state.registry, registry_host(m.state.registry, host), STR("shop"),
+                               STR("web")));
+        CHECK_INT(change_grants(&m, "revoke", grant).status, 404);
+        server_close(&m);
+    }
+}
+
+TEST(a_host_gets_no_more_grants_than_an_allow_list_holds)
+{
+    struct server_world m;
+    struct token token;
+    struct str csr;
+
+    server_open(&m);
+    csr = server_csr(&m);
+    token = server_token(&m, (struct enrol_token){0});
+    CHECK_INT(server_join(&m, &token, "one", csr, 0).status, 200);
+    for (unsigned first = 0; first < REGISTRY_GRANTS_MAX; first += 50)
+        CHECK_INT(change_grants(&m, "grant", many_names(&m, first, 50)).status, 200);
+    CHECK_INT(change_grants(&m, "grant", STR("s0")).status, 200);
+    CHECK_INT(change_grants(&m, "grant", STR("more")).status, 413);
+    token = server_token(&m, (struct enrol_token){.services = STR("more")});
+    CHECK_INT(server_join(&m, &token, "one", csr, 0).status, 413);
+    restart(&m);
+    CHECK_INT(change_grants(&m, "revoke", STR("*")).status, 200);
+    server_close(&m);
+}
+
+/* In an older state of the store, a host may still wait for approval. */
+TEST(a_host_of_which_the_ledger_has_no_certificate_is_refused_when_it_goes)
+{
+    static const char *const requests[][2] = {{"DELETE", "/v1/hosts/one"},
+                                              {"POST", "/v1/hosts/one/refuse"},
+                                              {"POST", "/v1/hosts/one/eject"}};
+
+    for (size_t i = 0; i < COUNT(requests); i++) {
+        struct server_world m;
+        struct registry_host h;
+        struct revoked *set;
+        struct token token;
+
+        server_open(&m);
+        token = server_token(&m, (struct enrol_token){.needs_approval = true});
+        (void)server_join(&m, &token, "one", server_csr(&m), 0);
+        h = *registry_host_named(m.state.registry, STR("one"));
+        h.pin = arena_str(&m.w.arena, h.pin);
+        CHECK_INT(h.state, REGISTRY_PENDING);
+        CHECK_INT(server_call(&m, SENDER_ROOT, requests[i][0], requests[i][1], NULL).status, 200);
+        set = agents_set(&m);
+        CHECK(refuses(set, &h, STR("default"), STR("web"), &m.w.arena));
+        revoked_unref(set);
         server_close(&m);
     }
 }
