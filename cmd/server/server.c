@@ -699,7 +699,7 @@ const struct command server_commands[] = {
      "  weft backup /root/weft.backup\n  weft backup /var/backups --keep 14\n  weft backup - | gzip > weft.backup.gz",
      backup_flags, COUNT(backup_flags), 1, 1, server_backup},
     {"restore", "FILE [flags]", "Restore a server from a backup, on this machine or a new one.",
-     "FILE may be - for standard input. The server must be stopped. Existing files are moved to a folder, whose name is printed at the end; restore that folder to\n"
+     "FILE may be - for standard input, or a folder with a latest.backup. The server must be stopped. Existing files are moved to a folder, whose name is printed at the end; restore that folder to\n"
      "undo the command. An existing server.ini is kept; it must belong to the same mesh. If the replaced database can be read, hosts\n"
      "that joined after the backup stay members, ejected ones stay out, and used join tokens stay used.\n\n"
      "A restored server runs alone, without etcd, so all other servers must be stopped too. It returns to them only by\n"

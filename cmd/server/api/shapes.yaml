@@ -317,6 +317,7 @@ DELETE /v1/hosts/{host}:
   200:
     removed: boolean
     unserved: string[]. The services that have lost their last instance.
+    envoyWarning?: string. Which Envoys keep the host's open streams.
 POST /v1/hosts/{host}/eject:
   200:
     ejected: boolean
@@ -347,7 +348,6 @@ POST /v1/hosts/{host}/grant:
 POST /v1/hosts/{host}/revoke:
   200:
     (with): Host
-    warning?: string. After a restore, which certificates of the host Envoy may still accept.
     unserved?: string[]. The services that have lost their last instance.
     envoyWarning?: string. Which Envoys drain listeners.
 GET /v1/gossip:
@@ -825,6 +825,7 @@ Status:
   certificateNotAfter: time
   dailyBackups: boolean
   lastBackup?: time
+  backupRevision?: integer. The revision in this server's latest.backup.
   servers?: Server[]
   silentServers?: string[]
   hosts: Host[]

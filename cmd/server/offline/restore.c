@@ -98,7 +98,8 @@ static const char *find_unpacker(const char *path)
 
 static int read_source(struct restore *r, struct err *err)
 {
-    const char *path = r->scratch ? r->scratch : r->source;
+    const char *latest = server_path(&r->arena, r->source, SERVER_LATEST_BACKUP);
+    const char *path = r->scratch ? r->scratch : file_exists(latest) ? latest : r->source;
     const char *unpacker = find_unpacker(path);
     struct store_file *list;
     struct stat st;
