@@ -1,6 +1,6 @@
 #include "cmd/server/explain/policy_changes.h"
 
-#include "cmd/server/explain/rule_cover.h"
+#include "mesh/analysis/rule_cover.h"
 #include "mesh/base/multimap.h"
 #include "mesh/catalog/catalog.h"
 #include "mesh/document/encode.h"

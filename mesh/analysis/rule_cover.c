@@ -3,7 +3,7 @@
  * that it excludes. The index of a list has each item under its rarest anchors.
  *
  * The depth of every recursion is that of the schema. */
-#include "cmd/server/explain/rule_cover.h"
+#include "mesh/analysis/rule_cover.h"
 
 #include "mesh/base/multimap.h"
 

@@ -1,4 +1,4 @@
-#include "cmd/server/explain/rule_cover.h"
+#include "mesh/analysis/rule_cover.h"
 
 #include "mesh/format/json.h"
 #include "test/test.h"
