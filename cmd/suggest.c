@@ -39,7 +39,7 @@ static const struct {
     {"register", NULL, "weft service add NAME port=PORT"},
     {"deregister unregister", NULL, "weft service remove NAME"},
     {"snapshot", NULL, "weft backup FILE"},
-    {"undo revert", NULL, "weft rollback REVISION; weft history lists the revisions"},
+    {"undo", NULL, "weft revert REVISION; weft history lists the revisions"},
     {"maint maintenance cordon", NULL, "weft drain --all on the host, or weft host drain HOST"},
     {"update", NULL, "weft upgrade check"},
 };

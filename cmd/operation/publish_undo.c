@@ -69,17 +69,19 @@ int64_t publish_undo(const struct args *a, const struct site_change *c)
                                      : "because the server has not undone it";
     if (restored)
         report_undone(&call, c->label, restored);
+    else if (seen.state == SITE_FAILS && code == EXIT_CONFLICT)
+        tell(a, TELL_ERROR, "the site worked before this change, which stays %s; see weft history",
+             kept);
     else if (seen.state == SITE_FAILS)
-        tell(a, TELL_ERROR,
-             "the site worked before this change, which stays %s; to restore all documents "
-             "as they were: weft rollback %lld",
-             kept, (long long)c->revision - 1);
+        tell(
+            a, TELL_ERROR,
+            "the site worked before this change, which stays %s; to take it back: weft revert %lld",
+            kept, (long long)c->revision);
     else if (seen.state == SITE_UNKNOWN)
         tell(a, TELL_ERROR,
-             "whether the site works with this change could not be checked%s; to restore all "
-             "documents as they were: weft rollback %lld",
-             c->is_watched ? " yet, so the server goes on with that" : "",
-             (long long)c->revision - 1);
+             "whether the site works with this change could not be checked%s; to take it back: "
+             "weft revert %lld",
+             c->is_watched ? " yet, so the server goes on with that" : "", (long long)c->revision);
     (void)call_done(&call, 0);
     return restored;
 }

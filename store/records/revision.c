@@ -2,7 +2,7 @@
  *
  *     /head               {"revision": N}: the one key that makes a commit happen
  *     /rev/N              manifest: who, when, what changed in number, a reference for each page
- *     /undo               {"revision": N, "undo_ms": T}: the head awaits confirmation until then
+ *     /undo               {"revision": N, "undo_ms": T, "head": H}: N awaits confirmation until then
  *     /tx/TXID            the commit of this id happened; without it /obj/TXID/ is an orphan
  *     /obj/TXID/pXX       page XX of 256: where each object is whose key hashes to XX
  *     /obj/TXID/I         record I of that commit: names, source bytes, canonical JSON
@@ -238,6 +238,11 @@ int revision_page_each(struct store *s, struct str ref, object_fn *fn, void *arg
 int64_t revision_current(const struct revisions *r)
 {
     return r->head.revision;
+}
+
+int64_t revision_unconfirmed(const struct revisions *r)
+{
+    return r->unconfirmed;
 }
 
 int64_t revision_undo_ms(const struct revisions *r)

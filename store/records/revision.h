@@ -131,6 +131,7 @@ struct revision_terms {
     int64_t expect_revision;
     const struct ledger_audit *audit;
     int64_t undo_ms; /* see revision_undo_ms */
+    bool keeps_wait; /* without undo_ms: an earlier revision that awaits confirmation still does */
     bool is_unbounded; /* the objects were within the limits when they were first committed */
     /* If set, the last transaction is deferred (store.h). While revision_is_queued, no step may be
      * made. This is called when that ends, and the next step has the outcome. */
@@ -144,8 +145,9 @@ bool revision_is_queued(const struct commit *k); /* NULL is fine */
 /* Abandon it if it is not done. One that is queued may still happen. NULL is fine. */
 void revision_end(struct commit *k);
 
-/* When the head is to be undone unless it is confirmed; 0 if it needs no confirmation. The time is
- * stored with the commit, and the next commit replaces it. */
+/* The revision that awaits confirmation, and when it is to be undone; both are 0 if none does. They
+ * are stored with the commit, and the next commit replaces them unless it `keeps_wait`. */
+int64_t revision_unconfirmed(const struct revisions *r);
 int64_t revision_undo_ms(const struct revisions *r);
 int revision_confirm(struct revisions *r, const struct ledger_audit *audit, struct err *err);
 

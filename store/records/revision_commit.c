@@ -118,7 +118,8 @@ struct commit {
     enum revision_result *results;
     size_t count, next; /* the records before `next` are written */
     const struct ledger_audit *audit;
-    int64_t undo_ms;
+    int64_t unconfirmed, undo_ms;
+    bool keeps_wait;
     struct store_txn txn;
     struct str first_key;
     bool is_needed, is_done;
@@ -325,8 +326,9 @@ static struct str undo_text(struct commit *k)
     struct row_writer row;
     struct json_writer *w = row_begin(&row, BATCH_BYTES);
 
-    json_int(w, "revision", k->revision);
+    json_int(w, "revision", k->unconfirmed);
     json_int(w, "undo_ms", k->undo_ms);
+    json_int(w, "head", k->revision);
     return row_end(&row, &k->arena);
 }
 
@@ -370,6 +372,10 @@ static int write_head(struct commit *k, struct store_txn *t, struct err *err)
     audit.revision_before = k->r->head.revision;
     audit.revision = k->revision;
     name_documents(k, &audit);
+    if (k->keeps_wait) { /* as it is now: a confirmation may have come between the steps */
+        k->unconfirmed = k->r->unconfirmed;
+        k->undo_ms = k->r->undo_ms;
+    }
     if (k->undo_ms)
         store_txn_put(t, STR(REVISION_UNDO_KEY), undo_text(k));
     else if (k->r->undo_ms)
@@ -409,6 +415,7 @@ static void become_head(struct commit *k, int64_t seq)
     }
     r->head.revision = k->revision;
     r->head_seq = seq;
+    r->unconfirmed = k->unconfirmed;
     r->undo_ms = k->undo_ms;
     memcpy(r->pages, k->pages, sizeof(r->pages));
     revision_tell_done(r, false);
@@ -532,6 +539,8 @@ struct commit *revision_begin(struct revisions *r, const struct revision_change 
     k->resume = terms->resume;
     k->arg = terms->arg;
     k->revision = r->head.revision + 1;
+    k->unconfirmed = terms->undo_ms ? k->revision : 0;
+    k->keeps_wait = terms->keeps_wait && !terms->undo_ms;
     arena_init(&k->arena);
     store_txn_init(&k->txn);
     text_ulid(clock_wall_ms(), k->txid);
@@ -576,7 +585,7 @@ static int conclude(struct commit *k, int rc)
     k->is_done = rc == 0;
     /* What awaits confirmation needs the revision before it. A failed trim is repeated later. */
     if (rc == 0 && r->keep > 0 && k->revision % TRIM_EVERY == 0)
-        (void)revision_trim(r, r->keep + (k->undo_ms != 0), &ignored);
+        (void)revision_trim(r, MAX(r->keep, k->unconfirmed ? k->revision - k->unconfirmed + 2 : 0), &ignored);
     return rc;
 }
 

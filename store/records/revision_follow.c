@@ -155,17 +155,21 @@ static int advance_all(struct revisions *r, int64_t target, struct err *err)
     return rc;
 }
 
-/* A release without confirmation may have committed since the row was written. */
+/* The row holds only for the head with which it was written, since a release that does not keep it
+ * up may have committed since. Without "head", that is the revision itself. */
 static int read_undo(struct revisions *r, struct arena *a, struct err *err)
 {
     struct store_kv kv;
     struct node *row = NULL;
+    bool holds;
 
     if (store_get(r->store, STR(REVISION_UNDO_KEY), a, &kv, err) ||
         (kv.mod_seq && row_parse(kv.value, REVISION_UNDO_KEY, a, &row, err)))
         return -1;
-    r->undo_ms =
-        row && row_number(row, "revision") == r->head.revision ? row_number(row, "undo_ms") : 0;
+    holds = row &&
+            row_number(row, node_get(row, STR("head")) ? "head" : "revision") == r->head.revision;
+    r->unconfirmed = holds ? row_number(row, "revision") : 0;
+    r->undo_ms = holds ? row_number(row, "undo_ms") : 0;
     return 0;
 }
 

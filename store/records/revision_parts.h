@@ -31,7 +31,7 @@ struct revisions {
     struct store_watch *watch, *undo_watch;
     struct revision_listener listener;
     struct commit *pending; /* becomes the head when the store says that it happened */
-    int64_t undo_ms;        /* of the head; 0: it needs no confirmation */
+    int64_t unconfirmed, undo_ms; /* see revision_unconfirmed */
     int64_t keep;           /* revisions; 0: all */
     bool stale;             /* another server committed and reading it failed */
     bool littered;          /* records of a failed commit could not be removed: no room, mostly */

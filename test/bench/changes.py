@@ -102,7 +102,7 @@ def main() -> None:
             "show 2",
             "rollback 1",
             "get all -o name",
-            "rollback 0",
+            "rollback 0 --open-access",
         ):
             measure(mesh, *command.split())
 

@@ -128,7 +128,7 @@ interface Result extends DocumentName { result: string; diff?: string; secretCha
 interface Revision { revision: number; at: string; who: string; action?: string; message: string; confirmBy?: string; documents?: Result[]; results?: Result[]; file?: string; line?: number }
 interface AffectedCall { effect: string; caller: string; service: string; method?: string; path?: string; before: string; after: string }
 interface Change {
-  revision: number; results: Result[]; warnings: Finding[]; hosts?: string[];
+  revision: number; results: Result[]; warnings: Finding[]; opensAccess?: boolean; hosts?: string[];
   calls?: { examined: number; skipped: number; incomplete: boolean; silent: string[]; affected: AffectedCall[] };
   ports?: { skipped: number; affected: { effect: string; service: string; port: number; reason: string; hosts: string[] }[] };
   refused?: { callers: { address: string; host?: string; namespace: string; service: string; port: number }[]; unknown: string[] };

@@ -160,7 +160,7 @@ static int delete_run(const struct args *a)
     return order_done(&o, code < 0 ? order_submit(&o) : code);
 }
 
-/* ---- rollback and diff ---- */
+/* ---- rollback, revert and diff ---- */
 
 static bool are_revisions(const struct args *a)
 {
@@ -184,7 +184,7 @@ static int order_restored(struct order *o)
     if (!k)
         return EXIT_USAGE;
     if (name.n == 0)
-        return command_usage_error("which one? weft rollback REVISION KIND/NAME");
+        return command_usage_error("which one? after the revision, give KIND/NAME");
     get_add_query(&o->path, "kind", str_from(k->singular));
     get_add_query(&o->path, "name", name);
     if (k->is_namespaced)
@@ -194,18 +194,18 @@ static int order_restored(struct order *o)
     return -1;
 }
 
-static int rollback_run(const struct args *a)
+static int take_back(const struct args *a, const char *verb, bool opens_access)
 {
     int64_t ignored;
     struct order o;
     int code = -1;
 
     if (!str_int(str_from(a->rest[0]), 0, INT64_MAX, &ignored))
-        return command_usage_error(
-            "a revision is a number; weft history lists them: weft rollback REVISION "
-            "[KIND/NAME]");
+        return command_usage_error("a revision is a number; weft history lists them");
     order_init(&o, a, "POST");
-    buf_printf(&o.path, "/v1/revisions/%s/rollback", a->rest[0]);
+    buf_printf(&o.path, "/v1/revisions/%s/%s", a->rest[0], verb);
+    if (opens_access)
+        get_add_query(&o.path, "openAccess", STR("true"));
     if (a->rest_count > 1)
         code = order_restored(&o);
     else if (args_has(a, "namespace"))
@@ -213,6 +213,16 @@ static int rollback_run(const struct args *a)
     if (code < 0)
         code = order_read_flags(&o);
     return order_done(&o, code < 0 ? order_submit(&o) : code);
+}
+
+static int rollback_run(const struct args *a)
+{
+    return take_back(a, "rollback", args_has(a, "open-access"));
+}
+
+static int revert_run(const struct args *a)
+{
+    return take_back(a, "revert", false);
 }
 
 /* Returns -1, or an exit code. */
@@ -408,6 +418,10 @@ static const struct flag password_flags[] = {CREDENTIAL_USERS_FLAGS, GET_NAMESPA
                                              CHANGE_FLAGS};
 static const struct flag rollback_flags[] = {
     {"namespace", 'n', FLAG_TEXT, "NAME", "Restore only the documents of this namespace."},
+    {"open-access", 0, FLAG_SWITCH, NULL, "Also undo revisions that took access away."},
+    CHANGE_FLAGS};
+static const struct flag revert_flags[] = {
+    {"namespace", 'n', FLAG_TEXT, "NAME", "Take back only the documents of this namespace."},
     CHANGE_FLAGS};
 
 const struct command change_commands[] = {
@@ -453,10 +467,17 @@ const struct command change_commands[] = {
      password_flags, COUNT(password_flags), 1, 1, password_run},
     {"rollback", "REVISION [KIND/NAME] [flags]",
      "Restore all documents, or one, as they were at a revision.",
-     "The result is a new revision, so a rollback can be rolled back. A certificate that has been "
-     "renewed since stays, unless you name it or undo only its renewal. An operator who is "
-     "limited to namespaces restores only these.\n\n"
+     "The result is a new revision. If it would undo several revisions, and one of them took "
+     "access "
+     "away, the command lists that and changes nothing. A renewed certificate and the users of a "
+     "Credential stay, unless you name it or undo only that change. An operator who is limited to "
+     "namespaces restores only these.\n\n"
      "  weft rollback 41 --dry-run\n  weft rollback 41 --wait\n  weft rollback 41 vs/reviews",
      rollback_flags, COUNT(rollback_flags), 1, 3, rollback_run},
+    {"revert", "REVISION [KIND/NAME] [flags]", "Take back one revision, and keep the later ones.",
+     "The result is a new revision. If a later revision has changed one of the documents again, "
+     "the command changes nothing. Credentials and namespaces are treated as by weft rollback.\n\n"
+     "  weft revert 42 --dry-run\n  weft revert 42 --wait\n  weft revert 42 vs/reviews",
+     revert_flags, COUNT(revert_flags), 1, 3, revert_run},
 };
 const size_t change_command_count = COUNT(change_commands);

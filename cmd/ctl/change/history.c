@@ -170,8 +170,8 @@ static int find_unconfirmed(struct call *c, struct str *revision)
     int code = get_pages(c, STR("/v1/revisions"), 1);
     const struct node *head = node_first(c->root, "items");
 
-    *revision = node_text(head, "revision");
-    if (code >= 0 || node_get(head, STR("confirmBy")))
+    *revision = node_text(head, node_get(head, STR("confirmBy")) ? "revision" : "unconfirmed");
+    if (code >= 0 || revision->n)
         return code;
     if (!str_eq(node_text(head, "action"), STR("undo"))) {
         fprintf(stderr, "weft: no change awaits confirmation\n");

@@ -291,7 +291,12 @@ const struct api_route api_routes[] = {
     {"POST", "/v1/revisions/{revision}/rollback", ACCESS_EDIT, api_rollback, .filters = true,
      .summary = "Restore the documents of a revision", .query = api_rollback_query, .has_findings = true,
      .details = "This makes a new revision. `namespace`, or `kind` and `name`, restore only a "
-                "part."},
+                "part. 409 if it would undo several revisions, and one of them took access away."},
+    {"POST", "/v1/revisions/{revision}/revert", ACCESS_EDIT, api_revert, .filters = true,
+     .summary = "Take back one revision, and keep the later ones", .query = api_revert_query,
+     .has_findings = true,
+     .details = "This makes a new revision. `namespace`, or `kind` and `name`, take back only a "
+                "part. 409 if a later revision has changed one of the documents."},
     {"POST", "/v1/revisions/{revision}/confirm", ACCESS_EDIT, api_confirm,
      .summary = "Keep a revision that awaits confirmation",
      .details = "An editor needs the namespace `*`."},

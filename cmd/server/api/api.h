@@ -15,9 +15,10 @@ void api_put(struct api_call *c);
 void api_delete(struct api_call *c);
 void api_delete_selected(struct api_call *c);
 void api_rollback(struct api_call *c);
+void api_revert(struct api_call *c);
 void api_confirm(struct api_call *c);
 extern const char *const api_apply_query[], *const api_put_query[], *const api_delete_query[],
-    *const api_rollback_query[];
+    *const api_rollback_query[], *const api_revert_query[];
 
 /* api_history.c */
 void api_list_revisions(struct api_call *c);

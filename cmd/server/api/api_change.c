@@ -1,4 +1,4 @@
-/* Requests that change documents: apply, put, delete, rollback. Each becomes one job of the queue
+/* Requests that change documents: apply, put, delete, rollback, revert. Each becomes one job of the queue
  * of changes; what is wrong with it is told whole, and then nothing is changed.
  *
  * A request goes through these states, and is abandoned if its client leaves before the commit:
@@ -39,7 +39,9 @@ const char *const api_apply_query[] = {CHANGE_QUERY, "skipKinds", "file",     "d
                                        "watch",      "partial",   NULL};
 const char *const api_put_query[] = {CHANGE_QUERY, NULL};
 const char *const api_delete_query[] = {CHANGE_QUERY, "namespace", "labelSelector", NULL};
-const char *const api_rollback_query[] = {CHANGE_QUERY, "namespace", "kind", "name", NULL};
+const char *const api_rollback_query[] = {CHANGE_QUERY, "namespace",  "kind",
+                                          "name",       "openAccess", NULL};
+const char *const api_revert_query[] = {CHANGE_QUERY, "namespace", "kind", "name", NULL};
 
 enum request_state {
     REQUEST_NEW,
@@ -137,8 +139,10 @@ static void answer_done(struct change_request *q)
         serve_header(c->r, "warning",
                      STR("299 - \"the change is stored, but the writer could not add it to its "
                          "own copy: see weft status\""));
-    else if (undo_ms)
+    else if (undo_ms && revision == revision_unconfirmed(c->server->revisions))
         json_time(w, "confirmBy", undo_ms);
+    if (q->job.result.opens_access)
+        json_bool(w, "opensAccess", true);
     json_array(w, "results");
     serve_header(c->r, "weft-revision", arena_printf(&c->arena, "%lld", (long long)revision));
     q->response->items = q;
@@ -186,7 +190,10 @@ static void on_done(struct change_job *job, enum change_outcome outcome)
                            .p,
                        f);
     else if (outcome == CHANGE_OUTDATED)
-        reply_findings(c->r, 409, "somebody else's change is in the way; nothing was changed",
+        reply_findings(c->r, 409,
+                       job->result.refusal.n
+                           ? job->result.refusal.p
+                           : "somebody else's change is in the way; nothing was changed",
                        &job->result.conflicts);
     else if (job->result.err.code == ERR_CONFLICT)
         reply_problem(c->r, 412, "Precondition Failed", job->result.err.text);
@@ -685,7 +692,7 @@ static bool read_restored(struct api_call *c, struct str ns, const struct kind *
     return false;
 }
 
-void api_rollback(struct api_call *c)
+static void take_back(struct api_call *c, bool reverts)
 {
     struct change_request *q;
     const struct kind *kind = NULL;
@@ -695,6 +702,10 @@ void api_rollback(struct api_call *c)
     if (!read_revision(c, &revision) || !read_namespace(c, &ns) ||
         !read_restored(c, ns, &kind, &name))
         return;
+    if (reverts && revision == 0) {
+        reply_problem(c->r, 404, "Not Found", "revisions count from 1; see: weft history");
+        return;
+    }
     if (ns.n && !namespace_list_allows(c->caller.namespaces, ns)) {
         api_refuse_reading(c);
         return;
@@ -702,12 +713,24 @@ void api_rollback(struct api_call *c)
     q = change_request_new(c);
     if (!q)
         return;
-    q->job.change.restore = revision;
+    q->job.change.restore = reverts ? revision - 1 : revision;
+    q->job.change.reverts = reverts;
+    q->job.change.opens_access = api_switch(c, "openAccess");
     q->job.change.restored_kind = kind;
     q->job.change.restored_name = arena_str(q->job.change.arena, name);
     q->job.change.restored_namespaces =
         ns.n ? arena_str(q->job.change.arena, ns) : q->job.change.namespaces;
     submit(q);
+}
+
+void api_rollback(struct api_call *c)
+{
+    take_back(c, false);
+}
+
+void api_revert(struct api_call *c)
+{
+    take_back(c, true);
 }
 
 void api_confirm(struct api_call *c)

@@ -38,6 +38,7 @@ static bool is_readable(struct api_call *c, const struct revision_entry *e)
 static void write_entry(struct api_call *c, const struct revision_entry *e)
 {
     const struct revisions *r = c->server->revisions;
+    const int64_t unconfirmed = revision_unconfirmed(r);
     const struct node *documents = readable_documents(c, e);
     struct json_writer *w = &c->writer;
 
@@ -55,8 +56,10 @@ static void write_entry(struct api_call *c, const struct revision_entry *e)
     json_uint(w, "objects", e->objects);
     if (documents)
         json_node(w, "documents", documents);
-    if (e->revision == revision_current(r) && revision_undo_ms(r))
+    if (unconfirmed && e->revision == unconfirmed)
         json_time(w, "confirmBy", revision_undo_ms(r));
+    else if (unconfirmed && e->revision > unconfirmed)
+        json_int(w, "unconfirmed", unconfirmed);
 }
 
 /* What a revision did to the document that the request asks about. */

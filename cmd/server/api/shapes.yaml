@@ -86,6 +86,7 @@ Change:
   revision: integer
   dryRun: boolean
   confirmBy?: time
+  opensAccess?: boolean. The rollback needs `openAccess`; `warnings` say why.
   results: DocumentResult[]
   warnings?: Finding[]
   refused?:
@@ -146,6 +147,8 @@ GET /v1/revisions/{revision}:
     results: DocumentResult[]
 POST /v1/revisions/{revision}/rollback:
   200: Change
+POST /v1/revisions/{revision}/revert:
+  200: Change
 POST /v1/revisions/{revision}/confirm:
   200:
     revision: integer
@@ -165,6 +168,7 @@ Revision:
   (about): A caller who may not read its namespaces gets only `revision` and `at`.
   revision: integer
   at confirmBy?: time
+  unconfirmed?: integer. An earlier revision that awaits confirmation.
   who? source? action? message?: string
   created? changed? deleted? objects?: integer
   documents?: DocumentResult[]

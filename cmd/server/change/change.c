@@ -8,11 +8,14 @@
 #include "cmd/server/change/partial.h"
 #include "cmd/server/change/registered.h"
 #include "cmd/server/change/renewal.h"
+#include "cmd/server/change/reopening.h"
 #include "cmd/server/change/restored.h"
+#include "cmd/server/change/unconfirmed.h"
 #include "cmd/server/provider/review.h"
 #include "cmd/server/publish/documents.h"
 #include "cmd/server/publish/publish.h"
 #include "cmd/server/session/plain_callers.h"
+#include "mesh/analysis/access_change.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/text.h"
 #include "mesh/document/encode.h"
@@ -89,6 +92,33 @@ bool change_deletes(const struct change *x, size_t i)
     return i >= x->objects.count - x->deletion_count;
 }
 
+void change_find_others(const struct change *x, struct access_others *out)
+{
+    const struct server_state *s = x->to->server;
+    struct map changed = {0};
+    struct arena a;
+    size_t count;
+    struct object *const *all = publish_objects(s->publish, &count);
+
+    *out = (struct access_others){.root_namespace = str_from(s->settings.root_namespace)};
+    arena_init(&a);
+    for (size_t i = 0; i + x->deletion_count < x->objects.count; i++)
+        access_others_add(out, x->objects.items[i]);
+    for (size_t i = 0; i < x->comparison.count; i++) {
+        const struct revision_object *o = &x->comparison.pairs[i].after;
+        const struct object_meta m = {.kind = kind_find(o->kind), .ns = o->ns, .name = o->name};
+
+        if (m.kind)
+            map_put(&changed, object_label(&a, &m), out);
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (!map_get(&changed, object_label(&a, &all[i]->meta)))
+            access_others_add(out, all[i]);
+    }
+    map_done(&changed);
+    arena_done(&a);
+}
+
 static enum change_outcome next_stage(struct change *x)
 {
     x->stage++;
@@ -107,18 +137,25 @@ static size_t step_end(const struct change *x, size_t count)
 static enum change_outcome compare(struct change *x)
 {
     struct revisions *r = x->to->server->revisions;
+    const int64_t from = x->reverts ? x->restore + 1 : revision_current(r);
     struct err *err = &x->result->err;
     bool is_done;
 
     if (x->restore < 0)
         return next_stage(x);
-    if ((x->next++ == 0 && revision_compare_begin(r, revision_current(r), x->restore, x->arena,
-                                                  &x->comparison, err)) ||
+    if (x->is_undo && revision_unconfirmed(r) != from) {
+        (void)err_set(err, ERR_CONFLICT, "it no longer awaits confirmation");
+        return CHANGE_FAILED;
+    }
+    if ((x->next++ == 0 &&
+         revision_compare_begin(r, from, x->restore, x->arena, &x->comparison, err)) ||
         revision_compare_step(r, &x->comparison, &is_done, err))
         return CHANGE_FAILED;
     if (!is_done)
         return CHANGE_GOING;
-    return restored_select(x, err) ? CHANGE_FAILED : next_stage(x);
+    if (restored_select(x, err))
+        return CHANGE_FAILED;
+    return x->result->conflicts.errors ? CHANGE_OUTDATED : next_stage(x);
 }
 
 static int restore_object(struct change *x, const struct revision_object *o)
@@ -130,6 +167,8 @@ static int restore_object(struct change *x, const struct revision_object *o)
         return 0; /* the findings say why this version cannot use it */
     x->objects.items[i]->meta.line = o->line;
     x->restored[i].created_ms = o->created_ms;
+    if (o->ref.n == 0) /* no revision has had this version */
+        return 0;
     return revision_source(x->to->server->revisions, o, x->arena, &x->restored[i].source,
                            &x->result->err);
 }
@@ -409,9 +448,10 @@ static enum change_outcome encode(struct change *x)
  * A document that was fetched from this server names the revision that wrote it (resourceVersion).
  * Applying it after another change would silently undo that change. */
 
-/* "revision 7 (uid 0 (root) pid 4711 at 2026-12-18T17:45:00Z: words)" */
-static struct str name_revision(const struct server_state *s, struct arena *a, int64_t revision)
+struct str change_name_revision(const struct change *x, int64_t revision)
 {
+    const struct server_state *s = x->to->server;
+    struct arena *a = x->arena;
     struct revision_entry e;
     struct err ignored;
     struct buf at;
@@ -457,29 +497,9 @@ static void find_outdated(const struct server_state *s, const struct change *x,
             "%s %.*s/%.*s was changed meanwhile: it is of %.*s, this copy of %.*s; get it "
             "again and change that, or leave resourceVersion out to replace it",
             o->meta.kind->name, STR_ARG(o->meta.ns), STR_ARG(o->meta.name),
-            STR_ARG(name_revision(s, x->arena, stored->revision)),
-            STR_ARG(name_revision(s, x->arena, revision)));
+            STR_ARG(change_name_revision(x, stored->revision)),
+            STR_ARG(change_name_revision(x, revision)));
     }
-}
-
-/* Undoing an unconfirmed change would also undo whatever followed it, so only a rollback of all
- * namespaces may. A request that changes nothing is refused too, unless it expects the undoing:
- * what it finds in place may be gone in a moment. */
-static void find_unconfirmed(struct change *x, bool changes)
-{
-    const struct server_state *s = x->to->server;
-    int64_t head = revision_current(s->revisions);
-    bool restores_all = x->restore >= 0 && x->restored_namespaces.n == 0 && !x->restored_kind;
-
-    if (!revision_undo_ms(s->revisions) || (x->confirm_ms ? !changes : restores_all))
-        return;
-    findings_add(x->dry_run ? &x->findings : &x->result->conflicts,
-                 x->dry_run ? FIND_WARNING : FIND_CONFLICT,
-                 x->dry_run ? SEVERITY_WARNING : SEVERITY_ERROR,
-                 "%.*s awaits confirmation, and no other change is taken until then",
-                 STR_ARG(name_revision(s, x->arena, head)))
-        ->hint = arena_printf(x->arena, "weft confirm %lld, or weft rollback %lld", (long long)head,
-                              (long long)head - 1);
 }
 
 static bool is_editors(const struct change *x, const struct revision_object *o)
@@ -537,7 +557,7 @@ static enum change_outcome judge(struct change *x)
     struct change_result *out = x->result;
 
     find_outdated(s, x, out->changes, &out->conflicts);
-    find_unconfirmed(x, revision_preview(s->revisions, out->changes, out->count, out->results));
+    unconfirmed_check(x, revision_preview(s->revisions, out->changes, out->count, out->results));
     if (out->conflicts.errors)
         return CHANGE_OUTDATED;
     if (check_expected(x))
@@ -545,6 +565,13 @@ static enum change_outcome judge(struct change *x)
     out->refused = find_refused(x->to, x);
     gateway_api_list_admitted(x);
     return next_stage(x);
+}
+
+static enum change_outcome guard_access(struct change *x)
+{
+    const enum change_outcome outcome = reopening_step(x);
+
+    return outcome == CHANGE_DONE ? next_stage(x) : outcome;
 }
 
 static enum change_outcome examine(struct change *x)
@@ -575,6 +602,17 @@ static enum change_outcome reserve(struct change *x)
     return end < count ? CHANGE_GOING : next_stage(x);
 }
 
+static struct str describe_rollback(const struct change *x)
+{
+    return arena_printf(x->arena, "%s%s%.*s%s%s revision %lld%s%.*s%s%s%.*s",
+                        x->restored_kind ? x->restored_kind->name : "", x->restored_kind ? "/" : "",
+                        STR_ARG(x->restored_name), x->restored_kind ? " " : "",
+                        x->reverts ? "reverts" : "back to", (long long)x->restore + x->reverts,
+                        x->restored_namespaces.n ? " in " : "", STR_ARG(x->restored_namespaces),
+                        x->result->opens_access ? ", opening access" : "", x->message.n ? ": " : "",
+                        STR_ARG(x->message));
+}
+
 static struct commit *begin_commit(struct change *x)
 {
     const struct server_state *s = x->to->server;
@@ -582,6 +620,7 @@ static struct commit *begin_commit(struct change *x)
         .expect_revision = x->result->revision, /* against which the change was checked */
         .audit = &x->audit,
         .undo_ms = x->confirm_ms ? loop_wall_ms(s->loop) + x->confirm_ms : 0,
+        .keeps_wait = !unconfirmed_is_ended_by(x),
         .is_unbounded = x->restore >= 0,
         .resume = x->to->resume,
         .arg = x->to->arg};
@@ -590,14 +629,7 @@ static struct commit *begin_commit(struct change *x)
                       : x->restore >= 0 ? STR("rollback")
                       : x->deleting     ? STR("delete")
                                         : STR("apply");
-    x->audit.message = x->message;
-    if (x->restore >= 0)
-        x->audit.message = arena_printf(
-            x->arena, "%s%s%.*s%sback to revision %lld%s%.*s%s%.*s",
-            x->restored_kind ? x->restored_kind->name : "", x->restored_kind ? "/" : "",
-            STR_ARG(x->restored_name), x->restored_kind ? " " : "", (long long)x->restore,
-            x->restored_namespaces.n ? " in " : "", STR_ARG(x->restored_namespaces),
-            x->message.n ? ": " : "", STR_ARG(x->message));
+    x->audit.message = x->restore >= 0 ? describe_rollback(x) : x->message;
     return revision_begin(s->revisions, x->result->changes, x->result->count, &terms,
                           &x->result->err);
 }
@@ -612,6 +644,15 @@ static enum change_outcome end_failed_commit(struct change *x)
     x->result->is_not_copied = true;
     x->to->server->stats.applies++;
     return CHANGE_DONE;
+}
+
+/* If later revisions leave nothing to undo, there is no commit that could end the wait. */
+static int end_wait(struct change *x)
+{
+    if (!x->reverts || x->confirm_ms || !unconfirmed_is_ended_by(x))
+        return 0;
+    x->audit.revision_before = x->audit.revision = x->result->revision;
+    return revision_confirm(x->to->server->revisions, &x->audit, &x->result->err);
 }
 
 static enum change_outcome commit(struct change *x)
@@ -629,6 +670,8 @@ static enum change_outcome commit(struct change *x)
     x->is_committed =
         x->was_queued || x->result->revision != revision_current(x->to->server->revisions);
     x->result->revision += x->is_committed;
+    if (!x->is_committed && end_wait(x))
+        return CHANGE_FAILED;
     x->to->server->stats.applies++;
     return CHANGE_DONE;
 }
@@ -636,7 +679,7 @@ static enum change_outcome commit(struct change *x)
 /* ---- the stages ---- */
 
 static enum change_outcome (*const stages[])(struct change *x) = {
-    compare, restore, complete, check, encode, judge, examine, reserve, commit,
+    compare, restore, complete, check, encode, judge, guard_access, examine, reserve, commit,
 };
 
 void change_begin(struct change *x, const struct change_target *to, const struct ledger_audit *who,
@@ -679,6 +722,7 @@ bool change_is_waiting(const struct change *x)
 
 void change_end(struct change *x)
 {
+    reopening_end(x);
     revision_end(x->commit);
     x->commit = NULL;
     if (!x->is_committed)

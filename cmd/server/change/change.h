@@ -14,10 +14,11 @@
 #include "store/records/ledger.h"
 #include "store/records/revision.h"
 
-/* Limit (Documents): Time to confirm a change, during which other changes are refused.
+/* Limit (Documents): Time to confirm a change, during which most other changes are refused.
  * If exceeded: 400. */
 #define CHANGE_CONFIRM_MAX_MS 3600000
 
+struct access_others;
 struct plain_callers;
 
 /* What changes are applied to. */
@@ -49,13 +50,15 @@ struct change {
     struct str owner;        /* these three are described in owner.h */
     bool prunes, takes_over;
     int64_t restore;       /* a rollback: the revision whose documents come back; -1: none */
+    bool reverts;          /* it takes back only the revision after that one */
+    bool opens_access;     /* it goes on where it would stop (reopening.h) */
     int64_t confirm_ms;    /* undo the change unless it is confirmed within this time; 0: never */
     struct str namespaces; /* of an editor who is limited to them (confine.h); empty: no limit */
     bool is_of_editor;     /* with or without that limit */
     struct str restored_namespaces;   /* a rollback leaves all others as they are; empty: all */
     const struct kind *restored_kind; /* with the name: it restores only this document */
     struct str restored_name;
-    bool is_undo;               /* the server's own rollback at that time */
+    bool is_undo;               /* the server's own revert at that time */
     struct elsewhere plaintext; /* the callers that the agents of other servers report */
     /* Called when the change is known to be valid, once in each step until it returns true. */
     bool (*examine)(struct change *x);
@@ -66,6 +69,7 @@ struct change {
     size_t stage, next;
     struct revision_comparison comparison;
     struct revision_change *restored; /* the source and the age of each restored object */
+    struct reopening *reopening;
     struct commit *commit;
     bool is_committed;
     bool was_queued; /* etcd alone decides its outcome */
@@ -90,7 +94,9 @@ struct change_result {
     /* JSON of plain_callers_refused; empty unless a PeerAuthentication is changed. */
     struct str refused;
     bool is_not_copied; /* etcd has the revision, but this server's copy does not */
+    bool opens_access;  /* a rollback undoes what took access away, or would */
     struct findings conflicts;
+    struct str refusal; /* what the conflicts amount to, and the remedies; may be empty */
     struct err err;
 };
 
@@ -104,6 +110,12 @@ bool change_may_refuse_callers(const struct change *x);
 /* Does a prune, a rollback or a deletion by labels leave this stored document alone? */
 bool change_passes_over(const struct change *x, const struct object *stored);
 bool change_deletes(const struct change *x, size_t i); /* is objects.items[i] a deletion? */
+
+/* These two are for the stages, after change_begin. */
+/* "revision 7 (uid 0 (root) pid 4711 at 2026-12-18T17:45:00Z: words)" */
+struct str change_name_revision(const struct change *x, int64_t revision);
+/* Collect the documents as they are after a rollback, as far as it has restored them. */
+void change_find_others(const struct change *x, struct access_others *out);
 
 /* `who` has the time, the actor and the source for the audit log. */
 void change_begin(struct change *x, const struct change_target *to, const struct ledger_audit *who,

@@ -31,27 +31,29 @@ static void follow_head(struct change_queue *q)
 {
     const struct server_state *s = q->to.server;
     int64_t undo_ms = q->job.is_running ? revision_undo_ms(s->revisions) : 0;
-    int64_t head = revision_current(s->revisions);
+    int64_t revision = undo_ms ? revision_unconfirmed(s->revisions) : 0;
 
     if (!undo_ms) {
         timer_stop(&q->undo_timer);
         problem_clear(&q->problem);
-    } else if (q->timed_revision != head) {
+    } else if (q->timed_revision != revision) {
         timer_in(&q->undo_timer,
                  MIN(MAX(undo_ms - loop_wall_ms(s->loop), 0), CHANGE_CONFIRM_MAX_MS));
     }
-    q->timed_revision = undo_ms ? head : 0;
+    q->timed_revision = revision;
 }
 
 static void on_undone(struct change_job *job, enum change_outcome outcome)
 {
     struct change_queue *q = CONTAINER(job, struct change_queue, undo);
-    long long revision = job->change.expect;
+    long long revision = job->change.restore + 1;
 
     if (outcome == CHANGE_INVALID)
         (void)findings_err(&job->change.findings, &job->result.err);
     if (outcome == CHANGE_DONE) {
         log_warn("a change was not confirmed in time and is undone revision=%lld", revision);
+        for (const struct finding *f = job->change.findings.first; f; f = f->next)
+            log_warn("%.*s", STR_ARG(f->detail));
     } else if (q->timed_revision == revision) { /* else a rollback has come first */
         problem_raise(&q->problem, PROBLEM_UNDO_FAILED,
                       "revision %lld was not confirmed in time and cannot be undone: %s; remove "
@@ -73,10 +75,9 @@ static void begin_undo(struct change_queue *q)
                                           .source = STR("local")},
                                   .done = on_undone};
     change_init(x, &q->undo_arena);
-    x->is_undo = true;
-    x->expect = q->timed_revision;
+    x->is_undo = x->reverts = true;
     x->restore = q->timed_revision - 1;
-    x->message = arena_printf(x->arena, "revision %lld was not confirmed", (long long)x->expect);
+    x->message = STR("it was not confirmed");
     list_push(q->waiting.next, &q->undo.link); /* to the front */
 }
 
@@ -84,15 +85,20 @@ int change_queue_confirm(struct change_queue *q, int64_t revision, const struct 
                          struct err *err)
 {
     struct revisions *r = q->to.server->revisions;
+    const int64_t unconfirmed = revision_unconfirmed(r);
     struct ledger_audit audit = *who;
 
-    if (revision != revision_current(r) || q->is_undoing)
+    if (unconfirmed && revision != unconfirmed)
+        return err_set(err, ERR_CONFLICT,
+                       "revision %lld does not await confirmation, but revision %lld does",
+                       (long long)revision, (long long)unconfirmed);
+    if ((!unconfirmed && revision != revision_current(r)) || q->is_undoing)
         return err_set(err, ERR_CONFLICT,
                        "revision %lld does not await confirmation; it may have been undone: see "
                        "weft history",
                        (long long)revision);
     audit.revision_before = audit.revision = revision;
-    return revision_undo_ms(r) ? revision_confirm(r, &audit, err) : 0;
+    return unconfirmed ? revision_confirm(r, &audit, err) : 0;
 }
 
 static void on_undo_row(void *arg, const struct store_event *events, size_t count, int64_t seq)

@@ -26,7 +26,7 @@ void change_queue_add(struct change_queue *q, struct change_job *job);
 /* Withdraw a job that is not done. Nothing of it is committed, unless it waits for etcd. */
 void change_queue_cancel(struct change_queue *q, struct change_job *job);
 
-/* Keep a revision for good. That is no error for a head that needs no confirmation. ERR_CONFLICT:
- * it is not the head, or it is being undone. */
+/* Keep a revision for good. That is no error for the head if none awaits confirmation.
+ * ERR_CONFLICT: it is another one, or it is being undone. */
 int change_queue_confirm(struct change_queue *q, int64_t revision, const struct ledger_audit *who,
                          struct err *err) MUST_USE;

@@ -1,15 +1,22 @@
 #include "cmd/server/change/restored.h"
 
+#include "cmd/server/change/unconfirmed.h"
 #include "cmd/server/publish/publish.h"
+#include "mesh/analysis/access_change.h"
 #include "mesh/analysis/validate_set.h"
 #include "mesh/format/json.h"
 #include "mesh/kinds/kinds.h"
 #include "mesh/schema/namespace_list.h"
 #include "pki/cert.h"
 
-enum certificate_change { CERTIFICATE_OTHER, CERTIFICATE_RENEWED, CERTIFICATE_EXPIRED };
+enum credential_change {
+    CREDENTIAL_OTHER,
+    CREDENTIAL_RENEWED,
+    CREDENTIAL_EXPIRED,
+    CREDENTIAL_USERS
+};
 
-static bool is_selected(const struct change *x, const struct revision_object *o)
+bool restored_includes(const struct change *x, const struct revision_object *o)
 {
     const struct validate_index *stored = publish_index(x->to->server->publish);
     const struct object_meta m = {.kind = kind_find(o->kind), .ns = o->ns, .name = o->name};
@@ -21,80 +28,113 @@ static bool is_selected(const struct change *x, const struct revision_object *o)
            !(m.kind && change_passes_over(x, validate_index_find(stored, &m)));
 }
 
-/* NULL if it is no Credential with a certificate. */
-static struct cert_chain *read_certificate(const struct revision_object *o, struct arena *a,
-                                           struct cert_info *info)
+struct str restored_command(const struct change *x, const struct revision_object *o)
 {
-    struct cert_chain *chain;
+    const struct kind *k = kind_find(o->kind);
+    const struct str word = !k ? o->kind : str_from(k->shorts[0] ? k->shorts[0] : k->singular);
+
+    return arena_printf(x->arena, "weft rollback %lld %.*s/%.*s%s%.*s", (long long)x->restore,
+                        STR_ARG(word), STR_ARG(o->name), o->ns.n ? " -n " : "", STR_ARG(o->ns));
+}
+
+/* ---- Credentials ---- */
+
+/* NULL if it is no Credential, or absent. */
+static const struct node *read_credential(const struct revision_object *o, struct arena *a)
+{
     struct err ignored;
     struct node *root;
 
     if (!str_eq(o->kind, STR("Credential")) || json_read(o->object, a, &root, &ignored))
         return NULL;
-    chain = cert_parse_chain(node_text(root, "spec.certificate"), &ignored);
+    return node_get(root, STR("spec"));
+}
+
+/* NULL if it has none. */
+static struct cert_chain *read_certificate(const struct node *spec, struct cert_info *info)
+{
+    struct err ignored;
+    struct cert_chain *chain = cert_parse_chain(node_text(spec, "certificate"), &ignored);
+
     return chain && cert_describe(chain, 0, info, &ignored) ? cert_free(chain) : chain;
 }
 
-static enum certificate_change compare_certificates(const struct change *x,
-                                                    const struct revision_pair *pair)
+static enum credential_change compare_certificates(const struct change *x,
+                                                   const struct node *present_spec,
+                                                   const struct node *former_spec)
 {
     struct cert_info present_info = {0}, former_info = {0};
-    struct cert_chain *present = read_certificate(&pair->before, x->arena, &present_info),
-                      *former = read_certificate(&pair->after, x->arena, &former_info);
-    enum certificate_change change = CERTIFICATE_OTHER;
+    struct cert_chain *present = read_certificate(present_spec, &present_info),
+                      *former = read_certificate(former_spec, &former_info);
+    enum credential_change change = CREDENTIAL_OTHER;
 
-    if (former && pair->before.object.n > 0 &&
-        former_info.not_after_ms <= loop_wall_ms(x->to->server->loop))
-        change = CERTIFICATE_EXPIRED;
+    if (former && former_info.not_after_ms <= loop_wall_ms(x->to->server->loop))
+        change = CREDENTIAL_EXPIRED;
     else if (former && present && former_info.not_after_ms < present_info.not_after_ms &&
              cert_has_names_of(present, former))
-        change = CERTIFICATE_RENEWED;
+        change = CREDENTIAL_RENEWED;
     cert_free(present);
     cert_free(former);
     return change;
 }
 
-static void warn_of_kept(struct change *x, const struct revision_object *o,
-                         enum certificate_change change)
+static enum credential_change compare_credentials(const struct change *x,
+                                                  const struct revision_pair *pair)
 {
-    struct finding *f =
-        findings_add(&x->findings, FIND_WARNING, SEVERITY_WARNING,
-                     "Credential %.*s/%.*s stays as it is: %s", STR_ARG(o->ns), STR_ARG(o->name),
-                     change == CERTIFICATE_EXPIRED ? "its former certificate has expired"
-                                                   : "its certificate has been renewed");
+    const struct node *present = read_credential(&pair->before, x->arena),
+                      *former = read_credential(&pair->after, x->arena),
+                      *users = node_path(present, "users"), *had = node_path(former, "users");
 
-    if (change == CERTIFICATE_RENEWED)
-        f->hint = arena_printf(x->arena, "to restore it too: weft rollback %lld cred/%.*s -n %.*s",
-                               (long long)x->restore, STR_ARG(o->name), STR_ARG(o->ns));
+    if (!present || !former)
+        return CREDENTIAL_OTHER;
+    if (users && had && !node_eq(users, had))
+        return CREDENTIAL_USERS;
+    return compare_certificates(x, present, former);
+}
+
+static void warn_of_kept(struct change *x, const struct revision_object *o,
+                         enum credential_change change)
+{
+    static const char *const reasons[] = {
+        [CREDENTIAL_RENEWED] = "its certificate has been renewed",
+        [CREDENTIAL_EXPIRED] = "its former certificate has expired",
+        [CREDENTIAL_USERS] = "its users or their passwords have changed"};
+    struct finding *f = findings_add(&x->findings, FIND_WARNING, SEVERITY_WARNING,
+                                     "Credential %.*s/%.*s stays as it is: %s", STR_ARG(o->ns),
+                                     STR_ARG(o->name), reasons[change]);
+
+    if (change != CREDENTIAL_EXPIRED)
+        f->hint =
+            arena_printf(x->arena, "to restore it too: %.*s", STR_ARG(restored_command(x, o)));
 }
 
 /* That nothing else differs is not enough: the same is true when a rollback is repeated. */
-static bool is_renewal_meant(const struct change *x, size_t other_changes)
+static bool is_credential_meant(const struct change *x, size_t other_changes)
 {
-    return other_changes == 0 &&
-           (x->restored_kind || x->restore == revision_current(x->to->server->revisions) - 1);
+    return other_changes == 0 && (x->restored_kind || x->reverts ||
+                                  x->restore == revision_current(x->to->server->revisions) - 1);
 }
 
-static int keep_certificates(struct change *x, struct err *err)
+static int keep_credentials(struct change *x, struct err *err)
 {
     struct revision_comparison *c = &x->comparison;
-    enum certificate_change *changes = ARENA_ARRAY(x->arena, c->count, enum certificate_change);
+    enum credential_change *changes = ARENA_ARRAY(x->arena, c->count, enum credential_change);
     size_t count = 0, others = 0;
 
     for (size_t i = 0; i < c->count; i++) {
-        changes[i] = compare_certificates(x, &c->pairs[i]);
-        others += changes[i] == CERTIFICATE_OTHER;
+        changes[i] = compare_credentials(x, &c->pairs[i]);
+        others += changes[i] == CREDENTIAL_OTHER;
     }
     for (size_t i = 0; i < c->count; i++) {
         const struct revision_object *o = &c->pairs[i].after;
 
-        if (changes[i] == CERTIFICATE_EXPIRED && c->count == 1)
+        if (changes[i] == CREDENTIAL_EXPIRED && c->count == 1)
             return err_set(err, ERR_INVALID,
                            "the certificate that Credential %.*s/%.*s had then has expired; store "
                            "a valid one with weft credential create",
                            STR_ARG(o->ns), STR_ARG(o->name));
-        if (changes[i] == CERTIFICATE_EXPIRED ||
-            (changes[i] == CERTIFICATE_RENEWED && !is_renewal_meant(x, others)))
+        if (changes[i] == CREDENTIAL_EXPIRED ||
+            (changes[i] != CREDENTIAL_OTHER && !is_credential_meant(x, others)))
             warn_of_kept(x, o, changes[i]);
         else
             c->pairs[count++] = c->pairs[i];
@@ -102,6 +142,77 @@ static int keep_certificates(struct change *x, struct err *err)
     c->count = count;
     return 0;
 }
+
+/* ---- a revert ---- */
+
+static void report_changed_again(struct change *x, const struct revision_object *o,
+                                 const struct revision_object *stored)
+{
+    const struct str how = stored ? arena_printf(x->arena, "changed again by %.*s",
+                                                 STR_ARG(change_name_revision(x, stored->revision)))
+                                  : STR("deleted since");
+
+    findings_add(&x->result->conflicts, FIND_CONFLICT, SEVERITY_ERROR, "%.*s %.*s/%.*s was %.*s",
+                 STR_ARG(o->kind), STR_ARG(o->ns), STR_ARG(o->name), STR_ARG(how))
+        ->hint = arena_printf(x->arena, "edit it, or undo its later changes too: %.*s",
+                              STR_ARG(restored_command(x, o)));
+    x->result->refusal = arena_printf(x->arena,
+                                      "revision %lld cannot be taken back alone, because later "
+                                      "ones have changed its documents; nothing was changed",
+                                      (long long)x->restore + 1);
+}
+
+/* Nobody may be there to resolve a conflict when an unconfirmed revision is undone. */
+static void take_back_part(struct change *x, const struct access_others *others,
+                           struct revision_pair *p, struct str present)
+{
+    const struct revision_object *o = &p->after;
+    struct str text;
+
+    if (!unconfirmed_take_back(others, p, present, x->arena, &text)) {
+        const struct finding *f = findings_add(
+            &x->findings, FIND_WARNING, SEVERITY_WARNING,
+            "%.*s %.*s/%.*s keeps some of revision %lld, because a later one has taken "
+            "access away in it",
+            STR_ARG(o->kind), STR_ARG(o->ns), STR_ARG(o->name), (long long)x->restore + 1);
+
+        if (x->is_undo && f == x->findings.first) /* the history names one, and the log all */
+            x->message =
+                arena_printf(x->arena, "%.*s; %.*s", STR_ARG(x->message), STR_ARG(f->detail));
+    }
+    p->after = (struct revision_object){
+        .kind = o->kind, .ns = o->ns, .name = o->name, .object = text, .file = o->file};
+}
+
+/* The pairs lead from the reverted revision. Keep those that can lead from the head. */
+static void rebase(struct change *x, bool is_unconfirmed)
+{
+    struct revision_comparison *c = &x->comparison;
+    struct access_others others = {0};
+    size_t count = 0;
+
+    if (is_unconfirmed)
+        change_find_others(x, &others);
+    for (size_t i = 0; i < c->count; i++) {
+        struct revision_pair *p = &c->pairs[i];
+        const struct revision_object *stored =
+            revision_get(x->to->server->revisions, p->after.kind, p->after.ns, p->after.name);
+        const struct str present = stored ? stored->object : STR_NONE;
+
+        if (!str_eq(present, p->before.object) && !str_eq(present, p->after.object)) {
+            if (is_unconfirmed)
+                take_back_part(x, &others, p, present);
+            else
+                report_changed_again(x, &p->after, stored);
+        }
+        if (!str_eq(present, p->after.object))
+            c->pairs[count++] = *p;
+    }
+    c->count = count;
+    access_others_done(&others);
+}
+
+/* ---- selecting ---- */
 
 static bool is_stored(const struct change *x)
 {
@@ -115,20 +226,29 @@ static bool is_stored(const struct change *x)
 
 int restored_select(struct change *x, struct err *err)
 {
+    const struct revisions *r = x->to->server->revisions;
+    const bool is_unconfirmed = x->restore + 1 == revision_unconfirmed(r) &&
+                                (x->reverts || x->restore + 1 == revision_current(r));
     struct revision_comparison *c = &x->comparison;
     size_t count = 0;
 
     for (size_t i = 0; i < c->count; i++) {
-        if (is_selected(x, &c->pairs[i].after))
+        if (restored_includes(x, &c->pairs[i].after))
             c->pairs[count++] = c->pairs[i];
     }
+    if (x->reverts && count == 0 && c->count > 0)
+        return err_set(err, ERR_MISSING,
+                       "revision %lld has changed no document that you name and may change; see "
+                       "weft show %lld",
+                       (long long)x->restore + 1, (long long)x->restore + 1);
     c->count = count;
     if (x->restored_kind && count == 0 && !is_stored(x))
         return err_set(err, ERR_MISSING, "there is no %s %.*s, and was none at revision %lld",
                        x->restored_kind->name, STR_ARG(x->restored_name), (long long)x->restore);
-    /* A change that awaits confirmation is undone exactly. */
-    if (revision_undo_ms(x->to->server->revisions) &&
-        x->restore == revision_current(x->to->server->revisions) - 1)
-        return 0;
-    return keep_certificates(x, err);
+    /* A change that awaits confirmation is undone with its Credentials. */
+    if (!is_unconfirmed && keep_credentials(x, err))
+        return -1;
+    if (x->reverts)
+        rebase(x, is_unconfirmed);
+    return 0;
 }

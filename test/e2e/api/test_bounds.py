@@ -142,7 +142,7 @@ class Capped(Mesh):
         self.wait_taken()
 
     def go_back(self):
-        must(self.control.weft("rollback", self.at_first, seconds=PATIENCE))
+        must(self.control.weft("rollback", self.at_first, "--open-access", seconds=PATIENCE))
         self.wait_taken()
 
 

@@ -80,7 +80,7 @@ def affected(answer):
 @pytest.fixture
 def s(empty):
     yield empty
-    weft(empty, "rollback", "0")
+    weft(empty, "rollback", "0", "--open-access")
 
 
 # ---- with hosts ----
@@ -204,7 +204,7 @@ def test_wait_fails_if_the_change_is_taken_back(clean):
         undone = apply(m, deny("/a"), "--confirm", "1s", "--wait", code=5)
         assert "was undone, because it was not confirmed" in undone.stderr and "all hosts" not in undone.stdout
         for words, then in (
-            ("undone by a rollback", lambda before: weft(m, "rollback", str(before))),
+            ("undone by a rollback", lambda before: weft(m, "revert", str(before + 1))),
             ("AuthorizationPolicy default/deny has changed again", lambda _: weft(m, "delete", "ap/deny")),
         ):
             before = m.revision()
@@ -241,12 +241,16 @@ def test_diff_history_show_and_rollback(s):
     assert "+++ /dev/null" in weft(s, "show", str(first + 1)).stdout
     assert weft(s, "diff", str(first), code=1).stdout.count("--- ") == 2
 
-    weft(s, "rollback", str(first))
+    stopped = weft(s, "rollback", str(first), code=5).stderr
+    assert f"undoing revision {first + 2} " in stopped and "AuthorizationPolicy default/deny" in stopped
+    one, everything = (line.split(": weft ")[1].split() for line in stopped.splitlines()[-2:])
+    assert one == ["revert", str(first + 1)] and "VirtualService/web created" in weft(s, *one, "--dry-run").stdout
+    weft(s, *everything)
     assert names(s, "all") == ["DestinationRule/web", "VirtualService/web"]
     assert s.api("GET", "/v1/namespaces/default/vs/web")[1]["metadata"]["creationTimestamp"] == created
     assert weft(s, "diff", str(first)).stdout == ""
     assert f"back to revision {first}" in weft(s, "describe", "vs/web").stdout
-    for command in ("rollback", "show", "diff"):
+    for command in ("rollback", "revert", "show", "diff"):
         weft(s, command, "9999", code=7)
         weft(s, command, "last", code=2)
 
@@ -333,22 +337,27 @@ def test_an_annotation_does_not_change_the_owner(s):
 def test_a_change_undoes_itself_unless_it_is_confirmed(s):
     weft(s, "confirm", code=7)
     apply(s, deny("/x", "kept"), "--confirm", "1h")
-    assert "awaits confirmation" in apply(s, deny("/x", "other"), code=5).stderr
-    assert "awaits confirmation" in apply(s, deny("/x", "other"), "--dry-run").stderr
+    assert "awaits confirmation" in apply(s, SUBSETS, code=5).stderr
+    assert "awaits confirmation" in apply(s, SUBSETS, "--dry-run").stderr
     assert "awaits confirmation" in apply(s, deny("/x", "kept"), code=5).stderr
     assert "it is undone at" in apply(s, deny("/x", "kept"), "--confirm", "1h").stdout
+    waiting = s.revision()
+    assert "it is undone" not in apply(s, deny("/y", "revocation")).stdout
     status = weft(s, "status").stdout
-    assert f"weft confirm {s.revision()}" in status and status.startswith("status      OK, but see the notes")
+    assert f"weft confirm {waiting}, or weft revert {waiting}" in status and status.startswith("status      OK, but see the notes")
     s.server_process.kill()
     s.start_server()
     assert "awaits confirmation" in weft(s, "history").stdout
-    weft(s, "confirm")
+    assert f"revision {waiting} is confirmed" in weft(s, "confirm").stdout
+    weft(s, "delete", "ap/revocation")
 
     apply(s, deny("/x", "lost"), "--confirm", "1s")
     lost = s.revision()
+    apply(s, deny("/y", "kept"))
     s.server_process.kill()
     s.start_server()
     wait_until("the change is undone", lambda: names(s, "ap") == ["AuthorizationPolicy/kept"])
+    assert "/y" in weft(s, "get", "ap/kept", "-o", "yaml").stdout
     assert "too late" in weft(s, "confirm", code=5).stderr
     weft(s, "confirm", str(lost), code=5)
     assert "was not confirmed" in weft(s, "history", "--limit", "1").stdout
@@ -430,6 +439,6 @@ def test_a_large_change_and_a_long_history():
         assert len(cut.stdout.split()) == 500 and "--continue" in cut.stderr
         assert names(m, "revisions", "--limit", "0") == [str(i) for i in range(506, 0, -1)]
         assert len(json.loads(weft(m, "history", "ap/p1", "-o", "json").stdout)["items"]) == 1
-        assert weft(m, "rollback", "0").stdout.count(" deleted ") == 1000
+        assert weft(m, "rollback", "0", "--open-access").stdout.count(" deleted ") == 1000
         weft(m, "rollback", "1")
         assert weft(m, "diff", "-f", "-", text=many).stdout == ""

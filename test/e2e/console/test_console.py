@@ -172,9 +172,9 @@ def test_a_bad_rule_turns_an_edge_red_the_request_names_the_line_and_a_rollback_
     admin.follow(f"revision {before + 1}")
     admin.press_button("Take this change back")
     admin.sees("AuthorizationPolicy default/tighten", "dialog")
-    admin.sees(f"weft rollback {before}", "dialog")
+    admin.sees(f"weft revert {before + 1}", "dialog")
     inspect(admin, "story 5 rollback")
-    admin.press_button("Roll back", "dialog")
+    admin.press_button("Take back", "dialog")
     admin.sees(f"Revision {before + 2}", "h1")
     admin.follow("Map", "nav")
     admin.wait(EDGE)
@@ -182,6 +182,40 @@ def test_a_bad_rule_turns_an_edge_red_the_request_names_the_line_and_a_rollback_
     admin.wait(f"{EDGE}.ok")
     assert admin.count(".edge") != shape or places() == still
     assert shop.api("GET", "/v1/revisions")[1]["items"][0]["who"].startswith("alice")
+
+
+def test_taking_a_change_back_undoes_only_what_the_dialog_names(shop, admin):
+    def apply(name):
+        shop.apply(BAD_RULE.replace("app: details", "app: nobody").replace("tighten", name))
+        return shop.revision()
+
+    def has(name):
+        return shop.api("GET", f"/v1/namespaces/default/ap/{name}")[0] == 200
+
+    own = apply("own")
+    admin.show(f"#/history/{own}")
+    admin.sees("in force", "h1")
+    apply("later")
+    admin.press_button("Take this change back")
+    admin.sees("AuthorizationPolicy default/own", "dialog")
+    assert "default/later" not in admin.text("dialog")
+    admin.press_button("Take back", "dialog")
+    admin.sees(f"Revision {own + 2}", "h1")
+    assert (has("own"), has("later")) == (False, True)
+
+    admin.show(f"#/history/{own}")
+    admin.sees("Take back this change and 2 later revisions")
+    apply("last")
+    admin.press_button("Take back this change and")
+    admin.sees(f"revisions {own} to {own + 3}", "dialog")
+    admin.sees(f"Undoing revision {own + 1}", "dialog")
+    admin.press_button("Roll back", "dialog")
+    assert has("later")
+    admin.click("dialog [name=openAccess]")
+    admin.sees(f"weft rollback {own - 1} --open-access", "dialog")
+    admin.press_button("Roll back", "dialog")
+    admin.sees(f"Revision {own + 4}", "h1")
+    assert not has("later") and not has("last")
 
 
 @LONG
@@ -443,7 +477,7 @@ def test_an_editor_changes_only_its_namespace(shop):
         tab.press_button("Apply", "dialog")
         tab.sees("apply by eve")
         tab.sees("sa/front", "main")
-        assert shop.control.weft("rollback", deleted).returncode == 0
+        assert shop.control.weft("rollback", deleted, "--open-access").returncode == 0
         tab.press_button("Sign out", "body")
         tab.press_button("Sign out", "dialog")
         tab.sees("Signed out")

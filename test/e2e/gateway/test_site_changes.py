@@ -582,7 +582,7 @@ class History:
 
     def rollback(self):
         revision = self.random.choice(list(self.past))
-        told = said(self.m.control.weft("rollback", str(revision)))
+        told = said(self.m.control.weft("rollback", str(revision), "--open-access"))
         before, self.sites = self.sites, copy.deepcopy(self.past[revision])
         for host in before.keys() & self.sites.keys():
             for which in before[host]["guards"].keys() - self.sites[host]["guards"].keys():

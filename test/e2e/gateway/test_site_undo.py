@@ -86,7 +86,7 @@ def test_a_site_is_judged_only_when_the_gateway_has_its_revision(m):
     try:
         assert m.api("PUT", SITE, {"hsts": True})[0] == 200
         status, problem = m.api("PUT", f"{SITE}?wait=1ms", {"compress": True})
-        assert status == 504 and "rollback" not in problem["detail"]  # it did not count as working
+        assert status == 504 and "revert" not in problem["detail"]  # it did not count as working
     finally:
         m["edge"].agent.popen.send_signal(signal.SIGCONT)
     assert m.api("PUT", f"{SITE}?wait=1ms", BROKEN)[1].get("undoneBy") == m.revision()
@@ -98,10 +98,10 @@ def test_after_a_restart_status_names_the_way_back(m):
     m.server_process.stop()
     leave()
     m.start_server()
-    wait_until("status names it", lambda: f"weft rollback {before}\n" in m.control.weft("status").stdout)
+    wait_until("status names it", lambda: f"weft revert {before + 1}\n" in m.control.weft("status").stdout)
     assert f"the site {NAME} does not answer" in m.control.weft("status").stdout
-    must(m.control.weft("rollback", before, "--wait"))
-    assert visit(m) == 200 and "weft rollback" not in m.control.weft("status").stdout
+    must(m.control.weft("revert", before + 1, "--wait"))
+    assert visit(m) == 200 and "weft revert" not in m.control.weft("status").stdout
 
 
 def test_only_the_change_of_a_site_is_watched(m):

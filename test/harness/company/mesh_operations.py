@@ -50,7 +50,7 @@ def rollback(c: Company) -> str | None:
     if c.get("/v1/status")["revision"] - revision >= SERVER_SETTINGS["keep_revisions"] - 1:
         return None
     with switching(c, *c.switches()), c.verdict.replacing_listeners(c.fault.delays_changes):
-        c.change("rollback", revision, "--wait")
+        c.change("rollback", revision, "--open-access", "--wait")
     return f"to {revision}"
 
 

@@ -5,7 +5,7 @@ import { commandLine, cut, person, plural, relative } from "../lib/format.js";
 import { parameters, to } from "../lib/route.js";
 import { mayEdit } from "../lib/session.js";
 import { badge, button, card, command, empty, header, link, linkButton, notice, table, time } from "../parts/blocks.js";
-import { deleteDocument, keepRevision, rollBack } from "../parts/change_actions.js";
+import { deleteDocument, keepRevision, revert, rollBack } from "../parts/change_actions.js";
 import { diffList } from "../parts/code.js";
 
 const PAGE = 50;
@@ -77,13 +77,15 @@ export function revisionView(number) {
       header([`Revision ${revision} `, isCurrent && badge("good", "in force")], [`${r.action ?? "change"} by ${person(r.who)}, `, time(r.at)],
         mayEdit() && [
           r.confirmBy && button("Keep it", () => keepRevision(revision), "primary"),
-          revision > 0 && button(isCurrent ? "Take this change back" : `Take back this change and ${later}`, () => rollBack(revision - 1, current, () => singleDocuments(r)), "caution"),
+          revision > 0 && button("Take this change back", () => revert(revision, () => singleDocuments(r)), "caution"),
         ]),
       r.confirmBy && notice("warn", "This change awaits confirmation.", `Unless it is kept, it is undone ${relative(r.confirmBy)}.`),
       r.message && h("p", { class: "card padded" }, r.message),
       results.length ? diffList(results) : h("div", { class: "card" }, empty("history", "No difference to show", "The revision before it is no longer kept.")),
       singleDocuments(r),
-      mayEdit() && !isCurrent && h("div", { class: "actions" }, button(`Keep this change, and take back the ${later}`, () => rollBack(revision, current), "quiet")),
+      mayEdit() && !isCurrent && h("div", { class: "actions" },
+        revision > 0 && button(`Take back this change and ${later}`, () => rollBack(revision - 1), "quiet"),
+        button(`Keep this change, and take back the ${later}`, () => rollBack(revision), "quiet")),
       command(commandLine(["show", revision])),
     ];
   }

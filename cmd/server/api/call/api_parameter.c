@@ -20,7 +20,7 @@ const struct request_member api_parameters[] = {
     {"confirm", REQUEST_TEXT,
      .about =
          "Undo the change unless it is confirmed within this time, such as 2m. The response has "
-         "`confirmBy`. Until then other changes get 409, except rollbacks of all namespaces."},
+         "`confirmBy`. Until then other changes get 409, unless they undo it or take access away."},
     {"continue", REQUEST_TEXT, .about = "The value from the previous page."},
     {"delete", REQUEST_BOOL, .about = "Delete the documents instead."},
     {"diff", REQUEST_BOOL,
@@ -79,6 +79,8 @@ const struct request_member api_parameters[] = {
     {"overlapping", REQUEST_BOOL,
      .about = "With `named`, add the sites whose wildcards cover these or their hosts, and those "
               "that their wildcards cover."},
+    {"openAccess", REQUEST_BOOL,
+     .about = "Also undo revisions that took access away, and so let those callers in."},
     {"owner", REQUEST_TEXT,
      .about = "Mark the documents as this owner's; 409 if one has another owner."},
     {"page", REQUEST_TEXT,

@@ -39,6 +39,7 @@ static const struct {
     {"DELETE /v1/namespaces/{ns}/{kind}/{name}", EDITORS},
     {"DELETE /v1/{kind}", EDITORS},
     {"POST /v1/revisions/{revision}/rollback", EDITORS},
+    {"POST /v1/revisions/{revision}/revert", EDITORS},
     {"POST /v1/revisions/{revision}/confirm", EDITORS},
     {"POST /v1/console/links", VIEWERS},
     {"POST /v1/console/logins", VIEWERS},
