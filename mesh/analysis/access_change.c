@@ -289,7 +289,7 @@ static bool peer_policy_opens(struct access_versions *v)
            !(v->to && is_same_at(v, "selector"));
 }
 
-/* The visitors of a server that is gone may reach one for a wildcard, which needs no certificate. */
+/* The visitors of a removed server may reach one for a wildcard, which needs no certificate. */
 static bool gateway_opens(struct access_versions *v)
 {
     const struct node *had = node_path(v->from, "servers"), *has = node_path(v->to, "servers");

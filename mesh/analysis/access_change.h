@@ -13,7 +13,7 @@
 #include "mesh/base/map.h"
 #include "mesh/kinds/object.h"
 
-/* The documents that are in force afterwards. An ALLOW policy may go if another guards its workloads. */
+/* The documents in force afterwards. An ALLOW policy may go if another guards its workloads. */
 struct access_others {
     struct str root_namespace;
     struct map guarded; /* the set of namespaces and selectors */

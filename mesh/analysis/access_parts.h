@@ -21,7 +21,7 @@ struct access_versions {
 bool access_is_same(const struct node *a, const struct node *b); /* either may be NULL */
 /* The JSON of each item of a list, which may be NULL. */
 const struct node *access_texts(const struct node *list, struct arena *a);
-/* Is each item of `part` in `whole`? An absent list stands for a default, which no list contains. */
+/* Is each item of `part` in `whole`? An absent list is a default, which no list contains. */
 bool access_is_within(struct access_versions *v, const struct node *part, const struct node *whole);
 
 /* ---- access_routes.c ---- */

@@ -2,10 +2,12 @@
 
 #include "cmd/server/change/restored.h"
 #include "mesh/analysis/access_change.h"
+#include "mesh/base/bounded.h"
 #include "mesh/kinds/kinds.h"
 
 #define STEP_DOCUMENTS 200u
 #define LISTED_MAX     20u
+#define REVERTS_MAX    3u
 
 struct reopening {
     struct access_others others;
@@ -21,7 +23,8 @@ struct reopening {
     struct arena scratch;
     size_t undone;        /* revisions that have changed a document which the rollback includes */
     int64_t first_undone; /* 0: none */
-    int64_t revertible;   /* the first that takes no access away, and can be reverted; 0: none */
+    int64_t revertible[REVERTS_MAX]; /* the first that take no access away, and can be reverted */
+    size_t revertible_count;
 };
 
 static struct str key_of(struct arena *a, const struct revision_object *o)
@@ -34,6 +37,13 @@ static bool can_open(const struct reopening *r, const struct revision_pair *p)
     return access_change_can_open(&r->others, p->after.kind, p->before.object, p->after.object);
 }
 
+static bool is_route(const struct revision_object *o)
+{
+    const struct kind *k = kind_find(o->kind);
+
+    return k && (k->id == KIND_VIRTUAL_SERVICE || kind_is_route(k->id));
+}
+
 static void judge_documents(struct change *x, struct reopening *r)
 {
     const size_t end = MIN(r->judged + STEP_DOCUMENTS, x->comparison.count);
@@ -44,7 +54,7 @@ static void judge_documents(struct change *x, struct reopening *r)
         if (can_open(r, p)) {
             map_put(&r->opening, key_of(x->arena, &p->after), p);
             map_put(&r->unexplained, key_of(x->arena, &p->after), p);
-        } else if (!r->harmless) {
+        } else if (!r->harmless || is_route(&p->after)) { /* nothing refers to a route */
             r->harmless = &p->after;
         }
     }
@@ -92,8 +102,8 @@ static void examine_revision(struct change *x, struct reopening *r)
     }
     if (is_undone && r->undone++ == 0)
         r->first_undone = r->revision;
-    if (is_undone && is_revertible && !r->revertible)
-        r->revertible = r->revision;
+    if (is_undone && is_revertible && r->revertible_count < REVERTS_MAX)
+        NEXT_IN(r->revertible, r->revertible_count) = r->revision;
 }
 
 static int read_history(struct change *x, struct reopening *r)
@@ -144,11 +154,14 @@ static struct str name_ways(const struct change *x, const struct reopening *r)
     const struct str scope = scope_arguments(x);
     struct str ways = STR("");
 
-    if (r->revertible)
-        ways = arena_printf(x->arena, "\n  to take back only revision %lld: weft revert %lld%.*s",
-                            (long long)r->revertible, (long long)r->revertible, STR_ARG(scope));
-    else if (r->harmless)
-        ways = arena_printf(x->arena, "\n  to restore only one document: %.*s",
+    /* The newest comes first, since it may refer to what an earlier one has made. */
+    for (size_t i = 0; i < r->revertible_count; i++)
+        ways =
+            arena_printf(x->arena, "\n  to take back only revision %lld: weft revert %lld%.*s%.*s",
+                         (long long)r->revertible[i], (long long)r->revertible[i], STR_ARG(scope),
+                         STR_ARG(ways));
+    if (r->harmless)
+        ways = arena_printf(x->arena, "%.*s\n  to restore only one document: %.*s", STR_ARG(ways),
                             STR_ARG(restored_command(x, r->harmless)));
     return arena_printf(x->arena,
                         "%.*s\n  to undo all of it, and let those callers in: weft rollback "
@@ -190,10 +203,7 @@ static enum change_outcome conclude(struct change *x, struct reopening *r)
     if (!x->opens_access)
         findings_add(&x->findings, FIND_WARNING, SEVERITY_WARNING,
                      "the rollback stops unless it is told to open access")
-            ->hint = r->revertible
-                         ? arena_printf(x->arena, "add --open-access, or use weft revert %lld%.*s",
-                                        (long long)r->revertible, STR_ARG(scope_arguments(x)))
-                         : STR("add --open-access, or take back less with weft revert");
+            ->hint = STR("add --open-access, or take back one revision with weft revert");
     return CHANGE_DONE;
 }
 

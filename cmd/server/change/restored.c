@@ -1,8 +1,7 @@
 #include "cmd/server/change/restored.h"
 
-#include "cmd/server/change/unconfirmed.h"
+#include "cmd/server/change/revert.h"
 #include "cmd/server/publish/publish.h"
-#include "mesh/analysis/access_change.h"
 #include "mesh/analysis/validate_set.h"
 #include "mesh/format/json.h"
 #include "mesh/kinds/kinds.h"
@@ -143,75 +142,6 @@ static int keep_credentials(struct change *x, struct err *err)
     return 0;
 }
 
-/* ---- a revert ---- */
-
-static void report_changed_again(struct change *x, const struct revision_object *o,
-                                 const struct revision_object *stored)
-{
-    const struct str how = stored ? arena_printf(x->arena, "changed again by %.*s",
-                                                 STR_ARG(change_name_revision(x, stored->revision)))
-                                  : STR("deleted since");
-
-    findings_add(&x->result->conflicts, FIND_CONFLICT, SEVERITY_ERROR, "%.*s %.*s/%.*s was %.*s",
-                 STR_ARG(o->kind), STR_ARG(o->ns), STR_ARG(o->name), STR_ARG(how))
-        ->hint = arena_printf(x->arena, "edit it, or undo its later changes too: %.*s",
-                              STR_ARG(restored_command(x, o)));
-    x->result->refusal = arena_printf(x->arena,
-                                      "revision %lld cannot be taken back alone, because later "
-                                      "ones have changed its documents; nothing was changed",
-                                      (long long)x->restore + 1);
-}
-
-/* Nobody may be there to resolve a conflict when an unconfirmed revision is undone. */
-static void take_back_part(struct change *x, const struct access_others *others,
-                           struct revision_pair *p, struct str present)
-{
-    const struct revision_object *o = &p->after;
-    struct str text;
-
-    if (!unconfirmed_take_back(others, p, present, x->arena, &text)) {
-        const struct finding *f = findings_add(
-            &x->findings, FIND_WARNING, SEVERITY_WARNING,
-            "%.*s %.*s/%.*s keeps some of revision %lld, because a later one has taken "
-            "access away in it",
-            STR_ARG(o->kind), STR_ARG(o->ns), STR_ARG(o->name), (long long)x->restore + 1);
-
-        if (x->is_undo && f == x->findings.first) /* the history names one, and the log all */
-            x->message =
-                arena_printf(x->arena, "%.*s; %.*s", STR_ARG(x->message), STR_ARG(f->detail));
-    }
-    p->after = (struct revision_object){
-        .kind = o->kind, .ns = o->ns, .name = o->name, .object = text, .file = o->file};
-}
-
-/* The pairs lead from the reverted revision. Keep those that can lead from the head. */
-static void rebase(struct change *x, bool is_unconfirmed)
-{
-    struct revision_comparison *c = &x->comparison;
-    struct access_others others = {0};
-    size_t count = 0;
-
-    if (is_unconfirmed)
-        change_find_others(x, &others);
-    for (size_t i = 0; i < c->count; i++) {
-        struct revision_pair *p = &c->pairs[i];
-        const struct revision_object *stored =
-            revision_get(x->to->server->revisions, p->after.kind, p->after.ns, p->after.name);
-        const struct str present = stored ? stored->object : STR_NONE;
-
-        if (!str_eq(present, p->before.object) && !str_eq(present, p->after.object)) {
-            if (is_unconfirmed)
-                take_back_part(x, &others, p, present);
-            else
-                report_changed_again(x, &p->after, stored);
-        }
-        if (!str_eq(present, p->after.object))
-            c->pairs[count++] = *p;
-    }
-    c->count = count;
-    access_others_done(&others);
-}
-
 /* ---- selecting ---- */
 
 static bool is_stored(const struct change *x)
@@ -248,7 +178,7 @@ int restored_select(struct change *x, struct err *err)
     /* A change that awaits confirmation is undone with its Credentials. */
     if (!is_unconfirmed && keep_credentials(x, err))
         return -1;
-    if (x->reverts)
-        rebase(x, is_unconfirmed);
-    return 0;
+    if (!x->reverts || x->restore + 1 == revision_current(r))
+        return 0;
+    return revert_rebase(x, is_unconfirmed, err);
 }

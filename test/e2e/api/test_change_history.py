@@ -243,8 +243,11 @@ def test_diff_history_show_and_rollback(s):
 
     stopped = weft(s, "rollback", str(first), code=5).stderr
     assert f"undoing revision {first + 2} " in stopped and "AuthorizationPolicy default/deny" in stopped
-    one, everything = (line.split(": weft ")[1].split() for line in stopped.splitlines()[-2:])
-    assert one == ["revert", str(first + 1)] and "VirtualService/web created" in weft(s, *one, "--dry-run").stdout
+    revision, document, everything = (line.split(": weft ")[1].split() for line in stopped.splitlines()[-3:])
+    assert revision == ["revert", str(first + 1)]
+    for way in revision, document:
+        said = weft(s, *way, "--dry-run")
+        assert "VirtualService/web created" in said.stdout and "AuthorizationPolicy" not in said.stdout + said.stderr
     weft(s, *everything)
     assert names(s, "all") == ["DestinationRule/web", "VirtualService/web"]
     assert s.api("GET", "/v1/namespaces/default/vs/web")[1]["metadata"]["creationTimestamp"] == created
@@ -344,7 +347,9 @@ def test_a_change_undoes_itself_unless_it_is_confirmed(s):
     waiting = s.revision()
     assert "it is undone" not in apply(s, deny("/y", "revocation")).stdout
     status = weft(s, "status").stdout
-    assert f"weft confirm {waiting}, or weft revert {waiting}" in status and status.startswith("status      OK, but see the notes")
+    assert f"weft confirm {waiting}, or weft revert {waiting}" in status and status.startswith(
+        "status      OK, but see the notes"
+    )
     s.server_process.kill()
     s.start_server()
     assert "awaits confirmation" in weft(s, "history").stdout

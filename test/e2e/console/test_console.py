@@ -206,7 +206,7 @@ def test_taking_a_change_back_undoes_only_what_the_dialog_names(shop, admin):
     admin.show(f"#/history/{own}")
     admin.sees("Take back this change and 2 later revisions")
     apply("last")
-    admin.press_button("Take back this change and")
+    admin.press_button("Take back this change and 2 later revisions")
     admin.sees(f"revisions {own} to {own + 3}", "dialog")
     admin.sees(f"Undoing revision {own + 1}", "dialog")
     admin.press_button("Roll back", "dialog")

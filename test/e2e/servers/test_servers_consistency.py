@@ -244,12 +244,15 @@ def test_a_follower_records_reads_and_strangers_in_few_writes(servers):
 
 def test_the_next_writer_undoes_what_was_not_confirmed(servers):
     writer = servers.writer()
+    revoked = "/v1/namespaces/default/serviceentries/revoked"
+    apply(writer, entry("revoked"))
     apply(writer, entry("doubtful"), "--confirm", "3s")
+    assert servers.followers()[0].api("DELETE", revoked)[0] == 200
     writer.stop()
     path = "/v1/namespaces/default/serviceentries/doubtful"
     wait_until("it is undone", lambda: all(s.api("GET", path)[0] == 404 for s in servers.working()))
     writer.start().use()
-    assert writer.api("GET", path)[0] == 404
+    assert writer.api("GET", path)[0] == writer.api("GET", revoked)[0] == 404
 
 
 @pytest.mark.takes_long

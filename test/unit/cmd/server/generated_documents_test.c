@@ -487,7 +487,8 @@ static void run_episode(struct mesh *t, const enum kind_id *theme, size_t *turn)
         compile_host(t, (enum host)random_below(g, HOSTS));
         predict_calls(t, (enum host)random_below(g, EDGE));
     }
-    CHECK_INT(ask(t, SENDER_ROOT, "POST", "/v1/revisions/0/rollback", NULL).status, 200);
+    CHECK_INT(ask(t, SENDER_ROOT, "POST", "/v1/revisions/0/rollback?openAccess=true", NULL).status,
+              200);
 }
 
 static void run_seed(unsigned seed, struct tally *tally)

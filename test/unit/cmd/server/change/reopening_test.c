@@ -256,6 +256,22 @@ TEST(a_shared_document_is_undone_only_if_that_gives_no_access)
     }
 }
 
+TEST(a_policy_stays_if_a_revocation_has_made_it_the_last)
+{
+    static const char more[] = SECURITY("AuthorizationPolicy", IN("shop", "more"),
+                                        "{rules: [{from: [{source: {namespaces: [other]}}]}]}");
+    struct server_world m;
+
+    server_open(&m);
+    server_apply(&m, ALLOW("former"));
+    apply_unconfirmed(&m, more);
+    team_call(&m, SENDER_ROOT, "DELETE", "/v1/namespaces/shop/ap/pay", NULL, 200);
+    await_undo(&m);
+    CHECK(text_has(post(&m, "2/revert", 409).text, "the last ALLOW policy"));
+    CHECK(has(&m, "AuthorizationPolicy", "more", "other"));
+    server_close(&m);
+}
+
 TEST(the_wait_is_read_from_the_store_also_as_an_earlier_release_wrote_it)
 {
     static const struct {
