@@ -294,11 +294,38 @@ static int wait_for_policies(const struct allow *x)
     return change_wait_for_part(x->args, change, x->order.wait_ms, true);
 }
 
+/* A caller that an unconfirmed revision has removed may come back. Returns -1, or an exit code. */
+static int check_confirmed(const struct allow *x)
+{
+    struct call *c = x->call;
+
+    for (const struct node *n = x->policies->first; n; n = n->next) {
+        const struct str revision = node_text(n, "metadata.resourceVersion");
+        struct err err;
+
+        if (call_send(c, "GET",
+                      arena_printf(&c->arena, "/v1/revisions/%.*s?from=%.*s", STR_ARG(revision),
+                                   STR_ARG(revision)),
+                      "application/json", NULL, STR_NONE, &err))
+            return tell_failure(x->args, &err);
+        if (c->status == 200 && node_get(c->root, STR("confirmBy")))
+            return tell_error(x->args, EXIT_CONFLICT,
+                              "the policy does not name the caller now, but its revision %.*s "
+                              "awaits confirmation: weft confirm %.*s, or weft revert %.*s and "
+                              "repeat this",
+                              STR_ARG(revision), STR_ARG(revision), STR_ARG(revision));
+    }
+    return -1;
+}
+
 static int report_no_change(const struct allow *x)
 {
     struct arena *a = &x->call->arena;
     struct node *result = node_new(a, NODE_MAP);
+    const int code = x->removes && !args_has(x->args, "confirm") ? check_confirmed(x) : -1;
 
+    if (code >= 0)
+        return code;
     node_set(result, STR("revision"), node_number(a, (int64_t)node_uint(x->service, "revision")));
     node_set(result, STR("results"), node_new(a, NODE_LIST));
     tell(x->args, TELL_RESULT, "nothing changed: %s",

@@ -469,8 +469,8 @@ static int report_success(struct site_wait *w)
     else if (former_status && former_status < 400 && w->status >= 400 && w->status != 429)
         tell(w->args, TELL_WARNING,
              "the site answered with status %u before this change, and now with "
-             "%u; undo it with: weft rollback %lld",
-             former_status, w->status, (long long)w->revision - 1);
+             "%u; undo it with: weft revert %lld",
+             former_status, w->status, (long long)w->revision);
     tell(w->args, TELL_RESULT, "https://%.*s/ is served by %s; the certificate ends %.*s",
          STR_ARG(site_first_host(w->site)), buf_cstr(&w->serving), STR_ARG(end_date(certificate)));
     return EXIT_DONE;

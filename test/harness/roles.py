@@ -80,6 +80,7 @@ ROUTES = {
         "PUT /v1/namespaces/{ns}/{kind}/{name}",
         "DELETE /v1/namespaces/{ns}/{kind}/{name}",
         "POST /v1/revisions/{revision}/rollback",
+        "POST /v1/revisions/{revision}/revert",
         "POST /v1/revisions/{revision}/confirm",
     ],
     "admin": [

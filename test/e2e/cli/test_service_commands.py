@@ -152,6 +152,7 @@ def test_the_line_in_a_refusal_lets_the_caller_in_and_remove_takes_it_away(m):
     assert "refused: shop" in said and "shop has called default/orders" in said
     assert admitted(m) == ["books", "desk"]
     weft(c, "allow billing default/orders --remove --namespace money --confirm 1h")
+    assert "awaits confirmation" in weft(c, "allow billing default/orders --remove --namespace money", 5)
     weft(c, "confirm")
     weft(c, "allow desk orders --remove --wait")
     assert admitted(m) == [] and policies(m) == {"closed": []}

@@ -47,7 +47,7 @@ def mesh():
 def m(mesh):
     before = mesh.revision()
     yield mesh
-    weft(mesh, "rollback", before)
+    weft(mesh, "rollback", before, "--open-access")
     mesh.wait_synced()
 
 
@@ -190,7 +190,7 @@ def test_history_rollback_and_pruning(m):
     weft(m, "delete", "gtw/shared", "-n", "infra")
     expect(m, "shop.test", "/", 0)
     assert weft(m, "history", "gtw/shared", "-n", "infra").count("revision ") >= 2
-    weft(m, "rollback", first)
+    weft(m, "rollback", first, "--open-access")
     expect(m, "shop.test", "/", "shop")
 
 

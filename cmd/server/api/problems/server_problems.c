@@ -103,7 +103,7 @@ static bool knows_writer(const struct store *store)
 static void note_unconfirmed(const struct server_state *s, struct problems *p)
 {
     int64_t undo_ms = revision_undo_ms(s->revisions);
-    long long head = revision_current(s->revisions);
+    long long revision = revision_unconfirmed(s->revisions);
     struct buf at;
 
     if (!undo_ms)
@@ -114,12 +114,13 @@ static void note_unconfirmed(const struct server_state *s, struct problems *p)
         problems_note(p,
                       "revision %lld is not confirmed, and waits for a writer: it stays in effect "
                       "until there is one, which undoes it if %.*s has passed",
-                      head, STR_ARG(buf_str(&at)));
+                      revision, STR_ARG(buf_str(&at)));
     else
         problems_note(p,
                       "revision %lld awaits confirmation and is undone at %.*s; other changes are "
-                      "refused until then: weft confirm %lld, or weft rollback %lld",
-                      head, STR_ARG(buf_str(&at)), head, head - 1);
+                      "refused until then, unless they take access away: weft confirm %lld, or "
+                      "weft revert %lld",
+                      revision, STR_ARG(buf_str(&at)), revision, revision);
     buf_done(&at);
 }
 

@@ -183,9 +183,9 @@ static const char *name_way_back(const struct server_state *s, const struct obje
     if (last->changed + last->deleted == 0 || loop_wall_ms(s->loop) - last->at_ms > RECENT_MS)
         return "";
     return arena_printf(a,
-                        "; if its change in revision %lld is the cause, restore all documents as "
-                        "they were: weft rollback %lld",
-                        (long long)revision, (long long)revision - 1)
+                        "; if its change in revision %lld is the cause, take it back: weft "
+                        "revert %lld",
+                        (long long)revision, (long long)revision)
         .p;
 }
 

@@ -192,7 +192,7 @@ TEST(an_editor_is_told_why_a_document_reaches_too_far)
     for (size_t i = 0; i < COUNT(cases); i++) {
         struct response r;
 
-        team_call(&t.m, SENDER_ROOT, "POST", "/v1/revisions/0/rollback", NULL, 200);
+        team_call(&t.m, SENDER_ROOT, "POST", "/v1/revisions/0/rollback?openAccess=true", NULL, 200);
         if (cases[i].stored)
             server_apply(&t.m, cases[i].stored);
         team_call(&t.m, SENDER_ROOT, "POST", "/v1/apply?dryRun", cases[i].document, 200);
@@ -292,7 +292,7 @@ TEST(the_most_specific_grant_of_a_gateway_wins)
 
     open_teams(&t);
     for (size_t i = 0; i < COUNT(gateways); i++) {
-        team_call(&t.m, SENDER_ROOT, "POST", "/v1/revisions/0/rollback", NULL, 200);
+        team_call(&t.m, SENDER_ROOT, "POST", "/v1/revisions/0/rollback?openAccess=true", NULL, 200);
         server_apply(&t.m, gateways[i]);
         server_apply(&t.m, AT_GATEWAY("shop", "bank.test", ALL_RULES("bank.test", "web")));
         CHECK_STR(reached(&t, "bank.test"), "none");
@@ -333,7 +333,7 @@ TEST(a_wildcard_gives_no_part_of_a_host_without_a_namespace)
 
     open_teams(&t);
     for (size_t i = 0; i < COUNT(gateways) * COUNT(takers); i++) {
-        team_call(&t.m, SENDER_ROOT, "POST", "/v1/revisions/0/rollback", NULL, 200);
+        team_call(&t.m, SENDER_ROOT, "POST", "/v1/revisions/0/rollback?openAccess=true", NULL, 200);
         server_apply(&t.m, gateways[i / COUNT(takers)]);
         server_apply(&t.m, takers[i % COUNT(takers)]);
         CHECK_STR(reached(&t, "login.test"), "web"); /* as in Istio, while nobody else wants it */
@@ -521,7 +521,7 @@ TEST(under_a_floor_no_private_document_replaces_a_host_that_the_root_trusts)
 
     open_teams(&t);
     for (size_t i = 0; i < COUNT(trusting) * COUNT(replacing); i++) {
-        team_call(&t.m, SENDER_ROOT, "POST", "/v1/revisions/0/rollback", NULL, 200);
+        team_call(&t.m, SENDER_ROOT, "POST", "/v1/revisions/0/rollback?openAccess=true", NULL, 200);
         server_apply(&t.m, FLOOR(""));
         team_apply(&t.m, t.editor, replacing[i % COUNT(replacing)], 200);
         CHECK(!reaches_hr(&t));
