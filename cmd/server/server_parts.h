@@ -20,6 +20,7 @@ struct server_parts {
 
     struct api api;
     struct retention *retention;
+    struct reserved_names *reserved_names;
     struct registrar *registrar;
     struct authority_renewal *authority_renewal;
     struct peer_route drain_route;

@@ -410,7 +410,8 @@ static void give_names(struct listings *all)
             all->shared_name = l->name;
         if (!rival || claim_of(all, l) > claim_of(all, rival)) {
             map_put(&strongest, l->name, l);
-            map_put(&all->by_name, l->name, l);
+            if (claim_of(all, l) > 0)
+                map_put(&all->by_name, l->name, l);
         } else if (claim_of(all, l) == claim_of(all, rival)) {
             map_del(&all->by_name, l->name);
         }

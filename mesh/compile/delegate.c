@@ -29,23 +29,24 @@ static bool string_covers(const struct match_string *root, const struct match_st
     return leaf->kind == MATCH_EXACT && str_eq(leaf->text, root->text);
 }
 
-/* Names of headers have no case; parameters that differ in nothing else are taken for one, which
- * drops a rule rather than widen it. */
-static const struct named_match *find_match(const struct named_match *list, size_t count,
-                                            struct str name)
+/* The names of headers have no case, unlike those of query parameters. */
+enum named { NAMED_HEADER, NAMED_PARAMETER, NAMED_ABSENT_HEADER };
+
+static const struct named_match *find_match(enum named kind, const struct named_match *list,
+                                            size_t count, struct str name)
 {
     for (size_t i = 0; i < count; i++) {
-        if (str_eq_nocase(list[i].key, name))
+        if (kind == NAMED_PARAMETER ? str_eq(list[i].key, name) : str_eq_nocase(list[i].key, name))
             return &list[i];
     }
     return NULL;
 }
 
-static bool matches_cover(const struct named_match *root, size_t root_count,
+static bool matches_cover(enum named kind, const struct named_match *root, size_t root_count,
                           const struct named_match *leaf, size_t leaf_count)
 {
     for (size_t i = 0; i < root_count; i++) {
-        const struct named_match *other = find_match(leaf, leaf_count, root[i].key);
+        const struct named_match *other = find_match(kind, leaf, leaf_count, root[i].key);
 
         if (other && !string_covers(&root[i].value, &other->value))
             return false;
@@ -87,17 +88,18 @@ static bool match_covers(const struct http_rule_match *root, const struct http_r
     return string_covers(&root->uri, &leaf->uri) && string_covers(&root->scheme, &leaf->scheme) &&
            string_covers(&root->method, &leaf->method) &&
            string_covers(&root->authority, &leaf->authority) &&
-           matches_cover(root->headers, root->headers_count, leaf->headers, leaf->headers_count) &&
-           matches_cover(root->query_params, root->query_params_count, leaf->query_params,
+           matches_cover(NAMED_HEADER, root->headers, root->headers_count, leaf->headers, leaf->headers_count) &&
+           matches_cover(NAMED_PARAMETER, root->query_params, root->query_params_count, leaf->query_params,
                          leaf->query_params_count) &&
-           matches_cover(root->without_headers, root->without_headers_count, leaf->without_headers,
+           matches_cover(NAMED_ABSENT_HEADER, root->without_headers, root->without_headers_count, leaf->without_headers,
                          leaf->without_headers_count) &&
            labels_agree(&root->source_labels, &leaf->source_labels) && gateways_cover(root, leaf);
 }
 
 /* ---- both together: the leaf's, and what only the root has ---- */
 
-static void join_matches(struct arena *a, const struct named_match *root, size_t root_count,
+/* A narrower value of `withoutHeaders` excludes fewer requests, so there the root's stays. */
+static void join_matches(struct arena *a, enum named kind, const struct named_match *root, size_t root_count,
                          struct named_match **leaf, size_t *leaf_count)
 {
     struct named_match *all = ARENA_ARRAY(a, root_count + *leaf_count + 1, struct named_match);
@@ -106,7 +108,7 @@ static void join_matches(struct arena *a, const struct named_match *root, size_t
     if (n)
         memcpy(all, *leaf, n * sizeof(*all));
     for (size_t i = 0; i < root_count; i++) {
-        if (!find_match(*leaf, *leaf_count, root[i].key))
+        if (kind == NAMED_ABSENT_HEADER || !find_match(kind, *leaf, *leaf_count, root[i].key))
             all[n++] = root[i];
     }
     *leaf = all;
@@ -151,10 +153,10 @@ static void join_match(struct arena *a, const struct http_rule_match *root,
     inherit(&root->scheme, &leaf->scheme);
     inherit(&root->method, &leaf->method);
     inherit(&root->authority, &leaf->authority);
-    join_matches(a, root->headers, root->headers_count, &leaf->headers, &leaf->headers_count);
-    join_matches(a, root->query_params, root->query_params_count, &leaf->query_params,
+    join_matches(a, NAMED_HEADER, root->headers, root->headers_count, &leaf->headers, &leaf->headers_count);
+    join_matches(a, NAMED_PARAMETER, root->query_params, root->query_params_count, &leaf->query_params,
                  &leaf->query_params_count);
-    join_matches(a, root->without_headers, root->without_headers_count, &leaf->without_headers,
+    join_matches(a, NAMED_ABSENT_HEADER, root->without_headers, root->without_headers_count, &leaf->without_headers,
                  &leaf->without_headers_count);
     join_labels(a, &root->source_labels, &leaf->source_labels);
     if (leaf->port == 0)

@@ -65,7 +65,7 @@ static int claim_of(const struct compiler *b, const struct service *s)
 }
 
 /* NAME.mesh means the service with the strongest claim among those that the caller sees. If several
- * have that claim, the name means none of them. */
+ * have that claim, the name means none of them. A service that yields the name has no claim. */
 static void give_mesh_names(struct compiler *b)
 {
     struct map strongest;
@@ -75,7 +75,7 @@ static void give_mesh_names(struct compiler *b)
         struct service *s = b->services[i];
         const struct service *rival = map_get(&strongest, s->name);
 
-        if (str_eq(s->name, s->fqdn)) /* the host of a ServiceEntry */
+        if (str_eq(s->name, s->fqdn) /* the host of a ServiceEntry */ || claim_of(b, s) == 0)
             continue;
         if (!rival || claim_of(b, s) > claim_of(b, rival)) {
             map_put(&strongest, s->name, s);

@@ -134,6 +134,10 @@ void hosts_collect(struct deriving *x);
 /* translate.c: the rules of one route, for Gateways or for the mesh. */
 struct decoded *translate_route(struct deriving *x, const struct object *route, bool in_mesh);
 
+/* How a match of an HTTPRoute or GRPCRoute restricts the path, and its rank without the rule. */
+struct gwapi_path_match translate_path(struct arena *a, const struct gwapi_match *m);
+struct rule_rank translate_rank(struct gwapi_path_match path);
+
 struct translating {
     const struct derivation *d;
     const struct object *route;

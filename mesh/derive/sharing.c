@@ -75,66 +75,243 @@ static const struct gwapi_listener *listener_named(const struct source *gateway,
     return l;
 }
 
-/* Return the most specific host of `namespaces` that covers `host`, on the listener of that name.
- * For a listener that is being added, all others count. */
-static struct str own_cover(const struct source *gateway, struct str listener, struct str host,
-                            struct str namespaces)
+/* A route that wants hosts on one listener of a stored Gateway. */
+struct claim {
+    const struct source *gateway;
+    const struct gwapi_listener *wanted;
+    const struct gwapi_listener *only; /* on which the team's routes count; NULL: on all */
+    const struct object *route;
+    struct sharing_editor *editor;
+};
+
+/* Iterate over the attachments of all listeners that cover a host. */
+struct cursor {
+    size_t next;
+    const struct gwapi_listener *listener;
+    const struct attachment *at;
+};
+
+static bool next_cover(const struct source *gateway, struct str host, struct cursor *c)
 {
-    const struct gwapi_listener *only = listener_named(gateway, listener), *l;
-    struct str best = STR_NONE;
+    do {
+        c->at = c->at ? c->at->next : NULL;
+        while (!c->at && (c->listener = listener_at(gateway, c->next)))
+            c->at = gateway->listeners[c->next++].attachments;
+    } while (c->at && !match_host_covers(c->at->host, host));
+    return c->at != NULL;
+}
 
-    for (size_t i = 0; (l = listener_at(gateway, i)); i++) {
-        const struct attachment *t = gateway->listeners[i].attachments;
+static bool is_own(const struct claim *x, const struct cursor *c)
+{
+    return (!x->only || c->listener == x->only) && !c->at->route->rival &&
+           namespace_list_has(x->editor->namespaces, c->at->route->object->meta.ns);
+}
 
-        for (; t && (!only || l == only); t = t->next) {
-            if (match_host_covers(t->host, host) && !t->route->rival &&
-                namespace_list_has(namespaces, t->route->object->meta.ns) &&
-                (best.n == 0 || match_host_covers(best, t->host)))
-                best = t->host;
-        }
+/* Other listeners count too, so that no team gets the HTTP side of another's site. The Gateway's
+ * own routes there do not, since they often redirect all hosts. */
+static bool is_foreign(const struct claim *x, const struct cursor *c)
+{
+    const struct str ns = c->at->route->object->meta.ns;
+
+    return !namespace_list_has(x->editor->namespaces, ns) &&
+           (str_eq(c->listener->name, x->wanted->name) ||
+            (x->wanted->protocol != GWAPI_TCP && c->listener->protocol != GWAPI_TCP &&
+             !str_eq(ns, x->gateway->object->meta.ns)));
+}
+
+/* Return the team's most specific attachment that covers the host, or NULL. */
+static const struct attachment *own_cover(const struct claim *x, struct str host)
+{
+    const struct attachment *best = NULL;
+
+    for (struct cursor c = {0}; next_cover(x->gateway, host, &c);) {
+        if (is_own(x, &c) && (!best || match_host_covers(best->host, c.at->host)))
+            best = c.at;
     }
     return best;
 }
 
-/* Return a route of other namespaces from which a new route on `wanted` would take the host. Other
- * listeners count too, so that no team gets the HTTP side of another's site. The Gateway's own
- * routes there do not, since they often redirect all hosts. */
-static const struct object *find_holder(const struct source *gateway,
-                                        const struct gwapi_listener *wanted, struct str host,
-                                        struct str namespaces)
+static bool exceeds(const struct object *route, const struct request_sets *given,
+                    const struct request_sets *others, struct sharing_editor *editor,
+                    struct sharing_conflict *out)
 {
-    const struct str own = own_cover(gateway, wanted->name, host, namespaces);
-    const struct object *holder = NULL;
-    const struct gwapi_listener *l;
+    struct request_sets wanted = {0};
+    struct str path = STR_NONE;
 
-    for (size_t i = 0; (l = listener_at(gateway, i)); i++) {
-        const bool is_same = str_eq(l->name, wanted->name);
-
-        if (!is_same && (wanted->protocol == GWAPI_TCP || l->protocol == GWAPI_TCP))
-            continue;
-        for (const struct attachment *t = gateway->listeners[i].attachments; t; t = t->next) {
-            const struct str ns = t->route->object->meta.ns;
-
-            if (match_host_covers(t->host, host) && !namespace_list_has(namespaces, ns) &&
-                !(own.n && match_host_covers(t->host, own)) &&
-                (is_same || !str_eq(ns, gateway->object->meta.ns)))
-                holder = t->route->object;
-        }
-    }
-    return holder;
+    request_sets_add(&wanted, route, 0);
+    out->reason = SHARING_REQUESTS;
+    out->verdict = request_sets_judge(&wanted, given, others, &editor->comparisons, &path);
+    out->path = arena_str(editor->arena, path);
+    request_sets_done(&wanted);
+    return out->verdict != REQUESTS_KEPT;
 }
 
-static bool find_at_listener(const struct source *gateway, const struct gwapi_listener *l,
-                             const struct object *route, struct str namespaces,
-                             struct sharing_conflict *out)
+/* `shared` is the most specific host that another namespace has there. */
+static bool exceeds_share(const struct claim *x, struct str shared, struct sharing_conflict *out)
 {
-    for (size_t i = 0; listener_next_host(l, route, &i, &out->host);) {
-        out->holder = find_holder(gateway, l, out->host, namespaces);
-        if (out->holder)
+    struct request_sets given = {0}, others = {0};
+    bool does;
+
+    for (struct cursor c = {0}; x->editor->comparisons <= REQUEST_COMPARISONS_MAX &&
+                                next_cover(x->gateway, out->host, &c);) {
+        if (is_own(x, &c) && match_host_covers(shared, c.at->host))
+            request_sets_add(&given, c.at->route->object, 0);
+        else if (is_foreign(x, &c) && str_eq(c.listener->name, x->wanted->name) &&
+                 str_eq(c.at->host, out->host))
+            request_sets_add(&others, c.at->route->object, 0);
+    }
+    does = exceeds(x->route, &given, &others, x->editor, out);
+    request_sets_done(&given);
+    request_sets_done(&others);
+    return does;
+}
+
+/* Where a route of another namespace covers the host, the team keeps to what it has. It cannot
+ * single out a host of a shared wildcard, since that would hide the wildcard's routes. */
+static bool find_at_host(const struct claim *x, struct sharing_conflict *out)
+{
+    const struct attachment *own = own_cover(x, out->host), *sharer = NULL;
+
+    for (struct cursor c = {0}; next_cover(x->gateway, out->host, &c);) {
+        const struct attachment *t = c.at;
+        const bool is_wider = own && !match_host_covers(own->host, t->host);
+
+        if (!is_foreign(x, &c))
+            continue;
+        if (!own || (!is_wider && !str_eq(own->host, out->host))) {
+            out->reason = SHARING_HOST;
+            out->holder = t->route->object;
+            return true;
+        }
+        if (!sharer || match_host_covers(sharer->host, t->host))
+            sharer = t;
+    }
+    out->holder = sharer ? sharer->route->object : NULL;
+    return sharer && route_is_http(x->route) && exceeds_share(x, sharer->host, out);
+}
+
+static bool find_at_listener(const struct claim *x, struct sharing_conflict *out)
+{
+    for (size_t i = 0; listener_next_host(x->wanted, x->route, &i, &out->host);) {
+        if (find_at_host(x, out))
             return true;
     }
     return false;
 }
+
+/* ---- what an administrator has given ---- */
+
+/* Does the stored route have the host on every listener that the parent of `route` names? */
+static bool has_host_at(const struct object *stored, const struct object *route,
+                        const struct gwapi_parent *p, struct str host)
+{
+    const struct gwapi_route *r = stored->spec;
+    bool has_host = r->hostnames_count == 0;
+
+    for (size_t i = 0; i < r->hostnames_count && !has_host; i++)
+        has_host = match_host_covers(r->hostnames[i], host);
+    for (size_t i = 0; has_host && i < r->parents_count; i++) {
+        const struct gwapi_parent *q = &r->parents[i];
+
+        if (!gwapi_parent_is_service(q) && str_eq(q->name, p->name) &&
+            str_eq(verdict_namespace(stored, q->ns), verdict_namespace(route, p->ns)) &&
+            (q->section_name.n == 0 || str_eq(q->section_name, p->section_name)) &&
+            (q->port == 0 || q->port == p->port))
+            return true;
+    }
+    return false;
+}
+
+static bool has_hostname(const struct object *route, struct str host)
+{
+    const struct gwapi_route *r = route->spec;
+
+    return str_is_listed(r->hostnames, r->hostnames_count, host);
+}
+
+/* A wildcard gives the wildcards within it, but no host that another namespace holds. */
+bool sharing_exceeds_given(const struct derivation *stored, const struct object *route,
+                           struct sharing_editor *editor, enum sharing_reason reason,
+                           struct sharing_conflict *out)
+{
+    const struct gwapi_parent *p = &((const struct gwapi_route *)route->spec)->parents[out->parent];
+    struct request_sets given = {0}, none = {0};
+    const struct source *s;
+    bool has_host = false, does;
+
+    for (size_t i = 0; (s = derivation_source_at(stored, i)); i++) {
+        const struct object *o = s->object;
+
+        if ((o->meta.kind == route->meta.kind || (route_is_http(o) && route_is_http(route))) &&
+            namespace_list_has(editor->namespaces, o->meta.ns) &&
+            (reason == SHARING_WILDCARD || has_hostname(o, out->host)) &&
+            has_host_at(o, route, p, out->host)) {
+            has_host = true;
+            request_sets_add(&given, o, 0);
+        }
+    }
+    out->holder = NULL;
+    out->reason = reason;
+    does = !has_host || exceeds(route, &given, &none, editor, out);
+    request_sets_done(&given);
+    return does;
+}
+
+static bool are_own(const struct str *names, size_t count, struct str namespaces)
+{
+    while (count > 0 && namespace_list_has(namespaces, names[count - 1]))
+        count--;
+    return count == 0;
+}
+
+/* Another label could be given to more namespaces at any time. */
+static bool admits_only(const struct gwapi_listener *l, struct str namespaces)
+{
+    const struct gwapi_selector *s = selector_of(l);
+    const struct str name = s ? labels_get(&s->labels, STR(GWAPI_NAMESPACE_LABEL)) : STR_NONE;
+    bool does = name.n > 0 && namespace_list_has(namespaces, name);
+
+    for (size_t i = 0; s && i < s->expressions_count && !does; i++) {
+        const struct gwapi_expression *e = &s->expressions[i];
+
+        does = e->op == GWAPI_IN && str_eq(e->key, STR(GWAPI_NAMESPACE_LABEL)) &&
+               are_own(e->values, e->values_count, namespaces);
+    }
+    return does;
+}
+
+/* Has the team a listener of its own for the wildcard? */
+static bool has_listener(const struct source *gateway, const struct gwapi_parent *p,
+                         struct str wildcard, struct str namespaces)
+{
+    const struct gwapi_listener *l;
+
+    for (size_t i = 0; (l = listener_at(gateway, i)); i++) {
+        if (admits_only(l, namespaces) &&
+            (str_eq(l->name, p->section_name) ||
+             (l->hostname.n > 0 && match_host_covers(l->hostname, wildcard))))
+            return true;
+    }
+    return false;
+}
+
+static bool find_wildcard(const struct derivation *stored, const struct object *route,
+                          struct sharing_editor *editor, struct sharing_conflict *out)
+{
+    const struct gwapi_route *r = route->spec;
+    const struct gwapi_parent *p = &r->parents[out->parent];
+
+    for (size_t i = 0; i < r->hostnames_count; i++) {
+        out->host = r->hostnames[i];
+        if (str_has(out->host, '*') &&
+            !has_listener(parent_gateway(stored, route, p), p, out->host, editor->namespaces) &&
+            sharing_exceeds_given(stored, route, editor, SHARING_WILDCARD, out))
+            return true;
+    }
+    return false;
+}
+
+/* ---- conflicts ---- */
 
 static bool names_gateway(const struct object *route, struct str ns, struct str name)
 {
@@ -166,6 +343,7 @@ static bool find_among_waiting(const struct derivation *d, const struct object *
         for (size_t k = 0; k < own->hostnames_count * other->hostnames_count; k++) {
             out->host = own->hostnames[k % own->hostnames_count];
             if (match_host_covers(other->hostnames[k / own->hostnames_count], out->host)) {
+                out->reason = SHARING_HOST;
                 out->holder = s->object;
                 return true;
             }
@@ -175,29 +353,42 @@ static bool find_among_waiting(const struct derivation *d, const struct object *
 }
 
 /* A listener that does not admit the namespace counts too, since it may do so later. */
+static bool find_at_gateway(const struct derivation *stored, const struct object *route,
+                            struct sharing_editor *editor, struct sharing_conflict *out)
+{
+    const struct gwapi_parent *p = &((const struct gwapi_route *)route->spec)->parents[out->parent];
+    struct claim x = {
+        .gateway = parent_gateway(stored, route, p), .route = route, .editor = editor};
+
+    if (!x.gateway)
+        return find_among_waiting(stored, route, editor->namespaces, out);
+    for (size_t i = 0; (x.wanted = listener_at(x.gateway, i)); i++) {
+        const enum parent_verdict v =
+            listener_verdict(stored, x.gateway->object, x.wanted, route, p);
+
+        x.only = v == PARENT_WRONG_NAMESPACE ? NULL : x.wanted;
+        if (v >= PARENT_WRONG_NAMESPACE && find_at_listener(&x, out))
+            return true;
+    }
+    return false;
+}
+
 bool sharing_find_conflict(const struct derivation *stored, const struct object *route,
-                           struct str namespaces, struct sharing_conflict *out)
+                           struct sharing_editor *editor, struct sharing_conflict *out)
 {
     const struct gwapi_route *r = route->spec;
 
     for (size_t i = 0; i < r->parents_count; i++) {
         const struct gwapi_parent *p = &r->parents[i];
-        const struct source *gateway = parent_gateway(stored, route, p);
-        const struct gwapi_listener *l;
 
-        *out = (struct sharing_conflict){.parent = i};
+        *out = (struct sharing_conflict){.reason = SHARING_NO_HOSTS, .parent = i};
         if (gwapi_parent_is_service(p) ||
-            namespace_list_has(namespaces, verdict_namespace(route, p->ns)))
+            namespace_list_has(editor->namespaces, verdict_namespace(route, p->ns)))
             continue;
-        if (r->hostnames_count == 0 && route->meta.kind->id != KIND_TCP_ROUTE)
+        if ((r->hostnames_count == 0 && route->meta.kind->id != KIND_TCP_ROUTE) ||
+            find_at_gateway(stored, route, editor, out) ||
+            find_wildcard(stored, route, editor, out))
             return true;
-        if (!gateway && find_among_waiting(stored, route, namespaces, out))
-            return true;
-        for (size_t k = 0; (l = listener_at(gateway, k)); k++) {
-            if (listener_verdict(stored, gateway->object, l, route, p) >= PARENT_WRONG_NAMESPACE &&
-                find_at_listener(gateway, l, route, namespaces, out))
-                return true;
-        }
     }
     return false;
 }
@@ -222,17 +413,18 @@ bool sharing_find_intrusion(const struct derivation *before, const struct deriva
     for (size_t i = 0; i < r->parents_count; i++) {
         const struct gwapi_parent *p = &r->parents[i];
         const struct source *gateway = parent_gateway(after, route, p);
-        const struct gwapi_listener *l;
-        struct str own;
+        struct sharing_editor team = {.arena = a};
+        struct claim x = {
+            .gateway = parent_gateway(before, route, p), .route = route, .editor = &team};
 
         if (p->ns.n == 0 || str_eq(p->ns, route->meta.ns))
             continue;
         *out = (struct sharing_conflict){.parent = i};
-        own = arena_printf(a, "%.*s,%.*s", STR_ARG(route->meta.ns), STR_ARG(p->ns));
-        for (size_t k = 0; (l = listener_at(gateway, k)); k++) {
-            if (listener_verdict(after, gateway->object, l, route, p) == PARENT_ACCEPTED &&
-                !was_attached(before, l, route, p) &&
-                find_at_listener(parent_gateway(before, route, p), l, route, own, out))
+        team.namespaces = arena_printf(a, "%.*s,%.*s", STR_ARG(route->meta.ns), STR_ARG(p->ns));
+        for (size_t k = 0; (x.wanted = listener_at(gateway, k)); k++) {
+            x.only = listener_named(x.gateway, x.wanted->name);
+            if (listener_verdict(after, gateway->object, x.wanted, route, p) == PARENT_ACCEPTED &&
+                !was_attached(before, x.wanted, route, p) && find_at_listener(&x, out))
                 return true;
         }
     }

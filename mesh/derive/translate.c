@@ -82,22 +82,38 @@ static struct gwapi_path_match path_of_method(struct arena *a, const struct gwap
     return path;
 }
 
+struct gwapi_path_match translate_path(struct arena *a, const struct gwapi_match *m)
+{
+    return m->grpc ? path_of_method(a, m->grpc) : m->path;
+}
+
+struct rule_rank translate_rank(struct gwapi_path_match path)
+{
+    const struct str stem = actions_stem(path.value);
+
+    if (path.value.n && path.type == GWAPI_EXACT)
+        return (struct rule_rank){.path = PATH_IS_EXACT};
+    if (path.type == GWAPI_REGEX)
+        return (struct rule_rank){.path = PATH_IS_REGEX, .path_bytes = path.value.n};
+    return (struct rule_rank){.path = stem.n ? PATH_IS_PREFIX : PATH_IS_ANY, .path_bytes = stem.n};
+}
+
 static void add_match(struct building *b, const struct gwapi_rule *r, size_t index,
                       const struct gwapi_match *m)
 {
-    const struct gwapi_path_match path = m->grpc ? path_of_method(b->t.a, m->grpc) : m->path;
+    const struct gwapi_path_match path = translate_path(b->t.a, m);
     const struct str stem = actions_stem(path.value);
-    const struct rule_rank as_prefix = {stem.n ? PATH_IS_PREFIX : PATH_IS_ANY, stem.n, index};
+    struct rule_rank rank = translate_rank(path);
 
-    if (path.value.n && path.type == GWAPI_EXACT) {
-        add_rule(b, r, m, (struct rule_rank){PATH_IS_EXACT, 0, index}, "exact", path.value);
-    } else if (path.type == GWAPI_REGEX) {
-        add_rule(b, r, m, (struct rule_rank){PATH_IS_REGEX, path.value.n, index}, "regex",
-                 path.value);
+    rank.rule = index;
+    if (rank.path == PATH_IS_EXACT) {
+        add_rule(b, r, m, rank, "exact", path.value);
+    } else if (rank.path == PATH_IS_REGEX) {
+        add_rule(b, r, m, rank, "regex", path.value);
     } else {
         if (stem.n && !m->grpc)
-            add_rule(b, r, m, as_prefix, "exact", stem);
-        add_rule(b, r, m, as_prefix, "prefix", arena_printf(b->t.a, "%.*s/", STR_ARG(stem)));
+            add_rule(b, r, m, rank, "exact", stem);
+        add_rule(b, r, m, rank, "prefix", arena_printf(b->t.a, "%.*s/", STR_ARG(stem)));
     }
 }
 

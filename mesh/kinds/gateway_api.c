@@ -2,9 +2,6 @@
 #include "mesh/kinds/gateway_api_parts.h"
 #include "mesh/kinds/kinds.h"
 
-/* Kubernetes gives each namespace this label, with its name as the value. */
-#define NAMESPACE_NAME_LABEL "kubernetes.io/metadata.name"
-
 /* ---- names ---- */
 
 bool gwapi_is_core_group(struct str group)
@@ -28,7 +25,7 @@ int gwapi_check_hostname(struct str s, struct err *err)
 static const struct str *find_label(const struct str *ns, const struct labels *labels,
                                     struct str key)
 {
-    if (str_eq(key, STR(NAMESPACE_NAME_LABEL)))
+    if (str_eq(key, STR(GWAPI_NAMESPACE_LABEL)))
         return ns;
     for (size_t i = 0; labels && i < labels->count; i++) {
         if (str_eq(labels->items[i].key, key))

@@ -17,6 +17,9 @@
 /* The label of the gateways that serve the Gateway of this name in their namespace. */
 #define GWAPI_GATEWAY_LABEL GWAPI_GROUP "/gateway-name"
 
+/* Kubernetes gives each namespace this label, with its name as the value. */
+#define GWAPI_NAMESPACE_LABEL "kubernetes.io/metadata.name"
+
 /* The only key of a listener's tls.options: SIMPLE, MUTUAL, OPTIONAL_MUTUAL or ISTIO_MUTUAL. */
 #define GWAPI_TERMINATE_MODE "gateway.istio.io/tls-terminate-mode"
 

@@ -87,6 +87,8 @@ int ledger_audit_verify(struct store *s, int64_t *rows, struct err *err);
 
 /* ------------------------------------------------------------------- tokens */
 
+#define LEDGER_TOKENS "/token/" /* and the id; watch this prefix of the store to hear of changes */
+
 struct ledger_token {
     struct str id;     /* public; names the row */
     struct str secret; /* SHA-256 of the secret, hex. The secret itself is nowhere */

@@ -8,7 +8,7 @@
 
 struct str ledger_token_path(struct arena *a, struct str id)
 {
-    return arena_printf(a, "/token/%.*s", STR_ARG(id));
+    return arena_printf(a, LEDGER_TOKENS "%.*s", STR_ARG(id));
 }
 
 struct str ledger_spent_path(struct arena *a, struct str id, struct str pin)
@@ -127,7 +127,7 @@ int ledger_token_add(struct store *s, const struct ledger_token *token,
 int ledger_token_list(struct store *s, struct arena *a, struct ledger_token **out, size_t *count,
                       struct err *err)
 {
-    struct store_range range = {.prefix = STR("/token/")};
+    struct store_range range = {.prefix = STR(LEDGER_TOKENS)};
     struct ledger_token *list;
     struct store_kv *kvs;
     size_t n;

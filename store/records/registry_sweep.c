@@ -62,8 +62,30 @@ static void put_service(struct sweep *s, struct registry_service row, int64_t un
                   registry_encode_service(a, &row));
 }
 
-/* A name that was granted keeps a row without ports, which is not published. Without the row, any
- * host that may take free names could become that service. */
+/* A failure to find out counts as a reservation. */
+static bool is_reserved(const struct registry *r, const struct registry_service *row,
+                        struct str name)
+{
+    const struct registry_claim claim = {row->owner, row->ns, name, true};
+    struct str reason = STR_NONE;
+    struct err ignored;
+    struct arena a;
+    bool is;
+
+    arena_init(&a);
+    is = r->find_reservation &&
+         (r->find_reservation(r->reservation_arg, &claim, &a, &reason, &ignored) || reason.n > 0);
+    arena_done(&a);
+    return is;
+}
+
+static bool is_kept(const struct registry *r, const struct registry_service *row)
+{
+    return row->owner.n == 0 || is_reserved(r, row, row->name) || is_reserved(r, row, row->account);
+}
+
+/* A name that was granted or is reserved keeps a row without ports, which is not published. Without
+ * the row, another host could become that service, or its owner could not return to it. */
 static void sweep_service(struct sweep *s, const struct service *service)
 {
     struct registry_service row = service->seen;
@@ -73,12 +95,12 @@ static void sweep_service(struct sweep *s, const struct service *service)
             put_service(s, row, 0);
         return;
     }
-    if (row.owner.n == 0 && row.port_count == 0)
+    if (row.port_count == 0 && is_kept(s->r, &row))
         return;
     s->has_marks = true;
     if (!row.unused_ms || service->was_offered) {
         put_service(s, row, s->r->running_ms);
-    } else if (is_due(s, row.unused_ms) && row.owner.n > 0) {
+    } else if (is_due(s, row.unused_ms) && !is_kept(s->r, &row)) {
         registry_delete_service_rows(s->txn, row.ns, row.name);
     } else if (is_due(s, row.unused_ms)) {
         row.port_count = 0;

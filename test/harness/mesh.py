@@ -58,6 +58,7 @@ PR_SET_PDEATHSIG = 1
 CLONE_NEWNET = 0x40000000
 PATIENCE = 30  # seconds for what has to happen: a busy machine stands still for some of them, and who waits in vain fails anyway
 POLL_SECONDS = (0.02, 0.1)
+RESERVED = re.compile(r": (?:that was granted to|.* mentions that name).*: weft host grant \S+ (.+)")  # a refusal of weft join
 STATUS_SECONDS = 10  # after a failure, when a daemon may be stopped
 # What is saved of each host after a failure.
 NETWORK_STATE = {
@@ -419,11 +420,14 @@ class Host:
     def join(self, token=None, start=True, **limits):
         if not token and not limits and any(name in h.offered for h in self.mesh.hosts.values() if h is not self for name in self.offered):
             limits = {"services": ",".join(self.offered)}  # a name that another host has needs a grant
+        is_default = not token and not limits
         token = token or self.mesh.token(**limits)
         done = self.weft("join", "--name", self.name, *self.join_flags, token)
         if done.returncode:
             raise Failed(f"{self.name}: weft join: {done.stdout}{done.stderr}")
         self.said_by_join = done.stdout
+        for names in RESERVED.findall(done.stdout) if is_default else ():  # as the refusal tells an administrator to
+            self.mesh.api("POST", f"/v1/hosts/{self.name}/grant", {"services": names.split()})
         if start:
             self.start_agent()
         return self

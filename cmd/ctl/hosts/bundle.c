@@ -18,15 +18,17 @@ int bundle_run(const struct args *a)
     struct err err;
     int code = -1;
 
+    /* As from a variable that is not set. It would lift the restriction. */
+    if (args_has(a, "service") && !*args_text(a, "service", "")) {
+        fprintf(stderr, "weft: --service is empty; omit it for a host without this restriction\n");
+        return EXIT_USAGE;
+    }
     call_init(&c, a);
     buf_init(&body, LIMIT_API_BODY_BYTES);
     json_object(&w, NULL);
     json_cstr(&w, "name", a->rest[0]);
     json_str_if(&w, "address", str_from(args_text(a, "address", "")));
     json_str_if(&w, "services", str_from(args_text(a, "service", "")));
-    if (args_has(a, "service") && !*args_text(a, "service", ""))
-        fprintf(stderr, "weft: warning: --service is empty, so the host may offer any name that no "
-                        "other host offers\n");
     if (args_has(a, "remove-after"))
         json_cstr(&w, "removeAfter", args_text(a, "remove-after", ""));
     json_end(&w);

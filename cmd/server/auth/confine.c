@@ -270,10 +270,13 @@ static void check_hosts_at(const struct confine_review *r, const struct object *
         host_grants_add(&grants, gateway, &g->servers[i]);
     for (size_t i = 0; i < vs->hosts_count && r->findings->errors <= LIMIT_FINDINGS; i++) {
         const char *why = judge_host(r, gateway, name, &grants, vs->hosts[i]);
+        const struct str fqdn = review_fqdn(r, vs->hosts[i]);
 
         if (why)
             review_refuse(
                 r, arena_printf(&r->editor->arena, "spec.hosts: %.*s", STR_ARG(vs->hosts[i])), why);
+        else if (vs->http_count > 0)
+            review_check_paths(r, gateway, host_grants_find(&grants, fqdn)->host, fqdn);
     }
     host_grants_done(&grants);
 }
@@ -722,6 +725,7 @@ void confine_change(const struct confinement *limits, const struct object_list *
     size_t written = objects->count - deletion_count;
 
     arena_init(&e.arena);
+    e.sharing = (struct sharing_editor){.namespaces = limits->namespaces, .arena = &e.arena};
     map_init(&e.gateways);
     map_init(&e.foreign_addresses);
     map_init(&e.shared_grants);
@@ -742,6 +746,7 @@ void confine_change(const struct confinement *limits, const struct object_list *
     }
     for (size_t i = 0; i < objects->count; i++)
         check_object(&e, objects->items[i], i >= written, f);
+    multimap_done(&e.bound_hosts);
     map_done(&e.trusted_hosts);
     map_done(&e.names);
     map_done(&e.shared_grants);

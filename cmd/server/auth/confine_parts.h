@@ -3,7 +3,9 @@
 #pragma once
 
 #include "cmd/server/auth/confine.h"
+#include "mesh/base/multimap.h"
 #include "mesh/catalog/root_trust.h"
+#include "mesh/derive/sharing.h"
 
 struct registry_workload;
 struct schema;
@@ -30,6 +32,10 @@ struct editor {
     struct root_documents root;
     struct map trusted_hosts; /* root_trust_list_hosts() */
     size_t comparisons;       /* of hosts with those of Gateways, so far */
+    struct sharing_editor sharing;
+    /* Filled by confine_paths.c, when it is first needed. */
+    bool has_bound_hosts;
+    struct multimap bound_hosts; /* host in lower case -> the VirtualServices that name gateways */
 };
 
 struct confine_review {
@@ -52,6 +58,16 @@ void review_check_trusted_hosts(const struct confine_review *r, const struct str
 
 void review_check_route(struct confine_review *r);
 void review_check_namespace(const struct confine_review *r, bool is_deleted);
+
+/* ---- confine_paths.c ---- */
+
+/* `entry` is the most specific host of the Gateway that covers `host`, which it gives to the
+ * editor. */
+void review_check_paths(const struct confine_review *r, const struct object *gateway,
+                        struct str entry, struct str host);
+/* Does nothing for REQUESTS_KEPT. */
+void review_refuse_requests(const struct confine_review *r, enum request_verdict verdict,
+                            struct str host, struct str path);
 
 /* ---- confine_fields.c ---- */
 

@@ -1,12 +1,11 @@
 /* What an editor may do with the documents of the Kubernetes Gateway API.
  *
  * A Gateway's allowedRoutes say who may attach, and a ReferenceGrant who may be called. What they
- * leave open is checked here: that a route takes no host from another team, that it leads nowhere
+ * leave open is checked here: that a route takes no request from another team, that it leads nowhere
  * with the identity of others, and that a team cannot give its namespace an admitting label. */
 #include "cmd/server/auth/confine_parts.h"
 #include "mesh/analysis/validate_set.h"
 #include "mesh/catalog/host_grants.h"
-#include "mesh/derive/sharing.h"
 #include "mesh/expr/match.h"
 #include "mesh/kinds/gateway.h"
 #include "mesh/kinds/gateway_api.h"
@@ -33,17 +32,38 @@ static void require_own_service(const struct confine_review *r, const char *fiel
 
 /* ---- hosts ---- */
 
-static void refuse_host(const struct confine_review *r, const struct gwapi_parent *p,
-                        struct str host)
+static void refuse_conflict(const struct confine_review *r, const struct sharing_conflict *c)
 {
+    const struct gwapi_parent *p =
+        &((const struct gwapi_route *)r->object->spec)->parents[c->parent];
     struct arena *a = &r->editor->arena;
+    const struct str gateway = model_service_key(a, namespace_of(r, p->ns), p->name),
+                     host = str_eq(c->host, STR("*"))
+                                ? STR("the listener")
+                                : arena_printf(a, "the host %.*s", STR_ARG(c->host));
 
-    review_refuse(r,
-                  str_eq(host, STR("*")) ? STR("the listener")
-                                         : arena_printf(a, "the host %.*s", STR_ARG(host)),
-                  arena_printf(a, "is in use by another namespace at the Gateway %.*s/%.*s",
-                               STR_ARG(namespace_of(r, p->ns)), STR_ARG(p->name))
-                      .p);
+    switch (c->reason) {
+    case SHARING_NO_HOSTS:
+        review_refuse(r, STR("spec.hostnames"), "must be given for a Gateway of another namespace");
+        break;
+    case SHARING_HOST:
+        review_refuse(
+            r, host,
+            arena_printf(a, "is in use by another namespace at the Gateway %.*s", STR_ARG(gateway))
+                .p);
+        break;
+    case SHARING_WILDCARD:
+        review_refuse(r, host,
+                      arena_printf(a,
+                                   "is a wildcard that your namespace was not given at the "
+                                   "Gateway %.*s",
+                                   STR_ARG(gateway))
+                          .p);
+        break;
+    case SHARING_REQUESTS:
+        review_refuse_requests(r, c->verdict, c->host, c->path);
+        break;
+    }
 }
 
 /* Does one gateway serve both the parent and this Gateway of Istio? */
@@ -118,43 +138,27 @@ static bool is_host_of_istio(const struct confine_review *r, const struct gwapi_
     return false;
 }
 
-/* What an administrator has given to the stored route stays. */
-static bool had_host(const struct confine_review *r, const struct gwapi_parent *p, struct str host)
-{
-    const struct object *stored = validate_index_find(r->editor->limits->stored, &r->object->meta);
-    const struct gwapi_route *old = stored ? stored->spec : NULL;
-
-    for (size_t i = 0; old && i < old->parents_count; i++) {
-        const struct gwapi_parent *q = &old->parents[i];
-
-        if (str_eq(q->kind, p->kind) && str_eq(q->name, p->name) && str_eq(q->ns, p->ns) &&
-            str_eq(q->section_name, p->section_name) && q->port == p->port)
-            return str_is_listed(old->hostnames, old->hostnames_count, host);
-    }
-    return false;
-}
-
 static void check_hosts(const struct confine_review *r)
 {
-    const struct confinement *limits = r->editor->limits;
+    struct editor *e = r->editor;
+    const struct derivation *stored = e->limits->derivation;
     const struct gwapi_route *route = r->object->spec;
-    const struct gwapi_parent *p;
     struct sharing_conflict c;
 
-    if (sharing_find_conflict(limits->derivation, r->object, limits->namespaces, &c)) {
-        if (c.holder)
-            refuse_host(r, &route->parents[c.parent], c.host);
-        else
-            review_refuse(r, STR("spec.hostnames"),
-                          "must be given for a Gateway of another namespace");
+    if (sharing_find_conflict(stored, r->object, &e->sharing, &c)) {
+        refuse_conflict(r, &c);
         return;
     }
-    for (p = route->parents; p && p < route->parents + route->parents_count; p++) {
-        if (gwapi_parent_is_service(p) || editor_owns(r->editor, namespace_of(r, p->ns)))
+    for (size_t k = 0; k < route->parents_count; k++) {
+        const struct gwapi_parent *p = &route->parents[k];
+
+        if (gwapi_parent_is_service(p) || editor_owns(e, namespace_of(r, p->ns)))
             continue;
         for (size_t i = 0; i < route->hostnames_count; i++) {
-            if (!had_host(r, p, route->hostnames[i]) && is_host_of_istio(r, p, route->hostnames[i]))
-                refuse_host(r, p, route->hostnames[i]);
+            c = (struct sharing_conflict){.parent = k, .host = route->hostnames[i]};
+            if (is_host_of_istio(r, p, c.host) &&
+                sharing_exceeds_given(stored, r->object, &e->sharing, SHARING_HOST, &c))
+                refuse_conflict(r, &c);
         }
     }
 }

@@ -5,8 +5,7 @@
 const struct request_member enrol_host_body[] = {
     {"name", REQUEST_TEXT, AT(name)},
     {"address", REQUEST_TEXT, AT(address)},
-    {"services", REQUEST_LIST, AT(services),
-     .if_empty = "the host may offer any name that no other host offers"},
+    {"services", REQUEST_LIST, AT(services)},
     {"removeAfter", REQUEST_DURATION, AT(remove_after_ms),
      .if_empty = "remove_after of server.ini applies"},
     {0},

@@ -6,7 +6,9 @@
 #include "mesh/base/mem.h"
 #include "mesh/os/log.h"
 #include "store/records/label_rows.h"
+#include "store/records/ledger.h"
 #include "store/records/registry.h"
+#include "store/records/revision.h"
 
 /* The rest of a key, if it has the prefix. */
 static bool is_under(struct str key, const char *prefix, struct str *rest)
@@ -143,15 +145,15 @@ static void run(struct task *t, unsigned notes)
     drain(s, &n->hosts, follow_host);
     drain(s, &n->relabeled, follow_labels);
     drain(s, &n->reserved, follow_reservation);
-    /* A name that one host has released may now be free for another. */
+    /* A name that a host, a token or a document has released may now be free. */
     for (struct list_node *at = refused->next; at != refused; at = at->next)
         task_wake(&CONTAINER(at, struct session, refused)->task, SESSION_RECHECK);
 }
 
 int session_news_init(struct session_news *n, struct server_state *s, struct err *err)
 {
-    static const char *const prefixes[COUNT(n->watches)] = {REGISTRY_PREFIX, LABEL_ROWS_PREFIX,
-                                                            LABEL_RESERVATIONS};
+    static const char *const prefixes[COUNT(n->watches)] = {
+        REGISTRY_PREFIX, LABEL_ROWS_PREFIX, LABEL_RESERVATIONS, LEDGER_TOKENS, REVISION_HEAD_KEY};
 
     n->server = s;
     map_init(&n->hosts);

@@ -231,8 +231,8 @@ def test_a_response_in_json_has_the_warning_too(mesh):
 @pytest.mark.parametrize(
     "target,body",
     [
-        ("/v1/tokens", {"uses": "1", "ttl": "1h", "services": "", "from": "", "labels": ""}),
-        ("/v1/hosts", {"name": "bundled", "address": "10.1.2.3", "services": "", "removeAfter": ""}),
+        ("/v1/tokens", {"uses": "1", "ttl": "1h", "from": "", "labels": ""}),
+        ("/v1/hosts", {"name": "bundled", "address": "10.1.2.3", "removeAfter": ""}),
         ("/v1/hosts/web/drain?dryRun=", {"deadline": ""}),
         ("/v1/gossip/enable", {"zone": ""}),
         ("/v1/apply?dryRun=&owner=git&prune=&takeOver=&message=&skipKinds=", POLICY),

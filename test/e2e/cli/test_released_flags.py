@@ -102,6 +102,7 @@ def test_a_flag_without_effect_adds_a_warning_and_nothing_else(observe, line, fl
     [
         ("token create --from ''", "--from is empty"),
         ("token create --from ,", "--from is empty"),
+        ("host bundle web web.bundle --service ''", "--service is empty"),
         ("token create --service ''", "--service is empty"),
         ("token create -n ''", "--namespace is empty"),
     ],

@@ -226,13 +226,15 @@ def test_the_problems_of_hosts_name_the_gateway_that_was_applied(m):
 
 def test_a_team_cannot_take_the_host_or_path_of_another(m):
     apply(m, OPEN)
-    apply(m, route("bank/site", SHARED, "bank.test *.bank.test"), team="bank")
+    apply(m, route("bank/site", SHARED, "bank.test *.bank.test"))
     apply(m, SHOP, team="shop")
     for name in ("shop/site", "shop/other"):
         for host in ("bank.test", "www.bank.test"):
             assert f"the host {host}" in refusal(m, "shop", route(name, SHARED, host, rule(path="/login")))
     assert "spec.hostnames" in refusal(m, "shop", route("shop/other", SHARED, ""))
-    apply(m, route("shop/other", SHARED, "*.test", rule(path="/login")), team="shop")
+    wildcard = route("shop/other", SHARED, "*.test", rule(path="/login"))
+    assert "is a wildcard" in refusal(m, "shop", wildcard)
+    apply(m, wildcard)
     expect(m, "bank.test", "/login", "bank")
 
 

@@ -302,6 +302,19 @@ def test_a_service_outside_the_grants_is_refused_alone(empty, host):
     host.agent.stop()
 
 
+def test_a_name_that_a_policy_admits_is_refused_until_the_policy_goes(empty, host):
+    rules = [{"from": [{"source": {"serviceAccounts": ["billing"]}}]}]
+    empty.apply(json.dumps({"apiVersion": "security.istio.io/v1", "kind": "AuthorizationPolicy", "metadata": {"name": "callers"},
+                            "spec": {"selector": {"matchLabels": {"app": "orders"}}, "rules": rules}}), sync=False)
+    host.service("billing", 8080, protocol="http").join(token=empty.token())
+    assert "AuthorizationPolicy default/callers mentions that name" in host.said_by_join
+    assert f"weft host grant {host.name} default/billing" in host.said_by_join
+    wait_until("the agent knows", lambda: host.status()["services"][0]["refused"])
+    empty.delete("authorizationpolicy", "callers", sync=False)
+    wait_until("the name is free", lambda: not host.status()["services"][0]["refused"])
+    host.agent.stop()
+
+
 def test_a_service_that_belongs_to_another_account_may_not_be_taken_over(empty, host):
     host.service("owned", 8080, protocol="http").app("owned", 8080, APP)
     host.join(services="owned")

@@ -14,8 +14,7 @@
 const struct request_member api_token_body[] = {
     {"uses", REQUEST_COUNT, offsetof(struct enrol_token, uses), .max = 1000000},
     {"ttl", REQUEST_DURATION, .offset = offsetof(struct enrol_token, ttl_ms)},
-    {"services", REQUEST_LIST, offsetof(struct enrol_token, services),
-     .if_empty = "a host with this token may offer any name that no other host offers"},
+    {"services", REQUEST_LIST, .offset = offsetof(struct enrol_token, services)},
     {"labels", REQUEST_LIST, offsetof(struct enrol_token, labels),
      .if_empty = "the token grants no label"},
     {"from", REQUEST_LIST, offsetof(struct enrol_token, from),

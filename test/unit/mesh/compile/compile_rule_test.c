@@ -275,6 +275,16 @@ TEST(a_delegates_rules_take_the_place_of_the_rule_that_names_it)
                "80||b.default");
 }
 
+TEST(a_delegate_cannot_replace_a_condition_of_the_root_by_a_wider_one)
+{
+    CHECK_TEXT(delegated("  - match: [{withoutHeaders: {x-user: {prefix: a}}}]\n" DELEGATE,
+                         "  - match: [{withoutHeaders: {x-user: {exact: ab}}}]\n" ROUTE_TO_B),
+               "!x-user=ab !x-user^a 80||b.default");
+    CHECK_TEXT(delegated("  - match: [{queryParams: {team: {exact: a}}}]\n" DELEGATE,
+                         "  - match: [{queryParams: {Team: {exact: a}}}]\n" ROUTE_TO_B),
+               "?Team=a ?team=a 80||b.default");
+}
+
 TEST(a_delegate_keeps_its_own_settings_and_takes_the_others_from_the_root)
 {
     const struct vhost *v;

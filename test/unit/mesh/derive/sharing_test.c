@@ -7,6 +7,7 @@
 #define BLOG(host)   ROUTE("blog", "new", AT_EDGE HOST(host))
 #define OLD(host)    ROUTE("blog", "old", AT_EDGE HOST(host))
 #define NEEDS_A_HOST "a host"
+#define WILDCARD     "a wildcard"
 
 TEST(a_team_cannot_take_the_host_of_another)
 {
@@ -21,8 +22,9 @@ TEST(a_team_cannot_take_the_host_of_another)
         {EDGE(OPEN_HTTP) ROUTE("wiki", "site", AT_EDGE HOST("a.test")), BLOG("a.test"), ""},
         {EDGE(OPEN_HTTP), ROUTE("blog", "new", AT_EDGE), NEEDS_A_HOST},
         {EDGE(OPEN_HTTP), ROUTE("blog", "new", "parentRefs: [{name: own}], "), ""},
+        {EDGE(OPEN_HTTP) SHOP("a.test"), BLOG("*.test"), WILDCARD},
         /* A wildcard takes no host that has routes, unless a listener narrows it to that host. */
-        {EDGE(OPEN_HTTP) SHOP("a.test"), BLOG("*.test"), ""},
+        {EDGE(OPEN_HTTP) OLD("*.test") SHOP("a.test"), BLOG("*.test"), ""},
         {EDGE(LISTENER("a", "80", "HTTP", "hostname: a.test, " FOR_ALL)) SHOP("a.test"),
          BLOG("*.test"), "site"},
         {EDGE(OPEN_HTTP) OLD("*.test") SHOP("a.test"), BLOG("a.test"), "site"},
@@ -49,11 +51,14 @@ TEST(a_team_cannot_take_the_host_of_another)
         struct str holder = STR("");
         struct derived x;
         struct docs new;
+        struct sharing_editor editor = {.namespaces = STR("blog,wiki"), .arena = &new.arena};
 
         derived_init(&x, rows[i].stored);
         derived_parse(&new, rows[i].route);
-        if (sharing_find_conflict(x.d, new.objects.items[0], STR("blog,wiki"), &conflict))
-            holder = conflict.holder ? conflict.holder->meta.name : STR(NEEDS_A_HOST);
+        if (sharing_find_conflict(x.d, new.objects.items[0], &editor, &conflict))
+            holder = conflict.holder                       ? conflict.holder->meta.name
+                     : conflict.reason == SHARING_WILDCARD ? STR(WILDCARD)
+                                                           : STR(NEEDS_A_HOST);
         if (!str_eq(holder, str_from(rows[i].holder)))
             fail_msg("row %zu: %.*s", i, STR_ARG(holder));
         docs_done(&new);

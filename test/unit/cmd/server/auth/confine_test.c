@@ -234,7 +234,8 @@ TEST(a_team_cannot_take_a_short_name_out_of_service)
     team_apply(&t.m, server_operator(&t.m, "hr", "edit", "hr"),
                SERVICE(IN("hr", "ledger"), "{ports: [{port: 80}]}"), 403);
     server_apply(&t.m, SERVICE(IN("bank", "ledger") PRIVATE_SERVICE, "{ports: [{port: 8080}]}"));
-    CHECK_STR(short_name_on(&t, t.hr), "ledger.shop.svc.cluster.local");
+    CHECK_STR(short_name_on(&t, t.hr), "none");
+    CHECK_STR(short_name_on(&t, host), "ledger.shop.svc.cluster.local");
     close_teams(&t);
 }
 
