@@ -9,13 +9,14 @@
 #include "mesh/kinds/virtual_service.h"
 #include "store/records/registry.h"
 
+#define LOOKUP_COST 16u /* of a Gateway, in comparisons */
+
 struct shared_host {
     const struct confine_review *r;
     const struct object *gateway;
     struct str host;  /* in lower case */
     struct str entry; /* the most specific host of the Gateway that covers it */
     struct request_sets given, others;
-    bool has_sharer;
 };
 
 void review_refuse_requests(const struct confine_review *r, enum request_verdict verdict,
@@ -114,6 +115,7 @@ static bool serves(const struct shared_host *h, const struct object *o)
         const struct object *gateway =
             editor_find_gateway(e, model_gateway_ref(&e->arena, vs->gateways[i], o->meta.ns));
 
+        e->sharing.comparisons += LOOKUP_COST;
         if (editor_owns(e, o->meta.ns)
                 ? gateway == h->gateway
                 : gateway && gives(h, gateway, o->meta.ns) &&
@@ -124,23 +126,43 @@ static bool serves(const struct shared_host *h, const struct object *o)
     return false;
 }
 
-/* `name` is the host, or a wildcard that covers it. A VirtualService for the host hides those for
- * the wildcard, which matters unless the Gateway has given the host by a more specific name. */
-static void add_documents(struct shared_host *h, struct str name)
+/* Find the VirtualServices for `name` that are the editor's, or that are not. `out` may be NULL. */
+static bool find_documents(const struct shared_host *h, struct str name, bool wants_own,
+                           struct request_sets *out)
 {
     struct editor *e = h->r->editor;
     const struct multimap_list list = multimap_get(&e->bound_hosts, name);
+    bool has_any = false;
 
-    for (size_t i = 0; i < list.count && match_host_covers(h->entry, name); i++) {
+    for (size_t i = 0; i < list.count && e->sharing.comparisons <= REQUEST_COMPARISONS_MAX; i++) {
         const struct object *o = list.items[i];
-        const bool is_own = editor_owns(e, o->meta.ns), is_same = str_eq(name, h->host);
+        const struct virtual_service *vs = o->spec;
 
-        if ((!is_same && (is_own || h->given.count > 0)) || !serves(h, o))
+        e->sharing.comparisons++;
+        if (editor_owns(e, o->meta.ns) != wants_own || vs->http_count == 0 || !serves(h, o))
             continue;
-        h->has_sharer |= !is_own && ((const struct virtual_service *)o->spec)->http_count > 0;
-        if (is_same)
-            request_sets_add(is_own ? &h->given : &h->others, o, o->meta.created_ms);
+        has_any = true;
+        if (out)
+            request_sets_add(out, o, o->meta.created_ms);
     }
+    return has_any;
+}
+
+/* A VirtualService for the host hides those for a wildcard. That is intended if the Gateway has
+ * given the host by a more specific name. */
+static bool hides_wildcard(const struct shared_host *h)
+{
+    for (size_t i = 1 + str_starts(h->host, STR("*")); i <= h->host.n; i++) {
+        const struct str end = str_sub(h->host, i, h->host.n);
+        struct str name;
+
+        if (end.n > 0 && end.p[0] != '.')
+            continue;
+        name = arena_printf(&h->r->editor->arena, "*%.*s", STR_ARG(end));
+        if (match_host_covers(h->entry, name) && find_documents(h, name, false, NULL))
+            return true;
+    }
+    return false;
 }
 
 void review_check_paths(const struct confine_review *r, const struct object *gateway,
@@ -152,16 +174,13 @@ void review_check_paths(const struct confine_review *r, const struct object *gat
     const struct object *stored = validate_index_find(e->limits->stored, &r->object->meta);
     struct request_sets wanted = {0};
     struct str path = STR_NONE;
+    bool is_shared;
 
     index_bound_hosts(e);
-    add_documents(&h, h.host);
-    for (size_t i = 1; str_has(entry, '*') && i <= h.host.n; i++) {
-        const struct str end = str_sub(h.host, i, h.host.n);
-
-        if ((end.n == 0 || end.p[0] == '.') && (i > 1 || h.host.p[0] != '*'))
-            add_documents(&h, arena_printf(&e->arena, "*%.*s", STR_ARG(end)));
-    }
-    if (h.has_sharer || e->sharing.comparisons > REQUEST_COMPARISONS_MAX) {
+    is_shared = find_documents(&h, h.host, false, &h.others) || hides_wildcard(&h);
+    if (is_shared)
+        (void)find_documents(&h, h.host, true, &h.given); /* without any, nothing is given */
+    if (is_shared || e->sharing.comparisons > REQUEST_COMPARISONS_MAX) {
         enum request_verdict verdict;
 
         request_sets_add(&wanted, r->object, stored ? stored->meta.created_ms : INT64_MAX);
