@@ -87,9 +87,9 @@ int server_parts_open(struct server_parts *p, struct err *err)
         return -1;
     s->publish = publish_new(s, err);
     s->presences = s->publish ? presence_new(s, err) : NULL;
-    if (!s->presences)
+    p->reserved_names = s->presences ? reserved_names_new(s, err) : NULL;
+    if (!p->reserved_names)
         return -1;
-    reserved_names_install(s);
     p->registrar = registrar_new(s);
     p->retention = retention_new(s);
     p->audit_trim = audit_trim_new(s);
@@ -192,6 +192,7 @@ void server_parts_close(struct server_parts *p)
     throttle_free(s->throttle);
     activity_free(s->activity);
     audit_stream_free(p->audit_stream);
+    reserved_names_free(p->reserved_names);
     presence_free(s->presences);
     publish_free(s->publish);
     peers_free(s->peers);

@@ -64,7 +64,7 @@ struct service {
     bool is_external;     /* MESH_EXTERNAL: no mesh identity, no auto mTLS */
     bool is_original_dst; /* resolution NONE: dial where the client was going */
     bool is_named;        /* resolution DYNAMIC_DNS: dial the host that the client names */
-    bool yields_name;     /* NAME.mesh means another namespace's service, if the caller sees one */
+    bool yields_name;     /* NAME.mesh means it only in its own namespace */
     struct str sans;      /* subjectAltNames, space-separated */
     struct str session_cookie, session_header; /* by their labels; or empty */
     struct str export_to; /* space-separated as in the document; empty is "*" */

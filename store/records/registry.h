@@ -119,10 +119,16 @@ void registry_close(struct registry *r); /* NULL is fine */
 /* Set the services that count as granted to every host: "[NAMESPACE/]NAME,...". It is borrowed. */
 void registry_set_common(struct registry *r, struct str list);
 
-/* Say in words for whom an identity is reserved. `holder` is empty if the host may take it. */
-typedef int registry_reservation_fn(void *arg, const struct registry_host *asking, struct str ns,
-                                    struct str account, struct arena *a, struct str *holder,
-                                    struct err *err);
+/* A service name or account that a host wants without a grant. */
+struct registry_claim {
+    struct str host; /* id */
+    struct str ns, name;
+    bool was_taken; /* a host has offered a service of that name */
+};
+
+/* Say in words why a name is reserved. `reason` is empty if the host may take it. */
+typedef int registry_reservation_fn(void *arg, const struct registry_claim *c, struct arena *a,
+                                    struct str *reason, struct err *err);
 /* Ask `find` before a host takes a free name. NULL: nothing is reserved. */
 void registry_set_reservations(struct registry *r, registry_reservation_fn *find, void *arg);
 

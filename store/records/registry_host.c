@@ -640,25 +640,35 @@ static bool owns_account(const struct registry *r, const struct registry_host *h
     return owns;
 }
 
-/* Refuse an identity that was reserved before this host has taken it. */
+/* Refuse a name or account that was reserved before this host has taken it. */
 static int check_reserved(const struct registry *r, const struct registry_host *h, struct str ns,
                           struct str service, struct str account, struct err *err)
 {
-    struct str holder;
+    const struct registry_service *s = registry_service(r, ns, service);
+    struct str reason = STR_NONE, more = STR("");
     struct arena a;
-    int rc;
+    int rc = 0;
 
-    if (!r->find_reservation || owns_account(r, h, ns, account))
+    if (!r->find_reservation)
         return 0;
     arena_init(&a);
-    rc = r->find_reservation(r->reservation_arg, h, ns, account, &a, &holder, err);
-    if (rc == 0 && holder.n > 0)
+    if (!s || !str_eq(s->owner, h->id))
+        rc = r->find_reservation(r->reservation_arg,
+                                 &(struct registry_claim){h->id, ns, service, s != NULL}, &a,
+                                 &reason, err);
+    if (rc == 0 && reason.n == 0 && !owns_account(r, h, ns, account))
+        rc = r->find_reservation(r->reservation_arg,
+                                 &(struct registry_claim){h->id, ns, account, false}, &a, &reason,
+                                 err);
+    if (reason.n > 0 && !str_eq(service, account))
+        more = arena_printf(&a, " %.*s/%.*s", STR_ARG(ns), STR_ARG(account));
+    if (rc == 0 && reason.n > 0)
         rc = err_set(err, ERR_DENIED,
-                     "host %.*s may not offer %.*s/%.*s as account %.*s: that was granted to %.*s; "
-                     "on the server: weft host grant %.*s %.*s/%.*s",
+                     "host %.*s may not offer %.*s/%.*s as account %.*s: %.*s; on the server: "
+                     "weft host grant %.*s %.*s/%.*s%.*s",
                      STR_ARG(h->name), STR_ARG(ns), STR_ARG(service), STR_ARG(account),
-                     STR_ARG(holder), STR_ARG(h->name), STR_ARG(ns),
-                     STR_ARG(needed_grant(service, account)));
+                     STR_ARG(reason), STR_ARG(h->name), STR_ARG(ns), STR_ARG(service),
+                     STR_ARG(more));
     arena_done(&a);
     return rc;
 }

@@ -3,6 +3,7 @@
 #include "cmd/server/auth/confine.h"
 #include "cmd/server/change/former_certificate.h"
 #include "cmd/server/change/gateway_api.h"
+#include "cmd/server/change/gateway_hosts.h"
 #include "cmd/server/change/old_agents.h"
 #include "cmd/server/change/owner.h"
 #include "cmd/server/change/partial.h"
@@ -207,6 +208,7 @@ static void check_set(struct server_state *s, struct change *x)
     scope.own_namespaces = x->namespaces;
     validate_change(publish_index(s->publish), &x->objects, x->deletion_count, &scope,
                     &x->findings);
+    gateway_hosts_check(x);
     if (x->findings.errors > 0)
         return;
     review_warn_of_change(s, &x->objects, x->deletion_count, &x->findings);

@@ -45,7 +45,7 @@ struct reserves {
 struct session_news {
     struct server_state *server;
     struct task task;
-    struct store_watch *watches[3];
+    struct store_watch *watches[5];
     struct map hosts;     /* ids */
     struct map relabeled; /* "NAMESPACE/SERVICE" */
     struct map reserved;  /* "KEY=VALUE" */

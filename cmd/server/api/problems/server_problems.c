@@ -124,23 +124,19 @@ static void note_unconfirmed(const struct server_state *s, struct problems *p)
     buf_done(&at);
 }
 
-static bool claims_short_name(const struct service *s, bool yields)
+static bool claims_short_name(const struct service *s)
 {
-    return s->yields_name == yields && !str_eq(s->name, s->fqdn) &&
+    return !s->yields_name && !str_eq(s->name, s->fqdn) &&
            (s->export_to.n == 0 || str_eq(s->export_to, STR("*")));
 }
 
-/* Services that yield a name compete only if no other has it, so they come in a second pass. */
 static void find_ambiguous_names(const struct catalog *c, struct map *first, struct map *second)
 {
-    for (int yields = 0; yields < 2; yields++) {
-        for (size_t i = 0; i < c->service_count; i++) {
-            struct service *s = c->services[i];
-            const struct service *other = map_get(first, s->name);
+    for (size_t i = 0; i < c->service_count; i++) {
+        struct service *s = c->services[i];
 
-            if (claims_short_name(s, yields) && (!other || other->yields_name == s->yields_name))
-                map_put(other ? second : first, s->name, s);
-        }
+        if (claims_short_name(s))
+            map_put(map_get(first, s->name) ? second : first, s->name, s);
     }
 }
 
