@@ -1,10 +1,30 @@
 /* Whatever the labels of a container say, they make one section of services.d at most. */
 #include <stdlib.h>
 
+#include "cmd/agent/containers/mislabelled.h"
 #include "cmd/host/containers/container_api.h"
 #include "mesh/format/json.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+static void check_mislabelled(const struct container *c)
+{
+    struct mislabelled m;
+    struct buf section;
+    struct arena a;
+    size_t at;
+
+    arena_init(&a);
+    buf_init(&section, 1u << 20);
+    m = mislabelled_read(c, STR("orders, shop/*"), &a);
+    m.meant.ns = m.meant.name = STR("checked"); /* by the caller */
+    mislabelled_write_section(&m, c, &section);
+    if (str_find(buf_str(&section), STR("\n["), &at) ||
+        str_find(buf_str(&section), STR("\naccount"), &at))
+        abort();
+    buf_done(&section);
+    arena_done(&a);
+}
 
 static void check(const struct container *c)
 {
@@ -21,6 +41,8 @@ static void check(const struct container *c)
          str_find(buf_str(&section), STR("\naccount"), &at)))
         abort();
     buf_done(&section);
+    if (c->labels && c->address_count > 0)
+        check_mislabelled(c);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

@@ -245,6 +245,11 @@ static bool is_allowed_key(struct str key)
            str_has_word(STR(KEYS), key);
 }
 
+bool container_label_is_known(struct str key)
+{
+    return is_allowed_key(str_sub(key, strlen(CONTAINER_LABEL_PREFIX), key.n));
+}
+
 /* The other kinds of checks concern programs and units of the host. */
 static bool is_network_check(struct str check)
 {

@@ -80,6 +80,8 @@ struct str container_allocation(const struct container *c);
 
 /* Is it refused only because its labels cannot be told from those of its image? */
 bool container_is_unjudged(const struct container *c);
+/* May a container have this label besides weft.service? */
+bool container_label_is_known(struct str key);
 /* ERR_MISSING: it has no label weft.service. ERR_DENIED: it has a refusal. */
 int container_read_service(const struct container *c, struct container_service *out,
                            struct err *err) MUST_USE;

@@ -8,6 +8,7 @@
 #include "cmd/agent/containers/vacancies.h"
 #include "cmd/agent/state/coverage.h"
 #include "cmd/agent/state/state.h"
+#include "mesh/base/bounded.h"
 #include "mesh/base/hash.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
@@ -17,10 +18,19 @@
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "mesh/schema/container_port.h"
+#include "mesh/schema/identity.h"
 
 #define SECTION_BYTES   (256u << 10)
 #define REVIEW_MS       3000   /* a runtime lists a container a moment after it has made its link */
 #define REVIEW_PAUSE_MS 600000 /* a container in the host's network has no link */
+#define IDLE_LABELS_REMEDY                                                                         \
+    "list its service under container_services in agent.ini, and restart the agent"
+
+/* A container with labels that is no service. */
+struct refusal {
+    struct str why; /* empty: this host makes no services of labels */
+    struct mislabelled guess;
+};
 
 struct container_services {
     struct agent_state *agent;
@@ -31,7 +41,7 @@ struct container_services {
     struct buf applied;         /* the containers in `local`, as they are saved */
     size_t file_count;          /* of the services in `local` that files have declared */
     struct arena arena, former; /* of what is in `local`, and of what was before */
-    struct problems refusals;
+    struct map refusals;        /* id -> struct refusal *, in `arena` */
     struct vacancy *vacancies;
     struct addr *known; /* of the last plan */
     bool holds_calls;
@@ -104,7 +114,7 @@ static bool has_application(const struct container_services *c, const struct con
 static bool matters(const struct container_services *c, const struct container *x)
 {
     return has_application(c, x) || (c->follows_allocations && container_allocation(x).n) ||
-           (is_wanted(c) && (x->labels || is_named(c, x)));
+           x->labels || is_named(c, x);
 }
 
 static void describe(const struct container_services *c, struct buf *out)
@@ -246,17 +256,39 @@ static int add_labelled(struct container_services *c, struct container *x, struc
     return add_section(c, x, &wanted, err);
 }
 
-static void note_refusal(struct container_services *c, const struct container *x, const char *why)
+/* Registers the service that was meant, so that the server sends its policies. */
+static void ask_for_rules(struct container_services *c, const struct container *x,
+                          const struct mislabelled *m)
 {
-    const uint16_t port = container_services_unjudged_place(c, x).port;
+    struct agent_state *a = c->agent;
+    struct err ignored; /* the rules of the whole mesh still count */
+    struct buf text;
 
-    if (port && c->agent->settings.capture)
-        problems_add(&c->refusals, PROBLEM_CONTAINER_REFUSED,
-                     "container %.*s is not a service, and its port %u is closed: %s",
-                     STR_ARG(x->name), port, why);
-    else
-        problems_add(&c->refusals, PROBLEM_CONTAINER_REFUSED, "container %.*s is not a service: %s",
-                     STR_ARG(x->name), why);
+    if (m->port_count == 0 || !a->settings.capture || !identity_label_ok(m->meant.ns) ||
+        !identity_label_ok(m->meant.name) ||
+        !agent_allows_container(&a->settings, m->meant.ns, m->meant.name))
+        return;
+    buf_init(&text, SECTION_BYTES);
+    mislabelled_write_section(m, x, &text);
+    if (!text.failed &&
+        services_add(&a->settings, model_local_address(&a->self),
+                     arena_str(&c->arena, buf_str(&text)), &c->arena, &a->local, &ignored) == 0)
+        a->local.services[a->local.service_count - 1].calls.container_count = 0;
+    buf_done(&text);
+}
+
+/* Labels that are or may be those of the image are not the user's mistake. */
+static void refuse(struct container_services *c, struct container *x, const char *why)
+{
+    struct refusal *r = ARENA_NEW(&c->arena, struct refusal);
+
+    x->host_port = 0;
+    r->why = arena_str(&c->arena, str_from(why));
+    if (x->refusal.n == 0 && x->address_count > 0) {
+        r->guess = mislabelled_read(x, c->agent->settings.container_services, &c->arena);
+        ask_for_rules(c, x, &r->guess);
+    }
+    map_put(&c->refusals, x->id, r);
 }
 
 static void save(struct container_services *c)
@@ -265,7 +297,7 @@ static void save(struct container_services *c)
 
     buf_clear(&c->applied);
     describe(c, &c->applied);
-    if ((is_wanted(c) || c->is_consulted) &&
+    if ((is_wanted(c) || c->is_consulted || c->refusals.count > 0) &&
         file_write(buf_cstr(&c->path), buf_str(&c->applied), 0600, &err))
         log_warn("the list of containers is not saved, so a restart interrupts their services: %s",
                  err.text);
@@ -279,8 +311,8 @@ static void fill(struct container_services *c)
     arena_done(&c->former); /* nothing points to these any more */
     c->former = c->arena;
     arena_init(&c->arena);
-    problems_done(&c->refusals);
-    c->refusals = (struct problems){0};
+    map_done(&c->refusals);
+    map_init(&c->refusals);
     local->service_count = c->file_count;
     for (size_t i = 0; i < c->file_count; i++) {
         if (caller_has_container_names(local->container_keys[i]))
@@ -290,8 +322,10 @@ static void fill(struct container_services *c)
         struct container *x = &c->list.items[i];
 
         c->has_had_application |= c->is_consulted && has_application(c, x);
-        if (x->labels && is_wanted(c) && add_labelled(c, x, &err))
-            note_refusal(c, x, err.text);
+        if (x->labels && !is_wanted(c))
+            refuse(c, x, "");
+        else if (x->labels && add_labelled(c, x, &err))
+            refuse(c, x, err.text);
     }
     vacancies_add_services(c->vacancies, c->agent, &c->arena);
     local->file_service_count = local->service_count;
@@ -360,6 +394,7 @@ struct container_services *container_services_new(struct agent_state *a)
     c->agent = a;
     c->feed = container_feed_new(
         &(struct container_feed_options){a->loop, CONTAINER_SOCKET, on_line, on_lost, c});
+    map_init(&c->refusals);
     buf_init(&c->applied, CONTAINER_LIST_BYTES);
     buf_init(&c->path, 4096);
     buf_printf(&c->path, "%s.containers", a->settings.socket_path);
@@ -381,7 +416,7 @@ void container_services_free(struct container_services *c)
     buf_done(&c->applied);
     arena_done(&c->arena);
     arena_done(&c->former);
-    problems_done(&c->refusals);
+    map_done(&c->refusals);
     mem_free(c);
 }
 
@@ -551,22 +586,63 @@ struct container_place container_services_place(const struct container_services 
     return place;
 }
 
-struct container_place container_services_unjudged_place(const struct container_services *c,
-                                                         const struct container *x)
+/* The port in the label of an unjudged container, if it could be a service; else 0. */
+static uint16_t unjudged_port(const struct container_services *c, const struct container *x)
 {
     const struct container labelled = {.labels = x->labels};
     struct container_service named;
     struct err ignored; /* it would not be a service with any verdict */
 
     if (!container_is_unjudged(x) || x->address_count == 0 ||
-        container_read_service(&labelled, &named, &ignored) || !named.port ||
+        container_read_service(&labelled, &named, &ignored) ||
         !agent_allows_container(&c->agent->settings, named.ns, named.name))
-        return (struct container_place){0};
-    for (size_t i = 0; i < c->file_count; i++) {
-        if (place_in(x, &c->agent->local.services[i]).port == named.port)
-            return (struct container_place){0};
+        return 0;
+    return named.port;
+}
+
+static bool would_be_guarded(const struct container_services *c, const struct container *x,
+                             const struct mislabelled *m)
+{
+    const struct agent_state *a = c->agent;
+
+    for (size_t i = c->file_count; i < a->local.file_service_count; i++) {
+        const struct local_service *s = &a->local.services[i];
+
+        if (str_eq(s->instance, x->id) && !agent_is_refused(a, s) &&
+            coverage_status(a->coverage, s) != COVERAGE_KNOWN)
+            return true;
     }
-    return (struct container_place){x, named.port, false};
+    return a->snapshot && mislabelled_is_guarded(m, &a->catalog);
+}
+
+static bool has_service_at(const struct container_services *c, const struct container *x,
+                           uint16_t port)
+{
+    for (size_t i = 0; i < c->file_count; i++) {
+        if (place_in(x, &c->agent->local.services[i]).port == port)
+            return true;
+    }
+    return false;
+}
+
+size_t container_services_closed_ports(const struct container_services *c,
+                                       const struct container *x,
+                                       uint16_t out[MISLABELLED_PORTS_MAX])
+{
+    const struct refusal *r = map_get(&c->refusals, x->id);
+    const uint16_t unjudged = unjudged_port(c, x);
+    const uint16_t *ports = &unjudged;
+    size_t count = unjudged != 0, kept = 0;
+
+    if (r && r->guess.port_count > 0 && would_be_guarded(c, x, &r->guess)) {
+        ports = r->guess.ports;
+        count = r->guess.port_count;
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (!has_service_at(c, x, ports[i]))
+            NEXT_SLOT(out, kept, MISLABELLED_PORTS_MAX) = ports[i];
+    }
+    return kept;
 }
 
 struct str container_services_why_unlisted(const struct container_services *c)
@@ -600,6 +676,35 @@ static void report_unknown(const struct container_services *c, struct problems *
     buf_done(&text);
 }
 
+static void report_refusal(const struct container_services *c, const struct container *x,
+                           struct problems *p)
+{
+    const struct refusal *r = map_get(&c->refusals, x->id);
+    uint16_t ports[MISLABELLED_PORTS_MAX];
+    const size_t count =
+        r && c->agent->settings.capture ? container_services_closed_ports(c, x, ports) : 0;
+    struct buf closed;
+
+    if (!r || (r->why.n == 0 && count == 0))
+        return;
+    buf_init(&closed, PROBLEM_TEXT_MAX);
+    for (size_t i = 0; i < count; i++)
+        buf_printf(&closed, "%s%u",
+                   i           ? ", "
+                   : count > 1 ? ", and its ports "
+                               : ", and its port ",
+                   ports[i]);
+    if (count > 0)
+        buf_adds(&closed, count > 1 ? " are closed" : " is closed");
+    problems_add(p, PROBLEM_CONTAINER_REFUSED, "container %.*s is not a service%.*s: %.*s%s",
+                 STR_ARG(x->name), STR_ARG(buf_str(&closed)),
+                 STR_ARG(r->why.n ? r->why : STR(IDLE_LABELS_REMEDY)),
+                 count > 0 && r->why.n > 0 && x->refusal.n == 0
+                     ? "; create the container again with correct labels"
+                     : "");
+    buf_done(&closed);
+}
+
 static void note_idle_labels(const struct container_services *c, struct problems *p)
 {
     const struct agent_settings *settings = &c->agent->settings;
@@ -610,11 +715,13 @@ static void note_idle_labels(const struct container_services *c, struct problems
                       "nor guarded (%.*s): register their ports with weft service add",
                       STR_ARG(c->list.rootless));
     for (const struct container *x = c->list.items; x && x < c->list.items + c->list.count; x++) {
-        if (x->labels && !is_wanted(c)) {
+        uint16_t closed[MISLABELLED_PORTS_MAX];
+
+        if (x->labels && !is_wanted(c) &&
+            !(settings->capture && container_services_closed_ports(c, x, closed) > 0)) {
             problems_note(p,
                           "the labels of container %.*s have no effect, so it is neither a service "
-                          "nor guarded: list its service under container_services in agent.ini, "
-                          "and restart the agent",
+                          "nor guarded: " IDLE_LABELS_REMEDY,
                           STR_ARG(x->name));
             return;
         }
@@ -632,17 +739,17 @@ void container_services_problems(const struct container_services *c, struct prob
 {
     if (c)
         note_idle_labels(c, p);
+    for (size_t i = 0; c && i < c->list.count; i++)
+        report_refusal(c, &c->list.items[i], p);
     if (!c || !(is_wanted(c) || c->is_consulted))
         return;
     if (!container_services_are_known(c))
         report_unknown(c, p);
-    for (size_t i = 0; i < c->refusals.problems.count; i++)
-        problems_add(p, PROBLEM_CONTAINER_REFUSED, "%.*s", STR_ARG(c->refusals.problems.items[i]));
     for (size_t i = 0; i < c->agent->local.service_count && !c->agent->is_shut_out; i++) {
         const struct local_service *s = &c->agent->local.services[i];
         const struct container *x = container_services_find(c, s);
 
-        if (x && agent_is_refused(c->agent, s))
+        if (x && agent_is_refused(c->agent, s) && !map_get(&c->refusals, x->id))
             problems_add(
                 p, PROBLEM_CONTAINER_REFUSED,
                 "container %.*s is not a service: the server refuses %.*s/%.*s to this "

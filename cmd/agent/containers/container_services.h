@@ -6,14 +6,15 @@
  *            in the agent's `local`. The list is saved beside the agent's socket, so that a restart
  *            keeps services, ports and guards. The list also tells in which container the
  *            application of another service is, for its guard.
- * Errors:    a container whose labels cannot be used is left out, and is a problem. Without the
- *            watcher the services stay, but their addresses no longer give an identity.
+ * Errors:    a container whose labels cannot be used is left out, and is a problem; it may be
+ *            closed (mislabelled.h). Without the watcher the services stay, but their addresses no
+ *            longer give an identity.
  * Ownership: the agent owns it. It owns the services that it adds.
  * Threads:   the control thread.
  */
 #pragma once
 
-#include "cmd/agent/containers/container_list.h"
+#include "cmd/agent/containers/mislabelled.h"
 
 struct agent_state;
 struct capture_plan;
@@ -60,10 +61,12 @@ const struct container *container_services_find(const struct container_services 
                                                 const struct local_service *s);
 struct container_place container_services_place(const struct container_services *c,
                                                 const struct local_service *s);
-/* The port that the label of an unjudged container names, unless a service of services.d is there.
- * The host has no rules for that name, and they may refuse callers, so the place must be closed. */
-struct container_place container_services_unjudged_place(const struct container_services *c,
-                                                         const struct container *x);
+/* The ports of a container that are closed although no service has them: those of a mislabelled
+ * one, or that in the label of an unjudged one, for which the host has no rules. A port at which a
+ * service of services.d is stays that service's. Returns their count. */
+size_t container_services_closed_ports(const struct container_services *c,
+                                       const struct container *x,
+                                       uint16_t out[MISLABELLED_PORTS_MAX]);
 /* Why the list lacks a container that exists; empty while it is awaited. */
 struct str container_services_why_unlisted(const struct container_services *c);
 void container_services_problems(const struct container_services *c, struct problems *p);

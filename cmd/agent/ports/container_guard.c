@@ -268,15 +268,16 @@ static void guard_service(struct container_guard *g, const struct local_service 
     add_application(g, &f);
 }
 
-static void close_unjudged(struct container_guard *g)
+static void close_refused(struct container_guard *g, const struct container *x)
 {
-    const struct container_list *all = container_services_list(g->labelled);
     const struct alias refused = {.host = ALIAS_REFUSED, .containers = ALIAS_REFUSED};
     struct capture_container guards[CONTAINER_GUARDS_MAX];
+    uint16_t ports[MISLABELLED_PORTS_MAX];
+    const size_t port_count = container_services_closed_ports(g->labelled, x, ports);
 
-    for (size_t i = 0; i < all->count; i++) {
+    for (size_t i = 0; i < port_count; i++) {
         const struct container_facts f =
-            container_closed_place(container_services_unjudged_place(g->labelled, &all->items[i]));
+            container_closed_place((struct container_place){x, ports[i], false});
         const size_t count = container_decide_guards(&f, &g->published, guards);
 
         for (size_t k = 0; k < count; k++)
@@ -292,8 +293,8 @@ void container_guard_plan(struct container_guard *g, struct capture_plan *p)
     alias_list_clear(&g->aliases);
     for (size_t i = 0; agent_service_at(g->agent, i); i++)
         guard_service(g, agent_service_at(g->agent, i));
-    if (g->labelled)
-        close_unjudged(g);
+    for (size_t i = 0; g->labelled && i < container_services_list(g->labelled)->count; i++)
+        close_refused(g, &container_services_list(g->labelled)->items[i]);
     p->expects_containers = g->agent->settings.container_services.n > 0;
     p->guarded = g->guarded;
     p->guarded_count = g->guarded_count;

@@ -6,7 +6,7 @@
 #include "cmd/agent/ports/inbound_ports.h"
 #include "cmd/agent/state/state.h"
 #include "cmd/agent/state/state_file.h"
-#include "mesh/base/bounded.h"
+#include "mesh/base/array.h"
 #include "mesh/base/limits.h"
 #include "mesh/base/mem.h"
 #include "mesh/format/json_writer.h"
@@ -93,29 +93,34 @@ static void save(const struct container_ports *p)
 
 /* ---- which ports are closed ---- */
 
-/* Lists the services whose applications are in containers, and then the places of unjudged
- * containers. The caller frees the items. */
+/* Lists the services whose applications are in containers, and then the places that are closed
+ * without a service. The caller frees the items. */
 static struct service_list list_services(const struct container_ports *p)
 {
     const struct local_set *local = &p->agent->local;
     const struct container_list *all = container_services_list(p->labelled);
-    const size_t room = local->service_count + all->count + 1;
-    struct service_list l = {mem_array(room, sizeof(*l.items)), 0};
+    struct service_list l = {0};
+    size_t room = 0;
 
     for (size_t i = 0; i < local->service_count; i++) {
         const struct local_service *s = &local->services[i];
-        struct container_place place = container_services_place(p->labelled, s);
+        struct container_facts f = {.service = s,
+                                    .place = container_services_place(p->labelled, s)};
 
-        if (place.container)
-            l.items[l.count++] = (struct container_facts){
-                .service = s, .place = place, .access = inbound_access_of(p->agent, s)};
+        if (!f.place.container)
+            continue;
+        f.access = inbound_access_of(p->agent, s);
+        ARRAY_PUSH(l.items, l.count, room, f);
     }
     for (size_t i = 0; i < all->count; i++) {
-        const struct container_place place =
-            container_services_unjudged_place(p->labelled, &all->items[i]);
+        uint16_t ports[MISLABELLED_PORTS_MAX];
+        const size_t count = container_services_closed_ports(p->labelled, &all->items[i], ports);
 
-        if (place.container)
-            NEXT_SLOT(l.items, l.count, room) = container_closed_place(place);
+        for (size_t k = 0; k < count; k++) {
+            const struct container_place place = {&all->items[i], ports[k], false};
+
+            ARRAY_PUSH(l.items, l.count, room, container_closed_place(place));
+        }
     }
     return l;
 }
@@ -188,10 +193,12 @@ bool container_port_has_other_use(const struct agent_state *a, uint16_t port)
     return inbound_port_must_stay_open(a, port) || snapshot_inbound(a->snapshot, port);
 }
 
-static bool may_guard_containers(const struct agent_state *a)
+static bool may_guard_containers(const struct agent_state *a, const struct service_list *services)
 {
     bool may = a->settings.container_services.n > 0;
 
+    for (size_t i = 0; i < services->count; i++)
+        may = may || services->items[i].access != CAPTURE_OPEN;
     for (size_t i = 0; i < a->local.service_count; i++)
         may = may || inbound_access_of(a, &a->local.services[i]) != CAPTURE_OPEN;
     return may;
@@ -204,7 +211,7 @@ static bool stays_closed(const struct container_ports *p, const struct service_l
     struct closed_port_facts f = {
         .claim = find_claim(services, container_services_list(p->labelled), c->port),
         .has_other_use = container_port_has_other_use(a, c->port),
-        .may_guard = may_guard_containers(a),
+        .may_guard = may_guard_containers(a, services),
         .are_containers_known = container_services_are_known(p->labelled)};
 
     if (f.claim == CLAIM_NONE) /* otherwise a listener is the container's */

@@ -658,6 +658,25 @@ def test_a_label_that_cannot_be_used_is_reported(m, flags, words):
 
 
 @LONG
+def test_a_mislabelled_container_is_closed_while_its_service_would_be_guarded(m):
+    def is_open():
+        return m["stranger"].http(f"http://{box.ip4}:8089/", timeout=1).status == 200
+
+    box = m["box"]
+    box.launch("docker", "typo", "--label weft.services=lax/api:8080 -p 8089:8080")
+    wait_until("it is reported", lambda: "typo is not a service: " in str(box.container_problems()))
+    wait_until("it is open", is_open)
+    m.apply(lax("AuthorizationPolicy", {}))
+    wait_until("status says so", lambda: "its port 8080 is closed" in str(box.container_problems()))
+    box.settle()
+    assert not is_open()
+    m.delete("authorizationpolicies", "api", "lax")
+    wait_until("it is open again", is_open)
+    box.must("docker rm -f typo")
+    wait_until("the problem ends", lambda: "container-refused" not in box.container_problems())
+
+
+@LONG
 def test_the_agent_has_no_access_to_the_runtime_and_misses_its_watcher(m):
     box = m["box"]
     assert json.loads(box.must("weft agent containers"))["errors"] == []
