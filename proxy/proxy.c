@@ -511,6 +511,7 @@ struct proxy *proxy_new(const struct proxy_options *o, struct err *err)
     callers_init(&p->shared.callers);
     plaintext_init(&p->shared.plaintext);
     aliases_init(&p->shared.aliases);
+    people_init(&p->shared.people);
     overload_init(&p->shared.overload, o->sheds_load);
     admission_init(&p->shared.admission, o->workers, o->connections_per_source);
     cluster_table_init(&p->clusters);
@@ -602,6 +603,7 @@ void proxy_free(struct proxy *p)
     callers_done(&p->shared.callers);
     plaintext_done(&p->shared.plaintext);
     aliases_done(&p->shared.aliases);
+    people_done(&p->shared.people);
     admission_done(&p->shared.admission);
     cluster_table_done(&p->clusters);
     limiter_table_done(&p->shared.limiters);
@@ -907,6 +909,11 @@ struct gate *proxy_gate(struct proxy *p)
 void proxy_hide_callers(struct proxy *p, const struct addr *apps, size_t count)
 {
     callers_hide(&p->shared.callers, apps, count);
+}
+
+struct people *proxy_people(struct proxy *p)
+{
+    return &p->shared.people;
 }
 
 struct aliases *proxy_aliases(struct proxy *p)

@@ -114,6 +114,7 @@ struct gate *proxy_gate(struct proxy *p);
 
 /* See proxy/worker/aliases.h. */
 struct aliases *proxy_aliases(struct proxy *p);
+struct people *proxy_people(struct proxy *p);
 
 /* Who calls services of this host without mutual TLS (proxy/worker/plaintext.h). */
 struct plaintext *proxy_plaintext(struct proxy *p);

@@ -35,6 +35,7 @@
 #include "cmd/agent/host/conntrack.h"
 #include "cmd/agent/host/groups.h"
 #include "cmd/agent/host/host_setup.h"
+#include "cmd/agent/host/programs.h"
 #include "cmd/agent/host/saved_rules.h"
 #include "cmd/agent/host/vrfs.h"
 #include "cmd/agent/host/outbound.h"
@@ -279,12 +280,23 @@ static bool has_state(const struct agent *a)
     return a->state.epoch && !a->standalone && !a->state.is_replaced;
 }
 
+/* Old endpoints on the disk admit nobody, but old documents may. */
+static void save_cache(struct agent *a)
+{
+    const uint64_t documents = cache_digest_documents(&a->state);
+
+    a->has_save_failed = cache_save(&a->state) != 0;
+    if (a->has_save_failed && documents != a->last_documents)
+        state_dir_set_outdated(a->state.files);
+    a->last_documents = documents;
+}
+
 static void save_state(struct agent *a)
 {
     if (!has_state(a))
         return;
     unreachable_file_save(&a->state);
-    a->has_save_failed = cache_save(&a->state) != 0;
+    save_cache(a);
     if (a->has_save_failed)
         timer_in(&a->save_timer, SAVE_AGAIN_MS);
     handover_config_saved(a->handover);
@@ -405,6 +417,7 @@ static int open_proxy(struct agent *a, struct err *err)
     a->parts.site_backends = site_backends_new(&a->state, report_problems);
     a->parts.tls_files = tls_files_new(a->state.loop, a->state.proxy);
     a->issuers = issuers_new(&a->state);
+    a->programs = programs_new(&a->state);
     open_endpoint_names(a);
     return 0;
 }
@@ -587,8 +600,11 @@ static int open_member(struct agent *a, struct err *err)
     a->parts.health = health_new(&a->state, a->parts.drains);
     unreachable_file_load(&a->state);
     transition_load(a->state.transition);
+    if (!handover_is_taking(a->handover))
+        cache_distrust_outdated(&a->state);
     if (load_stored(a, err))
         return -1;
+    a->last_documents = cache_digest_documents(&a->state);
     a->has_restarted = a->state.snapshot != NULL;
     certs_load_missing(a->parts.certs); /* of former services */
     if (!a->state.snapshot) { /* the ports of services wait for the first configuration */
@@ -692,6 +708,7 @@ static void close_parts(struct agent *a)
     reversed_flows_free(a->reversed_flows);
     endpoint_names_free(a->endpoint_names);
     issuers_free(a->issuers);
+    programs_free(a->programs);
     concurrency_done(&a->concurrency);
     problem_clear(&a->not_built);
     problems_done(&a->parts.warnings);
@@ -702,7 +719,7 @@ static void close_parts(struct agent *a)
     firewall_gate_free(a->parts.firewall_gate);
     ports_free(a->parts.ports);
     if (has_state(a))
-        (void)cache_save(&a->state); /* it reports a failure */
+        save_cache(a);
     transition_free(a->state.transition);
     coverage_free(a->state.coverage);
     default_caller_free(a->state.default_caller);

@@ -15,6 +15,7 @@
 #include "cmd/agent/health/withdrawals.h"
 #include "cmd/agent/host/groups.h"
 #include "cmd/agent/host/host_setup.h"
+#include "cmd/agent/host/programs.h"
 #include "cmd/agent/link/link.h"
 #include "cmd/agent/local/host_problems.h"
 #include "cmd/agent/local/workload_api.h"
@@ -37,9 +38,11 @@
 #include "mesh/catalog/listing.h"
 #include "mesh/catalog/service_table.h"
 #include "mesh/compile/compile.h"
+#include "mesh/compile/unknown.h"
 #include "mesh/os/log.h"
 #include "mesh/os/problems.h"
 #include "proxy/proxy.h"
+#include "proxy/worker/people.h"
 
 #define SAVE_MS         100 /* after a change, so that a burst is written once */
 #define SAVE_AGAIN_MS   5000
@@ -77,6 +80,14 @@ static void tell_warnings(struct agent *a, const struct findings *f)
     }
 }
 
+static bool takes_all(const struct agent_state *a, const struct catalog *c)
+{
+    const struct outbound_rule rule = compile_capture_rule(c, &a->self);
+
+    return a->settings.capture &&
+           (a->settings.outbound_capture == OUTBOUND_CAPTURE_ALL || rule.refuses || rule.proxy);
+}
+
 static struct snapshot *build(struct agent *a, const struct catalog *c, struct findings *f)
 {
     struct snapshot *s;
@@ -85,10 +96,11 @@ static struct snapshot *build(struct agent *a, const struct catalog *c, struct f
     a->state.self.issuer_keys = issuers_keys(a->issuers);
     endpoint_names_update(a->endpoint_names, c);
     a->state.self.name_addresses = endpoint_names_found(a->endpoint_names);
+    a->state.self.takes_all = takes_all(&a->state, c);
     s = compile(c, &a->state.self, a->state.snapshot, f);
 
-    if (!s)
-        return NULL;
+    if (!s || programs_follow(a->programs, s, c, f))
+        return snapshot_unref(s);
     tls_files_need(a->parts.tls_files, s);
     withdrawals_follow(a->state.withdrawals); /* before the first call */
     proxy_apply(a->state.proxy, s);
@@ -461,7 +473,12 @@ void agent_apply_fallback(struct agent *a)
 
 void agent_need_service(void *arg, struct str key)
 {
-    agent_request_service(arg, key);
+    struct agent *a = arg;
+
+    if (!str_eq(key, STR(PEOPLE_KEY)))
+        agent_request_service(a, key);
+    else if (programs_expect_people(a->programs))
+        agent_compile_again(a);
 }
 
 void agent_need_name(void *arg, struct str name)

@@ -26,8 +26,10 @@
 #include "cmd/agent/host/groups.h"
 #include "cmd/agent/host/host_addresses.h"
 #include "cmd/agent/host/host_plan.h"
+#include "cmd/agent/ports/fallback_ports.h"
 #include "cmd/agent/ports/inbound_ports.h"
 #include "cmd/agent/host/outbound.h"
+#include "cmd/agent/host/programs.h"
 #include "cmd/agent/ports/retained_ports.h"
 #include "cmd/agent/firewall/self_test.h"
 #include "cmd/agent/ports/ssh_ports.h"
@@ -154,8 +156,6 @@ void agent_build_self(struct agent *a, const struct local_set *local, struct are
     a->state.self.listener_count = local->listener_count;
     a->state.self.is_uncaptured = !a->state.settings.capture;
     a->state.self.is_standalone = a->state.settings.standalone_dir != NULL;
-    a->state.self.takes_all =
-        a->state.settings.capture && a->state.settings.outbound_capture == OUTBOUND_CAPTURE_ALL;
     excluded_ports(a, &a->state.self, arena);
     own_ports(a, &a->state.self, arena);
 }
@@ -558,16 +558,13 @@ static void store_guard(struct agent *a, const struct capture_plan *p)
 {
     const int64_t now_ms = loop_now_ms(a->state.loop);
     struct guard_time now = {.wall_ms = loop_wall_ms(a->state.loop)};
-    struct err err;
 
     if (!a->first_plan_ms)
         a->first_plan_ms = now_ms;
     now.running_ms = now_ms - a->first_plan_ms;
     a->guard_due_ms = p->expects_containers ? now_ms + GUARD_REVIEW_MS : 0;
-    if (guard_store(a->state.settings.state_dir, p, now, &a->guard_problem, &err))
-        log_warn("which ports are guarded is not on the disk, will try again with the next rules; "
-                 "a boot closes those of before: %s",
-                 err.text);
+    guard_store(a->state.files, p, now, &a->guard_problem);
+    fallback_ports_note_ssh(a->state.files, a->parts.ssh_ports);
 }
 
 static struct str bytes_of(const void *p, size_t count, size_t size)
@@ -678,7 +675,7 @@ static int apply_capture(struct agent *a, bool is_repair, struct err *err)
                           .room = 1,
                           .blocks = mem_array(CAPTURE_BLOCK_MAX, sizeof(struct capture_block))};
     struct capture_dns dns[CAPTURE_DNS_MAX];
-    uint32_t callers[LIMIT_SERVICES_PER_HOST + FIREWALL_GATE_USERS_MAX];
+    uint32_t callers[LIMIT_SERVICES_PER_HOST + FIREWALL_GATE_USERS_MAX + PROGRAMS_USERS_MAX];
     int rc = 0;
 
     memset(&plan, 0, sizeof(plan)); /* what is between the members counts, too */
@@ -714,6 +711,7 @@ static int apply_capture(struct agent *a, bool is_repair, struct err *err)
     plan.caller_count =
         caller_keys_list_users(a->state.self.services, a->state.self.service_count, callers);
     plan.caller_count = firewall_gate_add_users(a->parts.firewall_gate, callers, plan.caller_count);
+    plan.caller_count = programs_add_users(a->programs, callers, plan.caller_count);
     containers_set_listed(a->containers, container_services_listed_ms(a->parts.container_services));
     containers_plan(a->containers, &plan);
     container_services_plan(a->parts.container_services, &plan);

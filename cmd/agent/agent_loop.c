@@ -22,6 +22,7 @@
 #include "cmd/agent/host/host_plan.h"
 #include "cmd/agent/host/host_setup.h"
 #include "cmd/agent/host/network_changes.h"
+#include "cmd/agent/host/programs.h"
 #include "cmd/agent/host/routing_watch.h"
 #include "cmd/agent/host/vrfs.h"
 #include "cmd/agent/link/link.h"
@@ -30,6 +31,7 @@
 #include "cmd/agent/ports/ssh_ports.h"
 #include "cmd/agent/restart/handover.h"
 #include "cmd/agent/state/coverage.h"
+#include "cmd/agent/state/state_file.h"
 #include "cmd/agent/state/transition.h"
 #include "cmd/agent/state/unreachable_file.h"
 #include "cmd/agent/state/uplink.h"
@@ -106,6 +108,8 @@ static unsigned read_polled_facts(struct agent *a, bool has_network_changed)
         changed |= FACT_USERS;
     if (a->parts.link && agent_find_addresses(a, has_network_changed))
         changed |= FACT_ADDRESSES;
+    if (programs_poll(a->programs))
+        changed |= FACT_LISTENERS;
     if (!s->capture)
         return changed;
     if (agent_find_applications(a))
@@ -189,6 +193,13 @@ static void apply_changes(struct agent *a, unsigned changed)
         self_test_note_change(a->parts.self_test);
 }
 
+/* After a failure to save the configuration, its timer does this, in the right order. */
+static void flush_files(struct agent *a)
+{
+    if (!a->has_save_failed && !a->state.is_replaced && !handover_has_lent(a->handover))
+        state_dir_flush(a->state.files);
+}
+
 /* Does the periodic work of the parts. Its order does not matter. */
 static void maintain_parts(struct agent *a, bool has_network_changed)
 {
@@ -204,6 +215,7 @@ static void maintain_parts(struct agent *a, bool has_network_changed)
     agent_drop_idle_subscriptions(a);
     if (!a->standalone)
         unreachable_file_save(&a->state);
+    flush_files(a);
 }
 
 static void review_host(struct host_loop *h)

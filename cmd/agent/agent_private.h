@@ -32,6 +32,7 @@ struct agent {
     struct problem *not_built;
     struct concurrency concurrency;
     struct issuers *issuers;
+    struct programs *programs;
     struct app_ports app_ports;
     struct loopback_apps loopback_apps;
     struct host_loop *host_loop;
@@ -64,7 +65,8 @@ struct agent {
     int64_t drain_until_ms;                     /* 0: not stopping */
     struct arena services_arena;                /* holds `local` of the state */
     struct arena self_arena, former_self_arena; /* `self` and `excluded`, now and before */
-    char *identity; /* of callers that belong to no service; NULL if standalone */
+    char *identity;          /* of callers that belong to no service; NULL if standalone */
+    uint64_t last_documents; /* their digest at the last load or attempt to save */
     bool has_save_failed;
     bool has_had_rules;   /* a plan of this process has been in force */
     bool has_restarted;   /* it began with a stored configuration */

@@ -14,8 +14,8 @@
 #include "cmd/agent/config/settings.h"
 #include "cmd/agent/dns/resolved.h"
 #include "cmd/agent/ports/container_ports.h"
+#include "cmd/agent/ports/fallback_ports.h"
 #include "cmd/agent/ports/retained_ports.h"
-#include "cmd/agent/ports/ssh_ports.h"
 #include "cmd/agent/restart/master.h"
 #include "cmd/agent/state/state.h"
 #include "cmd/cli/command.h"
@@ -162,33 +162,10 @@ static int chown_run(const struct args *args)
     return EXIT_DONE;
 }
 
-/* The ports of services.d that an agent would capture or close. `arg` is the settings. */
+/* `arg` is the settings. */
 static size_t list_service_ports(void *arg, uint16_t *ports, size_t max)
 {
-    const struct agent_settings *s = arg;
-    struct ssh_ports *ssh = ssh_ports_new();
-    struct local_set local;
-    struct findings f;
-    struct arena a;
-    size_t count = 0;
-
-    arena_init(&a);
-    findings_init(&f, &a);
-    (void)ssh_ports_refresh(ssh);
-    if (services_read(s->config_dir, s, &(struct addr){0}, &a, &local, &f))
-        log_warn("services.d has errors, and the port of a service that cannot be read stays "
-                 "open: weft agent run lists them");
-    for (size_t i = 0; i < local.service_count && count < max; i++) {
-        const struct local_service *service = &local.services[i];
-
-        if (agent_captures_port(service) && !ssh_ports_conflict(ssh, service))
-            ports[count++] = service->port;
-        else if (service->listen.family && !ssh_ports_has(ssh, service->app.port))
-            ports[count++] = service->app.port;
-    }
-    arena_done(&a);
-    ssh_ports_free(ssh);
-    return count;
+    return fallback_ports_list(arg, ports, max);
 }
 
 /* With settings that cannot be read the agent will not start: all the more the ports are closed. */

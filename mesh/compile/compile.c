@@ -111,6 +111,8 @@ static void find_caller(struct compiler *b)
     compile_who_is(&b->tmp, b->labels, c.service ? c.service->name : self->host, b->ns, &b->who);
     if (!b->who.network.n)
         b->who.network = self->network;
+    if (b->as && b->as->key.n == 0) /* people: the host receives and captures by that Sidecar */
+        c = model_caller(self->services, self->service_count, self->ns);
     scope_init(&b->scope, b->c->objects, b->c->object_count, b->c->root_namespace, &c);
 }
 
@@ -532,23 +534,44 @@ static bool has_callers(const struct self *self, size_t i)
     return s->calls.is_set;
 }
 
+static void add_caller(struct snapshot *out, const struct catalog *c, const struct self *self,
+                       const struct local_service *as, const struct snapshot *previous, struct findings *f)
+{
+    struct findings more;
+
+    findings_init(&more, f->arena);
+    snapshot_add_caller(out, previous, as->key.n ? as->key : STR("people"), &as->calls, build(c, self, as, NULL, &more));
+    for (const struct finding *x = more.first; x; x = x->next) {
+        if (!is_told(f, x))
+            findings_take(f, x);
+    }
+}
+
 /* Rules go by who calls: services whose callers are known have theirs beside those of everybody else. */
 static void add_callers(struct snapshot *out, const struct catalog *c, const struct self *self, const struct snapshot *previous,
                         struct findings *f)
 {
     for (size_t i = 0; i < self->service_count; i++) {
-        const struct local_service *s = &self->services[i];
-        struct findings more;
-
-        if (!has_callers(self, i))
-            continue;
-        findings_init(&more, f->arena);
-        snapshot_add_caller(out, previous, s->key, &s->calls, build(c, self, s, NULL, &more));
-        for (const struct finding *x = more.first; x; x = x->next) {
-            if (!is_told(f, x))
-                findings_take(f, x);
-        }
+        if (has_callers(self, i))
+            add_caller(out, c, self, &self->services[i], previous, f);
     }
+}
+
+int compile_people(struct snapshot *s, const struct catalog *c, const struct self *self,
+                   const struct snapshot *previous, bool with_rules, struct findings *f)
+{
+    const struct local_service host = {.ns = model_caller(self->services, self->service_count, self->ns).ns,
+                                       .name = self->host,
+                                       .identity = self->identity,
+                                       .is_gateway = true}; /* it serves nothing */
+    const size_t errors = f->errors;
+
+    s->sets_people_apart = true;
+    s->has_people_rules = with_rules;
+    compile_add_own_labels(s, &host, self->network);
+    if (with_rules)
+        add_caller(s, c, self, &host, previous, f);
+    return f->errors > errors ? -1 : 0;
 }
 
 struct snapshot *compile(const struct catalog *c, const struct self *self,

@@ -17,6 +17,11 @@ struct snapshot *compile(const struct catalog *c, const struct self *self,
                          const struct snapshot *previous,
                          struct findings *f) MUST_USE; /* a new reference, or NULL with findings */
 
+/* Let people call as the host, and not as the default service of `s`, which compile() has just
+ * made. Their rules are compiled only `with_rules`. Returns -1 with findings. */
+int compile_people(struct snapshot *s, const struct catalog *c, const struct self *self,
+                   const struct snapshot *previous, bool with_rules, struct findings *f) MUST_USE;
+
 /* Names for mesh DNS: every form of every visible service, the full one first, and one address of
  * each family that it has. A name "*.example.com" stands for all below it. */
 struct compile_name {

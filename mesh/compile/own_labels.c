@@ -1,9 +1,9 @@
 /* The labels that this host sends to its peers, for each identity that it calls with. */
 #include "mesh/compile/parts.h"
 
-static void add_labels(struct compiler *b, struct str identity, const struct workload_labels *who)
+static void add_labels(struct snapshot *s, struct str identity, const struct workload_labels *who)
 {
-    struct arena *a = &b->out->arena;
+    struct arena *a = &s->arena;
     const struct peer_labels l = {.workload = who->workload,
                                   .app = who->app,
                                   .version = who->version,
@@ -11,7 +11,7 @@ static void add_labels(struct compiler *b, struct str identity, const struct wor
                                   .canonical_revision = who->canonical_revision,
                                   .network = who->network};
 
-    b->out->own_labels[b->out->own_label_count++] =
+    s->own_labels[s->own_label_count++] =
         (struct own_labels){arena_str(a, identity), peer_labels_format(&l, a)};
 }
 
@@ -19,8 +19,8 @@ static void add_labels(struct compiler *b, struct str identity, const struct wor
  * that service's. */
 void compile_own_labels(struct compiler *b)
 {
-    b->out->own_labels = ARENA_ARRAY(&b->out->arena, b->self->service_count + 1, struct own_labels);
-    add_labels(b, b->identity, &b->who);
+    b->out->own_labels = ARENA_ARRAY(&b->out->arena, b->self->service_count + 2, struct own_labels);
+    add_labels(b->out, b->identity, &b->who);
     for (size_t i = 0; i < b->self->service_count; i++) {
         const struct local_service *s = &b->self->services[i];
         struct workload_labels who;
@@ -28,6 +28,16 @@ void compile_own_labels(struct compiler *b)
         if (str_eq(s->identity, b->identity))
             continue;
         compile_who_is(&b->tmp, &s->labels, s->name, s->ns, &who);
-        add_labels(b, s->identity, &who);
+        add_labels(b->out, s->identity, &who);
     }
+}
+
+void compile_add_own_labels(struct snapshot *s, const struct local_service *caller,
+                            struct str network)
+{
+    struct workload_labels who;
+
+    compile_who_is(&s->arena, &caller->labels, caller->name, caller->ns, &who);
+    who.network = network;
+    add_labels(s, caller->identity, &who);
 }

@@ -479,6 +479,9 @@ bool compile_export_target(struct compiler *b, struct arena *a, struct str provi
 /* ---- own_labels.c ---- */
 
 void compile_own_labels(struct compiler *b);
+/* Add those of one more caller, which is no service of the host. */
+void compile_add_own_labels(struct snapshot *s, const struct local_service *caller,
+                            struct str network);
 
 /* ---- tracing.c ---- */
 

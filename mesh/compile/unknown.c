@@ -40,6 +40,21 @@ struct outbound_rule compile_outbound_rule(const struct catalog *c, const struct
     return rule_of(sidecar, mesh_object(c));
 }
 
+struct outbound_rule compile_capture_rule(const struct catalog *c, const struct self *self)
+{
+    struct outbound_rule r = compile_outbound_rule(c, self);
+
+    for (size_t i = 0; i < self->service_count && !r.refuses && !r.proxy; i++) {
+        const struct local_service *s = &self->services[i];
+
+        if (s->calls.is_set)
+            r = rule_of(
+                scope_sidecar(c->objects, c->object_count, c->root_namespace, s->ns, &s->labels),
+                mesh_object(c));
+    }
+    return r;
+}
+
 static struct outbound_rule own_rule(const struct compiler *b)
 {
     return rule_of(b->scope.object, mesh_object(b->c));

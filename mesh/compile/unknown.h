@@ -3,7 +3,7 @@
  * destination, and BlackHoleCluster refuses. egressProxy names a service that receives this traffic
  * instead: requests with their Host, and other connections as bytes.
  *
- * Flow:      the agent calls compile_outbound_rule() to learn whether it must capture all
+ * Flow:      the agent calls compile_capture_rule() to learn whether it must capture all
  *            destinations, and compile() makes the listeners. These match a request's Host or the
  *            SNI before they treat a destination as unknown, because a program may have resolved a
  *            service's name without the agent.
@@ -26,3 +26,6 @@ struct outbound_rule {
 
 /* Return the policy for a host's calls. The Sidecar takes precedence over the MeshConfig. */
 struct outbound_rule compile_outbound_rule(const struct catalog *c, const struct self *self);
+/* The same for the first caller of the host whose policy needs all destinations captured, if there
+ * is one. The kernel cannot tell the callers apart, so self.takes_all must then be set. */
+struct outbound_rule compile_capture_rule(const struct catalog *c, const struct self *self);

@@ -9,6 +9,10 @@
 #include "mesh/base/mem.h"
 #include "mesh/os/file.h"
 
+#define FIRST_PERSON    1000u
+#define DYNAMIC_FIRST   61184u
+#define DYNAMIC_LAST    65519u
+#define NOBODY          65534u
 #define ENTRY_BYTES     4096u
 #define ENTRY_BYTES_MAX (64u << 20) /* a group's entry lists all its members */
 
@@ -252,4 +256,35 @@ bool account_ids_has(const struct account_ids *ids, uint32_t id)
             return true;
     }
     return false;
+}
+
+/* ---- kinds of accounts ---- */
+
+/* The last line of a key counts. */
+static uint32_t read_setting(struct str settings, struct str key, uint32_t otherwise)
+{
+    uint64_t value = otherwise;
+
+    for (struct str line; str_next(&settings, '\n', &line);) {
+        uint64_t number;
+
+        line = str_trim(line);
+        if (str_starts(line, key) &&
+            str_uint(str_trim(str_sub(line, key.n, line.n)), 1, INT32_MAX, &number))
+            value = number;
+    }
+    return (uint32_t)value;
+}
+
+uint32_t account_first_person(struct str settings)
+{
+    const uint32_t first = read_setting(settings, STR("UID_MIN"), FIRST_PERSON);
+    const uint32_t last_system = read_setting(settings, STR("SYS_UID_MAX"), first - 1);
+
+    return MIN(first, last_system + 1);
+}
+
+bool account_is_person(uint32_t uid, uint32_t first_person)
+{
+    return uid >= first_person && uid != NOBODY && (uid < DYNAMIC_FIRST || uid > DYNAMIC_LAST);
 }

@@ -43,4 +43,12 @@ int account_local_group(const char *name, uint32_t *gid, struct err *err) MUST_U
 /* The ids of all users in /etc/passwd; none if it cannot be read. */
 struct account_ids account_local_uids(void);
 
+#define ACCOUNT_SETTINGS "/etc/login.defs"
+
+/* The first user id above those of system accounts, by the text of ACCOUNT_SETTINGS. */
+uint32_t account_first_person(struct str settings);
+/* Is it a person's id? Those of directories and the subordinate ones of rootless containers are;
+ * nobody and systemd's dynamic users are not. Source: login.defs(5), systemd's UIDS-GIDS.md. */
+bool account_is_person(uint32_t uid, uint32_t first_person);
+
 bool account_ids_has(const struct account_ids *ids, uint32_t id);

@@ -200,7 +200,9 @@ static int check_result(int result, const char *request, struct err *err)
     return fail(request, err);
 }
 
-static int list_all(struct sockdiag *d, uint32_t states, struct visitor v, struct err *err)
+/* With port 0, at all ports. */
+static int list_all(struct sockdiag *d, uint32_t states, uint16_t port, struct visitor v,
+                    struct err *err)
 {
     static const uint8_t families[] = {AF_INET, AF_INET6};
 
@@ -208,6 +210,7 @@ static int list_all(struct sockdiag *d, uint32_t states, struct visitor v, struc
         struct request r = request_of(SOCK_DIAG_BY_FAMILY, NLM_F_DUMP, families[i]);
 
         r.body.idiag_states = states;
+        r.body.id.idiag_sport = htons(port);
         if (check_result(exchange(d, &r, v, err), "SOCK_DIAG_BY_FAMILY", err))
             return -1;
     }
@@ -217,13 +220,20 @@ static int list_all(struct sockdiag *d, uint32_t states, struct visitor v, struc
 int sockdiag_list(struct sockdiag *d, uint32_t states, sockdiag_fn *each, void *arg,
                   struct err *err)
 {
-    return list_all(d, states, (struct visitor){.each = each, .arg = arg}, err);
+    return list_all(d, states, 0, (struct visitor){.each = each, .arg = arg}, err);
 }
 
 int sockdiag_list_marked(struct sockdiag *d, uint32_t states, sockdiag_marked_fn *each, void *arg,
                          struct err *err)
 {
-    return list_all(d, states, (struct visitor){.each_marked = each, .arg = arg}, err);
+    return list_all(d, states, 0, (struct visitor){.each_marked = each, .arg = arg}, err);
+}
+
+int sockdiag_list_at_port(struct sockdiag *d, uint16_t port, sockdiag_fn *each, void *arg,
+                          struct err *err)
+{
+    return list_all(d, SOCKDIAG_STATE(ESTABLISHED) | SOCKDIAG_STATE(CLOSE_WAIT), port,
+                    (struct visitor){.each = each, .arg = arg}, err);
 }
 
 static void copy_socket(const struct sockdiag_socket *s, void *out)
@@ -304,6 +314,14 @@ int sockdiag_has_listener(struct sockdiag *d, const struct addr *at, struct err 
     struct sockdiag_queue queue;
 
     return sockdiag_read_queue(d, at, 0, &queue, err);
+}
+
+int sockdiag_find_listener(struct sockdiag *d, const struct addr *at, struct sockdiag_socket *out,
+                           struct err *err)
+{
+    struct request r = lookup_of(at, &(struct addr){.family = at->family}, 0);
+
+    return find_one(d, &r, out, NULL, err);
 }
 
 int sockdiag_refresh(struct sockdiag *d, const struct sockdiag_socket *s,

@@ -72,6 +72,13 @@ int sockdiag_find_marked(struct sockdiag *d, const struct addr *local, const str
 /* Would a connection to `at` find a listening socket? Returns 1, 0 or -1. */
 int sockdiag_has_listener(struct sockdiag *d, const struct addr *at, struct err *err) MUST_USE;
 
+/* The same with that socket. One that is bound to an interface is not found. */
+int sockdiag_find_listener(struct sockdiag *d, const struct addr *at, struct sockdiag_socket *out,
+                           struct err *err) MUST_USE;
+/* List the connections at a local port. The kernel walks through all connections for that. */
+int sockdiag_list_at_port(struct sockdiag *d, uint16_t port, sockdiag_fn *each, void *arg,
+                          struct err *err) MUST_USE;
+
 /* Read the present state of a socket that was listed or found. Returns 1, 0 if it is gone, or -1.
  */
 int sockdiag_refresh(struct sockdiag *d, const struct sockdiag_socket *s,

@@ -78,7 +78,19 @@ void client_need_owner(struct client *c)
         c->owner = owner_find(w->owners, &c->info.remote, &c->info.original);
 }
 
-static struct snap *find_part(struct client *c, struct snap *whole)
+static bool names_callers(const struct snapshot *s)
+{
+    return s->caller_count > (size_t)s->has_people_rules;
+}
+
+/* Do the callers of this host have different rules? */
+static bool tells_callers_apart(const struct snapshot *s)
+{
+    return s->caller_count > 0 || s->sets_people_apart;
+}
+
+/* The part of the service that names the caller, else the whole; NULL if that is in doubt. */
+static struct snap *find_named_part(struct client *c, struct snap *whole)
 {
     struct worker *w = c->worker;
     struct snap *best = whole;
@@ -101,14 +113,51 @@ static struct snap *find_part(struct client *c, struct snap *whole)
     return doubt > closest ? NULL : best;
 }
 
+/* The answer stays for the life of the connection, even if the program's account changes. */
+static bool is_person(struct client *c)
+{
+    struct worker *w = c->worker;
+
+    if (c->account == ACCOUNT_UNASKED) {
+        client_need_owner(c);
+        c->account = people_have(&w->proxy->people, w->owners, &c->owner, loop_now_ms(w->loop))
+                         ? ACCOUNT_PERSON
+                         : ACCOUNT_OTHER;
+    }
+    return c->account == ACCOUNT_PERSON;
+}
+
+static struct snap *find_part(struct client *c, struct snap *whole)
+{
+    const struct snapshot *s = whole->root;
+    struct snap *part = names_callers(s) ? find_named_part(c, whole) : whole;
+
+    if (part != whole || !s->sets_people_apart || !is_person(c))
+        return part;
+    return s->has_people_rules ? &whole->callers[s->caller_count - 1] : NULL;
+}
+
+bool client_awaits_rules(const struct client *c)
+{
+    const struct snapshot *s = c->worker->snap->root;
+
+    return c->account == ACCOUNT_PERSON && s->sets_people_apart && !s->has_people_rules;
+}
+
 void client_find_owner(struct client *c, int fd)
 {
     const struct snapshot *s = c->worker->snap->root;
     bool is_gated = c->socket == SOCKET_OUTBOUND &&
                     (atomic_load(&c->worker->proxy->gate.kinds) & BIT(GATE_FROM_HOST));
+    struct socket_owner by_syn = {.state = OWNER_GONE};
     struct addr called;
 
-    if (!is_gated && (s->caller_count == 0 || !is_outbound(c, s)))
+    if (!is_gated && (!tells_callers_apart(s) || !is_outbound(c, s)))
+        return;
+    /* The SYN answers the usual question for a fraction of the cost of a look-up. */
+    if (owner_read_syn(fd, &by_syn) && !people_may_have(&c->worker->proxy->people, by_syn.user))
+        c->account = ACCOUNT_OTHER;
+    if (!is_gated && !names_callers(s) && c->account != ACCOUNT_UNASKED)
         return;
     client_need_owner(c);
     /* The program's socket has the destination from before a foreign rule of NAT. */
@@ -117,7 +166,7 @@ void client_find_owner(struct client *c, int fd)
         !addr_eq(&called, &c->info.original))
         c->owner = owner_find(c->worker->owners, &c->info.remote, &called);
     if (c->owner.state == OWNER_GONE)
-        (void)!owner_read_syn(fd, &c->owner); /* else it stays unknown */
+        c->owner = by_syn;
 }
 
 bool client_take_container_call(struct client *c)
@@ -159,7 +208,7 @@ struct snap *client_snap(struct client *c)
 {
     struct snap *whole = c->worker->snap;
 
-    if (whole->root->caller_count == 0 || !is_outbound(c, whole->root))
+    if (!tells_callers_apart(whole->root) || !is_outbound(c, whole->root))
         return whole;
     if (!c->snap)
         c->snap = find_part(c, whole);

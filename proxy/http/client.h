@@ -18,6 +18,8 @@
 struct balance_tried;
 struct picked;
 
+enum client_account { ACCOUNT_UNASKED, ACCOUNT_PERSON, ACCOUNT_OTHER };
+
 struct client {
     struct connection_info info;
     struct worker *worker;
@@ -35,6 +37,7 @@ struct client {
     struct addr admitted;      /* the last endpoint that the firewall has let it call */
     int64_t refused_ms;        /* since when that is refused; 0: it is not */
     struct socket_owner owner; /* the calling program; looked up on demand */
+    enum client_account account;
     /* the caller's part of the snapshot; NULL until looked up, and after a swap */
     struct snap *snap;
     struct codec *codec;        /* NULL: none yet, or it speaks no HTTP */
@@ -64,8 +67,10 @@ bool client_take_container_call(struct client *c);
 /* Turns a captured call to a guarded alias (proxy/worker/aliases.h) into one to its service. */
 void client_resolve_alias(struct client *c);
 /* The worker's snapshot, or this caller's part of it. NULL if the caller closed its socket before
- * it could be identified. */
+ * it could be identified, or if client_awaits_rules(). */
 struct snap *client_snap(struct client *c);
+/* Is the caller a person, for whom the snapshot has no rules yet? */
+bool client_awaits_rules(const struct client *c);
 /* The listener of this connection in a snapshot; NULL for none. */
 const struct listener *client_listener(const struct client *c, const struct snapshot *s);
 /* Like client_listener, but cached. `s` must be the worker's current snapshot. */

@@ -251,6 +251,41 @@ static bool search_units(struct str unit, uint64_t group)
     return root && search_slice(open_folder(AT_FDCWD, root), unit, group, DEPTH_MAX);
 }
 
+/* As search_slice(), for the service that has the control group. */
+static bool search_service(int at, uint64_t group, unsigned depth, char out[OWNER_UNIT_BYTES])
+{
+    DIR *all = at < 0 ? NULL : list(at);
+    const struct dirent *e;
+    bool is_found = false;
+
+    while (all && !is_found && (e = readdir(all))) {
+        const struct str name = str_from(e->d_name);
+
+        if (!is_folder(e))
+            continue;
+        if (depth > 0 && str_ends(name, STR(".slice"))) {
+            is_found = search_service(open_folder(at, e->d_name), group, depth - 1, out);
+        } else if (str_ends(name, STR(".service")) &&
+                   is_below(open_folder(at, e->d_name), group, DEPTH_MAX)) {
+            str_fit(out, OWNER_UNIT_BYTES, name);
+            is_found = true;
+        }
+    }
+    if (all)
+        (void)closedir(all);
+    if (at >= 0)
+        (void)close(at);
+    return is_found;
+}
+
+void owner_find_service(uint64_t group, char out[OWNER_UNIT_BYTES])
+{
+    const char *root = group ? groups() : NULL;
+
+    if (!root || !search_service(open_folder(AT_FDCWD, root), group, DEPTH_MAX, out))
+        out[0] = 0;
+}
+
 static bool is_in_unit(struct owners *o, uint64_t group, struct str unit)
 {
     char room[sizeof(group) + OWNER_UNIT_BYTES];

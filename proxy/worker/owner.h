@@ -2,7 +2,8 @@
  * and its control group, which gives the systemd unit.
  *
  * Flow:      proxy/http/client.c looks the owner up once per connection, and only if a service
- *            names its callers (mesh/schema/caller_key.h) or the firewall may refuse it (gate.h).
+ *            names its callers (mesh/schema/caller_key.h), the caller may be a person (people.h)
+ *            or the firewall may refuse it (gate.h).
  * Closed:    a program may close its socket before the look-up. If the owner cannot be determined,
  *            the connection gets no identity rather than that of another caller.
  * Containers: sockets in other network namespaces are not visible, so containers are identified by
@@ -46,8 +47,8 @@ void owners_free(struct owners *o); /* NULL is fine */
 /* The owner of the connection from `caller` to `called`. */
 struct socket_owner owner_find(struct owners *o, const struct addr *caller,
                                const struct addr *called);
-/* Read the owner of a closed connection from the saved SYN of `fd`, where capture recorded it
- * (cmd/agent/capture/nft.c). */
+/* Read the user from the saved SYN of `fd`, where capture recorded it (nft_add_callers). That works
+ * once, also if the connection is closed. */
 bool owner_read_syn(int fd, struct socket_owner *out) MUST_USE;
 void owner_keep_syn(int listening); /* set TCP_SAVE_SYN */
 /* The owner has connected from `caller`. */
@@ -58,6 +59,8 @@ bool owner_is_told(void); /* does the kernel report the owner of a socket? */
 /* NULL if the unit of a connection can be identified; else the reason, with a remedy. */
 const char *owner_why_no_units(void);
 bool owner_has_unit(struct str unit); /* is the unit running? */
+/* Write the name of the service unit that has this control group, or an empty text. */
+void owner_find_service(uint64_t group, char out[OWNER_UNIT_BYTES]);
 /* Is `pattern` the name of the unit, or of its template ("worker@.service")? It may also be a list
  * of names, separated by spaces, in each of which one '*' stands for any text. */
 bool owner_names_unit(struct str pattern, struct str unit);

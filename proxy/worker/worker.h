@@ -30,6 +30,7 @@
 #include "proxy/worker/listening.h"
 #include "proxy/worker/overload.h"
 #include "proxy/worker/packing.h"
+#include "proxy/worker/people.h"
 #include "proxy/worker/plaintext.h"
 #include "proxy/worker/policy_counts.h"
 #include "proxy/worker/protocol_hints.h"
@@ -177,6 +178,7 @@ struct proxy_shared {
     struct callers callers;
     struct gate gate;
     struct listening_ports listening;
+    struct people people;
     struct plaintext plaintext;
     struct protocol_hints protocol_hints;
     struct draining *draining;

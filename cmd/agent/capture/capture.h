@@ -232,7 +232,7 @@ struct capture_plan {
     size_t server_count;
     const struct cidr *local; /* the networks of `bridges` */
     size_t local_count;
-    const uint32_t *callers; /* users who call as services of their own: their connections say so, see nft_add_callers */
+    const uint32_t *callers; /* users who may call as services: their connections say so, see nft_add_callers */
     size_t caller_count;
     struct capture_marks marks;
     uint16_t outbound_port, inbound_port;

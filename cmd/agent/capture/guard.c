@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "cmd/agent/capture/backstop.h"
+#include "cmd/agent/state/state_file.h"
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
 #include "mesh/format/json.h"
@@ -30,9 +31,19 @@ struct pairs {
     struct map seen; /* a set of "NETWORK PORT", also of those that did not fit */
 };
 
+static const struct state_file guard_file = {
+    .name = "guard.json",
+    .max_bytes = FILE_BYTES,
+    .if_unsaved = "the list of guarded ports was not saved, so a boot would close the ports of all "
+                  "services",
+    .is_critical = true,
+    .guards = true,
+    .is_restored = true,
+};
+
 static void guard_path(const char *dir, char *out, size_t n)
 {
-    (void)snprintf(out, n, "%s/guard.json", dir);
+    (void)snprintf(out, n, "%s/%s", dir, guard_file.name);
 }
 
 /* ---- storing ---- */
@@ -124,20 +135,19 @@ static void report_limit(size_t used, struct problem **problem)
         problem_clear(problem);
 }
 
-int guard_store(const char *dir, const struct capture_plan *p, struct guard_time now,
-                struct problem **problem, struct err *err)
+void guard_store(struct state_dir *files, const struct capture_plan *p, struct guard_time now,
+                 struct problem **problem)
 {
     struct buf text, had;
     struct json_writer w = json_writer(&text);
     struct err none;
-    char path[4096];
+    char path[PATH_MAX];
     size_t used = 0;
-    int rc = 0;
 
-    guard_path(dir, path, sizeof(path));
+    state_file_path(files, guard_file.name, path);
     buf_init(&text, FILE_BYTES);
     buf_init(&had, FILE_BYTES);
-    if (file_read(path, &had, &none))
+    if (unsaved_read(state_dir_unsaved(files), path, &had, &none))
         buf_clear(&had);
     json_object(&w, NULL);
     json_array(&w, "strict");
@@ -152,11 +162,9 @@ int guard_store(const char *dir, const struct capture_plan *p, struct guard_time
     json_uint(&w, "markMask", p->marks.mask);
     json_end(&w);
     buf_addc(&text, '\n');
-    if (!str_eq(buf_str(&had), buf_str(&text)))
-        rc = file_write(path, buf_str(&text), 0600, err);
+    (void)state_file_update(files, &guard_file, &text, NULL); /* it reports a failure */
     buf_done(&text);
     buf_done(&had);
-    return rc;
 }
 
 uint32_t guard_default_mask(const char *dir)
@@ -271,7 +279,7 @@ static int read_file(const char *path, struct capture_plan *plan, struct capture
     return failed ? -1 : 0;
 }
 
-/* A port that cannot be in a plan is left out, so that it does not keep the others open. */
+/* A port that the plan has or cannot have is left out, so that it does not keep the others open. */
 static void use_fallback(const struct guard_fallback *fallback, struct capture_plan *plan,
                          struct capture_inbound *inbound)
 {
@@ -279,17 +287,40 @@ static void use_fallback(const struct guard_fallback *fallback, struct capture_p
     size_t count = fallback->list(fallback->arg, ports, COUNT(ports));
     struct err ignored;
 
-    plan->inbound_count = 0;
-    for (size_t i = 0; i < count; i++) {
+    for (size_t i = 0; i < count && plan->inbound_count < CAPTURE_INBOUND_MAX; i++) {
         inbound[plan->inbound_count++] = (struct capture_inbound){ports[i], CAPTURE_GUARDED};
         if (capture_plan_check(plan, &ignored))
             plan->inbound_count--;
     }
 }
 
+/* A file in a folder that cannot be searched is unreadable, not absent. */
+static bool is_absent(const struct state_dir *files, const char *name)
+{
+    char path[PATH_MAX];
+
+    return access(state_file_path(files, name, path), F_OK) < 0 && errno == ENOENT;
+}
+
+enum folder { FOLDER_UNUSED, FOLDER_OUTDATED, FOLDER_CURRENT };
+
+static enum folder judge_folder(const char *dir)
+{
+    struct state_dir *files = state_dir_new(dir);
+    enum folder verdict = FOLDER_CURRENT;
+
+    if (state_dir_is_outdated(files))
+        verdict = FOLDER_OUTDATED;
+    else if (is_absent(files, guard_file.name) && is_absent(files, "state.json"))
+        verdict = FOLDER_UNUSED;
+    state_dir_free(files);
+    return verdict;
+}
+
 int guard_restore(const char *dir, enum capture_mode mode, const struct guard_fallback *fallback,
                   struct capture_plan *plan, struct err *err)
 {
+    const enum folder folder = judge_folder(dir);
     struct capture_container *containers = NULL;
     struct capture_inbound *inbound;
     struct err damage;
@@ -298,13 +329,17 @@ int guard_restore(const char *dir, enum capture_mode mode, const struct guard_fa
     int rc = 0;
 
     guard_path(dir, path, sizeof(path));
-    /* A file in a folder that cannot be searched is unreadable, not absent. */
-    if (mode == CAPTURE_OFF || (access(path, F_OK) < 0 && errno == ENOENT))
+    if (mode == CAPTURE_OFF || folder == FOLDER_UNUSED)
         return 0;
     inbound = mem_alloc(CAPTURE_INBOUND_MAX * sizeof(*inbound));
     plan->only_guard = true;
     plan->inbound = inbound;
     is_damaged = read_file(path, plan, inbound, &containers, &damage) < 0;
+    if (is_damaged)
+        plan->inbound_count = 0;
+    else if (folder == FOLDER_OUTDATED)
+        (void)err_set(&damage, ERR_IO, "the agent could not save its latest state");
+    is_damaged |= folder == FOLDER_OUTDATED;
     if (is_damaged)
         use_fallback(fallback, plan, inbound);
     if (plan->inbound_count + plan->guarded_count > 0)

@@ -303,12 +303,16 @@ void nft_add_callers(struct script *s)
     for (size_t i = 0; i < p->caller_count && !p->only_guard && !p->is_limited; i++)
         buf_printf(&items, ", %u : %u", p->callers[i], p->callers[i] + 1);
     users = nft_finish_list(s, &items);
+    nft_remove_chain(s, CALLERS); /* 0.8.0 has it */
     if (!users) {
-        nft_remove_chain(s, CALLERS);
+        nft_remove_chain(s, USERS);
         return;
     }
-    nft_reset_chain(s, CALLERS, "type filter hook output priority -149");
-    nft_add_rule(s, CALLERS, SYN_FLAGS " != syn return");
-    nft_add_rule(s, CALLERS, "%s tcp ackseq set %u", s->here.is, CAPTURE_CALLER_OTHER);
-    nft_add_rule(s, CALLERS, "%s tcp ackseq set meta skuid map %s", s->here.is, users);
+    nft_reset_chain(s, USERS, NULL);
+    nft_add_rule(s, USERS, "tcp ackseq set %u", CAPTURE_CALLER_OTHER);
+    nft_add_rule(s, USERS, "tcp ackseq set meta skuid map %s", users);
+    /* A hook of its own would cost every packet. That of NAT sees only a connection's first, so a
+     * repeated SYN needs the second rule. */
+    nft_add_rule(s, NAT_OUTPUT, "%s " SYN_FLAGS " == syn jump users", s->here.is);
+    nft_add_rule(s, OUTPUT, "%s " SYN_FLAGS " == syn jump users", s->here.ct_is);
 }

@@ -11,6 +11,7 @@
 #define OUTPUT          NFT_CAPTURE_TABLE " output"
 #define BALANCED        NFT_CAPTURE_TABLE " balanced"
 #define CALLERS         NFT_CAPTURE_TABLE " callers"
+#define USERS           NFT_CAPTURE_TABLE " users"
 #define CONTAINERS      NFT_CAPTURE_TABLE " containers"
 #define PREROUTING      NFT_CAPTURE_TABLE " prerouting"
 #define DELIVER         NFT_CAPTURE_TABLE " deliver"

@@ -231,6 +231,7 @@ static const struct state_file file = {
     .if_unsaved = "ejected hosts are refused, but after a restart only when the server has listed "
                   "them again",
     .is_critical = true,
+    .guards = true,
 };
 
 static void write_items(const struct revoked_hosts *e, bool is_unlisted_only, size_t bytes_max,

@@ -138,9 +138,9 @@ static const struct field service_rows[] = {
     {"containers", FIELD_STRING, SCHEMA_AT(service_settings, callers.containers), .check = caller_check_containers,
      .meaning = "Containers on this host that call with the service's identity: names, addresses or blocks, separated by commas."},
     {"default_caller", FIELD_BOOL, SCHEMA_AT(service_settings, default_caller),
-     .meaning = "true gives this service's identity to the programs that no service names; with "
-                "false they never get it. If it is not set, they get it if the host began with "
-                "only this service."},
+     .meaning = "true gives this service's identity to the programs that no service names, also "
+                "to those of people; with false they never get it. If it is not set, all but people "
+                "get it if the host began with only this service."},
     {"direct_grpc", FIELD_BOOL, SCHEMA_AT(service_settings, direct_grpc),
      .meaning = "Lets gRPC programs of the run_as user connect directly to other hosts. They get "
                 "the service's certificate and key."},

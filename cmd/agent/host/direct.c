@@ -70,7 +70,7 @@ static bool reset(struct direct *d, const struct sockdiag_socket *s, uint16_t po
 
     if (sockdiag_destroy(&d->table, s, &err) == 0 || errno == ENOENT)
         return true;
-    problem_raise_on(STR("direct"), PROBLEM_NOTE,
+    problem_raise_on(STR("direct"), PROBLEM_APPLICATION_EXPOSED,
                      "connections from before the guard of port %u cannot be reset (%s): restart "
                      "the application to close them",
                      port, err.text);

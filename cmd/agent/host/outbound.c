@@ -282,7 +282,7 @@ static uint64_t version_of(const struct object *o)
 static struct str capture_all_reason(const struct agent_state *a, struct buf *room,
                                      uint64_t *version)
 {
-    struct outbound_rule rule = compile_outbound_rule(&a->catalog, &a->self);
+    struct outbound_rule rule = compile_capture_rule(&a->catalog, &a->self);
 
     if (a->settings.outbound_capture == OUTBOUND_CAPTURE_ALL)
         return STR("capture_outbound in agent.ini");
@@ -378,7 +378,7 @@ void outbound_problems(const struct outbound *o, const struct agent_state *a, st
     struct outbound_rule rule = {0};
 
     if (!o && a->snapshot)
-        rule = compile_outbound_rule(&a->catalog, &a->self);
+        rule = compile_capture_rule(&a->catalog, &a->self);
     if (rule.refuses || rule.proxy)
         problems_note(p, "%s is not enforced on this host: capture is off in agent.ini",
                       rule.refuses ? "REGISTRY_ONLY" : "egressProxy");

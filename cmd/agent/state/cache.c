@@ -15,12 +15,13 @@
 #include "mesh/base/limits.h"
 #include "mesh/catalog/service_table.h"
 #include "mesh/format/json_writer.h"
+#include "mesh/kinds/object.h"
 #include "mesh/os/file.h"
 #include "mesh/os/log.h"
 
 #define STATE_BYTES     (LIMIT_APPLY_BYTES * 4u)
 #define NOT_SAVED \
-    "the state was not saved, a reboot, or a stop and a start, would serve an older one until a server answers; trying again"
+    "the state was not saved, so after a reboot, or a stop and a start, this host needs a server; trying again"
 #define SERVICES_FEW    200u /* stay in state.json */
 #define SERVICES_KEY    STR("services")
 #define SERVICES_PREFIX "services-"
@@ -223,6 +224,23 @@ bool cache_is_in_memory(const struct agent_state *a)
     return unsaved_has(state_dir_unsaved(a->files), state_file_path(a->files, "state.json", path));
 }
 
+void cache_distrust_outdated(const struct agent_state *a)
+{
+    if (!state_dir_is_outdated(a->files))
+        return;
+    log_error("the disk lacks the latest rules, so no service is served until a server answers");
+    coverage_keep(a->coverage); /* it knows no service yet */
+}
+
+uint64_t cache_digest_documents(const struct agent_state *a)
+{
+    uint64_t digest = 0;
+
+    for (size_t i = 0; i < a->catalog.object_count; i++)
+        digest += a->catalog.objects[i]->digest;
+    return digest;
+}
+
 int cache_save(const struct agent_state *a)
 {
     struct buf text;
@@ -239,7 +257,7 @@ int cache_save(const struct agent_state *a)
     if (rc == 0)
         rc = coverage_store(a->coverage);
     if (rc == 0)
-        unsaved_flush(state_dir_unsaved(a->files));
+        state_dir_flush(a->files);
     else
         keep(a, &text);
     buf_done(&text);

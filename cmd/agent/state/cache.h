@@ -13,3 +13,8 @@ bool cache_is_in_memory(const struct agent_state *a);
 /* Return true if the two differ only in the services of a large mesh. These change all the time,
  * so saving them is not urgent. */
 bool cache_can_wait(const struct resources *held, const struct resources *next);
+/* Call it before the first load, unless the state comes from a running agent. If the state folder
+ * is outdated (state_file.h), the rules of all services count as unknown. */
+void cache_distrust_outdated(const struct agent_state *a);
+/* A number that changes with the documents in force, but not with services and endpoints. */
+uint64_t cache_digest_documents(const struct agent_state *a);

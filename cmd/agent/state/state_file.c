@@ -14,11 +14,51 @@
 #include "mesh/os/problems.h"
 #include "pki/key.h"
 
+#define REMEDY "; check the free space and the permissions of %s"
+
+struct failure {
+    char text[2 * ERR_TEXT_MAX];
+    char kept[PATH_MAX]; /* the path whose text waits in memory, or empty */
+    bool is_problem;
+};
+
 struct state_dir {
     char *path;
-    struct map failures; /* file name -> sentence, owned */
+    struct map failures; /* file name -> struct failure *, owned */
     struct unsaved unsaved;
+    struct unsaved restored; /* what the disk should have of the files with is_restored */
 };
+
+/* ---- the folder ---- */
+
+bool state_dir_is_outdated(const struct state_dir *d)
+{
+    struct stat st;
+
+    return stat(d->path, &st) == 0 && (st.st_mode & S_ISVTX);
+}
+
+/* A disk that refuses this takes no change at all, and the failed save has been reported. */
+static void set_outdated(const struct state_dir *d, bool is_outdated)
+{
+    struct stat st;
+    int fd;
+
+    if (state_dir_is_outdated(d) == is_outdated)
+        return;
+    fd = open(d->path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0)
+        return;
+    if (fstat(fd, &st) == 0 &&
+        fchmod(fd, (st.st_mode & ACCESSPERMS) | (is_outdated ? S_ISVTX : 0)) == 0)
+        (void)fsync(fd);
+    (void)close(fd);
+}
+
+void state_dir_set_outdated(struct state_dir *d)
+{
+    set_outdated(d, true);
+}
 
 struct state_dir *state_dir_new(const char *path)
 {
@@ -27,6 +67,7 @@ struct state_dir *state_dir_new(const char *path)
     d->path = str_dup(str_from(path));
     map_init(&d->failures);
     unsaved_init(&d->unsaved, d->path);
+    unsaved_init(&d->restored, d->path);
     return d;
 }
 
@@ -40,6 +81,7 @@ void state_dir_free(struct state_dir *d)
         mem_free(e->value);
     map_done(&d->failures);
     unsaved_done(&d->unsaved);
+    unsaved_done(&d->restored);
     mem_free(d->path);
     mem_free(d);
 }
@@ -53,10 +95,40 @@ void state_dir_problems(const struct state_dir *d, struct problems *p)
 {
     const struct map_entry *e;
 
-    for (size_t i = 0; (e = map_each(&d->failures, &i));)
-        problems_note(p, "%s; check the free space and the permissions of %s",
-                      (const char *)e->value, d->path);
+    for (size_t i = 0; (e = map_each(&d->failures, &i));) {
+        const struct failure *x = e->value;
+
+        problems_add(p, x->is_problem ? PROBLEM_STATE_NOT_SAVED : PROBLEM_NOTE, "%s" REMEDY,
+                     x->text, d->path);
+    }
+    /* The agent before this one has failed, or a file cannot be restored. */
+    if (d->failures.count == 0 && d->unsaved.files.count > 0)
+        problems_add(p, PROBLEM_STATE_NOT_SAVED,
+                     "a part of the agent's state is only in memory, and a reboot would lose "
+                     "it" REMEDY,
+                     d->path);
 }
+
+void state_dir_flush(struct state_dir *d)
+{
+    const struct map_entry *e;
+
+    unsaved_keep_lost(&d->unsaved, &d->restored);
+    if (d->unsaved.files.count > 0) {
+        unsaved_flush(&d->unsaved);
+        unsaved_renew(&d->restored);
+    }
+    for (size_t i = 0; (e = map_each(&d->failures, &i));) {
+        const struct failure *x = e->value;
+
+        if (*x->kept && !unsaved_has(&d->unsaved, x->kept))
+            mem_free(map_del(&d->failures, e->key));
+    }
+    if (d->unsaved.files.count == 0)
+        set_outdated(d, false);
+}
+
+/* ---- files ---- */
 
 const char *state_file_path(const struct state_dir *d, const char *name, char out[PATH_MAX])
 {
@@ -74,20 +146,21 @@ static void clear_failure(struct state_dir *d, const struct state_file *f)
     mem_free(map_del(&d->failures, failure_key(f)));
 }
 
-static void report_failure(struct state_dir *d, const struct state_file *f, const char *consequence,
-                           const struct err *err)
+static struct failure *report_failure(struct state_dir *d, const struct state_file *f,
+                                      const char *consequence, const struct err *err)
 {
-    char text[2 * ERR_TEXT_MAX];
+    const struct failure *last = map_get(&d->failures, failure_key(f));
+    struct failure *x = MEM_NEW(struct failure);
 
-    (void)snprintf(text, sizeof(text), "%s: %s", consequence, err->text);
-    if (str_eq(str_from(map_get(&d->failures, failure_key(f))), str_from(text)))
-        return;
-    clear_failure(d, f);
-    map_put(&d->failures, failure_key(f), str_dup(str_from(text)));
-    if (f->is_critical)
-        log_error("%s", text);
-    else
-        log_warn("%s", text);
+    (void)snprintf(x->text, sizeof(x->text), "%s: %s", consequence, err->text);
+    if (!last || strcmp(last->text, x->text) != 0) {
+        if (f->is_critical)
+            log_error("%s", x->text);
+        else
+            log_warn("%s", x->text);
+    }
+    mem_free(map_put(&d->failures, failure_key(f), x));
+    return x;
 }
 
 static int read_json(const char *path, bool is_array, struct state_json *j, struct err *err)
@@ -117,7 +190,7 @@ const struct node *state_file_load(struct state_dir *d, const struct state_file 
     rc = f->ignores_memory ? file_read(path, &out->text, &err)
                            : unsaved_read(&d->unsaved, path, &out->text, &err);
     if (rc || read_json(path, f->is_array, out, &err))
-        report_failure(d, f, f->if_unusable, &err);
+        (void)report_failure(d, f, f->if_unusable, &err);
     return out->root;
 }
 
@@ -146,23 +219,37 @@ static int write_text(const char *path, const struct state_file *f, const struct
     return file_write(path, buf_str(text), 0600, err);
 }
 
+static void note_saved(struct state_dir *d, const struct state_file *f, const char *path,
+                       const struct buf *text)
+{
+    unsaved_forget(&d->unsaved, path);
+    clear_failure(d, f);
+    if (f->is_restored)
+        unsaved_keep(&d->restored, path, buf_str(text), 0600);
+}
+
 int state_file_save(struct state_dir *d, const struct state_file *f, const struct buf *text,
                     struct err *err)
 {
+    struct failure *failure;
     char path[PATH_MAX];
     struct err own;
 
-    if (!err)
-        err = &own;
-    if (write_text(state_file_path(d, f->name, path), f, text, err)) {
-        report_failure(d, f, f->if_unsaved, err);
-        if (err == &own && text->n <= f->max_bytes)
-            state_file_keep(d, f->name, text);
-        return -1;
+    if (write_text(state_file_path(d, f->name, path), f, text, err ? err : &own) == 0) {
+        note_saved(d, f, path, text);
+        return 0;
     }
-    unsaved_forget(&d->unsaved, path);
-    clear_failure(d, f);
-    return 0;
+    failure = report_failure(d, f, f->if_unsaved, err ? err : &own);
+    failure->is_problem = f->is_critical;
+    if (err || text->failed || text->n > f->max_bytes)
+        return -1;
+    state_file_keep(d, f->name, text);
+    str_fit(failure->kept, sizeof(failure->kept), str_from(path));
+    if (f->is_restored)
+        unsaved_keep(&d->restored, path, buf_str(text), 0600);
+    if (f->guards)
+        set_outdated(d, true);
+    return -1;
 }
 
 void state_file_keep(struct state_dir *d, const char *name, const struct buf *text)
@@ -230,7 +317,6 @@ int state_file_update(struct state_dir *d, const struct state_file *f, const str
     buf_done(&saved);
     if (!is_same)
         return state_file_save(d, f, text, err);
-    unsaved_forget(&d->unsaved, path);
-    clear_failure(d, f);
+    note_saved(d, f, path, text);
     return 0;
 }

@@ -2,7 +2,10 @@
  *
  * Errors:    an absent file is no error. A file that is unreadable or damaged counts as absent, and
  *            one that cannot be written is kept in memory (unsaved.h). Either failure is logged
- *            once, with its consequence, and is a note of `weft status` until the file is saved.
+ *            once, with its consequence, and is in `weft status` until the file is saved.
+ * Outdated:  while the disk lacks something that refuses callers, the folder has the sticky bit,
+ *            which takes no room on a full disk. After a boot, the guard and the agent then close
+ *            the ports of all services (guard.h, cache.h).
  * Secrets:   files have mode 0600, and no message quotes their contents.
  * Threads:   the control thread.
  */
@@ -25,7 +28,9 @@ struct state_file {
     const char *if_unusable; /* the consequence of a failed load, as a clause */
     const char *if_unsaved;  /* the consequence of a failed save */
     bool is_array;           /* otherwise the file holds an object */
-    bool is_critical;        /* failures are logged as errors, not as warnings */
+    bool is_critical;        /* failures are errors in the log, and a failed save is a problem */
+    bool guards;             /* a failed save makes the folder outdated */
+    bool is_restored;        /* it is saved again if somebody else changes or deletes it */
     bool ignores_memory;     /* a load reads what the disk has */
     bool makes_folder;       /* a save creates the file's folder */
 };
@@ -39,8 +44,13 @@ struct state_json {
 struct state_dir *state_dir_new(const char *path);
 void state_dir_free(struct state_dir *d);
 struct unsaved *state_dir_unsaved(struct state_dir *d);
-/* Add a note for each file whose last load or save failed. */
+/* Report each file whose last load or save failed. */
 void state_dir_problems(const struct state_dir *d, struct problems *p);
+/* Write what is kept in memory, as far as the disk takes it. Once it has all, the folder is no
+ * longer outdated. */
+void state_dir_flush(struct state_dir *d);
+void state_dir_set_outdated(struct state_dir *d);
+bool state_dir_is_outdated(const struct state_dir *d);
 
 /* Write the path of a file to `out`, and return `out`. */
 const char *state_file_path(const struct state_dir *d, const char *name, char out[PATH_MAX]);

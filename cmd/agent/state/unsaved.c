@@ -35,6 +35,12 @@ static struct str name_of(const struct unsaved *u, const char *path)
     return str_from(path + strlen(u->folder) + 1);
 }
 
+static const char *path_of(const struct unsaved *u, struct str name, char out[PATH_MAX])
+{
+    (void)snprintf(out, PATH_MAX, "%s/%.*s", u->folder, STR_ARG(name));
+    return out;
+}
+
 static void free_copy(struct copy *c)
 {
     if (c)
@@ -124,10 +130,34 @@ void unsaved_flush(struct unsaved *u)
         const struct copy *c;
         struct err ignored; /* the first failure was reported */
 
-        (void)snprintf(path, sizeof(path), "%s/%.*s", u->folder, STR_ARG(e->key));
-        c = find(u, path);
+        c = find(u, path_of(u, e->key, path));
         if (!c || file_write(path, (struct str){c->text, c->size}, c->mode, &ignored) == 0)
             unsaved_forget(u, path);
+    }
+}
+
+void unsaved_keep_lost(struct unsaved *u, const struct unsaved *saved)
+{
+    const struct map_entry *e;
+    char path[PATH_MAX];
+
+    for (size_t i = 0; (e = map_each(&saved->files, &i));) {
+        const struct copy *c = e->value;
+
+        if (!find(saved, path_of(saved, e->key, path)))
+            unsaved_keep(u, path, (struct str){c->text, c->size}, c->mode);
+    }
+}
+
+void unsaved_renew(struct unsaved *saved)
+{
+    const struct map_entry *e;
+    char path[PATH_MAX];
+
+    for (size_t i = 0; (e = map_each(&saved->files, &i));) {
+        struct copy *c = e->value;
+
+        c->version = disk_version(path_of(saved, e->key, path));
     }
 }
 

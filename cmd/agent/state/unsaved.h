@@ -36,6 +36,11 @@ bool unsaved_is_absent(const struct unsaved *u, const char *path);
 
 /* Write the copies to the disk, as far as it takes them. */
 void unsaved_flush(struct unsaved *u);
+/* `saved` has copies of files that are on the disk. Keep those in `u` whose file has been changed
+ * or deleted since. */
+void unsaved_keep_lost(struct unsaved *u, const struct unsaved *saved);
+/* Let the copies stand for the files as these are now. */
+void unsaved_renew(struct unsaved *saved);
 
 /* Put all copies into a file in memory, which the caller closes. *fd is -1 if there are none. */
 int unsaved_export(const struct unsaved *u, int *fd, struct err *err) MUST_USE;

@@ -300,7 +300,7 @@ def test_settings_decide_and_a_broken_file_closes(boot):
             finally:
                 path.chmod(mode)
         file.unlink()
-        assert restore(h).returncode == 0 and answers(boot, 8081) == 200
+        closes_every_port("missing")
         typo.unlink()
         file.write_text("{")
         h.start_agent()

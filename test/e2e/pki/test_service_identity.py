@@ -1,6 +1,7 @@
 """Several services on one host, each calling others with an identity of its own: chosen by user, by systemd unit, by
 address of a container."""
 
+import contextlib
 import json
 import os
 import pathlib
@@ -257,3 +258,84 @@ def test_an_unknown_user_stops_a_reload_but_no_start(m):
     vault.start_agent("--replace")
     wait_until("the next agent says so", lambda: "starting without the callers of a service" in vault.agent.text())
     assert who(curl(m["shop"], ORDERS, "http://vault:8080/")) == "orders"
+
+
+# ---- a host with one service ----
+
+PROGRAM, PERSON, HELPER, SYSTEM = 52011, 52012, 52013, 1
+LISTEN = """
+import os, socket, sys
+s = socket.create_server(("", 8000))
+os.setuid(int(sys.argv[1]))
+print("listening", flush=True)
+kept = []
+while True:
+    kept.append(s.accept())
+    print("accepted", flush=True)
+"""
+
+
+@pytest.fixture(scope="module", params=["nftables", "iptables"])
+def lone(m, request):
+    host = m.host(f"lone-{request.param}").service("lone", 8000, protocol="tcp")
+    host.settings(capture=request.param).account(AGENT, "net_admin", "net_bind_service", "net_raw")
+    host.as_service = ["sh", "-c", 'mount -t cgroup2 none /sys/fs/cgroup && exec "$@"', "sh", *host.as_service]
+    m.wait_service(host.join(), "http://vault:8080/")
+    return host
+
+
+def calls_as(host, user, **more):
+    return who(curl(host, user, "http://vault:8080/", **more)).split("-")[0]
+
+
+@contextlib.contextmanager
+def program(host, user, later_user, **more):
+    process = run(host, user, "/usr/bin/python3", "-c", LISTEN, str(later_user), **more)
+    try:
+        assert process.stdout.readline() == "listening\n"
+        yield process
+    finally:
+        process.kill()
+        process.communicate()
+
+
+def test_a_person_calls_as_the_host_and_the_program_as_its_service(m, lone):
+    unit = m["shop"].unit
+    assert [calls_as(lone, user) for user in (0, SYSTEM, PERSON, PROGRAM)] == ["lone", "lone", "host", "host"]
+    with program(lone, PROGRAM, PROGRAM, unit=unit):
+        assert [calls_as(lone, user) for user in (PROGRAM, PERSON, HELPER)] == ["lone", "host", "host"]
+        assert calls_as(lone, HELPER, unit=unit) == "lone"
+        lone.settle()
+    lone.agent.stop()
+    lone.start_agent().settle()
+    assert [calls_as(lone, user) for user in (PROGRAM, PERSON)] == ["lone", "host"]  # before it listens again
+
+
+def test_the_workers_of_a_program_of_root_call_as_its_service(lone):
+    with program(lone, 0, HELPER) as process:
+        assert lone.run("bash", "-c", f"echo >/dev/tcp/{lone.ip4}/8000").returncode == 0
+        assert process.stdout.readline() == "accepted\n"
+        assert [calls_as(lone, user) for user in (HELPER, PERSON, PROGRAM)] == ["lone", "host", "host"]
+
+
+def test_a_person_who_leaves_at_once_is_not_the_service(m, lone):
+    def count(account):
+        principal = f"spiffe://cluster.local/ns/default/sa/{account}"
+        return m["vault"].metric("istio_tcp_connections_opened_total", source_principal=principal)
+
+    send = 'import socket\nfor i in range(30):\n with socket.create_connection(("echo", 9002)) as s: s.sendall(b"x")'
+    senders = [(PERSON, who(curl(lone, PERSON, "http://vault:8080/")))]
+    if lone.status()["captureBackend"] == "nftables":
+        senders.append((SYSTEM, "lone"))
+    for user, account in senders:
+        wanted = count(account) + 30
+        assert run(lone, user, "/usr/bin/python3", "-c", send).communicate()[0] == ""
+        wait_until(f"all of {account} have come", lambda account=account, wanted=wanted: count(account) == wanted)
+
+
+def test_only_default_caller_gives_people_the_identity(lone):
+    assert lone.service("second", 8001).weft("agent", "reload").returncode == 0
+    assert (lone.config / "identity.ini").exists()
+    assert [calls_as(lone, user) for user in (0, PERSON)] == ["lone", "host"]
+    assert lone.service("lone", 8000, protocol="tcp", default_caller="true").weft("agent", "reload").returncode == 0
+    assert [calls_as(lone, user) for user in (0, PERSON)] == ["lone", "lone"]

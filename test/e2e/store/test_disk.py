@@ -11,6 +11,7 @@ import time
 import pytest
 from conftest import APP
 from faults import EVERYTHING, KILL_AFTER, KILL_BEFORE, KILL_TORN, WRITE, Disk, Key, Lone, in_memory, join_request, shim
+from fixtures.documents import STRICT_NAMESPACE
 from fixtures.storage import apply, check, document, generation_of
 from mesh import PATIENCE, Failed, Mesh, wait_until
 
@@ -225,11 +226,39 @@ def test_a_shared_port_that_a_full_disk_did_not_record_is_reported_and_written_l
         web.join().settle()
         disk.fail(errno.ENOSPC)
         web.app("backend", 8000, APP, BIND="127.0.0.1")
-        wait_until("status says so", lambda: "past the proxy that shares its port" in str(web.status()["notes"]))
+        wait_until("status says so", lambda: "past the proxy that shares its port" in str(web.status()["problems"]))
         assert not record.exists()
         disk.heal()
         wait_until("the record is on the disk", record.exists)
-        wait_until("the note ends", lambda: "past the proxy" not in str(web.status()["notes"]))
+        wait_until("the problem ends", lambda: "past the proxy" not in str(web.status()["problems"]))
+
+
+def test_a_boot_on_a_full_disk_opens_no_port():
+    def is_open(host):
+        return outside.http(f"http://{host.ip4}:8000/", timeout=1).status == 200
+
+    with Mesh() as m:
+        m.server()
+        outside, web = m.host("outside"), m.host("web").service("web", 8000, protocol="http").app("web", 8000, APP)
+        disk = Disk(web.dir / "board")
+        web.env.update(LD_PRELOAD=str(shim()), SHIM_DIR=str(web.state), SHIM_CONTROL=str(disk.path))
+        web.join().settle()
+        disk.fail(errno.ENOSPC)
+        m.apply(STRICT_NAMESPACE)
+        wait_until("status says so", lambda: "state-not-saved" in web.status()["problemCodes"])
+        web.agent.kill()
+        m.server_process.stop()
+        assert web.weft("agent", "release", "--all").returncode == 0 and is_open(web)
+        assert "could not save" in web.weft("agent", "guard").stderr and not is_open(web)
+        web.start_agent()
+        assert not is_open(web)
+        disk.heal()
+        m.start_server()
+        m.wait_service(web, "http://web:8000/")
+        wait_until("the problems end", lambda: not web.status()["problems"])
+        web.agent.kill()
+        assert web.weft("agent", "release", "--all").returncode == 0
+        assert web.weft("agent", "guard").returncode == 0 and not is_open(web)
 
 
 def certificates(host):

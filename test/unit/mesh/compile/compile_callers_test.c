@@ -89,6 +89,29 @@ TEST(rules_choose_by_labels_and_namespace_of_the_service_that_calls)
     world_done(&w);
 }
 
+TEST(people_have_the_identity_and_the_routes_of_the_host)
+{
+    const struct listener *l;
+    struct world w;
+
+    start(&w);
+    (void)world_local(&w, "default", "shop", 8081, "HTTP", "app=shop");
+    rules(&w, "  - match: [{sourceLabels: {app: shop}}]\n    directResponse: {status: 418}\n"
+              "  - route: [{destination: {host: b}}]\n");
+    world_compile(&w);
+    CHECK_INT(compile_people(w.s, &w.c, &w.self, NULL, false, &w.f), 0);
+    CHECK(w.s->sets_people_apart && w.s->caller_count == 0);
+    world_compile(&w);
+    CHECK_INT(compile_people(w.s, &w.c, &w.self, NULL, true, &w.f), 0);
+    CHECK_STR(world_listener(&w, B)->identity, "spiffe://cluster.local/ns/default/sa/shop");
+    l = snapshot_outbound(w.s->callers[0].rules, &world_listener(&w, B)->at);
+    CHECK_STR(l->identity, "spiffe://cluster.local/ns/default/sa/host-01HOST");
+    CHECK_STR(l->workload, "vm1");
+    CHECK_TEXT(routes_from(&w, 0, "b"), "80||b.default");
+    CHECK(strcmp(world_routes(&w, B, "b"), "80||b.default") != 0);
+    world_done(&w);
+}
+
 static struct cluster *cluster_from(const struct world *w, size_t n)
 {
     return map_get(&w->s->callers[n].rules->by_cluster, STR("outbound|80||" B_HOST));

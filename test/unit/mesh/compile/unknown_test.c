@@ -70,6 +70,21 @@ TEST(the_sidecars_policy_goes_before_that_of_the_mesh)
     }
 }
 
+TEST(the_policy_of_any_caller_has_all_destinations_captured)
+{
+    for (int is_named = 0; is_named < 2; is_named++) {
+        struct mesh m;
+
+        start(&m);
+        world_local(&m.w, "bank", "job", 9000, "", "app=job")->calls.is_set = is_named;
+        mesh_sidecar(&m, "bank", "ns", POLICY("REGISTRY_ONLY"));
+        mesh_run(&m);
+        CHECK(!compile_outbound_rule(&m.w.c, &m.w.self).refuses);
+        CHECK_INT(compile_capture_rule(&m.w.c, &m.w.self).refuses, is_named);
+        mesh_done(&m);
+    }
+}
+
 static const char *unknown_at(struct mesh *m, const char *at, const char *host)
 {
     const struct listener *l = world_listener(&m->w, at);

@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "cmd/agent/capture/guard.h"
+#include "cmd/agent/state/state_file.h"
 #include "mesh/format/json.h"
 #include "mesh/os/file.h"
 #include "mesh/os/problems.h"
@@ -36,9 +37,9 @@ static void world_close(struct world *w)
 static void store(struct world *w, unsigned first, size_t count)
 {
     static struct capture_container guarded[PAIRS_MAX + 1];
+    struct state_dir *files = state_dir_new(w->folder);
     struct capture_plan p;
     struct cidr network;
-    struct err err;
 
     CHECK(cidr_parse(STR("172.17.0.0/16"), &network));
     for (size_t i = 0; i < count; i++) {
@@ -51,7 +52,8 @@ static void store(struct world *w, unsigned first, size_t count)
     p.guarded = guarded;
     p.guarded_count = count;
     p.expects_containers = true;
-    CHECK_INT(guard_store(w->folder, &p, w->now, &w->problem, &err), 0);
+    guard_store(files, &p, w->now, &w->problem);
+    state_dir_free(files);
 }
 
 static bool has_port(const struct world *w, const char *port)

@@ -346,10 +346,7 @@ TEST(only_the_chains_that_a_plan_needs_have_a_hook)
         p.caller_count = round == 1;
         commit_plan(fd, &p);
         found = output_of(HOOKED);
-        if (p.caller_count > 0)
-            CHECK(strstr(found, " callers ") != NULL);
-        else
-            CHECK_TEXT(found, usual);
+        CHECK_TEXT(found, usual);
         mem_free(found);
     }
     close(fd);

@@ -137,3 +137,68 @@ TEST(an_update_writes_only_new_contents)
     CHECK(second.st_size == 3);
     world_close(&w);
 }
+
+static size_t count_problems(const struct world *w)
+{
+    struct problems p = {0};
+    size_t count;
+
+    state_dir_problems(w->dir, &p);
+    count = p.problems.count;
+    problems_done(&p);
+    return count;
+}
+
+/* A folder in the file's place refuses the write. */
+TEST(a_file_that_guards_keeps_the_folder_outdated_until_it_is_saved)
+{
+    for (int guards = 0; guards < 2; guards++) {
+        struct state_file critical = file;
+        struct world w;
+
+        critical.is_critical = true;
+        critical.guards = guards;
+        world_open(&w);
+        CHECK(mkdir(w.path, 0700) == 0);
+        CHECK(save(&w, &critical, "{}", false) == -1);
+        state_dir_flush(w.dir);
+        CHECK_INT(count_problems(&w), 1);
+        CHECK_INT(state_dir_is_outdated(w.dir), guards);
+        CHECK(rmdir(w.path) == 0 && save(&w, &critical, "{}", false) == 0);
+        state_dir_flush(w.dir);
+        CHECK(count_problems(&w) == 0 && !state_dir_is_outdated(w.dir));
+        world_close(&w);
+    }
+}
+
+TEST(a_flush_writes_what_the_disk_has_refused)
+{
+    struct world w;
+
+    world_open(&w);
+    CHECK(rmdir(w.folder) == 0);
+    CHECK(save(&w, &file, "{}", false) == -1);
+    CHECK(mkdir(w.folder, 0700) == 0);
+    state_dir_flush(w.dir);
+    CHECK(file_exists(w.path) && has_note(&w, NULL));
+    world_close(&w);
+}
+
+TEST(a_deleted_or_damaged_file_is_restored_on_request)
+{
+    for (int is_restored = 0; is_restored < 2; is_restored++) {
+        struct state_file f = file;
+        struct world w;
+        struct err err;
+
+        f.is_restored = is_restored;
+        world_open(&w);
+        CHECK(save(&w, &f, "{}", true) == 0 && unlink(w.path) == 0);
+        state_dir_flush(w.dir);
+        CHECK_INT(loads(&w), is_restored);
+        CHECK(file_write(w.path, STR("{"), 0600, &err) == 0);
+        state_dir_flush(w.dir);
+        CHECK_INT(loads(&w), is_restored);
+        world_close(&w);
+    }
+}

@@ -1,0 +1,210 @@
+#include "proxy/worker/people.h"
+
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "mesh/base/mem.h"
+#include "mesh/os/account.h"
+
+#define SEARCH_PAUSE_MS 100 /* before the connections are searched again for the same user */
+
+/* These start the programs of whoever asks, so a program that they have started has no unit. */
+#define SHARED_UNITS                                                                               \
+    "cron crond cronie anacron fcron atd ssh sshd dropbear tailscaled user getty serial-getty "    \
+    "console-getty container-getty"
+
+static bool is_shared(const char *unit)
+{
+    return str_has_word(STR(SHARED_UNITS), (struct str){unit, strcspn(unit, "@.")});
+}
+
+/* ---- the programs ---- */
+
+static void find_listener(struct people *p, struct program *x)
+{
+    struct sockdiag_socket s;
+    struct err ignored; /* the agent reports a kernel that does not tell */
+    struct stat file;
+
+    if (*x->socket && lstat(x->socket, &file) == 0 && S_ISSOCK(file.st_mode))
+        x->user = file.st_uid;
+    x->inode = 0;
+    if (!x->at.family || sockdiag_find_listener(&p->sockets, &x->at, &s, &ignored) <= 0)
+        return;
+    x->inode = s.inode;
+    x->user = s.uid;
+    if (s.uid != 0)
+        x->worker = 0;
+    if (s.cgroup_id == x->group)
+        return;
+    x->group = s.cgroup_id;
+    owner_find_service(x->group, x->unit);
+    if (is_shared(x->unit))
+        x->unit[0] = 0;
+}
+
+struct search {
+    struct program *program;
+    uint32_t wanted, own_id;
+    bool has_wanted;
+};
+
+/* Nobody else can bind a socket to the program's address, but the agent's have it too. */
+static void note_accepted(const struct sockdiag_socket *s, void *arg)
+{
+    struct search *search = arg;
+    struct program *x = search->program;
+
+    if (search->has_wanted || s->inode == 0 || s->uid == search->own_id ||
+        !addr_eq(&s->local, &x->at))
+        return;
+    search->has_wanted = s->uid == search->wanted;
+    x->worker = s->uid;
+    x->accepted = x->inode;
+}
+
+/* Note an account that has accepted a connection of root's socket, `wanted` if possible. */
+static void find_worker(struct people *p, struct program *x, uint32_t wanted)
+{
+    struct search search = {x, wanted, p->own_id, false};
+    struct err ignored; /* as above */
+
+    if (x->inode && x->user == 0)
+        (void)!sockdiag_list_at_port(&p->sockets, x->at.port, note_accepted, &search, &ignored);
+}
+
+void people_refresh(struct people *p)
+{
+    (void)pthread_mutex_lock(&p->lock);
+    for (size_t i = 0; i < p->count; i++) {
+        struct program *x = &p->programs[i];
+
+        find_listener(p, x);
+        if (x->worker && x->accepted != x->inode) /* it has restarted, maybe with another account */
+            find_worker(p, x, x->worker);
+    }
+    (void)pthread_mutex_unlock(&p->lock);
+}
+
+void people_set(struct people *p, struct str name, const struct program *programs, size_t count)
+{
+    assert(count <= PEOPLE_PROGRAMS_MAX);
+    (void)pthread_mutex_lock(&p->lock);
+    p->programs = mem_realloc(p->programs, (count + 1) * sizeof(*programs));
+    p->count = count;
+    for (size_t i = 0; i < count; i++)
+        p->programs[i] = programs[i];
+    (void)snprintf(p->units[0], sizeof(p->units[0]), "%.*s.service", STR_ARG(name));
+    (void)snprintf(p->units[1], sizeof(p->units[1]), "%.*s@.service", STR_ARG(name));
+    for (size_t i = 0; i < COUNT(p->units); i++) {
+        if (is_shared(p->units[i]))
+            p->units[i][0] = 0;
+    }
+    (void)pthread_mutex_unlock(&p->lock);
+}
+
+size_t people_list(struct people *p, struct program out[PEOPLE_PROGRAMS_MAX])
+{
+    size_t count;
+
+    (void)pthread_mutex_lock(&p->lock);
+    count = p->count;
+    for (size_t i = 0; i < count; i++)
+        out[i] = p->programs[i];
+    (void)pthread_mutex_unlock(&p->lock);
+    return count;
+}
+
+/* ---- callers ---- */
+
+static bool is_program_account(const struct people *p, uint32_t user)
+{
+    for (size_t i = 0; i < p->count; i++) {
+        if (p->programs[i].user == user || p->programs[i].worker == user)
+            return true;
+    }
+    return false;
+}
+
+static bool is_in_unit(struct owners *o, const struct socket_owner *caller, const char *unit)
+{
+    const struct caller_key key = {.is_set = true, .unit = str_from(unit)};
+    const struct owner_match m = owner_fits(o, caller, NULL, &key);
+
+    return m.rank > 0 && m.is_certain;
+}
+
+static bool is_program(const struct people *p, struct owners *o, const struct socket_owner *caller)
+{
+    bool is = is_program_account(p, caller->user);
+
+    for (size_t i = 0; i < p->count && !is; i++)
+        is = is_in_unit(o, caller, p->programs[i].unit);
+    for (size_t i = 0; i < COUNT(p->units) && !is; i++)
+        is = is_in_unit(o, caller, p->units[i]);
+    return is;
+}
+
+static bool is_worker(struct people *p, uint32_t user, int64_t now_ms)
+{
+    if (user == p->missed_user && now_ms < p->missed_ms + SEARCH_PAUSE_MS)
+        return false;
+    for (size_t i = 0; i < p->count; i++)
+        find_worker(p, &p->programs[i], user);
+    if (is_program_account(p, user))
+        return true;
+    p->missed_user = user;
+    p->missed_ms = now_ms;
+    return false;
+}
+
+static bool has_person_id(struct people *p, uint32_t user)
+{
+    return user != p->own_id &&
+           account_is_person(user, atomic_load_explicit(&p->first_id, memory_order_relaxed));
+}
+
+bool people_may_have(struct people *p, uint32_t user)
+{
+    bool may;
+
+    if (!has_person_id(p, user))
+        return false;
+    (void)pthread_mutex_lock(&p->lock);
+    may = !is_program_account(p, user);
+    (void)pthread_mutex_unlock(&p->lock);
+    return may;
+}
+
+bool people_have(struct people *p, struct owners *o, const struct socket_owner *caller,
+                 int64_t now_ms)
+{
+    bool is_person;
+
+    if (caller->state != OWNER_KNOWN && caller->state != OWNER_CLOSED)
+        return caller->state != OWNER_ELSEWHERE;
+    if (!has_person_id(p, caller->user))
+        return false;
+    (void)pthread_mutex_lock(&p->lock);
+    is_person = !is_program(p, o, caller);
+    for (size_t i = 0; is_person && i < p->count; i++) /* it may have just begun to listen */
+        find_listener(p, &p->programs[i]);
+    is_person = is_person && !is_program(p, o, caller) && !is_worker(p, caller->user, now_ms);
+    (void)pthread_mutex_unlock(&p->lock);
+    return is_person;
+}
+
+void people_init(struct people *p)
+{
+    *p = (struct people){.first_id = account_first_person(STR_NONE), .own_id = geteuid()};
+    (void)pthread_mutex_init(&p->lock, NULL);
+}
+
+void people_done(struct people *p)
+{
+    (void)pthread_mutex_destroy(&p->lock);
+    sockdiag_close(&p->sockets);
+    mem_free(p->programs);
+}
