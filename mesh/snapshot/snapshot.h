@@ -605,6 +605,8 @@ struct snapshot {
     struct str default_identity;   /* of callers nobody claims */
     struct caller_rules *callers;  /* of the others; they go by rules of their own */
     size_t caller_count;
+    bool sets_people_apart;        /* they do not get `default_identity` (proxy/worker/people.h) */
+    bool has_people_rules;         /* the last of `callers` is theirs */
     struct arena arena;            /* tables below */
     struct own_headers headers;
     struct tls_rules *tls; /* mesh/snapshot/tls_rules.h; NULL: nothing is said */

@@ -157,6 +157,8 @@ enum conn_state conn_on_accept(struct conn *c)
     client_find_owner(&c->client, c->io->watch.fd);
     client_resolve_alias(&c->client);
     rules = client_snap(&c->client);
+    if (!rules && client_awaits_rules(&c->client))
+        return park(c, STR(PEOPLE_KEY));
     if (!rules)
         return conn_refuse(c, OUTCOME_NO_OWNER);
     c->snap = snap_ref(rules);

@@ -174,11 +174,11 @@ static void note_default_endpoint(const struct agent_state *a, const struct list
         return;
     found = inbound_port_listener(a, c->local.port);
     if (found.family)
-        problems_note(p,
-                      "the application of service %.*s/%.*s listens at %s, which stays open past "
-                      "its policies because services.d does not name that port: bind the "
-                      "application to 127.0.0.1",
-                      STR_ARG(l->workload_ns), STR_ARG(l->workload), addr_format(&found, at));
+        problems_add(p, PROBLEM_APPLICATION_EXPOSED,
+                     "the application of service %.*s/%.*s listens at %s, which stays open past "
+                     "its policies because services.d does not name that port: bind the "
+                     "application to 127.0.0.1",
+                     STR_ARG(l->workload_ns), STR_ARG(l->workload), addr_format(&found, at));
 }
 
 void inbound_ports_problems(const struct agent_state *a, const struct ssh_ports *ssh,

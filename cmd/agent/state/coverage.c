@@ -152,6 +152,8 @@ static const struct state_file shut_out_file = {
     .max_bytes = LIMIT_API_BODY_BYTES,
     .if_unusable = "only a server can tell again that this host is no member",
     .if_unsaved = "after a restart, only a server can tell that this host is no member",
+    .is_critical = true,
+    .guards = true,
 };
 
 /* A host that has joined again has another id. */
