@@ -21,6 +21,7 @@
 #include "cmd/agent/certs/file_certs.h"
 #include "cmd/agent/health/health.h"
 #include "cmd/agent/restart/report.h"
+#include "cmd/agent/unsafe_files.h"
 #include "cmd/cli/command.h"
 #include "cmd/cli/credential.h"
 #include "mesh/analysis/validate_set.h"
@@ -57,6 +58,7 @@ struct standalone {
     struct watch changes; /* inotify; fd -1: there is none */
     int64_t first_ms;     /* of the changes that wait, 0: none */
     struct file_certs certs;
+    struct unsafe_files unsafe;
     uint64_t revision;
     struct arena arena; /* the documents in force */
     struct catalog all; /* of them; the agent's catalog points into both */
@@ -159,6 +161,8 @@ static void check_documents(struct load *l)
     message_text_check(&l->objects, l->objects.count, &l->findings);
     curves_check(&l->objects, l->objects.count, lacks_hybrid_group, NULL, &l->findings);
     validate_set(&l->objects, &scope, &l->findings);
+    if (l->s->revision > 0)
+        unsafe_files_refuse_new(&l->s->unsafe, &l->findings);
 }
 
 /* Checks have the nodes to point at; nobody else needs them, nor the text, which take several times the room. */
@@ -371,6 +375,7 @@ static int put_into_force(struct load *l)
             file_certs_apply(&l->certs, a->state.proxy);
         if (agent_commit_catalog(a, &l->picked, &l->findings) == 0) {
             adopt(l);
+            unsafe_files_set(&s->unsafe, &l->findings);
             health_follow(a->parts.health);
         } else if (fresh_certs) {
             file_certs_apply(&s->certs, a->state.proxy);
@@ -586,6 +591,7 @@ void standalone_free(struct standalone *s)
     timer_stop(&s->watch_timer);
     task_forget(&s->task);
     file_certs_done(&s->certs);
+    unsafe_files_done(&s->unsafe);
     catalog_done(&s->all);
     arena_done(&s->arena);
     mem_free(s);

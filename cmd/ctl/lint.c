@@ -107,6 +107,7 @@ int lint_run(const struct args *a)
     l.how.budget = &l.budget;
     l.how.skip_kinds = str_from(args_text(a, "skip-kinds", ""));
     findings_init(&l.findings, &l.arena);
+    findings_refuse_unsafe(&l.findings);
     if (analyze_read_options(a, "error", &l.arena, &o) == 0) {
         l.findings.ignored = o.ignored;
         code = files_each(a, lint_file, &l, &err) ? command_failed(&err) : -1;

@@ -5,6 +5,7 @@
 #include "cmd/server/api/dispatch/forward.h"
 #include "cmd/server/api/dispatch/operation.h"
 #include "cmd/server/api/dispatch/peer_query.h"
+#include "cmd/server/api/problems/unsafe_documents.h"
 #include "cmd/server/auth/activity.h"
 #include "cmd/server/auth/throttle.h"
 #include "cmd/server/certs/acme.h"
@@ -135,6 +136,7 @@ int server_parts_open(struct server_parts *p, struct err *err)
     api->acme = api->daily_backup ? acme_new(s, err) : NULL;
     if (!api->acme)
         return -1;
+    api->unsafe_documents = unsafe_documents_new(s);
     api->change_log = change_log_new(s);
     api->changes = change_queue_new(
         &(struct change_target){.server = s, .plain_callers = api->plain_callers}, err);
@@ -170,6 +172,7 @@ void server_parts_close(struct server_parts *p)
     api_cancel_backup(api);
     change_queue_free(api->changes);
     change_log_free(api->change_log);
+    unsafe_documents_free(api->unsafe_documents);
     forwarding_free(api->forwarding);
     peer_query_route_free(api->peer_query_route);
     acme_free(api->acme);

@@ -76,6 +76,8 @@ struct world {
     struct object **replaced; /* the stored version of each of these, or NULL */
     bool wants_breaks_only;   /* documents that the change does not touch are being checked */
     struct map lost_hosts;    /* FQDNs that lose a Service or ServiceEntry by the change */
+    /* Documents that the change does not touch, and that are unsafe after it. */
+    struct object_list exposed;
     struct workload_table workloads;
     struct map places;       /* in `touched`, by kind, namespace and name; filled on first use */
     struct map former_sites; /* the Gateways in `replaced`, by their sites; likewise */
@@ -134,6 +136,13 @@ bool repetition_is_over(const struct repetition *r);
  * if `most` is not. */
 void repetition_fail(struct world *w, const struct repetition *r, const struct object *cause,
                      struct findings *f);
+
+/* ---- unsafe.c ---- */
+
+/* Add the unsafe findings of a document of the index. */
+void unsafe_check(struct world *w, const struct object *o, struct findings *f);
+/* Fill in `exposed`. The index has the state after the change. */
+void unsafe_find_exposed(struct world *w);
 
 /* ---- workloads.c ---- */
 

@@ -204,6 +204,8 @@ static void recheck(struct world *w, enum kind_id kind, struct related *some, ch
         findings_init(&own, found->arena);
         check(w, &c, o);
         for (struct finding *x = own.first; x; x = x->next) {
+            if (x->is_unsafe) /* see check_exposed() */
+                continue;
             if (x->severity == SEVERITY_WARNING && (o->node || x->code == FIND_NO_CREDENTIAL))
                 continue;
             /* An error of the document itself is not due to this change. */
@@ -350,16 +352,62 @@ static void check_repetition(struct world *w, const struct trial *t, struct find
         repetition_fail(w, &after, t->touched->items[0], f);
 }
 
+static size_t count_unsafe(struct world *w, const struct object *o)
+{
+    struct findings f;
+
+    findings_init(&f, &w->scratch);
+    unsafe_check(w, o, &f);
+    return f.unsafe;
+}
+
+/* Refuse a change that makes another document unsafe. One that was so before does not hold it up. */
+static void check_exposed(struct world *w, const struct trial *t, struct findings *f)
+{
+    struct world earlier;
+    size_t *before;
+
+    unsafe_find_exposed(w);
+    if (w->exposed.count == 0)
+        return;
+    before = ARENA_ARRAY(&w->scratch, w->exposed.count, size_t);
+    trial_set(t, false);
+    world_init(&earlier, t->index, w->scope);
+    for (size_t i = 0; i < w->exposed.count; i++)
+        before[i] = count_unsafe(&earlier, w->exposed.items[i]);
+    world_done(&earlier);
+    trial_set(t, true);
+    for (size_t i = 0; i < w->exposed.count; i++) {
+        const struct object *o = w->exposed.items[i];
+        struct finding *last = f->last;
+
+        if (count_unsafe(w, o) <= before[i])
+            continue;
+        unsafe_check(w, o, f);
+        for (struct finding *x = last ? last->next : f->first; x; x = x->next) {
+            x->file = STR_NONE;
+            x->line = x->column = x->document = 0;
+            x->hint = STR("this change causes that; change or delete that document first, or "
+                          "together with this");
+        }
+    }
+}
+
 void validate_change(struct validate_index *index, const struct object_list *touched,
                      size_t deletion_count, const struct validate_scope *scope, struct findings *f)
 {
     const struct object_list written = {touched->items, touched->count - deletion_count, 0};
-    struct derivation *after = derive_after(index, touched, deletion_count);
-    struct trial t = {index, touched, written.count, NULL, index->derivation, after};
+    struct trial t = {index, touched, written.count, NULL, index->derivation, NULL};
+    struct derivation *after;
     struct finding *last = f->last;
     size_t errors = f->errors;
     struct world w;
 
+    findings_refuse_unsafe(f);
+    if (f->errors > errors) /* the set is analysed only if each document is valid */
+        return;
+    after = derive_after(index, touched, deletion_count);
+    t.after = after;
     world_init(&w, index, scope);
     w.touched = touched;
     w.replaced = t.replaced = ARENA_ARRAY(&w.scratch, touched->count + 1, struct object *);
@@ -376,6 +424,8 @@ void validate_change(struct validate_index *index, const struct object_list *tou
         if (t.replaced[i])
             note_lost_hosts(&w, t.replaced[i]);
     }
+    if (f->errors == errors)
+        check_exposed(&w, &t, f);
     if (f->errors == errors)
         check_dependents(&w, f);
     if (after && f->errors == errors)

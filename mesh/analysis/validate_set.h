@@ -3,7 +3,8 @@
  * Flow:      a caller with all documents calls validate_set(). The server keeps an index, and calls
  *            validate_change() for an apply and validate_stored() for weft analyze.
  * Errors:    all problems are findings (mesh/format/finding_codes.c). Errors are a subset or a
- *            Gateway that is not there, and a change that takes a Credential from a Gateway. All
+ *            Gateway that is not there, and a change that takes a Credential from a Gateway. What
+ *            leaves access wider than it was written is unsafe (mesh/format/findings.h). All
  *            others are warnings, since hosts and documents may come in any order.
  * Limits:    a document costs a few lookups. The workloads are listed once in a call, and only if
  *            a document needs them.
@@ -71,7 +72,8 @@ const struct object *validate_index_floor(const struct validate_index *x, struct
 
 /* Report what validate_set() would for `touched` after the change, and what the change breaks in
  * other documents. Names in `touched` must be distinct; its last `deletion_count` objects are
- * deleted. The index is unchanged afterwards. */
+ * deleted. Unsafe findings become errors, also those that `f` has already. The index is unchanged
+ * afterwards. */
 void validate_change(struct validate_index *index, const struct object_list *touched,
                      size_t deletion_count, const struct validate_scope *scope, struct findings *f);
 
@@ -83,3 +85,8 @@ bool validate_repetition(const struct validate_index *index, const struct valida
 /* Report what validate_set() would for some documents of the index, or for copies of them. */
 void validate_stored(const struct validate_index *index, const struct object_list *some,
                      const struct validate_scope *scope, struct findings *f);
+/* Run only the checks that can give unsafe findings, for all documents of the index. `found` gets
+ * the first such finding of each document, which is valid during the call. */
+typedef void validate_unsafe_fn(void *arg, const struct object *o, const struct finding *x);
+void validate_find_unsafe(const struct validate_index *index, const struct validate_scope *scope,
+                          validate_unsafe_fn *found, void *arg);

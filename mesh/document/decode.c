@@ -478,6 +478,19 @@ static void pass_by(const struct intake *in, const struct node *root,
                       "--skip-kinds");
 }
 
+/* An unsafe document can be deleted. */
+static void validate_deleted(const struct object *o, const struct finding *decoding, struct findings *f)
+{
+    struct findings own;
+
+    findings_init(&own, f->arena);
+    validate_object(o, decoding, &own);
+    for (const struct finding *x = own.first; x; x = x->next) {
+        if (!x->is_unsafe)
+            findings_take(f, x);
+    }
+}
+
 static void take_object(const struct intake *in, const struct node *root,
                         const struct node_document *doc)
 {
@@ -493,7 +506,7 @@ static void take_object(const struct intake *in, const struct node *root,
     }
     o = decode_partly(root, doc, in->how, in->a, in->f);
     if (o && o->node)
-        validate_object(o, last ? last->next : in->f->first, in->f);
+        (in->how->is_for_deletion ? validate_deleted : validate_object)(o, last ? last->next : in->f->first, in->f);
     if (o && errors_that_count(in) == before)
         object_list_add(in->out, in->a, o);
 }

@@ -104,6 +104,12 @@ static const struct finding_help codes[] = {
      "even under REGISTRY_ONLY.\n\n"
      "List the `addresses`, or use resolution DNS with an exact host name. If the clients speak "
      "TLS or HTTP, declare that protocol."},
+    {FIND_POLICY_SKIPPED, "",
+     "A skipped policy is attached to something that is served",
+     "`--skip-kinds` drops a document whose `targetRefs` or selector names a route, a gateway or a "
+     "service, which is then served without that policy. With `all`, the change is refused.\n\n"
+     "Replace the policy, for example by an AuthorizationPolicy. If its targets can do without it, "
+     "name its kind in `--skip-kinds`."},
     {FIND_NO_EFFECT, "",
      "A setting has no effect",
      "A field of a DestinationRule or VirtualService changes nothing: another field overrides it, "

@@ -14,14 +14,36 @@ void findings_init(struct findings *f, struct arena *arena)
     *f = (struct findings){.arena = arena};
 }
 
-/* Return whether it is to be listed. Warnings do not take the room of errors. */
+void findings_refuse_unsafe(struct findings *f)
+{
+    for (struct finding *x = f->first; x; x = x->next)
+        x->severity = x->is_unsafe ? SEVERITY_ERROR : x->severity;
+    f->errors += f->unsafe;
+    f->warnings -= f->unsafe;
+    f->unsafe = 0;
+    f->refuses_unsafe = true;
+}
+
+static enum severity severity_in(const struct findings *f, enum severity severity)
+{
+    if (severity != SEVERITY_UNSAFE)
+        return severity;
+    return f->refuses_unsafe ? SEVERITY_ERROR : SEVERITY_WARNING;
+}
+
+/* Return whether it is to be listed. Warnings do not take the room of errors or unsafe findings. */
 static bool count(struct findings *f, enum finding_code code, enum severity severity)
 {
     size_t n;
 
     if (severity == SEVERITY_WARNING && f->ignored.n && finding_code_is_listed(code, f->ignored))
         return false;
-    n = severity == SEVERITY_ERROR ? ++f->errors : ++f->warnings;
+    if (severity_in(f, severity) == SEVERITY_ERROR) {
+        n = ++f->errors;
+    } else {
+        f->warnings++;
+        n = severity == SEVERITY_UNSAFE ? ++f->unsafe : f->warnings - f->unsafe;
+    }
     f->full = f->full || n > LIMIT_FINDINGS;
     return n <= LIMIT_FINDINGS;
 }
@@ -56,7 +78,8 @@ struct finding *findings_add(struct findings *f, enum finding_code code, enum se
     va_end(ap);
     n = ARENA_NEW(f->arena, struct finding);
     n->code = code;
-    n->severity = severity;
+    n->severity = severity_in(f, severity);
+    n->is_unsafe = severity == SEVERITY_UNSAFE;
     n->detail = arena_str(f->arena, str_from(text));
     add(f, n);
     return n;
@@ -64,12 +87,14 @@ struct finding *findings_add(struct findings *f, enum finding_code code, enum se
 
 void findings_take(struct findings *f, const struct finding *x)
 {
+    const enum severity severity = x->is_unsafe ? SEVERITY_UNSAFE : x->severity;
     struct finding *n;
 
-    if (!count(f, x->code, x->severity))
+    if (!count(f, x->code, severity))
         return;
     n = ARENA_NEW(f->arena, struct finding);
     *n = *x;
+    n->severity = severity_in(f, severity);
     n->next = NULL;
     add(f, n);
 }
@@ -155,6 +180,17 @@ void finding_print(const struct finding *f, struct buf *out)
         buf_printf(out, ":%u", f->column);
     buf_adds(out, ": ");
     finding_print_text(f, out);
+}
+
+void finding_print_unsafe(const struct finding *f, struct str command, struct buf *out)
+{
+    add_shown(out, f->object);
+    buf_printf(out, " leaves access wider than it says (WEFT%d", (int)f->code);
+    if (f->pointer.n) {
+        buf_adds(out, " at ");
+        print_path(f->pointer, out);
+    }
+    buf_printf(out, "): %.*s says why; correct the document, or delete it", STR_ARG(command));
 }
 
 static void number(struct json_writer *w, const char *name, unsigned value)

@@ -2,6 +2,9 @@
  * document, JSON pointer), what is wrong and what would be right.
  *
  * Ownership: texts live in the arena given at init; the list borrows nothing else.
+ * Unsafe:    a finding that means "access is wider than the user wrote" cannot be ignored. It is
+ *            an error in a list that refuses such findings, as those of new input do. In others it
+ *            is a warning, so that what an earlier release has stored still loads.
  * Codes: WEFTnnnn: 10xx parse, 12xx schema, 13xx references,
  *        14xx conflicts, 15xx unsupported here, 16xx not supported yet; warnings: 20xx of one
  *        document, 21xx of its references, 22xx of conflicts.
@@ -12,7 +15,8 @@
 #include "mesh/base/buf.h"
 #include "mesh/base/err.h"
 
-enum severity { SEVERITY_ERROR, SEVERITY_WARNING };
+/* SEVERITY_UNSAFE is only for adding a finding, which then has one of the other two. */
+enum severity { SEVERITY_ERROR, SEVERITY_WARNING, SEVERITY_UNSAFE };
 
 enum finding_code {
     FIND_PARSE = 1001,       /* the text is not YAML, JSON or INI */
@@ -38,6 +42,7 @@ enum finding_code {
     FIND_NEVER_MATCHES = 2005,
     FIND_ANNOTATION = 2006,
     FIND_ANY_ADDRESS = 2007,
+    FIND_POLICY_SKIPPED = 2008,
     FIND_NO_EFFECT = 2010,
     FIND_NO_WORKLOAD = 2101,
     FIND_NO_TARGET = 2102,
@@ -67,6 +72,7 @@ enum finding_code {
 struct finding {
     enum finding_code code;
     enum severity severity;
+    bool is_unsafe;
     struct str file;
     unsigned line, column; /* from 1; 0 if unknown */
     unsigned document;     /* from 1 within the file */
@@ -81,12 +87,16 @@ struct findings {
     struct arena *arena; /* not owned */
     struct finding *first, *last;
     size_t errors, warnings;
+    size_t unsafe; /* those of the warnings that are unsafe */
+    bool refuses_unsafe;
     struct str ignored; /* warnings of these codes, separated by commas, are dropped */
     bool full; /* LIMIT_FINDINGS was reached; more are only counted */
     struct finding *scratch; /* what callers past the limit fill in */
 };
 
 void findings_init(struct findings *f, struct arena *arena);
+/* Turn the unsafe findings into errors, also those that are added later. */
+void findings_refuse_unsafe(struct findings *f);
 
 /* A new finding at the end, its detail printed into the arena; the caller fills in the rest.
  * Never NULL (past the limit a scratch one is returned). */
@@ -99,6 +109,10 @@ void findings_take(struct findings *f, const struct finding *x); /* a copy, whos
 void finding_print(const struct finding *f, struct buf *out);
 /* The same without the place in front. */
 void finding_print_text(const struct finding *f, struct buf *out);
+
+/* The problem of a document in force that has this unsafe finding, with the command that shows the
+ * finding. It does not quote the document. */
+void finding_print_unsafe(const struct finding *f, struct str command, struct buf *out);
 
 /* The findings of one severity as a JSON array (the `errors` and `warnings` of a problem). */
 void findings_json(const struct findings *f, enum severity severity, struct buf *out);

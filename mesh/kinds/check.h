@@ -24,6 +24,12 @@ struct check {
     object_report((c)->f, (c)->m, (at), FIND_WARNING, SEVERITY_WARNING, __VA_ARGS__)
 #define WARN_AS(c, code, at, ...)                                                                  \
     object_report((c)->f, (c)->m, (at), (code), SEVERITY_WARNING, __VA_ARGS__)
+/* Access is wider than the user wrote: new input is refused, and a stored document still loads. */
+#define UNSAFE(c, code, at, ...)                                                                   \
+    object_report((c)->f, (c)->m, (at), (code), SEVERITY_UNSAFE, __VA_ARGS__)
+#define UNSAFE_IF(is_unsafe, c, code, at, ...)                                                     \
+    object_report((c)->f, (c)->m, (at), (code), (is_unsafe) ? SEVERITY_UNSAFE : SEVERITY_WARNING,  \
+                  __VA_ARGS__)
 
 /* The node of a member, else of the message: where to point. */
 const struct node *check_member(const struct node *message, const char *name);

@@ -28,7 +28,7 @@ static void keep(struct analysis *x, const struct findings *batch)
     size_t listed_errors = 0, listed_warnings = 0;
 
     for (const struct finding *n = batch->first; n; n = n->next) {
-        struct finding copy = {.code = n->code, .severity = n->severity};
+        struct finding copy = {.code = n->code, .severity = n->severity, .is_unsafe = n->is_unsafe};
 
         *(n->severity == SEVERITY_ERROR ? &listed_errors : &listed_warnings) += 1;
         if (n->severity == SEVERITY_ERROR || x->findings.warnings < LIMIT_FINDINGS) {
@@ -70,6 +70,7 @@ static void check_batch(struct api_slices *l, size_t last)
     }
     scope.check_credential = NULL;
     validate_stored(publish_index(s->publish), &objects, &scope, &f);
+    findings_refuse_unsafe(&f);
     keep(x, &f);
     arena_done(&a);
 }
@@ -138,6 +139,7 @@ void api_analysis(struct api_call *c)
     x->ignored = arena_str(a, ignored);
     x->revision = revision_current(c->server->revisions);
     findings_init(&x->findings, a);
+    findings_refuse_unsafe(&x->findings);
     if (ns.n == 0 && c->caller.namespaces.n == 0) {
         const struct validate_scope scope = registered_scope(c->server);
 

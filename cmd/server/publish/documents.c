@@ -2,7 +2,6 @@
 
 #include <string.h>
 
-#include "mesh/analysis/validate_set.h"
 #include "mesh/base/array.h"
 #include "mesh/base/map.h"
 #include "mesh/base/mem.h"
@@ -17,6 +16,7 @@ struct document {
     struct arena arena;
     struct object *object; /* NULL if the document is empty */
     struct str key;
+    struct finding *unsafe; /* the first such finding of the document alone, or NULL */
     struct str json; /* of a prepared document: the text that it was decoded from; on the heap */
 };
 
@@ -44,6 +44,21 @@ static void free_document(struct document *d)
     mem_free(d);
 }
 
+static struct finding *copy_unsafe(const struct findings *f, struct arena *a)
+{
+    const struct finding *x = f->first;
+    struct finding *copy;
+
+    while (x && !x->is_unsafe)
+        x = x->next;
+    if (!x)
+        return NULL;
+    copy = ARENA_NEW(a, struct finding);
+    *copy = (struct finding){
+        .code = x->code, .object = arena_str(a, x->object), .pointer = arena_str(a, x->pointer)};
+    return copy;
+}
+
 static struct document *decode(struct str key, const struct revision_object *row, struct err *err)
 {
     struct document *d = NULL;
@@ -65,6 +80,7 @@ static struct document *decode(struct str key, const struct revision_object *row
     d->key = arena_str(&d->arena, key);
     if (list.count == 1) /* a copy, because the next commit frees the row */
         d->object = object_copy(list.items[0], &d->arena);
+    d->unsafe = d->object ? copy_unsafe(&f, &d->arena) : NULL;
     arena_done(&a);
     return d;
 }
@@ -255,6 +271,18 @@ struct object *const *documents_rules(const struct documents *d, size_t *count)
 {
     *count = d->rules.count;
     return d->rules.items;
+}
+
+void documents_find_unsafe(const struct documents *d, validate_unsafe_fn *found, void *arg)
+{
+    const struct map_entry *e;
+
+    for (size_t i = 0; (e = map_each(&d->by_key, &i));) {
+        const struct document *one = e->value;
+
+        if (one->unsafe)
+            found(arg, one->object, one->unsafe);
+    }
 }
 
 const struct derivation *documents_derivation(const struct documents *d)

@@ -5,6 +5,7 @@
  */
 #pragma once
 
+#include "mesh/analysis/validate_set.h"
 #include "mesh/base/err.h"
 #include "mesh/kinds/object.h"
 
@@ -12,7 +13,6 @@ struct derivation;
 struct documents;
 struct revision_object;
 struct revisions;
-struct validate_index;
 
 struct documents *documents_new(struct str domain);
 void documents_free(struct documents *d);
@@ -29,5 +29,7 @@ void documents_drop_prepared(struct documents *d);
 struct object *const *documents_all(const struct documents *d, size_t *count);
 /* The same, with derived documents in place of those of the Kubernetes Gateway API. */
 struct object *const *documents_rules(const struct documents *d, size_t *count);
+/* Visit those that are unsafe whatever the others say. The findings have no texts. */
+void documents_find_unsafe(const struct documents *d, validate_unsafe_fn *found, void *arg);
 const struct derivation *documents_derivation(const struct documents *d);
 struct validate_index *documents_index(const struct documents *d);

@@ -30,6 +30,7 @@ struct api {
     struct traffic *traffic;
     struct deploy_turns *deploy_turns;
     struct operation *site_watches; /* the first of them (operation.h) */
+    struct unsafe_documents *unsafe_documents;
     struct gate *gate;
     struct storage *storage;
     struct offload *backup;               /* NULL unless one is being made */

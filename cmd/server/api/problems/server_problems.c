@@ -6,6 +6,7 @@
 #include "cmd/server/api/problems/role_problems.h"
 #include "cmd/server/api/problems/route_problems.h"
 #include "cmd/server/api/problems/site_problems.h"
+#include "cmd/server/api/problems/unsafe_documents.h"
 #include "cmd/server/certs/acme.h"
 #include "cmd/server/peers/peers.h"
 #include "cmd/server/provider/providers.h"
@@ -177,6 +178,7 @@ void server_problems(const struct api *api, struct problems *p)
     route_problems(publish_catalog(api->server->publish), p);
     route_problems_of_size(publish_derivation(api->server->publish), p);
     role_problems(publish_catalog(api->server->publish), p);
+    unsafe_documents_problems(api->unsafe_documents, p);
     site_problems(api, p);
     presence_add_notes(api->server->presences, p);
     removed_hosts_add_note(api->server, p);
