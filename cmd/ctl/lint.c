@@ -20,6 +20,7 @@ struct lint {
     struct object_list objects;
     struct read_budget budget;
     struct documents_how how;
+    struct skipped_document *skipped;
 };
 
 static int lint_file(void *arg, struct str name, struct str text, struct err *err)
@@ -66,7 +67,7 @@ static void print_json(const struct lint *l)
 /* As at apply, the set is analysed only if each document is valid. */
 static void check_set(struct lint *l)
 {
-    const struct validate_scope scope = {.is_partial = true, .check_credential = credential_check};
+    const struct validate_scope scope = {.is_partial = true, .skipped = l->skipped, .check_credential = credential_check};
 
     validate_duplicates(&l->objects, &l->findings);
     message_text_check(&l->objects, l->objects.count, &l->findings);
@@ -104,6 +105,7 @@ int lint_run(const struct args *a)
         return EXIT_USAGE;
     }
     arena_init(&l.arena);
+    l.how.skipped = &l.skipped;
     l.how.budget = &l.budget;
     l.how.skip_kinds = str_from(args_text(a, "skip-kinds", ""));
     findings_init(&l.findings, &l.arena);

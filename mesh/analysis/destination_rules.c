@@ -198,11 +198,6 @@ void destination_rules_check(struct world *w, const struct check *c, const struc
     struct str fqdn = world_fqdn(w, r->host, c->m->ns);
     struct known_service s = services_find(w, fqdn, c->m->ns);
 
-    if (!str_has(fqdn, '*') && services_lack(w, fqdn, c->m->ns))
-        WARN_AS(c, FIND_UNKNOWN_HOST, check_member(r->node, "host"),
-                "no service is known as %.*s: the rule has no effect until there is one",
-                STR_ARG(fqdn))
-            ->hint = services_hint(w, c->f, r->host, c->m->ns);
     for (size_t i = 0; i < r->subsets_count && !str_has(fqdn, '*'); i++) {
         if (is_empty(w, &r->subsets[i], &s))
             WARN_AS(c, FIND_EMPTY_SUBSET, check_member(r->subsets[i].node, "labels"),

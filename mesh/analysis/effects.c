@@ -20,8 +20,9 @@ const struct node *effects_next_setting(const struct node *message, struct str *
 }
 
 void effects_warn(const struct check *c, const struct node *setting, const char *reason,
-                  const char *hint)
+                  const char *hint, bool is_unsafe)
 {
-    WARN_AS(c, FIND_NO_EFFECT, setting, "%.*s has no effect: %s", STR_ARG(setting->key), reason)
+    UNSAFE_IF(is_unsafe, c, FIND_NO_EFFECT, setting, "%.*s has no effect: %s",
+              STR_ARG(setting->key), reason)
         ->hint = str_from(hint);
 }

@@ -4,6 +4,7 @@
 
 #include "mesh/catalog/catalog.h"
 #include "mesh/expr/script_calls.h"
+#include "mesh/kinds/protection.h"
 #include "mesh/kinds/wasm.h"
 #include "mesh/schema/container_port.h"
 #include "mesh/snapshot/app_protocol.h"
@@ -52,17 +53,29 @@ static struct port_survey survey_of(struct world *w, const struct object *o, uin
     return found;
 }
 
+/* Is the extension meant to refuse, and does its match lack the port that was probably meant? */
+static bool misses_port(const struct object *o, const struct traffic_selector *match,
+                        uint32_t meant)
+{
+    for (size_t i = 0; i < match->ports_count; i++) {
+        if (match->ports[i].number == meant)
+            return false;
+    }
+    return meant != 0 && protection_is_in(o);
+}
+
 /* Outside of mode SERVER a port may be that of a called service, so only a likely mix-up counts. */
 static void check_port(struct world *w, const struct check *c, const struct object *o,
-                       enum plugin_mode mode, const struct port_selector *port)
+                       const struct traffic_selector *match, const struct port_selector *port)
 {
+    const bool is_for_server = match->mode == PLUGIN_SERVER;
     const struct port_survey found = survey_of(w, o, port->number);
 
-    if (!found.has_ports || found.is_listened_on || (mode != PLUGIN_SERVER && !found.leads_to))
+    if (!found.has_ports || found.is_listened_on || (!is_for_server && !found.leads_to))
         return;
-    WARN_AS(c, FIND_WORKLOAD_PORT, port->node,
-            "no selected workload listens on port %u, so this matches no request to them",
-            port->number)
+    UNSAFE_IF(
+        is_for_server && misses_port(o, match, found.leads_to), c, FIND_WORKLOAD_PORT, port->node,
+        "no selected workload listens on port %u, so this matches no request to them", port->number)
         ->hint = found.leads_to ? arena_printf(c->f->arena,
                                                "that is the port of the service; write %u, on "
                                                "which the application listens",
@@ -81,16 +94,27 @@ static bool is_gateway_port(struct world *w, uint32_t port)
 
 /* Documents from Istio often have the port of the gateway's pod. */
 static void check_gateway_port(struct world *w, const struct check *c, const struct object *o,
+                               const struct traffic_selector *match,
                                const struct port_selector *port)
 {
     const struct port_survey found = survey_of(w, o, port->number);
+    const uint32_t meant = port->number == 8080 ? 80 : port->number == 8443 ? 443 : 0;
 
     if (found.has_gateway && !found.has_ports && world_of_kind(w, KIND_GATEWAY).count > 0 &&
         !is_gateway_port(w, port->number))
-        WARN_AS(c, FIND_WORKLOAD_PORT, port->node,
-                "no Gateway has port %u, so this matches no request to the selected gateways",
-                port->number)
+        UNSAFE_IF(misses_port(o, match, meant) && is_gateway_port(w, meant), c, FIND_WORKLOAD_PORT,
+                  port->node,
+                  "no Gateway has port %u, so this matches no request to the selected gateways",
+                  port->number)
             ->hint = STR("write the port that clients connect to, such as 80 or 443");
+}
+
+/* A document for a whole namespace may be meant for workloads that have not joined yet. */
+static bool is_aimed(const struct object *o)
+{
+    const struct policy_target *t = catalog_policy_target(o);
+
+    return t->selector.labels.count > 0 || policy_target_at(t, 0);
 }
 
 static void check_matches(struct world *w, const struct check *c, const struct object *o,
@@ -102,25 +126,25 @@ static void check_matches(struct world *w, const struct check *c, const struct o
 
     for (size_t i = 0; i < count; i++) {
         for (size_t k = 0; match[i].mode != PLUGIN_SERVER && k < match[i].ports_count; k++)
-            check_gateway_port(w, c, o, &match[i].ports[k]);
+            check_gateway_port(w, c, o, &match[i], &match[i].ports[k]);
         is_for_client = is_for_client || match[i].mode != PLUGIN_SERVER;
         if (match[i].mode == PLUGIN_CLIENT)
             continue;
         is_for_server = true;
         for (size_t k = 0; k < match[i].ports_count; k++)
-            check_port(w, c, o, match[i].mode, &match[i].ports[k]);
+            check_port(w, c, o, &match[i], &match[i].ports[k]);
     }
     found = survey_of(w, o, 0);
     if (!is_for_client && found.has_gateway && !found.has_ports)
-        WARN_AS(c, FIND_WORKLOAD_PORT, match[0].node,
-                "only gateways are selected, and mode SERVER matches no request to them")
+        UNSAFE_IF(protection_is_in(o) && is_aimed(o), c, FIND_WORKLOAD_PORT, match[0].node,
+                  "only gateways are selected, and mode SERVER matches no request to them")
             ->hint = STR("write mode CLIENT");
     if (!is_for_server || (module && module->type == PLUGIN_NETWORK))
         return;
     if (found.has_ports && !found.has_http)
-        WARN_AS(c, FIND_WORKLOAD_PORT, NULL,
-                "the selected workloads have only TCP ports, so this extension for HTTP sees no "
-                "call to them")
+        UNSAFE_IF(!is_for_client && protection_is_in(o) && is_aimed(o), c, FIND_WORKLOAD_PORT, NULL,
+                  "the selected workloads have only TCP ports, so this extension for HTTP sees no "
+                  "call to them")
             ->hint = STR("declare an HTTP port, or match mode CLIENT if it is for their own calls");
 }
 

@@ -4,6 +4,7 @@
 #include "mesh/analysis/parts.h"
 
 #include "mesh/kinds/http_match_cover.h"
+#include "mesh/kinds/protection.h"
 
 static const struct http_rule_match *match_at(const struct http_rule *r, size_t i)
 {
@@ -19,7 +20,7 @@ static bool is_catch_all(const struct http_rule_match *m)
 
 /* A restricted site may have its rule only for port 443, since port 80 redirects. */
 static bool hides_match(struct world *w, const struct virtual_service *older,
-                        struct http_rule_match m)
+                        struct http_rule_match m, bool by_passing)
 {
     m.port = m.port ? m.port : 443;
     for (size_t i = 0; i < older->http_count; i++) {
@@ -30,17 +31,17 @@ static bool hides_match(struct world *w, const struct virtual_service *older,
         for (size_t k = 0; !r->delegate && k < MAX(r->match_count, 1); k++) {
             if (http_match_covers(match_at(r, k), &m) &&
                 (is_catch_all(&m) || !is_catch_all(match_at(r, k))))
-                return true;
+                return !by_passing || (!protection_rule_refuses(r) && !r->redirect);
         }
     }
     return false;
 }
 
 static bool hides_rule(struct world *w, const struct virtual_service *older,
-                       const struct http_rule *r)
+                       const struct http_rule *r, bool by_passing)
 {
     for (size_t i = 0; i < MAX(r->match_count, 1); i++) {
-        if (!hides_match(w, older, *match_at(r, i)))
+        if (!hides_match(w, older, *match_at(r, i), by_passing))
             return false;
     }
     return !r->delegate;
@@ -63,36 +64,34 @@ static bool share_gateway(struct world *w, const struct object *x, const struct 
     return false;
 }
 
-/* Return the document with the creation time that it has after the change. */
-static struct object as_stored(struct world *w, const struct object *o)
+/* A refusal without a match, behind other rules, is only for what no rule takes. */
+static bool loses_refusal(struct world *w, const struct virtual_service *vs, size_t i,
+                          const struct object *other)
 {
-    const struct object *old = world_replaced(w, &o->meta);
-    struct object copy = {.meta = o->meta};
-
-    if (world_touched(w, KIND_VIRTUAL_SERVICE, o->meta.ns, o->meta.name) == o)
-        copy.meta.created_ms = old ? old->meta.created_ms : INT64_MAX;
-    return copy;
+    return protection_rule_refuses(&vs->http[i]) && (i == 0 || vs->http[i].match_count > 0) &&
+           hides_rule(w, other->spec, &vs->http[i], true);
 }
 
-/* Warn of the first rule that `other` hides, and return whether there is one. */
+/* Report the first refusal that `other` hides, or else the first rule. Return whether there is one. */
 static bool check_pair(struct world *w, const struct check *c, const struct object *o,
                        const struct object *other, struct str host)
 {
     const struct virtual_service *vs = o->spec;
-    struct object own, rival;
     size_t i = 0;
+    bool is_unsafe;
 
-    while (i < vs->http_count && !hides_rule(w, other->spec, &vs->http[i]))
+    while (i < vs->http_count && !loses_refusal(w, vs, i, other))
         i++;
-    if (i == vs->http_count || !share_gateway(w, o, other))
+    is_unsafe = i < vs->http_count;
+    i = is_unsafe ? i : 0;
+    while (i < vs->http_count && !hides_rule(w, other->spec, &vs->http[i], false))
+        i++;
+    if (i == vs->http_count || !share_gateway(w, o, other) || !world_is_older(w, other, o))
         return false;
-    own = as_stored(w, o);
-    rival = as_stored(w, other);
-    if (object_older_first(&rival, &own) > 0)
-        return false;
-    WARN_AS(c, FIND_UNREACHABLE, vs->http[i].node,
-            "rule %zu is never reached for %.*s: the older %.*s takes its requests at the gateway",
-            i + 1, STR_ARG(host), STR_ARG(object_label(&w->scratch, &other->meta)))
+    UNSAFE_IF(
+        is_unsafe, c, FIND_UNREACHABLE, vs->http[i].node,
+        "rule %zu is never reached for %.*s: the older %.*s takes its requests at the gateway",
+        i + 1, STR_ARG(host), STR_ARG(object_label(&w->scratch, &other->meta)))
         ->hint = STR("put the rule into that document; a rule for all paths comes first if it "
                      "matches the authority");
     return true;

@@ -78,6 +78,7 @@ struct world {
     struct map lost_hosts;    /* FQDNs that lose a Service or ServiceEntry by the change */
     /* Documents that the change does not touch, and that are unsafe after it. */
     struct object_list exposed;
+    uint64_t changed_kinds; /* unsafe_check() runs only what reads these kinds; 0: all */
     struct workload_table workloads;
     struct map places;       /* in `touched`, by kind, namespace and name; filled on first use */
     struct map former_sites; /* the Gateways in `replaced`, by their sites; likewise */
@@ -106,6 +107,10 @@ const struct object *world_touched(struct world *w, enum kind_id kind, struct st
 const struct object *world_replaced(struct world *w, const struct object_meta *m);
 /* Return the stored Gateway of a site, if the change touches it; or NULL. */
 const struct object *world_former_site(struct world *w, struct str site);
+/* Is the first document the older one, after the change? */
+bool world_is_older(struct world *w, const struct object *a, const struct object *b);
+/* Does the MeshConfig refuse calls to unknown hosts? */
+bool world_is_registry_only(struct world *w);
 /* Is there a change, which does not touch the document of `c`? */
 bool world_is_bystander(struct world *w, const struct check *c);
 /* The unchanged document of `c` depends on `target`. The error is reported at the change. */
@@ -213,14 +218,18 @@ void destination_rules_check_strict(struct world *w, const struct check *c, cons
  * written and is neither false nor empty; "." is the message itself. NULL at the end. */
 const struct node *effects_next_setting(const struct node *message, struct str *paths);
 void effects_warn(const struct check *c, const struct node *setting, const char *reason,
-                  const char *hint);
+                  const char *hint, bool is_unsafe);
 
 /* ---- the checks of the other files ---- */
 
 void policy_effects_check(struct world *w, const struct check *c, const struct object *o);
 void route_effects_check(struct world *w, const struct check *c, const struct object *o);
-/* uncaptured.c: warn of rules for calls that no agent sees. */
+/* uncaptured.c: report rules for calls that no agent sees. */
 void uncaptured_check(struct world *w, const struct check *c, const struct object *o);
+/* Report a ServiceEntry that opens a port to every address, although unknown hosts are refused. */
+void uncaptured_check_entry(struct world *w, const struct check *c, const struct object *o);
+void skipped_policies_check(struct world *w, struct findings *f);
+void routes_check_twins(struct world *w, const struct check *c, const struct object *o);
 void routes_check(struct world *w, const struct check *c, const struct object *o);
 void routes_check_references(struct world *w, const struct check *c, const struct object *o);
 /* Check a destination. If it has a port, only `gateways` and `exportTo` of `vs` are read. */
@@ -250,6 +259,8 @@ bool gateways_check_destination(struct world *w, const struct check *c, const st
 void selectors_check(struct world *w, const struct check *c, const struct object *o);
 /* Return the query for the workloads that the selector of a document means. */
 struct workload_query selectors_query(const struct world *w, const struct object *o);
+/* Do the wider PeerAuthentications make the workloads of this one STRICT? */
+bool selectors_inherits_strict(struct world *w, const struct object *o);
 bool selectors_has_authentication(struct world *w, const struct known_workload *x);
 /* Is the trust domain the mesh's own, an alias, or that of a trusted authority? */
 bool policies_knows_domain(struct world *w, struct str domain);

@@ -7,6 +7,7 @@
 
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/mesh_config.h"
+#include "mesh/kinds/protection.h"
 #include "mesh/snapshot/app_protocol.h"
 
 /* Limit (Documents): Pairs of port and subset of a DestinationRule that are checked for settings
@@ -29,9 +30,7 @@ struct use {
 
 static bool originates_tls(const struct use *u)
 {
-    const struct client_tls *t = u->blocks.tls;
-
-    return t && (t->mode == CLIENT_TLS_SIMPLE || t->mode == CLIENT_TLS_MUTUAL);
+    return protection_originates_tls(u->blocks.tls);
 }
 
 /* With TLS origination, HTTP requests are routed to a port that is declared as TLS. */
@@ -223,9 +222,9 @@ static const struct row {
      "consecutive5xxErrors (5 if it is not set) counts these errors too, and is reached no later", "lower it, or set consecutive5xxErrors to 0"},
     {OUTLIER, "outlierDetectionHttpErrorCodes", is_tcp, NOT_HTTP},
     {TLS, "clientCertificate privateKey caCertificates caCrl credentialName insecureSkipVerify", uses_no_own_certificates,
-     "the mode is neither SIMPLE nor MUTUAL", "set mode; it is DISABLE by default"},
+     "the mode is neither SIMPLE nor MUTUAL", "set mode, which is DISABLE by default, or remove this"},
     {TLS, "clientCertificate privateKey", shows_no_certificate, "mode SIMPLE shows no certificate", "set mode to MUTUAL"},
-    {TLS, "sni subjectAltNames", is_plaintext, "the mode is DISABLE", "set mode; it is DISABLE by default"},
+    {TLS, "sni subjectAltNames", is_plaintext, "the mode is DISABLE", "set mode, which is DISABLE by default, or remove this"},
     {BUDGET, ".", is_tcp, NOT_HTTP},
     {TUNNEL, ".", is_http, "HTTP requests are not tunnelled", "declare the port's protocol as TCP"},
     {PROXY, ".", reaches_agents, "the header is not sent to agents", "use it for servers outside the mesh"},
@@ -240,12 +239,14 @@ struct setting {
     const struct row *row;       /* the first that held */
     size_t last_use, last_inert; /* numbers of uses, from 1 */
     size_t uses, inert_uses;
+    bool is_unsafe; /* it is meant for TLS, and calls go in plaintext */
 };
 
 struct survey {
     struct world *world;
     struct map settings; /* by the address of the node */
     size_t use_count;
+    bool has_plaintext; /* some calls leave the mesh without settings of TLS */
 };
 
 static struct str key_of(const struct node *const *n)
@@ -253,7 +254,8 @@ static struct str key_of(const struct node *const *n)
     return (struct str){(const char *)n, sizeof(const struct node *)};
 }
 
-static void count_use(struct survey *s, const struct node *n, const struct row *holding)
+static void count_use(struct survey *s, const struct node *n, const struct row *holding,
+                      bool is_unsafe)
 {
     struct setting *x = map_get(&s->settings, key_of(&n));
 
@@ -267,6 +269,7 @@ static void count_use(struct survey *s, const struct node *n, const struct row *
     if (!holding || x->last_inert == s->use_count)
         return;
     x->inert_uses++;
+    x->is_unsafe = is_unsafe && !str_eq(n->key, STR("insecureSkipVerify"));
     x->last_inert = s->use_count;
     x->row = x->row ? x->row : holding;
 }
@@ -283,14 +286,14 @@ static void examine_use(struct survey *s, const struct use *u)
     s->use_count++;
     for (size_t i = 0; i < BLOCKS; i++) {
         if (nodes[i])
-            count_use(s, nodes[i], NULL);
+            count_use(s, nodes[i], NULL, false);
     }
     for (const struct row *r = rows; r < rows + COUNT(rows); r++) {
         struct str paths = str_from(r->paths);
         const struct node *n;
 
         while (nodes[r->block] && (n = effects_next_setting(nodes[r->block], &paths)))
-            count_use(s, n, r->holds(u) ? r : NULL);
+            count_use(s, n, r->holds(u) ? r : NULL, r->block == TLS && is_plaintext(u));
     }
 }
 
@@ -313,7 +316,7 @@ static void report_inert(const struct survey *s, const struct check *c)
         while (outer && !is_inert(s, outer))
             outer = outer->parent;
         if (!outer && is_inert(s, x->node))
-            effects_warn(c, x->node, x->row->reason, x->row->hint);
+            effects_warn(c, x->node, x->row->reason, x->row->hint, x->is_unsafe);
     }
 }
 
@@ -325,7 +328,9 @@ static void report_unused_blocks(const struct survey *s, const struct check *c,
 
     while ((n = effects_next_setting(holder, &paths))) {
         if (!map_get(&s->settings, key_of(&n)))
-            effects_warn(c, n, reason, hint);
+            effects_warn(c, n, reason, hint,
+                         s->has_plaintext &&
+                             str_has_word(STR("SIMPLE MUTUAL"), node_text(n, "mode")));
     }
 }
 
@@ -392,6 +397,7 @@ static void examine_subset(struct survey *s, const struct destination_rule *r,
         merge_traffic_policy(subset->traffic_policy, service->ports[i].number, &u.blocks);
         if (u.blocks.outlier && u.endpoints == 0)
             u.endpoints = services_count_endpoints(s->world, service, &subset->labels);
+        s->has_plaintext |= !u.blocks.tls && !service->is_registered && !app_is_tls(u.protocol);
         examine_use(s, &u);
     }
 }
@@ -417,6 +423,14 @@ static const struct object *find_other_policy(const struct world *w, const struc
     return NULL;
 }
 
+static bool loses_tls(struct world *w, const struct object *o, const struct object *other)
+{
+    const struct destination_rule *own = o->spec, *rival = other->spec;
+
+    return protection_policy_encrypts(own->traffic_policy) &&
+           !protection_policy_encrypts(rival->traffic_policy) && world_is_older(w, other, o);
+}
+
 void policy_effects_check(struct world *w, const struct check *c, const struct object *o)
 {
     const struct destination_rule *r = o->spec;
@@ -426,9 +440,9 @@ void policy_effects_check(struct world *w, const struct check *c, const struct o
     struct survey s = {.world = w};
 
     if (other && r->traffic_policy && is_for_all_callers(r))
-        WARN_AS(c, FIND_NO_EFFECT, r->traffic_policy->node,
-                "%.*s has a trafficPolicy for %.*s too, and only the older one has an effect",
-                STR_ARG(object_label(&w->scratch, &other->meta)), STR_ARG(fqdn))
+        UNSAFE_IF(loses_tls(w, o, other), c, FIND_NO_EFFECT, r->traffic_policy->node,
+                  "%.*s has a trafficPolicy for %.*s too, and only the older one has an effect",
+                  STR_ARG(object_label(&w->scratch, &other->meta)), STR_ARG(fqdn))
             ->hint = STR("merge the two");
     if (other && !r->traffic_policy) /* the subsets inherit blocks that are not examined here */
         return;

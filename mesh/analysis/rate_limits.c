@@ -57,6 +57,29 @@ static bool selects_gateway(struct world *w, const struct object *o)
     return policy_target_at(t, 0) ? policy_target_has_gateway(t) : workloads_first(w, q) != NULL;
 }
 
+/* Count the workloads of a role that the limit names by their labels. */
+static size_t count_named(struct world *w, const struct object *o, enum workload_role role)
+{
+    struct workload_query q = selectors_query(w, o);
+    struct selection s;
+    size_t count = 0;
+
+    if (q.labels->count == 0)
+        return 0;
+    q.roles = role;
+    for (s = workloads_select(w, q); selection_next(&s);)
+        count++;
+    return count;
+}
+
+static bool is_for_services_only(struct world *w, const struct object *o)
+{
+    const struct policy_target *t = &((const struct rate_limit *)o->spec)->target;
+
+    return !selects_gateway(w, o) &&
+           (policy_target_at(t, 0) || count_named(w, o, ROLE_OF_SERVICE) > 0);
+}
+
 static bool verifies_tokens(const struct world *w, struct str ns)
 {
     struct multimap_list all = world_of_kind(w, KIND_REQUEST_AUTHENTICATION);
@@ -77,15 +100,23 @@ void rate_limits_check(struct world *w, const struct check *c, const struct obje
         const struct rate_limit_rule *l = &r->limits[i];
 
         if (l->scope == RATE_LIMIT_SERVICE && selects_gateway(w, o))
-            WARN_AS(c, FIND_NO_EFFECT, check_member(l->node, "scope"),
-                    "gateways do not share a limit: each lets %u requests pass; divide the number "
-                    "by that of the gateways, or limit the service behind them",
-                    l->requests);
+            UNSAFE_IF(
+                count_named(w, o, ROLE_OF_GATEWAY) > 1, c, FIND_NO_EFFECT,
+                check_member(l->node, "scope"),
+                "gateways do not share a limit: each lets %u requests pass; divide the number "
+                "by that of the gateways, or limit the service behind them",
+                l->requests);
         if (l->key && l->key->claim.n > 0 && !verifies_tokens(w, o->meta.ns))
             WARN_AS(
                 c, FIND_NO_EFFECT, l->key->node,
                 "no RequestAuthentication verifies tokens here, so all requests share one bucket");
-        if (l->route.n && !has_route(w, l->route))
+        if (l->route.n && is_for_services_only(w, o))
+            UNSAFE(
+                c, FIND_NO_TARGET, check_member(l->node, "route"),
+                "only gateways have routes, and none is selected, so limit \"%.*s\" limits nothing",
+                STR_ARG(l->name))
+                ->hint = STR("use pathPrefix");
+        else if (l->route.n && !has_route(w, l->route))
             WARN_AS(
                 c, FIND_NO_TARGET, check_member(l->node, "route"),
                 "no http rule of this name is bound to a gateway by its VirtualService, so limit "

@@ -1,6 +1,7 @@
 /* Settings of a VirtualService that have no effect. Each table is for one level of the document. */
 #include "mesh/analysis/parts.h"
 
+#include "mesh/kinds/protection.h"
 #include "mesh/kinds/virtual_service.h"
 #include "mesh/snapshot/app_protocol.h"
 #include "mesh/snapshot/retry_word.h"
@@ -20,6 +21,7 @@ struct place {
     uint32_t match_port;
     size_t destination_count;
     int32_t weight;
+    bool refuses; /* the document, or the rule */
 };
 
 struct effect_row {
@@ -225,6 +227,11 @@ static const struct effect_row destination_rows[] = {
 };
 /* clang-format on */
 
+static bool loses_refusal(const struct effect_row *r, const struct place *p)
+{
+    return p->refuses && (r->holds == lacks_http || r->holds == lacks_port);
+}
+
 static void apply_rows(const struct check *c, const struct node *message, const struct place *p,
                        const struct effect_row *rows, size_t count)
 {
@@ -233,7 +240,7 @@ static void apply_rows(const struct check *c, const struct node *message, const 
         const struct node *n;
 
         while ((n = effects_next_setting(message, &paths)) && r->holds(p))
-            effects_warn(c, n, r->reason, r->hint);
+            effects_warn(c, n, r->reason, r->hint, loses_refusal(r, p));
     }
 }
 
@@ -247,10 +254,23 @@ static void check_route(const struct check *c, struct place *p,
     }
 }
 
+/* A rule may name further ports beside one that the hosts have. */
+static bool lacks_all_ports(struct place p)
+{
+    bool lacks = true;
+
+    for (size_t i = 0; i < p.rule->match_count && lacks; i++) {
+        p.match_port = p.rule->match[i].port;
+        lacks = lacks_port(&p);
+    }
+    return lacks;
+}
+
 static void check_http(const struct check *c, struct place *p, const struct http_rule *r,
                        bool is_delegate)
 {
     p->rule = r;
+    p->refuses = protection_rule_refuses(r) && lacks_all_ports(*p);
     apply_rows(c, r->node, p, rule_rows, COUNT(rule_rows));
     check_route(c, p, r->route, r->route_count);
     for (size_t i = 0; i < r->match_count && !is_delegate; i++) {
@@ -300,12 +320,13 @@ static void find_ports(struct world *w, const struct check *c, const struct virt
 void route_effects_check(struct world *w, const struct check *c, const struct object *o)
 {
     const struct virtual_service *vs = o->spec;
-    struct place p = {0};
+    struct place p = {.refuses = protection_is_in(o)};
 
     find_ports(w, c, vs, &p);
     apply_rows(c, vs->node, &p, document_rows, COUNT(document_rows));
     for (size_t i = 0; i < vs->http_count; i++)
         check_http(c, &p, &vs->http[i], vs->hosts_count == 0);
+    p.refuses = false;
     check_l4(c, &p, vs->tcp, vs->tcp_count);
     check_l4(c, &p, vs->tls, vs->tls_count);
 }

@@ -2,6 +2,7 @@
 #include "mesh/analysis/parts.h"
 
 #include "mesh/kinds/destination_rule.h"
+#include "mesh/kinds/protection.h"
 #include "mesh/kinds/service.h"
 #include "mesh/kinds/service_entry.h"
 #include "mesh/kinds/site.h"
@@ -372,12 +373,17 @@ static void check_delegates(struct world *w, const struct check *c,
 
 /* ---- VirtualServices of one host ---- */
 
+static bool is_public(const struct virtual_service *vs)
+{
+    return vs->export_to_count == 0 || str_eq(vs->export_to[0], STR("*"));
+}
+
 /* Is there a namespace that sees both? */
 static bool are_seen_together(struct world *w, const struct object *x, const struct object *y)
 {
     const struct virtual_service *a = x->spec, *b = y->spec;
 
-    if (a->export_to_count == 0 || str_eq(a->export_to[0], STR("*")))
+    if (is_public(a))
         return true;
     for (size_t i = 0; i < a->export_to_count && world_may_search(w, 1 + b->export_to_count); i++) {
         if (is_seen_from(b, y->meta.ns,
@@ -419,7 +425,27 @@ const struct object *routes_find_twin(struct world *w, const struct object *o, s
     return twin;
 }
 
-static void check_twin_hosts(struct world *w, const struct check *c, const struct object *o)
+/* Is there an HTTP rule for every port and caller? */
+static bool has_general_rule(const struct virtual_service *vs)
+{
+    for (size_t i = 0; i < vs->http_count; i++) {
+        const struct http_rule_match *m = vs->http[i].match;
+
+        if (vs->http[i].match_count == 0 ||
+            (!m->port && !m->source_labels.count && !m->source_namespace.n && !m->gateways_count))
+            return true;
+    }
+    return false;
+}
+
+/* A narrower exportTo says for whom a document is meant. */
+static bool loses_refusal(struct world *w, const struct object *o, const struct object *twin)
+{
+    return protection_is_in(o) && is_public(o->spec) && is_public(twin->spec) &&
+           has_general_rule(twin->spec) && world_is_older(w, twin, o);
+}
+
+void routes_check_twins(struct world *w, const struct check *c, const struct object *o)
 {
     const struct virtual_service *vs = o->spec;
     const bool in_mesh = virtual_service_is_for_mesh(vs);
@@ -430,9 +456,10 @@ static void check_twin_hosts(struct world *w, const struct check *c, const struc
 
         if (!twin)
             continue;
-        WARN_AS(c, FIND_ROUTE_CONFLICT, check_element(vs->node, "hosts", i),
-                "%.*s has rules for %.*s too; callers in the mesh obey one of the two",
-                STR_ARG(object_label(&w->scratch, &twin->meta)), STR_ARG(fqdn))
+        UNSAFE_IF(loses_refusal(w, o, twin), c, FIND_ROUTE_CONFLICT,
+                  check_element(vs->node, "hosts", i),
+                  "%.*s has rules for %.*s too; callers in the mesh obey one of the two",
+                  STR_ARG(object_label(&w->scratch, &twin->meta)), STR_ARG(fqdn))
             ->hint =
             STR("the nearer exportTo counts, then the older one; put all rules of a host into one "
                 "VirtualService, or use delegates");
@@ -445,5 +472,5 @@ void routes_check(struct world *w, const struct check *c, const struct object *o
     check_bindings(w, c, o->spec);
     check_delegates(w, c, o->spec);
     check_short_hosts(w, c, o->spec);
-    check_twin_hosts(w, c, o);
+    routes_check_twins(w, c, o);
 }

@@ -1,29 +1,92 @@
 /* Stored documents that leave access wider than they say, and changes that make them so. */
 #include "mesh/analysis/parts.h"
 
+#include "mesh/document/decode.h"
+#include "mesh/document/encode.h"
+#include "mesh/kinds/protection.h"
 #include "mesh/schema/namespace_list.h"
 
 #define KIND_BIT(kind) (UINT64_C(1) << (kind))
 
 _Static_assert(KIND_COUNT <= 64, "a kind is a bit");
 
-/* The checks whose unsafe findings can last. They must work on documents without nodes. */
+#define OUTBOUND (KIND_BIT(KIND_MESH_CONFIG) | KIND_BIT(KIND_SIDECAR))
+#define ENTRIES  (KIND_BIT(KIND_SERVICE_ENTRY) | OUTBOUND)
+
+enum input {
+    ANY_DOCUMENT, /* it has no nodes */
+    PROTECTING,   /* only one that protects something */
+    WITH_NODES,   /* the same, but it is decoded again */
+};
+
+/* The checks whose unsafe findings can last. */
 static const struct {
     enum kind_id kind;
     void (*check)(struct world *w, const struct check *c, const struct object *o);
     uint64_t reads; /* a change of these kinds can make an untouched document unsafe */
+    enum input input;
 } checks[] = {
-    {KIND_AUTHORIZATION_POLICY, policies_check, KIND_BIT(KIND_REQUEST_AUTHENTICATION)},
+    {KIND_AUTHORIZATION_POLICY, policies_check, KIND_BIT(KIND_REQUEST_AUTHENTICATION), PROTECTING},
+    {KIND_AUTHORIZATION_POLICY, selectors_check, 0, PROTECTING},
+    {KIND_PEER_AUTHENTICATION, policies_check, 0, PROTECTING},
+    {KIND_PEER_AUTHENTICATION, selectors_check, KIND_BIT(KIND_PEER_AUTHENTICATION), PROTECTING},
+    {KIND_REQUEST_AUTHENTICATION, selectors_check, 0, PROTECTING},
+    {KIND_SIDECAR, selectors_check, OUTBOUND, PROTECTING},
+    {KIND_RATE_LIMIT, selectors_check, 0, PROTECTING},
+    {KIND_RATE_LIMIT, rate_limits_check, 0, PROTECTING},
+    {KIND_WASM_PLUGIN, selectors_check, 0, PROTECTING},
+    {KIND_WASM_PLUGIN, extensions_check, 0, PROTECTING},
+    {KIND_TRAFFIC_EXTENSION, selectors_check, 0, PROTECTING},
+    {KIND_TRAFFIC_EXTENSION, extensions_check, 0, PROTECTING},
+    {KIND_VIRTUAL_SERVICE, uncaptured_check, ENTRIES, PROTECTING},
+    {KIND_VIRTUAL_SERVICE, routes_check_twins, 0, PROTECTING},
+    {KIND_VIRTUAL_SERVICE, merged_routes_check, 0, PROTECTING},
+    {KIND_VIRTUAL_SERVICE, route_effects_check, 0, WITH_NODES},
+    {KIND_DESTINATION_RULE, uncaptured_check, ENTRIES, ANY_DOCUMENT},
+    {KIND_DESTINATION_RULE, selectors_check, 0, PROTECTING},
+    {KIND_DESTINATION_RULE, policy_effects_check, 0, WITH_NODES},
+    {KIND_SERVICE_ENTRY, uncaptured_check_entry, OUTBOUND, ANY_DOCUMENT},
+    {KIND_GATEWAY, gateways_check_rivals, 0, ANY_DOCUMENT},
 };
+
+static const struct object *with_nodes(const struct object *o, struct arena *a)
+{
+    struct object_list list = {0};
+    struct findings ignored;
+
+    if (o->node)
+        return o;
+    findings_init(&ignored, a);
+    documents_decode(&(struct node_document){.root = encode_object(o, a)},
+                     &(struct documents_how){0}, a, &list, &ignored);
+    return list.count == 1 ? list.items[0] : o;
+}
+
+static uint64_t touched_kinds(const struct world *w)
+{
+    uint64_t kinds = 0;
+
+    for (size_t i = 0; i < w->touched->count; i++)
+        kinds |= KIND_BIT(w->touched->items[i]->meta.kind->id);
+    return kinds;
+}
+
+static bool is_wanted(size_t row, uint64_t changed)
+{
+    return changed == 0 || (checks[row].reads & changed);
+}
 
 void unsafe_check(struct world *w, const struct object *o, struct findings *f)
 {
+    const bool protects = protection_is_in(o);
     struct findings own;
 
     findings_init(&own, f->arena);
     for (size_t i = 0; i < COUNT(checks); i++) {
-        if (checks[i].kind == o->meta.kind->id)
-            checks[i].check(w, &(struct check){&o->meta, &own}, o);
+        if (checks[i].kind == o->meta.kind->id && is_wanted(i, w->changed_kinds) &&
+            (protects || checks[i].input == ANY_DOCUMENT))
+            checks[i].check(w, &(struct check){&o->meta, &own},
+                            checks[i].input == WITH_NODES ? with_nodes(o, f->arena) : o);
     }
     for (const struct finding *x = own.first; x; x = x->next) {
         if (x->is_unsafe)
@@ -31,8 +94,12 @@ void unsafe_check(struct world *w, const struct object *o, struct findings *f)
     }
 }
 
-static void visit_kinds(struct world *w, uint64_t kinds, validate_unsafe_fn *found, void *arg)
+static void visit_unsafe(struct world *w, validate_unsafe_fn *found, void *arg)
 {
+    uint64_t kinds = 0;
+
+    for (size_t i = 0; i < COUNT(checks); i++)
+        kinds |= is_wanted(i, w->changed_kinds) ? KIND_BIT(checks[i].kind) : 0;
     for (enum kind_id kind = 0; kind < KIND_COUNT; kind++) {
         struct multimap_list list = world_of_kind(w, kind);
 
@@ -54,13 +121,10 @@ static void visit_kinds(struct world *w, uint64_t kinds, validate_unsafe_fn *fou
 void validate_find_unsafe(const struct validate_index *index, const struct validate_scope *scope,
                           validate_unsafe_fn *found, void *arg)
 {
-    uint64_t kinds = 0;
     struct world w;
 
-    for (size_t i = 0; i < COUNT(checks); i++)
-        kinds |= KIND_BIT(checks[i].kind);
     world_init(&w, index, scope);
-    visit_kinds(&w, kinds, found, arg);
+    visit_unsafe(&w, found, arg);
     world_done(&w);
 }
 
@@ -77,11 +141,7 @@ static void note_exposed(void *arg, const struct object *o, const struct finding
 
 void unsafe_find_exposed(struct world *w)
 {
-    uint64_t changed = 0, kinds = 0;
-
-    for (size_t i = 0; i < w->touched->count; i++)
-        changed |= KIND_BIT(w->touched->items[i]->meta.kind->id);
-    for (size_t i = 0; i < COUNT(checks); i++)
-        kinds |= checks[i].reads & changed ? KIND_BIT(checks[i].kind) : 0;
-    visit_kinds(w, kinds, note_exposed, w);
+    w->changed_kinds = touched_kinds(w);
+    if (w->changed_kinds)
+        visit_unsafe(w, note_exposed, w);
 }

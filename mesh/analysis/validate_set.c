@@ -73,7 +73,7 @@ static check_fn *const checks[KIND_COUNT][CHECKS_MAX] = {
     [KIND_TCP_ROUTE] = {gateway_api_check_route},
     [KIND_DESTINATION_RULE] = {destination_rules_check, selectors_check, policy_effects_check,
                                uncaptured_check},
-    [KIND_SERVICE_ENTRY] = {services_check_entry, selectors_check},
+    [KIND_SERVICE_ENTRY] = {services_check_entry, selectors_check, uncaptured_check_entry},
     [KIND_WORKLOAD_ENTRY] = {services_check_workload},
     [KIND_SERVICE] = {selectors_check},
     [KIND_SIDECAR] = {selectors_check},
@@ -109,6 +109,7 @@ void validate_stored(const struct validate_index *index, const struct object_lis
 
     world_init(&w, index, scope);
     check_all(&w, some, f);
+    skipped_policies_check(&w, f);
     gateway_api_reword(&w, f, last);
     world_done(&w);
 }
@@ -373,6 +374,7 @@ static void check_exposed(struct world *w, const struct trial *t, struct finding
     before = ARENA_ARRAY(&w->scratch, w->exposed.count, size_t);
     trial_set(t, false);
     world_init(&earlier, t->index, w->scope);
+    earlier.changed_kinds = w->changed_kinds;
     for (size_t i = 0; i < w->exposed.count; i++)
         before[i] = count_unsafe(&earlier, w->exposed.items[i]);
     world_done(&earlier);
@@ -424,6 +426,7 @@ void validate_change(struct validate_index *index, const struct object_list *tou
         if (t.replaced[i])
             note_lost_hosts(&w, t.replaced[i]);
     }
+    skipped_policies_check(&w, f);
     if (f->errors == errors)
         check_exposed(&w, &t, f);
     if (f->errors == errors)

@@ -16,6 +16,7 @@
 struct check;
 struct credential;
 struct derivation;
+struct skipped_document;
 
 enum workload_role { ROLE_OF_SERVICE = 1, ROLE_OF_GATEWAY = 2, ROLE_OF_ENTRY = 4 };
 
@@ -40,6 +41,7 @@ struct validate_scope {
     /* Of an editor, with commas: what its change breaks in other namespaces is only a warning, so
      * that they cannot hold it up. Empty: all are its own. */
     struct str own_namespaces;
+    const struct skipped_document *skipped; /* what was left out of the input (decode.h) */
     void *arg;
     bool (*knows_host)(void *arg, struct str fqdn, struct str ns); /* is the name registered? */
     /* These two allocate in `a`, and return the count. */

@@ -3,6 +3,8 @@
 
 #include "mesh/base/map.h"
 #include "mesh/derive/derive.h"
+#include "mesh/kinds/mesh_config.h"
+#include "mesh/kinds/sidecar.h"
 #include "mesh/kinds/site.h"
 
 void world_init(struct world *w, const struct validate_index *x, const struct validate_scope *scope)
@@ -105,6 +107,34 @@ const struct object *world_replaced(struct world *w, const struct object_meta *m
     struct object **place = find_place(w, m);
 
     return place ? w->replaced[place - w->touched->items] : NULL;
+}
+
+/* `o` may be a copy, and a new document is not stamped yet. */
+static struct object as_stored(struct world *w, const struct object *o)
+{
+    const struct object *stored = world_touched(w, o->meta.kind->id, o->meta.ns, o->meta.name)
+                                      ? world_replaced(w, &o->meta)
+                                      : validate_index_find(w->index, &o->meta);
+    struct object copy = {.meta = o->meta};
+
+    copy.meta.created_ms = stored ? stored->meta.created_ms : INT64_MAX;
+    return copy;
+}
+
+bool world_is_older(struct world *w, const struct object *a, const struct object *b)
+{
+    const struct object first = as_stored(w, a), second = as_stored(w, b);
+
+    return object_older_first(&first, &second) < 0;
+}
+
+bool world_is_registry_only(struct world *w)
+{
+    const struct object *o =
+        world_find(w, KIND_MESH_CONFIG, w->root_namespace, STR(MESH_CONFIG_NAME));
+    const struct mesh_config *m = o ? o->spec : NULL;
+
+    return m && m->outbound_policy && m->outbound_policy->mode == OUTBOUND_REGISTRY_ONLY;
 }
 
 bool world_is_bystander(struct world *w, const struct check *c)

@@ -476,6 +476,15 @@ static void pass_by(const struct intake *in, const struct node *root,
     if (k && has_version(k, node_text(root, "apiVersion")))
         x->hint = STR("weft now supports this kind: to use it, name only the other kinds in "
                       "--skip-kinds");
+    if (!k && in->how->skipped && !in->how->is_for_deletion) {
+        struct skipped_document *s = ARENA_NEW(in->a, struct skipped_document);
+
+        m.ns = node_text(root, "metadata.namespace");
+        if (m.ns.n == 0)
+            m.ns = in->how->ns.n ? in->how->ns : STR("default");
+        *s = (struct skipped_document){*in->how->skipped, m, root, !str_eq(in->how->skip_kinds, STR("all"))};
+        *in->how->skipped = s;
+    }
 }
 
 /* An unsafe document can be deleted. */

@@ -30,6 +30,14 @@ extern const char *const document_endings[];
 int documents_parse(struct str text, struct str file, enum syntax syntax, struct arena *a,
                     struct object_list *out, struct findings *f) MUST_USE;
 
+/* A document of a foreign kind that was skipped. It lives in the arena of the objects. */
+struct skipped_document {
+    struct skipped_document *next;
+    struct object_meta meta; /* without a kind */
+    const struct node *root;
+    bool is_named; /* its kind was, and not "all" */
+};
+
 /* Options for documents_read(). */
 struct documents_how {
     enum syntax syntax;
@@ -44,6 +52,7 @@ struct documents_how {
      * Of our kinds, only those of the Kubernetes Gateway API are skipped, as they were before they
      * were supported. Each skipped document is a warning. */
     struct str skip_kinds;
+    struct skipped_document **skipped; /* they are put in front of this list; may be NULL */
     /* The namespace of documents that name none, instead of "default". A document that names
      * another is then an error. */
     struct str ns;

@@ -8,6 +8,8 @@
 #include "mesh/kinds/destination_rule.h"
 #include "mesh/kinds/gateway_responses.h"
 #include "mesh/kinds/kinds.h"
+#include "mesh/kinds/peer_authentication.h"
+#include "mesh/kinds/protection.h"
 #include "mesh/kinds/request_authentication.h"
 #include "mesh/kinds/service.h"
 #include "mesh/kinds/wasm.h"
@@ -92,6 +94,8 @@ static bool has_misread(const struct finding *x)
 
 /* ---- annotations ---- */
 
+#define LOCKED_ANNOTATION "weft/locked" /* see cmd/server/auth/confine.c */
+
 static const char *const annotations[] = {
     SUPPRESS_ANNOTATION,        IGNORE_PATH_CASE_ANNOTATION, EXPORT_TO_ANNOTATION,
     GATEWAY_SCOPE_ANNOTATION,   COMPRESSION_ANNOTATION,      COMPRESSION_TYPES_ANNOTATION,
@@ -115,6 +119,47 @@ static void check_expected(const struct check *c, const struct object *o, const 
                 "\"%.*s\" is not cancelled, rejected, waiting, slow or bursts", STR_ARG(unknown));
 }
 
+/* The annotations that restrict something. */
+static const struct {
+    const char *name;
+    enum kind_id kind; /* KIND_COUNT: any */
+} restricting[] = {
+    {FLOOR_ANNOTATION, KIND_PEER_AUTHENTICATION},
+    {GATEWAY_SCOPE_ANNOTATION, KIND_GATEWAY},
+    {JWKS_AUTHORITIES_ANNOTATION, KIND_REQUEST_AUTHENTICATION},
+    {EXPORT_TO_ANNOTATION, KIND_SERVICE},
+    {LOCKED_ANNOTATION, KIND_COUNT},
+};
+
+/* A slip of a letter or two, or the same name under another prefix, such as weft.io/floor. */
+static bool resembles(struct str key, struct str name)
+{
+    struct str prefix;
+    const size_t most = name.n > 12 || key.n == name.n ? 2 : 1;
+
+    if (str_distance(key, name, most) <= most)
+        return true;
+    return str_cut(&name, '/', &prefix) && str_starts_nocase(key, prefix) && key.n > name.n &&
+           str_ends(key, name) && str_has(STR("/."), key.p[key.n - name.n - 1]);
+}
+
+/* Returns true if there is a finding. */
+static bool check_restricting(const struct check *c, const struct node *n, const char *what)
+{
+    for (size_t i = 0; i < COUNT(restricting); i++) {
+        const struct str name = str_from(restricting[i].name);
+
+        if ((restricting[i].kind != KIND_COUNT && restricting[i].kind != c->m->kind->id) ||
+            !resembles(n->key, name) || labels_have_key(&c->m->annotations, name))
+            continue;
+        UNSAFE_IF(!str_eq(n->text, STR("false")), c, FIND_ANNOTATION, n,
+                  "the %s %.*s has no effect", what, STR_ARG(n->key))
+            ->hint = arena_printf(c->f->arena, "did you mean the annotation %.*s?", STR_ARG(name));
+        return true;
+    }
+    return false;
+}
+
 /* Annotations are free text, so only those that resemble one with a meaning are reported. */
 static void check_annotations(const struct check *c, const struct object *o)
 {
@@ -123,6 +168,8 @@ static void check_annotations(const struct check *c, const struct object *o)
     for (const struct node *n = all ? all->first : NULL; n; n = n->next) {
         struct str name;
 
+        if (check_restricting(c, n, "annotation"))
+            continue;
         if (str_eq(n->key, STR(SUPPRESS_ANNOTATION)) && finding_code_find_unknown(n->text, &name))
             WARN_AS(c, FIND_ANNOTATION, n, "\"%.*s\" is not a code; weft help codes lists them",
                     STR_ARG(name));
@@ -140,6 +187,9 @@ static void check_annotations(const struct check *c, const struct object *o)
                     ->hint = arena_printf(c->f->arena, "did you mean %s?", annotations[i]);
         }
     }
+    for (const struct node *n = o->node ? node_first(o->node, "metadata.labels") : NULL; n;
+         n = n->next)
+        (void)check_restricting(c, n, "label"); /* a label has no other checks here */
 }
 
 /* ---- habits from other INI files ---- */
@@ -176,13 +226,16 @@ static bool is_reported(const struct findings *f, const struct node *n)
     return x != NULL;
 }
 
-static void check_ini_texts(const struct check *c, const struct node *root)
+static void check_ini_texts(const struct check *c, const struct object *o)
 {
+    const struct node *root = o->node;
+
     for (const struct node *n = root; n;) {
         const char *syntax = literal_syntax(n);
 
         if (syntax && !is_reported(c->f, n))
-            WARN_AS(c, FIND_INI_LITERAL, n, "%s part of the value", syntax);
+            UNSAFE_IF(protection_depends_on(o, n), c, FIND_INI_LITERAL, n, "%s part of the value",
+                      syntax);
         if (n->first) {
             n = n->first;
             continue;
@@ -206,7 +259,7 @@ void validate_object(const struct object *o, const struct finding *decoding, str
         o->meta.kind->validate(&c, o->spec);
     check_annotations(&c, o);
     if (o->node)
-        check_ini_texts(&c, o->node);
+        check_ini_texts(&c, o);
     is_wrong = has_misread(decoding) || has_misread(own.first); /* warnings are then omitted */
     for (const struct finding *x = own.first; x; x = x->next) {
         if (x->severity == SEVERITY_WARNING ? !is_wrong : !is_echo(x, decoding))

@@ -66,7 +66,8 @@ static const struct finding_help codes[] = {
      "names, or have an administrator apply the document."},
     {FIND_WARNING, "IST0133",
      "Part of a document does not do what it seems to",
-     "The document is accepted. The finding says which part has no effect, or an unexpected one."},
+     "The finding says which part has no effect, or an unexpected one. It is an error if access "
+     "would then be wider than the document says."},
     {FIND_DEPRECATED, "IST0002",
      "A field is deprecated",
      "The field is still accepted. The finding names its replacement."},
@@ -85,9 +86,9 @@ static const struct finding_help codes[] = {
      "If the characters are meant to be part of the value, put it in double quotes."},
     {FIND_NEVER_MATCHES, "",
      "A value never matches",
-     "No ordinary call has this value, so a DENY rule denies nothing, an ALLOW rule allows "
-     "nothing, and a route is not taken. In a negated field such as `notPaths`, the value "
-     "exempts nothing.\n\n"
+     "No ordinary call has this value. That is an error where the value would refuse calls: in a "
+     "DENY or CUSTOM rule, in a negated field of an ALLOW rule, in a rate limit, and in a route "
+     "that refuses. Elsewhere it is a warning.\n\n"
      "Write principals as `cluster.local/ns/NAMESPACE/sa/ACCOUNT`, without `spiffe://`. Write "
      "methods in upper case, paths with a leading slash and without a query, and hosts without a "
      "scheme. In a policy, `*` is a wildcard only once, at the beginning or the end of a value. "
@@ -95,13 +96,14 @@ static const struct finding_help codes[] = {
     {FIND_ANNOTATION, "IST0108",
      "An annotation has no effect",
      "The annotation resembles one that has a meaning but is spelt differently, or it names a "
-     "code that does not exist. A policy with a misspelt `istio.io/dry-run` is enforced."},
+     "code that does not exist. A policy with a misspelt `istio.io/dry-run` is enforced. "
+     "A misspelt annotation that restricts, such as `weft/floor`, is an error."},
     {FIND_ANY_ADDRESS, "IST0134",
      "A ServiceEntry matches every address on a port",
      "An entry with resolution NONE or a wildcard host gets no virtual address. Without "
      "`addresses`, and with a protocol that does not carry a host name, it matches every "
      "connection to that port. With resolution NONE, the port is then open to all destinations, "
-     "even under REGISTRY_ONLY.\n\n"
+     "which is an error under REGISTRY_ONLY.\n\n"
      "List the `addresses`, or use resolution DNS with an exact host name. If the clients speak "
      "TLS or HTTP, declare that protocol."},
     {FIND_POLICY_SKIPPED, "",
@@ -134,7 +136,8 @@ static const struct finding_help codes[] = {
      "No registered service, Service or ServiceEntry has this name, or it is not exported to the "
      "document's namespace. A short name refers to the namespace of the document, and a name "
      "with a dot is not expanded: write `NAME.NAMESPACE.svc.cluster.local` for a service in "
-     "another namespace. A host outside the mesh needs a ServiceEntry."},
+     "another namespace. A host outside the mesh needs a ServiceEntry, without which a rule "
+     "that refuses or encrypts its calls is an error."},
     {FIND_DESTINATION_PORT, "IST0101 IST0112",
      "The port of a destination is missing or ambiguous",
      "The service does not have the port, or it has several and the destination names none. In "
@@ -187,11 +190,12 @@ static const struct finding_help codes[] = {
      "A token is tested, but none is verified",
      "Claims and request principals exist only where a RequestAuthentication verifies tokens. "
      "Without one, every request counts as having no token. Apply a RequestAuthentication for "
-     "the same workloads or gateway."},
+     "the same workloads or gateway. A policy that would refuse by a token is an error without one."},
     {FIND_WORKLOAD_PORT, "",
      "A policy names a port on which no workload listens",
      "Ports in an AuthorizationPolicy and in `portLevelMtls` are those on which the application "
-     "listens, not those of its service. A rule for another port has no effect.\n\n"
+     "listens, not those of its service. A rule for another port has no effect. It is an error "
+     "if the rule refuses, and names the service's port in place of the application's.\n\n"
      "The same holds for `match.ports` of a TrafficExtension or WasmPlugin in mode SERVER. An "
      "extension for HTTP also gets this warning if its workloads have only TCP ports."},
     {FIND_SUBSETS_BYPASSED, "IST0140",
@@ -239,8 +243,8 @@ static const struct finding_help codes[] = {
     {FIND_SELECTOR_CONFLICT, "IST0110 IST0111 IST0159 IST0160",
      "Several documents select one workload, and only one applies",
      "Sidecars, PeerAuthentications and Telemetry documents on the same level are not merged. "
-     "The oldest applies and the others are ignored, so a newer STRICT does not override an "
-     "older PERMISSIVE. Change the older document instead, or make the selectors exclude each "
+     "The oldest applies and the others are ignored. That is an error if a newer one is "
+     "stricter. Change the older document instead, or make the selectors exclude each "
      "other."},
     {FIND_GATEWAY_CONFLICT, "IST0145",
      "Several Gateways claim the same port or host",

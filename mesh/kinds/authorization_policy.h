@@ -83,6 +83,16 @@ typedef void authorization_value_fn(void *arg, enum attribute a, struct str valu
 /* Visit the values of all rules, negated or not, except addresses. */
 void authorization_each_value(const struct authorization_policy *p, authorization_value_fn *visit,
                               void *arg);
+/* Does a value refuse the calls that have it, in a field that is or is not negated? */
+bool authorization_refuses_by(const struct object_meta *m, const struct authorization_policy *p, bool is_negated);
+/* Visit only the values that refuse, or only the others. */
+void authorization_each_value_that(const struct object_meta *m, const struct authorization_policy *p, bool refuses,
+                                   authorization_value_fn *visit, void *arg);
 /* Return why the attribute never has this value, or NULL if it may. */
 const char *authorization_value_flaw(enum attribute a, struct str value);
+/* Is it a principal of that trust domain, in a form that no member has? */
+bool authorization_is_misshapen(struct str principal, struct str own_domain);
+/* Report the flaw of a value, if it has one. It is unsafe if the value refuses. */
+void authorization_check_value(const struct check *c, enum attribute a, struct str value, const struct node *at,
+                               bool refuses);
 void authorization_check_values(const struct check *c, const struct authorization_policy *p);

@@ -1,12 +1,15 @@
 /* The values of an AuthorizationPolicy's rules, and those that no call can have. Istio accepts
- * them, so they are warnings; in a DENY rule, such a value leaves open what it was to close. */
+ * them. Here they are unsafe where they would refuse, and warnings elsewhere. */
 #include "mesh/kinds/authorization_policy.h"
 
 #include "mesh/kinds/check.h"
 
+#define LOWER_CASE "abcdefghijklmnopqrstuvwxyz"
+
 struct walk {
     authorization_value_fn *visit;
     void *arg;
+    bool takes_plain, takes_negated;
 };
 
 static void visit_list(const struct walk *w, enum attribute a, const struct node *message,
@@ -15,6 +18,8 @@ static void visit_list(const struct walk *w, enum attribute a, const struct node
     const struct node *list = message ? node_get(message, str_from(name)) : NULL;
     const struct node *n = list && list->kind == NODE_LIST ? list->first : NULL;
 
+    if (!(str_starts(str_from(name), STR("not")) ? w->takes_negated : w->takes_plain))
+        return;
     for (size_t i = 0; i < count; i++, n = n ? n->next : NULL)
         w->visit(w->arg, a, values[i], n ? n : message);
 }
@@ -48,10 +53,8 @@ static void visit_operation(const struct walk *w, const struct authz_operation *
     VISIT(w, ATTRIBUTE_REQUEST_URL_PATH, o, "notPaths", not_paths);
 }
 
-void authorization_each_value(const struct authorization_policy *p, authorization_value_fn *visit,
-                              void *arg)
+static void visit_rules(const struct authorization_policy *p, struct walk w)
 {
-    const struct walk w = {visit, arg};
     struct attribute_ref a;
 
     for (size_t i = 0; i < p->rules_count; i++) {
@@ -68,6 +71,27 @@ void authorization_each_value(const struct authorization_policy *p, authorizatio
             VISIT(&w, a.id, &r->when[k], "notValues", not_values);
         }
     }
+}
+
+void authorization_each_value(const struct authorization_policy *p, authorization_value_fn *visit,
+                              void *arg)
+{
+    visit_rules(p, (struct walk){visit, arg, true, true});
+}
+
+bool authorization_refuses_by(const struct object_meta *m, const struct authorization_policy *p,
+                              bool is_negated)
+{
+    return p->action != AUTHZ_AUDIT && !authorization_is_dry_run(&(struct object){.meta = *m}) &&
+           (p->action == AUTHZ_ALLOW) == is_negated;
+}
+
+void authorization_each_value_that(const struct object_meta *m,
+                                   const struct authorization_policy *p, bool refuses,
+                                   authorization_value_fn *visit, void *arg)
+{
+    visit_rules(p, (struct walk){visit, arg, authorization_refuses_by(m, p, false) == refuses,
+                                 authorization_refuses_by(m, p, true) == refuses});
 }
 
 /* ---- flaws ---- */
@@ -95,13 +119,45 @@ static const char *name_flaw(struct str s)
     return has_any(s, " \t,'\"") ? "a name has no space, comma or quote" : NULL;
 }
 
+/* Can an identity of the mesh have this path, or one that begins like it if it ends with a star? */
+static bool is_account_path(struct str path)
+{
+    static const char *const words[] = {"ns", NULL, "sa", NULL};
+    struct str part;
+
+    for (size_t i = 0; i < COUNT(words); i++) {
+        const bool is_last = !str_cut(&path, '/', &part);
+
+        part = is_last ? path : part;
+        if (is_last && str_ends(part, STR("*")))
+            return !words[i] || str_starts(str_from(words[i]), str_sub(part, 0, part.n - 1));
+        if (part.n == 0 || (words[i] && !str_eq(part, str_from(words[i]))))
+            return false;
+        if (is_last)
+            return i == COUNT(words) - 1;
+    }
+    return false;
+}
+
+bool authorization_is_misshapen(struct str principal, struct str own_domain)
+{
+    struct str domain;
+
+    return str_cut(&principal, '/', &domain) && str_eq(domain, own_domain) &&
+           !is_account_path(principal);
+}
+
 static const char *principal_flaw(struct str s)
 {
     if (str_starts_nocase(s, STR("spiffe:")))
         return "a principal is written without spiffe://";
     if (!str_has(s, '*') && (!str_has(s, '/') || str_starts(s, STR("ns/")) || s.p[0] == '/'))
         return "a principal is TRUST-DOMAIN/ns/NAMESPACE/sa/ACCOUNT";
-    return star_flaw(s) ? star_flaw(s) : name_flaw(s);
+    if (star_flaw(s) || name_flaw(s))
+        return star_flaw(s) ? star_flaw(s) : name_flaw(s);
+    return authorization_is_misshapen(s, STR("cluster.local"))
+               ? "a principal is TRUST-DOMAIN/ns/NAMESPACE/sa/ACCOUNT"
+               : NULL;
 }
 
 static const char *path_flaw(struct str s)
@@ -122,13 +178,15 @@ static const char *path_flaw(struct str s)
                         : NULL;
 }
 
+#define COMMON_METHODS "GET HEAD POST PUT DELETE CONNECT OPTIONS TRACE PATCH"
+
 /* Those of HTTP and WebDAV, and the extensions in common use. */
 static bool is_known_method(struct str s)
 {
     struct str name,
         rest = STR(
-            "GET HEAD POST PUT DELETE CONNECT OPTIONS TRACE PATCH QUERY PRI ACL BASELINE-CONTROL "
-            "BIND "
+            COMMON_METHODS
+            " QUERY PRI ACL BASELINE-CONTROL BIND "
             "CHECKIN CHECKOUT COPY LABEL LINK LOCK MERGE MKACTIVITY MKCALENDAR MKCOL MKREDIRECTREF "
             "MKWORKSPACE MOVE ORDERPATCH PROPFIND PROPPATCH REBIND REPORT SEARCH UNBIND UNCHECKOUT "
             "UNLINK UNLOCK UPDATE UPDATEREDIRECTREF VERSION-CONTROL BAN DEBUG LIST M-SEARCH NOTIFY "
@@ -141,11 +199,25 @@ static bool is_known_method(struct str s)
     return false;
 }
 
+/* An application may have methods of its own, but hardly one that is so like a common one. */
+static bool may_be_own_method(struct str s)
+{
+    struct str name, rest = STR(COMMON_METHODS " ALL ANY");
+
+    while (str_next(&rest, ' ', &name)) {
+        const size_t most = name.n > 3 && s.n == name.n ? 2 : 1;
+
+        if (str_distance(s, name, most) <= most)
+            return false;
+    }
+    return !has_any(s, " \t\n,'\"|/*");
+}
+
 static const char *method_flaw(struct str s)
 {
     if (has_any(s, " \t,'\"|/"))
         return "a method is one word";
-    if (has_any(s, "abcdefghijklmnopqrstuvwxyz"))
+    if (has_any(s, LOWER_CASE))
         return "clients send methods in upper case";
     return str_has(s, '*') || is_known_method(s) ? star_flaw(s) : "it is not a known method";
 }
@@ -174,21 +246,51 @@ const char *authorization_value_flaw(enum attribute a, struct str value)
         return NULL;
     if (str_has(value, '/'))
         return "a host is written without a scheme or a path";
+    if (a == ATTRIBUTE_REQUESTED_SERVER_NAME && str_has(value, ':'))
+        return "a server name has no port";
     return star_flaw(value) ? star_flaw(value) : name_flaw(value);
 }
 
-static void warn_of_flaw(void *arg, enum attribute a, struct str value, const struct node *at)
+void authorization_check_value(const struct check *c, enum attribute a, struct str value,
+                               const struct node *at, bool refuses)
 {
-    const struct check *c = arg;
     const char *flaw = authorization_value_flaw(a, value);
 
-    if (flaw)
-        WARN_AS(c, FIND_NEVER_MATCHES, at, "\"%.*s\" never matches (%s)", STR_ARG(value), flaw);
+    if (!flaw)
+        return;
+    if (a == ATTRIBUTE_REQUEST_METHOD && !has_any(value, LOWER_CASE) && may_be_own_method(value))
+        refuses = false;
+    UNSAFE_IF(refuses, c, FIND_NEVER_MATCHES, at, "\"%.*s\" never matches (%s)", STR_ARG(value),
+              flaw);
+}
+
+static struct str in_upper_case(struct str s, struct arena *a)
+{
+    char *upper = ARENA_ARRAY(a, s.n + 1, char);
+
+    for (size_t i = 0; i < s.n; i++)
+        upper[i] = s.p[i] >= 'a' && s.p[i] <= 'z' ? (char)(s.p[i] - 'a' + 'A') : s.p[i];
+    return (struct str){upper, s.n};
+}
+
+/* A method that refuses matches in any case. */
+static void check_refusing(void *arg, enum attribute a, struct str value, const struct node *at)
+{
+    const struct check *c = arg;
+
+    authorization_check_value(
+        c, a, a == ATTRIBUTE_REQUEST_METHOD ? in_upper_case(value, c->f->arena) : value, at, true);
+}
+
+static void check_other(void *arg, enum attribute a, struct str value, const struct node *at)
+{
+    authorization_check_value(arg, a, value, at, false);
 }
 
 void authorization_check_values(const struct check *c, const struct authorization_policy *p)
 {
     struct check own = *c;
 
-    authorization_each_value(p, warn_of_flaw, &own);
+    authorization_each_value_that(c->m, p, true, check_refusing, &own);
+    authorization_each_value_that(c->m, p, false, check_other, &own);
 }

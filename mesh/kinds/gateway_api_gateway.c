@@ -307,7 +307,10 @@ static void check_termination(const struct check *c, const struct gwapi_gateway 
     if (!gwapi_client_validation(g, l->port))
         return;
     if (l->protocol == GWAPI_TLS)
-        WARN(c, t->node, "tls.frontend applies only to HTTPS listeners, not to this one");
+        UNSAFE(c, FIND_WARNING, t->node,
+               "tls.frontend applies only to HTTPS listeners, not to this one")
+            ->hint = STR("to leave this port without client certificates, give it an entry in "
+                         "perPort with tls: {}");
     else if (mode.n > 0 && !str_eq(mode, STR("MUTUAL")))
         FAIL(c, check_member(t->node, "options"), FIND_ONEOF,
              "tls.frontend demands client certificates on port %u: leave out the mode %.*s",
@@ -359,6 +362,16 @@ static bool has_https(const struct gwapi_gateway *g, uint32_t port)
     return false;
 }
 
+static bool has_open_https(const struct gwapi_gateway *g)
+{
+    for (size_t i = 0; i < g->listeners_count; i++) {
+        if (g->listeners[i].protocol == GWAPI_HTTPS &&
+            !gwapi_client_validation(g, g->listeners[i].port))
+            return true;
+    }
+    return false;
+}
+
 static void check_frontend(const struct check *c, const struct gwapi_gateway *g)
 {
     const struct gwapi_frontend *f = g->tls.frontend;
@@ -371,7 +384,8 @@ static void check_frontend(const struct check *c, const struct gwapi_gateway *g)
 
         check_validation(c, p->tls);
         if (!has_https(g, p->port))
-            WARN(c, p->node, "this entry has no effect: port %u has no HTTPS listener", p->port);
+            UNSAFE_IF(p->tls && p->tls->validation && has_open_https(g), c, FIND_WARNING, p->node,
+                      "this entry has no effect: port %u has no HTTPS listener", p->port);
         for (size_t j = 0; j < i; j++) {
             if (f->per_port[j].port == p->port)
                 FAIL(c, p->node, FIND_VALUE, "port %u is given twice", p->port);

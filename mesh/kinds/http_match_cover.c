@@ -2,6 +2,7 @@
 #include "mesh/kinds/http_match_cover.h"
 
 #include "mesh/kinds/check.h"
+#include "mesh/kinds/protection.h"
 #include "mesh/kinds/virtual_service.h"
 
 /* Limit (Documents): Matches of a VirtualService that are checked for being unreachable.
@@ -133,14 +134,14 @@ static const struct tried *find_cover(const struct tried *earlier, size_t count,
 /* `part` is the rule or match that is not reached. `cover`, in rule `index` of `list`, is named by
  * its line, unless both are on one line, as in a stored document. */
 static void warn_of_cover(const struct check *c, const struct node *part, bool is_whole_rule,
-                          const struct node *cover, const char *list, size_t index)
+                          const struct node *cover, const char *list, size_t index, bool is_unsafe)
 {
     struct str place = part && cover && cover->line != part->line
                            ? arena_printf(c->f->arena, "line %u", cover->line)
                            : arena_printf(c->f->arena, "%s[%zu]", list, index);
 
-    WARN_AS(c, FIND_UNREACHABLE, part, "%s: %.*s takes all that it would take",
-            is_whole_rule ? "this rule is never reached" : "this match has no effect", STR_ARG(place));
+    UNSAFE_IF(is_unsafe, c, FIND_UNREACHABLE, part, "%s: %.*s takes all that it would take",
+              is_whole_rule ? "this rule is never reached" : "this match has no effect", STR_ARG(place));
 }
 
 static size_t count_matches(const struct virtual_service *vs)
@@ -215,9 +216,15 @@ static void check_l4_reached(const struct check *c, const char *list, const stru
 
             if (cover < i)
                 warn_of_cover(c, is_whole_rule ? rules[i].node : m->node, is_whole_rule,
-                              rules[cover].node, list, cover);
+                              rules[cover].node, list, cover, false);
         }
     }
+}
+
+/* A refusal without a match is only for what the earlier rules leave. */
+static bool loses_refusal(const struct http_rule *hidden, const struct http_rule *cover)
+{
+    return hidden->match_count > 0 && protection_rule_refuses(hidden) && !protection_rule_refuses(cover) && !cover->redirect;
 }
 
 void check_reached(const struct check *c, const struct virtual_service *vs)
@@ -236,7 +243,7 @@ void check_reached(const struct check *c, const struct virtual_service *vs)
             if (cover)
                 warn_of_cover(c, r->match_count > 1 ? m->node : r->node, r->match_count <= 1,
                               cover->match->node ? cover->match->node : cover->rule->node, "http",
-                              (size_t)(cover->rule - vs->http));
+                              (size_t)(cover->rule - vs->http), loses_refusal(r, cover->rule));
             tried[count++] = (struct tried){r, m};
         }
     }

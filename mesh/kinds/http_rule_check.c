@@ -2,6 +2,7 @@
 #include "mesh/expr/header_format.h"
 #include "mesh/kinds/check.h"
 #include "mesh/kinds/common.h"
+#include "mesh/kinds/protection.h"
 #include "mesh/kinds/virtual_service.h"
 
 /* Limit (Documents): Size of the body of a `directResponse`.
@@ -42,7 +43,8 @@ static void check_actions(const struct check *c, const struct http_rule *r)
     else if (r->delegate && given > 0 && !r->direct_response)
         FAIL(c, r->node, FIND_ONEOF, "delegate excludes route and redirect: the delegate has them");
     else if (r->delegate && r->direct_response)
-        WARN(c, r->direct_response->node, "beside delegate this has no effect: the delegate's rules stand here");
+        UNSAFE_IF(protection_rule_refuses(r), c, FIND_WARNING, r->direct_response->node,
+                  "beside delegate this has no effect: the delegate's rules stand here");
     if (r->delegate)
         return;
     if ((r->redirect || r->direct_response) && (r->fault || r->rewrite))
@@ -147,7 +149,8 @@ static void check_fault(const struct check *c, const struct http_fault *f)
     check_share(c, f->delay ? f->delay->percentage : NULL);
     check_share(c, f->abort ? f->abort->percentage : NULL);
     if (f->abort && !f->abort->percentage)
-        WARN(c, f->abort->node, "without percentage no request is aborted");
+        UNSAFE_IF(protection_abort_refuses(f->abort), c, FIND_WARNING, f->abort->node,
+                  "without percentage no request is aborted");
     if (!f->abort || f->abort->has_http_status || f->abort->grpc_status.n)
         return;
     if (node_get(f->abort->node, STR("grpcStatus")))
@@ -229,8 +232,16 @@ static void check_operations(const struct check *c, const struct header_operatio
 {
     check_edit_values(c, o->node, "set", &o->set, is_request);
     check_edit_values(c, o->node, "add", &o->add, is_request);
-    for (size_t i = 0; i < o->remove_count; i++)
-        check_edit_name(c, check_element(o->node, "remove", i), o->remove[i], false);
+    for (size_t i = 0; i < o->remove_count; i++) {
+        const struct node *at = check_element(o->node, "remove", i);
+        struct err err;
+
+        if (is_request && o->remove[i].n && o->remove[i].p[0] != ':' && common_check_token(o->remove[i], &err))
+            UNSAFE(c, FIND_WARNING, at, "\"%.*s\" is not the name of a header, so a client's header is not removed",
+                   STR_ARG(o->remove[i]));
+        else
+            check_edit_name(c, at, o->remove[i], false);
+    }
 }
 
 static size_t count_authority(const struct labels *list)

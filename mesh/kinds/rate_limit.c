@@ -131,6 +131,9 @@ void rate_limit_validate(const struct check *c, const void *spec)
         if (l->path_prefix.n > 0 && (l->path_prefix.p[0] != '/' || has_any_of(l->path_prefix, "*?#")))
             FAIL(c, check_member(l->node, "pathPrefix"), FIND_VALUE,
                  "pathPrefix must begin with '/', and has no wildcard or query");
+        else if (l->path_prefix.n > 0 && (has_any_of(l->path_prefix, " \t\n") || str_contains(l->path_prefix, ",/")))
+            UNSAFE(c, FIND_NEVER_MATCHES, check_member(l->node, "pathPrefix"),
+                   "\"%.*s\" never matches (a limit has one path, without a space)", STR_ARG(l->path_prefix));
         if (l->key && !l->key->source_ip && !l->key->principal && !l->key->header.n && !l->key->claim.n)
             FAIL(c, l->key->node, FIND_REQUIRED, "key needs sourceIp, principal, header or claim");
         if (l->key && l->scope == RATE_LIMIT_SERVICE)

@@ -249,6 +249,15 @@ static bool has_no_address(const struct service_entry *se)
     return has;
 }
 
+const struct service_entry_port *service_entry_open_port(const struct service_entry *se)
+{
+    for (size_t i = 0; se->resolution == RESOLUTION_NONE && se->addresses_count == 0 && i < se->ports_count; i++) {
+        if (!tells_host(se->ports[i].protocol))
+            return &se->ports[i];
+    }
+    return NULL;
+}
+
 /* What is accepted, and does not do what it seems to. */
 static void warn_of_addresses(const struct check *c, const struct service_entry *se)
 {
@@ -259,7 +268,7 @@ static void warn_of_addresses(const struct check *c, const struct service_entry 
             WARN_AS(c, FIND_ANY_ADDRESS, se->ports[i].node,
                     "port %u does not tell which host is meant, so the entry %s", se->ports[i].number,
                     se->resolution == RESOLUTION_NONE
-                        ? "opens this port to every address, also under REGISTRY_ONLY"
+                        ? "opens this port to every address"
                         : "takes the connections to this port of every address")
                 ->hint = STR("give addresses, or use resolution DNS with a host without wildcard");
     }

@@ -57,6 +57,8 @@ bool service_entry_asks_dns(const struct service_entry *e);
 bool service_entry_adds(const struct service_entry *e);
 
 extern const struct schema service_entry_schema;
+/* Return a port at which the entry admits calls to every address, or NULL. */
+const struct service_entry_port *service_entry_open_port(const struct service_entry *se);
 void service_entry_validate(const struct check *c, const void *spec);
 /* Is this host of it without `addresses`, and without a virtual address too? */
 bool service_entry_has_no_address(const struct service_entry *se, struct str host);

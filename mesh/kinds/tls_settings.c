@@ -272,8 +272,11 @@ static void check_clients(const struct check *c, const struct server_tls *t)
 
     for (size_t i = 0; i < COUNT(rows); i++) {
         if (rows[i].count > 0 && t->mode == SERVER_TLS_SIMPLE)
-            WARN(c, check_member(t->node, rows[i].field),
-                 "mode SIMPLE asks for no client certificate, so %s refuses nobody: write mode MUTUAL", rows[i].field);
+            UNSAFE(c, FIND_WARNING, check_member(t->node, rows[i].field),
+                   "mode SIMPLE asks for no client certificate, so %s refuses nobody: write mode MUTUAL", rows[i].field);
+        else if (rows[i].count > 0 && (t->mode == SERVER_TLS_PASSTHROUGH || t->mode == SERVER_TLS_AUTO_PASSTHROUGH))
+            UNSAFE(c, FIND_WARNING, check_member(t->node, rows[i].field),
+                   "this mode does not end TLS, so %s refuses nobody: write mode MUTUAL", rows[i].field);
     }
     if (t->verify_spki_count + t->verify_hash_count > TLS_PINS_MAX)
         FAIL(c, t->node, FIND_VALUE, "verifyCertificateSpki and verifyCertificateHash have at most %u values together",
@@ -297,7 +300,8 @@ void check_server_tls(const struct check *c, const struct server_tls *t)
             FAIL(c, t->node, FIND_ONEOF,
                  "mode ISTIO_MUTUAL uses the mesh's certificates: it excludes credentials and files");
         else if (has_idle_material(t))
-            WARN(c, t->node, "mode ISTIO_MUTUAL uses the mesh's authorities: caCrl and caCertCredentialName have no effect");
+            UNSAFE(c, FIND_WARNING, t->node,
+                   "mode ISTIO_MUTUAL uses the mesh's authorities: caCrl and caCertCredentialName have no effect");
         break;
     case SERVER_TLS_PASSTHROUGH:
     case SERVER_TLS_AUTO_PASSTHROUGH:
@@ -305,7 +309,7 @@ void check_server_tls(const struct check *c, const struct server_tls *t)
             FAIL(c, check_member(t->node, "caCrl"), FIND_ONEOF,
                  "caCrl is not for use with credentialName: the Credential has the list");
         else if (has_material(t) || has_idle_material(t))
-            WARN(c, t->node, "this mode does not end TLS, so its certificates are not used");
+            UNSAFE_IF(t->ca_crl.n > 0, c, FIND_WARNING, t->node, "this mode does not end TLS, so its certificates are not used");
         break;
     }
     if (t->mode != SERVER_TLS_ISTIO_MUTUAL)

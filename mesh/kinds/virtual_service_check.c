@@ -1,6 +1,7 @@
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/check.h"
 #include "mesh/kinds/host_tally.h"
+#include "mesh/kinds/protection.h"
 #include "mesh/kinds/virtual_service.h"
 
 #define OVERLAPS_LISTED 100u /* each takes a search */
@@ -116,24 +117,27 @@ static void check_all_claims(const struct check *c, const struct http_rule *r)
 }
 
 /* Slips that leave a match without any request. */
-static void check_literals(const struct check *c, const struct http_rule_match *m)
+static void check_literals(const struct check *c, const struct http_rule_match *m, bool refuses)
 {
     bool is_literal_uri = m->uri.kind == MATCH_EXACT || m->uri.kind == MATCH_PREFIX;
-    const char *flaw = m->method.kind == MATCH_EXACT
-                           ? authorization_value_flaw(ATTRIBUTE_REQUEST_METHOD, m->method.text)
-                           : NULL;
+    bool is_literal_host = m->authority.kind == MATCH_EXACT || m->authority.kind == MATCH_PREFIX;
 
-    if (flaw)
-        WARN_AS(c, FIND_NEVER_MATCHES, check_member(m->node, "method"), "\"%.*s\" never matches (%s)",
-                STR_ARG(m->method.text), flaw);
-    if (is_literal_uri && m->uri.text.n > 1 && str_ends(m->uri.text, STR("*")))
-        WARN_AS(c, FIND_NEVER_MATCHES, check_member(m->node, "uri"),
-                "'*' is no wildcard in \"%.*s\"", STR_ARG(m->uri.text))
-            ->hint = STR("use prefix without it");
+    if (m->method.kind == MATCH_EXACT)
+        authorization_check_value(c, ATTRIBUTE_REQUEST_METHOD, m->method.text, check_member(m->node, "method"), refuses);
+    if (is_literal_host && (str_has(m->authority.text, '/') || str_has(m->authority.text, '*')))
+        UNSAFE_IF(refuses, c, FIND_NEVER_MATCHES, check_member(m->node, "authority"),
+                  "\"%.*s\" never matches (an authority has no scheme, path or wildcard)", STR_ARG(m->authority.text));
+    if (is_literal_uri && m->uri.text.n > 1 && str_has(m->uri.text, '*'))
+        UNSAFE_IF(refuses, c, FIND_NEVER_MATCHES, check_member(m->node, "uri"),
+                  "'*' is no wildcard in \"%.*s\"", STR_ARG(m->uri.text))
+            ->hint = STR("use prefix without it, or regex");
     else if (is_literal_uri && m->uri.text.n > 0 && m->uri.text.p[0] != '/' &&
              !str_eq(m->uri.text, STR("*")))
-        WARN_AS(c, FIND_NEVER_MATCHES, check_member(m->node, "uri"),
-                "\"%.*s\" never matches (a path begins with '/')", STR_ARG(m->uri.text));
+        UNSAFE_IF(refuses, c, FIND_NEVER_MATCHES, check_member(m->node, "uri"),
+                  "\"%.*s\" never matches (a path begins with '/')", STR_ARG(m->uri.text));
+    else if (is_literal_uri && str_has(m->uri.text, ' '))
+        UNSAFE_IF(refuses, c, FIND_NEVER_MATCHES, check_member(m->node, "uri"),
+                  "\"%.*s\" never matches (a path has no space)", STR_ARG(m->uri.text));
 }
 
 static void check_http(const struct check *c, const struct virtual_service *vs)
@@ -147,7 +151,7 @@ static void check_http(const struct check *c, const struct virtual_service *vs)
         if (in_mesh)
             check_all_claims(c, r);
         for (size_t k = 0; k < r->match_count; k++)
-            check_literals(c, &r->match[k]);
+            check_literals(c, &r->match[k], protection_rule_refuses(r));
         if (r->delegate && check_absent(vs->node, "hosts"))
             FAIL(c, r->delegate->node, FIND_VALUE, "a delegate cannot have a delegate itself");
     }

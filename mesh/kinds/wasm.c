@@ -6,6 +6,7 @@
 #include "mesh/kinds/check.h"
 #include "mesh/expr/script_calls.h"
 #include "mesh/expr/url.h"
+#include "mesh/kinds/protection.h"
 
 static bool is_url(struct str s, struct url *u, struct err *err)
 {
@@ -343,6 +344,7 @@ struct call_review {
     const struct check *check;
     const struct node *code;
     bool fails_closed;
+    bool is_idle_guard; /* it is meant to refuse, and sees no request */
 };
 
 static void warn_of_call(void *arg, enum script_call kind, struct str name)
@@ -360,8 +362,9 @@ static void warn_of_call(void *arg, enum script_call kind, struct str name)
              STR_ARG(name), effect);
         break;
     case SCRIPT_CALL_IDLE:
-        WARN(r->check, r->code, "%.*s is never called: only the globals envoy_on_request and envoy_on_response are",
-             STR_ARG(name));
+        UNSAFE_IF(r->is_idle_guard, r->check, FIND_WARNING, r->code,
+                  "%.*s is never called: only the globals envoy_on_request and envoy_on_response are",
+                  STR_ARG(name));
         break;
     case SCRIPT_CALL_ABSENT:
         WARN(r->check, r->code, "weft does not set \"%.*s\", so get() returns nil unless an extension has set it", STR_ARG(name));
@@ -387,7 +390,7 @@ static void warn_of_call(void *arg, enum script_call kind, struct str name)
 }
 
 /* What cannot run is refused here, and not with the first request. */
-static void check_script(const struct check *c, const struct lua_code *lua)
+static void check_script(const struct check *c, const struct lua_code *lua, enum plugin_phase phase)
 {
     struct call_review review = {.check = c, .code = check_member(lua->node, "inlineCode")};
     struct err err;
@@ -400,8 +403,10 @@ static void check_script(const struct check *c, const struct lua_code *lua)
         FAIL(c, review.code, FIND_VALUE, "inlineCode: %s", err.text);
         return;
     }
+    review.is_idle_guard = protection_script_refuses(lua, phase) && !script_has(s, "envoy_on_request");
     if (!script_has(s, "envoy_on_request") && !script_has(s, "envoy_on_response"))
-        WARN(c, review.code, "the code has neither envoy_on_request nor envoy_on_response, and so does nothing");
+        UNSAFE_IF(review.is_idle_guard, c, FIND_WARNING, review.code,
+                  "the code has neither envoy_on_request nor envoy_on_response, and so does nothing");
     check_script_settings(c, lua, s);
     review.fails_closed = script_fails_closed(s);
     script_review_calls(s, lua->code, warn_of_call, &review);
@@ -429,6 +434,6 @@ void traffic_extension_validate(const struct check *c, const void *spec)
     if (t->wasm)
         check_module(c, t->wasm);
     if (t->lua)
-        check_script(c, t->lua);
+        check_script(c, t->lua, t->phase);
     check_matches(c, t->match, t->match_count);
 }

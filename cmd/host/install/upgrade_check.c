@@ -7,10 +7,11 @@
 #include "cmd/cli/output.h"
 #include "cmd/cli/screen.h"
 #include "cmd/host/install/before_upgrade.h"
+#include "cmd/host/install/upgrade_documents.h"
 #include "cmd/host/install/upgrade_steps.h"
 #include "mesh/base/version.h"
 
-#define NAMES_SHOWN 3u
+#define NAMES_SHOWN 20u
 
 struct check {
     struct call call;
@@ -66,6 +67,7 @@ static int read_mesh(struct check *c)
         {"hosts", "/v1/hosts"},   {"tokens", "/v1/tokens"},     {"operators", "/v1/operators"}};
     struct call *call = &c->call;
     int code = call_ask(call, "GET", STR("/v1/status"), "application/json", NULL, STR_NONE);
+    struct node *unsafe;
     struct err ignored;
 
     if (code >= 0 || !call->root)
@@ -83,6 +85,9 @@ static int read_mesh(struct check *c)
             node_get(call->root, STR("items")))
             node_set(c->facts, str_from(lists[i][0]), node_get(call->root, STR("items")));
     }
+    unsafe = upgrade_documents_unsafe(c->facts, &call->arena);
+    if (unsafe)
+        node_set(c->facts, STR("unsafe"), unsafe);
     return -1;
 }
 

@@ -3,190 +3,7 @@
 
 #include "mesh/document/copy.h"
 #include "mesh/format/finding_codes.h"
-#include "test/unit/fixtures/doc_world.h"
-
-/* ---- the mesh: web (80 -> 8080, HTTP), db (5432, 9187), queue (TCP), the gateway edge ---- */
-
-static struct label web_labels[] = {{STR_INIT("app"), STR_INIT("web")},
-                                    {STR_INIT("version"), STR_INIT("v1")}},
-                    db_labels[] = {{STR_INIT("app"), STR_INIT("db")}},
-                    edge_labels[] = {
-                        {STR_INIT("istio"), STR_INIT("edge")},
-                        {STR_INIT("gateway.networking.k8s.io/gateway-name"), STR_INIT("edge")}};
-static struct service_port web_ports[] = {{.number = 80,
-                                           .target_port = 8080,
-                                           .protocol = STR_INIT("http")}},
-                           db_ports[] = {{.number = 5432, .target_port = 5432},
-                                         {.number = 9187, .target_port = 9187}};
-static struct known_workload mesh[] = {
-    {ROLE_OF_SERVICE,
-     STR_INIT("shop"),
-     STR_INIT("web"),
-     STR_INIT("web"),
-     {web_labels, 2},
-     web_ports,
-     1},
-    {ROLE_OF_SERVICE,
-     STR_INIT("shop"),
-     STR_INIT("db"),
-     STR_INIT("db"),
-     {db_labels, 1},
-     db_ports,
-     2},
-    {ROLE_OF_GATEWAY,
-     STR_INIT("shop"),
-     STR_INIT("edge"),
-     STR_INIT("edge"),
-     {edge_labels, 2},
-     NULL,
-     0},
-    {ROLE_OF_SERVICE,
-     STR_INIT("shop"),
-     STR_INIT("queue"),
-     STR_INIT("queue"),
-     {&(struct label){STR_INIT("app"), STR_INIT("queue")}, 1},
-     &(struct service_port){.number = 5672, .target_port = 5672, .protocol = STR_INIT("tcp")},
-     1},
-};
-static unsigned listings;
-
-static const struct known_workload *named(struct str fqdn)
-{
-    struct str name;
-
-    for (size_t i = 0; i < COUNT(mesh); i++) {
-        struct str rest = fqdn;
-
-        if (str_cut(&rest, '.', &name) && str_eq(name, mesh[i].name) &&
-            str_eq(rest, STR("shop.svc.cluster.local")))
-            return &mesh[i];
-    }
-    return NULL;
-}
-
-static bool knows_host(void *arg, struct str fqdn, struct str ns)
-{
-    (void)arg;
-    (void)ns;
-    return named(fqdn) != NULL;
-}
-
-static size_t service_ports(void *arg, struct str fqdn, struct arena *a, struct service_port **out)
-{
-    (void)arg;
-    (void)a;
-    *out = named(fqdn)->ports;
-    return named(fqdn)->port_count;
-}
-
-static size_t workloads(void *arg, struct arena *a, struct known_workload **out)
-{
-    (void)arg;
-    (void)a;
-    listings++;
-    *out = mesh;
-    return COUNT(mesh);
-}
-
-static const struct validate_scope online = {.knows_host = knows_host,
-                                             .service_ports = service_ports,
-                                             .workloads = workloads},
-                                   offline = {.is_partial = true};
-
-/* ---- documents ---- */
-
-#define IN(api, kind, meta, spec)                                                                  \
-    "---\n{apiVersion: " api ", kind: " kind ", metadata: {" meta "}, spec: " spec "}\n"
-#define SHOP(name)            "name: " name ", namespace: shop"
-#define NET(kind, name, spec) IN("networking.istio.io/v1", kind, SHOP(name), spec)
-#define SEC(kind, meta, spec) IN("security.istio.io/v1", kind, meta, spec)
-#define FOR(app)              "selector: {matchLabels: {app: " app "}}"
-#define POLICY(spec)          SEC("AuthorizationPolicy", SHOP("p"), "{" spec "}")
-#define FROM(source)          POLICY(FOR("web") ", rules: [{from: [{source: {" source "}}]}]")
-#define TO(operation)         POLICY(FOR("web") ", rules: [{to: [{operation: {" operation "}}]}]")
-#define PEER(name, spec)      SEC("PeerAuthentication", SHOP(name), "{" spec "}")
-#define TOKENS(spec)                                                                               \
-    SEC("RequestAuthentication", SHOP("t"),                                                        \
-        "{" spec ", jwtRules: [{issuer: i, jwksUri: 'https://i.test/'}]}")
-#define ROUTE(name, head, to)                                                                      \
-    NET("VirtualService", name, "{" head ", http: [{route: [{destination: {" to "}}]}]}")
-#define CALL(to)          ROUTE("r", "hosts: [web]", to)
-#define AT_EDGE(host, to) ROUTE("at-edge", "hosts: [" host "], gateways: [g]", to)
-#define MATCH(head, match)                                                                         \
-    NET("VirtualService", "r",                                                                     \
-        "{" head ", http: [{match: [{" match "}], route: [{destination: {host: web}}]}]}")
-#define GATE(name, label, protocol, host)                                                          \
-    NET("Gateway", name,                                                                           \
-        "{selector: {istio: " label                                                                \
-        "}, servers: [{port: {number: 80, name: p, protocol: " protocol "}, hosts: ['" host        \
-        "']}]}")
-#define EDGE GATE("g", "edge", "HTTP", "a.test")
-#define EDGE_SERVICE(port)                                                                         \
-    IN("v1", "Service", SHOP("edge"),                                                              \
-       "{selector: {istio: edge}, ports: [{name: http, port: " port "}]}")
-#define SUBSET(version)                                                                            \
-    NET("DestinationRule", "d", "{host: web, subsets: [{name: s, labels: {version: " version "}}]}")
-#define ENTRY(name, protocol, rest)                                                                \
-    NET("ServiceEntry", name,                                                                      \
-        "{hosts: [api.test], ports: [{number: 443, name: p, protocol: " protocol "}], " rest "}")
-#define API(protocol) ENTRY("api", protocol, "resolution: DNS")
-#define WILD                                                                                       \
-    NET("ServiceEntry", "w", "{hosts: ['*.test'], ports: [{number: 80, name: p, protocol: HTTP}]}")
-#define ORIGINATE(rest)                                                                            \
-    NET("DestinationRule", "d", "{host: api.test, trafficPolicy: {tls: {mode: SIMPLE" rest "}}}")
-#define PROVIDER(name)                                                                             \
-    IN("mesh.istio.io/v1alpha1", "MeshConfig", "name: default, namespace: istio-system",           \
-       "{extensionProviders: [{name: " name ", envoyExtAuthzGrpc: {service: a.test, port: 1}}]}")
-#define ALIAS(name)                                                                                \
-    IN("mesh.istio.io/v1alpha1", "MeshConfig", "name: default, namespace: istio-system",           \
-       "{trustDomainAliases: [" name "]}")
-#define TLS_TO(host, mode)                                                                         \
-    NET("DestinationRule", "d", "{host: '" host "', trafficPolicy: {tls: {mode: " mode "}}}")
-#define PLUGIN(spec)                                                                               \
-    IN("extensions.istio.io/v1alpha1", "WasmPlugin", SHOP("x"), "{url: 'file:///m', " spec "}")
-#define SCRIPT(target, mode, port)                                                                 \
-    IN("extensions.istio.io/v1alpha1", "TrafficExtension", SHOP("x"),                              \
-       "{" target ", match: [{mode: " mode ", ports: [{number: " port "}]}], "                     \
-       "lua: {inlineCode: 'function envoy_on_request() end'}}")
-#define CALLS(annotations, cluster)                                                                \
-    IN("extensions.istio.io/v1alpha1", "TrafficExtension",                                         \
-       SHOP("x") ", annotations: {" annotations "}",                                               \
-       "{lua: {inlineCode: 'function envoy_on_request(h) h:httpCall(\"" cluster "\", {}) end'}}")
-#define IMPORTED(domain)                                                                           \
-    IN("networking.istio.io/v1", "ServiceEntry",                                                   \
-       SHOP("e") ", annotations: {weft/imported-from: k}",                                         \
-       "{hosts: [till.test], ports: [{number: 80, name: http}], resolution: DNS, "                 \
-       "subjectAltNames: ['spiffe://" domain "/ns/a/sa/b']}")
-#define AT_GATEWAY  "selector: {matchLabels: {istio: edge}}"
-#define AT_WEB      "targetRefs: [{kind: Service, name: web}]"
-#define STRICT(app) PEER("p", FOR(app) ", mtls: {mode: STRICT}")
-#define CUSTOM      POLICY("action: CUSTOM, provider: {name: opa}, rules: [{}]")
-#define LOGS(provider)                                                                             \
-    IN("telemetry.istio.io/v1", "Telemetry", SHOP("t"),                                            \
-       "{accessLogging: [{providers: [{name: " provider "}]}]}")
-#define NOTED(annotation, spec)                                                                    \
-    SEC("AuthorizationPolicy", SHOP("p") ", annotations: {" annotation "}", "{" spec "}")
-#define INI(line)       "[AuthorizationPolicy p]\nmetadata.namespace = shop\n[.rules]\n" line "\n"
-#define INI_WHEN(value) INI("when.key = request.headers[a]\nwhen.values = " value)
-#define TCP(first)                                                                                 \
-    NET("VirtualService", "r",                                                                     \
-        "{hosts: [db], tcp: [{" first "route: [{destination: {host: db}}]}, {match: [{port: "      \
-        "5432}], route: [{destination: {host: db}}]}]}")
-#define CLAIM                                                                                      \
-    MATCH("hosts: [a.test], gateways: [g]", "headers: {'@request.auth.claims.sub': {exact: a}}")
-
-#define K8S(kind, meta, spec) IN("gateway.networking.k8s.io/v1", kind, meta, "{" spec "}")
-#define SHARED(from, ns)                                                                           \
-    K8S("Gateway", SHOP("edge"),                                                                   \
-        "gatewayClassName: c, listeners: [{name: h, port: 80, protocol: HTTP, "                    \
-        "allowedRoutes: {namespaces: {from: " from "}}}]")                                         \
-    K8S("HTTPRoute", "name: r, namespace: " ns,                                                    \
-        "parentRefs: [{name: edge, namespace: shop}], "                                            \
-        "rules: [{backendRefs: [{name: web, namespace: shop, port: 80}]}]")
-#define GRANTED                                                                                    \
-    K8S("ReferenceGrant", SHOP("g"),                                                               \
-        "from: [{group: gateway.networking.k8s.io, kind: HTTPRoute, namespace: blog}], "           \
-        "to: [{group: '', kind: Service}]")
+#include "test/unit/fixtures/analysis_world.h"
 
 static const struct row {
     enum finding_code code;
@@ -287,7 +104,7 @@ static const struct row {
      "shpo"},
     {FIND_UNKNOWN_CALLER, false, FROM("principals: [cluster.local/ns/shop/sa/bd]"),
      FROM("principals: [cluster.local/ns/default/sa/host-1]"), "shop/bd"},
-    {FIND_UNKNOWN_CALLER, false, FROM("principals: [cluster.local/shop/db]"),
+    {FIND_NEVER_MATCHES, true, FROM("principals: [cluster.local/shop/db]"),
      FROM("principals: [other.test/ns/a/sa/b]") ALIAS("other.test"), "TRUST-DOMAIN/"},
     {FIND_UNKNOWN_CALLER, false, FROM("serviceAccounts: [bd]"),
      FROM("serviceAccounts: [db, shop/web]"), "shop/bd"},
@@ -424,9 +241,10 @@ TEST(every_code_of_the_analysis_has_a_row_and_every_row_has_help)
 
         for (size_t k = 0; k < COUNT(rows); k++)
             count += rows[k].code == h->code;
-        /* The corpus, validate_test.c and site_coverage_test.c have the others. */
+        /* The corpus, validate_test.c, unsafe_test.c and site_coverage_test.c have the others. */
         CHECK(count > 0 || h->code <= FIND_DEPRECATED || h->code == FIND_NO_CREDENTIAL ||
-              h->code == FIND_HOST_AVOIDS_POLICY || h->code == FIND_SITE_LEAVES_POLICY);
+              h->code == FIND_POLICY_SKIPPED || h->code == FIND_HOST_AVOIDS_POLICY ||
+              h->code == FIND_SITE_LEAVES_POLICY);
         covered += count;
     }
     CHECK_INT(covered, COUNT(rows));

@@ -1,0 +1,162 @@
+#include "mesh/kinds/protection.h"
+
+#include "mesh/kinds/authorization_policy.h"
+#include "mesh/kinds/destination_rule.h"
+#include "mesh/kinds/kinds.h"
+#include "mesh/kinds/peer_authentication.h"
+#include "mesh/kinds/sidecar.h"
+
+bool protection_abort_refuses(const struct fault_abort *a)
+{
+    if (!a || (a->percentage && a->percentage->value < 100))
+        return false;
+    return (a->http_status >= 400 && a->http_status < 500) ||
+           str_eq(a->grpc_status, STR("PERMISSION_DENIED")) ||
+           str_eq(a->grpc_status, STR("UNAUTHENTICATED"));
+}
+
+bool protection_rule_refuses(const struct http_rule *r)
+{
+    return (r->direct_response && r->direct_response->status >= 400) ||
+           (r->fault && protection_abort_refuses(r->fault->abort));
+}
+
+bool protection_originates_tls(const struct client_tls *t)
+{
+    return t && (t->mode == CLIENT_TLS_SIMPLE || t->mode == CLIENT_TLS_MUTUAL);
+}
+
+static bool has_tls(const struct traffic_policy *p, bool (*is_wanted)(const struct client_tls *t))
+{
+    bool has = p && is_wanted(p->tls);
+
+    for (size_t i = 0; p && i < p->port_level_count && !has; i++)
+        has = is_wanted(p->port_level[i].tls);
+    return has;
+}
+
+bool protection_policy_encrypts(const struct traffic_policy *p)
+{
+    return has_tls(p, protection_originates_tls);
+}
+
+static bool is_access_phase(enum plugin_phase phase)
+{
+    return phase == PHASE_AUTHN || phase == PHASE_AUTHZ;
+}
+
+bool protection_script_refuses(const struct lua_code *lua, enum plugin_phase phase)
+{
+    return is_access_phase(phase) || str_contains(lua->code, "respond");
+}
+
+/* What a module does is not known, so it counts unless its document says otherwise. */
+static bool module_may_refuse(const struct object *o, const struct wasm_module *m,
+                              enum plugin_phase phase)
+{
+    return is_access_phase(phase) ||
+           (m && phase != PHASE_STATS && m->fail != FAIL_STRATEGY_OPEN &&
+            !extension_annotation_is_true(&o->meta, BACKGROUND_ANNOTATION));
+}
+
+static bool extension_may_refuse(const struct object *o)
+{
+    const struct traffic_extension *t = o->spec;
+    const struct wasm_plugin *p = o->spec;
+
+    if (o->meta.kind->id == KIND_WASM_PLUGIN)
+        return module_may_refuse(o, &p->module, p->phase);
+    return t->lua ? protection_script_refuses(t->lua, t->phase)
+                  : module_may_refuse(o, t->wasm, t->phase);
+}
+
+static bool has_strict(const struct peer_authentication *p)
+{
+    bool has = p->mtls.mode == PEER_MTLS_STRICT;
+
+    for (size_t i = 0; i < p->port_level_count && !has; i++)
+        has = p->port_level[i].value.mode == PEER_MTLS_STRICT;
+    return has;
+}
+
+static bool has_refusal(const struct virtual_service *vs)
+{
+    bool has = false;
+
+    for (size_t i = 0; i < vs->http_count && !has; i++)
+        has = protection_rule_refuses(&vs->http[i]);
+    return has;
+}
+
+/* Settings without a mode are meant to encrypt too. */
+static bool is_for_outside_tls(const struct client_tls *t)
+{
+    return t && t->mode != CLIENT_TLS_ISTIO_MUTUAL;
+}
+
+static bool has_outside_tls(const struct destination_rule *r)
+{
+    bool has = has_tls(r->traffic_policy, is_for_outside_tls);
+
+    for (size_t i = 0; i < r->subsets_count && !has; i++)
+        has = has_tls(r->subsets[i].traffic_policy, is_for_outside_tls);
+    return has;
+}
+
+static bool restricts_callees(const struct sidecar *s)
+{
+    return s->outbound_policy ? s->outbound_policy->mode == OUTBOUND_REGISTRY_ONLY
+                              : s->egress_count > 0;
+}
+
+bool protection_is_in(const struct object *o)
+{
+    const enum kind_id kind = o->meta.kind->id;
+
+    if (kind == KIND_AUTHORIZATION_POLICY)
+        return ((const struct authorization_policy *)o->spec)->action != AUTHZ_AUDIT &&
+               !authorization_is_dry_run(o);
+    if (kind == KIND_PEER_AUTHENTICATION)
+        return has_strict(o->spec);
+    if (kind == KIND_WASM_PLUGIN || kind == KIND_TRAFFIC_EXTENSION)
+        return extension_may_refuse(o);
+    if (kind == KIND_VIRTUAL_SERVICE)
+        return has_refusal(o->spec);
+    if (kind == KIND_DESTINATION_RULE)
+        return has_outside_tls(o->spec);
+    if (kind == KIND_SIDECAR)
+        return restricts_callees(o->spec);
+    return kind == KIND_REQUEST_AUTHENTICATION || kind == KIND_RATE_LIMIT;
+}
+
+/* Return the innermost node around `n`, or itself, that has this key; or NULL. */
+static const struct node *enclosing(const struct node *n, const char *key)
+{
+    while (n && !str_eq(n->key, str_from(key)))
+        n = n->parent;
+    return n;
+}
+
+static bool selects_refused(const struct virtual_service *vs, const struct node *value)
+{
+    const struct node *match = enclosing(value, "match");
+
+    for (size_t i = 0; match && !enclosing(value, "withoutHeaders") && i < vs->http_count; i++) {
+        if (vs->http[i].node == match->parent)
+            return protection_rule_refuses(&vs->http[i]);
+    }
+    return false;
+}
+
+bool protection_depends_on(const struct object *o, const struct node *value)
+{
+    const enum kind_id kind = o->meta.kind->id;
+
+    if (kind == KIND_AUTHORIZATION_POLICY)
+        return enclosing(value, "rules") &&
+               authorization_refuses_by(&o->meta, o->spec,
+                                        str_starts(value->parent->key, STR("not")));
+    if (kind == KIND_VIRTUAL_SERVICE)
+        return selects_refused(o->spec, value);
+    return kind == KIND_RATE_LIMIT && str_has_word(STR("route pathPrefix"), value->key);
+}

@@ -1,0 +1,21 @@
+/* Which documents and rules protect something. If such a one cannot have its effect, that is unsafe
+ * (mesh/format/findings.h); for the others it is a warning.
+ *
+ * Threads:   pure, any.
+ */
+#pragma once
+
+#include "mesh/kinds/virtual_service.h"
+#include "mesh/kinds/wasm.h"
+
+/* Does the document refuse, limit or encrypt some calls? */
+bool protection_is_in(const struct object *o);
+/* Is the node a value that selects calls to be refused or limited? */
+bool protection_depends_on(const struct object *o, const struct node *value);
+
+/* An error that is injected into some requests, or as a server's error, is a test and no refusal. */
+bool protection_abort_refuses(const struct fault_abort *a); /* NULL: no */
+bool protection_rule_refuses(const struct http_rule *r);
+bool protection_originates_tls(const struct client_tls *t);      /* NULL: no */
+bool protection_policy_encrypts(const struct traffic_policy *p); /* NULL: no */
+bool protection_script_refuses(const struct lua_code *lua, enum plugin_phase phase);
