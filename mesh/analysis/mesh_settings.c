@@ -1,7 +1,9 @@
 /* Side effects of changing the documents of which a mesh has only one: settings that are lost with
- * the stored document, and policies that come to mean other callers. */
+ * the stored document, and policies that come to mean other callers. If a policy would admit more
+ * by that, the change is refused. */
 #include "mesh/analysis/parts.h"
 
+#include "mesh/catalog/selectors.h"
 #include "mesh/document/encode.h"
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/mesh_config.h"
@@ -35,9 +37,97 @@ static void check_replacement(struct world *w, const struct check *c, const stru
 struct comparison {
     const struct mesh_config *before, *after; /* may be NULL */
     struct str own;
-    struct str value, domain; /* the first that was found */
-    bool is_lost;
+    struct arena *a;
+    struct map stored, written; /* the values of the policy before and after the change */
+    struct str value, domain;   /* the first that widens access, or else the first that was found */
+    bool is_lost, widens, names_domain;
 };
+
+struct caller_value {
+    enum attribute attribute;
+    struct str text;
+    bool refuses;    /* a caller that matches it gets less access */
+    bool is_limited; /* its rule names trust domains or principals besides */
+};
+
+typedef void value_fn(struct comparison *x, const struct caller_value *v);
+
+static void visit_list(struct comparison *x, value_fn *visit, struct caller_value v,
+                       const struct str *values, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        v.text = values[i];
+        visit(x, &v);
+    }
+}
+
+/* Visit a field and its negation. `v` has all but the attribute and the text. */
+#define VISIT(x, visit, v, id, of, field)                                                          \
+    do {                                                                                           \
+        visit_list(x, visit, (struct caller_value){id, STR_NONE, (v).refuses, (v).is_limited},     \
+                   (of)->field, (of)->field##_count);                                              \
+        visit_list(x, visit, (struct caller_value){id, STR_NONE, !(v).refuses, (v).is_limited},    \
+                   (of)->not_##field, (of)->not_##field##_count);                                  \
+    } while (0)
+
+static bool has_domain(enum attribute a)
+{
+    return a == ATTRIBUTE_PEER_PRINCIPAL || a == ATTRIBUTE_PEER_TRUST_DOMAIN;
+}
+
+static void visit_rule(struct comparison *x, value_fn *visit, const struct authz_rule *r,
+                       bool refuses)
+{
+    struct caller_value of_rule = {.refuses = refuses};
+    bool are_sources_limited = r->from_count > 0;
+    struct attribute_ref a;
+
+    for (size_t i = 0; i < r->when_count; i++)
+        of_rule.is_limited |= attribute_find(BY_KEY, r->when[i].key, &a) && has_domain(a.id) &&
+                              r->when[i].values_count > 0;
+    for (size_t i = 0; i < r->from_count; i++) {
+        const struct authz_source *s = &r->from[i].source;
+        struct caller_value v = of_rule;
+
+        v.is_limited |=
+            s->principals_count + s->trust_domains_count + s->not_trust_domains_count > 0;
+        are_sources_limited &= v.is_limited;
+        VISIT(x, visit, v, ATTRIBUTE_PEER_PRINCIPAL, s, principals);
+        VISIT(x, visit, v, ATTRIBUTE_PEER_TRUST_DOMAIN, s, trust_domains);
+        VISIT(x, visit, v, ATTRIBUTE_PEER_NAMESPACE, s, namespaces);
+        VISIT(x, visit, v, ATTRIBUTE_PEER_ACCOUNT, s, service_accounts);
+    }
+    of_rule.is_limited |= are_sources_limited;
+    for (size_t i = 0; i < r->when_count; i++) {
+        if (attribute_find(BY_KEY, r->when[i].key, &a) &&
+            (has_domain(a.id) || a.id == ATTRIBUTE_PEER_NAMESPACE ||
+             a.id == ATTRIBUTE_PEER_ACCOUNT))
+            VISIT(x, visit, of_rule, a.id, &r->when[i], values);
+    }
+}
+
+static void visit_policy(struct comparison *x, value_fn *visit, const struct object *o)
+{
+    const struct authorization_policy *p = o->spec;
+
+    for (size_t i = 0; i < p->rules_count; i++)
+        visit_rule(x, visit, &p->rules[i], p->action != AUTHZ_ALLOW);
+}
+
+static struct str key_of(struct comparison *x, const struct caller_value *v, struct str text)
+{
+    return arena_printf(x->a, "%d %d %.*s", (int)v->attribute, v->refuses, STR_ARG(text));
+}
+
+static void note_stored(struct comparison *x, const struct caller_value *v)
+{
+    map_put(&x->stored, key_of(x, v, v->text), x);
+}
+
+static void note_written(struct comparison *x, const struct caller_value *v)
+{
+    map_put(&x->written, key_of(x, v, v->text), x);
+}
 
 static bool is_alias(const struct mesh_config *m, struct str domain)
 {
@@ -59,62 +149,113 @@ static bool can_match(const struct comparison *x, const struct mesh_config *m, s
     return is_named && m && mesh_config_trusts(m, domain);
 }
 
-static void compare(struct comparison *x, struct str value, struct str pattern, struct str domain)
+/* Return the value with this mesh's trust domain in place of `pattern`, with which it begins. */
+static struct str own_form(struct comparison *x, struct str value, struct str pattern)
+{
+    return arena_printf(x->a, "%.*s%.*s", STR_ARG(x->own),
+                        STR_ARG(str_sub(value, pattern.n, value.n)));
+}
+
+/* Has the user asked for what the value comes to mean? A wildcard and a new alias say so. A policy
+ * that has the same value for this mesh too tells the two apart, and so does a new value. */
+static bool is_meant(struct comparison *x, const struct caller_value *v, struct str pattern)
+{
+    if (!map_get(&x->stored, key_of(x, v, v->text)))
+        return true;
+    if (!has_domain(v->attribute))
+        return v->is_limited;
+    return str_starts(pattern, STR("*")) || is_alias(x->after, pattern) ||
+           map_get(&x->written, key_of(x, v, own_form(x, v->text, pattern)));
+}
+
+static void compare(struct comparison *x, const struct caller_value *v, struct str pattern,
+                    struct str domain)
 {
     const bool did = can_match(x, x->before, pattern, domain),
                does = can_match(x, x->after, pattern, domain);
     /* A rule that was written for a domain before it was trusted only begins to work. */
     const bool has_waited =
         does && str_eq(pattern, domain) && !can_match(x, x->before, pattern, x->own);
+    bool widens;
 
-    if (x->value.n == 0 && did != does && !has_waited) {
-        x->value = value;
+    if (did == does || has_waited || x->widens)
+        return;
+    widens = did == v->refuses && !is_meant(x, v, pattern);
+    if (widens || x->value.n == 0) {
+        x->value = v->text;
         x->domain = domain;
         x->is_lost = did;
+        x->widens = widens;
+        x->names_domain = has_domain(v->attribute);
     }
 }
 
-static void compare_value(void *arg, enum attribute a, struct str value, const struct node *at)
+static struct str pattern_of(struct str value)
 {
-    struct comparison *x = arg;
-    const struct mesh_config *m = x->after;
-    struct str rest = value, pattern = value;
+    struct str pattern = value;
 
-    (void)at;
-    if (a == ATTRIBUTE_PEER_PRINCIPAL)
-        (void)str_cut(&rest, '/', &pattern); /* without a slash, it is all pattern */
-    else if (a == ATTRIBUTE_PEER_NAMESPACE || a == ATTRIBUTE_PEER_ACCOUNT)
-        pattern = STR("*");
-    else if (a != ATTRIBUTE_PEER_TRUST_DOMAIN)
-        return;
-    compare(x, value, pattern, x->own);
+    (void)str_cut(&value, '/', &pattern); /* without a slash, it is all pattern */
+    return pattern;
+}
+
+static void compare_value(struct comparison *x, const struct caller_value *v)
+{
+    const struct str pattern = has_domain(v->attribute) ? pattern_of(v->text) : STR("*");
+    const struct mesh_config *m = x->after;
+
+    compare(x, v, pattern, x->own);
     for (size_t i = 0; m && i < m->authorities_count; i++) {
         for (size_t k = 0; k < m->authorities[i].trust_domains_count; k++)
-            compare(x, value, pattern, m->authorities[i].trust_domains[k]);
+            compare(x, v, pattern, m->authorities[i].trust_domains[k]);
     }
 }
 
-static void compare_policy(struct comparison x, const struct object *o, struct findings *f)
+static struct str remedy_of(struct comparison *x, struct arena *a)
+{
+    if (!x->names_domain)
+        return arena_printf(a, "to mean this mesh alone, add trustDomains: [%.*s] to its source",
+                            STR_ARG(x->own));
+    if (str_eq(x->domain, x->own) && !x->is_lost)
+        return arena_printf(a, "first remove it, or write %.*s if this mesh is meant",
+                            STR_ARG(own_form(x, x->value, pattern_of(x->value))));
+    return arena_printf(a, "first write %.*s for this mesh, in its place or beside it",
+                        STR_ARG(own_form(x, x->value, pattern_of(x->value))));
+}
+
+static void report(struct comparison *x, const struct object *o, struct findings *f)
 {
     struct object_meta at = o->meta;
-    const struct check c = {&at, f};
-    bool is_own;
 
-    authorization_each_value(o->spec, compare_value, &x);
-    is_own = str_eq(x.domain, x.own);
-    if (x.value.n == 0)
-        return;
     if (!o->node) { /* the file may be anybody's */
         at.file = STR_NONE;
         at.line = at.column = at.document = 0;
     }
-    WARN(&c, NULL, "with this change, \"%.*s\" %s callers of %s%.*s", STR_ARG(x.value),
-         x.is_lost ? "no longer matches" : "also matches",
-         is_own ? "this mesh, " : "the trust domain ", STR_ARG(x.domain))
-        ->hint = is_own && !x.is_lost
-                     ? STR("remove the rule if it was meant only for another mesh")
-                     : arena_printf(f->arena, "to mean this mesh alone, use principals of %.*s",
-                                    STR_ARG(x.own));
+    UNSAFE_IF(x->widens && selectors_is_access_policy(o), (&(struct check){&at, f}), FIND_WARNING,
+              NULL, "with this change, \"%.*s\" %s callers of %s%.*s", STR_ARG(x->value),
+              x->is_lost ? "no longer matches" : "also matches",
+              str_eq(x->domain, x->own) ? "this mesh, " : "the trust domain ", STR_ARG(x->domain))
+        ->hint = x->widens || !x->names_domain ? remedy_of(x, f->arena) : STR_NONE;
+}
+
+static void compare_policy(struct world *w, struct comparison x, const struct object *o,
+                           struct findings *f)
+{
+    const struct object *stored = world_touched(w, o->meta.kind->id, o->meta.ns, o->meta.name)
+                                      ? world_replaced(w, &o->meta)
+                                      : o;
+    struct arena a;
+
+    arena_init(&a);
+    x.a = &a;
+    if (stored)
+        visit_policy(&x, note_stored, stored);
+    visit_policy(&x, note_written, o);
+    visit_policy(&x, compare_value, o);
+    if (x.value.n)
+        report(&x, o, f);
+    map_done(&x.stored);
+    map_done(&x.written);
+    arena_done(&a);
 }
 
 /* `stored` is the MeshConfig before the change, or NULL. */
@@ -128,7 +269,7 @@ static void compare_policies(struct world *w, const struct object *stored, struc
                                  .own = str_from(w->scope->trust_domain)};
 
     for (size_t i = 0; i < policies.count; i++)
-        compare_policy(x, policies.items[i], f);
+        compare_policy(w, x, policies.items[i], f);
 }
 
 void mesh_settings_check_change(struct world *w, struct findings *f)

@@ -1,11 +1,12 @@
 /* Does a change of a site's Gateway let requests avoid a policy that has applied to the site?
  *
  * A request enters a site by a gateway, a port and a host name. A policy that applied to some
- * entrance before the change must apply to each gateway, port and host that the change adds.
- * Policies that the change itself edits are left out, and so are the site's own restrictions, which
- * follow its Gateway (sites.c). */
+ * entrance before the change must apply to each gateway, port and host that the change adds, or
+ * the change is refused. The same change may edit the policy to that end, or delete it. The site's
+ * own restrictions are left out, because they follow its Gateway (sites.c). */
 #include "mesh/analysis/parts.h"
 #include "mesh/catalog/catalog.h"
+#include "mesh/catalog/selectors.h"
 #include "mesh/document/encode.h"
 #include "mesh/expr/url.h"
 #include "mesh/kinds/mesh_config.h"
@@ -19,6 +20,7 @@ struct site_change {
     const struct gateway *was, *is;      /* their specs */
     struct str site;
     bool trusts_proxies;
+    struct object_list policies; /* that may concern the site */
 };
 
 /* ---- gateways ---- */
@@ -29,6 +31,13 @@ static struct selection gateways_of(struct world *w, const struct object *gatewa
         w, (struct workload_query){.roles = ROLE_OF_GATEWAY,
                                    .ns = gateway_is_scoped(gateway) ? gateway->meta.ns : STR_NONE,
                                    .labels = &((const struct gateway *)gateway->spec)->selector});
+}
+
+/* A gateway that has not joined yet is known only by the labels that select it. */
+static struct known_workload awaited_by(const struct object *gateway)
+{
+    return (struct known_workload){.ns = gateway->meta.ns,
+                                   .labels = ((const struct gateway *)gateway->spec)->selector};
 }
 
 static bool selects(const struct world *w, const struct object *policy,
@@ -43,25 +52,76 @@ static bool selects(const struct world *w, const struct object *policy,
 static bool selects_any(struct world *w, const struct object *policy, const struct object *gateway)
 {
     struct selection all = gateways_of(w, gateway);
-    const struct known_workload *k;
+    const struct known_workload awaited = awaited_by(gateway), *k = selection_next(&all);
 
-    while ((k = selection_next(&all)) && !selects(w, policy, k))
-        ;
+    if (!k)
+        return selects(w, policy, &awaited);
+    while (k && !selects(w, policy, k))
+        k = selection_next(&all);
     return k != NULL;
 }
 
-/* Return a gateway that is new to the site and that the policy does not select, or NULL. */
-static const struct known_workload *find_new_gateway(const struct site_change *x,
-                                                     const struct object *policy)
+static bool is_enforced(const struct object *o)
 {
-    struct selection all = gateways_of(x->w, x->after);
+    return o->meta.kind->id != KIND_AUTHORIZATION_POLICY || selectors_is_access_policy(o);
+}
 
-    for (const struct known_workload *k; (k = selection_next(&all));) {
-        if (!selects(x->w, policy, k) &&
-            !(gateway_reaches(x->before, k->ns) && labels_match(&k->labels, &x->was->selector)))
-            return k;
+static bool is_allow(const struct object *o)
+{
+    return o->meta.kind->id == KIND_AUTHORIZATION_POLICY &&
+           ((const struct authorization_policy *)o->spec)->action == AUTHZ_ALLOW;
+}
+
+static bool has_same_rules(struct arena *a, const struct object *policy, const struct object *copy)
+{
+    const struct node *spec = encode_spec(policy, a), *other = encode_spec(copy, a);
+
+    for (const struct node *n = spec->first; n; n = n->next) {
+        const struct node *twin = node_get(other, n->key);
+
+        if (!str_eq(n->key, STR("selector")) && !(twin && node_eq(n, twin)))
+            return false;
     }
-    return NULL;
+    return spec->count - !!node_get(spec, STR("selector")) ==
+           other->count - !!node_get(other, STR("selector"));
+}
+
+/* Does the policy apply at this gateway, or a copy of it? Under any ALLOW policy, a gateway admits
+ * only what is written. */
+static bool is_covered(const struct site_change *x, const struct object *policy,
+                       const struct known_workload *k)
+{
+    for (size_t i = 0; i < x->policies.count; i++) {
+        const struct object *o = x->policies.items[i];
+
+        if (o->meta.kind == policy->meta.kind && is_enforced(o) && selects(x->w, o, k) &&
+            (o == policy || (is_allow(o) && is_allow(policy)) ||
+             has_same_rules(&x->w->scratch, policy, o)))
+            return true;
+    }
+    return false;
+}
+
+static bool is_new_gateway(const struct site_change *x, const struct known_workload *k)
+{
+    return !(gateway_reaches(x->before, k->ns) && labels_match(&k->labels, &x->was->selector));
+}
+
+/* Name a gateway that is new to the site and that the policy does not cover, or return an empty
+ * text. */
+static struct str find_new_gateway(const struct site_change *x, const struct object *policy)
+{
+    const struct known_workload awaited = awaited_by(x->after);
+    struct selection all = gateways_of(x->w, x->after);
+    const struct known_workload *k = selection_next(&all);
+
+    if (!k && is_new_gateway(x, &awaited) && !is_covered(x, policy, &awaited))
+        return STR("that is yet to join");
+    for (; k; k = selection_next(&all)) {
+        if (is_new_gateway(x, k) && !is_covered(x, policy, k))
+            return arena_printf(&x->w->scratch, "%.*s/%.*s", STR_ARG(k->ns), STR_ARG(k->name));
+    }
+    return STR_NONE;
 }
 
 /* ---- hosts and ports ---- */
@@ -185,24 +245,28 @@ static bool is_sites_own(const struct site_change *x, const struct object *polic
 /* An editor is not told of the policies of other teams. */
 static bool is_candidate(const struct site_change *x, const struct object *o)
 {
-    const struct authorization_policy *p = o->spec;
-    struct world *w = x->w;
+    const struct world *w = x->w;
 
-    if (world_touched(w, o->meta.kind->id, o->meta.ns, o->meta.name) ||
-        !(str_eq(o->meta.ns, w->root_namespace) || !w->scope ||
-          namespace_list_allows(w->scope->own_namespaces, o->meta.ns)))
-        return false;
-    return o->meta.kind->id != KIND_AUTHORIZATION_POLICY ||
-           (p->action != AUTHZ_AUDIT && !authorization_is_dry_run(o) && !is_sites_own(x, o));
+    return (str_eq(o->meta.ns, w->root_namespace) || !w->scope ||
+            namespace_list_allows(w->scope->own_namespaces, o->meta.ns)) &&
+           is_enforced(o) && !(o->meta.kind->id == KIND_AUTHORIZATION_POLICY && is_sites_own(x, o));
+}
+
+/* Return the policy as it was before the change, or NULL if it is new. */
+static const struct object *former_version(struct world *w, const struct object *o)
+{
+    return world_touched(w, o->meta.kind->id, o->meta.ns, o->meta.name)
+               ? world_replaced(w, &o->meta)
+               : o;
 }
 
 /* A policy that names a host may also be one of the backend, which every gateway and port reach. */
 static void compare_coverage(const struct site_change *x, const struct object *policy)
 {
-    const struct str covered = find_covered_host(x, policy);
-    const struct known_workload *gateway;
+    const struct object *former = former_version(x->w, policy);
+    const struct str covered = former ? find_covered_host(x, former) : STR_NONE;
+    struct str label, gateway;
     struct mention added;
-    struct str label;
     uint32_t port;
 
     if (covered.n == 0)
@@ -210,28 +274,30 @@ static void compare_coverage(const struct site_change *x, const struct object *p
     label = object_label(&x->w->scratch, &policy->meta);
     added = find_new_host(x, policy);
     if (added.host.n) {
-        const bool is_by_host = !added.names_host && mention_of(x, policy, covered, 0).names_host;
+        const bool is_by_host = added.has_hosts && !added.names_host,
+                   is_by_name = added.has_names && !added.names_name;
 
-        WARN_AS(x->c, is_by_host ? FIND_HOST_AVOIDS_POLICY : FIND_SITE_LEAVES_POLICY, NULL,
-                "%.*s restricts %.*s, and would not cover %.*s", STR_ARG(label), STR_ARG(covered),
-                STR_ARG(added.host))
-            ->hint =
-            is_by_host ? STR("add that to its hosts") : STR("add that to its connection.sni");
+        UNSAFE(x->c, is_by_host ? FIND_HOST_AVOIDS_POLICY : FIND_SITE_LEAVES_POLICY, NULL,
+               "%.*s restricts %.*s, and would not cover %.*s", STR_ARG(label), STR_ARG(covered),
+               STR_ARG(added.host))
+            ->hint = arena_printf(
+            x->c->f->arena, "first add that to its %s%s%s", is_by_host ? "hosts" : "",
+            is_by_host && is_by_name ? " and " : "", is_by_name ? "connection.sni" : "");
     }
-    if (!selects_any(x->w, policy, x->before))
+    if (!selects_any(x->w, former, x->before))
         return;
     port = find_new_port(x, policy);
     if (port)
-        WARN_AS(x->c, FIND_SITE_LEAVES_POLICY, NULL,
-                "%.*s restricts %.*s, but not at its new port %u", STR_ARG(label), STR_ARG(x->site),
-                port)
-            ->hint = STR("add that to its ports");
+        UNSAFE(x->c, FIND_SITE_LEAVES_POLICY, NULL,
+               "%.*s restricts %.*s, but not at its new port %u", STR_ARG(label), STR_ARG(x->site),
+               port)
+            ->hint = STR("first add that to its ports");
     gateway = find_new_gateway(x, policy);
-    if (gateway)
-        WARN_AS(x->c, FIND_SITE_LEAVES_POLICY, NULL,
-                "%.*s has applied to %.*s, but does not select its new gateway %.*s/%.*s",
-                STR_ARG(label), STR_ARG(x->site), STR_ARG(gateway->ns), STR_ARG(gateway->name))
-            ->hint = STR("apply a copy that selects that gateway");
+    if (gateway.n)
+        UNSAFE(x->c, FIND_SITE_LEAVES_POLICY, NULL,
+               "%.*s has applied to %.*s, but does not select its new gateway %.*s", STR_ARG(label),
+               STR_ARG(x->site), STR_ARG(gateway))
+            ->hint = STR("first apply a copy that selects that gateway");
 }
 
 /* Can the change have added a gateway, a port or a host? */
@@ -247,7 +313,6 @@ static bool is_edited(const struct site_change *x)
 void site_coverage_check(struct world *w, const struct check *c, const struct object *o)
 {
     struct site_change x = {w, c, .after = o, .site = labels_get(&o->meta.labels, STR(SITE_LABEL))};
-    struct object_list policies;
     const struct object *mesh;
 
     /* A site that moves to another namespace gets a new Gateway. */
@@ -258,9 +323,9 @@ void site_coverage_check(struct world *w, const struct check *c, const struct ob
     x.is = o->spec;
     mesh = world_find(w, KIND_MESH_CONFIG, w->root_namespace, STR(MESH_CONFIG_NAME));
     x.trusts_proxies = mesh_config_trusts_proxies(mesh ? mesh->spec : NULL);
-    policies = related_policies(w, x.was, true);
-    for (size_t i = 0; i < policies.count; i++) {
-        if (is_candidate(&x, policies.items[i]))
-            compare_coverage(&x, policies.items[i]);
+    x.policies = related_policies(w, x.was, true);
+    for (size_t i = 0; i < x.policies.count; i++) {
+        if (is_candidate(&x, x.policies.items[i]))
+            compare_coverage(&x, x.policies.items[i]);
     }
 }

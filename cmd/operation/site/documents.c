@@ -219,16 +219,6 @@ int site_check_rivals(const struct node *dry_run, struct err *err)
     return 0;
 }
 
-int site_check_coverage(const struct node *dry_run, struct err *err)
-{
-    for (const struct node *n = node_first(dry_run, "warnings"); n; n = n->next) {
-        if (finding_code_is_listed(FIND_HOST_AVOIDS_POLICY, node_text(n, "code")))
-            return err_set(err, ERR_CONFLICT, "%.*s; %.*s first, or leave it open with --force",
-                           STR_ARG(node_text(n, "detail")), STR_ARG(node_text(n, "hint")));
-    }
-    return 0;
-}
-
 static const struct node *find_stored(const struct node *stored, const struct node *result)
 {
     const struct node *n = stored->first;

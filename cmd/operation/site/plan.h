@@ -60,8 +60,6 @@ struct site_spec site_show(struct str host, const struct site_facts *facts, stru
 
 /* Refuse a plan that conflicts with another Gateway. `dry_run` is the response to its dry run. */
 int site_check_rivals(const struct node *dry_run, struct err *err) MUST_USE;
-/* Refuse a new host by which clients would avoid a policy. */
-int site_check_coverage(const struct node *dry_run, struct err *err) MUST_USE;
 /* Refuse to replace a document that weft publish has not written, or to lose an edit. */
 int site_check_authorship(const struct node *dry_run, const struct site_plan *plan, struct arena *a,
                           struct err *err) MUST_USE;

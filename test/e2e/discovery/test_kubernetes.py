@@ -218,11 +218,12 @@ def test_status_counts_the_calls_of_a_pod_apart_from_those_of_a_host_with_its_ac
     wait_until("its principal is named", lambda: POD.removeprefix("spiffe://") in callers())
 
 
-def test_a_change_of_trust_names_the_policies_that_it_alters(m):
+def test_a_change_of_trust_is_refused_for_the_policies_that_it_widens(m):
     def named(*command, text=None):
         done = m.control.weft(*command, text=text)
-        assert done.returncode == 0, done
-        return {name: how for how, name in re.findall(r"(no longer|also) matches .* trust/([\w-]+)", done.stderr)}
+        found = {name: how for how, name in re.findall(r"(no longer|also) matches .* trust/([\w-]+)", done.stderr)}
+        assert done.returncode == (4 if found else 0), done
+        return found
 
     sources = {
         "former-name": {"principals": ["cluster.local/ns/a/sa/b"]},
@@ -238,13 +239,12 @@ def test_a_change_of_trust_names_the_policies_that_it_alters(m):
     m.apply("\n---\n".join(document("AuthorizationPolicy", n, "trust", rules=r) for n, r in rules.items()))
     stored = m.control.weft("get", "meshconfig", "default", "-n", "istio-system", "-o", "yaml").stdout
     stored = re.sub(r" *resourceVersion:.*\n", "", stored)
-    wide, former = ("namespace", "account", "everybody"), ("former-name", "excepted")
     assert named("apply", "-f", "-", text=stored) == {}
-    third = stored.replace("cluster.local", "third.test")
-    assert named("apply", "-f", "-", "--dry-run", text=third) == dict.fromkeys(wide + former, "also")
-    assert named("delete", "meshconfig", "default", "-n", "istio-system") == dict.fromkeys(former, "also")
-    wanted = dict.fromkeys(wide, "also") | dict.fromkeys(former, "no longer")
-    assert named("apply", "-f", "-", text=stored) == wanted
+    wanted = {"former-name": "also"}
+    assert named("delete", "meshconfig", "default", "-n", "istio-system") == wanted
+    wanted |= {"namespace": "also", "account": "also"}
+    assert named("apply", "-f", "-", text=stored.replace("cluster.local", "third.test")) == wanted
+    assert named("apply", "-f", "-", text=stored) == {}
     for name in sources:
         m.delete("authorizationpolicies", name, "trust")
 

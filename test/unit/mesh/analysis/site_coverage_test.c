@@ -41,8 +41,8 @@ static size_t list_workloads(void *arg, struct arena *a, struct known_workload *
     return COUNT(names);
 }
 
-/* Return the code of the warning about a policy that a change causes, or 0. */
-static int warning_of(const char *stored, const char *sent)
+/* Return the code of the error about a policy that a change causes, or 0. */
+static int refusal_of(const char *stored, const char *sent)
 {
     const struct validate_scope scope = {.workloads = list_workloads};
     struct validate_index *index = validate_index_new(STR("cluster.local"));
@@ -56,7 +56,7 @@ static int warning_of(const char *stored, const char *sent)
         validate_index_set(index, object_copy(old.objects.items[i], &old.arena), true);
     validate_change(index, &d.objects, 0, &scope, &d.findings);
     for (const struct finding *x = d.findings.first; x; x = x->next) {
-        if (x->code == FIND_HOST_AVOIDS_POLICY || x->code == FIND_SITE_LEAVES_POLICY)
+        if (x->severity == SEVERITY_ERROR)
             code = (int)x->code;
     }
     validate_index_free(index);
@@ -89,14 +89,40 @@ TEST(a_new_gateway_port_or_host_is_compared_with_each_policy_of_the_site)
 
     for (size_t i = 0; i < COUNT(rows); i++) {
         for (size_t k = 0; k < COUNT(changes); k++) {
-            if (warning_of(rows[i].stored, changes[k]) != rows[i].codes[k])
+            if (refusal_of(rows[i].stored, changes[k]) != rows[i].codes[k])
                 fail_msg("row %zu, change %zu", i, k);
         }
     }
 }
 
-TEST(a_policy_that_moves_with_the_site_causes_no_warning)
+#define COPY(app, more)                                                                            \
+    "---\napiVersion: security.istio.io/v1\nkind: AuthorizationPolicy\nmetadata: {name: copy, "    \
+    "namespace: shop}\nspec: {selector: {matchLabels: {app: " app "}}" more "}\n"
+#define DENIES(path) ", action: DENY, rules: [{to: [{operation: {paths: [" path "]}}]}]"
+
+TEST(a_change_passes_once_the_policy_or_a_copy_covers_it)
 {
-    CHECK_INT(warning_of(BEFORE DENY("edge", "paths: [/a]"), MOVED DENY("front", "paths: [/a]")),
-              0);
+    static const struct {
+        const char *stored, *sent;
+        bool passes;
+    } rows[] = {
+        {BEFORE DENY("edge", "paths: [/a]"), MOVED DENY("front", "paths: [/a]"), true},
+        {BEFORE DENY("edge", "paths: [/a]"), MOVED DENY("edge", "paths: [/a]"), false},
+        {BEFORE DENY("edge", "paths: [/a]"), MOVED COPY("front", DENIES("/a")), true},
+        {BEFORE DENY("edge", "paths: [/a]") COPY("front", DENIES("/a")), MOVED, true},
+        {BEFORE DENY("edge", "paths: [/a]") COPY("front", DENIES("/b")), MOVED, false},
+        {BEFORE RULE("edge", "ALLOW", "") COPY("front", ""), MOVED, true},
+        {BEFORE DENY("edge", "paths: [/a]"), SITE("shop", "later", SERVER("80", "a.test")), false},
+        {BEFORE DENY("edge", "paths: [/a]") COPY("later", DENIES("/a")),
+         SITE("shop", "later", SERVER("80", "a.test")), true},
+        {BEFORE DENY("edge", "hosts: [a.test]"), NEW_HOST DENY("edge", "hosts: [a.test]"), false},
+        {BEFORE DENY("edge", "hosts: [a.test]"), NEW_HOST DENY("edge", "hosts: ['*.test']"), true},
+        {BEFORE DENY("edge", "ports: ['80']"), NEW_PORT DENY("edge", "ports: ['80', '81']"), true},
+        {BEFORE, NEW_HOST DENY("edge", "hosts: [a.test]"), true},
+    };
+
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        if ((refusal_of(rows[i].stored, rows[i].sent) == 0) != rows[i].passes)
+            fail_msg("row %zu", i);
+    }
 }
