@@ -18,6 +18,7 @@
 #include "cmd/agent/host/added.h"
 #include "cmd/agent/ports/container_guard.h"
 #include "cmd/agent/host/outbound.h"
+#include "cmd/agent/ports/moves.h"
 #include "cmd/agent/ports/ports.h"
 #include "cmd/agent/ports/retained_ports.h"
 #include "cmd/agent/firewall/firewall_inbound.h"
@@ -210,6 +211,7 @@ static void write_services(const struct agent_parts *a, bool with_check_output, 
             json_bool(w, "drained", true);
             last_instance_write(a->state, a->drains, s, w);
         }
+        json_flag(w, "closed", moves_is_closed(a->state->moves, s));
         json_flag(w, "published", container_guard_is_forwarded(a->container_guard, s));
         dependents_write_sites(a->state, s, w);
         health_json(a->health, s, with_check_output, w);
@@ -755,7 +757,8 @@ static void post_undrain(struct agent_parts *a, struct serve_request *r, const s
 
 static void post_release(struct agent_parts *a, struct serve_request *r, const struct page_query *q)
 {
-    if (!retained_ports_release(a->retained_ports, (uint16_t)q->port))
+    if (!moves_release(a->state->moves, (uint16_t)q->port) &&
+        !retained_ports_release(a->retained_ports, (uint16_t)q->port))
         serve_answer(r, 404, "text/plain",
                      STR("this port is not retained; the guard of a port that is in use goes with "
                          "its rules, or with its service in services.d\n"));

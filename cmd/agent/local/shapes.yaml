@@ -174,6 +174,7 @@ LocalService:
   servicePort?: integer
   gateway refused: boolean
   drained? servedElsewhere? published?: boolean
+  closed?: boolean. It serves nobody, because an edit has taken it from under a policy.
   sites?:
     - name: string
       namesPort?: boolean

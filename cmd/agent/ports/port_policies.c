@@ -1,88 +1,250 @@
 #include "cmd/agent/ports/port_policies.h"
 
+#include "mesh/catalog/selectors.h"
 #include "mesh/kinds/authorization_policy.h"
 #include "mesh/kinds/kinds.h"
-#include "mesh/os/problems.h"
+#include "mesh/kinds/peer_authentication.h"
+#include "mesh/kinds/wasm.h"
 #include "mesh/schema/container_port.h"
 #include "mesh/snapshot/snapshot.h"
 
-static bool lists_port(const struct str *ports, size_t count, uint16_t port)
+#define NAMED_DOCUMENTS 8u /* of each kind, for messages */
+
+/* ---- documents ---- */
+
+/* What the two kinds of extensions share. */
+struct extension_use {
+    const struct traffic_selector *match;
+    size_t match_count;
+    bool may_refuse;
+};
+
+static bool is_extension(const struct object *o)
+{
+    return o->meta.kind->id == KIND_WASM_PLUGIN || o->meta.kind->id == KIND_TRAFFIC_EXTENSION;
+}
+
+static struct extension_use use_of(const struct object *o)
+{
+    const bool sees_traffic = !extension_annotation_is_true(&o->meta, BACKGROUND_ANNOTATION);
+    const struct traffic_extension *e = o->spec;
+    const struct wasm_plugin *p = o->spec;
+
+    if (o->meta.kind->id == KIND_WASM_PLUGIN)
+        return (struct extension_use){p->match, p->match_count,
+                                      sees_traffic && p->phase != PHASE_STATS};
+    return (struct extension_use){e->match, e->match_count,
+                                  sees_traffic && e->phase != PHASE_STATS};
+}
+
+/* Does the extension run for calls that arrive at this port? */
+static bool runs_at(const struct object *o, uint16_t port)
+{
+    const struct extension_use use = use_of(o);
+    bool does = use.match_count == 0;
+
+    for (size_t i = 0; i < use.match_count; i++) {
+        const struct traffic_selector *m = &use.match[i];
+        bool has_port = m->ports_count == 0;
+
+        for (size_t k = 0; k < m->ports_count; k++)
+            has_port |= m->ports[k].number == port;
+        does |= has_port && m->mode != PLUGIN_CLIENT;
+    }
+    return does && use.may_refuse;
+}
+
+static unsigned count_port(const struct str *ports, size_t count, uint16_t port)
 {
     for (size_t i = 0; i < count; i++) {
         if (str_uint_or_zero(ports[i], UINT16_MAX) == port)
-            return true;
+            return 1;
     }
-    return false;
+    return 0;
 }
 
-static bool names_port(const struct authorization_policy *policy, uint16_t port)
+/* Count the conditions that name the port in order to refuse calls there. */
+static unsigned count_refusals(const struct authorization_policy *policy, uint16_t port)
 {
+    const bool allows = policy->action == AUTHZ_ALLOW;
+    unsigned count = 0;
+
     for (size_t i = 0; i < policy->rules_count; i++) {
         const struct authz_rule *r = &policy->rules[i];
 
         for (size_t k = 0; k < r->to_count; k++) {
-            if (lists_port(r->to[k].operation.ports, r->to[k].operation.ports_count, port))
-                return true;
+            const struct authz_operation *to = &r->to[k].operation;
+
+            count += allows ? count_port(to->not_ports, to->not_ports_count, port)
+                            : count_port(to->ports, to->ports_count, port);
         }
         for (size_t k = 0; k < r->when_count; k++) {
-            if (str_eq(r->when[k].key, STR("destination.port")) &&
-                lists_port(r->when[k].values, r->when[k].values_count, port))
-                return true;
+            const struct authz_condition *when = &r->when[k];
+
+            if (str_eq(when->key, STR("destination.port")))
+                count += allows ? count_port(when->not_values, when->not_values_count, port)
+                                : count_port(when->values, when->values_count, port);
         }
     }
-    return false;
+    return count;
 }
 
-/* Returns a document that restricts the port `other` but not the instance's own, or NULL. */
-static const struct object *find_policy(const struct catalog *c, const struct local_service *s,
-                                        uint16_t other)
+static struct mtls_choice mode_at(const struct catalog *c, const struct local_service *s,
+                                  uint16_t port)
 {
-    const struct mtls_choice there =
-        catalog_service_mtls(c->objects, c->object_count, c->root_namespace, s, other);
-    const struct mtls_choice here =
-        catalog_service_mtls(c->objects, c->object_count, c->root_namespace, s, s->port);
+    return catalog_service_mtls(c->objects, c->object_count, c->root_namespace, s, port);
+}
 
-    if (there.mode == MTLS_STRICT && here.mode != MTLS_STRICT)
+/* ---- another port ---- */
+
+static bool misses_port(const struct object *o, const struct local_service *s, uint16_t other)
+{
+    const uint16_t named = container_port_named(&s->labels, s->port);
+
+    if (is_extension(o))
+        return runs_at(o, other) && !runs_at(o, named);
+    return o->meta.kind->id == KIND_AUTHORIZATION_POLICY && selectors_is_access_policy(o) &&
+           count_refusals(o->spec, other) >
+               MAX(count_refusals(o->spec, s->port), count_refusals(o->spec, named));
+}
+
+const struct object *port_policies_find_missed(const struct catalog *c,
+                                               const struct local_service *s, uint16_t other)
+{
+    struct mtls_choice there;
+
+    if (other == 0 || other == s->port || other == container_port_named(&s->labels, s->port))
+        return NULL;
+    there = mode_at(c, s, other);
+    if (there.mode == MTLS_STRICT && mode_at(c, s, s->port).mode != MTLS_STRICT)
         return there.by;
     for (size_t i = 0; i < c->object_count; i++) {
         const struct object *o = c->objects[i];
-        const struct authorization_policy *policy = o->spec;
 
-        if (o->meta.kind->id == KIND_AUTHORIZATION_POLICY &&
-            (policy->action == AUTHZ_DENY || policy->action == AUTHZ_CUSTOM) &&
-            catalog_is_for(c, o->meta.ns, &policy->target, s) && names_port(policy, other) &&
-            !names_port(policy, s->port) &&
-            !names_port(policy, container_port_named(&s->labels, s->port)))
+        if ((is_extension(o) || o->meta.kind->id == KIND_AUTHORIZATION_POLICY) &&
+            catalog_is_for(c, o->meta.ns, catalog_policy_target(o), s) && misses_port(o, s, other))
             return o;
     }
     return NULL;
 }
 
-static bool note_policy(const struct catalog *c, const struct local_service *s, uint16_t other,
-                        struct problems *p)
-{
-    const struct object *o = other && other != s->port ? find_policy(c, s, other) : NULL;
+/* ---- another name, namespace or labels ---- */
 
-    if (!o)
-        return false;
-    problems_add(p, PROBLEM_NOTE_SETTINGS,
-                 "%s %.*s/%.*s restricts port %u of service %.*s/%.*s, but not its program at port "
-                 "%u: add that port to the policy",
-                 o->meta.kind->name, STR_ARG(o->meta.ns), STR_ARG(o->meta.name), other,
-                 STR_ARG(s->ns), STR_ARG(s->name), s->port);
-    return true;
+/* Returns RESTRICTION_KINDS for a document that refuses nobody, and for a PeerAuthentication. */
+static enum restriction_kind kind_of(const struct object *o, uint16_t port)
+{
+    const struct authorization_policy *p = o->spec;
+
+    if (is_extension(o))
+        return runs_at(o, port) ? RESTRICTION_EXTENSION : RESTRICTION_KINDS;
+    if (o->meta.kind->id == KIND_REQUEST_AUTHENTICATION)
+        return RESTRICTION_TOKENS;
+    if (o->meta.kind->id != KIND_AUTHORIZATION_POLICY || !selectors_is_access_policy(o))
+        return RESTRICTION_KINDS;
+    if (p->action == AUTHZ_ALLOW)
+        return RESTRICTION_ALLOW;
+    return p->action == AUTHZ_DENY ? RESTRICTION_DENY : RESTRICTION_CUSTOM;
 }
 
-void port_policies_check(const struct catalog *c, const struct local_service *services,
-                         size_t count, struct problems *p)
+static bool has_selector(const struct object *o)
 {
-    for (const struct local_service *s = services; count && s < services + count; s++) {
-        if (s->is_gateway || s->successor || note_policy(c, s, s->service_port, p))
-            continue;
-        for (const struct local_service *other = services; other < services + count; other++) {
-            if (other->service_port == s->service_port && str_eq(other->fqdn, s->fqdn) &&
-                note_policy(c, s, other->port, p))
-                break;
-        }
+    const struct policy_target *t;
+
+    if (o->meta.kind->id == KIND_PEER_AUTHENTICATION)
+        return ((const struct peer_authentication *)o->spec)->selector.labels.count > 0;
+    t = catalog_policy_target(o);
+    return t->selector.labels.count > 0 || policy_target_at(t, 0);
+}
+
+static unsigned count_all(const struct restriction *r)
+{
+    return r->own + r->of_namespace + r->of_mesh;
+}
+
+static void add_document(const struct catalog *c, const struct object *o, struct restriction *to,
+                         struct arena *a)
+{
+    if (count_all(to) < NAMED_DOCUMENTS)
+        to->names =
+            arena_printf(a, "%.*s%s%s/%.*s/%.*s", STR_ARG(to->names), to->names.n ? " " : "",
+                         o->meta.kind->name, STR_ARG(o->meta.ns), STR_ARG(o->meta.name));
+    if (has_selector(o))
+        to->own++;
+    else if (str_eq(o->meta.ns, c->root_namespace))
+        to->of_mesh++;
+    else
+        to->of_namespace++;
+}
+
+static void add_mode(const struct catalog *c, const struct local_service *s,
+                     struct restrictions *to, struct arena *a)
+{
+    const struct mtls_choice choice = mode_at(c, s, s->port);
+
+    if (choice.mode == MTLS_STRICT && choice.by)
+        add_document(c, choice.by, &to->of[RESTRICTION_STRICT], a);
+    else if (choice.mode == MTLS_STRICT) /* as every service on loopback is */
+        to->of[RESTRICTION_STRICT].of_mesh++;
+    else if (choice.by && has_selector(choice.by))
+        to->has_own_mode = true;
+    else if (choice.by && !str_eq(choice.by->meta.ns, c->root_namespace))
+        to->has_namespace_mode = true;
+}
+
+struct restrictions port_policies_list(const struct catalog *c,
+                                       const struct local_service *const *names, size_t count,
+                                       struct arena *a)
+{
+    const uint16_t port = container_port_named(&names[0]->labels, names[0]->port);
+    struct restrictions all = {0};
+
+    for (size_t i = 0; i < count; i++)
+        add_mode(c, names[i], &all, a);
+    for (size_t i = 0; i < c->object_count; i++) {
+        const struct object *o = c->objects[i];
+        const enum restriction_kind kind = kind_of(o, port);
+        bool applies = false;
+
+        for (size_t k = 0; kind != RESTRICTION_KINDS && k < count && !applies; k++)
+            applies = catalog_is_for(c, o->meta.ns, catalog_policy_target(o), names[k]);
+        if (applies)
+            add_document(c, o, &all.of[kind], a);
     }
+    return all;
+}
+
+/* Count the documents that depend on what the edit has changed. */
+static unsigned count_particular(const struct restriction *r, bool has_same_namespace)
+{
+    return r->own + (has_same_namespace ? 0 : r->of_namespace);
+}
+
+static bool is_weaker(const struct restrictions *before, const struct restrictions *after,
+                      enum restriction_kind kind, bool has_same_namespace)
+{
+    const unsigned had = count_particular(&before->of[kind], has_same_namespace);
+    const bool is_excepted =
+        kind == RESTRICTION_STRICT &&
+        (after->has_own_mode || (after->has_namespace_mode && !has_same_namespace));
+
+    if (kind >= RESTRICTION_DENY)
+        return had > count_particular(&after->of[kind], has_same_namespace);
+    return count_all(&after->of[kind]) == 0 && (had > 0 || is_excepted);
+}
+
+struct str port_policies_find_lost(const struct restrictions *before,
+                                   const struct restrictions *after, bool has_same_namespace)
+{
+    for (enum restriction_kind kind = 0; kind < RESTRICTION_KINDS; kind++) {
+        struct str names = before->of[kind].names, name;
+
+        if (names.n == 0 || !is_weaker(before, after, kind, has_same_namespace))
+            continue;
+        while (str_next(&names, ' ', &name)) {
+            if (!str_has_word(after->of[kind].names, name))
+                return name;
+        }
+        return STR("one of its policies"); /* beyond NAMED_DOCUMENTS */
+    }
+    return STR_NONE;
 }

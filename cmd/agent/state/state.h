@@ -18,6 +18,7 @@
 struct agent;
 struct coverage;
 struct listings;
+struct moves;
 struct proxy;
 struct reserve;
 struct snapshot;
@@ -104,6 +105,7 @@ struct agent_state {
     struct snapshot *snapshot;     /* NULL before the first commit */
     struct coverage *coverage;     /* the services whose rules `held` has; NULL: standalone */
     struct transition *transition; /* NULL: standalone */
+    struct moves *moves;           /* cmd/agent/ports/moves.h */
     struct default_caller *default_caller; /* NULL: standalone */
     char reload_problem[ERR_TEXT_MAX];
     char unused_settings[ERR_TEXT_MAX];    /* keys of agent.ini that wait for a restart */

@@ -109,6 +109,19 @@ static int report_refusals(struct str lines, const char *service, struct arena *
     return code;
 }
 
+/* Has the change of this service, or of any, taken it from under a policy? */
+static bool is_closed(const struct node *status, const char *service)
+{
+    const struct service_name name = service_name_read(str_from(service ? service : "any"));
+
+    for (const struct node *n = node_first(status, "services"); n; n = n->next) {
+        if (node_is_true(n, "closed") && (!service || (str_eq(node_text(n, "name"), name.service) &&
+                                                       str_eq(node_text(n, "namespace"), name.ns))))
+            return true;
+    }
+    return false;
+}
+
 /* Print the sentences of a list of the agent's status that have this code. */
 static void print_warnings(const struct node *texts, const struct node *codes,
                            enum problem_code wanted)
@@ -133,6 +146,7 @@ static void warn_of_settings(const struct node *status)
                    PROBLEM_NOTE_SETTINGS);
     print_warnings(problems, codes, PROBLEM_RULES_UNKNOWN);
     print_warnings(problems, codes, PROBLEM_PORT_CLOSED);
+    print_warnings(problems, codes, PROBLEM_UNSAFE_DOCUMENT);
     print_warnings(problems, codes, PROBLEM_SERVICE_REFUSED);
     print_warnings(problems, codes, PROBLEM_LOOPBACK_ONLY);
     print_warnings(problems, codes, PROBLEM_WRONG_ADDRESS);
@@ -170,6 +184,8 @@ int agent_await_registration(const struct args *args, const char *service)
         code = read_status(args, &a, &status);
     if (code == EXIT_DONE && !node_is_true(status, "registering"))
         code = report_refusals(node_text(status, "refusals"), service, &a);
+    if (code == EXIT_DONE && is_closed(status, service))
+        code = EXIT_FINDINGS;
     warn_of_settings(status);
     warn_of_health(status, service);
     if (!service && status && node_text(status, "needsRestart").n > 0) {

@@ -128,6 +128,8 @@ def documents():
     route = {"route": [{"destination": {"host": "web", "port": {"number": 8000}}}]}
     return (
         deny("intruder", app="web")
+        + deny("intruder", app="web-new").replace('"intruder"}', '"intruder-new"}')
+        + deny("intruder", app="web").replace('"intruder"}', '"intruder", "namespace": "other"}')
         + document("networking", "WorkloadGroup", "team", template={"ports": {"http": GROUP_PORT}})
         + document("networking", "Gateway", "edge", selector={"istio": "edge"}, servers=[server])
         + document("networking", "VirtualService", "edge", hosts=["*"], gateways=["edge"], http=[route])
@@ -348,8 +350,8 @@ def test_a_former_name_can_be_drained(m):
     assert spare.weft("undrain", "web").returncode == 0
 
 
-def test_a_reload_warns_of_an_opened_port_and_of_a_failing_check(m):
-    assert "apply policies for its new service" in reload(write(m["app"], {"name": "{name}-new"}))
+def test_a_reload_tells_of_a_closed_port_and_of_a_failing_check(m):
+    assert "from under AuthorizationPolicy/default/intruder" in reload(write(m["app"], {"name": "{name}-y"}), code=1)
     reload(write(m["app"], CHECK))
     said = reload(write(m["app"], {**CHECK, "port": "1{port}"}))
     assert "service web fails its health check" in said
@@ -507,8 +509,11 @@ def test_a_new_policy_does_not_wait_for_a_slow_caller(m, keys):
         wait_until("the new policy applies", lambda: m.control.http(url, "POST").status == 403, 4)
         assert m["intruder"].http(url, "POST").status == 403 and not done.done()
     done.result()
-    for label in refused:
-        m.delete("authorizationpolicies", label)
+    for name in *refused, "intruder-new":  # the way back would lose them
+        m.delete("authorizationpolicies", name)
+    m.wait_synced()
+    reload(write(app, {}))
+    m.apply(documents())
 
 
 def allow(name, caller, **labels):

@@ -182,6 +182,47 @@ def test_a_former_port_stays_closed_when_its_service_is_renamed(how, port):
         wait_until("the port is open", lambda: m.control.http(url).status == 200)
 
 
+@pytest.mark.parametrize("how", ["reload", "restart", "without a server"])
+@pytest.mark.parametrize("edit", ["name", "labels", "port"])
+def test_an_edit_does_not_take_a_service_from_under_its_policy(edit, how):
+    name, port, keys = {"name": ("shop", 7000, {}), "labels": ("web", 7000, {"label_app": "shop"})}.get(
+        edit, ("web", 7001, {})
+    )
+
+    def deny(app, *ports):
+        rule = {"to": [{"operation": {"ports": ports, "paths": ["/admin"]}}]}
+        m.apply(policy(rule, action="DENY", selector={"matchLabels": {"app": app}}))
+
+    def statuses():
+        return [m.control.http(f"http://{host.ip4}:{port}{path}", timeout=2).status for path in ("/", "/admin")]
+
+    with Mesh() as m:
+        m.server()
+        host = m.host("mover").app("blue", 7000, APP).app("green", 7001, APP)
+        host.service("web", 7000, "app", protocol="http").join(services="web,shop")
+        deny("web", "7000")
+        if how == "without a server":
+            m.server_process.stop()
+        host.service(name, port, "app", protocol="http", **keys)
+        if how == "reload":
+            done = host.weft("agent", "reload")
+            assert done.returncode == (4 if edit == "port" else 1) and "AuthorizationPolicy/default/web" in done.stderr
+        host.agent.stop()
+        host.start_agent()
+        assert statuses()[1] != 200
+        if how == "without a server":
+            m.start_server()
+        wait_until("it is closed", lambda: "AuthorizationPolicy/default/web" in str(host.status()["problems"]))
+        assert statuses() == [403, 403] and "port-closed" in host.status()["problemCodes"]
+        if how == "restart":
+            assert host.weft("agent", "release", "--port", port, "--socket", host.agent_socket).returncode == 0
+            assert statuses() == [200, 200]
+        else:
+            deny("web" if edit == "port" else "shop", "7000", "7001")
+            assert statuses() == [200, 403]
+        assert "port-closed" not in host.status()["problemCodes"]
+
+
 def test_a_reload_names_a_former_port_that_it_opens():
     with Mesh() as m:
         m.server()

@@ -248,7 +248,7 @@ def test_a_program_on_loopback_never_takes_the_place_of_the_proxy_in_front_of_it
 
 
 @pytest.mark.parametrize("kind", ["AuthorizationPolicy", "PeerAuthentication"])
-def test_a_policy_that_misses_a_new_port_or_a_second_instance_is_named(m, kind):
+def test_a_policy_that_misses_a_new_port_or_a_second_instance_stops_the_change(m, kind):
     name = kind[:4].lower()
 
     def restrict(*ports):
@@ -262,13 +262,18 @@ def test_a_policy_that_misses_a_new_port_or_a_second_instance_is_named(m, kind):
     host = m.host(name).service(name, 8000, protocol="http").join().settle()
     restrict("8000")
     assert "restricts port" not in host.weft("agent", "reload").stderr
-    said = host.service(name, 8001, service_port=8000, protocol="http").weft("agent", "reload").stderr
-    assert f"{kind} default/{name} restricts port 8000" in said and "program at port 8001" in said
-    restrict("8001")
-    said = host.weft("service", "add", f"{name}@green", "port=8002", "service_port=8000", "protocol=http").stderr
-    assert "restricts port 8001" in said and "program at port 8002" in said
+    done = host.service(name, 8001, service_port=8000, protocol="http").weft("agent", "reload")
+    assert done.returncode == 4 and f"{kind}/default/{name} restricts port 8000" in done.stderr
+    assert [s["port"] for s in host.status()["services"]] == [8000]
+    restrict("8000", "8001")
+    reload(host)
+    add = ("service", "add", f"{name}@green", "port=8002", "service_port=8000", "protocol=http")
+    done = host.weft(*add)
+    assert done.returncode == 4 and "program at port 8002" in done.stderr and len(host.status()["services"]) == 1
     restrict("8001", "8002")
-    assert "restricts port" not in host.weft("agent", "reload").stderr
+    assert host.weft(*add).returncode == 0
+    restrict("8001")
+    assert "unsafe-document" in host.status()["problemCodes"]
     m.delete(kind.lower(), name)
 
 
