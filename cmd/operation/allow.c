@@ -4,6 +4,7 @@
 #include "cmd/cli/tell.h"
 #include "cmd/operation/allow_parts.h"
 #include "cmd/operation/allow_plan.h"
+#include "cmd/operation/allow_rules.h"
 #include "cmd/operation/change_wait.h"
 #include "cmd/operation/service_lookup.h"
 #include "mesh/base/limits.h"
@@ -45,16 +46,21 @@ static int find_service(struct allow *x)
 
 /* ---- the documents ---- */
 
+static int get_policy(struct call *c, struct str ns, struct str name, struct err *err)
+{
+    return call_send(c, "GET",
+                     arena_printf(&c->arena, "/v1/namespaces/%.*s/authorizationpolicies/%.*s",
+                                  STR_ARG(ns), STR_ARG(name)),
+                     "application/json", NULL, STR_NONE, err);
+}
+
 /* *out is NULL if there is no such policy in the service's namespace. */
 static int fetch_policy(struct allow *x, struct str name, struct node **out)
 {
     struct call *c = x->call;
     struct err err;
 
-    if (call_send(c, "GET",
-                  arena_printf(&c->arena, "/v1/namespaces/%.*s/authorizationpolicies/%.*s",
-                               STR_ARG(node_text(x->service, "namespace")), STR_ARG(name)),
-                  "application/json", NULL, STR_NONE, &err))
+    if (get_policy(c, node_text(x->service, "namespace"), name, &err))
         return tell_failure(x->args, &err);
     *out = c->status == 200 ? c->root : NULL;
     return c->status == 200 || c->status == 404 ? -1 : call_refused(c);
@@ -239,6 +245,57 @@ static const struct node *find_verdict(const struct allow *x, const struct node 
     return verdict;
 }
 
+/* Does `test` hold for one of the caller's principals, or with `wants_all` for each? */
+static bool holds_for_caller(const struct allow *x, const struct node *policy, bool wants_all,
+                             bool (*test)(const struct node *, const struct allow_caller *))
+{
+    struct allow_caller c = {.trust_domain = node_text(x->service, "trustDomain"),
+                             .is_separate = node_is_true(x->service, "separateClusterLocal")};
+
+    for (const struct node *n = x->principals->first; n; n = n->next) {
+        c.principal = n->text;
+        if (test(policy, &c) != wants_all)
+            return !wants_all;
+    }
+    return wants_all;
+}
+
+/* After a removal, fail if a policy still admits some calls of the caller. Returns an exit code. */
+static int check_other_policies(struct allow *x)
+{
+    const struct node *admitting = NULL, *unread = NULL;
+    struct call *c = x->call;
+    struct err err;
+
+    for (const struct node *n = node_first(x->service, "documents"); n; n = n->next) {
+        const bool allows = str_eq(node_text(n, "action"), STR("ALLOW")),
+                   denies = str_eq(node_text(n, "action"), STR("DENY")) &&
+                            !str_eq(node_text(n, "reach"), STR("part"));
+
+        if ((!allows && !denies) || node_is_true(n, "dryRun"))
+            continue;
+        if (get_policy(c, node_text(n, "namespace"), node_text(n, "name"), &err))
+            return tell_failure(x->args, &err);
+        if (c->status != 200) /* 404: the removal has deleted it */
+            unread = allows && c->status != 404 ? n : unread;
+        else if (denies && holds_for_caller(x, c->root, true, allow_rules_refuse_all))
+            return EXIT_DONE;
+        else if (allows && holds_for_caller(x, c->root, false, allow_rules_admit))
+            admitting = n;
+    }
+    if (admitting)
+        return tell_error(x->args, EXIT_FINDINGS,
+                          "%s is still allowed by AuthorizationPolicy %.*s, at least for some "
+                          "calls; exclude the caller there with weft edit",
+                          x->args->rest[0], STR_ARG(service_label(&c->arena, admitting)));
+    if (unread)
+        return tell_error(x->args, EXIT_FINDINGS,
+                          "%s may still be allowed by AuthorizationPolicy %.*s, which this "
+                          "credential cannot read; have an administrator repeat the command",
+                          x->args->rest[0], STR_ARG(service_label(&c->arena, unread)));
+    return EXIT_DONE;
+}
+
 /* Say so if other rules keep the call from being judged as was asked. Returns an exit code. */
 static int check_effect(struct allow *x)
 {
@@ -254,17 +311,8 @@ static int check_effect(struct allow *x)
              STR_ARG(x->service_name), STR_ARG(x->service_name));
         return EXIT_FINDINGS;
     }
-    if (x->removes && !verdict)
-        tell(x->args, TELL_WARNING,
-             "it could not be checked whether another rule still allows %s; weft describe service "
-             "%.*s -n %.*s "
-             "lists the policies",
-             x->args->rest[0], STR_ARG(node_text(x->service, "name")),
-             STR_ARG(node_text(x->service, "namespace")));
-    else if (x->removes && node_is_true(verdict, "refuses"))
-        allow_warn_of_other_calls(x, identity);
     if (!verdict || node_is_true(verdict, "refuses") == x->removes)
-        return EXIT_DONE;
+        return x->removes ? check_other_policies(x) : EXIT_DONE;
     if (x->removes && !allow_has_principal(x, identity))
         return tell_error(x->args, EXIT_FINDINGS,
                           "%s is still allowed, because it calls as %.*s; for all that do so: weft "

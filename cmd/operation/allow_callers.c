@@ -5,7 +5,6 @@
 #include "cmd/cli/tell.h"
 #include "cmd/operation/secure_policy.h"
 #include "cmd/operation/service_lookup.h"
-#include "cmd/operation/site/tree.h"
 #include "mesh/base/addr.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json_writer.h"
@@ -66,23 +65,6 @@ const struct node *allow_explain_caller(struct allow *x)
         x->caller_name = str_sub(x->caller_name, strlen(AS_HOST), x->caller_name.n);
     answer = explain(x, x->caller_name);
     return allow_has_principal(x, node_text(answer, "identity")) ? answer : NULL;
-}
-
-/* The description is from before the removal, which has left the policies of others alone. */
-void allow_warn_of_other_calls(struct allow *x, struct str identity)
-{
-    struct str rest = principal_of(identity), ns = STR_NONE;
-
-    for (int i = 0; i < 3; i++) /* DOMAIN/ns/NAMESPACE/ */
-        (void)str_cut(&rest, '/', &ns);
-    ns = arena_printf(&x->call->arena, "namespace %.*s", STR_ARG(ns));
-    for (const struct node *n = node_first(x->service, "documents"); n; n = n->next) {
-        if (str_eq(node_text(n, "action"), STR("ALLOW")) && !node_is_true(n, "dryRun") &&
-            (tree_has(n, "sources", ns) || (tree_has(n, "sources", principal_of(identity)) &&
-                                            !str_eq(node_text(n, "reach"), STR("own")))))
-            tell(x->args, TELL_WARNING, "the policy %.*s may still allow some calls of %s",
-                 STR_ARG(service_label(&x->call->arena, n)), x->args->rest[0]);
-    }
 }
 
 /* ---- the caller ---- */

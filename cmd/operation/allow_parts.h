@@ -32,5 +32,3 @@ void allow_warn_of_use(struct allow *x);
 bool allow_has_principal(const struct allow *x, struct str id);
 /* Return the server's explanation of the caller's call to the service, or NULL if it has none. */
 const struct node *allow_explain_caller(struct allow *x);
-/* That explains one request. Warn of each policy that may admit others of this identity. */
-void allow_warn_of_other_calls(struct allow *x, struct str identity);

@@ -264,10 +264,11 @@ def test_a_removal_says_whether_the_caller_is_still_served(m):
     for caller in "web", identity:
         status, lines = remove(caller)
         assert status == 424 and "is still allowed by AuthorizationPolicy default/team" in lines[0]
-    for status, lines in remove("web", editor), remove("192.0.2.1"), remove("*"):
-        assert status == 200 and "could not be checked" in lines[0]
+    assert remove("192.0.2.1") == remove("*") == (200, [])
+    assert remove("web", editor)[0] == 424
     widen({"to": [{"operation": {"paths": ["/admin"]}}]})
-    assert remove("web") == (200, ["the policy default/team may still allow some calls of web"])
+    status, lines = remove("web")
+    assert status == 424 and "default/team, at least for some calls" in lines[0]
 
 
 def test_a_repeated_removal_waits_for_the_host_that_lacks_it(m):
