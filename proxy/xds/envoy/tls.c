@@ -297,9 +297,16 @@ static uint64_t digest_of(const struct tls_text *text, uint64_t seed)
     return xxh64(text->pem.n ? text->pem : text->file, seed);
 }
 
+/* Envoy takes an empty file for no list, and only Envoy sees the file. */
+static bool has_crl_file(const struct tls_material *m)
+{
+    return m->texts[TLS_TEXT_CRL].file.n && !m->texts[TLS_TEXT_CRL].pem.n;
+}
+
 /* Without authorities, as when a Credential is missing, no certificate is accepted: Envoy would
- * accept all. With other authorities or another `version`, the secret has another name. That
- * replaces its cluster or filter chain, whose connections Envoy then drains. */
+ * accept all. Nor is one with a file of revocations. With other authorities or another `version`,
+ * the secret has another name. That replaces its cluster or filter chain, whose connections Envoy
+ * then drains. */
 static void add_authorities(struct translator *t, struct msg common, struct str user,
                             const struct tls_material *m, uint64_t version)
 {
@@ -308,7 +315,7 @@ static void add_authorities(struct translator *t, struct msg common, struct str 
                      (unsigned long long)digest_of(&m->texts[TLS_TEXT_CA], version));
     struct msg secret;
 
-    if (!is_given(&m->texts[TLS_TEXT_CA]) && !m->system_authorities)
+    if ((!is_given(&m->texts[TLS_TEXT_CA]) && !m->system_authorities) || has_crl_file(m))
         msg_text(common, VALIDATION ".verify_certificate_hash[]",
                  arena_printf(&t->arena, "%0*d", 2 * HASH_BYTES, 0));
     msg_at(common, VALIDATION);
@@ -318,15 +325,17 @@ static void add_authorities(struct translator *t, struct msg common, struct str 
         add_text(t, secret, "validation_context.trusted_ca", &m->texts[TLS_TEXT_CA]);
     else
         msg_word(secret, "validation_context.trusted_ca.filename", ENVOY_SYSTEM_AUTHORITIES);
-    add_text(t, secret, "validation_context.crl", &m->texts[TLS_TEXT_CRL]);
-    if (is_given(&m->texts[TLS_TEXT_CRL]))
+    if (has_crl_file(m)) {
+        envoy_problem(t,
+                      "Envoy refuses every certificate that caCrl %.*s is for, because it would "
+                      "take an empty file for no list; put the list into a Credential with weft "
+                      "credential create --crl, and name that in credentialName",
+                      STR_ARG(m->texts[TLS_TEXT_CRL].file));
+    } else if (is_given(&m->texts[TLS_TEXT_CRL])) {
+        add_text(t, secret, "validation_context.crl", &m->texts[TLS_TEXT_CRL]);
         envoy_note(t, STR("Envoy does not end the open connections of a peer that a revocation "
                           "list now names; restart it to end them"));
-    if (m->texts[TLS_TEXT_CRL].file.n && !m->texts[TLS_TEXT_CRL].pem.n)
-        envoy_note(t, arena_printf(&t->arena,
-                                   "Envoy accepts revoked certificates if %.*s is empty; replace "
-                                   "the file only after a download has succeeded",
-                                   STR_ARG(m->texts[TLS_TEXT_CRL].file)));
+    }
 }
 
 static void add_pins(struct msg common, struct str pins)
@@ -399,5 +408,6 @@ void envoy_server_tls(struct translator *t, struct msg socket, const struct list
     /* A new list of revocations is routine, and must not close the connections of all clients. */
     add_authorities(t, common, l->name, &end->material, 0);
     add_peer_names(common, end->client_names);
-    add_pins(common, end->client_pins);
+    if (!has_crl_file(&end->material)) /* one pin that matches admits a certificate */
+        add_pins(common, end->client_pins);
 }

@@ -32,7 +32,11 @@ spec:
   - port: {{number: {port}, name: mutual, protocol: HTTPS}}
     bind: 127.0.0.1
     hosts: ['*.b.test']
-    tls: {{mode: MUTUAL, credentialName: shown, subjectAltNames: [friend.test], caCrl: {certs}/b.crl}}
+    tls: {{mode: MUTUAL, credentialName: shown, subjectAltNames: [friend.test]}}
+  - port: {{number: {port}, name: mutual-listed, protocol: HTTPS}}
+    bind: 127.0.0.1
+    hosts: [b-listed.test]
+    tls: {{mode: MUTUAL, credentialName: shown, caCrl: {certs}/b.crl}}
   - port: {{number: {port}, name: optional, protocol: HTTPS}}
     bind: 127.0.0.1
     hosts: [o.test]
@@ -351,23 +355,38 @@ def test_a_client_on_the_list_is_refused_as_soon_as_the_file_says_so(edge):
     revoked(edge.authority, ["stranger"], edge.certs / "ca.crl")
     wait_until("the stranger is out", lambda: not enters("stranger"))
     assert enters("friend") and not enters("stranger", "--tls-max", "1.2")
-    if not ON_ENVOY:
-        (edge.certs / "ca.crl").write_text("nonsense")  # the last good one stays in force
-        wait_until("that is told", lambda: "ca.crl: not a list of revoked certificates" in edge.log.read_text())
-        assert enters("friend") and not enters("stranger")
-        (edge.certs / "ca.crl").write_text("")  # as after a download that has failed
-        wait_until("that is a problem", lambda: "ca.crl is empty" in str(edge.status()["problems"]))
+    (edge.certs / "ca.crl").write_text("nonsense")  # the last good one stays in force
+    wait_until("that is told", lambda: "ca.crl: not a list of revoked certificates" in edge.log.read_text())
+    assert enters("friend") and not enters("stranger")
+    (edge.certs / "ca.crl").write_text("")  # as after a download that has failed
+    wait_until("that is a problem", lambda: "ca.crl is empty" in str(edge.status()["problems"]))
     assert enters("friend") and not enters("stranger")
     revoked(edge.authority, [], edge.certs / "ca.crl")
     wait_until("the stranger is in again", lambda: enters("stranger"))
 
 
 def test_a_list_in_a_file_goes_with_a_credential(edge):
-    assert call(edge, "x.b.test", *client(edge, "friend"))[:2] == (0, 200)
+    assert call(edge, "b-listed.test", "-k", *client(edge, "friend"))[:2] == (0, 200)
     revoked(edge.authority, ["friend"], edge.certs / "b.crl")
-    wait_until("the friend is out", lambda: call(edge, "x.b.test", *client(edge, "friend"))[0] != 0)
+    wait_until("the friend is out", lambda: call(edge, "b-listed.test", "-k", *client(edge, "friend"))[0] != 0)
     revoked(edge.authority, [], edge.certs / "b.crl")
-    wait_until("the friend is in again", lambda: call(edge, "x.b.test", *client(edge, "friend"))[0] == 0)
+    wait_until("the friend is in again", lambda: call(edge, "b-listed.test", "-k", *client(edge, "friend"))[0] == 0)
+
+
+def test_an_empty_file_admits_no_revoked_client(edge):
+    def enters():
+        return call(edge, "listed.test", "-k", *client(edge, "stranger"))[0] == 0
+
+    def problems():
+        return (edge.mesh.api("GET", "/v1/hosts/edge0")[1] if ON_ENVOY else edge.status())["problems"]
+
+    revoked(edge.authority, ["stranger"], edge.certs / "ca.crl")
+    wait_until("the stranger is out", lambda: not enters())
+    (edge.certs / "ca.crl").write_text("")
+    wait_until("that is a problem", lambda: "ca.crl" in str(problems()))
+    assert not enters()
+    revoked(edge.authority, [], edge.certs / "ca.crl")
+    wait_until("the agent has the list again", lambda: ON_ENVOY or enters())
 
 
 def test_a_credential_has_a_list_too(edge):

@@ -70,7 +70,7 @@ spec: {hosts: [socket.test], resolution: STATIC, ports: [{number: 80, name: http
 apiVersion: networking.istio.io/v1
 kind: DestinationRule
 metadata: {name: named}
-spec: {host: named.test, trafficPolicy: {tls: {mode: MUTUAL, clientCertificate: /etc/a.crt, privateKey: /etc/a.key, caCertificates: /etc/ca.crt, caCrl: /etc/ca.crl}}}
+spec: {host: named.test, trafficPolicy: {tls: {mode: MUTUAL, clientCertificate: /etc/a.crt, privateKey: /etc/a.key, caCertificates: /etc/ca.crt}}}
 ---
 apiVersion: networking.istio.io/v1
 kind: DestinationRule

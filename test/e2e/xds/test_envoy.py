@@ -84,6 +84,11 @@ def without_sources(x):
 def everything(m):
     """(host, api) -> state, under all rules of envoy_rules.yaml; (host, "exported") has the files."""
     m.apply(all_rules(m))
+    files = "--cert a.crt --key a.key --ca ca.crt --crl ca.crl"
+    assert m.control.weft("credential", "create", "listed", *files.split()).returncode == 0
+    server = {"port": {"number": 9443, "name": "https", "protocol": "HTTPS"}, "hosts": ["listed.test"]}
+    server["tls"] = {"mode": "MUTUAL", "credentialName": "listed"}
+    m.apply(document("Gateway", "listed", {"selector": {"app": "door"}, "servers": [server]}))
     Envoy(m["shop"], "files", start=False)
     m.host("thief").join(start=False)
     assert m.control.weft("host", "eject", "thief").returncode == 0  # for a revocation list and a drain
