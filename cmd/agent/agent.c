@@ -39,6 +39,7 @@
 #include "cmd/agent/host/saved_rules.h"
 #include "cmd/agent/host/vrfs.h"
 #include "cmd/agent/host/outbound.h"
+#include "cmd/agent/ports/moves.h"
 #include "cmd/agent/ports/ports.h"
 #include "cmd/agent/ports/retained_ports.h"
 #include "cmd/agent/host/reversed_flows.h"
@@ -637,6 +638,7 @@ static int open_parts(struct agent *a, struct err *err)
 {
     agent_loop_init(a);
     a->parts.groups = groups_new(&a->state);
+    a->state.moves = moves_new(&a->state);
     if (a->state.settings.capture)
         a->parts.ssh_ports = ssh_ports_new();
     if (a->state.settings.standalone_dir ? open_standalone(a, err) : open_member(a, err))
@@ -720,6 +722,7 @@ static void close_parts(struct agent *a)
     ports_free(a->parts.ports);
     if (has_state(a))
         save_cache(a);
+    moves_free(a->state.moves);
     transition_free(a->state.transition);
     coverage_free(a->state.coverage);
     default_caller_free(a->state.default_caller);

@@ -24,6 +24,7 @@
 #include "cmd/agent/lookup/issuers.h"
 #include "cmd/agent/lookup/tls_files.h"
 #include "cmd/agent/ports/container_guard.h"
+#include "cmd/agent/ports/moves.h"
 #include "cmd/agent/restart/handover.h"
 #include "cmd/agent/restart/report.h"
 #include "cmd/agent/state/cache.h"
@@ -97,10 +98,10 @@ static struct snapshot *build(struct agent *a, const struct catalog *c, struct f
     endpoint_names_update(a->endpoint_names, c);
     a->state.self.name_addresses = endpoint_names_found(a->endpoint_names);
     a->state.self.takes_all = takes_all(&a->state, c);
-    s = compile(c, &a->state.self, a->state.snapshot, f);
-
+    s = compile(c, moves_judge(a->state.moves, c), a->state.snapshot, f);
     if (!s || programs_follow(a->programs, s, c, f))
         return snapshot_unref(s);
+    moves_commit(a->state.moves);
     tls_files_need(a->parts.tls_files, s);
     withdrawals_follow(a->state.withdrawals); /* before the first call */
     proxy_apply(a->state.proxy, s);

@@ -28,6 +28,7 @@
 #include "cmd/agent/host/host_plan.h"
 #include "cmd/agent/ports/fallback_ports.h"
 #include "cmd/agent/ports/inbound_ports.h"
+#include "cmd/agent/ports/moves.h"
 #include "cmd/agent/host/outbound.h"
 #include "cmd/agent/host/programs.h"
 #include "cmd/agent/ports/retained_ports.h"
@@ -217,7 +218,8 @@ int agent_read_services(struct agent *a, struct err *err)
         arena_done(&arena);
         return -1;
     }
-    if (default_caller_reload(a->state.default_caller, err)) {
+    if (moves_check(a->state.moves, &local, err) ||
+        default_caller_reload(a->state.default_caller, err)) {
         arena_done(&arena);
         return -1;
     }

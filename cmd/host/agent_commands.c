@@ -329,7 +329,7 @@ static const struct flag release_flags[] = {
     {"saved", 0, FLAG_SWITCH, NULL,
      "Remove weft's rules from saved firewalls, such as /etc/nftables.conf, and change nothing in the kernel."},
     {"port", 0, FLAG_TEXT, "PORT",
-     "Have the running agent give up a former port of a service, or one whose document was deleted."},
+     "Have the running agent open a former port, one whose document was deleted, or one that an edit took from under a policy."},
     {"socket", 's', FLAG_TEXT, "PATH",
      "The agent's socket, for --port (default /run/weft/agent.sock, or $WEFT_AGENT_SOCKET)."},
     {"state-dir", 0, FLAG_TEXT, "DIR",

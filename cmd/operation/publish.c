@@ -262,8 +262,7 @@ static int review(struct publication *p)
     const struct node *dry_run = p->call.root;
     struct err err;
 
-    if (site_check_rivals(dry_run, &err) ||
-        (!sets(p, SET_FORCE) && site_check_coverage(dry_run, &err)))
+    if (site_check_rivals(dry_run, &err))
         return tell_failure(p->args, &err);
     if (sets(p, SET_FORCE) || publish_wants_yaml(p->args) ||
         site_check_authorship(dry_run, &p->plan, &p->call.arena, &err) == 0)

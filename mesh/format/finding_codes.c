@@ -218,13 +218,13 @@ static const struct finding_help codes[] = {
     {FIND_HOST_AVOIDS_POLICY, "",
      "A new host of a site avoids a policy",
      "A DENY or CUSTOM policy lists a host of the site in `hosts`, but not the one that the change "
-     "adds. Both serve the same pages, so add the new host to the policy first. `weft publish` "
-     "refuses such a change without `--force`."},
+     "adds. Both serve the same pages, so add the new host to the policy, first or in the same "
+     "change. Until then the change is refused, also with `--force`."},
     {FIND_SITE_LEAVES_POLICY, "",
      "A policy no longer applies to all requests of a site",
      "The change gives the site a gateway, a port or a server name to which the policy does not "
-     "apply. Extend the policy, or apply a copy for the new gateway. `--dry-run` gives this "
-     "warning before the site changes."},
+     "apply. Extend the policy, or apply a copy for the new gateway, first or in the same "
+     "change. Until then the change is refused."},
     {FIND_NOT_ACCEPTED, "",
      "A parent does not accept a route of the Gateway API",
      "The Gateway or its listener does not exist, its `allowedRoutes` exclude the route's kind or "

@@ -51,9 +51,18 @@ bool set_mesh_strict(const struct step *s)
     return true;
 }
 
+/* A policy that came during a rename might close the port, or might not. */
+static bool begin_policy(const struct step *s)
+{
+    if (model_application(s->service) == SHOP && model.has_renamed_in_fault && !judge_is_settled())
+        return false;
+    model.services[s->service].had_policy = true;
+    return true;
+}
+
 bool set_strict(const struct step *s)
 {
-    if (!flip(&model.services[s->service].is_strict, s))
+    if (!begin_policy(s) || !flip(&model.services[s->service].is_strict, s))
         return false;
     change(s->choice,
            document("security", "PeerAuthentication", text("strict-%s", service_names[s->service]),
@@ -66,7 +75,7 @@ bool set_policy(const struct step *s)
     enum policy *policy = &model.services[s->service].policy;
     const char *spec = selector(s->service);
 
-    if (!mesh_takes_commands(CONTROL) || *policy == s->choice)
+    if (!mesh_takes_commands(CONTROL) || *policy == s->choice || !begin_policy(s))
         return false;
     *policy = s->choice;
     if (*policy == ALLOW_CLIENT || *policy == ALLOW_GATEWAY)

@@ -107,6 +107,16 @@ static void tell_consul(const struct step *s, const char *route, const char *bod
     }
 }
 
+static void write_file(const struct step *s)
+{
+    mesh_write(
+        s->host, file_of(s),
+        text("[service %s]\nport = %u\nservice_port = %u\ncheck = http /up\n%s", instance_name(s),
+             model_port(s->service, instance_of(s)->port), model_port(s->service, 0),
+             s->service == DB ? "check_interval = 250ms\ncheck_role = exclusive\nprotocol = tcp\n"
+                              : "check_interval = 1s\nprotocol = http\n"));
+}
+
 static void declare(const struct step *s)
 {
     const unsigned port = model_port(s->service, instance_of(s)->port),
@@ -129,12 +139,7 @@ static void declare(const struct step *s)
                             port, first));
         return;
     }
-    mesh_write(s->host, file_of(s),
-               text("[service %s]\nport = %u\nservice_port = %u\ncheck = http /up\n%s",
-                    instance_name(s), port, first,
-                    s->service == DB
-                        ? "check_interval = 250ms\ncheck_role = exclusive\nprotocol = tcp\n"
-                        : "check_interval = 1s\nprotocol = http\n"));
+    write_file(s);
     run_command(s, "weft agent reload");
 }
 
@@ -223,19 +228,41 @@ bool move_instance(const struct step *s)
     return true;
 }
 
+/* The reload fails, and the administrator opens the port without the former policy. */
+static void declare_and_release(const struct step *s)
+{
+    instance_follow_change(s);
+    judge_excuse(s->service, NEVER);
+    write_file(s);
+    if (mesh_run(s->host, "weft agent reload").exit_code == 0)
+        report_finding("rename-drops-policy", "%s", instance_name(s));
+    mesh_require(s->host, text("weft agent release --port %u",
+                               model_port(s->service, instance_of(s)->port)));
+    judge_excuse(s->service, SPREAD_MS);
+}
+
+/* During a fault, the model cannot tell which policies the agent knows. */
 bool rename_instance(const struct step *s)
 {
     struct instance *x = instance_of(s);
+    const enum service_id from = x->service, to = from == SHOP ? STORE : SHOP;
 
+    if (!judge_is_settled() && (model.services[from].had_policy || model.services[to].had_policy))
+        return false;
     if (!can_leave_name(s) || ((s->choice & RENAME_MOVES) && !take_next_port(s)))
         return false;
-    x->service = x->service == SHOP ? STORE : SHOP;
+    model.has_renamed_in_fault |= !judge_is_settled();
+    x->service = to;
     judge_rename(x->service);
     if (s->choice & RENAME_FILE) {
         mesh_remove(s->host, file_of(s));
         file_numbers[s->host][s->service]++;
     }
-    declare(s);
+    /* With another port and file, it is another service. */
+    if (model_loses_policy(&model, from, to) && s->choice != (RENAME_MOVES | RENAME_FILE))
+        declare_and_release(s);
+    else
+        declare(s);
     return true;
 }
 

@@ -31,6 +31,12 @@ bool model_is_guarded(const struct model *m, enum service_id service)
            m->services[service].policy != ALLOW_ALL;
 }
 
+bool model_loses_policy(const struct model *m, enum service_id from, enum service_id to)
+{
+    return (m->services[from].is_strict && !m->services[to].is_strict && !m->is_strict) ||
+           (m->services[from].policy != ALLOW_ALL && m->services[to].policy == ALLOW_ALL);
+}
+
 static const struct instance *find_instance(const struct model *m, enum host_id h,
                                             enum service_id service)
 {

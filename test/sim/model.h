@@ -42,12 +42,13 @@ struct instance {
 struct model {
     struct instance instances[WEB_HOSTS][APPLICATIONS];
     struct {
-        bool is_strict, has_site, had_site, uses_unhealthy;
+        bool is_strict, had_policy, has_site, had_site, uses_unhealthy;
         enum policy policy;
     } services[SERVICES];
     /* The database that must have the role even if the other claims it, or NULL. */
     const struct instance *promoted;
     bool is_strict, has_alias;
+    bool has_renamed_in_fault; /* so an agent may not have compared the two names yet */
     enum fault faults[HOSTS];
     bool is_ejected[HOSTS];
 };
@@ -79,6 +80,8 @@ extern const char *const host_names[HOSTS + 1], *const service_names[SERVICES + 
 enum service_id model_application(enum service_id service);
 uint16_t model_port(enum service_id service, unsigned index);
 bool model_is_guarded(const struct model *m, enum service_id service);
+/* Does a rename lose a policy, so that the agent closes the port? */
+bool model_loses_policy(const struct model *m, enum service_id from, enum service_id to);
 /* Does the service's policy admit the client, or the gateway of a visitor? */
 bool model_allows(const struct model *m, enum caller caller, enum service_id service);
 struct promise model_promise(const struct model *m, const struct route *r);

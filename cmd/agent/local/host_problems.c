@@ -20,7 +20,7 @@
 #include "cmd/agent/ports/app_address.h"
 #include "cmd/agent/ports/container_guard.h"
 #include "cmd/agent/ports/inbound_ports.h"
-#include "cmd/agent/ports/port_policies.h"
+#include "cmd/agent/ports/moves.h"
 #include "cmd/agent/ports/ports.h"
 #include "cmd/agent/ports/retained_ports.h"
 #include "cmd/agent/ports/ssh_ports.h"
@@ -395,8 +395,7 @@ void host_problems(const struct agent_parts *a, struct problems *p)
     default_caller_problems(a->state->default_caller, p);
     neighbours_problems(a->neighbours, p);
     check_addresses(a, p);
-    port_policies_check(&a->state->catalog, a->state->self.services, a->state->self.service_count,
-                        p);
+    moves_problems(a->state->moves, p);
     check_endpoints(a, p);
     state_dir_problems(a->state->files, p);
     problems_add_all(p, &a->warnings);

@@ -182,13 +182,21 @@ def test_a_rate_limit_keeps_the_names_of_rules_and_stays_with_its_site(m):
 
 
 def test_documents_beside_a_site_cover_its_paths_or_are_named(m):
+    def rules_for(*hosts):
+        return [{"to": [{"operation": {"hosts": hosts, "paths": ["/admin"]}}]}]
+
     change(m, "a.own.test", "--to", "web", "--path", "/x=web", "--allow", "192.0.2.1")
     told = change(m, "a.own.test", "--to", "api", "--allow", m.outside.ip4)
     assert "/x still goes to web" in told and "no longer has 192.0.2.1" in told
     edit(m, "authorizationpolicy", "a-own-test-allow", lambda d: d.update(metadata={"name": "own"}))
-    refused = m.publish("a.own.test", "b.own.test")
-    assert refused.returncode == 5 and "would not cover b.own.test" in refused.stderr
-    assert "default/own restricts a.own.test, and would not cover" in change(m, "a.own.test", "b.own.test", "--force")
+    for flags in [], ["--force"]:
+        refused = m.publish("a.own.test", "b.own.test", *flags)
+        assert (
+            refused.returncode == 4 and "default/own restricts a.own.test, and would not cover b.own" in refused.stderr
+        )
+    edit(m, "authorizationpolicy", "own", lambda d: d["spec"].update(rules=rules_for("a.own.test", "b.own.test")))
+    change(m, "a.own.test", "b.own.test")
+    edit(m, "authorizationpolicy", "own", lambda d: d["spec"].update(rules=rules_for("a.own.test")))
     assert "default/own names a.own.test, but not b.own.test" in m.publish().stderr
     m.delete("authorizationpolicy", "own")
     page = (ROOT / "docs/examples/maintenance.yaml").read_text()
@@ -509,8 +517,9 @@ class History:
         (gateway,) = set(GATEWAYS) - {former}
         if all(site["gateway"] == former for site in self.sites.values()):
             self.m.control.weft("delete", f"authorizationpolicy/{gateway}")
-        told = change(self.m, self.host, "--gateway", gateway, "--force", "--dry-run")
-        if f"default/{former} has applied to {self.host}" in told:
+        tried = self.m.publish(self.host, "--gateway", gateway, "--force", "--dry-run", *OWN)
+        if f"default/{former} has applied to {self.host}" in tried.stderr:
+            assert tried.returncode == 4
             deny_secret(self.m, gateway, gateway)
         self.change("--gateway", gateway)
         self.site["gateway"] = gateway
