@@ -1,5 +1,20 @@
 #include "mesh/snapshot/refusals.h"
 
+#include "mesh/snapshot/extension.h"
+
+/* Outbound, only the calls to a service count. Others are captured for another reason, if at all. */
+bool listener_reads_requests(const struct listener *l)
+{
+    bool does = l->token_count + l->limit_count > 0;
+
+    if (l->protocol == APP_TCP || (l->kind == LISTENER_OUTBOUND && !(l->http && l->service.n > 0)))
+        return false;
+    for (size_t i = 0; i < l->extension_count && !does; i++)
+        does =
+            !l->extensions[i]->module.is_network && l->extensions[i]->phase != EXTENSION_BACKGROUND;
+    return does;
+}
+
 static bool has_enforced_policy(const struct policy_set *sets, size_t count)
 {
     for (size_t i = 0; i < count; i++) {

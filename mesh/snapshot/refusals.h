@@ -1,4 +1,5 @@
-/* Whether the rules of a listener refuse anybody. The port of one that does is guarded.
+/* Whether the rules of a listener refuse anybody, and whether they must see each request. The port
+ * of one that refuses callers is guarded.
  *
  * Threads:   pure.
  */
@@ -6,6 +7,9 @@
 
 #include "mesh/snapshot/snapshot.h"
 
+/* Must every request pass a RequestAuthentication, a RateLimit or an extension? Then no connection
+ * that could carry a request may be relayed as bytes. */
+bool listener_reads_requests(const struct listener *l);
 /* Is there a caller whom the listener would not serve? */
 bool listener_refuses_callers(const struct listener *l);
 /* The same for any inbound port of the local service with this key. */

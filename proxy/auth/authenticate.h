@@ -51,12 +51,6 @@ const struct token_facts *authentication_facts(const struct authentication *resu
 void authentication_apply(const struct authentication *result, struct http_head *h);
 void authentication_done(struct authentication *result);
 
-/* Must every request at this listener pass its RequestAuthentications? */
-static inline bool listener_verifies_tokens(const struct listener *l)
-{
-    return l->token_count > 0 && l->protocol != APP_TCP;
-}
-
 /* Remove the headers that only a verified token may set. */
 void authentication_drop_outputs(const struct token_rule *rules, size_t count, struct http_head *h);
 

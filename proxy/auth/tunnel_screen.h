@@ -1,8 +1,8 @@
 /* Finds out whether the bytes of a TCP connection could reach an HTTP server as a request.
  *
- * Tokens are verified only in connections that are handled as HTTP, and a caller can defeat
- * protocol detection, for example with a slow or unusual request line. So the first line of each
- * inbound tunnel is read as leniently as any server reads it. Where tokens apply, a possible
+ * Tokens, rate limits and extensions see only connections that are handled as HTTP, and a caller
+ * can defeat protocol detection, for example with a slow or unusual request line. So the first line
+ * of each tunnel is read as leniently as any server reads it. Where such rules apply, a possible
  * request ends the tunnel before the application has that line. Other protocols pass without delay.
  *
  * Limits:    a first line that is undecided after TUNNEL_SCREEN_BYTES counts as a request.

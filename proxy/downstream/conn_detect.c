@@ -7,7 +7,7 @@
 #include "mesh/base/uninitialized.h"
 #include "mesh/os/local_address.h"
 #include "mesh/os/log.h"
-#include "proxy/auth/authenticate.h"
+#include "mesh/snapshot/refusals.h"
 #include "proxy/downstream/origdst.h"
 #include "proxy/downstream/shares.h"
 #include "proxy/downstream/wasm_relay.h"
@@ -190,7 +190,7 @@ enum conn_state conn_on_accept(struct conn *c)
             return conn_refuse(c, OUTCOME_STRICT_PLAINTEXT);
         if (c->pair_protocol == APP_HTTP)
             return CONN_HTTP;
-        if (c->pair_protocol == APP_SNIFF || listener_verifies_tokens(c->client.info.listener))
+        if (c->pair_protocol == APP_SNIFF || listener_reads_requests(c->client.info.listener))
             return by_protocol(c, CONN_SNIFF);
         return by_protocol(c, by_callers_choice(c));
     }
@@ -532,14 +532,8 @@ static void keep_peer(struct conn *c)
     worker_count_handshake(c->client.worker, c->io->tls);
 }
 
-static bool has_http_guards(const struct listener *l)
-{
-    return listener_verifies_tokens(l) ||
-           (l->protocol == APP_HTTP && (l->extension_count > 0 || l->limit_count > 0));
-}
-
 /* The client's protocol decides between HTTP and TCP, except where it names none. It cannot choose
- * TCP to avoid the verification of tokens, nor the extensions and limits of an HTTP port. */
+ * TCP to avoid tokens, extensions or limits. */
 static enum conn_state by_alpn(struct conn *c)
 {
     if (c->client.info.listener->is_for_acme) /* the handshake is the whole response */
@@ -551,7 +545,7 @@ static enum conn_state by_alpn(struct conn *c)
     case ALPN_HTTP2:
         return CONN_HTTP;
     case ALPN_TCP:
-        if (c->client.info.sni.n > 0 && !has_http_guards(c->client.info.listener))
+        if (c->client.info.sni.n > 0 && !listener_reads_requests(c->client.info.listener))
             return by_callers_choice(c);
         /* a caller without SNI dialled an address, and does not know the protocol */
         break;
