@@ -5,6 +5,7 @@
 #include "cmd/cli/tell.h"
 #include "cmd/operation/change_wait.h"
 #include "cmd/operation/publish_calls.h"
+#include "cmd/operation/publish_secure.h"
 #include "cmd/operation/publish_undo.h"
 #include "cmd/operation/site/input.h"
 #include "cmd/operation/site/plan.h"
@@ -16,6 +17,7 @@
 
 #define NO_BACKEND "which service shall answer? weft publish HOST --to SERVICE[:PORT]"
 #define WAIT_MS    120000 /* without --timeout, and at least by the server */
+#define HOSTS_MS   3000   /* for the hosts of a restriction, at least */
 
 struct publication {
     const struct args *args;
@@ -29,6 +31,7 @@ struct publication {
     struct site_facts facts; /* on which the plan is based */
     struct node *lists;      /* the responses for facts.list, by their queries */
     int list_code;           /* -1, or the exit code of the first that has failed */
+    struct node *guards;     /* the names of the hosts that enforce what the plan restricts */
     struct site_change change;
 };
 
@@ -253,19 +256,26 @@ static int make_plan(struct publication *p)
     p->list_code = -1;
     if (site_plan_make(p->request, facts, &p->call.arena, &p->plan, &err) && p->list_code < 0)
         return tell_failure(p->args, &err);
-    return p->list_code;
+    if (p->list_code >= 0)
+        return p->list_code;
+    p->guards = node_new(&p->call.arena, NODE_LIST);
+    return publish_secure(&p->call, &p->plan, sets(p, SET_FORCE), p->guards);
 }
 
 /* Judge the response to the dry run. The documents for a repository may replace any others. */
 static int review(struct publication *p)
 {
     const struct node *dry_run = p->call.root;
+    const int code = publish_check_callers(&p->call);
     struct err err;
 
+    if (code >= 0)
+        return code;
     if (site_check_rivals(dry_run, &err))
         return tell_failure(p->args, &err);
     if (sets(p, SET_FORCE) || publish_wants_yaml(p->args) ||
-        site_check_authorship(dry_run, &p->plan, &p->call.arena, &err) == 0)
+        site_check_authorship(publish_own_results(dry_run, &p->call.arena), &p->plan,
+                              &p->call.arena, &err) == 0)
         return -1;
     if (p->front->show_refused)
         p->front->show_refused(&p->call);
@@ -338,6 +348,23 @@ static bool holds(void *arg)
     return does;
 }
 
+/* A gateway or backend that lacks a new restriction admits whom it should not, so the command waits
+ * for each, even if it is not connected. */
+static int await_guards(struct publication *p, const struct node *site)
+{
+    struct arena *a = &p->call.arena;
+    struct node *response;
+
+    for (const struct node *g = node_first(site, "gateways"); g && p->plan.restricts; g = g->next)
+        node_append(p->guards, node_string(a, node_text(g, "host")));
+    if (!p->guards->first)
+        return EXIT_DONE;
+    response = node_copy(a, p->call.root);
+    tree_put(response, STR("hosts"), p->guards);
+    return change_wait_for_part(p->args, response, MAX(p->end_ms - screen_now_ms(), HOSTS_MS),
+                                true);
+}
+
 static int await_site(struct publication *p)
 {
     struct site_change *c = &p->change;
@@ -357,7 +384,7 @@ static int await_site(struct publication *p)
         restored = publish_undo(p->args, c);
     if (restored && p->front->show_undo)
         p->front->show_undo(p->args, restored);
-    return code;
+    return code == EXIT_DONE ? await_guards(p, site) : code;
 }
 
 /* The change is stored, so a failure to read the site is no failure of the operation. */
@@ -369,7 +396,6 @@ static void show_stored(struct publication *p)
     site = site_listed(p->facts.sites, "site", p->plan.label);
     if (site)
         p->front->show_site(p->args, site, NULL);
-    publish_warn_of_bypass(p->args, site);
 }
 
 static int change_site(struct publication *p)
@@ -390,6 +416,7 @@ static int change_site(struct publication *p)
         return EXIT_DONE;
     if (!str_int(node_text(p->call.root, "revision"), 0, INT64_MAX, &p->change.revision))
         return EXIT_UNREACHABLE;
+    publish_tell_secured(p->args, &p->plan);
     if (waits(p))
         return await_site(p);
     show_stored(p);
@@ -466,7 +493,6 @@ static int remove_site(struct publication *p)
 
 void publish_warn_of_gaps(const struct args *a, const struct node *site)
 {
-    publish_warn_of_bypass(a, site);
     for (const struct node *n = node_first(site, "gaps"); n; n = n->next)
         tell(a, TELL_WARNING, "%.*s", STR_ARG(n->text));
     if (node_text(site, "problem").n)

@@ -4,7 +4,6 @@
 #include "cmd/cli/screen.h"
 #include "cmd/cli/tell.h"
 #include "cmd/operation/publish_calls.h"
-#include "cmd/operation/secure_policy.h"
 #include "cmd/operation/site/plan.h"
 #include "cmd/operation/site/tree.h"
 #include "mesh/base/limits.h"
@@ -33,7 +32,7 @@ struct site_wait {
     const struct site_change *change;
     int64_t revision;   /* that the gateways need */
     int64_t failing_ms; /* since when the site fails; 0: it has not */
-    bool has_ordered, has_tried_closing;
+    bool has_ordered;
     struct map told; /* the problems of Envoys that were printed */
     bool is_look;    /* there is only one round */
     /* of one round */
@@ -100,29 +99,6 @@ static bool is_within(struct site_wait *w, int64_t patience_ms)
 
     w->failing_ms = w->failing_ms ? w->failing_ms : now_ms;
     return !w->is_look && now_ms - w->failing_ms < patience_ms;
-}
-
-/* A program on loopback is open to callers outside the mesh only if a policy selects it. Close it,
- * if nobody has called. */
-static int close_bypass(struct site_wait *w)
-{
-    const struct node *bypass = w->has_tried_closing ? NULL : node_first(w->site, "bypasses");
-    bool has_closed = false;
-
-    for (; bypass; bypass = bypass->next) {
-        if (!node_is_true(bypass, "loopbackOnly") ||
-            !secure_if_unused(
-                w->args, node_text(bypass, "namespace"), node_text(bypass, "service"),
-                arena_printf(&w->call.arena, "weft publish %.*s", STR_ARG(w->change->label))))
-            continue;
-        has_closed = true;
-        tell(w->args, TELL_FACT,
-             "%.*s now requires mutual TLS, so that nobody bypasses the restrictions of "
-             "the site",
-             STR_ARG(node_text(bypass, "service")));
-    }
-    w->has_tried_closing = true;
-    return has_closed ? fetch_site(w) : NEXT_STEP;
 }
 
 /* ---- gateways ---- */
@@ -372,7 +348,7 @@ static int check_response(struct site_wait *w, const struct node *gateway, struc
     if (status >= 300 && !is_down && has_login(w->site) && !w->is_look) {
         const unsigned other = probe(w, gateway, STR(OWN_PATH_OF_LOGIN));
 
-        w->is_login_incomplete |= other != 0 && other != status;
+        w->is_login_incomplete |= other != 0 && other != 429 && other != status;
     }
     if (status == 0 || (restriction && status >= 300 && !is_down))
         w->unchecked = status ? "its restrictions admit no request of this command"
@@ -447,6 +423,23 @@ static int check_in_force(struct site_wait *w)
                STR_ARG(node_text(w->site, "revision")));
 }
 
+/* A backend may have opened since the change was checked. */
+static int check_restrictions(struct site_wait *w)
+{
+    const struct node *b = node_first(w->site, "bypasses");
+
+    if (b)
+        return say(w, EXIT_FINDINGS,
+                   "its backend accepts callers outside the mesh; refuse them with: weft secure "
+                   "%.*s -n %.*s",
+                   STR_ARG(node_text(b, "service")), STR_ARG(node_text(b, "namespace")));
+    if (w->is_login_incomplete)
+        return say(w, EXIT_FINDINGS,
+                   OWN_PATH_OF_LOGIN " reaches the service without a login; for oauth2-proxy, give "
+                                     "the provider \"pathPrefix: /check\" in the MeshConfig");
+    return NEXT_STEP;
+}
+
 static int report_success(struct site_wait *w)
 {
     const unsigned former_status = w->change->before.status;
@@ -458,11 +451,6 @@ static int report_success(struct site_wait *w)
     if (node_text(certificate, "problem").n)
         tell(w->args, TELL_WARNING, "the certificate cannot be renewed or extended: %.*s",
              STR_ARG(node_text(certificate, "problem")));
-    if (w->is_login_incomplete)
-        tell(w->args, TELL_WARNING,
-             OWN_PATH_OF_LOGIN
-             " reaches the service without a login; for "
-             "oauth2-proxy, give the provider \"pathPrefix: /check\" in the MeshConfig");
     if (w->unchecked)
         tell(w->args, TELL_FACT, "the response of the backend was not checked, because %s",
              w->unchecked);
@@ -478,9 +466,11 @@ static int report_success(struct site_wait *w)
 
 typedef int step_fn(struct site_wait *w);
 
-static step_fn *const wait_steps[] = {
-    fetch_site,      close_bypass,   check_gateways, order,          check_certificate,
-    check_responses, check_backends, check_in_force, report_success, NULL};
+static step_fn *const wait_steps[] = {fetch_site,      check_gateways,
+                                      order,           check_certificate,
+                                      check_responses, check_backends,
+                                      check_in_force,  check_restrictions,
+                                      report_success,  NULL};
 static step_fn *const look_steps[] = {fetch_site,      check_gateways, check_certified_hosts,
                                       check_responses, check_backends, NULL};
 
@@ -533,17 +523,6 @@ static void report_failure(const struct site_wait *w)
     buf_done(&text);
 }
 
-void publish_warn_of_bypass(const struct args *a, const struct node *site)
-{
-    for (const struct node *bypass = node_first(site, "bypasses"); bypass; bypass = bypass->next)
-        tell(a, TELL_WARNING,
-             "whoever reaches port %.*s of the host %.*s bypasses the restrictions "
-             "of %.*s; close that port to callers outside the mesh with: weft secure %.*s -n %.*s",
-             STR_ARG(node_text(bypass, "port")), STR_ARG(node_text(bypass, "host")),
-             STR_ARG(site_first_host(site)), STR_ARG(node_text(bypass, "service")),
-             STR_ARG(node_text(bypass, "namespace")));
-}
-
 struct site_look publish_look(const struct args *a, const struct site_change *c, bool awaits_repair,
                               struct arena *arena)
 {
@@ -569,11 +548,8 @@ struct site_look publish_look(const struct args *a, const struct site_change *c,
 int publish_wait(const struct args *a, const struct site_change *c, int64_t timeout_ms,
                  struct arena *arena, const struct node **site)
 {
-    struct site_wait w = {.args = a,
-                          .change = c,
-                          .revision = c->revision,
-                          .has_ordered = c->is_of_server,
-                          .has_tried_closing = c->is_of_server};
+    struct site_wait w = {
+        .args = a, .change = c, .revision = c->revision, .has_ordered = c->is_of_server};
     const int64_t start_ms = screen_now_ms();
     int result = REPEAT;
 
@@ -592,7 +568,6 @@ int publish_wait(const struct args *a, const struct site_change *c, int64_t time
         } else {
             tell_progress(a, STR_NONE);
             report_failure(&w);
-            publish_warn_of_bypass(a, w.site);
             *site = w.site ? node_copy(arena, w.site) : NULL;
         }
         (void)call_done(&w.call, 0);

@@ -38,8 +38,6 @@ struct site_change {
  * `arena`. */
 struct site_look publish_look(const struct args *a, const struct site_change *c, bool awaits_repair,
                               struct arena *arena);
-/* Warn if the service of a restricted site accepts callers outside the mesh. NULL is fine. */
-void publish_warn_of_bypass(const struct args *a, const struct node *site);
 /* `*site` becomes the last item of /v1/sites, in `arena`, or NULL. */
 int publish_wait(const struct args *a, const struct site_change *c, int64_t timeout_ms,
                  struct arena *arena, const struct node **site);

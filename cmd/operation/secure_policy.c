@@ -1,7 +1,6 @@
 #include "cmd/operation/secure_policy.h"
 
 #include "cmd/cli/tell.h"
-#include "cmd/operation/change_wait.h"
 #include "mesh/base/limits.h"
 #include "mesh/format/json.h"
 
@@ -189,23 +188,4 @@ int secure_apply(struct call *c, const char *query, struct str message, struct s
     code = call_ask(c, "POST", buf_str(&path), "application/json", "application/json", document);
     buf_done(&path);
     return code;
-}
-
-bool secure_if_unused(const struct args *a, struct str ns, struct str service, struct str message)
-{
-    struct secure_target t = {.args = a, .ns = ns, .service = service};
-    struct buf document;
-    struct call c;
-    bool is_done;
-
-    buf_init(&document, LIMIT_OBJECT_BYTES);
-    call_init(&c, a);
-    is_done = secure_prepare(&t, &document) < 0 &&
-              secure_apply(&c, "dryRun=true", message, buf_str(&document)) < 0 &&
-              secure_changes_ports(c.root) && !secure_has_findings(c.root) &&
-              secure_apply(&c, "hosts=away", message, buf_str(&document)) < 0 &&
-              change_wait(a, c.root, SECURE_WAIT_MS, true) == EXIT_DONE;
-    (void)call_done(&c, 0);
-    buf_done(&document);
-    return is_done;
 }

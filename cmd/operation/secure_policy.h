@@ -24,10 +24,6 @@ bool secure_has_findings(const struct node *answer);
 /* Has STRICT changed a port? Then a warning is about another part of the document. */
 bool secure_changes_ports(const struct node *answer);
 
-/* Require mutual TLS of a service's callers, if that is known to refuse nobody who has called.
- * Returns whether it has. Only errors are told. */
-bool secure_if_unused(const struct args *a, struct str ns, struct str service, struct str message);
-
 /* Ask which callers have used plaintext in the last days at the workloads with this label app. The
  * result has them in `callers`, and lives in the call. It is NULL if the server does not say. */
 const struct node *secure_plain_callers(struct call *c, struct str ns, struct str app);

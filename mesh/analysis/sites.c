@@ -1,31 +1,25 @@
 #include "mesh/analysis/sites.h"
 
 #include "mesh/analysis/parts.h"
+#include "mesh/base/mem.h"
+#include "mesh/document/encode.h"
 #include "mesh/expr/url.h"
-#include "mesh/kinds/mesh_config.h"
 #include "mesh/kinds/rate_limit.h"
 #include "mesh/kinds/site.h"
 #include "mesh/kinds/virtual_service.h"
-
-#define FORGEABLE                                                                                  \
-    "with numTrustedProxies alone, a client that reaches the gateway directly can claim any "      \
-    "address in x-forwarded-for"
-#define LIST_PROXIES                                                                               \
-    "list the addresses of the proxies in defaultConfig.gatewayTopology.trustedProxies of the "    \
-    "MeshConfig"
 
 struct search {
     struct world *w;
     const struct object *gateway;
     struct arena *a;
-    const struct site_gap *gaps;
+    struct site_gap *gaps;
 };
 
 static void push_gap(struct search *x, enum site_gap_kind kind, struct str text)
 {
     struct site_gap *gap = ARENA_NEW(x->a, struct site_gap);
 
-    *gap = (struct site_gap){kind, text, x->gaps};
+    *gap = (struct site_gap){kind, text, NULL, x->gaps};
     x->gaps = gap;
 }
 
@@ -36,21 +30,6 @@ static void add_gap(struct search *x, enum site_gap_kind kind, const char *flag,
 
     push_gap(x, kind,
              arena_printf(x->a, "--%s of the site %.*s %.*s", flag, STR_ARG(site), STR_ARG(text)));
-}
-
-static const struct mesh_config *mesh_config_of(struct world *w)
-{
-    const struct object *o =
-        world_find(w, KIND_MESH_CONFIG, w->root_namespace, STR(MESH_CONFIG_NAME));
-
-    return o ? o->spec : NULL;
-}
-
-static bool trusts_any_peer(struct world *w)
-{
-    const struct mesh_config *m = mesh_config_of(w);
-
-    return mesh_config_trusts_proxies(m) && m->proxy->topology->trusted_blocks_count == 0;
 }
 
 /* Return the spec of the site's document of that kind, or NULL. */
@@ -73,10 +52,10 @@ static void find_other_gateways(struct search *x, const char *flag)
 
         if (!str_eq(vs->gateways[i], STR("mesh")) &&
             !str_eq(ref, model_gateway_ref(x->a, m->name, m->ns)))
-            add_gap(x, GAP_EXCEPTION, flag,
+            add_gap(x, GAP_OPEN, flag,
                     arena_printf(x->a,
                                  "is not meant for Gateway %.*s, to which its routes are bound "
-                                 "too; restrict that separately",
+                                 "too; give that a VirtualService of its own",
                                  STR_ARG(ref)));
     }
 }
@@ -139,13 +118,59 @@ static void search_policy(struct search *x, enum site_restriction which,
 
     if (flaw)
         add_gap(x, GAP_OPEN, flag,
-                arena_printf(x->a, "is not enforced, because %.*s %s; correct it with weft edit",
+                arena_printf(x->a, "is not enforced, because %.*s %s; correct or delete that",
                              STR_ARG(object_label(x->a, &policy->meta)), flaw));
     find_other_gateways(x, flag);
     if (p->rules_count > 0 && p->rules[0].to_count > 0)
         find_exceptions(x, flag, policy, &p->rules[0].to[0].operation);
-    if (which == SITE_ALLOW && trusts_any_peer(x->w))
-        add_gap(x, GAP_FORGEABLE, flag, STR("can be bypassed: " FORGEABLE "; " LIST_PROXIES));
+}
+
+/* ---- backends ---- */
+
+static struct str remedy_for(struct search *x, const struct open_backend *b)
+{
+    const struct str app = labels_get(&b->selector, STR("app"));
+
+    if (b->allowed_by)
+        return arena_printf(x->a, "%.*s must be STRICT there",
+                            STR_ARG(object_label(x->a, &b->allowed_by->meta)));
+    if (str_eq(b->ns, x->w->root_namespace))
+        return STR("require mutual TLS in the whole mesh with: weft secure");
+    return arena_printf(x->a, "require mutual TLS with: weft secure %.*s -n %.*s",
+                        STR_ARG(app.n ? app : b->service), STR_ARG(b->ns));
+}
+
+static void add_backend(struct search *x, const struct open_backend *b)
+{
+    const struct str place =
+        b->host.n ? arena_printf(x->a, "port %u of the host %.*s", b->port, STR_ARG(b->host))
+                  : arena_printf(x->a, "a future instance of %.*s", STR_ARG(b->service));
+
+    push_gap(x, GAP_OPEN,
+             arena_printf(x->a, "whoever reaches %.*s bypasses the restrictions of %.*s; %.*s",
+                          STR_ARG(place),
+                          STR_ARG(labels_get(&x->gateway->meta.labels, STR(SITE_LABEL))),
+                          STR_ARG(remedy_for(x, b))));
+    x->gaps->backend = b;
+}
+
+static void search_backends(struct search *x)
+{
+    const struct virtual_service *vs = spec_of(x, KIND_VIRTUAL_SERVICE);
+    struct map seen = {0};
+
+    for (size_t i = 0; vs && i < vs->http_count; i++) {
+        for (size_t k = 0; k < vs->http[i].route_count; k++) {
+            const struct destination *d = &vs->http[i].route[k].destination;
+            const struct backend_query q = {d->host, x->gateway->meta.ns, d->port.number, false};
+
+            if (map_put(&seen, arena_printf(x->a, "%.*s:%u", STR_ARG(q.host), q.port), x))
+                continue;
+            for (const struct open_backend *b = site_backends_find_open(x->w, &q); b; b = b->next)
+                add_backend(x, b);
+        }
+    }
+    map_done(&seen);
 }
 
 /* ---- the operator's own policies ---- */
@@ -238,6 +263,15 @@ static bool limits_rule(const struct rate_limit *r, struct str name)
     return false;
 }
 
+static void add_rule_gap(struct search *x, const char *flag, size_t index, const char *member)
+{
+    add_gap(x, GAP_OPEN, flag,
+            arena_printf(x->a,
+                         "does not cover rule %zu of its VirtualService; give that the %s of the "
+                         "last rule, or if it is stored, repeat weft publish with that flag",
+                         index + 1, member));
+}
+
 static void search_rules(struct search *x)
 {
     const struct virtual_service *vs = spec_of(x, KIND_VIRTUAL_SERVICE);
@@ -245,113 +279,127 @@ static void search_rules(struct search *x)
 
     for (size_t i = 0; vs && i < vs->http_count; i++) {
         const struct http_rule *r = &vs->http[i];
-        const struct str text = arena_printf(
-            x->a,
-            "does not cover rule %zu of its VirtualService; repeat weft publish with that flag",
-            i + 1);
 
         if (r->route_count && rate && !limits_rule(rate, r->name))
-            add_gap(x, GAP_EXCEPTION, "rate-limit", text);
+            add_rule_gap(x, "rate-limit", i, "name");
         if (r->route_count && !r->max_request_bytes &&
             vs->http[vs->http_count - 1].max_request_bytes)
-            add_gap(x, GAP_EXCEPTION, "max-body", text);
+            add_rule_gap(x, "max-body", i, "maxRequestBytes");
     }
 }
 
 /* ---- all ---- */
 
-static const struct site_gap *find_gaps(struct world *w, const struct object *gateway,
-                                        struct arena *a)
+/* Search the documents of the site itself. */
+static struct search search_site(struct world *w, const struct object *gateway)
 {
-    struct search x = {w, gateway, a, NULL};
+    struct search x = {w, gateway, &w->scratch, NULL};
+    bool is_restricted = false;
 
     search_rules(&x);
-    if (!w->touched) /* a change has site_coverage_check() */
-        search_other_policies(&x);
     for (enum site_restriction i = 0; i < SITE_RESTRICTIONS; i++) {
         const struct object *policy = world_find(w, KIND_AUTHORIZATION_POLICY, gateway->meta.ns,
-                                                 site_policy_name(a, gateway->meta.name, i));
+                                                 site_policy_name(x.a, gateway->meta.name, i));
 
         if (policy)
             search_policy(&x, i, policy);
+        is_restricted |= policy != NULL;
     }
+    if (is_restricted)
+        search_backends(&x);
+    return x;
+}
+
+struct world *site_survey_new(const struct validate_index *index,
+                              const struct validate_scope *scope)
+{
+    struct world *w = MEM_NEW(struct world);
+
+    world_init(w, index, scope);
+    return w;
+}
+
+void site_survey_free(struct world *w)
+{
+    world_done(w);
+    mem_free(w);
+}
+
+const struct site_gap *site_gaps(struct world *w, const struct object *gateway)
+{
+    struct search x = search_site(w, gateway);
+
+    search_other_policies(&x);
     return x.gaps;
 }
 
-const struct site_gap *site_gaps(const struct validate_index *index,
-                                 const struct validate_scope *scope, const struct object *gateway,
-                                 struct arena *a)
+void sites_check_open(struct world *w, const struct check *c, const struct object *gateway)
 {
-    const struct site_gap *gaps;
-    struct world w;
+    const struct site_gap *gap = site_is_gateway(gateway) ? search_site(w, gateway).gaps : NULL;
 
-    world_init(&w, index, scope);
-    gaps = find_gaps(&w, gateway, a);
-    world_done(&w);
-    return gaps;
+    for (; gap; gap = gap->next) {
+        if (gap->kind == GAP_OPEN)
+            UNSAFE(c, FIND_WARNING, NULL, "%.*s", STR_ARG(gap->text));
+    }
 }
 
-/* Warn of each restriction that the change deletes. Returns whether it touches one. */
-static bool check_touched_policies(struct world *w, const struct check *c)
-{
-    bool is_touched = false;
+/* ---- changes ---- */
 
+/* Warn of each restriction that the change deletes. */
+static void warn_of_deleted(struct world *w, const struct check *c)
+{
     for (enum site_restriction i = 0; i < SITE_RESTRICTIONS; i++) {
         const struct str name = site_policy_name(&w->scratch, c->m->name, i);
 
-        if (!world_touched(w, KIND_AUTHORIZATION_POLICY, c->m->ns, name))
-            continue;
-        is_touched = true;
-        if (!world_find(w, KIND_AUTHORIZATION_POLICY, c->m->ns, name))
+        if (world_touched(w, KIND_AUTHORIZATION_POLICY, c->m->ns, name) &&
+            !world_find(w, KIND_AUTHORIZATION_POLICY, c->m->ns, name))
             WARN_AS(c, FIND_WARNING, NULL, "the site %.*s is no longer restricted by %.*s",
                     STR_ARG(labels_get(&c->m->labels, STR(SITE_LABEL))), STR_ARG(name));
     }
-    return is_touched;
 }
 
-static bool touches_routes(struct world *w, const struct object_meta *m)
+static bool is_edited(struct world *w, enum kind_id kind, struct str ns, struct str name)
 {
-    return world_touched(w, KIND_VIRTUAL_SERVICE, m->ns, m->name) ||
-           world_touched(w, KIND_RATE_LIMIT, m->ns, m->name) ||
-           world_touched(w, KIND_MESH_CONFIG, w->root_namespace, STR(MESH_CONFIG_NAME));
+    const struct object *sent = world_touched(w, kind, ns, name),
+                        *old = sent ? world_replaced(w, &sent->meta) : NULL;
+
+    if (!sent)
+        return false;
+    if (!old || !world_find(w, kind, ns, name))
+        return true;
+    return !node_eq(encode_spec(old, &w->scratch), encode_spec(sent, &w->scratch)) ||
+           (kind == KIND_AUTHORIZATION_POLICY &&
+            authorization_is_dry_run(old) != authorization_is_dry_run(sent));
+}
+
+/* A change that repeats the stored documents of a site is not held up by a gap that it has had. */
+static bool answers_for(struct world *w, const struct object_meta *m, const struct site_gap *gap)
+{
+    const struct object *allowing = gap->backend ? gap->backend->allowed_by : NULL;
+    bool does = is_edited(w, KIND_GATEWAY, m->ns, m->name) ||
+                is_edited(w, KIND_VIRTUAL_SERVICE, m->ns, m->name) ||
+                is_edited(w, KIND_RATE_LIMIT, m->ns, m->name);
+
+    for (enum site_restriction i = 0; i < SITE_RESTRICTIONS; i++)
+        does |= is_edited(w, KIND_AUTHORIZATION_POLICY, m->ns,
+                          site_policy_name(&w->scratch, m->name, i));
+    return does || (allowing && world_touched(w, KIND_PEER_AUTHENTICATION, allowing->meta.ns,
+                                              allowing->meta.name));
 }
 
 /* An exception is reported when the site is changed, and is no finding of weft analyze. */
 void sites_check(struct world *w, const struct check *c, const struct object *o)
 {
-    if (!site_is_gateway(o) || (w->wants_breaks_only && !world_is_bystander(w, c)))
+    if (!w->touched)
+        sites_check_open(w, c, o);
+    if (!w->touched || !site_is_gateway(o) || (w->wants_breaks_only && !world_is_bystander(w, c)))
         return;
-    if (w->touched && !check_touched_policies(w, c) && w->wants_breaks_only &&
-        !touches_routes(w, c->m))
-        return;
-    for (const struct site_gap *gap = find_gaps(w, o, &w->scratch); gap; gap = gap->next) {
-        if (gap->kind == GAP_OPEN || (gap->kind == GAP_EXCEPTION && w->touched))
+    warn_of_deleted(w, c);
+    for (const struct site_gap *gap = search_site(w, o).gaps; gap; gap = gap->next) {
+        /* The error is one of the change, which may not have the Gateway. */
+        if (gap->kind == GAP_OPEN && answers_for(w, c->m, gap))
+            FAIL(c, NULL, FIND_REFERENCE, "%.*s", STR_ARG(gap->text))->object = STR_NONE;
+        else
             WARN_AS(c, FIND_WARNING, NULL, "%.*s", STR_ARG(gap->text));
     }
-}
-
-static bool reads_client_address(const struct authz_rule *r)
-{
-    bool does = false;
-
-    for (size_t i = 0; i < r->from_count; i++)
-        does |= r->from[i].source.remote_ip_blocks_count +
-                    r->from[i].source.not_remote_ip_blocks_count >
-                0;
-    for (size_t i = 0; i < r->when_count; i++)
-        does |= str_eq(r->when[i].key, STR("remote.ip"));
-    return does;
-}
-
-void sites_check_addresses(struct world *w, const struct check *c, const struct object *policy)
-{
-    const struct authorization_policy *p = policy->spec;
-    struct workload_query q = selectors_query(w, policy);
-    size_t i = 0;
-
-    while (i < p->rules_count && !reads_client_address(&p->rules[i]))
-        i++;
-    q.roles = ROLE_OF_GATEWAY;
-    if (i < p->rules_count && trusts_any_peer(w) && workloads_first(w, q))
-        WARN_AS(c, FIND_WARNING, p->rules[i].node, FORGEABLE)->hint = STR(LIST_PROXIES);
 }

@@ -1,25 +1,31 @@
 /* What the restrictions of a site (mesh/kinds/site.h) do not cover.
  *
- * Flow:      weft apply and weft analyze warn of it, and the list of sites and weft status name it.
- * Ownership: results live in the caller's arena.
+ * Flow:      a change that leaves a site open is refused. The list of sites and weft status name
+ *            the sites that are open for another reason, such as a workload that has joined since.
+ * Ownership: results last as long as the survey, which borrows the index and the scope.
  */
 #pragma once
 
+#include "mesh/analysis/site_backends.h"
 #include "mesh/analysis/validate_set.h"
 
 enum site_gap_kind {
     GAP_OPEN,      /* requests pass, and no document says that they should */
-    GAP_EXCEPTION, /* a document narrows the restriction, probably on purpose */
-    GAP_FORGEABLE, /* any client can name an allowed address */
+    GAP_EXCEPTION, /* a document narrows the restriction by name */
 };
 
 struct site_gap {
     enum site_gap_kind kind;
-    struct str text; /* ends with the remedy */
+    struct str text;                    /* ends with the remedy */
+    const struct open_backend *backend; /* if that is the gap; else NULL */
     const struct site_gap *next;
 };
 
+/* A survey shares its list of workloads among the sites that it is asked about. */
+struct world *site_survey_new(const struct validate_index *index,
+                              const struct validate_scope *scope);
+void site_survey_free(struct world *w);
 /* Return the first gap of the site that has this Gateway, or NULL. */
-const struct site_gap *site_gaps(const struct validate_index *index,
-                                 const struct validate_scope *scope, const struct object *gateway,
-                                 struct arena *a);
+const struct site_gap *site_gaps(struct world *w, const struct object *gateway);
+/* Report each GAP_OPEN as unsafe, if the Gateway is that of a site. */
+void sites_check_open(struct world *w, const struct check *c, const struct object *gateway);

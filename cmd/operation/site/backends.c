@@ -243,12 +243,6 @@ static int use_outside(struct planner *p, const struct site_backend *b, struct n
                                   "that, delete it and repeat this command",
                                   STR_ARG(p->plan.name), suffix_of(p, host)));
     tree_set(p->a, to, "host", host);
-    if (site_is_restricted(p) && !str_starts(b->host, STR("unix:")) &&
-        !str_has_word(STR("127.0.0.1 ::1"), b->host))
-        site_warn(p, arena_printf(p->a,
-                                  "whoever reaches port %u of %.*s bypasses the restrictions of "
-                                  "the site; let a firewall admit only the gateway",
-                                  (unsigned)port, STR_ARG(b->host)));
     return 0;
 }
 

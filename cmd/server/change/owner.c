@@ -42,12 +42,21 @@ static void prune(struct change *x, struct publish *p)
     map_done(&listed);
 }
 
+/* A site shares its backends with others, so their PeerAuthentications outlast it. */
+static struct str new_owner_of(const struct change *x, const struct object *o)
+{
+    const bool is_shared =
+        o->meta.kind->id == KIND_PEER_AUTHENTICATION && str_starts(x->owner, STR(SITE_OWNER));
+
+    return is_shared ? STR_NONE : x->owner;
+}
+
 void owner_settle(struct change *x, struct publish *p, struct findings *conflicts)
 {
     for (size_t i = 0; i < x->objects.count - x->deletion_count; i++) {
         struct object *o = x->objects.items[i];
         struct str held = owner_of(validate_index_find(publish_index(p), &o->meta));
-        struct str wanted = x->owner.n ? x->owner : owner_of(o);
+        struct str owner = new_owner_of(x, o), wanted = owner.n ? owner : owner_of(o);
 
         if (wanted.n && held.n && !str_eq(held, wanted) && !x->takes_over)
             object_report(conflicts, &o->meta, NULL, FIND_CONFLICT, SEVERITY_ERROR,
@@ -55,8 +64,8 @@ void owner_settle(struct change *x, struct publish *p, struct findings *conflict
                 ->hint =
                 arena_printf(x->arena, "leave it out, or move it with --owner %.*s --take-over",
                              STR_ARG(wanted));
-        if (x->owner.n)
-            mark(o, x->owner, x->arena);
+        if (owner.n)
+            mark(o, owner, x->arena);
         else if (held.n && owner_of(o).n == 0)
             mark(o, held, x->arena);
     }

@@ -61,6 +61,7 @@ static size_t workloads(void *arg, struct arena *a, struct known_workload **out)
     *out = ARENA_ARRAY(a, count + 1, struct known_workload);
     count = 0;
     for (size_t i = 0; (w = registry_workload_each(s->registry, &i));) {
+        const struct registry_host *host = registry_host(s->registry, w->host);
         struct label *labels = ARENA_ARRAY(a, w->label_count + 1, struct label);
 
         for (size_t k = 0; k < w->label_count; k++)
@@ -72,7 +73,9 @@ static size_t workloads(void *arg, struct arena *a, struct known_workload **out)
             .account = w->account,
             .labels = {labels, w->label_count},
             .ports = ports_of(w->ports, w->port_count, a),
-            .port_count = w->port_count};
+            .port_count = w->port_count,
+            .host = host ? host->name : STR_NONE,
+            .is_on_loopback = w->is_on_loopback};
     }
     return count;
 }

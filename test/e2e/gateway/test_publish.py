@@ -186,22 +186,18 @@ def test_restrictions_concern_only_their_site(m):
     must(m.control.weft("credential", "password", "users", "--user", "ann", text="secret\n"))
     own = ("--to", "web", "--credential", "own")
     must(m.publish("open.own.test", *own, "--max-body", "1K"))
-    must(m.publish("office.own.test", *own, "--allow", m["office"].ip4, "--allow", "192.0.2.0/24"))
+    before = m.revision()
+    office = m.publish("office.own.test", *own, "--allow", m["office"].ip4, "--allow", "192.0.2.0/24")
+    assert office.returncode == 0 and "default/web now requires mutual TLS" in office.stderr
+    assert m.outside.http(f"http://{m['web'].ip4}:8080/").is_refused and m.revision() == before + 1
     staff = m.publish("staff.own.test", *own, "--login", "staff")
-    assert staff.returncode == 0 and "/ping reaches the service without a login" in staff.stderr
+    assert staff.returncode == 1 and "/ping reaches the service without a login" in staff.stderr
     m.apply(MESH_CONFIG + "      pathPrefix: /check\n")
     staff = m.publish("staff.own.test", *own, "--login", "staff")
     assert staff.returncode == 0 and "/ping" not in staff.stderr
     locked = m.publish("locked.own.test", *own, "--password", "users")
     assert "was not checked" in locked.stderr
-    remedy = re.search("weft: warning: .* port 8080 of the host web bypasses .*: weft (.*)\n", locked.stderr)
-    assert locked.returncode == 0 and m.publish().stderr.count("bypasses") == 3
-    assert m.outside.http(f"http://{m['web'].ip4}:8080/").status == 200
-    notes = m.control.weft("status").stdout
-    assert "bypasses the restrictions of locked.own.test" in notes and "restrictions of open.own.test" not in notes
-    must(m.control.weft(*remedy[1].split(), "--wait"))
-    assert "bypasses" not in m.control.weft("status").stdout
-    assert m.outside.http(f"http://{m['web'].ip4}:8080/").is_refused and m.publish().stderr == ""
+    assert locked.returncode == 0 and "mutual TLS" not in locked.stderr and m.publish().stderr == ""
     assert "password" in m.control.weft("explain", "edge", "https://locked.own.test/").stdout
     flags = at(m.edge)
     statuses = {x: m.status(f"https://{x}.own.test/", *flags) for x in ("open", "office", "staff", "locked")}
@@ -221,7 +217,8 @@ def test_restrictions_concern_only_their_site(m):
     assert m.status("https://passed.test/", *flags, "--http1.1") == m.status("http://passed.test:7000/", *flags) == 200
 
     # Behind a trusted proxy, port 80 serves too.
-    m.apply(MESH_CONFIG + "  defaultConfig: {gatewayTopology: {numTrustedProxies: 1}}\n")
+    topology = {"numTrustedProxies": 1, "trustedProxies": [m.outside.ip4]}
+    m.apply(MESH_CONFIG + f"  defaultConfig: {json.dumps({'gatewayTopology': topology})}\n")
     answer = must(m.fetch("https://staff.own.test/", *flags, "-Hauthorization: own", "-Hx-email: own"))
     assert "x-email" not in dict(json.loads(answer)["headers"])
     by_proxy = (*flags, "-H", "x-forwarded-proto: https", "-H")
@@ -240,6 +237,9 @@ def test_restrictions_concern_only_their_site(m):
     assert taken.returncode == 5 and "Gateway default/beside" in taken.stderr and m.revision() == before + 1
     m.delete("virtualservice", "beside")
     m.delete("gateway", "beside")
+    assert "bypasses the restrictions" in m.control.weft("delete", "peerauthentication/web").stderr
+    for site in "staff", "locked":
+        must(m.publish(f"{site}.own.test", "--remove"))
     m.delete("peerauthentication", "web")
 
 
@@ -250,11 +250,24 @@ def test_a_program_on_loopback_of_the_gateway_is_served_as_by_a_local_proxy(m):
     assert m.outside.http(f"http://{m.edge.ip4}:9000/").is_refused
     flags = ("--credential", "own", "--gateway", "edge", "--allow", m["office"].ip4)
     done = m.publish("local.own.test", "--to", "local", *flags)
-    assert done.returncode == 0 and "warning" not in done.stderr and "mutual TLS" not in done.stderr
+    assert done.returncode == 0 and "warning" not in done.stderr
     assert m.outside.http(f"http://{m.edge.ip4}:9000/").is_refused
     assert m.edge.http("http://127.0.0.1:9000/").status == 200
     seen = json.loads(must(m.fetch("https://local.own.test/", *at(m.edge), by=m["office"])))
     assert (seen["peer"], dict(seen["headers"])["x-forwarded-for"]) == ("127.0.0.1", m["office"].ip4)
+
+
+def test_a_restriction_is_not_done_while_a_host_of_its_backend_is_away(m):
+    hosts = [m.host(name).service("pair", 8080, protocol="http").app("pair", 8080, APP).join() for name in ("a", "b")]
+    m.wait_synced()
+    hosts[1].agent.stop()
+    flags = ("--credential", "own", "--gateway", "edge", "--allow", m["office"].ip4, "--timeout", "3s")
+    done = m.publish("pair.own.test", "--to", "pair", *flags)
+    assert done.returncode != 0 and "b: not connected" in done.stderr
+    hosts[1].start_agent()
+    m.wait_synced()
+    assert all(m.outside.http(f"http://{host.settle().ip4}:8080/").is_refused for host in hosts)
+    must(m.publish("pair.own.test", "--remove"))
 
 
 def test_edits_stay_and_the_documents_of_others_are_not_replaced(m):

@@ -15,6 +15,7 @@ from mesh import APP, MOCKS, ROOT, wait_until
 from sites import Sites, must, self_signed
 
 OWN = ("--credential", "own")
+TO_NEW = {"route": [{"destination": {"host": "new"}}]}
 LOGIN = """
 import http.server
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -79,6 +80,14 @@ def edit(m, kind, name, how):
     return said(m.apply(json.dumps(document)))
 
 
+def refusal_of(m, kind, name, how):
+    document = json.loads(must(m.control.weft("get", kind, name, "-o", "json")))
+    how(document)
+    before, done = m.revision(), m.control.weft("apply", "-f", "-", text=json.dumps(document))
+    assert done.returncode != 0 and m.revision() == before
+    return done.stderr
+
+
 def at_edge(m):
     return "-k", "--connect-to", f"::{m.edge.ip4}:"
 
@@ -139,16 +148,14 @@ def test_one_command_has_what_sites_need_and_is_shown_again(m):
 
 
 def test_a_program_that_speaks_https_is_served_under_strict(m):
-    assert "weft secure panel" in change(m, "a.own.test", "--to", "web", "--path", "/p=panel", "--password", "users")
-    must(m.control.weft("secure", "panel", "--wait"))
+    told = change(m, "a.own.test", "--to", "web", "--path", "/p=panel", "--password", "users")
+    assert "default/panel now requires mutual TLS" in told
     assert json.loads(visit(m, "https://a.own.test/p", "-u", "ann:secret"))["app"] == "panel"
     assert json.loads(must(m.edge.curl("-k", "--http1.1", "https://panel:8006/")))["app"] == "panel"
 
 
 def test_proxies_are_trusted_by_address_and_an_address_comes_before_a_password(m):
     change(m, "a.own.test", "--to", "web", "--allow", "192.0.2.0/24", "--password", "users")
-    assert "can claim any address" in configure(m, numTrustedProxies=1)
-    assert "trustedProxies" in m.publish().stderr and "trustedProxies" in m.control.weft("analyze").stdout
     assert "warning" not in configure(m, trustedProxies=[m["office"].ip4])
     claim = ("-Hx-forwarded-for: 192.0.2.1", "-Hx-forwarded-proto: https")
     for url, direct in ("https://a.own.test/", 403), ("http://a.own.test/", 301):
@@ -159,15 +166,17 @@ def test_proxies_are_trusted_by_address_and_an_address_comes_before_a_password(m
 def test_weft_says_what_a_site_misses(m):
     change(m, "a.own.test", "--to", "web", "--password", "users", "--rate-limit", "9/s")
     policy, routes = ("authorizationpolicy", "a-own-test-password"), ("virtualservice", "a-own-test")
-    rule = {"match": [{"uri": {"prefix": "/x"}}], "route": [{"destination": {"host": "api"}}]}
-    assert "does not cover rule 1" in edit(m, *routes, lambda d: d["spec"]["http"].insert(0, rule))
-    assert "does not cover" not in change(m, "a.own.test", "--rate-limit", "99/s")
+    rule = {"match": [{"uri": {"prefix": "/x"}}], "route": [{"destination": {"host": "web"}}]}
+    assert "does not cover rule 1" in refusal_of(m, *routes, lambda d: d["spec"]["http"].insert(0, rule))
+    rule |= {"name": "a-own-test"}
+    assert "future instance of new" in refusal_of(m, *routes, lambda d: d["spec"]["http"].insert(0, rule | TO_NEW))
+    assert "does not cover" not in edit(m, *routes, lambda d: d["spec"]["http"].insert(0, rule))
     assert "never reached" in edit(m, *routes, lambda d: d.update(metadata={"name": "beside"}))
     m.delete("virtualservice", "beside")
     told = edit(m, *policy, lambda d: d["spec"]["rules"][0]["to"][0]["operation"].update(notPaths=["/open"]))
     assert "does not cover /open" in told and "/open" in m.publish().stderr and "a.own.test" not in problems(m)
-    edit(m, *policy, lambda d: d["spec"]["selector"].update(matchLabels={"app": "other"}))
-    assert "does not select the gateway" in problems(m)
+    told = refusal_of(m, *policy, lambda d: d["spec"]["selector"].update(matchLabels={"app": "other"}))
+    assert "does not select the gateway" in told
     assert "no longer restricted" in said(m.control.weft("delete", "/".join(policy)))
 
 
@@ -259,41 +268,39 @@ def settings(m):
     restart(m, text)
 
 
-def test_a_service_that_is_closed_only_at_its_present_port_is_named(m):
-    """Release 0.6 wrote such a policy for a restricted site."""
-    m.apply(
-        "apiVersion: security.istio.io/v1\nkind: PeerAuthentication\nmetadata: {name: api}\n"
-        "spec: {selector: {matchLabels: {app: api}}, portLevelMtls: {8081: {mode: STRICT}}}\n"
-    )
-    must(m.publish("a.own.test", "--to", "api", *OWN))
-    assert "warning" not in m.publish().stderr
-    must(m.publish("a.own.test", "--password", "users"))
-    assert re.search("only at port 8081.*: weft secure api -n default", m.publish().stderr)
-    must(m.control.weft("secure", "api", "-n", "default"))
-    m.wait_synced()
-    assert "warning" not in m.publish().stderr
-    m.delete("peerauthentication", "api")
-
-
-def test_a_restricted_site_closes_a_program_on_loopback_that_nobody_else_calls(m):
-    host = m.host("opened")
-    for name, port in ("unused", 9000), ("scraped", 9001):
-        host.app(name, port, APP, BIND="127.0.0.1").service(name, port, protocol="http", address="127.0.0.1")
-        m.apply(
-            f"apiVersion: security.istio.io/v1\nkind: PeerAuthentication\nmetadata: {{name: {name}}}\n"
-            f"spec: {{selector: {{matchLabels: {{app: {name}}}}}, mtls: {{mode: PERMISSIVE}}}}\n"
-        )
-    host.join().settle()
-
+def test_a_restricted_site_closes_its_backends_unless_they_have_other_callers(m):
     def answers(port):
         return m.outside.http(f"http://{host.ip4}:{port}/").status == 200
 
+    host = m.host("opened")
+    for name, port in ("unused", 9000), ("scraped", 9001):
+        host.app(name, port, APP).service(name, port, protocol="http")
+    host.join().settle()
     assert answers(9001)
-    assert "unused now requires mutual TLS" in change(m, "a.own.test", "--to", "unused", "--password", "users")
-    assert not answers(9000)
     wait_until("the caller is known", lambda: m.outside.ip4 in m.control.weft("secure", "scraped", "--check").stdout)
-    assert "weft secure scraped" in change(m, "b.own.test", "--to", "scraped", "--password", "users")
-    assert answers(9001)
+    words, before = ("a.own.test", "--to", "unused", "--password", "users"), m.revision()
+    refused = m.publish(*words, "--path", "/s=scraped", "--force", *OWN)
+    assert refused.returncode == 5 and m.outside.ip4 in refused.stderr and "weft secure scraped" in refused.stderr
+    assert m.revision() == before and answers(9001)
+    assert "kind: PeerAuthentication" in change(m, *words, "--dry-run", "-o", "yaml")
+    assert "default/unused now requires mutual TLS" in change(m, *words)
+    assert not answers(9000) and "mutual TLS" not in change(m, *words) and m.revision() == before + 1
+    told = refusal_of(m, "peerauthentication", "unused", lambda d: d["spec"]["mtls"].update(mode="PERMISSIVE"))
+    assert "port 9000 of the host opened bypasses the restrictions of a.own.test" in told
+    change(m, "a.own.test", "--no-password")
+    must(m.publish("a.own.test", "--remove"))
+    m.wait_synced()
+    assert not answers(9000)
+    m.delete("peerauthentication", "unused")
+
+
+def test_a_backend_outside_the_mesh_is_restricted_only_by_force(m):
+    words = ("a.own.test", "--to", f"https+insecure://{m['office'].ip4}:8006")
+    change(m, *words)
+    refused = m.publish(*words, "--password", "users", *OWN)
+    assert refused.returncode == 5 and "firewall" in refused.stderr and status(m, "https://a.own.test/") == 200
+    change(m, *words, "--password", "users", "--force")
+    assert "warning" not in change(m, "a.own.test", "--hsts")
 
 
 def test_a_request_is_judged_again_only_by_its_own_site(m):
@@ -360,7 +367,8 @@ def deny_secret(m, name, app, **more):
 
 class Backend:
     """A service that strangers must not reach. It is `private` by listening on loopback, `secured` by weft secure, or
-    has a policy that is `denied` at its port. A program that it has left keeps running for one more change."""
+    has a policy that is `denied` at its port; no site leads to the last. A program that it has left keeps running for
+    one more change."""
 
     def __init__(self, host, kind, first_port):
         self.host, self.kind, self.name = host, kind, kind
@@ -455,6 +463,8 @@ def backends(m):
         m.backends = [Backend(box, kind, 7100 + 200 * i) for i, kind in enumerate(("private", "secured", "denied"))]
         for backend in m.backends:
             backend.move()
+        for name in "web", "api":  # the stranger calls them
+            must(m.control.weft("secure", name))
     return m.backends
 
 
@@ -496,7 +506,7 @@ class History:
         change(self.m, self.host, *words, "--force")  # a repository may own it
 
     def create(self):
-        backend, gateway = self.random.choice(self.backends), self.random.choice(GATEWAYS)
+        backend, gateway = self.random.choice(self.backends[:2]), self.random.choice(GATEWAYS)
         deny_secret(self.m, gateway, gateway)
         guards = (f"--{k}={v}" for k, v in self.values.items())
         self.change("--to", backend.name, "--gateway", gateway, "--rate-limit", "9999/s", "--max-body", "1M", *guards)
@@ -505,7 +515,7 @@ class History:
 
     def publish(self):
         flags = "--to=api --to=web --path=/api=api --strip-path=/api=web --no-path=/api".split()
-        flags += [f"--gateway={self.site['gateway']}", *(f"--to={backend.name}" for backend in self.backends)]
+        flags += [f"--gateway={self.site['gateway']}", *(f"--to={backend.name}" for backend in self.backends[:2])]
         flag = self.random.choice(flags)
         self.change(flag)
         if flag.startswith("--to="):
@@ -571,7 +581,8 @@ class History:
 
         def add_rule(document):
             rule = {"match": [{"uri": {"prefix": "/hand"}}], "route": [{"destination": {"host": "api"}}]}
-            document["spec"]["http"].insert(0, rule)
+            limits = {k: v for k, v in document["spec"]["http"][-1].items() if k in ("name", "maxRequestBytes")}
+            document["spec"]["http"].insert(0, rule | limits)
 
         if 8443 not in self.site["ports"] and self.random.random() < 0.5:
             edit(self.m, "gateway", self.name, add_port)

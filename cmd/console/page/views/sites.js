@@ -1,7 +1,7 @@
 // The sites of `weft publish`, with their certificates.
 import { get } from "../lib/api.js";
 import { h } from "../lib/dom.js";
-import { commandLine, sentence } from "../lib/format.js";
+import { sentence } from "../lib/format.js";
 import { to } from "../lib/route.js";
 import { badge, command, empty, header, link, notice, nothingFound, search, searched, table, time } from "../parts/blocks.js";
 
@@ -38,12 +38,6 @@ function failedOrder({ hosts, certificate }) {
     notice(tone, `The order for ${hosts[0]} has failed.`, sentence(certificate.problem ?? ""), " Repeat weft publish to try again at once.");
 }
 
-/** @param {Site} site */
-function bypassed({ hosts, bypass: b }) {
-  return b && notice("warn", `The restrictions of ${hosts[0]} can be bypassed.`,
-    `Port ${b.port} of ${b.host} accepts callers outside the mesh.`, command(commandLine(["secure", b.service], { namespace: b.namespace })));
-}
-
 /** @returns {View} */
 export function sitesView() {
   /** @type {Site[]} */
@@ -59,7 +53,6 @@ export function sitesView() {
       rows.map(failedOrder),
       rows.map((s) => s.problem ? notice("bad", sentence(s.problem)) : null),
       rows.flatMap((s) => s.gaps ?? []).map((gap) => notice("warn", sentence(gap))),
-      rows.map(bypassed),
       h("div", { class: "card", "data-key": "list" }, rows.length ? table("Sites", COLUMNS, rows, (s) => `${s.namespace}/${s.name}`) : none),
       sites.length > 0 && command("weft publish"),
     ];

@@ -17,6 +17,8 @@ const struct request_member api_parameters[] = {
               "(`affected`), the numbers `examined`, `skipped` and of those `timedOut`, "
               "`incomplete`, and the `silent` hosts."},
     {"cause", REQUEST_TEXT, .about = "Only the calls with this cause."},
+    {"backend", REQUEST_TEXT,
+     .about = "Add `backend` for this destination of a site, as NAMESPACE/HOST:PORT."},
     {"confirm", REQUEST_TEXT,
      .about =
          "Undo the change unless it is confirmed within this time, such as 2m. The response has "

@@ -10,7 +10,6 @@
 #include "mesh/kinds/site.h"
 #include "mesh/kinds/virtual_service.h"
 #include "mesh/os/problems.h"
-#include "store/records/registry.h"
 #include "store/records/revision.h"
 
 #define RECENT_MS (24 * 3600 * 1000) /* an older change is not named as a cause */
@@ -189,104 +188,12 @@ static const char *name_way_back(const struct server_state *s, const struct obje
         .p;
 }
 
-bool site_is_on_loopback(const struct server_state *s, const struct workload *w)
-{
-    size_t count;
-    const struct registry_workload *const *all =
-        registry_offers(s->registry, w->ns, w->name, &count);
-
-    for (size_t i = 0; i < count; i++) {
-        if (!all[i]->is_on_loopback)
-            return false;
-    }
-    return count > 0;
-}
-
-static struct site_bypass *find_bypass(const struct server_state *server,
-                                       const struct object *gateway, const struct destination *d,
-                                       struct arena *a)
-{
-    const struct service *s = site_service(server, gateway, d, a);
-
-    for (size_t i = 0; s && i < s->workload_count; i++) {
-        const struct workload *w = s->workloads[i];
-
-        for (size_t k = 0; w->host.n && k < MIN(w->port_count, s->port_count); k++) {
-            struct site_bypass *b;
-
-            if (w->ports[k].is_strict || w->ports[k].is_anothers ||
-                (d->port.number && s->ports[k].number != d->port.number))
-                continue;
-            b = ARENA_ARRAY(a, 1, struct site_bypass);
-            *b = (struct site_bypass){.host = w->host,
-                                      .service = labels_get(&w->labels, STR("app")),
-                                      .ns = w->ns,
-                                      .port = w->ports[k].target_port,
-                                      .is_only_on_loopback = site_is_on_loopback(server, w)};
-            return b;
-        }
-    }
-    return NULL;
-}
-
-/* The list begins with the last rule, which takes what the others leave. */
-const struct site_bypass *site_bypasses(const struct server_state *s, const struct object *gateway,
-                                        struct arena *a)
-{
-    const struct object *routes =
-        find_document(s, KIND_VIRTUAL_SERVICE, gateway->meta.ns, gateway->meta.name);
-    const struct virtual_service *vs = routes ? routes->spec : NULL;
-    const struct site_bypass *first = NULL, **end = &first;
-    struct map seen = {0};
-
-    for (size_t i = vs ? vs->http_count : 0; i > 0; i--) {
-        for (size_t k = 0; k < vs->http[i - 1].route_count; k++) {
-            const struct destination *d = &vs->http[i - 1].route[k].destination;
-            struct site_bypass *b = map_put(&seen, site_backend_name(s, gateway, d, a), a)
-                                        ? NULL
-                                        : find_bypass(s, gateway, d, a);
-
-            if (b) {
-                *end = b;
-                end = &b->next;
-            }
-        }
-    }
-    map_done(&seen);
-    return first;
-}
-
-static bool is_restricted(const struct server_state *s, const struct object *gateway,
-                          struct arena *a)
-{
-    for (enum site_restriction i = 0; i < SITE_RESTRICTIONS; i++) {
-        if (find_document(s, KIND_AUTHORIZATION_POLICY, gateway->meta.ns,
-                          site_policy_name(a, gateway->meta.name, i)))
-            return true;
-    }
-    return false;
-}
-
-/* Callers outside the mesh may need the port, so this is no problem by itself. */
-static void note_bypasses(const struct server_state *s, const struct object *gateway,
-                          struct problems *p, struct arena *a)
-{
-    if (!is_restricted(s, gateway, a))
-        return;
-    for (const struct site_bypass *b = site_bypasses(s, gateway, a); b; b = b->next)
-        problems_note(p,
-                      "whoever reaches port %u of the host %.*s bypasses the restrictions of %.*s; "
-                      "close that port to callers outside the mesh with: weft secure %.*s -n %.*s",
-                      b->port, STR_ARG(b->host),
-                      STR_ARG(labels_get(&gateway->meta.labels, STR(SITE_LABEL))),
-                      STR_ARG(b->service), STR_ARG(b->ns));
-}
-
 void site_problems(const struct api *api, struct problems *p)
 {
     const struct validate_scope scope = registered_scope(api->server);
     size_t count;
     struct object *const *all = publish_objects(api->server->publish, &count);
+    struct world *survey = site_survey_new(publish_index(api->server->publish), &scope);
     struct revision_entry last = {0};
     struct map failed = {0};
     struct arena a;
@@ -302,14 +209,12 @@ void site_problems(const struct api *api, struct problems *p)
         if (failure.n)
             problems_add(p, PROBLEM_SITE_DOWN, "%.*s%s", STR_ARG(failure),
                          name_way_back(api->server, all[i], &last, &a));
-        for (const struct site_gap *gap =
-                 site_gaps(publish_index(api->server->publish), &scope, all[i], &a);
-             gap; gap = gap->next) {
+        for (const struct site_gap *gap = site_gaps(survey, all[i]); gap; gap = gap->next) {
             if (gap->kind == GAP_OPEN)
                 problems_add(p, PROBLEM_SITE_OPEN, "%.*s", STR_ARG(gap->text));
         }
-        note_bypasses(api->server, all[i], p, &a);
     }
+    site_survey_free(survey);
     map_done(&failed);
     arena_done(&a);
 }

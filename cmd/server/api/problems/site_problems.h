@@ -9,15 +9,6 @@
 
 struct destination;
 struct problems;
-struct workload;
-
-/* A port of a backend whose agent accepts callers outside the mesh. */
-struct site_bypass {
-    struct str host, service, ns;
-    uint32_t port;
-    bool is_only_on_loopback;
-    const struct site_bypass *next;
-};
 
 /* Return the service that a destination of the site names, or NULL. */
 const struct service *site_service(const struct server_state *s, const struct object *gateway,
@@ -33,9 +24,4 @@ struct str site_failure(struct server_state *s, const struct object *gateway,
                         const struct map *failed, struct arena *a);
 /* Return the latest revision among the documents that the site has. */
 int64_t site_revision(const struct server_state *s, const struct object *gateway, struct arena *a);
-/* Do all programs of the workload's service listen only on loopback? */
-bool site_is_on_loopback(const struct server_state *s, const struct workload *w);
-/* Return a list with the first such port of each backend of the site, or NULL. */
-const struct site_bypass *site_bypasses(const struct server_state *s, const struct object *gateway,
-                                        struct arena *a);
 void site_problems(const struct api *api, struct problems *p);

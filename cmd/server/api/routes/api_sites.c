@@ -192,6 +192,16 @@ static struct gateway_list list_gateways(struct api_call *c)
     return list;
 }
 
+static void write_labels(struct json_writer *w, const char *member, const struct labels *labels)
+{
+    json_object(w, member);
+    for (size_t i = 0; i < labels->count; i++) {
+        json_key(w, labels->items[i].key);
+        json_str(w, NULL, labels->items[i].value);
+    }
+    json_end(w);
+}
+
 /* Write the member "gateways": those that a Gateway selects, or with NULL all and their labels. */
 static void write_gateways(struct json_writer *w, const struct gateway_list *list,
                            const struct object *selecting)
@@ -207,14 +217,8 @@ static void write_gateways(struct json_writer *w, const struct gateway_list *lis
         json_str(w, "name", g->name);
         json_str(w, "host", g->host->name);
         json_str(w, "address", g->host->address);
-        if (!selecting) {
-            json_object(w, "labels");
-            for (size_t i = 0; i < g->labels.count; i++) {
-                json_key(w, g->labels.items[i].key);
-                json_str(w, NULL, g->labels.items[i].value);
-            }
-            json_end(w);
-        }
+        if (!selecting)
+            write_labels(w, "labels", &g->labels);
         json_end(w);
     }
     json_end(w);
@@ -255,47 +259,18 @@ static void write_matches(struct json_writer *w, const struct virtual_service *v
     json_end(w);
 }
 
-/* Returns whether the site has any. */
-static bool write_restrictions(struct api_call *c, const struct object *gateway)
+static void write_restrictions(struct api_call *c, const struct object *gateway)
 {
-    bool has_any = false;
-
     json_array(&c->writer, "restrictions");
     for (enum site_restriction i = 0; i < SITE_RESTRICTIONS; i++) {
-        if (!find_document(c, KIND_AUTHORIZATION_POLICY, gateway->meta.ns,
-                           site_policy_name(&c->arena, gateway->meta.name, i)))
-            continue;
-        json_cstr(&c->writer, NULL, site_restriction_names[i]);
-        has_any = true;
+        if (find_document(c, KIND_AUTHORIZATION_POLICY, gateway->meta.ns,
+                          site_policy_name(&c->arena, gateway->meta.name, i)))
+            json_cstr(&c->writer, NULL, site_restriction_names[i]);
     }
     json_end(&c->writer);
-    return has_any;
 }
 
-static void write_bypass(struct json_writer *w, const char *member, const struct site_bypass *b)
-{
-    json_object(w, member);
-    json_str(w, "host", b->host);
-    json_uint(w, "port", b->port);
-    json_str(w, "service", b->service);
-    json_str(w, "namespace", b->ns);
-    json_bool(w, "loopbackOnly", b->is_only_on_loopback);
-    json_end(w);
-}
-
-static void write_bypasses(struct api_call *c, const struct object *gateway)
-{
-    const struct site_bypass *first = site_bypasses(c->server, gateway, &c->arena);
-
-    if (first)
-        write_bypass(&c->writer, "bypass", first);
-    json_array(&c->writer, "bypasses");
-    for (const struct site_bypass *b = first; b; b = b->next)
-        write_bypass(&c->writer, NULL, b);
-    json_end(&c->writer);
-}
-
-static void write_routes(struct api_call *c, const struct object *gateway, bool is_restricted)
+static void write_routes(struct api_call *c, const struct object *gateway)
 {
     const struct object *routes =
         find_document(c, KIND_VIRTUAL_SERVICE, gateway->meta.ns, gateway->meta.name);
@@ -319,60 +294,66 @@ static void write_routes(struct api_call *c, const struct object *gateway, bool 
                                                                  &c->arena));
     json_flag(&c->writer, "checking", is_checking);
     write_matches(&c->writer, vs);
-    if (d && is_restricted)
-        write_bypasses(c, gateway);
 }
 
-/* Release 0.6 closed a site's service only at the port that it had then. */
-static void write_port_gap(struct api_call *c, const struct object *gateway,
-                           const struct destination *d)
+static void write_bypass(struct json_writer *w, const char *member, const struct open_backend *b)
 {
-    const struct catalog *all = publish_catalog(c->server->publish);
-    const struct service *s = site_service(c->server, gateway, d, &c->arena);
+    const struct str app = labels_get(&b->selector, STR("app"));
 
-    for (size_t i = 0; s && i < s->workload_count; i++) {
-        const struct workload *w = s->workloads[i];
-
-        if (!w->host.n || site_is_on_loopback(c->server, w) ||
-            catalog_mtls_mode(all->objects, all->object_count, all->root_namespace, w->ns,
-                              &w->labels, 0) == MTLS_STRICT)
-            continue;
-        for (size_t k = 0; k < w->port_count; k++) {
-            if (!w->ports[k].is_strict || w->ports[k].is_anothers)
-                continue;
-            json_strf(&c->writer, NULL,
-                      "%.*s requires mutual TLS only at port %u, so another port would bypass the "
-                      "restrictions of its site; close all ports with: weft secure %.*s -n %.*s",
-                      STR_ARG(w->name), w->ports[k].target_port,
-                      STR_ARG(labels_get(&w->labels, STR("app"))), STR_ARG(w->ns));
-            return;
-        }
-    }
+    json_object(w, member);
+    json_str(w, "host", b->host);
+    json_uint(w, "port", b->port);
+    json_str(w, "service", app.n ? app : b->service);
+    json_str(w, "namespace", b->ns);
+    json_bool(w, "loopbackOnly", b->is_on_loopback);
+    json_end(w);
 }
 
-static void write_gaps(struct api_call *c, const struct object *gateway, bool is_restricted)
+static void write_gaps(struct json_writer *w, const struct site_gap *gaps)
 {
-    const struct validate_scope scope = registered_scope(c->server);
-    const struct object *routes =
-        find_document(c, KIND_VIRTUAL_SERVICE, gateway->meta.ns, gateway->meta.name);
-    const struct virtual_service *vs = routes && is_restricted ? routes->spec : NULL;
-    struct map seen = {0};
+    const struct open_backend *first = NULL;
 
-    json_array(&c->writer, "gaps");
-    for (const struct site_gap *gap =
-             site_gaps(publish_index(c->server->publish), &scope, gateway, &c->arena);
-         gap; gap = gap->next)
-        json_str(&c->writer, NULL, gap->text);
-    for (size_t i = 0; vs && i < vs->http_count; i++) {
-        for (size_t k = 0; k < vs->http[i].route_count; k++) {
-            const struct destination *d = &vs->http[i].route[k].destination;
-
-            if (!map_put(&seen, site_backend_name(c->server, gateway, d, &c->arena), c))
-                write_port_gap(c, gateway, d);
-        }
+    json_array(w, "gaps");
+    for (const struct site_gap *gap = gaps; gap; gap = gap->next)
+        json_str(w, NULL, gap->text);
+    json_end(w);
+    json_array(w, "bypasses");
+    for (const struct site_gap *gap = gaps; gap; gap = gap->next) {
+        if (gap->backend)
+            write_bypass(w, NULL, gap->backend);
+        first = first ? first : gap->backend;
     }
-    json_end(&c->writer);
-    map_done(&seen);
+    json_end(w);
+    if (first)
+        write_bypass(w, "bypass", first);
+}
+
+/* Write what a restricted site would have to close at the backend NAMESPACE/HOST[:PORT]. */
+static void write_backend(struct json_writer *w, struct world *survey, struct str text)
+{
+    struct backend_query q = {.needs_policy = true};
+
+    (void)str_cut(&text, '/', &q.ns); /* a full name needs none */
+    if (str_cut(&text, ':', &q.host))
+        q.port = (uint32_t)str_uint_or_zero(text, UINT16_MAX);
+    else
+        q.host = text;
+    json_object(w, "backend");
+    json_bool(w, "outside", site_backends_is_outside(survey, &q));
+    json_array(w, "open");
+    for (const struct open_backend *b = site_backends_find_open(survey, &q); b; b = b->next) {
+        json_object(w, NULL);
+        json_str(w, "namespace", b->ns);
+        json_str(w, "service", b->service);
+        write_labels(w, "selector", &b->selector);
+        json_array(w, "hosts");
+        for (const struct open_host *h = b->hosts; h && h->name.n; h = h->next)
+            json_str(w, NULL, h->name);
+        json_end(w);
+        json_end(w);
+    }
+    json_end(w);
+    json_end(w);
 }
 
 /* Return the first server that has a Credential, or else the first. */
@@ -386,11 +367,10 @@ static const struct gateway_server *main_server(const struct gateway *g)
 }
 
 static void write_site(struct api_call *c, const struct object *o, const struct gateway_list *list,
-                       const struct map *failed)
+                       const struct map *failed, struct world *survey)
 {
     const struct gateway_server *server = main_server(o->spec);
     const struct str credential = server->tls ? server->tls->credential_name : STR_NONE;
-    bool is_restricted;
     struct json_writer *w = &c->writer;
 
     json_object(w, NULL);
@@ -399,9 +379,9 @@ static void write_site(struct api_call *c, const struct object *o, const struct 
     json_str(w, "name", o->meta.name);
     json_int(w, "revision", site_revision(c->server, o, &c->arena));
     json_strs(w, "hosts", server->hosts, server->hosts_count);
-    is_restricted = write_restrictions(c, o);
-    write_routes(c, o, is_restricted);
-    write_gaps(c, o, is_restricted);
+    write_restrictions(c, o);
+    write_routes(c, o);
+    write_gaps(w, site_gaps(survey, o));
     json_flag(w, "down", site_failure(c->server, o, &(struct map){0}, &c->arena).n > 0);
     json_str_if(w, "problem", site_failure(c->server, o, failed, &c->arena));
     write_gateways(w, list, o);
@@ -484,30 +464,38 @@ static struct object_list select_sites(struct api_call *c)
     return related_sorted(&r);
 }
 
-const char *const api_sites_query[] = {"named", "overlapping", NULL};
+const char *const api_sites_query[] = {"named", "overlapping", "backend", NULL};
 
 void api_list_sites(struct api_call *c)
 {
     const struct object_list found = select_sites(c);
     const struct gateway_list gateways = list_gateways(c);
+    const struct validate_scope scope = registered_scope(c->server);
+    struct world *survey = site_survey_new(publish_index(c->server->publish), &scope);
     struct json_writer *w = api_begin_list(c);
     struct map failed = {0};
+    struct str backend;
 
     traffic_list_unanswered(c->api->traffic, &failed);
     for (size_t i = 0; i < found.count; i++) {
         if (site_is_gateway(found.items[i]))
-            write_site(c, found.items[i], &gateways, &failed);
+            write_site(c, found.items[i], &gateways, &failed, survey);
     }
     map_done(&failed);
     json_end(w);
     write_gateways(w, &gateways, NULL);
     write_mesh(c);
+    if (reply_query(c->r, STR("backend"), &c->arena, &backend))
+        write_backend(w, survey, backend);
+    site_survey_free(survey);
     api_end(c, 200);
 }
 
 const struct node *api_describe_site(struct api_call *c, struct str label)
 {
     const struct gateway_list gateways = list_gateways(c);
+    const struct validate_scope scope = registered_scope(c->server);
+    struct world *survey = site_survey_new(publish_index(c->server->publish), &scope);
     struct related r = {.arena = &c->arena};
     struct node *site = NULL;
     struct err ignored;
@@ -518,8 +506,9 @@ const struct node *api_describe_site(struct api_call *c, struct str label)
     c->writer = json_writer(&text);
     for (size_t i = 0; i < r.list.count && text.n == 0; i++) {
         if (site_is_gateway(r.list.items[i]))
-            write_site(c, r.list.items[i], &gateways, &(struct map){0});
+            write_site(c, r.list.items[i], &gateways, &(struct map){0}, survey);
     }
+    site_survey_free(survey);
     if (json_read(arena_str(&c->arena, buf_str(&text)), &c->arena, &site, &ignored))
         site = NULL;
     c->writer = (struct json_writer){0};
